@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
 
@@ -62,20 +61,17 @@ type Space struct {
 	high        message.Addr
 	free        uint64
 	whole       uint64 // bytes of the pages of which all is free
-	byAddr      ordered.Tree[Extent]
-	bySize      ordered.Tree[Extent]
-	byPages     ordered.Tree[Extent] // Extent.pages of those that have some, not the extents themselves
-	byEdges     ordered.Tree[Extent] // Extent.edges of all
+	byAddr      set    // of Extent.addrKey; the other sets have Extent.sizeKey
+	bySize      set
+	byPages     set // Extent.pages of those that have some, not the extents themselves
+	byEdges     set // Extent.edges of all
 }
 
-func addrLess(a, b Extent) bool { return a.Addr < b.Addr }
+func (e Extent) addrKey() pair { return pair{uint64(e.Addr), e.Size} }
+func (e Extent) sizeKey() pair { return pair{e.Size, uint64(e.Addr)} }
 
-func sizeLess(a, b Extent) bool {
-	if a.Size != b.Size {
-		return a.Size < b.Size
-	}
-	return a.Addr < b.Addr
-}
+func fromAddrKey(p pair) Extent { return Extent{message.Addr(p.first), p.second} }
+func fromSizeKey(p pair) Extent { return Extent{message.Addr(p.second), p.first} }
 
 // New makes a window of which all is free. Its ends are rounded inwards to 16 bytes.
 func New(base, limit message.Addr) *Space {
@@ -84,8 +80,7 @@ func New(base, limit message.Addr) *Space {
 		base = math.MaxUint64 &^ mask
 	}
 	base, limit = (base+mask)&^mask, limit&^mask
-	s := &Space{base: base, limit: max(base, limit), high: base, byAddr: ordered.New(addrLess),
-		bySize: ordered.New(sizeLess), byPages: ordered.New(sizeLess), byEdges: ordered.New(sizeLess)}
+	s := &Space{base: base, limit: max(base, limit), high: base}
 	s.insert(Extent{s.base, uint64(s.limit - s.base)})
 	return s
 }
@@ -94,30 +89,30 @@ func (s *Space) insert(e Extent) {
 	if e.Size == 0 {
 		return
 	}
-	s.byAddr.ReplaceOrInsert(e)
-	s.bySize.ReplaceOrInsert(e)
+	s.byAddr.insert(e.addrKey())
+	s.bySize.insert(e.sizeKey())
 	if p := e.pages(); p.Size > 0 {
-		s.byPages.ReplaceOrInsert(p)
+		s.byPages.insert(p.sizeKey())
 		s.whole += p.Size
 	}
 	for _, x := range e.edges() {
 		if x.Size > 0 {
-			s.byEdges.ReplaceOrInsert(x)
+			s.byEdges.insert(x.sizeKey())
 		}
 	}
 	s.free += e.Size
 }
 
 func (s *Space) remove(e Extent) {
-	s.byAddr.Delete(e)
-	s.bySize.Delete(e)
+	s.byAddr.delete(e.addrKey())
+	s.bySize.delete(e.sizeKey())
 	if p := e.pages(); p.Size > 0 {
-		s.byPages.Delete(p)
+		s.byPages.delete(p.sizeKey())
 		s.whole -= p.Size
 	}
 	for _, x := range e.edges() {
 		if x.Size > 0 {
-			s.byEdges.Delete(x)
+			s.byEdges.delete(x.sizeKey())
 		}
 	}
 	s.free -= e.Size
@@ -129,10 +124,10 @@ func (s *Space) Take(footprint uint64) (message.Addr, bool) {
 	if footprint == 0 || Footprint(footprint) != footprint {
 		return 0, false
 	}
-	best, ok := first(s.byPages, Extent{Size: footprint})
+	best, ok := bestFit(&s.byPages, footprint)
 	if footprint < message.PageSize {
-		if best, ok = first(s.byEdges, Extent{Size: footprint}); !ok {
-			best, ok = first(s.bySize, Extent{Size: footprint})
+		if best, ok = bestFit(&s.byEdges, footprint); !ok {
+			best, ok = bestFit(&s.bySize, footprint)
 		}
 	}
 	if !ok {
@@ -149,8 +144,8 @@ func (s *Space) Take(footprint uint64) (message.Addr, bool) {
 // TakeWithHeadroom takes one page from the largest free extent, so that the allocation can later grow in place. It skips an
 // eighth of the extent, but no more than most bytes, which leaves space for the allocation before it to grow as well.
 func (s *Space) TakeWithHeadroom(most uint64) (message.Addr, bool) {
-	e, ok := s.byPages.Max()
-	if !ok {
+	e := fromSizeKey(s.byPages.max())
+	if e.Size == 0 {
 		return 0, false
 	}
 	a := e.Addr + message.Addr(min(most, e.Size/8)&^(message.PageSize-1))
@@ -185,12 +180,16 @@ func (s *Space) Resize(x Extent, size uint64) bool {
 	return true
 }
 
-func first(t ordered.Tree[Extent], least Extent) (e Extent, ok bool) {
-	ordered.AscendFrom(t, least, func(x Extent) bool {
-		e, ok = x, true
-		return false
-	})
-	return e, ok
+// bestFit returns the smallest extent of at least a size; the one with the lowest address if there are several.
+func bestFit(bySize *set, size uint64) (Extent, bool) {
+	_, next := bySize.around(pair{size, 0})
+	return fromSizeKey(next), next != pair{}
+}
+
+// neighbours returns the last free extent that begins at or before a, and the next one. Their sizes are 0 if there is none.
+func (s *Space) neighbours(a message.Addr) (before, after Extent) {
+	p, q := s.byAddr.around(pair{uint64(a), math.MaxUint64})
+	return fromAddrKey(p), fromAddrKey(q)
 }
 
 // carve takes x out of the free extent outer.
@@ -249,19 +248,18 @@ func (s *Space) Give(x Extent) error {
 	if err := s.proper(x); err != nil {
 		return err
 	}
-	before, ok := s.Contains(x.Addr - 1)
-	if free, is := s.Contains(x.Addr); is {
-		return message.Errorf(message.AlreadyFree, "cannot free extent %s: it overlaps the free extent %s", x, free)
+	before, after := s.neighbours(x.Addr)
+	if x.Addr < before.End() {
+		return message.Errorf(message.AlreadyFree, "cannot free extent %s: it overlaps the free extent %s", x, before)
 	}
-	after, next := first(s.byAddr, x)
-	if next && after.Addr < x.End() {
+	if after.Size > 0 && after.Addr < x.End() {
 		return message.Errorf(message.AlreadyFree, "cannot free extent %s: it overlaps the free extent %s", x, after)
 	}
-	if ok {
+	if before.Size > 0 && before.End() == x.Addr {
 		s.remove(before)
 		x = Extent{before.Addr, before.Size + x.Size}
 	}
-	if next && after.Addr == x.End() {
+	if after.Addr == x.End() {
 		s.remove(after)
 		x.Size += after.Size
 	}
@@ -273,26 +271,22 @@ func (s *Space) Give(x Extent) error {
 func (s *Space) Free() uint64 { return s.free }
 
 // Len is how many free extents there are.
-func (s *Space) Len() int { return s.byAddr.Len() }
+func (s *Space) Len() int { return s.byAddr.len }
 
 // Contains finds the free extent that holds a.
-func (s *Space) Contains(a message.Addr) (e Extent, ok bool) {
-	ordered.DescendFrom(s.byAddr, Extent{Addr: a}, func(x Extent) bool {
-		e, ok = x, a < x.End()
-		return false
-	})
-	if !ok {
-		return Extent{}, false
+func (s *Space) Contains(a message.Addr) (Extent, bool) {
+	if e, _ := s.neighbours(a); a < e.End() {
+		return e, true
 	}
-	return e, true
+	return Extent{}, false
 }
 
 // Largest is the largest footprint that Take would grant now.
 func (s *Space) Largest() uint64 {
-	if e, ok := s.byPages.Max(); ok {
+	if e := fromSizeKey(s.byPages.max()); e.Size > 0 {
 		return e.Size
 	}
-	e, _ := s.bySize.Max()
+	e := fromSizeKey(s.bySize.max())
 	return min(e.Size, message.PageSize-message.Alignment)
 }
 
@@ -305,7 +299,7 @@ func (s *Space) Opens(footprint uint64) uint64 {
 	if footprint >= message.PageSize {
 		return footprint / message.PageSize
 	}
-	if _, ok := first(s.byEdges, Extent{Size: footprint}); ok {
+	if _, ok := bestFit(&s.byEdges, footprint); ok {
 		return 0
 	}
 	return 1
@@ -313,7 +307,7 @@ func (s *Space) Opens(footprint uint64) uint64 {
 
 // Between is the largest footprint below a page that Take would grant without a page of which all is free.
 func (s *Space) Between() uint64 {
-	e, _ := s.byEdges.Max()
+	e := fromSizeKey(s.byEdges.max())
 	return min(e.Size, message.PageSize-message.Alignment)
 }
 
@@ -331,7 +325,15 @@ func (s *Space) Raise(high message.Addr) error {
 
 // All lists the free extents by address.
 func (s *Space) All() iter.Seq[Extent] {
-	return func(yield func(Extent) bool) { ordered.Ascend(s.byAddr, yield) }
+	return func(yield func(Extent) bool) {
+		for _, segment := range s.byAddr.segments {
+			for _, p := range segment {
+				if !yield(fromAddrKey(p)) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // String lists the free extents, one a line.

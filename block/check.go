@@ -18,13 +18,13 @@ func (s *Space) Check() error {
 			return broken("BLOCK1: extent %s touches or overlaps the previous extent, which ends at %s", e, end)
 		}
 		end, some = e.End(), true
-		if !s.bySize.Has(e) {
+		if !s.bySize.has(e.sizeKey()) {
 			return broken("BLOCK2: extent %s is missing from the size index", e)
 		}
 		if p := e.pages(); p.Size > 0 {
 			withPages++
 			whole += p.Size
-			if !s.byPages.Has(p) {
+			if !s.byPages.has(p.sizeKey()) {
 				return broken("BLOCK2: the pages %s of extent %s are missing from the page index", p, e)
 			}
 		}
@@ -32,17 +32,17 @@ func (s *Space) Check() error {
 			if x.Size == 0 {
 				continue
 			}
-			if edges++; !s.byEdges.Has(x) {
+			if edges++; !s.byEdges.has(x.sizeKey()) {
 				return broken("BLOCK2: the edge %s of extent %s is missing from the edge index", x, e)
 			}
 		}
 		sum += e.Size
 	}
-	if s.byEdges.Len() != edges || whole != s.whole {
-		return broken("BLOCK6: found %d edges, but %d are indexed; found %d bytes in whole pages, but the counter is %d", edges, s.byEdges.Len(), whole, s.whole)
+	if s.byEdges.len != edges || whole != s.whole {
+		return broken("BLOCK6: found %d edges, but %d are indexed; found %d bytes in whole pages, but the counter is %d", edges, s.byEdges.len, whole, s.whole)
 	}
-	if s.bySize.Len() != s.byAddr.Len() || s.byPages.Len() != withPages {
-		return broken("BLOCK2: %d extents are indexed by address and %d by size; %d contain whole pages, and %d are in the page index", s.byAddr.Len(), s.bySize.Len(), withPages, s.byPages.Len())
+	if s.bySize.len != s.byAddr.len || s.byPages.len != withPages {
+		return broken("BLOCK2: %d extents are indexed by address and %d by size; %d contain whole pages, and %d are in the page index", s.byAddr.len, s.bySize.len, withPages, s.byPages.len)
 	}
 	if sum != s.free {
 		return broken("BLOCK3: the free extents total %d bytes, but the counter is %d", sum, s.free)

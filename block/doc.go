@@ -20,5 +20,7 @@
 //	BLOCK5  The free extents depend on what is taken, not on the order in which it was taken.
 //	BLOCK6  Whole is the number of bytes in pages that are entirely free. Take lowers it by what Opens says.
 //
-// All operations take O(log n) steps. Next: package page, the bytes; package company, which uses both.
+// Look-ups take O(log n) steps. A change also moves up to 128 elements, and now and then the list of an index's segments.
+//
+// Next: package page, the bytes; package company, which uses both.
 package block

@@ -179,7 +179,7 @@ func ParseItems(b []byte) ([]Item, error) {
 
 // ParseItemsInto is like ParseItems, but overwrites buffer and allocates only if that is too small.
 func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
-	all := buffer[:0]
+	all, length := buffer[:0], len(b)
 	damaged := func(what string) ([]Item, error) {
 		return nil, Errorf(InvalidArgument, "item %d of the transaction has %s", len(all)+1, what)
 	}
@@ -239,6 +239,10 @@ func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
 		}
 		if why := i.wrong(); why != "" {
 			return damaged(why)
+		}
+		if len(all) == cap(all) { // the remaining items are probably as long as those so far
+			more := min(len(b)*(len(all)+1)/(length-len(b)), MaxItems-len(all))
+			all = append(make([]Item, 0, len(all)+max(more, len(all)/4)+1), all...)
 		}
 		all = append(all, i)
 	}

@@ -47,8 +47,9 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table) (message.Table,
 	return s.Table, nil
 }
 
-// dropBatch is the number of keys that one log entry deletes when a table is dropped.
-const dropBatch = 512
+// dropBatch is the most keys that one log entry deletes when a table is dropped. If they are long, a scan returns fewer: it fills
+// at most half a message, and a row is longer than the item that deletes it.
+const dropBatch = message.MaxItems
 
 // Drop deletes the keys of a table in all companies, and then its definition. find is FindTable or FindNamespace. After a failure
 // the table refuses changes, and Drop can be called again.

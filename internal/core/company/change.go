@@ -374,7 +374,7 @@ func (c *Company) promise(e *entry, m *message.Message) Result {
 	if refused != nil {
 		return *refused
 	}
-	p := &pledge{txn: m.Txn, home: message.CompanyID(m.Value), data: c.stampMove(m.Data, items), places: places}
+	p := &pledge{txn: m.Txn, home: message.CompanyID(m.Value), data: c.stampMove(m.Data, items), places: slices.Clone(places)}
 	if hasTTL(items) {
 		p.time = e.now
 	}

@@ -76,15 +76,15 @@ func (c *Company) overdueIn(x *message.Item, now uint64, limit int) (due []strin
 	switch {
 	case x.Length() > 0:
 	case x.Kind == message.CheckKeys:
-		live := uint64(0)
+		left := x.Size
 		c.tables.cells.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
-			if live == x.Size {
+			if left == 0 {
 				return false
 			}
 			if k.Overdue(now) {
 				due = append(due, string(key))
 			} else {
-				live++
+				left--
 			}
 			return len(due) < limit
 		})

@@ -37,6 +37,12 @@ func hot(tb testing.TB) []allocs.Operation {
 		adds = append(adds, msg(message.ADD, func(m *message.Message) { m.Address, m.Size, m.Value = a+i*8, 8, 1 }))
 		mallocs, frees = append(mallocs, malloc(100)), append(frees, free(0))
 	}
+	var puts []*message.Message
+	for i := range many {
+		puts = append(puts, putOf(i, []byte("sixteen bytes...")))
+	}
+	get := msg(message.GET, func(m *message.Message) { m.Data = userKey(3) })
+	entry(puts)
 	look, asked := read(a+64, 16), write(a, []byte("sixteen bytes..."))
 	asked.Company = 1
 	return []allocs.Operation{
@@ -54,6 +60,8 @@ func hot(tb testing.TB) []allocs.Operation {
 			}
 			entry(frees)
 		}},
+		{Name: "apply 16 puts", Most: 1 + 2*many, Do: func() { entry(puts) }}, // a KeyChange's key, and a stored reply
+		{Name: "get a key", Most: 2, Do: func() { d.Read(get) }},
 		{Name: "a write twice", Most: 6, Do: func() { batch.Messages = writes[:1]; d.next++; d.ApplyTo(&out, d.next, batch) }},
 		{Name: "read 16 bytes", Most: 2, Do: func() { d.Read(look) }},
 	}

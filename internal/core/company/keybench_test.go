@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
-	"runtime"
+	"os"
 	"testing"
+	"time"
 
 	"dmalloc/internal/core/image"
+	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 )
 
@@ -37,7 +39,8 @@ func (d *driver) applyAll(tb testing.TB, out *Applied, all []*message.Message) {
 
 func newLarge() *driver { return &driver{Company: New(Config{ID: 1, Capacity: 1 << 30})} }
 
-// BenchmarkKeys measures a table of 200,000 keys, which arrive in order or shuffled.
+// BenchmarkKeys measures a table of 200,000 keys, which arrive in order or shuffled. It reports the CPU time of the process,
+// which includes garbage collection.
 func BenchmarkKeys(b *testing.B) {
 	const n = 200_000
 	for _, order := range []string{"sorted", "shuffled"} {
@@ -52,55 +55,39 @@ func BenchmarkKeys(b *testing.B) {
 			gets = append(gets, msg(message.GET, func(m *message.Message) { m.Data = userKey(i) }))
 		}
 		var out Applied
-		filled := func() *driver {
-			d := newLarge()
-			d.applyAll(b, &out, puts)
-			return d
-		}
-		perKey := func(name string, f func(b *testing.B)) {
+		var d *driver
+		empty, fill := func() { d = newLarge() }, func() { d.applyAll(b, &out, puts) }
+		perKey := func(name string, prepare, work func()) {
 			b.Run(order+"/"+name, func(b *testing.B) {
-				f(b)
-				b.ReportMetric(float64(b.Elapsed())/float64(b.N)/n, "ns/key")
+				var used time.Duration
+				for b.Loop() {
+					prepare()
+					before, _ := platform.ProcessorTime(os.Getpid())
+					work()
+					after, _ := platform.ProcessorTime(os.Getpid())
+					used += after - before
+				}
+				b.ReportMetric(float64(used)/float64(b.N)/n, "cpu-ns/key")
 			})
 		}
-		var before, after runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&before)
-		d := filled()
-		runtime.GC()
-		runtime.ReadMemStats(&after)
-		perKey("insert", func(b *testing.B) {
-			for b.Loop() {
-				filled()
+		filled := func() {
+			if d == nil || d.tables.cells.Len() < n {
+				empty()
+				fill()
 			}
-			b.ReportMetric(float64(after.HeapAlloc-before.HeapAlloc)/n, "B/key")
-		})
-		perKey("replace", func(b *testing.B) {
-			for b.Loop() {
-				d.applyAll(b, &out, puts)
+		}
+		perKey("insert", empty, fill)
+		perKey("replace", filled, fill)
+		perKey("get", filled, func() {
+			for _, m := range gets {
+				d.Read(m)
 			}
 		})
-		perKey("get", func(b *testing.B) {
-			for b.Loop() {
-				for _, m := range gets {
-					d.Read(m)
-				}
-			}
-		})
-		perKey("delete", func(b *testing.B) {
-			for b.Loop() {
-				b.StopTimer()
-				d := filled()
-				b.StartTimer()
-				d.applyAll(b, &out, drops)
-			}
-		})
-		perKey("load", func(b *testing.B) {
-			file := saved(b, d.Snapshot())
-			for b.Loop() {
-				if _, err := Load(bytes.NewReader(file), Config{ID: 1}); err != nil {
-					b.Fatal(err)
-				}
+		perKey("delete", filled, func() { d.applyAll(b, &out, drops) })
+		var file []byte
+		perKey("load", func() { filled(); file = saved(b, d.Snapshot()) }, func() {
+			if _, err := Load(bytes.NewReader(file), Config{ID: 1}); err != nil {
+				b.Fatal(err)
 			}
 		})
 		b.Run(order+"/snapshot of one change", func(b *testing.B) {
@@ -110,6 +97,7 @@ func BenchmarkKeys(b *testing.B) {
 					b.Fatal(err)
 				}
 			}
+			filled()
 			draw()
 			for i := 0; b.Loop(); i++ {
 				d.applyAll(b, &out, []*message.Message{putOf(i%n, fmt.Appendf(nil, "%16d", i))})

@@ -53,9 +53,10 @@ type tables struct {
 	locks   ordered.Tree[keyLock] // of single keys
 	ranges  ordered.Tree[keyLock] // of several; there are few
 	dropped keytree.DropLog
-	read    []byte // memory of valueOf
-	merged  []byte // and of what an edit makes of it
-	usage   usage  // of the entry that is being applied
+	read    []byte         // memory of valueOf
+	merged  []byte         // and of what an edit makes of it
+	places  []message.Addr // memory of placeValues
+	usage   usage          // of the entry that is being applied
 
 	placements map[string]*slots.Record // by table ID; nil until a table has moved
 
@@ -103,6 +104,9 @@ func (c *Company) unshelve(x block.Extent) {
 		return
 	}
 	free, _ := c.tables.space.Contains(x.Addr)
+	if free.Size < stretchSize { // no stretch is smaller
+		return
+	}
 	var empty []record
 	if r, ok := c.holder(x.Addr); ok {
 		c.ascend(c.addr(r.at), func(r record) bool {
@@ -128,8 +132,9 @@ func (c *Company) unshelve(x block.Extent) {
 func needsPlace(x *message.Item) bool { return x.Kind == message.SetKey && len(x.Data) > 0 }
 
 // placeValues finds space for all values that items set. Otherwise it takes none, and returns the item that failed. overwrite, which
-// may be nil, selects the values that take the place of the present ones.
+// may be nil, selects the values that take the place of the present ones. The next call overwrites the result.
 func (c *Company) placeValues(items []message.Item, fits func(size uint64) bool, overwrite func(item int) bool) (places []message.Addr, failed *message.Item) {
+	places = c.tables.places[:0]
 	for i := range items {
 		x := &items[i]
 		if !needsPlace(x) {
@@ -146,6 +151,7 @@ func (c *Company) placeValues(items []message.Item, fits func(size uint64) bool,
 		}
 		places = append(places, a)
 	}
+	c.tables.places = places
 	return places, nil
 }
 
@@ -163,7 +169,8 @@ func (c *Company) placeNow(e *entry, items []message.Item, exempt func() bool) (
 	if one != nil {
 		old, found := c.tables.cells.Find(one.Key)
 		if found && old.Size() > 0 && block.Footprint(old.Size()) == block.Footprint(uint64(len(one.Data))) {
-			return []message.Addr{old.At}, nil
+			c.tables.places = append(c.tables.places[:0], old.At)
+			return c.tables.places, nil
 		}
 	}
 	return c.place(e, items, exempt)
