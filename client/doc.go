@@ -37,7 +37,7 @@
 // [documents.DocumentClient] has collaboratively edited documents and their change feed.
 //
 //	MakeNamespace DropNamespace Namespaces Document PutDocument EditDocument DropDocument Documents Unsent
-//	WatchDocuments OpenDocuments Watched WhoWatches
+//	SameDocuments WatchDocuments OpenDocuments Watched WhoWatches
 //
 // [pagers.PagerClient] lets a program serve a namespace of documents.
 //

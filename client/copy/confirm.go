@@ -22,7 +22,7 @@ func (c *Copy) confirm(ctx context.Context) (able, same bool) {
 	if !c.until(ctx, late, func() bool { return c.waiting == 0 }) { // what is sent now has a version that the list does not have
 		return true, false
 	}
-	revs, more, err := c.list(ctx)
+	l, more, err := c.list(ctx)
 	if err != nil || more {
 		return true, false
 	}
@@ -34,7 +34,7 @@ func (c *Copy) confirm(ctx context.Context) (able, same bool) {
 	c.mu.Unlock()
 	late.Reset(roundMost)
 	if !c.until(ctx, late, func() bool { // the stream is about to tell of those that have changed
-		rest = slices.DeleteFunc(rest, func(name string) bool { return c.docs[name] == nil || has(c.docs[name], revs[name]) })
+		rest = slices.DeleteFunc(rest, func(name string) bool { return c.docs[name] == nil || has(c.docs[name], l.revs[name]) })
 		return len(rest) == 0
 	}) {
 		return true, false

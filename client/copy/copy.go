@@ -81,9 +81,9 @@ type Copy struct {
 
 	renew chan struct{} // has the next stream begin, which has what is missing
 
-	mu      sync.Mutex // guards what follows
-	docs    map[string]*offline.Copy
-	waiting int // of docs: those that are not as the cluster has them
+	mu      sync.Mutex               // guards what follows
+	docs    map[string]*offline.Copy // outlines, if they are in a file and have not been needed yet: see load
+	waiting int                      // of docs: those that are not as the cluster has them
 	spaces  map[string]bool
 	cluster string
 	stream  stream
@@ -145,7 +145,25 @@ func (c *Copy) Close() error {
 	return c.keeper.Close()
 }
 
-// find is a document as it is kept, nil if it is not.
+// load is find for a caller that needs the content of the document.
+func (c *Copy) load(name string) (*offline.Copy, error) {
+	outline := c.find(name)
+	if outline == nil || outline.Document != nil {
+		return outline, nil
+	}
+	x, err := c.keeper.(*file).load(name) // only a file has outlines
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if x != nil && c.docs[name] == outline { // then no step has begun, because a step loads its document first
+		c.docs[name] = x
+	}
+	return x, nil
+}
+
+// find is a document as it is kept, nil if it is not. It may be an outline.
 func (c *Copy) find(name string) *offline.Copy {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -291,8 +309,10 @@ func (c *Copy) Names() []string {
 // Document is a document with everything that was done to it here. Missing means that there is none, or that it has not come yet: Sync
 // waits for it.
 func (c *Copy) Document(name string) (*client.Document, error) {
-	x := c.find(name)
+	x, err := c.load(name)
 	switch {
+	case err != nil:
+		return nil, err
 	case x == nil:
 		return nil, message.Errorf(message.Missing, "document %s is not in this copy; call Watch first", message.Quote(name))
 	case !x.There() && !x.Asked:

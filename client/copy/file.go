@@ -49,20 +49,22 @@ type file struct {
 
 	syncing sync.Mutex // one syncs, and those who wait for the same are done then
 
-	mu     sync.Mutex // guards what follows
-	has    Kept
-	live   map[string]int // bytes that a document needs
-	used   int            // bytes that all need
-	rest   int64          // no use in making the file anew before it has so many bytes
-	f      *os.File
-	size   int64
-	synced int64
-	broken error // a sync has failed: nobody knows what is on the disk
+	mu      sync.Mutex // guards what follows
+	docs    map[string]*entry
+	spaces  map[string]bool // namespaces that are watched whole
+	cluster string
+	used    int   // bytes that all documents need
+	rest    int64 // no use in making the file anew before it has so many bytes
+	f       *os.File
+	size    int64
+	synced  int64
+	broken  error // a sync has failed: nobody knows what is on the disk
+	closed  bool
 }
 
 // openFile opens a file or makes one, and reads what is there.
 func openFile(path string, mend bool) (*file, error) {
-	j := &file{path: path, lock: flock.New(path + ".lock"), live: map[string]int{}, has: Kept{Documents: map[string]*offline.Copy{}, Spaces: map[string]bool{}}}
+	j := &file{path: path, lock: flock.New(path + ".lock"), docs: map[string]*entry{}, spaces: map[string]bool{}}
 	if ok, err := j.lock.TryLock(); err != nil {
 		return nil, err
 	} else if !ok {
@@ -78,9 +80,13 @@ func openFile(path string, mend bool) (*file, error) {
 	return j, nil
 }
 
-// kept is what the file has, for the copy to own.
+// kept is what the file has, for the copy to own. Documents may be outlines: see load.
 func (j *file) kept() Kept {
-	return Kept{Documents: maps.Clone(j.has.Documents), Spaces: maps.Clone(j.has.Spaces), Cluster: j.has.Cluster}
+	has := Kept{Documents: make(map[string]*offline.Copy, len(j.docs)), Spaces: maps.Clone(j.spaces), Cluster: j.cluster}
+	for name, e := range j.docs {
+		has.Documents[name] = e.doc
+	}
+	return has
 }
 
 func (j *file) open(mend bool) (err error) {
@@ -100,8 +106,24 @@ func (j *file) open(mend bool) (err error) {
 	default:
 		return message.Errorf(message.InvalidArgument, "%s is not a document copy file and was not modified; choose another file", j.path)
 	}
-	r := bufio.NewReaderSize(j.f, 1<<20)
-	j.size = int64(len(version1))
+	if j.size = int64(len(version1)); j.index() != nil {
+		return j.replayAll(mend)
+	}
+	return j.adopt()
+}
+
+// adopt syncs what was read, which may be in the cache of a system that has not written it yet.
+func (j *file) adopt() error {
+	j.synced = j.size
+	return j.f.Sync()
+}
+
+// replayAll decodes every record from the start, and deals with damage.
+func (j *file) replayAll(mend bool) error {
+	clear(j.docs)
+	clear(j.spaces)
+	j.size, j.used, j.cluster = int64(len(version1)), 0, ""
+	r := bufio.NewReaderSize(io.NewSectionReader(j.f, j.size, 1<<62), 1<<20)
 	for {
 		payload, err := read(r)
 		if err == io.EOF {
@@ -118,8 +140,7 @@ func (j *file) open(mend bool) (err error) {
 		}
 		j.size += headSize + int64(len(payload))
 	}
-	j.synced = j.size
-	return j.f.Sync() // what was read may be in the cache of a system that has not written it yet
+	return j.adopt()
 }
 
 var errDamaged = message.Errorf(message.Corrupt, "corrupt record")
@@ -133,7 +154,7 @@ func read(r io.Reader) ([]byte, error) {
 		return nil, err
 	}
 	size := binary.LittleEndian.Uint32(head[4:])
-	if string(head[:4]) != mark || size < 9 || size > most {
+	if string(head[:4]) != mark || size > most {
 		return nil, errDamaged
 	}
 	payload := make([]byte, size)
@@ -142,57 +163,82 @@ func read(r io.Reader) ([]byte, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	if crc32.Checksum(payload, castagnoli) != binary.LittleEndian.Uint32(head[8:]) {
-		return nil, errDamaged
-	}
-	return payload, nil
+	return payload, verify(head[:], payload)
 }
 
-// replay does what a record says.
-func (j *file) replay(payload []byte) error {
-	s := &j.has
-	n := 9 + int(payload[8])
-	if n > len(payload) {
+// verify checks a record against its head.
+func verify(head, payload []byte) error {
+	if string(head[:4]) != mark || len(payload) < 9 || binary.LittleEndian.Uint32(head[4:]) != uint32(len(payload)) ||
+		binary.LittleEndian.Uint32(head[8:]) != crc32.Checksum(payload, castagnoli) {
 		return errDamaged
 	}
-	name, rest := string(payload[9:n]), payload[n:]
+	return nil
+}
+
+// split returns the name and the rest of a verified record.
+func split(payload []byte) (name, rest []byte, err error) {
+	n := 9 + int(payload[8])
+	if n > len(payload) {
+		return nil, nil, errDamaged
+	}
+	return payload[9:n], payload[n:], nil
+}
+
+// replay does what a record says. If it is a step, its document must not be an outline.
+func (j *file) replay(payload []byte) error {
+	text, rest, err := split(payload)
+	if err != nil {
+		return err
+	}
+	name := string(text)
 	ns, isSpace := strings.CutSuffix(name, "/")
 	switch {
 	case name == "":
-		s.Cluster = string(rest)
+		j.cluster = string(rest)
 	case len(rest) == 0:
-		delete(s.Documents, name)
-		delete(s.Spaces, ns)
-		j.use(name, 0)
+		j.remove(name)
 	case isSpace:
-		s.Spaces[ns] = true
+		j.spaces[ns] = true
 	default:
 		step, err := offline.ParseStep(rest)
 		if err != nil {
 			return err
 		}
-		x := s.Documents[name]
-		if x == nil {
-			x = offline.New(name[strings.Index(name, "/")+1:])
+		if e := j.docs[name]; e != nil {
+			j.record(name, e.doc.Do(step), step, len(payload))
+		} else {
+			j.record(name, newDocument(name).Do(step), step, len(payload))
 		}
-		s.Documents[name] = x.Do(step)
-		j.count(name, step, len(payload))
 	}
 	return nil
 }
 
-// count notes how much of the file is needed: the last step that has all of a document.
-func (j *file) count(name string, s *offline.Step, size int) {
+func newDocument(name string) *offline.Copy { return offline.New(name[strings.Index(name, "/")+1:]) }
+
+// record notes that the file has a step of size bytes, which has made x of a document.
+func (j *file) record(name string, x *offline.Copy, s *offline.Step, size int) {
+	e := j.docs[name]
+	if e == nil {
+		e = &entry{}
+		j.docs[name] = e
+	}
+	skimmable := s.Kind == offline.Kept || s.Kind == offline.Heard && x.Document == s.Document && !e.replays
+	e.doc, e.replays = x, !skimmable || !offline.AtRest(x)
 	if s.Document != nil || s.Whole != nil {
-		j.use(name, size)
+		j.use(e, size)
 	}
 }
 
-func (j *file) use(name string, size int) {
-	j.used += size - j.live[name]
-	if j.live[name] = size; size == 0 {
-		delete(j.live, name)
+// use notes how much of the file a document needs.
+func (j *file) use(e *entry, size int) { j.used, e.needed = j.used+size-e.needed, size }
+
+// remove forgets a document, or NAMESPACE/.
+func (j *file) remove(name string) {
+	if e := j.docs[name]; e != nil {
+		j.use(e, 0)
 	}
+	delete(j.docs, name)
+	delete(j.spaces, strings.TrimSuffix(name, "/"))
 }
 
 // damaged decides what is behind j.size, where a record cannot be read.
@@ -221,8 +267,7 @@ func (j *file) damaged(mend bool) error {
 		if err := j.f.Truncate(j.size); err != nil {
 			return err
 		}
-		j.synced = j.size
-		return j.f.Sync()
+		return j.adopt()
 	}
 	if !mend {
 		return message.Errorf(message.Corrupt, "copy %s is corrupt at byte %d, but %d later records are readable; set Options.Mend to skip the corrupt part and keep a backup of the original file", j.path, j.size, len(good))
@@ -232,8 +277,8 @@ func (j *file) damaged(mend bool) error {
 			return err
 		}
 	}
-	for name, x := range j.has.Documents { // a change may be missing
-		j.has.Documents[name] = x.Do(&offline.Step{Kind: offline.Strange})
+	for _, e := range j.docs { // a change may be missing
+		e.doc = e.doc.Do(&offline.Step{Kind: offline.Strange})
 	}
 	if err := os.Rename(j.path, j.path+".damaged"); err != nil {
 		return err
@@ -292,8 +337,7 @@ func (j *file) keep(name string, x *offline.Copy, s *offline.Step) (end int64, w
 	if end, err = j.append(name, s.Append); err != nil {
 		return 0, false, err
 	}
-	j.has.Documents[name] = x
-	j.count(name, s, int(end-from))
+	j.record(name, x, s, int(end-from))
 	return end, j.wasteful(), nil
 }
 
@@ -302,9 +346,7 @@ func (j *file) Forget(name string) error {
 	defer j.mu.Unlock()
 	_, err := j.append(name, nil)
 	if err == nil {
-		delete(j.has.Documents, name)
-		delete(j.has.Spaces, strings.TrimSuffix(name, "/"))
-		j.use(name, 0)
+		j.remove(name)
 	}
 	return err
 }
@@ -314,7 +356,7 @@ func (j *file) Follow(ns string) error {
 	defer j.mu.Unlock()
 	_, err := j.append(ns+"/", aSpace)
 	if err == nil {
-		j.has.Spaces[ns] = true
+		j.spaces[ns] = true
 	}
 	return err
 }
@@ -322,7 +364,7 @@ func (j *file) Follow(ns string) error {
 func (j *file) Belong(cluster string) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.has.Cluster = cluster
+	j.cluster = cluster
 	_, err := j.append("", j.whose)
 	return err
 }
@@ -382,12 +424,17 @@ func (j *file) rewrite() (err error) {
 		w.Write(b)
 		size += int64(len(b))
 	}
-	for ns := range j.has.Spaces {
+	for ns := range j.spaces {
 		write(ns+"/", aSpace)
 	}
-	for name, x := range j.has.Documents {
-		write(name, (&offline.Step{Kind: offline.Kept, Whole: x}).Append)
-		j.use(name, len(b))
+	for name, e := range j.docs {
+		x, err := j.complete(name, e) // the old file is about to go
+		if err != nil {
+			return err
+		}
+		write(name, offline.Checkpoint(x).Append)
+		j.use(e, len(b))
+		e.replays = !offline.AtRest(x)
 	}
 	write("", j.whose) // last, so that it tells when something before it is damaged
 	if err = w.Flush(); err != nil {
@@ -413,10 +460,13 @@ func (j *file) rewrite() (err error) {
 // aSpace is the rest of a record of a namespace, and whose that of one without a name.
 func aSpace(b []byte) []byte { return append(b, 1) }
 
-func (j *file) whose(b []byte) []byte { return append(b, j.has.Cluster...) }
+func (j *file) whose(b []byte) []byte { return append(b, j.cluster...) }
 
 // Close ends with a record that tells when something before it is damaged.
 func (j *file) Close() error {
+	j.mu.Lock()
+	j.checkpoint()
+	j.mu.Unlock()
 	err := j.sync(1 << 62)
 	j.mu.Lock()
 	end, failed := j.append("", j.whose)
@@ -427,6 +477,7 @@ func (j *file) Close() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	err = errors.Join(err, j.f.Close(), j.lock.Unlock())
+	j.closed = true
 	j.broken = message.Errorf(message.Canceled, "copy %s is closed", j.path)
 	return err
 }

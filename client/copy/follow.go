@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/document"
 	"dmalloc/internal/core/offline"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -94,6 +93,10 @@ func (c *Copy) reach(err error) {
 func (c *Copy) connect() error {
 	ctx, cancel := context.WithCancelCause(c.ctx)
 	defer cancel(nil)
+	if err := c.identify(ctx); err != nil {
+		return err
+	}
+	// The stream gets its number as late as possible, so that it also serves a Sync that follows Open at once.
 	select {
 	case <-c.renew: // this one will do
 	default:
@@ -102,11 +105,11 @@ func (c *Copy) connect() error {
 	c.stream.number++
 	c.stream.end = cancel
 	c.mu.Unlock()
-	revs, err := c.ask(ctx)
+	l, _, err := c.list(ctx)
 	if err != nil {
 		return err
 	}
-	seen := c.begin(revs)
+	seen := c.begin(l)
 	c.all.Go(func() {
 		list := time.NewTicker(listEvery)
 		defer list.Stop()
@@ -159,19 +162,15 @@ func (c *Copy) connect() error {
 
 var errRenewed = errors.New("the stream was replaced by a new one")
 
-// ask finds out which cluster this is, and which versions the documents have in the namespaces that are watched.
-func (c *Copy) ask(ctx context.Context) (revs map[string]uint64, err error) {
-	brief, cancel := context.WithTimeout(ctx, answerMost)
+// identify finds out which cluster this is.
+func (c *Copy) identify(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, answerMost)
 	defer cancel()
-	d, err := c.up.Directory(brief)
+	d, err := c.up.Directory(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if err := c.belong(d.Settings.Cluster); err != nil {
-		return nil, err
-	}
-	revs, _, err = c.list(ctx)
-	return revs, err
+	return c.belong(d.Settings.Cluster)
 }
 
 // belong notes which cluster the copy is of. If it was another one, nothing is known of the documents.
@@ -195,55 +194,24 @@ func (c *Copy) belong(cluster string) error {
 	return c.keeper.Belong(cluster)
 }
 
-// list looks for new documents in the namespaces that are watched, and says whether there are any. revs are the versions of all.
-func (c *Copy) list(ctx context.Context) (revs map[string]uint64, more bool, err error) {
-	revs = map[string]uint64{}
-	c.mu.Lock()
-	var spaces []string
-	for ns := range c.spaces {
-		spaces = append(spaces, ns)
-	}
-	c.mu.Unlock()
-	for _, ns := range spaces {
-		for from, on := "", true; on; on = from != "" {
-			brief, cancel := context.WithTimeout(ctx, answerMost)
-			rows, next, err := c.up.Documents(brief, ns, from, listed)
-			cancel()
-			if message.CodeOf(err) == message.Missing { // it may be made later
-				break
-			} else if err != nil {
-				return nil, more, err
-			}
-			names := make([]string, len(rows))
-			for i, r := range rows {
-				names[i] = ns + "/" + r.ID
-				revs[names[i]] = r.Rev
-			}
-			some, err := c.watch(names)
-			if more = more || some; err != nil {
-				return nil, more, err
-			}
-			from = next
-		}
-	}
-	return revs, more, nil
-}
-
-// begin begins a stream of all documents, and returns what is known of them. Sync does not wait for those that have the version in revs.
-func (c *Copy) begin(revs map[string]uint64) []client.Seen {
+// begin begins a stream of all documents, and returns what is known of them. Sync does not wait for those with which the listing
+// agrees. The others come first, so that the stream reports them first.
+func (c *Copy) begin(l listing) []client.Seen {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	seen := make([]client.Seen, 0, len(c.docs))
-	c.stream.waits, c.stream.round, c.stream.up = make(map[string]bool, len(c.docs)), make(chan struct{}), true
+	c.stream.waits, c.stream.round, c.stream.up = map[string]bool{}, make(chan struct{}), true
 	c.stream.names = make(map[string]bool, len(c.docs))
 	for name, x := range c.docs {
 		s := client.Seen{Name: name}
 		if x.Asked && !x.Stale && x.Rev != 0 {
-			s.Rev, s.Hash = x.Rev, document.Hash(x.Document)
+			s.Rev, s.Hash = x.Rev, offline.Hash(x)
 		}
 		seen = append(seen, s)
 		c.stream.names[name] = true
-		if s.Rev == 0 || s.Rev != revs[name] {
+		if !l.agrees(name, x) {
+			first, last := len(c.stream.waits), len(seen)-1
+			seen[first], seen[last] = seen[last], seen[first]
 			c.stream.waits[name] = true
 		}
 	}
@@ -282,6 +250,9 @@ func (c *Copy) hear(e client.DocumentEvent) error {
 		}
 		return nil
 	}
+	if e.Kind == "current" && c.confirms(e) {
+		return nil
+	}
 	select {
 	case c.hears <- struct{}{}:
 	case <-c.ctx.Done():
@@ -295,6 +266,20 @@ func (c *Copy) hear(e client.DocumentEvent) error {
 		c.all.Go(func() { c.hearAll(e.Name) })
 	}
 	return nil
+}
+
+// confirms takes an event that says no more than that a document at rest is current, and reports whether e is one. A stream begins with
+// such an event for each unchanged document, whose content then stays in the file.
+func (c *Copy) confirms(e client.DocumentEvent) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	x := c.docs[e.Name]
+	if _, busy := c.inbox[e.Name]; busy || x == nil || !x.Asked || x.Rev != e.Rev || !offline.AtRest(x) {
+		return false
+	}
+	delete(c.stream.waits, e.Name)
+	c.rounded()
+	return true
 }
 
 // hearAll hears what was told of a document.

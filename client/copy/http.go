@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/documents"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/document"
 	"dmalloc/message"
@@ -217,12 +218,27 @@ func (w *Web) Documents(ctx context.Context, ns, from string, most int) (rows []
 		Documents []client.DocumentRow
 		Next      string
 	}
-	q := url.Values{"from": {from}, "limit": {strconv.Itoa(most)}}
-	if from == "" {
-		q.Del("from")
-	}
-	err = w.get(ctx, http.MethodGet, "/v1/documents/"+url.PathEscape(ns)+"?"+q.Encode(), nil, nil, &a)
+	err = w.get(ctx, http.MethodGet, pagePath(ns, from, most), nil, nil, &a)
 	return a.Documents, a.Next, err
+}
+
+func pagePath(ns, from string, most int) string {
+	q := url.Values{"limit": {strconv.Itoa(most)}}
+	if from != "" {
+		q.Set("from", from)
+	}
+	return "/v1/documents/" + url.PathEscape(ns) + "?" + q.Encode()
+}
+
+// SameDocuments is Heap.SameDocuments for up to 1000 documents. It compares the ETag of a page, so the result is false unless before
+// is the ID of the next document, or empty if there is none. It is always false if the node is too old to send that ETag.
+func (w *Web) SameDocuments(ctx context.Context, ns, from, before string, rows []client.DocumentRow) (bool, error) {
+	a, err := w.ask(ctx, http.MethodHead, pagePath(ns, from, max(len(rows), 1)), nil, nil)
+	if err != nil {
+		return false, err
+	}
+	tag := strings.TrimPrefix(a.Header.Get("ETag"), "W/") // a proxy that compresses makes it weak
+	return tag == documents.PageETag(rows, before), a.Body.Close()
 }
 
 // WatchDocuments is Heap.WatchDocuments.

@@ -47,9 +47,9 @@ func (c *Copy) step(name string, lasting bool, f func(x *offline.Copy) (*offline
 	turn := c.turn(name)
 	turn.Lock()
 	defer turn.Unlock()
-	x := c.find(name)
+	x, err := c.load(name)
 	if x == nil {
-		return nil
+		return err
 	}
 	s, err := f(x)
 	if s == nil || err != nil {

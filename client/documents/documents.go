@@ -55,14 +55,19 @@ func withDocument(ctx context.Context, st *kv.Store, name string, f func(x *loca
 
 // locate computes the location of a document in its namespace.
 func locate(s *kv.Schema, name, id string) (*location, error) {
+	key, err := storedKey(s, id)
+	if err != nil {
+		return nil, err
+	}
+	return &location{s, id, key, s.CompanyOf(key), name}, nil
+}
+
+func storedKey(s *kv.Schema, id string) ([]byte, error) {
 	key, err := s.KeyCodec.Encode(id)
 	if err != nil {
 		return nil, err
 	}
-	if key, err = s.StoredKey(kv.SpaceKeys, key); err != nil {
-		return nil, err
-	}
-	return &location{s, id, key, s.CompanyOf(key), name}, nil
+	return s.StoredKey(kv.SpaceKeys, key)
 }
 
 // Document reads the document NAMESPACE/ID and its version. It fails with Missing if the document does not exist. If the
@@ -356,11 +361,8 @@ func (dc *DocumentClient) Documents(ctx context.Context, ns, from string, limit 
 		return nil, "", message.Errorf(message.InvalidArgument, "the number of documents to list must be from 1 to %d, not %d", kv.MaxPage, limit)
 	}
 	err = dc.store.WithNamespace(ctx, ns, func(s *kv.Schema) error {
-		begin, err := s.KeyCodec.From(from)
+		begin, err := lowerBound(s, from)
 		if err != nil {
-			return err
-		}
-		if begin, err = s.StoredKey(kv.SpaceKeys, begin); err != nil {
 			return err
 		}
 		all, after, err := dc.store.ListPage(ctx, s, begin, limit)

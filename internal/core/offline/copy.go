@@ -29,6 +29,7 @@ type Copy struct {
 	Floor    uint64            // versions up to this one are removed for sure
 
 	shown *document.Document
+	hash  string // of the document, in an outline
 }
 
 // Sent is a set of changes that is under way.

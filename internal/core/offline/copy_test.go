@@ -1,6 +1,7 @@
 package offline
 
 import (
+	"bytes"
 	"encoding/json"
 	"reflect"
 	"strconv"
@@ -179,6 +180,7 @@ func steps() []*Step {
 		{Kind: Answered, ID: "g", Rev: 1 << 60, Hash: "12", Met: met, Dropped: changes},
 		{Kind: Refused, ID: "g", Code: message.Missing, Text: "gone"},
 		{Kind: Heard, Rev: 9, From: 8, Hash: "1", Edits: []string{"g", "h"}, Changes: changes},
+		{Kind: Heard, Rev: 9, Hash: "1", Edits: []string{"g"}, Document: d},
 		{Kind: Kept, Whole: x},
 		{Kind: Kept, Whole: New("e")},
 	}
@@ -212,9 +214,16 @@ func FuzzStep(f *testing.F) {
 		f.Add(s.Append(nil))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
+		var outline Copy
+		skimmed := Skim(&outline, true, b)
 		s, err := ParseStep(b)
 		if err != nil || len(b) > 4096 {
 			return
+		}
+		if skimmed {
+			if whole, err := Complete(&outline, b); err != nil || !bytes.Equal(whole.Append(nil), New("d").Do(s).Append(nil)) {
+				t.Fatalf("%x is skimmed as %s, %v", b, fingerprint(whole), err)
+			}
 		}
 		again, err := ParseStep(s.Append(nil))
 		if err != nil || again.Kind != s.Kind {

@@ -1,6 +1,7 @@
 package offline
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
@@ -113,12 +114,30 @@ func (d *device) do(s *Step) {
 		panic(fmt.Sprintf("%+v: %v", s, err))
 	}
 	was := document.Hash(d.copy.Shown())
+	before := d.copy
 	d.copy = d.copy.Do(again)
+	checkOutline(before, b, d.copy)
+	checkOutline(before, Checkpoint(d.copy).Append(nil), d.copy)
 	if !d.removals && s.Kind == Answered && len(s.Met) == 0 && len(s.Dropped) == 0 && document.Hash(d.copy.Shown()) != was {
 		panic("an answer has changed what is shown") // OFFLINE3
 	}
 	if s.Kind != Heard && s.Kind != Removed && s.Kind != Answered { // which are kept, but not synced
 		d.kept = d.copy
+	}
+}
+
+// checkOutline checks that skimming a step, where that is possible, has the same result as doing it.
+func checkOutline(before *Copy, step []byte, after *Copy) {
+	var outline Copy
+	if current := Skim(&outline, false, Checkpoint(before).Append(nil)); current != AtRest(before) {
+		panic("a checkpoint must be skimmed if and only if its copy is at rest: " + fingerprint(before))
+	}
+	if !Skim(&outline, AtRest(before), step) {
+		return
+	}
+	whole, err := Complete(&outline, step)
+	if err != nil || !bytes.Equal(whole.Append(nil), after.Append(nil)) || outline.There() != after.There() || outline.Settled() != after.Settled() {
+		panic(fmt.Sprintf("skimming gives %s, %v; want %s", fingerprint(whole), err, fingerprint(after)))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"dmalloc/client"
+	"dmalloc/client/documents"
 	"dmalloc/internal/core/document"
 	"dmalloc/message"
 )
@@ -74,7 +75,7 @@ func documentRoutes() []route {
 			status: http.StatusOK, answer: namespace{}, codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, handle: (*call).makeNamespace},
 		{method: "DELETE", path: "/v1/namespaces/{ns}", name: "dropNamespace", scope: full, keyed: true, catalog: true, about: "delete a namespace and all its documents",
 			status: http.StatusNoContent, codes: documentCodes[:1], patience: maxTimeout, handle: (*call).dropNamespace},
-		{method: "GET", path: "/v1/documents/{ns}", name: "listDocuments", scope: reader, about: "list the documents in a namespace in id order, one page at a time",
+		{method: "GET", path: "/v1/documents/{ns}", name: "listDocuments", scope: reader, about: "list the documents in a namespace in id order, one page at a time. The ETag covers the ids and revs on the page", versioned: true,
 			query:  []param{{"from", "the id or id prefix to start from"}, {"limit", "the maximum number of results, from 1 to 1000 (default 100)"}},
 			status: http.StatusOK, answer: documentPage{}, codes: documentCodes[:1], handle: (*call).listDocuments},
 		{method: "POST", path: "/v1/documents/{ns}", name: "postDocument", scope: editor, provable: true, about: "create a document with a generated id, which is returned in the response body and the Location header", keyed: true, most: mostDocument,
@@ -174,6 +175,9 @@ func (c *call) listDocuments() error {
 	defer cancel()
 	rows, next, err := c.s.cfg.Heap.Documents(ctx, c.vars[0], c.query.Get("from"), int(most))
 	if err != nil {
+		return err
+	}
+	if ok, err := c.readAllowed(resource{kind: "listing", version: never, tags: []string{documents.PageETag(rows, next)}}); !ok {
 		return err
 	}
 	return c.json(http.StatusOK, documentPage{list(rows), next})

@@ -1,0 +1,185 @@
+package copy
+
+import (
+	"bufio"
+	"encoding/binary"
+	"io"
+	"os"
+
+	"dmalloc/internal/core/offline"
+	"dmalloc/message"
+)
+
+// Opening an intact file verifies the checksum of every record, but decodes only the documents that have something to send or to
+// tell. Of the others it keeps an outline (see package offline) and the place of the record that has their content.
+
+const scanBuffer = 256 << 10 // small enough to stay in the processor's cache between reading and verifying
+
+// entry is what the file knows of one document.
+type entry struct {
+	doc     *offline.Copy // an outline until load has been called
+	content extent        // the last record that Skim has applied to the outline
+	needed  int           // bytes of the last record that has the whole document
+	replays bool          // the next Open would have to replay records of this document
+}
+
+// extent is the place of a record, including its head. Its size is 0 if there is no record.
+type extent struct {
+	at   int64
+	size int
+	sum  uint32 // tells the record from another one that a later version of the file has in its place
+}
+
+// index reads an intact file. After any error, the caller has to start again with replayAll, which diagnoses and repairs damage.
+func (j *file) index() error {
+	r := bufio.NewReaderSize(io.NewSectionReader(j.f, j.size, 1<<62), scanBuffer)
+	unskimmed := map[*entry][]extent{}
+	for {
+		payload, sum, err := peek(r)
+		if err == io.EOF {
+			break
+		} else if err != nil {
+			return err
+		}
+		here := extent{j.size, headSize + len(payload), sum}
+		j.size += int64(here.size)
+		name, step, err := split(payload)
+		if err != nil {
+			return err
+		}
+		if len(name) == 0 || len(step) == 0 || name[len(name)-1] == '/' { // not a step
+			if err := j.replay(payload); err != nil {
+				return err
+			}
+			continue
+		}
+		e := j.docs[string(name)]
+		if e == nil {
+			e = &entry{doc: &offline.Copy{}}
+			j.docs[string(name)] = e
+		}
+		if !offline.Skim(e.doc, !e.replays, step) {
+			e.replays, unskimmed[e] = true, append(unskimmed[e], here)
+			continue
+		}
+		if e.replays {
+			delete(unskimmed, e)
+		}
+		e.content, e.replays = here, false
+		j.use(e, len(payload))
+	}
+	if len(unskimmed) == 0 {
+		return nil
+	}
+	for name, e := range j.docs {
+		if err := j.catchUp(name, e, unskimmed[e]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// catchUp replays the records of a document that follow its outline.
+func (j *file) catchUp(name string, e *entry, records []extent) error {
+	if len(records) == 0 {
+		return nil
+	}
+	if e.content.size == 0 {
+		e.doc = newDocument(name)
+	} else if _, err := j.complete(name, e); err != nil {
+		return err
+	}
+	for _, x := range records {
+		payload, err := read(io.NewSectionReader(j.f, x.at, int64(x.size)))
+		if err == nil {
+			err = j.replay(payload)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// peek is read without copying, unless the record exceeds the buffer. The payload is valid until r is used again.
+func peek(r *bufio.Reader) (payload []byte, sum uint32, err error) {
+	if head, err := r.Peek(headSize); err == nil {
+		sum = binary.LittleEndian.Uint32(head[8:])
+		if record, err := r.Peek(headSize + int(min(binary.LittleEndian.Uint32(head[4:]), scanBuffer))); err == nil {
+			_, _ = r.Discard(len(record)) // it is buffered
+			return record[headSize:], sum, verify(record[:headSize], record[headSize:])
+		}
+	}
+	payload, err = read(r)
+	return payload, sum, err
+}
+
+// load returns a whole document, or nil if the file does not have it.
+func (j *file) load(name string) (*offline.Copy, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if e := j.docs[name]; e != nil {
+		return j.complete(name, e)
+	}
+	return nil, nil
+}
+
+// complete reads the content of a document, if its entry has only an outline. j.mu is held.
+func (j *file) complete(name string, e *entry) (*offline.Copy, error) {
+	if e.doc.Document != nil {
+		return e.doc, nil
+	}
+	step, err := j.reread(name, e.content)
+	var whole *offline.Copy
+	if err == nil {
+		whole, err = offline.Complete(e.doc, step)
+	}
+	switch {
+	case err == nil:
+		e.doc = whole
+		return whole, nil
+	case j.closed:
+		return nil, message.Errorf(message.Canceled, "cannot read document %s: copy %s was closed and has changed since; open it again", message.Quote(name), j.path)
+	case message.CodeOf(err) == message.Corrupt:
+		return nil, message.Errorf(message.Corrupt, "cannot read document %s: copy %s is corrupt at byte %d; close it, and open it with Options.Mend", message.Quote(name), j.path, e.content.at)
+	}
+	return nil, err
+}
+
+// reread returns the step in a record of a document. A closed copy can still be read, as long as the file has that record.
+func (j *file) reread(name string, x extent) ([]byte, error) {
+	f := j.f
+	if j.closed {
+		var err error
+		if f, err = os.Open(j.path); err != nil {
+			return nil, err
+		}
+		defer f.Close()
+	}
+	record := make([]byte, x.size)
+	if _, err := f.ReadAt(record, x.at); err == io.EOF {
+		return nil, errDamaged
+	} else if err != nil {
+		return nil, err
+	}
+	if err := verify(record[:headSize], record[headSize:]); err != nil {
+		return nil, err
+	}
+	has, step, err := split(record[headSize:])
+	if err == nil && (string(has) != name || binary.LittleEndian.Uint32(record[8:]) != x.sum) {
+		err = errDamaged
+	}
+	return step, err
+}
+
+// checkpoint appends the state of each document that is at rest but needs a replay, so that the next Open can skip its records.
+// j.mu is held.
+func (j *file) checkpoint() {
+	for name, e := range j.docs {
+		if e.replays && offline.AtRest(e.doc) {
+			if _, err := j.append(name, offline.Checkpoint(e.doc).Append); err != nil {
+				return // the earlier records say the same
+			}
+		}
+	}
+}

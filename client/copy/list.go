@@ -1,0 +1,139 @@
+package copy
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/offline"
+	"dmalloc/message"
+)
+
+// comparer is an Upstream that can confirm a part of a listing without transferring it. *client.Heap and *Web are comparers.
+type comparer interface {
+	SameDocuments(ctx context.Context, ns, from, before string, rows []client.DocumentRow) (bool, error)
+}
+
+// span is the range [from, before) of a namespace's IDs, with the documents that the copy has in it. Empty bounds are open.
+type span struct {
+	from, before string
+	rows         []client.DocumentRow
+	same         bool // the cluster has exactly these
+	err          error
+}
+
+// listing is the state of whole namespaces in the cluster.
+type listing struct {
+	spaces map[string]bool
+	revs   map[string]uint64 // of all their documents, by name
+}
+
+// agrees reports whether the listing shows a document as the copy has it: at the same version, or absent.
+func (l listing) agrees(name string, x *offline.Copy) bool {
+	if !x.Asked || x.Stale {
+		return false
+	}
+	ns, _, _ := strings.Cut(name, "/")
+	return x.Rev == l.revs[name] && (x.Rev != 0 || l.spaces[ns])
+}
+
+// list lists the namespaces that are watched, watches their new documents, and says whether there are any. It transfers only the
+// spans in which the cluster differs from the copy.
+func (c *Copy) list(ctx context.Context) (l listing, more bool, err error) {
+	c.mu.Lock()
+	l = listing{maps.Clone(c.spaces), make(map[string]uint64, len(c.docs))}
+	c.mu.Unlock()
+	for ns := range l.spaces {
+		for _, s := range c.compare(ctx, ns) {
+			if s.err != nil {
+				return listing{}, more, s.err
+			}
+			if s.same {
+				for _, r := range s.rows {
+					l.revs[ns+"/"+r.ID] = r.Rev
+				}
+				continue
+			}
+			some, err := c.listSpan(ctx, ns, &s, l.revs)
+			if more = more || some; err != nil {
+				return listing{}, more, err
+			}
+		}
+	}
+	return l, more, nil
+}
+
+// compare divides a namespace into spans, and finds out which of them are unchanged.
+func (c *Copy) compare(ctx context.Context, ns string) []span {
+	up, ok := c.up.(comparer)
+	if !ok {
+		return []span{{}}
+	}
+	known := c.known(ns)
+	if len(known) == 0 {
+		return []span{{}}
+	}
+	var spans []span
+	for rows := range slices.Chunk(known, listed) {
+		spans = append(spans, span{rows: rows})
+		if i := len(spans) - 1; i > 0 {
+			spans[i-1].before, spans[i].from = rows[0].ID, rows[0].ID
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, answerMost)
+	defer cancel()
+	var all sync.WaitGroup // of Most/listed goroutines
+	for i := range spans {
+		s := &spans[i]
+		all.Go(func() {
+			same, err := up.SameDocuments(ctx, ns, s.from, s.before, s.rows)
+			if s.same = same && err == nil; ctx.Err() != nil { // the listing meets any other error again, and decides what it means
+				s.err = err
+			}
+		})
+	}
+	all.Wait()
+	return spans
+}
+
+// known returns the listing of a namespace as the copy has last heard of it.
+func (c *Copy) known(ns string) []client.DocumentRow {
+	prefix := ns + "/"
+	c.mu.Lock()
+	rows := make([]client.DocumentRow, 0, len(c.docs))
+	for name, x := range c.docs {
+		if id, ok := strings.CutPrefix(name, prefix); ok && x.Asked && !x.Stale && !x.Gone && x.Rev != 0 {
+			rows = append(rows, client.DocumentRow{ID: id, Rev: x.Rev})
+		}
+	}
+	c.mu.Unlock()
+	slices.SortFunc(rows, func(a, b client.DocumentRow) int { return strings.Compare(a.ID, b.ID) })
+	return rows
+}
+
+// listSpan adds the versions of a span's documents to revs, watches those that are new, and says whether there are any.
+func (c *Copy) listSpan(ctx context.Context, ns string, s *span, revs map[string]uint64) (more bool, err error) {
+	for from := s.from; ; {
+		brief, cancel := context.WithTimeout(ctx, answerMost)
+		rows, next, err := c.up.Documents(brief, ns, from, listed)
+		cancel()
+		if message.CodeOf(err) == message.Missing { // it may be made later
+			return more, nil
+		} else if err != nil {
+			return more, err
+		}
+		names := make([]string, len(rows))
+		for i, r := range rows {
+			names[i] = ns + "/" + r.ID
+			revs[names[i]] = r.Rev
+		}
+		some, err := c.watch(names)
+		if more = more || some; err != nil || next == "" || s.before != "" && next >= s.before {
+			return more, err
+		}
+		from = next
+	}
+}
