@@ -65,10 +65,31 @@ func (p *Plan[C]) Run(ctx context.Context, c C, rounds func() [][]int) error {
 			p.Finish(ctx, c, p.Send(ctx, c, All(len(p.Errors))))
 			return
 		}
-		for _, round := range rounds() {
+		all := rounds()
+		for n, round := range all {
 			p.Finish(ctx, c, p.Send(ctx, c, round))
+			if later := all[n+1:]; len(later) > 0 && p.postpone(c, round, later) {
+				return
+			}
 		}
 	})
+}
+
+// postpone fails the later rounds if an element of this round has no final outcome. That element may still be applied, by a delayed
+// message or by a retry, and would then overtake them.
+func (p *Plan[C]) postpone(c C, round []int, later [][]int) bool {
+	at := slices.IndexFunc(round, func(i int) bool { return !idempotency.IsFinal(p.Errors[i]) })
+	if at < 0 {
+		return false
+	}
+	code := message.CodeOf(p.Errors[round[at]])
+	err := message.Errorf(code, "not sent, because an element of the batch that had to go first failed with %s; %s", code, outcomeOfUnsent(c))
+	for _, round := range later {
+		for _, i := range round {
+			p.Errors[i] = err
+		}
+	}
+	return true
 }
 
 // RunWith is Run for a caller whose function send calls Send and Finish itself.
@@ -193,11 +214,14 @@ func (p *Plan[C]) do(ctx context.Context, c C, company message.CompanyID, m *mes
 
 // notSent is the error of an element whose turn came after ctx had ended.
 func notSent(ctx context.Context, c idempotency.Caller) error {
-	outcome := "nothing was changed"
+	return rpc.Expired(ctx, "sending earlier elements of the batch", outcomeOfUnsent(c))
+}
+
+func outcomeOfUnsent(c idempotency.Caller) string {
 	if c.Key() != nil { // an earlier attempt may have got further
-		outcome = "the outcome is unknown"
+		return "the outcome is unknown"
 	}
-	return rpc.Expired(ctx, "sending earlier elements of the batch", outcome)
+	return "nothing was changed"
 }
 
 // take passes on the results in a reply, and appends the elements without one to skipped.
