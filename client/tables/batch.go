@@ -3,6 +3,7 @@ package tables
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -101,7 +102,7 @@ func putBatch(ctx context.Context, st *kv.Store, name string, n int, prepare fun
 			})
 		},
 	}
-	return p.Run(ctx, st, func() [][]int {
+	failed := p.Run(ctx, st, func() [][]int {
 		invalid := false
 		for i := range changes {
 			changes[i], err = prepare(s, i)
@@ -116,6 +117,23 @@ func putBatch(ctx context.Context, st *kv.Store, name string, n int, prepare fun
 		}
 		return batch.ByKey(n, func(i int) string { return string(changes[i].stored) })
 	})
+	if slices.ContainsFunc(p.Errors, func(err error) bool { return !isMissing(err) }) { // some puts may have been applied
+		return failed
+	}
+	return explainDropped(ctx, st, name, failed)
+}
+
+func isMissing(err error) bool { return message.CodeOf(err) == message.Missing }
+
+// explainDropped returns the error of a batch, or that of the whole table if it does not exist. A batch that starts with a cached
+// schema finds out only through its elements, whose errors would look like those of missing keys.
+func explainDropped(ctx context.Context, st *kv.Store, name string, failed error) error {
+	if failed != nil {
+		if err := st.WithTable(ctx, name, func(*kv.Schema) error { return nil }); isMissing(err) {
+			return err
+		}
+	}
+	return failed
 }
 
 // TableGetBatch is TableGet for many keys of one table. The reads need not see the same instant. A key that does not exist fails
@@ -208,5 +226,5 @@ func getBatch(ctx context.Context, st *kv.Store, name string, n int, enough func
 			})
 		},
 	}
-	return p.Run(ctx, st, nil)
+	return explainDropped(ctx, st, name, p.Run(ctx, st, nil))
 }

@@ -381,6 +381,23 @@ func TestTableBatches(t *testing.T) {
 		}
 	})
 
+	t.Run("a dropped table does not look empty", func(t *testing.T) {
+		c.table(t, "dropped", "text", `"int"`)
+		writer, reader := c.Dial(1), c.Dial(2)
+		for _, h := range []*client.Conn{writer, reader} { // both now have the schema
+			_, err := h.TablePutBatch(c.ctx, "dropped", []client.Put{{Key: "a", Value: []byte("1")}})
+			check(t, err)
+		}
+		check(t, c.heap.DropTable(c.ctx, "dropped"))
+		_, putErr := writer.TablePutBatch(c.ctx, "dropped", []client.Put{{Key: "a", Value: []byte("2")}})
+		_, getErr := reader.TableGetBatch(c.ctx, "dropped", []string{"a"})
+		for _, err := range []error{putErr, getErr} {
+			if message.CodeOf(err) != message.Missing || errors.As(err, new(*client.BatchError)) {
+				t.Errorf("got %v", err)
+			}
+		}
+	})
+
 	t.Run("large values and content keys", func(t *testing.T) {
 		c.table(t, "files", "content", `"text"`)
 		puts := make([]client.Put, 12)
