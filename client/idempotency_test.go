@@ -69,6 +69,13 @@ func keyedCases() []keyedCase {
 			list(`POST /v1/memory/$/add {"delta":1}`), "GET /v1/memory/$"},
 		{"transact", list(table("t2")), `POST /v1/transactions {"do":[{"put":{"table":"t2","key":"a","value":1}},{"put":{"table":"t2","key":"b","value":1}},` +
 			`{"put":{"table":"t2","key":"c","value":1}},{"put":{"table":"t2","key":"d","value":1}}]}`, "", 200, list("DELETE /v1/tables/t2", table("t2")), "GET /v1/tables/t2"},
+		{"mallocBatch", nil, `POST /v1/batch/malloc {"mallocs":[{"size":8},{"size":0},{"size":2000000},{"size":8}]}`, "", 200, list(block), blocks},
+		{"freeBatch", list(named("b1"), block), `POST /v1/batch/free {"frees":[{"address":"b2"},{"address":"b1"},{"address":"$"}]}`, "", 200, list(named("b2"), named("b1"), block), blocks},
+		{"writeBatch", list(named("b3")), `POST /v1/batch/write {"writes":[{"address":"b4","value":"a"},{"address":"b3","value":"bb"},{"address":"b3+1","value":"c"}]}`, "", 200,
+			list(named("b4"), "PUT /v1/memory/b3 later"), "GET /v1/memory/b3"},
+		{"writeBatch", nil, `POST /v1/batch/write {"writes":[{"address":"b3","value":"first"}]}`, "", 200, rebind("b3"), "GET /v1/memory/b3"},
+		{"putBatch", list(table("b5")), `POST /v1/batch/put {"table":"b5","puts":[{"key":"a","value":1,"version":0},{"key":"b","value":1},{"key":"b","value":2},{"key":"c","value":"x"}]}`, "", 200,
+			list("DELETE /v1/tables/b5", table("b5")), "GET /v1/tables/b5"},
 		{"acquireLock", nil, `POST /v1/locks/l1 {"ttl":"1h","wait":"1m"}`, "", 200, nil, "GET /v1/locks/l0"},
 		{"acquireLock", list(lock("l2")), lock("l2"), "", 409, list("DELETE /v1/locks/l2?token=$"), "GET /v1/locks/l2"},
 		{"renewLock", list(lock("l3")), `PUT /v1/locks/l3 {"token":"$","ttl":"1h"}`, "", 200, list("DELETE /v1/locks/l3?token=$"), "GET /v1/locks/l3"},

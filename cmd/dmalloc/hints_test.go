@@ -81,7 +81,7 @@ func TestHintsWork(t *testing.T) {
 		"startMonkey": `{"for": "5s"}`, "watchDocuments": `{"documents": ["todo/groceries"]}`,
 		"pollPager": `{}`, "answerPager": `{}`}
 	fill := strings.NewReplacer("{addr}", address, "{name}", "accounts", "{ns}/{id}", "todo/groceries", "{ns}", "todo", "{id}", "0", "{tool}", "diff", "{lock}", "deploy", "{handle}", "1")
-	sent := 0
+	sent, batches := 0, map[string]string{}
 	for _, pattern := range slices.Sorted(maps.Keys(spec.Paths)) {
 		for _, method := range slices.Sorted(maps.Keys(spec.Paths[pattern])) {
 			op := spec.Paths[pattern][method]
@@ -101,7 +101,9 @@ func TestHintsWork(t *testing.T) {
 				}
 				hint = strings.Replace(hint, "100", held.Token, 1)
 			}
-			if want, ok := notSent[op.OperationID]; !ok {
+			if strings.HasPrefix(pattern, "/v1/batch/") { // they need the table, and one frees the block
+				batches[path] = hint
+			} else if want, ok := notSent[op.OperationID]; !ok {
 				a.must(method, path, hint)
 				sent++
 			} else if hint != want {
@@ -122,6 +124,13 @@ func TestHintsWork(t *testing.T) {
 		`{"if":[%s]}`, `{"do":[{"malloc":%s}]}`, `{"do":[{"free":%s}]}`} {
 		hint := strings.ReplaceAll(a.hint("POST", "/v1/transactions", strings.Replace(shape, "%s", "1", 1)), "0x500000001000", address)
 		a.must("POST", "/v1/transactions?timeout=30s", strings.Replace(shape, "%s", hint, 1))
+	}
+	fresh := l.do("m 100").Address // the transactions have freed the first block
+	for _, name := range []string{"malloc", "write", "read", "free", "put", "get"} {
+		path := "/v1/batch/" + name + "?timeout=30s"
+		if got := a.must("POST", path, strings.ReplaceAll(batches[path], address, fresh)); !strings.HasPrefix(got, `{"failed":0,`) {
+			t.Errorf("%s recommends %s, which gives %s", path, batches[path], got)
+		}
 	}
 
 	// The table that the hint made takes values. The JSON null, which would make one that does not, is refused.

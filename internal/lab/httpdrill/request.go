@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -126,6 +127,7 @@ type fields struct {
 	Done    []struct {
 		Address string `json:"address,omitempty"`
 	} `json:"done,omitempty"`
+	Results []element `json:"results,omitempty"`
 }
 
 // outcome is the part of a reply that must be the same in every reply to a keyed request (HTTPDRILL1).
@@ -140,6 +142,9 @@ func (r reply) answered() bool {
 	case http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		return false
 	case http.StatusUnauthorized: // a node that joined by itself may have other tokens
+		return false
+	}
+	if slices.ContainsFunc(r.fields.Results, element.unsettled) {
 		return false
 	}
 	return r.err == nil && r.fields.Error.Code != message.Leased.String() // a lease ends by itself

@@ -14,6 +14,10 @@ const (
 	routeSwap          = "POST /v1/memory/{addr}/cas"
 	routeAdd           = "POST /v1/memory/{addr}/add"
 	routeTransact      = "POST /v1/transactions"
+	routeMallocBatch   = "POST /v1/batch/malloc"
+	routeFreeBatch     = "POST /v1/batch/free"
+	routeWriteBatch    = "POST /v1/batch/write"
+	routePutBatch      = "POST /v1/batch/put"
 	routeSetName       = "PUT /v1/names/{name}"
 	routeDropName      = "DELETE /v1/names/{name}"
 	routeMakeTable     = "PUT /v1/tables/{name}"
@@ -62,6 +66,8 @@ func scenarios() []scenario {
 		{"transfers", transfers, keyedFormat, 0, []string{routeTransact}},
 		{"table", table, keyedFormat, 0, []string{routeMakeTable, routeDropTable, routePutValue, routeRemoveKey, routeRemovePrefix}},
 		{"documents", documents, keyedFormat, 0, []string{routeMakeNamespace, routeDropNamespace, routePostDocument, routePutDocument, routeDropDocument}},
+		{"memory batches", memoryBatches, keyedFormat, 0, []string{routeMallocBatch, routeFreeBatch, routeWriteBatch}},
+		{"table batches", tableBatches, keyedFormat, 0, []string{routePutBatch}},
 		{"name lifetime", nameLifetime, keyedFormat, 0, nil},
 		{"listing", listing, keyedFormat, 0, nil},
 		{"locks", locks, keyedFormat, 0, []string{routeAcquireLock, routeRenewLock, routeReleaseLock}},

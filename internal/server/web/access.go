@@ -12,6 +12,7 @@ var routeAccess = byName(map[message.Access][]string{
 		"listAllocations", "getAllocation", "read", "listNames", "listLeases", "listLocks", "getLock",
 		"readRegister", "storedRegister", "listRegisters", "registerPlace", "registerMembers",
 		"listNamespaces", "listDocuments", "getDocument", "watchDocument", "watchDocuments", "documentTool", "origins",
+		"readBatch", "getBatch",
 		"listTables", "listKeys", "getValue", "exportTable", "receipt", "keys", "listJobs",
 		"listSnapshots", "getSnapshot", "readSnapshot", "saveSnapshot",
 		"listNodes", "clusterStatus", "picture", "watchPicture", "listCompanies", "listLeaders", "graph", "listFaults", "monkey",
@@ -20,6 +21,7 @@ var routeAccess = byName(map[message.Access][]string{
 	message.ReadWrite: {
 		"acquireLock", "renewLock", "releaseLock",
 		"malloc", "free", "write", "compareAndSwap", "fetchAdd", "transact", "setName", "dropName", "lease", "release", "sync",
+		"mallocBatch", "freeBatch", "writeBatch", "putBatch",
 		"writeRegister",
 		"makeNamespace", "dropNamespace", "postDocument", "putDocument", "patchDocument", "dropDocument",
 		"pollPager", "answerPager", "pushDocument", "evictDocument",

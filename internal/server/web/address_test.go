@@ -13,7 +13,8 @@ func takesHeapAddress(rt route) bool {
 	}
 	return strings.Contains(rt.path, "{addr}") ||
 		slices.ContainsFunc(rt.query, func(p param) bool { return strings.Contains(p.about, "address") }) ||
-		slices.ContainsFunc(rt.body, func(f field) bool { return strings.HasPrefix(f.name, "addr") || f.kind == several })
+		slices.ContainsFunc(rt.body, func(f field) bool { return strings.HasPrefix(f.name, "addr") || f.kind == several }) ||
+		slices.ContainsFunc(rt.body, func(f field) bool { return f.kind == batchOf && slices.Contains(f.of(), batchAddress) })
 }
 
 // A name gives the same answer as its address, on every route that takes one.
@@ -27,6 +28,9 @@ func TestNamesStandForAddresses(t *testing.T) {
 		"compareAndSwap":  `/v1/memory/@/cas {"old":0,"new":1}`,
 		"fetchAdd":        `/v1/memory/@/add {"delta":1}`,
 		"transact":        `/v1/transactions {"do":[{"write":{"address":"@","value":"x"}}]}`,
+		"freeBatch":       `/v1/batch/free {"frees":[{"address":"@"}]}`,
+		"writeBatch":      `/v1/batch/write {"writes":[{"address":"@","value":"x"}]}`,
+		"readBatch":       `/v1/batch/read {"reads":[{"address":"@","size":1}]}`,
 		"setName":         `/v1/names/other {"address":"@"}`,
 		"lease":           `/v1/leases {"address":"@","mode":"r"}`,
 		"release":         "/v1/leases/@",
@@ -48,7 +52,7 @@ func TestNamesStandForAddresses(t *testing.T) {
 			ask(s, "POST", "/v1/leases", `{"address":"`+first+`","mode":"r"}`)
 			path, body, _ := strings.Cut(strings.ReplaceAll(requests[rt.name], "@", word), " ")
 			w := ask(s, rt.method, path, body)
-			if ok := w.Code == rt.status; ok == (word == "nobody") {
+			if ok := w.Code == rt.status && !strings.Contains(w.Body.String(), `"error"`); ok == (word == "nobody") {
 				t.Errorf("%s with %s: %d %s", rt.label(), word, w.Code, w.Body)
 			}
 			answers = append(answers, w.Body.String())

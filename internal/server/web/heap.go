@@ -68,6 +68,7 @@ type Heap interface {
 	DropJob(ctx context.Context, name string) error
 	Jobs(ctx context.Context) ([]message.Job, error) // those that were added
 	Memory
+	Batches
 	Snapshots
 	SnapshotFiles
 	Keys

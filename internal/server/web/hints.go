@@ -18,6 +18,8 @@ var requiredSamples = map[string]string{
 	"address": sampleAddress, "node": "0", "mode": `"r"`, "every_ms": "3600000", "keep": "24", "fault": `"slow 0 1 50ms"`, "job": `"sum"`,
 	"addresses": `[1]`, "keys": `"text"`, "type": `"any"`, "table": `"accounts"`, "key": `"alice"`, "value": `{"balance": 100}`,
 	"documents": `["todo/groceries"]`, "token": `"100"`,
+	"mallocs": `[{"size": 100}]`, "frees": `[{"address": ` + sampleAddress + `}]`, "writes": `[{"address": ` + sampleAddress + `, "value": "text"}]`,
+	"reads": `[{"address": ` + sampleAddress + `, "size": 100}]`, "puts": `[{"key": "alice", "value": {"balance": 100}}]`, "gets": `[{"key": "alice"}]`,
 }
 
 // optionalSamples has the optional fields that examples show. The others are left out, because many exclude each other.

@@ -15,11 +15,11 @@ import (
 // A body may be megabytes of one string. What is here finds and decodes the members of an object where they
 // stand, so that a request holds one copy of its body, and refuses what encoding/json would silently replace.
 
-// checkJSON says whether the bytes are one JSON value whose strings are text. The shape is what error shows.
-func checkJSON(b []byte, shape string) error {
+// checkJSON says whether the bytes are one JSON value whose strings are text. An error shows an example with the fields.
+func checkJSON(b []byte, fields []field) error {
 	switch {
 	case !json.Valid(b):
-		return message.Errorf(message.InvalidArgument, "the body is not valid JSON: %s; send %s", flaw(b), shape)
+		return message.Errorf(message.InvalidArgument, "the body is not valid JSON: %s; send %s", flaw(b), sampleBody(fields))
 	case !utf8.Valid(b):
 		return message.Errorf(message.InvalidArgument, "the body is not valid UTF-8; encode text as UTF-8 and binary data as base64")
 	case halfPair(b):
@@ -117,17 +117,22 @@ const spaces = " \t\r\n"
 
 // skip steps over spaces and the characters between values, and says whether a value follows.
 func (v *values) skip() bool {
-	v.left = bytes.TrimLeft(v.left, spaces+",:")
-	return len(v.left) > 0 && v.left[0] != '}' && v.left[0] != ']'
+	for i, c := range v.left {
+		if c > ' ' && c != ',' && c != ':' {
+			v.left = v.left[i:]
+			return c != '}' && c != ']'
+		}
+	}
+	return false
 }
 
 // next takes the value that follows, whole.
 func (v *values) next() []byte {
-	n, depth := 0, 0
-	for {
-		switch v.left[n] {
+	b, n := v.left, 0
+	for depth := 0; n == 0 || depth > 0; {
+		switch b[n] {
 		case '"':
-			n += stringLength(v.left[n:])
+			n += stringLength(b[n:])
 		case '{', '[':
 			depth++
 			n++
@@ -136,31 +141,26 @@ func (v *values) next() []byte {
 			n++
 		default:
 			n++
-			if depth > 0 {
-				break
+			for depth == 0 && n < len(b) && b[n] > ' ' && b[n] != ',' && b[n] != ']' && b[n] != '}' { // a number or a word
+				n++
 			}
-			if end := bytes.IndexAny(v.left[n:], spaces+",]}"); end >= 0 { // a number or a word
-				n += end
-			} else {
-				n = len(v.left)
-			}
-		}
-		if depth == 0 {
-			one := v.left[:n:n]
-			v.left = v.left[n:]
-			return one
 		}
 	}
+	v.left = b[n:]
+	return b[:n:n]
 }
 
 // stringLength is the length of the JSON string at the beginning of b, with its quotes.
 func stringLength(b []byte) int {
 	for n := 1; ; n++ {
-		n += bytes.IndexAny(b[n:], `"\`)
-		if b[n] == '"' {
+		n += bytes.IndexByte(b[n:], '"')
+		backslashes := 0
+		for b[n-1-backslashes] == '\\' {
+			backslashes++
+		}
+		if backslashes%2 == 0 {
 			return n + 1
 		}
-		n++ // what is escaped
 	}
 }
 

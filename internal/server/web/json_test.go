@@ -23,7 +23,7 @@ func FuzzMembers(f *testing.F) {
 		plainErr := json.Unmarshal(b, &plain)
 		got, err := parseMembers(slices.Clone(b), fields)
 		if err != nil {
-			if err := checkJSON(b, ""); err == nil && plainErr == nil && plain != nil && len(plain) == 0 {
+			if err := checkJSON(b, nil); err == nil && plainErr == nil && plain != nil && len(plain) == 0 {
 				t.Errorf("%q is refused", b)
 			}
 			return

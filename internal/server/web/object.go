@@ -30,6 +30,7 @@ const (
 	duration              // a string such as "10s"
 	inner                 // an object of fields of its own
 	several               // an array of such objects
+	batchOf               // the same, as the elements of a batch
 )
 
 // kinds says of each how it is described, what an error calls it, and an example.
@@ -51,6 +52,7 @@ var kinds = [...]struct {
 	duration:  {object{"type": "string"}, `a duration with a unit, such as "10s" or "500ms"`, `"10s"`},
 	inner:     {object{"type": "object"}, "an object", "{}"},
 	several:   {object{"type": "array", "maxItems": mostSteps}, "an array of up to " + strconv.Itoa(mostSteps) + " objects", "[{}]"},
+	batchOf:   {object{"type": "array", "maxItems": maxBatchElements}, "an array of up to " + strconv.Itoa(maxBatchElements) + " objects", "[{}]"},
 }
 
 // Whether a field has to be there.
@@ -73,7 +75,7 @@ type members map[string]json.RawMessage
 // parseMembers reads a JSON object of the given fields. Unlike encoding/json it compares names by letter and
 // refuses what stands there twice. The members are parts of b.
 func parseMembers(b []byte, fields []field) (members, error) {
-	if err := checkJSON(b, sampleBody(fields)); err != nil {
+	if err := checkJSON(b, fields); err != nil {
 		return nil, err
 	}
 	b = bytes.TrimLeft(b, spaces)
@@ -81,23 +83,40 @@ func parseMembers(b []byte, fields []field) (members, error) {
 		return nil, message.Errorf(message.InvalidArgument, "the body is not a JSON object; send %s", sampleBody(fields))
 	}
 	got := make(members, len(fields))
-	for v := (values{b[1:]}); v.skip(); {
-		name := string(unquote(v.next()))
-		if !slices.ContainsFunc(fields, func(f field) bool { return f.name == name }) {
-			return nil, message.Errorf(message.InvalidArgument, "unknown field %s: %s; send %s", message.Quote(name), knownFields(fields), sampleBody(fields))
-		}
-		if got[name] != nil {
-			return nil, message.Errorf(message.InvalidArgument, "duplicate field %s; send %s", message.Quote(name), sampleBody(fields))
-		}
-		v.skip()
-		got[name] = v.next()
-	}
-	for _, f := range fields {
-		if f.must && got[f.name] == nil {
-			return nil, message.Errorf(message.InvalidArgument, "%q is missing; send %s", f.name, sampleBody(fields))
-		}
+	if err := (&values{b}).object(fields, got); err != nil {
+		return nil, err
 	}
 	return got, nil
+}
+
+// object takes the value that follows, which must be an object of the given fields, and adds its members to the empty map got.
+func (v *values) object(fields []field, got members) error {
+	if v.left[0] != '{' {
+		return message.Errorf(message.InvalidArgument, "%s is not a JSON object; send %s", shown(v.next()), sampleBody(fields))
+	}
+	var seen uint64 // by index in fields
+	for v.left = v.left[1:]; v.skip(); {
+		name, i := unquote(v.next()), 0
+		for i < len(fields) && fields[i].name != string(name) {
+			i++
+		}
+		if i == len(fields) {
+			return message.Errorf(message.InvalidArgument, "unknown field %s: %s; send %s", message.Quote(string(name)), knownFields(fields), sampleBody(fields))
+		}
+		if seen&(1<<i) != 0 {
+			return message.Errorf(message.InvalidArgument, "duplicate field %s; send %s", message.Quote(string(name)), sampleBody(fields))
+		}
+		seen |= 1 << i
+		v.skip()
+		got[fields[i].name] = v.next()
+	}
+	v.left = v.left[1:]
+	for i := range fields {
+		if fields[i].must && seen&(1<<i) == 0 {
+			return message.Errorf(message.InvalidArgument, "%q is missing; send %s", fields[i].name, sampleBody(fields))
+		}
+	}
+	return nil
 }
 
 // parseObject reads a JSON object of which each field is a number.
@@ -237,7 +256,7 @@ func (f *field) addresses(got members, named func(string) (message.Addr, error))
 	return out, nil
 }
 
-// of are the fields of an inner, or of each of several.
+// of are the fields of an inner, or of each element of several or batchOf.
 func (f *field) of() []field { return parts[f.name] }
 
 // objects is the value of several: the members of each.
@@ -261,10 +280,8 @@ func (f *field) objects(got members) ([]members, error) {
 
 // object reads the members of an inner, or of one of several.
 func (f *field) object(v []byte) (members, error) {
-	if v[0] != '{' {
-		return nil, message.Errorf(message.InvalidArgument, "%s is not a JSON object; send %s", shown(v), sampleBody(f.of()))
-	}
-	return parseMembers(v, f.of())
+	got := members{}
+	return got, (&values{v}).object(f.of(), got)
 }
 
 // wrong says what a field must be and what stands there.

@@ -26,6 +26,20 @@ var typeNames = map[string]string{
 	"web.transacted":     "TransactionResult",
 	"client.TxResult":    "TransactionChangeResult",
 
+	// Batches.
+	"web.batchResponse[dmalloc/internal/server/web.mallocElement]": "MallocBatchResult",
+	"web.batchResponse[dmalloc/internal/server/web.elementResult]": "BatchResult",
+	"web.batchResponse[dmalloc/internal/server/web.readElement]":   "ReadBatchResult",
+	"web.batchResponse[dmalloc/internal/server/web.putElement]":    "PutBatchResult",
+	"web.batchResponse[dmalloc/internal/server/web.getElement]":    "GetBatchResult",
+
+	"web.elementError":  "BatchElementError",
+	"web.elementResult": "BatchElementResult",
+	"web.mallocElement": "MallocElementResult",
+	"web.readElement":   "ReadElementResult",
+	"web.putElement":    "PutElementResult",
+	"web.getElement":    "GetElementResult",
+
 	// Snapshots.
 	"snapshots.Status":   "Snapshot",
 	"web.snapshotList":   "SnapshotList",
@@ -169,6 +183,13 @@ var partNames = map[string]string{
 	"free":   "TransactionFree",
 	"put":    "TransactionPut",
 	"remove": "TransactionRemove",
+
+	"mallocs": "MallocElement",
+	"frees":   "FreeElement",
+	"writes":  "WriteElement",
+	"reads":   "ReadElement",
+	"puts":    "PutElement",
+	"gets":    "GetElement",
 }
 
 // rawRequests and rawResponses name the schemas of JSON bodies that a route handles as bytes.
@@ -184,6 +205,8 @@ var propertySchemas = map[string]object{
 	"RunJobRequest.args":     schemaRef("JSONValue"),
 	"TableRow.value":         schemaRef("JSONValue"),
 	"TransactionPut.value":   schemaRef("JSONValue"),
+	"PutElement.value":       schemaRef("JSONValue"),
+	"GetElementResult.value": schemaRef("JSONValue"),
 
 	"CreateTableRequest.type": schemaRef("TableValueType"),
 	"Table.types":             arraySchema(schemaRef("TableValueType")),

@@ -69,15 +69,15 @@ func (s *schemaSet) ofFields(name string, fields []field) object {
 }
 
 func (s *schemaSet) ofField(f field) object {
-	if f.kind != inner && f.kind != several {
+	if f.kind != inner && f.kind != several && f.kind != batchOf {
 		return kinds[f.kind].schema
 	}
 	if partNames[f.name] == "" {
 		s.problem(`the object in the request field %q has no schema name; add %[1]q: "PublicName" to partNames in openapi_names.go`, f.name)
 	}
 	part := s.ofFields(partNames[f.name], f.of())
-	if f.kind == several {
-		return withKeyword(kinds[several].schema, "items", part)
+	if f.kind != inner {
+		return withKeyword(kinds[f.kind].schema, "items", part)
 	}
 	return part
 }

@@ -39,7 +39,7 @@ func (c *call) prove() error {
 	case !strings.EqualFold(v, "yes"):
 		return message.Errorf(message.InvalidArgument, "invalid header %s; nothing was changed; send %s: yes, or omit the header", header(receiptHeader, v), receiptHeader)
 	case !c.route.proves():
-		return message.Errorf(message.InvalidArgument, "%s %s does not issue receipts, which exist only for changes to the heap; nothing was changed; omit the %s header", c.route.method, c.route.path, receiptHeader)
+		return message.Errorf(message.InvalidArgument, "%s %s does not issue receipts, which exist only for single changes to the heap and for transactions; nothing was changed; omit the %s header", c.route.method, c.route.path, receiptHeader)
 	case c.r.ContentLength > mostProven:
 		return message.Errorf(message.InvalidArgument, "a request with receipts is limited to %s, but the body is %s; nothing was changed; send it in parts with Content-Range", message.SizeText(mostProven), message.SizeText(uint64(c.r.ContentLength)))
 	}

@@ -46,7 +46,7 @@ type param struct{ name, about string }
 // its own file. It is a function, because the index walks the table that holds it.
 func routes() []route {
 	all := slices.Concat(
-		allocationRoutes(), memoryRoutes(), transactionRoutes(), nameRoutes(), snapshotRoutes(), leaseRoutes(),
+		allocationRoutes(), memoryRoutes(), transactionRoutes(), batchRoutes(), nameRoutes(), snapshotRoutes(), leaseRoutes(),
 		registerRoutes(), documentRoutes(), documentWatchRoutes(), documentToolRoutes(), pagerRoutes(),
 		tableRoutes(), transferRoutes(), lockRoutes(), receiptRoutes(), jobRoutes(),
 		statusRoutes(), memberRoutes(), controlRoutes(), faultRoutes(), monkeyRoutes(),

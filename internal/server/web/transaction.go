@@ -22,7 +22,7 @@ var (
 	version = field{"version", revision, may, "the expected version of the key, or 0 if the key must not exist"}
 )
 
-// parts are the fields of the objects in a transaction, by the name of the field that holds them.
+// parts are the fields of the objects in a transaction or a batch, by the name of the field that holds them.
 var parts = map[string][]field{
 	"if": {{"address", spot, may, "the location of the bytes to compare: a heap address or an allocation name; append +N for an offset of N bytes"}, bytesOf[0], bytesOf[1], number,
 		{"table", text, may, "the table of the key to check; use this with key and version instead of address"}, {"key", text, may, "the key in text form"}, version, lockCondition[0], lockCondition[1]},
@@ -40,6 +40,13 @@ var parts = map[string][]field{
 	"free":   {place},
 	"put":    {entry[0], entry[1], {"value", anything, must, "the new value"}, {"ttl", text, may, ttlAbout}},
 	"remove": entry,
+
+	"mallocs": {batchSize},
+	"frees":   {batchAddress},
+	"writes":  {batchAddress, bytesOf[0], bytesOf[1]},
+	"reads":   {batchAddress, batchSize},
+	"puts":    {batchKey, batchValue, batchTTL, version},
+	"gets":    {entry[1]},
 }
 
 // transacted is the answer to a transaction.
@@ -120,7 +127,7 @@ func (l *txList) check(got members) (err error) {
 			n, err = number.bits(got)
 			x.Data = binary.LittleEndian.AppendUint64(nil, n)
 		} else {
-			x.Data, err = l.bytes(got)
+			x.Data, err = bytesIn(got)
 		}
 	}
 	l.If = append(l.If, x)
@@ -155,7 +162,7 @@ func (l *txList) read(f *field, got members) (x client.TxChange, err error) {
 	switch f.name {
 	case "write":
 		x.Kind = client.TxWrite
-		x.Data, err = l.bytes(got)
+		x.Data, err = bytesIn(got)
 	case "add":
 		x.Kind = client.TxAdd
 		x.Delta, err = f.of()[1].bits(got)
@@ -203,7 +210,8 @@ func (l *txList) entry(got members) (table, key string, err error) {
 	return string(t), string(k), err
 }
 
-func (l *txList) bytes(got members) ([]byte, error) {
+// bytesIn returns the bytes in "value" or "data".
+func bytesIn(got members) ([]byte, error) {
 	switch {
 	case (got["value"] == nil) == (got["data"] == nil):
 		return nil, message.Errorf(message.InvalidArgument, `exactly one of "value" (a string) and "data" (base64) is required`)
@@ -219,18 +227,31 @@ func (l *txList) address(got members, change bool) (a message.Addr, of int, err 
 	if err != nil {
 		return 0, 0, err
 	}
-	base, offset, plus := strings.Cut(word, "+")
-	var n uint64
-	if plus {
-		if n, err = message.ParseSize(offset); err != nil {
-			return 0, 0, err
-		}
+	base, offset, err := cutOffset(word)
+	if err != nil {
+		return 0, 0, err
 	}
 	if of = l.labels[base]; of != 0 && change {
-		return message.Addr(n), of, nil
+		return message.Addr(offset), of, nil
 	}
-	if a, err = l.c.named(base); err == nil && uint64(a)+n < n {
-		err = message.Errorf(message.InvalidArgument, "%s is beyond the end of the address space", message.Quote(word))
+	if a, err = l.c.named(base); err == nil {
+		a, err = addOffset(a, offset)
 	}
-	return a + message.Addr(n), 0, err
+	return a, 0, err
+}
+
+// cutOffset splits BASE+N. The offset is optional.
+func cutOffset(word string) (base string, offset uint64, err error) {
+	base, n, plus := strings.Cut(word, "+")
+	if plus {
+		offset, err = message.ParseSize(n)
+	}
+	return base, offset, err
+}
+
+func addOffset(a message.Addr, offset uint64) (message.Addr, error) {
+	if uint64(a)+offset < offset {
+		return 0, message.Errorf(message.InvalidArgument, "%s+%d is beyond the end of the address space", a, offset)
+	}
+	return a + message.Addr(offset), nil
 }

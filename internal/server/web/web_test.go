@@ -137,7 +137,7 @@ func TestGoodRequests(t *testing.T) {
 		{"openapi", "GET", "/openapi.json", "", 200, `…"openapi": "3.1.0"…`},
 	}
 	s, _ := newServer(t, nil)
-	rows = slices.Concat(rows, goodRegisterRequests, goodFaultRequests, goodLeaseRequests, goodLockRequests, goodPagerRequests, goodRecoverRequests, goodNameRequests, goodTransactionRequests, goodMasterRequests, goodSnapshotRequests, goodSnapshotFileRequests, goodTableRequests, goodReceiptRequests, goodClientRequests, goodToolRequests, goodDocumentRequests)
+	rows = slices.Concat(rows, goodRegisterRequests, goodFaultRequests, goodLeaseRequests, goodLockRequests, goodPagerRequests, goodRecoverRequests, goodNameRequests, goodTransactionRequests, goodBatchRequests, goodMasterRequests, goodSnapshotRequests, goodSnapshotFileRequests, goodTableRequests, goodReceiptRequests, goodClientRequests, goodToolRequests, goodDocumentRequests)
 	seen := map[string]bool{}
 	for _, row := range rows {
 		seen[row.name] = true
