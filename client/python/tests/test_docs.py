@@ -18,6 +18,10 @@ def test_manual(cluster, mapping_python):
     check_examples(ROOT / "docs/python.md", cluster, mapping_python(0))
 
 
+def test_batches_page(cluster):
+    check_examples(ROOT / "docs/batches.md", cluster, [sys.executable])
+
+
 def test_readme(cluster):
     check_examples(PACKAGE / "README.md", cluster, [sys.executable])
 

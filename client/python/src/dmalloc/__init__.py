@@ -8,6 +8,7 @@ from .errors import (
     AlreadyDead,
     AlreadyFree,
     ArrayReplaced,
+    BatchError,
     Broken,
     Busy,
     Canceled,
@@ -55,7 +56,7 @@ from .heap import Heap, connect
 from .locks import Lock, LockInfo
 from .namespaces import DocumentEvent, DocumentInfo, DocumentWatch, Namespace, NamespaceInfo
 from .pagers import NoDocument, Pager, PagerCall
-from .tables import Row, Table, TableEvent, TableWatch
+from .tables import Put, Row, Table, TableEvent, TableWatch
 from .transactions import Transaction, TxBlock, TxTable
 from .watches import Watch
 
@@ -67,6 +68,7 @@ __all__ = [
     "AlreadyDead",
     "AlreadyFree",
     "ArrayReplaced",
+    "BatchError",
     "Block",
     "Broken",
     "Busy",
@@ -113,6 +115,7 @@ __all__ = [
     "Pager",
     "PagerCall",
     "PagerUnavailable",
+    "Put",
     "Rejected",
     "Retry",
     "Row",

@@ -24,8 +24,8 @@ _T = TypeVar("_T")
 
 _MAX_ATTEMPT = 30.0  # the largest ?timeout= that all routes accept
 _RETRY_WINDOW = 600.0  # the cluster remembers an idempotency key for 15 minutes
-_TRANSIENT = {"unavailable", "timeout", "busy", "leased", "not_leader", "stale", "retry", "elsewhere", "canceled"}
-_MAYBE_APPLIED = {"unavailable", "timeout", "retry", "canceled", "internal"}
+TRANSIENT = {"unavailable", "timeout", "busy", "leased", "not_leader", "stale", "retry", "elsewhere", "canceled"}
+MAYBE_APPLIED = {"unavailable", "timeout", "retry", "canceled", "internal"}
 # These are not the stored result of an idempotency key, so they say nothing about earlier attempts.
 _INCONCLUSIVE = {
     "internal", "too_old", "unauthorized", "forbidden", "not_found", "unknown", "closed", "pager_unavailable"
@@ -126,6 +126,7 @@ class Transport:
         stream: bool = False,
         into: memoryview | None = None,
         cancel: threading.Event | None = None,
+        check: Callable[[Response], None] | None = None,
     ) -> Response:
         """Try the nodes in turn until one gives a final response or the deadline passes.
 
@@ -136,6 +137,7 @@ class Transport:
         stream: returns after the headers, with the open connection.
         into:   receives the body of a successful response.
         cancel: ends the retries with Closed. Only closing the pool interrupts an attempt.
+        check:  inspects a successful response. An error that it raises counts as the node's answer to the attempt.
         """
         what = f"{method} {path}"
         self.refuse_in_transaction(what)
@@ -162,14 +164,17 @@ class Transport:
                     raise errors.Closed(f"{what} was canceled")
                 connection = self.pool.take(node, limit, fresh=repeat is Repeat.NEVER)
                 connection.silence, connection.deadline = silence + wait, max(deadline, started + limit + wait)
-                return self._exchange(connection, method, target, fields, body, stream, into)
+                response = self._exchange(connection, method, target, fields, body, stream, into)
+                if check is not None:
+                    check(response)
+                return response
             except OSError as cause:
                 error = _network_error(cause)
             except errors.Error as refusal:
                 error = refusal
-            if connection is not None and repeat is not Repeat.SAFE and error.code in _MAYBE_APPLIED:
+            if connection is not None and repeat is not Repeat.SAFE and error.code in MAYBE_APPLIED:
                 in_doubt, deadline = True, min(deadline, started + _RETRY_WINDOW)
-            if error.code not in _TRANSIENT and not isinstance(error, errors.TLSError):
+            if error.code not in TRANSIENT and not isinstance(error, errors.TLSError):
                 if in_doubt and error.code in _INCONCLUSIVE:
                     raise _unknown(what, str(error)) from error
                 raise error

@@ -281,6 +281,19 @@ class OutcomeUnknown(Error):
     code = "outcome_unknown"
 
 
+class BatchError(Error):
+    """Some elements of a batch have failed. All others have succeeded, so do not repeat the whole batch.
+
+    `errors` has the exception of each failed element, by its index. `results` has what the method would have returned,
+    with None for the failed elements.
+    """
+
+    code = "batch_failed"
+
+    errors: dict[int, Error]
+    results: list[Any]
+
+
 class TLSError(Error):
     """The certificates cannot be loaded, or one side of the connection has rejected the other's."""
 

@@ -9,7 +9,7 @@ import ssl
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
-from . import _config, _wire, blocks, locks, tables, transactions
+from . import _config, _wire, batches, blocks, locks, tables, transactions
 from ._array_store import ArrayStore
 from ._pool import Pool
 from ._transport import Repeat, Transport, until_no_conflict
@@ -137,6 +137,24 @@ class Heap:
     def remove_name(self, name: str) -> None:
         """Remove a name without freeing its block."""
         self._transport.request("DELETE", _wire.path("/v1/names", name))
+
+    # Batches. They take any number of elements, are not atomic, and raise BatchError if some elements fail.
+
+    def malloc_batch(self, sizes: Iterable[int]) -> list[Block]:
+        """Allocate a zero-filled block of each size. After a BatchError, its `results` have the blocks that exist."""
+        return batches.allocate(self._transport, sizes)
+
+    def free_batch(self, blocks: Iterable[Block]) -> None:
+        """Free many blocks. Raise BatchError if some cannot be freed."""
+        batches.free(self._transport, blocks)
+
+    def write_batch(self, writes: Iterable[tuple[Block, int, _wire.Buffer]]) -> None:
+        """Perform each (block, offset, data); overlapping writes keep their order. Raise BatchError if some fail."""
+        batches.write(self._transport, writes)
+
+    def read_batch(self, reads: Iterable[tuple[Block, int, int]]) -> list[bytes]:
+        """Return the bytes of each (block, offset, size), not from one instant. Raise BatchError if some fail."""
+        return batches.read(self._transport, reads)
 
     # Registers
 

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-from collections.abc import ItemsView, Iterator, MutableMapping, ValuesView
+from collections.abc import ItemsView, Iterable, Iterator, Mapping, MutableMapping, ValuesView
 from typing import Any, NamedTuple
 
 from . import _wire
+from ._batch import MAX_DATA, Batch, Element
 from ._schema import Schema
 from ._transport import Response, Transport, until_no_conflict
-from .errors import Missing, MissingKey
+from .errors import Error, InvalidArgument, Missing, MissingKey
 from .watches import Watch
 
 _REQUIRED: Any = object()
+_MAX_TTL = 10 * 365 * 24 * 3600
 
 
 class Row(NamedTuple):
@@ -21,6 +23,15 @@ class Row(NamedTuple):
     value: Any
     version: int
     ttl: float | None  # the seconds until the key expires
+
+
+class Put(NamedTuple):
+    """An element of `Table.put_batch`, with the arguments of `Table.put`."""
+
+    key: Any
+    value: Any
+    ttl: _wire.Duration | None = None
+    if_version: int | None = None
 
 
 @dataclasses.dataclass(frozen=True)
@@ -102,6 +113,53 @@ class Table(MutableMapping[Any, Any]):
         query = {"ttl": None if ttl is None else _wire.duration(ttl, "ttl")}
         response = self._send("PUT", key, self._schema.to_body(value), query=query, headers=_condition(if_version))
         return int(response.json()["version"])
+
+    def put_batch(self, items: Mapping[Any, Any] | Iterable[tuple[Any, Any] | Put]) -> list[int]:
+        """Set many keys, not atomically, and return their new versions. Raise BatchError if some puts fail.
+
+        The items are a mapping, or (key, value) pairs and Put objects. Puts of the same key keep their order.
+        """
+
+        def encode(item: tuple[Any, ...]) -> Element:
+            if not isinstance(item, (tuple, list)):
+                raise TypeError(f"expected a (key, value) pair or a Put, not {type(item).__name__}")
+            key, value, ttl, if_version = Put(*item)
+            fields: dict[str, Any] = {"key": self._schema.encode_key(key), "value": self._schema.to_json(value)}
+            if ttl is not None:
+                if not 0 < _wire.seconds(ttl, "ttl") <= _MAX_TTL:  # the node would refuse the whole request
+                    raise InvalidArgument(f"invalid ttl {ttl!r}: expected more than 0 seconds, and at most 10 years")
+                fields["ttl"] = _wire.duration(ttl, "ttl")
+            if if_version is not None:
+                fields["version"] = _wire.uint64(if_version, "version")
+            json = _wire.dumps(fields)
+            return Element(
+                json if len(json) <= MAX_DATA else b"", lambda: self.put(key, value, ttl=ttl, if_version=if_version)
+            )
+
+        batch = Batch(self._transport, "put", lambda index, result: int(result["version"]), table=self.name)
+        return batch.run(items.items() if isinstance(items, Mapping) else items, encode)
+
+    def get_batch(self, keys: Iterable[Any]) -> list[Row]:
+        """Return the row of each key, not from one instant. If keys are missing, BatchError has the other rows."""
+        if isinstance(keys, (str, bytes)):
+            raise TypeError(f"expected a list of keys, not the single key {keys!r}; call row(key), or pass [key]")
+        asked = list(keys)
+
+        def encode(key: Any) -> Element:
+            return Element(b'{"key":%b}' % _wire.dumps(self._schema.encode_key(key)), lambda: self.row(key))
+
+        def decode(index: int, result: Any) -> Row:
+            value = self._schema.from_json(result["value"])
+            return Row(asked[index], value, int(result["version"]), _ttl(result.get("ms_left")))
+
+        def recover(index: int, error: Error) -> Row:
+            if isinstance(error, InvalidArgument):  # a file that is stored in chunks needs a request of its own
+                return self.row(asked[index])
+            if isinstance(error, Missing) and error.message.startswith(f"table {self.name} has no key"):
+                raise missing_key(self.name, asked[index])
+            raise error
+
+        return Batch(self._transport, "get", decode, recover, self.name).run(asked, encode)
 
     def add(self, value: Any) -> str:
         """Store a value in a table with `content` keys, and return its key."""

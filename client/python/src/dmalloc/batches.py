@@ -1,0 +1,71 @@
+"""Batches of memory operations. `Heap` has the methods."""
+
+from __future__ import annotations
+
+import base64
+import operator
+from collections.abc import Iterable
+from typing import Any
+
+from . import _wire, blocks
+from ._batch import MAX_DATA, Batch, Element
+from ._transport import Transport
+from .blocks import Block
+from .errors import AlreadyFree
+
+
+def allocate(transport: Transport, sizes: Iterable[int]) -> list[Block]:
+    asked = list(map(operator.index, sizes))
+
+    def encode(size: int) -> Element:
+        json = b'{"size":%d}' % _wire.uint64(size, "size")
+        return Element(json if size <= MAX_DATA else b"", lambda: blocks.allocate(transport, size))
+
+    def decode(index: int, result: Any) -> Block:
+        return Block(transport, int(result["address"], 16), asked[index])
+
+    return Batch(transport, "malloc", decode).run(asked, encode)
+
+
+def free(transport: Transport, items: Iterable[Block]) -> None:
+    asked, seen = list(map(_block, items)), set()
+
+    def encode(block: Block) -> Element:
+        # By the time of a second free, the address could belong to another allocation.
+        if block._freed or block.address in seen:
+            raise AlreadyFree(f"the block at {block.address:#x} has already been freed")
+        seen.add(block.address)
+        return Element(b'{"address":"%#x"}' % block.address, block.free)
+
+    def decode(index: int, result: Any) -> None:
+        asked[index]._freed = True
+
+    Batch(transport, "free", decode).run(asked, encode)
+
+
+def write(transport: Transport, writes: Iterable[tuple[Block, int, _wire.Buffer]]) -> None:
+    def encode(item: tuple[Block, int, _wire.Buffer]) -> Element:
+        block, offset, data = item
+        view, json = _wire.byte_view(data), b""
+        address = _block(block).address + block._check(offset, len(view))
+        if 0 < len(view) <= MAX_DATA:
+            json = b'{"address":"%#x","data":"%b"}' % (address, base64.b64encode(view))
+        return Element(json, lambda: block.write(view, offset))
+
+    Batch(transport, "write").run(writes, encode)
+
+
+def read(transport: Transport, reads: Iterable[tuple[Block, int, int]]) -> list[bytes]:
+    def encode(item: tuple[Block, int, int]) -> Element:
+        block, offset, size = item
+        address = _block(block).address + block._check(offset, operator.index(size))
+        json = b'{"address":"%#x","size":%d}' % (address, size) if 0 < size <= MAX_DATA else b""
+        return Element(json, lambda: block.read(offset, size), size)
+
+    return Batch(transport, "read", lambda index, result: base64.b64decode(result["data"])).run(reads, encode)
+
+
+def _block(block: Block) -> Block:
+    if not isinstance(block, Block):
+        raise TypeError(f"expected a Block, not {type(block).__name__}; heap.block(...) finds one by name or address")
+    return block
