@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	tty "dmalloc/internal/core/terminal"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -139,8 +140,25 @@ func (d *redrawn) round(ctx context.Context, line string) {
 	if !d.begun {
 		text = strings.Repeat("\n", height) + text // what stood there stays, further up
 	}
-	text += frame(title, changes(d.before, now, d.begun), width, height)
+	text += frame(title, tty.MarkChanges(d.before, now, d.begun), width, height)
 	d.before, d.begun = now, true
 	_, _ = d.sh.con.Write([]byte(text))
 	d.sh.con.flush()
+}
+
+// frame is a title and as many lines as there is room for below it, from the top of a terminal.
+func frame(title string, lines []string, width, height int) string {
+	width = max(width, 1)
+	var b strings.Builder
+	b.WriteString(tty.Clip(title, width) + "\x1b[K\n")
+	room := height - 3 // title, what is left out, and the cursor
+	for i, line := range lines {
+		room -= max(1, (tty.Width(line)+width-1)/width)
+		if room < 0 {
+			fmt.Fprintf(&b, "… %s more\x1b[K\n", count(len(lines)-i, "line"))
+			break
+		}
+		b.WriteString(line + reset + "\x1b[K\n")
+	}
+	return b.String() + "\x1b[J"
 }

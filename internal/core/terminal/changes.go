@@ -1,11 +1,6 @@
-package repl
+package terminal
 
-import (
-	"fmt"
-	"strings"
-
-	tty "dmalloc/internal/core/terminal"
-)
+import "strings"
 
 // Marks around what has changed. They change no colour.
 const (
@@ -13,9 +8,9 @@ const (
 	unchanged = "\x1b[27m"
 )
 
-// changes marks the words of an answer that differ from those of the answer before. Lines belong together if they begin
+// MarkChanges marks the words of an answer that differ from those of the answer before. Lines belong together if they begin
 // with the same word, as the rows of a table do; other lines, if they have the same place.
-func changes(before, now string, marked bool) []string {
+func MarkChanges(before, now string, marked bool) []string {
 	lines := strings.Split(strings.TrimSuffix(now, "\n"), "\n")
 	if !marked {
 		return lines
@@ -63,21 +58,4 @@ func markWords(was []string, line string) string {
 		b.WriteString(word)
 	}
 	return b.String()
-}
-
-// frame is a title and as many lines as there is room for below it, from the top of a terminal.
-func frame(title string, lines []string, width, height int) string {
-	width = max(width, 1)
-	var b strings.Builder
-	b.WriteString(tty.Clip(title, width) + "\x1b[K\n")
-	room := height - 3 // title, what is left out, and the cursor
-	for i, line := range lines {
-		room -= max(1, (tty.Width(line)+width-1)/width)
-		if room < 0 {
-			fmt.Fprintf(&b, "… %s more\x1b[K\n", count(len(lines)-i, "line"))
-			break
-		}
-		b.WriteString(line + reset + "\x1b[K\n")
-	}
-	return b.String() + "\x1b[J"
 }
