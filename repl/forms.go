@@ -19,8 +19,22 @@ type token struct {
 	many     bool // one or more of them, as NODE...; only options can follow
 }
 
+// The forms are a fixed set, and each line of a script consults many of them, so they are parsed once.
+var formTokens, parsedForms sync.Map
+
+// cached returns parse(text), which the caller must not modify.
+func cached[T any](cache *sync.Map, text string, parse func(string) T) T {
+	x, ok := cache.Load(text)
+	if !ok {
+		x, _ = cache.LoadOrStore(text, parse(text))
+	}
+	return x.(T)
+}
+
 // tokens splits a form. An option and its value are one token.
-func tokens(form string) (out []token) {
+func tokens(form string) []token { return cached(&formTokens, form, splitForm) }
+
+func splitForm(form string) (out []token) {
 	fields := strings.Fields(form)
 	for i := 0; i < len(fields); i++ {
 		source := fields[i]
@@ -96,7 +110,9 @@ type form struct {
 	options []token
 }
 
-func parseForm(text string) form {
+func parseForm(text string) form { return cached(&parsedForms, text, newForm) }
+
+func newForm(text string) form {
 	f := form{text: text}
 	for _, t := range tokens(text) {
 		switch set := t.optionSet(); {
