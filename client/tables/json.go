@@ -67,7 +67,8 @@ func jsonRow(s *kv.Schema, key string, k kv.Value) (TableRow, error) {
 		return row, err
 	}
 	if t.IsBytes() {
-		row.Bytes = nonNil(k.Data)
+		k.Data = nonNil(k.Data) // nil would be shown as null
+		row.Bytes = k.Data
 	}
 	row.Value, err = t.ToJSON(k.Data)
 	return row, err
