@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// ForNodes is what nodes, the launcher and benchmarks ask of a cluster. Programs that use the heap need none of it. Each
-// Heap has it embedded, so its methods can be called on the Heap.
+// ForNodes is what nodes, the launcher, the shell and benchmarks ask of a cluster. Programs that use the heap need none of it.
+// Each Heap has it embedded, so its methods can be called on the Heap.
 type ForNodes struct{ h *Heap }
 
 // Change has the directory log a change: op is BOOT, RETIRE, REPLACE or another operation on the directory, and v its

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	dice "math/rand/v2"
 	"slices"
 	"sync"
@@ -28,6 +29,9 @@ type steps struct {
 	refusal   *message.Message                  // the final refusal of the lowest company that gave one
 	refusedBy message.CompanyID
 	spanned   bool // an address turned out to be stored in another company
+
+	logged       map[message.CompanyID]uint64 // index of the log entry that holds the company's part
+	maybeDecided bool                         // the home may have applied a CHANGE
 }
 
 type step struct {
@@ -50,9 +54,22 @@ func (s *steps) do(ctx context.Context, h *Heap, c message.CompanyID, m *message
 	m.Client, m.Seq, m.Low = h.id, s.sent[x]*uint64(len(stepOps))+uint64(kind+1), 1
 	s.sent[x]++
 	s.mu.Unlock()
-	a, err := h.again(ctx, c, m)
-	s.hear(c, m.Op, a)
-	return a, err
+	r := h.run(ctx, c, m)
+	s.hear(c, m.Op, r.m)
+	s.record(c, m.Op, r)
+	return r.answer()
+}
+
+// record notes how far a deciding message got.
+func (s *steps) record(c message.CompanyID, op message.Op, r result) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maybe := r.sent || errors.As(r.err, new(behind))
+	if r.err == nil {
+		maybe = r.m.Status == message.Done || r.m.Status == message.TooOld || !idempotency.IsFinal(r.m.Err())
+		s.logged[c] = r.m.Index
+	}
+	s.maybeDecided = s.maybeDecided || maybe && op == message.CHANGE
 }
 
 // hear takes in an answer.
@@ -97,7 +114,8 @@ func (h *Heap) once(ctx context.Context, id message.ClientID, build func(tx *Tx)
 		sum := sha256.Sum256(binary.LittleEndian.AppendUint64(id[:], try))
 		k := h.derive(message.ClientID(sum[:len(id)]), true)
 		k.key = key
-		k.steps = &steps{of: h, sent: map[step]uint64{}, newest: map[message.CompanyID]uint64{}, blockers: map[message.CompanyID]message.Txn{}}
+		k.steps = &steps{of: h, sent: map[step]uint64{}, newest: map[message.CompanyID]uint64{}, blockers: map[message.CompanyID]message.Txn{},
+			logged: map[message.CompanyID]uint64{}}
 		tx := &Tx{h: k, ctx: ctx}
 		err := build(tx)
 		if err == nil {

@@ -15,14 +15,14 @@ import (
 // looks ahead for such a command where it can, and then prints all other results to standard error. Where it cannot, as with
 // commands from a pipe, it refuses the command if something has been printed.
 
-// reserveOutputForRun looks ahead through the commands of -c, and through a script that is a regular file.
-func (s *Shell) reserveOutputForRun() {
+// lookAhead goes through the commands of -c, and through a script that is a regular file, before any of them runs.
+func (s *Shell) lookAhead() {
 	for _, c := range s.opt.Commands {
 		for _, line := range Split(c) {
 			s.reserveOutput(line)
 		}
 	}
-	if s.opt.Script == "" || s.opt.Script == thePipe || s.con.outTerm {
+	if s.opt.Script == "" || s.opt.Script == thePipe {
 		return
 	}
 	f, err := openRegular(s.opt.Script)
@@ -36,6 +36,7 @@ func (s *Shell) reserveOutputForRun() {
 			return
 		}
 		s.reserveOutput(line)
+		s.keepLogPlain(line)
 	}
 }
 

@@ -11,6 +11,7 @@
 // interfaces that features declare, such as Memory and Snapshots. Each do_*.go file holds a feature's commands and their
 // rows. verbs.go joins the rows into one table, which feeds dispatch, argument parsing, usage errors, help, completion,
 // hints and the manual, so they always agree. Between `begin` and `commit`, begun.go wraps the Heap in a transaction.
+// groups.go has package group send consecutive lines of a script together.
 //
 //	REPL1  With JSON output, each command prints exactly one object on one line to standard output, also if it cannot
 //	    be parsed. Everything else goes to standard error.

@@ -2,6 +2,7 @@ package repl
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -61,4 +62,14 @@ func (l *lines) next() (string, error) {
 		}
 		return strings.TrimSuffix(strings.TrimSuffix(string(line), "\n"), "\r"), nil
 	}
+}
+
+// appendBuffered appends the complete lines that have been read already. It never waits for input.
+func (l *lines) appendBuffered(all []string) []string {
+	buffered, _ := l.r.Peek(l.r.Buffered())
+	for range bytes.Count(buffered, []byte{'\n'}) {
+		line, _ := l.next() // cannot fail: the line is in the buffer, which is smaller than maxLine
+		all = append(all, line)
+	}
+	return all
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
+	"dmalloc/repl/group"
 )
 
 // Shell runs commands one after another. One goroutine owns it.
@@ -43,6 +45,8 @@ type Shell struct {
 	keyWatches map[string]*keyWatch // by the name that `kv watch` prints
 	locks      map[string]*heldLock
 	leaving    bool
+
+	groups *group.Runner // nil: every line is a request of its own
 
 	begun  *begun       // the transaction that commands are part of; nil: there is none
 	inside *atomic.Bool // there is one: the prompt shows it, also from another goroutine
@@ -77,15 +81,11 @@ func Run(ctx context.Context, o Options) int {
 	defer s.unfollow()
 	defer s.unlockAll()
 	s.startUp(ctx, false)
-	s.reserveOutputForRun()
-	for _, c := range o.Commands {
-		for _, line := range Split(c) {
-			if s.over(ctx) {
-				return s.status(ctx)
-			}
-			s.runLine(ctx, line)
-		}
+	if c, ok := o.Heap.(group.Cluster); ok {
+		s.groups = group.NewRunner(c)
 	}
+	s.lookAhead()
+	s.runLines(ctx, slices.Concat(named(o.Commands, Split)...))
 	if in != nil {
 		s.runAll(ctx, newLines(text.NewReader(in)))
 	}
@@ -141,7 +141,7 @@ func (s *Shell) runAll(ctx context.Context, lines *lines) {
 		case err != nil:
 			s.fail("", err, 0)
 		default:
-			s.runLine(ctx, line)
+			s.runLines(ctx, lines.appendBuffered([]string{line}))
 		}
 	}
 }

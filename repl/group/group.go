@@ -1,0 +1,218 @@
+package group
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/directory"
+	"dmalloc/message"
+)
+
+const (
+	// MinOps is the size of the smallest group. A group takes up to seven round trips.
+	MinOps = 16
+	// MaxOps is the size of the largest group. It bounds the lines that share an unknown outcome, or that a refusal slows down.
+	MaxOps = 256
+	// MaxBytes is the size of the largest read or write in a group.
+	MaxBytes = 4 << 10
+	// MinTimeout is the shortest timeout under which lines are grouped. A group must not time out where its lines would not.
+	MinTimeout = time.Second
+
+	maxValues = 8 << 20     // bytes that the gets of a group may return
+	leasePart = 10          // the list of leases needs every company, and gets only this fraction of the timeout
+	grace     = time.Second // for a transaction to finish after an interrupt, so that its outcome is known
+	pauseBy   = 20          // after waiting in vain, no group is tried for this many times as long
+)
+
+// Cluster is what a Runner needs of a heap.
+type Cluster interface {
+	Directory(ctx context.Context) (*message.Directory, error)
+	Leases(ctx context.Context) ([]message.Lease, error)
+	ApplyTogether(ctx context.Context, changes []client.TxChange) (applied []client.Applied, refused bool, err error)
+	ReadBatch(ctx context.Context, reads []client.Range) error
+	TableGetBatchUpTo(ctx context.Context, table string, keys []string, limit int) ([]client.TableRow, error)
+	Transact(ctx context.Context, t client.Transaction) (client.Committed, []client.TxResult, error)
+}
+
+var _ Cluster = (*client.Heap)(nil)
+
+// Op is the request of one line. It is about a key if it has a Table, and about memory otherwise.
+type Op struct {
+	Change     bool
+	Address    message.Addr
+	Table, Key string
+	Data       []byte // what a change stores, or the buffer for a read of memory
+}
+
+// Answer is the result of an Op. Its methods stand in for those of a heap while the shell runs the Op's line.
+type Answer struct {
+	directory *message.Directory
+	applied   client.Applied
+	data      []byte
+	err       error
+}
+
+func (a *Answer) Directory(context.Context) (*message.Directory, error) { return a.directory, nil }
+
+func (a *Answer) Write(context.Context, []byte, message.Addr) (client.Written, error) {
+	return a.applied.Written, a.err
+}
+
+func (a *Answer) ReadAt(_ context.Context, p []byte, _ message.Addr) error {
+	copy(p, a.data)
+	return a.err
+}
+
+func (a *Answer) TablePut(context.Context, string, string, []byte, uint64) (client.TableRow, error) {
+	return a.applied.Row, a.err
+}
+
+func (a *Answer) TableGet(context.Context, string, string) (client.TableRow, error) {
+	return a.applied.Row, a.err
+}
+
+// Runner performs the groups of one script. One goroutine uses it.
+type Runner struct {
+	cluster Cluster
+	resume  time.Time // no group is tried before
+}
+
+// NewRunner returns a Runner for a cluster.
+func NewRunner(c Cluster) *Runner { return &Runner{cluster: c} }
+
+// Do performs ops, which are all changes or all reads, and returns an Answer for each. If it returns nil, nothing was changed, and the
+// caller must run the lines one by one.
+func (r *Runner) Do(ctx context.Context, ops []Op, timeout time.Duration) []Answer {
+	start := time.Now()
+	if len(ops) < MinOps || timeout < MinTimeout || start.Before(r.resume) {
+		return nil
+	}
+	answers, err := r.do(ctx, ops, timeout)
+	if took := time.Since(start); err != nil && took >= timeout/leasePart {
+		r.resume = time.Now().Add(pauseBy * took)
+	}
+	return answers
+}
+
+func (r *Runner) do(ctx context.Context, ops []Op, timeout time.Duration) ([]Answer, error) {
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	d, err := r.cluster.Directory(limited)
+	if err != nil || directory.CanBatch(d) != nil || slices.ContainsFunc(ops, func(op Op) bool { return !op.fits(d) }) {
+		return nil, err
+	}
+	if slices.ContainsFunc(ops, func(op Op) bool { return op.Table == "" }) {
+		if leased, err := r.hasWriteLease(ctx, timeout/leasePart); leased || err != nil {
+			return nil, err
+		}
+	}
+	answers := make([]Answer, len(ops))
+	for i := range answers {
+		answers[i].directory = d
+	}
+	if ops[0].Change {
+		err = r.change(ctx, ops, answers, timeout)
+	} else {
+		err = r.read(limited, ops, answers)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return answers, nil
+}
+
+// fits reports whether op is about memory or an ordinary table. The commands treat content keys and documents in other ways.
+func (op Op) fits(d *message.Directory) bool {
+	t := d.Table(op.Table)
+	return op.Table == "" || t != nil && t.Key != "content" && t.Pager == nil
+}
+
+// hasWriteLease serves GROUP3.
+func (r *Runner) hasWriteLease(ctx context.Context, wait time.Duration) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	leases, err := r.cluster.Leases(ctx)
+	return slices.ContainsFunc(leases, func(l message.Lease) bool { return l.Mode == "w" }), err
+}
+
+// change implements GROUP1. It returns an error only if nothing was changed.
+func (r *Runner) change(ctx context.Context, ops []Op, answers []Answer, timeout time.Duration) error {
+	changes := make([]client.TxChange, len(ops))
+	for i, op := range ops {
+		changes[i] = client.TxChange{Kind: client.TxWrite, Address: op.Address, Table: op.Table, Key: op.Key, Data: op.Data}
+		if op.Table != "" {
+			changes[i].Kind = client.TxPut
+		}
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	lasting, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(grace, cancel) })()
+	applied, refused, err := r.cluster.ApplyTogether(lasting, changes)
+	if refused {
+		return err
+	}
+	if err != nil {
+		copy(answers, Failed(len(ops), err))
+	}
+	for i, a := range applied {
+		answers[i].applied = a
+	}
+	return nil
+}
+
+// Failed returns the answers for a group of n whose outcome is unknown.
+func Failed(n int, err error) []Answer {
+	answers := make([]Answer, n)
+	for i := range answers {
+		answers[i].err = fmt.Errorf("%w (command %d of %d that were sent together: either all of them take effect, or none)", err, i+1, n)
+	}
+	return answers
+}
+
+// read implements GROUP2.
+func (r *Runner) read(ctx context.Context, ops []Op, answers []Answer) error {
+	var ranges []client.Range
+	gets := map[string][]int{} // indexes of ops, by table
+	for i, op := range ops {
+		if op.Table == "" {
+			ranges, answers[i].data = append(ranges, client.Range{Address: op.Address, Data: op.Data}), op.Data
+		} else {
+			gets[op.Table] = append(gets[op.Table], i)
+		}
+	}
+	if len(gets) > len(ops)/4 { // each table takes a round trip
+		return message.Errorf(message.InvalidArgument, "the lines read too many tables")
+	}
+	if err := r.cluster.ReadBatch(ctx, ranges); err != nil {
+		return err
+	}
+	for table, indexes := range gets {
+		keys := make([]string, len(indexes))
+		for n, i := range indexes {
+			keys[n] = ops[i].Key
+		}
+		rows, failed := r.cluster.TableGetBatchUpTo(ctx, table, keys, maxValues/len(gets))
+		for n, i := range indexes {
+			switch err := client.ErrorAt(failed, n); {
+			case err == nil:
+				answers[i].applied.Row = rows[n]
+			case message.CodeOf(err) == message.Missing:
+				answers[i].err = err
+			default:
+				return err
+			}
+		}
+	}
+	checks := make([]client.TxCheck, len(ops))
+	for i, op := range ops { // a missing key has version 0, which checks that it is absent
+		checks[i] = client.TxCheck{Address: op.Address, Data: op.Data, Table: op.Table, Key: op.Key, Version: answers[i].applied.Row.Version}
+	}
+	_, _, err := r.cluster.Transact(ctx, client.Transaction{If: checks})
+	return err
+}

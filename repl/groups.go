@@ -1,0 +1,113 @@
+package repl
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"dmalloc/message"
+	"dmalloc/repl/group"
+)
+
+// runLines runs lines of a script that have all arrived. Where it can, it has package group perform their requests first.
+func (s *Shell) runLines(ctx context.Context, lines []string) {
+	for _, line := range lines {
+		s.keepLogPlain(line)
+	}
+	for len(lines) > 0 && !s.over(ctx) {
+		n, done := s.runGroup(ctx, lines)
+		for _, line := range lines[:n] {
+			if !done && !s.over(ctx) {
+				s.runLine(ctx, line)
+			}
+		}
+		lines = lines[n:]
+	}
+}
+
+// keepLogPlain ends grouping if line has a `log` command, which would show transactions in place of the script's own operations.
+func (s *Shell) keepLogPlain(line string) {
+	for c := (command{next: line, more: strings.Contains(line, "log")}); c.more; {
+		if c, _ = parseNext(c.next); c.verb != nil && c.verb.name == "log" {
+			s.groups = nil
+		}
+	}
+}
+
+// runGroup finds the first n lines, at least one, that belong together. It runs them if they can be performed as a group.
+func (s *Shell) runGroup(ctx context.Context, lines []string) (n int, done bool) {
+	// Each of these shows single requests, or depends on them.
+	if s.groups == nil || len(lines) < group.MinOps || s.begun != nil || s.tracing || s.proving || s.timing ||
+		len(s.watches)+len(s.keyWatches) > 0 || s.heap.InDoubt() != 0 {
+		return 1, false
+	}
+	start := s.opt.now()
+	var commands []command
+	var texts []string
+	var ops []group.Op
+	_ = catchPanic(func() error { // the line will panic again when it runs alone
+		for ; n < len(lines) && len(ops) < group.MaxOps && checkLine(lines[n]) == nil; n++ {
+			c, err := parseNext(lines[n])
+			if err == nil && !c.more && c.verb == nil {
+				continue
+			}
+			op, ok := s.opOf(&c, err)
+			if !ok || len(ops) > 0 && op.Change != ops[0].Change {
+				break
+			}
+			commands, texts, ops = append(commands, c), append(texts, lines[n]), append(ops, op)
+		}
+		return nil
+	})
+	var answers []group.Answer
+	if err := catchPanic(func() error { answers = s.groups.Do(ctx, ops, s.timeout); return nil }); err != nil {
+		answers = group.Failed(len(ops), err) // changes may have been sent
+	}
+	heap, share := s.heap, s.opt.now().Sub(start)/time.Duration(max(len(ops), 1))
+	defer func() { s.heap = heap }()
+	for i := 0; i < len(answers) && (ops[i].Change || !s.over(ctx)); i++ { // every change that was sent is reported
+		s.past.add(texts[i])
+		s.heap = answered{&answers[i], unanswered{heap}}
+		if err := catchPanic(func() error { s.runCommand(ctx, commands[i], s.opt.now().Add(-share)); return nil }); err != nil {
+			s.fail("", err, 0)
+		}
+	}
+	return max(n, 1), answers != nil
+}
+
+// answered is the heap for one line of a group. The methods of Answer hide those of Heap, which is embedded more deeply.
+type answered struct {
+	*group.Answer
+	unanswered
+}
+
+type unanswered struct{ Heap }
+
+// opOf returns the one request that a parsed line will make, if it can be in a group. Such a line must not fail before its request.
+func (s *Shell) opOf(c *command, parsing error) (op group.Op, ok bool) {
+	if parsing != nil || c.more || len(c.options) > 0 || c.check() != nil {
+		return op, false
+	}
+	switch name := c.fullName(); {
+	case name == "kv get" && len(c.args) == 3:
+		return group.Op{Table: c.args[1].text, Key: c.args[2].text}, c.args[1].text != ""
+	case name == "kv put" && len(c.args) == 4:
+		for _, stringsFit := range []bool{false, true} { // whatever the table's type, the value is not a file
+			if file, _, err := valueSource(c.args[3], stringsFit); file != "" || err != nil {
+				return op, false
+			}
+		}
+		return group.Op{Change: true, Table: c.args[1].text, Key: c.args[2].text, Data: []byte(c.args[3].json())}, c.args[1].text != ""
+	case name == "w" && c.has, name == "r" && len(c.args) == 2 && c.args[1].isNumber():
+		base, _, _ := strings.Cut(c.args[0].text, "+")
+		size, err := parseSize(c.args[1].text, "")
+		if err != nil || size > group.MaxBytes || c.has && size > uint64(len(c.tail)) || message.IsName(base) {
+			return op, false
+		}
+		op = group.Op{Change: c.has, Data: make([]byte, size)}
+		copy(op.Data, c.tail)
+		op.Address, err = s.parseAddress(nil, c.args[0]) // only a name needs the call
+		return op, err == nil
+	}
+	return op, false
+}
