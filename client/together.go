@@ -18,10 +18,14 @@ type Applied struct {
 	Row     TableRow // of TxPut. As in TxResult, its Version may be 0 if another client has already changed the key again.
 }
 
-// ApplyTogether makes changes of the kinds TxWrite and TxPut, without TTLs, in one transaction. It is for a caller that makes them
-// one by one if that fails, and so must know whether it may: after an error, refused reports that certainly nothing was changed.
-// Otherwise either all changes are made, or none.
+// ApplyTogether makes changes of the kinds TxWrite, TxFree and TxPut, without TTLs, in one transaction. It is for a caller that makes
+// them one by one if that fails, and so must know whether it may: after an error, refused reports that certainly nothing was
+// changed. Otherwise either all changes are made, or none.
 func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applied []Applied, refused bool, err error) {
+	sizes, err := f.h.sizesToFree(ctx, changes)
+	if err != nil {
+		return nil, true, err
+	}
 	applied = make([]Applied, len(changes))
 	results := make([]TxResult, len(changes))
 	tx, err := f.h.once(ctx, idempotency.NewID(), func(tx *Tx) (err error) {
@@ -29,11 +33,13 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 			switch {
 			case x.Kind == TxWrite:
 				err = tx.WriteAt(x.Data, x.Address)
+			case x.Kind == TxFree:
+				tx.add(message.Item{Kind: message.FreeBlock, Size: sizes[i]}, x.Address)
 			case x.Kind == TxPut && x.TTL == 0:
 				applied[i].Row, err = tx.h.TablePut(tx, x.Table, x.Key, x.Data, AnyVersion)
 				results[i].item = len(tx.items)
 			default:
-				err = message.Errorf(message.InvalidArgument, "change %d is neither a write nor a put without a TTL", i)
+				err = message.Errorf(message.InvalidArgument, "change %d is not a write, a free, or a put without a TTL", i)
 			}
 			if err != nil {
 				return err
@@ -47,11 +53,41 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 	tx.learnNewestVersions()
 	tx.versions(results)
 	for i, x := range changes {
-		if applied[i].Row.Version = results[i].Version; x.Kind == TxWrite {
+		switch applied[i].Row.Version = results[i].Version; x.Kind {
+		case TxFree: // as Free does, or the next allocation would go to another company
+			c, _ := x.Address.Company()
+			f.h.forget(x.Address)
+			f.h.gave(c, sizes[i])
+		case TxWrite:
 			applied[i].Written.Index = max(tx.indexAt(x.Address), tx.indexAt(x.Address+message.Addr(len(x.Data)-1)))
 		}
 	}
 	return applied, false, nil
+}
+
+// maxLookups bounds the lookups that sizesToFree has in flight.
+const maxLookups = 64
+
+// sizesToFree looks up the allocations that changes free. The transaction checks that they still have these starts and sizes.
+func (h *Heap) sizesToFree(ctx context.Context, changes []TxChange) ([]uint64, error) {
+	var frees []int
+	for i, x := range changes {
+		if x.Kind == TxFree {
+			frees = append(frees, i)
+		}
+	}
+	sizes := make([]uint64, len(changes))
+	for some := range slices.Chunk(frees, maxLookups) {
+		err := wait.Each(some, func(i int) error {
+			x, err := h.Lookup(ctx, changes[i].Address)
+			sizes[i] = x.Size
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return sizes, nil
 }
 
 // indexAt returns the index of the log entry that holds the committed transaction's change of an address.

@@ -52,7 +52,7 @@ func (s *Shell) runGroup(ctx context.Context, lines []string) (n int, done bool)
 				continue
 			}
 			op, ok := s.opOf(&c, err)
-			if !ok || len(ops) > 0 && op.Change != ops[0].Change {
+			if !ok || len(ops) > 0 && op.Kind != ops[0].Kind {
 				break
 			}
 			commands, texts, ops = append(commands, c), append(texts, lines[n]), append(ops, op)
@@ -65,7 +65,7 @@ func (s *Shell) runGroup(ctx context.Context, lines []string) (n int, done bool)
 	}
 	heap, share := s.heap, s.opt.now().Sub(start)/time.Duration(max(len(ops), 1))
 	defer func() { s.heap = heap }()
-	for i := 0; i < len(answers) && (ops[i].Change || !s.over(ctx)); i++ { // every change that was sent is reported
+	for i := 0; i < len(answers) && (ops[i].Kind != group.Read || !s.over(ctx)); i++ { // every change that was sent is reported
 		s.past.add(texts[i])
 		s.heap = answered{&answers[i], unanswered{heap}}
 		if err := catchPanic(func() error { s.runCommand(ctx, commands[i], s.opt.now().Add(-share)); return nil }); err != nil {
@@ -97,17 +97,25 @@ func (s *Shell) opOf(c *command, parsing error) (op group.Op, ok bool) {
 				return op, false
 			}
 		}
-		return group.Op{Change: true, Table: c.args[1].text, Key: c.args[2].text, Data: []byte(c.args[3].json())}, c.args[1].text != ""
+		return group.Op{Kind: group.Store, Table: c.args[1].text, Key: c.args[2].text, Data: []byte(c.args[3].json())}, c.args[1].text != ""
 	case name == "w" && c.has, name == "r" && len(c.args) == 2 && c.args[1].isNumber():
-		base, _, _ := strings.Cut(c.args[0].text, "+")
 		size, err := parseSize(c.args[1].text, "")
-		if err != nil || size > group.MaxBytes || c.has && size > uint64(len(c.tail)) || message.IsName(base) {
+		if err != nil || size > group.MaxBytes || c.has && size > uint64(len(c.tail)) {
 			return op, false
 		}
-		op = group.Op{Change: c.has, Data: make([]byte, size)}
-		copy(op.Data, c.tail)
-		op.Address, err = s.parseAddress(nil, c.args[0]) // only a name needs the call
-		return op, err == nil
+		if op.Data = make([]byte, size); c.has {
+			op.Kind = group.Store
+			copy(op.Data, c.tail)
+		}
+	case name == "f":
+		op.Kind = group.Free
+	default:
+		return op, false
 	}
-	return op, false
+	if base, _, _ := strings.Cut(c.args[0].text, "+"); message.IsName(base) { // it may be given to another allocation meanwhile
+		return op, false
+	}
+	var err error
+	op.Address, err = s.parseAddress(nil, c.args[0]) // only a name needs the call
+	return op, err == nil
 }

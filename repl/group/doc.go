@@ -11,6 +11,6 @@
 //	GROUP3  Memory is not accessed in a group while a write lease exists. A transaction would revoke the lease, whereas a single
 //	    request goes to its holder.
 //
-// Allocations and frees are never in a group. A batch of allocations would return other addresses than single requests do, batches
-// of either have no order, and in a transaction each of them takes a round trip anyway.
+// Allocations are never in a group. A batch has no order and returns other addresses than single requests do, and in a
+// transaction each allocation takes a log entry anyway.
 package group

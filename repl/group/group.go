@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// MinOps is the size of the smallest group. A group takes up to seven round trips.
+	// MinOps is the size of the smallest group, which itself takes several round trips.
 	MinOps = 16
 	// MaxOps is the size of the largest group. It bounds the lines that share an unknown outcome, or that a refusal slows down.
 	MaxOps = 256
@@ -39,12 +39,21 @@ type Cluster interface {
 
 var _ Cluster = (*client.Heap)(nil)
 
+// Kind says what an Op does. A group has only one kind.
+type Kind uint8
+
+const (
+	Read  Kind = iota // of memory or of a key
+	Store             // a write or a put
+	Free              // apart from puts, which would not find the freed space in the same transaction
+)
+
 // Op is the request of one line. It is about a key if it has a Table, and about memory otherwise.
 type Op struct {
-	Change     bool
+	Kind       Kind
 	Address    message.Addr
 	Table, Key string
-	Data       []byte // what a change stores, or the buffer for a read of memory
+	Data       []byte // what is stored, or the buffer for a read of memory
 }
 
 // Answer is the result of an Op. Its methods stand in for those of a heap while the shell runs the Op's line.
@@ -66,6 +75,8 @@ func (a *Answer) ReadAt(_ context.Context, p []byte, _ message.Addr) error {
 	return a.err
 }
 
+func (a *Answer) Free(context.Context, message.Addr) error { return a.err }
+
 func (a *Answer) TablePut(context.Context, string, string, []byte, uint64) (client.TableRow, error) {
 	return a.applied.Row, a.err
 }
@@ -83,7 +94,7 @@ type Runner struct {
 // NewRunner returns a Runner for a cluster.
 func NewRunner(c Cluster) *Runner { return &Runner{cluster: c} }
 
-// Do performs ops, which are all changes or all reads, and returns an Answer for each. If it returns nil, nothing was changed, and the
+// Do performs ops, which are all of one kind, and returns an Answer for each. If it returns nil, nothing was changed, and the
 // caller must run the lines one by one.
 func (r *Runner) Do(ctx context.Context, ops []Op, timeout time.Duration) []Answer {
 	start := time.Now()
@@ -113,7 +124,7 @@ func (r *Runner) do(ctx context.Context, ops []Op, timeout time.Duration) ([]Ans
 	for i := range answers {
 		answers[i].directory = d
 	}
-	if ops[0].Change {
+	if ops[0].Kind != Read {
 		err = r.change(ctx, ops, answers, timeout)
 	} else {
 		err = r.read(limited, ops, answers)
@@ -124,8 +135,12 @@ func (r *Runner) do(ctx context.Context, ops []Op, timeout time.Duration) ([]Ans
 	return answers, nil
 }
 
-// fits reports whether op is about memory or an ordinary table. The commands treat content keys and documents in other ways.
+// fits reports whether a transaction or a batch does exactly what op's command would. Content keys and documents take other paths,
+// and so does freeing a block that a node has preallocated.
 func (op Op) fits(d *message.Directory) bool {
+	if op.Kind == Free {
+		return d.Settings.Runs == 0
+	}
 	t := d.Table(op.Table)
 	return op.Table == "" || t != nil && t.Key != "content" && t.Pager == nil
 }
@@ -145,6 +160,8 @@ func (r *Runner) change(ctx context.Context, ops []Op, answers []Answer, timeout
 		changes[i] = client.TxChange{Kind: client.TxWrite, Address: op.Address, Table: op.Table, Key: op.Key, Data: op.Data}
 		if op.Table != "" {
 			changes[i].Kind = client.TxPut
+		} else if op.Kind == Free {
+			changes[i].Kind = client.TxFree
 		}
 	}
 	if err := ctx.Err(); err != nil {

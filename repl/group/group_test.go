@@ -44,7 +44,11 @@ func TestLongRunsNeedNoSingleRequests(t *testing.T) {
 	if got, _ := run(t.Context(), repl.Options{Heap: h, Commands: []string{repeat(n, "kv get any k%[1]d")}}, ""); got != repeat(n, "%[1]d") {
 		t.Errorf("the gets printed\n%s", got)
 	}
-	if h.changeGroups != 4 || h.readGroups != 4 || h.singles != 0 {
+	mustRun(t, h, strings.ReplaceAll(mustRun(t, h, repeat(100, "m 16")), "0x", "f 0x"))
+	if left, err := h.Table(t.Context(), 0, 100); len(left) != len(at) {
+		t.Errorf("%d allocations are left: %v", len(left), err)
+	}
+	if h.changeGroups != 5 || h.readGroups != 4 || h.singles != 0 {
 		t.Errorf("%+v", *h)
 	}
 

@@ -53,6 +53,11 @@ func (c *counted) Write(ctx context.Context, p []byte, a message.Addr) (client.W
 	return c.Heap.Write(ctx, p, a)
 }
 
+func (c *counted) Free(ctx context.Context, a message.Addr) error {
+	c.singles++
+	return c.Heap.Free(ctx, a)
+}
+
 func (c *counted) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	c.singles++
 	return c.Heap.ReadAt(ctx, p, a)
@@ -160,8 +165,19 @@ func (g generator) other() string {
 		"kv put none k 1", "kv get none k", `kv get "" k`, "kv get ints x", "kv put hashed k 1", "kv get hashed 6", "nonsense", "w \x00", `r "_`)
 }
 
-func (g generator) script() string {
-	lines := []string{"m 64"}
+// frees frees most of some allocations, with a few mistakes. The addresses of later allocations depend on it.
+func (g generator) frees(allocated []string) (lines []string) {
+	mistakes := g.IntN(3) == 0
+	for _, i := range g.Perm(len(allocated))[2:] {
+		if lines = append(lines, "f "+allocated[i]); mistakes && g.IntN(10) == 0 {
+			lines = append(lines, g.pick("f "+allocated[i], "f "+allocated[0]+"+1", "f 0x10", "f", "w "+allocated[i]+" 1 x"))
+		}
+	}
+	return append(lines, "name ls", "f "+allocated[0], "r "+allocated[1]+" 1")
+}
+
+func (g generator) script(allocated []string) string {
+	lines := append(g.frees(allocated), "m 64")
 	for range 5 {
 		line, rare := g.change, []int{25, 100, 1000}[g.IntN(3)]
 		if g.IntN(2) == 0 {
@@ -223,7 +239,10 @@ func TestGroupsDoNotChangeWhatScriptsSee(t *testing.T) {
 	}
 	state := "t\nkv ls any --values\nkv ls ints --values\nkv ls blobs --values\nr " + strings.Join(addresses, " 64\nr ") + " 64"
 	for seed := range uint64(slow.Rounds(24)) {
-		script := generator{rand.New(rand.NewPCG(seed, 0)), addresses}.script()
+		allocate := repeat(20, "m 1%[1]d0") + fmt.Sprint("m 8 as name", seed)
+		allocated := mustRun(t, heaps[0], allocate)
+		requireSame(t, fmt.Sprint("the allocations before seed ", seed), mustRun(t, heaps[1], allocate), allocated)
+		script := generator{rand.New(rand.NewPCG(seed, 0)), addresses}.script(strings.Fields(allocated))
 		var out, after [2]string
 		var status [2]int
 		for i, heap := range heaps {
