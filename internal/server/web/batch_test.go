@@ -291,11 +291,15 @@ func FuzzBatches(f *testing.F) {
 		`[{"address":"` + first + `","size":3}]`, ` [ { "key" : "\\" , "value" : {"a":["}]"]} , "ttl":"1s","version":"1:2" } ] `, `[{"key":"1"},{"\u006bey":"x"}]`, `[[],{}]`} {
 		f.Add(list)
 	}
+	s, r := newBatchRecorder(f)
 	f.Fuzz(func(t *testing.T, list string) {
 		if len(list) > 2000 { // the fake allocates whatever is asked
 			return
 		}
-		s, r := newBatchRecorder(t)
+		r.fakeHeap = newFakeHeap()
+		if _, err := r.Malloc(t.Context(), 100); err != nil {
+			t.Fatal(err)
+		}
 		for _, route := range []string{"malloc", "free", "write", "read", "put", "get"} {
 			body := `{"` + route + `s":` + list + `}`
 			if route == "put" || route == "get" {
