@@ -15,7 +15,7 @@ import (
 // Applied is what a change of ApplyTogether would have returned as a single request.
 type Applied struct {
 	Written Written  // of TxWrite
-	Row     TableRow // of TxPut. As in TxResult, its Version may be 0 if another client has already changed the key again.
+	Row     TableRow // of TxPut. If another client has already set the key again, Version may be 0, or that client's for the same value.
 }
 
 // ApplyTogether makes changes of the kinds TxWrite, TxFree and TxPut, without TTLs, in one transaction. It is for a caller that makes
