@@ -62,9 +62,9 @@ type Space struct {
 	free        uint64
 	whole       uint64 // bytes of the pages of which all is free
 	byAddr      set    // of Extent.addrKey; the other sets have Extent.sizeKey
-	bySize      set
-	byPages     set // Extent.pages of those that have some, not the extents themselves
-	byEdges     set // Extent.edges of all
+	bySize      set    // only the extents that have whole pages; the others are their own edges
+	byPages     set    // Extent.pages of those that have some, not the extents themselves
+	byEdges     set    // Extent.edges of all
 }
 
 func (e Extent) addrKey() pair { return pair{uint64(e.Addr), e.Size} }
@@ -90,8 +90,8 @@ func (s *Space) insert(e Extent) {
 		return
 	}
 	s.byAddr.insert(e.addrKey())
-	s.bySize.insert(e.sizeKey())
 	if p := e.pages(); p.Size > 0 {
+		s.bySize.insert(e.sizeKey())
 		s.byPages.insert(p.sizeKey())
 		s.whole += p.Size
 	}
@@ -105,8 +105,8 @@ func (s *Space) insert(e Extent) {
 
 func (s *Space) remove(e Extent) {
 	s.byAddr.delete(e.addrKey())
-	s.bySize.delete(e.sizeKey())
 	if p := e.pages(); p.Size > 0 {
+		s.bySize.delete(e.sizeKey())
 		s.byPages.delete(p.sizeKey())
 		s.whole -= p.Size
 	}
@@ -286,8 +286,7 @@ func (s *Space) Largest() uint64 {
 	if e := fromSizeKey(s.byPages.max()); e.Size > 0 {
 		return e.Size
 	}
-	e := fromSizeKey(s.bySize.max())
-	return min(e.Size, message.PageSize-message.Alignment)
+	return s.Between()
 }
 
 // Whole is how many bytes are in pages of which all is free. The others of the window are in use (BLOCK6).

@@ -18,7 +18,7 @@ func (s *Space) Check() error {
 			return broken("BLOCK1: extent %s touches or overlaps the previous extent, which ends at %s", e, end)
 		}
 		end, some = e.End(), true
-		if !s.bySize.has(e.sizeKey()) {
+		if e.pages().Size > 0 && !s.bySize.has(e.sizeKey()) {
 			return broken("BLOCK2: extent %s is missing from the size index", e)
 		}
 		if p := e.pages(); p.Size > 0 {
@@ -41,8 +41,8 @@ func (s *Space) Check() error {
 	if s.byEdges.len != edges || whole != s.whole {
 		return broken("BLOCK6: found %d edges, but %d are indexed; found %d bytes in whole pages, but the counter is %d", edges, s.byEdges.len, whole, s.whole)
 	}
-	if s.bySize.len != s.byAddr.len || s.byPages.len != withPages {
-		return broken("BLOCK2: %d extents are indexed by address and %d by size; %d contain whole pages, and %d are in the page index", s.byAddr.len, s.bySize.len, withPages, s.byPages.len)
+	if s.bySize.len != withPages || s.byPages.len != withPages {
+		return broken("BLOCK2: %d extents contain whole pages, but %d are in the size index and %d in the page index", withPages, s.bySize.len, s.byPages.len)
 	}
 	if sum != s.free {
 		return broken("BLOCK3: the free extents total %d bytes, but the counter is %d", sum, s.free)

@@ -7,7 +7,7 @@
 //	byAddr   A B C          finds the neighbours to merge with
 //	byPages  the whole pages inside B and C: best fit for a page and more
 //	byEdges  the rest of B and C, in pages that are partly taken: best fit for less than a page
-//	bySize   A B C          for less than a page where no edge fits; the lowest address on a tie
+//	bySize   B C            those with whole pages, for less than a page where no edge fits; the lowest address on a tie
 //
 // An allocation of a page or more starts on a page. So what counts of an extent is not its size but the whole pages inside
 // it, and byPages finds the best fit by that measure without a search. Small allocations go into pages that are partly taken.

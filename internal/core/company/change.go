@@ -230,6 +230,9 @@ func (c *Company) holds(off uint64, x *message.Item) bool {
 
 // perform makes the changes of a transaction, all of which were judged, and says how many owners must have them.
 func (c *Company) perform(e *entry, m *message.Message, items []message.Item, places []message.Addr) (acks message.Acks) {
+	if len(items) > mostKept/4 { // appending one by one would allocate five times as much
+		e.Keys, e.Log = slices.Grow(e.Keys, len(items)), slices.Grow(e.Log, len(items))
+	}
 	for i := range items {
 		x := &items[i]
 		switch {

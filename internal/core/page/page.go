@@ -245,7 +245,7 @@ func (s *Store) zeroPage(i, at, n uint64) {
 	if page == nil || n < size && isZero(page[at:at+n]) {
 		return
 	}
-	if isZero(page[:at]) && isZero(page[at+n:]) { // of a whole page nothing is read: it may have to come from a disk
+	if isZero(page[at+n:]) && isZero(page[:at]) { // of a whole page nothing is read: it may have to come from a disk
 		s.drop(i)
 		return
 	}
