@@ -37,7 +37,7 @@
 //	COMPANY6  A client's kept answers lie in [low, low+MaxWindow). A request with a kept answer changes nothing.
 //
 // tag.go has the rules for the tags of named allocations, and keyspace.go those for the memory of keys and for a full company.
-// expiry.go has those for keys with a deadline.
+// expiry.go has those for keys with a deadline. Package keytree is the index of the keys.
 //
 // placement.go redirects requests for keys that have moved to other companies, and outbound.go hands keys over.
 //

@@ -5,7 +5,7 @@
 //	Tree   up to 32 pieces by place: 32 pages, 32 trees of those, and so on
 //	List   a text, and pieces one after the other: a stream in stretches, or a record with what it speaks of
 //
-//	snapshot (List) ─▶ company (List) ─┬─▶ its state  (Lists of Bytes)
+//	snapshot (List) ─▶ company (List) ─┬─▶ its state  (Lists of Bytes; package keytree writes those of the keys)
 //	                                   └─▶ its memory (Trees of Bytes)
 //
 // Keep and the other functions that follow names do not read texts, so a store of pieces needs to know nothing else of them.

@@ -2,6 +2,7 @@
 // image.Source, which may be a cluster, a node's disk or a file.
 //
 //	Open ─▶ Heap ─┬─▶ ReadAt, Table, Registers
+//	              ├─▶ Get, Scan    read only the chunks around their keys, in a snapshot of format 6
 //	              ├─▶ Verify       reads everything
 //	              └─▶ Diff(other)  reads only what differs
 //
