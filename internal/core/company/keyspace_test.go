@@ -107,7 +107,7 @@ func TestUsedCountsWholeStretches(t *testing.T) {
 	}
 }
 
-func TestKeyCostCoversRealMemory(t *testing.T) {
+func TestKeyCostIsCloseToRealMemory(t *testing.T) {
 	slow.Skip(t)
 	heapInUse := func() float64 {
 		var m runtime.MemStats
@@ -122,7 +122,7 @@ func TestKeyCostCoversRealMemory(t *testing.T) {
 		}
 		ratio := float64(d.Status().Used) / (heapInUse() - before)
 		t.Logf("keys of %d bytes are charged %.2f times their memory", length, ratio)
-		if ratio < 0.8 || ratio > 2 || float64(d.Memory().Tables)*ratio < 0.9*float64(d.Status().Used) {
+		if ratio < 0.8 || ratio > 1.3 || float64(d.Memory().Tables)*ratio < 0.9*float64(d.Status().Used) {
 			t.Errorf("keys of %d bytes are charged %.2f times their memory; Memory reports %+v", length, ratio, d.Memory())
 		}
 	}

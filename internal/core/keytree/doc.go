@@ -2,7 +2,7 @@
 // where the value is. It does not store values.
 //
 // In memory, a [Tree] is a copy-on-write B+tree. A node stores the common prefix of its keys once and packs the rest into one
-// array, so a key needs no allocation of its own and gives the garbage collector no pointer to follow. Each node also records when
+// array, so a key needs no allocation of its own, and gives the garbage collector no pointer to follow. Each node also records when
 // its subtree last changed, and the earliest deadline in it. General-purpose B-tree libraries offer none of these three.
 //
 // In a snapshot, the keys are a tree of content-addressed chunks (package image). Its shape depends only on the keys, as in a

@@ -8,7 +8,7 @@ import (
 // packed is a sorted list of keys. data holds their common prefix, followed by the rest of each key.
 type packed struct {
 	data []byte
-	// bounds[0] is the length of the prefix, and bounds[i+1] is where key i ends. It is nil if there never was a key.
+	// bounds[0] is the length of the prefix, and bounds[i+1] is where key i ends. It is empty if there never was a key.
 	bounds []uint32
 }
 
@@ -59,15 +59,20 @@ func compare(a, b []byte) int {
 	return bytes.Compare(a, b)
 }
 
+// assign copies another list, into the present arrays if it fits.
+func (p *packed) assign(q packed) {
+	p.data, p.bounds = append(p.data[:0], q.data...), append(p.bounds[:0], q.bounds...)
+}
+
 // insert adds a key at position i.
 func (p *packed) insert(i int, key []byte) {
 	if p.len() == 0 {
 		p.data = append(p.data[:0], key...)
-		p.bounds = append(slices.Grow(p.bounds[:0], growStep), uint32(len(key)), uint32(len(key)))
+		p.bounds = append(p.bounds[:0], uint32(len(key)), uint32(len(key)))
 		return
 	}
 	if !bytes.HasPrefix(key, p.prefix()) {
-		*p = p.repack(0, p.len(), commonLength(key, p.prefix()))
+		p.assign(p.repack(0, p.len(), commonLength(key, p.prefix())))
 	}
 	suffix, at := key[p.bounds[0]:], p.bounds[i]
 	p.data = slices.Insert(reserve(p.data, len(suffix), growStep*max(len(suffix), 4)/2), int(at), suffix...)
@@ -80,7 +85,9 @@ func (p *packed) insert(i int, key []byte) {
 // remove deletes key i.
 func (p *packed) remove(i int) {
 	from, to := p.bounds[i], p.bounds[i+1]
-	p.data = remove(p.data, int(from), int(to))
+	if p.data = append(p.data[:from], p.data[to:]...); len(p.data) > inlineBytes && len(p.data) < cap(p.data)/3 {
+		p.data = slices.Clone(p.data)
+	}
 	for k := i + 1; k < len(p.bounds)-1; k++ {
 		p.bounds[k] = p.bounds[k+1] - (to - from)
 	}
@@ -115,7 +122,7 @@ func commonLength(a, b []byte) (n int) {
 	return n
 }
 
-// growStep is how many elements the arrays of a node grow by. Doubling them would waste a quarter of the index.
+// growStep is how many elements the arrays of a node grow by. Doubling them would waste too much on long keys.
 const growStep = 16
 
 // reserve makes room for n more elements. If it has to allocate, it allocates room for step.
@@ -151,14 +158,6 @@ func join(a, b *packed) packed {
 		q.bounds[i] += shift
 	}
 	return packed{slices.Concat(p.data, q.data[length:]), slices.Concat(p.bounds, q.bounds[1:])}
-}
-
-// remove deletes the elements [from, to), and releases the array if most of it is then unused.
-func remove[T any](s []T, from, to int) []T {
-	if s = append(s[:from], s[to:]...); len(s) < cap(s)/3 && cap(s) > 2*growStep {
-		return slices.Clone(s)
-	}
-	return s
 }
 
 // after returns the smallest byte string that is greater than key.

@@ -32,10 +32,52 @@ func (n *node) childFor(key []byte) int {
 	return i - 1
 }
 
+// leafBlock is a leaf with its arrays in one allocation. Separate small arrays would share the allocator's spans with short-lived
+// objects of the same sizes, and keep those spans resident when they are nearly empty.
+type leafBlock struct {
+	node
+	boundsArray  [maxKeys + 1]uint32
+	dataArray    [inlineBytes]byte // longer data is allocated separately
+	entriesArray [maxKeys]Entry
+}
+
+const (
+	inlineBytes    = 256
+	leafBlockBytes = 2688 // the allocator's size class, which inlineBytes fills
+	innerNodeBytes = 112
+)
+
+// newLeaf returns a leaf with copies of the keys and entries.
+func (t *Tree) newLeaf(keys packed, entries []Entry) *node {
+	b := new(leafBlock)
+	b.keys = packed{append(b.dataArray[:0], keys.data...), append(b.boundsArray[:0], keys.bounds...)}
+	b.entries, b.generation = append(b.entriesArray[:0], entries...), t.generation
+	return &b.node
+}
+
 // bytes is the memory of the node itself.
 func (n *node) bytes() int {
-	const nodeBytes, entryBytes = 112, 32
-	return nodeBytes + cap(n.keys.data) + 4*cap(n.keys.bounds) + entryBytes*cap(n.entries) + 8*cap(n.children)
+	switch {
+	case !n.isLeaf():
+		return innerNodeBytes + cap(n.keys.data) + 4*cap(n.keys.bounds) + 8*cap(n.children)
+	case cap(n.keys.data) > inlineBytes:
+		return leafBlockBytes + cap(n.keys.data)
+	}
+	return leafBlockBytes
+}
+
+// part returns a new node with the elements [from, to) of n.
+func (t *Tree) part(n *node, from, to int) (part *node) {
+	if n.isLeaf() {
+		part = t.newLeaf(n.keys.slice(from, to), n.entries[from:to])
+	} else {
+		part = &node{keys: n.keys.slice(from, to), children: slices.Clone(n.children[from:to]), generation: t.generation}
+	}
+	if n.deadline != 0 {
+		part.deadline = part.earliest()
+	}
+	t.bytes += part.bytes()
+	return part
 }
 
 // Tree maps keys to entries. Its methods keep no key that is passed to them. Those that change nothing may run concurrently.
@@ -53,8 +95,9 @@ type version struct {
 
 // New returns an empty tree.
 func New() *Tree {
-	root := new(node)
-	return &Tree{root: root, bytes: root.bytes(), version: version{origin: new(byte)}}
+	t := &Tree{bytes: leafBlockBytes, version: version{origin: new(byte)}}
+	t.root = t.newLeaf(packed{}, nil)
+	return t
 }
 
 // Snapshot returns the present state in constant time. It counts as a change of t. The result must not be changed, and may be
@@ -86,7 +129,12 @@ func (t *Tree) Find(key []byte) (e Entry, found bool) {
 // own makes a node modifiable, by replacing it with a copy if a snapshot may have it: KEYTREE2.
 func (t *Tree) own(at **node) *node {
 	if old := *at; old.generation != t.generation {
-		*at = &node{packed{slices.Clone(old.keys.data), slices.Clone(old.keys.bounds)}, slices.Clone(old.entries), slices.Clone(old.children), t.generation, old.deadline}
+		if old.isLeaf() {
+			*at = t.newLeaf(old.keys, old.entries)
+		} else {
+			*at = &node{keys: packed{slices.Clone(old.keys.data), slices.Clone(old.keys.bounds)}, children: slices.Clone(old.children), generation: t.generation}
+		}
+		(*at).deadline = old.deadline
 		t.bytes += (*at).bytes() - old.bytes()
 	}
 	return *at
@@ -125,33 +173,22 @@ func (t *Tree) put(n *node, key []byte, e Entry) (old Entry, replaced bool, at i
 	return old, replaced, at
 }
 
-// split divides child i of a node. If the child is a leaf whose last key has just been inserted, the keys probably arrive in order.
-// The left leaf then keeps as many as it may, and the right one gets the array with the free space.
+// split divides child i of a node. If the child is a leaf whose last key has just been inserted, the keys probably arrive in order,
+// and the left leaf keeps as many as it may.
 func (t *Tree) split(parent *node, i, inserted int) {
-	left := parent.children[i]
-	right := &node{generation: t.generation}
-	count := left.keys.len()
+	full := parent.children[i]
+	count := full.keys.len()
 	at := count / 2
-	t.bytes -= parent.bytes() + left.bytes()
-	switch {
-	case !left.isLeaf():
-		left.children, right.children = slices.Clone(left.children[:at]), slices.Clone(left.children[at:])
-	case inserted == count-1:
+	if full.isLeaf() && inserted == count-1 {
 		at = count - minKeys
-		all := left.entries
-		left.entries = slices.Clone(all[:at])
-		right.entries = append(all[:0], all[at:]...)
-	default:
-		left.entries, right.entries = slices.Clone(left.entries[:at]), slices.Clone(left.entries[at:])
 	}
-	left.keys, right.keys = left.keys.slice(0, at), left.keys.slice(at, count)
-	if left.deadline != 0 {
-		left.deadline, right.deadline = left.earliest(), right.earliest()
-	}
+	left, right := t.part(full, 0, at), t.part(full, at, count)
+	t.bytes -= parent.bytes() + full.bytes()
 	var buffer [message.MaxKey]byte
 	parent.keys.insert(i+1, right.keys.appendKey(buffer[:0], 0))
+	parent.children[i] = left
 	parent.children = insert(parent.children, i+1, right)
-	t.bytes += parent.bytes() + left.bytes() + right.bytes()
+	t.bytes += parent.bytes()
 }
 
 // Delete removes a key, and returns its entry.
@@ -176,7 +213,7 @@ func (t *Tree) delete(n *node, key []byte) (old Entry, found bool) {
 		old = n.entries[i]
 		t.bytes -= n.bytes()
 		n.keys.remove(i)
-		n.entries = remove(n.entries, i, i+1)
+		n.entries = slices.Delete(n.entries, i, i+1)
 		t.bytes += n.bytes()
 		t.len--
 	}
@@ -189,8 +226,8 @@ func (t *Tree) delete(n *node, key []byte) (old Entry, found bool) {
 func (t *Tree) merge(parent *node, i int) {
 	left, right := t.own(&parent.children[i]), parent.children[i+1]
 	t.bytes -= parent.bytes() + left.bytes() + right.bytes()
-	left.keys = join(&left.keys, &right.keys)
-	left.entries, left.children = slices.Concat(left.entries, right.entries), slices.Concat(left.children, right.children)
+	left.keys.assign(join(&left.keys, &right.keys))
+	left.entries, left.children = append(left.entries, right.entries...), append(left.children, right.children...)
 	left.deadline = earlier(left.deadline, right.deadline)
 	parent.keys.remove(i + 1)
 	parent.children = slices.Delete(parent.children, i+1, i+2)
