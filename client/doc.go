@@ -54,7 +54,7 @@
 //
 // [names.NameClient] gives allocations names.
 //
-//	Name Unname Named Names
+//	Name Unname Named Names NamesFrom NamesOf
 //
 // [leases.LeaseClient] lets the user's node cache pages.
 //
@@ -120,7 +120,7 @@
 //	in both        ReadAt, and reads of table keys and documents
 //	transaction    Write WriteAt CompareAndSwap FetchAdd Malloc Free RequireLock, and changes of table keys and documents
 //	batches        whatever their single operations do
-//	snapshot       Lookup Table Named Names Tables Namespaces ExportTable
+//	snapshot       Lookup Table Named Names NamesFrom NamesOf Tables Namespaces ExportTable
 //
 // All others refuse, including Atomically, Begin, leases, registers, Control and the packages mem and copy. To call one of them
 // while a transaction runs, pass the context that Atomically received. In a transaction a read or write has at most 1 MiB, a write

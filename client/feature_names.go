@@ -55,4 +55,17 @@ func (f ForNodes) EndedNames(ctx context.Context, d *message.Directory, all []me
 	return names.Ended(ctx, f.h.NameClient, d, all)
 }
 
+func (c caller) Snapshot(ctx context.Context) *Past { return pastOf(ctx) }
+
+func (c caller) ParentNames() (parent names.NameClient) {
+	if c.h.parent != nil {
+		parent = c.h.parent.NameClient
+	}
+	return parent
+}
+
+func (c caller) NamesOf(ctx context.Context, addresses []message.Addr) (map[message.Addr]string, error) {
+	return c.h.NamesOf(ctx, addresses)
+}
+
 func (c caller) Catalog(ctx context.Context) (*message.Directory, error) { return c.h.catalog(ctx) }

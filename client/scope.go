@@ -43,11 +43,11 @@ func (s *Session) unscoped(ctx context.Context) (context.Context, error) {
 	return ctx, scope.Refuse(ctx)
 }
 
-// catalog returns the names and tables as of the snapshot in ctx, or the current ones if there is none. A transaction cannot
+// catalog returns the tables as of the snapshot in ctx, or the current ones if there is none. A transaction cannot
 // check them when it commits, so it is refused.
 func (h *Heap) catalog(ctx context.Context) (*message.Directory, error) {
 	if p := pastOf(ctx); p != nil {
-		return &message.Directory{Names: p.Record.Names, Tables: p.Record.Tables}, nil
+		return &message.Directory{Tables: p.Record.Tables}, nil
 	}
 	return h.decided(ctx)
 }

@@ -33,7 +33,8 @@ var (
 		client.Heap.TableScan client.Heap.TableRows client.Heap.TableCount client.Table.Scan client.Table.Count
 		client.Table.Keys client.Table.TTL client.Ref.Get client.Ref.Raw client.Heap.TableTidy
 		client.ForNodes.MirrorPlace`)
-	readsSnapshot = strings.Fields(`client.Heap.Lookup client.Heap.Table client.Heap.Named client.Heap.Names client.Heap.Tables client.Heap.Namespaces
+	readsSnapshot = strings.Fields(`client.Heap.Lookup client.Heap.Table client.Heap.Named client.Heap.Names client.Heap.NamesFrom client.Heap.NamesOf
+		client.Heap.Tables client.Heap.Namespaces
 		client.Heap.ExportTable`)
 	changesInTx = strings.Fields(`client.Heap.Write client.Heap.WriteAt client.Heap.CompareAndSwap client.Heap.FetchAdd client.Heap.Malloc
 		client.Heap.MallocWith client.Heap.Free client.Heap.TablePut client.Heap.TableRemove client.Heap.TableLoad client.Heap.PutDocument

@@ -35,7 +35,7 @@ type stack struct {
 func drawBoxes(in Heap) string {
 	g := newGraph("allocations")
 	pieces := piecesOf(in.Rows)
-	names := NewRow(in.Names).names
+	names := in.names()
 	said := states(in.State)
 	var all []*stack
 	of := map[message.CompanyID]*stack{}

@@ -3,6 +3,7 @@ package dotgen
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -15,7 +16,18 @@ import (
 type Heap struct {
 	State picture.State
 	Rows  map[message.CompanyID]*Row // of the companies whose allocations were read
-	Names []message.Name
+	Names []message.Name             // in addition to those of the rows
+}
+
+// names returns all names by address.
+func (in Heap) names() map[message.Addr]string {
+	all := NewRow(in.Names).names
+	for _, r := range in.Rows {
+		if r != nil {
+			maps.Copy(all, r.names)
+		}
+	}
+	return all
 }
 
 // DrawHeap draws the allocations: each as a box as long as there are few, and else in a line for each company.

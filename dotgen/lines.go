@@ -64,7 +64,7 @@ func drawLines(in Heap) string {
 			t.cell(`ALIGN="LEFT"`, p.blocks(c, r))
 		})
 	}
-	t.legend(spans, NewRow(in.Names).names)
+	t.legend(spans, in.names())
 	t.close()
 	title := bold(plain(heading(in))) + "; " + count(len(in.State.Nodes), "node", "nodes") + plain(troubled(in.State))
 	return write(sheet("allocations", titled(title, in.State), t), "allocations")

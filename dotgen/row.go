@@ -53,18 +53,24 @@ func NewRow(names []message.Name) *Row {
 }
 
 // Add takes the next allocation. They come by address; one that came before is ignored.
-func (r *Row) Add(a message.Allocation) {
+func (r *Row) Add(a message.Allocation) { r.AddNamed(a, r.names[a.Address]) }
+
+// AddNamed is Add for an allocation whose name NewRow was not given. The row keeps only the names that it can show.
+func (r *Row) AddNamed(a message.Allocation, name string) {
 	if r.count > 0 && a.Address <= r.last {
 		return
 	}
 	r.last = a.Address
 	r.count++
 	r.bytes += a.Size
+	if name != "" && (len(r.first) <= MaxBoxes || len(a.Blocks) > 1 && len(r.spans) < maxSpans) {
+		r.names[a.Address] = name
+	}
 	if len(r.first) <= MaxBoxes {
 		r.first = append(r.first, a)
 	}
 	home := tidy(&a)[0]
-	c := cell{from: a.Address, to: a.Address + message.Addr(home.Size), bytes: home.Size, count: 1, name: r.names[a.Address], state: a.State}
+	c := cell{from: a.Address, to: a.Address + message.Addr(home.Size), bytes: home.Size, count: 1, name: name, state: a.State}
 	if c.name != "" {
 		c.names = 1
 	}

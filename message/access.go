@@ -75,6 +75,10 @@ func (m *Message) Needs() Access {
 		if m.Value >= MapJoin {
 			return Admin
 		}
+	case NAME:
+		if m.Value > NameRemove {
+			return Admin
+		}
 	case REGKEY:
 		if m.Value != KeyList && m.Value != KeyLeave {
 			return Admin

@@ -1,38 +1,110 @@
 package message
 
-import "strings"
+import (
+	"encoding/binary"
+	"strings"
+)
 
-// Name stands for an address of the heap. The directory keeps the names, and one address has at most one.
+// Name stands for an address of the heap. A name has one address, and an address has at most one name.
 type Name struct {
 	Name    string `json:"name"`
 	Address Addr   `json:"address"`
-	// Tag identifies the allocation that was given the name: an entry of the directory counts only while its company has this tag.
+	// Tag identifies one use of the name: an entry of the directory counts only while its company has this tag.
 	// It is 0 in entries from format 5, and in the lists that the client and HTTP return.
 	Tag uint64 `json:"tag,omitempty"`
 }
 
-// The steps of NAME, in its Value. Section 23 describes them.
+// The steps of NAME, in its Value. Section 23 describes them. Clients send the first two, and leaders the others.
 const (
 	NameSet    = 0 // give the name to an address
 	NameRemove = 1 // remove the name at a user's request
 	NamePurge  = 2 // remove the entry, because its tag has ended
 	NameAdopt  = 3 // add the tag to an entry from format 5
+	NameClaim  = 4 // add the entry of a pending tag, unless the name is taken
+	NameSelect = 5 // record which entry a NameRemove applies to
+	NameSync   = 6 // remove the entries of a NameReport
+	NameLoad   = 7 // add the entries of a NameReport, after a restore or a recovery
 )
+
+// KnowsIndex is the Size of a NameSet, KEEP or RESTORE whose sender knows that Directory.Names may be incomplete.
+const KnowsIndex = KnowsSlots
+
+// NameReport is what a company's leader tells the directory about its names: the data of NameSync and NameLoad.
+type NameReport struct {
+	Company CompanyID `json:"company"`
+	Names   []Name    `json:"names,omitempty"`
+	// Fence is set in NameSync, and Complete in the last NameLoad.
+	Fence    TagFence `json:"fence,omitzero"`
+	Complete bool     `json:"complete,omitempty"`
+}
+
+// TagFence says which tags of a company may still claim a name: those that are pending, and those after Last.
+type TagFence struct {
+	Index   uint64   `json:"index"` // of the company's last log entry
+	Last    uint64   `json:"last"`
+	Pending []uint64 `json:"pending,omitempty"`
+}
 
 // The steps of TAG, in its Value.
 const (
-	TagIssue  = 0 // return the tag of an allocation, and issue one if it has none
-	TagDecide = 1 // confirm or reject an allocation that waits for its name
+	TagIssue  = 0 // give the name in Data to an allocation, as a pending tag
+	TagDecide = 1 // confirm or reject a pending tag
+	TagAdopt  = 2 // like TagIssue, for a name that the directory has from format 5
+	TagEnd    = 3 // remove a name from its allocation
+	TagForget = 4 // the directory has purged the ended tags in Data
+)
+
+// The questions of TAGS, in its Value.
+const (
+	TagsState = 0 // the TagState of each entry in Data
+	TagsNames = 1 // the names of the addresses in Data
 )
 
 // TagState is what a company reports about the tag of a name.
 type TagState byte
 
 const (
-	TagEnded     TagState = iota // the allocation was freed or rejected; this is final
-	TagLive                      // the allocation exists
-	TagUndecided                 // it waits for its name, or a prepared transaction may have freed it
+	TagEnded     TagState = iota // the name was removed or rejected, or the allocation was freed; this is final
+	TagLive                      // the allocation has the name
+	TagUndecided                 // the tag is pending, or a prepared transaction may have freed the allocation
+	TagAdopting                  // the tag is pending, for a name from format 5
 )
+
+// AppendName appends the binary form of an entry: its address, its tag and the length of its name as varints, and the name.
+func AppendName(b []byte, n Name) []byte {
+	b = binary.AppendUvarint(b, uint64(n.Address))
+	b = binary.AppendUvarint(b, n.Tag)
+	b = binary.AppendUvarint(b, uint64(len(n.Name)))
+	return append(b, n.Name...)
+}
+
+// EncodeNames returns the binary form of a list of entries.
+func EncodeNames(all []Name) (b []byte) {
+	for _, n := range all {
+		b = AppendName(b, n)
+	}
+	return b
+}
+
+// ParseNames is the inverse of EncodeNames.
+func ParseNames(b []byte) (all []Name, err error) {
+	for len(b) > 0 {
+		var fields [3]uint64
+		for i := range fields {
+			v, n := binary.Uvarint(b)
+			if n <= 0 {
+				return nil, Errorf(InvalidArgument, "invalid list of names: entry %d is truncated", len(all))
+			}
+			fields[i], b = v, b[n:]
+		}
+		length := fields[2]
+		if length > min(MaxNameLen, uint64(len(b))) {
+			return nil, Errorf(InvalidArgument, "invalid list of names: entry %d is truncated or too long", len(all))
+		}
+		all, b = append(all, Name{Name: string(b[:length]), Address: Addr(fields[0]), Tag: fields[1]}), b[length:]
+	}
+	return all, nil
+}
 
 // FreedBy lists the allocations that the encoded items of a transaction free. Invalid items free nothing.
 func FreedBy(items []byte) (freed []Addr) {
@@ -49,8 +121,12 @@ func FreedBy(items []byte) (freed []Addr) {
 }
 
 const (
-	MaxNames   = 1024 // in a cluster: every node has a copy of the directory
-	MaxNameLen = 64
+	MaxNames = 1 << 20 // in a cluster, from format 6 on
+	// MaxListedNames is how many names Directory.Names holds, of which every node and client has a copy. It is the limit of format 5.
+	MaxListedNames = 1024
+	// MaxNameBatch is how many entries one message about names carries.
+	MaxNameBatch = 4096
+	MaxNameLen   = 64
 )
 
 // reserved are words that stand where an address can, or will.
@@ -79,7 +155,7 @@ func IsName(word string) bool {
 	return ok
 }
 
-// Named is the address that a name stands for, as this copy of the directory has it.
+// Named is the address that a name stands for, as this copy of the directory has it. It misses names if MoreNames is set.
 func (d *Directory) Named(name string) (Addr, bool) {
 	for _, n := range d.Names {
 		if n.Name == name {
@@ -89,7 +165,7 @@ func (d *Directory) Named(name string) (Addr, bool) {
 	return 0, false
 }
 
-// NameOf is the name of an address, "" if it has none.
+// NameOf is the name of an address, "" if it has none. It misses names if MoreNames is set.
 func (d *Directory) NameOf(a Addr) string {
 	for _, n := range d.Names {
 		if n.Address == a {
@@ -97,6 +173,24 @@ func (d *Directory) NameOf(a Addr) string {
 		}
 	}
 	return ""
+}
+
+// Generations returns the sum of the companies' generations. It grows with every restore and recovery.
+func (d *Directory) Generations() (sum uint64) {
+	for i := range d.Companies {
+		sum += d.Companies[i].Generation
+	}
+	return sum
+}
+
+// Reindexing reports whether the directory is still loading the names of a restored or recovered company.
+func (d *Directory) Reindexing() bool {
+	for i := range d.Companies {
+		if d.Companies[i].Unindexed {
+			return true
+		}
+	}
+	return false
 }
 
 // Format is the version of the rules by which the directory and the companies apply their logs.

@@ -344,6 +344,8 @@ type Company struct {
 	Tree string `json:"tree,omitempty"`
 	// Restored is the last generation that did not go on from the one before: it began from a snapshot, or empty.
 	Restored uint64 `json:"restored,omitempty"`
+	// Unindexed is set after a restore or a recovery, until the directory has loaded the company's names.
+	Unindexed bool `json:"unindexed,omitempty"`
 }
 
 // Founder is a replica with which a company begins, and the disk that it begins on.
@@ -456,11 +458,13 @@ type Directory struct {
 	Registers Registers `json:"registers"`                  // who keeps the registers
 	Chosen    bool      `json:"registers_chosen,omitempty"` // a user has said on which nodes: others do not join by themselves
 	Jobs      []Job     `json:"jobs,omitempty"`             // modules of jobs, by name
-	Names     []Name    `json:"names,omitempty"`            // of addresses, in alphabetical order
+	Names     []Name    `json:"names,omitempty"`            // at most MaxListedNames of them, in alphabetical order
 	Tables    []Table   `json:"tables,omitempty"`           // of keys with values, in alphabetical order
 	Former    []Former  `json:"former,omitempty"`           // the last MaxTables namespaces that were removed, the oldest first
 	Signers   []Signer  `json:"signers,omitempty"`          // of signed registers: all members that there ever were
 	Writers   []Writer  `json:"writers,omitempty"`          // of signed registers, the oldest first
+	// MoreNames is set while the cluster has names that Names does not list. NAMES reads all of them.
+	MoreNames bool `json:"more_names,omitempty"`
 	// KeysMoved is set for good by the first move of any table's slots.
 	KeysMoved bool `json:"keys_moved,omitempty"`
 	// Snapshots are those of the whole heap, the oldest first.

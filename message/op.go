@@ -182,6 +182,8 @@ const (
 	BATCH  // apply the independent changes in Data, all of the kind Value: section 25
 	GATHER // serve the independent reads in Data, all of the kind Value
 
+	NAMES // read at most Value entries of the directory's index of names, from the name in Data on: section 23
+
 	opEnd
 )
 
@@ -229,9 +231,10 @@ var specs = [math.MaxUint8 + 1]Spec{
 	FINISH:  logged("FINISH", ToCompany, FromAnyone, ReadWrite, "finish", noReceipt, noDoubt, anyFormat),
 
 	// Names of allocations.
-	NAME: logged("NAME", ToDirectory, FromAnyone, ReadWrite, "name an address", noReceipt, noDoubt, checkedOnApply),
-	TAG:  logged("TAG", ToCompany, FromNodes, Admin, "tag", noReceipt, noDoubt, since(6, "names that are tied to allocations")),
-	TAGS: unlogged("TAGS", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
+	NAME:  logged("NAME", ToDirectory, FromAnyone, ReadWrite, "name an address", noReceipt, noDoubt, checkedOnApply),
+	TAG:   logged("TAG", ToCompany, FromNodes, Admin, "tag", noReceipt, noDoubt, since(6, "names that are tied to allocations")),
+	NAMES: unlogged("NAMES", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
+	TAGS:  unlogged("TAGS", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 
 	// Transactions, keys, tables and documents.
 	CHANGE:    logged("CHANGE", ToCompany, FromAnyone, ReadWrite, "change", withReceipt, noDoubt, withTransactions),

@@ -84,6 +84,8 @@ type Restore struct {
 	Companies []Restored `json:"companies"`
 	Names     []Name     `json:"names,omitempty"`
 	Tables    []Table    `json:"tables,omitempty"`
+	// MoreNames is that of the snapshot's record.
+	MoreNames bool `json:"more_names,omitempty"`
 	// Undo is the snapshot of the heap as it was until then. It is on the list if and only if the restore is done.
 	Undo *Snapshot `json:"undo,omitempty"`
 	// RegisterTS is the timestamp with which the client then writes the snapshot's registers; 0 if it has none.
@@ -136,6 +138,8 @@ type SnapshotRecord struct {
 	Names     []Name      `json:"names,omitempty"`
 	Tables    []Table     `json:"tables,omitempty"`
 	Format    int         `json:"format,omitempty"` // of the cluster; 0 for format 5
+	// MoreNames is set if the companies may have names that Names does not list. Names has at most MaxListedNames.
+	MoreNames bool `json:"more_names,omitempty"`
 	// Incomplete is set, from format 6 on, if companies were left out.
 	Incomplete bool `json:"incomplete,omitempty"`
 	// Registers is nil if the snapshot has none, as always before format 6.

@@ -23,7 +23,8 @@ type Heap interface {
 	Name(ctx context.Context, name string, a message.Addr) error
 	Unname(ctx context.Context, name string) error
 	Named(ctx context.Context, name string) (message.Addr, error) // NotAllocated if nothing has it
-	Names(ctx context.Context) ([]message.Name, error)
+	NamesFrom(ctx context.Context, from string, limit int) (names []message.Name, next string, err error)
+	NamesOf(ctx context.Context, addresses []message.Addr) (map[message.Addr]string, error)
 	// Raise has a cluster without a launcher keep the newest format; it returns that.
 	Raise(ctx context.Context) (format int, err error)
 	Table(ctx context.Context, from message.Addr, limit int) ([]message.Allocation, error) // by address; fewer than limit means the end

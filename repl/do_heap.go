@@ -229,6 +229,7 @@ type filter struct {
 	most    int // 0 means all
 	company *message.CompanyID
 	node    *message.NodeID
+	onPage  func([]message.Allocation) // sees each page before its allocations are filtered; may be nil
 }
 
 func (s *Shell) parseFilter(c *call) (f filter, err error) {
@@ -284,6 +285,9 @@ func (s *Shell) each(c *call, f filter, do func(message.Allocation) error) error
 		if err != nil {
 			return err
 		}
+		if f.onPage != nil {
+			f.onPage(page)
+		}
 		for _, a := range page {
 			if !f.wants(a) {
 				continue
@@ -335,8 +339,9 @@ func (s *Shell) table(c *call) (result, error) {
 		l.columns = append(slices.Clone(tableColumns), "leases")
 		l.row = func(a allocationRow) []string { return append(s.tableRow(a.Allocation), mark(a.Leases)) }
 	}
-	names := s.namesNow(c)
-	if len(names) > 0 {
+	var names map[message.Addr]string
+	if s.hasNames(c) {
+		f.onPage = func(page []message.Allocation) { names = s.namesOf(c, page) }
 		rest := l.row
 		l.columns = append(slices.Clone(l.columns), "name")
 		l.row = func(a allocationRow) []string { return append(rest(a), a.Name) }

@@ -9,7 +9,7 @@ import (
 )
 
 func nameVerb() verb {
-	return verb{name: "name", forms: []string{"ADDRESS LABEL", "ls", "rm LABEL"}, run: (*Shell).name, effects: []effect{unprovable, noChange, unprovable}, whole: true,
+	return verb{name: "name", forms: []string{"ADDRESS LABEL", "ls", "rm LABEL"}, run: (*Shell).name, effects: []effect{unprovable, noChange, unprovable}, whole: true, long: true,
 		does: "manage the cluster-wide names of allocations",
 		each: []string{
 			"name the allocation that starts at ADDRESS",
@@ -49,41 +49,64 @@ func (s *Shell) directoryNow(c *call) *message.Directory {
 	return d
 }
 
-// namesNow returns the names by address for a listing. It falls back on the cached directory if the cluster is slow to answer.
-func (s *Shell) namesNow(c *call) map[message.Addr]string {
+// hasNames reports whether a listing needs a column for names. It falls back on the cached directory if the cluster is slow to answer.
+func (s *Shell) hasNames(c *call) bool {
 	d := s.directoryNow(c)
-	if d == nil {
-		return nil
+	if _, inSnapshot := s.heap.(*then); d == nil || d.MoreNames || inSnapshot {
+		return d != nil && (d.MoreNames || len(d.Names) > 0)
 	}
-	all := d.Names
-	if len(all) > 0 { // the directory may still have entries of freed allocations
-		ctx, cancel := context.WithTimeout(c.ctx, min(leaseTime, s.timeout))
-		defer cancel()
-		if checked, err := s.heap.Names(ctx); err == nil {
-			all = checked
-		}
+	ctx, cancel := context.WithTimeout(c.ctx, min(leaseTime, s.timeout))
+	defer cancel()
+	const probe = 64 // the first entries may be those of freed allocations
+	names, next, err := s.heap.NamesFrom(ctx, "", probe)
+	if err != nil {
+		return len(d.Names) > 0
 	}
-	names := make(map[message.Addr]string, len(all))
-	for _, n := range all {
-		names[n.Address] = n.Name
+	return len(names) > 0 || next != ""
+}
+
+// namesOf returns the names of some allocations for a listing. It omits those that the cluster is slow to report.
+func (s *Shell) namesOf(c *call, all []message.Allocation) map[message.Addr]string {
+	addresses := make([]message.Addr, len(all))
+	for i, a := range all {
+		addresses[i] = a.Address
 	}
+	ctx, cancel := c.once()
+	defer cancel()
+	names, _ := s.heap.NamesOf(ctx, addresses)
 	return names
 }
 
+// listNames is `name ls`. It prints the names as they arrive.
+func (s *Shell) listNames(c *call) (result, error) {
+	l := listing[message.Name]{name: "name", columns: []string{"name", "address"}, row: func(n message.Name) []string { return []string{n.Name, n.Address.String()} }}
+	r, n, err := stream(s, l, func(do func(message.Name) error) error {
+		for from := ""; ; {
+			ctx, cancel := c.once()
+			page, next, err := s.heap.NamesFrom(ctx, from, message.MaxNameBatch)
+			cancel()
+			for i := 0; i < len(page) && err == nil; i++ {
+				err = do(page[i])
+			}
+			if from = next; err != nil || next == "" {
+				return err
+			}
+		}
+	})
+	if err == nil && n == 0 && s.output == "table" {
+		r.note = "no names; create one with `name ADDRESS LABEL`"
+	}
+	return r, err
+}
+
 func (s *Shell) name(c *call) (result, error) {
-	switch word := c.args[0]; {
-	case len(c.args) == 1: // the form without a further word
-		names, err := s.heap.Names(c.ctx)
-		if err != nil {
-			return result{}, err
-		}
-		r := result{fields: []field{{"names", some(names)}}, columns: []string{"name", "address"}, empty: "no names; create one with `name ADDRESS LABEL`"}
-		for _, n := range names {
-			r.rows = append(r.rows, []string{n.Name, n.Address.String()})
-		}
-		return r, nil
-	case word.text == "rm" && !word.quoted:
-		if err := s.heap.Unname(c.ctx, c.args[1].text); err != nil {
+	if len(c.args) == 1 { // the form without a further word
+		return s.listNames(c)
+	}
+	ctx, cancel := c.once()
+	defer cancel()
+	if word := c.args[0]; word.text == "rm" && !word.quoted {
+		if err := s.heap.Unname(ctx, c.args[1].text); err != nil {
 			return result{}, err
 		}
 		return result{text: "removed the name " + c.args[1].text + "\n", fields: []field{{"name", c.args[1].text}}}, nil
@@ -93,7 +116,7 @@ func (s *Shell) name(c *call) (result, error) {
 		return result{}, err
 	}
 	label := c.args[1].text
-	if err := s.heap.Name(c.ctx, label, a); err != nil {
+	if err := s.heap.Name(ctx, label, a); err != nil {
 		return result{}, err
 	}
 	return result{text: fmt.Sprintf("%s is now named %s\n", a, label), fields: []field{{"name", label}, {"address", a}}}, nil

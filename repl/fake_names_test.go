@@ -59,10 +59,20 @@ func (f *fake) Named(_ context.Context, name string) (message.Addr, error) {
 	return 0, message.Errorf(message.NotAllocated, "nothing is called %s", message.Quote(name))
 }
 
-func (f *fake) Names(context.Context) ([]message.Name, error) {
+func (f *fake) NamesFrom(context.Context, string, int) ([]message.Name, string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.names), nil
+	return slices.Clone(f.names), "", nil
+}
+
+func (f *fake) NamesOf(context.Context, []message.Addr) (map[message.Addr]string, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	all := map[message.Addr]string{}
+	for _, n := range f.names {
+		all[n.Address] = n.Name
+	}
+	return all, nil
 }
 
 func (f *fake) Raise(context.Context) (int, error) { return 5, nil }

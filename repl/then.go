@@ -75,19 +75,24 @@ func (t *then) Directory(ctx context.Context) (*message.Directory, error) {
 		return nil, err
 	}
 	d = d.Clone()
-	d.Names, d.Tables = t.past.Record.Names, t.past.Record.Tables
+	d.Names, d.MoreNames, d.Tables = t.past.Record.Names, t.past.Record.MoreNames, t.past.Record.Tables
 	return d, nil
 }
 
-func (t *then) Names(context.Context) ([]message.Name, error) { return t.past.Record.Names, nil }
+func (t *then) NamesOf(_ context.Context, addresses []message.Addr) (map[message.Addr]string, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.past.NamesOf(addresses)
+}
 
 func (t *then) Named(_ context.Context, name string) (message.Addr, error) {
-	for _, n := range t.past.Record.Names {
-		if n.Name == name {
-			return n.Address, nil
-		}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	a, err := t.past.Named(name)
+	if a == 0 && err == nil {
+		err = message.Errorf(message.NotAllocated, "name %s did not exist", message.Quote(name))
 	}
-	return 0, t.where(message.Errorf(message.NotAllocated, "name %s did not exist", message.Quote(name)))
+	return a, t.where(err)
 }
 
 func (t *then) TableGet(ctx context.Context, table, key string) (client.TableRow, error) {

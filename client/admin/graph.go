@@ -119,7 +119,7 @@ func (r *renderer) render(ctx context.Context, s picture.State) (string, error) 
 	for id, cached := range r.rows {
 		rows[id] = cached.Row
 	}
-	return dotgen.DrawHeap(dotgen.Heap{State: s, Rows: rows, Names: r.admin.backend.Directory().Names}), nil
+	return dotgen.DrawHeap(dotgen.Heap{State: s, Rows: rows}), nil
 }
 
 // refreshElections refetches the election history for a while after each change of term, because nodes learn of an election
@@ -173,7 +173,7 @@ func (r *renderer) refreshAllocations(ctx context.Context, s picture.State) erro
 			defer func() { <-slots }()
 			ctx, cancel := context.WithTimeout(ctx, graphReadTimeout)
 			defer cancel()
-			if row, err := r.admin.readRow(ctx, c, directory.Names, allocationQuota(c.Allocations, total)); err == nil {
+			if row, err := r.admin.readRow(ctx, c, allocationQuota(c.Allocations, total)); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				r.rows[c.ID] = &cachedRow{row, c.Applied, directory.Epoch}
@@ -193,8 +193,8 @@ func allocationQuota(own, total uint64) int {
 }
 
 // readRow reads up to limit allocations of a company, page by page.
-func (ac AdminClient) readRow(ctx context.Context, c picture.Company, names []message.Name, limit int) (*dotgen.Row, error) {
-	row := dotgen.NewRow(names)
+func (ac AdminClient) readRow(ctx context.Context, c picture.Company, limit int) (*dotgen.Row, error) {
+	row := dotgen.NewRow(nil)
 	for from, read := c.ID.Base(), 0; ; {
 		page, next, err := ac.backend.ListAllocations(ctx, c.ID, from, limit-read)
 		switch {
@@ -204,8 +204,13 @@ func (ac AdminClient) readRow(ctx context.Context, c picture.Company, names []me
 			row.Partly = true
 			return row, nil
 		}
+		addresses := make([]message.Addr, len(page))
+		for i, a := range page {
+			addresses[i] = a.Address
+		}
+		names, _ := ac.backend.NamesOf(ctx, addresses) // a drawing without them is still useful
 		for _, a := range page {
-			row.Add(a)
+			row.AddNamed(a, names[a.Address])
 		}
 		read += len(page)
 		if next == 0 {

@@ -24,6 +24,7 @@ type Backend interface {
 
 	// These are the methods of client.Heap.
 	Named(ctx context.Context, name string) (message.Addr, error)
+	NamesOf(ctx context.Context, addresses []message.Addr) (map[message.Addr]string, error)
 	Lookup(ctx context.Context, a message.Addr) (message.Allocation, error)
 	ReadAt(ctx context.Context, p []byte, a message.Addr) error
 	Free(ctx context.Context, a message.Addr) error
@@ -75,11 +76,21 @@ func (mc MapClient) MapAt(ctx context.Context, a message.Addr) (message.Mapped, 
 	if err != nil {
 		return message.Mapped{}, err
 	}
-	return mc.describeMapping(x), nil
+	return describeMapping(x, mc.namesOf(ctx, x)[x.Address]), nil
 }
 
-func (mc MapClient) describeMapping(x *message.Mapping) message.Mapped {
-	return message.Mapped{Name: mc.b.Directory().NameOf(x.Address), Kind: message.SharedMemory, Address: x.Address, Size: x.Size, Home: x.Home,
+// namesOf returns the names of mappings by address, for display. It omits those that it cannot read.
+func (mc MapClient) namesOf(ctx context.Context, all ...*message.Mapping) map[message.Addr]string {
+	addresses := make([]message.Addr, len(all))
+	for i, x := range all {
+		addresses[i] = x.Address
+	}
+	names, _ := mc.b.NamesOf(ctx, addresses)
+	return names
+}
+
+func describeMapping(x *message.Mapping, name string) message.Mapped {
+	return message.Mapped{Name: name, Kind: message.SharedMemory, Address: x.Address, Size: x.Size, Home: x.Home,
 		Unlinked: x.Unlinked, Programs: []message.Program{}}
 }
 
@@ -222,8 +233,9 @@ func (mc MapClient) Maps(ctx context.Context) ([]message.Mapped, error) {
 		if err != nil {
 			return nil, err
 		}
+		names := mc.namesOf(ctx, some...)
 		for _, x := range some {
-			m := mc.describeMapping(x)
+			m := describeMapping(x, names[x.Address])
 			if !x.Attended() {
 				m.Lost = uint64(min(len(grant.Unsaved(x))*x.UnitPages(), x.Pages())) * message.PageSize
 			}

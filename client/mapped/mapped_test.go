@@ -23,6 +23,10 @@ func (f *fakeBackend) Holder() message.NodeID        { return 0 }
 
 func (f *fakeBackend) Named(context.Context, string) (message.Addr, error) { return base, nil }
 
+func (f *fakeBackend) NamesOf(context.Context, []message.Addr) (map[message.Addr]string, error) {
+	return nil, nil
+}
+
 func (f *fakeBackend) CompanyOf(context.Context, message.Addr) (message.CompanyID, error) {
 	return 1, nil
 }
@@ -83,7 +87,7 @@ func TestDescribePageReconcilesReports(t *testing.T) {
 		"newer writer wins": {[]message.PageUse{{Node: 1, State: "exclusive", Version: 5}, {Node: 2, State: "exclusive", Version: 4}}, "exclusive", []message.NodeID{1}},
 		"in transit":        {[]message.PageUse{{Node: 1, State: "absent", Rate: 9}}, "moving", nil},
 	} {
-		if p := New(&fakeBackend{}).describePage(x, c.uses, base); p.State != c.state || !slices.Equal(p.Holders, c.holders) {
+		if p := describePage(x, "", c.uses, base); p.State != c.state || !slices.Equal(p.Holders, c.holders) {
 			t.Errorf("%s: the page is %s on %v", name, p.State, p.Holders)
 		}
 	}

@@ -24,8 +24,8 @@ type SharedPage struct {
 	Uses    []message.PageUse `json:"nodes"`
 }
 
-func (mc MapClient) describePage(x *message.Mapping, uses []message.PageUse, a message.Addr) SharedPage {
-	p := SharedPage{Address: a, Memory: mc.b.Directory().NameOf(x.Address), Home: x.Home, State: "logged", Holders: []message.NodeID{}, Uses: append([]message.PageUse{}, uses...)}
+func describePage(x *message.Mapping, name string, uses []message.PageUse, a message.Addr) SharedPage {
+	p := SharedPage{Address: a, Memory: name, Home: x.Home, State: "logged", Holders: []message.NodeID{}, Uses: append([]message.PageUse{}, uses...)}
 	if unit, _ := x.UnitsOf(a, 1); x.Units[unit].Loan == message.LentToWrite && !x.Attended() {
 		p.State = "lost"
 	}
@@ -50,17 +50,19 @@ func (mc MapClient) describePage(x *message.Mapping, uses []message.PageUse, a m
 // describePages combines the nodes' reports on each page in uses. It omits pages that are not mapped.
 func (mc MapClient) describePages(ctx context.Context, uses map[message.Addr][]message.PageUse) ([]SharedPage, error) {
 	all, known := []SharedPage{}, map[message.CompanyID][]*message.Mapping{}
-	rpc.CurrentDirectory(ctx, mc.b) // for the names
+	names := map[message.CompanyID]map[message.Addr]string{}
+	rpc.CurrentDirectory(ctx, mc.b) // for the names of format 5
 	for a, u := range uses {
 		c, err := mc.b.CompanyOf(ctx, a)
 		if err == nil && known[c] == nil {
 			known[c], err = mc.listMappings(ctx, c)
+			names[c] = mc.namesOf(ctx, known[c]...)
 		}
 		if err != nil {
 			return nil, err
 		}
 		if i := slices.IndexFunc(known[c], func(x *message.Mapping) bool { return uint64(a-x.Address) < x.Size }); i >= 0 {
-			all = append(all, mc.describePage(known[c][i], u, a))
+			all = append(all, describePage(known[c][i], names[c][known[c][i].Address], u, a))
 		}
 	}
 	return all, nil

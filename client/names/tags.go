@@ -1,12 +1,14 @@
 package names
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -24,8 +26,17 @@ func Ended(ctx context.Context, nc NameClient, d *message.Directory, names []mes
 		return nil, err
 	}
 	for delay := time.Millisecond; ; delay = min(2*delay, maxPollInterval) {
-		more, undecided, err := nc.tagStates(ctx, d, names)
-		if ended, names = append(ended, more...), undecided; err != nil || len(names) == 0 {
+		var undecided []message.Name
+		for batch := range slices.Chunk(names, message.MaxNameBatch) {
+			err = cmp.Or(err, nc.tagStates(ctx, d, batch, func(n message.Name, s message.TagState) {
+				if s == message.TagEnded {
+					ended = append(ended, n)
+				} else if s != message.TagLive {
+					undecided = append(undecided, n)
+				}
+			}))
+		}
+		if names = undecided; err != nil || len(names) == 0 {
 			return ended, err
 		}
 		if !wait.Sleep(ctx, delay) {
@@ -34,56 +45,75 @@ func Ended(ctx context.Context, nc NameClient, d *message.Directory, names []mes
 	}
 }
 
-// tagStates asks each company once about the tags of names. Entries from format 5 have no tag, and count as they are.
-func (nc NameClient) tagStates(ctx context.Context, d *message.Directory, names []message.Name) (ended, undecided []message.Name, err error) {
-	byCompany := map[message.CompanyID][]message.Name{}
+// byCompany groups names by their companies. It omits those whose company is not in d.
+func byCompany(d *message.Directory, names []message.Name) map[message.CompanyID][]message.Name {
+	groups := map[message.CompanyID][]message.Name{}
 	for _, n := range names {
-		if c, ok := n.Address.Company(); n.Tag != 0 && ok && d.Company(c) != nil {
-			byCompany[c] = append(byCompany[c], n)
+		if c, ok := n.Address.Company(); ok && d.Company(c) != nil {
+			groups[c] = append(groups[c], n)
 		}
 	}
-	var mu sync.Mutex // guards the results
-	err = wait.Each(slices.Collect(maps.Keys(byCompany)), func(c message.CompanyID) error {
-		m := message.New(message.TAGS)
-		m.Data = message.JSON(byCompany[c])
-		a, err := nc.b.Do(ctx, c, m)
-		switch {
-		case err != nil:
-			return err
-		case a.Status != message.Done:
-			return a.Err()
-		case message.GenerationOf(a.Index) != d.Company(c).Generation:
-			return message.Errorf(message.Stale, "company %s was restored or recovered during a name lookup; try again", c)
-		case len(a.Data) != len(byCompany[c]):
-			return message.Errorf(message.Internal, "company %s was queried for %d names, but returned %d results", c, len(byCompany[c]), len(a.Data))
-		}
+	return groups
+}
+
+// askTags sends one TAGS, and returns the answer's data. Stale means that the company has another generation than in d.
+func (nc NameClient) askTags(ctx context.Context, d *message.Directory, c message.CompanyID, question uint64, names ...message.Name) ([]byte, error) {
+	m := message.New(message.TAGS)
+	m.Value, m.Data = question, make([]byte, 0, 16*len(names))
+	for _, n := range names {
+		m.Data = message.AppendName(m.Data, message.Name{Address: n.Address, Tag: n.Tag})
+	}
+	a, err := rpc.Ask(ctx, nc.b, c, m)
+	switch {
+	case err != nil:
+		return nil, err
+	case question != message.TagsState:
+	case message.GenerationOf(a.Index) != d.Company(c).Generation:
+		return nil, message.Errorf(message.Stale, "company %s was restored or recovered during a name lookup; try again", c)
+	case len(a.Data) != len(names):
+		return nil, message.Errorf(message.Internal, "company %s was queried for %d names, but returned %d results", c, len(names), len(a.Data))
+	}
+	return a.Data, nil
+}
+
+// tagStates asks each company once about the tags of at most message.MaxNameBatch names, and calls f for each reply. Calls of f do not
+// overlap. Entries from format 5 have no tag, and count as they are.
+func (nc NameClient) tagStates(ctx context.Context, d *message.Directory, names []message.Name, f func(message.Name, message.TagState)) error {
+	var mu sync.Mutex
+	ask := func(c message.CompanyID, names []message.Name) error {
+		states, err := nc.askTags(ctx, d, c, message.TagsState, names...)
 		mu.Lock()
 		defer mu.Unlock()
-		for i, n := range byCompany[c] {
-			switch message.TagState(a.Data[i]) {
-			case message.TagEnded:
-				ended = append(ended, n)
-			case message.TagUndecided:
-				undecided = append(undecided, n)
-			}
+		for i, state := range states {
+			f(names[i], message.TagState(state))
 		}
-		return nil
-	})
-	return ended, undecided, err
+		return err
+	}
+	if len(names) == 1 && names[0].Tag != 0 { // a lookup, which needs no goroutine
+		if home := rpc.CompanyIn(d, names[0].Address); home != nil {
+			return ask(home.ID, names)
+		}
+	}
+	groups := byCompany(d, slices.DeleteFunc(slices.Clone(names), func(n message.Name) bool { return n.Tag == 0 }))
+	return wait.Each(slices.Collect(maps.Keys(groups)), func(c message.CompanyID) error { return ask(c, groups[c]) })
 }
 
-// namesExcept returns a copy of names without the omitted ones.
-func namesExcept(names, omitted []message.Name) []message.Name {
-	return slices.DeleteFunc(slices.Clone(names), func(n message.Name) bool { return slices.Contains(omitted, n) })
-}
-
-// InSnapshot returns the names of the allocations in the companies of a snapshot, while these are held. Nothing that is undecided
-// can be decided during the hold, and the snapshot omits such allocations.
-func InSnapshot(ctx context.Context, nc NameClient, d *message.Directory, companies []message.Company) ([]message.Name, error) {
+// InSnapshot returns the names that a snapshot's manifest lists, while its companies are held: those in d that are live. Nothing that
+// is undecided can be decided during the hold, and the snapshot omits such tags.
+func InSnapshot(ctx context.Context, nc NameClient, d *message.Directory, companies []message.Company) (all []message.Name, err error) {
 	held := slices.DeleteFunc(slices.Clone(d.Names), func(n message.Name) bool {
 		id, _ := n.Address.Company()
 		return !slices.ContainsFunc(companies, func(c message.Company) bool { return c.ID == id })
 	})
-	ended, undecided, err := nc.tagStates(ctx, d, held)
-	return namesExcept(d.Names, append(ended, undecided...)), err
+	states := map[message.Name]message.TagState{}
+	err = nc.tagStates(ctx, d, held, func(n message.Name, s message.TagState) { states[n] = s })
+	for _, n := range d.Names {
+		switch s, asked := states[n]; {
+		case !asked || s == message.TagLive:
+			all = append(all, n)
+		case s == message.TagAdopting: // after a restore, it is adopted again
+			all = append(all, message.Name{Name: n.Name, Address: n.Address})
+		}
+	}
+	return all, err
 }

@@ -104,7 +104,7 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 type consistentCut struct {
 	dir          *message.Directory
 	companies    []message.Company
-	names        []message.Name // names of the allocations in these companies
+	names        []message.Name // those that the directory lists; the companies store all of them
 	token        uint64
 	at           time.Time
 	waited       time.Duration
@@ -346,6 +346,7 @@ func (sc SnapshotClient) persist(ctx context.Context, s consistentCut, row messa
 	record := message.SnapshotRecord{Version: message.SnapshotVersion, Cluster: s.dir.Settings.Cluster, TakenMS: row.TakenMS, Note: row.Note, Names: s.names, Tables: s.dir.Tables}
 	if directory.HasTags(s.dir) {
 		record.Format, record.Incomplete = s.dir.Format(), row.Incomplete
+		record.MoreNames = s.dir.MoreNames || s.dir.Reindexing()
 	}
 	if record.Registers = s.registers.set; record.Registers != nil {
 		row.Registers, row.Added = record.Registers.Count, s.registers.upload.added

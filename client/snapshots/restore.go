@@ -59,7 +59,7 @@ func (sc SnapshotClient) resumeRestore(ctx context.Context, data []byte) (Restor
 		err = sc.awaitServing(ctx, d)
 	}
 	if err == nil {
-		err = sc.restoreRegisters(ctx, plan)
+		err = sc.finishRestore(ctx, plan)
 	}
 	return RestoreResult{Undo: *plan.Undo}, err
 }
@@ -71,7 +71,7 @@ func (sc SnapshotClient) restoreWithRetry(ctx context.Context, id string) (Resto
 		r, err := sc.tryRestore(ctx, id, &plan)
 		if c := message.CodeOf(err); c != message.Stale || try == maxRestoreAttempts || ctx.Err() != nil {
 			if err == nil {
-				err = sc.restoreRegisters(ctx, plan)
+				err = sc.finishRestore(ctx, plan)
 			}
 			if err != nil {
 				err = fmt.Errorf("restore snapshot %.8s: %w", id, err)
@@ -152,6 +152,23 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, plan *messag
 	}
 	r.WaitedUS = time.Since(begin).Microseconds()
 	return r, err
+}
+
+// finishRestore completes a restore whose companies are serving: it writes the registers, and waits until the directory has loaded
+// the names.
+func (sc SnapshotClient) finishRestore(ctx context.Context, plan message.Restore) error {
+	if err := sc.restoreRegisters(ctx, plan); err != nil || !plan.MoreNames {
+		return err
+	}
+	for {
+		d, err := sc.backend.Decided(ctx)
+		if err == nil && !d.Reindexing() {
+			return nil
+		}
+		if !wait.Sleep(ctx, foundersPoll) {
+			return message.Errorf(message.Timeout, "the snapshot was restored, but the directory is still loading its names; it finishes by itself")
+		}
+	}
 }
 
 // preflush has the owners write what has changed since the last snapshot, so that little is left to write while the restore
@@ -254,7 +271,7 @@ func notServing(before, d *message.Directory, statuses []message.NodeStatus) (pe
 // planRestore chooses the founders (initial replicas) of each company: nodes that have its part of the snapshot, preferably
 // its current owners.
 func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, heap *past.Heap) (r message.Restore, err error) {
-	r = message.Restore{Epoch: d.Epoch, Names: heap.Record.Names, Tables: slices.Clone(heap.Record.Tables)}
+	r = message.Restore{Epoch: d.Epoch, Names: heap.Record.Names, MoreNames: heap.Record.MoreNames, Tables: slices.Clone(heap.Record.Tables)}
 	if directory.CanMoveSlots(d) == nil && heap.Record.Format < message.TABLEMOVE.Spec().Format {
 		for i := range r.Tables { // as if they had been upgraded in place
 			r.Tables[i].Legacy = true

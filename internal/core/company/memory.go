@@ -19,8 +19,8 @@ func (c *Company) noRoom(e *entry, size uint64) Result {
 
 func (c *Company) malloc(e *entry, m *message.Message) Result {
 	if len(m.Data) > 0 { // in every format: after an upgrade, a new leader may log the retry before it learns of that
-		if p, ok := c.tags.pending.Get(&pendingName{request: message.Txn{Client: m.Client, Seq: m.Seq}}); ok {
-			return c.awaitName(p)
+		if p, ok := c.tags.PendingFor(m); ok {
+			return c.awaitName(p.At)
 		}
 	}
 	if named(e, m) {
@@ -80,7 +80,7 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 	t := c.tieAt(r.at)
 	if r.state == message.Allocated {
 		r.state = message.Freeing
-		c.tags.end(r.at)
+		c.tags.End(r.at)
 		c.records.ReplaceOrInsert(r)
 		c.pages.Zero(c.off(start), t.blocks[0].Size)
 		c.did(e, m, start, r.size)

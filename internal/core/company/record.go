@@ -139,7 +139,7 @@ func (c *Company) remove(r record) {
 	if c.maps.Len() > 0 {
 		c.maps.Delete(&message.Mapping{Address: c.addr(r.at)})
 	}
-	c.tags.end(r.at)
+	c.tags.End(r.at)
 	n := c.backed(r)
 	if !plantedDirty {
 		c.pages.Zero(c.off(c.addr(r.at)), block.Footprint(n))

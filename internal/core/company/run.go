@@ -100,7 +100,7 @@ func (c *Company) remark(e *entry, r record, to mark) {
 		c.count++
 	} else if was && !is {
 		c.count--
-		c.tags.end(r.at)
+		c.tags.End(r.at)
 	}
 	e.Changed = append(e.Changed, c.addr(r.at))
 }

@@ -1,113 +1,96 @@
 package company
 
 import (
-	"encoding/json"
 	"fmt"
 	"math"
 	"slices"
 
+	"dmalloc/internal/core/nametag"
 	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
 
-// This file implements the company's part of section 23 of package message: the tags that tie names to allocations.
+// This file implements the company's part of section 23 of package message: the names of its allocations.
 //
-//	TAG1  A tag identifies one allocation. It is never reused, and it ends in the log entry that frees the allocation.
+//	TAG1  A tag identifies one use of a name. It is never reused, and it ends in the log entry that frees the allocation.
 //	TAG2  An allocation that was requested with a name is invisible until TAG confirms it. Snapshots of the heap omit it.
-//	TAG3  The entry that confirms or rejects such an allocation also stores the answer to the original request.
+//	TAG3  The entry that confirms or rejects a pending tag also stores the answer to the original request.
 
 // withTags is the first format in which MALLOC and COMMIT carry a name.
 const withTags = 6
 
-// tag is the identity of an allocation that has, or once had, a name.
-type tag struct {
-	at uint32
-	id uint64
-}
-
-// pendingName is a named allocation that waits for the directory's decision. Snapshots share it, so it is never modified.
-type pendingName struct {
-	tag
-	request message.Txn // client and sequence number of the MALLOC or COMMIT
-	name    string
-	receipt bool // the request asked for one
-}
-
-// tags holds all tags of a company.
+// tags holds the names of a company.
 type tags struct {
-	last      uint64 // the greatest tag issued so far
-	byAddress ordered.Tree[tag]
-	pending   ordered.Tree[*pendingName] // by request; at most message.MaxNames
+	nametag.Table
+	last uint64 // the greatest tag issued so far
 }
 
-func newTags() tags {
-	return tags{
-		byAddress: ordered.New(func(a, b tag) bool { return a.at < b.at }),
-		pending:   ordered.New(func(a, b *pendingName) bool { return a.request.Less(b.request) }),
+func newTags() tags         { return tags{Table: nametag.New()} }
+func (t *tags) clone() tags { return tags{t.Clone(), t.last} }
+
+func (c *Company) nameOf(x nametag.Tag) message.Name {
+	return message.Name{Name: x.Name, Address: c.addr(x.At), Tag: x.ID}
+}
+
+// tagAt returns the pending or live tag of the allocation that starts at a.
+func (c *Company) tagAt(a message.Addr) (nametag.Tag, bool) {
+	if !c.cfg.inside(a) || c.addr(c.at(a)) != a {
+		return nametag.Tag{}, false
 	}
-}
-
-func (t *tags) clone() tags {
-	return tags{t.last, ordered.Clone(t.byAddress), ordered.Clone(t.pending)}
-}
-
-// issue gives the allocation a new tag. Log indexes keep growing across a restore, and so do tags.
-func (t *tags) issue(e *entry, at uint32) tag {
-	t.last = max(t.last+1, e.index)
-	x := tag{at, t.last}
-	t.byAddress.ReplaceOrInsert(x)
-	return x
-}
-
-// end removes the tag of an allocation, if it has one (TAG1).
-func (t *tags) end(at uint32) {
-	if t.byAddress.Len() > 0 {
-		t.byAddress.Delete(tag{at: at})
-	}
-}
-
-func (t *tags) pendingAt(at uint32) (found *pendingName) {
-	ordered.Ascend(t.pending, func(p *pendingName) bool {
-		if p.at == at {
-			found = p
-		}
-		return found == nil
-	})
-	return found
+	return c.tags.At(c.at(a))
 }
 
 // Tag returns the tag of the allocation that starts at a, or 0 if it has none.
 func (c *Company) Tag(a message.Addr) uint64 {
-	if !c.cfg.inside(a) || c.addr(c.at(a)) != a {
-		return 0
-	}
-	x, _ := c.tags.byAddress.Get(tag{at: c.at(a)})
-	return x.id
+	x, _ := c.tagAt(a)
+	return x.ID
 }
 
-// PendingNames lists the named allocations that wait for the directory. The leader completes them.
-func (c *Company) PendingNames() (all []message.Name) {
-	ordered.Ascend(c.tags.pending, func(p *pendingName) bool {
-		all = append(all, message.Name{Name: p.name, Address: c.addr(p.at), Tag: p.id})
-		return true
+// Names lists at most limit live names in address order, from an address of the company on.
+func (c *Company) Names(from message.Addr, limit int) (all []message.Name) {
+	c.tags.Each(c.at(from), func(x nametag.Tag) bool {
+		if n := c.nameOf(x); x.Wait == nametag.None && n.Address >= from {
+			all = append(all, n)
+		}
+		return len(all) < limit
 	})
 	return all
+}
+
+// PendingNames lists the tags that wait for the directory. The leader completes them.
+func (c *Company) PendingNames() (all []message.Name) {
+	for _, p := range c.tags.Pending() {
+		all = append(all, c.nameOf(p.Tag))
+	}
+	return all
+}
+
+// EndedNames reports one batch of the ended tags whose entries the directory may still have.
+func (c *Company) EndedNames() message.NameReport {
+	r := message.NameReport{Company: c.cfg.ID, Fence: message.TagFence{Index: c.index, Last: c.tags.last}}
+	for _, x := range c.tags.Ended(message.MaxNameBatch) {
+		r.Names = append(r.Names, c.nameOf(x))
+	}
+	for _, p := range c.tags.Pending() {
+		r.Fence.Pending = append(r.Fence.Pending, p.ID)
+	}
+	return r
 }
 
 // named reports whether a MALLOC or COMMIT asks for a name. Older formats ignore the data of these operations.
 func named(e *entry, m *message.Message) bool { return len(m.Data) > 0 && e.format >= withTags }
 
-// admitNamed returns the answer to a named request that must not allocate: it is invalid, or it has allocated already.
+// admitNamed returns the answer to a request that must not get a tag: it is invalid, or it has one already.
 func (c *Company) admitNamed(m *message.Message) *Result {
 	if m.Client == (message.ClientID{}) || message.CheckName(string(m.Data)) != nil {
 		return wrong("%s has an invalid name or no client ID; a named allocation needs both", m.Op)
 	}
-	if p, ok := c.tags.pending.Get(&pendingName{request: message.Txn{Client: m.Client, Seq: m.Seq}}); ok {
-		r := c.awaitName(p)
+	if p, ok := c.tags.PendingFor(m); ok {
+		r := c.awaitName(p.At)
 		return &r
 	}
-	if c.tags.pending.Len() >= message.MaxNames {
-		r := refuse(message.Busy, "company %s has reached its limit of %d allocations with pending names; nothing was changed; try again", c.cfg.ID, message.MaxNames)
+	if c.tags.Full() {
+		r := refuse(message.Busy, "company %s has reached its limit of %d allocations with pending names; nothing was changed; try again", c.cfg.ID, nametag.MaxPending)
 		return &r
 	}
 	return nil
@@ -117,16 +100,23 @@ func (c *Company) admitNamed(m *message.Message) *Result {
 func (c *Company) prepareNamed(e *entry, m *message.Message, r record, t *tie) Result {
 	r.mark = unconfirmed
 	c.keep(r, t)
-	p := &pendingName{c.tags.issue(e, r.at), message.Txn{Client: m.Client, Seq: m.Seq}, string(m.Data), m.Flags&message.Receipt != 0}
-	c.tags.pending.ReplaceOrInsert(p)
 	e.Changed = append(e.Changed, c.addr(r.at))
-	return c.awaitName(p)
+	return c.beginTag(e, m, r.at, nametag.Allocating)
+}
+
+// beginTag issues a pending tag for the name in m. Log indexes keep growing across a restore, and so do tags.
+func (c *Company) beginTag(e *entry, m *message.Message, at uint32, why nametag.Wait) Result {
+	c.tags.last = max(c.tags.last+1, e.index)
+	c.tags.Begin(nametag.Pending{Tag: nametag.Tag{Name: string(m.Data), ID: c.tags.last, At: at, Wait: why},
+		Request: message.Txn{Client: m.Client, Seq: m.Seq}, Receipt: m.Flags&message.Receipt != 0})
+	return c.awaitName(at)
 }
 
 // awaitName is the provisional answer to a named request. Retry is never stored, so the final answer can take its place.
-func (c *Company) awaitName(p *pendingName) Result {
-	r := refuse(message.Retry, "the allocation is waiting for the directory to confirm the name %s; try again", p.name)
-	r.Address, r.Token = c.addr(p.at), p.id
+func (c *Company) awaitName(at uint32) Result {
+	x, _ := c.tags.At(at)
+	r := refuse(message.Retry, "the allocation is waiting for the directory to confirm the name %s; try again", x.Name)
+	r.Address, r.Token = c.addr(at), x.ID
 	return r
 }
 
@@ -137,88 +127,130 @@ func (c *Company) tagStep(e *entry, m *message.Message) Result {
 	}
 	switch {
 	case m.Value == message.TagIssue:
-		return c.issueTag(e, m)
+		return c.issueTag(e, m, nametag.Naming)
+	case m.Value == message.TagAdopt:
+		return c.issueTag(e, m, nametag.Adopting)
+	case m.Length != message.GenerationOf(e.index): // a restore brings back tags that had ended
+		return refuse(message.Stale, "company %s was restored or recovered while a name was being changed; nothing was changed; try again", c.cfg.ID)
 	case m.Value == message.TagDecide && !passes(m.Status):
 		c.decideNamed(e, m)
+		return Result{}
+	case m.Value == message.TagEnd:
+		return c.endTag(m)
+	case m.Value == message.TagForget:
+		purged, _ := message.ParseNames(m.Data) // an invalid list is empty
+		for _, n := range purged {
+			c.tags.Forget(n.Tag)
+		}
 		return Result{}
 	}
 	return *wrong("TAG has step %d with status %s, which is not defined", m.Value, m.Status)
 }
 
-// issueTag returns the tag of an existing allocation, and issues one if necessary.
-func (c *Company) issueTag(e *entry, m *message.Message) Result {
+// issueTag begins to name an existing allocation.
+func (c *Company) issueTag(e *entry, m *message.Message, why nametag.Wait) Result {
+	if answer := c.admitNamed(m); answer != nil {
+		return *answer
+	}
 	r, ok := c.holder(m.Address)
 	start := c.addr(r.at)
-	switch {
+	switch x, tagged := c.tags.At(r.at); {
 	case !ok || r.state != message.Allocated || !r.live() || uint64(m.Address-start) >= r.size:
 		return c.nothingAt(m.Op, m.Address)
 	case m.Address != start:
 		return *wrong("%s is inside the allocation at %s; only a whole allocation can have a name", m.Address, start)
+	case !tagged:
+		return c.beginTag(e, m, r.at, why)
+	case c.TagState(c.nameOf(x)) != message.TagLive:
+		return refuse(message.Busy, "%s is being named or freed; nothing was changed; try again", start)
+	case x.Name != string(m.Data):
+		return refuse(message.Taken, "%s already has the name %s; run `name rm %s` first", start, x.Name, x.Name)
+	default:
+		return Result{Address: start, Token: x.ID}
 	}
-	x, ok := c.tags.byAddress.Get(tag{at: r.at})
-	if !ok {
-		x = c.tags.issue(e, r.at)
-	}
-	return Result{Address: start, Token: x.id}
 }
 
-// decideNamed confirms a pending allocation, or rejects it with the status and text of m (TAG3). Only the first decision counts.
+// endTag removes a name at a user's request.
+func (c *Company) endTag(m *message.Message) Result {
+	switch c.TagState(message.Name{Address: m.Address, Tag: m.Token}) {
+	case message.TagEnded:
+		return refuse(message.NotAllocated, "name %s does not exist; run `name ls` to list the names", message.Quote(string(m.Data)))
+	case message.TagLive:
+		c.tags.End(c.at(m.Address))
+		return Result{}
+	}
+	return refuse(message.Busy, "%s is being named or freed; nothing was changed; try again", m.Address)
+}
+
+// decideNamed confirms a pending tag, or rejects it with the status and text of m (TAG3). Only the first decision counts.
 func (c *Company) decideNamed(e *entry, m *message.Message) {
-	p := c.tags.pendingAt(c.at(m.Address))
-	if p == nil || p.id != m.Token {
+	p, ok := c.tags.PendingAt(c.at(m.Address))
+	if !ok || p.ID != m.Token {
 		return
 	}
-	c.tags.pending.Delete(p)
-	r, _ := c.recordAt(p.at)
 	answer := Result{Code: m.Status, Text: m.Text}
 	if m.Status == message.Done {
-		answer = c.confirmNamed(e, p, r)
+		c.tags.Confirm(p)
 	} else {
+		c.tags.End(p.At)
+	}
+	switch r, _ := c.recordAt(p.At); {
+	case p.Wait != nametag.Allocating:
+	case m.Status == message.Done:
+		answer = c.confirmNamed(e, p, r)
+	default:
 		if r.home { // OUTCOME now reports an abort, which releases the reservations in other companies
 			c.ended.add(c.tieAt(r.at).txn, c.clock)
 		}
 		c.remove(r)
 		e.Changed = append(e.Changed, c.addr(r.at))
 	}
-	answer.Index, answer.Token = e.index, p.id
-	if w := c.clients.open(p.request.Client, c.clock); p.request.Seq >= w.low && p.request.Seq-w.low < MaxWindow {
-		c.clients.keep(w, answerOf(c.cfg.ID, p.request.Seq, &answer))
+	answer.Index, answer.Token = e.index, p.ID
+	if w := c.clients.open(p.Request.Client, c.clock); p.Request.Seq >= w.low && p.Request.Seq-w.low < MaxWindow {
+		c.clients.keep(w, answerOf(c.cfg.ID, p.Request.Seq, &answer))
 	}
 }
 
 // confirmNamed makes a pending allocation visible, and returns the answer to the request that made it.
-func (c *Company) confirmNamed(e *entry, p *pendingName, r record) Result {
+func (c *Company) confirmNamed(e *entry, p nametag.Pending, r record) Result {
 	c.remark(e, r, noMark)
-	request := message.Message{Op: message.MALLOC, Client: p.request.Client, Seq: p.request.Seq, Size: r.size, Data: []byte(p.name)}
+	request := message.Message{Op: message.MALLOC, Client: p.Request.Client, Seq: p.Request.Seq, Size: r.size, Data: []byte(p.Name)}
 	answer := Result{Address: c.addr(r.at), Size: r.size, Blocks: c.blocks(r), Acks: r.acks}
 	if r.home {
 		request.Op, request.Value, answer = message.COMMIT, c.backed(r), c.committed(r)
 	}
 	c.log(e, &request, answer.Address, r.size)
-	if p.receipt {
+	if p.Receipt {
 		answer.Leaf = c.prove(e, &request, &answer)
 	}
 	return answer
 }
 
-// readTags answers TAGS with one message.TagState for each name.
+// readTags answers TAGS.
 func (c *Company) readTags(m *message.Message) *message.Message {
-	var names []message.Name
-	if err := json.Unmarshal(m.Data, &names); err != nil {
-		return wrong("the data of TAGS is not a JSON list of names").Answer(m)
+	asked, err := message.ParseNames(m.Data)
+	if err != nil || len(asked) > message.MaxNameBatch || m.Value > message.TagsNames {
+		return wrong("TAGS needs a value of 0 or 1, and a list of at most %d names", message.MaxNameBatch).Answer(m)
 	}
 	a := (&Result{Index: c.index}).Answer(m)
-	for _, n := range names {
-		a.Data = append(a.Data, byte(c.tagState(n)))
+	for _, n := range asked {
+		if m.Value == message.TagsState {
+			a.Data = append(a.Data, byte(c.TagState(n)))
+		} else if x, ok := c.tagAt(n.Address); ok && x.Wait == nametag.None {
+			a.Data = message.AppendName(a.Data, c.nameOf(x))
+		}
 	}
 	return a
 }
 
-func (c *Company) tagState(n message.Name) message.TagState {
-	if n.Tag == 0 || c.Tag(n.Address) != n.Tag {
+// TagState reports the state of an entry's tag.
+func (c *Company) TagState(n message.Name) message.TagState {
+	switch x, ok := c.tagAt(n.Address); {
+	case !ok || x.ID != n.Tag:
 		return message.TagEnded
-	}
-	if r, _ := c.recordAt(c.at(n.Address)); r.mark == unconfirmed {
+	case x.Wait == nametag.Adopting:
+		return message.TagAdopting
+	case x.Wait != nametag.None:
 		return message.TagUndecided
 	}
 	// A prepared transaction that frees the allocation may have committed in its home company already.
@@ -258,81 +290,94 @@ func (c *Company) Frees(m *message.Message) (addresses []message.Addr, possible 
 	return nil, false
 }
 
-// omitPendingNames removes unconfirmed allocations from a copy of a snapshot (TAG2).
+// omitPendingNames leaves only the live tags in a copy of a snapshot, and removes the unconfirmed allocations (TAG2).
 func (s *Snapshot) omitPendingNames() {
-	pending := s.tags.pending
-	if pending.Len() == 0 {
-		return
+	pending := s.tags.Pending()
+	if len(pending) > 0 {
+		s.records, s.ties = ordered.Clone(s.records), ordered.Clone(s.ties)
 	}
-	s.records, s.ties, s.tags.byAddress, s.tags.pending = ordered.Clone(s.records), ordered.Clone(s.ties), ordered.Clone(s.tags.byAddress), newTags().pending
-	ordered.Ascend(pending, func(p *pendingName) bool {
-		s.records.Delete(record{at: p.at})
-		s.ties.Delete(&tie{at: p.at})
-		s.tags.end(p.at)
-		return true
-	})
+	s.tags.Table = s.tags.LiveOnly()
+	for _, p := range pending {
+		if p.Wait == nametag.Allocating {
+			s.records.Delete(record{at: p.At})
+			s.ties.Delete(&tie{at: p.At})
+		}
+	}
 }
 
 func (t *tags) write(w *writer) {
-	w.num(t.last, uint64(t.byAddress.Len()))
-	ordered.Ascend(t.byAddress, func(x tag) bool {
-		w.num(uint64(x.at), x.id)
+	one := func(x nametag.Tag) bool {
+		w.num(uint64(x.At), x.ID)
+		w.text(x.Name)
 		w.mark()
 		return w.err == nil
-	})
-	w.num(uint64(t.pending.Len()))
-	ordered.Ascend(t.pending, func(p *pendingName) bool {
-		w.txn(p.request)
-		w.num(uint64(p.at), truth(p.receipt))
-		w.text(p.name)
-		return w.err == nil
-	})
+	}
+	w.num(t.last, uint64(t.Len()))
+	t.Each(0, one)
+	pending, ended := t.Pending(), t.Ended(math.MaxInt)
+	w.num(uint64(len(pending)))
+	for _, p := range pending {
+		w.txn(p.Request)
+		w.num(uint64(p.At), uint64(p.Wait), truth(p.Receipt))
+	}
+	w.num(uint64(len(ended)))
+	for _, x := range ended {
+		one(x)
+	}
 }
 
 func (c *Company) loadTags(r *reader) {
 	t := &c.tags
+	one := func() nametag.Tag {
+		return nametag.Tag{At: uint32(r.num(min(c.cells(), math.MaxUint32), "address of a tag")), ID: r.num(t.last, "tag"), Name: r.text(message.MaxNameLen, "name")}
+	}
 	t.last = r.num(math.MaxUint64, "last tag")
-	for n := r.num(c.cells(), "number of tags"); n > 0 && r.err == nil; n-- {
-		x := tag{uint32(r.num(min(c.cells(), math.MaxUint32), "address of a tag")), r.num(t.last, "tag")}
-		if top, ok := t.byAddress.Max(); ok && top.at >= x.at {
+	for n, next := r.num(c.cells(), "number of tags"), uint64(0); n > 0 && r.err == nil; n-- {
+		x := one()
+		if uint64(x.At) < next {
 			r.fail("tags are out of order")
 		}
-		t.byAddress.ReplaceOrInsert(x)
+		t.Put(x)
+		next = uint64(x.At) + 1
 	}
-	for n := r.num(message.MaxNames, "number of pending names"); n > 0 && r.err == nil; n-- {
-		p := &pendingName{request: r.txn()}
-		at := uint32(r.num(math.MaxUint32, "address of a pending name"))
-		p.receipt = r.num(1, "receipt flag of a pending name") == 1
-		p.name = r.text(message.MaxNameLen, "pending name")
-		p.tag, _ = t.byAddress.Get(tag{at: at})
-		x, ok := c.recordAt(at)
-		if top, any := t.pending.Max(); !ok || p.id == 0 || x.state != message.Allocated || x.mark != noMark || any && !top.request.Less(p.request) {
-			r.fail("the pending name %s has no allocation or is out of order", message.Quote(p.name))
+	for n, last := r.num(nametag.MaxPending, "number of pending names"), (message.Txn{}); n > 0 && r.err == nil; n-- {
+		p := nametag.Pending{Request: r.txn()}
+		p.Tag, _ = t.At(uint32(r.num(math.MaxUint32, "address of a pending name")))
+		why := nametag.Wait(r.num(uint64(nametag.Adopting), "reason of a pending name"))
+		p.Receipt = r.num(1, "receipt flag of a pending name") == 1
+		x, ok := c.recordAt(p.At)
+		if !ok || p.ID == 0 || p.Wait != nametag.None || why == nametag.None || !last.Less(p.Request) || why == nametag.Allocating && (x.state != message.Allocated || x.mark != noMark) {
+			r.fail("the pending name %s has no allocation or is out of order", message.Quote(p.Name))
 			return
 		}
-		x.mark = unconfirmed
-		c.records.ReplaceOrInsert(x)
-		c.count--
-		t.pending.ReplaceOrInsert(p)
+		if p.Wait, last = why, p.Request; why == nametag.Allocating {
+			x.mark = unconfirmed
+			c.records.ReplaceOrInsert(x)
+			c.count--
+		}
+		t.Begin(p)
+	}
+	for n, last := r.num(math.MaxUint64, "number of ended tags"), uint64(0); n > 0 && r.err == nil; n-- {
+		x := one()
+		if x.ID <= last {
+			r.fail("ended tags are out of order")
+		}
+		t.PutEnded(x)
+		last = x.ID
 	}
 }
 
 // verifyTags checks TAG1 and TAG2.
 func (c *Company) verifyTags() (err error) {
-	hidden := 0
-	ordered.Ascend(c.tags.byAddress, func(x tag) bool {
-		r, ok := c.recordAt(x.at)
-		switch {
-		case !ok || r.state != message.Allocated || !r.live() && r.mark != unconfirmed || x.id == 0 || x.id > c.tags.last:
-			err = defect("TAG1: tag %d at %s has no allocation, or was never issued", x.id, c.addr(x.at))
-		case r.mark == unconfirmed:
-			hidden++
+	c.tags.Each(0, func(x nametag.Tag) bool {
+		switch r, ok := c.recordAt(x.At); {
+		case !ok || r.state != message.Allocated || !r.live() && r.mark != unconfirmed || x.ID == 0 || x.ID > c.tags.last:
+			err = defect("TAG1: tag %d at %s has no allocation, or was never issued", x.ID, c.addr(x.At))
+		case (r.mark == unconfirmed) != (x.Wait == nametag.Allocating):
+			err = defect("TAG2: tag %d and its allocation at %s disagree on whether it is confirmed", x.ID, c.addr(x.At))
 		}
 		return err == nil
 	})
-	if err == nil && hidden != c.tags.pending.Len() {
-		err = defect("TAG2: %d allocations are unconfirmed, but %d names are pending", hidden, c.tags.pending.Len())
-	}
 	return err
 }
 
@@ -341,14 +386,5 @@ func (c *Company) describeTags() string {
 	if c.tags.last == 0 {
 		return ""
 	}
-	b := fmt.Appendf(nil, "tags %d, last tag %d\n", c.tags.byAddress.Len(), c.tags.last)
-	ordered.Ascend(c.tags.byAddress, func(x tag) bool {
-		b = fmt.Appendf(b, "  %s tag %d\n", c.addr(x.at), x.id)
-		return true
-	})
-	ordered.Ascend(c.tags.pending, func(p *pendingName) bool {
-		b = fmt.Appendf(b, "  %s waits for the name %s, request %s, receipt %v\n", c.addr(p.at), p.name, p.request, p.receipt)
-		return true
-	})
-	return string(b)
+	return fmt.Sprintf("tags %d, last tag %d\n", c.tags.Len(), c.tags.last) + c.tags.Describe(c.addr)
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"testing"
 
+	"dmalloc/internal/core/nametag"
 	"dmalloc/message"
 )
 
@@ -32,7 +33,7 @@ func (d *tagged) must(want message.Code, m *message.Message) Result {
 
 func (d *tagged) state(r Result, want message.TagState) {
 	d.t.Helper()
-	a := d.Read(msg(message.TAGS, func(m *message.Message) { m.Data = message.JSON([]message.Name{{Address: r.Address, Tag: r.Token}}) }))
+	a := d.Read(msg(message.TAGS, func(m *message.Message) { m.Data = message.AppendName(nil, message.Name{Address: r.Address, Tag: r.Token}) }))
 	if !bytes.Equal(a.Data, []byte{byte(want)}) {
 		d.t.Fatalf("tag %d at %s has state %v (%s), want %d", r.Token, r.Address, a.Data, a.Text, want)
 	}
@@ -43,14 +44,72 @@ func withName(m *message.Message, client byte) *message.Message {
 	return m
 }
 
-func tagOf(a message.Addr) *message.Message {
-	return msg(message.TAG, func(m *message.Message) { m.Address = a })
+func tagStep(step uint64, a message.Addr, tag uint64) *message.Message {
+	return msg(message.TAG, func(m *message.Message) { m.Value, m.Address, m.Token = step, a, tag })
+}
+
+// tagOf asks for the name "lock" for an existing allocation.
+func tagOf(a message.Addr, client byte) *message.Message {
+	return withName(tagStep(message.TagIssue, a, 0), client)
 }
 
 func decideName(pending Result, code message.Code) *message.Message {
-	m := tagOf(pending.Address)
-	m.Value, m.Token, m.Status = message.TagDecide, pending.Token, code
+	m := tagStep(message.TagDecide, pending.Address, pending.Token)
+	m.Status = code
 	return m
+}
+
+// name names an existing allocation, and returns its address and tag.
+func (d *tagged) name(a message.Addr, client byte) Result {
+	d.t.Helper()
+	p := d.must(message.Retry, tagOf(a, client))
+	d.must(message.Done, decideName(p, message.Done))
+	return p
+}
+
+func TestNamingAnExistingAllocation(t *testing.T) {
+	d := newTagged(t)
+	a := d.must(message.Done, malloc(64)).Address
+	d.must(message.InvalidArgument, tagOf(a+16, 1))
+	rejected := d.must(message.Retry, tagOf(a, 2))
+	d.must(message.Busy, tagOf(a, 3))
+	d.must(message.Busy, tagStep(message.TagEnd, a, rejected.Token))
+	d.must(message.Done, write(a, []byte("x"))) // the allocation stays visible
+	d.must(message.Done, decideName(rejected, message.Taken))
+	d.must(message.Taken, tagOf(a, 2))
+
+	x := d.name(a, 3)
+	other := tagOf(a, 4)
+	other.Data = []byte("other")
+	d.must(message.Taken, other)
+	if got := d.Names(d.cfg.Base, 10); len(got) != 1 || got[0] != (message.Name{Name: "lock", Address: a, Tag: x.Token}) || len(d.Names(a+1, 10)) != 0 {
+		t.Errorf("the names are %v", got)
+	}
+	restored := tagStep(message.TagEnd, a, x.Token)
+	restored.Length = 1
+	d.must(message.Stale, restored)
+	d.must(message.Done, tagStep(message.TagEnd, a, x.Token))
+	d.must(message.NotAllocated, tagStep(message.TagEnd, a, x.Token))
+	d.must(message.Done, tagOf(a, 3)) // a repetition does not bring the name back
+	d.state(x, message.TagEnded)
+
+	freed := d.must(message.Retry, tagOf(a, 5))
+	d.must(message.Done, free(a))
+	d.must(message.Done, decideName(freed, message.Done)) // too late
+	d.must(message.NotAllocated, tagOf(a, 5))
+
+	report := d.EndedNames()
+	if len(report.Names) != 3 || len(report.Fence.Pending) != 0 || report.Fence.Last != freed.Token {
+		t.Fatalf("the report is %+v, want three ended tags", report)
+	}
+	if plain := d.Snapshot().plain(); len(plain.tags.Ended(10)) != 0 {
+		t.Error("a snapshot of the heap has ended tags")
+	}
+	forget := tagStep(message.TagForget, a, 0)
+	forget.Data = message.EncodeNames(report.Names)
+	if d.must(message.Done, forget); len(d.EndedNames().Names) != 0 {
+		t.Error("the ended tags were not forgotten")
+	}
 }
 
 func TestNamedAllocationIsInvisibleUntilConfirmed(t *testing.T) {
@@ -63,9 +122,9 @@ func TestNamedAllocationIsInvisibleUntilConfirmed(t *testing.T) {
 	}
 	d.state(p, message.TagUndecided)
 	d.must(message.NotAllocated, write(p.Address, []byte("x")))
-	d.must(message.NotAllocated, tagOf(p.Address))
+	d.must(message.NotAllocated, tagOf(p.Address, 2))
 	d.must(message.AlreadyFree, free(p.Address))
-	if plain := d.Snapshot().plain(); plain.records.Len()+plain.tags.byAddress.Len()+plain.tags.pending.Len() != 0 || d.Status().Count != 0 {
+	if plain := d.Snapshot().plain(); plain.records.Len()+plain.tags.Len()+len(plain.tags.Pending()) != 0 || d.Status().Count != 0 {
 		t.Error("the pending allocation is counted, or is part of a snapshot of the heap")
 	}
 
@@ -73,7 +132,7 @@ func TestNamedAllocationIsInvisibleUntilConfirmed(t *testing.T) {
 	d.must(message.Done, decideName(p, message.Taken)) // too late
 	d.state(p, message.TagLive)
 	d.must(message.Done, free(p.Address))
-	if later := d.must(message.Done, malloc(64)); later.Address != p.Address || d.must(message.Done, tagOf(later.Address)).Token == p.Token {
+	if later := d.must(message.Done, malloc(64)); later.Address != p.Address || d.name(later.Address, 3).Token == p.Token {
 		t.Error("the address was not reused, or the tag was")
 	}
 	d.state(p, message.TagEnded)
@@ -123,7 +182,7 @@ func TestRejectedNameAllocatesNothing(t *testing.T) {
 
 func TestTagEndsOnlyWhenATransactionCommits(t *testing.T) {
 	d := newTagged(t)
-	x := d.must(message.Done, tagOf(d.must(message.Done, malloc(64)).Address))
+	x := d.name(d.must(message.Done, malloc(64)).Address, 1)
 	for i, row := range []struct {
 		end  message.Op
 		want message.TagState
@@ -142,7 +201,7 @@ func TestTagEndsOnlyWhenATransactionCommits(t *testing.T) {
 func TestTagEndsWhenARunReturnsItsBlock(t *testing.T) {
 	d := newTagged(t)
 	run := d.must(message.Done, msg(message.RUN, func(m *message.Message) { m.Final, m.Value, m.Size, m.Length = 1, 1, 64, 4 }))
-	x := d.must(message.Done, tagOf(run.Address))
+	x := d.name(run.Address, 1)
 	d.must(message.Done, msg(message.CLAIM, func(m *message.Message) { m.Final, m.Value, m.Token, m.Index = 1, 1, run.Token, 1 }))
 	d.state(x, message.TagEnded)
 }
@@ -161,8 +220,8 @@ func TestInvalidNamedRequests(t *testing.T) {
 	m.Data = []byte("no spaces")
 	d.must(message.InvalidArgument, m)
 	d.must(message.OutOfMemory, withName(malloc(2*testCapacity), 2))
-	d.must(message.NotAllocated, tagOf(5))
-	for range message.MaxNames {
+	d.must(message.NotAllocated, tagOf(5, 5))
+	for range nametag.MaxPending {
 		m := withName(malloc(16), 3)
 		m.Seq, d.next = d.next, d.next+1
 		d.Apply(d.next, &message.Batch{Format: withTags, Messages: []*message.Message{m}})

@@ -49,7 +49,7 @@ func (c *Company) commit(e *entry, m *message.Message) Result {
 	}
 	if t, ok := c.tieOf(m.Txn); ok {
 		if r, _ := c.recordAt(t.at); r.mark == unconfirmed {
-			return c.awaitName(c.tags.pendingAt(r.at))
+			return c.awaitName(r.at)
 		} else if r.home {
 			return c.committed(r)
 		}
@@ -170,7 +170,7 @@ func (c *Company) outcome(e *entry, m *message.Message) Result {
 		return *wrong("company %s holds a part of transaction %s; ask its home, company %s", c.cfg.ID, m.Txn, t.company)
 	}
 	if r.mark == unconfirmed { // the outcome depends on the directory
-		return c.awaitName(c.tags.pendingAt(r.at))
+		return c.awaitName(r.at)
 	}
 	x := c.committed(r)
 	x.Value, x.Token = 1, c.Tag(x.Address)

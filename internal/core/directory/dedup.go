@@ -130,7 +130,7 @@ func (x *dedup) load(w *window) error {
 
 // once applies m, unless it is a duplicate: then it returns the first result.
 func (s *State) once(index uint64, m *message.Message, apply func() company.Result) company.Result {
-	if s.d.Format() < withDedup || m.Client == (message.ClientID{}) || m.Seq == 0 {
+	if s.d.Format() < withDedup || m.Client == (message.ClientID{}) || m.Seq == 0 || leaderStep(m) {
 		return apply()
 	}
 	if a := s.dedup.byID[requestID{m.Client, m.Seq}]; a != nil {

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"maps"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
 
@@ -16,13 +18,14 @@ type State struct {
 	d     *message.Directory // never changed in place: readers and snapshots keep it
 	index uint64
 	dedup dedup
+	names nameIndex
 
 	programs Programs // not replicated
 }
 
 // New starts from the directory that the cluster was created with; all owners compute the same one.
 func New(initial *message.Directory) *State {
-	return &State{d: initial.Clone()}
+	return &State{d: initial.Clone(), names: newNameIndex(initial.Names)}
 }
 
 // Index is that of the last entry applied.
@@ -53,7 +56,10 @@ func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 
 // execute applies one message. A refusal leaves the directory unchanged.
 func (s *State) execute(m *message.Message) company.Result {
-	d := s.d.Clone()
+	if m.Op == message.NAME && HasTags(s.d) {
+		return s.nameStep(m)
+	}
+	before, d := s.d, s.d.Clone()
 	result := change(d, m)
 	if result.Code != message.Done || m.Op == message.TERM {
 		return result
@@ -66,6 +72,7 @@ func (s *State) execute(m *message.Message) company.Result {
 		return why
 	}
 	s.d = d
+	s.reindex(before, m)
 	s.programs = s.programs.after(m)
 	return result
 }
@@ -79,6 +86,9 @@ func refuse(c message.Code, format string, args ...any) company.Result {
 // change edits d, a copy, as m asks.
 func change(d *message.Directory, m *message.Message) company.Result {
 	if why := dropsSlotMaps(d, m); why.Code != message.Done {
+		return why
+	}
+	if why := dropsNames(d, m); why.Code != message.Done {
 		return why
 	}
 	switch m.Op {
@@ -189,8 +199,11 @@ func boot(n *message.Node, said message.Node) company.Result {
 	return company.Result{}
 }
 
-// Read answers DIRECTORY.
+// Read answers DIRECTORY and NAMES.
 func (s *State) Read(m *message.Message) *message.Message {
+	if m.Op == message.NAMES {
+		return s.readNames(m)
+	}
 	if m.Op != message.DIRECTORY {
 		return m.Answer(message.Unsupported, fmt.Sprintf("the directory does not support %s as a read operation", m.Op))
 	}
@@ -204,16 +217,23 @@ func (s *State) Read(m *message.Message) *message.Message {
 type Snapshot struct {
 	stored stored
 	index  uint64
+	names  ordered.Tree[message.Name] // nil if the directory value lists them all
 }
 
-// stored is the JSON of a snapshot: the members of the directory and, from format 6 on, one more.
+// stored is the JSON of a snapshot: the members of the directory and, from format 6 on, some more.
 type stored struct {
 	*message.Directory
-	Dedup *window `json:"dedup,omitempty"`
+	Dedup  *window                                `json:"dedup,omitempty"`
+	Fences map[message.CompanyID]message.TagFence `json:"fences,omitempty"`
+	// Indexed is the number of names that follow the JSON.
+	Indexed int `json:"indexed,omitempty"`
 }
 
 func (s *State) Snapshot() *Snapshot {
-	x := &Snapshot{stored{Directory: s.d}, s.index}
+	x := &Snapshot{stored: stored{Directory: s.d}, index: s.index}
+	if x.names, x.stored.Fences = s.names.snapshot(s.d); x.names != nil {
+		x.stored.Indexed = x.names.Len()
+	}
 	if s.d.Format() >= withDedup {
 		x.stored.Dedup = &window{s.dedup.Clock, s.dedup.Answers}
 		if len(s.dedup.Answers) == 0 { // equal states must have equal bytes, and JSON tells nil from empty
@@ -230,7 +250,7 @@ const (
 	maxSize = 64 << 20 // bytes: above the largest directory with a full deduplication window
 )
 
-// WriteTo writes magic, index, length, JSON and the CRC-32C of all that.
+// WriteTo writes magic, index, length, JSON and the CRC-32C of all that. The index of names follows if the JSON does not list them all.
 func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	body := message.JSON(s.stored)
 	b := append([]byte(magic), make([]byte, 12)...)
@@ -239,7 +259,11 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	b = append(b, body...)
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 	n, err := w.Write(b)
-	return int64(n), err
+	if err != nil || s.names == nil {
+		return int64(n), err
+	}
+	more, err := writeIndex(w, s.names)
+	return int64(n) + more, err
 }
 
 // Load reads what WriteTo wrote and refuses everything else.
@@ -267,7 +291,13 @@ func Load(r io.Reader) (*State, error) {
 	if err := json.Unmarshal(rest[:size], &body); err != nil {
 		return nil, message.Errorf(message.Corrupt, "the directory's Raft snapshot is not valid JSON: %v", err)
 	}
-	s := &State{d: body.Directory, index: binary.LittleEndian.Uint64(head[4:])}
+	s := &State{d: body.Directory, index: binary.LittleEndian.Uint64(head[4:]), names: newNameIndex(body.Names)}
+	maps.Copy(s.names.fences, body.Fences)
+	if s.d.MoreNames {
+		if err := s.names.load(r, body.Indexed); err != nil {
+			return nil, err
+		}
+	}
 	if body.Dedup != nil {
 		if err := s.dedup.load(body.Dedup); err != nil {
 			return nil, err

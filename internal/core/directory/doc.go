@@ -10,7 +10,7 @@
 //	RECOVER a company that has lost its majority for good begins anew from what one owner holds
 //	REGCHANGE, REGDONE  the nodes that keep registers change; RETIRE begins such a change too
 //	JOBADD, JOBDROP     the names of modules of jobs
-//	NAME    an address gets a name, or loses it
+//	NAME    an address gets a name, or loses it; from format 6 on, this changes the index of names
 //	UPGRADE the cluster keeps a newer format from now on
 //	KEEP, FORGET, SCHEDULE  the list of snapshots, and who adds to it
 //	RESTORE all companies begin anew from a snapshot
@@ -20,7 +20,7 @@
 //	REGKEY  the writers of signed registers
 //	RECORD  stores or looks up the outcome of a keyed request; the directory itself does not change
 //
-//	DIRECTORY1  The epoch grows with every change and with nothing else.
+//	DIRECTORY1  The epoch grows with every change of the directory value and with nothing else.
 //	DIRECTORY2  A company gives a replica id only once.
 //	DIRECTORY3  A node whose boot number does not grow is refused: its files are an older copy.
 //	DIRECTORY4  A node has at most one voting and one joining replica in a company.
@@ -55,6 +55,10 @@
 //	    Its slot map changes only when a move ends, and only if neither company has been restored or recovered meanwhile.
 //	DIRECTORY21 Once keys have moved, a client that does not know the slot maps cannot drop a moved table, or take or restore
 //	    a snapshot. It would leave keys behind, or lose the maps.
+//	DIRECTORY22 From format 6 on, the index has all names, and the directory value lists at most message.MaxListedNames of them.
+//	    MoreNames says that it lacks some. A listed name stays listed until its entry is removed.
+//	DIRECTORY23 A company reports its pending tags together with its ended ones, and no other tag that it had issued by then can
+//	    claim a name afterwards. So a late claim cannot bring back an entry that was purged and forgotten.
 //
 // The state has the methods of package company's state (Apply, Read, Snapshot, Load) but shares none of its rules, so it is a
 // package of its own. Next: package owner, which replicates both.

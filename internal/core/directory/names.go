@@ -44,7 +44,7 @@ func CanRestore(d *message.Directory, r message.SnapshotRecord) error {
 	return message.Errorf(message.Unsupported, "the snapshot has data format %d, but the cluster uses format %d; run `upgrade` first", r.Format, d.Format())
 }
 
-// changeName applies NAME.
+// changeName applies NAME before format 6.
 func changeName(d *message.Directory, m *message.Message) company.Result {
 	var said message.Name
 	if err := json.Unmarshal(m.Data, &said); err != nil {
@@ -56,24 +56,8 @@ func changeName(d *message.Directory, m *message.Message) company.Result {
 	if message.CheckName(said.Name) != nil {
 		return invalidName(said.Name)
 	}
-	switch {
-	case !HasTags(d):
-		said.Tag = 0
-		return name(d, said, m.Value == message.NameRemove)
-	case m.Value == message.NameRemove:
-		return name(d, said, true)
-	case m.Value > message.NameAdopt:
-		return refuse(message.InvalidArgument, "NAME has step %d, which is not defined", m.Value)
-	case m.Status != message.Done: // the company refused to issue a tag
-		return refuse(m.Status, "%s", m.Text)
-	case m.Value == message.NameSet && said.Tag == 0: // the leader had not seen the upgrade yet
-		return refuse(message.Busy, "the name %s has not yet been tagged by its company; nothing was changed; try again", said.Name)
-	}
-	home, _ := said.Address.Company()
-	if c := d.Company(home); c != nil && c.Generation != m.Length {
-		return refuse(message.Stale, "company %s was restored or recovered while the name %s was being changed; nothing was changed; try again", home, said.Name)
-	}
-	return changeTagged(d, said, m.Value)
+	said.Tag = 0
+	return name(d, said, m.Value == message.NameRemove)
 }
 
 // invalidName refuses a name that message.CheckName rejects. It has its own texts because they are stored.
@@ -82,23 +66,6 @@ func invalidName(name string) company.Result {
 		return refuse(message.InvalidArgument, "%s is a word of the shell and cannot be a name; choose another", message.Quote(name))
 	}
 	return refuse(message.InvalidArgument, "%s cannot be a name: use up to %d letters a to z, digits, - and _, and begin with a letter", message.Quote(name), message.MaxNameLen)
-}
-
-// changeTagged applies a step of NAME that depends on what a company has reported about a tag (DIRECTORY12).
-func changeTagged(d *message.Directory, said message.Name, step uint64) company.Result {
-	i := slices.IndexFunc(d.Names, func(n message.Name) bool { return n.Address == said.Address })
-	switch {
-	case step == message.NameSet && i >= 0 && d.Names[i].Tag != 0 && d.Names[i].Tag != said.Tag:
-		// One of the two tags has ended. The leader finds out which before the next attempt.
-		return refuse(message.Busy, "%s still has the name of an earlier allocation; nothing was changed; try again", said.Address)
-	case step == message.NameSet:
-		return name(d, said, false)
-	case step == message.NamePurge && i >= 0 && d.Names[i] == said:
-		d.Names = slices.Delete(d.Names, i, i+1)
-	case step == message.NameAdopt && i >= 0 && d.Names[i].Name == said.Name && d.Names[i].Tag == 0:
-		d.Names[i] = said
-	}
-	return company.Result{}
 }
 
 // name adds an entry, or removes one if it has the given address (DIRECTORY12).
@@ -120,7 +87,7 @@ func name(d *message.Directory, said message.Name, away bool) company.Result {
 	if old := d.NameOf(said.Address); old != "" {
 		return refuse(message.Taken, "%s has the name %s already; take it away with name rm %s", said.Address, old, old)
 	}
-	if len(d.Names) >= message.MaxNames {
+	if len(d.Names) >= message.MaxListedNames {
 		return refuse(message.OutOfMemory, "the cluster has %d names, as many as it can; take one away with name rm NAME", len(d.Names))
 	}
 	d.Names = slices.Insert(d.Names, at, said)

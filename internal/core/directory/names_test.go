@@ -37,7 +37,7 @@ func TestUpgrade(t *testing.T) {
 	if f := s.Current().Format(); f != Latest || s.Current().Settings.Version != 4 {
 		t.Errorf("format %d, made with %d", f, s.Current().Settings.Version)
 	}
-	want(t, apply(t, s, naming("config", somewhere)), message.Done)
+	want(t, apply(t, s, entryStep(message.NameClaim, message.Name{Name: "config", Address: somewhere, Tag: 1})), message.Done)
 	var b bytes.Buffer
 	if _, err := s.Snapshot().WriteTo(&b); err != nil {
 		t.Fatal(err)
@@ -51,16 +51,10 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
-func TestNames(t *testing.T) {
+func TestNamesInFormat5(t *testing.T) {
 	slow.Skip(t)
-	for _, format := range []int{withNames, Latest} {
-		t.Run(fmt.Sprint("format", format), func(t *testing.T) { testNames(t, format) })
-	}
-}
-
-func testNames(t *testing.T, format int) {
 	s := planned(3)
-	s.d.Settings.Version = format
+	s.d.Settings.Version = withNames
 	for _, step := range []struct {
 		m    *message.Message
 		want message.Code
@@ -84,10 +78,16 @@ func testNames(t *testing.T, format int) {
 			t.Errorf("%s: %v %s, want %v", step.m.Data, r.Code, r.Text, step.want)
 		}
 	}
-	for i := range message.MaxNames {
+	for i := range message.MaxListedNames {
 		want(t, apply(t, s, naming(fmt.Sprint("n", i), somewhere+message.Addr(i)*16)), message.Done)
 	}
 	want(t, apply(t, s, naming("more", somewhere+1<<20)), message.OutOfMemory)
+
+	want(t, apply(t, s, about(message.UPGRADE, Latest)), message.Done)
+	want(t, apply(t, s, entryStep(message.NameClaim, message.Name{Name: "more", Address: somewhere + 1<<20, Tag: 1})), message.Done)
+	if got := indexed(t, s); len(got) != message.MaxListedNames+1 {
+		t.Errorf("after the upgrade, the index has %d names", len(got))
+	}
 }
 
 func TestTaggedNames(t *testing.T) {
@@ -97,7 +97,7 @@ func TestTaggedNames(t *testing.T) {
 		t.Helper()
 		m := describing(message.NAME, message.Name{Name: "config", Address: somewhere, Tag: tag})
 		m.Value, m.Length = step, generation
-		want(t, apply(t, s, m), code)
+		want(t, applyOnly(s, m), code)
 		if got := s.Current().Names; !slices.EqualFunc(got, tags, func(n message.Name, tag uint64) bool { return n.Tag == tag }) {
 			t.Fatalf("the entries are %v, want the tags %v", got, tags)
 		}
@@ -106,23 +106,26 @@ func TestTaggedNames(t *testing.T) {
 	want(t, apply(t, s, about(message.UPGRADE, Latest)), message.Done)
 	step(message.NameAdopt, 7, 1, message.Stale, 0)
 	step(message.NameAdopt, 7, 0, message.Done, 7)
-	step(message.NameAdopt, 8, 0, message.Done, 7)
-	step(message.NameSet, 8, 0, message.Busy, 7)
+	step(message.NameAdopt, 7, 0, message.Done, 7)
+	step(message.NameAdopt, 8, 0, message.NotAllocated, 7)
+	step(message.NameClaim, 8, 0, message.Taken, 7)
+	step(message.NameRemove, 0, 0, message.Busy, 7) // from a leader that has not seen the upgrade
 	step(message.NamePurge, 0, 0, message.Done, 7)
 	step(message.NamePurge, 7, 1, message.Stale, 7)
 	step(message.NamePurge, 7, 0, message.Done)
-	step(message.NameAdopt, 7, 0, message.Done)
+	step(message.NameAdopt, 7, 0, message.NotAllocated)
 	step(message.NameSet, 0, 0, message.Busy)
-	step(message.NameSet, 8, 1, message.Stale)
-	step(message.NameAdopt+1, 8, 0, message.InvalidArgument)
-	step(message.NameSet, 8, 0, message.Done, 8)
+	step(message.NameClaim, 8, 1, message.Stale)
+	step(message.NameLoad+1, 8, 0, message.InvalidArgument)
+	step(message.NameClaim, 8, 0, message.Done, 8)
+	step(message.NameClaim, 8, 0, message.Done, 8)
 }
 
-// DIRECTORY12, against two maps.
+// DIRECTORY12 in format 5, against two maps.
 func TestNamesAgreeWithMaps(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		s := planned(3)
-		s.d.Settings.Version = Latest
+		s.d.Settings.Version = withNames
 		of, at := map[string]message.Addr{}, map[message.Addr]string{}
 		for range rapid.IntRange(1, 40).Draw(r, "steps") {
 			name := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(r, "name")

@@ -42,7 +42,7 @@ func recoverFrom(d *message.Directory, data []byte) company.Result {
 		return refuse(message.OutOfMemory, "company %s has begun anew %d times, as often as it can", c.ID, c.Generation)
 	}
 	c.Generation = d.NextGeneration(c.ID)
-	c.Image = ""
+	c.Image, c.Unindexed = "", HasTags(d)
 	c.Owners = []message.Owner{{Node: n.ID, Replica: c.Next}}
 	c.Founders = []message.Founder{{Node: n.ID, Replica: c.Next, Incarnation: n.Incarnation, From: m.From}}
 	c.Next++

@@ -145,7 +145,10 @@ func restore(d *message.Directory, data []byte) company.Result {
 		}
 	}
 	before := d.Tables
-	d.Names, d.Tables = r.Names, r.Tables
+	d.Names, d.MoreNames, d.Tables = r.Names, false, r.Tables
+	for i, x := range r.Companies {
+		d.Companies[i+1].Unindexed = HasTags(d) && r.MoreNames && x.Image != ""
+	}
 	for i := range before {
 		if d.Table(before[i].Name) == nil {
 			remember(d, &before[i])

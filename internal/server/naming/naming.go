@@ -2,9 +2,8 @@ package naming
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/json"
 	"fmt"
+	"slices"
 
 	"dmalloc/message"
 )
@@ -17,101 +16,173 @@ type Cluster interface {
 	EndedNames(ctx context.Context, d *message.Directory, names []message.Name) ([]message.Name, error)
 }
 
-// Complete asks the directory for the name of a pending allocation, and confirms or rejects the allocation accordingly. The caller
-// has seen it pending in the given generation of its company.
-func Complete(ctx context.Context, c Cluster, n message.Name, generation uint64) error {
-	claim := entryMessage(message.NameSet, n, generation)
-	id := sha256.Sum256(fmt.Appendf(nil, "name %s %d %d", n.Address, generation, n.Tag))
-	claim.Client, claim.Seq, claim.Low = message.ClientID(id[:len(claim.Client)]), 1, 1 // NAMING1
-	decision, err := c.Forward(ctx, 0, claim)
-	if err != nil {
-		return err
+// Complete asks the directory for the name of a pending tag, and confirms or rejects the tag accordingly. The caller has seen it
+// pending in the given generation of its company. The epoch is that of the directory if its list of names has changed, and otherwise 0.
+func Complete(ctx context.Context, c Cluster, d *message.Directory, n message.Name, adopting bool, generation uint64) (epoch uint64, err error) {
+	step := uint64(message.NameClaim)
+	if adopting {
+		step = message.NameAdopt
 	}
-	if decision.Status == message.Stale {
-		return decision.Err()
+	decision, err := claim(ctx, c, d, step, n, generation)
+	if err != nil {
+		return 0, err
 	}
 	m := message.New(message.TAG)
-	m.Value, m.Address, m.Token, m.Status, m.Text = message.TagDecide, n.Address, n.Tag, decision.Status, decision.Text
-	home, _ := n.Address.Company()
-	return send(ctx, c, home, m)
+	m.Value, m.Address, m.Token, m.Length, m.Status, m.Text = message.TagDecide, n.Address, n.Tag, generation, decision.Status, decision.Text // NAMING1
+	return decision.Value, send(ctx, c, homeOf(n), m)
 }
 
-// Prepare returns the message that the directory must log for a NAME request. It purges the ended entries that would be in the
-// request's way, and adds the allocation's tag.
-func Prepare(ctx context.Context, c Cluster, d *message.Directory, m *message.Message) (*message.Message, error) {
-	var n message.Name
-	if json.Unmarshal(m.Data, &n) != nil || message.CheckName(n.Name) != nil {
-		return m, nil // the directory refuses it
-	}
-	if m.Value == message.NameRemove {
-		// Ignore a failure: a name must remain removable while its company is down.
-		_ = Purge(ctx, c, d, func(e message.Name) bool { return e.Name == n.Name })
-		return m, nil
-	}
-	prepared := *m
-	if n.Tag == 0 {
-		a, err := issue(ctx, c, d, n.Address)
+// claim returns the directory's decision on a name. It first purges an entry that is in the way but has ended.
+func claim(ctx context.Context, c Cluster, d *message.Directory, step uint64, n message.Name, generation uint64) (*message.Message, error) {
+	for {
+		a, err := c.Forward(ctx, 0, entryMessage(step, n, generation))
 		if err != nil {
 			return nil, err
 		}
-		// A refusal is logged as well, so that a repeated request gets its first answer.
-		n.Tag, prepared.Status, prepared.Text = a.Token, a.Status, a.Text
-		prepared.Data, prepared.Length = message.JSON(n), message.GenerationOf(a.Index)
-	}
-	// Skip the request's own entry: waiting for its tag would wait for this very request.
-	return &prepared, Purge(ctx, c, d, func(e message.Name) bool { return e != n && (e.Name == n.Name || e.Address == n.Address) })
-}
-
-// Purge removes the selected entries of d whose tags have ended (NAMING2).
-func Purge(ctx context.Context, c Cluster, d *message.Directory, selected func(message.Name) bool) error {
-	var names []message.Name
-	for _, n := range d.Names {
-		if selected(n) {
-			names = append(names, n)
+		if a.Status == message.Stale {
+			return nil, a.Err()
+		}
+		holders, err := message.ParseNames(a.Data)
+		if err != nil || len(holders) == 0 {
+			return a, err
+		}
+		if home := homeOf(holders[0]); holders[0].Tag != 0 && d.Company(home) == nil {
+			return nil, message.Errorf(message.Stale, "this node does not know company %s yet", home)
+		}
+		if purged, err := Purge(ctx, c, d, holders); err != nil || purged == 0 {
+			return a, err
 		}
 	}
-	ended, unknown := c.EndedNames(ctx, d, names)
-	for _, n := range ended {
-		home, _ := n.Address.Company()
-		if err := send(ctx, c, 0, entryMessage(message.NamePurge, n, d.Company(home).Generation)); err != nil {
+}
+
+// Set serves a client's request to name an existing allocation. The company deduplicates it under the client's own number.
+func Set(ctx context.Context, c Cluster, d *message.Directory, request *message.Message, n message.Name) (*message.Message, error) {
+	if request.Size != message.KnowsIndex && (d.MoreNames || len(d.Names) >= message.MaxListedNames) { // it could not see its name
+		return request.Answer(message.OutOfMemory, fmt.Sprintf("the cluster has at least %d names, which is the limit for this client; use a current version of dmalloc", message.MaxListedNames)), nil
+	}
+	return issue(ctx, c, d, numberedAs(request, message.TAG, message.TagIssue), n)
+}
+
+// Remove serves a client's request to remove a name. The directory selects the entry, and the company then ends its tag. Both store
+// their answers under the client's own number.
+func Remove(ctx context.Context, c Cluster, request *message.Message) (*message.Message, error) {
+	m := numberedAs(request, message.NAME, message.NameSelect)
+	m.Data = request.Data
+	selected, err := c.Forward(ctx, 0, m)
+	if err != nil {
+		return nil, err
+	}
+	entries, err := message.ParseNames(selected.Data)
+	if err != nil || len(entries) == 0 {
+		return selected, err
+	}
+	n, generation := entries[0], selected.Value
+	m = numberedAs(request, message.TAG, message.TagEnd)
+	m.Address, m.Token, m.Length, m.Data = n.Address, n.Tag, generation, []byte(n.Name)
+	a, err := c.Forward(ctx, homeOf(n), m)
+	if err == nil && a.Status == message.Done {
+		_ = send(ctx, c, 0, entryMessage(message.NamePurge, n, generation)) // for older clients; after a failure, Sync does it
+	}
+	return a, err
+}
+
+// numberedAs returns a message with the client ID and sequence number of a request.
+func numberedAs(request *message.Message, op message.Op, step uint64) *message.Message {
+	m := message.New(op)
+	m.Value = step
+	if request.Client != (message.ClientID{}) {
+		m.Client, m.Seq, m.Low = request.Client, request.Seq, request.Low
+	}
+	return m
+}
+
+// Purge removes those of the entries whose tags have ended (NAMING2), and returns how many they were.
+func Purge(ctx context.Context, c Cluster, d *message.Directory, entries []message.Name) (int, error) {
+	ended, unknown := c.EndedNames(ctx, d, entries)
+	for i, n := range ended {
+		if err := send(ctx, c, 0, entryMessage(message.NamePurge, n, d.Company(homeOf(n)).Generation)); err != nil {
+			return i, err
+		}
+	}
+	return len(ended), unknown
+}
+
+// Sync has the directory purge the ended tags in a company's report, and then has the company forget them.
+func Sync(ctx context.Context, c Cluster, report message.NameReport, generation uint64) error {
+	if err := send(ctx, c, 0, reportMessage(message.NameSync, report, generation)); err != nil {
+		return err
+	}
+	m := message.New(message.TAG)
+	m.Value, m.Address, m.Length, m.Data = message.TagForget, report.Names[0].Address, generation, message.EncodeNames(report.Names)
+	return send(ctx, c, report.Company, m)
+}
+
+// Load adds names of a restored or recovered company to the directory. It ends the tags of those that another allocation has.
+func Load(ctx context.Context, c Cluster, report message.NameReport, generation uint64) error {
+	a, err := c.Forward(ctx, 0, reportMessage(message.NameLoad, report, generation))
+	if err != nil {
+		return err
+	}
+	if a.Status != message.Done {
+		return a.Err()
+	}
+	duplicates, err := message.ParseNames(a.Data)
+	for _, n := range duplicates {
+		m := message.New(message.TAG)
+		m.Value, m.Address, m.Token, m.Length = message.TagEnd, n.Address, n.Tag, generation
+		if err := send(ctx, c, report.Company, m); err != nil && message.CodeOf(err) != message.NotAllocated {
 			return err
 		}
 	}
-	return unknown
+	return err
 }
 
 // Adopt ties an entry from format 5 to its allocation with a tag, or purges the entry if the allocation does not exist. The
 // company's leader must not free the allocation before Adopt has succeeded.
 func Adopt(ctx context.Context, c Cluster, d *message.Directory, n message.Name) error {
-	a, err := issue(ctx, c, d, n.Address)
+	m := message.New(message.TAG)
+	m.Value = message.TagAdopt
+	a, err := issue(ctx, c, d, m, n)
 	if err != nil {
 		return err
 	}
-	step := uint64(message.NameAdopt)
-	if n.Tag = a.Token; a.Status != message.Done {
-		step = message.NamePurge
+	// The company may have had the tag before, if an older client took the snapshot that was restored. Then the entry still lacks it.
+	step := uint64(message.NamePurge)
+	if a.Status == message.Done {
+		step, n.Tag = message.NameAdopt, a.Token
+	} else if !slices.Contains([]message.Code{message.NotAllocated, message.InvalidArgument, message.Taken}, a.Status) {
+		return a.Err()
 	}
-	return send(ctx, c, 0, entryMessage(step, n, message.GenerationOf(a.Index)))
+	if err := send(ctx, c, 0, entryMessage(step, n, message.GenerationOf(a.Index))); message.CodeOf(err) != message.NotAllocated {
+		return err
+	}
+	return nil // the name has been removed
 }
 
-// issue asks for the tag of the allocation at an address. The answer is a refusal if no allocation starts there.
-func issue(ctx context.Context, c Cluster, d *message.Directory, at message.Addr) (*message.Message, error) {
-	m := message.New(message.TAG)
-	m.Value, m.Address = message.TagIssue, at
-	home, ok := at.Company()
+// issue sends m, a TAG, to ask for a name. The answer is final: the company's leader has completed the tag.
+func issue(ctx context.Context, c Cluster, d *message.Directory, m *message.Message, n message.Name) (*message.Message, error) {
+	m.Address, m.Data = n.Address, []byte(n.Name)
+	home, ok := n.Address.Company()
 	if !ok || d.Company(home) == nil {
-		return m.Answer(message.NotAllocated, fmt.Sprintf("%s is not in the heap; run `t` to list the allocations", at)), nil
+		return m.Answer(message.NotAllocated, fmt.Sprintf("%s is not in the heap; run `t` to list the allocations", n.Address)), nil
 	}
-	a, err := c.Forward(ctx, home, m)
-	if err == nil && a.Status != message.NotAllocated && a.Status != message.InvalidArgument {
-		err = a.Err()
-	}
-	return a, err
+	return c.Forward(ctx, home, m)
+}
+
+func homeOf(n message.Name) message.CompanyID {
+	home, _ := n.Address.Company()
+	return home
 }
 
 func entryMessage(step uint64, n message.Name, generation uint64) *message.Message {
 	m := message.New(message.NAME)
 	m.Value, m.Data, m.Length = step, message.JSON(n), generation // NAMING3
+	return m
+}
+
+func reportMessage(step uint64, r message.NameReport, generation uint64) *message.Message {
+	m := message.New(message.NAME)
+	m.Value, m.Data, m.Length = step, message.JSON(r), generation // NAMING3
 	return m
 }
 

@@ -2,8 +2,8 @@ package naming
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -19,8 +19,9 @@ import (
 // The handlers in this file run the steps around the requests that create or end names.
 
 const (
-	stepTimeout = 2 * time.Second // for one step; the client's next attempt or the next sweep continues after a timeout
-	maxTasks    = 1024            // of each kind on a node; further requests are refused with Busy
+	stepTimeout = 2 * time.Second  // for one step; the client's next attempt or the next sweep continues after a timeout
+	loadTimeout = 10 * time.Second // for one batch of names after a restore
+	maxTasks    = 1024             // of each kind on a node; further requests are refused with Busy
 )
 
 // Server is the names service of one node. It acts for the companies that the node leads, and for the directory.
@@ -30,6 +31,8 @@ type Server struct {
 
 	tasks    [2]atomic.Int32 // running tasks: for the directory, and for all other companies
 	sweeping sync.Map        // the set of companies that are being swept
+	// listedAt is the newest epoch at which the directory listed a name for this node. An older cached directory lacks that name.
+	listedAt atomic.Uint64
 }
 
 // New returns a node's names service. freshDirectory must read the directory linearizably and update the node's copy. If it
@@ -45,7 +48,9 @@ func (s *Server) Service(change service.Handler) service.Service {
 	return service.Service{Name: "names", Handlers: map[message.Op]service.Handler{
 		message.MALLOC: s.handleAllocate,
 		message.COMMIT: s.handleAllocate,
+		message.TAG:    s.handleTag,
 		message.NAME:   s.handleName,
+		message.NAMES:  s.readNames,
 		message.FREE:   s.releasingNames(s.host.Submit),
 		message.CHANGE: change,
 		message.PLEDGE: change,
@@ -84,7 +89,29 @@ func (s *Server) leading(id message.CompanyID) *owner.Replica {
 	return nil
 }
 
-// handleAllocate handles MALLOC and COMMIT. For a request with a name, it completes the pending allocation before it replies.
+// complete completes a pending tag of a company that this node leads.
+func (s *Server) complete(ctx context.Context, r *owner.Replica, n message.Name, adopting bool) error {
+	epoch, err := Complete(ctx, s.host.Heap(), s.host.Directory(), n, adopting, r.Generation)
+	for old := s.listedAt.Load(); old < epoch && !s.listedAt.CompareAndSwap(old, epoch); {
+		old = s.listedAt.Load()
+	}
+	if message.CodeOf(err) == message.Stale {
+		_, _ = s.freshDirectory(ctx) // for the next attempt
+	}
+	return err
+}
+
+// handleTag handles TAG.
+func (s *Server) handleTag(m *message.Message, reply service.Reply) {
+	if m.Value == message.TagIssue || m.Value == message.TagAdopt {
+		s.handleAllocate(m, reply)
+		return
+	}
+	s.host.Submit(m, reply)
+}
+
+// handleAllocate handles MALLOC, COMMIT, and a TAG that asks for a name. For a request with a name, it completes the pending tag
+// before it replies.
 func (s *Server) handleAllocate(m *message.Message, reply service.Reply) {
 	var r *owner.Replica
 	if len(m.Data) > 0 {
@@ -97,7 +124,8 @@ func (s *Server) handleAllocate(m *message.Message, reply service.Reply) {
 	complete := func(a *message.Message) {
 		pending := a.Status == message.Retry && a.Token != 0 && len(a.Data) == 0 // with data, it waits for acknowledgements
 		if !pending || !s.spawn(m.Company, func(ctx context.Context) {
-			if Complete(ctx, s.host.Heap(), message.Name{Name: string(m.Data), Address: a.Address, Tag: a.Token}, r.Generation) != nil {
+			n := message.Name{Name: string(m.Data), Address: a.Address, Tag: a.Token}
+			if s.complete(ctx, r, n, m.Op == message.TAG && m.Value == message.TagAdopt) != nil {
 				reply(a)
 				return
 			}
@@ -116,30 +144,43 @@ func (s *Server) handleAllocate(m *message.Message, reply service.Reply) {
 	})
 }
 
-// handleName handles NAME.
+// handleName handles NAME. From format 6 on, the directory's leader passes a client's request on to the allocation's company.
 func (s *Server) handleName(m *message.Message, reply service.Reply) {
 	m.Company = 0
-	if m.Value > message.NameRemove || s.leading(0) == nil || !directory.HasTags(s.host.Directory()) {
+	var n message.Name
+	if m.Value > message.NameRemove || s.leading(0) == nil || !directory.HasTags(s.host.Directory()) ||
+		json.Unmarshal(m.Data, &n) != nil || message.CheckName(n.Name) != nil { // the directory refuses an invalid name
 		s.host.Submit(m, reply)
 		return
 	}
 	s.beforeLogging(m, reply, func(ctx context.Context) {
-		prepared := m
-		d, err := s.freshDirectory(ctx)
-		if err == nil {
-			prepared, err = Prepare(ctx, s.host.Heap(), d, m)
+		var a *message.Message
+		var err error
+		if d := s.host.Directory(); m.Value == message.NameRemove {
+			a, err = Remove(ctx, s.host.Heap(), m)
+		} else if d.Company(homeOf(n)) != nil {
+			a, err = Set(ctx, s.host.Heap(), d, m, n)
+		} else if d, err = s.freshDirectory(ctx); err == nil { // the company may be new
+			a, err = Set(ctx, s.host.Heap(), d, m, n)
 		}
 		if err != nil {
-			reply(m.Answer(message.Unavailable, fmt.Sprintf("the company of a named allocation is not responding (%.200v); nothing was changed; try again", err)))
+			reply(m.Answer(message.Retry, fmt.Sprintf("the change of the name %s has not been confirmed yet (%.200v)", n.Name, err)))
 			return
 		}
-		s.host.Submit(prepared, func(a *message.Message) {
-			if a.Status == message.Stale && prepared.Length != m.Length { // the generation is this node's, so another attempt can succeed
-				a = m.Answer(message.Busy, a.Text)
-			}
-			reply(a)
-		})
+		final := m.Answer(a.Status, a.Text)
+		final.Index = a.Index // tells the client that a refusal is final
+		reply(final)
 	})
+}
+
+// readNames handles NAMES.
+func (s *Server) readNames(m *message.Message, reply service.Reply) {
+	m.Company = 0
+	if r := s.host.Replica(0); r != nil {
+		r.Read(m, reply)
+		return
+	}
+	s.host.Redirect(m, reply)
 }
 
 // releasingNames wraps the handler of an operation that can free allocations.
@@ -147,7 +188,8 @@ func (s *Server) releasingNames(next service.Handler) service.Handler {
 	return func(m *message.Message, reply service.Reply) {
 		d := s.host.Directory()
 		// The cached directory may lack a new name. FREE carries the epoch that its client knows, but a transaction does not.
-		outdated := m.Op == message.FREE && m.Epoch > d.Epoch || m.Op != message.FREE && !directory.HasTags(d) && len(message.FreedBy(m.Data)) > 0
+		behind := s.listedAt.Load() > d.Epoch
+		outdated := m.Op == message.FREE && (behind || m.Epoch > d.Epoch) || m.Op != message.FREE && (behind || !directory.HasTags(d)) && len(message.FreedBy(m.Data)) > 0
 		if !outdated || s.leading(m.Company) == nil {
 			s.freeWithNames(d, m, reply, next)
 			return
@@ -187,13 +229,14 @@ func (s *Server) freeWithNames(d *message.Directory, m *message.Message, reply s
 		s.freeUntagged(names, possible, m, reply, next)
 		return
 	}
-	// Purging before the reply keeps cached directories, and clients that do not know tags, up to date.
+	// Purging the listed entries before the reply keeps cached directories, and clients that do not know tags, up to date. Sweep
+	// purges the others, and these after a failure.
 	purge := func(a *message.Message) {
 		if a.Status != message.Done || m.Op == message.PLEDGE || !s.spawn(m.Company, func(ctx context.Context) {
-			if d, err := s.freshDirectory(ctx); err == nil { // after a failure, Sweep does it
-				_ = Purge(ctx, s.host.Heap(), d, func(e message.Name) bool {
-					return slices.ContainsFunc(names, func(freed message.Name) bool { return freed.Address == e.Address })
-				})
+			if d, err := s.freshDirectory(ctx); err == nil {
+				_, _ = Purge(ctx, s.host.Heap(), d, slices.DeleteFunc(slices.Clone(d.Names), func(e message.Name) bool {
+					return !slices.ContainsFunc(names, func(freed message.Name) bool { return freed.Address == e.Address })
+				}))
 			}
 			reply(a)
 		}) {
@@ -221,49 +264,4 @@ func (s *Server) freeWithNames(d *message.Directory, m *message.Message, reply s
 
 func cannotEndName(m *message.Message, e message.Name, err error) *message.Message {
 	return m.Answer(message.Unavailable, fmt.Sprintf("%s was not freed, because the directory cannot remove its name %s right now (%.200v); try again", e.Address, e.Name, err))
-}
-
-// Sweep finishes what earlier leaders and failed steps have left in a company that this node leads: it completes pending
-// allocations, adopts entries from format 5, and purges entries whose tags have ended.
-func (s *Server) Sweep(r *owner.Replica) {
-	d := s.host.Directory()
-	if !directory.HasTags(d) {
-		return
-	}
-	var pending, untagged, suspect []message.Name
-	service.View(r, func(c *company.Company) {
-		pending = c.PendingNames()
-		for _, e := range d.Names {
-			switch home, _ := e.Address.Company(); {
-			case home != r.ID:
-			case e.Tag == 0:
-				untagged = append(untagged, e)
-			case e.Tag != c.Tag(e.Address):
-				suspect = append(suspect, e)
-			}
-		}
-	})
-	if len(pending)+len(untagged)+len(suspect) == 0 {
-		return
-	}
-	if _, running := s.sweeping.LoadOrStore(r.ID, nil); running {
-		return
-	}
-	if !s.spawn(r.ID, func(ctx context.Context) { // the next sweep repeats what fails
-		defer s.sweeping.Delete(r.ID)
-		// One that waits for an unreachable company uses up the sweep's time, so it must not always come first.
-		rand.Shuffle(len(pending), func(i, j int) { pending[i], pending[j] = pending[j], pending[i] })
-		for _, e := range pending {
-			_ = Complete(ctx, s.host.Heap(), e, r.Generation)
-		}
-		for _, e := range untagged {
-			_ = Adopt(ctx, s.host.Heap(), d, e)
-		}
-		_ = Purge(ctx, s.host.Heap(), d, func(e message.Name) bool { return slices.Contains(suspect, e) })
-		if len(untagged)+len(suspect) > 0 {
-			_, _ = s.freshDirectory(ctx)
-		}
-	}) {
-		s.sweeping.Delete(r.ID)
-	}
 }

@@ -71,10 +71,23 @@ func (h *Host) barLease(shard, term uint64) {
 	}
 }
 
+// brief reports whether a read is quick enough for the goroutine that received it.
+func brief(m *message.Message) bool {
+	switch m.Op {
+	case message.READ, message.GET:
+		return m.Size <= inlineRead
+	case message.NAMES:
+		return m.Value == 1
+	case message.TAGS:
+		return len(m.Data) <= 64
+	}
+	return false
+}
+
 // readAtOnce answers a read here and now, or not at all.
 func (r *Replica) readAtOnce(m *message.Message) *message.Message {
 	h := r.hold.Load()
-	if h == nil || m.Op != message.READ && m.Op != message.GET || m.Size > inlineRead || confirm(m) {
+	if h == nil || !brief(m) || confirm(m) {
 		return nil
 	}
 	a := r.machine.tryRead(m)

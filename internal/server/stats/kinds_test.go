@@ -15,7 +15,7 @@ func TestEveryClientOperationDecidesItsKind(t *testing.T) {
 		message.CHANGE, message.PLEDGE, message.FULFIL, message.LOOK, message.GET, message.SCAN, message.REFRESH, // transactions and keys
 		message.OUTBOUND, // a step of moving keys
 		message.LEASE, message.RELEASE, message.MAP, message.SNAP,
-		message.DUMP, message.TABLE, message.LEASES, message.MAPS, message.TAGS,
+		message.DUMP, message.TABLE, message.LEASES, message.MAPS, message.TAGS, message.NAMES,
 	}
 	listed := map[message.Op]int{}
 	for _, k := range kinds {

@@ -20,7 +20,7 @@ type Heap interface {
 	Name(ctx context.Context, name string, a message.Addr) error
 	Unname(ctx context.Context, name string) error
 	Named(ctx context.Context, name string) (message.Addr, error)
-	Names(ctx context.Context) ([]message.Name, error)
+	NamesFrom(ctx context.Context, from string, limit int) (names []message.Name, next string, err error)
 	Lookup(ctx context.Context, a message.Addr) (message.Allocation, error)
 	// Transact makes all changes at one instant if all checks hold then; otherwise the error is a *client.FailedCheck.
 	Transact(ctx context.Context, t client.Transaction) (client.Committed, []client.TxResult, error)

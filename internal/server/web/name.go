@@ -1,6 +1,8 @@
 package web
 
 import (
+	"cmp"
+	"fmt"
 	"net/http"
 
 	"dmalloc/message"
@@ -9,11 +11,14 @@ import (
 // nameList is the answer to GET /v1/names.
 type nameList struct {
 	Names []message.Name `json:"names"`
+	Next  string         `json:"next,omitempty"` // only with limit: where the next page starts
 }
 
 func nameRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/names", name: "listNames", scope: full, about: "list allocation names",
+		{method: "GET", path: "/v1/names", name: "listNames", scope: full, about: "list allocation names in alphabetical order",
+			query: []param{{"from", "the name to start at, such as the next field of the previous page"},
+				{"limit", "the maximum number of names, up to 4096. Without it, the response has all names"}},
 			status: http.StatusOK, answer: nameList{}, handle: (*call).names},
 		{method: "PUT", path: "/v1/names/{name}", name: "setName", scope: full, keyed: true, catalog: true, about: "name the allocation that starts at an address. The name is removed when the allocation is freed",
 			body:   []field{{"address", spot, must, "the allocation's start address or current name"}},
@@ -51,13 +56,50 @@ func (c *call) named(word string) (message.Addr, error) {
 }
 
 func (c *call) names() error {
-	ctx, cancel := c.context()
-	defer cancel()
-	all, err := c.s.cfg.Heap.Names(ctx)
+	limit, err := c.number("limit", 0, 1, message.MaxNameBatch)
 	if err != nil {
 		return err
 	}
-	return c.json(http.StatusOK, nameList{list(all)})
+	page, next, err := c.namePage(c.query.Get("from"), int(cmp.Or(limit, message.MaxNameBatch)))
+	if err != nil {
+		return err
+	}
+	if limit > 0 || next == "" {
+		return c.json(http.StatusOK, nameList{list(page), next})
+	}
+	if err := c.streamNames(page, next); err != nil {
+		return fmt.Errorf("%w: %w", errTruncated, err)
+	}
+	return nil
+}
+
+// namePage reads one page of names. The request's timeout applies to each page.
+func (c *call) namePage(from string, limit int) ([]message.Name, string, error) {
+	ctx, cancel := c.context()
+	defer cancel()
+	return c.s.cfg.Heap.NamesFrom(ctx, from, limit)
+}
+
+// streamNames sends a page and all that follow it as one nameList, and holds only one page in memory.
+func (c *call) streamNames(page []message.Name, next string) (err error) {
+	c.answer.Header().Set("Content-Type", "application/json")
+	c.answer.WriteHeader(http.StatusOK)
+	for b, separator := []byte(`{"names":[`), ""; ; b = b[:0] {
+		if len(page) > 0 {
+			array := message.JSON(page)
+			b, separator = append(append(b, separator...), array[1:len(array)-1]...), ","
+		}
+		if next == "" {
+			_, err = c.answer.Write(append(b, "]}\n"...))
+			return err
+		}
+		if _, err = c.answer.Write(b); err == nil {
+			page, next, err = c.namePage(next, message.MaxNameBatch)
+		}
+		if err != nil {
+			return err
+		}
+	}
 }
 
 func (c *call) setName() error {

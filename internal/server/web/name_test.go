@@ -87,8 +87,8 @@ func (h *fakeHeap) Named(_ context.Context, name string) (message.Addr, error) {
 	return 0, message.Errorf(message.NotAllocated, "nothing is called %s", name)
 }
 
-func (h *fakeHeap) Names(context.Context) ([]message.Name, error) {
+func (h *fakeHeap) NamesFrom(context.Context, string, int) ([]message.Name, string, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return slices.Clone(h.names), nil
+	return slices.Clone(h.names), "", nil
 }

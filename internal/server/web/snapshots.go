@@ -247,10 +247,8 @@ func (c *call) pastAt(ctx context.Context) (p *client.Past, a message.Addr, err 
 	if p, err = c.s.cfg.Heap.Past(ctx, id); err != nil {
 		return nil, 0, err
 	}
-	for _, n := range p.Record.Names {
-		if n.Name == c.vars[1] {
-			return p, n.Address, nil
-		}
+	if a, err = p.Named(c.vars[1]); a != 0 || err != nil {
+		return p, a, err
 	}
 	a, err = message.ParseAddr(c.vars[1])
 	if err != nil && message.IsName(c.vars[1]) {

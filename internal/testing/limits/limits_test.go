@@ -133,8 +133,9 @@ func TestAllAreListed(t *testing.T) {
 		"message MaxAnnounced", "message MaxBatch", "message MaxBlocks", "message MaxJobLost", "message MaxKey", "message MaxMessage",
 		"message MaxMessages", "message MaxOpen", "message MaxPath", "message MaxPlain", "message MaxRunSize", "message MaxRuns",
 		"message MaxText", "message MaxUnits", "message MaxWriters",
-		"client MaxLockList",  // a page of a listing
-		"client MaxTableList", // a page of a listing, which says where the next one begins
+		"message MaxNameBatch", // a page of a listing
+		"client MaxLockList",   // a page of a listing
+		"client MaxTableList",  // a page of a listing, which says where the next one begins
 	}
 	listed := map[string]bool{}
 	for _, a := range areas() {

@@ -1,0 +1,77 @@
+package names
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/message"
+)
+
+const (
+	maxHints = 16384 // about 2 MiB
+
+	// hintTimeout is how long a lookup waits for the company of a hint. That company may be down, and the name in another one by now.
+	hintTimeout = 250 * time.Millisecond
+)
+
+// hint is the entry that a name had at its last lookup, and the generation of its company then.
+type hint struct {
+	message.Name
+	generation uint64
+}
+
+// hints saves a lookup the read of the directory. A hint is never trusted: its company confirms it for each lookup.
+type hints struct {
+	mu     sync.RWMutex
+	byName map[string]hint
+}
+
+func (h *hints) get(name string) (hint, bool) {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	x, ok := h.byName[name]
+	return x, ok
+}
+
+// put stores a hint. If there are too many, it evicts an arbitrary one.
+func (h *hints) put(x hint) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.byName == nil {
+		h.byName = map[string]hint{}
+	}
+	if len(h.byName) >= maxHints {
+		for name := range h.byName {
+			delete(h.byName, name)
+			break
+		}
+	}
+	h.byName[x.Name.Name] = x
+}
+
+func (h *hints) drop(name string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.byName, name)
+}
+
+// confirmHint returns the address and the company of a name if its hint is still true, and a nil company otherwise. One read is
+// enough for a linearizable result, because a name keeps its allocation for as long as the tag is live.
+func (nc NameClient) confirmHint(ctx context.Context, name string) (message.Addr, *message.Company) {
+	x, ok := nc.hints.get(name)
+	if !ok {
+		return 0, nil
+	}
+	d := nc.b.Directory()
+	if home := rpc.CompanyIn(d, x.Address); home != nil && home.Generation == x.generation {
+		ctx, cancel := context.WithTimeout(ctx, hintTimeout)
+		defer cancel()
+		if state, err := nc.askTags(ctx, d, home.ID, message.TagsState, x.Name); err == nil && message.TagState(state[0]) == message.TagLive {
+			return x.Address, home
+		}
+	}
+	nc.hints.drop(name)
+	return 0, nil
+}

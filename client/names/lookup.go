@@ -1,0 +1,239 @@
+package names
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// Named returns the address of the allocation with a name. The lookup is linearizable, because an outdated address could
+// belong to another allocation. NotAllocated means that nothing has this name. Under an idempotency key, retries get the first
+// result, or TooOld if the allocation's company has been restored or recovered since.
+func (nc NameClient) Named(ctx context.Context, name string) (message.Addr, error) {
+	lookup := func() (message.Addr, *message.Company, error) {
+		a, home, err := nc.lookup(ctx, name)
+		if err != nil {
+			return 0, nil, fmt.Errorf("look up the name %s: %w", message.Quote(name), err)
+		}
+		if a == 0 {
+			return 0, nil, message.Errorf(message.NotAllocated, "name %s does not exist; run `name ls` to list the names", message.Quote(name))
+		}
+		return a, home, nil
+	}
+	return idempotency.PinLookup(ctx, nc.b, "name "+name, lookup)
+}
+
+// lookup returns the address of a name, or 0, and the company that has confirmed it. The company is nil for a snapshot.
+func (nc NameClient) lookup(ctx context.Context, name string) (message.Addr, *message.Company, error) {
+	if p := nc.b.Snapshot(ctx); p != nil {
+		a, err := p.Named(name)
+		return a, nil, err
+	}
+	if a, home := nc.confirmHint(ctx, name); home != nil {
+		return a, home, nil
+	}
+	for {
+		page, err := nc.readIndex(ctx, name, 1)
+		found := len(page.entries) > 0 && page.entries[0].Name == name
+		var ended []message.Name
+		if err == nil && found {
+			ended, err = Ended(ctx, nc, page.dir, page.entries)
+		} else if err == nil && page.reindexing {
+			err = errReindexing
+		}
+		switch {
+		case message.CodeOf(err) == message.Stale && wait.Sleep(ctx, maxPollInterval):
+		case err != nil || !found || len(ended) > 0:
+			return 0, nil, explainWait(err)
+		default:
+			n := page.entries[0]
+			home := rpc.CompanyIn(page.dir, n.Address)
+			if n.Tag != 0 && home != nil {
+				nc.hints.put(hint{n, home.Generation})
+			}
+			return n.Address, home, nil
+		}
+	}
+}
+
+// errReindexing is Stale, so that the caller reads again.
+var errReindexing = message.Errorf(message.Stale, "the directory is still loading the names after a restore or recovery; run `companies` to check that all companies have a leader, then try again")
+
+// explainWait turns the error of a lookup that ran out of time while it was polling into a timeout.
+func explainWait(err error) error {
+	if message.CodeOf(err) == message.Stale {
+		return message.Errorf(message.Timeout, "%v", err)
+	}
+	return err
+}
+
+// indexPage is a run of consecutive entries of the directory. Their tags have not been checked.
+type indexPage struct {
+	entries    []message.Name
+	dir        *message.Directory // has the generations to which the entries belong
+	reindexing bool               // entries may be missing
+}
+
+// readIndex reads at most limit entries from a name on, linearizably. Stale means that it must be called again.
+func (nc NameClient) readIndex(ctx context.Context, from string, limit int) (page indexPage, err error) {
+	if page.dir = nc.b.Directory(); !directory.HasTags(page.dir) {
+		if page.dir, err = nc.b.Decided(ctx); err != nil {
+			return page, err
+		}
+	}
+	if !directory.HasTags(page.dir) {
+		page.entries = pageOf(page.dir.Names, from, limit)
+		return page, nil
+	}
+	m := message.New(message.NAMES)
+	m.Data, m.Value = []byte(from[:min(len(from), message.MaxNameLen+1)]), uint64(limit)
+	a, err := rpc.Ask(ctx, nc.b, 0, m)
+	if err == nil {
+		page.reindexing = a.Length == 1
+		page.entries, err = message.ParseNames(a.Data)
+	}
+	if err != nil {
+		return page, err
+	}
+	unknownCompany := func(n message.Name) bool { return n.Tag != 0 && rpc.CompanyIn(page.dir, n.Address) == nil }
+	if a.Token != page.dir.Generations() || slices.ContainsFunc(page.entries, unknownCompany) {
+		if page.dir, err = nc.b.Decided(ctx); err == nil && a.Token != page.dir.Generations() {
+			err = message.Errorf(message.Stale, "a company was restored or recovered during a name lookup; try again")
+		}
+	}
+	return page, err
+}
+
+// pageOf returns a copy of at most limit of the sorted names, from a name on.
+func pageOf(all []message.Name, from string, limit int) []message.Name {
+	i, _ := slices.BinarySearchFunc(all, from, func(n message.Name, name string) int { return strings.Compare(n.Name, name) })
+	return slices.Clone(all[i:min(len(all), i+limit)])
+}
+
+// Names lists all names in alphabetical order. It reads them in pages, as [NameClient.NamesFrom] does.
+func (nc NameClient) Names(ctx context.Context) ([]message.Name, error) {
+	all := []message.Name{}
+	for from := ""; ; {
+		page, next, err := nc.NamesFrom(ctx, from, message.MaxNameBatch)
+		if err != nil {
+			return nil, err
+		}
+		if all, from = append(all, page...), next; next == "" {
+			return all, nil
+		}
+	}
+}
+
+// listTimeout is how long NamesFrom waits for a company.
+const listTimeout = 2 * time.Second
+
+// NamesFrom lists at most limit names in alphabetical order, starting at from. The limit must be 1 to message.MaxNameBatch. next is where
+// the following page starts, or empty after the last one. A page may be short, or even empty, although another follows.
+//
+// A name that exists throughout a listing appears exactly once. For a company that does not answer, NamesFrom lists the names that
+// the directory has.
+func (nc NameClient) NamesFrom(ctx context.Context, from string, limit int) (names []message.Name, next string, err error) {
+	if limit < 1 || limit > message.MaxNameBatch {
+		return nil, "", message.Errorf(message.InvalidArgument, "cannot list %d names at once; the limit must be 1 to %d", limit, message.MaxNameBatch)
+	}
+	var ended []message.Name
+	if p := nc.b.Snapshot(ctx); p != nil {
+		err = p.LoadNames()
+		names = pageOf(p.Record.Names, from, limit)
+	} else {
+		names, ended, err = nc.checkedPage(ctx, from, limit)
+	}
+	if err != nil {
+		return nil, "", err
+	}
+	if len(names) == limit {
+		next = names[limit-1].Name + "-" // the least character of a name
+	}
+	omit := make(map[message.Name]bool, len(ended))
+	for _, n := range ended {
+		omit[n] = true
+	}
+	names = slices.DeleteFunc(names, func(n message.Name) bool { return omit[n] })
+	for i := range names {
+		names[i].Tag = 0
+	}
+	return names, next, nil
+}
+
+// checkedPage returns a page of entries, and those of them that are known to have ended.
+func (nc NameClient) checkedPage(ctx context.Context, from string, limit int) (entries, ended []message.Name, err error) {
+	for {
+		page, err := nc.readIndex(ctx, from, limit)
+		if err == nil && page.reindexing {
+			err = errReindexing
+		}
+		if err == nil {
+			check, cancel := context.WithTimeout(ctx, listTimeout)
+			ended, err = Ended(check, nc, page.dir, page.entries)
+			cancel()
+			if message.CodeOf(err) != message.Stale {
+				return page.entries, ended, nil
+			}
+		}
+		if message.CodeOf(err) != message.Stale || !wait.Sleep(ctx, maxPollInterval) {
+			return nil, nil, explainWait(err)
+		}
+	}
+}
+
+// NamesOf returns the names of the allocations that start at the given addresses, for display. It omits those without a name. With an
+// error, the result covers only the companies that answered. Names from data format 5 come from the cached directory.
+func (nc NameClient) NamesOf(ctx context.Context, addresses []message.Addr) (map[message.Addr]string, error) {
+	if p := nc.b.Snapshot(ctx); p != nil {
+		return p.NamesOf(addresses)
+	}
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
+	d, found, asked := nc.b.Directory(), map[message.Addr]string{}, make([]message.Name, len(addresses))
+	untagged := map[message.Addr]string{}
+	for _, n := range d.Names {
+		if n.Tag == 0 {
+			untagged[n.Address] = n.Name
+		}
+	}
+	for i, a := range addresses {
+		if asked[i].Address = a; untagged[a] != "" {
+			found[a] = untagged[a]
+		}
+	}
+	if !directory.HasTags(d) {
+		return found, nil
+	}
+	groups := byCompany(d, asked)
+	var mu sync.Mutex // guards found
+	err := wait.Each(slices.Collect(maps.Keys(groups)), func(c message.CompanyID) error {
+		for batch := range slices.Chunk(groups[c], message.MaxNameBatch) {
+			data, err := nc.askTags(ctx, d, c, message.TagsNames, batch...)
+			if err == nil {
+				batch, err = message.ParseNames(data)
+			}
+			if err != nil {
+				return err
+			}
+			mu.Lock()
+			for _, n := range batch {
+				found[n.Address] = n.Name
+			}
+			mu.Unlock()
+		}
+		return nil
+	})
+	return found, err
+}

@@ -1,0 +1,79 @@
+package past
+
+import (
+	"slices"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// The manifest lists at most message.MaxListedNames names. If its MoreNames is set, the others are in the states of the companies.
+
+// unlisted calls f for each batch of the names in the companies, until f returns false. It does nothing if the manifest lists all names.
+func (h *Heap) unlisted(f func([]message.Name) bool) error {
+	if !h.Record.MoreNames {
+		return nil
+	}
+	for _, id := range h.Record.Companies {
+		c, err := h.state(id)
+		if err != nil {
+			return err
+		}
+		for batch := c.Names(id.Base(), message.MaxNameBatch); len(batch) > 0; batch = c.Names(batch[len(batch)-1].Address+1, message.MaxNameBatch) {
+			if !f(batch) {
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+// Named returns the address that had a name, or 0 if none had it.
+func (h *Heap) Named(name string) (a message.Addr, err error) {
+	missing := func(names []message.Name) bool {
+		if i := slices.IndexFunc(names, func(n message.Name) bool { return n.Name == name }); i >= 0 {
+			a = names[i].Address
+		}
+		return a == 0
+	}
+	if missing(h.Record.Names) && message.IsName(name) {
+		err = h.unlisted(missing)
+	}
+	return a, err
+}
+
+// NamesOf returns the names of the allocations that started at the given addresses. It omits those without a name.
+func (h *Heap) NamesOf(addresses []message.Addr) (map[message.Addr]string, error) {
+	listed, found := map[message.Addr]string{}, map[message.Addr]string{}
+	for _, n := range h.Record.Names {
+		listed[n.Address] = n.Name
+	}
+	for _, a := range addresses {
+		if id, _ := a.Company(); listed[a] != "" {
+			found[a] = listed[a]
+		} else if h.Record.MoreNames && slices.Contains(h.Record.Companies, id) {
+			c, err := h.state(id)
+			if err != nil {
+				return found, err
+			}
+			if next := c.Names(a, 1); len(next) > 0 && next[0].Address == a {
+				found[a] = next[0].Name
+			}
+		}
+	}
+	return found, nil
+}
+
+// LoadNames completes Record.Names, so that it lists all names of the snapshot in alphabetical order, and clears Record.MoreNames.
+func (h *Heap) LoadNames() error {
+	if !h.Record.MoreNames {
+		return nil
+	}
+	all := slices.Clone(h.Record.Names)
+	if err := h.unlisted(func(batch []message.Name) bool { all = append(all, batch...); return true }); err != nil {
+		return err
+	}
+	slices.SortFunc(all, func(a, b message.Name) int { return strings.Compare(a.Name, b.Name) })
+	h.Record.Names, h.Record.MoreNames = slices.CompactFunc(all, func(a, b message.Name) bool { return a.Name == b.Name }), false
+	return nil
+}
