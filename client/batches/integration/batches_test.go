@@ -202,6 +202,10 @@ func TestMemoryBatches(t *testing.T) {
 		if check(t, c.heap.FreeBatch(ctx, a)); len(receipts.Leaves()) != 2 {
 			t.Errorf("two frees have %d receipts", len(receipts.Leaves()))
 		}
+		again := c.malloc(t, 2, 8)
+		for range 2 { // without the key, the retry would fail
+			check(t, c.heap.Idempotent(message.ClientID{3}).FreeBatch(ctx, again))
+		}
 		past := c
 		past.ctx = client.WithPast(c.ctx, testcluster.Must[*client.Past](t)(c.heap.Past(c.ctx, snapshot.ID)))
 		past.wantContents(t, numbered(a))

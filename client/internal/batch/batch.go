@@ -47,8 +47,11 @@ type Plan[C idempotency.Caller] struct {
 
 // Begin returns the Caller for one batch, or an error if the cluster does not support batches.
 func Begin[C idempotency.Caller](ctx context.Context, c C) (C, error) {
-	if oneByOne(ctx) {
+	switch {
+	case scope.Active(ctx): // a transaction belongs to c
 		return c, nil
+	case oneByOne(ctx):
+		return idempotency.Subkey(c, "batch"), nil
 	}
 	return idempotency.Subkey(c, "batch"), rpc.Supports(ctx, c, directory.CanBatch)
 }
@@ -99,7 +102,11 @@ func (p *Plan[C]) RunWith(ctx context.Context, c C, send func()) error {
 		return Join(p.Errors)
 	}
 	for i := range p.Errors {
-		p.Errors[i] = p.Single(ctx, c, i)
+		sender := c
+		if !scope.Active(ctx) {
+			sender = idempotency.Branch(c, "element", i)
+		}
+		p.Errors[i] = p.Single(ctx, sender, i)
 	}
 	return Join(p.Errors)
 }

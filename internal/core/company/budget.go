@@ -71,9 +71,9 @@ func (c *Company) workOf(items []message.Item) (work uint64) {
 		case message.CheckKeys:
 			work += keyWork * min(x.Size, uint64(c.tables.cells.Len()))
 		case message.EditKey:
-			if k, found := c.tables.cells.Get(&cell{key: string(x.Key)}); found {
+			if k, found := c.tables.cells.Find(x.Key); found {
 				// The document is rewritten once, and each change may shift the list of its entries.
-				work += k.size() + min(uint64(len(x.Data)), 4<<10)*min(k.size(), 16<<10)/16
+				work += k.Size() + min(uint64(len(x.Data)), 4<<10)*min(k.Size(), 16<<10)/16
 			}
 		}
 	}
