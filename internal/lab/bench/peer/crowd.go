@@ -9,23 +9,35 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dmalloc/client"
 	"dmalloc/message"
 )
 
-// Crowd is the work of telling many watchers of one thing at one member what has become of it. InFlight is how many they are. On
-// both sides each watcher has a connection of its own, as separate programs or browsers do. That matters, because most of the time
-// goes into one write and one read for each connection.
+// Crowd is the work of telling many watchers of one thing at one member what has become of it. InFlight is how many they are.
 const Crowd = "crowd"
 
-const joinAtOnce = 64 // watchers that connect at the same time
+const (
+	joinAtOnce  = 64  // watchers that connect at the same time
+	streamsEach = 100 // of a connection that they share
+)
 
 // crowdStation is a station with watchers that are all connected to one member.
 func crowdStation(ctx context.Context, o *Order, conns []Conn) (s station, release func(), err error) {
 	if e, ok := conns[0].(*etcdConn); ok {
-		return &etcdCrowd{etcdStation{writer: e, at: e.take(16).Address}, o.Addresses[0]}, func() {}, nil
+		x := &etcdCrowd{etcdStation: etcdStation{writer: e, at: e.take(16).Address}}
+		release := func() { closeAll(x.shared) }
+		for range o.InFlight/streamsEach + 1 {
+			c, err := dialMember(ctx, o.Addresses[0])
+			if err != nil {
+				release()
+				return nil, nil, err
+			}
+			x.shared = append(x.shared, c)
+		}
+		return x, release, nil
 	}
 	h, ok := conns[0].(*client.Conn)
 	if !ok {
@@ -39,18 +51,15 @@ func crowdStation(ctx context.Context, o *Order, conns []Conn) (s station, relea
 	return &httpCrowd{documentStation{writer: h, name: measuredDocuments + "/" + client.NewDocumentID()}, d.Present()[0].HTTP}, release, err
 }
 
-// etcdCrowd has watchers that read a gRPC stream.
+// etcdCrowd has watchers with a stream each, which share connections, as gRPC's do.
 type etcdCrowd struct {
 	etcdStation
-	address string
+	shared []*etcdConn
+	next   atomic.Int64
 }
 
 func (s *etcdCrowd) watch(ctx context.Context, told func(rev uint64)) error {
-	c, err := dialMember(ctx, s.address)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
+	c := s.shared[int(s.next.Add(1))%len(s.shared)]
 	return (&etcdStation{watcher: c, at: s.at}).watch(ctx, told)
 }
 
