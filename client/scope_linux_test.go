@@ -32,6 +32,7 @@ var (
 		client.Heap.TablePlace client.Heap.Document client.Heap.Documents client.Heap.Unsent client.Table.Get client.Table.GetVersion
 		client.Heap.TableScan client.Heap.TableRows client.Heap.TableCount client.Table.Scan client.Table.Count
 		client.Table.Keys client.Table.TTL client.Ref.Get client.Ref.Raw client.Heap.TableTidy
+		client.Heap.ReadBatch client.Heap.TableGetBatch client.Heap.TableGetBatchUpTo client.Table.GetBatch
 		client.ForNodes.MirrorPlace`)
 	readsSnapshot = strings.Fields(`client.Heap.Lookup client.Heap.Table client.Heap.Named client.Heap.Names client.Heap.NamesFrom client.Heap.NamesOf
 		client.Heap.Tables client.Heap.Namespaces
@@ -40,6 +41,7 @@ var (
 		client.Heap.MallocWith client.Heap.Free client.Heap.TablePut client.Heap.TableRemove client.Heap.TableLoad client.Heap.PutDocument
 		client.Heap.TableRemovePrefix client.Table.RemovePrefix client.Heap.RequireLock
 		client.Heap.TablePutTTL client.Heap.TableLoadTTL client.Table.PutTTL client.Table.PutIfTTL
+		client.Heap.MallocBatch client.Heap.FreeBatch client.Heap.WriteBatch client.Heap.TablePutBatch client.Table.PutBatch
 		client.Heap.EditDocument client.Heap.DropDocument client.Table.Put client.Table.PutIf client.Table.Remove client.Content.Put`)
 	// These cannot return an error. They must send nothing.
 	silent = strings.Fields(`client.WithPast client.WithReceipts client.StillLeaving client.Heap.TookOver client.ForNodes.Knows
@@ -231,6 +233,7 @@ func (f *scopeFixture) call(ctx context.Context, name string) (err error) {
 // arguments are those that differ from the usual ones, each for the first parameter of its type.
 func (f *scopeFixture) arguments(method, name string) []any {
 	anyVersion := uint64(client.AnyVersion)
+	keys, ranges := []string{"t"}, []client.Range{{Address: f.block, Data: make([]byte, 8)}}
 	switch {
 	case name == "copy.Open":
 		return []any{filepath.Join(f.t.TempDir(), "copy")}
@@ -242,6 +245,9 @@ func (f *scopeFixture) arguments(method, name string) []any {
 		"Documents": {"n"}, "Unsent": {"n"}, "Mirrored": {"n"}, "NoteMirror": {"n"}, "MirrorPlace": {"n/d"}, "WhoWatches": {"n/d"},
 		"TablePut": {anyVersion}, "TableRemove": {anyVersion}, "TableLoad": {anyVersion}, "PutIf": {anyVersion},
 		"TablePutTTL": {anyVersion}, "TableLoadTTL": {anyVersion}, "PutIfTTL": {anyVersion}, "RequireLock": {f.lock.Token()},
+		"MallocBatch": {[]uint64{8}}, "FreeBatch": {[]message.Addr{f.block}}, "WriteBatch": {ranges}, "ReadBatch": {ranges},
+		"TablePutBatch": {[]client.Put{{Key: "t", Value: []byte("1")}}}, "PutBatch": {keys, []int{1}},
+		"TableGetBatch": {keys}, "TableGetBatchUpTo": {keys, 100}, "GetBatch": {keys},
 		"CompareAndSwap": {uint64(0)}, "Lease": {"read"}, "Past": {f.snapshot}, "Restore": {f.snapshot}, "CheckSnapshot": {f.snapshot},
 	}[method]
 }

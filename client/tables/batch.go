@@ -109,7 +109,7 @@ func putBatch(ctx context.Context, st *kv.Store, name string, n int, prepare fun
 			invalid = invalid || err != nil
 		}
 		// An element that only a newer schema accepts must still keep its place among the puts of its key.
-		if newer := st.NewerSchema(ctx, s, invalid); newer != s {
+		if newer := newerSchema(ctx, st, s, invalid); newer != s {
 			s = newer
 			for i := range changes {
 				changes[i], _ = prepare(s, i) // a failed element has no key
@@ -134,6 +134,20 @@ func explainDropped(ctx context.Context, st *kv.Store, name string, failed error
 		}
 	}
 	return failed
+}
+
+// newerSchema returns the current schema of a table if suspect is set and s is outdated. Otherwise, and under an idempotency key,
+// which pins the schema, it returns s.
+func newerSchema(ctx context.Context, st *kv.Store, s *kv.Schema, suspect bool) *kv.Schema {
+	if !suspect || st.Key() != nil {
+		return s
+	}
+	if d, err := st.Decided(ctx); err == nil {
+		if now, err := st.FindTable(d, s.Name); err == nil {
+			return now
+		}
+	}
+	return s
 }
 
 // TableGetBatch is TableGet for many keys of one table. The reads need not see the same instant. A key that does not exist fails

@@ -165,20 +165,6 @@ func (st *Store) withSchema(ctx context.Context, name string, find func(*message
 	return f(now)
 }
 
-// NewerSchema returns the current schema of a table if suspect is set and s is outdated. Otherwise, and under an idempotency key,
-// which pins the schema, it returns s.
-func (st *Store) NewerSchema(ctx context.Context, s *Schema, suspect bool) *Schema {
-	if !suspect || st.Key() != nil {
-		return s
-	}
-	if d, err := st.Decided(ctx); err == nil {
-		if now, err := st.FindTable(d, s.Name); err == nil {
-			return now
-		}
-	}
-	return s
-}
-
 // FindTable returns the schema of a table in d. It refuses a namespace.
 func (st *Store) FindTable(d *message.Directory, name string) (*Schema, error) {
 	s, err := st.findSchema(d, name)
