@@ -47,10 +47,6 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table) (message.Table,
 	return s.Table, nil
 }
 
-// dropBatch is the most keys that one log entry deletes when a table is dropped. If they are long, a scan returns fewer: it fills
-// at most half a message, and a row is longer than the item that deletes it.
-const dropBatch = message.MaxItems
-
 // Drop deletes the keys of a table in all companies, and then its definition. find is FindTable or FindNamespace. After a failure
 // the table refuses changes, and Drop can be called again.
 func (st *Store) Drop(ctx context.Context, name string, find func(*message.Directory, string) (*Schema, error)) error {
@@ -108,8 +104,8 @@ func (st *Store) deleteAllKeys(ctx context.Context, c message.CompanyID, s *Sche
 		return err
 	}
 	from, before := append([]byte(s.Prefix), SpaceKeys), append([]byte(s.Prefix), math.MaxUint8)
-	for {
-		rows, _, err := st.scanStored(ctx, c, scanRequest{Range: Range{from, before}, mode: message.ScanKeys, limit: dropBatch, coverage: s.Coverage()})
+	for { // a scan fills at most half a message, so the deletion of its rows fits into one
+		rows, _, err := st.scanStored(ctx, c, scanRequest{Range: Range{from, before}, mode: message.ScanKeys, limit: message.MaxItems, coverage: s.Coverage()})
 		if err != nil || len(rows) == 0 {
 			return err
 		}
