@@ -134,6 +134,7 @@ func TestAllAreListed(t *testing.T) {
 		"message MaxMessages", "message MaxOpen", "message MaxPath", "message MaxPlain", "message MaxRunSize", "message MaxRuns",
 		"message MaxText", "message MaxUnits", "message MaxWriters",
 		"message MaxNameBatch", // a page of a listing
+		"message MaxElements",  // the client splits a larger batch
 		"client MaxLockList",   // a page of a listing
 		"client MaxTableList",  // a page of a listing, which says where the next one begins
 	}

@@ -81,8 +81,8 @@ func heapLimits() area {
 		{what: "length of an allocation, table or namespace name", source: "message MaxNameLen", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("m 8 as %s", letters(n))
 		}},
-		{what: "number of named allocations", source: "message MaxNames", beyond: noSpace, provedBy: "internal/core/directory TestAllNamesInUse"},
-		{what: "number of named allocations in data format 5", source: "message MaxListedNames", beyond: noSpace, provedBy: "internal/core/directory TestNamesInFormat5"},
+		{what: "number of named allocations", source: "message MaxNames", beyond: "`out_of_memory`", provedBy: "internal/core/directory TestAllNamesInUse"},
+		{what: "number of named allocations in data format 5", source: "message MaxListedNames", beyond: "`out_of_memory`", provedBy: "internal/core/directory TestNamesInFormat5"},
 	}}
 }
 
