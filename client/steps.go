@@ -32,6 +32,7 @@ type steps struct {
 
 	logged       map[message.CompanyID]uint64 // index of the log entry that holds the company's part
 	maybeDecided bool                         // the home may have applied a CHANGE
+	awaitParts   bool                         // the commit waits for all companies, whose replies have the versions of keys
 }
 
 type step struct {

@@ -1,13 +1,11 @@
 package client
 
 import (
-	"bytes"
 	"context"
-	"iter"
-	"maps"
 	"slices"
 
 	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -15,13 +13,16 @@ import (
 // Applied is what a change of ApplyTogether would have returned as a single request.
 type Applied struct {
 	Written Written  // of TxWrite
-	Row     TableRow // of TxPut. If another client has already set the key again, Version may be 0, or that client's for the same value.
+	Row     TableRow // of TxPut. If another client completed the commit in the key's company, Version is read back: see TxResult.
 }
 
 // ApplyTogether makes changes of the kinds TxWrite, TxFree and TxPut, without TTLs, in one transaction. It is for a caller that makes
 // them one by one if that fails, and so must know whether it may: after an error, refused reports that certainly nothing was
 // changed. Otherwise either all changes are made, or none.
 func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applied []Applied, refused bool, err error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, true, err
+	}
 	sizes, err := f.h.sizesToFree(ctx, changes)
 	if err != nil {
 		return nil, true, err
@@ -37,7 +38,7 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 				tx.add(message.Item{Kind: message.FreeBlock, Size: sizes[i]}, x.Address)
 			case x.Kind == TxPut && x.TTL == 0:
 				applied[i].Row, err = tx.h.TablePut(tx, x.Table, x.Key, x.Data, AnyVersion)
-				results[i].item = len(tx.items)
+				results[i].item, tx.h.steps.awaitParts = len(tx.items), true
 			default:
 				err = message.Errorf(message.InvalidArgument, "change %d is not a write, a free, or a put without a TTL", i)
 			}
@@ -50,7 +51,6 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 	if err != nil {
 		return nil, !tx.h.steps.maybeDecided, err
 	}
-	tx.learnNewestVersions()
 	tx.versions(results)
 	for i, x := range changes {
 		switch applied[i].Row.Version = results[i].Version; x.Kind {
@@ -96,47 +96,4 @@ func (tx *Tx) indexAt(a message.Addr) uint64 {
 	tx.h.steps.mu.Lock()
 	defer tx.h.steps.mu.Unlock()
 	return tx.h.steps.logged[p.Company]
-}
-
-// learnNewestVersions saves versions a read for each key outside the transaction's home. The keys that a transaction sets in one
-// company have consecutive versions, so two of them give the rest.
-func (tx *Tx) learnNewestVersions() {
-	puts := map[message.CompanyID][]*txItem{}
-	for i := range tx.items {
-		if x := &tx.items[i]; x.Kind == message.SetKey {
-			puts[x.company] = append(puts[x.company], x)
-		}
-	}
-	s := tx.h.steps
-	s.mu.Lock()
-	maps.DeleteFunc(puts, func(c message.CompanyID, _ []*txItem) bool { return s.newest[c] != 0 })
-	s.mu.Unlock()
-	_ = wait.Each(slices.Collect(maps.Keys(puts)), func(c message.CompanyID) error {
-		// Another client may have set a key to the same value again. Then the two ends disagree, unless it repeated all between.
-		if newest := tx.newestVersion(puts[c], slices.All); newest != 0 && newest == tx.newestVersion(puts[c], slices.Backward) {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			s.newest[c] = newest
-		}
-		return nil
-	})
-}
-
-// newestVersion derives the version of the last of a company's puts from the first, in the given order, whose key still has its value.
-// It returns 0 if there is none.
-func (tx *Tx) newestVersion(puts []*txItem, order func([]*txItem) iter.Seq2[int, *txItem]) uint64 {
-	for i, x := range order(puts) {
-		later := puts[i+1:]
-		if slices.ContainsFunc(later, func(y *txItem) bool { return bytes.Equal(y.Key, x.Key) }) {
-			continue
-		}
-		k, err := tx.h.keys.ReadKey(tx.ctx, x.company, x.Key)
-		if err != nil {
-			return 0
-		}
-		if k.Version != 0 && k.Kind == x.Value && bytes.Equal(k.Data, x.Data) {
-			return k.Version + uint64(len(later))
-		}
-	}
-	return 0
 }

@@ -309,7 +309,7 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 		h.resolved(m.Seq) // it was committed after all, only the answer was lost
 	}
 	// It has happened. Whoever reads where that is not known yet asks the home.
-	if everyOwner.Load() || slices.ContainsFunc(others, func(c message.CompanyID) bool { return changesAllocations(all[c]) }) {
+	if everyOwner.Load() || h.steps != nil && h.steps.awaitParts || slices.ContainsFunc(others, func(c message.CompanyID) bool { return changesAllocations(all[c]) }) {
 		if err := h.Conclude(ctx, home, m.Txn, others); errors.As(err, new(behind)) {
 			return err
 		}

@@ -78,7 +78,7 @@
 //	CHANGE  company, txn, blocks, data, index  to the home: checks, changes and decides in one entry. blocks names the other
 //	                                  companies. index is any of the home's from when the transaction began: Aborted means that
 //	                                  the heap was restored since, or that others gave the transaction up
-//	FULFIL  company, txn              to the others: what was pledged is done
+//	FULFIL  company, txn              to the others: what was pledged is done. From format 6 on, length is the last key's version
 //	FINISH  company, txn              to the home: all have done it
 //
 // A PLEDGE whose only item is a CheckKeys of size 0 locks that range of keys against new changes. From format 6 on, it is

@@ -17,7 +17,7 @@ type answers struct {
 	from int
 }
 
-// answer is a Result as it is kept: there may be a million, and nearly all are of writes and small allocations, which have
+// answer is a Result as it is kept: there may be a million, and nearly all are of writes, puts and small allocations, which have
 // no more than this.
 type answer struct {
 	seq     uint64
@@ -28,7 +28,8 @@ type answer struct {
 	size    uint64
 	value   uint64
 	index   uint64
-	more    *more // nil: all of it is zero
+	length  uint64 // the version that a put has given its key
+	more    *more  // nil: all of it is zero
 }
 
 type more struct {
@@ -36,16 +37,15 @@ type more struct {
 	txn    message.Txn
 	blocks []message.Block
 	token  uint64
-	length uint64
 	leaf   uint64
 }
 
 func answerOf(here message.CompanyID, seq uint64, r *Result) answer {
-	a := answer{seq: seq, code: r.Code, acks: r.Acks, address: r.Address, size: r.Size, value: r.Value, index: r.Index}
-	if r.Text == "" && r.Txn.IsZero() && len(r.Blocks) == 1 && r.Token == 0 && r.Length == 0 && r.Leaf == 0 && isWholly(&r.Blocks[0], here, r.Address, r.Size) {
+	a := answer{seq: seq, code: r.Code, acks: r.Acks, address: r.Address, size: r.Size, value: r.Value, index: r.Index, length: r.Length}
+	if r.Text == "" && r.Txn.IsZero() && len(r.Blocks) == 1 && r.Token == 0 && r.Leaf == 0 && isWholly(&r.Blocks[0], here, r.Address, r.Size) {
 		a.whole = true
-	} else if r.Text != "" || !r.Txn.IsZero() || len(r.Blocks) > 0 || r.Token != 0 || r.Length != 0 || r.Leaf != 0 {
-		a.more = &more{r.Text, r.Txn, r.Blocks, r.Token, r.Length, r.Leaf}
+	} else if r.Text != "" || !r.Txn.IsZero() || len(r.Blocks) > 0 || r.Token != 0 || r.Leaf != 0 {
+		a.more = &more{r.Text, r.Txn, r.Blocks, r.Token, r.Leaf}
 	}
 	return a
 }
@@ -60,12 +60,12 @@ func isWholly(b *message.Block, here message.CompanyID, a message.Addr, size uin
 }
 
 func (a *answer) result(here message.CompanyID) Result {
-	r := Result{Code: a.code, Acks: a.acks, Address: a.address, Size: a.size, Value: a.value, Index: a.index}
+	r := Result{Code: a.code, Acks: a.acks, Address: a.address, Size: a.size, Value: a.value, Index: a.index, Length: a.length}
 	if a.whole {
 		r.Blocks = []message.Block{wholly(here, a.address, a.size)}
 	}
 	if b := a.more; b != nil {
-		r.Text, r.Txn, r.Blocks, r.Token, r.Length, r.Leaf = b.text, b.txn, b.blocks, b.token, b.length, b.leaf
+		r.Text, r.Txn, r.Blocks, r.Token, r.Leaf = b.text, b.txn, b.blocks, b.token, b.leaf
 	}
 	return r
 }

@@ -414,7 +414,7 @@ func (c *Company) lock(p *pledge, items []message.Item) {
 	}
 }
 
-// fulfil is FULFIL. What was fulfilled before, or never pledged, has ended.
+// fulfil is FULFIL. What was fulfilled before, or never pledged, has ended. From format 6 on, Length is as in change.
 func (c *Company) fulfil(e *entry, m *message.Message) Result {
 	p, is := c.pledges.Get(&pledge{txn: m.Txn})
 	if !is {
@@ -429,9 +429,12 @@ func (c *Company) fulfil(e *entry, m *message.Message) Result {
 	}
 	c.unlock(p, items)
 	setDeadlines(items, p.time)
-	acks := c.perform(e, &message.Message{Op: m.Op, Txn: p.txn}, items, p.places)
-	c.ended.add(p.txn, c.clock)
-	return Result{Txn: m.Txn, Value: 1, Acks: acks}
+	before := c.tables.newest
+	done := Result{Txn: m.Txn, Value: 1, Acks: c.perform(e, &message.Message{Op: m.Op, Txn: p.txn}, items, p.places)}
+	if c.ended.add(p.txn, c.clock); e.format >= 6 && c.tables.newest != before {
+		done.Length = c.tables.newest
+	}
+	return done
 }
 
 // unlock lets go of what a pledge is about.

@@ -439,3 +439,18 @@ func TestFreedWithin(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// The reply to FULFIL has the version of the last key, except in old formats, whose stored replies must not change.
+func TestFulfilReportsTheLastVersion(t *testing.T) {
+	for _, format := range []int{0, 6} {
+		d := driver{Company: newTest(1)}
+		txn := message.Txn{Client: message.ClientID{1}, Seq: 1}
+		prepare := txnOp(message.PLEDGE, txn)
+		prepare.Value, prepare.Data = 2, items(message.Item{Kind: message.SetKey, Key: batchKey(1)}, message.Item{Kind: message.SetKey, Key: batchKey(2)})
+		r := d.applyFormat(format, prepare, txnOp(message.FULFIL, txn))[1]
+		want := d.Read(singleOf(message.GET, &message.Element{Key: batchKey(2)})).Length
+		if want == 0 || format == 6 && r.Length != want || format == 0 && r.Length != 0 {
+			t.Errorf("format %d: FULFIL reports %d, and the key has version %d", format, r.Length, want)
+		}
+	}
+}

@@ -78,7 +78,7 @@ func (c *Company) Keys(from, before string, most int) (rows []message.Row) {
 }
 
 // KeyTree returns the company's keys, which the caller must not change.
-func (c *Company) KeyTree() *keytree.Tree { return c.tables.cells.Tree }
+func (c *Company) KeyTree() *keytree.Tree { return c.tables.cells }
 
 // KeyView is a range of a company's keys at one instant. It may be read while the company applies entries.
 type KeyView = keytree.View

@@ -47,7 +47,7 @@ func keyLockLess(a, b keyLock) bool {
 
 // tables are a company's keys and where their values lie.
 type tables struct {
-	cells   keyIndex
+	cells   *keytree.Tree
 	newest  uint64                // version of all that were ever set. The next has the index of its entry, or one more if that is taken
 	space   *block.Space          // what is free in the stretches
 	locks   ordered.Tree[keyLock] // of single keys
@@ -65,7 +65,7 @@ type tables struct {
 }
 
 func newTables(cfg Config) tables {
-	t := tables{cells: keyIndex{keytree.New()}, space: block.New(cfg.first(), cfg.Limit), locks: ordered.New(keyLockLess), ranges: ordered.New(keyLockLess)}
+	t := tables{cells: keytree.New(), space: block.New(cfg.first(), cfg.Limit), locks: ordered.New(keyLockLess), ranges: ordered.New(keyLockLess)}
 	if n := cfg.window(); n > 0 {
 		_ = t.space.TakeAt(block.Extent{Addr: cfg.first(), Size: n &^ (message.Alignment - 1)}) // no stretch yet
 	}
@@ -217,7 +217,7 @@ func (c *Company) judgeKey(m *message.Message, i int, x *message.Item) *Result {
 		}
 		is = "has another version"
 	case message.CheckKeys:
-		if !c.uncovered(x) && bytes.Equal(keytree.Digest(c.tables.cells.Tree, x), x.Data) {
+		if !c.uncovered(x) && bytes.Equal(keytree.Digest(c.tables.cells, x), x.Data) {
 			return nil
 		}
 		is = "and those behind it are not what they were"

@@ -33,7 +33,9 @@ func (d *tagged) must(want message.Code, m *message.Message) Result {
 
 func (d *tagged) state(r Result, want message.TagState) {
 	d.t.Helper()
-	a := d.Read(msg(message.TAGS, func(m *message.Message) { m.Data = message.AppendName(nil, message.Name{Address: r.Address, Tag: r.Token}) }))
+	a := d.Read(msg(message.TAGS, func(m *message.Message) {
+		m.Data = message.AppendName(nil, message.Name{Address: r.Address, Tag: r.Token})
+	}))
 	if !bytes.Equal(a.Data, []byte{byte(want)}) {
 		d.t.Fatalf("tag %d at %s has state %v (%s), want %d", r.Token, r.Address, a.Data, a.Text, want)
 	}

@@ -155,6 +155,9 @@ func (d *differ) allocations(yield func(Change) error) error {
 func (d *differ) names(yield func(Change) error) error {
 	addresses := map[string][2]message.Addr{}
 	for side, h := range []*Heap{d.from, d.to} {
+		if err := h.LoadNames(); err != nil {
+			return err
+		}
 		for _, n := range h.Record.Names {
 			both := addresses[n.Name]
 			both[side] = n.Address
