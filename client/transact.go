@@ -166,8 +166,8 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transacted, err
 	return out, nil
 }
 
-// versions fills in those of the keys that were set. The home says what the last one has, and those before have the ones just below. A
-// key of another company is read again. If somebody has changed it since, its version is not known.
+// versions fills in the versions of the keys that were set. Each company reports that of its last key, and the others are just below.
+// Without that report, as in format 5, a key is read again. If it has been changed since, its version is unknown.
 func (tx *Tx) versions(results []TxResult) {
 	tx.h.steps.mu.Lock()
 	newest := maps.Clone(tx.h.steps.newest)
@@ -247,9 +247,10 @@ func (tx *Tx) check(c TxCheck) error {
 // change adds one change, which is about an address.
 func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 	r.Address = &a
-	n := map[TxKind]int{TxWrite: len(x.Data), TxAdd: 8, TxFree: 1}[x.Kind]
-	if err := tx.unfreed(a, uint64(n)); n > 0 && err != nil {
-		return r, err
+	if n := map[TxKind]int{TxWrite: len(x.Data), TxAdd: 8, TxFree: 1}[x.Kind]; n > 0 {
+		if err := tx.unfreed(a, uint64(n)); err != nil {
+			return r, err
+		}
 	}
 	switch x.Kind {
 	case TxWrite:
@@ -273,7 +274,7 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 		}
 		r = TxResult{Key: row.Key}
 		if last := len(tx.items); last > 0 && tx.items[last-1].Kind == message.SetKey { // else its content is there already
-			r.item = last
+			r.item, tx.h.steps.awaitParts = last, true
 		}
 		return r, err
 	case TxRemove:

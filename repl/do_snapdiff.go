@@ -72,9 +72,6 @@ func (s *Shell) printDiff(c *call, before, after *client.Past) (result, error) {
 	if s.output == "table" {
 		l.columns, l.right, l.show, l.row = []string{"  what", "size", "change"}, []bool{false, true}, s.sizeColumn(), diffRow
 	}
-	if err := cmp.Or(before.LoadNames(), after.LoadNames()); err != nil {
-		return result{}, err
-	}
 	keys, omitted := 0, 0
 	r, n, err := stream(s, l, func(do func(client.PastChange) error) error {
 		for x, err := range before.Diff(after) {

@@ -11,7 +11,7 @@ import (
 func areas() []area {
 	return []area{
 		clusterLimits(), faultLimits(), heapLimits(), snapshotLimits(), transactionLimits(), tableLimits(), lockLimits(), pagerLimits(), documentLimits(),
-		registerLimits(), signedLimits(), jobLimits(), programLimits(), httpLimits(), shellLimits(),
+		registerLimits(), signedLimits(), jobLimits(), programLimits(), httpLimits(), batchLimits(), shellLimits(),
 	}
 }
 
