@@ -32,6 +32,7 @@ type steps struct {
 
 	logged       map[message.CompanyID]uint64 // index of the log entry that holds the company's part
 	maybeDecided bool                         // the home may have applied a CHANGE
+	inOrder      bool                         // the messages are numbered among the client's others, which then fence a late copy
 	awaitParts   bool                         // the commit waits for all companies, whose replies have the versions of keys
 }
 
@@ -50,11 +51,16 @@ func (s *steps) do(ctx context.Context, h *Heap, c message.CompanyID, m *message
 		s.hear(c, m.Op, a)
 		return a, err
 	}
-	s.mu.Lock()
-	x := step{c, m.Op}
-	m.Client, m.Seq, m.Low = h.id, s.sent[x]*uint64(len(stepOps))+uint64(kind+1), 1
-	s.sent[x]++
-	s.mu.Unlock()
+	if s.inOrder {
+		s.of.number(m)
+		defer s.of.seqs.end(m.Seq)
+	} else {
+		s.mu.Lock()
+		x := step{c, m.Op}
+		m.Client, m.Seq, m.Low = h.id, s.sent[x]*uint64(len(stepOps))+uint64(kind+1), 1
+		s.sent[x]++
+		s.mu.Unlock()
+	}
 	r := h.run(ctx, c, m)
 	s.hear(c, m.Op, r.m)
 	s.record(c, m.Op, r)

@@ -20,6 +20,9 @@ func formatFor(m *message.Message) (format int, lacks string) {
 	if m.NeedsFormat6() {
 		return message.REAP.Spec().Format, "keys that expire or move"
 	}
+	if m.Op == message.MAP && m.Value > message.MapExpire { // a leader that has not heard of the upgrade would log it under the old rules
+		return message.REAP.Spec().Format, "resizable shared memory objects"
+	}
 	if spec := m.Op.Spec(); spec.Format > message.OldestFormat {
 		return spec.Format, spec.Lacks
 	}

@@ -53,7 +53,7 @@ func (n *Node) coreService() service.Service {
 	} {
 		handlers[op] = func(m *message.Message, reply service.Reply) { h(n, m, reply) }
 	}
-	handlers[message.BATCH], handlers[message.GATHER] = n.documents.Batch, n.documents.Batch
+	handlers[message.GATHER] = n.documents.Batch
 	return service.Service{Name: "core", Handlers: handlers}
 }
 

@@ -47,7 +47,7 @@ func (n *Node) openServices() (err error) {
 		n.holder.Service(),
 		n.runs.Service(),
 		n.runs.RecoveryService(),
-		n.names.Service(n.documents.Change),
+		n.names.Service(n.documents.Change, n.documents.Batch),
 		rebalance.New(host{n}).Service(),
 		jobs.Service(),
 		keyviews.New(host{n}),

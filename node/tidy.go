@@ -10,6 +10,10 @@ import (
 // 20 MB that are never touched, and what a large transfer left behind would stay for minutes.
 const idleGarbage = 6 << 20
 
+// scanShare raises that threshold to a share of the heap with pointers, which each collection has to scan. Otherwise a light load
+// would cost more, the more keys and names the node stores.
+const scanShare = 4
+
 // idleWork is how many bytes an idle node allocates between two looks at most. Requests do not tell: replicas that
 // follow answer none, and nodes that nobody uses still ask each other.
 const idleWork = 16 << 20
@@ -19,10 +23,11 @@ type tidy struct {
 	heap      []metrics.Sample
 	allocated uint64 // bytes ever, at the last look
 	after     uint64 // bytes of heap after the last collection
+	scanned   uint64 // bytes of it with pointers
 }
 
 func newTidy() *tidy {
-	return &tidy{heap: []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/allocs:bytes"}}}
+	return &tidy{heap: []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/scan/heap:bytes"}}}
 }
 
 // look collects if little was done since the last look and the heap has grown.
@@ -32,10 +37,10 @@ func (t *tidy) look() {
 	idle := allocated-t.allocated < idleWork
 	t.allocated = allocated
 	t.after = min(t.after, size)
-	if !idle || size-t.after < idleGarbage {
+	if !idle || size-t.after < max(idleGarbage, t.scanned/scanShare) {
 		return
 	}
 	debug.FreeOSMemory()
 	metrics.Read(t.heap)
-	t.after = t.heap[0].Value.Uint64()
+	t.after, t.scanned = t.heap[0].Value.Uint64(), t.heap[2].Value.Uint64()
 }

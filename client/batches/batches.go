@@ -58,7 +58,7 @@ const maxBatchedSize = 1 << 20
 
 // MallocBatch makes a zero-filled allocation of each size, and returns their addresses. Those of failed elements are 0.
 func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]message.Addr, error) {
-	b, err := batch.Begin(ctx, bc.backend)
+	b, err := batch.Begin(ctx, bc.backend, len(sizes))
 	if err != nil {
 		return nil, err
 	}
@@ -141,16 +141,12 @@ func (bc BatchClient) FreeBatch(ctx context.Context, addresses []message.Addr) e
 	if err != nil {
 		return err
 	}
-	untagged := untaggedNames(b.Directory())
 	p := plan{Kind: message.FREE, Errors: make([]error, len(addresses)),
 		Element: func(i int, x *message.Element) (batch.Target, error) {
 			if _, err := b.PlaceOf(addresses[i]); err != nil {
 				return batch.Target{}, err
 			}
-			// The company skips address 0. Leaving the element out would change how a retry divides the batch.
-			if !untagged[addresses[i]] {
-				x.Address = addresses[i]
-			}
+			x.Address = addresses[i]
 			company, _ := addresses[i].Company()
 			return batch.Target{Company: company}, nil
 		},
@@ -166,17 +162,6 @@ func (bc BatchClient) FreeBatch(ctx context.Context, addresses []message.Addr) e
 	return p.Run(ctx, b, func() [][]int {
 		return batch.ByRange(len(addresses), func(i int) (message.Addr, int) { return addresses[i], 1 })
 	})
-}
-
-// untaggedNames returns the addresses with names from data format 5, which their companies do not know about yet.
-func untaggedNames(d *message.Directory) map[message.Addr]bool {
-	named := map[message.Addr]bool{}
-	for _, n := range d.Names {
-		if n.Tag == 0 {
-			named[n.Address] = true
-		}
-	}
-	return named
 }
 
 // WriteBatch writes the data of each range at its address. It does not keep the data.
@@ -227,7 +212,7 @@ func begin(ctx context.Context, b Backend, n int, address func(i int) message.Ad
 			break
 		}
 	}
-	return batch.Begin(ctx, b)
+	return batch.Begin(ctx, b, n)
 }
 
 // place sets the address of x, and returns the company that stores the range. A range that crosses companies has none.

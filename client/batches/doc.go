@@ -2,7 +2,7 @@
 //
 // A batch is not atomic. Each element is linearizable, is applied at most once, and succeeds or fails by itself, as the
 // single operation would. Elements that touch the same bytes are applied in the order given; others may be applied in any
-// order. A batch can have any number of elements, and is sent as few requests to each company.
+// order. A batch is sent as few requests to each company. It can have any number of elements, or 10,000 under an idempotency key.
 //
 // If some elements fail, the error is an [*Error], and the results of the others are valid. Any other error means that the batch
 // as a whole was refused. [ErrorAt] handles both:

@@ -51,8 +51,8 @@ func (t *Table[K, V]) PutBatch(ctx context.Context, keys []K, values []V) error 
 }
 
 // beginBatch returns the Store and the schema for a batch.
-func beginBatch(ctx context.Context, st *kv.Store, name string, check func(*kv.Schema) error) (_ *kv.Store, schema *kv.Schema, err error) {
-	if st, err = batch.Begin(ctx, st); err != nil {
+func beginBatch(ctx context.Context, st *kv.Store, name string, n int, check func(*kv.Schema) error) (_ *kv.Store, schema *kv.Schema, err error) {
+	if st, err = batch.Begin(ctx, st, n); err != nil {
 		return nil, nil, err
 	}
 	err = st.WithTable(ctx, name, func(s *kv.Schema) error {
@@ -64,7 +64,7 @@ func beginBatch(ctx context.Context, st *kv.Store, name string, check func(*kv.S
 
 // putBatch performs n puts. It calls setVersion with the new version of a key, or with the one that failed a condition.
 func putBatch(ctx context.Context, st *kv.Store, name string, n int, prepare func(*kv.Schema, int) (change, error), setVersion func(int, uint64)) error {
-	st, s, err := beginBatch(ctx, st, name, (*kv.Schema).RefuseNamespace)
+	st, s, err := beginBatch(ctx, st, name, n, (*kv.Schema).RefuseNamespace)
 	if err != nil {
 		return err
 	}
@@ -196,7 +196,7 @@ func (t *Table[K, V]) GetBatch(ctx context.Context, keys []K) ([]V, error) {
 // getBatch performs n gets, and passes each value to decode, even that of a missing key. It sends nothing more once enough is true.
 func getBatch(ctx context.Context, st *kv.Store, name string, n int, enough func() bool,
 	key func(*kv.Schema, int) ([]byte, error), decode func(*kv.Schema, int, kv.Value) error) error {
-	st, s, err := beginBatch(ctx, st, name, func(*kv.Schema) error { return nil })
+	st, s, err := beginBatch(ctx, st, name, n, func(*kv.Schema) error { return nil })
 	if err != nil {
 		return err
 	}

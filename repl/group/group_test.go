@@ -231,3 +231,26 @@ func TestScriptStopsWhereTheHeapIsFull(t *testing.T) {
 		t.Errorf("status %d, %d keys, %+v:\n%s", status, keys, *h, out)
 	}
 }
+
+// The next line acknowledges the request of a group, so the company refuses a copy that arrives later.
+func TestLateGroupDoesNotOverwriteLaterLines(t *testing.T) {
+	_, h, at := start(t)
+	a := testcluster.Must[message.Addr](t)(message.ParseAddr(at[0]))
+	var group, later message.Message
+	traceInto := func(m *message.Message) {
+		h.SetTrace(func(e client.Event) {
+			if e.Message != nil && e.Message.Op.Logged() {
+				*m = *e.Message
+			}
+		})
+	}
+	traceInto(&group)
+	if _, _, err := h.ApplyTogether(t.Context(), []client.TxChange{{Kind: client.TxWrite, Address: a, Data: []byte("1")}}); err != nil {
+		t.Fatal(err)
+	}
+	traceInto(&later)
+	mustRun(t, h, "w "+at[0]+" 1 2")
+	if group.Op != message.CHANGE || later.Client != group.Client || later.Low <= group.Seq {
+		t.Errorf("the write of client %s acknowledges the requests below %d, and the group was request %d of client %s", later.Client, later.Low, group.Seq, group.Client)
+	}
+}

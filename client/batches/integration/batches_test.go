@@ -212,6 +212,13 @@ func TestMemoryBatches(t *testing.T) {
 		wantCodes(t, c.heap.WriteBatch(past.ctx, numbered(a)), message.InvalidArgument, message.InvalidArgument)
 	})
 
+	t.Run("too many elements for an idempotency key", func(t *testing.T) {
+		_, err := c.heap.Idempotent(message.ClientID{4}).MallocBatch(c.ctx, slices.Repeat([]uint64{8}, 10_001))
+		if wantCodes(t, err, message.InvalidArgument); c.allocations(t) != 0 {
+			t.Error("it has allocated")
+		}
+	})
+
 	t.Run("a canceled batch", func(t *testing.T) {
 		ctx, cancel := context.WithCancel(c.ctx)
 		cancel()

@@ -45,15 +45,23 @@ type Plan[C idempotency.Caller] struct {
 	Errors []error
 }
 
-// Begin returns the Caller for one batch, or an error if the cluster does not support batches.
-func Begin[C idempotency.Caller](ctx context.Context, c C) (C, error) {
+// MaxKeyed is the number of elements that a batch under an idempotency key can have. Each may need a client ID of its own, and a
+// company remembers a limited number of those, so a much larger batch could displace its own stored replies.
+const MaxKeyed = 10_000
+
+// Begin returns the Caller for a batch of n elements, or an error if the batch is refused as a whole.
+func Begin[C idempotency.Caller](ctx context.Context, c C, n int) (C, error) {
 	switch {
 	case scope.Active(ctx): // a transaction belongs to c
 		return c, nil
-	case oneByOne(ctx):
-		return idempotency.Subkey(c, "batch"), nil
+	case c.Key() != nil && n > MaxKeyed:
+		return c, message.Errorf(message.InvalidArgument, "the batch has %d elements, but the limit with an idempotency key is %d; nothing was changed; split it, and use a new key for each part", n, MaxKeyed)
+	case !oneByOne(ctx):
+		if err := rpc.Supports(ctx, c, directory.CanBatch); err != nil { // first, because Subkey copies the directory that this may refresh
+			return c, err
+		}
 	}
-	return idempotency.Subkey(c, "batch"), rpc.Supports(ctx, c, directory.CanBatch)
+	return idempotency.Subkey(c, "batch"), nil
 }
 
 // oneByOne reports whether ctx carries a transaction or a snapshot, which serve one goroutine at a time, or asks for receipts,
@@ -101,12 +109,13 @@ func (p *Plan[C]) RunWith(ctx context.Context, c C, send func()) error {
 		send()
 		return Join(p.Errors)
 	}
-	for i := range p.Errors {
-		sender := c
-		if !scope.Active(ctx) {
-			sender = idempotency.Branch(c, "element", i)
+	all := All(len(p.Errors))
+	for i := range all {
+		if scope.Active(ctx) {
+			p.Errors[i] = p.Single(ctx, c, i)
+		} else if p.Finish(ctx, c, all[i:i+1]); p.postpone(c, all[i:i+1], [][]int{all[i+1:]}) {
+			break
 		}
-		p.Errors[i] = p.Single(ctx, sender, i)
 	}
 	return Join(p.Errors)
 }

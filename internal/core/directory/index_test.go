@@ -204,3 +204,16 @@ func TestDamagedIndexIsRefused(t *testing.T) {
 		}
 	}
 }
+
+// DIRECTORY22: a client that knows only the listed names can record neither a snapshot nor the undo snapshot of a restore.
+func TestOlderClientsCannotDropNames(t *testing.T) {
+	d := withIndex(message.MaxListedNames + 1).Current()
+	for _, op := range []message.Op{message.KEEP, message.RESTORE} {
+		if r := dropsNames(d, &message.Message{Op: op}); r.Code != message.Unsupported {
+			t.Errorf("%s of an older client: %s", op, r.Code)
+		}
+		if r := dropsNames(d, &message.Message{Op: op, Size: message.KnowsIndex}); r.Code != message.Done {
+			t.Errorf("%s of a current client: %s", op, r.Text)
+		}
+	}
+}

@@ -180,9 +180,10 @@ func (s *State) load(report message.NameReport) (r company.Result) {
 	return r
 }
 
-// dropsNames refuses a snapshot from a client that predates the index, and so has recorded only the listed names (DIRECTORY22).
+// dropsNames refuses a snapshot or a restore from a client that predates the index, and so has recorded only the listed names (DIRECTORY22).
 func dropsNames(d *message.Directory, m *message.Message) company.Result {
-	if m.Op != message.KEEP || m.Size == message.KnowsIndex || !d.MoreNames && !d.Reindexing() {
+	recordsNames := m.Op == message.KEEP || m.Op == message.RESTORE && m.Value == 0 // a restore brings its undo snapshot
+	if !recordsNames || m.Size == message.KnowsIndex || !d.MoreNames && !d.Reindexing() {
 		return company.Result{}
 	}
 	return refuse(message.Unsupported, "this client is too old for snapshots of a cluster with more than %d names; use a current version of dmalloc", message.MaxListedNames)

@@ -57,7 +57,8 @@ func claim(ctx context.Context, c Cluster, d *message.Directory, step uint64, n 
 
 // Set serves a client's request to name an existing allocation. The company deduplicates it under the client's own number.
 func Set(ctx context.Context, c Cluster, d *message.Directory, request *message.Message, n message.Name) (*message.Message, error) {
-	if request.Size != message.KnowsIndex && (d.MoreNames || len(d.Names) >= message.MaxListedNames) { // it could not see its name
+	retry := slices.ContainsFunc(d.Names, func(e message.Name) bool { return e.Name == n.Name && e.Address == n.Address })
+	if request.Size != message.KnowsIndex && !retry && (d.MoreNames || len(d.Names) >= message.MaxListedNames) { // it could not see its name
 		return request.Answer(message.OutOfMemory, fmt.Sprintf("the cluster has at least %d names, which is the limit for this client; use a current version of dmalloc", message.MaxListedNames)), nil
 	}
 	return issue(ctx, c, d, numberedAs(request, message.TAG, message.TagIssue), n)

@@ -183,3 +183,17 @@ func TestNamesOnAFullHeap(t *testing.T) {
 		c.allocated(lock)
 	})
 }
+
+// A batch that frees an allocation ends its name, also before the leader has converted the names of format 5.
+func TestBatchOfFreesEndsNamesFromFormat5(t *testing.T) {
+	t.Parallel()
+	c := newNameTest(t, 5)
+	named := c.malloc(1, "old")
+	format5 := testcluster.Must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID
+	testcluster.Must[int](t)(c.Nodes[1].Heap().Raise(c.ctx))
+	for range 2 {
+		c.expect(message.Done, c.heap.FreeBatch(c.ctx, []message.Addr{named}))
+		c.resolves("old", 0)
+		testcluster.Must[client.Restored](t)(c.heap.Restore(c.ctx, format5))
+	}
+}

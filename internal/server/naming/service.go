@@ -42,8 +42,8 @@ func New(host service.Host, freshDirectory func(context.Context) (*message.Direc
 }
 
 // Service returns the handlers of all operations that create or end names. A transaction can free allocations too, so the
-// service takes CHANGE, PLEDGE and FULFIL, and passes them on to change.
-func (s *Server) Service(change service.Handler) service.Service {
+// service takes CHANGE, PLEDGE and FULFIL, and passes them on to change. It passes BATCH on to batch.
+func (s *Server) Service(change, batch service.Handler) service.Service {
 	change = s.releasingNames(change)
 	return service.Service{Name: "names", Handlers: map[message.Op]service.Handler{
 		message.MALLOC: s.handleAllocate,
@@ -52,6 +52,7 @@ func (s *Server) Service(change service.Handler) service.Service {
 		message.NAME:   s.handleName,
 		message.NAMES:  s.readNames,
 		message.FREE:   s.releasingNames(s.host.Submit),
+		message.BATCH:  s.afterAdoption(batch),
 		message.CHANGE: change,
 		message.PLEDGE: change,
 		message.FULFIL: change,
@@ -197,6 +198,32 @@ func (s *Server) releasingNames(next service.Handler) service.Handler {
 		s.beforeLogging(m, reply, func(ctx context.Context) {
 			d, _ := s.freshDirectory(ctx) // unnamed allocations must remain freeable while the directory is down
 			s.freeWithNames(d, m, reply, next)
+		})
+	}
+}
+
+// afterAdoption wraps the handler of BATCH. A company skips the frees of named allocations, but cannot recognize names from format 5
+// until Sweep has adopted them. A batch of frees waits for that.
+func (s *Server) afterAdoption(next service.Handler) service.Handler {
+	return func(m *message.Message, reply service.Reply) {
+		if m.Value != uint64(message.FREE) || s.leading(m.Company) == nil {
+			next(m, reply)
+			return
+		}
+		admit := func(d *message.Directory) {
+			if slices.ContainsFunc(d.Names, func(e message.Name) bool { return e.Tag == 0 && homeOf(e) == m.Company }) {
+				reply(m.Answer(message.Busy, fmt.Sprintf("company %s has names from data format 5 that are not converted yet; nothing was changed; try again", m.Company)))
+			} else {
+				next(m, reply)
+			}
+		}
+		if d := s.host.Directory(); directory.HasTags(d) {
+			admit(d)
+			return
+		}
+		s.beforeLogging(m, reply, func(ctx context.Context) { // the client knows of an upgrade
+			d, _ := s.freshDirectory(ctx)
+			admit(d)
 		})
 	}
 }

@@ -45,10 +45,10 @@ func (h *Heap) Load(r io.Reader) (install func(), err error) {
 
 func (h *Heap) Index() uint64 { return h.Company.Status().Index }
 
-// Bytes counts the pages, and 40 bytes for each allocation.
+// Bytes counts the pages, the keys, and 40 bytes for each allocation.
 func (h *Heap) Bytes() uint64 {
 	s := h.Company.Status()
-	return s.Resident + 40*s.Count
+	return s.Resident + h.KeyTree().Bytes() + 40*s.Count
 }
 
 // letGo says that a snapshot of a Machine was read for the last time. The directory's has nothing to give back.
@@ -72,8 +72,6 @@ func (d *Directory) Load(r io.Reader) (install func(), err error) {
 	}
 	return func() { d.State = s }, err
 }
-
-func (d *Directory) Bytes() uint64 { return 4096 }
 
 func (d *Directory) ApplyTo(a *company.Applied, index uint64, b *message.Batch) {
 	*a = d.Apply(index, b)
