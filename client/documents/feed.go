@@ -79,9 +79,11 @@ func (cf *changeFeed) subscribe(w *DocumentWatch, seen []watch.Seen, namespaces 
 		clear(cf.namespaces)
 	}
 	for name, id := range namespaces {
-		if was, ok := cf.namespaces[name]; !ok || was == id {
+		was, known := cf.namespaces[name]
+		if !known {
 			cf.namespaces[name] = id
-		} else { // the existing watchers must switch to the new incarnation
+		}
+		if was != id { // this watcher or the existing ones may have an outdated incarnation
 			cf.checkedDirectory = nil
 		}
 	}

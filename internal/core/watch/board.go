@@ -241,6 +241,7 @@ func (b *Board) Rename(w *Watcher, where func(name string) (message.CompanyID, s
 		case key != it.c.Key:
 			b.detach(it)
 			it.rev, it.same, it.hash, it.knows = 0, 0, "", it.gone // revs of the two say nothing of each other
+			it.after = 0                                           // it counts the questions about the old copy
 			b.attach(it, company, key)
 		}
 	}

@@ -1,6 +1,10 @@
 package watch
 
-import "testing"
+import (
+	"testing"
+
+	"dmalloc/message"
+)
 
 // WATCH1: a document changes and changes back while its watcher lags behind. The watcher has the right content, but still has to
 // learn the last rev, without which its conditional writes fail.
@@ -29,4 +33,17 @@ func TestHashAloneMustIdentifyTheDocument(t *testing.T) {
 		b.Got(b.Reads(1, 9)[0], 10, s)
 		expect(t, "by hash", told(b, w), want)
 	}
+}
+
+// A namespace is recreated while a watcher waits for a revalidation. The count of questions about the old key must not apply to the new one.
+func TestWatcherIsToldAfterItsNamespaceIsRecreated(t *testing.T) {
+	b, first, w := play(), &Watcher{}, &Watcher{}
+	b.Join(first, []Seen{{Company: 1, Key: "old", Name: "a"}})
+	told(b, first)
+	b.Got(b.Reads(1, 9)[0], 10, must(t)(Read(7, stored(t, "a", "before"))))
+	b.Join(w, []Seen{{Company: 1, Key: "old", Name: "a", Rev: 20}})
+	b.Rename(w, func(string) (message.CompanyID, string) { return 1, "new" })
+	told(b, w)
+	b.Got(b.Reads(1, 9)[0], 30, Missing(30, 20))
+	expect(t, "after the read of the new key", told(b, w), "a gone 30")
 }
