@@ -273,6 +273,12 @@ func (c *completer) values(t token, cmd *command, prefix string) []string {
 		return settingValues(cmd.args[0].text)
 	case "DOCUMENT", "TARGET", "ENTRY":
 		return c.live.document(t.text, cmd.args, prefix)
+	case "ADDRESS": // the directory lists only the first names
+		ctx, cancel := context.WithTimeout(c.live.ctx, lookUpFor)
+		defer cancel()
+		more, _, _ := c.live.heap.NamesFrom(ctx, prefix, mostOffered)
+		all := slices.Concat(c.live.of(t.text), named(more, func(n message.Name) string { return n.Name }))
+		return named(slices.Compact(slices.Sorted(slices.Values(all))), spaced)
 	}
 	if words := t.words(); words != nil {
 		return named(words, spaced)

@@ -174,3 +174,21 @@ func TestListenAndRename(t *testing.T) {
 	run(1, "hello", "shell", "--data", two, "--timeout", "1m", "-y", "-c", "kill 2; revive 2; r "+address+" 5")
 	run(1, `"host":"delta"`, "shell", "--data", two, "-o", "json", "-c", "nodes")
 }
+
+// As in `dmalloc up --detach 2>&1 | head -1`: the reader of the messages leaves before the launcher is ready.
+func TestDetachSurvivesAClosedPipe(t *testing.T) {
+	slow.Skip(t)
+	t.Parallel()
+	data := filepath.Join(t.TempDir(), "d")
+	stopAtEnd(t, data)
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Close()
+	r.Close()
+	up := exec.Command(binary, "up", "-n", "1", "--detach", "--data", data)
+	up.Stderr = w
+	_ = up.Run() // it may fail to report its success
+	expectRun(t, exitOK, "", "shell", "--data", data, "--timeout", "1m", "-c", "m 5")
+}

@@ -73,6 +73,8 @@ func Started() *Child {
 		return nil
 	}
 	_ = os.Unsetenv(childVariable)
+	// The reader of standard error may leave early, as head does. Unlike Ignore, Notify does not affect the processes started later.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	// Whoever reads os.Stdin may close it, but descriptor 0 must not be reused before Ready replaces it.
 	if fd, err := unix.FcntlInt(0, unix.F_DUPFD_CLOEXEC, 3); err == nil {
 		c.stdin, os.Stdin = os.Stdin, os.NewFile(uintptr(fd), os.Stdin.Name())
