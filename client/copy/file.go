@@ -63,14 +63,14 @@ type file struct {
 }
 
 // openFile opens a file or makes one, and reads what is there.
-func openFile(path string, mend bool) (*file, error) {
+func openFile(path string, repair bool) (*file, error) {
 	j := &file{path: path, lock: flock.New(path + ".lock"), docs: map[string]*entry{}, spaces: map[string]bool{}}
 	if ok, err := j.lock.TryLock(); err != nil {
 		return nil, err
 	} else if !ok {
 		return nil, message.Errorf(message.Busy, "copy %s is open in another process; close it there, or use another file", path)
 	}
-	if err := j.open(mend); err != nil {
+	if err := j.open(repair); err != nil {
 		j.lock.Unlock()
 		if j.f != nil {
 			j.f.Close()
@@ -89,7 +89,7 @@ func (j *file) kept() Kept {
 	return has
 }
 
-func (j *file) open(mend bool) (err error) {
+func (j *file) open(repair bool) (err error) {
 	if j.f, err = os.OpenFile(j.path, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func (j *file) open(mend bool) (err error) {
 		return message.Errorf(message.InvalidArgument, "%s is not a document copy file and was not modified; choose another file", j.path)
 	}
 	if j.size = int64(len(version1)); j.index() != nil {
-		return j.replayAll(mend)
+		return j.replayAll(repair)
 	}
 	return j.adopt()
 }
@@ -119,7 +119,7 @@ func (j *file) adopt() error {
 }
 
 // replayAll decodes every record from the start, and deals with damage.
-func (j *file) replayAll(mend bool) error {
+func (j *file) replayAll(repair bool) error {
 	clear(j.docs)
 	clear(j.spaces)
 	j.size, j.used, j.cluster = int64(len(version1)), 0, ""
@@ -136,7 +136,7 @@ func (j *file) replayAll(mend bool) error {
 			return err
 		}
 		if err != nil {
-			return j.damaged(mend)
+			return j.damaged(repair)
 		}
 		j.size += headSize + int64(len(payload))
 	}
@@ -242,7 +242,7 @@ func (j *file) remove(name string) {
 }
 
 // damaged decides what is behind j.size, where a record cannot be read.
-func (j *file) damaged(mend bool) error {
+func (j *file) damaged(repair bool) error {
 	rest, err := io.ReadAll(io.NewSectionReader(j.f, j.size, 1<<62))
 	if err != nil {
 		return err
@@ -269,7 +269,7 @@ func (j *file) damaged(mend bool) error {
 		}
 		return j.adopt()
 	}
-	if !mend {
+	if !repair {
 		return message.Errorf(message.Corrupt, "copy %s is corrupt at byte %d, but %d later records are readable; set Options.Mend to skip the corrupt part and keep a backup of the original file", j.path, j.size, len(good))
 	}
 	for _, payload := range good {

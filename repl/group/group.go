@@ -56,7 +56,7 @@ type Op struct {
 	Data       []byte // what is stored, or the buffer for a read of memory
 }
 
-// Answer is the result of an Op. Its methods stand in for those of a heap while the shell runs the Op's line.
+// Answer is the result of an Op. The shell calls its methods instead of the heap's when it runs the Op's line.
 type Answer struct {
 	directory *message.Directory
 	applied   client.Applied

@@ -9,7 +9,7 @@
 // Merkle search tree, and not on the shape of the B+tree. [Tree.Write] reuses the chunks whose range of keys has not changed, and
 // [Stored] reads a range without fetching the rest.
 //
-//	KEYTREE1  The keys of a node are sorted, and lie in the range that its parent gives it. All leaves have the same depth.
+//	KEYTREE1  The keys of a node are sorted, and are within the bounds set by its parent. All leaves have the same depth.
 //	KEYTREE2  A node of an earlier generation is never modified, and its range holds what it held when that generation ended.
 //	KEYTREE3  A node's deadline is the earliest of all keys below it.
 //	KEYTREE4  Equal keys and entries give the same chunks, whatever was written before.
