@@ -190,3 +190,16 @@ func BenchmarkBatch(b *testing.B) {
 		})
 	}
 }
+
+// A client with an outdated schema must not put keys into a table that has been dropped.
+func TestBatchSkipsPutsIntoADroppedTable(t *testing.T) {
+	d := driver{Company: newTest(1)}
+	drop := message.New(message.CHANGE)
+	drop.Data = items(message.Item{Kind: message.SetKey, Key: slots.MarkerKey(batchTable), Value: slots.MarkerDropped})
+	d.mustAt(t, noon, drop, message.Done)
+	put := message.Element{Key: batchKey(1), Data: []byte("1"), Type: 1}
+	r := d.mustAt(t, noon, batchOf(message.CHANGE, []message.Element{put}), message.Done)
+	if version := d.Read(singleOf(message.GET, &put)).Length; len(r.Blocks) > 0 || version != 0 {
+		t.Errorf("the put was applied: %d runs, version %d", len(r.Blocks), version)
+	}
+}
