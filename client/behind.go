@@ -30,7 +30,7 @@ func (r *request) fate() string {
 	case message.FREE:
 		return r.m.Address.String() + " has been freed"
 	case message.BATCH:
-		return "the batch is committed, except for elements that needed further steps"
+		return "the batch is committed (except for elements that must be sent individually)"
 	case message.CHANGE, message.FULFIL:
 		return "the transaction has committed"
 	}

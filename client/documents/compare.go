@@ -21,7 +21,7 @@ func (dc *DocumentClient) SameDocuments(ctx context.Context, ns, from, before st
 		return false, err
 	}
 	if len(rows) > kv.MaxPage {
-		return false, message.Errorf(message.InvalidArgument, "cannot compare %d documents at once: the limit is %d; divide the range", len(rows), kv.MaxPage)
+		return false, message.Errorf(message.InvalidArgument, "cannot compare %d documents at once: the limit is %d; split the range and compare each part", len(rows), kv.MaxPage)
 	}
 	err = dc.store.WithNamespace(ctx, ns, func(s *kv.Schema) (err error) {
 		r := s.SpaceRange(kv.SpaceKeys)

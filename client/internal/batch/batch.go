@@ -94,7 +94,7 @@ func (p *Plan[C]) postpone(c C, round []int, later [][]int) bool {
 		return false
 	}
 	code := message.CodeOf(p.Errors[round[at]])
-	err := message.Errorf(code, "not sent, because an element of the batch that had to go first failed with %s; %s", code, outcomeOfUnsent(c))
+	err := message.Errorf(code, "this element was not sent, because an element that must be applied before it failed with %s; %s", code, outcomeOfUnsent(c))
 	for _, round := range later {
 		for _, i := range round {
 			p.Errors[i] = err
@@ -243,7 +243,7 @@ func outcomeOfUnsent(c idempotency.Caller) string {
 // take passes on the results in a reply, and appends the elements without one to skipped.
 func (p *Plan[C]) take(a *message.Message, op message.Op, elements, skipped []int) ([]int, error) {
 	if a.Value == 0 || a.Value > uint64(len(elements)) {
-		return skipped, invalidReply(fmt.Errorf("it covers %d of %d elements", a.Value, len(elements)))
+		return skipped, invalidReply(fmt.Errorf("it has results for %d elements, but the request had %d", a.Value, len(elements)))
 	}
 	elements = elements[:a.Value]
 	if op == message.GATHER {
@@ -264,7 +264,7 @@ func (p *Plan[C]) take(a *message.Message, op message.Op, elements, skipped []in
 	for _, run := range a.Blocks {
 		first := uint64(run.Behind)
 		if first < next || first > a.Value || run.Size > a.Value-first {
-			return skipped, invalidReply(errors.New("its runs are out of order"))
+			return skipped, invalidReply(errors.New("its ranges of applied elements are out of order or out of bounds"))
 		}
 		skipped, next = append(skipped, elements[next:first]...), first+run.Size
 		if p.Applied != nil {

@@ -128,7 +128,7 @@ func (s *State) reindex(before *message.Directory, m *message.Message) {
 // readNames answers NAMES.
 func (s *State) readNames(m *message.Message) *message.Message {
 	if m.Value == 0 || m.Value > message.MaxNameBatch {
-		return m.Fail(message.Errorf(message.InvalidArgument, "NAMES asks for %d entries, but it must ask for 1 to %d", m.Value, message.MaxNameBatch))
+		return m.Fail(message.Errorf(message.InvalidArgument, "NAMES requested %d entries, but the number must be between 1 and %d", m.Value, message.MaxNameBatch))
 	}
 	a := m.Answer(message.Done, "")
 	a.Data, a.Token = message.EncodeNames(s.names.list(string(m.Data), int(m.Value))), s.d.Generations()

@@ -146,7 +146,7 @@ func parse(piece image.Piece) (*parsed, error) {
 	if piece.Kind != image.Bytes {
 		list, err := image.ParseList(piece)
 		if err == nil && (len(list.Names) == 0 || len(list.Text) > 0) {
-			err = corrupt("a list is empty or has a text")
+			err = corrupt("a list has no children or contains unexpected text")
 		}
 		p.children = list.Names
 		return p, err

@@ -47,7 +47,7 @@ func claim(ctx context.Context, c Cluster, d *message.Directory, step uint64, n 
 			return a, err
 		}
 		if home := homeOf(holders[0]); holders[0].Tag != 0 && d.Company(home) == nil {
-			return nil, message.Errorf(message.Stale, "this node does not know company %s yet", home)
+			return nil, message.Errorf(message.Stale, "cannot check whether the name %s is in use: company %s is not in this node's copy of the directory yet; try again", n.Name, home)
 		}
 		if purged, err := Purge(ctx, c, d, holders); err != nil || purged == 0 {
 			return a, err
@@ -59,7 +59,7 @@ func claim(ctx context.Context, c Cluster, d *message.Directory, step uint64, n 
 func Set(ctx context.Context, c Cluster, d *message.Directory, request *message.Message, n message.Name) (*message.Message, error) {
 	retry := slices.ContainsFunc(d.Names, func(e message.Name) bool { return e.Name == n.Name && e.Address == n.Address })
 	if request.Size != message.KnowsIndex && !retry && (d.MoreNames || len(d.Names) >= message.MaxListedNames) { // it could not see its name
-		return request.Answer(message.OutOfMemory, fmt.Sprintf("the cluster has at least %d names, which is the limit for this client; use a current version of dmalloc", message.MaxListedNames)), nil
+		return request.Answer(message.OutOfMemory, fmt.Sprintf("cannot create a name: the cluster has at least %d names, which is the limit for this older client; use a current version of dmalloc", message.MaxListedNames)), nil
 	}
 	return issue(ctx, c, d, numberedAs(request, message.TAG, message.TagIssue), n)
 }

@@ -165,7 +165,7 @@ func (s *Server) handleName(m *message.Message, reply service.Reply) {
 			a, err = Set(ctx, s.host.Heap(), d, m, n)
 		}
 		if err != nil {
-			reply(m.Answer(message.Retry, fmt.Sprintf("the change of the name %s has not been confirmed yet (%.200v)", n.Name, err)))
+			reply(m.Answer(message.Retry, fmt.Sprintf("the request to create or remove the name %s has not been confirmed yet (%.200v)", n.Name, err)))
 			return
 		}
 		final := m.Answer(a.Status, a.Text)
@@ -212,7 +212,7 @@ func (s *Server) afterAdoption(next service.Handler) service.Handler {
 		}
 		admit := func(d *message.Directory) {
 			if slices.ContainsFunc(d.Names, func(e message.Name) bool { return e.Tag == 0 && homeOf(e) == m.Company }) {
-				reply(m.Answer(message.Busy, fmt.Sprintf("company %s has names from data format 5 that are not converted yet; nothing was changed; try again", m.Company)))
+				reply(m.Answer(message.Busy, fmt.Sprintf("cannot free a batch of allocations while company %s is converting its names from data format 5; nothing was changed; try again", m.Company)))
 			} else {
 				next(m, reply)
 			}

@@ -165,7 +165,7 @@ func (c *call) readBatch() error {
 			r.size, err = batchSize.bits(got)
 		}
 		if r.size > uint64(maxBatchRead-total) {
-			return r, batchTooLarge("the sizes of the reads exceed the limit of " + message.SizeText(maxBatchRead) + " in total")
+			return r, batchTooLarge("the total size of the reads exceeds the limit of " + message.SizeText(maxBatchRead))
 		}
 		total += int(r.size)
 		return r, err
@@ -251,7 +251,7 @@ func (c *call) getBatch() error {
 		defer cancel()
 		rows, err := b.heap.TableGetBatchUpTo(ctx, b.table, keys, maxBatchRead)
 		if errors.Is(err, tables.ErrBatchTooLarge) {
-			return 0, batchTooLarge("the values exceed the limit of " + message.SizeText(maxBatchRead) + " in total")
+			return 0, batchTooLarge("the total size of the values exceeds the limit of " + message.SizeText(maxBatchRead))
 		}
 		total := 0
 		for i := range rows {
