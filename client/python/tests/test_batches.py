@@ -151,6 +151,9 @@ def test_full_heap(binary):
         error = failure(heap.malloc_batch, [100_000] * 200)
         blocks = [block for block in error.results if block is not None]
         assert set(kinds(error).values()) == {dmalloc.OutOfMemory} and set(blocks) == set(heap.blocks())
+        # The last blocks span what is left in several companies, as they would with `malloc`.
+        pytest.raises(dmalloc.OutOfMemory, heap.malloc, 100_000)
+        assert not [cause for cause in error.errors.values() if "idempotency" in str(cause)]
         heap.write_batch((block, 0, b"x") for block in blocks)
         heap.free_batch(blocks)
         assert not list(heap.blocks())

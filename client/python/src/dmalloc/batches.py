@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import functools
 import operator
 from collections.abc import Iterable
 from typing import Any
@@ -11,7 +12,7 @@ from . import _wire, blocks
 from ._batch import MAX_DATA, Batch, Element
 from ._transport import Transport
 from .blocks import Block
-from .errors import AlreadyFree
+from .errors import AlreadyFree, Error, OutOfMemory
 
 
 def allocate(transport: Transport, sizes: Iterable[int]) -> list[Block]:
@@ -24,7 +25,18 @@ def allocate(transport: Transport, sizes: Iterable[int]) -> list[Block]:
     def decode(index: int, result: Any) -> Block:
         return Block(transport, int(result["address"], 16), asked[index])
 
-    return Batch(transport, "malloc", decode).run(asked, encode)
+    # Cached, so that a full heap does not cost a request for each element.
+    spanning_sizes = functools.cache(lambda: blocks.spanning_sizes(transport))
+
+    def recover(index: int, error: Error) -> Block:
+        if not isinstance(error, OutOfMemory):
+            raise error
+        if asked[index] not in spanning_sizes():
+            raise blocks.full(error, asked[index])
+        spanning_sizes.cache_clear()
+        return blocks.allocate_spanning(transport, {"size": asked[index]})
+
+    return Batch(transport, "malloc", decode, recover).run(asked, encode)
 
 
 def free(transport: Transport, items: Iterable[Block]) -> None:

@@ -179,11 +179,28 @@ def allocate(transport: Transport, size: int, name: str | None = None, acks: str
     body = {field: value for field, value in fields.items() if value is not None}
     try:
         return from_json(transport, transport.json("POST", "/v1/malloc", body))
-    except OutOfMemory:
-        companies = transport.json("GET", "/v1/companies")["companies"]
-        free = [company.get("room", 0) for company in companies if company["id"]]
-        if not max(free) < size <= sum(free):
-            raise
+    except OutOfMemory as error:
+        if size not in spanning_sizes(transport):
+            raise full(error, size) from None
+    return allocate_spanning(transport, body)
+
+
+def full(error: OutOfMemory, size: int) -> OutOfMemory:
+    """Return the error for a size that cannot span companies either, although the node may have suggested that."""
+    if "idempotency key" in error.message:
+        error.message = f"cannot allocate {size} bytes: the heap is full; free some blocks, or add a node"
+        error.args = (error.message,)
+    return error
+
+
+def spanning_sizes(transport: Transport) -> range:
+    """Return the sizes that fit into the heap, but not into one company."""
+    companies = transport.json("GET", "/v1/companies")["companies"]
+    free = [company.get("room", 0) for company in companies if company["id"]]
+    return range(max(free) + 1, sum(free) + 1)
+
+
+def allocate_spanning(transport: Transport, body: dict[str, Any]) -> Block:
     # An allocation that spans companies cannot have an idempotency key.
     return from_json(transport, transport.json("POST", "/v1/malloc", body, repeat=Repeat.NEVER))
 
