@@ -273,7 +273,10 @@ func (c *completer) values(t token, cmd *command, prefix string) []string {
 		return settingValues(cmd.args[0].text)
 	case "DOCUMENT", "TARGET", "ENTRY":
 		return c.live.document(t.text, cmd.args, prefix)
-	case "ADDRESS": // the directory lists only the first names
+	case "ADDRESS", "LABEL": // the directory lists only the first names
+		if t.text == "LABEL" && (cmd.verb.name != "name" || cmd.args[0].text != "rm") {
+			return nil // the user is choosing a new one
+		}
 		ctx, cancel := context.WithTimeout(c.live.ctx, lookUpFor)
 		defer cancel()
 		more, _, _ := c.live.heap.NamesFrom(ctx, prefix, mostOffered)
