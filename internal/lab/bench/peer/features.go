@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"crypto/sha256"
+	"strconv"
 	"sync"
 
 	"dmalloc/client"
@@ -33,10 +34,6 @@ var features = map[string]struct {
 	}},
 	WriteProvable: {"write", func(c *client.Conn) featureConn { return proving(c, false) }},
 	WriteProved:   {"write", func(c *client.Conn) featureConn { return proving(c, true) }},
-	Lookup: {"read", reading(func(ctx context.Context, c *client.Conn, _ []byte, _ message.Addr) error {
-		_, err := c.Named(ctx, measured)
-		return err
-	})},
 	HashThere: {"read", reading(func(ctx context.Context, c *client.Conn, _ []byte, a message.Addr) error {
 		_, err := c.RunJob(ctx, message.JobRequest{Job: "sha256", Addresses: []message.JobAddress{{Heap: true, Number: uint64(a)}}})
 		return err
@@ -104,10 +101,26 @@ func (c featureConn) ReadAt(ctx context.Context, p []byte, a message.Addr) error
 	return c.instead(ctx, c.Conn, p, a)
 }
 
-// named gives the name that Lookup asks for, until release.
-func named(ctx context.Context, c *client.Conn) (release func(), err error) {
-	a, err := c.MallocNamed(ctx, 1, measured)
-	return func() { _ = c.Free(context.WithoutCancel(ctx), a.Address) }, err
+// namingConn names each allocation, and looks that name up instead of reading. Lookups therefore use as many names as etcd's gets
+// use keys.
+type namingConn struct{ *client.Conn }
+
+func nameOf(a message.Addr) string { return measured + "-" + strconv.FormatUint(uint64(a), 16) }
+
+func (c namingConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
+	a, err := c.Conn.Malloc(ctx, size)
+	if err == nil {
+		err = c.Name(ctx, nameOf(a.Address), a.Address)
+	}
+	return a, err
+}
+
+func (c namingConn) ReadAt(ctx context.Context, _ []byte, a message.Addr) error {
+	found, err := c.Named(ctx, nameOf(a))
+	if err == nil && found != a {
+		return message.Errorf(message.Internal, "the name %s has the address %s; expected %s", nameOf(a), found, a)
+	}
+	return err
 }
 
 // snapped has connections read from a snapshot, which the first read takes: then all blocks are there. Each read opens it anew, so

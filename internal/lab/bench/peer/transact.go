@@ -20,7 +20,7 @@ const (
 	TableGet  = "table get"
 )
 
-const measured = "measured" // name of the table, and of an allocation
+const measured = "measured" // the name of the table, and the prefix of the names of allocations
 
 // differently has connections do as writes or reads what an order asks for, and says which. Other work stays what it is.
 func differently(ctx context.Context, o *Order, conns []Conn) (under []Conn, kind string, release func(), err error) {
@@ -31,9 +31,7 @@ func differently(ctx context.Context, o *Order, conns []Conn) (under []Conn, kin
 	}
 	switch o.Work {
 	case Lookup:
-		if release, err = named(ctx, conns[0].(*client.Conn)); err != nil {
-			return nil, "", release, err
-		}
+		kind, as = "read", func(c Conn) Conn { return namingConn{c.(*client.Conn)} }
 	case Change:
 		as = changing
 	case ChangeTwo:
