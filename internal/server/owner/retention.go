@@ -9,6 +9,7 @@ import (
 const (
 	lookup      = 4 << 10  // bytes that could be sent in the time in which an entry is looked up
 	logMultiple = 2        // times its state's size that a log's cost may reach; this bounds write amplification
+	idleDivisor = 2        // an idle replica has time to spare, so its log's cost may reach only the state's size over this
 	minLog      = 4 << 20  // cost that any log may reach
 	busyLog     = 64 << 20 // cost that any log may reach within snapshotGap
 
@@ -49,6 +50,12 @@ func (r *retention) excessive(estimate uint64) bool {
 	return r.entries > 0 && (r.cost() > limit || r.bytes+r.previous+r.stored > 2*limit+size)
 }
 
+// dueWhenIdle reports whether a replica that applies nothing more should take a snapshot. Replaying a log takes several times as
+// long as loading a snapshot of the same size, so this shortens the next restart, above all after a bulk load.
+func (r *retention) dueWhenIdle(estimate uint64) bool {
+	return r.excessive(estimate) || r.cost() > max(minLog, r.size(estimate)/idleDivisor)
+}
+
 // due reports whether the last entry should cause a snapshot.
 func (r *retention) due(estimate uint64, gap time.Duration) bool {
 	return r.excessive(estimate) && (r.cost() > busyLog || r.applied.Sub(r.began) >= gap)
@@ -73,7 +80,7 @@ func (c *machine) compactIfDue() {
 	if log.due(estimate, c.gap) {
 		c.ask()
 	}
-	if c.idle != nil && log.excessive(estimate) {
+	if c.idle != nil && log.dueWhenIdle(estimate) {
 		c.idle.Reset(c.gap)
 	}
 }
@@ -81,7 +88,7 @@ func (c *machine) compactIfDue() {
 // compactIfIdle asks for the snapshot that no entry has come to ask for.
 func (c *machine) compactIfIdle() {
 	c.mu.RLock()
-	due := c.log.excessive(c.state.Bytes()) && time.Since(c.log.applied) >= c.gap
+	due := c.log.dueWhenIdle(c.state.Bytes()) && time.Since(c.log.applied) >= c.gap
 	c.mu.RUnlock()
 	if due {
 		c.ask()

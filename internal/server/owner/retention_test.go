@@ -188,6 +188,23 @@ func TestRetentionBounds(t *testing.T) {
 	}
 }
 
+// A bulk load never makes the log twice as large as the state, so only the rule for idle replicas spares a restart its replay.
+func TestIdleSnapshotFollowsABulkLoad(t *testing.T) {
+	const state = 100 << 20
+	var r retention
+	now := time.Unix(0, 0)
+	r.add(state, now)
+	if r.due(state, 0) || !r.dueWhenIdle(state) {
+		t.Errorf("after the load, due is %v and dueWhenIdle is %v", r.due(state, 0), r.dueWhenIdle(state))
+	}
+	r.begin(state, now)
+	r.complete(state)
+	r.add(state/4, now)
+	if r.dueWhenIdle(state) {
+		t.Error("changing a quarter of the state causes another snapshot")
+	}
+}
+
 func TestShrunkenStateReplacesItsSnapshot(t *testing.T) {
 	var r retention
 	now := time.Unix(0, 0)

@@ -113,7 +113,7 @@ func (h *Host) snapshot(r *Replica) {
 	}
 	c.saved.Store(time.Now().UnixNano())
 	c.asked.Store(false)
-	if c.log.excessive(c.state.Bytes()) { // a request that came meanwhile was dropped
+	if c.log.dueWhenIdle(c.state.Bytes()) { // a request that came meanwhile was dropped
 		c.idle.Reset(c.gap)
 	}
 }
