@@ -19,7 +19,7 @@ the benchmarks whose names end in ` + "`-one`" + ` use a single company. The ` +
 cluster, so its reads do not use the network. Redis has no equivalent, so the baseline is GET over the network.`},
 	{"Batches",
 		"batch-writes batch-writes-etcd",
-		`Rates count the elements of the batches. An etcd Txn is atomic, and holds at most 128 operations by default. A dmalloc
+		`Rates count the elements of the [batches](batches.md). An etcd Txn is atomic, and holds at most 128 operations by default. A dmalloc
 batch is not atomic: each element succeeds or fails by itself.`},
 	{"Tables and transactions",
 		"table-get-etcd http-get-etcd change-etcd change-two",
