@@ -9,9 +9,9 @@ import (
 const (
 	lookup      = 4 << 10  // bytes that could be sent in the time in which an entry is looked up
 	logMultiple = 2        // times its state's size that a log's cost may reach; this bounds write amplification
-	idleDivisor = 2        // an idle replica has time to spare, so its log's cost may reach only the state's size over this
 	minLog      = 4 << 20  // cost that any log may reach
 	busyLog     = 64 << 20 // cost that any log may reach within snapshotGap
+	smallState  = 64 << 20 // size below which a snapshot is too brief to disturb clients
 
 	// snapshotGap spreads the fixed cost of a snapshot, about twenty syncs, over many writes. A replica that has applied
 	// nothing for this long is idle.
@@ -50,10 +50,11 @@ func (r *retention) excessive(estimate uint64) bool {
 	return r.entries > 0 && (r.cost() > limit || r.bytes+r.previous+r.stored > 2*limit+size)
 }
 
-// dueWhenIdle reports whether a replica that applies nothing more should take a snapshot. Replaying a log takes several times as
-// long as loading a snapshot of the same size, so this shortens the next restart, above all after a bulk load.
+// dueWhenIdle reports whether a replica that applies nothing more should take a snapshot. Replaying many small changes takes longer
+// than loading their result, so a small state is saved early. Saving a large one would slow down the reads that follow a bulk load.
 func (r *retention) dueWhenIdle(estimate uint64) bool {
-	return r.excessive(estimate) || r.cost() > max(minLog, r.size(estimate)/idleDivisor)
+	size := r.size(estimate)
+	return r.excessive(estimate) || size < smallState && r.cost() > max(minLog, size/2)
 }
 
 // due reports whether the last entry should cause a snapshot.

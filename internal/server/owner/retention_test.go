@@ -190,7 +190,7 @@ func TestRetentionBounds(t *testing.T) {
 
 // A bulk load never makes the log twice as large as the state, so only the rule for idle replicas spares a restart its replay.
 func TestIdleSnapshotFollowsABulkLoad(t *testing.T) {
-	const state = 100 << 20
+	const state = smallState / 2
 	var r retention
 	now := time.Unix(0, 0)
 	r.add(state, now)
@@ -202,6 +202,10 @@ func TestIdleSnapshotFollowsABulkLoad(t *testing.T) {
 	r.add(state/4, now)
 	if r.dueWhenIdle(state) {
 		t.Error("changing a quarter of the state causes another snapshot")
+	}
+	r.add(10*state, now)
+	if r.dueWhenIdle(11 * state) {
+		t.Error("loading a large state causes a snapshot")
 	}
 }
 
