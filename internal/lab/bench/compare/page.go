@@ -34,7 +34,7 @@ func (r *Report) Page(w io.Writer, chart string) error {
 	b.WriteString(legend)
 	r.sections(b, userSections)
 	r.environment(b)
-	fmt.Fprintf(b, method, strings.Join(Groups, ","))
+	fmt.Fprintf(b, method, r.Rounds, strings.Join(Groups, ","))
 	return b.Flush()
 }
 

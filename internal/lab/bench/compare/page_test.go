@@ -38,7 +38,8 @@ func TestManualHasTheGeneratedText(t *testing.T) {
 		}
 		manual = append(manual, text...)
 	}
-	want := append(strings.Split(pageIntro, "%s"), legend, fmt.Sprintf(method, strings.Join(Groups, ",")), detailsIntro, fmt.Sprintf(detailedMethod, fewRounds), parametersIntro)
+	const manualRounds = 3
+	want := append(strings.Split(pageIntro, "%s"), legend, fmt.Sprintf(method, manualRounds, strings.Join(Groups, ",")), detailsIntro, fmt.Sprintf(detailedMethod, fewRounds), parametersIntro)
 	for _, s := range slices.Concat(userSections, microSections) {
 		// A new section appears with the first run that measures one of its rows.
 		if slices.ContainsFunc(strings.Fields(s.rows), func(row string) bool { return bytes.Contains(manual, []byte("| `"+row+"` |")) }) {

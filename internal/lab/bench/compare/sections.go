@@ -15,8 +15,8 @@ the benchmarks whose names end in ` + "`-one`" + ` use a single company. The ` +
 [optional features](#optional-features) compares the two configurations directly.`},
 	{"More comparisons with Redis",
 		"reads-redis-one leased-remote-redis leased-redis",
-		`A read lease lets a node serve reads from its local memory. In ` + "`leased-redis`" + `, the client is itself a node of a separate
-cluster, so its reads do not use the network. Redis has no equivalent, so the baseline is GET over the network.`},
+		`A read lease lets a node serve reads from its local memory. In ` + "`leased-redis`" + `, the client process embeds the node that holds
+the lease, so its reads do not use the network. Redis has no equivalent, so the baseline is GET over the network.`},
 	{"Batches",
 		"batch-writes batch-writes-etcd",
 		`Rates count the elements of the [batches](batches.md). An etcd Txn is atomic, and holds at most 128 operations by default. A dmalloc
@@ -93,7 +93,8 @@ clients shared one machine with %s. See [scaling](scaling.md) for larger cluster
 const legend = `
 The baseline is the system in the "compared with" column, and "in flight" is the number of concurrent operations. The
 ratio says how many times faster or slower dmalloc is. It is calculated for each round, and the tables show its median
-and range. The two results are also medians, so their quotient can differ from the ratio.
+and range. The two results are also medians, so their quotient can differ from the ratio. A shared machine's speed
+changes during a run, so the same workload can have different results in different rows. Compare results only within a row.
 `
 
 const method = `
@@ -104,8 +105,8 @@ CPU use affects its results. Each replica is a separate process, and all files a
 [detailed method](design/benchmarks.md#method) has the configuration of each system, and says what is timed.
 
 One run generates this page, and starts every system that it measures:
-` + "`dmalloc bench compare --peers %s --write docs/performance.md`" + `.
-To repeat one benchmark, pass its name to ` + "`--rows`" + `.
+` + "`dmalloc bench compare --rounds %d --peers %s --write docs/performance.md`" + `.
+[Benchmarking](running.md#benchmarking) lists the programs to install. To repeat one benchmark, pass its name to ` + "`--rows`" + `.
 `
 
 const detailedMethod = `
