@@ -135,11 +135,17 @@ func TestDiskSpaceIsReturned(t *testing.T) {
 
 // An entry that leaves too much log starts the timer, which asks for the snapshot if no other entry does.
 func TestIdleReplicaAsksForASnapshot(t *testing.T) {
+	t.Run("the log exceeds the state", func(t *testing.T) { idleReplicaAsks(t, 0) })
+	t.Run("the log is as large as a small state", func(t *testing.T) { idleReplicaAsks(t, minLog) })
+}
+
+func idleReplicaAsks(t *testing.T, stateSize uint64) {
+	t.Helper()
 	h := &Host{snapshotGap: time.Millisecond, outgrown: make(chan message.CompanyID, 1)}
 	c := &machine{id: 1, origin: 1, state: &numbers{}}
 	h.outgrow(c, 1)
 	defer c.Close()
-	c.log.began, c.log.bytes = time.Now().Add(time.Hour), minLog
+	c.log.began, c.log.bytes, c.log.uncounted = time.Now().Add(time.Hour), minLog, stateSize
 	entry, err := (&message.Batch{Origin: 2, Messages: []*message.Message{message.New(message.FREE)}}).Append(nil)
 	if err == nil {
 		_, err = c.Update([]sm.Entry{{Index: 1, Cmd: entry}})
