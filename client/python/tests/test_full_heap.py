@@ -6,6 +6,7 @@ import pytest
 
 import dmalloc
 from harness import Cluster
+from proxy import refusal
 
 
 @pytest.fixture
@@ -91,3 +92,20 @@ def test_arrays_can_use_all_companies(direct):
         for count in range(1000):
             direct.put_array(f"m{count}", np.zeros((64 << 10) - 4200, np.uint8))
     assert count * (64 << 10) > 10 << 20
+
+
+def test_spanning_element_of_a_batch_is_not_repeated(proxied, proxy):
+    proxy.lose = lambda request: request.target.startswith("/v1/malloc")
+    with pytest.raises(dmalloc.BatchError) as caught:
+        proxied.malloc_batch([100_000] * 200)
+    unknown = [error for error in caught.value.errors.values() if isinstance(error, dmalloc.OutcomeUnknown)]
+    known = [block for block in caught.value.results if block is not None]
+    assert unknown and len(list(proxied.blocks())) == len(known) + len(unknown)
+
+
+def test_batch_asks_for_the_free_space_once_even_if_that_fails(proxied, proxy):
+    proxy.intercept = lambda request: refusal(403, "forbidden") if request.target.startswith("/v1/companies") else None
+    with pytest.raises(dmalloc.BatchError) as caught:
+        proxied.malloc_batch([100_000] * 200)
+    assert {type(error) for error in caught.value.errors.values()} == {dmalloc.OutOfMemory}
+    assert sum(request.target.startswith("/v1/companies") for request in proxy.requests) == 1

@@ -25,8 +25,12 @@ def allocate(transport: Transport, sizes: Iterable[int]) -> list[Block]:
     def decode(index: int, result: Any) -> Block:
         return Block(transport, int(result["address"], 16), asked[index])
 
-    # Cached, so that a full heap does not cost a request for each element.
-    spanning_sizes = functools.cache(lambda: blocks.spanning_sizes(transport))
+    @functools.cache  # so that a full heap does not cost a request, or a timeout, for each element
+    def spanning_sizes() -> range:
+        try:
+            return blocks.spanning_sizes(transport)
+        except Error:
+            return range(0)
 
     def recover(index: int, error: Error) -> Block:
         if not isinstance(error, OutOfMemory):
