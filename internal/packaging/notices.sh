@@ -30,7 +30,8 @@ goroot=$(go env GOROOT)
 [[ -f $goroot/LICENSE ]] || goroot=$(go list -m -f '{{.Dir}}' golang.org/x/sys)
 section "Go $(go env GOVERSION)" "$goroot" "$goroot"
 
-packages=$(go list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}}@{{.Version}}	{{.Dir}}	{{$.Dir}}{{end}}{{end}}' ./cmd/dmalloc)
+# A module that go.mod replaces with a directory is part of dmalloc.
+packages=$(go list -deps -f '{{with .Module}}{{if not (or .Main (and .Replace (not .Replace.Version)))}}{{.Path}}@{{.Version}}	{{.Dir}}	{{$.Dir}}{{end}}{{end}}' ./cmd/dmalloc)
 while IFS=$'\t' read -r module root; do
 	directories=("$root")
 	[[ ! -d $root/licenses ]] || directories+=("$root/licenses")

@@ -1,14 +1,10 @@
 package web
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"embed"
 	"encoding/base64"
-	"fmt"
 	"regexp"
-
-	"github.com/tdewolff/minify/v2/js"
 )
 
 //go:embed client/*.js client/list/*
@@ -31,32 +27,11 @@ func clientFiles() map[string]*pageFile {
 	}
 }
 
-var (
-	inline    = regexp.MustCompile(`(?s)<script type="module">(.*?)</script>`)
-	functions = regexp.MustCompile(`(?ms)^(?:async )?function (\w+)\(.*?^}\n`)
-)
+var inline = regexp.MustCompile(`(?s)<script type="module">(.*?)</script>`)
 
-// clientScript bundles the modules into one that exports open, drops the functions that nothing calls, and minifies the rest.
+// clientScript bundles the modules into one that exports open.
 func clientScript() []byte {
-	all := append(bundle(clientSource, "client", clientModules), "return open;\n"...)
-	for before := 0; before != len(all); {
-		before = len(all)
-		text := all
-		all = functions.ReplaceAllFunc(text, func(f []byte) []byte {
-			name := functions.FindSubmatch(f)[1]
-			uses := regexp.MustCompile(`\b` + string(name) + `\b`)
-			if len(uses.FindAll(text, -1)) == len(uses.FindAll(f, -1)) {
-				return nil
-			}
-			return f
-		})
-	}
-	var small bytes.Buffer
-	wrapped := fmt.Appendf(nil, "const open = (() => {\n%s})();", all) // the minifier shortens only local names
-	if err := js.Minify(nil, &small, bytes.NewReader(wrapped), nil); err != nil {
-		panic(fmt.Sprintf("minify client.js: %v", err)) // a programmer's mistake, which every test of the page meets
-	}
-	return append(small.Bytes(), ";\nexport { open };\n"...)
+	return append(bundle(clientSource, "client", clientModules), "export { open };\n"...)
 }
 
 // listPolicy is pagePolicy for the example. It is one file that people can copy, so its script stands in it, and this very script may

@@ -9,9 +9,8 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-// The minifier can break correct source, for example by moving a destructuring declaration before a constant that its
-// default value uses. So the tests of the API also run against the script that nodes serve.
-func TestClientMinified(t *testing.T) {
+// Bundling edits the source with regular expressions, so the tests of the API also run against the script that nodes serve.
+func TestClientBundle(t *testing.T) {
 	slow.Sequential(t)
 	node, err := exec.LookPath("node")
 	if err != nil {
