@@ -2,6 +2,7 @@ package message
 
 import (
 	"math"
+	"slices"
 	"testing"
 )
 
@@ -62,17 +63,29 @@ func TestEveryOperationHasASpec(t *testing.T) {
 	}
 }
 
-// The released operations that any format accepts are fixed. One that is added later must name the format that introduced
-// it, or a cluster could log it while an owner still runs a program that cannot apply it.
+// A released binary cannot apply an operation that was added later. Such an operation must therefore name a newer format, or a
+// cluster could log it while an owner still runs that binary.
 func TestNewLoggedOperationsNameTheirFormat(t *testing.T) {
-	for op := UPGRADE + 1; op.Valid(); op++ {
-		switch op {
-		case KEEP, FORGET, RESTORE, SCHEDULE, MASTER, TABLEADD, TABLEDROP: // checkedOnApply
-		case REGKEY: // refused unless the cluster was created with signed registers
-		default:
-			if s := op.Spec(); s.Logged && s.Format <= OldestFormat {
-				t.Errorf("%s may be logged in every format; use since in its row", op)
+	const lastReleased = 6
+	released := map[int][]Op{ // by Spec.Format
+		3: {MALLOC, FREE, WRITE, CAS, ADD, RESERVE, COMMIT, CONFIRM, ABORT, OUTCOME, DROP, FINISH, NAME, TABLEADD, TABLEDROP,
+			LEASE, RELEASE, EXPIRE, RUN, CLAIM, SETTLE, KEEP, FORGET, RESTORE, SCHEDULE, REGKEY, REGCHANGE, REGDONE, JOBADD,
+			JOBDROP, TERM, MASTER, RECOVER, UPGRADE, ADMIT, RETIRE, DISMISS, GONE, BOOT, MOVE, REPLACE, FOUND, CAPACITY},
+		5: {CHANGE, PLEDGE, FULFIL, PAGEOUT, MAP, SNAP},
+		6: {BATCH, TAG, REAP, TABLEMOVE, RECORD},
+	}
+	for op := NONE; op.Valid(); op++ {
+		s, was := op.Spec(), 0
+		for format, ops := range released {
+			if slices.Contains(ops, op) {
+				was = format
 			}
+		}
+		switch {
+		case was != 0 && (!s.Logged || s.Format != was):
+			t.Errorf("%s was released as a logged operation of format %d; restore its row", op, was)
+		case was == 0 && s.Logged && s.Format <= lastReleased:
+			t.Errorf("%s is new, but names the released format %d; use since(%d, ...) in its row", op, s.Format, lastReleased+1)
 		}
 	}
 }
