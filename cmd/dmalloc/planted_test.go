@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/internal/lab/drill"
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/lab/keydrill"
 )
 
@@ -57,7 +58,7 @@ const tries = 4
 // broken says whether a drill has failed because a promise was broken, and not for what may happen on a machine that
 // is too busy: a cluster that is not whole in time, a fault that could not be injected, or too little that was done.
 func (v verdict) broken() bool {
-	promises := []string{drill.NotLinear, drill.Lost, drill.Stale, drill.Invented, drill.Twice, drill.Overlap, drill.Reused, drill.Tagged,
+	promises := []string{history.NotLinear, history.Lost, history.Stale, history.Invented, history.Twice, history.Overlap, history.Reused, history.Tagged,
 		keydrill.CheckLock, keydrill.CheckExpiry, keydrill.CheckWatch, keydrill.CheckTorn}
 	for _, f := range v.Findings {
 		if slices.Contains(promises, f.Check) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
 
@@ -72,8 +73,8 @@ type bank struct {
 	accounts []message.Addr // two in each
 	tellers  []*teller
 	result   Money
-	counting []Finding // of the goroutine that counts
-	found    []Finding // of all else
+	counting []history.Finding // of the goroutine that counts
+	found    []history.Finding // of all else
 }
 
 // teller moves money. Each try of a transfer leaves its number in the teller's own word, in the same transaction, and notes which
@@ -138,11 +139,11 @@ func (b *bank) free(ctx context.Context) error {
 }
 
 // close frees the accounts at the end, when nobody needs them any more.
-func (b *bank) close(ctx context.Context) []Finding {
+func (b *bank) close(ctx context.Context) []history.Finding {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), b.cfg.Timeout)
 	defer cancel()
 	if err := b.free(ctx); err != nil {
-		return []Finding{{Check: Stuck, Text: fmt.Sprintf("cannot free an account: %v", err)}}
+		return []history.Finding{{Check: history.Stuck, Text: fmt.Sprintf("cannot free an account: %v", err)}}
 	}
 	return nil
 }
@@ -212,7 +213,7 @@ func (b *bank) count(ctx context.Context, stop <-chan struct{}) {
 		}
 		b.result.Counted++
 		if wrong := b.wrongSum(all); wrong != "" {
-			b.counting = append(b.counting, Finding{Check: Unsound, Text: "a transaction read " + wrong})
+			b.counting = append(b.counting, history.Finding{Check: history.Unsound, Text: "a transaction read " + wrong})
 		}
 	}
 }
@@ -230,7 +231,7 @@ func (b *bank) wrongSum(all []uint64) string {
 }
 
 // judge finds out which transfers were done, and whether the accounts have what follows from them.
-func (b *bank) judge(ctx context.Context) []Finding {
+func (b *bank) judge(ctx context.Context) []history.Finding {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), b.cfg.Stuck)
 	defer cancel()
 	want := make([]uint64, len(b.accounts))
@@ -241,13 +242,13 @@ func (b *bank) judge(ctx context.Context) []Finding {
 		b.result.Unknown += t.unknown
 		last, err := t.last(ctx)
 		if err != nil {
-			b.find(Stuck, "no transaction succeeded within %v after healing: %v", b.cfg.Stuck, err)
+			b.find(history.Stuck, "no transaction succeeded within %v after healing: %v", b.cfg.Stuck, err)
 			return b.all()
 		}
 		done := t.done(last)
 		for _, n := range t.acked {
 			if !done[n] {
-				b.find(Lost, "a transfer of %d from account %d to account %d was acknowledged but not applied", t.tries[n-1].n, t.tries[n-1].from, t.tries[n-1].to)
+				b.find(history.Lost, "a transfer of %d from account %d to account %d was acknowledged but not applied", t.tries[n-1].n, t.tries[n-1].from, t.tries[n-1].to)
 			}
 		}
 		for n := range done {
@@ -259,13 +260,13 @@ func (b *bank) judge(ctx context.Context) []Finding {
 	}
 	all, err := b.balances(ctx)
 	if err != nil {
-		b.find(Stuck, "cannot read the accounts after healing: %v", err)
+		b.find(history.Stuck, "cannot read the accounts after healing: %v", err)
 		return b.all()
 	}
 	if wrong := b.wrongSum(all); wrong != "" {
-		b.find(Unsound, "the final read returned %s", wrong)
+		b.find(history.Unsound, "the final read returned %s", wrong)
 	} else if fmt.Sprint(all) != fmt.Sprint(want) {
-		b.find(Twice, "the final balances are %d, but the committed transfers should result in %d", all, want)
+		b.find(history.Twice, "the final balances are %d, but the committed transfers should result in %d", all, want)
 	}
 	return b.all()
 }
@@ -291,11 +292,11 @@ func (t *teller) done(last uint64) map[int]bool {
 }
 
 func (b *bank) find(check, format string, args ...any) {
-	b.found = append(b.found, Finding{Check: check, Text: fmt.Sprintf(format, args...)})
+	b.found = append(b.found, history.Finding{Check: check, Text: fmt.Sprintf(format, args...)})
 }
 
-func (b *bank) all() []Finding {
+func (b *bank) all() []history.Finding {
 	all := append(b.found, b.counting...)
 	b.result.wrong = len(all) > 0
-	return atMost(all)
+	return history.AtMost(all)
 }

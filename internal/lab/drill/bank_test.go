@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
@@ -73,7 +74,7 @@ func (b fakeBank) Atomically(ctx context.Context, f func(tx Tx) error) error {
 // Money moves while nodes die, and the drill finds a transaction that is lost, done by half, or done twice.
 func TestBankOfADrill(t *testing.T) {
 	slow.Skip(t)
-	for _, c := range []struct{ wrong, check string }{{"", ""}, {"drops it", Lost}, {"does half", Unsound}, {"does it twice", Twice}} {
+	for _, c := range []struct{ wrong, check string }{{"", ""}, {"drops it", history.Lost}, {"does half", history.Unsound}, {"does it twice", history.Twice}} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(5, correct)
 			cluster, cfg := w.cluster(), testConfig()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
 
@@ -33,7 +34,7 @@ var errFull = errors.New("the recorder is full")
 // caller makes calls on a heap and records each.
 type caller struct {
 	heap    Heap
-	log     *Log
+	log     *history.Log
 	timeout time.Duration
 	buf     [spanSize]byte
 
@@ -42,47 +43,47 @@ type caller struct {
 }
 
 // call records one call. Do sets the outcome's fields of the op.
-func (c *caller) call(ctx context.Context, o Op, do func(ctx context.Context, o *Op) error) (Op, Outcome, error) {
+func (c *caller) call(ctx context.Context, o history.Op, do func(ctx context.Context, o *history.Op) error) (history.Op, history.Outcome, error) {
 	o, room := c.log.Begin(o)
 	if !room {
-		return o, Refused, errFull
+		return o, history.Refused, errFull
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	err := do(ctx, &o)
 	out := c.log.End(o, err)
-	o.Code = answer(o.Do, err)
+	o.Code = history.AnswerCode(o.Do, err)
 	return o, out, err
 }
 
-func (c *caller) op(t *target, do Action) Op {
-	o := Op{Key: t.key, Do: do, Addr: t.addr, Size: uint64(t.width()), Mapped: t.mapped}
+func (c *caller) op(t *target, do history.Action) history.Op {
+	o := history.Op{Key: t.key, Do: do, Addr: t.addr, Size: uint64(t.width()), Mapped: t.mapped}
 	if c.back && t.shape != register {
 		o.Back, o.Holder = true, c.home
 	}
 	return o
 }
 
-func (c *caller) read(ctx context.Context, t *target) (Op, Outcome, error) {
+func (c *caller) read(ctx context.Context, t *target) (history.Op, history.Outcome, error) {
 	if t.shape == register {
 		return c.readRegister(ctx, t.key)
 	}
-	o, out, err := c.call(ctx, c.op(t, Read), func(ctx context.Context, o *Op) error {
+	o, out, err := c.call(ctx, c.op(t, history.Read), func(ctx context.Context, o *history.Op) error {
 		p := c.buf[:t.width()]
 		err := c.heap.ReadAt(ctx, p, t.addr)
 		if err == nil {
-			o.decodeCell(p)
+			decodeCell(o, p)
 		}
 		return err
 	})
-	if out == Answered {
+	if out == history.Answered {
 		t.seen.Store(o.Got)
 	}
 	return o, out, err
 }
 
-func (c *caller) readRegister(ctx context.Context, k Key) (Op, Outcome, error) {
-	return c.call(ctx, Op{Key: k, Do: Read}, func(ctx context.Context, o *Op) error {
+func (c *caller) readRegister(ctx context.Context, k history.Key) (history.Op, history.Outcome, error) {
+	return c.call(ctx, history.Op{Key: k, Do: history.Read}, func(ctx context.Context, o *history.Op) error {
 		r, err := c.heap.ReadRegister(ctx, k.ID)
 		if err == nil {
 			o.Got, o.Torn = decodeRegister(r.Value)
@@ -92,10 +93,10 @@ func (c *caller) readRegister(ctx context.Context, k Key) (Op, Outcome, error) {
 	})
 }
 
-func (c *caller) write(ctx context.Context, t *target, large bool) (Op, Outcome, error) {
-	o := c.op(t, Write)
+func (c *caller) write(ctx context.Context, t *target, large bool) (history.Op, history.Outcome, error) {
+	o := c.op(t, history.Write)
 	o.Arg = c.log.Value()
-	return c.call(ctx, o, func(ctx context.Context, o *Op) error {
+	return c.call(ctx, o, func(ctx context.Context, o *history.Op) error {
 		if t.shape == register {
 			size := 0
 			if large {
@@ -115,14 +116,14 @@ func (c *caller) write(ctx context.Context, t *target, large bool) (Op, Outcome,
 	})
 }
 
-func (c *caller) swap(ctx context.Context, t *target) (Op, Outcome, error) {
-	o := c.op(t, Swap)
+func (c *caller) swap(ctx context.Context, t *target) (history.Op, history.Outcome, error) {
+	o := c.op(t, history.Swap)
 	o.Arg, o.Old = c.log.Value(), t.seen.Load()
-	o, out, err := c.call(ctx, o, func(ctx context.Context, o *Op) (err error) {
+	o, out, err := c.call(ctx, o, func(ctx context.Context, o *history.Op) (err error) {
 		o.Got, o.Swapped, err = c.heap.CompareAndSwap(ctx, t.addr, o.Old, o.Arg)
 		return err
 	})
-	if out == Answered {
+	if out == history.Answered {
 		t.seen.Store(o.Got)
 		if o.Swapped {
 			t.seen.Store(o.Arg)
@@ -131,18 +132,18 @@ func (c *caller) swap(ctx context.Context, t *target) (Op, Outcome, error) {
 	return o, out, err
 }
 
-func (c *caller) add(ctx context.Context, t *target) (Op, Outcome, error) {
-	o := c.op(t, Add)
+func (c *caller) add(ctx context.Context, t *target) (history.Op, history.Outcome, error) {
+	o := c.op(t, history.Add)
 	o.Arg = 1
-	return c.call(ctx, o, func(ctx context.Context, o *Op) (err error) {
+	return c.call(ctx, o, func(ctx context.Context, o *history.Op) (err error) {
 		o.Got, err = c.heap.FetchAdd(ctx, t.addr, o.Arg)
 		return err
 	})
 }
 
-func (c *caller) malloc(ctx context.Context, size uint64) (message.Allocation, Outcome, error) {
+func (c *caller) malloc(ctx context.Context, size uint64) (message.Allocation, history.Outcome, error) {
 	var a message.Allocation
-	_, out, err := c.call(ctx, Op{Key: Key{Space: Table}, Do: Malloc, Size: size}, func(ctx context.Context, o *Op) (err error) {
+	_, out, err := c.call(ctx, history.Op{Key: history.Key{Space: history.Table}, Do: history.Malloc, Size: size}, func(ctx context.Context, o *history.Op) (err error) {
 		a, err = c.heap.Malloc(ctx, size)
 		if err == nil {
 			o.Addr = a.Address
@@ -155,15 +156,15 @@ func (c *caller) malloc(ctx context.Context, size uint64) (message.Allocation, O
 	return a, out, err
 }
 
-func (c *caller) free(ctx context.Context, a message.Allocation) (Op, Outcome, error) {
-	return c.call(ctx, Op{Key: Key{Space: Table}, Do: Free, Addr: a.Address, Size: a.Size}, func(ctx context.Context, o *Op) error {
+func (c *caller) free(ctx context.Context, a message.Allocation) (history.Op, history.Outcome, error) {
+	return c.call(ctx, history.Op{Key: history.Key{Space: history.Table}, Do: history.Free, Addr: a.Address, Size: a.Size}, func(ctx context.Context, o *history.Op) error {
 		return c.heap.Free(ctx, a.Address)
 	})
 }
 
 // peek reads where the client has freed: nothing of what it held may be there.
-func (c *caller) peek(ctx context.Context, t *target) (Op, Outcome, error) {
-	return c.call(ctx, c.op(t, Peek), func(ctx context.Context, o *Op) error {
+func (c *caller) peek(ctx context.Context, t *target) (history.Op, history.Outcome, error) {
+	return c.call(ctx, c.op(t, history.Peek), func(ctx context.Context, o *history.Op) error {
 		p := c.buf[:t.width()]
 		err := c.heap.ReadAt(ctx, p, t.addr)
 		if err == nil {

@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/document"
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -66,7 +67,7 @@ type desk struct {
 	end      context.CancelFunc // of the watchers
 	reading  sync.WaitGroup
 	result   Papers
-	found    []Finding
+	found    []history.Finding
 }
 
 // editor puts entries into documents, and takes its oldest away. It repeats an edit under its id until there is an answer (DRILL61).
@@ -94,7 +95,7 @@ type reader struct {
 	mu     sync.Mutex // guards what follows
 	docs   map[string]*heard
 	events int
-	found  []Finding
+	found  []history.Finding
 	err    error
 }
 
@@ -176,9 +177,9 @@ func (w *reader) hear(e client.DocumentEvent) error {
 	w.events++
 	switch {
 	case e.Kind == client.DocumentGone:
-		w.find(Lost, "node %s reported document %s as deleted after revision %d, but no client deleted it", w.node, e.Name, h.rev)
+		w.find(history.Lost, "node %s reported document %s as deleted after revision %d, but no client deleted it", w.node, e.Name, h.rev)
 	case e.Kind != client.DocumentCurrent && e.Rev <= h.rev:
-		w.find(Stale, "node %s reported revision %d of document %s after revision %d", w.node, e.Rev, e.Name, h.rev)
+		w.find(history.Stale, "node %s reported revision %d of document %s after revision %d", w.node, e.Rev, e.Name, h.rev)
 	}
 	if h.rev != 0 && len(e.Edits) >= document.Remembered {
 		h.gap = true
@@ -195,7 +196,7 @@ func (w *reader) hear(e client.DocumentEvent) error {
 
 func (w *reader) find(check, format string, args ...any) {
 	if len(w.found) < mostFound {
-		w.found = append(w.found, Finding{Check: check, Text: fmt.Sprintf(format, args...)})
+		w.found = append(w.found, history.Finding{Check: check, Text: fmt.Sprintf(format, args...)})
 	}
 }
 
@@ -254,20 +255,20 @@ func (x *editor) insist(ctx context.Context, stop <-chan struct{}, cfg Config, n
 }
 
 // judge compares what was acknowledged with what is there, and with what the watchers have heard. Nobody edits any more.
-func (d *desk) judge(ctx context.Context) []Finding {
+func (d *desk) judge(ctx context.Context) []history.Finding {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), d.cfg.Stuck)
 	defer cancel()
 	for _, x := range d.editors {
 		d.result.Edits += len(x.acked)
 		d.result.Repeated += x.again
 		if x.err != nil {
-			d.find(Stuck, "a document edit got no reply within %v after healing: %v", d.cfg.Stuck, x.err)
+			d.find(history.Stuck, "a document edit got no reply within %v after healing: %v", d.cfg.Stuck, x.err)
 		}
 	}
 	for _, name := range d.names {
 		is, _, err := d.do.Document(ctx, name)
 		if err != nil {
-			d.find(Stuck, "cannot read document %s after healing: %v", name, err)
+			d.find(history.Stuck, "cannot read document %s after healing: %v", name, err)
 			continue
 		}
 		d.compare(name, is)
@@ -275,7 +276,7 @@ func (d *desk) judge(ctx context.Context) []Finding {
 		for _, w := range d.watchers {
 			for !w.knows(name, hash) {
 				if !wait.Sleep(ctx, lookAgain) {
-					d.find(Lost, "node %s did not report the final state of document %s within %v", w.node, name, d.cfg.Stuck)
+					d.find(history.Lost, "node %s did not report the final state of document %s within %v", w.node, name, d.cfg.Stuck)
 					break
 				}
 			}
@@ -285,14 +286,14 @@ func (d *desk) judge(ctx context.Context) []Finding {
 	d.reading.Wait()
 	for _, w := range d.watchers {
 		if w.err != nil {
-			d.find(Stuck, "the change feed of node %s stopped: %v", w.node, w.err)
+			d.find(history.Stuck, "the change feed of node %s stopped: %v", w.node, w.err)
 		}
 		d.result.Events += w.events
 		d.found = append(d.found, w.found...)
 		d.missed(w)
 	}
 	d.result.wrong = len(d.found) > 0
-	return atMost(d.found)
+	return history.AtMost(d.found)
 }
 
 func (w *reader) knows(name, hash string) bool {
@@ -310,12 +311,12 @@ func (d *desk) compare(name string, is *client.Document) {
 		}
 		for _, id := range x.there[name] {
 			if is.Index(id) < 0 {
-				d.find(Lost, "the edit that added entry %s to document %s was acknowledged, but the entry is missing", id, name)
+				d.find(history.Lost, "the edit that added entry %s to document %s was acknowledged, but the entry is missing", id, name)
 			}
 		}
 		for _, e := range is.Entries {
 			if x.taken[e.ID] {
-				d.find(Twice, "entry %s was removed from document %s, but reappeared", e.ID, name)
+				d.find(history.Twice, "entry %s was removed from document %s, but reappeared", e.ID, name)
 			}
 		}
 	}
@@ -330,7 +331,7 @@ func (d *desk) missed(w *reader) {
 				continue
 			}
 			if at, told := h.edits[e.id]; !told {
-				d.find(Lost, "edit %s of document %s was acknowledged, but node %s never reported it", e.id, e.name, w.node)
+				d.find(history.Lost, "edit %s of document %s was acknowledged, but node %s never reported it", e.id, e.name, w.node)
 			} else {
 				d.result.LongestMS = max(d.result.LongestMS, at.Sub(e.begun).Milliseconds())
 			}
@@ -339,15 +340,15 @@ func (d *desk) missed(w *reader) {
 }
 
 func (d *desk) find(check, format string, args ...any) {
-	d.found = append(d.found, Finding{Check: check, Text: fmt.Sprintf(format, args...)})
+	d.found = append(d.found, history.Finding{Check: check, Text: fmt.Sprintf(format, args...)})
 }
 
 // close removes the documents at the end.
-func (d *desk) close(ctx context.Context) []Finding {
+func (d *desk) close(ctx context.Context) []history.Finding {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), d.cfg.Timeout)
 	defer cancel()
 	if err := d.do.DropNamespace(ctx, d.name); err != nil {
-		return []Finding{{Check: Stuck, Text: fmt.Sprintf("cannot remove the drill's documents: %v", err)}}
+		return []history.Finding{{Check: history.Stuck, Text: fmt.Sprintf("cannot remove the drill's documents: %v", err)}}
 	}
 	return nil
 }

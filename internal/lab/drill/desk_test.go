@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/document"
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
@@ -143,7 +144,7 @@ func (d deskAt) WatchDocuments(ctx context.Context, seen []client.Seen, f func(c
 // Documents are edited while nodes die, and the drill finds edits that are lost, done twice, or not told, and watchers that go back.
 func TestDocumentsOfADrill(t *testing.T) {
 	slow.Skip(t)
-	for _, c := range []struct{ wrong, check string }{{"", ""}, {"drops an edit", Lost}, {"brings an entry back", Twice}, {"does not tell the end", Lost}, {"goes back", Stale}, {"forgets an edit", Lost}} {
+	for _, c := range []struct{ wrong, check string }{{"", ""}, {"drops an edit", history.Lost}, {"brings an entry back", history.Twice}, {"does not tell the end", history.Lost}, {"goes back", history.Stale}, {"forgets an edit", history.Lost}} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(5, correct)
 			cluster, cfg := w.cluster(), testConfig()
@@ -155,7 +156,7 @@ func TestDocumentsOfADrill(t *testing.T) {
 			}
 			t.Logf("%q: %+v %v", c.wrong, *res.Documents, res.Findings[:min(3, len(res.Findings))])
 			if c.wrong != "" {
-				if !slices.ContainsFunc(res.Findings, func(f Finding) bool { return f.Check == c.check }) {
+				if !slices.ContainsFunc(res.Findings, func(f history.Finding) bool { return f.Check == c.check }) {
 					t.Errorf("%q: %s", c.wrong, res.Story())
 				}
 				return

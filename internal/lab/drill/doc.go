@@ -9,7 +9,7 @@
 //	  heal, wait until healthy, read every key from every node, free everything
 //	                              │
 //	                              ▼
-//	  Check: porcupine for each key, and plain checks of the whole run ──▶ Result: pass or fail, story, picture
+//	  history.Check: linearizability of each key, and plain checks of the whole run ──▶ Result: pass or fail, story, picture
 //
 // The script (schedule.go, state.go, script.go)
 //
@@ -27,51 +27,20 @@
 //
 // Registers may be moved by a script, too (reg spread 0,1,2); they stay there.
 //
-// The record (record.go)
-//
-//	DRILL11  Stamps are strictly monotonic over all clients: one call is before another only if it really was.
-//	DRILL12  A write whose outcome is not known stays open for ever, under a client of its own.
-//	DRILL13  What certainly did not happen, and reads without an answer, are dropped. Nothing else is.
-//	DRILL14  No two writes of a run write the same value, so a value names its write.
-//
-// The verdict (check.go, whole.go, table.go, shrink.go)
+// The verdict. Package history records the calls and checks them.
 //
 //	DRILL21  It is "pass" only if every fault was injected, every key was judged legal in time, and nothing is left over.
-//	DRILL22  What a counter-example leaves out could not have made a legal history illegal.
-//	DRILL23  A history of the table is cut (pieces.go) only where the whole is legal if and only if its pieces are.
-//	DRILL24  After the heal all that the clients use works within Config.Stuck (recovery.go).
-//	DRILL25  A tag that an answer of a register told names one value, and a value one tag (tags.go).
-//	DRILL26  The token of a lease names it alone, and grows from one lease of a company to the next (lease.go).
+//	DRILL24  After the heal all that the clients use works within Config.Stuck.
 //
 // Clients take short leases, too, to read and to write, work under them, and give them back or let them end: what
 // they read then comes from copies, and must be just as linearizable.
 //
-// Write-back (back.go, losses.go, search.go, watch.go, tend.go)
+// Write-back (watch.go, tend.go)
 //
 // Where holders may keep writes to themselves, the answer to a write says that it was absorbed. It may be lost, but only
 // with its holder, or when a lease is over before it is written back; and a node that lives must say so. So while
 // the clients work the nodes are asked how much they have lost, and in which session. Clients tend allocations that
 // others seldom look at: there writes stay absorbed until they are synced, given back, revoked or lost.
-//
-//	DRILL31  A loss is an operation in a cell's history between two answers of its node: its process ended in between, and the
-//	    script stopped it; or it had lost more bytes, and the time of a lease under which it had written was over, and no
-//	    other lease had taken its place. It begins at the end of that lease where that was before, for others see that
-//	    first. It may have happened or not, but where the process was another one later, one of them has.
-//	DRILL32  There is one only if the node had absorbed a write of the cell that nothing shows to be in the log. It ends with
-//	    the first call after that of which DRILL34 tells. A lease that is over loses once.
-//	DRILL33  A cell's state is what one holder has absorbed last, and what the log may have instead. A holder writes back a page
-//	    as it was at some moment, one version at a time, so a loss leaves the value of one moment, in each page its
-//	    own, and what was absorbed later is gone for good. Nobody sees anything but the last until then.
-//	DRILL34  Nothing of it can be lost any more when a sync or a release of the holder has been answered, when it was given
-//	    another lease there (LEASE18), when a call of its clients has gone through the log, or when a client of another
-//	    node has read or changed the cell, or was given a lease of it.
-//	DRILL35  Without a loss the history is judged as in any other cluster.
-//	DRILL36  The search for an order that explains a history goes through it once and keeps the cases that are possible at a
-//	    moment. They are few, for a value names its write (DRILL14); more than a fixed number are not followed up: then the
-//	    cell is undecided, which is no pass, and the result says that it was not judged and what was too much.
-//
-// What it does not demand: that a write of one cell takes along to the log what is dirty of another in its page. And
-// what was absorbed without an answer may count as absorbed or not.
 //
 // Snapshots (snaps.go, restore.go), where the cluster has them: one client takes some while faults happen. When all else was judged,
 // each is read, and one is restored, compared and undone.

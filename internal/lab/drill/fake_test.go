@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -257,7 +258,7 @@ func (h *fakeHeap) Malloc(ctx context.Context, size uint64) (out message.Allocat
 			}
 			bytes := make([]byte, size)
 			if h.w.breaks == keepsBytes && h.w.hit(5) {
-				fill(bytes, makeValue(0, 3))
+				fill(bytes, history.MakeValue(0, 3))
 			}
 			h.w.blocks[at] = bytes
 			out = message.Allocation{Address: at, Size: size, State: message.Allocated}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -18,19 +19,19 @@ const lookAgain = 50 * time.Millisecond // between two looks at a cluster that i
 type ending struct {
 	cluster  Cluster
 	cfg      Config
-	rec      *Recorder
+	rec      *history.Recorder
 	nodes    []message.NodeID
 	targets  []*target
 	limbo    []message.Allocation
-	evidence *Evidence
-	found    []Finding
+	evidence *history.Evidence
+	found    []history.Finding
 	mu       sync.Mutex // guards found while nodes are read at the same time
 }
 
 func (e *ending) find(check, format string, args ...any) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.found = append(e.found, Finding{Check: check, Text: fmt.Sprintf(format, args...)})
+	e.found = append(e.found, history.Finding{Check: check, Text: fmt.Sprintf(format, args...)})
 }
 
 // run reads everything from everywhere, frees everything and looks at what is left.
@@ -43,17 +44,17 @@ func (e *ending) run(ctx context.Context) {
 	e.verify(ctx)
 	heap, done, err := e.cluster.Dial(ctx, message.NoNode)
 	if err != nil {
-		e.find(Stuck, "cannot reach any node for the final check: %v", err)
+		e.find(history.Stuck, "cannot reach any node for the final check: %v", err)
 		return
 	}
 	defer done()
-	c := &caller{heap: heap, log: e.rec.lastLog(), timeout: e.cfg.Timeout}
+	c := &caller{heap: heap, log: e.rec.LastLog(), timeout: e.cfg.Timeout}
 	after, err := tableOf(ctx, heap, e.cfg.Timeout)
 	if err != nil {
-		e.find(Stuck, "cannot read the allocation table for the final check: %v", err)
+		e.find(history.Stuck, "cannot read the allocation table for the final check: %v", err)
 		return
 	}
-	e.evidence.After, e.evidence.AfterStamp = after, e.rec.stamp()
+	e.evidence.After, e.evidence.AfterStamp = after, e.rec.Stamp()
 	e.freeAll(ctx, c)
 	e.settle(ctx, heap)
 }
@@ -69,9 +70,9 @@ func (e *ending) verify(ctx context.Context) {
 	switch {
 	case err == nil:
 	case message.CodeOf(err) == message.Broken:
-		e.find(Diverged, "%v", err)
+		e.find(history.Diverged, "%v", err)
 	default:
-		e.find(Stuck, "cannot compare the companies' owners for the final check: %v", err)
+		e.find(history.Stuck, "cannot compare the companies' owners for the final check: %v", err)
 	}
 }
 
@@ -79,25 +80,25 @@ func (e *ending) verify(ctx context.Context) {
 func (e *ending) readAll(ctx context.Context, n message.NodeID) {
 	heap, done, err := e.cluster.Dial(ctx, n)
 	if err != nil {
-		e.find(Stuck, "cannot reach node %s for the final check: %v", n, err)
+		e.find(history.Stuck, "cannot reach node %s for the final check: %v", n, err)
 		return
 	}
 	defer done()
-	c := &caller{heap: heap, log: e.rec.lastLog(), timeout: e.cfg.Timeout, back: e.cfg.WriteBack, home: n}
+	c := &caller{heap: heap, log: e.rec.LastLog(), timeout: e.cfg.Timeout, back: e.cfg.WriteBack, home: n}
 	for _, t := range e.targets {
-		err := e.insist(ctx, func() (Outcome, error) { _, out, err := c.read(ctx, t); return out, err })
+		err := e.insist(ctx, func() (history.Outcome, error) { _, out, err := c.read(ctx, t); return out, err })
 		if err != nil {
-			e.find(Stuck, "node %s could not read %s after healing: %v", n, t.key, err)
+			e.find(history.Stuck, "node %s could not read %s after healing: %v", n, t.key, err)
 			return
 		}
 	}
 }
 
 // insist repeats a call until it is answered. Only what may be done twice is repeated.
-func (e *ending) insist(ctx context.Context, call func() (Outcome, error)) error {
+func (e *ending) insist(ctx context.Context, call func() (history.Outcome, error)) error {
 	for {
 		out, err := call()
-		if out == Answered {
+		if out == history.Answered {
 			return nil
 		}
 		if full(err) != nil || !wait.Sleep(ctx, lookAgain) {
@@ -115,17 +116,17 @@ func (e *ending) freeAll(ctx context.Context, c *caller) {
 			blocks = append(blocks, t.block)
 		}
 	}
-	there := map[extent]bool{}
+	there := map[history.Extent]bool{}
 	for _, a := range e.evidence.After {
-		there[extent{a.Address, a.Size}] = true
+		there[history.Extent{Addr: a.Address, Size: a.Size}] = true
 	}
 	for i, a := range blocks {
-		if !there[extent{a.Address, a.Size}] {
+		if !there[history.Extent{Addr: a.Address, Size: a.Size}] {
 			continue // it was freed by a call that had no answer, or is lost, which the tables tell
 		}
-		free := func() (Outcome, error) { _, out, err := c.free(ctx, a); return out, err }
+		free := func() (history.Outcome, error) { _, out, err := c.free(ctx, a); return out, err }
 		if err := e.insist(ctx, free); err != nil {
-			e.find(Stuck, "cannot free %s after healing: %v", a.Address, err)
+			e.find(history.Stuck, "cannot free %s after healing: %v", a.Address, err)
 			return
 		}
 		if i%8 == 0 {
@@ -141,7 +142,7 @@ func (e *ending) settle(ctx context.Context, heap Heap) {
 	for _, a := range e.evidence.Before {
 		known[a.Address] = true
 	}
-	acked, lost := e.rec.mallocs()
+	acked, lost := e.rec.Mallocs()
 	shared := e.evidence.Shared
 	var still stillness
 	for {
@@ -154,7 +155,7 @@ func (e *ending) settle(ctx context.Context, heap Heap) {
 					continue
 				}
 				left++
-				if !acked[extent{a.Address, a.Size}] && slices.Contains(lost, a.Size) {
+				if !acked[history.Extent{Addr: a.Address, Size: a.Size}] && slices.Contains(lost, a.Size) {
 					_ = e.freeOrphan(ctx, heap, a) // the next look tells whether it worked
 				}
 			}
@@ -171,7 +172,7 @@ func (e *ending) settle(ctx context.Context, heap Heap) {
 		}
 		if !wait.Sleep(ctx, lookAgain) {
 			if !e.evidence.Tables {
-				e.find(Stuck, "cannot check for leaked allocations: %v", err)
+				e.find(history.Stuck, "cannot check for leaked allocations: %v", err)
 			}
 			return
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/lab/httpdrill"
 )
 
@@ -51,12 +52,12 @@ func (r *run) judgeHTTP() {
 		return
 	}
 	for _, f := range r.http.report.Findings {
-		r.found = append(r.found, Finding{Check: f.Check, Key: f.Scenario, Text: f.Text, Requests: f.Requests})
+		r.found = append(r.found, history.Finding{Check: f.Check, Key: f.Scenario, Text: f.Text, Requests: f.Requests})
 	}
 	if !r.http.active() {
 		return
 	}
-	var stalled []Finding
-	r.progress, stalled = r.cfg.judgeProgress(r.http.report.Stalls, r.begin, r.cfg.majorityPeriods(r.player.spans(), time.Duration(r.rec.healed.Load())))
+	var stalled []history.Finding
+	r.progress, stalled = r.cfg.judgeProgress(r.http.report.Stalls, r.begin, r.cfg.majorityPeriods(r.player.spans(), time.Duration(r.rec.Healed())))
 	r.found = append(r.found, stalled...)
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/lab/keydrill"
 )
 
@@ -45,7 +46,7 @@ func (r *run) judgeKeys(ctx context.Context) {
 	figures, found := r.keys.Finish(ctx, clockSkews(r.cfg.Active, r.player.spans()))
 	r.keyFigures = &figures
 	for _, f := range found {
-		r.found = append(r.found, Finding{Check: f.Check, Text: f.Text})
+		r.found = append(r.found, history.Finding{Check: f.Check, Text: f.Text})
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"dmalloc/client"
+	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
 
@@ -59,7 +60,7 @@ func (r *run) judgeLiars(ctx context.Context, known []client.Liar) {
 				_, _ = r.cluster.Court.Forgive(ctx, l.Node) // evidence that stays is true all the same
 			}
 		} else if !before {
-			r.found = append(r.found, Finding{Check: Slander, Text: fmt.Sprintf("found evidence against node %s, which had no `lie` fault: %s", l.Node, l.What)})
+			r.found = append(r.found, history.Finding{Check: history.Slander, Text: fmt.Sprintf("found evidence against node %s, which had no `lie` fault: %s", l.Node, l.What)})
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"dmalloc/client"
+	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
 
@@ -65,7 +66,7 @@ func TestEvidenceAgainstAnHonestNodeFailsADrill(t *testing.T) {
 	}
 	r.judgeLiars(t.Context(), c.liars[:1])
 	one := []message.NodeID{1}
-	if len(r.found) != 1 || r.found[0].Check != Slander || !slices.Equal(r.lies.Lied, []message.NodeID{1, 3}) || !slices.Equal(r.lies.Caught, one) || !slices.Equal(c.forgiven, one) {
+	if len(r.found) != 1 || r.found[0].Check != history.Slander || !slices.Equal(r.lies.Lied, []message.NodeID{1, 3}) || !slices.Equal(r.lies.Caught, one) || !slices.Equal(c.forgiven, one) {
 		t.Errorf("found %v of %+v, and forgave %v", r.found, r.lies, c.forgiven)
 	}
 }

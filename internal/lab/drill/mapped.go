@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/lab/probe"
 	"dmalloc/message"
 )
@@ -93,7 +94,7 @@ func (c *commons) fresh(s shape) *target {
 		return nil
 	}
 	offset := n/2%sharedPages*message.PageSize + (n/2/sharedPages*2+n%2)*8
-	return &target{shape: s, key: Key{Cells, c.r.work.numbers.Add(1)}, addr: c.block.Address + message.Addr(offset), mapped: true}
+	return &target{shape: s, key: history.Key{Space: history.Cells, ID: c.r.work.numbers.Add(1)}, addr: c.block.Address + message.Addr(offset), mapped: true}
 }
 
 func (c *commons) work(ctx context.Context, stop <-chan struct{}, w *worker) {
@@ -107,7 +108,7 @@ func (c *commons) work(ctx context.Context, stop <-chan struct{}, w *worker) {
 			c.keys.put(i, c.fresh(c.keys.slots[i].shape))
 		} else if t != nil {
 			o, out, err := w.hot(ctx, t, calm)
-			if c.keys.done(i, t, calm, out == Unknown && o.changes()); errors.Is(err, errFull) {
+			if c.keys.done(i, t, calm, out == history.Unknown && o.Changes()); errors.Is(err, errFull) {
 				return
 			}
 		}
@@ -118,26 +119,26 @@ func (c *commons) work(ctx context.Context, stop <-chan struct{}, w *worker) {
 func (c *commons) end(ctx context.Context, e *ending) {
 	for i, p := range c.programs {
 		p.Close()
-		c.result.Clients += len(c.users[2*i].log.ops) - unknowns(c.users[2*i].log.ops)
-		c.result.Programs += len(c.users[2*i+1].log.ops) - unknowns(c.users[2*i+1].log.ops)
+		c.result.Clients += c.users[2*i].log.Answered()
+		c.result.Programs += c.users[2*i+1].log.Answered()
 	}
-	err := e.insist(ctx, func() (Outcome, error) {
+	err := e.insist(ctx, func() (history.Outcome, error) {
 		err := c.r.cluster.Programs.Unmap(ctx, c.block.Address)
-		return Classify(err), err
+		return history.Classify(err), err
 	})
-	reader := &caller{heap: c.r.workers[0].heap, log: e.rec.lastLog(), timeout: e.cfg.Timeout}
+	reader := &caller{heap: c.r.workers[0].heap, log: e.rec.LastLog(), timeout: e.cfg.Timeout}
 	for _, t := range c.keys.all() {
 		if err == nil {
-			err = e.insist(ctx, func() (Outcome, error) { _, out, err := reader.read(ctx, t); return out, err })
+			err = e.insist(ctx, func() (history.Outcome, error) { _, out, err := reader.read(ctx, t); return out, err })
 		}
 	}
 	if err != nil {
-		e.find(Stuck, "cannot unmap and read the shared memory after healing: %v", err)
+		e.find(history.Stuck, "cannot unmap and read the shared memory after healing: %v", err)
 	}
 }
 
 // close frees the memory, if there is one.
-func (c *commons) close(ctx context.Context) []Finding {
+func (c *commons) close(ctx context.Context) []history.Finding {
 	if c == nil {
 		return nil
 	}
@@ -147,7 +148,7 @@ func (c *commons) close(ctx context.Context) []Finding {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.r.cfg.Heal)
 	defer cancel()
 	if err := c.r.workers[0].heap.Free(ctx, c.block.Address); err != nil {
-		return []Finding{{Check: Leak, Text: fmt.Sprintf("cannot free the shared memory at %s: %v", c.block.Address, err)}}
+		return []history.Finding{{Check: history.Leak, Text: fmt.Sprintf("cannot free the shared memory at %s: %v", c.block.Address, err)}}
 	}
 	return nil
 }

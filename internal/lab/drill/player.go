@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -37,8 +38,8 @@ type player struct {
 	victims map[int]message.NodeID
 	failed  map[message.NodeID]bool // whose fault could not be injected: there is nothing to end
 	done    []Done
-	steps   []Step    // what was really done
-	refused []Finding // nodes that did not start after a power failure
+	steps   []Step            // what was really done
+	refused []history.Finding // nodes that did not start after a power failure
 	last    time.Duration
 	times   *timetable // of a plan; nil where a script is played
 	moves   bool       // owners may change: what takes nodes out waits for those that are needed
@@ -99,7 +100,7 @@ func (p *player) do(ctx context.Context, c Command) {
 		err = nil // it ended by itself: a node with a full disk that did not stop, a replay of what is below
 	case c.Verb == "revive" && !c.Wipe && message.CodeOf(err) == message.Corrupt:
 		if p.state.onlyLostPower(c.Who[0].Node) {
-			p.refused = append(p.refused, Finding{Check: Unrecovered, Text: fmt.Sprintf("after a power failure, %v", err)})
+			p.refused = append(p.refused, history.Finding{Check: Unrecovered, Text: fmt.Sprintf("after a power failure, %v", err)})
 		}
 		p.say(fmt.Sprintf("%s: %v; deleting the node's files", c, err))
 		c.Wipe = true
@@ -298,11 +299,11 @@ func (c Command) Kind() Kind {
 }
 
 // findings are the commands that could not be done.
-func (p *player) findings() []Finding {
+func (p *player) findings() []history.Finding {
 	out := slices.Clone(p.refused)
 	for _, d := range p.done {
 		if d.Err != nil {
-			out = append(out, Finding{Check: NotInject, Text: fmt.Sprintf("cannot run `%s`: %v", d.Command, d.Err)})
+			out = append(out, history.Finding{Check: history.NotInject, Text: fmt.Sprintf("cannot run `%s`: %v", d.Command, d.Err)})
 		}
 	}
 	return out

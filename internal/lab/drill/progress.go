@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/lab/httpdrill"
 	"dmalloc/message"
 )
@@ -95,10 +96,10 @@ func impaired(out []message.NodeID, lasting []Done, all []message.NodeID) int {
 
 // judgeProgress finds the companies that accepted no write for too long although they had a connected majority (DRILL92). The
 // limit includes a call's timeout, because every probe may be waiting for a node that has just failed.
-func (c Config) judgeProgress(stalls []httpdrill.Stall, begin time.Time, majority []period) (*Progress, []Finding) {
+func (c Config) judgeProgress(stalls []httpdrill.Stall, begin time.Time, majority []period) (*Progress, []history.Finding) {
 	limit := c.Stuck + c.Timeout
 	out := &Progress{LimitMS: limit.Milliseconds()}
-	var found []Finding
+	var found []history.Finding
 	for _, s := range stalls {
 		for _, p := range majority {
 			from, to := max(p.from, s.From.Sub(begin)), min(p.to, s.To.Sub(begin))
@@ -106,10 +107,10 @@ func (c Config) judgeProgress(stalls []httpdrill.Stall, begin time.Time, majorit
 				out.LongestMS, out.Company = ms, s.Company
 			}
 			if to-from > limit {
-				found = append(found, Finding{Check: Stalled, Text: fmt.Sprintf("company %s accepted no writes through any node from %.1f s to %.1f s into the drill, although a majority of its owners was connected; the limit is %v",
+				found = append(found, history.Finding{Check: history.Stalled, Text: fmt.Sprintf("company %s accepted no writes through any node from %.1f s to %.1f s into the drill, although a majority of its owners was connected; the limit is %v",
 					s.Company, from.Seconds(), to.Seconds(), limit)})
 			}
 		}
 	}
-	return out, atMost(found)
+	return out, history.AtMost(found)
 }

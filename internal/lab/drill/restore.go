@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -19,12 +20,12 @@ const (
 
 // judge reads every snapshot of the run, restores one, undoes that, and removes them. Nobody works any more, all is healed, and
 // the run has freed what it had.
-func (s *snapper) judge(ctx context.Context) []Finding {
+func (s *snapper) judge(ctx context.Context) []history.Finding {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.Heal)
 	defer cancel()
 	list, err := s.album.Snapshots(ctx)
 	if err != nil {
-		s.find(Stuck, "cannot list the snapshots for the final check: %v", err)
+		s.find(history.Stuck, "cannot list the snapshots for the final check: %v", err)
 		return s.all()
 	}
 	var good []message.Snapshot
@@ -42,7 +43,7 @@ func (s *snapper) judge(ctx context.Context) []Finding {
 	}
 	for _, t := range s.taken {
 		if !slices.ContainsFunc(mine, func(x message.Snapshot) bool { return x.ID == t.id }) {
-			s.find(Lost, "snapshot %.8s was taken, but is not listed", t.id)
+			s.find(history.Lost, "snapshot %.8s was taken, but is not listed", t.id)
 		}
 	}
 	s.result.Taken, s.result.torn = len(mine), len(good)+s.result.Gone < len(mine)
@@ -56,13 +57,13 @@ func (s *snapper) judge(ctx context.Context) []Finding {
 	}
 	for _, x := range drop {
 		if err := s.album.DropSnapshot(ctx, x.ID); err != nil {
-			s.find(Stuck, "cannot remove snapshot %.8s: %v", x.ID, err)
+			s.find(history.Stuck, "cannot remove snapshot %.8s: %v", x.ID, err)
 		}
 	}
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.Timeout)
 	defer cancel()
 	if err := s.free(last); err != nil {
-		s.find(Stuck, "cannot free a counter of the snapshot workload: %v", err)
+		s.find(history.Stuck, "cannot free a counter of the snapshot workload: %v", err)
 	}
 	return s.all()
 }
@@ -79,35 +80,35 @@ func (s *snapper) mayBeGone(x message.Snapshot) bool {
 	return lost > s.cfg.Replicas/2
 }
 
-func (s *snapper) all() []Finding { return atMost(slices.Concat(s.found, s.counting)) }
+func (s *snapper) all() []history.Finding { return history.AtMost(slices.Concat(s.found, s.counting)) }
 
 // look reads the words of a snapshot, and says whether they were like that at one instant.
 func (s *snapper) look(ctx context.Context, id string) bool {
 	_, words, err := s.read(ctx, id)
 	if err != nil {
-		s.find(Lost, "cannot read snapshot %.8s: %v", id, err)
+		s.find(history.Lost, "cannot read snapshot %.8s: %v", id, err)
 		return false
 	}
 	for i, n := range words {
 		if i > 0 && (n > words[i-1] || n+1 < words[0]) {
-			s.find(Torn, "snapshot %.8s is inconsistent: it contains %s, but the counters are incremented in order and never had these values at the same time", id, s.text(words))
+			s.find(history.Torn, "snapshot %.8s is inconsistent: it contains %s, but the counters are incremented in order and never had these values at the same time", id, s.text(words))
 			return false
 		}
 	}
 	if s.bank != nil {
 		money, err := s.money(ctx, id)
 		if err != nil {
-			s.find(Lost, "cannot read snapshot %.8s: %v", id, err)
+			s.find(history.Lost, "cannot read snapshot %.8s: %v", id, err)
 			return false
 		}
 		if wrong := s.bank.wrongSum(money); wrong != "" {
-			s.find(Torn, "snapshot %.8s contains %s", id, wrong)
+			s.find(history.Torn, "snapshot %.8s contains %s", id, wrong)
 			return false
 		}
 	}
 	at := slices.IndexFunc(s.taken, func(t taken) bool { return t.id == id })
 	if at >= 0 && len(words) > 0 && (words[0] < s.taken[at].low || words[0] > s.taken[at].high) {
-		s.find(Torn, "snapshot %.8s contains %s, but the first counter was between %d and %d while the snapshot was taken", id, s.text(words), s.taken[at].low, s.taken[at].high)
+		s.find(history.Torn, "snapshot %.8s contains %s, but the first counter was between %d and %d while the snapshot was taken", id, s.text(words), s.taken[at].low, s.taken[at].high)
 		return false
 	}
 	return true
@@ -150,17 +151,17 @@ func (s *snapper) text(words []uint64) string {
 func (s *snapper) restore(ctx context.Context, id string) (made []message.Snapshot, ok bool) {
 	before, table, err := s.now(ctx)
 	if err != nil {
-		s.find(Stuck, "cannot read the heap before restoring a snapshot: %v", err)
+		s.find(history.Stuck, "cannot read the heap before restoring a snapshot: %v", err)
 		return nil, false
 	}
 	there, err := s.album.Restore(ctx, id)
 	if err != nil {
-		s.find(Stuck, "cannot restore snapshot %.8s after healing: %v; run `snap ls` to look for a snapshot of the heap from before the restore", id, err)
+		s.find(history.Stuck, "cannot restore snapshot %.8s after healing: %v; run `snap ls` to look for a snapshot of the heap from before the restore", id, err)
 		return nil, false
 	}
 	wrong := s.differs(ctx, id)
 	if wrong != "" {
-		s.find(Restoring, "after restoring snapshot %.8s, %s", id, wrong)
+		s.find(history.Restoring, "after restoring snapshot %.8s, %s", id, wrong)
 	}
 	undo, words, err := s.read(ctx, there.Undo.ID)
 	if err == nil && !slices.Equal(words, before) {
@@ -170,16 +171,16 @@ func (s *snapper) restore(ctx context.Context, id string) (made []message.Snapsh
 		err = lacks(undo, table)
 	}
 	if err != nil {
-		s.find(Restoring, "snapshot %.8s should match the heap just before %.8s was restored: %v; both snapshots were kept", there.Undo.ID, id, err)
+		s.find(history.Restoring, "snapshot %.8s should match the heap just before %.8s was restored: %v; both snapshots were kept", there.Undo.ID, id, err)
 		return nil, false
 	}
 	back, err := s.album.Restore(ctx, there.Undo.ID)
 	if err != nil {
-		s.find(Stuck, "cannot restore snapshot %.8s to undo the restore of %.8s: %v; the snapshot was kept", there.Undo.ID, id, err)
+		s.find(history.Stuck, "cannot restore snapshot %.8s to undo the restore of %.8s: %v; the snapshot was kept", there.Undo.ID, id, err)
 		return nil, false
 	}
 	if wrong := s.differs(ctx, there.Undo.ID); wrong != "" {
-		s.find(Restoring, "after restoring snapshot %.8s, %s; the snapshot was kept", there.Undo.ID, wrong)
+		s.find(history.Restoring, "after restoring snapshot %.8s, %s; the snapshot was kept", there.Undo.ID, wrong)
 		return nil, false
 	}
 	s.result.Restored = wrong == ""
@@ -197,21 +198,21 @@ func (s *snapper) now(ctx context.Context) (words []uint64, table []message.Allo
 
 // lacks compares the tables of a snapshot and of the heap. What was only half allocated or half freed then has come to an end since.
 func lacks(past Past, table []message.Allocation) error {
-	then, now := map[extent]bool{}, map[extent]bool{}
+	then, now := map[history.Extent]bool{}, map[history.Extent]bool{}
 	for _, a := range table {
-		now[extent{a.Address, a.Size}] = true
+		now[history.Extent{Addr: a.Address, Size: a.Size}] = true
 	}
 	for a, err := range past.Table(0) {
 		if err != nil {
 			return err
 		}
-		at := extent{a.Address, a.Size}
+		at := history.Extent{Addr: a.Address, Size: a.Size}
 		if then[at] = true; a.State == message.Allocated && !now[at] {
 			return fmt.Errorf("allocation %s (%d bytes) is in the snapshot but not in the heap", a.Address, a.Size)
 		}
 	}
 	for _, a := range table {
-		if a.State == message.Allocated && !then[extent{a.Address, a.Size}] {
+		if a.State == message.Allocated && !then[history.Extent{Addr: a.Address, Size: a.Size}] {
 			return fmt.Errorf("allocation %s (%d bytes) is in the heap but not in the snapshot", a.Address, a.Size)
 		}
 	}

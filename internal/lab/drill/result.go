@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/lab/httpdrill"
 	"dmalloc/internal/lab/keydrill"
 )
@@ -20,32 +21,32 @@ const (
 
 // Result is what a drill showed.
 type Result struct {
-	Verdict    string           `json:"verdict"`
-	Seed       uint64           `json:"seed"`
-	Operations int              `json:"operations"` // calls of all clients
-	Unknown    int              `json:"unknown"`    // of them, writes of which nobody knows whether they happened
-	Faults     map[string]int   `json:"faults"`     // that were injected, by kind
-	Planned    map[string]int   `json:"planned"`    // that the script has; what there was no time for was not done
-	LongestMS  int64            `json:"longest_unavailable_ms"`
-	Where      string           `json:"unavailable,omitempty"` // what was unavailable that long
-	BackMS     map[string]int64 `json:"back_ms"`               // how long each company, registers and malloc took until they worked after the heal
-	Leases     int              `json:"leases"`                // that clients were given
-	Absorbed   *Absorbed        `json:"absorbed,omitempty"`    // writes that holders kept to themselves; nil where none may
-	Snapshots  *Snapshots       `json:"snapshots,omitempty"`   // nil where the cluster has none
-	Bank       *Money           `json:"bank,omitempty"`        // nil where the cluster has no transactions
-	Documents  *Papers          `json:"documents,omitempty"`   // nil where the cluster has none
-	Mapped     *Touches         `json:"mapped,omitempty"`      // nil without programs
-	Lies       *Lies            `json:"lies,omitempty"`        // nil where registers are not signed
-	Findings   []Finding        `json:"findings,omitempty"`
+	Verdict    string            `json:"verdict"`
+	Seed       uint64            `json:"seed"`
+	Operations int               `json:"operations"` // calls of all clients
+	Unknown    int               `json:"unknown"`    // of them, writes of which nobody knows whether they happened
+	Faults     map[string]int    `json:"faults"`     // that were injected, by kind
+	Planned    map[string]int    `json:"planned"`    // that the script has; what there was no time for was not done
+	LongestMS  int64             `json:"longest_unavailable_ms"`
+	Where      string            `json:"unavailable,omitempty"` // what was unavailable that long
+	BackMS     map[string]int64  `json:"back_ms"`               // how long each company, registers and malloc took until they worked after the heal
+	Leases     int               `json:"leases"`                // that clients were given
+	Absorbed   *history.Absorbed `json:"absorbed,omitempty"`    // writes that holders kept to themselves; nil where none may
+	Snapshots  *Snapshots        `json:"snapshots,omitempty"`   // nil where the cluster has none
+	Bank       *Money            `json:"bank,omitempty"`        // nil where the cluster has no transactions
+	Documents  *Papers           `json:"documents,omitempty"`   // nil where the cluster has none
+	Mapped     *Touches          `json:"mapped,omitempty"`      // nil without programs
+	Lies       *Lies             `json:"lies,omitempty"`        // nil where registers are not signed
+	Findings   []history.Finding `json:"findings,omitempty"`
 
 	Keys     *keydrill.Figures  `json:"keys,omitempty"` // nil where the cluster's format is too old
 	HTTP     *httpdrill.Figures `json:"http,omitempty"`
 	Progress *Progress          `json:"progress,omitempty"` // nil unless the HTTP clients ran
 	Command  *CommandResult     `json:"command,omitempty"`  // nil without a user's program
 
-	History History `json:"-"`
-	Done    []Done  `json:"-"` // what was done to the cluster
-	Steps   []Step  `json:"-"` // the same as a script
+	History history.History `json:"-"`
+	Done    []Done          `json:"-"` // what was done to the cluster
+	Steps   []Step          `json:"-"` // the same as a script
 	heading []string
 }
 
@@ -55,8 +56,8 @@ func (r *Result) OK() bool { return r.Verdict == Pass }
 // Script is what was done to the cluster, to be done again by drill --replay or by the shell.
 func (r *Result) Script() string { return Script(r.Steps, r.heading...) }
 
-func (r *run) result(e *Evidence) *Result {
-	out := &Result{Verdict: Pass, Seed: r.cfg.Seed, Operations: e.Tries, Unknown: e.unknown(), Faults: map[string]int{}, Planned: r.planned, BackMS: map[string]int64{},
+func (r *run) result(e *history.Evidence) *Result {
+	out := &Result{Verdict: Pass, Seed: r.cfg.Seed, Operations: e.Tries, Unknown: e.Unknown(), Faults: map[string]int{}, Planned: r.planned, BackMS: map[string]int64{},
 		LongestMS: e.Longest.Milliseconds(), Where: e.Where, Findings: r.found, History: e.History,
 		Keys: r.keyFigures, Progress: r.progress, Command: r.commandResult, Lies: r.lies, Done: r.player.spans(), Steps: r.player.steps}
 	for _, d := range out.Done {
@@ -69,7 +70,7 @@ func (r *run) result(e *Evidence) *Result {
 	}
 	out.Leases = len(e.Grants)
 	if r.cfg.WriteBack && r.cfg.Leases != NoLeases {
-		out.Absorbed = e.absorbed()
+		out.Absorbed = e.Absorbed()
 	}
 	if r.snaps != nil {
 		out.Snapshots = &r.snaps.result
@@ -90,7 +91,7 @@ func (r *run) result(e *Evidence) *Result {
 		out.Verdict = Fail
 	}
 	// What a reader should see first: broken promises with the shortest proof, then what could not be judged.
-	slices.SortStableFunc(out.Findings, func(a, b Finding) int { return cmp.Compare(rank(a), rank(b)) })
+	slices.SortStableFunc(out.Findings, func(a, b history.Finding) int { return cmp.Compare(rank(a), rank(b)) })
 	out.heading = []string{fmt.Sprintf("dmalloc drill --seed %d --for %v --clients %d: %s", r.cfg.Seed, r.cfg.Length, r.cfg.Clients, out.Verdict),
 		fmt.Sprintf("%d nodes, %d replicas, %d companies", r.cfg.Nodes, r.cfg.Replicas, r.cfg.Companies)}
 	if r.commons != nil {
@@ -108,9 +109,9 @@ func (r *run) result(e *Evidence) *Result {
 	return out
 }
 
-func rank(f Finding) int {
+func rank(f history.Finding) int {
 	switch {
-	case f.Check == Undecided || f.Check == Idle || f.Check == NotInject:
+	case f.Check == history.Undecided || f.Check == history.Idle || f.Check == history.NotInject:
 		return 2
 	case len(f.Ops) == 0:
 		return 1
@@ -119,7 +120,7 @@ func rank(f Finding) int {
 }
 
 // Example is the finding whose calls show best what is wrong, nil if none has any.
-func (r *Result) Example() *Finding {
+func (r *Result) Example() *history.Finding {
 	for i := range r.Findings {
 		if len(r.Findings[i].Ops) > 0 {
 			return &r.Findings[i]
@@ -132,13 +133,9 @@ func (r *Result) Example() *Finding {
 // drill that passed.
 func (r *Result) WriteHTML(w io.Writer) error {
 	if f := r.Example(); f != nil {
-		return Picture(w, *f, r.Done)
+		return history.Picture(w, *f, faultsOf(r.Done))
 	}
-	keys, parts := split(r.History.Ops)
-	if len(keys) == 0 {
-		return Picture(w, Finding{}, r.Done)
-	}
-	return Picture(w, Finding{Ops: parts[keys[0]], space: keys[0].Space}, r.Done)
+	return history.Picture(w, history.Sample(r.History.Ops), faultsOf(r.Done))
 }
 
 const mostShown = 40 // calls of a counter-example in the story; the picture has them all
@@ -190,19 +187,19 @@ func (r *Result) Story() string {
 	if r.Progress != nil {
 		fmt.Fprintf(&b, "  %s\n", r.Progress)
 	}
-	if name, took := r.History.slowest(); name != "" && len(r.History.Never) == 0 {
+	if name, took := slowestGroup(&r.History); name != "" && len(r.History.Never) == 0 {
 		fmt.Fprintf(&b, "  fully recovered within %v after healing (slowest: %s)\n", took.Round(time.Millisecond), name)
 	}
 	for _, f := range r.Findings {
 		fmt.Fprintf(&b, "  %s\n", f)
 	}
-	if i := slices.IndexFunc(r.Findings, func(f Finding) bool { return len(f.Requests) > 0 }); i >= 0 {
+	if i := slices.IndexFunc(r.Findings, func(f history.Finding) bool { return len(f.Requests) > 0 }); i >= 0 {
 		fmt.Fprintf(&b, "last HTTP requests before the first finding in %s:\n  %s\n", r.Findings[i].Key, strings.Join(r.Findings[i].Requests, "\n  "))
 	}
 	if f := r.Example(); f != nil {
 		fmt.Fprintf(&b, "shortest counterexample found (%s):\n", count(len(f.Ops), "call"))
 		for _, o := range f.Ops[:min(len(f.Ops), mostShown)] {
-			fmt.Fprintf(&b, "  %s\n", o.line())
+			fmt.Fprintf(&b, "  %s\n", o.Line())
 		}
 		if more := len(f.Ops) - mostShown; more > 0 {
 			fmt.Fprintf(&b, "  and %d more\n", more)

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/lab/keydrill"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -17,7 +18,7 @@ type run struct {
 	cluster Cluster
 	cfg     Config
 	begin   time.Time
-	rec     *Recorder
+	rec     *history.Recorder
 	work    *workload
 	planned map[string]int // faults, by kind
 	workers []*worker
@@ -28,7 +29,7 @@ type run struct {
 	desk    *desk    // nil where the cluster has no documents
 	commons *commons // nil without programs
 	lies    *Lies    // nil where registers are not signed
-	found   []Finding
+	found   []history.Finding
 
 	keys       *keydrill.Workload // nil where the cluster's format is too old
 	keyFigures *keydrill.Figures
@@ -57,7 +58,7 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	r := &run{cluster: cluster, cfg: cfg, begin: time.Now(), planned: planned(steps, cfg.ReplaceAfter), work: &workload{keys: newKeyring()}}
 	r.work.next.Store(cfg.Registers)
 	now := func() time.Duration { return time.Since(r.begin) }
-	r.rec = NewRecorder(now, cfg.MaxCalls)
+	r.rec = history.NewRecorder(now, cfg.MaxCalls)
 	r.player = &player{cluster: cluster, now: now, say: say, state: stateOf(cfg.IDs, cfg.Next), moves: cfg.moves(steps),
 		moved:   func(nodes []message.NodeID) { r.work.nodes.Store(&nodes) },
 		victims: map[int]message.NodeID{}, failed: map[message.NodeID]bool{}}
@@ -82,11 +83,11 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	r.end(ctx, evidence, say)
 	evidence.Losses = watch(ctx)
 	evidence.History = r.rec.History()
-	evidence.Losses.grants = evidence.Grants
+	evidence.Losses.Grants = evidence.Grants
 	say(fmt.Sprintf("checking %d calls", len(evidence.Ops)))
 	r.found = append(r.found, r.player.findings()...)
-	r.found = append(r.found, evidence.slowToReturn(r.cfg.Stuck)...)
-	r.found = append(r.found, Check(*evidence, cfg.Judge)...)
+	r.found = append(r.found, slowToReturn(&evidence.History, r.cfg.Stuck)...)
+	r.found = append(r.found, history.Check(*evidence, cfg.Judge)...)
 	r.judgeHTTP()
 	r.judgeKeys(ctx)
 	r.judgeLiars(ctx, known)
@@ -118,9 +119,9 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 }
 
 // watch begins to ask nodes what they lose. What it returns ends that.
-func (r *run) watch(ctx context.Context) (stop func(ctx context.Context) losses) {
+func (r *run) watch(ctx context.Context) (stop func(ctx context.Context) history.Losses) {
 	if !r.cfg.WriteBack || r.cluster.Holding == nil {
-		return func(context.Context) losses { return losses{} }
+		return func(context.Context) history.Losses { return history.Losses{} }
 	}
 	w := &watcher{ask: r.cluster.Holding, rec: r.rec, nodes: func() []message.NodeID {
 		if now := r.work.nodes.Load(); now != nil {
@@ -129,8 +130,8 @@ func (r *run) watch(ctx context.Context) (stop func(ctx context.Context) losses)
 		return r.cfg.IDs
 	}}
 	w.watch(context.WithoutCancel(ctx)) // a drill that is cut short is judged, too
-	return func(ctx context.Context) losses {
-		return losses{windows: w.stop(context.WithoutCancel(ctx)), done: r.player.spans()}
+	return func(ctx context.Context) history.Losses {
+		return history.Losses{Windows: w.stop(context.WithoutCancel(ctx)), Faults: faultsOf(r.player.spans())}
 	}
 }
 
@@ -141,7 +142,7 @@ func (r *run) hangUp() {
 }
 
 // prepare waits for a whole cluster, notes what is there, and makes the first keys while nothing is broken.
-func (r *run) prepare(ctx context.Context) (*Evidence, error) {
+func (r *run) prepare(ctx context.Context) (*history.Evidence, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Heal)
 	defer cancel()
 	if err := becomeWhole(ctx, r.cluster.View, 1); err != nil {
@@ -184,7 +185,7 @@ func (r *run) prepare(ctx context.Context) (*Evidence, error) {
 			return nil, fmt.Errorf("cannot start the drill: shared-memory workload: %w", err)
 		}
 	}
-	e := &Evidence{Shared: r.cluster.Command != nil}
+	e := &history.Evidence{Shared: r.cluster.Command != nil}
 	var err error
 	if e.Before, err = tableOf(ctx, r.workers[0].heap, r.cfg.Timeout); err != nil {
 		return nil, fmt.Errorf("cannot start the drill: read the allocation table: %w", err)
@@ -312,7 +313,7 @@ func (r *run) breakIt(ctx context.Context, steps []Step, say func(string)) {
 		say(fmt.Sprintf("reached the limit of %d recorded calls; ending the drill early", r.cfg.MaxCalls))
 	}
 	if ctx.Err() != nil {
-		r.found = append(r.found, Finding{Check: Idle, Text: "the drill was interrupted; only the calls up to that point were checked"})
+		r.found = append(r.found, history.Finding{Check: history.Idle, Text: "the drill was interrupted; only the calls up to that point were checked"})
 	}
 	heal, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Heal+doLimit)
 	defer cancel()
@@ -321,24 +322,24 @@ func (r *run) breakIt(ctx context.Context, steps []Step, say func(string)) {
 	}
 	say("healing")
 	r.player.close(heal)
-	r.rec.healed.Store(r.rec.stamp())
+	r.rec.Heal()
 	whole, cancelWhole := context.WithTimeout(heal, r.cfg.Heal)
 	defer cancelWhole()
 	if err := becomeWhole(whole, r.cluster.View, r.looks()); err != nil {
-		r.found = append(r.found, Finding{Check: Stuck, Text: fmt.Sprintf("the cluster was still unhealthy %v after healing: %v", r.cfg.Heal, err)})
+		r.found = append(r.found, history.Finding{Check: history.Stuck, Text: fmt.Sprintf("the cluster was still unhealthy %v after healing: %v", r.cfg.Heal, err)})
 	}
 	if r.http.active() {
 		r.http.workload.Healed()
 	}
 	if play.Err() == nil {
-		if missing := r.rec.used(ctx, r.cfg.Stuck); missing != "" {
-			r.found = append(r.found, Finding{Check: Stuck, Text: fmt.Sprintf("%s: no call succeeded within %v after healing", missing, r.cfg.Stuck)})
+		if missing := awaitRecovery(ctx, r.rec, r.cfg.Stuck); missing != "" {
+			r.found = append(r.found, history.Finding{Check: history.Stuck, Text: fmt.Sprintf("%s: no call succeeded within %v after healing", missing, r.cfg.Stuck)})
 		}
 	}
 	close(stop)
 	if r.command != nil {
 		say("waiting for the command")
-		var failed []Finding
+		var failed []history.Finding
 		r.commandResult, failed = r.command.finish(ctx, r.cfg.Stuck)
 		r.found = append(r.found, failed...)
 	}
@@ -346,7 +347,7 @@ func (r *run) breakIt(ctx context.Context, steps []Step, say func(string)) {
 }
 
 // end reads everything once more and frees it.
-func (r *run) end(ctx context.Context, evidence *Evidence, say func(string)) {
+func (r *run) end(ctx context.Context, evidence *history.Evidence, say func(string)) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Heal)
 	defer cancel()
 	say("reading all data through every node")

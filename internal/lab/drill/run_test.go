@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
@@ -62,19 +63,19 @@ func TestBrokenHeapsFail(t *testing.T) {
 		bug    bug
 		checks []string
 	}{
-		{losesWrite, []string{Lost, Stale, NotLinear}},
-		{staleRead, []string{Stale, Lost, NotLinear}},
-		{appliesTwice, []string{Twice, NotLinear}},
-		{noWriteBack, []string{Stale, NotLinear, Lost}},
-		{overlapping, []string{Overlap}},
-		{keepsBytes, []string{Invented}},
-		{freedIsRead, []string{Reused}},
-		{leaks, []string{Leak}},
-		{tears, []string{Invented}},
-		{losesBlock, []string{Lost}},
-		{mallocsTwice, []string{Twice, Leak}},
-		{oldTokens, []string{Leases}},
-		{neverHeals, []string{Stuck}},
+		{losesWrite, []string{history.Lost, history.Stale, history.NotLinear}},
+		{staleRead, []string{history.Stale, history.Lost, history.NotLinear}},
+		{appliesTwice, []string{history.Twice, history.NotLinear}},
+		{noWriteBack, []string{history.Stale, history.NotLinear, history.Lost}},
+		{overlapping, []string{history.Overlap}},
+		{keepsBytes, []string{history.Invented}},
+		{freedIsRead, []string{history.Reused}},
+		{leaks, []string{history.Leak}},
+		{tears, []string{history.Invented}},
+		{losesBlock, []string{history.Lost}},
+		{mallocsTwice, []string{history.Twice, history.Leak}},
+		{oldTokens, []string{history.Leases}},
+		{neverHeals, []string{history.Stuck}},
 	} {
 		t.Run(string(c.bug), func(t *testing.T) {
 			res := drillWorld(t, newWorld(5, c.bug), testConfig())
@@ -111,7 +112,7 @@ func TestRefusedFaultFails(t *testing.T) {
 	cfg.Script, _ = ParseScript(script)
 	cfg.Length = 0
 	res := drillWorld(t, w, cfg)
-	if res.OK() || len(res.Findings) != 1 || res.Findings[0].Check != NotInject {
+	if res.OK() || len(res.Findings) != 1 || res.Findings[0].Check != history.NotInject {
 		t.Fatal(res.Story())
 	}
 	if res.Steps[0].After != time.Second {
@@ -170,7 +171,7 @@ func TestCutShort(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
 		defer cancel()
 		res, err := Run(ctx, w.cluster(), testConfig(), nil)
-		if err != nil || res.OK() || res.Findings[0].Check != Idle || len(w.dead)+len(w.ice)+len(w.blocks) != 0 {
+		if err != nil || res.OK() || res.Findings[0].Check != history.Idle || len(w.dead)+len(w.ice)+len(w.blocks) != 0 {
 			t.Errorf("%v %v %v", res, err, w.dead)
 		}
 	})
@@ -254,7 +255,25 @@ func TestFullRecordFails(t *testing.T) {
 	cfg := testConfig()
 	cfg.Length, cfg.MaxCalls = time.Hour, 2000
 	res := drillWorld(t, w, cfg)
-	if res.OK() || len(res.Findings) != 1 || res.Findings[0].Check != Idle || len(w.dead)+len(w.ice)+len(w.blocks) != 0 || len(res.Done) > 100 {
+	if res.OK() || len(res.Findings) != 1 || res.Findings[0].Check != history.Idle || len(w.dead)+len(w.ice)+len(w.blocks) != 0 || len(res.Done) > 100 {
 		t.Errorf("%s%d faults, %d blocks", res.Story(), len(res.Done), len(w.blocks))
+	}
+}
+
+// The answers' tags are taken down.
+func TestTagsAreRecorded(t *testing.T) {
+	w := newWorld(3, correct)
+	w.tags = true
+	res := drillWorld(t, w, testConfig())
+	reads, writes := 0, 0
+	for _, o := range res.History.Ops {
+		if ok := o.Key.Space == history.Registers && !o.Unknown && o.Code == message.Done && o.Torn == "" && !o.Tag.IsZero(); ok && o.Do == history.Read {
+			reads++
+		} else if ok {
+			writes++
+		}
+	}
+	if !res.OK() || reads == 0 || writes == 0 {
+		t.Errorf("%d reads and %d writes with a tag\n%s", reads, writes, res.Story())
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
 
@@ -93,7 +94,7 @@ func TestRefusedFilesAfterAPowerFailureFailTheDrill(t *testing.T) {
 		disk := &damagedDisk{}
 		p := &player{cluster: Cluster{Faults: disk}, now: func() time.Duration { return 0 }, say: func(string) {}, state: wholeCluster(3), failed: map[message.NodeID]bool{}}
 		p.play(t.Context(), steps, 0)
-		found := slices.ContainsFunc(p.findings(), func(f Finding) bool { return f.Check == Unrecovered })
+		found := slices.ContainsFunc(p.findings(), func(f history.Finding) bool { return f.Check == Unrecovered })
 		if out := p.state.Out(0); found != want || !disk.wiped || len(out) > 0 {
 			t.Errorf("%q: findings %v, wiped %v, out %v", script, p.findings(), disk.wiped, out)
 		}

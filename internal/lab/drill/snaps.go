@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -108,8 +109,8 @@ type snapper struct {
 	taken       []taken
 	lost        []time.Time // when the files of a node went
 	result      Snapshots
-	counting    []Finding // of the goroutine that counts
-	found       []Finding // of all else
+	counting    []history.Finding // of the goroutine that counts
+	found       []history.Finding // of all else
 }
 
 // taken is a snapshot that was acknowledged, and what its first word can be.
@@ -209,10 +210,10 @@ func (s *snapper) raise(ctx context.Context, stop <-chan struct{}, a message.Add
 		case err == nil && (now == n || now == n+1):
 			return true
 		case err == nil:
-			s.counting = append(s.counting, Finding{Check: Lost, Text: fmt.Sprintf("the counter at %s is %d, but its only writer had reached %d", a, now, n)})
+			s.counting = append(s.counting, history.Finding{Check: history.Lost, Text: fmt.Sprintf("the counter at %s is %d, but its only writer had reached %d", a, now, n)})
 			return false
 		case message.CodeOf(err) == message.NotAllocated:
-			s.counting = append(s.counting, Finding{Check: Lost, Text: fmt.Sprintf("the counter at %s is missing, although no client freed it: %v", a, err)})
+			s.counting = append(s.counting, history.Finding{Check: history.Lost, Text: fmt.Sprintf("the counter at %s is missing, although no client freed it: %v", a, err)})
 			return false
 		}
 		if !rests(ctx, stop, lookAgain) {
@@ -241,7 +242,7 @@ func (s *snapper) take(ctx context.Context, stop <-chan struct{}) {
 			return
 		}
 		if !wait.Sleep(ctx, lookAgain) {
-			s.find(Stuck, "cannot take a snapshot after healing: %v", err)
+			s.find(history.Stuck, "cannot take a snapshot after healing: %v", err)
 			return
 		}
 	}
@@ -257,15 +258,15 @@ func (s *snapper) snap(ctx context.Context) error {
 		x.id, x.high = is.ID, s.asked.Load()
 		s.taken = append(s.taken, x)
 	case message.Broken:
-		s.find(Diverged, "%v", err)
+		s.find(history.Diverged, "%v", err)
 	case message.Internal:
-		s.find(Defect, "%v", err)
+		s.find(history.Defect, "%v", err)
 	}
 	return err
 }
 
 func (s *snapper) find(check, format string, args ...any) {
-	s.found = append(s.found, Finding{Check: check, Text: fmt.Sprintf(format, args...)})
+	s.found = append(s.found, history.Finding{Check: check, Text: fmt.Sprintf(format, args...)})
 }
 
 // wordsOf reads the words, somewhere.

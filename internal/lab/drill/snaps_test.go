@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
@@ -111,7 +112,7 @@ func (f *fakeAlbum) DropSnapshot(_ context.Context, id string) error {
 // A drill takes snapshots, restores one, and leaves neither a snapshot nor an allocation of its own. Those of others stay.
 func TestSnapshotsOfADrill(t *testing.T) {
 	slow.Skip(t)
-	for _, c := range []struct{ wrong, check string }{{"", ""}, {"too early", Torn}, {"forgotten", Lost}, {"gone", Lost}, {"half", Restoring}, {"undo is late", Restoring}} {
+	for _, c := range []struct{ wrong, check string }{{"", ""}, {"too early", history.Torn}, {"forgotten", history.Lost}, {"gone", history.Lost}, {"half", history.Restoring}, {"undo is late", history.Restoring}} {
 		w := newWorld(5, correct)
 		w.blocks[w.room(100)] = []byte(strings.Repeat("x", 100))
 		f := &fakeAlbum{w: w, wrong: c.wrong, kept: map[string]fakePast{}}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
 
@@ -33,7 +34,7 @@ const (
 // target is a key that clients work on for a while.
 type target struct {
 	shape  shape
-	key    Key
+	key    history.Key
 	block  message.Allocation // that the run allocated for it; none for a register
 	addr   message.Addr       // of the cell
 	mapped bool               // it lies in shared memory
@@ -55,7 +56,7 @@ func (t *target) width() int {
 
 // newCell places a cell in a new allocation: words where it begins, a span across the end of a page.
 func newCell(s shape, number uint64, a message.Allocation) *target {
-	t := &target{shape: s, key: Key{Cells, number}, block: a, addr: (a.Address + 7) &^ 7}
+	t := &target{shape: s, key: history.Key{Space: history.Cells, ID: number}, block: a, addr: (a.Address + 7) &^ 7}
 	if s == span {
 		edge := (a.Address + spanSize/2 + message.PageSize - 1) / message.PageSize * message.PageSize
 		t.addr = edge - spanSize/2
@@ -74,7 +75,7 @@ func fill(p []byte, v uint64) {
 }
 
 // decodeCell takes down what a cell's bytes hold.
-func (o *Op) decodeCell(p []byte) {
+func decodeCell(o *history.Op, p []byte) {
 	o.Got, o.Torn = decode(p)
 	if half := len(p) / 2; o.Torn != "" && len(p) == spanSize {
 		_, first := decode(p[:half])
@@ -88,7 +89,7 @@ func decode(p []byte) (v uint64, torn string) {
 	v = binary.LittleEndian.Uint64(p)
 	for i := 8; i+8 <= len(p); i += 8 {
 		if w := binary.LittleEndian.Uint64(p[i:]); w != v {
-			return v, fmt.Sprintf("%s in bytes 0 to 7 and %s in bytes %d to %d", value(v), value(w), i, i+7)
+			return v, fmt.Sprintf("%s in bytes 0 to 7 and %s in bytes %d to %d", history.FormatValue(v), history.FormatValue(w), i, i+7)
 		}
 	}
 	return v, ""

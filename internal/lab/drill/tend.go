@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"dmalloc/internal/lab/history"
 )
 
 // Of so many steps of a client, in a cluster whose holders absorb writes, one is about an allocation of its own, and one
@@ -45,7 +47,7 @@ func (w *worker) tend(ctx context.Context) error {
 		return full(err)
 	}
 	_, out, err := w.write(ctx, t, false)
-	if out == Unknown {
+	if out == history.Unknown {
 		t.unknown++ // only its client writes it
 	}
 	return full(err)

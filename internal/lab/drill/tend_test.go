@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/testing/slow"
 )
 
@@ -24,7 +25,7 @@ func TestDrillOfAbsorbingWorld(t *testing.T) {
 		if b == correct && len(res.Absorbed.Lost) == 0 {
 			t.Error("nothing was lost: the drill shows nothing")
 		}
-		if b != correct && slices.ContainsFunc(res.Findings, func(f Finding) bool { return f.Check == Undecided }) {
+		if b != correct && slices.ContainsFunc(res.Findings, func(f history.Finding) bool { return f.Check == history.Undecided }) {
 			t.Error("not everything was judged")
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/lab/history"
 )
 
 // UserProcess is the user's program while it runs. supervisor.Process implements it.
@@ -65,7 +67,7 @@ func watchCommand(p UserProcess) *userCommand {
 func (c *userCommand) faultsOver() { c.early = len(c.ended) > 0 }
 
 // finish gives the program some time to end by itself, then asks it to, then kills it.
-func (c *userCommand) finish(ctx context.Context, patience time.Duration) (*CommandResult, []Finding) {
+func (c *userCommand) finish(ctx context.Context, patience time.Duration) (*CommandResult, []history.Finding) {
 	out := &CommandResult{Early: c.early}
 	if !c.endsWithin(ctx, patience) {
 		out.Terminated = true
@@ -79,13 +81,13 @@ func (c *userCommand) finish(ctx context.Context, patience time.Duration) (*Comm
 	}
 	switch {
 	case err != nil:
-		return nil, []Finding{{Check: CommandFailed, Text: fmt.Sprintf("the command's exit status is unknown: %v", err)}}
+		return nil, []history.Finding{{Check: history.CommandFailed, Text: fmt.Sprintf("the command's exit status is unknown: %v", err)}}
 	case out.Status == 0:
 		return out, nil
 	case out.Terminated:
-		return out, []Finding{{Check: CommandFailed, Text: out.String() + "; only exit status 0 passes, so make it exit with 0 on SIGTERM, or give it more time with --for"}}
+		return out, []history.Finding{{Check: history.CommandFailed, Text: out.String() + "; only exit status 0 passes, so make it exit with 0 on SIGTERM, or give it more time with --for"}}
 	}
-	return out, []Finding{{Check: CommandFailed, Text: out.String()}}
+	return out, []history.Finding{{Check: history.CommandFailed, Text: out.String()}}
 }
 
 func (c *userCommand) endsWithin(ctx context.Context, d time.Duration) bool {

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
@@ -90,7 +91,7 @@ func TestCommandIsPartOfTheVerdict(t *testing.T) {
 			if c.want.RanMS = res.Command.RanMS; *res.Command != c.want {
 				t.Errorf("got %+v, want %+v", *res.Command, c.want)
 			}
-			if res.OK() != (c.want.Status == 0) || slices.ContainsFunc(res.Findings, func(f Finding) bool { return f.Check != CommandFailed }) {
+			if res.OK() != (c.want.Status == 0) || slices.ContainsFunc(res.Findings, func(f history.Finding) bool { return f.Check != history.CommandFailed }) {
 				t.Error(res.Story())
 			}
 			if w.blocks[left] == nil {

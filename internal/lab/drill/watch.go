@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -26,7 +27,7 @@ type sight struct {
 // node does not say is no loss: then the clients' calls tell of it, and the drill fails.
 type watcher struct {
 	ask   func(ctx context.Context, n message.NodeID) (Holding, error)
-	rec   *Recorder
+	rec   *history.Recorder
 	nodes func() []message.NodeID // that there are
 
 	cancel context.CancelFunc
@@ -75,12 +76,12 @@ func (w *watcher) follow(ctx context.Context, n message.NodeID) {
 func (w *watcher) look(ctx context.Context, n message.NodeID) (heard bool) {
 	ctx, cancel := context.WithTimeout(ctx, watchLimit)
 	defer cancel()
-	s := sight{asked: w.rec.stamp()}
+	s := sight{asked: w.rec.Stamp()}
 	h, err := w.ask(ctx, n)
 	if err != nil {
 		return false // dead, frozen or cut off: what it has lost meanwhile it says later, if ever
 	}
-	s.said, s.Holding = w.rec.stamp(), h
+	s.said, s.Holding = w.rec.Stamp(), h
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	all := w.seen[n]
@@ -94,7 +95,7 @@ func (w *watcher) look(ctx context.Context, n message.NodeID) (heard bool) {
 
 // stop ends the asking and asks once more: now all is healed, but may be slow. It returns the windows in which something
 // was lost.
-func (w *watcher) stop(ctx context.Context) []window {
+func (w *watcher) stop(ctx context.Context) []history.Window {
 	w.cancel()
 	w.wg.Wait()
 	var wg sync.WaitGroup
@@ -105,26 +106,18 @@ func (w *watcher) stop(ctx context.Context) []window {
 		})
 	}
 	wg.Wait()
-	var out []window
+	var out []history.Window
 	for n, all := range w.seen {
-		out = append(out, windows(n, all, w.rec.stamp())...)
+		out = append(out, windows(n, all, w.rec.Stamp())...)
 	}
 	return out
 }
 
-// window is a time in which a node lost something that it had absorbed.
-type window struct {
-	node     message.NodeID
-	from, to int64
-	died     bool // its process ended
-	sure     bool // for it was another afterwards
-}
-
 // windows are those that a node's answers show: between two of them its process was another, or it had lost more. What
 // was before the first and after the last nobody heard.
-func windows(n message.NodeID, all []sight, end int64) (out []window) {
+func windows(n message.NodeID, all []sight, end int64) (out []history.Window) {
 	if len(all) == 0 {
-		return []window{{node: n, to: end, died: true}}
+		return []history.Window{{Node: n, To: end, Died: true}}
 	}
 	for i, s := range all {
 		before := sight{Holding: Holding{Session: s.Session - 1}} // there may have been another process
@@ -133,12 +126,26 @@ func windows(n message.NodeID, all []sight, end int64) (out []window) {
 		}
 		died := s.Session != before.Session
 		if died {
-			out = append(out, window{n, before.asked, s.said, true, i > 0}) // of use only if a command stopped it
+			out = append(out, history.Window{Node: n, From: before.asked, To: s.said, Died: true, Sure: i > 0}) // of use only if a command stopped it
 			before.Lost = 0
 		}
 		if s.Lost > before.Lost {
-			out = append(out, window{node: n, from: before.asked, to: s.said})
+			out = append(out, history.Window{Node: n, From: before.asked, To: s.said})
 		}
 	}
-	return append(out, window{node: n, from: all[len(all)-1].asked, to: end, died: true})
+	return append(out, history.Window{Node: n, From: all[len(all)-1].asked, To: end, Died: true})
+}
+
+// stops says whether the command ends a node's process, or may.
+func (c Command) stops(n message.NodeID) bool {
+	return c.Verb == "kill all" || (c.Verb == "kill" || c.Verb == "disk full" || c.Verb == "corrupt" || c.Verb == "node remove") && c.Who[0].Node == n
+}
+
+// faultsOf describes the commands of a run for the checker.
+func faultsOf(done []Done) []history.Fault {
+	out := make([]history.Fault, len(done))
+	for i, d := range done {
+		out[i] = history.Fault{At: d.At, Until: d.Until, Text: d.Command.String(), Details: d.note(), Stops: d.Command.stops}
+	}
+	return out
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
 
@@ -124,12 +125,12 @@ func (w *worker) step(ctx context.Context) error {
 		return w.churn(ctx)
 	}
 	o, out, err := w.hot(ctx, t, calm)
-	w.work.keys.done(i, t, calm, out == Unknown && o.changes())
+	w.work.keys.done(i, t, calm, out == history.Unknown && o.Changes())
 	return err
 }
 
 // hot makes one call to a hot key.
-func (w *worker) hot(ctx context.Context, t *target, calm bool) (Op, Outcome, error) {
+func (w *worker) hot(ctx context.Context, t *target, calm bool) (history.Op, history.Outcome, error) {
 	d := w.dice.IntN(100)
 	if calm || d < 50 {
 		return w.read(ctx, t)
@@ -151,7 +152,7 @@ func (w *worker) hot(ctx context.Context, t *target, calm bool) (Op, Outcome, er
 // fresh makes a target of which nothing is known yet but that it is new.
 func (w *worker) fresh(ctx context.Context, s shape) (*target, error) {
 	if s == register {
-		k := Key{Registers, w.work.next.Add(1) - 1}
+		k := history.Key{Space: history.Registers, ID: w.work.next.Add(1) - 1}
 		r, err := w.heapRegister(ctx, k.ID)
 		if r || err != nil {
 			return nil, nil // written by others before, or no answer: try the next one
@@ -160,7 +161,7 @@ func (w *worker) fresh(ctx context.Context, s shape) (*target, error) {
 	}
 	number, size := w.work.size(cellBytes)
 	a, out, err := w.malloc(ctx, size)
-	if out != Answered {
+	if out != history.Answered {
 		return nil, full(err)
 	}
 	return newCell(s, number, a), nil
@@ -197,7 +198,7 @@ func (w *worker) churn(ctx context.Context) error {
 	}
 	number, size := w.work.size(cellBytes)
 	a, out, err := w.malloc(ctx, size)
-	if out != Answered {
+	if out != history.Answered {
 		return full(err)
 	}
 	t := newCell(span, number, a)
@@ -228,7 +229,7 @@ func (w *worker) endOwn(ctx context.Context, t *target) error {
 	case full(err) != nil:
 		w.own = append(w.own, t)
 		return err
-	case out != Answered:
+	case out != history.Answered:
 		w.limbo = append(w.limbo, t.block)
 	case o.Code == message.Done:
 		_, _, err = w.peek(ctx, t)

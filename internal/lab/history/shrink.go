@@ -1,4 +1,4 @@
-package drill
+package history
 
 import (
 	"cmp"
@@ -12,7 +12,7 @@ import (
 )
 
 // Shrink makes an illegal history of one key shorter, as far as it gets until the deadline: first the
-// shortest beginning that is illegal, then without what does not matter (DRILL22).
+// shortest beginning that is illegal, then without what does not matter (HISTORY5).
 func Shrink(s Space, ops []Op, deadline time.Time) []Op {
 	illegal := func(ops []Op) bool {
 		if !time.Now().Before(deadline) {
@@ -45,7 +45,7 @@ func beginning(ops []Op, illegal func([]Op) bool) []Op {
 	low, high := 0, len(ends)-1 // the answer is at most ends[high]
 	for low < high {
 		mid := (low + high) / 2
-		if illegal(until(ops, ends[mid])) {
+		if illegal(knownAt(ops, ends[mid])) {
 			high = mid
 		} else {
 			low = mid + 1
@@ -54,14 +54,14 @@ func beginning(ops []Op, illegal func([]Op) bool) []Op {
 	if high < 0 {
 		return ops
 	}
-	if cut := until(ops, ends[high]); illegal(cut) {
+	if cut := knownAt(ops, ends[high]); illegal(cut) {
 		return cut
 	}
 	return ops
 }
 
-// until is what was known at a moment: a write under way then may or may not have happened.
-func until(ops []Op, t int64) []Op {
+// knownAt is what was known at a moment: a write under way then may or may not have happened.
+func knownAt(ops []Op, t int64) []Op {
 	var out []Op
 	for _, o := range ops {
 		switch {
@@ -70,7 +70,7 @@ func until(ops []Op, t int64) []Op {
 			out = append(out, o)
 		case o.Unknown, o.Do == Loss: // which may still come
 			out = append(out, o)
-		case o.changes() && o.Do != Malloc && o.Code == message.Done && (o.Do != Swap || o.Swapped):
+		case o.Changes() && o.Do != Malloc && o.Code == message.Done && (o.Do != Swap || o.Swapped):
 			o.Unknown, o.Return, o.Got, o.Swapped, o.Torn, o.Absorbed = true, Forever, 0, false, "", false
 			out = append(out, o)
 		}
@@ -104,7 +104,7 @@ func without(s Space, ops []Op, size int, illegal func([]Op) bool) []Op {
 	return ops
 }
 
-// units are the sets of calls that can be left out of any legal history of a key and leave it legal (DRILL22):
+// units are the sets of calls that can be left out of any legal history of a key and leave it legal (HISTORY5):
 //
 //   - a read, and a swap that did not happen, since they change nothing;
 //   - what only shows that a holder has written back. A loss stays: others need it;
@@ -190,11 +190,11 @@ func allocationUnits(ops []Op) [][]int {
 	for _, o := range ops {
 		joined[o.Addr] = joined[o.Addr] || o.Unknown
 	}
-	lives := map[extent][]int{}
+	lives := map[Extent][]int{}
 	for i, o := range ops {
-		e := extent{o.Addr, o.Size}
+		e := Extent{o.Addr, o.Size}
 		if joined[o.Addr] {
-			e.size = 0
+			e.Size = 0
 		}
 		lives[e] = append(lives[e], i)
 	}

@@ -1,4 +1,4 @@
-package drill
+package history
 
 import (
 	"cmp"
@@ -22,7 +22,7 @@ func cellModel() porcupine.Model {
 			return ok, next
 		},
 		DescribeOperation: describe,
-		DescribeState:     func(state any) string { return value(state.(uint64)) },
+		DescribeState:     func(state any) string { return FormatValue(state.(uint64)) },
 	}
 }
 
@@ -53,35 +53,35 @@ func cellStep(s uint64, o Op) (next uint64, ok bool) {
 	return s, false
 }
 
-// extent is a live allocation of the table's model.
-type extent struct {
-	addr message.Addr
-	size uint64
+// Extent is the address range of an allocation.
+type Extent struct {
+	Addr message.Addr
+	Size uint64
 }
 
-func (e extent) end() message.Addr { return e.addr + message.Addr(e.size) }
+func (e Extent) end() message.Addr { return e.Addr + message.Addr(e.Size) }
 
 // tableModel is a set of allocations that never overlap. States are never altered in place.
 func tableModel() porcupine.Model {
 	return porcupine.Model{
-		Init: func() any { return []extent(nil) },
+		Init: func() any { return []Extent(nil) },
 		Step: func(state, input, _ any) (bool, any) {
-			next, ok := tableStep(state.([]extent), input.(Op))
+			next, ok := tableStep(state.([]Extent), input.(Op))
 			return ok, next
 		},
-		Equal: func(a, b any) bool { return slices.Equal(a.([]extent), b.([]extent)) },
+		Equal: func(a, b any) bool { return slices.Equal(a.([]Extent), b.([]Extent)) },
 		Hash: func(state any) uint64 {
 			h := fnv.New64a()
-			for _, e := range state.([]extent) {
-				fmt.Fprintf(h, "%x+%x ", uint64(e.addr), e.size)
+			for _, e := range state.([]Extent) {
+				fmt.Fprintf(h, "%x+%x ", uint64(e.Addr), e.Size)
 			}
 			return h.Sum64()
 		},
 		DescribeOperation: describe,
 		DescribeState: func(state any) string {
 			var words []string
-			for _, e := range state.([]extent) {
-				words = append(words, fmt.Sprintf("%s+%d", e.addr, e.size))
+			for _, e := range state.([]Extent) {
+				words = append(words, fmt.Sprintf("%s+%d", e.Addr, e.Size))
 			}
 			return "{" + strings.Join(words, " ") + "}"
 		},
@@ -90,12 +90,12 @@ func tableModel() porcupine.Model {
 
 func describe(input, _ any) string { return input.(Op).String() }
 
-func tableStep(live []extent, o Op) (next []extent, ok bool) {
-	i, found := slices.BinarySearchFunc(live, o.Addr, func(e extent, a message.Addr) int { return cmp.Compare(e.addr, a) })
+func tableStep(live []Extent, o Op) (next []Extent, ok bool) {
+	i, found := slices.BinarySearchFunc(live, o.Addr, func(e Extent, a message.Addr) int { return cmp.Compare(e.Addr, a) })
 	switch o.Do {
 	case Malloc:
-		e := extent{o.Addr, o.Size}
-		if o.Code != message.Done || o.Torn != "" || found || i > 0 && live[i-1].end() > e.addr || i < len(live) && live[i].addr < e.end() {
+		e := Extent{o.Addr, o.Size}
+		if o.Code != message.Done || o.Torn != "" || found || i > 0 && live[i-1].end() > e.Addr || i < len(live) && live[i].Addr < e.end() {
 			return live, false
 		}
 		return slices.Insert(slices.Clone(live), i, e), true
@@ -157,18 +157,18 @@ func split(ops []Op) (keys []Key, parts map[Key][]Op) {
 
 // tableGroups numbers the ranges of addresses that no allocation of the run reaches across.
 func tableGroups(ops []Op) func(message.Addr) uint64 {
-	var all []extent
+	var all []Extent
 	for _, o := range ops {
 		if o.Key.Space == Table && (o.Do == Malloc || o.Do == Free) {
-			all = append(all, extent{o.Addr, max(o.Size, 1)})
+			all = append(all, Extent{o.Addr, max(o.Size, 1)})
 		}
 	}
-	slices.SortFunc(all, func(a, b extent) int { return cmp.Compare(a.addr, b.addr) })
+	slices.SortFunc(all, func(a, b Extent) int { return cmp.Compare(a.Addr, b.Addr) })
 	var begins []message.Addr
 	end := message.Addr(0)
 	for _, e := range all {
-		if len(begins) == 0 || e.addr >= end {
-			begins = append(begins, e.addr)
+		if len(begins) == 0 || e.Addr >= end {
+			begins = append(begins, e.Addr)
 		}
 		end = max(end, e.end())
 	}

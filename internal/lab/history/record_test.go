@@ -1,4 +1,4 @@
-package drill
+package history
 
 import (
 	"sync"
@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// DRILL11: even where the clock stands still, no two stamps are equal.
+// HISTORY1: even where the clock stands still, no two stamps are equal.
 func TestStampsAreStrict(t *testing.T) {
 	rec := NewRecorder(func() time.Duration { return 5 }, 10_000)
 	var wg sync.WaitGroup
@@ -31,7 +31,7 @@ func TestStampsAreStrict(t *testing.T) {
 	}
 }
 
-// DRILL12 and DRILL13: what is kept of each outcome.
+// HISTORY2 and HISTORY3: what is kept of each outcome.
 func TestOutcomes(t *testing.T) {
 	rec := NewRecorder(func() time.Duration { return 0 }, 100)
 	l := rec.Log()
@@ -51,13 +51,13 @@ func TestOutcomes(t *testing.T) {
 		l.End(o, c.err)
 	}
 	h := rec.History()
-	if len(h.Ops) != 7 || h.Tries != 11 || h.Refused != 1 || h.Unread != 2 || len(h.Lost) != 1 || len(h.Defects) != 1 || h.unknown() != 5 {
+	if len(h.Ops) != 7 || h.Tries != 11 || h.Refused != 1 || h.Unread != 2 || len(h.Lost) != 1 || len(h.Defects) != 1 || h.Unknown() != 5 {
 		t.Errorf("%+v", h)
 	}
 	clients := map[int]bool{}
 	for _, o := range h.Ops {
 		if o.Unknown && (clients[o.Client] || o.Client == l.client || o.Return != Forever) {
-			t.Errorf("an unknown call shares its client: %s", o.line())
+			t.Errorf("an unknown call shares its client: %s", o.Line())
 		}
 		clients[o.Client] = true
 	}
@@ -87,7 +87,7 @@ func TestValuesAreUnique(t *testing.T) {
 	for range 3 {
 		for l, i := rec.Log(), 0; i < 100; i++ {
 			if v := l.Value(); seen[v] || v&(1<<valueSpare-1) != 0 {
-				t.Fatalf("%s twice, or without room for sums", value(v))
+				t.Fatalf("%s twice, or without room for sums", FormatValue(v))
 			} else {
 				seen[v] = true
 			}

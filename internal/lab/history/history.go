@@ -1,4 +1,4 @@
-package drill
+package history
 
 import (
 	"fmt"
@@ -48,6 +48,10 @@ const (
 	Sync // its node wrote back what it had absorbed, or gave the lease back
 	Hold // its node was given a lease
 	Loss // a node may have lost what it had absorbed; no client's call, but put in by losses
+
+	Save    // a snapshot was taken
+	Restore // a snapshot was restored
+	Discard // an operation, such as recover, that may lose acknowledged changes
 )
 
 // Forever is when a call returns of which nobody heard again.
@@ -56,7 +60,7 @@ const Forever = math.MaxInt64
 // Op is a call and how it ended. The outcome is nothing but what the heap said.
 type Op struct {
 	Key    Key
-	Client int // an unknown write has one of its own (DRILL12)
+	Client int // an unknown write has one of its own (HISTORY2)
 	Do     Action
 	Addr   message.Addr // of a cell, of what is freed, and the answer of a malloc
 	Size   uint64       // bytes: of a cell, of an allocation
@@ -65,6 +69,11 @@ type Op struct {
 	Call   int64        // stamps of the recorder, in nanoseconds
 	Return int64        // Forever if it is unknown
 	Mapped bool         // the cell lies in shared memory
+
+	Via      string   // how the call was made; shown in its line if not empty
+	Expires  [2]int64 // the earliest and latest stamp at which the written value expires; zero for never
+	Blind    bool     // the reply does not say what the cell held
+	Optional bool     // it took effect before Return, or never
 
 	Unknown bool         // it may have happened, now or later
 	Code    message.Code // Done, or a refusal that is itself an answer, such as already_free
@@ -81,8 +90,8 @@ type Op struct {
 	Sure     bool           // a loss that came: what was not written back by then never will be
 }
 
-// changes says whether the call could leave a trace.
-func (o Op) changes() bool {
+// Changes says whether the call could leave a trace.
+func (o Op) Changes() bool {
 	return o.Do == Write || o.Do == Swap || o.Do == Add || o.Do == Malloc || o.Do == Free
 }
 
@@ -115,12 +124,12 @@ func (o Op) String() string {
 	case Peek:
 		fmt.Fprintf(&b, "read %s after free", o.Addr)
 	case Write:
-		fmt.Fprintf(&b, "write %s %s", o.Key, value(o.Arg))
+		fmt.Fprintf(&b, "write %s %s", o.Key, FormatValue(o.Arg))
 		if o.Absorbed {
 			fmt.Fprintf(&b, " (cached by node %s)", o.Holder)
 		}
 	case Swap:
-		fmt.Fprintf(&b, "swap %s %s for %s", o.Key, value(o.Old), value(o.Arg))
+		fmt.Fprintf(&b, "swap %s %s for %s", o.Key, FormatValue(o.Old), FormatValue(o.Arg))
 	case Add:
 		fmt.Fprintf(&b, "add %s %d", o.Key, o.Arg)
 	case Malloc:
@@ -131,6 +140,12 @@ func (o Op) String() string {
 		fmt.Fprintf(&b, "node %s writes back %s", o.Holder, o.Key)
 	case Hold:
 		fmt.Fprintf(&b, "node %s acquires a lease on %s", o.Holder, o.Key)
+	case Save:
+		b.WriteString("snapshot")
+	case Restore:
+		b.WriteString("restore")
+	case Discard:
+		return "may lose earlier changes"
 	case Loss:
 		return fmt.Sprintf("node %s may lose its cached writes to %s", o.Holder, o.Key)
 	}
@@ -148,12 +163,12 @@ func (o Op) outcome() string {
 	}
 	switch o.Do {
 	case Read, Peek:
-		return value(o.Got)
+		return FormatValue(o.Got)
 	case Add:
-		return "previous value " + value(o.Got)
+		return "previous value " + FormatValue(o.Got)
 	case Swap:
 		if !o.Swapped {
-			return "not swapped, found " + value(o.Got)
+			return "not swapped, found " + FormatValue(o.Got)
 		}
 		return "swapped"
 	case Malloc:
@@ -162,13 +177,17 @@ func (o Op) outcome() string {
 	return "ok"
 }
 
-// line is String with who and when.
-func (o Op) line() string {
+// Line is String with who and when.
+func (o Op) Line() string {
 	end := "never"
 	if o.Return != Forever {
 		end = seconds(o.Return)
 	}
-	return fmt.Sprintf("client %-3d %s to %s  %s", o.Client, seconds(o.Call), end, o)
+	line := fmt.Sprintf("client %-3d %s to %s  %s", o.Client, seconds(o.Call), end, o)
+	if o.Via != "" {
+		line += " (via " + o.Via + ")"
+	}
+	return line
 }
 
 func seconds(ns int64) string { return fmt.Sprintf("%.6f", time.Duration(ns).Seconds()) }
@@ -176,13 +195,13 @@ func seconds(ns int64) string { return fmt.Sprintf("%.6f", time.Duration(ns).Sec
 // valueSpare bits of a value are left for what is added to it.
 const valueSpare = 8
 
-// A value names its write (DRILL14): the client and its number.
-func makeValue(client int, number uint32) uint64 {
+// A value names its write (HISTORY4): the client and its number.
+func MakeValue(client int, number uint32) uint64 {
 	return uint64(client+1)<<40 | uint64(number)<<valueSpare
 }
 
-// value is a value for people: c3.17 is the seventeenth of client 3; a small number is a sum.
-func value(v uint64) string {
+// FormatValue is a value for people: c3.17 is the seventeenth of client 3; a small number is a sum.
+func FormatValue(v uint64) string {
 	if v>>40 == 0 {
 		return fmt.Sprint(v)
 	}

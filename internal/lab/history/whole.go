@@ -1,4 +1,4 @@
-package drill
+package history
 
 import (
 	"cmp"
@@ -37,7 +37,7 @@ func plainly(k Key, ops []Op) *Finding {
 
 type namer func(check, format string, args ...any) *Finding
 
-// plainValues judges a key whose values come from writes and swaps only, each of its own (DRILL14).
+// plainValues judges a key whose values come from writes and swaps only, each of its own (HISTORY4).
 func plainValues(ops []Op, finding namer) *Finding {
 	writes := map[uint64]Op{}
 	var acked []Op
@@ -129,36 +129,36 @@ func plainSum(ops []Op, finding namer) *Finding {
 // malloc until the call of free.
 func plainTable(ops []Op, finding namer) *Finding {
 	type life struct {
-		extent
+		Extent
 		from, to int64
 		malloc   Op
 	}
 	var lives []life
-	last := map[extent]int{} // by address and size: calls overlap, so their order tells nothing
+	last := map[Extent]int{} // by address and size: calls overlap, so their order tells nothing
 	for _, o := range ops {  // by call
 		switch o.Do {
 		case Malloc:
 			if o.Torn != "" || o.Code != message.Done {
 				return finding(Invented, "%s: %s", o, o.Torn)
 			}
-			last[extent{o.Addr, o.Size}] = len(lives)
-			lives = append(lives, life{extent{o.Addr, o.Size}, o.Return, Forever, o})
+			last[Extent{o.Addr, o.Size}] = len(lives)
+			lives = append(lives, life{Extent{o.Addr, o.Size}, o.Return, Forever, o})
 		case Free:
-			if i, ok := last[extent{o.Addr, o.Size}]; ok {
+			if i, ok := last[Extent{o.Addr, o.Size}]; ok {
 				lives[i].to = min(lives[i].to, o.Call)
 			}
 		}
 	}
-	slices.SortFunc(lives, func(a, b life) int { return cmp.Compare(a.addr, b.addr) })
+	slices.SortFunc(lives, func(a, b life) int { return cmp.Compare(a.Addr, b.Addr) })
 	var longest uint64
 	for i, b := range lives {
-		for j := i - 1; j >= 0 && lives[j].addr+message.Addr(longest) > b.addr; j-- {
+		for j := i - 1; j >= 0 && lives[j].Addr+message.Addr(longest) > b.Addr; j-- {
 			a := lives[j]
-			if a.end() > b.addr && a.from < b.to && b.from < a.to {
+			if a.end() > b.Addr && a.from < b.to && b.from < a.to {
 				return finding(Overlap, "%s and %s overlap, and both are live at %s", a.malloc, b.malloc, seconds(max(a.from, b.from)))
 			}
 		}
-		longest = max(longest, b.size)
+		longest = max(longest, b.Size)
 	}
 	return nil
 }
@@ -194,7 +194,7 @@ func idle(ops []Op) *Finding {
 			mallocs++
 		case o.Do == Free:
 			frees++
-		case o.changes():
+		case o.Changes():
 			writes++
 		}
 	}

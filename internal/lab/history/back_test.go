@@ -1,7 +1,6 @@
-package drill
+package history
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -97,13 +96,15 @@ func searched(t interface{ Fatal(...any) }, ops []Op) bool {
 	return said == porcupine.Ok
 }
 
+func stopsNode1(n message.NodeID) bool { return n == 1 }
+
 // What a process had not written back when it ended is gone then, and not later.
 func TestSureLoss(t *testing.T) {
 	const a = 1 << 40
-	kill := func(at int64) Done {
-		return Done{At: time.Duration(at) * time.Microsecond, Until: time.Duration(at+1) * time.Microsecond, Command: Command{Verb: "kill", Who: []Who{nodeWho(1)}}}
+	kill := func(at int64) Fault {
+		return Fault{At: time.Duration(at) * time.Microsecond, Until: time.Duration(at+1) * time.Microsecond, Stops: stopsNode1}
 	}
-	l := losses{done: []Done{kill(12), kill(32)}, windows: []window{{1, 10_000, 14_000, true, true}, {1, 30_000, 34_000, true, true}}}
+	l := Losses{Faults: []Fault{kill(12), kill(32)}, Windows: []Window{{1, 10_000, 14_000, true, true}, {1, 30_000, 34_000, true, true}}}
 	for _, legal := range []bool{true, false} {
 		ops := []Op{absorbed(1, a, 1, 2), absorbed(1, 2*a, 25, 26), by(2, r(aCell, 0, 40, 41))}
 		if !legal {
@@ -125,33 +126,33 @@ func TestWhatIsALoss(t *testing.T) {
 	lease := Grant{Key: aCell, Call: us(1), Return: us(2), Lease: message.Lease{Holder: 1, Mode: "w", LengthMS: 100}}
 	other := lease
 	other.Key = Key{Cells, 2}
-	kill := Done{At: 50 * time.Millisecond, Until: 60 * time.Millisecond, Command: Command{Verb: "kill", Who: []Who{nodeWho(1)}}}
+	kill := Fault{At: 50 * time.Millisecond, Until: 60 * time.Millisecond, Stops: stopsNode1}
 	pause := kill
-	pause.Command.Verb = "pause"
-	died := window{1, 40 * ms, 70 * ms, true, false}
-	told := window{1, 110 * ms, 120 * ms, false, false}
-	early := window{1, 40 * ms, 70 * ms, false, false}
+	pause.Stops = func(message.NodeID) bool { return false }
+	died := Window{1, 40 * ms, 70 * ms, true, false}
+	told := Window{1, 110 * ms, 120 * ms, false, false}
+	early := Window{1, 40 * ms, 70 * ms, false, false}
 	write := absorbed(1, 1<<40, 3, 4)
 	late := absorbed(1, 1<<40, 130_000, 131_000)
 	for _, x := range []struct {
 		name string
-		l    losses
+		l    Losses
 		ops  []Op
 		from int64 // 0: no loss
 	}{
-		{"killed", losses{[]window{died}, nil, []Done{kill}}, []Op{write}, 40 * ms},
-		{"killed, and written after", losses{[]window{died}, nil, []Done{kill}}, []Op{late}, 0},
-		{"nobody killed it", losses{[]window{died}, nil, []Done{pause}}, []Op{write}, 0},
-		{"another node's write", losses{[]window{died}, nil, []Done{kill}}, []Op{absorbed(2, 1<<40, 3, 4)}, 0},
-		{"synced before", losses{[]window{died}, nil, []Done{kill}}, []Op{write, note(1, Sync, 5, 6)}, 0},
-		{"seen elsewhere before", losses{[]window{died}, nil, []Done{kill}}, []Op{write, by(2, r(aCell, 1<<40, 5, 6))}, 0},
-		{"seen elsewhere afterwards", losses{[]window{died}, nil, []Done{kill}}, []Op{write, by(2, r(aCell, 0, 55_000, 56_000))}, 40 * ms},
-		{"seen at the holder", losses{[]window{died}, nil, []Done{kill}}, []Op{write, by(1, r(aCell, 1<<40, 5, 6))}, 40 * ms},
-		{"its lease was over", losses{[]window{told}, []Grant{lease}, nil}, []Op{write}, 100*ms + us(1)},
-		{"others saw that before it did", losses{[]window{told}, []Grant{lease}, nil}, []Op{write, by(2, r(aCell, 0, 105_000, 106_000))}, 100*ms + us(1)},
-		{"its lease was not over", losses{[]window{early}, []Grant{lease}, nil}, []Op{write}, 0},
-		{"another cell's lease", losses{[]window{told}, []Grant{other}, nil}, []Op{write}, 0},
-		{"frozen past its lease, then killed", losses{[]window{{1, 99 * ms, 140 * ms, true, false}}, []Grant{lease}, []Done{{At: 120 * time.Millisecond, Until: 130 * time.Millisecond, Command: kill.Command}}}, []Op{write}, 99 * ms},
+		{"killed", Losses{[]Window{died}, nil, []Fault{kill}}, []Op{write}, 40 * ms},
+		{"killed, and written after", Losses{[]Window{died}, nil, []Fault{kill}}, []Op{late}, 0},
+		{"nobody killed it", Losses{[]Window{died}, nil, []Fault{pause}}, []Op{write}, 0},
+		{"another node's write", Losses{[]Window{died}, nil, []Fault{kill}}, []Op{absorbed(2, 1<<40, 3, 4)}, 0},
+		{"synced before", Losses{[]Window{died}, nil, []Fault{kill}}, []Op{write, note(1, Sync, 5, 6)}, 0},
+		{"seen elsewhere before", Losses{[]Window{died}, nil, []Fault{kill}}, []Op{write, by(2, r(aCell, 1<<40, 5, 6))}, 0},
+		{"seen elsewhere afterwards", Losses{[]Window{died}, nil, []Fault{kill}}, []Op{write, by(2, r(aCell, 0, 55_000, 56_000))}, 40 * ms},
+		{"seen at the holder", Losses{[]Window{died}, nil, []Fault{kill}}, []Op{write, by(1, r(aCell, 1<<40, 5, 6))}, 40 * ms},
+		{"its lease was over", Losses{[]Window{told}, []Grant{lease}, nil}, []Op{write}, 100*ms + us(1)},
+		{"others saw that before it did", Losses{[]Window{told}, []Grant{lease}, nil}, []Op{write, by(2, r(aCell, 0, 105_000, 106_000))}, 100*ms + us(1)},
+		{"its lease was not over", Losses{[]Window{early}, []Grant{lease}, nil}, []Op{write}, 0},
+		{"another cell's lease", Losses{[]Window{told}, []Grant{other}, nil}, []Op{write}, 0},
+		{"frozen past its lease, then killed", Losses{[]Window{{1, 99 * ms, 140 * ms, true, false}}, []Grant{lease}, []Fault{{At: 120 * time.Millisecond, Until: 130 * time.Millisecond, Stops: stopsNode1}}}, []Op{write}, 99 * ms},
 	} {
 		got := x.l.of(aCell, x.ops)
 		if x.name == "frozen past its lease, then killed" && len(got) == 2 { // for either reason
@@ -160,17 +161,6 @@ func TestWhatIsALoss(t *testing.T) {
 		if len(got) > 1 || (len(got) == 1) != (x.from != 0) || len(got) == 1 && (got[0].Call != x.from || got[0].Holder != 1 || got[0].Do != Loss) {
 			t.Errorf("%s: %v", x.name, got)
 		}
-	}
-}
-
-func TestWindows(t *testing.T) {
-	seen := []sight{{1, 2, Holding{7, 0}}, {3, 4, Holding{7, 0}}, {5, 6, Holding{7, 8}}, {7, 8, Holding{9, 0}}, {9, 10, Holding{9, 0}}}
-	want := []window{{1, 0, 2, true, false}, {1, 3, 6, false, false}, {1, 5, 8, true, true}, {1, 9, 20, true, false}}
-	if got := windows(1, seen, 20); !slices.Equal(got, want) {
-		t.Errorf("%+v, want %+v", got, want)
-	}
-	if got, want := windows(1, nil, 20), []window{{1, 0, 20, true, false}}; !slices.Equal(got, want) {
-		t.Errorf("never heard: %+v, want %+v", got, want)
 	}
 }
 

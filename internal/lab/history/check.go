@@ -1,4 +1,4 @@
-package drill
+package history
 
 import (
 	"cmp"
@@ -69,7 +69,7 @@ type Evidence struct {
 	UsedEnd    uint64
 	Tables     bool   // the tables above were read
 	Shared     bool   // the user's program used the heap too, so unknown allocations are not errors
-	Losses     losses // of writes that holders had absorbed
+	Losses     Losses // of writes that holders had absorbed
 }
 
 const (
@@ -110,7 +110,7 @@ func Check(e Evidence, limit time.Duration) []Finding {
 		illegal[i].Ops = Shrink(illegal[i].space, illegal[i].Ops, deadline.Add(limit/2))
 	}
 	slices.SortStableFunc(illegal, func(a, b Finding) int { return cmp.Compare(len(a.Ops), len(b.Ops)) })
-	return atMost(slices.Concat(illegal, found))
+	return AtMost(slices.Concat(illegal, found))
 }
 
 // judge asks the checker about a key's calls, and returns those that show what it says. Where it does not know, why says
@@ -165,7 +165,8 @@ func unknowns(ops []Op) (n int) {
 	return n
 }
 
-func atMost(all []Finding) []Finding {
+// AtMost limits the length of a list of findings. Its last entry counts those that were omitted.
+func AtMost(all []Finding) []Finding {
 	if len(all) <= mostFindings {
 		return all
 	}
@@ -183,14 +184,23 @@ func atMost(all []Finding) []Finding {
 }
 
 // Picture writes a finding's calls as a page of HTML, with what was done to the cluster meanwhile.
-func Picture(w io.Writer, f Finding, done []Done) error {
+func Picture(w io.Writer, f Finding, faults []Fault) error {
 	model := modelOf(f.space, f.Ops)
 	_, info := porcupine.CheckOperationsVerbose(model, operations(f.Ops), shrinkTime)
 	var notes []porcupine.Annotation
-	for _, d := range done {
+	for _, d := range faults {
 		notes = append(notes, porcupine.Annotation{Tag: "faults", Start: d.At.Nanoseconds(), End: d.Until.Nanoseconds(),
-			Description: d.Command.String(), Details: d.note(), BackgroundColor: "#f4d7a4"})
+			Description: d.Text, Details: d.Details, BackgroundColor: "#f4d7a4"})
 	}
 	info.AddAnnotations(notes)
 	return porcupine.Visualize(model, info, w)
+}
+
+// Sample returns the calls to the first key of a history, for the picture of a run that has no counterexample.
+func Sample(ops []Op) Finding {
+	keys, parts := split(ops)
+	if len(keys) == 0 {
+		return Finding{}
+	}
+	return Finding{Ops: parts[keys[0]], space: keys[0].Space}
 }

@@ -1,4 +1,4 @@
-package drill
+package history
 
 import (
 	"cmp"
@@ -37,7 +37,7 @@ func tables(e *Evidence) []Finding {
 func ownLeaks(e *Evidence) (out []Finding) {
 	must, _, _ := holdings(opsUntilAfter(e))
 	for _, a := range e.End {
-		if _, ours := must[extent{a.Address, a.Size}]; ours {
+		if _, ours := must[Extent{a.Address, a.Size}]; ours {
 			out = append(out, Finding{Check: Leak, Text: fmt.Sprintf("%s (%d bytes, %s) is still allocated although it was freed", a.Address, a.Size, a.State)})
 		}
 	}
@@ -58,13 +58,13 @@ func overlaps(table []message.Allocation) []Finding {
 
 // holdings are the allocations that must be there, those that may be, and those that were freed, by what the
 // clients were told.
-func holdings(ops []Op) (must, may, freed map[extent]Op) {
-	must, may, freed = map[extent]Op{}, map[extent]Op{}, map[extent]Op{}
+func holdings(ops []Op) (must, may, freed map[Extent]Op) {
+	must, may, freed = map[Extent]Op{}, map[Extent]Op{}, map[Extent]Op{}
 	for _, o := range ops {
 		if o.Key.Space != Table {
 			continue
 		}
-		at := extent{o.Addr, o.Size}
+		at := Extent{o.Addr, o.Size}
 		switch {
 		case o.Do == Malloc && o.Code == message.Done:
 			must[at] = o
@@ -98,7 +98,7 @@ func unaccounted(e *Evidence, before map[message.Addr]bool) []Finding {
 	must, may, freed := holdings(opsUntilAfter(e))
 	var out []Finding
 	for _, a := range e.After {
-		at := extent{a.Address, a.Size}
+		at := Extent{a.Address, a.Size}
 		_, isMust := must[at]
 		_, isMay := may[at]
 		f, isFreed := freed[at]

@@ -1,4 +1,4 @@
-package drill
+package history
 
 import (
 	"cmp"
@@ -11,20 +11,35 @@ import (
 	"dmalloc/message"
 )
 
-// losses are what may have become of absorbed writes, as operations for the checker. One is put into the history of
+// Losses are what may have become of absorbed writes, as operations for the checker. One is put into the history of
 // a key only if
 //
-//   - a node says that it has lost something, or its process has ended: a window (watch.go), and
+//   - a node says that it has lost something, or its process has ended: a window, and
 //   - that is explained: the script stopped the process, or the time of a lease under which it had absorbed was over
 //     then, for a node that is frozen or cut off does nothing wrong if it writes back too late, and
 //   - the node had absorbed a write of the key that nothing shows to be in the log before the window.
 //
 // It begins with what explains it, for others may see that a lease is over long before its holder does, and ends with
 // the window.
-type losses struct {
-	windows []window
-	grants  []Grant
-	done    []Done // what the script did
+type Losses struct {
+	Windows []Window
+	Grants  []Grant
+	Faults  []Fault
+}
+
+// Window is a period in which a node lost something that it had absorbed.
+type Window struct {
+	Node     message.NodeID
+	From, To int64 // stamps
+	Died     bool  // its process may have ended
+	Sure     bool  // its process did end, because another one answered afterwards
+}
+
+// Fault is something that was done to the cluster.
+type Fault struct {
+	At, Until     time.Duration
+	Text, Details string                    // shown in a picture
+	Stops         func(message.NodeID) bool // whether it may have ended a node's process
 }
 
 // slowestFlush is for how long after the end of a lease its holder may try to write back, before it says that this
@@ -45,17 +60,17 @@ func (e *Evidence) lose(keys []Key, parts map[Key][]Op) {
 }
 
 // of are the losses of one key, given its calls by call.
-func (l *losses) of(k Key, ops []Op) (out []Op) {
+func (l *Losses) of(k Key, ops []Op) (out []Op) {
 	type loss struct {
 		node message.NodeID
 		from int64
 	}
 	known := map[loss]int{} // windows share reasons
-	add := func(w window, o Op, from, to int64) {
-		i, some := known[loss{w.node, from}]
+	add := func(w Window, o Op, from, to int64) {
+		i, some := known[loss{w.Node, from}]
 		if !some {
-			known[loss{w.node, from}] = len(out)
-			out = append(out, Op{Key: k, Do: Loss, Addr: o.Addr, Size: o.Size, Client: lossClient, Back: true, Holder: w.node, Call: min(from, to-1), Return: to})
+			known[loss{w.Node, from}] = len(out)
+			out = append(out, Op{Key: k, Do: Loss, Addr: o.Addr, Size: o.Size, Client: lossClient, Back: true, Holder: w.Node, Call: min(from, to-1), Return: to})
 			return
 		}
 		out[i].Return = max(out[i].Return, to)
@@ -64,7 +79,7 @@ func (l *losses) of(k Key, ops []Op) (out []Op) {
 		return nil
 	}
 	here := l.leasesOf(k, ops)
-	for _, w := range l.windows {
+	for _, w := range l.Windows {
 		for _, r := range l.reasons(here, w, ops) {
 			for at := r.from; ; {
 				open := unsettled(ops, w, at)
@@ -76,14 +91,14 @@ func (l *losses) of(k Key, ops []Op) (out []Op) {
 				if lost {
 					add(w, open[0], from, to)
 				}
-				if to == w.to || !r.death {
+				if to == w.To || !r.death {
 					break // a lease that is over loses once; when a process died in its window, nobody knows
 				}
 				at = to + 1
 			}
-			if open := unsettled(ops, w, r.from); r.death && w.sure && len(open) > 0 {
+			if open := unsettled(ops, w, r.from); r.death && w.Sure && len(open) > 0 {
 				o := open[0]
-				out = append(out, Op{Key: k, Do: Loss, Addr: o.Addr, Size: o.Size, Client: lossClient, Back: true, Holder: w.node, Call: w.from, Return: w.to, Sure: true})
+				out = append(out, Op{Key: k, Do: Loss, Addr: o.Addr, Size: o.Size, Client: lossClient, Back: true, Holder: w.Node, Call: w.From, Return: w.To, Sure: true})
 			}
 		}
 	}
@@ -95,15 +110,15 @@ const lossClient = 1 << 30
 
 // unsettled are the writes that a window's node may have absorbed and not written back at a moment: since the last
 // call before it that could be answered only when nothing of the key was at the node alone.
-func unsettled(ops []Op, w window, at int64) (open []Op) {
+func unsettled(ops []Op, w Window, at int64) (open []Op) {
 	level := int64(-1)
 	for _, o := range ops {
-		if o.Return < at && o.levels(w.node) {
+		if o.Return < at && o.levels(w.Node) {
 			level = max(level, o.Call)
 		}
 	}
 	for _, o := range ops {
-		if o.Holder == w.node && o.Do == Write && (o.Absorbed || o.Unknown) && o.Call < w.to && o.Return >= level {
+		if o.Holder == w.Node && o.Do == Write && (o.Absorbed || o.Unknown) && o.Call < w.To && o.Return >= level {
 			open = append(open, o)
 		}
 	}
@@ -113,14 +128,14 @@ func unsettled(ops []Op, w window, at int64) (open []Op) {
 // decided is when a loss had come at the latest, if it came: at the first call from then on that was answered when
 // nothing was at the node alone any more. It was none if that call saw what had been absorbed last, or if the node
 // itself could say that all was written back.
-func decided(ops, open []Op, w window, from int64) (at int64, lost bool) {
-	at, lost = w.to, true
+func decided(ops, open []Op, w Window, from int64) (at int64, lost bool) {
+	at, lost = w.To, true
 	for _, o := range ops {
-		if o.Call <= from || o.Call <= open[0].Return || o.Return >= at || !o.levels(w.node) {
+		if o.Call <= from || o.Call <= open[0].Return || o.Return >= at || !o.levels(w.Node) {
 			continue
 		}
 		at = o.Return
-		lost = !o.sees(open) && !(o.Do == Sync && o.Return < w.from)
+		lost = !o.sees(open) && !(o.Do == Sync && o.Return < w.From)
 	}
 	return at, lost
 }
@@ -141,19 +156,19 @@ type reason struct {
 }
 
 // reasons are those for a window and a key.
-func (l *losses) reasons(here []Grant, w window, ops []Op) (out []reason) {
-	if w.died {
-		if !slices.ContainsFunc(l.done, func(d Done) bool {
-			return d.Command.stops(w.node) && int64(d.At) <= w.to && int64(d.Until) >= w.from
+func (l *Losses) reasons(here []Grant, w Window, ops []Op) (out []reason) {
+	if w.Died {
+		if !slices.ContainsFunc(l.Faults, func(d Fault) bool {
+			return d.Stops(w.Node) && int64(d.At) <= w.To && int64(d.Until) >= w.From
 		}) {
 			return nil
 		}
-		out = append(out, reason{w.from, true})
+		out = append(out, reason{w.From, true})
 	}
 	for _, g := range here {
 		over := g.over()
-		if g.Lease.Holder == w.node && over <= w.to && over >= w.from-int64(slowestFlush) &&
-			slices.ContainsFunc(ops, func(o Op) bool { return o.Holder == w.node && o.Do == Write && g.Call <= o.Return && o.Call <= over }) {
+		if g.Lease.Holder == w.Node && over <= w.To && over >= w.From-int64(slowestFlush) &&
+			slices.ContainsFunc(ops, func(o Op) bool { return o.Holder == w.Node && o.Do == Write && g.Call <= o.Return && o.Call <= over }) {
 			out = append(out, reason{over, false})
 		}
 	}
@@ -163,9 +178,9 @@ func (l *losses) reasons(here []Grant, w window, ops []Op) (out []reason) {
 // leasesOf are the leases of a key under which a write may have been absorbed and be lost at their end. It is not where
 // another lease of the same node had taken the place of one before: then all that was absorbed under that one had been
 // written back.
-func (l *losses) leasesOf(k Key, ops []Op) (out []Grant) {
+func (l *Losses) leasesOf(k Key, ops []Op) (out []Grant) {
 	var here []Grant
-	for _, g := range l.grants {
+	for _, g := range l.Grants {
 		if g.covers(k, ops[0].Addr) {
 			here = append(here, g)
 		}
@@ -203,11 +218,6 @@ func (g Grant) covers(k Key, a message.Addr) bool {
 	return g.Key == k || g.Lease.Address <= a && a < g.Lease.Address+message.Addr(g.Lease.Size)
 }
 
-// stops says whether the command ends a node's process, or may.
-func (c Command) stops(n message.NodeID) bool {
-	return c.Verb == "kill all" || (c.Verb == "kill" || c.Verb == "disk full" || c.Verb == "corrupt" || c.Verb == "node remove") && c.Who[0].Node == n
-}
-
 // Absorbed is what became of the writes that holders absorbed.
 type Absorbed struct {
 	Writes int                    `json:"writes"`         // absorbed
@@ -215,8 +225,8 @@ type Absorbed struct {
 	Lost   map[message.NodeID]int `json:"lost,omitempty"` // seen to be lost, by holder
 }
 
-// absorbed counts what became of all writes that were.
-func (e *Evidence) absorbed() *Absorbed {
+// Absorbed counts what became of all writes that were.
+func (e *Evidence) Absorbed() *Absorbed {
 	keys, parts := split(e.Ops)
 	e.lose(keys, parts)
 	a := &Absorbed{Lost: map[message.NodeID]int{}}
@@ -310,7 +320,11 @@ func (a *Absorbed) String() string {
 		total += a.Lost[n]
 		words = append(words, fmt.Sprintf("node %s: %d", n, a.Lost[n]))
 	}
-	text := fmt.Sprintf("write-back: %s cached, %d confirmed as written back, %d lost", count(a.Writes, "write"), a.Synced, total)
+	writes := "writes"
+	if a.Writes == 1 {
+		writes = "write"
+	}
+	text := fmt.Sprintf("write-back: %d %s cached, %d confirmed as written back, %d lost", a.Writes, writes, a.Synced, total)
 	if total > 0 {
 		text += " (" + strings.Join(words, ", ") + ")"
 	}

@@ -1,4 +1,4 @@
-package drill
+package history
 
 import (
 	"bytes"
@@ -205,7 +205,7 @@ func drawLegal(t *rapid.T, adds bool) []Op {
 		c := dice.IntN(len(busy))
 		call := busy[c] + 1 + dice.Int64N(20)
 		end := call + 2 + dice.Int64N(60)
-		o := Op{Key: aCell, Client: c, Call: call, Return: end, Arg: makeValue(c, uint32(i+1))}
+		o := Op{Key: aCell, Client: c, Call: call, Return: end, Arg: MakeValue(c, uint32(i+1))}
 		o.Do = []Action{Read, Read, Write, Swap}[dice.IntN(4)]
 		if adds && dice.IntN(2) == 0 {
 			o.Do, o.Arg = Add, 1
@@ -218,7 +218,7 @@ func drawLegal(t *rapid.T, adds bool) []Op {
 	state, last := uint64(0), uint64(0)
 	for _, mo := range moments {
 		o := &ops[mo.op]
-		if o.changes() && dice.IntN(6) == 0 {
+		if o.Changes() && dice.IntN(6) == 0 {
 			o.Unknown, o.Return, o.Client = true, Forever, 100+mo.op
 			if dice.IntN(2) == 0 {
 				continue // it never happens
@@ -252,7 +252,7 @@ func legal(ops []Op) bool {
 	return porcupine.CheckOperationsTimeout(cellModel(), operations(ops), 10*time.Second) == porcupine.Ok
 }
 
-// DRILL22 for allocations: a free without an answer may have ended another life than its own.
+// HISTORY5 for allocations: a free without an answer may have ended another life than its own.
 func TestLivesGoTogether(t *testing.T) {
 	ops := []Op{m(1000, 16, 1, 2), f(1000, 16, 3, 0, message.Done), f(1000, 16, 4, 5, message.Done), m(1000, 32, 6, 7),
 		f(1000, 32, 8, 9, message.AlreadyFree), m(2000, 16, 10, 11), f(2000, 16, 12, 13, message.Done), m(2000, 32, 14, 15)}
@@ -273,7 +273,7 @@ func TestLivesGoTogether(t *testing.T) {
 	}
 }
 
-// What a real cell could have answered is never found fault with, and stays legal without any of its units (DRILL22).
+// What a real cell could have answered is never found fault with, and stays legal without any of its units (HISTORY5).
 func TestLegalHistoriesPass(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		ops := drawLegal(t, rapid.Bool().Draw(t, "adds"))
@@ -288,11 +288,11 @@ func TestLegalHistoriesPass(t *testing.T) {
 				}
 			}
 			if !legal(rest) {
-				t.Fatalf("DRILL22: without the calls %v the rest is illegal:\n%s", u, lines(ops))
+				t.Fatalf("HISTORY5: without the calls %v the rest is illegal:\n%s", u, lines(ops))
 			}
 		}
 		for _, o := range ops {
-			if cut := until(ops, o.Return); !legal(cut) {
+			if cut := knownAt(ops, o.Return); !legal(cut) {
 				t.Fatalf("what was known at %d is illegal:\n%s", o.Return, lines(cut))
 			}
 		}
@@ -333,7 +333,7 @@ func TestPlainChecksAgree(t *testing.T) {
 func lines(ops []Op) string {
 	var b strings.Builder
 	for _, o := range ops {
-		b.WriteString(o.line() + "\n")
+		b.WriteString(o.Line() + "\n")
 	}
 	return b.String()
 }
@@ -342,12 +342,12 @@ func lines(ops []Op) string {
 func TestShrinkFindsTheHeart(t *testing.T) {
 	var ops []Op
 	for i := range int64(200) {
-		v := makeValue(int(i%5), uint32(i))
+		v := MakeValue(int(i%5), uint32(i))
 		ops = append(ops, w(aCell, v, 10*i+1, 10*i+3), r(aCell, v, 10*i+4, 10*i+6))
 	}
-	ops = append(ops, w(aCell, 77<<40, 5000, 5001), r(aCell, makeValue(4, 199), 5002, 5003), w(aCell, 78<<40, 5004, 5005), w(aCell, 79<<40, 5006, 0))
+	ops = append(ops, w(aCell, 77<<40, 5000, 5001), r(aCell, MakeValue(4, 199), 5002, 5003), w(aCell, 78<<40, 5004, 5005), w(aCell, 79<<40, 5006, 0))
 	short := Shrink(Cells, ops, time.Now().Add(10*time.Second))
-	if len(short) != 3 || short[0].Arg != makeValue(4, 199) || short[1].Arg != 77<<40 || short[2].Do != Read {
+	if len(short) != 3 || short[0].Arg != MakeValue(4, 199) || short[1].Arg != 77<<40 || short[2].Do != Read {
 		t.Errorf("got\n%s", lines(short))
 	}
 }
@@ -355,8 +355,7 @@ func TestShrinkFindsTheHeart(t *testing.T) {
 func TestPicture(t *testing.T) {
 	ops := []Op{w(aCell, 1<<40, 1, 2), w(aCell, 2<<40, 3, 0), r(aCell, 0, 5, 6)}
 	var page bytes.Buffer
-	kill, _ := ParseCommand("kill 2")
-	if err := Picture(&page, Finding{Check: Lost, Ops: ops}, []Done{{At: time.Microsecond, Until: 4 * time.Microsecond, Command: kill}}); err != nil {
+	if err := Picture(&page, Finding{Check: Lost, Ops: ops}, []Fault{{At: time.Microsecond, Until: 4 * time.Microsecond, Text: "kill 2"}}); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"<html", "kill 2", "read cell 1", "write cell 1 c1.0"} {

@@ -1,4 +1,4 @@
-package drill
+package history
 
 import (
 	"fmt"
@@ -140,7 +140,7 @@ func story(t *rapid.T, word bool) (ops []Op) {
 		}
 		o.Do = rapid.SampledFrom(kinds).Draw(t, "do")
 		o.Sure = o.Do == Loss && rapid.Bool().Draw(t, "sure")
-		unknown := o.changes() && rapid.IntRange(0, 4).Draw(t, "unknown") == 0
+		unknown := o.Changes() && rapid.IntRange(0, 4).Draw(t, "unknown") == 0
 		if o.Do == Write && (len(c.pending) == 0 || c.holder == o.Holder || rapid.Bool().Draw(t, "elsewhere")) {
 			o.Absorbed = rapid.IntRange(0, 3).Draw(t, "through") > 0
 		}

@@ -1,4 +1,4 @@
-package drill
+package history
 
 import (
 	"math/rand/v2"
@@ -20,12 +20,12 @@ func allocations(dice *rand.Rand, calls, wrong, silent, later, hasty int) []Op {
 		ends int64
 	}
 	var (
-		live    []extent
+		live    []Extent
 		open    []pending
 		ops     []Op
 		late    []Op
 		clients = 100
-		born    = map[extent]int64{}
+		born    = map[Extent]int64{}
 	)
 	now := int64(0)
 	end := func(p pending) { p.op.Return = p.ends; ops = append(ops, p.op) }
@@ -46,7 +46,7 @@ func allocations(dice *rand.Rand, calls, wrong, silent, later, hasty int) []Op {
 		o := Op{Key: Key{Space: Table}, Client: len(open), Call: now*10 - int64(dice.IntN(3)), Addr: message.Addr(dice.IntN(12) * 8), Size: uint64(1+dice.IntN(3)) * 8, Do: Malloc, Code: message.Done}
 		if dice.IntN(2) == 0 && len(live) > 0 {
 			e := live[dice.IntN(len(live))]
-			o.Do, o.Addr, o.Size = Free, e.addr, e.size
+			o.Do, o.Addr, o.Size = Free, e.Addr, e.Size
 			if born[e] > o.Call && dice.IntN(hasty) != 0 {
 				continue
 			}
@@ -70,7 +70,7 @@ func allocations(dice *rand.Rand, calls, wrong, silent, later, hasty int) []Op {
 		}
 		returns := now*10 + int64(dice.IntN(25))
 		if o.Do == Malloc {
-			born[extent{o.Addr, o.Size}] = returns
+			born[Extent{o.Addr, o.Size}] = returns
 		}
 		if silently {
 			clients++
@@ -111,7 +111,7 @@ func TestPiecesJudgeAsTheWhole(t *testing.T) {
 		got, _, _ := judge(Table, ops, time.Now().Add(10*time.Second))
 		if got != want {
 			for _, o := range ops {
-				t.Log(o.line())
+				t.Log(o.Line())
 			}
 			t.Fatalf("the whole is %s, its pieces %s", want, got)
 		}

@@ -1,4 +1,4 @@
-package drill
+package history
 
 import (
 	"testing"
@@ -36,23 +36,5 @@ func TestTags(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-// The answers' tags are taken down.
-func TestTagsAreRecorded(t *testing.T) {
-	w := newWorld(3, correct)
-	w.tags = true
-	res := drillWorld(t, w, testConfig())
-	reads, writes := 0, 0
-	for _, o := range res.History.Ops {
-		if _, ok := o.told(); ok && o.Do == Read {
-			reads++
-		} else if ok {
-			writes++
-		}
-	}
-	if !res.OK() || reads == 0 || writes == 0 {
-		t.Errorf("%d reads and %d writes with a tag\n%s", reads, writes, res.Story())
 	}
 }

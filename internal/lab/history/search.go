@@ -1,4 +1,4 @@
-package drill
+package history
 
 import (
 	"cmp"
@@ -19,7 +19,7 @@ import (
 //	         with it; those that allow none are dropped. Nothing left: the history is illegal
 //
 // That is complete: before a call in a legal order stand only calls that had begun when it returned. And it is quick, for a
-// value names its write (DRILL14). A write of unknown outcome had happened when the first who saw it returned, and one that
+// value names its write (HISTORY4). A write of unknown outcome had happened when the first who saw it returned, and one that
 // nobody saw need not have happened at all, so neither stays under way.
 const (
 	mostCases  = 1 << 13 // kept at once, and after one return
@@ -155,7 +155,7 @@ func (s *search) end(slot int) bool {
 // settle has happen what changes nothing: that forbids nothing to those that come later.
 func (s *search) settle(c situation) situation {
 	for i, op := range s.slots {
-		if op >= 0 && c.happened&(1<<i) == 0 && !s.ops[op].changes() && s.ops[op].Do != Loss && s.step(c.state, op) == c.state {
+		if op >= 0 && c.happened&(1<<i) == 0 && !s.ops[op].Changes() && s.ops[op].Do != Loss && s.step(c.state, op) == c.state {
 			c.happened |= 1 << i
 		}
 	}

@@ -1,4 +1,4 @@
-package drill
+package history
 
 import (
 	"cmp"
@@ -32,8 +32,8 @@ func NewRecorder(now func() time.Duration, most int) *Recorder {
 	return &Recorder{now: now, most: int64(most)}
 }
 
-// stamp is the time, made strictly monotonic over all clients (DRILL11).
-func (r *Recorder) stamp() int64 {
+// Stamp is the time, made strictly monotonic over all clients (HISTORY1).
+func (r *Recorder) Stamp() int64 {
 	for {
 		last := r.last.Load()
 		t := max(last+1, r.now().Nanoseconds())
@@ -52,23 +52,23 @@ func (r *Recorder) Log() *Log {
 	return l
 }
 
-// lastLog makes the log of a client of the end, which always has room: it makes few calls, and without them
+// LastLog makes the log of a client of the end, which always has room: it makes few calls, and without them
 // nothing is freed.
-func (r *Recorder) lastLog() *Log {
+func (r *Recorder) LastLog() *Log {
 	l := r.Log()
 	l.room = true
 	return l
 }
 
-// mallocs are the allocations that calls were answered with, and the sizes of those that had no answer.
-func (r *Recorder) mallocs() (acked map[extent]bool, lost []uint64) {
+// Mallocs are the allocations that calls were answered with, and the sizes of those that had no answer.
+func (r *Recorder) Mallocs() (acked map[Extent]bool, lost []uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	acked = map[extent]bool{}
+	acked = map[Extent]bool{}
 	for _, l := range r.logs {
 		for _, o := range l.ops {
 			if o.Do == Malloc {
-				acked[extent{o.Addr, o.Size}] = true
+				acked[Extent{o.Addr, o.Size}] = true
 			}
 		}
 		lost = append(lost, l.lost...)
@@ -90,8 +90,8 @@ type Log struct {
 	room    bool // always
 
 	grants   []Grant
-	released int
-	synced   int
+	Released int // leases that the client gave back
+	Synced   int // its syncs that succeeded
 }
 
 // try is a call as far as availability goes.
@@ -101,10 +101,10 @@ type try struct {
 	ok        bool
 }
 
-// Value is one that was never written before (DRILL14).
+// Value is one that was never written before (HISTORY4).
 func (l *Log) Value() uint64 {
 	l.numbers++
-	return makeValue(l.client, l.numbers)
+	return MakeValue(l.client, l.numbers)
 }
 
 // Begin stamps a call. It is false when the recorder is full: then the call must not be made.
@@ -112,9 +112,34 @@ func (l *Log) Begin(o Op) (Op, bool) {
 	if !l.room && l.r.kept.Add(1) > l.r.most {
 		return o, false
 	}
-	o.Client, o.Call = l.client, l.r.stamp()
-	return o, true
+	return l.Start(o), true
 }
+
+// Start stamps a call that does not count against the recorder's limit.
+func (l *Log) Start(o Op) Op {
+	o.Client, o.Call = l.client, l.r.Stamp()
+	return o
+}
+
+// Granted records that a Hold was answered with a lease. The call joins the cell's history only under write-back.
+func (l *Log) Granted(o Op, lease message.Lease) {
+	o.Return = l.r.Stamp()
+	l.grants = append(l.grants, Grant{o.Client, o.Key, o.Call, o.Return, lease})
+	if o.Back {
+		l.ops = append(l.ops, o)
+	}
+}
+
+// WroteBack records that a Sync succeeded. The call joins the cell's history only under write-back.
+func (l *Log) WroteBack(o Op) {
+	if o.Back {
+		o.Return = l.r.Stamp()
+		l.ops = append(l.ops, o)
+	}
+}
+
+// Answered counts the recorded calls whose outcome is known.
+func (l *Log) Answered() int { return len(l.ops) - unknowns(l.ops) }
 
 // Outcome is the class of what the heap answered.
 type Outcome uint8
@@ -129,7 +154,7 @@ const mostDefects = 8 // texts that a log keeps of its client's
 
 // End takes down how a call ended. The outcome's fields of o are set by then, where there was one.
 func (l *Log) End(o Op, err error) Outcome {
-	end := l.r.stamp()
+	end := l.r.Stamp()
 	out := Classify(err)
 	available := out == Answered || message.CodeOf(err) == message.OutOfMemory // a full heap is not an outage
 	l.tries = append(l.tries, try{o.group(), o.Call, end, available})
@@ -138,7 +163,7 @@ func (l *Log) End(o Op, err error) Outcome {
 	}
 	switch out {
 	case Answered:
-		o.Return, o.Code = end, answer(o.Do, err)
+		o.Return, o.Code = end, AnswerCode(o.Do, err)
 		l.ops = append(l.ops, o)
 	case Refused:
 		l.refused++
@@ -154,7 +179,7 @@ func (l *Log) End(o Op, err error) Outcome {
 
 func (l *Log) unknown(o Op) {
 	switch {
-	case !o.changes():
+	case !o.Changes():
 		l.unread++
 	case o.Do == Malloc:
 		// Nobody knows where it is, so it forbids nothing; the table at the end tells whether it happened.
@@ -162,13 +187,13 @@ func (l *Log) unknown(o Op) {
 	default:
 		o.Unknown, o.Return, o.Code = true, Forever, message.Done
 		o.Got, o.Swapped, o.Torn, o.Absorbed = 0, false, "", false
-		o.Client = int(l.r.clients.Add(1)) - 1 // whose call never returns calls nothing else (DRILL12)
+		o.Client = int(l.r.clients.Add(1)) - 1 // whose call never returns calls nothing else (HISTORY2)
 		l.ops = append(l.ops, o)
 	}
 }
 
-// answer is the code that an answered call is recorded with: a register that was never written reads as 0.
-func answer(do Action, err error) message.Code {
+// AnswerCode is the code that an answered call is recorded with: a register that was never written reads as 0.
+func AnswerCode(do Action, err error) message.Code {
 	c := message.CodeOf(err)
 	if c == message.NotWritten && do == Read {
 		return message.Done
@@ -227,8 +252,8 @@ func (r *Recorder) History() History {
 		h.Lost = append(h.Lost, l.lost...)
 		h.Defects = append(h.Defects, l.defects...)
 		h.Grants = append(h.Grants, l.grants...)
-		h.Given += l.released
-		h.Synced += l.synced
+		h.Given += l.Released
+		h.Synced += l.Synced
 	}
 	sortByCall(h.Ops)
 	h.Tries = len(tries)
@@ -239,8 +264,8 @@ func (r *Recorder) History() History {
 	return h
 }
 
-// unknown counts the writes of which nobody knows whether they happened.
-func (h *History) unknown() int {
+// Unknown counts the writes of which nobody knows whether they happened.
+func (h *History) Unknown() int {
 	n := len(h.Lost)
 	for _, o := range h.Ops {
 		if o.Unknown {

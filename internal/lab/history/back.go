@@ -1,4 +1,4 @@
-package drill
+package history
 
 import (
 	"encoding/binary"
@@ -116,7 +116,7 @@ func (s backState) String() string {
 			if i > 0 {
 				words += " or "
 			}
-			words += value(v)
+			words += FormatValue(v)
 		}
 		return words
 	}

@@ -1,0 +1,32 @@
+package drill
+
+import (
+	"slices"
+	"testing"
+
+	"dmalloc/internal/lab/history"
+)
+
+func TestWindows(t *testing.T) {
+	seen := []sight{{1, 2, Holding{7, 0}}, {3, 4, Holding{7, 0}}, {5, 6, Holding{7, 8}}, {7, 8, Holding{9, 0}}, {9, 10, Holding{9, 0}}}
+	want := []history.Window{{Node: 1, From: 0, To: 2, Died: true}, {Node: 1, From: 3, To: 6}, {Node: 1, From: 5, To: 8, Died: true, Sure: true}, {Node: 1, From: 9, To: 20, Died: true}}
+	if got := windows(1, seen, 20); !slices.Equal(got, want) {
+		t.Errorf("%+v, want %+v", got, want)
+	}
+	if got, want := windows(1, nil, 20), []history.Window{{Node: 1, From: 0, To: 20, Died: true}}; !slices.Equal(got, want) {
+		t.Errorf("never heard: %+v, want %+v", got, want)
+	}
+}
+
+// Only a command that ends a node's process excuses the loss of its cached writes.
+func TestFaultsThatStopANode(t *testing.T) {
+	for text, want := range map[string]bool{"kill 1": true, "kill 2": false, "pause 1": false} {
+		c, err := ParseCommand(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if f := faultsOf([]Done{{Command: c}})[0]; f.Stops(1) != want || f.Text != text {
+			t.Errorf("%s: shown as %q, and stops node 1: %v", text, f.Text, f.Stops(1))
+		}
+	}
+}

@@ -1,0 +1,53 @@
+package history
+
+import (
+	"slices"
+	"time"
+)
+
+// back is how long after a moment each group that was tried then took until a call succeeded: since the moment, or since
+// somebody tried. A group in which nothing succeeded any more has the time until its last call, and is in never.
+func back(tries []try, since int64) (took map[string]time.Duration, never []string) {
+	type group struct{ begin, ok, last int64 }
+	groups := map[string]*group{}
+	for _, t := range tries {
+		if t.end <= since {
+			continue
+		}
+		g := groups[t.group]
+		if g == nil {
+			g = &group{begin: Forever, ok: Forever}
+			groups[t.group] = g
+		}
+		g.begin, g.last = min(g.begin, max(t.call, since)), max(g.last, t.end)
+		if t.ok {
+			g.ok = min(g.ok, t.end)
+		}
+	}
+	took = map[string]time.Duration{}
+	for name, g := range groups {
+		// What was tried only after a success does not make the success late.
+		took[name] = time.Duration(max(0, min(g.ok, g.last)-g.begin))
+		if g.ok == Forever {
+			never = append(never, name)
+		}
+	}
+	slices.Sort(never)
+	return took, never
+}
+
+// Heal records that all faults have ended.
+func (r *Recorder) Heal() { r.healed.Store(r.Stamp()) }
+
+// Healed returns the stamp of Heal, or 0 before it.
+func (r *Recorder) Healed() int64 { return r.healed.Load() }
+
+// Unrecovered names the allocator or the registers if no call to it has succeeded since Heal. Otherwise it returns "".
+func (r *Recorder) Unrecovered() string {
+	for _, g := range []string{groupRegisters, groupMalloc} {
+		if _, ok := r.seen.Load(g); !ok {
+			return g
+		}
+	}
+	return ""
+}
