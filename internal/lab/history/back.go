@@ -11,26 +11,26 @@ import (
 	"dmalloc/message"
 )
 
-// kept is what is known of a page's part of a cell. Where nothing is pending, base are the values one of which the log
-// has: one, or several after a loss and before somebody looked. Otherwise last is what a holder has absorbed last, and
-// base is all that the log may have instead: what it had before, and what was absorbed since.
+// kept is the state of the part of a cell that is in one page. If nothing is pending, the log has one of the values in base; there are
+// several only between a loss and the next read. Otherwise last is the latest absorbed value, and base lists what the log may have
+// instead: its earlier value, and the values absorbed since.
 //
-//	absorbed:  base grows by last, last = v    acted on elsewhere, synced:  base = last
-//	loss:      base grows by last              written through the log:     base = v
+//	absorb v:  add last to base, last = v    sync, or access elsewhere:  base = last
+//	loss:      add last to base              write v through the log:    base = v
 //
-// A loss may leave any of them: what was written back in between, nobody knows. But it leaves one, and that of a
-// moment, so what was absorbed later than that is gone for good. Of their order nothing more is to be known, and
-// keeping it would make the search endless: a write of unknown outcome may come between any two.
+// A loss can leave any of these values, because it is unknown which were flushed. Once one is observed, the others are gone
+// permanently. Their order is not tracked: a write with an unknown outcome can fall between any two, so the number of states would
+// explode.
 type kept struct {
 	base    []uint64 // sorted
 	last    uint64
 	pending bool
 }
 
-// only is what the log has for sure.
+// only returns the state in which the log certainly has v.
 func only(v uint64) kept { return kept{base: []uint64{v}} }
 
-// visible are the values one of which is there.
+// visible returns the values that a read can return.
 func (k kept) visible() []uint64 {
 	if k.pending {
 		return []uint64{k.last}
@@ -38,7 +38,7 @@ func (k kept) visible() []uint64 {
 	return k.base
 }
 
-// sees says whether a value can be there, and what is known then.
+// sees reports whether a read can return v, and returns the state after that read.
 func (k kept) sees(v uint64) (kept, bool) {
 	if k.pending {
 		return k, k.last == v
@@ -62,16 +62,16 @@ func (k kept) equal(o kept) bool {
 	return k.pending == o.pending && (!k.pending || k.last == o.last) && slices.Equal(k.base, o.base)
 }
 
-// backState is a cell some of whose last writes may be at one holder only. A span has two parts, which its pages
-// keep apart; other cells use the first.
+// backState is the state of a cell whose latest writes may exist only at one holder. A cell that spans two pages has two independent
+// parts; other cells use the first.
 type backState struct {
 	parts  [2]kept
-	holder message.NodeID // of what is pending
+	holder message.NodeID // the node that has the pending writes
 }
 
 func (s backState) pending() bool { return s.parts[0].pending }
 
-// each does the same to both parts.
+// each applies f to both parts.
 func (s backState) each(f func(kept) kept) backState {
 	return backState{[2]kept{f(s.parts[0]), f(s.parts[1])}, s.holder}
 }
@@ -80,8 +80,7 @@ func always(v uint64) backState {
 	return backState{parts: [2]kept{only(v), only(v)}}
 }
 
-// backModel is a cell of a cluster whose holders absorb writes, in a history that has losses. Without any it is
-// cellModel.
+// backModel specifies a cell under write-back (HISTORY13). Without losses it is equivalent to cellModel.
 func backModel() porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return always(0) },
@@ -145,10 +144,10 @@ func backStep(s backState, o Op) (next backState, ok bool) {
 			return s.each(kept.commit), true
 		}
 		return s, true
-	case Hold: // the holder has written back before it asked, and another before it gave way
+	case Hold: // a lease is granted only after the previous holder, even the same node, has flushed
 		return s.each(kept.commit), true
 	}
-	// What another node does to the cell it does after the holder has written back.
+	// The holder flushes before another node accesses the cell.
 	foreign := !s.pending() || s.holder != o.Holder
 	if foreign && !(o.Unknown && o.Do == Swap) {
 		s = s.each(kept.commit)
@@ -157,7 +156,7 @@ func backStep(s backState, o Op) (next backState, ok bool) {
 	case Read:
 		return s.read(o)
 	case Write:
-		// One of unknown outcome may have been absorbed; that it can be lost then includes that it cannot.
+		// Treating an unanswered write as absorbed also covers the case that it reached the log.
 		if o.Absorbed || o.Unknown && o.Back {
 			s.holder = o.Holder
 			return s.each(func(k kept) kept { return k.absorb(o.Arg) }), true
@@ -180,7 +179,7 @@ func (s backState) read(o Op) (next backState, ok bool) {
 	return backState{[2]kept{first, second}, s.holder}, ok && both
 }
 
-// count is Swap and Add, which go through the log, behind what was absorbed before. Their cells lie in one page.
+// count applies a Swap or an Add. These go through the log after all absorbed writes, and never span pages.
 func (s backState) count(o Op) (next backState, ok bool) {
 	now := s.parts[0].visible()
 	switch {
@@ -196,7 +195,7 @@ func (s backState) count(o Op) (next backState, ok bool) {
 	case o.Do == Swap && o.Unknown:
 		i := slices.Index(now, o.Old)
 		if i < 0 {
-			return s, true // nothing was swapped, and it may never have come
+			return s, true // the swap failed or never arrived
 		}
 		values := slices.Clone(now)
 		values[i] = o.Arg

@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// by has a call made through a node whose holder may absorb writes.
+// by marks a call as made through node n, under write-back.
 func by(n message.NodeID, o Op) Op {
 	o.Back, o.Holder = true, n
 	return o
@@ -87,7 +87,7 @@ func TestLossesInHistories(t *testing.T) {
 	}
 }
 
-// searched is what the search says, which must say something.
+// searched returns the verdict of searchLosses, and fails if there is none.
 func searched(t interface{ Fatal(...any) }, ops []Op) bool {
 	said, why := searchLosses(ops, time.Now().Add(time.Minute))
 	if said == porcupine.Unknown {
@@ -98,7 +98,7 @@ func searched(t interface{ Fatal(...any) }, ops []Op) bool {
 
 func stopsNode1(n message.NodeID) bool { return n == 1 }
 
-// What a process had not written back when it ended is gone then, and not later.
+// Unflushed writes are lost when their process ends, and not later.
 func TestSureLoss(t *testing.T) {
 	const a = 1 << 40
 	kill := func(at int64) Fault {
@@ -119,7 +119,7 @@ func TestSureLoss(t *testing.T) {
 	}
 }
 
-// Where a loss is put into a history: one that a node tells of, that is explained, and that there was something to.
+// A Loss is added only if a node reported it, a fault or an expiry explains it, and there was a write to lose.
 func TestWhatIsALoss(t *testing.T) {
 	const ms = int64(time.Millisecond)
 	us := func(at int64) int64 { return at * 1000 } // as h counts
@@ -164,7 +164,7 @@ func TestWhatIsALoss(t *testing.T) {
 	}
 }
 
-// The story tells what became of absorbed writes.
+// The summary counts absorbed writes by their fate.
 func TestAbsorbedAreCounted(t *testing.T) {
 	const a, b, c = 1 << 40, 2 << 40, 3 << 40
 	all := &Absorbed{Lost: map[message.NodeID]int{}}

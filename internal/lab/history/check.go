@@ -15,32 +15,32 @@ import (
 
 // Checks that a finding can come from.
 const (
-	NotLinear = "linearizable" // no single memory could have answered so
-	Undecided = "undecided"    // the checker had no time to judge: not a pass
+	NotLinear = "linearizable" // no order of the calls explains their results
+	Undecided = "undecided"    // the checker reached a limit, which is not a pass
 	Lost      = "lost"         // an acknowledged write or allocation is gone
-	Stale     = "stale"        // a read went back in time
+	Stale     = "stale"        // a read returned an outdated value
 	Invented  = "invented"     // a value or an allocation that nobody asked for
-	Tagged    = "tag"          // a tag of registers does not name one value, or a value not one tag
-	Leases    = "lease"        // tokens of leases do not grow, or name two
+	Tagged    = "tag"          // a register's tags and values do not correspond one to one
+	Leases    = "lease"        // fencing tokens of leases decreased or repeated
 	Twice     = "twice"        // one call happened more than once
 	Overlap   = "overlap"      // two live allocations share bytes
 	Reused    = "reused"       // bytes of a freed allocation were read
-	Leak      = "leak"         // something is left after all was freed
+	Leak      = "leak"         // an allocation remains after everything was freed
 	NotInject = "fault"        // a fault could not be injected or ended
-	Stuck     = "stuck"        // the cluster did not become whole after the heal
-	Defect    = "defect"       // an answer said internal
-	Diverged  = "diverged"     // the owners of a company do not hold the same
+	Stuck     = "stuck"        // the cluster did not recover after the faults ended
+	Defect    = "defect"       // a reply reported an internal error
+	Diverged  = "diverged"     // the replicas of a company differ
 	Unsound   = "sum"          // money was lost or made between accounts
 	Torn      = "torn"         // a snapshot is not the heap at one instant
-	Restoring = "restore"      // what was restored is not what the snapshot has, or it cannot be undone
+	Restoring = "restore"      // a restore differs from its snapshot, or cannot be undone
 	Slander   = "slander"      // there is evidence against a replica that has not lied
-	Idle      = "idle"         // nothing was done, or not all was recorded: the run proves nothing
+	Idle      = "idle"         // too little was done or recorded for the run to prove anything
 
 	Stalled       = "progress" // a company with a connected majority accepted no write for too long
 	CommandFailed = "command"  // the user's program did not exit with status 0
 )
 
-// Finding is one thing that is wrong.
+// Finding is one violation.
 type Finding struct {
 	Check string `json:"check"`
 	Key   string `json:"key,omitempty"`
@@ -58,27 +58,27 @@ func (f Finding) String() string {
 	return f.Check + ": " + f.Key + ": " + f.Text
 }
 
-// Evidence is all that a run is judged by.
+// Evidence is the input of Check.
 type Evidence struct {
 	History
 	Before     []message.Allocation // the table when the run began
-	After      []message.Allocation // when the clients had stopped, before anything was freed for the end
-	End        []message.Allocation // when all of the run was freed
-	AfterStamp int64                // the recorder's time then; 0 means at the end of all calls
+	After      []message.Allocation // when the clients had stopped, before the final frees
+	End        []message.Allocation // after the final frees
+	AfterStamp int64                // the stamp at which After was read; 0 means after all calls
 	UsedBefore uint64
 	UsedEnd    uint64
 	Tables     bool   // the tables above were read
 	Shared     bool   // the user's program used the heap too, so unknown allocations are not errors
-	Losses     Losses // of writes that holders had absorbed
+	Losses     Losses // of absorbed writes
 }
 
 const (
 	mostFindings = 20 // listed; more are counted
-	mostShrunk   = 3  // of which counter-examples are made short, the smallest histories first
+	mostShrunk   = 3  // findings whose counterexamples are shrunk, smallest history first
 	shrinkTime   = 500 * time.Millisecond
 )
 
-// Check judges a run within a time. It needs no other limit: what it had no time for is undecided.
+// Check checks a run within a time limit. Keys for which no time remains are reported as Undecided.
 func Check(e Evidence, limit time.Duration) []Finding {
 	deadline := time.Now().Add(limit)
 	keys, parts := split(e.Ops)
@@ -100,7 +100,7 @@ func Check(e Evidence, limit time.Duration) []Finding {
 			f.Ops = shown
 			illegal = append(illegal, f)
 		case porcupine.Ok:
-			if plain != nil { // it saw what the model allows: then one of the two is wrong, and that is a finding
+			if plain != nil { // the two checkers disagree, so one of them has a bug
 				found = append(found, *plain)
 			}
 		}
@@ -113,8 +113,8 @@ func Check(e Evidence, limit time.Duration) []Finding {
 	return AtMost(slices.Concat(illegal, found))
 }
 
-// judge asks the checker about a key's calls, and returns those that show what it says. Where it does not know, why says
-// what was too much, if that was not time.
+// judge returns the verdict on one key, and the calls that support it. If the verdict is Unknown, why names the limit that was
+// exceeded, unless that was time.
 func judge(s Space, ops []Op, deadline time.Time) (said porcupine.CheckResult, shown []Op, why string) {
 	parts := [][]Op{ops}
 	if s == Table {
@@ -136,7 +136,7 @@ func judge(s Space, ops []Op, deadline time.Time) (said porcupine.CheckResult, s
 	return said, ops, why
 }
 
-// judgeOne asks about one history, the search that fits it.
+// judgeOne checks one history with the search that suits it.
 func judgeOne(s Space, ops []Op, limit time.Duration) (said porcupine.CheckResult, why string) {
 	if s == Cells && slices.ContainsFunc(ops, func(o Op) bool { return o.Back }) {
 		return searchLosses(ops, time.Now().Add(limit))
@@ -144,7 +144,7 @@ func judgeOne(s Space, ops []Op, limit time.Duration) (said porcupine.CheckResul
 	return porcupine.CheckOperationsTimeout(modelOf(s, ops), operations(ops), limit), ""
 }
 
-// orUndecided is what is known of a history that the checker had no time for, or too little room.
+// orUndecided returns the findings for a history whose search exceeded a limit.
 func orUndecided(plain *Finding, k Key, ops []Op, why string) []Finding {
 	if plain != nil {
 		return []Finding{*plain}
@@ -183,7 +183,7 @@ func AtMost(all []Finding) []Finding {
 	return append(slices.Clip(all[:mostFindings]), last)
 }
 
-// Picture writes a finding's calls as a page of HTML, with what was done to the cluster meanwhile.
+// Picture writes a finding's calls, and the faults around them, as an HTML page.
 func Picture(w io.Writer, f Finding, faults []Fault) error {
 	model := modelOf(f.space, f.Ops)
 	_, info := porcupine.CheckOperationsVerbose(model, operations(f.Ops), shrinkTime)

@@ -16,7 +16,7 @@ import (
 	"dmalloc/message"
 )
 
-// h makes calls for tests: times are microseconds, 0 as an end means that nobody heard of it again.
+// h builds a call. Times are in microseconds, and an end of 0 means that the outcome is unknown.
 func h(key Key, do Action, call, end int64, set func(*Op)) Op {
 	o := Op{Key: key, Do: do, Call: call * 1000, Return: end * 1000}
 	if end == 0 {
@@ -46,7 +46,7 @@ func f(a message.Addr, size uint64, call, end int64, c message.Code) Op {
 	return h(aTable, Free, call, end, func(o *Op) { o.Addr, o.Size, o.Code = a, size, c })
 }
 
-// Histories that are known to be right or wrong, and by which check a wrong one is found.
+// Each history is legal, or is rejected by the named check.
 func TestKnownHistories(t *testing.T) {
 	const a, b = 1 << 40, 2 << 40
 	for _, c := range []struct {
@@ -97,7 +97,7 @@ func TestKnownHistories(t *testing.T) {
 			default:
 				t.Errorf("found %v, want %q", found, c.check)
 			}
-			// The model alone must say the same, without the plain words.
+			// The model must reach the same verdict without the help of plainly.
 			keys, parts := split(c.ops)
 			for _, k := range keys {
 				if got := porcupine.CheckOperations(modelOf(k.Space, parts[k]), operations(parts[k])); got != (c.check == "") {
@@ -108,7 +108,7 @@ func TestKnownHistories(t *testing.T) {
 	}
 }
 
-// findings judges calls alone; what only a real run can show is left out.
+// findings checks a list of calls, and ignores that it is too short to be a real run.
 func findings(ops []Op) []Finding {
 	return slices.DeleteFunc(Check(Evidence{History: History{Ops: ops}}, 10*time.Second), func(f Finding) bool { return f.Check == Idle })
 }
@@ -157,13 +157,13 @@ func TestReusedBytes(t *testing.T) {
 	}
 }
 
-// What the checker has no time for is a failure, not a pass.
+// Running out of time is a failure, not a pass.
 func TestUndecidedIsFound(t *testing.T) {
 	found := Check(Evidence{History: History{Ops: []Op{w(aCell, 1<<40, 1, 2)}}}, 0)
 	if !slices.ContainsFunc(found, func(f Finding) bool { return f.Check == Undecided }) {
 		t.Errorf("%v", found)
 	}
-	// Which of forty additions happened to make an odd sum is a search without end.
+	// Finding a subset of forty even additions with an odd sum takes exponential time.
 	var ops []Op
 	for i := range int64(40) {
 		ops = append(ops, h(aCell, Add, i+1, 0, func(o *Op) { o.Arg = 2 << i }))
@@ -188,7 +188,7 @@ func TestIdleIsFound(t *testing.T) {
 	}
 }
 
-// drawLegal makes what clients could see of a real cell: each call takes effect at a moment within it.
+// drawLegal generates a legal history: each call takes effect at some moment between its call and its return.
 func drawLegal(t *rapid.T, adds bool) []Op {
 	dice := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 1))
 	n := rapid.IntRange(1, 30).Draw(t, "calls")
@@ -273,7 +273,7 @@ func TestLivesGoTogether(t *testing.T) {
 	}
 }
 
-// What a real cell could have answered is never found fault with, and stays legal without any of its units (HISTORY5).
+// A legal history has no findings, and stays legal without any one of its units (HISTORY5).
 func TestLegalHistoriesPass(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		ops := drawLegal(t, rapid.Bool().Draw(t, "adds"))
@@ -299,7 +299,7 @@ func TestLegalHistoriesPass(t *testing.T) {
 	})
 }
 
-// A plain check says only what the model says too, and a short example is illegal and a part of the whole.
+// plainly rejects only what the model rejects, and a shrunk counterexample is still illegal.
 func TestPlainChecksAgree(t *testing.T) {
 	caught, illegal := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
@@ -338,7 +338,7 @@ func lines(ops []Op) string {
 	return b.String()
 }
 
-// The example of a lost write among much else is that write, what replaced it and the read.
+// The counterexample for a lost write consists of that write, the previous write and the read.
 func TestShrinkFindsTheHeart(t *testing.T) {
 	var ops []Op
 	for i := range int64(200) {

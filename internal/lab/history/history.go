@@ -9,16 +9,16 @@ import (
 	"dmalloc/message"
 )
 
-// Space says what sort of thing a key names.
+// Space is the kind of object that a key names.
 type Space uint8
 
 const (
-	Cells     Space = iota // some bytes of one allocation; the number is the allocation's in this run
-	Registers              // the number is the register's
-	Table                  // which addresses are allocated; the number is that of a group of overlapping ones
+	Cells     Space = iota // a byte range of one allocation; the ID numbers the allocations of a run
+	Registers              // the ID is the register's address
+	Table                  // the allocation table; the ID numbers a group of overlapping allocations
 )
 
-// Key names what is judged on its own.
+// Key names an object whose history is checked separately.
 type Key struct {
 	Space Space
 	ID    uint64
@@ -44,58 +44,58 @@ const (
 	Add
 	Malloc
 	Free
-	Peek // a read where the client has freed
-	Sync // its node wrote back what it had absorbed, or gave the lease back
-	Hold // its node was given a lease
-	Loss // a node may have lost what it had absorbed; no client's call, but put in by losses
+	Peek // a read of memory that the client has freed
+	Sync // the client's node flushed its absorbed writes, or released the lease
+	Hold // the client's node was granted a lease
+	Loss // a node may have lost absorbed writes; added by Losses, not called by a client
 
 	Save    // a snapshot was taken
 	Restore // a snapshot was restored
 	Discard // an operation, such as recover, that may lose acknowledged changes
 )
 
-// Forever is when a call returns of which nobody heard again.
+// Forever is the Return of a call that was never answered.
 const Forever = math.MaxInt64
 
-// Op is a call and how it ended. The outcome is nothing but what the heap said.
+// Op is a call and the result that the heap reported.
 type Op struct {
 	Key    Key
-	Client int // an unknown write has one of its own (HISTORY2)
+	Client int // a write with an unknown outcome gets its own number (HISTORY2)
 	Do     Action
-	Addr   message.Addr // of a cell, of what is freed, and the answer of a malloc
-	Size   uint64       // bytes: of a cell, of an allocation
+	Addr   message.Addr // the cell, the freed block, or the result of a malloc
+	Size   uint64       // bytes in the cell or allocation
 	Arg    uint64       // what is written, swapped in or added
 	Old    uint64       // what a swap expects
 	Call   int64        // stamps of the recorder, in nanoseconds
 	Return int64        // Forever if it is unknown
-	Mapped bool         // the cell lies in shared memory
+	Mapped bool         // the cell is in shared memory
 
 	Via      string   // how the call was made; shown in its line if not empty
 	Expires  [2]int64 // the earliest and latest stamp at which the written value expires; zero for never
 	Blind    bool     // the reply does not say what the cell held
 	Optional bool     // it took effect before Return, or never
 
-	Unknown bool         // it may have happened, now or later
+	Unknown bool         // it may have taken effect, or may do so later
 	Code    message.Code // Done, or a refusal that is itself an answer, such as already_free
-	Got     uint64       // what was there; 0 where nothing was ever written
+	Got     uint64       // the value found; 0 if nothing was ever written
 	Swapped bool
-	Tag     message.Tag // of the value of a register, where the answer told it; zero where not
-	Torn    string      // what was there, where nobody can have written that
-	Split   bool        // it is torn where one page ends and the next begins: each has one value
-	Tail    uint64      // then that of the second page
+	Tag     message.Tag // the tag of a register's value; zero if the reply had none
+	Torn    string      // describes the bytes found, if no client can have written them
+	Split   bool        // torn at a page boundary, with one value in each page
+	Tail    uint64      // if Split, the value in the second page
 
-	Back     bool           // holders may absorb writes, and this was called on Holder
-	Holder   message.NodeID // whose leases the call may have used; whose loss it is
-	Absorbed bool           // a write that went no further than to its holder
-	Sure     bool           // a loss that came: what was not written back by then never will be
+	Back     bool           // write-back is enabled, and the call was made through Holder
+	Holder   message.NodeID // the node whose leases the call may have used, or that suffered the Loss
+	Absorbed bool           // a write that was acknowledged from the holder's cache
+	Sure     bool           // a Loss that certainly happened: what was not flushed by then never will be
 }
 
-// Changes says whether the call could leave a trace.
+// Changes reports whether the call can modify the heap.
 func (o Op) Changes() bool {
 	return o.Do == Write || o.Do == Swap || o.Do == Add || o.Do == Malloc || o.Do == Free
 }
 
-// group is what must be available together: a company, the registers, the shared memory, or allocation as a whole.
+// group names the unit of availability that the call needs: a company, the registers, shared memory or the allocator.
 func (o Op) group() string {
 	if o.Key.Space == Registers {
 		return groupRegisters
@@ -115,7 +115,7 @@ const (
 	groupMalloc    = "malloc"
 )
 
-// String is the call and its end on one line.
+// String formats the call and its result.
 func (o Op) String() string {
 	var b strings.Builder
 	switch o.Do {
@@ -177,7 +177,7 @@ func (o Op) outcome() string {
 	return "ok"
 }
 
-// Line is String with who and when.
+// Line is String with the client and the times.
 func (o Op) Line() string {
 	end := "never"
 	if o.Return != Forever {
@@ -192,15 +192,15 @@ func (o Op) Line() string {
 
 func seconds(ns int64) string { return fmt.Sprintf("%.6f", time.Duration(ns).Seconds()) }
 
-// valueSpare bits of a value are left for what is added to it.
+// valueSpare is the number of low bits that a written value leaves clear for additions.
 const valueSpare = 8
 
-// A value names its write (HISTORY4): the client and its number.
+// MakeValue returns the value for a client's numbered write (HISTORY4).
 func MakeValue(client int, number uint32) uint64 {
 	return uint64(client+1)<<40 | uint64(number)<<valueSpare
 }
 
-// FormatValue is a value for people: c3.17 is the seventeenth of client 3; a small number is a sum.
+// FormatValue formats a value: c3.17 is write 17 of client 3. Small values, such as counters, are shown as numbers.
 func FormatValue(v uint64) string {
 	if v>>40 == 0 {
 		return fmt.Sprint(v)

@@ -11,16 +11,14 @@ import (
 	"dmalloc/message"
 )
 
-// Losses are what may have become of absorbed writes, as operations for the checker. One is put into the history of
-// a key only if
+// Losses is the evidence from which Loss operations are derived (HISTORY11, HISTORY12). One is added to a key's history only if
 //
-//   - a node says that it has lost something, or its process has ended: a window, and
-//   - that is explained: the script stopped the process, or the time of a lease under which it had absorbed was over
-//     then, for a node that is frozen or cut off does nothing wrong if it writes back too late, and
-//   - the node had absorbed a write of the key that nothing shows to be in the log before the window.
+//   - a node reported a loss, or its process ended, which defines a Window;
+//   - a fault ended the process, or a lease under which the node had absorbed writes had expired, since a paused or partitioned node
+//     cannot flush in time; and
+//   - the node had absorbed a write to the key that is not known to have reached the log before the window.
 //
-// It begins with what explains it, for others may see that a lease is over long before its holder does, and ends with
-// the window.
+// The Loss begins with its cause, because other nodes can see a lease expire long before its holder does. It ends with the window.
 type Losses struct {
 	Windows []Window
 	Grants  []Grant
@@ -42,11 +40,10 @@ type Fault struct {
 	Stops         func(message.NodeID) bool // whether it may have ended a node's process
 }
 
-// slowestFlush is for how long after the end of a lease its holder may try to write back, before it says that this
-// has failed.
+// slowestFlush is how long after a lease has expired its holder may keep trying to flush before it reports a loss.
 const slowestFlush = 35 * time.Second
 
-// lose puts the losses into the histories of cells.
+// lose adds the Loss operations to the histories of cells.
 func (e *Evidence) lose(keys []Key, parts map[Key][]Op) {
 	for _, k := range keys {
 		if k.Space != Cells {
@@ -59,13 +56,13 @@ func (e *Evidence) lose(keys []Key, parts map[Key][]Op) {
 	}
 }
 
-// of are the losses of one key, given its calls by call.
+// of returns the Loss operations for one key, whose calls must be sorted by Call.
 func (l *Losses) of(k Key, ops []Op) (out []Op) {
 	type loss struct {
 		node message.NodeID
 		from int64
 	}
-	known := map[loss]int{} // windows share reasons
+	known := map[loss]int{} // several windows can have the same cause
 	add := func(w Window, o Op, from, to int64) {
 		i, some := known[loss{w.Node, from}]
 		if !some {
@@ -92,7 +89,7 @@ func (l *Losses) of(k Key, ops []Op) (out []Op) {
 					add(w, open[0], from, to)
 				}
 				if to == w.To || !r.death {
-					break // a lease that is over loses once; when a process died in its window, nobody knows
+					break // an expired lease loses once, but a process may have died at any time in its window
 				}
 				at = to + 1
 			}
@@ -105,11 +102,11 @@ func (l *Losses) of(k Key, ops []Op) (out []Op) {
 	return out
 }
 
-// lossClient is under whose name losses stand in a history.
+// lossClient is the client number of Loss operations.
 const lossClient = 1 << 30
 
-// unsettled are the writes that a window's node may have absorbed and not written back at a moment: since the last
-// call before it that could be answered only when nothing of the key was at the node alone.
+// unsettled returns the writes that the window's node may have absorbed and not flushed at a given time: those since the last call that
+// proves a flush.
 func unsettled(ops []Op, w Window, at int64) (open []Op) {
 	level := int64(-1)
 	for _, o := range ops {
@@ -125,9 +122,8 @@ func unsettled(ops []Op, w Window, at int64) (open []Op) {
 	return open
 }
 
-// decided is when a loss had come at the latest, if it came: at the first call from then on that was answered when
-// nothing was at the node alone any more. It was none if that call saw what had been absorbed last, or if the node
-// itself could say that all was written back.
+// decided returns the latest time of a loss that began at from: the return of the next call that proves a flush. There was no loss if
+// that call saw the last absorbed value, or was a successful sync before the window.
 func decided(ops, open []Op, w Window, from int64) (at int64, lost bool) {
 	at, lost = w.To, true
 	for _, o := range ops {
@@ -140,7 +136,7 @@ func decided(ops, open []Op, w Window, from int64) (at int64, lost bool) {
 	return at, lost
 }
 
-// sees says that a read saw the last of some writes.
+// sees reports whether o is a read that returned the last of the given writes.
 func (o Op) sees(open []Op) bool {
 	if o.Do != Read || o.Torn != "" {
 		return false
@@ -149,13 +145,13 @@ func (o Op) sees(open []Op) bool {
 	return i >= 0 && !slices.ContainsFunc(open, func(y Op) bool { return y.Arg != o.Got && y.Return > open[i].Call && y.Call < o.Return })
 }
 
-// reason is a moment from which on what is lost in a window could be lost.
+// reason is a cause of the loss in a window, and the time from which it applies.
 type reason struct {
 	from  int64
 	death bool
 }
 
-// reasons are those for a window and a key.
+// reasons returns the possible causes of a key's loss in a window.
 func (l *Losses) reasons(here []Grant, w Window, ops []Op) (out []reason) {
 	if w.Died {
 		if !slices.ContainsFunc(l.Faults, func(d Fault) bool {
@@ -175,9 +171,8 @@ func (l *Losses) reasons(here []Grant, w Window, ops []Op) (out []reason) {
 	return out
 }
 
-// leasesOf are the leases of a key under which a write may have been absorbed and be lost at their end. It is not where
-// another lease of the same node had taken the place of one before: then all that was absorbed under that one had been
-// written back.
+// leasesOf returns the write leases on a key whose expiry can have lost a write. A lease that the same node replaced in time is
+// excluded, because the node flushed before the replacement.
 func (l *Losses) leasesOf(k Key, ops []Op) (out []Grant) {
 	var here []Grant
 	for _, g := range l.Grants {
@@ -198,12 +193,11 @@ func (l *Losses) leasesOf(k Key, ops []Op) (out []Grant) {
 	return out
 }
 
-// over is the earliest moment at which the leader may have ended a lease by itself: one whose clock is fast waits for the
-// length at least.
+// over returns the earliest time at which the leader may have expired a lease. Even one with a fast clock waits for the full length.
 func (g Grant) over() int64 { return g.Call + int64(g.Lease.LengthMS)*int64(time.Millisecond) }
 
-// levels says whether the call was answered when nothing of its key was only at a node: that node had written back,
-// as it does before it asks for a lease, too, or another was asked.
+// levels reports whether the call's reply proves that node n had no unflushed write to the key: either n flushed, as it also does
+// before it requests a lease, or the call went through another node.
 func (o Op) levels(n message.NodeID) bool {
 	switch {
 	case o.Unknown || o.Do == Loss || o.Do == Peek:
@@ -218,14 +212,14 @@ func (g Grant) covers(k Key, a message.Addr) bool {
 	return g.Key == k || g.Lease.Address <= a && a < g.Lease.Address+message.Addr(g.Lease.Size)
 }
 
-// Absorbed is what became of the writes that holders absorbed.
+// Absorbed summarizes the fate of the absorbed writes.
 type Absorbed struct {
 	Writes int                    `json:"writes"`         // absorbed
-	Synced int                    `json:"synced"`         // of them, later known to be in the log: synced, given back, or seen elsewhere
+	Synced int                    `json:"synced"`         // of those, known to have reached the log: synced, released, or seen at another node
 	Lost   map[message.NodeID]int `json:"lost,omitempty"` // seen to be lost, by holder
 }
 
-// Absorbed counts what became of all writes that were.
+// Absorbed counts the absorbed writes by their fate.
 func (e *Evidence) Absorbed() *Absorbed {
 	keys, parts := split(e.Ops)
 	e.lose(keys, parts)
@@ -238,7 +232,7 @@ func (e *Evidence) Absorbed() *Absorbed {
 	return a
 }
 
-// tell adds what became of one key's writes.
+// tell adds the writes of one key to the counts.
 func (a *Absorbed) tell(ops []Op) {
 	var gone []Op // losses
 	for _, o := range ops {
@@ -246,7 +240,7 @@ func (a *Absorbed) tell(ops []Op) {
 			gone = append(gone, o)
 		}
 	}
-	last := map[message.NodeID]int64{} // the last call that shows that a node has written back
+	last := map[message.NodeID]int64{} // the last call that proves that a node has flushed
 	shown := func(n message.NodeID) int64 {
 		at, known := last[n]
 		if !known {
@@ -280,8 +274,8 @@ func (a *Absorbed) tell(ops []Op) {
 	}
 }
 
-// missing are the absorbed writes that the looks during a loss, and the first one after it, show to be lost: they see
-// what was there before them. Where one sees a later write, or one at the same time, it shows nothing.
+// missing returns the absorbed writes that are shown to be lost, because a read during the loss, or the first read after it, returned
+// an older value. A read of a later or concurrent write proves nothing.
 func missing(ops []Op, l Op) (lost []int) {
 	for _, look := range ops {
 		if look.Do != Read || look.Code != message.Done || look.Split || look.Call < l.Call {
@@ -301,7 +295,7 @@ func missing(ops []Op, l Op) (lost []int) {
 	return lost
 }
 
-// written is when a value had been written; 0 for what is there from the beginning.
+// written returns the time at which the write of a value returned, or 0 for the initial value.
 func written(ops []Op, v uint64) (at int64, known bool) {
 	if v == 0 {
 		return 0, true

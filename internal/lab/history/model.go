@@ -12,8 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// cellModel is one place that is read and written as a whole: a register, or some bytes of an allocation.
-// New memory and registers that were never written read as 0.
+// cellModel specifies a register or a byte range that is read and written as a whole. Its initial value is 0.
 func cellModel() porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return uint64(0) },
@@ -28,7 +27,7 @@ func cellModel() porcupine.Model {
 
 func cellStep(s uint64, o Op) (next uint64, ok bool) {
 	if o.Code != message.Done {
-		return s, false // what the run has allocated and not freed refuses nothing
+		return s, false // a live allocation must not refuse a call
 	}
 	switch o.Do {
 	case Sync, Hold:
@@ -61,7 +60,7 @@ type Extent struct {
 
 func (e Extent) end() message.Addr { return e.Addr + message.Addr(e.Size) }
 
-// tableModel is a set of allocations that never overlap. States are never altered in place.
+// tableModel specifies a set of allocations that never overlap. States are immutable.
 func tableModel() porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return []Extent(nil) },
@@ -110,7 +109,7 @@ func tableStep(live []Extent, o Op) (next []Extent, ok bool) {
 	return live, false
 }
 
-// modelOf is the model for some calls to a key of a space. One without losses allows none.
+// modelOf returns the model for the calls to one key. Only a history with a Loss gets a model that allows losses.
 func modelOf(s Space, ops []Op) porcupine.Model {
 	switch {
 	case s == Table:
@@ -123,7 +122,7 @@ func modelOf(s Space, ops []Op) porcupine.Model {
 
 func lossy(ops []Op) bool { return slices.ContainsFunc(ops, func(o Op) bool { return o.Do == Loss }) }
 
-// operations is a history as porcupine takes it.
+// operations converts a history for porcupine.
 func operations(ops []Op) []porcupine.Operation {
 	out := make([]porcupine.Operation, len(ops))
 	for i, o := range ops {
@@ -132,14 +131,14 @@ func operations(ops []Op) []porcupine.Operation {
 	return out
 }
 
-// split cuts a history into what can be judged on its own: cells and registers by key, mallocs and frees by
-// groups of addresses that were ever allocated together. Keys come in order.
+// split partitions a history: cells and registers by key, and mallocs and frees by groups of overlapping allocations. The keys are
+// sorted.
 func split(ops []Op) (keys []Key, parts map[Key][]Op) {
 	parts = map[Key][]Op{}
 	group := tableGroups(ops)
 	for _, o := range ops {
 		if o.Do == Peek {
-			continue // judged by reused
+			continue // checked by reused
 		}
 		if o.Key.Space == Table {
 			o.Key.ID = group(o.Addr)
@@ -155,7 +154,7 @@ func split(ops []Op) (keys []Key, parts map[Key][]Op) {
 	return keys, parts
 }
 
-// tableGroups numbers the ranges of addresses that no allocation of the run reaches across.
+// tableGroups divides the address space into numbered ranges such that no allocation spans two of them.
 func tableGroups(ops []Op) func(message.Addr) uint64 {
 	var all []Extent
 	for _, o := range ops {

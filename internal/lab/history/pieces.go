@@ -7,16 +7,14 @@ import (
 	"dmalloc/message"
 )
 
-// enough is how many calls are judged together without looking for a place to cut them.
+// enough is the length up to which a history is checked without being divided.
 const enough = 64
 
-// pieces cuts calls to the table into histories that can be judged one by one, in this order: they are legal if
-// and only if the whole is. The checker's work grows with the square of a history's length, and a long run
-// uses every address again and again.
+// pieces divides the allocator's history into parts that are all legal if and only if the whole is (HISTORY6). The checker's work is
+// quadratic in a history's length, and a long run reuses every address many times.
 //
-// A history is cut at a moment at which no call is under way, for then only one state is possible; the mallocs of
-// what is live then go into the next piece too. What does not share addresses with the rest from then on is a
-// piece of its own.
+// A cut is made where no call is in flight, because only one state is possible there. The mallocs of the live allocations are copied
+// into the next part, which is then divided further by address range.
 func pieces(ops []Op) [][]Op {
 	var out [][]Op
 	for _, part := range neighbours(settled(ops)) {
@@ -31,13 +29,13 @@ func halves(ops []Op) [][]Op {
 	}
 	for _, at := range cuts(ops) {
 		live, sure := liveAfter(ops[:at])
-		if !sure || len(live) > at/2 { // too much would be judged twice
+		if !sure || len(live) > at/2 { // too many calls would be checked twice
 			continue
 		}
 		out := halves(ops[:at:at])
 		for _, part := range neighbours(slices.Concat(live, ops[at:])) {
 			if !slices.ContainsFunc(part, func(o Op) bool { return o.Call >= ops[at].Call }) {
-				continue // nobody calls it any more
+				continue // no later call touches this range
 			}
 			out = append(out, halves(part)...)
 		}
@@ -46,8 +44,8 @@ func halves(ops []Op) [][]Op {
 	return [][]Op{ops}
 }
 
-// cuts are the places before which all calls have returned when the next one comes, those near the middle first.
-// It stops at a few: when those are of no use, hardly any is.
+// cuts returns the positions at which no call is in flight, nearest to the middle first. It returns only a few, because if those are
+// unusable, the others usually are too.
 func cuts(ops []Op) []int {
 	var all []int
 	latest := int64(0)
@@ -63,14 +61,14 @@ func cuts(ops []Op) []int {
 
 func distance(a, b int) int { return max(a-b, b-a) }
 
-// liveAfter are the mallocs of what is allocated when calls whose outcomes are all known have returned, by call. It
-// is not sure if two orders of the calls leave different allocations behind.
+// liveAfter returns, in call order, the mallocs of the allocations that are live after ops, whose outcomes must all be known. Sure is
+// false if the result depends on the order of concurrent calls.
 func liveAfter(ops []Op) (live []Op, sure bool) {
 	type place struct {
 		count  int
 		last   Op
 		latest int64 // return of a malloc
-		clear  bool  // every other malloc of the place had returned when last was called
+		clear  bool  // every other malloc at this address returned before last was called
 	}
 	places := map[message.Addr]*place{}
 	at := func(a message.Addr) *place {
@@ -96,14 +94,14 @@ func liveAfter(ops []Op) (live []Op, sure bool) {
 		case p.count == 1:
 			live = append(live, p.last)
 		case p.count != 0:
-			return nil, false // no order of them is legal; the checker shall say so
+			return nil, false // no order is legal; leave it to the checker to report that
 		}
 	}
 	slices.SortFunc(live, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
 	return live, true
 }
 
-// neighbours are the calls by ranges of addresses that no allocation reaches across, each by call.
+// neighbours groups the calls by the ranges of tableGroups, and keeps their order.
 func neighbours(ops []Op) [][]Op {
 	group := tableGroups(ops)
 	at := map[uint64]int{}
@@ -119,11 +117,10 @@ func neighbours(ops []Op) [][]Op {
 	return out
 }
 
-// settled makes known frees of those without an answer of which others tell that they happened: an allocation
-// that nobody else freed was gone when its bytes were allocated again. Without it such a call would stay open
-// to the end, and no cut could be made behind it.
+// settled gives a return time to each unanswered free that provably happened: if nobody else freed the block, it was gone when its
+// bytes were allocated again. Otherwise that free would stay in flight and prevent all later cuts.
 func settled(ops []Op) []Op {
-	var here map[message.Addr][]int // calls about each address, by call
+	var here map[message.Addr][]int // the indexes of the calls to each address, in call order
 	out := ops
 	for i, u := range ops {
 		if u.Do != Free || !u.Unknown {
@@ -145,8 +142,8 @@ func settled(ops []Op) []Op {
 // mostTried bounds how many later allocations are looked at to settle one free.
 const mostTried = 16
 
-// endOf is when the free at i had happened at the latest, if that is sure: something was allocated over the place
-// when all that had been allocated there must have been freed, and the other frees are too few for it.
+// endOf returns the latest time by which the free at index i must have happened, if there is one. That is the return of an overlapping
+// malloc, if the other frees are too few to have freed all earlier allocations at the address.
 func endOf(ops []Op, here []int, i int) (end int64, sure bool) {
 	from, tried := ops[i].Addr, 0
 	for m := i + 1; m < len(ops) && tried < mostTried; m++ {

@@ -11,9 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// allocations makes a history of clients that allocate and free at few addresses, by calls that overlap. Every
-// answer is right, but for one in wrong, one free in silent has none, of which one in later happens later or never,
-// and one free in hasty comes before its malloc returned.
+// allocations generates overlapping mallocs and frees on a few addresses. One reply in wrong is incorrect. One free in silent is
+// unanswered, and one of those in later happens late or never. One free in hasty precedes its malloc's return.
 func allocations(dice *rand.Rand, calls, wrong, silent, later, hasty int) []Op {
 	type pending struct {
 		op   Op
@@ -125,7 +124,7 @@ func TestPiecesJudgeAsTheWhole(t *testing.T) {
 		dice := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
 		compare(t, allocations(dice, rapid.IntRange(1, 180).Draw(t, "calls"), rapid.SampledFrom([]int{8, 100, 1 << 30}).Draw(t, "wrong"), rapid.SampledFrom([]int{5, 30, 1 << 30}).Draw(t, "silent"), rapid.SampledFrom([]int{2, 1 << 30}).Draw(t, "later"), rapid.IntRange(1, 5).Draw(t, "hasty")))
 	})
-	for seed := range uint64(200) { // how many of those were illegal is by chance: these often are
+	for seed := range uint64(200) { // rapid may draw few illegal histories, so add some that often are
 		compare(t, allocations(rand.New(rand.NewPCG(seed, 0)), 20, 8, 1<<30, 1<<30, 1))
 	}
 	if legal < 10 || illegal < 10 {
@@ -133,8 +132,7 @@ func TestPiecesJudgeAsTheWhole(t *testing.T) {
 	}
 }
 
-// A long history is cut into short pieces, also where some frees had no answer, as those of a drill: nobody else
-// frees what they are about.
+// A long history is divided into short pieces, even with unanswered frees, provided that each block is freed only once.
 func TestPiecesAreShort(t *testing.T) {
 	ops := allocations(rand.New(rand.NewPCG(1, 1)), 20_000, 1<<30, 200, 1<<30, 1<<30)
 	longest := 0

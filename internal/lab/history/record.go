@@ -12,27 +12,27 @@ import (
 	"dmalloc/message"
 )
 
-// Recorder takes down what clients call. Each client has a Log of its own, which only it touches.
+// Recorder records the calls of clients. Each client has its own Log, which needs no lock.
 type Recorder struct {
 	now     func() time.Duration
 	last    atomic.Int64
 	clients atomic.Int64
 	kept    atomic.Int64
-	healed  atomic.Int64 // stamp; 0 before
-	seen    sync.Map     // groups in which a call succeeded since then
+	healed  atomic.Int64 // the stamp of Heal; 0 before it
+	seen    sync.Map     // the groups in which a call has succeeded since Heal
 	most    int64
 
 	mu   sync.Mutex
 	logs []*Log
 }
 
-// NewRecorder makes a recorder that keeps at most so many calls: beyond it Log.Begin refuses, and its
-// client must stop. Now is the time since the start, never going back.
+// NewRecorder returns a recorder that keeps at most the given number of calls. After that, Log.Begin refuses and its client must stop.
+// The function now returns the monotonic time since the start.
 func NewRecorder(now func() time.Duration, most int) *Recorder {
 	return &Recorder{now: now, most: int64(most)}
 }
 
-// Stamp is the time, made strictly monotonic over all clients (HISTORY1).
+// Stamp returns the current time, adjusted to increase strictly across all clients (HISTORY1).
 func (r *Recorder) Stamp() int64 {
 	for {
 		last := r.last.Load()
@@ -43,7 +43,7 @@ func (r *Recorder) Stamp() int64 {
 	}
 }
 
-// Log makes the log of one more client.
+// Log returns the log for a new client.
 func (r *Recorder) Log() *Log {
 	l := &Log{r: r, client: int(r.clients.Add(1)) - 1}
 	r.mu.Lock()
@@ -52,15 +52,14 @@ func (r *Recorder) Log() *Log {
 	return l
 }
 
-// LastLog makes the log of a client of the end, which always has room: it makes few calls, and without them
-// nothing is freed.
+// LastLog returns a log that is exempt from the limit, for the few calls that check and clean up after a run.
 func (r *Recorder) LastLog() *Log {
 	l := r.Log()
 	l.room = true
 	return l
 }
 
-// Mallocs are the allocations that calls were answered with, and the sizes of those that had no answer.
+// Mallocs returns the acknowledged allocations, and the sizes of the mallocs that were not answered.
 func (r *Recorder) Mallocs() (acked map[Extent]bool, lost []uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -76,7 +75,7 @@ func (r *Recorder) Mallocs() (acked map[Extent]bool, lost []uint64) {
 	return acked, lost
 }
 
-// Log is what one client called, in order.
+// Log holds the calls of one client, in order.
 type Log struct {
 	r       *Recorder
 	client  int
@@ -87,27 +86,27 @@ type Log struct {
 	lost    []uint64 // sizes of mallocs with unknown outcome
 	refused int
 	unread  int
-	room    bool // always
+	room    bool // exempt from the recorder's limit
 
 	grants   []Grant
 	Released int // leases that the client gave back
 	Synced   int // its syncs that succeeded
 }
 
-// try is a call as far as availability goes.
+// try is the part of a call that matters for availability.
 type try struct {
 	group     string
 	call, end int64
 	ok        bool
 }
 
-// Value is one that was never written before (HISTORY4).
+// Value returns a value that was never written before (HISTORY4).
 func (l *Log) Value() uint64 {
 	l.numbers++
 	return MakeValue(l.client, l.numbers)
 }
 
-// Begin stamps a call. It is false when the recorder is full: then the call must not be made.
+// Begin stamps a call. It returns false if the recorder is full, and then the call must not be made.
 func (l *Log) Begin(o Op) (Op, bool) {
 	if !l.room && l.r.kept.Add(1) > l.r.most {
 		return o, false
@@ -141,18 +140,18 @@ func (l *Log) WroteBack(o Op) {
 // Answered counts the recorded calls whose outcome is known.
 func (l *Log) Answered() int { return len(l.ops) - unknowns(l.ops) }
 
-// Outcome is the class of what the heap answered.
+// Outcome classifies the result of a call.
 type Outcome uint8
 
 const (
-	Answered Outcome = iota // it happened, or the answer tells what is
+	Answered Outcome = iota // it took effect, or the error describes the current state
 	Refused                 // it certainly did not happen
 	Unknown                 // it may have happened, or may yet
 )
 
-const mostDefects = 8 // texts that a log keeps of its client's
+const mostDefects = 8 // internal errors that one log keeps
 
-// End takes down how a call ended. The outcome's fields of o are set by then, where there was one.
+// End records the result of a call. If there was a reply, the caller has already set the result fields of o.
 func (l *Log) End(o Op, err error) Outcome {
 	end := l.r.Stamp()
 	out := Classify(err)
@@ -182,17 +181,17 @@ func (l *Log) unknown(o Op) {
 	case !o.Changes():
 		l.unread++
 	case o.Do == Malloc:
-		// Nobody knows where it is, so it forbids nothing; the table at the end tells whether it happened.
+		// Its address is unknown, so it constrains nothing. The final table shows whether it happened.
 		l.lost = append(l.lost, o.Size)
 	default:
 		o.Unknown, o.Return, o.Code = true, Forever, message.Done
 		o.Got, o.Swapped, o.Torn, o.Absorbed = 0, false, "", false
-		o.Client = int(l.r.clients.Add(1)) - 1 // whose call never returns calls nothing else (HISTORY2)
+		o.Client = int(l.r.clients.Add(1)) - 1 // a client with a pending call makes no others (HISTORY2)
 		l.ops = append(l.ops, o)
 	}
 }
 
-// AnswerCode is the code that an answered call is recorded with: a register that was never written reads as 0.
+// AnswerCode returns the code to record for an answered call. A register that was never written reads as 0.
 func AnswerCode(do Action, err error) message.Code {
 	c := message.CodeOf(err)
 	if c == message.NotWritten && do == Read {
@@ -201,8 +200,8 @@ func AnswerCode(do Action, err error) message.Code {
 	return c
 }
 
-// Classify says what an error tells about whether the call happened. Unavailable and Timeout tell nothing:
-// a client that gave up cannot always know.
+// Classify determines from an error whether the call took effect. Unavailable and Timeout are Unknown, because a client that gave up
+// cannot always tell.
 func Classify(err error) Outcome {
 	switch {
 	case err == nil:
@@ -220,25 +219,25 @@ func Classify(err error) Outcome {
 	return Unknown
 }
 
-// History is what all clients called.
+// History holds the calls of all clients.
 type History struct {
-	Ops     []Op // by call
-	Tries   int  // every call, whatever became of it
+	Ops     []Op // sorted by Call
+	Tries   int  // all calls, whatever their outcome
 	Refused int
 	Unread  int      // reads without an answer
 	Lost    []uint64 // sizes asked for by mallocs with unknown outcome
 	Defects []string // answers with code internal
-	Grants  []Grant  // leases that were given
-	Given   int      // leases that were given back
+	Grants  []Grant  // leases that were granted
+	Given   int      // leases that were released
 	Synced  int      // calls of sync that succeeded
-	Full    bool     // the recorder had no room for all
+	Full    bool     // the recorder reached its limit
 	Longest time.Duration
 	Where   string                   // the group that was longest without a success
-	Back    map[string]time.Duration // how long each group took until it worked after the heal
-	Never   []string                 // groups that did not
+	Back    map[string]time.Duration // how long each group took to work again after Heal
+	Never   []string                 // groups that never did
 }
 
-// History puts the logs together. No client may be calling any more.
+// History merges the logs. All clients must have stopped.
 func (r *Recorder) History() History {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -264,7 +263,7 @@ func (r *Recorder) History() History {
 	return h
 }
 
-// Unknown counts the writes of which nobody knows whether they happened.
+// Unknown counts the changes whose outcome is unknown.
 func (h *History) Unknown() int {
 	n := len(h.Lost)
 	for _, o := range h.Ops {
@@ -275,7 +274,7 @@ func (h *History) Unknown() int {
 	return n
 }
 
-// longestGap is the longest time in which somebody tried something of a group and nobody succeeded.
+// longestGap returns the longest period in which calls to a group were attempted and none succeeded.
 func longestGap(tries []try) (longest time.Duration, where string) {
 	groups := map[string][]try{}
 	for _, t := range tries {
@@ -290,12 +289,11 @@ func longestGap(tries []try) (longest time.Duration, where string) {
 	return longest, where
 }
 
-// groupGap walks a group's calls in the order of their ends. A time without success begins at the last
-// success, or at the earliest call after it that was still open then or came later, and ends with the next
-// success, or with the last call.
+// groupGap returns the longest gap of one group. A gap begins at the last success or, if that is later, at the start of the earliest
+// call that ended after it. It ends at the next success, or with the last call.
 func groupGap(all []try) (longest time.Duration) {
 	slices.SortFunc(all, func(a, b try) int { return cmp.Compare(a.end, b.end) })
-	earliest := make([]int64, len(all)) // call of all[i:]
+	earliest := make([]int64, len(all)) // the earliest call in all[i:]
 	for i := len(all) - 1; i >= 0; i-- {
 		earliest[i] = all[i].call
 		if i+1 < len(all) {

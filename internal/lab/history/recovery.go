@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// back is how long after a moment each group that was tried then took until a call succeeded: since the moment, or since
-// somebody tried. A group in which nothing succeeded any more has the time until its last call, and is in never.
+// back returns how long each group took to complete a call successfully, measured from since or from the group's first attempt,
+// whichever is later. A group without a success is measured to its last call, and listed in never.
 func back(tries []try, since int64) (took map[string]time.Duration, never []string) {
 	type group struct{ begin, ok, last int64 }
 	groups := map[string]*group{}
@@ -26,7 +26,7 @@ func back(tries []try, since int64) (took map[string]time.Duration, never []stri
 	}
 	took = map[string]time.Duration{}
 	for name, g := range groups {
-		// What was tried only after a success does not make the success late.
+		// Calls that began after the first success do not affect the result.
 		took[name] = time.Duration(max(0, min(g.ok, g.last)-g.begin))
 		if g.ok == Forever {
 			never = append(never, name)

@@ -10,45 +10,44 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Cells of a cluster with write-back have their own search, for a general one does not end on some histories: what a holder
-// absorbs may fall back to many values, and a loss may come anywhere in a long time. This one goes through the history once, from one call or
-// return to the next, and keeps all that may be the case then. What it keeps is bounded, so it always ends.
+// Cells under write-back have their own search, because porcupine does not finish on some of their histories: an absorbed write can
+// revert to many values, and a loss can happen anywhere in a long period. This search visits the calls and returns once, in order, and
+// keeps a bounded set of the cases that are possible at each point (HISTORY16).
 //
-//	call:    one more is under way
-//	return:  every case in which the call has not happened yet is followed through all orders of calls under way that end
-//	         with it; those that allow none are dropped. Nothing left: the history is illegal
+//	call:    one more call is in flight
+//	return:  each case in which the call has not taken effect is extended by every legal order of calls in flight that
+//	         ends with it. Cases without such an order are dropped. If none remains, the history is illegal
 //
-// That is complete: before a call in a legal order stand only calls that had begun when it returned. And it is quick, for a
-// value names its write (HISTORY4). A write of unknown outcome had happened when the first who saw it returned, and one that
-// nobody saw need not have happened at all, so neither stays under way.
+// The search is complete, because in a legal order a call is preceded only by calls that began before it returned. It is fast because
+// resolve keeps writes with an unknown outcome from staying in flight.
 const (
-	mostCases  = 1 << 13 // kept at once, and after one return
+	mostCases  = 1 << 13 // cases kept at once, and explored for one return
 	mostKnown  = 1 << 20 // bytes of states remembered
-	mostAtOnce = 64      // calls under way: bits of a case
+	mostAtOnce = 64      // calls in flight; a case has one bit for each
 )
 
-// situation is one case: which of the calls under way have happened, and the state that they have left.
+// situation is one case: the calls in flight that have taken effect, and the resulting state.
 type situation struct {
 	happened uint64
-	state    int // of search.states
+	state    int // index into search.states
 }
 
-// search is the walk through one history.
+// search is the state of the search through one history.
 type search struct {
 	ops    []Op
-	slots  [mostAtOnce]int // the calls under way; -1: free
+	slots  [mostAtOnce]int // the calls in flight; -1 marks a free slot
 	cases  map[situation]bool
 	states []backState
-	known  map[string]int // their numbers
+	known  map[string]int // the index of each state
 	bytes  int            // of known
-	steps  map[step]int   // their results; -1: illegal
+	steps  map[step]int   // memoized transitions; -1 if illegal
 }
 
-// step is a call that happens in a state.
+// step is a call applied to a state.
 type step struct{ state, op int }
 
-// searchLosses judges the calls of a cell of which writes may be lost, given by call. Where it does not know, why says what
-// was too much, if that was not time.
+// searchLosses checks the calls, sorted by Call, to a cell whose writes may be lost. If the verdict is Unknown, why names the limit
+// that was exceeded, unless that was time.
 func searchLosses(ops []Op, deadline time.Time) (said porcupine.CheckResult, why string) {
 	s := &search{ops: resolve(ops), cases: map[situation]bool{}}
 	for i := range s.slots {
@@ -88,8 +87,7 @@ type edge struct {
 	op  int
 }
 
-// edges are those of all calls, by time; what returns never is not there. A call comes before a return of the same time:
-// only the stamps of losses are shared.
+// edges returns all calls and returns in time order. At equal stamps, which only losses have, a call precedes a return.
 func edges(ops []Op) []edge {
 	var all []edge
 	for i, o := range ops {
@@ -110,7 +108,7 @@ func edges(ops []Op) []edge {
 	return all
 }
 
-// end is the return of the call in a slot. It is false where that makes too many cases.
+// end processes the return of the call in a slot. It returns false if there are too many cases.
 func (s *search) end(slot int) bool {
 	bit, may := uint64(1)<<slot, optional(s.ops[s.slots[slot]])
 	next := map[situation]bool{}
@@ -141,7 +139,7 @@ func (s *search) end(slot int) bool {
 			}
 			to := s.step(c.state, op)
 			if to < 0 || to == c.state && optional(s.ops[op]) {
-				continue // it cannot happen, or might as well not
+				continue // illegal, or optional and without effect
 			}
 			if reach(situation{c.happened | 1<<i, to}); len(seen)+len(next) > mostCases {
 				return false
@@ -152,7 +150,7 @@ func (s *search) end(slot int) bool {
 	return true
 }
 
-// settle has happen what changes nothing: that forbids nothing to those that come later.
+// settle applies the calls in flight that leave the state unchanged, since doing so early excludes no later order.
 func (s *search) settle(c situation) situation {
 	for i, op := range s.slots {
 		if op >= 0 && c.happened&(1<<i) == 0 && !s.ops[op].Changes() && s.ops[op].Do != Loss && s.step(c.state, op) == c.state {
@@ -162,10 +160,10 @@ func (s *search) settle(c situation) situation {
 	return c
 }
 
-// optional says whether a call need not have happened when it returns, or at all.
+// optional reports whether a call may never take effect.
 func optional(o Op) bool { return o.Do == Loss && !o.Sure || o.Unknown && o.Return == Forever }
 
-// step is the number of the state that a call leaves; -1: it cannot happen.
+// step returns the index of the state after a call, or -1 if the call is illegal.
 func (s *search) step(state, op int) int {
 	to, known := s.steps[step{state, op}]
 	if !known {
@@ -178,7 +176,7 @@ func (s *search) step(state, op int) int {
 	return to
 }
 
-// number is that of a state.
+// number returns the index of a state, and adds the state if it is new.
 func (s *search) number(b backState) int {
 	key := string(b.appendTo(nil))
 	n, known := s.known[key]
@@ -191,7 +189,7 @@ func (s *search) number(b backState) int {
 	return n
 }
 
-// forget keeps only the states of what is the case now.
+// forget discards all states that no current case uses.
 func (s *search) forget() {
 	states, cases := s.states, s.cases
 	s.states, s.known, s.bytes, s.steps, s.cases = nil, map[string]int{}, 0, map[step]int{}, map[situation]bool{}
@@ -200,7 +198,7 @@ func (s *search) forget() {
 	}
 }
 
-// appendTo writes a state so that equal ones, and no others, are written alike.
+// appendTo appends a canonical encoding of the state.
 func (s backState) appendTo(b []byte) []byte {
 	holder := uint64(0)
 	if s.pending() {

@@ -13,8 +13,8 @@ import (
 	"dmalloc/message"
 )
 
-// exactly is a cell as it really is: what the log has of its two pages, and what one holder has absorbed since, version by
-// version. What of it the holder has written back by itself shows only when it is lost.
+// exactly is a concrete cell: the log's value for each of two pages, and every version that one holder has absorbed since. Background
+// flushes become visible only after a loss.
 type exactly struct {
 	log     [2]uint64
 	pending []uint64
@@ -30,7 +30,7 @@ func (c exactly) view() [2]uint64 {
 
 func (c exactly) commit() exactly { return exactly{log: c.view()} }
 
-// lose leaves of each page the version that was written back last; a word has one page.
+// lose returns every combination of the versions that the pages may have flushed last. A word has only one page.
 func (c exactly) lose(word bool) (all []exactly) {
 	for i := -1; i < len(c.pending); i++ {
 		for j := -1; j < len(c.pending); j++ {
@@ -49,7 +49,7 @@ func (c exactly) lose(word bool) (all []exactly) {
 	return all
 }
 
-// do is what a call may leave; nothing says that it cannot have ended so.
+// do returns the states that a call can leave. There are none if its result is impossible.
 func (c exactly) do(o Op, word bool) []exactly {
 	both := func(v uint64) []exactly { return []exactly{{log: [2]uint64{v, v}}} }
 	if o.Do == Loss {
@@ -99,9 +99,9 @@ func (c exactly) do(o Op, word bool) []exactly {
 	return nil
 }
 
-// everyOrder says whether some order of the calls, with some outcome of each loss, is a story of concrete cells.
+// everyOrder reports, by brute force, whether some order of the calls and some outcome of each loss is legal.
 func everyOrder(c exactly, left []Op, word bool) bool {
-	over, latest := true, int64(Forever) // latest: nothing comes before who returned then
+	over, latest := true, int64(Forever) // a call that began after latest cannot be next
 	for _, o := range left {
 		if !optional(o) {
 			over = false
@@ -125,7 +125,7 @@ func everyOrder(c exactly, left []Op, word bool) bool {
 	return false
 }
 
-// story plays a few calls of a concrete cell, each at the moment 160 * its place, and lets them take longer than that.
+// story runs a few calls on a concrete cell, call i at time 160*i, widens their intervals, and may corrupt one result.
 func story(t *rapid.T, word bool) (ops []Op) {
 	var c exactly
 	value := func(i int) uint64 { return uint64(i) << valueSpare }
@@ -194,7 +194,7 @@ func story(t *rapid.T, word bool) (ops []Op) {
 	return ops
 }
 
-// The search says of small histories what trying every order of a concrete cell says.
+// On small histories, the search agrees with brute force.
 func TestSearchAgainstEveryOrder(t *testing.T) {
 	slow.Skip(t) // under -short, rapid draws too few histories for the counts below
 	said := map[bool]int{}
@@ -218,7 +218,7 @@ func TestSearchAgainstEveryOrder(t *testing.T) {
 	}
 }
 
-// However hard a history is, the search ends, and says what was too much.
+// The search ends on any history, and names the limit that it exceeded.
 func TestSearchEnds(t *testing.T) {
 	hard := func(clients, rounds int) (ops []Op) {
 		n := 0

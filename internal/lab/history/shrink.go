@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// Shrink makes an illegal history of one key shorter, as far as it gets until the deadline: first the
-// shortest beginning that is illegal, then without what does not matter (HISTORY5).
+// Shrink shortens an illegal history of one key until the deadline. It finds the shortest illegal prefix, and then removes irrelevant
+// calls (HISTORY5).
 func Shrink(s Space, ops []Op, deadline time.Time) []Op {
 	illegal := func(ops []Op) bool {
 		if !time.Now().Before(deadline) {
@@ -25,7 +25,7 @@ func Shrink(s Space, ops []Op, deadline time.Time) []Op {
 	for size := len(units(s, ops)); size >= 1; size /= 2 {
 		ops = without(s, ops, size, illegal)
 	}
-	// What could be left out together before may now be left out one by one.
+	// A removal can make further removals possible.
 	for before := len(ops) + 1; len(ops) < before; {
 		before = len(ops)
 		ops = without(s, ops, 1, illegal)
@@ -33,7 +33,7 @@ func Shrink(s Space, ops []Op, deadline time.Time) []Op {
 	return ops
 }
 
-// beginning is the history as it was known at the first moment at which it was illegal.
+// beginning returns the shortest illegal prefix of a history.
 func beginning(ops []Op, illegal func([]Op) bool) []Op {
 	var ends []int64
 	for _, o := range ops {
@@ -60,7 +60,7 @@ func beginning(ops []Op, illegal func([]Op) bool) []Op {
 	return ops
 }
 
-// knownAt is what was known at a moment: a write under way then may or may not have happened.
+// knownAt returns the history as it was known at time t. A write that was in flight then has an unknown outcome.
 func knownAt(ops []Op, t int64) []Op {
 	var out []Op
 	for _, o := range ops {
@@ -68,7 +68,7 @@ func knownAt(ops []Op, t int64) []Op {
 		case o.Call > t:
 		case o.Return <= t:
 			out = append(out, o)
-		case o.Unknown, o.Do == Loss: // which may still come
+		case o.Unknown, o.Do == Loss: // these may still take effect
 			out = append(out, o)
 		case o.Changes() && o.Do != Malloc && o.Code == message.Done && (o.Do != Swap || o.Swapped):
 			o.Unknown, o.Return, o.Got, o.Swapped, o.Torn, o.Absorbed = true, Forever, 0, false, "", false
@@ -78,7 +78,7 @@ func knownAt(ops []Op, t int64) []Op {
 	return out
 }
 
-// without tries to leave out runs of so many units.
+// without tries to remove each run of size consecutive units.
 func without(s Space, ops []Op, size int, illegal func([]Op) bool) []Op {
 	all := units(s, ops)
 	for i := 0; i < len(all); {
@@ -97,19 +97,19 @@ func without(s Space, ops []Op, size int, illegal func([]Op) bool) []Op {
 		if len(rest) > 0 && illegal(rest) {
 			ops = rest
 			all = units(s, ops)
-			continue // what followed stands at i now
+			continue // the next unit is now at i
 		}
 		i += size
 	}
 	return ops
 }
 
-// units are the sets of calls that can be left out of any legal history of a key and leave it legal (HISTORY5):
+// units returns the sets of calls whose removal keeps a legal history legal (HISTORY5):
 //
 //   - a read, and a swap that did not happen, since they change nothing;
-//   - what only shows that a holder has written back. A loss stays: others need it;
-//   - a value with all that wrote or saw it, or what was added to it. Values that a swap joins go together;
-//   - the life of an allocation: its malloc and its frees.
+//   - a Sync or a Hold, but not a Loss, on which other calls depend;
+//   - all calls that wrote, saw or added to one value, together with the values that swaps link to it;
+//   - the lifetime of an allocation: its malloc and its frees.
 func units(s Space, ops []Op) [][]int {
 	if s == Table {
 		return allocationUnits(ops)
@@ -123,7 +123,7 @@ func units(s Space, ops []Op) [][]int {
 	return append(out, valueUnits(ops)...)
 }
 
-// sumsTell says whether what was added fits into the bits that values leave for it.
+// sumsTell reports whether the total of all additions fits into a value's spare bits.
 func sumsTell(ops []Op) bool {
 	var sum uint64
 	for _, o := range ops {
@@ -134,9 +134,8 @@ func sumsTell(ops []Op) bool {
 	return sum < 1<<valueSpare
 }
 
-// valueUnits are the calls about each value, written or from the beginning. A value leaves eight bits for what is added to it, so
-// that sums tell what they come from, unless there is more to add than fits. An addition of unknown outcome
-// may belong to any value, so it stays.
+// valueUnits groups the calls by the written or initial value that they concern. A sum identifies its base value only if sumsTell. An
+// addition with an unknown outcome may belong to any value, so it is in no unit.
 func valueUnits(ops []Op) [][]int {
 	if !sumsTell(ops) {
 		return nil
@@ -183,8 +182,8 @@ func valueUnits(ops []Op) [][]int {
 	return out
 }
 
-// allocationUnits are the lives of allocations. Where the outcome of a free is unknown it may have ended
-// another life at its address than its own: then all lives there go together.
+// allocationUnits groups the calls by allocation. A free with an unknown outcome may have ended a later allocation at the same address,
+// so all allocations at that address form one unit.
 func allocationUnits(ops []Op) [][]int {
 	joined := map[message.Addr]bool{}
 	for _, o := range ops {

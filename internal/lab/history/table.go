@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// tables compares what the cluster says is allocated with what the clients know.
+// tables compares the cluster's allocation table with the clients' calls.
 func tables(e *Evidence) []Finding {
 	if !e.Tables {
 		return nil
@@ -56,8 +56,7 @@ func overlaps(table []message.Allocation) []Finding {
 	return out
 }
 
-// holdings are the allocations that must be there, those that may be, and those that were freed, by what the
-// clients were told.
+// holdings derives from the replies which allocations must exist, which may exist, and which were freed.
 func holdings(ops []Op) (must, may, freed map[Extent]Op) {
 	must, may, freed = map[Extent]Op{}, map[Extent]Op{}, map[Extent]Op{}
 	for _, o := range ops {
@@ -82,8 +81,8 @@ func holdings(ops []Op) (must, may, freed map[Extent]Op) {
 	return must, may, freed
 }
 
-// unaccounted finds acknowledged allocations that are gone, and allocations that nobody can have asked for.
-// Sizes tell the mallocs of unknown outcome apart: each of them explains one allocation.
+// unaccounted finds acknowledged allocations that are missing, and allocations that no call explains. Each malloc with an unknown
+// outcome explains one allocation of its size.
 func unaccounted(e *Evidence, before map[message.Addr]bool) []Finding {
 	lost := map[uint64]int{}
 	for _, size := range e.Lost {
@@ -127,7 +126,7 @@ func unaccounted(e *Evidence, before map[message.Addr]bool) []Finding {
 	return out
 }
 
-// opsUntilAfter are the calls that had been made when the table After was read.
+// opsUntilAfter returns the calls that began before the table After was read.
 func opsUntilAfter(e *Evidence) []Op {
 	if e.AfterStamp == 0 {
 		return e.Ops

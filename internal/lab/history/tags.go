@@ -6,11 +6,9 @@ import (
 	"dmalloc/message"
 )
 
-// tags looks at what the answers said of registers besides their values. A tag names one write (see package
-// register) and a value does, too (HISTORY4), so in each register the two belong together: a second value under a tag
-// means that replicas took the wrong one of two writes or will, and a second tag of a value that a write was done
-// twice, after others that were done between. Both are wrong even in a run in which every read happened to
-// see what it should.
+// tags checks HISTORY7. A tag identifies one write (REGISTER3), and so does a value (HISTORY4). Two values under one tag mean that
+// replicas may keep the wrong write. Two tags for one value mean that a write was applied twice, perhaps over later writes. Both are
+// bugs, even if every read happened to return the right value.
 func tags(ops []Op) []Finding {
 	type tagged struct {
 		key Key
@@ -46,7 +44,7 @@ func tags(ops []Op) []Finding {
 	return out
 }
 
-// told is the value whose tag the answer to a call on a register has told.
+// told returns the value of a register call whose reply included a tag.
 func (o Op) told() (uint64, bool) {
 	if o.Key.Space != Registers || o.Unknown || o.Code != message.Done || o.Torn != "" || o.Tag.IsZero() {
 		return 0, false

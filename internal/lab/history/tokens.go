@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// Grant is a lease that a client was given.
+// Grant is a lease that was granted to a client.
 type Grant struct {
 	Client       int
 	Key          Key   // the cell in whose block the lease is
@@ -21,8 +21,8 @@ func (g Grant) String() string {
 		g.Client, g.Lease.Mode, g.Lease.Size, g.Lease.Address, g.Lease.Holder, seconds(g.Call), seconds(g.Return), g.Lease.Token)
 }
 
-// tokens judges the leases of each company: a token names one lease, and a lease that was asked for after
-// another was granted has the greater token. Without that a late write could pass for that of the newer holder.
+// tokens checks HISTORY8: a lease that was requested after another was granted has the greater token. Otherwise a delayed write could
+// be mistaken for one of the newer holder.
 func tokens(grants []Grant) []Finding {
 	var out []Finding
 	find := func(g Grant, format string, args ...any) {
@@ -40,7 +40,7 @@ func tokens(grants []Grant) []Finding {
 		ended := slices.Clone(all)
 		slices.SortFunc(ended, func(a, b Grant) int { return cmp.Compare(a.Return, b.Return) })
 		slices.SortFunc(all, func(a, b Grant) int { return cmp.Compare(a.Call, b.Call) })
-		var greatest *Grant // of those that were granted before
+		var greatest *Grant // the greatest token among the leases granted before g was requested
 		for _, g := range all {
 			for len(ended) > 0 && ended[0].Return < g.Call {
 				if greatest == nil || ended[0].Lease.Token > greatest.Lease.Token {
@@ -58,7 +58,7 @@ func tokens(grants []Grant) []Finding {
 	return out
 }
 
-// twins are two leases with one token.
+// twins finds two leases with the same token.
 func twins(all []Grant) (a, b Grant, same bool) {
 	seen := map[uint64]Grant{}
 	for _, g := range all {

@@ -8,8 +8,8 @@ import (
 	"dmalloc/message"
 )
 
-// plainly looks for what can be said in plain words without a search: values that nobody wrote, reads that went
-// back, sums that are too large. It finds nothing in a history that the model allows, and not all else.
+// plainly finds, without a search, violations that have a simple description: values that nobody wrote, stale reads and impossible
+// sums. It never rejects a legal history, but misses some illegal ones.
 func plainly(k Key, ops []Op) *Finding {
 	finding := func(check, format string, args ...any) *Finding {
 		return &Finding{Check: check, Key: k.String(), Text: fmt.Sprintf(format, args...), Ops: ops, space: k.Space}
@@ -27,7 +27,7 @@ func plainly(k Key, ops []Op) *Finding {
 		}
 	}
 	if lossy(ops) {
-		return nil // what may be lost, only the model knows
+		return nil // only the model can decide what may be lost
 	}
 	if slices.ContainsFunc(ops, func(o Op) bool { return o.Do == Add }) {
 		return plainSum(ops, finding)
@@ -37,7 +37,7 @@ func plainly(k Key, ops []Op) *Finding {
 
 type namer func(check, format string, args ...any) *Finding
 
-// plainValues judges a key whose values come from writes and swaps only, each of its own (HISTORY4).
+// plainValues checks a key that is changed only by writes and swaps, with unique values (HISTORY4).
 func plainValues(ops []Op, finding namer) *Finding {
 	writes := map[uint64]Op{}
 	var acked []Op
@@ -49,7 +49,7 @@ func plainValues(ops []Op, finding namer) *Finding {
 			}
 		}
 	}
-	// Of the writes that had ended at a time, the one that was called last: nothing older may be seen then.
+	// newest[i] is the last-called write in acked[:i+1]. A later read must not return a value that it replaced.
 	slices.SortFunc(acked, func(a, b Op) int { return cmp.Compare(a.Return, b.Return) })
 	newest := slices.Clone(acked)
 	for i := 1; i < len(newest); i++ {
@@ -76,7 +76,7 @@ func plainValues(ops []Op, finding namer) *Finding {
 	return nil
 }
 
-// lostOrStale says whether a write was seen again after a read that missed it.
+// lostOrStale classifies a read that missed a write: it is Stale if a later read saw the write, and Lost otherwise.
 func lostOrStale(ops []Op, read, write Op, finding namer) *Finding {
 	for _, o := range ops {
 		if o.Do == Read && o.Got == write.Arg && o.Call > read.Return {
@@ -86,8 +86,7 @@ func lostOrStale(ops []Op, read, write Op, finding namer) *Finding {
 	return finding(Lost, "%s was acknowledged, but the later %s returned an older value", write, read)
 }
 
-// plainSum judges a key that is only added to and read: no sum is smaller than what was acknowledged before,
-// nor larger than all that was asked for.
+// plainSum checks a counter. Its value is at least the sum of the earlier acknowledged additions, and at most the sum of all.
 func plainSum(ops []Op, finding namer) *Finding {
 	var most uint64
 	type ended struct {
@@ -98,7 +97,7 @@ func plainSum(ops []Op, finding namer) *Finding {
 	for _, o := range ops {
 		switch o.Do {
 		case Write, Swap:
-			return nil // sums of what was written before are the model's to judge
+			return nil // the model checks additions to written values
 		case Add:
 			most += o.Arg
 			if !o.Unknown {
@@ -134,7 +133,7 @@ func plainTable(ops []Op, finding namer) *Finding {
 		malloc   Op
 	}
 	var lives []life
-	last := map[Extent]int{} // by address and size: calls overlap, so their order tells nothing
+	last := map[Extent]int{} // keyed by size too, because concurrent calls can appear in either order
 	for _, o := range ops {  // by call
 		switch o.Do {
 		case Malloc:
@@ -163,7 +162,7 @@ func plainTable(ops []Op, finding namer) *Finding {
 	return nil
 }
 
-// whole judges what no single key shows.
+// whole runs the checks that do not belong to a single key.
 func whole(e *Evidence) []Finding {
 	var out []Finding
 	for i, d := range e.Defects {
@@ -182,7 +181,7 @@ func whole(e *Evidence) []Finding {
 	return append(out, reused(e.Ops)...)
 }
 
-// idle finds what the run did not even do: without it a pass would say nothing.
+// idle reports a run in which some kind of call never succeeded, so that a pass would be meaningless.
 func idle(ops []Op) *Finding {
 	var reads, writes, mallocs, frees int
 	for _, o := range ops {
