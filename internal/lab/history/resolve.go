@@ -1,0 +1,87 @@
+package history
+
+import "slices"
+
+// unseen replaces every value that no call observed.
+const unseen = ^uint64(0) >> valueSpare << valueSpare
+
+// resolve removes the uncertainty of writes with an unknown outcome. The result is legal if and only if ops is. Such a write is
+// concurrent with the rest of the history, so each one would otherwise double the work of a search.
+//
+//   - If a call observed its value, the write took effect before the first such call returned.
+//   - If none did, the write is removed: it never happened, or was overwritten or lost without a trace.
+//
+// This requires that a value identifies its write (HISTORY4). Other histories are returned unchanged.
+func resolve(ops []Op) []Op {
+	spare := uint64(0) // the bits of a value that additions may have changed
+	if slices.ContainsFunc(ops, func(o Op) bool { return o.Do == Add }) {
+		spare = 1<<valueSpare - 1
+	}
+	if !sumsTell(ops) || !distinct(ops, spare) {
+		return ops
+	}
+	first := map[uint64]int64{} // the earliest return of a call that saw each value
+	see := func(v uint64, at int64) (changed bool) {
+		v &^= spare
+		if was, some := first[v]; some && was <= at {
+			return false
+		}
+		first[v] = at
+		return true
+	}
+	for _, o := range ops {
+		switch {
+		case o.Unknown:
+		case o.Do == Read || o.Do == Add || o.Do == Swap && !o.Swapped:
+			see(o.Got, o.Return)
+			if o.Split {
+				see(o.Tail, o.Return)
+			}
+		case o.Do == Swap:
+			see(o.Old, o.Return)
+		}
+	}
+	for changed := true; changed; { // seeing the result of an unanswered swap proves that the swap saw its expected value
+		changed = false
+		for _, o := range ops {
+			if at, some := first[o.Arg]; some && o.Unknown && o.Do == Swap {
+				changed = see(o.Old, at) || changed
+			}
+		}
+	}
+	if _, seen := first[unseen]; seen {
+		return ops
+	}
+	out := slices.Clone(ops)
+	for i := range out {
+		o := &out[i]
+		at, some := first[o.Arg]
+		switch {
+		case o.Do != Write && o.Do != Swap:
+		case !some && o.Unknown:
+			o.Do = Hold // marks it for deletion
+		case !some:
+			o.Arg = unseen // unobserved values are interchangeable, so this reduces the number of states
+		case o.Unknown && at > o.Call:
+			o.Return = at
+			if o.Do == Swap {
+				o.Unknown, o.Swapped = false, true
+			}
+		}
+	}
+	return slices.DeleteFunc(out, func(o Op) bool { return o.Do == Hold && o.Unknown })
+}
+
+// distinct reports whether all written values differ from each other and from the initial 0, and leave the spare bits clear.
+func distinct(ops []Op, spare uint64) bool {
+	used := map[uint64]bool{0: true}
+	for _, o := range ops {
+		if o.Do == Write || o.Do == Swap {
+			if used[o.Arg] || o.Arg&spare != 0 {
+				return false
+			}
+			used[o.Arg] = true
+		}
+	}
+	return true
+}
