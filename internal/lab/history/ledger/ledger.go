@@ -1,4 +1,4 @@
-package bank
+package ledger
 
 import (
 	"fmt"
@@ -9,7 +9,7 @@ import (
 	"dmalloc/internal/lab/history"
 )
 
-// WrongTotal describes balances that violate BANK1. It returns "" if they add up to the given deposit per account.
+// WrongTotal describes balances that violate LEDGER1. It returns "" if they add up to the given deposit per account.
 func WrongTotal(balances []uint64, deposit uint64) string {
 	sum := uint64(0)
 	for _, n := range balances {
@@ -34,7 +34,7 @@ type Txn struct {
 	Call, Return int64 // Return is history.Forever if the outcome is unknown
 }
 
-// Check returns the verdict on BANK2, strict serializability, for accounts that each began with the given deposit.
+// Check returns the verdict on LEDGER2, strict serializability, for accounts that each began with the given deposit.
 func Check(txns []Txn, deposit uint64, limit time.Duration) porcupine.CheckResult {
 	var first Balances
 	for i := range first {
