@@ -9,6 +9,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/rtt"
 	"dmalloc/client/leases"
+	"dmalloc/internal/sys/coalesce"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -32,22 +33,19 @@ type attempt struct {
 // arrival is what came of the attempt with a tag: a sign of life, or its end.
 type arrival struct {
 	tag   uint64
-	at    time.Duration // since epoch
+	at    time.Time
 	alive bool
 	m     *message.Message
 	err   error
 }
 
-// epoch is a moment of which only the distance counts: how long ago it was costs half of what the time of day does.
-var epoch = time.Now()
-
 // arrivals are a request's Sink, and all of it that others than its own goroutine touch.
 type arrivals chan arrival
 
-func (c arrivals) Alive(tag uint64) { c.post(arrival{tag: tag, at: time.Since(epoch), alive: true}) }
+func (c arrivals) Alive(tag uint64) { c.post(arrival{tag: tag, at: coalesce.Time(), alive: true}) }
 
 func (c arrivals) Done(tag uint64, m *message.Message, err error) {
-	c.post(arrival{tag: tag, at: time.Since(epoch), m: m, err: err})
+	c.post(arrival{tag: tag, at: coalesce.Time(), m: m, err: err})
 }
 
 // post never blocks: what finds no room is as good as lost, and asked for again.
@@ -241,7 +239,7 @@ func (r *request) take(ctx context.Context, of *attempt, got arrival) (*message.
 		return nil, message.NoNode
 	}
 	to, h := of.to, r.h
-	took := got.at - of.at.Sub(epoch)
+	took := got.at.Sub(of.at)
 	if !got.alive {
 		r.ended++
 		r.drop(of)

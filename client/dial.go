@@ -66,7 +66,7 @@ func DialWith(ctx context.Context, address string, o Options) (*Conn, error) {
 }
 
 func dialOne(ctx context.Context, address string, o Options) (*Conn, error) {
-	t, err := transport.New(transport.Config{Self: message.NoNode, TLS: o.TLS(), Keys: o.keys()})
+	t, err := transport.New(transport.Config{Self: message.NoNode, TLS: o.TLS(), Keys: o.keys(), Dial: o.Dial})
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +106,7 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 		n.Address = address // as it is reached from here, which may be by another name
 	}
 	port := ""
-	if here(address) { // the launcher listens on loopback, for its own machine
+	if o.Dial == nil && here(address) { // the launcher listens on loopback, for its own machine
 		port = s.Control
 	}
 	o.learned = t.Keys()
@@ -141,7 +141,7 @@ func Connect(d *message.Directory, home message.NodeID, states func(context.Cont
 	if o.Launcher {
 		cluster, _ = strconv.ParseUint(d.Settings.Cluster, 16, 64) // 0, if it is none: then this side is a client
 	}
-	t, err := transport.New(transport.Config{Self: message.NoNode, Cluster: cluster, TLS: o.TLS(), Keys: o.keys()})
+	t, err := transport.New(transport.Config{Self: message.NoNode, Cluster: cluster, TLS: o.TLS(), Keys: o.keys(), Dial: o.Dial})
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +150,7 @@ func Connect(d *message.Directory, home message.NodeID, states func(context.Cont
 
 func connect(t *transport.Transport, d *message.Directory, home message.NodeID, control *Control, states func(context.Context) ([]Node, error), faults func(context.Context) ([]Fault, error), o Options) (*Conn, error) {
 	w := &wire{Transport: t, home: home}
-	h, err := New(Config{Carrier: w, Home: home, HomeFirst: len(d.Settings.Topology) > 0, Directory: d, States: states, Faults: faults, Chronicle: o.Chronicle, Confirm: o.Confirm})
+	h, err := New(Config{Carrier: w, Home: home, HomeFirst: len(d.Settings.Topology) > 0, Directory: d, States: states, Faults: faults, Chronicle: o.Chronicle, Confirm: o.Confirm, Uptime: o.Uptime})
 	if err != nil {
 		_ = t.Close()
 		return nil, err

@@ -9,7 +9,7 @@ import (
 
 // bindLocks connects the lock methods to h. A derived Heap shares the queues of waiters with its origin.
 func (h *Heap) bindLocks(from *Heap) {
-	c := locks.Config{Store: &h.keys, Watches: h.watches}
+	c := locks.Config{Store: &h.keys, Watches: h.watches, Uptime: h.cfg.Uptime}
 	if from != nil {
 		c.From = &from.LockClient
 	}

@@ -84,6 +84,8 @@ type Config struct {
 	Pager DocumentPager
 	// Window is how many pieces of one large transfer are under way at once; 0 means 8.
 	Window int
+	// Uptime is Options.Uptime.
+	Uptime func() time.Duration
 }
 
 // Local reads what this process keeps under leases, without a message.
@@ -157,6 +159,8 @@ type Heap struct {
 	guest   *guest
 	ongoing ongoing
 	after   *afterwards
+
+	requests *sync.Pool
 }
 
 // room is what is believed of a company's free budget.
@@ -167,7 +171,7 @@ type room struct {
 
 // New makes a Heap from a Config. It sends nothing.
 func New(cfg Config) (*Heap, error) {
-	h := &Heap{cfg: cfg.WithDefaults(), pace: &pace{}, leaders: &rpc.LeaderCache{}, rooms: map[message.CompanyID]room{}}
+	h := &Heap{cfg: cfg.WithDefaults(), pace: &pace{}, leaders: &rpc.LeaderCache{}, rooms: map[message.CompanyID]room{}, requests: newRequestPool()}
 	if _, err := rand.Read(h.id[:]); err != nil {
 		return nil, fmt.Errorf("generate a client ID: %w", err)
 	}

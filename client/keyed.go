@@ -28,7 +28,7 @@ func (h *Heap) derive(id message.ClientID, repeatable bool) *Heap {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	k := &Heap{cfg: h.cfg, id: id, parent: h.unkeyed(), leaders: h.leaders, rooms: map[message.CompanyID]room{},
-		notice: h.notice, pace: h.pace, leases: h.leases, guest: h.guest, after: h.after}
+		notice: h.notice, pace: h.pace, leases: h.leases, guest: h.guest, after: h.after, requests: h.requests}
 	k.keys.ShareRoutes(&h.keys)
 	k.bind(h)
 	d := h.directory()

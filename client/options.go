@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"net"
 	"slices"
 	"time"
 
@@ -22,6 +23,11 @@ type Options struct {
 	// Token is a token without scopes, for a cluster that has a token file and no certificates. The cluster's own Unix user
 	// needs none to dial a node on the same machine. If the token has a role, the connection is limited to it.
 	Token string
+	// Dial opens a connection to HOST:PORT, for example through a tunnel or on a simulated network. nil means TCP.
+	Dial func(ctx context.Context, address string) (net.Conn, error)
+	// Uptime is the clock that decides how long a lock is still held. It must advance while the machine is suspended. nil means the
+	// machine's uptime; a test under testing/synctest passes one that follows its virtual clock.
+	Uptime func() time.Duration
 
 	learned []auth.Key // from a node of the same Unix user; see Conn.Options
 }

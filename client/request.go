@@ -66,8 +66,11 @@ type request struct {
 	timer    *time.Timer // of what it waits for; nobody else waits for it, and so it need not be stopped
 }
 
-// requests are those that may be used again, of all instances: a keyed one lives for a single request.
-var requests = sync.Pool{New: func() any { return &request{arrivals: make(arrivals, mostArrivals)} }}
+// newRequestPool returns the pool that a Heap shares with those derived from it. It is not global, because a channel or a timer
+// that is made under testing/synctest cannot be used by another test.
+func newRequestPool() *sync.Pool {
+	return &sync.Pool{New: func() any { return &request{arrivals: make(arrivals, mostArrivals)} }}
+}
 
 // do has the message done by the company's leader, whoever that is, until ctx ends. A logged message
 // gets its number here and keeps it through all attempts. The answer may still be a refusal.
@@ -133,7 +136,7 @@ func (h *Heap) run(ctx context.Context, company message.CompanyID, m *message.Me
 
 // request begins one message's way to a company; close ends it.
 func (h *Heap) request(company message.CompanyID, m *message.Message) *request {
-	r := requests.Get().(*request)
+	r := h.requests.Get().(*request)
 	r.h, r.company, r.m, r.begin, r.fresh, r.trace, r.only = h, company, m, time.Now(), true, h.tracer(), message.NoNode
 	r.under = r.room[:0]
 	if m.Company = company; m.Op == message.GATHER && h.cfg.Confirm {
@@ -224,7 +227,7 @@ func (r *request) close() {
 	}
 	if r.ended == r.made && !r.called {
 		*r = request{arrivals: r.arrivals, tag: r.tag, timer: r.timer}
-		requests.Put(r)
+		h.requests.Put(r)
 	}
 }
 

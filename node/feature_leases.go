@@ -13,7 +13,7 @@ import (
 func (n *Node) openLeasing() {
 	s := &n.cfg.Settings
 	n.lessor = lessor.New(host{n}, lessor.Config{Started: n.started, Stall: n.gap, Send: host{n}.start})
-	n.holder = holder.New(host{n}, holder.Config{Session: n.session(), Budget: s.Cache, WriteBack: s.WriteBack, Stall: n.gap, Validate: n.sensible})
+	n.holder = holder.New(host{n}, holder.Config{Session: n.session(), Budget: s.Cache, WriteBack: s.WriteBack, Stall: n.gap, Uptime: n.cfg.Uptime, Validate: n.sensible})
 	n.runs = holder.NewAllocator(host{n}, holder.AllocatorConfig{Session: n.session(), Blocks: s.Runs, Started: n.started, Admitted: n.admitted})
 }
 

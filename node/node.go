@@ -87,6 +87,11 @@ type Config struct {
 	Version string
 
 	PublicURLs []string // addresses at which a reverse proxy serves the cluster
+
+	// Dial connects to other nodes, and Uptime is the clock of leases. nil means TCP and the machine's uptime. Tests replace both
+	// to run a cluster in virtual time.
+	Dial   func(ctx context.Context, address string) (net.Conn, error)
+	Uptime func() time.Duration
 }
 
 // Node is one running node.
@@ -220,7 +225,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	n.table.Watched = func() []message.Watched { return n.heap.Watched() }
 	n.table.Documents = n.documents.List
 	n.memory.cached = n.holder
-	c := client.Config{Carrier: host{n}, Home: cfg.ID, HomeFirst: true, Directory: n.directory.Load(), States: n.control.States, Faults: n.control.Faults, Chronicle: n.control.Chronicle, Doubt: n.doubt, Local: n.holder, Runs: n.runs}
+	c := client.Config{Carrier: host{n}, Home: cfg.ID, HomeFirst: true, Directory: n.directory.Load(), States: n.control.States, Faults: n.control.Faults, Chronicle: n.control.Chronicle, Doubt: n.doubt, Local: n.holder, Runs: n.runs, Uptime: cfg.Uptime}
 	if n.heap, err = client.New(c); err != nil {
 		return nil, err
 	}
@@ -280,7 +285,7 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 		Node: n.cfg.ID, Incarnation: n.cfg.Incarnation, Settings: n.cfg.Settings, Dir: n.cfg.Dir,
 		Carrier: n.transport, Inbox: &n.inbox, Observer: host{n}, Led: n.led, Voted: n.statusWatch.RecordVote,
 		Entry: func(wait, commit time.Duration) { n.stats.Queue.Add(wait); n.stats.Commit.Add(commit) },
-		Index: n.stats.ReadIndex.Add, Disk: &n.disk, Failed: n.fail, Now: n.now, Leaving: n.identity.leaving(),
+		Index: n.stats.ReadIndex.Add, Disk: &n.disk, Failed: n.fail, Now: n.now, Uptime: n.cfg.Uptime, Leaving: n.identity.leaving(),
 		Together: n.transport.Together, Gap: n.gap, Ask: host{n}.start, Keep: n.receipts.Sync, Journal: n.identity.journal(), OnGrid: n.cfg.OnGrid, Rush: n.rush(),
 		Format: func() int { return max(stored, n.directory.Load().Format()) },
 	})

@@ -22,7 +22,7 @@ func (n *Node) openServices() (err error) {
 	if n.receipts, err = receipts.Open(host{n}, n.cfg.Settings.Cluster, n.fail); err != nil {
 		return err
 	}
-	n.gap = stall.New(new(boottime.Clock).Now) // after the last slow step, which would count as a stall
+	n.gap = stall.New((&boottime.Clock{Source: n.cfg.Uptime}).Now) // after the last slow step, which would count as a stall
 
 	n.openLeasing()
 	n.documents, n.snapshots = n.newDocuments(), n.newSnapshots()
@@ -30,7 +30,7 @@ func (n *Node) openServices() (err error) {
 	n.jobs = job.New(job.Config{Log: n.cfg.Log})
 	jobs := dispatch.New(host{n}, dispatch.Config{
 		Runner: n.jobs, Near: func() *client.Heap { return n.near }, Loads: n.loads, Suspected: n.doubt,
-		RegisterNodes: n.registerNodes, AskOnce: n.askOnce,
+		RegisterNodes: n.registerNodes, AskOnce: n.askOnce, Uptime: n.cfg.Uptime,
 	})
 	n.statusWatch = statuswatch.New(host{n}, statuswatch.Config{Stats: n.stats, Status: n.Status, ReportVotes: func(on bool) { n.host.LookAtVotes(on) }})
 	orders, faults, err := n.newControlPlane()

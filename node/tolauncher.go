@@ -24,7 +24,7 @@ func (n *Node) SetLauncher(w client.Way) {
 // newControlPlane returns the services that forward the launcher's requests, or act in its place.
 func (n *Node) newControlPlane() (orders, faults service.Service, err error) {
 	in, err := injector.New(host{n}, injector.Config{Allowed: n.cfg.Drills, Apply: n.SetFaults,
-		Client: transport.Config{Self: message.NoNode, TLS: client.Options{Certs: n.cfg.Certs}.TLS(), Guard: n.cfg.Guard}})
+		Client: transport.Config{Self: message.NoNode, TLS: client.Options{Certs: n.cfg.Certs}.TLS(), Guard: n.cfg.Guard, Dial: n.cfg.Dial}})
 	if err != nil {
 		return orders, faults, err
 	}

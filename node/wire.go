@@ -28,6 +28,7 @@ func (n *Node) openTransport() (err error) {
 		Format: func() int { return max(stored, n.directory.Load().Format()) },
 		TLS:    client.Options{Certs: n.cfg.Certs}.TLS(),
 		Guard:  n.cfg.Guard,
+		Dial:   n.cfg.Dial,
 	})
 	if err != nil {
 		return err

@@ -11,7 +11,6 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/sys/boottime"
 	"dmalloc/message"
 )
 
@@ -26,7 +25,7 @@ const (
 // ends while the outcome is unknown, the client finds it out in the background and releases the lock. Under an idempotency key it
 // leaves the lock for the retry instead.
 func (lc LockClient) AcquireLock(ctx context.Context, name string, o Options) (Info, error) {
-	begin := boottime.Exact()
+	begin := lc.shared.uptime.Exact()
 	if err := cmp.Or(scope.Refuse(ctx), o.Check(name)); err != nil {
 		return Info{}, err
 	}
@@ -101,7 +100,7 @@ func (a *acquisition) try(ctx context.Context, refused func()) (Info, error) {
 	key := keyOf(a.name)
 	set := message.Item{Kind: message.SetKey, Key: key, Value: 1, Data: encode(a.request, a.Holder), TTL: millis(a.TTL)}
 	for {
-		sent := boottime.Exact()
+		sent := a.shared.uptime.Exact()
 		reply, ok, err := change(ctx, a.store, key, 0, set)
 		switch {
 		case ok:

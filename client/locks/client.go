@@ -11,6 +11,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
+	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -25,7 +26,8 @@ type LockClient struct {
 type Config struct {
 	Store   *kv.Store
 	Watches *keywatch.Hub
-	From    *LockClient // of the Heap that this one is derived from, or nil
+	Uptime  func() time.Duration // nil means the machine's
+	From    *LockClient          // of the Heap that this one is derived from, or nil
 }
 
 // New returns the LockClient of a Heap.
@@ -33,7 +35,7 @@ func New(c Config) LockClient {
 	if c.From != nil {
 		return LockClient{c.Store, c.From.shared}
 	}
-	s := &shared{store: c.Store, watches: c.Watches, queues: map[string]*queue{}, handles: map[*Handle]struct{}{}}
+	s := &shared{store: c.Store, watches: c.Watches, uptime: c.Uptime, queues: map[string]*queue{}, handles: map[*Handle]struct{}{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return LockClient{c.Store, s}
 }
@@ -42,6 +44,7 @@ func New(c Config) LockClient {
 type shared struct {
 	store   *kv.Store // without an idempotency key
 	watches *keywatch.Hub
+	uptime  boottime.Source
 	ctx     context.Context //nolint:containedctx // it ends with the client
 	cancel  context.CancelFunc
 	workers sync.WaitGroup

@@ -9,7 +9,6 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -31,7 +30,7 @@ type Handle struct {
 	ttl    time.Duration
 	ctx    context.Context //nolint:containedctx // it lasts as long as the lock
 	cancel context.CancelCauseFunc
-	now    func() time.Duration // boottime.Exact, except in tests
+	now    func() time.Duration // the uptime
 
 	mu      sync.Mutex    // guards what follows
 	expiry  time.Duration // the TTL after the last successful request was sent; the cluster's deadline is no earlier
@@ -44,12 +43,12 @@ type Handle struct {
 // Hold acquires a lock and keeps renewing it. See Heap.Lock.
 func Hold(ctx context.Context, lc LockClient, name string, o Options) (*Handle, error) {
 	lc.store = lc.shared.store // a stored reply would say nothing about the time that is left
-	sent := boottime.Exact()
+	sent := lc.shared.uptime.Exact()
 	got, err := lc.AcquireLock(ctx, name, o)
 	if err != nil {
 		return nil, err
 	}
-	h := &Handle{client: lc, name: name, token: got.Token, ttl: got.Left, now: boottime.Exact}
+	h := &Handle{client: lc, name: name, token: got.Token, ttl: got.Left, now: lc.shared.uptime.Exact}
 	if sent += got.Waited; h.now()-sent > h.ttl/renewalsPerTTL { // the reply was slow, as during an election
 		sent = h.now()
 		err = lc.RenewLock(ctx, name, h.token, h.ttl)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
 
 	"dmalloc/client/internal/rpc"
@@ -57,15 +56,12 @@ type coordinator struct {
 	permanentErr error // a refusal that retrying cannot fix
 }
 
-// coordinatorPool holds coordinators that finished with no request in flight, so nothing else refers to them.
-var coordinatorPool = sync.Pool{New: func() any {
-	r := &coordinator{timer: time.NewTimer(time.Hour)}
-	r.mailbox.wake = make(chan struct{}, 1)
-	return r
-}}
-
 func (rc RegisterClient) newCoordinator(id message.RegisterID) *coordinator {
-	r := coordinatorPool.Get().(*coordinator)
+	r, _ := rc.shared.coordinators.Get().(*coordinator)
+	if r == nil {
+		r = &coordinator{timer: time.NewTimer(time.Hour)}
+		r.mailbox.wake = make(chan struct{}, 1)
+	}
 	r.rc, r.id, r.number, r.place, r.begin, r.trace = rc, id, rc.shared.opCounter.Add(1), rc.placement(), time.Now(), rc.backend.Tracer()
 	r.writeAll = rc.backend.Directory().Settings.Acks == "all"
 	r.rank(r.begin)

@@ -183,7 +183,8 @@ func (r *coordinator) close() {
 	case <-r.wake:
 	default:
 	}
+	pool := &r.rc.shared.coordinators
 	r.rc, r.op, r.place, r.trace, r.m = RegisterClient{}, nil, nil, nil, message.Message{}
 	r.deferred, r.busy, r.configSent, r.failed, r.permanentErr = nil, nil, nil, nil, nil
-	coordinatorPool.Put(r)
+	pool.Put(r)
 }

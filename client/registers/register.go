@@ -41,6 +41,7 @@ type sharedState struct {
 	twoRoundReads atomic.Uint64
 	meanRound     atomic.Int64 // moving average of the duration of a round, in nanoseconds
 	signer        *signer      // used only if registers are signed
+	coordinators  sync.Pool    // those that finished with no request in flight, so nothing else refers to them
 }
 
 // observeRound adds the duration of a round to the moving average that determines the hedge delay.

@@ -57,10 +57,11 @@ const (
 
 // Config holds what a Holder needs from its node besides service.Host.
 type Config struct {
-	Session   uint64       // identifies this process of the node, and grows with every start
-	Budget    uint64       // size of the cache in bytes; 0 means message.DefaultCache
-	WriteBack bool         // whether writes under an exclusive lease may stay in the cache
-	Stall     *stall.Watch // detects that the process was paused
+	Session   uint64          // identifies this process of the node, and grows with every start
+	Budget    uint64          // size of the cache in bytes; 0 means message.DefaultCache
+	WriteBack bool            // whether writes under an exclusive lease may stay in the cache
+	Stall     *stall.Watch    // detects that the process was paused
+	Uptime    boottime.Source // measures leases
 
 	// Validate reports whether m is well-formed. If not, it sends the refusal.
 	Validate func(m *message.Message, reply service.Reply) bool
@@ -72,7 +73,7 @@ func New(host service.Host, cfg Config) *Holder {
 	if budget == 0 {
 		budget = message.DefaultCache
 	}
-	return &Holder{host: host, cfg: cfg, cache: cache.New(budget), session: cfg.Session,
+	return &Holder{host: host, cfg: cfg, clock: boottime.Clock{Source: cfg.Uptime}, cache: cache.New(budget), session: cfg.Session,
 		slots: make(chan struct{}, maxInflight), wake: make(chan struct{}, 1), changed: make(chan struct{}),
 		inflight: map[requestID][]func(*message.Message){}, dedup: dedupTable{entries: map[requestID]dedupEntry{}}}
 }
@@ -236,7 +237,7 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 	if h.cfg.WriteBack && q.Flags&message.Exclusive != 0 {
 		q.Flags |= message.WriteBack
 	}
-	sent := boottime.Exact() // LEASE11: before the first attempt
+	sent := h.cfg.Uptime.Exact() // LEASE11: before the first attempt
 	a, err := h.forward(ctx, m.Company, q)
 	if err != nil {
 		return nil, err
@@ -249,7 +250,7 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 	if q.Flags&message.Exclusive != 0 {
 		l.Mode = "w"
 	}
-	ok, lost := h.cache.Granted(l, sent, boottime.Exact())
+	ok, lost := h.cache.Granted(l, sent, h.cfg.Uptime.Exact())
 	h.recordLost(lost)
 	h.wakeUp()
 	h.broadcast()
@@ -261,7 +262,7 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 		h.sendRelease(ctx, l)
 		return m.Answer(message.Retry, "the lease was granted too late and has been released; try again"), nil
 	}
-	l.LeftMS = uint64(max(0, (cache.Until(sent, l.LengthMS) - boottime.Exact()).Milliseconds()))
+	l.LeftMS = uint64(max(0, (cache.Until(sent, l.LengthMS) - h.cfg.Uptime.Exact()).Milliseconds()))
 	out := m.Answer(message.Done, "")
 	out.Address, out.Size, out.Token, out.Length, out.Index, out.Term = l.Address, l.Size, l.Token, l.LengthMS, a.Index, a.Term
 	out.Data = message.JSON(l)
@@ -357,7 +358,7 @@ func (h *Holder) run() {
 	var flushing sync.WaitGroup
 	defer flushing.Wait()
 	for {
-		now := boottime.Exact()
+		now := h.cfg.Uptime.Exact()
 		pieces := append(h.cache.Expire(now), h.cache.NextFlush(now)...)
 		h.broadcast()
 		if len(pieces) > 0 {
@@ -369,7 +370,7 @@ func (h *Holder) run() {
 		}
 		wait := idleInterval
 		if next, ok := h.cache.Next(); ok {
-			wait = min(wait, max(next-boottime.Exact(), time.Millisecond))
+			wait = min(wait, max(next-h.cfg.Uptime.Exact(), time.Millisecond))
 		}
 		if len(pieces) > 0 {
 			wait = min(wait, 100*time.Millisecond) // check again for pages that were busy

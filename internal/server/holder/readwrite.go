@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"dmalloc/internal/core/cache"
-	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
@@ -130,7 +129,7 @@ func (h *Holder) handleWrite(m *message.Message, reply func(*message.Message)) {
 			reply(m.Answer(message.Fenced, "the node has restarted since it may have accepted this write; this retry changed nothing"))
 			return
 		}
-		switch h.dedup.begin(m, boottime.Exact()) {
+		switch h.dedup.begin(m, h.cfg.Uptime.Exact()) {
 		case writeAbsorbed:
 			reply(absorbedResponse(m))
 			return
@@ -179,11 +178,11 @@ func (h *Holder) withSession(reply func(*message.Message)) func(*message.Message
 
 // absorb applies a write to the cache only. It returns nil if the write must go through the log.
 func (h *Holder) absorb(ctx context.Context, m *message.Message) *message.Message {
-	what := h.cache.Absorb(m.Address, txnOf(m), m.Data, boottime.Exact)
+	what := h.cache.Absorb(m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
 	if what == cache.NotAbsorbed {
 		if f, ok := h.cache.Want(m.Address, uint64(len(m.Data))); ok && f.Size <= message.MaxData {
 			h.fill(ctx, m.Company, f)
-			what = h.cache.Absorb(m.Address, txnOf(m), m.Data, boottime.Exact)
+			what = h.cache.Absorb(m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
 		}
 	}
 	switch what {
@@ -228,7 +227,7 @@ func (h *Holder) writeThroughOnce(ctx context.Context, m *message.Message, size 
 	var pieces []cache.Piece
 	h.waitUntil(ctx, func() (ready bool) {
 		var wait bool
-		w, pieces, wait = h.cache.Begin(m.Address, size, boottime.Exact())
+		w, pieces, wait = h.cache.Begin(m.Address, size, h.cfg.Uptime.Exact())
 		return !wait
 	})
 	if w == nil {

@@ -55,6 +55,8 @@ type Config struct {
 	// Now is the node's clock: it says how long a leader's entries are apart, which moves the company's clock.
 	// nil: time.Now.
 	Now func() time.Time
+	// Uptime measures leader leases. nil: the machine's.
+	Uptime boottime.Source
 	// Format is the cluster format that the node knows now. Each proposed entry records it. nil: that of Settings.
 	Format func() int
 	// Together runs a function that answers many requests, so that what it answers can be sent together. nil: it is just run.
@@ -155,6 +157,7 @@ func Open(cfg Config) (_ *Host, err error) {
 	h := &Host{cfg: cfg, origin: binary.LittleEndian.Uint64(random[:]) | 1,
 		nodes: map[[2]uint64]message.NodeID{}, strangers: map[message.CompanyID]raftio.LeaderInfo{}, outgrown: make(chan message.CompanyID, message.MaxCompany+1),
 		disk: disk, traffic: &traffic{}, snapshotGap: snapshotGap}
+	h.clock.Source = cfg.Uptime
 	h.votes = &votes{tell: cfg.Voted, node: h.nodeOf}
 	h.pacer = newPacer(h)
 	h.ctx, h.cancel = context.WithCancel(context.Background())

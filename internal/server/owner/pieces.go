@@ -6,6 +6,8 @@ import (
 
 	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"dmalloc/internal/sys/coalesce"
 )
 
 // What is read from the log at once is bounded. Dragonboat reads up to 64 MiB for a replica that is behind, in the
@@ -27,14 +29,14 @@ const (
 // pieces is a log of which no more than a piece is read at once.
 type pieces struct {
 	raftio.ILogDB
-	busyUntil [256]atomic.Int64 // time since began, by the shard's lowest byte; a collision only makes pieces smaller
+	busyUntil [256]atomic.Int64 // coalesce.Now, by the shard's lowest byte; a collision only makes pieces smaller
 }
 
 func (p *pieces) SaveRaftState(updates []pb.Update, worker uint64) error {
 	err := p.ILogDB.SaveRaftState(updates, worker)
 	for i := range updates {
 		if u := &updates[i]; len(u.EntriesToSave) > 0 {
-			p.busyUntil[byte(u.ShardID)].Store(int64(time.Since(began) + busyFor))
+			p.busyUntil[byte(u.ShardID)].Store(int64(coalesce.Now() + busyFor))
 		}
 	}
 	return err
@@ -47,7 +49,7 @@ func (p *pieces) IterateEntries(ents []pb.Entry, size, shard, replica, low, high
 		return p.ILogDB.IterateEntries(ents, size, shard, replica, low, high, maxSize)
 	}
 	count := uint64(pieceEntries)
-	if int64(time.Since(began)) < p.busyUntil[byte(shard)].Load() {
+	if int64(coalesce.Now()) < p.busyUntil[byte(shard)].Load() {
 		count = busyEntries
 	}
 	most, end := min(maxSize, pieceBytes), min(high, low+count)

@@ -12,6 +12,7 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/pace"
+	"dmalloc/internal/sys/coalesce"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
@@ -149,7 +150,7 @@ func (r *Replica) enqueue(q *queue, m *message.Message, reply func(*message.Mess
 	if q == r.writes {
 		since = r.host.cfg.Gap.Now()
 	}
-	if !q.put(request{m, reply, now(), since}) {
+	if !q.put(request{m, reply, coalesce.Time(), since}) {
 		full := fmt.Sprintf("the queue of company %s is full", r.ID)
 		if q.all.Load()+int64(len(m.Data)) > maxQueuedAll {
 			full = "the queues of all companies on this node are full"
@@ -157,12 +158,6 @@ func (r *Replica) enqueue(q *queue, m *message.Message, reply func(*message.Mess
 		reply(m.Answer(message.Busy, full+"; nothing was changed; try again"))
 	}
 }
-
-// began is a moment before all others.
-var began = time.Now()
-
-// now is time.Now for who wants to know later how long it took: it reads one clock instead of two.
-func now() time.Time { return began.Add(time.Since(began)) }
 
 // NotLeader answers who leads instead of this replica.
 func (r *Replica) NotLeader(m *message.Message) *message.Message {

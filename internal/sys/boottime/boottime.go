@@ -26,7 +26,20 @@ type anchor struct {
 
 // Clock is a quick reader of the clock. Its zero value is ready, and any goroutine may use it.
 type Clock struct {
+	Source Source
+
 	last atomic.Pointer[anchor]
+}
+
+// Source replaces the machine's uptime, as a test in virtual time must. nil means the machine's.
+type Source func() time.Duration
+
+// Exact reads the source.
+func (s Source) Exact() time.Duration {
+	if s == nil {
+		return Exact()
+	}
+	return s()
 }
 
 // Now is Exact to within Tolerance, as BOOTTIME1 and BOOTTIME2 say.
@@ -36,7 +49,7 @@ func (c *Clock) Now() time.Duration {
 			return boot
 		}
 	}
-	return c.start(time.Now, Exact)
+	return c.start(time.Now, c.Source.Exact)
 }
 
 // after is the moment t on the clock of the anchor, if that can still be told.

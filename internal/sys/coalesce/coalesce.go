@@ -5,7 +5,12 @@ import "time"
 // Beat is the period of an idle node's most frequent timer. Those of its libraries have multiples of it.
 const Beat = 100 * time.Millisecond
 
+// started anchors the monotonic clock. Under testing/synctest, time.Since compares wall times instead, so Now and Time follow the
+// virtual clock.
 var started = time.Now()
+
+// Time is time.Now for measuring intervals. It reads one clock instead of two.
+func Time() time.Time { return started.Add(time.Since(started)) }
 
 // Now is the time since 1970 as it was when the process started, and from then on by a clock that nobody sets.
 func Now() time.Duration { return time.Duration(started.UnixNano()) + time.Since(started) }

@@ -36,6 +36,8 @@ type Config struct {
 	RegisterNodes func(message.RegisterID) []message.NodeID
 	// AskOnce sends a request to a node and waits for the reply. It never resends.
 	AskOnce func(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error)
+	// Uptime measures the time limits of jobs.
+	Uptime boottime.Source
 }
 
 // Dispatcher serves JOB, JOBRUN and JOBADD on one node.
@@ -166,11 +168,11 @@ func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do func(ctx 
 	if m.Value > 0 && m.Value < uint64(limit.Milliseconds()) {
 		limit = time.Duration(m.Value) * time.Millisecond
 	}
-	end := boottime.Exact() + limit
+	end := s.cfg.Uptime.Exact() + limit
 	started := s.host.Go(func() {
 		ctx, cancel := context.WithTimeout(s.host.Context(), limit)
 		defer cancel()
-		ctx, cancel = stall.For(ctx, func() bool { return boottime.Exact() < end }) // expires also if the machine was suspended
+		ctx, cancel = stall.For(ctx, func() bool { return s.cfg.Uptime.Exact() < end }) // expires also if the machine was suspended
 		defer cancel()
 		run := &runningJob{s: s, m: m, reply: reply}
 		out, begun, err := do(ctx, q, run)
