@@ -20,14 +20,20 @@ func (d *Disk) Fail(grace time.Duration, random *rand.Rand) error {
 	d.failing.Store(true)
 	time.Sleep(grace)
 	d.power.Lock()
+	return d.FailCopy(d.root, random)
+}
+
+// FailCopy drops or tears the unsynced changes in dir, which is a copy of the tracked directory. The process goes on, so a test can
+// run several nodes in it. No tracked operation may run from the start of the copying until FailCopy returns.
+func (d *Disk) FailCopy(dir string, random *rand.Rand) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	// Children come before their parents, while their paths are still valid.
 	for _, path := range slices.Backward(slices.Sorted(maps.Keys(d.entries))) {
-		e := d.entries[path]
-		err := e.loseData(random)
+		e, target := d.entries[path], dir+path[len(d.root):]
+		err := e.loseData(target, random)
 		if err == nil {
-			err = e.loseNames(random)
+			err = e.loseNames(target, random)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("drop the unsynced changes of %s: %w", path, err)
@@ -37,18 +43,18 @@ func (d *Disk) Fail(grace time.Duration, random *rand.Rand) error {
 }
 
 // loseData drops or tears the unsynced writes of a file (POWERFS2).
-func (e *entry) loseData(random *rand.Rand) (err error) {
+func (e *entry) loseData(target string, random *rand.Rand) (err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if !e.unsynced() {
 		return nil
 	}
-	f, err := os.OpenFile(e.path, os.O_WRONLY, 0)
+	f, err := os.OpenFile(target, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	info, err := f.Stat()
+	info, err := os.Stat(e.path)
 	if err != nil || !os.SameFile(info, e.info) {
 		return err
 	}
@@ -81,7 +87,7 @@ func (e *entry) loseData(random *rand.Rand) (err error) {
 }
 
 // loseNames undoes the latest unsynced changes of a directory: all of them in at least half of the cases (POWERFS3).
-func (e *entry) loseNames(random *rand.Rand) error {
+func (e *entry) loseNames(target string, random *rand.Rand) error {
 	if len(e.names) == 0 {
 		return nil
 	}
@@ -90,15 +96,15 @@ func (e *entry) loseNames(random *rand.Rand) error {
 		keep = random.IntN(len(e.names) + 1)
 	}
 	for _, c := range slices.Backward(e.names[keep:]) {
-		path := filepath.Join(e.path, c.name)
+		path := filepath.Join(target, c.name)
 		var err error
 		switch {
 		case c.from == "":
 			err = os.RemoveAll(path)
 		case c.replaced == nil:
-			err = os.Rename(path, filepath.Join(e.path, c.from))
+			err = os.Rename(path, filepath.Join(target, c.from))
 		default:
-			err = restore(path, filepath.Join(e.path, c.from), c.replaced)
+			err = restore(path, filepath.Join(target, c.from), c.replaced)
 		}
 		if err != nil {
 			return err
@@ -117,7 +123,7 @@ func restore(path, from string, replaced *os.File) error {
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(f, replaced)
+	_, err = io.Copy(f, io.NewSectionReader(replaced, 0, info.Size()))
 	if err = errors.Join(err, f.Chmod(info.Mode()), f.Sync(), f.Close()); err == nil {
 		err = os.Link(path, from)
 	}

@@ -15,6 +15,8 @@ import (
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/fault"
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/server/powerfs"
+	"dmalloc/internal/testing/memnet"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 	"dmalloc/node"
@@ -23,7 +25,7 @@ import (
 // timeout bounds each wait. It is generous because it only has to end a test that hangs.
 const timeout = time.Minute
 
-// Option changes the settings of a new cluster. The defaults are format 2, three replicas, 64 MiB, and no automatic
+// Option changes the settings of a new cluster. The defaults are the newest format, three replicas, 64 MiB, and no automatic
 // replacement of dead nodes.
 type Option = func(*message.Settings)
 
@@ -41,17 +43,34 @@ func ReplaceAfter(d time.Duration) Option {
 	return func(s *message.Settings) { s.ReplaceAfter = int(d.Milliseconds()) }
 }
 
+// Config describes a cluster. Only Nodes is required.
+type Config struct {
+	Nodes   int
+	Options []Option
+	HTTP    bool // the nodes serve the HTTP API
+	// Network is shared with other clusters or with servers of the test. nil means a new one.
+	Network *memnet.Network
+	// TCP runs the cluster on loopback and on the real clock, outside a bubble. It is for tests that connect another process, and
+	// is implied in a benchmark.
+	TCP bool
+	// Node changes the configuration of a node before each start. It may be nil.
+	Node func(*node.Config)
+}
+
 // Cluster is a running cluster. It stops when the test ends. Only one goroutine may start and stop its nodes.
 type Cluster struct {
 	T        testing.TB
 	Settings message.Settings
 	Nodes    map[message.NodeID]*node.Node // those that are running
+	Network  *memnet.Network               // nil over TCP
+	Clients  *memnet.Host                  // where the test's clients run; nil over TCP
 
-	dir       string
-	serveHTTP bool
+	cfg      Config
+	dir      string
+	machines map[message.NodeID]*machine
 }
 
-// New starts a cluster and waits until every node is ready. It skips the test under -short.
+// New starts a cluster and waits until every node is ready. It skips the test under -short. A test calls it inside Run.
 func New(t testing.TB, nodes int, options ...Option) *Cluster {
 	t.Helper()
 	slow.Skip(t)
@@ -61,46 +80,73 @@ func New(t testing.TB, nodes int, options ...Option) *Cluster {
 // Smoke is like New, but also runs under -short. Use it for one or two quick tests of a feature's main path.
 func Smoke(t testing.TB, nodes int, options ...Option) *Cluster {
 	t.Helper()
-	return start(t, nodes, false, options)
+	return Start(t, Config{Nodes: nodes, Options: options})
 }
 
-func start(t testing.TB, nodes int, serveHTTP bool, options []Option) *Cluster {
+// Start is the general form of Smoke.
+func Start(t testing.TB, cfg Config) *Cluster {
 	t.Helper()
-	replicas := min(3, nodes)
-	// The port of a stopped node may be reused by another test. Different IDs keep the two clusters apart.
-	cluster := fmt.Sprintf("%016x", rand.Uint64()|1)
-	s := message.Settings{Cluster: cluster, Version: 2, Nodes: nodes, Replicas: replicas, Memory: 64 << 20, Acks: "majority",
-		Tick: 20, Election: 10, Heartbeat: 2, RegisterReplicas: replicas, LogShards: 1, Executors: 1, ReplaceAfter: -1}
-	s.Companies = ring.Companies(nodes, s.Memory)
-	for _, change := range options {
-		change(&s)
-	}
-	c := &Cluster{T: t, Settings: s, Nodes: map[message.NodeID]*node.Node{}, dir: t.TempDir(), serveHTTP: serveHTTP}
-	t.Cleanup(func() {
-		for id := range c.Nodes {
-			c.close(id)
-		}
-	})
-	for id := range message.NodeID(nodes) {
+	c := create(t, cfg)
+	for id := range message.NodeID(cfg.Nodes) {
 		c.StartOn(id, c.Listen())
 	}
+	c.AwaitStart()
+	return c
+}
+
+// create returns a cluster without nodes.
+func create(t testing.TB, cfg Config) *Cluster {
+	t.Helper()
+	replicas := min(3, cfg.Nodes)
+	s := message.Settings{Cluster: fmt.Sprintf("%016x", rand.Uint64()|1), Version: directory.Latest, Nodes: cfg.Nodes, Replicas: replicas,
+		Memory: 64 << 20, Acks: "majority", Tick: 20, Election: 10, Heartbeat: 2, RegisterReplicas: replicas, LogShards: 1, Executors: 1,
+		ReplaceAfter: -1}
+	s.Companies = ring.Companies(cfg.Nodes, s.Memory)
+	for _, change := range cfg.Options {
+		change(&s)
+	}
+	c := &Cluster{T: t, Settings: s, Nodes: map[message.NodeID]*node.Node{}, cfg: cfg, machines: map[message.NodeID]*machine{}}
+	switch _, benchmark := t.(*testing.B); {
+	case benchmark || cfg.TCP:
+		c.dir = t.TempDir()
+	case !inBubble():
+		t.Fatal("a cluster needs virtual time: start it inside testcluster.Run, or set Config.TCP")
+	default:
+		if c.dir, c.Network = memoryDir(t), cfg.Network; c.Network == nil {
+			c.Network = memnet.New()
+		}
+		c.Clients = c.Network.NewHost()
+	}
+	t.Cleanup(func() {
+		for id := range c.Nodes {
+			c.Stop(id)
+		}
+	})
+	return c
+}
+
+// AwaitStart announces the running nodes to each other, and waits until all are ready.
+func (c *Cluster) AwaitStart() {
+	c.T.Helper()
 	c.Announce()
 	for _, n := range c.Nodes {
 		c.Ready(n)
 	}
-	return c
 }
 
-// Listen opens a free port on loopback.
+// Listen opens a port on a new host.
 func (c *Cluster) Listen() net.Listener {
 	c.T.Helper()
-	return Must[net.Listener](c.T)(net.Listen("tcp", "127.0.0.1:0"))
+	if c.Network == nil {
+		return Must[net.Listener](c.T)(net.Listen("tcp", "127.0.0.1:0"))
+	}
+	return Must[net.Listener](c.T)(c.Network.NewHost().Listen(nodePort))
 }
 
 // Dir returns a node's data directory.
 func (c *Cluster) Dir(id message.NodeID) string { return filepath.Join(c.dir, id.String()) }
 
-// Start starts a stopped node on a new port and announces it to the others. It does not wait for the node: see Ready.
+// Start starts a stopped node at a new address and announces it to the others. It does not wait for the node: see Ready.
 func (c *Cluster) Start(id message.NodeID) *node.Node {
 	c.T.Helper()
 	n := c.StartOn(id, c.Listen())
@@ -112,9 +158,21 @@ func (c *Cluster) Start(id message.NodeID) *node.Node {
 func (c *Cluster) StartOn(id message.NodeID, l net.Listener) *node.Node {
 	c.T.Helper()
 	cfg := node.Config{ID: id, Settings: c.Settings, Hosts: make([]string, c.Settings.Nodes), Dir: c.Dir(id), Listener: l,
-		Log: slog.New(slog.DiscardHandler), Peers: c.Peers()}
-	if c.serveHTTP {
-		cfg.HTTP, cfg.Debug = c.Listen(), true
+		Log: slog.New(slog.DiscardHandler), Peers: c.Peers(), Debug: c.cfg.HTTP}
+	m := &machine{disk: powerfs.Watch(cfg.Dir)}
+	c.machines[id] = m
+	if c.Network != nil {
+		m.host = c.Network.HostOf(l.Addr().String())
+		cfg.Dial, cfg.Uptime = m.host.Dial, uptime
+	}
+	switch {
+	case c.cfg.HTTP && c.Network != nil:
+		cfg.HTTP = Must[net.Listener](c.T)(m.host.Listen(httpPort))
+	case c.cfg.HTTP:
+		cfg.HTTP = c.Listen()
+	}
+	if c.cfg.Node != nil {
+		c.cfg.Node(&cfg)
 	}
 	c.Nodes[id] = Must[*node.Node](c.T)(node.Start(cfg))
 	return c.Nodes[id]
@@ -149,19 +207,15 @@ func (c *Cluster) Ready(n *node.Node) {
 	}
 }
 
-// Stop shuts a node down. Its data directory stays.
+// Stop shuts a node down. Its data directory stays. If the shutdown hangs, the process ends with all stack traces.
 func (c *Cluster) Stop(id message.NodeID) {
-	c.close(id)
-	delete(c.Nodes, id)
-}
-
-// close ends the process with all stack traces if the node's shutdown hangs.
-func (c *Cluster) close(id message.NodeID) {
 	defer time.AfterFunc(2*timeout, func() {
 		debug.SetTraceback("all")
 		panic(fmt.Sprintf("%s: node %s does not shut down", c.T.Name(), id))
 	}).Stop()
 	c.Nodes[id].Close()
+	c.machines[id].disk.Close()
+	delete(c.Nodes, id)
 }
 
 // Join adds a node to the cluster and waits until it is ready. The others learn its address from the directory. key
@@ -189,12 +243,20 @@ func (c *Cluster) Any() *node.Node {
 // Heap returns the in-process client of the running node with the lowest ID.
 func (c *Cluster) Heap() *client.Heap { return c.Any().Heap() }
 
-// Dial connects to a node over TCP, as a program does. The connection closes when the test ends.
+// Options returns the options with which a client reaches the cluster.
+func (c *Cluster) Options() client.Options {
+	if c.Network == nil {
+		return client.Options{}
+	}
+	return client.Options{Dial: c.Clients.Dial, Uptime: uptime}
+}
+
+// Dial connects to a node over the network, as a program does. The connection closes when the test ends.
 func (c *Cluster) Dial(id message.NodeID) *client.Conn {
 	c.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	conn := Must[*client.Conn](c.T)(client.Dial(ctx, c.Address(id)))
+	conn := Must[*client.Conn](c.T)(client.DialWith(ctx, c.Address(id), c.Options()))
 	c.T.Cleanup(func() { _ = conn.Close() })
 	return conn
 }

@@ -21,9 +21,18 @@ type API struct {
 func NewAPI(t testing.TB, nodes int, options ...Option) *API {
 	t.Helper()
 	slow.Skip(t)
-	a := &API{start(t, nodes, true, options), &http.Client{Transport: &http.Transport{DisableCompression: true}}}
-	t.Cleanup(a.client.CloseIdleConnections)
-	return a
+	c := Start(t, Config{Nodes: nodes, Options: options, HTTP: true})
+	return &API{c, c.HTTPClient()}
+}
+
+// HTTPClient returns a client that reaches the cluster's network. Its idle connections close when the test ends.
+func (c *Cluster) HTTPClient() *http.Client {
+	transport := &http.Transport{DisableCompression: true}
+	if c.Network != nil {
+		transport.DialContext = c.Clients.DialContext
+	}
+	c.T.Cleanup(transport.CloseIdleConnections)
+	return &http.Client{Transport: transport}
 }
 
 // Send makes one request to a node. The request is written as "METHOD PATH BODY", and each header as "Name: value".

@@ -1,0 +1,181 @@
+package memnet
+
+import (
+	"bytes"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"syscall"
+	"time"
+)
+
+// window is how many bytes one direction of a connection buffers before Write blocks.
+const window = 4 << 20
+
+// stream is one direction of a connection.
+type stream struct {
+	from, to *Host
+	segments []segment
+	size     int
+	ended    bool      // the writer has closed; the reader gets EOF after the segments
+	refused  bool      // the reader has closed; writes fail
+	resetAt  time.Time // if not zero, the stream is silent until then, and broken afterwards
+
+	readable, writable signal
+}
+
+type segment struct {
+	data    []byte
+	arrives time.Time
+}
+
+func (s *stream) notify() {
+	s.readable.notify()
+	s.writable.notify()
+}
+
+// flows reports whether each end can notice what the other does.
+func (s *stream) flows() bool { return s.resetAt.IsZero() && s.from.reaches(s.to) }
+
+type conn struct {
+	host          *Host
+	in, out       *stream
+	local, remote net.Addr
+	closed        bool
+
+	readDeadline, writeDeadline time.Time
+}
+
+func connect(a, b *Host, from, to netip.AddrPort) (near, far *conn) {
+	up, down := &stream{from: a, to: b}, &stream{from: b, to: a}
+	near = &conn{host: a, in: down, out: up, local: net.TCPAddrFromAddrPort(from), remote: net.TCPAddrFromAddrPort(to)}
+	far = &conn{host: b, in: up, out: down, local: near.remote, remote: near.local}
+	a.conns[near], b.conns[far] = struct{}{}, struct{}{}
+	return near, far
+}
+
+// failure returns the error that ends a read or write of s at this moment, or nil.
+func (c *conn) failure(op string, s *stream, deadline, now time.Time) error {
+	var err error
+	switch {
+	case c.closed:
+		err = net.ErrClosed
+	case reached(deadline, now):
+		err = os.ErrDeadlineExceeded
+	case reached(s.resetAt, now):
+		err = syscall.ECONNRESET
+	case s.refused && s.flows():
+		err = syscall.EPIPE
+	default:
+		return nil
+	}
+	return &net.OpError{Op: op, Net: "tcp", Source: c.local, Addr: c.remote, Err: err}
+}
+
+func (c *conn) Read(p []byte) (n int, err error) {
+	c.host.net.mu.Lock()
+	defer c.host.net.mu.Unlock()
+	for s := c.in; ; {
+		now := time.Now()
+		if err := c.failure("read", s, c.readDeadline, now); err != nil || len(p) == 0 {
+			return 0, err
+		}
+		until := earlier(c.readDeadline, s.resetAt)
+		if s.flows() {
+			switch n = s.take(p, now); {
+			case n > 0:
+				return n, nil
+			case len(s.segments) > 0:
+				until = earlier(until, s.segments[0].arrives)
+			case s.ended:
+				return 0, io.EOF
+			}
+		}
+		c.host.net.wait(&s.readable, until, nil)
+	}
+}
+
+// take moves the bytes that have arrived into p.
+func (s *stream) take(p []byte, now time.Time) (n int) {
+	for n < len(p) && len(s.segments) > 0 && reached(s.segments[0].arrives, now) {
+		first := &s.segments[0]
+		k := copy(p[n:], first.data)
+		if n, first.data = n+k, first.data[k:]; len(first.data) == 0 {
+			first.data, s.segments = nil, s.segments[1:]
+		}
+	}
+	if n > 0 {
+		s.size -= n
+		s.writable.notify()
+	}
+	return n
+}
+
+func (c *conn) Write(p []byte) (n int, err error) {
+	c.host.net.mu.Lock()
+	defer c.host.net.mu.Unlock()
+	for s := c.out; ; {
+		now := time.Now()
+		if err := c.failure("write", s, c.writeDeadline, now); err != nil {
+			return n, err
+		}
+		if k := min(len(p)-n, window-s.size); k > 0 {
+			s.segments = append(s.segments, segment{bytes.Clone(p[n : n+k]), now.Add(Latency)})
+			n, s.size = n+k, s.size+k
+			if len(s.segments) == 1 { // otherwise the reader already waits for an earlier segment
+				s.readable.notify()
+			}
+		}
+		if n == len(p) {
+			return n, nil
+		}
+		c.host.net.wait(&s.writable, earlier(c.writeDeadline, s.resetAt), nil)
+	}
+}
+
+func (c *conn) Close() error {
+	c.change(c.close)
+	return nil
+}
+
+func (c *conn) close() {
+	c.closed, c.in.refused, c.out.ended = true, true, true
+	delete(c.host.conns, c)
+	c.in.notify()
+	c.out.notify()
+}
+
+func (c *conn) change(f func()) {
+	c.host.net.mu.Lock()
+	defer c.host.net.mu.Unlock()
+	f()
+}
+
+func (c *conn) LocalAddr() net.Addr  { return c.local }
+func (c *conn) RemoteAddr() net.Addr { return c.remote }
+
+func (c *conn) SetDeadline(t time.Time) error {
+	_ = c.SetReadDeadline(t) // it cannot fail
+	return c.SetWriteDeadline(t)
+}
+
+func (c *conn) SetReadDeadline(t time.Time) error {
+	c.change(func() { c.readDeadline = t; c.in.readable.notify() })
+	return nil
+}
+
+func (c *conn) SetWriteDeadline(t time.Time) error {
+	c.change(func() { c.writeDeadline = t; c.out.writable.notify() })
+	return nil
+}
+
+// reached reports whether t has come. The zero time never comes.
+func reached(t, now time.Time) bool { return !t.IsZero() && !now.Before(t) }
+
+func earlier(a, b time.Time) time.Time {
+	if a.IsZero() || reached(b, a) {
+		return b
+	}
+	return a
+}

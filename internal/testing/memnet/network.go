@@ -1,0 +1,224 @@
+package memnet
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"sync"
+	"syscall"
+	"time"
+)
+
+const (
+	// Latency is how long data takes from one host to another.
+	Latency = 200 * time.Microsecond
+	// KeepAlive is how long a silent connection lasts. It is what Go's default keepalive settings give.
+	KeepAlive = 150 * time.Second
+
+	firstPort = 26000
+	backlog   = 1024 // connections that wait for Accept; more are refused
+)
+
+// Network connects hosts. Create it inside the bubble that uses it. It is safe for concurrent use.
+type Network struct {
+	mu      sync.Mutex // guards everything in this package
+	hosts   map[netip.Addr]*Host
+	blocked map[[2]*Host]bool // by sender and receiver
+	port    uint16
+	changed signal // of faults
+}
+
+// New returns a network without hosts.
+func New() *Network {
+	return &Network{hosts: map[netip.Addr]*Host{}, blocked: map[[2]*Host]bool{}}
+}
+
+// Host is a machine with one IP address.
+type Host struct {
+	net       *Network
+	ip        netip.Addr
+	state     state
+	stalled   bool
+	listeners map[uint16]*listener
+	conns     map[*conn]struct{}
+	silenced  []*stream // until Boot
+}
+
+type state int
+
+const (
+	running state = iota
+	killed
+	poweredOff
+)
+
+// NewHost adds a host. Its address is in the loopback range, which servers without credentials accept.
+func (n *Network) NewHost() *Host {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	i := len(n.hosts)
+	h := &Host{net: n, ip: netip.AddrFrom4([4]byte{127, 0, byte(i / 250), byte(i%250 + 1)}),
+		listeners: map[uint16]*listener{}, conns: map[*conn]struct{}{}}
+	n.hosts[h.ip] = h
+	return h
+}
+
+// HostOf returns the host that has an address, or nil.
+func (n *Network) HostOf(address string) *Host {
+	at, _ := netip.ParseAddrPort(address)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.hosts[at.Addr()]
+}
+
+// freePort returns a port that h does not listen on.
+func (h *Host) freePort() uint16 {
+	for {
+		if h.net.port++; h.net.port < firstPort {
+			h.net.port = firstPort
+		}
+		if h.listeners[h.net.port] == nil {
+			return h.net.port
+		}
+	}
+}
+
+// reaches reports whether data gets from h to other now.
+func (h *Host) reaches(other *Host) bool {
+	return !h.stalled && !other.stalled && !h.net.blocked[[2]*Host{h, other}]
+}
+
+// Dial connects to HOST:PORT.
+func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
+	c, err := h.dial(ctx, address)
+	if err != nil {
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
+	}
+	return c, nil
+}
+
+// DialContext is Dial with the signature that http.Transport needs.
+func (h *Host) DialContext(ctx context.Context, _, address string) (net.Conn, error) {
+	return h.Dial(ctx, address)
+}
+
+func (h *Host) dial(ctx context.Context, address string) (*conn, error) {
+	at, err := netip.ParseAddrPort(address)
+	if err != nil {
+		return nil, err
+	}
+	n := h.net
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	peer := n.hosts[at.Addr()]
+	for answered := time.Now().Add(2 * Latency); ; {
+		switch {
+		case ctx.Err() != nil:
+			return nil, ctx.Err()
+		case h.state != running:
+			return nil, syscall.ENETDOWN
+		case time.Now().Before(answered):
+			n.wait(&n.changed, answered, ctx.Done())
+		case peer == nil:
+			return nil, syscall.ECONNREFUSED
+		case peer.state == poweredOff || !h.reaches(peer) || !peer.reaches(h):
+			n.wait(&n.changed, time.Time{}, ctx.Done())
+		default:
+			l := peer.listeners[at.Port()]
+			if l == nil || len(l.pending) == backlog {
+				return nil, syscall.ECONNREFUSED
+			}
+			near, far := connect(h, peer, netip.AddrPortFrom(h.ip, h.freePort()), at)
+			l.pending = append(l.pending, far)
+			l.changed.notify()
+			return near, nil
+		}
+	}
+}
+
+// Listen opens a port. 0 means any free one.
+func (h *Host) Listen(port uint16) (net.Listener, error) {
+	h.net.mu.Lock()
+	defer h.net.mu.Unlock()
+	if port == 0 {
+		port = h.freePort()
+	}
+	if h.listeners[port] != nil {
+		return nil, &net.OpError{Op: "listen", Net: "tcp", Err: syscall.EADDRINUSE}
+	}
+	l := &listener{host: h, port: port}
+	h.listeners[port] = l
+	return l, nil
+}
+
+type listener struct {
+	host    *Host
+	port    uint16
+	pending []*conn
+	closed  bool
+	changed signal
+}
+
+func (l *listener) Addr() net.Addr {
+	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(l.host.ip, l.port))
+}
+
+func (l *listener) Accept() (net.Conn, error) {
+	n := l.host.net
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for !l.closed && len(l.pending) == 0 {
+		n.wait(&l.changed, time.Time{}, nil)
+	}
+	if l.closed {
+		return nil, &net.OpError{Op: "accept", Net: "tcp", Addr: l.Addr(), Err: net.ErrClosed}
+	}
+	c := l.pending[0]
+	l.pending = l.pending[1:]
+	return c, nil
+}
+
+func (l *listener) Close() error {
+	l.host.net.mu.Lock()
+	defer l.host.net.mu.Unlock()
+	if l.host.listeners[l.port] == l {
+		delete(l.host.listeners, l.port)
+	}
+	for _, c := range l.pending {
+		c.close()
+	}
+	l.closed, l.pending = true, nil
+	l.changed.notify()
+	return nil
+}
+
+// signal wakes the goroutines that wait for a change. Unlike with sync.Cond, they can wait for a time or a context as well.
+type signal struct{ c chan struct{} }
+
+func (s *signal) notify() {
+	if s.c != nil {
+		close(s.c)
+		s.c = nil
+	}
+}
+
+// wait releases n.mu until s is notified, a time comes, or done is closed. The zero time never comes.
+func (n *Network) wait(s *signal, until time.Time, done <-chan struct{}) {
+	if s.c == nil {
+		s.c = make(chan struct{})
+	}
+	changed := s.c
+	n.mu.Unlock()
+	defer n.mu.Lock()
+	var timeout <-chan time.Time
+	if !until.IsZero() {
+		t := time.NewTimer(time.Until(until))
+		defer t.Stop()
+		timeout = t.C
+	}
+	select {
+	case <-changed:
+	case <-timeout:
+	case <-done:
+	}
+}

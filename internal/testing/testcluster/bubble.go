@@ -1,0 +1,50 @@
+package testcluster
+
+import (
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Run runs a test in virtual time, in parallel with other tests. The test cannot have subtests: call t.Run first, and Run inside it.
+// It fails if a goroutine outlives it.
+func Run(t *testing.T, test func(*testing.T)) {
+	t.Helper()
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		// The clock stops when the test has ended, so goroutines that end on a timer get their time here.
+		t.Cleanup(func() { time.Sleep(timeout) })
+		test(t)
+	})
+}
+
+// bubbleEpoch is the time at which the clock of every bubble starts.
+var bubbleEpoch = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
+
+func inBubble() bool { return time.Since(bubbleEpoch) < 365*24*time.Hour }
+
+// uptime is that of machines that were booted an hour before the test began.
+func uptime() time.Duration { return time.Hour + time.Since(bubbleEpoch) }
+
+// memoryDir is t.TempDir in memory, if the machine has enough of that. The virtual clock stands still during a sync, so syncs to a
+// real disk would take most of a test's time. Package powerfs shows what a missing one would lose.
+func memoryDir(t testing.TB) string {
+	const root, enough = "/dev/shm", 2 << 30
+	var fs unix.Statfs_t
+	if unix.Statfs(root, &fs) != nil || fs.Bavail*uint64(fs.Bsize) < enough {
+		return t.TempDir()
+	}
+	dir, err := os.MkdirTemp(root, "dmalloc-test-")
+	if err != nil {
+		return t.TempDir()
+	}
+	t.Cleanup(func() {
+		if err := os.RemoveAll(dir); err != nil {
+			t.Error(err)
+		}
+	})
+	return dir
+}

@@ -1,0 +1,120 @@
+package testcluster
+
+import (
+	"errors"
+	"io/fs"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"testing/synctest"
+
+	"dmalloc/internal/server/holder"
+	"dmalloc/internal/server/powerfs"
+	"dmalloc/internal/testing/memnet"
+	"dmalloc/message"
+	"dmalloc/node"
+)
+
+// Each node has a host of its own, so all use the same ports.
+const nodePort, httpPort = 7000, 8000
+
+// machine is where a node runs, or has run last.
+type machine struct {
+	host *memnet.Host // nil over TCP
+	disk *powerfs.Disk
+}
+
+// Host returns the host of a node, for injecting network faults.
+func (c *Cluster) Host(id message.NodeID) *memnet.Host { return c.machines[id].host }
+
+// Kill ends nodes at one instant, as SIGKILL does: they write and send nothing more, and their connections are closed.
+func (c *Cluster) Kill(ids ...message.NodeID) {
+	c.T.Helper()
+	c.crash(ids, func(m *machine, _ string) error {
+		m.host.Kill()
+		return nil
+	})
+}
+
+// PowerOff is like Kill, but the nodes also lose a random part of what they have not synced, and their connections stay half-open.
+func (c *Cluster) PowerOff(random *rand.Rand, ids ...message.NodeID) {
+	c.T.Helper()
+	c.crash(ids, func(m *machine, image string) error {
+		err := errors.Join(m.disk.FailCopy(image, random), holder.TruncateRunFiles(image))
+		m.host.PowerOff()
+		return err
+	})
+}
+
+// crash ends nodes and lets none of their shutdown take effect. Goroutines cannot be killed, so it copies the data directories while
+// nothing runs, has cut disconnect each node, stops the nodes, and puts the copies in place.
+func (c *Cluster) crash(ids []message.NodeID, cut func(m *machine, image string) error) {
+	c.T.Helper()
+	image := func(id message.NodeID) string { return c.Dir(id) + ".crashed" }
+	synctest.Wait()
+	for _, id := range ids {
+		c.check(copyDir(image(id), c.Dir(id)))
+	}
+	for _, id := range ids {
+		c.check(cut(c.machines[id], image(id)))
+	}
+	for _, id := range ids {
+		c.Stop(id)
+		c.check(errors.Join(os.RemoveAll(c.Dir(id)), os.Rename(image(id), c.Dir(id))))
+	}
+}
+
+func (c *Cluster) check(err error) {
+	c.T.Helper()
+	if err != nil {
+		c.T.Fatal(err)
+	}
+}
+
+// copyDir is os.CopyFS, but keeps the permissions.
+func copyDir(to, from string) error {
+	return filepath.WalkDir(from, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		info, err := entry.Info()
+		if err != nil {
+			return err
+		}
+		target := to + path[len(from):]
+		if entry.IsDir() {
+			return os.Mkdir(target, info.Mode().Perm())
+		}
+		data, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(target, data, info.Mode().Perm())
+	})
+}
+
+// Restart starts a stopped node at its old address. It does not wait for the node: see Ready.
+func (c *Cluster) Restart(id message.NodeID) *node.Node {
+	c.T.Helper()
+	host := c.Host(id)
+	host.Boot()
+	n := c.StartOn(id, Must[net.Listener](c.T)(host.Listen(nodePort)))
+	c.Announce()
+	return n
+}
+
+// Impostor starts a new, empty cluster at the addresses of c, whose nodes must all be stopped. Stop its nodes before restarting c's.
+func (c *Cluster) Impostor() *Cluster {
+	c.T.Helper()
+	cfg := c.cfg
+	cfg.Network = c.Network
+	other := create(c.T, cfg)
+	other.machines = maps.Clone(c.machines)
+	for id := range message.NodeID(cfg.Nodes) {
+		other.Restart(id)
+	}
+	other.AwaitStart()
+	return other
+}
