@@ -1,3 +1,5 @@
+//go:build long
+
 package main
 
 import (
@@ -19,6 +21,8 @@ import (
 
 // tellerVariable has this program be a teller: the address of a node, and those of accounts.
 const tellerVariable = "DMALLOC_TELLER"
+
+func init() { roles[tellerVariable] = teller }
 
 // teller moves money between accounts, one transaction after the other, and prints a line for each that is done. It ends with
 // its standard input.

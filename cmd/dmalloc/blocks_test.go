@@ -107,28 +107,6 @@ func byPage(blocks []block) map[string][]block {
 	return groups
 }
 
-// setUp runs the setup commands of a block.
-func (l *live) setUp(b block) {
-	l.t.Helper()
-	for _, line := range b.setup {
-		if a := l.do("%s", line); !a.OK {
-			l.t.Fatalf("%s: %s: %s", b, line, a.Error.Message)
-		}
-	}
-}
-
-// redirector returns a function that replaces the default addresses in an example with those of this cluster.
-func (l *live) redirector() func(string) string {
-	var pairs []string
-	for i, n := range l.do("nodes").Nodes {
-		for _, host := range []string{"localhost", "127.0.0.1"} {
-			pairs = append(pairs, fmt.Sprintf("%s:%d", host, 7000+i), n.Address, fmt.Sprintf("%s:%d", host, 8000+i), n.HTTP)
-		}
-		pairs = append(pairs, fmt.Sprintf("https://n%d.example:8000", i), "http://"+n.HTTP)
-	}
-	return strings.NewReplacer(pairs...).Replace
-}
-
 // promptPattern matches the shell's prompt at the start of a line.
 var promptPattern = regexp.MustCompile(`^dmalloc n\d+[^>]*> ?`)
 

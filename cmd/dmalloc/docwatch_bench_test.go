@@ -1,3 +1,5 @@
+//go:build long
+
 package main
 
 import (
@@ -17,12 +19,16 @@ import (
 	"dmalloc/client"
 )
 
-// Documents are edited through one node and watched at another: go test ./cmd/dmalloc -run TestWatchSpeed -v, with DMALLOC_MEASURE=1. It says
-// how long after its acknowledgement an edit is seen, what thousands of streams of one document cost, and what they cost its writers.
-func TestWatchSpeed(t *testing.T) {
+func needsMeasuring(t *testing.T) {
 	if os.Getenv("DMALLOC_MEASURE") == "" {
 		t.Skip("this is a benchmark without assertions; set DMALLOC_MEASURE=1 to run it")
 	}
+}
+
+// Documents are edited through one node and watched at another: go test -tags long ./cmd/dmalloc -run TestWatchSpeed -v, with DMALLOC_MEASURE=1. It says
+// how long after its acknowledgement an edit is seen, what thousands of streams of one document cost, and what they cost its writers.
+func TestWatchSpeed(t *testing.T) {
+	needsMeasuring(t)
 	l := start(t, "-n", "3")
 	l.must("ns add todo")
 	l.must(`doc add todo/a {"text":"milk"}`)

@@ -1,3 +1,5 @@
+//go:build long
+
 package main
 
 import (
@@ -23,6 +25,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/lab/drill"
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/lab/httpdrill"
 )
 
@@ -81,7 +84,7 @@ func TestDrillFailsWithItsCommand(t *testing.T) {
 	// The shell in the background waits for input forever, in a session of its own.
 	const program = `sleep 600 | setsid "$0" shell & exit 5`
 	res, said, status := drillResult(t, dir, "drill", "-q", "-o", "json", "-n", "3", "--for", "1s", "--faults", "slow", "--", "sh", "-c", program, binary)
-	if status != exitFailed || len(res.Findings) != 1 || res.Findings[0].Check != drill.CommandFailed || res.Command.Status != 5 {
+	if status != exitFailed || len(res.Findings) != 1 || res.Findings[0].Check != history.CommandFailed || res.Command.Status != 5 {
 		t.Errorf("status %d: %v\n%s", status, res.Findings, said)
 	}
 	for _, args := range [][]string{{"drill", "--"}, {"drill", "--", filepath.Join(dir, "missing")}} {

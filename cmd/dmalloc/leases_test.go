@@ -1,3 +1,5 @@
+//go:build long
+
 package main
 
 import (
@@ -40,17 +42,6 @@ func TestLinearizableUnderLeases(t *testing.T) {
 	if taken.Load() < 50 || given.Load() < 5 {
 		t.Error("too few to show anything")
 	}
-}
-
-// dial connects to one node.
-func (l *live) dial(node int) *client.Heap {
-	l.t.Helper()
-	c, err := client.Dial(l.t.Context(), l.do("nodes").Nodes[node].Address)
-	if err != nil {
-		l.t.Fatal(err)
-	}
-	l.t.Cleanup(func() { _ = c.Close() })
-	return c.Heap
 }
 
 // alloc makes an allocation of a page, led by the first node that leads anything: who is said.

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"time"
 
 	"dmalloc/certs"
+	"dmalloc/client"
 )
 
 // live is a cluster with a shell on a pipe: a test says a line and reads the answer.
@@ -276,4 +278,53 @@ func TestAgent(t *testing.T) {
 			t.Errorf("%s: %+v", line, a.Error)
 		}
 	}
+}
+
+// must has the shell do what has to succeed.
+func (l *live) must(line string) answer {
+	l.t.Helper()
+	a := l.do("%s", line)
+	if !a.OK {
+		l.t.Fatalf("%s: %+v\n%s", line, a.Error, l.err)
+	}
+	return a
+}
+
+// http asks a node, which has twice the time that it gives itself.
+func (l *live) http(node int, verb, path, body string) (status int, text string) {
+	l.t.Helper()
+	ctx, cancel := context.WithTimeout(l.t.Context(), 20*time.Second)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, verb, "http://"+l.must("nodes").Nodes[node].HTTP+path, strings.NewReader(body))
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		l.t.Fatalf("%s %s on node %d: %v\n%s", verb, path, node, err, l.err)
+	}
+	defer resp.Body.Close()
+	b, _ := io.ReadAll(resp.Body)
+	return resp.StatusCode, string(b)
+}
+
+// until asks until the answer is right.
+func (l *live) until(what string, right func() bool) {
+	l.t.Helper()
+	for deadline := time.Now().Add(time.Minute); !right(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			l.t.Fatalf("never came: %s\n%s", what, l.err)
+		}
+	}
+}
+
+// dial connects to one node.
+func (l *live) dial(node int) *client.Heap {
+	l.t.Helper()
+	c, err := client.Dial(l.t.Context(), l.do("nodes").Nodes[node].Address)
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	l.t.Cleanup(func() { _ = c.Close() })
+	return c.Heap
 }

@@ -14,10 +14,11 @@ import (
 )
 
 // TestMeasureRestarts reports the longest gap in writes during rolling restarts, and the time to serve again after all
-// nodes were killed. It asserts no time, and .ci/run does not select it. Run it on an idle machine:
+// nodes were killed. It asserts no time. Run it on an idle machine:
 //
-//	go test -tags long -count=1 -v -run '^TestMeasureRestarts$' ./cmd/dmalloc
+//	DMALLOC_MEASURE=1 go test -tags long -count=1 -v -run '^TestMeasureRestarts$' ./cmd/dmalloc
 func TestMeasureRestarts(t *testing.T) {
+	needsMeasuring(t)
 	const repetitions = 5
 	f := newFleet(t, 3)
 	f.start(0, 1, 2)

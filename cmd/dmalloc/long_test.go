@@ -1,9 +1,5 @@
 //go:build long
 
-// Tests that take long have this tag, here and in other packages, and names that begin with TestLong. .ci/run has them:
-//
-//	go test -tags long -run '^TestLong' ./...
-
 package main
 
 import (

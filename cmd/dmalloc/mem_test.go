@@ -1,3 +1,5 @@
+//go:build long
+
 package main
 
 import (
@@ -15,6 +17,16 @@ import (
 
 // counterVariable makes the test program a user of package mem.
 const counterVariable = "DMALLOC_TEST_COUNTER"
+
+func init() {
+	roles[counterVariable] = func(name string) int {
+		if err := countShared(context.Background(), name); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			return 1
+		}
+		return 0
+	}
+}
 
 // Go programs with and without userfaultfd follow a pointer that a C program has stored, and count there.
 func TestSharedMemoryFromGo(t *testing.T) {

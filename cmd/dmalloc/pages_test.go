@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"encoding/json"
 	"os"
 	"os/exec"
@@ -10,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"dmalloc/internal/cluster"
 )
@@ -37,92 +35,6 @@ func TestPagesKinds(t *testing.T) {
 		case !slices.Contains([]string{"text", "dmalloc", "console", "sh", "go", "c", "python", "js"}, b.kind):
 			t.Errorf("%s: no test runs blocks of the kind %q; see the list in blocks_test.go", b, b.kind)
 		}
-	}
-}
-
-// run executes the setup of a block, and then the commands, as a script in a new cluster.
-func (b block) run(t *testing.T, stdout, stderr *bytes.Buffer, commands []string, flags ...string) {
-	dir := t.TempDir()
-	cmd := exec.Command(binary, slices.Concat([]string{"up", "-q"}, b.up, flags)...)
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "HOME="+dir, "NO_COLOR=1", "EDITOR=true")
-	cmd.Stdin = strings.NewReader(strings.Join(slices.Concat(b.setup, commands), "\n") + "\n")
-	cmd.Stdout, cmd.Stderr = stdout, stderr
-	_ = cmd.Run() // the output shows what failed
-}
-
-// Every line that a page gives to the shell works.
-func TestPagesShell(t *testing.T) {
-	t.Parallel()
-	for _, b := range ofKind(t, "dmalloc") {
-		t.Run(b.page, func(t *testing.T) {
-			t.Parallel()
-			commands := len(b.setup)
-			for _, line := range b.lines {
-				if line != "" && !strings.HasPrefix(line, "#") {
-					commands++
-				}
-			}
-			var out, errs bytes.Buffer
-			b.run(t, &out, &errs, b.lines, "-o", "json")
-			failed(t, out.String(), b.String()+"\n"+errs.String(), commands)
-		})
-	}
-}
-
-// A session that a page shows has the output that is shown. TestTutorial covers the pages in terminalPages.
-func TestPagesConsole(t *testing.T) {
-	t.Parallel()
-	for _, b := range ofKind(t, "console") {
-		if slices.Contains(terminalPages, b.page) {
-			continue
-		}
-		t.Run(b.page, func(t *testing.T) {
-			t.Parallel()
-			var commands, want []string
-			if len(b.setup) > 0 {
-				want = append(want, "…") // the output of the setup
-			}
-			for _, e := range b.exchanges() {
-				commands, want = append(commands, e.command), append(want, e.output...)
-			}
-			var out bytes.Buffer
-			b.run(t, &out, &out, commands)
-			// A terminal shows a size in a table with its unit, and a pipe without.
-			unitless := strings.NewReplacer(" bytes", "").Replace
-			if !outputMatches(unitless(out.String()), unitless(strings.Join(want, "\n"))) {
-				t.Errorf("%s: the session prints\n%s\nbut the page shows\n%s", b, &out, strings.Join(want, "\n"))
-			}
-		})
-	}
-}
-
-// Every request that a page makes with curl succeeds.
-func TestPagesHTTP(t *testing.T) {
-	t.Parallel()
-	if _, err := exec.LookPath("curl"); err != nil {
-		t.Skip("curl is not installed")
-	}
-	for _, b := range ofKind(t, "sh") {
-		lines := b.shellLines()
-		if !strings.HasPrefix(lines[0], "curl") {
-			continue
-		}
-		t.Run(b.page, func(t *testing.T) {
-			t.Parallel()
-			l := start(t, b.up...)
-			l.setUp(b)
-			redirect := l.redirector()
-			for _, line := range lines {
-				if strings.Contains(line, "curl") && redirect(line) == line {
-					t.Fatalf("%s: %s does not address localhost:8000 or another node; add <!-- untested: REASON -->", b, line)
-				}
-				cmd := exec.CommandContext(within(t, time.Minute), "sh", "-c", `curl() { command curl -sS -m 50 --fail-with-body "$@"; }; `+redirect(line))
-				cmd.Dir = l.dir // some lines read and write files
-				if out, err := cmd.CombinedOutput(); err != nil {
-					t.Errorf("%s: %s\n%v\n%s", b, line, err, out)
-				}
-			}
-		})
 	}
 }
 

@@ -1,3 +1,5 @@
+//go:build long
+
 package main
 
 import (
@@ -5,9 +7,6 @@ import (
 	"strings"
 	"testing"
 )
-
-// tagsVariable adds build tags to the program under test. With "portable", these tests run on the fallbacks for macOS.
-const tagsVariable = "DMALLOC_TEST_TAGS"
 
 func TestPortableBuildRefusesMappedMemory(t *testing.T) {
 	if os.Getenv(tagsVariable) != "portable" {

@@ -1,13 +1,11 @@
+//go:build long
+
 package main
 
 import (
-	"context"
-	"flag"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -15,41 +13,6 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 )
-
-// binary is the program under test, built once: scripts run real processes.
-var binary string
-
-func TestMain(m *testing.M) { os.Exit(testMain(m)) }
-
-func testMain(m *testing.M) int {
-	if task := os.Getenv(tellerVariable); task != "" {
-		return teller(task)
-	}
-	if name := os.Getenv(counterVariable); name != "" {
-		if err := countShared(context.Background(), name); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-		return 0
-	}
-	// A test waits for much of its time. The command line has the last word.
-	_ = flag.Set("test.parallel", strconv.Itoa(runtime.GOMAXPROCS(0)+1))
-	if binary = os.Getenv(siteVariable); binary != "" || selectQuickTests() {
-		return m.Run()
-	}
-	dir, err := os.MkdirTemp("", "dmalloc-bin-")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer os.RemoveAll(dir)
-	binary = filepath.Join(dir, "dmalloc")
-	if out, err := exec.Command("go", "build", "-tags", buildTags+","+os.Getenv(tagsVariable), "-o", binary, ".").CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "build: %v\n%s", err, out)
-		return 1
-	}
-	return m.Run()
-}
 
 // Each script in testdata/script is a session of a user; its first lines say what it shows.
 func TestScripts(t *testing.T) { scripts(t, "testdata/script") }
@@ -136,27 +99,6 @@ func leftover(ts *testscript.TestScript, neg bool, args []string) {
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
-}
-
-// processes lists the dmalloc processes whose environment or arguments name dir.
-func processes(dir string) []string {
-	var left []string
-	entries, _ := os.ReadDir("/proc")
-	for _, e := range entries {
-		if _, err := strconv.Atoi(e.Name()); err != nil {
-			continue
-		}
-		exe, err := os.Readlink(filepath.Join("/proc", e.Name(), "exe"))
-		if err != nil || exe != binary {
-			continue
-		}
-		env, _ := os.ReadFile(filepath.Join("/proc", e.Name(), "environ"))
-		if strings.Contains(string(env), dir) {
-			cmd, _ := os.ReadFile(filepath.Join("/proc", e.Name(), "cmdline"))
-			left = append(left, e.Name()+" "+strings.ReplaceAll(string(cmd), "\x00", " "))
-		}
-	}
-	return left
 }
 
 // await waits until a file is there: await FILE

@@ -1,3 +1,5 @@
+//go:build long
+
 package main
 
 import (
@@ -13,9 +15,6 @@ import (
 	"testing"
 	"time"
 )
-
-// siteVariable tells the test binary that it runs inside a site. Its value is the path of the built program.
-const siteVariable = "DMALLOC_TEST_SITE"
 
 // site is a private network of servers, for tests of dmalloc as a service. The test itself runs in the site, on the
 // servers' bridge, so it can use ordinary clients. There is no route to the outside, and names come only from a hosts file.

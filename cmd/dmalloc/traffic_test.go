@@ -1,3 +1,5 @@
+//go:build long
+
 package main
 
 import (
@@ -12,7 +14,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/lab/drill"
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
 )
@@ -22,7 +24,7 @@ import (
 // end equal the number of acknowledgements.
 type clientLoad struct {
 	t        *testing.T
-	recorder *drill.Recorder
+	recorder *history.Recorder
 	conns    []*client.Conn
 	cells    fixture.Counters // one in each of three companies
 	counters fixture.Counters // transactions add to the first two, and HTTP requests to the third
@@ -45,7 +47,7 @@ const requestLimit = time.Minute
 func startLoad(t *testing.T, addresses []string, url string) *clientLoad {
 	begin := time.Now()
 	l := &clientLoad{t: t, url: url, rounds: make([]atomic.Uint64, len(addresses)+1),
-		recorder: drill.NewRecorder(func() time.Duration { return time.Since(begin) }, 1<<22)}
+		recorder: history.NewRecorder(func() time.Duration { return time.Since(begin) }, 1<<22)}
 	setup := within(t, requestLimit)
 	for _, address := range addresses {
 		c, err := client.Dial(setup, address)
@@ -83,28 +85,28 @@ func startLoad(t *testing.T, addresses []string, url string) *clientLoad {
 }
 
 // call runs and records one request.
-func (l *clientLoad) call(ctx context.Context, h *client.Heap, log *drill.Log, o drill.Op) (_ drill.Op, err error) {
+func (l *clientLoad) call(ctx context.Context, h *client.Heap, log *history.Log, o history.Op) (_ history.Op, err error) {
 	o, _ = log.Begin(o) // the checker reports a full recorder
 	word := encoding.LittleEndian.AppendUint64(nil, o.Arg)
-	register := o.Key.Space == drill.Registers
+	register := o.Key.Space == history.Registers
 	switch {
-	case o.Do == drill.Write && register:
+	case o.Do == history.Write && register:
 		o.Tag, err = h.WriteRegister(ctx, o.Key.ID, word)
-	case o.Do == drill.Write:
+	case o.Do == history.Write:
 		_, err = h.Write(ctx, word, o.Addr)
-	case o.Do == drill.Read && register:
+	case o.Do == history.Read && register:
 		var r client.Register
 		if r, err = h.ReadRegister(ctx, o.Key.ID); err == nil {
 			o.Got, o.Tag = encoding.LittleEndian.Uint64(r.Value), r.Tag
 		}
-	case o.Do == drill.Read:
+	case o.Do == history.Read:
 		err = h.ReadAt(ctx, word, o.Addr)
 		o.Got = encoding.LittleEndian.Uint64(word)
-	case o.Do == drill.Malloc:
+	case o.Do == history.Malloc:
 		var a message.Allocation
 		a, err = h.Malloc(ctx, o.Size)
 		o.Addr = a.Address
-	case o.Do == drill.Free:
+	case o.Do == history.Free:
 		err = h.Free(ctx, o.Addr)
 	}
 	if log.End(o, err); err != nil && message.CodeOf(err) != message.NotWritten {
@@ -114,24 +116,24 @@ func (l *clientLoad) call(ctx context.Context, h *client.Heap, log *drill.Log, o
 }
 
 // access is a read or a write of cell i, or of a register if there is no such cell.
-func (l *clientLoad) access(do drill.Action, i int, value uint64) drill.Op {
+func (l *clientLoad) access(do history.Action, i int, value uint64) history.Op {
 	if i == len(l.cells) {
-		return drill.Op{Key: drill.Key{Space: drill.Registers, ID: 77}, Do: do, Size: 8, Arg: value}
+		return history.Op{Key: history.Key{Space: history.Registers, ID: 77}, Do: do, Size: 8, Arg: value}
 	}
-	return drill.Op{Key: drill.Key{Space: drill.Cells, ID: uint64(i)}, Do: do, Addr: l.cells[i], Size: 8, Arg: value}
+	return history.Op{Key: history.Key{Space: history.Cells, ID: uint64(i)}, Do: do, Addr: l.cells[i], Size: 8, Arg: value}
 }
 
 // round makes one request of each kind.
-func (l *clientLoad) round(ctx context.Context, h *client.Heap, log *drill.Log) error {
+func (l *clientLoad) round(ctx context.Context, h *client.Heap, log *history.Log) error {
 	keys := len(l.cells) + 1
-	var last drill.Op
-	for _, o := range []drill.Op{
-		l.access(drill.Read, rand.IntN(keys), 0),
-		l.access(drill.Write, rand.IntN(keys), log.Value()),
-		{Key: drill.Key{Space: drill.Table}, Do: drill.Malloc, Size: 1 + l.mallocs.Add(1)%4096}, // the checker tells blocks apart by their sizes
-		{Key: drill.Key{Space: drill.Table}, Do: drill.Free},
+	var last history.Op
+	for _, o := range []history.Op{
+		l.access(history.Read, rand.IntN(keys), 0),
+		l.access(history.Write, rand.IntN(keys), log.Value()),
+		{Key: history.Key{Space: history.Table}, Do: history.Malloc, Size: 1 + l.mallocs.Add(1)%4096}, // the checker tells blocks apart by their sizes
+		{Key: history.Key{Space: history.Table}, Do: history.Free},
 	} {
-		if o.Do == drill.Free {
+		if o.Do == history.Free {
 			o.Addr, o.Size = last.Addr, last.Size
 		}
 		var err error
@@ -189,7 +191,7 @@ func (l *clientLoad) judge() {
 	l.workers.Wait()
 	ctx, h, log := within(l.t, requestLimit), l.conns[0].Heap, l.recorder.Log()
 	for i := range len(l.cells) + 1 {
-		if _, err := l.call(ctx, h, log, l.access(drill.Read, i, 0)); err != nil {
+		if _, err := l.call(ctx, h, log, l.access(history.Read, i, 0)); err != nil {
 			l.t.Fatal(err)
 		}
 	}
@@ -198,10 +200,10 @@ func (l *clientLoad) judge() {
 			l.t.Errorf("counter %d is %d after %d acknowledged additions: %v", i, got, want, err)
 		}
 	}
-	history := l.recorder.History()
-	for _, finding := range drill.Check(drill.Evidence{History: history}, requestLimit) {
+	recorded := l.recorder.History()
+	for _, finding := range history.Check(history.Evidence{History: recorded}, requestLimit) {
 		l.t.Error(finding, finding.Ops)
 	}
 	l.t.Logf("%d recorded calls, %d transactions, %d HTTP requests; longest wait for a success: %v (%s)",
-		len(history.Ops), l.transactions.Load(), l.posts.Load(), history.Longest, history.Where)
+		len(recorded.Ops), l.transactions.Load(), l.posts.Load(), recorded.Longest, recorded.Where)
 }

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -153,56 +152,14 @@ func TestAllAreListed(t *testing.T) {
 	}
 }
 
-// A request at a limit succeeds. One just beyond it, and one ten times as large, is refused with a message that names the
-// limit. All the while the system caps the memory and the processor time of each process, and ends one that takes more.
-func TestLimits(t *testing.T) {
-	slow.Skip(t)
-	t.Parallel()
+// A limit that TestLimits cannot reach names the test that does.
+func TestOtherLimitsHaveTests(t *testing.T) {
 	for _, a := range areas() {
-		t.Run(a.name, func(t *testing.T) {
-			u := newUser(t, a.flags)
-			u.must(a.setup...)
-			for _, l := range a.limits {
-				t.Run(l.what, func(t *testing.T) {
-					u.t = t
-					l.check(u)
-					if a := u.do("nodes"); len(a.Nodes) == 0 || a.Nodes[0].State != "alive" {
-						t.Fatalf("the node has ended: %+v", a)
-					}
-				})
+		for _, l := range a.limits {
+			if dir, name, _ := strings.Cut(l.provedBy, " "); l.try == nil && !declaresTest(t, "../../../"+dir, name) {
+				t.Errorf("%s: there is no test %q", l.what, l.provedBy)
 			}
-		})
-	}
-}
-
-func (l limit) check(u *user) {
-	t := u.t
-	if l.try == nil {
-		dir, name, _ := strings.Cut(l.provedBy, " ")
-		if !declaresTest(t, "../../../"+dir, name) {
-			t.Errorf("there is no test %q", l.provedBy)
 		}
-		return
-	}
-	n := l.value(t)
-	if !l.onlyBeyond {
-		if r := l.try(u, n-l.spare); r.code != "" {
-			t.Errorf("%d is within the limit, and was refused: %+v", n-l.spare, r)
-		}
-	}
-	r := l.try(u, n+1)
-	t.Logf("%d: %+v", n+1, r)
-	if r.code != l.beyond && fmt.Sprintf("%d %s", r.status, r.code) != l.beyond {
-		t.Errorf("the answer to %d is %+v, and the manual says %q", n+1, r, l.beyond)
-	} else if !slices.ContainsFunc(l.spellings(n), func(s string) bool { return strings.Contains(r.message, s) }) {
-		t.Errorf("the refusal of %d does not name the limit %s: %s", n+1, l.spellings(n)[0], r.message)
-	}
-	// This request may meet an outer limit first, such as the size of a body.
-	far := l.try(u, 10*n)
-	t.Logf("%d: %+v", 10*n, far)
-	sameStatus := r.status != 0 && far.status == r.status
-	if !sameStatus && !slices.Contains([]string{r.code, invalid, "too_large"}, far.code) || len(far.message) > 1000 {
-		t.Errorf("the answer to %d is no clear refusal: %s: %.1000s", 10*n, far.code, far.message)
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -19,26 +18,6 @@ import (
 
 // program is the executable under test.
 var program string
-
-func TestMain(m *testing.M) { os.Exit(buildAndRun(m)) }
-
-func buildAndRun(m *testing.M) int {
-	if flag.Parse(); testing.Short() { // skips TestLimits, the only test that needs the program
-		return m.Run()
-	}
-	dir, err := os.MkdirTemp("", "dmalloc-limits-")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer os.RemoveAll(dir)
-	program = filepath.Join(dir, "dmalloc")
-	if out, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", program, "dmalloc/cmd/dmalloc").CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "build: %v\n%s", err, out)
-		return 1
-	}
-	return m.Run()
-}
 
 // The caps on each process in TestLimits. Processor time, unlike the clock, does not depend on what else the machine does.
 const (
@@ -69,36 +48,6 @@ type user struct {
 	out     *bufio.Scanner
 	address string         // of node 0's HTTP
 	made    map[string]int // how many things of each kind exist: see upTo
-}
-
-func newUser(t *testing.T, flags []string) *user {
-	t.Helper()
-	u := &user{t: t, dir: t.TempDir(), made: map[string]int{}}
-	cmd := u.command(append([]string{"up", "-q", "-o", "json", "--yes", "--timeout", "30s", "-n", "1", "--memory", "128MiB"}, flags...)...)
-	var remarks bytes.Buffer
-	cmd.Stderr = &remarks
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = in.Close()
-		_ = cmd.Wait() // its status is 1, because commands were refused
-		if t.Failed() && remarks.Len() > 0 {
-			t.Logf("standard error of the shell:\n%.4000s", &remarks)
-		}
-	})
-	u.in, u.out = in, bufio.NewScanner(out)
-	u.out.Buffer(nil, 16<<20)
-	u.address = u.do("nodes").Nodes[0].HTTP
-	return u
 }
 
 // command runs the program in the user's directory, under the caps, which its child processes inherit.
