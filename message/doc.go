@@ -229,7 +229,7 @@
 //
 // # 8. Codes
 //
-// A Code is a number that never changes its meaning. docs/errors.md has for each one what it means to a person,
+// A Code is a number that never changes its meaning. docs/reference/errors.md has for each one what it means to a person,
 // whether anything was done, and what to do. These are for the client to deal with, under the same request number:
 //
 //	12  NotLeader    nothing was done; ask node final or, if it names none, another owner

@@ -158,7 +158,7 @@ func (e Explanation) Page() string {
 	return fmt.Sprintf("%s\n\n  %s\n\n  Was anything changed? %s\n  What to do: %s\n  HTTP status: %d%s\n", e.Code, e.Means, e.Done, e.Do, e.HTTP, exit)
 }
 
-// ErrorsMarkdown is docs/errors.md: a section for each code.
+// ErrorsMarkdown is docs/reference/errors.md: a section for each code.
 func ErrorsMarkdown() string {
 	var b strings.Builder
 	b.WriteString(`# Error codes

@@ -13,7 +13,7 @@ const errorsTopic = "errors"
 func helpErrors(word string, width int) (result, bool) {
 	if word == errorsTopic {
 		r := result{fields: []field{{"errors", message.Explanations()}}, columns: []string{"code", "http", "means"}, right: []bool{false, true},
-			note: "`h CODE` explains how to handle an error; docs/errors.md is the full reference"}
+			note: "`h CODE` explains how to handle an error; docs/reference/errors.md is the full reference"}
 		for _, e := range message.Explanations() {
 			r.rows = append(r.rows, []string{e.Code, strconv.Itoa(e.HTTP), e.Means})
 		}

@@ -71,7 +71,7 @@ and the exit status is 1. All processes stop when the command exits, even if it 
 	fl.IntVar(&f.replicas, "replicas", 3, "number of replicas in each system")
 	fl.Var(&f.size, "size", "size of the data in the file transfer and paging rows")
 	fl.Var(&f.held, "snap-size", "size of the heap in the snapshot rows")
-	pathVar(fl, &f.write, "write", "", "also write the report as Markdown to this file, and a chart beside it; for docs/performance.md, micro-benchmarks go to docs/"+compare.DetailsFile)
+	pathVar(fl, &f.write, "write", "", "also write the report as Markdown to this file, and a chart beside it; for docs/reference/performance.md, micro-benchmarks go to "+compare.DetailsFile)
 	fl.BoolVar(&f.plan, "plan", false, "list the rows and their targets without measuring; --write also describes the method")
 	fl.BoolVarP(&f.quiet, "quiet", "q", false, "do not print progress")
 	return cmd

@@ -13,9 +13,6 @@ import (
 func TestWritePages(t *testing.T) {
 	dir := t.TempDir()
 	details := filepath.Join(dir, compare.DetailsFile)
-	if err := os.Mkdir(filepath.Dir(details), 0o700); err != nil {
-		t.Fatal(err)
-	}
 	if err := os.WriteFile(details, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

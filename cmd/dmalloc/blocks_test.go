@@ -50,7 +50,7 @@ var directivePattern = regexp.MustCompile(`^<!-- (setup|up|untested): (.+) -->$`
 
 // pages returns the blocks of all pages.
 func pages(t *testing.T) (all []block) {
-	for _, pattern := range []string{"README.md", "docs/*.md", "docs/design/*.md"} {
+	for _, pattern := range []string{"README.md", "docs/*.md", "docs/*/*.md"} {
 		files, err := filepath.Glob("../../" + pattern)
 		if err != nil {
 			t.Fatal(err)

@@ -8,9 +8,9 @@ import (
 	"dmalloc/message"
 )
 
-// docs/errors.md is what the table of codes says, with a section for each code and none besides.
+// docs/reference/errors.md is what the table of codes says, with a section for each code and none besides.
 func TestErrorsDocument(t *testing.T) {
-	const file = "../../docs/errors.md"
+	const file = "../../docs/reference/errors.md"
 	if os.Getenv("DMALLOC_REWRITE") != "" {
 		if err := os.WriteFile(file, []byte(message.ErrorsMarkdown()), 0o644); err != nil {
 			t.Fatal(err)

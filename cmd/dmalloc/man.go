@@ -214,7 +214,7 @@ func (r *roff) option(f *pflag.Flag) {
 	r.line(does)
 }
 
-// shellManual is the page of the shell's commands, made from the Markdown of docs/commands.md.
+// shellManual is the page of the shell's commands, made from the Markdown of docs/reference/commands.md.
 func shellManual(date, markdown string) string {
 	var r roff
 	r.title(shellPage, 7, date)

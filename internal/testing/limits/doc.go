@@ -1,4 +1,4 @@
-// Package limits holds only tests. They keep docs/limits.md, the constants in the source and the running program in
+// Package limits holds only tests. They keep docs/reference/limits.md, the constants in the source and the running program in
 // agreement.
 //
 // Each limit is a constant beside the code that enforces it, and a row in table_test.go that names the constant and says

@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// limit is one row of the table in docs/limits.md.
+// limit is one row of the table in docs/reference/limits.md.
 type limit struct {
 	what   string
 	source string // the constant, as evaluate reads it
@@ -93,7 +93,7 @@ func withCommas(n int) string {
 // The table in the manual is the one that TestLimits tries. After a change: DMALLOC_REWRITE=1 go test -run TestManual.
 func TestManual(t *testing.T) {
 	t.Parallel()
-	const file = "../../../docs/limits.md"
+	const file = "../../../docs/reference/limits.md"
 	const head = "| area | limit | maximum | when exceeded |\n| --- | --- | ---: | --- |\n"
 	table := head
 	code := regexp.MustCompile(`\b[a-z_]+$`)

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// areas lists every limit that a user can meet. docs/limits.md is generated from it, and TestLimits tries it.
+// areas lists every limit that a user can meet. docs/reference/limits.md is generated from it, and TestLimits tries it.
 func areas() []area {
 	return []area{
 		clusterLimits(), faultLimits(), heapLimits(), snapshotLimits(), transactionLimits(), tableLimits(), lockLimits(), pagerLimits(), documentLimits(),

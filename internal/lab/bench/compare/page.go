@@ -17,10 +17,10 @@ import (
 )
 
 // DetailsFile is where Details belongs, relative to the directory of the main page.
-const DetailsFile = "design/benchmarks.md"
+const DetailsFile = "micro-benchmarks.md"
 
-// Page writes docs/performance.md: the results that matter to users. chart is the name of the file beside the page that
-// holds the result of Chart, or empty if there is none. Neither page shows targets; Table does.
+// Page writes docs/reference/performance.md: the results that matter to users. chart is the name of the file beside the
+// page that holds the result of Chart, or empty if there is none. Neither page shows targets; Table does.
 func (r *Report) Page(w io.Writer, chart string) error {
 	b := bufio.NewWriter(w)
 	fmt.Fprintf(b, pageIntro, Plural(r.Replicas, "replica"), Plural(r.Machine.Cores, "core"))
@@ -38,7 +38,7 @@ func (r *Report) Page(w io.Writer, chart string) error {
 	return b.Flush()
 }
 
-// Details writes docs/design/benchmarks.md: the micro-benchmarks, the method in detail, and the parameters of every row.
+// Details writes DetailsFile: the micro-benchmarks, the method in detail, and the parameters of every row.
 func (r *Report) Details(w io.Writer) error {
 	b := bufio.NewWriter(w)
 	b.WriteString(detailsIntro)

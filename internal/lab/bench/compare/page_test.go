@@ -32,7 +32,7 @@ func TestEachRowHasOneSection(t *testing.T) {
 func TestManualHasTheGeneratedText(t *testing.T) {
 	var manual []byte
 	for _, name := range []string{"performance.md", DetailsFile} {
-		text, err := os.ReadFile("../../../../docs/" + name)
+		text, err := os.ReadFile("../../../../docs/reference/" + name)
 		if err != nil {
 			t.Fatal(err)
 		}

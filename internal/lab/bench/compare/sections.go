@@ -10,7 +10,7 @@ type section struct {
 var userSections = []section{
 	{"More comparisons with etcd",
 		"pages-etcd writes-etcd-one reads-etcd-one pairs-etcd-one pages-etcd-one name-etcd idle-etcd start-etcd",
-		`By default, a cluster has one company (a shard, replicated by one Raft group) per node. etcd has a single Raft group, so
+		`By default, a cluster has one company, and thus one Raft group, per node. etcd has a single Raft group, so
 the benchmarks whose names end in ` + "`-one`" + ` use a single company. The ` + "`companies`" + ` benchmark under
 [optional features](#optional-features) compares the two configurations directly.`},
 	{"More comparisons with Redis",
@@ -19,33 +19,33 @@ the benchmarks whose names end in ` + "`-one`" + ` use a single company. The ` +
 the lease, so its reads do not use the network. Redis has no equivalent, so the baseline is GET over the network.`},
 	{"Batches",
 		"batch-writes batch-writes-etcd",
-		`Rates count the elements of the [batches](batches.md). An etcd Txn is atomic, and holds at most 128 operations by default. A dmalloc
+		`Rates count the elements of the [batches](../batches.md). An etcd Txn is atomic, and holds at most 128 operations by default. A dmalloc
 batch is not atomic: each element succeeds or fails by itself.`},
 	{"Tables and transactions",
 		"table-get-etcd http-get-etcd change-etcd change-two",
-		`These benchmarks measure [key-value tables](tables.md), from Go and over [HTTP](http.md), and [transactions](transactions.md).`},
+		`These benchmarks measure [key-value tables](../tables.md), from Go and over [HTTP](../http.md), and [transactions](../transactions.md).`},
 	{"Locks and watches",
 		"lock-etcd lock-handoff-etcd table-event-etcd",
-		`These benchmarks measure [locks](locks.md) and watches on the keys of [tables](tables.md).`},
+		`These benchmarks measure [locks](../locks.md) and watches on the keys of [tables](../tables.md).`},
 	{"Documents",
 		"document-edit-etcd document-edit document-edit-large pager-live pager-mirror document-event-etcd document-crowd-etcd event-failover-etcd documents-first-pouchdb documents-next-pouchdb",
-		`These benchmarks measure edits of [documents](documents.md), their change feeds, and synchronization to a local copy.`},
+		`These benchmarks measure edits of [documents](../documents.md), their change feeds, and synchronization to a local copy.`},
 	{"Registers",
 		"register-reads register-reads-quorum register-writes signed-reads signed-writes signed-read-latency signed-write-latency",
 		`Registers use quorum reads and writes instead of Raft, and do not depend on clocks. Heap reads rely on the leader's
 lease, which assumes that clocks run at nearly the same rate. ` + "`register-reads-quorum`" + ` removes that difference: the
-leader confirms reads with a majority, in batches. [Signed registers](signed.md) also tolerate Byzantine replicas.`},
+leader confirms reads with a majority, in batches. [Signed registers](../signed.md) also tolerate Byzantine replicas.`},
 	{"Files",
 		"file-write file-read",
 		`These benchmarks copy a file into the heap with ` + "`dmalloc shell -c 'm SIZE; w _ FILE'`" + `, and back with ` + "`r ADDRESS FILE`" + `.`},
 	{"Snapshots",
 		"snap-first-restic snap-first-borg snap-next-restic snap-next-borg snap-rm-restic snap-rm-borg snap-wait snap-read",
-		`[Heap snapshots](snapshots.md) are compared with restic and borg, which back up the same data to one repository per
+		`[Heap snapshots](../snapshots.md) are compared with restic and borg, which back up the same data to one repository per
 replica.`},
 	{"Programs and shared memory",
 		"malloc-redis malloc-python fork-redis keep-numpy count-redis scan takeover",
-		`These benchmarks measure [programs](programs.md) that use cluster memory. The cost of individual loads and page faults
-is in the [micro-benchmarks](design/benchmarks.md#shared-memory).`},
+		`These benchmarks measure [programs](../programs.md) that use cluster memory. The cost of individual loads and page faults
+is in the [micro-benchmarks](micro-benchmarks.md#shared-memory).`},
 	{"Optional features",
 		"companies acks-all receipt-writes receipt job runs spill",
 		`Each benchmark compares dmalloc with a feature enabled to dmalloc without it.`},
@@ -58,21 +58,21 @@ var microSections = []section{
 election settings, and with the same framing and connections as a node. Each operation is a separate proposal, which the
 state machine only counts. The in-process variants have no client connections or framing.
 
-Raw Dragonboat writes its log through the page cache, which a node bypasses (see [group commit](group-commit.md)). It
+Raw Dragonboat writes its log through the page cache, which a node bypasses (see [group commit](../design/group-commit.md)). It
 also has a single Raft group, so one leader receives all operations and syncs them together, whereas dmalloc has one
 company per node, each led by a different node. Two benchmarks remove this difference: ` + "`writes-raw-groups`" + ` gives
 Dragonboat the same number of groups and the same leaders, and ` + "`writes-raw-one`" + ` gives dmalloc a single company.`},
 	{"Shared memory",
 		"held-shm held-redis held-memcached fault fault-p99 handover go-acquire",
 		`These benchmarks measure loads from resident pages, and page faults that fetch a page from another node. The home node
-of each shared memory region is node 0. See [mapped memory](mapped-memory.md) for the protocol.`},
+of each shared memory region is node 0. See [mapped memory](../design/mapped-memory.md) for the protocol.`},
 	{"Paging",
 		"keep-miss keep-scan",
 		`These benchmarks read a buffer of incompressible data under ` + "`dmalloc run --keep`" + `, and verify what they read. Timing
 starts when the excess has been paged out. ` + "`keep-miss`" + ` uses a 128 MiB buffer, and times only reads of pages that are
 not resident. ` + "`keep-scan`" + ` starts with half of the buffer paged out, and its baseline transfers the size of the whole buffer.
 
-The paging benchmarks of [whole programs](../performance.md) first run the program without
+The paging benchmarks of [whole programs](performance.md) first run the program without
 dmalloc, to get its expected output and its peak heap. For Python, the peak heap is the peak resident size without
 mapped files. For sort, it is the input plus 48 bytes per line, or 34 MiB. sort is timed as a whole process, including
 the startup of ` + "`dmalloc run`" + `; the Python programs time themselves, after their imports. A ` + "`--size`" + ` below 1 GiB shrinks all
@@ -87,7 +87,7 @@ const pageIntro = `# Performance
 
 This page compares dmalloc with etcd, Redis and other systems. Replicated systems ran with %s. All servers and
 clients shared one machine with %s. See [scaling](scaling.md) for larger clusters, and
-[micro-benchmarks](design/benchmarks.md) for lower-level measurements.
+[micro-benchmarks](micro-benchmarks.md) for lower-level measurements.
 `
 
 const legend = `
@@ -102,11 +102,11 @@ const method = `
 
 All servers and clients run on one machine and communicate over loopback. They compete for the same CPUs, so a system's
 CPU use affects its results. Each replica is a separate process, and all files are on one file system. The
-[detailed method](design/benchmarks.md#method) has the configuration of each system, and says what is timed.
+[detailed method](micro-benchmarks.md#method) has the configuration of each system, and says what is timed.
 
 One run generates this page, and starts every system that it measures:
-` + "`dmalloc bench compare --rounds %d --peers %s --write docs/performance.md`" + `.
-[Benchmarking](running.md#benchmarking) lists the programs to install. To repeat one benchmark, pass its name to ` + "`--rows`" + `.
+` + "`dmalloc bench compare --rounds %d --peers %s --write docs/reference/performance.md`" + `.
+[Benchmarking](../running.md#benchmarking) lists the programs to install. To repeat one benchmark, pass its name to ` + "`--rows`" + `.
 `
 
 const detailedMethod = `
@@ -163,7 +163,7 @@ Go and driven by the same code. [Workload parameters](#workload-parameters) list
 const detailsIntro = `# Micro-benchmarks
 
 This page is for contributors. It has the low-level results of ` + "`dmalloc bench compare`" + `, its method, and the parameters
-of every benchmark. It is generated in the same run as [Performance](../performance.md), which describes the test
+of every benchmark. It is generated in the same run as [Performance](performance.md), which describes the test
 environment and the table columns.
 
 To change the text of either page, edit ` + "`internal/lab/bench/compare`" + `, and make the same change in the page.
