@@ -78,7 +78,7 @@ func (s *mirrorManager) start(of mirrorKey, t message.Table, r *owner.Replica) {
 	if s.host.Go(func() {
 		defer close(m.done)
 		defer cancel()
-		mirror.Run(ctx, mirror.Config{Heap: s.host.Heap(), Table: t, Company: r.ID, Hosts: s.cfg.Pagers, Log: s.host.Log(), Changed: feed.changed, Sought: m.sought})
+		mirror.Run(ctx, mirror.Config{Heap: s.host.Heap(), Table: t, Company: r.ID, Hosts: s.cfg.Pagers, Dial: s.cfg.Dial, Log: s.host.Log(), Changed: feed.changed, Sought: m.sought})
 	}) {
 		s.tasks[of] = m
 	} else {

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/internal/server/mirror"
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/stall"
@@ -47,6 +48,8 @@ type Config struct {
 	Current func(*owner.Replica) bool
 	// Pagers are the hosts that namespaces with the pager remote may call.
 	Pagers []message.PagerHost
+	// Dial connects to them. nil means TCP.
+	Dial mirror.Dialer
 }
 
 // New returns the document service of a node.

@@ -59,8 +59,11 @@ func addressOf(u *url.URL) string {
 	return strings.ToLower(net.JoinHostPort(u.Hostname(), port))
 }
 
+// Dialer connects to HOST:PORT.
+type Dialer = func(ctx context.Context, address string) (net.Conn, error)
+
 // caller is an HTTP client that calls only some addresses. MIRROR3
-func caller(nodes []*url.URL) *http.Client {
+func caller(nodes []*url.URL, connect Dialer) *http.Client {
 	allowed := make([]string, len(nodes))
 	for i, u := range nodes {
 		allowed[i] = addressOf(u)
@@ -69,6 +72,9 @@ func caller(nodes []*url.URL) *http.Client {
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 			if !slices.Contains(allowed, strings.ToLower(address)) {
 				return nil, message.Errorf(message.Forbidden, "%s is not one of this namespace's hosts", address)
+			}
+			if connect != nil {
+				return connect(ctx, address)
 			}
 			return dial(ctx, network, address)
 		},

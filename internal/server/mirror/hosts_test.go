@@ -66,7 +66,7 @@ func TestCaller(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := caller([]*url.URL{u})
+	c := caller([]*url.URL{u}, nil)
 	a, err := c.Get(s.URL)
 	if err != nil || a.StatusCode != http.StatusTemporaryRedirect {
 		t.Fatalf("a redirect: %v %v", a, err)

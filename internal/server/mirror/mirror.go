@@ -20,6 +20,7 @@ type Config struct {
 	Table   message.Table // with the pager remote or sim
 	Company message.CompanyID
 	Hosts   []message.PagerHost
+	Dial    Dialer // connects to Hosts; nil means TCP
 	Log     *slog.Logger
 	// Changed waits until keys of the table have changed in the company, and returns them. all says that nobody knows which; so does the first call,
 	// which does not wait.
@@ -187,7 +188,7 @@ func newUpstream(cfg *Config) (*upstream, error) {
 		urls[i] = u.Scheme + "://" + u.Host
 	}
 	w := copy.HTTP(urls, token)
-	w.Client = caller(nodes)
+	w.Client = caller(nodes, cfg.Dial)
 	return &upstream{w, cfg, here + "/", cmp.Or(r.Namespace, here) + "/"}, nil
 }
 

@@ -29,8 +29,8 @@ const (
 	setupBatch  = 128  // the most that etcd accepts by default
 )
 
-// sendBatch writes a value to each target in one call. It fails unless every element has succeeded.
-type sendBatch func(ctx context.Context, c Conn, targets []message.Addr, value []byte) error
+// SendBatch writes a value to each target in one call. It fails unless every element has succeeded.
+type SendBatch func(ctx context.Context, c Conn, targets []message.Addr, value []byte) error
 
 // batches measures batches of writes to existing targets. The rate counts elements; a batch with a failed element counts as
 // one error, and none of its elements count.
@@ -38,7 +38,7 @@ func batches(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	if o.Batch < 1 || o.Batch > BatchTargets {
 		return Result{}, message.Errorf(message.InvalidArgument, "invalid batch size %d: expected 1 to %d", o.Batch, BatchTargets)
 	}
-	send, targets, release, err := batchTargets(ctx, o, conns[0])
+	send, targets, release, err := PrepareBatches(ctx, o, conns[0])
 	defer release()
 	if err != nil {
 		return Result{}, err
@@ -64,8 +64,8 @@ func batches(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	return r, err
 }
 
-// batchTargets returns the addresses or keys of a measurement, and how to write to them. Call release even after an error.
-func batchTargets(ctx context.Context, o *Order, c Conn) (send sendBatch, targets []message.Addr, release func(), err error) {
+// PrepareBatches returns the addresses or keys of a measurement, and how to write to them. Call release even after an error.
+func PrepareBatches(ctx context.Context, o *Order, c Conn) (send SendBatch, targets []message.Addr, release func(), err error) {
 	cleanup := context.WithoutCancel(ctx)
 	h, ours := c.(*client.Conn)
 	if ours && o.Work == BatchWrite {
@@ -94,7 +94,7 @@ func batchTargets(ctx context.Context, o *Order, c Conn) (send sendBatch, target
 // batchConn sends a batch for each write. Its targets exist already, so it allocates and frees nothing.
 type batchConn struct {
 	Conn
-	send    sendBatch
+	send    SendBatch
 	targets []message.Addr
 	size    int
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -66,6 +67,8 @@ type Order struct {
 	Dir         string        `json:"dir,omitempty"`  // for files of the measurement
 	File        string        `json:"file,omitempty"` // what disk copies, or where tcp puts what it gets; "": nowhere
 	Raft        Raft          `json:"raft"`
+
+	Dial func(ctx context.Context, address string) (net.Conn, error) `json:"-"` // connects to dmalloc; nil means TCP
 }
 
 // Raft has the times of raw Dragonboat: ms, ticks, ticks.
