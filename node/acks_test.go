@@ -53,8 +53,8 @@ func delayLinks(h *testcluster.Cluster, id message.NodeID, by time.Duration) {
 func TestAcksAll(t *testing.T) {
 	t.Parallel()
 	for _, setting := range []string{"all", "majority"} {
-		t.Run(setting, func(t *testing.T) {
-			h := testcluster.New(t, 3, func(s *message.Settings) { s.Acks, s.Version = setting, 5 })
+		testcluster.Subtest(t, setting, func(t *testing.T) {
+			h := testcluster.New(t, 3, func(s *message.Settings) { s.Acks = setting })
 			delayLinks(h, 2, 5*time.Millisecond)
 			ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
 			defer cancel()
@@ -117,76 +117,78 @@ func behind(t *testing.T, heap *client.Heap, away message.NodeID, ask func(ctx c
 
 // A change waits for an owner that is stopped, or cut off, and reads go on meanwhile (ACKS3).
 func TestAcksWait(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 3, acksAll)
-	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
-	defer cancel()
-	heap := h.Nodes[0].Heap()
-	x, err := heap.Malloc(ctx, 64)
-	if err != nil {
-		t.Fatal(err)
-	}
-	behind(t, heap, 2, func(ctx context.Context, h *client.Heap) error {
-		was, err := h.FetchAdd(ctx, x.Address, 5)
-		if err == nil && was != 0 {
-			t.Errorf("it was done twice: the word was %d", was)
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 3, acksAll)
+		ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
+		defer cancel()
+		heap := h.Nodes[0].Heap()
+		x, err := heap.Malloc(ctx, 64)
+		if err != nil {
+			t.Fatal(err)
 		}
-		return err
-	}, func() { h.Stop(2) }, func() {
-		var p [8]byte
-		if err := heap.ReadAt(ctx, p[:], x.Address); err != nil || p[0] != 5 {
-			t.Errorf("a read meanwhile: %v, %v", p, err)
-		}
-		h.Start(2)
+		behind(t, heap, 2, func(ctx context.Context, h *client.Heap) error {
+			was, err := h.FetchAdd(ctx, x.Address, 5)
+			if err == nil && was != 0 {
+				t.Errorf("it was done twice: the word was %d", was)
+			}
+			return err
+		}, func() { h.Stop(2) }, func() {
+			var p [8]byte
+			if err := heap.ReadAt(ctx, p[:], x.Address); err != nil || p[0] != 5 {
+				t.Errorf("a read meanwhile: %v, %v", p, err)
+			}
+			h.Start(2)
+		})
 	})
 }
 
 // An owner whose place another one has taken is not waited for (ACKS2).
 func TestAcksOfReplaced(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 4, testcluster.ReplaceAfter(1500*time.Millisecond), acksAll)
-	ctx, cancel := context.WithTimeout(context.Background(), 90*time.Second)
-	defer cancel()
-	d := h.Nodes[0].CachedDirectory()
-	away := message.NodeID(3)
-	heap := h.Nodes[0].Heap()
-	h.Stop(away)
-	for i := range d.Companies[1:] {
-		c := &d.Companies[i+1]
-		if !slices.Contains(c.OwnerNodes(), away) {
-			continue
-		}
-		m := message.New(message.MALLOC)
-		m.Size = 100
-		for {
-			short, stop := context.WithTimeout(ctx, 30*time.Second)
-			a, err := heap.Forward(short, c.ID, m)
-			stop()
-			if err == nil && a.Status == message.Done {
-				break
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 4, testcluster.ReplaceAfter(1500*time.Millisecond), acksAll)
+		ctx, cancel := context.WithTimeout(context.Background(), 90*time.Second)
+		defer cancel()
+		d := h.Nodes[0].CachedDirectory()
+		away := message.NodeID(3)
+		heap := h.Nodes[0].Heap()
+		h.Stop(away)
+		for i := range d.Companies[1:] {
+			c := &d.Companies[i+1]
+			if !slices.Contains(c.OwnerNodes(), away) {
+				continue
 			}
-			if ctx.Err() != nil {
-				t.Fatalf("company %s: %v %v", c.ID, a, err)
-			}
-		}
-		// Leadership moves while owners are replaced, and a leader drops the query when it steps down.
-		for answered := false; !answered; time.Sleep(10 * time.Millisecond) {
-			if ctx.Err() != nil {
-				t.Fatalf("no leader of company %s listed its members", c.ID)
-			}
-			for _, n := range h.Nodes {
-				r := n.Owners().Replica(c.ID)
-				if r == nil || !r.Leads() {
-					continue
+			m := message.New(message.MALLOC)
+			m.Size = 100
+			for {
+				short, stop := context.WithTimeout(ctx, 30*time.Second)
+				a, err := heap.Forward(short, c.ID, m)
+				stop()
+				if err == nil && a.Status == message.Done {
+					break
 				}
-				members, _, err := r.Members(ctx, d)
-				answered = answered || err == nil
-				for _, node := range members.Voting {
-					if node == away {
-						t.Errorf("company %s acknowledges without node %s, which is still its owner", c.ID, away)
+				if ctx.Err() != nil {
+					t.Fatalf("company %s: %v %v", c.ID, a, err)
+				}
+			}
+			// Leadership moves while owners are replaced, and a leader drops the query when it steps down.
+			for answered := false; !answered; time.Sleep(10 * time.Millisecond) {
+				if ctx.Err() != nil {
+					t.Fatalf("no leader of company %s listed its members", c.ID)
+				}
+				for _, n := range h.Nodes {
+					r := n.Owners().Replica(c.ID)
+					if r == nil || !r.Leads() {
+						continue
+					}
+					members, _, err := r.Members(ctx, d)
+					answered = answered || err == nil
+					for _, node := range members.Voting {
+						if node == away {
+							t.Errorf("company %s acknowledges without node %s, which is still its owner", c.ID, away)
+						}
 					}
 				}
 			}
 		}
-	}
+	})
 }

@@ -65,73 +65,74 @@ func (r *recorder) hears(ctx context.Context, what string, want ...string) {
 
 // D8, V12, V13, V39, V40: a pager hears of the first watcher of a document and when the last one has left, whether that one says so or dies.
 func TestPagerHearsOfWatchers(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 1, testcluster.Latest)
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	n, r := h.Any(), &recorder{t: t, news: make(chan struct{})}
-	testcluster.Must[message.Table](t)(n.Heap().MakeNamespace(ctx, "todo", message.Pager{}))
-	heap := testcluster.Must[*client.Heap](t)(client.New(client.Config{Carrier: n.Carrier(), Home: n.Config().ID, HomeFirst: true, Directory: n.CachedDirectory(), Pager: r}))
-	l := h.Listen()
-	s := testcluster.Must[*web.Server](t)(web.New(web.Config{Heap: node.WebHeap(heap), Listener: l}))
-	served := make(chan error, 1)
-	go func() { served <- s.Serve() }()
-	defer func() {
-		_ = s.Close(ctx)
-		<-served
-	}()
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 1)
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		n, r := h.Any(), &recorder{t: t, news: make(chan struct{})}
+		testcluster.Must[message.Table](t)(n.Heap().MakeNamespace(ctx, "todo", message.Pager{}))
+		heap := testcluster.Must[*client.Heap](t)(client.New(client.Config{Carrier: n.Carrier(), Home: n.Config().ID, HomeFirst: true, Directory: n.CachedDirectory(), Pager: r}))
+		l := h.Listen()
+		s := testcluster.Must[*web.Server](t)(web.New(web.Config{Heap: node.WebHeap(heap), Listener: l}))
+		served := make(chan error, 1)
+		go func() { served <- s.Serve() }()
+		defer func() {
+			_ = s.Close(ctx)
+			<-served
+		}()
 
-	watch := func(documents string) (die func()) { // returns when the stream has begun
-		t.Helper()
-		ctx, cancel := context.WithCancel(ctx)
-		q := testcluster.Must[*http.Request](t)(http.NewRequestWithContext(ctx, http.MethodPost, "http://"+l.Addr().String()+"/v1/watch", strings.NewReader(`{"documents":`+documents+`}`)))
-		a := testcluster.Must[*http.Response](t)(http.DefaultClient.Do(q))
-		if a.StatusCode != http.StatusOK {
-			text, _ := io.ReadAll(a.Body)
-			t.Fatalf("%s: %s", a.Status, text)
+		watch := func(documents string) (die func()) { // returns when the stream has begun
+			t.Helper()
+			ctx, cancel := context.WithCancel(ctx)
+			q := testcluster.Must[*http.Request](t)(http.NewRequestWithContext(ctx, http.MethodPost, "http://"+l.Addr().String()+"/v1/watch", strings.NewReader(`{"documents":`+documents+`}`)))
+			a := testcluster.Must[*http.Response](t)(h.HTTPClient().Do(q))
+			if a.StatusCode != http.StatusOK {
+				text, _ := io.ReadAll(a.Body)
+				t.Fatalf("%s: %s", a.Status, text)
+			}
+			return func() {
+				cancel()
+				_ = a.Body.Close()
+			}
 		}
-		return func() {
-			cancel()
-			_ = a.Body.Close()
-		}
-	}
-	watchers := func(want int) { // of todo/a
-		t.Helper()
-		for {
-			is := 0
-			for _, w := range heap.Watched() {
-				if w.Name == "todo/a" {
-					is = w.Watchers
+		watchers := func(want int) { // of todo/a
+			t.Helper()
+			for {
+				is := 0
+				for _, w := range heap.Watched() {
+					if w.Name == "todo/a" {
+						is = w.Watchers
+					}
+				}
+				if is == want {
+					return
+				}
+				select {
+				case <-time.After(time.Millisecond):
+				case <-ctx.Done():
+					t.Fatalf("%d watch todo/a, not %d", is, want)
 				}
 			}
-			if is == want {
-				return
-			}
-			select {
-			case <-time.After(time.Millisecond):
-			case <-ctx.Done():
-				t.Fatalf("%d watch todo/a, not %d", is, want)
-			}
 		}
-	}
 
-	first := watch(`[["todo/a","7","3"],"todo/b","todo/a","todo/c"]`)
-	r.hears(ctx, "three documents, one of them twice", "watch todo/a 7 3", "watch todo/b  0", "watch todo/c  0")
-	second := watch(`["todo/a"]`)
-	watchers(2)
-	second()
-	watchers(1)
-	third := watch(`["todo/a","todo/d"]`)
-	r.hears(ctx, "others come and go", "watch todo/d  0")
-	first()
-	r.hears(ctx, "who watched three is dead", "unwatch todo/b", "unwatch todo/c")
-	third()
-	r.hears(ctx, "the last one is dead", "unwatch todo/a", "unwatch todo/d")
-	last := watch(`["todo/a"]`)
-	r.hears(ctx, "somebody comes back", "watch todo/a  0")
-	last()
-	r.hears(ctx, "and leaves", "unwatch todo/a")
-	if all := heap.Watched(); len(all) != 0 {
-		t.Errorf("all have left, and %+v are watched", all)
-	}
+		first := watch(`[["todo/a","7","3"],"todo/b","todo/a","todo/c"]`)
+		r.hears(ctx, "three documents, one of them twice", "watch todo/a 7 3", "watch todo/b  0", "watch todo/c  0")
+		second := watch(`["todo/a"]`)
+		watchers(2)
+		second()
+		watchers(1)
+		third := watch(`["todo/a","todo/d"]`)
+		r.hears(ctx, "others come and go", "watch todo/d  0")
+		first()
+		r.hears(ctx, "who watched three is dead", "unwatch todo/b", "unwatch todo/c")
+		third()
+		r.hears(ctx, "the last one is dead", "unwatch todo/a", "unwatch todo/d")
+		last := watch(`["todo/a"]`)
+		r.hears(ctx, "somebody comes back", "watch todo/a  0")
+		last()
+		r.hears(ctx, "and leaves", "unwatch todo/a")
+		if all := heap.Watched(); len(all) != 0 {
+			t.Errorf("all have left, and %+v are watched", all)
+		}
+	})
 }

@@ -94,62 +94,65 @@ func shrinkAll(t *testing.T, a *testcluster.API) {
 }
 
 func TestKeysCountAgainstMemory(t *testing.T) {
-	t.Parallel()
-	a := smallAPI(t, directory.Latest)
-	accepted := addLongKeys(t, a, 6<<20)
-	if accepted < 2<<20 || accepted > 3<<20 {
-		t.Fatalf("a heap of 3 MiB accepted %d bytes of keys", accepted)
-	}
-	a.Wait("the keys show as used", func() bool { return usedBytes(t, a) >= accepted })
-	for _, company := range testcluster.Must[[]client.Company](t)(a.Nodes[0].Heap().Companies(t.Context()))[1:] {
-		if company.Room > company.Capacity/3 {
-			t.Errorf("company %s reports %d bytes of free space", company.ID, company.Room)
+	testcluster.Run(t, func(t *testing.T) {
+		a := smallAPI(t, directory.Latest)
+		accepted := addLongKeys(t, a, 6<<20)
+		if accepted < 2<<20 || accepted > 3<<20 {
+			t.Fatalf("a heap of 3 MiB accepted %d bytes of keys", accepted)
 		}
-	}
-	testcluster.Must[[]message.Addr](t)(fixture.AllocateAll(t.Context(), a.Nodes[0].Heap()))
-	a.Do(t, "DELETE /v1/tables/t", "DELETE /v1/tables/seen", `POST /v1/malloc {"size":500000}`)
+		a.Wait("the keys show as used", func() bool { return usedBytes(t, a) >= accepted })
+		for _, company := range testcluster.Must[[]client.Company](t)(a.Nodes[0].Heap().Companies(t.Context()))[1:] {
+			if company.Room > company.Capacity/3 {
+				t.Errorf("company %s reports %d bytes of free space", company.ID, company.Room)
+			}
+		}
+		testcluster.Must[[]message.Addr](t)(fixture.AllocateAll(t.Context(), a.Nodes[0].Heap()))
+		a.Do(t, "DELETE /v1/tables/t", "DELETE /v1/tables/seen", `POST /v1/malloc {"size":500000}`)
+	})
 }
 
 func TestFullHeapAcceptsShrinkingChanges(t *testing.T) {
-	t.Parallel()
-	a := smallAPI(t, directory.Latest)
-	storeShrinkable(t, a)
-	testcluster.Must[[]message.Addr](t)(fixture.AllocateAll(t.Context(), a.Nodes[0].Heap()))
-	if w := a.Send(0, "PUT /v1/tables/t/k0 "+textOfSize(200_000)); w.Code != http.StatusInsufficientStorage {
-		t.Errorf("a larger value: %d %.300s", w.Code, w.Body)
-	}
-	shrinkAll(t, a)
+	testcluster.Run(t, func(t *testing.T) {
+		a := smallAPI(t, directory.Latest)
+		storeShrinkable(t, a)
+		testcluster.Must[[]message.Addr](t)(fixture.AllocateAll(t.Context(), a.Nodes[0].Heap()))
+		if w := a.Send(0, "PUT /v1/tables/t/k0 "+textOfSize(200_000)); w.Code != http.StatusInsufficientStorage {
+			t.Errorf("a larger value: %d %.300s", w.Code, w.Body)
+		}
+		shrinkAll(t, a)
+	})
 }
 
 // Format 5 accepts keys far beyond the capacity. They survive the upgrade, and the restore of a snapshot from before it.
 func TestHeapOverCapacityAfterUpgrade(t *testing.T) {
-	t.Parallel()
-	a := smallAPI(t, 5)
-	heap, ctx := a.Nodes[0].Heap(), t.Context()
-	storeShrinkable(t, a)
-	keys := addLongKeys(t, a, 4<<20)
-	if keys < 4<<20 {
-		t.Fatalf("format 5 accepted only %d bytes of keys", keys)
-	}
-	a.Do(t, `POST /v1/malloc {"size":100000}`)
-	old := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, ""))
-	testcluster.Must[int](t)(heap.Raise(ctx))
-	for _, n := range a.Nodes {
-		a.Wait("every node knows the format", func() bool { return n.CachedDirectory().Format() == directory.Latest })
-	}
-	refusesGrowth := func() {
-		t.Helper()
-		for _, request := range []string{`PUT /v1/tables/t/new "x"`, `PUT /v1/documents/live/new []`, `POST /v1/malloc {"size":16}`} {
-			if w := a.Send(0, request); w.Code != http.StatusInsufficientStorage {
-				t.Errorf("%s: %d %.300s", request, w.Code, w.Body)
+	testcluster.Run(t, func(t *testing.T) {
+		a := smallAPI(t, 5)
+		heap, ctx := a.Nodes[0].Heap(), t.Context()
+		storeShrinkable(t, a)
+		keys := addLongKeys(t, a, 4<<20)
+		if keys < 4<<20 {
+			t.Fatalf("format 5 accepted only %d bytes of keys", keys)
+		}
+		a.Do(t, `POST /v1/malloc {"size":100000}`)
+		old := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, ""))
+		testcluster.Must[int](t)(heap.Raise(ctx))
+		for _, n := range a.Nodes {
+			a.Wait("every node knows the format", func() bool { return n.CachedDirectory().Format() == directory.Latest })
+		}
+		refusesGrowth := func() {
+			t.Helper()
+			for _, request := range []string{`PUT /v1/tables/t/new "x"`, `PUT /v1/documents/live/new []`, `POST /v1/malloc {"size":16}`} {
+				if w := a.Send(0, request); w.Code != http.StatusInsufficientStorage {
+					t.Errorf("%s: %d %.300s", request, w.Code, w.Body)
+				}
 			}
 		}
-	}
-	refusesGrowth()
-	a.Do(t, "PUT /v1/tables/t/k0 "+textOfSize(10))
-	testcluster.Must[client.Restored](t)(heap.Restore(ctx, old.ID))
-	refusesGrowth()
-	a.Wait("all keys are back", func() bool { return usedBytes(t, a) >= keys })
-	shrinkAll(t, a)
-	a.Do(t, "DELETE /v1/tables/seen", `PUT /v1/tables/t/new "x"`)
+		refusesGrowth()
+		a.Do(t, "PUT /v1/tables/t/k0 "+textOfSize(10))
+		testcluster.Must[client.Restored](t)(heap.Restore(ctx, old.ID))
+		refusesGrowth()
+		a.Wait("all keys are back", func() bool { return usedBytes(t, a) >= keys })
+		shrinkAll(t, a)
+		a.Do(t, "DELETE /v1/tables/seen", `PUT /v1/tables/t/new "x"`)
+	})
 }

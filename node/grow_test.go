@@ -72,7 +72,7 @@ func startLoad(h *testcluster.Cluster, heap *client.Heap) *load {
 				select {
 				case <-l.stop:
 					return
-				default:
+				case <-time.After(20 * time.Millisecond):
 				}
 				begin := time.Now()
 				ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
@@ -126,74 +126,75 @@ func nobody(message.NodeID) bool { return false }
 
 // A sixth node comes while clients work, gets its share, and leaves again; nobody sees an error.
 func TestANodeComesAndGoes(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 5)
-	l := startLoad(h, h.Heap())
-	begin := time.Now()
-	n := h.Join(7)
-	before := n.Status().Address
-	d := h.WaitDirectory("balance", func(d *message.Directory) bool { return len(d.Companies) == 7 && calm(d, nobody) })
-	t.Logf("balanced after %v", time.Since(begin))
-	for id := range message.NodeID(6) {
-		held := 0
-		for _, c := range d.Companies[1:] {
-			for _, o := range c.Owners {
-				if o.Node == id {
-					held++
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 5)
+		l := startLoad(h, h.Heap())
+		begin := time.Now()
+		n := h.Join(7)
+		before := n.Status().Address
+		d := h.WaitDirectory("balance", func(d *message.Directory) bool { return len(d.Companies) == 7 && calm(d, nobody) })
+		t.Logf("balanced after %v", time.Since(begin))
+		for id := range message.NodeID(6) {
+			held := 0
+			for _, c := range d.Companies[1:] {
+				for _, o := range c.Owners {
+					if o.Node == id {
+						held++
+					}
 				}
 			}
+			if held != 3 {
+				t.Errorf("node %s owns %d companies: %s", id, held, message.JSON(d.Companies))
+			}
 		}
-		if held != 3 {
-			t.Errorf("node %s owns %d companies: %s", id, held, message.JSON(d.Companies))
+		if len(d.Registers.Members) != 6 {
+			t.Errorf("registers on %v", d.Registers.Members)
 		}
-	}
-	if len(d.Registers.Members) != 6 {
-		t.Errorf("registers on %v", d.Registers.Members)
-	}
-	waitServing(h, 6, d)
-	h.Stop(5) // it is one that may start again, elsewhere
-	h.Ready(h.Start(5))
-	if now := h.Nodes[5].Status().Address; now == before || h.WaitDirectory("its new place", func(d *message.Directory) bool { return d.Nodes[5].Address == now }) == nil {
-		t.Fatal("node 5 is where it was")
-	}
-	waitServing(h, 6, d)
-	begin = time.Now()
-	ctx := context.Background()
-	if err := h.Heap().Dismiss(ctx, 1); err != nil {
-		t.Fatal(err)
-	}
-	d = h.WaitDirectory("leaving", func(d *message.Directory) bool { return d.Nodes[1].Gone && calm(d, nobody) })
-	t.Logf("gone after %v", time.Since(begin))
-	select {
-	case <-h.Nodes[1].Left():
-	case <-time.After(20 * time.Second):
-		t.Error("node 1 does not know that it has left")
-	}
-	waitReplicas(h, 1, 0)
-	h.Stop(1)
-	l.end(t)
-	verifyReplicas(h, d)
+		waitServing(h, 6, d)
+		h.Stop(5) // it is one that may start again, elsewhere
+		h.Ready(h.Start(5))
+		if now := h.Nodes[5].Status().Address; now == before || h.WaitDirectory("its new place", func(d *message.Directory) bool { return d.Nodes[5].Address == now }) == nil {
+			t.Fatal("node 5 is where it was")
+		}
+		waitServing(h, 6, d)
+		begin = time.Now()
+		ctx := context.Background()
+		if err := h.Heap().Dismiss(ctx, 1); err != nil {
+			t.Fatal(err)
+		}
+		d = h.WaitDirectory("leaving", func(d *message.Directory) bool { return d.Nodes[1].Gone && calm(d, nobody) })
+		t.Logf("gone after %v", time.Since(begin))
+		select {
+		case <-h.Nodes[1].Left():
+		case <-time.After(20 * time.Second):
+			t.Error("node 1 does not know that it has left")
+		}
+		waitReplicas(h, 1, 0)
+		h.Stop(1)
+		l.end(t)
+		verifyReplicas(h, d)
 
-	// All start again, with the settings of the beginning: what was founded and moved is there.
-	for id := range message.NodeID(6) {
-		if h.Nodes[id] != nil {
-			h.Stop(id)
+		// All start again, with the settings of the beginning: what was founded and moved is there.
+		for id := range message.NodeID(6) {
+			if h.Nodes[id] != nil {
+				h.Stop(id)
+			}
 		}
-	}
-	begin = time.Now()
-	for _, id := range []message.NodeID{5, 4, 3, 2, 0} {
-		h.StartOn(id, h.Listen())
-	}
-	h.Announce()
-	for _, n := range h.Nodes {
-		h.Ready(n)
-	}
-	t.Logf("all ready after %v", time.Since(begin))
-	h.WaitDirectory("the directory of before", func(now *message.Directory) bool { return now.Nodes[1].Gone && calm(now, nobody) })
-	waitServing(h, 6, d)
-	l.heap = h.Heap()
-	l.check(t)
-	verifyReplicas(h, d)
+		begin = time.Now()
+		for _, id := range []message.NodeID{5, 4, 3, 2, 0} {
+			h.StartOn(id, h.Listen())
+		}
+		h.Announce()
+		for _, n := range h.Nodes {
+			h.Ready(n)
+		}
+		t.Logf("all ready after %v", time.Since(begin))
+		h.WaitDirectory("the directory of before", func(now *message.Directory) bool { return now.Nodes[1].Gone && calm(now, nobody) })
+		waitServing(h, 6, d)
+		l.heap = h.Heap()
+		l.check(t)
+		verifyReplicas(h, d)
+	})
 }
 
 // waitServing waits until a company serves on all its owners with the capacity that the directory says.
@@ -252,54 +253,56 @@ func verifyReplicas(h *testcluster.Cluster, d *message.Directory) {
 // The directory lies on all four nodes, and there is no fifth for the one that stays dead: it is given up, for of three
 // two will do. Until then, and no longer, the others say that something is missing; so they do when it is back.
 func TestTheDirectoryGivesUpADeadOwner(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 4, testcluster.ReplaceAfter(time.Second))
-	n := h.Nodes[0]
-	if thin := n.Thin(); len(thin) > 0 {
-		t.Errorf("all are there, and missing are %v", thin)
-	}
-	h.Stop(2)
-	d := h.WaitDirectory("replacement", func(d *message.Directory) bool {
-		return owns(d, 2) == 0 && calm(d, func(n message.NodeID) bool { return n == 2 })
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 4, testcluster.ReplaceAfter(time.Second))
+		n := h.Nodes[0]
+		if thin := n.Thin(); len(thin) > 0 {
+			t.Errorf("all are there, and missing are %v", thin)
+		}
+		h.Stop(2)
+		d := h.WaitDirectory("replacement", func(d *message.Directory) bool {
+			return owns(d, 2) == 0 && calm(d, func(n message.NodeID) bool { return n == 2 })
+		})
+		if all := d.Companies[0].OwnerNodes(); len(all) != 3 {
+			t.Errorf("the directory is on %v", all)
+		}
+		h.Stop(3) // of three two will do
+		h.WaitDirectory("a directory that answers", func(d *message.Directory) bool { return true })
+		if _, err := n.Heap().Malloc(t.Context(), 64); err != nil {
+			t.Error(err)
+		}
+		h.Wait("news of a missing owner", func() bool { return missingOwners(h, n, 0) > 0 })
+		for _, id := range []message.NodeID{2, 3} {
+			h.Ready(h.Start(id))
+		}
+		h.WaitDirectory("an owner on each node", func(d *message.Directory) bool { return len(d.Companies[0].Owners) == 4 && calm(d, nobody) })
+		h.Wait("news that none is missing", func() bool { return missingOwners(h, n, 0) == 0 })
 	})
-	if all := d.Companies[0].OwnerNodes(); len(all) != 3 {
-		t.Errorf("the directory is on %v", all)
-	}
-	h.Stop(3) // of three two will do
-	h.WaitDirectory("a directory that answers", func(d *message.Directory) bool { return true })
-	if _, err := n.Heap().Malloc(t.Context(), 64); err != nil {
-		t.Error(err)
-	}
-	h.Wait("news of a missing owner", func() bool { return missingOwners(h, n, 0) > 0 })
-	for _, id := range []message.NodeID{2, 3} {
-		h.Ready(h.Start(id))
-	}
-	h.WaitDirectory("an owner on each node", func(d *message.Directory) bool { return len(d.Companies[0].Owners) == 4 && calm(d, nobody) })
-	h.Wait("news that none is missing", func() bool { return missingOwners(h, n, 0) == 0 })
 }
 
 // When owners have come and gone leadership is spread, also that of companies that nothing has happened to.
 func TestLeadershipIsSpreadAfterAChange(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 4, testcluster.ReplaceAfter(time.Second))
-	n := h.Nodes[0]
-	ctx, cancel := context.WithTimeout(t.Context(), 120*time.Second)
-	defer cancel()
-	for _, c := range n.CachedDirectory().Companies[1:] { // all that it can
-		if slices.Contains(c.OwnerNodes(), 0) {
-			if err := n.Heap().Lead(ctx, c.ID, 0); err != nil {
-				t.Fatal(err)
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 4, testcluster.ReplaceAfter(time.Second))
+		n := h.Nodes[0]
+		ctx, cancel := context.WithTimeout(t.Context(), 120*time.Second)
+		defer cancel()
+		for _, c := range n.CachedDirectory().Companies[1:] { // all that it can
+			if slices.Contains(c.OwnerNodes(), 0) {
+				if err := n.Heap().Lead(ctx, c.ID, 0); err != nil {
+					t.Fatal(err)
+				}
 			}
 		}
-	}
-	h.Stop(2)
-	d := h.WaitDirectory("replacement", func(d *message.Directory) bool {
-		return owns(d, 2) == 0 && calm(d, func(n message.NodeID) bool { return n == 2 })
-	})
-	h.Wait("even leadership", func() bool {
-		all, ok := n.Leadership(ctx, d)
-		_, _, uneven := ring.Lead(all)
-		return ok && !uneven
+		h.Stop(2)
+		d := h.WaitDirectory("replacement", func(d *message.Directory) bool {
+			return owns(d, 2) == 0 && calm(d, func(n message.NodeID) bool { return n == 2 })
+		})
+		h.Wait("even leadership", func() bool {
+			all, ok := n.Leadership(ctx, d)
+			_, _, uneven := ring.Lead(all)
+			return ok && !uneven
+		})
 	})
 }
 
@@ -315,37 +318,38 @@ func missingOwners(h *testcluster.Cluster, n *node.Node, id message.CompanyID) i
 
 // A node that stays dead is replaced everywhere. When it is back it holds nothing of before, and gets work again.
 func TestADeadNodeIsReplaced(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 6, testcluster.ReplaceAfter(time.Second)) // the directory is on 0 to 4, so that there is one for it, too
-	l := startLoad(h, h.Nodes[0].Heap())
-	h.Stop(2)
-	begin := time.Now()
-	is := func(n message.NodeID) bool { return n == 2 }
-	d := h.WaitDirectory("replacement", func(d *message.Directory) bool { return owns(d, 2) == 0 && calm(d, is) })
-	t.Logf("replaced after %v", time.Since(begin))
-	for _, c := range d.Companies[1:] {
-		if len(c.Owners) != 3 {
-			t.Errorf("company %s is on %v", c.ID, c.OwnerNodes())
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 6, testcluster.ReplaceAfter(time.Second)) // the directory is on 0 to 4, so that there is one for it, too
+		l := startLoad(h, h.Nodes[0].Heap())
+		h.Stop(2)
+		begin := time.Now()
+		is := func(n message.NodeID) bool { return n == 2 }
+		d := h.WaitDirectory("replacement", func(d *message.Directory) bool { return owns(d, 2) == 0 && calm(d, is) })
+		t.Logf("replaced after %v", time.Since(begin))
+		for _, c := range d.Companies[1:] {
+			if len(c.Owners) != 3 {
+				t.Errorf("company %s is on %v", c.ID, c.OwnerNodes())
+			}
 		}
-	}
-	old := d.Clone()
-	begin = time.Now()
-	n := h.Start(2)
-	h.Ready(n)
-	t.Logf("back after %v", time.Since(begin))
-	d = h.WaitDirectory("balance", func(d *message.Directory) bool { return owns(d, 2) > 2 && calm(d, nobody) })
-	t.Logf("balanced after %v", time.Since(begin))
-	want := owns(d, 2) - 1
-	waitReplicas(h, 2, want)
-	for _, r := range n.Owners().Replicas() {
-		if r.Replica < old.Company(r.ID).Next {
-			t.Errorf("company %s: replica %d is one of before", r.ID, r.Replica)
+		old := d.Clone()
+		begin = time.Now()
+		n := h.Start(2)
+		h.Ready(n)
+		t.Logf("back after %v", time.Since(begin))
+		d = h.WaitDirectory("balance", func(d *message.Directory) bool { return owns(d, 2) > 2 && calm(d, nobody) })
+		t.Logf("balanced after %v", time.Since(begin))
+		want := owns(d, 2) - 1
+		waitReplicas(h, 2, want)
+		for _, r := range n.Owners().Replicas() {
+			if r.Replica < old.Company(r.ID).Next {
+				t.Errorf("company %s: replica %d is one of before", r.ID, r.Replica)
+			}
 		}
-	}
-	h.Stop(2) // and its files are those of a node that may start again
-	n = h.Start(2)
-	h.Ready(n)
-	waitReplicas(h, 2, want)
-	l.end(t)
-	verifyReplicas(h, d)
+		h.Stop(2) // and its files are those of a node that may start again
+		n = h.Start(2)
+		h.Ready(n)
+		waitReplicas(h, 2, want)
+		l.end(t)
+		verifyReplicas(h, d)
+	})
 }

@@ -10,21 +10,22 @@ import (
 
 // STATS and /metrics show the counters of every room, each name once.
 func TestCounters(t *testing.T) {
-	t.Parallel()
-	n := testcluster.New(t, 1, testcluster.ReplaceAfter(time.Minute)).Any()
-	seen := map[string]bool{}
-	for _, c := range n.Counters() {
-		if seen[c.Name] {
-			t.Errorf("%s is there twice", c.Name)
+	testcluster.Run(t, func(t *testing.T) {
+		n := testcluster.New(t, 1, testcluster.ReplaceAfter(time.Minute)).Any()
+		seen := map[string]bool{}
+		for _, c := range n.Counters() {
+			if seen[c.Name] {
+				t.Errorf("%s is there twice", c.Name)
+			}
+			seen[c.Name] = true
 		}
-		seen[c.Name] = true
-	}
-	if !seen["gossip_packets_sent"] || !seen["leases_granted"] {
-		t.Errorf("some rooms are missing: %v", seen)
-	}
-	var metrics strings.Builder
-	n.WriteMetrics(&metrics)
-	if !strings.Contains(metrics.String(), "dmalloc_gossip_packets_sent_total ") {
-		t.Error("the metrics do not have them")
-	}
+		if !seen["gossip_packets_sent"] || !seen["leases_granted"] {
+			t.Errorf("some rooms are missing: %v", seen)
+		}
+		var metrics strings.Builder
+		n.WriteMetrics(&metrics)
+		if !strings.Contains(metrics.String(), "dmalloc_gossip_packets_sent_total ") {
+			t.Error("the metrics do not have them")
+		}
+	})
 }

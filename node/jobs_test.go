@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/client"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -29,7 +28,7 @@ func TestJobOutlivesItsNode(t *testing.T) {
 		{"writes where it was asked", false, true, true},
 		{"writes elsewhere", true, true, true},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		testcluster.Subtest(t, c.name, func(t *testing.T) {
 			h := testcluster.New(t, 5, testcluster.ReplaceAfter(time.Minute))
 			ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 			defer cancel()
@@ -41,11 +40,7 @@ func TestJobOutlivesItsNode(t *testing.T) {
 			})
 			// The client asks node 0 first. It keeps both registers, and is the only one that does, or it keeps none.
 			first, second := pickRegisters(h, !c.passed)
-			outside, err := client.Dial(ctx, h.Nodes[0].Status().Address)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer outside.Close()
+			outside := h.Dial(0)
 			var x message.JobResult
 			var failed error
 			ended := make(chan struct{})

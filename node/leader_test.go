@@ -11,57 +11,60 @@ import (
 
 // A company may be led here before this node's directory has it.
 func TestLeadOfACompanyThatIsNotKnownYet(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 1, testcluster.ReplaceAfter(time.Minute))
-	n := h.Any()
-	d := n.CachedDirectory().Clone()
-	d.Companies = d.Companies[:1]
-	m := message.New(message.LEADER)
-	m.Company, m.Value = 1, 7
-	n.SetCachedDirectory(d)
-	n.Handle(m, func(a *message.Message) {
-		if a.Status == message.Internal || a.Status == message.Done {
-			t.Errorf("%v %s", a.Status, a.Text)
-		}
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 1, testcluster.ReplaceAfter(time.Minute))
+		n := h.Any()
+		d := n.CachedDirectory().Clone()
+		d.Companies = d.Companies[:1]
+		m := message.New(message.LEADER)
+		m.Company, m.Value = 1, 7
+		n.SetCachedDirectory(d)
+		n.Handle(m, func(a *message.Message) {
+			if a.Status == message.Internal || a.Status == message.Done {
+				t.Errorf("%v %s", a.Status, a.Text)
+			}
+		})
 	})
 }
 
 // A leader that the others no longer reach does not say that it leads: they may have another one.
 func TestLeadOfALeaderThatIsCutOff(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 3, func(s *message.Settings) { s.Election = 100 }) // it believes in itself for 2 s
-	n := h.Nodes[0]
-	if err := n.Heap().Lead(t.Context(), 1, 0); err != nil {
-		t.Fatal(err)
-	}
-	n.SetFaults(fault.View{Links: map[message.NodeID]fault.Link{1: {Cut: true}, 2: {Cut: true}}})
-	if !n.Owners().Replica(1).Leads() {
-		t.Fatal("it knows already, and this shows nothing")
-	}
-	m := message.New(message.LEADER)
-	m.Company, m.Value = 1, 0
-	answer := make(chan *message.Message, 1)
-	n.Handle(m, func(a *message.Message) { answer <- a })
-	if a := <-answer; a.Status != message.Unavailable && a.Status != message.NotLeader {
-		t.Errorf("%v %s", a.Status, a.Text)
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 3, func(s *message.Settings) { s.Election = 100 }) // it believes in itself for 2 s
+		n := h.Nodes[0]
+		if err := n.Heap().Lead(t.Context(), 1, 0); err != nil {
+			t.Fatal(err)
+		}
+		n.SetFaults(fault.View{Links: map[message.NodeID]fault.Link{1: {Cut: true}, 2: {Cut: true}}})
+		if !n.Owners().Replica(1).Leads() {
+			t.Fatal("it knows already, and this shows nothing")
+		}
+		m := message.New(message.LEADER)
+		m.Company, m.Value = 1, 0
+		answer := make(chan *message.Message, 1)
+		n.Handle(m, func(a *message.Message) { answer <- a })
+		if a := <-answer; a.Status != message.Unavailable && a.Status != message.NotLeader {
+			t.Errorf("%v %s", a.Status, a.Text)
+		}
+	})
 }
 
 // A node names the leader that it has heard of, and none of a company whose replica here is deleted.
 func TestWhoIsLeader(t *testing.T) {
-	t.Parallel()
-	n := testcluster.New(t, 1, testcluster.ReplaceAfter(time.Minute)).Any()
-	ask := func() (answer *message.Message) {
-		m := message.New(message.WHOISLEADER)
-		m.Company = 1
-		n.Handle(m, func(a *message.Message) { answer = a })
-		return answer
-	}
-	if a := ask(); a.Op != message.LEADEROK || a.Final != n.Config().ID || a.Term == 0 {
-		t.Errorf("while it leads: %s in term %d", a, a.Term)
-	}
-	n.Unled(1)
-	if a := ask(); a.Op != message.LEADERAGAIN || a.Final != message.NoNode {
-		t.Errorf("without a replica: %s", a)
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		n := testcluster.New(t, 1, testcluster.ReplaceAfter(time.Minute)).Any()
+		ask := func() (answer *message.Message) {
+			m := message.New(message.WHOISLEADER)
+			m.Company = 1
+			n.Handle(m, func(a *message.Message) { answer = a })
+			return answer
+		}
+		if a := ask(); a.Op != message.LEADEROK || a.Final != n.Config().ID || a.Term == 0 {
+			t.Errorf("while it leads: %s in term %d", a, a.Term)
+		}
+		n.Unled(1)
+		if a := ask(); a.Op != message.LEADERAGAIN || a.Final != message.NoNode {
+			t.Errorf("without a replica: %s", a)
+		}
+	})
 }

@@ -10,50 +10,51 @@ import (
 
 // A master leads what it owns, leaves what a user gives to others, and has all again when it was away.
 func TestMasterLeadsAgain(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 3, testcluster.Latest)
-	n := h.Nodes[0]
-	m, err := n.Heap().LeadAll(t.Context(), 2)
-	if err != nil {
-		t.Fatal(err)
-	}
-	all := len(n.CachedDirectory().Companies)
-	if len(m.Leads)+len(m.Later) != all || len(m.Other) > 0 {
-		t.Errorf("of %d companies: %+v", all, m)
-	}
-	leads := func(node message.NodeID) (led []message.CompanyID) {
-		companies, _ := n.Heap().Companies(t.Context())
-		for _, c := range companies {
-			if c.Leader != nil && *c.Leader == node {
-				led = append(led, c.ID)
-			}
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 3)
+		n := h.Nodes[0]
+		m, err := n.Heap().LeadAll(t.Context(), 2)
+		if err != nil {
+			t.Fatal(err)
 		}
-		return led
-	}
-	h.Wait("the master's lead", func() bool { return len(leads(2)) == all })
+		all := len(n.CachedDirectory().Companies)
+		if len(m.Leads)+len(m.Later) != all || len(m.Other) > 0 {
+			t.Errorf("of %d companies: %+v", all, m)
+		}
+		leads := func(node message.NodeID) (led []message.CompanyID) {
+			companies, _ := n.Heap().Companies(t.Context())
+			for _, c := range companies {
+				if c.Leader != nil && *c.Leader == node {
+					led = append(led, c.ID)
+				}
+			}
+			return led
+		}
+		h.Wait("the master's lead", func() bool { return len(leads(2)) == all })
 
-	master := h.Nodes[2]
-	give := func(c message.CompanyID) { // again where an election was faster
-		h.Wait("the gift", func() bool {
-			return n.Heap().Lead(t.Context(), c, 2) == nil && n.Heap().Lead(t.Context(), c, 0) == nil && master.GaveAway(c)
-		})
-	}
-	give(1)
-	give(2)
-	h.Wait("company 2 given back", func() bool { return n.Heap().Lead(t.Context(), 2, 2) == nil && !master.GaveAway(2) })
-	if !master.GaveAway(1) {
-		t.Error("the master asks for a company that a user has given to another node")
-	}
+		master := h.Nodes[2]
+		give := func(c message.CompanyID) { // again where an election was faster
+			h.Wait("the gift", func() bool {
+				return n.Heap().Lead(t.Context(), c, 2) == nil && n.Heap().Lead(t.Context(), c, 0) == nil && master.GaveAway(c)
+			})
+		}
+		give(1)
+		give(2)
+		h.Wait("company 2 given back", func() bool { return n.Heap().Lead(t.Context(), 2, 2) == nil && !master.GaveAway(2) })
+		if !master.GaveAway(1) {
+			t.Error("the master asks for a company that a user has given to another node")
+		}
 
-	h.Stop(2)
-	h.Wait("other leaders", func() bool { return len(leads(0))+len(leads(1)) == all })
-	begin := time.Now()
-	h.Ready(h.Start(2))
-	h.Wait("the master's return", func() bool { return len(leads(2)) == all })
-	t.Logf("back after %v", time.Since(begin))
+		h.Stop(2)
+		h.Wait("other leaders", func() bool { return len(leads(0))+len(leads(1)) == all })
+		begin := time.Now()
+		h.Ready(h.Start(2))
+		h.Wait("the master's return", func() bool { return len(leads(2)) == all })
+		t.Logf("back after %v", time.Since(begin))
 
-	if err := n.Heap().LeadFreely(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	h.Wait("the news that it is none", func() bool { return !h.Nodes[2].IsMaster() })
+		if err := n.Heap().LeadFreely(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		h.Wait("the news that it is none", func() bool { return !h.Nodes[2].IsMaster() })
+	})
 }

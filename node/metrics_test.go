@@ -36,46 +36,48 @@ func scrape(t *testing.T) string {
 
 // Each family stands once, with a type and a help that somebody wrote, and its samples stand together, each once.
 func TestMetricsAreInFamilies(t *testing.T) {
-	families, samples, family, kind := map[string]bool{}, map[string]bool{}, "", ""
-	for line := range strings.Lines(scrape(t)) {
-		line = strings.TrimSuffix(line, "\n")
-		if text, ok := strings.CutPrefix(line, "# HELP "); ok {
-			name, text, _ := strings.Cut(text, " ")
-			if families[name] {
-				t.Errorf("%s is there twice", name)
+	testcluster.Run(t, func(t *testing.T) {
+		families, samples, family, kind := map[string]bool{}, map[string]bool{}, "", ""
+		for line := range strings.Lines(scrape(t)) {
+			line = strings.TrimSuffix(line, "\n")
+			if text, ok := strings.CutPrefix(line, "# HELP "); ok {
+				name, text, _ := strings.Cut(text, " ")
+				if families[name] {
+					t.Errorf("%s is there twice", name)
+				}
+				families[name], family, kind = true, name, ""
+				if short, ok := strings.CutPrefix(name, "dmalloc_"); ok && text == strings.ReplaceAll(strings.TrimSuffix(short, "_total"), "_", " ")+"." {
+					t.Errorf("%s has no help: write it into internal/server/web/help.go", name)
+				}
+				continue
 			}
-			families[name], family, kind = true, name, ""
-			if short, ok := strings.CutPrefix(name, "dmalloc_"); ok && text == strings.ReplaceAll(strings.TrimSuffix(short, "_total"), "_", " ")+"." {
-				t.Errorf("%s has no help: write it into internal/server/web/help.go", name)
+			if text, ok := strings.CutPrefix(line, "# TYPE "+family+" "); ok && kind == "" {
+				kind = text
+				continue
 			}
-			continue
+			name := line[:strings.IndexAny(line, "{ ")]
+			sample := line[:strings.LastIndex(line, " ")]
+			if samples[sample] {
+				t.Errorf("%s is there twice", sample)
+			}
+			samples[sample] = true
+			own := []string{family}
+			if kind == "histogram" {
+				own = []string{family + "_bucket", family + "_sum", family + "_count"}
+			} else if kind == "summary" {
+				own = []string{family, family + "_sum", family + "_count"}
+			}
+			if kind == "" || !slices.Contains(own, name) {
+				t.Errorf("%s stands in the family %s, a %s", sample, family, kind)
+			}
+			if kind == "gauge" && strings.HasSuffix(family, "_total") || kind == "counter" && !strings.HasSuffix(family, "_total") {
+				t.Errorf("%s is a %s", family, kind)
+			}
 		}
-		if text, ok := strings.CutPrefix(line, "# TYPE "+family+" "); ok && kind == "" {
-			kind = text
-			continue
+		if len(families) < 50 {
+			t.Errorf("only %d families", len(families))
 		}
-		name := line[:strings.IndexAny(line, "{ ")]
-		sample := line[:strings.LastIndex(line, " ")]
-		if samples[sample] {
-			t.Errorf("%s is there twice", sample)
-		}
-		samples[sample] = true
-		own := []string{family}
-		if kind == "histogram" {
-			own = []string{family + "_bucket", family + "_sum", family + "_count"}
-		} else if kind == "summary" {
-			own = []string{family, family + "_sum", family + "_count"}
-		}
-		if kind == "" || !slices.Contains(own, name) {
-			t.Errorf("%s stands in the family %s, a %s", sample, family, kind)
-		}
-		if kind == "gauge" && strings.HasSuffix(family, "_total") || kind == "counter" && !strings.HasSuffix(family, "_total") {
-			t.Errorf("%s is a %s", family, kind)
-		}
-	}
-	if len(families) < 50 {
-		t.Errorf("only %d families", len(families))
-	}
+	})
 }
 
 // A dashboard is what Grafana needs of one to import it.
@@ -99,54 +101,56 @@ type dashboard struct {
 
 // Grafana can import the board, and every metric that it names is one that a node serves.
 func TestGrafanaBoard(t *testing.T) {
-	file, err := os.ReadFile("../docs/grafana.json")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var board dashboard
-	if err := json.Unmarshal(file, &board); err != nil {
-		t.Fatal(err)
-	}
-	source, queries := "", []string{}
-	for _, v := range board.Templating.List {
-		if v.Type == "datasource" && string(v.Query) == `"prometheus"` {
-			source = "${" + v.Name + "}"
-		} else {
-			queries = append(queries, string(v.Query))
+	testcluster.Run(t, func(t *testing.T) {
+		file, err := os.ReadFile("../docs/grafana.json")
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if board.Title == "" || board.SchemaVersion == 0 || source == "" {
-		t.Errorf("the board has the title %q, schema version %d and the data source %q", board.Title, board.SchemaVersion, source)
-	}
-	ids := map[int]bool{}
-	for _, p := range board.Panels {
-		if p.ID == 0 || ids[p.ID] || p.Title == "" {
-			t.Errorf("the panel %q has the id %d, which must be its own", p.Title, p.ID)
+		var board dashboard
+		if err := json.Unmarshal(file, &board); err != nil {
+			t.Fatal(err)
 		}
-		ids[p.ID] = true
-		if p.Type == "row" {
-			continue
+		source, queries := "", []string{}
+		for _, v := range board.Templating.List {
+			if v.Type == "datasource" && string(v.Query) == `"prometheus"` {
+				source = "${" + v.Name + "}"
+			} else {
+				queries = append(queries, string(v.Query))
+			}
 		}
-		if p.Datasource.UID != source || len(p.Targets) == 0 {
-			t.Errorf("the panel %q asks %q %d questions; want %q", p.Title, p.Datasource.UID, len(p.Targets), source)
+		if board.Title == "" || board.SchemaVersion == 0 || source == "" {
+			t.Errorf("the board has the title %q, schema version %d and the data source %q", board.Title, board.SchemaVersion, source)
 		}
-		for _, q := range p.Targets {
-			queries = append(queries, q.Expr)
+		ids := map[int]bool{}
+		for _, p := range board.Panels {
+			if p.ID == 0 || ids[p.ID] || p.Title == "" {
+				t.Errorf("the panel %q has the id %d, which must be its own", p.Title, p.ID)
+			}
+			ids[p.ID] = true
+			if p.Type == "row" {
+				continue
+			}
+			if p.Datasource.UID != source || len(p.Targets) == 0 {
+				t.Errorf("the panel %q asks %q %d questions; want %q", p.Title, p.Datasource.UID, len(p.Targets), source)
+			}
+			for _, q := range p.Targets {
+				queries = append(queries, q.Expr)
+			}
 		}
-	}
-	served, named := scrape(t), map[string]bool{}
-	for _, q := range queries {
-		names := regexp.MustCompile(`\b(dmalloc|go|process)_\w+`).FindAllString(q, -1)
-		if len(names) == 0 {
-			t.Errorf("%s names no metric", q)
+		served, named := scrape(t), map[string]bool{}
+		for _, q := range queries {
+			names := regexp.MustCompile(`\b(dmalloc|go|process)_\w+`).FindAllString(q, -1)
+			if len(names) == 0 {
+				t.Errorf("%s names no metric", q)
+			}
+			for _, name := range names {
+				named[name] = true
+			}
 		}
-		for _, name := range names {
-			named[name] = true
+		for name := range named {
+			if !strings.Contains(served, "\n"+name+" ") && !strings.Contains(served, "\n"+name+"{") {
+				t.Errorf("the board names %s, and a node does not serve it", name)
+			}
 		}
-	}
-	for name := range named {
-		if !strings.Contains(served, "\n"+name+" ") && !strings.Contains(served, "\n"+name+"{") {
-			t.Errorf("the board names %s, and a node does not serve it", name)
-		}
-	}
+	})
 }

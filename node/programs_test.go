@@ -41,6 +41,7 @@ func askDirectory(h *testcluster.Cluster, from *transport.Transport, op message.
 }
 
 func newTransport(h *testcluster.Cluster, c transport.Config) *transport.Transport {
+	c.Dial = h.Clients.Dial
 	tr, err := transport.New(c)
 	if err != nil {
 		h.T.Fatal(err)
@@ -71,69 +72,72 @@ func (r *released) boot() *message.Message {
 }
 
 func TestOlderProgramCannotJoin(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 3, testcluster.Format(directory.Latest))
-	if a := admitReleased(h); a.Status != message.InvalidArgument || !strings.Contains(a.Text, "formats up to 5") {
-		t.Errorf("ADMIT without a format: %v", a)
-	}
-	h.Join(8)
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 3)
+		if a := admitReleased(h); a.Status != message.InvalidArgument || !strings.Contains(a.Text, "formats up to 5") {
+			t.Errorf("ADMIT without a format: %v", a)
+		}
+		h.Join(8)
+	})
 }
 
 // ADMIT does not tell programs of formats 4 and 5 apart, but BOOT does.
 func TestProgramOfFormat4IsRefusedAndRemoved(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 3, testcluster.Format(5))
-	old := startReleased(h, admitReleased(h).Value, "")
-	if a := old.boot(); a.Status != message.Corrupt || !strings.Contains(a.Text, "formats up to 4") {
-		t.Fatalf("BOOT of format 4: %v", a)
-	}
-	h.WaitDirectory("its removal", func(d *message.Directory) bool { return d.Node(old.me.ID).Gone })
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 3, testcluster.Format(5))
+		old := startReleased(h, admitReleased(h).Value, "")
+		if a := old.boot(); a.Status != message.Corrupt || !strings.Contains(a.Text, "formats up to 4") {
+			t.Fatalf("BOOT of format 4: %v", a)
+		}
+		h.WaitDirectory("its removal", func(d *message.Directory) bool { return d.Node(old.me.ID).Gone })
+	})
 }
 
 func TestUpgradeWaitsForOlderMembers(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 3, testcluster.Format(5))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	heap := h.Heap()
-	old := startReleased(h, admitReleased(h).Value, "key")
-	if a := old.boot(); a.Status != message.Done {
-		t.Fatalf("a program of format 5 in a cluster of format 5: %v", a)
-	}
-	refused := func(why string) {
-		t.Helper()
-		_, raised := heap.Raise(ctx)
-		m := message.New(message.UPGRADE) // as sent by a client that does not check first
-		m.Value = directory.Latest
-		a, err := heap.Forward(ctx, 0, m)
-		if err == nil {
-			err = a.Err()
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 3, testcluster.Format(5))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		heap := h.Heap()
+		old := startReleased(h, admitReleased(h).Value, "key")
+		if a := old.boot(); a.Status != message.Done {
+			t.Fatalf("a program of format 5 in a cluster of format 5: %v", a)
 		}
-		for _, err := range []error{raised, err} {
-			if message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), why) {
-				t.Fatalf("want %q, got %v", why, err)
+		refused := func(why string) {
+			t.Helper()
+			_, raised := heap.Raise(ctx)
+			m := message.New(message.UPGRADE) // as sent by a client that does not check first
+			m.Value = directory.Latest
+			a, err := heap.Forward(ctx, 0, m)
+			if err == nil {
+				err = a.Err()
+			}
+			for _, err := range []error{raised, err} {
+				if message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), why) {
+					t.Fatalf("want %q, got %v", why, err)
+				}
 			}
 		}
-	}
-	refused("node 3 runs a version that supports formats up to 5")
-	_ = old.Close()
-	refused("node 3 is unreachable")
+		refused("node 3 runs a version that supports formats up to 5")
+		_ = old.Close()
+		refused("node 3 is unreachable")
 
-	if err := heap.Dismiss(ctx, old.me.ID); err != nil {
-		t.Fatal(err)
-	}
-	h.WaitDirectory("its removal", func(d *message.Directory) bool { return d.Node(old.me.ID).Gone })
-	h.Stop(2) // although it last ran this program
-	refused("node 2 is unreachable")
-	h.Ready(h.Start(2))
-	if format, err := heap.Raise(ctx); err != nil || format != directory.Latest {
-		t.Fatalf("upgrade: format %d, %v", format, err)
-	}
+		if err := heap.Dismiss(ctx, old.me.ID); err != nil {
+			t.Fatal(err)
+		}
+		h.WaitDirectory("its removal", func(d *message.Directory) bool { return d.Node(old.me.ID).Gone })
+		h.Stop(2) // although it last ran this program
+		refused("node 2 is unreachable")
+		h.Ready(h.Start(2))
+		if format, err := heap.Raise(ctx); err != nil || format != directory.Latest {
+			t.Fatalf("upgrade: format %d, %v", format, err)
+		}
 
-	h.Stop(2)
-	back := startReleased(h, 2, "key") // it comes back with the older program
-	back.me.Boot = 2
-	if a := back.boot(); a.Status != message.Corrupt || !strings.Contains(a.Text, "formats up to 5") {
-		t.Errorf("BOOT of format 5 after the upgrade: %v", a)
-	}
+		h.Stop(2)
+		back := startReleased(h, 2, "key") // it comes back with the older program
+		back.me.Boot = 2
+		if a := back.boot(); a.Status != message.Corrupt || !strings.Contains(a.Text, "formats up to 5") {
+			t.Errorf("BOOT of format 5 after the upgrade: %v", a)
+		}
+	})
 }

@@ -12,28 +12,29 @@ import (
 
 // The founder of a new generation refuses all requests until every node has heard of that generation.
 func TestFounderWaitsForHolders(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 3)
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
-	defer cancel()
-	n := h.Nodes[2]
-	const c = 1
-	r := &owner.Replica{ID: c, Generation: 1, Replica: 99}
-	refused := func() (is bool) {
-		m := message.New(message.READ)
-		return n.RefusesUnannounced(r, m, func(a *message.Message) { is = a.Status == message.NotLeader }) && is
-	}
-	if refused() {
-		t.Error("nothing began here, and it refuses")
-	}
-	n.BeginGeneration(c, 99)
-	if !refused() {
-		t.Error("nobody has heard, and it answers")
-	}
-	for refused() && ctx.Err() == nil {
-		n.AnnounceGeneration(r)
-	}
-	if refused() {
-		t.Error("all have heard, and it refuses")
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 3)
+		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+		defer cancel()
+		n := h.Nodes[2]
+		const c = 1
+		r := &owner.Replica{ID: c, Generation: 1, Replica: 99}
+		refused := func() (is bool) {
+			m := message.New(message.READ)
+			return n.RefusesUnannounced(r, m, func(a *message.Message) { is = a.Status == message.NotLeader }) && is
+		}
+		if refused() {
+			t.Error("nothing began here, and it refuses")
+		}
+		n.BeginGeneration(c, 99)
+		if !refused() {
+			t.Error("nobody has heard, and it answers")
+		}
+		for refused() && ctx.Err() == nil {
+			n.AnnounceGeneration(r)
+		}
+		if refused() {
+			t.Error("all have heard, and it refuses")
+		}
+	})
 }

@@ -25,88 +25,89 @@ func written(n *node.Node, a message.Addr, text string) message.Code {
 // has lost come back where no directory can be asked: they are a majority of what the company was, elect a leader,
 // and serve nobody.
 func TestACompanyBeginsAnew(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 5)
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
-	defer cancel()
-	heap := h.Nodes[0].Heap()
-	x, err := heap.Malloc(ctx, 64)
-	if err != nil {
-		t.Fatal(err)
-	}
-	a := x.Address
-	if c, _ := a.Company(); c != 1 {
-		t.Fatalf("%s is not in company 1, whose owners this stops", a)
-	}
-	if _, err := heap.WriteAt(ctx, []byte("hello"), a); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := heap.Recover(ctx, 1, true); message.CodeOf(err) != message.InvalidArgument {
-		t.Fatalf("with a majority: %v", err)
-	}
-	h.Stop(1)
-	h.Stop(2)
-	if r, err := heap.Recover(ctx, 1, false); message.CodeOf(err) != message.InvalidArgument || len(r.Missing) != 2 {
-		t.Fatalf("without a yes: %+v, %v", r, err)
-	}
-	if _, err := heap.Recover(ctx, 0, true); message.CodeOf(err) != message.Unsupported {
-		t.Fatalf("the directory: %v", err)
-	}
-	if r, err := heap.Recover(ctx, 1, true); err != nil || r.Generation != 1 || r.Node != 0 {
-		t.Fatalf("%+v, %v", r, err)
-	}
-	expectText(ctx, h, a, "hello")
-	if _, err := heap.WriteAt(ctx, []byte("again"), a); err != nil {
-		t.Fatal(err)
-	}
-	h.Stop(0)
-	h.Stop(3)
-	h.Stop(4)
-
-	for _, id := range []message.NodeID{1, 2} {
-		h.StartOn(id, h.Listen())
-	}
-	h.Announce()
-	deadline := time.Now().Add(30 * time.Second)
-	leads := func(n *node.Node) bool { r := n.Owners().Replica(1); return r != nil && r.Generation == 0 && r.Leads() }
-	for !leads(h.Nodes[1]) && !leads(h.Nodes[2]) {
-		if time.Now().After(deadline) {
-			t.Fatal("those who were lost elect nobody, and this shows nothing")
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 5)
+		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+		defer cancel()
+		heap := h.Nodes[0].Heap()
+		x, err := heap.Malloc(ctx, 64)
+		if err != nil {
+			t.Fatal(err)
 		}
-		time.Sleep(5 * time.Millisecond)
-	}
-	for range 20 {
-		for _, n := range h.Nodes {
-			if code := written(n, a, "wrong"); code != message.NotLeader {
-				t.Fatalf("node %s answers %v for a company that has begun anew elsewhere", n.Config().ID, code)
+		a := x.Address
+		if c, _ := a.Company(); c != 1 {
+			t.Fatalf("%s is not in company 1, whose owners this stops", a)
+		}
+		if _, err := heap.WriteAt(ctx, []byte("hello"), a); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := heap.Recover(ctx, 1, true); message.CodeOf(err) != message.InvalidArgument {
+			t.Fatalf("with a majority: %v", err)
+		}
+		h.Stop(1)
+		h.Stop(2)
+		if r, err := heap.Recover(ctx, 1, false); message.CodeOf(err) != message.InvalidArgument || len(r.Missing) != 2 {
+			t.Fatalf("without a yes: %+v, %v", r, err)
+		}
+		if _, err := heap.Recover(ctx, 0, true); message.CodeOf(err) != message.Unsupported {
+			t.Fatalf("the directory: %v", err)
+		}
+		if r, err := heap.Recover(ctx, 1, true); err != nil || r.Generation != 1 || r.Node != 0 {
+			t.Fatalf("%+v, %v", r, err)
+		}
+		expectText(ctx, h, a, "hello")
+		if _, err := heap.WriteAt(ctx, []byte("again"), a); err != nil {
+			t.Fatal(err)
+		}
+		h.Stop(0)
+		h.Stop(3)
+		h.Stop(4)
+
+		for _, id := range []message.NodeID{1, 2} {
+			h.StartOn(id, h.Listen())
+		}
+		h.Announce()
+		deadline := time.Now().Add(30 * time.Second)
+		leads := func(n *node.Node) bool { r := n.Owners().Replica(1); return r != nil && r.Generation == 0 && r.Leads() }
+		for !leads(h.Nodes[1]) && !leads(h.Nodes[2]) {
+			if time.Now().After(deadline) {
+				t.Fatal("those who were lost elect nobody, and this shows nothing")
 			}
+			time.Sleep(5 * time.Millisecond)
 		}
-		time.Sleep(5 * time.Millisecond)
-	}
+		for range 20 {
+			for _, n := range h.Nodes {
+				if code := written(n, a, "wrong"); code != message.NotLeader {
+					t.Fatalf("node %s answers %v for a company that has begun anew elsewhere", n.Config().ID, code)
+				}
+			}
+			time.Sleep(5 * time.Millisecond)
+		}
 
-	for _, id := range []message.NodeID{0, 3, 4} {
-		h.StartOn(id, h.Listen())
-	}
-	h.Announce()
-	for _, n := range h.Nodes {
-		h.Ready(n)
-	}
-	h.WaitDirectory("three owners", func(d *message.Directory) bool {
-		return calm(d, nobody) && len(d.Companies[1].Owners) == 3 && d.Companies[1].Generation == 1
+		for _, id := range []message.NodeID{0, 3, 4} {
+			h.StartOn(id, h.Listen())
+		}
+		h.Announce()
+		for _, n := range h.Nodes {
+			h.Ready(n)
+		}
+		h.WaitDirectory("three owners", func(d *message.Directory) bool {
+			return calm(d, nobody) && len(d.Companies[1].Owners) == 3 && d.Companies[1].Generation == 1
+		})
+		expectText(ctx, h, a, "again")
+		for time.Now().Before(deadline.Add(30*time.Second)) && !onlyNewGeneration(h) {
+			time.Sleep(20 * time.Millisecond)
+		}
+		if !onlyNewGeneration(h) {
+			t.Error("somebody still has a replica of the earlier generation")
+		}
+		if seeds, _ := filepath.Glob(filepath.Join(filepath.Dir(h.Dir(0)), "*", "seed-*")); len(seeds) > 0 {
+			t.Errorf("left over: %v", seeds)
+		}
+		if v, err := h.Heap().Verify(ctx, 1, false); err != nil || v[0].Wrong != "" || len(v[0].Owners) != 3 {
+			t.Errorf("%+v, %v", v, err)
+		}
 	})
-	expectText(ctx, h, a, "again")
-	for time.Now().Before(deadline.Add(30*time.Second)) && !onlyNewGeneration(h) {
-		time.Sleep(20 * time.Millisecond)
-	}
-	if !onlyNewGeneration(h) {
-		t.Error("somebody still has a replica of the earlier generation")
-	}
-	if seeds, _ := filepath.Glob(filepath.Join(filepath.Dir(h.Dir(0)), "*", "seed-*")); len(seeds) > 0 {
-		t.Errorf("left over: %v", seeds)
-	}
-	if v, err := h.Heap().Verify(ctx, 1, false); err != nil || v[0].Wrong != "" || len(v[0].Owners) != 3 {
-		t.Errorf("%+v, %v", v, err)
-	}
 }
 
 func expectText(ctx context.Context, h *testcluster.Cluster, a message.Addr, want string) {
@@ -129,21 +130,22 @@ func onlyNewGeneration(h *testcluster.Cluster) bool {
 
 // A founder that has lost its seed does not begin with nothing.
 func TestNoSeedNoCompany(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 3)
-	n := h.Nodes[0]
-	n.SeatMu().Lock()
-	defer n.SeatMu().Unlock()
-	if n.CanBegin(1, 9) {
-		t.Error("there is another replica of the company")
-	}
-	if n.CanBegin(message.MaxCompany, 9) {
-		t.Error("there is no seed")
-	}
-	if err := os.WriteFile(filepath.Join(n.Config().Dir, "seed-64-9"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if !n.CanBegin(message.MaxCompany, 9) {
-		t.Error("there is a seed")
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 3)
+		n := h.Nodes[0]
+		n.SeatMu().Lock()
+		defer n.SeatMu().Unlock()
+		if n.CanBegin(1, 9) {
+			t.Error("there is another replica of the company")
+		}
+		if n.CanBegin(message.MaxCompany, 9) {
+			t.Error("there is no seed")
+		}
+		if err := os.WriteFile(filepath.Join(n.Config().Dir, "seed-64-9"), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if !n.CanBegin(message.MaxCompany, 9) {
+			t.Error("there is a seed")
+		}
+	})
 }

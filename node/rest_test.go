@@ -41,22 +41,23 @@ func idleLeader(h *testcluster.Cluster) (leader message.NodeID, others []message
 func oneCompany(s *message.Settings) { s.Companies = 1 }
 
 func TestCompaniesRestAndWake(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 3)
-	for range 2 {
-		waitIdle(h, 0, 1, 2)
-		a := testcluster.Must[message.Allocation](t)(h.Heap().Malloc(t.Context(), 5))
-		testcluster.Must[uint64](t)(h.Heap().WriteAt(t.Context(), []byte("awake"), a.Address))
-		waitIdle(h, 0, 1, 2)
-		expectText(t.Context(), h, a.Address, "awake")
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 3)
+		for range 2 {
+			waitIdle(h, 0, 1, 2)
+			a := testcluster.Must[message.Allocation](t)(h.Heap().Malloc(t.Context(), 5))
+			testcluster.Must[uint64](t)(h.Heap().WriteAt(t.Context(), []byte("awake"), a.Address))
+			waitIdle(h, 0, 1, 2)
+			expectText(t.Context(), h, a.Address, "awake")
+		}
+	})
 }
 
 // Nobody asks the company anything, so only the pace can notice (PACE2, PACE3, PACE5).
 func TestARestingLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"ends", "is cut off"} {
-		t.Run(how, func(t *testing.T) {
+		testcluster.Subtest(t, how, func(t *testing.T) {
 			h := testcluster.New(t, 3, oneCompany)
 			leader, others := idleLeader(h)
 			if how == "ends" {
@@ -77,7 +78,7 @@ func TestARestingLeaderIsReplaced(t *testing.T) {
 func TestAFollowerCatchesUpWithARestingLeader(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"ends", "is cut off"} {
-		t.Run(how, func(t *testing.T) {
+		testcluster.Subtest(t, how, func(t *testing.T) {
 			h := testcluster.New(t, 3, oneCompany)
 			leader, others := idleLeader(h)
 			away := others[0]

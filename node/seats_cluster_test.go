@@ -45,167 +45,171 @@ func without(d *message.Directory, id message.CompanyID, replica uint64) *messag
 
 // Whatever a directory says, a replica that its company counts is not deleted.
 func TestAMemberIsNotDeleted(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 3)
-	n, r := heapReplica(h, 1)
-	n.SetCachedDirectory(without(n.CachedDirectory(), r.ID, r.Replica))
-	for range 3 {
-		n.TakeSeats()
-		for n.AskingForMembership() {
-			time.Sleep(time.Millisecond)
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 3)
+		n, r := heapReplica(h, 1)
+		n.SetCachedDirectory(without(n.CachedDirectory(), r.ID, r.Replica))
+		for range 3 {
+			n.TakeSeats()
+			for n.AskingForMembership() {
+				time.Sleep(time.Millisecond)
+			}
 		}
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
-	if is, err := h.Nodes[0].Heap().Member(ctx, r.ID, r.Replica); err != nil || !is {
-		t.Errorf("a voter is a member: %v, %v", is, err)
-	}
-	if is, err := h.Nodes[0].Heap().Member(ctx, r.ID, 99); err != nil || is {
-		t.Errorf("nobody is a member: %v, %v", is, err)
-	}
-	n.SeatMu().Lock()
-	defer n.SeatMu().Unlock()
-	if k := n.FindSeat(r.ID, r.Replica); k == nil || k.Removed || n.Owners().Replica(r.ID) != r {
-		t.Fatalf("company %s counts replica %d, and its node has %+v", r.ID, r.Replica, k)
-	}
+		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+		defer cancel()
+		if is, err := h.Nodes[0].Heap().Member(ctx, r.ID, r.Replica); err != nil || !is {
+			t.Errorf("a voter is a member: %v, %v", is, err)
+		}
+		if is, err := h.Nodes[0].Heap().Member(ctx, r.ID, 99); err != nil || is {
+			t.Errorf("nobody is a member: %v, %v", is, err)
+		}
+		n.SeatMu().Lock()
+		defer n.SeatMu().Unlock()
+		if k := n.FindSeat(r.ID, r.Replica); k == nil || k.Removed || n.Owners().Replica(r.ID) != r {
+			t.Fatalf("company %s counts replica %d, and its node has %+v", r.ID, r.Replica, k)
+		}
+	})
 }
 
 // A founder that has left its company does not found it again, nor does one that joined join again, whatever directory
 // of before its node finds when it comes back.
 func TestWhatWasDroppedNeverStarts(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 3)
-	n := h.Nodes[1]
-	d := n.CachedDirectory().Clone()
-	d.Epoch += 1000
-	next := message.CompanyID(len(d.Companies))
-	for i := range message.CompanyID(2) {
-		c := message.Company{ID: next + i, Base: (next + i).Base(), Limit: (next + i).Limit(), Next: 9,
-			Owners: []message.Owner{{Node: 1, Replica: 3, Joining: i == 1}}}
-		if i == 0 {
-			c.Founders = []message.Founder{{Node: 1, Replica: 3}}
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 3)
+		n := h.Nodes[1]
+		d := n.CachedDirectory().Clone()
+		d.Epoch += 1000
+		next := message.CompanyID(len(d.Companies))
+		for i := range message.CompanyID(2) {
+			c := message.Company{ID: next + i, Base: (next + i).Base(), Limit: (next + i).Limit(), Next: 9,
+				Owners: []message.Owner{{Node: 1, Replica: 3, Joining: i == 1}}}
+			if i == 0 {
+				c.Founders = []message.Founder{{Node: 1, Replica: 3}}
+			}
+			d.Companies = append(d.Companies, c)
 		}
-		d.Companies = append(d.Companies, c)
-	}
-	n.SeatMu().Lock()
-	n.MarkDropped(next, 5)
-	n.MarkDropped(next+1, 3)
-	n.SeatMu().Unlock()
-	n.SetCachedDirectory(d)
-	n.TakeSeats()
-	for i := range message.CompanyID(2) {
-		if r := n.Owners().Replica(next + i); r != nil {
-			t.Errorf("company %s: replica %d was deleted and starts", next+i, r.Replica)
+		n.SeatMu().Lock()
+		n.MarkDropped(next, 5)
+		n.MarkDropped(next+1, 3)
+		n.SeatMu().Unlock()
+		n.SetCachedDirectory(d)
+		n.TakeSeats()
+		for i := range message.CompanyID(2) {
+			if r := n.Owners().Replica(next + i); r != nil {
+				t.Errorf("company %s: replica %d was deleted and starts", next+i, r.Replica)
+			}
 		}
-	}
-	d = d.Clone() // later ones do start
-	d.Epoch++
-	d.Companies[next].Owners[0].Replica, d.Companies[next].Founders[0].Replica = 6, 6
-	d.Companies[next+1].Owners[0].Replica = 4
-	n.SetCachedDirectory(d)
-	h.Wait("new replicas start", func() bool { // the node's own look at the directory: founders are its alone
-		return n.Owners().Replica(next) != nil && n.Owners().Replica(next+1) != nil
+		d = d.Clone() // later ones do start
+		d.Epoch++
+		d.Companies[next].Owners[0].Replica, d.Companies[next].Founders[0].Replica = 6, 6
+		d.Companies[next+1].Owners[0].Replica = 4
+		n.SetCachedDirectory(d)
+		h.Wait("new replicas start", func() bool { // the node's own look at the directory: founders are its alone
+			return n.Owners().Replica(next) != nil && n.Owners().Replica(next+1) != nil
+		})
 	})
 }
 
 // A replica that could not be started is tried again, and nothing starts that is not kept.
 func TestAFailedStartIsTriedAgain(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 3)
-	n := h.Nodes[1]
-	d := n.CachedDirectory().Clone()
-	d.Epoch += 1000
-	id := message.CompanyID(len(d.Companies))
-	d.Companies = append(d.Companies, message.Company{ID: id, Base: id.Base(), Limit: id.Limit(), Next: 9, Owners: []message.Owner{{Node: 1, Replica: 3, Joining: true}}})
-	block := filepath.Join(n.Config().Dir, node.IdentityFile+".tmp")
-	take := func() (running bool, row *node.Seat) {
-		n.SeatMu().Lock()
-		n.ForgetFailedStarts()
-		n.SeatMu().Unlock()
-		n.TakeSeats()
-		n.SeatMu().Lock()
-		defer n.SeatMu().Unlock()
-		if k := n.FindSeat(id, 3); k != nil {
-			copied := *k
-			row = &copied
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 3)
+		n := h.Nodes[1]
+		d := n.CachedDirectory().Clone()
+		d.Epoch += 1000
+		id := message.CompanyID(len(d.Companies))
+		d.Companies = append(d.Companies, message.Company{ID: id, Base: id.Base(), Limit: id.Limit(), Next: 9, Owners: []message.Owner{{Node: 1, Replica: 3, Joining: true}}})
+		block := filepath.Join(n.Config().Dir, node.IdentityFile+".tmp")
+		take := func() (running bool, row *node.Seat) {
+			n.SeatMu().Lock()
+			n.ForgetFailedStarts()
+			n.SeatMu().Unlock()
+			n.TakeSeats()
+			n.SeatMu().Lock()
+			defer n.SeatMu().Unlock()
+			if k := n.FindSeat(id, 3); k != nil {
+				copied := *k
+				row = &copied
+			}
+			return n.Owners().Replica(id) != nil, row
 		}
-		return n.Owners().Replica(id) != nil, row
-	}
-	n.SeatMu().Lock()
-	if err := os.Mkdir(block, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	n.SetCachedDirectory(d)
-	n.SeatMu().Unlock()
-	if running, row := take(); running || row != nil {
-		t.Fatalf("it cannot be kept, and it starts: %v, %+v", running, row)
-	}
-	n.SeatMu().Lock()
-	if err := os.Remove(block); err != nil {
-		t.Fatal(err)
-	}
-	n.Identity().Replicas = append(n.Identity().Replicas, node.Seat{Company: id, Replica: 3, Joined: true}) // its start failed
-	n.SeatMu().Unlock()
-	if running, row := take(); !running || row == nil || !row.Started {
-		t.Fatalf("it is not tried again: %v, %+v", running, row)
-	}
-	n.SeatMu().Lock()
-	n.FindSeat(id, 3).Started = false // that could not be kept
-	n.SeatMu().Unlock()
-	if _, row := take(); !row.Started {
-		t.Fatalf("that it has a log is not kept: %+v", row)
-	}
+		n.SeatMu().Lock()
+		if err := os.Mkdir(block, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		n.SetCachedDirectory(d)
+		n.SeatMu().Unlock()
+		if running, row := take(); running || row != nil {
+			t.Fatalf("it cannot be kept, and it starts: %v, %+v", running, row)
+		}
+		n.SeatMu().Lock()
+		if err := os.Remove(block); err != nil {
+			t.Fatal(err)
+		}
+		n.Identity().Replicas = append(n.Identity().Replicas, node.Seat{Company: id, Replica: 3, Joined: true}) // its start failed
+		n.SeatMu().Unlock()
+		if running, row := take(); !running || row == nil || !row.Started {
+			t.Fatalf("it is not tried again: %v, %+v", running, row)
+		}
+		n.SeatMu().Lock()
+		n.FindSeat(id, 3).Started = false // that could not be kept
+		n.SeatMu().Unlock()
+		if _, row := take(); !row.Started {
+			t.Fatalf("that it has a log is not kept: %+v", row)
+		}
+	})
 }
 
 // A replica that Raft took in too late, when the directory had given it up already, is removed although nothing changes.
 func TestLeftoversAreRemoved(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 4)
-	n := h.Any()
-	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
-	defer cancel()
-	const id = message.CompanyID(1)
-	for {
-		d := h.WaitDirectory("rest", func(d *message.Directory) bool { return calm(d, nobody) })
-		c := d.Company(id)
-		var spare message.NodeID
-		for owners := c.OwnerNodes(); slices.Contains(owners, spare); spare++ {
-		}
-		// Whoever leads it looks at it only now and then: mostly the attempt is given up before Raft hears of it.
-		err := n.Heap().Change(ctx, message.MOVE, message.Move{Company: id, Node: spare, From: c.Owners[2].Replica, Epoch: d.Epoch})
-		if err == nil {
-			err = n.Heap().Change(ctx, message.MOVE, message.Move{Company: id, Node: message.NoNode, From: c.Next, Epoch: d.Epoch + 1})
-		}
-		if err == nil {
-			err = n.Heap().Change(ctx, message.REPLACE, message.Move{Company: id, Node: message.NoNode, Replica: c.Next})
-		}
-		if err != nil {
-			if ctx.Err() != nil {
-				t.Fatal(err)
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 4)
+		n := h.Any()
+		ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
+		defer cancel()
+		const id = message.CompanyID(1)
+		for {
+			d := h.WaitDirectory("rest", func(d *message.Directory) bool { return calm(d, nobody) })
+			c := d.Company(id)
+			var spare message.NodeID
+			for owners := c.OwnerNodes(); slices.Contains(owners, spare); spare++ {
 			}
-			continue
-		}
-		var r *owner.Replica
-		for _, x := range h.Nodes {
-			if y := x.Owners().Replica(id); y != nil && y.Leads() {
-				r = y
+			// Whoever leads it looks at it only now and then: mostly the attempt is given up before Raft hears of it.
+			err := n.Heap().Change(ctx, message.MOVE, message.Move{Company: id, Node: spare, From: c.Owners[2].Replica, Epoch: d.Epoch})
+			if err == nil {
+				err = n.Heap().Change(ctx, message.MOVE, message.Move{Company: id, Node: message.NoNode, From: c.Next, Epoch: d.Epoch + 1})
 			}
-		}
-		if r == nil {
-			continue
-		}
-		members, order, err := r.Members(ctx, d)
-		if err != nil || members.Gone[c.Next] {
-			continue
-		}
-		if err := r.Take(ctx, ring.Step{Kind: ring.Join, Replica: c.Next, Node: spare}, 0, order); err != nil {
-			continue
-		}
-		for is := true; is; time.Sleep(20 * time.Millisecond) {
-			if is, err = n.Heap().Member(ctx, id, c.Next); err != nil {
-				t.Fatalf("company %s: replica %d: %v", id, c.Next, err)
+			if err == nil {
+				err = n.Heap().Change(ctx, message.REPLACE, message.Move{Company: id, Node: message.NoNode, Replica: c.Next})
 			}
+			if err != nil {
+				if ctx.Err() != nil {
+					t.Fatal(err)
+				}
+				continue
+			}
+			var r *owner.Replica
+			for _, x := range h.Nodes {
+				if y := x.Owners().Replica(id); y != nil && y.Leads() {
+					r = y
+				}
+			}
+			if r == nil {
+				continue
+			}
+			members, order, err := r.Members(ctx, d)
+			if err != nil || members.Gone[c.Next] {
+				continue
+			}
+			if err := r.Take(ctx, ring.Step{Kind: ring.Join, Replica: c.Next, Node: spare}, 0, order); err != nil {
+				continue
+			}
+			for is := true; is; time.Sleep(20 * time.Millisecond) {
+				if is, err = n.Heap().Member(ctx, id, c.Next); err != nil {
+					t.Fatalf("company %s: replica %d: %v", id, c.Next, err)
+				}
+			}
+			return
 		}
-		return
-	}
+	})
 }

@@ -4,26 +4,29 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"dmalloc/internal/testing/testcluster"
 )
 
 // Peers can ask for the status until the transport closes, which is after the replicas do. The race detector checks the overlap.
 func TestStatusDuringShutdown(t *testing.T) {
-	t.Parallel()
-	c := testcluster.New(t, 1, testcluster.Latest)
-	owners := c.Nodes[0].Owners()
-	var stopped atomic.Bool
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		for !stopped.Load() {
-			owners.Status()
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 1)
+		owners := c.Nodes[0].Owners()
+		var stopped atomic.Bool
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			for !stopped.Load() {
+				owners.Status()
+				time.Sleep(100 * time.Microsecond)
+			}
+		})
+		c.Stop(0)
+		stopped.Store(true)
+		wg.Wait()
+		if left := owners.Status(); len(left) != 0 {
+			t.Errorf("a stopped node reports replicas: %+v", left)
 		}
 	})
-	c.Stop(0)
-	stopped.Store(true)
-	wg.Wait()
-	if left := owners.Status(); len(left) != 0 {
-		t.Errorf("a stopped node reports replicas: %+v", left)
-	}
 }

@@ -3,10 +3,9 @@ package copy_test
 import (
 	"context"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"log"
-	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"testing"
@@ -14,9 +13,6 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/copy"
-	"dmalloc/internal/core/ring"
-	"dmalloc/message"
-	"dmalloc/node"
 )
 
 // A shop keeps its list in a file, and goes on when the line is down.
@@ -61,20 +57,20 @@ func Example() {
 	// 0 documents wait
 }
 
-var (
-	directory string
-	running   *node.Node
-)
+var directory string
+
+// The example needs a cluster with the namespace todo. TestClientExamples in internal/integration starts one, and runs the example.
+func address() string { return os.Getenv("DMALLOC_EXAMPLE_NODE") }
 
 func TestMain(m *testing.M) {
+	if address() == "" {
+		_ = flag.Set("test.skip", "^Example") // the flag exists
+	}
 	var err error
 	if directory, err = os.MkdirTemp("", "dmalloc-copy-"); err != nil {
 		log.Fatal(err)
 	}
 	code := m.Run()
-	if running != nil {
-		running.Close()
-	}
 	_ = os.RemoveAll(directory)
 	os.Exit(code)
 }
@@ -83,25 +79,10 @@ func file(name string) string { return filepath.Join(directory, name) }
 
 func show(string) {}
 
-// connect starts a cluster of one node with the namespace todo, and connects to it.
 func connect(ctx context.Context) *client.Heap {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	fail(err)
-	s := message.Settings{Cluster: "00000000000000cd", Version: 5, Nodes: 1, Replicas: 1, Memory: 64 << 20, Acks: "majority",
-		Tick: 20, Election: 10, Heartbeat: 2, RegisterReplicas: 1, LogShards: 1, Executors: 1, ReplaceAfter: 60000}
-	s.Companies = ring.Companies(1, s.Memory)
-	running, err = node.Start(node.Config{Settings: s, Hosts: make([]string, 1), Dir: file("node"), Listener: listener, Log: slog.New(slog.DiscardHandler)})
-	fail(err)
-	running.SetPeers([]message.Node{{Address: listener.Addr().String()}}, nil)
-	fail(running.Ready(ctx))
-	heap := running.Heap()
-	_, err = heap.MakeNamespace(ctx, "todo", message.Pager{})
-	fail(err)
-	return heap
-}
-
-func fail(err error) {
+	c, err := client.Dial(ctx, address())
 	if err != nil {
 		log.Fatal(err)
 	}
+	return c.Heap
 }

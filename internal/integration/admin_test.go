@@ -13,38 +13,40 @@ import (
 
 // A retry of LeadAll under the same idempotency key returns the first result, and does not undo a later LeadFreely.
 func TestLeadAllIsIdempotent(t *testing.T) {
-	t.Parallel()
-	heap := testcluster.Smoke(t, 1, testcluster.Latest).Heap()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	first, err := heap.Idempotent(message.ClientID{1}).LeadAll(ctx, 0)
-	if err != nil || len(first.Leads)+len(first.Later) == 0 {
-		t.Fatalf("%+v, %v", first, err)
-	}
-	if err := heap.Idempotent(message.ClientID{2}).LeadFreely(ctx); err != nil {
-		t.Fatal(err)
-	}
-	if retry, err := heap.Idempotent(message.ClientID{1}).LeadAll(ctx, 0); err != nil || !reflect.DeepEqual(retry, first) {
-		t.Errorf("the retry returned %+v, %v; want %+v", retry, err, first)
-	}
-	if d := testcluster.Must[*message.Directory](t)(heap.Decided(ctx)); d.Master != nil {
-		t.Errorf("the retry made node %s the master again", *d.Master)
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		heap := testcluster.Smoke(t, 1).Heap()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		first, err := heap.Idempotent(message.ClientID{1}).LeadAll(ctx, 0)
+		if err != nil || len(first.Leads)+len(first.Later) == 0 {
+			t.Fatalf("%+v, %v", first, err)
+		}
+		if err := heap.Idempotent(message.ClientID{2}).LeadFreely(ctx); err != nil {
+			t.Fatal(err)
+		}
+		if retry, err := heap.Idempotent(message.ClientID{1}).LeadAll(ctx, 0); err != nil || !reflect.DeepEqual(retry, first) {
+			t.Errorf("the retry returned %+v, %v; want %+v", retry, err, first)
+		}
+		if d := testcluster.Must[*message.Directory](t)(heap.Decided(ctx)); d.Master != nil {
+			t.Errorf("the retry made node %s the master again", *d.Master)
+		}
+	})
 }
 
 // A recovered company has one replica. It gets the others on nodes that are up, even if dead nodes are never replaced.
 func TestRecoveredCompanyAvoidsDeadNodes(t *testing.T) {
-	t.Parallel()
-	c := testcluster.New(t, 5)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	c.Stop(1)
-	c.Stop(2)
-	if r, err := c.Nodes[0].Heap().Recover(ctx, 1, true); err != nil || r.Node != 0 {
-		t.Fatalf("%+v, %v", r, err)
-	}
-	c.WaitDirectory("three owners that are up", func(d *message.Directory) bool {
-		company := d.Company(1)
-		return !company.Changing() && slices.Equal(slices.Sorted(slices.Values(company.OwnerNodes())), []message.NodeID{0, 3, 4})
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 5)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		c.Stop(1)
+		c.Stop(2)
+		if r, err := c.Nodes[0].Heap().Recover(ctx, 1, true); err != nil || r.Node != 0 {
+			t.Fatalf("%+v, %v", r, err)
+		}
+		c.WaitDirectory("three owners that are up", func(d *message.Directory) bool {
+			company := d.Company(1)
+			return !company.Changing() && slices.Equal(slices.Sorted(slices.Values(company.OwnerNodes())), []message.NodeID{0, 3, 4})
+		})
 	})
 }

@@ -1,48 +1,29 @@
-package client_test
+package integration_test
 
 import (
 	"context"
 	"encoding/json"
-	"log/slog"
-	"net"
 	"testing"
-	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/testing/slow"
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
-	"dmalloc/node"
 )
 
 // testCluster is one node in this process that owns several companies.
 type testCluster struct {
-	t       *testing.T
-	ctx     context.Context //nolint:containedctx // it lives for one test
-	address string
+	*testcluster.Cluster
+	t   *testing.T
+	ctx context.Context //nolint:containedctx // it lives for one test
 }
 
-func startCluster(t *testing.T, format, companies int, memory uint64) *testCluster {
+func startCluster(t *testing.T, companies int, memory uint64) *testCluster {
 	t.Helper()
-	slow.Skip(t)
-	listener := ok(net.Listen("tcp", "127.0.0.1:0"))(t)
-	s := message.Settings{Cluster: "00000000000000ac", Version: format, Nodes: 1, Replicas: 1, Companies: companies, Memory: memory, Acks: "majority",
-		Tick: 20, Election: 10, Heartbeat: 2, RegisterReplicas: 1, LogShards: 1, Executors: 1, ReplaceAfter: -1}
-	n := ok(node.Start(node.Config{Settings: s, Hosts: make([]string, 1), Dir: t.TempDir(), Listener: listener, Log: slog.New(slog.DiscardHandler)}))(t)
-	t.Cleanup(func() { n.Close() })
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	t.Cleanup(cancel)
-	c := &testCluster{t, ctx, listener.Addr().String()}
-	n.SetPeers([]message.Node{{Address: c.address}}, nil)
-	check(t, n.Ready(ctx))
-	return c
+	c := testcluster.New(t, 1, testcluster.Companies(companies), func(s *message.Settings) { s.Memory = memory })
+	return &testCluster{c, t, testContext(t)}
 }
 
-func (c *testCluster) dial() *client.Conn {
-	c.t.Helper()
-	conn := ok(client.Dial(c.ctx, c.address))(c.t)
-	c.t.Cleanup(func() { _ = conn.Close() })
-	return conn
-}
+func (c *testCluster) dial() *client.Conn { return c.Dial(0) }
 
 // makeTable makes a table whose values have a type such as "int".
 func (c *testCluster) makeTable(h *client.Conn, name, key, value string) {
@@ -56,12 +37,5 @@ func ok[T any](v T, err error) func(*testing.T) T {
 		t.Helper()
 		check(t, err)
 		return v
-	}
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

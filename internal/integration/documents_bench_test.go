@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/directory"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -18,7 +17,7 @@ import (
 // BenchmarkDocuments edits one entry with 256 edits in flight, beside writes of 16 bytes and values that are put into a table. All nodes
 // and the client are in this process; cpu-µs/op is what they take together.
 func BenchmarkDocuments(b *testing.B) {
-	h := testcluster.New(b, 3, func(s *message.Settings) { s.Version, s.Memory = directory.Latest, 1<<30 })
+	h := testcluster.New(b, 3, func(s *message.Settings) { s.Memory = 1 << 30 })
 	ctx, heap := b.Context(), h.Heap()
 	const blocks = 512
 	check := func(err error) {

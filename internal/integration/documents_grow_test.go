@@ -79,72 +79,73 @@ func documentNames(ns string, n int) (names []string) {
 // A table and a namespace fill their companies. New nodes bring new companies, keys move there by themselves, and writes succeed
 // again. Editors and a watcher run throughout.
 func TestFullClusterGrows(t *testing.T) {
-	t.Parallel()
-	c := testcluster.NewAPI(t, 2, testcluster.Latest, func(s *message.Settings) { s.Memory, s.Replicas = 1<<20, 1 })
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	defer cancel()
-	heap := c.Dial(0).Heap
-	testcluster.Must[message.Table](t)(heap.MakeTable(ctx, message.Table{Name: "rows", Key: "text", Types: []json.RawMessage{json.RawMessage(`"text"`)}}))
-	testcluster.Must[message.Table](t)(heap.MakeNamespace(ctx, "docs", message.Pager{}))
-	names := documentNames("docs", 8)
-	e := startEditors(ctx, t, heap, names)
-	w := fixture.NewWatcher(ctx, t, heap, names...)
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.NewAPI(t, 2, func(s *message.Settings) { s.Memory, s.Replicas = 1<<20, 1 })
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+		defer cancel()
+		heap := c.Dial(0).Heap
+		testcluster.Must[message.Table](t)(heap.MakeTable(ctx, message.Table{Name: "rows", Key: "text", Types: []json.RawMessage{json.RawMessage(`"text"`)}}))
+		testcluster.Must[message.Table](t)(heap.MakeNamespace(ctx, "docs", message.Pager{}))
+		names := documentNames("docs", 8)
+		e := startEditors(ctx, t, heap, names)
+		w := fixture.NewWatcher(ctx, t, heap, names...)
 
-	text := strings.Repeat("x", 4000)
-	put := func(i int) (version uint64, err error) {
-		if i%2 == 0 {
-			row, err := heap.TablePut(ctx, "rows", fmt.Sprint("k", i), message.JSON(text), client.NoVersion)
-			return row.Version, err
+		text := strings.Repeat("x", 4000)
+		put := func(i int) (version uint64, err error) {
+			if i%2 == 0 {
+				row, err := heap.TablePut(ctx, "rows", fmt.Sprint("k", i), message.JSON(text), client.NoVersion)
+				return row.Version, err
+			}
+			done, err := heap.EditDocument(ctx, fmt.Sprint("docs/k", i), fixture.Insertion("", text), client.NoVersion)
+			return done.Rev, err
 		}
-		done, err := heap.EditDocument(ctx, fmt.Sprint("docs/k", i), fixture.Insertion("", text), client.NoVersion)
-		return done.Rev, err
-	}
-	versions, next := map[int]uint64{}, 0
-	for refused := 0; refused < 12; next++ {
-		version, err := put(next)
-		switch {
-		case err == nil:
-			versions[next], refused = version, 0
-		case message.CodeOf(err) == message.OutOfMemory && strings.Contains(err.Error(), "add nodes"):
-			refused++
-		default:
-			t.Fatal(err)
+		versions, next := map[int]uint64{}, 0
+		for refused := 0; refused < 12; next++ {
+			version, err := put(next)
+			switch {
+			case err == nil:
+				versions[next], refused = version, 0
+			case message.CodeOf(err) == message.OutOfMemory && strings.Contains(err.Error(), "add nodes"):
+				refused++
+			default:
+				t.Fatal(err)
+			}
 		}
-	}
 
-	c.Join(1)
-	c.Join(2)
-	c.WaitDirectory("two new companies", func(d *message.Directory) bool { return len(d.Companies) == 5 })
-	for relieved := false; !relieved; {
-		if !wait.Sleep(ctx, 100*time.Millisecond) {
-			t.Fatalf("the first companies stay full: %s", c.Do(t, "GET /v1/companies", "GET /v1/tables"))
+		c.Join(1)
+		c.Join(2)
+		c.WaitDirectory("two new companies", func(d *message.Directory) bool { return len(d.Companies) == 5 })
+		for relieved := false; !relieved; {
+			if !wait.Sleep(ctx, 100*time.Millisecond) {
+				t.Fatalf("the first companies stay full: %s", c.Do(t, "GET /v1/companies", "GET /v1/tables"))
+			}
+			all := testcluster.Must[[]client.Company](t)(heap.Companies(ctx))
+			relieved = max(all[1].Stored, all[2].Stored) < 3<<20/4
 		}
-		all := testcluster.Must[[]client.Company](t)(heap.Companies(ctx))
-		relieved = max(all[1].Stored, all[2].Stored) < 3<<20/4
-	}
-	for end := next + 60; next < end; next++ {
-		versions[next] = testcluster.Must[uint64](t)(put(next))
-	}
-	for i, want := range versions {
-		var got uint64
-		var err error
-		if i%2 == 0 {
-			var row client.TableRow
-			row, err = heap.TableGet(ctx, "rows", fmt.Sprint("k", i))
-			got = row.Version
-		} else {
-			_, got, err = heap.Document(ctx, fmt.Sprint("docs/k", i))
+		for end := next + 60; next < end; next++ {
+			versions[next] = testcluster.Must[uint64](t)(put(next))
 		}
-		if err != nil || got != want {
-			t.Fatalf("key %d has version %d, want %d: %v", i, got, want, err)
+		for i, want := range versions {
+			var got uint64
+			var err error
+			if i%2 == 0 {
+				var row client.TableRow
+				row, err = heap.TableGet(ctx, "rows", fmt.Sprint("k", i))
+				got = row.Version
+			} else {
+				_, got, err = heap.Document(ctx, fmt.Sprint("docs/k", i))
+			}
+			if err != nil || got != want {
+				t.Fatalf("key %d has version %d, want %d: %v", i, got, want, err)
+			}
 		}
-	}
-	for _, route := range []string{"GET /v1/tables", "GET /v1/namespaces"} {
-		c.Wait(route+" to show the new companies", func() bool {
-			got := c.Do(t, route)
-			return strings.Contains(got, `{"company":3,"slots":`) || strings.Contains(got, `{"company":4,"slots":`)
-		})
-	}
-	e.check(ctx, w, names)
-	w.Until(ctx, "no removal", func() bool { return w.Events[client.DocumentGone] == 0 })
+		for _, route := range []string{"GET /v1/tables", "GET /v1/namespaces"} {
+			c.Wait(route+" to show the new companies", func() bool {
+				got := c.Do(t, route)
+				return strings.Contains(got, `{"company":3,"slots":`) || strings.Contains(got, `{"company":4,"slots":`)
+			})
+		}
+		e.check(ctx, w, names)
+		w.Until(ctx, "no removal", func() bool { return w.Events[client.DocumentGone] == 0 })
+	})
 }

@@ -64,19 +64,18 @@ func (m mover) expect(ctx context.Context, t *testing.T, ns, text string) {
 
 func TestNamespacesMove(t *testing.T) {
 	t.Parallel()
-	c := testcluster.New(t, 1, testcluster.Latest, testcluster.Companies(3))
-	m := mover{c, c.Dial(0).Heap}
 	for _, test := range []struct {
 		name string
-		run  func(ctx context.Context, t *testing.T, ns string)
+		run  func(m mover, ctx context.Context, t *testing.T, ns string)
 	}{
-		{"cluster", m.testWatchers}, {"live", m.testWatchers}, {"readonly", m.testReadOnly}, {"mirrored", m.testMirror},
-		{"recreated", m.testRecreated}, {"abandoned", m.testAbandoned}, {"restored", m.testSnapshots}, {"stale", m.testStalePlan},
+		{"cluster", mover.testWatchers}, {"live", mover.testWatchers}, {"readonly", mover.testReadOnly}, {"mirrored", mover.testMirror},
+		{"recreated", mover.testRecreated}, {"abandoned", mover.testAbandoned}, {"restored", mover.testSnapshots}, {"stale", mover.testStalePlan},
 	} {
-		t.Run(test.name, func(t *testing.T) {
+		testcluster.Subtest(t, test.name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			test.run(ctx, t, test.name)
+			c := testcluster.New(t, 1, testcluster.Companies(3))
+			test.run(mover{c, c.Dial(0).Heap}, ctx, t, test.name)
 		})
 	}
 }
@@ -198,32 +197,33 @@ func (m mover) testSnapshots(ctx context.Context, t *testing.T, ns string) {
 
 // A recovery takes a company back to before its documents moved away. The nodes notice that, and remove its stale copies.
 func TestRecoveryAfterMove(t *testing.T) {
-	t.Parallel()
-	c := testcluster.New(t, 5, testcluster.Latest)
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	defer cancel()
-	m := mover{c, c.Nodes[4].Heap()}
-	m.fill(ctx, t, "todo", message.Pager{})
-	m.moveAll(ctx, t, "todo", 1) // which nodes 0, 1 and 2 own
-	const inFirst = "select count(*) from documents where company = 1"
-	c.WaitRows(c.Nodes[0], inFirst, "[[12]]")
-	c.Stop(0)
-	m.moveAll(ctx, t, "todo", 4)
-	for _, name := range documentNames("todo", 12) {
-		fixture.SetEntry(ctx, t, m.heap, name, "x", "second")
-	}
-	c.Stop(1)
-	c.Stop(2)
-	c.Start(0)
-	c.Wait("the recovery", func() bool { return second(m.heap.Recover(ctx, 1, true)) == nil })
-	c.Start(1)
-	c.Start(2)
-	c.Wait("the repair", func() bool {
-		rows, _, err := m.heap.Documents(ctx, "todo", "", 100)
-		return err == nil && len(rows) == 12
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 5)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+		defer cancel()
+		m := mover{c, c.Nodes[4].Heap()}
+		m.fill(ctx, t, "todo", message.Pager{})
+		m.moveAll(ctx, t, "todo", 1) // which nodes 0, 1 and 2 own
+		const inFirst = "select count(*) from documents where company = 1"
+		c.WaitRows(c.Nodes[0], inFirst, "[[12]]")
+		c.Stop(0)
+		m.moveAll(ctx, t, "todo", 4)
+		for _, name := range documentNames("todo", 12) {
+			fixture.SetEntry(ctx, t, m.heap, name, "x", "second")
+		}
+		c.Stop(1)
+		c.Stop(2)
+		c.Start(0)
+		c.Wait("the recovery", func() bool { return second(m.heap.Recover(ctx, 1, true)) == nil })
+		c.Start(1)
+		c.Start(2)
+		c.Wait("the repair", func() bool {
+			rows, _, err := m.heap.Documents(ctx, "todo", "", 100)
+			return err == nil && len(rows) == 12
+		})
+		c.WaitRows(c.Nodes[0], inFirst, "[[0]]")
+		m.expect(ctx, t, "todo", "second")
 	})
-	c.WaitRows(c.Nodes[0], inFirst, "[[0]]")
-	m.expect(ctx, t, "todo", "second")
 }
 
 // begin records a move of all slots of company 1 to company 2, as planned with the directory d.

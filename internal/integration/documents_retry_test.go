@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/document"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
@@ -20,8 +19,8 @@ import (
 func TestKeyedDocumentChangesAreDoneOnce(t *testing.T) {
 	t.Parallel()
 	for _, pager := range []string{"cluster", message.PagerLive} {
-		t.Run(pager, func(t *testing.T) {
-			h := testcluster.New(t, 3, func(s *message.Settings) { s.Version, s.Companies = directory.Latest, 1 })
+		testcluster.Subtest(t, pager, func(t *testing.T) {
+			h := testcluster.New(t, 3, testcluster.Companies(1))
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			heap := h.Nodes[0].Heap()
@@ -90,76 +89,79 @@ func insertionEntries(text string) []client.DocumentEntry {
 // Without a key, an edit is recognized by its id. Once the document has forgotten that, the entries that the edit inserts still
 // get the same ids, so they are not inserted twice.
 func TestForgottenInsertionIsNotRepeated(t *testing.T) {
-	t.Parallel()
-	h, ctx := testcluster.NewSmallLive(t, 5)
-	heap := h.Nodes[0].Heap()
-	testcluster.Must[client.Edited](t)(heap.EditDocument(ctx, "cursors/a", fixture.Insertion("e", "once"), client.AnyVersion))
-	for i := range document.Remembered {
-		fixture.SetEntry(ctx, t, heap, "cursors/a", "later", fmt.Sprint(i))
-	}
-	testcluster.Must[client.Edited](t)(heap.EditDocument(ctx, "cursors/a", fixture.Insertion("e", "once"), client.AnyVersion))
-	if d, _, err := heap.Document(ctx, "cursors/a"); err != nil || len(d.Entries) != 2 {
-		t.Errorf("%s, %v", fixture.Texts(d), err)
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := testcluster.NewSmallLive(t, testcluster.Format(5))
+		heap := h.Nodes[0].Heap()
+		testcluster.Must[client.Edited](t)(heap.EditDocument(ctx, "cursors/a", fixture.Insertion("e", "once"), client.AnyVersion))
+		for i := range document.Remembered {
+			fixture.SetEntry(ctx, t, heap, "cursors/a", "later", fmt.Sprint(i))
+		}
+		testcluster.Must[client.Edited](t)(heap.EditDocument(ctx, "cursors/a", fixture.Insertion("e", "once"), client.AnyVersion))
+		if d, _, err := heap.Document(ctx, "cursors/a"); err != nil || len(d.Entries) != 2 {
+			t.Errorf("%s, %v", fixture.Texts(d), err)
+		}
+	})
 }
 
 // Several changes on one Idempotent heap get different generated ids, and a repetition of the sequence gets the same ones.
 func TestSeveralDocumentChangesUnderOneKey(t *testing.T) {
-	t.Parallel()
-	h, ctx := testcluster.NewSmallLive(t, directory.Latest)
-	heap := h.Nodes[0].Heap()
-	testcluster.Must[message.Table](t)(heap.MakeNamespace(ctx, "todo", message.Pager{}))
-	for i, ns := range []string{"todo", "cursors"} {
-		run := func() (outcomes []string) {
-			k := heap.Idempotent(message.ClientID{1, byte(i)})
-			note := func(e client.Edited) { outcomes = append(outcomes, fmt.Sprint(e.Rev, " ", e.Hash)) }
-			for _, text := range []string{"one", "two", "two"} {
-				note(testcluster.Must[client.Edited](t)(k.EditDocument(ctx, ns+"/edited", fixture.Insertion("", text), client.AnyVersion)))
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := testcluster.NewSmallLive(t)
+		heap := h.Nodes[0].Heap()
+		testcluster.Must[message.Table](t)(heap.MakeNamespace(ctx, "todo", message.Pager{}))
+		for i, ns := range []string{"todo", "cursors"} {
+			run := func() (outcomes []string) {
+				k := heap.Idempotent(message.ClientID{1, byte(i)})
+				note := func(e client.Edited) { outcomes = append(outcomes, fmt.Sprint(e.Rev, " ", e.Hash)) }
+				for _, text := range []string{"one", "two", "two"} {
+					note(testcluster.Must[client.Edited](t)(k.EditDocument(ctx, ns+"/edited", fixture.Insertion("", text), client.AnyVersion)))
+				}
+				for _, id := range []string{"/a", "/b"} {
+					note(testcluster.Must[client.Edited](t)(k.PutDocument(ctx, ns+id, &client.Document{Entries: insertionEntries("put")}, client.AnyVersion)))
+				}
+				return outcomes
 			}
-			for _, id := range []string{"/a", "/b"} {
-				note(testcluster.Must[client.Edited](t)(k.PutDocument(ctx, ns+id, &client.Document{Entries: insertionEntries("put")}, client.AnyVersion)))
+			if first, again := fmt.Sprint(run()), fmt.Sprint(run()); again != first {
+				t.Errorf("%s: the outcomes were %s, and now are %s", ns, first, again)
 			}
-			return outcomes
-		}
-		if first, again := fmt.Sprint(run()), fmt.Sprint(run()); again != first {
-			t.Errorf("%s: the outcomes were %s, and now are %s", ns, first, again)
-		}
-		ids := map[string]bool{}
-		for _, id := range []string{"/edited", "/a", "/b"} {
-			d, _, err := heap.Document(ctx, ns+id)
-			if err != nil {
-				t.Fatal(err)
+			ids := map[string]bool{}
+			for _, id := range []string{"/edited", "/a", "/b"} {
+				d, _, err := heap.Document(ctx, ns+id)
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, e := range d.Entries {
+					ids[e.ID] = true
+				}
 			}
-			for _, e := range d.Entries {
-				ids[e.ID] = true
+			if len(ids) != 5 {
+				t.Errorf("%s: 5 entries were stored, and the documents have %d different ones", ns, len(ids))
 			}
 		}
-		if len(ids) != 5 {
-			t.Errorf("%s: 5 entries were stored, and the documents have %d different ones", ns, len(ids))
-		}
-	}
+	})
 }
 
 // Concurrent edits on one Idempotent heap are all applied.
 func TestConcurrentEditsUnderOneKey(t *testing.T) {
-	t.Parallel()
-	h, ctx := testcluster.NewSmallLive(t, directory.Latest)
-	k := h.Nodes[0].Heap().Idempotent(message.ClientID{1})
-	const edits = 16
-	var all sync.WaitGroup
-	for range edits {
-		all.Go(func() {
-			if _, err := k.EditDocument(ctx, "cursors/a", fixture.Insertion("", "same"), client.AnyVersion); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	all.Wait()
-	d, _, err := h.Nodes[0].Heap().Document(ctx, "cursors/a")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(d.Entries) != edits {
-		t.Errorf("the document has %d of %d entries", len(d.Entries), edits)
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := testcluster.NewSmallLive(t)
+		k := h.Nodes[0].Heap().Idempotent(message.ClientID{1})
+		const edits = 16
+		var all sync.WaitGroup
+		for range edits {
+			all.Go(func() {
+				if _, err := k.EditDocument(ctx, "cursors/a", fixture.Insertion("", "same"), client.AnyVersion); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		all.Wait()
+		d, _, err := h.Nodes[0].Heap().Document(ctx, "cursors/a")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(d.Entries) != edits {
+			t.Errorf("the document has %d of %d entries", len(d.Entries), edits)
+		}
+	})
 }

@@ -11,7 +11,6 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/copy"
-	"dmalloc/internal/core/directory"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -19,7 +18,7 @@ import (
 // BenchmarkCopyReopen opens an offline copy of 10,000 unchanged documents of 3 KB, and syncs it. All nodes and the client are in this
 // process; cpu-ms/op is what they take together until Sync returns.
 func BenchmarkCopyReopen(b *testing.B) {
-	h := testcluster.New(b, 3, func(s *message.Settings) { s.Version, s.Memory = directory.Latest, 1<<30 })
+	h := testcluster.New(b, 3, func(s *message.Settings) { s.Memory = 1 << 30 })
 	ctx, heap, path := b.Context(), h.Heap(), filepath.Join(b.TempDir(), "copy")
 	if _, err := heap.MakeNamespace(ctx, "n", message.Pager{}); err != nil {
 		b.Fatal(err)

@@ -24,13 +24,12 @@ type comparer interface {
 func TestReopenedCopy(t *testing.T) {
 	t.Parallel()
 	for _, pager := range []string{"cluster", message.PagerLive} {
-		t.Run(pager, func(t *testing.T) {
-			t.Parallel()
-			c := testcluster.NewAPI(t, 3, testcluster.Latest, testcluster.Companies(3))
+		testcluster.Subtest(t, pager, func(t *testing.T) {
+			c := testcluster.NewAPI(t, 3, testcluster.Companies(3))
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 			defer cancel()
 			m, dir := mover{c.Cluster, c.Dial(0).Heap}, t.TempDir()
-			ups := []comparer{m.heap, copy.HTTP([]string{"http://" + c.Nodes[0].Status().HTTP}, "")}
+			ups := []comparer{m.heap, webUpstream(c.Cluster, "http://"+c.Nodes[0].Status().HTTP)}
 			names := documentNames("n", 12)
 			var snapshot string
 			for _, step := range []struct {
@@ -41,7 +40,7 @@ func TestReopenedCopy(t *testing.T) {
 				{"a snapshot", func() { snapshot = testcluster.Must[client.Snapped](t)(m.heap.Snap(ctx, "")).ID }},
 				{"an edit", func() { fixture.SetEntry(ctx, t, m.heap, names[3], "x", "second") }},
 				{"a new document", func() { fixture.SetEntry(ctx, t, m.heap, "n/~", "x", "new") }},
-				{"a deletion", func() { must(t, m.heap.DropDocument(ctx, names[4], client.AnyVersion)) }},
+				{"a deletion", func() { check(t, m.heap.DropDocument(ctx, names[4], client.AnyVersion)) }},
 				{"a move", func() { m.moveAll(ctx, t, "n", 2); fixture.SetEntry(ctx, t, m.Heap(), names[5], "x", "moved") }},
 				{"a restore", func() { testcluster.Must[client.Restored](t)(m.heap.Restore(ctx, snapshot)) }},
 				{"a restart", func() {
@@ -50,7 +49,7 @@ func TestReopenedCopy(t *testing.T) {
 					c.Ready(c.Start(1))
 				}},
 				{"recreation", func() {
-					must(t, m.heap.DropNamespace(ctx, "n"))
+					check(t, m.heap.DropNamespace(ctx, "n"))
 					testcluster.Must[message.Table](t)(m.heap.MakeNamespace(ctx, "n", message.Pager{Kind: pager}))
 					fixture.SetEntry(ctx, t, m.heap, names[0], "x", "again")
 				}},
@@ -65,20 +64,13 @@ func TestReopenedCopy(t *testing.T) {
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // expectCopy syncs a copy of the namespace n, and compares it with the cluster.
 func (m mover) expectCopy(ctx context.Context, t *testing.T, after, path string, up copy.Upstream, names []string) {
 	t.Helper()
 	c := testcluster.Must[*copy.Copy](t)(copy.Open(ctx, path, up, copy.Options{}))
-	must(t, c.Watch("n/"))
-	must(t, c.Sync(ctx))
-	must(t, c.Close()) // so that the stream cannot repair what Sync has missed
+	check(t, c.Watch("n/"))
+	check(t, c.Sync(ctx))
+	check(t, c.Close()) // so that the stream cannot repair what Sync has missed
 	for _, name := range names {
 		got, err := c.Document(name)
 		want, _, missing := m.heap.Document(ctx, name)

@@ -1,4 +1,4 @@
-package group_test
+package integration_test
 
 import (
 	"bytes"
@@ -76,8 +76,8 @@ func (c *counted) TableGet(ctx context.Context, table, key string) (client.Table
 // progress matches what the shell says about a slow cluster.
 var progress = regexp.MustCompile(`(?m)^(note: waiting for .*|\w+: still running, .*)\n`)
 
-// run runs a script, and returns its two outputs in the order in which they were written.
-func run(ctx context.Context, o repl.Options, script string) (string, int) {
+// runScript runs a script, and returns its two outputs in the order in which they were written.
+func runScript(ctx context.Context, o repl.Options, script string) (string, int) {
 	var out bytes.Buffer
 	w := &lockedWriter{w: &out}
 	if o.Out, o.Err = w, w; o.Commands == nil {
@@ -93,7 +93,7 @@ func run(ctx context.Context, o repl.Options, script string) (string, int) {
 // mustRun runs a script that has to succeed.
 func mustRun(t *testing.T, heap repl.Heap, script string) string {
 	t.Helper()
-	out, status := run(t.Context(), repl.Options{Heap: heap}, script)
+	out, status := runScript(t.Context(), repl.Options{Heap: heap}, script)
 	if status != repl.ExitOK {
 		t.Fatalf("status %d:\n%s", status, out)
 	}
@@ -109,7 +109,7 @@ func repeat(n int, format string) string {
 	return b.String()
 }
 
-const setup = `m 4k
+const groupSetup = `m 4k
 m 4k
 m 4k as buffer
 kv table any text any
@@ -224,45 +224,47 @@ func requireSame(t *testing.T, what, got, want string) {
 }
 
 func TestGroupsDoNotChangeWhatScriptsSee(t *testing.T) {
-	var heaps [2]repl.Heap
-	var begin [2]repl.Begin
-	var grouped *counted
-	var addresses []string
-	for i := range heaps {
-		h := testcluster.New(t, 1, testcluster.Latest, testcluster.Companies(3), func(s *message.Settings) { s.Replicas = 1 }).Dial(0).Heap
-		if heaps[i] = (single{h}); i == 1 {
-			grouped = &counted{Heap: h}
-			heaps[i] = grouped
-		}
-		begin[i] = func(ctx context.Context) (repl.Transaction, error) { return h.Begin(ctx) }
-		addresses = strings.Fields(mustRun(t, heaps[i], setup))[:3]
-	}
-	state := "t\nkv ls any --values\nkv ls ints --values\nkv ls blobs --values\nr " + strings.Join(addresses, " 64\nr ") + " 64"
-	for seed := range uint64(slow.Rounds(24)) {
-		allocate := repeat(20, "m 1%[1]d0") + fmt.Sprint("m 8 as name", seed)
-		allocated := mustRun(t, heaps[0], allocate)
-		requireSame(t, fmt.Sprint("the allocations before seed ", seed), mustRun(t, heaps[1], allocate), allocated)
-		script := generator{rand.New(rand.NewPCG(seed, 0)), addresses}.script(strings.Fields(allocated))
-		var out, after [2]string
-		var status [2]int
-		for i, heap := range heaps {
-			o := repl.Options{Heap: heap, Begin: begin[i], Output: []string{"table", "json", "csv"}[seed%3], StopOnError: seed%4 == 3}
-			if seed%5 == 4 {
-				o.Commands = []string{script}
+	testcluster.Run(t, func(t *testing.T) {
+		var heaps [2]repl.Heap
+		var begin [2]repl.Begin
+		var grouped *counted
+		var addresses []string
+		for i := range heaps {
+			h := testcluster.New(t, 1, testcluster.Companies(3), func(s *message.Settings) { s.Replicas = 1 }).Dial(0).Heap
+			if heaps[i] = (single{h}); i == 1 {
+				grouped = &counted{Heap: h}
+				heaps[i] = grouped
 			}
-			out[i], status[i] = run(t.Context(), o, script)
-			after[i], _ = run(t.Context(), repl.Options{Heap: heap, Output: "json"}, state)
+			begin[i] = func(ctx context.Context) (repl.Transaction, error) { return h.Begin(ctx) }
+			addresses = strings.Fields(mustRun(t, heaps[i], groupSetup))[:3]
 		}
-		requireSame(t, fmt.Sprint("seed ", seed), out[1], out[0])
-		requireSame(t, fmt.Sprint("the state after seed ", seed), after[1], after[0])
-		if status[0] != status[1] {
-			t.Fatalf("seed %d: status %d, but line by line %d", seed, status[1], status[0])
+		state := "t\nkv ls any --values\nkv ls ints --values\nkv ls blobs --values\nr " + strings.Join(addresses, " 64\nr ") + " 64"
+		for seed := range uint64(slow.Rounds(24)) {
+			allocate := repeat(20, "m 1%[1]d0") + fmt.Sprint("m 8 as name", seed)
+			allocated := mustRun(t, heaps[0], allocate)
+			requireSame(t, fmt.Sprint("the allocations before seed ", seed), mustRun(t, heaps[1], allocate), allocated)
+			script := generator{rand.New(rand.NewPCG(seed, 0)), addresses}.script(strings.Fields(allocated))
+			var out, after [2]string
+			var status [2]int
+			for i, heap := range heaps {
+				o := repl.Options{Heap: heap, Begin: begin[i], Output: []string{"table", "json", "csv"}[seed%3], StopOnError: seed%4 == 3}
+				if seed%5 == 4 {
+					o.Commands = []string{script}
+				}
+				out[i], status[i] = runScript(t.Context(), o, script)
+				after[i], _ = runScript(t.Context(), repl.Options{Heap: heap, Output: "json"}, state)
+			}
+			requireSame(t, fmt.Sprint("seed ", seed), out[1], out[0])
+			requireSame(t, fmt.Sprint("the state after seed ", seed), after[1], after[0])
+			if status[0] != status[1] {
+				t.Fatalf("seed %d: status %d, but line by line %d", seed, status[1], status[0])
+			}
 		}
-	}
-	t.Logf("%d groups of changes, %d of them refused; %d groups of reads", grouped.changeGroups, grouped.refusals, grouped.readGroups)
-	if grouped.changeGroups == grouped.refusals || grouped.refusals == 0 || grouped.readGroups == 0 {
-		t.Error("the scripts did not cover all kinds of groups")
-	}
+		t.Logf("%d groups of changes, %d of them refused; %d groups of reads", grouped.changeGroups, grouped.refusals, grouped.readGroups)
+		if grouped.changeGroups == grouped.refusals || grouped.refusals == 0 || grouped.readGroups == 0 {
+			t.Error("the scripts did not cover all kinds of groups")
+		}
+	})
 }
 
 // lockedWriter takes the results and the messages of a shell, which may come from several goroutines.

@@ -1,4 +1,4 @@
-package client_test
+package integration_test
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	formats "dmalloc/internal/core/directory"
+	"dmalloc/internal/core/directory"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
@@ -127,17 +127,18 @@ func keyedCases() []keyedCase {
 // Every keyed route gives one outcome to concurrent attempts at all nodes. It gives the same one later, when what the request
 // addressed has changed or gone, and changes nothing then.
 func TestRepeatedKeyedRequests(t *testing.T) {
-	t.Parallel()
-	a, covered := newKeyedAPI(t, formats.Latest), map[string]bool{}
-	for i, c := range keyedCases() {
-		covered[c.op] = true
-		t.Run(c.op, func(t *testing.T) { repeatKeyed(t, a, c, fmt.Sprint("key-", i)) })
-	}
-	for _, op := range web.Operations() {
-		if op.Keyed && !covered[op.ID] {
-			t.Errorf("%s %s takes a key, but keyedCases has no case for it", op.Method, op.Path)
+	testcluster.Run(t, func(t *testing.T) {
+		a, covered := newKeyedAPI(t, directory.Latest), map[string]bool{}
+		for i, c := range keyedCases() {
+			covered[c.op] = true
+			step(t, c.op, func(t *testing.T) { repeatKeyed(t, a, c, fmt.Sprint("key-", i)) })
 		}
-	}
+		for _, op := range web.Operations() {
+			if op.Keyed && !covered[op.ID] {
+				t.Errorf("%s %s takes a key, but keyedCases has no case for it", op.Method, op.Path)
+			}
+		}
+	})
 }
 
 func repeatKeyed(t *testing.T, a *testcluster.API, c keyedCase, key string) {
@@ -203,162 +204,169 @@ func repeatKeyed(t *testing.T, a *testcluster.API, c keyedCase, key string) {
 
 // An attempt that stops right after its commit point leaves a change that the next attempt finishes, and does not make again.
 func TestKeyedChangeResumesAfterItsCommitPoint(t *testing.T) {
-	t.Parallel()
-	a := newKeyedAPI(t, formats.Latest)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	interrupted := a.Nodes[0].Heap().Idempotent(message.ClientID{1})
-	interrupted.SetTrace(func(e client.Event) {
-		if m := e.Message; m != nil && m.Op == message.OK && m.Company == 0 && m.Token != 0 {
-			cancel()
+	testcluster.Run(t, func(t *testing.T) {
+		a := newKeyedAPI(t, directory.Latest)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		interrupted := a.Nodes[0].Heap().Idempotent(message.ClientID{1})
+		interrupted.SetTrace(func(e client.Event) {
+			if m := e.Message; m != nil && m.Op == message.OK && m.Company == 0 && m.Token != 0 {
+				cancel()
+			}
+		})
+		if _, err := interrupted.MakeNamespace(ctx, "sealed", message.Pager{Kind: "readonly"}); err == nil {
+			t.Fatal("the first attempt was not interrupted")
+		}
+		first := testcluster.Must[[]message.Table](t)(a.Nodes[1].Heap().Namespaces(t.Context()))
+		got := testcluster.Must[message.Table](t)(a.Nodes[1].Heap().Idempotent(message.ClientID{1}).MakeNamespace(t.Context(), "sealed", message.Pager{Kind: "readonly"}))
+		if len(first) != 1 || got.ID != first[0].ID {
+			t.Errorf("the repetition returned %+v after the first attempt had made %+v", got, first)
 		}
 	})
-	if _, err := interrupted.MakeNamespace(ctx, "sealed", message.Pager{Kind: "readonly"}); err == nil {
-		t.Fatal("the first attempt was not interrupted")
-	}
-	first := testcluster.Must[[]message.Table](t)(a.Nodes[1].Heap().Namespaces(t.Context()))
-	got := testcluster.Must[message.Table](t)(a.Nodes[1].Heap().Idempotent(message.ClientID{1}).MakeNamespace(t.Context(), "sealed", message.Pager{Kind: "readonly"}))
-	if len(first) != 1 || got.ID != first[0].ID {
-		t.Errorf("the repetition returned %+v after the first attempt had made %+v", got, first)
-	}
 }
 
 // A transaction that waits for a prepared one has no outcome yet. Once it has committed, a repetition replays a few attempts,
 // however long it waited.
 func TestKeyedTransactionThatWaited(t *testing.T) {
-	t.Parallel()
-	for _, format := range []int{5, formats.Latest} {
-		a, ctx := newKeyedAPI(t, format), t.Context()
-		heap := a.Nodes[0].Heap()
-		word := testcluster.Must[message.Allocation](t)(heap.Malloc(ctx, 8)).Address
-		blocker := func(op message.Op, items []byte) {
-			m := message.New(op)
-			m.Address, m.Txn, m.Data = word, message.Txn{Client: message.ClientID{1}, Seq: 1}, items
-			if op == message.PLEDGE {
-				m.Value = message.MaxCompany // a home that does not exist cannot abort it
-			}
-			testcluster.Must[*message.Message](t)(heap.AtAddress(ctx, m))
-		}
-		blocker(message.PLEDGE, message.AppendItem(nil, &message.Item{Kind: message.AddWord, Address: word, Value: 10}))
-		add := client.Transaction{Do: []client.TxChange{{Kind: client.TxAdd, Address: word, Delta: 1}}}
-		short, cancel := context.WithTimeout(ctx, time.Second)
-		_, _, err := heap.Idempotent(message.ClientID{2}).Transact(short, add)
-		if cancel(); message.CodeOf(err) != message.Timeout && message.CodeOf(err) != message.Unavailable {
-			t.Errorf("format %d: a transaction that may still commit failed with %v (%s)", format, err, message.CodeOf(err))
-		}
-		blocker(message.FULFIL, nil)
-		for _, n := range a.Nodes {
-			var mu sync.Mutex
-			attempts, keyed := map[message.ClientID]bool{}, n.Heap().Idempotent(message.ClientID{2})
-			keyed.SetTrace(func(e client.Event) {
-				mu.Lock()
-				defer mu.Unlock()
-				if e.Message != nil && e.Message.Op == message.CHANGE {
-					attempts[e.Message.Client] = true
+	testcluster.Run(t, func(t *testing.T) {
+		for _, format := range []int{5, directory.Latest} {
+			a, ctx := newKeyedAPI(t, format), t.Context()
+			heap := a.Nodes[0].Heap()
+			word := testcluster.Must[message.Allocation](t)(heap.Malloc(ctx, 8)).Address
+			blocker := func(op message.Op, items []byte) {
+				m := message.New(op)
+				m.Address, m.Txn, m.Data = word, message.Txn{Client: message.ClientID{1}, Seq: 1}, items
+				if op == message.PLEDGE {
+					m.Value = message.MaxCompany // a home that does not exist cannot abort it
 				}
-			})
-			if _, _, err := keyed.Transact(ctx, add); err != nil || len(attempts) > 2 {
-				t.Errorf("format %d: a repetition made %d attempts and ended with %v", format, len(attempts), err)
+				testcluster.Must[*message.Message](t)(heap.AtAddress(ctx, m))
+			}
+			blocker(message.PLEDGE, message.AppendItem(nil, &message.Item{Kind: message.AddWord, Address: word, Value: 10}))
+			add := client.Transaction{Do: []client.TxChange{{Kind: client.TxAdd, Address: word, Delta: 1}}}
+			short, cancel := context.WithTimeout(ctx, time.Second)
+			_, _, err := heap.Idempotent(message.ClientID{2}).Transact(short, add)
+			if cancel(); message.CodeOf(err) != message.Timeout && message.CodeOf(err) != message.Unavailable {
+				t.Errorf("format %d: a transaction that may still commit failed with %v (%s)", format, err, message.CodeOf(err))
+			}
+			blocker(message.FULFIL, nil)
+			for _, n := range a.Nodes {
+				var mu sync.Mutex
+				attempts, keyed := map[message.ClientID]bool{}, n.Heap().Idempotent(message.ClientID{2})
+				keyed.SetTrace(func(e client.Event) {
+					mu.Lock()
+					defer mu.Unlock()
+					if e.Message != nil && e.Message.Op == message.CHANGE {
+						attempts[e.Message.Client] = true
+					}
+				})
+				if _, _, err := keyed.Transact(ctx, add); err != nil || len(attempts) > 2 {
+					t.Errorf("format %d: a repetition made %d attempts and ended with %v", format, len(attempts), err)
+				}
+			}
+			if sum := testcluster.Must[uint64](t)(heap.FetchAdd(ctx, word, 0)); sum != 11 {
+				t.Errorf("format %d: the sum is %d, want 11", format, sum)
 			}
 		}
-		if sum := testcluster.Must[uint64](t)(heap.FetchAdd(ctx, word, 0)); sum != 11 {
-			t.Errorf("format %d: the sum is %d, want 11", format, sum)
-		}
-	}
+	})
 }
 
 // Contended transactions retry many times. Each commits once, and its repetitions say so.
 func TestContendedKeyedTransactions(t *testing.T) {
-	t.Parallel()
-	a := newKeyedAPI(t, formats.Latest)
-	word := fixture.JSONField(t, a.Do(t, `PUT /v1/tables/t {"keys":"text","type":"int"}`, `POST /v1/malloc {"size":8}`), "address")
-	do := fmt.Sprintf(`{"add":{"address":%q,"delta":1}}`, word)
-	for key := range 8 {
-		do += fmt.Sprintf(`,{"put":{"table":"t","key":"%d","value":1}}`, key)
-	}
-	request := `POST /v1/transactions {"do":[` + do + `]}`
-	const keys = 8
-	var wg sync.WaitGroup
-	var outcomes [keys]atomic.Pointer[string]
-	for i := range 2 * keys {
-		wg.Go(func() {
-			for _, node := range []int{i % 3, (i + 1) % 3} {
-				w := a.Send(node, request, fmt.Sprint("Idempotency-Key: ", i/2))
-				got := fixture.Outcome(w)
-				if outcomes[i/2].CompareAndSwap(nil, &got); w.Code != http.StatusOK || *outcomes[i/2].Load() != got {
-					t.Errorf("key %d: %d %s after %s", i/2, w.Code, w.Body, *outcomes[i/2].Load())
+	testcluster.Run(t, func(t *testing.T) {
+		a := newKeyedAPI(t, directory.Latest)
+		word := fixture.JSONField(t, a.Do(t, `PUT /v1/tables/t {"keys":"text","type":"int"}`, `POST /v1/malloc {"size":8}`), "address")
+		do := fmt.Sprintf(`{"add":{"address":%q,"delta":1}}`, word)
+		for key := range 8 {
+			do += fmt.Sprintf(`,{"put":{"table":"t","key":"%d","value":1}}`, key)
+		}
+		request := `POST /v1/transactions {"do":[` + do + `]}`
+		const keys = 8
+		var wg sync.WaitGroup
+		var outcomes [keys]atomic.Pointer[string]
+		for i := range 2 * keys {
+			wg.Go(func() {
+				for _, node := range []int{i % 3, (i + 1) % 3} {
+					w := a.Send(node, request, fmt.Sprint("Idempotency-Key: ", i/2))
+					got := fixture.Outcome(w)
+					if outcomes[i/2].CompareAndSwap(nil, &got); w.Code != http.StatusOK || *outcomes[i/2].Load() != got {
+						t.Errorf("key %d: %d %s after %s", i/2, w.Code, w.Body, *outcomes[i/2].Load())
+					}
 				}
-			}
-		})
-	}
-	wg.Wait()
-	if got := a.Do(t, "GET /v1/memory/"+word); got[0] != keys {
-		t.Errorf("%d transactions added %d", keys, got[0])
-	}
+			})
+		}
+		wg.Wait()
+		if got := a.Do(t, "GET /v1/memory/"+word); got[0] != keys {
+			t.Errorf("%d transactions added %d", keys, got[0])
+		}
+	})
 }
 
 // A transaction that only checks reports the check that failed.
 func TestTransactionThatOnlyChecks(t *testing.T) {
-	t.Parallel()
-	a := newKeyedAPI(t, formats.Latest)
-	word := fixture.JSONField(t, a.Do(t, `POST /v1/malloc {"size":8}`), "address")
-	w := a.Send(1, fmt.Sprintf(`POST /v1/transactions {"if":[{"address":%q,"word":0},{"address":%[1]q,"word":1}]}`, word))
-	if w.Code != http.StatusPreconditionFailed || !strings.Contains(w.Body.String(), "if[1]") {
-		t.Errorf("%d %s", w.Code, w.Body)
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		a := newKeyedAPI(t, directory.Latest)
+		word := fixture.JSONField(t, a.Do(t, `POST /v1/malloc {"size":8}`), "address")
+		w := a.Send(1, fmt.Sprintf(`POST /v1/transactions {"if":[{"address":%q,"word":0},{"address":%[1]q,"word":1}]}`, word))
+		if w.Code != http.StatusPreconditionFailed || !strings.Contains(w.Body.String(), "if[1]") {
+			t.Errorf("%d %s", w.Code, w.Body)
+		}
+	})
 }
 
 // Format 5 cannot remember keys in the directory, and says so. After an upgrade, no node refuses from its cached directory.
 func TestFormatChecksAfterAnUpgrade(t *testing.T) {
-	t.Parallel()
-	a := newKeyedAPI(t, 4)
-	word := fixture.JSONField(t, a.Do(t, `POST /v1/malloc {"size":8}`), "address")
-	requests := []string{fmt.Sprintf(`POST /v1/transactions {"do":[{"add":{"address":%q,"delta":1}}]}`, word), "DELETE /v1/master"}
-	for _, request := range requests {
-		if w := a.Send(1, request, "Idempotency-Key: k"); w.Code != http.StatusNotImplemented {
-			t.Errorf("before the upgrade, %s: %d %s", request, w.Code, w.Body)
-		}
-	}
-	testcluster.Must[int](t)(a.Nodes[0].Heap().Raise(t.Context()))
-	for node := range len(a.Nodes) {
+	testcluster.Run(t, func(t *testing.T) {
+		a := newKeyedAPI(t, 4)
+		word := fixture.JSONField(t, a.Do(t, `POST /v1/malloc {"size":8}`), "address")
+		requests := []string{fmt.Sprintf(`POST /v1/transactions {"do":[{"add":{"address":%q,"delta":1}}]}`, word), "DELETE /v1/master"}
 		for _, request := range requests {
-			if w := a.Send(node, request, "Idempotency-Key: k"); w.Code >= http.StatusMultipleChoices {
-				t.Errorf("after the upgrade, %s at node %d: %d %s", request, node, w.Code, w.Body)
+			if w := a.Send(1, request, "Idempotency-Key: k"); w.Code != http.StatusNotImplemented {
+				t.Errorf("before the upgrade, %s: %d %s", request, w.Code, w.Body)
 			}
 		}
-	}
+		testcluster.Must[int](t)(a.Nodes[0].Heap().Raise(t.Context()))
+		for node := range len(a.Nodes) {
+			for _, request := range requests {
+				if w := a.Send(node, request, "Idempotency-Key: k"); w.Code >= http.StatusMultipleChoices {
+					t.Errorf("after the upgrade, %s at node %d: %d %s", request, node, w.Code, w.Body)
+				}
+			}
+		}
+	})
 }
 
 func TestKeyedTableWritesInFormat5(t *testing.T) {
-	t.Parallel()
-	a := newKeyedAPI(t, 5)
-	a.Do(t, `PUT /v1/tables/t {"keys":"text","type":"int"}`)
-	repeatKeyed(t, a, keyedCase{"putValue", nil, "PUT /v1/tables/t/a 1", "", 200, []string{"PUT /v1/tables/t/a 2"}, "GET /v1/tables/t/a"}, "put")
-	repeatKeyed(t, a, keyedCase{"removeKey", nil, "DELETE /v1/tables/t/a", "", 204, []string{"PUT /v1/tables/t/a 3"}, "GET /v1/tables/t/a"}, "remove")
+	testcluster.Run(t, func(t *testing.T) {
+		a := newKeyedAPI(t, 5)
+		a.Do(t, `PUT /v1/tables/t {"keys":"text","type":"int"}`)
+		repeatKeyed(t, a, keyedCase{"putValue", nil, "PUT /v1/tables/t/a 1", "", 200, []string{"PUT /v1/tables/t/a 2"}, "GET /v1/tables/t/a"}, "put")
+		repeatKeyed(t, a, keyedCase{"removeKey", nil, "DELETE /v1/tables/t/a", "", 204, []string{"PUT /v1/tables/t/a 3"}, "GET /v1/tables/t/a"}, "remove")
+	})
 }
 
 // A Heap from Idempotent makes every change that it is asked for, in every format, and keeps consecutive changes apart.
 func TestIdempotentHeapAcceptsEveryChange(t *testing.T) {
-	t.Parallel()
-	for _, format := range []int{5, formats.Latest} {
-		a, ctx := newKeyedAPI(t, format), t.Context()
-		k := a.Nodes[0].Heap().Idempotent(message.ClientID{1})
-		table := message.Table{Name: "t", Key: "text", Types: []json.RawMessage{json.RawMessage(`"int"`)}}
-		if err := k.Name(ctx, "block", testcluster.Must[message.Allocation](t)(k.Malloc(ctx, 8)).Address); err != nil {
-			t.Fatalf("format %d: %v", format, err)
+	testcluster.Run(t, func(t *testing.T) {
+		for _, format := range []int{5, directory.Latest} {
+			a, ctx := newKeyedAPI(t, format), t.Context()
+			k := a.Nodes[0].Heap().Idempotent(message.ClientID{1})
+			table := message.Table{Name: "t", Key: "text", Types: []json.RawMessage{json.RawMessage(`"int"`)}}
+			if err := k.Name(ctx, "block", testcluster.Must[message.Allocation](t)(k.Malloc(ctx, 8)).Address); err != nil {
+				t.Fatalf("format %d: %v", format, err)
+			}
+			testcluster.Must[message.Table](t)(k.MakeTable(ctx, table))
+			for _, key := range []string{"a", "b"} {
+				testcluster.Must[client.TableRow](t)(k.TableLoad(ctx, "t", key, strings.NewReader("1"), client.AnyVersion))
+				testcluster.Must[message.Tag](t)(k.WriteRegister(ctx, 1, []byte(key)))
+			}
+			a.Do(t, "GET /v1/tables/t/a", "GET /v1/tables/t/b", "GET /v1/memory/block")
+			snapshot := testcluster.Must[client.Snapped](t)(k.Snap(ctx, ""))
+			if err := errors.Join(k.DropSnapshot(ctx, snapshot.ID), k.DropTable(ctx, "t"), k.Unname(ctx, "block"), k.LeadFreely(ctx)); err != nil {
+				t.Errorf("format %d: %v", format, err)
+			}
+			if d := testcluster.Must[*message.Directory](t)(k.Decided(ctx)); len(d.Snapshots)+len(d.Tables)+len(d.Names) != 0 {
+				t.Errorf("format %d: left are %v, %v and %v", format, d.Snapshots, d.Tables, d.Names)
+			}
 		}
-		testcluster.Must[message.Table](t)(k.MakeTable(ctx, table))
-		for _, key := range []string{"a", "b"} {
-			testcluster.Must[client.TableRow](t)(k.TableLoad(ctx, "t", key, strings.NewReader("1"), client.AnyVersion))
-			testcluster.Must[message.Tag](t)(k.WriteRegister(ctx, 1, []byte(key)))
-		}
-		a.Do(t, "GET /v1/tables/t/a", "GET /v1/tables/t/b", "GET /v1/memory/block")
-		snapshot := testcluster.Must[client.Snapped](t)(k.Snap(ctx, ""))
-		if err := errors.Join(k.DropSnapshot(ctx, snapshot.ID), k.DropTable(ctx, "t"), k.Unname(ctx, "block"), k.LeadFreely(ctx)); err != nil {
-			t.Errorf("format %d: %v", format, err)
-		}
-		if d := testcluster.Must[*message.Directory](t)(k.Decided(ctx)); len(d.Snapshots)+len(d.Tables)+len(d.Names) != 0 {
-			t.Errorf("format %d: left are %v, %v and %v", format, d.Snapshots, d.Tables, d.Names)
-		}
-	}
+	})
 }

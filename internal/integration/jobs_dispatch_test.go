@@ -1,11 +1,10 @@
-package dispatch_test
+package integration_test
 
 import (
 	"context"
 	"testing"
 	"time"
 
-	"dmalloc/client"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -13,60 +12,58 @@ import (
 
 // Whichever node is asked, a job runs where its register is, and a job that writes gets its permit.
 func TestJobRunsWhereItsDataIs(t *testing.T) {
-	t.Parallel()
-	c := testcluster.Smoke(t, 2, func(s *message.Settings) { s.RegisterReplicas = 1 })
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	testcluster.Must[message.Job](t)(c.Heap().AddJob(ctx, "writes", fixture.WaitingJob(true)))
-	if _, err := c.Heap().WriteRegister(ctx, 1, []byte("go")); err != nil {
-		t.Fatal(err)
-	}
-	for id := range c.Nodes {
-		q := message.JobRequest{Job: "writes", Addresses: []message.JobAddress{{Number: 1}, {Number: 1}}}
-		result := testcluster.Must[message.JobResult](t)(c.Nodes[id].Heap().RunJob(ctx, q))
-		if result.Holds[result.Node] != 2 {
-			t.Errorf("asked node %s: the job ran on node %s, and its data is on %v", id, result.Node, result.Holds)
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.Smoke(t, 2, func(s *message.Settings) { s.RegisterReplicas = 1 })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		testcluster.Must[message.Job](t)(c.Heap().AddJob(ctx, "writes", fixture.WaitingJob(true)))
+		if _, err := c.Heap().WriteRegister(ctx, 1, []byte("go")); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if r, err := c.Heap().ReadRegister(ctx, 1); err != nil || string(r.Value) != "x" {
-		t.Errorf("the register holds %q, %v", r.Value, err)
-	}
+		for id := range c.Nodes {
+			q := message.JobRequest{Job: "writes", Addresses: []message.JobAddress{{Number: 1}, {Number: 1}}}
+			result := testcluster.Must[message.JobResult](t)(c.Nodes[id].Heap().RunJob(ctx, q))
+			if result.Holds[result.Node] != 2 {
+				t.Errorf("asked node %s: the job ran on node %s, and its data is on %v", id, result.Node, result.Holds)
+			}
+		}
+		if r, err := c.Heap().ReadRegister(ctx, 1); err != nil || string(r.Value) != "x" {
+			t.Errorf("the register holds %q, %v", r.Value, err)
+		}
+	})
 }
 
 // The node that runs a job may have missed the news that its module was replaced or removed. A client from outside stands for
 // that node here, because nobody sends it the news.
 func TestJobIsFoundInTheCurrentDirectory(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 3)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
-	heap := h.Nodes[1].Heap()
-	if _, err := heap.AddJob(ctx, "waits", fixture.WaitingJob(false)); err != nil {
-		t.Fatal(err)
-	}
-	outside, err := client.Dial(ctx, h.Nodes[0].Status().Address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer outside.Close()
-	if _, err := outside.Jobs(ctx); err != nil {
-		t.Fatal(err)
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 3)
+		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+		defer cancel()
+		heap := h.Nodes[1].Heap()
+		if _, err := heap.AddJob(ctx, "waits", fixture.WaitingJob(false)); err != nil {
+			t.Fatal(err)
+		}
+		outside := h.Dial(0)
+		if _, err := outside.Jobs(ctx); err != nil {
+			t.Fatal(err)
+		}
 
-	second, err := heap.AddJob(ctx, "waits", fixture.WaitingJob(true))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got, err := outside.ForNodes.FindJob(ctx, "waits"); err != nil || got != second {
-		t.Errorf("after it was replaced: %+v, %v; want %+v", got, err, second)
-	}
-	if err := heap.DropJob(ctx, "waits"); err != nil {
-		t.Fatal(err)
-	}
-	if got, err := outside.ForNodes.FindJob(ctx, "waits"); message.CodeOf(err) != message.NoSuchJob {
-		t.Errorf("after it was removed: %+v, %v", got, err)
-	}
-	if jobs, err := outside.Jobs(ctx); err != nil || len(jobs) != 0 {
-		t.Errorf("listed after it was removed: %+v, %v", jobs, err)
-	}
+		second, err := heap.AddJob(ctx, "waits", fixture.WaitingJob(true))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := outside.ForNodes.FindJob(ctx, "waits"); err != nil || got != second {
+			t.Errorf("after it was replaced: %+v, %v; want %+v", got, err, second)
+		}
+		if err := heap.DropJob(ctx, "waits"); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := outside.ForNodes.FindJob(ctx, "waits"); message.CodeOf(err) != message.NoSuchJob {
+			t.Errorf("after it was removed: %+v, %v", got, err)
+		}
+		if jobs, err := outside.Jobs(ctx); err != nil || len(jobs) != 0 {
+			t.Errorf("listed after it was removed: %+v, %v", jobs, err)
+		}
+	})
 }

@@ -12,15 +12,15 @@ import (
 	"time"
 
 	"dmalloc/client"
-	formats "dmalloc/internal/core/directory"
+	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/fault"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
-// startCluster starts one node that owns several companies, and returns it with the test's context.
-func startCluster(t *testing.T, format, companies int) (context.Context, *testcluster.Cluster) {
+// startNode starts one node that owns several companies, and returns it with the test's context.
+func startNode(t *testing.T, format, companies int) (context.Context, *testcluster.Cluster) {
 	t.Helper()
 	c := testcluster.New(t, 1, testcluster.Format(format), testcluster.Companies(companies))
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -33,13 +33,6 @@ func makeTable(ctx context.Context, t *testing.T, h *client.Conn, name string) {
 	t.Helper()
 	_, err := h.MakeTable(ctx, message.Table{Name: name, Key: "text", Types: []json.RawMessage{json.RawMessage(`"int"`)}})
 	check(t, err)
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // keyStore is a table or a namespace, as far as listings are concerned.
@@ -88,14 +81,15 @@ func (s keyStore) move(ctx context.Context, h *client.Heap, from, to string) err
 
 // Writers keep replacing their one key by another. Every listing finishes and shows exactly one key of each writer.
 func TestListingUnderSteadyTransactions(t *testing.T) {
+	t.Parallel()
 	const writers, listings = 12, 25
 	for _, kind := range []string{"table", "format 5", "cluster", message.PagerLive} {
-		t.Run(kind, func(t *testing.T) {
-			format := formats.Latest
+		testcluster.Subtest(t, kind, func(t *testing.T) {
+			format := directory.Latest
 			if kind == "format 5" {
 				format = 5
 			}
-			ctx, c := startCluster(t, format, 4)
+			ctx, c := startNode(t, format, 4)
 			h := c.Dial(0)
 			store := tableStore(h.Heap, "s")
 			if kind == "table" || kind == "format 5" {
@@ -154,140 +148,150 @@ func onRequests(h *client.Conn, f func(m *message.Message)) {
 
 // Writes outside the page do not make a listing take locks.
 func TestListingOfAQuietPageWritesNothing(t *testing.T) {
-	ctx, c := startCluster(t, formats.Latest, 3)
-	h, writer := c.Dial(0), c.Dial(0)
-	makeTable(ctx, t, writer, "s")
-	store := tableStore(writer.Heap, "s")
-	for _, key := range []string{"a", "b", "c"} {
-		check(t, store.put(ctx, key))
-	}
-	writes := 0
-	onRequests(h, func(m *message.Message) {
-		if writes++; m.Op.Logged() {
-			t.Errorf("the listing sent %s", m.Op)
-		} else if err := store.put(ctx, fmt.Sprint("z", writes)); err != nil {
-			t.Error(err)
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 3)
+		h, writer := c.Dial(0), c.Dial(0)
+		makeTable(ctx, t, writer, "s")
+		store := tableStore(writer.Heap, "s")
+		for _, key := range []string{"a", "b", "c"} {
+			check(t, store.put(ctx, key))
+		}
+		writes := 0
+		onRequests(h, func(m *message.Message) {
+			if writes++; m.Op.Logged() {
+				t.Errorf("the listing sent %s", m.Op)
+			} else if err := store.put(ctx, fmt.Sprint("z", writes)); err != nil {
+				t.Error(err)
+			}
+		})
+		if rows, next, err := h.TableList(ctx, "s", "", 2); err != nil || len(rows) != 2 || next != "c" {
+			t.Errorf("got %v, next %q, %v", rows, next, err)
 		}
 	})
-	if rows, next, err := h.TableList(ctx, "s", "", 2); err != nil || len(rows) != 2 || next != "c" {
-		t.Errorf("got %v, next %q, %v", rows, next, err)
-	}
 }
 
 // A listing that has lost a lock starts again, and leaves no lock behind.
 func TestListingNoticesAnExpiredLock(t *testing.T) {
-	ctx, c := startCluster(t, formats.Latest, 2)
-	h, writer := c.Dial(0), c.Dial(0)
-	makeTable(ctx, t, writer, "s")
-	store := tableStore(writer.Heap, "s")
-	check(t, store.put(ctx, "0"))
-	var locks []*message.Message
-	moves, expired := 0, false
-	onRequests(h, func(m *message.Message) {
-		var err error
-		switch {
-		case m.Op == message.PLEDGE:
-			locks = append(locks, m)
-			return
-		case m.Op == message.FULFIL && !expired:
-			expired = true
-			for _, l := range locks { // as the owners do after two seconds
-				if err = writer.Settle(ctx, l.Company, message.CompanyID(l.Value), l.Txn); err != nil {
-					t.Error(err)
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 2)
+		h, writer := c.Dial(0), c.Dial(0)
+		makeTable(ctx, t, writer, "s")
+		store := tableStore(writer.Heap, "s")
+		check(t, store.put(ctx, "0"))
+		var locks []*message.Message
+		moves, expired := 0, false
+		onRequests(h, func(m *message.Message) {
+			var err error
+			switch {
+			case m.Op == message.PLEDGE:
+				locks = append(locks, m)
+				return
+			case m.Op == message.FULFIL && !expired:
+				expired = true
+				for _, l := range locks { // as the owners do after two seconds
+					if err = writer.Settle(ctx, l.Company, message.CompanyID(l.Value), l.Txn); err != nil {
+						t.Error(err)
+					}
 				}
+			case m.Op != message.LOOK || len(locks) > 0:
+				return
 			}
-		case m.Op != message.LOOK || len(locks) > 0:
-			return
+			if err = store.move(ctx, writer.Heap, fmt.Sprint(moves), fmt.Sprint(moves+1)); err != nil {
+				t.Error(err)
+			}
+			moves++
+		})
+		if keys := testcluster.Must[[]string](t)(tableStore(h.Heap, "s").list(ctx)); !expired || !slices.Equal(keys, []string{fmt.Sprint(moves)}) {
+			t.Errorf("after %d moves the listing has %v; it took locks: %t", moves, keys, expired)
 		}
-		if err = store.move(ctx, writer.Heap, fmt.Sprint(moves), fmt.Sprint(moves+1)); err != nil {
-			t.Error(err)
+		for company := message.CompanyID(1); company <= 2; company++ {
+			if prepared := testcluster.Must[*message.Message](t)(writer.Forward(ctx, company, message.New(message.LOOK))).Data; len(prepared) > 0 {
+				t.Errorf("company %s still has a lock", company)
+			}
 		}
-		moves++
 	})
-	if keys := testcluster.Must[[]string](t)(tableStore(h.Heap, "s").list(ctx)); !expired || !slices.Equal(keys, []string{fmt.Sprint(moves)}) {
-		t.Errorf("after %d moves the listing has %v; it took locks: %t", moves, keys, expired)
-	}
-	for company := message.CompanyID(1); company <= 2; company++ {
-		if prepared := testcluster.Must[*message.Message](t)(writer.Forward(ctx, company, message.New(message.LOOK))).Data; len(prepared) > 0 {
-			t.Errorf("company %s still has a lock", company)
-		}
-	}
 }
 
 // A listing finishes although a key on its page expires before every validation.
 func TestListingUnderSteadyExpiry(t *testing.T) {
-	ctx, c := startCluster(t, formats.Latest, 2)
-	h, writer := c.Dial(0), c.Dial(0)
-	makeTable(ctx, t, writer, "s")
-	const keys = 20
-	for i := range keys {
-		check(t, client.TableOf[string, int](writer.Heap, "s").PutTTL(ctx, fmt.Sprint(i), 1, time.Duration(i+1)*time.Hour))
-	}
-	var skew time.Duration
-	onRequests(h, func(m *message.Message) {
-		if m.Op == message.LOOK {
-			skew += time.Hour
-			c.Any().SetFaults(fault.View{Clock: skew})
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 2)
+		h, writer := c.Dial(0), c.Dial(0)
+		makeTable(ctx, t, writer, "s")
+		const keys = 20
+		for i := range keys {
+			check(t, client.TableOf[string, int](writer.Heap, "s").PutTTL(ctx, fmt.Sprint(i), 1, time.Duration(i+1)*time.Hour))
+		}
+		var skew time.Duration
+		onRequests(h, func(m *message.Message) {
+			if m.Op == message.LOOK {
+				skew += time.Hour
+				c.Any().SetFaults(fault.View{Clock: skew})
+			}
+		})
+		listed := testcluster.Must[[]string](t)(tableStore(h.Heap, "s").list(ctx))
+		if expired := int(skew / time.Hour); len(listed) == 0 || len(listed) != keys-expired {
+			t.Errorf("the listing has %d keys after %d of %d have expired", len(listed), expired, keys)
 		}
 	})
-	listed := testcluster.Must[[]string](t)(tableStore(h.Heap, "s").list(ctx))
-	if expired := int(skew / time.Hour); len(listed) == 0 || len(listed) != keys-expired {
-		t.Errorf("the listing has %d keys after %d of %d have expired", len(listed), expired, keys)
-	}
 }
 
 // Pages that exceed one message are complete and in order, although a key on them changes before every validation.
 func TestListingOfLargeBusyPages(t *testing.T) {
-	for _, companies := range []int{1, 2} {
-		ctx, c := startCluster(t, formats.Latest, companies)
-		h, writer := c.Dial(0), c.Dial(0)
-		makeTable(ctx, t, writer, "s")
-		store := tableStore(writer.Heap, "s")
-		var want []string
-		for range 6 {
-			check(t, writer.Atomically(ctx, func(tx *client.Tx) error {
-				for range 300 {
-					want = append(want, fmt.Sprintf("%04d%s", len(want), strings.Repeat("k", 900)))
-					check(t, store.put(tx, want[len(want)-1]))
-				}
-				return nil
-			}))
-		}
-		locked := false
-		onRequests(h, func(m *message.Message) {
-			if locked = locked || m.Op == message.PLEDGE; m.Op == message.LOOK && !locked {
-				if err := store.put(ctx, want[0]); err != nil {
-					t.Error(err)
-				}
+	testcluster.Run(t, func(t *testing.T) {
+		for _, companies := range []int{1, 2} {
+			ctx, c := startNode(t, directory.Latest, companies)
+			h, writer := c.Dial(0), c.Dial(0)
+			makeTable(ctx, t, writer, "s")
+			store := tableStore(writer.Heap, "s")
+			var want []string
+			for range 6 {
+				check(t, writer.Atomically(ctx, func(tx *client.Tx) error {
+					for range 300 {
+						want = append(want, fmt.Sprintf("%04d%s", len(want), strings.Repeat("k", 900)))
+						check(t, store.put(tx, want[len(want)-1]))
+					}
+					return nil
+				}))
 			}
-		})
-		var got []string
-		for key, err := range client.TableOf[string, int](h.Heap, "s").Keys(ctx, "0") {
-			check(t, err)
-			got = append(got, key)
+			locked := false
+			onRequests(h, func(m *message.Message) {
+				if locked = locked || m.Op == message.PLEDGE; m.Op == message.LOOK && !locked {
+					if err := store.put(ctx, want[0]); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+			var got []string
+			for key, err := range client.TableOf[string, int](h.Heap, "s").Keys(ctx, "0") {
+				check(t, err)
+				got = append(got, key)
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("%d companies: got %d keys, want %d", companies, len(got), len(want))
+			}
 		}
-		if !slices.Equal(got, want) {
-			t.Errorf("%d companies: got %d keys, want %d", companies, len(got), len(want))
-		}
-	}
+	})
 }
 
 // A transaction that has removed a whole page still lists the keys after it.
 func TestListingInATransactionSkipsItsRemovals(t *testing.T) {
-	ctx, c := startCluster(t, formats.Latest, 1)
-	h := c.Dial(0)
-	makeTable(ctx, t, h, "s")
-	store := tableStore(h.Heap, "s")
-	for _, key := range []string{"a", "b", "c"} {
-		check(t, store.put(ctx, key))
-	}
-	check(t, h.Atomically(ctx, func(tx *client.Tx) error {
-		check(t, store.remove(tx, "a"))
-		check(t, store.remove(tx, "b"))
-		rows, _, err := h.TableList(tx, "s", "", 1)
-		if len(rows) != 1 || rows[0].Key != "c" {
-			t.Errorf("got %v, want c", rows)
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 1)
+		h := c.Dial(0)
+		makeTable(ctx, t, h, "s")
+		store := tableStore(h.Heap, "s")
+		for _, key := range []string{"a", "b", "c"} {
+			check(t, store.put(ctx, key))
 		}
-		return err
-	}))
+		check(t, h.Atomically(ctx, func(tx *client.Tx) error {
+			check(t, store.remove(tx, "a"))
+			check(t, store.remove(tx, "b"))
+			rows, _, err := h.TableList(tx, "s", "", 1)
+			if len(rows) != 1 || rows[0].Key != "c" {
+				t.Errorf("got %v, want c", rows)
+			}
+			return err
+		}))
+	})
 }

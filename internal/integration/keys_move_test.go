@@ -30,37 +30,39 @@ type grown struct {
 }
 
 func TestMoves(t *testing.T) {
-	g := grown{API: testcluster.NewAPI(t, 2, testcluster.Latest, func(s *message.Settings) { s.Replicas = 1 })}
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	defer cancel()
-	g.ctx = ctx
-	tests := []struct {
-		table string
-		run   func(t *testing.T, table string)
-	}{
-		{"stale", g.testStaleClients}, {"bank", g.testTransactions}, {"session", g.testSession}, {"phantom", g.testPhantom},
-		{"keyed", g.testKeyedRetries}, {"files", g.testChunks}, {"killed", g.testKilledMover}, {"dropped", g.testDrop},
-		{"lost", g.testLostArrival}, {"unrepaired", g.testRestoreBeforeRepair}, {"restored", g.testRestore},
-	}
-	g.Do(t, `PUT /v1/tables/files {"keys":"content","type":"bytes"}`)
-	_, err := g.Heap().MakeNamespace(ctx, "docs", message.Pager{})
-	check(t, err)
-	for _, test := range tests {
-		if test.table != "files" {
-			g.Do(t, "PUT /v1/tables/"+test.table+` {"keys":"text","type":"int"}`)
+	testcluster.Run(t, func(t *testing.T) {
+		g := grown{API: testcluster.NewAPI(t, 2, func(s *message.Settings) { s.Replicas = 1 })}
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+		defer cancel()
+		g.ctx = ctx
+		tests := []struct {
+			table string
+			run   func(t *testing.T, table string)
+		}{
+			{"stale", g.testStaleClients}, {"bank", g.testTransactions}, {"session", g.testSession}, {"phantom", g.testPhantom},
+			{"keyed", g.testKeyedRetries}, {"files", g.testChunks}, {"killed", g.testKilledMover}, {"dropped", g.testDrop},
+			{"lost", g.testLostArrival}, {"unrepaired", g.testRestoreBeforeRepair}, {"restored", g.testRestore},
 		}
-	}
-	g.Do(t, `PUT /v1/tables/early {"keys":"text","type":"int"}`)
-	g.fill(t, "early", 8, 100)
-	g.Join(1)
-	g.Join(2)
-	g.WaitDirectory("two new companies", func(d *message.Directory) bool { return len(d.Companies) == 5 })
-	for _, c := range []message.CompanyID{4, 3} { // a move waits until the new company has been given its capacity
-		g.moveAll(t, "early", c)
-	}
-	for _, test := range tests {
-		t.Run(test.table, func(t *testing.T) { test.run(t, test.table) })
-	}
+		g.Do(t, `PUT /v1/tables/files {"keys":"content","type":"bytes"}`)
+		_, err := g.Heap().MakeNamespace(ctx, "docs", message.Pager{})
+		check(t, err)
+		for _, test := range tests {
+			if test.table != "files" {
+				g.Do(t, "PUT /v1/tables/"+test.table+` {"keys":"text","type":"int"}`)
+			}
+		}
+		g.Do(t, `PUT /v1/tables/early {"keys":"text","type":"int"}`)
+		g.fill(t, "early", 8, 100)
+		g.Join(1)
+		g.Join(2)
+		g.WaitDirectory("two new companies", func(d *message.Directory) bool { return len(d.Companies) == 5 })
+		for _, c := range []message.CompanyID{4, 3} { // a move waits until the new company has been given its capacity
+			g.moveAll(t, "early", c)
+		}
+		for _, test := range tests {
+			step(t, test.table, func(t *testing.T) { test.run(t, test.table) })
+		}
+	})
 }
 
 func (g grown) table(t *testing.T, name string) *message.Table {

@@ -1,4 +1,4 @@
-package holder_test
+package integration_test
 
 import (
 	"bytes"
@@ -10,216 +10,213 @@ import (
 
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
-	"dmalloc/node"
 )
 
 func writeBack(s *message.Settings) { s.WriteBack = true }
 
-// call sends m to a node and waits for the reply.
-func call(n *node.Node, m *message.Message) *message.Message {
-	got := make(chan *message.Message, 1)
-	n.Handle(m, func(a *message.Message) { got <- a })
-	return <-got
-}
-
 // Renewing a lease while writing under it loses no absorbed write, although the new lease fences the old token.
 func TestRenewalLosesNoWrites(t *testing.T) {
-	t.Parallel()
-	n := testcluster.New(t, 1, writeBack).Any()
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
-	x, err := n.Heap().Malloc(ctx, 3*message.PageSize)
-	if err != nil {
-		t.Fatal(err)
-	}
-	renew := func() error { _, err := n.Heap().Lease(ctx, x.Address, "w", 30*time.Second); return err }
-	if err := renew(); err != nil {
-		t.Fatal(err)
-	}
-	stop := make(chan struct{})
-	var others sync.WaitGroup
-	others.Go(func() { // each addition first writes back the dirty bytes of its page
-		for {
+	testcluster.Run(t, func(t *testing.T) {
+		n := testcluster.New(t, 1, writeBack).Any()
+		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+		defer cancel()
+		x, err := n.Heap().Malloc(ctx, 3*message.PageSize)
+		if err != nil {
+			t.Fatal(err)
+		}
+		renew := func() error { _, err := n.Heap().Lease(ctx, x.Address, "w", 30*time.Second); return err }
+		if err := renew(); err != nil {
+			t.Fatal(err)
+		}
+		stop := make(chan struct{})
+		var others sync.WaitGroup
+		others.Go(func() { // each addition first writes back the dirty bytes of its page
+			for {
+				select {
+				case <-stop:
+					return
+				default:
+				}
+				if _, err := n.Heap().FetchAdd(ctx, x.Address+64, 1); err != nil {
+					t.Errorf("add: %v", err)
+					return
+				}
+			}
+		})
+		others.Go(func() {
+			for range 300 {
+				if err := renew(); err != nil {
+					t.Errorf("lease: %v", err)
+					break
+				}
+			}
+			close(stop)
+		})
+		var last []byte
+		for i := byte(1); ; i++ {
+			last = bytes.Repeat([]byte{i}, 32)
+			if _, err := n.Heap().Write(ctx, last, x.Address); err != nil {
+				t.Fatalf("write: %v", err)
+			}
 			select {
 			case <-stop:
-				return
 			default:
+				continue
 			}
-			if _, err := n.Heap().FetchAdd(ctx, x.Address+64, 1); err != nil {
-				t.Errorf("add: %v", err)
-				return
-			}
+			break
+		}
+		others.Wait()
+		if lost := n.Status().Cache.Lost; lost != 0 {
+			t.Errorf("%d bytes that were absorbed are lost", lost)
+		}
+		// If a renewal's response came too late, the lease has already ended, and everything was written back before.
+		if _, err := n.Heap().Release(ctx, x.Address); err != nil && message.CodeOf(err) != message.Fenced {
+			t.Fatal(err)
+		}
+		if lost := n.Status().Cache.Lost; lost != 0 {
+			t.Errorf("%d bytes that were absorbed are lost in the end", lost)
+		}
+		got := make([]byte, len(last))
+		if err := n.Heap().ReadAt(ctx, got, x.Address); err != nil || !bytes.Equal(got, last) {
+			t.Errorf("the log has %d, %v; written was %d", got[0], err, last[0])
 		}
 	})
-	others.Go(func() {
-		for range 300 {
-			if err := renew(); err != nil {
-				t.Errorf("lease: %v", err)
-				break
-			}
-		}
-		close(stop)
-	})
-	var last []byte
-	for i := byte(1); ; i++ {
-		last = bytes.Repeat([]byte{i}, 32)
-		if _, err := n.Heap().Write(ctx, last, x.Address); err != nil {
-			t.Fatalf("write: %v", err)
-		}
-		select {
-		case <-stop:
-		default:
-			continue
-		}
-		break
-	}
-	others.Wait()
-	if lost := n.Status().Cache.Lost; lost != 0 {
-		t.Errorf("%d bytes that were absorbed are lost", lost)
-	}
-	// If a renewal's response came too late, the lease has already ended, and everything was written back before.
-	if _, err := n.Heap().Release(ctx, x.Address); err != nil && message.CodeOf(err) != message.Fenced {
-		t.Fatal(err)
-	}
-	if lost := n.Status().Cache.Lost; lost != 0 {
-		t.Errorf("%d bytes that were absorbed are lost in the end", lost)
-	}
-	got := make([]byte, len(last))
-	if err := n.Heap().ReadAt(ctx, got, x.Address); err != nil || !bytes.Equal(got, last) {
-		t.Errorf("the log has %d, %v; written was %d", got[0], err, last[0])
-	}
 }
 
 // A write that was in flight while the holder restarted is not absorbed, because the old session may have absorbed it.
 func TestWriteOfAnotherSession(t *testing.T) {
-	t.Parallel()
-	n := testcluster.New(t, 1, writeBack).Any()
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
-	x, err := n.Heap().Malloc(ctx, message.PageSize)
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := n.Heap().Lease(ctx, x.Address, "w", 30*time.Second)
-	if err != nil {
-		t.Fatal(err)
-	}
-	write := func(session, seq uint64) *message.Message {
-		m := message.New(message.WRITE)
-		m.Company, _ = x.Address.Company()
-		m.Address, m.Size, m.Data = x.Address, 4, []byte("late")
-		m.Client, m.Seq, m.Low, m.Value, m.Flags = message.ClientID{9}, seq, seq, session, message.WriteBack
-		return call(n, m)
-	}
-	if a := write(l.Session-1, 1); a.Status != message.Fenced || a.Value == l.Session || n.Status().Cache.Dirty != 0 {
-		t.Errorf("of the session before: %v, %d bytes are dirty", a.Status, n.Status().Cache.Dirty)
-	}
-	if a := write(l.Session, 2); a.Status != message.Done || a.Flags&message.WriteBack == 0 || n.Status().Cache.Dirty == 0 {
-		t.Errorf("of this session: %v", a.Err())
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		n := testcluster.New(t, 1, writeBack).Any()
+		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+		defer cancel()
+		x, err := n.Heap().Malloc(ctx, message.PageSize)
+		if err != nil {
+			t.Fatal(err)
+		}
+		l, err := n.Heap().Lease(ctx, x.Address, "w", 30*time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		write := func(session, seq uint64) *message.Message {
+			m := message.New(message.WRITE)
+			m.Company, _ = x.Address.Company()
+			m.Address, m.Size, m.Data = x.Address, 4, []byte("late")
+			m.Client, m.Seq, m.Low, m.Value, m.Flags = message.ClientID{9}, seq, seq, session, message.WriteBack
+			return call(n, m)
+		}
+		if a := write(l.Session-1, 1); a.Status != message.Fenced || a.Value == l.Session || n.Status().Cache.Dirty != 0 {
+			t.Errorf("of the session before: %v, %d bytes are dirty", a.Status, n.Status().Cache.Dirty)
+		}
+		if a := write(l.Session, 2); a.Status != message.Done || a.Flags&message.WriteBack == 0 || n.Status().Cache.Dirty == 0 {
+			t.Errorf("of this session: %v", a.Err())
+		}
+	})
 }
 
 // RELEASE reports the writes that were lost because the leader ended the lease before they were written back.
 func TestReleaseReportsLostWrites(t *testing.T) {
-	t.Parallel()
-	n := testcluster.Smoke(t, 1, writeBack).Any()
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
-	x, err := n.Heap().Malloc(ctx, message.PageSize)
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := n.Heap().Lease(ctx, x.Address, "w", 30*time.Second)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if w, err := n.Heap().Write(ctx, []byte("gone"), x.Address); err != nil || !w.WriteBack {
-		t.Fatal(w, err)
-	}
-	end := message.New(message.RELEASE) // with the token it bypasses the holder, as if the lease had expired
-	end.Company, end.Token, end.Final, end.Address, end.Size = l.Company, l.Token, l.Holder, l.Address, l.Size
-	if err := call(n, end).Err(); err != nil {
-		t.Fatal(err)
-	}
-	if got, err := n.Heap().Release(ctx, x.Address); message.CodeOf(err) != message.Fenced || got.Token != l.Token || !strings.Contains(err.Error(), " 4 bytes at "+x.Address.String()) {
-		t.Errorf("release: %+v, %v", got, err)
-	}
-	if _, err := n.Heap().Sync(ctx, 0); err != nil {
-		t.Errorf("sync says it once more: %v", err)
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		n := testcluster.Smoke(t, 1, writeBack).Any()
+		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+		defer cancel()
+		x, err := n.Heap().Malloc(ctx, message.PageSize)
+		if err != nil {
+			t.Fatal(err)
+		}
+		l, err := n.Heap().Lease(ctx, x.Address, "w", 30*time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if w, err := n.Heap().Write(ctx, []byte("gone"), x.Address); err != nil || !w.WriteBack {
+			t.Fatal(w, err)
+		}
+		end := message.New(message.RELEASE) // with the token it bypasses the holder, as if the lease had expired
+		end.Company, end.Token, end.Final, end.Address, end.Size = l.Company, l.Token, l.Holder, l.Address, l.Size
+		if err := call(n, end).Err(); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := n.Heap().Release(ctx, x.Address); message.CodeOf(err) != message.Fenced || got.Token != l.Token || !strings.Contains(err.Error(), " 4 bytes at "+x.Address.String()) {
+			t.Errorf("release: %+v, %v", got, err)
+		}
+		if _, err := n.Heap().Sync(ctx, 0); err != nil {
+			t.Errorf("sync says it once more: %v", err)
+		}
+	})
 }
 
 // After a recovery, a holder reads its own writes from the cache, although it has seen log indexes of the old generation.
 func TestLeaseAfterRecovery(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 5)
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
-	defer cancel()
-	holder := h.Nodes[4].Heap()
-	x, err := h.Nodes[0].Heap().Malloc(ctx, 64)
-	if err != nil {
-		t.Fatal(err)
-	}
-	a := x.Address
-	if c, _ := a.Company(); c != 1 {
-		t.Fatalf("%s is not in company 1, whose owners this stops", a)
-	}
-	if _, err := holder.Lease(ctx, a, "w", 30*time.Second); err != nil {
-		t.Fatal(err)
-	}
-	for range 50 { // raises the highest index that the holder has seen
-		if _, err := holder.WriteAt(ctx, []byte("before"), a); err != nil {
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 5)
+		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+		defer cancel()
+		holder := h.Nodes[4].Heap()
+		x, err := h.Nodes[0].Heap().Malloc(ctx, 64)
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	before, _ := holder.Leases(ctx)
-	if _, err := holder.Release(ctx, a); err != nil {
-		t.Fatal(err)
-	}
-	h.Stop(1)
-	h.Stop(2)
-	if _, err := h.Nodes[0].Heap().Recover(ctx, 1, true); err != nil {
-		t.Fatal(err)
-	}
-	l, err := holder.Lease(ctx, a, "w", 30*time.Second)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(before) == 0 || l.Token <= before[0].Token+1<<32 {
-		t.Errorf("token %d after %v: those that were lost may be given again", l.Token, before)
-	}
-	p := make([]byte, 5)
-	if err := holder.ReadAt(ctx, p, a); err != nil { // fills the cache
-		t.Fatal(err)
-	}
-	if _, err := holder.WriteAt(ctx, []byte("after"), a); err != nil {
-		t.Fatal(err)
-	}
-	if err := holder.ReadAt(ctx, p, a); err != nil || string(p) != "after" {
-		t.Errorf("it reads %q, %v, of what it has written", p, err)
-	}
+		a := x.Address
+		if c, _ := a.Company(); c != 1 {
+			t.Fatalf("%s is not in company 1, whose owners this stops", a)
+		}
+		if _, err := holder.Lease(ctx, a, "w", 30*time.Second); err != nil {
+			t.Fatal(err)
+		}
+		for range 50 { // raises the highest index that the holder has seen
+			if _, err := holder.WriteAt(ctx, []byte("before"), a); err != nil {
+				t.Fatal(err)
+			}
+		}
+		before, _ := holder.Leases(ctx)
+		if _, err := holder.Release(ctx, a); err != nil {
+			t.Fatal(err)
+		}
+		h.Stop(1)
+		h.Stop(2)
+		if _, err := h.Nodes[0].Heap().Recover(ctx, 1, true); err != nil {
+			t.Fatal(err)
+		}
+		l, err := holder.Lease(ctx, a, "w", 30*time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(before) == 0 || l.Token <= before[0].Token+1<<32 {
+			t.Errorf("token %d after %v: those that were lost may be given again", l.Token, before)
+		}
+		p := make([]byte, 5)
+		if err := holder.ReadAt(ctx, p, a); err != nil { // fills the cache
+			t.Fatal(err)
+		}
+		if _, err := holder.WriteAt(ctx, []byte("after"), a); err != nil {
+			t.Fatal(err)
+		}
+		if err := holder.ReadAt(ctx, p, a); err != nil || string(p) != "after" {
+			t.Errorf("it reads %q, %v, of what it has written", p, err)
+		}
+	})
 }
 
 // A client resends a RELEASE that is slow, here because the company has no majority. The copies must share the outcome of the
 // original, which has already taken the lease out of the cache.
 func TestCopiesOfASlowRelease(t *testing.T) {
-	t.Parallel()
-	c := testcluster.New(t, 3)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	n := c.Nodes[0]
-	x := testcluster.Must[message.Allocation](t)(n.Heap().Malloc(ctx, message.PageSize))
-	l := testcluster.Must[message.Lease](t)(n.Heap().Lease(ctx, x.Address, "r", 30*time.Second))
-	c.Isolate(0, true)
-	defer c.Isolate(0, false)
-	replies := make(chan *message.Message, 10)
-	for range cap(replies) {
-		m := message.New(message.RELEASE)
-		m.Client, m.Seq, m.Low, m.Company, m.Address = message.ClientID{1}, 1, 1, l.Company, l.Address
-		n.Handle(m, func(a *message.Message) { replies <- a })
-		time.Sleep(5 * time.Millisecond)
-	}
-	if a := <-replies; a.Status == message.Fenced {
-		t.Error(a.Err())
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 3)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		n := c.Nodes[0]
+		x := testcluster.Must[message.Allocation](t)(n.Heap().Malloc(ctx, message.PageSize))
+		l := testcluster.Must[message.Lease](t)(n.Heap().Lease(ctx, x.Address, "r", 30*time.Second))
+		c.Isolate(0, true)
+		defer c.Isolate(0, false)
+		replies := make(chan *message.Message, 10)
+		for range cap(replies) {
+			m := message.New(message.RELEASE)
+			m.Client, m.Seq, m.Low, m.Company, m.Address = message.ClientID{1}, 1, 1, l.Company, l.Address
+			n.Handle(m, func(a *message.Message) { replies <- a })
+			time.Sleep(5 * time.Millisecond)
+		}
+		if a := <-replies; a.Status == message.Fenced {
+			t.Error(a.Err())
+		}
+	})
 }

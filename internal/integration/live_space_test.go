@@ -1,4 +1,4 @@
-package documents_test
+package integration_test
 
 import (
 	"context"
@@ -32,8 +32,8 @@ func loggedDocuments(ctx context.Context, t *testing.T, heap *client.Heap) int {
 func TestLiveWritesInAFullHeap(t *testing.T) {
 	t.Parallel()
 	for _, format := range []int{5, directory.Latest} {
-		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
-			h, ctx := testcluster.NewSmallLive(t, format)
+		testcluster.Subtest(t, fmt.Sprint("format ", format), func(t *testing.T) {
+			h, ctx := testcluster.NewSmallLive(t, testcluster.Format(format))
 			heap := h.Nodes[0].Heap()
 			spare := testcluster.Must[message.Allocation](t)(heap.Malloc(ctx, 2<<20))
 			testcluster.Must[[]message.Addr](t)(fixture.AllocateAll(ctx, heap))
@@ -63,29 +63,18 @@ func TestLiveWritesInAFullHeap(t *testing.T) {
 
 // Allocations cannot take the space that an acknowledged document needs before it is written back: DOCUMENTS3.
 func TestLiveDocumentKeepsItsSpace(t *testing.T) {
-	t.Parallel()
-	h, ctx := testcluster.NewSmallLive(t, directory.Latest)
-	heap := h.Nodes[0].Heap()
-	fixture.SetEntry(ctx, t, heap, "cursors/ann", "at", "x")
-	n, release := holdWriteBack(ctx, h, "ann")
-	defer release()
-	if err := putLarge(ctx, heap, "cursors/bob"); err != nil {
-		t.Fatal(err)
-	}
-	filled := make(chan error, 1)
-	go func() {
-		_, err := fixture.AllocateAll(ctx, heap)
-		filled <- err
-	}()
-	c := serviceOf(n).Company(1)
-	h.Wait("the allocations end or wait for the write-back", func() bool {
-		return c.HasFlushWaiters() || len(filled) > 0
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := testcluster.NewSmallLive(t)
+		heap := h.Nodes[0].Heap()
+		fixture.SetEntry(ctx, t, heap, "cursors/ann", "at", "x")
+		flushLive(h, "cursors/ann")
+		if err := putLarge(ctx, heap, "cursors/bob"); err != nil {
+			t.Fatal(err)
+		}
+		h.WaitRows(h.Nodes[0], "select name from documents where dirty", "[[cursors/bob]]")
+		testcluster.Must[[]message.Addr](t)(fixture.AllocateAll(ctx, heap))
+		if logged := loggedDocuments(ctx, t, heap); logged != 2 {
+			t.Errorf("the log has %d of 2 acknowledged documents", logged)
+		}
 	})
-	release()
-	if err := <-filled; err != nil {
-		t.Fatal(err)
-	}
-	if logged := loggedDocuments(ctx, t, heap); logged != 2 {
-		t.Errorf("the log has %d of 2 acknowledged documents", logged)
-	}
 }

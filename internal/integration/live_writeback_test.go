@@ -1,43 +1,54 @@
-package documents_test
+package integration_test
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/fault"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
+	"dmalloc/message"
 )
 
 // An edit that goes through the log waits for all acknowledged edits, also for one that is newer than the write-back in flight.
 func TestLiveEditDuringWriteBackSurvivesFlush(t *testing.T) {
-	t.Parallel()
-	h, ctx := testcluster.NewSmallLive(t, directory.Latest)
-	heap := h.Nodes[0].Heap()
-	const name = "cursors/ann"
-	fixture.SetEntry(ctx, t, heap, name, "a", "logged")
-	n, _ := holdWriteBack(ctx, h, "ann") // the stalled write-back ends the hold
-	c := serviceOf(n).Company(1)
-	fixture.SetEntry(ctx, t, heap, name, "b", "in flight")
-	send := c.StallWriteBack(t)
-	fixture.SetEntry(ctx, t, heap, name, "c", "in memory")
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := testcluster.NewSmallLive(t)
+		heap := h.Nodes[0].Heap()
+		const name = "cursors/ann"
+		fixture.SetEntry(ctx, t, heap, name, "a", "logged")
+		n := flushLive(h, name)
+		fixture.SetEntry(ctx, t, heap, name, "b", "in flight")
+		n.SetFaults(fault.View{DiskSlow: 100 * time.Millisecond})
+		time.Sleep(writeBackDelay + 20*time.Millisecond)
+		fixture.SetEntry(ctx, t, heap, name, "c", "in memory")
 
-	serviceOf(n).AddDemand(1, 1<<40) // without room to reserve, the next edit goes through the log
-	edited := make(chan error, 1)
-	go func() {
-		_, err := heap.EditDocument(ctx, name, fixture.Insertion("last", "through the log"), client.AnyVersion)
-		edited <- err
-	}()
-	h.Wait("the edit waits for the write-back", c.HasFlushWaiters)
-	send()
-	if err := <-edited; err != nil {
-		t.Fatal(err)
-	}
-	d, _, err := heap.Document(ctx, name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(d.Entries) != 4 {
-		t.Errorf("4 entries were acknowledged, and the document has: %s", fixture.Texts(d))
-	}
+		synctest.Wait()
+		s := documentsOf(n)
+		if !*testcluster.Field[bool](s, "caches", message.CompanyID(1), "writing") {
+			t.Fatal("no write-back is in flight")
+		}
+		(*testcluster.Field[map[message.CompanyID]uint64](s, "demand"))[1] += 1 << 40 // without space to reserve, the next edit goes through the log
+		edited := make(chan error, 1)
+		go func() {
+			_, err := heap.EditDocument(ctx, name, fixture.Insertion("last", "through the log"), client.AnyVersion)
+			edited <- err
+		}()
+		synctest.Wait()
+		if testcluster.FieldValue(s, "caches", message.CompanyID(1), "flushWaiters").Len() == 0 {
+			t.Fatal("the edit does not wait for the write-back")
+		}
+		if err := <-edited; err != nil {
+			t.Fatal(err)
+		}
+		d, _, err := heap.Document(ctx, name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(d.Entries) != 4 {
+			t.Errorf("4 entries were acknowledged, and the document has: %s", fixture.Texts(d))
+		}
+	})
 }

@@ -1,4 +1,4 @@
-package naming_test
+package integration_test
 
 import (
 	"context"
@@ -37,7 +37,7 @@ func newNameTest(t *testing.T, format int, change ...func(*message.Settings)) *n
 func inBothFormats(t *testing.T, test func(*nameTest)) {
 	t.Parallel()
 	for _, format := range []int{5, directory.Latest} {
-		t.Run(fmt.Sprint("format", format), func(t *testing.T) { test(newNameTest(t, format)) })
+		testcluster.Subtest(t, fmt.Sprint("format", format), func(t *testing.T) { test(newNameTest(t, format)) })
 	}
 }
 
@@ -185,67 +185,69 @@ func TestNamesInTransactions(t *testing.T) {
 
 // Each allocation in this test is created with a name, so in every snapshot the names and the allocations must match.
 func TestSnapshotsHaveTheNamesOfTheirInstant(t *testing.T) {
-	t.Parallel()
-	c := newNameTest(t, directory.Latest)
-	busy, stop := context.WithCancel(c.ctx)
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer stop()
-	for id, n := range c.Nodes {
-		wg.Go(func() {
-			for busy.Err() == nil {
-				x, err := n.Heap().MallocNamed(c.ctx, 64, fmt.Sprint("lock", id%2))
-				if err == nil {
-					err = n.Heap().Free(c.ctx, x.Address)
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t, directory.Latest)
+		busy, stop := context.WithCancel(c.ctx)
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		defer stop()
+		for id, n := range c.Nodes {
+			wg.Go(func() {
+				for ; busy.Err() == nil; time.Sleep(pace) {
+					x, err := n.Heap().MallocNamed(c.ctx, 64, fmt.Sprint("lock", id%2))
+					if err == nil {
+						err = n.Heap().Free(c.ctx, x.Address)
+					}
+					if err != nil && message.CodeOf(err) != message.Taken {
+						t.Errorf("node %s: %v", id, err)
+						return
+					}
 				}
-				if err != nil && message.CodeOf(err) != message.Taken {
-					t.Errorf("node %s: %v", id, err)
-					return
-				}
+			})
+		}
+		for taken, withNames := 0, 0; taken < 12 || withNames == 0; taken++ {
+			p := testcluster.Must[*client.Past](t)(c.heap.Past(c.ctx, testcluster.Must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID))
+			var named, allocated []message.Addr
+			for _, n := range p.Record.Names {
+				named = append(named, n.Address)
 			}
-		})
-	}
-	for taken, withNames := 0, 0; taken < 12 || withNames == 0; taken++ {
-		p := testcluster.Must[*client.Past](t)(c.heap.Past(c.ctx, testcluster.Must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID))
-		var named, allocated []message.Addr
-		for _, n := range p.Record.Names {
-			named = append(named, n.Address)
+			for x, err := range p.Table(0) {
+				c.expect(message.Done, err)
+				allocated = append(allocated, x.Address)
+			}
+			if slices.Sort(named); !slices.Equal(named, allocated) {
+				t.Fatalf("snapshot %d has the names %v and the allocations %v", taken, p.Record.Names, allocated)
+			}
+			withNames += len(named)
 		}
-		for x, err := range p.Table(0) {
-			c.expect(message.Done, err)
-			allocated = append(allocated, x.Address)
-		}
-		if slices.Sort(named); !slices.Equal(named, allocated) {
-			t.Fatalf("snapshot %d has the names %v and the allocations %v", taken, p.Record.Names, allocated)
-		}
-		withNames += len(named)
-	}
+	})
 }
 
 // Each request is repeated after its name has been given to another allocation.
 func TestRepeatedRequestsByName(t *testing.T) {
-	t.Parallel()
-	c := newNameTest(t, directory.Latest)
-	send := func(node message.NodeID, method, path, body string, want int) {
-		c.t.Helper()
-		if status, _ := c.request(node, "key", method, path, body); status != want {
-			t.Fatalf("%s %s got %d, want %d", method, path, status, want)
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t, directory.Latest)
+		send := func(node message.NodeID, method, path, body string, want int) {
+			c.t.Helper()
+			if status, _ := c.request(node, "key", method, path, body); status != want {
+				t.Fatalf("%s %s got %d, want %d", method, path, status, want)
+			}
 		}
-	}
-	a := c.malloc(1, "")
-	changes := func(node message.NodeID) {
-		c.t.Helper()
-		body := fmt.Sprintf(`{"address":"%s"}`, a)
-		send(node, "PUT", "/v1/names/first", body, http.StatusOK)
-		send(node, "DELETE", "/v1/names/first", "", http.StatusNoContent)
-		send(node, "PUT", "/v1/names/second", body, http.StatusOK)
-		send(node, "DELETE", "/v1/allocations/second", "", http.StatusNoContent)
-	}
-	changes(0)
-	c.allocated()
-	changes(1)
-	first, second := c.malloc(2, "first"), c.malloc(3, "second")
-	changes(2)
-	c.resolves("first", first)
-	c.resolves("second", second)
+		a := c.malloc(1, "")
+		changes := func(node message.NodeID) {
+			c.t.Helper()
+			body := fmt.Sprintf(`{"address":"%s"}`, a)
+			send(node, "PUT", "/v1/names/first", body, http.StatusOK)
+			send(node, "DELETE", "/v1/names/first", "", http.StatusNoContent)
+			send(node, "PUT", "/v1/names/second", body, http.StatusOK)
+			send(node, "DELETE", "/v1/allocations/second", "", http.StatusNoContent)
+		}
+		changes(0)
+		c.allocated()
+		changes(1)
+		first, second := c.malloc(2, "first"), c.malloc(3, "second")
+		changes(2)
+		c.resolves("first", first)
+		c.resolves("second", second)
+	})
 }

@@ -1,4 +1,4 @@
-package naming_test
+package integration_test
 
 import (
 	"bytes"
@@ -55,72 +55,73 @@ func (c *nameTest) directory() *message.Directory {
 
 // One cluster with more names than the directory lists, and than one page holds, goes through everything that uses names.
 func TestMoreNamesThanTheDirectoryLists(t *testing.T) {
-	t.Parallel()
-	c := newNameTest(t, directory.Latest)
-	all := c.create(message.MaxNameBatch + 100)
-	c.lists(all)
-	d := c.directory()
-	if len(d.Names) != message.MaxListedNames || !d.MoreNames {
-		t.Fatalf("the directory lists %d names, and MoreNames is %v", len(d.Names), d.MoreNames)
-	}
-	unlisted := slices.DeleteFunc(slices.Clone(all), func(n message.Name) bool { return d.NameOf(n.Address) != "" })
-	freed, renamed, inTransaction := unlisted[0], unlisted[1], unlisted[2]
-	c.resolves(freed.Name, freed.Address)
-	if got := testcluster.Must[map[message.Addr]string](t)(c.heap.NamesOf(c.ctx, []message.Addr{freed.Address, freed.Address + 16})); len(got) != 1 || got[freed.Address] != freed.Name {
-		t.Errorf("the names of the addresses are %v", got)
-	}
-	c.listsOverHTTP(all)
-	c.olderClient(c.malloc(1, ""))
-
-	snapshot := testcluster.Must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID
-	testcluster.Must[uint64](t)(c.heap.WriteAt(c.ctx, []byte("new"), freed.Address))
-	if w := c.Send(0, "GET /v1/snapshots/last/memory/"+freed.Name+"?size=3"); w.Code != http.StatusOK || w.Body.String() != "\x00\x00\x00" {
-		t.Errorf("a read from the snapshot by name got %d %q", w.Code, w.Body)
-	}
-	past := client.WithPast(c.ctx, testcluster.Must[*client.Past](t)(c.heap.Past(c.ctx, snapshot)))
-	if got := testcluster.Must[map[message.Addr]string](t)(c.heap.NamesOf(past, []message.Addr{freed.Address})); got[freed.Address] != freed.Name {
-		t.Errorf("in the snapshot, the name of the address is %v", got)
-	}
-	if got := testcluster.Must[[]message.Name](t)(c.heap.Names(past)); !slices.Equal(got, all) {
-		t.Errorf("the snapshot has %d names, want %d", len(got), len(all))
-	}
-
-	listed := c.directory().Names
-	c.expect(message.Done, c.heap.Free(c.ctx, freed.Address))
-	c.expect(message.Done, c.heap.Atomically(c.ctx, func(tx *client.Tx) error { return tx.Free(inTransaction.Address) }))
-	c.expect(message.Done, c.heap.Unname(c.ctx, renamed.Name))
-	c.expect(message.Done, c.heap.Name(c.ctx, freed.Name, renamed.Address)) // its entry may not have been purged yet
-	c.resolves(freed.Name, renamed.Address)
-	c.resolves(renamed.Name, 0)
-	c.resolves(inTransaction.Name, 0)
-	c.Wait("the purge of the ended tags", func() bool {
-		ended := 0
-		for _, n := range c.Nodes {
-			for _, r := range testcluster.Private[*owner.Host](n).Replicas() {
-				service.View(r, func(c *company.Company) { ended += len(c.EndedNames().Names) })
-			}
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t, directory.Latest)
+		all := c.create(message.MaxNameBatch + 100)
+		c.lists(all)
+		d := c.directory()
+		if len(d.Names) != message.MaxListedNames || !d.MoreNames {
+			t.Fatalf("the directory lists %d names, and MoreNames is %v", len(d.Names), d.MoreNames)
 		}
-		return ended == 0
+		unlisted := slices.DeleteFunc(slices.Clone(all), func(n message.Name) bool { return d.NameOf(n.Address) != "" })
+		freed, renamed, inTransaction := unlisted[0], unlisted[1], unlisted[2]
+		c.resolves(freed.Name, freed.Address)
+		if got := testcluster.Must[map[message.Addr]string](t)(c.heap.NamesOf(c.ctx, []message.Addr{freed.Address, freed.Address + 16})); len(got) != 1 || got[freed.Address] != freed.Name {
+			t.Errorf("the names of the addresses are %v", got)
+		}
+		c.listsOverHTTP(all)
+		c.olderClient(c.malloc(1, ""))
+
+		snapshot := testcluster.Must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID
+		testcluster.Must[uint64](t)(c.heap.WriteAt(c.ctx, []byte("new"), freed.Address))
+		if w := c.Send(0, "GET /v1/snapshots/last/memory/"+freed.Name+"?size=3"); w.Code != http.StatusOK || w.Body.String() != "\x00\x00\x00" {
+			t.Errorf("a read from the snapshot by name got %d %q", w.Code, w.Body)
+		}
+		past := client.WithPast(c.ctx, testcluster.Must[*client.Past](t)(c.heap.Past(c.ctx, snapshot)))
+		if got := testcluster.Must[map[message.Addr]string](t)(c.heap.NamesOf(past, []message.Addr{freed.Address})); got[freed.Address] != freed.Name {
+			t.Errorf("in the snapshot, the name of the address is %v", got)
+		}
+		if got := testcluster.Must[[]message.Name](t)(c.heap.Names(past)); !slices.Equal(got, all) {
+			t.Errorf("the snapshot has %d names, want %d", len(got), len(all))
+		}
+
+		listed := c.directory().Names
+		c.expect(message.Done, c.heap.Free(c.ctx, freed.Address))
+		c.expect(message.Done, c.heap.Atomically(c.ctx, func(tx *client.Tx) error { return tx.Free(inTransaction.Address) }))
+		c.expect(message.Done, c.heap.Unname(c.ctx, renamed.Name))
+		c.expect(message.Done, c.heap.Name(c.ctx, freed.Name, renamed.Address)) // its entry may not have been purged yet
+		c.resolves(freed.Name, renamed.Address)
+		c.resolves(renamed.Name, 0)
+		c.resolves(inTransaction.Name, 0)
+		c.Wait("the purge of the ended tags", func() bool {
+			ended := 0
+			for _, n := range c.Nodes {
+				for _, r := range testcluster.Private[*owner.Host](n).Replicas() {
+					service.View(r, func(c *company.Company) { ended += len(c.EndedNames().Names) })
+				}
+			}
+			return ended == 0
+		})
+		if !slices.Equal(c.directory().Names, listed) {
+			t.Error("changes of unlisted names have changed the list")
+		}
+
+		var file bytes.Buffer
+		testcluster.Must[client.SnapFile](t)(c.heap.SaveSnapshot(c.ctx, &file, snapshot, "", nil))
+		testcluster.Must[client.Restored](t)(c.heap.Restore(c.ctx, snapshot))
+		c.lists(all)
+		c.resolves(freed.Name, freed.Address)
+		_, err := c.heap.Idempotent(message.ClientID{2}).MallocNamed(c.ctx, 64, renamed.Name)
+		c.expect(message.Taken, err)
+		if !slices.Equal(c.directory().Names, listed) {
+			t.Error("the restore has changed which names older clients see")
+		}
+
+		other := newNameTest(t, directory.Latest)
+		testcluster.Must[client.SnapFile](t)(other.heap.LoadSnapshot(c.ctx, &file, nil))
+		testcluster.Must[client.Restored](t)(other.heap.Restore(c.ctx, snapshot))
+		other.lists(all)
 	})
-	if !slices.Equal(c.directory().Names, listed) {
-		t.Error("changes of unlisted names have changed the list")
-	}
-
-	var file bytes.Buffer
-	testcluster.Must[client.SnapFile](t)(c.heap.SaveSnapshot(c.ctx, &file, snapshot, "", nil))
-	testcluster.Must[client.Restored](t)(c.heap.Restore(c.ctx, snapshot))
-	c.lists(all)
-	c.resolves(freed.Name, freed.Address)
-	_, err := c.heap.Idempotent(message.ClientID{2}).MallocNamed(c.ctx, 64, renamed.Name)
-	c.expect(message.Taken, err)
-	if !slices.Equal(c.directory().Names, listed) {
-		t.Error("the restore has changed which names older clients see")
-	}
-
-	other := newNameTest(t, directory.Latest)
-	testcluster.Must[client.SnapFile](t)(other.heap.LoadSnapshot(c.ctx, &file, nil))
-	testcluster.Must[client.Restored](t)(other.heap.Restore(c.ctx, snapshot))
-	other.lists(all)
 }
 
 // listsOverHTTP checks that the names arrive whole, and in pages.
@@ -155,45 +156,47 @@ func (c *nameTest) olderClient(unnamed message.Addr) {
 
 // After a recovery, the directory loads the names of the survivor.
 func TestNamesAfterRecovery(t *testing.T) {
-	t.Parallel()
-	c := newNameTest(t, directory.Latest)
-	kept := c.malloc(1, "kept")
-	c.resolves("kept", kept)
-	// Every owner must have the name, because any of them may be the survivor.
-	c.Wait("the name on all owners", func() bool {
-		have := 0
-		for _, n := range c.Nodes {
-			service.View(testcluster.Private[*owner.Host](n).Replica(1), func(c *company.Company) { have += len(c.Names(kept, 1)) })
-		}
-		return have == len(c.Nodes)
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t, directory.Latest)
+		kept := c.malloc(1, "kept")
+		c.resolves("kept", kept)
+		// Every owner must have the name, because any of them may be the survivor.
+		c.Wait("the name on all owners", func() bool {
+			have := 0
+			for _, n := range c.Nodes {
+				service.View(testcluster.Private[*owner.Host](n).Replica(1), func(c *company.Company) { have += len(c.Names(kept, 1)) })
+			}
+			return have == len(c.Nodes)
+		})
+		c.Wait("the recovery", func() bool {
+			d := c.directory()
+			survivor := d.Company(1).Owners[0]
+			return c.heap.Change(c.ctx, message.RECOVER, message.Move{Company: 1, Node: survivor.Node, From: survivor.Replica, Epoch: d.Epoch}) == nil
+		})
+		c.resolves("kept", kept)
+		_, err := c.heap.Idempotent(message.ClientID{2}).MallocNamed(c.ctx, 64, "kept")
+		c.expect(message.Taken, err)
+		c.expect(message.Done, c.heap.Unname(c.ctx, "kept"))
+		c.resolves("kept", 0)
 	})
-	c.Wait("the recovery", func() bool {
-		d := c.directory()
-		survivor := d.Company(1).Owners[0]
-		return c.heap.Change(c.ctx, message.RECOVER, message.Move{Company: 1, Node: survivor.Node, From: survivor.Replica, Epoch: d.Epoch}) == nil
-	})
-	c.resolves("kept", kept)
-	_, err := c.heap.Idempotent(message.ClientID{2}).MallocNamed(c.ctx, 64, "kept")
-	c.expect(message.Taken, err)
-	c.expect(message.Done, c.heap.Unname(c.ctx, "kept"))
-	c.resolves("kept", 0)
 }
 
 func TestOneOfManyRemovesAName(t *testing.T) {
-	t.Parallel()
-	c := newNameTest(t, directory.Latest)
-	a := c.malloc(1, "lock")
-	c.resolves("lock", a)
-	var wg sync.WaitGroup
-	var codes [12]message.Code
-	for i := range codes {
-		wg.Go(func() { codes[i] = message.CodeOf(c.Nodes[message.NodeID(i%3)].Heap().Unname(c.ctx, "lock")) })
-	}
-	wg.Wait()
-	if others := slices.DeleteFunc(slices.Clone(codes[:]), func(c message.Code) bool { return c == message.NotAllocated }); !slices.Equal(others, []message.Code{message.Done}) {
-		t.Errorf("the results are %v, want one success", codes)
-	}
-	c.resolves("lock", 0)
-	c.purged("lock")
-	c.allocated(a)
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t, directory.Latest)
+		a := c.malloc(1, "lock")
+		c.resolves("lock", a)
+		var wg sync.WaitGroup
+		var codes [12]message.Code
+		for i := range codes {
+			wg.Go(func() { codes[i] = message.CodeOf(c.Nodes[message.NodeID(i%3)].Heap().Unname(c.ctx, "lock")) })
+		}
+		wg.Wait()
+		if others := slices.DeleteFunc(slices.Clone(codes[:]), func(c message.Code) bool { return c == message.NotAllocated }); !slices.Equal(others, []message.Code{message.Done}) {
+			t.Errorf("the results are %v, want one success", codes)
+		}
+		c.resolves("lock", 0)
+		c.purged("lock")
+		c.allocated(a)
+	})
 }

@@ -1,4 +1,4 @@
-package naming_test
+package integration_test
 
 import (
 	"bytes"
@@ -42,130 +42,134 @@ func (c *nameTest) logOnly(m *message.Message) (a *message.Message) {
 }
 
 func TestLeadersFinishInterruptedNames(t *testing.T) {
-	t.Parallel()
-	c := newNameTest(t, directory.Latest)
-	prepare := func(key byte) message.Addr {
-		m := message.New(message.MALLOC)
-		m.Client, m.Seq, m.Low, m.Size, m.Data = message.ClientID{key}, 1, 1, 64, []byte("lock")
-		return c.logOnly(m).Address
-	}
-	a := prepare(1)
-	c.Wait("the name", func() bool { _, err := c.heap.Named(c.ctx, "lock"); return err == nil })
-	c.resolves("lock", a)
-	prepare(2)
-	c.Wait("the rejection", func() bool {
-		pending := 0
-		for _, n := range c.Nodes {
-			service.View(testcluster.Private[*owner.Host](n).Replica(1), func(c *company.Company) { pending += len(c.PendingNames()) })
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t, directory.Latest)
+		prepare := func(key byte) message.Addr {
+			m := message.New(message.MALLOC)
+			m.Client, m.Seq, m.Low, m.Size, m.Data = message.ClientID{key}, 1, 1, 64, []byte("lock")
+			return c.logOnly(m).Address
 		}
-		return pending == 0
+		a := prepare(1)
+		c.Wait("the name", func() bool { _, err := c.heap.Named(c.ctx, "lock"); return err == nil })
+		c.resolves("lock", a)
+		prepare(2)
+		c.Wait("the rejection", func() bool {
+			pending := 0
+			for _, n := range c.Nodes {
+				service.View(testcluster.Private[*owner.Host](n).Replica(1), func(c *company.Company) { pending += len(c.PendingNames()) })
+			}
+			return pending == 0
+		})
+		c.allocated(a)
+
+		free := message.New(message.FREE)
+		free.Client, free.Seq, free.Address = message.ClientID{3}, 1, a
+		c.expect(message.Done, c.logOnly(free).Err())
+		c.resolves("lock", 0)
+		c.purged("lock")
+
+		// The clients that were interrupted get the outcomes that the leader reached without them.
+		if got := c.malloc(1, "lock"); got != a {
+			t.Errorf("the repetition returned %s, want %s", got, a)
+		}
+		_, err := c.heap.Idempotent(message.ClientID{2}).MallocNamed(c.ctx, 64, "lock")
+		c.expect(message.Taken, err)
+		c.allocated()
 	})
-	c.allocated(a)
-
-	free := message.New(message.FREE)
-	free.Client, free.Seq, free.Address = message.ClientID{3}, 1, a
-	c.expect(message.Done, c.logOnly(free).Err())
-	c.resolves("lock", 0)
-	c.purged("lock")
-
-	// The clients that were interrupted get the outcomes that the leader reached without them.
-	if got := c.malloc(1, "lock"); got != a {
-		t.Errorf("the repetition returned %s, want %s", got, a)
-	}
-	_, err := c.heap.Idempotent(message.ClientID{2}).MallocNamed(c.ctx, 64, "lock")
-	c.expect(message.Taken, err)
-	c.allocated()
 }
 
 func TestOneOfManyGetsAName(t *testing.T) {
-	t.Parallel()
-	c := newNameTest(t, directory.Latest)
-	var wg sync.WaitGroup
-	var won [30]message.Addr
-	for i := range won {
-		wg.Go(func() {
-			heap := c.Nodes[message.NodeID(i%3)].Heap()
-			if i%2 == 0 {
-				heap = heap.Idempotent(message.ClientID{byte(i + 1)})
-			}
-			x, err := heap.MallocNamed(c.ctx, 64, "lock")
-			if won[i] = x.Address; err != nil && message.CodeOf(err) != message.Taken {
-				t.Error(err)
-			}
-		})
-	}
-	wg.Wait()
-	winners := slices.DeleteFunc(won[:], func(a message.Addr) bool { return a == 0 })
-	if len(winners) != 1 {
-		t.Fatalf("the name was given to %v", winners)
-	}
-	c.resolves("lock", winners[0])
-	c.allocated(winners...)
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t, directory.Latest)
+		var wg sync.WaitGroup
+		var won [30]message.Addr
+		for i := range won {
+			wg.Go(func() {
+				heap := c.Nodes[message.NodeID(i%3)].Heap()
+				if i%2 == 0 {
+					heap = heap.Idempotent(message.ClientID{byte(i + 1)})
+				}
+				x, err := heap.MallocNamed(c.ctx, 64, "lock")
+				if won[i] = x.Address; err != nil && message.CodeOf(err) != message.Taken {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+		winners := slices.DeleteFunc(won[:], func(a message.Addr) bool { return a == 0 })
+		if len(winners) != 1 {
+			t.Fatalf("the name was given to %v", winners)
+		}
+		c.resolves("lock", winners[0])
+		c.allocated(winners...)
+	})
 }
 
 func TestNamesOfEveryKindOfAllocation(t *testing.T) {
-	t.Parallel()
-	c := newNameTest(t, directory.Latest, func(s *message.Settings) { s.Runs = 64 })
-	capacity := testcluster.Must[*message.Directory](t)(c.heap.Directory(c.ctx)).Companies[1].Capacity
-	large := testcluster.Must[message.Allocation](t)(c.heap.MallocWith(c.ctx, capacity+message.PageSize, client.MallocOptions{Name: "large", Acks: message.AcksAll}))
-	if len(large.Blocks) < 2 {
-		t.Fatalf("%+v does not span companies", large)
-	}
-	c.resolves("large", large.Address)
-	c.expect(message.InvalidArgument, c.heap.Name(c.ctx, "inside", large.Address+16))
-	c.expect(message.Taken, c.heap.Name(c.ctx, "second", large.Address))
-	c.expect(message.NotAllocated, c.heap.Name(c.ctx, "outside", 5))
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t, directory.Latest, func(s *message.Settings) { s.Runs = 64 })
+		capacity := testcluster.Must[*message.Directory](t)(c.heap.Directory(c.ctx)).Companies[1].Capacity
+		large := testcluster.Must[message.Allocation](t)(c.heap.MallocWith(c.ctx, capacity+message.PageSize, client.MallocOptions{Name: "large", Acks: message.AcksAll}))
+		if len(large.Blocks) < 2 {
+			t.Fatalf("%+v does not span companies", large)
+		}
+		c.resolves("large", large.Address)
+		c.expect(message.InvalidArgument, c.heap.Name(c.ctx, "inside", large.Address+16))
+		c.expect(message.Taken, c.heap.Name(c.ctx, "second", large.Address))
+		c.expect(message.NotAllocated, c.heap.Name(c.ctx, "outside", 5))
 
-	shared := testcluster.Must[message.Mapped](t)(c.heap.Map(c.ctx, "shared", message.PageSize))
-	burst := c.Burst(c.ctx, c.Nodes[0], 1)
-	small := burst[len(burst)-1]
-	c.expect(message.Done, c.heap.Name(c.ctx, "small", small))
-	for name, a := range map[string]message.Addr{"large": large.Address, "shared": shared.Address, "small": small} {
-		c.resolves(name, a)
-		c.expect(message.Done, c.heap.Free(c.ctx, a))
-		c.resolves(name, 0)
-		c.purged(name)
-	}
+		shared := testcluster.Must[message.Mapped](t)(c.heap.Map(c.ctx, "shared", message.PageSize))
+		burst := c.Burst(c.ctx, c.Nodes[0], 1)
+		small := burst[len(burst)-1]
+		c.expect(message.Done, c.heap.Name(c.ctx, "small", small))
+		for name, a := range map[string]message.Addr{"large": large.Address, "shared": shared.Address, "small": small} {
+			c.resolves(name, a)
+			c.expect(message.Done, c.heap.Free(c.ctx, a))
+			c.resolves(name, 0)
+			c.purged(name)
+		}
+	})
 }
 
 // Names from format 5 survive an upgrade and a restore, and end with their allocations afterwards.
 func TestNamesAcrossUpgradeAndRestore(t *testing.T) {
-	t.Parallel()
-	c := newNameTest(t, 5)
-	old, freed := c.malloc(1, "old"), c.malloc(2, "freed")
-	_, err := c.heap.Idempotent(message.ClientID{3}).MallocNamed(c.ctx, 64, "old")
-	c.expect(message.Taken, err)
-	c.expect(message.Done, c.heap.SetName(c.ctx, message.Name{Name: "dangling", Address: old + 1<<20}, false))
-	format5 := testcluster.Must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID
-	other := newNameTest(t, 5)
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t, 5)
+		old, freed := c.malloc(1, "old"), c.malloc(2, "freed")
+		_, err := c.heap.Idempotent(message.ClientID{3}).MallocNamed(c.ctx, 64, "old")
+		c.expect(message.Taken, err)
+		c.expect(message.Done, c.heap.SetName(c.ctx, message.Name{Name: "dangling", Address: old + 1<<20}, false))
+		format5 := testcluster.Must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID
+		other := newNameTest(t, 5)
 
-	testcluster.Must[int](t)(c.Nodes[1].Heap().Raise(c.ctx))
-	c.expect(message.Done, c.heap.Free(c.ctx, freed))
-	c.resolves("freed", 0)
-	c.resolves("old", old)
-	c.purged("dangling")
-	_, err = c.heap.Idempotent(message.ClientID{3}).MallocNamed(c.ctx, 64, "old")
-	c.expect(message.Taken, err) // repeated across the upgrade
-	young := c.malloc(4, "young")
+		testcluster.Must[int](t)(c.Nodes[1].Heap().Raise(c.ctx))
+		c.expect(message.Done, c.heap.Free(c.ctx, freed))
+		c.resolves("freed", 0)
+		c.resolves("old", old)
+		c.purged("dangling")
+		_, err = c.heap.Idempotent(message.ClientID{3}).MallocNamed(c.ctx, 64, "old")
+		c.expect(message.Taken, err) // repeated across the upgrade
+		young := c.malloc(4, "young")
 
-	var file bytes.Buffer
-	format6 := testcluster.Must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID
-	testcluster.Must[client.SnapFile](t)(c.heap.SaveSnapshot(c.ctx, &file, format6, "", nil))
-	testcluster.Must[client.Restored](t)(c.heap.Restore(c.ctx, format5))
-	c.resolves("young", 0)
-	c.resolves("freed", freed)
-	c.expect(message.Done, c.heap.Atomically(c.ctx, func(tx *client.Tx) error { return tx.Free(old) }))
-	c.resolves("old", 0)
+		var file bytes.Buffer
+		format6 := testcluster.Must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID
+		testcluster.Must[client.SnapFile](t)(c.heap.SaveSnapshot(c.ctx, &file, format6, "", nil))
+		testcluster.Must[client.Restored](t)(c.heap.Restore(c.ctx, format5))
+		c.resolves("young", 0)
+		c.resolves("freed", freed)
+		c.expect(message.Done, c.heap.Atomically(c.ctx, func(tx *client.Tx) error { return tx.Free(old) }))
+		c.resolves("old", 0)
 
-	testcluster.Must[client.SnapFile](t)(other.heap.LoadSnapshot(c.ctx, &file, nil))
-	_, err = other.heap.Restore(c.ctx, format6)
-	c.expect(message.Unsupported, err)
-	testcluster.Must[int](t)(other.heap.Raise(c.ctx))
-	testcluster.Must[client.Restored](t)(other.heap.Restore(c.ctx, format6))
-	other.resolves("old", old)
-	other.resolves("young", young)
-	c.expect(message.Done, other.heap.Free(c.ctx, young))
-	other.resolves("young", 0)
+		testcluster.Must[client.SnapFile](t)(other.heap.LoadSnapshot(c.ctx, &file, nil))
+		_, err = other.heap.Restore(c.ctx, format6)
+		c.expect(message.Unsupported, err)
+		testcluster.Must[int](t)(other.heap.Raise(c.ctx))
+		testcluster.Must[client.Restored](t)(other.heap.Restore(c.ctx, format6))
+		other.resolves("old", old)
+		other.resolves("young", young)
+		c.expect(message.Done, other.heap.Free(c.ctx, young))
+		other.resolves("young", 0)
+	})
 }
 
 // On a full heap a taken name is still reported as taken, and a refused request leaves the name free.
@@ -186,14 +190,15 @@ func TestNamesOnAFullHeap(t *testing.T) {
 
 // A batch that frees an allocation ends its name, also before the leader has converted the names of format 5.
 func TestBatchOfFreesEndsNamesFromFormat5(t *testing.T) {
-	t.Parallel()
-	c := newNameTest(t, 5)
-	named := c.malloc(1, "old")
-	format5 := testcluster.Must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID
-	testcluster.Must[int](t)(c.Nodes[1].Heap().Raise(c.ctx))
-	for range 2 {
-		c.expect(message.Done, c.heap.FreeBatch(c.ctx, []message.Addr{named}))
-		c.resolves("old", 0)
-		testcluster.Must[client.Restored](t)(c.heap.Restore(c.ctx, format5))
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t, 5)
+		named := c.malloc(1, "old")
+		format5 := testcluster.Must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID
+		testcluster.Must[int](t)(c.Nodes[1].Heap().Raise(c.ctx))
+		for range 2 {
+			c.expect(message.Done, c.heap.FreeBatch(c.ctx, []message.Addr{named}))
+			c.resolves("old", 0)
+			testcluster.Must[client.Restored](t)(c.heap.Restore(c.ctx, format5))
+		}
+	})
 }

@@ -1,6 +1,6 @@
 //go:build long
 
-package web_test
+package integration_test
 
 import (
 	"context"
@@ -14,16 +14,10 @@ import (
 )
 
 // TestLongGeneratedClient generates a TypeScript client from a saved copy of a node's /openapi.json. It then type-checks and lints
-// the program in page/testdata/openapi, and runs it against the cluster, which the program finds through the servers entry.
+// the program in web/page/testdata/openapi, and runs it against the cluster, which the program finds through the servers entry.
 func TestLongGeneratedClient(t *testing.T) {
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	tools, err := filepath.Abs("page/testdata")
-	check(err)
+	tools, err := filepath.Abs("../server/web/page/testdata")
+	check(t, err)
 	if _, err := os.Stat(filepath.Join(tools, "openapi/node_modules")); err != nil {
 		t.Fatalf("%v; run `npm ci` in %s", err, tools)
 	}
@@ -31,22 +25,22 @@ func TestLongGeneratedClient(t *testing.T) {
 	// Work in a copy, so that generated files stay out of the checkout.
 	root := t.TempDir()
 	dir := filepath.Join(root, "openapi")
-	check(os.Mkdir(dir, 0o755))
+	check(t, os.Mkdir(dir, 0o755))
 	for _, modules := range []string{"node_modules", "openapi/node_modules"} {
-		check(os.Symlink(filepath.Join(tools, modules), filepath.Join(root, modules)))
+		check(t, os.Symlink(filepath.Join(tools, modules), filepath.Join(root, modules)))
 	}
 	sources, err := os.ReadDir(filepath.Join(tools, "openapi"))
-	check(err)
+	check(t, err)
 	for _, source := range sources {
 		if source.Type().IsRegular() {
 			b, err := os.ReadFile(filepath.Join(tools, "openapi", source.Name()))
-			check(err)
-			check(os.WriteFile(filepath.Join(dir, source.Name()), b, 0o644))
+			check(t, err)
+			check(t, os.WriteFile(filepath.Join(dir, source.Name()), b, 0o644))
 		}
 	}
 
-	cluster := testcluster.NewAPI(t, 3, testcluster.Latest)
-	check(os.WriteFile(filepath.Join(dir, "openapi.json"), []byte(cluster.Do(t, "GET /openapi.json")), 0o644))
+	cluster := testcluster.Start(t, testcluster.Config{Nodes: 3, HTTP: true, TCP: true}).API()
+	check(t, os.WriteFile(filepath.Join(dir, "openapi.json"), []byte(cluster.Do(t, "GET /openapi.json")), 0o644))
 
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
@@ -60,6 +54,6 @@ func TestLongGeneratedClient(t *testing.T) {
 		cmd.Dir = dir
 		out, err := cmd.CombinedOutput()
 		t.Logf("%s\n%s", args, out)
-		check(err)
+		check(t, err)
 	}
 }

@@ -17,7 +17,7 @@ import (
 
 // BenchmarkEdit alternates between edits in a namespace with the default pager and in one whose custom pager accepts everything.
 func BenchmarkEdit(b *testing.B) {
-	c := testcluster.New(b, 3, testcluster.Latest)
+	c := testcluster.New(b, 3)
 	heap, kinds := c.Dial(0), []string{"cluster", "custom"}
 	ctx, stop := context.WithCancel(b.Context())
 	for _, kind := range kinds {

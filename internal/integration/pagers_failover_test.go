@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"dmalloc/client"
-	"dmalloc/client/internal/idempotency"
 	"dmalloc/internal/core/document"
 	"dmalloc/internal/core/paging"
 	"dmalloc/internal/testing/testcluster"
@@ -22,133 +21,136 @@ import (
 // The broker moves, the pager is replaced and a node stops while clients write. Every write reaches the pager under one ID, and
 // the document exactly once.
 func TestWritesThroughFailovers(t *testing.T) {
-	t.Parallel()
-	c := testcluster.New(t, 3, testcluster.Latest, testcluster.Companies(2))
-	s := newScene(t, c, "busy")
-	// A put appends, so the document shows one that was applied twice.
-	cfg := client.PagerConfig{Write: func(_ context.Context, call *client.PagerCall) (*client.Document, error) {
-		return &client.Document{Entries: slices.Concat(call.Cached.Entries, list(fixture.Texts(call.Proposed)).Entries)}, nil
-	}}
-	p := s.serve(cfg)
-	s.push(p, "a", list())
-	v := s.watch(s.heap, "a")
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 3, testcluster.Companies(2))
+		s := newScene(t, c, "busy")
+		// A put appends, so the document shows one that was applied twice.
+		cfg := client.PagerConfig{Write: func(_ context.Context, call *client.PagerCall) (*client.Document, error) {
+			return &client.Document{Entries: slices.Concat(call.Cached.Entries, list(fixture.Texts(call.Proposed)).Entries)}, nil
+		}}
+		p := s.serve(cfg)
+		s.push(p, "a", list())
+		v := s.watch(s.heap, "a")
 
-	const perPhase, phases = 40, 4
-	var next, written atomic.Int64
-	permits := make(chan struct{}, perPhase*phases)
-	var writers sync.WaitGroup
-	finish := sync.OnceFunc(func() {
-		close(permits)
-		writers.Wait()
-	})
-	defer finish()
-	for range 4 {
-		writers.Go(func() {
-			for range permits {
-				key, d := idempotency.NewID(), list(fmt.Sprint(next.Add(1)))
-				for s.ctx.Err() == nil {
-					_, err := s.heap.Idempotent(key).PutDocument(s.ctx, s.name("a"), d, client.AnyVersion)
-					if idempotency.IsFinal(err) {
-						if written.Add(1); err != nil {
-							t.Error(err)
-						}
-						break
-					}
-					t.Log(err)
-				}
-			}
+		const perPhase, phases = 40, 4
+		var next, written atomic.Int64
+		permits := make(chan struct{}, perPhase*phases)
+		var writers sync.WaitGroup
+		finish := sync.OnceFunc(func() {
+			close(permits)
+			writers.Wait()
 		})
-	}
-	for phase := range phases {
-		for range perPhase {
-			permits <- struct{}{}
+		defer finish()
+		for range 4 {
+			writers.Go(func() {
+				for range permits {
+					key, d := newClientID(), list(fmt.Sprint(next.Add(1)))
+					for s.ctx.Err() == nil {
+						_, err := s.heap.Idempotent(key).PutDocument(s.ctx, s.name("a"), d, client.AnyVersion)
+						if isFinal(err) {
+							if written.Add(1); err != nil {
+								t.Error(err)
+							}
+							break
+						}
+						t.Log(err)
+					}
+				}
+			})
 		}
-		s.until("some writes", func() bool { return written.Load() > int64(phase*perPhase+2) })
-		switch phase {
-		default:
-			s.until("another broker", func() bool { return s.heap.Lead(s.ctx, message.LockCompany, message.NodeID(phase+1)) == nil })
-		case phases - 2:
-			s.standby(cfg)
-			s.ok(p.stop())
-		case phases - 1: // the node stays down, because a test cluster does not tell clients the port of a restarted one
-			s.stopBroker()
+		for phase := range phases {
+			for range perPhase {
+				permits <- struct{}{}
+			}
+			s.until("some writes", func() bool { return written.Load() > int64(phase*perPhase+2) })
+			switch phase {
+			default:
+				s.until("another broker", func() bool { return s.heap.Lead(s.ctx, message.LockCompany, message.NodeID(phase+1)) == nil })
+			case phases - 2:
+				s.standby(cfg)
+				s.ok(p.stop())
+			case phases - 1: // the node stays down, because a test cluster does not tell clients the port of a restarted one
+				s.stopBroker()
+			}
 		}
-	}
-	finish()
+		finish()
 
-	d, _, err := s.heap.Document(s.ctx, s.name("a"))
-	s.ok(err)
-	texts := slices.Sorted(strings.FieldsSeq(fixture.Texts(d)))
-	if len(texts) != perPhase*phases || len(slices.Compact(texts)) != perPhase*phases {
-		t.Errorf("%d writes left %s", perPhase*phases, fixture.Texts(d))
-	}
-	ids := map[string]bool{}
-	for _, call := range s.called(client.PagerPut) {
-		ids[call.ID] = true
-	}
-	if len(ids) != perPhase*phases {
-		t.Errorf("%d writes had %d IDs", perPhase*phases, len(ids))
-	}
-	for _, state := v.next(); state != fixture.Texts(d); _, state = v.next() {
-	}
+		d, _, err := s.heap.Document(s.ctx, s.name("a"))
+		s.ok(err)
+		texts := slices.Sorted(strings.FieldsSeq(fixture.Texts(d)))
+		if len(texts) != perPhase*phases || len(slices.Compact(texts)) != perPhase*phases {
+			t.Errorf("%d writes left %s", perPhase*phases, fixture.Texts(d))
+		}
+		ids := map[string]bool{}
+		for _, call := range s.called(client.PagerPut) {
+			ids[call.ID] = true
+		}
+		if len(ids) != perPhase*phases {
+			t.Errorf("%d writes had %d IDs", perPhase*phases, len(ids))
+		}
+		for _, state := v.next(); state != fixture.Texts(d); _, state = v.next() {
+		}
+	})
 }
 
 // A broker dies after it has stored writes, and before it has replied. Its successor knows nothing of them (PAGERS4).
 func TestRepliesLostWithTheBroker(t *testing.T) {
-	t.Parallel()
-	c := testcluster.New(t, 3, testcluster.Latest)
-	s := newScene(t, c, "lost")
-	p := s.serve(client.PagerConfig{})
-	body := testcluster.Must[[]byte](t)(paging.Supply(list("first")))
-	edit := document.AppendEdit(nil, &document.Edit{ID: "e", Of: "a", Changes: []document.Change{{Kind: document.Insert, Entry: fixture.EntryWithSig("x", "edit")}}})
-	requests := []paging.Request{
-		{Kind: paging.Put, When: client.ExistingVersion, Body: body}, // refused now, and possible later
-		{Kind: paging.Put, When: client.NoVersion, Body: body},       // the reverse
-		{Kind: paging.Edit, When: client.AnyVersion, Body: edit},
-		{Kind: paging.Put, When: client.AnyVersion, Body: body},
-		{Kind: paging.Delete, When: client.AnyVersion},
-	}
-	var first []paging.Reply
-	for i := range requests {
-		q := &requests[i]
-		q.Namespace, q.Document, q.ID = s.ns, "a", idempotency.NewID()
-		if first = append(first, s.send(message.PagerWrite, *q)); (first[i].Code == message.Done) != (i > 0) {
-			t.Fatalf("request %d: %+v", i, first[i])
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 3)
+		s := newScene(t, c, "lost")
+		p := s.serve(client.PagerConfig{})
+		body := testcluster.Must[[]byte](t)(paging.Supply(list("first")))
+		edit := document.AppendEdit(nil, &document.Edit{ID: "e", Of: "a", Changes: []document.Change{{Kind: document.Insert, Entry: fixture.EntryWithSig("x", "edit")}}})
+		requests := []paging.Request{
+			{Kind: paging.Put, When: client.ExistingVersion, Body: body}, // refused now, and possible later
+			{Kind: paging.Put, When: client.NoVersion, Body: body},       // the reverse
+			{Kind: paging.Edit, When: client.AnyVersion, Body: edit},
+			{Kind: paging.Put, When: client.AnyVersion, Body: body},
+			{Kind: paging.Delete, When: client.AnyVersion},
 		}
-	}
-	later := s.push(p, "a", list("later"))
-	s.stopBroker()
-	for i, q := range requests {
-		if r := s.send(message.PagerWrite, q); r.Code != first[i].Code || r.Code == message.Done && r.Rev != first[i].Rev {
-			t.Errorf("request %d first had the outcome %+v, and now %+v", i, first[i], r)
+		var first []paging.Reply
+		for i := range requests {
+			q := &requests[i]
+			q.Namespace, q.Document, q.ID = s.ns, "a", newClientID()
+			if first = append(first, s.send(message.PagerWrite, *q)); (first[i].Code == message.Done) != (i > 0) {
+				t.Fatalf("request %d: %+v", i, first[i])
+			}
 		}
-	}
-	if s.expect("a", "later") != later.Rev {
-		t.Error("the repeated requests changed the version")
-	}
+		later := s.push(p, "a", list("later"))
+		s.stopBroker()
+		for i, q := range requests {
+			if r := s.send(message.PagerWrite, q); r.Code != first[i].Code || r.Code == message.Done && r.Rev != first[i].Rev {
+				t.Errorf("request %d first had the outcome %+v, and now %+v", i, first[i], r)
+			}
+		}
+		if s.expect("a", "later") != later.Rev {
+			t.Error("the repeated requests changed the version")
+		}
+	})
 }
 
 // One watcher disappears with the broker, and one stays.
 func TestWatchesThroughFailover(t *testing.T) {
-	t.Parallel()
-	c := testcluster.New(t, 3, testcluster.Latest)
-	s := newScene(t, c, "watched")
-	var text atomic.Pointer[string]
-	text.Store(new("before"))
-	s.serve(client.PagerConfig{Load: func(context.Context, *client.PagerCall) (*client.Document, error) { return list(*text.Load()), nil }})
-	stays := s.watch(s.heap, "stays")
-	stays.expectFresh("before")
-	s.until("the watch call", func() bool {
-		return s.send(message.PagerWatch, paging.Request{Namespace: s.ns, Session: 1, Seq: 1, Add: []string{"leaves"}}).Fresh["leaves"]
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 3)
+		s := newScene(t, c, "watched")
+		var text atomic.Pointer[string]
+		text.Store(new("before"))
+		s.serve(client.PagerConfig{Load: func(context.Context, *client.PagerCall) (*client.Document, error) { return list(*text.Load()), nil }})
+		stays := s.watch(s.heap, "stays")
+		stays.expectFresh("before")
+		s.until("the watch call", func() bool {
+			return s.send(message.PagerWatch, paging.Request{Namespace: s.ns, Session: 1, Seq: 1, Add: []string{"leaves"}}).Fresh["leaves"]
+		})
+		text.Store(new("after"))
+		s.stopBroker()
+		stays.expectFresh("after")
+		s.until("the unwatch call", func() bool { return len(s.called(client.PagerUnwatch)) > 0 })
+		s.ok(s.add("stays", "x")) // it would follow an unwatch call
+		if history := s.history(); strings.Contains(history, "unwatch stays") {
+			t.Error(history)
+		}
 	})
-	text.Store(new("after"))
-	s.stopBroker()
-	stays.expectFresh("after")
-	s.until("the unwatch call", func() bool { return len(s.called(client.PagerUnwatch)) > 0 })
-	s.ok(s.add("stays", "x")) // it would follow an unwatch call
-	if history := s.history(); strings.Contains(history, "unwatch stays") {
-		t.Error(history)
-	}
 }
 
 // send gives a request to whichever node is the broker, without the client's deduplication.
@@ -156,7 +158,7 @@ func (s *scene) send(step uint64, q paging.Request) (r paging.Reply) {
 	s.until("the outcome", func() bool {
 		for _, n := range s.cluster.Nodes {
 			r = paging.Reply{}
-			if n != nil && paging.Decode(ask(n, step, paging.Encode(&q)).Data, &r) == nil && !r.Pending && idempotency.IsFinal(r.Err()) {
+			if n != nil && paging.Decode(ask(n, step, paging.Encode(&q)).Data, &r) == nil && !r.Pending && isFinal(r.Err()) {
 				return true
 			}
 		}

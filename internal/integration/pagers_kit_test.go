@@ -2,6 +2,7 @@ package integration_test
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -242,4 +243,15 @@ func (v *viewer) expectFresh(want string) {
 			v.s.Fatalf("the next fresh state is %q, want %q", state, want)
 		}
 	}
+}
+
+func newClientID() (id message.ClientID) {
+	_, _ = rand.Read(id[:]) // it never fails
+	return id
+}
+
+// isFinal reports whether err is nil or a refusal. After other errors, a program repeats its request with the same key.
+func isFinal(err error) bool {
+	return !slices.Contains([]message.Code{message.Timeout, message.Unavailable, message.Canceled, message.Busy, message.Stale, message.Retry,
+		message.NotLeader, message.Leased, message.Fenced, message.Internal, message.Corrupt, message.PagerUnavailable}, message.CodeOf(err))
 }

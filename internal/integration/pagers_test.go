@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"dmalloc/client"
-	"dmalloc/client/internal/idempotency"
 	"dmalloc/internal/core/paging"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/testing/testcluster"
@@ -19,7 +18,6 @@ import (
 
 func TestPagers(t *testing.T) {
 	t.Parallel()
-	c := testcluster.New(t, 1, testcluster.Latest, testcluster.Companies(3))
 	for name, test := range map[string]func(*scene){
 		"reads": testReads, "writes": testWrites, "conditions": testConditions, "watches": testWatches, "equal": testEqualVersions,
 		"options": testOptions, "away": testAway, "takeover": testTakeover, "transactions": testTransactions, "stale": testStaleClients,
@@ -27,7 +25,9 @@ func TestPagers(t *testing.T) {
 		"crowd": testConcurrentWriters, "switch": testSwitchingPagers, "receipts": testReceipts, "faulty": testFaultyHandlers,
 		"evicted": testEvictionDuringLoad, "invalidated": testEvictionDuringWrite, "recreated": testRecreatedNamespace,
 	} {
-		t.Run(name, func(t *testing.T) { test(newScene(t, c, name)) })
+		testcluster.Subtest(t, name, func(t *testing.T) {
+			test(newScene(t, testcluster.New(t, 1, testcluster.Companies(3)), name))
+		})
 	}
 }
 
@@ -194,7 +194,7 @@ func testTakeover(s *scene) {
 	go func() {
 		for {
 			_, err := s.heap.Idempotent(message.ClientID{1}).PutDocument(s.ctx, s.name("a"), list("y"), client.AnyVersion)
-			if idempotency.IsFinal(err) || s.ctx.Err() != nil { // the standby may be slow to take over
+			if isFinal(err) || s.ctx.Err() != nil { // the standby may be slow to take over
 				written <- err
 				return
 			}
@@ -444,52 +444,55 @@ func testFaultyHandlers(s *scene) {
 }
 
 func TestManyWatchedDocuments(t *testing.T) {
-	t.Parallel()
-	s := newScene(t, testcluster.New(t, 1, testcluster.Latest), "many")
-	s.serve(client.PagerConfig{Load: supply("x")})
-	seen := make([]client.Seen, 2500) // more than two messages can list
-	for i := range seen {
-		seen[i] = client.Seen{Name: s.name(fmt.Sprint(i)), Sync: true}
-	}
-	left, done := len(seen), errors.New("done")
-	if err := s.heap.WatchDocuments(s.ctx, seen, func(e client.DocumentEvent) error {
-		switch {
-		case e.Kind == client.DocumentState:
+	testcluster.Run(t, func(t *testing.T) {
+		s := newScene(t, testcluster.New(t, 1), "many")
+		s.serve(client.PagerConfig{Load: supply("x")})
+		seen := make([]client.Seen, 2500) // more than two messages can list
+		for i := range seen {
+			seen[i] = client.Seen{Name: s.name(fmt.Sprint(i)), Sync: true}
+		}
+		left, done := len(seen), errors.New("done")
+		if err := s.heap.WatchDocuments(s.ctx, seen, func(e client.DocumentEvent) error {
+			switch {
+			case e.Kind == client.DocumentState:
+				return nil
+			case e.Kind != client.DocumentWhole || !e.Fresh:
+				return fmt.Errorf("unexpected event %+v", e)
+			}
+			if left--; left == 0 {
+				return done
+			}
 			return nil
-		case e.Kind != client.DocumentWhole || !e.Fresh:
-			return fmt.Errorf("unexpected event %+v", e)
+		}); err != done {
+			t.Fatal(err)
 		}
-		if left--; left == 0 {
-			return done
-		}
-		return nil
-	}); err != done {
-		t.Fatal(err)
-	}
-	s.until("all unwatch calls", func() bool { return len(s.called(client.PagerUnwatch)) >= len(seen) })
+		s.until("all unwatch calls", func() bool { return len(s.called(client.PagerUnwatch)) >= len(seen) })
+	})
 }
 
 func TestFullHeap(t *testing.T) {
-	t.Parallel()
-	c, _ := testcluster.NewSmallLive(t, 6)
-	s, big := newScene(t, c, "full"), strings.Repeat("x", 200_000)
-	p := s.serve(client.PagerConfig{Load: supply(big)})
-	s.expect("a", big)
-	_, _ = fixture.AllocateAll(s.ctx, s.heap) // the checks below show that it has filled the heap
-	s.fails(s.add("a", big), message.OutOfMemory, "accepted the write")
-	s.fails(s.read("b"), message.OutOfMemory)
-	_, err := p.Push(s.ctx, "b", list(big))
-	s.fails(err, message.OutOfMemory)
-	s.expect("a", big)
-	s.ok(s.heap.DropDocument(s.ctx, s.name("a"), client.AnyVersion))
-	s.push(p, "b", list("small"))
+	testcluster.Run(t, func(t *testing.T) {
+		c, _ := testcluster.NewSmallLive(t)
+		s, big := newScene(t, c, "full"), strings.Repeat("x", 200_000)
+		p := s.serve(client.PagerConfig{Load: supply(big)})
+		s.expect("a", big)
+		_, _ = fixture.AllocateAll(s.ctx, s.heap) // the checks below show that it has filled the heap
+		s.fails(s.add("a", big), message.OutOfMemory, "accepted the write")
+		s.fails(s.read("b"), message.OutOfMemory)
+		_, err := p.Push(s.ctx, "b", list(big))
+		s.fails(err, message.OutOfMemory)
+		s.expect("a", big)
+		s.ok(s.heap.DropDocument(s.ctx, s.name("a"), client.AnyVersion))
+		s.push(p, "b", list("small"))
+	})
 }
 
 func TestOlderFormat(t *testing.T) {
-	t.Parallel()
-	c := testcluster.New(t, 1, testcluster.Format(5))
-	_, err := c.Heap().MakeNamespace(t.Context(), "news", message.Pager{Kind: message.PagerCustom})
-	if message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), "upgrade") {
-		t.Error(err)
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 1, testcluster.Format(5))
+		_, err := c.Heap().MakeNamespace(t.Context(), "news", message.Pager{Kind: message.PagerCustom})
+		if message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), "upgrade") {
+			t.Error(err)
+		}
+	})
 }

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/fault"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/core/signed"
@@ -29,7 +28,7 @@ type signedCluster struct{ *testcluster.Cluster }
 // newSignedCluster starts a cluster with four replicas per register, and waits until the directory lists the keys of all nodes.
 func newSignedCluster(t *testing.T, nodes int) (*signedCluster, context.Context) {
 	h := &signedCluster{testcluster.New(t, nodes, func(s *message.Settings) {
-		s.Version, s.Companies, s.Signed, s.RegisterReplicas = directory.Latest, 1, true, signed.FewestReplicas
+		s.Companies, s.Signed, s.RegisterReplicas = 1, true, signed.FewestReplicas
 	})}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
@@ -64,124 +63,128 @@ func (h *signedCluster) evidenceAt(ctx context.Context, node message.NodeID) str
 
 // Every kind of lie is tolerated, and the nodes themselves prove all of them except silence. The liar is also a client.
 func TestSignedRegistersTolerateEachLie(t *testing.T) {
-	t.Parallel()
-	h, ctx := newSignedCluster(t, 4)
-	heap := h.Nodes[0].Heap()
-	for _, how := range []fault.Lie{fault.Silent, fault.Old, fault.Other, fault.Split} {
-		h.lie(2, how)
-		round := 0
-		step := func() {
-			round++
-			value := fmt.Sprint(how, round) + strings.Repeat(".", round%3*20_000)
-			testcluster.Must[message.Tag](t)(h.Nodes[message.NodeID(round%4)].Heap().WriteRegister(ctx, uint64(round%2), []byte(value)))
-			for _, n := range h.Nodes {
-				h.expectValue(ctx, n.Heap(), uint64(round%2), value)
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := newSignedCluster(t, 4)
+		heap := h.Nodes[0].Heap()
+		for _, how := range []fault.Lie{fault.Silent, fault.Old, fault.Other, fault.Split} {
+			h.lie(2, how)
+			round := 0
+			step := func() {
+				round++
+				value := fmt.Sprint(how, round) + strings.Repeat(".", round%3*20_000)
+				testcluster.Must[message.Tag](t)(h.Nodes[message.NodeID(round%4)].Heap().WriteRegister(ctx, uint64(round%2), []byte(value)))
+				for _, n := range h.Nodes {
+					h.expectValue(ctx, n.Heap(), uint64(round%2), value)
+				}
 			}
+			for range 8 {
+				step()
+			}
+			h.eventually(ctx, "evidence of "+how.String(), func() bool {
+				step()
+				return how == fault.Silent || strings.Contains(h.evidenceAt(ctx, 1), `"node":2`)
+			})
+			liars := testcluster.Must[[]client.Liar](t)(heap.Liars(ctx))
+			if how == fault.Silent && len(liars) > 0 || slices.ContainsFunc(liars, func(l client.Liar) bool { return l.Node != 2 }) {
+				t.Errorf("%s: %+v", how, liars)
+			}
+			h.lie(2, 0)
+			h.eventually(ctx, "forgiveness", func() bool {
+				return len(testcluster.Must[[]message.NodeID](t)(heap.Forgive(ctx, 2))) == 0 && !strings.Contains(h.evidenceAt(ctx, 1), "node")
+			})
 		}
-		for range 8 {
-			step()
-		}
-		h.eventually(ctx, "evidence of "+how.String(), func() bool {
-			step()
-			return how == fault.Silent || strings.Contains(h.evidenceAt(ctx, 1), `"node":2`)
-		})
-		liars := testcluster.Must[[]client.Liar](t)(heap.Liars(ctx))
-		if how == fault.Silent && len(liars) > 0 || slices.ContainsFunc(liars, func(l client.Liar) bool { return l.Node != 2 }) {
-			t.Errorf("%s: %+v", how, liars)
-		}
-		h.lie(2, 0)
-		h.eventually(ctx, "forgiveness", func() bool {
-			return len(testcluster.Must[[]message.NodeID](t)(heap.Forgive(ctx, 2))) == 0 && !strings.Contains(h.evidenceAt(ctx, 1), "node")
-		})
-	}
+	})
 }
 
 // Writers of one register, several of them with one key, all get tags of their own, and the greatest stays.
 func TestSignedConcurrentWriters(t *testing.T) {
-	t.Parallel()
-	h, ctx := newSignedCluster(t, 4)
-	h.lie(3, fault.Split)
-	var mu sync.Mutex // guards values
-	values := map[message.Tag]string{}
-	var wg sync.WaitGroup
-	for w := range 6 {
-		wg.Go(func() {
-			for i := range 10 {
-				value := fmt.Sprint(w, "/", i)
-				tag, err := h.Nodes[message.NodeID(w%3)].Heap().WriteRegister(ctx, 1, []byte(value))
-				mu.Lock()
-				if _, twice := values[tag]; err != nil || twice {
-					t.Errorf("%s: %s, %v", value, tag, err)
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := newSignedCluster(t, 4)
+		h.lie(3, fault.Split)
+		var mu sync.Mutex // guards values
+		values := map[message.Tag]string{}
+		var wg sync.WaitGroup
+		for w := range 6 {
+			wg.Go(func() {
+				for i := range 10 {
+					value := fmt.Sprint(w, "/", i)
+					tag, err := h.Nodes[message.NodeID(w%3)].Heap().WriteRegister(ctx, 1, []byte(value))
+					mu.Lock()
+					if _, twice := values[tag]; err != nil || twice {
+						t.Errorf("%s: %s, %v", value, tag, err)
+					}
+					values[tag] = value
+					mu.Unlock()
 				}
-				values[tag] = value
-				mu.Unlock()
-			}
-		})
-	}
-	wg.Wait()
-	var last message.Tag
-	for tag := range values {
-		if tag.Compare(last) > 0 {
-			last = tag
+			})
 		}
-	}
-	h.expectValue(ctx, h.Nodes[3].Heap(), 1, values[last])
+		wg.Wait()
+		var last message.Tag
+		for tag := range values {
+			if tag.Compare(last) > 0 {
+				last = tag
+			}
+		}
+		h.expectValue(ctx, h.Nodes[3].Heap(), 1, values[last])
+	})
 }
 
 func TestSignedRefusals(t *testing.T) {
-	t.Parallel()
-	h, ctx := newSignedCluster(t, 4)
-	heap := h.Nodes[0].Heap()
-	largest := bytes.Repeat([]byte("x"), message.MaxSigned)
-	testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, largest))
-	if _, err := heap.WriteRegister(ctx, 1, append(largest, 'x')); message.CodeOf(err) != message.InvalidArgument {
-		t.Errorf("one byte more: %v", err)
-	}
-	for op, want := range map[message.Op]message.Code{message.REGPUT: message.Unsupported, message.REGSTORE: message.Forbidden} {
-		q := signed.Request{Op: message.REGSTORE, Register: message.RegisterID{Address: 1}, Epoch: 1}
-		q.Record.Tag.TS = 9
-		m := q.Message()
-		m.Op = op
-		m.SetTag(q.Record.Tag)
-		if a, err := heap.Ask(ctx, 1, m); err == nil && a.Status != want || err != nil && message.CodeOf(err) != want {
-			t.Errorf("%s without signatures: %v, %v", op, a, err)
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := newSignedCluster(t, 4)
+		heap := h.Nodes[0].Heap()
+		largest := bytes.Repeat([]byte("x"), message.MaxSigned)
+		testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, largest))
+		if _, err := heap.WriteRegister(ctx, 1, append(largest, 'x')); message.CodeOf(err) != message.InvalidArgument {
+			t.Errorf("one byte more: %v", err)
 		}
-	}
-	h.expectValue(ctx, h.Nodes[1].Heap(), 1, string(largest))
-	h.eventually(ctx, "a list with the size of the value alone", func() bool {
-		rows := testcluster.Must[[]client.RegisterEntry](t)(heap.ListRegisters(ctx, 0, 0, 10))
-		return len(rows) == 1 && rows[0].Size == message.MaxSigned
+		for op, want := range map[message.Op]message.Code{message.REGPUT: message.Unsupported, message.REGSTORE: message.Forbidden} {
+			q := signed.Request{Op: message.REGSTORE, Register: message.RegisterID{Address: 1}, Epoch: 1}
+			q.Record.Tag.TS = 9
+			m := q.Message()
+			m.Op = op
+			m.SetTag(q.Record.Tag)
+			if a, err := heap.Ask(ctx, 1, m); err == nil && a.Status != want || err != nil && message.CodeOf(err) != want {
+				t.Errorf("%s without signatures: %v, %v", op, a, err)
+			}
+		}
+		h.expectValue(ctx, h.Nodes[1].Heap(), 1, string(largest))
+		h.eventually(ctx, "a list with the size of the value alone", func() bool {
+			rows := testcluster.Must[[]client.RegisterEntry](t)(heap.ListRegisters(ctx, 0, 0, 10))
+			return len(rows) == 1 && rows[0].Size == message.MaxSigned
+		})
 	})
 }
 
 // A write that was given up with permits of two replicas is finished by the client's next one, which they would refuse otherwise.
 func TestSignedAbandonedWrite(t *testing.T) {
-	t.Parallel()
-	h, ctx := newSignedCluster(t, 4)
-	heap := h.Nodes[0].Heap()
-	testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("first")))
-	for _, id := range []message.NodeID{2, 3} {
-		h.Nodes[id].SetFaults(fault.View{DiskSlow: 2 * time.Second})
-	}
-	value := []byte("second")
-	for {
-		soon, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
-		_, err := heap.WriteRegister(soon, 1, value)
-		if cancel(); err != nil && strings.Contains(err.Error(), "may still take effect") {
-			break
-		} else if ctx.Err() != nil {
-			t.Fatal(err)
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := newSignedCluster(t, 4)
+		heap := h.Nodes[0].Heap()
+		testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("first")))
+		for _, id := range []message.NodeID{2, 3} {
+			h.Nodes[id].SetFaults(fault.View{DiskSlow: 2 * time.Second})
 		}
-	}
-	clear(value) // it is the caller's again
-	for _, id := range []message.NodeID{2, 3} {
-		h.Nodes[id].SetFaults(fault.View{})
-	}
-	h.lie(3, fault.Silent)
-	if tag := testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("third"))); tag.TS < 3 {
-		t.Errorf("the third write has tag %s", tag)
-	}
-	h.expectValue(ctx, h.Nodes[1].Heap(), 1, "third")
+		value := []byte("second")
+		for {
+			soon, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+			_, err := heap.WriteRegister(soon, 1, value)
+			if cancel(); err != nil && strings.Contains(err.Error(), "may still take effect") {
+				break
+			} else if ctx.Err() != nil {
+				t.Fatal(err)
+			}
+		}
+		clear(value) // it is the caller's again
+		for _, id := range []message.NodeID{2, 3} {
+			h.Nodes[id].SetFaults(fault.View{})
+		}
+		h.lie(3, fault.Silent)
+		if tag := testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("third"))); tag.TS < 3 {
+			t.Errorf("the third write has tag %s", tag)
+		}
+		h.expectValue(ctx, h.Nodes[1].Heap(), 1, "third")
+	})
 }
 
 // byzantineClient is a client that deviates from the protocol.
@@ -223,143 +226,147 @@ func (r byzantineClient) certify(ctx context.Context, value string) (record sign
 // A client keeps one write in reserve and gets no second one, also after all replicas have restarted (QUORUM5). Shut out, it gets none
 // when that one is overwritten (DIRECTORY18).
 func TestLyingClient(t *testing.T) {
-	t.Parallel()
-	h, ctx := newSignedCluster(t, 4)
-	restart := func() {
-		for id := range message.NodeID(4) {
-			h.Stop(id)
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := newSignedCluster(t, 4)
+		restart := func() {
+			for id := range message.NodeID(4) {
+				h.Stop(id)
+			}
+			for id := range message.NodeID(4) {
+				h.Start(id)
+			}
+			for _, n := range h.Nodes {
+				h.Ready(n)
+			}
 		}
-		for id := range message.NodeID(4) {
-			h.Start(id)
+		r := byzantineClient{h, signed.NewKey(make([]byte, 32))}
+		if err := h.Nodes[0].Heap().Change(ctx, message.REGKEY, message.Writer{Key: r.key.Public()}); err != nil {
+			t.Fatal(err)
 		}
-		for _, n := range h.Nodes {
-			h.Ready(n)
+		if _, ok := r.certify(ctx, "in reserve"); !ok {
+			t.Fatal("it gets no certificate")
 		}
-	}
-	r := byzantineClient{h, signed.NewKey(make([]byte, 32))}
-	if err := h.Nodes[0].Heap().Change(ctx, message.REGKEY, message.Writer{Key: r.key.Public()}); err != nil {
-		t.Fatal(err)
-	}
-	if _, ok := r.certify(ctx, "in reserve"); !ok {
-		t.Fatal("it gets no certificate")
-	}
-	restart()
-	if _, ok := r.certify(ctx, "another"); ok {
-		t.Error("it gets a second certificate")
-	}
-	heap := h.Nodes[1].Heap()
-	for range 2 {
-		testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("honest")))
-	}
-	if err := heap.ShutOut(ctx, r.key.Public()); err != nil {
-		t.Fatal(err)
-	}
-	restart()
-	if _, ok := r.certify(ctx, "shut out"); ok {
-		t.Error("it gets a certificate though it is shut out")
-	}
-	if err := h.Nodes[1].Heap().AdmitWriter(ctx, r.key.Public()); err != nil {
-		t.Fatal(err)
-	}
-	if _, ok := r.certify(ctx, "admitted"); !ok {
-		t.Error("it gets no certificate though it is admitted")
-	}
-	h.expectValue(ctx, h.Nodes[2].Heap(), 1, "honest")
+		restart()
+		if _, ok := r.certify(ctx, "another"); ok {
+			t.Error("it gets a second certificate")
+		}
+		heap := h.Nodes[1].Heap()
+		for range 2 {
+			testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("honest")))
+		}
+		if err := heap.ShutOut(ctx, r.key.Public()); err != nil {
+			t.Fatal(err)
+		}
+		restart()
+		if _, ok := r.certify(ctx, "shut out"); ok {
+			t.Error("it gets a certificate though it is shut out")
+		}
+		if err := h.Nodes[1].Heap().AdmitWriter(ctx, r.key.Public()); err != nil {
+			t.Fatal(err)
+		}
+		if _, ok := r.certify(ctx, "admitted"); !ok {
+			t.Error("it gets no certificate though it is admitted")
+		}
+		h.expectValue(ctx, h.Nodes[2].Heap(), 1, "honest")
+	})
 }
 
 // An honest client that is shut out hears so, and can still read. One whose key has fallen off the list has it listed again.
 func TestSignedClientAndItsKey(t *testing.T) {
-	t.Parallel()
-	h, ctx := newSignedCluster(t, 4)
-	heap, other := h.Nodes[0].Heap(), h.Nodes[1].Heap()
-	testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("first")))
-	if err := other.ShutOut(ctx, heap.Writer()); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := heap.WriteRegister(ctx, 1, []byte("second")); message.CodeOf(err) != message.Forbidden {
-		t.Errorf("shut out: %v", err)
-	}
-	h.expectValue(ctx, heap, 1, "first")
-	leave := message.New(message.REGKEY)
-	leave.Value, leave.Data = message.KeyLeave, message.JSON(message.Writer{Key: heap.Writer()})
-	if err := other.AdmitWriter(ctx, heap.Writer()); err != nil {
-		t.Fatal(err)
-	}
-	h.eventually(ctx, "the key's removal", func() bool {
-		for id := range h.Nodes {
-			m := *leave
-			if a, err := other.Ask(ctx, id, &m); err == nil && a.Status == message.Done {
-				return true
-			}
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := newSignedCluster(t, 4)
+		heap, other := h.Nodes[0].Heap(), h.Nodes[1].Heap()
+		testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("first")))
+		if err := other.ShutOut(ctx, heap.Writer()); err != nil {
+			t.Fatal(err)
 		}
-		return false
+		if _, err := heap.WriteRegister(ctx, 1, []byte("second")); message.CodeOf(err) != message.Forbidden {
+			t.Errorf("shut out: %v", err)
+		}
+		h.expectValue(ctx, heap, 1, "first")
+		leave := message.New(message.REGKEY)
+		leave.Value, leave.Data = message.KeyLeave, message.JSON(message.Writer{Key: heap.Writer()})
+		if err := other.AdmitWriter(ctx, heap.Writer()); err != nil {
+			t.Fatal(err)
+		}
+		h.eventually(ctx, "the key's removal", func() bool {
+			for id := range h.Nodes {
+				m := *leave
+				if a, err := other.Ask(ctx, id, &m); err == nil && a.Status == message.Done {
+					return true
+				}
+			}
+			return false
+		})
+		testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("third")))
+		h.expectValue(ctx, other, 1, "third")
 	})
-	testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("third")))
-	h.expectValue(ctx, other, 1, "third")
 }
 
 // QUORUM6: a replica catches up, and registers move, while a liar lists values that there are not. Certificates outlive their signers.
 func TestSignedRegistersMoveBesideALiar(t *testing.T) {
-	t.Parallel()
-	h, ctx := newSignedCluster(t, 6)
-	heap := h.Nodes[0].Heap()
-	spread := func(nodes ...message.NodeID) {
-		t.Helper()
-		if err := heap.SpreadRegisters(ctx, nodes, nil); err != nil {
-			t.Fatal(err)
-		}
-	}
-	spread(0, 1, 2, 3)
-	h.Stop(3)
-	for i := range uint64(20) {
-		testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, i, fmt.Append(nil, "value ", i)))
-	}
-	h.lie(1, fault.Other)
-	h.Ready(h.Start(3))
-	h.eventually(ctx, "catching up", func() bool {
-		rows, _ := heap.ListRegisters(ctx, 3, 0, 100)
-		for _, r := range rows {
-			if r.Tag.TS != 1 {
-				t.Fatalf("node 3 has stored %+v", r)
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := newSignedCluster(t, 6)
+		heap := h.Nodes[0].Heap()
+		spread := func(nodes ...message.NodeID) {
+			t.Helper()
+			if err := heap.SpreadRegisters(ctx, nodes, nil); err != nil {
+				t.Fatal(err)
 			}
 		}
-		return len(rows) == 20
+		spread(0, 1, 2, 3)
+		h.Stop(3)
+		for i := range uint64(20) {
+			testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, i, fmt.Append(nil, "value ", i)))
+		}
+		h.lie(1, fault.Other)
+		h.Ready(h.Start(3))
+		h.eventually(ctx, "catching up", func() bool {
+			rows, _ := heap.ListRegisters(ctx, 3, 0, 100)
+			for _, r := range rows {
+				if r.Tag.TS != 1 {
+					t.Fatalf("node 3 has stored %+v", r)
+				}
+			}
+			return len(rows) == 20
+		})
+		spread(0, 1, 4, 5)
+		h.Stop(2)
+		h.Stop(3)
+		for i := range uint64(20) {
+			h.expectValue(ctx, h.Nodes[5].Heap(), i, fmt.Sprint("value ", i))
+		}
 	})
-	spread(0, 1, 4, 5)
-	h.Stop(2)
-	h.Stop(3)
-	for i := range uint64(20) {
-		h.expectValue(ctx, h.Nodes[5].Heap(), i, fmt.Sprint("value ", i))
-	}
 }
 
 // QUORUM6: a member that lists a register without a certificate is left out of the move, and the register does not come about.
 func TestSignedRegistersMoveWithoutAFalseList(t *testing.T) {
-	t.Parallel()
-	h, ctx := newSignedCluster(t, 5)
-	heap := h.Nodes[0].Heap()
-	if err := heap.SpreadRegisters(ctx, []message.NodeID{0, 1, 2, 3}, nil); err != nil {
-		t.Fatal(err)
-	}
-	testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("true")))
-	h.Stop(2)
-	store := testcluster.Must[*disk.Store](t)(disk.Open(filepath.Join(h.Dir(2), "registers"), disk.Identity{Cluster: h.Settings.Cluster, Node: 2},
-		disk.Options{Shards: ring.Shards, Shard: ring.Shard}))
-	invented, kept := signed.Record{Value: []byte("invented")}, make(chan error, 1)
-	invented.Tag.TS = 7
-	store.Put(message.RegisterID{Address: 2}, invented.Tag, invented.Append(nil), func(err error) { kept <- err })
-	if err := errors.Join(<-kept, store.Close()); err != nil {
-		t.Fatal(err)
-	}
-	h.Ready(h.Start(2))
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := newSignedCluster(t, 5)
+		heap := h.Nodes[0].Heap()
+		if err := heap.SpreadRegisters(ctx, []message.NodeID{0, 1, 2, 3}, nil); err != nil {
+			t.Fatal(err)
+		}
+		testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("true")))
+		h.Stop(2)
+		store := testcluster.Must[*disk.Store](t)(disk.Open(filepath.Join(h.Dir(2), "registers"), disk.Identity{Cluster: h.Settings.Cluster, Node: 2},
+			disk.Options{Shards: ring.Shards, Shard: ring.Shard}))
+		invented, kept := signed.Record{Value: []byte("invented")}, make(chan error, 1)
+		invented.Tag.TS = 7
+		store.Put(message.RegisterID{Address: 2}, invented.Tag, invented.Append(nil), func(err error) { kept <- err })
+		if err := errors.Join(<-kept, store.Close()); err != nil {
+			t.Fatal(err)
+		}
+		h.Ready(h.Start(2))
 
-	if err := heap.SpreadRegisters(ctx, []message.NodeID{0, 1, 2, 4}, nil); err != nil {
-		t.Fatal(err)
-	}
-	h.Stop(3)
-	h.expectValue(ctx, h.Nodes[4].Heap(), 1, "true")
-	rows, err := heap.ListRegisters(ctx, 4, 0, 100)
-	if err != nil || len(rows) > 1 || len(rows) == 1 && rows[0].Tag.TS != 1 {
-		t.Errorf("the new replica has %+v: %v", rows, err)
-	}
+		if err := heap.SpreadRegisters(ctx, []message.NodeID{0, 1, 2, 4}, nil); err != nil {
+			t.Fatal(err)
+		}
+		h.Stop(3)
+		h.expectValue(ctx, h.Nodes[4].Heap(), 1, "true")
+		rows, err := heap.ListRegisters(ctx, 4, 0, 100)
+		if err != nil || len(rows) > 1 || len(rows) == 1 && rows[0].Tag.TS != 1 {
+			t.Errorf("the new replica has %+v: %v", rows, err)
+		}
+	})
 }

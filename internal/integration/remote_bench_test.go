@@ -1,4 +1,4 @@
-package mirror_test
+package integration_test
 
 import (
 	"context"
@@ -7,9 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
-	"time"
 
 	"dmalloc/client"
 	"dmalloc/client/copy"
@@ -18,9 +16,9 @@ import (
 
 // A new copy gets 10,000 documents of 3 KB over HTTP, and then there is nothing new.
 func BenchmarkFirstSync(b *testing.B) {
-	hq := newSite(b, "00000000000000a1")
+	hq := newSite(b, nil)
 	ctx := context.Background()
-	if _, err := hq.n.Heap().MakeNamespace(ctx, "todo", message.Pager{}); err != nil {
+	if _, err := hq.Heap().MakeNamespace(ctx, "todo", message.Pager{}); err != nil {
 		b.Fatal(err)
 	}
 	d := &client.Document{}
@@ -31,7 +29,7 @@ func BenchmarkFirstSync(b *testing.B) {
 	for w := range 100 {
 		all.Go(func() {
 			for i := range 100 {
-				if _, err := hq.n.Heap().PutDocument(ctx, fmt.Sprintf("todo/%d-%d", w, i), d, client.AnyVersion); err != nil {
+				if _, err := hq.Heap().PutDocument(ctx, fmt.Sprintf("todo/%d-%d", w, i), d, client.AnyVersion); err != nil {
 					b.Error(err)
 					return
 				}
@@ -88,10 +86,4 @@ func BenchmarkFirstSync(b *testing.B) {
 		}
 	})
 	c.Close()
-}
-
-func processorTime() time.Duration {
-	var u syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

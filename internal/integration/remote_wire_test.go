@@ -1,4 +1,4 @@
-package mirror_test
+package integration_test
 
 import (
 	"bytes"
@@ -8,7 +8,6 @@ import (
 	"io"
 	"log"
 	"net/http"
-	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"slices"
@@ -18,6 +17,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/testing/slow"
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
@@ -29,7 +29,7 @@ type sentEdit struct {
 
 // tap stands before a site and notes what is sent to it.
 type tap struct {
-	*httptest.Server
+	address string
 
 	mu      sync.Mutex // guards what follows
 	open    bool       // edits get through; streams always do
@@ -37,11 +37,12 @@ type tap struct {
 	watched [][]string // the list of the last stream
 }
 
-func newTap(t *testing.T, to *site) *tap {
+func newTap(to *site) *tap {
 	p := &tap{}
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: to.http})
 	proxy.ErrorLog = log.New(io.Discard, "", 0)
-	p.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	proxy.Transport = to.HTTPClient().Transport
+	p.address = serveHTTP(to.Cluster, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil || !p.passes(r, body) {
 			w.WriteHeader(http.StatusBadGateway)
@@ -50,7 +51,6 @@ func newTap(t *testing.T, to *site) *tap {
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		proxy.ServeHTTP(w, r)
 	}))
-	t.Cleanup(p.Close)
 	return p
 }
 
@@ -98,56 +98,58 @@ func (p *tap) until(t *testing.T, what string, seen func() bool) {
 // tells, and resumes with a list of what it has.
 func TestRemoteOnTheWire(t *testing.T) {
 	slow.Skip(t)
-	const name = "todo/groceries"
-	hq := newSite(t, "00000000000000a1")
-	if _, err := hq.n.Heap().MakeNamespace(t.Context(), "todo", message.Pager{}); err != nil {
-		t.Fatal(err)
-	}
-	hq.add(name, "milk")
-	p := newTap(t, hq)
-	s := newSite(t, "00000000000000b2", message.PagerHost{Address: p.Listener.Addr().String()})
-	if _, err := s.n.Heap().MakeNamespace(t.Context(), "todo", message.Pager{Kind: "remote", Options: []byte(`{}`)}); message.CodeOf(err) != message.InvalidArgument {
-		t.Errorf("without a url: %v", err)
-	}
-	if _, err := s.n.Heap().MakeNamespace(t.Context(), "todo", message.Pager{Kind: "remote", Options: message.JSON(client.Remote{URL: p.URL})}); err != nil {
-		t.Fatal(err)
-	}
-	s.shows(name, "milk")
-
-	s.add(name, "bread")
-	p.until(t, "the first edit", func() bool { return len(p.edits) > 0 })
-	s.add(name, "tea")
-	hq.add(name, "salt")
-	s.shows(name, "milk bread tea salt")
-	hq.shows(name, "milk salt")
-
-	p.mu.Lock()
-	p.open = true
-	p.mu.Unlock()
-	hq.shows(name, "milk bread tea salt")
-	s.waits("todo", 0)
-	p.mu.Lock()
-	edits := slices.Clone(p.edits)
-	p.mu.Unlock()
-	first, last := edits[0].ID, edits[len(edits)-1].ID
-	if first == last || edits[1].ID != first {
-		t.Fatalf("the first edit was not repeated, or no other one followed: %+v", edits)
-	}
-	adds := map[string]string{first: "bread", last: "tea"}
-	for i, e := range edits {
-		if len(e.Changes) != 1 || e.Changes[0].Entry.ID != adds[e.ID] {
-			t.Errorf("edit %d is %+v, and should only add %q", i, e, adds[e.ID])
+	testcluster.Run(t, func(t *testing.T) {
+		const name = "todo/groceries"
+		hq := newSite(t, nil)
+		if _, err := hq.Heap().MakeNamespace(t.Context(), "todo", message.Pager{}); err != nil {
+			t.Fatal(err)
 		}
-	}
+		hq.add(name, "milk")
+		p := newTap(hq)
+		s := newSite(t, hq, message.PagerHost{Address: p.address})
+		if _, err := s.Heap().MakeNamespace(t.Context(), "todo", message.Pager{Kind: "remote", Options: []byte(`{}`)}); message.CodeOf(err) != message.InvalidArgument {
+			t.Errorf("without a url: %v", err)
+		}
+		if _, err := s.Heap().MakeNamespace(t.Context(), "todo", message.Pager{Kind: "remote", Options: message.JSON(client.Remote{URL: "http://" + p.address})}); err != nil {
+			t.Fatal(err)
+		}
+		s.shows(name, "milk")
 
-	hq.add(name, "rice")
-	s.shows(name, "milk bread tea salt rice")
-	d, rev, err := hq.n.Heap().Document(t.Context(), name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.stop()
-	s.start()
-	want := []string{name, client.DocumentHash(d), fmt.Sprint(rev)}
-	p.until(t, fmt.Sprintf("a stream that resumes at %q", want), func() bool { return len(p.watched) == 1 && slices.Equal(p.watched[0], want) })
+		s.add(name, "bread")
+		p.until(t, "the first edit", func() bool { return len(p.edits) > 0 })
+		s.add(name, "tea")
+		hq.add(name, "salt")
+		s.shows(name, "milk bread tea salt")
+		hq.shows(name, "milk salt")
+
+		p.mu.Lock()
+		p.open = true
+		p.mu.Unlock()
+		hq.shows(name, "milk bread tea salt")
+		s.waits("todo", 0)
+		p.mu.Lock()
+		edits := slices.Clone(p.edits)
+		p.mu.Unlock()
+		first, last := edits[0].ID, edits[len(edits)-1].ID
+		if first == last || edits[1].ID != first {
+			t.Fatalf("the first edit was not repeated, or no other one followed: %+v", edits)
+		}
+		adds := map[string]string{first: "bread", last: "tea"}
+		for i, e := range edits {
+			if len(e.Changes) != 1 || e.Changes[0].Entry.ID != adds[e.ID] {
+				t.Errorf("edit %d is %+v, and should only add %q", i, e, adds[e.ID])
+			}
+		}
+
+		hq.add(name, "rice")
+		s.shows(name, "milk bread tea salt rice")
+		d, rev, err := hq.Heap().Document(t.Context(), name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.stop()
+		s.start()
+		want := []string{name, client.DocumentHash(d), fmt.Sprint(rev)}
+		p.until(t, fmt.Sprintf("a stream that resumes at %q", want), func() bool { return len(p.watched) == 1 && slices.Equal(p.watched[0], want) })
+	})
 }

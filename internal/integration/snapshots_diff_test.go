@@ -156,12 +156,11 @@ func differingLabels(a, b map[string]string) (labels []string) {
 // PAST2: Diff names exactly the things that look different after a restore, so it is empty if and only if a restore would
 // change nothing that users can see.
 func TestDiffIsWhatRestoreUndoes(t *testing.T) {
-	slow.Sequential(t)
 	t.Parallel()
+	slow.Sequential(t)
 	for seed := range uint64(2) {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			t.Parallel()
-			cluster := testcluster.New(t, 1, testcluster.Latest, func(s *message.Settings) { s.Companies = 2 })
+		testcluster.Subtest(t, fmt.Sprint("seed ", seed), func(t *testing.T) {
+			cluster := testcluster.New(t, 1, func(s *message.Settings) { s.Companies = 2 })
 			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 			defer cancel()
 			u := &heapUser{t, ctx, cluster.Heap(), rand.New(rand.NewPCG(seed, 0))}

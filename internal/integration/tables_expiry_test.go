@@ -29,9 +29,8 @@ func (c expiryCluster) setClocks(skew time.Duration) {
 	}
 }
 
-// table creates a table of integers for a subtest, which starts with correct clocks.
+// table creates a table of integers.
 func (c expiryCluster) table(t *testing.T, name string) *client.Table[string, int] {
-	c.setClocks(0)
 	c.Do(t, "PUT /v1/tables/"+name+` {"keys":"text","type":"int"}`)
 	return client.TableOf[string, int](c.Heap(), name)
 }
@@ -55,16 +54,15 @@ func (c expiryCluster) wantGone(t *testing.T, table, key string) {
 
 func TestExpiry(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-	defer cancel()
-	c := expiryCluster{testcluster.NewAPI(t, 3, testcluster.Latest, testcluster.Companies(2)), ctx}
-	t.Run("timer", c.testTimer) // first, while the companies hold nothing else
-	t.Run("reads and conditions", c.testReads)
-	t.Run("refusals", c.testRefusals)
-	t.Run("transactions", c.testTransactions)
-	t.Run("listing", c.testListing)
-	t.Run("snapshots", c.testSnapshots)
-	t.Run("elections and restarts", c.testRestarts)
+	for name, test := range map[string]func(expiryCluster, *testing.T){
+		"timer": expiryCluster.testTimer, "reads and conditions": expiryCluster.testReads, "refusals": expiryCluster.testRefusals,
+		"transactions": expiryCluster.testTransactions, "listing": expiryCluster.testListing, "snapshots": expiryCluster.testSnapshots,
+		"elections and restarts": expiryCluster.testRestarts,
+	} {
+		testcluster.Subtest(t, name, func(t *testing.T) {
+			test(expiryCluster{testcluster.NewAPI(t, 3, testcluster.Companies(2)), testContext(t)}, t)
+		})
+	}
 }
 
 // A key goes without being read, and frees its memory on every replica.
@@ -232,24 +230,25 @@ func (c expiryCluster) testRestarts(t *testing.T) {
 
 // In format 5, a TTL is refused by the client, and by the node for a client that does not check.
 func TestExpiryNeedsFormat6(t *testing.T) {
-	t.Parallel()
-	a := testcluster.NewAPI(t, 1, testcluster.Format(5))
-	a.Do(t, `PUT /v1/tables/t {"keys":"text","type":"int"}`)
-	for _, request := range []string{"PUT /v1/tables/t/a?timeout=30s&ttl=1h 1", `POST /v1/transactions {"do":[{"put":{"table":"t","key":"a","value":1,"ttl":"1h"}}]}`} {
-		var reply struct {
-			Error struct{ Code, Message string }
+	testcluster.Run(t, func(t *testing.T) {
+		a := testcluster.NewAPI(t, 1, testcluster.Format(5))
+		a.Do(t, `PUT /v1/tables/t {"keys":"text","type":"int"}`)
+		for _, request := range []string{"PUT /v1/tables/t/a?timeout=30s&ttl=1h 1", `POST /v1/transactions {"do":[{"put":{"table":"t","key":"a","value":1,"ttl":"1h"}}]}`} {
+			var reply struct {
+				Error struct{ Code, Message string }
+			}
+			if err := json.Unmarshal(a.Send(0, request).Body.Bytes(), &reply); err != nil || reply.Error.Code != "unsupported" || !strings.Contains(reply.Error.Message, "`upgrade`") {
+				t.Errorf("%s: %+v, %v", request, reply, err)
+			}
 		}
-		if err := json.Unmarshal(a.Send(0, request).Body.Bytes(), &reply); err != nil || reply.Error.Code != "unsupported" || !strings.Contains(reply.Error.Message, "`upgrade`") {
-			t.Errorf("%s: %+v, %v", request, reply, err)
+		m := message.New(message.CHANGE)
+		m.Company, m.Data = 1, message.AppendItem(nil, &message.Item{Kind: message.SetKey, Key: []byte("a key of a table"), TTL: 1})
+		replies := make(chan *message.Message, 1)
+		a.Any().Handle(m, func(reply *message.Message) { replies <- reply })
+		if reply := <-replies; reply.Status != message.Unsupported || reply.Index != 0 {
+			t.Errorf("the node replied %s at index %d", reply.Status, reply.Index)
 		}
-	}
-	m := message.New(message.CHANGE)
-	m.Company, m.Data = 1, message.AppendItem(nil, &message.Item{Kind: message.SetKey, Key: []byte("a key of a table"), TTL: 1})
-	replies := make(chan *message.Message, 1)
-	a.Any().Handle(m, func(reply *message.Message) { replies <- reply })
-	if reply := <-replies; reply.Status != message.Unsupported || reply.Index != 0 {
-		t.Errorf("the node replied %s at index %d", reply.Status, reply.Index)
-	}
+	})
 }
 
 // BenchmarkMassExpiry measures how long 100,000 keys of one company take to go after a shared deadline, and the slowest of the
@@ -257,7 +256,7 @@ func TestExpiryNeedsFormat6(t *testing.T) {
 func BenchmarkMassExpiry(b *testing.B) {
 	const keys, perTransaction = 100_000, 1000
 	ctx := b.Context()
-	c := expiryCluster{testcluster.NewAPI(b, 3, testcluster.Latest, testcluster.Companies(1)), ctx}
+	c := expiryCluster{testcluster.NewAPI(b, 3, testcluster.Companies(1)), ctx}
 	c.Do(b, `PUT /v1/tables/mass {"keys":"text","type":"int"}`, `PUT /v1/tables/other {"keys":"text","type":"int"}`)
 	heap := c.Heap()
 	var took, slowest time.Duration

@@ -21,7 +21,7 @@ import (
 	"dmalloc/message"
 )
 
-// prefixFixture is a node with several companies, which the subtests share. Each has its own tables.
+// prefixFixture is a node with several companies.
 type prefixFixture struct {
 	*testing.T
 	ctx context.Context
@@ -30,9 +30,9 @@ type prefixFixture struct {
 }
 
 func runPrefixTests(t *testing.T, tests map[string]func(prefixFixture), options ...testcluster.Option) {
-	api := testcluster.NewAPI(t, 1, options...)
 	for name, test := range tests {
-		t.Run(name, func(t *testing.T) {
+		testcluster.Subtest(t, name, func(t *testing.T) {
+			api := testcluster.NewAPI(t, 1, options...)
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
 			test(prefixFixture{t, ctx, api, api.Heap()})
@@ -45,14 +45,14 @@ func TestPrefixes(t *testing.T) {
 	runPrefixTests(t, map[string]func(prefixFixture){
 		"HTTP": prefixFixture.overHTTP, "typed": prefixFixture.typed, "transaction": prefixFixture.transaction, "files": prefixFixture.files,
 		"long keys": prefixFixture.longKeys, "busy": prefixFixture.busy, "dropped table": prefixFixture.dropped, "namespace": prefixFixture.namespace,
-	}, testcluster.Latest, testcluster.Companies(3))
+	}, testcluster.Companies(3))
 }
 
 func TestPrefixesAtScale(t *testing.T) {
 	slow.Sequential(t)
 	t.Parallel()
 	runPrefixTests(t, map[string]func(prefixFixture){"many keys": prefixFixture.manyKeys, "large values": prefixFixture.largeValues},
-		testcluster.Latest, testcluster.Companies(2))
+		testcluster.Companies(2))
 }
 
 // A single company cannot lock a range, and format 5 cannot check that a key exists at any version.
@@ -296,6 +296,7 @@ func (f prefixFixture) busy() {
 		name := func(i int) string { return fmt.Sprintf("a%05d%s", w, strings.Repeat("+", i%2)) }
 		wg.Go(func() {
 			for i := 0; !stop.Load(); i++ {
+				time.Sleep(pace)
 				err := f.h.Atomically(f.ctx, func(tx *client.Tx) error {
 					a, errA := table.Get(tx, name(i))
 					b, errB := table.Get(tx, fmt.Sprintf("a%05d", 10+w))

@@ -32,7 +32,7 @@ func BenchmarkImportMillion(b *testing.B) {
 		"jsonl": `{"key":"user%07d","value":{"balance":%d,"owner":"Owner %[2]d"}}` + "\n",
 	} {
 		b.Run(format, func(b *testing.B) {
-			a := testcluster.NewAPI(b, 3, testcluster.Latest, func(s *message.Settings) { s.Memory, s.Election = 1<<30, 100 })
+			a := testcluster.NewAPI(b, 3, func(s *message.Settings) { s.Memory, s.Election = 1<<30, 100 })
 			h := a.Dial(0)
 			f := testcluster.Must[*os.File](b)(os.Create(filepath.Join(b.TempDir(), "rows")))
 			defer f.Close()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -19,7 +20,7 @@ import (
 	"dmalloc/message"
 )
 
-// watchCluster is the cluster that the tests of watches share.
+// watchCluster is a cluster with helpers for tests of watches.
 type watchCluster struct {
 	*testcluster.API
 	ctx context.Context
@@ -124,25 +125,30 @@ func (k *keyCopy) reach(heap *client.Heap, table, prefix string) {
 	}
 }
 
-func goroutinesIn(function string) int {
-	stacks := make([]byte, 16<<20)
-	return strings.Count(string(stacks[:runtime.Stack(stacks, true)]), function)
+// goroutinesIn counts the calls of a function in the caller's bubble.
+func goroutinesIn(function string) (n int) {
+	buffer := make([]byte, 16<<20)
+	stacks := strings.Split(string(buffer[:runtime.Stack(buffer, true)]), "\n\n")
+	bubble := regexp.MustCompile(`synctest bubble \d+\D`).FindString(stacks[0]) // the caller comes first
+	for _, stack := range stacks {
+		if strings.Contains(stack, bubble) {
+			n += strings.Count(stack, function)
+		}
+	}
+	return n
 }
 
 func TestWatch(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
-	defer cancel()
-	c := watchCluster{testcluster.NewAPI(t, 3, testcluster.Latest, testcluster.Companies(2)), ctx}
-	t.Run("shared polls and reads", c.testSharing) // alone, because it counts the goroutines of the process
 	t.Parallel()
-	t.Run("events", c.testEvents)
-	t.Run("typed", c.testTyped)
-	t.Run("refusals", c.testRefusals)
-	t.Run("HTTP", c.testStream)
-	t.Run("resume over HTTP", c.testResume)
-	t.Run("moves", c.testMoves)
-	t.Run("drop", c.testDrop)
-	t.Run("restore and failures", c.testFailures)
+	for name, test := range map[string]func(watchCluster, *testing.T){
+		"shared polls and reads": watchCluster.testSharing, "events": watchCluster.testEvents, "typed": watchCluster.testTyped,
+		"refusals": watchCluster.testRefusals, "HTTP": watchCluster.testStream, "resume over HTTP": watchCluster.testResume,
+		"moves": watchCluster.testMoves, "drop": watchCluster.testDrop, "restore and failures": watchCluster.testFailures,
+	} {
+		testcluster.Subtest(t, name, func(t *testing.T) {
+			test(watchCluster{testcluster.NewAPI(t, 3, testcluster.Companies(2)), testContext(t)}, t)
+		})
+	}
 }
 
 func (c watchCluster) testSharing(t *testing.T) {
@@ -394,14 +400,15 @@ func (c watchCluster) testFailures(t *testing.T) {
 
 // Format 5 has everything that a watch needs.
 func TestWatchInFormat5(t *testing.T) {
-	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	c := watchCluster{testcluster.NewAPI(t, 1, testcluster.Format(5), testcluster.Companies(2)), ctx}
-	c.table(t, "old", "int")
-	c.Do(t, "PUT /v1/tables/old/a 1")
-	s := c.stream(t, 0, "old?watch=true", "")
-	s.want("reset", `put {"key":"a","value":1,`, "ready")
-	c.Do(t, "PUT /v1/tables/old/b 2")
-	s.want(`put {"key":"b","value":2,`)
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		c := watchCluster{testcluster.NewAPI(t, 1, testcluster.Format(5), testcluster.Companies(2)), ctx}
+		c.table(t, "old", "int")
+		c.Do(t, "PUT /v1/tables/old/a 1")
+		s := c.stream(t, 0, "old?watch=true", "")
+		s.want("reset", `put {"key":"a","value":1,`, "ready")
+		c.Do(t, "PUT /v1/tables/old/b 2")
+		s.want(`put {"key":"b","value":2,`)
+	})
 }

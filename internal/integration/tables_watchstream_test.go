@@ -23,7 +23,7 @@ func (c watchCluster) stream(t *testing.T, node message.NodeID, query, lastID st
 	t.Helper()
 	r := testcluster.Must[*http.Request](t)(http.NewRequestWithContext(c.ctx, "GET", "http://"+c.Nodes[node].Status().HTTP+"/v1/tables/"+query, nil))
 	r.Header.Set("Last-Event-ID", lastID)
-	a := testcluster.Must[*http.Response](t)(http.DefaultClient.Do(r))
+	a := testcluster.Must[*http.Response](t)(c.HTTPClient().Do(r))
 	t.Cleanup(func() { a.Body.Close() })
 	if a.StatusCode != http.StatusOK || a.Header.Get("Content-Type") != "text/event-stream" {
 		t.Fatalf("%s: %s %v", query, a.Status, a.Header)

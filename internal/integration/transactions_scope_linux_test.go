@@ -1,4 +1,4 @@
-package client_test
+package integration_test
 
 import (
 	"cmp"
@@ -8,7 +8,6 @@ import (
 	"go/types"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -20,9 +19,9 @@ import (
 	"dmalloc/client"
 	"dmalloc/client/copy"
 	"dmalloc/client/mem"
-	formats "dmalloc/internal/core/directory"
 	"dmalloc/internal/core/ring"
-	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/testing/exports"
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
@@ -60,8 +59,7 @@ type scopeFixture struct {
 }
 
 func newScopeFixture(t *testing.T) *scopeFixture {
-	t.Setenv(ctlsock.Variable, filepath.Join(t.TempDir(), "none")) // never another cluster's mapd
-	f := &scopeFixture{testCluster: startCluster(t, formats.Latest, 2, 64<<20), functions: map[string]reflect.Value{}}
+	f := &scopeFixture{testCluster: startCluster(t, 2, 64<<20), functions: map[string]reflect.Value{}}
 	ctx, h := f.ctx, f.dial()
 	f.h, f.block = h, ok(h.MallocNamed(ctx, 4096, "t"))(t).Address
 	f.makeTable(h, "t", "text", "int")
@@ -81,8 +79,7 @@ func newScopeFixture(t *testing.T) *scopeFixture {
 	watch := ok(other.OpenTableWatch(ctx, "t", client.WatchOptions{}))(t)
 	t.Cleanup(watch.Close)
 
-	web := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { f.sent.Add(1) }))
-	t.Cleanup(web.Close)
+	web := serveHTTP(f.Cluster, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { f.sent.Add(1) }))
 	control := client.NewControl("", client.Options{})
 	control.SetPipe(func(context.Context, *message.Message) (*message.Message, error) {
 		f.sent.Add(1)
@@ -94,7 +91,7 @@ func newScopeFixture(t *testing.T) *scopeFixture {
 		"client.Heap": h.Heap, "client.ForNodes": h.ForNodes, "client.Control": control, "client.Session": ok(h.Begin(ctx))(t),
 		"client.Table": client.TableOf[string, int](h.Heap, "t"), "client.Content": content, "client.Ref": ref,
 		"client.Lock": f.lock, "client.TableWatch": watch, "client.Pager": h.NewPager("p", client.PagerConfig{}), "documents.CachedDocument": cached,
-		"copy.Copy": offline, "copy.Web": copy.HTTP([]string{web.URL}, ""), "mem.Region": &mem.Region{}, "mem.Ptr": mem.Ptr[int]{},
+		"copy.Copy": offline, "copy.Web": webUpstream(f.Cluster, "http://"+web), "mem.Region": &mem.Region{}, "mem.Ptr": mem.Ptr[int]{},
 	} {
 		for method, fn := range methodsOf(v) {
 			f.functions[name+"."+method] = fn
@@ -124,7 +121,7 @@ func methodsOf(v any) map[string]reflect.Value {
 // withContext lists the functions and methods that a program can call and whose first parameter is a context. A method of a
 // feature package is listed under the name that the program knows: that of Heap, or of the alias.
 func withContext(t *testing.T) (names []string) {
-	public := load(t, "dmalloc/client", "dmalloc/client/copy", "dmalloc/client/mem")
+	public := exports.Load(t, "dmalloc/client", "dmalloc/client/copy", "dmalloc/client/mem")
 	named := map[*types.TypeName]string{}
 	var queue []*types.Named
 	reach := func(typ types.Type, name string) {
@@ -238,7 +235,7 @@ func (f *scopeFixture) arguments(method, name string) []any {
 	case name == "copy.Open":
 		return []any{filepath.Join(f.t.TempDir(), "copy")}
 	case strings.HasPrefix(name, "client.Dial"):
-		return []any{f.address}
+		return []any{f.Address(0), f.Options()}
 	}
 	return map[string][]any{
 		"Document": {"n/d"}, "PutDocument": {"n/d", anyVersion}, "EditDocument": {"n/d", anyVersion}, "DropDocument": {"n/d", anyVersion},
@@ -268,55 +265,57 @@ func (f *scopeFixture) state() string {
 
 // SCOPE1, for every exported function and method. A new one fails this test until it refuses, or is listed as taking part.
 func TestEveryMethodJoinsOrRefuses(t *testing.T) {
-	f := newScopeFixture(t)
-	names := withContext(t)
-	for _, listed := range slices.Concat(readsBoth, readsSnapshot, changesInTx, silent) {
-		if !slices.Contains(names, listed) {
-			t.Errorf("%s is listed, but does not exist", listed)
-		}
-	}
-	names = slices.DeleteFunc(names, func(name string) bool {
-		if !f.functions[name].IsValid() {
-			t.Errorf("%s takes a context; add it or its receiver to newScopeFixture", name)
-		}
-		return !f.functions[name].IsValid()
-	})
-	before, past := f.state(), ok(f.h.Past(f.ctx, f.snapshot))(t)
-	var logged atomic.Int64
-	f.h.SetTrace(func(e client.Event) {
-		if e.Message != nil && e.Message.Op != message.OK && e.Message.Op != message.FETCH { // FETCH reads the snapshot
-			f.sent.Add(1)
-			if e.Message.Op.Logged() && e.Message.Op != message.RESERVE {
-				logged.Add(1)
+	testcluster.Run(t, func(t *testing.T) {
+		f := newScopeFixture(t)
+		names := withContext(t)
+		for _, listed := range slices.Concat(readsBoth, readsSnapshot, changesInTx, silent) {
+			if !slices.Contains(names, listed) {
+				t.Errorf("%s is listed, but does not exist", listed)
 			}
 		}
+		names = slices.DeleteFunc(names, func(name string) bool {
+			if !f.functions[name].IsValid() {
+				t.Errorf("%s takes a context; add it or its receiver to newScopeFixture", name)
+			}
+			return !f.functions[name].IsValid()
+		})
+		before, past := f.state(), ok(f.h.Past(f.ctx, f.snapshot))(t)
+		var logged atomic.Int64
+		f.h.SetTrace(func(e client.Event) {
+			if e.Message != nil && e.Message.Op != message.OK && e.Message.Op != message.FETCH { // FETCH reads the snapshot
+				f.sent.Add(1)
+				if e.Message.Op.Logged() && e.Message.Op != message.RESERVE {
+					logged.Add(1)
+				}
+			}
+		})
+		try := func(ctx context.Context, name, in string, joins bool) {
+			ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // a derived context counts, too
+			defer cancel()
+			f.sent.Store(0)
+			logged.Store(0)
+			err := f.call(ctx, name)
+			refused := message.CodeOf(err) == message.InvalidArgument && strings.Contains(err.Error(), in)
+			switch {
+			case joins && (err != nil || logged.Load() > 0 || in == "snapshot" && f.sent.Load() > 0):
+				t.Errorf("%s should take part in a %s, but sent %d messages (%d changes) and returned: %v", name, in, f.sent.Load(), logged.Load(), err)
+			case !joins && (f.sent.Load() > 0 || !refused && !slices.Contains(silent, name)):
+				t.Errorf("%s should refuse a %s, but sent %d messages and returned: %v", name, in, f.sent.Load(), err)
+			}
+		}
+		abort := errors.New("abort")
+		for _, name := range names {
+			try(client.WithPast(f.ctx, past), name, "snapshot", slices.Contains(readsBoth, name) || slices.Contains(readsSnapshot, name))
+			if err := f.h.Atomically(f.ctx, func(tx *client.Tx) error {
+				try(tx, name, "transaction", slices.Contains(readsBoth, name) || slices.Contains(changesInTx, name))
+				return abort
+			}); !errors.Is(err, abort) {
+				t.Errorf("the transaction around %s: %v", name, err)
+			}
+		}
+		if after := f.state(); after != before {
+			t.Errorf("the heap has changed from\n%s\nto\n%s", before, after)
+		}
+		t.Logf("%d functions and methods", len(names))
 	})
-	try := func(ctx context.Context, name, in string, joins bool) {
-		ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // a derived context counts, too
-		defer cancel()
-		f.sent.Store(0)
-		logged.Store(0)
-		err := f.call(ctx, name)
-		refused := message.CodeOf(err) == message.InvalidArgument && strings.Contains(err.Error(), in)
-		switch {
-		case joins && (err != nil || logged.Load() > 0 || in == "snapshot" && f.sent.Load() > 0):
-			t.Errorf("%s should take part in a %s, but sent %d messages (%d changes) and returned: %v", name, in, f.sent.Load(), logged.Load(), err)
-		case !joins && (f.sent.Load() > 0 || !refused && !slices.Contains(silent, name)):
-			t.Errorf("%s should refuse a %s, but sent %d messages and returned: %v", name, in, f.sent.Load(), err)
-		}
-	}
-	abort := errors.New("abort")
-	for _, name := range names {
-		try(client.WithPast(f.ctx, past), name, "snapshot", slices.Contains(readsBoth, name) || slices.Contains(readsSnapshot, name))
-		if err := f.h.Atomically(f.ctx, func(tx *client.Tx) error {
-			try(tx, name, "transaction", slices.Contains(readsBoth, name) || slices.Contains(changesInTx, name))
-			return abort
-		}); !errors.Is(err, abort) {
-			t.Errorf("the transaction around %s: %v", name, err)
-		}
-	}
-	if after := f.state(); after != before {
-		t.Errorf("the heap has changed from\n%s\nto\n%s", before, after)
-	}
-	t.Logf("%d functions and methods", len(names))
 }

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Run runs a test in virtual time, in parallel with other tests. The test cannot have subtests: call t.Run first, and Run inside it.
+// Run runs a test in virtual time, in parallel with other tests. The test cannot have subtests: see Subtest.
 // It fails if a goroutine outlives it.
 func Run(t *testing.T, test func(*testing.T)) {
 	t.Helper()
@@ -19,6 +19,12 @@ func Run(t *testing.T, test func(*testing.T)) {
 		t.Cleanup(func() { time.Sleep(timeout) })
 		test(t)
 	})
+}
+
+// Subtest is t.Run for a subtest that needs a bubble of its own.
+func Subtest(t *testing.T, name string, test func(*testing.T)) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) { Run(t, test) })
 }
 
 // bubbleEpoch is the time at which the clock of every bubble starts.

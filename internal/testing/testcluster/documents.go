@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"sync/atomic"
 	"testing"
 
 	"dmalloc/message"
@@ -14,11 +15,8 @@ import (
 // NewLive starts three nodes with the live namespace "cursors". The context ends after a minute.
 func NewLive(t testing.TB) (*Cluster, context.Context) {
 	t.Helper()
-	c := New(t, 3, Latest)
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	t.Cleanup(cancel)
-	Must[message.Table](t)(c.Heap().MakeNamespace(ctx, "cursors", message.Pager{Kind: message.PagerLive}))
-	return c, ctx
+	c := New(t, 3)
+	return c.withLive()
 }
 
 // WaitRows polls until node n itself answers an SQL query with the given rows, as fmt prints them. A follower may lag.
@@ -48,11 +46,21 @@ func (c *Cluster) WaitRows(n *node.Node, query, want string) {
 }
 
 // NewSmallLive starts one node with one small company and the live namespace "cursors".
-func NewSmallLive(t testing.TB, format int) (*Cluster, context.Context) {
+func NewSmallLive(t testing.TB, options ...Option) (*Cluster, context.Context) {
 	t.Helper()
-	c := New(t, 1, func(s *message.Settings) { s.Version, s.Companies, s.Memory = format, 1, 16<<20 })
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	t.Cleanup(cancel)
-	Must[message.Table](t)(c.Heap().MakeNamespace(ctx, "cursors", message.Pager{Kind: message.PagerLive}))
+	c := New(t, 1, append(options, func(s *message.Settings) { s.Companies, s.Memory = 1, 16<<20 })...)
+	return c.withLive()
+}
+
+func (c *Cluster) withLive() (*Cluster, context.Context) {
+	c.T.Helper()
+	ctx, cancel := context.WithTimeout(c.T.Context(), timeout)
+	c.T.Cleanup(cancel)
+	Must[message.Table](c.T)(c.Heap().MakeNamespace(ctx, "cursors", message.Pager{Kind: message.PagerLive}))
+	for _, n := range c.Nodes { // a leader that has not heard of the namespace puts its edits into the log
+		c.Wait("the namespace at every node", func() bool {
+			return Field[atomic.Pointer[message.Directory]](n, "directory").Load().Table("cursors") != nil
+		})
+	}
 	return c, ctx
 }

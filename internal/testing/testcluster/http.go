@@ -21,9 +21,11 @@ type API struct {
 func NewAPI(t testing.TB, nodes int, options ...Option) *API {
 	t.Helper()
 	slow.Skip(t)
-	c := Start(t, Config{Nodes: nodes, Options: options, HTTP: true})
-	return &API{c, c.HTTPClient()}
+	return Start(t, Config{Nodes: nodes, Options: options, HTTP: true}).API()
 }
+
+// API adds the methods for HTTP to a cluster that was started with Config.HTTP.
+func (c *Cluster) API() *API { return &API{c, c.HTTPClient()} }
 
 // HTTPClient returns a client that reaches the cluster's network. Its idle connections close when the test ends.
 func (c *Cluster) HTTPClient() *http.Client {

@@ -19,3 +19,30 @@ func Private[T any](n *node.Node) T {
 	}
 	panic(fmt.Sprintf("Node has no field of type %v", reflect.TypeFor[T]()))
 }
+
+// Field returns a pointer to an unexported field of a running service, for the few tests that must arrange an interleaving which no
+// request can. Each element of path is the name of a field or the key of a map. Call synctest.Wait first unless the field is atomic
+// or constant: nothing else runs after that until the test blocks or sends a request.
+func Field[T any](x any, path ...any) *T {
+	v := FieldValue(x, path...)
+	if v.Type() != reflect.TypeFor[T]() {
+		panic(fmt.Sprintf("the field %v of %T has the type %v, not %v", path, x, v.Type(), reflect.TypeFor[T]()))
+	}
+	return (*T)(v.Addr().UnsafePointer())
+}
+
+// FieldValue is Field for reading a field whose type is not exported.
+func FieldValue(x any, path ...any) reflect.Value {
+	v := reflect.ValueOf(x)
+	for _, name := range path {
+		if v = reflect.Indirect(v); v.Kind() == reflect.Map {
+			v = v.MapIndex(reflect.ValueOf(name))
+		} else {
+			v = v.FieldByName(name.(string))
+		}
+		if !v.IsValid() {
+			panic(fmt.Sprintf("%T has no field %v", x, path))
+		}
+	}
+	return v
+}
