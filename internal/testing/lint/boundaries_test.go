@@ -119,13 +119,33 @@ func containsNode(typ ast.Expr) (found bool) {
 	return found
 }
 
-// clusterTests keeps the cluster tests of a client feature in a directory of their own. The go command recompiles everything
-// between a package and its external tests, which for these packages is the whole client and server.
+// nodeTests are the packages whose test binaries may contain package node. Linking one such binary costs as much processor time as
+// running dozens of cluster tests.
+var nodeTests = []string{"cmd/dmalloc", "internal/daemon", "internal/integration", "node"}
+
+// clusterTests reports each other package whose tests import node, directly or through other packages.
 func clusterTests(all []source) (complaints []string) {
+	imported, tested := map[string][]string{}, map[string]bool{} // by directory; the first without the imports of tests
+	for _, s := range all {
+		if dir := path.Dir(s.path); s.test {
+			tested[dir] = true
+		} else {
+			imported[dir] = append(imported[dir], s.imports()...)
+		}
+	}
+	known := map[string]bool{module + "/node": true}
+	var linksNode func(string) bool
+	linksNode = func(name string) bool {
+		if _, ok := known[name]; !ok && within(name, module) {
+			known[name] = false // a cycle ends here
+			known[name] = slices.ContainsFunc(imported[strings.TrimPrefix(name, module+"/")], linksNode)
+		}
+		return known[name]
+	}
 	for _, s := range all {
 		dir := path.Dir(s.path)
-		if strings.HasPrefix(dir, "client/") && path.Base(dir) != "integration" && slices.Contains(s.imports(), module+"/internal/testing/testcluster") {
-			complaints = append(complaints, fmt.Sprintf("%s: imports testcluster, so testing %s recompiles the client and the server; move the file to %s/integration", s.path, dir, dir))
+		if i := slices.IndexFunc(s.imports(), linksNode); i >= 0 && tested[dir] && !slices.Contains(nodeTests, dir) {
+			complaints = append(complaints, fmt.Sprintf("%s: imports %s, so the test binary of %s contains a node; move the tests to internal/integration", s.path, s.imports()[i], dir))
 		}
 	}
 	return complaints

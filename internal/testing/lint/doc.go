@@ -14,9 +14,9 @@
 //	                 lists the other exceptions.
 //	LINT10  methods  Heap declares at most 130 methods, service.Host 15, and rpc.Caller 8.
 //	LINT11  node     No type but the adapter for service.Host holds a *Node.
-//	LINT12  tests    The cluster tests of a client feature are in its subdirectory integration, which keeps builds fast.
+//	LINT12  tests    Only four test binaries contain a node: cmd/dmalloc, internal/daemon, internal/integration and node.
 //
-// Test files may import anything, and their lines and methods do not count. Each complaint says how to fix it.
+// Otherwise test files may import anything, and their lines and methods do not count. Each complaint says how to fix it.
 //
 // The test cannot see whether code depends on the iteration order of a map; the tests of the pure packages check that.
 package lint

@@ -36,7 +36,7 @@ func validTree() map[string]string {
 	return map[string]string{
 		"message/doc.go":                   "// Package message is said.\npackage message\n",
 		"message/code.go":                  "package message\nimport (\n\"net/http\"\n\"time\"\n)\nconst OK = http.StatusOK\nconst Second = time.Second\nfunc f(time clock) { time.Now() }\ntype clock struct{}\nfunc (clock) Now() {}\n",
-		"message/code_test.go":             "package message\nimport (\n\"dmalloc/node\"\n\"os\"\n\"sync\"\n_ \"github.com/lni/dragonboat/v4\"\n)\nfunc g() { go node.Run(os.Args, sync.Mutex{}) }\n",
+		"message/code_test.go":             "package message\nimport (\n\"dmalloc/client\"\n\"os\"\n\"sync\"\n_ \"github.com/lni/dragonboat/v4\"\n)\nfunc g() { go client.Run(os.Args, sync.Mutex{}) }\n",
 		"message/testdata/x.go":            "not Go at all",
 		"internal/core/company/doc.go":     "// Package company applies.\npackage company\nimport \"dmalloc/message\"\n",
 		"internal/server/owner/doc.go":     "// Package owner owns.\npackage owner\nimport (\n_ \"dmalloc/internal/core/company\"\n_ \"dmalloc/internal/server/owner/log\"\n_ \"github.com/lni/dragonboat/v4\"\n)\n",
@@ -60,7 +60,9 @@ func validTree() map[string]string {
 		"internal/server/pagetable/doc.go": "// Package pagetable shows.\npackage pagetable\nimport _ \"github.com/mattn/go-sqlite3\"\n",
 		"dotgen/doc.go":                    "// Package dotgen draws.\npackage dotgen\nimport _ \"github.com/emicklei/dot\"\n",
 		"election/doc.go":                  "// Package election remembers.\npackage election\nimport \"time\"\nvar at = time.UnixMilli(0).UTC()\n",
-		"internal/testing/lint/x_test.go":  "package lint\nimport _ \"dmalloc/node\"\n",
+		"internal/testing/lint/x_test.go":  "package lint\nimport _ \"dmalloc/client\"\n",
+		"internal/daemon/doc.go":           "// Package daemon hosts.\npackage daemon\nimport _ \"dmalloc/node\"\n",
+		"internal/integration/x_test.go":   "package integration_test\nimport _ \"dmalloc/internal/daemon\"\n",
 	}
 }
 
@@ -125,7 +127,8 @@ func TestRulesFire(t *testing.T) {
 		{"methods", "internal/server/service/doc.go", "// Package service serves.\npackage service\ntype Host interface{ All }\n", "Host embeds an interface"},
 		{"node", "node/x.go", "package node\ntype cache struct{ n *Node }\n", "cache holds the whole Node"},
 		{"node", "node/x.go", "package node\ntype cache struct{ host }\n", "cache holds the whole Node"},
-		{"tests", "client/tables/x_test.go", "package tables_test\nimport _ \"dmalloc/internal/testing/testcluster\"\n", "move the file to client/tables/integration"},
+		{"tests", "client/x_test.go", "package client_test\nimport _ \"dmalloc/node\"\n", "move the tests to internal/integration"},
+		{"tests", "repl/x_test.go", "package repl\nimport _ \"dmalloc/internal/daemon\"\n", "the test binary of repl contains a node"},
 		{"node", "node/x.go", "package node\ntype cache Node\n", "cache holds the whole Node"},
 	} {
 		files := validTree()
