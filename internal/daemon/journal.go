@@ -21,7 +21,7 @@ func (j *journal) Write(p []byte) (int, error) {
 	if over := len(j.kept) - journalBytes; over > 0 {
 		// A line that is longer than all that is kept goes as a whole.
 		_, rest, _ := bytes.Cut(j.kept[over-1:], []byte("\n"))
-		j.kept = append(make([]byte, 0, 2*journalBytes), rest...)
+		j.kept = rest // append copies it when the array is used up, which releases what was dropped
 	}
 	return len(p), nil
 }
