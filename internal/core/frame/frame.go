@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"slices"
 )
 
 // Max is the length of every frame but the last two. It also bounds what a reader allocates.
@@ -23,13 +24,13 @@ type Writer struct {
 }
 
 // NewWriter returns a Writer that writes to w.
-func NewWriter(w io.Writer) *Writer { return &Writer{w: w, buf: make([]byte, 4, Max+8)} }
+func NewWriter(w io.Writer) *Writer { return &Writer{w: w, buf: make([]byte, 4)} }
 
 // Write adds p to the stream.
 func (w *Writer) Write(p []byte) (total int, err error) {
 	for total < len(p) && w.err == nil {
-		n := copy(w.buf[len(w.buf):4+Max], p[total:])
-		w.buf, total = w.buf[:len(w.buf)+n], total+n
+		n := min(4+Max-len(w.buf), len(p)-total)
+		w.buf, total = append(w.buf, p[total:total+n]...), total+n
 		if len(w.buf) == 4+Max {
 			w.flush()
 		}
@@ -43,7 +44,8 @@ func (w *Writer) flush() {
 	}
 	binary.LittleEndian.PutUint32(w.buf, uint32(len(w.buf)-4))
 	w.sum = crc32.Update(w.sum, castagnoli, w.buf)
-	n, err := w.w.Write(binary.LittleEndian.AppendUint32(w.buf, w.sum))
+	w.buf = binary.LittleEndian.AppendUint32(w.buf, w.sum)
+	n, err := w.w.Write(w.buf)
 	w.written, w.err = w.written+int64(n), err
 	w.buf = w.buf[:4]
 }
@@ -67,7 +69,7 @@ type Reader struct {
 }
 
 // NewReader returns a Reader that reads from r.
-func NewReader(r io.Reader) *Reader { return &Reader{r: r, buf: make([]byte, 4+Max+4)} }
+func NewReader(r io.Reader) *Reader { return &Reader{r: r, buf: make([]byte, 4)} }
 
 func (r *Reader) next() error {
 	if r.ended {
@@ -80,7 +82,8 @@ func (r *Reader) next() error {
 	if n > Max {
 		return fmt.Errorf("a frame is %d bytes long, but the limit is %d", n, Max)
 	}
-	if _, err := io.ReadFull(r.r, r.buf[4:4+n+4]); err != nil {
+	r.buf = slices.Grow(r.buf[:4], int(n)+4)[:4+n+4] // most streams are far smaller than a full frame
+	if _, err := io.ReadFull(r.r, r.buf[4:]); err != nil {
 		return fmt.Errorf("truncated: %w", err)
 	}
 	r.sum = crc32.Update(r.sum, castagnoli, r.buf[:4+n])
