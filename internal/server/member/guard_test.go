@@ -11,7 +11,6 @@ import (
 
 	"pgregory.net/rapid"
 
-	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -208,22 +207,23 @@ func FuzzReceive(f *testing.F) {
 
 // What the guard takes, memberlist takes as well: a forger within the guard's limits can annoy, not crash.
 func TestForgedWithinLimits(t *testing.T) {
-	slow.Skip(t)
-	w := newWorld(t, 2, func(c *Config) { c.Nodes = ids(0, 9) })
-	m := w.node(0).m
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		for i := range 300 {
-			for _, b := range [][]byte{alive("Incarnation", i), alive("Incarnation", i, "Meta", nil), pack(typeDead, "Incarnation", i, "Node", "n0", "From", "n7"),
-				pack(typeSuspect, "Incarnation", i, "Node", "n7", "From", ""), pack(typeAck, "SeqNo", i, "Payload", nil), pack(typeNack, "SeqNo", i),
-				pack(typePing, "SeqNo", i, "Node", "", "SourceAddr", []byte{1}), pack(typeIndirect, "SeqNo", i, "Target", []byte{1, 2, 3}, "Port", 0, "Node", "", "Nack", true)} {
-				m.Receive(7, packetFrame(m.network.cluster, b))
+	virtually(t, func(t *testing.T) {
+		w := newWorld(t, 2, func(c *Config) { c.Nodes = ids(0, 9) })
+		m := w.node(0).m
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			for i := range 300 {
+				for _, b := range [][]byte{alive("Incarnation", i), alive("Incarnation", i, "Meta", nil), pack(typeDead, "Incarnation", i, "Node", "n0", "From", "n7"),
+					pack(typeSuspect, "Incarnation", i, "Node", "n7", "From", ""), pack(typeAck, "SeqNo", i, "Payload", nil), pack(typeNack, "SeqNo", i),
+					pack(typePing, "SeqNo", i, "Node", "", "SourceAddr", []byte{1}), pack(typeIndirect, "SeqNo", i, "Target", []byte{1, 2, 3}, "Port", 0, "Node", "", "Nack", true)} {
+					m.Receive(7, packetFrame(m.network.cluster, b))
+				}
+				m.Receive(7, streamFrames(m.network.cluster, kindQuestion, uint64(i), state([]any{"Nodes", 1, "UserStateLen", 0, "Join", true}, stateNode("Meta", nil)))[0])
 			}
-			m.Receive(7, streamFrames(m.network.cluster, kindQuestion, uint64(i), state([]any{"Nodes", 1, "UserStateLen", 0, "Join", true}, stateNode("Meta", nil)))[0])
-		}
+		})
+		wg.Wait()
+		w.await("still alive to the other", w.all(Alive, ids(0, 2), ids(0, 2)...))
 	})
-	wg.Wait()
-	w.await("still alive to the other", w.all(Alive, ids(0, 2), ids(0, 2)...))
 }
 
 func TestReceiveRefuses(t *testing.T) {

@@ -1,3 +1,5 @@
+//go:build long
+
 package member
 
 import (
@@ -13,7 +15,6 @@ import (
 	"time"
 
 	"dmalloc/internal/sys/platform"
-	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -86,7 +87,6 @@ func child() {
 
 // A process that is stopped is found dead, and alive when it goes on; it itself believes the others alive (MEMBER5).
 func TestStoppedProcess(t *testing.T) {
-	slow.Skip(t)
 	t.Parallel()
 	w := newWorld(t, 3, func(c *Config) { c.Nodes = ids(0, 4) })
 	cmd := exec.Command(os.Args[0])
@@ -139,4 +139,10 @@ func TestStoppedProcess(t *testing.T) {
 		w.await("all alive again", func() bool { return well() && all() })
 		t.Logf("alive to all %v after it went on", time.Since(from).Round(time.Millisecond))
 	}
+}
+
+func (w *world) setAway(id message.NodeID, send func(letter)) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.away[id] = send
 }

@@ -8,12 +8,21 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dmalloc/message"
 )
 
 const patience = 60 * time.Second // for what must happen; nothing asserts how long it takes
+
+// virtually runs a test in virtual time.
+func virtually(t *testing.T, test func(*testing.T)) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(patience) }) // memberlist's last probes end only at their timeouts
+		test(t)
+	})
+}
 
 // world is a network in memory, with faults.
 type world struct {
@@ -182,12 +191,6 @@ func (w *world) thaw(id message.NodeID) {
 	for _, l := range held {
 		w.send(l)
 	}
-}
-
-func (w *world) setAway(id message.NodeID, send func(letter)) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.away[id] = send
 }
 
 func (w *world) setCut(cut bool, links ...[2]message.NodeID) {

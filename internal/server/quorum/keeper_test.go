@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dmalloc/internal/core/ring"
@@ -204,23 +205,24 @@ func TestKeeperComesBack(t *testing.T) {
 
 // A replica that was away gets what it missed, without anybody reading it.
 func TestCatchUp(t *testing.T) {
-	slow.Skip(t)
-	w := newNet(t, 3, 3)
-	w.stop(2)
-	for a := range uint64(50) {
-		for n := range message.NodeID(2) {
-			if code := w.put(member(n, 0), 1, a, 3, fmt.Sprint("value ", a)); code != message.Done {
-				t.Fatal(code)
+	synctest.Test(t, func(t *testing.T) {
+		w := newNet(t, 3, 3)
+		w.stop(2)
+		for a := range uint64(50) {
+			for n := range message.NodeID(2) {
+				if code := w.put(member(n, 0), 1, a, 3, fmt.Sprint("value ", a)); code != message.Done {
+					t.Fatal(code)
+				}
 			}
 		}
-	}
-	w.start(member(2, 0), w.dirs[2])
-	eventually(t, "node 2 with all 50", func() bool { return w.nodes[2].store.Stats().Registers == 50 })
-	for a := range uint64(50) {
-		if w.has(2, a) != 3 {
-			t.Errorf("register %d has tag %d", a, w.has(2, a))
+		w.start(member(2, 0), w.dirs[2])
+		eventually(t, "node 2 with all 50", func() bool { return w.nodes[2].store.Stats().Registers == 50 })
+		for a := range uint64(50) {
+			if w.has(2, a) != 3 {
+				t.Errorf("register %d has tag %d", a, w.has(2, a))
+			}
 		}
-	}
+	})
 }
 
 func TestMove(t *testing.T) {
