@@ -12,9 +12,12 @@ fail() {
 	exit 1
 }
 [ "$(uname -s)" = Linux ] || fail "packages can be built only on Linux; use ./run.sh on this system"
-for tool in go git objdump; do
-	command -v "$tool" >/dev/null || fail "$tool is not installed (on Debian: apt-get install git binutils; Go is at https://go.dev)"
+for tool in git objdump; do
+	command -v "$tool" >/dev/null || fail "$tool is not installed (on Debian: apt-get install git binutils)"
 done
+# shellcheck source=internal/packaging/toolchain.sh
+source internal/packaging/toolchain.sh
+select_go
 dist=$PWD/dist
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -26,11 +29,10 @@ SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 ARCH=$(go env GOARCH)
 export SOURCE_DATE_EPOCH ARCH
 
-echo "package.sh: building; the first build is slow because it compiles SQLite" >&2
 files=dist/files # what the packages hold
 program=$files/bin/dmalloc
 internal/preload/build.sh
-go build -trimpath -buildvcs=true -ldflags='-s -w' -o "$program" ./cmd/dmalloc
+build_go "$program" -trimpath -buildvcs=true -ldflags='-s -w'
 VERSION=$("$program" --version)
 VERSION=${VERSION##* }
 # The program runs wherever the C library has all functions that it was linked to.

@@ -15,13 +15,15 @@ elif [[ -n "${1:-}" && "${1:0:1}" != - ]]; then
 		exit 2
 	fi
 fi
-command -v go >/dev/null || { echo "run.sh: Go is not installed; see README.md" >&2; exit 3; }
-if [[ ! -x $home/bin/dmalloc ]]; then
-	echo "run.sh: building; the first build is slow because it compiles SQLite" >&2
-fi
 mkdir -p "$home/bin"
 if [[ $OSTYPE == linux* ]]; then
 	"$home/internal/preload/build.sh" 2>/dev/null || true # only dmalloc run needs the library, and it reports what is missing
 fi
-(cd "$home" && go build -o bin/dmalloc ./cmd/dmalloc) || { echo "run.sh: the build failed" >&2; exit 3; }
+( # a subshell, so that dmalloc does not inherit the settings of the build
+	cd "$home"
+	# shellcheck source=internal/packaging/toolchain.sh
+	source internal/packaging/toolchain.sh
+	select_go || exit 3
+	build_go bin/dmalloc || { say "the build failed"; exit 3; }
+) || exit
 exec "$home/bin/dmalloc" up ${nodes[@]+"${nodes[@]}"} --hostfile "$home/hostfile" "$@"
