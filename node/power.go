@@ -13,8 +13,13 @@ const powerGrace = 20 * time.Millisecond
 
 // WatchPower prepares the directory of a node for a simulated power failure; call it before Start. The function that it returns
 // drops or tears what the node has not synced. The node hangs from then on, and the caller must end the process.
-func WatchPower(dir string) (fail func() error) {
-	disk := powerfs.Watch(dir)
+// temporary says that the directory is deleted on exit, which makes its syncs cheaper on macOS.
+func WatchPower(dir string, temporary bool) (fail func() error) {
+	watch := powerfs.Watch
+	if temporary {
+		watch = powerfs.WatchTemporary
+	}
+	disk := watch(dir)
 	return func() error {
 		if err := disk.Fail(powerGrace, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))); err != nil {
 			return err

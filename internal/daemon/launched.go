@@ -39,7 +39,7 @@ func (p Process) Launched(ctx context.Context, cfg cluster.NodeConfig, in *bufio
 		return fail(err)
 	}
 	tell(cluster.Event{Event: cluster.Listening, Address: at.messages.Addr().String(), HTTP: at.http.Addr().String()})
-	failPower := node.WatchPower(cfg.Dir)
+	failPower := node.WatchPower(cfg.Dir, cfg.Temporary)
 	// next reads the next line that is not a power failure.
 	next := func() (cluster.Told, error) {
 		line, err := readTold(in)

@@ -14,6 +14,7 @@ import (
 	"dmalloc/internal/cluster"
 	"dmalloc/internal/core/founding"
 	"dmalloc/internal/core/text"
+	"dmalloc/internal/server/powerfs"
 	"dmalloc/message"
 	"dmalloc/node"
 )
@@ -93,7 +94,7 @@ func (m membership) save(dir string) error {
 	path := filepath.Join(dir, membershipFile)
 	b, err := json.MarshalIndent(m, "", "  ")
 	if err == nil {
-		err = cluster.ReplaceFile(path, append(b, '\n'))
+		err = powerfs.ReplaceFile(path, append(b, '\n'))
 	}
 	if err != nil {
 		return message.Errorf(message.InvalidArgument, "cannot write %s: %v", path, err)
@@ -108,7 +109,8 @@ func lockDirectory(dir string) (path string, release func(), err error) {
 		if path, err = os.MkdirTemp("", "dmalloc-*"); err != nil {
 			return "", nil, message.Errorf(message.InvalidArgument, "cannot create a temporary directory: %v; set TMPDIR or use --data", err)
 		}
-		return path, func() { _ = os.RemoveAll(path) }, nil
+		disk := powerfs.WatchTemporary(path)
+		return path, func() { disk.Close(); _ = os.RemoveAll(path) }, nil
 	}
 	if path, err = filepath.Abs(dir); err == nil {
 		err = os.MkdirAll(path, 0o700)

@@ -258,8 +258,10 @@ func (s *sentinel) sync(path string) error {
 
 // name makes the names of the directory and of those above it durable: who made them may not have done it, and
 // all that is acknowledged would go with a name. Directories that are not ours to open are somebody else's to keep.
+// The directories above a temporary one are left out, because its name need not survive a power failure.
 func (s *sentinel) name() {
-	for dir := s.dir; ; dir = filepath.Dir(dir) {
+	temporary := powerfs.IsTemporary(s.dir)
+	for dir := s.dir; !temporary || powerfs.IsTemporary(dir); dir = filepath.Dir(dir) {
 		if d, err := s.inner.OpenDir(dir); err == nil {
 			_ = d.Sync()
 			_ = d.Close()

@@ -11,9 +11,10 @@ import (
 
 // Disk records the unsynced changes below one directory.
 type Disk struct {
-	root    string
-	failing atomic.Bool  // Fail has begun
-	power   sync.RWMutex // shared by each operation under way; Fail takes it and keeps it
+	root      string
+	temporary bool         // the directory is deleted on exit
+	failing   atomic.Bool  // Fail has begun
+	power     sync.RWMutex // shared by each operation under way; Fail takes it and keeps it
 
 	mu      sync.Mutex        // guards entries, and the path, handles and names of each; taken before an entry's own
 	entries map[string]*entry // by path: what is open, or has unsynced changes
@@ -40,8 +41,19 @@ var watched struct {
 }
 
 // Watch begins to track a directory, in which no file may be open yet.
-func Watch(dir string) *Disk {
-	d := &Disk{root: absolute(dir), entries: map[string]*entry{}}
+func Watch(dir string) *Disk { return watch(dir, false) }
+
+// WatchTemporary is Watch for a directory that is deleted on exit (POWERFS6).
+func WatchTemporary(dir string) *Disk { return watch(dir, true) }
+
+// IsTemporary reports whether a path is a directory that was given to WatchTemporary, or is below one.
+func IsTemporary(path string) bool {
+	d, _ := diskOf(path)
+	return d != nil && d.temporary
+}
+
+func watch(dir string, temporary bool) *Disk {
+	d := &Disk{root: absolute(dir), temporary: temporary, entries: map[string]*entry{}}
 	watched.Lock()
 	defer watched.Unlock()
 	watched.disks = append(watched.disks, d)

@@ -17,6 +17,8 @@
 //	POWERFS4  Once Fail has begun, no new sync returns. Writes go on for a moment, so that Fail finds some under way.
 //	POWERFS5  Tracking adds no system call to an append with WriteAt, to a synchronous write or to a sync. An overwrite of
 //	    synced bytes reads them first. Memory is bounded for each file and directory.
+//	POWERFS6  Every sync below a directory that was given to WatchTemporary goes to platform.SyncTemporary, and no other sync
+//	    does. Such data need not survive a real power failure. For Fail, the sync counts like any other.
 //
 // Some changes count as durable at once, which a real disk may do, too: truncations; removals and renames between directories,
 // together with the earlier changes of those directories; whatever exceeds the bounds; and all that an earlier process wrote.

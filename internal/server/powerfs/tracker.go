@@ -6,9 +6,12 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"sync/atomic"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/sys/platform"
 )
 
 const (
@@ -41,7 +44,7 @@ type Tracker struct {
 	fd      int
 	appends bool
 	dir     bool
-	closed  bool // guarded by the Disk's mutex
+	closed  atomic.Bool
 }
 
 // Track calls open, which opens path with the flags of os.OpenFile, and returns the file's Tracker: nil if no Disk tracks the path.
@@ -161,13 +164,22 @@ func (t *Tracker) WriteSync(at int64, n int, write func() error) error {
 	return t.sync(at+int64(n), write)
 }
 
-// Sync tracks an fsync or fdatasync.
+// syncTemporary is a variable so that tests can see which syncs reach it.
+var syncTemporary = platform.SyncTemporary
+
+// Temporary reports whether the file is deleted on exit.
+func (t *Tracker) Temporary() bool { return t != nil && t.disk.temporary }
+
+// Sync tracks an fsync or fdatasync. For a temporary file, it may make a cheaper call instead (POWERFS6).
 func (t *Tracker) Sync(sync func() error) error {
 	if t == nil {
 		return sync()
 	}
 	if t.disk.failing.Load() {
 		hang()
+	}
+	if t.disk.temporary && !t.closed.Load() { // the descriptor of a closed file may belong to another one by now
+		return t.sync(0, func() error { return syncTemporary(uintptr(t.fd), sync) })
 	}
 	return t.sync(0, sync)
 }
@@ -224,8 +236,7 @@ func (t *Tracker) Close() {
 	}
 	t.disk.mu.Lock()
 	defer t.disk.mu.Unlock()
-	if !t.closed {
-		t.closed = true
+	if !t.closed.Swap(true) {
 		t.entry.handles--
 		t.disk.release(t.entry)
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"dmalloc/internal/server/powerfs"
+	"dmalloc/internal/sys/platform"
 )
 
 // machineFiles is Pebble's own file system, with private modes, and with its changes tracked for simulated power failures.
@@ -70,6 +71,9 @@ func (f trackedFile) SyncData() error { return f.tracker.Sync(f.File.SyncData) }
 
 // SyncTo usually only starts the write-back. Where it falls back to a full sync, Pebble relies on that.
 func (f trackedFile) SyncTo(length int64) (fullSync bool, err error) {
+	if !platform.Native && f.tracker.Temporary() { // on macOS, Pebble would make an F_FULLFSYNC
+		return true, f.Sync()
+	}
 	if fullSync, err = f.File.SyncTo(length); fullSync {
 		err = f.tracker.Sync(func() error { return err })
 	}

@@ -68,6 +68,12 @@ func SetDirect(_ uintptr, on bool) error {
 // WriteDirect always fails, like SetDirect.
 func WriteDirect(uintptr, [][]byte, int64, bool) (int, error) { return 0, errors.ErrUnsupported }
 
+// SyncTemporary syncs a file that is deleted on exit, with the plain fsync. On macOS, the caller's ordinary sync is an
+// F_FULLFSYNC, which waits 5 to 20 ms for the drive to flush its cache.
+func SyncTemporary(fd uintptr, _ func() error) error {
+	return os.NewSyscallError("fsync", uninterrupted(func() error { return unix.Fsync(int(fd)) }))
+}
+
 // Preallocate does nothing.
 func Preallocate(uintptr, int64, int64) {}
 

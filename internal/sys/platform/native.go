@@ -57,6 +57,9 @@ func WriteDirect(fd uintptr, parts [][]byte, at int64, sync bool) (int, error) {
 	return unix.Pwritev2(int(fd), parts, at, flags)
 }
 
+// SyncTemporary syncs a file that is deleted on exit. Linux has no cheaper call for that, so it runs the caller's ordinary sync.
+func SyncTemporary(_ uintptr, ordinary func() error) error { return ordinary() }
+
 // Preallocate asks for disk space ahead of writes, without changing the file's size. It may do nothing.
 func Preallocate(fd uintptr, at, n int64) {
 	_ = unix.Fallocate(int(fd), unix.FALLOC_FL_KEEP_SIZE, at, n) // the write finds out whether the disk is full

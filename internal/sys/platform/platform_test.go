@@ -166,3 +166,18 @@ func TestResidentCountsTouchedMemory(t *testing.T) {
 		t.Errorf("resident %d, mapped %d, with %d bytes in use", all, mapped, bytes.Count(b, []byte{1}))
 	}
 }
+
+func TestSyncTemporary(t *testing.T) {
+	f, err := os.CreateTemp(t.TempDir(), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	ordinary := false
+	if err := SyncTemporary(f.Fd(), func() error { ordinary = true; return nil }); err != nil || ordinary != Native {
+		t.Errorf("error %v; the ordinary sync ran: %v, want %v", err, ordinary, Native)
+	}
+	if !Native && SyncTemporary(^uintptr(0), nil) == nil {
+		t.Error("the sync of an invalid descriptor succeeded")
+	}
+}
