@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/fault"
+	"dmalloc/internal/sys/localhost"
 	"dmalloc/message"
 )
 
@@ -191,7 +192,7 @@ func (l *Launcher) freePorts() error {
 				return message.Errorf(message.InvalidArgument, "nodes %s and %s would both listen on %s; choose --port and --http ranges that do not overlap", other, m.id, address)
 			}
 			taken[address] = m.id
-			try, err := net.Listen("tcp", address)
+			try, err := localhost.Listen(address)
 			if err != nil {
 				return cannotListen(m.id, address, err)
 			}

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"dmalloc/internal/sys/localhost"
 	"dmalloc/message"
 )
 
@@ -353,7 +354,8 @@ func (l *Launcher) OnPeers(f func([]message.Node)) {
 func cannotListen(id message.NodeID, address string, err error) error {
 	if errors.Is(err, syscall.EADDRINUSE) {
 		_, port, _ := net.SplitHostPort(address)
-		return message.Errorf(message.InvalidArgument, "node %s cannot listen on %s: port %s is in use; stop the process that uses it, or choose another port", id, address, port)
+		return message.Errorf(message.InvalidArgument, "node %s cannot listen on %s: port %s is in use%s; stop the process that uses it, or choose another port",
+			id, address, port, localhost.PortHint(address))
 	}
 	return message.Errorf(message.InvalidArgument, "node %s cannot listen on %s: %v", id, address, err)
 }

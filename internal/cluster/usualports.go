@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"syscall"
 
+	"dmalloc/internal/sys/localhost"
 	"dmalloc/message"
 )
 
@@ -61,7 +62,7 @@ func firstTaken(first, count int) int {
 	for port := first; port < first+count; port++ {
 		// A program that has localhost only for IPv6 would get the requests for this cluster's node, too.
 		for _, host := range []string{"127.0.0.1", "::1"} {
-			l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port)))
+			l, err := localhost.Listen(net.JoinHostPort(host, strconv.Itoa(port)))
 			if err == nil {
 				_ = l.Close()
 			} else if errors.Is(err, syscall.EADDRINUSE) || host == "127.0.0.1" {

@@ -3,6 +3,7 @@ package daemon
 import (
 	"net"
 
+	"dmalloc/internal/sys/localhost"
 	"dmalloc/message"
 )
 
@@ -52,7 +53,7 @@ func openPorts(who, messages, http, called string) (p ports, err error) {
 }
 
 func listen(who, what, on, called string) (port, error) {
-	l, err := net.Listen("tcp", on)
+	l, err := localhost.Listen(on)
 	if err != nil {
 		return port{}, message.Errorf(message.InvalidArgument, "%s cannot listen on %s for %s: %v", who, on, what, cause(err))
 	}

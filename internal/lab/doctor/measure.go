@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"dmalloc/internal/server/spill"
+	"dmalloc/internal/sys/localhost"
 	"dmalloc/internal/sys/uffd"
 )
 
@@ -138,7 +139,7 @@ func MeasurePorts(address string, nodes int) []Port {
 		p := Port{Address: net.JoinHostPort(host, strconv.Itoa(first+i))}
 		if first+i > 65535 {
 			p.Err = "the highest port is 65535"
-		} else if l, err := net.Listen("tcp", p.Address); err != nil {
+		} else if l, err := localhost.Listen(p.Address); err != nil {
 			p.Err = short(err)
 		} else {
 			_ = l.Close()
