@@ -22,21 +22,19 @@ var rewrite = flag.Bool("rewrite", false, "add what the public packages export t
 
 const apiFile = "testdata/api.txt"
 
-// Programs in other modules rely on every name that a release exports from client, client/copy, client/mem, certs and
+// Programs in other modules rely on every name that a release exports from client and its public subpackages, certs and
 // message. api.txt lists these names with their types, one per line. A type may move to another package if an alias stays,
 // and a method may move into an embedded type. Names added since the last release are not listed and may still change.
 func TestAPI(t *testing.T) {
 	slow.Skip(t)
-	packages := load(t, "dmalloc/client", "dmalloc/client/copy", "dmalloc/client/mem", "dmalloc/certs", "dmalloc/message")
+	packages := load(t, "dmalloc/client/...", "dmalloc/certs", "dmalloc/message")
 	names := aliases(packages)
 	have := map[string]bool{}
 	var listed []string
 	for _, p := range packages {
 		for _, x := range exported(p) {
-			have[names.Replace(x.text+" ")] = true
-			if !x.promoted {
-				listed = append(listed, x.text)
-			}
+			have[names.Replace(x+" ")] = true
+			listed = append(listed, x)
 		}
 	}
 	text, err := os.ReadFile(apiFile)
@@ -61,20 +59,25 @@ func TestAPI(t *testing.T) {
 	}
 }
 
-// load reads what the compiler has written of packages.
-func load(t *testing.T, paths ...string) (all []*types.Package) {
+// load reads the export data of the packages that match the patterns and that other modules can import.
+func load(t *testing.T, patterns ...string) (all []*types.Package) {
 	t.Helper()
 	var problem bytes.Buffer
-	list := exec.CommandContext(t.Context(), "go", append([]string{"list", "-export", "-deps", "-f", "{{.ImportPath}}={{.Export}}"}, paths...)...)
+	const row = `{{.ImportPath}}|{{.Export}}|{{if and (not .DepOnly) .GoFiles (ne .Name "main")}}library{{end}}`
+	list := exec.CommandContext(t.Context(), "go", append([]string{"list", "-export", "-deps", "-f", row}, patterns...)...)
 	list.Stderr = &problem
 	out, err := list.Output()
 	if err != nil {
 		t.Fatalf("go list: %v: %s", err, &problem)
 	}
 	files := map[string]string{}
+	var paths []string
 	for line := range strings.Lines(string(out)) {
-		path, file, _ := strings.Cut(strings.TrimSpace(line), "=")
-		files[path] = file
+		f := strings.Split(strings.TrimSpace(line), "|")
+		files[f[0]] = f[1]
+		if f[2] == "library" && !strings.Contains(f[0], "/internal/") {
+			paths = append(paths, f[0])
+		}
 	}
 	from := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) { return os.Open(files[path]) })
 	for _, path := range paths {
@@ -111,16 +114,10 @@ func aliases(packages []*types.Package) *strings.Replacer {
 	return strings.NewReplacer(pairs...)
 }
 
-// export is one line of the list.
-type export struct {
-	text     string
-	promoted bool // from an embedded type, which has a line itself
-}
-
 // exported lists what programs can name of a package.
-func exported(p *types.Package) (all []export) {
-	add := func(promoted bool, format string, args ...any) {
-		all = append(all, export{strings.TrimSpace(p.Name() + ": " + fmt.Sprintf(format, args...)), promoted})
+func exported(p *types.Package) (all []string) {
+	add := func(format string, args ...any) {
+		all = append(all, strings.TrimSpace(p.Name()+": "+fmt.Sprintf(format, args...)))
 	}
 	for _, name := range p.Scope().Names() {
 		if !token.IsExported(name) {
@@ -133,30 +130,30 @@ func exported(p *types.Package) (all []export) {
 			if n, ok := types.Unalias(x.Type()).(*types.Named); ok && strings.HasPrefix(n.Obj().Pkg().Path(), "dmalloc/") {
 				value = " = " + x.Val().String()
 			}
-			add(false, "const %s %s%s", name, written(x.Type()), value)
+			add("const %s %s%s", name, written(x.Type()), value)
 		case *types.Var:
-			add(false, "var %s %s", name, written(x.Type()))
+			add("var %s %s", name, written(x.Type()))
 		case *types.Func:
-			add(false, "func %s%s", name, written(x.Type()))
+			add("func %s%s", name, written(x.Type()))
 		case *types.TypeName:
 			methods := types.NewMethodSet(types.NewPointer(x.Type()))
 			switch u := x.Type().Underlying().(type) {
 			case *types.Struct:
-				add(false, "type %s struct", name)
+				add("type %s struct", name)
 				for i := range u.NumFields() {
 					if f := u.Field(i); f.Exported() {
-						add(false, "field %s.%s %s %s", name, f.Name(), written(f.Type()), u.Tag(i))
+						add("field %s.%s %s %s", name, f.Name(), written(f.Type()), u.Tag(i))
 					}
 				}
 			case *types.Interface: // a method more breaks the types that have it now
-				add(false, "type %s interface of %d methods", name, u.NumMethods())
+				add("type %s interface of %d methods", name, u.NumMethods())
 				methods = types.NewMethodSet(x.Type())
 			default:
-				add(false, "type %s %s", name, written(u))
+				add("type %s %s", name, written(u))
 			}
 			for m := range methods.Methods() {
 				if m.Obj().Exported() {
-					add(len(m.Index()) > 1, "method %s.%s%s", name, m.Obj().Name(), written(m.Type()))
+					add("method %s.%s%s", name, m.Obj().Name(), written(m.Type()))
 				}
 			}
 		}
