@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,12 +16,11 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/testing/allocs"
-	"dmalloc/internal/testing/linear"
-	"dmalloc/internal/testing/slow"
-
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/server/quorum"
+	"dmalloc/internal/testing/allocs"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -311,7 +311,7 @@ func TestRegisterSparesReplicas(t *testing.T) {
 // historyRecorder runs clients and records their operations.
 type historyRecorder struct {
 	mu      sync.Mutex
-	history []linear.Op
+	history []history.Op
 	begin   time.Time
 	stop    atomic.Bool
 	wg      sync.WaitGroup
@@ -321,17 +321,17 @@ type historyRecorder struct {
 func (w *historyRecorder) work(h *client.Heap, n int) {
 	rng := rand.New(rand.NewPCG(3, uint64(n)))
 	for i := 0; !w.stop.Load(); i++ {
-		o := linear.Op{Register: rng.IntN(4), Write: rng.IntN(2) == 0}
+		o := history.Op{Key: history.Key{Space: history.Registers, ID: rng.Uint64N(4)}, Client: n}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		o.Call = time.Since(w.begin).Nanoseconds()
 		var err error
-		if o.Write {
-			o.Value = fmt.Sprintf("%d.%d", n, i)
-			_, err = h.WriteRegister(ctx, uint64(o.Register), []byte(o.Value))
+		if rng.IntN(2) == 0 {
+			o.Do, o.Arg = history.Write, history.MakeValue(n, uint32(i))
+			_, err = h.WriteRegister(ctx, o.Key.ID, strconv.AppendUint(nil, o.Arg, 10))
 		} else {
 			var r client.Register
-			r, err = h.ReadRegister(ctx, uint64(o.Register))
-			o.Value = string(r.Value)
+			r, err = h.ReadRegister(ctx, o.Key.ID)
+			o.ParseGot(string(r.Value))
 			if message.CodeOf(err) == message.NotWritten {
 				err = nil
 			}
@@ -339,10 +339,10 @@ func (w *historyRecorder) work(h *client.Heap, n int) {
 		o.Return = time.Since(w.begin).Nanoseconds()
 		cancel()
 		if err != nil {
-			if !o.Write || strings.Contains(err.Error(), "nothing was changed") {
+			if o.Do == history.Read || strings.Contains(err.Error(), "nothing was changed") {
 				continue
 			}
-			o.Return = linear.Never
+			o.Unknown, o.Return = true, history.Forever
 		}
 		w.mu.Lock()
 		w.history = append(w.history, o)
@@ -394,7 +394,7 @@ func TestRegistersLinearizable(t *testing.T) {
 	}
 	w.stop.Store(true)
 	w.wg.Wait()
-	if err := linear.Check(w.history); err != nil {
+	if err := history.Linearizable(w.history, time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("%d operations", len(w.history))

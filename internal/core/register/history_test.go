@@ -1,15 +1,15 @@
 package register
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"dmalloc/internal/lab/history"
 	"dmalloc/message"
-
-	"github.com/anishathalye/porcupine"
 )
 
 // event is one operation of a history: what it was, what came of it and when. A write whose outcome is
@@ -33,53 +33,27 @@ func (e event) String() string {
 	return fmt.Sprintf("%5d-%-5s %s %s %d (%s)", e.call, until, e.client, verb, e.value, e.register)
 }
 
-// atomic is one register, as porcupine wants it: its state is the value.
-var atomic = porcupine.Model{
-	Partition: func(all []porcupine.Operation) [][]porcupine.Operation {
-		var order []message.RegisterID
-		parts := map[message.RegisterID][]porcupine.Operation{}
-		for _, o := range all {
-			id := o.Input.(event).register
-			if parts[id] == nil {
-				order = append(order, id)
-			}
-			parts[id] = append(parts[id], o)
-		}
-		out := make([][]porcupine.Operation, len(order))
-		for i, id := range order {
-			out[i] = parts[id]
-		}
-		return out
-	},
-	Init: func() any { return uint64(0) },
-	Step: func(state, input, _ any) (bool, any) {
-		e := input.(event)
+// linearizable checks a history. A search that times out counts as a failure.
+func linearizable(events []event) error {
+	byRegister := map[message.RegisterID][]history.Op{}
+	for _, e := range events {
+		o := history.Op{Do: history.Read, Got: e.value, Call: e.call, Return: cmp.Or(e.ret, history.Forever), Unknown: e.ret == 0}
 		if e.write {
-			return true, e.value
+			o.Do, o.Arg, o.Got = history.Write, e.value, 0
 		}
-		return e.value == state.(uint64), state
-	},
-}
-
-// linearizable judges a history. The checker's Unknown counts as a failure.
-func linearizable(history []event) error {
-	ops := make([]porcupine.Operation, len(history))
-	for i, e := range history {
-		ret := e.ret
-		if ret == 0 {
-			ret = 1 << 60
-		}
-		ops[i] = porcupine.Operation{ClientId: i, Input: e, Call: e.call, Return: ret}
+		byRegister[e.register] = append(byRegister[e.register], o)
 	}
-	if got := porcupine.CheckOperationsTimeout(atomic, ops, 20*time.Second); got != porcupine.Ok {
-		return fmt.Errorf("the history is not linearizable: %s\n%s", got, tell(history))
+	for _, ops := range byRegister {
+		if got := history.CheckCell(ops, 20*time.Second); got != history.Legal {
+			return fmt.Errorf("the history is not linearizable: %s\n%s", got, tell(events))
+		}
 	}
 	return nil
 }
 
-func tell(history []event) string {
+func tell(events []event) string {
 	var b strings.Builder
-	for _, e := range history {
+	for _, e := range events {
 		fmt.Fprintln(&b, e)
 	}
 	return b.String()

@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/history"
+	"dmalloc/internal/lab/history/ledger"
 	"dmalloc/message"
 )
 
@@ -212,22 +213,10 @@ func (b *bank) count(ctx context.Context, stop <-chan struct{}) {
 			continue // during faults; what does not work after them is found at the end
 		}
 		b.result.Counted++
-		if wrong := b.wrongSum(all); wrong != "" {
+		if wrong := ledger.WrongTotal(all, deposit); wrong != "" {
 			b.counting = append(b.counting, history.Finding{Check: history.Unsound, Text: "a transaction read " + wrong})
 		}
 	}
-}
-
-// wrongSum says what is wrong with the balances of one instant; "" if they have what was put in.
-func (b *bank) wrongSum(all []uint64) string {
-	sum := uint64(0)
-	for _, n := range all {
-		sum += n
-	}
-	if want := uint64(len(all) * deposit); sum != want {
-		return fmt.Sprintf("balances %d with a total of %d, but %d was deposited", all, sum, want)
-	}
-	return ""
 }
 
 // judge finds out which transfers were done, and whether the accounts have what follows from them.
@@ -263,7 +252,7 @@ func (b *bank) judge(ctx context.Context) []history.Finding {
 		b.find(history.Stuck, "cannot read the accounts after healing: %v", err)
 		return b.all()
 	}
-	if wrong := b.wrongSum(all); wrong != "" {
+	if wrong := ledger.WrongTotal(all, deposit); wrong != "" {
 		b.find(history.Unsound, "the final read returned %s", wrong)
 	} else if fmt.Sprint(all) != fmt.Sprint(want) {
 		b.find(history.Twice, "the final balances are %d, but the committed transfers should result in %d", all, want)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/internal/lab/history"
+	"dmalloc/internal/lab/history/ledger"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -101,7 +102,7 @@ func (s *snapper) look(ctx context.Context, id string) bool {
 			s.find(history.Lost, "cannot read snapshot %.8s: %v", id, err)
 			return false
 		}
-		if wrong := s.bank.wrongSum(money); wrong != "" {
+		if wrong := ledger.WrongTotal(money, deposit); wrong != "" {
 			s.find(history.Torn, "snapshot %.8s contains %s", id, wrong)
 			return false
 		}

@@ -141,7 +141,7 @@ func judgeOne(s Space, ops []Op, limit time.Duration) (said porcupine.CheckResul
 	if s == Cells && slices.ContainsFunc(ops, func(o Op) bool { return o.Back }) {
 		return searchLosses(ops, time.Now().Add(limit))
 	}
-	if s != Table && unknowns(ops) > 0 {
+	if s != Table && unknowns(ops) > 3 { // with fewer, resolving costs more than it saves
 		ops = resolve(ops)
 	}
 	return porcupine.CheckOperationsTimeout(modelOf(s, ops), operations(ops), limit), ""

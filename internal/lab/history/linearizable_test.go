@@ -49,7 +49,11 @@ func TestLinearizableAgreesWithTheFullSearch(t *testing.T) {
 		ops, want := randomCalls(seed), true
 		_, parts := split(ops)
 		for _, part := range parts {
-			want = want && legal(part)
+			ok := legal(part)
+			if legal(resolve(part)) != ok {
+				t.Fatalf("seed %d: the full search says %v, but not after resolve:\n%s", seed, ok, lines(part))
+			}
+			want = want && ok
 		}
 		if err := Linearizable(ops, time.Minute); (err == nil) != want {
 			t.Fatalf("seed %d: the full search says %v, but Linearizable says %v:\n%s", seed, want, err, lines(ops))
@@ -82,7 +86,7 @@ func TestManyUnknownWrites(t *testing.T) {
 
 // A read of the value that resolve uses as a placeholder must not match a write that nobody observed.
 func TestPlaceholderIsNotAValue(t *testing.T) {
-	if CheckCell([]Op{w(aCell, 1, 1, 2), w(aCell, 2, 1, 0), r(aCell, unseen, 3, 4)}, time.Minute) == Legal {
+	if legal(resolve([]Op{w(aCell, 1, 1, 2), r(aCell, unseen, 3, 4)})) {
 		t.Error("a read of a value that nobody wrote is legal")
 	}
 }

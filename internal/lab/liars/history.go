@@ -2,75 +2,71 @@ package liars
 
 import (
 	"fmt"
-	"math"
+	"time"
 
 	"dmalloc/internal/core/signed"
+	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
 
-// history is what was written and read. No two writes have the same value, so it is judged without a search (Gibbons and Korach, 1997).
-type history struct {
-	clock  int // orders beginnings and ends
-	writes uint64
-	values [registers][]*value // the first is that of a register that was never written
-	wrong  error
+// recorder keeps the reads and writes of a run. The checker needs numbers, so each value is identified by the number of its write.
+type recorder struct {
+	clock   int64 // orders calls and returns
+	writes  uint64
+	numbers map[value]uint64
+	ops     []history.Op
+	wrong   error
 }
 
-// value is one write with its reads. It has to be the register's value at least from the first of their ends to the last of their
-// beginnings. If that end comes after that beginning, one instant between the two is enough.
+// value is what a register holds. An unwritten register has neither text nor writer.
 type value struct {
-	text      string
-	writer    message.ClientID
-	firstEnd  int
-	lastBegin int
+	register int
+	text     string
+	writer   message.ClientID
 }
 
-func (h *history) tick() int {
+func (h *recorder) tick() int64 {
 	h.clock++
 	return h.clock
 }
 
-func (h *history) of(number int) []*value {
-	if h.values[number] == nil {
-		h.values[number] = []*value{{firstEnd: -1}}
+func (h *recorder) begin(number int, do history.Action) history.Op {
+	return history.Op{Key: history.Key{Space: history.Registers, ID: uint64(number)}, Do: do, Call: h.tick()}
+}
+
+// write records the call of a write, and returns a function that records its return. Until then its outcome is unknown.
+func (h *recorder) write(number int, text string, writer message.ClientID) (ended func()) {
+	if h.numbers == nil {
+		h.numbers = map[value]uint64{}
 	}
-	return h.values[number]
-}
-
-// write notes that one begins, and returns what notes its end. One that never ends may take effect at any later time.
-func (h *history) write(number int, text string, writer message.ClientID) (ended func()) {
 	h.writes++
-	v := &value{text: text, writer: writer, firstEnd: math.MaxInt, lastBegin: h.tick()}
-	h.values[number] = append(h.of(number), v)
-	return func() { v.firstEnd = min(v.firstEnd, h.tick()) }
+	h.numbers[value{number, text, writer}] = h.writes
+	o, i := h.begin(number, history.Write), len(h.ops)
+	o.Arg, o.Unknown, o.Return, o.Via = h.writes, true, history.Forever, text
+	h.ops = append(h.ops, o)
+	return func() { h.ops[i].Unknown, h.ops[i].Return = false, h.tick() }
 }
 
-// read is the same for a read.
-func (h *history) read(number int) (ended func(signed.Record)) {
-	begin := h.tick()
+// read does the same for a read, which joins the history only when it returns.
+func (h *recorder) read(number int) (ended func(signed.Record)) {
+	o := h.begin(number, history.Read)
 	return func(r signed.Record) {
-		for _, v := range h.of(number) {
-			if v.text == string(r.Value) && v.writer == r.Tag.Writer {
-				v.firstEnd, v.lastBegin = min(v.firstEnd, h.tick()), max(v.lastBegin, begin)
-				return
-			}
-		}
-		if h.wrong == nil {
+		v := value{number, string(r.Value), r.Tag.Writer}
+		o.Got, o.Return = h.numbers[v], h.tick()
+		if o.Got == 0 && v != (value{register: number}) && h.wrong == nil {
 			h.wrong = fmt.Errorf("LIARS1: register %d returned %q with tag %s, but that writer never wrote this value to it", number, r.Value, r.Tag)
 		}
+		h.ops = append(h.ops, o)
 	}
 }
 
-// judge is LIARS1.
-func (h *history) judge() error {
-	for number, all := range h.values {
-		for i, a := range all {
-			for _, b := range all[i+1:] {
-				if h.wrong == nil && a.firstEnd < b.lastBegin && b.firstEnd < a.lastBegin {
-					h.wrong = fmt.Errorf("LIARS1: register %d held %q both before and after %q", number, a.text, b.text)
-				}
-			}
-		}
+// judge checks LIARS1.
+func (h *recorder) judge() error {
+	if h.wrong != nil {
+		return h.wrong
 	}
-	return h.wrong
+	if err := history.Linearizable(h.ops, time.Minute); err != nil {
+		return fmt.Errorf("LIARS1: %w", err)
+	}
+	return nil
 }

@@ -86,7 +86,7 @@ type world struct {
 	moves     int           // changes of members that were begun
 	replicas  []*replica    // by node
 	plot      plot
-	history   history
+	history   recorder
 }
 
 // Run plays one history.

@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/anishathalye/porcupine"
-
+	"dmalloc/internal/lab/history"
+	"dmalloc/internal/lab/history/ledger"
 	"dmalloc/message"
 )
 
@@ -15,7 +15,7 @@ import (
 //	        └─ bytes that wait for a transaction ─▶ LOOK at its home ─▶ right as they are, or FULFIL and read again
 type bank struct {
 	accounts []*account
-	deals    []dealt
+	deals    []ledger.Txn
 	unknown  int // of them, of unknown outcome
 	begun    int
 	last     struct { // transfer
@@ -34,7 +34,6 @@ type account struct {
 }
 
 const (
-	mostAccounts = 10
 	firstBalance = 1000 // of each account
 
 	// What a judge can judge in time.
@@ -124,55 +123,13 @@ func (b *bank) concerns(m *message.Message) bool {
 	return b.txns[m.Txn] || m.Op == message.READ && slices.ContainsFunc(b.accounts, func(x *account) bool { return x.at != 0 && x.at == m.Address })
 }
 
-// balances are those of all accounts, by number.
-type balances [mostAccounts]uint64
-
-// dealt is what a transaction has read and done, for the judge.
-type dealt struct {
-	client    string
-	read      [mostAccounts]bool
-	saw, add  balances
-	call, ret int64 // ret 0: never returned
-}
-
-// ledger is the bank, as porcupine wants it: a transaction is done as a whole where it has read what is there.
-var ledger = porcupine.Model{
-	Step: func(state, input, _ any) (bool, any) {
-		s, d := state.(balances), input.(*dealt)
-		for i, read := range d.read {
-			if read && s[i] != d.saw[i] {
-				return d.ret == 0, state
-			}
-		}
-		for i := range s {
-			s[i] += d.add[i]
-		}
-		return true, s
-	},
-}
-
 // judgeBank looks for an order of all transactions that explains them and agrees with time (SIM15).
 func (w *world) judgeBank() {
 	b := w.bank
 	if len(b.deals) == 0 {
 		return
 	}
-	var first balances
-	for i := range b.accounts {
-		first[i] = firstBalance
-	}
-	model := ledger
-	model.Init = func() any { return first }
-	all := make([]porcupine.Operation, 0, len(b.deals))
-	for i := range b.deals {
-		d := &b.deals[i]
-		op := porcupine.Operation{ClientId: i, Input: d, Call: d.call, Return: d.ret}
-		if d.ret == 0 {
-			op.Return = 1 << 60
-		}
-		all = append(all, op)
-	}
-	if got := porcupine.CheckOperationsTimeout(model, all, judgeTime); got != porcupine.Ok {
-		w.fail("SIM15", aboutBank, "the %d transactions are not strictly serializable: %s", len(all), got)
+	if got := ledger.Check(b.deals, firstBalance, judgeTime); got != history.Legal {
+		w.fail("SIM15", aboutBank, "the %d transactions are not strictly serializable: %s", len(b.deals), got)
 	}
 }

@@ -3,6 +3,7 @@ package sim
 import (
 	"slices"
 
+	"dmalloc/internal/lab/history/ledger"
 	"dmalloc/message"
 )
 
@@ -105,17 +106,17 @@ func (d *deal) lost() {
 
 // keep notes it for the judge.
 func (d *deal) keep(ret int64) {
-	r := dealt{client: d.c.name, call: d.call, ret: ret}
+	r := ledger.Txn{Call: d.call, Return: returned(ret)}
 	if d.fate = done; ret == 0 {
 		d.fate = perhaps
 	}
 	for _, a := range d.acts {
 		i := a.x.number
-		r.read[i], r.saw[i], r.add[i] = a.reads, a.saw, a.add
+		r.Read[i], r.Saw[i], r.Add[i] = a.reads, a.saw, a.add
 	}
 	w := d.c.w
 	if w.cfg.Tell {
-		w.say(aboutBank, "%s read %v from accounts %v and adds %v; outcome known: %t", d.c.name, r.saw, r.read, r.add, ret != 0)
+		w.say(aboutBank, "%s read %v from accounts %v and adds %v; outcome known: %t", d.c.name, r.Saw, r.Read, r.Add, ret != 0)
 	}
 	w.bank.deals = append(w.bank.deals, r)
 }

@@ -1,11 +1,13 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
-	"github.com/anishathalye/porcupine"
+	"dmalloc/internal/lab/history"
 )
 
 // kind is what an operation does to 8 bytes.
@@ -61,29 +63,14 @@ func (r record) String() string {
 
 func (w *world) keep(r record) { w.history = append(w.history, r) }
 
-// atomic is 8 bytes, as porcupine wants them: the state is their value.
-var atomic = porcupine.Model{
-	Init: func() any { return uint64(0) },
-	Step: func(state, input, _ any) (bool, any) {
-		s, r := state.(uint64), input.(*record)
-		known := r.ret != 0
-		switch r.kind {
-		case writes, reverts:
-			return true, r.in
-		case swaps:
-			if known && (r.yes != (s == r.old) || !r.yes && r.out != s) {
-				return false, state
-			}
-			if s == r.old {
-				return true, r.in
-			}
-			return true, state
-		case adds:
-			return !known || r.out == s, s + r.in
-		}
-		return r.out == s, state
-	},
+var actions = [...]history.Action{reads: history.Read, writes: history.Write, swaps: history.Swap, adds: history.Add, reverts: history.Write}
+
+func (r *record) op() history.Op {
+	return history.Op{Do: actions[r.kind], Old: r.old, Arg: r.in, Got: r.out, Swapped: r.yes, Call: r.call, Return: returned(r.ret), Unknown: r.ret == 0}
 }
+
+// returned converts the simulator's time of a return, which is 0 if there was none, to a stamp.
+func returned(ret int64) int64 { return cmp.Or(ret, history.Forever) }
 
 // judgeTime is how long one history may be judged. Longer means that nobody knows, which is a failure.
 const judgeTime = 20 * time.Second
@@ -91,22 +78,18 @@ const judgeTime = 20 * time.Second
 // judge checks that each word, counter and register behaved as if one operation had been done after the
 // other (SIM1, SIM2). One thread does it, so that a history costs what it costs wherever it is played.
 func (w *world) judge() {
-	var names []string
-	parts := map[string][]porcupine.Operation{}
+	parts := map[string][]*record{}
 	for i := range w.history {
 		r := &w.history[i]
-		ret := r.ret
-		if ret == 0 {
-			ret = 1 << 60
-		}
-		if parts[r.about] == nil {
-			names = append(names, r.about)
-		}
-		parts[r.about] = append(parts[r.about], porcupine.Operation{ClientId: i, Input: r, Call: r.call, Return: ret})
+		parts[r.about] = append(parts[r.about], r)
 	}
-	slices.Sort(names)
-	for _, name := range names {
-		if got := porcupine.CheckOperationsTimeout(atomic, parts[name], judgeTime); got != porcupine.Ok {
+	var ops []history.Op
+	for _, name := range slices.Sorted(maps.Keys(parts)) {
+		ops = ops[:0]
+		for _, r := range parts[name] {
+			ops = append(ops, r.op())
+		}
+		if got := history.CheckCell(ops, judgeTime); got != history.Legal {
 			check := "SIM2"
 			if name[0] == 'r' {
 				check = "SIM1"
