@@ -8,6 +8,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"sync"
 
 	"dmalloc/certs"
 	"dmalloc/internal/cluster"
@@ -39,9 +40,14 @@ func limitThreads(spill string) {
 	runtime.GOMAXPROCS(threads)
 }
 
+// ballast keeps the garbage collector from running all the time while the heap is small. It is never touched, so it takes no
+// physical memory.
+var ballast = sync.OnceValue(func() []byte { return make([]byte, 64<<20) })
+
 // collectWithin makes the garbage collector work harder when the process nears limit bytes, and run when the heap has
 // grown by growth percent.
 func collectWithin(limit uint64, growth int) {
+	ballast()
 	debug.SetMemoryLimit(int64(min(limit, math.MaxInt64)))
 	debug.SetGCPercent(growth)
 }

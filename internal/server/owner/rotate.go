@@ -58,13 +58,14 @@ type replicaLog struct {
 }
 
 func newRotatingLog(cfg config.NodeHostConfig, hear config.LogDBCallback, dirs, low []string) (*rotatingLog, error) {
+	cfg.Expert.LogDB.KVWriteBufferSize = recordBuffer
 	db, err := tan.Factory.Create(cfg, hear, dirs, low)
 	if err != nil {
 		return nil, err
 	}
 	create := func(fs vfs.FS) (raftio.ILogDB, error) {
 		own := cfg
-		own.Expert.FS, own.Expert.LogDB.KVWriteBufferSize = fs, recordBuffer
+		own.Expert.FS = fs
 		return tan.Factory.Create(own, hear, dirs, low)
 	}
 	return &rotatingLog{ILogDB: db, create: create, fs: cfg.Expert.FS, replicas: map[replicaKey]*replicaLog{}}, nil

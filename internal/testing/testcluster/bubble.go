@@ -2,12 +2,16 @@ package testcluster
 
 import (
 	"os"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
+
+// ballast makes the garbage collector run less often, as the one in package daemon does for a real node.
+var ballast = make([]byte, 128<<20)
 
 // Run runs a test in virtual time, in parallel with other tests. The test cannot have subtests: see Subtest.
 // It fails if a goroutine outlives it.
@@ -19,6 +23,7 @@ func Run(t *testing.T, test func(*testing.T)) {
 		t.Cleanup(func() { time.Sleep(timeout) })
 		test(t)
 	})
+	runtime.KeepAlive(ballast)
 }
 
 // Subtest is t.Run for a subtest that needs a bubble of its own.
