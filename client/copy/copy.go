@@ -77,7 +77,7 @@ type Copy struct {
 	alarm  chan struct{} // wakes tell
 	hears  chan struct{} // has a token for each event that is being heard
 
-	turns [64]sync.Mutex // by a document's name: its steps happen one after another
+	turns [64]chan struct{} // locks, by a document's name: its steps happen one after another
 
 	renew chan struct{} // has the next stream begin, which has what is missing
 
@@ -119,6 +119,9 @@ func OpenIn(ctx context.Context, k Keeper, has Kept, up Upstream, o Options) *Co
 	c := &Copy{up: up, keeper: k, o: o, docs: has.Documents, spaces: has.Spaces, cluster: has.Cluster, places: make(chan struct{}, 16),
 		alarm: make(chan struct{}, 1), hears: make(chan struct{}, 64), renew: make(chan struct{}, 1), inbox: map[string][]said{},
 		sending: map[string]bool{}, changed: map[string]bool{}, losing: map[string]bool{}, moved: make(chan struct{}), fallen: map[string]*fallen{}}
+	for i := range c.turns {
+		c.turns[i] = make(chan struct{}, 1)
+	}
 	c.ctx, c.cancel = context.WithCancel(ctx)
 	if scope.Active(ctx) {
 		c.cancel()
@@ -170,9 +173,12 @@ func (c *Copy) find(name string) *offline.Copy {
 	return c.docs[name]
 }
 
-// turn is the lock of a document's steps.
-func (c *Copy) turn(name string) *sync.Mutex {
-	return &c.turns[crc32.ChecksumIEEE([]byte(name))%uint32(len(c.turns))]
+// takeTurn locks a document's steps. A step may wait for the network, so the lock is a channel: under testing/synctest, waiting for a
+// mutex would stop the clock.
+func (c *Copy) takeTurn(name string) (unlock func()) {
+	turn := c.turns[crc32.ChecksumIEEE([]byte(name))%uint32(len(c.turns))]
+	turn <- struct{}{}
+	return func() { <-turn }
 }
 
 // Most is how many documents a copy keeps at most.
@@ -213,9 +219,7 @@ func (c *Copy) watch(names []string) (more bool, err error) {
 }
 
 func (c *Copy) watchOne(name string) (more bool, err error) {
-	turn := c.turn(name)
-	turn.Lock()
-	defer turn.Unlock()
+	defer c.takeTurn(name)()
 	if c.watches(name) {
 		return false, nil
 	}
@@ -264,9 +268,7 @@ func (c *Copy) Forget(names ...string) error {
 }
 
 func (c *Copy) forget(name string) error {
-	turn := c.turn(name)
-	turn.Lock()
-	defer turn.Unlock()
+	defer c.takeTurn(name)()
 	if !c.watches(name) {
 		return nil
 	}

@@ -44,9 +44,7 @@ func (c *Copy) do(name string, lasting bool, f func(x *offline.Copy) (*offline.S
 }
 
 func (c *Copy) step(name string, lasting bool, f func(x *offline.Copy) (*offline.Step, error)) error {
-	turn := c.turn(name)
-	turn.Lock()
-	defer turn.Unlock()
+	defer c.takeTurn(name)()
 	x, err := c.load(name)
 	if x == nil {
 		return err
