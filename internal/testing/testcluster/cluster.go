@@ -29,9 +29,6 @@ const timeout = time.Minute
 // replacement of dead nodes.
 type Option = func(*message.Settings)
 
-// Latest creates the cluster with the newest format.
-func Latest(s *message.Settings) { s.Version = directory.Latest }
-
 // Format creates the cluster with the given format.
 func Format(format int) Option { return func(s *message.Settings) { s.Version = format } }
 
