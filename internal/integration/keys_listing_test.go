@@ -108,6 +108,7 @@ func TestListingUnderSteadyTransactions(t *testing.T) {
 				check(t, store.put(ctx, key(0)))
 				wg.Go(func() {
 					for i := 0; !stop.Load(); i++ {
+						time.Sleep(pace)
 						if err := store.move(ctx, h.Heap, key(i), key(i+1)); err != nil {
 							t.Error(err)
 							return
@@ -136,11 +137,11 @@ func TestListingUnderSteadyTransactions(t *testing.T) {
 
 // onRequests calls f with each request of a client before it is sent, one at a time.
 func onRequests(h *client.Conn, f func(m *message.Message)) {
-	var mu sync.Mutex
+	turn := make(chan struct{}, 1) // not a mutex, because f may wait for the network
 	h.SetTrace(func(e client.Event) {
 		if m := e.Message; m != nil && m.Op != message.OK {
-			mu.Lock()
-			defer mu.Unlock()
+			turn <- struct{}{}
+			defer func() { <-turn }()
 			f(m)
 		}
 	})

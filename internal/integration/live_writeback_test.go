@@ -22,7 +22,11 @@ func TestLiveEditDuringWriteBackSurvivesFlush(t *testing.T) {
 		n := flushLive(h, name)
 		fixture.SetEntry(ctx, t, heap, name, "b", "in flight")
 		n.SetFaults(fault.View{DiskSlow: 100 * time.Millisecond})
-		time.Sleep(writeBackDelay + 20*time.Millisecond)
+		time.Sleep(writeBackDelay)
+		if _, _, err := heap.Document(ctx, name); err != nil { // renews the leader's lease, which the slow disk would delay
+			t.Fatal(err)
+		}
+		time.Sleep(15 * time.Millisecond)
 		fixture.SetEntry(ctx, t, heap, name, "c", "in memory")
 
 		synctest.Wait()

@@ -111,7 +111,7 @@ func TestImportAndExport(t *testing.T) {
 				asked = append(asked, q.Option)
 				return map[string]string{"encoding": "latin1", "decimal": "comma"}[q.Option], nil
 			}}
-			x, err := load("asked", "key;value;expires\nZo\xeb;1,234;\nold;1;2001-01-01T00:00:00Z\n", o)
+			x, err := load("asked", "key;value;expires\nZo\xeb;1,234;\nold;1;1999-01-01T00:00:00Z\n", o)
 			if err != nil || x.Keys != 1 || x.Expired != 1 || fmt.Sprint(asked) != "[encoding decimal]" {
 				t.Fatalf("%+v, %v after %v", x, err, asked)
 			}
@@ -231,7 +231,7 @@ func TestImportAndExport(t *testing.T) {
 			if err := h.Lead(ctx, 1, victim); err != nil {
 				t.Fatal(err)
 			}
-			_, err := h.ExportTable(ctx, "many", &b, client.ExportOptions{Timeout: time.Minute, Progress: func(string) { once.Do(func() { a.Stop(victim) }) }})
+			_, err := h.ExportTable(ctx, "many", &b, client.ExportOptions{Timeout: time.Minute, Progress: func(string) { once.Do(a.Host(victim).Kill) }})
 			if err != nil || b.String() != want {
 				t.Errorf("%d of %d bytes, %v", b.Len(), len(want), err)
 			}
