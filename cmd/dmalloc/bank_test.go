@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/lab/history/ledger"
 	"dmalloc/message"
 )
 
@@ -136,20 +137,20 @@ func TestBankKeepsItsSum(t *testing.T) {
 	}
 	count := func(when string) {
 		t.Helper()
-		sum := uint64(0)
+		var balances []uint64
 		err := c.Atomically(ctx, func(tx *client.Tx) error {
-			sum = 0
+			balances = nil
 			for _, a := range accounts {
 				n, err := tx.Load(a)
 				if err != nil {
 					return err
 				}
-				sum += n
+				balances = append(balances, n)
 			}
 			return nil
 		})
-		if err != nil || sum != deposit*uint64(len(accounts)) {
-			t.Fatalf("%s: %d in all, %v; %d was put in", when, sum, err, deposit*len(accounts))
+		if wrong := ledger.WrongTotal(balances, deposit); err != nil || wrong != "" {
+			t.Fatalf("%s: %s (error: %v)", when, wrong, err)
 		}
 	}
 	desks := make([]*desk, 3)

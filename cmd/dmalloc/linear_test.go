@@ -5,73 +5,16 @@ package main
 import (
 	"context"
 	le "encoding/binary"
-	"fmt"
-	"math"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/anishathalye/porcupine"
-
 	"dmalloc/client"
+	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
-
-// word is an operation on one 8-byte word, as a client called it and as it ended.
-type word struct {
-	key  int
-	kind string // read, write, cas, add
-	arg  uint64 // what is written, swapped in or added
-	old  uint64 // what cas expects
-}
-
-type outcome struct {
-	value   uint64 // what was there
-	swapped bool
-	unknown bool // it may have happened, now or later
-}
-
-// words is an array of independent words.
-var words = porcupine.Model{
-	Partition: func(history []porcupine.Operation) [][]porcupine.Operation {
-		byKey := map[int][]porcupine.Operation{}
-		for _, o := range history {
-			k := o.Input.(word).key
-			byKey[k] = append(byKey[k], o)
-		}
-		var parts [][]porcupine.Operation
-		for _, p := range byKey {
-			parts = append(parts, p)
-		}
-		return parts
-	},
-	Init: func() any { return uint64(0) },
-	Step: func(state, input, output any) (bool, any) {
-		s, in, out := state.(uint64), input.(word), output.(outcome)
-		switch in.kind {
-		case "read":
-			return out.value == s, s
-		case "write":
-			return true, in.arg
-		case "add":
-			return out.unknown || out.value == s, s + in.arg
-		default: // cas
-			if out.unknown {
-				if s == in.old {
-					return true, in.arg
-				}
-				return true, s
-			}
-			if s == in.old {
-				return out.swapped && out.value == s, in.arg
-			}
-			return !out.swapped && out.value == s, s
-		}
-	},
-	DescribeOperation: func(input, output any) string { return fmt.Sprintf("%+v -> %+v", input, output) },
-}
 
 // Clients read, write, swap and add while leaders are killed, frozen, handed over and healed: the whole
 // history must be one that a single memory could have had, and nothing may be done twice.
@@ -97,13 +40,12 @@ func linearizable(t *testing.T, faults [][2]string, lease func(rng *rand.Rand, c
 	}
 	nodes := l.do("nodes").Nodes
 	var (
-		mu      sync.Mutex
-		history []porcupine.Operation
-		clients atomic.Int64
-		stop    atomic.Bool
-		wg      sync.WaitGroup
-		begin   = time.Now()
-		done    atomic.Int64
+		mu    sync.Mutex
+		ops   []history.Op
+		stop  atomic.Bool
+		wg    sync.WaitGroup
+		begin = time.Now()
+		done  atomic.Int64
 	)
 	worker := func(n int) {
 		c, err := client.Dial(t.Context(), nodes[n%3].Address)
@@ -113,23 +55,18 @@ func linearizable(t *testing.T, faults [][2]string, lease func(rng *rand.Rand, c
 		}
 		defer c.Close()
 		rng := rand.New(rand.NewPCG(7, uint64(n)))
-		id := int(clients.Add(1))
 		for i := 0; !stop.Load(); i++ {
-			in := word{key: rng.IntN(keys), kind: []string{"read", "read", "write", "cas", "add"}[rng.IntN(5)], arg: uint64(n)<<32 | uint64(i)<<8 | 1, old: 0}
-			if lease(rng, c.Heap, base[in.key]) {
+			key := rng.IntN(keys)
+			if lease(rng, c.Heap, base[key]) {
 				continue
 			}
-			o, ok := call(t.Context(), c.Heap, base[in.key], in, begin)
+			o, ok := call(t.Context(), c.Heap, wordOp(n, key, base[key], wordActions[rng.IntN(len(wordActions))], history.MakeValue(n, uint32(i))), begin)
 			if !ok {
 				continue // it told nothing
 			}
-			o.ClientId = id
 			mu.Lock()
-			history = append(history, o)
+			ops = append(ops, o)
 			mu.Unlock()
-			if o.Output.(outcome).unknown {
-				id = int(clients.Add(1)) // whose call never returns calls nothing else
-			}
 			done.Add(1)
 		}
 	}
@@ -139,7 +76,7 @@ func linearizable(t *testing.T, faults [][2]string, lease func(rng *rand.Rand, c
 	l.underFaults(faults, &done)
 	stop.Store(true)
 	wg.Wait()
-	judge(t, history)
+	judge(t, ops)
 }
 
 // underFaults has each fault come when the clients have done some more, and so its end.
@@ -160,56 +97,59 @@ func (l *live) underFaults(faults [][2]string, done *atomic.Int64) {
 	}
 }
 
-// call does an operation and notes it. What ended otherwise than well may have happened, or happen later; of a read
-// that tells nothing.
-func call(ctx context.Context, c *client.Heap, a message.Addr, in word, begin time.Time) (o porcupine.Operation, ok bool) {
+// wordActions is the mix of operations on a word.
+var wordActions = []history.Action{history.Read, history.Read, history.Write, history.Swap, history.Add}
+
+// wordOp describes an operation of client n on the 8-byte word number key, which is at address a.
+func wordOp(n, key int, a message.Addr, do history.Action, value uint64) history.Op {
+	return history.Op{Client: n, Key: history.Key{Space: history.Cells, ID: uint64(key)}, Addr: a, Do: do, Arg: value}
+}
+
+// call performs an operation and fills in its result. A change that failed has an unknown outcome. After a failed read, ok is false.
+func call(ctx context.Context, c *client.Heap, o history.Op, begin time.Time) (_ history.Op, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	var out outcome
 	var err error
 	buf := make([]byte, 8)
 	o.Call = time.Since(begin).Nanoseconds()
-	switch in.kind {
-	case "read":
-		err = c.ReadAt(ctx, buf, a)
-		out.value = le.LittleEndian.Uint64(buf)
-	case "write":
-		le.LittleEndian.PutUint64(buf, in.arg)
-		_, err = c.WriteAt(ctx, buf, a)
-	case "add":
-		in.arg = 2
-		out.value, err = c.FetchAdd(ctx, a, in.arg)
-	case "cas":
-		if err = c.ReadAt(ctx, buf, a); err != nil {
+	switch o.Do {
+	case history.Read:
+		err = c.ReadAt(ctx, buf, o.Addr)
+		o.Got = le.LittleEndian.Uint64(buf)
+	case history.Write:
+		le.LittleEndian.PutUint64(buf, o.Arg)
+		_, err = c.WriteAt(ctx, buf, o.Addr)
+	case history.Add:
+		o.Arg = 2
+		o.Got, err = c.FetchAdd(ctx, o.Addr, o.Arg)
+	case history.Swap:
+		if err = c.ReadAt(ctx, buf, o.Addr); err != nil {
 			return o, false
 		}
-		in.old = le.LittleEndian.Uint64(buf)
-		o.Call = time.Since(begin).Nanoseconds()
-		out.value, out.swapped, err = c.CompareAndSwap(ctx, a, in.old, in.arg)
+		o.Old, o.Call = le.LittleEndian.Uint64(buf), time.Since(begin).Nanoseconds()
+		o.Got, o.Swapped, err = c.CompareAndSwap(ctx, o.Addr, o.Old, o.Arg)
 	}
 	o.Return = time.Since(begin).Nanoseconds()
 	if err != nil {
-		if in.kind == "read" {
-			return o, false
-		}
-		out, o.Return = outcome{unknown: true}, math.MaxInt64
+		o.Unknown, o.Return, o.Got, o.Swapped = true, history.Forever, 0, false
 	}
-	o.Input, o.Output = in, out
-	return o, true
+	return o, err == nil || o.Do != history.Read
 }
 
-// judge says whether one array of words could have answered so. What the checker cannot tell in time fails, too.
-func judge(t *testing.T, history []porcupine.Operation) {
+// judge fails the test unless the history is shown to be linearizable.
+func judge(t *testing.T, ops []history.Op) {
 	t.Helper()
-	result, _ := porcupine.CheckOperationsVerbose(words, history, time.Minute)
 	unknown := 0
-	for _, o := range history {
-		if o.Output.(outcome).unknown {
+	for _, o := range ops {
+		if o.Unknown {
 			unknown++
 		}
+		if o.Swapped && o.Got != o.Old {
+			t.Errorf("%s, but it reported the previous value %s", o.Line(), history.FormatValue(o.Got))
+		}
 	}
-	t.Logf("%d operations, %d of them of unknown outcome: %s", len(history), unknown, result)
-	if result != porcupine.Ok {
-		t.Errorf("the history is %s", result)
+	t.Logf("%d operations, %d of them of unknown outcome", len(ops), unknown)
+	if err := history.Linearizable(ops, time.Minute); err != nil {
+		t.Error(err)
 	}
 }

@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"dmalloc/internal/lab/drill"
-	"dmalloc/internal/testing/linear"
+	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
 
@@ -32,41 +32,42 @@ func TestLongRegistersLinearizableOverHTTP(t *testing.T) {
 	l := start(t, "-n", "5")
 	nodes := l.do("nodes").Nodes
 	var (
-		mu      sync.Mutex
-		history []linear.Op
-		stop    atomic.Bool
-		done    atomic.Int64
-		wg      sync.WaitGroup
-		begin   = time.Now()
+		mu    sync.Mutex
+		ops   []history.Op
+		stop  atomic.Bool
+		done  atomic.Int64
+		wg    sync.WaitGroup
+		begin = time.Now()
 	)
 	const frozen = 3 * time.Second // a frozen node answers nothing
 	worker := func(n int) {
 		rng := rand.New(rand.NewPCG(9, uint64(n)))
 		for i := 0; !stop.Load(); i++ {
-			o := linear.Op{Register: rng.IntN(5), Write: rng.IntN(2) == 0}
+			o := history.Op{Key: history.Key{Space: history.Registers, ID: rng.Uint64N(5)}, Client: n}
 			node := nodes[rng.IntN(len(nodes))].HTTP
 			o.Call = time.Since(begin).Nanoseconds()
 			var status int
-			if o.Write {
-				o.Value = fmt.Sprintf("%d.%d", n, i)
-				status, _ = l.askWithin(frozen, "POST", node, "/write?timeout=2s", fmt.Sprintf(`{"addr":%d,"value":%q}`, o.Register, o.Value))
+			if rng.IntN(2) == 0 {
+				o.Do, o.Arg = history.Write, history.MakeValue(n, uint32(i))
+				status, _ = l.askWithin(frozen, "POST", node, "/write?timeout=2s", fmt.Sprintf(`{"addr":%d,"value":"%d"}`, o.Key.ID, o.Arg))
 			} else {
 				var got map[string]any
-				status, got = l.askWithin(frozen, "GET", node, fmt.Sprintf("/read/%d?timeout=2s", o.Register), "")
-				o.Value, _ = got["value"].(string)
+				status, got = l.askWithin(frozen, "GET", node, fmt.Sprintf("/read/%d?timeout=2s", o.Key.ID), "")
+				text, _ := got["value"].(string)
+				o.ParseGot(text)
 			}
 			o.Return = time.Since(begin).Nanoseconds()
 			switch {
-			case status == http.StatusOK, !o.Write && status == http.StatusNotFound:
+			case status == http.StatusOK, o.Do == history.Read && status == http.StatusNotFound:
 			case status >= 400 && status < 500 && status != http.StatusNotFound:
 				t.Errorf("%+v: %d", o, status)
-			case !o.Write:
+			case o.Do == history.Read:
 				continue // it told nothing
 			default:
-				o.Return = linear.Never
+				o.Unknown, o.Return = true, history.Forever
 			}
 			mu.Lock()
-			history = append(history, o)
+			ops = append(ops, o)
 			mu.Unlock()
 			done.Add(1)
 		}
@@ -77,9 +78,7 @@ func TestLongRegistersLinearizableOverHTTP(t *testing.T) {
 	l.underFaults([][2]string{{"kill 0", "revive 0"}, {"pause 1", "resume 1"}, {"reg spread 0 1 2 3", "reg spread 0 1 2 3 4"}, {"kill 4", "revive 4 --wipe --yes"}, {"pause 2", "reg spread 0 1 2 3"}, {"resume 2", "reg spread 0 1 2 3 4"}}, &done)
 	stop.Store(true)
 	wg.Wait()
-	if err := linear.Check(history); err != nil {
-		t.Error(err)
-	}
+	judge(t, ops)
 }
 
 // The same faults pass on signed registers and fail on plain ones.

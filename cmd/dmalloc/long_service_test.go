@@ -18,10 +18,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/anishathalye/porcupine"
-
 	"dmalloc/certs"
 	"dmalloc/client"
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -306,7 +305,7 @@ type workload struct {
 	tasks sync.WaitGroup
 
 	mu      sync.Mutex // guards what follows
-	history []porcupine.Operation
+	history []history.Op
 	done    [workloadClients]int // operations that succeeded
 	refused []time.Time          // failures other than timeouts, which a slow machine can cause
 }
@@ -350,18 +349,18 @@ func (w *workload) work(ctx context.Context, n int, address string) {
 	defer conn.Close()
 	// After a failure the client only reads until it gets a reply, because each change of unknown outcome slows the checker.
 	for failed := true; wait.Sleep(ctx, 2*time.Millisecond); {
-		in := word{key: rand.N(workloadWords), kind: []string{"read", "read", "write", "cas", "add"}[rand.N(5)], arg: rand.Uint64()}
+		key := rand.N(workloadWords)
+		in := wordOp(n, key, w.words[key], wordActions[rand.N(len(wordActions))], history.MakeValue(n, rand.Uint32()))
 		if failed {
-			in.kind = "read"
+			in.Do = history.Read
 		}
 		limit := ctx
-		if in.kind != "read" {
+		if in.Do != history.Read {
 			limit = context.WithoutCancel(ctx) // pause must not leave a change in flight
 		}
 		begin := time.Now()
-		o, recorded := call(limit, conn.Heap, w.words[in.key], in, w.begin)
-		failed = !recorded || o.Output.(outcome).unknown
-		o.ClientId = n
+		o, recorded := call(limit, conn.Heap, in, w.begin)
+		failed = !recorded || o.Unknown
 		w.mu.Lock()
 		if recorded {
 			w.history = append(w.history, o)
@@ -408,7 +407,7 @@ func (w *workload) readAll() {
 		conn := w.dial(h)
 		for key, a := range w.words {
 			w.await(fmt.Sprintf("a read of %s through %s", a, h.name), func() error {
-				o, ok := call(w.t.Context(), conn.Heap, a, word{key: key, kind: "read"}, w.begin)
+				o, ok := call(w.t.Context(), conn.Heap, wordOp(0, key, a, history.Read, 0), w.begin)
 				if !ok {
 					return errors.New("it failed")
 				}
@@ -421,11 +420,11 @@ func (w *workload) readAll() {
 }
 
 // since returns the operations that succeeded after an instant, with Return relative to that instant.
-func (w *workload) since(from time.Time) (all []porcupine.Operation) {
+func (w *workload) since(from time.Time) (all []history.Op) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, o := range w.history {
-		if o.Return -= int64(from.Sub(w.begin)); o.Return > 0 && !o.Output.(outcome).unknown {
+		if o.Return -= int64(from.Sub(w.begin)); o.Return > 0 && !o.Unknown {
 			all = append(all, o)
 		}
 	}
@@ -434,10 +433,10 @@ func (w *workload) since(from time.Time) (all []porcupine.Operation) {
 
 // servedAfter returns how long it took until an operation had succeeded on each word.
 func (w *workload) servedAfter(from time.Time) (longest time.Duration) {
-	served := map[int]bool{}
+	served := map[history.Key]bool{}
 	for _, o := range w.since(from) {
-		if key := o.Input.(word).key; !served[key] {
-			served[key], longest = true, max(longest, time.Duration(o.Return))
+		if !served[o.Key] {
+			served[o.Key], longest = true, max(longest, time.Duration(o.Return))
 		}
 	}
 	return longest
@@ -447,8 +446,8 @@ func (w *workload) servedAfter(from time.Time) (longest time.Duration) {
 func (w *workload) longestGap(from time.Time) (longest time.Duration) {
 	var last [workloadClients]int64
 	for _, o := range w.since(from) {
-		if o.Input.(word).kind != "read" {
-			longest, last[o.ClientId] = max(longest, time.Duration(o.Return-last[o.ClientId])), o.Return
+		if o.Do != history.Read {
+			longest, last[o.Client] = max(longest, time.Duration(o.Return-last[o.Client])), o.Return
 		}
 	}
 	return longest

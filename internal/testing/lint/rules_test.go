@@ -56,6 +56,7 @@ var heavy = []struct{ prefix, unit string }{
 	{"github.com/fxamacker/cbor", "internal/core/table"},
 	{"github.com/hashicorp/memberlist", "internal/server/member"},
 	{"github.com/tetratelabs/wazero", "internal/server/job"},
+	{"github.com/anishathalye/porcupine", "internal/lab/history"},
 	{"github.com/spf13/cobra", "cmd/dmalloc"},
 	{"software.sslmate.com/src/go-pkcs12", "certs"},
 	{"google.golang.org/grpc", "internal/lab/bench"},
