@@ -55,10 +55,11 @@ func unpack(t *testing.T, file, dir string) {
 //	reg w 18446744073709551615 the last one; add 0x500000001010 41; m 33; w _ 6 second; m 33; m 33
 //
 // and opened once more for add 0x500000001010 1. FILE begins with "dmalloc keeps".
-// Format 5 has more, and its small allocations have other addresses: see released_test.go.
+// Format 5 has more, and its small allocations have other addresses: see released_test.go. Format 6 has other data: see
+// released6_test.go.
 func TestKeptFormats(t *testing.T) {
 	t.Parallel()
-	files, err := filepath.Glob("testdata/kept/*.tar.gz")
+	files, err := filepath.Glob("testdata/kept/format-[345].tar.gz")
 	if err != nil || len(files) < 2 {
 		t.Fatal("the directories of released formats are missing", err)
 	}

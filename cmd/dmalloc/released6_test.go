@@ -1,0 +1,210 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/client/copy"
+	"dmalloc/message"
+)
+
+// The files testdata/kept/format-6.* were written by the release with format 6 (43da12dc), all from one cluster of
+// `dmalloc up -n 3 --memory 24MiB`. The cluster has two generations of the same data. That with the prefix P = old is stored
+// in Raft snapshots, and that with P = new only in the logs:
+//
+//   - P-config, allocated with an idempotency key, and changed by a write, an addition and a transaction;
+//   - P-first, P-third and P-freed, allocated and written in batches, and the last one freed in a batch;
+//   - the table P-stock, filled in a batch, with a key that has expired and one with a TTL of ten years, and all its slots
+//     then moved to one company;
+//   - the lock P-lock, acquired and renewed for 24 hours;
+//   - the namespaces P-todo, P-cursors (live) and P-pages (custom, with a pushed document);
+//   - a register, written with an idempotency key;
+//   - the shared memory object P-shm, resized to 5,000 bytes, with mode 0640.
+//
+// The names n0000 to n1029 are in the Raft snapshots, too. After the snapshot format-6.snap, new-stock/later was added and
+// register 2 was overwritten. Node 2 was killed before the shutdown, so its journal has records and its logs have preallocated
+// space. format-6.copy is an offline copy of new-todo/groceries with one edit that was not sent.
+const (
+	format6         = "testdata/kept/format-6"
+	format6Snapshot = "510b2a7c"
+)
+
+var format6Generations = []struct {
+	prefix                    string
+	register                  uint64
+	company                   message.CompanyID // of all slots of the table
+	token                     uint64
+	keyDeadline, lockDeadline int64 // in Unix seconds
+}{
+	{"old", 1, 2, 38, 2113943903, 1798670304},
+	{"new", 2, 3, 1533, 2113943984, 1798670386},
+}
+
+func startFormat6(t *testing.T) *live {
+	t.Helper()
+	dir := t.TempDir()
+	unpack(t, format6+".tar.gz", dir)
+	return start(t, "--data", dir, "--upgrade")
+}
+
+// expectDeadline checks a stored deadline on any date. lookUp returns the time that is left, or Missing after the deadline.
+func expectDeadline(t *testing.T, what string, unix int64, lookUp func() (time.Duration, error)) {
+	t.Helper()
+	deadline, before := time.Unix(unix, 0), time.Now()
+	left, err := lookUp()
+	after := time.Now()
+	const rounding = 2 * time.Second
+	if message.CodeOf(err) == message.Missing && after.Add(rounding).After(deadline) {
+		return
+	}
+	if err != nil || deadline.Before(before.Add(left-rounding)) || deadline.After(after.Add(left+rounding)) {
+		t.Errorf("%s has %v left (error %v), but its deadline was %v", what, left, err, deadline)
+	}
+}
+
+// expectFormat6Data reads everything that the released cluster stored, except for the locks, which a snapshot omits.
+func expectFormat6Data(t *testing.T, l *live) {
+	t.Helper()
+	ctx, heap := t.Context(), l.dial(0)
+	for _, g := range format6Generations {
+		p, table := g.prefix, g.prefix+"-stock"
+		for address, want := range map[string]string{"config": "hello " + p, "config+16": "\x2a", "config+24": "\x05",
+			"first": "first", "third": "third", "shm": "shared"} {
+			if got := l.must(fmt.Sprintf("r %s-%s %d", p, address, len(want))).Data; string(got) != want {
+				t.Errorf("%s-%s has %q, want %q", p, address, got, want)
+			}
+		}
+		if a, err := heap.Named(ctx, p+"-freed"); err == nil {
+			t.Errorf("the name %s-freed outlived its allocation %s", p, a)
+		}
+		for i := range 20 {
+			key, want := fmt.Sprint("k", i), fmt.Sprint(i)
+			if i == 0 {
+				want = "100" // from the transaction
+			}
+			if row, err := heap.TableGet(ctx, table, key); err != nil || string(row.Value) != want {
+				t.Errorf("%s/%s is %s (error %v), want %s", table, key, row.Value, err, want)
+			}
+			if c, err := heap.TablePlace(ctx, table, key); err != nil || c != g.company {
+				t.Errorf("%s/%s is in company %d (error %v), but was moved to %d", table, key, c, err, g.company)
+			}
+		}
+		if _, err := heap.TableGet(ctx, table, "expired"); message.CodeOf(err) != message.Missing {
+			t.Errorf("%s/expired: got %v, want missing", table, err)
+		}
+		expectDeadline(t, table+"/lasting", g.keyDeadline, func() (time.Duration, error) {
+			row, err := heap.TableGet(ctx, table, "lasting")
+			return time.Duration(row.LeftMS) * time.Millisecond, err
+		})
+		for name, want := range map[string]string{"todo/groceries": "milk", "cursors/a": "here", "pages/home": "pushed"} {
+			if d, _, err := heap.Document(ctx, p+"-"+name); err != nil || len(d.Entries) != 1 || !strings.Contains(string(d.Entries[0].Body), want) {
+				t.Errorf("%s-%s is %+v (error %v), want one entry with %q", p, name, d, err, want)
+			}
+		}
+		if r, err := heap.ReadRegister(ctx, g.register); err != nil || string(r.Value) != p+" register" {
+			t.Errorf("register %d has %q (error %v)", g.register, r.Value, err)
+		}
+	}
+	if names, err := heap.Names(ctx); err != nil || len(names) != 1030+8 {
+		t.Errorf("%d names are listed (error %v), want 1038", len(names), err)
+	}
+	l.must("verify")
+}
+
+func TestFormat6DataDirectory(t *testing.T) {
+	t.Parallel()
+	l := startFormat6(t)
+	ctx, heap := t.Context(), l.dial(0)
+	l.must("kv get new-stock later")
+	if r, err := heap.ReadRegister(ctx, 2); err != nil || string(r.Value) != "later" {
+		t.Errorf("register 2 has %q (error %v)", r.Value, err)
+	}
+	l.must("reg w 2 new register")
+	expectFormat6Data(t, l)
+
+	for _, g := range format6Generations {
+		name := g.prefix + "-lock"
+		expectDeadline(t, name, g.lockDeadline, func() (time.Duration, error) {
+			held, err := heap.GetLock(ctx, name)
+			if err == nil && (held.Holder != "alice" || held.Token != g.token) {
+				t.Errorf("%s is %+v, but alice held it with token %d", name, held, g.token)
+			}
+			return held.Left, err
+		})
+		_ = heap.ReleaseLock(ctx, name, g.token) // it may have expired
+		if next, err := heap.AcquireLock(ctx, name, client.LockOptions{Wait: client.NoWait}); err != nil || next.Token <= g.token {
+			t.Errorf("the token of %s after %d is %d (error %v)", name, g.token, next.Token, err)
+		}
+
+		pages := g.prefix + "-pages"
+		pager, err := heap.AcquireLock(ctx, "pager:"+pages, client.LockOptions{TTL: time.Hour})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if batch, err := heap.PollPager(ctx, pages, pager.Token, client.PagerPoll{}); err != nil || string(batch.Options) != `{"greeting":"hello"}` {
+			t.Errorf("the pager of %s gets the options %s (error %v)", pages, batch.Options, err)
+		}
+	}
+
+	// The nodes have kept their keys, so those that they report now verify the released receipt.
+	keys := filepath.Join(t.TempDir(), "keys")
+	l.must("keys " + keys)
+	expectOutput(t, []string{"verify", format6 + ".tlog-proof", "--keys", keys}, "write of 6 bytes")
+
+	// What is written now is there after a restart, and the restore removes it again.
+	for _, line := range []string{"f old-first", "reg w 2 changed", "kill all --power --yes"} {
+		l.must(line)
+	}
+	if l.do("r old-first 5").OK {
+		t.Error("an allocation that was freed is back after a restart")
+	}
+	l.must("snap check")
+	l.must("snap restore " + format6Snapshot + " --yes")
+	if a := l.do("kv get new-stock later"); a.Error.Code != "missing" {
+		t.Errorf("the restore did not remove the key that was added after the snapshot: %+v", a)
+	}
+	expectFormat6Data(t, l)
+}
+
+func TestFormat6SnapshotFile(t *testing.T) {
+	t.Parallel()
+	file, err := filepath.Abs(format6 + ".snap")
+	if err != nil {
+		t.Fatal(err)
+	}
+	expectOutput(t, []string{"verify", file}, format6Snapshot)
+	expectFormat6Data(t, start(t, "-n", "3", "--memory", "24MiB", "--restore", file))
+}
+
+func TestFormat6Receipt(t *testing.T) {
+	t.Parallel()
+	expectOutput(t, []string{"verify", format6 + ".tlog-proof", "--keys", format6 + ".keys"}, "write of 6 bytes")
+}
+
+func TestFormat6OfflineCopy(t *testing.T) {
+	t.Parallel()
+	ctx, heap, path := t.Context(), startFormat6(t).dial(0), filepath.Join(t.TempDir(), "shop.copy")
+	stored, err := os.ReadFile(format6 + ".copy")
+	if err == nil {
+		err = os.WriteFile(path, stored, 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := copy.Open(ctx, path, heap, copy.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if err := c.Sync(ctx); err != nil {
+		t.Fatal(err)
+	}
+	if d, _, err := heap.Document(ctx, "new-todo/groceries"); err != nil || len(d.Entries) != 2 || !strings.Contains(string(d.Entries[1].Body), "added offline") {
+		t.Errorf("after the offline edit was sent, the document is %+v (error %v)", d, err)
+	}
+}
