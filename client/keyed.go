@@ -14,7 +14,7 @@ import (
 // the same id, even by another process, it is done once and has the same outcome. Draw the id at random and keep it until
 // the request has succeeded. Malloc then takes one company only, and fails with OutOfMemory if no company has enough room.
 //
-// docs/retries.md lists the changes that this covers, and says how long the cluster remembers an id. Other changes are
+// docs/reference/retries.md lists the changes that this covers, and how long the cluster remembers an id. Other changes are
 // applied each time they are called.
 func (h *Heap) Idempotent(id message.ClientID) *Heap {
 	k := h.derive(id, true)

@@ -148,7 +148,7 @@
 // # 18. Receipts
 //
 // A change with the flag Receipt becomes a leaf of its company's tree if it succeeds. The tree is that of RFC 6962, and
-// docs/receipts.md explains the text of a leaf. low of the answer is the leaf's number, and one more; the numbers begin with 0. Index
+// docs/reference/receipts.md has a leaf's text. low of the answer is the leaf's number, and one more; the numbers begin with 0. Index
 // divided by 2^40 is the generation of the company, and each generation has a tree of its own. In the requests, token is the
 // generation:
 //

@@ -58,7 +58,7 @@ func (c *base64Cell) Write(p []byte) (int, error) {
 	return n + rest, err
 }
 
-// csvCell encodes one cell. docs/output.md describes the rules.
+// csvCell encodes one cell. docs/reference/output.md describes the rules.
 func csvCell(s string) string { return tablefile.Cell(escapeControls(s)) }
 
 // escapeControls escapes the characters that control a terminal. CSV is data, so unlike escape it keeps other invisible

@@ -5,7 +5,7 @@ import "fmt"
 // keysTopic is what `h` lists the keys under.
 const keysTopic = "keys"
 
-// shortcut is a row of `h keys`, and of the table in docs/shell.md.
+// shortcut is a row of `h keys`, and of the table in docs/reference/shell.md.
 type shortcut struct {
 	Keys string `json:"keys"`
 	Does string `json:"does"`

@@ -135,13 +135,13 @@ func TestTableGoesOnBelow(t *testing.T) {
 
 // `h keys` and its page say the same.
 func TestKeysPage(t *testing.T) {
-	page, err := os.ReadFile("../docs/shell.md")
+	page, err := os.ReadFile("../docs/reference/shell.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, x := range shortcuts {
 		if row := "| " + x.Keys + " | " + x.Does + " |\n"; !strings.Contains(string(page), row) {
-			t.Errorf("docs/shell.md lacks the row\n%s", row)
+			t.Errorf("docs/reference/shell.md lacks the row\n%s", row)
 		}
 	}
 }

@@ -19,8 +19,9 @@ import (
 	"dmalloc/internal/preload/ctlsock"
 )
 
-// Every Go example compiles and returns no error. An example is the body of a function that has ctx, heap and err. The
-// examples of a page run in order on one cluster. All are linked into one program, because linking is the slow part.
+// Every Go example compiles, returns no error, and prints what its comments say, if they say anything. An example is the body
+// of a function that has ctx, heap and err. The examples of a page run in order on one cluster. All are linked into one
+// program, because linking is the slow part.
 func TestPagesGo(t *testing.T) {
 	t.Parallel()
 	blocks := ofKind(t, "go")
@@ -46,8 +47,15 @@ func TestPagesGo(t *testing.T) {
 				l.setUp(b)
 				cmd := exec.CommandContext(within(t, 2*time.Minute), program, b.String(), node.Address, node.HTTP)
 				cmd.Dir, cmd.Env = l.dir, env
-				if out, err := cmd.CombinedOutput(); err != nil {
-					t.Errorf("%s: %v\n%s", b, err, out)
+				var want, log strings.Builder
+				for _, m := range printsPattern.FindAllStringSubmatch(b.text(), -1) {
+					want.WriteString(m[1] + "\n")
+				}
+				cmd.Stderr = &log
+				if out, err := cmd.Output(); err != nil {
+					t.Errorf("%s: %v\n%s%s", b, err, out, &log)
+				} else if want.Len() > 0 && string(out) != want.String() {
+					t.Errorf("%s prints\n%sbut its comments say\n%s%s", b, out, &want, &log)
 				}
 			}
 		})
@@ -56,7 +64,8 @@ func TestPagesGo(t *testing.T) {
 
 // goImports are the packages that an example can use, each with a name that keeps the import in use.
 var goImports = []string{
-	"bufio.NewReader", "bytes.Equal", "cmp.Less[int]", "context.Background", "crypto/sha256.New", "encoding/base64.StdEncoding",
+	"bufio.NewReader", "bytes.Equal", "cmp.Less[int]", "context.Background", "crypto/rand.Read", "crypto/sha256.New",
+	"encoding/base64.StdEncoding", "maps.Clone[map[int]int]",
 	"encoding/binary.LittleEndian", "encoding/json.Marshal", "errors.New", "fmt.Println", "io.EOF", "log.Println",
 	"net/http.Get", "os.Args", "slices.Max[[]int]", "strconv.Itoa", "strings.Cut", "sync.OnceFunc", "sync/atomic.AddInt64", "time.Now",
 	"golang.org/x/mod/sumdb/note.Open", "golang.org/x/mod/sumdb/tlog.ParseHash",

@@ -36,8 +36,9 @@ func sectionOf(t *testing.T, page, heading string) pageSection {
 	return all[i]
 }
 
-// The commands of docs/production.md work, in order. Before a section on recovery, the test causes the failure that it
-// describes. After every section, the cluster must be healthy and have its data.
+// The commands of docs/production.md work, in order, with those of docs/upgrading.md before the sections on recovery. The
+// upgrade reinstalls the same version. Before a section on recovery, the test causes the failure that it describes. After
+// every section, the cluster must be healthy and have its data.
 func TestProduction(t *testing.T) {
 	inSite(t, func(s *site) {
 		o := newOperator(s)
@@ -74,8 +75,10 @@ func TestProduction(t *testing.T) {
 				}
 			},
 		}
-		for _, section := range sectionsOf(t, "docs/production.md") {
-			if len(section.blocks) == 0 || section.heading == "How this page is tested" {
+		sections := sectionsOf(t, "docs/production.md")
+		recovery := slices.IndexFunc(sections, func(s pageSection) bool { return s.heading == "Replace a lost disk" })
+		for _, section := range slices.Insert(sections, recovery, sectionsOf(t, "docs/upgrading.md")...) {
+			if len(section.blocks) == 0 {
 				continue
 			}
 			begin := time.Now()

@@ -2,28 +2,38 @@
 
 import re
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 from harness import PACKAGE, ROOT, run
 
 
-def check_examples(page, cluster, python):
-    """Run a page's Python blocks as one program, and compare its output with the `# prints` comments."""
-    program = "\n".join(re.findall(r"^```python\n(.*?)^```", page.read_text("utf-8"), re.M | re.S))
-    program = re.sub(r"localhost:800(\d)", lambda match: cluster.addresses[int(match[1])], program)
+def examples(page, cluster):
+    """Return a page's Python blocks, with the addresses of the cluster."""
+    text = re.sub(r"localhost:800(\d)", lambda match: cluster.addresses[int(match[1])], page.read_text("utf-8"))
+    return re.findall(r"^```python\n(.*?)^```", text, re.M | re.S)
+
+
+def check_output(program, **options):
+    """Run a program, and compare its output with its `# prints` comments."""
     expected = re.findall(r"# prints (.*)", program)
-    assert expected and run(*python, "-c", program).splitlines() == expected
+    assert expected and run(sys.executable, "-c", program, **options).splitlines() == expected
 
 
-def test_manual(cluster, mapping_python):
-    check_examples(ROOT / "docs/python.md", cluster, mapping_python(0))
+def test_manual(cluster):
+    check_output("\n".join(examples(ROOT / "docs/python.md", cluster)))
 
 
-def test_batches_page(cluster):
-    check_examples(ROOT / "docs/batches.md", cluster, [sys.executable])
+def test_shared_array_recipe(cluster, mapping_python):
+    create, worker, read = examples(ROOT / "docs/recipes.md", cluster)
+    env = {"DMALLOC_HTTP": ",".join(cluster.addresses)}
+    run(sys.executable, "-c", create, env=env)
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda node: run(*mapping_python(node), "-c", worker, str(node), env=env), range(2)))
+    check_output(read, env=env)
 
 
 def test_readme(cluster):
-    check_examples(PACKAGE / "README.md", cluster, [sys.executable])
+    check_output("\n".join(examples(PACKAGE / "README.md", cluster)))
 
 
 def test_benchmark(binary):

@@ -210,7 +210,7 @@ func TestWrittenOnce(t *testing.T) {
 	}
 }
 
-// The program in docs/receipts.md, which knows nothing of this package, agrees.
+// The program in docs/reference/receipts.md, which knows nothing of this package, agrees.
 func TestOtherPrograms(t *testing.T) {
 	file, err := os.ReadFile("testdata/hello.tlog-proof")
 	if err != nil {

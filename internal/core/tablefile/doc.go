@@ -2,7 +2,7 @@
 //
 // A [Writer] produces one canonical form. [Read] also accepts the forms that spreadsheets save: other delimiters, encodings and
 // number formats, title rows, and loosely spelled headers. [Infer] derives a table's definition from a file. All three stream, and
-// hold one row at a time. docs/import-export.md specifies the formats.
+// hold one row at a time. docs/reference/import.md specifies the formats.
 //
 //	TABLEFILE1  Reading what a Writer wrote gives the same keys, stored values and deadlines, and asks no question.
 //	TABLEFILE2  No cell that a Writer wrote acts as a formula in a spreadsheet, and no output contains a terminal control character.

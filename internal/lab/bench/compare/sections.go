@@ -106,7 +106,7 @@ CPU use affects its results. Each replica is a separate process, and all files a
 
 One run generates this page, and starts every system that it measures:
 ` + "`dmalloc bench compare --rounds %d --peers %s --write docs/reference/performance.md`" + `.
-[Benchmarking](../running.md#benchmarking) lists the programs to install. To repeat one benchmark, pass its name to ` + "`--rows`" + `.
+[Benchmarking](../performance.md#benchmarking) lists the programs to install. To repeat one benchmark, pass its name to ` + "`--rows`" + `.
 `
 
 const detailedMethod = `
