@@ -236,6 +236,9 @@ func TestGroupsDoNotChangeWhatScriptsSee(t *testing.T) {
 				heaps[i] = grouped
 			}
 			begin[i] = func(ctx context.Context) (repl.Transaction, error) { return h.Begin(ctx) }
+			// Table IDs are random, so the clusters put a key into different companies. A company's first value takes space from its
+			// allocations, so each gets one now, or the addresses would differ.
+			mustRun(t, single{h}, "kv table first int int\n"+repeat(64, "kv put first %[1]d 1"))
 			addresses = strings.Fields(mustRun(t, heaps[i], groupSetup))[:3]
 		}
 		state := "t\nkv ls any --values\nkv ls ints --values\nkv ls blobs --values\nr " + strings.Join(addresses, " 64\nr ") + " 64"
