@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dmalloc/client"
@@ -213,36 +214,38 @@ func TestRegisterAt(t *testing.T) {
 // A minority that is away or frozen costs nothing but time; without a majority the refusal says what is known.
 func TestRegisterWithoutReplicas(t *testing.T) {
 	slow.Skip(t)
-	k := newReplicaSet(t, 3, 3)
-	h := k.client()
-	for what, down := range map[string]map[message.NodeID]bool{"away": k.away, "frozen": k.frozen} {
-		k.set(down, true, 1)
-		for i := range 20 {
-			want := fmt.Sprint(what, i)
-			if _, err := h.WriteRegister(t.Context(), 5, []byte(want)); err != nil {
-				t.Fatal(what, err)
+	synctest.Test(t, func(t *testing.T) {
+		k := newReplicaSet(t, 3, 3)
+		h := k.client()
+		for what, down := range map[string]map[message.NodeID]bool{"away": k.away, "frozen": k.frozen} {
+			k.set(down, true, 1)
+			for i := range 20 {
+				want := fmt.Sprint(what, i)
+				if _, err := h.WriteRegister(t.Context(), 5, []byte(want)); err != nil {
+					t.Fatal(what, err)
+				}
+				if got, err := h.ReadRegister(t.Context(), 5); err != nil || string(got.Value) != want {
+					t.Fatalf("%s: %q, %v", what, got.Value, err)
+				}
 			}
-			if got, err := h.ReadRegister(t.Context(), 5); err != nil || string(got.Value) != want {
-				t.Fatalf("%s: %q, %v", what, got.Value, err)
+			k.set(down, true, 2)
+			const long = 500 * time.Millisecond // enough to tell a frozen replica from a slow one
+			ctx, cancel := context.WithTimeout(t.Context(), long)
+			if _, err := h.ReadRegister(ctx, 5); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "nothing was read") {
+				t.Error(what, err)
+			}
+			cancel()
+			ctx, cancel = context.WithTimeout(t.Context(), long)
+			if _, err := h.WriteRegister(ctx, 5, nil); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "nothing was changed") {
+				t.Error(what, err)
+			}
+			cancel()
+			k.set(down, false, 1, 2)
+			if _, err := h.WriteRegister(t.Context(), 5, []byte("again")); err != nil {
+				t.Error(what, err)
 			}
 		}
-		k.set(down, true, 2)
-		const long = 500 * time.Millisecond // enough to tell a frozen replica from a slow one
-		ctx, cancel := context.WithTimeout(t.Context(), long)
-		if _, err := h.ReadRegister(ctx, 5); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "nothing was read") {
-			t.Error(what, err)
-		}
-		cancel()
-		ctx, cancel = context.WithTimeout(t.Context(), long)
-		if _, err := h.WriteRegister(ctx, 5, nil); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "nothing was changed") {
-			t.Error(what, err)
-		}
-		cancel()
-		k.set(down, false, 1, 2)
-		if _, err := h.WriteRegister(t.Context(), 5, []byte("again")); err != nil {
-			t.Error(what, err)
-		}
-	}
+	})
 }
 
 func TestRegisterDeadlineBlamesOnlyWithEvidence(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -14,17 +15,15 @@ import (
 
 // repeated joins n copies of format with commas. A # in format becomes the number of the copy.
 func repeated(format string, n int) string {
-	var b strings.Builder
 	before, after, numbered := strings.Cut(format, "#")
-	for i := range n {
-		if i > 0 {
-			b.WriteByte(',')
-		}
-		if b.WriteString(before); numbered {
-			fmt.Fprintf(&b, "%x%s", i, after)
-		}
+	if !numbered {
+		return strings.TrimSuffix(strings.Repeat(format+",", n), ",")
 	}
-	return b.String()
+	b := make([]byte, 0, n*(len(format)+6))
+	for i := range n {
+		b = append(append(strconv.AppendInt(append(b, before...), int64(i), 16), after...), ',')
+	}
+	return strings.TrimSuffix(string(b), ",")
 }
 
 func allocatedBy(f func()) uint64 {

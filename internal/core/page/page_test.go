@@ -36,9 +36,16 @@ func againstFlat(t *testing.T, begin func() (s *Store, settled func())) {
 		s *Snapshot
 		b []byte
 	}
+	model, unread := make([]byte, flat), bytes.Repeat([]byte{0xee}, flat)
+	var unused [][]byte // copies of the model whose snapshots have ended
+	end := func(t *rapid.T, k kept) {
+		checkSnapshot(t, k.s, k.b)
+		k.s.End()
+		unused = append(unused, k.b)
+	}
 	rapid.Check(t, func(t *rapid.T) {
 		s, settled := begin()
-		model := make([]byte, flat)
+		clear(model)
 		var snaps []kept
 		t.Repeat(map[string]func(*rapid.T){
 			"write": func(t *rapid.T) {
@@ -56,20 +63,24 @@ func againstFlat(t *testing.T, begin func() (s *Store, settled func())) {
 			},
 			"snapshot": func(t *rapid.T) {
 				if len(snaps) < 3 {
-					snaps = append(snaps, kept{s.Snapshot(), bytes.Clone(model)})
+					var b []byte
+					if n := len(unused); n > 0 {
+						b, unused = unused[n-1][:0], unused[:n-1]
+					}
+					snaps = append(snaps, kept{s.Snapshot(), append(b, model...)})
 				}
 			},
 			"end": func(t *rapid.T) {
 				if len(snaps) > 0 {
 					i := rapid.IntRange(0, len(snaps)-1).Draw(t, "which")
-					checkSnapshot(t, snaps[i].s, snaps[i].b)
-					snaps[i].s.End()
+					end(t, snaps[i])
 					snaps = slices.Delete(snaps, i, i+1)
 				}
 			},
 			"read": func(t *rapid.T) {
 				off, n := drawRange(t)
-				p := bytes.Repeat([]byte{0xee}, int(n))
+				p := scratch[:n]
+				copy(p, unread)
 				s.ReadAt(off, p)
 				if !bytes.Equal(p, model[off:off+n]) {
 					t.Fatalf("%d bytes at %d are not what was written", n, off)
@@ -91,8 +102,7 @@ func againstFlat(t *testing.T, begin func() (s *Store, settled func())) {
 					s.book.leave() // as the collector does
 				}
 				for _, k := range snaps {
-					checkSnapshot(t, k.s, k.b)
-					k.s.End()
+					end(t, k)
 				}
 				s, settled, snaps = l, next, nil
 			},
@@ -105,14 +115,19 @@ func againstFlat(t *testing.T, begin func() (s *Store, settled func())) {
 				}
 			},
 		})
-		for _, k := range append(snaps, kept{s.Snapshot(), model}) {
-			checkSnapshot(t, k.s, k.b)
+		checkSnapshot(t, s.Snapshot(), model)
+		for _, k := range snaps {
+			end(t, k)
 		}
 	})
 }
 
+// scratch is reused, because allocating a buffer of this size costs more than the step that needs it.
+var scratch = make([]byte, flat)
+
 func checkSnapshot(t *rapid.T, s *Snapshot, want []byte) {
-	p := make([]byte, flat)
+	p := scratch
+	clear(p)
 	last := -1
 	for off, page := range s.All() {
 		if int(off) <= last {

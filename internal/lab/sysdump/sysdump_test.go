@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dmalloc/client"
@@ -163,25 +164,27 @@ func TestNoSecrets(t *testing.T) {
 
 // SYSDUMP1: nothing that fails ends the collecting. SYSDUMP2: what is too long is cut, and said.
 func TestProblems(t *testing.T) {
-	files, sum := dump(t, source{nodes: 2, broken: errors.New("nobody is there"), answer: func(n message.NodeID, m *message.Message) ([]byte, error) {
-		switch {
-		case n == 0 && m.Op == message.STATS:
-			return nil, message.Errorf(message.Unsupported, "node 0 is older")
-		case n == 0 && m.Op == message.ELECTIONS:
-			return []byte("{no JSON"), nil
-		case n == 1 && (m.Op == message.GOROUTINES || m.Op == message.METRICS || m.Op == message.JOURNAL):
-			return make([]byte, maxFile+1), nil
+	synctest.Test(t, func(t *testing.T) {
+		files, sum := dump(t, source{nodes: 2, broken: errors.New("nobody is there"), answer: func(n message.NodeID, m *message.Message) ([]byte, error) {
+			switch {
+			case n == 0 && m.Op == message.STATS:
+				return nil, message.Errorf(message.Unsupported, "node 0 is older")
+			case n == 0 && m.Op == message.ELECTIONS:
+				return []byte("{no JSON"), nil
+			case n == 1 && (m.Op == message.GOROUTINES || m.Op == message.METRICS || m.Op == message.JOURNAL):
+				return make([]byte, maxFile+1), nil
+			}
+			return []byte("[]"), nil
+		}})
+		for _, want := range []string{"cluster/nodes.json: nobody is there", "nodes/0/stats.json: node 0 is older", "nodes/0/elections.json: the reply is not valid JSON", "nodes/1/goroutines.txt: truncated at 1 MiB"} {
+			if !strings.Contains(files["problems.txt"], want) {
+				t.Errorf("%q is missing in\n%s", want, files["problems.txt"])
+			}
 		}
-		return []byte("[]"), nil
-	}})
-	for _, want := range []string{"cluster/nodes.json: nobody is there", "nodes/0/stats.json: node 0 is older", "nodes/0/elections.json: the reply is not valid JSON", "nodes/1/goroutines.txt: truncated at 1 MiB"} {
-		if !strings.Contains(files["problems.txt"], want) {
-			t.Errorf("%q is missing in\n%s", want, files["problems.txt"])
+		if sum.Nodes != 2 || len(files["nodes/1/goroutines.txt"]) > maxFile+20 || files["nodes/1/tables/nodes.json"] == "" {
+			t.Errorf("%+v", sum)
 		}
-	}
-	if sum.Nodes != 2 || len(files["nodes/1/goroutines.txt"]) > maxFile+20 || files["nodes/1/tables/nodes.json"] == "" {
-		t.Errorf("%+v", sum)
-	}
+	})
 }
 
 // SYSDUMP2: one node's files have a bound together, too.

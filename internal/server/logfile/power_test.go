@@ -53,7 +53,7 @@ func (d *powerDisk) WriteDirect(p, more []byte, at int64, sync bool) error {
 func (d *powerDisk) Reserve(_, _ int64) {}
 
 func (d *powerDisk) Datasync() error {
-	d.synced = bytes.Clone(d.now)
+	d.synced = append(d.synced[:0], d.now...)
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dmalloc/internal/testing/slow"
@@ -56,39 +57,41 @@ func TestFullLogFiles(t *testing.T) {
 // One of three replicas comes back late and gets a snapshot instead of the log.
 func TestReplicaThatGotASnapshot(t *testing.T) {
 	slow.Skip(t)
-	root := t.TempDir()
-	members := map[uint64]string{}
-	dirs := map[uint64]string{}
-	for id := range uint64(3) {
-		dirs[id+1] = filepath.Join(root, fmt.Sprint("late-", id+1))
-		members[id+1] = address(dirs[id+1], id+1)
-	}
-	sites := map[uint64]*site{}
-	for id := range dirs {
-		sites[id] = openSite(t, dirs[id], id, members)
-	}
-	rnd := newRand(7)
-	sites[1].writeMany(rnd, 20)
-	sites[3].count() // it has caught up
-	sites[3].close()
-	mustCheck(t, dirs[3])
-	sites[1].writeMany(rnd, 60)
-	for id := range uint64(2) {
-		sites[id+1].count()
-		sites[id+1].snapshot()
-	}
-	sites[1].writeMany(rnd, 10)
-	sites[3] = openSite(t, dirs[3], 3, members)
-	want := sites[1].count()
-	if got := sites[3].count(); got != want {
-		t.Fatalf("the late replica has %d entries, want %d", got, want)
-	}
-	crash := dirs[3] + "-crash"
-	quietImage(t, dirs[3], crash)
-	for id := range sites {
-		sites[id].close()
-		mustCheck(t, dirs[id])
-	}
-	mustCheck(t, crash)
-	one(t, crash, "*.gbsnap") // it did get one
+	synctest.Test(t, func(t *testing.T) {
+		root := t.TempDir()
+		members := map[uint64]string{}
+		dirs := map[uint64]string{}
+		for id := range uint64(3) {
+			dirs[id+1] = filepath.Join(root, fmt.Sprint("late-", id+1))
+			members[id+1] = address(dirs[id+1], id+1)
+		}
+		sites := map[uint64]*site{}
+		for id := range dirs {
+			sites[id] = openSite(t, dirs[id], id, members)
+		}
+		rnd := newRand(7)
+		sites[1].writeMany(rnd, 20)
+		sites[3].count() // it has caught up
+		sites[3].close()
+		mustCheck(t, dirs[3])
+		sites[1].writeMany(rnd, 60)
+		for id := range uint64(2) {
+			sites[id+1].count()
+			sites[id+1].snapshot()
+		}
+		sites[1].writeMany(rnd, 10)
+		sites[3] = openSite(t, dirs[3], 3, members)
+		want := sites[1].count()
+		if got := sites[3].count(); got != want {
+			t.Fatalf("the late replica has %d entries, want %d", got, want)
+		}
+		crash := dirs[3] + "-crash"
+		quietImage(t, dirs[3], crash)
+		for id := range sites {
+			sites[id].close()
+			mustCheck(t, dirs[id])
+		}
+		mustCheck(t, crash)
+		one(t, crash, "*.gbsnap") // it did get one
+	})
 }
