@@ -20,7 +20,7 @@ func hot(testing.TB) []allocs.Operation {
 
 // What this package is asked again and again allocates no more than it did.
 func TestAllocations(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	allocs.Test(t, hot(t)...)
 }
 

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -98,7 +97,6 @@ func TestOrdersForAnotherCluster(t *testing.T) {
 
 // A node passes orders on by its pipes, also one for its own end: then it has the answer before it ends.
 func TestOrdersByPipe(t *testing.T) {
-	slow.Skip(t)
 	tmp := play(t)
 	l := start(t, Config{Nodes: 3})
 	dir := func(id string) string { return filepath.Join(left(t, tmp)[0], "node-"+id) }

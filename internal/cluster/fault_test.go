@@ -16,7 +16,6 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/fault"
-	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -120,7 +119,6 @@ func TestFaultsReachNodes(t *testing.T) {
 
 // A node that says nothing does not hold up a command for ever, and no other node for a moment.
 func TestDeafNode(t *testing.T) {
-	slow.Skip(t)
 	tmp := play(t)
 	l := start(t, Config{Nodes: 2})
 	home := left(t, tmp)[0]

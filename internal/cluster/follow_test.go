@@ -3,13 +3,10 @@ package cluster
 import (
 	"os"
 	"testing"
-
-	"dmalloc/internal/testing/slow"
 )
 
 // A node has removed one of the launcher's nodes without it.
 func TestLauncherFollowsTheDirectory(t *testing.T) {
-	slow.Skip(t)
 	play(t)
 	var r *roll
 	c := Config{Nodes: 3, Data: t.TempDir()}

@@ -12,7 +12,6 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/ring"
-	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -106,7 +105,6 @@ func growing(t *testing.T, c Config, r **roll) *Launcher {
 }
 
 func TestNodesComeAndGo(t *testing.T) {
-	slow.Skip(t)
 	play(t)
 	data := t.TempDir()
 	var r *roll
@@ -191,7 +189,6 @@ func TestNodesComeAndGo(t *testing.T) {
 
 // A node that leaves goes on leaving after the launcher has ended, wherever it stood.
 func TestLeavingGoesOn(t *testing.T) {
-	slow.Skip(t)
 	play(t)
 	data := t.TempDir()
 	var r *roll

@@ -17,7 +17,6 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -427,7 +426,6 @@ func TestStartFails(t *testing.T) {
 
 // A node that cannot join keeps nobody waiting for ever: a new cluster is given up, and an old one goes on without it.
 func TestNodeThatNeverJoins(t *testing.T) {
-	slow.Skip(t)
 	tmp := play(t)
 	slow := func(dir string) {
 		t.Helper()

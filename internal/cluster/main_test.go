@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -141,6 +142,7 @@ func orphan() error {
 // play prepares a test in which the program plays several parts. What they leave is the test's failure.
 func play(t *testing.T) (tmp string) {
 	t.Helper()
+	slow.Long(t)
 	tmp = t.TempDir()
 	t.Setenv("DMALLOC_TEST_PARTS", "1")
 	t.Setenv("TMPDIR", tmp)

@@ -12,7 +12,6 @@ import (
 	"syscall"
 	"testing"
 
-	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -196,7 +195,6 @@ func TestWardenEnds(t *testing.T) {
 
 // CLUSTER2: a warden waits for the nodes of the one before, and not for ever.
 func TestWardensOfOneDirectory(t *testing.T) {
-	slow.Skip(t)
 	play(t)
 	data := t.TempDir()
 	first, second := byHand(t), byHand(t)

@@ -250,7 +250,7 @@ func (w *world) end(t *testing.T, path []int) {
 }
 
 func TestEveryInterleaving(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	replay := func(path []int) *world {
 		w := newWorld()
 		for _, n := range path {

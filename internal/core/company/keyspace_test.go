@@ -130,7 +130,7 @@ func TestKeyCostIsCloseToRealMemory(t *testing.T) {
 
 // KEYS2 and KEYS3, in a full company and in one that an upgrade has left far over its capacity.
 func TestFullCompanyAcceptsWhatDoesNotGrow(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	for _, oldKeys := range []int{0, 6000} {
 		start := &driver{Company: newTest(1)}
 		allocation := start.do(malloc(9000)).Address
@@ -314,7 +314,7 @@ func TestWriteBackAfterUpgrade(t *testing.T) {
 // Random changes of a small company: only growth is refused, Room is exact, and a replica that keeps loading snapshots agrees with
 // one that never does.
 func TestNearlyFullCompanyAgainstModel(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	rapid.Check(t, func(t *rapid.T) {
 		cfg := Config{ID: 1, Capacity: 2*stretchSize + uint64(rapid.IntRange(0, 6000).Draw(t, "spare"))}
 		d, replica := &driver{Company: New(cfg)}, &driver{Company: New(cfg)}

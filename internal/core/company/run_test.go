@@ -362,7 +362,7 @@ func (w *runWorld) act(n int) bool {
 
 // RUN1, RUN4, RUN5, RUN7: no block is handed out twice, none that was comes back, and all others do.
 func TestEveryInterleavingOfRuns(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	const most = 3_000 // states, the nearest first; behind them chance decides
 	replay := func(path []int) *runWorld {
 		w := newRunWorld()

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -182,6 +183,7 @@ func TestCrashesYieldOneCluster(t *testing.T) {
 }
 
 func TestLostDisksYieldNoSecondCluster(t *testing.T) {
+	slow.Long(t)
 	rejoined := 0
 	for seed := range uint64(seeds) {
 		w := newWorld(2 + int(seed%4))

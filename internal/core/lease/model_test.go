@@ -282,7 +282,7 @@ func explore(c *cluster, seen map[string]bool) []string {
 
 // Each thing that is built wrong breaks a promise in some order of events.
 func TestFlawsAreFound(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	for _, x := range []struct {
 		name  string
 		flaw  flaw

@@ -96,7 +96,7 @@ func (o *oneTable) diff(from, to *Heap) (all []Change) {
 
 // Diff reads only the pages that differ, and each of them once, in whatever order the keys were written.
 func TestDiffOfManyKeysReadsLittle(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	const keys = 100_000
 	o, dice := newOneTable(t), rand.New(rand.NewPCG(1, 2))
 	o.put(dice.Perm(keys), 1)

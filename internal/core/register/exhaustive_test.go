@@ -181,7 +181,7 @@ func (w *walk) from(s spot) error {
 }
 
 func TestEveryInterleaving(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	w := &walk{seen: map[string]struct{}{}}
 	if err := w.from(w.begin()); err != nil {
 		t.Errorf("%v\n%q", err, w.path)
@@ -191,7 +191,7 @@ func TestEveryInterleaving(t *testing.T) {
 
 // The walk finds what is wrong.
 func TestEveryInterleavingFindsShortcuts(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	for _, v := range []variant{noWriteBack, writeBackToOne, writeToOne, noWriter, newTagOnRead, overwrite} {
 		w := &walk{planted: 1 << v, seen: map[string]struct{}{}}
 		if err := w.from(w.begin()); err == nil {

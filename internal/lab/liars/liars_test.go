@@ -22,7 +22,7 @@ func TestHistories(t *testing.T) {
 }
 
 func TestEachRuleIsNeeded(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	for _, rule := range signed.Rules() {
 		t.Run(rule.String(), func(t *testing.T) {
 			total, _ := Many(t.Context(), Config{Without: rule}, 20_000, 2, nil)

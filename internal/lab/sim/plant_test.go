@@ -74,7 +74,7 @@ func find(b bug) (Result, bool) {
 
 // Each bug that is planted in what stands around the core is found by some seed.
 func TestPlantedBugsAreFound(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	for b := noBug + 1; b < bugEnd; b++ {
 		t.Run(b.String(), func(t *testing.T) {
 			r, ok := find(b)

@@ -21,7 +21,7 @@ func failing(t *testing.T, b bug) Config {
 
 // What is left after shrinking breaks the same invariant with less, again and again, and tells how.
 func TestShrink(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	for _, b := range []bug{forgetAnswers, noWriteBack, acknowledgeEarly} {
 		t.Run(b.String(), func(t *testing.T) {
 			c := failing(t, b)
@@ -89,7 +89,7 @@ func TestWithoutFaults(t *testing.T) {
 
 // Many adds up, reports, stops at a failure and at the context's end.
 func TestMany(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	ctx := context.Background()
 	reports := 0
 	one, err := Many(ctx, 100, 300, 1, func(Totals) { reports++ })

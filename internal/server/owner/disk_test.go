@@ -237,7 +237,7 @@ func TestFullDiskKeepsWhatItHad(t *testing.T) {
 // so once and in one line, and does not panic; the next start has all that was acknowledged. Each node is a process:
 // what is held ends with it, and Dragonboat has locks that all hosts of a process share.
 func TestDiskFailsAnywhere(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	if dir := os.Getenv("DMALLOC_DISK_FAILS"); dir != "" {
 		lifeOn(dir)
 		return

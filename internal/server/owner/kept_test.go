@@ -92,7 +92,7 @@ func keptImages(t *testing.T) (ended, killed tree, next uint64) {
 // nothing. The one thing that cannot be told from a crash is a last log that lost its end: what is left of it is what
 // was written.
 func TestAlteredFilesAreNeverServed(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	ended, killed, next := keptImages(t)
 	rnd := rand.New(rand.NewPCG(1, 2))
 	const rounds = 4

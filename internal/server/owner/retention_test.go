@@ -64,7 +64,7 @@ func writeAndSettle(t *testing.T, r *Replica, seq uint64, size int) {
 
 // A small state needs little disk space, however much is written to it, and survives the rotations of its log.
 func TestDiskUseFollowsTheState(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	const size, writes, bound = 64 << 10, 1600, 12 << 20 // 100 MiB are written
 	dir := t.TempDir()
 	h, r := startWithGap(t, dir, time.Nanosecond, &numbers{})
@@ -299,6 +299,7 @@ func (d *nthSync) BeforeSync() error {
 
 // A power failure or a kill before any sync of a rotation loses nothing that was acknowledged.
 func TestCrashAtEachStepOfARotation(t *testing.T) {
+	slow.Long(t)
 	slow.Sequential(t)
 	for n := int64(1); !t.Failed(); n++ {
 		w := &world{t: t, rnd: rand.New(rand.NewPCG(uint64(n), 0)), fs: newCrashFS(), acked: map[uint64]bool{}}

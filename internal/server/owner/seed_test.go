@@ -153,7 +153,7 @@ func clean(seqs []uint64) []uint64 {
 
 // After a power loss at any moment of beginning anew, everything is there when it is done again.
 func TestBeginAnewPowerLoss(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	rnd := rand.New(rand.NewPCG(7, 7))
 	const cuts = 16
 	done := 0

@@ -110,7 +110,7 @@ func sample(t *testing.T, path string, seed uint64, n int) []alteration {
 
 // Nothing in these images is torn, so that an altered byte anywhere must be refused.
 func TestEveryAlteredByteIsRefused(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	_, ended, killed := images(t)
 	tried, found := map[string]int{}, map[string]int{}
 	for _, dir := range []string{ended, killed} {
@@ -141,7 +141,7 @@ func TestEveryAlteredByteIsRefused(t *testing.T) {
 
 // A torn end hides nothing that is whole: an altered byte before it is refused, the last record's length too.
 func TestAlteredBytesBeforeTornEnd(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	_, _, killed := images(t)
 	path := one(t, killed, "*.log")
 	records, err := ends(path)
@@ -172,7 +172,7 @@ func TestAlteredBytesBeforeTornEnd(t *testing.T) {
 // A crash cuts the last log file anywhere. Dragonboat must start from what Check lets pass, and with
 // every entry that was whole.
 func TestCutLastLogPasses(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	live, _, killed := images(t)
 	path := one(t, killed, "*.log")
 	full, err := os.ReadFile(path)

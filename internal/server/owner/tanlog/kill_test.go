@@ -85,7 +85,7 @@ func child(t *testing.T, dir string, acknowledged int, pause time.Duration) (fir
 
 // Kill after kill, all that was acknowledged stays, and Check never refuses.
 func TestKilledNodesPass(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	dir := filepath.Join(t.TempDir(), "node")
 	rnd := newRand(5)
 	torn, last := 0, uint64(0)

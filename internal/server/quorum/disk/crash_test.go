@@ -92,6 +92,7 @@ func live(t *testing.T, seed uint64, n int) (*memory, []image, model) {
 // DISK1, DISK3, DISK5: whenever a crash comes, the files hold all that was acknowledged, and of what was under way all
 // or nothing.
 func TestCrashBeforeEveryChange(t *testing.T) {
+	slow.Long(t)
 	slow.Sequential(t)
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

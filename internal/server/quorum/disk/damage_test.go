@@ -53,6 +53,7 @@ func newestOf(m *memory) (newest string) {
 
 // DISK2, DISK3: whichever bit is flipped in files at rest, Open refuses them, or the bit was in the mark at the end.
 func TestEveryFlippedBit(t *testing.T) {
+	slow.Long(t)
 	slow.Sequential(t)
 	closed, killed, holds := resting(t)
 	for what, m := range map[string]*memory{"closed": closed, "killed": killed} {
