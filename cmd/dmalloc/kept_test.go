@@ -10,11 +10,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"dmalloc/internal/testing/slow"
 )
 
-// unpack puts the files of a .tar.gz into a directory.
+// unpack puts the files of a .tar.gz into a directory. Its callers start many clusters, so they are long tests.
 func unpack(t *testing.T, file, dir string) {
 	t.Helper()
+	slow.Long(t)
 	f, err := os.Open(file)
 	if err != nil {
 		t.Fatal(err)

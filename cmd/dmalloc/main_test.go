@@ -1,5 +1,5 @@
 // Tests of real processes, signals, terminals, namespaces and paging have the build tag long. Without it, a few remain: those
-// in live_test.go and power_test.go, the tutorial, and the data of released formats. All share one build of the program.
+// in live_test.go and power_test.go, the README's session, and released snapshots. All share one build of the program.
 
 package main
 

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/creack/pty"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // terminalPages are the pages whose console blocks form one session that a newcomer types.
@@ -22,6 +24,9 @@ func TestTutorial(t *testing.T) {
 	blocks := byPage(ofKind(t, "console"))
 	for _, page := range terminalPages {
 		t.Run(page, func(t *testing.T) {
+			if page != "README.md" {
+				slow.Long(t)
+			}
 			t.Parallel()
 			if len(blocks[page]) == 0 {
 				t.Fatal("the page has no session")
