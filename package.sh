@@ -15,7 +15,7 @@ fail() {
 for tool in git objdump; do
 	command -v "$tool" >/dev/null || fail "$tool is not installed (on Debian: apt-get install git binutils)"
 done
-# shellcheck source=internal/packaging/toolchain.sh
+# shellcheck source=/dev/null
 source internal/packaging/toolchain.sh
 select_go
 dist=$PWD/dist
