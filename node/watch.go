@@ -102,7 +102,7 @@ func (n *Node) watch() {
 		}
 		recorder.Observe(n.eventView())
 		n.stayWithin()
-		if tick%tidyEvery == 0 {
+		if tick%tidyEvery == 0 && n.cfg.Collect != nil { // otherwise the process is not the node's own
 			tidy.look()
 		}
 		n.takeSeats()

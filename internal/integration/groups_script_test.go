@@ -196,15 +196,17 @@ func (g generator) script(allocated []string) string {
 // varying matches the numbers that differ between any two runs: times, log indexes and versions. It does not match 0.
 var varying = regexp.MustCompile(`("ms":)[0-9.]+|("index":|"version":"?| @|at version )[1-9]\d*`)
 
+var lastColumn, lastButOneColumn = regexp.MustCompile(`,[1-9]\d*$`), regexp.MustCompile(`,[1-9]\d*(,\d+)$`)
+
 // varyingColumns blanks the same numbers in CSV, where each result is a header and a row.
 func varyingColumns(out string) string {
 	lines := strings.Split(out, "\n")
 	for i, line := range lines[:len(lines)-1] {
 		switch {
 		case line == "address,size,index" || line == "key,value,version":
-			lines[i+1] = regexp.MustCompile(`,[1-9]\d*$`).ReplaceAllString(lines[i+1], ",")
+			lines[i+1] = lastColumn.ReplaceAllString(lines[i+1], ",")
 		case line == "table,key,version,size":
-			lines[i+1] = regexp.MustCompile(`,[1-9]\d*(,\d+)$`).ReplaceAllString(lines[i+1], ",$1")
+			lines[i+1] = lastButOneColumn.ReplaceAllString(lines[i+1], ",$1")
 		}
 	}
 	return strings.Join(lines, "\n")
