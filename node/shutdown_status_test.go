@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,9 +18,11 @@ func TestStatusDuringShutdown(t *testing.T) {
 		var stopped atomic.Bool
 		var wg sync.WaitGroup
 		wg.Go(func() {
-			for !stopped.Load() {
-				owners.Status()
-				time.Sleep(100 * time.Microsecond)
+			for ; !stopped.Load(); time.Sleep(10 * time.Millisecond) {
+				for range 1000 { // the clock stands still meanwhile, so these calls overlap the steps of the shutdown
+					owners.Status()
+					runtime.Gosched()
+				}
 			}
 		})
 		c.Stop(0)

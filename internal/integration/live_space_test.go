@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/internal/core/directory"
@@ -68,11 +69,15 @@ func TestLiveDocumentKeepsItsSpace(t *testing.T) {
 		heap := h.Nodes[0].Heap()
 		fixture.SetEntry(ctx, t, heap, "cursors/ann", "at", "x")
 		flushLive(h, "cursors/ann")
+		put := time.Now()
 		if err := putLarge(ctx, heap, "cursors/bob"); err != nil {
 			t.Fatal(err)
 		}
 		h.WaitRows(h.Nodes[0], "select name from documents where dirty", "[[cursors/bob]]")
 		testcluster.Must[[]message.Addr](t)(fixture.AllocateAll(ctx, heap))
+		if h.WaitRows(h.Nodes[0], "select name from documents where dirty", "[]"); time.Since(put) >= writeBackDelay {
+			t.Error("the allocations did not wait for a write-back")
+		}
 		if logged := loggedDocuments(ctx, t, heap); logged != 2 {
 			t.Errorf("the log has %d of 2 acknowledged documents", logged)
 		}
