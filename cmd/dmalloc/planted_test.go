@@ -52,9 +52,6 @@ func plants() []plant {
 	}
 }
 
-// tries is how many drills a bug may pass. Each finds it far more often than not.
-const tries = 4
-
 // broken says whether a drill has failed because a promise was broken, and not for what may happen on a machine that
 // is too busy: a cluster that is not whole in time, a fault that could not be injected, or too little that was done.
 func (v verdict) broken() bool {
@@ -68,19 +65,13 @@ func (v verdict) broken() bool {
 	return false
 }
 
-// Each planted bug fails its drill.
+// Each planted bug fails its drill at the first try. If one slips through, give it more chances in its plan; do not repeat the drill.
 func TestPlantedBugsFail(t *testing.T) {
 	for _, p := range plants() {
 		t.Run(p.bug, func(t *testing.T) {
-			for seed := 1; seed <= tries; seed++ {
-				v, status := runDrill(t, binary, p.bug, p.cluster, p.before, fmt.Sprintf("--seed %d %s", seed, p.options))
-				if v.broken() && status == exitFailed {
-					t.Logf("found by drill %d", seed)
-					return
-				}
-				t.Logf("drill %d of %d: %s, exit status %d, %v", seed, tries, v.Verdict, status, v.Findings)
+			if v, status := runDrill(t, binary, p.bug, p.cluster, p.before, "--seed 1 "+p.options); !v.broken() || status != exitFailed {
+				t.Errorf("the drill did not find the bug: %+v, exit status %d", v, status)
 			}
-			t.Errorf("%d drills have not found it", tries)
 		})
 	}
 	t.Run("kill does not show unsynced-registers", func(t *testing.T) {
