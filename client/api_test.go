@@ -1,20 +1,17 @@
 package client_test
 
 import (
-	"bytes"
 	"errors"
 	"flag"
 	"fmt"
-	"go/importer"
 	"go/token"
 	"go/types"
-	"io"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 
+	"dmalloc/internal/testing/exports"
 	"dmalloc/internal/testing/slow"
 )
 
@@ -27,7 +24,7 @@ const apiFile = "testdata/api.txt"
 // and a method may move into an embedded type. Names added since the last release are not listed and may still change.
 func TestAPI(t *testing.T) {
 	slow.Skip(t)
-	packages := load(t, "dmalloc/client/...", "dmalloc/certs", "dmalloc/message")
+	packages := exports.Load(t, "dmalloc/client/...", "dmalloc/certs", "dmalloc/message")
 	names := aliases(packages)
 	have := map[string]bool{}
 	var listed []string
@@ -57,37 +54,6 @@ func TestAPI(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-}
-
-// load reads the export data of the packages that match the patterns and that other modules can import.
-func load(t *testing.T, patterns ...string) (all []*types.Package) {
-	t.Helper()
-	var problem bytes.Buffer
-	const row = `{{.ImportPath}}|{{.Export}}|{{if and (not .DepOnly) .GoFiles (ne .Name "main")}}library{{end}}`
-	list := exec.CommandContext(t.Context(), "go", append([]string{"list", "-export", "-deps", "-f", row}, patterns...)...)
-	list.Stderr = &problem
-	out, err := list.Output()
-	if err != nil {
-		t.Fatalf("go list: %v: %s", err, &problem)
-	}
-	files := map[string]string{}
-	var paths []string
-	for line := range strings.Lines(string(out)) {
-		f := strings.Split(strings.TrimSpace(line), "|")
-		files[f[0]] = f[1]
-		if f[2] == "library" && !strings.Contains(f[0], "/internal/") {
-			paths = append(paths, f[0])
-		}
-	}
-	from := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) { return os.Open(files[path]) })
-	for _, path := range paths {
-		p, err := from.Import(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		all = append(all, p)
-	}
-	return all
 }
 
 // byName writes a package as its name: where it lies is not what programs rely on.
