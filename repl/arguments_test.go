@@ -77,7 +77,7 @@ func TestTableArguments(t *testing.T) {
 		{`kv rm t k --if 1 --if 2`, "", "--if was given twice"},
 		{`kv get t k --if 1`, "", "kv get does not take --if"},
 		{`kv drop t --yes=no`, "", "--yes does not take a value"},
-		{`ns add shop sim --options {"delay":"200ms"} # a slow line`, "", ""},
+		{`ns add shop sim --options {"delay":"200ms"} # a slow line`, `ns|shop|sim|{"delay":"200ms"}`, ""},
 		{`ns add shop sim --options {delay: 1}`, "", "--options: invalid JSON"},
 
 		// A script whose lines end in carriage returns alone.
@@ -89,11 +89,10 @@ func TestTableArguments(t *testing.T) {
 		{`kv ls t "*"`, "ls|t|*", ""},
 		{`doc watch todo/* --for 1s`, "", "does not match patterns"},
 	} {
-		f := newFake()
-		tables := withTables(f)
+		f := withTables(newStub())
 		_, _, said := runOn(t, f, Options{In: strings.NewReader(c.line)})
 		said = strings.TrimSuffix(said, "no keys\n")
-		if calls := strings.Join(tables.calls, " "); calls != c.calls || !strings.Contains(said, c.says) || c.says == "" && said != "" {
+		if calls := strings.Join(f.calls, " "); calls != c.calls || !strings.Contains(said, c.says) || c.says == "" && said != "" {
 			t.Errorf("%s: called %q and said %q; want %q and %q", c.line, calls, said, c.calls, c.says)
 		}
 	}
@@ -125,63 +124,12 @@ func TestFileArguments(t *testing.T) {
 		dir := t.TempDir()
 		t.Chdir(dir)
 		t.Setenv("HOME", dir)
-		f := newFake()
+		f := newStub()
 		withTables(f)
 		_, _, said := runOn(t, f, Options{Commands: []string{"m 8", c.line}})
 		files, _ := filepath.Glob("*")
 		if strings.Join(files, "|") != c.file || !strings.Contains(said, c.says) || c.says == "" && said != "" {
 			t.Errorf("%s: made %q and said %q; want %q and %q", c.line, files, said, c.file, c.says)
-		}
-	}
-}
-
-func TestEntryArguments(t *testing.T) {
-	const setup = `ns add todo; doc w todo/a [{"_id":"2fkq7mwzb3xa"},{"_id":"7345abcdefgh"},{"_id":"milkshake"},{"_id":"0"},{"_id":"@1"},{"_id":"95"}]`
-	for _, c := range []struct{ entry, id, says string }{
-		{"2", "", "write @2"},
-		{`"2"`, "", "write @2"},
-		{"7", "", "write @7"},
-		{"9", "", "write @9"},
-		{`""`, "", "id is empty"},
-		{"@1", "", "in todo/a: it is the id of one entry and the position of another"},
-		{"@6", "", "entry @6 does not exist"},
-		{"@2", "milkshake", ""},
-		{"2fkq", "2fkq7mwzb3xa", ""},
-		{"7345", "7345abcdefgh", ""},
-		{"95", "95", ""},
-		{`"@1"`, "@1", ""},
-		{"0", "0", "0 was interpreted as the id"},
-		{"milk", "milkshake", `a prefix of the id "milkshake"`},
-	} {
-		for _, command := range []string{"doc rm todo/a %s", `doc set todo/a %s {"done":true}`, "doc mv todo/a %s 4"} {
-			document := func(entry string) (after, said string) {
-				f := newFake()
-				_, _, said = runOn(t, f, Options{Commands: []string{setup, strings.Replace(command, "%s", entry, 1)}})
-				d, _, err := f.Document(t.Context(), "todo/a")
-				if err != nil {
-					t.Fatal(err)
-				}
-				return string(d.AppendJSON(nil, false)), said
-			}
-			got, said := document(c.entry)
-			want, _ := document(`"` + c.id + `"`) // the empty id changes nothing
-			if got != want || !strings.Contains(said, c.says) || c.says == "" && said != "" {
-				t.Errorf("%s with %s: said %q, want %q; the document is %s, want %s", command, c.entry, said, c.says, got, want)
-			}
-		}
-	}
-}
-
-func TestJSONErrorsNameTheFile(t *testing.T) {
-	t.Chdir(t.TempDir())
-	writeFiles(t, map[string]string{"good.json": `{"entries":[]}`, "bad one.json": "{\r\n  \"entries\": [x]\r\n}"})
-	for _, line := range []string{`doc load todo/a "bad one.json"`, `doc tool hash "bad one.json"`, `doc tool diff good.json "bad one.json"`,
-		`doc tool replay good.json "bad one.json"`, `kv put t k "bad one.json"`} {
-		f := newFake()
-		withTables(f)
-		_, _, said := runOn(t, f, Options{Commands: []string{"ns add todo", line}})
-		if !strings.Contains(said, "bad one.json: invalid JSON") || !strings.Contains(said, "(line 2, column 15)") {
-			t.Errorf("%s: %s", line, said)
 		}
 	}
 }

@@ -8,8 +8,8 @@ import (
 )
 
 func TestNamesCompleteOnlyWhereTheyMustExist(t *testing.T) {
-	heap := newFake()
-	heap.names = []message.Name{{Name: "config", Address: 0x500000001000}}
+	heap := newStub()
+	heap.directory.Names = []message.Name{{Name: "config", Address: 0x500000001000}}
 	for before, want := range map[string][]string{
 		"name rm ": {"config "}, "r ": {"config "}, "name _ ": nil, "m 8 as ": nil, "ns add ": nil,
 	} {

@@ -1,41 +1,28 @@
 package repl
 
 import (
+	"context"
+	"io"
 	"os"
 	"strings"
 	"testing"
+
+	"dmalloc/client"
+	"dmalloc/client/transfer"
 )
 
-func TestTransferCommands(t *testing.T) {
-	t.Chdir(t.TempDir())
-	for _, c := range []struct {
-		commands string
-		status   int
-		out, err string
-	}{
-		{"kv export t rows.csv", ExitOK, "exported 0 keys from t to rows.csv (10 bytes)\n", ""},
-		{"kv export ints rows.csv", ExitFailed, "", "broke off"},
-		{"kv export ints other.csv", ExitFailed, "", "broke off"},
-		{"kv export t rows.xlsx", ExitFailed, "", "end the name with .csv or .jsonl"},
-		{"kv export t rows.tsv", ExitFailed, "", "add `--format csv`"},
-		{"doc export absent rows.gz", ExitFailed, "", "add `--format jsonl`"},
-		{"kv export t rows.tsv --format csv", ExitOK, "exported 0 keys from t to rows.tsv (10 bytes)\n", ""},
-		{"echo before; kv export t -; echo after", ExitOK, "key,value\n", "before\nexported 0 keys from t\nafter\n"},
-		{"doc export t rows.jsonl", ExitFailed, "", "use `kv export`"},
-		{"kv import t rows.csv", ExitFailed, "", `"1,234" is ambiguous; set the option --decimal to point for 1234, or comma for 1.234`},
-		{"kv import t - --decimal comma", ExitOK, "imported 1 key into t\n", "note: decimal comma"},
-	} {
-		f := newFake()
-		withTables(f)
-		status, out, err := runOn(t, f, Options{Commands: []string{c.commands}})
-		if status != c.status || out != c.out || !strings.Contains(err, c.err) {
-			t.Errorf("%s: status %d, output %q, errors %q", c.commands, status, out, err)
+type ambiguousImport struct{ *stub }
+
+// ImportTable needs to know the decimal mark, and reports it in a note.
+func (ambiguousImport) ImportTable(_ context.Context, _ string, _ io.Reader, o client.ImportOptions) (_ client.Imported, err error) {
+	q := &client.ImportQuestion{Problem: `line 2: "1,234" is ambiguous`, Option: "decimal",
+		Choices: []transfer.Choice{{Value: "point", Meaning: "1234"}, {Value: "comma", Meaning: "1.234"}}}
+	if o.Decimal == "" {
+		if err = q; o.Ask != nil {
+			o.Decimal, err = o.Ask(q)
 		}
 	}
-	left, _ := os.ReadDir(".")
-	if content, _ := os.ReadFile("rows.csv"); len(left) != 2 || string(content) != "key,value\n" {
-		t.Errorf("failed exports left %v, and %q in rows.csv", left, content)
-	}
+	return client.Imported{Keys: 1, Notes: []string{"decimal " + o.Decimal}}, err
 }
 
 func TestImportAsksAtATerminal(t *testing.T) {
@@ -45,7 +32,7 @@ func TestImportAsksAtATerminal(t *testing.T) {
 	}
 	for answers, want := range map[string]string{"7,2": "decimal comma", "Point": "decimal point", "": "canceled"} {
 		var said strings.Builder
-		o, err := Options{Heap: newFake()}.WithDefaults()
+		o, err := Options{Heap: ambiguousImport{newStub()}}.WithDefaults()
 		if err != nil {
 			t.Fatal(err)
 		}

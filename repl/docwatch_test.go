@@ -13,11 +13,11 @@ import (
 	"dmalloc/message"
 )
 
-// WatchDocuments tells what a story needs, and then waits.
-func (f *fakeDocuments) WatchDocuments(ctx context.Context, seen []client.Seen, tell func(client.DocumentEvent) error) error {
+// WatchDocuments delivers one event of each kind, and then waits.
+func (f *stub) WatchDocuments(ctx context.Context, seen []client.Seen, tell func(client.DocumentEvent) error) error {
 	for _, s := range seen {
-		if err := f.in(s.Name); err != nil {
-			return err
+		if strings.HasPrefix(s.Name, "none/") {
+			return message.Errorf(message.Missing, "there is no namespace none")
 		}
 	}
 	for _, s := range seen {
@@ -41,9 +41,9 @@ func (f *fakeDocuments) WatchDocuments(ctx context.Context, seen []client.Seen, 
 	return ctx.Err()
 }
 
-func (f *fakeDocuments) WhoWatches(_ context.Context, name string) ([]client.DocumentWatchers, error) {
-	if err := f.in(name); err != nil || !strings.HasSuffix(name, "groceries") {
-		return nil, err
+func (f *stub) WhoWatches(_ context.Context, name string) ([]client.DocumentWatchers, error) {
+	if !strings.HasSuffix(name, "groceries") {
+		return nil, nil
 	}
 	one := message.NodeID(1)
 	return []client.DocumentWatchers{{Node: &one, Watchers: 3, Rev: 812, Fresh: true}, {Watchers: 1}}, nil
@@ -51,8 +51,7 @@ func (f *fakeDocuments) WhoWatches(_ context.Context, name string) ([]client.Doc
 
 // A script hears for a while what becomes of a document, as text or an event a line.
 func TestWatchDocuments(t *testing.T) {
-	f := newFake()
-	transcript(t, f, "table", "ns add todo")
+	f := newStub()
 	got := transcript(t, f, "table", "doc watch todo/a todo/a --for 10ms")
 	want := `todo/a does not exist yet
 todo/a has 3 entries
@@ -112,8 +111,7 @@ this shell         1       unknown
 }
 
 func TestTooManyWatchesAtThePrompt(t *testing.T) {
-	f := newFake()
-	transcript(t, f, "table", "ns add todo")
+	f := newStub()
 	s := newShell(Options{Heap: f, Output: "table", Timeout: time.Minute}, newConsole(io.Discard, io.Discard, nil, nil))
 	s.interrupts = &interrupts{}
 	defer s.unfollow()

@@ -13,7 +13,7 @@ import (
 // BenchmarkDump compares dumps of an allocation with reading it into a file. It reports how many times as long a dump
 // takes; the text of one has about five times as many bytes.
 func BenchmarkDump(b *testing.B) {
-	f := newFake()
+	f := newStub()
 	data := make([]byte, 4*piece)
 	rand.NewChaCha8([32]byte{}).Read(data)
 	f.allocs[message.HeapBase] = data

@@ -12,7 +12,7 @@ func TestFaultWithExtraArgument(t *testing.T) {
 		"partition 0|1 5s":     "write --for 5s",
 		"kill 1 --for":         "--for requires a value: --for DURATION",
 	} {
-		if got := transcript(t, newFake(), "table", line+"\n"); !strings.Contains(got, want) {
+		if got := transcript(t, newStub(), "table", line+"\n"); !strings.Contains(got, want) {
 			t.Errorf("%s: want %q in\n%s", line, want, got)
 		}
 	}

@@ -113,7 +113,7 @@ func TestGraphFollows(t *testing.T) {
 		d.now.Add(1)
 		return d.draw(ctx, what)
 	}
-	o := Options{Heap: newFake(), Grapher: draw, Watcher: d.watch, Out: &out, Err: &errs, In: strings.NewReader("")}
+	o := Options{Heap: newStub(), Grapher: draw, Watcher: d.watch, Out: &out, Err: &errs, In: strings.NewReader("")}
 	o.Commands = []string{"graph c.dot cluster --follow; graph still.dot --follow; graph still.dot; m 100"}
 	if status := Run(t.Context(), o); status != ExitOK || content(t, "c.dot") != "cluster +++++" || content(t, "still.dot") != "allocations ++++" {
 		t.Errorf("status %d, %q, %q: %s%s", status, content(t, "c.dot"), content(t, "still.dot"), out.String(), errs.String())
@@ -128,7 +128,7 @@ func TestGraphFollowsSoMany(t *testing.T) {
 	t.Chdir(t.TempDir())
 	d := newDrawn()
 	var out, errs strings.Builder
-	o := Options{Heap: newFake(), Grapher: d.draw, Watcher: d.watch, Out: &out, Err: &errs, In: strings.NewReader("")}
+	o := Options{Heap: newStub(), Grapher: d.draw, Watcher: d.watch, Out: &out, Err: &errs, In: strings.NewReader("")}
 	for i := range maxFollowed + 1 {
 		o.Commands = append(o.Commands, fmt.Sprintf("graph %d.dot --follow", i))
 	}

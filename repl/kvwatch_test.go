@@ -15,7 +15,7 @@ import (
 )
 
 // WatchTable delivers one event of each kind, and then waits. The watch on the table dropped ends with an error instead.
-func (*fakeTables) WatchTable(ctx context.Context, table string, _ client.WatchOptions) iter.Seq2[client.TableEvent, error] {
+func (*stub) WatchTable(ctx context.Context, table string, _ client.WatchOptions) iter.Seq2[client.TableEvent, error] {
 	return func(yield func(client.TableEvent, error) bool) {
 		if table == "none" {
 			yield(client.TableEvent{}, message.Errorf(message.Missing, "table none does not exist"))
@@ -46,7 +46,7 @@ func (*fakeTables) WatchTable(ctx context.Context, table string, _ client.WatchO
 }
 
 func TestWatchKeys(t *testing.T) {
-	f := newFake()
+	f := newStub()
 	withTables(f)
 	for output, want := range map[string]string{
 		"table": `t/=a\x1b @7 = "x", expires in 30s
@@ -85,7 +85,7 @@ t has 0 keys; changes follow
 }
 
 func TestWatchKeysInTheBackground(t *testing.T) {
-	f := newFake()
+	f := newStub()
 	withTables(f)
 	s := newShell(Options{Heap: f, Output: "table", Timeout: time.Minute}, newConsole(io.Discard, io.Discard, nil, nil))
 	s.interrupts = &interrupts{}

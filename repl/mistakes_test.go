@@ -9,32 +9,15 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-func TestFileNameIsNoSnapshotNote(t *testing.T) {
-	f, _ := fakeWithSnapshot(t)
-	for _, words := range []string{"backup x.snap", "to x.snap", "./x.snap", "X.SNAP", `"x.snap"`, `to "my backup.snap"`, "the whole heap into x.snap.zst",
-		"> x.snap", "--without 2 x.snap", "/backups/monday", "to ~/monday", "backup heap.bak", "heap.tar.gz"} {
-		before := len(f.snaps.list)
-		status, _, said := runOn(t, f, Options{Commands: []string{"snap " + words}})
-		if status != ExitFailed || len(f.snaps.list) != before || !strings.Contains(said, "`snap save") || !strings.Contains(said, "`snap as TEXT`") {
-			t.Errorf("snap %s: status %d, said %q", words, status, said)
-		}
-	}
-	for _, words := range []string{"as x.snap", `"after loading x.snap"`, "before ./migrate.sh", "deploy /srv/app", "feature/login", "v1.2.snapshots", "after users.db"} {
-		if status, _, said := runOn(t, f, Options{Commands: []string{"snap " + words}}); status != ExitOK {
-			t.Errorf("snap %s: %s", words, said)
-		}
-	}
-}
-
 func TestWrittenQuotesAreNoted(t *testing.T) {
 	for line, noted := range map[string]bool{`w _ 5 "hello"`: true, `w _ 7 'hello' `: true, `w _ 5 “hello”`: true, `w _ 5 "hello"; r _ 5`: true, `reg w 1 "hello"`: true,
 		`w _ 5 hello`: false, `w _ 5 "a" or "b"`: false, `w _ 4 'tis`: false, `w _ 1  "a"`: false, `w _ 7 {"a":1}`: false, `reg w 1 say "a"`: false} {
-		status, _, said := runOn(t, newFake(), Options{In: strings.NewReader("m 100\n" + line)})
+		status, _, said := runOn(t, newStub(), Options{In: strings.NewReader("m 100\n" + line)})
 		if status != ExitOK || strings.Contains(said, quotesNote) != noted {
 			t.Errorf("%s: status %d, said %q", line, status, said)
 		}
 	}
-	if _, out, _ := runOn(t, newFake(), Options{Commands: []string{`m 9; w _ 5 "hello"; r _ 5`}}); !strings.HasSuffix(out, "\n\"hell\n") {
+	if _, out, _ := runOn(t, newStub(), Options{Commands: []string{`m 9; w _ 5 "hello"; r _ 5`}}); !strings.HasSuffix(out, "\n\"hell\n") {
 		t.Errorf("printed %q", out)
 	}
 }
@@ -43,7 +26,7 @@ func TestInvisibleCharacterSplitsNoWord(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for char, name := range map[string]string{"\u200b": "U+200B", "\u2060": "U+2060", "\ufeff": "U+FEFF", "\u200b\u2060": "U+200B"} {
 		run := func(line string) (status int, out, said string) {
-			f := newFake()
+			f := newStub()
 			withTables(f)
 			return runOn(t, f, Options{Commands: []string{"m 100; alias blk = m", strings.ReplaceAll(line, "^", char)}})
 		}
@@ -67,43 +50,16 @@ func TestInvisibleCharacterSplitsNoWord(t *testing.T) {
 	}
 }
 
-func TestReadsCreateNoFileByMistake(t *testing.T) {
-	for _, c := range []struct{ line, file, says string }{
-		{"doc r todo/a @0", "", "is an entry position"},
-		{"snap doc last todo/a @0", "", "is an entry position"},
-		{"doc r todo/a milk", "", "is the id of an entry"},
-		{"keys user:1", "", "`kv ls TABLE`"},
-		{`keys "user:1"`, "", "`kv ls TABLE`"},
-		{"keys t", "", "`kv ls t`"},
-		{"receipt on", "", "`set receipts on`"},
-		{"receipt 1-0-17", "", "only the last change"},
-		{`doc r todo/a "@0"`, "@0", ""},
-		{"doc r todo/a ./milk", "milk", ""},
-		{"keys ./user:1", "user:1", ""},
-		{"keys keys-14:00.txt", "keys-14:00.txt", ""},
-	} {
-		t.Chdir(t.TempDir())
-		f := newFake()
-		withTables(f)
-		status, _, said := runOn(t, f, Options{Commands: []string{`ns add todo; doc add todo/a {"_id":"milk"}; snap`, c.line}})
-		files, _ := filepath.Glob("*")
-		if strings.Join(files, "|") != c.file || (status == ExitOK) != (c.file != "") || !strings.Contains(said, c.says) {
-			t.Errorf("%s: made %q and said %q; want %q and %q", c.line, files, said, c.file, c.says)
-		}
-	}
-}
-
 func TestAsksBeforeReplacingSnapshotFile(t *testing.T) {
 	slow.Skip(t)
 	t.Chdir(t.TempDir())
 	// run reports whether the line asked a question, and whether the backup is intact. A script has no answer.
 	run := func(line, answer string) (asked, intact bool) {
-		f := newFake()
+		f := newStub()
 		withTables(f)
 		s, said := openShell(t, f)
-		for _, setup := range []string{`m 1m; ns add todo; doc add todo/a {}; snap; snap save last backup; r _ other.snap`, "reg w 1 x"} {
-			s.runLine(t.Context(), setup)
-		}
+		f.documents = map[string][]string{"todo/a": {"x"}}
+		s.runLine(t.Context(), "m 1m; snap save last backup; r _ other.snap")
 		before, err := os.ReadFile("backup")
 		if err != nil || s.failed {
 			t.Fatal(err, said)

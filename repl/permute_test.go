@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"dmalloc/internal/testing/slow"
+	"dmalloc/message"
 )
 
 var permuteSeed = flag.Uint64("permute.seed", 1, "the seed of the tests that permute arguments")
@@ -68,17 +70,18 @@ func (s sample) arguments() []string {
 	return append(slices.Clone(s.words), slices.Concat(s.options...)...)
 }
 
-// outcome runs a line on a fresh heap, and returns all that it printed and asked of tables. It fails the test on a panic.
+// outcome runs a line on a new stub, and returns all that it printed and asked for. It fails the test on a panic.
 func outcome(t *testing.T, line string) string {
 	t.Helper()
 	if err := WriteFile("sample.json", []byte(`{"entries":[]}`)); err != nil {
 		t.Fatal(err)
 	}
-	f := newFake()
-	tables := withTables(f)
+	f := withTables(newStub())
+	f.documents = map[string][]string{"todo/a": {"x", "y"}}
+	f.directory.Tables = append(f.directory.Tables, message.Table{Name: "todo", Pager: &message.Pager{}})
 	var out bytes.Buffer
 	s := newShell(Options{Heap: f, Control: f, Grapher: draw, Begin: f.begin, Output: "json", Timeout: time.Minute, now: stepping()}, newConsole(&out, new(bytes.Buffer), nil, nil))
-	s.runLine(t.Context(), `m 100; ns add todo; doc w todo/a [{"_id":"x"},{"_id":"y"}]; snap; reg w 1 1`)
+	s.runLine(t.Context(), "m 100; reg w 1 1")
 	if s.failed {
 		t.Fatalf("setup: %s", &out)
 	}
@@ -87,7 +90,10 @@ func outcome(t *testing.T, line string) string {
 	if strings.Contains(out.String(), "internal error:") {
 		t.Errorf("%s: %s", line, &out)
 	}
-	return strings.ReplaceAll(out.String(), `["`+line+`"]`, "[LINE]") + fmt.Sprint(tables.calls) // `history` echoes the line
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	asked := append(f.calls, slices.Sorted(maps.Keys(f.requests))...)
+	return strings.ReplaceAll(out.String(), `["`+line+`"]`, "[LINE]") + fmt.Sprint(asked) // `history` echoes the line
 }
 
 // eachVerb runs a subtest for each command, in an empty directory and on a fake clock, because some commands wait.
@@ -160,7 +166,7 @@ func TestQuotesKeepTheMeaning(t *testing.T) {
 				parts[i] = "'" + w + "'"
 				line := s.line(parts...)
 				got := outcome(t, line)
-				if refused := strings.Contains(got, `"ok":false`); got != want && (!refused || w[0] == '{') {
+				if refused := strings.Contains(got, `"code":"invalid_argument"`); got != want && (!refused || w[0] == '{') {
 					t.Errorf("%s gives %s; want %s", line, got, want)
 				}
 			}
@@ -205,7 +211,7 @@ func TestPermutedArguments(t *testing.T) {
 		for _, e := range v.examples {
 			seeds = append(seeds, strings.Fields(e)[1:])
 		}
-		tab := completer{live: newLive(t.Context(), newFake())}
+		tab := completer{live: newLive(t.Context(), newStub())}
 		for _, words := range seeds {
 			for range 8 {
 				line := v.name + " " + strings.Join(mutate(r, words, options), " ")

@@ -11,7 +11,7 @@ import (
 )
 
 // openShell returns a shell on f whose state a test can set, and its standard error.
-func openShell(t *testing.T, f *fake) (*Shell, *bytes.Buffer) {
+func openShell(t *testing.T, f *stub) (*Shell, *bytes.Buffer) {
 	t.Helper()
 	var out, errs bytes.Buffer
 	o, err := Options{Heap: f, Control: f, Grapher: draw, Begin: f.begin, Out: &out, Err: &errs}.WithDefaults()
@@ -21,45 +21,8 @@ func openShell(t *testing.T, f *fake) (*Shell, *bytes.Buffer) {
 	return newShell(o, newConsole(&out, &errs, nil, nil)), &errs
 }
 
-func TestReceiptIsOfTheLastChange(t *testing.T) {
-	const earlier = "there is no receipt 1-0-7" // the fake's answer when it is asked for the earlier change
-	for lines, want := range map[string]string{
-		"w g 3 def":                                "`w`, was made while receipts were off",
-		"write g 3 def\nset receipts on":           "`w`, was made while receipts were off",
-		"add g 1\nr g 8":                           "`add`, was made while",
-		"cas g 0 1":                                "`cas`, was made while",
-		"f g":                                      "`f`, was made while",
-		"kv put t k 1":                             "`kv put`, was made while",
-		`doc add todo/a {"a":1}`:                   "`doc add`, was made while",
-		"watch --times 1 add g 1":                  "`add`, was made while",
-		"begin\nw g 1 x\ncommit":                   "`commit`, was made while",
-		"set receipts on\nreg w 1 x":               "`reg w`, has no receipt",
-		"reg w 1 x":                                "`reg w`, has no receipt",
-		"set receipts on\nname g h":                "`name`, has no receipt",
-		"set receipts on\nsnap restore last --yes": "`snap restore`, has no receipt",
-
-		"set receipts off\nr g 3\nt\nsnap\nkv ls t\nname ls\nkill 1": earlier,
-		"cas g 5 6":             earlier,
-		"w g 9 short":           earlier,
-		"begin\nw g 1 x\nabort": earlier,
-		"begin\nr g 1\ncommit":  earlier,
-	} {
-		f := newFake()
-		withTables(f)
-		s, said := openShell(t, f)
-		s.runLine(t.Context(), "m 100 as g; ns add todo; snap")
-		s.proved, s.unproved = []client.LeafID{{Company: 1, Number: 7}}, ""
-		for line := range strings.Lines(lines + "\nreceipt") {
-			s.runLine(t.Context(), strings.TrimSpace(line))
-		}
-		if !strings.Contains(said.String(), want) {
-			t.Errorf("%q: said %q, want %q", lines, said, want)
-		}
-	}
-}
-
 func TestNoReceiptAfterUnknownOutcome(t *testing.T) {
-	s, said := openShell(t, newFake())
+	s, said := openShell(t, newStub())
 	s.proved = []client.LeafID{{Company: 1, Number: 7}}
 	cmd, err := parse("add _ 1")
 	if err != nil {

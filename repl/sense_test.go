@@ -2,13 +2,9 @@ package repl
 
 import (
 	"bytes"
-	"context"
 	"slices"
 	"strings"
 	"testing"
-
-	"dmalloc/internal/core/directory"
-	"dmalloc/message"
 )
 
 // A word that is no command leads to one that means the same, and never to one that destroys something.
@@ -58,7 +54,7 @@ func TestShortenedCommandsAsk(t *testing.T) {
 		{"di full 2", true, false, "di is short for disk"},
 		{"sta", true, false, ""},
 	} {
-		f := newFake()
+		f := newStub()
 		var out, errs bytes.Buffer
 		o, err := Options{Heap: f, Control: f, Out: &out, Err: &errs}.WithDefaults()
 		if err != nil {
@@ -75,13 +71,6 @@ func TestShortenedCommandsAsk(t *testing.T) {
 	}
 }
 
-// newest is a cluster that has the latest format.
-type newest struct{ *fake }
-
-func (newest) Directory(context.Context) (*message.Directory, error) {
-	return &message.Directory{Settings: message.Settings{Version: directory.Latest}}, nil
-}
-
 // The shell asks for confirmation only if the command would then change something.
 func TestNoNeedlessConfirmation(t *testing.T) {
 	for _, tt := range []struct {
@@ -90,14 +79,14 @@ func TestNoNeedlessConfirmation(t *testing.T) {
 	}{
 		{"upgrade", false, true},
 		{"upgrade", true, false},
-		{"snap; snap restore last", false, true},
-		{"snap; begin; snap restore last", false, false},
+		{"snap restore last", false, true},
+		{"begin; snap restore last", false, false},
 	} {
-		f := newFake()
+		f := newStub()
 		var out, errs bytes.Buffer
 		o := Options{Heap: f, Control: f, Begin: f.begin, Out: &out, Err: &errs}
-		if tt.latest {
-			o.Heap = newest{f}
+		if !tt.latest {
+			f.directory.Settings.Version--
 		}
 		o, err := o.WithDefaults()
 		if err != nil {
@@ -121,7 +110,7 @@ func TestTextWithoutItsSize(t *testing.T) {
 		t.Run(in, func(t *testing.T) {
 			t.Chdir(t.TempDir())
 			prepareFiles(t)
-			if _, _, said := runOn(t, newFake(), Options{In: strings.NewReader("m 100\n" + in)}); !strings.Contains(said, want) || (want == "") != (said == "") {
+			if _, _, said := runOn(t, newStub(), Options{In: strings.NewReader("m 100\n" + in)}); !strings.Contains(said, want) || (want == "") != (said == "") {
 				t.Errorf("said %q, want %q", said, want)
 			}
 		})
@@ -154,7 +143,7 @@ func TestAliases(t *testing.T) {
 		{"unalias xy", "", `alias "xy" does not exist`},
 	} {
 		t.Run(c.in, func(t *testing.T) {
-			_, out, err := runOn(t, newFake(), Options{In: strings.NewReader(c.in)})
+			_, out, err := runOn(t, newStub(), Options{In: strings.NewReader(c.in)})
 			if out != c.out || !strings.Contains(err, c.says) || c.says == "" && err != "" {
 				t.Errorf("printed %q, said %q; want %q and %q", out, err, c.out, c.says)
 			}
@@ -165,7 +154,7 @@ func TestAliases(t *testing.T) {
 // Tab completes an alias as it does a command.
 func TestAliasesAreOffered(t *testing.T) {
 	var out bytes.Buffer
-	o, err := Options{Heap: newFake(), Out: &out, Err: &out}.WithDefaults()
+	o, err := Options{Heap: newStub(), Out: &out, Err: &out}.WithDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}

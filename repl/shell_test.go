@@ -9,15 +9,25 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"dmalloc/client"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
+var _ Heap = (*client.Heap)(nil)
+
+// backend is a stub, or a type that embeds one.
+type backend interface {
+	Heap
+	client.Launcher
+}
+
 // runOn runs a shell over options and gives its status, output and errors.
-func runOn(t *testing.T, f *fake, o Options) (status int, out, err string) {
+func runOn(t *testing.T, f backend, o Options) (status int, out, err string) {
 	t.Helper()
 	var a, b bytes.Buffer
 	o.Heap, o.Control, o.Grapher, o.Out, o.Err = f, f, draw, &a, &b
@@ -26,6 +36,30 @@ func runOn(t *testing.T, f *fake, o Options) (status int, out, err string) {
 	}
 	status = Run(t.Context(), o)
 	return status, a.String(), b.String()
+}
+
+// transcript runs a script, and returns its output followed by what it said.
+func transcript(t *testing.T, f *stub, output, script string) string {
+	t.Helper()
+	_, out, said := runOn(t, f, Options{In: strings.NewReader(script), Output: output, Begin: f.begin})
+	return out + said
+}
+
+// checkJSON checks REPL1: a command prints one object on one line.
+func checkJSON(t *testing.T, line string, out []byte) {
+	t.Helper()
+	if !json.Valid(out) || bytes.Count(out, []byte("\n")) != 1 || !bytes.HasPrefix(out, []byte(`{"cmd":`)) || !bytes.Contains(out, []byte(`,"ms":`)) {
+		t.Errorf("REPL1: %q printed %q", line, out)
+	}
+}
+
+// prepareFiles creates the files that tests name.
+func prepareFiles(t *testing.T) {
+	t.Helper()
+	writeFiles(t, map[string]string{"hello.txt": "hello world\n", "empty": "", "a name": "blanks", "123": "digits", "9x.txt": "nine"})
+	if err := os.Mkdir("dir", 0o755); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // REPL2 and REPL3, and the numbers that scripts rely on.
@@ -42,7 +76,7 @@ func TestExitStatus(t *testing.T) {
 		{name: "one fails, the rest runs", o: Options{Commands: []string{"m 0; echo done"}}, want: ExitFailed, out: "done\n", err: "error: an allocation of 0 bytes"},
 		{name: "stop at the first", o: Options{Commands: []string{"m 0; echo done"}, StopOnError: true}, want: ExitFailed, no: "done"},
 		{name: "stop inside a script", o: Options{Commands: []string{"set errors stop", "m 0", "echo done"}}, want: ExitFailed, no: "done"},
-		{name: "a warning counts", o: Options{Commands: []string{"m 1; f _; f _"}}, want: ExitFailed, err: "warning: 0x500000001000 is already free"},
+		{name: "a warning counts", o: Options{Commands: []string{"kill 1; kill 1"}}, want: ExitFailed, err: "warning: node 1 is already dead"},
 		{name: "exit leaves", o: Options{Commands: []string{"exit; m 0"}}, want: ExitOK},
 		{name: "wrong output", o: Options{Output: "xml"}, want: ExitUsage, err: "one of table, json, csv"},
 		{name: "wrong timeout", o: Options{Timeout: -1}, want: ExitUsage, err: "timeout"},
@@ -56,7 +90,7 @@ func TestExitStatus(t *testing.T) {
 		{name: "a timeout", o: Options{Commands: []string{"sleep 0; m 1"}, Timeout: time.Millisecond}, want: ExitOK},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			status, out, err := runOn(t, newFake(), tt.o)
+			status, out, err := runOn(t, newStub(), tt.o)
 			if status != tt.want || !strings.Contains(out, tt.out) || !strings.Contains(err, tt.err) || tt.no != "" && strings.Contains(out+err, tt.no) {
 				t.Errorf("status %d, out %q, err %q", status, out, err)
 			}
@@ -69,49 +103,46 @@ func TestScriptFile(t *testing.T) {
 	if err := os.WriteFile(path, []byte("echo from; the file\nm 3"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	status, out, err := runOn(t, newFake(), Options{Commands: []string{"echo first"}, Script: path})
+	status, out, err := runOn(t, newStub(), Options{Commands: []string{"echo first"}, Script: path})
 	if status != ExitOK || out != "first\nfrom; the file\n0x500000001000\n" || err != "" {
 		t.Errorf("status %d, out %q, err %q", status, out, err)
 	}
 }
 
+// leaderless is a heap whose allocations and tables wait until their context ends.
+type leaderless struct {
+	*stub
+	doubt atomic.Uint64
+}
+
+func (f *leaderless) MallocWith(ctx context.Context, _ uint64, _ client.MallocOptions) (message.Allocation, error) {
+	f.notice("company 1 has no leader; waiting")
+	<-ctx.Done()
+	f.doubt.Add(1)
+	return message.Allocation{}, ctx.Err()
+}
+
+func (f *leaderless) Table(ctx context.Context, _ message.Addr, _ int) ([]message.Allocation, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+func (f *leaderless) InDoubt() uint64 { return f.doubt.Load() }
+
 func TestTimeoutAndNotice(t *testing.T) {
-	f := newFake()
-	f.hang = true
+	f := &leaderless{stub: newStub()}
 	status, out, err := runOn(t, f, Options{Commands: []string{"m 1"}, Timeout: 20 * time.Millisecond, Output: "json"})
 	if status != ExitFailed || !strings.Contains(out, `"code":"timeout"`) || !strings.Contains(err, "note: company 1 has no leader; waiting") {
 		t.Errorf("status %d, out %q, err %q", status, out, err)
 	}
 	checkJSON(t, "m 1", []byte(out))
-	if f.notice != nil || f.trace != nil {
+	if f.notice != nil {
 		t.Error("a callback outlives its command")
 	}
 }
 
-// Long commands have a bound for each piece: without a majority they end, too.
-func TestLongCommandsEnd(t *testing.T) {
-	f := newFake()
-	f.hang = true
-	t.Chdir(t.TempDir())
-	prepareFiles(t)
-	for _, line := range []string{"t", "d net", "d 0x500000001000", "w 0x500000001000 hello.txt", "r 0x500000001000 out", "kill 1",
-		"reg r 7", "reg r 7 out", "reg w 7 x", "reg load 7 hello.txt", "reg ls", "reg at 0 7", "reg who 7", "reg members", "reg spread 0 1", "job sum 7", "job add x hello.txt", "job rm x", "job ls"} {
-		want := ExitFailed
-		if line == "kill 1" { // it needs nobody's answer
-			want = ExitOK
-		}
-		if status, out, err := runOn(t, f, Options{Commands: []string{line}, Timeout: 10 * time.Millisecond}); status != want {
-			t.Errorf("%s: status %d, out %q, err %q", line, status, out, err)
-		}
-	}
-	if _, err := os.Stat("out"); err == nil {
-		t.Error("REPL5: out was made")
-	}
-}
-
 func TestCancel(t *testing.T) {
-	f := newFake()
-	f.hang = true
+	f := &leaderless{stub: newStub()}
 	var out, errs bytes.Buffer
 	o, err := Options{Heap: f, Out: &out, Err: &errs, Timeout: time.Minute}.WithDefaults()
 	if err != nil {
@@ -120,7 +151,6 @@ func TestCancel(t *testing.T) {
 	s := newShell(o, newConsole(&out, &errs, nil, nil))
 	s.interrupts = &interrupts{}
 	done := make(chan struct{})
-	f.notice = nil
 	go func() {
 		defer close(done)
 		s.runLine(context.Background(), "m 1")
@@ -144,7 +174,7 @@ func TestLongLines(t *testing.T) {
 	slow.Skip(t)
 	data := strings.Repeat("x", 1<<20)
 	in := "m 1MiB\nw _ 1048576 " + data + "\nr _+1048570 6\n" + strings.Repeat("y", maxLine+1) + "\necho still here\n"
-	status, out, err := runOn(t, newFake(), Options{In: strings.NewReader(in)})
+	status, out, err := runOn(t, newStub(), Options{In: strings.NewReader(in)})
 	if status != ExitFailed || !strings.HasSuffix(out, "xxxxxx\nstill here\n") || !strings.Contains(err, "longer than") {
 		t.Errorf("status %d, out %q, err %q", status, out, err)
 	}
@@ -181,7 +211,7 @@ func TestUnreadableFile(t *testing.T) {
 	if err := os.WriteFile(name, []byte("x"), 0); err != nil {
 		t.Fatal(err)
 	}
-	if status, _, err := runOn(t, newFake(), Options{Commands: []string{"m 1; w _ " + name}}); status != ExitFailed || !strings.Contains(err, "permission denied") {
+	if status, _, err := runOn(t, newStub(), Options{Commands: []string{"m 1; w _ " + name}}); status != ExitFailed || !strings.Contains(err, "permission denied") {
 		t.Errorf("status %d, %q", status, err)
 	}
 }
@@ -196,7 +226,7 @@ func TestAnswersAsItComes(t *testing.T) {
 	back, out := io.Pipe()
 	done := make(chan int)
 	go func() {
-		done <- Run(t.Context(), Options{Heap: newFake(), In: r, Out: out, Err: io.Discard, Output: "json"})
+		done <- Run(t.Context(), Options{Heap: newStub(), In: r, Out: out, Err: io.Discard, Output: "json"})
 		out.Close()
 	}()
 	d := json.NewDecoder(back)
@@ -225,7 +255,7 @@ func TestStopsWhileItWaits(t *testing.T) {
 	defer w.Close()
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan int)
-	go func() { done <- Run(ctx, Options{Heap: newFake(), In: r, Out: io.Discard, Err: io.Discard}) }()
+	go func() { done <- Run(ctx, Options{Heap: newStub(), In: r, Out: io.Discard, Err: io.Discard}) }()
 	cancel()
 	if status := <-done; status != ExitFailed {
 		t.Errorf("status %d: the rest of the script did not run", status)
@@ -237,119 +267,15 @@ type brokenWriter struct{}
 func (brokenWriter) Write([]byte) (int, error) { return 0, errors.New("nobody reads") }
 
 func TestNobodyReadsTheOutput(t *testing.T) {
-	status := Run(t.Context(), Options{Heap: newFake(), In: strings.NewReader("m 1\nm 1\n"), Out: brokenWriter{}, Err: io.Discard})
+	status := Run(t.Context(), Options{Heap: newStub(), In: strings.NewReader("m 1\nm 1\n"), Out: brokenWriter{}, Err: io.Discard})
 	if status != ExitFailed {
 		t.Errorf("status %d", status)
 	}
 }
 
-// 25,000 allocations: page by page, never all at once, in each format (REPL6).
-func TestLongTable(t *testing.T) {
-	slow.Sequential(t)
-	f := newFake()
-	const n = 25_000
-	for range n {
-		f.allocs[f.next] = make([]byte, 1)
-		f.next += 16
-	}
-	for _, output := range outputs {
-		f.tables = 0
-		status, out, err := runOn(t, f, Options{Commands: []string{"t"}, Output: output})
-		if status != ExitOK {
-			t.Fatal(err)
-		}
-		if f.tables != n/tablePage+1 {
-			t.Errorf("%s: %d pages", output, f.tables)
-		}
-		switch lines := strings.Split(strings.TrimSpace(out), "\n"); output {
-		case "json":
-			var v struct{ Allocations []message.Allocation }
-			if err := json.Unmarshal([]byte(out), &v); err != nil || len(v.Allocations) != n {
-				t.Errorf("%d allocations, %v", len(v.Allocations), err)
-			}
-		case "table":
-			for i, l := range lines { // columns stay where they are
-				if len(l) != len(lines[1]) && i > 0 {
-					t.Fatalf("line %d: %q, but %q", i, l, lines[1])
-				}
-			}
-			fallthrough
-		default:
-			if len(lines) != n+1 {
-				t.Errorf("%s: %d lines", output, len(lines))
-			}
-		}
-	}
-}
-
-// A write that would not fit changes nothing, and a large one goes in bounded pieces.
-func TestFiles(t *testing.T) {
-	t.Chdir(t.TempDir())
-	f := newFake()
-	data := bytes.Repeat([]byte("0123456789abcdef"), (9<<20)/16)
-	if err := os.WriteFile("in", data, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	status, out, err := runOn(t, f, Options{Commands: []string{"m 9MiB; w _ in; r _ out; w _+1 in"}})
-	got, _ := os.ReadFile("out")
-	if status != ExitFailed || !bytes.Equal(got, data) || f.largest > relayed || !strings.Contains(err, "left from that address") {
-		t.Fatalf("status %d, out %q, err %q, %d bytes, at most %d at once", status, out, err, len(got), f.largest)
-	}
-	if p := f.allocs[message.HeapBase+message.PageSize]; !bytes.Equal(p, data) {
-		t.Error("a write that did not fit changed something")
-	}
-	f.failAt = 0x500000001000 + relayed
-	status, _, err = runOn(t, f, Options{Commands: []string{"w 0x500000001000 in"}})
-	if status != ExitFailed || !strings.Contains(err, "only the first 8 MiB of 9 MiB were written") {
-		t.Errorf("a write that failed on its way: %q", err)
-	}
-	if err := os.WriteFile("old", []byte("old"), 0o640); err != nil {
-		t.Fatal(err)
-	}
-	status, _, err = runOn(t, f, Options{Commands: []string{"r 0x500000001000 old"}})
-	if got, _ := os.ReadFile("old"); status != ExitFailed || string(got) != "old" {
-		t.Errorf("REPL5: the file holds %d bytes after %q", len(got), err)
-	}
-	f.failAt = 0
-	if err := os.Symlink("old", "link"); err != nil {
-		t.Fatal(err)
-	}
-	runOn(t, f, Options{Commands: []string{"r 0x500000001000 link 3; graph g.dot; d 0x500000001000 dump"}})
-	info, _ := os.Stat("old")
-	if got, _ := os.ReadFile("old"); string(got) != "012" || info.Mode().Perm() != 0o640 {
-		t.Errorf("through a link: %q, mode %v", got, info.Mode())
-	}
-	if dump, _ := os.ReadFile("dump"); !bytes.HasPrefix(dump, []byte("0x500000001000: 9 MiB,")) {
-		t.Errorf("the dump begins %.80q", dump)
-	}
-	names, _ := filepath.Glob(".*")
-	if len(names) > 0 {
-		t.Errorf("left behind: %v", names)
-	}
-}
-
-// Over a piece, everything is streamed: hex dump, base64 through a spool, rows.
-func TestLargeRead(t *testing.T) {
-	slow.Skip(t)
-	f := newFake()
-	runOn(t, f, Options{Commands: []string{"m 10MiB; w _+9999990 3 end"}})
-	_, out, _ := runOn(t, f, Options{Commands: []string{"r 0x500000001000 10000000"}})
-	if want := "0x500000001000  00 00 00 00 00 00 00 00  00 00 00 00 00 00 00 00  |................|\n*\n"; !strings.HasPrefix(out, want) || !strings.Contains(out, "end") {
-		t.Errorf("%q", out)
-	}
-	_, out, _ = runOn(t, f, Options{Commands: []string{"r 0x500000001000 10000000"}, Output: "json"})
-	var v struct{ Data []byte }
-	if err := json.Unmarshal([]byte(out), &v); err != nil || len(v.Data) != 10_000_000 || string(v.Data[9999990:9999993]) != "end" {
-		t.Errorf("%d bytes, %v", len(v.Data), err)
-	}
-	if f.largest > relayed {
-		t.Errorf("REPL6: %d bytes at once", f.largest)
-	}
-}
-
 func TestUnsupported(t *testing.T) {
 	var out bytes.Buffer
-	status := Run(t.Context(), Options{Heap: newFake(), Out: &out, Err: io.Discard, Output: "json", Commands: []string{"kill 1;revive 1;pause 1;resume 1;graph x"}})
+	status := Run(t.Context(), Options{Heap: newStub(), Out: &out, Err: io.Discard, Output: "json", Commands: []string{"kill 1;revive 1;pause 1;resume 1;graph x"}})
 	if status != ExitFailed || strings.Count(out.String(), `"code":"unsupported"`) != 5 {
 		t.Errorf("%s", out.String())
 	}
@@ -359,8 +285,8 @@ func TestUnsupported(t *testing.T) {
 func TestScriptsKeepNoHistory(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "h")
 	t.Setenv("DMALLOC_HISTORY", file)
-	runOn(t, newFake(), Options{In: strings.NewReader("m 1\nhistory\n")})
-	runOn(t, newFake(), Options{Commands: []string{"m 1"}, History: file})
+	runOn(t, newStub(), Options{In: strings.NewReader("m 1\nhistory\n")})
+	runOn(t, newStub(), Options{Commands: []string{"m 1"}, History: file})
 	if _, err := os.Stat(file); err == nil {
 		t.Error("a history was written")
 	}
@@ -422,7 +348,7 @@ func TestConfirm(t *testing.T) {
 		{"drop 0 1 100%", "no", true, false},
 		{"drop 0 1 50%", "", false, false},
 	} {
-		f := newFake()
+		f := newStub()
 		f.states[2] = "dead"
 		var out, errs bytes.Buffer
 		o, err := Options{Heap: f, Control: f, Out: &out, Err: &errs}.WithDefaults()

@@ -16,6 +16,7 @@ import (
 	"github.com/creack/pty"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
@@ -27,21 +28,20 @@ func TestMain(m *testing.M) {
 	if os.Getenv(childVariable) == "" {
 		os.Exit(m.Run())
 	}
-	f := newFake()
+	f := newStub()
 	f.allocs[0x500000001000] = make([]byte, 16)
 	f.next = 0x500000002000
 	ctx, cancel := context.WithCancel(context.Background())
-	control := &moody{fake: f, cancel: cancel}
+	control := &moody{stub: f, cancel: cancel}
 	if os.Getenv(childVariable) == "top" {
 		os.Exit(Top(ctx, Options{Heap: control, Control: control}, false))
 	}
 	os.Exit(Run(ctx, Options{Heap: control, Control: control, Grapher: draw, Interactive: true}))
 }
 
-// moody is a fake whose Free waits until it is canceled; pausing node 1 takes company 2's leader away, resuming it
-// ends the shell from outside.
+// moody is a stub whose Free waits until it is canceled. Resuming a node ends the shell from outside.
 type moody struct {
-	*fake
+	*stub
 	cancel func()
 }
 
@@ -54,27 +54,27 @@ func (m *moody) Free(ctx context.Context, a message.Addr) error {
 	return ctx.Err()
 }
 
-func (m *moody) Companies(ctx context.Context) ([]client.Company, error) {
-	companies, err := m.fake.Companies(ctx)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if err == nil && m.states[1] == "paused" {
-		companies[2].Leader = nil
-	}
-	return companies, err
-}
-
 // WatchPicture fails after the first picture once node 2 is dead.
 func (m *moody) WatchPicture(ctx context.Context, show func(client.Picture)) error {
-	pictures := int64(0)
-	return m.fake.WatchPicture(ctx, func(p client.Picture) {
-		p.AtMS += 50 * pictures
-		pictures++
-		show(p)
-		if p.Nodes[2].State == "dead" {
+	for elapsed := int64(0); wait.Sleep(ctx, time.Duration(min(elapsed, 50))*time.Millisecond); elapsed += 50 {
+		p, _ := m.Picture(ctx)
+		p.AtMS += elapsed
+		if show(p); p.Nodes[2].State == "dead" {
 			panic("planted")
 		}
-	})
+	}
+	return ctx.Err()
+}
+
+func (m *moody) Survey(context.Context, message.CompanyID) (client.Recovery, error) {
+	return client.Recovery{Company: 2, Generation: 1, Node: 1, Index: 41, Survivors: []client.Survivor{{Node: 1, Index: 41}}, Missing: []message.NodeID{0, 2}}, nil
+}
+
+func (m *moody) Heal(context.Context, string) (ended []client.Fault, _ error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	ended, m.faults = m.faults, nil
+	return ended, nil
 }
 
 func (m *moody) Resume(context.Context, message.NodeID) error {
@@ -542,18 +542,18 @@ func TestStartUpFile(t *testing.T) {
 	p.sees("hello")
 
 	t.Setenv("XDG_CONFIG_HOME", config)
-	if _, out, errs := runOn(t, newFake(), Options{Commands: []string{"set output"}}); out != "output table\n" || errs != "" {
+	if _, out, errs := runOn(t, newStub(), Options{Commands: []string{"set output"}}); out != "output table\n" || errs != "" {
 		t.Errorf("a script read it: %q, %q", out, errs)
 	}
 	t.Setenv("DMALLOC_RC", file)
-	if _, out, _ := runOn(t, newFake(), Options{Commands: []string{"set output"}}); out != "name,value\noutput,csv\n" {
+	if _, out, _ := runOn(t, newStub(), Options{Commands: []string{"set output"}}); out != "name,value\noutput,csv\n" {
 		t.Errorf("a script did not read it: %q", out)
 	}
-	if _, out, _ := runOn(t, newFake(), Options{Commands: []string{"set output"}, Output: "json"}); !strings.HasPrefix(out, "{") {
+	if _, out, _ := runOn(t, newStub(), Options{Commands: []string{"set output"}, Output: "json"}); !strings.HasPrefix(out, "{") {
 		t.Errorf("the command line asked for JSON: %q", out)
 	}
 	t.Setenv("DMALLOC_RC", file+"x")
-	if status, _, errs := runOn(t, newFake(), Options{Commands: []string{"echo on"}}); status != ExitOK || !strings.Contains(errs, "cannot read the startup file") {
+	if status, _, errs := runOn(t, newStub(), Options{Commands: []string{"echo on"}}); status != ExitOK || !strings.Contains(errs, "cannot read the startup file") {
 		t.Errorf("status %d, %q", status, errs)
 	}
 }
@@ -567,14 +567,14 @@ func TestPipedInputWritesNoHistory(t *testing.T) {
 	p.leaves()
 	before, _ := os.ReadFile(history)
 	t.Setenv("DMALLOC_HISTORY", history)
-	runOn(t, newFake(), Options{In: strings.NewReader("m 1\nm 2\n")})
+	runOn(t, newStub(), Options{In: strings.NewReader("m 1\nm 2\n")})
 	if after, _ := os.ReadFile(history); string(after) != string(before) || string(after) != "exit\n" {
 		t.Errorf("history %q became %q", before, after)
 	}
 }
 
 func Example() {
-	h := newFake()
+	h := newStub()
 	Run(context.Background(), Options{Heap: h, Commands: []string{"m 100; w _ 5 hello; r _ 5"}})
 	fmt.Println(len(h.allocs), "allocation")
 	// Output:

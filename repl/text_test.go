@@ -2,6 +2,7 @@ package repl
 
 import (
 	"bytes"
+	"context"
 	"encoding/hex"
 	"os"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/mattn/go-runewidth"
 	"pgregory.net/rapid"
 
+	"dmalloc/client"
 	"dmalloc/message"
 	"dmalloc/repl/hexdump"
 )
@@ -161,14 +163,23 @@ func TestSpoolGoesToAFile(t *testing.T) {
 	}
 }
 
+// stocked is a heap with two registers and a module.
+type stocked struct{ *stub }
+
+func (stocked) ListRegisters(context.Context, message.NodeID, uint64, int) ([]client.RegisterEntry, error) {
+	return []client.RegisterEntry{{Address: 7}, {Address: 0x500000002000}}, nil
+}
+
+func (stocked) Jobs(context.Context) ([]message.Job, error) {
+	return []message.Job{{Name: "words"}}, nil
+}
+
 func TestCompletion(t *testing.T) {
 	t.Chdir(t.TempDir())
 	prepareFiles(t)
-	f := newFake()
+	f := newStub()
 	f.allocs[0x500000001000] = make([]byte, 10)
-	f.registers[7], f.registers[0x500000002000] = []byte("x"), nil
-	f.modules = []message.Job{{Name: "words"}}
-	c := &completer{live: newLive(t.Context(), f)}
+	c := &completer{live: newLive(t.Context(), stocked{f})}
 	for line, want := range map[string]string{
 		"":                   "h |t |m |f |w |r |d |cas |add |who |name |snap |kv |ns |doc |begin |commit |abort |lock |unlock |locks |again |lease |release |leases |sync |map |unmap |maps |page |hot |reg |job |kill |revive |pause |resume |nodes |memory |status |top |companies |leaders |lead |graph |sql |log |trace |sysdump |stats |node |recover |upgrade |partition |slow |drop |disk |clock |lie |corrupt |faults |heal |drill |monkey |verify |receipt |keys |alias |unalias |set |history |watch |clear |sleep |echo |exit ",
 		"re":                 "lease |g |vive |sume |cover |ceipt ",
@@ -180,7 +191,7 @@ func TestCompletion(t *testing.T) {
 		"f 0x5":              "00000001000 ",
 		"r ":                 "0x500000001000 ",
 		"w _ he":             "llo.txt ",
-		"w _ ":               "123 |9x.txt |binary |dir/|empty |escapes |hello.txt |huge |large ",
+		"w _ ":               "123 |9x.txt |dir/|empty |hello.txt ",
 		`w _ "a`:             ` name" `,
 		"w _ 5 he":           "",
 		"kill ":              "0 |1 |2 |all ",
@@ -240,8 +251,7 @@ func TestCompletion(t *testing.T) {
 			t.Errorf("%q + Tab: %q (of %d), want %q", line, words, n, want)
 		}
 	}
-	f.hang = true
-	c = &completer{live: newLive(t.Context(), f)}
+	c = &completer{live: newLive(t.Context(), &leaderless{stub: f})}
 	if got, _ := c.Do([]rune("f "), 2); len(got) != 0 {
 		t.Errorf("%q from a cluster that does not answer", got)
 	}
@@ -266,7 +276,7 @@ func TestHints(t *testing.T) {
 func TestSizesInTables(t *testing.T) {
 	for _, terminal := range []bool{false, true} {
 		var out, errs bytes.Buffer
-		o, err := Options{Heap: newFake(), Out: &out, Err: &errs}.WithDefaults()
+		o, err := Options{Heap: newStub(), Out: &out, Err: &errs}.WithDefaults()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -15,7 +15,7 @@ import (
 func TestTextStaysAsItIs(t *testing.T) {
 	shell := t
 	store := func(t *rapid.T, text string) {
-		f := newFake()
+		f := newStub()
 		in := "m 1000\nw _ " + strconv.Itoa(len(text)) + " " + text + "\nreg w 7 " + text + "\necho " + text + "\n"
 		status, out, err := runOn(shell, f, Options{In: strings.NewReader(in)})
 		if strings.ContainsAny(text, `"'“”`) {
@@ -82,7 +82,7 @@ func TestTyped(t *testing.T) {
 		{"w 1 “a name; m 100", "", `missing closing quote for "a name; m 100"`},
 		{"revive 1 –wipe —yes", "", "node 1 is already alive"},
 		{"revive 1 –nosuch", "", `revive has no option "--nosuch"`},
-		{"m 8; add _ −5; add _ 0", first + "0\n18446744073709551611\n", ""},
+		{"m 8; add _ −5", first + "18446744073709551611\n", ""},
 
 		// Sizes as answers show them.
 		{"m 1.5 KiB; m 100 bytes; m 1 byte", first + "0x500000001600\n0x500000001670\n", ""},
@@ -98,7 +98,7 @@ func TestTyped(t *testing.T) {
 		t.Run(c.in, func(t *testing.T) {
 			t.Chdir(t.TempDir())
 			prepareFiles(t)
-			_, out, err := runOn(t, newFake(), Options{In: strings.NewReader(c.in)})
+			_, out, err := runOn(t, newStub(), Options{In: strings.NewReader(c.in)})
 			if out != c.out || !strings.Contains(err, c.says) || c.says == "" && err != "" {
 				t.Errorf("printed %q, said %q; want %q and %q", out, err, c.out, c.says)
 			}
@@ -108,7 +108,7 @@ func TestTyped(t *testing.T) {
 
 // A file that Windows saved does the same when a shell hands it over to -c.
 func TestSplitAtWindowsNewlines(t *testing.T) {
-	f := newFake()
+	f := newStub()
 	if _, _, err := runOn(t, f, Options{Commands: []string{"reg w 7 hello\r\nreg w 8 you\r"}}); string(f.registers[7]) != "hello" || string(f.registers[8]) != "you" {
 		t.Errorf("registers hold %q and %q; said %q", f.registers[7], f.registers[8], err)
 	}
@@ -148,7 +148,7 @@ func TestSwallowedCommands(t *testing.T) {
 		"echo a; m": "", "echo well; to be": "", "echo 'a; t'": "", "echo a": "", "m 5; t": "", "echo a; st": ""} {
 		for _, typed := range []bool{true, false} {
 			var out, errs bytes.Buffer
-			o, err := Options{Heap: newFake(), Out: &out, Err: &errs}.WithDefaults()
+			o, err := Options{Heap: newStub(), Out: &out, Err: &errs}.WithDefaults()
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -12,12 +12,7 @@ import (
 )
 
 // heldLocks is a heap in which somebody else holds every lock.
-type heldLocks struct {
-	*fake
-	lockStub
-}
-
-type lockStub = Locks // the field cannot have the name of the method Locks
+type heldLocks struct{ *stub }
 
 func (heldLocks) Lock(_ context.Context, name string, o client.LockOptions) (*client.Lock, error) {
 	held := client.LockInfo{Name: name, Token: 7, Left: time.Hour}
@@ -34,13 +29,10 @@ func TestWaitingCommandsShowNoProgress(t *testing.T) {
 		"doc watch todo/a --for 14s": false,
 		"lock a --wait 14s":          false,
 	} {
-		f := newFake()
-		transcript(t, f, "table", "ns add todo")
-		withTables(f)
 		synctest.Test(t, func(t *testing.T) {
 			var out, errs bytes.Buffer
 			begin := time.Now()
-			Run(t.Context(), Options{Heap: heldLocks{fake: f}, Commands: []string{line}, In: strings.NewReader(""), Out: &out, Err: &errs})
+			Run(t.Context(), Options{Heap: heldLocks{withTables(newStub())}, Commands: []string{line}, In: strings.NewReader(""), Out: &out, Err: &errs})
 			if took := time.Since(begin); took < 14*time.Second || strings.Contains(errs.String(), "still running") != progress {
 				t.Errorf("%s took %v of simulated time, and reported:\n%s", line, took, &errs)
 			}
