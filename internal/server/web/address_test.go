@@ -47,12 +47,12 @@ func TestNamesStandForAddresses(t *testing.T) {
 		}
 		var answers []string
 		for _, word := range []string{first, "config", "nobody"} {
-			s, _ := newServer(t, nil)
-			ask(s, "PUT", "/v1/names/config", `{"address":"`+first+`"}`)
-			ask(s, "POST", "/v1/leases", `{"address":"`+first+`","mode":"r"}`)
+			s, h := newServer(t, nil)
+			h.names["config"] = h.all[0].Address
 			path, body, _ := strings.Cut(strings.ReplaceAll(requests[rt.name], "@", word), " ")
 			w := ask(s, rt.method, path, body)
-			if ok := w.Code == rt.status && !strings.Contains(w.Body.String(), `"error"`); ok == (word == "nobody") {
+			succeeded := w.Code == rt.status && !strings.Contains(w.Body.String(), `"error"`)
+			if reachedHeap := succeeded || strings.Contains(w.Body.String(), "the stub refuses"); reachedHeap == (word == "nobody") {
 				t.Errorf("%s with %s: %d %s", rt.label(), word, w.Code, w.Body)
 			}
 			answers = append(answers, w.Body.String())

@@ -17,17 +17,6 @@ import (
 	"dmalloc/message"
 )
 
-var goodBatchRequests = []goodRequest{
-	{"mallocBatch", "POST", "/v1/batch/malloc", `{"mallocs":[{"size":8},{"size":9999999999}]}`, 200,
-		`{"failed":1,"results":[{"address":"0x5…"},{"error":{"code":"out_of_memory","message":"…"}}]}`},
-	{"writeBatch", "POST", "/v1/batch/write", `{"writes":[{"address":"config","value":"ab"},{"address":"config+2","data":"Yw=="}]}`, 200, `{"failed":0,"results":[{},{}]}`},
-	{"readBatch", "POST", "/v1/batch/read", `{"reads":[{"address":"config","size":3}]}`, 200, `{"failed":0,"results":[{"data":"YWJj"}]}`},
-	{"freeBatch", "POST", "/v1/batch/free", `{"frees":[]}`, 200, `{"failed":0,"results":[]}`},
-	{"putBatch", "POST", "/v1/batch/put", `{"table":"t","puts":[{"key":"a","value":[1]},{"value":2}]}`, 200, `{"failed":0,"results":[{"version":1},{"key":"00","version":2}]}`},
-	{"getBatch", "POST", "/v1/batch/get", `{"table":"t","gets":[{"key":"7"},{"key":"missing"}]}`, 200,
-		`{"failed":1,"results":[{"value":7,"version":1,"ms_left":5},{"error":{"code":"missing","message":"…"}}]}`},
-}
-
 // eachElement performs a batch as the client reports it.
 func eachElement(n int, do func(i int) error) error {
 	errs := make([]error, n)
@@ -40,7 +29,7 @@ func eachElement(n int, do func(i int) error) error {
 	return nil
 }
 
-func (h *fakeHeap) MallocBatch(ctx context.Context, sizes []uint64) ([]message.Addr, error) {
+func (h *stubHeap) MallocBatch(ctx context.Context, sizes []uint64) ([]message.Addr, error) {
 	addresses := make([]message.Addr, len(sizes))
 	return addresses, eachElement(len(sizes), func(i int) error {
 		if sizes[i] > 1<<20 {
@@ -52,23 +41,19 @@ func (h *fakeHeap) MallocBatch(ctx context.Context, sizes []uint64) ([]message.A
 	})
 }
 
-func (h *fakeHeap) FreeBatch(ctx context.Context, addresses []message.Addr) error {
-	return eachElement(len(addresses), func(i int) error { return h.Free(ctx, addresses[i]) })
-}
-
-func (h *fakeHeap) WriteBatch(ctx context.Context, writes []client.Range) error {
+func (h *stubHeap) WriteBatch(ctx context.Context, writes []client.Range) error {
 	return eachElement(len(writes), func(i int) error {
 		_, err := h.Write(ctx, writes[i].Data, writes[i].Address)
 		return err
 	})
 }
 
-func (h *fakeHeap) ReadBatch(ctx context.Context, reads []client.Range) error {
+func (h *stubHeap) ReadBatch(ctx context.Context, reads []client.Range) error {
 	return eachElement(len(reads), func(i int) error { return h.ReadAt(ctx, reads[i].Data, reads[i].Address) })
 }
 
 // TablePutBatch stores nothing, and numbers the puts from 1.
-func (h *fakeHeap) TablePutBatch(_ context.Context, _ string, puts []client.Put) ([]client.TableRow, error) {
+func (h *stubHeap) TablePutBatch(_ context.Context, _ string, puts []client.Put) ([]client.TableRow, error) {
 	rows := make([]client.TableRow, len(puts))
 	for i := range rows {
 		rows[i] = client.TableRow{Key: "00", Version: uint64(i + 1)}
@@ -77,7 +62,7 @@ func (h *fakeHeap) TablePutBatch(_ context.Context, _ string, puts []client.Put)
 }
 
 // TableGetBatchUpTo finds the keys that are JSON, and each is its own value. The key "large" has a value of 1 MiB.
-func (h *fakeHeap) TableGetBatchUpTo(_ context.Context, _ string, keys []string, limit int) ([]client.TableRow, error) {
+func (h *stubHeap) TableGetBatchUpTo(_ context.Context, _ string, keys []string, limit int) ([]client.TableRow, error) {
 	rows := make([]client.TableRow, len(keys))
 	err := eachElement(len(keys), func(i int) error {
 		rows[i] = client.TableRow{Value: []byte(keys[i]), Version: 1, LeftMS: 5}
@@ -97,7 +82,7 @@ func (h *fakeHeap) TableGetBatchUpTo(_ context.Context, _ string, keys []string,
 
 // batchRecorder records what the routes pass to the heap, and does nothing.
 type batchRecorder struct {
-	*fakeHeap
+	*stubHeap
 	writes  []client.Range
 	puts    []client.Put
 	lookups atomic.Int64
@@ -107,7 +92,7 @@ type batchRecorder struct {
 func newBatchRecorder(t testing.TB) (*Server, *batchRecorder) {
 	r := &batchRecorder{}
 	s, h := newServer(t, func(c *Config) { c.Heap = r })
-	r.fakeHeap = h
+	r.stubHeap = h
 	return s, r
 }
 
@@ -118,7 +103,7 @@ func (r *batchRecorder) WriteBatch(_ context.Context, writes []client.Range) err
 
 func (r *batchRecorder) TablePutBatch(ctx context.Context, table string, puts []client.Put) ([]client.TableRow, error) {
 	r.puts = puts
-	return r.fakeHeap.TablePutBatch(ctx, table, puts)
+	return r.stubHeap.TablePutBatch(ctx, table, puts)
 }
 
 func (r *batchRecorder) Named(_ context.Context, name string) (message.Addr, error) {
@@ -293,10 +278,10 @@ func FuzzBatches(f *testing.F) {
 	}
 	s, r := newBatchRecorder(f)
 	f.Fuzz(func(t *testing.T, list string) {
-		if len(list) > 2000 { // the fake allocates whatever is asked
+		if len(list) > 2000 { // the stub allocates whatever is asked
 			return
 		}
-		r.fakeHeap = newFakeHeap()
+		r.stubHeap = newStubHeap()
 		if _, err := r.Malloc(t.Context(), 100); err != nil {
 			t.Fatal(err)
 		}

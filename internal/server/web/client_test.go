@@ -34,7 +34,7 @@ func TestClientLimits(t *testing.T) {
 
 // Pages may have cached a client.js that takes U+2028 and U+2029 for line ends, so events must escape them.
 func TestEventsEscapeLineSeparators(t *testing.T) {
-	slowly(t, func(t *testing.T, h *fakeHeap, p *pipes) {
+	slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		c := p.dial()
 		defer c.Close()
 		go func() { _, _ = c.Write([]byte("GET /v1/documents/todo/a/watch HTTP/1.1\r\nHost: localhost\r\n\r\n")) }()
@@ -68,12 +68,4 @@ func TestListPolicy(t *testing.T) {
 	if strings.Count(w.Body.String(), "<script") != 1 {
 		t.Error("the policy knows one script")
 	}
-}
-
-var goodClientRequests = []goodRequest{
-	{"client", "GET", "/client.js", "", 200, "…export { open };"},
-	{"list", "GET", "/list", "", 200, "<!doctype html>…"},
-	{"listStyle", "GET", "/list.css", "", 200, ":root {…"},
-	{"listWorker", "GET", "/list-worker.js", "", 200, "…addEventListener(…"},
-	{"origins", "GET", "/v1/origins", "", 200, `{"cluster":"","origins":[]}`},
 }

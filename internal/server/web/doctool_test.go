@@ -8,29 +8,19 @@ import (
 	"dmalloc/internal/core/document"
 )
 
-const (
-	oldPage = `{"_id":"p","entries":[{"_id":"a","_sig":"1","n":9007199254740993}]}`
-	newPage = `{"_id":"p","entries":[{"_id":"a","_sig":"2"}]}`
-)
-
-var goodToolRequests = []goodRequest{
-	{"documentTool", "POST", "/v1/document-tools/hash", `{"document":{"_id":"hello","entries":[{"_id":"x","_sig":"nohteunth"}]}}`, 200, `{"hash":"3629729099"}`}, // V5
-	{"documentTool", "POST", "/v1/document-tools/index", `{"document":` + oldPage + `}`, 200, `{"index":{"a":0}}`},
-	{"documentTool", "POST", "/v1/document-tools/diff", `{"from":` + oldPage + `,"to":` + newPage + `}`, 200, `{"changes":[["M",{"_id":"a","_sig":"2"}]]}`},
-	{"documentTool", "POST", "/v1/document-tools/replay", `{"document":` + oldPage + `,"changes":[["NEXT_M","q"]]}`, 200, `{"document":{"_id":"p",…"_next":"q",…9007199254740993…`},
-	{"documentTool", "POST", "/v1/document-tools/commit", `{"older":` + oldPage + `,"newer":` + newPage + `}`, 200, `{"document":{…"__changes":[["M",{"_id":"a","_sig":"2"}]],"__changes_id":"…"}}`},
-	{"documentTool", "POST", "/v1/document-tools/synced", `{"document":{"_id":"p","__changes":[],"__changes_id":"g\u0031"},"id":"g1"}`, 200, `{"document":{"_id":"p","_head":null,"_next":null,"_hash":"…","entries":[],"__index":{}}}`},
-}
-
 func TestDocumentToolRefuses(t *testing.T) {
 	s, _ := newServer(t, nil)
 	var many []string
 	for i := range document.MaxEntries {
 		many = append(many, fmt.Sprintf(`{"_id":"%d","_sig":"1"}`, i))
 	}
-	for _, x := range []badRequest{
+	for _, x := range []struct {
+		method, path, body string
+		status             int
+		code, says         string
+	}{
 		{"POST", "/v1/document-tools/merge", `{}`, 404, "missing", "valid tools: hash, index"},
-		{"POST", "/v1/document-tools/diff", `{"from":` + oldPage + `}`, 400, "invalid_argument", `"to" is missing`},
+		{"POST", "/v1/document-tools/diff", `{"from":{"entries":[]}}`, 400, "invalid_argument", `"to" is missing`},
 		{"POST", "/v1/document-tools/hash", `{"document":{"entries":[{"_id":"a"},{"_id":"a"}]}}`, 400, "invalid_argument", `document: two entries have the _id "a"`},
 		{"POST", "/v1/document-tools/hash", `{"document":{"entries":[` + strings.Join(many[1:], ",") + `,{"x":1,"x":2}]}}`, 400, "invalid_argument", "duplicate field"},
 		{"POST", "/v1/document-tools/hash", `{"document":[` + strings.Join(many, ",") + `,{}]}`, 400, "invalid_argument", "entry 4097"},

@@ -20,35 +20,35 @@ import (
 	"dmalloc/message"
 )
 
-// fakeWatches has those who watch documents.
-type fakeWatches struct {
+// stubWatches has those who watch documents.
+type stubWatches struct {
 	watchMu sync.Mutex
-	watches []*fakeWatch
+	watches []*stubWatch
 }
 
-// fakeWatch is told what a test tells it.
-type fakeWatch struct {
+// stubWatch is told what a test tells it.
+type stubWatch struct {
 	seen   []client.Seen
 	events chan client.DocumentEvent
 	news   chan struct{}
 	closed chan struct{}
 }
 
-func (f *fakeWatches) Watch(_ context.Context, seen []client.Seen) (DocumentWatch, error) {
+func (f *stubWatches) Watch(_ context.Context, seen []client.Seen) (DocumentWatch, error) {
 	if slices.ContainsFunc(seen, func(s client.Seen) bool { return !strings.Contains(s.Name, "/") }) {
 		return nil, message.Errorf(message.InvalidArgument, "that is no document")
 	}
 	f.watchMu.Lock()
 	defer f.watchMu.Unlock()
-	w := &fakeWatch{seen: seen, events: make(chan client.DocumentEvent, 100), news: make(chan struct{}, 1), closed: make(chan struct{})}
+	w := &stubWatch{seen: seen, events: make(chan client.DocumentEvent, 100), news: make(chan struct{}, 1), closed: make(chan struct{})}
 	f.watches = append(f.watches, w)
 	return w, nil
 }
 
-func (w *fakeWatch) News() <-chan struct{} { return w.news }
-func (w *fakeWatch) Close()                { close(w.closed) }
+func (w *stubWatch) News() <-chan struct{} { return w.news }
+func (w *stubWatch) Close()                { close(w.closed) }
 
-func (w *fakeWatch) Next() (e client.DocumentEvent, ok bool) {
+func (w *stubWatch) Next() (e client.DocumentEvent, ok bool) {
 	select {
 	case e = <-w.events:
 		return e, true
@@ -57,14 +57,14 @@ func (w *fakeWatch) Next() (e client.DocumentEvent, ok bool) {
 	}
 }
 
-func (w *fakeWatch) tell(all ...client.DocumentEvent) {
+func (w *stubWatch) tell(all ...client.DocumentEvent) {
 	for _, e := range all {
 		w.events <- e
 	}
 	w.Wake()
 }
 
-func (w *fakeWatch) Wake() {
+func (w *stubWatch) Wake() {
 	select {
 	case w.news <- struct{}{}:
 	default:
@@ -72,7 +72,7 @@ func (w *fakeWatch) Wake() {
 }
 
 // watch is the newest one, once it is there.
-func (f *fakeWatches) last(t *testing.T, n int) *fakeWatch {
+func (f *stubWatches) last(t *testing.T, n int) *stubWatch {
 	t.Helper()
 	for {
 		f.watchMu.Lock()
@@ -91,7 +91,7 @@ func anEvent(kind string, rev uint64) client.DocumentEvent {
 
 // A stream of documents has an event for each, with an id by which a browser goes on where it was, and a comment when nothing happens.
 func TestDocumentStream(t *testing.T) {
-	slowly(t, func(t *testing.T, h *fakeHeap, p *pipes) {
+	slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		c := p.dial()
 		defer c.Close()
 		go func() {
@@ -140,8 +140,8 @@ func TestDocumentStream(t *testing.T) {
 
 // A crowd of streams that skip states takes turns, and each is told the last state. One that keeps up is told at once. The clock is not the real one.
 func TestDocumentStreamsTakeTurns(t *testing.T) {
-	slowly(t, func(t *testing.T, h *fakeHeap, p *pipes) {
-		crowd := make([]*fakeWatch, min(1000, 4*time.Millisecond/newStreams(1).gap))
+	slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
+		crowd := make([]*stubWatch, min(1000, 4*time.Millisecond/newStreams(1).gap))
 		for i := range crowd {
 			c := p.dial()
 			defer c.Close()

@@ -37,7 +37,7 @@ const (
 
 func withCrowd(t *testing.T, story func(c *crowd)) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newFakeHeap()
+		h := newStubHeap()
 		if _, err := h.Malloc(t.Context(), 4*message.MaxData); err != nil {
 			t.Fatal(err)
 		}
@@ -45,12 +45,6 @@ func withCrowd(t *testing.T, story func(c *crowd)) {
 		var err error
 		if c.s, err = New(Config{Heap: h, Listener: c.p, Limits: crowdLimits, Tokens: [][]byte{digest("a"), digest("b")}}); err != nil {
 			t.Fatal(err)
-		}
-		long := strings.Repeat("x", 300<<10)
-		for path, body := range map[string]string{"/v1/tables/t/k": "1", largeValue: long, largeDoc: `[{"text":"` + long + `"}]`} {
-			if w := ask(c.s, "PUT", path, body, "Authorization: Bearer a"); w.Code != http.StatusOK {
-				t.Fatal(w.Body)
-			}
 		}
 		c.wg.Go(func() { _ = c.s.Serve() })
 		story(c)

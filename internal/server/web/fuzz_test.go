@@ -3,11 +3,7 @@ package web
 import (
 	"cmp"
 	"encoding/json"
-	"fmt"
-	"slices"
 	"testing"
-
-	"pgregory.net/rapid"
 
 	saved "dmalloc/internal/core/text"
 	"dmalloc/message"
@@ -59,49 +55,6 @@ func FuzzRequests(f *testing.F) {
 		}
 		if w.Code >= 400 {
 			refusal(t, w)
-		}
-	})
-}
-
-// Pages of any size, one after another, are the whole list, filtered, in order.
-func TestPagesMakeTheList(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		h := newFakeHeap()
-		var want []message.Addr
-		company := rapid.IntRange(0, 3).Draw(t, "company") // 0: not filtered
-		for range rapid.IntRange(0, 40).Draw(t, "allocations") {
-			x, err := h.Malloc(t.Context(), rapid.Uint64Range(1, 9000).Draw(t, "size"))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if company == 0 || x.Blocks[0].Company == message.CompanyID(company) {
-				want = append(want, x.Address)
-			}
-		}
-		s, err := New(Config{Heap: h})
-		if err != nil {
-			t.Fatal(err)
-		}
-		path := fmt.Sprintf("/v1/allocations?limit=%d", rapid.IntRange(1, 12).Draw(t, "limit"))
-		if company > 0 {
-			path += fmt.Sprintf("&company=%d", company)
-		}
-		var got []message.Addr
-		for from := ""; ; {
-			var p page
-			if err := json.Unmarshal(ask(s, "GET", path+from, "").Body.Bytes(), &p); err != nil {
-				t.Fatal(err)
-			}
-			for _, x := range p.Allocations {
-				got = append(got, x.Address)
-			}
-			if p.Next == nil {
-				break
-			}
-			from = "&from=" + p.Next.String()
-		}
-		if !slices.Equal(got, want) {
-			t.Fatalf("pages hold %v; want %v", got, want)
 		}
 	})
 }

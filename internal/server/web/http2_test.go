@@ -40,7 +40,7 @@ func TestStalledHTTP2StreamsGiveWay(t *testing.T) {
 	slow.Skip(t)
 	dir, address := secured(t, func(c *Config) {
 		c.Limits = Limits{Open: 2, Stall: time.Hour}
-		if _, err := c.Heap.(*fakeHeap).Malloc(context.Background(), message.MaxData); err != nil {
+		if _, err := c.Heap.(*stubHeap).Malloc(context.Background(), message.MaxData); err != nil {
 			t.Fatal(err)
 		}
 	})

@@ -9,15 +9,15 @@ import (
 	"dmalloc/message"
 )
 
-func (h *fakeHeap) PinAllocation(ctx context.Context, a message.Addr) (message.Allocation, error) {
+func (h *stubHeap) PinAllocation(ctx context.Context, a message.Addr) (message.Allocation, error) {
 	return h.Lookup(ctx, a)
 }
 
-func (h *fakeHeap) Pin(_ context.Context, _ string, lookUp func() ([]byte, error)) ([]byte, error) {
+func (h *stubHeap) Pin(_ context.Context, _ string, lookUp func() ([]byte, error)) ([]byte, error) {
 	return lookUp()
 }
 
-func (h *fakeHeap) CanRemember(context.Context, bool) error { return nil }
+func (h *stubHeap) CanRemember(context.Context, bool) error { return nil }
 
 // WEB10. That a keyed route really deduplicates is tested against a cluster, in package node.
 func TestEveryChangeIsKeyedOrSaysWhyNot(t *testing.T) {
@@ -44,12 +44,10 @@ func TestKeyedWriteKeepsItsPrefix(t *testing.T) {
 	for _, size := range []int{1, progress - 1, progress, progress + 1, 3 * progress} {
 		s, h := newServer(t, nil)
 		x, err := h.Malloc(context.Background(), uint64(size))
-		if err == nil {
-			err = h.Name(context.Background(), "target", x.Address)
-		}
 		if err != nil {
 			t.Fatal(err)
 		}
+		h.names["target"] = x.Address
 		body := strings.Repeat("abcdefg", size/7+1)[:size]
 		w := ask(s, "PUT", "/v1/memory/target", body, "Idempotency-Key: k")
 		if got := ask(s, "GET", "/v1/memory/target", "").Body.String(); w.Code != http.StatusOK || got != body {

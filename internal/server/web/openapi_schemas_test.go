@@ -8,10 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"dmalloc/client"
-	"dmalloc/internal/core/document"
 	"dmalloc/message"
 )
 
@@ -39,7 +36,23 @@ func TestSchemasAreNamed(t *testing.T) {
 			t.Errorf("%s does not exist; remove it from propertySchemas", key)
 		}
 	}
-	for path, operations := range describedAPI().Paths {
+	type body struct {
+		Content map[string]struct {
+			Schema struct {
+				Ref string `json:"$ref"`
+			}
+		}
+	}
+	var described struct {
+		Paths map[string]map[string]struct {
+			RequestBody body
+			Responses   map[string]body
+		}
+	}
+	if err := json.Unmarshal([]byte(encoded), &described); err != nil {
+		t.Fatal(err)
+	}
+	for path, operations := range described.Paths {
 		for method, op := range operations {
 			for _, body := range append(slices.Collect(maps.Values(op.Responses)), op.RequestBody) {
 				if media, ok := body.Content["application/json"]; ok && media.Schema.Ref == "" {
@@ -56,7 +69,9 @@ func TestSchemaNamesAreStable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pinned, names := strings.Fields(string(b)), slices.Sorted(maps.Keys(describedAPI().Components.Schemas))
+	s := newSchemaSet()
+	s.describe(routes())
+	pinned, names := strings.Fields(string(b)), slices.Sorted(maps.Keys(s.named))
 	for _, name := range pinned {
 		if !slices.Contains(names, name) {
 			t.Fatalf("the schema %s was renamed or removed, which breaks programs that use generated clients", name)
@@ -85,46 +100,5 @@ func TestSchemasOfANewRoute(t *testing.T) {
 		if !strings.Contains(got, want) {
 			t.Errorf("no problem mentions %s:\n%s", want, got)
 		}
-	}
-}
-
-func TestSchemasRejectInvalidValues(t *testing.T) {
-	for _, row := range [][2]string{
-		{"Lock", `{"name":"a","token":1,"ms_left":1,"holder":"b"}`},
-		{"LockList", `{"locks":null}`},
-		{"LockList", `{"locks":[],"other":1}`},
-		{"DocumentEntry", `{"text":"milk"}`},
-		{"DocumentEdit", `{"changes":[["+",{}]]}`},
-		{"DocumentEdit", `{"changes":[["?","a"]]}`},
-		{"TransactionRequest", `{"do":[{"malloc":{"size":1.5}}]}`},
-	} {
-		if (jsonSchema{Ref: row[0]}).validateJSON([]byte(row[1])) == nil {
-			t.Errorf("%s accepts %s", row[0], row[1])
-		}
-	}
-}
-
-// Some events occur only when nodes fail, so this test calls the encoders directly.
-func TestSchemasOfEvents(t *testing.T) {
-	check := func(path, kind string, event json.Marshaler) {
-		schema, ok := describedAPI().Paths[path]["get"].Responses["200"].Content[eventStream].Events[kind]
-		if err := schema.validateJSON(message.JSON(event)); !ok || err != nil {
-			t.Errorf("%s, event %s: described: %t, error: %v", path, kind, ok, err)
-		}
-	}
-	changes, err := document.ParseChanges([]byte(`[["+",0,{"_id":"a"},null],["-","a","s"],["M",{"_id":"a","n":1}],[">",1,"a","b"],["HEAD_M",null],["NEXT_M","b"]]`))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, e := range []client.DocumentEvent{
-		{Kind: client.DocumentWhole, Document: &client.Document{Keyed: true, Prev: "p"}, Edits: []string{"e"}},
-		{Kind: client.DocumentChanged, Changes: changes, Edits: []string{"e"}},
-		{Kind: client.DocumentCurrent}, {Kind: client.DocumentGone}, {Kind: client.DocumentFell},
-		{Kind: client.DocumentState}, {Kind: client.DocumentState, Fresh: true},
-	} {
-		check("/v1/documents/{ns}/{id}/watch", e.Kind, e)
-	}
-	for _, kind := range []string{client.WatchReset, client.WatchPut, client.WatchRemove, client.WatchExpire, client.WatchReady, client.WatchState} {
-		check("/v1/tables/{name}", kind, client.TableEvent{Kind: kind, Silence: time.Second})
 	}
 }

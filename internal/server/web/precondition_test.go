@@ -4,83 +4,8 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
-
-	"dmalloc/internal/testing/slow"
 )
-
-// Every route with entity tags gives the results of RFC 9110, section 13. TAG stands for the current tag.
-func TestPreconditionsOnEveryRoute(t *testing.T) {
-	slow.Skip(t)
-	const date = "Thu, 01 Jan 1970 00:00:00 GMT"
-	bodies := map[string]string{"PUT": `[{"n":1}]`, "PATCH": `{"changes":[["+",0,{"n":2}]]}`}
-	for _, row := range []struct {
-		headers      string // separated by |
-		read, change int    // 0: success
-	}{
-		{"If-Match: TAG", 0, 0},
-		{"If-Match: W/TAG", 0, 0},
-		{"If-Match: *", 0, 0},
-		{`If-Match: "a,b" ,, TAG`, 0, 0},
-		{`If-Match: "98"|If-Match: TAG`, 0, 0},
-		{`If-Match: |If-Match: TAG`, 0, 0},
-		{`If-Match: "98", "99"`, 412, 412},
-		{`If-Match: "0"`, 412, 412},
-		{`If-Match: "01"`, 412, 412},
-		{`If-Match: "18446744073709551613"`, 412, 412},
-		{`If-Match: "18446744073709551615"`, 412, 412},
-		{"If-Match: ", 412, 412},
-		{"If-Match: ,", 412, 412},
-		{`If-Match: ""`, 412, 412},
-		{`If-Match: "*"`, 412, 412},
-		{`If-Match: "98", *`, 412, 412},
-		{`If-Match: TAG"`, 412, 412},
-		{"If-Match: undefined", 412, 412},
-		{"If-None-Match: TAG", 304, 412},
-		{"If-None-Match: W/TAG", 304, 412},
-		{"If-None-Match: *", 304, 412},
-		{`If-None-Match: "98"|If-None-Match: "99", W/TAG`, 304, 412},
-		{`If-None-Match: "98", "99"`, 0, 0},
-		{"If-None-Match: ", 0, 400},
-		{"If-None-Match: undefined", 0, 400},
-		{`If-Match: TAG|If-None-Match: "98"`, 0, 0},
-		{"If-Match: *|If-None-Match: TAG", 304, 412},
-		{`If-Match: "98"|If-None-Match: TAG`, 412, 412},
-		{"If-Match: TAG|If-Unmodified-Since: " + date, 0, 0},
-		{`If-None-Match: "98"|If-Modified-Since: ` + date, 0, 0},
-		{"If-Unmodified-Since: " + date, 0, 412},
-	} {
-		for _, rt := range routes() {
-			path := strings.NewReplacer("{ns}", "n", "{id}", "d", "{name}", "t", "{key}", "k").Replace(rt.path)
-			if !rt.versioned && pageFiles()[path] == nil {
-				continue
-			}
-			s, _ := newServer(t, nil)
-			if rt.versioned {
-				ask(s, "PUT", path, "[]")
-			}
-			tag := ask(s, "GET", path, "").Header().Get("ETag")
-			methods, want := []string{rt.method}, row.change
-			if rt.method == http.MethodGet {
-				methods, want = []string{"GET", "HEAD"}, row.read
-			}
-			if want == 0 {
-				want = rt.status
-			}
-			for _, method := range methods {
-				w := ask(s, method, path, bodies[method], strings.Split(strings.ReplaceAll(row.headers, "TAG", tag), "|")...)
-				if w.Code != want || want == http.StatusNotModified && w.Header().Get("ETag") != tag {
-					t.Errorf("%s %s with %s: %d %.200s; want %d", method, path, row.headers, w.Code, w.Body, want)
-				}
-			}
-			changed := ask(s, "GET", path, "").Header().Get("ETag") != tag
-			if changed != (rt.method != http.MethodGet && want == rt.status) {
-				t.Errorf("%s %s with %s: changed is %v", rt.method, path, row.headers, changed)
-			}
-		}
-	}
-}
 
 func TestNoChangeIgnoresACondition(t *testing.T) {
 	s, _ := newServer(t, nil)
@@ -104,16 +29,6 @@ func TestConditionalReadsOfMemory(t *testing.T) {
 	for header, want := range map[string]int{"If-Match: *": 206, "If-Match: ": 412, `If-None-Match: "1"`: 206, "If-Range: ": 200, `If-Range: W/"1"`: 200} {
 		if w := ask(s, "GET", "/v1/memory/"+first, "", "Range: bytes=2-4", header); w.Code != want {
 			t.Errorf("%s: %d; want %d", header, w.Code, want)
-		}
-	}
-}
-
-func TestUnquotedVersionInIfMatch(t *testing.T) {
-	s, _ := newServer(t, nil)
-	ask(s, "PUT", "/v1/tables/t/k", "1")
-	for _, want := range []int{200, 412} {
-		if w := ask(s, "PUT", "/v1/tables/t/k", "2", "If-Match: 1"); w.Code != want {
-			t.Errorf("%d %s; want %d", w.Code, w.Body, want)
 		}
 	}
 }

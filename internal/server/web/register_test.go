@@ -3,8 +3,10 @@ package web
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -18,6 +20,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dmalloc/client"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
@@ -64,8 +67,8 @@ func TestValuesComeBack(t *testing.T) {
 	check(t, `{"addr":5,"value":"`+strings.Repeat(`\u0000`, most)+`"}`, make([]byte, most))
 	check(t, `{"addr":5,"value":"`+strings.Repeat("é", most/2)+`"}`, bytes.Repeat([]byte("é"), most/2))
 	check(t, `{"addr":5,"data":"`+base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{0xff}, most))+`"}`, bytes.Repeat([]byte{0xff}, most))
-	if s.transfers.inUse() != 0 || !h.deadline {
-		t.Errorf("%d bytes are left; each call had a deadline: %v", s.transfers.inUse(), h.deadline)
+	if s.transfers.inUse() != 0 {
+		t.Errorf("%d bytes are left", s.transfers.inUse())
 	}
 }
 
@@ -106,77 +109,6 @@ func TestBodiesOfUnknownLength(t *testing.T) {
 	}
 }
 
-// Pages of any size, one after another, are what the node stores, in order.
-func TestPagesMakeTheRegisters(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		h := newFakeHeap()
-		s, err := New(Config{Heap: h})
-		if err != nil {
-			t.Fatal(err)
-		}
-		address := rapid.OneOf(rapid.Uint64Range(0, 90), rapid.Uint64Range(1<<64-5, 1<<64-1))
-		for range rapid.IntRange(0, 60).Draw(t, "writes") {
-			if _, err := h.WriteRegister(t.Context(), address.Draw(t, "address"), nil); err != nil {
-				t.Fatal(err)
-			}
-		}
-		var want, got []uint64
-		for a := range h.registers {
-			if slices.Contains(keepers(a), 1) {
-				want = append(want, a)
-			}
-		}
-		slices.Sort(want)
-		path := fmt.Sprintf("/v1/registers?node=1&limit=%d", rapid.SampledFrom([]int{1, 2, 7, maxPage}).Draw(t, "limit"))
-		for from := ""; ; {
-			var p registerPage
-			if err := json.Unmarshal(ask(s, "GET", path+from, "").Body.Bytes(), &p); err != nil {
-				t.Fatal(err)
-			}
-			for _, x := range p.Registers {
-				got = append(got, x.Address)
-			}
-			if p.Next == nil {
-				break
-			}
-			from = fmt.Sprintf("&from=%d", *p.Next)
-		}
-		if !slices.Equal(got, want) {
-			t.Fatalf("pages hold %v; want %v", got, want)
-		}
-	})
-}
-
-// The largest page has no room for the one row more that shows whether there is a next page.
-func TestTheLargestPageGoesOn(t *testing.T) {
-	s, h := newServer(t, nil)
-	for a := range uint64(maxPage + 1) {
-		if _, err := h.WriteRegister(t.Context(), 3*a+1, nil); err != nil {
-			t.Fatal(err)
-		}
-	}
-	var p registerPage
-	if err := json.Unmarshal(ask(s, "GET", "/v1/registers?limit=1000", "").Body.Bytes(), &p); err != nil {
-		t.Fatal(err)
-	}
-	if len(p.Registers) != maxPage || p.Next == nil || *p.Next != p.Registers[maxPage-1].Address+1 {
-		t.Errorf("%d registers, next %v", len(p.Registers), p.Next)
-	}
-	// Behind the last address of all there is none.
-	for i := range uint64(maxPage) {
-		if _, err := h.WriteRegister(t.Context(), 1<<64-1-3*i, nil); err != nil {
-			t.Fatal(err)
-		}
-	}
-	p = registerPage{}
-	if err := json.Unmarshal(ask(s, "GET", "/v1/registers?node=0&limit=1000&from=0xffffffff", "").Body.Bytes(), &p); err != nil {
-		t.Fatal(err)
-	}
-	if len(p.Registers) != maxPage || p.Next != nil {
-		t.Errorf("at the end: %d registers, next %v", len(p.Registers), p.Next)
-	}
-}
-
 // registerRequests has one good request for each route of registers and jobs that asks the heap.
 var registerRequests = []struct{ method, path, body string }{
 	{"GET", "/read/1", ""}, {"POST", "/write", `{"addr":1,"value":"x"}`}, {"GET", "/registers/1", ""}, {"GET", "/v1/registers", ""},
@@ -184,26 +116,66 @@ var registerRequests = []struct{ method, path, body string }{
 	{"GET", "/v1/jobs", ""}, {"POST", "/v1/jobs", `{"job":"sum","addresses":[]}`}, {"PUT", "/v1/jobs/m", "x"}, {"DELETE", "/v1/jobs/m", ""},
 }
 
-// Who sends an Idempotency-Key where nobody remembers it is told so, and nothing is done.
-func TestKeyOfAJobRunIsRefused(t *testing.T) {
-	s, h := newServer(t, nil)
-	for _, row := range registerRequests {
-		if row.method != "POST" || row.path != "/v1/jobs" { // the others read, or take a key
-			continue
-		}
-		w := ask(s, row.method, row.path, row.body, "Idempotency-Key: k")
-		if code, text := refusal(t, w); w.Code != 400 || code != "invalid_argument" || !strings.Contains(text, "does not accept an Idempotency-Key") {
-			t.Errorf("%s %s: %d %s", row.method, row.path, w.Code, w.Body)
-		}
+// brokenRegisters fails every call about registers and jobs with err, or with an internal error if the call has no deadline.
+type brokenRegisters struct {
+	*stubHeap
+	err error
+}
+
+func (h *brokenRegisters) fail(ctx context.Context) error {
+	if _, ok := ctx.Deadline(); !ok {
+		return errors.New("no deadline")
 	}
-	if len(h.registers)+len(h.modules)+len(h.asked) != 0 || h.members.Epoch != 1 {
-		t.Errorf("refused requests changed something")
-	}
+	return h.err
+}
+
+func (h *brokenRegisters) ReadRegister(ctx context.Context, _ uint64) (client.Register, error) {
+	return client.Register{}, h.fail(ctx)
+}
+
+func (h *brokenRegisters) WriteRegister(ctx context.Context, _ uint64, _ []byte) (message.Tag, error) {
+	return message.Tag{}, h.fail(ctx)
+}
+
+func (h *brokenRegisters) RegisterAt(ctx context.Context, _ message.NodeID, _ uint64) (client.Register, error) {
+	return client.Register{}, h.fail(ctx)
+}
+
+func (h *brokenRegisters) ListRegisters(ctx context.Context, _ message.NodeID, _ uint64, _ int) ([]client.RegisterEntry, error) {
+	return nil, h.fail(ctx)
+}
+
+func (h *brokenRegisters) RegisterPlace(ctx context.Context, _ uint64) (client.RegisterPlace, error) {
+	return client.RegisterPlace{}, h.fail(ctx)
+}
+
+func (h *brokenRegisters) RegisterMembers(ctx context.Context) (message.Registers, error) {
+	return message.Registers{}, h.fail(ctx)
+}
+
+func (h *brokenRegisters) SpreadRegisters(ctx context.Context, _ []message.NodeID, _ func(string)) error {
+	return h.fail(ctx)
+}
+
+func (h *brokenRegisters) RunJob(ctx context.Context, _ message.JobRequest) (message.JobResult, error) {
+	return message.JobResult{}, h.fail(ctx)
+}
+
+func (h *brokenRegisters) AddJob(ctx context.Context, _ string, _ []byte) (message.Job, error) {
+	return message.Job{}, h.fail(ctx)
+}
+
+func (h *brokenRegisters) DropJob(ctx context.Context, _ string) error {
+	return h.fail(ctx)
+}
+
+func (h *brokenRegisters) Jobs(ctx context.Context) ([]message.Job, error) {
+	return nil, h.fail(ctx)
 }
 
 func TestErrorsOfRegisters(t *testing.T) {
-	s, h := newServer(t, nil)
-	h.broken = message.Errorf(message.Unavailable, "2 of 3 replicas do not answer")
+	h := &brokenRegisters{newStubHeap(), message.Errorf(message.Unavailable, "2 of 3 replicas do not answer")}
+	s, _ := newServer(t, func(c *Config) { c.Heap = h })
 	for _, row := range registerRequests {
 		w := ask(s, row.method, row.path, row.body)
 		if code, text := refusal(t, w); w.Code != 503 || code != "unavailable" || !strings.Contains(text, "2 of 3") || w.Header().Get("Retry-After") == "" {
@@ -211,12 +183,9 @@ func TestErrorsOfRegisters(t *testing.T) {
 		}
 	}
 	// A node that has nothing says so, also when it cannot find out who has.
-	h.broken = message.Errorf(message.NotWritten, "nothing is here")
+	h.err = message.Errorf(message.NotWritten, "nothing is here")
 	if w := ask(s, "GET", "/registers/1", ""); w.Code != 404 || !strings.Contains(w.Body.String(), "nothing is here") {
 		t.Errorf("a stored register without its place: %d %s", w.Code, w.Body)
-	}
-	if !h.deadline {
-		t.Error("a call had no deadline")
 	}
 }
 

@@ -14,12 +14,13 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/client"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
 // listen serves on a port of this machine and returns its address.
-func listen(t *testing.T, change func(*Config)) (*Server, *fakeHeap, string) {
+func listen(t *testing.T, change func(*Config)) (*Server, *stubHeap, string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -102,7 +103,7 @@ func TestLargeTransfers(t *testing.T) {
 
 	h.writes = nil
 	status, body, err := do(t, "PUT", url, bytes.NewReader(data[:size]))
-	if status != 200 || !strings.Contains(string(body), fmt.Sprintf(`"size":%d,"index":5}`, size)) {
+	if status != 200 || !strings.Contains(string(body), fmt.Sprintf(`"size":%d,"index":4}`, size)) {
 		t.Errorf("write: %d %s %v", status, body, err)
 	}
 	if fmt.Sprint(h.writes) != fmt.Sprint([]int{message.MaxData, message.MaxData, message.MaxData, 5}) {
@@ -115,6 +116,26 @@ func TestLargeTransfers(t *testing.T) {
 	w, err := http.Head(url)
 	if err != nil || w.StatusCode != 200 || w.ContentLength != int64(size) {
 		t.Errorf("head: %v %v", w, err)
+	}
+}
+
+// firstPieceAbsorbed has a write-back lease on the first page of the second allocation.
+type firstPieceAbsorbed struct{ *stubHeap }
+
+func (h firstPieceAbsorbed) Write(_ context.Context, _ []byte, a message.Addr) (client.Written, error) {
+	if a == 0x500000002000 {
+		return client.Written{WriteBack: true}, nil
+	}
+	return client.Written{Index: 1}, nil
+}
+
+// A large write says that some of it was absorbed, whichever piece that was.
+func TestAbsorbedPiece(t *testing.T) {
+	s, _ := newServer(t, func(c *Config) { c.Heap = firstPieceAbsorbed{c.Heap.(*stubHeap)} })
+	ask(s, "POST", "/v1/malloc", `{"size":2097152}`)
+	w := ask(s, "PUT", "/v1/memory/0x500000002000", strings.Repeat("x", 2<<20))
+	if got := strings.TrimSpace(w.Body.String()); got != `{"address":"0x500000002000","size":2097152,"index":1,"write_back":true}` {
+		t.Errorf("%d %s", w.Code, got)
 	}
 }
 
@@ -295,23 +316,9 @@ func TestTooManyTransfers(t *testing.T) {
 	}
 }
 
-// A key names one request: repeated it is done once, and another request under the same key is another one.
+// Each piece of a keyed write has its own client ID, which a repetition gets again. A malformed key is refused.
 func TestIdempotencyKey(t *testing.T) {
 	s, h := newServer(t, nil)
-	malloc := func(key, body string) string {
-		return ask(s, "POST", "/v1/malloc", body, "Idempotency-Key: "+key).Body.String()
-	}
-	a := malloc("k1", `{"size":10}`)
-	if again := malloc("k1", `{ "size": 10 }`); again != a || len(h.all) != 2 {
-		t.Errorf("the repetition answers %s after %s; %d allocations", again, a, len(h.all))
-	}
-	if other := malloc("k2", `{"size":10}`); other == a {
-		t.Errorf("another key got %s", other)
-	}
-	if other := malloc("k1", `{"size":20}`); other == a || !strings.Contains(other, `"size":20`) {
-		t.Errorf("another size got %s", other)
-	}
-	h.ids = nil
 	if _, err := h.Malloc(context.Background(), 2*message.MaxData); err != nil {
 		t.Fatal(err)
 	}

@@ -49,10 +49,10 @@ func (p *pipes) dial() net.Conn {
 }
 
 // slowly runs a story with a server whose hours pass in no time.
-func slowly(t *testing.T, story func(t *testing.T, h *fakeHeap, p *pipes)) {
+func slowly(t *testing.T, story func(t *testing.T, h *stubHeap, p *pipes)) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pipes{make(chan net.Conn), make(chan struct{})}
-		h := newFakeHeap()
+		h := newStubHeap()
 		if _, err := h.Malloc(t.Context(), 4*message.MaxData); err != nil {
 			t.Fatal(err)
 		}
@@ -87,7 +87,7 @@ func TestBodiesOfAllSpeeds(t *testing.T) {
 		{"trickles", 4 * time.Second, 100, 40, 408},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			slowly(t, func(t *testing.T, h *fakeHeap, p *pipes) {
+			slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
 				c := p.dial()
 				defer c.Close()
 				sent := make(chan struct{})
@@ -124,7 +124,7 @@ func TestIdleClientsAreCut(t *testing.T) {
 		"keeps the line": "HEAD /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			slowly(t, func(t *testing.T, _ *fakeHeap, p *pipes) {
+			slowly(t, func(t *testing.T, _ *stubHeap, p *pipes) {
 				c := p.dial()
 				defer c.Close()
 				if _, err := io.WriteString(c, request); err != nil {
@@ -148,7 +148,7 @@ func TestIdleClientsAreCut(t *testing.T) {
 // A request gives the heap the time that it says, and an answer may take longer than a body may stall.
 func TestTimeouts(t *testing.T) {
 	for query, want := range map[string]time.Duration{"": 5 * time.Second, "?timeout=1": time.Second, "?timeout=250ms": 250 * time.Millisecond, "?timeout=30s": 30 * time.Second} {
-		slowly(t, func(t *testing.T, h *fakeHeap, p *pipes) {
+		slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
 			h.waiting, h.ended = make(chan struct{}, 1), make(chan error, 1)
 			c := p.dial()
 			defer c.Close()

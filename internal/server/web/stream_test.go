@@ -73,7 +73,7 @@ func (v *viewer) event() (kind string) {
 	}
 }
 
-func pictureAt(h *fakeHeap, at int) client.Picture {
+func pictureAt(h *stubHeap, at int) client.Picture {
 	now, _ := h.Picture(context.Background())
 	now.AtMS = int64(at)
 	return now
@@ -81,7 +81,7 @@ func pictureAt(h *fakeHeap, at int) client.Picture {
 
 // The state and its changes are the pictures that the heap shows, for viewers who come late, too.
 func TestWatch(t *testing.T) {
-	slowly(t, func(t *testing.T, h *fakeHeap, p *pipes) {
+	slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		h.pictures = make(chan client.Picture)
 		a := watching(t, p)
 		defer a.close()
@@ -113,7 +113,7 @@ func TestWatch(t *testing.T) {
 
 // A viewer that does not read holds up nobody, and gets a state when it reads on.
 func TestSlowViewer(t *testing.T) {
-	slowly(t, func(t *testing.T, h *fakeHeap, p *pipes) {
+	slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		h.pictures = make(chan client.Picture)
 		slow, quick := watching(t, p), watching(t, p)
 		defer slow.close()
@@ -137,7 +137,7 @@ func TestSlowViewer(t *testing.T) {
 
 // The first viewer has the cluster watched, and the last one ends it, but not at once.
 func TestWatchEnds(t *testing.T) {
-	slowly(t, func(t *testing.T, h *fakeHeap, p *pipes) {
+	slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		h.pictures = make(chan client.Picture)
 		at := 100
 		watched := func() bool {
@@ -183,7 +183,7 @@ func TestWatchEnds(t *testing.T) {
 }
 
 func TestMostViewers(t *testing.T) {
-	slowly(t, func(t *testing.T, _ *fakeHeap, p *pipes) {
+	slowly(t, func(t *testing.T, _ *stubHeap, p *pipes) {
 		for range mostViewers {
 			v := watching(t, p)
 			defer v.close()
@@ -234,7 +234,7 @@ func TestCloseEndsStreams(t *testing.T) {
 
 // A quiet stream says that it lives, for hours.
 func TestQuietStream(t *testing.T) {
-	slowly(t, func(t *testing.T, _ *fakeHeap, p *pipes) {
+	slowly(t, func(t *testing.T, _ *stubHeap, p *pipes) {
 		v := watching(t, p)
 		defer v.close()
 		v.event()

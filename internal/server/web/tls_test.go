@@ -123,7 +123,7 @@ func TestSilentHandshake(t *testing.T) {
 func TestConnectionsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pipes{make(chan net.Conn), make(chan struct{})}
-		s, err := New(Config{Heap: newFakeHeap(), Listener: p, Limits: Limits{Connections: 2}})
+		s, err := New(Config{Heap: newStubHeap(), Listener: p, Limits: Limits{Connections: 2}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,19 +11,13 @@ import (
 	"dmalloc/message"
 )
 
-var goodTransactionRequests = []goodRequest{
-	{"transact", "POST", "/v1/transactions", `{"do":[{"malloc":{"size":10}}]}`, 200, `{"changes":1,"companies":[],"done":[{}]}`},
-}
-
 func TestTransact(t *testing.T) {
 	s, heap := newServer(t, nil)
 	a, err := heap.MallocWith(t.Context(), 100, client.MallocOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := heap.Name(t.Context(), "config", a.Address); err != nil {
-		t.Fatal(err)
-	}
+	heap.names["config"] = a.Address
 	w := ask(s, "POST", "/v1/transactions", `{
 		"if": [{"address":"config","word":0}, {"address":"`+a.Address.String()+`+8","data":"AAA="}, {"table":"accounts","key":"al\"ice","version":"812"}],
 		"do": [{"malloc":{"size":100,"as":"new"}}, {"write":{"address":"new+3","value":"h\u00e9"}}, {"add":{"address":"config","delta":-5}}, {"free":{"address":"new"}},
@@ -75,7 +69,7 @@ func TestTransact(t *testing.T) {
 }
 
 // Transact remembers what it is asked for. A check of text does not hold.
-func (h *fakeHeap) Transact(_ context.Context, t client.Transaction) (client.Committed, []client.TxResult, error) {
+func (h *stubHeap) Transact(_ context.Context, t client.Transaction) (client.Committed, []client.TxResult, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.transaction = t

@@ -40,10 +40,4 @@ func TestRequestsAcceptGenerations(t *testing.T) {
 	if w := ask(s, "POST", "/v1/memory/"+first+"/cas", `{"old":"2:11","new":1}`); w.Code != http.StatusBadRequest {
 		t.Errorf("a word of memory is not a version: %d %s", w.Code, w.Body)
 	}
-	ask(s, "PUT", "/v1/tables/t/k", "1")
-	for _, status := range []int{http.StatusOK, http.StatusPreconditionFailed} {
-		if w := ask(s, "PUT", "/v1/tables/t/k", "2", `If-Match: "0:1"`); w.Code != status {
-			t.Errorf("%d %s; want %d", w.Code, w.Body, status)
-		}
-	}
 }

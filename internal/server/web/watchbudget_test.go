@@ -43,7 +43,7 @@ func openStream(t *testing.T, p *pipes, seen []client.Seen) (net.Conn, *http.Res
 
 func TestWatchedDocumentsAreBounded(t *testing.T) {
 	slow.Skip(t)
-	slowly(t, func(t *testing.T, h *fakeHeap, p *pipes) {
+	slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		status := func(prefix int) (net.Conn, int, string) {
 			c, a := openStream(t, p, manyDocuments(prefix))
 			t.Cleanup(func() { c.Close() })
@@ -106,7 +106,7 @@ func TestWatchBudgetLeavesRoomForOthers(t *testing.T) {
 
 // Streams that do not read cannot make a node hold a large event each. The one that finds no room is ended, and its client reconnects.
 func TestStalledStreamsHoldBoundedEvents(t *testing.T) {
-	slowly(t, func(t *testing.T, h *fakeHeap, p *pipes) {
+	slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		const size = 2 << 20
 		const fit = maxEventBytes/(2*size) - 1 // each event is a little larger than size
 		e := anEvent(client.DocumentWhole, 1)
