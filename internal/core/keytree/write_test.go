@@ -59,7 +59,7 @@ func mustWrite(t testing.TB, tree *Tree, sink image.Sink, last *Written) image.N
 
 // KEYTREE4 and KEYTREE5, also when the sink loses its chunks or fails, and when snapshots are written out of order.
 func TestRootDependsOnlyOnTheKeys(t *testing.T) {
-	slow.Skip(t)
+	slow.Long(t)
 	for seed := range uint64(slow.Rounds(3)) {
 		m, shelf, last := newModel(seed), image.NewShelf(), new(Written)
 		var older *Tree

@@ -30,7 +30,6 @@ func TestMain(m *testing.M) {
 
 // Every history passes, whatever its seed.
 func TestHistories(t *testing.T) {
-	slow.Skip(t)
 	if *oneSeed >= 0 {
 		f, err := ParseFaults(*without)
 		if err != nil {
@@ -43,6 +42,7 @@ func TestHistories(t *testing.T) {
 		t.Logf("%s\n%s", r, strings.Join(r.Story, "\n"))
 		return
 	}
+	slow.Long(t)
 	total, err := Many(context.Background(), *fromSeed, *histories, runtime.GOMAXPROCS(0), nil)
 	if err != nil {
 		t.Fatal(err)
@@ -60,12 +60,12 @@ func TestHistories(t *testing.T) {
 	}
 }
 
-// A seed is all that a history depends on.
+// Histories pass, and a seed is all that a history depends on.
 func TestSameSeedSameHistory(t *testing.T) {
 	slow.Skip(t)
 	for seed := range uint64(50) {
 		a, b := Run(Config{Seed: seed}), Run(Config{Seed: seed, Tell: true})
-		if a.Hash != b.Hash || a.Operations != b.Operations || a.Events != b.Events {
+		if a.Failed() || a.Hash != b.Hash || a.Operations != b.Operations || a.Events != b.Events {
 			t.Errorf("seed %d: %s\n%s", seed, a, b)
 		}
 	}

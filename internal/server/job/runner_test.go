@@ -255,6 +255,7 @@ func TestCache(t *testing.T) {
 
 // A program in Go reaches its data, answers by standard output, and can write.
 func TestProgram(t *testing.T) {
+	slow.Long(t)
 	slow.Sequential(t)
 	module := goModule(t, "lines")
 	if err := Check(module); err != nil {
