@@ -84,7 +84,7 @@ func fakeNode() error {
 		}
 		var told Told
 		if json.Unmarshal(line, &told) == nil && told.Answer != nil {
-			if err := ReplaceFile("answer", told.Answer.Message); err != nil {
+			if err := publish("answer", told.Answer.Message); err != nil {
 				return err
 			}
 			continue
@@ -92,7 +92,7 @@ func fakeNode() error {
 		if err := os.WriteFile("config.json", first, 0o600); err != nil {
 			return err
 		}
-		if err := ReplaceFile("peers.json", line); err != nil {
+		if err := publish("peers.json", line); err != nil {
 			return err
 		}
 		var p Peers
@@ -106,6 +106,14 @@ func fakeNode() error {
 			tell(Event{Event: Ready})
 		}
 	}
+}
+
+// publish replaces a file atomically. It does not sync, because on a busy disk that takes longer than a node has before it is killed.
+func publish(name string, b []byte) error {
+	if err := os.WriteFile(name+".tmp", b, 0o600); err != nil {
+		return err
+	}
+	return os.Rename(name+".tmp", name)
 }
 
 // relay gives the launcher the order in the file "order", whenever there is one.
