@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"dmalloc/client"
@@ -28,7 +27,7 @@ func pollFeed(n *node.Node, cursor, ms uint64, tables string) <-chan *message.Me
 }
 
 func hasFeeds(n *node.Node) bool {
-	synctest.Wait()
+	defer testcluster.Lock(documentsOf(n), "feeds")()
 	return !testcluster.FieldValue(documentsOf(n), "feeds", "byCompany").IsZero()
 }
 

@@ -41,7 +41,9 @@ func TestLiveEditDuringWriteBackSurvivesFlush(t *testing.T) {
 			edited <- err
 		}()
 		synctest.Wait()
-		if testcluster.FieldValue(s, "caches", message.CompanyID(1), "flushWaiters").Len() == 0 {
+		unlock := testcluster.Lock(s, "caches", message.CompanyID(1))
+		waiters := testcluster.FieldValue(s, "caches", message.CompanyID(1), "flushWaiters").Len()
+		if unlock(); waiters == 0 {
 			t.Fatal("the edit does not wait for the write-back")
 		}
 		if err := <-edited; err != nil {

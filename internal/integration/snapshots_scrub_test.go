@@ -26,6 +26,7 @@ func closeStore(t *testing.T, n *node.Node) string {
 	time.Sleep(time.Second) // queries and repairs finish
 	synctest.Wait()
 	s := snapshotsOf(n)
+	defer testcluster.Lock(s)()
 	opened := testcluster.Field[*store.Store](s, "opened")
 	check(t, (*opened).Close())
 	*opened = nil

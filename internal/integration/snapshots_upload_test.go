@@ -7,7 +7,6 @@ import (
 	"slices"
 	"testing"
 	"testing/iotest"
-	"testing/synctest"
 	"time"
 
 	"dmalloc/client"
@@ -124,9 +123,10 @@ func TestExportAndUpload(t *testing.T) {
 		if got := readPast(ctx, t, heap, second.ID, all[0].at, 7); string(got) != "changed" {
 			t.Errorf("the second snapshot has %q", got)
 		}
-		synctest.Wait()
 		for id, n := range to.Nodes {
-			if left := testcluster.FieldValue(snapshotsOf(n), "uploads", "byToken").Len(); left > 0 {
+			unlock := testcluster.Lock(snapshotsOf(n), "uploads")
+			left := testcluster.FieldValue(snapshotsOf(n), "uploads", "byToken").Len()
+			if unlock(); left > 0 {
 				t.Errorf("node %s still has %d drafts", id, left)
 			}
 		}

@@ -3,6 +3,7 @@ package testcluster
 import (
 	"fmt"
 	"reflect"
+	"sync"
 
 	"dmalloc/node"
 )
@@ -21,8 +22,8 @@ func Private[T any](n *node.Node) T {
 }
 
 // Field returns a pointer to an unexported field of a running service, for the few tests that must arrange an interleaving which no
-// request can. Each element of path is the name of a field or the key of a map. Call synctest.Wait first unless the field is atomic
-// or constant: nothing else runs after that until the test blocks or sends a request.
+// request can. Each element of path is the name of a field or the key of a map. Hold the field's mutex with Lock. If it has none,
+// call synctest.Wait first: nothing else runs after that until the test blocks or sends a request.
 func Field[T any](x any, path ...any) *T {
 	v := FieldValue(x, path...)
 	if v.Type() != reflect.TypeFor[T]() {
@@ -45,4 +46,11 @@ func FieldValue(x any, path ...any) reflect.Value {
 		}
 	}
 	return v
+}
+
+// Lock locks the field mu of what path names, which is as for Field.
+func Lock(x any, path ...any) (unlock func()) {
+	mu := Field[sync.Mutex](x, append(path, "mu")...)
+	mu.Lock()
+	return mu.Unlock
 }
