@@ -113,8 +113,8 @@ type shellProbe struct {
 	*client.Heap
 	failAt message.Addr
 
-	mu                     sync.Mutex
-	pages, leases, largest int
+	mu             sync.Mutex
+	pages, largest int
 }
 
 func (p *shellProbe) count(n *int) {
