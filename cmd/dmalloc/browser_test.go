@@ -22,7 +22,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-// These tests use the page as people do, in Chromium: go test -tags browser ./cmd/dmalloc -run TestBrowser.
+// These tests use the page as people do, in Chromium: go test -tags long ./cmd/dmalloc -run TestBrowser.
 
 // tab is a tab of a browser of its own.
 type tab struct {
