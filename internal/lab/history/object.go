@@ -1,0 +1,155 @@
+package history
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sort"
+	"strings"
+	"time"
+
+	"github.com/anishathalye/porcupine"
+)
+
+// shownCalls is how many calls the finding about an object lists.
+const shownCalls = 20
+
+// content is what an object holds.
+type content struct {
+	value   uint64
+	expires [2]int64 // as in Op
+	unknown bool     // it may be anything, until a call shows or replaces it
+}
+
+// objectState is the state of an object, and what the last snapshot has of it.
+type objectState struct{ now, saved content }
+
+// CheckObject checks the history of one object: a cell that starts at 0, whose values may expire, and that can be saved, restored
+// and rolled back. It returns nil if the history is linearizable.
+//
+// A Swap of 0 for 0 whose outcome is unknown stands for a call that creates the object with a value that the cluster chooses.
+func CheckObject(name string, ops []Op, limit time.Duration) *Finding {
+	model := objectModel(slices.ContainsFunc(ops, func(o Op) bool { return o.Expires[0] != 0 }))
+	check := func(ops []Op) porcupine.CheckResult {
+		return porcupine.CheckOperationsTimeout(model, operations(ops), limit)
+	}
+	switch check(ops) {
+	case porcupine.Ok:
+		return nil
+	case porcupine.Unknown:
+		return &Finding{Check: Undecided, Key: name, Text: fmt.Sprintf("%d calls could not be checked within %v", len(ops), limit)}
+	}
+	byReturn := slices.SortedFunc(slices.Values(ops), func(a, b Op) int { return cmp.Compare(a.Return, b.Return) })
+	first := sort.Search(len(ops)-1, func(i int) bool { return check(until(ops, byReturn[i].Return)) == porcupine.Illegal })
+	var lines []string
+	for _, o := range byReturn[max(0, first+1-shownCalls):] {
+		if o.Call <= byReturn[first].Return {
+			lines = append(lines, objectLine(o))
+		}
+	}
+	return &Finding{Check: NotLinear, Key: name, Text: fmt.Sprintf("no order of the calls explains the one that returned at %s:\n%s",
+		seconds(byReturn[first].Return), strings.Join(lines, "\n"))}
+}
+
+// until returns the history as it was known at a time.
+func until(ops []Op, end int64) (known []Op) {
+	for _, o := range ops {
+		if o.Return > end {
+			o.Unknown, o.Return = true, Forever
+		}
+		if o.Call <= end && !(o.Unknown && o.Do == Read) {
+			known = append(known, o)
+		}
+	}
+	return known
+}
+
+// objectModel is the sequential specification. expiring says that an unknown content may have a deadline.
+func objectModel(expiring bool) porcupine.Model {
+	model := porcupine.NondeterministicModel{
+		Init: func() []any { return []any{objectState{}} },
+		Step: func(state, input, _ any) (next []any) {
+			s, o := state.(objectState), input.(Op)
+			switch o.Do {
+			case Save:
+				return []any{objectState{s.now, s.now}}
+			case Restore:
+				return []any{objectState{s.saved, s.saved}}
+			case Discard:
+				return []any{objectState{content{unknown: true}, s.saved}}
+			}
+			if o.Optional {
+				next = append(next, s)
+			}
+			for _, c := range s.now.during(o, expiring) {
+				if c, ok := c.step(o); ok {
+					next = append(next, objectState{c, s.saved})
+				}
+			}
+			return next
+		},
+		Equal: func(a, b any) bool { return a == b },
+	}
+	return model.ToModel()
+}
+
+// during returns what a call may have found.
+func (c content) during(o Op, expiring bool) []content {
+	if c.unknown && !o.Unknown && o.Torn == "" {
+		if o.Swapped {
+			c = content{value: o.Old}
+		} else if !o.Blind && o.Do != Write {
+			c = content{value: o.Got}
+		}
+		if expiring && !c.unknown && c.value != 0 {
+			c.expires = [2]int64{1, Forever}
+		}
+		return []content{c}
+	}
+	switch {
+	case c.expires[0] == 0 || o.Return < c.expires[0]:
+		return []content{c}
+	case o.Call > c.expires[1]:
+		return []content{{}}
+	}
+	return []content{c, {}}
+}
+
+// step returns the content after a call, and whether the call's result is possible.
+func (c content) step(o Op) (next content, ok bool) {
+	switch {
+	case o.Do == Write:
+		return content{value: o.Arg, expires: o.Expires}, true
+	case c.unknown:
+		return c, true
+	case o.Do == Swap && o.Unknown && o.Old == 0 && o.Arg == 0 && c.value == 0:
+		return content{unknown: true}, true
+	}
+	if o.Blind {
+		o.Got = c.value
+	}
+	next = c
+	if next.value, ok = cellStep(c.value, o); o.Do == Swap && c.value == o.Old {
+		next.expires = o.Expires
+	}
+	return next, ok
+}
+
+// objectLine describes a call for a finding.
+func objectLine(o Op) string {
+	text := map[Action]string{Read: "read", Write: fmt.Sprint("write ", o.Arg), Add: fmt.Sprint("add ", o.Arg),
+		Swap: fmt.Sprint("swap ", o.Old, " for ", o.Arg), Save: "snapshot", Restore: "restore", Discard: "changes may be lost"}[o.Do]
+	switch {
+	case o.Unknown:
+		text += " -> unknown"
+	case o.Do == Swap:
+		text += map[bool]string{true: " -> swapped", false: " -> not swapped"}[o.Swapped]
+	case (o.Do == Read || o.Do == Add) && !o.Blind:
+		text += " -> " + cmp.Or(o.Torn, fmt.Sprint(o.Got))
+	}
+	end := "never"
+	if o.Return != Forever {
+		end = seconds(o.Return)
+	}
+	return strings.TrimRight(fmt.Sprintf("%11s to %11s  %-42s %s", seconds(o.Call), end, text, o.Via), " ")
+}

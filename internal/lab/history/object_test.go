@@ -1,0 +1,68 @@
+package history
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestCheckObject(t *testing.T) {
+	write := func(v uint64) Op { return Op{Do: Write, Arg: v} }
+	read := func(v uint64) Op { return Op{Do: Read, Got: v} }
+	add := Op{Do: Add, Arg: 1, Blind: true}
+	save, restore, discard := Op{Do: Save}, Op{Do: Restore}, Op{Do: Discard}
+	expiring := Op{Do: Write, Arg: 5, Expires: [2]int64{25, 38}} // call number i runs from 10i to 10i+5
+	optional := Op{Do: Write, Arg: 7, Unknown: true, Optional: true}
+	torn := Op{Do: Read, Torn: "different words"}
+	for _, c := range []struct {
+		name  string
+		ops   []Op
+		legal bool
+	}{
+		{"reads follow writes", []Op{read(0), write(5), add, read(6)}, true},
+		{"a lost write", []Op{write(5), write(6), read(5)}, false},
+		{"an add applied twice", []Op{write(5), add, read(7)}, false},
+		{"a torn read", []Op{torn}, false},
+		{"a refused swap", []Op{write(5), {Do: Swap, Arg: 6, Blind: true}, read(5)}, true},
+		{"a swap refused wrongly", []Op{{Do: Swap, Arg: 6, Blind: true}}, false},
+		{"two holders", []Op{{Do: Swap, Arg: 6, Blind: true, Swapped: true}, {Do: Swap, Arg: 7, Blind: true, Swapped: true}}, false},
+		{"a chosen value", []Op{{Do: Swap, Unknown: true, Optional: true}, read(9), read(9)}, true},
+		{"an optional write happens", []Op{optional, read(7)}, true},
+		{"or does not", []Op{optional, read(0)}, true},
+		{"but not late", []Op{optional, read(0), read(7)}, false},
+		{"a restore", []Op{write(5), save, write(6), restore, read(5)}, true},
+		{"a restore that did nothing", []Op{write(5), save, write(6), restore, read(6)}, false},
+		{"a write lost after a restore", []Op{save, restore, write(6), read(0)}, false},
+		{"a rollback", []Op{write(5), write(6), discard, torn, read(5)}, true},
+		{"a second rollback", []Op{write(5), write(6), discard, read(6), read(5)}, false},
+		{"an add lost after a rollback", []Op{write(5), discard, read(5), add, read(5)}, false},
+		{"expiry", []Op{expiring, read(5), read(5), read(0), read(0)}, true},
+		{"early expiry", []Op{expiring, read(0)}, false},
+		{"late expiry", []Op{expiring, read(5), read(5), read(5), read(5)}, false},
+		{"an expired value returns", []Op{expiring, read(5), read(0), read(5)}, false},
+		{"a write clears the deadline", []Op{expiring, write(6), read(6), read(0)}, false},
+	} {
+		for i := range c.ops {
+			c.ops[i].Call, c.ops[i].Return = int64(10*i), int64(10*i+5)
+		}
+		if f := CheckObject("x", c.ops, time.Minute); (f == nil) != c.legal {
+			t.Errorf("%s: got %v, want legal=%t", c.name, f, c.legal)
+		}
+	}
+}
+
+func TestCheckObjectShowsTheFirstViolation(t *testing.T) {
+	var ops []Op
+	for i := range uint64(200) {
+		at := int64(i) * int64(time.Second)
+		ops = append(ops, Op{Do: Write, Arg: i, Call: at, Return: at + 1}, Op{Do: Read, Got: min(i, 99), Call: at + 2, Return: at + 3})
+	}
+	f := CheckObject("x", ops, time.Minute)
+	if f == nil {
+		t.Fatal("stale reads passed")
+	}
+	lines := strings.Split(f.Text, "\n")
+	if len(lines) != 1+shownCalls || !strings.HasSuffix(lines[len(lines)-2], "write 100") || !strings.HasSuffix(f.Text, "read -> 99") {
+		t.Errorf("the finding does not end with the first stale read:\n%s", f.Text)
+	}
+}
