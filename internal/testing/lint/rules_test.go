@@ -36,6 +36,7 @@ var groups = []group{
 	{"lab", []string{"internal/lab"}, []string{"message", "core", "tools", "wire", "client", "server"}},
 	{"shell", []string{"repl"}, []string{"message", "core", "tools", "client", "lab"}},
 	{"command", []string{"cmd"}, []string{"message", "core", "tools", "wire", "client", "launcher", "server", "node", "daemon", "lab", "shell"}},
+	{"matrix", []string{"internal/testing/matrix"}, []string{"message", "core", "client", "testcluster", "lab"}},
 	{"integration", []string{"internal/integration"}, nil}, // it has only tests
 }
 

@@ -1,0 +1,177 @@
+package integration_test
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"dmalloc/internal/lab/workload"
+	"dmalloc/internal/testing/matrix"
+	"dmalloc/internal/testing/slow"
+)
+
+var (
+	matrixTime      = flag.Duration("matrix.time", 0, "run TestLongMatrix for this long, with new seeds")
+	matrixSeed      = flag.Uint64("matrix.seed", 0, "run TestLongMatrix with this seed only")
+	matrixOperation = flag.String("matrix.operation", "", "run TestLongMatrix with this operation only")
+	matrixWorkload  = flag.String("matrix.workload", "", "run TestLongMatrix with these workloads only, separated by commas")
+)
+
+// knownBug lists cells of the matrix that are expected to fail. No workloads means all, and so does no operations.
+type knownBug struct {
+	name                  string
+	workloads, operations []string
+	// shownBy is the cell in which TestLongMatrixFindsKnownBugs looks for it.
+	shownBy [2]string
+}
+
+var knownBugs = []knownBug{
+	{name: "a client writes into another cluster at the same addresses",
+		operations: []string{"another cluster"}, shownBy: [2]string{"memory", "another cluster"}},
+	{name: "a put after a restore goes to a table that no longer exists",
+		workloads: []string{"table keys"}, operations: []string{"restore"}, shownBy: [2]string{"table keys", "restore"}},
+	{name: "a recovered company serves keys that it has given away, and later changes to them are lost",
+		workloads:  []string{"transactions", "table keys", "batches", "expiry", "key watches", "documents", "live documents", "custom pagers"},
+		operations: []string{"recover from a stale replica"}, shownBy: [2]string{"documents", "recover from a stale replica"}},
+	{name: "live documents lose edits when the successor of a leader stalls",
+		workloads: []string{"live documents"}, operations: []string{"lead to a stalled node"}, shownBy: [2]string{"live documents", "lead to a stalled node"}},
+	{name: "a repeated removal that meets a transaction or a slot move removes a later value",
+		workloads: []string{"transactions", "table keys", "key watches"}, shownBy: [2]string{"transactions", "lead"}},
+}
+
+func (b knownBug) covers(workload, operation string) bool {
+	return (b.workloads == nil || slices.Contains(b.workloads, workload)) && (b.operations == nil || slices.Contains(b.operations, operation))
+}
+
+func matrixOperationNamed(t *testing.T, name string) matrix.Operation {
+	t.Helper()
+	var names []string
+	for _, op := range matrix.Operations() {
+		if op.Name == name {
+			return op
+		}
+		names = append(names, op.Name)
+	}
+	t.Fatalf("unknown operation %q: expected one of %q", name, names)
+	return matrix.Operation{}
+}
+
+// matrixTotals adds up runs.
+type matrixTotals struct {
+	mu                              sync.Mutex
+	runs, cells, operations, faults int
+	requests                        workload.Counts
+	expected                        map[string]int // failed cells, by known bug
+}
+
+// run does a run in a parallel subtest, and fails that for each cell that is not expected to fail. If one cell is run alone, for
+// diagnosis, its expected failures are printed too.
+func (all *matrixTotals) run(t *testing.T, op matrix.Operation, seed uint64, only []string) {
+	t.Run(fmt.Sprintf("%s, seed %d", op.Name, seed), func(t *testing.T) {
+		r := matrix.Run(t, matrix.Config{Operation: op, Seed: seed, Only: only})
+		all.mu.Lock()
+		defer all.mu.Unlock()
+		all.runs, all.cells = all.runs+1, all.cells+len(r.Findings)-1
+		all.operations, all.faults = all.operations+r.Operations, all.faults+r.Faults
+		all.requests.Add(r.Counts)
+		for _, name := range slices.Sorted(maps.Keys(r.Findings)) {
+			i := slices.IndexFunc(knownBugs, func(b knownBug) bool { return b.covers(name, op.Name) })
+			for n, f := range r.Findings[name] {
+				if i < 0 {
+					t.Errorf("%s: %s", name, f)
+				} else if only != nil {
+					t.Logf("%s (expected): %s", name, f)
+				}
+				if i >= 0 && n == 0 {
+					all.expected[knownBugs[i].name]++
+				}
+			}
+		}
+		if t.Failed() || only != nil {
+			t.Logf("what was done to the cluster:\n%s\nto run it again: go test -tags long ./internal/integration -run 'TestLongMatrix$' -matrix.operation %q -matrix.seed %d",
+				r.Story, op.Name, seed)
+		}
+	})
+}
+
+// newMatrixTotals returns totals that are logged when the test and its subtests have ended.
+func newMatrixTotals(t *testing.T) *matrixTotals {
+	all := &matrixTotals{expected: map[string]int{}}
+	t.Cleanup(func() {
+		t.Logf("%d runs, %d cells, %d administrative operations, %d faults; requests: %+v", all.runs, all.cells, all.operations, all.faults, all.requests)
+		for _, name := range slices.Sorted(maps.Keys(all.expected)) {
+			t.Logf("%d expected failures: %s", all.expected[name], name)
+		}
+	})
+	return all
+}
+
+// TestMatrix is the sample of the matrix that go test and the race detector run.
+func TestMatrix(t *testing.T) {
+	slow.Skip(t)
+	t.Parallel()
+	all := newMatrixTotals(t)
+	for _, name := range []string{"power failure of all nodes", "snapshot"} {
+		all.run(t, matrixOperationNamed(t, name), 2, nil)
+	}
+}
+
+// TestLongMatrix covers every cell with fixed seeds, or runs what the flags ask for.
+func TestLongMatrix(t *testing.T) {
+	slow.Long(t)
+	all, operations := newMatrixTotals(t), matrix.Operations()
+	if *matrixOperation != "" {
+		operations = []matrix.Operation{matrixOperationNamed(t, *matrixOperation)}
+	}
+	var only []string
+	if *matrixWorkload != "" {
+		only = strings.Split(*matrixWorkload, ",")
+	}
+	seeds := []uint64{1, 2}
+	if *matrixSeed != 0 {
+		seeds = []uint64{*matrixSeed}
+	}
+	for end := time.Now().Add(*matrixTime); ; {
+		if *matrixTime > 0 {
+			seeds = []uint64{matrix.LongSeeds + rand.Uint64N(1e9)}
+		}
+		t.Run("seeds", func(t *testing.T) { // it returns when its parallel subtests have
+			for _, op := range operations {
+				for _, seed := range seeds {
+					all.run(t, op, seed, only)
+				}
+			}
+		})
+		if !time.Now().Before(end) {
+			return
+		}
+	}
+}
+
+// TestLongMatrixFindsKnownBugs shows that the matrix detects each known bug, and fails when one has been fixed but is still listed.
+// Scheduling decides whether a run meets a bug, so it searches. About one run in eight meets the rarest one.
+func TestLongMatrixFindsKnownBugs(t *testing.T) {
+	slow.Long(t)
+	const seeds = 100
+	for _, bug := range knownBugs {
+		t.Run(bug.name, func(t *testing.T) {
+			t.Parallel()
+			name, found := bug.shownBy[0], false
+			cfg := matrix.Config{Operation: matrixOperationNamed(t, bug.shownBy[1]), Only: []string{name}}
+			for cfg.Seed = 1; cfg.Seed <= seeds && !found; cfg.Seed++ {
+				t.Run("search", func(t *testing.T) {
+					t.Run(fmt.Sprint("seed ", cfg.Seed), func(t *testing.T) { found = len(matrix.Run(t, cfg).Findings[name]) > 0 })
+				})
+			}
+			if !found {
+				t.Errorf("%d runs of the cell %q passed; if the bug is fixed, remove it from knownBugs", seeds, bug.shownBy)
+			}
+		})
+	}
+}

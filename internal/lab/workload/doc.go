@@ -1,0 +1,23 @@
+// Package workload has one workload for each feature of dmalloc. Each workload keeps a few cells: words, keys, documents, names,
+// locks or registers that hold a number. It reads and changes them with every kind of request that the feature has, and package
+// history checks that each cell is linearizable. A new request therefore needs no checker of its own.
+//
+//	feature.requests ──▶ request ──┬─▶ a Go client that stays connected ─┬─▶ one history for each cell ──▶ Report.Check
+//	                               └─▶ HTTP, at a random node ───────────┘        ▲
+//	                                                       Snapshot, Restore, MayLose: what the operator did
+//
+// Requests start at a fixed rate, whether or not earlier ones have ended, so an unavailable company does not stop the load on the
+// others. Most changes have an idempotency key. Their clients abandon some attempts, ignore some replies, and repeat some answered
+// requests, both at once and much later.
+//
+//	WORKLOAD1  Each cell is linearizable, whichever clients and requests use it. A repeated request has no effect.
+//	WORKLOAD2  Every answer to a request with an idempotency key has the same outcome.
+//	WORKLOAD3  A restore gives each cell the value that it had when the snapshot was taken.
+//	WORKLOAD4  A change is lost only where the caller has announced that with MayLose, and never if it began afterwards.
+//	WORKLOAD5  A watcher sees no version go back, and reaches the final state.
+//	WORKLOAD6  Once the faults are over, every request is answered within Config.Patience.
+//
+// Goroutines: Start starts one for each workload, watcher and pager, and one for each request in progress, of which a cell has at
+// most maxOpen, or waiting to be repeated, for at most Config.Later. Finish waits for all of them. Next: package matrix, which runs
+// the workloads while it operates a cluster.
+package workload

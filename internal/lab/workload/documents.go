@@ -1,0 +1,102 @@
+package workload
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"math/rand/v2"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/lab/history"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// entry is the body of a document's entry.
+type entry struct {
+	N uint64 `json:"n"`
+}
+
+func sum(entries []entry) (a reply) {
+	for _, e := range entries {
+		a.values[0] += e.N
+	}
+	return a
+}
+
+func makeDocuments(pager string) func(context.Context, *run) error {
+	return func(ctx context.Context, r *run) error {
+		for _, c := range r.addCells(documentCell, "d", keysPerTable) {
+			c.live = pager == message.PagerLive
+		}
+		_, err := r.heaps[0].MakeNamespace(ctx, r.object, message.Pager{Kind: pager})
+		return err
+	}
+}
+
+// path is the full name of a document.
+func (r *run) path(c *cell) string { return r.object + "/" + c.name }
+
+func getDocument(r *run, c *cell, _ *rand.Rand) *request {
+	return &request{name: "get", cells: []*cell{c}, op: history.Op{Do: history.Read},
+		refusals: map[message.Code]meaning{message.Missing: absent},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			d, _, err := h.Document(ctx, r.path(c))
+			if err != nil {
+				return reply{}, err
+			}
+			entries := make([]entry, len(d.Entries))
+			for i := 0; i < len(entries) && err == nil; i++ {
+				err = json.Unmarshal(d.Entries[i].Body, &entries[i])
+			}
+			return sum(entries), err
+		},
+		viaHTTP: to("GET /v1/documents/%s", r.path(c)).reading(func(x *response) reply { return sum(x.Entries) })}
+}
+
+func putDocument(r *run, c *cell, _ *rand.Rand) *request {
+	v := r.value()
+	return &request{name: "put", cells: []*cell{c}, op: history.Op{Do: history.Write, Arg: v},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			_, err := h.PutDocument(ctx, r.path(c), &client.Document{Entries: []client.DocumentEntry{{Body: message.JSON(entry{v})}}}, client.AnyVersion)
+			return reply{}, err
+		},
+		viaHTTP: to("PUT /v1/documents/%s", r.path(c)).with(`{"entries":[{"n":%d}]}`, v)}
+}
+
+// appendEntry inserts an entry without an ID, so a second execution would insert a second one.
+func appendEntry(r *run, c *cell, _ *rand.Rand) *request {
+	v := r.value()
+	return &request{name: "insert an entry", cells: []*cell{c}, op: history.Op{Do: history.Add, Arg: v, Blind: true},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			insert := client.DocumentChange{Kind: client.DocumentInsert, Entry: client.DocumentEntry{Body: message.JSON(entry{v})}}
+			_, err := h.EditDocument(ctx, r.path(c), &client.DocumentEdit{Changes: []client.DocumentChange{insert}}, client.AnyVersion)
+			return reply{}, err
+		},
+		viaHTTP: to("PATCH /v1/documents/%s", r.path(c)).with(`{"changes":[["+",0,{"n":%d}]]}`, v)}
+}
+
+func dropDocument(r *run, c *cell, _ *rand.Rand) *request {
+	return &request{name: "delete", cells: []*cell{c}, op: history.Op{Do: history.Write},
+		refusals: map[message.Code]meaning{message.Missing: absent},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			return reply{}, h.DropDocument(ctx, r.path(c), client.AnyVersion)
+		},
+		viaHTTP: to("DELETE /v1/documents/%s", r.path(c))}
+}
+
+// servePager runs a pager that accepts every write, and a standby. They have no store, so the cluster's copy is the only one.
+func servePager(r *run) {
+	for _, h := range r.heaps {
+		accept := func(context.Context, *client.PagerCall) (*client.Document, error) { return nil, nil }
+		pager := h.NewPager(r.object, client.PagerConfig{Write: accept, TTL: time.Second, Log: slog.New(slog.DiscardHandler)})
+		r.servers.Go(func() {
+			for ok := true; ok; ok = wait.Sleep(r.serving, time.Second) {
+				if err := pager.Serve(r.serving); err != nil && message.CodeOf(err) != message.OutOfMemory {
+					r.find(history.Defect, "the pager stopped: %v", err)
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,120 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"dmalloc/client"
+	"dmalloc/internal/lab/history"
+	"dmalloc/message"
+)
+
+// keyedFormat is the first cluster format in which every change can have an idempotency key.
+const keyedFormat = 6
+
+// feature describes a workload.
+type feature struct {
+	name   string
+	format int // the oldest cluster format that it runs on
+	// setUp creates the cells, and may be called again if it fails.
+	setUp func(context.Context, *run) error
+	// requests are drawn with equal probability, so a common one is listed twice.
+	requests []builder
+	// serve starts the watchers and servers that the workload needs. It may be nil.
+	serve func(*run)
+}
+
+// builder makes a request for a cell. It returns nil if the request does not apply to that cell.
+type builder func(r *run, c *cell, dice *rand.Rand) *request
+
+func features() []feature {
+	words := []builder{read, read, read, writeWord, swapWord, addToWord}
+	keys := []builder{read, read, read, putKey, putKeyIfAbsent, putKeyIfUnchanged, removeKey}
+	documents := []builder{read, read, read, read, putDocument, appendEntry, appendEntry, appendEntry, dropDocument}
+	return []feature{
+		{"memory", 0, makeWords, words, nil},
+		{"names", 6, makeNames, []builder{read, read, mallocNamed, freeByName}, nil},
+		{"transactions", 0, makeTransactional, []builder{read, read, read, read, removeKey, removeKey, putKey, writeAll, writeAll, writeAll, swapGroup, addToGroup}, nil},
+		{"table keys", 0, makeRecreated, slices.Concat(keys, []builder{putKey, recreateTable}), nil},
+		{"batches", 6, makeKeysAndWords, []builder{read, readBatch, readBatch, writeBatch, writeBatch}, nil},
+		{"expiry", 6, makeKeys, []builder{read, read, read, read, putKey, putKeyIfAbsent, putKeyIfUnchanged, putExpiring, putExpiring, putExpiring}, nil},
+		{"key watches", 6, makeKeys, slices.Concat(keys, []builder{writeAll}), watchKeys},
+		{"locks", 6, makeLocks, []builder{read, read, acquire, acquire, renew, release, requireLock}, nil},
+		{"documents", 0, makeDocuments(""), documents, watchDocuments},
+		{"live documents", 0, makeDocuments(message.PagerLive), documents, watchDocuments},
+		{"custom pagers", 6, makeDocuments(message.PagerCustom), documents, servePager},
+		{"registers", 0, makeRegisters, []builder{read, writeRegister}, nil},
+		{"leases", 0, makeWords, slices.Concat(words, []builder{takeLease, releaseLease}), nil},
+	}
+}
+
+// Names lists the workloads.
+func Names() (all []string) {
+	for _, f := range features() {
+		all = append(all, f.name)
+	}
+	return all
+}
+
+// kind says what holds a cell's number.
+type kind int
+
+const (
+	wordCell     kind = iota // 8 bytes of memory
+	groupCell                // words in several companies, which only transactions use, and always all of them
+	keyCell                  // a key of a table; 0 if it does not exist
+	documentCell             // the sum of the numbers in a document's entries
+	nameCell                 // the address of the allocation that has a name
+	lockCell                 // the token of a lock
+	registerCell
+)
+
+// cell is one object of a workload, with its history.
+type cell struct {
+	kind     kind
+	name     string // of the key, document, allocation or lock; otherwise for people
+	words    []message.Addr
+	register uint64
+	live     bool // it is acknowledged before it is replicated
+	dropped  bool // its table is dropped now and then
+	roams    bool // it depends on more than the company that stores it now
+
+	// Set.mu guards these.
+	ops  []history.Op
+	open int         // requests in progress
+	seen observation // the latest, for conditional requests
+}
+
+// observation is what a reply has shown of a cell.
+type observation struct{ value, version uint64 }
+
+// read makes the plain read of any cell.
+func read(r *run, c *cell, dice *rand.Rand) *request {
+	return [...]builder{wordCell: readWord, groupCell: readGroup, keyCell: getKey, documentCell: getDocument, nameCell: lookUpName,
+		lockCell: getLock, registerCell: readRegister}[c.kind](r, c, dice)
+}
+
+// addCells adds n cells of a kind, named by a prefix and a number of two digits.
+func (r *run) addCells(k kind, prefix string, n int) []*cell {
+	for i := range n {
+		r.cells = append(r.cells, &cell{kind: k, name: fmt.Sprintf("%s%02d", prefix, i)})
+	}
+	return r.cells[len(r.cells)-n:]
+}
+
+// storedIn reports whether recovering a company may lose changes of a cell.
+func (r *run) storedIn(ctx context.Context, h *client.Heap, c *cell, company message.CompanyID) (bool, error) {
+	switch {
+	case c.roams:
+		return true, nil
+	case c.kind == wordCell:
+		home, _ := c.words[0].Company()
+		return home == company, nil
+	case c.kind == keyCell || c.kind == documentCell:
+		home, err := h.TablePlace(ctx, r.object, c.name)
+		return home == company, err
+	}
+	return c.kind == lockCell && company == lockCompany, nil
+}

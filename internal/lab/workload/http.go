@@ -1,0 +1,155 @@
+package workload
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+
+	"dmalloc/client/batches"
+	"dmalloc/message"
+)
+
+// httpRequest is the HTTP form of a request.
+type httpRequest struct {
+	route  string // "METHOD PATH"
+	body   string
+	header [2]string // name and value
+	// parse reads a successful response. nil if that says nothing more.
+	parse func(*response) reply
+	then  *httpRequest // is sent next, under a key of its own; nil for none
+}
+
+// response has the fields of all the JSON bodies that the workloads read.
+type response struct {
+	body []byte
+	etag string
+
+	Error   *wireError
+	Address message.Addr
+	Old     number
+	Current number
+	Swapped bool
+	Token   number
+	Version number
+	Value   json.RawMessage
+	Entries []entry
+	Results []struct {
+		Error *wireError
+		Value number
+		Data  []byte
+	}
+}
+
+type wireError struct{ Code, Message string }
+
+func (e *wireError) err() error {
+	if e == nil {
+		return nil
+	}
+	code, _ := message.ParseCode(e.Code)
+	return message.Errorf(code, "%s", e.Message)
+}
+
+// number is written with or without quotes.
+type number uint64
+
+func (n *number) UnmarshalJSON(text []byte) error {
+	return json.Unmarshal(bytes.Trim(text, `"`), (*uint64)(n))
+}
+
+// to returns a request without a body.
+func to(format string, args ...any) httpRequest {
+	return httpRequest{route: fmt.Sprintf(format, args...)}
+}
+
+func (q httpRequest) with(format string, args ...any) httpRequest {
+	q.body = fmt.Sprintf(format, args...)
+	return q
+}
+
+func (q httpRequest) provided(name, value string) httpRequest {
+	q.header = [2]string{name, value}
+	return q
+}
+
+func (q httpRequest) reading(parse func(*response) reply) httpRequest {
+	q.parse = parse
+	return q
+}
+
+// open sends a request to a random node, and returns the response with its body unread.
+func (s *Set) open(ctx context.Context, q httpRequest, key string, dice *rand.Rand) (*http.Response, error) {
+	urls := s.cfg.URLs()
+	if len(urls) == 0 {
+		return nil, message.Errorf(message.Unavailable, "no node serves HTTP")
+	}
+	method, path, _ := strings.Cut(q.route, " ")
+	request, err := http.NewRequestWithContext(ctx, method, urls[dice.IntN(len(urls))]+path, strings.NewReader(q.body))
+	if err != nil {
+		return nil, err
+	}
+	for _, h := range [][2]string{q.header, {"Idempotency-Key", key}} {
+		if h[1] != "" {
+			request.Header.Set(h[0], h[1])
+		}
+	}
+	a, err := s.cfg.HTTP.Do(request)
+	if err != nil {
+		return nil, message.Errorf(message.Unavailable, "%v", err)
+	}
+	return a, nil
+}
+
+// call makes one attempt over HTTP. Its errors are those that the Go client would return.
+func (s *Set) call(ctx context.Context, q httpRequest, key string, dice *rand.Rand) (reply, error) {
+	a, err := s.open(ctx, q, key, dice)
+	if err != nil {
+		return reply{}, err
+	}
+	defer a.Body.Close()
+	x := response{etag: a.Header.Get("ETag")}
+	if x.body, err = io.ReadAll(a.Body); err != nil {
+		return reply{}, message.Errorf(message.Unavailable, "%v", err)
+	}
+	if bytes.HasPrefix(x.body, []byte(`{"`)) && strings.Contains(a.Header.Get("Content-Type"), "json") {
+		if err := json.Unmarshal(x.body, &x); err != nil {
+			return reply{}, fmt.Errorf("unexpected response %q: %w", x.body, err)
+		}
+	}
+	err = x.err(a.StatusCode)
+	switch {
+	case q.then != nil && (err == nil || message.CodeOf(err) == message.Missing):
+		return s.call(ctx, *q.then, key, dice)
+	case err != nil || q.parse == nil:
+		return reply{}, err
+	}
+	return q.parse(&x), nil
+}
+
+// err returns the error of the request, or of the elements of a batch.
+func (x *response) err(status int) error {
+	if x.Error != nil {
+		return x.Error.err()
+	}
+	if status >= http.StatusMultipleChoices {
+		return fmt.Errorf("unexpected status %d with the body %q", status, x.body)
+	}
+	var batch batches.Error
+	failed := false
+	for _, element := range x.Results {
+		err := element.Error.err()
+		if element.Error != nil && element.Error.Code == message.Missing.String() { // a key that does not exist reads as 0
+			err = nil
+		}
+		batch.Errors, failed = append(batch.Errors, err), failed || err != nil
+	}
+	if failed {
+		return &batch
+	}
+	return nil
+}

@@ -1,0 +1,201 @@
+package workload
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/lab/history"
+	"dmalloc/message"
+)
+
+const (
+	blocks    = 3         // that the words of a workload are spread over
+	blockSize = 256 << 10 // large, so that the next block goes to another company
+)
+
+// allocate returns n words in turn from several blocks. Each has a page to itself, so that it can be leased alone.
+func (r *run) allocate(ctx context.Context, n int) (words []message.Addr, err error) {
+	var starts [blocks]message.Addr
+	for i := range starts {
+		a, err := r.heaps[0].Malloc(ctx, blockSize)
+		if err != nil {
+			return nil, err
+		}
+		starts[i] = (a.Address + message.PageSize - 1) / message.PageSize * message.PageSize
+	}
+	for i := range n {
+		words = append(words, starts[i%blocks]+message.Addr(i/blocks)*message.PageSize)
+	}
+	return words, nil
+}
+
+func makeWords(ctx context.Context, r *run) error {
+	words, err := r.allocate(ctx, 2*blocks)
+	for _, a := range words {
+		r.cells = append(r.cells, &cell{kind: wordCell, name: a.String(), words: []message.Addr{a}})
+	}
+	return err
+}
+
+func encodeWord(v uint64) []byte { return binary.LittleEndian.AppendUint64(nil, v) }
+
+func decodeWord(b []byte) uint64 { return binary.LittleEndian.Uint64(append(b, make([]byte, 8)...)) }
+
+func one(v uint64) reply { return reply{values: [3]uint64{v}} }
+
+func readWord(_ *run, c *cell, _ *rand.Rand) *request {
+	return &request{name: "read", cells: []*cell{c}, op: history.Op{Do: history.Read},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			b := make([]byte, 8)
+			err := h.ReadAt(ctx, b, c.words[0])
+			return one(decodeWord(b)), err
+		},
+		viaHTTP: to("GET /v1/memory/%s?size=8", c.words[0]).reading(func(x *response) reply { return one(decodeWord(x.body)) })}
+}
+
+func writeWord(r *run, c *cell, _ *rand.Rand) *request {
+	v := r.value()
+	return &request{name: "write", cells: []*cell{c}, op: history.Op{Do: history.Write, Arg: v},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			_, err := h.WriteAt(ctx, encodeWord(v), c.words[0])
+			return reply{}, err
+		},
+		viaHTTP: to("PUT /v1/memory/%s", c.words[0]).with("%s", encodeWord(v))}
+}
+
+func swapWord(r *run, c *cell, _ *rand.Rand) *request {
+	old, v := c.seen.value, r.value()
+	found := func(current uint64, swapped bool) reply {
+		if swapped {
+			return one(old)
+		}
+		return one(current)
+	}
+	return &request{name: "compare and swap", cells: []*cell{c}, op: history.Op{Do: history.Swap, Old: old, Arg: v},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			current, swapped, err := h.CompareAndSwap(ctx, c.words[0], old, v)
+			return found(current, swapped), err
+		},
+		viaHTTP: to("POST /v1/memory/%s/cas", c.words[0]).with(`{"old":%d,"new":%d}`, old, v).
+			reading(func(x *response) reply { return found(uint64(x.Current), x.Swapped) })}
+}
+
+func addToWord(_ *run, c *cell, _ *rand.Rand) *request {
+	return &request{name: "add", cells: []*cell{c}, op: history.Op{Do: history.Add, Arg: 1},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			old, err := h.FetchAdd(ctx, c.words[0], 1)
+			return one(old), err
+		},
+		viaHTTP: to("POST /v1/memory/%s/add", c.words[0]).with(`{"delta":1}`).reading(func(x *response) reply { return one(uint64(x.Old)) })}
+}
+
+// takeLease has a node cache a word. Reads and writes must stay linearizable.
+func takeLease(_ *run, c *cell, dice *rand.Rand) *request {
+	mode, length := []string{"r", "r", "w"}[dice.IntN(3)], time.Duration(200+dice.IntN(1000))*time.Millisecond
+	return &request{name: "lease", cells: []*cell{c}, noCell: true,
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			_, err := h.Lease(ctx, c.words[0], mode, length)
+			return reply{}, err
+		},
+		viaHTTP: to("POST /v1/leases").with(`{"address":"%s","mode":%q,"length_ms":%d}`, c.words[0], mode, length.Milliseconds())}
+}
+
+func releaseLease(_ *run, c *cell, _ *rand.Rand) *request {
+	return &request{name: "release", cells: []*cell{c}, noCell: true,
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			_, err := h.Release(ctx, c.words[0])
+			return reply{}, err
+		},
+		viaHTTP: to("DELETE /v1/leases/%s", c.words[0])}
+}
+
+func makeNames(_ context.Context, r *run) error {
+	for _, c := range r.addCells(nameCell, r.object, 6) {
+		c.roams = true
+	}
+	return nil
+}
+
+// lookUpName gets InvalidArgument over HTTP for a name that does not exist, because a name is accepted in place of an address.
+func lookUpName(_ *run, c *cell, _ *rand.Rand) *request {
+	return &request{name: "look up", cells: []*cell{c}, op: history.Op{Do: history.Read},
+		refusals: map[message.Code]meaning{message.NotAllocated: absent, message.InvalidArgument: absent, message.AlreadyFree: nothing},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			a, err := h.Named(ctx, c.name)
+			return one(uint64(a)), err
+		},
+		viaHTTP: to("GET /v1/allocations/%s", c.name).reading(address)}
+}
+
+func address(x *response) reply { return one(uint64(x.Address)) }
+
+func mallocNamed(_ *run, c *cell, _ *rand.Rand) *request {
+	return &request{name: "malloc", cells: []*cell{c}, op: history.Op{Do: history.Swap, Blind: true}, chosen: true,
+		refusals: map[message.Code]meaning{message.Taken: unswapped},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			a, err := h.MallocNamed(ctx, 64, c.name)
+			return one(uint64(a.Address)), err
+		},
+		viaHTTP: to("POST /v1/malloc").with(`{"size":64,"name":%q}`, c.name).reading(address)}
+}
+
+// freeByName takes two steps, so a refusal may come from an allocation that was freed in between.
+func freeByName(_ *run, c *cell, _ *rand.Rand) *request {
+	return &request{name: "free", cells: []*cell{c}, op: history.Op{Do: history.Write},
+		refusals: map[message.Code]meaning{message.NotAllocated: absent, message.InvalidArgument: absent, message.AlreadyFree: absent},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			a, err := h.Named(ctx, c.name)
+			if err != nil {
+				return reply{}, err
+			}
+			return reply{}, h.Free(ctx, a)
+		},
+		viaHTTP: to("DELETE /v1/allocations/%s", c.name)}
+}
+
+// makeRegisters writes each register once, because a restore does not reset one that its snapshot lacks.
+func makeRegisters(ctx context.Context, r *run) error {
+	for i := range uint64(6) {
+		c := &cell{kind: registerCell, register: 1 + i, name: fmt.Sprint("register ", 1+i)}
+		if _, err := r.heaps[0].WriteRegister(ctx, c.register, []byte("0")); err != nil {
+			return err
+		}
+		r.cells = append(r.cells, c)
+	}
+	return nil
+}
+
+// parsed is the reply that holds a decimal number.
+func parsed(text []byte) reply {
+	var n number
+	if n.UnmarshalJSON(text) != nil {
+		return reply{torn: strconv.Quote(string(text))}
+	}
+	return one(uint64(n))
+}
+
+func readRegister(_ *run, c *cell, _ *rand.Rand) *request {
+	return &request{name: "read", cells: []*cell{c}, op: history.Op{Do: history.Read},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			x, err := h.ReadRegister(ctx, c.register)
+			return parsed(x.Value), err
+		},
+		viaHTTP: to("GET /read/%d", c.register).reading(func(x *response) reply { return parsed(x.Value) })}
+}
+
+func writeRegister(r *run, c *cell, _ *rand.Rand) *request {
+	v := r.value()
+	return &request{name: "write", cells: []*cell{c}, op: history.Op{Do: history.Write, Arg: v},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			_, err := h.WriteRegister(ctx, c.register, decimal(v))
+			return reply{}, err
+		},
+		viaHTTP: to("POST /write").with(`{"addr":%d,"value":"%d"}`, c.register, v)}
+}
+
+func decimal(v uint64) []byte { return strconv.AppendUint(nil, v, 10) }

@@ -1,0 +1,80 @@
+package workload
+
+import (
+	"time"
+
+	"dmalloc/internal/lab/history"
+	"dmalloc/message"
+)
+
+// record adds a request to the histories of its cells. op has its times, and err is not nil if its outcome is unknown.
+func (r *run) record(q *request, op history.Op, a reply, err error) {
+	if q.noCell || err != nil && !q.changes() {
+		return
+	}
+	if err != nil {
+		op.Unknown, op.Return = true, history.Forever
+		op.Via += ": " + message.CodeOf(err).String()
+	}
+	op.Expires = r.expiry(q, op)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i, c := range q.cells {
+		switch n, covered := r.overlaps(c, op); {
+		case covered && err == nil: // whatever it did or saw may be lost
+		case n > 0 && q.changes(): // its outcome may have been lost each time, and a retry executed as a new request
+			op := op
+			op.Unknown, op.Optional = true, true
+			for range n + 1 {
+				c.ops = append(c.ops, op)
+			}
+		case n > 0:
+		case err != nil:
+			c.ops = append(c.ops, op)
+		case q.refusals[a.code] != nothing:
+			c.add(q.completed(op, a, i), a.version)
+		}
+	}
+}
+
+// completed returns what an answered request did to its cell number i.
+func (q *request) completed(op history.Op, a reply, i int) history.Op {
+	switch q.refusals[a.code] {
+	case absent:
+		op.Do, op.Blind = history.Read, false
+	case unswapped:
+		op.Blind = true
+	default:
+		op.Swapped = op.Do == history.Swap && (op.Blind || a.values[0] == op.Old)
+	}
+	if q.chosen && op.Swapped {
+		op.Arg = a.values[0]
+	}
+	if !op.Blind && op.Do != history.Write {
+		op.Got, op.Torn = a.values[min(i, len(a.values)-1)], a.torn
+	}
+	return op
+}
+
+func (c *cell) add(op history.Op, version uint64) {
+	c.ops = append(c.ops, op)
+	switch {
+	case op.Do == history.Read:
+		c.seen = observation{op.Got, version}
+	case op.Do == history.Write || op.Swapped:
+		c.seen = observation{op.Arg, version}
+	}
+}
+
+// expiry returns the earliest and the latest time at which the value of a request expires.
+func (r *run) expiry(q *request, op history.Op) (at [2]int64) {
+	if q.ttl == 0 {
+		return at
+	}
+	slack := r.cfg.Skew + 2*time.Millisecond // deadlines are whole milliseconds
+	at = [2]int64{max(1, op.Call+int64(q.ttl-slack)), history.Forever}
+	if op.Return != history.Forever {
+		at[1] = op.Return + int64(q.ttl+slack)
+	}
+	return at
+}

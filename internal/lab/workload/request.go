@@ -1,0 +1,227 @@
+package workload
+
+import (
+	"context"
+	crand "crypto/rand"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/client/batches"
+	"dmalloc/internal/lab/history"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// request is one call, in the forms that both kinds of clients need. It can be sent any number of times.
+type request struct {
+	name  string
+	cells []*cell
+	op    history.Op    // what it does to each cell; the reply completes it
+	ttl   time.Duration // of what it writes; 0 if that does not expire
+
+	viaGo   func(context.Context, *client.Heap) (reply, error)
+	viaHTTP httpRequest
+
+	// refusals are the errors that are answers. All others leave the outcome unknown.
+	refusals map[message.Code]meaning
+
+	shows  uint64 // if not 0, the value that its success shows its cell to hold
+	chosen bool   // the cluster chooses the value that it writes, and the reply has it
+	noCell bool   // it neither reads nor changes its cell. It is sent once, and may fail
+	exempt bool   // from maxOpen, because it uses too many cells to find room in all
+}
+
+// meaning is what a refusal says about the cells of a request.
+type meaning int
+
+const (
+	nothing   meaning = iota + 1 // but that the request had no effect
+	absent                       // the cell held 0
+	unswapped                    // the cell did not hold op.Old
+)
+
+// reply is an answer. Both kinds of clients give the same.
+type reply struct {
+	code    message.Code
+	values  [3]uint64 // by cell
+	version uint64    // of a key
+	torn    string    // what a read found, if no request can have written that
+}
+
+func (q *request) changes() bool { return q.op.Do != history.Read && !q.noCell }
+
+func (q *request) reserve(n int) {
+	for _, c := range q.cells {
+		c.open += n
+	}
+}
+
+// caller says how a request is sent.
+type caller struct {
+	heap *client.Heap // nil: over HTTP
+	key  string       // the idempotency key, or ""
+}
+
+func (c caller) String() string {
+	text := "Go"
+	if c.heap == nil {
+		text = "HTTP"
+	}
+	if c.key != "" {
+		text += " with key " + c.key[:6]
+	}
+	return text
+}
+
+// perform sends a request through a random client, and may repeat it later.
+func (r *run) perform(q *request, dice *rand.Rand) {
+	var by caller
+	if dice.IntN(2) == 0 {
+		by.heap = r.heaps[dice.IntN(len(r.heaps))]
+	}
+	// The Go client deduplicates its own retries, so most programs use no key with it.
+	if q.changes() && r.clusterFormat.Load() >= keyedFormat && (by.heap == nil || dice.IntN(2) == 0) {
+		by.key = crand.Text()
+	}
+	if q.op.Arg != 0 && dice.IntN(4) == 0 {
+		by = caller{heap: r.producer}
+	}
+	began := r.clock.Stamp()
+	first, answered := r.send(q, by, dice)
+	r.mu.Lock()
+	q.reserve(-1)
+	r.mu.Unlock()
+	for answered && by.key != "" && r.loading.Err() == nil && dice.IntN(5) < 3 {
+		longest := time.Second
+		if dice.IntN(4) == 0 {
+			longest = r.cfg.Later // Finish cuts it short
+		}
+		// The logarithm of the delay is uniform, from 10 ms on.
+		wait.Sleep(r.delaying, time.Duration(math.Pow(longest.Seconds()*100, dice.Float64())*float64(10*time.Millisecond)))
+		r.repeat(q, by, began, first, dice)
+	}
+}
+
+// send makes attempts until the request is answered or cannot be retried, and records it.
+func (r *run) send(q *request, by caller, dice *rand.Rand) (a reply, answered bool) {
+	op := q.op
+	op.Call, op.Via = r.clock.Stamp(), fmt.Sprintf("%s, %s", q.name, by)
+	retry := by.key != "" || !q.changes() && !q.noCell
+	timeout, ignore := r.cfg.Timeout, false
+	switch {
+	case !retry && by.heap != nil:
+		timeout = r.cfg.Patience / 2
+	case by.key != "" && dice.IntN(8) == 0: // the retry may overtake this attempt
+		timeout = time.Duration(1 + dice.Int64N(int64(2*time.Millisecond)))
+	case by.key != "" && dice.IntN(8) == 0:
+		ignore = true
+	}
+	a, err := r.attempt(q, by, timeout, dice)
+	attempts := 1
+	for ; retry && (ignore || transient(err)) && r.serving.Err() == nil; attempts++ {
+		if attempts > 1 {
+			wait.Sleep(r.serving, retryPause*time.Duration(min(attempts-1, 5)))
+		}
+		a, err = r.attempt(q, by, r.cfg.Timeout, dice)
+		ignore = false
+	}
+	op.Return = r.clock.Stamp()
+	switch code := message.CodeOf(err); {
+	case err == nil:
+		r.count(q, by, a, attempts)
+	case q.noCell && code != message.Internal:
+	case transient(err):
+		if retry {
+			r.find(history.Stuck, "%s of %s (%s) was not answered although the faults are over: %v", q.name, q.cells[0].name, by, err)
+		}
+	case code == message.OutOfMemory && len(q.cells) == 1 && attempts == 1:
+		return a, false // it had no effect
+	case code == message.OutOfMemory, code == message.TooOld && r.forgotten(q, op.Call):
+	default:
+		r.find(history.Defect, "%s of %s (%s) failed with %s, which no fault explains: %v", q.name, q.cells[0].name, by, code, err)
+	}
+	r.record(q, op, a, err)
+	return a, err == nil
+}
+
+// attempt sends a request once. A refusal that is an answer is in the reply, and not an error.
+func (r *run) attempt(q *request, by caller, timeout time.Duration, dice *rand.Rand) (a reply, err error) {
+	ctx, cancel := context.WithTimeout(r.serving, timeout)
+	defer cancel()
+	switch {
+	case by.heap == nil:
+		a, err = r.call(ctx, q.viaHTTP, by.key, dice)
+	case by.key != "":
+		a, err = q.viaGo(ctx, by.heap.Idempotent(message.ClientID([]byte(by.key))))
+	default:
+		a, err = q.viaGo(ctx, by.heap)
+	}
+	_, batch := errors.AsType[*batches.Error](err)
+	switch code := message.CodeOf(err); {
+	case code == message.Internal && ctx.Err() != nil && errors.Is(err, ctx.Err()):
+		return reply{}, message.Errorf(message.Timeout, "%v", err)
+	case q.refusals[code] != 0 && !batch:
+		return reply{code: code}, nil
+	case err == nil && q.shows != 0:
+		return one(q.shows), nil
+	}
+	return a, err
+}
+
+// transient reports whether a retry may get an answer where an attempt got this error.
+func transient(err error) bool {
+	if batch, ok := errors.AsType[*batches.Error](err); ok {
+		return slices.ContainsFunc(batch.Errors, transient)
+	}
+	switch code := message.CodeOf(err); code {
+	case message.Timeout, message.Canceled, message.Leased:
+		return true
+	default:
+		return code.HTTPStatus() == message.Unavailable.HTTPStatus()
+	}
+}
+
+// count notes an answered request.
+func (r *run) count(q *request, by caller, a reply, attempts int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.counts.Retries += attempts - 1
+	if by.heap == nil {
+		r.counts.HTTP++
+	} else {
+		r.counts.Go++
+	}
+	if q.changes() && a.code == message.Done {
+		r.counts.Changes++
+	}
+}
+
+// repeat sends an answered request again (WORKLOAD2). It is not recorded, so any effect that it has breaks WORKLOAD1.
+func (r *run) repeat(q *request, by caller, began int64, first reply, dice *rand.Rand) {
+	if r.forgotten(q, began) {
+		return
+	}
+	if by.heap != nil {
+		by.heap = r.heaps[dice.IntN(len(r.heaps))]
+	}
+	op := q.op
+	op.Call, op.Via = r.clock.Stamp(), fmt.Sprintf("%s repeated, %s", q.name, by)
+	again, err := r.attempt(q, by, r.cfg.Timeout, dice)
+	switch {
+	case r.forgotten(q, began): // meanwhile, so it may have been taken for a new request
+		r.record(q, op, reply{}, message.Errorf(message.Retry, "the outcome is unknown"))
+	case transient(err):
+	case err != nil || again != first:
+		r.find(history.Twice, "%s of %s (%s) began at %.6f and returned %+v, but its repetition returned %+v, error %v",
+			q.name, q.cells[0].name, by, time.Duration(began).Seconds(), first, again, err)
+	default:
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.counts.Repeats++
+	}
+}

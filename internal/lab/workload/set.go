@@ -1,0 +1,231 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/lab/history"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	maxOpen     = 3 // requests in progress on one cell; more would make its history too expensive to check
+	maxFindings = 3 // of one workload; more would repeat the cause
+	retryPause  = 100 * time.Millisecond
+)
+
+// Config describes the clients and their load. All fields but Only and Skew are required.
+type Config struct {
+	Dial func() *client.Heap // connects a Go client, which the caller closes after the Set
+	HTTP *http.Client        // for the HTTP clients
+	URLs func() []string     // of the nodes, dead or alive. While there are none, the HTTP clients wait
+	Only []string            // the workloads to run; nil means all
+	Seed uint64
+
+	Rate     int           // new requests a second, of each workload
+	Timeout  time.Duration // of one attempt
+	Later    time.Duration // the longest delay of a repeated request
+	Patience time.Duration // for setting up, and for each step of Finish
+	Skew     time.Duration // the largest difference between two clocks, including injected faults
+}
+
+// Set is the workloads on one cluster. One goroutine calls its methods.
+type Set struct {
+	cfg           Config
+	clock         *history.Recorder
+	clusterFormat atomic.Int64
+	values        atomic.Uint64   // makes each written value unique
+	heaps         [2]*client.Heap // the Go clients that all workloads share
+	runs          []*run
+
+	// These end in turn: when no new requests are to start, when repeats are to wait no longer, and when everything is to end.
+	loading, delaying, serving        context.Context
+	stopLoad, stopDelays, stopServing context.CancelFunc
+	requests, servers                 sync.WaitGroup
+
+	mu      sync.Mutex // guards what follows, and the mutable fields of runs and cells
+	windows []*window
+}
+
+// run is one workload in progress.
+type run struct {
+	*Set
+	feature
+	object string // the name of its table or namespace, and the prefix of its other names
+	// producer is a Go client that only stores values, as a program does that feeds data in. The other clients refresh their caches
+	// whenever they miss something, which hides what happens to one that does not.
+	producer *client.Heap
+	cells    []*cell
+	watchers []*watcher
+
+	counts    Counts
+	findings  []history.Finding
+	lastToken uint64    // the largest that a lock was granted with
+	recreated time.Time // when its table was last dropped
+}
+
+// Start sets up the workloads that the cluster's format supports, and starts them. The caller must call Close, even after an error.
+func Start(ctx context.Context, cfg Config) (*Set, error) {
+	begin := time.Now()
+	s := &Set{cfg: cfg, heaps: [2]*client.Heap{cfg.Dial(), cfg.Dial()}, clock: history.NewRecorder(func() time.Duration { return time.Since(begin) }, 0)}
+	s.serving, s.stopServing = context.WithCancel(context.WithoutCancel(ctx))
+	s.loading, s.stopLoad = context.WithCancel(s.serving)
+	s.delaying, s.stopDelays = context.WithCancel(s.serving)
+	for _, name := range cfg.Only {
+		if !slices.Contains(Names(), name) {
+			return s, fmt.Errorf("unknown workload %q: expected one of %s", name, strings.Join(Names(), ", "))
+		}
+	}
+	return s, s.Upgraded(ctx)
+}
+
+// Upgraded starts the workloads that the cluster's format has not supported until now.
+func (s *Set) Upgraded(ctx context.Context) error {
+	var d *message.Directory
+	for _, h := range s.heaps {
+		if err := s.insist(ctx, func(ctx context.Context) (err error) { d, err = h.Decided(ctx); return err }); err != nil {
+			return fmt.Errorf("read the directory: %w", err)
+		}
+	}
+	first := len(s.runs)
+	for _, f := range features() {
+		started := slices.ContainsFunc(s.runs, func(r *run) bool { return r.name == f.name })
+		if started || f.format > d.Format() || s.cfg.Only != nil && !slices.Contains(s.cfg.Only, f.name) {
+			continue
+		}
+		r := &run{Set: s, feature: f, producer: s.cfg.Dial(), object: "w-" + strings.ReplaceAll(f.name, " ", "-"), recreated: time.Now()}
+		if err := s.insist(ctx, func(ctx context.Context) error { r.cells = nil; return f.setUp(ctx, r) }); err != nil {
+			return fmt.Errorf("set up the workload %q: %w", f.name, err)
+		}
+		s.runs = append(s.runs, r)
+	}
+	s.clusterFormat.Store(int64(d.Format()))
+	for i, r := range s.runs[first:] {
+		if r.serve != nil {
+			r.serve(r)
+		}
+		s.requests.Go(func() { r.generate(rand.New(rand.NewPCG(s.cfg.Seed, uint64(first+i)))) })
+	}
+	return nil
+}
+
+// insist repeats a step until it succeeds or Config.Patience is over, and returns its last error.
+func (s *Set) insist(ctx context.Context, step func(context.Context) error) error {
+	for limit := time.Now().Add(s.cfg.Patience); ; {
+		attempt, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
+		err := step(attempt)
+		cancel()
+		if err == nil || time.Now().After(limit) || !wait.Sleep(ctx, retryPause) {
+			return err
+		}
+	}
+}
+
+// generate starts requests at random intervals.
+func (r *run) generate(dice *rand.Rand) {
+	for wait.Sleep(r.loading, time.Duration(dice.ExpFloat64()*float64(time.Second)/float64(r.cfg.Rate))) {
+		own := rand.New(rand.NewPCG(dice.Uint64(), 0))
+		if q := r.draw(own); q != nil {
+			r.Set.requests.Go(func() { r.perform(q, own) })
+		}
+	}
+}
+
+// draw makes a random request and reserves its cells. It returns nil if it finds none whose cells have room.
+func (r *run) draw(dice *rand.Rand) *request {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for range 8 {
+		q := r.feature.requests[dice.IntN(len(r.feature.requests))](r, r.pick(dice), dice)
+		if q != nil && (q.exempt || !slices.ContainsFunc(q.cells, func(c *cell) bool { return c.open >= maxOpen })) {
+			q.reserve(1)
+			return q
+		}
+	}
+	return nil
+}
+
+// pick prefers the first cells. Requests race on those, while the others keep a wrong value until someone looks.
+func (r *run) pick(dice *rand.Rand) *cell {
+	x := dice.Float64()
+	return r.cells[int(x*x*float64(len(r.cells)))]
+}
+
+// some returns c and up to two more cells for which ok is true.
+func (r *run) some(c *cell, dice *rand.Rand, ok func(*cell) bool) []*cell {
+	all := []*cell{c}
+	for range 2 {
+		if other := r.pick(dice); ok(other) && !slices.Contains(all, other) {
+			all = append(all, other)
+		}
+	}
+	return all
+}
+
+// value returns a number that has not been written before.
+func (s *Set) value() uint64 { return s.values.Add(1) * 1000 }
+
+func (r *run) find(check, format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.findings) < maxFindings {
+		at := time.Duration(r.clock.Stamp()).Seconds()
+		r.findings = append(r.findings, history.Finding{Check: check, Text: fmt.Sprintf("at %.6f: ", at) + fmt.Sprintf(format, args...)})
+	}
+}
+
+// Now is the time on the clock of the histories.
+func (s *Set) Now() time.Duration { return time.Duration(s.clock.Stamp()) }
+
+// Close ends all requests and waits for all goroutines. It leaves the workloads' objects in place.
+func (s *Set) Close() {
+	s.stopServing()
+	s.requests.Wait()
+	s.servers.Wait()
+}
+
+// Finish stops the load, and sends the outstanding repeats after an idle time. Then it reads every cell through both kinds of
+// clients, waits for the watchers, and closes s. The cluster must be healthy.
+func (s *Set) Finish(ctx context.Context, idle time.Duration) Report {
+	defer s.Close()
+	s.stopLoad()
+	wait.Sleep(ctx, idle)
+	s.stopDelays()
+	limit := time.AfterFunc(s.cfg.Patience, s.stopServing)
+	defer limit.Stop()
+	s.requests.Wait()
+	if limit.Reset(s.cfg.Patience) {
+		for _, r := range s.runs {
+			s.requests.Go(r.readAll)
+		}
+		s.requests.Wait()
+	}
+	if limit.Stop() {
+		for _, r := range s.runs {
+			s.requests.Go(func() { r.awaitWatchers(ctx) })
+		}
+		s.requests.Wait()
+	}
+	return s.report()
+}
+
+func (r *run) readAll() {
+	dice := rand.New(rand.NewPCG(r.cfg.Seed, 0))
+	for _, c := range r.cells {
+		for _, h := range []*client.Heap{r.heaps[dice.IntN(len(r.heaps))], nil} {
+			r.mu.Lock()
+			q := read(r, c, dice)
+			r.mu.Unlock()
+			r.send(q, caller{heap: h}, dice)
+		}
+	}
+}

@@ -1,0 +1,155 @@
+package workload
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/lab/history"
+	"dmalloc/message"
+)
+
+const (
+	keysPerTable  = 12
+	recreateEvery = 2 * time.Second
+)
+
+func makeTable(ctx context.Context, h *client.Heap, name string) error {
+	_, err := h.MakeTable(ctx, message.Table{Name: name, Key: "text", Types: []json.RawMessage{[]byte(`"int"`)}})
+	return err
+}
+
+func makeKeys(ctx context.Context, r *run) error {
+	r.addCells(keyCell, "k", keysPerTable)
+	return makeTable(ctx, r.heaps[0], r.object)
+}
+
+// makeRecreated is makeKeys for a table that is dropped now and then, and so may be placed differently each time.
+func makeRecreated(ctx context.Context, r *run) error {
+	err := makeKeys(ctx, r)
+	for _, c := range r.cells {
+		c.dropped, c.roams = true, true
+	}
+	return err
+}
+
+func makeKeysAndWords(ctx context.Context, r *run) error {
+	if err := makeKeys(ctx, r); err != nil {
+		return err
+	}
+	return makeWords(ctx, r)
+}
+
+// versionOf reads the version from an ETag.
+func versionOf(x *response) uint64 { return parsed([]byte(x.etag)).values[0] }
+
+func getKey(r *run, c *cell, _ *rand.Rand) *request {
+	row := func(value []byte, version uint64) reply {
+		a := parsed(value)
+		a.version = version
+		return a
+	}
+	return &request{name: "get", cells: []*cell{c}, op: history.Op{Do: history.Read},
+		refusals: map[message.Code]meaning{message.Missing: absent},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			x, err := h.TableGet(ctx, r.object, c.name)
+			return row(x.Value, x.Version), err
+		},
+		viaHTTP: to("GET /v1/tables/%s/%s", r.object, c.name).reading(func(x *response) reply { return row(x.body, versionOf(x)) })}
+}
+
+// put makes a request that puts a new value under a condition. Missing means that the table has been dropped.
+func put(r *run, c *cell, name string, when uint64, ttl time.Duration) *request {
+	v, query := r.value(), ""
+	if ttl > 0 {
+		query = "?ttl=" + ttl.String()
+	}
+	return &request{name: name, cells: []*cell{c}, op: history.Op{Do: history.Write, Arg: v, Blind: true}, ttl: ttl,
+		refusals: map[message.Code]meaning{message.Missing: nothing},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			if ttl > 0 {
+				x, err := h.TablePutTTL(ctx, r.object, c.name, decimal(v), when, ttl)
+				return reply{version: x.Version}, err
+			}
+			x, err := h.TablePut(ctx, r.object, c.name, decimal(v), when)
+			return reply{version: x.Version}, err
+		},
+		viaHTTP: to("PUT /v1/tables/%s/%s%s", r.object, c.name, query).with("%d", v).
+			reading(func(x *response) reply { return reply{version: versionOf(x)} })}
+}
+
+func putKey(r *run, c *cell, _ *rand.Rand) *request {
+	if c.kind != keyCell {
+		return nil
+	}
+	return put(r, c, "put", client.AnyVersion, 0)
+}
+
+func putExpiring(r *run, c *cell, dice *rand.Rand) *request {
+	ttl := time.Duration(20+dice.IntN(1000)) * time.Millisecond
+	return put(r, c, "put with a TTL of "+ttl.String(), client.AnyVersion, ttl)
+}
+
+func putKeyIfAbsent(r *run, c *cell, _ *rand.Rand) *request {
+	q := put(r, c, "put if absent", client.NoVersion, 0)
+	q.op.Do, q.refusals[message.Conflict] = history.Swap, unswapped
+	q.viaHTTP = q.viaHTTP.provided("If-None-Match", "*")
+	return q
+}
+
+// putKeyIfUnchanged learns nothing from a conflict, because a restore or a recovery gives a value a new version.
+func putKeyIfUnchanged(r *run, c *cell, _ *rand.Rand) *request {
+	if c.seen.version == 0 {
+		return nil
+	}
+	q := put(r, c, "put if unchanged", c.seen.version, 0)
+	q.op.Do, q.op.Old, q.refusals[message.Conflict] = history.Swap, c.seen.value, nothing
+	q.viaHTTP = q.viaHTTP.provided("If-Match", fmt.Sprintf(`"%d"`, c.seen.version))
+	return q
+}
+
+func removeKey(r *run, c *cell, _ *rand.Rand) *request {
+	if c.kind != keyCell {
+		return nil
+	}
+	missing := absent
+	if c.dropped { // a table that is being dropped refuses changes while its keys can still be read
+		missing = nothing
+	}
+	return &request{name: "remove", cells: []*cell{c}, op: history.Op{Do: history.Write},
+		refusals: map[message.Code]meaning{message.Missing: missing},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			return reply{}, h.TableRemove(ctx, r.object, c.name, client.AnyVersion)
+		},
+		viaHTTP: to("DELETE /v1/tables/%s/%s", r.object, c.name)}
+}
+
+// recreateTable drops the table and creates it again, so that other clients have an outdated schema in their caches.
+func recreateTable(r *run, _ *cell, _ *rand.Rand) *request {
+	if time.Since(r.recreated) < recreateEvery || r.clusterFormat.Load() < keyedFormat {
+		return nil
+	}
+	r.recreated = time.Now()
+	drop, create := to("DELETE /v1/tables/%s", r.object), to("PUT /v1/tables/%s", r.object).with(`{"keys":"text","type":"int"}`)
+	drop.then = &create
+	return &request{name: "drop and create the table", cells: r.cells, op: history.Op{Do: history.Write}, exempt: true, viaHTTP: drop,
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			if err := h.DropTable(ctx, r.object); err != nil && message.CodeOf(err) != message.Missing {
+				return reply{}, err
+			}
+			return reply{}, makeTable(ctx, h, r.object)
+		}}
+}
+
+// list joins the JSON that f makes of each item.
+func list[T any](items []T, f func(T) string) string {
+	texts := make([]string, len(items))
+	for i, item := range items {
+		texts[i] = f(item)
+	}
+	return "[" + strings.Join(texts, ",") + "]"
+}

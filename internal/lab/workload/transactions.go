@@ -1,0 +1,121 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"dmalloc/client"
+	"dmalloc/internal/lab/history"
+	"dmalloc/message"
+)
+
+// makeTransactional creates a group, which shows a transaction that is not atomic, and keys and words, on which transactions meet
+// plain requests. A recovery of any company may abort a transaction.
+func makeTransactional(ctx context.Context, r *run) error {
+	words, err := r.allocate(ctx, blocks)
+	if err != nil {
+		return err
+	}
+	err = makeKeysAndWords(ctx, r)
+	r.cells = slices.Insert(r.cells, 1, &cell{kind: groupCell, name: "group", words: words})
+	for _, c := range r.cells {
+		c.roams = true
+	}
+	return err
+}
+
+// transaction makes a request of preconditions and changes. Its failure says nothing, because a group may be torn after a recovery.
+func (r *run) transaction(name string, cells []*cell, op history.Op, t client.Transaction) *request {
+	checks := list(t.If, func(c client.TxCheck) string {
+		if c.Lock != "" {
+			return fmt.Sprintf(`{"lock":%q,"token":"%d"}`, c.Lock, c.Token)
+		}
+		return wordJSON(c.Address, decodeWord(c.Data))
+	})
+	changes := list(t.Do, func(c client.TxChange) string {
+		switch c.Kind {
+		case client.TxAdd:
+			return fmt.Sprintf(`{"add":{"address":"%s","delta":%d}}`, c.Address, c.Delta)
+		case client.TxPut:
+			return fmt.Sprintf(`{"put":{"table":%q,"key":%q,"value":%s}}`, c.Table, c.Key, c.Data)
+		}
+		return fmt.Sprintf(`{"write":%s}`, wordJSON(c.Address, decodeWord(c.Data)))
+	})
+	q := &request{name: name, cells: cells, op: op, viaHTTP: to("POST /v1/transactions").with(`{"if":%s,"do":%s}`, checks, changes),
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			_, _, err := h.Transact(ctx, t)
+			return reply{}, err
+		}}
+	if len(t.If) > 0 {
+		q.refusals = map[message.Code]meaning{message.Conflict: nothing}
+	}
+	return q
+}
+
+// writes returns the changes that give cells a value.
+func (r *run) writes(cells []*cell, v uint64) (all []client.TxChange) {
+	for _, c := range cells {
+		if c.kind == keyCell {
+			all = append(all, client.TxChange{Kind: client.TxPut, Table: r.object, Key: c.name, Data: decimal(v)})
+		}
+		for _, a := range c.words {
+			all = append(all, client.TxChange{Kind: client.TxWrite, Address: a, Data: encodeWord(v)})
+		}
+	}
+	return all
+}
+
+// holds returns the preconditions that all words of a cell have a value.
+func holds(c *cell, v uint64) (all []client.TxCheck) {
+	for _, a := range c.words {
+		all = append(all, client.TxCheck{Address: a, Data: encodeWord(v)})
+	}
+	return all
+}
+
+func writeAll(r *run, c *cell, dice *rand.Rand) *request {
+	cells, v := r.some(c, dice, func(*cell) bool { return true }), r.value()
+	return r.transaction("write in a transaction", cells, history.Op{Do: history.Write, Arg: v}, client.Transaction{Do: r.writes(cells, v)})
+}
+
+func swapGroup(r *run, c *cell, _ *rand.Rand) *request {
+	if c.words == nil {
+		return nil
+	}
+	cells, old, v := []*cell{c}, c.seen.value, r.value()
+	return r.transaction("swap in a transaction", cells, history.Op{Do: history.Swap, Old: old, Arg: v, Blind: true},
+		client.Transaction{If: holds(c, old), Do: r.writes(cells, v)})
+}
+
+func addToGroup(r *run, c *cell, _ *rand.Rand) *request {
+	if c.words == nil {
+		return nil
+	}
+	var t client.Transaction
+	for _, a := range c.words {
+		t.Do = append(t.Do, client.TxChange{Kind: client.TxAdd, Address: a, Delta: 1})
+	}
+	return r.transaction("add in a transaction", []*cell{c}, history.Op{Do: history.Add, Arg: 1, Blind: true}, t)
+}
+
+// readGroup reads all words at one instant. A transaction over HTTP cannot read, so it tests for the value that was seen last.
+func readGroup(r *run, c *cell, _ *rand.Rand) *request {
+	guess := c.seen.value
+	q := r.transaction("read in a transaction", []*cell{c}, history.Op{Do: history.Read}, client.Transaction{If: holds(c, guess)})
+	q.viaHTTP.parse = func(*response) reply { return one(guess) }
+	q.viaGo = func(ctx context.Context, h *client.Heap) (a reply, err error) {
+		err = h.Atomically(ctx, func(tx *client.Tx) (err error) {
+			for i := 0; i < len(c.words) && err == nil; i++ {
+				a.values[i], err = tx.Load(c.words[i])
+			}
+			return err
+		})
+		if slices.Min(a.values[:]) != slices.Max(a.values[:]) {
+			a.torn = fmt.Sprint("different words ", a.values)
+		}
+		return a, err
+	}
+	return q
+}

@@ -1,0 +1,188 @@
+package workload
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/lab/history"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	// longestSilence is how long an event stream may send nothing, not even the comment that is due every 10 s.
+	longestSilence = 12 * time.Second
+	// longestStay is how long an HTTP watcher stays with one node during the load.
+	longestStay = 5 * time.Second
+)
+
+// watcher keeps a copy of a workload's cells from the events of a watch (WORKLOAD5). Set.mu guards it.
+type watcher struct {
+	name     string
+	contents map[string]string // by key or document: its value or its hash
+	versions map[string]uint64
+	position string // at which a watch of keys resumes
+}
+
+// event is what both kinds of watches report through both kinds of clients.
+type event struct {
+	kind, name, content, position string
+	version                       uint64
+}
+
+// watch runs a watcher until the workload ends. follow returns when a connection has ended.
+func (r *run) watch(name string, follow func(*watcher, *rand.Rand)) {
+	w := &watcher{name: name, contents: map[string]string{}, versions: map[string]uint64{}}
+	dice := rand.New(rand.NewPCG(r.cfg.Seed, uint64(len(r.watchers))))
+	r.watchers = append(r.watchers, w)
+	r.servers.Go(func() {
+		for ok := true; ok; ok = wait.Sleep(r.serving, retryPause) {
+			follow(w, dice)
+		}
+	})
+}
+
+func (r *run) receive(w *watcher, e event) {
+	r.mu.Lock()
+	r.counts.Events++
+	w.position = cmp.Or(e.position, w.position)
+	before := w.versions[e.name]
+	switch e.kind {
+	case client.WatchReset:
+		clear(w.contents)
+	case client.WatchPut, client.DocumentWhole, client.DocumentChanged, client.DocumentCurrent:
+		w.contents[e.name], w.versions[e.name] = e.content, e.version
+	case client.WatchRemove, client.WatchExpire, client.DocumentGone:
+		delete(w.contents, e.name)
+	}
+	after := w.versions[e.name]
+	r.mu.Unlock()
+	if after < before {
+		r.find(history.Stale, "the %s received version %d of %s after version %d", w.name, after, e.name, before)
+	}
+}
+
+func watchKeys(r *run) {
+	r.watch("Go watcher", func(w *watcher, _ *rand.Rand) {
+		for e, err := range r.heaps[0].WatchTable(r.serving, r.object, client.WatchOptions{Resume: w.position}) {
+			if err == nil {
+				r.receive(w, event{e.Kind, e.Row.Key, string(e.Row.Value), e.Position, e.Row.Version})
+			} else if r.serving.Err() == nil {
+				r.find(history.Defect, "the watch ended: %v", err)
+			}
+		}
+	})
+	r.watch("HTTP watcher", func(w *watcher, dice *rand.Rand) {
+		r.stream(w, to("GET /v1/tables/%s?watch=true", r.object).provided("Last-Event-ID", w.position), dice)
+	})
+}
+
+func watchDocuments(r *run) {
+	seen := func(w *watcher) (all []client.Seen) {
+		for _, c := range r.cells {
+			all = append(all, client.Seen{Name: r.path(c), Hash: w.contents[r.path(c)], Rev: w.versions[r.path(c)]})
+		}
+		return all
+	}
+	r.watch("Go watcher", func(w *watcher, _ *rand.Rand) {
+		err := r.heaps[0].WatchDocuments(r.serving, seen(w), func(e client.DocumentEvent) error {
+			r.receive(w, event{kind: e.Kind, name: e.Name, content: e.Hash, version: e.Rev})
+			return nil
+		})
+		if r.serving.Err() == nil {
+			r.find(history.Defect, "the watch ended: %v", err)
+		}
+	})
+	r.watch("HTTP watcher", func(w *watcher, dice *rand.Rand) {
+		r.stream(w, to("POST /v1/watch").with(`{"documents":%s}`, list(seen(w), func(s client.Seen) string {
+			return fmt.Sprintf(`[%q,%q,"%d"]`, s.Name, s.Hash, s.Rev)
+		})), dice)
+	})
+}
+
+// stream passes server-sent events to a watcher. It leaves after a while, so that the watcher resumes at another node, but not
+// after the load has ended, because a new watch would repair a copy that is stuck.
+func (r *run) stream(w *watcher, q httpRequest, dice *rand.Rand) {
+	ctx, cancel := context.WithCancel(r.serving)
+	defer cancel()
+	silence := time.AfterFunc(r.cfg.Timeout, cancel)
+	defer silence.Stop()
+	defer time.AfterFunc(time.Duration(dice.Int64N(int64(longestStay))), func() {
+		if r.loading.Err() == nil {
+			cancel()
+		}
+	}).Stop()
+	a, err := r.open(ctx, q, "", dice)
+	if err != nil {
+		return
+	}
+	defer a.Body.Close()
+	if a.StatusCode != http.StatusOK && a.StatusCode < http.StatusInternalServerError {
+		r.find(history.Defect, "%s was refused with status %d", q.route, a.StatusCode)
+	}
+	fields := map[string]string{}
+	for lines := bufio.NewScanner(a.Body); lines.Scan(); silence.Reset(longestSilence) {
+		if name, value, ok := strings.Cut(lines.Text(), ":"); ok {
+			fields[name] = strings.TrimPrefix(value, " ")
+			continue
+		}
+		var x struct {
+			Key, Name, Hash string
+			Value           json.RawMessage
+			Version, Rev    number
+		}
+		if json.Unmarshal([]byte(fields["data"]), &x) == nil { // a key has one field of each pair, and a document the other
+			r.receive(w, event{fields["event"], x.Key + x.Name, string(x.Value) + x.Hash, fields["id"], uint64(x.Version + x.Rev)})
+		}
+		clear(fields)
+	}
+}
+
+// awaitWatchers waits until every watcher has the final state.
+func (r *run) awaitWatchers(ctx context.Context) {
+	for _, w := range r.watchers {
+		if err := r.insist(ctx, func(ctx context.Context) error {
+			want, err := r.contents(ctx)
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			if err == nil && !maps.Equal(w.contents, want) {
+				err = fmt.Errorf("it has %v instead of %v", w.contents, want)
+			}
+			return err
+		}); err != nil {
+			r.find(history.Lost, "the %s did not reach the final state: %v", w.name, err)
+		}
+	}
+}
+
+// contents reads what a watcher's copy should be.
+func (r *run) contents(ctx context.Context) (map[string]string, error) {
+	all, h := map[string]string{}, r.heaps[1]
+	for _, c := range r.cells {
+		var err error
+		if c.kind == keyCell {
+			var row client.TableRow
+			if row, err = h.TableGet(ctx, r.object, c.name); err == nil {
+				all[c.name] = string(row.Value)
+			}
+		} else {
+			var d *client.Document
+			if d, _, err = h.Document(ctx, r.path(c)); err == nil {
+				all[r.path(c)] = client.DocumentHash(d)
+			}
+		}
+		if err != nil && message.CodeOf(err) != message.Missing {
+			return nil, err
+		}
+	}
+	return all, nil
+}

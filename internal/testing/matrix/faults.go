@@ -1,0 +1,121 @@
+package matrix
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"dmalloc/internal/core/fault"
+	"dmalloc/message"
+)
+
+// election is how long the consequences of a fault may depose a leader after the fault has ended.
+const election = time.Second
+
+// pass lets time pass under the faults that never stop, and moves slots meanwhile.
+func (r *run) pass(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(min(time.Until(end), r.between(200*time.Millisecond, 800*time.Millisecond))) {
+		ids := r.running()
+		for _, v := range r.faults {
+			v.DropReplies = 0
+			for other, l := range v.Links {
+				v.Links[other] = fault.Link{Cut: l.Cut}
+			}
+		}
+		switch kind := r.dice.IntN(4); {
+		case len(ids) < 2:
+		case kind == 0:
+			r.fault("node %s loses replies", ids[0])
+			r.view(ids[0]).DropReplies = 0.3
+		case kind == 1: // not so slow that a leader is deposed
+			delay := r.between(5*time.Millisecond, 30*time.Millisecond)
+			r.fault("the links from node %s are slow by %v", ids[0], delay)
+			for _, other := range ids[1:] {
+				r.view(ids[0]).Links[other] = fault.Link{Cut: r.view(ids[0]).Links[other].Cut, Delay: delay}
+			}
+		case kind == 2 && r.moves:
+			r.moveSomeSlots()
+		}
+		r.inject()
+	}
+}
+
+// view returns the faults of a node, for changing them before inject.
+func (r *run) view(id message.NodeID) *fault.View {
+	if r.faults[id] == nil {
+		r.faults[id] = &fault.View{Links: map[message.NodeID]fault.Link{}}
+	}
+	return r.faults[id]
+}
+
+func (r *run) inject() {
+	for id, n := range r.Nodes {
+		n.SetFaults(*r.view(id))
+	}
+}
+
+// moveSomeSlots begins a move in a random table, and does not wait long for it: the nodes finish an interrupted move.
+func (r *run) moveSomeSlots() {
+	ctx, cancel := context.WithTimeout(r.ctx, 300*time.Millisecond)
+	defer cancel()
+	d, err := r.admin.Directory(ctx)
+	if err != nil || len(d.Tables) == 0 || d.Format() < 6 {
+		return
+	}
+	t, pair := &d.Tables[r.dice.IntN(len(d.Tables))], r.dice.Perm(companies)
+	from, to := message.CompanyID(1+pair[0]), message.CompanyID(1+pair[1])
+	if slots := r.halfOf(t, from); len(slots) > 0 {
+		r.result.Operations++
+		r.note("move %d slots of %s from company %s to %s", len(slots), t.Name, from, to)
+		_ = r.admin.MoveSlots(ctx, t.Name, slots, to) // a fault may prevent it
+	}
+}
+
+// halfOf returns a random half of the slots that a company has of a table.
+func (r *run) halfOf(t *message.Table, c message.CompanyID) []int {
+	slots := shuffled(r.dice, t.SlotsOf(c))
+	return slices.Sorted(slices.Values(slots[:len(slots)/2]))
+}
+
+// disturb begins an ordinary fault before an operation, and returns the function that waits for its end. Every other round has
+// none, because live documents promise nothing around it.
+func (r *run) disturb(round int) (end func()) {
+	if (uint64(round)+r.cfg.Seed)%2 == 0 {
+		return func() {}
+	}
+	id, length := r.running()[0], r.between(200*time.Millisecond, 1500*time.Millisecond)
+	over, host := r.load.MayLoseLeader(), r.Host(id)
+	if r.dice.IntN(2) == 0 {
+		r.fault("kill and restart node %s", id)
+		r.Kill(id)
+		r.restart(id)
+		return func() { time.Sleep(election); over() }
+	}
+	r.fault("stall node %s for %v", id, length)
+	host.Stall(true)
+	done := make(chan struct{})
+	time.AfterFunc(length, func() {
+		host.Stall(false)
+		time.Sleep(election)
+		close(done)
+	})
+	return func() { <-done; over() }
+}
+
+// outage runs an operation that may depose leaders, and tells the workloads.
+func outage(operation func(*run)) func(*run) {
+	return func(r *run) {
+		defer r.load.MayLoseLeader()()
+		operation(r)
+		r.pass(election)
+	}
+}
+
+// restart starts stopped nodes, and does not wait for them.
+func (r *run) restart(ids ...message.NodeID) {
+	r.note("start nodes %v", ids)
+	for _, id := range ids {
+		r.Restart(id)
+	}
+	r.inject()
+}

@@ -1,0 +1,238 @@
+package matrix
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"dmalloc/internal/core/fault"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/message"
+)
+
+// Operation is something that happens to a cluster, or that its operator does.
+type Operation struct {
+	Name string
+
+	perform func(*run) // leaves every node running and every fault healed
+	nodes   int        // that it needs at least
+	options []testcluster.Option
+	skew    time.Duration // the largest difference between two clocks that it causes
+}
+
+// Operations lists the columns of the matrix.
+func Operations() []Operation {
+	return []Operation{
+		{Name: "kill", perform: outage(kill)},
+		{Name: "power failure of one node", perform: outage(func(r *run) { r.powerFailure(r.running()[:1]) })},
+		{Name: "power failure of all nodes", perform: outage(func(r *run) { r.powerFailure(r.running()) })},
+		{Name: "stall", perform: outage(stall)},
+		{Name: "partition", perform: outage(partition)},
+		{Name: "one-way cut", perform: outage(oneWayCut)},
+		{Name: "half-open connections", perform: outage(halfOpen)},
+		clockSteps("small clock steps", 500*time.Millisecond),
+		clockSteps("large clock steps", time.Hour),
+		{Name: "lead", perform: func(r *run) { r.lead(false) }},
+		{Name: "lead to a stalled node", perform: func(r *run) { r.lead(true) }},
+		{Name: "rolling restart", perform: rollingRestart},
+		{Name: "node add and remove", perform: addAndRemove},
+		{Name: "snapshot", perform: func(r *run) { r.dropSnapshot(r.snapshot()) }},
+		{Name: "restore", perform: restore},
+		{Name: "recover", perform: outage(func(r *run) { r.recover(false) }), nodes: 5},
+		{Name: "recover from a stale replica", perform: outage(func(r *run) { r.recover(true) }), nodes: 5},
+		{Name: "upgrade", perform: upgrade, options: []testcluster.Option{testcluster.Format(5)}},
+		{Name: "full heap", perform: fullHeap},
+		{Name: "another cluster", perform: outage(anotherCluster)},
+	}
+}
+
+// lasts is the length of a fault: some are shorter than an election timeout, and some longer than a request's.
+func (r *run) lasts() time.Duration { return r.between(100*time.Millisecond, 2500*time.Millisecond) }
+
+func kill(r *run) {
+	ids := r.running()[:1+r.dice.IntN(2)]
+	r.fault("kill nodes %v", ids)
+	r.Kill(ids...)
+	r.pass(r.lasts())
+	r.restart(ids...)
+}
+
+func (r *run) powerFailure(ids []message.NodeID) {
+	r.fault("power failure of nodes %v", ids)
+	r.PowerOff(r.dice, ids...)
+	r.pass(r.lasts())
+	r.restart(ids...)
+}
+
+func stall(r *run) {
+	id := r.running()[0]
+	r.fault("stall node %s", id)
+	r.Host(id).Stall(true)
+	r.pass(r.lasts())
+	r.Host(id).Stall(false)
+}
+
+// partition separates a minority from the other nodes. Clients reach both sides.
+func partition(r *run) {
+	ids := r.running()
+	minority, majority := ids[:len(ids)/2], ids[len(ids)/2:]
+	block := func(on bool) {
+		for _, a := range minority {
+			for _, b := range majority {
+				r.Network.Block(r.Host(a), r.Host(b), on)
+				r.Network.Block(r.Host(b), r.Host(a), on)
+			}
+		}
+	}
+	r.fault("partition %v from %v", minority, majority)
+	block(true)
+	r.pass(r.lasts())
+	block(false)
+}
+
+// oneWayCut drops the messages that a node sends to some others, or that it receives from them.
+func oneWayCut(r *run) {
+	ids, outgoing := r.running(), r.dice.IntN(2) == 0
+	cut := func(on bool) {
+		for _, other := range ids[1 : 2+len(ids)/2] {
+			if outgoing {
+				r.view(ids[0]).Links[other] = fault.Link{Cut: on}
+			} else {
+				r.view(other).Links[ids[0]] = fault.Link{Cut: on}
+			}
+		}
+		r.inject()
+	}
+	r.fault("cut one way between node %s and %v; outgoing: %t", ids[0], ids[1:2+len(ids)/2], outgoing)
+	cut(true)
+	r.pass(r.lasts())
+	cut(false)
+}
+
+// halfOpen silences the connections of a node, or those of the clients. New connections work.
+func halfOpen(r *run) {
+	id := r.running()[0]
+	host, whose := r.Host(id), "node "+id.String()
+	if r.dice.IntN(3) == 0 {
+		host, whose = r.Clients, "the clients"
+	}
+	r.fault("the connections of %s are half-open", whose)
+	host.DropConnections()
+	r.pass(2 * r.lasts())
+	host.Boot()
+}
+
+// clockSteps sets the clocks of two nodes wrong by up to most, each in its own direction, and then right again.
+func clockSteps(name string, most time.Duration) Operation {
+	return Operation{Name: name, skew: 2 * most, perform: func(r *run) {
+		ids := r.running()[:2]
+		for _, id := range ids {
+			r.view(id).Clock = r.between(-most, most)
+			r.fault("the clock of node %s is off by %v", id, r.view(id).Clock)
+			r.pass(r.lasts())
+		}
+		for _, id := range ids {
+			r.view(id).Clock = 0
+		}
+		r.inject()
+	}}
+}
+
+// lead transfers the leadership of each company. With stalled, the successor stands still for the first part of the transfer.
+func (r *run) lead(stalled bool) {
+	d := r.directory()
+	for _, c := range shuffled(r.dice, d.Companies) {
+		to := r.owners(&c)[0]
+		if stalled {
+			r.relieve(d, to)
+			length, host := r.between(300*time.Millisecond, 1500*time.Millisecond), r.Host(to)
+			r.fault("stall node %s for %v", to, length)
+			host.Stall(true)
+			time.AfterFunc(length, func() { host.Stall(false) })
+		}
+		r.transfer(c.ID, to)
+		r.pass(r.between(100*time.Millisecond, 400*time.Millisecond))
+	}
+}
+
+func (r *run) transfer(c message.CompanyID, to message.NodeID) {
+	r.operate("lead "+c.String()+" "+to.String(), func(ctx context.Context) error { return r.admin.Lead(ctx, c, to) })
+}
+
+// relieve takes all leaderships from a node, so that stalling it deposes no leader.
+func (r *run) relieve(d *message.Directory, id message.NodeID) {
+	for _, c := range d.Companies {
+		if owners := r.owners(&c); slices.Contains(owners, id) {
+			r.transfer(c.ID, slices.DeleteFunc(owners, func(o message.NodeID) bool { return o == id })[0])
+		}
+	}
+}
+
+// stopGracefully stops a node as SIGTERM does.
+func (r *run) stopGracefully(id message.NodeID) {
+	r.result.Operations++
+	r.note("stop node %s", id)
+	if err := r.Nodes[id].Drain(r.ctx); err != nil {
+		r.note("node %s did not drain completely: %v", id, err)
+		defer r.load.MayLoseLeader()()
+		defer time.Sleep(election)
+	}
+	r.Stop(id)
+}
+
+func rollingRestart(r *run) {
+	for _, id := range r.running() {
+		r.stopGracefully(id)
+		r.pass(r.between(0, 300*time.Millisecond))
+		r.restart(id)
+		r.awaitHealth()
+	}
+}
+
+// addAndRemove replaces a node: replicas and registers move to the new one, and away from the old one.
+func addAndRemove(r *run) {
+	old := r.running()[0]
+	r.result.Operations++
+	r.note("add a node")
+	r.Join(1 + r.dice.Uint64N(1<<32))
+	r.Announce()
+	r.publish()
+	r.pass(r.lasts())
+	r.operate("remove node "+old.String(), func(ctx context.Context) error {
+		_, err := r.admin.Control.RemoveNode(ctx, old, func(string) { r.pass(200 * time.Millisecond) })
+		return err
+	})
+	r.Stop(old)
+	r.publish()
+}
+
+// upgrade raises the format in the first round. In later ones the cluster has the data of both formats.
+func upgrade(r *run) {
+	rollingRestart(r)
+	r.operate("upgrade", func(ctx context.Context) error { _, err := r.admin.Control.Upgrade(ctx); return err })
+	r.await("start the other workloads", r.load.Upgraded)
+}
+
+// fullHeap allocates all memory, and frees it after a while.
+func fullHeap(r *run) {
+	var blocks []message.Addr
+	for size := uint64(4 << 20); size >= 16; size /= 8 {
+		r.await("fill the heap", func(ctx context.Context) error {
+			for {
+				a, err := r.admin.Malloc(ctx, size)
+				if message.CodeOf(err) == message.OutOfMemory {
+					return nil
+				} else if err != nil {
+					return err
+				}
+				blocks = append(blocks, a.Address)
+			}
+		})
+	}
+	r.fault("the heap is full")
+	r.pass(time.Second + r.lasts())
+	r.note("free the heap")
+	for _, a := range blocks {
+		r.await("free "+a.String(), func(ctx context.Context) error { return r.admin.Free(ctx, a) })
+	}
+}

@@ -1,0 +1,241 @@
+package matrix
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/health"
+	"dmalloc/internal/lab/history"
+	"dmalloc/internal/lab/workload"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/message"
+)
+
+const (
+	companies = 3
+	// patience is how long a cluster without faults may take for anything.
+	patience = 30 * time.Second
+	// checkLimit is how much real time the history of one cell may take. It only ends a search that would not end.
+	checkLimit = 5 * time.Minute
+	// Cluster is the name under which findings about the cluster as a whole appear among those of the workloads.
+	Cluster = "cluster"
+	// LongSeeds is the first seed whose run may have several rounds, and may idle for minutes before it repeats its last requests.
+	// A run of a smaller seed has one round, which has an ordinary fault besides the operation if the seed is odd.
+	LongSeeds = 1000
+)
+
+// Config describes a run.
+type Config struct {
+	Operation Operation
+	Seed      uint64
+	Only      []string // the workloads; nil means all
+}
+
+// Result is what a run did and found.
+type Result struct {
+	Findings   map[string][]history.Finding // by workload; a workload that passed has an empty entry
+	Story      string                       // what was done to the cluster, on the clock of the histories
+	Counts     workload.Counts
+	Operations int // performed on the cluster, including slot moves
+	Faults     int
+}
+
+// run is a run in progress. One goroutine uses it.
+type run struct {
+	*testcluster.Cluster
+	cfg   Config
+	ctx   context.Context
+	dice  *rand.Rand
+	admin *client.Conn // the operator's client
+	load  *workload.Set
+	urls  atomic.Pointer[[]string]
+
+	faults  map[message.NodeID]*fault.View // that the nodes inject themselves
+	moves   bool                           // slots may be moved
+	reports []workload.Report
+	result  Result
+}
+
+// Run does one run, in parallel with other tests. It fails t only if the run cannot begin.
+func Run(t *testing.T, cfg Config) Result {
+	r := &run{cfg: cfg, dice: rand.New(rand.NewPCG(cfg.Seed, 0)), faults: map[message.NodeID]*fault.View{}, moves: true}
+	r.result.Findings = map[string][]history.Finding{Cluster: nil}
+	testcluster.Run(t, r.play)
+	for _, x := range slices.Concat(r.reports...) {
+		r.result.Findings[x.Name] = append(r.result.Findings[x.Name], x.Check(checkLimit)...)
+		r.result.Counts.Add(x.Counts)
+	}
+	return r.result
+}
+
+func (r *run) play(t *testing.T) {
+	op := r.cfg.Operation
+	nodes := max(op.nodes, []int{3, 3, 5}[r.dice.IntN(3)])
+	r.ctx = t.Context()
+	r.Cluster = testcluster.Start(t, testcluster.Config{Nodes: nodes, HTTP: true, Options: append([]testcluster.Option{testcluster.Companies(companies)}, op.options...)})
+	r.admin = r.Dial(0)
+	r.publish()
+	r.load = r.startLoad(r.Cluster, func() []string { return *r.urls.Load() })
+	r.note("%d nodes, seed %d", nodes, r.cfg.Seed)
+	var script sync.WaitGroup
+	script.Go(r.script)
+	script.Wait()
+}
+
+// script runs on a goroutine of its own, which await ends if the cluster is stuck.
+func (r *run) script() {
+	rounds, idle := 1, time.Duration(0)
+	if r.cfg.Seed >= LongSeeds {
+		rounds = 1 + r.dice.IntN(4)
+		idle = []time.Duration{0, 0, 0, 0, 0, 0, 30 * time.Second, 4 * time.Minute}[r.dice.IntN(8)]
+	}
+	for round := range rounds {
+		r.pass(r.between(300*time.Millisecond, time.Second))
+		end := r.disturb(round)
+		r.cfg.Operation.perform(r)
+		end()
+		r.awaitHealth()
+	}
+	r.pass(2 * time.Second)
+	clear(r.faults)
+	r.inject()
+	r.note("no more faults")
+	r.reports = append(r.reports, r.load.Finish(r.ctx, idle))
+	r.compareReplicas()
+}
+
+// startLoad starts the workloads on a cluster, with clients of their own.
+func (r *run) startLoad(c *testcluster.Cluster, urls func() []string) *workload.Set {
+	rate := 20
+	if len(r.cfg.Only) == 1 { // a cell that runs alone can afford more load
+		rate = 100
+	}
+	dial := func() *client.Heap { return c.Dial(shuffled(r.dice, slices.Sorted(maps.Keys(c.Nodes)))[0]).Heap }
+	load, err := workload.Start(r.ctx, workload.Config{Dial: dial, HTTP: c.HTTPClient(), URLs: urls,
+		Only: r.cfg.Only, Seed: r.cfg.Seed, Rate: rate, Timeout: 2 * time.Second, Later: 5 * time.Minute, Patience: patience, Skew: r.cfg.Operation.skew})
+	c.T.Cleanup(load.Close)
+	if err != nil {
+		c.T.Fatal(err)
+	}
+	return load
+}
+
+// publish tells the HTTP clients where the running nodes are.
+func (r *run) publish() {
+	urls := urlsOf(r.Cluster)
+	r.urls.Store(&urls)
+}
+
+func urlsOf(c *testcluster.Cluster) (urls []string) {
+	for _, id := range slices.Sorted(maps.Keys(c.Nodes)) {
+		urls = append(urls, "http://"+c.Nodes[id].Status().HTTP)
+	}
+	return urls
+}
+
+func (r *run) note(format string, args ...any) {
+	r.result.Story += fmt.Sprintf("%11.6f  %s\n", r.load.Now().Seconds(), fmt.Sprintf(format, args...))
+}
+
+func (r *run) fault(format string, args ...any) {
+	r.result.Faults++
+	r.note(format, args...)
+}
+
+func (r *run) fail(check, format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	r.note("FAILED: %s", text)
+	r.result.Findings[Cluster] = append(r.result.Findings[Cluster], history.Finding{Check: check, Text: text})
+}
+
+// operate does what an operator asks for, and asks again until that succeeds.
+func (r *run) operate(what string, step func(context.Context) error) {
+	r.result.Operations++
+	r.note("%s", what)
+	r.await(what, step)
+}
+
+// await repeats a step until it succeeds. If that takes longer than the patience, it ends the run.
+func (r *run) await(what string, step func(context.Context) error) {
+	for limit := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+		ctx, cancel := context.WithTimeout(r.ctx, patience/2)
+		err := step(ctx)
+		cancel()
+		if err == nil {
+			return
+		}
+		if time.Now().After(limit) {
+			r.fail(history.Stuck, "%s: no success within %v: %v", what, patience, err)
+			runtime.Goexit()
+		}
+	}
+}
+
+func (r *run) awaitHealth() {
+	r.await("wait for a healthy cluster", func(ctx context.Context) error {
+		for id, n := range r.Nodes {
+			select {
+			case err := <-n.Failed():
+				r.fail(history.Defect, "node %s has failed: %v", id, err)
+			default:
+			}
+		}
+		report, err := r.admin.Status(ctx)
+		if err == nil && report.State != health.Healthy {
+			err = fmt.Errorf("%s; %s", report.Verdict, strings.Join(report.Warnings, "; "))
+		}
+		return err
+	})
+}
+
+func (r *run) compareReplicas() {
+	r.await("compare the replicas", func(ctx context.Context) error {
+		all, err := r.admin.Verify(ctx, 0, true)
+		for _, v := range all {
+			if v.Wrong != "" {
+				r.fail(history.Diverged, "company %s: %s", v.Company, v.Wrong)
+			} else if v.Missing != "" {
+				err = fmt.Errorf("company %s: %s", v.Company, v.Missing)
+			}
+		}
+		return err
+	})
+}
+
+// running returns the running nodes in random order.
+func (r *run) running() []message.NodeID { return shuffled(r.dice, slices.Sorted(maps.Keys(r.Nodes))) }
+
+func shuffled[T any](dice *rand.Rand, all []T) []T {
+	all = slices.Clone(all)
+	dice.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	return all
+}
+
+func (r *run) between(least, most time.Duration) time.Duration {
+	return (least + time.Duration(r.dice.Int64N(int64(most-least)))).Round(time.Millisecond)
+}
+
+// directory returns the current directory.
+func (r *run) directory() (d *message.Directory) {
+	r.await("read the directory", func(ctx context.Context) (err error) { d, err = r.admin.Decided(ctx); return err })
+	return d
+}
+
+// owners returns the nodes of a company in random order.
+func (r *run) owners(c *message.Company) (all []message.NodeID) {
+	for _, o := range c.Owners {
+		all = append(all, o.Node)
+	}
+	return shuffled(r.dice, all)
+}
