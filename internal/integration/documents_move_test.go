@@ -249,3 +249,23 @@ func (m mover) testStalePlan(ctx context.Context, t *testing.T, ns string) {
 		}
 	}
 }
+
+// Documents that leave a recovered company take versions of its generation along. The mover must not take those for the generation of
+// the company that they have arrived in.
+func TestLiveNamespaceMovesAfterARecovery(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 5, testcluster.Companies(3))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		c.Kill(1, 2)
+		for _, broken := range []message.CompanyID{1, 2} {
+			c.Wait("the recovery", func() bool { _, err := c.Heap().Recover(ctx, broken, true); return err == nil })
+		}
+		m := mover{c, c.Dial(0).Heap}
+		m.fill(ctx, t, "cursors", message.Pager{Kind: message.PagerLive})
+		for _, to := range []message.CompanyID{1, 3, 2} {
+			m.moveAll(ctx, t, "cursors", to)
+			m.expect(ctx, t, "cursors", "first")
+		}
+	})
+}

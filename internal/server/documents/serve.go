@@ -6,6 +6,7 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/live"
+	"dmalloc/internal/core/slots"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
@@ -133,7 +134,10 @@ func (c *cache) serveGet(q *request) bool {
 		c.afterUnlock(func() { c.confirmLeadership(q) })
 		return true
 	}
-	a.Index, a.Token = c.set.Clock(), 1
+	// A mover reads the company's generation from the index of the placement record. Versions may come from another company's.
+	if !slots.IsRecord(q.m.Data) {
+		a.Index, a.Token = c.set.Clock(), 1
+	}
 	c.respond(q, a)
 	return true
 }
