@@ -12,7 +12,7 @@ func exemptions() map[string]string {
 	const (
 		fault  = "it starts or ends a fault; only the drill's script may, or the script would not reproduce the run"
 		layout = "it moves replicas or leaders, on which the script's choice of victims and its majorities depend"
-		pager  = "it needs a pager that keeps its lock, which faults take away; client/pagers/integration checks pagers under failovers"
+		pager  = "it needs a pager that keeps its lock, which faults take away; internal/integration checks pagers under failovers"
 	)
 	return map[string]string{
 		"PUT /v1/pagers/{ns}/calls/{handle}":    pager,

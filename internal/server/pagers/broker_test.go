@@ -16,7 +16,7 @@ import (
 )
 
 // rig is a broker on a simulated clock, and a cluster in which every document is cached and never changes.
-// client/pagers/integration tests the broker with a real one.
+// internal/integration tests the broker with a real one.
 type rig struct {
 	*testing.T
 	*broker

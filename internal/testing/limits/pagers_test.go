@@ -10,6 +10,6 @@ func pagerLimits() area {
 		{what: "watched documents per namespace, summed over nodes and Go clients", source: broker + "MaxWatches",
 			beyond: "the watchers on the node or client that exceeds it get only cached copies", provedBy: broker + "TestWatchesAreBounded"},
 		{what: "nodes and Go clients that watch one namespace", source: broker + "maxSessions", beyond: "further ones get only cached copies", provedBy: broker + "TestSessionsAreBounded"},
-		{what: "length of a pager's reason for a rejection or failure", source: "internal/core/paging MaxReason", unit: inBytes, beyond: "it is truncated", provedBy: "client/pagers/integration TestPagers"},
+		{what: "length of a pager's reason for a rejection or failure", source: "internal/core/paging MaxReason", unit: inBytes, beyond: "it is truncated", provedBy: "internal/integration TestPagers"},
 	}}
 }
