@@ -358,9 +358,12 @@ func (h *Host) Know(id message.CompanyID, owners []message.Owner) {
 	if waiting {
 		_, waiting = h.nodes[[2]uint64{uint64(id), info.LeaderID}]
 	}
+	if waiting {
+		delete(h.strangers, id)
+	}
 	h.mu.Unlock()
 	if waiting {
-		listener{h}.LeaderUpdated(info)
+		h.reportLeader(info)
 	}
 }
 
@@ -411,29 +414,42 @@ func (h *Host) readIndex(took time.Duration) {
 type listener struct{ h *Host }
 
 func (l listener) LeaderUpdated(info raftio.LeaderInfo) {
-	if l.h.disk.failure() != nil {
+	h := l.h
+	id, _ := splitShard(info.ShardID)
+	h.mu.Lock()
+	delete(h.strangers, id)
+	h.mu.Unlock()
+	if !h.reportLeader(info) {
 		return
+	}
+	// Know may repeat the report only from now on. Otherwise "no leader" could overwrite its result, and Dragonboat does not report
+	// the same leader twice.
+	h.mu.Lock()
+	h.strangers[id] = info
+	h.mu.Unlock()
+	h.Know(id, nil) // it may have learned the node meanwhile
+}
+
+// reportLeader passes a change of leadership on. If the leader's node is not known yet, it reports no leader and returns true.
+func (h *Host) reportLeader(info raftio.LeaderInfo) (unknown bool) {
+	if h.disk.failure() != nil {
+		return false
 	}
 	id, generation := splitShard(info.ShardID)
 	term := termIn(generation, info.Term)
 	node := message.NoNode
 	if info.LeaderID != 0 {
-		if n, ok := l.h.nodeOf(id, info.LeaderID); ok {
+		if n, ok := h.nodeOf(id, info.LeaderID); ok {
 			node = n
 		}
 	}
-	l.h.mu.Lock()
-	delete(l.h.strangers, id)
-	if info.LeaderID != 0 && node == message.NoNode {
-		l.h.strangers[id] = info
-	}
-	l.h.mu.Unlock()
-	if r := l.h.Replica(id); r != nil && r.Replica == info.ReplicaID {
+	if r := h.Replica(id); r != nil && r.Replica == info.ReplicaID {
 		r.setLeader(node, term, info.LeaderID == info.ReplicaID && node != message.NoNode)
 	}
-	if l.h.cfg.Led != nil {
-		l.h.cfg.Led(id, term, node)
+	if h.cfg.Led != nil {
+		h.cfg.Led(id, term, node)
 	}
+	return info.LeaderID != 0 && node == message.NoNode
 }
 
 // target is the logical Raft address of a node: it outlives ports, but not the node's disk.
