@@ -5,6 +5,7 @@ import (
 	"flag"
 	"log"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,8 +19,9 @@ func secureAddress() string { return os.Getenv("DMALLOC_EXAMPLE_SECURE_NODE") }
 func certificates() string  { return os.Getenv("DMALLOC_EXAMPLE_CERTS") }
 
 func TestMain(m *testing.M) {
-	if address() == "" {
-		_ = flag.Set("test.skip", "^Example") // the flag exists
+	flag.Parse()
+	if skip := flag.Lookup("test.skip").Value; address() == "" {
+		_ = skip.Set(strings.TrimSuffix("^Example|"+skip.String(), "|")) // any string is valid
 	}
 	m.Run()
 }

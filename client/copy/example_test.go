@@ -8,6 +8,7 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -63,8 +64,9 @@ var directory string
 func address() string { return os.Getenv("DMALLOC_EXAMPLE_NODE") }
 
 func TestMain(m *testing.M) {
-	if address() == "" {
-		_ = flag.Set("test.skip", "^Example") // the flag exists
+	flag.Parse()
+	if skip := flag.Lookup("test.skip").Value; address() == "" {
+		_ = skip.Set(strings.TrimSuffix("^Example|"+skip.String(), "|")) // any string is valid
 	}
 	var err error
 	if directory, err = os.MkdirTemp("", "dmalloc-copy-"); err != nil {

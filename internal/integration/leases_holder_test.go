@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/sys/coalesce"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -28,10 +29,17 @@ func TestRenewalLosesNoWrites(t *testing.T) {
 		if err := renew(); err != nil {
 			t.Fatal(err)
 		}
+		// Requests to a node in the same process take no virtual time. All three loops wake on the same ticks, and race from there.
+		pace := func(i, perTick int) {
+			if i%perTick == 0 {
+				time.Sleep(coalesce.Until(time.Millisecond))
+			}
+		}
 		stop := make(chan struct{})
 		var others sync.WaitGroup
 		others.Go(func() { // each addition first writes back the dirty bytes of its page
-			for {
+			for i := 0; ; i++ {
+				pace(i, 8)
 				select {
 				case <-stop:
 					return
@@ -44,7 +52,8 @@ func TestRenewalLosesNoWrites(t *testing.T) {
 			}
 		})
 		others.Go(func() {
-			for range 300 {
+			for i := range 300 {
+				pace(i, 4)
 				if err := renew(); err != nil {
 					t.Errorf("lease: %v", err)
 					break
@@ -54,6 +63,7 @@ func TestRenewalLosesNoWrites(t *testing.T) {
 		})
 		var last []byte
 		for i := byte(1); ; i++ {
+			pace(int(i), 128)
 			last = bytes.Repeat([]byte{i}, 32)
 			if _, err := n.Heap().Write(ctx, last, x.Address); err != nil {
 				t.Fatalf("write: %v", err)

@@ -41,7 +41,11 @@ if command -v man >/dev/null && ! grep -qrs '^path-exclude.*/man' /etc/dpkg/dpkg
 fi
 # Read from the package, because minimal systems do not install /usr/share/doc.
 dpkg-deb --fsys-tarfile "$package" | tar -xO ./usr/share/doc/dmalloc/THIRD-PARTY-NOTICES >"$log/notices"
-modules=$(go version -m /usr/bin/dmalloc | awk '$1 == "dep" { print $2 "@" $3 }')
+# A module that go.mod replaces with a directory is part of dmalloc.
+modules=$(go version -m /usr/bin/dmalloc | awk '
+	$1 == "dep" { all[++n] = $2 "@" $3 }
+	$1 == "=>" && $2 ~ /^\.\// { n-- }
+	END { for (i = 1; i <= n; i++) print all[i] }')
 [ -n "$modules" ] || fail "the program does not list its modules"
 for module in $modules; do
 	grep -qF "$module: " "$log/notices" || fail "the package has no licence notice for $module"
