@@ -144,8 +144,12 @@ func mallocNamed(_ *run, c *cell, _ *rand.Rand) *request {
 		viaHTTP: to("POST /v1/malloc").with(`{"size":64,"name":%q}`, c.name).reading(address)}
 }
 
-// freeByName takes two steps, so a refusal may come from an allocation that was freed in between.
+// freeByName looks the name up and then frees the address. If two ran at once, the slower one could free the next allocation at that
+// address, so it starts only while nothing else is in progress on its cell.
 func freeByName(_ *run, c *cell, _ *rand.Rand) *request {
+	if c.open > 0 {
+		return nil
+	}
 	return &request{name: "free", cells: []*cell{c}, op: history.Op{Do: history.Write},
 		refusals: map[message.Code]meaning{message.NotAllocated: absent, message.InvalidArgument: absent, message.AlreadyFree: absent},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
