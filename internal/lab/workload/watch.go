@@ -37,6 +37,7 @@ type watcher struct {
 type event struct {
 	kind, name, content, position string
 	version                       uint64
+	stale                         bool // the node says that it may be, as a replica that is catching up does after a reconnection
 }
 
 // watch runs a watcher until the workload ends. follow returns when a connection has ended.
@@ -66,7 +67,7 @@ func (r *run) receive(w *watcher, e event) {
 	}
 	after := w.versions[e.name]
 	r.mu.Unlock()
-	if after < before {
+	if after < before && !e.stale {
 		r.find(history.Stale, "the %s received version %d of %s after version %d", w.name, after, e.name, before)
 	}
 }
@@ -75,7 +76,7 @@ func watchKeys(r *run) {
 	r.watch("Go watcher", func(w *watcher, _ *rand.Rand) {
 		for e, err := range r.heaps[0].WatchTable(r.serving, r.object, client.WatchOptions{Resume: w.position}) {
 			if err == nil {
-				r.receive(w, event{e.Kind, e.Row.Key, string(e.Row.Value), e.Position, e.Row.Version})
+				r.receive(w, event{e.Kind, e.Row.Key, string(e.Row.Value), e.Position, e.Row.Version, false})
 			} else if r.serving.Err() == nil {
 				r.find(history.Defect, "the watch ended: %v", err)
 			}
@@ -139,9 +140,10 @@ func (r *run) stream(w *watcher, q httpRequest, dice *rand.Rand) {
 			Key, Name, Hash string
 			Value           json.RawMessage
 			Version, Rev    number
+			Fresh           *bool
 		}
 		if json.Unmarshal([]byte(fields["data"]), &x) == nil { // a key has one field of each pair, and a document the other
-			r.receive(w, event{fields["event"], x.Key + x.Name, string(x.Value) + x.Hash, fields["id"], uint64(x.Version + x.Rev)})
+			r.receive(w, event{fields["event"], x.Key + x.Name, string(x.Value) + x.Hash, fields["id"], uint64(x.Version + x.Rev), x.Fresh != nil && !*x.Fresh})
 		}
 		clear(fields)
 	}
