@@ -49,12 +49,31 @@ func releasedBinary(t *testing.T) string {
 		err = run(dir, "tar", "-xf", archive)
 	}
 	if err == nil {
-		err = run(dir, "go", "build", "-trimpath", "-buildvcs=false", unoptimized, "-o", program, "./cmd/dmalloc")
+		err = run(dir, append([]string{"go", "mod", "edit"}, sharedDependencies(t)...)...)
+	}
+	if err == nil { // the checksums of those versions
+		err = run("../..", "sh", "-c", `cat go.sum >>"$0"/go.sum`, dir)
+	}
+	if err == nil {
+		err = run(dir, "go", "build", "-mod=mod", "-trimpath", "-buildvcs=false", unoptimized, "-o", program, "./cmd/dmalloc")
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	return program
+}
+
+// sharedDependencies returns the flags of `go mod edit` that give a release today's versions of a few modules. Pebble imports
+// them, but they decide nothing that dmalloc stores or sends. Pebble and Dragonboat keep the release's versions, and come
+// from the build cache while those are also today's.
+func sharedDependencies(t *testing.T) []string {
+	const flag = `{{if .Replace}}-replace={{.Path}}={{.Dir}}{{else}}-require={{.Path}}@{{.Version}}{{end}}`
+	out, err := exec.CommandContext(t.Context(), "go", "list", "-m", "-f", flag,
+		"github.com/DataDog/zstd", "github.com/golang/protobuf", "github.com/google/uuid", "google.golang.org/grpc", "google.golang.org/protobuf").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.Split(strings.TrimSpace(string(out)), "\n")
 }
 
 // consecutivePorts returns the first of n free ports on loopback, below the range that the kernel assigns.

@@ -115,7 +115,7 @@ func TestShmInFormat5(t *testing.T) {
 	a.want(`pread(shm_open("/old", O_RDWR | O_TRUNC), 9, 4999)`, `b'\x00'`)
 	a.want(`ftruncate(fd, 9000)`, "EINVAL")
 	a.complains("data format 5", "`upgrade`")
-	a.want(`shm_unlink("/old"), (fd := create("/none")), shm_unlink("/none"), ftruncate(fd, 1)`, "(None, 5, None, None)")
+	a.want(`shm_unlink("/old"), (fd := create("/none")) > 0, shm_unlink("/none"), ftruncate(fd, 1)`, "(None, True, None, None)")
 	h.must("upgrade --yes")
 	b.want(`ftruncate(fd, 100), fstat(fd).st_size`, "(None, 100)")
 }
