@@ -25,8 +25,8 @@ import (
 //	h number ─▶ hash of the edge of a tree that came with a state
 //	g first leaf ─▶ last leaf and one more, and the root that they lead to
 type Ledger struct {
-	db      database
-	trouble chan error // what kept Pebble from writing its files; has room for one
+	db         database
+	background background
 }
 
 // Tree names the leaves of one generation of a company.
@@ -55,9 +55,8 @@ func OpenLedger(dir string, files vfs.FS) (*Ledger, error) {
 	if files == nil {
 		files = machineFiles
 	}
-	l := &Ledger{trouble: make(chan error, 1)}
 	o := &pebble.Options{FS: files, DisableWAL: true, CacheSize: tableBytes, MemTableSize: tableBytes / 2, Logger: silent{}, FormatMajorVersion: pebble.FormatValueSeparation}
-	o.EventListener = &pebble.EventListener{BackgroundError: func(err error) { tellTrouble(l.trouble, err) }, DataCorruption: func(pebble.DataCorruptionInfo) {}}
+	l := &Ledger{background: listen(o)}
 	db, err := pebble.Open(dir, o)
 	if err != nil {
 		return nil, fmt.Errorf("open the receipts in %s: %w", dir, err)
@@ -67,7 +66,10 @@ func OpenLedger(dir string, files vfs.FS) (*Ledger, error) {
 }
 
 // Close ends the ledger.
-func (l *Ledger) Close() error { return dbOf(l.db).Close() }
+func (l *Ledger) Close() error {
+	l.background.stop()
+	return dbOf(l.db).Close()
+}
 
 // Put keeps leaves of a company.
 func (l *Ledger) Put(id message.CompanyID, leaves []company.ReceiptLeaf) error {
@@ -89,7 +91,7 @@ func (l *Ledger) Put(id message.CompanyID, leaves []company.ReceiptLeaf) error {
 // Sync has all that was put on the disk: LEDGER1.
 func (l *Ledger) Sync() error {
 	select {
-	case <-l.trouble: // of before
+	case <-l.background.writeErrors: // of before
 	default:
 	}
 	done, err := dbOf(l.db).AsyncFlush()
@@ -99,7 +101,7 @@ func (l *Ledger) Sync() error {
 	select {
 	case <-done:
 		return nil
-	case err := <-l.trouble:
+	case err := <-l.background.writeErrors:
 		return fmt.Errorf("write receipts: %w", err)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -44,9 +43,9 @@ type Store struct {
 	cfg Config
 	db  database
 
-	packs   packs
-	trouble chan error // what kept Pebble from writing its files; has room for one
-	tidies  sync.Mutex // held by shrink
+	packs      packs
+	background background
+	tidies     sync.Mutex // held by shrink
 
 	mu      sync.Mutex // guards what follows, and has packs written by one at a time
 	batch   writeBatch
@@ -96,10 +95,10 @@ func Open(cfg Config) (*Store, error) {
 		cfg.Files = unlockedFS{cfg.Files}
 	}
 	cfg.pack, cfg.room = cmp.Or(cfg.pack, packBytes), cmp.Or(cfg.room, leastRoom)
-	s := &Store{cfg: cfg, entries: map[image.Name]entry{}, loose: map[image.Name]uint64{}, marked: map[image.Name]bool{}, noted: map[image.Name]bool{}, trouble: make(chan error, 1)}
+	s := &Store{cfg: cfg, entries: map[image.Name]entry{}, loose: map[image.Name]uint64{}, marked: map[image.Name]bool{}, noted: map[image.Name]bool{}}
 	o := &pebble.Options{FS: cfg.Files, DisableWAL: true, CacheSize: cacheBytes, MemTableSize: tableBytes, Logger: silent{}, FormatMajorVersion: pebble.FormatValueSeparation,
 		L0CompactionThreshold: mostTables, L0StopWritesThreshold: 4 * mostTables, ReadOnly: cfg.ReadOnly}
-	o.EventListener = &pebble.EventListener{BackgroundError: s.worry, DataCorruption: func(pebble.DataCorruptionInfo) {}} // who reads hears of it
+	s.background = listen(o)
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
 	}
@@ -110,6 +109,7 @@ func Open(cfg Config) (*Store, error) {
 	s.db = database{db}
 	s.batch = newBatch(s.db)
 	if err := s.recover(); err != nil {
+		s.background.stop()
 		return nil, errors.Join(err, s.packs.close(), dbOf(s.db).Close())
 	}
 	return s, nil
@@ -123,23 +123,6 @@ func (silent) Errorf(string, ...any) {}
 func (silent) Fatalf(format string, args ...any) {
 	panic("store: " + fmt.Sprintf(format, args...)) // Pebble relies on it that this does not return
 }
-
-// worry hears of it that Pebble could not write a file. It tries again at once, for as long as the disk is full, so this slows it down.
-func (s *Store) worry(err error) { tellTrouble(s.trouble, err) }
-
-// tellTrouble tells who waits for a file that it was not written, and slows down who tries again.
-func tellTrouble(to chan error, err error) {
-	if pebble.IsCorruptionError(err) {
-		return
-	}
-	select {
-	case to <- err:
-	default:
-	}
-	time.Sleep(worryPause)
-}
-
-const worryPause = 50 * time.Millisecond
 
 // recover opens the packs and releases what the process before had held.
 func (s *Store) recover() error {
@@ -205,6 +188,7 @@ func (s *Store) Close() error {
 		// Remove does not wait for the disk. If this fails, the node removes the labels again at its next start.
 		_ = s.settle()
 	}
+	s.background.stop()
 	return errors.Join(batchOf(s.batch).Close(), s.packs.close(), dbOf(s.db).Close())
 }
 
@@ -371,7 +355,7 @@ func (s *Store) settle() error {
 		return err
 	}
 	select {
-	case <-s.trouble: // of before
+	case <-s.background.writeErrors: // of before
 	default:
 	}
 	done, err := dbOf(s.db).AsyncFlush()
@@ -382,7 +366,7 @@ func (s *Store) settle() error {
 	select {
 	case <-done:
 		return nil
-	case err := <-s.trouble:
+	case err := <-s.background.writeErrors:
 		return fmt.Errorf("write a snapshot: %w", err)
 	}
 }
