@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dmalloc/message"
@@ -10,78 +11,80 @@ import (
 
 // A change of which nobody knows whether it happened is asked again under its own number, which no company forgets before.
 func TestAgainIsDoneOnce(t *testing.T) {
-	done := map[uint64]message.Addr{} // by the number of the request, as a company keeps answers
-	lose := true
-	node := func(m *message.Message) *message.Message {
-		if !m.Op.Logged() {
-			return m.Answer(message.Done, "")
-		}
-		for seq := range done {
-			if seq < m.Low {
-				delete(done, seq)
+	synctest.Test(t, func(t *testing.T) {
+		done := map[uint64]message.Addr{} // by the number of the request, as a company keeps answers
+		lose := true
+		node := func(m *message.Message) *message.Message {
+			if !m.Op.Logged() {
+				return m.Answer(message.Done, "")
 			}
+			for seq := range done {
+				if seq < m.Low {
+					delete(done, seq)
+				}
+			}
+			if _, ok := done[m.Seq]; !ok {
+				done[m.Seq] = message.HeapBase + message.Addr(m.Seq)*message.PageSize
+			}
+			if lose {
+				return nil
+			}
+			a := m.Answer(message.Done, "")
+			a.Address, a.Value = done[m.Seq], 41
+			return a
 		}
-		if _, ok := done[m.Seq]; !ok {
-			done[m.Seq] = message.HeapBase + message.Addr(m.Seq)*message.PageSize
+		h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: node, 1: leadBy(0), 2: leadBy(0)})
+		if _, err := h.Again(t.Context()); message.CodeOf(err) != message.InvalidArgument {
+			t.Errorf("without a doubt: %v", err)
 		}
-		if lose {
-			return nil
+		short := func() context.Context {
+			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+			t.Cleanup(cancel)
+			return ctx
 		}
-		a := m.Answer(message.Done, "")
-		a.Address, a.Value = done[m.Seq], 41
-		return a
-	}
-	h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: node, 1: leadBy(0), 2: leadBy(0)})
-	if _, err := h.Again(t.Context()); message.CodeOf(err) != message.InvalidArgument {
-		t.Errorf("without a doubt: %v", err)
-	}
-	short := func() context.Context {
-		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		t.Cleanup(cancel)
-		return ctx
-	}
-	if _, err := h.Malloc(short(), 100); err == nil || h.InDoubt() == 0 {
-		t.Fatalf("%v, in doubt: %d", err, h.InDoubt())
-	}
-	seq := h.InDoubt()
-	if _, err := h.Again(short()); err == nil || h.InDoubt() != seq {
-		t.Fatalf("still without an answer: %v, in doubt: %d, not %d", err, h.InDoubt(), seq)
-	}
-	lose = false
-	if err := h.Free(t.Context(), message.HeapBase+message.PageSize); err != nil { // what comes between does not end it
-		t.Fatal(err)
-	}
-	made := len(done)
-	got, err := h.Again(t.Context())
-	if want := message.HeapBase + message.Addr(seq)*message.PageSize; err != nil || got.Op != message.MALLOC || got.Allocation.Address != want || got.Allocation.Size != 100 || len(done) != made {
-		t.Errorf("%+v, %v; want %s, and %d requests, not %d", got, err, want, made, len(done))
-	}
-	if h.InDoubt() != 0 {
-		t.Errorf("it has its answer, and %d is in doubt", h.InDoubt())
-	}
-	lose = true
-	if _, err := h.FetchAdd(short(), message.HeapBase+message.PageSize, 1); err == nil || h.InDoubt() == 0 {
-		t.Errorf("%v, in doubt: %d", err, h.InDoubt())
-	}
-	lose = false
-	if got, err := h.Again(t.Context()); err != nil || got.Op != message.ADD || got.Value != 41 {
-		t.Errorf("%+v, %v", got, err)
-	}
-	// What is asked again too late is not asked at all: its company could not say whether it was done.
-	lose = true
-	if _, err := h.Malloc(short(), 100); err == nil {
-		t.Fatal("an answer came")
-	}
-	lose = false
-	for range keepsFor + 1 {
-		if err := h.Free(t.Context(), message.HeapBase+message.PageSize); err != nil {
+		if _, err := h.Malloc(short(), 100); err == nil || h.InDoubt() == 0 {
+			t.Fatalf("%v, in doubt: %d", err, h.InDoubt())
+		}
+		seq := h.InDoubt()
+		if _, err := h.Again(short()); err == nil || h.InDoubt() != seq {
+			t.Fatalf("still without an answer: %v, in doubt: %d, not %d", err, h.InDoubt(), seq)
+		}
+		lose = false
+		if err := h.Free(t.Context(), message.HeapBase+message.PageSize); err != nil { // what comes between does not end it
 			t.Fatal(err)
 		}
-	}
-	if _, err := h.Again(t.Context()); message.CodeOf(err) != message.InvalidArgument {
-		t.Errorf("too late: %v", err)
-	}
-	if len(done) > 2 {
-		t.Errorf("%d answers are kept", len(done))
-	}
+		made := len(done)
+		got, err := h.Again(t.Context())
+		if want := message.HeapBase + message.Addr(seq)*message.PageSize; err != nil || got.Op != message.MALLOC || got.Allocation.Address != want || got.Allocation.Size != 100 || len(done) != made {
+			t.Errorf("%+v, %v; want %s, and %d requests, not %d", got, err, want, made, len(done))
+		}
+		if h.InDoubt() != 0 {
+			t.Errorf("it has its answer, and %d is in doubt", h.InDoubt())
+		}
+		lose = true
+		if _, err := h.FetchAdd(short(), message.HeapBase+message.PageSize, 1); err == nil || h.InDoubt() == 0 {
+			t.Errorf("%v, in doubt: %d", err, h.InDoubt())
+		}
+		lose = false
+		if got, err := h.Again(t.Context()); err != nil || got.Op != message.ADD || got.Value != 41 {
+			t.Errorf("%+v, %v", got, err)
+		}
+		// What is asked again too late is not asked at all: its company could not say whether it was done.
+		lose = true
+		if _, err := h.Malloc(short(), 100); err == nil {
+			t.Fatal("an answer came")
+		}
+		lose = false
+		for range keepsFor + 1 {
+			if err := h.Free(t.Context(), message.HeapBase+message.PageSize); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := h.Again(t.Context()); message.CodeOf(err) != message.InvalidArgument {
+			t.Errorf("too late: %v", err)
+		}
+		if len(done) > 2 {
+			t.Errorf("%d answers are kept", len(done))
+		}
+	})
 }

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -19,7 +19,6 @@ func refusing(code message.Code, text string) func(m *message.Message) *message.
 
 // The client blames a leader or a majority only when it has evidence.
 func TestDeadlineBlamesOnlyWithEvidence(t *testing.T) {
-	slow.Skip(t)
 	const (
 		nobody = message.NoNode
 		rounds = 16 // requests, enough to ask every owner
@@ -42,25 +41,26 @@ func TestDeadlineBlamesOnlyWithEvidence(t *testing.T) {
 		"two are dead":              {scripted{0: leadBy(nobody)}, rounds, message.Unavailable, "company 1 is unavailable: 2 of its 3 owners are unreachable (nodes 1 and 2); nothing was changed"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			ctx := untilTold{t.Context(), make(chan struct{})}
-			var asks atomic.Int32
-			for id, node := range c.nodes {
-				c.nodes[id] = func(m *message.Message) *message.Message {
-					if m.Op == message.WRITE && asks.Add(1) == c.asks {
-						close(ctx.over)
+			synctest.Test(t, func(t *testing.T) {
+				ctx := untilTold{t.Context(), make(chan struct{})}
+				var asks atomic.Int32
+				for id, node := range c.nodes {
+					c.nodes[id] = func(m *message.Message) *message.Message {
+						if m.Op == message.WRITE && asks.Add(1) == c.asks {
+							close(ctx.over)
+						}
+						return node(m)
 					}
-					return node(m)
 				}
-			}
-			h, _ := open(t, c.nodes)
-			if c.asks < rounds {
-				h.cfg.Attempt = time.Hour // no node seems silent, however slow this machine is
-			}
-			_, err := h.WriteAt(ctx, []byte("x"), message.HeapBase+message.PageSize)
-			if message.CodeOf(err) != c.code || !strings.Contains(err.Error(), c.says) {
-				t.Errorf("%s: %v", message.CodeOf(err), err)
-			}
+				h, _ := open(t, c.nodes)
+				if c.asks < rounds {
+					h.cfg.Attempt = time.Hour // no node seems silent, however slow this machine is
+				}
+				_, err := h.WriteAt(ctx, []byte("x"), message.HeapBase+message.PageSize)
+				if message.CodeOf(err) != c.code || !strings.Contains(err.Error(), c.says) {
+					t.Errorf("%s: %v", message.CodeOf(err), err)
+				}
+			})
 		})
 	}
 }

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dmalloc/client/leases"
-	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -204,58 +204,60 @@ func TestFallsBackToTheLeader(t *testing.T) {
 // A write that was only absorbed says so. Where that cannot be known, nobody else is asked, whatever the time; a keyed
 // write is never absorbed. A read says that it is meant for the holder.
 func TestWriteBack(t *testing.T) {
-	ctx := ending(t, 10*time.Second)
-	lost := 0
-	absorb := func(m *message.Message) *message.Message {
-		switch {
-		case m.Op == message.LEASE:
-			return granting(m, true)
-		case m.Flags&message.WriteBack == 0 || m.Op == message.READ:
-			return bytesOf(m)
-		case lost > 0:
-			lost--
-			return nil
+	synctest.Test(t, func(t *testing.T) {
+		ctx := ending(t, 10*time.Second)
+		lost := 0
+		absorb := func(m *message.Message) *message.Message {
+			switch {
+			case m.Op == message.LEASE:
+				return granting(m, true)
+			case m.Flags&message.WriteBack == 0 || m.Op == message.READ:
+				return bytesOf(m)
+			case lost > 0:
+				lost--
+				return nil
+			}
+			a := m.Answer(message.Done, "")
+			a.Flags |= message.WriteBack
+			return a
 		}
-		a := m.Answer(message.Done, "")
-		a.Flags |= message.WriteBack
-		return a
-	}
-	r := &room3{leader: bytesOf, home: absorb}
-	h := r.open(t)
-	if _, err := h.Lease(ctx, leasedPage, "w", 0); err != nil {
-		t.Fatal(err)
-	}
-	if w, err := h.Write(ctx, []byte("x"), leasedPage); err != nil || w != (Written{WriteBack: true}) {
-		t.Errorf("%+v %v", w, err)
-	}
-	if w, err := h.Idempotent(message.ClientID{1}).Write(ctx, []byte("x"), leasedPage); err != nil || w != (Written{Index: 7}) {
-		t.Errorf("a keyed write: %+v %v", w, err)
-	}
-	if err := h.ReadAt(ctx, make([]byte, 1), leasedPage); err != nil || r.flags&message.WriteBack == 0 {
-		t.Errorf("a read under the lease has the flags %v: %v", r.flags, err)
-	}
-	if err := h.ReadAt(ctx, make([]byte, 1), leasedPage-1); err != nil || r.flags&message.WriteBack != 0 {
-		t.Errorf("a read elsewhere has the flags %v: %v", r.flags, err)
-	}
-	r.took()
-	lost = 2
-	if w, err := h.Write(ctx, []byte("x"), leasedPage); err != nil || !w.WriteBack {
-		t.Errorf("%+v %v", w, err)
-	}
-	if got := r.took(); got != "2 WRITE, 2 WRITE, 2 WRITE" {
-		t.Errorf("asked %s", got)
-	}
-	h.leases.Update(func(all []leases.Held) []leases.Held { // it is over, by this client's clock, while nobody answers
-		all[0].Until, all[0].SkipUntil = time.Now().Add(30*time.Millisecond), time.Time{}
-		return all
+		r := &room3{leader: bytesOf, home: absorb}
+		h := r.open(t)
+		if _, err := h.Lease(ctx, leasedPage, "w", 0); err != nil {
+			t.Fatal(err)
+		}
+		if w, err := h.Write(ctx, []byte("x"), leasedPage); err != nil || w != (Written{WriteBack: true}) {
+			t.Errorf("%+v %v", w, err)
+		}
+		if w, err := h.Idempotent(message.ClientID{1}).Write(ctx, []byte("x"), leasedPage); err != nil || w != (Written{Index: 7}) {
+			t.Errorf("a keyed write: %+v %v", w, err)
+		}
+		if err := h.ReadAt(ctx, make([]byte, 1), leasedPage); err != nil || r.flags&message.WriteBack == 0 {
+			t.Errorf("a read under the lease has the flags %v: %v", r.flags, err)
+		}
+		if err := h.ReadAt(ctx, make([]byte, 1), leasedPage-1); err != nil || r.flags&message.WriteBack != 0 {
+			t.Errorf("a read elsewhere has the flags %v: %v", r.flags, err)
+		}
+		r.took()
+		lost = 2
+		if w, err := h.Write(ctx, []byte("x"), leasedPage); err != nil || !w.WriteBack {
+			t.Errorf("%+v %v", w, err)
+		}
+		if got := r.took(); got != "2 WRITE, 2 WRITE, 2 WRITE" {
+			t.Errorf("asked %s", got)
+		}
+		h.leases.Update(func(all []leases.Held) []leases.Held { // it is over, by this client's clock, while nobody answers
+			all[0].Until, all[0].SkipUntil = time.Now().Add(30*time.Millisecond), time.Time{}
+			return all
+		})
+		lost = 1 << 30
+		if w, err := h.Write(ctx, []byte("x"), leasedPage); message.CodeOf(err) != message.Timeout {
+			t.Errorf("%+v %v", w, err) // it may be absorbed, written back, and written over by now
+		}
+		if got := r.took(); strings.Contains(got, "0 WRITE") {
+			t.Errorf("asked %s", got)
+		}
 	})
-	lost = 1 << 30
-	if w, err := h.Write(ctx, []byte("x"), leasedPage); message.CodeOf(err) != message.Timeout {
-		t.Errorf("%+v %v", w, err) // it may be absorbed, written back, and written over by now
-	}
-	if got := r.took(); strings.Contains(got, "0 WRITE") {
-		t.Errorf("asked %s", got)
-	}
 }
 
 // A holder that has begun a new session refuses what was meant for the old one. Nobody is asked instead if that may
@@ -318,106 +320,109 @@ func TestHolderOfAnotherSession(t *testing.T) {
 // What a lease forbids is asked again under its number until the caller's time ends; then the error says who
 // holds it, and for how long at most.
 func TestWaitsForALease(t *testing.T) {
-	slow.Skip(t)
-	standing := []message.Lease{{Company: 1, Address: leasedPage, Size: message.PageSize, Mode: "w", Token: 17, Holder: 1, LeftMS: 1500}}
-	n := 3
-	leased := func(m *message.Message) *message.Message {
-		if n--; n >= 0 {
-			a := m.Answer(message.Leased, "leased")
-			a.Data = message.JSON(standing)
-			return a
+	synctest.Test(t, func(t *testing.T) {
+		standing := []message.Lease{{Company: 1, Address: leasedPage, Size: message.PageSize, Mode: "w", Token: 17, Holder: 1, LeftMS: 1500}}
+		n := 3
+		leased := func(m *message.Message) *message.Message {
+			if n--; n >= 0 {
+				a := m.Answer(message.Leased, "leased")
+				a.Data = message.JSON(standing)
+				return a
+			}
+			return bytesOf(m)
 		}
-		return bytesOf(m)
-	}
-	r := &room3{leader: leased, home: leadBy(0)}
-	h := r.open(t)
-	var said []string
-	var mu sync.Mutex
-	h.SetNotice(func(s string) { mu.Lock(); said = append(said, s); mu.Unlock() })
-	if _, err := h.WriteAt(ending(t, 10*time.Second), []byte("x"), leasedPage); err != nil {
-		t.Fatal(err)
-	}
-	if got := r.took(); got != "0 WRITE, 0 WRITE, 0 WRITE, 0 WRITE" {
-		t.Errorf("asked %s", got)
-	}
-	if s := slices.Compact(r.seqs[message.WRITE]); len(s) != 1 {
-		t.Errorf("the request changed its number: %v", s)
-	}
-	n = 1 << 30
-	_, err := h.WriteAt(ending(t, 700*time.Millisecond), []byte("x"), leasedPage)
-	if message.CodeOf(err) != message.Leased || !strings.Contains(err.Error(), "node 1 holds 4 KiB at 0x500000001000 for writing (token 17, expires within 1.5s)") ||
-		!strings.Contains(err.Error(), "nothing was changed") {
-		t.Errorf("%v", err)
-	}
-	// An attempt that nobody answered leaves it open, whatever was said before and after.
-	r.leader = func(m *message.Message) *message.Message {
-		if n--; n == 0 {
-			return nil
+		r := &room3{leader: leased, home: leadBy(0)}
+		h := r.open(t)
+		var said []string
+		var mu sync.Mutex
+		h.SetNotice(func(s string) { mu.Lock(); said = append(said, s); mu.Unlock() })
+		if _, err := h.WriteAt(ending(t, 10*time.Second), []byte("x"), leasedPage); err != nil {
+			t.Fatal(err)
 		}
-		return m.Answer(message.Leased, "leased")
-	}
-	n = 1
-	_, err = h.WriteAt(ending(t, 500*time.Millisecond), []byte("x"), leasedPage)
-	if message.CodeOf(err) != message.Timeout || !strings.Contains(err.Error(), "the outcome is unknown") {
-		t.Errorf("%v", err)
-	}
-	mu.Lock()
-	defer mu.Unlock()
-	if !slices.ContainsFunc(said, func(s string) bool {
-		return strings.Contains(s, "waiting for node 1 to release its lease on 0x500000001000")
-	}) {
-		t.Errorf("said %q", said)
-	}
+		if got := r.took(); got != "0 WRITE, 0 WRITE, 0 WRITE, 0 WRITE" {
+			t.Errorf("asked %s", got)
+		}
+		if s := slices.Compact(r.seqs[message.WRITE]); len(s) != 1 {
+			t.Errorf("the request changed its number: %v", s)
+		}
+		n = 1 << 30
+		_, err := h.WriteAt(ending(t, 700*time.Millisecond), []byte("x"), leasedPage)
+		if message.CodeOf(err) != message.Leased || !strings.Contains(err.Error(), "node 1 holds 4 KiB at 0x500000001000 for writing (token 17, expires within 1.5s)") ||
+			!strings.Contains(err.Error(), "nothing was changed") {
+			t.Errorf("%v", err)
+		}
+		// An attempt that nobody answered leaves it open, whatever was said before and after.
+		r.leader = func(m *message.Message) *message.Message {
+			if n--; n == 0 {
+				return nil
+			}
+			return m.Answer(message.Leased, "leased")
+		}
+		n = 1
+		_, err = h.WriteAt(ending(t, 500*time.Millisecond), []byte("x"), leasedPage)
+		if message.CodeOf(err) != message.Timeout || !strings.Contains(err.Error(), "the outcome is unknown") {
+			t.Errorf("%v", err)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if !slices.ContainsFunc(said, func(s string) bool {
+			return strings.Contains(s, "waiting for node 1 to release its lease on 0x500000001000")
+		}) {
+			t.Errorf("said %q", said)
+		}
+	})
 }
 
 // A lease that cannot be had now is asked for again, of the holder alone.
 func TestLeaseWaits(t *testing.T) {
-	var codes []message.Code
-	home := func(m *message.Message) *message.Message {
-		if len(codes) == 0 {
-			return granting(m, false)
+	synctest.Test(t, func(t *testing.T) {
+		var codes []message.Code
+		home := func(m *message.Message) *message.Message {
+			if len(codes) == 0 {
+				return granting(m, false)
+			}
+			c := codes[0]
+			codes = codes[1:]
+			if c == message.Done {
+				return nil
+			}
+			a := m.Answer(c, "not now")
+			a.Final = 0 // it names the leader, who is not to be asked
+			return a
 		}
-		c := codes[0]
-		codes = codes[1:]
-		if c == message.Done {
-			return nil
+		r := &room3{leader: bytesOf, home: home}
+		h := r.open(t)
+		codes = []message.Code{message.Leased, message.NotLeader, message.Done, message.Busy, message.Retry, message.Unavailable}
+		if _, err := h.Lease(ending(t, 10*time.Second), leasedPage, "w", time.Second); err != nil {
+			t.Fatal(err)
 		}
-		a := m.Answer(c, "not now")
-		a.Final = 0 // it names the leader, who is not to be asked
-		return a
-	}
-	r := &room3{leader: bytesOf, home: home}
-	h := r.open(t)
-	codes = []message.Code{message.Leased, message.NotLeader, message.Done, message.Busy, message.Retry, message.Unavailable}
-	if _, err := h.Lease(ending(t, 10*time.Second), leasedPage, "w", time.Second); err != nil {
-		t.Fatal(err)
-	}
-	if got := r.took(); strings.Contains(got, "0 ") || strings.Contains(got, "1 ") {
-		t.Errorf("asked %s", got)
-	}
-	if s := slices.Compact(r.seqs[message.LEASE]); len(s) != 1 || s[0] == 0 {
-		t.Errorf("numbers %v", s)
-	}
-	for _, row := range []struct {
-		home func(m *message.Message) *message.Message
-		code message.Code
-		says string
-	}{
-		{silent, message.Unavailable, "node 2, the lease holder for this request, is unreachable; the outcome is unknown"},
-		{func(m *message.Message) *message.Message { return m.Answer(message.Busy, "8 leases are asked for") }, message.Unavailable, "node 2 refused the request: 8 leases are asked for; nothing was changed"},
-		{func(m *message.Message) *message.Message { return m.Answer(message.Leased, "") }, message.Leased, "0x500000001000 is leased"},
-		{func(m *message.Message) *message.Message {
-			return m.Answer(message.Unsupported, "node 2 does not answer LEASE")
-		}, message.Unsupported, "does not answer LEASE"},
-		{func(m *message.Message) *message.Message {
-			return m.Answer(message.InvalidArgument, "it overlaps its own")
-		}, message.InvalidArgument, "its own"},
-	} {
-		r.home = row.home
-		if _, err := h.Lease(ending(t, 150*time.Millisecond), leasedPage, "w", time.Second); message.CodeOf(err) != row.code || !strings.Contains(err.Error(), row.says) {
-			t.Errorf("%v, want %s: %s", err, row.code, row.says)
+		if got := r.took(); strings.Contains(got, "0 ") || strings.Contains(got, "1 ") {
+			t.Errorf("asked %s", got)
 		}
-	}
+		if s := slices.Compact(r.seqs[message.LEASE]); len(s) != 1 || s[0] == 0 {
+			t.Errorf("numbers %v", s)
+		}
+		for _, row := range []struct {
+			home func(m *message.Message) *message.Message
+			code message.Code
+			says string
+		}{
+			{silent, message.Unavailable, "node 2, the lease holder for this request, is unreachable; the outcome is unknown"},
+			{func(m *message.Message) *message.Message { return m.Answer(message.Busy, "8 leases are asked for") }, message.Unavailable, "node 2 refused the request: 8 leases are asked for; nothing was changed"},
+			{func(m *message.Message) *message.Message { return m.Answer(message.Leased, "") }, message.Leased, "0x500000001000 is leased"},
+			{func(m *message.Message) *message.Message {
+				return m.Answer(message.Unsupported, "node 2 does not answer LEASE")
+			}, message.Unsupported, "does not answer LEASE"},
+			{func(m *message.Message) *message.Message {
+				return m.Answer(message.InvalidArgument, "it overlaps its own")
+			}, message.InvalidArgument, "its own"},
+		} {
+			r.home = row.home
+			if _, err := h.Lease(ending(t, 150*time.Millisecond), leasedPage, "w", time.Second); message.CodeOf(err) != row.code || !strings.Contains(err.Error(), row.says) {
+				t.Errorf("%v, want %s: %s", err, row.code, row.says)
+			}
+		}
+	})
 }
 
 func TestLeaseArguments(t *testing.T) {

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -158,7 +158,6 @@ func TestWaitsOutAnElection(t *testing.T) {
 
 // When nobody can serve, the error says what is known.
 func TestHonestAtTheEnd(t *testing.T) {
-	slow.Skip(t)
 	for name, c := range map[string]struct {
 		nodes map[message.NodeID]func(m *message.Message) *message.Message
 		code  message.Code
@@ -169,13 +168,15 @@ func TestHonestAtTheEnd(t *testing.T) {
 		"nobody leads: nothing was changed": {map[message.NodeID]func(m *message.Message) *message.Message{0: leadBy(message.NoNode), 1: leadBy(message.NoNode), 2: leadBy(message.NoNode)}, message.Unavailable, "nothing was changed"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h, _ := open(t, c.nodes)
-			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-			defer cancel()
-			_, err := h.WriteAt(ctx, []byte("x"), message.HeapBase+message.PageSize)
-			if message.CodeOf(err) != c.code || !strings.Contains(err.Error(), c.says) {
-				t.Errorf("%v", err)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				h, _ := open(t, c.nodes)
+				ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+				defer cancel()
+				_, err := h.WriteAt(ctx, []byte("x"), message.HeapBase+message.PageSize)
+				if message.CodeOf(err) != c.code || !strings.Contains(err.Error(), c.says) {
+					t.Errorf("%v", err)
+				}
+			})
 		})
 	}
 }

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -117,54 +117,54 @@ const spanSize = 20*message.PageSize + 100 // over three companies of 8 pages
 // The coordinator of an allocation that spans companies may die at any of its messages, before or after
 // that was done: the owners end what it began, and either the whole allocation exists or nothing of it.
 func TestCoordinatorDies(t *testing.T) {
-	slow.Skip(t)
 	for dies := 1; dies <= 9; dies++ {
 		for _, after := range []bool{false, true} {
 			t.Run(fmt.Sprintf("at %d after=%v", dies, after), func(t *testing.T) {
-				t.Parallel()
-				c := newCompanies(dies, after)
-				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-				h := c.heap(t)
-				if a, err := h.Malloc(ctx, spanSize); err == nil {
-					_ = h.Free(ctx, a.Address) // it dies here instead
-				}
-				cancel()
-				c.mu.Lock()
-				c.dies = 0
-				c.mu.Unlock()
-				other := c.heap(t)
-				c.settle(t.Context(), t, other)
-				var live []message.Allocation
-				for _, x := range c.all {
-					if err := x.Verify(); err != nil {
-						t.Fatal(err)
+				synctest.Test(t, func(t *testing.T) {
+					c := newCompanies(dies, after)
+					ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+					h := c.heap(t)
+					if a, err := h.Malloc(ctx, spanSize); err == nil {
+						_ = h.Free(ctx, a.Address) // it dies here instead
 					}
-					if len(x.Pending()) != 0 {
-						t.Fatalf("%+v is left", x.Pending())
+					cancel()
+					c.mu.Lock()
+					c.dies = 0
+					c.mu.Unlock()
+					other := c.heap(t)
+					c.settle(t.Context(), t, other)
+					var live []message.Allocation
+					for _, x := range c.all {
+						if err := x.Verify(); err != nil {
+							t.Fatal(err)
+						}
+						if len(x.Pending()) != 0 {
+							t.Fatalf("%+v is left", x.Pending())
+						}
 					}
-				}
-				live, err := other.Table(t.Context(), 0, 10)
-				if err != nil || len(live) > 1 {
-					t.Fatalf("%v %+v", err, live)
-				}
-				for _, a := range live {
-					want := bytes.Repeat([]byte{7}, spanSize)
-					if _, err := other.WriteAt(t.Context(), want, a.Address); err != nil {
-						t.Fatal(err)
+					live, err := other.Table(t.Context(), 0, 10)
+					if err != nil || len(live) > 1 {
+						t.Fatalf("%v %+v", err, live)
 					}
-					got := make([]byte, spanSize)
-					if err := other.ReadAt(t.Context(), got, a.Address); err != nil || !bytes.Equal(got, want) {
-						t.Fatalf("what was written to all of it is not what is read: %v", err)
+					for _, a := range live {
+						want := bytes.Repeat([]byte{7}, spanSize)
+						if _, err := other.WriteAt(t.Context(), want, a.Address); err != nil {
+							t.Fatal(err)
+						}
+						got := make([]byte, spanSize)
+						if err := other.ReadAt(t.Context(), got, a.Address); err != nil || !bytes.Equal(got, want) {
+							t.Fatalf("what was written to all of it is not what is read: %v", err)
+						}
+						if err := other.Free(t.Context(), a.Address); err != nil {
+							t.Fatal(err)
+						}
 					}
-					if err := other.Free(t.Context(), a.Address); err != nil {
-						t.Fatal(err)
+					for id, x := range c.all {
+						if s := x.Status(); s.Used != 0 || s.Room != 8*message.PageSize {
+							t.Errorf("company %s leaks: %+v", id, s)
+						}
 					}
-				}
-				for id, x := range c.all {
-					if s := x.Status(); s.Used != 0 || s.Room != 8*message.PageSize {
-						t.Errorf("company %s leaks: %+v", id, s)
-					}
-				}
+				})
 			})
 		}
 	}

@@ -249,31 +249,32 @@ func TestRegisterWithoutReplicas(t *testing.T) {
 }
 
 func TestRegisterDeadlineBlamesOnlyWithEvidence(t *testing.T) {
-	slow.Skip(t)
-	k := newReplicaSet(t, 3, 3)
-	open := func(attempt time.Duration) *client.Heap {
-		h, err := client.New(client.Config{Carrier: replicaCarrier{k}, Directory: k.dir, Attempt: attempt})
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		k := newReplicaSet(t, 3, 3)
+		open := func(attempt time.Duration) *client.Heap {
+			h, err := client.New(client.Config{Carrier: replicaCarrier{k}, Directory: k.dir, Attempt: attempt})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return h
 		}
-		return h
-	}
-	h := open(time.Hour)
-	try := func(code message.Code, says string, f func(context.Context) error) {
-		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-		defer cancel()
-		if err := f(ctx); message.CodeOf(err) != code || !strings.Contains(err.Error(), says) || strings.Contains(err.Error(), "space") {
-			t.Errorf("%s: %v", message.CodeOf(err), err)
+		h := open(time.Hour)
+		try := func(code message.Code, says string, f func(context.Context) error) {
+			t.Helper()
+			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+			defer cancel()
+			if err := f(ctx); message.CodeOf(err) != code || !strings.Contains(err.Error(), says) || strings.Contains(err.Error(), "space") {
+				t.Errorf("%s: %v", message.CodeOf(err), err)
+			}
 		}
-	}
-	k.set(k.frozen, true, 1)
-	k.set(k.frozen, true, 2)
-	try(message.Timeout, "replicas of register 5; nothing was read; allow more time", func(ctx context.Context) error { _, err := h.ReadRegister(ctx, 5); return err })
-	h = open(time.Millisecond)
-	try(message.Unavailable, "add job words: the storage of job modules has no quorum", func(ctx context.Context) error {
-		_, err := h.AddJob(ctx, "words", []byte("module"))
-		return err
+		k.set(k.frozen, true, 1)
+		k.set(k.frozen, true, 2)
+		try(message.Timeout, "replicas of register 5; nothing was read; allow more time", func(ctx context.Context) error { _, err := h.ReadRegister(ctx, 5); return err })
+		h = open(time.Millisecond)
+		try(message.Unavailable, "add job words: the storage of job modules has no quorum", func(ctx context.Context) error {
+			_, err := h.AddJob(ctx, "words", []byte("module"))
+			return err
+		})
 	})
 }
 
