@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
@@ -14,43 +15,45 @@ import (
 // OWNER18: Raft has made a follower of the leader, but its report of that is late. The follower forwards a ReadIndex to
 // the new leader, and it completes. That must not count as proof of leadership.
 func TestDeposedLeaderGetsNoLease(t *testing.T) {
-	net, elected, release := newTestNetwork(t), make(chan message.NodeID, 1), make(chan struct{})
-	defer close(release)
-	var taken atomic.Bool
-	var owners []testOwner
-	for id := range message.NodeID(3) {
-		cfg := net.config(id, t.TempDir())
-		cfg.Led = func(_ message.CompanyID, _ uint64, leader message.NodeID) {
-			if leader == id && taken.CompareAndSwap(false, true) {
-				elected <- id
-				<-release // the first leader gets no further reports
+	synctest.Test(t, func(t *testing.T) {
+		net, elected, release := newTestNetwork(t), make(chan message.NodeID, 1), make(chan struct{})
+		defer close(release)
+		var taken atomic.Bool
+		var owners []testOwner
+		for id := range message.NodeID(3) {
+			cfg := net.config(id, t.TempDir())
+			cfg.Led = func(_ message.CompanyID, _ uint64, leader message.NodeID) {
+				if leader == id && taken.CompareAndSwap(false, true) {
+					elected <- id
+					<-release // the first leader gets no further reports
+				}
 			}
+			owners = append(owners, startOwner(t, cfg, founderSeat(3)))
 		}
-		owners = append(owners, startOwner(t, cfg, founderSeat(3)))
-	}
-	first := int(<-elected)
-	old, others := owners[first], slices.Delete(slices.Clone(owners), first, first+1)
-	old.host.lease = time.Hour // a wrongly granted lease must not expire before the test sees it
-	read := func() message.Code {
-		m, done := message.New(message.READ), make(chan message.Code, 1)
-		m.Size = 1
-		old.Read(m, func(a *message.Message) { done <- a.Status })
-		return <-done
-	}
+		first := int(<-elected)
+		old, others := owners[first], slices.Delete(slices.Clone(owners), first, first+1)
+		old.host.lease = time.Hour // a wrongly granted lease must not expire before the test sees it
+		read := func() message.Code {
+			m, done := message.New(message.READ), make(chan message.Code, 1)
+			m.Size = 1
+			old.Read(m, func(a *message.Message) { done <- a.Status })
+			return <-done
+		}
 
-	net.isolated[first].Store(true)
-	commitAtLeader(t, others, 1, 0)
-	net.isolated[first].Store(false)
-	waitUntil(t, "the old leader follows", func() bool { return old.has(1) })
-	if code := read(); code == message.Done || old.Holds() {
-		t.Errorf("the deposed leader answered a read with %q; it holds a lease: %v", code, old.Holds())
-	}
+		net.isolated[first].Store(true)
+		commitAtLeader(t, others, 1, 0)
+		net.isolated[first].Store(false)
+		waitUntil(t, "the old leader follows", func() bool { return old.has(1) })
+		if code := read(); code == message.Done || old.Holds() {
+			t.Errorf("the deposed leader answered a read with %q; it holds a lease: %v", code, old.Holds())
+		}
 
-	net.isolated[first].Store(true)
-	commitAtLeader(t, others, 2, 0)
-	if read() == message.Done {
-		t.Error("the deposed leader served a read without the acknowledged write")
-	}
+		net.isolated[first].Store(true)
+		commitAtLeader(t, others, 2, 0)
+		if read() == message.Done {
+			t.Error("the deposed leader served a read without the acknowledged write")
+		}
+	})
 }
 
 // Any message that only a leader sends ends an older leadership here. Elections alone do not: they may fail.

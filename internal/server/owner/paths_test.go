@@ -6,11 +6,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/ring"
-	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -53,7 +53,6 @@ func must(t *testing.T, err error) {
 // A node sends its snapshot to a new replica wherever its directory is now. Format 5 stores real paths, as released
 // programs do.
 func TestRelocatedDirectoryRebuildsAReplica(t *testing.T) {
-	slow.Skip(t)
 	changes := map[string]func(t *testing.T, dir string) string{
 		"unchanged": func(_ *testing.T, dir string) string { return dir },
 		"moved": func(t *testing.T, dir string) string {
@@ -74,23 +73,24 @@ func TestRelocatedDirectoryRebuildsAReplica(t *testing.T) {
 	for _, formats := range [][2]int{{5, 5}, {5, 6}, {6, 6}} {
 		for name, change := range changes {
 			t.Run(fmt.Sprintf("format %d to %d, %s", formats[0], formats[1], name), func(t *testing.T) {
-				t.Parallel()
-				net := newTestNetwork(t)
-				cfg := net.config(0, filepath.Join(t.TempDir(), "node"))
-				cfg.Settings.Version = formats[0]
-				want := map[int]string{5: cfg.Dir, 6: virtualDir}[formats[0]]
-				if stored := snapshotted(t, cfg); !strings.HasPrefix(stored, want+"/raft/") {
-					t.Errorf("the log stores the path %s, want one in %s", stored, want)
-				}
+				synctest.Test(t, func(t *testing.T) {
+					net := newTestNetwork(t)
+					cfg := net.config(0, filepath.Join(t.TempDir(), "node"))
+					cfg.Settings.Version = formats[0]
+					want := map[int]string{5: cfg.Dir, 6: virtualDir}[formats[0]]
+					if stored := snapshotted(t, cfg); !strings.HasPrefix(stored, want+"/raft/") {
+						t.Errorf("the log stores the path %s, want one in %s", stored, want)
+					}
 
-				cfg.Dir, cfg.Settings.Version = change(t, cfg.Dir), formats[1]
-				leader := startOwner(t, cfg, founderSeat(1))
-				commitAtLeader(t, []testOwner{leader}, 2, 0)
-				joiner := startOwner(t, net.config(1, t.TempDir()), Seat{Join: true})
-				members, err := leader.membership(soon(t))
-				must(t, err)
-				must(t, leader.Take(soon(t), ring.Step{Kind: ring.Join, Node: 1, Replica: 2}, 1, members.ConfigChangeID))
-				waitUntil(t, "the new replica has caught up", func() bool { leader.stir(); return joiner.has(1) && joiner.has(2) })
+					cfg.Dir, cfg.Settings.Version = change(t, cfg.Dir), formats[1]
+					leader := startOwner(t, cfg, founderSeat(1))
+					commitAtLeader(t, []testOwner{leader}, 2, 0)
+					joiner := startOwner(t, net.config(1, t.TempDir()), Seat{Join: true})
+					members, err := leader.membership(soon(t))
+					must(t, err)
+					must(t, leader.Take(soon(t), ring.Step{Kind: ring.Join, Node: 1, Replica: 2}, 1, members.ConfigChangeID))
+					waitUntil(t, "the new replica has caught up", func() bool { leader.stir(); return joiner.has(1) && joiner.has(2) })
+				})
 			})
 		}
 	}
