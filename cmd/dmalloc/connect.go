@@ -35,15 +35,17 @@ func find(ctx context.Context, list string, own client.Options) (c *client.Conn,
 		return nil, "", err
 	}
 	type found struct {
-		*client.Conn
-		at string
+		io.Closer
+		conn *client.Conn
+		at   string
 	}
 	first, err := seeds.First(ctx, addresses, func(ctx context.Context, address string) (f found, err error) {
-		f.Conn, f.at, err = findOne(ctx, address, own)
+		f.conn, f.at, err = findOne(ctx, address, own)
+		f.Closer = f.conn
 		return f, err
 	})
 	if err != nil || len(addresses) == 1 {
-		return first.Conn, first.at, err
+		return first.conn, first.at, err
 	}
 	// Dial again with the whole list, so that the client can fall back on it later.
 	_ = first.Close()

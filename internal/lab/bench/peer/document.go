@@ -21,7 +21,7 @@ const measuredDocuments = "measured-documents" // name of the namespace
 
 // documentConn has a document where others have an address.
 type documentConn struct {
-	*client.Conn
+	clientConn
 	keys    *keys
 	entries int
 }
@@ -41,7 +41,7 @@ func documents(ctx context.Context, conns []Conn, work string) (as func(Conn) Co
 	if _, err := h.MakeNamespace(ctx, measuredDocuments, pager); err != nil {
 		return nil, nil, err
 	}
-	return func(c Conn) Conn { return &documentConn{c.(*client.Conn), newKeys(), entries} }, func() {
+	return func(c Conn) Conn { return &documentConn{asClient(c), newKeys(), entries} }, func() {
 		_ = h.DropNamespace(context.WithoutCancel(ctx), measuredDocuments)
 		if pager.Mirrors() {
 			_ = h.DropNamespace(context.WithoutCancel(ctx), measuredDocuments+"-far")
@@ -54,7 +54,7 @@ func (c *documentConn) Malloc(ctx context.Context, size uint64) (message.Allocat
 	for i := range d.Entries {
 		d.Entries[i] = entryOf(i, make([]byte, size))
 	}
-	_, err := c.PutDocument(ctx, measuredDocuments+"/"+name(a.Address), d, client.AnyVersion)
+	_, err := c.heap.PutDocument(ctx, measuredDocuments+"/"+name(a.Address), d, client.AnyVersion)
 	return a, err
 }
 
@@ -63,7 +63,7 @@ func (c *documentConn) Free(context.Context, message.Addr) error { return nil } 
 // WriteAt edits an entry, as a client does that has a copy of the document.
 func (c *documentConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, error) {
 	e := &client.DocumentEdit{Changes: []client.DocumentChange{{Kind: client.DocumentModify, Entry: entryOf(int(p[0])%c.entries, p)}}}
-	done, err := c.EditDocument(ctx, measuredDocuments+"/"+name(a), e, client.AnyVersion)
+	done, err := c.heap.EditDocument(ctx, measuredDocuments+"/"+name(a), e, client.AnyVersion)
 	if err == nil && len(done.Dropped) > 0 {
 		err = message.Errorf(message.Internal, "the edit dropped an entry of the document")
 	}

@@ -30,7 +30,7 @@ var features = map[string]struct {
 	as   func(*client.Conn) featureConn
 }{
 	WriteAll: {"write", func(c *client.Conn) featureConn {
-		return featureConn{Conn: c, options: client.MallocOptions{Acks: message.AcksAll}}
+		return featureConn{clientConn: asClient(c), options: client.MallocOptions{Acks: message.AcksAll}}
 	}},
 	WriteProvable: {"write", func(c *client.Conn) featureConn { return proving(c, false) }},
 	WriteProved:   {"write", func(c *client.Conn) featureConn { return proving(c, true) }},
@@ -57,17 +57,17 @@ var features = map[string]struct {
 
 // featureConn does instead, where there is one, as its write and its read.
 type featureConn struct {
-	*client.Conn
+	clientConn
 	options client.MallocOptions
 	instead func(context.Context, *client.Conn, []byte, message.Addr) error
 }
 
 func reading(read func(context.Context, *client.Conn, []byte, message.Addr) error) func(*client.Conn) featureConn {
-	return func(c *client.Conn) featureConn { return featureConn{Conn: c, instead: read} }
+	return func(c *client.Conn) featureConn { return featureConn{clientConn: asClient(c), instead: read} }
 }
 
 func proving(c *client.Conn, fetch bool) featureConn {
-	return featureConn{Conn: c, instead: func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error {
+	return featureConn{clientConn: asClient(c), instead: func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error {
 		asking, got := client.WithReceipts(ctx)
 		if _, err := c.WriteAt(asking, p, a); err != nil || !fetch {
 			return err
@@ -83,7 +83,7 @@ func proving(c *client.Conn, fetch bool) featureConn {
 
 // Malloc writes the block, for pages that were never written cost nothing to read.
 func (c featureConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
-	a, err := c.MallocWith(ctx, size, c.options)
+	a, err := c.heap.MallocWith(ctx, size, c.options)
 	if err == nil {
 		_, err = c.Conn.WriteAt(ctx, letters(make([]byte, size))[:size], a.Address)
 	}
@@ -94,29 +94,29 @@ func (c featureConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uin
 	if c.instead == nil {
 		return c.Conn.WriteAt(ctx, p, a)
 	}
-	return 0, c.instead(ctx, c.Conn, p, a)
+	return 0, c.instead(ctx, c.heap, p, a)
 }
 
 func (c featureConn) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
-	return c.instead(ctx, c.Conn, p, a)
+	return c.instead(ctx, c.heap, p, a)
 }
 
 // namingConn names each allocation, and looks that name up instead of reading. Lookups therefore use as many names as etcd's gets
 // use keys.
-type namingConn struct{ *client.Conn }
+type namingConn struct{ clientConn }
 
 func nameOf(a message.Addr) string { return measured + "-" + strconv.FormatUint(uint64(a), 16) }
 
 func (c namingConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
 	a, err := c.Conn.Malloc(ctx, size)
 	if err == nil {
-		err = c.Name(ctx, nameOf(a.Address), a.Address)
+		err = c.heap.Name(ctx, nameOf(a.Address), a.Address)
 	}
 	return a, err
 }
 
 func (c namingConn) ReadAt(ctx context.Context, _ []byte, a message.Addr) error {
-	found, err := c.Named(ctx, nameOf(a))
+	found, err := c.heap.Named(ctx, nameOf(a))
 	if err == nil && found != a {
 		return message.Errorf(message.Internal, "the name %s has the address %s; expected %s", nameOf(a), found, a)
 	}

@@ -31,12 +31,12 @@ func differently(ctx context.Context, o *Order, conns []Conn) (under []Conn, kin
 	}
 	switch o.Work {
 	case Lookup:
-		kind, as = "read", func(c Conn) Conn { return namingConn{c.(*client.Conn)} }
+		kind, as = "read", func(c Conn) Conn { return namingConn{asClient(c)} }
 	case Change:
 		as = changing
 	case ChangeTwo:
 		known := &apart{at: map[message.CompanyID]message.Addr{}}
-		as = func(c Conn) Conn { return twoConn{c.(*client.Conn), known} }
+		as = func(c Conn) Conn { return twoConn{asClient(c), known} }
 	case TablePut, TableGet:
 		if o.Work == TableGet {
 			kind = "read"
@@ -44,7 +44,7 @@ func differently(ctx context.Context, o *Order, conns []Conn) (under []Conn, kin
 		if release, err = measuredTable(ctx, conns[0].(*client.Conn)); err != nil {
 			return nil, "", release, err
 		}
-		as = func(c Conn) Conn { return &tableConn{c.(*client.Conn), newKeys()} }
+		as = func(c Conn) Conn { return &tableConn{asClient(c), newKeys()} }
 	case ReadPast:
 		kind = "read"
 		as, release = snapped(ctx, conns[0].(*client.Conn))
@@ -73,14 +73,22 @@ func changing(c Conn) Conn {
 	if e, ok := c.(*etcdConn); ok {
 		return etcdTxn{e}
 	}
-	return txConn{c.(*client.Conn)}
+	return txConn{asClient(c)}
 }
 
+// clientConn is a connection to dmalloc. A type that embedded the client itself would make the compiler wrap its 200 methods.
+type clientConn struct {
+	Conn
+	heap *client.Conn
+}
+
+func asClient(c Conn) clientConn { return clientConn{c, c.(*client.Conn)} }
+
 // txConn writes where nobody has written since it read.
-type txConn struct{ *client.Conn }
+type txConn struct{ clientConn }
 
 func (c txConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, error) {
-	return 0, c.Atomically(ctx, func(tx *client.Tx) error {
+	return 0, c.heap.Atomically(ctx, func(tx *client.Tx) error {
 		if err := tx.ReadAt(make([]byte, len(p)), a); err != nil {
 			return err
 		}
@@ -96,7 +104,7 @@ type apart struct {
 
 // twoConn writes at an address, and at another one in another company.
 type twoConn struct {
-	*client.Conn
+	clientConn
 	known *apart
 }
 
@@ -123,7 +131,7 @@ func (c twoConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64,
 	if other == 0 {
 		return 0, message.Errorf(message.Unsupported, "all blocks are in company %s, but this benchmark requires several companies", id)
 	}
-	return 0, c.Atomically(ctx, func(tx *client.Tx) error {
+	return 0, c.heap.Atomically(ctx, func(tx *client.Tx) error {
 		if err := tx.WriteAt(p, a); err != nil {
 			return err
 		}
@@ -133,7 +141,7 @@ func (c twoConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64,
 
 // tableConn has a key of a table where others have an address.
 type tableConn struct {
-	*client.Conn
+	clientConn
 	keys *keys
 }
 
@@ -149,7 +157,7 @@ func (c *tableConn) Free(context.Context, message.Addr) error { return nil } // 
 
 // WriteAt puts as many letters as there are bytes.
 func (c *tableConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, error) {
-	row, err := c.TablePut(ctx, measured, name(a), letters(p), client.AnyVersion)
+	row, err := c.heap.TablePut(ctx, measured, name(a), letters(p), client.AnyVersion)
 	return row.Version, err
 }
 
@@ -164,7 +172,7 @@ func letters(p []byte) []byte {
 }
 
 func (c *tableConn) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
-	row, err := c.TableGet(ctx, measured, name(a))
+	row, err := c.heap.TableGet(ctx, measured, name(a))
 	if err == nil && len(row.Value) != len(p)+2 {
 		err = message.Errorf(message.Internal, "wrote %d bytes, but read back %d", len(p), len(row.Value)-2)
 	}
