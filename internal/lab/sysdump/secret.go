@@ -50,7 +50,7 @@ func redact(v any) any {
 }
 
 // secretText finds what stands behind such names in logs: token=…, "password": …, Bearer ….
-var secretText = regexp.MustCompile(`(?i)([\w-]*(?:token|secret|password|passphrase|private|credential|authorization)[\w-]*["']?\s*[=:]\s*(?:bearer\s+)?|\bbearer\s+)("[^"]*"|\S+)`)
+var secretText = regexp.MustCompile(`(?i)((?:token|secret|password|passphrase|private|credential|authorization)[\w-]*["']?\s*[=:]\s*(?:bearer\s+)?|\bbearer\s+)("[^"]*"|\S+)`)
 
 // withoutSecretText is the same for lines of text.
 func withoutSecretText(data []byte) []byte {
