@@ -69,7 +69,7 @@ var errInterrupted = errors.New("the poll was interrupted")
 
 // Follow polls for changes until ctx ends. After a failure it tries the next owner.
 func (s *Source) Follow(ctx context.Context, stream Stream) {
-	working := message.NoNode
+	working, preferred := message.NoNode, message.NoNode // at the last successful poll: who answered, and who was first in Owners
 	standbys := standbys{}
 	defer standbys.cancel()
 	for failed := 0; ctx.Err() == nil; {
@@ -80,7 +80,10 @@ func (s *Source) Follow(ctx context.Context, stream Stream) {
 			wait.Sleep(ctx, PollWait)
 			continue
 		}
-		if q.Kind == message.KeyFeed { // another owner may not have buffered the changes, and watchers would read all keys again
+		// Going back to a dead owner after each reply would be a busy loop. For keys, stay even if the leader has changed: another
+		// owner may not have buffered the changes, and watchers would read all keys again.
+		first := owners[0]
+		if first == preferred || q.Kind == message.KeyFeed {
 			moveToFront(owners, working)
 		}
 		to, delay := owners[failed%len(owners)], PollWait
@@ -96,7 +99,7 @@ func (s *Source) Follow(ctx context.Context, stream Stream) {
 		}
 		switch code := message.CodeOf(err); {
 		case err == nil:
-			failed, working = 0, to
+			failed, working, preferred = 0, to, first
 			if a.Epoch > s.Caller.Directory().Epoch {
 				s.Caller.SetDirectory(rpc.FetchDirectory(ctx, s.Caller, to))
 			}
@@ -107,7 +110,7 @@ func (s *Source) Follow(ctx context.Context, stream Stream) {
 		case errors.Is(err, errInterrupted):
 		case code == message.NotLeader && a != nil && a.Final != message.NoNode:
 			s.Leaders.Learn(q.Company, a.Final, a.Term)
-			failed = 0
+			failed, preferred = 0, message.NoNode
 			wait.Sleep(ctx, MinBackoff/5) // two nodes may briefly redirect to each other
 		default:
 			if code == message.Stale || failed%4 == 3 {

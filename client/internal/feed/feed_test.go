@@ -96,3 +96,42 @@ func TestFailover(t *testing.T) {
 		})
 	}
 }
+
+// deadFirstOwner fails at once for node 0. The other owners hold a poll for as long as it asks.
+type deadFirstOwner struct {
+	fakeCompany
+	polls map[message.NodeID]int
+}
+
+func (c *deadFirstOwner) Start(to message.NodeID, m *message.Message, done func(*message.Message, error)) func() {
+	if c.polls[to]++; to == 0 {
+		done(nil, rpc.ErrSilent)
+	} else {
+		time.Sleep(time.Duration(m.Size) * time.Millisecond)
+		done(m.Answer(message.Done, ""), nil)
+	}
+	return func() {}
+}
+
+func TestFollowStaysWithTheOwnerThatWorks(t *testing.T) {
+	for _, kind := range []uint64{message.PlainFeed, message.LiveFeed, message.KeyFeed} {
+		synctest.Test(t, func(t *testing.T) {
+			c := &deadFirstOwner{polls: map[message.NodeID]int{}}
+			c.setOwners(0, 1, 2)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			(&Source{Caller: c, Transport: c, Leaders: &rpc.LeaderCache{}}).Follow(ctx, Stream{
+				Next:   func() Request { return Request{Company: 1, Kind: kind} },
+				Handle: func(message.NodeID, *message.Message) error { return nil },
+				Polled: func() {
+					if c.polls[1] == 10 {
+						cancel()
+					}
+				},
+			})
+			if c.polls[0] != 1 || c.polls[2] != 0 {
+				t.Errorf("feed kind %d: the polls by node are %v, want 1 for node 0 and none for node 2", kind, c.polls)
+			}
+		})
+	}
+}
