@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -22,6 +23,9 @@ var (
 	matrixOperation = flag.String("matrix.operation", "", "run TestLongMatrix with this operation only")
 	matrixWorkload  = flag.String("matrix.workload", "", "run TestLongMatrix with these workloads only, separated by commas")
 )
+
+// matrixHang is several times what the runs of one seed take on two busy cores.
+const matrixHang = 15 * time.Minute
 
 // knownBug lists cells of the matrix that are expected to fail. No workloads means all, and so does no operations.
 type knownBug struct {
@@ -94,8 +98,12 @@ func (all *matrixTotals) run(t *testing.T, op matrix.Operation, seed uint64, onl
 			}
 		}
 		if t.Failed() || only != nil {
-			t.Logf("what was done to the cluster:\n%s\nto run it again: go test -tags long ./internal/integration -run 'TestLongMatrix$' -matrix.operation %q -matrix.seed %d",
-				r.Story, op.Name, seed)
+			again := fmt.Sprintf("-matrix.operation %q -matrix.seed %d", op.Name, seed)
+			if only != nil {
+				again += fmt.Sprintf(" -matrix.workload %q", strings.Join(only, ","))
+			}
+			t.Logf("what was done to the cluster, in seconds of virtual time:\n%s\nto run it again: go test -tags long ./internal/integration -run 'TestLongMatrix$' -v %s",
+				r.Story, again)
 		}
 	})
 }
@@ -142,6 +150,13 @@ func TestLongMatrix(t *testing.T) {
 			seeds = []uint64{matrix.LongSeeds + rand.Uint64N(1e9)}
 		}
 		t.Run("seeds", func(t *testing.T) { // it returns when its parallel subtests have
+			if *matrixTime > 0 { // -timeout would report a hang only after the whole time
+				watchdog := time.AfterFunc(matrixHang, func() {
+					debug.SetTraceback("all")
+					panic(fmt.Sprintf("the runs with seed %d did not finish within %v", seeds[0], matrixHang))
+				})
+				t.Cleanup(func() { watchdog.Stop() })
+			}
 			for _, op := range operations {
 				for _, seed := range seeds {
 					all.run(t, op, seed, only)

@@ -86,7 +86,7 @@ func (r *run) disturb(round int) (end func()) {
 	id, length := r.running()[0], r.between(200*time.Millisecond, 1500*time.Millisecond)
 	over, host := r.load.MayLoseLeader(), r.Host(id)
 	if r.dice.IntN(2) == 0 {
-		r.fault("kill and restart node %s", id)
+		r.fault("crash node %s briefly", id)
 		r.Kill(id)
 		r.restart(id)
 		return func() { time.Sleep(election); over() }
