@@ -90,7 +90,11 @@ func watchKeys(r *run) {
 func watchDocuments(r *run) {
 	seen := func(w *watcher) (all []client.Seen) {
 		for _, c := range r.cells {
-			all = append(all, client.Seen{Name: r.path(c), Hash: w.contents[r.path(c)], Rev: w.versions[r.path(c)]})
+			s := client.Seen{Name: r.path(c)}
+			if hash, ok := w.contents[s.Name]; ok { // the version of a document that is gone would claim a copy
+				s.Hash, s.Rev = hash, w.versions[s.Name]
+			}
+			all = append(all, s)
 		}
 		return all
 	}
