@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"regexp"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -31,7 +32,9 @@ const matrixHang = 15 * time.Minute
 type knownBug struct {
 	name                  string
 	workloads, operations []string
-	// shownBy is the cell in which TestLongMatrixFindsKnownBugs looks for it.
+	// finding, if it is set, restricts the bug to the findings that match it.
+	finding *regexp.Regexp
+	// shownBy is the cell in which TestLongMatrixFindsKnownBugs looks for it. It is empty if the bug is too rare for that.
 	shownBy [2]string
 }
 
@@ -47,10 +50,13 @@ var knownBugs = []knownBug{
 		workloads: []string{"live documents"}, operations: []string{"lead to a stalled node"}, shownBy: [2]string{"live documents", "lead to a stalled node"}},
 	{name: "a repeated removal that meets a transaction or a slot move removes a later value",
 		workloads: []string{"transactions", "table keys", "key watches"}, shownBy: [2]string{"transactions", "lead"}},
+	{name: "a repeated removal of a document does not return its first result",
+		workloads: []string{"documents", "live documents"}, finding: regexp.MustCompile(`^twice: .* delete of `)},
 }
 
-func (b knownBug) covers(workload, operation string) bool {
-	return (b.workloads == nil || slices.Contains(b.workloads, workload)) && (b.operations == nil || slices.Contains(b.operations, operation))
+func (b knownBug) covers(workload, operation, finding string) bool {
+	return (b.workloads == nil || slices.Contains(b.workloads, workload)) && (b.operations == nil || slices.Contains(b.operations, operation)) &&
+		(b.finding == nil || b.finding.MatchString(finding))
 }
 
 func matrixOperationNamed(t *testing.T, name string) matrix.Operation {
@@ -85,8 +91,8 @@ func (all *matrixTotals) run(t *testing.T, op matrix.Operation, seed uint64, onl
 		all.operations, all.faults = all.operations+r.Operations, all.faults+r.Faults
 		all.requests.Add(r.Counts)
 		for _, name := range slices.Sorted(maps.Keys(r.Findings)) {
-			i := slices.IndexFunc(knownBugs, func(b knownBug) bool { return b.covers(name, op.Name) })
 			for n, f := range r.Findings[name] {
+				i := slices.IndexFunc(knownBugs, func(b knownBug) bool { return b.covers(name, op.Name, fmt.Sprint(f)) })
 				if i < 0 {
 					t.Errorf("%s: %s", name, f)
 				} else if only != nil {
@@ -112,12 +118,16 @@ func (all *matrixTotals) run(t *testing.T, op matrix.Operation, seed uint64, onl
 func newMatrixTotals(t *testing.T) *matrixTotals {
 	all := &matrixTotals{expected: map[string]int{}}
 	t.Cleanup(func() {
-		t.Logf("%d runs, %d cells, %d administrative operations, %d faults; requests: %+v", all.runs, all.cells, all.operations, all.faults, all.requests)
+		all.log(t)
 		for _, name := range slices.Sorted(maps.Keys(all.expected)) {
 			t.Logf("%d expected failures: %s", all.expected[name], name)
 		}
 	})
 	return all
+}
+
+func (all *matrixTotals) log(t *testing.T) {
+	t.Logf("%d runs, %d cells, %d administrative operations, %d faults; requests: %+v", all.runs, all.cells, all.operations, all.faults, all.requests)
 }
 
 // TestMatrix is the sample of the matrix that go test and the race detector run.
@@ -166,6 +176,7 @@ func TestLongMatrix(t *testing.T) {
 		if !time.Now().Before(end) {
 			return
 		}
+		all.log(t) // an interrupted run keeps its counts
 	}
 }
 
@@ -175,6 +186,9 @@ func TestLongMatrixFindsKnownBugs(t *testing.T) {
 	slow.Long(t)
 	const seeds = 100
 	for _, bug := range knownBugs {
+		if bug.shownBy[0] == "" {
+			continue
+		}
 		t.Run(bug.name, func(t *testing.T) {
 			t.Parallel()
 			name, found := bug.shownBy[0], false

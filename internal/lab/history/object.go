@@ -37,7 +37,11 @@ func CheckObject(name string, ops []Op, limit time.Duration) *Finding {
 	case porcupine.Ok:
 		return nil
 	case porcupine.Unknown:
-		return &Finding{Check: Undecided, Key: name, Text: fmt.Sprintf("%d calls could not be checked within %v", len(ops), limit)}
+		text := fmt.Sprintf("%d calls could not be checked within %v:", len(ops), limit)
+		for _, o := range ops {
+			text += "\n" + objectLine(o)
+		}
+		return &Finding{Check: Undecided, Key: name, Text: text}
 	}
 	byReturn := slices.SortedFunc(slices.Values(ops), func(a, b Op) int { return cmp.Compare(a.Return, b.Return) })
 	first := sort.Search(len(ops)-1, func(i int) bool { return check(until(ops, byReturn[i].Return)) == porcupine.Illegal })
