@@ -33,26 +33,45 @@ func CheckObject(name string, ops []Op, limit time.Duration) *Finding {
 	check := func(ops []Op) porcupine.CheckResult {
 		return porcupine.CheckOperationsTimeout(model, operations(ops), limit)
 	}
-	switch check(ops) {
-	case porcupine.Ok:
-		return nil
-	case porcupine.Unknown:
-		text := fmt.Sprintf("%d calls could not be checked within %v:", len(ops), limit)
-		for _, o := range ops {
-			text += "\n" + objectLine(o)
+	// Each optional call multiplies the states of the search, and few have an effect that anyone sees. So the search begins without
+	// them, and admits the latest ones before a violation until it is explained or none is left.
+	admitted := slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Optional })
+	optional := slices.DeleteFunc(byReturn(ops), func(o Op) bool { return !o.Optional })
+	for at, batch := int64(-1), 1; ; {
+		switch check(admitted) {
+		case porcupine.Ok:
+			return nil
+		case porcupine.Unknown:
+			return &Finding{Check: Undecided, Key: name, Text: fmt.Sprintf("%d calls could not be checked within %v:\n%s", len(ops), limit, objectLines(ops))}
 		}
-		return &Finding{Check: Undecided, Key: name, Text: text}
-	}
-	byReturn := slices.SortedFunc(slices.Values(ops), func(a, b Op) int { return cmp.Compare(a.Return, b.Return) })
-	first := sort.Search(len(ops)-1, func(i int) bool { return check(until(ops, byReturn[i].Return)) == porcupine.Illegal })
-	var lines []string
-	for _, o := range byReturn[max(0, first+1-shownCalls):] {
-		if o.Call <= byReturn[first].Return {
-			lines = append(lines, objectLine(o))
+		sorted := byReturn(admitted)
+		first := sorted[sort.Search(len(sorted)-1, func(i int) bool { return check(until(admitted, sorted[i].Return)) == porcupine.Illegal })].Return
+		if batch *= 2; first != at {
+			at, batch = first, 1
+		}
+		before := len(admitted)
+		for i := len(optional) - 1; i >= 0 && len(admitted) < before+batch; i-- {
+			if optional[i].Call <= at {
+				admitted, optional = append(admitted, optional[i]), slices.Delete(optional, i, i+1)
+			}
+		}
+		if len(admitted) == before {
+			return violation(name, ops, at)
 		}
 	}
-	return &Finding{Check: NotLinear, Key: name, Text: fmt.Sprintf("no order of the calls explains the one that returned at %s:\n%s",
-		seconds(byReturn[first].Return), strings.Join(lines, "\n"))}
+}
+
+func byReturn(ops []Op) []Op {
+	return slices.SortedStableFunc(slices.Values(ops), func(a, b Op) int { return cmp.Compare(a.Return, b.Return) })
+}
+
+// violation describes a history that stops being linearizable at a time. It lists the last calls until then, and the open ones.
+func violation(name string, ops []Op, at int64) *Finding {
+	ops = byReturn(ops)
+	returned := sort.Search(len(ops), func(i int) bool { return ops[i].Return > at })
+	shown := slices.DeleteFunc(ops[max(0, returned-shownCalls):], func(o Op) bool { return o.Call > at })
+	return &Finding{Check: NotLinear, Key: name,
+		Text: fmt.Sprintf("no order of the calls explains the one that returned at %s:\n%s", seconds(at), objectLines(shown))}
 }
 
 // until returns the history as it was known at a time.
@@ -137,6 +156,14 @@ func (c content) step(o Op) (next content, ok bool) {
 		next.expires = o.Expires
 	}
 	return next, ok
+}
+
+func objectLines(ops []Op) string {
+	lines := make([]string, len(ops))
+	for i, o := range ops {
+		lines[i] = objectLine(o)
+	}
+	return strings.Join(lines, "\n")
 }
 
 // objectLine describes a call for a finding.

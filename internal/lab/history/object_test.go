@@ -66,3 +66,17 @@ func TestCheckObjectShowsTheFirstViolation(t *testing.T) {
 		t.Errorf("the finding does not end with the first stale read:\n%s", f.Text)
 	}
 }
+
+// Calls that overlap a long restore may each have been applied once, twice or not at all: here in 3^40 combinations.
+func TestCheckObjectWithManyOptionalCalls(t *testing.T) {
+	ops := []Op{{Do: Save, Return: 1}, {Do: Restore, Call: 2, Return: 1000}}
+	for i := range int64(40) {
+		add := Op{Do: Add, Arg: 1 << i, Blind: true, Unknown: true, Optional: true, Call: 10 + 10*i, Return: 15 + 10*i}
+		ops = append(ops, add, add)
+	}
+	for _, got := range []uint64{0, 1 << 39, 1<<40 + 1<<38} {
+		if f := CheckObject("x", append(ops, Op{Do: Read, Got: got, Call: 1001, Return: 1002}), time.Minute); f != nil {
+			t.Errorf("a read of %d: %v", got, f)
+		}
+	}
+}
