@@ -92,11 +92,12 @@ func read(n *Node, m *message.Message, reply func(*message.Message)) {
 func (n *Node) elsewhere(m *message.Message, reply func(*message.Message)) {
 	d := n.directory.Load()
 	c := d.Company(m.Company)
-	if c == nil {
-		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("company %s does not exist; company IDs range from 0 to %d", m.Company, len(d.Companies)-1)))
-		return
+	a := m.Answer(message.Stale, "")
+	if c == nil { // the sender may have a newer directory
+		a.Text = fmt.Sprintf("node %s knows only companies 0 to %d, not company %s; if a node has just been added, try again", n.cfg.ID, len(d.Companies)-1, m.Company)
+	} else {
+		a.Text = fmt.Sprintf("node %s is not an owner of company %s; its owners are nodes %v", n.cfg.ID, m.Company, c.OwnerNodes())
 	}
-	a := m.Answer(message.Stale, fmt.Sprintf("node %s is not an owner of company %s; its owners are nodes %v", n.cfg.ID, m.Company, c.OwnerNodes()))
 	a.Epoch = d.Epoch
 	reply(a)
 }
