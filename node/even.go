@@ -103,7 +103,7 @@ func (n *Node) handOver(r *owner.Replica, to message.Owner) {
 	n.spawn(func() {
 		ctx, cancel := context.WithTimeout(n.ctx, handOverTime)
 		defer cancel()
-		_ = r.HandOver(ctx, to)
+		_ = r.HandOver(ctx, to, n.documents.Hold)
 	})
 }
 

@@ -161,7 +161,6 @@ func (n *Node) prefers(r *owner.Replica) {
 		defer cancel()
 		applied := r.Status().Applied
 		if n.heap.Applied(ctx, first.Node, r.ID, first.Replica) >= applied {
-			n.documents.Flush(ctx, r.ID)
 			n.handOver(r, first) // a failure is harmless, because the company still has a leader
 			delete(n.prefer, r.ID)
 		}

@@ -238,10 +238,8 @@ func moveLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 			if n.chosen(n.directory.Load()) {
 				n.master.give(m.Company, term)
 			}
-			n.documents.HandOver(m.Company, func() {
-				n.handOver(r, o) // the client checks the outcome, and asks again
-				reply(m.Answer(message.Done, ""))
-			})
+			n.handOver(r, o) // the client checks the outcome, and asks again
+			reply(m.Answer(message.Done, ""))
 			return
 		}
 	}

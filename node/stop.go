@@ -77,8 +77,7 @@ func (n *Node) resign(ctx context.Context) error {
 				transfers.Go(func() {
 					ctx, cancel := context.WithTimeout(ctx, answerTime)
 					defer cancel()
-					n.documents.Flush(ctx, r.ID)
-					_ = r.HandOver(ctx, to) // the next round tries again
+					_ = r.HandOver(ctx, to, n.documents.Hold) // the next round tries again
 				})
 			}
 		}

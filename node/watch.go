@@ -223,14 +223,12 @@ func (n *Node) mend(r *owner.Replica, look bool) {
 		if step.Kind == ring.Join && !r.Shorten() || step.Kind == ring.Handover && !n.mayLead(ctx, r.ID, step, applied, order) {
 			return // at one of the next ticks
 		}
-		if step.Kind == ring.Handover {
-			n.documents.Flush(ctx, r.ID)
+		if step.Kind == ring.Handover { // the next leader goes on
+			n.handOver(r, message.Owner{Node: step.Node, Replica: step.Replica})
+			return
 		}
 		if err := r.Take(ctx, step, d.Node(step.Node).Incarnation, order); err != nil {
 			n.cfg.Log.Warn("failed to reconcile a company's membership", "company", r.ID, "step", step, "error", err)
-			return
-		}
-		if step.Kind == ring.Handover { // the next leader goes on
 			return
 		}
 	}

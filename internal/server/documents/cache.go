@@ -17,7 +17,7 @@ import (
 // cache is the write-back cache of one company's live documents. It serves requests only while this node leads the
 // company.
 //
-//	closed ──a request──▶ PAGEOUT reserves versions ──▶ open ──bypass, handOver──▶ closed: everything is in the log
+//	closed ──a request──▶ PAGEOUT reserves versions ──▶ open ──bypass, Hold──▶ closed: everything is in the log
 type cache struct {
 	s *Service
 	r *owner.Replica
@@ -35,7 +35,6 @@ type cache struct {
 	flushWaiters  []flushWaiter
 	queue         []*request
 	retryAt       time.Time // when to retry the flush and the queue; zero if an event will do that
-	handOverUntil time.Time // until then requests are queued for the next leader; zero without a hand-over
 	flushAt       time.Time // when the next write-back is due; zero if nothing is dirty
 	feed          *feed
 	renewals      []byte    // the versions that documents had before renewal, collected until the cache opens
@@ -128,7 +127,7 @@ func (c *cache) serve(q *request) {
 		})
 	case q.fromMemory == nil:
 		c.bypass(q)
-	case c.bypassing > 0 || !c.handOverUntil.IsZero() || c.s.stopping.Load():
+	case c.bypassing > 0 || c.s.holds[c.r.ID].Load() > 0 || c.s.stopping.Load():
 		c.enqueue(q)
 	case !c.ready():
 		c.enqueue(q)
@@ -243,7 +242,7 @@ func (c *cache) reset() {
 	if c.term == 0 {
 		return
 	}
-	c.set, c.term, c.open, c.renewed, c.handOverUntil, c.flushAt = live.Set{}, 0, false, nil, time.Time{}, time.Time{}
+	c.set, c.term, c.open, c.renewed, c.flushAt = live.Set{}, 0, false, nil, time.Time{}
 	c.renewals, c.renewalsUntil = nil, time.Time{}
 	c.resets++
 	for _, d := range c.flushWaiters {
@@ -270,11 +269,6 @@ func (c *cache) tick() time.Duration {
 		c.reset()
 		return time.Minute
 	}
-	if !c.handOverUntil.IsZero() && now.After(c.handOverUntil) { // the hand-over has failed
-		c.handOverUntil = time.Time{}
-		c.invalidate()
-		c.retryQueued()
-	}
 	if !c.retryAt.IsZero() && now.After(c.retryAt) {
 		c.retryAt = time.Time{}
 		if len(c.flushWaiters) > 0 {
@@ -290,29 +284,12 @@ func (c *cache) tick() time.Duration {
 		c.feed.dropRenewals()
 	}
 	next := time.Minute
-	for _, t := range [...]time.Time{c.handOverUntil, c.retryAt, c.flushAt, c.renewalsUntil} {
+	for _, t := range [...]time.Time{c.retryAt, c.flushAt, c.renewalsUntil} {
 		if !t.IsZero() {
 			next = min(next, max(t.Sub(now), retryInterval))
 		}
 	}
 	return next
-}
-
-// handOver calls done once all dirty documents are in the log. Requests are queued until another node leads or
-// handOverTimeout has passed.
-func (c *cache) handOver(done func()) {
-	c.mu.Lock()
-	defer c.unlock()
-	if c.term == 0 || !c.r.Leads() {
-		c.afterUnlock(done)
-		return
-	}
-	c.handOverUntil = time.Now().Add(handOverTimeout)
-	if c.s.stopping.Load() {
-		c.handOverUntil = c.handOverUntil.Add(time.Hour)
-	}
-	c.afterFlush(done)
-	c.s.kick()
 }
 
 // stop refuses all queued requests and discards the cache.

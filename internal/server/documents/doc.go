@@ -18,8 +18,7 @@
 //	DOCUMENTS1  Nothing is served from memory while a change to keys of a live namespace is on its way through the log.
 //	DOCUMENTS2  A reply needs the leader's lease, which is checked after the work. So two leaders never serve at once.
 //	DOCUMENTS3  The company has space for every document that was acknowledged from memory: see space.go.
-//
-// The node writes the cache back before it transfers leadership and before it stops (shutdown.go).
+//	DOCUMENTS4  No document is dirty from the start of a leadership transfer to its outcome, or when the node stops: see shutdown.go.
 //
 // One goroutine drives the timers of all caches. Each waiting long poll and each mirror has its own. Next: package live,
 // the cache's state machine, and package mirror.

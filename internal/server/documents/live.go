@@ -16,7 +16,6 @@ const (
 	retryInterval     = 10 * time.Millisecond  // after a step that the company could not do
 	queueTimeout      = time.Second            // a request queued for longer gets Retry
 	maxQueued         = 4096                   // per company; further requests get Busy
-	handOverTimeout   = 500 * time.Millisecond // how long a leader that is handing over queues new requests
 	maxCachedBytes    = 64 << 20               // per node; beyond it, changes wait for the write-back
 	maxWriteBackBytes = 512 << 10              // per PAGEOUT, unless it holds a single document
 	versionBatch      = 1 << 16                // versions that one PAGEOUT reserves

@@ -6,33 +6,48 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
-// HandOver prepares a leadership transfer. It calls do once the company's dirty documents are in the log. New changes
-// are queued for the next leader, or until handOverTimeout has passed.
-func (s *Service) HandOver(id message.CompanyID, do func()) {
-	if c := s.cacheOf(id); c != nil {
-		c.handOver(do)
-		return
-	}
-	do()
+// Hold prepares a leadership transfer (DOCUMENTS4). It stops serving a company's documents from memory, and returns when the dirty
+// ones are in the log. Requests are queued until the caller calls release, which it must do after an error, too.
+func (s *Service) Hold(ctx context.Context, id message.CompanyID) (release func(), err error) {
+	s.holds[id].Add(1)
+	return func() {
+		c := s.cacheOf(id)
+		if c != nil {
+			// Raft may still be transferring. It drops proposals meanwhile, so a closed cache cannot open until the outcome is certain.
+			c.mu.Lock()
+			c.bypasses++ // nor by a write-back that is already in flight
+			c.invalidate()
+			c.unlock()
+		}
+		s.holds[id].Add(-1)
+		if c = s.cacheOf(id); c != nil {
+			c.mu.Lock()
+			defer c.unlock()
+			c.retryQueued()
+		}
+	}, s.flush(ctx, id)
 }
 
-// Flush calls [Service.HandOver] for the given companies, and waits until they are written back or ctx ends.
-func (s *Service) Flush(ctx context.Context, all ...message.CompanyID) {
-	var wg sync.WaitGroup
-	for _, id := range all {
-		wg.Go(func() {
-			done := make(chan struct{})
-			s.HandOver(id, func() { close(done) })
-			select {
-			case <-done:
-			case <-ctx.Done():
-			}
-		})
+// flush waits until the documents of a company that are dirty now are in the log.
+func (s *Service) flush(ctx context.Context, id message.CompanyID) error {
+	c := s.cacheOf(id)
+	if c == nil {
+		return nil
 	}
-	wg.Wait()
+	done := make(chan struct{})
+	c.mu.Lock()
+	c.afterFlush(func() { close(done) })
+	c.unlock()
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return message.Errorf(message.Timeout, "company %s has not written its live documents back yet; try again", id)
+	}
 }
 
 // BeginShutdown stops serving from memory, so that nothing becomes dirty after [Service.Shutdown] has flushed.
@@ -48,11 +63,7 @@ func (s *Service) ShuttingDown() bool { return s.stopping.Load() }
 func (s *Service) Shutdown(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
 	defer cancel()
-	var all []message.CompanyID
-	for _, c := range s.allCaches() {
-		all = append(all, c.r.ID)
-	}
-	s.Flush(ctx, all...)
+	_ = wait.Each(s.allCaches(), func(c *cache) error { return s.flush(ctx, c.r.ID) }) // the node stops in any case
 	tables := s.liveIDs()
 	if tables == nil {
 		return

@@ -11,16 +11,20 @@ import (
 // Dragonboat ignores a leadership transfer to a follower that has committed entries left to apply, which is the normal
 // state under load. The leader then drops all proposals for an election timeout. HandOver avoids that:
 //
-//	successor catches up ─▶ pause the write queue ─▶ entries in flight finish ─▶ successor applies the last one
+//	successor catches up ─▶ hold ─▶ pause the write queue ─▶ entries in flight finish ─▶ successor applies the last one
 //	                     ─▶ transfer ─▶ the new leader is known ─▶ resume: the queued requests are redirected to it
 
 // handOverPoll is how often HandOver checks a condition while writes are paused.
 const handOverPoll = 500 * time.Microsecond
 
+// Hold moves what only the leader of a company has into the log, and keeps it from accepting more such data until release is
+// called. release is not nil, even with an error.
+type Hold func(ctx context.Context, id message.CompanyID) (release func(), err error)
+
 // HandOver transfers the leadership to another owner, and pauses writes for only a few round trips. It returns nil if
 // this replica no longer leads. Writes are not paused at all if the successor does not respond, and never for longer
 // than two election timeouts.
-func (r *Replica) HandOver(ctx context.Context, to message.Owner) error {
+func (r *Replica) HandOver(ctx context.Context, to message.Owner, hold Hold) error {
 	if !r.handing.CompareAndSwap(false, true) {
 		return message.Errorf(message.Busy, "company %s is already transferring its leadership", r.ID)
 	}
@@ -30,6 +34,11 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner) error {
 		return nil
 	}
 	if err := r.awaitApplied(ctx, to); err != nil {
+		return err
+	}
+	release, err := hold(ctx, r.ID)
+	defer release()
+	if err != nil {
 		return err
 	}
 	r.writes.pause(true)
@@ -48,7 +57,7 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner) error {
 	if err := r.Transfer(to.Replica); err != nil {
 		return err
 	}
-	vote, cancel := context.WithTimeout(ctx, election)
+	vote, cancel := context.WithTimeout(context.WithoutCancel(ctx), election) // a transfer cannot be called off
 	defer cancel()
 	poll(vote, func() bool { now := r.lead.Load(); return now != l && now.known })
 	if r.Leads() {

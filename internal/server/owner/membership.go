@@ -109,13 +109,10 @@ func (r *Replica) Counts(ctx context.Context, replica uint64) (bool, error) {
 	return votes || joins || witness, nil
 }
 
-// Take makes a Join, Remove, Promote or Handover happen. order is the ConfigChangeID that the step was planned at.
+// Take makes a Join, Remove or Promote happen. order is the ConfigChangeID that the step was planned at.
 func (r *Replica) Take(ctx context.Context, s ring.Step, incarnation, order uint64) error {
 	nh, shard := r.host.nh, r.shard()
 	address := dragonboat.Target(target(r.host.cfg.Settings.Cluster, s.Node, incarnation))
-	if s.Kind == ring.Handover {
-		return r.Transfer(s.Replica)
-	}
 	err := r.ask(ctx, func(ctx context.Context) error {
 		switch s.Kind {
 		case ring.Join:
