@@ -296,6 +296,12 @@ func (r *request) silence(n message.NodeID, err error) {
 		r.silent = map[message.NodeID]bool{}
 	}
 	r.silent[n], r.last = true, err
+	if delete(r.foreign, n); errors.Is(err, transport.ErrOtherCluster) {
+		if r.foreign == nil {
+			r.foreign = map[message.NodeID]bool{}
+		}
+		r.foreign[n] = true
+	}
 	r.h.leaders.Forget(r.company, n)
 	r.note("node %s: %v", n, err)
 }

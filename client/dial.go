@@ -40,7 +40,8 @@ func (c *Conn) Close() error {
 
 // Dial connects to a cluster. The address is HOST:PORT of any of its nodes, or a comma-separated list, of which the first
 // node that answers is used. The Conn learns the addresses of the other nodes and follows their changes. If all of them
-// stop answering, it resolves and dials the given addresses again.
+// stop answering, it resolves and dials the given addresses again. It never uses a node of another cluster: if one has taken over
+// these addresses, requests fail with Unavailable and say so.
 func Dial(ctx context.Context, address string) (*Conn, error) {
 	return DialWith(ctx, address, Options{})
 }
@@ -86,6 +87,7 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 	if err != nil {
 		return nil, err
 	}
+	t.Pin(who.Cluster)
 	home := who.Node
 	t.SetPeers(map[message.NodeID]transport.Peer{home: {Address: address}})
 	var d message.Directory
@@ -137,14 +139,16 @@ func here(address string) bool {
 // Connect makes a client for a program that already has the cluster's directory, as the launcher does. home is the node
 // that the user is on. states and faults ask the launcher; they may be nil.
 func Connect(d *message.Directory, home message.NodeID, states func(context.Context) ([]Node, error), faults func(context.Context) ([]Fault, error), o Options) (*Conn, error) {
-	cluster := uint64(0)
+	cluster, _ := strconv.ParseUint(d.Settings.Cluster, 16, 64) // 0, if it is none: then this side is a client
+	cfg := transport.Config{Self: message.NoNode, TLS: o.TLS(), Keys: o.keys(), Dial: o.Dial}
 	if o.Launcher {
-		cluster, _ = strconv.ParseUint(d.Settings.Cluster, 16, 64) // 0, if it is none: then this side is a client
+		cfg.Cluster = cluster
 	}
-	t, err := transport.New(transport.Config{Self: message.NoNode, Cluster: cluster, TLS: o.TLS(), Keys: o.keys(), Dial: o.Dial})
+	t, err := transport.New(cfg)
 	if err != nil {
 		return nil, err
 	}
+	t.Pin(cluster)
 	return connect(t, d, home, nil, states, faults, o)
 }
 

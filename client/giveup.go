@@ -64,6 +64,9 @@ func (r *request) giveUp(ctx context.Context) error {
 	}
 	silent := r.silentList()
 	switch {
+	case r.replaced():
+		return message.Errorf(message.Unavailable, "this client is connected to cluster %s, but another cluster now answers at the addresses of %s; %s; "+
+			"restart the original nodes with their data directories, or connect again to use the new cluster", r.h.directory().Settings.Cluster, rpc.Nodes(slices.Sorted(slices.Values(r.candidates()))), known)
 	case r.leased && r.sent:
 		return message.Errorf(message.Timeout, "%s", leasedText(r.company, r.m, r.standing, known))
 	case r.leased: // which says that nothing was done
@@ -95,6 +98,11 @@ func (r *request) giveUp(ctx context.Context) error {
 		why = "could not serve the request (" + r.blocked.text + ")"
 	}
 	return message.Errorf(message.Unavailable, "company %s %s; %s; %s", r.company, why, known, r.h.remedy(ctx, owners, "try again, or run `status`"))
+}
+
+// replaced reports whether another cluster answers in place of every node that could serve the request.
+func (r *request) replaced() bool {
+	return len(r.foreign) > 0 && !slices.ContainsFunc(r.candidates(), func(n message.NodeID) bool { return !r.foreign[n] || !r.silent[n] })
 }
 
 func silenceText(nodes []message.NodeID) string {

@@ -36,6 +36,7 @@ type request struct {
 	only     message.NodeID          // the one node to ask, whoever leads; NoNode: the company's leader
 	forwards bool                    // for a holder: no other one is asked, and Leased is an answer
 	silent   map[message.NodeID]bool // owners that gave no sign of life, last time they were asked; nil while there are none
+	foreign  map[message.NodeID]bool // those of them at whose addresses another cluster answered
 	sent     bool                    // an attempt left and was not answered definitely: the outcome may be unknown
 	alive    bool                    // somebody works on it
 	said     bool                    // that it waits
@@ -181,7 +182,7 @@ func (r *request) run(ctx context.Context) result {
 		if a != nil {
 			return result{a, nil, true}
 		}
-		if over {
+		if over || r.replaced() && time.Since(r.begin) > r.h.normal() { // the seeker has had time to find new addresses
 			r.sent = r.sent || r.m.Op.Logged() && r.open()
 			return result{nil, r.giveUp(ctx), r.sent}
 		}

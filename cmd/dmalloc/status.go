@@ -11,13 +11,16 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/health"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/transport/seeds"
 	"dmalloc/message"
 	"dmalloc/repl"
 )
 
 const (
-	statusPause = 200 * time.Millisecond // between the checks of --wait
-	reportTime  = 5 * time.Second        // a report gives each node one second
+	statusPause  = 200 * time.Millisecond // between the checks of --wait
+	identifyTime = time.Second            // for each address in a list to name its cluster
+	reportTime   = 5 * time.Second        // a report gives each node one second
 )
 
 // statusCommand reports a cluster's health in its exit status.
@@ -32,7 +35,7 @@ func statusCommand() *cobra.Command {
 
   0  healthy: every replica is up to date, and every company has a leader
   1  degraded: all data is available, but something needs attention, such as a missing replica
-  2  the command line is wrong
+  2  the command line is wrong, or lists nodes of different clusters
   3  no node could be reached, or the credentials were refused
   4  unavailable: some data has lost its majority
 
@@ -80,9 +83,15 @@ Warnings, such as a nearly full disk, do not change the exit status.`,
 
 // examine connects to the cluster and collects its health report. The caller closes the connection.
 func examine(ctx context.Context, where *target, timeout time.Duration) (*client.Conn, health.Report, error) {
-	c, _, _, err := where.attach(ctx, timeout)
+	c, _, own, err := where.attach(ctx, timeout)
 	if err != nil {
 		return nil, health.Report{}, err
+	}
+	if addresses, _ := seeds.Split(where.address); where.data == "" && len(addresses) > 1 {
+		if err := requireOneCluster(ctx, addresses, own); err != nil {
+			_ = c.Close()
+			return nil, health.Report{}, err
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, reportTime)
 	defer cancel()
@@ -92,6 +101,31 @@ func examine(ctx context.Context, where *target, timeout time.Duration) (*client
 		return nil, report, exit{exitNone, message.Errorf(message.Unavailable, "cannot collect the cluster's status: %v", err)}
 	}
 	return c, report, nil
+}
+
+// requireOneCluster refuses a list of addresses at which different clusters answer. A report would describe only one of them.
+func requireOneCluster(ctx context.Context, addresses []string, own client.Options) error {
+	ctx, cancel := context.WithTimeout(ctx, identifyTime)
+	defer cancel()
+	clusters := make([]string, len(addresses))
+	_ = wait.Each(addresses, func(address string) error { // the report covers nodes that do not answer
+		c, _, err := findOne(ctx, address, own)
+		if err != nil {
+			return err
+		}
+		if d, _ := c.Directory(ctx); d != nil { // on failure, d is the one from connecting
+			clusters[slices.Index(addresses, address)] = d.Settings.Cluster
+		}
+		return c.Close()
+	})
+	first := slices.IndexFunc(clusters, func(id string) bool { return id != "" })
+	for i, id := range clusters {
+		if id != "" && id != clusters[first] {
+			return usage("the addresses belong to different clusters: %s is in cluster %s, and %s is in cluster %s; list the nodes of one cluster, or check that each node has its data directory",
+				addresses[first], clusters[first], addresses[i], id)
+		}
+	}
+	return nil
 }
 
 // examined is a heap with a fixed report, so that the shell prints the one that decides the exit status.

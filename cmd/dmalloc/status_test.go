@@ -89,6 +89,21 @@ func TestStatusAndAddressLists(t *testing.T) {
 	write("after all addresses changed")
 }
 
+func TestStatusRefusesTwoClusters(t *testing.T) {
+	slow.Skip(t)
+	t.Parallel()
+	a, b := newFleet(t, 1), newFleet(t, 1)
+	a.start(0)
+	b.start(0)
+	for _, f := range []*fleet{a, b} {
+		expectRun(t, exitOK, "reachable", "status", "--connect", f.peers(), "--wait", "2m")
+	}
+	a.await("the refusal", func() bool { // a node that is slow to answer counts as unreachable
+		said, status := command(t, "status", "--connect", a.peers()+","+b.peers())
+		return status == exitUsage && strings.Contains(said, "different clusters: "+a.peers())
+	})
+}
+
 func TestStatusWaitsForNodesThatCatchUp(t *testing.T) {
 	r := health.Report{State: health.Healthy, Nodes: []health.Node{{}, {CatchingUp: true}}}
 	if once, waiting := statusOf(r, false), statusOf(r, true); once != exitOK || waiting != exitDegraded {

@@ -192,6 +192,9 @@ func (t *Transport) introduce(nc net.Conn, h hello) (welcome, error) {
 	if err := t.genuine(nc, got.hello); err != nil {
 		return welcome{}, err
 	}
+	if want := t.pinned.Load(); want != 0 && got.cluster != want {
+		return welcome{}, fmt.Errorf("%w: %016x instead of %016x", ErrOtherCluster, got.cluster, want)
+	}
 	if h.to != message.NoNode && got.from != h.to {
 		return welcome{}, message.Errorf(message.NoSuchNode, "the address belongs to node %s, not node %s", got.from, h.to)
 	}
@@ -200,6 +203,13 @@ func (t *Transport) introduce(nc net.Conn, h hello) (welcome, error) {
 	}
 	return got, nil
 }
+
+// ErrOtherCluster is the cause of a failed connection to a node outside the cluster that was pinned.
+var ErrOtherCluster = errors.New("the address now belongs to another cluster")
+
+// Pin makes a client refuse the nodes of all other clusters (TRANSPORT13). Config.Cluster cannot serve for that, because a client
+// that sends the ID acts as the launcher.
+func (t *Transport) Pin(cluster uint64) { t.pinned.Store(cluster) }
 
 // keep has the kernel find out when the other machine is gone. Go switches Nagle's delay off by itself.
 func keep(nc net.Conn) {

@@ -56,6 +56,7 @@
 //	    that prove a key (package auth), whichever side dialled. Until then a connection counts under TRANSPORT3.
 //	TRANSPORT12 A peer whose token or certificate has a limited role is a client, whatever its hello claims, and receives no
 //	    tokens. Handle gets only those of its requests that Message.Needs allows, also if a node has relayed them.
+//	TRANSPORT13 After Pin, a client sends no request to a node of another cluster.
 //
 // Relaying: with a topology, frames go along a shortest path (route.go, pure); of equal ones, along the one with the lower
 // node. A node passes on a frame for another node, with its own id added. Relays keep nothing of what nodes send. They

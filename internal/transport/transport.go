@@ -104,6 +104,7 @@ type Transport struct {
 	pending   *pending
 	strangers auth.Pending // connections before their hello
 	keys      atomic.Pointer[[]auth.Key]
+	pinned    atomic.Uint64 // the only cluster that a client connects to; 0: any
 	together  together
 	open      atomic.Int32 // accepted connections
 	tally     tally
