@@ -101,6 +101,9 @@ func (h *Hub) drainFeeds(t *table) error {
 	}
 	if err == nil {
 		err = wait.Each(pollers, func(p *poller) error {
+			if err := h.applyCommitted(ctx, p.company); err != nil {
+				return err
+			}
 			m := message.New(message.GET)
 			m.Data = s.MarkerKey()
 			a, err := rpc.Ask(ctx, h.store, p.company, m)
@@ -120,6 +123,30 @@ func (h *Hub) drainFeeds(t *table) error {
 		return nil
 	}
 	return err
+}
+
+// applyCommitted returns when a company has applied its parts of all transactions that committed before the call. A commit is
+// acknowledged as soon as its home has decided it, so other companies may have only prepared theirs.
+func (h *Hub) applyCommitted(ctx context.Context, c message.CompanyID) error {
+	a, err := rpc.Ask(ctx, h.store, c, message.New(message.LOOK))
+	if err != nil {
+		return err
+	}
+	prepared, err := message.ParseDoubts(a.Data)
+	if err != nil {
+		return err
+	}
+	return wait.Each(prepared, func(d message.Doubt) error {
+		look, commit := message.New(message.LOOK), message.New(message.FULFIL)
+		look.Txn, commit.Txn = d.Txn, d.Txn
+		if a, err := rpc.Ask(ctx, h.store, d.Home, look); err != nil || a.Value != 1 {
+			return err
+		}
+		if _, err := rpc.Ask(ctx, h.store, c, commit); err != nil && !h.store.AwaitTx(ctx, c, d.Txn) { // a read-only client waits for the home to do it
+			return rpc.Expired(ctx, "waiting for a transaction in company "+c.String(), "nothing was read")
+		}
+		return nil
+	})
 }
 
 // catchUp waits until the feed has reached an index. The long poll does not return for entries that concern other tables, so it
