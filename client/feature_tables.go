@@ -105,14 +105,16 @@ func (c caller) AwaitTx(ctx context.Context, company message.CompanyID, txn mess
 	return c.h.awaitTransaction(ctx, company, txn)
 }
 
+// NewTxn and SendTxPart serve locks that each attempt of a request takes anew, so they ignore its idempotency key.
 func (c caller) NewTxn() message.Txn {
-	seq, _ := c.h.seqs.begin()
-	c.h.seqs.end(seq)
-	return message.Txn{Client: c.h.id, Seq: seq}
+	h := c.h.unkeyed()
+	seq, _ := h.seqs.begin()
+	h.seqs.end(seq)
+	return message.Txn{Client: h.id, Seq: seq}
 }
 
 func (c caller) SendTxPart(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
-	return c.h.part(ctx, company, m)
+	return c.h.unkeyed().part(ctx, company, m)
 }
 
 func (c caller) AbortTx(ctx context.Context, company message.CompanyID, txn message.Txn) error {

@@ -48,6 +48,21 @@ func (h *Heap) unkeyed() *Heap {
 	return h
 }
 
+// sender returns the Heap under whose ID a logged operation is sent. A retry finds the first attempt's replies by their numbers, so
+// only the request's own changes may take numbers of its key. Whether it also has to complete or abort a transaction, its own or one
+// that it meets, differs between attempts. Those operations are safe to repeat, because their transaction identifies them.
+func (h *Heap) sender(op message.Op) *Heap {
+	switch op {
+	case message.MALLOC, message.FREE, message.WRITE, message.CAS, message.ADD, message.CHANGE, message.BATCH, message.MAP,
+		message.RESERVE, message.COMMIT, message.PLEDGE:
+		return h
+	}
+	if h.key == nil || op.Spec().Target == message.ToDirectory {
+		return h
+	}
+	return h.unkeyed()
+}
+
 // PinAllocation is Lookup. On a Heap from Idempotent it returns the first result that any repetition of the request had. TooOld
 // means that the allocation's company has been restored or recovered since.
 func (f ForNodes) PinAllocation(ctx context.Context, a message.Addr) (message.Allocation, error) {

@@ -85,6 +85,7 @@ func (h *Heap) do(ctx context.Context, company message.CompanyID, m *message.Mes
 	if h.steps != nil {
 		return h.steps.do(ctx, h, company, m)
 	}
+	h = h.sender(m.Op)
 	h.number(m)
 	r := h.run(ctx, company, m)
 	h.ended(company, m, r.err != nil && r.sent)

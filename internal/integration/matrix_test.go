@@ -39,19 +39,13 @@ type knownBug struct {
 }
 
 var knownBugs = []knownBug{
-	{name: "a client writes into another cluster at the same addresses",
-		operations: []string{"another cluster"}, shownBy: [2]string{"memory", "another cluster"}},
 	{name: "a put after a restore goes to a table that no longer exists",
 		workloads: []string{"table keys"}, operations: []string{"restore"}, shownBy: [2]string{"table keys", "restore"}},
+	{name: "a name is missing after a restore",
+		workloads: []string{"names"}, operations: []string{"restore"}, finding: regexp.MustCompile(`^linearizable: `)},
 	{name: "a recovered company serves keys that it has given away, and later changes to them are lost",
 		workloads:  []string{"transactions", "table keys", "batches", "expiry", "key watches", "documents", "live documents", "custom pagers"},
 		operations: []string{"recover from a stale replica"}, shownBy: [2]string{"documents", "recover from a stale replica"}},
-	{name: "live documents lose edits when the successor of a leader stalls",
-		workloads: []string{"live documents"}, operations: []string{"lead to a stalled node"}, shownBy: [2]string{"live documents", "lead to a stalled node"}},
-	{name: "a repeated removal that meets a transaction or a slot move removes a later value",
-		workloads: []string{"transactions", "table keys", "key watches"}, shownBy: [2]string{"transactions", "lead"}},
-	{name: "a repeated removal of a document does not return its first result",
-		workloads: []string{"documents", "live documents"}, finding: regexp.MustCompile(`^twice: .* delete of `)},
 }
 
 func (b knownBug) covers(workload, operation, finding string) bool {

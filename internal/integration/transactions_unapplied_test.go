@@ -1,0 +1,75 @@
+package integration_test
+
+import (
+	"context"
+	"slices"
+	"testing"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/message"
+)
+
+// putForLater puts s/k. The function that it returns puts the key again, in a transaction that has committed at its home, but that
+// the key's company has only prepared. That is the state in which a commit is acknowledged. The cluster must have two companies.
+func putForLater(ctx context.Context, t *testing.T, h *client.Heap) (commit func()) {
+	var put message.Message
+	h.SetTrace(func(e client.Event) {
+		if e.Message != nil && e.Message.Op == message.CHANGE {
+			put = *e.Message
+		}
+	})
+	check(t, tableStore(h, "s").put(ctx, "k"))
+	h.SetTrace(nil)
+	return func() {
+		home, txn := 3-put.Company, message.Txn{Client: message.ClientID{1}, Seq: 1}
+		prepare, decide := message.New(message.PLEDGE), message.New(message.CHANGE)
+		prepare.Txn, prepare.Value, prepare.Data = txn, uint64(home), put.Data
+		markerCheck := testcluster.Must[[]message.Item](t)(message.ParseItems(put.Data))[0]
+		decide.Txn, decide.Blocks, decide.Data = txn, []message.Block{{Company: put.Company}}, message.AppendItem(nil, &markerCheck)
+		check(t, testcluster.Must[*message.Message](t)(h.Forward(ctx, put.Company, prepare)).Err())
+		check(t, testcluster.Must[*message.Message](t)(h.Forward(ctx, home, decide)).Err())
+	}
+}
+
+func TestRepeatedRemovalThatCompletesATransaction(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 2)
+		h := c.Dial(0)
+		makeTable(ctx, t, h, "s")
+		commit := putForLater(ctx, t, h.Heap)
+		remove := func() error { return h.Idempotent(message.ClientID{2}).TableRemove(ctx, "s", "k", client.AnyVersion) }
+		check(t, remove())
+		commit()
+		check(t, remove())
+		if _, err := h.TableGet(ctx, "s", "k"); err != nil {
+			t.Errorf("the repeated removal has removed the later value: %v", err)
+		}
+	})
+}
+
+func TestResumedWatchIncludesCommittedTransactions(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 2)
+		h := c.Dial(0)
+		makeTable(ctx, t, h, "s")
+		commit := putForLater(ctx, t, h.Heap)
+		position := ""
+		untilReady := func() (kinds []string) {
+			for e, err := range h.WatchTable(ctx, "s", client.WatchOptions{Resume: position}) {
+				check(t, err)
+				if kinds = append(kinds, e.Kind); e.Kind == client.WatchReady {
+					position = e.Position
+					break
+				}
+			}
+			return kinds
+		}
+		untilReady()
+		commit()
+		if got, want := untilReady(), []string{client.WatchPut, client.WatchReady}; !slices.Equal(got, want) {
+			t.Errorf("the resumed watch sent %v, want %v", got, want)
+		}
+	})
+}
