@@ -31,7 +31,6 @@ func (h *Heap) holder() message.NodeID {
 // answers or ctx ends. The answer may be a refusal.
 func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.CompanyID, m *message.Message) (*message.Message, error) {
 	if m.Op.Logged() {
-		h = h.sender(m.Op)
 		h.number(m)
 		defer h.seqs.end(m.Seq)
 	}

@@ -54,7 +54,8 @@ func (h *Heap) unkeyed() *Heap {
 func (h *Heap) sender(op message.Op) *Heap {
 	switch op {
 	case message.MALLOC, message.FREE, message.WRITE, message.CAS, message.ADD, message.CHANGE, message.BATCH, message.MAP,
-		message.RESERVE, message.COMMIT, message.PLEDGE:
+		message.RESERVE, message.COMMIT, message.PLEDGE,
+		message.FINISH: // it follows only the request's own change, and format 5 stores the outcome of naming in its reply
 		return h
 	}
 	if h.key == nil || op.Spec().Target == message.ToDirectory {
