@@ -44,7 +44,7 @@ func (p *CommitPoint) Send(ctx context.Context, c Caller, m *message.Message) er
 // If another attempt has committed but has not stored its result, resume finishes the change. It gets the data of the
 // message that was applied.
 func Decide[C Caller, T any](ctx context.Context, c C, op message.Op, run func(C) (T, error), resume func(C, []byte) (T, error)) (v T, err error) {
-	if keyed, err := confirmCanPin(ctx, c); err != nil {
+	if keyed, err := ConfirmCanPin(ctx, c); err != nil {
 		return v, err
 	} else if !keyed {
 		return run(Unkeyed(c)) // a change inside another change is not that one's commit point

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
 	"dmalloc/message"
 )
@@ -34,7 +35,8 @@ type Key struct {
 	ID     message.ClientID
 	Tables sync.Map // pinned table definitions by name, each a *message.Directory with at most that table
 
-	stage atomic.Uint64 // counts the calls of Subkey, so that several changes under one key do not share their pins
+	stage     atomic.Uint64 // counts the calls of Subkey, so that several changes under one key do not share their pins
+	confirmed atomic.Bool   // ConfirmCanPin has read the directory
 }
 
 // stepID derives the client ID for one step of the request.
@@ -84,12 +86,14 @@ func Branch[C Caller](c C, label string, numbers ...int) C {
 // CanPin reports whether the request has a key, and the cluster's format lets the directory store its lookups.
 func CanPin(c Caller) bool { return c.Key() != nil && directory.CanDeduplicate(c.Directory()) == nil }
 
-// confirmCanPin is CanPin for a change that relies on the answer, so it does not trust a cached directory of an older format.
-func confirmCanPin(ctx context.Context, c Caller) (bool, error) {
-	if c.Key() == nil || CanPin(c) {
-		return c.Key() != nil, nil
+// ConfirmCanPin is CanPin for a change that relies on the answer, so it does not trust a cached directory of an older format: the
+// cluster may have been upgraded. It reads the directory at most once for each request.
+func ConfirmCanPin(ctx context.Context, c Caller) (bool, error) {
+	if c.Key() == nil || CanPin(c) || c.Key().confirmed.Load() {
+		return CanPin(c), nil
 	}
-	_, err := c.Decided(ctx)
+	_, err := c.Decided(scope.Without(ctx))
+	c.Key().confirmed.Store(err == nil)
 	return CanPin(c), err
 }
 

@@ -119,7 +119,9 @@ func (st *Store) findSchema(d *message.Directory, name string) (*Schema, error) 
 // would explain, and the current directory has another definition, it calls f again. Under an idempotency key it uses the schema
 // that the first attempt saw.
 func (st *Store) WithTable(ctx context.Context, name string, f func(s *Schema) error) error {
-	if !idempotency.CanPin(st) || SnapshotOf(ctx) != nil {
+	if pinned, err := idempotency.ConfirmCanPin(ctx, st); err != nil {
+		return err
+	} else if !pinned || SnapshotOf(ctx) != nil {
 		return st.withSchema(ctx, name, st.findSchema, f)
 	}
 	if st.InTx(ctx) {
