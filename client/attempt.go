@@ -293,15 +293,9 @@ func (r *request) failed(t *attempt, err error) {
 // silence notes that a node gave no sign of life.
 func (r *request) silence(n message.NodeID, err error) {
 	if r.silent == nil {
-		r.silent = map[message.NodeID]bool{}
+		r.silent = map[message.NodeID]error{}
 	}
-	r.silent[n], r.last = true, err
-	if delete(r.foreign, n); errors.Is(err, transport.ErrOtherCluster) {
-		if r.foreign == nil {
-			r.foreign = map[message.NodeID]bool{}
-		}
-		r.foreign[n] = true
-	}
+	r.silent[n], r.last = err, err
 	r.h.leaders.Forget(r.company, n)
 	r.note("node %s: %v", n, err)
 }
@@ -328,7 +322,7 @@ func (r *request) judge(ctx context.Context, of *attempt, a *message.Message) (*
 		if r.only != message.NoNode { // it will find the leader
 			return nil, message.NoNode
 		}
-		if a.Final != message.NoNode && !r.silent[a.Final] {
+		if a.Final != message.NoNode && r.silent[a.Final] == nil {
 			r.h.leaders.Learn(r.company, a.Final, a.Term)
 			return nil, a.Final
 		}

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
 
@@ -102,7 +104,8 @@ func (r *request) giveUp(ctx context.Context) error {
 
 // replaced reports whether another cluster answers in place of every node that could serve the request.
 func (r *request) replaced() bool {
-	return len(r.foreign) > 0 && !slices.ContainsFunc(r.candidates(), func(n message.NodeID) bool { return !r.foreign[n] || !r.silent[n] })
+	possible := func(n message.NodeID) bool { return !errors.Is(r.silent[n], transport.ErrOtherCluster) }
+	return len(r.silent) > 0 && len(r.candidates()) > 0 && !slices.ContainsFunc(r.candidates(), possible)
 }
 
 func silenceText(nodes []message.NodeID) string {
@@ -131,13 +134,4 @@ func after(separator, text string) string {
 	return separator + text
 }
 
-func (r *request) silentList() []message.NodeID {
-	var nodes []message.NodeID
-	for n, silent := range r.silent {
-		if silent {
-			nodes = append(nodes, n)
-		}
-	}
-	slices.Sort(nodes)
-	return nodes
-}
+func (r *request) silentList() []message.NodeID { return slices.Sorted(maps.Keys(r.silent)) }

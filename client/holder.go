@@ -75,7 +75,7 @@ func (r *request) byHolder(ctx context.Context, l leases.Held) (*message.Message
 		if r.turned || ctx.Err() != nil || message.CodeOf(r.last) == message.Busy && !mayHave {
 			return nil, nil
 		}
-		if r.silent[l.Node] {
+		if r.silent[l.Node] != nil {
 			r.h.leases.Skip(l, time.Now().Add(4*r.h.cfg.Attempt))
 		}
 		switch {

@@ -32,14 +32,13 @@ type request struct {
 	begin   time.Time
 	trace   func(Event)
 
-	near     bool                    // the home node is asked first
-	only     message.NodeID          // the one node to ask, whoever leads; NoNode: the company's leader
-	forwards bool                    // for a holder: no other one is asked, and Leased is an answer
-	silent   map[message.NodeID]bool // owners that gave no sign of life, last time they were asked; nil while there are none
-	foreign  map[message.NodeID]bool // those of them at whose addresses another cluster answered
-	sent     bool                    // an attempt left and was not answered definitely: the outcome may be unknown
-	alive    bool                    // somebody works on it
-	said     bool                    // that it waits
+	near     bool                     // the home node is asked first
+	only     message.NodeID           // the one node to ask, whoever leads; NoNode: the company's leader
+	forwards bool                     // for a holder: no other one is asked, and Leased is an answer
+	silent   map[message.NodeID]error // why owners gave no sign of life, last time they were asked; nil while there are none
+	sent     bool                     // an attempt left and was not answered definitely: the outcome may be unknown
+	alive    bool                     // somebody works on it
+	said     bool                     // that it waits
 	gaveUp   bool
 	last     error
 	refused  message.Code     // of the last refusal that led elsewhere
@@ -212,7 +211,7 @@ func (r *request) leader() (message.NodeID, bool) {
 		return message.NoNode, false
 	}
 	l, ok := r.h.leaders.Get(r.company)
-	return l.Node, ok && !r.silent[l.Node]
+	return l.Node, ok && r.silent[l.Node] == nil
 }
 
 // close forgets what is still under way, and keeps the request for another message if it may. Nobody uses it then.
@@ -287,7 +286,7 @@ func (r *request) candidates() []message.NodeID {
 	for _, o := range c.Owners {
 		add(o.Node)
 	}
-	sort.SliceStable(nodes, func(i, j int) bool { return !r.silent[nodes[i]] && r.silent[nodes[j]] })
+	sort.SliceStable(nodes, func(i, j int) bool { return r.silent[nodes[i]] == nil && r.silent[nodes[j]] != nil })
 	return nodes
 }
 
