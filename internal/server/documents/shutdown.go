@@ -18,13 +18,14 @@ func (s *Service) Hold(ctx context.Context, id message.CompanyID) (release func(
 		c := s.cacheOf(id)
 		if c != nil {
 			// Raft may still be transferring. It drops proposals meanwhile, so a closed cache cannot open until the outcome is certain.
+			// Counting a bypass keeps a write-back that is already in flight from opening it.
 			c.mu.Lock()
-			c.bypasses++ // nor by a write-back that is already in flight
+			c.bypasses++
 			c.invalidate()
 			c.unlock()
 		}
 		s.holds[id].Add(-1)
-		if c = s.cacheOf(id); c != nil {
+		if c = s.cacheOf(id); c != nil { // a request may have created it just now
 			c.mu.Lock()
 			defer c.unlock()
 			c.retryQueued()
