@@ -11,18 +11,21 @@ import (
 	"dmalloc/message"
 )
 
-// putForLater puts s/k. The function that it returns puts the key again, in a transaction that has committed at its home, but that
-// the key's company has only prepared. That is the state in which a commit is acknowledged. The cluster must have two companies.
-func putForLater(ctx context.Context, t *testing.T, h *client.Heap) (commit func()) {
+// startWithKey starts a node that has the key s/k. commit puts the key again, in a transaction that has committed at its home, but
+// that the key's company has only prepared. That is the state in which a commit is acknowledged.
+func startWithKey(t *testing.T) (ctx context.Context, h *client.Conn, commit func()) {
+	ctx, c := startNode(t, directory.Latest, 2)
+	h = c.Dial(0)
+	makeTable(ctx, t, h, "s")
 	var put message.Message
 	h.SetTrace(func(e client.Event) {
 		if e.Message != nil && e.Message.Op == message.CHANGE {
 			put = *e.Message
 		}
 	})
-	check(t, tableStore(h, "s").put(ctx, "k"))
+	check(t, tableStore(h.Heap, "s").put(ctx, "k"))
 	h.SetTrace(nil)
-	return func() {
+	return ctx, h, func() {
 		home, txn := 3-put.Company, message.Txn{Client: message.ClientID{1}, Seq: 1}
 		prepare, decide := message.New(message.PLEDGE), message.New(message.CHANGE)
 		prepare.Txn, prepare.Value, prepare.Data = txn, uint64(home), put.Data
@@ -35,10 +38,7 @@ func putForLater(ctx context.Context, t *testing.T, h *client.Heap) (commit func
 
 func TestRepeatedRemovalThatCompletesATransaction(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 2)
-		h := c.Dial(0)
-		makeTable(ctx, t, h, "s")
-		commit := putForLater(ctx, t, h.Heap)
+		ctx, h, commit := startWithKey(t)
 		remove := func() error { return h.Idempotent(message.ClientID{2}).TableRemove(ctx, "s", "k", client.AnyVersion) }
 		check(t, remove())
 		commit()
@@ -51,10 +51,7 @@ func TestRepeatedRemovalThatCompletesATransaction(t *testing.T) {
 
 func TestResumedWatchIncludesCommittedTransactions(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 2)
-		h := c.Dial(0)
-		makeTable(ctx, t, h, "s")
-		commit := putForLater(ctx, t, h.Heap)
+		ctx, h, commit := startWithKey(t)
 		position := ""
 		untilReady := func() (kinds []string) {
 			for e, err := range h.WatchTable(ctx, "s", client.WatchOptions{Resume: position}) {
