@@ -11,7 +11,7 @@ const logRoom = 1 << 30
 func (n *Node) newSnapshots() *snapshots.Service {
 	return snapshots.New(host{n}, snapshots.Config{
 		Reserve: logRoom, FreeSpace: n.freeSpace,
-		Open: n.open.Load, Admitted: n.admitted, Started: n.started, Now: n.now, RefreshDirectory: n.askDirectory,
+		Open: n.open.Load, Admitted: n.admitted, Started: n.started, Now: n.now, RefreshDirectory: n.askDirectory, FreshDirectory: n.freshDirectory,
 		Seeds: n.snapshotSeeds, SeedReady: n.hurry,
 	})
 }

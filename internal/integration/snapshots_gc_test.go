@@ -2,6 +2,7 @@ package integration_test
 
 import (
 	"context"
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -32,9 +33,9 @@ func (h *pausedHost) Heap() *client.Heap {
 	return h.Host.Heap()
 }
 
-// survivesCollection stores an unlisted snapshot in a new service beside s, and collects garbage. If storeAgain is set, the snapshot
-// is stored again and listed after the collector has selected it, too late for the collector's read of the directory.
-func survivesCollection(t *testing.T, s *snapshots.Service, manifest []byte, storeAgain bool) bool {
+// survivesCollection stores an unlisted snapshot in a new service beside s, shows it a directory of epoch listedAt that lists the
+// snapshot, and collects garbage. If storeAgain is set, the snapshot is stored again and listed after the collector has selected it, too late for the collector's read of the directory.
+func survivesCollection(t *testing.T, s *snapshots.Service, manifest []byte, listedAt uint64, storeAgain bool) bool {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	host := &pausedHost{Host: *testcluster.Field[service.Host](s, "host"), ctx: ctx, dir: t.TempDir()}
@@ -45,9 +46,10 @@ func survivesCollection(t *testing.T, s *snapshots.Service, manifest []byte, sto
 		if err != nil {
 			t.Error(err)
 		}
-		fresh.Service().Learn(&message.Directory{Snapshots: []message.Snapshot{{ID: stored.ID}}})
+		fresh.Service().Learn(&message.Directory{Epoch: listedAt, Snapshots: []message.Snapshot{{ID: stored.ID}}})
 	}
 	store()
+	time.AfterFunc(time.Second, stop) // if there is nothing to collect
 	host.beforeRead = func() {
 		if storeAgain {
 			store()
@@ -64,14 +66,17 @@ func TestCollectorSparesSnapshotStoredAgain(t *testing.T) {
 		h := testcluster.New(t, 1)
 		ctx, heap := t.Context(), h.Heap()
 		snap := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, ""))
-		manifest := manifestOf(t, heap, snap.ID).Body
+		manifest, listed := manifestOf(t, heap, snap.ID).Body, ok(heap.Decided(ctx))(t).Epoch
 		if err := heap.DropSnapshot(ctx, snap.ID); err != nil {
 			t.Fatal(err)
 		}
 		s := snapshotsOf(h.Nodes[0])
-		h.Wait("the collection of a removed snapshot", func() bool { return !survivesCollection(t, s, manifest, false) })
-		if !survivesCollection(t, s, manifest, true) {
+		h.Wait("the collection of a removed snapshot", func() bool { return !survivesCollection(t, s, manifest, math.MaxUint32, false) })
+		if !survivesCollection(t, s, manifest, math.MaxUint32, true) {
 			t.Error("the collector deleted a snapshot that was stored again")
+		}
+		if !survivesCollection(t, s, manifest, listed, false) {
+			t.Error("a directory from before the snapshot was removed has ended the protection of its new copy")
 		}
 	})
 }

@@ -74,7 +74,7 @@ func (s *Service) writeCut(c pendingCut) (kept message.Kept, err error) {
 	name, im, err := c.Draw(cancelableSink{s.host.Context(), d}, before)
 	if err == nil {
 		kept = message.Kept{Company: c.company, Image: name.String(), Allocations: im.Allocations, Size: im.Size, Added: d.Added(), Tree: c.ReceiptTree()}
-		s.protectLabel(c.label())
+		s.protectLabel(c.label(), never)
 		err = d.CommitSoon(c.label(), message.JSON(kept), name) // STORE syncs it
 	}
 	if err != nil {

@@ -3,6 +3,7 @@ package snapshots
 import (
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -18,16 +19,30 @@ const (
 	reconcileRetry = 2 * time.Second // after a failed fetch or collection
 	fetchTimeout   = 10 * time.Minute
 
-	directoryTimeout = 5 * time.Second // for a linearizable read of the directory
+	directoryTimeout = 5 * time.Second        // for a linearizable read of the directory
+	epochTimeout     = 500 * time.Millisecond // for one that only shortens a protection
 )
 
-// learn takes in a new directory. A listed snapshot loses its protection, so that it is collected as soon as it leaves
+// protection keeps a label that this process has written from garbage collection, for cutTTL at most.
+type protection struct {
+	since time.Time
+	// unlistedAt is an epoch at which the snapshot was not listed. An older directory may list it from before it was removed and
+	// loaded again, so only a newer one ends the protection.
+	unlistedAt uint64
+}
+
+// never is the unlistedAt of a protection that no directory ends.
+const never = math.MaxUint64
+
+// learn takes in a new directory. A newly listed snapshot loses its protection, so that it is collected as soon as it leaves
 // the list.
 func (s *Service) learn(d *message.Directory) {
 	s.mu.Lock()
 	for _, x := range d.Snapshots {
-		delete(s.recent, snapshotPrefix+x.ID)
-		delete(s.recent, pendingPrefix+x.ID)
+		if d.Epoch > s.recent[snapshotPrefix+x.ID].unlistedAt {
+			delete(s.recent, snapshotPrefix+x.ID)
+			delete(s.recent, pendingPrefix+x.ID)
+		}
 	}
 	s.mu.Unlock()
 	s.triggerReconcile()
@@ -150,16 +165,16 @@ func (s *Service) protectsAny() bool {
 func (s *Service) expireProtection() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.recent, func(_ string, at time.Time) bool { return time.Since(at) >= cutTTL })
+	maps.DeleteFunc(s.recent, func(_ string, p protection) bool { return time.Since(p.since) >= cutTTL })
 }
 
 // markPending protects a snapshot that is about to be stored, and records that in the store for resumeProtection. The
 // commit of the snapshot makes the record durable.
-func (s *Service) markPending(st *store.Store, id string) error {
+func (s *Service) markPending(ctx context.Context, st *store.Store, id string) error {
 	if err := s.resumeProtection(st); err != nil {
 		return err
 	}
-	s.protectSnapshot(id)
+	s.protectSnapshot(id, s.unlistedAt(ctx, id))
 	return st.Draft().CommitSoon(pendingPrefix+id, nil)
 }
 
@@ -176,24 +191,34 @@ func (s *Service) resumeProtection(st *store.Store) error {
 		return err
 	}
 	for _, l := range labels {
-		if id, pending := strings.CutPrefix(l.Name, pendingPrefix); pending && !isListed(s.host.Directory(), id) {
-			s.protectSnapshot(id)
+		if id, pending := strings.CutPrefix(l.Name, pendingPrefix); pending {
+			s.protectSnapshot(id, never) // the directory is still being replayed
 		}
 	}
 	s.resumed = true
 	return nil
 }
 
-func (s *Service) protectSnapshot(id string) {
-	s.protectLabel(snapshotPrefix + id)
-	s.protectLabel(pendingPrefix + id)
+// unlistedAt returns the current epoch of the directory if that does not list a snapshot.
+func (s *Service) unlistedAt(ctx context.Context, id string) uint64 {
+	ctx, cancel := context.WithTimeout(ctx, epochTimeout)
+	defer cancel()
+	if d, err := s.cfg.FreshDirectory(ctx); err == nil && !isListed(d, id) {
+		return d.Epoch
+	}
+	return never
+}
+
+func (s *Service) protectSnapshot(id string, unlistedAt uint64) {
+	s.protectLabel(snapshotPrefix+id, unlistedAt)
+	s.protectLabel(pendingPrefix+id, unlistedAt)
 }
 
 // protectLabel keeps a label from garbage collection for cutTTL, or until its snapshot is listed. It cancels a planned
 // removal of the label, or waits for one that has begun, so the caller can then write the label.
-func (s *Service) protectLabel(label string) {
+func (s *Service) protectLabel(label string, unlistedAt uint64) {
 	s.mu.Lock()
-	s.recent[label] = time.Now()
+	s.recent[label] = protection{time.Now(), unlistedAt}
 	removal := s.removals[label]
 	s.mu.Unlock()
 	if removal != nil {

@@ -134,7 +134,7 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, token, source
 			roots, c.Companies = append(roots, n), append(c.Companies, parts[i])
 		}
 	}
-	if err := s.markPending(st, c.ID); err != nil {
+	if err := s.markPending(ctx, st, c.ID); err != nil {
 		return c, errors.Join(err, d.Drop())
 	}
 	if err := d.Commit(snapshotPrefix+c.ID, body, roots...); err != nil {

@@ -1,6 +1,7 @@
 package snapshots
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -27,8 +28,7 @@ type Service struct {
 	mu      sync.Mutex // guards what follows
 	opened  *store.Store
 	results map[cutID]*cutResult
-	// recent holds the creation times of labels that this process made, and protects them until their snapshot is listed.
-	recent map[string]time.Time
+	recent  map[string]protection // by label
 	// removals holds the labels that the current garbage collection may delete. Whichever of the collector and
 	// protectLabel uses a label's Once first decides whether it is deleted.
 	removals map[string]*sync.Once
@@ -57,6 +57,8 @@ type Config struct {
 	Started time.Time
 	// Now reads the node's wall clock, including injected skew.
 	Now func() time.Time
+	// FreshDirectory reads the directory linearizably.
+	FreshDirectory func(context.Context) (*message.Directory, error)
 	// RefreshDirectory fetches the newest directory and waits for it.
 	RefreshDirectory func()
 
@@ -68,7 +70,7 @@ type Config struct {
 
 // New returns the snapshot service of a node. It opens no files.
 func New(host service.Host, cfg Config) *Service {
-	return &Service{host: host, cfg: cfg, queue: make(chan pendingCut, maxQueuedCuts), wake: make(chan struct{}, 1), results: map[cutID]*cutResult{}, recent: map[string]time.Time{}, previous: map[message.CompanyID]*company.Drawn{}}
+	return &Service{host: host, cfg: cfg, queue: make(chan pendingCut, maxQueuedCuts), wake: make(chan struct{}, 1), results: map[cutID]*cutResult{}, recent: map[string]protection{}, previous: map[message.CompanyID]*company.Drawn{}}
 }
 
 // Service returns the handlers and callbacks that the node must call.
