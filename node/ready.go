@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"dmalloc/internal/sys/wait"
@@ -114,13 +115,15 @@ func (n *Node) balance(ctx context.Context) {
 	defer cancel()
 	for {
 		mine := 0
+		var transfers sync.WaitGroup
 		for _, r := range n.host.Replicas() {
 			c := n.directory.Load().Company(r.ID)
 			if first := c.Owners[0]; r.Leads() && !mastered(n.directory.Load(), c) && first.Node != n.cfg.ID && !first.Joining {
 				mine++
-				_ = r.Transfer(first.Replica) // a refusal is asked again
+				transfers.Go(func() { _ = r.HandOver(ctx, first, n.documents.Hold) }) // a refusal is asked again
 			}
 		}
+		transfers.Wait()
 		select {
 		case <-time.After(balanceStep):
 		case <-ctx.Done():
