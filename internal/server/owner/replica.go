@@ -184,7 +184,7 @@ func (r *Replica) propose(batch []request) {
 		return
 	}
 	begin := time.Now()
-	b := message.Batch{Origin: r.host.origin, Number: r.number.Add(1), Term: l.term, Node: r.host.cfg.Node, Elapsed: r.elapsed(r.host.cfg.Now()),
+	b := message.Batch{Origin: r.host.origin, Number: r.number.Add(1), Term: l.term, Node: r.host.cfg.Node, Elapsed: r.elapsed(begin),
 		Format: r.host.cfg.Format(), Now: r.stamp(l, batch)}
 	entry, err := encode(&b, batch)
 	if err != nil { // a message that came in decoded cannot fail to encode
@@ -282,8 +282,8 @@ func acknowledge(batch []request) {
 	}
 }
 
-// elapsed is how many milliseconds the company's clock goes on by. A node's clock that was set back does not move
-// it, and counts from where it is then.
+// elapsed returns the milliseconds by which the company's clock advances. now must be a monotonic reading: stored replies expire by
+// that clock, and a step of the wall clock must not end them.
 func (r *Replica) elapsed(now time.Time) uint64 {
 	r.elapsedMu.Lock()
 	defer r.elapsedMu.Unlock()
@@ -292,7 +292,7 @@ func (r *Replica) elapsed(now time.Time) uint64 {
 		ms = uint64(max(0, min(now.Sub(r.lastBatch).Milliseconds(), 60_000)))
 	}
 	// Kept while it is 0, so that many batches within a millisecond still add up.
-	if ms > 0 || r.lastBatch.IsZero() || now.Before(r.lastBatch) {
+	if ms > 0 || r.lastBatch.IsZero() {
 		r.lastBatch = now
 	}
 	return ms
@@ -362,7 +362,7 @@ func (r *Replica) setLeader(node message.NodeID, term uint64, mine bool) {
 	}
 	if mine {
 		r.elapsedMu.Lock()
-		r.lastBatch = r.host.cfg.Now()
+		r.lastBatch = time.Now()
 		r.elapsedMu.Unlock()
 		r.beginTerm(l)
 	}
