@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"time"
 
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/names"
@@ -14,6 +15,7 @@ import (
 type doubt struct {
 	company message.CompanyID
 	m       message.Message
+	since   time.Time // when m had its age
 }
 
 // Repeated is the answer to a change that was asked again. Which fields count depends on Op.
@@ -27,7 +29,7 @@ type Repeated struct {
 // InDoubt is the number of the last Malloc, FetchAdd or CompareAndSwap that failed without it being known whether it happened;
 // 0 if there is none.
 func (h *Heap) InDoubt() uint64 {
-	if d := h.doubt.Load(); d != nil && h.seqs.keeps(d.m.Seq) {
+	if d := h.doubt.Load(); d != nil && h.seqs.Keeps(d.m.Seq) {
 		return d.m.Seq
 	}
 	return 0
@@ -40,10 +42,13 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 		return Repeated{}, err
 	}
 	d := h.doubt.Swap(nil)
-	if d == nil || !h.seqs.keeps(d.m.Seq) {
+	if d == nil || !h.seqs.Keeps(d.m.Seq) {
 		return Repeated{}, message.Errorf(message.InvalidArgument, "nothing to retry: no request has an unknown outcome")
 	}
 	m := d.m
+	if m.Attempt.Age != 0 {
+		m.Attempt = m.Attempt.After(time.Since(d.since))
+	}
 	got := h.goOn(ctx, d.company, &m, true)
 	h.ended(d.company, &m, got.err != nil)
 	if got.err != nil {
@@ -78,17 +83,17 @@ func (h *Heap) goOn(ctx context.Context, company message.CompanyID, m *message.M
 
 // ended gives back the number of a message, unless it may have to be asked again.
 func (h *Heap) ended(company message.CompanyID, m *message.Message, unsure bool) {
-	if !unsure || !m.Op.Spec().InDoubt || h.seqs.pinned {
-		h.seqs.end(m.Seq)
+	if !unsure || !m.Op.Spec().InDoubt || h.seqs.Pinned {
+		h.seqs.End(m.Seq)
 		return
 	}
-	h.seqs.keep(m.Seq)
-	h.doubt.Store(&doubt{company, *m})
+	h.seqs.Keep(m.Seq)
+	h.doubt.Store(&doubt{company, *m, time.Now()})
 }
 
 // resolved forgets a change that has turned out to be done.
 func (h *Heap) resolved(seq uint64) {
 	if d := h.doubt.Load(); d != nil && d.m.Seq == seq && h.doubt.CompareAndSwap(d, nil) {
-		h.seqs.end(seq)
+		h.seqs.End(seq)
 	}
 }

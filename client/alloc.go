@@ -81,13 +81,13 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 				continue
 			case message.Unavailable, message.Timeout:
 				// A keyed request stays: repeated when the company leads again, it would be done twice.
-				if rpc.IsDefinite(err) && ctx.Err() == nil && !h.seqs.pinned {
+				if rpc.IsDefinite(err) && ctx.Err() == nil && !h.seqs.Pinned {
 					continue
 				}
 			}
 			return a, err
 		}
-		if h.seqs.pinned {
+		if h.seqs.Pinned {
 			return message.Allocation{}, h.keyedTooLarge(size)
 		}
 		// What was believed said no. Ask how much room there is before the user is told so, or before
@@ -246,8 +246,8 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	if err != nil {
 		return a, false, err
 	}
-	seq, _ := h.seqs.begin()
-	defer h.seqs.end(seq)
+	seq, _ := h.seqs.Begin()
+	defer h.seqs.End(seq)
 	txn := message.Txn{Client: h.id, Seq: seq}
 	home := blocks[0].Company
 	era := h.era(home)

@@ -78,8 +78,8 @@ func (r *request) send(to message.NodeID, callback bool) *attempt {
 	r.tag++
 	t.tag = r.tag
 	// The message is sent as it lies, and then is again as it was: the carrier keeps nothing of it.
-	flags, source, target, final := m.Flags, m.Source, m.Target, m.Final
-	m.Target = to
+	flags, source, target, final, first := m.Flags, m.Source, m.Target, m.Final, m.Attempt
+	m.Target, m.Attempt = to, r.attempt()
 	if m.Op != message.LEASE && m.Final == message.NoNode { // else it is whom the message is of: the holder of a lease, or of a run
 		m.Final = to
 	}
@@ -97,7 +97,7 @@ func (r *request) send(to message.NodeID, callback bool) *attempt {
 	if m.Op == message.FULFIL && r.made == 1 {
 		h.after.told(m.Txn, 1)
 	}
-	m.Flags, m.Source, m.Target, m.Final = flags, source, target, final
+	m.Flags, m.Source, m.Target, m.Final, m.Attempt = flags, source, target, final, first
 	return t
 }
 

@@ -14,7 +14,7 @@
 //
 //	memory        Malloc MallocWith MallocNamed Free ReadAt WriteAt Write CompareAndSwap FetchAdd Lookup Table
 //	transactions  Atomically Begin Transact
-//	this client   Idempotent Again InDoubt Home SetNotice SetTrace
+//	this client   Idempotent IdempotentAttempt Again InDoubt Home SetNotice SetTrace
 //
 // Every other method of Heap comes from an embedded type in a package below client. Programs import only this package, which
 // has aliases for the types of the others. The documentation of a method is in its own package; for example, run
@@ -91,7 +91,7 @@
 //
 // Retries do no harm. Each Heap draws a random client id and numbers its requests, and the cluster does a request once,
 // however often it arrives. When a call fails and it is not known whether it happened, [Heap.Again] asks again for the same
-// request. For a request that must also survive the end of the program, see [Heap.Idempotent].
+// request. For a request that must also survive the end of the program, see [Heap.Idempotent] and [Heap.IdempotentAttempt].
 //
 // # Errors
 //

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dmalloc/client/internal/sequence"
 	"dmalloc/message"
 )
 
@@ -75,7 +76,7 @@ func TestAgainIsDoneOnce(t *testing.T) {
 			t.Fatal("an answer came")
 		}
 		lose = false
-		for range keepsFor + 1 {
+		for range sequence.KeepsFor + 1 {
 			if err := h.Free(t.Context(), message.HeapBase+message.PageSize); err != nil {
 				t.Fatal(err)
 			}

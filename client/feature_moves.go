@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"dmalloc/client/internal/relocate"
+	"dmalloc/client/internal/scope"
 	"dmalloc/message"
 )
 
@@ -20,4 +21,12 @@ func (f ForNodes) FinishMove(ctx context.Context, table string) error {
 // RepairTable makes the companies agree again on who owns a table's keys, after one of them was recovered.
 func (f ForNodes) RepairTable(ctx context.Context, table string) error {
 	return relocate.Repair(ctx, &f.h.keys, table)
+}
+
+// RepairCompany removes the keys of a table that a recovered company has given away. It does not need the other companies.
+func (f ForNodes) RepairCompany(ctx context.Context, t *message.Table, c message.CompanyID) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
+	return f.h.keys.RepairIn(ctx, t, c)
 }

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	"dmalloc/client/internal/plan"
 	"dmalloc/client/names"
 	"dmalloc/message"
 )
@@ -16,12 +17,16 @@ func (h *Heap) MallocNamed(ctx context.Context, size uint64, name string) (messa
 	return h.MallocWith(ctx, size, MallocOptions{Name: name})
 }
 
+// WithRestoreFence returns a context for one operation that looks up names and then uses their addresses. If the heap is restored in
+// between, those addresses may belong to other allocations, so the requests fail with Unavailable and change nothing.
+func WithRestoreFence(ctx context.Context) context.Context { return plan.WithNames(ctx) }
+
 func (h *Heap) allocateNamed(ctx context.Context, size uint64, o MallocOptions) (message.Allocation, error) {
 	if err := message.CheckName(o.Name); err != nil {
 		return message.Allocation{}, err
 	}
 	// The lookup reports a taken name even in a full heap. A keyed request must skip it: the name may be that of its first attempt.
-	if !h.seqs.pinned {
+	if !h.seqs.Pinned {
 		switch a, err := h.Named(ctx, o.Name); message.CodeOf(err) {
 		case message.Done:
 			return message.Allocation{}, message.Errorf(message.Taken, "name %s already refers to %s; choose another name, or run `name rm %s` first", o.Name, a, o.Name)

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"slices"
@@ -78,10 +79,10 @@ func ContentOf[V any](h *Heap, name string, cacheBytes int64) *Content[V] {
 // These methods make caller a kv.Host.
 
 func (c caller) Store() *kv.Store       { return &c.h.keys }
-func (c caller) RequestsIssued() uint64 { return c.h.seqs.issued() }
+func (c caller) RequestsIssued() uint64 { return c.h.seqs.Issued() }
 
 func (c caller) UniqueSeed() []byte {
-	issued, nth := c.h.seqs.position()
+	issued, nth := c.h.seqs.Position()
 	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(slices.Clone(c.h.id[:]), issued), nth)
 }
 
@@ -108,8 +109,8 @@ func (c caller) AwaitTx(ctx context.Context, company message.CompanyID, txn mess
 // NewTxn and SendTxPart serve locks that each attempt of a request takes anew, so they ignore its idempotency key.
 func (c caller) NewTxn() message.Txn {
 	h := c.h.unkeyed()
-	seq, _ := h.seqs.begin()
-	h.seqs.end(seq)
+	seq, _ := h.seqs.Begin()
+	h.seqs.End(seq)
 	return message.Txn{Client: h.id, Seq: seq}
 }
 
@@ -136,5 +137,5 @@ func (l txLog) At(i int) (message.CompanyID, *message.Item) {
 }
 
 func (l txLog) Append(c message.CompanyID, x message.Item) {
-	l.tx.items = append(l.tx.items, txItem{Item: x, company: c})
+	l.tx.items, l.tx.planned = append(l.tx.items, txItem{Item: x, company: c}), cmp.Or(l.tx.planned, l.tx.h.directory())
 }

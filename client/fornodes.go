@@ -128,7 +128,7 @@ func (f ForNodes) Member(ctx context.Context, company message.CompanyID, replica
 func (f ForNodes) Forward(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
 	if m.Op.Logged() && m.Seq == 0 {
 		f.h.number(m)
-		defer f.h.seqs.end(m.Seq)
+		defer f.h.seqs.End(m.Seq)
 	}
 	r := f.h.request(company, m)
 	defer r.close()

@@ -38,7 +38,7 @@ func (r *request) endRound() {
 // giveUp returns the error of a request whose context has ended: whether it may have happened, and why it did not finish. It
 // blames the cluster only with evidence: silent owners, or a whole round in which no owner took the request.
 func (r *request) giveUp(ctx context.Context) error {
-	r.gaveUp = true
+	r.gaveUp, r.m.Attempt = true, r.attempt() // for Again
 	if errors.Is(ctx.Err(), context.Canceled) {
 		text := "canceled"
 		switch {

@@ -15,6 +15,7 @@ import (
 	"dmalloc/client/internal/keywatch"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/sequence"
 	"dmalloc/client/jobs"
 	"dmalloc/client/leases"
 	"dmalloc/client/locks"
@@ -148,7 +149,8 @@ type Heap struct {
 	spans  span.Lists // of spanning allocations
 	notice func(string)
 
-	seqs    sequence
+	seqs    sequence.Numbers
+	attempt idempotency.Attempt      // of a keyed request and all its steps
 	steps   *steps                   // of the one transaction that it is for; nil: of any
 	key     *idempotency.Key         // of a Heap from Idempotent; nil otherwise
 	commits *idempotency.CommitPoint // of the Heap that idempotency.Decide gives to a change; nil otherwise
@@ -178,7 +180,7 @@ func New(cfg Config) (*Heap, error) {
 	h.keys.InitRoutes()
 	h.bind(nil)
 	h.leases, h.guest, h.after = &leases.Cache{}, &guest{}, newAfterwards()
-	h.seqs.reset()
+	h.seqs.Reset()
 	h.setDirectory(cfg.Directory)
 	return h, nil
 }
@@ -287,7 +289,7 @@ func (h *Heap) setRooms(d *message.Directory) {
 	for _, c := range d.Companies {
 		if _, ok := h.rooms[c.ID]; !ok && c.ID != 0 {
 			h.rooms[c.ID] = room{bytes: c.Capacity}
-			if h.seqs.pinned {
+			if h.seqs.Pinned {
 				// Where a repeated MALLOC goes must not depend on what this process remembers, nor on capacities, which
 				// change as nodes come and go: companies are asked in the order of their ids, and each keeps its answer.
 				h.rooms[c.ID] = room{bytes: message.WindowSize}
@@ -297,89 +299,3 @@ func (h *Heap) setRooms(d *message.Directory) {
 }
 
 func (h *Heap) directory() *message.Directory { return h.dir.Load() }
-
-// sequence numbers requests and knows the lowest that is not finished: companies may forget the
-// answers of all below it.
-type sequence struct {
-	pinned  bool // low stays 1: all answers are kept, for another process may ask again
-	mu      sync.Mutex
-	next    uint64
-	low     uint64
-	pending map[uint64]struct{}
-	kept    uint64 // one of pending: the request is over, but may be asked again; 0: none
-	asked   uint64 // calls of position since the last number was given out
-}
-
-// keepsFor is how many requests later the number of one that may be asked again is given back: a company answers nothing that
-// is too far ahead of the oldest.
-const keepsFor = 512
-
-func (s *sequence) reset() { s.next, s.low, s.pending = 1, 1, map[uint64]struct{}{} }
-
-func (s *sequence) begin() (seq, low uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	seq = s.next
-	s.next++
-	s.asked = 0
-	s.pending[seq] = struct{}{}
-	if s.kept != 0 && seq-s.kept > keepsFor {
-		s.finish(s.kept)
-	}
-	if s.pinned {
-		return seq, 1
-	}
-	return seq, s.low
-}
-
-// issued counts the numbers given out so far.
-func (s *sequence) issued() uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.next - 1
-}
-
-// position returns a pair that no other call gets: issued, and a count that tells concurrent callers apart. The count restarts with
-// each number, so a call that failed before it sent anything does not shift the positions of later requests.
-func (s *sequence) position() (issued, nth uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.asked++
-	return s.next - 1, s.asked
-}
-
-func (s *sequence) end(seq uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.finish(seq)
-}
-
-// keep keeps the number of a request that is over, and gives back the one kept before.
-func (s *sequence) keep(seq uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.kept != 0 && s.kept != seq {
-		s.finish(s.kept)
-	}
-	s.kept = seq
-}
-
-func (s *sequence) keeps(seq uint64) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.kept == seq
-}
-
-// finish is end with the mutex held.
-func (s *sequence) finish(seq uint64) {
-	if s.kept == seq {
-		s.kept = 0
-	}
-	delete(s.pending, seq)
-	for s.low < s.next {
-		if _, ok := s.pending[s.low]; ok {
-			break
-		}
-		s.low++
-	}
-}

@@ -32,7 +32,7 @@ func (h *Heap) holder() message.NodeID {
 func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.CompanyID, m *message.Message) (*message.Message, error) {
 	if m.Op.Logged() {
 		h.number(m)
-		defer h.seqs.end(m.Seq)
+		defer h.seqs.End(m.Seq)
 	}
 	r := h.request(c, m)
 	defer r.close()
@@ -56,7 +56,7 @@ func (r *request) byHolder(ctx context.Context, l leases.Held) (*message.Message
 	// could be done twice, also when the lease is over, for it may have been written back before. So once the holder
 	// may have it, only its answer counts. A keyed one is asked again anywhere, and one with a
 	// receipt is to be proved, so both always go through the log.
-	absorb := l.WriteBack && r.m.Op == message.WRITE && !r.h.seqs.pinned && r.m.Flags&message.Receipt == 0
+	absorb := l.WriteBack && r.m.Op == message.WRITE && !r.h.seqs.Pinned && r.m.Flags&message.Receipt == 0
 	if absorb {
 		value := r.m.Value
 		r.m.Flags, r.m.Value = r.m.Flags|message.WriteBack, l.Session

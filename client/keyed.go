@@ -1,12 +1,15 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"time"
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/evicted"
 	"dmalloc/message"
 )
 
@@ -16,9 +19,26 @@ import (
 //
 // docs/reference/retries.md lists the changes that this covers, and how long the cluster remembers an id. Other changes are
 // applied each time they are called.
-func (h *Heap) Idempotent(id message.ClientID) *Heap {
+func (h *Heap) Idempotent(id message.ClientID) *Heap { return h.IdempotentAttempt(id, Attempt{}) }
+
+// Attempt describes one attempt at a request with an idempotency key.
+type Attempt struct {
+	// Timed says that every attempt at the request sets Age. The cluster then never applies it twice, however late a retry comes and
+	// however busy the cluster is: a retry whose result may have been evicted fails with TooOld.
+	Timed bool
+	// Age is the time since the first attempt began, and 0 in the first attempt.
+	Age time.Duration
+	// Caller identifies the user for whom a server sends the request. The cluster forgets the busiest caller's keys first.
+	// By default, each client is one caller.
+	Caller string
+}
+
+// IdempotentAttempt is Idempotent for a caller that knows when it first sent the request, or that serves several users.
+func (h *Heap) IdempotentAttempt(id message.ClientID, a Attempt) *Heap {
 	k := h.derive(id, true)
-	k.key = &idempotency.Key{ID: id}
+	if k.key = (&idempotency.Key{ID: id}); !k.attempt.Keyed() { // otherwise it is a step of h's request
+		k.attempt = idempotency.NewAttempt(id, cmp.Or(a.Caller, string(h.id[:])), a.Timed, a.Age)
+	}
 	return k
 }
 
@@ -28,14 +48,14 @@ func (h *Heap) derive(id message.ClientID, repeatable bool) *Heap {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	k := &Heap{cfg: h.cfg, id: id, parent: h.unkeyed(), leaders: h.leaders, rooms: map[message.CompanyID]room{},
-		notice: h.notice, pace: h.pace, leases: h.leases, guest: h.guest, after: h.after, requests: h.requests}
+		notice: h.notice, pace: h.pace, leases: h.leases, guest: h.guest, after: h.after, requests: h.requests, attempt: h.attempt}
 	k.keys.ShareRoutes(&h.keys)
 	k.bind(h)
 	d := h.directory()
 	k.dir.Store(d)
 	k.trace.Store(h.trace.Load())
-	k.seqs.reset()
-	k.seqs.pinned = repeatable
+	k.seqs.Reset()
+	k.seqs.Pinned = repeatable
 	k.setRooms(d)
 	return k
 }
@@ -52,13 +72,8 @@ func (h *Heap) unkeyed() *Heap {
 // only the request's own changes may take numbers of its key. Whether it also has to complete or abort a transaction, its own or one
 // that it meets, differs between attempts. Those operations are safe to repeat, because their transaction identifies them.
 func (h *Heap) sender(op message.Op) *Heap {
-	switch op {
-	case message.MALLOC, message.FREE, message.WRITE, message.CAS, message.ADD, message.CHANGE, message.BATCH, message.MAP,
-		message.RESERVE, message.COMMIT, message.PLEDGE,
-		message.FINISH: // it follows only the request's own change, and format 5 stores the outcome of naming in its reply
-		return h
-	}
-	if h.key == nil || op.Spec().Target == message.ToDirectory {
+	// FINISH follows only the request's own change, and format 5 stores the outcome of naming in its reply.
+	if h.key == nil || evicted.AtMostOnce(op) || op == message.FINISH || op.Spec().Target == message.ToDirectory {
 		return h
 	}
 	return h.unkeyed()

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -9,11 +10,13 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/plan"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/leases"
 	"dmalloc/client/proofs"
 	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/evicted"
 	"dmalloc/message"
 )
 
@@ -30,6 +33,8 @@ type request struct {
 	company message.CompanyID
 	m       *message.Message
 	begin   time.Time
+	timed   bool               // its copies say how old it is
+	planned *message.Directory // by which its keys were encoded; nil unless it is fenced
 	trace   func(Event)
 
 	near     bool                     // the home node is asked first
@@ -87,14 +92,16 @@ func (h *Heap) do(ctx context.Context, company message.CompanyID, m *message.Mes
 	h = h.sender(m.Op)
 	h.number(m)
 	r := h.run(ctx, company, m)
-	h.ended(company, m, r.err != nil && r.sent)
+	if h.ended(company, m, r.err != nil && r.sent); r.outdated {
+		h.seqs.Reuse(m.Seq)
+	}
 	return r.answer()
 }
 
 // number gives a logged message the name under which it is done once.
 func (h *Heap) number(m *message.Message) {
-	m.Client = h.id
-	m.Seq, m.Low = h.seqs.begin()
+	m.Client, m.Attempt = h.id, message.Attempt{}
+	m.Seq, m.Low = h.seqs.Begin()
 }
 
 // again is do for a message that has its number.
@@ -104,9 +111,10 @@ func (h *Heap) again(ctx context.Context, company message.CompanyID, m *message.
 
 // result is how a request ended, and whether it may have happened.
 type result struct {
-	m    *message.Message
-	err  error
-	sent bool
+	m        *message.Message
+	err      error
+	sent     bool
+	outdated bool // a restore has invalidated its plan
 }
 
 func (r result) answer() (*message.Message, error) { return r.m, r.err }
@@ -125,10 +133,10 @@ func (h *Heap) run(ctx context.Context, company message.CompanyID, m *message.Me
 	if n, write, ok := touched(m); ok && m.Token == 0 {
 		if l, ok := h.leases.Covering(m.Address, n, write, r.begin); ok {
 			if a, err := r.byHolder(ctx, l); a != nil || err != nil {
-				return result{a, err, true}
+				return result{m: a, err: err, sent: true}
 			}
 			if ctx.Err() != nil {
-				return result{nil, r.giveUp(ctx), r.sent}
+				return result{err: r.giveUp(ctx), sent: r.sent}
 			}
 		}
 	}
@@ -140,6 +148,9 @@ func (h *Heap) request(company message.CompanyID, m *message.Message) *request {
 	r := h.requests.Get().(*request)
 	r.h, r.company, r.m, r.begin, r.fresh, r.trace, r.only = h, company, m, time.Now(), true, h.tracer(), message.NoNode
 	r.under = r.room[:0]
+	if r.timed = evicted.AtMostOnce(m.Op) && h.directory().Format() >= message.AttemptFormat; r.timed && h.parent != nil {
+		m.Attempt = h.attempt.At(r.begin)
+	}
 	if m.Company = company; m.Op == message.GATHER && h.cfg.Confirm {
 		m.Flags |= message.Confirm
 	}
@@ -157,6 +168,9 @@ func (r *request) run(ctx context.Context) result {
 		return result{m: a}
 	}
 	for round := 0; ; round++ {
+		if err := r.fence(ctx); err != nil {
+			return result{m: r.m.Fail(err), outdated: true}
+		}
 		first, known := r.leader()
 		if known { // as it nearly always is, and does it: the list of all is not made then
 			if end, over := r.try(ctx, first); over {
@@ -180,13 +194,30 @@ func (r *request) run(ctx context.Context) result {
 		r.endRound()
 		a, over := r.rest(ctx, round)
 		if a != nil {
-			return result{a, nil, true}
+			return result{m: a, sent: true}
 		}
 		if over || r.replaced() && time.Since(r.begin) > r.h.normal() { // the seeker has had time to find new addresses
 			r.sent = r.sent || r.m.Op.Logged() && r.open()
-			return result{nil, r.giveUp(ctx), r.sent}
+			return result{err: r.giveUp(ctx), sent: r.sent}
 		}
 	}
+}
+
+// fence tells the company for which restore of the heap the request was planned. It fails if a later one has invalidated the plan.
+func (r *request) fence(ctx context.Context) (err error) {
+	if d := r.h.directory(); d != r.planned && plan.Fenced(ctx, r.m) {
+		err = cmp.Or(plan.CheckNames(ctx, d), plan.CheckTables(r.planned, r.h.key, d, r.m.Data))
+		r.planned, r.m.Term = d, d.Fence()
+	}
+	return err
+}
+
+// attempt returns the Attempt for a copy that is sent now.
+func (r *request) attempt() message.Attempt {
+	if r.timed && (r.m.Attempt.Age != 0 || r.sent || r.open()) {
+		return r.m.Attempt.After(time.Since(r.begin))
+	}
+	return r.m.Attempt
 }
 
 // try asks one node, and those that it names. It says whether that ended the request.
@@ -198,9 +229,9 @@ func (r *request) try(ctx context.Context, to message.NodeID) (result, bool) {
 	}
 	switch {
 	case a != nil:
-		return result{a, nil, true}, true
+		return result{m: a, sent: true}, true
 	case ctx.Err() != nil:
-		return result{nil, r.giveUp(ctx), r.sent}, true
+		return result{err: r.giveUp(ctx), sent: r.sent}, true
 	}
 	return result{}, false
 }

@@ -189,18 +189,3 @@ func TestCancel(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
-
-func TestSequenceLow(t *testing.T) {
-	var s sequence
-	s.reset()
-	a, _ := s.begin()
-	b, _ := s.begin()
-	s.end(b)
-	if _, low := s.begin(); low != a {
-		t.Errorf("low is %d while %d is under way", low, a)
-	}
-	s.end(a)
-	if _, low := s.begin(); low != 3 {
-		t.Errorf("low is %d, want 3", low)
-	}
-}

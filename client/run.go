@@ -100,7 +100,7 @@ func (h *Heap) runs() bool { return h.directory().Settings.Runs > 0 }
 // takeAside has the user's node hand out a block, if it can at once. A keyed request goes through the log, which
 // remembers its answer.
 func (h *Heap) takeAside(ctx context.Context, size uint64) (message.Allocation, bool) {
-	if size > message.MaxRunSize || h.seqs.pinned || !h.runs() {
+	if size > message.MaxRunSize || h.seqs.Pinned || !h.runs() {
 		return message.Allocation{}, false
 	}
 	if h.cfg.Runs != nil {

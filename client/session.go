@@ -34,6 +34,7 @@ type Session struct {
 	held  uint64                       // bytes of what it has read and will write
 	sent  map[message.CompanyID]uint64 // of them, what a company will get at least
 	asked bool                         // Commit was called, and its outcome is unknown
+	first time.Time                    // when it was called
 	over  bool
 }
 
@@ -217,9 +218,12 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 			changes++
 		}
 	}
-	tx, err := s.h.once(ctx, s.id, func(tx *Tx) error {
-		tx.items = slices.Clone(s.tx.items)
-		return nil
+	if !s.asked {
+		s.first = time.Now()
+	}
+	tx, err := s.h.once(ctx, s.id, idempotency.RetrySince(s.first, s.asked), func(tx *Tx) error {
+		tx.items, tx.planned = slices.Clone(s.tx.items), s.tx.planned
+		return tx.checkPlan()
 	})
 	if s.asked && errors.As(err, new(blocked)) { // the earlier Commit may have got further
 		err = kv.StillBlocked(err)

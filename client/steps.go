@@ -53,7 +53,7 @@ func (s *steps) do(ctx context.Context, h *Heap, c message.CompanyID, m *message
 	}
 	if s.inOrder {
 		s.of.number(m)
-		defer s.of.seqs.end(m.Seq)
+		defer s.of.seqs.End(m.Seq)
 	} else {
 		s.mu.Lock()
 		x := step{c, m.Op}
@@ -114,13 +114,13 @@ func (s *steps) look(c message.CompanyID, a *message.Message) {
 //
 // Each attempt has its own client id, and companies remember their refusals, so a repetition replays all attempts in order. To keep
 // them few, once waits for a blocking transaction with reads, which are not remembered. If ctx ends meanwhile, the error is a blocked.
-func (h *Heap) once(ctx context.Context, id message.ClientID, build func(tx *Tx) error) (*Tx, error) {
+func (h *Heap) once(ctx context.Context, id message.ClientID, attempt idempotency.Attempt, build func(tx *Tx) error) (*Tx, error) {
 	key := h.key
 	h = h.unkeyed() // for the messages that may be applied any number of times
 	for try, most := uint64(0), txFirstPause; ; try, most = try+1, min(2*most, txLastPause) {
 		sum := sha256.Sum256(binary.LittleEndian.AppendUint64(id[:], try))
 		k := h.derive(message.ClientID(sum[:len(id)]), true)
-		k.key = key
+		k.key, k.attempt = key, attempt
 		k.steps = &steps{of: h, sent: map[step]uint64{}, newest: map[message.CompanyID]uint64{}, blockers: map[message.CompanyID]message.Txn{},
 			logged: map[message.CompanyID]uint64{}}
 		tx := &Tx{h: k, ctx: ctx}

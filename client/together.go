@@ -29,7 +29,7 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 	}
 	applied = make([]Applied, len(changes))
 	results := make([]TxResult, len(changes))
-	tx, err := f.h.once(ctx, idempotency.NewID(), func(tx *Tx) (err error) {
+	tx, err := f.h.once(ctx, idempotency.NewID(), idempotency.Attempt{}, func(tx *Tx) (err error) {
 		tx.h.steps.inOrder = true // after a timeout, the caller's later changes must not be overwritten
 		for i, x := range changes {
 			switch {

@@ -134,7 +134,7 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transacted, err
 	}
 	attempts, spanned := 0, false
 	var last *steps
-	tx, err := h.once(ctx, id, func(tx *Tx) (err error) {
+	tx, err := h.once(ctx, id, h.attempt, func(tx *Tx) (err error) {
 		spanned, last = spanned || last != nil && last.spanned, tx.h.steps
 		if attempts++; attempts == mostReplayed+1 && recalled() {
 			return errRecalled

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/plan"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/names"
@@ -28,8 +29,9 @@ type Tx struct {
 	ctx   context.Context //nolint:containedctx // it lives for one call of Atomically
 	items []txItem
 
-	ended   bool     // its function has returned
-	session *Session // that it belongs to, if any
+	planned *message.Directory // by which its first key was encoded
+	ended   bool               // its function has returned
+	session *Session           // that it belongs to, if any
 }
 
 // txItem is what was read, or is to change, in the order in which that was asked for. Its address is one of the heap.
@@ -226,8 +228,30 @@ func (tx *Tx) parts() (map[message.CompanyID][]byte, error) {
 // Assign completes kv.TxLog.
 func (l txLog) Assign(i int, c message.CompanyID) { l.tx.items[i].company = c }
 
-// commit brings the transaction to the companies.
+// checkPlan fails if a restore has replaced a table that the transaction uses.
+func (tx *Tx) checkPlan() (err error) {
+	for i := 0; i < len(tx.items) && err == nil; i++ {
+		err = plan.CheckTables(tx.planned, tx.h.key, tx.h.directory(), tx.items[i].Key)
+	}
+	return err
+}
+
+// commit brings the transaction to the companies. Aborted means that it must be built again.
 func (tx *Tx) commit() error {
+	err := tx.checkPlan()
+	if err == nil {
+		err = tx.send()
+	}
+	if message.CodeOf(err) != message.Missing || tx.checkPlan() == nil {
+		return err
+	}
+	if tx.h.steps != nil {
+		tx.h.steps.refusal = nil
+	}
+	return message.Errorf(message.Aborted, "%v", err)
+}
+
+func (tx *Tx) send() error {
 	for try, trail := 0, (kv.Trail{}); ; {
 		all, err := tx.parts()
 		if err != nil || len(all) == 0 {
@@ -279,8 +303,8 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 			return err
 		}
 	}
-	seq, _ := h.seqs.begin()
-	defer h.seqs.end(seq)
+	seq, _ := h.seqs.Begin()
+	defer h.seqs.End(seq)
 	m.Txn, m.Index = message.Txn{Client: h.id, Seq: seq}, h.era(home)
 	for _, c := range others {
 		m.Blocks = append(m.Blocks, message.Block{Company: c})
@@ -456,11 +480,11 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 			return 0, message.Errorf(message.OutOfMemory, "cannot allocate %s: an allocation in a transaction must fit in one company, and none has that much free space; allocate before the transaction, or request less", message.SizeText(size))
 		}
 		tried[c] = true
-		seq, _ := tx.h.seqs.begin()
+		seq, _ := tx.h.seqs.Begin()
 		m := message.New(message.RESERVE)
 		m.Txn, m.Size, m.Value = message.Txn{Client: tx.h.id, Seq: seq}, size, uint64(c)
 		a, err := tx.h.do(ctx, c, m)
-		tx.h.seqs.end(seq)
+		tx.h.seqs.End(seq)
 		if err == nil {
 			err = a.Err()
 		}

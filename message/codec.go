@@ -47,6 +47,9 @@ const (
 	fPath
 	fToken
 	fLength
+	fKey
+	fAttempt
+	fAge
 
 	fEnd
 )
@@ -142,6 +145,9 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 	}
 	num(fToken, m.Token)
 	num(fLength, m.Length)
+	num(fKey, m.Attempt.Key)
+	num(fAttempt, uint64(m.Attempt.ID))
+	num(fAge, uint64(m.Attempt.Age))
 	binary.LittleEndian.PutUint32(b[head:], uint32(have))
 	return b, at, nil
 }
@@ -276,6 +282,9 @@ func (m *Message) decode(b []byte) error {
 	}
 	m.Token = num(fToken, math.MaxUint64, "token")
 	m.Length = num(fLength, math.MaxUint64, "length")
+	if have >= fKey {
+		m.Attempt = Attempt{num(fKey, math.MaxUint64, "key"), uint32(num(fAttempt, math.MaxUint32, "attempt")), uint32(num(fAge, math.MaxUint32, "age"))}
+	}
 	if r.err == nil && len(r.b) > 0 {
 		r.fail("%d unexpected bytes after the message", len(r.b))
 	}

@@ -63,6 +63,9 @@
 //	19   path      a varint with their number, up to 256 (MaxPath), and the nodes that a traced message passed as varints
 //	20   token     varint   of the lease under which the request is made, or of a run
 //	21   length    varint   of a lease, milliseconds; or what the op says
+//	22   key       varint   from format 7 on: hash of the request's idempotency key; section 4
+//	23   attempt   varint   from format 7 on: identifies one attempt under that key, up to 32 bits
+//	24   age       varint   from format 7 on: milliseconds since the request was first sent, up to 32 bits
 //
 //	flag  name          meaning
 //	1     NeedCallback  answer ALIVE before the work starts
@@ -110,15 +113,23 @@
 //	what the client sees                  what it does
 //	no answer, or the connection breaks   sends the same number again, to this owner or another one
 //	Retry                                 the same: the node does not know how the request ended
-//	TooOld                                nothing: seq is below low. The client reuses numbers, or has sent a copy late
+//	TooOld                                nothing: seq is below low, or the answer may have been evicted (see below)
 //	Busy, and seq is 65536 or more        waits for the answers of older requests first
 //	above low
 //
 // How long the Go client waits for an owner before it asks another one is in docs/design/latency.md.
 //
 // A company forgets a client that its clock has not seen for 15 minutes (ClientExpiry). It remembers 65536 clients
-// and about a million answers, and beyond them forgets the client first that was silent for longest. A request that
-// is repeated after that is done again. A request without a client id is done as often as it comes.
+// and about a million answers, and beyond them forgets the client first that was silent for longest. A request without a
+// client id is done as often as it comes.
+//
+// From format 7 on, a company and the directory answer TooOld to a request whose answer they may have evicted, if it has one of
+// these fields (see Attempt). Otherwise they apply it again.
+//
+//   - Age, in every copy that follows one which may have been applied. The request is refused if it is at least as old as the
+//     newest evicted answer, less one second for its time in transit.
+//   - Key and attempt, if the sender does not know the age. An evicted answer leaves a tombstone of both for 15 minutes, which
+//     refuses other attempts with that key. Beyond 262144 tombstones, the caller with the most loses its oldest.
 //
 // A request that is not logged may carry a client and seq too, if Message.Repeatable is true for it. Copies that arrive
 // while the node is still executing it share that execution and its answer.
@@ -137,6 +148,10 @@
 //	4  store data as a success that describes the company in size, at the generation in length
 //
 // Answers of steps 3 and 4 turn into TooOld once a company that they describe has been restored or recovered.
+//
+// A request about keys, or about an address that stems from a name, may say in term for which restore of the heap it was planned
+// (Directory.Fence). After a later restore the node answers Stale, and the client checks its plan against the new directory. With or
+// without a term, the node answers Missing for a table or a type that a restore has removed.
 //
 // # 5. Allocation over several companies
 //
@@ -383,6 +398,9 @@
 // The client may connect to each node that it needs, or send everything over one connection: a node passes on what
 // has another destination, up to 4096 requests of a client at a time. If it cannot, it sends a failed frame: u8
 // code, u8 1 if the request may have arrived and 0 if it certainly did not, and the reason as text.
+//
+// When a client first uses keys or snapshots, the node sends it one request, FORMAT. A client need not answer. Clients from before
+// format 6 answer InvalidArgument, which tells the node that they cannot follow moved keys.
 //
 // A node closes a connection on which something else than a frame arrives, or whose client does not read its answers
 // for 10 s. It takes 4096 connections. Package transport has the rest: classes of connections, relaying, Raft's

@@ -205,6 +205,10 @@
 // What a leader had not written back when it died is lost. The next one's first answer to FEED has length 1, and these last rows: whoever was
 // told a later version than the one before has seen what is lost. Whoever has that very version has what there is.
 //
+// From format 7 on, the token of a PAGEOUT is a version up to which the log then has all changes. The company so knows which versions
+// each of its last 64 leaders may have lost. An answer to FEED that starts a new cursor ends with a row without a key for each such
+// range: the versions between the row's version before and its version. A document's own row takes precedence.
+//
 // # 21. Mapped allocations
 //
 // The log of a company knows who has an allocation mapped, and which parts of it are lent to programs: Mapping. A request

@@ -46,6 +46,7 @@ type Message struct {
 	Path    []NodeID
 	Token   uint64 // of the lease under which it is asked
 	Length  uint64 // of a lease, milliseconds
+	Attempt Attempt
 }
 
 // New makes a message from a client, to nobody yet.
@@ -91,7 +92,7 @@ func (m *Message) Equal(n *Message) bool {
 	if m.Op != n.Op || m.Flags != n.Flags || m.Client != n.Client || m.Seq != n.Seq || m.Low != n.Low ||
 		m.Source != n.Source || m.Target != n.Target || m.Final != n.Final || m.Address != n.Address ||
 		m.Size != n.Size || m.Value != n.Value || m.Company != n.Company || m.Epoch != n.Epoch ||
-		m.Term != n.Term || m.Index != n.Index || m.Txn != n.Txn || m.Status != n.Status || m.Text != n.Text || m.Token != n.Token || m.Length != n.Length ||
+		m.Term != n.Term || m.Index != n.Index || m.Txn != n.Txn || m.Status != n.Status || m.Text != n.Text || m.Token != n.Token || m.Length != n.Length || m.Attempt != n.Attempt ||
 		len(m.Blocks) != len(n.Blocks) || len(m.Path) != len(n.Path) || !bytes.Equal(m.Data, n.Data) {
 		return false
 	}

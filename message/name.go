@@ -183,6 +183,14 @@ func (d *Directory) Generations() (sum uint64) {
 	return sum
 }
 
+// Fence returns the Term of a request that is planned with d. It is not 0, and grows with every restore.
+func (d *Directory) Fence() uint64 {
+	if len(d.Companies) < 2 {
+		return 1
+	}
+	return d.Companies[1].Restored + 1 // a restore includes every company
+}
+
 // Reindexing reports whether the directory is still loading the names of a restored or recovered company.
 func (d *Directory) Reindexing() bool {
 	for i := range d.Companies {

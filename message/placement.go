@@ -106,6 +106,9 @@ func (m *SlotMove) Has(slot int) bool {
 	return found
 }
 
+// Involves reports whether a company is the source or the target of a move, which may be nil.
+func (m *SlotMove) Involves(c CompanyID) bool { return m != nil && (m.From == c || m.To == c) }
+
 // NextGeneration returns the generation in which a company begins after a restore or a recovery. A moved key keeps its version,
 // so a company's versions may stem from another company's generation. Once keys have moved, the new generation therefore exceeds
 // that of every company, which makes its versions greater than all earlier ones.

@@ -23,6 +23,8 @@ type ReplicaStatus struct {
 	Changes uint64 `json:"changes,omitempty"` // that it has applied since its process began
 	// Stored is the bytes that allocations, keys and values take. Unlike Used, it leaves out the gaps between values.
 	Stored uint64 `json:"stored,omitempty"`
+	// Lacking lists the tables whose keys have moved to the company, but not all to this replica. It is set only while there is no leader.
+	Lacking []string `json:"lacking,omitempty"`
 }
 
 // NodeStatus is what a node knows of itself: the answer to STATUS.
@@ -56,6 +58,8 @@ type NodeStatus struct {
 	Certificates *CertificateStatus `json:"certificates,omitempty"`
 	// Backup is nil without a snapshot schedule, and from an older program.
 	Backup *BackupStatus `json:"backup,omitempty"`
+	// OldClient says that a client from before format 6 uses tables or snapshots through this node, or did a short time ago.
+	OldClient bool `json:"old_client,omitempty"`
 }
 
 // BackupStatus is the status of scheduled snapshots and their backup files on one node.

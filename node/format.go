@@ -17,6 +17,9 @@ const formatTime = time.Second
 // formatFor returns the oldest format whose programs can all decode and apply m, and what older formats lack. It
 // returns 0 if every format has it, and for the directory's operations up to format 5, which it checks when it applies them.
 func formatFor(m *message.Message) (format int, lacks string) {
+	if m.Attempt != (message.Attempt{}) {
+		return message.AttemptFormat, "the age of a request"
+	}
 	if m.NeedsFormat6() {
 		return message.REAP.Spec().Format, "keys that expire or move"
 	}

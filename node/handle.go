@@ -165,7 +165,12 @@ func (n *Node) Status() message.NodeStatus {
 		s.Certificates = &message.CertificateStatus{ExpiresMS: c.Expires().UnixMilli(), AuthorityExpiresMS: c.AuthorityExpires().UnixMilli()}
 	}
 	s.Backup = n.snapshots.Backup()
-	s.Replicas = n.host.Status()
+	s.Replicas, s.OldClient = n.host.Status(), n.transport.ServesOldClient()
+	for i := range s.Replicas {
+		if x := &s.Replicas[i]; x.Leader == nil {
+			x.Lacking = n.fence.Lacking(x.Company)
+		}
+	}
 	return s
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/VictoriaMetrics/metrics"
 
 	"dmalloc/client"
+	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/web"
 	"dmalloc/message"
 )
@@ -48,7 +49,9 @@ func (n *Node) openWeb() (err error) {
 // webHeap is the node's client as package web sees it.
 type webHeap struct{ *client.Heap }
 
-func (w webHeap) Idempotent(id message.ClientID) web.Heap { return webHeap{w.Heap.Idempotent(id)} }
+func (w webHeap) Idempotent(id message.ClientID, a client.Attempt) web.Heap {
+	return webHeap{w.IdempotentAttempt(id, a)}
+}
 
 func (w webHeap) Watch(ctx context.Context, seen []client.Seen) (web.DocumentWatch, error) {
 	d, err := w.Heap.OpenDocuments(ctx, seen)
@@ -136,6 +139,14 @@ func (n *Node) writeMetrics(w io.Writer) {
 		for name, v := range map[string]uint64{"leads": uint64(leads), "leader_known": uint64(known), "term": r.Term, "applied_index": r.Applied,
 			"used_bytes": r.Used, "capacity_bytes": r.Capacity, "allocations": r.Count, "resident_bytes": r.Bytes} {
 			fmt.Fprintf(w, "dmalloc_company_%s{company=\"%s\"} %d\n", name, r.Company, v)
+		}
+	}
+	for _, r := range n.host.Replicas() {
+		var replies, keys uint64
+		known := false
+		if r.View(func(m owner.Machine) { replies, keys, known = m.RetryWindows() }); known {
+			fmt.Fprintf(w, "dmalloc_company_retry_window_seconds{company=\"%s\"} %g\n", r.ID, float64(replies)/1000)
+			fmt.Fprintf(w, "dmalloc_company_key_window_seconds{company=\"%s\"} %g\n", r.ID, float64(keys)/1000)
 		}
 	}
 	metrics.WriteProcessMetrics(w)

@@ -28,6 +28,7 @@ import (
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/server/discovery"
 	"dmalloc/internal/server/faultfs"
+	"dmalloc/internal/server/fence"
 	"dmalloc/internal/server/job"
 	"dmalloc/internal/server/member"
 	"dmalloc/internal/server/naming"
@@ -125,6 +126,7 @@ type Node struct {
 	documents   *documents.Service
 	snapshots   *snapshots.Service
 	names       *naming.Server
+	fence       *fence.Guard
 	jobs        *job.Runner
 	statusWatch *statuswatch.Server
 

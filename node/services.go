@@ -2,6 +2,7 @@ package node
 
 import (
 	"dmalloc/client"
+	"dmalloc/internal/server/fence"
 	"dmalloc/internal/server/job"
 	"dmalloc/internal/server/job/dispatch"
 	"dmalloc/internal/server/keyviews"
@@ -26,6 +27,7 @@ func (n *Node) openServices() (err error) {
 
 	n.openLeasing()
 	n.documents, n.snapshots = n.newDocuments(), n.newSnapshots()
+	n.fence = fence.New(host{n}, n.freshDirectory)
 	n.names = naming.New(host{n}, n.freshDirectory)
 	n.jobs = job.New(job.Config{Log: n.cfg.Log})
 	jobs := dispatch.New(host{n}, dispatch.Config{

@@ -19,7 +19,8 @@ func (n *Node) openTransport() (err error) {
 				reply(a)
 				return
 			}
-			n.take(from.Role, m, n.lossy(m, reply))
+			n.fence.AddKey(from, m)
+			n.take(from.Role, m, n.fence.ForClient(from.Release, m, n.lossy(m, reply)))
 		},
 		Raft:   n.inbox.Batch,
 		HungUp: n.inbox.HungUp,

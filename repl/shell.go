@@ -288,7 +288,7 @@ func (s *Shell) runCommand(parent context.Context, cmd command, start time.Time)
 		defer done()
 	}
 	before := s.heap.InDoubt()
-	r, err := s.supervise(&call{command: cmd, ctx: ctx, sh: s})
+	r, err := s.supervise(&call{command: cmd, ctx: client.WithRestoreFence(ctx), sh: s})
 	took := s.opt.now().Sub(start)
 	if err != nil {
 		s.fail(cmd.verb.name, s.doubted(cmd.verb, before, s.explain(ctx, err)), took)

@@ -22,8 +22,10 @@ type Recovery struct {
 	Index      uint64            `json:"index"`      // the last log entry that it is known to have; later ones may be lost
 	Survivors  []Survivor        `json:"survivors"`  // most up-to-date first
 	Missing    []message.NodeID  `json:"missing"`    // owners that do not answer
-	epoch      uint64
-	replica    uint64
+	// Tables have had keys moved to the company that the replica has not applied. Those keys are lost, however old they are.
+	Tables  []string `json:"tables,omitempty"`
+	epoch   uint64
+	replica uint64
 }
 
 // Survivor is an owner that answers, with the index of the last log entry that it has applied.
@@ -39,9 +41,14 @@ func (r Recovery) Loses() string {
 	for i, s := range r.Survivors {
 		have[i] = fmt.Sprintf("node %s up to index %s", s.Node, message.IndexText(s.Index))
 	}
+	moved := ""
+	if len(r.Tables) > 0 {
+		moved = fmt.Sprintf(" Node %s has missed a move of slots to this company, so recovery also loses the moved keys of %s, even those written long before that index. To keep them, restart an owner or restore a snapshot instead.",
+			r.Node, strings.Join(r.Tables, ", "))
+	}
 	return fmt.Sprintf("Company %s survives on %s. Unreachable owners: %s. If they can be restarted with their files, nothing is lost. Otherwise, recovery restarts the company from node %s, "+
-		"and every acknowledged operation after index %s may be lost, along with open transactions and leases. The unreachable owners will delete their copies of the company when they return.",
-		r.Company, strings.Join(have, ", "), rpc.Nodes(r.Missing), r.Node, message.IndexText(r.Index))
+		"and every acknowledged operation after index %s may be lost, along with open transactions and leases.%s The unreachable owners will delete their copies of the company when they return.",
+		r.Company, strings.Join(have, ", "), rpc.Nodes(r.Missing), r.Node, message.IndexText(r.Index), moved)
 }
 
 const (
@@ -134,6 +141,7 @@ func (ac AdminClient) surveyOnce(ctx context.Context, company message.CompanyID)
 		return r, nil, message.Errorf(message.Unavailable, "cannot recover company %s: no reachable owner has any of its data; restart one of its owners (%s)", company, rpc.Nodes(c.OwnerNodes()))
 	}
 	r.Node, r.Index, r.replica = r.Survivors[0].Node, r.Survivors[0].Index, r.Survivors[0].replica
+	r.Tables = statuses[r.replica].Lacking
 	return r, leads, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/plan"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
@@ -26,6 +27,7 @@ func (nc NameClient) Named(ctx context.Context, name string) (message.Addr, erro
 		if err != nil {
 			return 0, nil, fmt.Errorf("look up the name %s: %w", message.Quote(name), err)
 		}
+		plan.NoteName(ctx, nc.b.Directory(), home)
 		if a == 0 {
 			return 0, nil, message.Errorf(message.NotAllocated, "name %s does not exist; run `name ls` to list the names", message.Quote(name))
 		}

@@ -19,18 +19,23 @@ import (
 	"dmalloc/message"
 )
 
-// releasedCommit is the last release, which has format 5 and no --peers.
+// releasedCommit is the release that has format 5 and no --peers.
 const releasedCommit = "6d5d00b"
 
 // unoptimized halves the compile time of a copy of dmalloc that shares nothing with the build cache and runs only briefly.
 const unoptimized = "-gcflags=dmalloc/...=-N -l -dwarf=false -c=1"
 
-// releasedBinary returns the program of the last release: the one that DMALLOC_RELEASED names, or else one that it builds
+// releasedBinary returns the program of releasedCommit: the one that DMALLOC_RELEASED names, or else one that it builds
 // from the git history.
 func releasedBinary(t *testing.T) string {
 	if path := os.Getenv("DMALLOC_RELEASED"); path != "" {
 		return path
 	}
+	return buildReleased(t, releasedCommit, "./cmd/dmalloc", nil)
+}
+
+// buildReleased builds a package of an earlier commit, after it has added the given files to that package.
+func buildReleased(t *testing.T, commit, pkg string, files []string) string {
 	run := func(dir string, args ...string) error {
 		cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
 		cmd.Dir = dir
@@ -39,23 +44,26 @@ func releasedBinary(t *testing.T) string {
 		}
 		return nil
 	}
-	if err := run("../..", "git", "cat-file", "-e", releasedCommit+"^{commit}"); err != nil {
-		t.Skipf("the git history with commit %s is not available; fetch it, or set DMALLOC_RELEASED to that commit's program: %v", releasedCommit, err)
+	if err := run("../..", "git", "cat-file", "-e", commit+"^{commit}"); err != nil {
+		t.Skipf("the git history with commit %s is not available; fetch it: %v", commit, err)
 	}
 	dir := t.TempDir()
 	archive, program := filepath.Join(dir, "source.tar"), filepath.Join(dir, "dmalloc-released")
-	err := run("../..", "git", "archive", "-o", archive, releasedCommit)
+	err := run("../..", "git", "archive", "-o", archive, commit)
 	if err == nil {
 		err = run(dir, "tar", "-xf", archive)
 	}
 	if err == nil {
 		err = run(dir, append([]string{"go", "mod", "edit"}, sharedDependencies(t)...)...)
 	}
+	if err == nil && files != nil {
+		err = run(".", append([]string{"sh", "-c", `mkdir "$0" && cp "$@" "$0"`, filepath.Join(dir, pkg)}, files...)...)
+	}
 	if err == nil { // the checksums of those versions
 		err = run("../..", "sh", "-c", `cat go.sum >>"$0"/go.sum`, dir)
 	}
 	if err == nil {
-		err = run(dir, "go", "build", "-mod=mod", "-trimpath", "-buildvcs=false", unoptimized, "-o", program, "./cmd/dmalloc")
+		err = run(dir, "go", "build", "-mod=mod", "-trimpath", "-buildvcs=false", unoptimized, "-o", program, pkg)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -96,7 +104,7 @@ func consecutivePorts(t *testing.T, n int) int {
 	return 0
 }
 
-// A cluster of the last release, with a launcher's three nodes and one that joined, moves to this version under load.
+// A cluster of format 5, with a launcher's three nodes and one that joined, moves to this version under load.
 func TestLongRollingUpgrade(t *testing.T) {
 	released := releasedBinary(t)
 	const joined, launcher = 3, 4 // as hosts of the fleet
@@ -186,8 +194,8 @@ func TestLongRollingUpgrade(t *testing.T) {
 	f.stop(joined)
 	for _, old := range []*exec.Cmd{join(released), exec.Command(released, "node", "--join", address(0))} {
 		f.run(joined, old)
-		if status := f.wait(joined); status == 0 || !strings.Contains(f.log(joined), " 6, ") {
-			t.Fatalf("%v: status %d; it should fail and name format 6", old.Args, status)
+		if status := f.wait(joined); status == 0 || !strings.Contains(f.log(joined), fmt.Sprintf(" %d, ", directory.Latest)) {
+			t.Fatalf("%v: status %d; it should fail and name the format", old.Args, status)
 		}
 	}
 	f.run(joined, join(binary))

@@ -19,7 +19,9 @@ import (
 // httpHeap adapts a client to package web, as a node does.
 type httpHeap struct{ *client.Heap }
 
-func (h httpHeap) Idempotent(id message.ClientID) web.Heap { return httpHeap{h.Heap.Idempotent(id)} }
+func (h httpHeap) Idempotent(id message.ClientID, a client.Attempt) web.Heap {
+	return httpHeap{h.IdempotentAttempt(id, a)}
+}
 
 func (h httpHeap) Watch(ctx context.Context, seen []client.Seen) (web.DocumentWatch, error) {
 	return h.OpenDocuments(ctx, seen)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/client/copy"
@@ -89,4 +90,55 @@ func TestCopyRepeatsLostEdit(t *testing.T) {
 		w := fixture.NewWatcher(ctx, t, other, name)
 		w.Until(ctx, "the repeated edit", func() bool { return w.Revs[name] > lost && len(w.Docs[name].Entries) == 2 })
 	})
+}
+
+// A watcher that has seen a lost version is told so when it reconnects, whatever has happened to the company since. One that has seen
+// only the surviving version is not.
+func TestLateWatcherIsToldOfALostVersion(t *testing.T) {
+	const name = "cursors/ann"
+	for what, then := range map[string]func(context.Context, *testing.T, *testcluster.Cluster, *client.Heap){
+		"another leader": func(_ context.Context, _ *testing.T, h *testcluster.Cluster, _ *client.Heap) {
+			second := leaderOf(h, name).Status().ID
+			h.Kill(second)
+			h.Restart(second)
+		},
+		"a transaction": func(ctx context.Context, t *testing.T, _ *testcluster.Cluster, heap *client.Heap) {
+			word := ok(heap.Malloc(ctx, 8))(t).Address
+			check(t, heap.Atomically(ctx, func(tx *client.Tx) error {
+				_, _, err := heap.Document(tx, name)
+				return errors.Join(err, tx.Add(word, 1), namespaceStore(heap, "cursors").put(tx, "ann"))
+			}))
+		},
+		"two minutes": func(context.Context, *testing.T, *testcluster.Cluster, *client.Heap) { time.Sleep(2 * time.Minute) },
+	} {
+		testcluster.Subtest(t, what, func(t *testing.T) {
+			h, _ := testcluster.NewLive(t)
+			ctx, heap := t.Context(), h.Dial(0).Heap
+			rev := func() uint64 {
+				_, rev, err := heap.Document(ctx, name)
+				check(t, err)
+				return rev
+			}
+			leader, _ := heldDocument(ctx, t, h)
+			kept, first := rev(), leader.Status().ID
+			fixture.SetEntry(ctx, t, heap, name, "at", "lost")
+			lost := rev()
+			h.Kill(first)
+			rev() // the second leader opens its cache
+			h.Ready(h.Restart(first))
+			then(ctx, t, h, heap)
+			for _, seen := range []uint64{kept, lost} {
+				var e client.DocumentEvent
+				_ = h.Dial(0).WatchDocuments(ctx, []client.Seen{{Name: name, Rev: seen}}, func(event client.DocumentEvent) error {
+					if e = event; e.Name != name {
+						return nil
+					}
+					return errors.New("done")
+				})
+				if fell := e.Kind == client.DocumentFell; fell != (seen == lost) || fell && (e.From >= lost || e.Rev <= lost) {
+					t.Errorf("version %d is lost, and a watcher that has seen %d gets %s from %d to %d", lost, seen, e.Kind, e.From, e.Rev)
+				}
+			}
+		})
+	}
 }

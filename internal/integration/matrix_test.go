@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"regexp"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -28,31 +27,6 @@ var (
 // matrixHang is several times what the runs of one seed take on two busy cores.
 const matrixHang = 15 * time.Minute
 
-// knownBug lists cells of the matrix that are expected to fail. No workloads means all, and so does no operations.
-type knownBug struct {
-	name                  string
-	workloads, operations []string
-	// finding, if it is set, restricts the bug to the findings that match it.
-	finding *regexp.Regexp
-	// shownBy is the cell in which TestLongMatrixFindsKnownBugs looks for it. It is empty if the bug is too rare for that.
-	shownBy [2]string
-}
-
-var knownBugs = []knownBug{
-	{name: "a put after a restore goes to a table that no longer exists",
-		workloads: []string{"table keys"}, operations: []string{"restore"}, shownBy: [2]string{"table keys", "restore"}},
-	{name: "a name is missing after a restore",
-		workloads: []string{"names"}, operations: []string{"restore"}, finding: regexp.MustCompile(`^linearizable: `)},
-	{name: "a recovered company serves keys that it has given away, and later changes to them are lost",
-		workloads:  []string{"transactions", "table keys", "batches", "expiry", "key watches", "documents", "live documents", "custom pagers"},
-		operations: []string{"recover from a stale replica"}, shownBy: [2]string{"documents", "recover from a stale replica"}},
-}
-
-func (b knownBug) covers(workload, operation, finding string) bool {
-	return (b.workloads == nil || slices.Contains(b.workloads, workload)) && (b.operations == nil || slices.Contains(b.operations, operation)) &&
-		(b.finding == nil || b.finding.MatchString(finding))
-}
-
 func matrixOperationNamed(t *testing.T, name string) matrix.Operation {
 	t.Helper()
 	var names []string
@@ -71,11 +45,9 @@ type matrixTotals struct {
 	mu                              sync.Mutex
 	runs, cells, operations, faults int
 	requests                        workload.Counts
-	expected                        map[string]int // failed cells, by known bug
 }
 
-// run does a run in a parallel subtest, and fails that for each cell that is not expected to fail. If one cell is run alone, for
-// diagnosis, its expected failures are printed too.
+// run does a run in a parallel subtest, and fails that for each finding.
 func (all *matrixTotals) run(t *testing.T, op matrix.Operation, seed uint64, only []string) {
 	t.Run(fmt.Sprintf("%s, seed %d", op.Name, seed), func(t *testing.T) {
 		r := matrix.Run(t, matrix.Config{Operation: op, Seed: seed, Only: only})
@@ -85,16 +57,8 @@ func (all *matrixTotals) run(t *testing.T, op matrix.Operation, seed uint64, onl
 		all.operations, all.faults = all.operations+r.Operations, all.faults+r.Faults
 		all.requests.Add(r.Counts)
 		for _, name := range slices.Sorted(maps.Keys(r.Findings)) {
-			for n, f := range r.Findings[name] {
-				i := slices.IndexFunc(knownBugs, func(b knownBug) bool { return b.covers(name, op.Name, fmt.Sprint(f)) })
-				if i < 0 {
-					t.Errorf("%s: %s", name, f)
-				} else if only != nil {
-					t.Logf("%s (expected): %s", name, f)
-				}
-				if i >= 0 && n == 0 {
-					all.expected[knownBugs[i].name]++
-				}
+			for _, f := range r.Findings[name] {
+				t.Errorf("%s: %s", name, f)
 			}
 		}
 		if t.Failed() || only != nil {
@@ -110,13 +74,8 @@ func (all *matrixTotals) run(t *testing.T, op matrix.Operation, seed uint64, onl
 
 // newMatrixTotals returns totals that are logged when the test and its subtests have ended.
 func newMatrixTotals(t *testing.T) *matrixTotals {
-	all := &matrixTotals{expected: map[string]int{}}
-	t.Cleanup(func() {
-		all.log(t)
-		for _, name := range slices.Sorted(maps.Keys(all.expected)) {
-			t.Logf("%d expected failures: %s", all.expected[name], name)
-		}
-	})
+	all := new(matrixTotals)
+	t.Cleanup(func() { all.log(t) })
 	return all
 }
 
@@ -171,30 +130,5 @@ func TestLongMatrix(t *testing.T) {
 			return
 		}
 		all.log(t) // an interrupted run keeps its counts
-	}
-}
-
-// TestLongMatrixFindsKnownBugs shows that the matrix detects each known bug, and fails when one has been fixed but is still listed.
-// Scheduling decides whether a run meets a bug, so it searches. About one run in eight meets the rarest one.
-func TestLongMatrixFindsKnownBugs(t *testing.T) {
-	slow.Long(t)
-	const seeds = 100
-	for _, bug := range knownBugs {
-		if bug.shownBy[0] == "" {
-			continue
-		}
-		t.Run(bug.name, func(t *testing.T) {
-			t.Parallel()
-			name, found := bug.shownBy[0], false
-			cfg := matrix.Config{Operation: matrixOperationNamed(t, bug.shownBy[1]), Only: []string{name}}
-			for cfg.Seed = 1; cfg.Seed <= seeds && !found; cfg.Seed++ {
-				t.Run("search", func(t *testing.T) {
-					t.Run(fmt.Sprint("seed ", cfg.Seed), func(t *testing.T) { found = len(matrix.Run(t, cfg).Findings[name]) > 0 })
-				})
-			}
-			if !found {
-				t.Errorf("%d runs of the cell %q passed; if the bug is fixed, remove it from knownBugs", seeds, bug.shownBy)
-			}
-		})
 	}
 }

@@ -43,7 +43,7 @@ var (
 		client.Heap.MallocBatch client.Heap.FreeBatch client.Heap.WriteBatch client.Heap.TablePutBatch client.Table.PutBatch
 		client.Heap.EditDocument client.Heap.DropDocument client.Table.Put client.Table.PutIf client.Table.Remove client.Content.Put`)
 	// These cannot return an error. They must send nothing.
-	silent = strings.Fields(`client.WithPast client.WithReceipts client.StillLeaving client.Heap.TookOver client.ForNodes.Knows
+	silent = strings.Fields(`client.WithPast client.WithRestoreFence client.WithReceipts client.StillLeaving client.Heap.TookOver client.ForNodes.Knows
 		client.ForNodes.Replica client.ForNodes.Applied client.ForNodes.Mapds client.ForNodes.AuditRegister client.ForNodes.Pieces`)
 )
 
@@ -98,7 +98,7 @@ func newScopeFixture(t *testing.T) *scopeFixture {
 		}
 	}
 	for name, fn := range map[string]any{
-		"client.Dial": client.Dial, "client.DialWith": client.DialWith, "client.WithPast": client.WithPast, "client.WithReceipts": client.WithReceipts,
+		"client.Dial": client.Dial, "client.DialWith": client.DialWith, "client.WithPast": client.WithPast, "client.WithRestoreFence": client.WithRestoreFence, "client.WithReceipts": client.WithReceipts,
 		"client.StillLeaving": client.StillLeaving, "copy.Open": copy.Open, "mem.Open": mem.Open,
 		"copy.OpenIn": func(ctx context.Context) error { // it cannot fail, so the copy does
 			c := copy.OpenIn(ctx, nil, copy.Kept{}, h, copy.Options{})

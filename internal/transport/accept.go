@@ -67,6 +67,7 @@ func (t *Transport) receive(raw net.Conn) {
 		}
 	}
 	_ = c.run(t.ctx) // nobody waits for this connection in particular: why it ended is the other side's to know
+	t.oldClients.leave(c.release)
 }
 
 // caller is the hello of an accepted connection, and the role in which its sender acts.

@@ -34,6 +34,7 @@ type conn struct {
 	queue       *queue
 	address     string
 	relaying    atomic.Int32 // requests of this client that are passed on and not answered
+	release     *Release     // of a client; the reader's, and nil until it has been asked
 	answered    bool         // an answer has come in what was read last; the reader's
 	since       atomic.Int64 // the gap.Moment after which what comes on it was sent; of an accepted one
 

@@ -11,6 +11,9 @@ import (
 
 // dispatch does with a frame what it is for. An error ends the connection: its other end breaks the rules.
 func (c *conn) dispatch(f *frame) error {
+	if c.node == message.NoNode && c.noteRelease(f) {
+		return nil
+	}
 	if err := c.admit(f); err != nil {
 		return err
 	}
@@ -116,7 +119,7 @@ func (c *conn) request(f *frame, from message.NodeID, role Role, payload []byte)
 		x.reply(m.Answer(message.Unsupported, "this endpoint does not serve requests"))
 		return nil
 	}
-	t.cfg.Handle(c.ctx, Peer{Address: c.address, Incarnation: c.incarnation, Role: role, Since: c.asksSince()}, m, x.reply)
+	t.cfg.Handle(c.ctx, Peer{Address: c.address, Incarnation: c.incarnation, Role: role, Since: c.asksSince(), Release: c.release}, m, x.reply)
 	return nil
 }
 

@@ -20,6 +20,8 @@ type Peer struct {
 	Role        Role // to Handle: as whom the request was sent, which may have come through a node
 	// Since, to Handle, is when the request can have come at the earliest.
 	Since stall.Moment
+	// Release, to Handle, is set for a directly connected client that has used tables or snapshots.
+	Release *Release
 }
 
 // Config is what a Transport needs.
@@ -97,19 +99,20 @@ func (l *Limits) queue(c class) int {
 
 // Transport carries frames to and from other nodes. All its methods may be called from many goroutines at once.
 type Transport struct {
-	cfg       Config
-	begin     time.Time // moments are nanoseconds since then, by the monotonic clock
-	ctx       context.Context
-	cancel    context.CancelFunc
-	pending   *pending
-	strangers auth.Pending // connections before their hello
-	keys      atomic.Pointer[[]auth.Key]
-	pinned    atomic.Uint64 // the only cluster that a client connects to; 0: any
-	together  together
-	open      atomic.Int32 // accepted connections
-	tally     tally
-	links     [message.MaxNodes]atomic.Pointer[link]
-	routes    atomic.Pointer[routes]
+	oldClients oldClients
+	cfg        Config
+	begin      time.Time // moments are nanoseconds since then, by the monotonic clock
+	ctx        context.Context
+	cancel     context.CancelFunc
+	pending    *pending
+	strangers  auth.Pending // connections before their hello
+	keys       atomic.Pointer[[]auth.Key]
+	pinned     atomic.Uint64 // the only cluster that a client connects to; 0: any
+	together   together
+	open       atomic.Int32 // accepted connections
+	tally      tally
+	links      [message.MaxNodes]atomic.Pointer[link]
+	routes     atomic.Pointer[routes]
 
 	mu    sync.Mutex         // guards what follows
 	asked map[*conn]struct{} // accepted connections for messages

@@ -192,6 +192,10 @@ func (p *Plan[C]) send(ctx context.Context, c C, r *request) (skipped []int) {
 			m.Op, sender = message.BATCH, idempotency.Branch(c, "request", int(r.to.Company), r.elements[0])
 		}
 		a, err := p.do(ctx, sender, r.to.Company, m)
+		if message.CodeOf(err) == message.Missing { // a restore has replaced the table, and single requests look it up again
+			skipped = append(skipped, r.elements...)
+			break
+		}
 		if err == nil {
 			skipped, err = p.take(a, m.Op, r.elements, skipped)
 		}

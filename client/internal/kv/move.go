@@ -31,7 +31,12 @@ func (st *Store) MoveSlots(ctx context.Context, s *Schema, progress func(keys, b
 // RepairPlacement makes the companies agree again on who owns the keys of a table, after a recovery has rolled one of them back.
 // It is safe at any time, and it also shortens chains of redirects.
 func (st *Store) RepairPlacement(ctx context.Context, s *Schema) error {
-	return idempotency.Unkeyed(st).mover(ctx, &s.Table).Repair()
+	return st.RepairIn(ctx, &s.Table, 0)
+}
+
+// RepairIn is [slots.Mover.RepairIn].
+func (st *Store) RepairIn(ctx context.Context, t *message.Table, c message.CompanyID) error {
+	return idempotency.Unkeyed(st).mover(ctx, t).RepairIn(c)
 }
 
 func (st *Store) mover(ctx context.Context, t *message.Table) *slots.Mover {

@@ -9,7 +9,7 @@ from collections import namedtuple
 
 from harness import PATIENCE
 
-Request = namedtuple("Request", "method target key body")
+Request = namedtuple("Request", "method target key body age")
 
 
 class Proxy(http.server.ThreadingHTTPServer):
@@ -70,7 +70,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.close_connection = True
         if len(body) < length:
             return
-        request = Request(self.command, self.path, self.headers["Idempotency-Key"], body[:4096])
+        key, age = self.headers["Idempotency-Key"], self.headers["Idempotency-Age"]
+        request = Request(self.command, self.path, key, body[:4096], age)
         proxy.requests.append(request)
         if (reply := proxy.intercept(request)) is not None:
             self.wfile.write(reply)

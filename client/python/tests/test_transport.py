@@ -32,6 +32,14 @@ def test_an_unknown_code_is_the_base_class(proxied, proxy):
     assert (type(error), error.code, error.status, str(error)) == (dmalloc.Error, "from_the_future", 409, "injected")
 
 
+def test_retries_say_their_age(proxied, proxy):
+    block = proxied.malloc(8)
+    script(proxy, b"", refusal(503, "busy"))
+    block.free()
+    first, second, third = (float(request.age) for request in proxy.requests[-3:])
+    assert 0 == first < second <= third
+
+
 def test_retries_share_a_key_and_calls_do_not(proxied, proxy):
     block = proxied.malloc(8)
     script(proxy, b"", b"garbage\r\n\r\n", reply(200, "{}")[:-1], reply(502, "<html>"), refusal(503, "busy"))

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"dmalloc/internal/core/evicted"
 	"dmalloc/internal/core/refusal"
 	"dmalloc/message"
 )
@@ -176,6 +177,7 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 	c.index = index
 	c.pages.Now(index)
 	c.clock += min(b.Elapsed, maxElapsed)
+	c.clients.extended = c.clients.extended || b.Format >= message.AttemptFormat
 	c.clients.expire(c.clock)
 	c.ended.expire(c.clock)
 	a.reset(len(b.Messages))
@@ -214,6 +216,11 @@ func (c *Company) once(e *entry, m *message.Message, r *Result) {
 			m.Seq, m.Client, MaxWindow, w.low)}
 		return
 	}
+	if c.clients.forgot(m, c.clock) {
+		*r = Result{Code: message.TooOld, Index: e.index, Text: evicted.Refusal}
+		return
+	}
+	c.clients.note(m.Attempt)
 	c.execute(e, m, r)
 	if !passes(r.Code) {
 		c.clients.keep(w, answerOf(c.cfg.ID, m.Seq, r))

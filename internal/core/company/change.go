@@ -418,8 +418,8 @@ func (c *Company) lock(p *pledge, items []message.Item) {
 func (c *Company) fulfil(e *entry, m *message.Message) Result {
 	p, is := c.pledges.Get(&pledge{txn: m.Txn})
 	if !is {
-		if c.ended.has(m.Txn) {
-			return Result{Txn: m.Txn}
+		if x, ended := c.ended.byTxn.Get(end{txn: m.Txn}); ended {
+			return Result{Txn: m.Txn, Length: x.version}
 		}
 		return refuse(message.NotAllocated, "company %s has no pledge of transaction %s; it was given up or never made", c.cfg.ID, m.Txn)
 	}
@@ -433,6 +433,9 @@ func (c *Company) fulfil(e *entry, m *message.Message) Result {
 	done := Result{Txn: m.Txn, Value: 1, Acks: c.perform(e, &message.Message{Op: m.Op, Txn: p.txn}, items, p.places)}
 	if c.ended.add(p.txn, c.clock); e.format >= 6 && c.tables.newest != before {
 		done.Length = c.tables.newest
+	}
+	if c.clients.extended {
+		c.ended.setVersion(p.txn, done.Length)
 	}
 	return done
 }

@@ -3,6 +3,7 @@ package company
 import (
 	"container/list"
 
+	"dmalloc/internal/core/evicted"
 	"dmalloc/message"
 )
 
@@ -21,6 +22,9 @@ type client struct {
 	id   message.ClientID
 	last uint64 // the company's clock when it was last heard
 	w    *window
+
+	since   evicted.Horizon // when this entry was made; later evictions have not affected the client
+	attempt message.Attempt // that stored the answers
 }
 
 // window is what a client was answered. Those of an older generation belong to a snapshot, too, and are
@@ -37,6 +41,9 @@ type clients struct {
 	byID    map[message.ClientID]*list.Element // of *client
 	used    *list.List                         // the longest unused first
 	answers int                                // of all
+
+	extended bool // an entry of format 7 was applied, so evictions are recorded
+	evicted  evicted.Set
 }
 
 func newClients() clients {
@@ -48,9 +55,9 @@ func (s *clients) open(id message.ClientID, clock uint64) *window {
 	e, ok := s.byID[id]
 	if !ok {
 		if len(s.byID) >= MaxClients {
-			s.forget(s.used.Front())
+			s.forget(s.used.Front(), clock)
 		}
-		e = s.used.PushBack(&client{id: id, w: &window{gen: s.gen}})
+		e = s.used.PushBack(&client{id: id, w: &window{gen: s.gen}, since: s.evicted.Replies})
 		s.byID[id] = e
 	}
 	s.used.MoveToBack(e)
@@ -71,18 +78,40 @@ func (s *clients) raise(w *window, low uint64) {
 	w.low = low
 }
 
+// note records an attempt that may store an answer under the client that was opened last.
+func (s *clients) note(a message.Attempt) {
+	if c := s.used.Back().Value.(*client); s.extended {
+		c.attempt = evicted.Join(c.attempt, a)
+	}
+}
+
 // keep remembers an answer of the client that was opened last.
 func (s *clients) keep(w *window, a answer) {
 	before := w.answers.len()
 	w.answers.put(a)
 	s.answers += w.answers.len() - before
 	for s.answers > MaxAnswers && s.used.Len() > 1 {
-		s.forget(s.used.Front())
+		s.forget(s.used.Front(), s.used.Back().Value.(*client).last)
 	}
 }
 
-func (s *clients) forget(e *list.Element) {
+// forgot reports whether a request that has no stored answer may have had one.
+func (s *clients) forgot(m *message.Message, clock uint64) bool {
+	if m.Attempt == (message.Attempt{}) {
+		return false
+	}
+	since := s.evicted.Replies
+	if e := s.byID[m.Client]; e != nil {
+		since = e.Value.(*client).since
+	}
+	return s.evicted.Refuses(m.Attempt, since, clock)
+}
+
+func (s *clients) forget(e *list.Element, clock uint64) {
 	c := s.used.Remove(e).(*client)
+	if s.extended {
+		s.evicted.Add(c.attempt, c.last, clock)
+	}
 	s.answers -= c.w.answers.len()
 	delete(s.byID, c.id)
 }
@@ -90,8 +119,9 @@ func (s *clients) forget(e *list.Element) {
 // expire forgets those not heard for too long.
 func (s *clients) expire(clock uint64) {
 	for e := s.used.Front(); e != nil && clock-e.Value.(*client).last > expiry; e = s.used.Front() {
-		s.forget(e)
+		s.forget(e, clock)
 	}
+	s.evicted.Expire(clock)
 }
 
 // snapshot lists the clients, the longest unused first. It costs a few words for each; the windows are

@@ -73,6 +73,7 @@ type Company struct {
 	hold    hold
 	tags    tags
 	tables  tables
+	live    liveLog
 	pledges ordered.Tree[*pledge]   // by transaction
 	locks   ordered.Tree[lock]      // what they are about, by page
 	decided ordered.Tree[*decision] // by transaction

@@ -14,6 +14,8 @@ type end struct {
 	txn    message.Txn
 	clock  uint64 // the company's, when it ended
 	number uint64 // orders those of one moment
+	// version is that of the last key that its FULFIL has set here, from format 7 on. Anybody may send the first FULFIL.
+	version uint64
 }
 
 type ended struct {
@@ -39,11 +41,19 @@ func (s *ended) add(txn message.Txn, clock uint64) bool {
 	if s.byTxn.Len() >= MaxEnded {
 		s.forgetOldest()
 	}
-	x := end{txn, clock, s.next}
+	x := end{txn: txn, clock: clock, number: s.next}
 	s.next++
 	s.byTxn.ReplaceOrInsert(x)
 	s.byAge.ReplaceOrInsert(x)
 	return true
+}
+
+func (s *ended) setVersion(txn message.Txn, version uint64) {
+	if x, ok := s.byTxn.Get(end{txn: txn}); ok && version != 0 {
+		x.version = version
+		s.byTxn.ReplaceOrInsert(x)
+		s.byAge.ReplaceOrInsert(x)
+	}
 }
 
 func (s *ended) forgetOldest() {

@@ -73,7 +73,7 @@ func (s *Snapshot) drawState(sink image.Sink, drawn *Drawn, im *Image) error {
 func (s *Snapshot) plain() *Snapshot {
 	p := *s
 	p.index, p.lead, p.leases, p.hold = 0, lead{node: message.NoNode}, lease.New(), hold{}
-	p.maps = newMaps()
+	p.maps, p.evicted = newMaps(), nil
 	p.omitPendingNames()
 	p.runs, p.settled, p.lastRun = ordered.New(runLess), ordered.New(settledLess), 0
 	if s.runs.Len() == 0 {

@@ -1,6 +1,7 @@
 package company
 
 import (
+	"slices"
 	"strings"
 
 	"dmalloc/internal/core/keytree"
@@ -21,6 +22,41 @@ const (
 	PageChanged        // the log has another version than the leader thinks, or a transaction needs the key as it is
 	PageNoRoom         // nothing was done
 )
+
+// maxGaps is the number of leader changes for which a company remembers the versions that may have been lost.
+const maxGaps = 64
+
+// gap is the versions between Before and Version, both exclusive.
+type gap struct{ Before, Version uint64 }
+
+// liveLog tracks the versions that leaders may have acknowledged without writing them back, from format 7 on.
+type liveLog struct {
+	term uint64 // of the last PAGEOUT
+	open gap    // of that term
+	lost []gap  // of earlier terms, oldest first; snapshots share the array
+}
+
+// note takes in a PAGEOUT that has reserved the versions after first, up to last. Its Token is a version up to which all changes are
+// in the log now, or 0.
+func (l *liveLog) note(m *message.Message, first, last uint64) {
+	if m.Term != l.term {
+		if l.open.Before+1 < l.open.Version {
+			l.lost = append(slices.Clip(l.lost[max(0, len(l.lost)+1-maxGaps):]), l.open)
+		}
+		l.term, l.open = m.Term, gap{first, 0}
+	}
+	if l.open.Before = max(l.open.Before, min(m.Token, first)); m.Size > 0 {
+		l.open.Version = last + 1
+	}
+}
+
+// AppendGaps appends a feed row without a key for each range of versions that an earlier leader may have lost.
+func (c *Company) AppendGaps(rows []byte) []byte {
+	for _, x := range c.live.lost {
+		rows = message.AppendFeedRow(rows, &message.FeedRow{Before: x.Before, Version: x.Version})
+	}
+	return rows
+}
 
 // pageOut is PAGEOUT.
 func (c *Company) pageOut(e *entry, m *message.Message) Result {
@@ -43,6 +79,13 @@ func (c *Company) pageOut(e *entry, m *message.Message) Result {
 		r.Value = max(c.tables.newest, e.index)
 		c.tables.newest = r.Value + m.Size
 		r.Length = c.tables.newest
+	}
+	if c.clients.extended {
+		step := *m
+		if slices.ContainsFunc(said, func(outcome byte) bool { return outcome != PagedOut }) {
+			step.Token = 0
+		}
+		c.live.note(&step, r.Value, r.Length)
 	}
 	return r
 }

@@ -15,6 +15,7 @@ type LiveAnswer struct {
 	Code                message.Code
 	Text                string
 	Value, Length, Size uint64 // as in the reply
+	Attempt             message.Attempt
 }
 
 // AppendWriteBack encodes a row of PAGEOUT. The answers precede the document in the row's data, as a batch whose length is the
@@ -25,6 +26,7 @@ func AppendWriteBack(b []byte, row message.FeedRow, answers []LiveAnswer) []byte
 		for _, a := range answers {
 			m := message.New(message.OK)
 			m.Client, m.Seq, m.Low, m.Status, m.Text, m.Value, m.Length, m.Size = a.Client, a.Seq, a.Low, a.Code, a.Text, a.Value, a.Length, a.Size
+			m.Attempt = a.Attempt
 			data, _ = message.AppendMessage(data, m) // it cannot fail: the same fields were sent as a reply
 		}
 		row.Index, row.Edit = uint64(len(data)), append(data, row.Edit...)
@@ -54,16 +56,17 @@ func (c *Company) keepAnswers(e *entry, answers []*message.Message) {
 		w := c.clients.open(a.Client, c.clock)
 		if c.clients.raise(w, a.Low); a.Seq >= w.low && a.Seq-w.low < MaxWindow {
 			r := Result{Code: a.Status, Text: a.Text, Value: a.Value, Length: a.Length, Size: a.Size, Index: e.index}
+			c.clients.note(a.Attempt)
 			c.clients.keep(w, answerOf(c.cfg.ID, a.Seq, &r))
 		}
 	}
 }
 
-// Answered reports whether the client table knows a request, so that applying it would change nothing.
+// Answered reports whether the client table knows a request or may have evicted it, so that applying it would change nothing.
 func (c *Company) Answered(m *message.Message) bool {
 	known, ok := c.clients.byID[m.Client]
-	if !ok {
-		return false
+	if forgot := c.clients.forgot(m, c.clock); forgot || !ok {
+		return forgot
 	}
 	w := known.Value.(*client).w
 	_, kept := w.answers.find(m.Seq)

@@ -55,9 +55,12 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 	}
 	if version > beforeFormat6 {
 		c.loadTags(r)
-		if r.err == nil && c.tags.last == 0 && !c.expires() {
+		if r.err == nil && version == beforeFormat7 && c.tags.last == 0 && !c.expires() {
 			r.fail("version %d requires tags or deadlines, but there are none", version)
 		}
+	}
+	if version > beforeFormat7 {
+		c.loadExtended(r)
 	}
 	c.loadPages(r)
 	if err := r.end(); err != nil {

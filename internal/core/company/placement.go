@@ -20,6 +20,11 @@ func (c *Company) placementOf(key []byte) *slots.Record {
 	return c.tables.placements[string(key[:message.TableID])]
 }
 
+// Placement returns the record of the table with a binary ID, or nil, and whether the table has been dropped.
+func (c *Company) Placement(id string) (r *slots.Record, dropped bool) {
+	return c.tables.placements[id], c.isDropped([]byte(id))
+}
+
 // notePlacement updates the parsed form of a record. A value that is not a record counts as none.
 func (c *Company) notePlacement(key, value []byte) {
 	id := string(key[:message.TableID])

@@ -3,6 +3,7 @@ package company
 import (
 	"io"
 
+	"dmalloc/internal/core/evicted"
 	"dmalloc/internal/core/keytree"
 	"dmalloc/internal/core/lease"
 	"dmalloc/internal/core/ordered"
@@ -13,7 +14,8 @@ import (
 
 const (
 	magic           = "dmalloc company\n"
-	snapshotVersion = 7
+	snapshotVersion = 8
+	beforeFormat7   = 7 // the version of a company that has applied no entry of format 7
 	beforeFormat6   = 6 // the version of a company that has none of the state that format 6 added
 	beforeMaps      = 5 // the version of a company in which nothing is mapped
 	beforeChanges   = 4 // the version of a company without tables and receipts, in which no transaction over several companies is under way
@@ -48,6 +50,8 @@ type Snapshot struct {
 	decided ordered.Tree[*decision]
 	ledger  ledger
 	pages   *page.Snapshot
+	evicted *evicted.Set // nil before format 7
+	live    liveLog
 	// oneStream selects the image layout of format 5, which replicas that run its release also compute.
 	oneStream bool
 }
@@ -62,10 +66,14 @@ func (c *Company) Snapshot() *Snapshot {
 }
 
 func (c *Company) moment() *Snapshot {
-	return &Snapshot{cfg: c.cfg, index: c.index, clock: c.clock, lead: c.lead, high: c.space.High(),
+	s := &Snapshot{live: c.live, cfg: c.cfg, index: c.index, clock: c.clock, lead: c.lead, high: c.space.High(),
 		records: ordered.Clone(c.records), ties: ordered.Clone(c.ties), clients: c.clients.snapshot(), ended: ordered.Clone(c.ended.byAge), leases: c.leases.Clone(),
 		maps: ordered.Clone(c.maps), runs: ordered.Clone(c.runs), settled: ordered.Clone(c.settled), lastRun: c.lastRun, hold: c.hold, tags: c.tags.clone(), chosen: c.chosen,
 		keys: c.tables.cells.Snapshot(), newest: c.tables.newest, expires: c.expires(), pledges: ordered.Clone(c.pledges), decided: ordered.Clone(c.decided), ledger: c.ledger, pages: c.pages.Snapshot()}
+	if c.clients.extended {
+		s.evicted = c.clients.evicted.Clone()
+	}
+	return s
 }
 
 // End says that nobody reads the snapshot any more. Without it an owner with an arena has the pages until the collector comes
@@ -93,6 +101,7 @@ func (s *Snapshot) Anew() *Snapshot {
 //	from version 6 on: mappings by address: a count, then each as JSON
 //	from version 7 on: the last tag; tags by address, and pending names by request: a count, then each
 //	    a key's deadline is stored above the low 21 bits of its value's size; a pledge with a TTL ends with its time
+//	from version 8 on: horizon, key and attempt of each client; the evicted replies; the version of each ended transaction; the gaps
 //	pages by offset: distance from the one before, at least 1, length without trailing zeros, bytes; then 0
 func (s *Snapshot) WriteTo(out io.Writer) (int64, error) {
 	return writeFrames(out, func(w *writer) {
@@ -143,6 +152,9 @@ func (s *Snapshot) writeState(w *writer) {
 	if s.version() > beforeFormat6 {
 		s.tags.write(w)
 	}
+	if s.version() > beforeFormat7 {
+		s.writeExtended(w)
+	}
 }
 
 func truth(b bool) uint64 {
@@ -155,8 +167,10 @@ func truth(b bool) uint64 {
 // version is the least that can tell the state: what never had a run is read by programs that know none.
 func (s *Snapshot) version() uint64 {
 	switch {
-	case s.tags.last > 0 || s.expires:
+	case s.evicted != nil:
 		return snapshotVersion
+	case s.tags.last > 0 || s.expires:
+		return beforeFormat7
 	case s.maps.Len() > 0:
 		return beforeFormat6
 	case s.pledges.Len()+s.decided.Len() > 0 || s.newest > 0 || s.ledger.edge.Size() > 0:

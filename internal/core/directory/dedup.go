@@ -5,6 +5,7 @@ import (
 	"unicode/utf8"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/evicted"
 	"dmalloc/message"
 )
 
@@ -28,16 +29,18 @@ type requestID struct {
 
 // answer is what the directory answered to a request. It is immutable, because snapshots share it.
 type answer struct {
-	Client message.ClientID `json:"client"`
-	Seq    uint64           `json:"seq"`
-	Clock  uint64           `json:"clock"` // when it was given
-	Index  uint64           `json:"index"`
-	Code   uint8            `json:"code,omitempty"`
-	Value  uint64           `json:"value,omitempty"`
-	Token  uint64           `json:"token,omitempty"`
-	Text   []byte           `json:"text,omitempty"` // bytes, because JSON escapes could make a string six times as long
-	Data   []byte           `json:"data,omitempty"`
-	Basis  basis            `json:"basis,omitzero"`
+	Client  message.ClientID `json:"client"`
+	Seq     uint64           `json:"seq"`
+	Clock   uint64           `json:"clock"` // when it was given
+	Index   uint64           `json:"index"`
+	Code    uint8            `json:"code,omitempty"`
+	Value   uint64           `json:"value,omitempty"`
+	Token   uint64           `json:"token,omitempty"`
+	Text    []byte           `json:"text,omitempty"` // bytes, because JSON escapes could make a string six times as long
+	Data    []byte           `json:"data,omitempty"`
+	Basis   basis            `json:"basis,omitzero"`
+	Key     uint64           `json:"key,omitempty"` // and Attempt: of the message.Attempt that was applied
+	Attempt uint32           `json:"attempt,omitempty"`
 }
 
 // basis says which companies a stored lookup describes. A restore or a recovery replaces their data and stored answers, so a
@@ -71,8 +74,9 @@ func (a *answer) result(d *message.Directory) company.Result {
 
 // window is the part of the deduplication state that a snapshot stores.
 type window struct {
-	Clock   uint64    `json:"clock"`   // milliseconds, advanced by the log alone
-	Answers []*answer `json:"answers"` // oldest first; only appended to and cut at the front, so snapshots can share the array
+	Clock   uint64    `json:"clock"`             // milliseconds, advanced by the log alone
+	Answers []*answer `json:"answers"`           // oldest first; only appended to and cut at the front, so snapshots can share the array
+	Evicted []byte    `json:"evicted,omitempty"` // from format 7 on, an encoded evicted.Set; only in a snapshot
 }
 
 // dedup remembers the answers to recent requests (DIRECTORY19). Unlike a company it ignores the client's Low: changes of the
@@ -82,6 +86,9 @@ type dedup struct {
 	byID map[requestID]*answer
 	size int // of all answers
 	dead int // size of evicted answers that the array behind Answers still holds
+
+	extended bool // the format is 7 or newer, so evictions are recorded
+	evicted  evicted.Set
 }
 
 // advance moves the clock, and evicts the answers that have expired.
@@ -90,6 +97,7 @@ func (x *dedup) advance(elapsed uint64) {
 	for len(x.Answers) > 0 && x.Clock-x.Answers[0].Clock > answerLifetime {
 		x.evict()
 	}
+	x.evicted.Expire(x.Clock)
 }
 
 func (x *dedup) add(a *answer) {
@@ -107,6 +115,9 @@ func (x *dedup) add(a *answer) {
 func (x *dedup) evict() {
 	a := x.Answers[0]
 	delete(x.byID, a.id())
+	if x.extended {
+		x.evicted.Add(message.Attempt{Key: a.Key, ID: a.Attempt}, a.Clock, x.Clock)
+	}
 	x.Answers = x.Answers[1:]
 	x.size -= a.size()
 	if x.dead += a.size(); x.dead > x.size { // a snapshot may share the array, so it is replaced instead of cleared
@@ -115,8 +126,12 @@ func (x *dedup) evict() {
 }
 
 // load rebuilds the state from a snapshot.
-func (x *dedup) load(w *window) error {
-	x.Clock = w.Clock
+func (x *dedup) load(w *window) (err error) {
+	if x.Clock = w.Clock; w.Evicted != nil {
+		if x.evicted, err = evicted.Parse(w.Evicted, w.Clock); err != nil {
+			return err
+		}
+	}
 	var last uint64
 	for _, a := range w.Answers {
 		if a == nil || a.Clock < last || a.Clock > w.Clock || x.byID[a.id()] != nil || !message.Code(a.Code).Valid() {
@@ -139,6 +154,8 @@ func (s *State) once(index uint64, m *message.Message, apply func() company.Resu
 	var r company.Result
 	var b basis
 	switch {
+	case s.dedup.evicted.Refuses(m.Attempt, s.dedup.evicted.Replies, s.dedup.Clock):
+		return company.Result{Code: message.TooOld, Index: index, Text: evicted.Refusal}
 	case m.Op == message.RECORD && m.Value == message.RecordQuery:
 		return company.Result{Index: index, Length: 1}
 	case m.Op == message.RECORD:
@@ -152,10 +169,16 @@ func (s *State) once(index uint64, m *message.Message, apply func() company.Resu
 			r.Token, r.Data = m.Token, m.Data
 		}
 	}
-	a := &answer{Client: m.Client, Seq: m.Seq, Clock: s.dedup.Clock, Index: index, Basis: b,
+	a := &answer{Client: m.Client, Seq: m.Seq, Clock: s.dedup.Clock, Index: index, Basis: b, Key: m.Attempt.Key, Attempt: m.Attempt.ID,
 		Code: uint8(r.Code), Value: r.Value, Token: r.Token, Text: []byte(r.Text), Data: bytes.Clone(r.Data)}
 	s.dedup.add(a)
 	return a.result(s.d)
+}
+
+// RetryWindows returns for how many milliseconds the directory has kept answers, and recognized keys. ok is false before format 7.
+func (s *State) RetryWindows() (replies, keys uint64, ok bool) {
+	x := &s.dedup
+	return x.evicted.Replies.Window(x.Clock), x.evicted.Keys.Window(x.Clock), s.d.Format() >= message.AttemptFormat
 }
 
 // record returns the answer that a RECORD asks to store, and what it depends on.

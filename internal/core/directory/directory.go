@@ -38,6 +38,7 @@ func (s *State) Current() *message.Directory { return s.d }
 func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 	out := company.Applied{Results: make([]company.Result, len(b.Messages))}
 	if s.d.Format() >= withDedup {
+		s.dedup.extended = s.d.Format() >= message.AttemptFormat
 		s.dedup.advance(b.Elapsed)
 	}
 	for i, m := range b.Messages {
@@ -235,9 +236,12 @@ func (s *State) Snapshot() *Snapshot {
 		x.stored.Indexed = x.names.Len()
 	}
 	if s.d.Format() >= withDedup {
-		x.stored.Dedup = &window{s.dedup.Clock, s.dedup.Answers}
+		x.stored.Dedup = &window{Clock: s.dedup.Clock, Answers: s.dedup.Answers}
 		if len(s.dedup.Answers) == 0 { // equal states must have equal bytes, and JSON tells nil from empty
 			x.stored.Dedup.Answers = nil
+		}
+		if s.dedup.evicted.Replies != 0 {
+			x.stored.Dedup.Evicted = s.dedup.evicted.Append(nil)
 		}
 	}
 	return x
@@ -247,7 +251,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 const (
 	magic   = "DMD1"
-	maxSize = 64 << 20 // bytes: above the largest directory with a full deduplication window
+	maxSize = 96 << 20 // bytes: above the largest directory with a full deduplication window
 )
 
 // WriteTo writes magic, index, length, JSON and the CRC-32C of all that. The index of names follows if the JSON does not list them all.

@@ -11,7 +11,7 @@ import (
 
 // Formats of what a cluster keeps. docs/design/formats.md has what each of them brought.
 const (
-	Latest    = 6 // that this program can keep
+	Latest    = 7 // that this program can keep
 	withNames = 5
 	withTags  = 6
 	withFiles = 6

@@ -49,6 +49,7 @@ func Judge(v View) Report {
 		needs = append(needs, wants...)
 	}
 	j.capacities()
+	j.oldClients()
 	j.guard()
 	j.distances()
 	wants := j.registers()

@@ -12,7 +12,7 @@ const (
 	// wait for the write-back.
 	maxUnlogged = 32 << 10
 	// answerSize is an upper bound of an encoded answer without its text.
-	answerSize = 96
+	answerSize = 116
 	// maxRecent is how many answers a Set keeps where the log cannot take them.
 	maxRecent = 4096
 )
@@ -87,7 +87,8 @@ func (r *recent) add(a company.LiveAnswer) {
 
 // remember keeps the reply to a change of d: LIVE4.
 func (s *Set) remember(d *doc, m, reply *message.Message) {
-	a := company.LiveAnswer{Client: m.Client, Seq: m.Seq, Low: m.Low, Code: reply.Status, Text: reply.Text, Value: reply.Value, Length: reply.Length, Size: reply.Size}
+	a := company.LiveAnswer{Client: m.Client, Seq: m.Seq, Low: m.Low, Code: reply.Status, Text: reply.Text, Value: reply.Value, Length: reply.Length, Size: reply.Size,
+		Attempt: m.Attempt}
 	switch {
 	case m.Client == (message.ClientID{}):
 	case s.LogAnswers && d.answers.bytes < maxUnlogged:

@@ -189,6 +189,14 @@ func (s *Set) Kept(said []byte) (lost []string, again bool) {
 	return lost, again
 }
 
+// Written returns a version up to which the log has all changes once it has the rows that are under way. It is 0 if more are waiting.
+func (s *Set) Written() uint64 {
+	if s.out < len(s.queue) {
+		return 0
+	}
+	return s.clock
+}
+
 // Sent is how many rows are under way.
 func (s *Set) Sent() int { return s.out }
 

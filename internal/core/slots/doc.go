@@ -5,7 +5,8 @@
 // stores one, and redirects requests for keys that it does not own. A [Mover] carries out a move in batches, and repairs the
 // records after a recovery. It reaches the companies through an interface, so that tests can interleave its steps at will.
 //
-//	SLOTS1  Exactly one company owns each key, and no other company stores it. A recovery can break this until the repair.
+//	SLOTS1  Exactly one company owns each key, and no other company stores it. A recovery can break this until the repair, so the
+//	        node refuses the keys in doubt meanwhile (package fence).
 //	SLOTS2  Redirects from any company lead to the owner. Each one leads to a company with the same or a newer entry for the slot.
 //	SLOTS3  A move changes neither the value, the version nor the deadline of a key, and the key's later versions are greater.
 //	SLOTS4  A check of a range succeeds only if its client has checked every company that may own keys of the table.

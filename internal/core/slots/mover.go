@@ -88,12 +88,16 @@ func (mv *Mover) Move() error {
 
 // Repair makes all companies agree on the newest entry of each slot (SLOTS1, SLOTS2). It changes the owner of a key only where
 // a recovery has rolled a company back, and is safe at any time.
-func (mv *Mover) Repair() error {
+func (mv *Mover) Repair() error { return mv.RepairIn(0) }
+
+// RepairIn is Repair for company c alone, or for all if c is 0. It removes the keys that c has given away. For that it needs only
+// the directory and, if c takes part in the current move, the move's other company.
+func (mv *Mover) RepairIn(c message.CompanyID) error {
 	if err := mv.init(); err != nil {
 		return err
 	}
 	for failures := 1; ; failures++ {
-		err := mv.repair()
+		err := mv.repair(c)
 		if !errors.Is(err, errAgain) {
 			return err
 		}
@@ -103,18 +107,34 @@ func (mv *Mover) Repair() error {
 	}
 }
 
-func (mv *Mover) repair() error {
+func (mv *Mover) repair(only message.CompanyID) error {
 	t, err := mv.confirm()
 	if err != nil || t.Moves == 0 {
 		return err
 	}
-	sides := make([]side, t.Reach()-1)
-	for i := range sides {
-		if sides[i], err = mv.read(message.CompanyID(i + 1)); err != nil {
+	if only == 0 {
+		all := make([]message.CompanyID, t.Reach()-1)
+		for i := range all {
+			all[i] = message.CompanyID(i + 1)
+		}
+		return mv.reconcile(0, all...)
+	}
+	if err := mv.reconcile(only, only); err != nil || !t.Move.Involves(only) { // this much works while the other company is down
+		return err
+	}
+	return mv.reconcile(only, t.Move.From, t.Move.To)
+}
+
+// reconcile reads some companies, and stores the newest entries in all of them, or in only one.
+func (mv *Mover) reconcile(only message.CompanyID, companies ...message.CompanyID) (err error) {
+	sides := make([]side, len(companies))
+	for i, c := range companies {
+		if sides[i], err = mv.read(c); err != nil {
 			return err
 		}
 	}
-	if t, err = mv.confirm(sides...); err != nil {
+	t, err := mv.confirm(sides...)
+	if err != nil {
 		return err
 	}
 	newest := recordOf(t)
@@ -123,7 +143,7 @@ func (mv *Mover) repair() error {
 	}
 	var again error
 	for _, s := range sides {
-		if s.record.sameRoutes(newest) {
+		if s.record.sameRoutes(newest) || only != 0 && (s.id != only || s.record.sameShare(newest, only)) {
 			continue
 		}
 		if err := mv.adopt(s, newest); errors.Is(err, errAgain) { // a running move must not hold up the other companies

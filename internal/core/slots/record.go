@@ -125,6 +125,28 @@ func (r *Record) sameShare(other *Record, c message.CompanyID) bool {
 	})
 }
 
+// holds reports whether company c stores any keys of the slot.
+func (x entry) holds(c message.CompanyID) bool { return x.owner == c || x.target == c }
+
+// Doubts compares the record of company c, which may be nil, with the directory's definition of the table. It is for a company that
+// may have been rolled back. surplus lists the slots in which c may still have keys that it has given away. lacking counts the slots
+// whose keys may have been moved to c, but are not there.
+func Doubts(r *Record, t *message.Table, c message.CompanyID) (surplus []int, lacking int) {
+	if r == nil || r.Layout != LayoutOf(t) {
+		r = Initial(LayoutOf(t))
+	}
+	for slot, newest := range recordOf(t).merge(r).slots {
+		own, moving := r.slots[slot], t.Move.Involves(c) && t.Move.Has(slot)
+		if own.holds(c) && (moving || !newest.holds(c)) {
+			surplus = append(surplus, slot)
+		}
+		if (moving || newest.holds(c)) && own.route() != (entry{owner: c}) {
+			lacking++
+		}
+	}
+	return surplus, lacking
+}
+
 // recordMagic begins an encoded record. Its last byte is the version of the encoding.
 const recordMagic = "slots\x01"
 

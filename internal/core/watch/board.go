@@ -45,6 +45,7 @@ type feed struct {
 	silent  bool    // its owners cannot be reached
 	since   int64   // in milliseconds of the caller's clock
 	renewed map[string]renewal
+	gaps    []renewal // versions that earlier leaders may have lost
 }
 
 // renewal is that a leader has given a document another version: all between the two are lost.
@@ -98,6 +99,7 @@ type item struct {
 	after uint64 // nothing is sure before an answer to a later question than this one, and one more; 0: it is
 
 	fell renewal // what it was told last is among what is lost; its zero value: it is not
+	told uint64  // the end of the last loss that it was told of
 
 	queued, wants bool
 	uncached      bool // it was told that the document is not cached, and that the pager is unavailable
@@ -166,7 +168,7 @@ func (b *Board) attach(it *item, company message.CompanyID, key string) {
 	if c.state == nil && it.rev != 0 {
 		c.state = &State{Rev: it.rev}
 	}
-	if now := f.renewed[key]; now.lost(it.rev) { // it was elsewhere when that was told
+	if now := f.loss(key, it.rev); now.after != 0 { // it was elsewhere when that was told
 		it.fell = now
 	}
 	it.c, it.place = c, len(c.items)

@@ -2,6 +2,7 @@ package watch
 
 import (
 	"bytes"
+	"cmp"
 
 	"dmalloc/internal/core/slots"
 	"dmalloc/message"
@@ -10,7 +11,7 @@ import (
 // Begin takes in where the feed of a company begins: all copies have to be known up to there.
 func (b *Board) Begin(id message.CompanyID, cursor uint64) {
 	f := b.feed(id)
-	f.cursor, f.renewed = cursor, nil
+	f.cursor, f.renewed, f.gaps = cursor, nil, nil
 	for _, c := range f.copies {
 		c.need = max(c.need, cursor)
 		c.late = nil
@@ -28,9 +29,14 @@ func (b *Board) Renewed(id message.CompanyID, rows []message.FeedRow) {
 	if len(rows) > 0 {
 		f.renewed = make(map[string]renewal, len(rows))
 	}
+	defer b.reportLosses(f)
 	for i := range rows {
 		r := &rows[i]
 		now := renewal{r.Before, r.Version}
+		if len(r.Key) == 0 {
+			f.gaps = append(f.gaps, now)
+			continue
+		}
 		if r.Version == 0 { // it has got another one since
 			now.after = f.cursor
 		}
@@ -38,12 +44,6 @@ func (b *Board) Renewed(id message.CompanyID, rows []message.FeedRow) {
 		c := b.copies[string(r.Key)]
 		if c == nil || c.Company != id || c.state == nil || c.state.Gone {
 			continue
-		}
-		for _, it := range c.items {
-			if (now.lost(max(it.rev, it.same)) || now.lost(c.acked)) && it.knows && !it.gone {
-				it.fell = now
-				b.queue(it)
-			}
 		}
 		if r.Version == 0 || c.state.Rev != r.Before || c.asked || c.behind {
 			continue // it has to be read
@@ -60,6 +60,40 @@ func (b *Board) Renewed(id message.CompanyID, rows []message.FeedRow) {
 	}
 }
 
+// loss returns the lost versions of a document that include rev, or the zero value. The newest leader knows exactly which version of
+// each document was written back. For earlier leaders there are only the company's gaps.
+func (f *feed) loss(key string, rev uint64) renewal {
+	exact := f.renewed[key]
+	if exact.lost(rev) {
+		return exact
+	}
+	for _, gap := range f.gaps {
+		if gap.lost(rev) && !gap.lost(exact.before) {
+			return gap
+		}
+	}
+	return renewal{}
+}
+
+// reportLosses tells each watcher once that a version is lost which it has seen or written.
+func (b *Board) reportLosses(f *feed) {
+	for _, c := range f.copies {
+		if c.state == nil || c.state.Gone {
+			continue
+		}
+		written := f.loss(c.Key, c.acked)
+		if written.after != 0 {
+			c.acked = 0
+		}
+		for _, it := range c.items {
+			if now := cmp.Or(f.loss(c.Key, max(it.rev, it.same)), written); now.after != 0 && now.after > it.told && it.knows && !it.gone {
+				it.fell = now
+				b.queue(it)
+			}
+		}
+	}
+}
+
 // Acked takes in that an edit has made a version of a document which is live. If it is lost, those who watch the document hear of that, too.
 func (b *Board) Acked(id message.CompanyID, key string, rev uint64) {
 	c := b.copies[key]
@@ -67,7 +101,8 @@ func (b *Board) Acked(id message.CompanyID, key string, rev uint64) {
 		return
 	}
 	c.acked = max(c.acked, rev)
-	if now := b.feed(id).renewed[key]; now.lost(rev) {
+	if now := b.feed(id).loss(key, rev); now.after != 0 {
+		c.acked = 0
 		for _, it := range c.items {
 			it.fell = now
 			b.queue(it)

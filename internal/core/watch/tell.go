@@ -80,7 +80,7 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 		it.queued = false
 		it.c.waiting--
 		if fell := it.fell; fell.after != 0 {
-			it.fell = renewal{}
+			it.fell, it.told = renewal{}, fell.after
 			b.queue(it)
 			return Event{Kind: Fell, Name: it.name, Before: fell.before, After: fell.after}, true
 		}

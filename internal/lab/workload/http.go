@@ -83,7 +83,7 @@ func (q httpRequest) reading(parse func(*response) reply) httpRequest {
 }
 
 // open sends a request to a random node, and returns the response with its body unread.
-func (s *Set) open(ctx context.Context, q httpRequest, key string, dice *rand.Rand) (*http.Response, error) {
+func (s *Set) open(ctx context.Context, q httpRequest, by caller, dice *rand.Rand) (*http.Response, error) {
 	urls := s.cfg.URLs()
 	if len(urls) == 0 {
 		return nil, message.Errorf(message.Unavailable, "no node serves HTTP")
@@ -93,7 +93,11 @@ func (s *Set) open(ctx context.Context, q httpRequest, key string, dice *rand.Ra
 	if err != nil {
 		return nil, err
 	}
-	for _, h := range [][2]string{q.header, {"Idempotency-Key", key}} {
+	age := ""
+	if a := by.attempt(); a.Timed {
+		age = fmt.Sprintf("%.9f", a.Age.Seconds())
+	}
+	for _, h := range [][2]string{q.header, {"Idempotency-Key", by.key}, {"Idempotency-Age", age}} {
 		if h[1] != "" {
 			request.Header.Set(h[0], h[1])
 		}
@@ -106,8 +110,8 @@ func (s *Set) open(ctx context.Context, q httpRequest, key string, dice *rand.Ra
 }
 
 // call makes one attempt over HTTP. Its errors are those that the Go client would return.
-func (s *Set) call(ctx context.Context, q httpRequest, key string, dice *rand.Rand) (reply, error) {
-	a, err := s.open(ctx, q, key, dice)
+func (s *Set) call(ctx context.Context, q httpRequest, by caller, dice *rand.Rand) (reply, error) {
+	a, err := s.open(ctx, q, by, dice)
 	if err != nil {
 		return reply{}, err
 	}
@@ -124,7 +128,7 @@ func (s *Set) call(ctx context.Context, q httpRequest, key string, dice *rand.Ra
 	err = x.err(a.StatusCode)
 	switch {
 	case q.then != nil && (err == nil || message.CodeOf(err) == message.Missing):
-		return s.call(ctx, *q.then, key, dice)
+		return s.call(ctx, *q.then, by, dice)
 	case err != nil || q.parse == nil:
 		return reply{}, err
 	}

@@ -153,6 +153,7 @@ func freeByName(_ *run, c *cell, _ *rand.Rand) *request {
 	return &request{name: "free", cells: []*cell{c}, op: history.Op{Do: history.Write},
 		refusals: map[message.Code]meaning{message.NotAllocated: absent, message.InvalidArgument: absent, message.AlreadyFree: absent},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			ctx = client.WithRestoreFence(ctx)
 			a, err := h.Named(ctx, c.name)
 			if err != nil {
 				return reply{}, err

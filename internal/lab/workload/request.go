@@ -67,6 +67,20 @@ func (q *request) reserve(n int) {
 type caller struct {
 	heap *client.Heap // nil: over HTTP
 	key  string       // the idempotency key, or ""
+	// first is when the first attempt began, if the attempts say how old they are. It is zero during that attempt.
+	first *time.Time
+}
+
+// attempt describes the next attempt.
+func (c caller) attempt() (a client.Attempt) {
+	switch a.Timed = c.first != nil; {
+	case !a.Timed:
+	case c.first.IsZero():
+		*c.first = time.Now()
+	default:
+		a.Age = time.Since(*c.first) + 1
+	}
+	return a
 }
 
 func (c caller) String() string {
@@ -88,7 +102,9 @@ func (r *run) perform(q *request, dice *rand.Rand) {
 	}
 	// The Go client deduplicates its own retries, so most programs use no key with it.
 	if q.changes() && r.clusterFormat.Load() >= keyedFormat && (by.heap == nil || dice.IntN(2) == 0) {
-		by.key = crand.Text()
+		if by.key = crand.Text(); dice.IntN(2) == 0 {
+			by.first = new(time.Time)
+		}
 	}
 	if q.op.Arg != 0 && dice.IntN(4) == 0 {
 		by = caller{heap: r.producer}
@@ -157,9 +173,9 @@ func (r *run) attempt(q *request, by caller, timeout time.Duration, dice *rand.R
 	defer cancel()
 	switch {
 	case by.heap == nil:
-		a, err = r.call(ctx, q.viaHTTP, by.key, dice)
+		a, err = r.call(ctx, q.viaHTTP, by, dice)
 	case by.key != "":
-		a, err = q.viaGo(ctx, by.heap.Idempotent(message.ClientID([]byte(by.key))))
+		a, err = q.viaGo(ctx, by.heap.IdempotentAttempt(message.ClientID([]byte(by.key)), by.attempt()))
 	default:
 		a, err = q.viaGo(ctx, by.heap)
 	}

@@ -126,7 +126,7 @@ func (r *run) stream(w *watcher, q httpRequest, dice *rand.Rand) {
 			cancel()
 		}
 	}).Stop()
-	a, err := r.open(ctx, q, "", dice)
+	a, err := r.open(ctx, q, caller{}, dice)
 	if err != nil {
 		return
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
@@ -141,6 +142,9 @@ func (s *Service) handleLiveFeed(r *owner.Replica, m *message.Message, reply ser
 func (c *cache) serveFeed(q *request) bool {
 	s, f := c.s, c.feed
 	answer := func(rows []byte, next uint64, lost bool) bool {
+		if lost || q.m.Value == 0 {
+			service.View(c.r, func(x *company.Company) { rows = x.AppendGaps(slices.Clip(rows)) })
+		}
 		a := q.m.Answer(message.Done, "")
 		a.Data, a.Value, a.Epoch = rows, next, s.host.Directory().Epoch
 		if lost {

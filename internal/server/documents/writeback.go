@@ -1,6 +1,7 @@
 package documents
 
 import (
+	"math"
 	"time"
 
 	"dmalloc/internal/core/live"
@@ -52,6 +53,9 @@ func (c *cache) startWriteBack() {
 	m.Data, sent = c.set.Out(maxWriteBackBytes)
 	if sent == 0 && m.Size == 0 {
 		return
+	}
+	if m.Token = c.set.Written(); !c.ready() && m.Token == c.set.Clock() { // nothing is acknowledged until the reply
+		m.Token = math.MaxUint64
 	}
 	for _, id := range renew {
 		m.Data = message.AppendFeedRow(m.Data, &message.FeedRow{Key: []byte(id)})

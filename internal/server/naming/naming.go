@@ -92,7 +92,7 @@ func numberedAs(request *message.Message, op message.Op, step uint64) *message.M
 	m := message.New(op)
 	m.Value = step
 	if request.Client != (message.ClientID{}) {
-		m.Client, m.Seq, m.Low = request.Client, request.Seq, request.Low
+		m.Client, m.Seq, m.Low, m.Attempt = request.Client, request.Seq, request.Low, request.Attempt
 	}
 	return m
 }

@@ -2,6 +2,7 @@ package owner
 
 import (
 	"sync"
+	"time"
 
 	"dmalloc/message"
 )
@@ -43,6 +44,9 @@ func encode(b *message.Batch, batch []request) ([]byte, error) {
 		m.Flags &= message.PartOf | message.Exclusive | message.WriteBack | message.Receipt
 		if m.Op == message.LEASE { // it is this leader who decides, now
 			m.Term = b.Term
+		}
+		if m.Attempt.Age != 0 {
+			m.Attempt = m.Attempt.After(time.Since(q.at))
 		}
 		var err error
 		if buf, err = message.AppendMessage(buf, &m); err != nil {

@@ -41,6 +41,8 @@ type numbers struct {
 	seqs  []uint64
 }
 
+func (*numbers) RetryWindows() (replies, keys uint64, ok bool) { return 0, 0, false }
+
 func (n *numbers) ApplyTo(a *company.Applied, index uint64, b *message.Batch) {
 	n.index = index
 	results := make([]company.Result, len(b.Messages))

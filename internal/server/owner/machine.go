@@ -23,6 +23,8 @@ type Machine interface {
 	Load(r io.Reader) (install func(), err error)
 	Index() uint64 // of the last entry that it holds
 	Bytes() uint64 // roughly how much a snapshot would hold
+	// RetryWindows returns for how many milliseconds it has kept replies, and recognized keys, if it knows.
+	RetryWindows() (replies, keys uint64, ok bool)
 }
 
 // Heap is the Machine of a heap company.

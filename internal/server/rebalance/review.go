@@ -64,6 +64,12 @@ func (s *Service) review(r *owner.Replica, x *schedule) (again bool, err error) 
 	}
 	ctx, cancel := context.WithTimeout(s.host.Context(), planTimeout)
 	defer cancel()
+	if report, err := s.host.Heap().Status(ctx); err != nil {
+		return true, err
+	} else if len(report.OldClients) > 0 { // REBALANCE5
+		s.paused.Add(1)
+		return true, nil
+	}
 	if now, err := s.host.Heap().Decided(ctx); err != nil || layoutOf(now) != layoutOf(d) {
 		return true, err
 	}

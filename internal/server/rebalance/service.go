@@ -1,6 +1,7 @@
 package rebalance
 
 import (
+	"sync/atomic"
 	"time"
 
 	"dmalloc/internal/core/balance"
@@ -25,9 +26,10 @@ const (
 
 // Service runs the moves out of the companies that this node leads.
 type Service struct {
-	host service.Host
-	wake chan struct{}
-	led  map[*owner.Replica]*schedule // used only by run
+	host   service.Host
+	wake   chan struct{}
+	led    map[*owner.Replica]*schedule // used only by run
+	paused atomic.Uint64                // moves that were not begun because of an old client
 }
 
 // New returns the rebalancing service of a node.
@@ -37,11 +39,15 @@ func New(host service.Host) *Service {
 
 // Service returns the callbacks that the node must call.
 func (s *Service) Service() service.Service {
-	return service.Service{Name: "rebalance", Run: s.run, Tick: func() {
+	return service.Service{Name: "rebalance", Run: s.run, Counters: s.counters, Tick: func() {
 		if d := s.host.Directory(); len(d.Tables) > 0 && directory.CanMoveSlots(d) == nil { // REBALANCE3
 			wait.Signal(s.wake)
 		}
 	}}
+}
+
+func (s *Service) counters() []message.Counter {
+	return []message.Counter{{Name: "slot_moves_paused", Value: s.paused.Load()}}
 }
 
 func (s *Service) run() {

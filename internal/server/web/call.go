@@ -30,6 +30,7 @@ type call struct {
 	timeout time.Duration
 	sums    []checksum // that the body must have
 	keyed   Heap       // for lookups; nil without an Idempotency-Key
+	began   time.Time
 
 	request request
 	place   *share // among the open requests; nil if the route does not count

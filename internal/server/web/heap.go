@@ -80,7 +80,7 @@ type Heap interface {
 	Locks
 	// Idempotent is the same heap, whose next request is known to the cluster as the first of client id:
 	// done once, however often it is asked.
-	Idempotent(id message.ClientID) Heap
+	Idempotent(id message.ClientID, a client.Attempt) Heap
 	// CanRemember fails if the directory cannot remember the key of one of its changes, or of a register write.
 	CanRemember(ctx context.Context, register bool) error
 	// Pin calls lookUp. On a heap from Idempotent it returns the first result that any repetition had under the label.

@@ -46,6 +46,9 @@ func (c *call) heed() error {
 	if !c.route.keyed && len(h.Values("Idempotency-Key")) > 0 { // whoever sends one relies on it
 		return message.Errorf(message.InvalidArgument, "%s does not accept an Idempotency-Key: %s; send the request without the key", where, c.route.unkeyed)
 	}
+	if len(h.Values(ageHeader)) > 0 && len(h.Values("Idempotency-Key")) == 0 {
+		return message.Errorf(message.InvalidArgument, "%s has no effect without an Idempotency-Key; nothing was changed; send both headers", ageHeader)
+	}
 	return c.heedBody()
 }
 

@@ -8,13 +8,21 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"strconv"
 	"strings"
+	"time"
 
+	"dmalloc/client"
 	"dmalloc/message"
 )
 
-const maxKey = 255 // bytes of an Idempotency-Key
+const (
+	maxKey    = 255 // bytes of an Idempotency-Key
+	ageHeader = "Idempotency-Age"
+	maxAge    = 100_000_000 // seconds; a Unix time is larger
+)
 
 // Reasons why a route takes no Idempotency-Key. Every route other than GET has one of them, or is keyed (WEB10).
 const (
@@ -55,6 +63,23 @@ func (c *call) key() (string, error) {
 	return keys[0], nil
 }
 
+// attempt describes a keyed request by its Idempotency-Age. The caller is the client's IP address together with its token.
+func (c *call) attempt() (client.Attempt, error) {
+	host, _, _ := net.SplitHostPort(c.r.RemoteAddr)
+	a, ages := client.Attempt{Caller: host + " " + string(c.holder.digest)}, c.r.Header.Values(ageHeader)
+	if len(ages) == 0 {
+		return a, nil
+	}
+	seconds, err := strconv.ParseFloat(ages[0], 64)
+	if len(ages) > 1 || err != nil || strings.Trim(ages[0], "0123456789.") != "" || seconds > maxAge {
+		return a, message.Errorf(message.InvalidArgument, "invalid %s: expected the seconds since the first attempt with this key, such as 0 or 2.5, and at most %d; nothing was changed", header(ageHeader, strings.Join(ages, ", ")), maxAge)
+	}
+	if a.Timed = true; seconds > 0 {
+		a.Age = time.Duration(seconds*float64(time.Second)) + time.Since(c.began) + 1
+	}
+	return a, nil
+}
+
 // heap returns the heap that the request's changes go to. With an Idempotency-Key, its client id is a hash of the key, the
 // method, the path and the arguments, so a key that is reused for another request does not get this one's answer.
 //
@@ -69,11 +94,15 @@ func (c *call) heap(arguments ...any) (Heap, error) {
 			return nil, err
 		}
 	}
+	attempt, err := c.attempt()
+	if err != nil {
+		return nil, err
+	}
 	h := sha256.New()
 	for _, part := range append([]any{key, c.r.Method, c.r.URL.Path}, arguments...) {
 		fmt.Fprintf(h, "%q\n", fmt.Sprint(part))
 	}
-	heap := c.s.cfg.Heap.Idempotent(message.ClientID(h.Sum(nil)[:len(message.ClientID{})]))
+	heap := c.s.cfg.Heap.Idempotent(message.ClientID(h.Sum(nil)[:len(message.ClientID{})]), attempt)
 	if c.keyed == nil {
 		c.keyed = heap
 	}

@@ -13,7 +13,7 @@ func TestKeyedRequestsDifferInEveryPart(t *testing.T) {
 	s, h := newServer(t, nil)
 	identify := func(key, method, path, argument string) (message.ClientID, string) {
 		t.Helper()
-		c := &call{s: s, r: httptest.NewRequest(method, path, nil), route: &route{keyed: true}}
+		c := &call{s: s, r: httptest.NewRequest(method, path, nil), route: &route{keyed: true}, holder: anybody}
 		c.r.Header.Set("Idempotency-Key", key)
 		if _, err := c.heap(argument); err != nil {
 			t.Fatal(err)

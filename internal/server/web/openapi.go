@@ -113,7 +113,9 @@ func parameters(rt *route) []object {
 	}
 	if rt.keyed {
 		all = append(all, object{"name": "Idempotency-Key", "in": "header", "schema": object{"type": "string", "minLength": 1, "maxLength": maxKey},
-			"description": "a random string. A retry with the same key is applied only once"})
+			"description": "a random string. A retry with the same key is applied only once"},
+			object{"name": ageHeader, "in": "header", "schema": object{"type": "number", "minimum": 0, "maximum": maxAge},
+				"description": "the seconds since the first attempt with this Idempotency-Key, and 0 in that attempt. A retry whose result may have been evicted then always fails with too_old"})
 	}
 	if rt.proves() {
 		all = append(all, object{"name": receiptHeader, "in": "header", "schema": object{"type": "string", "enum": []string{"yes"}},
@@ -146,6 +148,9 @@ func (s *schemaSet) responses(rt *route) object {
 	add := func(status int, word string) { words[status] = append(words[status], word) }
 	for _, c := range append([]message.Code{message.InvalidArgument, message.Forbidden}, rt.codes...) {
 		add(c.HTTPStatus(), c.String())
+	}
+	if rt.keyed {
+		add(message.TooOld.HTTPStatus(), message.TooOld.String())
 	}
 	if rt.bytes || rt.body != nil {
 		add(http.StatusRequestEntityTooLarge, "too_large")

@@ -50,7 +50,7 @@ func TestDescriptionIsComplete(t *testing.T) {
 			in[p.In]++
 		}
 		headers := 0
-		for _, takes := range []bool{rt.keyed, rt.ranged, rt.proves()} {
+		for _, takes := range []bool{rt.keyed, rt.keyed, rt.ranged, rt.proves()} {
 			if takes {
 				headers++
 			}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/client"
 	"dmalloc/message"
 )
 
@@ -74,7 +75,7 @@ func (s *Server) serve(a *answer, r *http.Request) (*route, error) {
 	if rt == nil {
 		return nil, missing(a, r, allowed)
 	}
-	c := &call{s: s, route: rt, answer: a, r: r, vars: vars, holder: who}
+	c := &call{s: s, route: rt, answer: a, r: r.WithContext(client.WithRestoreFence(r.Context())), vars: vars, holder: who, began: time.Now()}
 	if err := c.authorize(); err != nil {
 		return rt, err
 	}

@@ -86,7 +86,7 @@ func (h *stubHeap) wait(ctx context.Context) error {
 
 func (h *stubHeap) InDoubt() uint64 { return h.doubt.Load() }
 
-func (h *stubHeap) Idempotent(id message.ClientID) Heap {
+func (h *stubHeap) Idempotent(id message.ClientID, _ client.Attempt) Heap {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.ids = append(h.ids, id)

@@ -41,6 +41,7 @@ func Operations() []Operation {
 		{Name: "recover", perform: outage(func(r *run) { r.recover(false) }), nodes: 5},
 		{Name: "recover from a stale replica", perform: outage(func(r *run) { r.recover(true) }), nodes: 5},
 		{Name: "upgrade", perform: upgrade, options: []testcluster.Option{testcluster.Format(5)}},
+		{Name: "upgrade from format 6", perform: upgrade, options: []testcluster.Option{testcluster.Format(6)}},
 		{Name: "full heap", perform: fullHeap},
 		{Name: "another cluster", perform: outage(anotherCluster)},
 	}

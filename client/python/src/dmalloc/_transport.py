@@ -150,6 +150,8 @@ class Transport:
         limit = min(self.attempt_timeout, self.timeout / min(len(nodes), 3))
         failures: dict[Endpoint, errors.Error] = {}
         attempts, in_doubt = 0, False
+        timed = repeat is Repeat.KEYED and "Idempotency-Key" not in (headers or {})  # a caller's key may be older
+        first_sent: float | None = None
         while True:
             node = nodes[(first + attempts) % len(nodes)]
             started = time.monotonic()
@@ -164,6 +166,10 @@ class Transport:
                     raise errors.Closed(f"{what} was canceled")
                 connection = self.pool.take(node, limit, fresh=repeat is Repeat.NEVER)
                 connection.silence, connection.deadline = silence + wait, max(deadline, started + limit + wait)
+                if timed and first_sent is None:
+                    first_sent, fields["Idempotency-Age"] = time.monotonic(), "0"
+                elif first_sent is not None:
+                    fields["Idempotency-Age"] = f"{time.monotonic() - first_sent + 0.001:.3f}"
                 response = self._exchange(connection, method, target, fields, body, stream, into)
                 if check is not None:
                     check(response)

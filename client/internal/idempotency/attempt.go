@@ -1,0 +1,51 @@
+package idempotency
+
+import (
+	"crypto/sha256"
+	"math/rand/v2"
+	"time"
+
+	"dmalloc/internal/core/evicted"
+	"dmalloc/message"
+)
+
+// Attempt is what all messages of one attempt at a request say about it. The zero value says nothing.
+type Attempt struct {
+	first message.Attempt
+	began time.Time
+}
+
+// NewAttempt describes an attempt under a key that begins now. If it is timed, age is the time since the first one.
+func NewAttempt(key message.ClientID, caller string, timed bool, age time.Duration) Attempt {
+	a := Attempt{message.Attempt{Key: evicted.KeyOf(key)}, time.Now()}
+	if timed && age <= 0 {
+		return a
+	}
+	// A timed retry leaves a tombstone too, because the first attempt may still be running.
+	if a.first.ID = evicted.NewID(rand.Uint32(), sha256.Sum256([]byte(caller))[0]); timed {
+		a.first = a.first.After(age)
+	}
+	return a
+}
+
+// RetrySince describes an attempt without a key. It returns the zero value unless the attempt is a retry.
+func RetrySince(first time.Time, retry bool) Attempt {
+	if !retry {
+		return Attempt{}
+	}
+	return Attempt{message.Attempt{Age: 1}, first}
+}
+
+// Keyed reports whether the request has an idempotency key.
+func (a Attempt) Keyed() bool { return a.first.Key != 0 }
+
+// At returns the Attempt of a message that is first sent at the given time.
+func (a Attempt) At(now time.Time) message.Attempt {
+	switch {
+	case a.first == message.Attempt{}:
+		return message.Attempt{ID: 1} // otherwise a node would take it for a released client's keyed request
+	case a.first.Age == 0:
+		return a.first
+	}
+	return a.first.After(now.Sub(a.began))
+}

@@ -1,0 +1,86 @@
+package plan
+
+import (
+	"bytes"
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"slices"
+	"sync/atomic"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/message"
+)
+
+type namesKey struct{}
+
+// WithNames returns a context that remembers the fence of its first name lookup.
+func WithNames(ctx context.Context) context.Context {
+	return context.WithValue(ctx, namesKey{}, new(atomic.Uint64))
+}
+
+func namesFence(ctx context.Context) uint64 {
+	if fence, ok := ctx.Value(namesKey{}).(*atomic.Uint64); ok {
+		return fence.Load()
+	}
+	return 0
+}
+
+// NoteName records a lookup that home has confirmed. d is the client's directory afterwards, and home is nil if nothing was found.
+func NoteName(ctx context.Context, d *message.Directory, home *message.Company) {
+	fence, ok := ctx.Value(namesKey{}).(*atomic.Uint64)
+	switch {
+	case !ok || home == nil:
+	case d.Company(home.ID) != nil && d.Company(home.ID).Restored > home.Generation:
+		fence.CompareAndSwap(0, d.Fence()-1) // a restore has already followed
+	default:
+		fence.CompareAndSwap(0, d.Fence())
+	}
+}
+
+// Fenced reports whether a restore can change the meaning of a request.
+func Fenced(ctx context.Context, m *message.Message) bool {
+	switch m.Op {
+	case message.GET, message.SCAN, message.LOOK, message.REFRESH, message.PIN, message.CHANGE, message.PLEDGE, message.BATCH, message.GATHER:
+		return len(m.Data) > 0
+	case message.READ, message.WRITE, message.CAS, message.ADD, message.FREE, message.DUMP:
+		return namesFence(ctx) != 0
+	}
+	return false
+}
+
+// CheckNames fails if a name was looked up with ctx before a restore that d knows of.
+func CheckNames(ctx context.Context, d *message.Directory) error {
+	if fence := namesFence(ctx); fence != 0 && fence < d.Fence() {
+		return message.Errorf(message.Unavailable, "the heap was restored after the request had looked up a name, so the address may belong to another allocation now; nothing was changed; try again")
+	}
+	return nil
+}
+
+// CheckTables fails with Missing if data may have a key of a table that a restore has removed, or has given other types, between the
+// directories planned and now. The tables that key has pinned take precedence over those of planned. planned and key may be nil.
+func CheckTables(planned *message.Directory, key *idempotency.Key, now *message.Directory, data []byte) error {
+	if planned == nil || planned.Fence() == now.Fence() {
+		return nil
+	}
+	tables := slices.Clone(planned.Tables)
+	if key != nil {
+		for name, pinned := range key.Tables.Range {
+			tables = slices.DeleteFunc(tables, func(t message.Table) bool { return t.Name == name })
+			tables = append(tables, pinned.(*message.Directory).Tables...)
+		}
+	}
+	for i := range tables {
+		t := &tables[i]
+		if id, err := hex.DecodeString(t.ID); err == nil && !extends(now.Table(t.Name), t) && bytes.Contains(data, id) {
+			return message.Errorf(message.Missing, "a restore has replaced table %s since the request was prepared; nothing was changed; try again", t.Name)
+		}
+	}
+	return nil
+}
+
+// extends reports whether t, which may be nil, is the table old with the same or more types.
+func extends(t, old *message.Table) bool {
+	return t != nil && t.ID == old.ID && len(t.Types) >= len(old.Types) &&
+		slices.EqualFunc(t.Types[:len(old.Types)], old.Types, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) })
+}

@@ -1,0 +1,52 @@
+package company
+
+import (
+	"math"
+
+	"dmalloc/internal/core/evicted"
+	"dmalloc/internal/core/ordered"
+	"dmalloc/message"
+)
+
+// Format 7 keeps more about past requests. A snapshot stores all of that in one section, which an image leaves out: released clients
+// read images, and a restore discards the history that the section describes.
+
+// RetryWindows returns for how many milliseconds the company has kept replies, and recognized keys. ok is false before format 7.
+func (c *Company) RetryWindows() (replies, keys uint64, ok bool) {
+	return c.clients.evicted.Replies.Window(c.clock), c.clients.evicted.Keys.Window(c.clock), c.clients.extended
+}
+
+func (s *Snapshot) writeExtended(w *writer) {
+	for _, c := range s.clients {
+		w.num(uint64(c.since), c.attempt.Key, uint64(c.attempt.ID))
+	}
+	w.text(string(s.evicted.Append(nil)))
+	ordered.Ascend(s.ended, func(x end) bool {
+		w.num(x.version)
+		return w.err == nil
+	})
+	w.num(s.live.term, s.live.open.Before, s.live.open.Version, uint64(len(s.live.lost)))
+	for _, x := range s.live.lost {
+		w.num(x.Before, x.Version)
+	}
+}
+
+func (c *Company) loadExtended(r *reader) {
+	for e := c.clients.used.Front(); e != nil; e = e.Next() {
+		x := e.Value.(*client)
+		x.since = evicted.Horizon(r.num(c.clock+1, "horizon of a client"))
+		x.attempt = message.Attempt{Key: r.num(math.MaxUint64, "key of a client"), ID: uint32(r.num(math.MaxUint32, "attempt of a client"))}
+	}
+	set, err := evicted.Parse([]byte(r.text(evicted.MaxEncoded, "record of evicted replies")), c.clock)
+	r.check(err)
+	c.clients.extended, c.clients.evicted = true, set
+	ordered.Ascend(ordered.Clone(c.ended.byAge), func(x end) bool {
+		c.ended.setVersion(x.txn, r.num(math.MaxUint64, "version of an ended transaction"))
+		return r.err == nil
+	})
+	versions := func() gap { return gap{r.num(math.MaxUint64, "start of a gap"), r.num(math.MaxUint64, "end of a gap")} }
+	c.live = liveLog{term: r.num(math.MaxUint64, "term of a write-back"), open: versions()}
+	for range r.num(maxGaps, "number of gaps") {
+		c.live.lost = append(c.live.lost, versions())
+	}
+}

@@ -1,0 +1,197 @@
+package evicted
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"math"
+	"slices"
+
+	"dmalloc/message"
+)
+
+const (
+	// MaxTombstones bounds a Set to about 12 MiB.
+	MaxTombstones = 1 << 18
+	// MaxEncoded bounds the result of Append.
+	MaxEncoded = headSize + MaxTombstones*tombstoneSize
+
+	lifetime = uint64(message.ClientExpiry / 1e6)
+	// transit is the time that a copy is assumed to take from its sender to the leader's queue, which its age does not include.
+	transit = 1000
+	// callers is the number of queues. Callers whose hashes collide share one.
+	callers = 256
+	// several, with a caller in its low byte, is the ID of no attempt.
+	several = math.MaxUint32 &^ (callers - 1)
+
+	headSize, tombstoneSize = 16, 20
+)
+
+// AtMostOnce reports whether an operation relies on its stored reply. The other logged operations are safe to apply twice, because
+// a transaction, a token or an epoch identifies them.
+func AtMostOnce(op message.Op) bool {
+	switch op {
+	case message.MALLOC, message.FREE, message.WRITE, message.CAS, message.ADD, message.CHANGE, message.BATCH, message.MAP,
+		message.RESERVE, message.COMMIT, message.PLEDGE:
+		return true
+	}
+	return op.Spec().Target == message.ToDirectory && op.Spec().From == message.FromAnyone
+}
+
+// KeyOf returns the Attempt.Key for an idempotency key.
+func KeyOf(id message.ClientID) uint64 {
+	sum := sha256.Sum256(id[:])
+	return binary.LittleEndian.Uint64(sum[:]) | 1
+}
+
+// NewID returns the Attempt.ID for a random number and the hash of a caller.
+func NewID(random uint32, caller uint8) uint32 {
+	return (1+random%(several/callers-1))*callers | uint32(caller)
+}
+
+// Join returns what a table must remember of a client under which both attempts have stored replies.
+func Join(first, next message.Attempt) message.Attempt {
+	switch next.Age = 0; {
+	case next.Key == 0:
+		return first
+	case first.Key != 0 && first.ID != next.ID:
+		next.ID = several | max(first.ID, next.ID)
+	}
+	return next
+}
+
+// Horizon is 1 more than the time at which an evicted reply was last used. It is 0 if none was evicted.
+type Horizon uint64
+
+// Window returns for how long replies are known to be kept.
+func (h Horizon) Window(clock uint64) uint64 {
+	if h == 0 {
+		return lifetime
+	}
+	return min(clock-uint64(h-1), lifetime)
+}
+
+type tombstone struct {
+	key     uint64
+	used    uint64
+	attempt uint32
+}
+
+// tally sums up the tombstones of a key. With a count of 1, attempts is the ID of the only attempt.
+type tally struct{ count, attempts uint32 }
+
+// Set is what is known about the evicted replies of one table. The zero value is empty.
+type Set struct {
+	Replies Horizon // of the table
+	Keys    Horizon // of the tombstones
+
+	queues [][]tombstone // by caller, oldest first; only appended to and cut at the front, so clones share the arrays
+	byKey  map[uint64]tally
+	count  int
+}
+
+// Add notes that the replies of an attempt were evicted. They were last used at the given time.
+func (s *Set) Add(a message.Attempt, used, clock uint64) {
+	s.Replies = max(s.Replies, Horizon(used+1))
+	t := s.byKey[a.Key]
+	if a.Key == 0 || a.ID == 0 || clock-used > lifetime || t.count > 1 || t == (tally{1, a.ID}) { // EVICTED2
+		return
+	}
+	if s.count == MaxTombstones { // EVICTED3
+		busiest := 0
+		for i := range s.queues {
+			if len(s.queues[i]) > len(s.queues[busiest]) {
+				busiest = i
+			}
+		}
+		s.pop(busiest)
+	}
+	s.push(tombstone{a.Key, used, a.ID})
+}
+
+func (s *Set) push(x tombstone) {
+	if s.byKey == nil {
+		s.queues, s.byKey = make([][]tombstone, callers), map[uint64]tally{}
+	}
+	t := s.byKey[x.key]
+	s.byKey[x.key] = tally{t.count + 1, t.attempts ^ x.attempt}
+	s.queues[x.attempt%callers] = append(s.queues[x.attempt%callers], x)
+	s.count++
+}
+
+func (s *Set) pop(caller int) {
+	x := s.queues[caller][0]
+	if s.queues[caller] = s.queues[caller][1:]; len(s.queues[caller]) == 0 {
+		s.queues[caller] = nil
+	}
+	if t := s.byKey[x.key]; t.count > 1 {
+		s.byKey[x.key] = tally{t.count - 1, t.attempts ^ x.attempt}
+	} else {
+		delete(s.byKey, x.key)
+	}
+	s.Keys = max(s.Keys, Horizon(x.used+1))
+	if s.count--; s.count == 0 {
+		s.queues, s.byKey = nil, nil // a map never shrinks
+	}
+}
+
+// Expire removes the tombstones that are older than message.ClientExpiry.
+func (s *Set) Expire(clock uint64) {
+	for i := 0; i < len(s.queues); i++ {
+		for s.count > 0 && len(s.queues[i]) > 0 && clock-s.queues[i][0].used > lifetime {
+			s.pop(i)
+		}
+	}
+}
+
+// Refuses reports whether a request without a stored reply may have had one. since is s.Replies, or its value when the table began
+// to keep the request's client.
+func (s *Set) Refuses(a message.Attempt, since Horizon, clock uint64) bool {
+	if a.Age != 0 && since != 0 && uint64(a.Age)+transit >= clock-uint64(since-1) { // EVICTED1
+		return true
+	}
+	t := s.byKey[a.Key]
+	return t.count != 0 && t != tally{1, a.ID} // EVICTED4
+}
+
+// Refusal is the text of the TooOld for such a request.
+const Refusal = "the request was first sent too long ago, and the cluster no longer has its result; it was not applied again, " +
+	"but an earlier attempt may have succeeded; check the data before you send it as a new request"
+
+// Clone returns a copy for Append, which may run while s changes. It costs a few words for each caller.
+func (s *Set) Clone() *Set {
+	return &Set{Replies: s.Replies, Keys: s.Keys, queues: slices.Clone(s.queues)}
+}
+
+// Append encodes both horizons, and then the key, time and attempt of each tombstone, by caller and age. Numbers are little endian.
+func (s *Set) Append(b []byte) []byte {
+	le := binary.LittleEndian
+	b = le.AppendUint64(le.AppendUint64(b, uint64(s.Replies)), uint64(s.Keys))
+	for _, q := range s.queues {
+		for _, x := range q {
+			b = le.AppendUint32(le.AppendUint64(le.AppendUint64(b, x.key), x.used), x.attempt)
+		}
+	}
+	return b
+}
+
+// Parse decodes a Set whose owner has the given clock.
+func Parse(b []byte, clock uint64) (s Set, err error) {
+	corrupt := message.Errorf(message.Corrupt, "the record of evicted replies is corrupt")
+	if len(b) < headSize || len(b) > MaxEncoded || (len(b)-headSize)%tombstoneSize != 0 {
+		return s, corrupt
+	}
+	le, caller := binary.LittleEndian, uint32(0)
+	s.Replies, s.Keys = Horizon(le.Uint64(b)), Horizon(le.Uint64(b[8:]))
+	if newest := max(s.Replies, s.Keys); newest != 0 && uint64(newest-1) > clock {
+		return Set{}, corrupt
+	}
+	for p := range slices.Chunk(b[headSize:], tombstoneSize) {
+		x := tombstone{le.Uint64(p), le.Uint64(p[8:]), le.Uint32(p[16:])}
+		if x.key == 0 || x.attempt == 0 || x.used > clock || x.attempt%callers < caller {
+			return Set{}, corrupt
+		}
+		caller = x.attempt % callers
+		s.push(x)
+	}
+	return s, nil
+}

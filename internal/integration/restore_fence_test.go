@@ -1,0 +1,136 @@
+package integration_test
+
+import (
+	"context"
+	"encoding/json"
+	"testing"
+
+	"dmalloc/client"
+	"dmalloc/client/tables"
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/message"
+)
+
+// Each client caches a table and a namespace that the restore then replaces, and makes one request.
+func TestConnectedClientsFollowARestore(t *testing.T) {
+	put := func(ctx context.Context, h *client.Heap, key string) error {
+		return tableStore(h, "t").put(ctx, key)
+	}
+	writers := map[string]func(context.Context, *client.Heap, string) error{
+		"put": put,
+		"keyed put": func(ctx context.Context, h *client.Heap, key string) error {
+			return put(ctx, h.Idempotent(message.ClientID{1}), key)
+		},
+		"batch": func(ctx context.Context, h *client.Heap, key string) error {
+			_, err := h.TablePutBatch(ctx, "t", []tables.Put{{Key: key, Value: []byte("1")}})
+			return err
+		},
+		"atomically": func(ctx context.Context, h *client.Heap, key string) error {
+			return h.Atomically(ctx, func(tx *client.Tx) error { return put(tx, h, key) })
+		},
+		"transact": func(ctx context.Context, h *client.Heap, key string) error {
+			_, _, err := h.Transact(ctx, client.Transaction{Do: []client.TxChange{{Kind: client.TxPut, Table: "t", Key: key, Data: []byte("1")}}})
+			return err
+		},
+		"document": func(ctx context.Context, h *client.Heap, key string) error {
+			return namespaceStore(h, "n").put(ctx, key)
+		},
+		"keyed document": func(ctx context.Context, h *client.Heap, key string) error {
+			return namespaceStore(h.Idempotent(message.ClientID{2}), "n").put(ctx, key)
+		},
+	}
+	for _, format := range []int{6, directory.Latest} {
+		testcluster.Subtest(t, message.IndexText(uint64(format)), func(t *testing.T) {
+			ctx, c := startNode(t, format, 2)
+			admin := c.Dial(0)
+			create := func() {
+				makeTable(ctx, t, admin, "t")
+				ok(admin.MakeNamespace(ctx, "n", message.Pager{}))(t)
+			}
+			create()
+			snapshot := ok(admin.Snap(ctx, ""))(t).ID
+			check(t, admin.DropTable(ctx, "t"))
+			check(t, admin.DropNamespace(ctx, "n"))
+			create()
+			stale := map[string]*client.Heap{}
+			for name := range writers {
+				stale[name] = c.Dial(0).Heap
+			}
+			reader, session := c.Dial(0), ok(admin.Begin(ctx))(t)
+			check(t, put(ok(session.Tx(ctx))(t), admin.Heap, "session"))
+			released := message.New(message.CHANGE) // without a fence, as released clients send it
+			admin.SetTrace(func(e client.Event) {
+				if e.Message != nil && e.Message.Op == message.CHANGE {
+					released.Company, released.Data = e.Message.Company, e.Message.Data
+				}
+			})
+			check(t, put(ctx, admin.Heap, "released"))
+			admin.SetTrace(nil)
+			ok(admin.Restore(ctx, snapshot))(t)
+
+			for name, write := range writers {
+				if err := write(ctx, stale[name], string(message.JSON(len(name)))+name[len(name)-3:]); err != nil {
+					t.Errorf("%s: %v", name, err)
+				}
+			}
+			if _, err := session.Commit(ctx); message.CodeOf(err) != message.Missing {
+				t.Errorf("a transaction from before the restore: %v, want missing", err)
+			}
+			if a := call(c.Nodes[0], released); a.Status != message.Missing {
+				t.Errorf("a put without a fence: %s, want missing", a.Status)
+			}
+			for _, h := range []*client.Heap{reader.Heap, c.Dial(0).Heap} {
+				if rows, documents := ok(tableStore(h, "t").list(ctx))(t), ok(namespaceStore(h, "n").list(ctx))(t); len(rows) != 5 || len(documents) != 2 {
+					t.Errorf("after 5 puts and 2 documents, a client sees %q and %q", rows, documents)
+				}
+			}
+		})
+	}
+}
+
+// After a restore, the same type number can mean another type.
+func TestRestoreReplacesATypeVersion(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 1)
+		admin := c.Dial(0)
+		define := func(fields string) {
+			ok(admin.MakeTable(ctx, message.Table{Name: "t", Key: "text", Types: []json.RawMessage{json.RawMessage(`{"n":"int"` + fields + `}`)}}))(t)
+		}
+		define("")
+		snapshot := ok(admin.Snap(ctx, ""))(t).ID
+		define(`,"old?":"int"`)
+		writer, reader := c.Dial(0), c.Dial(0)
+		ok(admin.Restore(ctx, snapshot))(t)
+		define(`,"new?":"int"`)
+		if _, err := writer.TablePut(ctx, "t", "a", []byte(`{"n":1,"old":2}`), client.AnyVersion); message.CodeOf(err) != message.InvalidArgument {
+			t.Errorf("a put with a field that the restore has removed: %v, want invalid_argument", err)
+		}
+		ok(admin.TablePut(ctx, "t", "b", []byte(`{"n":1,"new":3}`), client.AnyVersion))(t)
+		if got := string(ok(reader.TableGet(ctx, "t", "b"))(t).Value); got != `{"n":1,"new":3}` {
+			t.Errorf("a connected client reads %s", got)
+		}
+	})
+}
+
+// The address of a name belongs to another allocation after the restore.
+func TestRestoreBetweenLookupAndUse(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 1)
+		admin, h := c.Dial(0), c.Dial(0)
+		a := ok(admin.MallocNamed(ctx, 8, "kept"))(t).Address
+		snapshot := ok(admin.Snap(ctx, ""))(t).ID
+		check(t, admin.Free(ctx, a))
+		ok(admin.MallocNamed(ctx, 8, "later"))(t)
+		fenced := client.WithRestoreFence(ctx)
+		if got := ok(h.Named(fenced, "later"))(t); got != a {
+			t.Fatalf("the address %s was not reused: %s", a, got)
+		}
+		ok(admin.Restore(ctx, snapshot))(t)
+		if err := h.Free(fenced, a); message.CodeOf(err) != message.Unavailable {
+			t.Errorf("freeing by a name from before the restore: %v, want unavailable", err)
+		}
+		fenced = client.WithRestoreFence(ctx)
+		check(t, h.Free(fenced, ok(h.Named(fenced, "kept"))(t)))
+	})
+}

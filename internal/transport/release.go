@@ -1,0 +1,75 @@
+package transport
+
+import (
+	"sync/atomic"
+	"time"
+
+	"dmalloc/message"
+)
+
+// A hello does not say which release a client was built with. But every released client answers requests, and one from before
+// format 6 does not know FORMAT, so it refuses that as malformed. Later ones answer Unsupported.
+
+const (
+	releaseQuestion = 1 // the frame's ID; a node sends a client no other request
+	// oldClientGrace is how long an old client counts after its connection has ended, so that it can restart.
+	oldClientGrace = 10 * time.Minute
+)
+
+// Release is what a node learns about the version of a client.
+type Release struct {
+	// Known is closed when the client has answered. A client that is not dmalloc's may never do that.
+	Known chan struct{}
+	old   atomic.Bool
+}
+
+// Old reports whether the client is known to predate format 6.
+func (r *Release) Old() bool { return r.old.Load() }
+
+// noteRelease asks a client for its release when it first uses keys or snapshots. It reports whether f is the answer.
+func (c *conn) noteRelease(f *frame) bool {
+	switch r := c.release; {
+	case r == nil && f.kind == kindRequest && len(f.payload) > 1:
+		switch message.Op(f.payload[1]) {
+		case message.GET, message.SCAN, message.CHANGE, message.PLEDGE, message.FEED, message.FETCH:
+			c.release = &Release{Known: make(chan struct{})}
+			c.must(&frame{kind: kindRequest, src: c.t.cfg.Self, dst: message.NoNode, id: releaseQuestion}, message.New(message.FORMAT))
+		}
+	case r != nil && f.kind == kindAnswer && f.id == releaseQuestion:
+		select {
+		case <-r.Known:
+			return false // a second answer breaks the rules
+		default:
+		}
+		if a, err := message.Decode(f.payload); err == nil && a.Status == message.InvalidArgument {
+			r.old.Store(true)
+			c.t.oldClients.connected.Add(1)
+		}
+		close(r.Known)
+		return true
+	}
+	return false
+}
+
+// oldClients tracks the connections of clients from before format 6.
+type oldClients struct {
+	connected atomic.Int32
+	left      atomic.Pointer[time.Time] // when the last one ended
+}
+
+// leave takes in the end of a connection. r may be nil.
+func (o *oldClients) leave(r *Release) {
+	if r != nil && r.Old() {
+		o.left.Store(new(time.Now()))
+		o.connected.Add(-1)
+	}
+}
+
+// ServesOldClient reports whether a client from before format 6 uses keys or snapshots, or has disconnected only recently.
+func (t *Transport) ServesOldClient() bool {
+	if t.oldClients.connected.Load() > 0 {
+		return true
+	}
+	left := t.oldClients.left.Load()
+	return left != nil && time.Since(*left) < oldClientGrace
+}

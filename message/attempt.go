@@ -1,0 +1,26 @@
+package message
+
+import (
+	"math"
+	"time"
+)
+
+// AttemptFormat is the oldest cluster format in which a request may have an Attempt.
+const AttemptFormat = 7
+
+// Attempt lets a company or the directory refuse a retry whose stored reply it may have evicted: section 4.
+type Attempt struct {
+	// Key is a hash of the idempotency key. All steps of all attempts at a request have the same one. It is 0 without a key.
+	Key uint64
+	// ID is random for each attempt, except for its low byte, which is a hash of the caller. It is 0 for a first attempt
+	// whose retries will all have an Age.
+	ID uint32
+	// Age is the number of milliseconds since the request was first sent. It is 0 for the first copy, or if that is unknown.
+	Age uint32
+}
+
+// After returns the Attempt of a copy that is sent d later. Its Age is not 0.
+func (a Attempt) After(d time.Duration) Attempt {
+	a.Age = uint32(min(int64(a.Age)+max(d.Milliseconds(), 0)+1, math.MaxUint32))
+	return a
+}
