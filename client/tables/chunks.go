@@ -31,8 +31,6 @@ import (
 const (
 	chunkedFlag  = 1 << 16 // set in the type number of a chunked value
 	uploadIDSize = 16      // the start time in Unix milliseconds, and 8 random bytes
-	// abandonedUploadAge is the age after which TableTidy deletes chunks that no manifest refers to.
-	abandonedUploadAge = time.Hour
 )
 
 // manifest is stored under the key of a chunked value. It has the upload ID, the total size, and the SHA-256 of each chunk.
@@ -152,6 +150,7 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 	}
 	var stored []byte // the key, once the whole value is read
 	var chunkErr error
+	probes := probes{}
 	defer func() {
 		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
 		defer cancel()
@@ -182,7 +181,7 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 			continue
 		}
 		m.chunkHashes = append(m.chunkHashes, sha256.Sum256(chunk[:n]))
-		_, chunkErr = idempotency.Unkeyed(st).Put(ctx, s, chunkKey(s, &m, len(m.chunkHashes)-1), chunk[:n], kind, kv.AnyVersion)
+		chunkErr = probes.put(ctx, idempotency.Unkeyed(st), s, chunkKey(s, &m, len(m.chunkHashes)-1), chunk[:n], kind)
 		if message.CodeOf(chunkErr) == message.OutOfMemory { // the refusal names a chunk, whose key the user has never seen
 			chunkErr = message.Errorf(message.OutOfMemory, "the value was not stored: the table's companies ran out of space after %s; "+
 				"free some space, or store a smaller value (`companies` shows their usage)", message.RoughSize(m.size-uint64(n)))
@@ -205,14 +204,21 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 			return row, err
 		}
 	}
-	row.Version, err = idempotency.Pin(ctx, k, idempotency.ResultLabel, func() (uint64, error) {
+	row.Version, err = idempotency.Pin(ctx, k, idempotency.ResultLabel, func() (version uint64, err error) {
 		if chunkErr != nil {
 			return 0, chunkErr
 		}
-		if when != kv.AnyVersion {
-			return putManifestIf(ctx, k, s, stored, &m, kind, when)
+		switch err = probes.check(ctx, idempotency.Unkeyed(st), s); {
+		case err != nil:
+		case when != kv.AnyVersion:
+			version, err = putManifestIf(ctx, k, s, stored, &m, kind, when)
+		default:
+			version, err = putContent(ctx, k, s, stored, m.encode(), kind|chunkedFlag)
 		}
-		return putContent(ctx, k, s, stored, m.encode(), kind|chunkedFlag)
+		if err == nil {
+			err = probes.confirm(ctx, idempotency.Unkeyed(st), s, stored, &m)
+		}
+		return version, err
 	})
 	return row, err
 }
@@ -301,47 +307,6 @@ func copyChunks(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest, w 
 		}
 	}
 	return nil
-}
-
-// TableTidy garbage-collects the chunks of failed uploads that started more than an hour ago. It returns the number of chunks
-// that it deleted.
-func (tc *TableClient) TableTidy(ctx context.Context, name string) (removed int, err error) {
-	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
-		used := map[[uploadIDSize]byte]bool{}
-		old := uint64(time.Now().Add(-abandonedUploadAge).UnixMilli())
-		rows, err := tc.store.ScanSpace(ctx, s, kv.SpaceChunks)
-		if err != nil || len(rows) == 0 {
-			return err
-		}
-		keys, err := tc.store.ScanSpace(ctx, s, kv.SpaceKeys) // after the chunks, so that it includes every upload that completed during the first scan
-		if err != nil {
-			return err
-		}
-		for _, r := range keys {
-			if r.Kind&chunkedFlag == 0 {
-				continue
-			}
-			k, err := tc.store.Get(ctx, s, r.Key)
-			if err != nil {
-				return err
-			}
-			if m, err := parseManifest(k.Data); err == nil {
-				used[m.uploadID] = true
-			}
-		}
-		for _, r := range rows {
-			upload := [uploadIDSize]byte(r.Key[len(s.Prefix)+1:])
-			if used[upload] || binary.BigEndian.Uint64(upload[:]) > old {
-				continue
-			}
-			if _, err := tc.store.Put(ctx, s, r.Key, nil, 0, kv.AnyVersion); err != nil {
-				return err
-			}
-			removed++
-		}
-		return nil
-	})
-	return removed, err
 }
 
 // deleteUnreferencedChunks deletes the chunks of an upload, unless the key refers to them. It reads the key, because a remembered

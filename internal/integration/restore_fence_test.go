@@ -1,9 +1,12 @@
 package integration_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
+	"io"
 	"testing"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/client/tables"
@@ -133,4 +136,45 @@ func TestRestoreBetweenLookupAndUse(t *testing.T) {
 		fenced = client.WithRestoreFence(ctx)
 		check(t, h.Free(fenced, ok(h.Named(fenced, "kept"))(t)))
 	})
+}
+
+// interrupted calls f when a reader reaches it, and has no bytes.
+type interrupted func()
+
+func (f interrupted) Read([]byte) (int, error) {
+	f()
+	return 0, io.EOF
+}
+
+// An upload that loses chunks while it runs must fail, and the next one must store the whole value.
+func TestUploadThatLosesChunks(t *testing.T) {
+	for _, cause := range []string{"restore", "tidy", "slot move"} {
+		testcluster.Subtest(t, cause, func(t *testing.T) {
+			_, c := startNode(t, directory.Latest, 2)
+			ctx, admin, h := t.Context(), c.Dial(0), c.Dial(0)
+			files := ok(admin.MakeTable(ctx, message.Table{Name: "files", Key: "content", Types: []json.RawMessage{json.RawMessage(`"bytes"`)}}))(t)
+			snapshot := ok(admin.Snap(ctx, ""))(t).ID
+			half, want := bytes.Repeat([]byte("x"), 2*message.MaxValue), message.Conflict
+			interrupt := interrupted(func() {
+				switch cause {
+				case "restore":
+					ok(admin.Restore(ctx, snapshot))(t)
+				case "tidy":
+					time.Sleep(time.Hour + time.Second)
+					if n := ok(admin.TableTidy(ctx, "files"))(t); n != 2 {
+						t.Errorf("TableTidy has removed %d chunks, want 2", n)
+					}
+				default: // it loses nothing
+					check(t, admin.MoveSlots(ctx, "files", files.SlotsOf(1), 2))
+					want = message.Done
+				}
+			})
+			_, err := h.TableLoad(ctx, "files", "", io.MultiReader(bytes.NewReader(half), interrupt, bytes.NewReader(half)), client.AnyVersion)
+			if message.CodeOf(err) != want {
+				t.Errorf("the interrupted upload: %v, want %s", err, want)
+			}
+			row := ok(h.TableLoad(ctx, "files", "", bytes.NewReader(bytes.Repeat(half, 2)), client.AnyVersion))(t)
+			ok(h.TableSave(ctx, "files", row.Key, io.Discard))(t)
+		})
+	}
 }

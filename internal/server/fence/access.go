@@ -12,7 +12,7 @@ import (
 type access struct {
 	key   []byte // at least the table's ID
 	whole bool
-	kind  uint64 // the type of a row that is written, or 0
+	kind  uint16 // the type of a row that is written, or 0
 }
 
 func (x access) touches(t *message.Table, sorted []int) bool {
@@ -33,7 +33,7 @@ func (c *catalog) accesses(m *message.Message) iter.Seq[access] {
 			if key[message.TableID] != message.TableKeys {
 				kind = 0
 			}
-			return yield(access{key: key, kind: kind})
+			return yield(access{key: key, kind: uint16(kind)}) // clients keep flags above the type
 		}
 		switch m.Op {
 		case message.GET:

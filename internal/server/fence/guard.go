@@ -102,7 +102,7 @@ func (g *Guard) check(r *owner.Replica, m *message.Message) (code message.Code, 
 		}
 		switch {
 		case t == nil:
-		case c.Fence() > 1 && x.kind > uint64(len(t.Types)): // FENCE2
+		case c.Fence() > 1 && int(x.kind) > len(t.Types): // FENCE2
 			return message.Missing, fmt.Sprintf("table %s has no type version %d, because the heap has been restored; nothing was changed; try again, or connect again", t.Name, x.kind)
 		case len(surplus) > 0 && x.touches(t, surplus): // FENCE3
 			g.repair(r, id, t)
