@@ -25,6 +25,8 @@ func Slots(ctx context.Context, st *kv.Store, name string, slots []int, to messa
 	}
 	st = idempotency.Unkeyed(st) // the steps are idempotent, and their number varies
 	slots = slices.Compact(slices.Sorted(slices.Values(slots)))
+	var begun message.Table // as it was when the slots in moving began their move
+	var moving []int
 	for {
 		if err := Finish(ctx, st, name); err != nil {
 			return err
@@ -41,12 +43,17 @@ func Slots(ctx context.Context, st *kv.Store, name string, slots []int, to messa
 		case s.Move != nil:
 			continue
 		}
+		if s.ID == begun.ID && s.Moves > begun.Moves+1 { // a node may be moving them back, and the two would take turns forever
+			slots = slices.DeleteFunc(slots, func(slot int) bool { return slices.Contains(moving, slot) })
+		}
 		first := slices.IndexFunc(slots, func(slot int) bool { return s.SlotOwner(slot) != to })
 		if first < 0 {
 			return nil
 		}
 		batch := slices.DeleteFunc(slices.Clone(slots), func(slot int) bool { return s.SlotOwner(slot) != s.SlotOwner(slots[first]) })
-		if err := Begin(ctx, st, d, &s.Table, batch, to); err != nil && message.CodeOf(err) != message.Stale {
+		if err := Begin(ctx, st, d, &s.Table, batch, to); err == nil {
+			begun, moving = s.Table, batch
+		} else if message.CodeOf(err) != message.Stale {
 			return err
 		}
 	}
