@@ -3,6 +3,7 @@ package integration_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"testing"
 	"time"
@@ -141,4 +142,38 @@ func TestLateWatcherIsToldOfALostVersion(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A moved document keeps its version, which may be among those that a leader of its new company has reserved and never used.
+func TestMovedDocumentHasNotFallenBack(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		h, _ := testcluster.NewLive(t)
+		const name = "cursors/ann"
+		ctx, heap := t.Context(), h.Dial(0).Heap
+		for range 20 { // its version exceeds the other company's
+			fixture.SetEntry(ctx, t, heap, name, "at", time.Now().String())
+			time.Sleep(time.Millisecond)
+		}
+		from := companyOf(h, name)
+		to := from%3 + 1
+		other := ""
+		for i := 0; other == "" || companyOf(h, other) != to; i++ {
+			other = fmt.Sprint("cursors/u", i)
+			fixture.SetEntry(ctx, t, heap, other, "at", "kept")
+		}
+		flushLive(h, name)
+		old := leaderOf(h, other).Status().ID
+		h.Kill(old)
+		h.Ready(h.Restart(old))
+		fixture.SetEntry(ctx, t, heap, other, "at", "later")
+		_, rev, err := heap.Document(ctx, name)
+		check(t, err)
+		check(t, heap.MoveSlots(ctx, "cursors", ok(heap.Decided(ctx))(t).Table("cursors").SlotsOf(from), to))
+		_ = h.Dial(0).WatchDocuments(ctx, []client.Seen{{Name: name, Rev: rev}}, func(e client.DocumentEvent) error {
+			if e.Kind == client.DocumentFell {
+				t.Errorf("version %d has survived, but the watcher is told that %d to %d are lost", rev, e.From, e.Rev)
+			}
+			return errors.New("done")
+		})
+	})
 }

@@ -50,6 +50,15 @@ func (l *liveLog) note(m *message.Message, first, last uint64) {
 	}
 }
 
+// arrive takes in a document that has moved here. Its versions are another company's, and must not be taken for lost ones.
+func (l *liveLog) arrive(version uint64) {
+	overlaps := func(x gap) bool { return x.Before < version }
+	if slices.ContainsFunc(l.lost, overlaps) {
+		l.lost = slices.DeleteFunc(slices.Clone(l.lost), overlaps)
+	}
+	l.open.Before = max(l.open.Before, version)
+}
+
 // AppendGaps appends a feed row without a key for each range of versions that an earlier leader may have lost.
 func (c *Company) AppendGaps(rows []byte) []byte {
 	for _, x := range c.live.lost {

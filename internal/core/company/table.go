@@ -266,6 +266,9 @@ func (c *Company) setKey(e *entry, x *message.Item, at message.Addr) {
 		return
 	case x.Kind == message.SetKey && x.Version != 0: // the key arrives from another company
 		c.tables.newest = max(c.tables.newest, x.Version)
+		if r := c.placementOf(x.Key); c.clients.extended && r != nil && r.Namespace != "" && slots.Placed(x.Key) {
+			c.live.arrive(x.Version)
+		}
 		c.setKeyAs(e, x, at, x.Version)
 		return
 	case x.Kind == message.SetKey:

@@ -54,7 +54,7 @@ func (c *cache) startWriteBack() {
 	if sent == 0 && m.Size == 0 {
 		return
 	}
-	if m.Token = c.set.Written(); !c.ready() && m.Token == c.set.Clock() { // nothing is acknowledged until the reply
+	if m.Token = c.set.Written(); (!c.open || len(renew) > 0) && m.Token == c.set.Clock() { // nothing is acknowledged until the reply
 		m.Token = math.MaxUint64
 	}
 	for _, id := range renew {
