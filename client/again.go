@@ -46,7 +46,7 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 		return Repeated{}, message.Errorf(message.InvalidArgument, "nothing to retry: no request has an unknown outcome")
 	}
 	m := d.m
-	if m.Attempt.Age != 0 {
+	if h.directory().Format() >= message.AttemptFormat {
 		m.Attempt = m.Attempt.After(time.Since(d.since))
 	}
 	got := h.goOn(ctx, d.company, &m, true)

@@ -12,8 +12,8 @@ const AttemptFormat = 7
 type Attempt struct {
 	// Key is a hash of the idempotency key. All steps of all attempts at a request have the same one. It is 0 without a key.
 	Key uint64
-	// ID is random for each attempt, except for its low byte, which is a hash of the caller. It is 0 for a first attempt
-	// whose retries will all have an Age.
+	// ID is random for each attempt, except for its low byte, which is a hash of the caller. That byte is 0 if all
+	// retries have an Age.
 	ID uint32
 	// Age is the number of milliseconds since the request was first sent. It is 0 for the first copy, or if that is unknown.
 	Age uint32

@@ -128,8 +128,9 @@
 //
 //   - Age, in every copy that follows one which may have been applied. The request is refused if it is at least as old as the
 //     newest evicted answer, less one second for its time in transit.
-//   - Key and attempt, if the sender does not know the age. An evicted answer leaves a tombstone of both for 15 minutes, which
-//     refuses other attempts with that key. Beyond 262144 tombstones, the caller with the most loses its oldest.
+//   - Key and attempt, in a request with an idempotency key. An evicted answer leaves a tombstone of both for 15 minutes, which
+//     refuses other attempts with that key. Beyond 262144 tombstones, those of requests that say their age go first, and then
+//     the oldest of the caller with the most. A node supplies both fields if a client sends neither, and low is 1.
 //
 // A request that is not logged may carry a client and seq too, if Message.Repeatable is true for it. Copies that arrive
 // while the node is still executing it share that execution and its answer.
@@ -399,8 +400,9 @@
 // has another destination, up to 4096 requests of a client at a time. If it cannot, it sends a failed frame: u8
 // code, u8 1 if the request may have arrived and 0 if it certainly did not, and the reason as text.
 //
-// When a client first uses keys or snapshots, the node sends it one request, FORMAT. A client need not answer. Clients from before
-// format 6 answer InvalidArgument, which tells the node that they cannot follow moved keys.
+// When a client first uses keys or snapshots, the node sends it one request, FORMAT. Clients from before format 6 answer
+// InvalidArgument, which tells the node that they cannot follow moved keys. Others answer Unsupported. They must answer before they
+// can watch documents or read snapshots in which keys have moved.
 //
 // A node closes a connection on which something else than a frame arrives, or whose client does not read its answers
 // for 10 s. It takes 4096 connections. Package transport has the rest: classes of connections, relaying, Raft's

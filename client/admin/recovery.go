@@ -43,12 +43,12 @@ func (r Recovery) Loses() string {
 	}
 	moved := ""
 	if len(r.Tables) > 0 {
-		moved = fmt.Sprintf(" Node %s has missed a move of slots to this company, so recovery also loses the moved keys of %s, even those written long before that index. To keep them, restart an owner or restore a snapshot instead.",
-			r.Node, strings.Join(r.Tables, ", "))
+		moved = fmt.Sprintf("Recovery would lose the keys of table %s that were moved to company %s, however old they are, because node %s has missed that move. ",
+			strings.Join(r.Tables, " and table "), r.Company, r.Node)
 	}
-	return fmt.Sprintf("Company %s survives on %s. Unreachable owners: %s. If they can be restarted with their files, nothing is lost. Otherwise, recovery restarts the company from node %s, "+
-		"and every acknowledged operation after index %s may be lost, along with open transactions and leases.%s The unreachable owners will delete their copies of the company when they return.",
-		r.Company, strings.Join(have, ", "), rpc.Nodes(r.Missing), r.Node, message.IndexText(r.Index), moved)
+	return moved + fmt.Sprintf("Company %s survives on %s. Unreachable owners: %s. If they can be restarted with their files, nothing is lost. Otherwise, recovery restarts the company from node %s, "+
+		"and every acknowledged operation after index %s may be lost, along with open transactions and leases. The unreachable owners will delete their copies of the company when they return.",
+		r.Company, strings.Join(have, ", "), rpc.Nodes(r.Missing), r.Node, message.IndexText(r.Index))
 }
 
 const (

@@ -34,7 +34,7 @@ func TestRetriesAfterEviction(t *testing.T) {
 		}
 		add(http.StatusOK, "Idempotency-Key: plain")
 		add(http.StatusOK, "Idempotency-Key: timed", "Idempotency-Age: 0")
-		add(http.StatusOK, "Idempotency-Key: timed", "Idempotency-Age: 0.5")
+		add(http.StatusOK, "Idempotency-Key: timed", "Idempotency-Age: 5e-05")
 		check(t, addInGo(ctx, client.Attempt{Timed: true}))
 		link := ok(transport.New(transport.Config{Self: message.NoNode, Dial: api.Options().Dial}))(t)
 		defer link.Close()
@@ -45,7 +45,7 @@ func TestRetriesAfterEviction(t *testing.T) {
 			return ok(link.Call(ctx, 0, m, nil))(t).Status
 		}
 		addAsReleased()
-		for _, age := range []string{"-1", "soon", "NaN", "1e3", "1798761600"} {
+		for _, age := range []string{"-1", "soon", "NaN", "", "1798761600"} {
 			add(http.StatusBadRequest, "Idempotency-Key: invalid", "Idempotency-Age: "+age)
 		}
 		add(http.StatusBadRequest, "Idempotency-Age: 0")
@@ -59,6 +59,8 @@ func TestRetriesAfterEviction(t *testing.T) {
 			return err
 		}))
 		add(http.StatusConflict, "Idempotency-Key: plain")
+		add(http.StatusConflict, "Idempotency-Key: timed", "Idempotency-Age: 0") // as `curl --retry` sends it
+		add(http.StatusConflict, "Idempotency-Key: unknown", "Idempotency-Age: 3600")
 		add(http.StatusConflict, "Idempotency-Key: timed", "Idempotency-Age: 3600")
 		if err := addInGo(ctx, client.Attempt{Timed: true, Age: time.Hour}); message.CodeOf(err) != message.TooOld {
 			t.Errorf("a late retry in Go: %v, want too_old", err)

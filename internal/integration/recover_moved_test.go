@@ -48,7 +48,7 @@ func TestRecoveryFromAReplicaThatMissedAMove(t *testing.T) {
 			plan, err = h.Recover(ctx, 3, true)
 			return err == nil
 		})
-		if !slices.Equal(plan.Tables, []string{"received"}) || !strings.Contains(plan.Loses(), "moved keys of received") {
+		if !slices.Equal(plan.Tables, []string{"received"}) || !strings.Contains(plan.Loses(), "keys of table received that were moved") {
 			t.Errorf("the plan must name the table whose keys are lost, and only that: %q, %s", plan.Tables, plan.Loses())
 		}
 		if _, err := stale.TableGet(ctx, "given", moved[0]); message.CodeOf(err) != message.Missing {

@@ -18,7 +18,7 @@ const (
 
 // Release is what a node learns about the version of a client.
 type Release struct {
-	// Known is closed when the client has answered. A client that is not dmalloc's may never do that.
+	// Known is closed when the client has answered.
 	Known chan struct{}
 	old   atomic.Bool
 }

@@ -1,7 +1,6 @@
 package idempotency
 
 import (
-	"crypto/sha256"
 	"math/rand/v2"
 	"time"
 
@@ -17,12 +16,12 @@ type Attempt struct {
 
 // NewAttempt describes an attempt under a key that begins now. If it is timed, age is the time since the first one.
 func NewAttempt(key message.ClientID, caller string, timed bool, age time.Duration) Attempt {
-	a := Attempt{message.Attempt{Key: evicted.KeyOf(key)}, time.Now()}
-	if timed && age <= 0 {
-		return a
+	hash := uint8(evicted.Timed)
+	if !timed {
+		hash = evicted.CallerOf(caller)
 	}
-	// A timed retry leaves a tombstone too, because the first attempt may still be running.
-	if a.first.ID = evicted.NewID(rand.Uint32(), sha256.Sum256([]byte(caller))[0]); timed {
+	a := Attempt{message.Attempt{Key: evicted.KeyOf(key), ID: evicted.NewID(rand.Uint32(), hash)}, time.Now()}
+	if timed && age > 0 {
 		a.first = a.first.After(age)
 	}
 	return a

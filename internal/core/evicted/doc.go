@@ -2,11 +2,11 @@
 // directory each have a [Set] beside their bounded table of replies.
 //
 //	a retry that says its age   ─▶ refused if it is at least as old as the newest evicted reply (the horizon)
-//	a retry with only a key     ─▶ refused if another attempt with that key has left a tombstone
+//	any retry with a key        ─▶ refused if another attempt with that key has left a tombstone
 //
 //	EVICTED1  A retry that says its age is refused whenever its reply may have been evicted.
 //	EVICTED2  A request leaves at most two tombstones, however many steps it has.
-//	EVICTED3  Beyond MaxTombstones, the caller with the most tombstones loses its oldest one.
+//	EVICTED3  Beyond MaxTombstones, those of [Timed] requests go first. Then the caller with the most loses its oldest one.
 //	EVICTED4  An attempt's own tombstone does not refuse its later steps, so a long first attempt always finishes.
 //
 // All times are milliseconds of the owner's logical clock, which never runs ahead of real time. The package stores no replies.

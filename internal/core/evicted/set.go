@@ -43,6 +43,12 @@ func KeyOf(id message.ClientID) uint64 {
 	return binary.LittleEndian.Uint64(sum[:]) | 1
 }
 
+// Timed is the caller of all requests that say their age. Their tombstones only guard against an age that is wrong, so they go first.
+const Timed = 0
+
+// CallerOf returns the hash of a caller's name. It is not Timed.
+func CallerOf(name string) uint8 { return 1 + sha256.Sum256([]byte(name))[0]%(callers-1) }
+
 // NewID returns the Attempt.ID for a random number and the hash of a caller.
 func NewID(random uint32, caller uint8) uint32 {
 	return (1+random%(several/callers-1))*callers | uint32(caller)
@@ -54,7 +60,7 @@ func Join(first, next message.Attempt) message.Attempt {
 	case next.Key == 0:
 		return first
 	case first.Key != 0 && first.ID != next.ID:
-		next.ID = several | max(first.ID, next.ID)
+		next.ID = several | max(first.ID%callers, next.ID%callers)
 	}
 	return next
 }
@@ -82,7 +88,7 @@ type tally struct{ count, attempts uint32 }
 // Set is what is known about the evicted replies of one table. The zero value is empty.
 type Set struct {
 	Replies Horizon // of the table
-	Keys    Horizon // of the tombstones
+	Keys    Horizon // of the tombstones that are not Timed
 
 	queues [][]tombstone // by caller, oldest first; only appended to and cut at the front, so clones share the arrays
 	byKey  map[uint64]tally
@@ -97,8 +103,8 @@ func (s *Set) Add(a message.Attempt, used, clock uint64) {
 		return
 	}
 	if s.count == MaxTombstones { // EVICTED3
-		busiest := 0
-		for i := range s.queues {
+		busiest := Timed
+		for i := 0; i < callers && len(s.queues[Timed]) == 0; i++ {
 			if len(s.queues[i]) > len(s.queues[busiest]) {
 				busiest = i
 			}
@@ -128,7 +134,9 @@ func (s *Set) pop(caller int) {
 	} else {
 		delete(s.byKey, x.key)
 	}
-	s.Keys = max(s.Keys, Horizon(x.used+1))
+	if caller != Timed {
+		s.Keys = max(s.Keys, Horizon(x.used+1))
+	}
 	if s.count--; s.count == 0 {
 		s.queues, s.byKey = nil, nil // a map never shrinks
 	}

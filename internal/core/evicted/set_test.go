@@ -63,6 +63,11 @@ func TestBusiestCallerLosesFirst(t *testing.T) {
 	if s.count != MaxTombstones || !s.Refuses(attempt(1, 2, 7), 0, 524) || s.Refuses(attempt(2, 2, 8), 0, 524) {
 		t.Errorf("%d tombstones; the quiet caller must keep its only one, and the busy one lose its oldest", s.count)
 	}
+	s.Add(attempt(1<<40, 1, Timed), 524, 524)
+	s.Add(attempt(1<<41, 1, Timed), 524, 524)
+	if s.Refuses(attempt(1<<40, 2, Timed), 0, 524) || !s.Refuses(attempt(1<<41, 2, Timed), 0, 524) {
+		t.Error("the tombstones of requests that say their age must go first")
+	}
 	if got := s.Keys.Window(524); got != MaxTombstones/1000 {
 		t.Errorf("the window of keys is %d ms, want %d", got, MaxTombstones/1000)
 	}

@@ -1,7 +1,6 @@
 package fence
 
 import (
-	"crypto/sha256"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -16,7 +15,7 @@ import (
 )
 
 // releaseTimeout is how long a reply waits for a new connection's client to say which release it is.
-const releaseTimeout = 500 * time.Millisecond
+const releaseTimeout = 5 * time.Second
 
 // AddKey gives an Attempt to a request of a released client that may have an idempotency key (FENCE5). Such a client sends each step
 // under an ID of its own, and never raises Low.
@@ -24,7 +23,7 @@ func (g *Guard) AddKey(from transport.Peer, m *message.Message) {
 	if m.Low == 1 && m.Attempt == (message.Attempt{}) && from.Role != transport.RoleNode && evicted.AtMostOnce(m.Op) &&
 		g.host.Directory().Format() >= message.AttemptFormat {
 		host, _, _ := net.SplitHostPort(from.Address)
-		m.Attempt = message.Attempt{Key: evicted.KeyOf(m.Client), ID: evicted.NewID(rand.Uint32(), sha256.Sum256([]byte(host))[0])}
+		m.Attempt = message.Attempt{Key: evicted.KeyOf(m.Client), ID: evicted.NewID(rand.Uint32(), evicted.CallerOf(host))}
 	}
 }
 
@@ -34,7 +33,7 @@ func (g *Guard) ForClient(release *transport.Release, m *message.Message, reply 
 		return reply
 	}
 	return func(a *message.Message) {
-		if !g.misleads(m, a) {
+		if !g.misleads(m, a) || a.Status == message.Elsewhere && !release.Old() { // to an old client, a redirect is only a worse error
 			reply(a)
 			return
 		}
@@ -45,7 +44,11 @@ func (g *Guard) ForClient(release *transport.Release, m *message.Message, reply 
 			case <-time.After(releaseTimeout):
 			case <-g.host.Context().Done():
 			}
-			if release.Old() {
+			switch {
+			case isCurrent(release):
+			case !release.Old():
+				m.AnswerTo(&own, message.Unavailable, "keys have moved, and the client has not answered FORMAT, so it may not be able to follow them; nothing was changed")
+			default:
 				m.AnswerTo(&own, message.Unsupported, "keys have moved to other companies, and this program was built with a dmalloc client that cannot follow them; "+
 					"nothing was changed; rebuild the program with a current version of dmalloc")
 			}

@@ -71,8 +71,8 @@ func (c *call) attempt() (client.Attempt, error) {
 		return a, nil
 	}
 	seconds, err := strconv.ParseFloat(ages[0], 64)
-	if len(ages) > 1 || err != nil || strings.Trim(ages[0], "0123456789.") != "" || seconds > maxAge {
-		return a, message.Errorf(message.InvalidArgument, "invalid %s: expected the seconds since the first attempt with this key, such as 0 or 2.5, and at most %d; nothing was changed", header(ageHeader, strings.Join(ages, ", ")), maxAge)
+	if len(ages) > 1 || err != nil || !(0 <= seconds && seconds <= maxAge) {
+		return a, message.Errorf(message.InvalidArgument, "invalid %s %s: expected the seconds since the first attempt with this key, such as 0 or 2.5, and at most %d; nothing was changed", ageHeader, message.Quote(strings.Join(ages, ", ")), maxAge)
 	}
 	if a.Timed = true; seconds > 0 {
 		a.Age = time.Duration(seconds*float64(time.Second)) + time.Since(c.began) + 1
