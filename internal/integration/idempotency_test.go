@@ -370,3 +370,29 @@ func TestIdempotentHeapAcceptsEveryChange(t *testing.T) {
 		}
 	})
 }
+
+// The first attempt has begun the drop, and another client finishes it and creates the table again.
+func TestRetriedDropSparesTheNextTable(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 1)
+		h := c.Dial(0)
+		makeTable(ctx, t, h, "t")
+		interrupted, cancel := context.WithCancel(ctx)
+		defer cancel()
+		first := h.Idempotent(message.ClientID{1})
+		first.SetTrace(func(e client.Event) {
+			if e.Message != nil && e.Message.Op == message.CHANGE { // it sets the marker
+				cancel()
+			}
+		})
+		if err := first.DropTable(interrupted, "t"); message.CodeOf(err) != message.Canceled {
+			t.Fatalf("the first attempt: %v, want canceled", err)
+		}
+		check(t, h.DropTable(ctx, "t"))
+		makeTable(ctx, t, h, "t")
+		if err := h.Idempotent(message.ClientID{1}).DropTable(ctx, "t"); message.CodeOf(err) != message.Missing {
+			t.Errorf("the retry: %v, want missing", err)
+		}
+		check(t, tableStore(h.Heap, "t").put(ctx, "k"))
+	})
+}

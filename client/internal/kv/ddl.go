@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -57,8 +58,11 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 	if err != nil {
 		return err
 	}
-	// d was read before idempotency.Once found the request undecided, so it cannot have a table that was created after the
-	// removal.
+	// Another client may finish an interrupted drop and create the table again. A retry must not drop that one.
+	id, err := idempotency.Pin(ctx, st, "table to drop", func() (string, error) { return cmp.Or(d.Table(name), new(message.Table)).ID, nil })
+	if err != nil {
+		return err
+	}
 	return idempotency.Once(ctx, st, message.TABLEDROP, func(st *Store) error {
 		s, err := find(d, name)
 		if err != nil {
@@ -67,19 +71,16 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 		if err := s.CheckWritable(); err != nil {
 			return err
 		}
-		for {
+		for err == nil && s.ID == id {
 			if err := st.dropOnce(ctx, s); message.CodeOf(err) != message.Stale {
 				return err
 			}
-			now, err := st.Decided(ctx)
-			if err != nil {
+			if d, err = st.Decided(ctx); err != nil {
 				return err
 			}
-			id := s.ID
-			if s, err = find(now, name); err != nil || s.ID != id { // another client has dropped it
-				return message.Errorf(message.Missing, "%s was removed concurrently", name)
-			}
+			s, err = find(d, name)
 		}
+		return message.Errorf(message.Missing, "%s was removed concurrently", name)
 	})
 }
 
