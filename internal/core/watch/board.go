@@ -60,7 +60,6 @@ type Copy struct {
 
 	state    *State // nil: nothing is known
 	earlier  []*State
-	read     uint64 // entry up to which the company had been applied when this was read last
 	at       uint64 // entry up to which the state is known, with all that it did
 	part     uint64 // entry of which the state has a change
 	need     uint64 // entry up to which it has to be known, to be up to date
@@ -261,7 +260,7 @@ func (b *Board) transfer(c *Copy, company message.CompanyID) {
 	from.reads, from.checks = slices.DeleteFunc(from.reads, is), slices.DeleteFunc(from.checks, is)
 	c.Company, c.place, to.copies = company, len(to.copies), append(to.copies, c)
 	from.watched, to.watched = from.watched-len(c.items), to.watched+len(c.items)
-	c.read, c.at, c.part, c.need, c.late = 0, 0, 0, to.cursor, nil
+	c.at, c.part, c.need, c.late = 0, 0, to.cursor, nil
 	c.behind, c.wanted, c.doubted, c.asked = false, false, false, false
 	b.doubt(c)
 	for _, it := range c.items {

@@ -135,8 +135,8 @@ func (b *Board) Heard(id message.CompanyID, rows []message.FeedRow, cursor uint6
 
 // change takes in a change of a document.
 func (b *Board) change(c *Copy, r *message.FeedRow) {
-	if r.Index <= c.read {
-		return // what was read has it
+	if r.Index <= c.at {
+		return // the leader has supplied or confirmed a later state, and the feed's replica lags
 	}
 	if len(c.items) == 0 { // whoever watches it next has to read it
 		if c.need, c.behind = max(c.need, r.Index), true; r.Version == 0 {
@@ -269,7 +269,7 @@ func (b *Board) Got(c *Copy, index uint64, s *State) {
 	late := c.late
 	c.late = nil
 	if index >= max(c.at, c.part) { // otherwise an owner has answered that knows less than another one has told
-		c.read, c.at = index, index
+		c.at = index
 		old := c.state
 		if s.Gone && old != nil && !old.claimed() {
 			s.Rev = max(s.Rev, old.Rev)

@@ -296,3 +296,16 @@ func TestClaimedRevStaysWithItsWatcher(t *testing.T) {
 	expect(t, "the stray one", told(b, stray), "a gone 9000")
 	expect(t, "the other", told(b, other), "a gone 12")
 }
+
+// WATCH1: the leader has confirmed a watcher's version, and a replica that is catching up then reports older changes.
+func TestLaggingFeedAfterACheck(t *testing.T) {
+	b, w := play(), &Watcher{}
+	b.Join(w, []Seen{{Company: 1, Key: "k", Name: "a", Rev: 30}})
+	told(b, w)
+	b.Checked(b.Checks(1, 9)[0], 35, true)
+	expect(t, "after the check", told(b, w), "a current 30")
+	b.Heard(1, []message.FeedRow{{Key: []byte("k"), Index: 12, Before: 7}}, 12)
+	expect(t, "after an old removal", told(b, w), "")
+	b.Heard(1, []message.FeedRow{{Key: []byte("k"), Index: 36, Before: 30}}, 36)
+	expect(t, "after a new one", told(b, w), "a gone 35")
+}
