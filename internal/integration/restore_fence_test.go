@@ -178,3 +178,36 @@ func TestUploadThatLosesChunks(t *testing.T) {
 		})
 	}
 }
+
+// The retry comes from a client that has not heard of the restore, and the table has been dropped since the first attempt.
+func TestStaleClientRepeatsAChangeOfADroppedTable(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 1)
+		admin := c.Dial(0)
+		makeTable(ctx, t, admin, "t")
+		stale := c.Dial(0)
+		ok(admin.Restore(ctx, ok(admin.Snap(ctx, ""))(t).ID))(t)
+		put := func(h *client.Conn) uint64 {
+			return ok(h.Idempotent(message.ClientID{1}).TablePut(ctx, "t", "k", []byte("1"), client.AnyVersion))(t).Version
+		}
+		first := put(admin)
+		check(t, admin.DropTable(ctx, "t"))
+		if again := put(stale); again != first {
+			t.Errorf("the retry returned version %d, want %d", again, first)
+		}
+	})
+}
+
+// Another client drops the table between its creation and the creator's next read of the directory.
+func TestTableIsDroppedWhileItIsCreated(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 1)
+		h, other := c.Dial(0), c.Dial(0)
+		h.SetTrace(func(e client.Event) {
+			if e.Message != nil && e.Message.Op == message.DIRECTORY {
+				check(t, other.DropTable(ctx, "t"))
+			}
+		})
+		makeTable(ctx, t, h, "t")
+	})
+}

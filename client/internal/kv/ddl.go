@@ -38,7 +38,7 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table) (message.Table,
 		return t, err
 	}
 	d, err := st.Decided(ctx)
-	if err != nil {
+	if err != nil || d.Table(t.Name) == nil { // another client may have dropped it already
 		return t, err
 	}
 	s, err := st.findSchema(d, t.Name)

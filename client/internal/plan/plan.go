@@ -58,20 +58,19 @@ func CheckNames(ctx context.Context, d *message.Directory) error {
 }
 
 // CheckTables fails with Missing if data may have a key of a table that a restore has removed, or has given other types, between the
-// directories planned and now. The tables that key has pinned take precedence over those of planned. planned and key may be nil.
+// directories planned and now. planned and key may be nil. It skips the tables that key has pinned: the directory has checked those
+// against restores, and a retry must reach its stored reply even if the table has been dropped since.
 func CheckTables(planned *message.Directory, key *idempotency.Key, now *message.Directory, data []byte) error {
 	if planned == nil || planned.Fence() == now.Fence() {
 		return nil
 	}
-	tables := slices.Clone(planned.Tables)
-	if key != nil {
-		for name, pinned := range key.Tables.Range {
-			tables = slices.DeleteFunc(tables, func(t message.Table) bool { return t.Name == name })
-			tables = append(tables, pinned.(*message.Directory).Tables...)
+	for i := range planned.Tables {
+		t := &planned.Tables[i]
+		if key != nil {
+			if _, pinned := key.Tables.Load(t.Name); pinned {
+				continue
+			}
 		}
-	}
-	for i := range tables {
-		t := &tables[i]
 		if id, err := hex.DecodeString(t.ID); err == nil && !extends(now.Table(t.Name), t) && bytes.Contains(data, id) {
 			return message.Errorf(message.Missing, "a restore has replaced table %s since the request was prepared; nothing was changed; try again", t.Name)
 		}
