@@ -49,6 +49,13 @@ func CheckObject(name string, ops []Op, limit time.Duration) *Finding {
 		if batch *= 2; first != at {
 			at, batch = first, 1
 		}
+		explains := func(o Op) bool {
+			return o.Call <= at && check(until(append(slices.Clone(admitted), o), at)) == porcupine.Ok
+		}
+		if i := slices.IndexFunc(optional, explains); i >= 0 { // a batch would bring calls that never end, and burden all later checks
+			admitted, optional = append(admitted, optional[i]), slices.Delete(optional, i, i+1)
+			continue
+		}
 		before := len(admitted)
 		for i := len(optional) - 1; i >= 0 && len(admitted) < before+batch; i-- {
 			if optional[i].Call <= at {

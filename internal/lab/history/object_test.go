@@ -80,3 +80,17 @@ func TestCheckObjectWithManyOptionalCalls(t *testing.T) {
 		}
 	}
 }
+
+// Each round has a write with an unknown outcome that a read observes, and additions that never end and that nobody observes.
+func TestObservedCallsAmongManyThatNeverEnd(t *testing.T) {
+	var ops []Op
+	for i := range int64(40) {
+		now, v := 10*i, uint64(i+1)<<20
+		lost := Op{Do: Add, Arg: uint64(i + 1), Call: now, Return: Forever, Unknown: true, Optional: true}
+		ops = append(ops, lost, lost, Op{Do: Write, Arg: v, Call: now + 1, Return: now + 2, Unknown: true, Optional: true},
+			Op{Do: Read, Got: v, Call: now + 3, Return: now + 4})
+	}
+	if f := CheckObject("cell", ops, time.Minute); f != nil {
+		t.Errorf("%s: %.200s", f.Check, f.Text)
+	}
+}
