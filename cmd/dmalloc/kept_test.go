@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"compress/gzip"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/core/directory"
 	"dmalloc/internal/testing/slow"
 )
 
@@ -115,11 +117,11 @@ func TestUpgradeOfAKeptCluster(t *testing.T) {
 	}
 	// The allocation that is freed fills company 2, and a document lies in any of the three.
 	if out, err := run("name 0x500000001000 config; upgrade; f 0x501000001000; ns add todo; doc add todo/a {\"text\":\"milk\"}; name 0x500000001000 config; m 64 as passing; f passing; m 64"); err == nil ||
-		!strings.Contains(out, "now uses data format 6") || !strings.Contains(out, "todo/a: 1 entry") {
+		!strings.Contains(out, fmt.Sprint("now uses data format ", directory.Latest)) || !strings.Contains(out, "todo/a: 1 entry") {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	b, err := os.ReadFile(filepath.Join(dir, "node-0", "identity.json"))
-	if err != nil || !strings.Contains(string(b), `"version": 6`) {
+	if err != nil || !strings.Contains(string(b), fmt.Sprint(`"version": `, directory.Latest)) {
 		t.Errorf("an older program would take the files of node 0: %v\n%s", err, b)
 	}
 	if out, err := run("doc r todo/a"); err != nil || !strings.Contains(out, "milk") {
