@@ -76,9 +76,9 @@ func (g *Guard) repair(r *owner.Replica, id string, t *message.Table) {
 }
 
 // Lacking lists the tables whose keys may have been moved to a company, but are not in the local replica.
-func (g *Guard) Lacking(id message.CompanyID) (names []string) {
-	r := g.host.Replica(id)
-	if r == nil || id == 0 || !g.host.Directory().KeysMoved {
+func (g *Guard) Lacking(company message.CompanyID) (names []string) {
+	r := g.host.Replica(company)
+	if r == nil || company == 0 || !g.host.Directory().KeysMoved {
 		return nil
 	}
 	for id, t := range g.tables().byID {
