@@ -4,6 +4,7 @@ function say(text) { if (said++ < 24) print substr(text, 1, 240) }
 
 /^ *--- FAIL|^panic: |^fatal error: |^WARNING: DATA RACE/ { more = 5 }
 /^FAIL\t/ { print }
+/^ +FAIL: .*\.txtar:/ { print substr($0, 1, 2000) } # a script reports its failure at the end of a long log
 /^(FAIL|ok|goroutine )|^$/ { more = 0 }
 more > 0 { more--; say($0) }
 

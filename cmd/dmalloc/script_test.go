@@ -3,6 +3,7 @@
 package main
 
 import (
+	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -55,8 +56,17 @@ func exitStatus(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("%v", err)
 	}
 	if got != want {
-		ts.Fatalf("exit status %d, want %d", got, want)
+		ts.Fatalf("exit status %d, want %d%s", got, want, findingsIn(ts.ReadFile("stdout")))
 	}
+}
+
+// findingsIn extracts the findings from a drill's JSON report, where a shortened log would cut them off.
+func findingsIn(report string) string {
+	var drill struct{ Findings json.RawMessage }
+	if json.Unmarshal([]byte(report), &drill) != nil || drill.Findings == nil {
+		return ""
+	}
+	return "; findings: " + string(drill.Findings)
 }
 
 // flip turns a bit in the largest file that matches, in its middle of what is not zero: flip GLOB
