@@ -67,6 +67,7 @@ func table(s *session) {
 	if s.err == nil { // in a round that ended early, the table still exists
 		s.cleanups = nil
 	}
+	value = ""
 	s.makeTable(name, numberTable)
 	s.change(put(5), http.StatusOK)
 	value = "5"
