@@ -179,6 +179,16 @@ func (n *Node) size(r *owner.Replica) {
 	r.Do(m, func(*message.Message) {}) // asked again at the next tick if it fails
 }
 
+// awaitsCapacity reports whether a company is so new that size has not given it a capacity. Clients already find it in the
+// directory, and it would refuse their keys as if it were full.
+func (n *Node) awaitsCapacity(r *owner.Replica) bool {
+	if r.Sized() {
+		return false
+	}
+	c := n.directory.Load().Company(r.ID)
+	return c != nil && c.Capacity > 0
+}
+
 // writeMoves puts out what concerns owners that come and go: how many companies lack owners that live, and of those that
 // are led here, how many each.
 func (n *Node) writeMoves(w io.Writer) {

@@ -132,6 +132,13 @@ func (n *Node) mine(m *message.Message, reply func(*message.Message)) *owner.Rep
 		reply(m.Answer(message.NotLeader, fmt.Sprintf("node %s has just started, and is waiting for the directory to confirm that it is still an owner of company %s; this requires a majority of the directory's owners", n.cfg.ID, m.Company)))
 		return nil
 	}
+	if n.awaitsCapacity(r) {
+		n.hurry()
+		a := r.NotLeader(m)
+		a.Text = fmt.Sprintf("company %s has just been founded and is not ready yet; nothing was changed; try again", r.ID)
+		reply(a)
+		return nil
+	}
 	if n.quiet(r, m, reply) || !n.fence.Admits(r, m, reply) {
 		return nil
 	}

@@ -461,3 +461,28 @@ func (g grown) testRestoreBeforeRepair(t *testing.T, name string) {
 		return repaired
 	})
 }
+
+// A company appears in the directory before it has a capacity. A table that is created in between must still accept keys.
+func TestNewCompanyAcceptsKeysAtOnce(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.NewAPI(t, 3)
+		ctx, heap := t.Context(), c.Dial(0).Heap
+		directory := func() *message.Directory { return testcluster.Must[*message.Directory](t)(heap.Directory(ctx)) }
+		founded := message.CompanyID(len(directory().Companies))
+		c.Join(1)
+		for directory().Company(founded) == nil {
+			time.Sleep(time.Millisecond)
+		}
+		c.Do(t, `PUT /v1/tables/early {"keys":"text","type":"text"}`)
+		table := client.TableOf[string, string](heap, "early")
+		var puts sync.WaitGroup
+		for i := range 64 {
+			puts.Go(func() {
+				if err := table.Put(ctx, fmt.Sprint(i), "v"); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		puts.Wait()
+	})
+}

@@ -2,16 +2,13 @@ package relocate
 
 import (
 	"context"
-	"fmt"
 	"slices"
-	"time"
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
-	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -59,32 +56,10 @@ func Slots(ctx context.Context, st *kv.Store, name string, slots []int, to messa
 	}
 }
 
-// capacityPoll is how often a move checks whether its target can store keys yet.
-const capacityPoll = 20 * time.Millisecond
-
-// awaitCapacity waits until a company has been given its capacity. One that was founded a moment ago has none, and would refuse the
-// first batch as if it were full.
-func awaitCapacity(ctx context.Context, st *kv.Store, id message.CompanyID) error {
-	sized := func(r message.ReplicaStatus) bool { return r.Company == id && r.Capacity > 0 }
-	ready := func(n message.NodeID) bool { return slices.ContainsFunc(rpc.NodeStatus(ctx, st, n).Replicas, sized) }
-	for {
-		if c := st.Directory().Company(id); c == nil || c.Capacity == 0 || slices.ContainsFunc(c.OwnerNodes(), ready) {
-			return nil
-		}
-		if !wait.Sleep(ctx, capacityPoll) {
-			return rpc.Expired(ctx, fmt.Sprintf("waiting for company %s to become ready", id), "the remaining slots were not moved")
-		}
-		st.Refresh(ctx) // the company's owners may have changed
-	}
-}
-
 // Begin records a move of slots, which must be ascending and in one company. It fails with Stale if any table has begun
 // a move since d, the directory that t is from.
 func Begin(ctx context.Context, st *kv.Store, d *message.Directory, t *message.Table, slots []int, to message.CompanyID) error {
 	if err := scope.Refuse(ctx); err != nil {
-		return err
-	}
-	if err := awaitCapacity(ctx, st, to); err != nil {
 		return err
 	}
 	move := message.SlotMove{ID: t.Moves + 1, From: t.SlotOwner(slots[0]), To: to}

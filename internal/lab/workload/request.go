@@ -157,6 +157,8 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (a reply, answered bo
 		if retry {
 			r.find(history.Stuck, "%s of %s (%s) was not answered although the faults are over: %v", q.name, q.cells[0].name, by, err)
 		}
+	case code == message.OutOfMemory && !r.cfg.Fills:
+		r.find(history.Defect, "%s of %s (%s) was refused although the heap has free space: %v", q.name, q.cells[0].name, by, err)
 	case code == message.OutOfMemory && len(q.cells) == 1 && attempts == 1, abandoned(err) && attempts > 1:
 		return a, false // it had no effect
 	case code == message.OutOfMemory, code == message.TooOld && r.forgotten(q, op.Call):

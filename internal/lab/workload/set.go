@@ -23,7 +23,7 @@ const (
 	retryPause  = 100 * time.Millisecond
 )
 
-// Config describes the clients and their load. All fields but Only and Skew are required.
+// Config describes the clients and their load. All fields but Only, Skew and Fills are required.
 type Config struct {
 	Dial func() *client.Heap // connects a Go client, which the caller closes after the Set
 	HTTP *http.Client        // for the HTTP clients
@@ -36,6 +36,7 @@ type Config struct {
 	Later    time.Duration // the longest delay of a repeated request
 	Patience time.Duration // for setting up, and for each step of Finish
 	Skew     time.Duration // the largest difference between two clocks, including injected faults
+	Fills    bool          // the heap may become full; otherwise a refusal for lack of space is a finding
 }
 
 // Set is the workloads on one cluster. One goroutine calls its methods.

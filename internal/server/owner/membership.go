@@ -130,6 +130,18 @@ func (r *Replica) Take(ctx context.Context, s ring.Step, incarnation, order uint
 	return nil
 }
 
+// Sized reports whether the replica has had a capacity. That of a company founded at run time starts without one.
+func (r *Replica) Sized() bool {
+	if !r.sized.Load() {
+		r.View(func(m Machine) {
+			if h, ok := m.(*Heap); ok && h.Company.Status().Capacity > 0 {
+				r.sized.Store(true)
+			}
+		})
+	}
+	return r.sized.Load()
+}
+
 // Charge says whether a company's capacity is not what it should be and can be brought nearer to that.
 func (r *Replica) Charge(to uint64) (can bool) {
 	r.View(func(m Machine) {

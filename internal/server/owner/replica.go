@@ -58,6 +58,7 @@ type Replica struct {
 	owing   atomic.Bool                           // the last entry had changes that every owner must have
 	known   atomic.Pointer[dragonboat.Membership] // as a majority said last
 	handing atomic.Bool                           // HandOver is running
+	sized   atomic.Bool                           // caches Sized
 	lanes   sync.WaitGroup
 	ended   chan struct{} // closed by stop
 

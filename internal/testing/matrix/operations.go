@@ -18,6 +18,7 @@ type Operation struct {
 	nodes   int        // that it needs at least
 	options []testcluster.Option
 	skew    time.Duration // the largest difference between two clocks that it causes
+	fills   bool          // it fills the heap
 }
 
 // Operations lists the columns of the matrix.
@@ -42,7 +43,7 @@ func Operations() []Operation {
 		{Name: "recover from a stale replica", perform: outage(func(r *run) { r.recover(true) }), nodes: 5},
 		{Name: "upgrade", perform: upgrade, options: []testcluster.Option{testcluster.Format(5)}},
 		{Name: "upgrade from format 6", perform: upgrade, options: []testcluster.Option{testcluster.Format(6)}},
-		{Name: "full heap", perform: fullHeap},
+		{Name: "full heap", perform: fullHeap, fills: true},
 		{Name: "another cluster", perform: outage(anotherCluster)},
 	}
 }

@@ -123,7 +123,7 @@ func (r *run) startLoad(c *testcluster.Cluster, urls func() []string) *workload.
 	}
 	dial := func() *client.Heap { return c.Dial(shuffled(r.dice, slices.Sorted(maps.Keys(c.Nodes)))[0]).Heap }
 	load, err := workload.Start(r.ctx, workload.Config{Dial: dial, HTTP: c.HTTPClient(), URLs: urls,
-		Only: r.cfg.Only, Seed: r.cfg.Seed, Rate: rate, Timeout: 2 * time.Second, Later: 5 * time.Minute, Patience: patience, Skew: r.cfg.Operation.skew})
+		Only: r.cfg.Only, Seed: r.cfg.Seed, Rate: rate, Timeout: 2 * time.Second, Later: 5 * time.Minute, Patience: patience, Skew: r.cfg.Operation.skew, Fills: r.cfg.Operation.fills})
 	c.T.Cleanup(load.Close)
 	if err != nil {
 		c.T.Fatal(err)
