@@ -12,11 +12,11 @@ const (
 	acksEnd
 )
 
-var acksWords = [...]string{AcksAsSet: "", AcksMajority: "majority", AcksAll: "all"}
+var acksNames = [...]string{AcksAsSet: "", AcksMajority: "majority", AcksAll: "all"}
 
 func (a Acks) String() string {
 	if a < acksEnd {
-		return acksWords[a]
+		return acksNames[a]
 	}
 	return "unknown"
 }
@@ -38,7 +38,7 @@ func (a *Acks) UnmarshalText(b []byte) (err error) {
 // ParseAcks reads "majority" or "all".
 func ParseAcks(word string) (Acks, error) {
 	for a := AcksMajority; a < acksEnd; a++ {
-		if word == acksWords[a] {
+		if word == acksNames[a] {
 			return a, nil
 		}
 	}
@@ -47,5 +47,5 @@ func ParseAcks(word string) (Acks, error) {
 
 // All says whether every owner must have applied a change, in a cluster with this setting.
 func (a Acks) All(setting string) bool {
-	return a == AcksAll || a == AcksAsSet && setting == acksWords[AcksAll]
+	return a == AcksAll || a == AcksAsSet && setting == acksNames[AcksAll]
 }

@@ -55,26 +55,26 @@ func (b *Batch) AppendHead(buf []byte, count int) []byte {
 }
 
 // usual is about what a message takes in a batch besides its data.
-const usual = 64
+const typicalOverhead = 64
 
 // AppendMessage encodes a message of a batch behind buf. Its length stands before it: room is left for one that is as long
 // as is usual, and what was encoded behind it is moved where that was wrong.
 func AppendMessage(buf []byte, m *Message) ([]byte, error) {
 	at := len(buf)
-	room := uvarintLen(uint64(len(m.Data) + usual))
+	prefixLen := uvarintLen(uint64(len(m.Data) + typicalOverhead))
 	var length [binary.MaxVarintLen64]byte
-	buf, err := m.Append(append(buf, length[:room]...))
+	buf, err := m.Append(append(buf, length[:prefixLen]...))
 	if err != nil {
 		return buf[:at], err
 	}
-	n := binary.PutUvarint(length[:], uint64(len(buf)-at-room))
-	if n > room {
-		buf = append(buf, length[:n-room]...)
+	n := binary.PutUvarint(length[:], uint64(len(buf)-at-prefixLen))
+	if n > prefixLen {
+		buf = append(buf, length[:n-prefixLen]...)
 	}
-	if n != room {
+	if n != prefixLen {
 		end := len(buf)
-		copy(buf[at+n:], buf[at+room:])
-		buf = buf[:end-max(0, room-n)]
+		copy(buf[at+n:], buf[at+prefixLen:])
+		buf = buf[:end-max(0, prefixLen-n)]
 	}
 	copy(buf[at:], length[:n])
 	return buf, nil
@@ -102,7 +102,7 @@ type BatchReader struct {
 }
 
 // mostKept is how many messages a BatchReader keeps the memory of.
-const mostKept = 1024
+const maxRetainedMessages = 1024
 
 // Read is DecodeBatch. What it returns is the reader's: it holds until Read or Done is called.
 func (d *BatchReader) Read(b []byte) (*Batch, error) {
@@ -139,7 +139,7 @@ func (d *BatchReader) Read(b []byte) (*Batch, error) {
 	if r.err != nil {
 		return nil, r.err
 	}
-	d.make(int(count))
+	d.resize(int(count))
 	for i := range d.messages {
 		encoded := r.take(r.length(MaxMessage, "message"))
 		if r.err != nil {
@@ -156,7 +156,7 @@ func (d *BatchReader) Read(b []byte) (*Batch, error) {
 }
 
 // make has so many messages in the batch. Where there are more than ever before, the next batches may have as many.
-func (d *BatchReader) make(count int) {
+func (d *BatchReader) resize(count int) {
 	if count > cap(d.messages) {
 		d.messages = make([]Message, count)
 		d.batch.Messages = make([]*Message, 0, count)
@@ -169,7 +169,7 @@ func (d *BatchReader) make(count int) {
 
 // Done lets go of what was read, and of the bytes that it points into.
 func (d *BatchReader) Done() {
-	if cap(d.messages) > mostKept {
+	if cap(d.messages) > maxRetainedMessages {
 		*d = BatchReader{}
 		return
 	}

@@ -84,17 +84,17 @@ func (e *ElementReader) Next(x *Element) bool {
 	case FREE:
 		x.Address = Addr(r.uvarint())
 	case WRITE:
-		x.Address, x.Data = Addr(r.uvarint()), r.prefixed()
+		x.Address, x.Data = Addr(r.uvarint()), r.lengthPrefixed()
 	case READ:
 		x.Address, x.Size = Addr(r.uvarint()), r.uvarint()
 	case GET:
-		x.Route, x.Key = uint8(r.upTo(MaxCompany, "route")), r.tableKey()
+		x.Route, x.Key = uint8(r.uvarintUpTo(MaxCompany, "route")), r.tableKey()
 	default:
-		x.Route, x.Type, x.TTL = uint8(r.upTo(MaxCompany, "route")), r.uvarint(), r.upTo(uint64(MaxTTL.Milliseconds()), "TTL")
-		if x.Conditional, x.Version = r.upTo(1, "condition") == 1, 0; x.Conditional {
+		x.Route, x.Type, x.TTL = uint8(r.uvarintUpTo(MaxCompany, "route")), r.uvarint(), r.uvarintUpTo(uint64(MaxTTL.Milliseconds()), "TTL")
+		if x.Conditional, x.Version = r.uvarintUpTo(1, "condition") == 1, 0; x.Conditional {
 			x.Version = r.uvarint()
 		}
-		x.Key, x.Data = r.tableKey(), r.prefixed()
+		x.Key, x.Data = r.tableKey(), r.lengthPrefixed()
 	}
 	return r.err == nil
 }
@@ -105,20 +105,20 @@ func (e *ElementReader) Rest() []byte { return e.r.b }
 // Err returns the reason why Next stopped before the end, or nil.
 func (e *ElementReader) Err() error { return e.r.err }
 
-func (r *reader) upTo(most uint64, name string) uint64 {
+func (r *reader) uvarintUpTo(limit uint64, name string) uint64 {
 	v := r.uvarint()
-	if v > most {
-		r.fail("%s is %d, but the limit is %d", name, v, most)
+	if v > limit {
+		r.fail("%s is %d, but the limit is %d", name, v, limit)
 	}
 	return v
 }
 
 // prefixed takes bytes that follow their length. They may be empty.
-func (r *reader) prefixed() []byte { return r.take(int(r.upTo(MaxData, "length"))) }
+func (r *reader) lengthPrefixed() []byte { return r.take(int(r.uvarintUpTo(MaxData, "length"))) }
 
 // tableKey takes a key that a user has given to a table. A batch can therefore not change a table's marker or placement.
 func (r *reader) tableKey() []byte {
-	key := r.prefixed()
+	key := r.lengthPrefixed()
 	if len(key) <= TableID || len(key) > MaxKey || key[TableID] != TableKeys {
 		r.fail("invalid table key")
 	}
@@ -145,8 +145,8 @@ func AppendGathered(b []byte, g *Gathered) []byte {
 // NextGathered decodes the first result in b, and returns the rest. The result's data points into b.
 func NextGathered(b []byte) (g Gathered, rest []byte, err error) {
 	r := reader{b: b}
-	if g.Served = r.upTo(1, "outcome") == 1; g.Served {
-		g.Version, g.Type, g.LeftMS, g.Data = r.uvarint(), r.uvarint(), r.uvarint(), r.prefixed()
+	if g.Served = r.uvarintUpTo(1, "outcome") == 1; g.Served {
+		g.Version, g.Type, g.LeftMS, g.Data = r.uvarint(), r.uvarint(), r.uvarint(), r.lengthPrefixed()
 	}
 	return g, r.b, r.err
 }

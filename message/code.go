@@ -52,7 +52,7 @@ const (
 )
 
 var codes = [...]struct {
-	word   string
+	name   string
 	status int
 }{
 	Done:            {"ok", http.StatusOK},
@@ -97,7 +97,7 @@ var codes = [...]struct {
 // String is the code's word, as JSON answers carry it.
 func (c Code) String() string {
 	if c < codeEnd {
-		return codes[c].word
+		return codes[c].name
 	}
 	return fmt.Sprintf("code_%d", uint8(c))
 }
@@ -123,9 +123,9 @@ func Codes() []Code {
 }
 
 // ParseCode finds the code of a word.
-func ParseCode(word string) (Code, bool) {
+func ParseCode(name string) (Code, bool) {
 	for c := range codes {
-		if codes[c].word == word {
+		if codes[c].name == name {
 			return Code(c), true
 		}
 	}

@@ -82,16 +82,16 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 	}
 	b = append(b, Version, byte(m.Op), 0, 0, 0, 0)
 	head := len(b) - 4
-	var have field
+	var present field
 	num := func(f field, v uint64) {
 		if v != 0 {
-			have |= f
+			present |= f
 			b = binary.AppendUvarint(b, v)
 		}
 	}
 	num(fFlags, uint64(m.Flags))
 	if m.Client != (ClientID{}) {
-		have |= fClient
+		present |= fClient
 		b = append(b, m.Client[:]...)
 	}
 	num(fSeq, m.Seq)
@@ -103,7 +103,7 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 	num(fSize, m.Size)
 	num(fValue, m.Value)
 	if len(m.Data) > 0 {
-		have |= fData
+		present |= fData
 		b = binary.AppendUvarint(b, uint64(len(m.Data)))
 		at = len(b)
 		if data {
@@ -115,12 +115,12 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 	num(fTerm, m.Term)
 	num(fIndex, m.Index)
 	if !m.Txn.IsZero() {
-		have |= fTxn
+		present |= fTxn
 		b = append(b, m.Txn.Client[:]...)
 		b = binary.AppendUvarint(b, m.Txn.Seq)
 	}
 	if len(m.Blocks) > 0 {
-		have |= fBlocks
+		present |= fBlocks
 		b = binary.AppendUvarint(b, uint64(len(m.Blocks)))
 		for i := range m.Blocks {
 			k := &m.Blocks[i]
@@ -132,12 +132,12 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 	}
 	num(fStatus, uint64(m.Status))
 	if len(m.Text) > 0 {
-		have |= fText
+		present |= fText
 		b = binary.AppendUvarint(b, uint64(len(m.Text)))
 		b = append(b, m.Text...)
 	}
 	if len(m.Path) > 0 {
-		have |= fPath
+		present |= fPath
 		b = binary.AppendUvarint(b, uint64(len(m.Path)))
 		for _, n := range m.Path {
 			b = binary.AppendUvarint(b, uint64(n))
@@ -148,7 +148,7 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 	num(fKey, m.Attempt.Key)
 	num(fAttempt, uint64(m.Attempt.ID))
 	num(fAge, uint64(m.Attempt.Age))
-	binary.LittleEndian.PutUint32(b[head:], uint32(have))
+	binary.LittleEndian.PutUint32(b[head:], uint32(present))
 	return b, at, nil
 }
 
@@ -193,26 +193,26 @@ func (m *Message) decode(b []byte) error {
 	if !m.Op.Valid() {
 		return malformed("unknown operation %d", b[1])
 	}
-	have := field(binary.LittleEndian.Uint32(b[2:]))
-	if have >= fEnd {
-		return malformed("unknown fields %#x", uint32(have))
+	present := field(binary.LittleEndian.Uint32(b[2:]))
+	if present >= fEnd {
+		return malformed("unknown fields %#x", uint32(present))
 	}
 	r := reader{b: b[6:]}
-	num := func(f field, most uint64, name string) uint64 {
-		if have&f == 0 {
+	num := func(f field, limit uint64, name string) uint64 {
+		if present&f == 0 {
 			return 0
 		}
 		v := r.uvarint()
 		if v == 0 {
 			r.fail("field %s is present but zero", name)
 		}
-		if v > most {
-			r.fail("field %s is %d, but the limit is %d", name, v, most)
+		if v > limit {
+			r.fail("field %s is %d, but the limit is %d", name, v, limit)
 		}
 		return v
 	}
 	m.Flags = Flags(num(fFlags, math.MaxUint8, "flags"))
-	if have&fClient != 0 {
+	if present&fClient != 0 {
 		copy(m.Client[:], r.take(len(m.Client)))
 		if m.Client == (ClientID{}) {
 			r.fail("field client is present but zero")
@@ -226,21 +226,21 @@ func (m *Message) decode(b []byte) error {
 	m.Address = Addr(num(fAddress, math.MaxUint64, "address"))
 	m.Size = num(fSize, math.MaxUint64, "size")
 	m.Value = num(fValue, math.MaxUint64, "value")
-	if have&fData != 0 {
+	if present&fData != 0 {
 		m.Data = r.take(r.length(MaxData, "data"))
 	}
 	m.Company = CompanyID(num(fCompany, MaxCompany, "company"))
 	m.Epoch = num(fEpoch, math.MaxUint64, "epoch")
 	m.Term = num(fTerm, math.MaxUint64, "term")
 	m.Index = num(fIndex, math.MaxUint64, "index")
-	if have&fTxn != 0 {
+	if present&fTxn != 0 {
 		copy(m.Txn.Client[:], r.take(len(m.Txn.Client)))
 		m.Txn.Seq = r.uvarint()
 		if m.Txn.IsZero() {
 			r.fail("field txn is present but zero")
 		}
 	}
-	if have&fBlocks != 0 {
+	if present&fBlocks != 0 {
 		n := r.length(MaxBlocks, "blocks")
 		if n*4 > len(r.b) {
 			r.fail("%d blocks cannot fit in the remaining %d bytes", n, len(r.b))
@@ -258,14 +258,14 @@ func (m *Message) decode(b []byte) error {
 		}
 	}
 	m.Status = Code(num(fStatus, uint64(codeEnd-1), "status"))
-	if have&fText != 0 {
+	if present&fText != 0 {
 		text := r.take(r.length(MaxText, "text"))
 		if !utf8.Valid(text) {
 			r.fail("text is not valid UTF-8")
 		}
 		m.Text = string(text)
 	}
-	if have&fPath != 0 {
+	if present&fPath != 0 {
 		n := r.length(MaxPath, "path")
 		if n > len(r.b) {
 			r.fail("%d hops cannot fit in the remaining %d bytes", n, len(r.b))
@@ -282,7 +282,7 @@ func (m *Message) decode(b []byte) error {
 	}
 	m.Token = num(fToken, math.MaxUint64, "token")
 	m.Length = num(fLength, math.MaxUint64, "length")
-	if have >= fKey {
+	if present >= fKey {
 		m.Attempt = Attempt{num(fKey, math.MaxUint64, "key"), uint32(num(fAttempt, math.MaxUint32, "attempt")), uint32(num(fAge, math.MaxUint32, "age"))}
 	}
 	if r.err == nil && len(r.b) > 0 {
@@ -330,13 +330,13 @@ func (r *reader) uvarint() uint64 {
 func uvarintLen(v uint64) int { return max(1, (bits.Len64(v)+6)/7) }
 
 // length takes the length of something that follows and is not empty.
-func (r *reader) length(most uint64, name string) int {
+func (r *reader) length(limit uint64, name string) int {
 	n := r.uvarint()
 	if r.err != nil {
 		return 0
 	}
-	if n == 0 || n > most {
-		r.fail("length of %s is %d, but must be between 1 and %d", name, n, most)
+	if n == 0 || n > limit {
+		r.fail("length of %s is %d, but must be between 1 and %d", name, n, limit)
 		return 0
 	}
 	return int(n)

@@ -89,7 +89,7 @@ func TestBatchRoundTrip(t *testing.T) {
 }
 
 // What a reader has read before does not show, not even where it did not decode.
-func TestBatchReaderForgets(t *testing.T) {
+func TestBatchReaderReuse(t *testing.T) {
 	var reader BatchReader
 	long, short := &Batch{Messages: []*Message{New(WRITE), New(WRITE), New(WRITE)}}, &Batch{Messages: []*Message{New(FREE)}}
 	for _, m := range long.Messages {
@@ -136,7 +136,7 @@ func TestAppendMessage(t *testing.T) {
 	}
 }
 
-func TestDecodeRefuses(t *testing.T) {
+func TestDecodeRejectsMalformedInput(t *testing.T) {
 	ok, _ := (&Message{Op: WRITE, Source: NoNode, Target: NoNode, Final: NoNode, Size: 300, Data: []byte("x")}).Append(nil)
 	edit := func(at int, v byte) []byte { b := bytes.Clone(ok); b[at] = v; return b }
 	huge := []byte{Version, byte(WRITE), 0, 4, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1}

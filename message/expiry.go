@@ -79,14 +79,14 @@ func (m *Message) NeedsFormat6() bool {
 			return true
 		}
 		b = b[1:]
-		has := ItemKind(kind &^ itemFlags).has()
+		fields := ItemKind(kind &^ itemFlags).fields()
 		if kind&itemOf != 0 {
 			b = b[min(len(b), len(ClientID{})):]
 			_, n := binary.Uvarint(b)
 			b = b[max(n, 0):]
 		}
 		for field := hasAddress; field <= hasData; field <<= 1 {
-			if has&field == 0 {
+			if fields&field == 0 {
 				continue
 			}
 			v, n := binary.Uvarint(b)

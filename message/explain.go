@@ -21,13 +21,13 @@ type Explanation struct {
 const nothingDone = "No. The request was rejected, and nothing was changed."
 
 // repeating explains how to retry a request that must not be applied twice.
-const repeating = "If the outcome of `m`, `add` or `cas` is unknown, run `again`, which retries the request without applying it twice. Over HTTP, send an Idempotency-Key header and retry with the same key."
+const retryAdvice = "If the outcome of `m`, `add` or `cas` is unknown, run `again`, which retries the request without applying it twice. Over HTTP, send an Idempotency-Key header and retry with the same key."
 
 // failedExit is the exit status of a script after a failed command.
 const failedExit = "1 if the command was part of a script"
 
 // passing is the advice for codes that package client handles itself.
-const passing = "The shell, the HTTP API and the Go client handle this code automatically, so only programs that use the wire protocol directly should see it. If you see it anywhere else, run `sysdump` and report a bug."
+const handledByClients = "The shell, the HTTP API and the Go client handle this code automatically, so only programs that use the wire protocol directly should see it. If you see it anywhere else, run `sysdump` and report a bug."
 
 // explanations has a row for each code; its test compares it with the table of codes.
 var explanations = [...]struct{ means, done, do, exit string }{
@@ -50,24 +50,24 @@ var explanations = [...]struct{ means, done, do, exit string }{
 		nothingDone, "No action is needed. `nodes` shows the state of each node.", failedExit},
 	Unavailable: {"Too few nodes are reachable: a company has no leader or has lost its majority, a register has no quorum, or the client cannot reach any node.",
 		"See the message, which reports either that nothing was changed or that the outcome is unknown. If the outcome is unknown, the change may still take effect.",
-		"Run `status` to see which nodes are down, which faults were injected, and how to recover. `revive ID` restarts a node, `resume ID` resumes a paused node, and `heal` removes other faults. Then retry the command. " + repeating,
+		"Run `status` to see which nodes are down, which faults were injected, and how to recover. `revive ID` restarts a node, `resume ID` resumes a paused node, and `heal` removes other faults. Then retry the command. " + retryAdvice,
 		failedExit + "; 3 if the cluster could not be started or reached"},
 	Timeout: {"The cluster received the request, but did not reply before the timeout.",
 		"Possibly. The request may have been applied, or may be applied later. The message reports what is known.",
-		repeating + " To allow more time, use `set timeout 30s` or `--timeout`. If timeouts are frequent, run `stats` to see where the time is spent, and `doctor` to measure the disk.", failedExit},
+		retryAdvice + " To allow more time, use `set timeout 30s` or `--timeout`. If timeouts are frequent, run `stats` to see where the time is spent, and `doctor` to measure the disk.", failedExit},
 	Unsupported: {"The node, shell or cluster does not support the operation. For example, the cluster has no launcher, runs a different version of dmalloc, or uses an older data format.",
 		nothingDone, "Killing, reviving, pausing and resuming nodes require a cluster started by `dmalloc up`. Run `doctor --connect` to compare the nodes' versions, or `upgrade` to raise the data format.", failedExit},
 	NotLeader: {"The node is an owner (replica) of the company, but not its leader. The reply identifies the leader, if it is known.",
-		nothingDone, passing, failedExit},
+		nothingDone, handledByClients, failedExit},
 	Stale: {"The request was based on an outdated version of the directory (the cluster's metadata) or of the register configuration.",
-		nothingDone, passing, failedExit},
+		nothingDone, handledByClients, failedExit},
 	Retry: {"The node lost leadership while it was processing the request.",
 		"Possibly. The outcome is unknown.", "Resend the request with the same client ID and sequence number, so that it is deduplicated. The Go client does this automatically.", failedExit},
 	TooOld: {"The request can no longer be deduplicated. Its stored result may have been evicted, or a restore or recovery has invalidated the first attempt's lookups, or its sequence number is below the client's oldest outstanding request.",
 		"Not by this attempt. An earlier attempt at the same request may have been applied.",
 		"Check the data. If the change is missing, send it as a new request, with a new idempotency key.", failedExit},
 	Elsewhere: {"A different company stores this address or key, because the allocation spans several companies or the key has moved. The reply identifies that company.",
-		nothingDone, passing, failedExit},
+		nothingDone, handledByClients, failedExit},
 	Leased: {"A node holds a conflicting lease, and did not release it before the timeout.",
 		nothingDone, "Run `leases` to see the holder and the time remaining. Retry after the lease has ended.", failedExit},
 	Busy: {"The request was rejected because a queue is full or another temporary limit was reached.",
@@ -122,7 +122,7 @@ func Explain(c Code) Explanation {
 }
 
 // onlyHTTP are the codes of refusals that only HTTP has. The cluster itself never answers with them.
-var onlyHTTP = []Explanation{
+var httpOnlyExplanations = []Explanation{
 	{Code: "not_found", HTTP: http.StatusNotFound, Means: "The path does not exist.", Done: nothingDone, Do: "Request `GET /v1` to list all paths."},
 	{Code: "method_not_allowed", HTTP: http.StatusMethodNotAllowed, Means: "The path does not support this HTTP method.", Done: nothingDone, Do: "Use one of the methods listed in the `Allow` header."},
 	{Code: "length_required", HTTP: http.StatusLengthRequired, Means: "The request has a large body but no Content-Length header.", Done: nothingDone, Do: "Send a Content-Length header, so that the node can reject an oversized body before it writes anything."},
@@ -136,7 +136,7 @@ func Explanations() []Explanation {
 	for _, c := range Codes() {
 		all = append(all, Explain(c))
 	}
-	return append(all, onlyHTTP...)
+	return append(all, httpOnlyExplanations...)
 }
 
 // FindExplanation finds the explanation of a code.

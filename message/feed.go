@@ -33,10 +33,10 @@ func AppendFeedRow(b []byte, r *FeedRow) []byte {
 
 // ParseFeedRows reads the rows of an answer to FEED. Their bytes are those of b.
 func ParseFeedRows(b []byte) (all []FeedRow, err error) {
-	cut := func() ([]FeedRow, error) { return nil, Errorf(Internal, "the list of changes is truncated") }
-	piece := func(most uint64) ([]byte, bool) {
+	truncated := func() ([]FeedRow, error) { return nil, Errorf(Internal, "the list of changes is truncated") }
+	readBytes := func(limit uint64) ([]byte, bool) {
 		size, n := binary.Uvarint(b)
-		if n <= 0 || size > min(most, uint64(len(b)-n)) {
+		if n <= 0 || size > min(limit, uint64(len(b)-n)) {
 			return nil, false
 		}
 		p := b[n : n+int(size) : n+int(size)]
@@ -48,19 +48,19 @@ func ParseFeedRows(b []byte) (all []FeedRow, err error) {
 			r  FeedRow
 			ok bool
 		)
-		if r.Key, ok = piece(MaxKey); !ok {
-			return cut()
+		if r.Key, ok = readBytes(MaxKey); !ok {
+			return truncated()
 		}
 		for _, v := range [...]*uint64{&r.Index, &r.Version, &r.Before} {
 			n := 0
 			if *v, n = binary.Uvarint(b); n <= 0 {
-				return cut()
+				return truncated()
 			}
 			b = b[n:]
 		}
 		before := len(b)
-		if r.Edit, ok = piece(math.MaxInt32); !ok {
-			return cut()
+		if r.Edit, ok = readBytes(math.MaxInt32); !ok {
+			return truncated()
 		}
 		if len(r.Edit) == 0 {
 			r.Edit, r.Cause = nil, Cause(before-len(b)-1)

@@ -7,7 +7,7 @@ import (
 )
 
 // hot is what every request and every answer goes through.
-func hot(tb testing.TB) []allocs.Operation {
+func hotPathOperations(tb testing.TB) []allocs.Operation {
 	request := &Message{Op: WRITE, Client: ClientID{1}, Seq: 1, Low: 1, Source: NoNode, Target: 1, Final: NoNode, Address: HeapBase, Size: 16, Data: make([]byte, 16), Company: 1}
 	batch := &Batch{Origin: 1, Number: 2, Term: 3, Node: 1}
 	for range 16 {
@@ -34,7 +34,7 @@ func hot(tb testing.TB) []allocs.Operation {
 	return []allocs.Operation{
 		{Name: "encode a write", Most: 0, Do: func() { encode(request.Append) }},
 		{Name: "decode a write", Most: 1, Do: decode(encoded)},
-		{Name: "answer a write", Most: 1, Do: func() { kept = request.Answer(Done, "") }},
+		{Name: "answer a write", Most: 1, Do: func() { replySink = request.Answer(Done, "") }},
 		{Name: "encode an answer", Most: 0, Do: func() { encode(answer.Append) }},
 		{Name: "decode an answer", Most: 1, Do: decode(answered)},
 		{Name: "encode an entry of 16 writes", Most: 0, Do: func() { encode(batch.Append) }},
@@ -51,11 +51,11 @@ func hot(tb testing.TB) []allocs.Operation {
 	}
 }
 
-var kept *Message // or an answer would not outlive its call, as those do that are sent
+var replySink *Message // or an answer would not outlive its call, as those do that are sent
 
 func clone(b []byte) []byte { return append([]byte(nil), b...) }
 
 // What this package is asked again and again allocates no more than it did.
-func TestAllocations(t *testing.T) { allocs.Test(t, hot(t)...) }
+func TestAllocations(t *testing.T) { allocs.Test(t, hotPathOperations(t)...) }
 
-func BenchmarkHot(b *testing.B) { allocs.Bench(b, hot(b)...) }
+func BenchmarkHot(b *testing.B) { allocs.Bench(b, hotPathOperations(b)...) }

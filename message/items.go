@@ -118,14 +118,14 @@ func AppendItem(b []byte, i *Item) []byte {
 	if kind&itemMoved != 0 {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, i.Version), i.Deadline)
 	}
-	has := i.Kind.has()
+	fields := i.Kind.fields()
 	for f, v := range [...]uint64{uint64(i.Address), i.Size, i.Value} {
-		if has&(1<<f) != 0 {
+		if fields&(1<<f) != 0 {
 			b = binary.AppendUvarint(b, v)
 		}
 	}
 	for f, v := range [...][]byte{i.Key, i.Last, i.Data} {
-		if has&(1<<(f+3)) != 0 {
+		if fields&(1<<(f+3)) != 0 {
 			b = binary.AppendUvarint(b, uint64(len(v)))
 			b = append(b, v...)
 		}
@@ -143,7 +143,7 @@ const (
 )
 
 // has are the fields that items of a kind have.
-func (k ItemKind) has() int {
+func (k ItemKind) fields() int {
 	switch k {
 	case CheckBytes:
 		return hasAddress | hasSize | hasData
@@ -180,7 +180,7 @@ func ParseItems(b []byte) ([]Item, error) {
 // ParseItemsInto is like ParseItems, but overwrites buffer and allocates only if that is too small.
 func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
 	all, length := buffer[:0], len(b)
-	damaged := func(what string) ([]Item, error) {
+	invalid := func(what string) ([]Item, error) {
 		return nil, Errorf(InvalidArgument, "item %d of the transaction has %s", len(all)+1, what)
 	}
 	for len(b) > 0 {
@@ -189,56 +189,56 @@ func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
 		}
 		i, kind := Item{Kind: ItemKind(b[0] &^ itemFlags)}, b[0]
 		b = b[1:]
-		has := i.Kind.has()
-		if has == 0 || !i.Kind.allows(kind&(itemTTL|itemMoved)) {
-			return damaged("a kind that this program does not know")
+		fields := i.Kind.fields()
+		if fields == 0 || !i.Kind.allows(kind&(itemTTL|itemMoved)) {
+			return invalid("a kind that this program does not know")
 		}
 		if kind&itemRoute != 0 {
-			if has&hasKey == 0 || len(b) == 0 || b[0] == 0 || b[0] > MaxCompany+1 {
-				return damaged("a kind that this program does not know")
+			if fields&hasKey == 0 || len(b) == 0 || b[0] == 0 || b[0] > MaxCompany+1 {
+				return invalid("a kind that this program does not know")
 			}
 			i.Route, b = b[0], b[1:]
 		}
 		if kind&itemOf != 0 {
-			if has&hasAddress == 0 || len(b) < len(i.Of.Client) {
-				return damaged("no transaction where one belongs")
+			if fields&hasAddress == 0 || len(b) < len(i.Of.Client) {
+				return invalid("no transaction where one belongs")
 			}
 			b = b[copy(i.Of.Client[:], b):]
 			var n int
-			if i.Of.Seq, n = shortest(b); n <= 0 {
-				return damaged("a number that is cut off")
+			if i.Of.Seq, n = minimalUvarint(b); n <= 0 {
+				return invalid("a number that is cut off")
 			}
 			b = b[n:]
 			if i.Of.IsZero() {
-				return damaged("a transaction of nobody")
+				return invalid("a transaction of nobody")
 			}
 		}
 		if kind&(itemTTL|itemMoved) != 0 {
 			var ok bool
 			if b, ok = i.parseTimes(kind, b); !ok {
-				return damaged("an invalid TTL, version or deadline")
+				return invalid("an invalid TTL, version or deadline")
 			}
 		}
 		for f, v := range [...]*uint64{(*uint64)(&i.Address), &i.Size, &i.Value} {
-			if has&(1<<f) != 0 {
+			if fields&(1<<f) != 0 {
 				var n int
-				if *v, n = shortest(b); n <= 0 {
-					return damaged("a number that is cut off")
+				if *v, n = minimalUvarint(b); n <= 0 {
+					return invalid("a number that is cut off")
 				}
 				b = b[n:]
 			}
 		}
 		for f, v := range [...]*[]byte{&i.Key, &i.Last, &i.Data} {
-			if has&(1<<(f+3)) != 0 {
-				size, n := shortest(b)
+			if fields&(1<<(f+3)) != 0 {
+				size, n := minimalUvarint(b)
 				if n <= 0 || size > uint64(len(b)-n) {
-					return damaged("bytes that are cut off")
+					return invalid("bytes that are cut off")
 				}
 				*v, b = b[n:n+int(size):n+int(size)], b[n+int(size):]
 			}
 		}
 		if why := i.wrong(); why != "" {
-			return damaged(why)
+			return invalid(why)
 		}
 		if len(all) == cap(all) { // the remaining items are probably as long as those so far
 			more := min(len(b)*(len(all)+1)/(length-len(b)), MaxItems-len(all))
@@ -266,14 +266,14 @@ func (k ItemKind) allows(flags byte) bool {
 func (i *Item) parseTimes(kind byte, b []byte) (rest []byte, ok bool) {
 	var n int
 	if kind&itemTTL != 0 {
-		i.TTL, n = shortest(b)
+		i.TTL, n = minimalUvarint(b)
 		return b[max(n, 0):], n > 0 && i.TTL > 0 && i.TTL <= uint64(MaxTTL.Milliseconds())
 	}
-	if i.Version, n = shortest(b); n <= 0 || i.Version >= 1<<63 { // later versions must not overflow
+	if i.Version, n = minimalUvarint(b); n <= 0 || i.Version >= 1<<63 { // later versions must not overflow
 		return nil, false
 	}
 	b = b[n:]
-	i.Deadline, n = shortest(b)
+	i.Deadline, n = minimalUvarint(b)
 	return b[max(n, 0):], n > 0 && i.Deadline <= LastDeadline && (i.Version != 0 || i.Deadline != 0 && i.Kind == SetKey)
 }
 
@@ -288,7 +288,7 @@ func (i *Item) wrong() string {
 		return "no bytes to write"
 	case i.Kind == AddWord && i.Address%8 != 0:
 		return "an address to add to that is no multiple of 8"
-	case i.Kind.has()&hasKey != 0 && (len(i.Key) == 0 || len(i.Key) > MaxKey || len(i.Last) > MaxKey):
+	case i.Kind.fields()&hasKey != 0 && (len(i.Key) == 0 || len(i.Key) > MaxKey || len(i.Last) > MaxKey):
 		return "no key, or one that is too long"
 	case i.Kind == CheckKeys && len(i.Data) != MaxPlain:
 		return "a digest of another length"
@@ -297,7 +297,7 @@ func (i *Item) wrong() string {
 }
 
 // shortest reads a varint that has no byte too many.
-func shortest(b []byte) (v uint64, n int) {
+func minimalUvarint(b []byte) (v uint64, n int) {
 	if v, n = binary.Uvarint(b); n > 1 && v < 1<<(7*(n-1)) {
 		return 0, 0
 	}

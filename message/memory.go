@@ -29,7 +29,7 @@ type MemoryUse struct {
 const Overhead = 192 << 20
 
 // tableShare is the part of a heap whose pages lie in a file that its tables may take of the memory.
-const tableShare = 16
+const spillTablesDivisor = 16
 
 // InMemory is what the pages take of the process's own memory.
 func (u MemoryUse) InMemory() uint64 {
@@ -43,7 +43,7 @@ func (u MemoryUse) InMemory() uint64 {
 func (u MemoryUse) WithLimits(heap, cache uint64) MemoryUse {
 	u.HeapLimit, u.CacheLimit = heap, cache
 	if u.Spill > 0 {
-		heap /= tableShare
+		heap /= spillTablesDivisor
 	}
 	u.Limit = heap + cache + Overhead
 	if u.Limit < heap {

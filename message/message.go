@@ -69,10 +69,10 @@ func (m *Message) AnswerTo(a *Message, c Code, text string) {
 
 // Fail makes the answer that carries an error.
 func (m *Message) Fail(err error) *Message {
-	return m.Answer(CodeOf(err), clip(err.Error()))
+	return m.Answer(CodeOf(err), truncateText(err.Error()))
 }
 
-func clip(s string) string {
+func truncateText(s string) string {
 	if len(s) <= MaxText {
 		return s
 	}

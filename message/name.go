@@ -130,11 +130,11 @@ const (
 )
 
 // reserved are words that stand where an address can, or will.
-var reserved = []string{"net", "company", "node", "accept", "_"}
+var reservedNames = []string{"net", "company", "node", "accept", "_"}
 
 // CheckName says why a word cannot be the name of an address, nil if it can. What reads as a number or as a file's path cannot.
 func CheckName(name string) error {
-	for _, r := range reserved {
+	for _, r := range reservedNames {
 		if strings.EqualFold(name, r) {
 			return Errorf(InvalidArgument, "invalid name %s: it is a reserved word in the shell; choose another name", Quote(name))
 		}

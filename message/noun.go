@@ -67,7 +67,7 @@ func ParseSize(s string) (uint64, error) {
 		return 0, Errorf(InvalidArgument, "invalid size %s: %s", Quote(s), why)
 	}
 	i := len(s)
-	if !isBased(s) { // whose digits may be letters
+	if !hasBasePrefix(s) { // whose digits may be letters
 		i -= len(strings.TrimLeft(s, "0123456789_"))
 	}
 	unit, fraction := strings.ToLower(s[i:]), ""
@@ -75,14 +75,14 @@ func ParseSize(s string) (uint64, error) {
 		rest := strings.TrimLeft(unit[1:], "0123456789")
 		fraction, unit = unit[1:len(unit)-len(rest)], rest
 	}
-	shift, ok := units[strings.TrimPrefix(unit, " ")]
+	shift, ok := sizeUnitShifts[strings.TrimPrefix(unit, " ")]
 	ok = ok && unit != " " && (fraction != "" || !strings.Contains(s, "."))
 	n, err := ParseNumber(s[:i])
 	switch {
 	case errors.Is(err, strconv.ErrRange):
 		return bad("the number does not fit in 64 bits")
 	case err != nil || !ok:
-		if plain := ungrouped(s); plain != "" {
+		if plain := stripThousandsSeparators(s); plain != "" {
 			return bad("write " + plain)
 		}
 		return bad("expected a number of bytes, such as 100, 4k or 1MiB")
@@ -92,11 +92,11 @@ func ParseSize(s string) (uint64, error) {
 	n <<= shift
 	if fraction != "" {
 		scale := uint64(1)
-		for range fraction[:min(len(fraction), longestFraction)] {
+		for range fraction[:min(len(fraction), maxFractionDigits)] {
 			scale *= 10
 		}
 		part, err := strconv.ParseUint(fraction, 10, 64)
-		if err != nil || len(fraction) > longestFraction || part<<shift%scale != 0 {
+		if err != nil || len(fraction) > maxFractionDigits || part<<shift%scale != 0 {
 			return bad("not a whole number of bytes")
 		}
 		n += part << shift / scale // which is below one unit, so that it fits
@@ -105,10 +105,10 @@ func ParseSize(s string) (uint64, error) {
 }
 
 // longestFraction is how many digits may stand behind the point of a size: with more, the bits of a tebibyte would not fit.
-const longestFraction = 6
+const maxFractionDigits = 6
 
 // units are the powers of two that a size can be given in.
-var units = map[string]uint{"": 0, "b": 0, "byte": 0, "bytes": 0, "k": 10, "kb": 10, "kib": 10, "m": 20, "mb": 20, "mib": 20,
+var sizeUnitShifts = map[string]uint{"": 0, "b": 0, "byte": 0, "bytes": 0, "k": 10, "kb": 10, "kib": 10, "m": 20, "mb": 20, "mib": 20,
 	"g": 30, "gb": 30, "gib": 30, "t": 40, "tb": 40, "tib": 40}
 
 // FormatSize writes a size as ParseSize reads it, for what a user is to type: the largest unit that loses nothing.
@@ -147,9 +147,9 @@ func RoughSize(n uint64) string {
 
 // Quote shows a word of a user in an error: control characters escaped, long words cut.
 func Quote(s string) string {
-	const most = 60
-	if len(s) > most {
-		return strconv.Quote(s[:most]) + "…"
+	const limit = 60
+	if len(s) > limit {
+		return strconv.Quote(s[:limit]) + "…"
 	}
 	return strconv.Quote(s)
 }
@@ -499,20 +499,20 @@ func (d *Directory) Links() []Edge {
 	if len(edges) == 0 {
 		return nil
 	}
-	drawn := make([]bool, len(d.Nodes))
+	inTopology := make([]bool, len(d.Nodes))
 	for _, e := range edges {
 		for _, n := range []NodeID{e.A, e.B} {
-			if int64(n) < int64(len(drawn)) {
-				drawn[n] = true
+			if int64(n) < int64(len(inTopology)) {
+				inTopology[n] = true
 			}
 		}
 	}
 	for i := max(0, d.Settings.Nodes); i < len(d.Nodes); i++ {
-		if drawn[i] || d.Nodes[i].Gone {
+		if inTopology[i] || d.Nodes[i].Gone {
 			continue
 		}
 		for j := range d.Nodes {
-			if !d.Nodes[j].Gone && (j < i || drawn[j]) && j != i {
+			if !d.Nodes[j].Gone && (j < i || inTopology[j]) && j != i {
 				edges = append(edges, Edge{A: NodeID(j), B: NodeID(i)})
 			}
 		}

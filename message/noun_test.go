@@ -53,7 +53,7 @@ func TestParseAddr(t *testing.T) {
 	}
 }
 
-func TestWindows(t *testing.T) {
+func TestCompanyAddressWindows(t *testing.T) {
 	if c, ok := Addr(HeapBase).Company(); !ok || c != 1 {
 		t.Errorf("first window belongs to %v, %v", c, ok)
 	}
@@ -68,17 +68,17 @@ func TestWindows(t *testing.T) {
 	}
 }
 
-func TestTablesAreFull(t *testing.T) {
-	words := map[string]bool{}
+func TestEveryCodeHasANameAndStatus(t *testing.T) {
+	names := map[string]bool{}
 	for c := Done; c < codeEnd; c++ {
-		if words[c.String()] || codes[c].word == "" || codes[c].status == 0 {
+		if names[c.String()] || codes[c].name == "" || codes[c].status == 0 {
 			t.Errorf("code %d has no row of its own", c)
 		}
-		words[c.String()] = true
+		names[c.String()] = true
 	}
 }
 
-func TestErrors(t *testing.T) {
+func TestErrorCodes(t *testing.T) {
 	err := fmt.Errorf("while testing: %w", Errorf(AlreadyFree, "%v is already free", Addr(HeapBase)))
 	if CodeOf(err) != AlreadyFree || !errors.Is(err, &Error{Code: AlreadyFree}) || errors.Is(err, &Error{Code: Timeout}) {
 		t.Errorf("class of %v is %v", err, CodeOf(err))

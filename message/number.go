@@ -41,13 +41,13 @@ func ParseWord(s string) (uint64, error) {
 }
 
 // isBased says whether a number names its base, as 0x10 does.
-func isBased(s string) bool {
+func hasBasePrefix(s string) bool {
 	return len(s) > 2 && s[0] == '0' && strings.IndexByte("xXoObB", s[1]) >= 0
 }
 
 // ungrouped is a number without the signs between its thousands, "" if it is no such number. Whether 1.000 is one or a
 // thousand depends on where its writer lives, so it is never read, but an error can say what to write.
-func ungrouped(s string) string {
+func stripThousandsSeparators(s string) string {
 	groups := strings.FieldsFunc(s, func(r rune) bool { return strings.ContainsRune(",.'’", r) })
 	if len(groups) < 2 || len(strings.Join(groups, ","))+strings.Count(s, "’")*2 != len(s) {
 		return ""

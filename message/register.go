@@ -53,16 +53,16 @@ type Tag struct {
 func (t Tag) Compare(u Tag) int {
 	switch {
 	case t.TS != u.TS:
-		return order(t.TS < u.TS)
+		return compareResult(t.TS < u.TS)
 	case t.Writer != u.Writer:
-		return order(string(t.Writer[:]) < string(u.Writer[:]))
+		return compareResult(string(t.Writer[:]) < string(u.Writer[:]))
 	case t.Op != u.Op:
-		return order(t.Op < u.Op)
+		return compareResult(t.Op < u.Op)
 	}
 	return 0
 }
 
-func order(less bool) int {
+func compareResult(less bool) int {
 	if less {
 		return -1
 	}

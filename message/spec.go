@@ -31,7 +31,7 @@ type Spec struct {
 	// refuses such a request if its process stalled while the request waited.
 	NotLate bool
 
-	decided bool // built by logged, unlogged or reply, which have no defaults
+	initialized bool // built by logged, unlogged or reply, which have no defaults
 }
 
 // OldestFormat is the oldest cluster format that this program opens.
@@ -116,15 +116,15 @@ var (
 // Repeatable either, because the log deduplicates it.
 func logged(name string, to Target, from Sender, role Access, logText string, receipt receiptRule, doubt doubtRule, f formatRule) Spec {
 	return Spec{Name: name, Target: to, From: from, Access: role, Logged: true, LogText: logText, Format: f.format, Lacks: f.lacks,
-		Receipt: bool(receipt), InDoubt: bool(doubt), NotLate: true, decided: true}
+		Receipt: bool(receipt), InDoubt: bool(doubt), NotLate: true, initialized: true}
 }
 
 // unlogged builds the row of a request that goes through no log.
 func unlogged(name string, to Target, from Sender, role Access, repeat repeatRule, late lateRule) Spec {
-	return Spec{Name: name, Target: to, From: from, Access: role, Repeatable: bool(repeat), NotLate: bool(late), decided: true}
+	return Spec{Name: name, Target: to, From: from, Access: role, Repeatable: bool(repeat), NotLate: bool(late), initialized: true}
 }
 
 // reply builds the row of an operation that only appears in replies.
 func reply(name string) Spec {
-	return Spec{Name: name, Target: NotARequest, From: FromNobody, Access: Admin, decided: true}
+	return Spec{Name: name, Target: NotARequest, From: FromNobody, Access: Admin, initialized: true}
 }

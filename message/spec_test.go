@@ -9,7 +9,7 @@ import (
 // problem returns what is missing from a row or contradicts the rest of it, or "" if the row is complete.
 func (s *Spec) problem() string {
 	switch {
-	case !s.decided:
+	case !s.initialized:
 		return "no row in specs; add one with logged, unlogged or reply"
 	case s.Name == "":
 		return "no name"
