@@ -11,7 +11,7 @@ import (
 
 func benchStore(b *testing.B, dir string) *Store {
 	b.Helper()
-	s, err := Open(dir, me, Options{})
+	s, err := Open(dir, testID, Options{})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func BenchmarkOpen(b *testing.B) {
 	for range b.N {
 		runtime.GC()
 		runtime.ReadMemStats(&before)
-		s, err := Open(dir, me, Options{})
+		s, err := Open(dir, testID, Options{})
 		if err != nil {
 			b.Fatal(err)
 		}

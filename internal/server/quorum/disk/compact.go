@@ -5,21 +5,21 @@ import (
 )
 
 // compact is the compactor's goroutine. It looks whenever the writer has done something.
-func (s *Store) compact() {
+func (s *Store) compactLoop() {
 	defer s.tasks.Done()
 	for {
 		select {
 		case <-s.stop:
 			return
-		case <-s.kick:
+		case <-s.wakeCompactor:
 		}
 		for {
-			victim := s.victim()
+			victim := s.pickVictim()
 			if victim == nil {
 				break
 			}
-			if err := s.vacate(victim); err != nil {
-				s.o.Log.Debug("compact registers", "file", victim.path, "error", err)
+			if err := s.compactSegment(victim); err != nil {
+				s.opts.Log.Debug("compact registers", "file", victim.path, "error", err)
 				break
 			}
 		}
@@ -28,7 +28,7 @@ func (s *Store) compact() {
 
 // victim picks the old segment with the smallest part alive, if more than half of all old ones is dead and it
 // is worth the work; or one in which nothing is alive.
-func (s *Store) victim() *segment {
+func (s *Store) pickVictim() *segment {
 	x := s.index
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -43,58 +43,58 @@ func (s *Store) victim() *segment {
 			continue
 		}
 		size, live = size+c.End, live+c.live
-		if best == nil || part(c) < part(best) || part(c) == part(best) && number < best.number {
+		if best == nil || liveFraction(c) < liveFraction(best) || liveFraction(c) == liveFraction(best) && number < best.number {
 			best = c
 		}
 	}
-	if best == nil || best.live > 0 && (2*live >= size || size-live < s.o.dead) {
+	if best == nil || best.live > 0 && (2*live >= size || size-live < s.opts.minDead) {
 		return nil
 	}
 	return best
 }
 
-func part(c *segment) float64 { return float64(c.live) / float64(c.End) }
+func liveFraction(c *segment) float64 { return float64(c.live) / float64(c.End) }
 
 // vacate writes all that counts in a segment again, a little at a time so that puts go on between, and then
 // removes it (DISK5).
-func (s *Store) vacate(victim *segment) error {
-	all := s.index.of(victim.number)
+func (s *Store) compactSegment(victim *segment) error {
+	all := s.index.segmentEntries(victim.number)
 	for len(all) > 0 {
-		var step []carried
-		for size := int64(0); len(all) > 0 && size < stepBytes; all = all[1:] {
+		var step []liveRecord
+		for size := int64(0); len(all) > 0 && size < compactionStepBytes; all = all[1:] {
 			e := all[0]
-			if now, _, ok := s.index.find(e.id); !ok || !now.same(e) {
+			if now, _, ok := s.index.find(e.id); !ok || !now.sameLocation(e) {
 				continue // a put was faster
 			}
 			value, err := victim.read(e)
 			if err != nil {
-				return s.leave(victim, e, err)
+				return s.markDamaged(victim, e, err)
 			}
-			step = append(step, carried{e, value})
+			step = append(step, liveRecord{e, value})
 			size += recordSize(len(value))
 		}
-		if err := s.wait(func() error { return s.move(step) }); err != nil {
+		if err := s.runInWriter(func() error { return s.rewriteRecords(step) }); err != nil {
 			return err
 		}
 	}
-	return s.wait(func() error {
-		if s.aliveIn(victim) || victim == s.current {
-			return &refusal{errors.New("the segment is still in use")}
+	return s.runInWriter(func() error {
+		if s.hasLiveRecords(victim) || victim == s.current {
+			return &rejectedError{errors.New("the segment is still in use")}
 		}
-		return s.remove(victim)
+		return s.removeSegment(victim)
 	})
 }
 
-func (s *Store) aliveIn(victim *segment) bool {
+func (s *Store) hasLiveRecords(victim *segment) bool {
 	s.index.mu.RLock()
 	defer s.index.mu.RUnlock()
 	return victim.live > 0
 }
 
 // leave keeps a segment as it is in which a record cannot be read. Its other records are served on.
-func (s *Store) leave(victim *segment, e entry, err error) error {
-	err = unreadable(victim.path, int64(e.offset), err)
-	s.o.Log.Error("cannot read a register record; leaving its file unchanged", "register", e.id, "error", err)
+func (s *Store) markDamaged(victim *segment, e entry, err error) error {
+	err = readError(victim.path, int64(e.offset), err)
+	s.opts.Log.Error("cannot read a register record; leaving its file unchanged", "register", e.id, "error", err)
 	s.index.mu.Lock()
 	defer s.index.mu.Unlock()
 	victim.damaged = true
@@ -102,24 +102,24 @@ func (s *Store) leave(victim *segment, e entry, err error) error {
 }
 
 // carried is a record on its way to another segment.
-type carried struct {
+type liveRecord struct {
 	from  entry
 	value []byte
 }
 
 // move writes records again that still count. It is the writer's.
-func (s *Store) move(step []carried) error {
-	s.begin()
+func (s *Store) rewriteRecords(step []liveRecord) error {
+	s.beginGroup()
 	for _, c := range step {
-		if now, _, ok := s.index.find(c.from.id); ok && now.same(c.from) {
-			s.add(c.from.id, c.from.tag, c.value)
+		if now, _, ok := s.index.find(c.from.id); ok && now.sameLocation(c.from) {
+			s.addRecord(c.from.id, c.from.tag, c.value)
 		}
 	}
 	n := len(s.entries)
 	if n == 0 {
 		return nil
 	}
-	if err := s.commit(); err != nil {
+	if err := s.commitGroup(); err != nil {
 		return err
 	}
 	s.moved.Add(uint64(n))

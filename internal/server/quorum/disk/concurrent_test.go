@@ -17,10 +17,10 @@ import (
 
 // Many callers at once, on real files, while segments are compacted: tags and values belong together, a
 // register never goes back, and what was acknowledged is there after a kill.
-func TestManyCallers(t *testing.T) {
+func TestConcurrentCallers(t *testing.T) {
 	dir := t.TempDir()
-	o := Options{SegmentSize: 32 << 10, Shards: testShards, Shard: testShard, dead: 4 << 10}
-	s, err := Open(dir, me, o)
+	o := Options{SegmentSize: 32 << 10, Shards: testShards, Shard: testShard, minDead: 4 << 10}
+	s, err := Open(dir, testID, o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,8 +69,8 @@ func TestManyCallers(t *testing.T) {
 	if st.Compactions == 0 {
 		t.Error("nothing was compacted meanwhile")
 	}
-	settle(t, s)
-	again, err := Open(copyOf(t, dir), me, o)
+	waitIdle(t, s)
+	again, err := Open(copyOf(t, dir), testID, o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +96,7 @@ func copyOf(t *testing.T, dir string) string {
 // and none older than what was acknowledged.
 func TestCrashesUnderLoad(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		m := newMemory()
+		m := newMemFS()
 		o := small
 		o.SegmentSize = int64(rapid.IntRange(200, 3000).Draw(t, "segment"))
 		rnd := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "losses"), 0))
@@ -104,7 +104,7 @@ func TestCrashesUnderLoad(t *testing.T) {
 		put, acknowledged := map[string]bool{}, map[message.RegisterID]message.Tag{}
 		ts := uint64(0)
 		for range rapid.IntRange(1, 4).Draw(t, "lives") {
-			s, err := open(m, "d", me, o)
+			s, err := open(m, "d", testID, o)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -121,21 +121,21 @@ func TestCrashesUnderLoad(t *testing.T) {
 			}
 			var all sync.WaitGroup
 			n, crashAt := rapid.IntRange(0, 60).Draw(t, "puts"), rapid.IntRange(0, 60).Draw(t, "crash")
-			var image *memory
+			var image *memFS
 			frozen := false
-			shoot := func() {
+			crash := func() {
 				mu.Lock()
 				defer mu.Unlock()
 				if rnd.IntN(3) == 0 {
-					image = m.killed()
+					image = m.afterKill()
 				} else {
-					image = m.crashed(rnd)
+					image = m.afterPowerLoss(rnd)
 				}
 				frozen = true // what is acknowledged from now on is not in the image
 			}
 			for i := range n {
 				if i == crashAt {
-					shoot()
+					crash()
 				}
 				ts++
 				r := reg(uint64(rapid.IntRange(0, 4).Draw(t, "register")))
@@ -158,7 +158,7 @@ func TestCrashesUnderLoad(t *testing.T) {
 				all.Wait()
 			}
 			if image == nil {
-				shoot()
+				crash()
 			}
 			all.Wait()
 			if err := s.Close(); err != nil {

@@ -13,68 +13,68 @@ import (
 )
 
 // image is what a crash before one change of a file would have left.
-type image struct {
+type crashImage struct {
 	what   string
-	files  *memory   // after a kill
-	losses []*memory // after power losses
-	before model     // all that was acknowledged
-	after  model     // and the step that was under way
+	files  *memFS   // after a kill
+	losses []*memFS // after power losses
+	before model    // all that was acknowledged
+	after  model    // and the step that was under way
 }
 
 // camera takes an image before each change.
-type camera struct {
+type crashRecorder struct {
 	mu            sync.Mutex
 	rnd           *rand.Rand
 	before, after model
 	step          string
-	images        []image
+	images        []crashImage
 }
 
-func (c *camera) shoot(m *memory, what string) {
+func (c *crashRecorder) capture(m *memFS, what string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	i := image{what: c.step + " before " + what, files: m.killed(), before: c.before.clone(), after: c.after.clone()}
+	i := crashImage{what: c.step + " before " + what, files: m.afterKill(), before: c.before.clone(), after: c.after.clone()}
 	for range 4 {
-		i.losses = append(i.losses, m.crashed(c.rnd))
+		i.losses = append(i.losses, m.afterPowerLoss(c.rnd))
 	}
 	c.images = append(c.images, i)
 }
 
-func (c *camera) now(step string, before, after model) {
+func (c *crashRecorder) setStep(step string, before, after model) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.step, c.before, c.after = step, before.clone(), after.clone()
 }
 
 // live plays steps, reopening now and again, and takes all images.
-func live(t *testing.T, seed uint64, n int) (*memory, []image, model) {
+func runWorkload(t *testing.T, seed uint64, n int) (*memFS, []crashImage, model) {
 	t.Helper()
-	m, now := newMemory(), newModel()
-	c := &camera{rnd: rand.New(rand.NewPCG(seed, 1))}
-	c.now("open", now, now)
-	m.setHook(func(what, path string) error { c.shoot(m, what+" "+path); return nil })
-	s := must(t, m, small)
+	m, now := newMemFS(), newModel()
+	c := &crashRecorder{rnd: rand.New(rand.NewPCG(seed, 1))}
+	c.setStep("open", now, now)
+	m.setHook(func(what, path string) error { c.capture(m, what+" "+path); return nil })
+	s := mustOpen(t, m, small)
 	compactions := uint64(0)
-	for i, st := range steps(rand.New(rand.NewPCG(seed, 2)), n) {
+	for i, st := range randomSteps(rand.New(rand.NewPCG(seed, 2)), n) {
 		next := now.clone()
 		st.model(next)
-		c.now(st.name, now, next)
+		c.setStep(st.name, now, next)
 		if err := st.store(s); err != nil {
 			t.Fatalf("%s: %v", st.name, err)
 		}
 		now = next
-		c.now(st.name+" done", now, now)
-		if err := now.differs(s); err != nil {
+		c.setStep(st.name+" done", now, now)
+		if err := now.diff(s); err != nil {
 			t.Fatalf("%s: %v", st.name, err)
 		}
 		if i%37 == 36 {
-			settle(t, s)
+			waitIdle(t, s)
 			compactions += s.Stats().Compactions
 			if err := s.Close(); err != nil {
 				t.Fatal(err)
 			}
-			s = must(t, m, small)
-			if err := now.differs(s); err != nil {
+			s = mustOpen(t, m, small)
+			if err := now.diff(s); err != nil {
 				t.Fatalf("after %s, opened again: %v", st.name, err)
 			}
 		}
@@ -96,17 +96,17 @@ func TestCrashBeforeEveryChange(t *testing.T) {
 	slow.Sequential(t)
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			_, images, _ := live(t, seed, 150)
+			_, images, _ := runWorkload(t, seed, 150)
 			opened := 0
 			for _, i := range images {
 				for k, m := range append(i.losses, i.files) {
-					s, err := open(m, "d", me, small)
+					s, err := open(m, "d", testID, small)
 					if err != nil {
 						t.Fatalf("%s, crash %d: %v", i.what, k, err)
 					}
-					if i.before.differs(s) != nil {
-						if err := i.after.differs(s); err != nil {
-							t.Fatalf("%s, crash %d: neither what was acknowledged (%v) nor what was under way: %v", i.what, k, i.before.differs(s), err)
+					if i.before.diff(s) != nil {
+						if err := i.after.diff(s); err != nil {
+							t.Fatalf("%s, crash %d: neither what was acknowledged (%v) nor what was under way: %v", i.what, k, i.before.diff(s), err)
 						}
 					}
 					if err := put(t, s, reg(77), tag(1), []byte("goes on")); err != nil {
@@ -129,8 +129,8 @@ func TestFullDiskAtEveryChange(t *testing.T) {
 	slow.Skip(t)
 	refusedAll, rnd := 0, rand.New(rand.NewPCG(4, 4))
 	for at := 0; ; at++ {
-		m, now := newMemory(), newModel()
-		s := must(t, m, small)
+		m, now := newMemFS(), newModel()
+		s := mustOpen(t, m, small)
 		var mu sync.Mutex
 		count, fired := 0, false
 		m.setHook(func(what, path string) error {
@@ -147,7 +147,7 @@ func TestFullDiskAtEveryChange(t *testing.T) {
 			return nil
 		})
 		refused := 0
-		for _, st := range steps(rand.New(rand.NewPCG(7, 7)), 60) {
+		for _, st := range randomSteps(rand.New(rand.NewPCG(7, 7)), 60) {
 			err := st.store(s)
 			switch {
 			case err == nil:
@@ -157,13 +157,13 @@ func TestFullDiskAtEveryChange(t *testing.T) {
 			default:
 				refused++
 			}
-			if err := now.differs(s); err != nil {
+			if err := now.diff(s); err != nil {
 				t.Fatalf("full at change %d, %s: %v", at, st.name, err)
 			}
 		}
-		for _, files := range []*memory{m.killed(), m.crashed(rnd), m.crashed(rnd)} {
-			again := must(t, files, small)
-			if err := now.differs(again); err != nil {
+		for _, files := range []*memFS{m.afterKill(), m.afterPowerLoss(rnd), m.afterPowerLoss(rnd)} {
+			again := mustOpen(t, files, small)
+			if err := now.diff(again); err != nil {
 				t.Fatalf("full at change %d, opened again: %v", at, err)
 			}
 			_ = again.Close()
@@ -191,8 +191,8 @@ func TestFailureAtEveryChange(t *testing.T) {
 func failAtEveryChange(t *testing.T, failedSync error) {
 	rnd := rand.New(rand.NewPCG(9, 9))
 	for at := 0; ; at++ {
-		m, now := newMemory(), newModel()
-		s := must(t, m, small)
+		m, now := newMemFS(), newModel()
+		s := mustOpen(t, m, small)
 		var mu sync.Mutex
 		count, fired := 0, ""
 		m.setHook(func(what, path string) error {
@@ -208,7 +208,7 @@ func failAtEveryChange(t *testing.T, failedSync error) {
 			return nil
 		})
 		var next model
-		for _, st := range steps(rand.New(rand.NewPCG(8, 8)), 40) {
+		for _, st := range randomSteps(rand.New(rand.NewPCG(8, 8)), 40) {
 			next = now.clone()
 			st.model(next)
 			if err := st.store(s); err != nil {
@@ -227,17 +227,17 @@ func failAtEveryChange(t *testing.T, failedSync error) {
 			break
 		}
 		if what != "remove" { // an empty file that stays is no failure
-			failsForEver(t, s)
+			checkFailedPermanently(t, s)
 		}
 		_ = s.Close()
-		for k, files := range []*memory{m.killed(), m.crashed(rnd), m.crashed(rnd)} {
-			again, err := open(files, "d", me, small)
+		for k, files := range []*memFS{m.afterKill(), m.afterPowerLoss(rnd), m.afterPowerLoss(rnd)} {
+			again, err := open(files, "d", testID, small)
 			if err != nil {
 				t.Fatalf("failure at change %d (%s), crash %d: %v", at, what, k, err)
 			}
-			if now.differs(again) != nil {
-				if err := next.differs(again); err != nil {
-					t.Fatalf("failure at change %d (%s), crash %d: %v; %v", at, what, k, now.differs(again), err)
+			if now.diff(again) != nil {
+				if err := next.diff(again); err != nil {
+					t.Fatalf("failure at change %d (%s), crash %d: %v; %v", at, what, k, now.diff(again), err)
 				}
 			}
 			_ = again.Close()
@@ -245,7 +245,7 @@ func failAtEveryChange(t *testing.T, failedSync error) {
 	}
 }
 
-func failsForEver(t *testing.T, s *Store) {
+func checkFailedPermanently(t *testing.T, s *Store) {
 	t.Helper()
 	if err := put(t, s, reg(1), tag(1000), nil); message.CodeOf(err) != message.Unavailable {
 		// The compactor may have been the one that failed, after the last step.

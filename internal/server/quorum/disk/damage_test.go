@@ -14,35 +14,35 @@ import (
 )
 
 // refused says whether an error is that of damage.
-func refused(err error) bool {
+func isDamage(err error) bool {
 	var d *DamageError
 	return errors.As(err, &d) && message.CodeOf(err) == message.Corrupt
 }
 
 // resting makes the files of a store that was closed, and of one that was killed when it had nothing to do.
-func resting(t *testing.T) (closed, killed *memory, holds model) {
+func filesAtRest(t *testing.T) (closed, killed *memFS, expected model) {
 	t.Helper()
-	m, _, holds := live(t, 3, 60)
-	s := must(t, m, small)
+	m, _, expected := runWorkload(t, 3, 60)
+	s := mustOpen(t, m, small)
 	// The last two groups are newer than what the manifest knows, so that nothing but the mark tells of them.
 	for i, groups := uint64(1000), uint64(0); groups < 2; i++ {
 		c := cell{tag(i), "the last one"}
-		holds.put(reg(1), c)
+		expected.put(reg(1), c)
 		if err := put(t, s, reg(1), c.tag, []byte(c.value)); err != nil {
 			t.Fatal(err)
 		}
-		settle(t, s)
-		_ = s.wait(func() error { groups = s.current.Seq - s.manifest.newest().Seq; return nil })
+		waitIdle(t, s)
+		_ = s.runInWriter(func() error { groups = s.current.Seq - s.manifest.newest().Seq; return nil })
 	}
-	killed = m.killed()
+	killed = m.afterKill()
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	return m, killed, holds
+	return m, killed, expected
 }
 
 // newestOf is the segment that is written to.
-func newestOf(m *memory) (newest string) {
+func newestSegment(m *memFS) (newest string) {
 	for _, path := range m.paths() {
 		if filepath.Ext(path) == ".reg" {
 			newest = path
@@ -55,19 +55,19 @@ func newestOf(m *memory) (newest string) {
 func TestEveryFlippedBit(t *testing.T) {
 	slow.Long(t)
 	slow.Sequential(t)
-	closed, killed, holds := resting(t)
-	for what, m := range map[string]*memory{"closed": closed, "killed": killed} {
+	closed, killed, expected := filesAtRest(t)
+	for what, m := range map[string]*memFS{"closed": closed, "killed": killed} {
 		flips, cut := 0, 0
-		paths, last := m.paths(), newestOf(m)
+		paths, last := m.paths(), newestSegment(m)
 		for _, path := range paths {
 			size := len(m.bytes(path))
 			for at := range size {
 				for bit := range 8 {
-					spoilt := m.killed()
-					spoilt.edit(path, func(b []byte) []byte { b[at] ^= 1 << bit; return b })
-					s, err := open(spoilt, "d", me, small)
+					corrupted := m.afterKill()
+					corrupted.edit(path, func(b []byte) []byte { b[at] ^= 1 << bit; return b })
+					s, err := open(corrupted, "d", testID, small)
 					flips++
-					if refused(err) {
+					if isDamage(err) {
 						continue
 					}
 					if err != nil {
@@ -76,7 +76,7 @@ func TestEveryFlippedBit(t *testing.T) {
 					if path != last || at < size-groupHeader {
 						t.Fatalf("%s: bit %d of byte %d of %d of %s was accepted", what, bit, at, size, path)
 					}
-					if err := holds.differs(s); err != nil {
+					if err := expected.diff(s); err != nil {
 						t.Fatalf("%s: bit %d of byte %d of %s: %v", what, bit, at, path, err)
 					}
 					_ = s.Close()
@@ -93,8 +93,8 @@ func TestEveryFlippedBit(t *testing.T) {
 
 // DISK2: a bit that flips while the store is open is not served.
 func TestFlipsWhileOpen(t *testing.T) {
-	_, killed, holds := resting(t)
-	s := must(t, killed, small)
+	_, killed, expected := filesAtRest(t)
+	s := mustOpen(t, killed, small)
 	rnd := rand.New(rand.NewPCG(5, 5))
 	corrupt, right := 0, 0
 	for _, path := range killed.paths() {
@@ -105,11 +105,11 @@ func TestFlipsWhileOpen(t *testing.T) {
 			mask := byte(1 + rnd.IntN(255))
 			flip := func(b []byte) []byte { b[at] ^= mask; return b }
 			killed.edit(path, flip)
-			for r, want := range holds.values {
-				s.recent.place(r).Store(nil) // its file is to be read
+			for r, want := range expected.values {
+				s.cache.slot(r).Store(nil) // its file is to be read
 				got, ok, err := s.Get(r, MaxValue)
 				switch {
-				case refused(err) && strings.Contains(err.Error(), path) && strings.Contains(err.Error(), "offset"):
+				case isDamage(err) && strings.Contains(err.Error(), path) && strings.Contains(err.Error(), "offset"):
 					corrupt++
 				case err != nil || !ok || got.Tag != want.tag || string(got.Value) != want.value:
 					t.Fatalf("byte %d of %s: %s is %+v, %v, %v", at, path, r, got, ok, err)
@@ -128,8 +128,8 @@ func TestFlipsWhileOpen(t *testing.T) {
 
 // DISK2: a write to the wrong place puts a right record where another one was.
 func TestMisdirectedRecord(t *testing.T) {
-	m := newMemory()
-	s := must(t, m, Options{})
+	m := newMemFS()
+	s := mustOpen(t, m, Options{})
 	for i := range uint64(3) {
 		if err := put(t, s, reg(i), tag(i+1), []byte("value")); err != nil {
 			t.Fatal(err)
@@ -142,25 +142,25 @@ func TestMisdirectedRecord(t *testing.T) {
 		"size":     appendRecord(nil, reg(1), tag(2), []byte("valu")),
 	} {
 		m.edit(c.path, func(file []byte) []byte { copy(file[e.offset:], b); return file })
-		if got, _, err := s.Get(reg(1), 10); !refused(err) {
+		if got, _, err := s.Get(reg(1), 10); !isDamage(err) {
 			t.Errorf("another %s: %+v, %v", what, got, err)
 		}
 	}
 }
 
 // DISK4: groups that are right each, but are not those that were written here one after the other.
-func TestGroupsFollow(t *testing.T) {
+func TestGroupChainIsVerified(t *testing.T) {
 	c := segment{number: firstSegment, path: "x", nonce: 7}
-	head := c.header(me)
+	head := c.header(testID)
 	add := func(b []byte, g group, nonce uint64, offset int) ([]byte, group) {
 		body := appendRecord(nil, reg(g.seq), tag(1), []byte("value"))
-		g.length, g.count, g.body = uint32(len(body)), 1, crc32.Checksum(body, castagnoli)
+		g.length, g.count, g.bodySum = uint32(len(body)), 1, crc32.Checksum(body, castagnoli)
 		h := make([]byte, groupHeader)
 		g.putHeader(h, nonce, int64(offset))
 		return append(append(slices.Clone(b), h...), body...), g
 	}
 	one, first := add(head, group{seq: 1, prev: c.Sum}, 7, len(head))
-	rubbish := append(slices.Clone(one), 0)
+	garbage := append(slices.Clone(one), 0)
 	for _, row := range []struct {
 		what    string
 		base    []byte
@@ -175,22 +175,22 @@ func TestGroupsFollow(t *testing.T) {
 		{"one after another group", one, group{seq: 2, prev: first.sum + 1}, 7, 0, 1, true},
 		{"one of another segment", one, group{seq: 2, prev: first.sum}, 8, 0, 1, false},
 		{"one of another place", one, group{seq: 2, prev: first.sum}, 7, 9, 1, false},
-		{"rubbish, and one of the same sync", rubbish, group{seq: 2, prev: first.sum}, 7, 0, 1, false},
-		{"rubbish, and one of a later sync", rubbish, group{seq: 3, prev: 0}, 7, 0, 1, true},
+		{"rubbish, and one of the same sync", garbage, group{seq: 2, prev: first.sum}, 7, 0, 1, false},
+		{"rubbish, and one of a later sync", garbage, group{seq: 3, prev: 0}, 7, 0, 1, true},
 		{"much rubbish, and one of a later sync", append(slices.Clone(one), make([]byte, scanBuffer-groupHeader/2)...), group{seq: 3, prev: 0}, 7, 0, 1, true},
-		{"rubbish, and a later one that a user copied", rubbish, group{seq: 3, prev: 0}, 8, 0, 1, false},
-		{"rubbish, and a later one of another place", rubbish, group{seq: 3, prev: 0}, 7, 1, 1, false},
+		{"rubbish, and a later one that a user copied", garbage, group{seq: 3, prev: 0}, 8, 0, 1, false},
+		{"rubbish, and a later one of another place", garbage, group{seq: 3, prev: 0}, 7, 1, 1, false},
 	} {
 		b, _ := add(row.base, row.g, row.nonce, len(row.base)+row.shift)
-		m := newMemory()
+		m := newMemFS()
 		f, _ := m.Create("x")
 		_, _ = f.WriteAt(b, 0)
 		c := segment{number: firstSegment, path: "x", file: f}
-		if why := c.parseHeader(b, me); why != "" {
+		if why := c.parseHeader(b, testID); why != "" {
 			t.Fatal(why)
 		}
-		torn, err := c.scan(&window{file: f, size: int64(len(b))}, c.seal, false, func(found) {})
-		if refused(err) != row.refused || err == nil && (c.Seq != row.groups || (torn == "") != (row.groups == 2)) {
+		torn, err := c.scan(&scanReader{file: f, size: int64(len(b))}, c.seal, false, func(scannedRecord) {})
+		if isDamage(err) != row.refused || err == nil && (c.Seq != row.groups || (torn == "") != (row.groups == 2)) {
 			t.Errorf("%s: %d groups, torn %q, %v", row.what, c.Seq, torn, err)
 		}
 	}
@@ -198,8 +198,8 @@ func TestGroupsFollow(t *testing.T) {
 
 // DISK3: a write that was cut anywhere, or of which the rest is zeros or rubbish, is as if it had not been begun.
 func TestTornAtEveryByte(t *testing.T) {
-	m := newMemory()
-	s := must(t, m, Options{Shards: testShards, Shard: testShard})
+	m := newMemFS()
+	s := mustOpen(t, m, Options{Shards: testShards, Shard: testShard})
 	now := newModel()
 	for i := range uint64(5) {
 		c := cell{tag(i + 1), strings.Repeat("v", int(i)*20)}
@@ -209,13 +209,13 @@ func TestTornAtEveryByte(t *testing.T) {
 		}
 	}
 	path, end := s.current.path, int64(0)
-	_ = s.wait(func() error { end = s.current.End; return nil })
+	_ = s.runInWriter(func() error { end = s.current.End; return nil })
 	if err := put(t, s, reg(9), tag(9), []byte("the torn one")); err != nil {
 		t.Fatal(err)
 	}
 	whole := int64(0)
-	_ = s.wait(func() error { whole = s.current.End; return nil })
-	image := m.killed()
+	_ = s.runInWriter(func() error { whole = s.current.End; return nil })
+	image := m.afterKill()
 	full := image.bytes(path)[:whole]
 	rnd := rand.New(rand.NewPCG(6, 6))
 	for cut := end; cut < whole; cut++ {
@@ -226,13 +226,13 @@ func TestTornAtEveryByte(t *testing.T) {
 					rest = append(rest, byte(rnd.Uint32()))
 				}
 			}
-			torn := image.killed()
+			torn := image.afterKill()
 			torn.edit(path, func([]byte) []byte { return append(slices.Clone(full[:cut]), rest...) })
-			s, err := open(torn, "d", me, Options{Shards: testShards, Shard: testShard})
+			s, err := open(torn, "d", testID, Options{Shards: testShards, Shard: testShard})
 			if err != nil {
 				t.Fatalf("cut at %d of %d, tail %d: %v", cut, whole, tail, err)
 			}
-			if err := now.differs(s); err != nil {
+			if err := now.diff(s); err != nil {
 				t.Fatalf("cut at %d of %d, tail %d: %v", cut, whole, tail, err)
 			}
 			_ = s.Close()
@@ -242,20 +242,20 @@ func TestTornAtEveryByte(t *testing.T) {
 
 // DISK3: a torn end hides no damage: a flip before it is refused once the torn group's header is there.
 func TestFlipBeforeTornEnd(t *testing.T) {
-	_, killed, _ := resting(t)
-	last := newestOf(killed)
-	s := must(t, killed.killed(), small)
+	_, killed, _ := filesAtRest(t)
+	last := newestSegment(killed)
+	s := mustOpen(t, killed.afterKill(), small)
 	var c segment
-	_ = s.wait(func() error { c = *s.current; return nil })
+	_ = s.runInWriter(func() error { c = *s.current; return nil })
 	torn := make([]byte, groupHeader)
 	g := group{seq: c.Seq + 1, length: 500, count: 3, prev: c.Sum}
 	g.putHeader(torn, c.nonce, c.End)
 	killed.edit(last, func(b []byte) []byte { return append(b[:c.End:c.End], append(torn, "a part of it"...)...) })
-	_ = must(t, killed.killed(), small).Close() // the torn end alone is cut
+	_ = mustOpen(t, killed.afterKill(), small).Close() // the torn end alone is cut
 	for at := range c.End {
-		spoilt := killed.killed()
-		spoilt.edit(last, func(b []byte) []byte { b[at] ^= 4; return b })
-		if s, err := open(spoilt, "d", me, small); !refused(err) {
+		corrupted := killed.afterKill()
+		corrupted.edit(last, func(b []byte) []byte { b[at] ^= 4; return b })
+		if s, err := open(corrupted, "d", testID, small); !isDamage(err) {
 			_ = s.Close()
 			t.Fatalf("byte %d of %d was accepted: %v", at, c.End, err)
 		}
@@ -264,9 +264,9 @@ func TestFlipBeforeTornEnd(t *testing.T) {
 
 // DISK4: files that are missing, swapped, older copies or another's.
 func TestWrongFilesAreRefused(t *testing.T) {
-	older, _, _ := live(t, 4, 80)
-	s := must(t, older.killed(), small)
-	newer := s.layer.(*memory)
+	older, _, _ := runWorkload(t, 4, 80)
+	s := mustOpen(t, older.afterKill(), small)
+	newer := s.fs.(*memFS)
 	for i := range uint64(12) {
 		if err := put(t, s, reg(100+i), tag(i+1), make([]byte, 100)); err != nil {
 			t.Fatal(err)
@@ -286,45 +286,45 @@ func TestWrongFilesAreRefused(t *testing.T) {
 	}
 	type row struct {
 		what   string
-		change func(m *memory)
+		change func(m *memFS)
 	}
 	var rows []row
 	for _, path := range append([]string{filepath.Join("d", manifestName)}, segments...) {
-		rows = append(rows, row{path + " is missing", func(m *memory) { _ = m.Remove(path) }},
-			row{path + " is cut to its header", func(m *memory) {
-				m.edit(path, func(b []byte) []byte { return b[:segmentFixed+len(me.Cluster)] })
+		rows = append(rows, row{path + " is missing", func(m *memFS) { _ = m.Remove(path) }},
+			row{path + " is cut to its header", func(m *memFS) {
+				m.edit(path, func(b []byte) []byte { return b[:segmentFixed+len(testID.Cluster)] })
 			}},
-			row{path + " is empty", func(m *memory) { m.edit(path, func([]byte) []byte { return nil }) }})
+			row{path + " is empty", func(m *memFS) { m.edit(path, func([]byte) []byte { return nil }) }})
 		if old := older.names[path]; old != nil && string(old.data) != string(newer.bytes(path)) {
-			rows = append(rows, row{path + " is an older copy", func(m *memory) { m.edit(path, func([]byte) []byte { return old.data }) }})
+			rows = append(rows, row{path + " is an older copy", func(m *memFS) { m.edit(path, func([]byte) []byte { return old.data }) }})
 		}
 	}
 	for _, i := range []int{0, 1, len(segments) - 2} {
-		rows = append(rows, row{segments[i] + " is swapped with the next", func(m *memory) {
+		rows = append(rows, row{segments[i] + " is swapped with the next", func(m *memFS) {
 			m.names[segments[i]], m.names[segments[i+1]] = m.names[segments[i+1]], m.names[segments[i]]
-		}}, row{segments[i] + " is a copy of the next", func(m *memory) {
+		}}, row{segments[i] + " is a copy of the next", func(m *memFS) {
 			m.names[segments[i]] = m.names[segments[i+1]]
-		}}, row{segments[i] + " lacks its last group", func(m *memory) {
+		}}, row{segments[i] + " lacks its last group", func(m *memFS) {
 			m.edit(segments[i], func(b []byte) []byte { return b[:len(b)-recordHeader] })
-		}}, row{segments[i] + " goes on", func(m *memory) {
+		}}, row{segments[i] + " goes on", func(m *memFS) {
 			m.edit(segments[i], func(b []byte) []byte { return append(b, 0) })
 		}})
 	}
 	rows = append(rows,
-		row{"an older copy of the manifest and the newest segment, among newer ones", func(m *memory) {
+		row{"an older copy of the manifest and the newest segment, among newer ones", func(m *memFS) {
 			for _, path := range []string{filepath.Join("d", manifestName), segments[0]} {
 				if old := older.names[path]; old != nil {
 					m.names[path] = old
 				}
 			}
 		}},
-		row{"a later segment", func(m *memory) { m.names["d/00009999.reg"] = m.names[segments[0]] }})
+		row{"a later segment", func(m *memFS) { m.names["d/00009999.reg"] = m.names[segments[0]] }})
 	for _, r := range rows {
-		m := newer.killed()
+		m := newer.afterKill()
 		r.change(m)
-		before := m.killed()
-		s, err := open(m, "d", me, Options{SegmentSize: small.SegmentSize, Shards: testShards, Shard: testShard, Known: true})
-		if !refused(err) {
+		before := m.afterKill()
+		s, err := open(m, "d", testID, Options{SegmentSize: small.SegmentSize, Shards: testShards, Shard: testShard, Known: true})
+		if !isDamage(err) {
 			_ = s.Close()
 			t.Errorf("%s: %v", r.what, err)
 			continue
@@ -337,34 +337,34 @@ func TestWrongFilesAreRefused(t *testing.T) {
 	}
 	t.Logf("%d kinds of wrong files", len(rows))
 	for _, id := range []Identity{{"other", 3, 2}, {"test", 4, 2}, {"test", 3, 1}, {"", 3, 2}} {
-		if _, err := open(newer.killed(), "d", id, small); !refused(err) || !strings.Contains(err.Error(), "belong") {
+		if _, err := open(newer.afterKill(), "d", id, small); !isDamage(err) || !strings.Contains(err.Error(), "belong") {
 			t.Errorf("opened as %s: %v", id, err)
 		}
 	}
-	if _, err := open(newer.killed(), "d", me, Options{Shards: 5, Shard: testShard}); !refused(err) {
+	if _, err := open(newer.afterKill(), "d", testID, Options{Shards: 5, Shard: testShard}); !isDamage(err) {
 		t.Errorf("opened with other shards: %v", err)
 	}
-	if _, err := open(newMemory(), "d", me, Options{Known: true}); !refused(err) {
+	if _, err := open(newMemFS(), "d", testID, Options{Known: true}); !isDamage(err) {
 		t.Errorf("an empty directory that was known: %v", err)
 	}
 }
 
 // DISK4: an older manifest names blobs that were replaced, though no segment came or went.
 func TestOlderManifestIsRefused(t *testing.T) {
-	m := newMemory()
-	s := must(t, m, small)
-	if err := keep(s, "epoch", "1"); err != nil {
+	m := newMemFS()
+	s := mustOpen(t, m, small)
+	if err := keepBlob(s, "epoch", "1"); err != nil {
 		t.Fatal(err)
 	}
 	path := filepath.Join("d", manifestName)
 	older := m.bytes(path)
-	if err := keep(s, "epoch", "2"); err != nil {
+	if err := keepBlob(s, "epoch", "2"); err != nil {
 		t.Fatal(err)
 	}
-	settle(t, s) // the mark that tells comes when there is nothing to do
-	for what, m := range map[string]*memory{"killed": m.killed(), "closed": func() *memory { _ = s.Close(); return m }()} {
+	waitIdle(t, s) // the mark that tells comes when there is nothing to do
+	for what, m := range map[string]*memFS{"killed": m.afterKill(), "closed": func() *memFS { _ = s.Close(); return m }()} {
 		m.edit(path, func([]byte) []byte { return older })
-		if _, err := open(m, "d", me, small); !refused(err) || !strings.Contains(err.Error(), "outdated copy") {
+		if _, err := open(m, "d", testID, small); !isDamage(err) || !strings.Contains(err.Error(), "outdated copy") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -372,62 +372,62 @@ func TestOlderManifestIsRefused(t *testing.T) {
 
 // DISK4: a segment that the manifest does not know was written to, so the manifest is gone or older.
 func TestUnknownSegmentIsRefused(t *testing.T) {
-	m := newMemory()
+	m := newMemFS()
 	o := Options{SegmentSize: 200}
-	s := must(t, m, o)
+	s := mustOpen(t, m, o)
 	manifest := filepath.Join("d", manifestName)
 	older := m.bytes(manifest)
 	if err := put(t, s, reg(1), tag(1), make([]byte, 100)); err != nil {
 		t.Fatal(err)
 	}
-	settle(t, s)
-	gone := m.killed()
+	waitIdle(t, s)
+	gone := m.afterKill()
 	_ = gone.Remove(manifest)
-	if _, err := open(gone, "d", me, o); !refused(err) {
+	if _, err := open(gone, "d", testID, o); !isDamage(err) {
 		t.Errorf("without a manifest: %v", err)
 	}
 	if err := put(t, s, reg(2), tag(1), make([]byte, 100)); err != nil {
 		t.Fatal(err)
 	}
-	before := m.killed()
+	before := m.afterKill()
 	before.edit(manifest, func([]byte) []byte { return older })
-	if _, err := open(before, "d", me, o); !refused(err) {
+	if _, err := open(before, "d", testID, o); !isDamage(err) {
 		t.Errorf("with the manifest of before the segment: %v", err)
 	}
 }
 
 // DISK4: Open writes down how far the newest segment went, so that nothing of it can go later.
-func TestOpenRemembersTheEnd(t *testing.T) {
-	m := newMemory()
-	s := must(t, m, Options{})
+func TestOpenRecordsSegmentEnd(t *testing.T) {
+	m := newMemFS()
+	s := mustOpen(t, m, Options{})
 	ends := [3]int64{}
 	for i := range ends {
 		if err := put(t, s, reg(uint64(i)), tag(1), nil); err != nil {
 			t.Fatal(err)
 		}
-		_ = s.wait(func() error { ends[i] = s.current.End; return nil })
+		_ = s.runInWriter(func() error { ends[i] = s.current.End; return nil })
 	}
-	path := newestOf(m)
-	cut := func(m *memory, end int64) (*memory, error) {
+	path := newestSegment(m)
+	cut := func(m *memFS, end int64) (*memFS, error) {
 		m.edit(path, func(b []byte) []byte { return b[:end] })
-		s, err := open(m, "d", me, Options{})
+		s, err := open(m, "d", testID, Options{})
 		if err == nil {
 			_ = s.Close()
 		}
 		return m, err
 	}
-	image, err := cut(m.killed(), ends[1]) // as after a crash in the last put
+	image, err := cut(m.afterKill(), ends[1]) // as after a crash in the last put
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := cut(image, ends[0]); !refused(err) {
+	if _, err := cut(image, ends[0]); !isDamage(err) {
 		t.Errorf("cut again: %v", err)
 	}
-	image = m.killed()
-	if _, err := open(image, "d", me, Options{}); err != nil {
+	image = m.afterKill()
+	if _, err := open(image, "d", testID, Options{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := cut(image.killed(), ends[0]); !refused(err) {
+	if _, err := cut(image.afterKill(), ends[0]); !isDamage(err) {
 		t.Errorf("cut while it was open: %v", err)
 	}
 }

@@ -23,7 +23,7 @@ type file interface {
 }
 
 // layer is what the store needs of a file system. Tests have one that forgets what was not synced.
-type layer interface {
+type fileSystem interface {
 	MakeDir(dir string) error               // with all above it, durably
 	List(dir string) ([]string, error)      // names of files, sorted
 	Create(path string) (file, error)       // an empty file, whatever was there
@@ -34,10 +34,10 @@ type layer interface {
 	Lock(path string) (func() error, error) // for one store at a time; the result unlocks
 }
 
-type system struct{}
+type osFS struct{}
 
 // MakeDir syncs the parent of the directory also if it is there: who made it may have been killed before that.
-func (l system) MakeDir(dir string) error {
+func (l osFS) MakeDir(dir string) error {
 	err := powerfs.Mkdir(dir, 0o700)
 	if errors.Is(err, os.ErrNotExist) {
 		if err = l.MakeDir(filepath.Dir(dir)); err == nil {
@@ -50,7 +50,7 @@ func (l system) MakeDir(dir string) error {
 	return l.SyncDir(filepath.Dir(dir))
 }
 
-func (system) List(dir string) ([]string, error) {
+func (osFS) List(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, err
@@ -64,25 +64,25 @@ func (system) List(dir string) ([]string, error) {
 	return names, nil
 }
 
-func (system) Create(path string) (file, error) {
-	return opened(powerfs.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600))
+func (osFS) Create(path string) (file, error) {
+	return wrapFile(powerfs.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600))
 }
 
-func (system) Open(path string) (file, error) { return opened(powerfs.OpenFile(path, os.O_RDWR, 0)) }
+func (osFS) Open(path string) (file, error) { return wrapFile(powerfs.OpenFile(path, os.O_RDWR, 0)) }
 
-func opened(f *powerfs.File, err error) (file, error) {
+func wrapFile(f *powerfs.File, err error) (file, error) {
 	if err != nil {
 		return nil, err
 	}
-	return systemFile{f}, nil
+	return osFile{f}, nil
 }
 
-func (system) Rename(from, to string) error { return powerfs.Rename(from, to) }
-func (system) Remove(path string) error     { return powerfs.Remove(path) }
+func (osFS) Rename(from, to string) error { return powerfs.Rename(from, to) }
+func (osFS) Remove(path string) error     { return powerfs.Remove(path) }
 
-func (system) SyncDir(dir string) error { return powerfs.Sync(dir) }
+func (osFS) SyncDir(dir string) error { return powerfs.Sync(dir) }
 
-func (system) Lock(path string) (func() error, error) {
+func (osFS) Lock(path string) (func() error, error) {
 	lock := flock.New(path)
 	ok, err := lock.TryLock()
 	if err == nil && !ok {
@@ -93,9 +93,9 @@ func (system) Lock(path string) (func() error, error) {
 
 var errLocked = errors.New("another process has it open")
 
-type systemFile struct{ *powerfs.File }
+type osFile struct{ *powerfs.File }
 
-func (f systemFile) Size() (int64, error) {
+func (f osFile) Size() (int64, error) {
 	st, err := f.Stat()
 	if err != nil {
 		return 0, err
@@ -104,9 +104,9 @@ func (f systemFile) Size() (int64, error) {
 }
 
 // Sync is fdatasync: the size comes along, the times do not.
-func (f systemFile) Sync() error { return powerfs.TrackerOf(f.File).Sync(f.fdatasync) }
+func (f osFile) Sync() error { return powerfs.TrackerOf(f.File).Sync(f.fdatasync) }
 
-func (f systemFile) fdatasync() error {
+func (f osFile) fdatasync() error {
 	c, err := f.SyscallConn()
 	if err != nil {
 		return err

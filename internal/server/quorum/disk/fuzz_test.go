@@ -26,7 +26,7 @@ func FuzzRecord(f *testing.F) {
 // Whole files of rubbish behind a right header.
 func FuzzSegment(f *testing.F) {
 	c := segment{number: firstSegment, nonce: 7}
-	head := c.header(me)
+	head := c.header(testID)
 	g := group{seq: 1, prev: c.Sum, manifest: 1}
 	mark := make([]byte, groupHeader)
 	g.putHeader(mark, c.nonce, c.End)
@@ -34,30 +34,30 @@ func FuzzSegment(f *testing.F) {
 	f.Add(mark, false)
 	f.Add(mark, true)
 	f.Fuzz(func(t *testing.T, rest []byte, exact bool) {
-		m := newMemory()
+		m := newMemFS()
 		file, _ := m.Create("x")
 		_, _ = file.WriteAt(append(bytes.Clone(head), rest...), 0)
 		c := segment{number: firstSegment, path: "x", file: file}
-		w := &window{file: file, size: int64(len(head) + len(rest))}
-		if why := c.parseHeader(append(bytes.Clone(head), rest...), me); why != "" {
+		w := &scanReader{file: file, size: int64(len(head) + len(rest))}
+		if why := c.parseHeader(append(bytes.Clone(head), rest...), testID); why != "" {
 			t.Fatal(why)
 		}
-		_, err := c.scan(w, c.seal, exact, func(found) {})
-		if err != nil && !refused(err) {
+		_, err := c.scan(w, c.seal, exact, func(scannedRecord) {})
+		if err != nil && !isDamage(err) {
 			t.Errorf("%v", err)
 		}
 		if exact && err == nil && len(rest) > 0 {
 			t.Error("a full segment goes on")
 		}
 		var other segment
-		_ = other.parseHeader(rest, me)
+		_ = other.parseHeader(rest, testID)
 	})
 }
 
 func FuzzManifest(f *testing.F) {
 	c := &segment{number: 1}
-	c.header(me)
-	b, err := manifest1(me, 4, c).encode()
+	c.header(testID)
+	b, err := initialManifest(testID, 4, c).encode()
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -104,7 +104,7 @@ func TestFormatNeverChanges(t *testing.T) {
 		t.Errorf("%#x", got)
 	}
 	c := segment{number: 3, prev: 0x01020304, nonce: 0x1112131415161718}
-	if got := c.header(me); string(got[12:]) != "\x30\x00\x01\x00\x03\x00\x00\x00\x04\x03\x02\x01\x03\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x18\x17\x16\x15\x14\x13\x12\x11test" {
+	if got := c.header(testID); string(got[12:]) != "\x30\x00\x01\x00\x03\x00\x00\x00\x04\x03\x02\x01\x03\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x18\x17\x16\x15\x14\x13\x12\x11test" {
 		t.Errorf("%q", got)
 	}
 }

@@ -13,7 +13,7 @@ import (
 const (
 	groupHeader = 40
 	groupMagic  = "RGrp"
-	maxBody     = groupBytes + recordHeader + MaxValue
+	maxBody     = maxGroupBytes + recordHeader + MaxValue
 )
 
 var (
@@ -27,12 +27,12 @@ type group struct {
 	seq           uint64 // in its segment, from 1
 	length, count uint32 // both are 0 in a mark
 	prev          uint32 // the checksum of the group before; of the segment's header for the first
-	body          uint32
+	bodySum       uint32
 	manifest      uint64 // its serial number
 	sum           uint32
 }
 
-func (g group) mark() bool { return g.count == 0 && g.length == 0 }
+func (g group) isMark() bool { return g.count == 0 && g.length == 0 }
 
 // putHeader writes the header over the first bytes of b and sets the group's checksum.
 func (g *group) putHeader(b []byte, nonce uint64, offset int64) {
@@ -42,7 +42,7 @@ func (g *group) putHeader(b []byte, nonce uint64, offset int64) {
 	le.PutUint32(b[16:], g.length)
 	le.PutUint32(b[20:], g.count)
 	le.PutUint32(b[24:], g.prev)
-	le.PutUint32(b[28:], g.body)
+	le.PutUint32(b[28:], g.bodySum)
 	le.PutUint64(b[32:], g.manifest)
 	g.sum = headerSum(b, nonce, offset)
 	le.PutUint32(b[4:], g.sum)
@@ -63,7 +63,7 @@ func parseGroup(b []byte, nonce uint64, offset int64) (group, error) {
 	le := binary.LittleEndian
 	g := group{
 		seq: le.Uint64(b[8:]), length: le.Uint32(b[16:]), count: le.Uint32(b[20:]),
-		prev: le.Uint32(b[24:]), body: le.Uint32(b[28:]), manifest: le.Uint64(b[32:]), sum: le.Uint32(b[4:]),
+		prev: le.Uint32(b[24:]), bodySum: le.Uint32(b[28:]), manifest: le.Uint64(b[32:]), sum: le.Uint32(b[4:]),
 	}
 	if headerSum(b, nonce, offset) != g.sum {
 		return group{}, errGroupSum

@@ -21,7 +21,7 @@ type entry struct {
 	size   uint32 // of the value
 }
 
-func (e entry) same(o entry) bool { return e.number == o.number && e.offset == o.offset }
+func (e entry) sameLocation(o entry) bool { return e.number == o.number && e.offset == o.offset }
 
 // index is what is durable. The writer alone changes it; everybody reads.
 type index struct {
@@ -82,26 +82,26 @@ func (x *index) tag(r message.RegisterID) message.Tag {
 // put makes an entry the one that counts. The lock is held.
 func (x *index) put(e entry, shard int) {
 	if old, ok := x.tree.ReplaceOrInsert(e); ok {
-		x.dead(old, shard)
+		x.subtract(old, shard)
 	}
 	x.digests[shard] += digest(e.id, e.tag)
 	x.counts[shard]++
-	x.count(e, recordSize(int(e.size)))
+	x.addLiveBytes(e, recordSize(int(e.size)))
 }
 
 // drop forgets an entry. The lock is held.
 func (x *index) drop(e entry, shard int) {
 	x.tree.Delete(e)
-	x.dead(e, shard)
+	x.subtract(e, shard)
 }
 
-func (x *index) dead(e entry, shard int) {
+func (x *index) subtract(e entry, shard int) {
 	x.digests[shard] -= digest(e.id, e.tag)
 	x.counts[shard]--
-	x.count(e, -recordSize(int(e.size)))
+	x.addLiveBytes(e, -recordSize(int(e.size)))
 }
 
-func (x *index) count(e entry, bytes int64) {
+func (x *index) addLiveBytes(e entry, bytes int64) {
 	x.live += bytes
 	x.segments[e.number].live += bytes
 }
@@ -137,7 +137,7 @@ func (x *index) walk(from message.RegisterID, each func(entry) bool) {
 }
 
 // of lists the entries whose records are in a segment, in the order of the file.
-func (x *index) of(number uint32) []entry {
+func (x *index) segmentEntries(number uint32) []entry {
 	var all []entry
 	x.walk(message.RegisterID{}, func(e entry) bool {
 		if e.number == number {
@@ -150,7 +150,7 @@ func (x *index) of(number uint32) []entry {
 }
 
 // empty forgets all registers of the shards that are marked in gone, in short turns.
-func (x *index) empty(gone []bool) (dropped int) {
+func (x *index) dropShards(gone []bool) (dropped int) {
 	for from, more := (message.RegisterID{}), true; more; {
 		var page []entry
 		page, from, more = x.page(from, pageEntries)

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	manifestName = "MANIFEST"
-	newManifest  = "MANIFEST.new"
-	lockName     = "LOCK"
+	manifestName     = "MANIFEST"
+	tempManifestName = "MANIFEST.new"
+	lockName         = "LOCK"
 )
 
 // manifest is what the store knows about its files. It is written as a whole, under another name first.
@@ -24,7 +24,7 @@ type manifest struct {
 
 	// Segments are in order, the newest last. Of the others the seals are exact. Of the newest one it is how
 	// far it went when the manifest was written.
-	Segments []sealed `json:"segments"`
+	Segments []segmentInfo `json:"segments"`
 
 	// Forgotten has for a shard the segment before which all its registers are forgotten.
 	Forgotten map[int]uint32 `json:"forgotten,omitempty"`
@@ -32,7 +32,7 @@ type manifest struct {
 	Kept map[string][]byte `json:"kept,omitempty"` // named blobs
 }
 
-type sealed struct {
+type segmentInfo struct {
 	Number uint32 `json:"number"`
 	seal
 }
@@ -44,10 +44,10 @@ func (m manifest) clone() manifest {
 	return m
 }
 
-func (m manifest) newest() sealed { return m.Segments[len(m.Segments)-1] }
+func (m manifest) newest() segmentInfo { return m.Segments[len(m.Segments)-1] }
 
 // hidden says whether a record of a shard in a segment was forgotten.
-func (m manifest) hidden(shard int, number uint32) bool { return number < m.Forgotten[shard] }
+func (m manifest) isForgotten(shard int, number uint32) bool { return number < m.Forgotten[shard] }
 
 // manifestLine comes before the JSON. It is a function of it, so that no byte of the file can change unseen.
 func manifestLine(body []byte) string {
@@ -85,25 +85,25 @@ func parseManifest(b []byte) (manifest, string) {
 }
 
 // saveManifest replaces the manifest durably. An error with room left means that nobody knows which one is there.
-func saveManifest(l layer, dir string, m manifest) error {
+func saveManifest(l fileSystem, dir string, m manifest) error {
 	b, err := m.encode()
 	if err != nil {
 		return err
 	}
-	if len(b) > maxManifest {
+	if len(b) > maxManifestSize {
 		return fmt.Errorf("the manifest would be too large (%d bytes)", len(b))
 	}
-	temporary := filepath.Join(dir, newManifest)
+	temporary := filepath.Join(dir, tempManifestName)
 	f, err := l.Create(temporary)
 	if err != nil {
 		return err
 	}
 	_, err = f.WriteAt(b, 0)
 	if err == nil {
-		err = beyondFull(f.Sync())
+		err = asSyncError(f.Sync())
 	}
 	if closing := f.Close(); err == nil {
-		err = beyondFull(closing)
+		err = asSyncError(closing)
 	}
 	if err == nil {
 		err = l.Rename(temporary, filepath.Join(dir, manifestName))
@@ -112,7 +112,7 @@ func saveManifest(l layer, dir string, m manifest) error {
 		_ = l.Remove(temporary) // the next one, or Open, replaces it as well
 		return err
 	}
-	return beyondFull(l.SyncDir(dir))
+	return asSyncError(l.SyncDir(dir))
 }
 
 // syncError is a failed sync. Whatever its cause, it is no mere lack of room (DISK6).
@@ -121,7 +121,7 @@ type syncError struct{ err error }
 func (e syncError) Error() string { return e.err.Error() }
 func (e syncError) Unwrap() error { return e.err }
 
-func beyondFull(err error) error {
+func asSyncError(err error) error {
 	if err == nil {
 		return nil
 	}

@@ -17,12 +17,12 @@ const testShards = 4
 func testShard(r message.RegisterID) int { return int(r.Address % testShards) }
 
 // small makes segments of a few records, and compactions of a few bytes.
-var small = Options{SegmentSize: 700, Shards: testShards, Shard: testShard, dead: 100}
+var small = Options{SegmentSize: 700, Shards: testShards, Shard: testShard, minDead: 100}
 
 // model is what a store is meant to hold.
 type model struct {
 	values map[message.RegisterID]cell
-	kept   map[string]string
+	blobs  map[string]string
 }
 
 type cell struct {
@@ -32,7 +32,7 @@ type cell struct {
 
 func newModel() model { return model{map[message.RegisterID]cell{}, map[string]string{}} }
 
-func (m model) clone() model { return model{maps.Clone(m.values), maps.Clone(m.kept)} }
+func (m model) clone() model { return model{maps.Clone(m.values), maps.Clone(m.blobs)} }
 
 func (m model) put(r message.RegisterID, c cell) {
 	if c.tag.Compare(m.values[r].tag) > 0 {
@@ -45,7 +45,7 @@ func (m model) forget(keep func(int) bool) {
 }
 
 // differs compares a store with the model in every way that the store can be asked.
-func (m model) differs(s *Store) error {
+func (m model) diff(s *Store) error {
 	list := s.List(message.RegisterID{}, 1<<20, nil)
 	ids := slices.SortedFunc(maps.Keys(m.values), func(a, b message.RegisterID) int {
 		if a.Less(b) {
@@ -76,13 +76,13 @@ func (m model) differs(s *Store) error {
 	if got := s.Stats().LiveBytes; got != live {
 		return fmt.Errorf("%d bytes are alive; want %d", got, live)
 	}
-	for name, blob := range m.kept {
+	for name, blob := range m.blobs {
 		if !bytes.Equal(s.Kept(name), []byte(blob)) {
 			return fmt.Errorf("%q is kept under %s; want %q", s.Kept(name), name, blob)
 		}
 	}
-	if len(*s.kept.Load()) != len(m.kept) {
-		return fmt.Errorf("%d blobs are kept; want %d", len(*s.kept.Load()), len(m.kept))
+	if len(*s.blobs.Load()) != len(m.blobs) {
+		return fmt.Errorf("%d blobs are kept; want %d", len(*s.blobs.Load()), len(m.blobs))
 	}
 	return nil
 }
@@ -96,7 +96,7 @@ type step struct {
 
 // steps is a life: puts, mostly of few registers so that much dies, old and equal tags among them, named
 // blobs, and shards that are forgotten and come again.
-func steps(rnd *rand.Rand, n int) []step {
+func randomSteps(rnd *rand.Rand, n int) []step {
 	var all []step
 	for i := range n {
 		switch k := rnd.IntN(40); {
@@ -109,8 +109,8 @@ func steps(rnd *rand.Rand, n int) []step {
 		case k <= 2:
 			name, blob := fmt.Sprint("blob", rnd.IntN(2)), fmt.Sprint("content ", i)
 			all = append(all, step{fmt.Sprintf("%d: keep %s", i, name),
-				func(s *Store) error { return keep(s, name, blob) },
-				func(m model) { m.kept[name] = blob }})
+				func(s *Store) error { return keepBlob(s, name, blob) },
+				func(m model) { m.blobs[name] = blob }})
 		default:
 			r := message.RegisterID{Space: message.Space(rnd.IntN(2)), Address: uint64(rnd.IntN(6))}
 			c := cell{message.Tag{TS: uint64(1 + rnd.IntN(i+5)), Op: uint64(rnd.IntN(2))}, ""}
@@ -128,18 +128,18 @@ func steps(rnd *rand.Rand, n int) []step {
 	return all
 }
 
-func keep(s *Store, name, blob string) error {
+func keepBlob(s *Store, name, blob string) error {
 	done := make(chan error, 1)
 	s.Keep(name, []byte(blob), func(err error) { done <- err })
 	return <-done
 }
 
 // settle waits until the writer has left its mark and nothing is worth a compaction.
-func settle(t testing.TB, s *Store) {
+func waitIdle(t testing.TB, s *Store) {
 	t.Helper()
 	for settled := false; !settled; {
-		err := s.wait(func() error {
-			settled = s.victim() == nil && s.current.marked && s.current.manifest == s.manifest.Serial
+		err := s.runInWriter(func() error {
+			settled = s.pickVictim() == nil && s.current.marked && s.current.manifest == s.manifest.Serial
 			return nil
 		})
 		if err != nil {
@@ -150,9 +150,9 @@ func settle(t testing.TB, s *Store) {
 }
 
 // must opens a store in memory that the test closes.
-func must(t testing.TB, m *memory, o Options) *Store {
+func mustOpen(t testing.TB, m *memFS, o Options) *Store {
 	t.Helper()
-	s, err := open(m, "d", me, o)
+	s, err := open(m, "d", testID, o)
 	if err != nil {
 		t.Fatal(err)
 	}

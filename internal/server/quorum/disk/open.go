@@ -13,18 +13,18 @@ import (
 // Open reads all files below dir, checks every byte of them, and serves from then on. It makes the directory
 // if it is not there. Damage, and files of another identity, are refused with an error of class Corrupt, and
 // nothing is changed then; a torn end is cut (DISK3).
-func Open(dir string, id Identity, o Options) (*Store, error) { return open(system{}, dir, id, o) }
+func Open(dir string, id Identity, o Options) (*Store, error) { return open(osFS{}, dir, id, o) }
 
-func open(l layer, dir string, id Identity, o Options) (*Store, error) {
+func open(l fileSystem, dir string, id Identity, o Options) (*Store, error) {
 	o, err := o.withDefaults()
 	if err != nil {
 		return nil, err
 	}
 	if o.Disk != nil {
-		l = drilled{l, o.Disk}
+		l = faultFS{l, o.Disk}
 	}
-	if len(id.Cluster) > maxCluster {
-		return nil, message.Errorf(message.InvalidArgument, "the cluster name is %d bytes long, but the limit is %d", len(id.Cluster), maxCluster)
+	if len(id.Cluster) > maxClusterName {
+		return nil, message.Errorf(message.InvalidArgument, "the cluster name is %d bytes long, but the limit is %d", len(id.Cluster), maxClusterName)
 	}
 	if err := l.MakeDir(dir); err != nil {
 		return nil, &message.Error{Op: "disk.Open", Code: message.Unavailable, Text: fmt.Sprintf("cannot create the register directory %s", dir), Err: err}
@@ -34,30 +34,30 @@ func open(l layer, dir string, id Identity, o Options) (*Store, error) {
 		return nil, &message.Error{Op: "disk.Open", Code: message.Unavailable, Text: fmt.Sprintf("cannot lock the register store in %s; stop the process that has it open", dir), Err: err}
 	}
 	s := &Store{
-		dir: dir, id: id, o: o, layer: l, unlock: unlock,
+		dir: dir, id: id, opts: o, fs: l, unlock: unlock,
 		index: newIndex(o), queue: newQueue(o.QueueBytes),
-		kick: make(chan struct{}, 1), stop: make(chan struct{}), failed: make(chan error, 1),
+		wakeCompactor: make(chan struct{}, 1), stop: make(chan struct{}), failed: make(chan error, 1),
 	}
 	if err := s.load(); err != nil {
 		_ = s.closeFiles() // the reason to give is why they were not opened
 		return nil, err
 	}
-	s.showKept()
+	s.publishBlobs()
 	s.tasks.Add(2)
-	go s.write()
-	go s.compact()
+	go s.writeLoop()
+	go s.compactLoop()
 	return s, nil
 }
 
 // load finds out what is there, changes nothing until all of it is known to be right, and then cuts what is
 // torn and removes what is left over.
 func (s *Store) load() error {
-	names, err := s.layer.List(s.dir)
+	names, err := s.fs.List(s.dir)
 	if err != nil {
-		return unreadable(s.dir, 0, err)
+		return readError(s.dir, 0, err)
 	}
 	if !slices.Contains(names, manifestName) {
-		return s.create1(names)
+		return s.initEmpty(names)
 	}
 	if s.manifest, err = s.readManifest(); err != nil {
 		return err
@@ -81,13 +81,13 @@ func (s *Store) load() error {
 	if s.current.manifest > s.manifest.Serial {
 		return damagef(filepath.Join(s.dir, manifestName), 0, "the manifest is an outdated copy: its serial number is %d, but %d was already written", s.manifest.Serial, s.current.manifest)
 	}
-	return s.tidy(leftover)
+	return s.finishRecovery(leftover)
 }
 
 // create1 makes the files of an empty store, if there is really nothing.
-func (s *Store) create1(names []string) error {
+func (s *Store) initEmpty(names []string) error {
 	manifest := filepath.Join(s.dir, manifestName)
-	if s.o.Known {
+	if s.opts.Known {
 		return damagef(manifest, 0, "the file is missing")
 	}
 	for _, name := range names {
@@ -103,42 +103,42 @@ func (s *Store) create1(names []string) error {
 			return damagef(manifest, 0, "the file is missing, although %s exists", name)
 		}
 	}
-	c, err := s.create(firstSegment, 0)
+	c, err := s.createSegment(firstSegment, 0)
 	if err == nil {
 		s.current, s.index.segments[c.number] = c, c
-		err = s.save(manifest1(s.id, s.o.Shards, c))
+		err = s.installManifest(initialManifest(s.id, s.opts.Shards, c))
 	}
 	if err == nil {
 		return nil
 	}
 	code := message.Unavailable
-	if noRoom(err) {
+	if isDiskFull(err) {
 		code = message.OutOfMemory
 	}
 	return &message.Error{Op: "disk.Open", Code: code, Text: fmt.Sprintf("cannot create the register files in %s; free some disk space and restart the node", s.dir), Err: err}
 }
 
-func manifest1(id Identity, shards int, c *segment) manifest {
-	return manifest{Identity: id, Shards: shards, Segments: []sealed{{c.number, c.seal}}}
+func initialManifest(id Identity, shards int, c *segment) manifest {
+	return manifest{Identity: id, Shards: shards, Segments: []segmentInfo{{c.number, c.seal}}}
 }
 
 func (s *Store) readManifest() (manifest, error) {
 	path := filepath.Join(s.dir, manifestName)
-	f, err := s.layer.Open(path)
+	f, err := s.fs.Open(path)
 	if err != nil {
-		return manifest{}, unreadable(path, 0, err)
+		return manifest{}, readError(path, 0, err)
 	}
 	defer func() { _ = f.Close() }() // it was only read
 	size, err := f.Size()
 	if err != nil {
-		return manifest{}, unreadable(path, 0, err)
+		return manifest{}, readError(path, 0, err)
 	}
-	if size > maxManifest {
+	if size > maxManifestSize {
 		return manifest{}, damagef(path, 0, "the manifest exceeds the maximum size")
 	}
 	b := make([]byte, size)
 	if _, err := f.ReadAt(b, 0); err != nil && size > 0 {
-		return manifest{}, unreadable(path, 0, err)
+		return manifest{}, readError(path, 0, err)
 	}
 	m, why := parseManifest(b)
 	switch {
@@ -146,8 +146,8 @@ func (s *Store) readManifest() (manifest, error) {
 		return m, damagef(path, 0, "%s", why)
 	case m.Identity != s.id:
 		return m, damagef(path, 0, "the files belong to %s, not to %s", m.Identity, s.id)
-	case m.Shards != s.o.Shards:
-		return m, damagef(path, 0, "the files were written with %d shards, not %d", m.Shards, s.o.Shards)
+	case m.Shards != s.opts.Shards:
+		return m, damagef(path, 0, "the files were written with %d shards, not %d", m.Shards, s.opts.Shards)
 	}
 	return m, nil
 }
@@ -157,7 +157,7 @@ func (s *Store) leftovers(names []string) (paths []string, err error) {
 	newest := s.manifest.newest().Number
 	for _, name := range names {
 		number, ok := parseSegmentName(name)
-		if !ok || slices.ContainsFunc(s.manifest.Segments, func(k sealed) bool { return k.Number == number }) {
+		if !ok || slices.ContainsFunc(s.manifest.Segments, func(k segmentInfo) bool { return k.Number == number }) {
 			continue
 		}
 		path := filepath.Join(s.dir, name)
@@ -182,58 +182,58 @@ func (s *Store) hasGroups(number uint32) (bool, error) {
 		return false, err
 	}
 	defer func() { _ = c.file.Close() }() // it was only read
-	b, err := w.at(0, segmentFixed+maxCluster)
+	b, err := w.at(0, segmentFixed+maxClusterName)
 	if err != nil {
-		return false, unreadable(c.path, 0, err)
+		return false, readError(c.path, 0, err)
 	}
 	if c.parseHeader(b, s.id) != "" {
 		return false, nil // its header was not finished, or is damaged: then so is the manifest's file
 	}
-	each := func(found) {}
-	_, err = c.next(w, each)
+	each := func(scannedRecord) {}
+	_, err = c.scanGroup(w, each)
 	var damage *DamageError
 	if err != nil && !errors.As(err, &damage) {
-		return false, unreadable(c.path, c.End, err)
+		return false, readError(c.path, c.End, err)
 	}
-	later, err := c.laterGroup(w)
+	later, err := c.findLaterGroup(w)
 	if err != nil {
-		return false, unreadable(c.path, c.End, err)
+		return false, readError(c.path, c.End, err)
 	}
 	return damage != nil || c.Seq > 0 || c.marked || later >= 0, nil
 }
 
-func (s *Store) openSegment(number uint32) (*segment, *window, error) {
+func (s *Store) openSegment(number uint32) (*segment, *scanReader, error) {
 	c := &segment{number: number, path: filepath.Join(s.dir, segmentName(number))}
-	f, err := s.layer.Open(c.path)
+	f, err := s.fs.Open(c.path)
 	if err != nil {
-		return nil, nil, unreadable(c.path, 0, err)
+		return nil, nil, readError(c.path, 0, err)
 	}
 	c.file = f
 	size, err := f.Size()
 	if err != nil {
 		_ = f.Close() // it was only read
-		return nil, nil, unreadable(c.path, 0, err)
+		return nil, nil, readError(c.path, 0, err)
 	}
-	return c, &window{file: f, size: size}, nil
+	return c, &scanReader{file: f, size: size}, nil
 }
 
 // readSegment opens a segment that the manifest names and takes its records into the index.
-func (s *Store) readSegment(known sealed, exact bool) (*segment, error) {
+func (s *Store) readSegment(known segmentInfo, exact bool) (*segment, error) {
 	c, w, err := s.openSegment(known.Number)
 	if err != nil {
 		return nil, err
 	}
 	s.index.segments[c.number] = c // closeFiles finds it there
-	b, err := w.at(0, segmentFixed+maxCluster)
+	b, err := w.at(0, segmentFixed+maxClusterName)
 	if err != nil {
-		return nil, unreadable(c.path, 0, err)
+		return nil, readError(c.path, 0, err)
 	}
 	if why := c.parseHeader(b, s.id); why != "" {
 		return nil, damagef(c.path, 0, "%s", why)
 	}
 	var refused error
-	torn, err := c.scan(w, known.seal, exact, func(f found) {
-		if err := s.admit(c, f); refused == nil {
+	torn, err := c.scan(w, known.seal, exact, func(f scannedRecord) {
+		if err := s.indexRecord(c, f); refused == nil {
 			refused = err
 		}
 	})
@@ -243,18 +243,18 @@ func (s *Store) readSegment(known sealed, exact bool) (*segment, error) {
 	case refused != nil:
 		return nil, refused
 	case torn != "":
-		s.o.Log.Info("discarded a torn register write that was never acknowledged", "file", c.path, "offset", c.End, "why", torn)
+		s.opts.Log.Info("discarded a torn register write that was never acknowledged", "file", c.path, "offset", c.End, "why", torn)
 	}
 	return c, nil
 }
 
 // admit brings a record into the index, if it counts.
-func (s *Store) admit(c *segment, f found) error {
+func (s *Store) indexRecord(c *segment, f scannedRecord) error {
 	shard, err := s.index.shardOf(f.id)
 	if err != nil {
 		return err
 	}
-	if s.manifest.hidden(shard, c.number) || f.tag.Compare(s.index.tag(f.id)) <= 0 {
+	if s.manifest.isForgotten(shard, c.number) || f.tag.Compare(s.index.tag(f.id)) <= 0 {
 		return nil
 	}
 	s.index.mu.Lock()
@@ -265,12 +265,12 @@ func (s *Store) admit(c *segment, f found) error {
 
 // tidy makes the files as if they had been closed: nothing torn, nothing left over, and a manifest that knows
 // how far the newest segment goes.
-func (s *Store) tidy(leftover []string) error {
+func (s *Store) finishRecovery(leftover []string) error {
 	var err error
 	for _, path := range leftover {
-		err = errors.Join(err, s.layer.Remove(path))
+		err = errors.Join(err, s.fs.Remove(path))
 	}
-	if e := s.layer.Remove(filepath.Join(s.dir, newManifest)); !errors.Is(e, fs.ErrNotExist) {
+	if e := s.fs.Remove(filepath.Join(s.dir, tempManifestName)); !errors.Is(e, fs.ErrNotExist) {
 		err = errors.Join(err, e)
 	}
 	c := s.current
@@ -285,9 +285,9 @@ func (s *Store) tidy(leftover []string) error {
 	c.marked = false
 	m := s.manifest.clone()
 	m.Segments[len(m.Segments)-1].seal = c.seal
-	if err := s.save(m); err != nil {
+	if err := s.installManifest(m); err != nil {
 		// The older one is right as well, unless nobody knows which one is there.
-		if noRoom(err) {
+		if isDiskFull(err) {
 			return nil
 		}
 		return &message.Error{Op: "disk.Open", Code: message.Unavailable, Text: fmt.Sprintf("cannot write %s; fix the disk and restart the node", filepath.Join(s.dir, manifestName)), Err: err}

@@ -18,18 +18,18 @@ const (
 	segmentMultiple    = 4       // times the live bytes that a segment may hold
 	defaultQueueBytes  = 32 << 20
 
-	groupBytes   = 4 << 20   // so much goes into one sync, when so much waits
-	groupRecords = 8192      // and so many records: readers wait while they get into the index
-	opCost       = 128       // of memory for what waits, besides its value
-	deadBytes    = 4 << 20   // so much must be dead before it is worth a compaction
-	stepBytes    = 256 << 10 // a compaction moves about so much at a time
-	pageEntries  = 1024      // walks over the index hold its lock for so many entries
-	maxKept      = 64        // named blobs
-	maxName      = 64        // bytes of a blob's name
-	maxCluster   = 255       // bytes of a cluster's name
-	maxManifest  = 128 << 20
-	scanBuffer   = 1 << 20
-	firstSegment = 1
+	maxGroupBytes       = 4 << 20   // so much goes into one sync, when so much waits
+	maxGroupRecords     = 8192      // and so many records: readers wait while they get into the index
+	opCost              = 128       // of memory for what waits, besides its value
+	minDeadBytes        = 4 << 20   // so much must be dead before it is worth a compaction
+	compactionStepBytes = 256 << 10 // a compaction moves about so much at a time
+	pageEntries         = 1024      // walks over the index hold its lock for so many entries
+	maxBlobs            = 64        // named blobs
+	maxBlobName         = 64        // bytes of a blob's name
+	maxClusterName      = 255       // bytes of a cluster's name
+	maxManifestSize     = 128 << 20
+	scanBuffer          = 1 << 20
+	firstSegment        = 1
 )
 
 // Disk is asked before files are changed, so that drills can fill a disk or slow it down.
@@ -64,7 +64,7 @@ type Options struct {
 	Together func(func())
 	Gap      *stall.Watch // knows when the process stood still, for PutSince; nil: never
 
-	dead int64 // deadBytes, for tests
+	minDead int64 // deadBytes, for tests
 }
 
 func (o Options) withDefaults() (Options, error) {
@@ -89,8 +89,8 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Together == nil {
 		o.Together = func(f func()) { f() }
 	}
-	if o.dead == 0 {
-		o.dead = deadBytes
+	if o.minDead == 0 {
+		o.minDead = minDeadBytes
 	}
 	if o.SegmentSize < 0 || o.SegmentSize > maxSegmentSize || o.QueueBytes < 0 || o.Shards < 0 {
 		return o, message.Errorf(message.InvalidArgument,

@@ -17,17 +17,17 @@ type op struct {
 	shard int
 	since stall.Moment // when it was asked for; never: it is not late, whatever happens
 
-	alone func() error // anything else: the writer calls it between two groups
+	exclusive func() error // anything else: the writer calls it between two groups
 
 	done func(error)
 	cost int
 }
 
-const never stall.Moment = math.MaxInt64
+const noStallCheck stall.Moment = math.MaxInt64
 
 // queue is what waits for the writer, in order. What the writer has taken counts until it is done.
 type queue struct {
-	most int // bytes
+	maxBytes int // bytes
 
 	mu     sync.Mutex
 	wake   sync.Cond // something waits, or nothing will come any more
@@ -37,8 +37,8 @@ type queue struct {
 	closed error // why nothing is taken any more
 }
 
-func newQueue(most int) *queue {
-	q := &queue{most: most}
+func newQueue(maxBytes int) *queue {
+	q := &queue{maxBytes: maxBytes}
 	q.wake.L = &q.mu
 	return q
 }
@@ -51,8 +51,8 @@ func (q *queue) add(o op, urgent bool) error {
 	switch {
 	case q.closed != nil:
 		return q.closed
-	case !urgent && q.count > 0 && q.bytes+o.cost > q.most:
-		return message.Errorf(message.Busy, "the disk queue is full (%s waiting, limit %s); nothing was changed; try again", message.SizeText(uint64(q.bytes)), message.SizeText(uint64(q.most)))
+	case !urgent && q.count > 0 && q.bytes+o.cost > q.maxBytes:
+		return message.Errorf(message.Busy, "the disk queue is full (%s waiting, limit %s); nothing was changed; try again", message.SizeText(uint64(q.bytes)), message.SizeText(uint64(q.maxBytes)))
 	}
 	q.ops = append(q.ops, o)
 	q.bytes += o.cost
@@ -63,9 +63,9 @@ func (q *queue) add(o op, urgent bool) error {
 
 // take waits for ops and returns all, in order; none when the queue is closed and empty. The slice of before
 // is used again.
-func (q *queue) take(before []op) []op {
-	if clear(before); cap(before) > 4*groupRecords { // lets the values go, and what a burst took
-		before = nil
+func (q *queue) take(reuse []op) []op {
+	if clear(reuse); cap(reuse) > 4*maxGroupRecords { // lets the values go, and what a burst took
+		reuse = nil
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -76,7 +76,7 @@ func (q *queue) take(before []op) []op {
 	runtime.Gosched() // who put the first is often followed by others that can run: one sync for all of them
 	q.mu.Lock()
 	taken := q.ops
-	q.ops = before[:0]
+	q.ops = reuse[:0]
 	return taken
 }
 

@@ -7,7 +7,7 @@ import (
 )
 
 // window reads a file forwards, a lot at a time.
-type window struct {
+type scanReader struct {
 	file  file
 	size  int64
 	buf   []byte
@@ -15,7 +15,7 @@ type window struct {
 }
 
 // at is n bytes of the file, fewer at its end. They are valid until the next call.
-func (w *window) at(offset int64, n int) ([]byte, error) {
+func (w *scanReader) at(offset int64, n int) ([]byte, error) {
 	n = int(min(int64(n), w.size-offset))
 	if n <= 0 {
 		return nil, nil
@@ -36,22 +36,22 @@ func (w *window) at(offset int64, n int) ([]byte, error) {
 }
 
 // found is a record that a scan met.
-type found struct {
+type scannedRecord struct {
 	record
 	offset int64
 }
 
 // scan reads all groups of a segment whose header was read, and judges its end: known is what the manifest
 // says, exact whether it is all there is. It sets the seal. torn says how a torn end looks, if there is one.
-func (s *segment) scan(w *window, known seal, exact bool, each func(found)) (torn string, err error) {
+func (s *segment) scan(w *scanReader, known seal, exact bool, each func(scannedRecord)) (torn string, err error) {
 	reached := s.seal == known
 	for s.End < w.size && !s.marked {
-		flaw, err := s.next(w, each)
+		flaw, err := s.scanGroup(w, each)
 		switch {
 		case err != nil:
-			return "", unreadable(s.path, s.End, err)
+			return "", readError(s.path, s.End, err)
 		case flaw != nil:
-			return s.judge(w, flaw, reached && !exact)
+			return s.classifyTail(w, flaw, reached && !exact)
 		}
 		reached = reached || s.seal == known
 	}
@@ -61,13 +61,13 @@ func (s *segment) scan(w *window, known seal, exact bool, each func(found)) (tor
 	case exact && (s.seal != known || s.marked):
 		return "", damagef(s.path, known.End, "unexpected data after the end of a sealed segment")
 	case s.marked:
-		return s.judge(w, nil, true)
+		return s.classifyTail(w, nil, true)
 	}
 	return "", nil
 }
 
 // next takes the group at the end in. The flaw is why there is none.
-func (s *segment) next(w *window, each func(found)) (flaw, err error) {
+func (s *segment) scanGroup(w *scanReader, each func(scannedRecord)) (flaw, err error) {
 	b, err := w.at(s.End, groupHeader)
 	if err != nil {
 		return nil, err
@@ -81,7 +81,7 @@ func (s *segment) next(w *window, each func(found)) (flaw, err error) {
 	}
 	s.manifest = max(s.manifest, g.manifest)
 	switch {
-	case g.mark():
+	case g.isMark():
 		s.marked = true
 		return nil, nil
 	case g.length > maxBody:
@@ -94,12 +94,12 @@ func (s *segment) next(w *window, each func(found)) (flaw, err error) {
 	if len(body) < int(g.length) {
 		return errGroupShort, nil
 	}
-	if crc32.Checksum(body, castagnoli) != g.body {
+	if crc32.Checksum(body, castagnoli) != g.bodySum {
 		return errGroupBody, nil
 	}
 	begin := s.End + groupHeader
 	s.seal = seal{End: begin + int64(g.length), Seq: g.seq, Sum: g.sum}
-	if err := g.records(body, func(r record, at int) { each(found{r, begin + int64(at)}) }); err != nil {
+	if err := g.records(body, func(r record, at int) { each(scannedRecord{r, begin + int64(at)}) }); err != nil {
 		return nil, damagef(s.path, begin, "%v, although the group's checksum is valid", err)
 	}
 	return nil, nil
@@ -107,11 +107,11 @@ func (s *segment) next(w *window, each func(found)) (flaw, err error) {
 
 // judge tells a torn end from damage (DISK3): flaw is what is wrong at the end, nil for a mark. An end that may
 // be torn lies behind all that the manifest knows.
-func (s *segment) judge(w *window, flaw error, mayBeTorn bool) (string, error) {
-	later, err := s.laterGroup(w)
+func (s *segment) classifyTail(w *scanReader, flaw error, mayBeTorn bool) (string, error) {
+	later, err := s.findLaterGroup(w)
 	switch {
 	case err != nil:
-		return "", unreadable(s.path, s.End, err)
+		return "", readError(s.path, s.End, err)
 	case flaw == nil && later < 0:
 		return "", nil
 	case flaw == nil:
@@ -128,7 +128,7 @@ func (s *segment) judge(w *window, flaw error, mayBeTorn bool) (string, error) {
 
 // laterGroup looks behind the end for the header of a group that was begun after the one at the end was
 // synced. It returns where that is, -1 if nowhere.
-func (s *segment) laterGroup(w *window) (int64, error) {
+func (s *segment) findLaterGroup(w *scanReader) (int64, error) {
 	for offset := s.End; offset < w.size; {
 		b, err := w.at(offset, scanBuffer)
 		if err != nil {

@@ -4,7 +4,7 @@ import "testing"
 
 // Registers that are overwritten take little disk space with the default segment size.
 func TestDiskUseFollowsLiveBytes(t *testing.T) {
-	s, err := Open(t.TempDir(), me, Options{})
+	s, err := Open(t.TempDir(), testID, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -14,7 +14,7 @@ func TestDiskUseFollowsLiveBytes(t *testing.T) {
 		if err := put(t, s, reg(i%4), tag(i+1), value); err != nil {
 			t.Fatal(err)
 		}
-		settle(t, s)
+		waitIdle(t, s)
 		if st := s.Stats(); st.DiskBytes > 2*minSegmentSize {
 			t.Fatalf("%d live bytes take %d bytes on disk", st.LiveBytes, st.DiskBytes)
 		}

@@ -17,21 +17,21 @@ import (
 type Store struct {
 	dir    string
 	id     Identity
-	o      Options
-	layer  layer
+	opts   Options
+	fs     fileSystem
 	unlock func() error
 
-	index  *index
-	recent recent
-	queue  *queue
-	kick   chan struct{} // the compactor may have something to do
-	stop   chan struct{} // closed: it ends
+	index         *index
+	cache         valueCache
+	queue         *queue
+	wakeCompactor chan struct{} // the compactor may have something to do
+	stop          chan struct{} // closed: it ends
 
-	tasks  sync.WaitGroup
-	ended  atomic.Pointer[error] // why nothing is served any more
-	failed chan error
-	close  sync.Once
-	closed error // of the first Close
+	tasks       sync.WaitGroup
+	terminalErr atomic.Pointer[error] // why nothing is served any more
+	failed      chan error
+	closeOnce   sync.Once
+	closeErr    error // of the first Close
 
 	// The writer's own.
 	current  *segment // the newest
@@ -41,7 +41,7 @@ type Store struct {
 	winners  map[message.RegisterID]int
 	entries  []entry
 
-	kept atomic.Pointer[map[string][]byte] // never changed, only replaced
+	blobs atomic.Pointer[map[string][]byte] // never changed, only replaced
 
 	syncs, records, moved, compactions atomic.Uint64
 	full                               atomic.Bool
@@ -52,7 +52,7 @@ type Store struct {
 // it is until then. done is called by the writer, in the order of the puts, and must not block; a put that is
 // refused (Busy when the queue is full) calls it before Put returns and changes nothing.
 func (s *Store) Put(r message.RegisterID, t message.Tag, value []byte, done func(error)) {
-	s.PutSince(never, r, t, value, done)
+	s.PutSince(noStallCheck, r, t, value, done)
 }
 
 // PutSince is Put for a client that has asked at a moment. If the process stands still before the value is written, it is
@@ -72,9 +72,9 @@ func (s *Store) PutSince(since stall.Moment, r message.RegisterID, t message.Tag
 
 // Get is the register's durable record, whatever waits. A value larger than most is left out. A value that is
 // not what was written is a *DamageError, of class Corrupt.
-func (s *Store) Get(r message.RegisterID, most int) (Record, bool, error) {
+func (s *Store) Get(r message.RegisterID, maxSize int) (Record, bool, error) {
 	for {
-		if err := s.ended.Load(); err != nil {
+		if err := s.terminalErr.Load(); err != nil {
 			return Record{}, false, *err
 		}
 		e, segment, ok := s.index.find(r)
@@ -82,10 +82,10 @@ func (s *Store) Get(r message.RegisterID, most int) (Record, bool, error) {
 			return Record{}, false, nil
 		}
 		have := Record{Tag: e.tag, Size: int(e.size)}
-		if have.Size > most {
+		if have.Size > maxSize {
 			return have, true, nil
 		}
-		if value, ok := s.recent.get(e); ok {
+		if value, ok := s.cache.get(e); ok {
 			have.Value = value
 			return have, true, nil
 		}
@@ -94,9 +94,9 @@ func (s *Store) Get(r message.RegisterID, most int) (Record, bool, error) {
 			continue // its segment was emptied meanwhile: the record lies elsewhere
 		}
 		if err != nil {
-			return Record{}, false, unreadable(segment.path, int64(e.offset), err)
+			return Record{}, false, readError(segment.path, int64(e.offset), err)
 		}
-		s.recent.put(e, value)
+		s.cache.put(e, value)
 		have.Value = value
 		return have, true, nil
 	}
@@ -110,16 +110,16 @@ func (s *Store) Tag(r message.RegisterID) (message.Tag, int, bool) {
 
 // List returns up to most registers from one on, in order, of the shards that are wanted; nil means all.
 // What changes meanwhile is there or not.
-func (s *Store) List(from message.RegisterID, most int, want func(shard int) bool) []Entry {
+func (s *Store) List(from message.RegisterID, limit int, want func(shard int) bool) []Entry {
 	var all []Entry
-	if most <= 0 {
+	if limit <= 0 {
 		return nil
 	}
 	s.index.walk(from, func(e entry) bool {
 		if shard, err := s.index.shardOf(e.id); err == nil && (want == nil || want(shard)) {
 			all = append(all, Entry{ID: e.id, Tag: e.tag, Size: int(e.size)})
 		}
-		return len(all) < most
+		return len(all) < limit
 	})
 	return all
 }
@@ -135,25 +135,25 @@ func (s *Store) Digests() []uint64 {
 // Keep stores a small named blob in place of the one that was there. It passes the queue with the puts: what
 // was put before it is durable before it. The blob is copied; done is as in Put.
 func (s *Store) Keep(name string, blob []byte, done func(error)) {
-	if name == "" || len(name) > maxName || len(blob) > MaxValue {
-		done(message.Errorf(message.InvalidArgument, "invalid blob of %d bytes with a name of %d bytes: a blob can have at most %d bytes, and a name 1 to %d", len(blob), len(name), MaxValue, maxName))
+	if name == "" || len(name) > maxBlobName || len(blob) > MaxValue {
+		done(message.Errorf(message.InvalidArgument, "invalid blob of %d bytes with a name of %d bytes: a blob can have at most %d bytes, and a name 1 to %d", len(blob), len(name), MaxValue, maxBlobName))
 		return
 	}
 	blob = append([]byte{}, blob...)
-	if err := s.queue.add(op{value: blob, alone: func() error { return s.keep(name, blob) }, done: done}, false); err != nil {
+	if err := s.queue.add(op{value: blob, exclusive: func() error { return s.saveBlob(name, blob) }, done: done}, false); err != nil {
 		done(err)
 	}
 }
 
 // Kept is the blob that is durable under a name, nil if there is none. The result is not to be changed.
-func (s *Store) Kept(name string) []byte { return (*s.kept.Load())[name] }
+func (s *Store) Kept(name string) []byte { return (*s.blobs.Load())[name] }
 
 // Forget drops all registers of the shards that are not to be kept, as they are when all that was put before
 // is durable. It waits for that, and returns how many they were. A register that is put later is there again.
 // keep is called by the writer then, and what it returns is asked for each shard.
 func (s *Store) Forget(keep func() func(shard int) bool) (dropped int, err error) {
-	err = s.wait(func() (err error) {
-		gone, keeps := make([]bool, s.o.Shards), keep()
+	err = s.runInWriter(func() (err error) {
+		gone, keeps := make([]bool, s.opts.Shards), keep()
 		for i := range gone {
 			gone[i] = !keeps(i)
 		}
@@ -164,9 +164,9 @@ func (s *Store) Forget(keep func() func(shard int) bool) (dropped int, err error
 }
 
 // wait lets the writer do something and waits for it.
-func (s *Store) wait(alone func() error) error {
+func (s *Store) runInWriter(alone func() error) error {
 	done := make(chan error, 1)
-	if err := s.queue.add(op{alone: alone, done: func(err error) { done <- err }}, true); err != nil {
+	if err := s.queue.add(op{exclusive: alone, done: func(err error) { done <- err }}, true); err != nil {
 		return err
 	}
 	return <-done
@@ -179,7 +179,7 @@ func (s *Store) Stats() Stats {
 		Full: s.full.Load(),
 	}
 	st.Queued, st.QueuedBytes = s.queue.load()
-	st.RecentBytes = s.recent.bytes.Load()
+	st.RecentBytes = s.cache.bytes.Load()
 	s.index.mu.RLock()
 	defer s.index.mu.RUnlock()
 	st.Registers, st.LiveBytes, st.Segments = s.index.tree.Len(), s.index.live, len(s.index.segments)
@@ -195,8 +195,8 @@ func (s *Store) Failed() <-chan error { return s.failed }
 // fail ends the store for a reason. Only the writer calls it.
 func (s *Store) fail(doing string, err error) error {
 	broken := brokenError(s.dir, doing, err)
-	if s.ended.CompareAndSwap(nil, &broken) {
-		s.o.Log.Error("the register disk failed", "dir", s.dir, "doing", doing, "error", err)
+	if s.terminalErr.CompareAndSwap(nil, &broken) {
+		s.opts.Log.Error("the register disk failed", "dir", s.dir, "doing", doing, "error", err)
 		s.failed <- broken
 	}
 	s.queue.close(broken)
@@ -205,15 +205,15 @@ func (s *Store) fail(doing string, err error) error {
 
 // Close writes what waits and closes the files. Nothing is taken or served from then on.
 func (s *Store) Close() error {
-	s.close.Do(func() {
+	s.closeOnce.Do(func() {
 		s.queue.close(closedError(s.dir))
 		close(s.stop)
 		s.tasks.Wait()
 		why := closedError(s.dir)
-		s.ended.CompareAndSwap(nil, &why)
-		s.closed = s.closeFiles()
+		s.terminalErr.CompareAndSwap(nil, &why)
+		s.closeErr = s.closeFiles()
 	})
-	return s.closed
+	return s.closeErr
 }
 
 func (s *Store) closeFiles() error {

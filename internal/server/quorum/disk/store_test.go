@@ -18,7 +18,7 @@ import (
 	"dmalloc/message"
 )
 
-var me = Identity{Cluster: "test", Node: 3, Incarnation: 2}
+var testID = Identity{Cluster: "test", Node: 3, Incarnation: 2}
 
 func reg(n uint64) message.RegisterID { return message.RegisterID{Address: n} }
 func tag(n uint64) message.Tag        { return message.Tag{TS: n} }
@@ -33,14 +33,14 @@ func put(t testing.TB, s *Store, r message.RegisterID, tg message.Tag, value []b
 
 func TestRealFiles(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
-	s, err := Open(dir, me, Options{})
+	s, err := Open(dir, testID, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := put(t, s, reg(1), tag(1), []byte("one")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(dir, me, Options{}); message.CodeOf(err) != message.Unavailable || !errors.Is(err, errLocked) {
+	if _, err := Open(dir, testID, Options{}); message.CodeOf(err) != message.Unavailable || !errors.Is(err, errLocked) {
 		t.Fatalf("opened twice: %v", err)
 	}
 	for range 2 {
@@ -51,7 +51,7 @@ func TestRealFiles(t *testing.T) {
 		if err := errors.Join(s.Close(), s.Close()); err != nil {
 			t.Fatal(err)
 		}
-		if s, err = Open(dir, me, Options{Known: true}); err != nil {
+		if s, err = Open(dir, testID, Options{Known: true}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -71,19 +71,19 @@ func TestRealFiles(t *testing.T) {
 	if err := os.Truncate(file, 100); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(dir, me, Options{}); !refused(err) || !strings.Contains(err.Error(), file) || !strings.Contains(err.Error(), "--wipe") {
+	if _, err := Open(dir, testID, Options{}); !isDamage(err) || !strings.Contains(err.Error(), file) || !strings.Contains(err.Error(), "--wipe") {
 		t.Errorf("opened with a file that was cut: %v", err)
 	}
 }
 
 // gate stops the writer in its syncs.
 type gate struct {
-	m       *memory
+	m       *memFS
 	arrived chan struct{}
 	open    chan error
 }
 
-func closeGate(m *memory) *gate {
+func closeGate(m *memFS) *gate {
 	g := &gate{m, make(chan struct{}), make(chan error)}
 	m.setHook(func(what, _ string) error {
 		if what != "sync" {
@@ -101,12 +101,12 @@ func (g *gate) pass(err error) {
 }
 
 // log collects what each done is called with, in order.
-type log struct {
+type doneLog struct {
 	mu    sync.Mutex
 	lines []string
 }
 
-func (l *log) done(name string) func(error) {
+func (l *doneLog) done(name string) func(error) {
 	return func(err error) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -114,7 +114,7 @@ func (l *log) done(name string) func(error) {
 	}
 }
 
-func (l *log) want(t *testing.T, lines ...string) {
+func (l *doneLog) want(t *testing.T, lines ...string) {
 	t.Helper()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -125,18 +125,18 @@ func (l *log) want(t *testing.T, lines ...string) {
 
 // DISK1: what waits for its sync is not there yet; what waits together shares one sync, the greatest tag wins,
 // and all are told in order.
-func TestGroup(t *testing.T) {
-	m := newMemory()
+func TestGroupCommit(t *testing.T) {
+	m := newMemFS()
 	var told []int
 	o := small
 	o.SegmentSize = 1 << 20
 	o.Synced = func(_ time.Duration, records int) { told = append(told, records) }
-	s := must(t, m, o)
+	s := mustOpen(t, m, o)
 	if err := put(t, s, reg(5), tag(9), []byte("old")); err != nil {
 		t.Fatal(err)
 	}
-	settle(t, s)
-	var l log
+	waitIdle(t, s)
+	var l doneLog
 	g := closeGate(m)
 	s.Put(reg(1), tag(1), []byte("first"), l.done("a"))
 	<-g.arrived
@@ -158,13 +158,13 @@ func TestGroup(t *testing.T) {
 		t.Errorf("%+v", st)
 	}
 	g.pass(nil)
-	if err := s.wait(func() error { return nil }); err != nil {
+	if err := s.runInWriter(func() error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 	l.want(t, "a ok", "b ok", "c ok", "d ok", "e ok", "f ok", "g ok", "zero ok")
 	want := newModel()
 	want.values[reg(1)], want.values[reg(2)], want.values[reg(5)] = cell{tag(4), "fourth"}, cell{tag(1), ""}, cell{tag(9), "old"}
-	if err := want.differs(s); err != nil {
+	if err := want.diff(s); err != nil {
 		t.Fatal(err)
 	}
 	if !slices.Equal(told, []int{1, 1, 2}) || s.Stats().Syncs != 3 || s.Stats().Records != 4 {
@@ -173,13 +173,13 @@ func TestGroup(t *testing.T) {
 }
 
 // What one group refuses is not what an older, durable tag has already done.
-func TestGroupWithoutRoom(t *testing.T) {
-	m := newMemory()
-	s := must(t, m, small)
+func TestGroupCommitOnFullDisk(t *testing.T) {
+	m := newMemFS()
+	s := mustOpen(t, m, small)
 	if err := put(t, s, reg(5), tag(9), []byte("old")); err != nil {
 		t.Fatal(err)
 	}
-	var l log
+	var l doneLog
 	g := closeGate(m)
 	s.Put(reg(1), tag(1), nil, l.done("a"))
 	<-g.arrived
@@ -193,7 +193,7 @@ func TestGroupWithoutRoom(t *testing.T) {
 		return nil
 	})
 	g.open <- nil
-	_ = s.wait(func() error { return nil })
+	_ = s.runInWriter(func() error { return nil })
 	l.want(t, "a ok", "b out_of_memory", "c out_of_memory", "d ok")
 	if !s.Stats().Full {
 		t.Error("the disk is not said to be full")
@@ -205,9 +205,9 @@ func TestGroupWithoutRoom(t *testing.T) {
 }
 
 func TestFailedSync(t *testing.T) {
-	m := newMemory()
-	s := must(t, m, small)
-	var l log
+	m := newMemFS()
+	s := mustOpen(t, m, small)
+	var l doneLog
 	g := closeGate(m)
 	s.Put(reg(1), tag(1), nil, l.done("a"))
 	<-g.arrived
@@ -223,12 +223,12 @@ func TestFailedSync(t *testing.T) {
 	l.want(t, "a unavailable", "b unavailable", "c unavailable")
 }
 
-func TestBusy(t *testing.T) {
-	m := newMemory()
+func TestFullQueueIsBusy(t *testing.T) {
+	m := newMemFS()
 	o := small
 	o.QueueBytes = 1000
-	s := must(t, m, o)
-	var l log
+	s := mustOpen(t, m, o)
+	var l doneLog
 	g := closeGate(m)
 	s.Put(reg(1), tag(1), make([]byte, 2000), l.done("large")) // alone it may be larger
 	<-g.arrived
@@ -236,7 +236,7 @@ func TestBusy(t *testing.T) {
 	s.Keep("name", nil, l.done("keep"))
 	l.want(t, "small busy", "keep busy")
 	g.pass(nil)
-	_ = s.wait(func() error { return nil })
+	_ = s.runInWriter(func() error { return nil })
 	l.want(t, "small busy", "keep busy", "large ok")
 	if st := s.Stats(); st.Queued > 1 || st.QueuedBytes > opCost || st.Registers != 1 {
 		t.Errorf("%+v", st)
@@ -246,15 +246,15 @@ func TestBusy(t *testing.T) {
 	}
 }
 
-func TestRefusals(t *testing.T) {
-	m := newMemory()
-	s := must(t, m, Options{Shards: 2, Shard: func(r message.RegisterID) int { return int(r.Address) }})
+func TestInvalidArguments(t *testing.T) {
+	m := newMemFS()
+	s := mustOpen(t, m, Options{Shards: 2, Shard: func(r message.RegisterID) int { return int(r.Address) }})
 	for what, err := range map[string]error{
 		"a value too large":   put(t, s, reg(1), tag(1), make([]byte, MaxValue+1)),
 		"a shard too large":   put(t, s, reg(2), tag(1), nil),
-		"a blob without name": keep(s, "", "x"),
-		"a long name":         keep(s, strings.Repeat("n", maxName+1), "x"),
-		"a large blob":        keep(s, "n", strings.Repeat("x", MaxValue+1)),
+		"a blob without name": keepBlob(s, "", "x"),
+		"a long name":         keepBlob(s, strings.Repeat("n", maxBlobName+1), "x"),
+		"a large blob":        keepBlob(s, "n", strings.Repeat("x", MaxValue+1)),
 	} {
 		if message.CodeOf(err) != message.InvalidArgument {
 			t.Errorf("%s: %v", what, err)
@@ -263,21 +263,21 @@ func TestRefusals(t *testing.T) {
 	if err := put(t, s, reg(1), tag(1), make([]byte, MaxValue)); err != nil {
 		t.Error(err)
 	}
-	for i := range maxKept + 1 {
-		err := keep(s, fmt.Sprint(i), "x")
-		if want := i < maxKept; (err == nil) != want || !want && message.CodeOf(err) != message.InvalidArgument {
+	for i := range maxBlobs + 1 {
+		err := keepBlob(s, fmt.Sprint(i), "x")
+		if want := i < maxBlobs; (err == nil) != want || !want && message.CodeOf(err) != message.InvalidArgument {
 			t.Errorf("blob %d: %v", i, err)
 		}
 	}
-	if err := keep(s, "3", ""); err != nil || s.Kept("3") == nil || s.Kept("no") != nil {
+	if err := keepBlob(s, "3", ""); err != nil || s.Kept("3") == nil || s.Kept("no") != nil {
 		t.Error("an empty blob is one", err)
 	}
 	for _, o := range []Options{{SegmentSize: -1}, {SegmentSize: maxSegmentSize + 1}, {QueueBytes: -1}, {Shards: -1}} {
-		if _, err := open(newMemory(), "d", me, o); message.CodeOf(err) != message.InvalidArgument {
+		if _, err := open(newMemFS(), "d", testID, o); message.CodeOf(err) != message.InvalidArgument {
 			t.Errorf("%+v: %v", o, err)
 		}
 	}
-	if _, err := open(newMemory(), "d", Identity{Cluster: strings.Repeat("c", 256)}, Options{}); message.CodeOf(err) != message.InvalidArgument {
+	if _, err := open(newMemFS(), "d", Identity{Cluster: strings.Repeat("c", 256)}, Options{}); message.CodeOf(err) != message.InvalidArgument {
 		t.Errorf("%v", err)
 	}
 }
@@ -288,8 +288,8 @@ func always(keep func(shard int) bool) func() func(shard int) bool {
 }
 
 func TestGetListForget(t *testing.T) {
-	m := newMemory()
-	s := must(t, m, small)
+	m := newMemFS()
+	s := mustOpen(t, m, small)
 	for i := range uint64(8) {
 		if err := put(t, s, reg(i), tag(i+1), make([]byte, i)); err != nil {
 			t.Fatal(err)
@@ -329,7 +329,7 @@ func TestGetListForget(t *testing.T) {
 	if n, err := s.Forget(always(even)); n != 4 || err != nil {
 		t.Errorf("forgot %d, %v", n, err)
 	}
-	settle(t, s)
+	waitIdle(t, s)
 	manifest := filepath.Join("d", manifestName)
 	before := m.bytes(manifest)
 	if n, err := s.Forget(always(even)); n != 0 || err != nil || !bytes.Equal(m.bytes(manifest), before) {
@@ -342,7 +342,7 @@ func TestGetListForget(t *testing.T) {
 	if err := put(t, s, reg(7), tag(1), []byte("again")); err != nil {
 		t.Fatal(err)
 	}
-	again := must(t, m.killed(), small)
+	again := mustOpen(t, m.afterKill(), small)
 	if got, ok, err := again.Get(reg(7), 9); !ok || err != nil || string(got.Value) != "again" || again.Stats().Registers != 6 {
 		t.Errorf("%+v, %v, %v", got, ok, err)
 	}
@@ -350,8 +350,8 @@ func TestGetListForget(t *testing.T) {
 
 // Compaction keeps all that counts, and the disk does not grow with what does not.
 func TestCompaction(t *testing.T) {
-	m := newMemory()
-	s := must(t, m, Options{SegmentSize: 4096, Shards: testShards, Shard: testShard, dead: 1000})
+	m := newMemFS()
+	s := mustOpen(t, m, Options{SegmentSize: 4096, Shards: testShards, Shard: testShard, minDead: 1000})
 	want := newModel()
 	for i := range uint64(600) {
 		c := cell{tag(i + 1), strings.Repeat("x", int(i%90))}
@@ -361,8 +361,8 @@ func TestCompaction(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	settle(t, s)
-	if err := want.differs(s); err != nil {
+	waitIdle(t, s)
+	if err := want.diff(s); err != nil {
 		t.Fatal(err)
 	}
 	st := s.Stats()
@@ -372,15 +372,15 @@ func TestCompaction(t *testing.T) {
 	if n := len(m.paths()); n != st.Segments+1 {
 		t.Errorf("%d files for %d segments", n, st.Segments)
 	}
-	if err := want.differs(must(t, m.killed(), small)); err != nil {
+	if err := want.diff(mustOpen(t, m.afterKill(), small)); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // A record that cannot be read is not lost in silence: its segment stays.
-func TestCompactionLeavesDamage(t *testing.T) {
-	m := newMemory()
-	s := must(t, m, Options{SegmentSize: 1000, dead: 1 << 40})
+func TestCompactionKeepsDamagedSegment(t *testing.T) {
+	m := newMemFS()
+	s := mustOpen(t, m, Options{SegmentSize: 1000, minDead: 1 << 40})
 	for i := range uint64(30) {
 		if err := put(t, s, reg(i%10+i/20*100), tag(i+1), make([]byte, 40)); err != nil {
 			t.Fatal(err)
@@ -388,13 +388,13 @@ func TestCompactionLeavesDamage(t *testing.T) {
 	}
 	e, c, _ := s.index.find(reg(5))
 	m.edit(c.path, func(b []byte) []byte { b[e.offset+60] ^= 1; return b })
-	if err := s.vacate(c); !refused(err) {
+	if err := s.compactSegment(c); !isDamage(err) {
 		t.Fatalf("%v", err)
 	}
-	if _, _, err := s.Get(reg(5), 99); !refused(err) {
+	if _, _, err := s.Get(reg(5), 99); !isDamage(err) {
 		t.Fatalf("%v", err)
 	}
-	if s.victim() == c {
+	if s.pickVictim() == c {
 		t.Error("it would be tried again")
 	}
 	if err := put(t, s, reg(5), tag(99), []byte("new")); err != nil {
@@ -406,22 +406,22 @@ func TestCompactionLeavesDamage(t *testing.T) {
 }
 
 // drill is a disk that is full or fails by command.
-type drill struct{ write, sync atomic.Pointer[error] }
+type faultyDisk struct{ write, sync atomic.Pointer[error] }
 
-func (d *drill) BeforeWrite(int) error { return ask(&d.write) }
-func (d *drill) BeforeSync() error     { return ask(&d.sync) }
+func (d *faultyDisk) BeforeWrite(int) error { return loadError(&d.write) }
+func (d *faultyDisk) BeforeSync() error     { return loadError(&d.sync) }
 
-func ask(p *atomic.Pointer[error]) error {
+func loadError(p *atomic.Pointer[error]) error {
 	if err := p.Load(); err != nil {
 		return *err
 	}
 	return nil
 }
 
-func TestDrill(t *testing.T) {
-	var d drill
+func TestInjectedDiskFaults(t *testing.T) {
+	var d faultyDisk
 	dir, o := t.TempDir(), Options{Disk: &d, SegmentSize: 300}
-	s, err := Open(dir, me, o)
+	s, err := Open(dir, testID, o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -438,7 +438,7 @@ func TestDrill(t *testing.T) {
 		if err := put(t, s, reg(3), tag(1), make([]byte, 200)); message.CodeOf(err) != message.OutOfMemory {
 			t.Fatalf("full, and a new segment needed: %v", err)
 		}
-		if err := keep(s, "name", "blob"); message.CodeOf(err) != message.OutOfMemory {
+		if err := keepBlob(s, "name", "blob"); message.CodeOf(err) != message.OutOfMemory {
 			t.Fatalf("full: %v", err)
 		}
 	}
@@ -453,7 +453,7 @@ func TestDrill(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if s, err = Open(dir, me, o); err != nil {
+	if s, err = Open(dir, testID, o); err != nil {
 		t.Fatalf("a full disk keeps nobody from reading: %v", err)
 	}
 	if got, _, err := s.Get(reg(3), 999); err != nil || got.Size != 200 {
@@ -468,10 +468,10 @@ func TestDrill(t *testing.T) {
 }
 
 // A put that waited while the process stood still writes nothing. One that waits for nobody is written all the same.
-func TestLatePut(t *testing.T) {
+func TestPutQueuedDuringStallIsRejected(t *testing.T) {
 	var clock atomic.Int64
 	watch := stall.New(func() time.Duration { return time.Duration(clock.Load()) })
-	s, err := Open(t.TempDir(), me, Options{Gap: watch})
+	s, err := Open(t.TempDir(), testID, Options{Gap: watch})
 	if err != nil {
 		t.Fatal(err)
 	}

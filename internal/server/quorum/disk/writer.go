@@ -10,37 +10,37 @@ import (
 )
 
 // write is the writer's goroutine: it takes what waits until nothing will come any more.
-func (s *Store) write() {
+func (s *Store) writeLoop() {
 	defer s.tasks.Done()
-	s.leaveMark()
+	s.writeMark()
 	for {
 		s.taken = s.queue.take(s.taken)
 		if len(s.taken) == 0 {
 			break
 		}
 		for rest := s.taken; len(rest) > 0; {
-			n := together(rest)
-			s.perform(rest[:n])
+			n := batchLen(rest)
+			s.runBatch(rest[:n])
 			s.queue.finish(rest[:n])
 			rest = rest[n:]
 		}
-		wait.Signal(s.kick)
-		s.leaveMark()
+		wait.Signal(s.wakeCompactor)
+		s.writeMark()
 	}
-	if s.ended.Load() == nil {
-		s.sealAll()
+	if s.terminalErr.Load() == nil {
+		s.sealOnClose()
 	}
 }
 
 // together is how many ops of the first go into one group.
-func together(ops []op) int {
-	if ops[0].alone != nil {
+func batchLen(ops []op) int {
+	if ops[0].exclusive != nil {
 		return 1
 	}
 	size := int64(0)
 	for i, o := range ops {
 		size += recordSize(len(o.value))
-		if o.alone != nil || i > 0 && size > groupBytes || i == groupRecords {
+		if o.exclusive != nil || i > 0 && size > maxGroupBytes || i == maxGroupRecords {
 			return i
 		}
 	}
@@ -48,15 +48,15 @@ func together(ops []op) int {
 }
 
 // perform does what goes together and calls each done.
-func (s *Store) perform(ops []op) {
+func (s *Store) runBatch(ops []op) {
 	var err error
-	switch broken := s.ended.Load(); {
+	switch broken := s.terminalErr.Load(); {
 	case broken != nil:
 		err = *broken
-	case ops[0].alone != nil:
-		err = s.outcome("write the manifest", ops[0].alone())
+	case ops[0].exclusive != nil:
+		err = s.handleWriteError("write the manifest", ops[0].exclusive())
 	default:
-		if ops = s.refuseLate(ops); len(ops) > 0 {
+		if ops = s.rejectStalled(ops); len(ops) > 0 {
 			s.putAll(ops)
 		}
 		return
@@ -67,17 +67,17 @@ func (s *Store) perform(ops []op) {
 }
 
 // refuseLate refuses the puts that waited while this process stood still, and returns the others.
-func (s *Store) refuseLate(ops []op) []op {
-	oldest := never
+func (s *Store) rejectStalled(ops []op) []op {
+	oldest := noStallCheck
 	for i := range ops {
 		oldest = min(oldest, ops[i].since)
 	}
-	if oldest == never || !s.o.Gap.Stood(oldest) {
+	if oldest == noStallCheck || !s.opts.Gap.Stood(oldest) {
 		return ops
 	}
 	var rest []op
 	for _, o := range ops {
-		if o.since == never {
+		if o.since == noStallCheck {
 			rest = append(rest, o)
 			continue
 		}
@@ -87,18 +87,18 @@ func (s *Store) refuseLate(ops []op) []op {
 }
 
 // outcome turns what went wrong with a write into what is told, and ends the store if it must (DISK6).
-func (s *Store) outcome(doing string, err error) error {
-	var refused *refusal
+func (s *Store) handleWriteError(doing string, err error) error {
+	var refused *rejectedError
 	switch {
 	case err == nil:
 		return nil
 	case errors.As(err, &refused):
 		return refused.error
-	case !noRoom(err):
+	case !isDiskFull(err):
 		return s.fail(doing, err)
 	}
 	if !s.full.Swap(true) {
-		s.o.Log.Warn("the register disk is full; rejecting writes", "dir", s.dir, "error", err)
+		s.opts.Log.Warn("the register disk is full; rejecting writes", "dir", s.dir, "error", err)
 	}
 	return fullError(s.dir, err)
 }
@@ -122,19 +122,19 @@ func (s *Store) putAll(ops []op) {
 			s.winners[o.id] = i
 		}
 	}
-	s.begin()
+	s.beginGroup()
 	for i := range ops {
 		if o := &ops[i]; s.wins(i, o.id) {
-			s.add(o.id, o.tag, o.value)
+			s.addRecord(o.id, o.tag, o.value)
 		}
 	}
 	var err error
 	if n := len(s.entries); n > 0 {
-		if err = s.outcome("write a group", s.commit()); err == nil {
+		if err = s.handleWriteError("write a group", s.commitGroup()); err == nil {
 			s.records.Add(uint64(n))
 		}
 	}
-	s.o.Together(func() {
+	s.opts.Together(func() {
 		for i := range ops {
 			// A put that lost to one of this group shares its fate; one that lost to what was durable does not.
 			o := &ops[i]
@@ -153,8 +153,8 @@ func (s *Store) wins(i int, r message.RegisterID) bool {
 }
 
 // begin starts a group in the buffer.
-func (s *Store) begin() {
-	if cap(s.buf) > 2*groupBytes {
+func (s *Store) beginGroup() {
+	if cap(s.buf) > 2*maxGroupBytes {
 		s.buf = nil // after a few very large values
 	}
 	s.buf = append(s.buf[:0], make([]byte, groupHeader)...)
@@ -162,7 +162,7 @@ func (s *Store) begin() {
 }
 
 // add appends a record to the group. Where it lies is said from the group's begin.
-func (s *Store) add(r message.RegisterID, t message.Tag, value []byte) {
+func (s *Store) addRecord(r message.RegisterID, t message.Tag, value []byte) {
 	s.entries = append(s.entries, entry{id: r, tag: t, offset: uint32(len(s.buf)), size: uint32(len(value))})
 	s.buf = appendRecord(s.buf, r, t, value)
 }
@@ -172,33 +172,33 @@ func (s *Store) add(r message.RegisterID, t message.Tag, value []byte) {
 func (s *Store) segmentLimit() int64 {
 	s.index.mu.RLock()
 	defer s.index.mu.RUnlock()
-	return min(s.o.SegmentSize, max(minSegmentSize, segmentMultiple*s.index.live))
+	return min(s.opts.SegmentSize, max(minSegmentSize, segmentMultiple*s.index.live))
 }
 
 // commit makes the group in the buffer durable and then visible (DISK1).
-func (s *Store) commit() error {
+func (s *Store) commitGroup() error {
 	if c := s.current; c.Seq > 0 && c.End+int64(len(s.buf)) > s.segmentLimit() {
-		if err := s.roll(s.manifest); err != nil {
+		if err := s.rotate(s.manifest); err != nil {
 			return err
 		}
 	}
 	c := s.current
 	body := s.buf[groupHeader:]
-	g := group{seq: c.Seq + 1, length: uint32(len(body)), count: uint32(len(s.entries)), prev: c.Sum, body: crc32.Checksum(body, castagnoli), manifest: s.manifest.Serial}
+	g := group{seq: c.Seq + 1, length: uint32(len(body)), count: uint32(len(s.entries)), prev: c.Sum, bodySum: crc32.Checksum(body, castagnoli), manifest: s.manifest.Serial}
 	g.putHeader(s.buf, c.nonce, c.End)
 	begun := time.Now()
 	if _, err := c.file.WriteAt(s.buf, c.End); err != nil {
-		return s.cutBack(c, err)
+		return s.undoWrite(c, err)
 	}
 	if !plantedUnsynced {
 		if err := c.file.Sync(); err != nil {
-			return beyondFull(err)
+			return asSyncError(err)
 		}
 	}
 	s.syncs.Add(1)
-	s.o.Synced(time.Since(begun), len(s.entries))
+	s.opts.Synced(time.Since(begun), len(s.entries))
 	if s.full.Swap(false) {
-		s.o.Log.Info("the register disk has free space again", "dir", s.dir)
+		s.opts.Log.Info("the register disk has free space again", "dir", s.dir)
 	}
 	s.publish(c, g)
 	return nil
@@ -206,8 +206,8 @@ func (s *Store) commit() error {
 
 // cutBack takes a group back that found no room. The cut is synced: the segment may be full next, and then
 // nothing may lie behind its end.
-func (s *Store) cutBack(c *segment, why error) error {
-	if !noRoom(why) {
+func (s *Store) undoWrite(c *segment, why error) error {
+	if !isDiskFull(why) {
 		return why
 	}
 	c.marked = false
@@ -216,7 +216,7 @@ func (s *Store) cutBack(c *segment, why error) error {
 		err = c.file.Sync()
 	}
 	if err != nil {
-		return beyondFull(errors.Join(why, err))
+		return asSyncError(errors.Join(why, err))
 	}
 	return why
 }
@@ -239,9 +239,9 @@ func (s *Store) publish(c *segment, g group) {
 
 // leaveMark writes the header of an empty group where the next group will be. See doc.go. It need not reach
 // the disk, so a full one is no reason to do anything.
-func (s *Store) leaveMark() {
+func (s *Store) writeMark() {
 	c := s.current
-	if s.ended.Load() != nil || c.marked && c.manifest == s.manifest.Serial || s.full.Load() || !s.queue.idle() {
+	if s.terminalErr.Load() != nil || c.marked && c.manifest == s.manifest.Serial || s.full.Load() || !s.queue.idle() {
 		return
 	}
 	var b [groupHeader]byte
@@ -249,7 +249,7 @@ func (s *Store) leaveMark() {
 	g.putHeader(b[:], c.nonce, c.End)
 	_, err := c.file.WriteAt(b[:], c.End)
 	if err != nil {
-		if err = s.cutBack(c, err); !noRoom(err) {
+		if err = s.undoWrite(c, err); !isDiskFull(err) {
 			_ = s.fail("write a mark", err)
 		}
 		return

@@ -14,7 +14,7 @@ import (
 
 // memory is a file system that knows what is durable. Before each change of it hook is called, which may
 // refuse it; a refused write is done by half.
-type memory struct {
+type memFS struct {
 	mu      sync.Mutex
 	names   map[string]*inode // as processes see it
 	durable map[string]*inode
@@ -35,8 +35,8 @@ type change struct {
 	truncate bool
 }
 
-func newMemory() *memory {
-	return &memory{names: map[string]*inode{}, durable: map[string]*inode{}}
+func newMemFS() *memFS {
+	return &memFS{names: map[string]*inode{}, durable: map[string]*inode{}}
 }
 
 func (c change) apply(b []byte) []byte {
@@ -51,10 +51,10 @@ func (c change) apply(b []byte) []byte {
 }
 
 // killed is what a killed process leaves: everything that it has written.
-func (m *memory) killed() *memory {
+func (m *memFS) afterKill() *memFS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	n := newMemory()
+	n := newMemFS()
 	for name, i := range m.names {
 		n.names[name] = &inode{data: slices.Clone(i.data), durable: slices.Clone(i.data)}
 	}
@@ -64,7 +64,7 @@ func (m *memory) killed() *memory {
 
 // crashed is what a power loss leaves: what was synced, any of the changed names, and any sectors of the
 // changed bytes.
-func (m *memory) crashed(rnd *rand.Rand) *memory {
+func (m *memFS) afterPowerLoss(rnd *rand.Rand) *memFS {
 	const sector = 64 // the smaller, the worse
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -74,7 +74,7 @@ func (m *memory) crashed(rnd *rand.Rand) *memory {
 			rename(names)
 		}
 	}
-	n := newMemory()
+	n := newMemFS()
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		i := names[name]
 		data := slices.Clone(i.durable)
@@ -101,7 +101,7 @@ func (m *memory) crashed(rnd *rand.Rand) *memory {
 }
 
 // may asks the hook. The lock is not held, so that the hook can take images.
-func (m *memory) may(what, path string) error {
+func (m *memFS) callHook(what, path string) error {
 	m.mu.Lock()
 	hook := m.hook
 	m.mu.Unlock()
@@ -111,16 +111,16 @@ func (m *memory) may(what, path string) error {
 	return hook(what, path)
 }
 
-func (m *memory) setHook(hook func(what, path string) error) {
+func (m *memFS) setHook(hook func(what, path string) error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.hook = hook
 }
 
-func (m *memory) MakeDir(string) error              { return nil }
-func (m *memory) Lock(string) (func() error, error) { return func() error { return nil }, nil }
+func (m *memFS) MakeDir(string) error              { return nil }
+func (m *memFS) Lock(string) (func() error, error) { return func() error { return nil }, nil }
 
-func (m *memory) List(dir string) ([]string, error) {
+func (m *memFS) List(dir string) ([]string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var names []string
@@ -133,34 +133,34 @@ func (m *memory) List(dir string) ([]string, error) {
 	return names, nil
 }
 
-func (m *memory) rename(change func(map[string]*inode)) {
+func (m *memFS) rename(change func(map[string]*inode)) {
 	change(m.names)
 	m.renamed = append(m.renamed, change)
 }
 
-func (m *memory) Create(path string) (file, error) {
-	if err := m.may("create", path); err != nil {
+func (m *memFS) Create(path string) (file, error) {
+	if err := m.callHook("create", path); err != nil {
 		return nil, err
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	i := &inode{}
 	m.rename(func(names map[string]*inode) { names[path] = i })
-	return &memoryFile{m: m, i: i, path: path}, nil
+	return &memFile{m: m, i: i, path: path}, nil
 }
 
-func (m *memory) Open(path string) (file, error) {
+func (m *memFS) Open(path string) (file, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	i := m.names[path]
 	if i == nil {
 		return nil, &fs.PathError{Op: "open", Path: path, Err: fs.ErrNotExist}
 	}
-	return &memoryFile{m: m, i: i, path: path}, nil
+	return &memFile{m: m, i: i, path: path}, nil
 }
 
-func (m *memory) Rename(from, to string) error {
-	if err := m.may("rename", from); err != nil {
+func (m *memFS) Rename(from, to string) error {
+	if err := m.callHook("rename", from); err != nil {
 		return err
 	}
 	m.mu.Lock()
@@ -177,8 +177,8 @@ func (m *memory) Rename(from, to string) error {
 	return nil
 }
 
-func (m *memory) Remove(path string) error {
-	if err := m.may("remove", path); err != nil {
+func (m *memFS) Remove(path string) error {
+	if err := m.callHook("remove", path); err != nil {
 		return err
 	}
 	m.mu.Lock()
@@ -190,8 +190,8 @@ func (m *memory) Remove(path string) error {
 	return nil
 }
 
-func (m *memory) SyncDir(dir string) error {
-	if err := m.may("syncdir", dir); err != nil {
+func (m *memFS) SyncDir(dir string) error {
+	if err := m.callHook("syncdir", dir); err != nil {
 		return err
 	}
 	m.mu.Lock()
@@ -200,14 +200,14 @@ func (m *memory) SyncDir(dir string) error {
 	return nil
 }
 
-type memoryFile struct {
-	m      *memory
+type memFile struct {
+	m      *memFS
 	i      *inode
 	path   string
 	closed bool
 }
 
-func (f *memoryFile) ReadAt(b []byte, offset int64) (int, error) {
+func (f *memFile) ReadAt(b []byte, offset int64) (int, error) {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	if f.closed {
@@ -226,15 +226,15 @@ func (f *memoryFile) ReadAt(b []byte, offset int64) (int, error) {
 	return n, nil
 }
 
-func (f *memoryFile) change(c change) {
+func (f *memFile) change(c change) {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	f.i.data = c.apply(f.i.data)
 	f.i.changes = append(f.i.changes, c)
 }
 
-func (f *memoryFile) WriteAt(b []byte, offset int64) (int, error) {
-	err := f.m.may("write", f.path)
+func (f *memFile) WriteAt(b []byte, offset int64) (int, error) {
+	err := f.m.callHook("write", f.path)
 	n := len(b)
 	if err != nil {
 		n /= 2
@@ -243,16 +243,16 @@ func (f *memoryFile) WriteAt(b []byte, offset int64) (int, error) {
 	return n, err
 }
 
-func (f *memoryFile) Truncate(size int64) error {
-	if err := f.m.may("truncate", f.path); err != nil {
+func (f *memFile) Truncate(size int64) error {
+	if err := f.m.callHook("truncate", f.path); err != nil {
 		return err
 	}
 	f.change(change{offset: size, truncate: true})
 	return nil
 }
 
-func (f *memoryFile) Sync() error {
-	if err := f.m.may("sync", f.path); err != nil {
+func (f *memFile) Sync() error {
+	if err := f.m.callHook("sync", f.path); err != nil {
 		return err
 	}
 	f.m.mu.Lock()
@@ -261,13 +261,13 @@ func (f *memoryFile) Sync() error {
 	return nil
 }
 
-func (f *memoryFile) Size() (int64, error) {
+func (f *memFile) Size() (int64, error) {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	return int64(len(f.i.data)), nil
 }
 
-func (f *memoryFile) Close() error {
+func (f *memFile) Close() error {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	if f.closed {
@@ -278,7 +278,7 @@ func (f *memoryFile) Close() error {
 }
 
 // edit changes a file as it lies there.
-func (m *memory) edit(path string, change func([]byte) []byte) {
+func (m *memFS) edit(path string, change func([]byte) []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	i := m.names[path]
@@ -287,13 +287,13 @@ func (m *memory) edit(path string, change func([]byte) []byte) {
 }
 
 // paths are the names of all files.
-func (m *memory) paths() []string {
+func (m *memFS) paths() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Sorted(maps.Keys(m.names))
 }
 
-func (m *memory) bytes(path string) []byte {
+func (m *memFS) bytes(path string) []byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Clone(m.names[path].data)

@@ -8,9 +8,9 @@ import (
 )
 
 // A small value is read from its file once. What is shown is that of the newest tag, and the caller's own.
-func TestRecent(t *testing.T) {
-	m := newMemory()
-	s := must(t, m, Options{})
+func TestValueCache(t *testing.T) {
+	m := newMemFS()
+	s := mustOpen(t, m, Options{})
 	var reads atomic.Int64
 	m.read = func(path string, _ []byte) {
 		if filepath.Ext(path) == ".reg" {
@@ -29,7 +29,7 @@ func TestRecent(t *testing.T) {
 			t.Errorf("%d reads of files, not %d", reads.Load(), files)
 		}
 	}
-	large := string(bytes.Repeat([]byte("x"), recentMost+1))
+	large := string(bytes.Repeat([]byte("x"), maxCachedValue+1))
 	for n, value := range []string{"one", large} {
 		if err := put(t, s, reg(uint64(n)), tag(1), []byte(value)); err != nil {
 			t.Fatal(err)
@@ -39,7 +39,7 @@ func TestRecent(t *testing.T) {
 	get(0, "one", 0)
 	get(1, large, 1)
 	get(1, large, 1)
-	if st := s.Stats(); st.RecentBytes != rememberedBytes+3 {
+	if st := s.Stats(); st.RecentBytes != cacheSlotOverhead+3 {
 		t.Errorf("%d bytes remembered", st.RecentBytes)
 	}
 	if err := put(t, s, reg(0), tag(2), []byte("other")); err != nil {
@@ -47,9 +47,9 @@ func TestRecent(t *testing.T) {
 	}
 	get(0, "other", 1)
 	get(0, "other", 0)
-	if st := s.Stats(); st.RecentBytes != rememberedBytes+5 {
+	if st := s.Stats(); st.RecentBytes != cacheSlotOverhead+5 {
 		t.Errorf("%d bytes remembered after another value", st.RecentBytes)
 	}
-	s.recent.put(entry{id: reg(0), tag: tag(3)}, []byte("ahead")) // by a read that was slow, of what is not there any more
+	s.cache.put(entry{id: reg(0), tag: tag(3)}, []byte("ahead")) // by a read that was slow, of what is not there any more
 	get(0, "other", 1)
 }

@@ -15,33 +15,33 @@ func (s *segment) unmark() error {
 		return nil
 	}
 	if err := s.file.Truncate(s.End); err != nil {
-		return beyondFull(err)
+		return asSyncError(err)
 	}
 	s.marked = false
-	return beyondFull(s.file.Sync())
+	return asSyncError(s.file.Sync())
 }
 
 // create makes the file of a segment with its header, durably. No manifest names it yet.
-func (s *Store) create(number, prev uint32) (*segment, error) {
+func (s *Store) createSegment(number, prev uint32) (*segment, error) {
 	name := filepath.Join(s.dir, segmentName(number))
 	var nonce [8]byte
 	if _, err := rand.Read(nonce[:]); err != nil {
 		return nil, err
 	}
 	c := &segment{number: number, path: name, prev: prev, nonce: binary.LittleEndian.Uint64(nonce[:])}
-	f, err := s.layer.Create(name)
+	f, err := s.fs.Create(name)
 	if err != nil {
 		return nil, err
 	}
 	c.file = f
 	if _, err = f.WriteAt(c.header(s.id), 0); err == nil {
-		err = beyondFull(f.Sync())
+		err = asSyncError(f.Sync())
 	}
 	if err == nil {
-		err = beyondFull(s.layer.SyncDir(s.dir))
+		err = asSyncError(s.fs.SyncDir(s.dir))
 	}
 	if err != nil {
-		s.discard(c, err)
+		s.discardSegment(c, err)
 		return nil, err
 	}
 	return c, nil
@@ -49,28 +49,28 @@ func (s *Store) create(number, prev uint32) (*segment, error) {
 
 // discard takes back what create has made. After a failed sync the file stays, for the manifest may name it;
 // Open finds that out.
-func (s *Store) discard(c *segment, why error) {
+func (s *Store) discardSegment(c *segment, why error) {
 	_ = c.file.Close()
-	if noRoom(why) {
-		_ = s.layer.Remove(c.path)
+	if isDiskFull(why) {
+		_ = s.fs.Remove(c.path)
 	}
 }
 
 // roll begins a new segment and saves a manifest that names it, besides what is in m.
-func (s *Store) roll(m manifest) error {
+func (s *Store) rotate(m manifest) error {
 	old := s.current
 	if err := old.unmark(); err != nil {
 		return err
 	}
-	c, err := s.create(old.number+1, old.Sum)
+	c, err := s.createSegment(old.number+1, old.Sum)
 	if err != nil {
 		return err
 	}
 	m = m.clone()
 	m.Segments[len(m.Segments)-1].seal = old.seal
-	m.Segments = append(m.Segments, sealed{c.number, c.seal})
-	if err := s.save(m); err != nil {
-		s.discard(c, err)
+	m.Segments = append(m.Segments, segmentInfo{c.number, c.seal})
+	if err := s.installManifest(m); err != nil {
+		s.discardSegment(c, err)
 		return err
 	}
 	s.index.mu.Lock()
@@ -81,9 +81,9 @@ func (s *Store) roll(m manifest) error {
 }
 
 // save makes m the manifest.
-func (s *Store) save(m manifest) error {
+func (s *Store) installManifest(m manifest) error {
 	m.Serial++
-	if err := saveManifest(s.layer, s.dir, m); err != nil {
+	if err := saveManifest(s.fs, s.dir, m); err != nil {
 		return err
 	}
 	s.manifest = m
@@ -91,26 +91,26 @@ func (s *Store) save(m manifest) error {
 }
 
 // keep is Keep's part in the writer. Blobs are so few and so rarely written that they are in the manifest.
-func (s *Store) keep(name string, blob []byte) error {
+func (s *Store) saveBlob(name string, blob []byte) error {
 	m := s.manifest.clone()
 	if m.Kept == nil {
 		m.Kept = map[string][]byte{}
 	}
 	m.Kept[name] = blob
-	if len(m.Kept) > maxKept {
-		return &refusal{message.Errorf(message.InvalidArgument, "the limit of %d named blobs is reached, so %s cannot be added; replace an existing one", maxKept, message.Quote(name))}
+	if len(m.Kept) > maxBlobs {
+		return &rejectedError{message.Errorf(message.InvalidArgument, "the limit of %d named blobs is reached, so %s cannot be added; replace an existing one", maxBlobs, message.Quote(name))}
 	}
 	m.Segments[len(m.Segments)-1].seal = s.current.seal
-	if err := s.save(m); err != nil {
+	if err := s.installManifest(m); err != nil {
 		return err
 	}
-	s.showKept()
+	s.publishBlobs()
 	return nil
 }
 
-func (s *Store) showKept() {
+func (s *Store) publishBlobs() {
 	kept := s.manifest.clone().Kept
-	s.kept.Store(&kept)
+	s.blobs.Store(&kept)
 }
 
 // forget is Forget's part in the writer. What is in segments before a new one is forgotten by the manifest that
@@ -131,14 +131,14 @@ func (s *Store) forget(gone []bool) (int, error) {
 	if !some {
 		return 0, nil
 	}
-	if err := s.roll(m); err != nil {
+	if err := s.rotate(m); err != nil {
 		return 0, err
 	}
-	return s.index.empty(gone), nil
+	return s.index.dropShards(gone), nil
 }
 
 // remove drops a segment in which nothing counts any more (DISK5).
-func (s *Store) remove(victim *segment) error {
+func (s *Store) removeSegment(victim *segment) error {
 	m := s.manifest.clone()
 	m.Segments = m.Segments[:0]
 	for _, segment := range s.manifest.Segments {
@@ -152,7 +152,7 @@ func (s *Store) remove(victim *segment) error {
 			delete(m.Forgotten, shard) // nothing is left that it would hide
 		}
 	}
-	if err := s.save(m); err != nil {
+	if err := s.installManifest(m); err != nil {
 		return err
 	}
 	s.index.mu.Lock()
@@ -160,27 +160,27 @@ func (s *Store) remove(victim *segment) error {
 	s.index.mu.Unlock()
 	s.compactions.Add(1)
 	// A file that stays is unnamed, and the next Open removes it.
-	if err := errors.Join(victim.file.Close(), s.layer.Remove(victim.path)); err != nil {
-		s.o.Log.Warn("removing an empty register segment failed", "file", victim.path, "error", err)
+	if err := errors.Join(victim.file.Close(), s.fs.Remove(victim.path)); err != nil {
+		s.opts.Log.Warn("removing an empty register segment failed", "file", victim.path, "error", err)
 	}
 	return nil
 }
 
 // sealAll leaves the files so that the next Open knows what must be there.
-func (s *Store) sealAll() {
+func (s *Store) sealOnClose() {
 	m := s.manifest.clone()
 	m.Segments[len(m.Segments)-1].seal = s.current.seal
-	err := s.save(m)
+	err := s.installManifest(m)
 	if err == nil {
-		s.leaveMark()
+		s.writeMark()
 		err = s.current.file.Sync()
 	}
 	if err != nil {
-		s.o.Log.Warn("sealing the register store failed; the next start cannot distinguish corruption of the last write from a torn write", "dir", s.dir, "error", err)
+		s.opts.Log.Warn("sealing the register store failed; the next start cannot distinguish corruption of the last write from a torn write", "dir", s.dir, "error", err)
 	}
 }
 
 // refusal is an error of an op that leaves the store as it was.
-type refusal struct{ error }
+type rejectedError struct{ error }
 
-func (r *refusal) Unwrap() error { return r.error }
+func (r *rejectedError) Unwrap() error { return r.error }

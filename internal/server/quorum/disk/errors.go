@@ -33,7 +33,7 @@ func damagef(file string, offset int64, format string, args ...any) error {
 }
 
 // unreadable is the error for a file that the system does not let us read.
-func unreadable(file string, offset int64, err error) error {
+func readError(file string, offset int64, err error) error {
 	var d *DamageError
 	switch {
 	case errors.As(err, &d):
@@ -51,7 +51,7 @@ func unreadable(file string, offset int64, err error) error {
 
 // noRoom says whether an error of a write means that the disk, or what we may use of it, is full, and nothing
 // worse.
-func noRoom(err error) bool {
+func isDiskFull(err error) bool {
 	if errors.As(err, new(syncError)) {
 		return false
 	}
