@@ -15,39 +15,39 @@ import (
 )
 
 const (
-	exchangeEvery = 4 * time.Second        // with one peer, chosen at random; a quarter more or less
-	exchangeFirst = 300 * time.Millisecond // after a start, with each peer in turn
-	settleWait    = time.Second            // a shard that stays as it is for so long, here and there, is not being written
-	exchangeMost  = time.Minute            // with one peer of signed registers; the next exchange goes on with the shards that still differ
-	askTime       = 2 * time.Second        // for one question to a peer
+	exchangeInterval        = 4 * time.Second        // with one peer, chosen at random; a quarter more or less
+	startupExchangeInterval = 300 * time.Millisecond // after a start, with each peer in turn
+	quietPeriod             = time.Second            // a shard that stays as it is for so long, here and there, is not being written
+	signedExchangeTimeout   = time.Minute            // with one peer of signed registers; the next exchange goes on with the shards that still differ
+	requestTimeout          = 2 * time.Second        // for one question to a peer
 )
 
 // catchUp brings in what this replica missed, from one peer at a time: first from all, if it may have been
 // away, then now and again. What it stores has the tag that its writer gave it, so this is never wrong and
 // only sometimes useless.
 func (k *Keeper) catchUp() {
-	var first []message.Member
+	var pending []message.Member
 	if k.cfg.Known || k.cfg.Self.Incarnation > 0 {
-		first = k.neighbours()
+		pending = k.peers()
 	}
 	for {
-		wait := exchangeFirst
-		if len(first) == 0 {
-			wait = exchangeEvery*3/4 + rand.N(exchangeEvery/2)
+		wait := startupExchangeInterval
+		if len(pending) == 0 {
+			wait = exchangeInterval*3/4 + rand.N(exchangeInterval/2)
 		}
 		select {
 		case <-k.ctx.Done():
 			return
 		case <-time.After(wait):
 		}
-		if len(first) == 0 {
-			if first = k.neighbours(); len(first) == 0 {
+		if len(pending) == 0 {
+			if pending = k.peers(); len(pending) == 0 {
 				continue
 			}
-			first = first[:1]
+			pending = pending[:1]
 		}
-		peer := first[0]
-		first = first[1:]
+		peer := pending[0]
+		pending = pending[1:]
 		if n, err := k.exchange(k.ctx, peer); err != nil && k.ctx.Err() == nil {
 			k.cfg.Log.Debug("catch up on registers", "peer", peer, "error", err)
 		} else if n > 0 {
@@ -57,7 +57,7 @@ func (k *Keeper) catchUp() {
 }
 
 // neighbours are the members that keep a shard together with this one, in any order.
-func (k *Keeper) neighbours() (all []message.Member) {
+func (k *Keeper) peers() (all []message.Member) {
 	place := k.placement()
 	for s := range ring.Shards {
 		if !place.Holds(s, k.cfg.Self) {
@@ -78,28 +78,28 @@ func (k *Keeper) neighbours() (all []message.Member) {
 // exchange compares with a peer and stores what is newer there. It returns how many registers that were.
 func (k *Keeper) exchange(ctx context.Context, peer message.Member) (int, error) {
 	k.counts.exchanges.Add(1)
-	differ, err := k.different(ctx, peer, nil)
+	differ, err := k.differingShards(ctx, peer, nil)
 	if err != nil || differ.empty() {
 		return 0, err
 	}
 	// Replicas of a shard that is being written differ all the time, and by nothing that is missing.
-	if differ, err = k.different(ctx, peer, differ); err != nil || differ.empty() {
+	if differ, err = k.differingShards(ctx, peer, differ); err != nil || differ.empty() {
 		return 0, err
 	}
-	if k.signs != nil { // a liar's list may have no end
+	if k.signing != nil { // a liar's list may have no end
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, exchangeMost)
+		ctx, cancel = context.WithTimeout(ctx, signedExchangeTimeout)
 		defer cancel()
 	}
 	caught := 0
 	for from, more := (message.RegisterID{}), true; more; {
-		rows, err := k.rows(ctx, peer, 0, from, differ)
+		rows, err := k.fetchRows(ctx, peer, 0, from, differ)
 		if err != nil {
 			return caught, err
 		}
 		for _, row := range rows {
 			if tag, _, _ := k.store.Tag(row.ID()); row.Tag.Compare(tag) > 0 {
-				switch err := k.fetch(ctx, peer, row.ID(), row.Tag); {
+				switch err := k.pullRegister(ctx, peer, row.ID(), row.Tag); {
 				case err == nil:
 					caught++
 				case message.CodeOf(err) == message.Corrupt, message.CodeOf(err) == message.NotWritten:
@@ -118,29 +118,29 @@ func (k *Keeper) exchange(ctx context.Context, peer message.Member) (int, error)
 }
 
 // sums are digests of shards, here and at a peer.
-type sums struct{ own, theirs []uint64 }
+type digestPair struct{ own, theirs []uint64 }
 
 // different lists the shards that both keep and of which the sums differ. With among given it looks at
 // those only, and leaves out the ones that changed meanwhile, here or there.
-func (k *Keeper) different(ctx context.Context, peer message.Member, among shards) (shards, error) {
-	var before sums
+func (k *Keeper) differingShards(ctx context.Context, peer message.Member, among shardSet) (shardSet, error) {
+	var before digestPair
 	var err error
 	if among != nil {
-		if before, err = k.sums(ctx, peer); err != nil {
+		if before, err = k.fetchDigests(ctx, peer); err != nil {
 			return nil, err
 		}
 		select {
-		case <-time.After(settleWait):
+		case <-time.After(quietPeriod):
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
 	}
-	now, err := k.sums(ctx, peer)
+	now, err := k.fetchDigests(ctx, peer)
 	if err != nil {
 		return nil, err
 	}
 	place := k.placement()
-	found := newShards()
+	found := newShardSet()
 	for s := range ring.Shards {
 		if now.own[s] == now.theirs[s] || !place.Holds(s, k.cfg.Self) || !place.Holds(s, peer) {
 			continue
@@ -153,15 +153,15 @@ func (k *Keeper) different(ctx context.Context, peer message.Member, among shard
 	return found, nil
 }
 
-func (k *Keeper) sums(ctx context.Context, peer message.Member) (sums, error) {
-	a, err := k.ask(ctx, peer.Node, message.New(message.REGDIGEST))
+func (k *Keeper) fetchDigests(ctx context.Context, peer message.Member) (digestPair, error) {
+	a, err := k.call(ctx, peer.Node, message.New(message.REGDIGEST))
 	if err != nil {
-		return sums{}, err
+		return digestPair{}, err
 	}
 	if len(a.Data) != 8*ring.Shards {
-		return sums{}, message.Errorf(message.Internal, "node %s sent a REGDIGEST reply with the invalid size of %d bytes", peer.Node, len(a.Data))
+		return digestPair{}, message.Errorf(message.Internal, "node %s sent a REGDIGEST reply with the invalid size of %d bytes", peer.Node, len(a.Data))
 	}
-	s := sums{own: k.store.Digests(), theirs: make([]uint64, ring.Shards)}
+	s := digestPair{own: k.store.Digests(), theirs: make([]uint64, ring.Shards)}
 	for i := range s.theirs {
 		s.theirs[i] = binary.LittleEndian.Uint64(a.Data[8*i:])
 	}
@@ -170,12 +170,12 @@ func (k *Keeper) sums(ctx context.Context, peer message.Member) (sums, error) {
 
 // rows is a page of what a member stores of some shards. With an epoch given the member must be in it, and
 // be the incarnation that it was: what another one lists says nothing of what this one acknowledged.
-func (k *Keeper) rows(ctx context.Context, member message.Member, epoch uint64, from message.RegisterID, of shards) ([]Row, error) {
+func (k *Keeper) fetchRows(ctx context.Context, member message.Member, epoch uint64, from message.RegisterID, want shardSet) ([]Row, error) {
 	node := member.Node
 	m := message.New(message.REGLIST)
 	m.SetRegister(from)
-	m.Value, m.Data = MaxRows, of
-	a, err := k.ask(ctx, node, m)
+	m.Value, m.Data = MaxRows, want
+	a, err := k.call(ctx, node, m)
 	if err != nil {
 		return nil, err
 	}
@@ -187,7 +187,7 @@ func (k *Keeper) rows(ctx context.Context, member message.Member, epoch uint64, 
 		return nil, fmt.Errorf("decode the register list of node %s: %w", node, err)
 	}
 	for i, r := range rows {
-		if r.ID().Less(from) || i > 0 && !rows[i-1].ID().Less(r.ID()) || k.signs != nil && !of.has(ring.Shard(r.ID())) {
+		if r.ID().Less(from) || i > 0 && !rows[i-1].ID().Less(r.ID()) || k.signing != nil && !want.has(ring.Shard(r.ID())) {
 			return nil, message.Errorf(message.Internal, "node %s listed %s out of order or outside the requested shards", node, r.ID())
 		}
 	}
@@ -195,16 +195,16 @@ func (k *Keeper) rows(ctx context.Context, member message.Member, epoch uint64, 
 }
 
 // fetch stores what a peer has of a register that it has listed with a tag.
-func (k *Keeper) fetch(ctx context.Context, peer message.Member, id message.RegisterID, listed message.Tag) error {
-	get := k.value
-	if k.signs != nil {
+func (k *Keeper) pullRegister(ctx context.Context, peer message.Member, id message.RegisterID, listed message.Tag) error {
+	get := k.fetchValue
+	if k.signing != nil {
 		get = k.fetchSigned
 	}
 	tag, value, err := get(ctx, peer, id, k.Registers().Epoch)
 	if err != nil {
 		return err
 	}
-	if k.signs != nil && tag.Compare(listed) < 0 {
+	if k.signing != nil && tag.Compare(listed) < 0 {
 		return message.Errorf(message.Forbidden, "node %s listed %s with tag %s, but returned tag %s", peer.Node, id, listed, tag)
 	}
 	stored := make(chan error, 1)
@@ -221,11 +221,11 @@ func (k *Keeper) fetch(ctx context.Context, peer message.Member, id message.Regi
 }
 
 // value asks a member for the whole of a register.
-func (k *Keeper) value(ctx context.Context, peer message.Member, id message.RegisterID, epoch uint64) (message.Tag, []byte, error) {
+func (k *Keeper) fetchValue(ctx context.Context, peer message.Member, id message.RegisterID, epoch uint64) (message.Tag, []byte, error) {
 	m := message.New(message.REGGET)
 	m.SetRegister(id)
 	m.Size, m.Term, m.Index = message.MaxData, epoch, peer.Incarnation
-	a, err := k.ask(ctx, peer.Node, m)
+	a, err := k.call(ctx, peer.Node, m)
 	if err != nil {
 		return message.Tag{}, nil, err
 	}
@@ -236,8 +236,8 @@ func (k *Keeper) value(ctx context.Context, peer message.Member, id message.Regi
 }
 
 // ask gives a peer its time, and makes an error of what is no success.
-func (k *Keeper) ask(ctx context.Context, node message.NodeID, m *message.Message) (*message.Message, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+func (k *Keeper) call(ctx context.Context, node message.NodeID, m *message.Message) (*message.Message, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	a, err := k.cfg.Ask.Ask(ctx, node, m)
 	if err == nil {

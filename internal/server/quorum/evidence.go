@@ -9,11 +9,11 @@ import (
 	"dmalloc/message"
 )
 
-const keptEvidence = "liars" // its name in the store
+const evidenceBlob = "liars" // its name in the store
 
 // answerLiars does REGLIARS. A node keeps one piece of evidence against each member, if it has checked it.
-func (k *Keeper) answerLiars(m *message.Message, reply func(*message.Message)) {
-	s, config := k.signs, k.Registers()
+func (k *Keeper) handleLiars(m *message.Message, reply func(*message.Message)) {
+	s, config := k.signing, k.Registers()
 	var e signed.Evidence
 	if m.Value == message.LiarsAccuse {
 		var what string
@@ -51,7 +51,7 @@ func (k *Keeper) answerLiars(m *message.Message, reply func(*message.Message)) {
 		return
 	}
 	s.evidence = all
-	k.store.Keep(keptEvidence, message.JSON(all), func(err error) {
+	k.store.Keep(evidenceBlob, message.JSON(all), func(err error) {
 		if err != nil {
 			reply(m.Fail(err))
 			return

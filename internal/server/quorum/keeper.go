@@ -45,11 +45,11 @@ type Config struct {
 
 // Keeper is a node's part of the registers. All its methods may be called at once.
 type Keeper struct {
-	cfg    Config
-	store  *disk.Store
-	stores []*disk.Store // all: also that of signs
-	signs  *signing      // nil: registers are not signed
-	liar   liar
+	cfg     Config
+	store   *disk.Store
+	stores  []*disk.Store // all: also that of signs
+	signing *signingState // nil: registers are not signed
+	liar    liar
 
 	// mu orders what is judged against what is adopted (QUORUM2): a put is judged and queued under its read
 	// side, a configuration adopted and queued under its write side.
@@ -57,13 +57,13 @@ type Keeper struct {
 	replica register.Replica
 	place   *ring.Placement
 
-	durable atomic.Uint64 // the newest epoch that is on the disk
-	decided atomic.Uint64 // the newest epoch that the directory itself has told this node
-	asking  atomic.Bool   // the directory is being asked for a client's sake
-	counts  counts
-	sweep   chan struct{} // one slot: registers of other members' shards are to be forgotten
-	rewrite chan struct{} // one slot: the configuration could not be kept
-	failed  chan error    // one slot
+	durableEpoch   atomic.Uint64 // the newest epoch that is on the disk
+	directoryEpoch atomic.Uint64 // the newest epoch that the directory itself has told this node
+	refreshing     atomic.Bool   // the directory is being asked for a client's sake
+	counts         counts
+	sweep          chan struct{} // one slot: registers of other members' shards are to be forgotten
+	retrySave      chan struct{} // one slot: the configuration could not be kept
+	failed         chan error    // one slot
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -73,36 +73,36 @@ type Keeper struct {
 type counts struct {
 	oneRound, twoRounds     atomic.Uint64 // reads, as clients report them
 	stale, caughtUp, copied atomic.Uint64
-	forgotten, exchanges    atomic.Uint64
+	deleted, exchanges      atomic.Uint64
 }
 
-const keptName = "registers" // of the configuration in the store
+const configBlob = "registers" // of the configuration in the store
 
 // Open reads the files and serves from then on.
 func Open(cfg Config) (*Keeper, error) {
-	k := &Keeper{cfg: cfg, sweep: make(chan struct{}, 1), rewrite: make(chan struct{}, 1), failed: make(chan error, 1)}
+	k := &Keeper{cfg: cfg, sweep: make(chan struct{}, 1), retrySave: make(chan struct{}, 1), failed: make(chan error, 1)}
 	k.ctx, k.cancel = context.WithCancel(context.Background())
 	if err := k.openStores(); err != nil {
 		_ = k.Close() // the reason to give is why they were not opened
 		return nil, err
 	}
 	config := cfg.Registers
-	if b := k.store.Kept(keptName); b != nil {
-		var kept message.Registers
-		if err := json.Unmarshal(b, &kept); err != nil {
+	if b := k.store.Kept(configBlob); b != nil {
+		var stored message.Registers
+		if err := json.Unmarshal(b, &stored); err != nil {
 			_ = k.Close()
 			return nil, message.Errorf(message.Corrupt, "the register configuration in %s is not valid JSON (%v); restart the node with `revive %s --wipe`", cfg.Dir, err, cfg.Self.Node)
 		}
-		k.durable.Store(kept.Epoch)
-		if kept.Epoch >= config.Epoch {
-			config = kept
+		k.durableEpoch.Store(stored.Epoch)
+		if stored.Epoch >= config.Epoch {
+			config = stored
 		}
 	}
 	k.replica = register.Replica{Self: cfg.Self}
 	k.adopt(config, func(error) {})
 	k.tasks.Go(k.catchUp)
 	k.tasks.Go(k.sweeper)
-	if k.signs != nil {
+	if k.signing != nil {
 		k.tasks.Go(k.audit)
 	}
 	return k, nil
@@ -113,14 +113,14 @@ func (k *Keeper) openStores() (err error) {
 	if k.store, err = k.openStore(k.cfg.Dir); err != nil || k.cfg.Signing == nil {
 		return err
 	}
-	k.signs = &signing{Signing: *k.cfg.Signing, written: make(chan message.RegisterID, 1), pending: map[message.RegisterID]*promised{}}
-	k.LearnKeys(k.signs.Directory)
-	if b := k.store.Kept(keptEvidence); b != nil {
-		if err := json.Unmarshal(b, &k.signs.evidence); err != nil {
+	k.signing = &signingState{Signing: *k.cfg.Signing, toAudit: make(chan message.RegisterID, 1), pending: map[message.RegisterID]*pendingPromises{}}
+	k.LearnKeys(k.signing.Directory)
+	if b := k.store.Kept(evidenceBlob); b != nil {
+		if err := json.Unmarshal(b, &k.signing.evidence); err != nil {
 			return message.Errorf(message.Corrupt, "cannot read the evidence against lying nodes in %s (%v); restart the node with `revive %s --wipe`", k.cfg.Dir, err, k.cfg.Self.Node)
 		}
 	}
-	k.signs.promises, err = k.openStore(k.cfg.Dir + "-promised")
+	k.signing.promises, err = k.openStore(k.cfg.Dir + "-promised")
 	return err
 }
 
@@ -179,14 +179,14 @@ func (k *Keeper) placement() *ring.Placement {
 
 // Learn takes in a configuration of the directory, if it is newer than the one known.
 func (k *Keeper) Learn(c message.Registers) {
-	for old := k.decided.Load(); old < c.Epoch && !k.decided.CompareAndSwap(old, c.Epoch); old = k.decided.Load() {
+	for old := k.directoryEpoch.Load(); old < c.Epoch && !k.directoryEpoch.CompareAndSwap(old, c.Epoch); old = k.directoryEpoch.Load() {
 	}
 	k.adopt(c, func(error) {})
-	k.poke()
+	k.wakeSweeper()
 }
 
 // poke has the sweeper look whether there is something to forget.
-func (k *Keeper) poke() {
+func (k *Keeper) wakeSweeper() {
 	wait.Signal(k.sweep)
 }
 
@@ -197,7 +197,7 @@ func (k *Keeper) adopt(c message.Registers, done func(error)) {
 		k.place = ring.Place(k.replica.Config)
 	}
 	epoch := k.replica.Config.Epoch
-	if k.durable.Load() >= epoch {
+	if k.durableEpoch.Load() >= epoch {
 		k.mu.Unlock()
 		done(nil)
 		return
@@ -205,14 +205,14 @@ func (k *Keeper) adopt(c message.Registers, done func(error)) {
 	defer k.mu.Unlock()
 	// Queued even if the same epoch is on its way: its place in the queue is what QUORUM2 needs. Keep calls
 	// back under this lock only to refuse.
-	k.store.Keep(keptName, message.JSON(k.replica.Config), func(err error) {
+	k.store.Keep(configBlob, message.JSON(k.replica.Config), func(err error) {
 		if err == nil {
-			for old := k.durable.Load(); old < epoch && !k.durable.CompareAndSwap(old, epoch); old = k.durable.Load() {
+			for old := k.durableEpoch.Load(); old < epoch && !k.durableEpoch.CompareAndSwap(old, epoch); old = k.durableEpoch.Load() {
 			}
-			k.poke()
+			k.wakeSweeper()
 		} else if k.ctx.Err() == nil {
 			k.cfg.Log.Warn("saving the register configuration failed", "epoch", epoch, "error", err)
-			wait.Signal(k.rewrite)
+			wait.Signal(k.retrySave)
 		}
 		done(err)
 	})
@@ -224,28 +224,28 @@ func (k *Keeper) Handle(m *message.Message, reply func(*message.Message)) {
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("unknown register space %d", m.Company)))
 		return
 	}
-	if err := k.speaks(m); err != nil {
+	if err := k.checkProtocol(m); err != nil {
 		reply(m.Fail(err))
 		return
 	}
-	if k.liar.is() == fault.Silent && m.Op != message.REGLIARS {
+	if k.liar.mode() == fault.Silent && m.Op != message.REGLIARS {
 		return
 	}
 	switch m.Op {
 	case message.REGSHOW, message.REGPERMIT, message.REGSTORE:
-		k.answerSigned(m, reply)
+		k.handleSigned(m, reply)
 	case message.REGLIARS:
-		k.answerLiars(m, reply)
+		k.handleLiars(m, reply)
 	case message.REGTAG, message.REGGET:
 		k.counts.oneRound.Add(m.Seq)
 		k.counts.twoRounds.Add(m.Low)
-		k.get(m, reply)
+		k.handleGet(m, reply)
 	case message.REGPUT:
-		k.put(m, reply)
+		k.handlePut(m, reply)
 	case message.REGCONF:
-		k.configure(m, reply)
+		k.handleConfig(m, reply)
 	case message.REGLIST:
-		k.list(m, reply)
+		k.handleList(m, reply)
 	case message.REGDIGEST:
 		a := m.Answer(message.Done, "")
 		for _, sum := range k.store.Digests() {
@@ -258,14 +258,14 @@ func (k *Keeper) Handle(m *message.Message, reply func(*message.Message)) {
 }
 
 // speaks refuses the operations of plain registers where they are signed, and the other way round.
-func (k *Keeper) speaks(m *message.Message) error {
+func (k *Keeper) checkProtocol(m *message.Message) error {
 	switch m.Op {
 	case message.REGTAG, message.REGGET, message.REGPUT:
-		if k.signs != nil && (m.Op != message.REGGET || m.Term != 0) {
+		if k.signing != nil && (m.Op != message.REGGET || m.Term != 0) {
 			return message.Errorf(message.Unsupported, "this cluster uses signed registers, but %s is for plain registers; use a client that supports signing", m.Op)
 		}
 	case message.REGSHOW, message.REGPERMIT, message.REGSTORE, message.REGLIARS:
-		if k.signs == nil {
+		if k.signing == nil {
 			return message.Errorf(message.Unsupported, "this cluster does not use signed registers; start one that does with --registers signed")
 		}
 	}
@@ -284,7 +284,7 @@ func (k *Keeper) Reads() (one, two uint64) {
 }
 
 // request is a message as the protocol sees it.
-func (k *Keeper) request(m *message.Message) register.Request {
+func (k *Keeper) decodeRequest(m *message.Message) register.Request {
 	q := register.Request{To: message.Member{Node: k.cfg.Self.Node, Incarnation: m.Index}, Register: m.Register(), Epoch: m.Term, Tag: m.Tag(), Value: m.Data, Most: m.Size}
 	switch m.Op {
 	case message.REGTAG:
@@ -298,7 +298,7 @@ func (k *Keeper) request(m *message.Message) register.Request {
 }
 
 // answer is a reply of the protocol as a message.
-func (k *Keeper) answer(m *message.Message, r register.Reply) *message.Message {
+func (k *Keeper) encodeReply(m *message.Message, r register.Reply) *message.Message {
 	if r.Behind {
 		k.counts.stale.Add(1)
 		a := m.Answer(message.Stale, fmt.Sprintf("node %s is in register epoch %d, as member %s", k.cfg.Self.Node, r.Epoch, k.cfg.Self))
@@ -316,23 +316,23 @@ func (k *Keeper) answer(m *message.Message, r register.Reply) *message.Message {
 
 // get answers what is on the disk. The replica judges twice: what it shows must be of an epoch that it
 // still serves after it was read.
-func (k *Keeper) get(m *message.Message, reply func(*message.Message)) {
+func (k *Keeper) handleGet(m *message.Message, reply func(*message.Message)) {
 	if m.Term == 0 {
-		k.look(m, reply)
+		k.handleInspect(m, reply)
 		return
 	}
-	q := k.request(m)
+	q := k.decodeRequest(m)
 	k.mu.RLock()
 	verdict, epoch := k.replica.Judge(q), k.replica.Config.Epoch
 	k.mu.RUnlock()
-	if verdict == register.Show && k.durable.Load() < epoch {
+	if verdict == register.Show && k.durableEpoch.Load() < epoch {
 		reply(m.Answer(message.Unavailable, "a new register configuration is being written to disk"))
 		return
 	}
 	var have disk.Record
 	if verdict == register.Show {
 		var err error
-		if lie := k.liar.now(); lie != 0 {
+		if lie := k.liar.nextLie(); lie != 0 {
 			have = k.falseValue(lie, q.Register)
 		} else if q.Kind == register.GetTag {
 			have.Tag, have.Size, _ = k.store.Tag(q.Register)
@@ -344,18 +344,18 @@ func (k *Keeper) get(m *message.Message, reply func(*message.Message)) {
 	k.mu.RLock()
 	r := k.replica.Shown(q, have.Tag, uint64(have.Size), have.Value)
 	k.mu.RUnlock()
-	reply(k.answer(m, r))
+	reply(k.encodeReply(m, r))
 }
 
 // look answers what is here, for a person: it is no part of a quorum.
-func (k *Keeper) look(m *message.Message, reply func(*message.Message)) {
+func (k *Keeper) handleInspect(m *message.Message, reply func(*message.Message)) {
 	id, place := m.Register(), k.placement()
 	if !place.Holds(ring.Shard(id), k.cfg.Self) {
-		reply(m.Answer(message.NotWritten, fmt.Sprintf("node %s is not a replica of %s; its replicas are %s", k.cfg.Self.Node, id, names(place.Groups(ring.Shard(id))))))
+		reply(m.Answer(message.NotWritten, fmt.Sprintf("node %s is not a replica of %s; its replicas are %s", k.cfg.Self.Node, id, formatGroups(place.Groups(ring.Shard(id))))))
 		return
 	}
 	have, found, err := k.store.Get(id, message.MaxData)
-	if found && err == nil && k.signs != nil {
+	if found && err == nil && k.signing != nil {
 		var r signed.Record
 		r, err = signed.ParseRecord(have.Value)
 		have.Size, have.Value = len(r.Value), r.Value
@@ -373,8 +373,8 @@ func (k *Keeper) look(m *message.Message, reply func(*message.Message)) {
 	}
 }
 
-func (k *Keeper) put(m *message.Message, reply func(*message.Message)) {
-	q := k.request(m)
+func (k *Keeper) handlePut(m *message.Message, reply func(*message.Message)) {
+	q := k.decodeRequest(m)
 	if q.Tag.TS == 0 {
 		reply(m.Answer(message.InvalidArgument, "a put requires a tag with ts of at least 1"))
 		return
@@ -383,7 +383,7 @@ func (k *Keeper) put(m *message.Message, reply func(*message.Message)) {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	if k.replica.Judge(q) != register.Store {
-		reply(k.answer(m, k.replica.Refused(q)))
+		reply(k.encodeReply(m, k.replica.Refused(q)))
 		return
 	}
 	k.store.PutSince(k.cfg.Gap.Now(), q.Register, q.Tag, q.Value, func(err error) {
@@ -395,11 +395,11 @@ func (k *Keeper) put(m *message.Message, reply func(*message.Message)) {
 		r := k.replica.Acknowledged(q)
 		k.mu.RUnlock()
 		r.Size = 0
-		reply(k.answer(m, r))
+		reply(k.encodeReply(m, r))
 	})
 }
 
-func (k *Keeper) configure(m *message.Message, reply func(*message.Message)) {
+func (k *Keeper) handleConfig(m *message.Message, reply func(*message.Message)) {
 	var c message.Registers
 	if len(m.Data) > 0 {
 		if err := json.Unmarshal(m.Data, &c); err != nil {
@@ -417,7 +417,7 @@ func (k *Keeper) configure(m *message.Message, reply func(*message.Message)) {
 	}
 	answer := func(err error) {
 		config := k.Registers()
-		if err == nil && k.durable.Load() < config.Epoch { // a newer one came meanwhile
+		if err == nil && k.durableEpoch.Load() < config.Epoch { // a newer one came meanwhile
 			err = message.Errorf(message.Busy, "a newer register configuration is being written to disk")
 		}
 		if err != nil {
@@ -429,8 +429,8 @@ func (k *Keeper) configure(m *message.Message, reply func(*message.Message)) {
 		reply(a)
 	}
 	// Clients are not believed, nor nodes where they may lie: which registers are kept, and which are forgotten, hangs on it.
-	if (m.Source == message.NoNode || k.signs != nil) && c.Epoch > k.Registers().Epoch {
-		k.consult(func() { k.adopt(message.Registers{}, answer) })
+	if (m.Source == message.NoNode || k.signing != nil) && c.Epoch > k.Registers().Epoch {
+		k.refreshDirectory(func() { k.adopt(message.Registers{}, answer) })
 		return
 	}
 	k.adopt(c, answer)
@@ -438,14 +438,14 @@ func (k *Keeper) configure(m *message.Message, reply func(*message.Message)) {
 
 // consult has the directory asked, because somebody says that there is a newer one, and calls then after that. While it is being asked
 // already, it calls then at once.
-func (k *Keeper) consult(then func()) {
-	if k.cfg.Refresh == nil || k.ctx.Err() != nil || !k.asking.CompareAndSwap(false, true) {
+func (k *Keeper) refreshDirectory(then func()) {
+	if k.cfg.Refresh == nil || k.ctx.Err() != nil || !k.refreshing.CompareAndSwap(false, true) {
 		then()
 		return
 	}
 	k.tasks.Go(func() {
-		defer k.asking.Store(false)
-		ctx, cancel := context.WithTimeout(k.ctx, askTime)
+		defer k.refreshing.Store(false)
+		ctx, cancel := context.WithTimeout(k.ctx, requestTimeout)
 		defer cancel()
 		k.cfg.Refresh(ctx)
 		then()
@@ -453,14 +453,14 @@ func (k *Keeper) consult(then func()) {
 }
 
 // registerBytes is about what the index takes for a register.
-const registerBytes = 160
+const indexBytesPerRegister = 160
 
 // Memory is about how many bytes the registers take in memory: the index, what waits for the disk, and small values that
 // were read lately.
 func (k *Keeper) Memory() (bytes uint64) {
 	for _, store := range k.stores {
 		s := store.Stats()
-		bytes += registerBytes*uint64(s.Registers) + uint64(s.QueuedBytes) + uint64(s.RecentBytes)
+		bytes += indexBytesPerRegister*uint64(s.Registers) + uint64(s.QueuedBytes) + uint64(s.RecentBytes)
 	}
 	return bytes
 }
@@ -475,7 +475,7 @@ func (k *Keeper) Counters() []message.Counter {
 		{Name: "register_requests_stale", Value: k.counts.stale.Load()},
 		{Name: "registers_caught_up", Value: k.counts.caughtUp.Load()},
 		{Name: "registers_copied", Value: k.counts.copied.Load()},
-		{Name: "registers_forgotten", Value: k.counts.forgotten.Load()},
+		{Name: "registers_forgotten", Value: k.counts.deleted.Load()},
 		{Name: "register_exchanges", Value: k.counts.exchanges.Load()},
 		{Name: "register_syncs", Value: uint64(s.Syncs)},
 		{Name: "register_compactions", Value: uint64(s.Compactions)},
@@ -494,13 +494,13 @@ func (k *Keeper) Gauges() []message.Counter {
 }
 
 // rewriteAfter is how long after a failure the configuration is written again.
-const rewriteAfter = time.Second
+const saveRetryDelay = time.Second
 
 // settled says whether what this node keeps is final: the directory itself has said it, it is on the disk,
 // and no change is under way that may be taken back.
-func (k *Keeper) settled() bool {
+func (k *Keeper) configIsFinal() bool {
 	config := k.Registers()
-	return len(config.Next) == 0 && k.durable.Load() >= config.Epoch && k.decided.Load() == config.Epoch
+	return len(config.Next) == 0 && k.durableEpoch.Load() >= config.Epoch && k.directoryEpoch.Load() == config.Epoch
 }
 
 // sweeper forgets the registers whose shards are kept by others now (QUORUM3).
@@ -509,33 +509,33 @@ func (k *Keeper) sweeper() {
 		select {
 		case <-k.ctx.Done():
 			return
-		case <-k.rewrite:
+		case <-k.retrySave:
 			select {
-			case <-time.After(rewriteAfter):
+			case <-time.After(saveRetryDelay):
 				k.adopt(message.Registers{}, func(error) {})
 			case <-k.ctx.Done():
 			}
 			continue
 		case <-k.sweep:
 		}
-		if !k.settled() {
+		if !k.configIsFinal() {
 			continue
 		}
 		for _, store := range k.stores {
-			n, err := store.Forget(k.keeps)
+			n, err := store.Forget(k.shardsToKeep)
 			if err != nil {
 				k.cfg.Log.Warn("deleting registers that moved to other nodes failed", "error", err)
 			}
 			if store == k.store {
-				k.counts.forgotten.Add(uint64(n))
+				k.counts.deleted.Add(uint64(n))
 			}
 		}
 	}
 }
 
 // keeps says which shards are kept. A store's writer asks where it stands: a put of a later epoch comes behind.
-func (k *Keeper) keeps() func(shard int) bool {
-	if !k.settled() {
+func (k *Keeper) shardsToKeep() func(shard int) bool {
+	if !k.configIsFinal() {
 		return func(int) bool { return true }
 	}
 	place := k.placement()

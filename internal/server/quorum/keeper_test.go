@@ -21,17 +21,17 @@ import (
 )
 
 // net is a network of keepers in one process. A node that is missing refuses connections.
-type net struct {
+type testNet struct {
 	t      *testing.T
 	config message.Registers
 	mu     sync.Mutex
 	nodes  map[message.NodeID]*Keeper
 	dirs   map[message.NodeID]string
-	lose   func(to message.NodeID, m *message.Message) bool // may be nil
+	drop   func(to message.NodeID, m *message.Message) bool // may be nil
 }
 
-func newNet(t *testing.T, n, replicas int) *net {
-	w := &net{t: t, nodes: map[message.NodeID]*Keeper{}, dirs: map[message.NodeID]string{}}
+func newTestNet(t *testing.T, n, replicas int) *testNet {
+	w := &testNet{t: t, nodes: map[message.NodeID]*Keeper{}, dirs: map[message.NodeID]string{}}
 	w.config = ring.Plan(message.Settings{Cluster: "c", Nodes: n, Memory: 1 << 20, RegisterReplicas: replicas}, nil).Registers
 	for i := range n {
 		w.start(message.Member{Node: message.NodeID(i)}, t.TempDir())
@@ -44,7 +44,7 @@ func newNet(t *testing.T, n, replicas int) *net {
 	return w
 }
 
-func (w *net) start(self message.Member, dir string) *Keeper {
+func (w *testNet) start(self message.Member, dir string) *Keeper {
 	w.t.Helper()
 	k, err := Open(Config{Self: self, Cluster: "c", Dir: dir, Registers: w.config, Ask: w, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -56,7 +56,7 @@ func (w *net) start(self message.Member, dir string) *Keeper {
 	return k
 }
 
-func (w *net) stop(id message.NodeID) {
+func (w *testNet) stop(id message.NodeID) {
 	w.mu.Lock()
 	k := w.nodes[id]
 	delete(w.nodes, id)
@@ -68,9 +68,9 @@ func (w *net) stop(id message.NodeID) {
 	}
 }
 
-func (w *net) Ask(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
+func (w *testNet) Ask(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
 	w.mu.Lock()
-	lost := w.lose != nil && w.lose(to, m)
+	lost := w.drop != nil && w.drop(to, m)
 	k := w.nodes[to]
 	w.mu.Unlock()
 	if k == nil {
@@ -95,7 +95,7 @@ func (w *net) Ask(ctx context.Context, to message.NodeID, m *message.Message) (*
 func tag(ts uint64) message.Tag { return message.Tag{TS: ts, Writer: message.ClientID{1}, Op: ts} }
 
 // put stores at one node, as a client of an epoch would.
-func (w *net) put(to message.Member, epoch, address, ts uint64, value string) message.Code {
+func (w *testNet) put(to message.Member, epoch, address, ts uint64, value string) message.Code {
 	w.t.Helper()
 	m := message.New(message.REGPUT)
 	m.SetRegister(message.RegisterID{Address: address})
@@ -109,7 +109,7 @@ func (w *net) put(to message.Member, epoch, address, ts uint64, value string) me
 }
 
 // has is what a node has of a register; -1 for nothing.
-func (w *net) has(id message.NodeID, address uint64) int {
+func (w *testNet) storedTS(id message.NodeID, address uint64) int {
 	t, _, ok := w.nodes[id].store.Tag(message.RegisterID{Address: address})
 	if !ok {
 		return -1
@@ -131,13 +131,13 @@ func member(node message.NodeID, incarnation uint64) message.Member {
 	return message.Member{Node: node, Incarnation: incarnation}
 }
 
-func TestKeeperAnswers(t *testing.T) {
-	w := newNet(t, 3, 3)
+func TestRequestValidation(t *testing.T) {
+	w := newTestNet(t, 3, 3)
 	if code := w.put(member(0, 0), 1, 7, 2, "two"); code != message.Done {
 		t.Fatal(code)
 	}
-	if code := w.put(member(0, 0), 1, 7, 1, "one"); code != message.Done || w.has(0, 7) != 2 {
-		t.Fatal("an older put is acknowledged and changes nothing:", code, w.has(0, 7))
+	if code := w.put(member(0, 0), 1, 7, 1, "one"); code != message.Done || w.storedTS(0, 7) != 2 {
+		t.Fatal("an older put is acknowledged and changes nothing:", code, w.storedTS(0, 7))
 	}
 	for name, code := range map[string]message.Code{
 		"another epoch": w.put(member(0, 0), 2, 7, 9, ""), "another incarnation": w.put(member(0, 1), 1, 7, 9, ""),
@@ -147,8 +147,8 @@ func TestKeeperAnswers(t *testing.T) {
 		if name == "no tag" {
 			want = message.InvalidArgument
 		}
-		if code != want || w.has(0, 7) != 2 {
-			t.Errorf("%s: %v, and it has %d", name, code, w.has(0, 7))
+		if code != want || w.storedTS(0, 7) != 2 {
+			t.Errorf("%s: %v, and it has %d", name, code, w.storedTS(0, 7))
 		}
 	}
 	for _, bad := range []*message.Message{
@@ -163,8 +163,8 @@ func TestKeeperAnswers(t *testing.T) {
 }
 
 // QUORUM1: what was acknowledged is there after a restart, the newest configuration too.
-func TestKeeperComesBack(t *testing.T) {
-	w := newNet(t, 1, 1)
+func TestRestart(t *testing.T) {
+	w := newTestNet(t, 1, 1)
 	next := w.config.Clone()
 	next.Epoch = 5
 	m := message.New(message.REGCONF)
@@ -177,8 +177,8 @@ func TestKeeperComesBack(t *testing.T) {
 	}
 	w.stop(0)
 	k := w.start(member(0, 0), w.dirs[0])
-	if k.Registers().Epoch != 5 || w.has(0, 7) != 2 {
-		t.Fatalf("epoch %d, tag %d", k.Registers().Epoch, w.has(0, 7))
+	if k.Registers().Epoch != 5 || w.storedTS(0, 7) != 2 {
+		t.Fatalf("epoch %d, tag %d", k.Registers().Epoch, w.storedTS(0, 7))
 	}
 	if code := w.put(member(0, 0), 1, 7, 3, ""); code != message.Stale {
 		t.Fatal("an epoch that was refused is served again:", code)
@@ -206,7 +206,7 @@ func TestKeeperComesBack(t *testing.T) {
 // A replica that was away gets what it missed, without anybody reading it.
 func TestCatchUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newNet(t, 3, 3)
+		w := newTestNet(t, 3, 3)
 		w.stop(2)
 		for a := range uint64(50) {
 			for n := range message.NodeID(2) {
@@ -218,8 +218,8 @@ func TestCatchUp(t *testing.T) {
 		w.start(member(2, 0), w.dirs[2])
 		eventually(t, "node 2 with all 50", func() bool { return w.nodes[2].store.Stats().Registers == 50 })
 		for a := range uint64(50) {
-			if w.has(2, a) != 3 {
-				t.Errorf("register %d has tag %d", a, w.has(2, a))
+			if w.storedTS(2, a) != 3 {
+				t.Errorf("register %d has tag %d", a, w.storedTS(2, a))
 			}
 		}
 	})
@@ -227,7 +227,7 @@ func TestCatchUp(t *testing.T) {
 
 func TestMove(t *testing.T) {
 	slow.Skip(t)
-	w := newNet(t, 4, 3)
+	w := newTestNet(t, 4, 3)
 	const registers = 300
 	all := w.config.Members
 	w.config.Members = all[:3]
@@ -253,7 +253,7 @@ func TestMove(t *testing.T) {
 	for a := range uint64(registers) {
 		groups := place.Groups(ring.Shard(message.RegisterID{Address: a}))
 		for _, m := range groups[len(groups)-1] {
-			if len(groups) > 1 && w.has(m.Node, a) != 4 {
+			if len(groups) > 1 && w.storedTS(m.Node, a) != 4 {
 				t.Errorf("register %d did not move to node %s", a, m)
 			}
 		}
@@ -289,7 +289,7 @@ func TestMove(t *testing.T) {
 
 // Two replicas, one of which lost its disk: the other has all that was acknowledged.
 func TestMoveReplacesLostDisk(t *testing.T) {
-	w := newNet(t, 3, 2)
+	w := newTestNet(t, 3, 2)
 	place := ring.Place(w.config)
 	for a := range uint64(60) {
 		for _, m := range place.Groups(ring.Shard(message.RegisterID{Address: a}))[0] {
@@ -306,7 +306,7 @@ func TestMoveReplacesLostDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	for a := range uint64(60) {
-		if ring.Place(joint).Holds(ring.Shard(message.RegisterID{Address: a}), member(1, 1)) && w.has(1, a) != 4 {
+		if ring.Place(joint).Holds(ring.Shard(message.RegisterID{Address: a}), member(1, 1)) && w.storedTS(1, a) != 4 {
 			t.Errorf("register %d is not on the new disk", a)
 		}
 	}
@@ -320,7 +320,7 @@ func TestMoveReplacesLostDisk(t *testing.T) {
 
 // QUORUM2: a put that was judged under the old epoch is on the disk, and so in the lists, when the fence stands.
 func TestFenceWaitsForPuts(t *testing.T) {
-	w := newNet(t, 1, 1)
+	w := newTestNet(t, 1, 1)
 	for round := range uint64(50) {
 		epoch := round + 1
 		var wg sync.WaitGroup

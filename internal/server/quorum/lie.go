@@ -12,7 +12,7 @@ import (
 )
 
 // mostOld is how many bytes of overwritten values a liar remembers. Of other registers it says that they were never written.
-const mostOld = 16 << 20
+const maxOldBytes = 16 << 20
 
 // liar is the fault lie. A liar still stores the truth, so that it is an honest replica again when it is healed.
 type liar struct {
@@ -33,29 +33,29 @@ func (k *Keeper) Lie(how fault.Lie) {
 	}
 }
 
-func (l *liar) is() fault.Lie { return fault.Lie(l.lie.Load()) }
+func (l *liar) mode() fault.Lie { return fault.Lie(l.lie.Load()) }
 
 // now is how the next reader is answered: fault.Old, fault.Other, or 0 for the truth.
-func (l *liar) now() fault.Lie {
-	if l.is() == fault.Split {
+func (l *liar) nextLie() fault.Lie {
+	if l.mode() == fault.Split {
 		return [...]fault.Lie{fault.Other, fault.Old, 0}[l.turns.Add(1)%3]
 	}
-	return l.is()
+	return l.mode()
 }
 
 // rememberOld keeps the value of a register that is about to be overwritten, if it is the first since the lie began.
 func (k *Keeper) rememberOld(id message.RegisterID) {
 	l := &k.liar
-	if l.is() == 0 {
+	if l.mode() == 0 {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, known := l.old[id]; known || l.bytes > mostOld {
+	if _, known := l.old[id]; known || l.bytes > maxOldBytes {
 		return
 	}
 	l.old[id], _, _ = k.store.Get(id, message.MaxData) // what cannot be read is denied
-	l.bytes += registerBytes + l.old[id].Size
+	l.bytes += indexBytesPerRegister + l.old[id].Size
 }
 
 // falseValue is what a liar shows of a register.
@@ -78,7 +78,7 @@ func (k *Keeper) falseRecord(lie fault.Lie, id message.RegisterID) signed.Record
 		r, _ := signed.ParseRecord(x.Value) // no bytes are no record
 		return r
 	}
-	r, _ := k.record(id)
+	r, _ := k.readRecord(id)
 	r.Tag, r.Value = x.Tag, x.Value
 	return r
 }

@@ -23,17 +23,17 @@ const MaxRows = 4096
 
 // list answers with the registers from (company, address) on; data, if there is some, is a bitmap of the
 // shards that are asked for.
-func (k *Keeper) list(m *message.Message, reply func(*message.Message)) {
+func (k *Keeper) handleList(m *message.Message, reply func(*message.Message)) {
 	if len(m.Data) != 0 && len(m.Data) != ring.Shards/8 {
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("a shard bitmap must be %d bytes, not %d", ring.Shards/8, len(m.Data))))
 		return
 	}
 	want := func(shard int) bool { return true }
 	if len(m.Data) > 0 {
-		want = shards(m.Data).has
+		want = shardSet(m.Data).has
 	}
 	entries := k.store.List(m.Register(), int(min(max(m.Value, 1), MaxRows)), want)
-	rows, lie := make([]Row, len(entries)), k.liar.now()
+	rows, lie := make([]Row, len(entries)), k.liar.nextLie()
 	for i, e := range entries {
 		rows[i] = Row{Space: e.ID.Space, Address: e.ID.Address, Size: k.valueSize(e.Size), Tag: e.Tag}
 		if lie != 0 {
@@ -46,14 +46,14 @@ func (k *Keeper) list(m *message.Message, reply func(*message.Message)) {
 }
 
 // shards is a set of them as a bitmap.
-type shards []byte
+type shardSet []byte
 
-func newShards() shards           { return make(shards, ring.Shards/8) }
-func (s shards) add(i int)        { s[i/8] |= 1 << (i % 8) }
-func (s shards) has(i int) bool   { return s[i/8]&(1<<(i%8)) != 0 }
-func (s shards) empty() (is bool) { return string(s) == string(newShards()) }
+func newShardSet() shardSet         { return make(shardSet, ring.Shards/8) }
+func (s shardSet) add(i int)        { s[i/8] |= 1 << (i % 8) }
+func (s shardSet) has(i int) bool   { return s[i/8]&(1<<(i%8)) != 0 }
+func (s shardSet) empty() (is bool) { return string(s) == string(newShardSet()) }
 
-func names(groups [][]message.Member) string {
+func formatGroups(groups [][]message.Member) string {
 	text := ""
 	for i, g := range groups {
 		if i > 0 {

@@ -12,54 +12,54 @@ import (
 	"dmalloc/message"
 )
 
-const copiers = 16 // registers on their way at once, of up to 1 MiB each
+const maxConcurrentCopies = 16 // registers on their way at once, of up to 1 MiB each
 
 // Move does what a change of members needs between REGCHANGE and REGDONE: it fences the old epoch and
 // copies what moves. It may be done again, by any node, any number of times. When it returns nil, the
 // directory may be told that the change is done.
 func (k *Keeper) Move(ctx context.Context, config message.Registers) error {
 	place := ring.Place(config)
-	moving := newShards()
+	moving := newShardSet()
 	for s := range ring.Shards {
 		if place.Moving(s) {
 			moving.add(s)
 		}
 	}
-	taken, err := k.fence(ctx, config)
+	fenced, err := k.fence(ctx, config)
 	if err != nil {
 		return err
 	}
 	for {
-		if err := k.enough(place, moving, taken); err != nil {
+		if err := k.checkQuorums(place, moving, fenced); err != nil {
 			return err
 		}
-		var bad *unreliable
-		if err = k.copy(ctx, config, place, moving, taken); k.signs == nil || ctx.Err() != nil || !errors.As(err, &bad) {
+		var bad *badListError
+		if err = k.copyMoving(ctx, config, place, moving, fenced); k.signing == nil || ctx.Err() != nil || !errors.As(err, &bad) {
 			return err
 		}
 		k.cfg.Log.Warn("excluding a member from the register move", "error", err)
-		taken = slices.DeleteFunc(taken, func(m message.Member) bool { return m == bad.member })
+		fenced = slices.DeleteFunc(fenced, func(m message.Member) bool { return m == bad.member })
 	}
 }
 
 // enough is nil if those that have taken the epoch can carry out the move.
-func (k *Keeper) enough(place *ring.Placement, moving shards, taken []message.Member) error {
+func (k *Keeper) checkQuorums(place *ring.Placement, moving shardSet, fenced []message.Member) error {
 	for s := range ring.Shards {
 		if !moving.has(s) {
 			continue
 		}
 		old, next := place.Groups(s)[0], place.Groups(s)[1]
-		if !register.Fenced(old, taken) || k.signs != nil && count(old, taken) < k.quorum(old) {
-			return message.Errorf(message.Unavailable, "cannot move the registers yet: too few of the current replicas of shard %d are reachable (%s); revive one of them", s, names([][]message.Member{old}))
+		if !register.Fenced(old, fenced) || k.signing != nil && countIn(old, fenced) < k.quorumSize(old) {
+			return message.Errorf(message.Unavailable, "cannot move the registers yet: too few of the current replicas of shard %d are reachable (%s); revive one of them", s, formatGroups([][]message.Member{old}))
 		}
-		if count(next, taken) < k.quorum(next) {
-			return message.Errorf(message.Unavailable, "cannot move the registers yet: too few of the new replicas of shard %d are reachable (%s); revive one of them", s, names([][]message.Member{next}))
+		if countIn(next, fenced) < k.quorumSize(next) {
+			return message.Errorf(message.Unavailable, "cannot move the registers yet: too few of the new replicas of shard %d are reachable (%s); revive one of them", s, formatGroups([][]message.Member{next}))
 		}
 	}
 	return nil
 }
 
-func count(group, among []message.Member) int {
+func countIn(group, among []message.Member) int {
 	n := 0
 	for _, m := range group {
 		if slices.Contains(among, m) {
@@ -72,26 +72,26 @@ func count(group, among []message.Member) int {
 // fence tells all members of a configuration of it and returns those that have it on their disk.
 func (k *Keeper) fence(ctx context.Context, config message.Registers) ([]message.Member, error) {
 	var (
-		mu    sync.Mutex
-		wg    sync.WaitGroup
-		taken []message.Member
-		newer uint64
+		mu     sync.Mutex
+		wg     sync.WaitGroup
+		fenced []message.Member
+		newer  uint64
 	)
 	for _, member := range (register.Groups{config.Members, config.Next}).Members() {
 		wg.Go(func() {
 			m := message.New(message.REGCONF)
 			m.Data = message.JSON(config)
-			a, err := k.ask(ctx, member.Node, m)
+			a, err := k.call(ctx, member.Node, m)
 			if err != nil {
 				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			if k.signs == nil { // a liar could say so; the directory will refuse the end of a change that is over
+			if k.signing == nil { // a liar could say so; the directory will refuse the end of a change that is over
 				newer = max(newer, a.Term)
 			}
 			if a.Term == config.Epoch && a.Index == member.Incarnation {
-				taken = append(taken, member)
+				fenced = append(fenced, member)
 			}
 		})
 	}
@@ -99,20 +99,20 @@ func (k *Keeper) fence(ctx context.Context, config message.Registers) ([]message
 	if newer > config.Epoch {
 		return nil, message.Errorf(message.Stale, "the register epoch is already %d, not %d", newer, config.Epoch)
 	}
-	return taken, nil
+	return fenced, nil
 }
 
 // copy walks through the moving registers of all that have taken the epoch, in order, and copies each that
 // one of its new replicas lacks.
-func (k *Keeper) copy(ctx context.Context, config message.Registers, place *ring.Placement, moving shards, taken []message.Member) error {
+func (k *Keeper) copyMoving(ctx context.Context, config message.Registers, place *ring.Placement, moving shardSet, fenced []message.Member) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	slots := make(chan struct{}, copiers)
-	walk := &walk{k, config.Epoch, moving, register.NewLists(taken...)}
+	slots := make(chan struct{}, maxConcurrentCopies)
+	merger := &listMerger{k, config.Epoch, moving, register.NewLists(fenced...)}
 	for {
-		id, tags, err := walk.next(ctx)
+		id, tags, err := merger.next(ctx)
 		if err != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}
@@ -123,8 +123,8 @@ func (k *Keeper) copy(ctx context.Context, config message.Registers, place *ring
 		if len(groups) < 2 {
 			continue
 		}
-		holder, lack := lacking(groups, tags, taken)
-		if len(lack) == 0 && k.signs == nil {
+		holder, stale := staleReplicas(groups, tags, fenced)
+		if len(stale) == 0 && k.signing == nil {
 			continue
 		}
 		select {
@@ -135,15 +135,15 @@ func (k *Keeper) copy(ctx context.Context, config message.Registers, place *ring
 		wg.Go(func() {
 			defer func() { <-slots }()
 			var err error
-			if k.signs != nil {
+			if k.signing != nil {
 				err = k.copySigned(ctx, id, config.Epoch, tags)
-			} else if len(groups[1])-count(groups[1], lack) >= register.Quorum(len(groups[1])) && count(groups[1], taken) == len(groups[1]) {
+			} else if len(groups[1])-countIn(groups[1], stale) >= register.Quorum(len(groups[1])) && countIn(groups[1], fenced) == len(groups[1]) {
 				// It is where it must be, and should be everywhere; where that fails, catching up will do it.
-				if bad := k.fill(ctx, id, config.Epoch, holder, lack); bad != nil {
+				if bad := k.backfill(ctx, id, config.Epoch, holder, stale); bad != nil {
 					k.cfg.Log.Debug("copy a register to a new replica", "register", id, "error", bad)
 				}
 			} else {
-				err = k.copyOne(ctx, id, config.Epoch, groups, taken)
+				err = k.copyOne(ctx, id, config.Epoch, groups, fenced)
 			}
 			if err != nil {
 				cancel(err)
@@ -156,7 +156,7 @@ func (k *Keeper) copy(ctx context.Context, config message.Registers, place *ring
 
 // lacking lists the new replicas that answer and have less than the largest tag that is known, and names a
 // member that has it.
-func lacking(groups [][]message.Member, tags map[message.Member]message.Tag, taken []message.Member) (holder message.Member, lack []message.Member) {
+func staleReplicas(groups [][]message.Member, tags map[message.Member]message.Tag, fenced []message.Member) (holder message.Member, stale []message.Member) {
 	var newest message.Tag
 	for _, g := range groups {
 		for _, m := range g {
@@ -166,22 +166,22 @@ func lacking(groups [][]message.Member, tags map[message.Member]message.Tag, tak
 		}
 	}
 	for _, m := range groups[1] {
-		if slices.Contains(taken, m) && tags[m] != newest {
-			lack = append(lack, m)
+		if slices.Contains(fenced, m) && tags[m] != newest {
+			stale = append(stale, m)
 		}
 	}
-	return holder, lack
+	return holder, stale
 }
 
 // fill puts what one member has on others, under its own tag, which is never wrong.
-func (k *Keeper) fill(ctx context.Context, id message.RegisterID, epoch uint64, holder message.Member, lack []message.Member) error {
-	tag, value, err := k.value(ctx, holder, id, epoch)
+func (k *Keeper) backfill(ctx context.Context, id message.RegisterID, epoch uint64, holder message.Member, stale []message.Member) error {
+	tag, value, err := k.fetchValue(ctx, holder, id, epoch)
 	if err != nil {
 		return err
 	}
-	for _, to := range lack {
+	for _, to := range stale {
 		q := register.Request{Kind: register.Put, To: to, Register: id, Epoch: epoch, Tag: tag, Value: value}
-		if _, err := k.askReplica(ctx, q); err != nil {
+		if _, err := k.callReplica(ctx, q); err != nil {
 			return err
 		}
 	}
@@ -191,18 +191,18 @@ func (k *Keeper) fill(ctx context.Context, id message.RegisterID, epoch uint64, 
 
 // copyOne drives the protocol's copy of one register, among those that have taken the epoch. It waits for
 // every new replica that it puts to, though a quorum would do: what is there need not be caught up later.
-func (k *Keeper) copyOne(ctx context.Context, id message.RegisterID, epoch uint64, groups [][]message.Member, taken []message.Member) error {
+func (k *Keeper) copyOne(ctx context.Context, id message.RegisterID, epoch uint64, groups [][]message.Member, fenced []message.Member) error {
 	op := register.NewCopy(register.Call{ID: register.OpID{Seq: 1}, Register: id, Epoch: epoch, Groups: groups})
 	send := op.Start()
 	for len(send) > 0 {
 		replies := make(chan register.Reply, len(send))
 		var wg sync.WaitGroup
 		for _, q := range send {
-			if !slices.Contains(taken, q.To) {
+			if !slices.Contains(fenced, q.To) {
 				continue
 			}
 			wg.Go(func() {
-				if r, err := k.askReplica(ctx, q); err == nil {
+				if r, err := k.callReplica(ctx, q); err == nil {
 					replies <- r
 				}
 			})
@@ -225,7 +225,7 @@ func (k *Keeper) copyOne(ctx context.Context, id message.RegisterID, epoch uint6
 }
 
 // askReplica sends a request of the protocol and makes a reply of the answer.
-func (k *Keeper) askReplica(ctx context.Context, q register.Request) (register.Reply, error) {
+func (k *Keeper) callReplica(ctx context.Context, q register.Request) (register.Reply, error) {
 	m := message.New(message.REGGET)
 	m.SetRegister(q.Register)
 	m.Term, m.Index = q.Epoch, q.To.Incarnation
@@ -235,7 +235,7 @@ func (k *Keeper) askReplica(ctx context.Context, q register.Request) (register.R
 	} else {
 		m.Size = min(q.Most, message.MaxData)
 	}
-	a, err := k.ask(ctx, q.To.Node, m)
+	a, err := k.call(ctx, q.To.Node, m)
 	if err != nil {
 		return register.Reply{}, err
 	}
@@ -244,34 +244,34 @@ func (k *Keeper) askReplica(ctx context.Context, q register.Request) (register.R
 }
 
 // walk goes through the lists of several members, page by page.
-type walk struct {
-	k     *Keeper
-	epoch uint64
-	of    shards
-	lists *register.Lists
+type listMerger struct {
+	k      *Keeper
+	epoch  uint64
+	shards shardSet
+	lists  *register.Lists
 }
 
 // next is the first register that was not yet returned, with the tags that members have of it; nil tags
 // after the last.
-func (w *walk) next(ctx context.Context) (message.RegisterID, map[message.Member]message.Tag, error) {
+func (w *listMerger) next(ctx context.Context) (message.RegisterID, map[message.Member]message.Tag, error) {
 	parts := w.lists.Want()
 	pages, failures := make([][]Row, len(parts)), make([]error, len(parts))
 	var wg sync.WaitGroup
 	for i, p := range parts {
-		wg.Go(func() { pages[i], failures[i] = w.k.rows(ctx, p.Member, w.epoch, p.From, w.of) })
+		wg.Go(func() { pages[i], failures[i] = w.k.fetchRows(ctx, p.Member, w.epoch, p.From, w.shards) })
 	}
 	wg.Wait()
 	for i, p := range parts {
 		if err := failures[i]; err != nil {
-			return message.RegisterID{}, nil, &unreliable{p.Member, err}
+			return message.RegisterID{}, nil, &badListError{p.Member, err}
 		}
-		w.lists.Add(p.Member, entries(pages[i]), len(pages[i]) == MaxRows)
+		w.lists.Add(p.Member, toEntries(pages[i]), len(pages[i]) == MaxRows)
 	}
 	id, tags := w.lists.Next()
 	return id, tags, nil
 }
 
-func entries(rows []Row) []register.Entry {
+func toEntries(rows []Row) []register.Entry {
 	all := make([]register.Entry, len(rows))
 	for i, r := range rows {
 		all[i] = register.Entry{Register: r.ID(), Tag: r.Tag, Size: r.Size}

@@ -8,22 +8,22 @@ import (
 )
 
 // unreliable is a member whose list of registers cannot be had, or is false. A move of signed registers goes on without it.
-type unreliable struct {
+type badListError struct {
 	member message.Member
 	err    error
 }
 
-func (u *unreliable) Error() string {
+func (u *badListError) Error() string {
 	return fmt.Sprintf("register list of member %s: %v", u.member, u.err)
 }
-func (u *unreliable) Unwrap() error { return u.err }
+func (u *badListError) Unwrap() error { return u.err }
 
 // copySigned copies one register that members have listed with these tags. Lists are not signed, so they only say which registers
 // there are. A member that lists more than a quorum has must show it, or a liar could keep a move busy for ever: QUORUM6.
 func (k *Keeper) copySigned(ctx context.Context, id message.RegisterID, epoch uint64, tags map[message.Member]message.Tag) error {
-	copying, cancel := context.WithTimeout(ctx, 4*askTime)
+	copying, cancel := context.WithTimeout(ctx, 4*requestTimeout)
 	defer cancel()
-	copied, err := k.signs.Client.CopyRegister(copying, id, epoch)
+	copied, err := k.signing.Client.CopyRegister(copying, id, epoch)
 	if err != nil {
 		return err
 	}
@@ -33,7 +33,7 @@ func (k *Keeper) copySigned(ctx context.Context, id message.RegisterID, epoch ui
 			continue
 		}
 		if _, _, err := k.fetchSigned(ctx, member, id, epoch); err != nil {
-			return &unreliable{member, err}
+			return &badListError{member, err}
 		}
 	}
 	return nil

@@ -12,7 +12,7 @@ import (
 )
 
 // conf sends a configuration to a node, as a node or as a client.
-func (w *net) conf(to message.NodeID, c message.Registers, source message.NodeID) message.Code {
+func (w *testNet) sendConfig(to message.NodeID, c message.Registers, source message.NodeID) message.Code {
 	w.t.Helper()
 	m := message.New(message.REGCONF)
 	m.Source, m.Data = source, message.JSON(c)
@@ -23,8 +23,8 @@ func (w *net) conf(to message.NodeID, c message.Registers, source message.NodeID
 
 // Nobody is believed who might be wrong: a configuration of another cluster, a malformed one, or one that only
 // a client tells of changes nothing; and what a node tells of makes nobody forget.
-func TestConfigurationsOfOthers(t *testing.T) {
-	w := newNet(t, 3, 3)
+func TestUntrustedConfigurations(t *testing.T) {
+	w := newTestNet(t, 3, 3)
 	if code := w.put(member(0, 0), 1, 7, 1, "kept"); code != message.Done {
 		t.Fatal(code)
 	}
@@ -44,31 +44,31 @@ func TestConfigurationsOfOthers(t *testing.T) {
 	for name, change := range bad {
 		c := good.Clone()
 		change(&c)
-		if code := w.conf(0, c, 1); code != message.InvalidArgument && code != message.Forbidden {
+		if code := w.sendConfig(0, c, 1); code != message.InvalidArgument && code != message.Forbidden {
 			t.Errorf("%s: %v", name, code)
 		}
 	}
-	if code := w.conf(0, good, message.NoNode); code != message.Done || w.nodes[0].Registers().Epoch != 1 {
+	if code := w.sendConfig(0, good, message.NoNode); code != message.Done || w.nodes[0].Registers().Epoch != 1 {
 		t.Errorf("a client is believed: %v, epoch %d", code, w.nodes[0].Registers().Epoch)
 	}
-	if code := w.conf(0, good, 1); code != message.Done || w.nodes[0].Registers().Epoch != 9 {
+	if code := w.sendConfig(0, good, 1); code != message.Done || w.nodes[0].Registers().Epoch != 9 {
 		t.Errorf("a node is not believed: %v, epoch %d", code, w.nodes[0].Registers().Epoch)
 	}
-	w.nodes[0].poke()
+	w.nodes[0].wakeSweeper()
 	later := good.Clone() // the sweeper has had its turn when a second configuration is on the disk
 	later.Epoch = 10
-	w.conf(0, later, 1)
-	if w.has(0, 7) != 1 {
+	w.sendConfig(0, later, 1)
+	if w.storedTS(0, 7) != 1 {
 		t.Error("what only another node has said made this one forget")
 	}
 	w.nodes[0].Learn(later)
-	eventually(t, "what the directory says has effect", func() bool { return w.has(0, 7) == -1 })
+	eventually(t, "what the directory says has effect", func() bool { return w.storedTS(0, 7) == -1 })
 }
 
 // A member that loses its disk between fence and list tells nothing of what it acknowledged: the copy must not
 // be done by its list.
-func TestMoveAndLostDisk(t *testing.T) {
-	w := newNet(t, 4, 3)
+func TestMoveRejectsListOfNewIncarnation(t *testing.T) {
+	w := newTestNet(t, 4, 3)
 	start := w.config.Clone()
 	start.Epoch, start.Members = 2, w.config.Members[:3]
 	for _, k := range w.nodes {
@@ -90,7 +90,7 @@ func TestMoveAndLostDisk(t *testing.T) {
 	w.stop(2)
 	var once sync.Once
 	fresh := t.TempDir()
-	w.lose = func(to message.NodeID, m *message.Message) bool {
+	w.drop = func(to message.NodeID, m *message.Message) bool {
 		if m.Op == message.REGLIST && to == 0 {
 			once.Do(func() { // node 0 comes back without its disk, and is asked for its list then
 				old := w.nodes[0]
@@ -111,9 +111,9 @@ func TestMoveAndLostDisk(t *testing.T) {
 }
 
 // QUORUM3: what is acknowledged under a newer configuration is not forgotten by an older one.
-func TestSweeperAndNewEpoch(t *testing.T) {
+func TestSweeperKeepsWritesOfNewerEpoch(t *testing.T) {
 	slow.Skip(t)
-	w := newNet(t, 2, 1)
+	w := newTestNet(t, 2, 1)
 	k := w.nodes[0]
 	with, without := w.config.Clone(), w.config.Clone()
 	without.Members = []message.Member{member(1, 0)}
@@ -133,7 +133,7 @@ func TestSweeperAndNewEpoch(t *testing.T) {
 		if code := w.put(member(0, 0), epoch+1, address, epoch, fmt.Sprint(epoch)); code != message.Done {
 			t.Fatal(epoch, code)
 		}
-		if w.has(0, address) != int(epoch) {
+		if w.storedTS(0, address) != int(epoch) {
 			t.Fatalf("QUORUM3: register %d was acknowledged in epoch %d and is forgotten", address, epoch+1)
 		}
 	}
