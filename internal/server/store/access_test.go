@@ -18,11 +18,11 @@ import (
 func TestReadOnly(t *testing.T) {
 	files := vfs.NewMem()
 	s := open(t, files)
-	root := keep(t, s, "first", 1)
+	root := commitPages(t, s, "first", 1)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	orphan, err := files.Create(fmt.Sprintf("store/%s999999%s", packHead, packTail), vfs.WriteCategoryUnspecified)
+	orphan, err := files.Create(fmt.Sprintf("store/%s999999%s", packPrefix, packSuffix), vfs.WriteCategoryUnspecified)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func TestFilesArePrivate(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		keep(t, s, fmt.Sprint("label", round), 100*round)
+		commitPages(t, s, fmt.Sprint("label", round), 100*round)
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -86,8 +86,8 @@ func TestCloseKeepsRemovals(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	keep(t, s, "first", 1)
-	keep(t, s, "second", 1)
+	commitPages(t, s, "first", 1)
+	commitPages(t, s, "second", 1)
 	if _, err := s.Remove("second"); err != nil {
 		t.Fatal(err)
 	}

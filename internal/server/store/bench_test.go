@@ -9,7 +9,7 @@ import (
 )
 
 // BenchmarkFirst is the first snapshot of 256 MiB that cannot be compressed.
-func BenchmarkFirst(b *testing.B) {
+func BenchmarkFirstSnapshot(b *testing.B) {
 	const pages = 256 << 20 / message.PageSize
 	all := make([]byte, pages*message.PageSize)
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(all)

@@ -10,7 +10,7 @@ import (
 )
 
 // machineFiles is Pebble's own file system, with private modes, and with its changes tracked for simulated power failures.
-var machineFiles vfs.FS = privateFS{trackedFS{vfs.Default}}
+var defaultFS vfs.FS = privateFS{trackedFS{vfs.Default}}
 
 type trackedFS struct{ vfs.FS }
 

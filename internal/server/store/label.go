@@ -55,7 +55,7 @@ func (s *Store) Label(name string) (Label, bool, error) { return s.label(name) }
 
 // Labels lists them all, by name.
 func (s *Store) Labels() (all []Label, err error) {
-	err = s.each('l', func(k, v []byte) error {
+	err = s.scan('l', func(k, v []byte) error {
 		l, err := decodeLabel(string(k), v)
 		all = append(all, l)
 		return err
@@ -68,7 +68,7 @@ func (s *Store) Remove(name string) (freed uint64, err error) {
 	if freed, err = s.remove(name); err != nil {
 		return freed, err
 	}
-	return freed, s.shrink()
+	return freed, s.compact()
 }
 
 func (s *Store) remove(name string) (freed uint64, err error) {
@@ -78,19 +78,19 @@ func (s *Store) remove(name string) (freed uint64, err error) {
 	if err != nil || !found {
 		return 0, err
 	}
-	s.note(batchOf(s.batch).Delete(key('l', []byte(name)), nil))
-	s.trash(l.Roots)
+	s.recordErr(batchOf(s.batch).Delete(key('l', []byte(name)), nil))
+	s.addTempRefs(l.Roots)
 	return s.release(l.Roots)
 }
 
 // release takes needs away that end with the process, and deletes what nobody needs any more. It is cut into batches: those of
 // what is yet to be deleted are needs of that kind, too, so a crash leaves nothing behind. s.mu is held.
 func (s *Store) release(names []image.Name) (freed uint64, err error) {
-	most := 2 * mostEntries
+	limit := 2 * maxBatchEntries
 	for len(names) > 0 {
 		n := names[len(names)-1]
 		names = names[:len(names)-1]
-		s.unmark(n)
+		s.dropTempRef(n)
 		e, found, err := s.entry(n)
 		if err != nil {
 			return freed, err
@@ -99,35 +99,35 @@ func (s *Store) release(names []image.Name) (freed uint64, err error) {
 			continue
 		}
 		if e.count--; e.count > 0 {
-			s.entries[n] = e
+			s.dirtyEntries[n] = e
 			continue
 		}
-		below, err := s.below(n, e)
+		children, err := s.children(n, e)
 		if err != nil {
 			return freed, err
 		}
-		s.entries[n] = entry{}
-		s.packs.count(e.lies, false)
-		s.trash(below)
-		names, freed = append(names, below...), freed+e.size
-		if len(s.entries) >= most {
-			if err := s.flush(); s.broken != nil {
+		s.dirtyEntries[n] = entry{}
+		s.packs.updateLive(e.location, false)
+		s.addTempRefs(children)
+		names, freed = append(names, children...), freed+e.size
+		if len(s.dirtyEntries) >= limit {
+			if err := s.commitBatch(); s.writeErr != nil {
 				return freed, err
 			} else if err != nil { // no room for other pieces, and there may be when these are gone
-				most *= 2
+				limit *= 2
 			}
 		}
 	}
-	return freed, s.flush()
+	return freed, s.commitBatch()
 }
 
 // below is what a piece names. Of one that is damaged it is nothing: what it names stays for ever, which is better than to delete
 // what others need. s.mu is held.
-func (s *Store) below(n image.Name, e entry) ([]image.Name, error) {
+func (s *Store) children(n image.Name, e entry) ([]image.Name, error) {
 	if e.kind == image.Bytes {
 		return nil, nil
 	}
-	p, err := s.piece(n, e)
+	p, err := s.readChunk(n, e)
 	if message.CodeOf(err) == message.Corrupt {
 		return nil, nil
 	}
@@ -147,7 +147,7 @@ func (s *Store) Alone(name string) (uint64, error) {
 	for len(all) > 0 {
 		n := all[len(all)-1]
 		all = all[:len(all)-1]
-		e, found, err := s.written(n)
+		e, found, err := s.storedEntry(n)
 		if err != nil {
 			return 0, err
 		}
@@ -158,7 +158,7 @@ func (s *Store) Alone(name string) (uint64, error) {
 		if e.kind == image.Bytes {
 			continue
 		}
-		p, err := s.one(n)
+		p, err := s.getChunk(n)
 		if c := message.CodeOf(err); c == message.Corrupt || c == message.Missing {
 			continue
 		}
@@ -216,19 +216,19 @@ func (s *Store) Check(ctx context.Context, name string, damaged func(image.Name)
 
 // Clear empties the store, also where its lists are damaged so that nothing can be mended.
 func (s *Store) Clear() error {
-	s.tidies.Lock() // shrink knows packs that go now
-	defer s.tidies.Unlock()
+	s.compactMu.Lock() // shrink knows packs that go now
+	defer s.compactMu.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.note(batchOf(s.batch).Close())
+	s.recordErr(batchOf(s.batch).Close())
 	s.batch = newBatch(s.db)
-	clear(s.entries)
-	s.note(batchOf(s.batch).DeleteRange([]byte{0}, []byte{0xff}, nil))
+	clear(s.dirtyEntries)
+	s.recordErr(batchOf(s.batch).DeleteRange([]byte{0}, []byte{0xff}, nil))
 	var all []uint64
 	for number, x := range s.packs.all {
-		x.live, x.kept, all = 0, 0, append(all, number)
+		x.live, x.storedLive, all = 0, 0, append(all, number)
 	}
-	return s.discard(all)
+	return s.deletePacks(all)
 }
 
 // Mend puts the right bytes in the place of damaged ones.
@@ -246,6 +246,6 @@ func (s *Store) Mend(n image.Name, p image.Piece) error {
 	if err != nil {
 		return fmt.Errorf("repair a snapshot: %w", err)
 	}
-	s.move(n, e, at)
-	return s.settle()
+	s.relocate(n, e, at)
+	return s.commitAndSync()
 }

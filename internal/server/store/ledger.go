@@ -41,7 +41,7 @@ func (t Tree) key(kind byte, number int64) []byte {
 	return binary.BigEndian.AppendUint64(b, uint64(number))
 }
 
-const treeKey = 1 + 4 + 8 // bytes before the number
+const treeKeyLen = 1 + 4 + 8 // bytes before the number
 
 // Gap is leaves that a tree has and this node has not.
 type Gap struct {
@@ -53,9 +53,9 @@ type Gap struct {
 // OpenLedger opens the ledger in a directory, or begins one. No files mean the machine's.
 func OpenLedger(dir string, files vfs.FS) (*Ledger, error) {
 	if files == nil {
-		files = machineFiles
+		files = defaultFS
 	}
-	o := &pebble.Options{FS: files, DisableWAL: true, CacheSize: tableBytes, MemTableSize: tableBytes / 2, Logger: silent{}, FormatMajorVersion: pebble.FormatValueSeparation}
+	o := &pebble.Options{FS: files, DisableWAL: true, CacheSize: memTableBytes, MemTableSize: memTableBytes / 2, Logger: silentLogger{}, FormatMajorVersion: pebble.FormatValueSeparation}
 	l := &Ledger{background: listen(o)}
 	db, err := pebble.Open(dir, o)
 	if err != nil {
@@ -124,14 +124,14 @@ func (l *Ledger) Adopt(t Tree, edge chain.Edge) error {
 }
 
 // Size is how many leaves a tree has here, of the first most of them.
-func (l *Ledger) Size(t Tree, most int64) (int64, error) {
-	all, err := dbOf(l.db).NewIter(&pebble.IterOptions{LowerBound: t.key('r', 0), UpperBound: t.key('r', most)})
+func (l *Ledger) Size(t Tree, limit int64) (int64, error) {
+	all, err := dbOf(l.db).NewIter(&pebble.IterOptions{LowerBound: t.key('r', 0), UpperBound: t.key('r', limit)})
 	if err != nil {
-		return 0, unread(err)
+		return 0, readError(err)
 	}
 	size := int64(0)
 	if all.Last() {
-		size = int64(binary.BigEndian.Uint64(all.Key()[treeKey:])) + 1
+		size = int64(binary.BigEndian.Uint64(all.Key()[treeKeyLen:])) + 1
 	}
 	return size, all.Close()
 }
@@ -140,15 +140,15 @@ func (l *Ledger) Size(t Tree, most int64) (int64, error) {
 func (l *Ledger) Gaps() (out []Gap, err error) {
 	all, err := dbOf(l.db).NewIter(&pebble.IterOptions{LowerBound: []byte{'g'}, UpperBound: []byte{'g' + 1}})
 	if err != nil {
-		return nil, unread(err)
+		return nil, readError(err)
 	}
 	for ok := all.First(); ok; ok = all.Next() {
 		k, v := all.Key(), all.Value()
-		if len(k) != treeKey+8 || len(v) != 8+len(chain.Hash{}) {
+		if len(k) != treeKeyLen+8 || len(v) != 8+len(chain.Hash{}) {
 			return nil, errors.Join(message.Errorf(message.Corrupt, "the receipts on this disk are damaged: a gap entry has a %d-byte key and a %d-byte value", len(k), len(v)), all.Close())
 		}
 		out = append(out, Gap{Tree{message.CompanyID(binary.BigEndian.Uint32(k[1:])), binary.BigEndian.Uint64(k[5:])},
-			int64(binary.BigEndian.Uint64(k[treeKey:])), int64(binary.BigEndian.Uint64(v)), chain.Hash(v[8:])})
+			int64(binary.BigEndian.Uint64(k[treeKeyLen:])), int64(binary.BigEndian.Uint64(v)), chain.Hash(v[8:])})
 	}
 	return out, all.Close()
 }
@@ -205,7 +205,7 @@ func (l *Ledger) get(k []byte, what string) ([]byte, error) {
 		return nil, message.Errorf(message.Missing, "%s is not stored on this node", what)
 	}
 	if err != nil {
-		return nil, unread(err)
+		return nil, readError(err)
 	}
 	out := append([]byte(nil), v...)
 	return out, closer.Close()

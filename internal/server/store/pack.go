@@ -18,39 +18,39 @@ import (
 const (
 	packBytes  = 128 << 20 // of a pack
 	writeBytes = 1 << 20   // written at once
-	packHead   = "pieces-"
-	packTail   = ".blob"
+	packPrefix = "pieces-"
+	packSuffix = ".blob"
 )
 
 // packs are the files that have the bodies of pieces, one behind the other. What is in them is never changed: what is not needed any
 // more is room that is given back with its file.
 type packs struct {
-	files vfs.FS
-	dir   string
-	most  uint64 // bytes of a pack, after which the next one begins
+	files   vfs.FS
+	dir     string
+	maxSize uint64 // bytes of a pack, after which the next one begins
 
-	mu     sync.RWMutex // guards what follows; only who has Store.mu changes it, and may read without this one
-	all    map[uint64]*pack
-	last   uint64 // the greatest number that there was
-	end    *pack  // that number's, to which bodies are added; nil: the next one begins a pack
-	buf    []byte // the end of it, which is not in the file yet
-	synced uint64 // the beginning of it, which is on the disk
-	lost   error  // the disk did not take what was in the file: nobody knows what is there now
+	mu      sync.RWMutex // guards what follows; only who has Store.mu changes it, and may read without this one
+	all     map[uint64]*pack
+	last    uint64 // the greatest number that there was
+	active  *pack  // that number's, to which bodies are added; nil: the next one begins a pack
+	buf     []byte // the end of it, which is not in the file yet
+	synced  uint64 // the beginning of it, which is on the disk
+	syncErr error  // the disk did not take what was in the file: nobody knows what is there now
 }
 
 // pack is one file.
 type pack struct {
-	file vfs.File
-	size uint64 // with what is in packs.buf
-	live uint64 // bytes of pieces that are needed
-	kept uint64 // the live that Pebble knows
+	file       vfs.File
+	size       uint64 // with what is in packs.buf
+	live       uint64 // bytes of pieces that are needed
+	storedLive uint64 // the live that Pebble knows
 }
 
 // lies is where a body lies. It is compressed if it is shorter there than the piece.
-type lies struct{ pack, at, length uint64 }
+type location struct{ pack, offset, length uint64 }
 
 func (p *packs) path(number uint64) string {
-	return p.files.PathJoin(p.dir, fmt.Sprintf("%s%06d%s", packHead, number, packTail))
+	return p.files.PathJoin(p.dir, fmt.Sprintf("%s%06d%s", packPrefix, number, packSuffix))
 }
 
 // open opens the packs that Pebble knows. The others are leftovers of a crash, which it removes unless readOnly is set.
@@ -61,8 +61,8 @@ func (p *packs) open(live map[uint64]uint64, readOnly bool) error {
 		return err
 	}
 	for _, name := range names {
-		digits, is := strings.CutPrefix(name, packHead)
-		number, err := strconv.ParseUint(strings.TrimSuffix(digits, packTail), 10, 64)
+		digits, is := strings.CutPrefix(name, packPrefix)
+		number, err := strconv.ParseUint(strings.TrimSuffix(digits, packSuffix), 10, 64)
 		if !is || err != nil {
 			continue
 		}
@@ -81,7 +81,7 @@ func (p *packs) open(live map[uint64]uint64, readOnly bool) error {
 		if err != nil {
 			return err
 		}
-		p.all[number] = &pack{file: f, live: bytes, kept: bytes}
+		p.all[number] = &pack{file: f, live: bytes, storedLive: bytes}
 		x, err := f.Stat()
 		if err != nil {
 			return err
@@ -90,7 +90,7 @@ func (p *packs) open(live map[uint64]uint64, readOnly bool) error {
 	}
 	for number, bytes := range live { // its file is gone: reading from it says so
 		if p.last = max(p.last, number); p.all[number] == nil {
-			p.all[number] = &pack{live: bytes, kept: bytes}
+			p.all[number] = &pack{live: bytes, storedLive: bytes}
 		}
 	}
 	return nil
@@ -119,7 +119,7 @@ func (p *packs) bytes() (sum uint64) {
 }
 
 // begin makes the next pack. What was written into the one before is on the disk.
-func (p *packs) begin() error {
+func (p *packs) startPack() error {
 	if err := p.sync(); err != nil {
 		return err
 	}
@@ -137,13 +137,13 @@ func (p *packs) begin() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.last++
-	p.end, p.synced = &pack{file: f}, 0
-	p.all[p.last] = p.end
+	p.active, p.synced = &pack{file: f}, 0
+	p.all[p.last] = p.active
 	return nil
 }
 
 // add puts a body at the end, and compresses it if that makes it shorter by an eighth.
-func (p *packs) add(body []byte) (lies, error) {
+func (p *packs) add(body []byte) (location, error) {
 	return p.append(snappy.MaxEncodedLen(len(body)), func(end []byte) int {
 		if n := len(snappy.Encode(end, body)); n < len(body)-len(body)/8 {
 			return n
@@ -153,11 +153,11 @@ func (p *packs) add(body []byte) (lies, error) {
 }
 
 // append has write put something at the end, where it finds room for most bytes, and say how many it needed.
-func (p *packs) append(most int, write func(end []byte) int) (l lies, err error) {
-	if p.end == nil || p.end.size >= p.most {
-		err = p.begin()
-	} else if p.full() {
-		err = p.write()
+func (p *packs) append(maxLen int, write func(end []byte) int) (l location, err error) {
+	if p.active == nil || p.active.size >= p.maxSize {
+		err = p.startPack()
+	} else if p.bufferFull() {
+		err = p.writeBuffer()
 	}
 	if err != nil {
 		return l, err
@@ -165,83 +165,83 @@ func (p *packs) append(most int, write func(end []byte) int) (l lies, err error)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	begin := len(p.buf)
-	p.buf = slices.Grow(p.buf, most)
-	n := write(p.buf[begin : begin+most])
+	p.buf = slices.Grow(p.buf, maxLen)
+	n := write(p.buf[begin : begin+maxLen])
 	p.buf = p.buf[:begin+n]
-	l = lies{p.last, p.end.size, uint64(n)}
-	p.end.size += uint64(n)
+	l = location{p.last, p.active.size, uint64(n)}
+	p.active.size += uint64(n)
 	return l, nil
 }
 
 // full says whether the next body has the ones before it written.
-func (p *packs) full() bool { return len(p.buf) >= writeBytes }
+func (p *packs) bufferFull() bool { return len(p.buf) >= writeBytes }
 
 // write hands what came together to the file, and has the system begin to bring it to the disk. Where there is no room for it, it is
 // tried again.
-func (p *packs) write() error {
-	if p.lost != nil || len(p.buf) == 0 {
-		return p.lost
+func (p *packs) writeBuffer() error {
+	if p.syncErr != nil || len(p.buf) == 0 {
+		return p.syncErr
 	}
-	if _, err := p.end.file.WriteAt(p.buf, int64(p.end.size)-int64(len(p.buf))); err != nil {
+	if _, err := p.active.file.WriteAt(p.buf, int64(p.active.size)-int64(len(p.buf))); err != nil {
 		return err
 	}
 	p.mu.Lock()
 	p.buf = p.buf[:0]
 	p.mu.Unlock()
-	return p.noted(second(p.end.file.SyncTo(int64(p.end.size))))
+	return p.recordSyncErr(second(p.active.file.SyncTo(int64(p.active.size))))
 }
 
 func second(_ bool, err error) error { return err }
 
-func (p *packs) noted(err error) error {
+func (p *packs) recordSyncErr(err error) error {
 	if err != nil {
-		p.lost = fmt.Errorf("%w; restart this node to use snapshots again", err)
+		p.syncErr = fmt.Errorf("%w; restart this node to use snapshots again", err)
 	}
-	return p.lost
+	return p.syncErr
 }
 
 // waits is how many bytes may not be on the disk yet.
-func (p *packs) waits() uint64 {
-	if p.end == nil {
+func (p *packs) unsyncedBytes() uint64 {
+	if p.active == nil {
 		return 0
 	}
-	return p.end.size - p.synced
+	return p.active.size - p.synced
 }
 
 // awaited says whether a body may not be on the disk yet.
-func (p *packs) awaited(l lies) bool {
-	return p.end != nil && l.pack == p.last && l.at+l.length > p.synced
+func (p *packs) isUnsynced(l location) bool {
+	return p.active != nil && l.pack == p.last && l.offset+l.length > p.synced
 }
 
 // sync brings all that was added to the disk.
 func (p *packs) sync() error {
-	if p.waits() == 0 {
-		return p.lost
+	if p.unsyncedBytes() == 0 {
+		return p.syncErr
 	}
-	if err := p.write(); err != nil {
+	if err := p.writeBuffer(); err != nil {
 		return err
 	}
-	if err := p.noted(p.end.file.SyncData()); err != nil {
+	if err := p.recordSyncErr(p.active.file.SyncData()); err != nil {
 		return err
 	}
-	p.synced = p.end.size
+	p.synced = p.active.size
 	return nil
 }
 
 // forget gives up what is not in the file yet: nothing needs it.
-func (p *packs) forget() {
+func (p *packs) discardBuffer() {
 	if len(p.buf) == 0 {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.end.size -= uint64(len(p.buf))
+	p.active.size -= uint64(len(p.buf))
 	p.buf = p.buf[:0]
-	p.synced = min(p.synced, p.end.size)
+	p.synced = min(p.synced, p.active.size)
 }
 
 // count notes that a body is needed, or not any more.
-func (p *packs) count(l lies, needed bool) {
+func (p *packs) updateLive(l location, needed bool) {
 	x := p.all[l.pack]
 	if x == nil {
 		return
@@ -254,31 +254,31 @@ func (p *packs) count(l lies, needed bool) {
 }
 
 // read gives the bytes of a place as they are there.
-func (p *packs) read(l lies) ([]byte, error) {
+func (p *packs) read(l location) ([]byte, error) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	x := p.all[l.pack]
-	if x == nil || l.length > uint64(snappy.MaxEncodedLen(image.MaxBody)) || l.at > x.size || l.length > x.size-l.at {
-		return nil, message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: file %s does not contain %d bytes at offset %d", p.path(l.pack), l.length, l.at)
+	if x == nil || l.length > uint64(snappy.MaxEncodedLen(image.MaxBody)) || l.offset > x.size || l.length > x.size-l.offset {
+		return nil, message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: file %s does not contain %d bytes at offset %d", p.path(l.pack), l.length, l.offset)
 	}
 	b := make([]byte, l.length)
-	if written := x.size - uint64(len(p.buf)); x == p.end && l.at >= written {
-		copy(b, p.buf[l.at-written:])
+	if written := x.size - uint64(len(p.buf)); x == p.active && l.offset >= written {
+		copy(b, p.buf[l.offset-written:])
 		return b, nil
 	}
-	if _, err := x.file.ReadAt(b, int64(l.at)); err != nil {
+	if _, err := x.file.ReadAt(b, int64(l.offset)); err != nil {
 		return nil, fmt.Errorf("read the snapshots: %w", err)
 	}
 	return b, nil
 }
 
 // body gives a body of so many bytes.
-func (p *packs) body(l lies, size uint64) ([]byte, error) {
+func (p *packs) body(l location, size uint64) ([]byte, error) {
 	b, err := p.read(l)
 	if err != nil || l.length == size {
 		return b, err
 	}
-	damaged := message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: the %d bytes in %s at offset %d are not a valid chunk of %d bytes", l.length, p.path(l.pack), l.at, size)
+	damaged := message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: the %d bytes in %s at offset %d are not a valid chunk of %d bytes", l.length, p.path(l.pack), l.offset, size)
 	if n, err := snappy.DecodedLen(b); err != nil || uint64(n) != size || size > image.MaxBody {
 		return nil, damaged
 	}
@@ -290,32 +290,32 @@ func (p *packs) body(l lies, size uint64) ([]byte, error) {
 
 // sparse lists packs of which much is not needed, and says how much that is. First come those of which nothing is needed, alone; the
 // pieces of the others, if there are any, have up to mostMoved bytes or are in one pack.
-func (p *packs) sparse() (all []uint64, room uint64) {
-	var thin []uint64
+func (p *packs) compactionCandidates() (all []uint64, reclaimable uint64) {
+	var partial []uint64
 	for number, x := range p.all {
-		lost := x.size - min(x.size, x.live)
+		dead := x.size - min(x.size, x.live)
 		if x.live == 0 {
-			all, room = append(all, number), room+lost
-		} else if lost > x.size/garbage {
-			thin, room = append(thin, number), room+lost
+			all, reclaimable = append(all, number), reclaimable+dead
+		} else if dead > x.size/garbageDivisor {
+			partial, reclaimable = append(partial, number), reclaimable+dead
 		}
 	}
 	if len(all) > 0 {
-		return all, room
+		return all, reclaimable
 	}
-	slices.Sort(thin)
+	slices.Sort(partial)
 	moved := uint64(0)
-	for i, number := range thin {
-		if moved += p.all[number].live; i > 0 && moved > mostMoved {
-			return thin[:i], room
+	for i, number := range partial {
+		if moved += p.all[number].live; i > 0 && moved > maxMovedBytes {
+			return partial[:i], reclaimable
 		}
 	}
-	return thin, room
+	return partial, reclaimable
 }
 
 // leave has the next body begin a pack if these have the one that is written.
-func (p *packs) leave(all []uint64) error {
-	if p.end == nil || !slices.Contains(all, p.last) {
+func (p *packs) sealIfActive(all []uint64) error {
+	if p.active == nil || !slices.Contains(all, p.last) {
 		return nil
 	}
 	if err := p.sync(); err != nil {
@@ -323,7 +323,7 @@ func (p *packs) leave(all []uint64) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.end = nil
+	p.active = nil
 	return nil
 }
 

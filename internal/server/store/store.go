@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	batchBytes  = 32 << 20 // of bodies, which are brought to the disk at once
-	mostEntries = 1 << 14  // change at once
-	tableBytes  = 8 << 20  // of a table in memory, of which there may be two
-	mostTables  = 16       // new ones, each of one snapshot or so, before they are written again with all that is there
-	cacheBytes  = 16 << 20 // with those tables
-	garbage     = 4        // one part in so many of a pack may be of deleted pieces before it is written again
+	batchBytes            = 32 << 20 // of bodies, which are brought to the disk at once
+	maxBatchEntries       = 1 << 14  // change at once
+	memTableBytes         = 8 << 20  // of a table in memory, of which there may be two
+	l0CompactionThreshold = 16       // new ones, each of one snapshot or so, before they are written again with all that is there
+	cacheBytes            = 16 << 20 // with those tables
+	garbageDivisor        = 4        // one part in so many of a pack may be of deleted pieces before it is written again
 )
 
 // Config is what a Store needs.
@@ -35,7 +35,7 @@ type Config struct {
 	// called. It takes no lock: see InUse.
 	ReadOnly bool
 
-	pack, room uint64 // for tests, in the place of packBytes and leastRoom
+	packSize, minReclaim uint64 // for tests, in the place of packBytes and leastRoom
 }
 
 // Store is this node's pieces.
@@ -45,20 +45,20 @@ type Store struct {
 
 	packs      packs
 	background background
-	tidies     sync.Mutex // held by shrink
+	compactMu  sync.Mutex // held by shrink
 
-	mu      sync.Mutex // guards what follows, and has packs written by one at a time
-	batch   writeBatch
-	entries map[image.Name]entry  // that differ from those in Pebble
-	loose   map[image.Name]uint64 // how often a piece is needed by who ends with the process
-	marked  map[image.Name]bool   // whose count in loose differs from that in Pebble
-	noted   map[image.Name]bool   // that have a count in Pebble
-	broken  error                 // a write failed: nothing is written after it
+	mu             sync.Mutex // guards what follows, and has packs written by one at a time
+	batch          writeBatch
+	dirtyEntries   map[image.Name]entry  // that differ from those in Pebble
+	tempRefs       map[image.Name]uint64 // how often a piece is needed by who ends with the process
+	dirtyTempRefs  map[image.Name]bool   // whose count in loose differs from that in Pebble
+	storedTempRefs map[image.Name]bool   // that have a count in Pebble
+	writeErr       error                 // a write failed: nothing is written after it
 }
 
 // entry is where a piece lies, how many need it, and what can be known of it without reading it.
 type entry struct {
-	lies
+	location
 	count uint64
 	kind  image.Kind
 	size  uint64
@@ -66,7 +66,7 @@ type entry struct {
 
 func (e entry) encode() []byte {
 	b := make([]byte, 0, 24)
-	for _, n := range []uint64{uint64(e.kind), e.count, e.size, e.length, e.pack, e.at} {
+	for _, n := range []uint64{uint64(e.kind), e.count, e.size, e.length, e.pack, e.offset} {
 		b = binary.AppendUvarint(b, n)
 	}
 	return b
@@ -75,7 +75,7 @@ func (e entry) encode() []byte {
 // decodeEntry reads what encode wrote; ok is false if that is damaged.
 func decodeEntry(b []byte) (e entry, ok bool) {
 	var kind uint64
-	for _, n := range []*uint64{&kind, &e.count, &e.size, &e.length, &e.pack, &e.at} {
+	for _, n := range []*uint64{&kind, &e.count, &e.size, &e.length, &e.pack, &e.offset} {
 		x, k := binary.Uvarint(b)
 		if k <= 0 {
 			return entry{}, false
@@ -89,15 +89,15 @@ func decodeEntry(b []byte) (e entry, ok bool) {
 // Open opens a store. Unless it is read-only, Open deletes the pieces that no label needs.
 func Open(cfg Config) (*Store, error) {
 	if cfg.Files == nil {
-		cfg.Files = machineFiles
+		cfg.Files = defaultFS
 	}
 	if cfg.ReadOnly {
 		cfg.Files = unlockedFS{cfg.Files}
 	}
-	cfg.pack, cfg.room = cmp.Or(cfg.pack, packBytes), cmp.Or(cfg.room, leastRoom)
-	s := &Store{cfg: cfg, entries: map[image.Name]entry{}, loose: map[image.Name]uint64{}, marked: map[image.Name]bool{}, noted: map[image.Name]bool{}}
-	o := &pebble.Options{FS: cfg.Files, DisableWAL: true, CacheSize: cacheBytes, MemTableSize: tableBytes, Logger: silent{}, FormatMajorVersion: pebble.FormatValueSeparation,
-		L0CompactionThreshold: mostTables, L0StopWritesThreshold: 4 * mostTables, ReadOnly: cfg.ReadOnly}
+	cfg.packSize, cfg.minReclaim = cmp.Or(cfg.packSize, packBytes), cmp.Or(cfg.minReclaim, minReclaimBytes)
+	s := &Store{cfg: cfg, dirtyEntries: map[image.Name]entry{}, tempRefs: map[image.Name]uint64{}, dirtyTempRefs: map[image.Name]bool{}, storedTempRefs: map[image.Name]bool{}}
+	o := &pebble.Options{FS: cfg.Files, DisableWAL: true, CacheSize: cacheBytes, MemTableSize: memTableBytes, Logger: silentLogger{}, FormatMajorVersion: pebble.FormatValueSeparation,
+		L0CompactionThreshold: l0CompactionThreshold, L0StopWritesThreshold: 4 * l0CompactionThreshold, ReadOnly: cfg.ReadOnly}
 	s.background = listen(o)
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
@@ -116,18 +116,18 @@ func Open(cfg Config) (*Store, error) {
 }
 
 // silent keeps Pebble from writing to the node's log: what fails is returned.
-type silent struct{}
+type silentLogger struct{}
 
-func (silent) Infof(string, ...any)  {}
-func (silent) Errorf(string, ...any) {}
-func (silent) Fatalf(format string, args ...any) {
+func (silentLogger) Infof(string, ...any)  {}
+func (silentLogger) Errorf(string, ...any) {}
+func (silentLogger) Fatalf(format string, args ...any) {
 	panic("store: " + fmt.Sprintf(format, args...)) // Pebble relies on it that this does not return
 }
 
 // recover opens the packs and releases what the process before had held.
 func (s *Store) recover() error {
 	live := map[uint64]uint64{}
-	err := s.each('p', func(key, value []byte) error {
+	err := s.scan('p', func(key, value []byte) error {
 		if len(key) != 8 || len(value) != 8 {
 			return message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: a file entry has an invalid length of %d bytes", len(key)+len(value))
 		}
@@ -137,7 +137,7 @@ func (s *Store) recover() error {
 	if err != nil {
 		return err
 	}
-	s.packs.files, s.packs.dir, s.packs.most = s.cfg.Files, s.cfg.Dir, s.cfg.pack
+	s.packs.files, s.packs.dir, s.packs.maxSize = s.cfg.Files, s.cfg.Dir, s.cfg.packSize
 	if err := s.packs.open(live, s.cfg.ReadOnly); err != nil {
 		return fmt.Errorf("open the snapshots in %s: %w", s.cfg.Dir, err)
 	}
@@ -145,13 +145,13 @@ func (s *Store) recover() error {
 		return nil
 	}
 	var held []image.Name
-	err = s.each('t', func(key, value []byte) error {
+	err = s.scan('t', func(key, value []byte) error {
 		n := image.Name(key)
 		if len(value) != 8 {
 			return message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: a reference to chunk %s has an invalid length of %d bytes", n, len(value))
 		}
-		s.loose[n], s.noted[n] = binary.BigEndian.Uint64(value), true
-		for range s.loose[n] {
+		s.tempRefs[n], s.storedTempRefs[n] = binary.BigEndian.Uint64(value), true
+		for range s.tempRefs[n] {
 			held = append(held, n)
 		}
 		return nil
@@ -162,20 +162,20 @@ func (s *Store) recover() error {
 	if _, err = s.release(held); err != nil {
 		return err
 	}
-	return s.shrink()
+	return s.compact()
 }
 
 // each lists the keys of a kind.
-func (s *Store) each(kind byte, f func(key, value []byte) error) error {
+func (s *Store) scan(kind byte, f func(key, value []byte) error) error {
 	all, err := dbOf(s.db).NewIter(&pebble.IterOptions{LowerBound: []byte{kind}, UpperBound: []byte{kind + 1}})
 	if err != nil {
-		return unread(err)
+		return readError(err)
 	}
 	for ok := all.First(); ok && err == nil; ok = all.Next() {
 		err = f(all.Key()[1:], all.Value())
 	}
 	if e := all.Close(); e != nil {
-		return unread(e)
+		return readError(e)
 	}
 	return err
 }
@@ -186,7 +186,7 @@ func (s *Store) Close() error {
 	defer s.mu.Unlock()
 	if !s.cfg.ReadOnly {
 		// Remove does not wait for the disk. If this fails, the node removes the labels again at its next start.
-		_ = s.settle()
+		_ = s.commitAndSync()
 	}
 	s.background.stop()
 	return errors.Join(batchOf(s.batch).Close(), s.packs.close(), dbOf(s.db).Close())
@@ -206,17 +206,17 @@ func (s *Store) get(k []byte) (value []byte, found bool, err error) {
 		return nil, false, nil
 	}
 	if err != nil {
-		return nil, false, unread(err)
+		return nil, false, readError(err)
 	}
 	value = append([]byte(nil), v...)
 	if err := closer.Close(); err != nil { // Pebble may say only here that the value is none
-		return nil, false, unread(err)
+		return nil, false, readError(err)
 	}
 	return value, true, nil
 }
 
 // unread is why Pebble could not read something: Corrupt where its files are damaged.
-func unread(err error) error {
+func readError(err error) error {
 	if pebble.IsCorruptionError(err) {
 		return message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: %v", err)
 	}
@@ -225,14 +225,14 @@ func unread(err error) error {
 
 // entry finds a piece, as it will be when the batch is written. s.mu is held.
 func (s *Store) entry(n image.Name) (e entry, found bool, err error) {
-	if e, ok := s.entries[n]; ok {
+	if e, ok := s.dirtyEntries[n]; ok {
 		return e, e.count > 0, nil
 	}
-	return s.written(n)
+	return s.storedEntry(n)
 }
 
 // written finds a piece in Pebble.
-func (s *Store) written(n image.Name) (e entry, found bool, err error) {
+func (s *Store) storedEntry(n image.Name) (e entry, found bool, err error) {
 	v, found, err := s.get(key('i', n[:]))
 	if err != nil || !found {
 		return entry{}, false, err
@@ -248,35 +248,35 @@ func (s *Store) Get(names []image.Name) ([]image.Piece, error) {
 	all := make([]image.Piece, len(names))
 	for i, n := range names {
 		var err error
-		if all[i], err = s.one(n); err != nil {
+		if all[i], err = s.getChunk(n); err != nil {
 			return nil, err
 		}
 	}
 	return all, nil
 }
 
-func (s *Store) one(n image.Name) (image.Piece, error) {
+func (s *Store) getChunk(n image.Name) (image.Piece, error) {
 	for {
-		e, found, err := s.written(n)
+		e, found, err := s.storedEntry(n)
 		if err != nil {
 			return image.Piece{}, err
 		}
 		if !found {
 			return image.Piece{}, message.Errorf(message.Missing, "snapshot chunk %s is not stored on this node", n)
 		}
-		p, err := s.piece(n, e)
+		p, err := s.readChunk(n, e)
 		if err == nil {
 			return p, nil
 		}
-		if now, _, again := s.written(n); again != nil || now.lies == e.lies { // otherwise it was moved meanwhile
+		if now, _, again := s.storedEntry(n); again != nil || now.location == e.location { // otherwise it was moved meanwhile
 			return p, err
 		}
 	}
 }
 
 // piece reads a piece and compares it with its name.
-func (s *Store) piece(n image.Name, e entry) (image.Piece, error) {
-	body, err := s.packs.body(e.lies, e.size)
+func (s *Store) readChunk(n image.Name, e entry) (image.Piece, error) {
+	body, err := s.packs.body(e.location, e.size)
 	if err != nil && message.CodeOf(err) != message.Corrupt {
 		return image.Piece{}, err
 	}
@@ -287,71 +287,71 @@ func (s *Store) piece(n image.Name, e entry) (image.Piece, error) {
 }
 
 // bodies brings the bodies to the disk that entries are about to say of that they are there. s.mu is held.
-func (s *Store) bodies() error {
-	for _, e := range s.entries {
-		if e.count > 0 && s.packs.awaited(e.lies) {
+func (s *Store) syncBodies() error {
+	for _, e := range s.dirtyEntries {
+		if e.count > 0 && s.packs.isUnsynced(e.location) {
 			if err := s.packs.sync(); err != nil {
 				return fmt.Errorf("write a snapshot: %w", err)
 			}
 			return nil
 		}
 	}
-	s.packs.forget()
+	s.packs.discardBuffer()
 	return nil
 }
 
 // flush writes the batch. Where there is no room for bodies, everything stays as it is. s.mu is held.
-func (s *Store) flush() error {
-	if s.broken != nil {
-		return s.broken
+func (s *Store) commitBatch() error {
+	if s.writeErr != nil {
+		return s.writeErr
 	}
-	if err := s.bodies(); err != nil {
+	if err := s.syncBodies(); err != nil {
 		return err
 	}
-	if plantedApart {
-		s.tear()
+	if plantedSplitBatch {
+		s.splitBatch()
 	}
 	for number, x := range s.packs.all {
-		if x.live != x.kept {
-			s.note(batchOf(s.batch).Set(packKey(number), binary.BigEndian.AppendUint64(nil, x.live), nil))
-			x.kept = x.live
+		if x.live != x.storedLive {
+			s.recordErr(batchOf(s.batch).Set(packKey(number), binary.BigEndian.AppendUint64(nil, x.live), nil))
+			x.storedLive = x.live
 		}
 	}
-	for n, e := range s.entries {
+	for n, e := range s.dirtyEntries {
 		if e.count > 0 {
-			s.note(batchOf(s.batch).Set(key('i', n[:]), e.encode(), nil))
+			s.recordErr(batchOf(s.batch).Set(key('i', n[:]), e.encode(), nil))
 		} else {
-			s.note(batchOf(s.batch).Delete(key('i', n[:]), nil))
+			s.recordErr(batchOf(s.batch).Delete(key('i', n[:]), nil))
 		}
 	}
-	for n := range s.marked {
-		if count := s.loose[n]; count > 0 {
-			s.note(batchOf(s.batch).Set(key('t', n[:]), binary.BigEndian.AppendUint64(nil, count), nil))
-			s.noted[n] = true
-		} else if s.noted[n] {
-			s.note(batchOf(s.batch).Delete(key('t', n[:]), nil))
-			delete(s.noted, n)
+	for n := range s.dirtyTempRefs {
+		if count := s.tempRefs[n]; count > 0 {
+			s.recordErr(batchOf(s.batch).Set(key('t', n[:]), binary.BigEndian.AppendUint64(nil, count), nil))
+			s.storedTempRefs[n] = true
+		} else if s.storedTempRefs[n] {
+			s.recordErr(batchOf(s.batch).Delete(key('t', n[:]), nil))
+			delete(s.storedTempRefs, n)
 		}
 	}
-	if s.broken == nil {
-		s.note(batchOf(s.batch).Commit(pebble.NoSync))
+	if s.writeErr == nil {
+		s.recordErr(batchOf(s.batch).Commit(pebble.NoSync))
 	}
-	s.note(batchOf(s.batch).Close())
+	s.recordErr(batchOf(s.batch).Close())
 	s.batch = newBatch(s.db)
-	clear(s.entries)
-	clear(s.marked)
-	return s.broken
+	clear(s.dirtyEntries)
+	clear(s.dirtyTempRefs)
+	return s.writeErr
 }
 
-func (s *Store) note(err error) {
-	if err != nil && s.broken == nil {
-		s.broken = fmt.Errorf("write a snapshot: %w", err)
+func (s *Store) recordErr(err error) {
+	if err != nil && s.writeErr == nil {
+		s.writeErr = fmt.Errorf("write a snapshot: %w", err)
 	}
 }
 
 // settle writes the batch and has it on the disk (STORE2). s.mu is held.
-func (s *Store) settle() error {
-	if err := s.flush(); err != nil {
+func (s *Store) commitAndSync() error {
+	if err := s.commitBatch(); err != nil {
 		return err
 	}
 	select {
@@ -360,8 +360,8 @@ func (s *Store) settle() error {
 	}
 	done, err := dbOf(s.db).AsyncFlush()
 	if err != nil {
-		s.note(err)
-		return s.broken
+		s.recordErr(err)
+		return s.writeErr
 	}
 	select {
 	case <-done:
@@ -372,7 +372,7 @@ func (s *Store) settle() error {
 }
 
 // room refuses to write more where the log needs what is left of the disk: STORE4.
-func (s *Store) room() error {
+func (s *Store) checkFreeSpace() error {
 	if s.cfg.Free != nil && s.cfg.Free() < s.cfg.Least {
 		return message.Errorf(message.OutOfMemory, "the snapshot was not taken: this node has less than %s of free disk space, which is reserved for its log; remove old snapshots or free some space", message.SizeText(s.cfg.Least))
 	}

@@ -20,7 +20,7 @@ import (
 
 func open(t *testing.T, files vfs.FS) *Store {
 	t.Helper()
-	s, err := Open(Config{Dir: "store", Files: files, pack: 20_000, room: 10_000})
+	s, err := Open(Config{Dir: "store", Files: files, packSize: 20_000, minReclaim: 10_000})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,7 @@ func open(t *testing.T, files vfs.FS) *Store {
 }
 
 // draw writes the pages that a seed stands for: those of neighbouring seeds are mostly the same.
-func draw(sink image.Sink, seed int) (image.Name, error) {
+func writePages(sink image.Sink, seed int) (image.Name, error) {
 	m := image.NewMemory(sink)
 	for i := range 200 {
 		p := make([]byte, 100+i)
@@ -48,7 +48,7 @@ func draw(sink image.Sink, seed int) (image.Name, error) {
 }
 
 // consistent checks STORE1: the pieces that are there are those that the labels need, each with the right count.
-func consistent(t *testing.T, s *Store) (pieces int) {
+func checkConsistent(t *testing.T, s *Store) (pieces int) {
 	t.Helper()
 	want := map[image.Name]uint64{}
 	labels, err := s.Labels()
@@ -68,8 +68,8 @@ func consistent(t *testing.T, s *Store) (pieces int) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, below := range names {
-			walk(below)
+		for _, child := range names {
+			walk(child)
 		}
 	}
 	for _, l := range labels {
@@ -78,8 +78,8 @@ func consistent(t *testing.T, s *Store) (pieces int) {
 		}
 	}
 	live := map[uint64]uint64{}
-	err = s.each('i', func(k, _ []byte) error {
-		e, _, err := s.written(image.Name(k))
+	err = s.scan('i', func(k, _ []byte) error {
+		e, _, err := s.storedEntry(image.Name(k))
 		if e.count != want[image.Name(k)] {
 			t.Fatalf("STORE1: %d need piece %x, and %d are counted", want[image.Name(k)], k, e.count)
 		}
@@ -101,10 +101,10 @@ func consistent(t *testing.T, s *Store) (pieces int) {
 	return pieces
 }
 
-func keep(t *testing.T, s *Store, label string, seed int) image.Name {
+func commitPages(t *testing.T, s *Store, label string, seed int) image.Name {
 	t.Helper()
 	d := s.Draft()
-	root, err := draw(d, seed)
+	root, err := writePages(d, seed)
 	if err == nil {
 		err = d.Commit(label, []byte(label), root)
 	}
@@ -114,10 +114,10 @@ func keep(t *testing.T, s *Store, label string, seed int) image.Name {
 	return root
 }
 
-func TestStore(t *testing.T) {
+func TestCommitAndRemove(t *testing.T) {
 	s := open(t, vfs.NewMem())
-	a, b := keep(t, s, "a", 1), keep(t, s, "b", 2)
-	both := consistent(t, s)
+	a, b := commitPages(t, s, "a", 1), commitPages(t, s, "b", 2)
+	both := checkConsistent(t, s)
 	alone, err := s.Alone("b")
 	if err != nil || alone == 0 {
 		t.Fatal(alone, err)
@@ -125,26 +125,26 @@ func TestStore(t *testing.T) {
 	if freed, err := s.Remove("b"); err != nil || freed != alone {
 		t.Errorf("%d bytes were freed, not %d: %v", freed, alone, err)
 	}
-	if left := consistent(t, s); left >= both || left < both/2 {
+	if left := checkConsistent(t, s); left >= both || left < both/2 {
 		t.Errorf("%d pieces of %d are left", left, both)
 	}
 	if _, err := s.Get([]image.Name{b}); message.CodeOf(err) != message.Missing {
 		t.Error(err)
 	}
 	d := s.Draft()
-	if _, err := draw(d, 3); err != nil {
+	if _, err := writePages(d, 3); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.Drop(); err != nil {
 		t.Fatal(err)
 	}
-	consistent(t, s)
+	checkConsistent(t, s)
 	if l, ok, err := s.Label("a"); err != nil || !ok || string(l.Value) != "a" || !slices.Equal(l.Roots, []image.Name{a}) {
 		t.Errorf("%+v %v %v", l, ok, err)
 	}
-	keep(t, s, "a", 9) // in the place of what it was
-	consistent(t, s)
-	if _, err := s.Remove("a"); err != nil || consistent(t, s) != 0 {
+	commitPages(t, s, "a", 9) // in the place of what it was
+	checkConsistent(t, s)
+	if _, err := s.Remove("a"); err != nil || checkConsistent(t, s) != 0 {
 		t.Error("something is left", err)
 	}
 	if err := s.Close(); err != nil {
@@ -153,11 +153,11 @@ func TestStore(t *testing.T) {
 }
 
 // What is removed makes room, and what is kept can be read all the time.
-func TestShrink(t *testing.T) {
+func TestCompaction(t *testing.T) {
 	slow.Skip(t)
 	files := vfs.NewMem()
 	s := open(t, files)
-	root := keep(t, s, "kept", 100)
+	root := commitPages(t, s, "kept", 100)
 	most, ended := uint64(0), make(chan error)
 	stop := make(chan struct{})
 	go func() {
@@ -176,7 +176,7 @@ func TestShrink(t *testing.T) {
 	}()
 	one := s.packs.bytes()
 	for seed := range 60 {
-		keep(t, s, fmt.Sprint(seed), seed)
+		commitPages(t, s, fmt.Sprint(seed), seed)
 		most = max(most, s.packs.bytes())
 		if seed >= 3 {
 			if _, err := s.Remove(fmt.Sprint(seed - 3)); err != nil {
@@ -191,13 +191,13 @@ func TestShrink(t *testing.T) {
 	if err := <-ended; err != nil {
 		t.Errorf("while files were written again: %v", err)
 	}
-	consistent(t, s)
+	checkConsistent(t, s)
 	for seed := 57; seed < 60; seed++ {
 		if _, err := s.Remove(fmt.Sprint(seed)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := s.Remove("kept"); err != nil || consistent(t, s) != 0 || s.packs.bytes() > 0 {
+	if _, err := s.Remove("kept"); err != nil || checkConsistent(t, s) != 0 || s.packs.bytes() > 0 {
 		t.Errorf("%d bytes are left of nothing: %v", s.packs.bytes(), err)
 	}
 	if err := s.Close(); err != nil {
@@ -209,29 +209,29 @@ func TestShrink(t *testing.T) {
 func TestPowerCuts(t *testing.T) {
 	slow.Skip(t)
 	for seed := range uint64(40) {
-		dice := rand.New(rand.NewPCG(seed, 1))
+		rng := rand.New(rand.NewPCG(seed, 1))
 		files := vfs.NewCrashableMem()
 		s := open(t, files)
 		known := map[string]image.Name{}
 		for step := range 12 {
-			label := fmt.Sprint(dice.IntN(3))
-			switch dice.IntN(5) {
+			label := fmt.Sprint(rng.IntN(3))
+			switch rng.IntN(5) {
 			case 4: // there when the next label is
 				d := s.Draft()
-				root, err := draw(d, dice.IntN(100))
+				root, err := writePages(d, rng.IntN(100))
 				if err == nil {
 					err = d.CommitSoon("soon", nil, root)
 				}
 				if err != nil {
 					t.Fatal(err)
 				}
-				if dice.IntN(2) == 0 {
-					known[label], known["soon"] = keep(t, s, label, dice.IntN(100)), root
+				if rng.IntN(2) == 0 {
+					known[label], known["soon"] = commitPages(t, s, label, rng.IntN(100)), root
 				} else {
 					delete(known, "soon")
 				}
 			case 0, 1:
-				known[label] = keep(t, s, label, dice.IntN(100))
+				known[label] = commitPages(t, s, label, rng.IntN(100))
 			case 2:
 				if _, err := s.Remove(label); err != nil {
 					t.Fatal(err)
@@ -239,27 +239,27 @@ func TestPowerCuts(t *testing.T) {
 				delete(known, label)
 			case 3: // in the middle of a draft
 				d := s.Draft()
-				if _, err := draw(d, dice.IntN(100)); err != nil {
+				if _, err := writePages(d, rng.IntN(100)); err != nil {
 					t.Fatal(err)
 				}
 				s.mu.Lock()
-				if err := s.flush(); err != nil {
+				if err := s.commitBatch(); err != nil {
 					t.Fatal(err)
 				}
 				s.mu.Unlock()
-				if dice.IntN(2) == 0 {
+				if rng.IntN(2) == 0 {
 					if err := d.Drop(); err != nil {
 						t.Fatal(err)
 					}
 				}
 			}
-			if dice.IntN(3) > 0 {
+			if rng.IntN(3) > 0 {
 				continue
 			}
-			after := files.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: dice.IntN(101), RNG: dice})
+			after := files.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(101), RNG: rng})
 			_ = s.Close()
 			files, s = after, open(t, after)
-			consistent(t, s)
+			checkConsistent(t, s)
 			for label, root := range known { // STORE2
 				if l, ok, err := s.Label(label); err != nil || !ok || l.Roots[0] != root {
 					t.Fatalf("seed %d, step %d: STORE2: %s is gone: %v %v", seed, step, label, ok, err)
@@ -278,11 +278,11 @@ func TestPowerCuts(t *testing.T) {
 }
 
 // STORE3: a flipped bit is found, and can be mended.
-func TestDamage(t *testing.T) {
+func TestDamageIsDetectedAndRepaired(t *testing.T) {
 	s := open(t, vfs.NewMem())
-	root := keep(t, s, "a", 1)
+	root := commitPages(t, s, "a", 1)
 	good := map[image.Name]image.Piece{}
-	if err := s.each('i', func(k, _ []byte) error {
+	if err := s.scan('i', func(k, _ []byte) error {
 		n := image.Name(k)
 		p, err := s.Get([]image.Name{n})
 		good[n] = p[0]
@@ -295,16 +295,16 @@ func TestDamage(t *testing.T) {
 		if broken == 5 && n != root {
 			continue
 		}
-		e, _, err := s.written(n)
+		e, _, err := s.storedEntry(n)
 		if err != nil {
 			t.Fatal(err)
 		}
-		bad, err := s.packs.read(e.lies)
+		bad, err := s.packs.read(e.location)
 		if err != nil {
 			t.Fatal(err)
 		}
 		bad[len(bad)/2] ^= 4
-		if _, err := s.packs.all[e.pack].file.WriteAt(bad, int64(e.at)); err != nil {
+		if _, err := s.packs.all[e.pack].file.WriteAt(bad, int64(e.offset)); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := s.Get([]image.Name{n}); message.CodeOf(err) != message.Corrupt {
@@ -312,31 +312,31 @@ func TestDamage(t *testing.T) {
 		}
 		broken++
 	}
-	mended := 0
-	if _, err := s.Check(t.Context(), "a", func(n image.Name) error { mended++; return s.Mend(n, good[n]) }); err != nil || mended != broken {
-		t.Errorf("%d of %d were mended: %v", mended, broken, err)
+	repaired := 0
+	if _, err := s.Check(t.Context(), "a", func(n image.Name) error { repaired++; return s.Mend(n, good[n]) }); err != nil || repaired != broken {
+		t.Errorf("%d of %d were mended: %v", repaired, broken, err)
 	}
 	if _, err := s.Check(t.Context(), "a", func(n image.Name) error { return message.Errorf(message.Broken, "%s", n) }); err != nil {
 		t.Error(err)
 	}
-	consistent(t, s)
+	checkConsistent(t, s)
 }
 
 // STORE4: who has no room gives up, and what was there stays.
-func TestFullDisk(t *testing.T) {
+func TestFreeSpaceReserve(t *testing.T) {
 	free := uint64(1 << 40)
 	s, err := Open(Config{Dir: "store", Files: vfs.NewMem(), Free: func() uint64 { return free }, Least: 1 << 30})
 	if err != nil {
 		t.Fatal(err)
 	}
-	keep(t, s, "a", 1)
+	commitPages(t, s, "a", 1)
 	free = 1 << 20
-	d, dice := s.Draft(), rand.New(rand.NewPCG(1, 2))
+	d, rng := s.Draft(), rand.New(rand.NewPCG(1, 2))
 	m := image.NewMemory(d)
 	for i := range uint64(5000) {
 		p := make([]byte, message.PageSize)
 		for k := range p {
-			p[k] = byte(dice.Uint32()) | 1
+			p[k] = byte(rng.Uint32()) | 1
 		}
 		if err = m.Page(i, p); err != nil {
 			break
@@ -348,26 +348,26 @@ func TestFullDisk(t *testing.T) {
 	if err := d.Drop(); err != nil {
 		t.Fatal(err)
 	}
-	consistent(t, s)
+	checkConsistent(t, s)
 }
 
 // STORE3: bits that flip in the files of a closed store are found by who reads, and never given out.
-func TestFlippedFiles(t *testing.T) {
+func TestBitFlipsInClosedStore(t *testing.T) {
 	slow.Skip(t)
 	good := image.NewShelf()
-	if _, err := draw(good, 1); err != nil {
+	if _, err := writePages(good, 1); err != nil {
 		t.Fatal(err)
 	}
 	found := 0
 	for seed := range uint64(30) {
-		dice := rand.New(rand.NewPCG(seed, 3))
+		rng := rand.New(rand.NewPCG(seed, 3))
 		files := vfs.NewMem()
 		s := open(t, files)
-		root := keep(t, s, "a", 1)
+		root := commitPages(t, s, "a", 1)
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
-		flip(t, files, dice)
+		flipBit(t, files, rng)
 		s, err := Open(Config{Dir: "store", Files: files})
 		if err != nil {
 			found++
@@ -394,10 +394,10 @@ func TestFlippedFiles(t *testing.T) {
 			if err := s.Clear(); err != nil {
 				t.Errorf("seed %d: %v", seed, err)
 			}
-			if n := consistent(t, s); n != 0 {
+			if n := checkConsistent(t, s); n != 0 {
 				t.Errorf("seed %d: %d pieces are left", seed, n)
 			}
-			root = keep(t, s, "a", 1)
+			root = commitPages(t, s, "a", 1)
 		}
 		if err := image.Keep(image.NewShelf(), s, root); err != nil {
 			t.Errorf("seed %d: after %d pieces were mended: %v", seed, broken, err)
@@ -410,7 +410,7 @@ func TestFlippedFiles(t *testing.T) {
 }
 
 // flip changes one bit of the files that have the pieces.
-func flip(t *testing.T, files vfs.FS, dice *rand.Rand) {
+func flipBit(t *testing.T, files vfs.FS, rng *rand.Rand) {
 	t.Helper()
 	all, err := files.List("store")
 	if err != nil {
@@ -418,7 +418,7 @@ func flip(t *testing.T, files vfs.FS, dice *rand.Rand) {
 	}
 	all = slices.DeleteFunc(all, func(name string) bool { return !strings.HasSuffix(name, ".sst") && !strings.HasSuffix(name, ".blob") })
 	slices.Sort(all)
-	f, err := files.OpenReadWrite(files.PathJoin("store", all[dice.IntN(len(all))]), vfs.WriteCategoryUnspecified)
+	f, err := files.OpenReadWrite(files.PathJoin("store", all[rng.IntN(len(all))]), vfs.WriteCategoryUnspecified)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -426,9 +426,9 @@ func flip(t *testing.T, files vfs.FS, dice *rand.Rand) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at, b := dice.Int64N(x.Size()), make([]byte, 1)
+	at, b := rng.Int64N(x.Size()), make([]byte, 1)
 	if _, err = f.ReadAt(b, at); err == nil {
-		b[0] ^= 1 << dice.IntN(8)
+		b[0] ^= 1 << rng.IntN(8)
 		_, err = f.WriteAt(b, at)
 	}
 	if err != nil || f.Close() != nil {
@@ -437,7 +437,7 @@ func flip(t *testing.T, files vfs.FS, dice *rand.Rand) {
 }
 
 // STORE4: where the disk is full all the same, Commit says so and does not wait, and the store goes on when there is room again.
-func TestNoSpace(t *testing.T) {
+func TestRecoversFromFullDisk(t *testing.T) {
 	var full atomic.Bool
 	files := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if full.Load() && op.Kind.ReadOrWrite() == errorfs.OpIsWrite && (strings.HasSuffix(op.Path, ".sst") || strings.HasSuffix(op.Path, ".blob")) {
@@ -446,10 +446,10 @@ func TestNoSpace(t *testing.T) {
 		return nil
 	}))
 	s := open(t, files)
-	keep(t, s, "a", 1)
+	commitPages(t, s, "a", 1)
 	full.Store(true)
 	d := s.Draft()
-	root, err := draw(d, 2)
+	root, err := writePages(d, 2)
 	if err == nil {
 		err = d.Commit("b", nil, root)
 	}
@@ -460,8 +460,8 @@ func TestNoSpace(t *testing.T) {
 		t.Error(err)
 	}
 	full.Store(false)
-	keep(t, s, "c", 3)
-	consistent(t, s)
+	commitPages(t, s, "c", 3)
+	checkConsistent(t, s)
 	if err := s.Close(); err != nil {
 		t.Error(err)
 	}

@@ -16,7 +16,7 @@ func TestZstdReplacement(t *testing.T) {
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
 	values := map[string][]byte{"noise": noise, "text": bytes.Repeat([]byte("dmalloc "), 1<<17)}
 
-	o := &pebble.Options{FS: vfs.NewMem(), Logger: silent{}, FormatMajorVersion: pebble.FormatValueSeparation}
+	o := &pebble.Options{FS: vfs.NewMem(), Logger: silentLogger{}, FormatMajorVersion: pebble.FormatValueSeparation}
 	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.UniformDBCompressionSettings(block.ZstdCompression) })
 	db, err := pebble.Open("", o)
 	if err != nil {

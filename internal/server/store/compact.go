@@ -10,88 +10,88 @@ import (
 )
 
 const (
-	leastRoom = 8 << 20   // bytes that shrink begins for, where that is an eighth of the store
-	mostMoved = 256 << 20 // bytes that are written again before their old files go: of the room that is for the log
+	minReclaimBytes = 8 << 20   // bytes that shrink begins for, where that is an eighth of the store
+	maxMovedBytes   = 256 << 20 // bytes that are written again before their old files go: of the room that is for the log
 )
 
 // resident is a piece that has to leave a pack.
-type resident struct {
-	lies
+type liveChunk struct {
+	location
 	name image.Name
 }
 
 // shrink gives the disk back what was deleted, once that is worth it: packs that nothing needs go, and of those that little is needed of
 // that is written again first.
-func (s *Store) shrink() error {
-	if !s.tidies.TryLock() {
+func (s *Store) compact() error {
+	if !s.compactMu.TryLock() {
 		return nil
 	}
-	defer s.tidies.Unlock()
+	defer s.compactMu.Unlock()
 	for {
-		sparse, err := s.due()
-		if err != nil || len(sparse) == 0 {
+		victims, err := s.pickPacks()
+		if err != nil || len(victims) == 0 {
 			return err
 		}
-		all, err := s.residents(sparse)
+		all, err := s.liveChunks(victims)
 		if err != nil {
 			return err
 		}
-		for some := range slices.Chunk(all, movedAtOnce) { // others may write between them
-			if err := s.moveAll(some); err != nil {
+		for some := range slices.Chunk(all, moveBatchSize) { // others may write between them
+			if err := s.moveChunks(some); err != nil {
 				return err
 			}
 		}
-		if some, err := s.discardEmpty(sparse); err != nil || !some {
+		if some, err := s.deleteEmptyPacks(victims); err != nil || !some {
 			return err
 		}
 	}
 }
 
 // due lists the packs that are worth it, if they are. Nothing is added to them after that.
-func (s *Store) due() ([]uint64, error) {
+func (s *Store) pickPacks() ([]uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all, room := s.packs.sparse()
-	if room < max(s.cfg.room, s.packs.bytes()/8) {
+	all, reclaimable := s.packs.compactionCandidates()
+	if reclaimable < max(s.cfg.minReclaim, s.packs.bytes()/8) {
 		return nil, nil
 	}
-	if err := s.packs.leave(all); err != nil {
+	if err := s.packs.sealIfActive(all); err != nil {
 		return nil, fmt.Errorf("reclaim snapshot space: %w", err)
 	}
-	return all, s.flush()
+	return all, s.commitBatch()
 }
 
 // residents finds the pieces in some packs, in the order in which they lie there.
-func (s *Store) residents(packs []uint64) (all []resident, err error) {
-	err = s.each('i', func(key, value []byte) error {
+func (s *Store) liveChunks(packs []uint64) (all []liveChunk, err error) {
+	err = s.scan('i', func(key, value []byte) error {
 		e, ok := decodeEntry(value)
 		if !ok || len(key) != len(image.Name{}) {
 			return nil
 		}
 		if _, in := slices.BinarySearch(packs, e.pack); in {
-			all = append(all, resident{e.lies, image.Name(key)})
+			all = append(all, liveChunk{e.location, image.Name(key)})
 		}
 		return nil
 	})
-	slices.SortFunc(all, func(a, b resident) int { return cmp.Or(cmp.Compare(a.pack, b.pack), cmp.Compare(a.at, b.at)) })
+	slices.SortFunc(all, func(a, b liveChunk) int { return cmp.Or(cmp.Compare(a.pack, b.pack), cmp.Compare(a.offset, b.offset)) })
 	return all, err
 }
 
-const movedAtOnce = 256
+const moveBatchSize = 256
 
 // moveAll writes pieces again.
-func (s *Store) moveAll(some []resident) error {
+func (s *Store) moveChunks(chunks []liveChunk) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, r := range some {
+	for _, r := range chunks {
 		e, found, err := s.entry(r.name)
 		if err != nil {
 			return err
 		}
-		if !found || e.lies != r.lies {
+		if !found || e.location != r.location {
 			continue
 		}
-		raw, err := s.packs.read(e.lies)
+		raw, err := s.packs.read(e.location)
 		if message.CodeOf(err) == message.Corrupt { // its pack stays, and Check finds it
 			continue
 		}
@@ -102,42 +102,42 @@ func (s *Store) moveAll(some []resident) error {
 		if err != nil {
 			return fmt.Errorf("reclaim snapshot space: %w", err)
 		}
-		s.move(r.name, e, at)
+		s.relocate(r.name, e, at)
 	}
-	if s.packs.waits() < batchBytes && len(s.entries) < mostEntries {
-		return s.broken
+	if s.packs.unsyncedBytes() < batchBytes && len(s.dirtyEntries) < maxBatchEntries {
+		return s.writeErr
 	}
-	return s.flush()
+	return s.commitBatch()
 }
 
 // move notes that a piece lies elsewhere now. s.mu is held.
-func (s *Store) move(n image.Name, e entry, at lies) {
-	s.packs.count(e.lies, false)
-	s.packs.count(at, true)
-	e.lies = at
-	s.entries[n] = e
+func (s *Store) relocate(n image.Name, e entry, at location) {
+	s.packs.updateLive(e.location, false)
+	s.packs.updateLive(at, true)
+	e.location = at
+	s.dirtyEntries[n] = e
 }
 
 // discardEmpty removes those of some packs that nothing needs, and says whether there were any.
-func (s *Store) discardEmpty(packs []uint64) (some bool, err error) {
+func (s *Store) deleteEmptyPacks(packs []uint64) (deleted bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	packs = slices.DeleteFunc(packs, func(number uint64) bool { return s.packs.all[number].live > 0 })
 	if len(packs) == 0 {
 		return false, nil
 	}
-	return true, s.discard(packs)
+	return true, s.deletePacks(packs)
 }
 
 // discard removes packs that nothing needs, once the disk has it that nothing does. s.mu is held.
-func (s *Store) discard(all []uint64) error {
-	if err := s.packs.leave(all); err != nil {
+func (s *Store) deletePacks(all []uint64) error {
+	if err := s.packs.sealIfActive(all); err != nil {
 		return err
 	}
 	for _, number := range all {
-		s.note(batchOf(s.batch).Delete(packKey(number), nil))
+		s.recordErr(batchOf(s.batch).Delete(packKey(number), nil))
 	}
-	if err := s.settle(); err != nil {
+	if err := s.commitAndSync(); err != nil {
 		return err
 	}
 	for _, number := range all {
