@@ -19,7 +19,7 @@ func benchStore(b *testing.B, dir string) *Store {
 	return s
 }
 
-// Puts of 64 bytes by so many callers, each of whom waits for its own.
+// BenchmarkPut measures 64-byte puts by concurrent callers, each of which waits for one put at a time.
 func BenchmarkPut(b *testing.B) {
 	for _, callers := range []int{1, 64, 256} {
 		b.Run(fmt.Sprint(callers), func(b *testing.B) {
@@ -82,7 +82,7 @@ func BenchmarkGet(b *testing.B) {
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "gets/s")
 }
 
-// Opening 100,000 registers, and what memory each of them takes.
+// BenchmarkOpen measures the time to open a store of 100,000 registers, and the memory per register.
 func BenchmarkOpen(b *testing.B) {
 	dir := b.TempDir()
 	s := benchStore(b, dir)

@@ -8,18 +8,18 @@ import (
 
 const (
 	cacheSlots     = 8192 // a power of two
-	maxCachedValue = 512  // bytes of a value that is worth a place: at most 4 MiB in all
+	maxCachedValue = 512  // bytes; limits the cached values to 4 MiB in total
 )
 
-// recent has small values that were read from a segment, so that to read them again costs no system call. Each register
-// has one place, and the last one read has it. A value is right for as long as its tag is the one in the index, for
-// under one tag there is one value (REGISTER3 of package register): so nothing has to be taken out, and no lock is taken.
+// valueCache is a direct-mapped cache of small values, which saves a system call on repeated reads. Each register maps to one
+// slot, which holds the value that was read last. A cached value is valid while its tag matches the index, because a tag has only
+// one value (REGISTER3 of package register). The cache therefore needs neither invalidation nor a lock.
 type valueCache struct {
 	slots [cacheSlots]atomic.Pointer[cachedValue]
 	bytes atomic.Int64
 }
 
-// remembered is never changed.
+// cachedValue is immutable.
 type cachedValue struct {
 	id    message.RegisterID
 	tag   message.Tag
@@ -31,7 +31,7 @@ func (r *valueCache) slot(id message.RegisterID) *atomic.Pointer[cachedValue] {
 	return &r.slots[h>>32%cacheSlots]
 }
 
-// get is a copy of an entry's value.
+// get returns a copy of an entry's value, if it is cached.
 func (r *valueCache) get(e entry) ([]byte, bool) {
 	m := r.slot(e.id).Load()
 	if m == nil || m.id != e.id || m.tag != e.tag {
@@ -40,7 +40,7 @@ func (r *valueCache) get(e entry) ([]byte, bool) {
 	return append(make([]byte, 0, len(m.value)), m.value...), true
 }
 
-// put remembers an entry's value.
+// put caches a copy of an entry's value, unless it is too large.
 func (r *valueCache) put(e entry, value []byte) {
 	if len(value) > maxCachedValue {
 		return
@@ -54,5 +54,5 @@ func (r *valueCache) put(e entry, value []byte) {
 	r.bytes.Add(int64(len(value)))
 }
 
-// rememberedBytes is about what a place takes besides the value.
+// cacheSlotOverhead estimates the memory that an occupied slot takes, excluding the value.
 const cacheSlotOverhead = 96

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A small value is read from its file once. What is shown is that of the newest tag, and the caller's own.
+// A small value is read from its file only once. Get returns the value of the newest tag, in a slice that the caller owns.
 func TestValueCache(t *testing.T) {
 	m := newMemFS()
 	s := mustOpen(t, m, Options{})
@@ -50,6 +50,6 @@ func TestValueCache(t *testing.T) {
 	if st := s.Stats(); st.RecentBytes != cacheSlotOverhead+5 {
 		t.Errorf("%d bytes remembered after another value", st.RecentBytes)
 	}
-	s.cache.put(entry{id: reg(0), tag: tag(3)}, []byte("ahead")) // by a read that was slow, of what is not there any more
+	s.cache.put(entry{id: reg(0), tag: tag(3)}, []byte("ahead")) // as if a slow read cached a value that is no longer live
 	get(0, "other", 1)
 }

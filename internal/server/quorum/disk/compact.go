@@ -4,7 +4,7 @@ import (
 	"errors"
 )
 
-// compact is the compactor's goroutine. It looks whenever the writer has done something.
+// compactLoop is the compactor's goroutine. It looks for work whenever the writer has processed its queue.
 func (s *Store) compactLoop() {
 	defer s.tasks.Done()
 	for {
@@ -26,8 +26,9 @@ func (s *Store) compactLoop() {
 	}
 }
 
-// victim picks the old segment with the smallest part alive, if more than half of all old ones is dead and it
-// is worth the work; or one in which nothing is alive.
+// pickVictim returns the sealed segment with the lowest fraction of live data, or nil if compaction is not worthwhile. It is
+// worthwhile if that segment has no live records, or if the garbage in the sealed segments exceeds half of their size and reaches
+// opts.minDead.
 func (s *Store) pickVictim() *segment {
 	x := s.index
 	x.mu.RLock()
@@ -55,8 +56,8 @@ func (s *Store) pickVictim() *segment {
 
 func liveFraction(c *segment) float64 { return float64(c.live) / float64(c.End) }
 
-// vacate writes all that counts in a segment again, a little at a time so that puts go on between, and then
-// removes it (DISK5).
+// compactSegment rewrites a segment's live records and then removes the segment (DISK5). It works in small steps, so that puts
+// can proceed in between.
 func (s *Store) compactSegment(victim *segment) error {
 	all := s.index.segmentEntries(victim.number)
 	for len(all) > 0 {
@@ -64,7 +65,7 @@ func (s *Store) compactSegment(victim *segment) error {
 		for size := int64(0); len(all) > 0 && size < compactionStepBytes; all = all[1:] {
 			e := all[0]
 			if now, _, ok := s.index.find(e.id); !ok || !now.sameLocation(e) {
-				continue // a put was faster
+				continue // overwritten or deleted in the meantime
 			}
 			value, err := victim.read(e)
 			if err != nil {
@@ -91,7 +92,7 @@ func (s *Store) hasLiveRecords(victim *segment) bool {
 	return victim.live > 0
 }
 
-// leave keeps a segment as it is in which a record cannot be read. Its other records are served on.
+// markDamaged excludes a segment with an unreadable record from compaction. The store still serves its other records.
 func (s *Store) markDamaged(victim *segment, e entry, err error) error {
 	err = readError(victim.path, int64(e.offset), err)
 	s.opts.Log.Error("cannot read a register record; leaving its file unchanged", "register", e.id, "error", err)
@@ -101,13 +102,13 @@ func (s *Store) markDamaged(victim *segment, e entry, err error) error {
 	return err
 }
 
-// carried is a record on its way to another segment.
+// liveRecord is a record that compaction is moving to the newest segment.
 type liveRecord struct {
 	from  entry
 	value []byte
 }
 
-// move writes records again that still count. It is the writer's.
+// rewriteRecords writes those of the records that are still live as one group. It runs in the writer.
 func (s *Store) rewriteRecords(step []liveRecord) error {
 	s.beginGroup()
 	for _, c := range step {

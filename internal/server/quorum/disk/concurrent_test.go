@@ -15,8 +15,8 @@ import (
 	"dmalloc/message"
 )
 
-// Many callers at once, on real files, while segments are compacted: tags and values belong together, a
-// register never goes back, and what was acknowledged is there after a kill.
+// Many callers use real files during compaction. Each value must match its tag, no register may revert to an older tag, and
+// acknowledged writes must survive a kill.
 func TestConcurrentCallers(t *testing.T) {
 	dir := t.TempDir()
 	o := Options{SegmentSize: 32 << 10, Shards: testShards, Shard: testShard, minDead: 4 << 10}
@@ -92,8 +92,8 @@ func copyOf(t *testing.T, dir string) string {
 	return filepath.Join(to, "copy")
 }
 
-// DISK1, with any number of puts under way: after a crash each register has a tag that was put, with its value,
-// and none older than what was acknowledged.
+// DISK1 with many puts in flight: after a crash, each register has a tag and value that were put together, and the tag is at
+// least the last acknowledged one.
 func TestCrashesUnderLoad(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := newMemFS()
@@ -131,7 +131,7 @@ func TestCrashesUnderLoad(t *testing.T) {
 				} else {
 					image = m.afterPowerLoss(rnd)
 				}
-				frozen = true // what is acknowledged from now on is not in the image
+				frozen = true // the image does not include later acknowledgments
 			}
 			for i := range n {
 				if i == crashAt {

@@ -12,16 +12,16 @@ import (
 	"dmalloc/message"
 )
 
-// image is what a crash before one change of a file would have left.
+// crashImage holds the files that a crash just before one file system change would leave.
 type crashImage struct {
 	what   string
 	files  *memFS   // after a kill
 	losses []*memFS // after power losses
-	before model    // all that was acknowledged
-	after  model    // and the step that was under way
+	before model    // the acknowledged state
+	after  model    // the same, plus the step in progress
 }
 
-// camera takes an image before each change.
+// crashRecorder captures a crashImage before each file system change.
 type crashRecorder struct {
 	mu            sync.Mutex
 	rnd           *rand.Rand
@@ -46,7 +46,8 @@ func (c *crashRecorder) setStep(step string, before, after model) {
 	c.step, c.before, c.after = step, before.clone(), after.clone()
 }
 
-// live plays steps, reopening now and again, and takes all images.
+// runWorkload runs n random steps and reopens the store periodically. It returns the final files, all crash images and the final
+// model.
 func runWorkload(t *testing.T, seed uint64, n int) (*memFS, []crashImage, model) {
 	t.Helper()
 	m, now := newMemFS(), newModel()
@@ -89,8 +90,8 @@ func runWorkload(t *testing.T, seed uint64, n int) (*memFS, []crashImage, model)
 	return m, c.images, now
 }
 
-// DISK1, DISK3, DISK5: whenever a crash comes, the files hold all that was acknowledged, and of what was under way all
-// or nothing.
+// DISK1, DISK3, DISK5: after a crash at any point, the files hold everything that was acknowledged, and the step in progress is
+// applied completely or not at all.
 func TestCrashBeforeEveryChange(t *testing.T) {
 	slow.Long(t)
 	slow.Sequential(t)
@@ -123,8 +124,8 @@ func TestCrashBeforeEveryChange(t *testing.T) {
 	}
 }
 
-// DISK6: whichever change finds no room, a step is done or refused as a whole, and the store goes on when there
-// is room again.
+// DISK6: if the disk is full at any change, each step succeeds or fails as a whole, and the store continues once there is space
+// again.
 func TestFullDiskAtEveryChange(t *testing.T) {
 	slow.Skip(t)
 	refusedAll, rnd := 0, rand.New(rand.NewPCG(4, 4))
@@ -137,10 +138,10 @@ func TestFullDiskAtEveryChange(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			if what != "write" && what != "create" && what != "rename" {
-				return nil // these need no room
+				return nil // these need no space
 			}
 			count++
-			if count > at && count <= at+3 { // a retry finds none either
+			if count > at && count <= at+3 { // retries fail too
 				fired = true
 				return syscall.ENOSPC
 			}
@@ -180,10 +181,10 @@ func TestFullDiskAtEveryChange(t *testing.T) {
 	t.Logf("%d steps were refused", refusedAll)
 }
 
-// DISK6: after a failed write or sync nothing is taken or served, and what was acknowledged is on the disk.
+// DISK6: after a failed write or sync, the store accepts and serves nothing, and all acknowledged writes are on disk.
 func TestFailureAtEveryChange(t *testing.T) {
 	slow.Skip(t)
-	for _, failure := range []error{syscall.EIO, syscall.ENOSPC} { // for a sync both are the end
+	for _, failure := range []error{syscall.EIO, syscall.ENOSPC} { // both are fatal for a sync
 		failAtEveryChange(t, failure)
 	}
 }
@@ -226,7 +227,7 @@ func failAtEveryChange(t *testing.T, failedSync error) {
 			_ = s.Close()
 			break
 		}
-		if what != "remove" { // an empty file that stays is no failure
+		if what != "remove" { // failing to remove an unused file is harmless
 			checkFailedPermanently(t, s)
 		}
 		_ = s.Close()

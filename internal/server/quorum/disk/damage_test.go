@@ -13,18 +13,18 @@ import (
 	"dmalloc/message"
 )
 
-// refused says whether an error is that of damage.
+// isDamage reports whether err is a *DamageError with code Corrupt.
 func isDamage(err error) bool {
 	var d *DamageError
 	return errors.As(err, &d) && message.CodeOf(err) == message.Corrupt
 }
 
-// resting makes the files of a store that was closed, and of one that was killed when it had nothing to do.
+// filesAtRest returns the files of a store after Close and after a kill while idle, with their expected contents.
 func filesAtRest(t *testing.T) (closed, killed *memFS, expected model) {
 	t.Helper()
 	m, _, expected := runWorkload(t, 3, 60)
 	s := mustOpen(t, m, small)
-	// The last two groups are newer than what the manifest knows, so that nothing but the mark tells of them.
+	// Write two groups that the manifest does not record, so that only the mark shows that the last one was synced.
 	for i, groups := uint64(1000), uint64(0); groups < 2; i++ {
 		c := cell{tag(i), "the last one"}
 		expected.put(reg(1), c)
@@ -41,7 +41,7 @@ func filesAtRest(t *testing.T) (closed, killed *memFS, expected model) {
 	return m, killed, expected
 }
 
-// newestOf is the segment that is written to.
+// newestSegment returns the path of the newest segment.
 func newestSegment(m *memFS) (newest string) {
 	for _, path := range m.paths() {
 		if filepath.Ext(path) == ".reg" {
@@ -51,7 +51,7 @@ func newestSegment(m *memFS) (newest string) {
 	return newest
 }
 
-// DISK2, DISK3: whichever bit is flipped in files at rest, Open refuses them, or the bit was in the mark at the end.
+// DISK2, DISK3: Open detects every single-bit flip in the files, unless the bit is in the trailing mark.
 func TestEveryFlippedBit(t *testing.T) {
 	slow.Long(t)
 	slow.Sequential(t)
@@ -91,7 +91,7 @@ func TestEveryFlippedBit(t *testing.T) {
 	}
 }
 
-// DISK2: a bit that flips while the store is open is not served.
+// DISK2: a record that is corrupted while the store is open is not served.
 func TestFlipsWhileOpen(t *testing.T) {
 	_, killed, expected := filesAtRest(t)
 	s := mustOpen(t, killed, small)
@@ -106,7 +106,7 @@ func TestFlipsWhileOpen(t *testing.T) {
 			flip := func(b []byte) []byte { b[at] ^= mask; return b }
 			killed.edit(path, flip)
 			for r, want := range expected.values {
-				s.cache.slot(r).Store(nil) // its file is to be read
+				s.cache.slot(r).Store(nil) // force a read from the file
 				got, ok, err := s.Get(r, MaxValue)
 				switch {
 				case isDamage(err) && strings.Contains(err.Error(), path) && strings.Contains(err.Error(), "offset"):
@@ -126,7 +126,7 @@ func TestFlipsWhileOpen(t *testing.T) {
 	t.Logf("%d reads said Corrupt, %d were right", corrupt, right)
 }
 
-// DISK2: a write to the wrong place puts a right record where another one was.
+// DISK2: a misdirected write that replaces a record with another valid record is detected.
 func TestMisdirectedRecord(t *testing.T) {
 	m := newMemFS()
 	s := mustOpen(t, m, Options{})
@@ -148,7 +148,7 @@ func TestMisdirectedRecord(t *testing.T) {
 	}
 }
 
-// DISK4: groups that are right each, but are not those that were written here one after the other.
+// DISK4: a scan does not accept groups that are valid in themselves but were not written in this order at this position.
 func TestGroupChainIsVerified(t *testing.T) {
 	c := segment{number: firstSegment, path: "x", nonce: 7}
 	head := c.header(testID)
@@ -196,7 +196,7 @@ func TestGroupChainIsVerified(t *testing.T) {
 	}
 }
 
-// DISK3: a write that was cut anywhere, or of which the rest is zeros or rubbish, is as if it had not been begun.
+// DISK3: a write that is torn at any byte has no effect, even if zeros or garbage follow it.
 func TestTornAtEveryByte(t *testing.T) {
 	m := newMemFS()
 	s := mustOpen(t, m, Options{Shards: testShards, Shard: testShard})
@@ -240,7 +240,7 @@ func TestTornAtEveryByte(t *testing.T) {
 	}
 }
 
-// DISK3: a torn end hides no damage: a flip before it is refused once the torn group's header is there.
+// DISK3: a torn write does not hide earlier damage. If the torn group's header is intact, Open detects any flip before it.
 func TestFlipBeforeTornEnd(t *testing.T) {
 	_, killed, _ := filesAtRest(t)
 	last := newestSegment(killed)
@@ -251,7 +251,7 @@ func TestFlipBeforeTornEnd(t *testing.T) {
 	g := group{seq: c.Seq + 1, length: 500, count: 3, prev: c.Sum}
 	g.putHeader(torn, c.nonce, c.End)
 	killed.edit(last, func(b []byte) []byte { return append(b[:c.End:c.End], append(torn, "a part of it"...)...) })
-	_ = mustOpen(t, killed.afterKill(), small).Close() // the torn end alone is cut
+	_ = mustOpen(t, killed.afterKill(), small).Close() // without a flip, Open truncates the torn write and succeeds
 	for at := range c.End {
 		corrupted := killed.afterKill()
 		corrupted.edit(last, func(b []byte) []byte { b[at] ^= 4; return b })
@@ -262,7 +262,7 @@ func TestFlipBeforeTornEnd(t *testing.T) {
 	}
 }
 
-// DISK4: files that are missing, swapped, older copies or another's.
+// DISK4: Open rejects files that are missing, swapped, outdated or from another store.
 func TestWrongFilesAreRefused(t *testing.T) {
 	older, _, _ := runWorkload(t, 4, 80)
 	s := mustOpen(t, older.afterKill(), small)
@@ -349,7 +349,7 @@ func TestWrongFilesAreRefused(t *testing.T) {
 	}
 }
 
-// DISK4: an older manifest names blobs that were replaced, though no segment came or went.
+// DISK4: Open rejects an outdated manifest that lists the same segments and differs only in its blobs.
 func TestOlderManifestIsRefused(t *testing.T) {
 	m := newMemFS()
 	s := mustOpen(t, m, small)
@@ -361,7 +361,7 @@ func TestOlderManifestIsRefused(t *testing.T) {
 	if err := keepBlob(s, "epoch", "2"); err != nil {
 		t.Fatal(err)
 	}
-	waitIdle(t, s) // the mark that tells comes when there is nothing to do
+	waitIdle(t, s) // the writer records the manifest's serial number in a mark when it is idle
 	for what, m := range map[string]*memFS{"killed": m.afterKill(), "closed": func() *memFS { _ = s.Close(); return m }()} {
 		m.edit(path, func([]byte) []byte { return older })
 		if _, err := open(m, "d", testID, small); !isDamage(err) || !strings.Contains(err.Error(), "outdated copy") {
@@ -370,7 +370,7 @@ func TestOlderManifestIsRefused(t *testing.T) {
 	}
 }
 
-// DISK4: a segment that the manifest does not know was written to, so the manifest is gone or older.
+// DISK4: a segment that has groups but is not in the manifest shows that the manifest is missing or outdated.
 func TestUnknownSegmentIsRefused(t *testing.T) {
 	m := newMemFS()
 	o := Options{SegmentSize: 200}
@@ -396,7 +396,7 @@ func TestUnknownSegmentIsRefused(t *testing.T) {
 	}
 }
 
-// DISK4: Open writes down how far the newest segment went, so that nothing of it can go later.
+// DISK4: Open records the end of the newest segment, so that a later truncation is detected.
 func TestOpenRecordsSegmentEnd(t *testing.T) {
 	m := newMemFS()
 	s := mustOpen(t, m, Options{})

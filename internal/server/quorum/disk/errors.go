@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// DamageError says that a kept file is not what was written. Its class is message.Corrupt.
+// DamageError reports that a file's contents differ from what was written. Its code is message.Corrupt.
 type DamageError struct {
 	File   string
 	Offset int64
@@ -23,7 +23,7 @@ func (e *DamageError) Error() string {
 		e.File, e.Offset, e.Why)
 }
 
-// Unwrap gives the error its class.
+// Unwrap returns an error with the code message.Corrupt.
 func (e *DamageError) Unwrap() error {
 	return &message.Error{Op: "disk", Code: message.Corrupt, Text: e.Why}
 }
@@ -32,7 +32,7 @@ func damagef(file string, offset int64, format string, args ...any) error {
 	return &DamageError{file, offset, fmt.Sprintf(format, args...)}
 }
 
-// unreadable is the error for a file that the system does not let us read.
+// readError classifies a failed read. An I/O error, or a truncated or missing file, is damage. Anything else is Unavailable.
 func readError(file string, offset int64, err error) error {
 	var d *DamageError
 	switch {
@@ -49,8 +49,7 @@ func readError(file string, offset int64, err error) error {
 		Text: fmt.Sprintf("cannot read data file %s; make it readable and restart the node", file), Err: err}
 }
 
-// noRoom says whether an error of a write means that the disk, or what we may use of it, is full, and nothing
-// worse.
+// isDiskFull reports whether a write failed only because the disk is full, or a quota or file size limit was reached.
 func isDiskFull(err error) bool {
 	if errors.As(err, new(syncError)) {
 		return false
@@ -58,13 +57,13 @@ func isDiskFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EFBIG)
 }
 
-// fullError refuses what found no room. Nothing of it is kept.
+// fullError is the error for a write that did not fit on the disk. No part of that write is stored.
 func fullError(dir string, err error) error {
 	return &message.Error{Op: "disk.Put", Code: message.OutOfMemory,
 		Text: fmt.Sprintf("the disk that holds %s is full; nothing was changed, and existing registers can still be read; free some disk space and try again", dir), Err: err}
 }
 
-// brokenError refuses everything after a failed write or sync.
+// brokenError is the error for every request after a failed write or sync.
 func brokenError(dir, doing string, err error) error {
 	return &message.Error{Op: "disk", Code: message.Unavailable,
 		Text: fmt.Sprintf("the disk that holds %s failed to %s; its contents are now uncertain, so this node will not read or write registers until it restarts. "+

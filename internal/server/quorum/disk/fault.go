@@ -1,6 +1,6 @@
 package disk
 
-// drilled asks a Disk before it changes files.
+// faultFS is a fileSystem that calls a Disk's fault injection hooks before it creates, writes or syncs a file.
 type faultFS struct {
 	fileSystem
 	disk Disk

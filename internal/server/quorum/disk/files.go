@@ -12,31 +12,31 @@ import (
 	"dmalloc/internal/sys/platform"
 )
 
-// file is what the store needs of an open file.
+// file is the store's view of an open file.
 type file interface {
 	io.ReaderAt
 	io.WriterAt
 	Size() (int64, error)
 	Truncate(size int64) error
-	Sync() error // what was written, and the size
+	Sync() error // makes the data and the size durable
 	Close() error
 }
 
-// layer is what the store needs of a file system. Tests have one that forgets what was not synced.
+// fileSystem is the store's view of a file system. Tests use one that can lose unsynced writes.
 type fileSystem interface {
-	MakeDir(dir string) error               // with all above it, durably
-	List(dir string) ([]string, error)      // names of files, sorted
-	Create(path string) (file, error)       // an empty file, whatever was there
-	Open(path string) (file, error)         // to read and write
+	MakeDir(dir string) error               // creates dir and its parents, durably
+	List(dir string) ([]string, error)      // returns the sorted file names
+	Create(path string) (file, error)       // truncates an existing file
+	Open(path string) (file, error)         // for reading and writing
 	Rename(from, to string) error           //
 	Remove(path string) error               //
-	SyncDir(dir string) error               // makes names durable
-	Lock(path string) (func() error, error) // for one store at a time; the result unlocks
+	SyncDir(dir string) error               // makes directory entries durable
+	Lock(path string) (func() error, error) // takes an exclusive lock, and returns the unlock function
 }
 
 type osFS struct{}
 
-// MakeDir syncs the parent of the directory also if it is there: who made it may have been killed before that.
+// MakeDir syncs the parent even if dir exists, because the process that created dir may have been killed before its sync.
 func (l osFS) MakeDir(dir string) error {
 	err := powerfs.Mkdir(dir, 0o700)
 	if errors.Is(err, os.ErrNotExist) {
@@ -103,7 +103,7 @@ func (f osFile) Size() (int64, error) {
 	return st.Size(), nil
 }
 
-// Sync is fdatasync: the size comes along, the times do not.
+// Sync calls fdatasync, which persists the size but not the timestamps.
 func (f osFile) Sync() error { return powerfs.TrackerOf(f.File).Sync(f.fdatasync) }
 
 func (f osFile) fdatasync() error {

@@ -9,8 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// What is read from a file that anything may have written is refused or taken, without a panic; and what is
-// taken is what would be written.
+// parseRecord does not panic on any input, and a record that it accepts encodes to the same bytes.
 func FuzzRecord(f *testing.F) {
 	f.Add([]byte{})
 	f.Add(appendRecord(nil, reg(1), tag(2), []byte("three")))
@@ -23,7 +22,7 @@ func FuzzRecord(f *testing.F) {
 	})
 }
 
-// Whole files of rubbish behind a right header.
+// FuzzSegment scans arbitrary bytes after a valid segment header.
 func FuzzSegment(f *testing.F) {
 	c := segment{number: firstSegment, nonce: 7}
 	head := c.header(testID)
@@ -68,7 +67,7 @@ func FuzzManifest(f *testing.F) {
 		if why == "" && (len(m.Segments) == 0 || m.newest().Number == 0) {
 			t.Errorf("%+v was taken", m)
 		}
-		m, why = parseManifest([]byte(manifestLine(b) + string(b))) // past the checksum
+		m, why = parseManifest([]byte(manifestLine(b) + string(b))) // with a valid checksum
 		if why == "" && m.Shards < 1 {
 			t.Errorf("%+v was taken", m)
 		}
@@ -89,7 +88,7 @@ func TestRecordRoundTrip(t *testing.T) {
 	})
 }
 
-// What is written must never look different: replicas have files and compare sums.
+// The encodings must never change, because replicas have existing files and compare digests.
 func TestFormatNeverChanges(t *testing.T) {
 	id := message.RegisterID{Space: 1, Address: 0x0102030405060708}
 	tg := message.Tag{TS: 0x1112131415161718, Writer: message.ClientID{0x21, 15: 0x2f}, Op: 0x3132333435363738}

@@ -6,10 +6,13 @@ import (
 	"hash/crc32"
 )
 
-// A group: magic (4 bytes), checksum (4), number in its segment (8), length of its records (4), how many they
-// are (4), checksum of the group before (4), checksum of the records (4), number of the manifest that was there
-// (8); then the records. The group's own checksum is also over its segment's random number and its offset, so that no user can write a value in which
-// we would find a group, and no misdirected write one.
+// A group consists of a header and its records. The header has these fields, with their sizes in bytes:
+//
+//	magic (4), header checksum (4), sequence number in the segment (8), length of the records (4), number of records (4),
+//	checksum of the previous group (4), checksum of the records (4), serial number of the current manifest (8)
+//
+// The header checksum also covers the segment's random nonce and the group's offset. Neither a value that a user crafts nor a
+// misdirected write can therefore pass for a group.
 const (
 	groupHeader = 40
 	groupMagic  = "RGrp"
@@ -24,17 +27,17 @@ var (
 )
 
 type group struct {
-	seq           uint64 // in its segment, from 1
+	seq           uint64 // position in its segment, from 1
 	length, count uint32 // both are 0 in a mark
-	prev          uint32 // the checksum of the group before; of the segment's header for the first
+	prev          uint32 // checksum of the previous group; for the first group, of the segment header
 	bodySum       uint32
-	manifest      uint64 // its serial number
+	manifest      uint64 // serial number of the manifest at the time of writing
 	sum           uint32
 }
 
 func (g group) isMark() bool { return g.count == 0 && g.length == 0 }
 
-// putHeader writes the header over the first bytes of b and sets the group's checksum.
+// putHeader encodes the header into the start of b and sets g.sum.
 func (g *group) putHeader(b []byte, nonce uint64, offset int64) {
 	le := binary.LittleEndian
 	copy(b, groupMagic)
@@ -55,7 +58,7 @@ func headerSum(b []byte, nonce uint64, offset int64) uint32 {
 	return crc32.Update(crc32.Checksum(b[8:groupHeader], castagnoli), castagnoli, place[:])
 }
 
-// parseGroup reads the header that b begins with, in the segment with this random number at this offset.
+// parseGroup decodes the group header at the start of b, which was read at offset from the segment with the given nonce.
 func parseGroup(b []byte, nonce uint64, offset int64) (group, error) {
 	if len(b) < groupHeader || string(b[:4]) != groupMagic {
 		return group{}, errNoGroup
@@ -71,7 +74,7 @@ func parseGroup(b []byte, nonce uint64, offset int64) (group, error) {
 	return g, nil
 }
 
-// records reads the group's records in order; each gets where in the body one begins.
+// records calls each for the group's records in order, with their offsets in body.
 func (g group) records(body []byte, each func(r record, at int)) error {
 	count := uint32(0)
 	for at := 0; at < len(body); count++ {

@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// entry says where the record of a register is that counts. It has no pointer, so that the garbage
-// collector does not look at a million of them.
+// entry is the location of a register's live record. It contains no pointers, so that the garbage collector need not scan
+// millions of entries.
 type entry struct {
 	id     message.RegisterID
 	tag    message.Tag
@@ -23,7 +23,7 @@ type entry struct {
 
 func (e entry) sameLocation(o entry) bool { return e.number == o.number && e.offset == o.offset }
 
-// index is what is durable. The writer alone changes it; everybody reads.
+// index maps each register to its live, durable record. Only the writer changes it, and any goroutine may read it.
 type index struct {
 	shards int
 	shard  func(message.RegisterID) int
@@ -33,7 +33,7 @@ type index struct {
 	segments map[uint32]*segment
 	digests  []uint64 // by shard, the sum of hashes of (register, tag)
 	counts   []int    // of registers, by shard
-	live     int64    // bytes
+	live     int64    // total size of the live records
 }
 
 func newIndex(o Options) *index {
@@ -46,7 +46,7 @@ func newIndex(o Options) *index {
 	}
 }
 
-// shardOf is the shard of a register, or an error of who gave us the function.
+// shardOf returns a register's shard, or an error if Options.Shard returns one that is out of range.
 func (x *index) shardOf(r message.RegisterID) (int, error) {
 	s := x.shard(r)
 	if s < 0 || s >= x.shards {
@@ -55,7 +55,8 @@ func (x *index) shardOf(r message.RegisterID) (int, error) {
 	return s, nil
 }
 
-// digest is the hash of one register in its shard's sum. It must never change: replicas compare sums.
+// digest returns a register's contribution to its shard's digest. The function must never change, because replicas compare
+// digests.
 func digest(r message.RegisterID, t message.Tag) uint64 {
 	var b [48]byte
 	for i, word := range [...]uint64{uint64(r.Space), r.Address, t.TS, t.Op} {
@@ -65,7 +66,7 @@ func digest(r message.RegisterID, t message.Tag) uint64 {
 	return xxhash.Sum64(b[:])
 }
 
-// find is the entry of a register and its segment.
+// find returns a register's entry and the segment that holds its record.
 func (x *index) find(r message.RegisterID) (entry, *segment, bool) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -73,13 +74,13 @@ func (x *index) find(r message.RegisterID) (entry, *segment, bool) {
 	return e, x.segments[e.number], ok
 }
 
-// tag is the tag that is durable, the zero one if there is none.
+// tag returns a register's durable tag, or the zero tag if it has none.
 func (x *index) tag(r message.RegisterID) message.Tag {
 	e, _, _ := x.find(r)
 	return e.tag
 }
 
-// put makes an entry the one that counts. The lock is held.
+// put makes e the live entry of its register. x.mu is held.
 func (x *index) put(e entry, shard int) {
 	if old, ok := x.tree.ReplaceOrInsert(e); ok {
 		x.subtract(old, shard)
@@ -89,7 +90,7 @@ func (x *index) put(e entry, shard int) {
 	x.addLiveBytes(e, recordSize(int(e.size)))
 }
 
-// drop forgets an entry. The lock is held.
+// drop removes an entry. x.mu is held.
 func (x *index) drop(e entry, shard int) {
 	x.tree.Delete(e)
 	x.subtract(e, shard)
@@ -106,7 +107,7 @@ func (x *index) addLiveBytes(e entry, bytes int64) {
 	x.segments[e.number].live += bytes
 }
 
-// page is up to n entries from a register on. more says that there may be others behind them, from next on.
+// page returns up to n entries, starting at from. If more is true, further entries start at next.
 func (x *index) page(from message.RegisterID, n int) (page []entry, next message.RegisterID, more bool) {
 	page = make([]entry, 0, n)
 	x.mu.RLock()
@@ -122,8 +123,8 @@ func (x *index) page(from message.RegisterID, n int) (page []entry, next message
 	return page, next, more
 }
 
-// walk calls each with the entries from a register on, in order, until it says no. It holds no lock
-// meanwhile: what changes during the walk is met or not.
+// walk calls each for the entries in order, starting at from, until it returns false. It holds no lock during the calls, so it
+// may or may not see concurrent changes.
 func (x *index) walk(from message.RegisterID, each func(entry) bool) {
 	for more := true; more; {
 		var page []entry
@@ -136,7 +137,7 @@ func (x *index) walk(from message.RegisterID, each func(entry) bool) {
 	}
 }
 
-// of lists the entries whose records are in a segment, in the order of the file.
+// segmentEntries returns the entries whose records are in the given segment, sorted by offset.
 func (x *index) segmentEntries(number uint32) []entry {
 	var all []entry
 	x.walk(message.RegisterID{}, func(e entry) bool {
@@ -149,7 +150,7 @@ func (x *index) segmentEntries(number uint32) []entry {
 	return all
 }
 
-// empty forgets all registers of the shards that are marked in gone, in short turns.
+// dropShards removes all registers of the shards that are set in gone. It releases the lock after each page of entries.
 func (x *index) dropShards(gone []bool) (dropped int) {
 	for from, more := (message.RegisterID{}), true; more; {
 		var page []entry

@@ -16,17 +16,17 @@ const (
 	lockName         = "LOCK"
 )
 
-// manifest is what the store knows about its files. It is written as a whole, under another name first.
+// manifest describes the store's files. It is replaced atomically, by writing a temporary file and renaming it.
 type manifest struct {
 	Identity
 	Shards int    `json:"shards"`
-	Serial uint64 `json:"serial"` // of the manifest; groups name it, so that an older copy is found out
+	Serial uint64 `json:"serial"` // groups record it, which exposes an outdated copy of the manifest
 
-	// Segments are in order, the newest last. Of the others the seals are exact. Of the newest one it is how
-	// far it went when the manifest was written.
+	// Segments lists the segments from oldest to newest. The seal of the newest one is its extent when the manifest was written.
+	// The other seals are exact.
 	Segments []segmentInfo `json:"segments"`
 
-	// Forgotten has for a shard the segment before which all its registers are forgotten.
+	// Forgotten maps a shard to a segment number. The shard's records in all earlier segments are deleted.
 	Forgotten map[int]uint32 `json:"forgotten,omitempty"`
 
 	Kept map[string][]byte `json:"kept,omitempty"` // named blobs
@@ -46,10 +46,11 @@ func (m manifest) clone() manifest {
 
 func (m manifest) newest() segmentInfo { return m.Segments[len(m.Segments)-1] }
 
-// hidden says whether a record of a shard in a segment was forgotten.
+// isForgotten reports whether Forget has deleted a shard's records in the given segment.
 func (m manifest) isForgotten(shard int, number uint32) bool { return number < m.Forgotten[shard] }
 
-// manifestLine comes before the JSON. It is a function of it, so that no byte of the file can change unseen.
+// manifestLine returns the line that precedes the JSON body. It is derived from the body, so a change to any byte of the file is
+// detected.
 func manifestLine(body []byte) string {
 	return fmt.Sprintf("dmalloc registers, format 1, %d bytes, crc32c %08x\n", len(body), crc32.Checksum(body, castagnoli))
 }
@@ -62,7 +63,7 @@ func (m manifest) encode() ([]byte, error) {
 	return append([]byte(manifestLine(body)), body...), nil
 }
 
-// parseManifest reads a manifest. Its string says what is wrong.
+// parseManifest decodes a manifest. The string describes what is wrong with it, and is empty on success.
 func parseManifest(b []byte) (manifest, string) {
 	var m manifest
 	end := bytes.IndexByte(b, '\n') + 1
@@ -84,7 +85,7 @@ func parseManifest(b []byte) (manifest, string) {
 	return m, ""
 }
 
-// saveManifest replaces the manifest durably. An error with room left means that nobody knows which one is there.
+// saveManifest replaces the manifest durably. After any error other than a full disk, it is unknown which manifest is on disk.
 func saveManifest(l fileSystem, dir string, m manifest) error {
 	b, err := m.encode()
 	if err != nil {
@@ -109,13 +110,13 @@ func saveManifest(l fileSystem, dir string, m manifest) error {
 		err = l.Rename(temporary, filepath.Join(dir, manifestName))
 	}
 	if err != nil {
-		_ = l.Remove(temporary) // the next one, or Open, replaces it as well
+		_ = l.Remove(temporary) // if this fails, the next save or Open cleans up
 		return err
 	}
 	return asSyncError(l.SyncDir(dir))
 }
 
-// syncError is a failed sync. Whatever its cause, it is no mere lack of room (DISK6).
+// syncError marks a failed sync. It never counts as a full disk, whatever its cause (DISK6).
 type syncError struct{ err error }
 
 func (e syncError) Error() string { return e.err.Error() }

@@ -12,21 +12,21 @@ import (
 	"sync"
 )
 
-// memory is a file system that knows what is durable. Before each change of it hook is called, which may
-// refuse it; a refused write is done by half.
+// memFS is an in-memory file system that tracks what is durable. It calls hook before each change, and the change fails if hook
+// returns an error. A failed write stores half of its data.
 type memFS struct {
 	mu      sync.Mutex
 	names   map[string]*inode // as processes see it
 	durable map[string]*inode
-	renamed []func(map[string]*inode) // changes of names that are not durable
+	renamed []func(map[string]*inode) // unsynced directory changes
 	hook    func(what, path string) error
-	read    func(path string, b []byte) // may spoil what is read
+	read    func(path string, b []byte) // may corrupt the bytes that are read
 }
 
 type inode struct {
 	data    []byte // as processes see it
 	durable []byte
-	changes []change // that are not durable
+	changes []change // unsynced changes
 }
 
 type change struct {
@@ -50,7 +50,7 @@ func (c change) apply(b []byte) []byte {
 	return b
 }
 
-// killed is what a killed process leaves: everything that it has written.
+// afterKill returns a copy of the files as a killed process leaves them, with all of its writes.
 func (m *memFS) afterKill() *memFS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -62,10 +62,10 @@ func (m *memFS) afterKill() *memFS {
 	return n
 }
 
-// crashed is what a power loss leaves: what was synced, any of the changed names, and any sectors of the
-// changed bytes.
+// afterPowerLoss returns a copy of the files as a power failure leaves them: everything that was synced, and a random subset of
+// the unsynced directory changes and sectors.
 func (m *memFS) afterPowerLoss(rnd *rand.Rand) *memFS {
-	const sector = 64 // the smaller, the worse
+	const sector = 64 // smaller sectors allow more ways to tear a write
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	names := maps.Clone(m.durable)
@@ -100,7 +100,7 @@ func (m *memFS) afterPowerLoss(rnd *rand.Rand) *memFS {
 	return n
 }
 
-// may asks the hook. The lock is not held, so that the hook can take images.
+// callHook calls the hook without holding the lock, so that the hook can copy the file system.
 func (m *memFS) callHook(what, path string) error {
 	m.mu.Lock()
 	hook := m.hook
@@ -277,7 +277,7 @@ func (f *memFile) Close() error {
 	return nil
 }
 
-// edit changes a file as it lies there.
+// edit changes a file's contents durably, bypassing the hook.
 func (m *memFS) edit(path string, change func([]byte) []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -286,7 +286,7 @@ func (m *memFS) edit(path string, change func([]byte) []byte) {
 	i.durable, i.changes = slices.Clone(i.data), nil
 }
 
-// paths are the names of all files.
+// paths returns the sorted paths of all files.
 func (m *memFS) paths() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()

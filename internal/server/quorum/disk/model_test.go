@@ -16,10 +16,10 @@ const testShards = 4
 
 func testShard(r message.RegisterID) int { return int(r.Address % testShards) }
 
-// small makes segments of a few records, and compactions of a few bytes.
+// small limits segments to a few records, and triggers compaction after a few bytes of garbage.
 var small = Options{SegmentSize: 700, Shards: testShards, Shard: testShard, minDead: 100}
 
-// model is what a store is meant to hold.
+// model is the expected contents of a store.
 type model struct {
 	values map[message.RegisterID]cell
 	blobs  map[string]string
@@ -44,7 +44,7 @@ func (m model) forget(keep func(int) bool) {
 	maps.DeleteFunc(m.values, func(r message.RegisterID, _ cell) bool { return !keep(testShard(r)) })
 }
 
-// differs compares a store with the model in every way that the store can be asked.
+// diff compares a store with the model through its read methods, and returns the first difference.
 func (m model) diff(s *Store) error {
 	list := s.List(message.RegisterID{}, 1<<20, nil)
 	ids := slices.SortedFunc(maps.Keys(m.values), func(a, b message.RegisterID) int {
@@ -87,15 +87,15 @@ func (m model) diff(s *Store) error {
 	return nil
 }
 
-// step is one thing that is done with a store, and with the model.
+// step is one operation, to be applied to both a store and the model.
 type step struct {
 	name  string
 	store func(s *Store) error
 	model func(m model)
 }
 
-// steps is a life: puts, mostly of few registers so that much dies, old and equal tags among them, named
-// blobs, and shards that are forgotten and come again.
+// randomSteps generates a workload of puts, blob writes and shard deletions. The puts go to few registers, which produces much
+// garbage, and include outdated and equal tags.
 func randomSteps(rnd *rand.Rand, n int) []step {
 	var all []step
 	for i := range n {
@@ -114,7 +114,7 @@ func randomSteps(rnd *rand.Rand, n int) []step {
 		default:
 			r := message.RegisterID{Space: message.Space(rnd.IntN(2)), Address: uint64(rnd.IntN(6))}
 			c := cell{message.Tag{TS: uint64(1 + rnd.IntN(i+5)), Op: uint64(rnd.IntN(2))}, ""}
-			c.value = fmt.Sprint(r, c.tag) // two puts with one tag have one value
+			c.value = fmt.Sprint(r, c.tag) // equal tags must have equal values
 			c.value += string(bytes.Repeat([]byte{'.'}, int(c.tag.TS%5)*30))
 			all = append(all, step{fmt.Sprintf("%d: put %s %s", i, r, c.tag),
 				func(s *Store) error {
@@ -134,7 +134,7 @@ func keepBlob(s *Store, name, blob string) error {
 	return <-done
 }
 
-// settle waits until the writer has left its mark and nothing is worth a compaction.
+// waitIdle waits until the writer has written its mark and no compaction is due.
 func waitIdle(t testing.TB, s *Store) {
 	t.Helper()
 	for settled := false; !settled; {
@@ -149,7 +149,7 @@ func waitIdle(t testing.TB, s *Store) {
 	}
 }
 
-// must opens a store in memory that the test closes.
+// mustOpen opens a store on m, and closes it when the test ends.
 func mustOpen(t testing.TB, m *memFS, o Options) *Store {
 	t.Helper()
 	s, err := open(m, "d", testID, o)

@@ -10,9 +10,8 @@ import (
 	"dmalloc/message"
 )
 
-// Open reads all files below dir, checks every byte of them, and serves from then on. It makes the directory
-// if it is not there. Damage, and files of another identity, are refused with an error of class Corrupt, and
-// nothing is changed then; a torn end is cut (DISK3).
+// Open opens the store in dir, and creates the directory if necessary. It reads and verifies every byte of the files. If they are
+// damaged or have another identity, it fails with Corrupt and changes nothing. It truncates a torn write (DISK3).
 func Open(dir string, id Identity, o Options) (*Store, error) { return open(osFS{}, dir, id, o) }
 
 func open(l fileSystem, dir string, id Identity, o Options) (*Store, error) {
@@ -39,7 +38,7 @@ func open(l fileSystem, dir string, id Identity, o Options) (*Store, error) {
 		wakeCompactor: make(chan struct{}, 1), stop: make(chan struct{}), failed: make(chan error, 1),
 	}
 	if err := s.load(); err != nil {
-		_ = s.closeFiles() // the reason to give is why they were not opened
+		_ = s.closeFiles() // the load error is the one to report
 		return nil, err
 	}
 	s.publishBlobs()
@@ -49,8 +48,8 @@ func open(l fileSystem, dir string, id Identity, o Options) (*Store, error) {
 	return s, nil
 }
 
-// load finds out what is there, changes nothing until all of it is known to be right, and then cuts what is
-// torn and removes what is left over.
+// load verifies the files and builds the index. Only after all files have passed does it truncate a torn write and remove
+// leftover files.
 func (s *Store) load() error {
 	names, err := s.fs.List(s.dir)
 	if err != nil {
@@ -84,7 +83,8 @@ func (s *Store) load() error {
 	return s.finishRecovery(leftover)
 }
 
-// create1 makes the files of an empty store, if there is really nothing.
+// initEmpty creates the files of a new store in a directory without a manifest. It fails if there is any sign that the store has
+// held data.
 func (s *Store) initEmpty(names []string) error {
 	manifest := filepath.Join(s.dir, manifestName)
 	if s.opts.Known {
@@ -128,7 +128,7 @@ func (s *Store) readManifest() (manifest, error) {
 	if err != nil {
 		return manifest{}, readError(path, 0, err)
 	}
-	defer func() { _ = f.Close() }() // it was only read
+	defer func() { _ = f.Close() }() // read-only use, so the error does not matter
 	size, err := f.Size()
 	if err != nil {
 		return manifest{}, readError(path, 0, err)
@@ -152,7 +152,8 @@ func (s *Store) readManifest() (manifest, error) {
 	return m, nil
 }
 
-// leftovers are the segments that no manifest names: one that was emptied, or one that was never begun.
+// leftovers returns the paths of the segments that the manifest does not list. Each was either emptied by compaction, or created
+// but never written. Any other unlisted segment means that the manifest is outdated.
 func (s *Store) leftovers(names []string) (paths []string, err error) {
 	newest := s.manifest.newest().Number
 	for _, name := range names {
@@ -175,19 +176,19 @@ func (s *Store) leftovers(names []string) (paths []string, err error) {
 	return paths, nil
 }
 
-// hasGroups says whether a segment that no manifest names was begun all the same.
+// hasGroups reports whether a group or a mark was ever written to a segment that the manifest does not list.
 func (s *Store) hasGroups(number uint32) (bool, error) {
 	c, w, err := s.openSegment(number)
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = c.file.Close() }() // it was only read
+	defer func() { _ = c.file.Close() }() // read-only use, so the error does not matter
 	b, err := w.at(0, segmentFixed+maxClusterName)
 	if err != nil {
 		return false, readError(c.path, 0, err)
 	}
 	if c.parseHeader(b, s.id) != "" {
-		return false, nil // its header was not finished, or is damaged: then so is the manifest's file
+		return false, nil // an incomplete or damaged header counts as an unused segment
 	}
 	each := func(scannedRecord) {}
 	_, err = c.scanGroup(w, each)
@@ -211,19 +212,19 @@ func (s *Store) openSegment(number uint32) (*segment, *scanReader, error) {
 	c.file = f
 	size, err := f.Size()
 	if err != nil {
-		_ = f.Close() // it was only read
+		_ = f.Close() // read-only use, so the error does not matter
 		return nil, nil, readError(c.path, 0, err)
 	}
 	return c, &scanReader{file: f, size: size}, nil
 }
 
-// readSegment opens a segment that the manifest names and takes its records into the index.
+// readSegment opens a segment that the manifest lists, and adds its records to the index. exact is true for a sealed segment.
 func (s *Store) readSegment(known segmentInfo, exact bool) (*segment, error) {
 	c, w, err := s.openSegment(known.Number)
 	if err != nil {
 		return nil, err
 	}
-	s.index.segments[c.number] = c // closeFiles finds it there
+	s.index.segments[c.number] = c // so that closeFiles closes it after an error
 	b, err := w.at(0, segmentFixed+maxClusterName)
 	if err != nil {
 		return nil, readError(c.path, 0, err)
@@ -248,7 +249,7 @@ func (s *Store) readSegment(known segmentInfo, exact bool) (*segment, error) {
 	return c, nil
 }
 
-// admit brings a record into the index, if it counts.
+// indexRecord adds a scanned record to the index, unless it was deleted by Forget or is superseded.
 func (s *Store) indexRecord(c *segment, f scannedRecord) error {
 	shard, err := s.index.shardOf(f.id)
 	if err != nil {
@@ -263,8 +264,8 @@ func (s *Store) indexRecord(c *segment, f scannedRecord) error {
 	return nil
 }
 
-// tidy makes the files as if they had been closed: nothing torn, nothing left over, and a manifest that knows
-// how far the newest segment goes.
+// finishRecovery brings the files to the state after a clean Close. It removes leftover files, truncates a torn write, and
+// records the end of the newest segment in the manifest.
 func (s *Store) finishRecovery(leftover []string) error {
 	var err error
 	for _, path := range leftover {
@@ -276,7 +277,7 @@ func (s *Store) finishRecovery(leftover []string) error {
 	c := s.current
 	size, e := c.file.Size()
 	if err = errors.Join(err, e); err == nil && size > c.End {
-		c.marked = true // or torn, which is cut in the same way
+		c.marked = true // or a torn write, which unmark truncates in the same way
 		err = c.unmark()
 	}
 	if err != nil {
@@ -286,7 +287,8 @@ func (s *Store) finishRecovery(leftover []string) error {
 	m := s.manifest.clone()
 	m.Segments[len(m.Segments)-1].seal = c.seal
 	if err := s.installManifest(m); err != nil {
-		// The older one is right as well, unless nobody knows which one is there.
+		// If the disk is merely full, the old manifest is still in place and valid. After any other error, it is unknown which
+		// one is on disk.
 		if isDiskFull(err) {
 			return nil
 		}

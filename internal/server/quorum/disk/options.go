@@ -8,63 +8,63 @@ import (
 	"dmalloc/message"
 )
 
-// MaxValue is the largest value of a register and the largest named blob, as messages carry them.
+// MaxValue is the maximum size of a register's value or a named blob. It equals the limit for a message's data.
 const MaxValue = message.MaxData
 
 const (
 	defaultSegmentSize = 64 << 20
 	maxSegmentSize     = 1 << 30 // an entry has 32 bits for an offset
-	minSegmentSize     = 8 << 20 // of a store with little live data
-	segmentMultiple    = 4       // times the live bytes that a segment may hold
+	minSegmentSize     = 8 << 20 // the segment size limit of a store with little live data
+	segmentMultiple    = 4       // a segment may grow to this multiple of the store's live bytes
 	defaultQueueBytes  = 32 << 20
 
-	maxGroupBytes       = 4 << 20   // so much goes into one sync, when so much waits
-	maxGroupRecords     = 8192      // and so many records: readers wait while they get into the index
-	opCost              = 128       // of memory for what waits, besides its value
-	minDeadBytes        = 4 << 20   // so much must be dead before it is worth a compaction
-	compactionStepBytes = 256 << 10 // a compaction moves about so much at a time
-	pageEntries         = 1024      // walks over the index hold its lock for so many entries
-	maxBlobs            = 64        // named blobs
-	maxBlobName         = 64        // bytes of a blob's name
-	maxClusterName      = 255       // bytes of a cluster's name
+	maxGroupBytes       = 4 << 20   // per sync
+	maxGroupRecords     = 8192      // per sync; readers are blocked while a group is added to the index
+	opCost              = 128       // bytes of memory that a queued op takes, excluding its value
+	minDeadBytes        = 4 << 20   // less garbage than this is not worth a compaction
+	compactionStepBytes = 256 << 10 // a compaction moves about this much at a time
+	pageEntries         = 1024      // entries that an index scan visits per lock acquisition
+	maxBlobs            = 64        // number of named blobs
+	maxBlobName         = 64        // bytes
+	maxClusterName      = 255       // bytes
 	maxManifestSize     = 128 << 20
 	scanBuffer          = 1 << 20
 	firstSegment        = 1
 )
 
-// Disk is asked before files are changed, so that drills can fill a disk or slow it down.
+// Disk is a fault injection hook. The store calls it before changing a file, so that drills can simulate a full or slow disk.
 type Disk interface {
-	BeforeWrite(n int) error // n bytes are to be written, or 0: a file is to be made
-	BeforeSync() error       // what was written is to be made durable; may wait
+	BeforeWrite(n int) error // called before writing n bytes, or with 0 before creating a file
+	BeforeSync() error       // called before a sync; may block
 }
 
-// Identity says whose registers these are. Files of another cluster, node or incarnation are refused.
+// Identity identifies the owner of a store. Open rejects the files of another cluster, node or incarnation.
 type Identity struct {
 	Cluster     string
 	Node        message.NodeID
 	Incarnation uint64
 }
 
-// Options change how a store works. The zero value is good.
+// Options configures a Store. The zero value is valid.
 type Options struct {
-	SegmentSize int64 // of a file at most, about; 0 means 64 MiB, at most 1 GiB
-	QueueBytes  int   // what may wait for the writer; 0 means 32 MiB. Beyond it Put and Keep say Busy.
+	SegmentSize int64 // approximate maximum size of a segment; 0 means 64 MiB, and the limit is 1 GiB
+	QueueBytes  int   // capacity of the write queue; 0 means 32 MiB. When it is full, Put and Keep fail with Busy.
 
-	// Shard is the part of the registers that one belongs to, from 0 to Shards-1. Both must never change
-	// for files that are there: Forget writes down shards, not registers. 0 means one shard.
+	// Shard maps a register to its shard, from 0 to Shards-1. Neither field may change for an existing store, because Forget
+	// records shards, not registers. If Shards is 0, there is one shard.
 	Shards int
 	Shard  func(message.RegisterID) int
 
-	Disk   Disk                               // asked before the real one is used; nil: always well
-	Known  bool                               // the store was opened before: an empty directory is damage
-	Log    *slog.Logger                       // nil: nothing is logged
-	Synced func(d time.Duration, records int) // told of each sync of records; must not block
+	Disk   Disk                               // injects disk faults; may be nil
+	Known  bool                               // the store has existed before, so an empty directory is damage
+	Log    *slog.Logger                       // nil disables logging
+	Synced func(d time.Duration, records int) // called after each sync of a group; must not block
 
-	// Together runs a function that calls many done, so that what they send can be sent together. nil: it is just run.
+	// Together, if not nil, runs a function that calls many done callbacks, so that their replies can be sent in one batch.
 	Together func(func())
-	Gap      *stall.Watch // knows when the process stood still, for PutSince; nil: never
+	Gap      *stall.Watch // detects process stalls for PutSince; may be nil
 
-	minDead int64 // deadBytes, for tests
+	minDead int64 // overrides minDeadBytes in tests
 }
 
 func (o Options) withDefaults() (Options, error) {
@@ -100,32 +100,32 @@ func (o Options) withDefaults() (Options, error) {
 	return o, nil
 }
 
-// Record is what is durable of a register.
+// Record is the durable state of a register.
 type Record struct {
 	Tag   message.Tag
 	Size  int    // of the value
-	Value []byte // the caller's; nil where it was left out
+	Value []byte // owned by the caller; nil if omitted
 }
 
-// Entry is a register in a list.
+// Entry describes a register in the result of List.
 type Entry struct {
 	ID   message.RegisterID
 	Tag  message.Tag
 	Size int // of the value
 }
 
-// Stats are a store's numbers.
+// Stats holds a store's statistics.
 type Stats struct {
 	Registers   int
-	LiveBytes   int64 // of the records that count
+	LiveBytes   int64 // of live records
 	DiskBytes   int64 // of all segments
 	Segments    int
 	Syncs       uint64 // of groups of records
 	Records     uint64 // written by puts
-	Moved       uint64 // written again by compactions
+	Moved       uint64 // records rewritten by compactions
 	Compactions uint64 // segments that were emptied and removed
-	Queued      int    // what waits for the writer
+	Queued      int    // ops that the writer has not finished
 	QueuedBytes int
-	RecentBytes int64 // of values kept in memory
-	Full        bool  // the disk had no room for the last group
+	RecentBytes int64 // of the value cache
+	Full        bool  // the last write failed for lack of space
 }

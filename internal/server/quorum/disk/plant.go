@@ -2,14 +2,15 @@
 
 package disk
 
-// plantedUnsynced is a planted bug: registers are acknowledged without a sync. Only a power failure shows it.
+// plantedUnsynced is a planted bug: the store acknowledges puts without a sync. Only a power failure exposes it.
 var plantedUnsynced bool
 
-// Plant gives every store of this process the named bug, and reports whether the name is known. It is called before anything runs.
+// Plant enables the named bug in every store of this process, and reports whether the name is known. Call it before opening a
+// store.
 func Plant(name string) bool {
 	plantedUnsynced = name == "unsynced-registers"
 	return plantedUnsynced
 }
 
-// Plants are the names that Plant knows.
+// Plants returns the names that Plant accepts.
 func Plants() []string { return []string{"unsynced-registers"} }

@@ -2,5 +2,5 @@
 
 package disk
 
-// plantedUnsynced is a bug that only a build with the tag planted can have (plant.go).
+// plantedUnsynced is a bug that can be enabled only with the build tag planted (plant.go).
 const plantedUnsynced = false

@@ -9,15 +9,15 @@ import (
 	"dmalloc/message"
 )
 
-// op is something for the writer to do.
+// op is a unit of work for the writer: a put, or a function to run exclusively.
 type op struct {
-	id    message.RegisterID // a put
+	id    message.RegisterID // id, tag, value and shard describe a put
 	tag   message.Tag
 	value []byte
 	shard int
-	since stall.Moment // when it was asked for; never: it is not late, whatever happens
+	since stall.Moment // when the request arrived, or noStallCheck
 
-	exclusive func() error // anything else: the writer calls it between two groups
+	exclusive func() error // set for anything but a put; the writer calls it between two groups
 
 	done func(error)
 	cost int
@@ -25,16 +25,16 @@ type op struct {
 
 const noStallCheck stall.Moment = math.MaxInt64
 
-// queue is what waits for the writer, in order. What the writer has taken counts until it is done.
+// queue is the writer's FIFO queue. An op counts toward the size limit until the writer has finished it.
 type queue struct {
 	maxBytes int // bytes
 
 	mu     sync.Mutex
-	wake   sync.Cond // something waits, or nothing will come any more
+	wake   sync.Cond // signaled when an op is added or the queue is closed
 	ops    []op
 	bytes  int
 	count  int
-	closed error // why nothing is taken any more
+	closed error // once set, add returns it
 }
 
 func newQueue(maxBytes int) *queue {
@@ -43,7 +43,8 @@ func newQueue(maxBytes int) *queue {
 	return q
 }
 
-// add queues an op or says why not. What is urgent is not refused for lack of room; the store has few of it.
+// add appends an op, or fails if the queue is full or closed. Urgent ops are exempt from the size limit, because there are few of
+// them. An empty queue accepts an op of any size.
 func (q *queue) add(o op, urgent bool) error {
 	o.cost = opCost + len(o.value)
 	q.mu.Lock()
@@ -61,10 +62,10 @@ func (q *queue) add(o op, urgent bool) error {
 	return nil
 }
 
-// take waits for ops and returns all, in order; none when the queue is closed and empty. The slice of before
-// is used again.
+// take waits for ops and returns all of them in order. It returns none if the queue is closed and empty. reuse is the result of
+// the previous call, whose memory take recycles.
 func (q *queue) take(reuse []op) []op {
-	if clear(reuse); cap(reuse) > 4*maxGroupRecords { // lets the values go, and what a burst took
+	if clear(reuse); cap(reuse) > 4*maxGroupRecords { // release the values, and a slice that a burst has enlarged
 		reuse = nil
 	}
 	q.mu.Lock()
@@ -73,14 +74,14 @@ func (q *queue) take(reuse []op) []op {
 		q.wake.Wait()
 	}
 	q.mu.Unlock()
-	runtime.Gosched() // who put the first is often followed by others that can run: one sync for all of them
+	runtime.Gosched() // let other runnable goroutines add their puts, so that they share one sync
 	q.mu.Lock()
 	taken := q.ops
 	q.ops = reuse[:0]
 	return taken
 }
 
-// finish gives back the room of what was taken.
+// finish releases the capacity that the completed ops used.
 func (q *queue) finish(ops []op) {
 	bytes := 0
 	for i := range ops {
@@ -92,7 +93,7 @@ func (q *queue) finish(ops []op) {
 	q.mu.Unlock()
 }
 
-// close takes nothing more, for the first reason given.
+// close makes add fail from now on. If it is called more than once, the first error is kept.
 func (q *queue) close(why error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -8,16 +8,18 @@ import (
 	"dmalloc/message"
 )
 
-// A record: checksum of all that follows (4 bytes), kind (1), space (1), zero (2), size of the value (4),
-// address (8), tag: ts (8), writer (16), op (8); then the value. Numbers are little-endian.
+// A record consists of a header and the value. Numbers are little-endian. The header has these fields, with their sizes in bytes:
+//
+//	checksum of the rest of the record (4), kind (1), space (1), zero (2), size of the value (4), address (8),
+//	and the tag: timestamp (8), writer (16), op (8)
 const (
 	recordHeader = 52
-	valueRecord  = 1 // the one kind so far
+	valueRecord  = 1 // the only kind of record
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Why bytes are no record.
+// Errors of parseRecord.
 var (
 	errShort    = errors.New("the record is truncated")
 	errLarge    = errors.New("the record exceeds the maximum size")
@@ -28,10 +30,10 @@ var (
 type record struct {
 	id    message.RegisterID
 	tag   message.Tag
-	value []byte // part of what was parsed
+	value []byte // aliases the parsed buffer
 }
 
-// recordSize is what a value takes in a file.
+// recordSize returns the size of the record for a value of the given size.
 func recordSize(value int) int64 { return recordHeader + int64(value) }
 
 func appendRecord(b []byte, id message.RegisterID, t message.Tag, value []byte) []byte {
@@ -47,7 +49,7 @@ func appendRecord(b []byte, id message.RegisterID, t message.Tag, value []byte) 
 	return b
 }
 
-// parseRecord reads the record that b begins with. The record's size is that of its value and recordHeader.
+// parseRecord decodes the record at the start of b. The record occupies recordHeader bytes plus the length of its value.
 func parseRecord(b []byte) (record, error) {
 	if len(b) < recordHeader {
 		return record{}, errShort

@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// unmark cuts the mark off, durably, so that the segment ends where its seal says.
+// unmark durably truncates the mark, so that the file ends where its seal says.
 func (s *segment) unmark() error {
 	if !s.marked {
 		return nil
@@ -21,7 +21,7 @@ func (s *segment) unmark() error {
 	return asSyncError(s.file.Sync())
 }
 
-// create makes the file of a segment with its header, durably. No manifest names it yet.
+// createSegment durably creates a segment file with its header. The manifest does not list it yet.
 func (s *Store) createSegment(number, prev uint32) (*segment, error) {
 	name := filepath.Join(s.dir, segmentName(number))
 	var nonce [8]byte
@@ -47,8 +47,8 @@ func (s *Store) createSegment(number, prev uint32) (*segment, error) {
 	return c, nil
 }
 
-// discard takes back what create has made. After a failed sync the file stays, for the manifest may name it;
-// Open finds that out.
+// discardSegment undoes createSegment after the error why. It removes the file only if the disk was full. After any other error,
+// such as a failed sync, the manifest may list the file, so Open decides.
 func (s *Store) discardSegment(c *segment, why error) {
 	_ = c.file.Close()
 	if isDiskFull(why) {
@@ -56,7 +56,7 @@ func (s *Store) discardSegment(c *segment, why error) {
 	}
 }
 
-// roll begins a new segment and saves a manifest that names it, besides what is in m.
+// rotate seals the current segment and starts a new one. It installs m, with the new segment added, as the manifest.
 func (s *Store) rotate(m manifest) error {
 	old := s.current
 	if err := old.unmark(); err != nil {
@@ -80,7 +80,7 @@ func (s *Store) rotate(m manifest) error {
 	return nil
 }
 
-// save makes m the manifest.
+// installManifest saves m with the next serial number, and makes it the current manifest.
 func (s *Store) installManifest(m manifest) error {
 	m.Serial++
 	if err := saveManifest(s.fs, s.dir, m); err != nil {
@@ -90,7 +90,7 @@ func (s *Store) installManifest(m manifest) error {
 	return nil
 }
 
-// keep is Keep's part in the writer. Blobs are so few and so rarely written that they are in the manifest.
+// saveBlob implements Keep in the writer. Blobs are stored in the manifest, because they are few and rarely written.
 func (s *Store) saveBlob(name string, blob []byte) error {
 	m := s.manifest.clone()
 	if m.Kept == nil {
@@ -113,8 +113,8 @@ func (s *Store) publishBlobs() {
 	s.blobs.Store(&kept)
 }
 
-// forget is Forget's part in the writer. What is in segments before a new one is forgotten by the manifest that
-// names the new one: so it is durable at once, whatever the number of registers.
+// forget implements Forget in the writer. It starts a new segment, and records in the manifest that the shards' records in
+// earlier segments are deleted. One manifest write thus makes the deletion durable, regardless of the number of registers.
 func (s *Store) forget(gone []bool) (int, error) {
 	m := s.manifest.clone()
 	if m.Forgotten == nil {
@@ -137,7 +137,7 @@ func (s *Store) forget(gone []bool) (int, error) {
 	return s.index.dropShards(gone), nil
 }
 
-// remove drops a segment in which nothing counts any more (DISK5).
+// removeSegment deletes a segment that has no live records (DISK5).
 func (s *Store) removeSegment(victim *segment) error {
 	m := s.manifest.clone()
 	m.Segments = m.Segments[:0]
@@ -149,7 +149,7 @@ func (s *Store) removeSegment(victim *segment) error {
 	m.Segments[len(m.Segments)-1].seal = s.current.seal
 	for shard, before := range m.Forgotten {
 		if before <= m.Segments[0].Number {
-			delete(m.Forgotten, shard) // nothing is left that it would hide
+			delete(m.Forgotten, shard) // no remaining segment is old enough for it to apply
 		}
 	}
 	if err := s.installManifest(m); err != nil {
@@ -159,14 +159,15 @@ func (s *Store) removeSegment(victim *segment) error {
 	delete(s.index.segments, victim.number)
 	s.index.mu.Unlock()
 	s.compactions.Add(1)
-	// A file that stays is unnamed, and the next Open removes it.
+	// The manifest no longer lists the file, so the next Open removes it if this fails.
 	if err := errors.Join(victim.file.Close(), s.fs.Remove(victim.path)); err != nil {
 		s.opts.Log.Warn("removing an empty register segment failed", "file", victim.path, "error", err)
 	}
 	return nil
 }
 
-// sealAll leaves the files so that the next Open knows what must be there.
+// sealOnClose records the end of the newest segment in the manifest and syncs a mark, so that the next Open knows exactly what
+// must exist.
 func (s *Store) sealOnClose() {
 	m := s.manifest.clone()
 	m.Segments[len(m.Segments)-1].seal = s.current.seal
@@ -180,7 +181,7 @@ func (s *Store) sealOnClose() {
 	}
 }
 
-// refusal is an error of an op that leaves the store as it was.
+// rejectedError wraps the error of an op that changed nothing, so the store does not have to fail.
 type rejectedError struct{ error }
 
 func (r *rejectedError) Unwrap() error { return r.error }

@@ -6,7 +6,7 @@ import (
 	"hash/crc32"
 )
 
-// window reads a file forwards, a lot at a time.
+// scanReader is a buffered reader for scanning a file from start to end.
 type scanReader struct {
 	file  file
 	size  int64
@@ -14,7 +14,7 @@ type scanReader struct {
 	start int64 // offset of buf in the file
 }
 
-// at is n bytes of the file, fewer at its end. They are valid until the next call.
+// at returns n bytes at offset, or fewer at the end of the file. They are valid until the next call.
 func (w *scanReader) at(offset int64, n int) ([]byte, error) {
 	n = int(min(int64(n), w.size-offset))
 	if n <= 0 {
@@ -35,14 +35,14 @@ func (w *scanReader) at(offset int64, n int) ([]byte, error) {
 	return w.buf[:n], nil
 }
 
-// found is a record that a scan met.
+// scannedRecord is a record with its offset in the segment.
 type scannedRecord struct {
 	record
 	offset int64
 }
 
-// scan reads all groups of a segment whose header was read, and judges its end: known is what the manifest
-// says, exact whether it is all there is. It sets the seal. torn says how a torn end looks, if there is one.
+// scan reads all groups of a segment whose header has been parsed, and sets s.seal. The segment must reach known, the seal in the
+// manifest, and must end there if exact is true. If the segment ends in a torn write, torn describes it.
 func (s *segment) scan(w *scanReader, known seal, exact bool, each func(scannedRecord)) (torn string, err error) {
 	reached := s.seal == known
 	for s.End < w.size && !s.marked {
@@ -66,7 +66,8 @@ func (s *segment) scan(w *scanReader, known seal, exact bool, each func(scannedR
 	return "", nil
 }
 
-// next takes the group at the end in. The flaw is why there is none.
+// scanGroup reads the group or mark at s.End, and advances the seal past a group. If there is no valid one, flaw says why. A flaw
+// may be a torn write, whereas err is always fatal.
 func (s *segment) scanGroup(w *scanReader, each func(scannedRecord)) (flaw, err error) {
 	b, err := w.at(s.End, groupHeader)
 	if err != nil {
@@ -105,8 +106,8 @@ func (s *segment) scanGroup(w *scanReader, each func(scannedRecord)) (flaw, err 
 	return nil, nil
 }
 
-// judge tells a torn end from damage (DISK3): flaw is what is wrong at the end, nil for a mark. An end that may
-// be torn lies behind all that the manifest knows.
+// classifyTail decides whether the data after s.End is a torn write or damage (DISK3). flaw is the reason that the scan stopped,
+// or nil if it stopped at a mark. mayBeTorn is true if s.End is past everything that the manifest records as synced.
 func (s *segment) classifyTail(w *scanReader, flaw error, mayBeTorn bool) (string, error) {
 	later, err := s.findLaterGroup(w)
 	switch {
@@ -126,8 +127,8 @@ func (s *segment) classifyTail(w *scanReader, flaw error, mayBeTorn bool) (strin
 	return fmt.Sprintf("%v, at the end of the file", flaw), nil
 }
 
-// laterGroup looks behind the end for the header of a group that was begun after the one at the end was
-// synced. It returns where that is, -1 if nowhere.
+// findLaterGroup searches the rest of the file for the header of a group that is later than the one expected at s.End. Such a
+// header proves that the expected group was synced. It returns the header's offset, or -1.
 func (s *segment) findLaterGroup(w *scanReader) (int64, error) {
 	for offset := s.End; offset < w.size; {
 		b, err := w.at(offset, scanBuffer)
@@ -148,7 +149,7 @@ func (s *segment) findLaterGroup(w *scanReader) (int64, error) {
 		if len(b) < scanBuffer {
 			break
 		}
-		offset += int64(len(b)) - groupHeader + 1 // a header may lie across
+		offset += int64(len(b)) - groupHeader + 1 // overlap, because a header may span two reads
 	}
 	return -1, nil
 }

@@ -11,34 +11,35 @@ import (
 	"dmalloc/message"
 )
 
-// A segment's header: magic (8 bytes), checksum of all that follows (4), its own size (2), version (2), number
-// (4), checksum of the last group of the segment before (4), node (4), incarnation (8), random number (8),
-// cluster.
+// A segment starts with a header that has these fields, with their sizes in bytes:
+//
+//	magic (8), checksum of the rest of the header (4), header size (2), format version (2), segment number (4),
+//	checksum of the previous segment's last group (4), node (4), incarnation (8), random nonce (8), cluster name
 const (
 	segmentMagic  = "dmallocR"
 	segmentFormat = 1
 	segmentFixed  = 44
 )
 
-// segment is a file of groups. What changes is the writer's; seal, which Stats reads, changes under the
-// index's lock.
+// segment is one file of the log. Only the writer appends to it. It changes seal under the index's lock, because Stats reads it.
 type segment struct {
 	number uint32
 	file   file
 	path   string
 	nonce  uint64
-	prev   uint32 // the last checksum of the segment before
-	start  int64  // where the groups begin
+	prev   uint32 // the last checksum of the previous segment
+	start  int64  // offset of the first group
 
-	seal            // how far it goes
-	marked   bool   // a mark lies behind its end
-	manifest uint64 // the number of the newest manifest that a group or the mark tells of
-	damaged  bool   // the compactor met something that it cannot read
+	seal            // the extent of the synced groups
+	marked   bool   // a mark follows the last group
+	manifest uint64 // the highest manifest serial number found by the scan or written in a mark
+	damaged  bool   // the compactor found an unreadable record
 
-	live int64 // bytes of records that count; under the index's lock
+	live int64 // bytes of live records; guarded by the index's lock
 }
 
-// seal says how far a segment goes: exactly in one that is full, at least in the newest one.
+// seal identifies the end of a segment by its offset, number of groups and last checksum. In the manifest, it is exact for a
+// sealed segment and a lower bound for the newest one.
 type seal struct {
 	End int64  `json:"end"`
 	Seq uint64 `json:"groups"`
@@ -56,7 +57,7 @@ func parseSegmentName(name string) (uint32, bool) {
 	return uint32(n), err == nil && segmentName(uint32(n)) == name
 }
 
-// header encodes the segment's header and sets where the groups begin, and the seal of a segment without any.
+// header encodes the segment's header. It also sets s.start, and sets s.seal to that of an empty segment.
 func (s *segment) header(id Identity) []byte {
 	le := binary.LittleEndian
 	b := append([]byte(segmentMagic), 0, 0, 0, 0)
@@ -75,7 +76,7 @@ func (s *segment) header(id Identity) []byte {
 	return b
 }
 
-// parseHeader reads the header that b begins with. Its string says what is wrong.
+// parseHeader decodes the header at the start of b. It returns what is wrong with it, or "" on success.
 func (s *segment) parseHeader(b []byte, id Identity) string {
 	le := binary.LittleEndian
 	if len(b) < segmentFixed || string(b[:8]) != segmentMagic {
@@ -104,7 +105,7 @@ func (i Identity) String() string {
 	return fmt.Sprintf("cluster %s node %s incarnation %d", message.Quote(i.Cluster), i.Node, i.Incarnation)
 }
 
-// read is one record's value, from its file. It is right, or there is an error (DISK2).
+// read reads an entry's value from the file, and verifies the record's checksum, register, tag and size (DISK2).
 func (s *segment) read(e entry) ([]byte, error) {
 	b := make([]byte, recordSize(int(e.size)))
 	if _, err := s.file.ReadAt(b, int64(e.offset)); err != nil {

@@ -12,8 +12,8 @@ import (
 	"dmalloc/message"
 )
 
-// Store keeps registers in the files of one directory. All methods may be called from anywhere at once. Forget
-// and Close wait for the writer: they may not be called by a done, nor with a lock that a done takes.
+// Store stores registers in the files of one directory. Its methods are safe for concurrent use. Forget and Close wait for the
+// writer, so they must not be called from a done callback, or while holding a lock that a callback takes.
 type Store struct {
 	dir    string
 	id     Identity
@@ -24,39 +24,40 @@ type Store struct {
 	index         *index
 	cache         valueCache
 	queue         *queue
-	wakeCompactor chan struct{} // the compactor may have something to do
-	stop          chan struct{} // closed: it ends
+	wakeCompactor chan struct{} // signals that the compactor may have work
+	stop          chan struct{} // closed to stop the compactor
 
 	tasks       sync.WaitGroup
-	terminalErr atomic.Pointer[error] // why nothing is served any more
+	terminalErr atomic.Pointer[error] // set once the store has failed or is closed
 	failed      chan error
 	closeOnce   sync.Once
-	closeErr    error // of the first Close
+	closeErr    error // the result of the first Close
 
-	// The writer's own.
-	current  *segment // the newest
+	// Only the writer uses these fields.
+	current  *segment // the newest segment
 	manifest manifest
 	buf      []byte
 	taken    []op
 	winners  map[message.RegisterID]int
 	entries  []entry
 
-	blobs atomic.Pointer[map[string][]byte] // never changed, only replaced
+	blobs atomic.Pointer[map[string][]byte] // the named blobs; the map is replaced, never modified
 
 	syncs, records, moved, compactions atomic.Uint64
 	full                               atomic.Bool
 }
 
-// Put stores a value if its tag is greater than all that are there for the register or wait to be. It calls
-// done once: with nil after that value, or one of an equal or greater tag, is durable. The value must stay as
-// it is until then. done is called by the writer, in the order of the puts, and must not block; a put that is
-// refused (Busy when the queue is full) calls it before Put returns and changes nothing.
+// Put stores a value if its tag is higher than every stored or queued tag of the register. It calls done exactly once, with nil
+// after this value, or one with an equal or higher tag, is durable. The caller must not modify value until then.
+//
+// The writer calls the done callbacks in the order of the puts, so they must not block. If the put is rejected, for example with
+// Busy because the queue is full, Put calls done before it returns and changes nothing.
 func (s *Store) Put(r message.RegisterID, t message.Tag, value []byte, done func(error)) {
 	s.PutSince(noStallCheck, r, t, value, done)
 }
 
-// PutSince is Put for a client that has asked at a moment. If the process stands still before the value is written, it is
-// Unavailable, and nothing is written: the client may have given up, and others may have written since.
+// PutSince is Put for a client request that arrived at the moment since. If the process stalls between then and the write, the
+// put fails with Unavailable and writes nothing: the client may have given up, and others may have written in the meantime.
 func (s *Store) PutSince(since stall.Moment, r message.RegisterID, t message.Tag, value []byte, done func(error)) {
 	shard, err := s.index.shardOf(r)
 	if err == nil && len(value) > MaxValue {
@@ -70,8 +71,8 @@ func (s *Store) PutSince(since stall.Moment, r message.RegisterID, t message.Tag
 	}
 }
 
-// Get is the register's durable record, whatever waits. A value larger than most is left out. A value that is
-// not what was written is a *DamageError, of class Corrupt.
+// Get returns a register's durable record, ignoring queued puts. It omits a value that is larger than maxSize. If the record is
+// damaged, the error is a *DamageError, with code Corrupt.
 func (s *Store) Get(r message.RegisterID, maxSize int) (Record, bool, error) {
 	for {
 		if err := s.terminalErr.Load(); err != nil {
@@ -91,7 +92,7 @@ func (s *Store) Get(r message.RegisterID, maxSize int) (Record, bool, error) {
 		}
 		value, err := segment.read(e)
 		if errors.Is(err, os.ErrClosed) {
-			continue // its segment was emptied meanwhile: the record lies elsewhere
+			continue // compaction has moved the record and closed the segment
 		}
 		if err != nil {
 			return Record{}, false, readError(segment.path, int64(e.offset), err)
@@ -102,14 +103,14 @@ func (s *Store) Get(r message.RegisterID, maxSize int) (Record, bool, error) {
 	}
 }
 
-// Tag is the tag and size that Get would return, from memory.
+// Tag returns the tag and size that Get would return, without reading the disk.
 func (s *Store) Tag(r message.RegisterID) (message.Tag, int, bool) {
 	e, _, ok := s.index.find(r)
 	return e.tag, int(e.size), ok
 }
 
-// List returns up to most registers from one on, in order, of the shards that are wanted; nil means all.
-// What changes meanwhile is there or not.
+// List returns up to limit registers in order, starting at from, of the shards that want accepts. A nil want accepts all shards.
+// Concurrent changes may or may not be included.
 func (s *Store) List(from message.RegisterID, limit int, want func(shard int) bool) []Entry {
 	var all []Entry
 	if limit <= 0 {
@@ -124,16 +125,16 @@ func (s *Store) List(from message.RegisterID, limit int, want func(shard int) bo
 	return all
 }
 
-// Digests has for each shard the sum of hashes of its durable registers and their tags. Two replicas with the
-// same registers under the same tags have the same sums, however they came by them.
+// Digests returns, for each shard, the sum of the hashes of its durable registers and their tags. Replicas that have the same
+// registers with the same tags have equal digests, regardless of the order of their writes.
 func (s *Store) Digests() []uint64 {
 	s.index.mu.RLock()
 	defer s.index.mu.RUnlock()
 	return slices.Clone(s.index.digests)
 }
 
-// Keep stores a small named blob in place of the one that was there. It passes the queue with the puts: what
-// was put before it is durable before it. The blob is copied; done is as in Put.
+// Keep stores a small named blob, replacing any previous one. It shares the queue with puts, so earlier puts are durable before
+// the blob is. Keep copies the blob, and calls done as Put does.
 func (s *Store) Keep(name string, blob []byte, done func(error)) {
 	if name == "" || len(name) > maxBlobName || len(blob) > MaxValue {
 		done(message.Errorf(message.InvalidArgument, "invalid blob of %d bytes with a name of %d bytes: a blob can have at most %d bytes, and a name 1 to %d", len(blob), len(name), MaxValue, maxBlobName))
@@ -145,12 +146,12 @@ func (s *Store) Keep(name string, blob []byte, done func(error)) {
 	}
 }
 
-// Kept is the blob that is durable under a name, nil if there is none. The result is not to be changed.
+// Kept returns the durable blob with the given name, or nil if there is none. The caller must not modify it.
 func (s *Store) Kept(name string) []byte { return (*s.blobs.Load())[name] }
 
-// Forget drops all registers of the shards that are not to be kept, as they are when all that was put before
-// is durable. It waits for that, and returns how many they were. A register that is put later is there again.
-// keep is called by the writer then, and what it returns is asked for each shard.
+// Forget deletes whole shards, after all earlier puts are durable. At that point the writer calls keep, and deletes the registers
+// of every shard that the resulting predicate rejects. Forget waits for the deletion and returns the number of deleted registers.
+// A later put creates a register again.
 func (s *Store) Forget(keep func() func(shard int) bool) (dropped int, err error) {
 	err = s.runInWriter(func() (err error) {
 		gone, keeps := make([]bool, s.opts.Shards), keep()
@@ -163,7 +164,7 @@ func (s *Store) Forget(keep func() func(shard int) bool) (dropped int, err error
 	return dropped, err
 }
 
-// wait lets the writer do something and waits for it.
+// runInWriter runs a function on the writer's goroutine, in queue order, and waits for its result.
 func (s *Store) runInWriter(alone func() error) error {
 	done := make(chan error, 1)
 	if err := s.queue.add(op{exclusive: alone, done: func(err error) { done <- err }}, true); err != nil {
@@ -172,7 +173,7 @@ func (s *Store) runInWriter(alone func() error) error {
 	return <-done
 }
 
-// Stats are the store's numbers now.
+// Stats returns the store's current statistics.
 func (s *Store) Stats() Stats {
 	st := Stats{
 		Syncs: s.syncs.Load(), Records: s.records.Load(), Moved: s.moved.Load(), Compactions: s.compactions.Load(),
@@ -189,10 +190,10 @@ func (s *Store) Stats() Stats {
 	return st
 }
 
-// Failed gives, once, the reason for which the store refuses everything for ever (DISK6).
+// Failed returns a channel that receives one error when the store fails permanently (DISK6).
 func (s *Store) Failed() <-chan error { return s.failed }
 
-// fail ends the store for a reason. Only the writer calls it.
+// fail puts the store in the permanently failed state. Only the writer calls it.
 func (s *Store) fail(doing string, err error) error {
 	broken := brokenError(s.dir, doing, err)
 	if s.terminalErr.CompareAndSwap(nil, &broken) {
@@ -203,7 +204,7 @@ func (s *Store) fail(doing string, err error) error {
 	return broken
 }
 
-// Close writes what waits and closes the files. Nothing is taken or served from then on.
+// Close completes the queued writes and closes the files. The store accepts no more writes, and Get fails afterward.
 func (s *Store) Close() error {
 	s.closeOnce.Do(func() {
 		s.queue.close(closedError(s.dir))

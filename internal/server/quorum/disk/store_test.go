@@ -23,7 +23,7 @@ var testID = Identity{Cluster: "test", Node: 3, Incarnation: 2}
 func reg(n uint64) message.RegisterID { return message.RegisterID{Address: n} }
 func tag(n uint64) message.Tag        { return message.Tag{TS: n} }
 
-// put stores and waits.
+// put stores a value and waits for the result.
 func put(t testing.TB, s *Store, r message.RegisterID, tg message.Tag, value []byte) error {
 	t.Helper()
 	done := make(chan error, 1)
@@ -76,7 +76,7 @@ func TestRealFiles(t *testing.T) {
 	}
 }
 
-// gate stops the writer in its syncs.
+// gate blocks the writer in each sync until the test releases it.
 type gate struct {
 	m       *memFS
 	arrived chan struct{}
@@ -100,7 +100,7 @@ func (g *gate) pass(err error) {
 	g.open <- err
 }
 
-// log collects what each done is called with, in order.
+// doneLog records the results passed to done callbacks, in order.
 type doneLog struct {
 	mu    sync.Mutex
 	lines []string
@@ -123,8 +123,8 @@ func (l *doneLog) want(t *testing.T, lines ...string) {
 	}
 }
 
-// DISK1: what waits for its sync is not there yet; what waits together shares one sync, the greatest tag wins,
-// and all are told in order.
+// DISK1: a put is invisible until its sync. Puts that are queued together share one sync, the highest tag wins, and the callbacks
+// run in order.
 func TestGroupCommit(t *testing.T) {
 	m := newMemFS()
 	var told []int
@@ -172,7 +172,7 @@ func TestGroupCommit(t *testing.T) {
 	}
 }
 
-// What one group refuses is not what an older, durable tag has already done.
+// When a group does not fit on the disk, a put in it that a durable tag supersedes still succeeds.
 func TestGroupCommitOnFullDisk(t *testing.T) {
 	m := newMemFS()
 	s := mustOpen(t, m, small)
@@ -230,7 +230,7 @@ func TestFullQueueIsBusy(t *testing.T) {
 	s := mustOpen(t, m, o)
 	var l doneLog
 	g := closeGate(m)
-	s.Put(reg(1), tag(1), make([]byte, 2000), l.done("large")) // alone it may be larger
+	s.Put(reg(1), tag(1), make([]byte, 2000), l.done("large")) // an empty queue accepts an oversized put
 	<-g.arrived
 	s.Put(reg(2), tag(1), nil, l.done("small"))
 	s.Keep("name", nil, l.done("keep"))
@@ -282,7 +282,7 @@ func TestInvalidArguments(t *testing.T) {
 	}
 }
 
-// always keeps by one rule, whenever it is asked.
+// always turns a fixed predicate into an argument for Forget.
 func always(keep func(shard int) bool) func() func(shard int) bool {
 	return func() func(int) bool { return keep }
 }
@@ -338,7 +338,7 @@ func TestGetListForget(t *testing.T) {
 	if got := ids(reg(0), 99, nil); !slices.Equal(got, []uint64{0, 2, 4, 6, 0}) || s.Digests()[1] != 0 {
 		t.Errorf("%v are left", got)
 	}
-	// What comes again counts, whatever its tag.
+	// After Forget, a put succeeds even if its tag is lower than the deleted one.
 	if err := put(t, s, reg(7), tag(1), []byte("again")); err != nil {
 		t.Fatal(err)
 	}
@@ -348,7 +348,7 @@ func TestGetListForget(t *testing.T) {
 	}
 }
 
-// Compaction keeps all that counts, and the disk does not grow with what does not.
+// Compaction preserves all live records, and keeps garbage from accumulating on disk.
 func TestCompaction(t *testing.T) {
 	m := newMemFS()
 	s := mustOpen(t, m, Options{SegmentSize: 4096, Shards: testShards, Shard: testShard, minDead: 1000})
@@ -377,7 +377,7 @@ func TestCompaction(t *testing.T) {
 	}
 }
 
-// A record that cannot be read is not lost in silence: its segment stays.
+// Compaction does not silently drop an unreadable record. It keeps the segment.
 func TestCompactionKeepsDamagedSegment(t *testing.T) {
 	m := newMemFS()
 	s := mustOpen(t, m, Options{SegmentSize: 1000, minDead: 1 << 40})
@@ -405,7 +405,7 @@ func TestCompactionKeepsDamagedSegment(t *testing.T) {
 	}
 }
 
-// drill is a disk that is full or fails by command.
+// faultyDisk is a Disk whose writes and syncs fail on demand.
 type faultyDisk struct{ write, sync atomic.Pointer[error] }
 
 func (d *faultyDisk) BeforeWrite(int) error { return loadError(&d.write) }
@@ -467,7 +467,7 @@ func TestInjectedDiskFaults(t *testing.T) {
 	}
 }
 
-// A put that waited while the process stood still writes nothing. One that waits for nobody is written all the same.
+// A PutSince that predates a process stall writes nothing. A plain Put, for which no client waits, is not affected.
 func TestPutQueuedDuringStallIsRejected(t *testing.T) {
 	var clock atomic.Int64
 	watch := stall.New(func() time.Duration { return time.Duration(clock.Load()) })

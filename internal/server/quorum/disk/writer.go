@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// write is the writer's goroutine: it takes what waits until nothing will come any more.
+// writeLoop is the writer's goroutine. It runs until the queue is closed and empty.
 func (s *Store) writeLoop() {
 	defer s.tasks.Done()
 	s.writeMark()
@@ -32,7 +32,7 @@ func (s *Store) writeLoop() {
 	}
 }
 
-// together is how many ops of the first go into one group.
+// batchLen returns the number of leading ops that form the next batch: one exclusive op, or as many puts as fit in a group.
 func batchLen(ops []op) int {
 	if ops[0].exclusive != nil {
 		return 1
@@ -47,7 +47,7 @@ func batchLen(ops []op) int {
 	return len(ops)
 }
 
-// perform does what goes together and calls each done.
+// runBatch executes a batch and calls its done callbacks.
 func (s *Store) runBatch(ops []op) {
 	var err error
 	switch broken := s.terminalErr.Load(); {
@@ -66,7 +66,8 @@ func (s *Store) runBatch(ops []op) {
 	}
 }
 
-// refuseLate refuses the puts that waited while this process stood still, and returns the others.
+// rejectStalled returns the ops that may still be written. If the process has stalled since the oldest PutSince of the batch, it
+// rejects every PutSince in the batch.
 func (s *Store) rejectStalled(ops []op) []op {
 	oldest := noStallCheck
 	for i := range ops {
@@ -86,7 +87,8 @@ func (s *Store) rejectStalled(ops []op) []op {
 	return rest
 }
 
-// outcome turns what went wrong with a write into what is told, and ends the store if it must (DISK6).
+// handleWriteError converts the result of a write to the error for the caller. Unless the op was rejected or the disk is full, an
+// error fails the store permanently (DISK6).
 func (s *Store) handleWriteError(doing string, err error) error {
 	var refused *rejectedError
 	switch {
@@ -103,10 +105,11 @@ func (s *Store) handleWriteError(doing string, err error) error {
 	return fullError(s.dir, err)
 }
 
-// putAll writes the values that are newer than what is durable, of each register the newest one.
+// putAll writes a batch of puts as one group. For each register, it writes only the put with the highest tag, and only if that
+// tag is higher than the durable one.
 func (s *Store) putAll(ops []op) {
 	if len(s.winners) > 1024 {
-		s.winners = nil // to clear a map costs as much as it once held
+		s.winners = nil // clearing a map takes time proportional to its peak size
 	}
 	if s.winners == nil {
 		s.winners = make(map[message.RegisterID]int)
@@ -136,7 +139,8 @@ func (s *Store) putAll(ops []op) {
 	}
 	s.opts.Together(func() {
 		for i := range ops {
-			// A put that lost to one of this group shares its fate; one that lost to what was durable does not.
+			// If the group has a record for the register, all of the register's puts get the group's result. Otherwise the put
+			// was superseded by a durable value, and succeeds.
 			o := &ops[i]
 			if _, written := s.winners[o.id]; written {
 				o.done(err)
@@ -152,22 +156,22 @@ func (s *Store) wins(i int, r message.RegisterID) bool {
 	return ok && best == i
 }
 
-// begin starts a group in the buffer.
+// beginGroup starts a group in the buffer.
 func (s *Store) beginGroup() {
 	if cap(s.buf) > 2*maxGroupBytes {
-		s.buf = nil // after a few very large values
+		s.buf = nil // release a buffer that very large values have enlarged
 	}
 	s.buf = append(s.buf[:0], make([]byte, groupHeader)...)
 	s.entries = s.entries[:0]
 }
 
-// add appends a record to the group. Where it lies is said from the group's begin.
+// addRecord appends a record to the group. Its entry's offset is relative to the group until publish.
 func (s *Store) addRecord(r message.RegisterID, t message.Tag, value []byte) {
 	s.entries = append(s.entries, entry{id: r, tag: t, offset: uint32(len(s.buf)), size: uint32(len(value))})
 	s.buf = appendRecord(s.buf, r, t, value)
 }
 
-// segmentLimit is the size at which the newest segment is sealed. It follows the live bytes, because dead records are
+// segmentLimit returns the size at which the newest segment is sealed. It scales with the live bytes, because garbage is
 // reclaimed only from sealed segments.
 func (s *Store) segmentLimit() int64 {
 	s.index.mu.RLock()
@@ -175,7 +179,7 @@ func (s *Store) segmentLimit() int64 {
 	return min(s.opts.SegmentSize, max(minSegmentSize, segmentMultiple*s.index.live))
 }
 
-// commit makes the group in the buffer durable and then visible (DISK1).
+// commitGroup makes the group in the buffer durable and then visible (DISK1).
 func (s *Store) commitGroup() error {
 	if c := s.current; c.Seq > 0 && c.End+int64(len(s.buf)) > s.segmentLimit() {
 		if err := s.rotate(s.manifest); err != nil {
@@ -204,8 +208,8 @@ func (s *Store) commitGroup() error {
 	return nil
 }
 
-// cutBack takes a group back that found no room. The cut is synced: the segment may be full next, and then
-// nothing may lie behind its end.
+// undoWrite truncates a partial write if why means that the disk is full. It syncs the truncation, because the segment may be
+// sealed next, and a sealed segment must have no trailing data.
 func (s *Store) undoWrite(c *segment, why error) error {
 	if !isDiskFull(why) {
 		return why
@@ -231,14 +235,14 @@ func (s *Store) publish(c *segment, g group) {
 		e.number, e.offset = c.number, e.offset+begin
 		shard, err := s.index.shardOf(e.id)
 		if err != nil {
-			continue // Put has refused it
+			continue // unreachable: Put rejects such a register
 		}
 		s.index.put(e, shard)
 	}
 }
 
-// leaveMark writes the header of an empty group where the next group will be. See doc.go. It need not reach
-// the disk, so a full one is no reason to do anything.
+// writeMark writes the header of an empty group at the position of the next group, if the writer is idle; see doc.go. A mark need
+// not be durable, so a full disk is ignored.
 func (s *Store) writeMark() {
 	c := s.current
 	if s.terminalErr.Load() != nil || c.marked && c.manifest == s.manifest.Serial || s.full.Load() || !s.queue.idle() {
