@@ -15,16 +15,16 @@ import (
 )
 
 const (
-	exchangeInterval        = 4 * time.Second        // with one peer, chosen at random; a quarter more or less
-	startupExchangeInterval = 300 * time.Millisecond // after a start, with each peer in turn
-	quietPeriod             = time.Second            // a shard that stays as it is for so long, here and there, is not being written
-	signedExchangeTimeout   = time.Minute            // with one peer of signed registers; the next exchange goes on with the shards that still differ
-	requestTimeout          = 2 * time.Second        // for one question to a peer
+	exchangeInterval        = 4 * time.Second        // between exchanges, each with a random peer; ±25% jitter
+	startupExchangeInterval = 300 * time.Millisecond // between the exchanges with every peer that follow a start
+	quietPeriod             = time.Second            // a shard that is unchanged on both sides for this long is not being written
+	signedExchangeTimeout   = time.Minute            // for one exchange; the next one continues with the shards that still differ
+	requestTimeout          = 2 * time.Second        // for one request to a peer
 )
 
-// catchUp brings in what this replica missed, from one peer at a time: first from all, if it may have been
-// away, then now and again. What it stores has the tag that its writer gave it, so this is never wrong and
-// only sometimes useless.
+// catchUp is the anti-entropy loop. It fetches missed writes from one peer at a time. If the node may have been down, it starts
+// with every peer in turn. After that, it picks a random peer periodically. Fetched values keep their original tags, so storing
+// them is always safe, although sometimes redundant.
 func (k *Keeper) catchUp() {
 	var pending []message.Member
 	if k.cfg.Known || k.cfg.Self.Incarnation > 0 {
@@ -56,7 +56,7 @@ func (k *Keeper) catchUp() {
 	}
 }
 
-// neighbours are the members that keep a shard together with this one, in any order.
+// peers returns the members that share a shard with this one, in random order.
 func (k *Keeper) peers() (all []message.Member) {
 	place := k.placement()
 	for s := range ring.Shards {
@@ -75,18 +75,18 @@ func (k *Keeper) peers() (all []message.Member) {
 	return all
 }
 
-// exchange compares with a peer and stores what is newer there. It returns how many registers that were.
+// exchange compares registers with a peer and stores those that are newer there. It returns how many it stored.
 func (k *Keeper) exchange(ctx context.Context, peer message.Member) (int, error) {
 	k.counts.exchanges.Add(1)
 	differ, err := k.differingShards(ctx, peer, nil)
 	if err != nil || differ.empty() {
 		return 0, err
 	}
-	// Replicas of a shard that is being written differ all the time, and by nothing that is missing.
+	// Compare again, to skip shards that are being written. Their replicas differ constantly, although no write was missed.
 	if differ, err = k.differingShards(ctx, peer, differ); err != nil || differ.empty() {
 		return 0, err
 	}
-	if k.signing != nil { // a liar's list may have no end
+	if k.signing != nil { // a liar's list may be endless
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, signedExchangeTimeout)
 		defer cancel()
@@ -103,7 +103,7 @@ func (k *Keeper) exchange(ctx context.Context, peer message.Member) (int, error)
 				case err == nil:
 					caught++
 				case message.CodeOf(err) == message.Corrupt, message.CodeOf(err) == message.NotWritten:
-					k.cfg.Log.Debug("catch up on a register", "register", row.ID(), "peer", peer, "error", err) // the others can still be had
+					k.cfg.Log.Debug("catch up on a register", "register", row.ID(), "peer", peer, "error", err) // skip only this one
 				default:
 					return caught, err
 				}
@@ -117,11 +117,11 @@ func (k *Keeper) exchange(ctx context.Context, peer message.Member) (int, error)
 	return caught, nil
 }
 
-// sums are digests of shards, here and at a peer.
+// digestPair holds the digest of every shard, on this node and on a peer.
 type digestPair struct{ own, theirs []uint64 }
 
-// different lists the shards that both keep and of which the sums differ. With among given it looks at
-// those only, and leaves out the ones that changed meanwhile, here or there.
+// differingShards returns the shards that this node and peer both replicate and whose digests differ. If among is not nil, it
+// considers only those shards, and omits any that change on either side during quietPeriod.
 func (k *Keeper) differingShards(ctx context.Context, peer message.Member, among shardSet) (shardSet, error) {
 	var before digestPair
 	var err error
@@ -168,8 +168,8 @@ func (k *Keeper) fetchDigests(ctx context.Context, peer message.Member) (digestP
 	return s, nil
 }
 
-// rows is a page of what a member stores of some shards. With an epoch given the member must be in it, and
-// be the incarnation that it was: what another one lists says nothing of what this one acknowledged.
+// fetchRows returns one page of a member's registers in the wanted shards. If epoch is not 0, the member must be in that epoch
+// and have the expected incarnation: the list of another incarnation says nothing about what this one acknowledged.
 func (k *Keeper) fetchRows(ctx context.Context, member message.Member, epoch uint64, from message.RegisterID, want shardSet) ([]Row, error) {
 	node := member.Node
 	m := message.New(message.REGLIST)
@@ -194,7 +194,7 @@ func (k *Keeper) fetchRows(ctx context.Context, member message.Member, epoch uin
 	return rows, nil
 }
 
-// fetch stores what a peer has of a register that it has listed with a tag.
+// pullRegister fetches a register that a peer has listed with the given tag, and stores it.
 func (k *Keeper) pullRegister(ctx context.Context, peer message.Member, id message.RegisterID, listed message.Tag) error {
 	get := k.fetchValue
 	if k.signing != nil {
@@ -220,7 +220,7 @@ func (k *Keeper) pullRegister(ctx context.Context, peer message.Member, id messa
 	return err
 }
 
-// value asks a member for the whole of a register.
+// fetchValue returns a member's tag and complete value for a register.
 func (k *Keeper) fetchValue(ctx context.Context, peer message.Member, id message.RegisterID, epoch uint64) (message.Tag, []byte, error) {
 	m := message.New(message.REGGET)
 	m.SetRegister(id)
@@ -235,7 +235,7 @@ func (k *Keeper) fetchValue(ctx context.Context, peer message.Member, id message
 	return a.Tag(), a.Data, nil
 }
 
-// ask gives a peer its time, and makes an error of what is no success.
+// call sends a request to a node, with requestTimeout. It returns a reply that reports a failure as an error.
 func (k *Keeper) call(ctx context.Context, node message.NodeID, m *message.Message) (*message.Message, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// conf sends a configuration to a node, as a node or as a client.
+// sendConfig sends a configuration to a node. The source message.NoNode stands for a client.
 func (w *testNet) sendConfig(to message.NodeID, c message.Registers, source message.NodeID) message.Code {
 	w.t.Helper()
 	m := message.New(message.REGCONF)
@@ -21,8 +21,8 @@ func (w *testNet) sendConfig(to message.NodeID, c message.Registers, source mess
 	return (<-got).Status
 }
 
-// Nobody is believed who might be wrong: a configuration of another cluster, a malformed one, or one that only
-// a client tells of changes nothing; and what a node tells of makes nobody forget.
+// A node ignores a configuration that is malformed, belongs to another cluster, or comes from a client. It adopts one from
+// another node, but deletes no registers until the directory confirms it.
 func TestUntrustedConfigurations(t *testing.T) {
 	w := newTestNet(t, 3, 3)
 	if code := w.put(member(0, 0), 1, 7, 1, "kept"); code != message.Done {
@@ -55,7 +55,7 @@ func TestUntrustedConfigurations(t *testing.T) {
 		t.Errorf("a node is not believed: %v, epoch %d", code, w.nodes[0].Registers().Epoch)
 	}
 	w.nodes[0].wakeSweeper()
-	later := good.Clone() // the sweeper has had its turn when a second configuration is on the disk
+	later := good.Clone() // the sweeper has run by the time a second configuration is durable
 	later.Epoch = 10
 	w.sendConfig(0, later, 1)
 	if w.storedTS(0, 7) != 1 {
@@ -65,8 +65,8 @@ func TestUntrustedConfigurations(t *testing.T) {
 	eventually(t, "what the directory says has effect", func() bool { return w.storedTS(0, 7) == -1 })
 }
 
-// A member that loses its disk between fence and list tells nothing of what it acknowledged: the copy must not
-// be done by its list.
+// If a member loses its disk between the fence and the listing, its list omits writes that it acknowledged. The move must not
+// rely on that list.
 func TestMoveRejectsListOfNewIncarnation(t *testing.T) {
 	w := newTestNet(t, 4, 3)
 	start := w.config.Clone()
@@ -77,7 +77,7 @@ func TestMoveRejectsListOfNewIncarnation(t *testing.T) {
 	joint := start.Clone()
 	joint.Epoch, joint.Next = 3, w.config.Members[1:]
 	var address uint64
-	for address = range uint64(10_000) { // one whose replicas go from 0,1,2 to 1,2,3
+	for address = range uint64(10_000) { // find a register that moves from nodes 0,1,2 to 1,2,3
 		if g := ring.Place(joint).Groups(ring.Shard(message.RegisterID{Address: address})); len(g) == 2 {
 			break
 		}
@@ -92,7 +92,7 @@ func TestMoveRejectsListOfNewIncarnation(t *testing.T) {
 	fresh := t.TempDir()
 	w.drop = func(to message.NodeID, m *message.Message) bool {
 		if m.Op == message.REGLIST && to == 0 {
-			once.Do(func() { // node 0 comes back without its disk, and is asked for its list then
+			once.Do(func() { // node 0 restarts with an empty disk just before the REGLIST arrives
 				old := w.nodes[0]
 				k, err := Open(Config{Self: member(0, 1), Cluster: "c", Dir: fresh, Registers: joint, Ask: w, Log: slog.New(slog.DiscardHandler)})
 				if err != nil {
@@ -110,7 +110,7 @@ func TestMoveRejectsListOfNewIncarnation(t *testing.T) {
 	}
 }
 
-// QUORUM3: what is acknowledged under a newer configuration is not forgotten by an older one.
+// QUORUM3: a sweep for an older configuration does not delete a write that was acknowledged under a newer one.
 func TestSweeperKeepsWritesOfNewerEpoch(t *testing.T) {
 	slow.Skip(t)
 	w := newTestNet(t, 2, 1)
@@ -127,7 +127,7 @@ func TestSweeperKeepsWritesOfNewerEpoch(t *testing.T) {
 	for epoch := uint64(2); epoch < 200; epoch += 2 {
 		gone, back := without.Clone(), with.Clone()
 		gone.Epoch, back.Epoch = epoch, epoch+1
-		k.Learn(gone) // the sweeper begins
+		k.Learn(gone) // starts the sweeper
 		k.Learn(back)
 		address := mine[epoch%20]
 		if code := w.put(member(0, 0), epoch+1, address, epoch, fmt.Sprint(epoch)); code != message.Done {

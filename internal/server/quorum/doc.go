@@ -1,23 +1,24 @@
-// Package quorum is a node's part of the registers. It keeps the registers of which the node is a replica on disk, and
-// answers the clients that coordinate reads and writes. It catches up on what it missed, and moves registers when
-// their members change. docs/design/registers.md explains the whole; package register has the protocol.
+// Package quorum is the replica side of the registers, which use leaderless quorum replication (ABD). It stores the registers
+// of which this node is a replica, and answers the clients, which coordinate reads and writes. It also repairs missed writes
+// in the background (anti-entropy), and moves registers when the membership changes. docs/design/registers.md describes the
+// design, and package register implements the protocol.
 //
-//	REGTAG REGGET REGPUT ──▶ Keeper ── judge (register.Replica) ──▶ quorum/disk ── fsync ──▶ answer
-//	REGCONF, directory ────▶   │  adopts a newer configuration, in the same order as puts
-//	                           ├── catch up: sums of tags with a peer, then what is newer there
-//	                           └── Move: fence, copy, done; on the node whose directory leads
+//	REGTAG REGGET REGPUT ──▶ Keeper ── check the epoch (register.Replica) ──▶ quorum/disk ── fsync ──▶ reply
+//	REGCONF, directory ────▶   │  adopts a newer configuration, in order with the puts
+//	                           ├── catch-up: compare shard digests with a peer, then fetch its newer values
+//	                           └── Move: fence the old epoch, then copy; runs on the node that leads the directory
 //
-//	QUORUM1  What is acknowledged or shown is on the disk.
-//	QUORUM2  A put that was judged under an epoch is on the disk before the answer to a REGCONF that ended the
-//	    epoch: both pass the store's one queue, in the order in which they were judged.
-//	QUORUM3  A node forgets a register only when it keeps nothing of its shard in the newest configuration known.
-//	QUORUM4  Nothing here waits for a failure detector.
-//	QUORUM5  A permit of a signed register is sent only when its promise is on the disk.
-//	QUORUM6  Where registers are signed, a peer's word is not taken: values come with certificates, configurations from the
-//	    directory, and a move goes on without a member whose list is false.
+//	QUORUM1  A replica acknowledges or returns only what is durable.
+//	QUORUM2  A put that was accepted in an epoch is durable before the reply to the REGCONF that ends that epoch. Both go
+//	    through the store's single queue, in the order in which they were accepted.
+//	QUORUM3  A node deletes a register only if it is not a replica of the register's shard in the newest known configuration.
+//	QUORUM4  Nothing in this package waits for a failure detector.
+//	QUORUM5  A replica sends a permit for a signed register only after the corresponding promise is durable.
+//	QUORUM6  With signed registers, a replica does not trust its peers. Values need certificates, configurations come from the
+//	    directory, and a move continues without a member whose register list is false.
 //
-// Signed registers (signed.go; package signed has the protocol) use the same store, with each value behind its certificate, and a
-// second one for promises. lie.go is the fault that makes a node lie.
+// Signed registers tolerate Byzantine replicas (signed.go; package signed implements the protocol). They use the same store,
+// where each value follows its certificate, and a second store for promises. lie.go injects the fault that makes a node lie.
 //
-// The Keeper owns its goroutines; Close waits for them. Next: package client, which coordinates reads and writes.
+// The Keeper owns its goroutines, and Close waits for them. Next: package client/registers, which coordinates reads and writes.
 package quorum

@@ -9,9 +9,10 @@ import (
 	"dmalloc/message"
 )
 
-const evidenceBlob = "liars" // its name in the store
+const evidenceBlob = "liars" // the name of the blob that holds the evidence
 
-// answerLiars does REGLIARS. A node keeps one piece of evidence against each member, if it has checked it.
+// handleLiars serves REGLIARS, which lists, adds or removes evidence that a member has lied. A node verifies evidence before
+// storing it, and keeps at most one piece for each member.
 func (k *Keeper) handleLiars(m *message.Message, reply func(*message.Message)) {
 	s, config := k.signing, k.Registers()
 	var e signed.Evidence

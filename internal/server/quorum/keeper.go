@@ -21,49 +21,49 @@ import (
 	"dmalloc/message"
 )
 
-// Asker sends a request to a node and waits for the answer. The node's transport has it.
+// Asker sends a request to a node and waits for the reply. The node's transport implements it.
 type Asker interface {
 	Ask(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error)
 }
 
-// Config is what a Keeper needs.
+// Config configures a Keeper.
 type Config struct {
 	Self      message.Member
 	Cluster   string
 	Dir       string
-	Known     bool              // the node has kept registers before: their files must be there
-	Registers message.Registers // the configuration known without the files
+	Known     bool              // the node has stored registers before, so their files must exist
+	Registers message.Registers // the initial configuration; a stored one of the same or a later epoch wins
 	Ask       Asker
-	Refresh   func(ctx context.Context) // asks the directory, and then calls Learn; may be nil
+	Refresh   func(ctx context.Context) // fetches the directory and then calls Learn; may be nil
 	Log       *slog.Logger
-	Synced    func(took time.Duration) // of each fsync; may be nil
-	Disk      disk.Disk                // asked before the files are changed; nil: always well
-	Together  func(func())             // runs a function that answers many puts; nil: just run it
-	Gap       *stall.Watch             // knows when this process stood still: puts that waited for the disk before are refused; nil: never
-	Signing   *Signing                 // nil: registers are not signed
+	Synced    func(took time.Duration) // called with the duration of each fsync; may be nil
+	Disk      disk.Disk                // injects disk faults; may be nil
+	Together  func(func())             // runs a function that replies to many puts, to batch the replies; may be nil
+	Gap       *stall.Watch             // detects process stalls; puts queued before one are rejected; may be nil
+	Signing   *Signing                 // nil if registers are not signed
 }
 
-// Keeper is a node's part of the registers. All its methods may be called at once.
+// Keeper is a node's register replica. Its methods are safe for concurrent use.
 type Keeper struct {
 	cfg     Config
 	store   *disk.Store
-	stores  []*disk.Store // all: also that of signs
-	signing *signingState // nil: registers are not signed
+	stores  []*disk.Store // store and, with signed registers, the store of promises
+	signing *signingState // nil if registers are not signed
 	liar    liar
 
-	// mu orders what is judged against what is adopted (QUORUM2): a put is judged and queued under its read
-	// side, a configuration adopted and queued under its write side.
+	// mu orders puts against configuration changes (QUORUM2). A put is checked and queued under the read lock. A configuration is
+	// adopted and queued under the write lock.
 	mu      sync.RWMutex
 	replica register.Replica
 	place   *ring.Placement
 
-	durableEpoch   atomic.Uint64 // the newest epoch that is on the disk
-	directoryEpoch atomic.Uint64 // the newest epoch that the directory itself has told this node
-	refreshing     atomic.Bool   // the directory is being asked for a client's sake
+	durableEpoch   atomic.Uint64 // the newest epoch that is on disk
+	directoryEpoch atomic.Uint64 // the newest epoch learned from the directory itself, not from a peer
+	refreshing     atomic.Bool   // a call of cfg.Refresh is in progress
 	counts         counts
-	sweep          chan struct{} // one slot: registers of other members' shards are to be forgotten
-	retrySave      chan struct{} // one slot: the configuration could not be kept
-	failed         chan error    // one slot
+	sweep          chan struct{} // capacity 1; tells the sweeper to look for shards to delete
+	retrySave      chan struct{} // capacity 1; tells the sweeper that saving the configuration failed
+	failed         chan error    // capacity 1
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -71,19 +71,19 @@ type Keeper struct {
 }
 
 type counts struct {
-	oneRound, twoRounds     atomic.Uint64 // reads, as clients report them
+	oneRound, twoRounds     atomic.Uint64 // reads by number of rounds, as reported by clients
 	stale, caughtUp, copied atomic.Uint64
 	deleted, exchanges      atomic.Uint64
 }
 
-const configBlob = "registers" // of the configuration in the store
+const configBlob = "registers" // the name of the blob that holds the configuration
 
-// Open reads the files and serves from then on.
+// Open loads the register files and starts the background tasks. The Keeper is then ready to handle requests.
 func Open(cfg Config) (*Keeper, error) {
 	k := &Keeper{cfg: cfg, sweep: make(chan struct{}, 1), retrySave: make(chan struct{}, 1), failed: make(chan error, 1)}
 	k.ctx, k.cancel = context.WithCancel(context.Background())
 	if err := k.openStores(); err != nil {
-		_ = k.Close() // the reason to give is why they were not opened
+		_ = k.Close() // the open error is the one to report
 		return nil, err
 	}
 	config := cfg.Registers
@@ -108,7 +108,7 @@ func Open(cfg Config) (*Keeper, error) {
 	return k, nil
 }
 
-// openStores opens the files of the registers and, where they are signed, those of the promises.
+// openStores opens the store of registers and, with signed registers, the store of promises.
 func (k *Keeper) openStores() (err error) {
 	if k.store, err = k.openStore(k.cfg.Dir); err != nil || k.cfg.Signing == nil {
 		return err
@@ -143,7 +143,7 @@ func (k *Keeper) openStore(dir string) (*disk.Store, error) {
 		case err := <-s.Failed():
 			select {
 			case k.failed <- err:
-			default: // the other store has failed first
+			default: // the other store failed first
 			}
 		case <-k.ctx.Done():
 		}
@@ -151,7 +151,7 @@ func (k *Keeper) openStore(dir string) (*disk.Store, error) {
 	return s, nil
 }
 
-// Close ends all tasks and closes the files.
+// Close stops the background tasks and closes the stores.
 func (k *Keeper) Close() (err error) {
 	k.cancel()
 	k.tasks.Wait()
@@ -161,10 +161,10 @@ func (k *Keeper) Close() (err error) {
 	return err
 }
 
-// Failed gives the reason for which nothing more can be kept, when there is one.
+// Failed returns a channel that receives the error when a store fails permanently.
 func (k *Keeper) Failed() <-chan error { return k.failed }
 
-// Registers is the configuration by which the Keeper answers.
+// Registers returns the Keeper's current configuration.
 func (k *Keeper) Registers() message.Registers {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
@@ -177,7 +177,8 @@ func (k *Keeper) placement() *ring.Placement {
 	return k.place
 }
 
-// Learn takes in a configuration of the directory, if it is newer than the one known.
+// Learn adopts a configuration from the directory, if it is newer than the current one. Only a configuration that was passed to
+// Learn can cause registers to be deleted.
 func (k *Keeper) Learn(c message.Registers) {
 	for old := k.directoryEpoch.Load(); old < c.Epoch && !k.directoryEpoch.CompareAndSwap(old, c.Epoch); old = k.directoryEpoch.Load() {
 	}
@@ -185,12 +186,13 @@ func (k *Keeper) Learn(c message.Registers) {
 	k.wakeSweeper()
 }
 
-// poke has the sweeper look whether there is something to forget.
+// wakeSweeper makes the sweeper check for shards to delete.
 func (k *Keeper) wakeSweeper() {
 	wait.Signal(k.sweep)
 }
 
-// adopt takes a newer configuration in and calls done when the one that is then known is on the disk.
+// adopt switches to c if it is newer than the current configuration. In either case, it calls done once the resulting
+// configuration is durable, or with the error of saving it.
 func (k *Keeper) adopt(c message.Registers, done func(error)) {
 	k.mu.Lock()
 	if k.replica.Adopt(c) {
@@ -203,8 +205,8 @@ func (k *Keeper) adopt(c message.Registers, done func(error)) {
 		return
 	}
 	defer k.mu.Unlock()
-	// Queued even if the same epoch is on its way: its place in the queue is what QUORUM2 needs. Keep calls
-	// back under this lock only to refuse.
+	// Queue the write even if the same epoch is already queued, because QUORUM2 depends on the position in the queue. Keep runs
+	// the callback synchronously, with k.mu held, only when it rejects the write.
 	k.store.Keep(configBlob, message.JSON(k.replica.Config), func(err error) {
 		if err == nil {
 			for old := k.durableEpoch.Load(); old < epoch && !k.durableEpoch.CompareAndSwap(old, epoch); old = k.durableEpoch.Load() {
@@ -218,7 +220,8 @@ func (k *Keeper) adopt(c message.Registers, done func(error)) {
 	})
 }
 
-// Handle answers an op of registers.
+// Handle serves a register request. It may call reply after it returns, from another goroutine. With the fault Silent, it replies
+// only to REGLIARS and to requests that fail the first checks.
 func (k *Keeper) Handle(m *message.Message, reply func(*message.Message)) {
 	if !message.Space(m.Company).Valid() || m.Company > 255 {
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("unknown register space %d", m.Company)))
@@ -257,7 +260,8 @@ func (k *Keeper) Handle(m *message.Message, reply func(*message.Message)) {
 	}
 }
 
-// speaks refuses the operations of plain registers where they are signed, and the other way round.
+// checkProtocol rejects plain operations in a cluster with signed registers, and vice versa. A REGGET with epoch 0 only inspects
+// the replica, and is allowed in both.
 func (k *Keeper) checkProtocol(m *message.Message) error {
 	switch m.Op {
 	case message.REGTAG, message.REGGET, message.REGPUT:
@@ -272,18 +276,18 @@ func (k *Keeper) checkProtocol(m *message.Message) error {
 	return nil
 }
 
-// Count takes in how many reads a client did in one round and in two.
+// Count records a client's report of how many of its reads took one round and how many took two.
 func (k *Keeper) Count(one, two uint64) {
 	k.counts.oneRound.Add(one)
 	k.counts.twoRounds.Add(two)
 }
 
-// Reads are how many reads took one round and two, as far as clients have said.
+// Reads returns the numbers of one-round and two-round reads that clients have reported.
 func (k *Keeper) Reads() (one, two uint64) {
 	return k.counts.oneRound.Load(), k.counts.twoRounds.Load()
 }
 
-// request is a message as the protocol sees it.
+// decodeRequest converts a message to a request of package register.
 func (k *Keeper) decodeRequest(m *message.Message) register.Request {
 	q := register.Request{To: message.Member{Node: k.cfg.Self.Node, Incarnation: m.Index}, Register: m.Register(), Epoch: m.Term, Tag: m.Tag(), Value: m.Data, Most: m.Size}
 	switch m.Op {
@@ -297,7 +301,7 @@ func (k *Keeper) decodeRequest(m *message.Message) register.Request {
 	return q
 }
 
-// answer is a reply of the protocol as a message.
+// encodeReply converts a reply of package register to the message that answers m.
 func (k *Keeper) encodeReply(m *message.Message, r register.Reply) *message.Message {
 	if r.Behind {
 		k.counts.stale.Add(1)
@@ -314,8 +318,8 @@ func (k *Keeper) encodeReply(m *message.Message, r register.Reply) *message.Mess
 	return a
 }
 
-// get answers what is on the disk. The replica judges twice: what it shows must be of an epoch that it
-// still serves after it was read.
+// handleGet serves REGTAG and REGGET from durable state. It checks the epoch both before and after the read, because the replica
+// must still serve the request's epoch when it replies.
 func (k *Keeper) handleGet(m *message.Message, reply func(*message.Message)) {
 	if m.Term == 0 {
 		k.handleInspect(m, reply)
@@ -347,7 +351,8 @@ func (k *Keeper) handleGet(m *message.Message, reply func(*message.Message)) {
 	reply(k.encodeReply(m, r))
 }
 
-// look answers what is here, for a person: it is no part of a quorum.
+// handleInspect serves a REGGET with epoch 0, which lets a user see this replica's copy. The reply must not count toward a
+// quorum.
 func (k *Keeper) handleInspect(m *message.Message, reply func(*message.Message)) {
 	id, place := m.Register(), k.placement()
 	if !place.Holds(ring.Shard(id), k.cfg.Self) {
@@ -387,7 +392,7 @@ func (k *Keeper) handlePut(m *message.Message, reply func(*message.Message)) {
 		return
 	}
 	k.store.PutSince(k.cfg.Gap.Now(), q.Register, q.Tag, q.Value, func(err error) {
-		if err != nil { // it may come at once, under the lock
+		if err != nil { // a rejection arrives synchronously, with k.mu held
 			reply(m.Fail(err))
 			return
 		}
@@ -417,7 +422,7 @@ func (k *Keeper) handleConfig(m *message.Message, reply func(*message.Message)) 
 	}
 	answer := func(err error) {
 		config := k.Registers()
-		if err == nil && k.durableEpoch.Load() < config.Epoch { // a newer one came meanwhile
+		if err == nil && k.durableEpoch.Load() < config.Epoch { // a newer configuration arrived in the meantime
 			err = message.Errorf(message.Busy, "a newer register configuration is being written to disk")
 		}
 		if err != nil {
@@ -428,7 +433,8 @@ func (k *Keeper) handleConfig(m *message.Message, reply func(*message.Message)) 
 		a.Term, a.Index, a.Data = config.Epoch, k.cfg.Self.Incarnation, message.JSON(config)
 		reply(a)
 	}
-	// Clients are not believed, nor nodes where they may lie: which registers are kept, and which are forgotten, hangs on it.
+	// The configuration decides which registers are deleted, so do not accept it from a client, or from a node if nodes may lie.
+	// Ask the directory instead.
 	if (m.Source == message.NoNode || k.signing != nil) && c.Epoch > k.Registers().Epoch {
 		k.refreshDirectory(func() { k.adopt(message.Registers{}, answer) })
 		return
@@ -436,8 +442,8 @@ func (k *Keeper) handleConfig(m *message.Message, reply func(*message.Message)) 
 	k.adopt(c, answer)
 }
 
-// consult has the directory asked, because somebody says that there is a newer one, and calls then after that. While it is being asked
-// already, it calls then at once.
+// refreshDirectory fetches the directory in the background and then calls then. It is used when a request claims that a newer
+// directory exists. If a fetch is already in progress or none is possible, it calls then immediately.
 func (k *Keeper) refreshDirectory(then func()) {
 	if k.cfg.Refresh == nil || k.ctx.Err() != nil || !k.refreshing.CompareAndSwap(false, true) {
 		then()
@@ -452,11 +458,10 @@ func (k *Keeper) refreshDirectory(then func()) {
 	})
 }
 
-// registerBytes is about what the index takes for a register.
+// indexBytesPerRegister estimates the memory that one register takes in the index.
 const indexBytesPerRegister = 160
 
-// Memory is about how many bytes the registers take in memory: the index, what waits for the disk, and small values that
-// were read lately.
+// Memory estimates the memory that the registers use: the index, the queued writes, and the cache of small values.
 func (k *Keeper) Memory() (bytes uint64) {
 	for _, store := range k.stores {
 		s := store.Stats()
@@ -465,7 +470,7 @@ func (k *Keeper) Memory() (bytes uint64) {
 	return bytes
 }
 
-// Counters are the Keeper's numbers, for STATS and metrics.
+// Counters returns the Keeper's counters, for STATS and metrics.
 func (k *Keeper) Counters() []message.Counter {
 	s := k.store.Stats()
 	return []message.Counter{
@@ -482,7 +487,7 @@ func (k *Keeper) Counters() []message.Counter {
 	}
 }
 
-// Gauges are numbers that also go down.
+// Gauges returns the Keeper's metrics that can also decrease.
 func (k *Keeper) Gauges() []message.Counter {
 	s := k.store.Stats()
 	return []message.Counter{
@@ -493,17 +498,18 @@ func (k *Keeper) Gauges() []message.Counter {
 	}
 }
 
-// rewriteAfter is how long after a failure the configuration is written again.
+// saveRetryDelay is the delay before a failed save of the configuration is retried.
 const saveRetryDelay = time.Second
 
-// settled says whether what this node keeps is final: the directory itself has said it, it is on the disk,
-// and no change is under way that may be taken back.
+// configIsFinal reports whether it is safe to delete shards based on the current configuration. That requires that the directory
+// itself confirmed it, that it is durable, and that it has no membership change in progress, which could be rolled back.
 func (k *Keeper) configIsFinal() bool {
 	config := k.Registers()
 	return len(config.Next) == 0 && k.durableEpoch.Load() >= config.Epoch && k.directoryEpoch.Load() == config.Epoch
 }
 
-// sweeper forgets the registers whose shards are kept by others now (QUORUM3).
+// sweeper deletes the registers of shards that have moved to other nodes (QUORUM3). It also retries failed saves of the
+// configuration.
 func (k *Keeper) sweeper() {
 	for {
 		select {
@@ -533,7 +539,8 @@ func (k *Keeper) sweeper() {
 	}
 }
 
-// keeps says which shards are kept. A store's writer asks where it stands: a put of a later epoch comes behind.
+// shardsToKeep returns a predicate for the shards that must not be deleted. The store's writer calls it when the deletion reaches
+// the head of the queue, so a put of a later epoch is applied after the deletion.
 func (k *Keeper) shardsToKeep() func(shard int) bool {
 	if !k.configIsFinal() {
 		return func(int) bool { return true }

@@ -20,7 +20,7 @@ import (
 	"dmalloc/message"
 )
 
-// net is a network of keepers in one process. A node that is missing refuses connections.
+// testNet is an in-process network of Keepers. A stopped node refuses connections.
 type testNet struct {
 	t      *testing.T
 	config message.Registers
@@ -94,7 +94,7 @@ func (w *testNet) Ask(ctx context.Context, to message.NodeID, m *message.Message
 
 func tag(ts uint64) message.Tag { return message.Tag{TS: ts, Writer: message.ClientID{1}, Op: ts} }
 
-// put stores at one node, as a client of an epoch would.
+// put sends a REGPUT to one member, as a client in the given epoch would.
 func (w *testNet) put(to message.Member, epoch, address, ts uint64, value string) message.Code {
 	w.t.Helper()
 	m := message.New(message.REGPUT)
@@ -108,7 +108,7 @@ func (w *testNet) put(to message.Member, epoch, address, ts uint64, value string
 	return a.Status
 }
 
-// has is what a node has of a register; -1 for nothing.
+// storedTS returns the timestamp of a register on a node, or -1 if the node does not have it.
 func (w *testNet) storedTS(id message.NodeID, address uint64) int {
 	t, _, ok := w.nodes[id].store.Tag(message.RegisterID{Address: address})
 	if !ok {
@@ -117,7 +117,7 @@ func (w *testNet) storedTS(id message.NodeID, address uint64) int {
 	return int(t.TS)
 }
 
-// eventually waits for what other goroutines do.
+// eventually polls until the condition is true, and fails the test after 20 seconds.
 func eventually(t *testing.T, what string, is func() bool) {
 	t.Helper()
 	for end := time.Now().Add(20 * time.Second); !is(); time.Sleep(5 * time.Millisecond) {
@@ -162,7 +162,7 @@ func TestRequestValidation(t *testing.T) {
 	}
 }
 
-// QUORUM1: what was acknowledged is there after a restart, the newest configuration too.
+// QUORUM1: acknowledged writes and the newest configuration survive a restart.
 func TestRestart(t *testing.T) {
 	w := newTestNet(t, 1, 1)
 	next := w.config.Clone()
@@ -203,7 +203,7 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-// A replica that was away gets what it missed, without anybody reading it.
+// A replica that was down fetches the writes that it missed, even if no client reads them.
 func TestCatchUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestNet(t, 3, 3)
@@ -236,7 +236,7 @@ func TestMove(t *testing.T) {
 	for _, k := range w.nodes {
 		k.Learn(start)
 	}
-	for a := range uint64(registers) { // each on two of three: what a write needs
+	for a := range uint64(registers) { // write each register to a bare quorum, two of three replicas
 		for n := range message.NodeID(2) {
 			if code := w.put(member((message.NodeID(a)+n)%3, 0), 2, a, 4, fmt.Sprint("value ", a)); code != message.Done {
 				t.Fatal(code)
@@ -287,7 +287,7 @@ func TestMove(t *testing.T) {
 	}
 }
 
-// Two replicas, one of which lost its disk: the other has all that was acknowledged.
+// One of two replicas loses its disk. The other has every acknowledged write, so the move succeeds.
 func TestMoveReplacesLostDisk(t *testing.T) {
 	w := newTestNet(t, 3, 2)
 	place := ring.Place(w.config)
@@ -310,7 +310,7 @@ func TestMoveReplacesLostDisk(t *testing.T) {
 			t.Errorf("register %d is not on the new disk", a)
 		}
 	}
-	// With a second node away nothing can be known of the shards that only those two keep.
+	// With a second node down, the shards that only those two nodes replicate cannot be recovered.
 	w.stop(0)
 	joint.Epoch = 3
 	if err := w.nodes[2].Move(t.Context(), joint); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "too few of the current replicas") {
@@ -318,7 +318,7 @@ func TestMoveReplacesLostDisk(t *testing.T) {
 	}
 }
 
-// QUORUM2: a put that was judged under the old epoch is on the disk, and so in the lists, when the fence stands.
+// QUORUM2: once the fence is acknowledged, every put that succeeds in the old epoch is durable, and so appears in REGLIST.
 func TestFenceWaitsForPuts(t *testing.T) {
 	w := newTestNet(t, 1, 1)
 	for round := range uint64(50) {

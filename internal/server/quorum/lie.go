@@ -11,20 +11,21 @@ import (
 	"dmalloc/message"
 )
 
-// mostOld is how many bytes of overwritten values a liar remembers. Of other registers it says that they were never written.
+// maxOldBytes limits the overwritten values that a liar remembers. It reports other registers as never written.
 const maxOldBytes = 16 << 20
 
-// liar is the fault lie. A liar still stores the truth, so that it is an honest replica again when it is healed.
+// liar is the state of the injected fault `lie`, which makes a replica give false replies. A liar still stores writes correctly,
+// so it is an honest replica again once the fault is healed.
 type liar struct {
 	lie   atomic.Uint32 // a fault.Lie
 	turns atomic.Uint64
 
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	old   map[message.RegisterID]disk.Record
 	bytes int
 }
 
-// Lie has the Keeper lie from now on, or with 0 tell the truth.
+// Lie makes the Keeper lie in the given way from now on. The zero value makes it honest again.
 func (k *Keeper) Lie(how fault.Lie) {
 	if l := &k.liar; l.lie.Swap(uint32(how)) != uint32(how) {
 		l.mu.Lock()
@@ -35,7 +36,7 @@ func (k *Keeper) Lie(how fault.Lie) {
 
 func (l *liar) mode() fault.Lie { return fault.Lie(l.lie.Load()) }
 
-// now is how the next reader is answered: fault.Old, fault.Other, or 0 for the truth.
+// nextLie returns how to answer the next read: fault.Old, fault.Other, or 0 for the truth.
 func (l *liar) nextLie() fault.Lie {
 	if l.mode() == fault.Split {
 		return [...]fault.Lie{fault.Other, fault.Old, 0}[l.turns.Add(1)%3]
@@ -43,7 +44,7 @@ func (l *liar) nextLie() fault.Lie {
 	return l.mode()
 }
 
-// rememberOld keeps the value of a register that is about to be overwritten, if it is the first since the lie began.
+// rememberOld saves a register's value before its first overwrite since the fault began.
 func (k *Keeper) rememberOld(id message.RegisterID) {
 	l := &k.liar
 	if l.mode() == 0 {
@@ -54,11 +55,11 @@ func (k *Keeper) rememberOld(id message.RegisterID) {
 	if _, known := l.old[id]; known || l.bytes > maxOldBytes {
 		return
 	}
-	l.old[id], _, _ = k.store.Get(id, message.MaxData) // what cannot be read is denied
+	l.old[id], _, _ = k.store.Get(id, message.MaxData) // an unreadable value is reported as never written
 	l.bytes += indexBytesPerRegister + l.old[id].Size
 }
 
-// falseValue is what a liar shows of a register.
+// falseValue returns the record that a liar reports for a register.
 func (k *Keeper) falseValue(lie fault.Lie, id message.RegisterID) disk.Record {
 	if lie == fault.Other {
 		tag, _, _ := k.store.Tag(id)
@@ -71,11 +72,11 @@ func (k *Keeper) falseValue(lie fault.Lie, id message.RegisterID) disk.Record {
 	return k.liar.old[id]
 }
 
-// falseRecord is the same of a signed register. A value that is made up comes with the signatures of the true one.
+// falseRecord is falseValue for a signed register. A forged value carries the signatures of the real one.
 func (k *Keeper) falseRecord(lie fault.Lie, id message.RegisterID) signed.Record {
 	x := k.falseValue(lie, id)
 	if lie == fault.Old {
-		r, _ := signed.ParseRecord(x.Value) // no bytes are no record
+		r, _ := signed.ParseRecord(x.Value) // an empty value yields the zero record
 		return r
 	}
 	r, _ := k.readRecord(id)

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// Row is a register in the answer to REGLIST.
+// Row describes one register in the reply to REGLIST.
 type Row struct {
 	Space   message.Space `json:"space,omitempty"`
 	Address uint64        `json:"addr"`
@@ -15,14 +15,14 @@ type Row struct {
 	Tag     message.Tag   `json:"tag"`
 }
 
-// ID names the row's register.
+// ID returns the ID of the row's register.
 func (r Row) ID() message.RegisterID { return message.RegisterID{Space: r.Space, Address: r.Address} }
 
-// MaxRows is how many registers one REGLIST answers with at most; a row is under 192 bytes of JSON.
+// MaxRows is the maximum number of registers in one REGLIST reply. A row takes less than 192 bytes of JSON.
 const MaxRows = 4096
 
-// list answers with the registers from (company, address) on; data, if there is some, is a bitmap of the
-// shards that are asked for.
+// handleList serves REGLIST. It lists registers in order, starting at m.Register(). If m.Data is not empty, it is a bitmap of the
+// shards to include.
 func (k *Keeper) handleList(m *message.Message, reply func(*message.Message)) {
 	if len(m.Data) != 0 && len(m.Data) != ring.Shards/8 {
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("a shard bitmap must be %d bytes, not %d", ring.Shards/8, len(m.Data))))
@@ -45,7 +45,7 @@ func (k *Keeper) handleList(m *message.Message, reply func(*message.Message)) {
 	reply(a)
 }
 
-// shards is a set of them as a bitmap.
+// shardSet is a bitmap of shards.
 type shardSet []byte
 
 func newShardSet() shardSet         { return make(shardSet, ring.Shards/8) }

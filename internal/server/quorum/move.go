@@ -12,11 +12,11 @@ import (
 	"dmalloc/message"
 )
 
-const maxConcurrentCopies = 16 // registers on their way at once, of up to 1 MiB each
+const maxConcurrentCopies = 16 // registers in flight, each of up to 1 MiB
 
-// Move does what a change of members needs between REGCHANGE and REGDONE: it fences the old epoch and
-// copies what moves. It may be done again, by any node, any number of times. When it returns nil, the
-// directory may be told that the change is done.
+// Move performs the steps of a membership change between REGCHANGE and REGDONE: it fences the old epoch, and copies the moving
+// registers to their new replicas. It is idempotent, and any node may run it. Once it returns nil, the caller may send REGDONE to
+// the directory.
 func (k *Keeper) Move(ctx context.Context, config message.Registers) error {
 	place := ring.Place(config)
 	moving := newShardSet()
@@ -42,7 +42,7 @@ func (k *Keeper) Move(ctx context.Context, config message.Registers) error {
 	}
 }
 
-// enough is nil if those that have taken the epoch can carry out the move.
+// checkQuorums returns an error unless the fenced members include enough old and new replicas of every moving shard.
 func (k *Keeper) checkQuorums(place *ring.Placement, moving shardSet, fenced []message.Member) error {
 	for s := range ring.Shards {
 		if !moving.has(s) {
@@ -69,7 +69,8 @@ func countIn(group, among []message.Member) int {
 	return n
 }
 
-// fence tells all members of a configuration of it and returns those that have it on their disk.
+// fence sends a configuration to all of its current and next members, and returns those that have made it durable. These members
+// reject requests of older epochs from then on.
 func (k *Keeper) fence(ctx context.Context, config message.Registers) ([]message.Member, error) {
 	var (
 		mu     sync.Mutex
@@ -87,7 +88,7 @@ func (k *Keeper) fence(ctx context.Context, config message.Registers) ([]message
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			if k.signing == nil { // a liar could say so; the directory will refuse the end of a change that is over
+			if k.signing == nil { // a liar could claim a newer epoch; the directory rejects an outdated REGDONE anyway
 				newer = max(newer, a.Term)
 			}
 			if a.Term == config.Epoch && a.Index == member.Incarnation {
@@ -102,8 +103,8 @@ func (k *Keeper) fence(ctx context.Context, config message.Registers) ([]message
 	return fenced, nil
 }
 
-// copy walks through the moving registers of all that have taken the epoch, in order, and copies each that
-// one of its new replicas lacks.
+// copyMoving iterates in order over the moving registers that the fenced members list, and copies each one that a new replica
+// lacks. Signed registers are always copied, because their lists cannot be trusted.
 func (k *Keeper) copyMoving(ctx context.Context, config message.Registers, place *ring.Placement, moving shardSet, fenced []message.Member) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -138,7 +139,8 @@ func (k *Keeper) copyMoving(ctx context.Context, config message.Registers, place
 			if k.signing != nil {
 				err = k.copySigned(ctx, id, config.Epoch, tags)
 			} else if len(groups[1])-countIn(groups[1], stale) >= register.Quorum(len(groups[1])) && countIn(groups[1], fenced) == len(groups[1]) {
-				// It is where it must be, and should be everywhere; where that fails, catching up will do it.
+				// A quorum of the new replicas already has the value, so copying it to the rest is best effort. If that fails,
+				// catch-up repairs them.
 				if bad := k.backfill(ctx, id, config.Epoch, holder, stale); bad != nil {
 					k.cfg.Log.Debug("copy a register to a new replica", "register", id, "error", bad)
 				}
@@ -154,8 +156,7 @@ func (k *Keeper) copyMoving(ctx context.Context, config message.Registers, place
 	return context.Cause(ctx)
 }
 
-// lacking lists the new replicas that answer and have less than the largest tag that is known, and names a
-// member that has it.
+// staleReplicas returns a member that has the highest known tag, and the fenced new replicas that lack it.
 func staleReplicas(groups [][]message.Member, tags map[message.Member]message.Tag, fenced []message.Member) (holder message.Member, stale []message.Member) {
 	var newest message.Tag
 	for _, g := range groups {
@@ -173,7 +174,7 @@ func staleReplicas(groups [][]message.Member, tags map[message.Member]message.Ta
 	return holder, stale
 }
 
-// fill puts what one member has on others, under its own tag, which is never wrong.
+// backfill copies a register from holder to the stale members. The value keeps its tag, so this is always safe.
 func (k *Keeper) backfill(ctx context.Context, id message.RegisterID, epoch uint64, holder message.Member, stale []message.Member) error {
 	tag, value, err := k.fetchValue(ctx, holder, id, epoch)
 	if err != nil {
@@ -189,8 +190,8 @@ func (k *Keeper) backfill(ctx context.Context, id message.RegisterID, epoch uint
 	return nil
 }
 
-// copyOne drives the protocol's copy of one register, among those that have taken the epoch. It waits for
-// every new replica that it puts to, though a quorum would do: what is there need not be caught up later.
+// copyOne runs the protocol's copy operation for one register among the fenced members. A quorum would suffice, but it waits for
+// every new replica that it writes to, which saves catch-up work later.
 func (k *Keeper) copyOne(ctx context.Context, id message.RegisterID, epoch uint64, groups [][]message.Member, fenced []message.Member) error {
 	op := register.NewCopy(register.Call{ID: register.OpID{Seq: 1}, Register: id, Epoch: epoch, Groups: groups})
 	send := op.Start()
@@ -224,7 +225,7 @@ func (k *Keeper) copyOne(ctx context.Context, id message.RegisterID, epoch uint6
 	return nil
 }
 
-// askReplica sends a request of the protocol and makes a reply of the answer.
+// callReplica sends a request of package register to its replica and converts the reply.
 func (k *Keeper) callReplica(ctx context.Context, q register.Request) (register.Reply, error) {
 	m := message.New(message.REGGET)
 	m.SetRegister(q.Register)
@@ -243,7 +244,7 @@ func (k *Keeper) callReplica(ctx context.Context, q register.Request) (register.
 		HasValue: q.Kind == register.Get && a.Size == uint64(len(a.Data))}, nil
 }
 
-// walk goes through the lists of several members, page by page.
+// listMerger merges the register lists of several members, and fetches their pages on demand.
 type listMerger struct {
 	k      *Keeper
 	epoch  uint64
@@ -251,8 +252,7 @@ type listMerger struct {
 	lists  *register.Lists
 }
 
-// next is the first register that was not yet returned, with the tags that members have of it; nil tags
-// after the last.
+// next returns the next register, with the tag that each member has for it. The map is nil after the last register.
 func (w *listMerger) next(ctx context.Context) (message.RegisterID, map[message.Member]message.Tag, error) {
 	parts := w.lists.Want()
 	pages, failures := make([][]Row, len(parts)), make([]error, len(parts))

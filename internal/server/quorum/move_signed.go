@@ -7,7 +7,8 @@ import (
 	"dmalloc/message"
 )
 
-// unreliable is a member whose list of registers cannot be had, or is false. A move of signed registers goes on without it.
+// badListError reports a member whose register list is unavailable or false. A move of signed registers continues without that
+// member.
 type badListError struct {
 	member message.Member
 	err    error
@@ -18,8 +19,9 @@ func (u *badListError) Error() string {
 }
 func (u *badListError) Unwrap() error { return u.err }
 
-// copySigned copies one register that members have listed with these tags. Lists are not signed, so they only say which registers
-// there are. A member that lists more than a quorum has must show it, or a liar could keep a move busy for ever: QUORUM6.
+// copySigned copies one signed register, which members have listed with the given tags. Lists are not signed, so they only
+// indicate which registers exist. A member that lists a higher tag than the copy found must produce a certified value. Otherwise
+// a liar could keep a move busy forever (QUORUM6).
 func (k *Keeper) copySigned(ctx context.Context, id message.RegisterID, epoch uint64, tags map[message.Member]message.Tag) error {
 	copying, cancel := context.WithTimeout(ctx, 4*requestTimeout)
 	defer cancel()

@@ -11,8 +11,8 @@ import (
 
 func init() { planted.Init(func(name string) bool { return register.Plant(name) == nil }) }
 
-// A keeper judges by package register, whose bugs are found there. What a keeper itself must have right around
-// the fence is that it asks for the judgement.
+// Package register checks epochs, and its own tests find its planted bugs. This test verifies that the Keeper applies that check,
+// on which fencing depends.
 func TestPlantedBugsFail(t *testing.T) {
 	planted.Fail(t, []string{"no-fence"}, []planted.Bug{{Name: "no-fence", Test: "TestMove"}})
 }

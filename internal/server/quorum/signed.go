@@ -14,41 +14,42 @@ import (
 	"dmalloc/message"
 )
 
-// Coordinator does operations on signed registers for the Keeper. The node's own client has it.
+// Coordinator runs operations on signed registers for the Keeper. The node's own client implements it.
 type Coordinator interface {
-	// CopyRegister brings a register to its new replicas, in the epoch of a change, and returns the tag that they have then.
+	// CopyRegister copies a register to its new replicas, in the epoch of a membership change, and returns the tag that they then
+	// have.
 	CopyRegister(ctx context.Context, id message.RegisterID, epoch uint64) (message.Tag, error)
-	// AuditRegister tests the replicas of a register, and tells them of the liars that it finds.
+	// AuditRegister tests the replicas of a register, and reports any liars that it finds to them.
 	AuditRegister(ctx context.Context, id message.RegisterID)
 }
 
-// Signing is what a Keeper of signed registers needs beside.
+// Signing is the additional configuration for signed registers.
 type Signing struct {
 	Key       signed.Key
-	Directory *message.Directory // as it is known at the start
+	Directory *message.Directory // the directory as known at startup
 	Client    Coordinator
 }
 
-// signing is the part of a Keeper that only signed registers have.
+// signingState is the part of a Keeper that exists only with signed registers.
 type signingState struct {
 	Signing
 	trust    atomic.Pointer[signed.Trust]
-	promises *disk.Store             // by register; the timestamp counts their changes
-	toAudit  chan message.RegisterID // one slot: a register that is to be audited
+	promises *disk.Store             // keyed by register; the tag's timestamp is a version number
+	toAudit  chan message.RegisterID // capacity 1; a recently written register
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	pending  map[message.RegisterID]*pendingPromises
 	evidence []signed.Evidence
 }
 
-// promised are promises on their way to the disk.
+// pendingPromises holds a register's promises while they are being written to disk.
 type pendingPromises struct {
 	signed.Promises
 	version uint64
-	waiting int // requests
+	waiting int // number of requests that wait for the write
 }
 
-// LearnKeys takes in the keys of a directory, before Learn gets its configuration.
+// LearnKeys adopts the keys of a directory, if it is newer. Call it before passing that directory's configuration to Learn.
 func (k *Keeper) LearnKeys(d *message.Directory) {
 	for k.signing != nil {
 		old := k.signing.trust.Load()
@@ -58,7 +59,7 @@ func (k *Keeper) LearnKeys(d *message.Directory) {
 	}
 }
 
-// answerSigned does REGSHOW, REGPERMIT and REGSTORE. An answer is signed before the disk is waited for, and sent after that.
+// handleSigned serves REGSHOW, REGPERMIT and REGSTORE. It signs the reply before waiting for the disk, and sends it afterward.
 func (k *Keeper) handleSigned(m *message.Message, reply func(*message.Message)) {
 	q, err := signed.ParseRequest(m)
 	r := signed.Replica{Trust: k.signing.trust.Load(), Self: k.cfg.Self, Key: k.signing.Key}
@@ -103,8 +104,8 @@ func (k *Keeper) handleSigned(m *message.Message, reply func(*message.Message)) 
 	}
 }
 
-// serves is nil if the epoch is this replica's, and on its disk. A put that is done before it is asked is therefore shown in every
-// later epoch: QUORUM2.
+// checkEpoch returns an error if this replica has moved past epoch, or has not yet made it durable. A put that is durable before
+// this check passes is therefore visible in every later epoch (QUORUM2).
 func (k *Keeper) checkEpoch(epoch uint64) error {
 	switch own := k.Registers().Epoch; {
 	case own > epoch:
@@ -116,7 +117,7 @@ func (k *Keeper) checkEpoch(epoch uint64) error {
 	return nil
 }
 
-// record reads a signed register from the disk.
+// readRecord reads a signed register from disk. It returns the zero record if the register was never written.
 func (k *Keeper) readRecord(id message.RegisterID) (signed.Record, error) {
 	have, found, err := k.store.Get(id, message.MaxData)
 	if err != nil || !found {
@@ -133,7 +134,7 @@ func (k *Keeper) show(r signed.Replica, q *signed.Request) (signed.Reply, error)
 	return r.Shown(q, have), err
 }
 
-// keepSigned stores a record that was checked.
+// storeSigned stores a record that the caller has verified, and offers the register for an audit.
 func (k *Keeper) storeSigned(id message.RegisterID, r *signed.Record, done func(error)) {
 	if have, _, _ := k.store.Tag(id); r.Tag.Compare(have) <= 0 {
 		done(nil)
@@ -147,7 +148,7 @@ func (k *Keeper) storeSigned(id message.RegisterID, r *signed.Record, done func(
 	}
 }
 
-// promise calls done when the disk has what a permit commits this replica to: QUORUM5.
+// persistPromise records the promise that a permit implies, and calls done once it is durable (QUORUM5).
 func (k *Keeper) persistPromise(r signed.Replica, q *signed.Request, done func(error)) {
 	s := k.signing
 	p, now, err := s.updatePromises(r, q)
@@ -155,7 +156,7 @@ func (k *Keeper) persistPromise(r signed.Replica, q *signed.Request, done func(e
 		done(err)
 		return
 	}
-	// A later version has all that this one still needs, so they may pass each other.
+	// A later version includes everything that this one still needs, so the two writes may be reordered.
 	s.promises.Put(q.Register, message.Tag{TS: now.version}, now.Append(nil), func(err error) {
 		s.mu.Lock()
 		if p.waiting--; p.waiting == 0 {
@@ -166,7 +167,8 @@ func (k *Keeper) persistPromise(r signed.Replica, q *signed.Request, done func(e
 	})
 }
 
-// promise changes the promises of a register. It returns the row of pending that has to be given back, or nil if the disk has them.
+// updatePromises applies a permit request to a register's promises. It returns the entry of s.pending, which the caller must
+// release after the write, and a copy of it to write. The entry is nil if the promises are already durable.
 func (s *signingState) updatePromises(r signed.Replica, q *signed.Request) (p *pendingPromises, now pendingPromises, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -193,10 +195,10 @@ func (s *signingState) updatePromises(r signed.Replica, q *signed.Request) (p *p
 	return p, *p, nil
 }
 
-// auditEvery is the least time between two audits by one node. Each costs about as much as eight reads.
+// auditInterval is the minimum time between two audits by one node. An audit costs about as much as eight reads.
 const auditInterval = time.Second
 
-// audit tests the other replicas with registers that were written lately. While nothing is written it does nothing.
+// audit tests the other replicas for lies, using recently written registers. It is idle while nothing is written.
 func (k *Keeper) audit() {
 	for {
 		select {
@@ -212,7 +214,7 @@ func (k *Keeper) audit() {
 	}
 }
 
-// fetchSigned asks a member for a register, and checks its certificate. It returns the record as it is kept.
+// fetchSigned fetches a register from a member and verifies its certificate. It returns the record in its stored encoding.
 func (k *Keeper) fetchSigned(ctx context.Context, peer message.Member, id message.RegisterID, epoch uint64) (message.Tag, []byte, error) {
 	q := signed.Request{Op: message.REGSHOW, Register: id, Epoch: epoch, Most: message.MaxSigned} // a certificate needs no nonce
 	m, err := k.call(ctx, peer.Node, q.Message())
@@ -229,7 +231,7 @@ func (k *Keeper) fetchSigned(ctx context.Context, peer message.Member, id messag
 	return a.Record.Tag, a.Record.Append(nil), nil
 }
 
-// quorum is how many of a group make one.
+// quorumSize returns the size of a quorum of group.
 func (k *Keeper) quorumSize(group []message.Member) int {
 	if k.signing != nil {
 		return signed.Quorum(len(group))
@@ -237,7 +239,7 @@ func (k *Keeper) quorumSize(group []message.Member) int {
 	return register.Quorum(len(group))
 }
 
-// valueSize is the size of a value that takes so many bytes on the disk.
+// valueSize returns the size of a value, given its stored size, which includes any certificate.
 func (k *Keeper) valueSize(stored int) uint64 {
 	if k.signing != nil {
 		stored -= signed.Overhead(k.Registers().Replicas)
