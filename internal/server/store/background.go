@@ -17,7 +17,7 @@ const (
 // background receives the errors of Pebble's background work. Pebble repeats failed work at once, for as long as the disk is
 // full or a table is damaged, so the listener also slows it down.
 type background struct {
-	writeErrors chan error         // has room for one
+	writeErrors chan error         // capacity 1
 	stop        context.CancelFunc // ends the pauses; call it before closing the database, which waits for them
 }
 

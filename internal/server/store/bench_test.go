@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// BenchmarkFirst is the first snapshot of 256 MiB that cannot be compressed.
+// BenchmarkFirstSnapshot writes a snapshot of 256 MiB of incompressible data to an empty store.
 func BenchmarkFirstSnapshot(b *testing.B) {
 	const pages = 256 << 20 / message.PageSize
 	all := make([]byte, pages*message.PageSize)

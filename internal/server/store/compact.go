@@ -10,18 +10,18 @@ import (
 )
 
 const (
-	minReclaimBytes = 8 << 20   // bytes that shrink begins for, where that is an eighth of the store
-	maxMovedBytes   = 256 << 20 // bytes that are written again before their old files go: of the room that is for the log
+	minReclaimBytes = 8 << 20   // compaction must be able to reclaim this much, and an eighth of the store
+	maxMovedBytes   = 256 << 20 // bytes rewritten before the old packs are deleted; they use the Raft log's reserve
 )
 
-// resident is a piece that has to leave a pack.
+// liveChunk is a chunk that compaction has to move out of a pack.
 type liveChunk struct {
 	location
 	name image.Name
 }
 
-// shrink gives the disk back what was deleted, once that is worth it: packs that nothing needs go, and of those that little is needed of
-// that is written again first.
+// compact reclaims the disk space of deleted chunks, if there is enough of it. It deletes empty packs, and empties sparse ones by
+// moving their live chunks. It returns immediately if another compaction is running.
 func (s *Store) compact() error {
 	if !s.compactMu.TryLock() {
 		return nil
@@ -36,7 +36,7 @@ func (s *Store) compact() error {
 		if err != nil {
 			return err
 		}
-		for some := range slices.Chunk(all, moveBatchSize) { // others may write between them
+		for some := range slices.Chunk(all, moveBatchSize) { // release s.mu in between, so that other writers can proceed
 			if err := s.moveChunks(some); err != nil {
 				return err
 			}
@@ -47,7 +47,7 @@ func (s *Store) compact() error {
 	}
 }
 
-// due lists the packs that are worth it, if they are. Nothing is added to them after that.
+// pickPacks returns the packs to compact, or none if compaction is not worthwhile. They receive no more bodies afterward.
 func (s *Store) pickPacks() ([]uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -61,7 +61,7 @@ func (s *Store) pickPacks() ([]uint64, error) {
 	return all, s.commitBatch()
 }
 
-// residents finds the pieces in some packs, in the order in which they lie there.
+// liveChunks returns the chunks in the given packs, sorted by pack and offset.
 func (s *Store) liveChunks(packs []uint64) (all []liveChunk, err error) {
 	err = s.scan('i', func(key, value []byte) error {
 		e, ok := decodeEntry(value)
@@ -79,7 +79,7 @@ func (s *Store) liveChunks(packs []uint64) (all []liveChunk, err error) {
 
 const moveBatchSize = 256
 
-// moveAll writes pieces again.
+// moveChunks copies chunks to the active pack, and skips those that have been deleted or moved in the meantime.
 func (s *Store) moveChunks(chunks []liveChunk) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,7 +92,7 @@ func (s *Store) moveChunks(chunks []liveChunk) error {
 			continue
 		}
 		raw, err := s.packs.read(e.location)
-		if message.CodeOf(err) == message.Corrupt { // its pack stays, and Check finds it
+		if message.CodeOf(err) == message.Corrupt { // keep the pack; Check will report the chunk
 			continue
 		}
 		if err != nil {
@@ -110,7 +110,7 @@ func (s *Store) moveChunks(chunks []liveChunk) error {
 	return s.commitBatch()
 }
 
-// move notes that a piece lies elsewhere now. s.mu is held.
+// relocate records a chunk's new location. s.mu is held.
 func (s *Store) relocate(n image.Name, e entry, at location) {
 	s.packs.updateLive(e.location, false)
 	s.packs.updateLive(at, true)
@@ -118,7 +118,7 @@ func (s *Store) relocate(n image.Name, e entry, at location) {
 	s.dirtyEntries[n] = e
 }
 
-// discardEmpty removes those of some packs that nothing needs, and says whether there were any.
+// deleteEmptyPacks deletes those of the given packs that have no live chunks, and reports whether there were any.
 func (s *Store) deleteEmptyPacks(packs []uint64) (deleted bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -129,7 +129,7 @@ func (s *Store) deleteEmptyPacks(packs []uint64) (deleted bool, err error) {
 	return true, s.deletePacks(packs)
 }
 
-// discard removes packs that nothing needs, once the disk has it that nothing does. s.mu is held.
+// deletePacks removes packs without live chunks. It first makes their removal from Pebble durable (STORE5). s.mu is held.
 func (s *Store) deletePacks(all []uint64) error {
 	if err := s.packs.sealIfActive(all); err != nil {
 		return err

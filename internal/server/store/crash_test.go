@@ -14,12 +14,12 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-// cutter keeps what a disk would have if the power failed before one of its writes.
+// crashRecorder captures the disk as a power failure would leave it, before a random sample of the writes.
 type crashRecorder struct {
-	mu        sync.Mutex // guards what follows: Pebble writes in the background, too
+	mu        sync.Mutex // guards the fields below, because Pebble also writes in the background
 	rng       *rand.Rand
 	disk      *vfs.MemFS
-	committed map[string]image.Name // labels whose Commit has returned, and which nobody has begun to remove
+	committed map[string]image.Name // labels whose Commit has returned and whose removal has not started
 	images    []crashImage
 }
 
@@ -50,7 +50,7 @@ func (c *crashRecorder) setCommitted(label string, root image.Name) {
 	}
 }
 
-// Q3: before whichever write the power fails, what the labels need is there, and nothing else.
+// STORE1, STORE2: after a power failure before any write, the store has exactly the chunks that its labels refer to.
 func TestPowerCutsAtAnyWrite(t *testing.T) {
 	slow.Skip(t)
 	for seed := range uint64(4) {

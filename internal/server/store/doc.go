@@ -1,34 +1,35 @@
-// Package store is a content-addressed store for the chunks (pieces) of snapshots on a node's disk. It stores each chunk once,
-// for as long as something refers to it. It is the only package that uses Pebble.
+// Package store is a content-addressed, reference-counted store for the chunks of snapshots (image.Piece) on a node's disk. It
+// stores each chunk once, for as long as something refers to it. It is the only package that uses Pebble.
 //
-//	Draft ─▶ Put, Have … ─▶ Commit(label, roots)     a label keeps its roots, and they keep what they name
-//	                    └─▶ Drop                     what no label needs is deleted
-//	Get(names) ─▶ pieces, each compared with its name
-//	Remove(label) ─▶ deletes what nothing else needs, and costs as much
+//	Draft ─▶ Put, Have … ─▶ Commit(label, roots)     a label refers to its roots, and a chunk to its children
+//	                    └─▶ Drop                     deletes the chunks that nothing else refers to
+//	Get(names) ─▶ chunks, each verified against its name, which is its hash
+//	Remove(label) ─▶ deletes the chunks that nothing else refers to, in time proportional to their number
 //
-//	STORE1  A piece is there if and only if a label, or a draft that is open, needs it. After a crash, too, at whatever write:
-//	    what a draft had put is deleted by the next Open.
-//	STORE2  A label is on the disk when Commit returns, and so are those of before.
-//	STORE3  Get gives what has the name, or says that it is missing or damaged; never other bytes.
-//	STORE4  The store gives up before the disk is full: the log needs the rest.
+//	STORE1  A chunk is stored if and only if it is reachable from a label or an open draft. This also holds after a crash at
+//	    any write: the next Open deletes the chunks of uncommitted drafts.
+//	STORE2  When Commit returns, its label and all earlier labels are durable.
+//	STORE3  Get returns the chunk that matches the name, or reports it as missing or damaged. It never returns other bytes.
+//	STORE4  The store stops writing before the disk is full, because the Raft log needs the remaining space.
 //
-// The bodies of pieces lie in files of their own, packs, one behind the other in the order in which they came. A body that snappy makes
-// shorter by an eighth is compressed. Pebble has the rest, numbers big endian:
+// Chunk bodies are appended to separate files, called packs, in order of arrival. A body is compressed if Snappy shortens it
+// by an eighth. Pebble holds the metadata. The values under i are varints, and the other numbers are big-endian:
 //
-//	i name   ─▶ kind, count, size, length, pack, at     count: how many pieces, labels and drafts need it
-//	t name   ─▶ count     of those needs that end with the process: of drafts, and of what is being deleted
-//	p pack   ─▶ bytes     that are needed of a pack
+//	i name   ─▶ kind, count, size, length, pack, offset     count: references from chunks, labels and drafts
+//	t name   ─▶ count     temporary references, which end with the process: from drafts and from deletions in progress
+//	p pack   ─▶ bytes     live bytes in the pack
 //	l label  ─▶ roots, value
 //
-// A pack of which nothing is needed is deleted. One that is needed in part is written again, without the rest, when that gives an
-// eighth of the store back (shrink). With the bodies in Pebble, a first snapshot took 2.5 times the processor time.
+// Compaction (compact.go) runs when it can reclaim an eighth of the store. It deletes packs without live chunks, and rewrites
+// the live chunks of sparse packs. Storing the bodies in Pebble instead took 2.5 times the CPU time for a first snapshot.
 //
-//	STORE5  Pebble gets an entry when the disk has the body, and a pack is deleted when the disk has it that no entry names it.
+//	STORE5  An entry is written to Pebble only after its body is durable. A pack is deleted only after the removal of all
+//	    entries that point to it is durable.
 //
-// Nothing is written to Pebble's own log. It keeps writes in order, and Commit has it write out all until then: what a crash
-// leaves is the store as it was at some moment. A pack that Pebble does not know then is deleted.
+// Pebble's write-ahead log is disabled. Pebble persists writes in order, and Commit flushes all writes so far, so a crash
+// leaves the store as it was at some earlier moment. Open then deletes any pack that Pebble has no record of.
 //
-// Beside it a Ledger keeps the leaves and hashes that prove receipts, in files of its own.
+// The package also provides Ledger, a separate database for the Merkle tree leaves and hashes that prove receipts.
 //
-// Next: internal/server/snapshots, which writes and fetches the pieces.
+// Next: internal/server/snapshots, which writes and fetches the chunks.
 package store

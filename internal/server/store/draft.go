@@ -7,20 +7,21 @@ import (
 	"dmalloc/message"
 )
 
-// Draft is what is being put into the store. It is an image.Sink, of one goroutine.
+// Draft is a set of chunks that is being added to the store. Until it ends, it holds temporary references that protect them from
+// deletion. It implements image.Sink, and is not safe for concurrent use.
 type Draft struct {
 	s     *Store
-	refs  map[image.Name]uint64 // what nothing in the draft names yet
-	added uint64                // bytes that were new
+	refs  map[image.Name]uint64 // temporary references that no parent chunk has taken over yet
+	added uint64                // bytes of chunks that were new to the store
 }
 
-// Draft begins one. It must end with Commit or Drop.
+// Draft starts a draft. The caller must end it with Commit or Drop.
 func (s *Store) Draft() *Draft { return &Draft{s: s, refs: map[image.Name]uint64{}} }
 
-// Added is how many bytes the draft has added to the store.
+// Added returns the number of bytes that the draft has added to the store.
 func (d *Draft) Added() uint64 { return d.added }
 
-// hold has the draft need a piece once more. s.mu is held.
+// addRef adds a temporary reference from the draft to a chunk. s.mu is held.
 func (d *Draft) addRef(n image.Name, e entry) {
 	e.count++
 	d.s.dirtyEntries[n] = e
@@ -29,8 +30,8 @@ func (d *Draft) addRef(n image.Name, e entry) {
 	d.s.dirtyTempRefs[n] = true
 }
 
-// let takes one need of the draft away and says whether it had any. Whoever calls it has something else need the piece, or
-// releases it. s.mu is held.
+// takeRef removes one of the draft's references to a chunk, and reports whether there was one. It leaves the chunk's reference
+// count unchanged, so the caller must transfer the reference to a parent or a label, or release it. s.mu is held.
 func (d *Draft) takeRef(n image.Name) bool {
 	if d.refs[n] == 0 {
 		return false
@@ -42,7 +43,7 @@ func (d *Draft) takeRef(n image.Name) bool {
 	return true
 }
 
-// unmark takes a need away that would end with the process. s.mu is held.
+// dropTempRef stops counting one reference to a chunk as temporary. s.mu is held.
 func (s *Store) dropTempRef(n image.Name) {
 	if s.tempRefs[n]--; s.tempRefs[n] == 0 {
 		delete(s.tempRefs, n)
@@ -50,7 +51,7 @@ func (s *Store) dropTempRef(n image.Name) {
 	s.dirtyTempRefs[n] = true
 }
 
-// Have says whether a piece is there, and keeps it for as long as the draft lasts.
+// Have reports whether the store has a chunk. If so, the chunk is retained until the draft ends.
 func (d *Draft) Have(n image.Name) (bool, error) {
 	d.s.mu.Lock()
 	defer d.s.mu.Unlock()
@@ -61,7 +62,7 @@ func (d *Draft) Have(n image.Name) (bool, error) {
 	return found, err
 }
 
-// Put adds a piece. What it names must be there.
+// Put adds a chunk. The chunks that it refers to must already be in the store.
 func (d *Draft) Put(n image.Name, p image.Piece) error {
 	names, err := p.Names()
 	if err != nil {
@@ -91,7 +92,7 @@ func (d *Draft) Put(n image.Name, p image.Piece) error {
 		if !found {
 			return message.Errorf(message.Internal, "IMAGE4: snapshot chunk %s refers to missing chunk %s", n, child)
 		}
-		if !d.takeRef(child) { // otherwise what the draft needed it for is this piece
+		if !d.takeRef(child) { // otherwise the new chunk takes over the draft's reference
 			e.count++
 			s.dirtyEntries[child] = e
 		}
@@ -114,13 +115,13 @@ func (d *Draft) Put(n image.Name, p image.Piece) error {
 	return s.commitBatch()
 }
 
-// Commit keeps the roots under a label, in the place of what it had before, and ends the draft.
+// Commit durably stores the roots and value under a label, replacing the label's previous contents, and ends the draft.
 func (d *Draft) Commit(label string, value []byte, roots ...image.Name) error {
 	return d.commit(label, value, roots, d.s.commitAndSync)
 }
 
-// CommitSoon is Commit for what somebody is about to commit under another label: that brings both to the disk. If the power fails
-// before, the label is gone.
+// CommitSoon is like Commit, but does not wait for the label to be durable. Use it when a Commit of another label follows, which
+// makes both durable. A power failure before then may lose the label.
 func (d *Draft) CommitSoon(label string, value []byte, roots ...image.Name) error {
 	return d.commit(label, value, roots, d.s.commitBatch)
 }
@@ -134,7 +135,7 @@ func (d *Draft) commit(label string, value []byte, roots []image.Name, write fun
 			return err
 		}
 	}
-	if err := s.commitBatch(); err != nil { // while the draft still has all that it needs
+	if err := s.commitBatch(); err != nil { // a failure here leaves the draft's references intact
 		return err
 	}
 	old, _, err := s.label(label)
@@ -165,7 +166,7 @@ func (d *Draft) commit(label string, value []byte, roots []image.Name, write fun
 	return nil
 }
 
-// rest is what the draft still needs, each as often as that.
+// takeAllRefs removes and returns the draft's remaining references. A name appears once for each reference.
 func (d *Draft) takeAllRefs() (all []image.Name) {
 	for n, count := range d.refs {
 		for range count {
@@ -176,7 +177,7 @@ func (d *Draft) takeAllRefs() (all []image.Name) {
 	return all
 }
 
-// Drop ends the draft. What nothing else needs is deleted.
+// Drop abandons the draft, and deletes the chunks that nothing else refers to.
 func (d *Draft) Drop() error {
 	if err := d.drop(); err != nil {
 		return err
@@ -191,7 +192,8 @@ func (d *Draft) drop() error {
 	return err
 }
 
-// trash makes needs of a label into needs that end with the process, which somebody is about to release. s.mu is held.
+// addTempRefs turns references from a label or a deleted chunk into temporary ones, which the caller is about to release. s.mu is
+// held.
 func (s *Store) addTempRefs(names []image.Name) {
 	for _, n := range names {
 		s.tempRefs[n]++

@@ -9,7 +9,7 @@ import (
 	"dmalloc/internal/sys/platform"
 )
 
-// machineFiles is Pebble's own file system, with private modes, and with its changes tracked for simulated power failures.
+// defaultFS is Pebble's default file system, with private modes, and with its changes tracked for simulated power failures.
 var defaultFS vfs.FS = privateFS{trackedFS{vfs.Default}}
 
 type trackedFS struct{ vfs.FS }

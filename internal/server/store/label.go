@@ -9,7 +9,8 @@ import (
 	"dmalloc/message"
 )
 
-// Label is what the store keeps, and why.
+// Label is a named set of root chunks, with a value that is opaque to the store. The store retains every chunk that is reachable
+// from a label.
 type Label struct {
 	Name  string
 	Value []byte
@@ -50,10 +51,10 @@ func (s *Store) label(name string) (Label, bool, error) {
 	return l, true, err
 }
 
-// Label finds what a label keeps.
+// Label returns the named label, and reports whether it exists.
 func (s *Store) Label(name string) (Label, bool, error) { return s.label(name) }
 
-// Labels lists them all, by name.
+// Labels returns all labels, sorted by name.
 func (s *Store) Labels() (all []Label, err error) {
 	err = s.scan('l', func(k, v []byte) error {
 		l, err := decodeLabel(string(k), v)
@@ -63,7 +64,8 @@ func (s *Store) Labels() (all []Label, err error) {
 	return all, err
 }
 
-// Remove deletes a label and what nothing else needs, and says how many bytes that was.
+// Remove deletes a label and the chunks that nothing else refers to. It returns their uncompressed size. It does not wait for the
+// removal to be durable.
 func (s *Store) Remove(name string) (freed uint64, err error) {
 	if freed, err = s.remove(name); err != nil {
 		return freed, err
@@ -83,8 +85,9 @@ func (s *Store) remove(name string) (freed uint64, err error) {
 	return s.release(l.Roots)
 }
 
-// release takes needs away that end with the process, and deletes what nobody needs any more. It is cut into batches: those of
-// what is yet to be deleted are needs of that kind, too, so a crash leaves nothing behind. s.mu is held.
+// release drops one temporary reference for each name, and recursively deletes the chunks whose count reaches zero. A large
+// deletion spans several batches. The references from a deleted chunk to its children become temporary ones, so that Open can
+// finish the deletion after a crash. s.mu is held.
 func (s *Store) release(names []image.Name) (freed uint64, err error) {
 	limit := 2 * maxBatchEntries
 	for len(names) > 0 {
@@ -113,7 +116,7 @@ func (s *Store) release(names []image.Name) (freed uint64, err error) {
 		if len(s.dirtyEntries) >= limit {
 			if err := s.commitBatch(); s.writeErr != nil {
 				return freed, err
-			} else if err != nil { // no room for other pieces, and there may be when these are gone
+			} else if err != nil { // pending bodies do not fit on the disk; deleting more may free space
 				limit *= 2
 			}
 		}
@@ -121,8 +124,8 @@ func (s *Store) release(names []image.Name) (freed uint64, err error) {
 	return freed, s.commitBatch()
 }
 
-// below is what a piece names. Of one that is damaged it is nothing: what it names stays for ever, which is better than to delete
-// what others need. s.mu is held.
+// children returns the names that a chunk refers to. For a damaged chunk it returns none, so its children leak, which is safer
+// than deleting chunks that are still in use. s.mu is held.
 func (s *Store) children(n image.Name, e entry) ([]image.Name, error) {
 	if e.kind == image.Bytes {
 		return nil, nil
@@ -137,7 +140,8 @@ func (s *Store) children(n image.Name, e entry) ([]image.Name, error) {
 	return p.Names()
 }
 
-// Alone is how many bytes Remove of a label would free.
+// Alone returns the uncompressed size of the chunks that Remove would free for a label. It skips chunks with several references,
+// even if all of them are within the label, so the result can be too low.
 func (s *Store) Alone(name string) (uint64, error) {
 	l, _, err := s.label(name)
 	if err != nil {
@@ -174,8 +178,8 @@ func (s *Store) Alone(name string) (uint64, error) {
 	return sum, nil
 }
 
-// Check reads all that a label keeps, says how many pieces that are, and calls damaged for each that is not what its name says.
-// Pieces below one that is damaged are checked after it was mended.
+// Check reads all chunks that are reachable from a label, and returns how many it read. It calls damaged for each chunk that is
+// corrupt or missing. If damaged repairs the chunk, Check continues with its children.
 func (s *Store) Check(ctx context.Context, name string, damaged func(image.Name) error) (pieces uint64, err error) {
 	l, _, err := s.label(name)
 	if err != nil {
@@ -214,9 +218,9 @@ func (s *Store) Check(ctx context.Context, name string, damaged func(image.Name)
 	return pieces, ctx.Err()
 }
 
-// Clear empties the store, also where its lists are damaged so that nothing can be mended.
+// Clear deletes everything in the store. It works even if the metadata is damaged beyond repair.
 func (s *Store) Clear() error {
-	s.compactMu.Lock() // shrink knows packs that go now
+	s.compactMu.Lock() // a running compaction would use packs that are deleted here
 	defer s.compactMu.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -231,7 +235,7 @@ func (s *Store) Clear() error {
 	return s.deletePacks(all)
 }
 
-// Mend puts the right bytes in the place of damaged ones.
+// Mend repairs a damaged chunk by storing a correct copy. It does nothing if the chunk has no entry.
 func (s *Store) Mend(n image.Name, p image.Piece) error {
 	if p.Name() != n {
 		return message.Errorf(message.Corrupt, "the data received for snapshot chunk %s does not match its hash", n)

@@ -14,22 +14,23 @@ import (
 	"dmalloc/message"
 )
 
-// Ledger keeps what proves receipts, for ever: the leaves of companies' trees, and the hashes that lead from them to a root.
+// Ledger permanently stores the data that proves receipts: the leaves of each company's Merkle tree, and the hashes that lead
+// from them to a root.
 //
-//	LEDGER1  What was put is on the disk when Sync returns. Until then Raft's log has it, and a start puts it again.
-//	LEDGER2  Of leaves that came with a state from another owner there is a Gap, until they are here.
+//	LEDGER1  Leaves are durable when Sync returns. Until then they are in the Raft log, and a restart puts them again.
+//	LEDGER2  If a state transfer from another owner skips leaves, a Gap records them until they have been fetched.
 //
-// Keys of Pebble, with numbers in big endian behind company and generation:
+// A Pebble key consists of a prefix, the company, the generation and a number, all big-endian:
 //
-//	r number ─▶ length of a leaf's text, the text, and the hashes that the tree got with it
-//	h number ─▶ hash of the edge of a tree that came with a state
-//	g first leaf ─▶ last leaf and one more, and the root that they lead to
+//	r leaf number ─▶ length of the leaf's text, the text, and the hashes that the leaf added to the tree
+//	h hash index  ─▶ a hash from the right edge of a tree that arrived in a state transfer
+//	g first leaf  ─▶ end of the gap (exclusive), and the root of the tree of that size
 type Ledger struct {
 	db         database
 	background background
 }
 
-// Tree names the leaves of one generation of a company.
+// Tree identifies the Merkle tree of one generation of a company.
 type Tree struct {
 	Company    message.CompanyID
 	Generation uint64
@@ -41,16 +42,16 @@ func (t Tree) key(kind byte, number int64) []byte {
 	return binary.BigEndian.AppendUint64(b, uint64(number))
 }
 
-const treeKeyLen = 1 + 4 + 8 // bytes before the number
+const treeKeyLen = 1 + 4 + 8 // bytes of a key before its number
 
-// Gap is leaves that a tree has and this node has not.
+// Gap is a range of a tree's leaves, [From, To), that this node does not have.
 type Gap struct {
 	Tree
 	From, To int64
-	Root     chain.Hash // of the first To leaves
+	Root     chain.Hash // root of the tree of the first To leaves
 }
 
-// OpenLedger opens the ledger in a directory, or begins one. No files mean the machine's.
+// OpenLedger opens or creates the ledger in dir. If files is nil, it uses the operating system's file system.
 func OpenLedger(dir string, files vfs.FS) (*Ledger, error) {
 	if files == nil {
 		files = defaultFS
@@ -65,13 +66,13 @@ func OpenLedger(dir string, files vfs.FS) (*Ledger, error) {
 	return l, nil
 }
 
-// Close ends the ledger.
+// Close closes the ledger.
 func (l *Ledger) Close() error {
 	l.background.stop()
 	return dbOf(l.db).Close()
 }
 
-// Put keeps leaves of a company.
+// Put stores leaves of a company. They are not durable until Sync returns.
 func (l *Ledger) Put(id message.CompanyID, leaves []company.ReceiptLeaf) error {
 	b := dbOf(l.db).NewBatch()
 	var row []byte
@@ -88,10 +89,10 @@ func (l *Ledger) Put(id message.CompanyID, leaves []company.ReceiptLeaf) error {
 	return errors.Join(b.Commit(pebble.NoSync), b.Close())
 }
 
-// Sync has all that was put on the disk: LEDGER1.
+// Sync makes all earlier writes durable (LEDGER1).
 func (l *Ledger) Sync() error {
 	select {
-	case <-l.background.writeErrors: // of before
+	case <-l.background.writeErrors: // discard an earlier error
 	default:
 	}
 	done, err := dbOf(l.db).AsyncFlush()
@@ -106,7 +107,7 @@ func (l *Ledger) Sync() error {
 	}
 }
 
-// Adopt takes in the edge of a tree that came with a state. Leaves that are not here become a Gap.
+// Adopt stores the right edge of a tree that arrived in a state transfer, and records the missing leaves as a Gap.
 func (l *Ledger) Adopt(t Tree, edge chain.Edge) error {
 	size := edge.Size()
 	have, err := l.Size(t, size)
@@ -123,7 +124,7 @@ func (l *Ledger) Adopt(t Tree, edge chain.Edge) error {
 	return errors.Join(b.Commit(pebble.NoSync), b.Close())
 }
 
-// Size is how many leaves a tree has here, of the first most of them.
+// Size returns one more than the highest stored leaf number below limit, or 0 if there is none. Earlier leaves may be missing.
 func (l *Ledger) Size(t Tree, limit int64) (int64, error) {
 	all, err := dbOf(l.db).NewIter(&pebble.IterOptions{LowerBound: t.key('r', 0), UpperBound: t.key('r', limit)})
 	if err != nil {
@@ -136,7 +137,7 @@ func (l *Ledger) Size(t Tree, limit int64) (int64, error) {
 	return size, all.Close()
 }
 
-// Gaps lists what is missing here, by company and place.
+// Gaps returns all gaps, sorted by company, generation and first leaf.
 func (l *Ledger) Gaps() (out []Gap, err error) {
 	all, err := dbOf(l.db).NewIter(&pebble.IterOptions{LowerBound: []byte{'g'}, UpperBound: []byte{'g' + 1}})
 	if err != nil {
@@ -153,7 +154,8 @@ func (l *Ledger) Gaps() (out []Gap, err error) {
 	return out, all.Close()
 }
 
-// Fill closes a gap with the texts of its leaves, of which next gives some at a time, from a number on.
+// Fill stores the missing leaves of a gap, and removes the gap if they produce the expected root. It calls next repeatedly for
+// the texts of some consecutive leaves, starting at from.
 func (l *Ledger) Fill(g Gap, next func(from int64) ([][]byte, error)) error {
 	edge, err := chain.EdgeOf(g.From, l.Hashes(g.Tree))
 	if err != nil {
@@ -179,13 +181,13 @@ func (l *Ledger) Fill(g Gap, next func(from int64) ([][]byte, error)) error {
 	return dbOf(l.db).Delete(g.key('g', g.From), pebble.NoSync)
 }
 
-// Leaf is the text of a leaf.
+// Leaf returns the text of a leaf.
 func (l *Ledger) Leaf(t Tree, number int64) ([]byte, error) {
 	text, _, err := l.row(t, number)
 	return text, err
 }
 
-// row is a leaf with the hashes that the tree got with it.
+// row returns the text of a leaf and the hashes that the leaf added to the tree.
 func (l *Ledger) row(t Tree, number int64) (text, hashes []byte, err error) {
 	what := fmt.Sprintf("leaf %d of generation %d of company %s", number, t.Generation, t.Company)
 	b, err := l.get(t.key('r', number), what)
@@ -211,7 +213,7 @@ func (l *Ledger) get(k []byte, what string) ([]byte, error) {
 	return out, closer.Close()
 }
 
-// Hashes reads the hashes of a tree, for package tlog.
+// Hashes returns a reader of a tree's hashes, for package tlog.
 func (l *Ledger) Hashes(t Tree) Hashes { return Hashes{l, t} }
 
 // Hashes is a tlog.HashReader.
@@ -220,12 +222,12 @@ type Hashes struct {
 	t Tree
 }
 
-// ReadHashes gives the hashes with these numbers.
+// ReadHashes returns the hashes with the given storage indexes.
 func (h Hashes) ReadHashes(at []int64) ([]chain.Hash, error) {
 	all := make([]chain.Hash, len(at))
 	for i, n := range at {
 		level, k := tlog.SplitStoredHashIndex(n)
-		_, some, err := h.l.row(h.t, (k+1)<<level-1) // the leaf that has completed the part
+		_, some, err := h.l.row(h.t, (k+1)<<level-1) // the leaf that completed this subtree
 		if message.CodeOf(err) == message.Missing {
 			some, err = h.l.get(h.t.key('h', n), fmt.Sprintf("a Merkle tree hash of company %s", h.t.Company))
 			level = 0

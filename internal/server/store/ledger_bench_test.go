@@ -7,7 +7,7 @@ import (
 	"dmalloc/internal/core/company"
 )
 
-// BenchmarkLedger keeps leaves in entries of 32.
+// BenchmarkLedger stores leaves in batches of 32.
 func BenchmarkLedger(b *testing.B) {
 	l, err := OpenLedger(b.TempDir(), nil)
 	if err != nil {

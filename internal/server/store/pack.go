@@ -16,37 +16,37 @@ import (
 )
 
 const (
-	packBytes  = 128 << 20 // of a pack
-	writeBytes = 1 << 20   // written at once
+	packBytes  = 128 << 20 // size at which a new pack starts
+	writeBytes = 1 << 20   // size at which the write buffer is written to the file
 	packPrefix = "pieces-"
 	packSuffix = ".blob"
 )
 
-// packs are the files that have the bodies of pieces, one behind the other. What is in them is never changed: what is not needed any
-// more is room that is given back with its file.
+// packs manages the append-only files that hold the chunk bodies. The space of a deleted chunk is reclaimed only when its file is
+// removed.
 type packs struct {
 	files   vfs.FS
 	dir     string
-	maxSize uint64 // bytes of a pack, after which the next one begins
+	maxSize uint64 // size at which a new pack starts
 
-	mu      sync.RWMutex // guards what follows; only who has Store.mu changes it, and may read without this one
+	mu      sync.RWMutex // guards the fields below; writers also hold Store.mu, which suffices for reading
 	all     map[uint64]*pack
-	last    uint64 // the greatest number that there was
-	active  *pack  // that number's, to which bodies are added; nil: the next one begins a pack
-	buf     []byte // the end of it, which is not in the file yet
-	synced  uint64 // the beginning of it, which is on the disk
-	syncErr error  // the disk did not take what was in the file: nobody knows what is there now
+	last    uint64 // the highest pack number used so far
+	active  *pack  // pack number last, which receives new bodies; if nil, the next body starts a pack
+	buf     []byte // the tail of the active pack that is not yet written to its file
+	synced  uint64 // the length of the active pack's durable prefix
+	syncErr error  // set after a failed sync, which leaves the file's contents unknown
 }
 
 // pack is one file.
 type pack struct {
 	file       vfs.File
-	size       uint64 // with what is in packs.buf
-	live       uint64 // bytes of pieces that are needed
-	storedLive uint64 // the live that Pebble knows
+	size       uint64 // includes packs.buf, for the active pack
+	live       uint64 // bytes of referenced chunks
+	storedLive uint64 // the value of live in Pebble
 }
 
-// lies is where a body lies. It is compressed if it is shorter there than the piece.
+// location is the position of a body in a pack. The body is compressed if length is less than the chunk's size.
 type location struct{ pack, offset, length uint64 }
 
 func (p *packs) path(number uint64) string {
@@ -88,7 +88,7 @@ func (p *packs) open(live map[uint64]uint64, readOnly bool) error {
 		}
 		p.all[number].size = uint64(x.Size())
 	}
-	for number, bytes := range live { // its file is gone: reading from it says so
+	for number, bytes := range live { // a pack whose file is missing gets size 0, so reads report damage
 		if p.last = max(p.last, number); p.all[number] == nil {
 			p.all[number] = &pack{live: bytes, storedLive: bytes}
 		}
@@ -108,7 +108,7 @@ func (p *packs) close() (err error) {
 	return err
 }
 
-// bytes is how much of the disk they take.
+// bytes returns the total size of the packs.
 func (p *packs) bytes() (sum uint64) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
@@ -118,7 +118,7 @@ func (p *packs) bytes() (sum uint64) {
 	return sum
 }
 
-// begin makes the next pack. What was written into the one before is on the disk.
+// startPack syncs the active pack and creates the next one.
 func (p *packs) startPack() error {
 	if err := p.sync(); err != nil {
 		return err
@@ -142,7 +142,7 @@ func (p *packs) startPack() error {
 	return nil
 }
 
-// add puts a body at the end, and compresses it if that makes it shorter by an eighth.
+// add appends a body, compressed if that shortens it by an eighth.
 func (p *packs) add(body []byte) (location, error) {
 	return p.append(snappy.MaxEncodedLen(len(body)), func(end []byte) int {
 		if n := len(snappy.Encode(end, body)); n < len(body)-len(body)/8 {
@@ -152,7 +152,7 @@ func (p *packs) add(body []byte) (location, error) {
 	})
 }
 
-// append has write put something at the end, where it finds room for most bytes, and say how many it needed.
+// append adds data to the active pack. It passes write a buffer of maxLen bytes, and write returns how many it used.
 func (p *packs) append(maxLen int, write func(end []byte) int) (l location, err error) {
 	if p.active == nil || p.active.size >= p.maxSize {
 		err = p.startPack()
@@ -173,11 +173,11 @@ func (p *packs) append(maxLen int, write func(end []byte) int) (l location, err 
 	return l, nil
 }
 
-// full says whether the next body has the ones before it written.
+// bufferFull reports whether the next append will first write the buffer to the file.
 func (p *packs) bufferFull() bool { return len(p.buf) >= writeBytes }
 
-// write hands what came together to the file, and has the system begin to bring it to the disk. Where there is no room for it, it is
-// tried again.
+// writeBuffer writes the buffer to the file and starts the write-back to disk. If the write fails, for example on a full disk,
+// the buffer is kept for a retry.
 func (p *packs) writeBuffer() error {
 	if p.syncErr != nil || len(p.buf) == 0 {
 		return p.syncErr
@@ -200,7 +200,7 @@ func (p *packs) recordSyncErr(err error) error {
 	return p.syncErr
 }
 
-// waits is how many bytes may not be on the disk yet.
+// unsyncedBytes returns the number of bytes that may not be durable yet.
 func (p *packs) unsyncedBytes() uint64 {
 	if p.active == nil {
 		return 0
@@ -208,12 +208,12 @@ func (p *packs) unsyncedBytes() uint64 {
 	return p.active.size - p.synced
 }
 
-// awaited says whether a body may not be on the disk yet.
+// isUnsynced reports whether a body may not be durable yet.
 func (p *packs) isUnsynced(l location) bool {
 	return p.active != nil && l.pack == p.last && l.offset+l.length > p.synced
 }
 
-// sync brings all that was added to the disk.
+// sync makes all appended bodies durable.
 func (p *packs) sync() error {
 	if p.unsyncedBytes() == 0 {
 		return p.syncErr
@@ -228,7 +228,7 @@ func (p *packs) sync() error {
 	return nil
 }
 
-// forget gives up what is not in the file yet: nothing needs it.
+// discardBuffer drops the bodies that are not yet written to the file. They must all be unreferenced.
 func (p *packs) discardBuffer() {
 	if len(p.buf) == 0 {
 		return
@@ -240,7 +240,7 @@ func (p *packs) discardBuffer() {
 	p.synced = min(p.synced, p.active.size)
 }
 
-// count notes that a body is needed, or not any more.
+// updateLive adds a body to its pack's live bytes, or subtracts it if needed is false.
 func (p *packs) updateLive(l location, needed bool) {
 	x := p.all[l.pack]
 	if x == nil {
@@ -253,7 +253,7 @@ func (p *packs) updateLive(l location, needed bool) {
 	}
 }
 
-// read gives the bytes of a place as they are there.
+// read returns the bytes at a location, without decompressing them.
 func (p *packs) read(l location) ([]byte, error) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
@@ -272,7 +272,7 @@ func (p *packs) read(l location) ([]byte, error) {
 	return b, nil
 }
 
-// body gives a body of so many bytes.
+// body returns the body at a location, decompressed if necessary. size is its uncompressed size.
 func (p *packs) body(l location, size uint64) ([]byte, error) {
 	b, err := p.read(l)
 	if err != nil || l.length == size {
@@ -288,8 +288,9 @@ func (p *packs) body(l location, size uint64) ([]byte, error) {
 	return b, nil
 }
 
-// sparse lists packs of which much is not needed, and says how much that is. First come those of which nothing is needed, alone; the
-// pieces of the others, if there are any, have up to mostMoved bytes or are in one pack.
+// compactionCandidates returns the packs to compact next, and the total garbage in all empty and sparse packs. If any packs have
+// no live chunks, it returns only those. Otherwise it returns the oldest sparse packs, with at most maxMovedBytes of live data in
+// total, but at least one if there is any.
 func (p *packs) compactionCandidates() (all []uint64, reclaimable uint64) {
 	var partial []uint64
 	for number, x := range p.all {
@@ -313,7 +314,7 @@ func (p *packs) compactionCandidates() (all []uint64, reclaimable uint64) {
 	return partial, reclaimable
 }
 
-// leave has the next body begin a pack if these have the one that is written.
+// sealIfActive syncs and retires the active pack if it is among the given ones, so that the next body starts a new pack.
 func (p *packs) sealIfActive(all []uint64) error {
 	if p.active == nil || !slices.Contains(all, p.last) {
 		return nil
@@ -327,7 +328,7 @@ func (p *packs) sealIfActive(all []uint64) error {
 	return nil
 }
 
-// remove deletes a pack. Nothing needs it, and Pebble does not know it any more.
+// remove deletes a pack. It must have no live chunks, and Pebble must no longer list it.
 func (p *packs) remove(number uint64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -4,11 +4,12 @@ package store
 
 import "github.com/cockroachdb/pebble/v2"
 
-// plantedApart is a planted bug: how many need a piece is written in another batch than the piece and the label that needs it (STORE1).
+// plantedSplitBatch is a planted bug: a label and the reference counts of its chunks are written in separate batches, which
+// violates STORE1.
 var plantedSplitBatch bool
 
-// Plant makes every store of this process wrong in the named way, and says whether the name is known. It is called before anything
-// runs.
+// Plant enables the named bug in every store of this process, and reports whether the name is known. Call it before opening a
+// store.
 func Plant(name string) bool {
 	if name != "counts-apart" {
 		return false
@@ -17,10 +18,10 @@ func Plant(name string) bool {
 	return true
 }
 
-// Plants are the names that Plant knows.
+// Plants returns the names that Plant accepts.
 func Plants() []string { return []string{"counts-apart"} }
 
-// tear writes the batch as it is, and Pebble's table with it, as happens whenever that is full. s.mu is held.
+// splitBatch commits the incomplete batch and flushes the memtable, as Pebble does whenever the memtable is full. s.mu is held.
 func (s *Store) splitBatch() {
 	s.recordErr(batchOf(s.batch).Commit(pebble.NoSync))
 	s.batch = newBatch(s.db)

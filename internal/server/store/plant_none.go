@@ -2,8 +2,8 @@
 
 package store
 
-// A bug that a test must find stands behind the build tag planted (plant.go). Here it is a constant, and what asks for it is not
-// even compiled.
+// plantedSplitBatch is a bug that can be enabled only with the build tag planted (plant.go). Here it is a constant, so the
+// compiler removes the code that depends on it.
 const plantedSplitBatch = false
 
 func (*Store) splitBatch() {}

@@ -20,8 +20,8 @@ func InUse(dir string) bool {
 	return syscall.FcntlFlock(f.Fd(), syscall.F_GETLK, &l) == nil && l.Type != syscall.F_UNLCK
 }
 
-// unlockedFS skips Pebble's lock file, which Pebble creates even for a read-only database. A reader is safe without
-// the lock, because it checks every piece against its name (STORE3), and it never keeps a node from starting.
+// unlockedFS skips Pebble's lock file, which Pebble creates even for a read-only database. A reader is safe without the lock,
+// because it checks every chunk against its name (STORE3), and it never keeps a node from starting.
 type unlockedFS struct{ vfs.FS }
 
 func (unlockedFS) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }

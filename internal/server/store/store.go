@@ -16,47 +16,51 @@ import (
 )
 
 const (
-	batchBytes            = 32 << 20 // of bodies, which are brought to the disk at once
-	maxBatchEntries       = 1 << 14  // change at once
-	memTableBytes         = 8 << 20  // of a table in memory, of which there may be two
-	l0CompactionThreshold = 16       // new ones, each of one snapshot or so, before they are written again with all that is there
-	cacheBytes            = 16 << 20 // with those tables
-	garbageDivisor        = 4        // one part in so many of a pack may be of deleted pieces before it is written again
+	batchBytes            = 32 << 20 // unsynced body bytes at which the batch is committed
+	maxBatchEntries       = 1 << 14  // changed entries at which the batch is committed
+	memTableBytes         = 8 << 20  // size of a memtable; there may be two
+	l0CompactionThreshold = 16       // L0 tables, about one per snapshot, before Pebble merges them with the rest
+	cacheBytes            = 16 << 20 // includes the memtables
+	garbageDivisor        = 4        // a pack can be compacted once more than 1/garbageDivisor of it is garbage
 )
 
-// Config is what a Store needs.
+// Config configures a Store.
 type Config struct {
 	Dir   string
-	Files vfs.FS // nil: the machine's
-	// Free says how many bytes the disk has left, and Least how many of them are not for the store (STORE4). nil: enough.
+	Files vfs.FS // nil means the operating system's file system
+	// Free returns the free disk space in bytes, and Least is how much of it the store must leave unused (STORE4). If Free is
+	// nil, there is no limit.
 	Free  func() uint64
 	Least uint64
 	// ReadOnly opens the store without writing to Dir, which may be on a read-only mount. Only methods that read may be
 	// called. It takes no lock: see InUse.
 	ReadOnly bool
 
-	packSize, minReclaim uint64 // for tests, in the place of packBytes and leastRoom
+	packSize, minReclaim uint64 // override packBytes and minReclaimBytes in tests
 }
 
-// Store is this node's pieces.
+// Store holds a node's snapshot chunks. Its methods are safe for concurrent use.
+//
+// Changes accumulate in memory until commitBatch writes them to Pebble atomically. A chunk's reference count includes its
+// temporary references, which are also recorded separately so that Open can release them after a crash.
 type Store struct {
 	cfg Config
 	db  database
 
 	packs      packs
 	background background
-	compactMu  sync.Mutex // held by shrink
+	compactMu  sync.Mutex // held by compact and Clear
 
-	mu             sync.Mutex // guards what follows, and has packs written by one at a time
+	mu             sync.Mutex // guards the fields below, and serializes writes to packs
 	batch          writeBatch
-	dirtyEntries   map[image.Name]entry  // that differ from those in Pebble
-	tempRefs       map[image.Name]uint64 // how often a piece is needed by who ends with the process
-	dirtyTempRefs  map[image.Name]bool   // whose count in loose differs from that in Pebble
-	storedTempRefs map[image.Name]bool   // that have a count in Pebble
-	writeErr       error                 // a write failed: nothing is written after it
+	dirtyEntries   map[image.Name]entry  // entries not yet written to Pebble; a count of 0 means deleted
+	tempRefs       map[image.Name]uint64 // number of temporary references to each chunk
+	dirtyTempRefs  map[image.Name]bool   // chunks whose tempRefs count is not yet written to Pebble
+	storedTempRefs map[image.Name]bool   // chunks that have a tempRefs count in Pebble
+	writeErr       error                 // the first failed write to Pebble; nothing is written after it
 }
 
-// entry is where a piece lies, how many need it, and what can be known of it without reading it.
+// entry is a chunk's index entry: its location, reference count, kind and uncompressed size.
 type entry struct {
 	location
 	count uint64
@@ -72,7 +76,7 @@ func (e entry) encode() []byte {
 	return b
 }
 
-// decodeEntry reads what encode wrote; ok is false if that is damaged.
+// decodeEntry is the inverse of encode. ok is false if b is damaged.
 func decodeEntry(b []byte) (e entry, ok bool) {
 	var kind uint64
 	for _, n := range []*uint64{&kind, &e.count, &e.size, &e.length, &e.pack, &e.offset} {
@@ -86,7 +90,7 @@ func decodeEntry(b []byte) (e entry, ok bool) {
 	return e, len(b) == 0 && e.count > 0
 }
 
-// Open opens a store. Unless it is read-only, Open deletes the pieces that no label needs.
+// Open opens a store. Unless it is read-only, Open deletes the chunks that are not reachable from a label.
 func Open(cfg Config) (*Store, error) {
 	if cfg.Files == nil {
 		cfg.Files = defaultFS
@@ -115,16 +119,16 @@ func Open(cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// silent keeps Pebble from writing to the node's log: what fails is returned.
+// silentLogger keeps Pebble out of the node's log. Failures are returned as errors instead.
 type silentLogger struct{}
 
 func (silentLogger) Infof(string, ...any)  {}
 func (silentLogger) Errorf(string, ...any) {}
 func (silentLogger) Fatalf(format string, args ...any) {
-	panic("store: " + fmt.Sprintf(format, args...)) // Pebble relies on it that this does not return
+	panic("store: " + fmt.Sprintf(format, args...)) // Pebble requires that Fatalf does not return
 }
 
-// recover opens the packs and releases what the process before had held.
+// recover opens the packs and releases the temporary references that the previous process left.
 func (s *Store) recover() error {
 	live := map[uint64]uint64{}
 	err := s.scan('p', func(key, value []byte) error {
@@ -165,7 +169,7 @@ func (s *Store) recover() error {
 	return s.compact()
 }
 
-// each lists the keys of a kind.
+// scan calls f for every key with the prefix kind, in order. It passes the key without the prefix.
 func (s *Store) scan(kind byte, f func(key, value []byte) error) error {
 	all, err := dbOf(s.db).NewIter(&pebble.IterOptions{LowerBound: []byte{kind}, UpperBound: []byte{kind + 1}})
 	if err != nil {
@@ -180,7 +184,7 @@ func (s *Store) scan(kind byte, f func(key, value []byte) error) error {
 	return err
 }
 
-// Close ends the store. Drafts must have ended.
+// Close closes the store. All drafts must have been committed or dropped.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -192,14 +196,14 @@ func (s *Store) Close() error {
 	return errors.Join(batchOf(s.batch).Close(), s.packs.close(), dbOf(s.db).Close())
 }
 
-// Bytes is how much of the disk the store takes.
+// Bytes returns the disk space that the store uses.
 func (s *Store) Bytes() uint64 { return dbOf(s.db).Metrics().DiskSpaceUsage() + s.packs.bytes() }
 
 func key(kind byte, rest []byte) []byte { return append([]byte{kind}, rest...) }
 
 func packKey(number uint64) []byte { return binary.BigEndian.AppendUint64([]byte{'p'}, number) }
 
-// get reads a key; found is false where it is not there.
+// get returns a copy of a key's value in Pebble.
 func (s *Store) get(k []byte) (value []byte, found bool, err error) {
 	v, closer, err := dbOf(s.db).Get(k)
 	if errors.Is(err, pebble.ErrNotFound) {
@@ -209,13 +213,13 @@ func (s *Store) get(k []byte) (value []byte, found bool, err error) {
 		return nil, false, readError(err)
 	}
 	value = append([]byte(nil), v...)
-	if err := closer.Close(); err != nil { // Pebble may say only here that the value is none
+	if err := closer.Close(); err != nil { // Pebble may report an invalid value only here
 		return nil, false, readError(err)
 	}
 	return value, true, nil
 }
 
-// unread is why Pebble could not read something: Corrupt where its files are damaged.
+// readError converts a read error from Pebble. The code is Corrupt if Pebble's files are damaged.
 func readError(err error) error {
 	if pebble.IsCorruptionError(err) {
 		return message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: %v", err)
@@ -223,7 +227,7 @@ func readError(err error) error {
 	return fmt.Errorf("read the snapshots: %w", err)
 }
 
-// entry finds a piece, as it will be when the batch is written. s.mu is held.
+// entry looks up a chunk, including changes that are not yet written to Pebble. s.mu is held.
 func (s *Store) entry(n image.Name) (e entry, found bool, err error) {
 	if e, ok := s.dirtyEntries[n]; ok {
 		return e, e.count > 0, nil
@@ -231,7 +235,7 @@ func (s *Store) entry(n image.Name) (e entry, found bool, err error) {
 	return s.storedEntry(n)
 }
 
-// written finds a piece in Pebble.
+// storedEntry looks up a chunk in Pebble only.
 func (s *Store) storedEntry(n image.Name) (e entry, found bool, err error) {
 	v, found, err := s.get(key('i', n[:]))
 	if err != nil || !found {
@@ -243,7 +247,8 @@ func (s *Store) storedEntry(n image.Name) (e entry, found bool, err error) {
 	return e, true, nil
 }
 
-// Get gives pieces by name, those that are on the disk for good (STORE3).
+// Get returns the named chunks, each verified against its name (STORE3). It sees only chunks whose entries have been written to
+// Pebble.
 func (s *Store) Get(names []image.Name) ([]image.Piece, error) {
 	all := make([]image.Piece, len(names))
 	for i, n := range names {
@@ -268,13 +273,13 @@ func (s *Store) getChunk(n image.Name) (image.Piece, error) {
 		if err == nil {
 			return p, nil
 		}
-		if now, _, again := s.storedEntry(n); again != nil || now.location == e.location { // otherwise it was moved meanwhile
+		if now, _, again := s.storedEntry(n); again != nil || now.location == e.location { // retry only if it has moved
 			return p, err
 		}
 	}
 }
 
-// piece reads a piece and compares it with its name.
+// readChunk reads a chunk and verifies it against its name.
 func (s *Store) readChunk(n image.Name, e entry) (image.Piece, error) {
 	body, err := s.packs.body(e.location, e.size)
 	if err != nil && message.CodeOf(err) != message.Corrupt {
@@ -286,7 +291,8 @@ func (s *Store) readChunk(n image.Name, e entry) (image.Piece, error) {
 	return image.Piece{}, message.Errorf(message.Corrupt, "snapshot chunk %s is damaged on this node's disk", n)
 }
 
-// bodies brings the bodies to the disk that entries are about to say of that they are there. s.mu is held.
+// syncBodies makes the bodies of the dirty entries durable, before the entries are written (STORE5). If no live entry has an
+// unsynced body, it discards the write buffer instead. s.mu is held.
 func (s *Store) syncBodies() error {
 	for _, e := range s.dirtyEntries {
 		if e.count > 0 && s.packs.isUnsynced(e.location) {
@@ -300,7 +306,8 @@ func (s *Store) syncBodies() error {
 	return nil
 }
 
-// flush writes the batch. Where there is no room for bodies, everything stays as it is. s.mu is held.
+// commitBatch writes all pending changes to Pebble in one atomic batch, which is not yet durable. If the bodies do not fit on the
+// disk, the changes remain pending. s.mu is held.
 func (s *Store) commitBatch() error {
 	if s.writeErr != nil {
 		return s.writeErr
@@ -349,13 +356,13 @@ func (s *Store) recordErr(err error) {
 	}
 }
 
-// settle writes the batch and has it on the disk (STORE2). s.mu is held.
+// commitAndSync commits the batch and waits until it is durable (STORE2). s.mu is held.
 func (s *Store) commitAndSync() error {
 	if err := s.commitBatch(); err != nil {
 		return err
 	}
 	select {
-	case <-s.background.writeErrors: // of before
+	case <-s.background.writeErrors: // discard an earlier error
 	default:
 	}
 	done, err := dbOf(s.db).AsyncFlush()
@@ -371,7 +378,7 @@ func (s *Store) commitAndSync() error {
 	}
 }
 
-// room refuses to write more where the log needs what is left of the disk: STORE4.
+// checkFreeSpace returns an error if the remaining disk space is reserved for the Raft log (STORE4).
 func (s *Store) checkFreeSpace() error {
 	if s.cfg.Free != nil && s.cfg.Free() < s.cfg.Least {
 		return message.Errorf(message.OutOfMemory, "the snapshot was not taken: this node has less than %s of free disk space, which is reserved for its log; remove old snapshots or free some space", message.SizeText(s.cfg.Least))

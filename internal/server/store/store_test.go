@@ -27,7 +27,7 @@ func open(t *testing.T, files vfs.FS) *Store {
 	return s
 }
 
-// draw writes the pages that a seed stands for: those of neighbouring seeds are mostly the same.
+// writePages writes a tree of pages that depends on seed, and returns its root. Different seeds share most pages.
 func writePages(sink image.Sink, seed int) (image.Name, error) {
 	m := image.NewMemory(sink)
 	for i := range 200 {
@@ -47,7 +47,8 @@ func writePages(sink image.Sink, seed int) (image.Name, error) {
 	return root, err
 }
 
-// consistent checks STORE1: the pieces that are there are those that the labels need, each with the right count.
+// checkConsistent verifies STORE1: the store has exactly the chunks that are reachable from its labels, with correct reference
+// counts. It returns the number of chunks.
 func checkConsistent(t *testing.T, s *Store) (pieces int) {
 	t.Helper()
 	want := map[image.Name]uint64{}
@@ -142,7 +143,7 @@ func TestCommitAndRemove(t *testing.T) {
 	if l, ok, err := s.Label("a"); err != nil || !ok || string(l.Value) != "a" || !slices.Equal(l.Roots, []image.Name{a}) {
 		t.Errorf("%+v %v %v", l, ok, err)
 	}
-	commitPages(t, s, "a", 9) // in the place of what it was
+	commitPages(t, s, "a", 9) // replaces the label
 	checkConsistent(t, s)
 	if _, err := s.Remove("a"); err != nil || checkConsistent(t, s) != 0 {
 		t.Error("something is left", err)
@@ -152,7 +153,7 @@ func TestCommitAndRemove(t *testing.T) {
 	}
 }
 
-// What is removed makes room, and what is kept can be read all the time.
+// Compaction reclaims the space of removed labels, and retained chunks stay readable throughout.
 func TestCompaction(t *testing.T) {
 	slow.Skip(t)
 	files := vfs.NewMem()
@@ -205,7 +206,7 @@ func TestCompaction(t *testing.T) {
 	}
 }
 
-// Q3: whenever the power fails, what the labels need is there, and nothing else.
+// STORE1, STORE2: after a power failure between operations, the store has exactly the chunks that its labels refer to.
 func TestPowerCuts(t *testing.T) {
 	slow.Skip(t)
 	for seed := range uint64(40) {
@@ -216,7 +217,7 @@ func TestPowerCuts(t *testing.T) {
 		for step := range 12 {
 			label := fmt.Sprint(rng.IntN(3))
 			switch rng.IntN(5) {
-			case 4: // there when the next label is
+			case 4: // CommitSoon, which is durable after the next Commit
 				d := s.Draft()
 				root, err := writePages(d, rng.IntN(100))
 				if err == nil {
@@ -277,7 +278,7 @@ func TestPowerCuts(t *testing.T) {
 	}
 }
 
-// STORE3: a flipped bit is found, and can be mended.
+// STORE3: a flipped bit is detected, and Mend repairs it.
 func TestDamageIsDetectedAndRepaired(t *testing.T) {
 	s := open(t, vfs.NewMem())
 	root := commitPages(t, s, "a", 1)
@@ -322,7 +323,7 @@ func TestDamageIsDetectedAndRepaired(t *testing.T) {
 	checkConsistent(t, s)
 }
 
-// STORE4: who has no room gives up, and what was there stays.
+// STORE4: a draft fails when only the reserved space is left, and existing chunks are unaffected.
 func TestFreeSpaceReserve(t *testing.T) {
 	free := uint64(1 << 40)
 	s, err := Open(Config{Dir: "store", Files: vfs.NewMem(), Free: func() uint64 { return free }, Least: 1 << 30})
@@ -351,7 +352,7 @@ func TestFreeSpaceReserve(t *testing.T) {
 	checkConsistent(t, s)
 }
 
-// STORE3: bits that flip in the files of a closed store are found by who reads, and never given out.
+// STORE3: bits that flip while the store is closed are detected on reading, and never returned.
 func TestBitFlipsInClosedStore(t *testing.T) {
 	slow.Skip(t)
 	good := image.NewShelf()
@@ -390,7 +391,7 @@ func TestBitFlipsInClosedStore(t *testing.T) {
 		} else if err := image.Keep(image.NewShelf(), s, root); err != nil {
 			t.Errorf("seed %d: nothing was found, and yet: %v", seed, err)
 		}
-		if err != nil { // its lists are hit
+		if err != nil { // the metadata is damaged
 			if err := s.Clear(); err != nil {
 				t.Errorf("seed %d: %v", seed, err)
 			}
@@ -409,7 +410,7 @@ func TestBitFlipsInClosedStore(t *testing.T) {
 	}
 }
 
-// flip changes one bit of the files that have the pieces.
+// flipBit flips one random bit in a pack or a Pebble table.
 func flipBit(t *testing.T, files vfs.FS, rng *rand.Rand) {
 	t.Helper()
 	all, err := files.List("store")
@@ -436,7 +437,8 @@ func flipBit(t *testing.T, files vfs.FS, rng *rand.Rand) {
 	}
 }
 
-// STORE4: where the disk is full all the same, Commit says so and does not wait, and the store goes on when there is room again.
+// STORE4: if the disk fills up despite the reserve, Commit fails instead of blocking, and the store works again once there is
+// space.
 func TestRecoversFromFullDisk(t *testing.T) {
 	var full atomic.Bool
 	files := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
