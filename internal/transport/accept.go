@@ -10,10 +10,10 @@ import (
 	"dmalloc/message"
 )
 
-// accept takes connections until the listener is closed. A full table of descriptors, or whatever else the
+// acceptLoop takes connections until the listener is closed. A full table of descriptors, or whatever else the
 // kernel has to say, ends nothing: it waits a little and goes on (TRANSPORT3).
-func (t *Transport) accept() {
-	pause := time.Duration(0)
+func (t *Transport) acceptLoop() {
+	backoff := time.Duration(0)
 	for {
 		nc, err := t.cfg.Listener.Accept()
 		if err != nil {
@@ -21,65 +21,65 @@ func (t *Transport) accept() {
 				return
 			}
 			t.count(acceptErrors)
-			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
+			backoff = min(max(2*backoff, 5*time.Millisecond), time.Second)
 			select {
-			case <-time.After(pause):
+			case <-time.After(backoff):
 			case <-t.ctx.Done():
 				return
 			}
 			continue
 		}
-		pause = 0
-		if t.strangers.Add(nc) {
-			t.count(strangersDropped)
+		backoff = 0
+		if t.handshakes.Add(nc) {
+			t.count(handshakesEvicted)
 		}
-		if !t.spawn(func() { t.receive(nc) }) {
-			t.strangers.Remove(nc)
+		if !t.spawn(func() { t.serve(nc) }) {
+			t.handshakes.Remove(nc)
 			_ = nc.Close()
 		}
 	}
 }
 
-// receive carries an accepted connection from its hello to its end.
-func (t *Transport) receive(raw net.Conn) {
+// serve carries an accepted connection from its hello to its end.
+func (t *Transport) serve(raw net.Conn) {
 	since := t.cfg.Gap.Now() // before the hello, after which requests come
-	nc, h, ok := t.greet(raw)
+	nc, h, ok := t.serverHandshake(raw)
 	if !ok {
 		_ = raw.Close()
 		return
 	}
-	defer t.open.Add(-1)
+	defer t.numAccepted.Add(-1)
 	c := &conn{t: t, nc: nc, node: h.from, role: h.role, incarnation: h.incarnation, class: h.class,
-		queue: newQueue(t.cfg.Limits.queue(h.class)), address: nc.RemoteAddr().String()}
+		queue: newQueue(t.cfg.Limits.queueSize(h.class)), address: nc.RemoteAddr().String()}
 	c.since.Store(int64(since))
 	if isNode(h.from) {
 		c.link = t.link(h.from)
-		c.link.hear()
-		for i := range c.link.outlets {
-			c.link.outlets[i].reset(false) // it lives: what failed before may work now
+		c.link.noteHeard()
+		for i := range c.link.dialers {
+			c.link.dialers[i].reset(false) // it lives: what failed before may work now
 		}
 	}
 	if c.class == classMessage {
-		defer t.asking(c)()
+		defer t.trackInbound(c)()
 		if c.link != nil {
 			c.link.accepted.Store(c)
 			defer c.link.accepted.CompareAndSwap(c, nil)
 		}
 	}
 	_ = c.run(t.ctx) // nobody waits for this connection in particular: why it ended is the other side's to know
-	t.oldClients.leave(c.release)
+	t.oldClients.disconnected(c.release)
 }
 
-// caller is the hello of an accepted connection, and the role in which its sender acts.
-type caller struct {
+// acceptedHello is the hello of an accepted connection, and the role in which its sender acts.
+type acceptedHello struct {
 	hello
 	role Role
 }
 
-// greet reads the hello and answers it, within Limits.Hello, with TLS after the handshake. Of a stranger nothing
+// serverHandshake reads the hello and answers it, within Limits.Hello, with TLS after the handshake. Of a stranger nothing
 // is kept but a few bytes, and what the handshake needs.
-func (t *Transport) greet(raw net.Conn) (net.Conn, caller, bool) {
-	defer t.strangers.Remove(raw)
+func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool) {
+	defer t.handshakes.Remove(raw)
 	closed := make(chan struct{})
 	stop := context.AfterFunc(t.ctx, func() { defer close(closed); _ = raw.Close() })
 	defer func() {
@@ -87,13 +87,13 @@ func (t *Transport) greet(raw net.Conn) (net.Conn, caller, bool) {
 			<-closed
 		}
 	}()
-	keep(raw)
+	enableKeepAlive(raw)
 	if err := raw.SetDeadline(time.Now().Add(t.cfg.Limits.Hello)); err != nil {
-		return nil, caller{}, false
+		return nil, acceptedHello{}, false
 	}
-	nc, ok := t.shake(raw)
+	nc, ok := t.serverTLS(raw)
 	if !ok {
-		return nil, caller{}, false
+		return nil, acceptedHello{}, false
 	}
 	h, err := readHello(nc)
 	var why *message.Error
@@ -104,27 +104,27 @@ func (t *Transport) greet(raw net.Conn) (net.Conn, caller, bool) {
 		why = message.Errorf(message.InvalidArgument, "%s; this port accepts only dmalloc nodes and clients", bad.Why)
 	case err != nil: // gone, silent, or a refusal: there is nobody to talk to
 		t.count(hellosRefused)
-		return nil, caller{}, false
+		return nil, acceptedHello{}, false
 	default:
 		if who, err = t.authenticate(nc, h); err != nil { // the peer has been told why
 			t.count(hellosRefused)
-			return nil, caller{}, false
+			return nil, acceptedHello{}, false
 		}
-		if why = t.judge(h); why == nil {
-			why = t.entitled(nc, h)
+		if why = t.checkHello(h); why == nil {
+			why = t.checkDialerCertificate(nc, h)
 		}
 		if why == nil && who.access != message.Admin && h.from != message.NoNode {
 			why = message.Errorf(message.Forbidden, "the token has the role %s, but a node requires admin; use a token without a role", who.access)
 		}
 	}
-	if why == nil && int(t.open.Add(1)) > t.cfg.Limits.Connections {
-		t.open.Add(-1)
+	if why == nil && int(t.numAccepted.Add(1)) > t.cfg.Limits.Connections {
+		t.numAccepted.Add(-1)
 		why = message.Errorf(message.Busy, "node %s has reached its limit of %d connections; close some and try again", t.cfg.Self, t.cfg.Limits.Connections)
 	}
 	if why != nil {
 		t.count(hellosRefused)
 		refuse(nc, refusalFrame(t.cfg.Self, why))
-		return nil, caller{}, false
+		return nil, acceptedHello{}, false
 	}
 	own := hello{from: t.cfg.Self, to: h.from, version: Version, class: h.class, cluster: t.cfg.Cluster, incarnation: t.cfg.Incarnation}
 	var tokens []byte
@@ -137,10 +137,10 @@ func (t *Transport) greet(raw net.Conn) (net.Conn, caller, bool) {
 		err = nc.SetDeadline(time.Time{})
 	}
 	if err != nil {
-		t.open.Add(-1)
-		return nil, caller{}, false
+		t.numAccepted.Add(-1)
+		return nil, acceptedHello{}, false
 	}
-	return nc, caller{h, t.role(nc, h, who.access)}, true
+	return nc, acceptedHello{h, t.peerRole(nc, h, who.access)}, true
 }
 
 // refuse says why.

@@ -23,7 +23,7 @@ func TestHelloRefused(t *testing.T) {
 		return h.frame().append(nil)
 	}
 	trail := nodeHello(1, classMessage, 1).frame()
-	trail.payload, trail.trail = trail.payload[:helloSize-4], []byte{1, 0, 0, 0}
+	trail.payload, trail.relays = trail.payload[:helloSize-4], []byte{1, 0, 0, 0}
 	for _, c := range []struct {
 		name string
 		say  []byte
@@ -36,7 +36,7 @@ func TestHelloRefused(t *testing.T) {
 		{"another node wanted", change(func(h *hello) { h.to = 2 }), message.NoSuchNode, "belongs to node 0, not node 2"},
 		{"the same node", change(func(h *hello) { h.from = 0 }), message.Forbidden, "duplicate node id"},
 		{"a client that wants Raft", change(func(h *hello) { h.from, h.class = message.NoNode, classRaft }), message.InvalidArgument, "clients cannot open"},
-		{"a class that is none", change(func(h *hello) { h.class = classes }), message.InvalidArgument, "class_3"},
+		{"a class that is none", change(func(h *hello) { h.class = numClasses }), message.InvalidArgument, "class_3"},
 		{"a node that is none", change(func(h *hello) { h.from = message.MaxNodes }), message.InvalidArgument, "invalid node id"},
 		{"a hello with hops", trail.append(nil), message.InvalidArgument, "not a dmalloc handshake"},
 		{"HTTP", []byte("GET / HTTP/1.1\r\nHost: dmalloc\r\n\r\n"), message.InvalidArgument, "not the dmalloc protocol"},
@@ -46,26 +46,26 @@ func TestHelloRefused(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := dialRaw(t, w.peers[0].Address)
-			s.say(c.say)
+			s.send(c.say)
 			_, err := readHello(s)
 			if message.CodeOf(err) != c.code || !strings.Contains(err.Error(), c.text) {
 				t.Fatalf("%v, want %v %q", err, c.code, c.text)
 			}
-			s.ends()
+			s.expectClosed()
 		})
 	}
-	if w.nodes[0].open.Load() != 0 {
-		t.Errorf("%d connections are open", w.nodes[0].open.Load())
+	if w.nodes[0].numAccepted.Load() != 0 {
+		t.Errorf("%d connections are open", w.nodes[0].numAccepted.Load())
 	}
-	ask(t, w.nodes[1], 0, request(1, "x"))
+	mustCall(t, w.nodes[1], 0, request(1, "x"))
 }
 
 // A refusal reaches who dialled, in words.
-func TestRefusalIsTold(t *testing.T) {
+func TestDialerReportsRefusal(t *testing.T) {
 	w := newNetwork(t, 1, nil, nil)
 	tr := start(t, Config{Self: 1, Cluster: 0xbad})
 	tr.SetPeers(w.peers)
-	_, err := tr.Call(within(t), 0, request(1, "x"), nil)
+	_, err := tr.Call(testContext(t), 0, request(1, "x"), nil)
 	if e := linkError(t, err); e.MaybeSent() || !strings.Contains(err.Error(), "belongs to cluster") {
 		t.Fatal(err)
 	}
@@ -77,7 +77,7 @@ func TestRefusalSurvivesUnreadBytes(t *testing.T) {
 	w := newNetwork(t, 1, nil, nil)
 	for range 50 {
 		s := dialRaw(t, w.peers[0].Address)
-		s.say([]byte("POST / HTTP/1.1\r\n\r\n" + strings.Repeat("x", 20000)))
+		s.send([]byte("POST / HTTP/1.1\r\n\r\n" + strings.Repeat("x", 20000)))
 		if err := s.Conn.(*net.TCPConn).CloseWrite(); err != nil {
 			t.Fatal(err)
 		}
@@ -88,55 +88,55 @@ func TestRefusalSurvivesUnreadBytes(t *testing.T) {
 	}
 }
 
-func TestSilentStrangersGo(t *testing.T) {
+func TestHandshakeTimeout(t *testing.T) {
 	w := newNetwork(t, 1, nil, func(c *Config) { c.Limits.Hello = 30 * time.Millisecond })
 	silent := dialRaw(t, w.peers[0].Address)
 	slow := dialRaw(t, w.peers[0].Address)
-	slow.say(clientHello().frame().append(nil)[:10])
-	silent.ends()
-	slow.ends()
+	slow.send(clientHello().frame().append(nil)[:10])
+	silent.expectClosed()
+	slow.expectClosed()
 }
 
-func TestStrangersDoNotKeepOthersOut(t *testing.T) {
+func TestOldestHandshakeIsEvicted(t *testing.T) {
 	w := newNetwork(t, 2, nil, func(c *Config) { c.Limits.Strangers, c.Limits.Hello = 8, time.Hour })
-	var silent []stranger
+	var silent []rawConn
 	for range 30 {
 		silent = append(silent, dialRaw(t, w.peers[0].Address))
 	}
-	ask(t, w.nodes[1], 0, request(1, "x"))
-	silent[0].ends()
-	if got := stat(w.nodes[0], strangersDropped); got < 22 {
+	mustCall(t, w.nodes[1], 0, request(1, "x"))
+	silent[0].expectClosed()
+	if got := stat(w.nodes[0], handshakesEvicted); got < 22 {
 		t.Errorf("%d strangers were dropped", got)
 	}
 	eventually(t, "at most 8 strangers are left", func() bool {
-		return w.nodes[0].strangers.Len() <= 8
+		return w.nodes[0].handshakes.Len() <= 8
 	})
 }
 
 func TestTooManyConnections(t *testing.T) {
 	w := newNetwork(t, 1, nil, func(c *Config) { c.Limits.Connections = 2 })
 	for range 2 {
-		dialRaw(t, w.peers[0].Address).greet(clientHello())
+		dialRaw(t, w.peers[0].Address).handshake(clientHello())
 	}
 	s := dialRaw(t, w.peers[0].Address)
-	s.say(clientHello().frame().append(nil))
+	s.send(clientHello().frame().append(nil))
 	if _, err := readHello(s); message.CodeOf(err) != message.Busy {
 		t.Fatal(err)
 	}
 }
 
 // Before its hello a stranger costs little, whatever it promises.
-func TestStrangersAreCheap(t *testing.T) {
+func TestPendingHandshakesUseLittleMemory(t *testing.T) {
 	const n = 200
 	w := newNetwork(t, 1, nil, func(c *Config) { c.Limits.Hello = time.Hour })
 	var before, after runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&before)
 	for range n {
-		dialRaw(t, w.peers[0].Address).say(clientHello().frame().append(nil)[:30])
+		dialRaw(t, w.peers[0].Address).send(clientHello().frame().append(nil)[:30])
 	}
 	eventually(t, "all are in", func() bool {
-		return w.nodes[0].strangers.Len() == n
+		return w.nodes[0].handshakes.Len() == n
 	})
 	runtime.GC()
 	runtime.ReadMemStats(&after)
@@ -146,7 +146,7 @@ func TestStrangersAreCheap(t *testing.T) {
 }
 
 // What breaks the rules after the hello costs the connection, and only that one.
-func TestRuleBreakersAreCutOff(t *testing.T) {
+func TestProtocolViolationClosesConnection(t *testing.T) {
 	w := newNetwork(t, 2, nil, nil)
 	raw := func(f frame) []byte { return f.append(nil) }
 	for _, c := range []struct {
@@ -156,11 +156,11 @@ func TestRuleBreakersAreCutOff(t *testing.T) {
 	}{
 		{"a second hello", clientHello(), clientHello().frame().append(nil)},
 		{"a client in a node's name", clientHello(), raw(frame{kind: kindRequest, src: 1, dst: 0})},
-		{"a client that answers", clientHello(), raw(frame{kind: kindAnswer, src: message.NoNode, dst: 0})},
-		{"a client that relays", clientHello(), raw(frame{kind: kindRequest, src: message.NoNode, dst: 0, trail: []byte{1, 0, 0, 0}})},
+		{"a client that answers", clientHello(), raw(frame{kind: kindReply, src: message.NoNode, dst: 0})},
+		{"a client that relays", clientHello(), raw(frame{kind: kindRequest, src: message.NoNode, dst: 0, relays: []byte{1, 0, 0, 0}})},
 		{"a client's huge frame", clientHello(), []byte{0, 0, 0, 4, 0}},
 		{"a node in another's name", nodeHello(1, classMessage, 1), raw(frame{kind: kindRequest, src: 2, dst: 0})},
-		{"a relay in another's name", nodeHello(1, classMessage, 1), raw(frame{kind: kindRequest, src: 1, dst: 0, trail: []byte{3, 0, 0, 0}})},
+		{"a relay in another's name", nodeHello(1, classMessage, 1), raw(frame{kind: kindRequest, src: 1, dst: 0, relays: []byte{3, 0, 0, 0}})},
 		{"a node in a client's name", nodeHello(1, classMessage, 1), raw(frame{kind: kindRequest, src: message.NoNode, dst: 0})},
 		{"Raft among messages", nodeHello(1, classMessage, 1), raw(frame{kind: kindRaft, src: 1, dst: 0})},
 		{"messages among Raft's", nodeHello(1, classRaft, 1), raw(frame{kind: kindRequest, src: 1, dst: 0})},
@@ -168,28 +168,28 @@ func TestRuleBreakersAreCutOff(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			was := stat(w.nodes[0], malformedFrames)
 			s := dialRaw(t, w.peers[0].Address)
-			s.greet(c.hello)
-			s.say(c.say)
-			s.ends()
+			s.handshake(c.hello)
+			s.send(c.say)
+			s.expectClosed()
 			eventually(t, "it is counted", func() bool { return stat(w.nodes[0], malformedFrames) > was })
 		})
 	}
-	ask(t, w.nodes[1], 0, request(1, "x"))
+	mustCall(t, w.nodes[1], 0, request(1, "x"))
 }
 
 // A request that cannot be decoded is answered; the frame itself was in order.
 func TestMalformedRequestIsAnswered(t *testing.T) {
 	w := newNetwork(t, 1, nil, nil)
 	s := dialRaw(t, w.peers[0].Address)
-	s.greet(clientHello())
-	s.say((&frame{kind: kindRequest, src: message.NoNode, dst: 0, id: 77, payload: []byte("nonsense")}).append(nil))
+	s.handshake(clientHello())
+	s.send((&frame{kind: kindRequest, src: message.NoNode, dst: 0, id: 77, payload: []byte("nonsense")}).append(nil))
 	b := make([]byte, 4096)
 	n, err := s.Read(b)
 	if err != nil {
 		t.Fatal(err)
 	}
 	f, err := parseFrame(b[lengthSize:n])
-	if err != nil || f.kind != kindAnswer || f.id != 77 {
+	if err != nil || f.kind != kindReply || f.id != 77 {
 		t.Fatalf("%+v %v", f, err)
 	}
 	if m, err := message.Decode(f.payload); err != nil || m.Status != message.InvalidArgument {
@@ -209,21 +209,21 @@ func TestSlowReaderIsClosed(t *testing.T) {
 		}
 	})
 	s := dialRaw(t, w.peers[0].Address)
-	s.greet(clientHello())
+	s.handshake(clientHello())
 	m := message.New(message.TEST)
 	b, err := m.Append(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for range 30 {
-		s.say((&frame{kind: kindRequest, src: message.NoNode, dst: 0, payload: b}).append(nil))
+		s.send((&frame{kind: kindRequest, src: message.NoNode, dst: 0, payload: b}).append(nil))
 	}
 	eventually(t, "the slow reader is closed", func() bool { return stat(w.nodes[0], slowClosed) == 1 })
-	ask(t, w.client(t, 0), 0, request(1, "x"))
+	mustCall(t, w.client(t, 0), 0, request(1, "x"))
 }
 
 // Long answers that find no room become Busy ones; one who does not read even those is closed (TRANSPORT2).
-func TestTooManyAnswers(t *testing.T) {
+func TestReplyQueueOverflow(t *testing.T) {
 	data := make([]byte, message.MaxData)
 	// No answer may arrive before every request has been started, because its callback blocks the client's reader.
 	started := make(chan struct{})
@@ -258,14 +258,14 @@ func TestTooManyAnswers(t *testing.T) {
 	}()
 	seen := map[message.Code]int{}
 	for range n {
-		seen[get(t, codes, "an answer")]++
+		seen[receive(t, codes, "an answer")]++
 	}
 	if seen[message.Done] == 0 || seen[message.Busy] == 0 || len(seen) != 2 {
 		t.Fatalf("answers %v", seen)
 	}
 
 	s := dialRaw(t, w.peers[0].Address)
-	s.greet(clientHello())
+	s.handshake(clientHello())
 	m := message.New(message.TEST)
 	b, _ := m.Append(nil)
 	one := (&frame{kind: kindRequest, src: message.NoNode, dst: 0, payload: b}).append(nil)
@@ -295,9 +295,9 @@ func (l *shortOfDescriptors) Accept() (net.Conn, error) {
 	return l.Listener.Accept()
 }
 
-func TestAcceptSurvivesFullTables(t *testing.T) {
+func TestAcceptSurvivesEMFILE(t *testing.T) {
 	w := newNetwork(t, 2, nil, func(c *Config) { c.Listener = &shortOfDescriptors{Listener: c.Listener, fails: 3} })
-	ask(t, w.nodes[0], 1, request(1, "x"))
+	mustCall(t, w.nodes[0], 1, request(1, "x"))
 	if got := stat(w.nodes[1], acceptErrors); got != 3 {
 		t.Fatalf("%d accept errors", got)
 	}

@@ -22,7 +22,7 @@ func (t *Transport) certifiedAccess(nc net.Conn) message.Access {
 	if t.cfg.TLS == nil || t.cfg.TLS.Access == nil {
 		return message.Admin
 	}
-	return t.cfg.TLS.Access(nc.(secure).ConnectionState().PeerCertificates[0])
+	return t.cfg.TLS.Access(nc.(tlsConn).ConnectionState().PeerCertificates[0])
 }
 
 // authorize refuses a request that its sender's role does not permit (TRANSPORT12).

@@ -8,20 +8,20 @@ import (
 	"dmalloc/message"
 )
 
-// both runs a benchmark without TLS and with it. change is for the nodes, and with for clients.
-func both(b *testing.B, nodes int, run func(b *testing.B, change func(*Config), with *TLS)) {
+// plainAndTLS runs a benchmark without TLS and with it. change is for the nodes, and with for clients.
+func plainAndTLS(b *testing.B, nodes int, run func(b *testing.B, change func(*Config), with *TLS)) {
 	b.Run("plain", func(b *testing.B) { run(b, func(*Config) {}, nil) })
 	b.Run("TLS", func(b *testing.B) {
-		dir := made(b, nodes)
-		run(b, secured(b, dir), as(b, dir, certs.Client))
+		dir := makeCerts(b, nodes)
+		run(b, withTLS(b, dir), loadTLS(b, dir, certs.Client))
 	})
 }
 
 // BenchmarkDial is a connection from its first packet to its hello.
 func BenchmarkDial(b *testing.B) {
-	both(b, 1, func(b *testing.B, change func(*Config), with *TLS) {
+	plainAndTLS(b, 1, func(b *testing.B, change func(*Config), with *TLS) {
 		w := newNetwork(b, 1, nil, change)
-		c := w.dialler(b, message.NoNode, with)
+		c := w.newDialer(b, message.NoNode, with)
 		for b.Loop() {
 			if _, err := c.Identify(b.Context(), w.peers[0].Address); err != nil {
 				b.Fatal(err)
@@ -30,11 +30,11 @@ func BenchmarkDial(b *testing.B) {
 	})
 }
 
-func BenchmarkCall(b *testing.B) { both(b, 1, benchmarkCall) }
+func BenchmarkCall(b *testing.B) { plainAndTLS(b, 1, benchmarkCall) }
 
 func benchmarkCall(b *testing.B, change func(*Config), with *TLS) {
 	w := newNetwork(b, 1, nil, change)
-	c := w.dialler(b, message.NoNode, with)
+	c := w.newDialer(b, message.NoNode, with)
 	ctx := b.Context()
 	m := request(1, "16 bytes of data")
 	b.ReportAllocs()
@@ -50,12 +50,12 @@ func BenchmarkInFlight256(b *testing.B) { inFlight(b, 16) }
 func BenchmarkInFlight256Of4KiB(b *testing.B) { inFlight(b, 4096) }
 
 func inFlight(b *testing.B, size int) {
-	both(b, 1, func(b *testing.B, change func(*Config), with *TLS) { benchmarkInFlight(b, size, change, with) })
+	plainAndTLS(b, 1, func(b *testing.B, change func(*Config), with *TLS) { benchmarkInFlight(b, size, change, with) })
 }
 
 func benchmarkInFlight(b *testing.B, size int, change func(*Config), with *TLS) {
 	w := newNetwork(b, 1, nil, change)
-	c := w.dialler(b, message.NoNode, with)
+	c := w.newDialer(b, message.NoNode, with)
 	tokens := make(chan struct{}, 256)
 	m := request(1, string(make([]byte, size)))
 	b.SetBytes(int64(size))
@@ -75,7 +75,7 @@ func benchmarkInFlight(b *testing.B, size int, change func(*Config), with *TLS) 
 	}
 }
 
-func BenchmarkRaft64KiB(b *testing.B) { both(b, 2, benchmarkRaft) }
+func BenchmarkRaft64KiB(b *testing.B) { plainAndTLS(b, 2, benchmarkRaft) }
 
 func benchmarkRaft(b *testing.B, change func(*Config), _ *TLS) {
 	const size = 64 << 10
@@ -97,7 +97,7 @@ func benchmarkRaft(b *testing.B, change func(*Config), _ *TLS) {
 // BenchmarkCallers256 is as clients are: each waits for its answer before it asks again.
 func BenchmarkCallers256(b *testing.B) {
 	w := newNetwork(b, 1, nil, func(*Config) {})
-	c := w.dialler(b, message.NoNode, nil)
+	c := w.newDialer(b, message.NoNode, nil)
 	m := request(1, "16 bytes of data")
 	b.ReportAllocs()
 	b.SetParallelism(256 / runtime.GOMAXPROCS(0))

@@ -15,13 +15,13 @@ func TestRaftNeedsAProgramThatKnowsTheFormat(t *testing.T) {
 			c.Chunk = func(message.NodeID, uint64, []byte) bool { return true }
 		})
 		from := w.nodes[0]
-		if releasedAccepts := from.offer(classRaft) == Version; releasedAccepts != (format <= 5) {
-			t.Errorf("format %d: the hello offers version %d", format, from.offer(classRaft))
+		if releasedAccepts := from.helloVersion(classRaft) == Version; releasedAccepts != (format <= 5) {
+			t.Errorf("format %d: the hello offers version %d", format, from.helloVersion(classRaft))
 		}
-		if err := from.SendChunk(within(t), 1, 1, []byte("state")); (err == nil) != (format <= directory.Latest) {
+		if err := from.SendChunk(testContext(t), 1, 1, []byte("state")); (err == nil) != (format <= directory.Latest) {
 			t.Errorf("format %d: a snapshot chunk: %v", format, err)
 		}
-		if _, err := from.Call(within(t), 1, message.New(message.TEST), nil); err != nil { // so that a refusal can be delivered
+		if _, err := from.Call(testContext(t), 1, message.New(message.TEST), nil); err != nil { // so that a refusal can be delivered
 			t.Errorf("format %d: a message: %v", format, err)
 		}
 	}
@@ -29,7 +29,7 @@ func TestRaftNeedsAProgramThatKnowsTheFormat(t *testing.T) {
 
 func TestOnlyRepliesCountAsReplied(t *testing.T) {
 	w := newNetwork(t, 2, nil, nil)
-	if _, err := w.nodes[0].Call(within(t), 1, message.New(message.TEST), nil); err != nil {
+	if _, err := w.nodes[0].Call(testContext(t), 1, message.New(message.TEST), nil); err != nil {
 		t.Fatal(err)
 	}
 	if w.nodes[0].Replied(1).IsZero() || !w.nodes[1].Replied(0).IsZero() {

@@ -17,7 +17,7 @@ import (
 )
 
 func TestFrameRoundTrip(t *testing.T) {
-	long := bytes.Repeat([]byte("0123456789"), attachFrom/4)
+	long := bytes.Repeat([]byte("0123456789"), minZeroCopy/4)
 	rapid.Check(t, func(t *rapid.T) {
 		node := rapid.SampledFrom([]message.NodeID{0, 1, message.MaxNodes - 1, message.NoNode})
 		hops := rapid.SliceOfN(rapid.Uint32Range(0, message.MaxNodes-1), 0, maxHops).Draw(t, "hops")
@@ -26,32 +26,32 @@ func TestFrameRoundTrip(t *testing.T) {
 			id: rapid.Uint64().Draw(t, "id"), payload: rapid.SliceOf(rapid.Byte()).Draw(t, "payload"),
 		}
 		for _, h := range hops {
-			f.trail = binary.LittleEndian.AppendUint32(f.trail, h)
+			f.relays = binary.LittleEndian.AppendUint32(f.relays, h)
 		}
 		if rapid.Bool().Draw(t, "long") {
 			f.payload = append(f.payload, long[rapid.IntRange(0, len(long)).Draw(t, "skipped"):]...)
 		}
-		lend := rapid.Bool().Draw(t, "lend")
-		got, err := readFrame(bufio.NewReader(bytes.NewReader(f.append(nil))), f.kind.class().bound(), lend)
+		usePool := rapid.Bool().Draw(t, "lend")
+		got, err := readFrame(bufio.NewReader(bytes.NewReader(f.append(nil))), f.kind.class().maxFrameSize(), usePool)
 		if err != nil {
 			t.Fatal(err)
 		}
-		twice := bufio.NewReaderSize(bytes.NewReader(f.append(f.append(nil))), 2*attachFrom)
+		twice := bufio.NewReaderSize(bytes.NewReader(f.append(f.append(nil))), 2*minZeroCopy)
 		for range 2 {
-			next, err := nextFrame(twice, f.kind.class().bound(), false)
-			if err != nil || next.kind != f.kind || next.id != f.id || !bytes.Equal(next.payload, f.payload) || !bytes.Equal(next.trail, f.trail) {
+			next, err := nextFrame(twice, f.kind.class().maxFrameSize(), false)
+			if err != nil || next.kind != f.kind || next.id != f.id || !bytes.Equal(next.payload, f.payload) || !bytes.Equal(next.relays, f.relays) {
 				t.Fatalf("sent %+v, got %+v, %v", f, next, err)
 			}
-			if next.passing && len(next.payload) >= attachFrom {
+			if next.transient && len(next.payload) >= minZeroCopy {
 				t.Fatal("a long frame is passing: queues point to what is long")
 			}
 		}
-		if (got.body != nil) != (lend && len(f.append(nil))-lengthSize >= attachFrom) {
+		if (got.pooled != nil) != (usePool && len(f.append(nil))-lengthSize >= minZeroCopy) {
 			t.Fatal("memory is lent to long frames, where it may be")
 		}
-		defer got.done()
+		defer got.recycle()
 		if got.kind != f.kind || got.src != f.src || got.dst != f.dst || got.id != f.id ||
-			!bytes.Equal(got.payload, f.payload) || !bytes.Equal(got.trail, f.trail) || len(got.path()) != len(hops) {
+			!bytes.Equal(got.payload, f.payload) || !bytes.Equal(got.relays, f.relays) || len(got.path()) != len(hops) {
 			t.Fatalf("sent %+v, got %+v", f, got)
 		}
 	})
@@ -69,7 +69,7 @@ func TestFrameRefusals(t *testing.T) {
 		b    []byte
 	}{
 		{"length 0", []byte{0, 0, 0, 0}},
-		{"length of less than a head", []byte{headSize - 1, 0, 0, 0}},
+		{"length of less than a head", []byte{headerSize - 1, 0, 0, 0}},
 		{"length of 4 GiB", []byte{0xff, 0xff, 0xff, 0xff}},
 		{"HTTP", []byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n")},
 		{"kind 0", change(4, 0)},
@@ -79,7 +79,7 @@ func TestFrameRefusals(t *testing.T) {
 		{"destination is no node", change(12, 1)},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			_, err := readFrame(bufio.NewReader(bytes.NewReader(c.b)), classMessage.bound(), false)
+			_, err := readFrame(bufio.NewReader(bytes.NewReader(c.b)), classMessage.maxFrameSize(), false)
 			var bad *FrameError
 			if !errors.As(err, &bad) {
 				t.Fatalf("got %v, want a FrameError", err)
@@ -87,19 +87,19 @@ func TestFrameRefusals(t *testing.T) {
 		})
 	}
 	for n := range good {
-		if _, err := readFrame(bufio.NewReader(bytes.NewReader(good[:n])), classMessage.bound(), false); err != io.EOF && err != io.ErrUnexpectedEOF {
+		if _, err := readFrame(bufio.NewReader(bytes.NewReader(good[:n])), classMessage.maxFrameSize(), false); err != io.EOF && err != io.ErrUnexpectedEOF {
 			t.Fatalf("cut after %d bytes: %v", n, err)
 		}
 	}
 }
 
 // A promise of 64 MiB costs what arrives, not what was promised (TRANSPORT1).
-func TestPromisedLengthCostsLittle(t *testing.T) {
+func TestDeclaredLengthIsNotAllocated(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	for range 10 {
 		b := binary.LittleEndian.AppendUint32(nil, MaxRaft)
-		if _, err := readFrame(bufio.NewReader(bytes.NewReader(append(b, make([]byte, 1000)...))), classRaft.bound(), false); err != io.ErrUnexpectedEOF {
+		if _, err := readFrame(bufio.NewReader(bytes.NewReader(append(b, make([]byte, 1000)...))), classRaft.maxFrameSize(), false); err != io.ErrUnexpectedEOF {
 			t.Fatal(err)
 		}
 	}
@@ -138,18 +138,18 @@ func TestHelloRoundTrip(t *testing.T) {
 }
 
 func FuzzFrame(f *testing.F) {
-	f.Add((&frame{kind: kindRequest, src: 1, dst: 2, id: 3, payload: []byte("abc"), trail: []byte{1, 0, 0, 0}}).append(nil))
+	f.Add((&frame{kind: kindRequest, src: 1, dst: 2, id: 3, payload: []byte("abc"), relays: []byte{1, 0, 0, 0}}).append(nil))
 	f.Add(hello{from: 1, to: 2, version: Version, cluster: 5}.frame().append(nil))
 	f.Add(refusalFrame(1, message.Errorf(message.Busy, "no")).append(nil))
 	f.Add([]byte("GET / HTTP/1.1\r\n\r\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if got, err := readFrame(bufio.NewReader(bytes.NewReader(b)), classMessage.bound(), false); err == nil {
+		if got, err := readFrame(bufio.NewReader(bytes.NewReader(b)), classMessage.maxFrameSize(), false); err == nil {
 			again := got.append(nil)
 			if !bytes.Equal(again, b[:len(again)]) {
 				t.Fatalf("%x was read and encodes as %x", b, again)
 			}
-			_ = got.passed(1)
-			_ = refusal(&got)
+			_ = got.relayedBy(1)
+			_ = parseRefusal(&got)
 		}
 		near, far := net.Pipe()
 		defer near.Close()

@@ -12,8 +12,8 @@ import (
 const (
 	magic       = "DMAL"
 	helloSize   = len(magic) + 1 + 1 + 8 + 8
-	helloLength = headSize + helloSize // the one length that a hello can have
-	maxRefusal  = headSize + 2 + 1024
+	helloLength = headerSize + helloSize // the one length that a hello can have
+	maxRefusal  = headerSize + 2 + 1024
 )
 
 // hello is the first thing that each side says.
@@ -39,7 +39,7 @@ func parseHello(b []byte) (hello, error) {
 	if err != nil {
 		return hello{}, err
 	}
-	if f.kind != kindHello || f.id != 0 || len(f.trail) != 0 || len(f.payload) != helloSize || string(f.payload[:len(magic)]) != magic {
+	if f.kind != kindHello || f.id != 0 || len(f.relays) != 0 || len(f.payload) != helloSize || string(f.payload[:len(magic)]) != magic {
 		return hello{}, malformed("not a dmalloc handshake")
 	}
 	p := f.payload[len(magic):]
@@ -54,10 +54,10 @@ func readHello(nc net.Conn) (hello, error) {
 		return hello{}, err
 	}
 	n := binary.LittleEndian.Uint32(head[:])
-	if likeTLS(head[:]) {
+	if looksLikeTLS(head[:]) {
 		return hello{}, malformed("received a TLS handshake, but no certificates are configured here")
 	}
-	if n < headSize || n > maxRefusal {
+	if n < headerSize || n > maxRefusal {
 		return hello{}, malformed("not the dmalloc protocol")
 	}
 	b := make([]byte, n)
@@ -77,7 +77,7 @@ func readHello(nc net.Conn) (hello, error) {
 	if err == nil && f.id != 0 {
 		err = challenge(f.id)
 	} else if err == nil {
-		err = refusal(&f)
+		err = parseRefusal(&f)
 	}
 	return hello{}, err
 }
@@ -87,18 +87,18 @@ func refusalFrame(self message.NodeID, err *message.Error) *frame {
 	return &frame{kind: kindRefuse, src: self, dst: message.NoNode, payload: append([]byte{byte(err.Code)}, err.Text...)}
 }
 
-// refusal is the error that a refuse frame carries.
-func refusal(f *frame) error {
+// parseRefusal is the error that a refuse frame carries.
+func parseRefusal(f *frame) error {
 	if len(f.payload) == 0 || !message.Code(f.payload[0]).Valid() {
 		return malformed("the peer refused the connection without a reason")
 	}
-	return message.Errorf(message.Code(f.payload[0]), "refused: %s", clean(f.payload[1:]))
+	return message.Errorf(message.Code(f.payload[0]), "refused: %s", sanitize(f.payload[1:]))
 }
 
-// clean makes a stranger's words fit for an error: valid UTF-8 of moderate length, without control characters.
-func clean(b []byte) string {
-	const most = 300
-	runes := []rune(string(b[:min(len(b), most)]))
+// sanitize makes a stranger's words fit for an error: valid UTF-8 of moderate length, without control characters.
+func sanitize(b []byte) string {
+	const maxLength = 300
+	runes := []rune(string(b[:min(len(b), maxLength)]))
 	for i, r := range runes {
 		if r < ' ' || r == 0x7f || (r >= 0x80 && r < 0xa0) {
 			runes[i] = '?'
@@ -107,9 +107,9 @@ func clean(b []byte) string {
 	return string(runes)
 }
 
-// offer returns the version for the hello of a new connection (TRANSPORT10). Released programs refuse every version but
+// helloVersion returns the version for the hello of a new connection (TRANSPORT10). Released programs refuse every version but
 // 1, and nothing else in a hello, so the format takes the place of the version.
-func (t *Transport) offer(c class) uint8 {
+func (t *Transport) helloVersion(c class) uint8 {
 	if c != classMessage && t.cfg.Format != nil {
 		if f := t.cfg.Format(); f > directory.Unannounced {
 			return uint8(f)
@@ -118,15 +118,15 @@ func (t *Transport) offer(c class) uint8 {
 	return Version
 }
 
-// judge says why a hello is refused, nil if it is welcome.
-func (t *Transport) judge(h hello) *message.Error {
+// checkHello says why a hello is refused, nil if it is welcome.
+func (t *Transport) checkHello(h hello) *message.Error {
 	self := t.cfg.Self
 	switch {
 	case h.version > directory.Latest && h.class != classMessage:
 		return message.Errorf(message.Unsupported, "the cluster has data format %d, but the dmalloc binary on node %s supports formats up to %d; install a newer version", h.version, self, directory.Latest)
 	case h.version != Version && (h.version <= directory.Unannounced || h.class == classMessage):
 		return message.Errorf(message.Unsupported, "the peer offered protocol version %d, but node %s uses version %d; use the same version of dmalloc on both sides", h.version, self, Version)
-	case h.class >= classes || (h.from == message.NoNode && h.class != classMessage):
+	case h.class >= numClasses || (h.from == message.NoNode && h.class != classMessage):
 		return message.Errorf(message.InvalidArgument, "clients cannot open %s connections", h.class)
 	case h.cluster != t.cfg.Cluster && (h.cluster != 0 || h.from != message.NoNode):
 		return message.Errorf(message.Forbidden, "node %s belongs to cluster %016x, not to %016x; check the address", self, t.cfg.Cluster, h.cluster)

@@ -15,11 +15,11 @@ import (
 
 const testCluster = 0xc1
 
-// patience is how long a test waits for what must come. It is never waited for in a test that passes.
-const patience = 20 * time.Second
+// testTimeout is how long a test waits for what must come. It is never waited for in a test that passes.
+const testTimeout = 20 * time.Second
 
-func within(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+func testContext(t testing.TB) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -27,21 +27,21 @@ func within(t testing.TB) context.Context {
 // eventually polls for what happens on other goroutines.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !ok(); runtime.Gosched() {
+	for end := time.Now().Add(testTimeout); !ok(); runtime.Gosched() {
 		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", patience, what)
+			t.Fatalf("not within %v: %s", testTimeout, what)
 		}
 	}
 }
 
-// get waits for a value that another goroutine sends.
-func get[T any](t testing.TB, ch <-chan T, what string) T {
+// receive waits for a value that another goroutine sends.
+func receive[T any](t testing.TB, ch <-chan T, what string) T {
 	t.Helper()
 	select {
 	case v := <-ch:
 		return v
-	case <-time.After(patience):
-		t.Fatalf("not within %v: %s", patience, what)
+	case <-time.After(testTimeout):
+		t.Fatalf("not within %v: %s", testTimeout, what)
 		panic("unreachable")
 	}
 }
@@ -119,10 +119,10 @@ func request(value uint64, data string) *message.Message {
 	return m
 }
 
-// ask calls and expects an answer.
-func ask(t testing.TB, tr *Transport, to message.NodeID, m *message.Message) *message.Message {
+// mustCall calls and expects an answer.
+func mustCall(t testing.TB, tr *Transport, to message.NodeID, m *message.Message) *message.Message {
 	t.Helper()
-	a, err := tr.Call(within(t), to, m, nil)
+	a, err := tr.Call(testContext(t), to, m, nil)
 	if err != nil {
 		t.Fatalf("call node %s: %v", to, err)
 	}
@@ -130,7 +130,7 @@ func ask(t testing.TB, tr *Transport, to message.NodeID, m *message.Message) *me
 }
 
 // stat is a counter's value.
-func stat(tr *Transport, c counter) uint64 { return tr.tally[c].Load() }
+func stat(tr *Transport, c counter) uint64 { return tr.counters[c].Load() }
 
 // linkError expects one and returns it.
 func linkError(t testing.TB, err error) *LinkError {
@@ -142,40 +142,40 @@ func linkError(t testing.TB, err error) *LinkError {
 	return e
 }
 
-// stranger is a connection on which a test speaks for itself.
-type stranger struct {
+// rawConn is a connection on which a test speaks for itself.
+type rawConn struct {
 	t testing.TB
 	net.Conn
 }
 
-func dialRaw(t testing.TB, address string) stranger {
+func dialRaw(t testing.TB, address string) rawConn {
 	t.Helper()
 	nc, err := net.Dial("tcp", address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = nc.Close() })
-	_ = nc.SetDeadline(time.Now().Add(patience))
-	return stranger{t, nc}
+	_ = nc.SetDeadline(time.Now().Add(testTimeout))
+	return rawConn{t, nc}
 }
 
-func (s stranger) say(b []byte) {
+func (s rawConn) send(b []byte) {
 	s.t.Helper()
 	if _, err := s.Write(b); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s stranger) greet(h hello) {
+func (s rawConn) handshake(h hello) {
 	s.t.Helper()
-	s.say(h.frame().append(nil))
+	s.send(h.frame().append(nil))
 	if _, err := readHello(s); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-// ends expects that the other side closes, whatever it says before.
-func (s stranger) ends() {
+// expectClosed expects that the other side closes, whatever it says before.
+func (s rawConn) expectClosed() {
 	s.t.Helper()
 	_, err := io.Copy(io.Discard, s)
 	var late net.Error
@@ -192,19 +192,19 @@ func nodeHello(n message.NodeID, c class, incarnation uint64) hello {
 	return hello{from: n, to: message.NoNode, version: Version, class: c, cluster: testCluster, incarnation: incarnation}
 }
 
-// gate is a Handle that keeps its requests until the test answers them.
-type gate struct {
+// heldRequests is a Handle that keeps its requests until the test answers them.
+type heldRequests struct {
 	mu   sync.Mutex
 	held []func()
 }
 
-func (g *gate) handle(_ context.Context, _ Peer, m *message.Message, reply func(*message.Message)) {
+func (g *heldRequests) handle(_ context.Context, _ Peer, m *message.Message, reply func(*message.Message)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.held = append(g.held, func() { reply(m.Answer(message.Done, "")) })
 }
 
-func (g *gate) count() int {
+func (g *heldRequests) count() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return len(g.held)

@@ -22,13 +22,13 @@ const maxDelay = time.Minute
 
 // link is everything about one other node: how it is reached, what is wrong with the way, when it spoke.
 type link struct {
-	t       *Transport
-	node    message.NodeID
-	heard   atomic.Int64         // moment of the last frame from the node; 0: never
-	replied atomic.Int64         // moment of its last reply to this node; 0: never
-	peer    atomic.Pointer[Peer] // nil: no address is known
-	way     atomic.Pointer[way]  // nil: neither faults nor latency
-	outlets [classes]outlet
+	t          *Transport
+	node       message.NodeID
+	heard      atomic.Int64               // moment of the last frame from the node; 0: never
+	replied    atomic.Int64               // moment of its last reply to this node; 0: never
+	peer       atomic.Pointer[Peer]       // nil: no address is known
+	conditions atomic.Pointer[conditions] // nil: neither faults nor latency
+	dialers    [numClasses]dialer
 	// The connection for messages that the node has dialled last; nil if that has ended.
 	accepted atomic.Pointer[conn]
 
@@ -37,8 +37,8 @@ type link struct {
 	fault   LinkFault
 }
 
-// way is how a link behaves at present.
-type way struct {
+// conditions is how a link behaves at present.
+type conditions struct {
 	cut   bool
 	delay int64 // nanoseconds
 	drop  float64
@@ -53,32 +53,32 @@ func (t *Transport) link(n message.NodeID) *link {
 		return l
 	}
 	l := &link{t: t, node: n}
-	for c := range l.outlets {
-		l.outlets[c].link, l.outlets[c].class = l, class(c)
+	for c := range l.dialers {
+		l.dialers[c].link, l.dialers[c].class = l, class(c)
 	}
 	t.links[n].CompareAndSwap(nil, l)
 	return t.links[n].Load()
 }
 
-// behave puts latency and fault into effect. Frames that wait already keep their moment.
-func (l *link) behave(change func()) {
+// updateConditions puts latency and fault into effect. Frames that wait already keep their moment.
+func (l *link) updateConditions(change func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	change()
-	w := way{cut: l.fault.Cut, drop: l.fault.Drop, delay: int64(min(max(l.latency, 0)+max(l.fault.Delay, 0), maxDelay))}
-	if w == (way{}) {
-		l.way.Store(nil)
+	w := conditions{cut: l.fault.Cut, drop: l.fault.Drop, delay: int64(min(max(l.latency, 0)+max(l.fault.Delay, 0), maxDelay))}
+	if w == (conditions{}) {
+		l.conditions.Store(nil)
 		return
 	}
-	l.way.Store(&w)
+	l.conditions.Store(&w)
 }
 
-// judge says when a frame may leave on this link, or that it is lost. A nil link, to a client, is healthy.
-func (l *link) judge(k kind) (due int64, lost bool) {
+// schedule says when a frame may leave on this link, or that it is lost. A nil link, to a client, is healthy.
+func (l *link) schedule(k kind) (due int64, lost bool) {
 	if l == nil {
 		return 0, false
 	}
-	w := l.way.Load()
+	w := l.conditions.Load()
 	if w == nil {
 		return 0, false
 	}
@@ -92,8 +92,8 @@ func (l *link) judge(k kind) (due int64, lost bool) {
 	return l.t.now() + w.delay, false
 }
 
-// hear notes a sign of life.
-func (l *link) hear() {
+// noteHeard notes a sign of life.
+func (l *link) noteHeard() {
 	if l != nil {
 		l.heard.Store(l.t.now())
 	}
@@ -109,7 +109,7 @@ func (l *link) noteReply() {
 // SetFault makes frames to a neighbour suffer; the zero LinkFault heals the link.
 func (t *Transport) SetFault(to message.NodeID, f LinkFault) {
 	if l := t.link(to); l != nil {
-		l.behave(func() { l.fault = f })
+		l.updateConditions(func() { l.fault = f })
 	}
 }
 
@@ -127,7 +127,7 @@ func (t *Transport) Fault(to message.NodeID) LinkFault {
 // Delay is how long frames to a neighbour are held back, by the topology and by a fault.
 func (t *Transport) Delay(to message.NodeID) time.Duration {
 	if l := t.link(to); l != nil {
-		if w := l.way.Load(); w != nil {
+		if w := l.conditions.Load(); w != nil {
 			return time.Duration(w.delay)
 		}
 	}
@@ -156,5 +156,5 @@ func (t *Transport) timeOf(moment int64) time.Time {
 	if moment == 0 {
 		return time.Time{}
 	}
-	return t.begin.Add(time.Duration(moment))
+	return t.epoch.Add(time.Duration(moment))
 }

@@ -13,7 +13,7 @@ func TestCutLink(t *testing.T) {
 	w := newNetwork(t, 2, nil, func(c *Config) {
 		c.Raft = func(_ message.NodeID, _ uint64, p []byte) { batches <- string(p) }
 	})
-	ask(t, w.nodes[0], 1, request(1, "x"))
+	mustCall(t, w.nodes[0], 1, request(1, "x"))
 	w.nodes[0].SetFault(1, LinkFault{Cut: true})
 	if !w.nodes[0].Fault(1).Cut || w.nodes[0].Fault(9).Cut {
 		t.Fatal("Fault does not tell what was set")
@@ -27,11 +27,11 @@ func TestCutLink(t *testing.T) {
 	}
 	cancel()
 	w.nodes[0].SetFault(1, LinkFault{})
-	ask(t, w.nodes[0], 1, request(3, "z"))
+	mustCall(t, w.nodes[0], 1, request(3, "z"))
 	if err := w.nodes[0].SendRaft(1, 1, []byte("arrives")); err != nil {
 		t.Fatal(err)
 	}
-	if got := get(t, batches, "a batch"); got != "arrives" {
+	if got := receive(t, batches, "a batch"); got != "arrives" {
 		t.Fatal(got)
 	}
 
@@ -43,13 +43,13 @@ func TestCutLink(t *testing.T) {
 }
 
 // What is lost by a fault ends with its connection, like all that was under way (TRANSPORT5).
-func TestLostRequestsEnd(t *testing.T) {
+func TestDroppedRequestsFailOnClose(t *testing.T) {
 	w := newNetwork(t, 2, nil, nil)
 	w.nodes[0].SetFault(1, LinkFault{Cut: true})
 	got := make(chan error, 1)
 	w.nodes[0].Start(1, request(1, "x"), nil, func(_ *message.Message, err error) { got <- err })
 	_ = w.nodes[0].Close()
-	linkError(t, get(t, got, "the failure"))
+	linkError(t, receive(t, got, "the failure"))
 }
 
 func TestDrops(t *testing.T) {
@@ -68,13 +68,13 @@ func TestDrops(t *testing.T) {
 		_ = w.nodes[0].SendRaft(1, 1, []byte("x"))
 	}
 	for range 20 {
-		if err := w.nodes[0].SendChunk(within(t), 1, 1, []byte("x")); err != nil {
+		if err := w.nodes[0].SendChunk(testContext(t), 1, 1, []byte("x")); err != nil {
 			t.Fatal(err) // chunks are spared
 		}
 	}
 	w.nodes[0].SetFault(1, LinkFault{})
 	_ = w.nodes[0].SendRaft(1, 1, []byte("end"))
-	if got := get(t, done, "the end"); got < 700 || got > 1300 {
+	if got := receive(t, done, "the end"); got < 700 || got > 1300 {
 		t.Fatalf("%d of 2000 arrived at a loss of one half", got)
 	}
 }
@@ -85,9 +85,9 @@ func TestLatencyKeepsOrder(t *testing.T) {
 	w := newNetwork(t, 2, []message.Edge{{A: 0, B: 1, LatencyUS: delay.Microseconds()}}, func(c *Config) {
 		c.Raft = func(_ message.NodeID, _ uint64, p []byte) { arrived <- binary.LittleEndian.Uint64(p) }
 	})
-	ask(t, w.nodes[0], 1, request(1, "x")) // connects
+	mustCall(t, w.nodes[0], 1, request(1, "x")) // connects
 	start := time.Now()
-	ask(t, w.nodes[0], 1, request(1, "x"))
+	mustCall(t, w.nodes[0], 1, request(1, "x"))
 	if took := time.Since(start); took < 2*delay { // a lower bound cannot fail on a slow machine
 		t.Fatalf("there and back over %v each way took %v", delay, took)
 	}
@@ -105,7 +105,7 @@ func TestLatencyKeepsOrder(t *testing.T) {
 		}
 	}
 	for i := range uint64(n) {
-		if got := get(t, arrived, "a batch"); got != i {
+		if got := receive(t, arrived, "a batch"); got != i {
 			t.Fatalf("batch %d came as number %d", got, i)
 		}
 	}
@@ -114,11 +114,11 @@ func TestLatencyKeepsOrder(t *testing.T) {
 func TestDelaysAreBounded(t *testing.T) {
 	tr := start(t, Config{Self: 0})
 	tr.SetFault(1, LinkFault{Delay: 1 << 62})
-	if due, _ := tr.link(1).judge(kindRaft); due > tr.now()+int64(maxDelay) {
+	if due, _ := tr.link(1).schedule(kindRaft); due > tr.now()+int64(maxDelay) {
 		t.Fatalf("due in %v", time.Duration(due-tr.now()))
 	}
 	tr.SetFault(1, LinkFault{Delay: -time.Second})
-	if due, lost := tr.link(1).judge(kindRaft); due != 0 || lost {
+	if due, lost := tr.link(1).schedule(kindRaft); due != 0 || lost {
 		t.Fatal("a negative delay does something")
 	}
 }

@@ -13,22 +13,22 @@ import (
 // it is told nothing more. Frames come by value: each that is read would else be made on the heap.
 type waiter interface {
 	alive(f frame)
-	answer(f frame)
+	reply(f frame)
 	fail(e *LinkError)
 }
 
-// wait is a request under way.
-type wait struct {
-	sink   Sink // who made it; nil: waiter did
-	tag    uint64
-	waiter waiter
-	to     message.NodeID
-	ours   bool   // its caller will cancel it; others expire
-	via    *queue // the queue it went into
-	began  int64  // where something may expire
+// pendingRequest is a request under way.
+type pendingRequest struct {
+	sink    Sink // who made it; nil: waiter did
+	tag     uint64
+	waiter  waiter
+	to      message.NodeID
+	local   bool   // its caller will cancel it; others expire
+	queue   *queue // the queue it went into
+	started int64  // where something may expire
 }
 
-func (w *wait) alive(f frame) {
+func (w *pendingRequest) alive(f frame) {
 	if w.sink != nil {
 		w.sink.Alive(w.tag)
 		return
@@ -36,9 +36,9 @@ func (w *wait) alive(f frame) {
 	w.waiter.alive(f)
 }
 
-func (w *wait) answer(f frame) {
+func (w *pendingRequest) reply(f frame) {
 	if w.sink == nil {
-		w.waiter.answer(f)
+		w.waiter.reply(f)
 		return
 	}
 	m, err := message.Decode(f.payload)
@@ -49,7 +49,7 @@ func (w *wait) answer(f frame) {
 	w.sink.Done(w.tag, m, nil)
 }
 
-func (w *wait) fail(e *LinkError) {
+func (w *pendingRequest) fail(e *LinkError) {
 	if w.sink != nil {
 		w.sink.Done(w.tag, nil, e)
 		return
@@ -57,38 +57,38 @@ func (w *wait) fail(e *LinkError) {
 	w.waiter.fail(e)
 }
 
-// forgotten is how long a relayed request of a client may stay unanswered.
-const forgotten = int64(time.Minute)
+// proxiedTimeout is how long a relayed request of a client may stay unanswered.
+const proxiedTimeout = int64(time.Minute)
 
-// pending finds the request of an answer. It is bounded: beyond that, requests are Busy.
-type pending struct {
-	most   int
-	guests atomic.Int32 // requests that are not ours
+// pendingTable finds the request of an answer. It is bounded: beyond that, requests are Busy.
+type pendingTable struct {
+	limit      int
+	numProxied atomic.Int32 // requests that are not ours
 
-	mu    sync.Mutex // guards what follows
-	next  uint64
-	waits map[uint64]wait
-	swept int64 // when the expired were last looked for
+	mu         sync.Mutex // guards what follows
+	lastID     uint64
+	requests   map[uint64]pendingRequest
+	lastExpiry int64 // when the expired were last looked for
 }
 
 // The first id is random: an answer to a request of this node's last life must find nothing.
-func newPending(most int) *pending {
-	return &pending{most: most, next: rand.Uint64(), waits: map[uint64]wait{}}
+func newPendingTable(limit int) *pendingTable {
+	return &pendingTable{limit: limit, lastID: rand.Uint64(), requests: map[uint64]pendingRequest{}}
 }
 
-func (p *pending) add(w *wait) (id uint64, ok bool) {
+func (p *pendingTable) add(w *pendingRequest) (id uint64, ok bool) {
 	p.mu.Lock()
-	old := p.expired(w.began)
-	ok = len(p.waits) < p.most
+	old := p.removeExpired(w.started)
+	ok = len(p.requests) < p.limit
 	if ok {
-		if p.next++; p.next == 0 { // which is no request
-			p.next++
+		if p.lastID++; p.lastID == 0 { // which is no request
+			p.lastID++
 		}
-		id = p.next
-		p.waits[id] = *w
-		w.via.open.Add(1)
-		if !w.ours {
-			p.guests.Add(1)
+		id = p.lastID
+		p.requests[id] = *w
+		w.queue.inFlight.Add(1)
+		if !w.local {
+			p.numProxied.Add(1)
 		}
 	}
 	p.mu.Unlock()
@@ -99,15 +99,15 @@ func (p *pending) add(w *wait) (id uint64, ok bool) {
 	return id, ok
 }
 
-// expired removes, now and then, clients' requests that nothing will answer any more: theirs are the only
+// removeExpired removes, now and then, clients' requests that nothing will answer any more: theirs are the only
 // ones that nobody here cancels.
-func (p *pending) expired(now int64) (old []wait) {
-	if now-p.swept < forgotten/4 {
+func (p *pendingTable) removeExpired(now int64) (old []pendingRequest) {
+	if now-p.lastExpiry < proxiedTimeout/4 {
 		return nil
 	}
-	p.swept = now
-	for id, w := range p.waits {
-		if !w.ours && now-w.began > forgotten {
+	p.lastExpiry = now
+	for id, w := range p.requests {
+		if !w.local && now-w.started > proxiedTimeout {
 			old = append(old, w)
 			p.delete(id, w)
 		}
@@ -116,20 +116,20 @@ func (p *pending) expired(now int64) (old []wait) {
 }
 
 // get finds a request that a node may answer.
-func (p *pending) get(id uint64, from message.NodeID) (wait, bool) {
+func (p *pendingTable) get(id uint64, from message.NodeID) (pendingRequest, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	w, ok := p.waits[id]
+	w, ok := p.requests[id]
 	return w, ok && w.to == from
 }
 
 // take removes a request that a node answers.
-func (p *pending) take(id uint64, from message.NodeID) (wait, bool) {
+func (p *pendingTable) take(id uint64, from message.NodeID) (pendingRequest, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	w, ok := p.waits[id]
+	w, ok := p.requests[id]
 	if plantedMix {
-		for other, o := range p.waits {
+		for other, o := range p.requests {
 			if other != id && o.to == from {
 				id, w, ok = other, o, true
 				break
@@ -137,42 +137,42 @@ func (p *pending) take(id uint64, from message.NodeID) (wait, bool) {
 		}
 	}
 	if !ok || w.to != from && !plantedAnyone {
-		return wait{}, false
+		return pendingRequest{}, false
 	}
 	p.delete(id, w)
 	return w, true
 }
 
 // delete is called with mu held.
-func (p *pending) delete(id uint64, w wait) {
-	delete(p.waits, id)
-	w.via.open.Add(-1)
-	if !w.ours {
-		p.guests.Add(-1)
+func (p *pendingTable) delete(id uint64, w pendingRequest) {
+	delete(p.requests, id)
+	w.queue.inFlight.Add(-1)
+	if !w.local {
+		p.numProxied.Add(-1)
 	}
 }
 
 // remove forgets a request, and says whether it was still there.
-func (p *pending) remove(id uint64) (wait, bool) {
+func (p *pendingTable) remove(id uint64) (pendingRequest, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	w, ok := p.waits[id]
+	w, ok := p.requests[id]
 	if ok {
 		p.delete(id, w)
 	}
 	return w, ok
 }
 
-// sweep fails what went through a queue that is closed now. Those in unsent were never taken from it.
-func (p *pending) sweep(q *queue, unsent map[uint64]bool, why func(to message.NodeID, sent bool) *LinkError) {
+// failQueue fails what went through a queue that is closed now. Those in unsent were never taken from it.
+func (p *pendingTable) failQueue(q *queue, unsent map[uint64]bool, why func(to message.NodeID, sent bool) *LinkError) {
 	type lost struct {
-		w    wait
+		w    pendingRequest
 		sent bool
 	}
 	var all []lost
 	p.mu.Lock()
-	for id, w := range p.waits {
-		if w.via == q {
+	for id, w := range p.requests {
+		if w.queue == q {
 			all = append(all, lost{w, !unsent[id]})
 			p.delete(id, w)
 		}

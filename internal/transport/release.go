@@ -11,7 +11,7 @@ import (
 // format 6 does not know FORMAT, so it refuses that as malformed. Later ones answer Unsupported.
 
 const (
-	releaseQuestion = 1 // the frame's ID; a node sends a client no other request
+	releaseProbeID = 1 // the frame's ID; a node sends a client no other request
 	// oldClientGrace is how long an old client counts after its connection has ended, so that it can restart.
 	oldClientGrace = 10 * time.Minute
 )
@@ -33,9 +33,9 @@ func (c *conn) noteRelease(f *frame) bool {
 		switch message.Op(f.payload[1]) {
 		case message.GET, message.SCAN, message.CHANGE, message.PLEDGE, message.FEED, message.FETCH:
 			c.release = &Release{Known: make(chan struct{})}
-			c.must(&frame{kind: kindRequest, src: c.t.cfg.Self, dst: message.NoNode, id: releaseQuestion}, message.New(message.FORMAT))
+			c.sendOrClose(&frame{kind: kindRequest, src: c.t.cfg.Self, dst: message.NoNode, id: releaseProbeID}, message.New(message.FORMAT))
 		}
-	case r != nil && f.kind == kindAnswer && f.id == releaseQuestion:
+	case r != nil && f.kind == kindReply && f.id == releaseProbeID:
 		select {
 		case <-r.Known:
 			return false // a second answer breaks the rules
@@ -53,14 +53,14 @@ func (c *conn) noteRelease(f *frame) bool {
 
 // oldClients tracks the connections of clients from before format 6.
 type oldClients struct {
-	connected atomic.Int32
-	left      atomic.Pointer[time.Time] // when the last one ended
+	connected      atomic.Int32
+	lastDisconnect atomic.Pointer[time.Time] // when the last one ended
 }
 
-// leave takes in the end of a connection. r may be nil.
-func (o *oldClients) leave(r *Release) {
+// disconnected takes in the end of a connection. r may be nil.
+func (o *oldClients) disconnected(r *Release) {
 	if r != nil && r.Old() {
-		o.left.Store(new(time.Now()))
+		o.lastDisconnect.Store(new(time.Now()))
 		o.connected.Add(-1)
 	}
 }
@@ -70,6 +70,6 @@ func (t *Transport) ServesOldClient() bool {
 	if t.oldClients.connected.Load() > 0 {
 		return true
 	}
-	left := t.oldClients.left.Load()
+	left := t.oldClients.lastDisconnect.Load()
 	return left != nil && time.Since(*left) < oldClientGrace
 }

@@ -22,18 +22,18 @@ const (
 	RoleReader // a client whose token or certificate has the role read-only
 	RoleWriter // the same for read-write
 
-	roles
+	numRoles
 )
 
 func (r Role) String() string {
-	if r < roles {
+	if r < numRoles {
 		return [...]string{"a client", "a client with a node's certificate", "the launcher", "a node", "a read-only client", "a read-write client"}[r]
 	}
 	return fmt.Sprintf("role_%d", uint8(r))
 }
 
-// role says as whom the other side of a connection acts, whose hello was found in order.
-func (t *Transport) role(nc net.Conn, h hello, access message.Access) Role {
+// peerRole says as whom the other side of a connection acts, whose hello was found in order.
+func (t *Transport) peerRole(nc net.Conn, h hello, access message.Access) Role {
 	switch {
 	case access == message.ReadWrite:
 		return RoleWriter
@@ -46,7 +46,7 @@ func (t *Transport) role(nc net.Conn, h hello, access message.Access) Role {
 	case t.cfg.TLS == nil:
 		return RoleClient
 	}
-	shown := nc.(secure).ConnectionState().PeerCertificates[0]
+	shown := nc.(tlsConn).ConnectionState().PeerCertificates[0]
 	if n, err := t.cfg.TLS.Whose(shown); err == nil && n != message.NoNode {
 		return RoleCandidate
 	}
@@ -56,9 +56,9 @@ func (t *Transport) role(nc net.Conn, h hello, access message.Access) Role {
 	return RoleClient
 }
 
-// guest takes apart the request of a client that a node passes on: as whom the client acts, and the request.
-func guest(f *frame) (Role, []byte, error) {
-	if len(f.payload) == 0 || Role(f.payload[0]) == RoleNode || Role(f.payload[0]) >= roles {
+// parseProxied takes apart the request of a client that a node passes on: as whom the client acts, and the request.
+func parseProxied(f *frame) (Role, []byte, error) {
+	if len(f.payload) == 0 || Role(f.payload[0]) == RoleNode || Role(f.payload[0]) >= numRoles {
 		return RoleClient, nil, malformed("a relayed client request has no valid role")
 	}
 	return Role(f.payload[0]), f.payload[1:], nil

@@ -24,7 +24,7 @@ func newRoutes(self message.NodeID, n int, edges []message.Edge, down map[messag
 	}
 	n = max(n, int(self)+1)
 	r := &routes{self: self, parent: make([]message.NodeID, n), next: make([]message.NodeID, n)}
-	near := neighbours(n, edges)
+	near := neighbors(n, edges)
 	for i := range n {
 		r.parent[i], r.next[i] = message.NoNode, message.NoNode
 	}
@@ -50,8 +50,8 @@ func newRoutes(self message.NodeID, n int, edges []message.Edge, down map[messag
 	return r
 }
 
-// neighbours lists those of each node, ascending. Edges to nodes that do not exist and loops lead nowhere.
-func neighbours(n int, edges []message.Edge) [][]message.NodeID {
+// neighbors lists those of each node, ascending. Edges to nodes that do not exist and loops lead nowhere.
+func neighbors(n int, edges []message.Edge) [][]message.NodeID {
 	near := make([][]message.NodeID, n)
 	for _, e := range edges {
 		if int64(e.A) < int64(n) && int64(e.B) < int64(n) && e.A != e.B {
@@ -65,8 +65,8 @@ func neighbours(n int, edges []message.Edge) [][]message.NodeID {
 	return near
 }
 
-// hop is the neighbour to which a frame for a node goes.
-func (r *routes) hop(to message.NodeID) (message.NodeID, bool) {
+// nextHop is the neighbour to which a frame for a node goes.
+func (r *routes) nextHop(to message.NodeID) (message.NodeID, bool) {
 	if to == r.self || !isNode(to) {
 		return message.NoNode, false
 	}
@@ -81,7 +81,7 @@ func (r *routes) hop(to message.NodeID) (message.NodeID, bool) {
 
 // path lists the nodes from the neighbour to the destination, both included.
 func (r *routes) path(to message.NodeID) []message.NodeID {
-	if _, ok := r.hop(to); !ok {
+	if _, ok := r.nextHop(to); !ok {
 		return nil
 	}
 	if r.mesh {

@@ -19,8 +19,8 @@ func edges(pairs ...message.NodeID) (out []message.Edge) {
 	return out
 }
 
-// reference is the graph of the original: six nodes, from 1.
-func reference() []message.Edge { return edges(1, 2, 2, 3, 3, 4, 4, 5, 5, 6, 1, 4, 2, 4, 3, 6) }
+// referenceGraph is the graph of the original: six nodes, from 1.
+func referenceGraph() []message.Edge { return edges(1, 2, 2, 3, 3, 4, 4, 5, 5, 6, 1, 4, 2, 4, 3, 6) }
 
 func TestReferenceDistances(t *testing.T) {
 	for _, c := range []struct {
@@ -30,7 +30,7 @@ func TestReferenceDistances(t *testing.T) {
 		{1, 2, 1}, {1, 3, 2}, {1, 4, 1}, {1, 5, 2}, {1, 6, 3}, {2, 4, 1}, {2, 5, 2}, {2, 6, 2}, {3, 5, 2}, {3, 6, 1}, {4, 6, 2}, {5, 6, 1},
 	} {
 		for _, way := range [][2]message.NodeID{{c.a, c.b}, {c.b, c.a}} {
-			if got := newRoutes(way[0], 7, reference(), nil).path(way[1]); len(got) != c.hops {
+			if got := newRoutes(way[0], 7, referenceGraph(), nil).path(way[1]); len(got) != c.hops {
 				t.Errorf("%v -> %v: path %v, want %d hops", way[0], way[1], got, c.hops)
 			}
 		}
@@ -47,25 +47,25 @@ func TestPaths(t *testing.T) {
 		to    message.NodeID
 		want  []message.NodeID
 	}{
-		{"ties to the lower", 1, reference(), nil, 3, []message.NodeID{2, 3}},
-		{"ties all along", 1, reference(), nil, 6, []message.NodeID{2, 3, 6}},
-		{"around the dead", 1, reference(), map[message.NodeID]bool{2: true}, 3, []message.NodeID{4, 3}},
-		{"no way around", 1, reference(), down, 3, nil},
-		{"the dead can be addressed", 1, reference(), down, 4, []message.NodeID{4}},
-		{"unconnected", 1, reference(), nil, 0, nil},
-		{"not there", 1, reference(), nil, 99, nil},
-		{"nobody", 1, reference(), nil, message.NoNode, nil},
-		{"itself", 1, reference(), nil, 1, nil},
+		{"ties to the lower", 1, referenceGraph(), nil, 3, []message.NodeID{2, 3}},
+		{"ties all along", 1, referenceGraph(), nil, 6, []message.NodeID{2, 3, 6}},
+		{"around the dead", 1, referenceGraph(), map[message.NodeID]bool{2: true}, 3, []message.NodeID{4, 3}},
+		{"no way around", 1, referenceGraph(), down, 3, nil},
+		{"the dead can be addressed", 1, referenceGraph(), down, 4, []message.NodeID{4}},
+		{"unconnected", 1, referenceGraph(), nil, 0, nil},
+		{"not there", 1, referenceGraph(), nil, 99, nil},
+		{"nobody", 1, referenceGraph(), nil, message.NoNode, nil},
+		{"itself", 1, referenceGraph(), nil, 1, nil},
 		{"mesh", 1, nil, down, 900, []message.NodeID{900}},
 		{"edges that lead out and loops", 0, edges(0, 0, 0, 50, 0, 1), nil, 1, []message.NodeID{1}},
-		{"a client has no topology", message.NoNode, reference(), nil, 3, []message.NodeID{3}},
+		{"a client has no topology", message.NoNode, referenceGraph(), nil, 3, []message.NodeID{3}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newRoutes(c.self, 7, c.edges, c.down)
 			if got := r.path(c.to); !reflect.DeepEqual(got, c.want) {
 				t.Fatalf("path %v, want %v", got, c.want)
 			}
-			if hop, ok := r.hop(c.to); ok != (c.want != nil) || (ok && hop != c.want[0]) {
+			if hop, ok := r.nextHop(c.to); ok != (c.want != nil) || (ok && hop != c.want[0]) {
 				t.Fatalf("hop %v %v", hop, ok)
 			}
 		})
@@ -98,7 +98,7 @@ func TestHopByHopIsShortest(t *testing.T) {
 				}
 				var walked []message.NodeID
 				for at := a; at != b && path != nil; {
-					next, ok := all[at].hop(b)
+					next, ok := all[at].nextHop(b)
 					if !ok || len(walked) > n {
 						t.Fatalf("%d -> %d: walked %v and is stuck", a, b, walked)
 					}
@@ -138,8 +138,8 @@ func bellmanFord(n int, list []message.Edge, down map[message.NodeID]bool, a mes
 	return d
 }
 
-func TestNeighboursAreSorted(t *testing.T) {
-	for i, l := range neighbours(7, reference()) {
+func TestNeighborsAreSorted(t *testing.T) {
+	for i, l := range neighbors(7, referenceGraph()) {
 		if !sort.SliceIsSorted(l, func(a, b int) bool { return l[a] < l[b] }) {
 			t.Errorf("neighbours of %d: %v", i, l)
 		}

@@ -7,31 +7,31 @@ import (
 	"dmalloc/message"
 )
 
-// tags is a Sink for many requests at once.
-type tags struct {
-	all  sync.WaitGroup
-	mu   sync.Mutex
-	done map[uint64]int
-	errs map[uint64]error
-	odd  bool // an answer came under the tag of another request
+// recordingSink is a Sink for many requests at once.
+type recordingSink struct {
+	all      sync.WaitGroup
+	mu       sync.Mutex
+	done     map[uint64]int
+	errs     map[uint64]error
+	wrongTag bool // an answer came under the tag of another request
 }
 
-func (*tags) Alive(uint64) {}
+func (*recordingSink) Alive(uint64) {}
 
-func (s *tags) Done(tag uint64, m *message.Message, err error) {
+func (s *recordingSink) Done(tag uint64, m *message.Message, err error) {
 	defer s.all.Done()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.done[tag]++
 	s.errs[tag] = err
-	s.odd = s.odd || err == nil && m.Value != tag
+	s.wrongTag = s.wrongTag || err == nil && m.Value != tag
 }
 
 // One Sink may wait for many requests: each ends once, under its own tag.
-func TestOneSinkForMany(t *testing.T) {
+func TestOneSinkForManyRequests(t *testing.T) {
 	w := newNetwork(t, 1, nil, nil)
 	c := w.client(t, 0)
-	s := &tags{done: map[uint64]int{}, errs: map[uint64]error{}}
+	s := &recordingSink{done: map[uint64]int{}, errs: map[uint64]error{}}
 	const n = 500
 	s.all.Add(n + 1)
 	m := request(0, "x")
@@ -54,7 +54,7 @@ func TestOneSinkForMany(t *testing.T) {
 			t.Errorf("request %d ended %d times: %v", i, s.done[i], s.errs[i])
 		}
 	}
-	if s.odd {
+	if s.wrongTag {
 		t.Error("an answer came for another request")
 	}
 }

@@ -11,21 +11,21 @@ import (
 )
 
 const (
-	settling = 50 * time.Millisecond // after a gap, until what was sent during it has come, and was read
-	settled  = 20                    // times settling: a connection that is never empty for so long ends
+	drainInterval  = 50 * time.Millisecond // after a gap, until what was sent during it has come, and was read
+	maxDrainChecks = 20                    // times settling: a connection that is never empty for so long ends
 )
 
-var errStood = errors.New("this process was paused; reconnect")
+var errStalled = errors.New("this process was paused; reconnect")
 
-// asking enters a connection on which requests come, until the function that it returns is called.
-func (t *Transport) asking(c *conn) (ended func()) {
+// trackInbound enters a connection on which requests come, until the function that it returns is called.
+func (t *Transport) trackInbound(c *conn) (untrack func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.asked[c] = struct{}{}
+	t.inbound[c] = struct{}{}
 	return func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		delete(t.asked, c)
+		delete(t.inbound, c)
 	}
 }
 
@@ -35,34 +35,34 @@ func (t *Transport) AfterGap(slept bool) {
 	t.spawn(func() {
 		for try := 1; ; try++ {
 			select {
-			case <-time.After(settling):
+			case <-time.After(drainInterval):
 			case <-t.ctx.Done():
 				return
 			}
-			if t.settle(slept || try == settled) {
+			if t.checkDrained(slept || try == maxDrainChecks) {
 				return
 			}
 		}
 	})
 }
 
-// settle takes the empty connections for new, ends the others if end is set, and says whether there are none left.
-func (t *Transport) settle(end bool) (all bool) {
+// checkDrained takes the empty connections for new, ends the others if end is set, and says whether there are none left.
+func (t *Transport) checkDrained(force bool) (all bool) {
 	now := t.cfg.Gap.Now()
-	var late []*conn
+	var stale []*conn
 	t.mu.Lock()
-	for c := range t.asked {
-		if t.cfg.Gap.Stood(c.asksSince()) {
-			late = append(late, c)
+	for c := range t.inbound {
+		if t.cfg.Gap.Stood(c.earliestRequest()) {
+			stale = append(stale, c)
 		}
 	}
 	t.mu.Unlock()
 	all = true
-	for _, c := range late {
+	for _, c := range stale {
 		switch {
-		case end:
-			c.close(errStood)
-		case unread(c.nc):
+		case force:
+			c.close(errStalled)
+		case hasUnread(c.nc):
 			all = false
 		default:
 			c.since.Store(int64(now))
@@ -71,11 +71,11 @@ func (t *Transport) settle(end bool) (all bool) {
 	return all
 }
 
-// asksSince is when the requests of a connection can have come at the earliest.
-func (c *conn) asksSince() stall.Moment { return stall.Moment(c.since.Load()) }
+// earliestRequest is when the requests of a connection can have come at the earliest.
+func (c *conn) earliestRequest() stall.Moment { return stall.Moment(c.since.Load()) }
 
-// unread says whether bytes have come that nobody has read.
-func unread(nc net.Conn) bool {
+// hasUnread says whether bytes have come that nobody has read.
+func hasUnread(nc net.Conn) bool {
 	if s, ok := nc.(interface{ NetConn() net.Conn }); ok { // TLS
 		nc = s.NetConn()
 	}

@@ -12,7 +12,7 @@ import (
 
 // A node that stood still tells late requests from new ones and passes no late one on, until its connections have been empty;
 // after a sleep they end, and who dials again is served (TRANSPORT9).
-func TestAfterAGap(t *testing.T) {
+func TestRequestsAreStaleAfterStall(t *testing.T) {
 	var clock atomic.Int64
 	watch := stall.New(func() time.Duration { return time.Duration(clock.Load()) })
 	w := newNetwork(t, 3, edges(0, 1, 1, 2), func(c *Config) {
@@ -31,11 +31,11 @@ func TestAfterAGap(t *testing.T) {
 	near, far := w.client(t, 1), w.nodes[0] // of which one is answered by node 1, and the other one through it
 	check := func(when string, late uint64) {
 		t.Helper()
-		if a := ask(t, near, 1, request(0, "")); a.Value != late {
+		if a := mustCall(t, near, 1, request(0, "")); a.Value != late {
 			t.Errorf("%s: late %d, want %d", when, a.Value, late)
 		}
 		for _, c := range []*Transport{near, far} {
-			_, err := c.Call(within(t), 2, request(5, ""), nil)
+			_, err := c.Call(testContext(t), 2, request(5, ""), nil)
 			if late == 0 && err != nil {
 				t.Errorf("%s: %v", when, err)
 			}
@@ -48,8 +48,8 @@ func TestAfterAGap(t *testing.T) {
 	clock.Add(int64(time.Second))
 	check("after the gap", 1)
 	served := func() bool {
-		_, err := near.Call(within(t), 2, request(5, ""), nil)
-		_, other := far.Call(within(t), 2, request(5, ""), nil)
+		_, err := near.Call(testContext(t), 2, request(5, ""), nil)
+		_, other := far.Call(testContext(t), 2, request(5, ""), nil)
 		return err == nil && other == nil
 	}
 	closed := stat(w.nodes[1], connectionsClosed)

@@ -23,11 +23,11 @@ func TestTell(t *testing.T) {
 		if err := w.nodes[from].Tell(1-from, request(7, "news")); err != nil {
 			t.Fatal(err)
 		}
-		if m := get(t, heard, "the news"); m.Source != from || m.Value != 7 {
+		if m := receive(t, heard, "the news"); m.Source != from || m.Value != 7 {
 			t.Errorf("heard %s", m)
 		}
 	}
-	if w.nodes[1].link(0).outlets[classMessage].connected() {
+	if w.nodes[1].link(0).dialers[classMessage].connected() {
 		t.Error("node 1 has dialled a second connection")
 	}
 	for _, n := range w.nodes {
@@ -46,25 +46,25 @@ func TestHungUp(t *testing.T) {
 	if err := w.nodes[0].SendRaft(1, 1, []byte("batch")); err != nil {
 		t.Fatal(err)
 	}
-	get(t, batches, "the batch")
+	receive(t, batches, "the batch")
 	_ = w.nodes[0].Close()
-	if n := get(t, ended, "the end"); n != 0 {
+	if n := receive(t, ended, "the end"); n != 0 {
 		t.Errorf("node %s has hung up", n)
 	}
 }
 
-func TestAWiderBufferLosesNothing(t *testing.T) {
-	all := make([]byte, 5*firstBuffer)
+func TestGrowReaderKeepsBufferedBytes(t *testing.T) {
+	all := make([]byte, 5*initialBufferSize)
 	for i := range all {
 		all[i] = byte(i * 7 / 3)
 	}
-	for _, before := range []int{0, 1, firstBuffer - 1, firstBuffer, firstBuffer + 1} {
+	for _, before := range []int{0, 1, initialBufferSize - 1, initialBufferSize, initialBufferSize + 1} {
 		from := bytes.NewReader(all)
-		r := bufio.NewReaderSize(from, firstBuffer)
+		r := bufio.NewReaderSize(from, initialBufferSize)
 		if _, err := r.Discard(before); err != nil {
 			t.Fatal(err)
 		}
-		if rest, err := io.ReadAll(wider(r, from, nodeBuffer)); err != nil || !bytes.Equal(rest, all[before:]) {
+		if rest, err := io.ReadAll(growReader(r, from, nodeBufferSize)); err != nil || !bytes.Equal(rest, all[before:]) {
 			t.Errorf("after %d bytes %d more came, %v", before, len(rest), err)
 		}
 	}

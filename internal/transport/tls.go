@@ -37,23 +37,23 @@ func (s *TLS) check(listens bool) error {
 	return nil
 }
 
-// secure is a TLS connection as this package uses one. Close says no goodbye, for that could wait on a peer that
+// tlsConn is a TLS connection as this package uses one. Close says no goodbye, for that could wait on a peer that
 // does not read; frames have their length, so that nothing that was cut off is taken for whole.
-type secure struct{ *tls.Conn }
+type tlsConn struct{ *tls.Conn }
 
-func (s secure) Close() error { return s.NetConn().Close() }
+func (s tlsConn) Close() error { return s.NetConn().Close() }
 
-// shake is the server's handshake. Who is not let in is told why in its own language, TLS or plain.
-func (t *Transport) shake(nc net.Conn) (net.Conn, bool) {
+// serverTLS is the server's handshake. Who is not let in is told why in its own language, TLS or plain.
+func (t *Transport) serverTLS(nc net.Conn) (net.Conn, bool) {
 	if t.cfg.TLS == nil {
 		return nc, true
 	}
-	s := secure{tls.Server(nc, t.cfg.TLS.Server)}
+	s := tlsConn{tls.Server(nc, t.cfg.TLS.Server)}
 	err := s.Handshake() // ends with the deadline, or with nc
 	if err == nil {
 		return s, true
 	}
-	t.count(handshakesFailed)
+	t.count(tlsHandshakesFailed)
 	var plain tls.RecordHeaderError
 	if errors.As(err, &plain) && plain.Conn != nil {
 		refuse(nc, refusalFrame(t.cfg.Self, message.Errorf(message.Forbidden,
@@ -64,9 +64,9 @@ func (t *Transport) shake(nc net.Conn) (net.Conn, bool) {
 	return nil, false
 }
 
-// holder says whose certificate the other side of a connection has shown.
-func (t *Transport) holder(nc net.Conn) (message.NodeID, *message.Error) {
-	state := nc.(secure).ConnectionState()
+// certificateOwner says whose certificate the other side of a connection has shown.
+func (t *Transport) certificateOwner(nc net.Conn) (message.NodeID, *message.Error) {
+	state := nc.(tlsConn).ConnectionState()
 	if len(state.VerifiedChains) == 0 {
 		return message.NoNode, message.Errorf(message.Forbidden, "the peer presented no verified certificate")
 	}
@@ -77,31 +77,31 @@ func (t *Transport) holder(nc net.Conn) (message.NodeID, *message.Error) {
 	return n, nil
 }
 
-// entitled says why the certificate does not allow the hello that came after it, nil if it does: a node's is
+// checkDialerCertificate says why the certificate does not allow the hello that came after it, nil if it does: a node's is
 // for this node, and for clients.
-func (t *Transport) entitled(nc net.Conn, h hello) *message.Error {
+func (t *Transport) checkDialerCertificate(nc net.Conn, h hello) *message.Error {
 	if t.cfg.TLS == nil {
 		return nil
 	}
-	n, why := t.holder(nc)
+	n, why := t.certificateOwner(nc)
 	if why == nil && h.from != message.NoNode && h.from != n && !plantedName {
 		why = message.Errorf(message.Forbidden, "the peer presented %s certificate, but claims to be %s; use that node's certificate",
-			possessive(n), person(h.from))
+			possessive(n), peerName(h.from))
 	}
 	return why
 }
 
-func person(n message.NodeID) string {
+func peerName(n message.NodeID) string {
 	if n == message.NoNode {
 		return "a client"
 	}
 	return "node " + n.String()
 }
 
-func possessive(n message.NodeID) string { return person(n) + "'s" }
+func possessive(n message.NodeID) string { return peerName(n) + "'s" }
 
-// wrap is the client's handshake on a connection that was dialled.
-func (t *Transport) wrap(nc net.Conn, address string) (net.Conn, error) {
+// clientTLS is the client's handshake on a connection that was dialled.
+func (t *Transport) clientTLS(nc net.Conn, address string) (net.Conn, error) {
 	if t.cfg.TLS == nil {
 		return nc, nil
 	}
@@ -116,21 +116,21 @@ func (t *Transport) wrap(nc net.Conn, address string) (net.Conn, error) {
 	}
 	c.ServerName = host
 	first := &firstBytes{Conn: nc}
-	s := secure{tls.Client(first, c)}
+	s := tlsConn{tls.Client(first, c)}
 	if err := s.Handshake(); err != nil {
-		return nil, explain(err, first)
+		return nil, explainTLSError(err, first)
 	}
 	return s, nil
 }
 
-// genuine says why whoever answered is not who its certificate says.
-func (t *Transport) genuine(nc net.Conn, h hello) error {
+// checkListenerCertificate says why whoever answered is not who its certificate says.
+func (t *Transport) checkListenerCertificate(nc net.Conn, h hello) error {
 	if t.cfg.TLS == nil {
 		return nil
 	}
-	n, why := t.holder(nc)
+	n, why := t.certificateOwner(nc)
 	if why == nil && n != h.from && !plantedName {
-		why = message.Errorf(message.Forbidden, "%s presented %s certificate", person(h.from), possessive(n))
+		why = message.Errorf(message.Forbidden, "%s presented %s certificate", peerName(h.from), possessive(n))
 	}
 	if why != nil {
 		return why
@@ -153,28 +153,28 @@ func (f *firstBytes) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// plain says whether the other side spoke, and not TLS.
-func (f *firstBytes) plain() bool { return f.n == len(f.head) && !likeTLS(f.head[:]) }
+// isPlaintext says whether the other side spoke, and not TLS.
+func (f *firstBytes) isPlaintext() bool { return f.n == len(f.head) && !looksLikeTLS(f.head[:]) }
 
-// likeTLS says whether a record of TLS may begin so: its type, and 3 as the major version. A hello or refusal
+// looksLikeTLS says whether a record of TLS may begin so: its type, and 3 as the major version. A hello or refusal
 // begins with its length, which never looks like this.
-func likeTLS(head []byte) bool { return head[0] >= 20 && head[0] <= 23 && head[1] == 3 }
+func looksLikeTLS(head []byte) bool { return head[0] >= 20 && head[0] <= 23 && head[1] == 3 }
 
-// explain says what a failed handshake means for who dialled.
-func explain(err error, first *firstBytes) error {
+// explainTLSError says what a failed handshake means for who dialled.
+func explainTLSError(err error, first *firstBytes) error {
 	var unverified *tls.CertificateVerificationError
 	switch {
-	case first.plain():
+	case first.isPlaintext():
 		return message.Errorf(message.Forbidden, "the peer does not use TLS; configure the cluster's certificates on both sides or on neither")
 	case errors.As(err, &unverified):
-		return &message.Error{Code: message.Forbidden, Text: "the peer's certificate was rejected" + advice(unverified.Err), Err: unverified.Err}
+		return &message.Error{Code: message.Forbidden, Text: "the peer's certificate was rejected" + certificateAdvice(unverified.Err), Err: unverified.Err}
 	}
-	return fmt.Errorf("TLS handshake: %w", rejected(err))
+	return fmt.Errorf("TLS handshake: %w", explainAlert(err))
 }
 
-// rejected explains an alert of the other side. TLS 1.3 has the client finish first: what the other side thinks
+// explainAlert explains an alert of the other side. TLS 1.3 has the client finish first: what the other side thinks
 // of its certificate comes where the hello is awaited.
-func rejected(err error) error {
+func explainAlert(err error) error {
 	var remote *net.OpError
 	if !errors.As(err, &remote) || remote.Op != "remote error" {
 		return err
@@ -182,13 +182,13 @@ func rejected(err error) error {
 	return &message.Error{Code: message.Forbidden, Text: "the peer rejected the local certificate (renew it, or copy it again from the directory where it was created)", Err: remote.Err}
 }
 
-// advice on a certificate that could not be verified.
-func advice(err error) string {
+// certificateAdvice on a certificate that could not be verified.
+func certificateAdvice(err error) string {
 	var invalid x509.CertificateInvalidError
 	var name x509.HostnameError
-	var stranger x509.UnknownAuthorityError
+	var unknown x509.UnknownAuthorityError
 	switch {
-	case errors.As(err, &stranger):
+	case errors.As(err, &unknown):
 		return " because it was signed by a different authority (copy the certificates for both sides from the same directory)"
 	case errors.As(err, &name):
 		return " because it does not list this host (renew it with all hosts in --hosts)"

@@ -28,8 +28,8 @@ type challenge uint64
 
 func (challenge) Error() string { return auth.ErrNoToken.Error() }
 
-// welcome is a listener's hello, and what the handshake showed about its guard.
-type welcome struct {
+// listenerHello is a listener's hello, and what the handshake showed about its guard.
+type listenerHello struct {
 	hello
 	guarded bool
 	tokens  [][]byte
@@ -84,7 +84,7 @@ func rejectedKeys(err error) bool {
 }
 
 // awaitHello reads the listener's hello, and first answers its challenge if it sends one.
-func (t *Transport) awaitHello(nc net.Conn, sent hello) (got welcome, err error) {
+func (t *Transport) awaitHello(nc net.Conn, sent hello) (got listenerHello, err error) {
 	got.hello, err = readHello(nc)
 	if c, ok := err.(challenge); ok {
 		refusal := auth.Prove(nc, t.Keys(), uint64(c), t.binding(sent))

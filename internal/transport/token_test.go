@@ -35,7 +35,7 @@ func testGuard() *auth.Guard {
 // guardedNetwork has node 0 on this machine and node 1 on another.
 func guardedNetwork(t *testing.T) *network {
 	return newNetwork(t, 2, nil, func(c *Config) {
-		c.Guard, c.Limits.Strangers, c.Limits.Connections, c.Limits.Hello, c.Limits.Dial = testGuard(), 8, 8, patience, patience
+		c.Guard, c.Limits.Strangers, c.Limits.Connections, c.Limits.Hello, c.Limits.Dial = testGuard(), 8, 8, testTimeout, testTimeout
 		if c.Self == 1 {
 			c.Listener, c.Dial = farListener{c.Listener}, dialFar
 		}
@@ -51,27 +51,27 @@ func TestGuardAdmitsFullTokens(t *testing.T) {
 			cfg.Keys = []auth.Key{auth.KeyOf(token)}
 		}
 		c := start(t, cfg)
-		who, err := c.Identify(within(t), w.peers[1].Address)
+		who, err := c.Identify(testContext(t), w.peers[1].Address)
 		if !errors.Is(err, want) || who.Guarded != (want == nil) || who.Guard != nil || err != nil && message.CodeOf(err) != message.Forbidden {
 			t.Errorf("token %q: Identify = %+v, %v", token, who, err)
 		}
 		c.SetPeers(w.peers)
-		if _, err := c.Call(within(t), 1, request(1, ""), nil); !errors.Is(err, want) {
+		if _, err := c.Call(testContext(t), 1, request(1, ""), nil); !errors.Is(err, want) {
 			t.Errorf("token %q: Call = %v", token, err)
 		}
 	}
-	ask(t, w.nodes[0], 1, request(1, "nodes prove their keys"))
+	mustCall(t, w.nodes[0], 1, request(1, "nodes prove their keys"))
 }
 
 func TestOwnUserReachesOtherHosts(t *testing.T) {
 	w := guardedNetwork(t)
 	c := start(t, Config{Self: message.NoNode})
-	if who, err := c.Identify(within(t), w.peers[0].Address); err != nil || !who.Guarded || len(who.Guard.Tokens()) != 2 {
+	if who, err := c.Identify(testContext(t), w.peers[0].Address); err != nil || !who.Guarded || len(who.Guard.Tokens()) != 2 {
 		t.Fatalf("Identify = %+v, %v", who, err)
 	}
 	c.SetPeers(w.peers)
-	ask(t, c, 0, request(1, ""))
-	ask(t, c, 1, request(1, ""))
+	mustCall(t, c, 0, request(1, ""))
+	mustCall(t, c, 1, request(1, ""))
 }
 
 // A node must not send its log to whoever has taken over the port of a dead peer.
@@ -81,7 +81,7 @@ func TestNodeRefusesUnguardedListener(t *testing.T) {
 			c.Guard, c.Dial = testGuard(), dialFar
 		}
 	})
-	if _, err := w.nodes[0].Call(within(t), 1, request(1, ""), nil); !errors.Is(err, auth.ErrImpostor) {
+	if _, err := w.nodes[0].Call(testContext(t), 1, request(1, ""), nil); !errors.Is(err, auth.ErrImpostor) {
 		t.Errorf("Call = %v", err)
 	}
 }
@@ -89,7 +89,7 @@ func TestNodeRefusesUnguardedListener(t *testing.T) {
 func TestProofForANodeDoesNotOpenTheLauncher(t *testing.T) {
 	w := newNetwork(t, 1, nil, func(c *Config) { c.Guard, c.Realm, c.Listener = testGuard(), LauncherRealm, farListener{c.Listener} })
 	c := start(t, Config{Self: message.NoNode, Keys: testGuard().Keys()})
-	if _, err := c.Identify(within(t), w.peers[0].Address); !errors.Is(err, auth.ErrUnknownToken) {
+	if _, err := c.Identify(testContext(t), w.peers[0].Address); !errors.Is(err, auth.ErrUnknownToken) {
 		t.Errorf("Identify = %v", err)
 	}
 }
@@ -99,12 +99,12 @@ func TestUnauthenticatedConnectionsLockNobodyOut(t *testing.T) {
 	w := guardedNetwork(t)
 	for range 30 {
 		s := dialRaw(t, w.peers[1].Address)
-		s.say(clientHello().frame().append(nil))
+		s.send(clientHello().frame().append(nil))
 		if _, err := readHello(s); !errors.As(err, new(challenge)) {
 			t.Fatalf("a hello without a token got %v", err)
 		}
 	}
 	c := start(t, Config{Self: message.NoNode, Keys: testGuard().Keys()})
 	c.SetPeers(w.peers)
-	ask(t, c, 1, request(1, ""))
+	mustCall(t, c, 1, request(1, ""))
 }

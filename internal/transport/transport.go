@@ -68,29 +68,29 @@ type Limits struct {
 
 func (l Limits) withDefaults() Limits {
 	for _, d := range []struct {
-		have *int
-		is   int
+		field *int
+		value int
 	}{
 		{&l.Messages, 32 << 20}, {&l.Raft, MaxRaft}, {&l.Pending, 1 << 16}, {&l.Relayed, 4096}, {&l.Strangers, 256}, {&l.Connections, 4096},
 	} {
-		if *d.have <= 0 {
-			*d.have = d.is
+		if *d.field <= 0 {
+			*d.field = d.value
 		}
 	}
 	for _, d := range []struct {
-		have *time.Duration
-		is   time.Duration
+		field *time.Duration
+		value time.Duration
 	}{
 		{&l.Hello, 3 * time.Second}, {&l.Dial, 3 * time.Second}, {&l.Stall, 10 * time.Second},
 	} {
-		if *d.have <= 0 {
-			*d.have = d.is
+		if *d.field <= 0 {
+			*d.field = d.value
 		}
 	}
 	return l
 }
 
-func (l *Limits) queue(c class) int {
+func (l *Limits) queueSize(c class) int {
 	if c == classMessage {
 		return l.Messages
 	}
@@ -99,30 +99,30 @@ func (l *Limits) queue(c class) int {
 
 // Transport carries frames to and from other nodes. All its methods may be called from many goroutines at once.
 type Transport struct {
-	oldClients oldClients
-	cfg        Config
-	begin      time.Time // moments are nanoseconds since then, by the monotonic clock
-	ctx        context.Context
-	cancel     context.CancelFunc
-	pending    *pending
-	strangers  auth.Pending // connections before their hello
-	keys       atomic.Pointer[[]auth.Key]
-	pinned     atomic.Uint64 // the only cluster that a client connects to; 0: any
-	together   together
-	open       atomic.Int32 // accepted connections
-	tally      tally
-	links      [message.MaxNodes]atomic.Pointer[link]
-	routes     atomic.Pointer[routes]
+	oldClients  oldClients
+	cfg         Config
+	epoch       time.Time // moments are nanoseconds since then, by the monotonic clock
+	ctx         context.Context
+	cancel      context.CancelFunc
+	pending     *pendingTable
+	handshakes  auth.Pending // connections before their hello
+	keys        atomic.Pointer[[]auth.Key]
+	pinned      atomic.Uint64 // the only cluster that a client connects to; 0: any
+	batch       replyBatch
+	numAccepted atomic.Int32 // accepted connections
+	counters    counterValues
+	links       [message.MaxNodes]atomic.Pointer[link]
+	routes      atomic.Pointer[routes]
 
-	mu    sync.Mutex         // guards what follows
-	asked map[*conn]struct{} // accepted connections for messages
-	nodes int
-	edges []message.Edge
-	down  map[message.NodeID]bool
+	mu      sync.Mutex         // guards what follows
+	inbound map[*conn]struct{} // accepted connections for messages
+	nodes   int
+	edges   []message.Edge
+	down    map[message.NodeID]bool
 
-	gate   sync.RWMutex // guards closed; held for reading while a goroutine is started
-	closed bool
-	tasks  sync.WaitGroup
+	closeMu sync.RWMutex // guards closed; held for reading while a goroutine is started
+	closed  bool
+	tasks   sync.WaitGroup
 }
 
 // New makes a Transport and begins to listen, if there is a listener.
@@ -145,25 +145,25 @@ func New(cfg Config) (*Transport, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
 		}
 	}
-	t := &Transport{cfg: cfg, begin: time.Now(), pending: newPending(cfg.Limits.Pending), asked: map[*conn]struct{}{}}
-	t.begin = t.begin.Add(-1) // so that no moment is 0, which means never
-	t.strangers.Max = cfg.Limits.Strangers
+	t := &Transport{cfg: cfg, epoch: time.Now(), pending: newPendingTable(cfg.Limits.Pending), inbound: map[*conn]struct{}{}}
+	t.epoch = t.epoch.Add(-1) // so that no moment is 0, which means never
+	t.handshakes.Max = cfg.Limits.Strangers
 	t.keys.Store(new(slices.Concat(cfg.Keys, cfg.Guard.Keys())))
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.routes.Store(newRoutes(cfg.Self, 0, nil, nil))
 	if cfg.Listener != nil {
-		t.spawn(t.accept)
+		t.spawn(t.acceptLoop)
 	}
 	return t, nil
 }
 
 // now is the present moment.
-func (t *Transport) now() int64 { return int64(time.Since(t.begin)) }
+func (t *Transport) now() int64 { return int64(time.Since(t.epoch)) }
 
 // spawn starts a goroutine that Close waits for; false once Close has begun.
 func (t *Transport) spawn(f func()) bool {
-	t.gate.RLock()
-	defer t.gate.RUnlock()
+	t.closeMu.RLock()
+	defer t.closeMu.RUnlock()
 	if t.closed {
 		return false
 	}
@@ -174,9 +174,9 @@ func (t *Transport) spawn(f func()) bool {
 // Close ends every connection, fails what is under way and waits for every goroutine. It must not be
 // called from Handle, Raft, Chunk or a Sink.
 func (t *Transport) Close() error {
-	t.gate.Lock()
+	t.closeMu.Lock()
 	t.closed = true
-	t.gate.Unlock()
+	t.closeMu.Unlock()
 	t.cancel()
 	var err error
 	if t.cfg.Listener != nil {
@@ -204,8 +204,8 @@ func (t *Transport) SetPeers(peers map[message.NodeID]Peer) {
 			old = l.peer.Swap(nil)
 		}
 		moved := old != nil && (!known || old.Address != p.Address)
-		for c := range l.outlets {
-			l.outlets[c].reset(moved)
+		for c := range l.dialers {
+			l.dialers[c].reset(moved)
 		}
 	}
 }
@@ -228,7 +228,7 @@ func (t *Transport) SetTopology(n int, edges []message.Edge) {
 		n := message.NodeID(i)
 		if d, ok := latency[n]; ok || t.links[i].Load() != nil {
 			l := t.link(n)
-			l.behave(func() { l.latency = d })
+			l.updateConditions(func() { l.latency = d })
 		}
 	}
 	t.reroute()
@@ -284,7 +284,7 @@ func (t *Transport) Path(to message.NodeID) []message.NodeID {
 	if t.cfg.Self != message.NoNode {
 		return t.routes.Load().path(to)
 	}
-	l, err := t.hop(to)
+	l, err := t.nextLink(to)
 	if err != nil {
 		return nil
 	}
@@ -294,8 +294,8 @@ func (t *Transport) Path(to message.NodeID) []message.NodeID {
 	return []message.NodeID{l.node, to}
 }
 
-// hop is the link on which a frame for a node leaves.
-func (t *Transport) hop(to message.NodeID) (*link, *LinkError) {
+// nextLink is the link on which a frame for a node leaves.
+func (t *Transport) nextLink(to message.NodeID) (*link, *LinkError) {
 	if !isNode(to) {
 		return nil, unsent(to, message.NoSuchNode, "no such node: ids range from 0 to %d", message.MaxNodes-1)
 	}
@@ -303,30 +303,30 @@ func (t *Transport) hop(to message.NodeID) (*link, *LinkError) {
 		return nil, unsent(to, message.InvalidArgument, "a node cannot send to itself")
 	}
 	if t.cfg.Self == message.NoNode {
-		return t.entry(to)
+		return t.clientLink(to)
 	}
-	next, ok := t.routes.Load().hop(to)
+	next, ok := t.routes.Load().nextHop(to)
 	if !ok {
 		return nil, unsent(to, message.Unavailable, "no route: a relaying node is down, or the topology has no path")
 	}
 	return t.link(next), nil
 }
 
-// entry is the link on which a client's request leaves: to the node itself where its address is known, else
+// clientLink is the link on which a client's request leaves: to the node itself where its address is known, else
 // to the lowest node that is known, which passes it on.
-func (t *Transport) entry(to message.NodeID) (*link, *LinkError) {
-	if l := t.link(to); l.known() {
+func (t *Transport) clientLink(to message.NodeID) (*link, *LinkError) {
+	if l := t.link(to); l.hasAddress() {
 		return l, nil
 	}
 	for i := range t.links {
-		if l := t.links[i].Load(); l.known() {
+		if l := t.links[i].Load(); l.hasAddress() {
 			return l, nil
 		}
 	}
 	return nil, unsent(to, message.Unavailable, "no node addresses are known")
 }
 
-func (l *link) known() bool {
+func (l *link) hasAddress() bool {
 	if l == nil {
 		return false
 	}

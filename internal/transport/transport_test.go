@@ -16,12 +16,12 @@ import (
 	"dmalloc/message"
 )
 
-func TestCallAndAnswer(t *testing.T) {
+func TestCallAndReply(t *testing.T) {
 	w := newNetwork(t, 2, nil, nil)
 	m := request(7, "hello")
 	m.Flags |= message.NeedCallback
 	alive := make(chan struct{}, 10)
-	a, err := w.nodes[0].Call(within(t), 1, m, func() { alive <- struct{}{} })
+	a, err := w.nodes[0].Call(testContext(t), 1, m, func() { alive <- struct{}{} })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,8 +69,8 @@ func TestPipelining(t *testing.T) {
 			t.Fatalf("request %d arrived as number %d", v, i)
 		}
 	}
-	if len(c.pending.waits) != 0 {
-		t.Fatalf("%d requests are still pending", len(c.pending.waits))
+	if len(c.pending.requests) != 0 {
+		t.Fatalf("%d requests are still pending", len(c.pending.requests))
 	}
 }
 
@@ -85,7 +85,7 @@ func TestLargeData(t *testing.T) {
 		all.Go(func() {
 			m := request(1, "")
 			m.Data = data
-			a, err := w.nodes[0].Call(within(t), 2, m, nil)
+			a, err := w.nodes[0].Call(testContext(t), 2, m, nil)
 			if err != nil || !bytes.Equal(a.Data, data) {
 				t.Errorf("%v, %v", a, err)
 			}
@@ -98,20 +98,20 @@ func TestRequestThatCannotBeEncoded(t *testing.T) {
 	w := newNetwork(t, 2, nil, nil)
 	m := request(1, "")
 	m.Text = "\xff"
-	_, err := w.nodes[0].Call(within(t), 1, m, nil)
+	_, err := w.nodes[0].Call(testContext(t), 1, m, nil)
 	if e := linkError(t, err); e.Code != message.InvalidArgument || e.MaybeSent() {
 		t.Fatal(err)
 	}
-	ask(t, w.nodes[0], 1, request(1, "x")) // the connection is none the worse
+	mustCall(t, w.nodes[0], 1, request(1, "x")) // the connection is none the worse
 }
 
-func TestAnswerThatCannotBeEncoded(t *testing.T) {
+func TestReplyThatCannotBeEncoded(t *testing.T) {
 	w := newNetwork(t, 2, nil, func(c *Config) {
 		c.Handle = func(_ context.Context, _ Peer, m *message.Message, reply func(*message.Message)) {
 			reply(m.Answer(message.Done, "\xff"))
 		}
 	})
-	if a := ask(t, w.nodes[0], 1, request(1, "x")); a.Status != message.Internal {
+	if a := mustCall(t, w.nodes[0], 1, request(1, "x")); a.Status != message.Internal {
 		t.Fatal(a)
 	}
 }
@@ -122,7 +122,7 @@ func TestUnreachable(t *testing.T) {
 	tr := start(t, Config{Self: 0, Cluster: testCluster})
 	tr.SetPeers(map[message.NodeID]Peer{1: {Address: gone.Addr().String()}})
 	for _, to := range []message.NodeID{1, 1, 2, 0, message.MaxNodes, message.NoNode} {
-		_, err := tr.Call(within(t), to, request(1, "x"), nil)
+		_, err := tr.Call(testContext(t), to, request(1, "x"), nil)
 		e := linkError(t, err)
 		if e.MaybeSent() || e.To != to || message.CodeOf(err) == message.Internal {
 			t.Errorf("node %s: %v", to, err)
@@ -131,59 +131,59 @@ func TestUnreachable(t *testing.T) {
 	if err := tr.SendRaft(2, 1, []byte("x")); err == nil {
 		t.Error("a batch to nowhere was taken")
 	}
-	if _, err := tr.Identify(within(t), gone.Addr().String()); message.CodeOf(err) != message.Unavailable {
+	if _, err := tr.Identify(testContext(t), gone.Addr().String()); message.CodeOf(err) != message.Unavailable {
 		t.Error(err)
 	}
 }
 
 func TestReconnectOnAnotherPort(t *testing.T) {
 	w := newNetwork(t, 2, nil, nil)
-	ask(t, w.nodes[0], 1, request(1, "x"))
+	mustCall(t, w.nodes[0], 1, request(1, "x"))
 	_ = w.nodes[1].Close()
 	again := start(t, Config{Self: 1, Cluster: testCluster, Incarnation: 2, Listener: listen(t), Handle: echo})
 	w.nodes[0].SetPeers(map[message.NodeID]Peer{1: {Address: again.cfg.Listener.Addr().String(), Incarnation: 2}})
 	// The end of the old connection may still be unnoticed: then this request was lost with it.
 	eventually(t, "an answer from the new port", func() bool {
-		a, err := w.nodes[0].Call(within(t), 1, request(2, "y"), nil)
+		a, err := w.nodes[0].Call(testContext(t), 1, request(2, "y"), nil)
 		return err == nil && a.Value == 2
 	})
 }
 
 // A peer that dials us lives: what failed before is tried again at once, without waiting for the pause.
-func TestNewsEndsThePause(t *testing.T) {
+func TestInboundConnectionResetsBackoff(t *testing.T) {
 	a := start(t, Config{Self: 0, Cluster: testCluster, Listener: listen(t), Handle: echo})
 	l := listen(t)
 	address := l.Addr().String()
 	_ = l.Close()
 	a.SetPeers(map[message.NodeID]Peer{1: {Address: address}})
-	_, err := a.Call(within(t), 1, request(1, "x"), nil)
+	_, err := a.Call(testContext(t), 1, request(1, "x"), nil)
 	linkError(t, err)
-	a.link(1).outlets[classMessage].after = a.now() + int64(time.Hour)
+	a.link(1).dialers[classMessage].retryAt = a.now() + int64(time.Hour)
 	l, err = net.Listen("tcp", address)
 	if err != nil {
 		t.Skip("the port was taken by another")
 	}
 	b := start(t, Config{Self: 1, Cluster: testCluster, Listener: l, Handle: echo})
 	b.SetPeers(map[message.NodeID]Peer{0: {Address: a.cfg.Listener.Addr().String()}})
-	ask(t, b, 0, request(2, "y"))
-	ask(t, a, 1, request(3, "z"))
+	mustCall(t, b, 0, request(2, "y"))
+	mustCall(t, a, 1, request(3, "z"))
 }
 
-func TestConnectionLostMaySent(t *testing.T) {
-	g := &gate{}
+func TestLostConnectionReportsMaybeSent(t *testing.T) {
+	g := &heldRequests{}
 	w := newNetwork(t, 2, nil, func(c *Config) { c.Handle = g.handle })
 	got := make(chan error, 1)
 	w.nodes[0].Start(1, request(1, "x"), nil, func(_ *message.Message, err error) { got <- err })
 	eventually(t, "the request arrives", func() bool { return g.count() == 1 })
 	_ = w.nodes[1].Close()
-	if e := linkError(t, get(t, got, "the failure")); !e.MaybeSent() || e.Code != message.Unavailable {
+	if e := linkError(t, receive(t, got, "the failure")); !e.MaybeSent() || e.Code != message.Unavailable {
 		t.Fatal(e)
 	}
 	g.held[0]() // an answer to nobody harms nothing
 }
 
 func TestCancel(t *testing.T) {
-	g := &gate{}
+	g := &heldRequests{}
 	w := newNetwork(t, 2, nil, func(c *Config) { c.Handle = g.handle })
 	cancel := w.nodes[0].Start(1, request(1, "x"), nil, func(*message.Message, error) { t.Error("done was called after cancel") })
 	eventually(t, "the request arrives", func() bool { return g.count() == 1 })
@@ -200,18 +200,18 @@ func TestCancel(t *testing.T) {
 	}
 	g.held[0]()
 	g.held[1]()
-	eventually(t, "both late answers are dropped", func() bool { return stat(w.nodes[0], answersDropped) == 2 })
+	eventually(t, "both late answers are dropped", func() bool { return stat(w.nodes[0], repliesDropped) == 2 })
 }
 
 func TestBusy(t *testing.T) {
-	g := &gate{}
+	g := &heldRequests{}
 	w := newNetwork(t, 1, nil, func(c *Config) { c.Handle = g.handle })
 	c := start(t, Config{Self: message.NoNode, Limits: Limits{Pending: 2}})
 	c.SetPeers(w.peers)
 	for range 2 {
 		c.Start(0, request(1, "x"), nil, func(*message.Message, error) {})
 	}
-	_, err := c.Call(within(t), 0, request(1, "x"), nil)
+	_, err := c.Call(testContext(t), 0, request(1, "x"), nil)
 	if e := linkError(t, err); e.Code != message.Busy || e.MaybeSent() {
 		t.Fatal(err)
 	}
@@ -232,7 +232,7 @@ func TestFullQueue(t *testing.T) {
 	for range 100 {
 		tr.Start(1, request(1, strings.Repeat("x", 50)), nil, func(_ *message.Message, err error) { results <- err })
 	}
-	first := linkError(t, get(t, results, "a refusal"))
+	first := linkError(t, receive(t, results, "a refusal"))
 	if first.Code != message.Busy || first.MaybeSent() {
 		t.Fatal(first)
 	}
@@ -247,7 +247,7 @@ func TestFullQueue(t *testing.T) {
 	}
 	close(blocked)
 	for range 99 {
-		if e := linkError(t, get(t, results, "a failure")); e.MaybeSent() { // TRANSPORT5: no byte left
+		if e := linkError(t, receive(t, results, "a failure")); e.MaybeSent() { // TRANSPORT5: no byte left
 			t.Fatal(e)
 		}
 	}
@@ -268,26 +268,26 @@ func TestRaftAndChunks(t *testing.T) {
 			return string(p) != "refuse"
 		}
 	})
-	for _, size := range []int{0, 1, attachFrom - 1, attachFrom, 5 << 20} {
+	for _, size := range []int{0, 1, minZeroCopy - 1, minZeroCopy, 5 << 20} {
 		for to := message.NodeID(1); to <= 2; to++ {
 			want := bytes.Repeat([]byte{byte(size), 2, 3}, size/3+1)[:size]
 			cut := bytes.Clone(want)
 			if err := w.nodes[0].SendRaft(to, 10+uint64(to), cut[:size/3], nil, cut[size/3:size/2], cut[size/2:]); err != nil {
 				t.Fatal(err)
 			}
-			if got := get(t, batches, "a batch"); got.from != 0 || got.incarnation != 10 || !bytes.Equal(got.payload, want) {
+			if got := receive(t, batches, "a batch"); got.from != 0 || got.incarnation != 10 || !bytes.Equal(got.payload, want) {
 				t.Fatalf("%d bytes to %d: from %d incarnation %d, %d bytes", size, to, got.from, got.incarnation, len(got.payload))
 			}
-			if err := w.nodes[0].SendChunk(within(t), to, 10+uint64(to), bytes.Clone(want)); err != nil {
+			if err := w.nodes[0].SendChunk(testContext(t), to, 10+uint64(to), bytes.Clone(want)); err != nil {
 				t.Fatal(err)
 			}
-			if got := get(t, chunks, "a chunk"); got.from != 0 || got.incarnation != 10 || !bytes.Equal(got.payload, want) {
+			if got := receive(t, chunks, "a chunk"); got.from != 0 || got.incarnation != 10 || !bytes.Equal(got.payload, want) {
 				t.Fatalf("chunk of %d bytes to %d", size, to)
 			}
 		}
 	}
 	for to := message.NodeID(1); to <= 2; to++ {
-		if err := linkError(t, w.nodes[0].SendChunk(within(t), to, 10+uint64(to), []byte("refuse"))); err.Code != message.Unavailable {
+		if err := linkError(t, w.nodes[0].SendChunk(testContext(t), to, 10+uint64(to), []byte("refuse"))); err.Code != message.Unavailable {
 			t.Fatal(err)
 		}
 	}
@@ -301,23 +301,23 @@ func TestOtherIncarnationIsDropped(t *testing.T) {
 	if err := w.nodes[0].SendRaft(1, 2, []byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.nodes[0].SendChunk(within(t), 1, 2, []byte("x")); err == nil {
+	if err := w.nodes[0].SendChunk(testContext(t), 1, 2, []byte("x")); err == nil {
 		t.Fatal("the chunk was taken")
 	}
 	eventually(t, "both are counted", func() bool { return stat(w.nodes[1], otherIncarnation) == 2 })
 
 	// A node that says another incarnation in its batch than in its hello.
 	s := dialRaw(t, w.peers[1].Address)
-	s.greet(nodeHello(0, classRaft, 7))
-	f := &frame{kind: kindRaft, src: 0, dst: 1, prefix: make([]byte, incarnations)}
+	s.handshake(nodeHello(0, classRaft, 7))
+	f := &frame{kind: kindRaft, src: 0, dst: 1, prefix: make([]byte, incarnationsSize)}
 	f.prefix[0], f.prefix[8] = 1, 8
-	s.say(f.append(nil))
+	s.send(f.append(nil))
 	eventually(t, "the third is counted", func() bool { return stat(w.nodes[1], otherIncarnation) == 3 })
 }
 
 func TestIdentify(t *testing.T) {
 	w := newNetwork(t, 3, nil, nil)
-	got, err := w.nodes[0].Identify(within(t), w.peers[2].Address)
+	got, err := w.nodes[0].Identify(testContext(t), w.peers[2].Address)
 	if err != nil || got != (Greeting{Node: 2, Cluster: testCluster, Incarnation: 1}) {
 		t.Fatalf("%+v %v", got, err)
 	}
@@ -339,7 +339,7 @@ func TestSetDirectory(t *testing.T) {
 	d = d.Clone()
 	d.Nodes[1].Address = "" // not known now: what was known stays
 	tr.SetDirectory(d)
-	ask(t, tr, 2, request(1, "x"))
+	mustCall(t, tr, 2, request(1, "x"))
 }
 
 func TestConfigRefusals(t *testing.T) {
@@ -352,9 +352,9 @@ func TestConfigRefusals(t *testing.T) {
 	}
 }
 
-func TestCloseLeavesNothing(t *testing.T) {
+func TestCloseLeaksNoGoroutines(t *testing.T) {
 	before := runtime.NumGoroutine()
-	g := &gate{}
+	g := &heldRequests{}
 	w := newNetwork(t, 4, edges(0, 1, 1, 2, 2, 3), func(c *Config) {
 		if c.Self == 3 {
 			c.Handle = g.handle
@@ -368,28 +368,28 @@ func TestCloseLeavesNothing(t *testing.T) {
 		eventually(t, "the request arrives", func() bool { return g.count() == i+1 })
 	}
 	_ = w.nodes[0].SendRaft(2, 1, []byte("x"))
-	_ = w.nodes[3].SendChunk(within(t), 0, 1, []byte("x"))
+	_ = w.nodes[3].SendChunk(testContext(t), 0, 1, []byte("x"))
 	silent := dialRaw(t, w.peers[0].Address)
 	for _, tr := range append(w.nodes, c) {
 		if err := tr.Close(); err != nil {
 			t.Error(err)
 		}
-		_, err := tr.Call(within(t), 2, request(1, "x"), nil)
+		_, err := tr.Call(testContext(t), 2, request(1, "x"), nil)
 		if e := linkError(t, err); e.MaybeSent() {
 			t.Error(err)
 		}
 		_ = tr.Close()
 	}
 	for range 2 {
-		linkError(t, get(t, failed, "what was under way fails"))
+		linkError(t, receive(t, failed, "what was under way fails"))
 	}
-	silent.ends()
+	silent.expectClosed()
 	eventually(t, fmt.Sprintf("only %d goroutines are left", before), func() bool { return runtime.NumGoroutine() <= before })
 }
 
 func TestStats(t *testing.T) {
 	w := newNetwork(t, 2, nil, nil)
-	ask(t, w.nodes[0], 1, request(1, "x"))
+	mustCall(t, w.nodes[0], 1, request(1, "x"))
 	got := map[string]uint64{}
 	for _, c := range w.nodes[0].Stats() {
 		if _, twice := got[c.Name]; twice || c.Name == "transport_" {

@@ -12,7 +12,7 @@ import (
 
 // TRANSPORT5, from the other side: what never left is told as not sent, also when the connection fails between a request's
 // registration and its place in the queue.
-func TestWhatNeverLeftIsTold(t *testing.T) {
+func TestUnsentRequestsReportNotSent(t *testing.T) {
 	const transports, callers = 300, 8
 	for range transports {
 		goOn := make(chan struct{})
@@ -27,7 +27,7 @@ func TestWhatNeverLeftIsTold(t *testing.T) {
 				if i == callers/2 {
 					close(goOn)
 				}
-				_, err := tr.Call(within(t), 0, request(1, "x"), nil)
+				_, err := tr.Call(testContext(t), 0, request(1, "x"), nil)
 				var e *LinkError
 				if !errors.As(err, &e) || e.MaybeSent() {
 					t.Errorf("%v", err)

@@ -7,53 +7,53 @@ import (
 	"sync"
 )
 
-// mostLent is the largest body whose memory is used again. Few are larger: an entry of a company's log is half of it.
-const mostLent = 8 << 20
+// maxPooledFrame is the largest body whose memory is used again. Few are larger: an entry of a company's log is half of it.
+const maxPooledFrame = 8 << 20
 
-// bodies are memory for long frames that nobody keeps once they are dispatched. Those who copy a large company's log
+// frameBuffers are memory for long frames that nobody keeps once they are dispatched. Those who copy a large company's log
 // would else make garbage as fast as they copy.
-var bodies = sync.Pool{New: func() any { return new([]byte) }}
+var frameBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // readFrame reads one frame of at most bound bytes, into memory of its own. A long one that is to be used up at once
 // may be put into lent memory; done gives that back.
-func readFrame(r *bufio.Reader, bound int, lend bool) (frame, error) {
+func readFrame(r *bufio.Reader, maxSize int, usePool bool) (frame, error) {
 	head, err := r.Peek(lengthSize)
 	if err != nil {
 		return frame{}, err
 	}
 	n := binary.LittleEndian.Uint32(head)
-	if n < headSize || uint64(n) > uint64(bound) {
-		return frame{}, malformed("frame length %d is outside the range %d..%d", n, headSize, bound)
+	if n < headerSize || uint64(n) > uint64(maxSize) {
+		return frame{}, malformed("frame length %d is outside the range %d..%d", n, headerSize, maxSize)
 	}
 	if _, err := r.Discard(lengthSize); err != nil {
 		return frame{}, err
 	}
-	if !lend || n < attachFrom || n > mostLent {
+	if !usePool || n < minZeroCopy || n > maxPooledFrame {
 		b, err := readBody(r, int(n), nil)
 		if err != nil {
 			return frame{}, err
 		}
 		return parseFrame(b)
 	}
-	body := bodies.Get().(*[]byte)
+	body := frameBuffers.Get().(*[]byte)
 	if *body, err = readBody(r, int(n), *body); err != nil {
 		return frame{}, err
 	}
 	f, err := parseFrame(*body)
-	f.body = body
+	f.pooled = body
 	return f, err
 }
 
 // nextFrame is readFrame, but a short frame that has come as a whole stays where it was read: it is valid until the next one is
 // read. Most frames are short, and most of what they say is used up at once.
-func nextFrame(r *bufio.Reader, bound int, lend bool) (frame, error) {
+func nextFrame(r *bufio.Reader, maxSize int, usePool bool) (frame, error) {
 	head, err := r.Peek(lengthSize)
 	if err != nil {
 		return frame{}, err
 	}
 	n := int64(binary.LittleEndian.Uint32(head))
-	if n < headSize || n >= attachFrom || n > int64(bound) || int64(r.Buffered()) < lengthSize+n {
-		return readFrame(r, bound, lend)
+	if n < headerSize || n >= minZeroCopy || n > int64(maxSize) || int64(r.Buffered()) < lengthSize+n {
+		return readFrame(r, maxSize, usePool)
 	}
 	b, err := r.Peek(lengthSize + int(n))
 	if err != nil {
@@ -63,14 +63,14 @@ func nextFrame(r *bufio.Reader, bound int, lend bool) (frame, error) {
 		return frame{}, err
 	}
 	f, err := parseFrame(b[lengthSize:len(b):len(b)])
-	f.passing = true
+	f.transient = true
 	return f, err
 }
 
-// done gives lent memory back: nothing may point into the frame any more.
-func (f *frame) done() {
-	if f.body != nil {
-		bodies.Put(f.body)
+// recycle gives lent memory back: nothing may point into the frame any more.
+func (f *frame) recycle() {
+	if f.pooled != nil {
+		frameBuffers.Put(f.pooled)
 		*f = frame{}
 	}
 }
@@ -78,15 +78,15 @@ func (f *frame) done() {
 // readBody reads n bytes, into have if they fit there. Memory follows the bytes that came, not the length that was
 // promised (TRANSPORT1).
 func readBody(r io.Reader, n int, have []byte) ([]byte, error) {
-	const atOnce = 2 << 20
+	const initialSize = 2 << 20
 	var b []byte
 	if n <= cap(have) {
 		b = have[:n]
 	} else {
-		b = make([]byte, min(n, atOnce))
+		b = make([]byte, min(n, initialSize))
 	}
 	if n, err := io.ReadFull(r, b); err != nil {
-		if plantedTorn && n >= headSize {
+		if plantedTorn && n >= headerSize {
 			return b, nil
 		}
 		return nil, err

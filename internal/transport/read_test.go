@@ -11,7 +11,7 @@ import (
 
 // What a node is asked, and what it answers, may be kept while more comes on the same connection, also through a node
 // that relays.
-func TestShortFramesAreKept(t *testing.T) {
+func TestMessagesOutliveReadBuffer(t *testing.T) {
 	const many = 500
 	type kept struct {
 		m     *message.Message
@@ -31,7 +31,7 @@ func TestShortFramesAreKept(t *testing.T) {
 	})
 	c := w.client(t, 0)
 	for to := range message.NodeID(2) {
-		ctx := within(t)
+		ctx := testContext(t)
 		wait := func(what chan struct{}) {
 			t.Helper()
 			select {
@@ -77,7 +77,7 @@ func TestShortFramesAreKept(t *testing.T) {
 }
 
 // A piece of a snapshot belongs to who takes it, also when the next one is read.
-func TestChunksAreKept(t *testing.T) {
+func TestChunksOutliveReadBuffer(t *testing.T) {
 	var mu sync.Mutex
 	var kept []string
 	var taken [][]byte
@@ -90,7 +90,7 @@ func TestChunksAreKept(t *testing.T) {
 		}
 	})
 	for i := range 10 {
-		if err := w.nodes[0].SendChunk(within(t), 1, w.nodes[1].cfg.Incarnation, fmt.Appendf(nil, "chunk %d", i)); err != nil {
+		if err := w.nodes[0].SendChunk(testContext(t), 1, w.nodes[1].cfg.Incarnation, fmt.Appendf(nil, "chunk %d", i)); err != nil {
 			t.Fatal(err)
 		}
 	}
