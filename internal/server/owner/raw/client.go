@@ -31,7 +31,7 @@ func Dial(ctx context.Context, addresses []string, groups int) (*Client, error) 
 	c := &Client{transport: t}
 	for i := 0; ; i++ {
 		g := len(c.leaders)
-		a, err := c.ask(ctx, message.NodeID(i%len(addresses)), g, message.WHOISLEADER, nil)
+		a, err := c.call(ctx, message.NodeID(i%len(addresses)), g, message.WHOISLEADER, nil)
 		if err == nil && a.Value < uint64(len(addresses)) && (groups == 1 || a.Value == uint64(g%len(addresses))) {
 			if c.leaders = append(c.leaders, message.NodeID(a.Value)); len(c.leaders) == groups {
 				return c, nil
@@ -47,7 +47,7 @@ func Dial(ctx context.Context, addresses []string, groups int) (*Client, error) 
 	}
 }
 
-func (c *Client) ask(ctx context.Context, to message.NodeID, group int, op message.Op, p []byte) (*message.Message, error) {
+func (c *Client) call(ctx context.Context, to message.NodeID, group int, op message.Op, p []byte) (*message.Message, error) {
 	m := message.New(op)
 	m.Company, m.Data = message.CompanyID(group), p
 	a, err := c.transport.Call(ctx, to, m, nil)
@@ -60,7 +60,7 @@ func (c *Client) ask(ctx context.Context, to message.NodeID, group int, op messa
 // do asks the leader of the group whose turn it is.
 func (c *Client) do(ctx context.Context, op message.Op, p []byte) error {
 	g := int(c.next.Add(1) % uint64(len(c.leaders)))
-	_, err := c.ask(ctx, c.leaders[g], g, op, p)
+	_, err := c.call(ctx, c.leaders[g], g, op, p)
 	return err
 }
 

@@ -39,8 +39,8 @@ func (c *counter) RecoverFromSnapshot(io.Reader, []sm.SnapshotFile, <-chan struc
 func (c *counter) Close() error { return nil }
 
 const (
-	shard   = 1               // the first one
-	opLimit = 5 * time.Second // for an operation whose caller sets none
+	firstShard = 1               // the first one
+	opTimeout  = 5 * time.Second // for an operation whose caller sets none
 )
 
 // Group is the replicas of one shard.
@@ -98,14 +98,14 @@ func Start(ctx context.Context, cfg Config) (_ *Group, err error) {
 		return nil, err
 	}
 	for i := range addresses {
-		nh, err := replica(filepath.Join(g.dir, fmt.Sprint(i)), i, addresses, cfg)
+		nh, err := startReplica(filepath.Join(g.dir, fmt.Sprint(i)), i, addresses, cfg)
 		if err != nil {
 			return nil, err
 		}
 		g.hosts = append(g.hosts, nh)
 	}
 	for {
-		if id, _, ok, err := g.hosts[0].GetLeaderID(shard); err == nil && ok {
+		if id, _, ok, err := g.hosts[0].GetLeaderID(firstShard); err == nil && ok {
 			g.leader = int(id - 1)
 			return g, nil
 		}
@@ -117,8 +117,8 @@ func Start(ctx context.Context, cfg Config) (_ *Group, err error) {
 	}
 }
 
-// replica starts the one that listens at addresses[i], with its files in dir.
-func replica(dir string, i int, addresses []string, cfg Config) (*dragonboat.NodeHost, error) {
+// startReplica starts the one that listens at addresses[i], with its files in dir.
+func startReplica(dir string, i int, addresses []string, cfg Config) (*dragonboat.NodeHost, error) {
 	members := map[uint64]dragonboat.Target{}
 	for j, a := range addresses {
 		members[uint64(j+1)] = a
@@ -135,7 +135,7 @@ func replica(dir string, i int, addresses []string, cfg Config) (*dragonboat.Nod
 	}
 	for g := range cfg.groups() {
 		if err := nh.StartConcurrentReplica(members, false, func(_, _ uint64) sm.IConcurrentStateMachine { return &counter{} }, config.Config{
-			ReplicaID: uint64(i + 1), ShardID: uint64(shard + g), CheckQuorum: true, PreVote: true,
+			ReplicaID: uint64(i + 1), ShardID: uint64(firstShard + g), CheckQuorum: true, PreVote: true,
 			ElectionRTT: uint64(cfg.Election), HeartbeatRTT: uint64(cfg.Heartbeat),
 		}); err != nil {
 			nh.Close()
@@ -147,28 +147,28 @@ func replica(dir string, i int, addresses []string, cfg Config) (*dragonboat.Nod
 
 // propose has one operation, a proposal of its own, committed and applied.
 func propose(ctx context.Context, nh *dragonboat.NodeHost, group int, p []byte) error {
-	_, err := nh.SyncPropose(ctx, nh.GetNoOPSession(uint64(shard+group)), p)
+	_, err := nh.SyncPropose(ctx, nh.GetNoOPSession(uint64(firstShard+group)), p)
 	return err
 }
 
-// confirm reads linearizably.
-func confirm(ctx context.Context, nh *dragonboat.NodeHost, group int) error {
-	_, err := nh.SyncRead(ctx, uint64(shard+group), nil)
+// linearizableRead reads linearizably.
+func linearizableRead(ctx context.Context, nh *dragonboat.NodeHost, group int) error {
+	_, err := nh.SyncRead(ctx, uint64(firstShard+group), nil)
 	return err
 }
 
 // Write proposes p at the replica that led when the group had started.
 func (g *Group) Write(ctx context.Context, p []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, opLimit) // Dragonboat wants a limit
+	ctx, cancel := context.WithTimeout(ctx, opTimeout) // Dragonboat wants a limit
 	defer cancel()
 	return propose(ctx, g.hosts[g.leader], 0, p)
 }
 
 // Confirm reads there.
 func (g *Group) Confirm(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, opLimit)
+	ctx, cancel := context.WithTimeout(ctx, opTimeout)
 	defer cancel()
-	return confirm(ctx, g.hosts[g.leader], 0)
+	return linearizableRead(ctx, g.hosts[g.leader], 0)
 }
 
 func freeAddresses(n int) ([]string, error) {
@@ -202,13 +202,13 @@ func (g *Group) Propose(ctx context.Context, clients, size int, warmup, length t
 
 // Read has clients read linearizably at the leader.
 func (g *Group) Read(ctx context.Context, clients int, warmup, length time.Duration) []time.Duration {
-	return g.run(ctx, clients, warmup, length, func(ctx context.Context, nh *dragonboat.NodeHost) error { return confirm(ctx, nh, 0) })
+	return g.run(ctx, clients, warmup, length, func(ctx context.Context, nh *dragonboat.NodeHost) error { return linearizableRead(ctx, nh, 0) })
 }
 
 func (g *Group) run(ctx context.Context, clients int, warmup, length time.Duration, op func(context.Context, *dragonboat.NodeHost) error) []time.Duration {
 	nh := g.hosts[g.leader]
-	count := time.Now().Add(warmup)
-	end := count.Add(length)
+	measureFrom := time.Now().Add(warmup)
+	end := measureFrom.Add(length)
 	ctx, cancel := context.WithDeadline(ctx, end.Add(5*time.Second))
 	defer cancel()
 	var (
@@ -220,7 +220,7 @@ func (g *Group) run(ctx context.Context, clients int, warmup, length time.Durati
 		wg.Go(func() {
 			var took []time.Duration
 			for begin := time.Now(); begin.Before(end) && ctx.Err() == nil; begin = time.Now() {
-				if op(ctx, nh) == nil && begin.After(count) {
+				if op(ctx, nh) == nil && begin.After(measureFrom) {
 					took = append(took, time.Since(begin))
 				}
 			}

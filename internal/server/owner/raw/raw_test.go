@@ -12,10 +12,10 @@ import (
 	"dmalloc/message"
 )
 
-var times = Config{Replicas: 3, Tick: 10, Election: 20, Heartbeat: 2}
+var testConfig = Config{Replicas: 3, Tick: 10, Election: 20, Heartbeat: 2}
 
-// limit is what a test may take on a machine that is busy with something else.
-func limit(t *testing.T) context.Context {
+// testContext is what a test may take on a machine that is busy with something else.
+func testContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
 	return ctx
@@ -23,8 +23,8 @@ func limit(t *testing.T) context.Context {
 
 // A group in one process writes and reads.
 func TestGroup(t *testing.T) {
-	ctx := limit(t)
-	cfg := times
+	ctx := testContext(t)
+	cfg := testConfig
 	cfg.Dir = t.TempDir()
 	g, err := Start(ctx, cfg)
 	if err != nil {
@@ -32,7 +32,7 @@ func TestGroup(t *testing.T) {
 	}
 	defer g.Close()
 	count := func() uint64 {
-		n, err := g.hosts[g.leader].StaleRead(shard, nil)
+		n, err := g.hosts[g.leader].StaleRead(firstShard, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -59,7 +59,7 @@ func TestServe(t *testing.T) {
 }
 
 func serve(t *testing.T, groups int) {
-	ctx := limit(t)
+	ctx := testContext(t)
 	ports, err := freeAddresses(6)
 	if err != nil {
 		t.Fatal(err)
@@ -68,7 +68,7 @@ func serve(t *testing.T, groups int) {
 	var wg sync.WaitGroup
 	failures := make([]error, 3)
 	for i := range failures {
-		cfg := ServerConfig{Config: times, Index: i, Raft: ports[:3], Listen: ports[3+i]}
+		cfg := ServerConfig{Config: testConfig, Index: i, Raft: ports[:3], Listen: ports[3+i]}
 		cfg.Dir, cfg.Groups = t.TempDir(), groups
 		wg.Go(func() { failures[i] = Serve(serving, cfg) })
 	}
@@ -103,15 +103,15 @@ func serve(t *testing.T, groups int) {
 			t.Errorf("group %d is led by %d", g, leader)
 		}
 	}
-	if _, err := c.ask(ctx, 0, groups, message.WRITE, nil); message.CodeOf(err) != message.InvalidArgument {
+	if _, err := c.call(ctx, 0, groups, message.WRITE, nil); message.CodeOf(err) != message.InvalidArgument {
 		t.Errorf("a group too many: %v", err)
 	}
-	if _, err := c.ask(ctx, c.leaders[0], 0, message.MALLOC, nil); message.CodeOf(err) != message.Unsupported {
+	if _, err := c.call(ctx, c.leaders[0], 0, message.MALLOC, nil); message.CodeOf(err) != message.Unsupported {
 		t.Errorf("MALLOC: %v", err)
 	}
 }
 
-func TestServeRefusesAnIndexThatIsNone(t *testing.T) {
+func TestServeRejectsInvalidIndex(t *testing.T) {
 	for _, i := range []int{-1, 1} {
 		if err := Serve(t.Context(), ServerConfig{Index: i, Raft: []string{"127.0.0.1:1"}}); message.CodeOf(err) != message.InvalidArgument {
 			t.Errorf("%d: %v", i, err)
@@ -131,7 +131,7 @@ func TestBusy(t *testing.T) {
 }
 
 // Where nobody serves, a client ends with its context.
-func TestDialEnds(t *testing.T) {
+func TestDialStopsWithContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := Dial(ctx, []string{"127.0.0.1:1"}, 1); message.CodeOf(err) != message.Unavailable {

@@ -14,8 +14,8 @@ import (
 	"dmalloc/message"
 )
 
-// serverSlots is how many operations may be under way at once; beyond them Busy.
-const serverSlots = 4096
+// maxInFlight is how many operations may be under way at once; beyond them Busy.
+const maxInFlight = 4096
 
 // ServerConfig is one replica in a process of its own.
 type ServerConfig struct {
@@ -36,12 +36,12 @@ func Serve(ctx context.Context, cfg ServerConfig) error {
 	if err != nil {
 		return fmt.Errorf("listen for clients of raw Dragonboat: %w", err)
 	}
-	nh, err := replica(cfg.Dir, cfg.Index, cfg.Raft, cfg.Config)
+	nh, err := startReplica(cfg.Dir, cfg.Index, cfg.Raft, cfg.Config)
 	if err != nil {
 		_ = l.Close()
 		return err
 	}
-	s := &server{host: nh, groups: cfg.groups(), slots: make(chan struct{}, serverSlots)}
+	s := &server{host: nh, groups: cfg.groups(), slots: make(chan struct{}, maxInFlight)}
 	t, err := transport.New(transport.Config{Self: message.NodeID(cfg.Index), Cluster: 1, Incarnation: 1, Listener: l, Handle: s.handle})
 	if err != nil {
 		_ = l.Close()
@@ -50,38 +50,38 @@ func Serve(ctx context.Context, cfg ServerConfig) error {
 	}
 	if cfg.groups() > 1 { // of one, whoever was elected leads: clients may have found it already
 		for g := cfg.Index; g < cfg.groups(); g += len(cfg.Raft) {
-			s.lead(ctx, g, uint64(cfg.Index+1))
+			s.acquireLeadership(ctx, g, uint64(cfg.Index+1))
 		}
 	}
 	<-ctx.Done()
 	err = t.Close()
-	s.busy.Wait()
+	s.running.Wait()
 	nh.Close()
 	return err
 }
 
 type server struct {
-	host   *dragonboat.NodeHost
-	groups int
-	slots  chan struct{}
-	busy   sync.WaitGroup
+	host    *dragonboat.NodeHost
+	groups  int
+	slots   chan struct{}
+	running sync.WaitGroup
 }
 
-// leadAgain is after how long a replica asks again for the lead of a group.
-const leadAgain = 100 * time.Millisecond
+// transferRetryInterval is after how long a replica asks again for the lead of a group.
+const transferRetryInterval = 100 * time.Millisecond
 
-// lead waits until a replica, which is this one, leads a group, and asks for that.
-func (s *server) lead(ctx context.Context, group int, replica uint64) {
+// acquireLeadership waits until a replica, which is this one, leads a group, and asks for that.
+func (s *server) acquireLeadership(ctx context.Context, group int, replica uint64) {
 	for ctx.Err() == nil {
-		id, _, ok, err := s.host.GetLeaderID(uint64(shard + group))
+		id, _, ok, err := s.host.GetLeaderID(uint64(firstShard + group))
 		if err == nil && ok && id == replica {
 			return
 		}
 		if ok {
-			_ = s.host.RequestLeaderTransfer(uint64(shard+group), replica) // Raft may not do it: it is asked again
+			_ = s.host.RequestLeaderTransfer(uint64(firstShard+group), replica) // Raft may not do it: it is asked again
 		}
 		select {
-		case <-time.After(leadAgain):
+		case <-time.After(transferRetryInterval):
 		case <-ctx.Done():
 		}
 	}
@@ -96,13 +96,13 @@ func (s *server) handle(ctx context.Context, _ transport.Peer, m *message.Messag
 	}
 	switch m.Op {
 	case message.WHOISLEADER:
-		reply(s.leader(m, group))
+		reply(s.leaderReply(m, group))
 		return
 	case message.WRITE:
 		p := bytes.Clone(m.Data) // the log keeps it longer than the frame lasts
 		do = func(ctx context.Context) error { return propose(ctx, s.host, group, p) }
 	case message.READ:
-		do = func(ctx context.Context) error { return confirm(ctx, s.host, group) }
+		do = func(ctx context.Context) error { return linearizableRead(ctx, s.host, group) }
 	default:
 		reply(m.Answer(message.Unsupported, m.Op.String()+" is not supported by raw Dragonboat"))
 		return
@@ -113,9 +113,9 @@ func (s *server) handle(ctx context.Context, _ transport.Peer, m *message.Messag
 		reply(m.Answer(message.Busy, "too many operations are in progress"))
 		return
 	}
-	s.busy.Go(func() {
+	s.running.Go(func() {
 		defer func() { <-s.slots }()
-		ctx, cancel := context.WithTimeout(ctx, opLimit)
+		ctx, cancel := context.WithTimeout(ctx, opTimeout)
 		defer cancel()
 		if err := do(ctx); err != nil {
 			reply(m.Answer(message.Unavailable, err.Error()))
@@ -125,8 +125,8 @@ func (s *server) handle(ctx context.Context, _ transport.Peer, m *message.Messag
 	})
 }
 
-func (s *server) leader(m *message.Message, group int) *message.Message {
-	id, _, ok, err := s.host.GetLeaderID(uint64(shard + group))
+func (s *server) leaderReply(m *message.Message, group int) *message.Message {
+	id, _, ok, err := s.host.GetLeaderID(uint64(firstShard + group))
 	if err != nil || !ok {
 		return m.Answer(message.Unavailable, "this replica knows of no leader")
 	}

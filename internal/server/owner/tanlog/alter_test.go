@@ -13,22 +13,22 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-// images makes what a clean end leaves and what a kill leaves, of a node that was started twice and took a snapshot.
-func images(t *testing.T) (live, ended, killed string) {
+// makeImages makes what a clean end leaves and what a kill leaves, of a node that was started twice and took a snapshot.
+func makeImages(t *testing.T) (live, ended, killed string) {
 	t.Helper()
 	rnd := newRand(3)
 	live = filepath.Join(t.TempDir(), "node")
-	s := single(t, live)
+	s := openSingleHost(t, live)
 	s.writeMany(rnd, 60)
 	s.snapshot()
 	s.close()
-	s = single(t, live)
+	s = openSingleHost(t, live)
 	s.writeMany(rnd, 60)
 	killed = live + "-killed"
-	quietImage(t, live, killed)
+	crashImage(t, live, killed)
 	s.close()
 	ended = live + "-ended"
-	image(t, live, ended)
+	copyDir(t, live, ended)
 	mustCheck(t, ended)
 	mustCheck(t, killed)
 	return live, ended, killed
@@ -58,8 +58,8 @@ func (a alteration) apply(t *testing.T) {
 	}
 }
 
-// kind is what a file is for, to count by.
-func kind(path string) string {
+// fileKind is what a file is for, to count by.
+func fileKind(path string) string {
 	name := filepath.Base(path)
 	if ext := filepath.Ext(name); ext == ".log" || ext == ".index" || ext == ".gbsnap" {
 		return ext
@@ -68,8 +68,8 @@ func kind(path string) string {
 	return name
 }
 
-// sample picks bytes to alter: some anywhere, all headers of some records, and every byte of the last 64.
-func sample(t *testing.T, path string, seed uint64, n int) []alteration {
+// sampleAlterations picks bytes to alter: some anywhere, all headers of some records, and every byte of the last 64.
+func sampleAlterations(t *testing.T, path string, seed uint64, n int) []alteration {
 	t.Helper()
 	st, err := os.Stat(path)
 	if err != nil {
@@ -97,7 +97,7 @@ func sample(t *testing.T, path string, seed uint64, n int) []alteration {
 	if filepath.Ext(path) != ".log" {
 		return all
 	}
-	records, err := ends(path)
+	records, err := recordEnds(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,19 +111,19 @@ func sample(t *testing.T, path string, seed uint64, n int) []alteration {
 // Nothing in these images is torn, so that an altered byte anywhere must be refused.
 func TestEveryAlteredByteIsRefused(t *testing.T) {
 	slow.Long(t)
-	_, ended, killed := images(t)
+	_, ended, killed := makeImages(t)
 	tried, found := map[string]int{}, map[string]int{}
 	for _, dir := range []string{ended, killed} {
 		for i, path := range filesOf(t, dir) {
-			for _, a := range sample(t, path, uint64(i), 60) {
+			for _, a := range sampleAlterations(t, path, uint64(i), 60) {
 				a.apply(t)
 				r, err := Check(dir)
 				a.apply(t)
-				tried[kind(path)]++
+				tried[fileKind(path)]++
 				var d *DamageError
 				switch {
 				case errors.As(err, &d):
-					found[kind(path)]++
+					found[fileKind(path)]++
 				default:
 					t.Errorf("accepted: %s offset %d mask %#x: %v, %v", path, a.offset, a.mask, r, err)
 				}
@@ -142,9 +142,9 @@ func TestEveryAlteredByteIsRefused(t *testing.T) {
 // A torn end hides nothing that is whole: an altered byte before it is refused, the last record's length too.
 func TestAlteredBytesBeforeTornEnd(t *testing.T) {
 	slow.Long(t)
-	_, _, killed := images(t)
-	path := one(t, killed, "*.log")
-	records, err := ends(path)
+	_, _, killed := makeImages(t)
+	path := lastMatch(t, killed, "*.log")
+	records, err := recordEnds(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,15 +171,15 @@ func TestAlteredBytesBeforeTornEnd(t *testing.T) {
 
 // A crash cuts the last log file anywhere. Dragonboat must start from what Check lets pass, and with
 // every entry that was whole.
-func TestCutLastLogPasses(t *testing.T) {
+func TestTruncatedLastLogPasses(t *testing.T) {
 	slow.Long(t)
-	live, _, killed := images(t)
-	path := one(t, killed, "*.log")
+	live, _, killed := makeImages(t)
+	path := lastMatch(t, killed, "*.log")
 	full, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	records, err := ends(path)
+	records, err := recordEnds(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -219,7 +219,7 @@ func TestCutLastLogPasses(t *testing.T) {
 			t.Fatalf("cut at %d, %v loses what ends at %d", cut, r, end)
 		}
 		if i%12 == 1 || i%15 == 10 {
-			startsWith(t, live, killed, entriesIn(t, killed))
+			expectEntriesAfterStart(t, live, killed, entriesIn(t, killed))
 		}
 	}
 }
@@ -236,7 +236,7 @@ func entriesIn(t *testing.T, dir string) (count uint64) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := &scanner{r: f, keep: true, each: func(_, _ int64, data []byte) error {
+		s := &scanner{r: f, keepData: true, each: func(_, _ int64, data []byte) error {
 			var u raftpb.Update
 			raftpb.MustUnmarshal(&u, data)
 			for _, e := range u.EntriesToSave {
@@ -255,11 +255,11 @@ func entriesIn(t *testing.T, dir string) (count uint64) {
 	return count
 }
 
-// startsWith puts an image where the node lived, starts it and counts its entries.
-func startsWith(t *testing.T, live, from string, want uint64) {
+// expectEntriesAfterStart puts an image where the node lived, starts it and counts its entries.
+func expectEntriesAfterStart(t *testing.T, live, from string, want uint64) {
 	t.Helper()
-	image(t, from, live)
-	s := single(t, live)
+	copyDir(t, from, live)
+	s := openSingleHost(t, live)
 	got := s.count()
 	s.close()
 	if got != want {
@@ -272,9 +272,9 @@ func startsWith(t *testing.T, live, from string, want uint64) {
 // record in the middle, would start without what follows.
 func TestSilentLossIsRefused(t *testing.T) {
 	slow.Skip(t)
-	live, _, killed := images(t)
-	path := one(t, killed, "*.log")
-	records, err := ends(path)
+	live, _, killed := makeImages(t)
+	path := lastMatch(t, killed, "*.log")
+	records, err := recordEnds(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -287,8 +287,8 @@ func TestSilentLossIsRefused(t *testing.T) {
 		if _, err := Check(killed); err == nil {
 			t.Fatalf("accepted at offset %d", a.offset)
 		}
-		image(t, killed, live)
-		s := single(t, live)
+		copyDir(t, killed, live)
+		s := openSingleHost(t, live)
 		if s.count() < all {
 			lost++
 		}

@@ -42,15 +42,15 @@ func Check(dir string, leaving ...Pair) (Report, error) {
 	}
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
-			return named(path, err)
+			return fileError(path, err)
 		}
 		if d.IsDir() {
-			return c.directory(path)
+			return c.checkDirectory(path)
 		}
 		return nil
 	})
 	if err == nil {
-		err = c.replicasAgree()
+		err = c.checkReplicas()
 	}
 	return c.report, err
 }
@@ -73,13 +73,13 @@ type replicaKey struct {
 
 // replica is what the directories of one replica told.
 type replica struct {
-	bootstrap bool   // its founders are recorded
-	log       bool   // it has a log
-	records   bool   // with something in it
-	snapshots bool   // it has a directory of snapshots
-	deleted   bool   // which says that the replica was removed from here
-	newest    uint64 // index of its newest snapshot
-	wanted    uint64 // index of the snapshot that its log starts from
+	hasBootstrap   bool   // its founders are recorded
+	hasLog         bool   // it has a log
+	hasRecords     bool   // with something in it
+	hasSnapshotDir bool   // it has a directory of snapshots
+	deleted        bool   // which says that the replica was removed from here
+	newestSnapshot uint64 // index of its newest snapshot
+	neededSnapshot uint64 // index of the snapshot that its log starts from
 }
 
 func (c *checker) replica(host string, shard, id uint64) *replica {
@@ -93,11 +93,11 @@ func (c *checker) replica(host string, shard, id uint64) *replica {
 	return r
 }
 
-// directory checks the files that lie in one directory.
-func (c *checker) directory(dir string) error {
+// checkDirectory checks the files that lie in one directory.
+func (c *checker) checkDirectory(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return named(dir, err)
+		return fileError(dir, err)
 	}
 	names := make([]string, 0, len(entries))
 	for _, e := range entries {
@@ -109,26 +109,26 @@ func (c *checker) directory(dir string) error {
 		path := filepath.Join(dir, name)
 		switch shard, id, bootstrap := parsePair("BOOTSTRAP-", name); {
 		case name == "NODEHOST.ID" || name == "dragonboat.ds":
-			err = c.flagFile(path)
+			err = c.checkFlagFile(path)
 		case bootstrap:
-			c.replica(filepath.Dir(filepath.Dir(dir)), shard, id).bootstrap = true
-			_, err = c.oneRecord(path)
+			c.replica(filepath.Dir(filepath.Dir(dir)), shard, id).hasBootstrap = true
+			_, err = c.readSingleRecord(path)
 		}
 		if err != nil {
 			return err
 		}
 	}
 	if shard, id, ok := parsePair("snapshot-", filepath.Base(dir)); ok {
-		return c.snapshots(dir, c.replica(filepath.Dir(filepath.Dir(dir)), shard, id))
+		return c.checkSnapshots(dir, c.replica(filepath.Dir(filepath.Dir(dir)), shard, id))
 	}
 	if files := listDatabase(names); files.any() {
-		return c.database(dir, files)
+		return c.checkDatabase(dir, files)
 	}
 	return nil
 }
 
-// replicasAgree compares what the directories of a replica told about each other (TANLOG4).
-func (c *checker) replicasAgree() error {
+// checkReplicas compares what the directories of a replica told about each other (TANLOG4).
+func (c *checker) checkReplicas() error {
 	for _, k := range c.order {
 		r := c.replicas[k]
 		if r.deleted || slices.Contains(c.leaving, Pair{k.shard, k.replicaID}) {
@@ -136,14 +136,14 @@ func (c *checker) replicasAgree() error {
 		}
 		name := fmt.Sprintf("%d-%d", k.shard, k.replicaID)
 		switch {
-		case r.snapshots && r.records && !r.bootstrap:
+		case r.hasSnapshotDir && r.hasRecords && !r.hasBootstrap:
 			return damagef(filepath.Join(k.host, "tandb", "bootstrap", "BOOTSTRAP-"+name), 0,
 				"the file is missing, though the replica has a log")
-		case r.bootstrap && r.newest > 0 && !r.log:
+		case r.hasBootstrap && r.newestSnapshot > 0 && !r.hasLog:
 			return damagef(filepath.Join(k.host, "tandb", "node-"+name), 0,
 				"the log is missing, though the replica has a snapshot")
-		case r.wanted > r.newest:
-			return damagef(filepath.Join(k.host, "snapshot-part-*", "snapshot-"+name, snapshotDir(r.wanted)), 0,
+		case r.neededSnapshot > r.newestSnapshot:
+			return damagef(filepath.Join(k.host, "snapshot-part-*", "snapshot-"+name, snapshotDir(r.neededSnapshot)), 0,
 				"the Raft snapshot that the log starts from is missing")
 		}
 	}
@@ -169,37 +169,37 @@ func (c *checker) open(path string) (*os.File, int64, error) {
 	return f, st.Size(), nil
 }
 
-// records scans a file of records.
-func (c *checker) records(path string, keep bool, each func(begin, end int64, data []byte) error) (tail, error) {
+// scanFile scans a file of records.
+func (c *checker) scanFile(path string, keepData bool, each func(begin, end int64, data []byte) error) (tail, error) {
 	f, size, err := c.open(path)
 	if err != nil {
-		return tail{}, named(path, err)
+		return tail{}, fileError(path, err)
 	}
 	defer func() { _ = f.Close() }() // opened for reading only
-	s := &scanner{r: f, keep: keep, each: each}
+	s := &scanner{r: f, keepData: keepData, each: each}
 	if filepath.Ext(path) == ".log" {
-		s.room, s.size = f, size
+		s.file, s.size = f, size
 	}
 	t, err := s.scan()
-	return t, named(path, err)
+	return t, fileError(path, err)
 }
 
-// finished scans a file of records that was synced before it got its name, so that it cannot be torn (TANLOG2).
-func (c *checker) finished(path string, keep bool, each func(begin, end int64, data []byte) error) error {
-	t, err := c.records(path, keep, each)
+// scanFinishedFile scans a file of records that was synced before it got its name, so that it cannot be torn (TANLOG2).
+func (c *checker) scanFinishedFile(path string, keepData bool, each func(begin, end int64, data []byte) error) error {
+	t, err := c.scanFile(path, keepData, each)
 	if err == nil && t.torn {
 		err = damagef(path, t.end, "%s, although the file was completely written", t.why)
 	}
 	return err
 }
 
-// oneRecord reads a file that consists of a single record.
-func (c *checker) oneRecord(path string) ([]byte, error) {
+// readSingleRecord reads a file that consists of a single record.
+func (c *checker) readSingleRecord(path string) ([]byte, error) {
 	var content []byte
 	count := 0
-	err := c.finished(path, true, func(begin, _ int64, data []byte) error {
+	err := c.scanFinishedFile(path, true, func(begin, _ int64, data []byte) error {
 		if count++; count > 1 {
-			return flawf(begin, "unexpected second record")
+			return corruptionf(begin, "unexpected second record")
 		}
 		content = append(content, data...)
 		return nil

@@ -20,7 +20,7 @@ func TestUnalteredFilesPass(t *testing.T) {
 	if r := mustCheck(t, dir); r.Files != 0 {
 		t.Fatalf("no directory has %v", r)
 	}
-	s := single(t, dir)
+	s := openSingleHost(t, dir)
 	s.writeMany(rnd, 60)
 	s.snapshot()
 	s.writeMany(rnd, 20)
@@ -28,21 +28,21 @@ func TestUnalteredFilesPass(t *testing.T) {
 	mustCheck(t, dir)
 
 	for range 3 {
-		s = single(t, dir)
+		s = openSingleHost(t, dir)
 		s.writeMany(rnd, 20)
 		s.snapshot()
 		s.writeMany(rnd, 5)
 		want := s.count()
 		crash := dir + "-crash"
-		quietImage(t, dir, crash)
+		crashImage(t, dir, crash)
 		s.close()
 		r := mustCheck(t, dir)
 		if r.Logs != 1 || r.Bytes == 0 || len(r.Torn) != 0 {
 			t.Fatalf("read %v", r)
 		}
 		mustCheck(t, crash)
-		image(t, crash, dir)
-		s = single(t, dir)
+		copyDir(t, crash, dir)
+		s = openSingleHost(t, dir)
 		if got := s.count(); got != want {
 			t.Fatalf("%d of %d entries are left", got, want)
 		}
@@ -54,20 +54,20 @@ func TestUnalteredFilesPass(t *testing.T) {
 // One file alone cannot tell of these; another one does (TANLOG4).
 func TestMissingFilesAreRefused(t *testing.T) {
 	base := filepath.Join(t.TempDir(), "node")
-	s := single(t, base)
+	s := openSingleHost(t, base)
 	rnd := newRand(2)
 	s.writeMany(rnd, 20)
 	s.snapshot()
 	s.writeMany(rnd, 10)
 	s.close()
-	s = single(t, base)
+	s = openSingleHost(t, base)
 	s.writeMany(rnd, 10)
 	s.close()
 	mustCheck(t, base)
 	work := base + "-work"
-	node := filepath.Dir(one(t, base, "CURRENT"))
+	node := filepath.Dir(lastMatch(t, base, "CURRENT"))
 	rel, _ := filepath.Rel(base, node)
-	files := listDatabase(names(t, node))
+	files := listDatabase(fileNames(t, node))
 	if len(files.logs) < 2 || len(files.indexes) != len(files.logs) {
 		t.Fatalf("two runs left %+v", files)
 	}
@@ -88,16 +88,16 @@ func TestMissingFilesAreRefused(t *testing.T) {
 		{"bootstrap", func(n string) error { return os.RemoveAll(filepath.Join(n, "..", "bootstrap")) }, "BOOTSTRAP-1-1"},
 		{"replica's log", os.RemoveAll, "node-1-1"},
 		{"snapshot", func(n string) error { return os.RemoveAll(snapshotOf(t, n)) }, "snapshot-0"},
-		{"snapshot's file", func(n string) error { return os.Remove(one(t, snapshotOf(t, n), "*.gbsnap")) }, "snapshot-0"},
-		{"indexed log cut where a record ends", func(n string) error { return cutLast(filepath.Join(n, logName(last)), 2) }, logName(last)},
-		{"manifest cut where a record ends", func(n string) error { return cutLast(one(t, n, "MANIFEST-*"), 1) }, "MANIFEST-"},
-		{"index cut where a record ends", func(n string) error { return cutLast(filepath.Join(n, indexName(last)), 1) }, indexName(last)},
+		{"snapshot's file", func(n string) error { return os.Remove(lastMatch(t, snapshotOf(t, n), "*.gbsnap")) }, "snapshot-0"},
+		{"indexed log cut where a record ends", func(n string) error { return dropLastRecords(filepath.Join(n, logName(last)), 2) }, logName(last)},
+		{"manifest cut where a record ends", func(n string) error { return dropLastRecords(lastMatch(t, n, "MANIFEST-*"), 1) }, "MANIFEST-"},
+		{"index cut where a record ends", func(n string) error { return dropLastRecords(filepath.Join(n, indexName(last)), 1) }, indexName(last)},
 		{"log of another file", func(n string) error {
 			return os.Rename(filepath.Join(n, logName(first)), filepath.Join(n, logName(last)))
 		}, logName(last)},
 	} {
 		t.Run(c.what, func(t *testing.T) {
-			image(t, base, work)
+			copyDir(t, base, work)
 			if err := c.alter(filepath.Join(work, rel)); err != nil {
 				t.Fatal(err)
 			}
@@ -112,10 +112,10 @@ func TestMissingFilesAreRefused(t *testing.T) {
 
 // snapshotOf is the directory of the newest snapshot of the replica whose log is at node.
 func snapshotOf(t *testing.T, node string) string {
-	return filepath.Dir(one(t, filepath.Join(node, "..", ".."), "*.gbsnap"))
+	return filepath.Dir(lastMatch(t, filepath.Join(node, "..", ".."), "*.gbsnap"))
 }
 
-func names(t *testing.T, dir string) []string {
+func fileNames(t *testing.T, dir string) []string {
 	t.Helper()
 	var all []string
 	for _, f := range filesOf(t, dir) {
@@ -124,8 +124,8 @@ func names(t *testing.T, dir string) []string {
 	return all
 }
 
-// ends lists where the records of a file end.
-func ends(path string) ([]int64, error) {
+// recordEnds lists where the records of a file end.
+func recordEnds(path string) ([]int64, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -140,9 +140,9 @@ func ends(path string) ([]int64, error) {
 	return all, err
 }
 
-// cutLast drops a file's last n records. In a log every second one may be empty, which no index mentions.
-func cutLast(path string, n int) error {
-	all, err := ends(path)
+// dropLastRecords drops a file's last n records. In a log every second one may be empty, which no index mentions.
+func dropLastRecords(path string, n int) error {
+	all, err := recordEnds(path)
 	if err != nil || len(all) <= n {
 		return errors.Join(err, errors.New("no record to drop"))
 	}
@@ -159,7 +159,7 @@ func TestDamageSaysWhatToDo(t *testing.T) {
 	if message.CodeOf(err) != message.Corrupt || !errors.Is(err, &message.Error{Code: message.Corrupt}) {
 		t.Errorf("%v has class %v", err, message.CodeOf(err))
 	}
-	if err := named("x", io.ErrClosedPipe); message.CodeOf(err) != message.Unavailable {
+	if err := fileError("x", io.ErrClosedPipe); message.CodeOf(err) != message.Unavailable {
 		t.Errorf("%v has class %v", err, message.CodeOf(err))
 	}
 }

@@ -12,7 +12,7 @@ const (
 	headerSize = 7  // checksum 4, length 2, type 1
 	slackSize  = 10 // so many zeros at the end of a block or file hold no chunk for tan's reader
 
-	maxKept = 256 << 20 // bytes of one record that is held in memory; tan's index of a full log is below 50 MiB
+	maxRecordSize = 256 << 20 // bytes of one record that is held in memory; tan's index of a full log is below 50 MiB
 )
 
 // Types of a chunk.
@@ -27,29 +27,29 @@ var zeros [blockSize]byte
 
 // tail is how a file of records ends.
 type tail struct {
-	torn bool
-	end  int64  // where the last whole record ends
-	room bool   // behind which the file has room, and no record, whole or not, that counts
-	why  string // what a torn end looks like
+	torn         bool
+	end          int64  // where the last whole record ends
+	preallocated bool   // behind which the file has room, and no record, whole or not, that counts
+	why          string // what a torn end looks like
 }
 
 // scanner reads a file of records and tells where each begins and ends.
 type scanner struct {
-	r    io.Reader
-	keep bool // whether each gets the record's bytes
+	r        io.Reader
+	keepData bool // whether each gets the record's bytes
 	// each is called once a record, with the end of the record before it (which is how tan's index
 	// names a record, whether padding follows or not) and its own end. The bytes are the scanner's.
 	each func(begin, end int64, data []byte) error
-	// room is the file again, if it may have room behind its records, and size its size.
-	room io.ReaderAt
+	// file is the file again, if it may have room behind its records, and size its size.
+	file io.ReaderAt
 	size int64
 
-	refused bool // by each
-	block   [blockSize]byte
-	base    int64 // offset of the block in the file
-	end     int64 // of the last whole record
-	inside  bool  // between a record's first chunk and its last
-	data    []byte
+	eachFailed bool // by each
+	block      [blockSize]byte
+	base       int64 // offset of the block in the file
+	end        int64 // of the last whole record
+	inRecord   bool  // between a record's first chunk and its last
+	data       []byte
 }
 
 // scan reads to the end. A *flaw means damage; other errors come from the file or from each.
@@ -60,9 +60,9 @@ func (s *scanner) scan() (tail, error) {
 			return tail{}, err
 		}
 		torn, err := s.scanBlock(n)
-		var bad *flaw
-		if s.room != nil && (torn != "" || errors.As(err, &bad) && !s.refused) {
-			if t, ok, err := behind(s.room, s.size, s.end); ok || err != nil {
+		var bad *corruption
+		if s.file != nil && (torn != "" || errors.As(err, &bad) && !s.eachFailed) {
+			if t, ok, err := checkPreallocatedTail(s.file, s.size, s.end); ok || err != nil {
 				return t, err
 			}
 		}
@@ -77,7 +77,7 @@ func (s *scanner) scan() (tail, error) {
 			break
 		}
 	}
-	if s.inside {
+	if s.inRecord {
 		return tail{torn: true, end: s.end, why: "the last record is incomplete"}, nil
 	}
 	return tail{end: s.end}, nil
@@ -88,23 +88,23 @@ func (s *scanner) scanBlock(n int) (torn string, err error) {
 	for p := 0; p < n; {
 		rest := s.block[p:n]
 		at := s.base + int64(p)
-		if len(rest) <= slackSize && zero(rest) {
+		if len(rest) <= slackSize && allZero(rest) {
 			return "", nil
 		}
 		if len(rest) < headerSize {
 			if n == blockSize {
-				return "", flawf(at, "the padding at the end of the block is not zero")
+				return "", corruptionf(at, "the padding at the end of the block is not zero")
 			}
 			return "the file ends in the middle of a record header", nil
 		}
-		if zero(rest[:headerSize]) {
-			return s.zeroTail(rest, at)
+		if allZero(rest[:headerSize]) {
+			return s.checkZeroTail(rest, at)
 		}
 		size := headerSize + int(binary.LittleEndian.Uint16(rest[4:6]))
 		if size > len(rest) {
-			return s.cut(rest, at, p+size)
+			return s.checkTruncatedChunk(rest, at, p+size)
 		}
-		if err := s.chunk(rest[:size], at, p+size == blockSize); err != nil {
+		if err := s.scanChunk(rest[:size], at, p+size == blockSize); err != nil {
 			return "", err
 		}
 		p += size
@@ -112,29 +112,29 @@ func (s *scanner) scanBlock(n int) (torn string, err error) {
 	return "", nil
 }
 
-// chunk takes a chunk of which every byte is there.
-func (s *scanner) chunk(c []byte, at int64, atBlockEnd bool) error {
+// scanChunk takes a chunk of which every byte is there.
+func (s *scanner) scanChunk(c []byte, at int64, atBlockEnd bool) error {
 	kind := c[6]
 	switch {
 	case kind < fullChunk || kind > lastChunk:
-		return flawf(at, "invalid record fragment type %d", kind)
+		return corruptionf(at, "invalid record fragment type %d", kind)
 	case checksum(c[6:]) != binary.LittleEndian.Uint32(c):
-		return flawf(at, "record checksum mismatch")
-	case !s.inside && kind != fullChunk && kind != firstChunk:
-		return flawf(at, "the first fragment of a record is missing")
-	case s.inside && kind != middleChunk && kind != lastChunk:
-		return flawf(at, "the last fragment of the previous record is missing")
+		return corruptionf(at, "record checksum mismatch")
+	case !s.inRecord && kind != fullChunk && kind != firstChunk:
+		return corruptionf(at, "the first fragment of a record is missing")
+	case s.inRecord && kind != middleChunk && kind != lastChunk:
+		return corruptionf(at, "the last fragment of the previous record is missing")
 	case (kind == firstChunk || kind == middleChunk) && !atBlockEnd:
-		return flawf(at, "a record fragment ends before the end of its block")
+		return corruptionf(at, "a record fragment ends before the end of its block")
 	}
-	if s.keep {
-		if len(s.data)+len(c) > maxKept {
-			return flawf(at, "the record exceeds the maximum length")
+	if s.keepData {
+		if len(s.data)+len(c) > maxRecordSize {
+			return corruptionf(at, "the record exceeds the maximum length")
 		}
 		s.data = append(s.data, c[headerSize:]...)
 	}
-	s.inside = kind == firstChunk || kind == middleChunk
-	if s.inside {
+	s.inRecord = kind == firstChunk || kind == middleChunk
+	if s.inRecord {
 		return nil
 	}
 	begin := s.end
@@ -143,20 +143,20 @@ func (s *scanner) chunk(c []byte, at int64, atBlockEnd bool) error {
 		return nil
 	}
 	err := s.each(begin, s.end, s.data)
-	s.refused = err != nil
+	s.eachFailed = err != nil
 	s.data = s.data[:0]
 	return err
 }
 
-// zeroTail judges a block that goes on with a header of zeros: torn if nothing else follows in the file.
-func (s *scanner) zeroTail(rest []byte, at int64) (string, error) {
-	if !zero(rest) {
-		return "", flawf(at, "found zeros instead of a record, followed by more data")
+// checkZeroTail judges a block that goes on with a header of zeros: torn if nothing else follows in the file.
+func (s *scanner) checkZeroTail(rest []byte, at int64) (string, error) {
+	if !allZero(rest) {
+		return "", corruptionf(at, "found zeros instead of a record, followed by more data")
 	}
 	for {
 		n, err := io.ReadFull(s.r, s.block[:])
-		if !zero(s.block[:n]) {
-			return "", flawf(at, "found zeros instead of a record, followed by more data")
+		if !allZero(s.block[:n]) {
+			return "", corruptionf(at, "found zeros instead of a record, followed by more data")
 		}
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 			return "the file ends in zeros", nil
@@ -167,21 +167,21 @@ func (s *scanner) zeroTail(rest []byte, at int64) (string, error) {
 	}
 }
 
-// cut judges a chunk that would end, at end of its block, beyond the bytes that are there: torn, unless
+// checkTruncatedChunk judges a chunk that would end, at end of its block, beyond the bytes that are there: torn, unless
 // its length is what was altered (TANLOG3).
-func (s *scanner) cut(rest []byte, at int64, end int) (string, error) {
+func (s *scanner) checkTruncatedChunk(rest []byte, at int64, end int) (string, error) {
 	if end > blockSize {
-		return "", flawf(at, "a record fragment is longer than its block")
+		return "", corruptionf(at, "a record fragment is longer than its block")
 	}
 	if kind := rest[6]; kind < fullChunk || kind > lastChunk {
-		return "", flawf(at, "invalid record fragment type %d", kind)
+		return "", corruptionf(at, "invalid record fragment type %d", kind)
 	}
 	if lengthAltered(rest) {
-		return "", flawf(at, "the record length does not match its contents")
+		return "", corruptionf(at, "the record length does not match its contents")
 	}
-	if behind, ok := findChunk(rest[1:]); ok {
-		return "", flawf(at, "a record extends past the end of the file, but a complete record starts at offset %d",
-			at+1+int64(behind))
+	if offset, ok := findChunk(rest[1:]); ok {
+		return "", corruptionf(at, "a record extends past the end of the file, but a complete record starts at offset %d",
+			at+1+int64(offset))
 	}
 	return "the file ends in the middle of a record", nil
 }
@@ -212,5 +212,5 @@ func findChunk(b []byte) (int, bool) {
 	return 0, false
 }
 
-// zero says whether all of b, at most a block, is zero.
-func zero(b []byte) bool { return bytes.Equal(b, zeros[:len(b)]) }
+// allZero says whether all of b, at most a block, is zero.
+func allZero(b []byte) bool { return bytes.Equal(b, zeros[:len(b)]) }

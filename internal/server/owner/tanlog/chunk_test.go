@@ -28,8 +28,8 @@ func TestChecksumIsXXH64(t *testing.T) {
 // encode writes records as tan does. It is the model that the scanner is compared with.
 func encode(records [][]byte) (file []byte, ends []int64) {
 	for _, r := range records {
-		if room := blockSize - len(file)%blockSize; room < headerSize {
-			file = append(file, make([]byte, room)...)
+		if left := blockSize - len(file)%blockSize; left < headerSize {
+			file = append(file, make([]byte, left)...)
 		}
 		for first := true; ; first = false {
 			n := min(len(r), blockSize-len(file)%blockSize-headerSize)
@@ -57,7 +57,7 @@ func encode(records [][]byte) (file []byte, ends []int64) {
 }
 
 func scanBytes(file []byte) (records [][]byte, t tail, err error) {
-	s := &scanner{r: bytes.NewReader(file), keep: true, each: func(_, _ int64, data []byte) error {
+	s := &scanner{r: bytes.NewReader(file), keepData: true, each: func(_, _ int64, data []byte) error {
 		records = append(records, bytes.Clone(data))
 		return nil
 	}}
@@ -78,7 +78,7 @@ func drawRecords(t *rapid.T) [][]byte {
 }
 
 // TANLOG3: what a cut leaves is torn or clean, and everything whole is read.
-func TestCutFiles(t *testing.T) {
+func TestTruncatedFiles(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		records := drawRecords(t)
 		file, ends := encode(records)
@@ -112,7 +112,7 @@ func TestAlteredFiles(t *testing.T) {
 		at := rapid.IntRange(0, len(file)-1).Draw(t, "at")
 		file[at] ^= rapid.ByteRange(1, 255).Draw(t, "mask")
 		_, tail, err := scanBytes(file)
-		var f *flaw
+		var f *corruption
 		if !errors.As(err, &f) {
 			t.Fatalf("byte %d of %d: %+v, %v", at, len(file), tail, err)
 		}
@@ -161,7 +161,7 @@ func TestChunksOutOfOrder(t *testing.T) {
 		{"zeros, then data", append(append(bytes.Clone(short), make([]byte, blockSize)...), 1), "found zeros instead of a record, followed by more data"},
 	} {
 		_, tail, err := scanBytes(c.file)
-		var f *flaw
+		var f *corruption
 		if errors.As(err, &f) != (c.why != "") || f != nil && f.why != c.why {
 			t.Errorf("%s: %+v, %v", c.what, tail, err)
 		}

@@ -27,25 +27,25 @@ func (e *DamageError) Unwrap() error {
 	return &message.Error{Op: "tanlog.Check", Code: message.Corrupt, Text: e.Why}
 }
 
-// flaw is damage in a file whose name the finder does not know.
-type flaw struct {
+// corruption is damage in a file whose name the finder does not know.
+type corruption struct {
 	offset int64
 	why    string
 }
 
-func (f *flaw) Error() string { return fmt.Sprintf("at offset %d, %s", f.offset, f.why) }
+func (f *corruption) Error() string { return fmt.Sprintf("at offset %d, %s", f.offset, f.why) }
 
-func flawf(offset int64, format string, args ...any) error {
-	return &flaw{offset, fmt.Sprintf(format, args...)}
+func corruptionf(offset int64, format string, args ...any) error {
+	return &corruption{offset, fmt.Sprintf(format, args...)}
 }
 
 func damagef(file string, offset int64, format string, args ...any) error {
 	return &DamageError{file, offset, fmt.Sprintf(format, args...)}
 }
 
-// named turns what went wrong with a file into the error that Check returns.
-func named(file string, err error) error {
-	var f *flaw
+// fileError turns what went wrong with a file into the error that Check returns.
+func fileError(file string, err error) error {
+	var f *corruption
 	var d *DamageError
 	switch {
 	case err == nil:

@@ -68,14 +68,14 @@ func parsePair(prefix, name string) (shard, id uint64, ok bool) {
 	return shard, id, err1 == nil && err2 == nil && fmt.Sprintf("%d-%d", shard, id) == s
 }
 
-// database checks the log of a replica: CURRENT names the manifest, the manifest the log files.
-func (c *checker) database(dir string, files databaseFiles) error {
+// checkDatabase checks the log of a replica: CURRENT names the manifest, the manifest the log files.
+func (c *checker) checkDatabase(dir string, files databaseFiles) error {
 	c.report.Logs++
 	r := &replica{}
 	if shard, id, ok := parsePair("node-", filepath.Base(dir)); ok {
 		r = c.replica(filepath.Dir(filepath.Dir(dir)), shard, id)
 	}
-	r.log = true
+	r.hasLog = true
 	if !files.current {
 		// tan names its first manifest by CURRENT before it writes anything else.
 		if len(files.logs)+len(files.indexes) > 0 || !slices.Equal(files.manifests, []uint64{1}) {
@@ -83,19 +83,19 @@ func (c *checker) database(dir string, files databaseFiles) error {
 		}
 		return nil
 	}
-	m, err := c.manifest(dir)
+	m, err := c.readManifest(dir)
 	if err != nil {
 		return err
 	}
-	if err := unnamedLogs(dir, files, m); err != nil {
+	if err := checkUnlistedLogs(dir, files, m); err != nil {
 		return err
 	}
-	return c.logs(dir, files, m, r)
+	return c.checkLogs(dir, files, m, r)
 }
 
-// unnamedLogs refuses a log file with records that the manifest does not know: tan would delete it as
+// checkUnlistedLogs refuses a log file with records that the manifest does not know: tan would delete it as
 // left over. Left over are those of before the manifest; a crash can also leave one that is empty yet.
-func unnamedLogs(dir string, files databaseFiles, m *manifest) error {
+func checkUnlistedLogs(dir string, files databaseFiles, m *manifest) error {
 	for _, n := range files.logs {
 		if m.live[n] || m.dropped[n] || n < m.number {
 			continue
@@ -103,7 +103,7 @@ func unnamedLogs(dir string, files databaseFiles, m *manifest) error {
 		path := filepath.Join(dir, logName(n))
 		st, err := os.Stat(path)
 		if err != nil {
-			return named(path, err)
+			return fileError(path, err)
 		}
 		if st.Size() > 0 {
 			return damagef(filepath.Join(dir, m.name()), m.end, "the manifest does not list %s, which contains records", logName(n))
@@ -112,11 +112,11 @@ func unnamedLogs(dir string, files databaseFiles, m *manifest) error {
 	return nil
 }
 
-// logs checks the log files that the manifest names, the last first, because an index may point into an
+// checkLogs checks the log files that the manifest names, the last first, because an index may point into an
 // earlier log file: at the latest state and snapshot.
-func (c *checker) logs(dir string, files databaseFiles, m *manifest, r *replica) error {
+func (c *checker) checkLogs(dir string, files databaseFiles, m *manifest, r *replica) error {
 	live := m.liveLogs()
-	places := &places{of: map[uint64][]place{}}
+	refs := &recordRefs{byLog: map[uint64][]recordRef{}}
 	newest := true // until an index was read
 	for i, n := range slices.Backward(live) {
 		last := i == len(live)-1
@@ -129,35 +129,35 @@ func (c *checker) logs(dir string, files databaseFiles, m *manifest, r *replica)
 		}
 		if indexed {
 			// A last log file without index may have moved state and snapshot away from where the newest index has them.
-			snapshot, err := c.index(dir, &indexReader{log: n, manifest: m, places: places, final: last})
+			snapshot, err := c.readIndex(dir, &indexReader{log: n, manifest: m, refs: refs, final: last})
 			if err != nil {
 				return err
 			}
 			if newest {
-				r.wanted, newest = snapshot, false
+				r.neededSnapshot, newest = snapshot, false
 			}
 		}
-		records, err := c.logFile(dir, n, !indexed, places.take(n))
+		records, err := c.checkLogFile(dir, n, !indexed, refs.take(n))
 		if err != nil {
 			return err
 		}
-		r.records = r.records || records
+		r.hasRecords = r.hasRecords || records
 	}
 	return nil
 }
 
-// logFile checks one log file and that a record begins at each place. It returns whether there are records.
-func (c *checker) logFile(dir string, n uint64, mayBeTorn bool, at []place) (bool, error) {
+// checkLogFile checks one log file and that a record begins at each place. It returns whether there are records.
+func (c *checker) checkLogFile(dir string, n uint64, mayBeTorn bool, refs []recordRef) (bool, error) {
 	path := filepath.Join(dir, logName(n))
-	slices.SortFunc(at, func(a, b place) int { return cmp.Compare(a.offset, b.offset) })
+	slices.SortFunc(refs, func(a, b recordRef) int { return cmp.Compare(a.offset, b.offset) })
 	records := false
-	t, err := c.records(path, false, func(begin, _ int64, _ []byte) error {
+	t, err := c.scanFile(path, false, func(begin, _ int64, _ []byte) error {
 		records = true
-		for len(at) > 0 && at[0].offset == begin {
-			at = at[1:]
+		for len(refs) > 0 && refs[0].offset == begin {
+			refs = refs[1:]
 		}
-		if len(at) > 0 && at[0].offset < begin {
-			return flawf(begin, "%s refers to offset %d, which is not the start of a record", indexName(at[0].index), at[0].offset)
+		if len(refs) > 0 && refs[0].offset < begin {
+			return corruptionf(begin, "%s refers to offset %d, which is not the start of a record", indexName(refs[0].index), refs[0].offset)
 		}
 		return nil
 	})
@@ -166,12 +166,12 @@ func (c *checker) logFile(dir string, n uint64, mayBeTorn bool, at []place) (boo
 		return false, err
 	case t.torn && !mayBeTorn:
 		return false, damagef(path, t.end, "%s, although the file was completely written", t.why)
-	case len(at) > 0:
-		return false, damagef(path, t.end, "the file ends, but %s refers to a record at offset %d", indexName(at[0].index), at[0].offset)
+	case len(refs) > 0:
+		return false, damagef(path, t.end, "the file ends, but %s refers to a record at offset %d", indexName(refs[0].index), refs[0].offset)
 	case t.torn:
 		c.report.Torn = append(c.report.Torn, Torn{path, t.end, t.why})
 	}
-	if t.room {
+	if t.preallocated {
 		c.report.Room = append(c.report.Room, Room{path, t.end})
 	}
 	return records, nil

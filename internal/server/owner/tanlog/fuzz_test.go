@@ -12,10 +12,10 @@ func FuzzRecords(f *testing.F) {
 	f.Add(short)
 	f.Add(long)
 	f.Add(append(short, make([]byte, 40)...))
-	f.Add(withRoom(short, diskSector))
-	f.Add(withRoom(long[:3*diskSector], diskSector))
+	f.Add(withFill(short, diskSector))
+	f.Add(withFill(long[:3*diskSector], diskSector))
 	f.Fuzz(func(t *testing.T, file []byte) {
-		if n, tail, err := scanLog(file); tail.end < 0 || tail.end > int64(len(file)) || tail.room && (err != nil || tail.end == int64(len(file))) {
+		if n, tail, err := scanLog(file); tail.end < 0 || tail.end > int64(len(file)) || tail.preallocated && (err != nil || tail.end == int64(len(file))) {
 			t.Fatalf("a log of %d bytes: %d records, %+v, %v", len(file), n, tail, err)
 		}
 		records, tail, err := scanBytes(file)
@@ -23,7 +23,7 @@ func FuzzRecords(f *testing.F) {
 			t.Fatalf("a file of %d bytes ends at %+v", len(file), tail)
 		}
 		if err == nil && !tail.torn {
-			if again, _ := encode(records); !bytes.HasPrefix(file, again) || !zero(file[len(again):]) {
+			if again, _ := encode(records); !bytes.HasPrefix(file, again) || !allZero(file[len(again):]) {
 				t.Fatalf("%d records were read that were not written so", len(records))
 			}
 		}
@@ -37,9 +37,9 @@ func FuzzManifestAndIndex(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte, records uint8) {
 		m := &manifest{number: 1, live: map[uint64]bool{2: true}, dropped: map[uint64]bool{}}
 		_ = m.apply(0, data)
-		r := &indexReader{log: 2, manifest: m, places: &places{of: map[uint64][]place{}}, records: uint64(records), final: true}
-		_ = r.record(0, data)
-		for _, at := range r.places.of {
+		r := &indexReader{log: 2, manifest: m, refs: &recordRefs{byLog: map[uint64][]recordRef{}}, records: uint64(records), final: true}
+		_ = r.readRecord(0, data)
+		for _, at := range r.refs.byLog {
 			for _, p := range at {
 				if p.offset < 0 {
 					t.Fatalf("a place at %d", p.offset)

@@ -26,33 +26,33 @@ import (
 )
 
 func init() {
-	logger.SetLoggerFactory(func(string) logger.ILogger { return quiet{} })
+	logger.SetLoggerFactory(func(string) logger.ILogger { return nopLogger{} })
 }
 
-type quiet struct{}
+type nopLogger struct{}
 
-func (quiet) SetLevel(logger.LogLevel)  {}
-func (quiet) Debugf(string, ...any)     {}
-func (quiet) Infof(string, ...any)      {}
-func (quiet) Warningf(string, ...any)   {}
-func (quiet) Errorf(string, ...any)     {}
-func (quiet) Panicf(f string, a ...any) { panic(fmt.Sprintf(f, a...)) }
+func (nopLogger) SetLevel(logger.LogLevel)  {}
+func (nopLogger) Debugf(string, ...any)     {}
+func (nopLogger) Infof(string, ...any)      {}
+func (nopLogger) Warningf(string, ...any)   {}
+func (nopLogger) Errorf(string, ...any)     {}
+func (nopLogger) Panicf(f string, a ...any) { panic(fmt.Sprintf(f, a...)) }
 
-// channels connects the hosts of this process, whatever their addresses.
-type channels struct{ transport.ChanTransportFactory }
+// chanTransport connects the hosts of this process, whatever their addresses.
+type chanTransport struct{ transport.ChanTransportFactory }
 
-func (channels) Validate(string) bool { return true }
+func (chanTransport) Validate(string) bool { return true }
 
-func (channels) Create(cfg config.NodeHostConfig, m raftio.MessageHandler, c raftio.ChunkHandler) raftio.ITransport {
+func (chanTransport) Create(cfg config.NodeHostConfig, m raftio.MessageHandler, c raftio.ChunkHandler) raftio.ITransport {
 	return transport.NewChanTransport(cfg, m, c)
 }
 
-// tally is a state machine: it counts entries, and its snapshots are padded to more than one block.
-type tally struct{ count uint64 }
+// counter is a state machine: it counts entries, and its snapshots are padded to more than one block.
+type counter struct{ count uint64 }
 
 const snapshotPadding = 2<<20 + 12345
 
-func (s *tally) Update(entries []sm.Entry) ([]sm.Entry, error) {
+func (s *counter) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	for i := range entries {
 		s.count++
 		entries[i].Result.Value = s.count
@@ -60,17 +60,17 @@ func (s *tally) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	return entries, nil
 }
 
-func (s *tally) Lookup(any) (any, error)       { return s.count, nil }
-func (s *tally) PrepareSnapshot() (any, error) { return s.count, nil }
-func (s *tally) Close() error                  { return nil }
+func (s *counter) Lookup(any) (any, error)       { return s.count, nil }
+func (s *counter) PrepareSnapshot() (any, error) { return s.count, nil }
+func (s *counter) Close() error                  { return nil }
 
-func (s *tally) SaveSnapshot(at any, w io.Writer, _ sm.ISnapshotFileCollection, _ <-chan struct{}) error {
+func (s *counter) SaveSnapshot(at any, w io.Writer, _ sm.ISnapshotFileCollection, _ <-chan struct{}) error {
 	b := binary.LittleEndian.AppendUint64(nil, at.(uint64))
 	_, err := w.Write(append(b, bytes.Repeat([]byte{7}, snapshotPadding)...))
 	return err
 }
 
-func (s *tally) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, _ <-chan struct{}) error {
+func (s *counter) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, _ <-chan struct{}) error {
 	b := make([]byte, 8+snapshotPadding)
 	if _, err := io.ReadFull(r, b); err != nil {
 		return err
@@ -79,12 +79,12 @@ func (s *tally) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, _ <-chan s
 	return nil
 }
 
-// site is a running NodeHost with replica id of shard 1.
-type site struct {
-	t       testing.TB
-	nh      *dragonboat.NodeHost
-	session *client.Session
-	ended   sync.Once
+// testHost is a running NodeHost with replica id of shard 1.
+type testHost struct {
+	t         testing.TB
+	nh        *dragonboat.NodeHost
+	session   *client.Session
+	closeOnce sync.Once
 }
 
 const shard = 1
@@ -92,38 +92,38 @@ const shard = 1
 // address is the same for every host of a directory.
 func address(dir string, id uint64) string { return fmt.Sprintf("%s:%d", filepath.Base(dir), id) }
 
-func openSite(t testing.TB, dir string, id uint64, members map[uint64]string) *site {
+func openHost(t testing.TB, dir string, id uint64, members map[uint64]string) *testHost {
 	t.Helper()
 	logdb := config.GetTinyMemLogDBConfig()
 	logdb.KVWriteBufferSize = 64 << 10
 	nh, err := dragonboat.NewNodeHost(config.NodeHostConfig{
 		DeploymentID: 7, NodeHostDir: dir, RTTMillisecond: 5, RaftAddress: members[id],
-		Expert: config.ExpertConfig{LogDBFactory: tan.Factory, LogDB: logdb, TransportFactory: channels{},
+		Expert: config.ExpertConfig{LogDBFactory: tan.Factory, LogDB: logdb, TransportFactory: chanTransport{},
 			Engine: config.EngineConfig{ExecShards: 1, CommitShards: 1, ApplyShards: 1, SnapshotShards: 1, CloseShards: 1}},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = nh.StartConcurrentReplica(members, false, func(uint64, uint64) sm.IConcurrentStateMachine { return &tally{} },
+	err = nh.StartConcurrentReplica(members, false, func(uint64, uint64) sm.IConcurrentStateMachine { return &counter{} },
 		config.Config{ReplicaID: id, ShardID: shard, ElectionRTT: 10, HeartbeatRTT: 2, CompactionOverhead: 5, CheckQuorum: true})
 	if err != nil {
 		nh.Close()
 		t.Fatal(err)
 	}
-	s := &site{t: t, nh: nh, session: nh.GetNoOPSession(shard)}
+	s := &testHost{t: t, nh: nh, session: nh.GetNoOPSession(shard)}
 	t.Cleanup(s.close)
 	return s
 }
 
 // close ends the host, unless it has ended.
-func (s *site) close() { s.ended.Do(s.nh.Close) }
+func (s *testHost) close() { s.closeOnce.Do(s.nh.Close) }
 
-func single(t testing.TB, dir string) *site {
-	return openSite(t, dir, 1, map[uint64]string{1: address(dir, 1)})
+func openSingleHost(t testing.TB, dir string) *testHost {
+	return openHost(t, dir, 1, map[uint64]string{1: address(dir, 1)})
 }
 
-// patiently repeats what fails while nobody leads.
-func (s *site) patiently(what func(context.Context) error) {
+// retry repeats what fails while nobody leads.
+func (s *testHost) retry(what func(context.Context) error) {
 	s.t.Helper()
 	all, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -141,9 +141,9 @@ func (s *site) patiently(what func(context.Context) error) {
 	}
 }
 
-func (s *site) write(data []byte) (count uint64) {
+func (s *testHost) write(data []byte) (count uint64) {
 	s.t.Helper()
-	s.patiently(func(ctx context.Context) error {
+	s.retry(func(ctx context.Context) error {
 		r, err := s.nh.SyncPropose(ctx, s.session, data)
 		count = r.Value
 		return err
@@ -151,9 +151,9 @@ func (s *site) write(data []byte) (count uint64) {
 	return count
 }
 
-func (s *site) count() (count uint64) {
+func (s *testHost) count() (count uint64) {
 	s.t.Helper()
-	s.patiently(func(ctx context.Context) error {
+	s.retry(func(ctx context.Context) error {
 		v, err := s.nh.SyncRead(ctx, shard, nil)
 		if err == nil {
 			count = v.(uint64)
@@ -163,16 +163,16 @@ func (s *site) count() (count uint64) {
 	return count
 }
 
-func (s *site) snapshot() {
+func (s *testHost) snapshot() {
 	s.t.Helper()
-	s.patiently(func(ctx context.Context) error {
+	s.retry(func(ctx context.Context) error {
 		_, err := s.nh.SyncRequestSnapshot(ctx, shard, dragonboat.SnapshotOption{})
 		return err
 	})
 }
 
 // writeMany writes entries of varied sizes, some of several blocks.
-func (s *site) writeMany(rnd *rand.Rand, n int) {
+func (s *testHost) writeMany(rnd *rand.Rand, n int) {
 	s.t.Helper()
 	for range n {
 		size := rnd.IntN(400)
@@ -196,8 +196,8 @@ func randomBytes(rnd *rand.Rand, n int) []byte {
 
 func newRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 1)) }
 
-// image copies a directory in the order in which its files depend on each other.
-func image(t testing.TB, from, to string) {
+// copyDir copies a directory in the order in which its files depend on each other.
+func copyDir(t testing.TB, from, to string) {
 	t.Helper()
 	if err := os.RemoveAll(to); err != nil {
 		t.Fatal(err)
@@ -207,14 +207,14 @@ func image(t testing.TB, from, to string) {
 	}
 }
 
-// quietImage copies the directory of a running host: what a kill would leave. It waits until nothing changes any more.
-func quietImage(t testing.TB, from, to string) {
+// crashImage copies the directory of a running host: what a kill would leave. It waits until nothing changes any more.
+func crashImage(t testing.TB, from, to string) {
 	t.Helper()
 	before := ""
 	for range 500 {
 		now := sizes(t, from)
 		if now == before {
-			image(t, from, to)
+			copyDir(t, from, to)
 			if sizes(t, to) == now {
 				return
 			}
@@ -267,8 +267,8 @@ func mustCheck(t testing.TB, dir string) Report {
 	return r
 }
 
-// one returns the only file that matches, or the last.
-func one(t testing.TB, dir, pattern string) string {
+// lastMatch returns the only file that matches, or the last.
+func lastMatch(t testing.TB, dir, pattern string) string {
 	t.Helper()
 	found := ""
 	for _, f := range filesOf(t, dir) {

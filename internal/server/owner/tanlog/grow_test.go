@@ -14,7 +14,7 @@ import (
 func TestFullLogFiles(t *testing.T) {
 	slow.Skip(t)
 	dir := filepath.Join(t.TempDir(), "node")
-	s := single(t, dir)
+	s := openSingleHost(t, dir)
 	rnd := newRand(6)
 	data := randomBytes(rnd, 1<<20)
 	for i := range 140 {
@@ -24,11 +24,11 @@ func TestFullLogFiles(t *testing.T) {
 		}
 	}
 	crash := dir + "-crash"
-	quietImage(t, dir, crash)
+	crashImage(t, dir, crash)
 	s.snapshot()
 	s.write(data)
 	later := dir + "-later"
-	quietImage(t, dir, later)
+	crashImage(t, dir, later)
 	s.close()
 	start := time.Now()
 	r := mustCheck(t, crash)
@@ -41,7 +41,7 @@ func TestFullLogFiles(t *testing.T) {
 			continue
 		}
 		logs++
-		for _, a := range sample(t, path, uint64(i), 0)[:3] {
+		for _, a := range sampleAlterations(t, path, uint64(i), 0)[:3] {
 			a.apply(t)
 			if _, err := Check(crash); err == nil {
 				t.Errorf("accepted: %s offset %d mask %#x", path, a.offset, a.mask)
@@ -65,33 +65,33 @@ func TestReplicaThatGotASnapshot(t *testing.T) {
 			dirs[id+1] = filepath.Join(root, fmt.Sprint("late-", id+1))
 			members[id+1] = address(dirs[id+1], id+1)
 		}
-		sites := map[uint64]*site{}
+		hosts := map[uint64]*testHost{}
 		for id := range dirs {
-			sites[id] = openSite(t, dirs[id], id, members)
+			hosts[id] = openHost(t, dirs[id], id, members)
 		}
 		rnd := newRand(7)
-		sites[1].writeMany(rnd, 20)
-		sites[3].count() // it has caught up
-		sites[3].close()
+		hosts[1].writeMany(rnd, 20)
+		hosts[3].count() // it has caught up
+		hosts[3].close()
 		mustCheck(t, dirs[3])
-		sites[1].writeMany(rnd, 60)
+		hosts[1].writeMany(rnd, 60)
 		for id := range uint64(2) {
-			sites[id+1].count()
-			sites[id+1].snapshot()
+			hosts[id+1].count()
+			hosts[id+1].snapshot()
 		}
-		sites[1].writeMany(rnd, 10)
-		sites[3] = openSite(t, dirs[3], 3, members)
-		want := sites[1].count()
-		if got := sites[3].count(); got != want {
+		hosts[1].writeMany(rnd, 10)
+		hosts[3] = openHost(t, dirs[3], 3, members)
+		want := hosts[1].count()
+		if got := hosts[3].count(); got != want {
 			t.Fatalf("the late replica has %d entries, want %d", got, want)
 		}
 		crash := dirs[3] + "-crash"
-		quietImage(t, dirs[3], crash)
-		for id := range sites {
-			sites[id].close()
+		crashImage(t, dirs[3], crash)
+		for id := range hosts {
+			hosts[id].close()
 			mustCheck(t, dirs[id])
 		}
 		mustCheck(t, crash)
-		one(t, crash, "*.gbsnap") // it did get one
+		lastMatch(t, crash, "*.gbsnap") // it did get one
 	})
 }

@@ -14,34 +14,34 @@ import (
 	"testing"
 )
 
-// numbers writes what manifests and indexes consist of.
-func numbers(all ...uint64) (b []byte) {
+// uvarints writes what manifests and indexes consist of.
+func uvarints(all ...uint64) (b []byte) {
 	for _, n := range all {
 		b = binary.AppendUvarint(b, n)
 	}
 	return b
 }
 
-func file(records ...[]byte) []byte {
+func recordFile(records ...[]byte) []byte {
 	b, _ := encode(records)
 	return b
 }
 
 // An index of one replica: entries 1 to 9 at offset 0 and 10 to 19 at second, no snapshot, the state at second.
 func indexOf(log, second uint64) [][]byte {
-	return [][]byte{numbers(1), numbers(1, 1), numbers(2, 1, 9, log, 0, 0, 10, 19, log, second, 0, 0),
-		numbers(1, 0, 0, 0, 0, 0, 0), numbers(1, 19, math.MaxUint64, log, second, 0, 0)}
+	return [][]byte{uvarints(1), uvarints(1, 1), uvarints(2, 1, 9, log, 0, 0, 10, 19, log, second, 0, 0),
+		uvarints(1, 0, 0, 0, 0, 0, 0), uvarints(1, 19, math.MaxUint64, log, second, 0, 0)}
 }
 
 // handmade is a directory with two log files, of which the first is finished.
 func handmade() map[string][]byte {
 	entry := bytes.Repeat([]byte{9}, 30)
 	return map[string][]byte{
-		"CURRENT":         file([]byte("MANIFEST-000001\n")),
-		"MANIFEST-000001": file(numbers(1, 2), numbers(1, 3, 3, 2), numbers(1, 4, 3, 3)),
-		"000002.log":      file(entry, entry),
-		"000002.index":    file(indexOf(2, 37)...),
-		"000003.log":      file(entry, entry, entry),
+		"CURRENT":         recordFile([]byte("MANIFEST-000001\n")),
+		"MANIFEST-000001": recordFile(uvarints(1, 2), uvarints(1, 3, 3, 2), uvarints(1, 4, 3, 3)),
+		"000002.log":      recordFile(entry, entry),
+		"000002.index":    recordFile(indexOf(2, 37)...),
+		"000003.log":      recordFile(entry, entry, entry),
 	}
 }
 
@@ -63,18 +63,18 @@ func TestHandmadeLogs(t *testing.T) {
 		return func(f files) { f[name] = f[name][:len(f[name])-n] }
 	}
 	set := func(name string, records ...[]byte) func(files) {
-		return func(f files) { f[name] = file(records...) }
+		return func(f files) { f[name] = recordFile(records...) }
 	}
 	replace := func(part int, with ...uint64) func(files) {
 		return func(f files) {
 			parts := indexOf(2, 37)
-			parts[1+part] = numbers(with...)
-			f["000002.index"] = file(parts...)
+			parts[1+part] = uvarints(with...)
+			f["000002.index"] = recordFile(parts...)
 		}
 	}
 	finished := func(change func(files)) func(files) {
 		return func(f files) {
-			f["000003.index"] = file(indexOf(3, 37)...)
+			f["000003.index"] = recordFile(indexOf(3, 37)...)
 			change(f)
 		}
 	}
@@ -106,17 +106,17 @@ func TestHandmadeLogs(t *testing.T) {
 		}, "", 1},
 		{"the manifest is torn, the log is not empty (TANLOG4)", cut("MANIFEST-000001", 1), "does not list 000003.log", 1},
 		{"the manifest drops a log that lies around", func(f files) {
-			set("MANIFEST-000001", numbers(1, 2), numbers(1, 3, 3, 2), numbers(1, 4, 3, 3), numbers(2, 2))(f)
+			set("MANIFEST-000001", uvarints(1, 2), uvarints(1, 3, 3, 2), uvarints(1, 4, 3, 3), uvarints(2, 2))(f)
 			f["000002.log"] = []byte("whatever")
 		}, "", 0},
-		{"the manifest drops what it never named", set("MANIFEST-000001", numbers(1, 2, 3, 2, 3, 3), numbers(2, 7)), "never added", 0},
-		{"the manifest adds what it dropped", set("MANIFEST-000001", numbers(1, 2, 3, 2), numbers(2, 2, 3, 3), numbers(3, 2)), "already removed", 0},
-		{"the manifest has an unknown change", set("MANIFEST-000001", numbers(1, 2, 3, 2, 3, 3), numbers(9, 9)), "change type 9", 0},
-		{"the manifest's number is cut", set("MANIFEST-000001", numbers(1, 2, 3, 2, 3, 3), numbers(3)), "in the middle of a number", 0},
-		{"the manifest names a log that is gone (TANLOG4)", set("MANIFEST-000001", numbers(1, 2, 3, 2, 3, 3), numbers(3, 4)), "though MANIFEST-000001 lists it", 0},
+		{"the manifest drops what it never named", set("MANIFEST-000001", uvarints(1, 2, 3, 2, 3, 3), uvarints(2, 7)), "never added", 0},
+		{"the manifest adds what it dropped", set("MANIFEST-000001", uvarints(1, 2, 3, 2), uvarints(2, 2, 3, 3), uvarints(3, 2)), "already removed", 0},
+		{"the manifest has an unknown change", set("MANIFEST-000001", uvarints(1, 2, 3, 2, 3, 3), uvarints(9, 9)), "change type 9", 0},
+		{"the manifest's number is cut", set("MANIFEST-000001", uvarints(1, 2, 3, 2, 3, 3), uvarints(3)), "in the middle of a number", 0},
+		{"the manifest names a log that is gone (TANLOG4)", set("MANIFEST-000001", uvarints(1, 2, 3, 2, 3, 3), uvarints(3, 4)), "though MANIFEST-000001 lists it", 0},
 		{"logs of before the manifest lie around", func(f files) {
-			f["MANIFEST-000005"] = file(numbers(1, 5, 3, 2), numbers(3, 3))
-			f["CURRENT"] = file([]byte("MANIFEST-000005\n"))
+			f["MANIFEST-000005"] = recordFile(uvarints(1, 5, 3, 2), uvarints(3, 3))
+			f["CURRENT"] = recordFile([]byte("MANIFEST-000005\n"))
 			f["000001.log"] = []byte("whatever")
 		}, "", 0},
 		{"an earlier log has no index (TANLOG4)", func(f files) { delete(f, "000002.index") }, "though a newer log file exists", 0},
@@ -126,13 +126,13 @@ func TestHandmadeLogs(t *testing.T) {
 		{"an index names a log that went since", replace(statePart, 1, 19, math.MaxUint64, 1, 0, 0, 0), "", 0},
 		{"the last index names a log that is gone (TANLOG4)", finished(func(f files) {
 			parts := indexOf(3, 37)
-			parts[1+statePart] = numbers(1, 19, math.MaxUint64, 1, 0, 0, 0)
-			f["000003.index"] = file(parts...)
+			parts[1+statePart] = uvarints(1, 19, math.MaxUint64, 1, 0, 0, 0)
+			f["000003.index"] = recordFile(parts...)
 		}), "which MANIFEST-000001 does not list", 0},
-		{"an index has a replica less than it says", set("000002.index", numbers(2), numbers(1, 1), numbers(0, 0), numbers(0, 0), numbers(0, 0)), "records for 2 replicas", 0},
-		{"an index has a record more than it says", set("000002.index", append(indexOf(2, 37), numbers(1, 2))...), "records for 1 replicas", 0},
+		{"an index has a replica less than it says", set("000002.index", uvarints(2), uvarints(1, 1), uvarints(0, 0), uvarints(0, 0), uvarints(0, 0)), "records for 2 replicas", 0},
+		{"an index has a record more than it says", set("000002.index", append(indexOf(2, 37), uvarints(1, 2))...), "records for 1 replicas", 0},
 		{"an index is empty", func(f files) { f["000002.index"] = nil }, "0 records", 0},
-		{"an index's record goes on", replace(whoPart, 1, 1, 1), "cannot decode", 0},
+		{"an index's record goes on", replace(replicaPart, 1, 1, 1), "cannot decode", 0},
 		{"an index's entry is cut", replace(entriesPart, 1, 1, 9), "cannot decode", 0},
 		{"two states", replace(statePart, 2), "cannot decode", 0},
 	} {
@@ -164,9 +164,9 @@ func encodeSnapshot(payload []byte) []byte {
 	size := len(b) - snapshotHeaderSize
 	b = append(binary.LittleEndian.AppendUint64(b, uint64(size)), snapshotMagic...)
 	before := []byte{8, 0, 0x10, 0, 0x18, 1, 0x22, 0}
-	behind := append(append([]byte{blocksChecksumTag, 4}, all.Sum(nil)...), checksumKindTag, 0, formatTag, 2, 0x48, 0)
-	own := binary.BigEndian.AppendUint32([]byte{headerChecksumTag, 4}, crc32.ChecksumIEEE(slices.Concat(before, behind)))
-	head := slices.Concat(before, own, behind)
+	after := append(append([]byte{blocksChecksumTag, 4}, all.Sum(nil)...), checksumKindTag, 0, formatTag, 2, 0x48, 0)
+	own := binary.BigEndian.AppendUint32([]byte{headerChecksumTag, 4}, crc32.ChecksumIEEE(slices.Concat(before, after)))
+	head := slices.Concat(before, own, after)
 	binary.LittleEndian.PutUint64(b, uint64(len(head)))
 	copy(b[8:], head)
 	return b
@@ -205,7 +205,7 @@ func TestHandmadeSnapshots(t *testing.T) {
 }
 
 func TestPadding(t *testing.T) {
-	b := file(bytes.Repeat([]byte{1}, blockSize-headerSize-5), []byte{1, 2, 3, 4})
+	b := recordFile(bytes.Repeat([]byte{1}, blockSize-headerSize-5), []byte{1, 2, 3, 4})
 	if _, tail, err := scanBytes(b); err != nil || tail.torn {
 		t.Fatalf("%+v, %v", tail, err)
 	}
@@ -216,7 +216,7 @@ func TestPadding(t *testing.T) {
 	if _, tail, err := scanBytes(b); err == nil {
 		t.Fatalf("altered padding: %+v", tail)
 	}
-	long := file(bytes.Repeat([]byte{1}, 3*blockSize))
+	long := recordFile(bytes.Repeat([]byte{1}, 3*blockSize))
 	if _, tail, err := scanBytes(long[:2*blockSize]); err != nil || !tail.torn || tail.end != 0 {
 		t.Fatalf("cut between blocks: %+v, %v", tail, err)
 	}

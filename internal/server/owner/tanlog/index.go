@@ -5,19 +5,19 @@ import (
 	"path/filepath"
 )
 
-// place is where a record must begin, and the index that says so.
-type place struct {
+// recordRef is where a record must begin, and the index that says so.
+type recordRef struct {
 	offset int64
 	index  uint64
 }
 
-// places collects what indexes say about log files that are still to be read.
-type places struct{ of map[uint64][]place }
+// recordRefs collects what indexes say about log files that are still to be read.
+type recordRefs struct{ byLog map[uint64][]recordRef }
 
-func (p *places) take(log uint64) []place {
-	at := p.of[log]
-	delete(p.of, log)
-	return at
+func (p *recordRefs) take(log uint64) []recordRef {
+	refs := p.byLog[log]
+	delete(p.byLog, log)
+	return refs
 }
 
 // Ends that mark an index entry as one of the latest state or snapshot.
@@ -31,7 +31,7 @@ type indexEntry struct{ start, end, log, offset, length uint64 }
 
 // An index has one record with the number of its replicas, and then four a replica.
 const (
-	whoPart      = iota // shard and replica
+	replicaPart  = iota // shard and replica
 	entriesPart         // entries in this log file
 	snapshotPart        // latest snapshot, in this log file or an earlier
 	statePart           // latest state, likewise
@@ -42,7 +42,7 @@ const (
 type indexReader struct {
 	log      uint64
 	manifest *manifest
-	places   *places
+	refs     *recordRefs
 	final    bool // nothing was written after it: all that it points at must be there
 
 	replicas uint64
@@ -50,10 +50,10 @@ type indexReader struct {
 	snapshot uint64 // Raft index of the latest snapshot
 }
 
-// index reads an index into r.places and returns the Raft index of the latest snapshot that it knows.
-func (c *checker) index(dir string, r *indexReader) (uint64, error) {
+// readIndex reads an index into r.places and returns the Raft index of the latest snapshot that it knows.
+func (c *checker) readIndex(dir string, r *indexReader) (uint64, error) {
 	path := filepath.Join(dir, indexName(r.log))
-	err := c.finished(path, true, func(begin, _ int64, data []byte) error { return r.record(begin, data) })
+	err := c.scanFinishedFile(path, true, func(begin, _ int64, data []byte) error { return r.readRecord(begin, data) })
 	if err != nil {
 		return 0, err
 	}
@@ -63,7 +63,7 @@ func (c *checker) index(dir string, r *indexReader) (uint64, error) {
 	return r.snapshot, nil
 }
 
-func (r *indexReader) record(begin int64, data []byte) error {
+func (r *indexReader) readRecord(begin int64, data []byte) error {
 	d := decoder{data}
 	part := (r.records - 1) % partCount // of no meaning for the first record
 	first := r.records == 0
@@ -71,66 +71,66 @@ func (r *indexReader) record(begin int64, data []byte) error {
 	ok := true
 	switch {
 	case first:
-		r.replicas, ok = d.number()
-	case part == whoPart:
+		r.replicas, ok = d.uvarint()
+	case part == replicaPart:
 		_, _, ok = d.pair()
 	default:
-		return r.entries(begin, part, d)
+		return r.readEntries(begin, part, d)
 	}
 	if !ok || !d.done() {
-		return flawf(begin, "cannot decode index record %d", r.records)
+		return corruptionf(begin, "cannot decode index record %d", r.records)
 	}
 	return nil
 }
 
-func (r *indexReader) entries(begin int64, part uint64, d decoder) error {
-	count, ok := d.number()
+func (r *indexReader) readEntries(begin int64, part uint64, d decoder) error {
+	count, ok := d.uvarint()
 	if !ok || part != entriesPart && count > 1 {
-		return flawf(begin, "cannot decode index record %d", r.records)
+		return corruptionf(begin, "cannot decode index record %d", r.records)
 	}
 	for ; count > 0 && ok; count-- {
 		var e indexEntry
 		if e, ok = d.entry(); !ok {
 			break
 		}
-		if err := r.entry(begin, part, e); err != nil {
+		if err := r.addEntry(begin, part, e); err != nil {
 			return err
 		}
 	}
 	if ok {
-		_, ok = d.number() // up to where the log was compacted
+		_, ok = d.uvarint() // up to where the log was compacted
 	}
 	if !ok || !d.done() {
-		return flawf(begin, "cannot decode index record %d", r.records)
+		return corruptionf(begin, "cannot decode index record %d", r.records)
 	}
 	return nil
 }
 
-// entry notes where the record of an entry must begin.
-func (r *indexReader) entry(begin int64, part uint64, e indexEntry) error {
+// addEntry notes where the record of an entry must begin.
+func (r *indexReader) addEntry(begin int64, part uint64, e indexEntry) error {
 	if part != entriesPart && e.log == 0 {
 		return nil // no snapshot or state yet
 	}
-	right := e.log == r.log && e.start <= e.end && e.end < snapshotEnd
+	valid := e.log == r.log && e.start <= e.end && e.end < snapshotEnd
 	switch part {
 	case snapshotPart:
-		right = e.log <= r.log && e.end == snapshotEnd
+		valid = e.log <= r.log && e.end == snapshotEnd
 	case statePart:
-		right = e.log <= r.log && e.end == stateEnd
+		valid = e.log <= r.log && e.end == stateEnd
 	}
-	if !right || e.offset > math.MaxInt64 {
-		return flawf(begin, "the index refers to an invalid range, entries %d to %d in log file %d", e.start, e.end, e.log)
+	if !valid || e.offset > math.MaxInt64 {
+		return corruptionf(begin, "the index refers to an invalid range, entries %d to %d in log file %d", e.start, e.end, e.log)
 	}
 	if part == snapshotPart {
 		r.snapshot = max(r.snapshot, e.start)
 	}
 	if !r.manifest.live[e.log] {
 		if r.final {
-			return flawf(begin, "the index refers to log file %d, which %s does not list", e.log, r.manifest.name())
+			return corruptionf(begin, "the index refers to log file %d, which %s does not list", e.log, r.manifest.name())
 		}
 		return nil // the state or snapshot was written anew since
 	}
-	r.places.of[e.log] = append(r.places.of[e.log], place{int64(e.offset), r.log})
+	r.refs.byLog[e.log] = append(r.refs.byLog[e.log], recordRef{int64(e.offset), r.log})
 	return nil
 }
 
@@ -138,7 +138,7 @@ func (d *decoder) entry() (indexEntry, bool) {
 	var n [5]uint64
 	for i := range n {
 		var ok bool
-		if n[i], ok = d.number(); !ok {
+		if n[i], ok = d.uvarint(); !ok {
 			return indexEntry{}, false
 		}
 	}

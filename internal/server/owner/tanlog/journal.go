@@ -39,17 +39,17 @@ func AppendRecord(b []byte, at int64, record []byte) []byte {
 func ReadRecords(path string, each func(record []byte) error) error {
 	f, size, err := new(checker).open(path)
 	if err != nil {
-		return named(path, err)
+		return fileError(path, err)
 	}
 	defer func() { _ = f.Close() }() // opened for reading only
-	if _, err := (&scanner{r: io.NewSectionReader(f, 0, size), room: f, size: size}).scan(); err != nil {
-		return named(path, err)
+	if _, err := (&scanner{r: io.NewSectionReader(f, 0, size), file: f, size: size}).scan(); err != nil {
+		return fileError(path, err)
 	}
-	s := &scanner{r: io.NewSectionReader(f, 0, size), room: f, size: size, keep: true, each: func(_, _ int64, record []byte) error { return each(record) }}
-	if _, err = s.scan(); s.refused {
+	s := &scanner{r: io.NewSectionReader(f, 0, size), file: f, size: size, keepData: true, each: func(_, _ int64, record []byte) error { return each(record) }}
+	if _, err = s.scan(); s.eachFailed {
 		return err
 	}
-	return named(path, err)
+	return fileError(path, err)
 }
 
 // Dir is the name of the directory that has the logs of a replica.

@@ -26,18 +26,18 @@ func TestAppendRecordWritesAsTanDoes(t *testing.T) {
 // A damaged file gives no record at all: nothing is built upon the part before the damage.
 func TestReadRecords(t *testing.T) {
 	whole, ends := encode([][]byte{bytes.Repeat([]byte("a"), 600), bytes.Repeat([]byte("b"), 600), bytes.Repeat([]byte("c"), 2000)})
-	room := bytes.Repeat(RoomMark(), 1024)
+	fill := bytes.Repeat(RoomMark(), 1024)
 	for name, c := range map[string]struct {
 		change  func(file []byte)
 		records int
 		damaged bool
 	}{
 		"as written":                     {func([]byte) {}, 3, false},
-		"a sector of the last unwritten": {func(file []byte) { copy(file[2048:2560], room) }, 2, false},
+		"a sector of the last unwritten": {func(file []byte) { copy(file[2048:2560], fill) }, 2, false},
 		"a bit of the second":            {func(file []byte) { file[ends[1]-5] ^= 1 }, 0, true},
 		"a bit of the last":              {func(file []byte) { file[ends[2]-700] ^= 1 }, 0, true},
 	} {
-		file, path := bytes.Clone(room), filepath.Join(t.TempDir(), "journal")
+		file, path := bytes.Clone(fill), filepath.Join(t.TempDir(), "journal")
 		copy(file, whole)
 		c.change(file)
 		if err := os.WriteFile(path, file, 0o600); err != nil {

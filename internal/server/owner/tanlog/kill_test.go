@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 		os.Exit(m.Run())
 	}
 	t := &childT{}
-	s := single(t, dir)
+	s := openSingleHost(t, dir)
 	fmt.Println(s.count())
 	rnd := newRand(uint64(os.Getpid()))
 	data := randomBytes(rnd, 4<<20)
@@ -47,9 +47,9 @@ func (*childT) Fatal(args ...any) {
 	os.Exit(3)
 }
 
-// child starts a node in dir and kills it a while after it acknowledged that many entries. It returns
+// runAndKill starts a node in dir and kills it a while after it acknowledged that many entries. It returns
 // what it counted first and last.
-func child(t *testing.T, dir string, acknowledged int, pause time.Duration) (first, last uint64) {
+func runAndKill(t *testing.T, dir string, acknowledged int, pause time.Duration) (first, last uint64) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), childEnv+"="+dir)
@@ -90,7 +90,7 @@ func TestKilledNodesPass(t *testing.T) {
 	rnd := newRand(5)
 	torn, last := 0, uint64(0)
 	for i := range 10 {
-		first, now := child(t, dir, 5+rnd.IntN(20), time.Duration(rnd.IntN(20000))*time.Microsecond)
+		first, now := runAndKill(t, dir, 5+rnd.IntN(20), time.Duration(rnd.IntN(20000))*time.Microsecond)
 		if first < last {
 			t.Fatalf("start %d: %d entries were acknowledged, %d are left", i, last, first)
 		}
@@ -105,9 +105,9 @@ func TestKilledNodesPass(t *testing.T) {
 func TestZerosInLastRecord(t *testing.T) {
 	slow.Skip(t)
 	dir := filepath.Join(t.TempDir(), "node")
-	child(t, dir, 20, 0)
-	path := one(t, dir, "*.log")
-	all, err := ends(path)
+	runAndKill(t, dir, 20, 0)
+	path := lastMatch(t, dir, "*.log")
+	all, err := recordEnds(path)
 	if err != nil || len(all) < 2 {
 		t.Fatal(all, err)
 	}
@@ -122,7 +122,7 @@ func TestZerosInLastRecord(t *testing.T) {
 	if r, err := Check(dir); err == nil {
 		t.Fatalf("accepted: %v", r)
 	}
-	if first, _ := child(t, dir, 1, 0); first != 0 {
+	if first, _ := runAndKill(t, dir, 1, 0); first != 0 {
 		t.Fatalf("the node starts, with %d entries", first)
 	}
 }

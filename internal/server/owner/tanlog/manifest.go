@@ -38,10 +38,10 @@ func (m *manifest) liveLogs() []uint64 {
 	return all
 }
 
-// manifest reads CURRENT and the manifest that it names.
-func (c *checker) manifest(dir string) (*manifest, error) {
+// readManifest reads CURRENT and the manifest that it names.
+func (c *checker) readManifest(dir string) (*manifest, error) {
 	current := filepath.Join(dir, "CURRENT")
-	content, err := c.oneRecord(current)
+	content, err := c.readSingleRecord(current)
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func (c *checker) manifest(dir string) (*manifest, error) {
 	}
 	m := &manifest{number: number, live: map[uint64]bool{}, dropped: map[uint64]bool{}}
 	path := filepath.Join(dir, name)
-	t, err := c.records(path, true, func(begin, _ int64, data []byte) error { return m.apply(begin, data) })
+	t, err := c.scanFile(path, true, func(begin, _ int64, data []byte) error { return m.apply(begin, data) })
 	if err != nil {
 		return nil, err
 	}
@@ -77,22 +77,22 @@ func (m *manifest) apply(begin int64, data []byte) error {
 		tag, n, ok := d.pair()
 		switch {
 		case !ok:
-			return flawf(begin, "a manifest record ends in the middle of a number")
+			return corruptionf(begin, "a manifest record ends in the middle of a number")
 		case tag == nextFileTag:
 		case tag == dropFileTag && (m.live[n] || m.dropped[n]):
 			delete(m.live, n)
 			m.dropped[n] = true
 		case tag == dropFileTag:
-			return flawf(begin, "the manifest removes log file %d, which it never added", n)
+			return corruptionf(begin, "the manifest removes log file %d, which it never added", n)
 		case tag == newFileTag:
 			added = append(added, n)
 		default:
-			return flawf(begin, "unknown manifest change type %d", tag)
+			return corruptionf(begin, "unknown manifest change type %d", tag)
 		}
 	}
 	for _, n := range added {
 		if m.dropped[n] {
-			return flawf(begin, "the manifest adds log file %d, which it already removed", n)
+			return corruptionf(begin, "the manifest adds log file %d, which it already removed", n)
 		}
 		m.live[n] = true
 	}
@@ -104,7 +104,7 @@ type decoder struct{ b []byte }
 
 func (d *decoder) done() bool { return len(d.b) == 0 }
 
-func (d *decoder) number() (uint64, bool) {
+func (d *decoder) uvarint() (uint64, bool) {
 	n, size := binary.Uvarint(d.b)
 	if size <= 0 {
 		return 0, false
@@ -114,9 +114,9 @@ func (d *decoder) number() (uint64, bool) {
 }
 
 func (d *decoder) pair() (a, b uint64, ok bool) {
-	if a, ok = d.number(); !ok {
+	if a, ok = d.uvarint(); !ok {
 		return 0, 0, false
 	}
-	b, ok = d.number()
+	b, ok = d.uvarint()
 	return a, b, ok
 }

@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	snapshotHeaderSize = 1 << 10
-	snapshotTailSize   = 16      // bytes of blocks with their checksums 8, magic 8
-	snapshotBlockSize  = 2 << 20 // followed by a checksum of 4 bytes; the last one may be shorter
-	snapshotFormat     = 2
-	checksumSize       = 4
+	snapshotHeaderSize  = 1 << 10
+	snapshotTrailerSize = 16      // bytes of blocks with their checksums 8, magic 8
+	snapshotBlockSize   = 2 << 20 // followed by a checksum of 4 bytes; the last one may be shorter
+	snapshotFormat      = 2
+	checksumSize        = 4
 
 	digestSize  = 8       // of a flag file
 	maxFlagFile = 1 << 20 // bytes; what Dragonboat writes there is far smaller
@@ -29,13 +29,13 @@ var snapshotMagic = []byte{0x3F, 0x5B, 0xCB, 0xF1, 0xFA, 0xBA, 0x81, 0x9F}
 
 func snapshotDir(index uint64) string { return fmt.Sprintf("snapshot-%016X", index) }
 
-// snapshots checks the finished snapshots of a replica. Dragonboat removes the unfinished ones.
-func (c *checker) snapshots(dir string, r *replica) error {
+// checkSnapshots checks the finished snapshots of a replica. Dragonboat removes the unfinished ones.
+func (c *checker) checkSnapshots(dir string, r *replica) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return named(dir, err)
+		return fileError(dir, err)
 	}
-	r.snapshots = true
+	r.hasSnapshotDir = true
 	for _, e := range entries {
 		if e.Name() == "DELETED.dragonboat" {
 			r.deleted = true
@@ -50,72 +50,72 @@ func (c *checker) snapshots(dir string, r *replica) error {
 		if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) {
 			continue // a crash came while Dragonboat removed it; if it is the one needed, replicasAgree says so
 		}
-		if err := c.snapshot(file); err != nil {
+		if err := c.checkSnapshotFiles(file); err != nil {
 			return err
 		}
-		r.newest = max(r.newest, index)
+		r.newestSnapshot = max(r.newestSnapshot, index)
 	}
 	return nil
 }
 
-func (c *checker) snapshot(path string) error {
+func (c *checker) checkSnapshotFiles(path string) error {
 	for _, name := range []string{"snapshot.metadata", "dragonboat.snapshot.message"} {
 		path := filepath.Join(filepath.Dir(path), name)
 		if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
 			continue // the first is not written for a snapshot that was received, the second goes when the log knows it
 		}
-		if err := c.flagFile(path); err != nil {
+		if err := c.checkFlagFile(path); err != nil {
 			return err
 		}
 	}
 	f, size, err := c.open(path)
 	if err != nil {
-		return named(path, err)
+		return fileError(path, err)
 	}
 	defer func() { _ = f.Close() }() // opened for reading only
-	return named(path, checkSnapshot(f, size))
+	return fileError(path, checkSnapshot(f, size))
 }
 
 // checkSnapshot reads a snapshot of that many bytes: header, blocks, tail.
 func checkSnapshot(r io.Reader, size int64) error {
-	blocks := size - snapshotHeaderSize - snapshotTailSize
+	blocks := size - snapshotHeaderSize - snapshotTrailerSize
 	if blocks < 0 {
-		return flawf(size, "the file is too short for a snapshot header and trailer")
+		return corruptionf(size, "the file is too short for a snapshot header and trailer")
 	}
 	head := make([]byte, snapshotHeaderSize)
 	if _, err := io.ReadFull(r, head); err != nil {
 		return err
 	}
-	want, err := snapshotHeader(head)
+	want, err := checkSnapshotHeader(head)
 	if err != nil {
 		return err
 	}
-	sum, err := snapshotBlocks(r, blocks)
+	sum, err := checkSnapshotBlocks(r, blocks)
 	if err != nil {
 		return err
 	}
 	if !bytes.Equal(sum, want) {
-		return flawf(0, "the checksum of the blocks does not match the header")
+		return corruptionf(0, "the checksum of the blocks does not match the header")
 	}
-	end := make([]byte, snapshotTailSize)
+	end := make([]byte, snapshotTrailerSize)
 	if _, err := io.ReadFull(r, end); err != nil {
 		return err
 	}
 	if binary.LittleEndian.Uint64(end) != uint64(blocks) || !bytes.Equal(end[8:], snapshotMagic) {
-		return flawf(size-snapshotTailSize, "the last %d bytes are not a valid trailer for a snapshot of this size", snapshotTailSize)
+		return corruptionf(size-snapshotTrailerSize, "the last %d bytes are not a valid trailer for a snapshot of this size", snapshotTrailerSize)
 	}
 	return nil
 }
 
-// snapshotBlocks reads the blocks and returns the checksum over their checksums.
-func snapshotBlocks(r io.Reader, left int64) ([]byte, error) {
+// checkSnapshotBlocks reads the blocks and returns the checksum over their checksums.
+func checkSnapshotBlocks(r io.Reader, left int64) ([]byte, error) {
 	at := int64(snapshotHeaderSize)
 	all, one := crc32.NewIEEE(), crc32.NewIEEE()
 	buf := make([]byte, blockSize)
 	for left > 0 {
 		n := min(left, snapshotBlockSize+checksumSize)
 		if n <= checksumSize {
-			return nil, flawf(at, "the last block is truncated")
+			return nil, corruptionf(at, "the last block is truncated")
 		}
 		one.Reset()
 		if _, err := io.CopyBuffer(one, io.LimitReader(r, n-checksumSize), buf); err != nil {
@@ -126,7 +126,7 @@ func snapshotBlocks(r io.Reader, left int64) ([]byte, error) {
 			return nil, err
 		}
 		if binary.BigEndian.Uint32(sum[:]) != one.Sum32() {
-			return nil, flawf(at, "block checksum mismatch")
+			return nil, corruptionf(at, "block checksum mismatch")
 		}
 		_, _ = all.Write(sum[:]) // a hash never fails
 		at += n
@@ -143,20 +143,20 @@ const (
 	formatTag         = 8 << 3
 )
 
-// snapshotHeader checks the header and returns the checksum over the blocks' checksums. Its own
+// checkSnapshotHeader checks the header and returns the checksum over the blocks' checksums. Its own
 // checksum was taken before it was put in, so it is cut out again.
-func snapshotHeader(head []byte) ([]byte, error) {
+func checkSnapshotHeader(head []byte) ([]byte, error) {
 	size := binary.LittleEndian.Uint64(head)
 	if size > snapshotHeaderSize-8-checksumSize {
-		return nil, flawf(0, "the header exceeds its maximum size")
+		return nil, corruptionf(0, "the header exceeds its maximum size")
 	}
 	body := head[8 : 8+size]
-	if !zero(head[8+size:]) {
-		return nil, flawf(int64(8+size), "the padding after the header is not zero")
+	if !allZero(head[8+size:]) {
+		return nil, corruptionf(int64(8+size), "the padding after the header is not zero")
 	}
 	var own, blocks []byte
 	var format, kind uint64
-	own1, own2 := 0, 0 // from where to where the header's own checksum is
+	ownStart, ownEnd := 0, 0 // from where to where the header's own checksum is
 	d := decoder{body}
 	for !d.done() {
 		from := len(body) - len(d.b)
@@ -168,11 +168,11 @@ func snapshotHeader(head []byte) ([]byte, error) {
 			}
 		}
 		if !ok || tag&7 != 2 && tag&7 != 0 {
-			return nil, flawf(int64(8+from), "cannot decode the header")
+			return nil, corruptionf(int64(8+from), "cannot decode the header")
 		}
 		switch tag {
 		case headerChecksumTag:
-			own, own1, own2 = field, from, len(body)-len(d.b)
+			own, ownStart, ownEnd = field, from, len(body)-len(d.b)
 		case blocksChecksumTag:
 			blocks = field
 		case checksumKindTag:
@@ -181,27 +181,27 @@ func snapshotHeader(head []byte) ([]byte, error) {
 			format = n
 		}
 	}
-	sum := crc32.Update(crc32.ChecksumIEEE(body[:own1]), crc32.IEEETable, body[own2:])
+	sum := crc32.Update(crc32.ChecksumIEEE(body[:ownStart]), crc32.IEEETable, body[ownEnd:])
 	if len(own) != checksumSize || binary.BigEndian.Uint32(own) != sum {
-		return nil, flawf(0, "header checksum mismatch")
+		return nil, corruptionf(0, "header checksum mismatch")
 	}
 	if format != snapshotFormat || kind != 0 {
-		return nil, flawf(0, "unsupported snapshot format %d with checksum type %d", format, kind)
+		return nil, corruptionf(0, "unsupported snapshot format %d with checksum type %d", format, kind)
 	}
 	return blocks, nil
 }
 
-// flagFile checks a file that begins with a digest of the rest.
-func (c *checker) flagFile(path string) error {
+// checkFlagFile checks a file that begins with a digest of the rest.
+func (c *checker) checkFlagFile(path string) error {
 	f, _, err := c.open(path)
 	if err != nil {
-		return named(path, err)
+		return fileError(path, err)
 	}
 	defer func() { _ = f.Close() }() // opened for reading only
 	b, err := io.ReadAll(io.LimitReader(f, maxFlagFile+1))
 	switch {
 	case err != nil:
-		return named(path, err)
+		return fileError(path, err)
 	case len(b) > maxFlagFile:
 		return damagef(path, maxFlagFile, "the file exceeds the maximum length")
 	case len(b) < digestSize:

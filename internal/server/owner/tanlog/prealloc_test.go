@@ -13,17 +13,17 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-// withRoom is a file of records with room behind them, as the owner of a log writes it.
-func withRoom(file []byte, room int) []byte {
+// withFill is a file of records with room behind them, as the owner of a log writes it.
+func withFill(file []byte, extra int) []byte {
 	file = slices.Clip(file)
-	for n := (len(file)+diskSector-1)/diskSector*diskSector + room; len(file) < n; {
-		file = append(file, roomMark[len(file)%len(roomMark)])
+	for n := (len(file)+diskSector-1)/diskSector*diskSector + extra; len(file) < n; {
+		file = append(file, fillPattern[len(file)%len(fillPattern)])
 	}
 	return file
 }
 
 func scanLog(file []byte) (records int, t tail, err error) {
-	s := &scanner{r: bytes.NewReader(file), room: bytes.NewReader(file), size: int64(len(file)), each: func(_, _ int64, _ []byte) error {
+	s := &scanner{r: bytes.NewReader(file), file: bytes.NewReader(file), size: int64(len(file)), each: func(_, _ int64, _ []byte) error {
 		records++
 		return nil
 	}}
@@ -32,23 +32,23 @@ func scanLog(file []byte) (records int, t tail, err error) {
 }
 
 // TANLOG6: room behind the records is no damage and no tear, and is where they end.
-func TestRoomIsNoDamage(t *testing.T) {
+func TestPreallocatedSpaceIsNotDamage(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		file, ends := encode(drawRecords(t))
-		room := rapid.IntRange(1, 300).Draw(t, "sectors") * diskSector
-		n, tail, err := scanLog(withRoom(file, room))
-		if err != nil || n != len(ends) || tail.torn || !tail.room || tail.end != int64(len(file)) {
+		extra := rapid.IntRange(1, 300).Draw(t, "sectors") * diskSector
+		n, tail, err := scanLog(withFill(file, extra))
+		if err != nil || n != len(ends) || tail.torn || !tail.preallocated || tail.end != int64(len(file)) {
 			t.Fatalf("%d records that end at %d: %d, %+v, %v", len(ends), len(file), n, tail, err)
 		}
 	})
-	if n, tail, err := scanLog(withRoom(nil, 1)); err != nil || n != 0 || tail.end != 0 || tail.torn {
+	if n, tail, err := scanLog(withFill(nil, 1)); err != nil || n != 0 || tail.end != 0 || tail.torn {
 		t.Errorf("nothing but room: %d, %+v, %v", n, tail, err)
 	}
 }
 
 // TANLOG6: a power failure leaves any sectors of a write into room. Everything before that write is read, and it is said where
 // it ends.
-func TestUnfinishedWriteIsCut(t *testing.T) {
+func TestTornWriteIntoPreallocatedSpace(t *testing.T) {
 	slow.Skip(t)
 	torn := 0
 	rapid.Check(t, func(t *rapid.T) {
@@ -57,11 +57,11 @@ func TestUnfinishedWriteIsCut(t *testing.T) {
 		if len(ends) > 1 {
 			begin = int(ends[len(ends)-2])
 		}
-		whole := withRoom(file, 64*diskSector)
-		image := withRoom(file[:begin:begin], 0)
-		image = withRoom(image, len(whole)-len(image))
+		whole := withFill(file, 64*diskSector)
+		image := withFill(file[:begin:begin], 0)
+		image = withFill(image, len(whole)-len(image))
 		// A write that uses up the room goes on behind the file's end, and is longer only once all of it is there.
-		if length := rapid.IntRange(len(withRoom(file[:begin:begin], 0))/diskSector, len(whole)/diskSector).Draw(t, "length"); rapid.Bool().Draw(t, "to its end") {
+		if length := rapid.IntRange(len(withFill(file[:begin:begin], 0))/diskSector, len(whole)/diskSector).Draw(t, "length"); rapid.Bool().Draw(t, "to its end") {
 			whole, image = whole[:length*diskSector], image[:length*diskSector]
 		}
 		missing := false
@@ -79,7 +79,7 @@ func TestUnfinishedWriteIsCut(t *testing.T) {
 		if !missing && len(image) >= len(file) {
 			want, end = len(ends), int64(len(file))
 		}
-		if err != nil || n != want || tail.end != end || !tail.room && (missing || len(image) > len(withRoom(file, 0))) {
+		if err != nil || n != want || tail.end != end || !tail.preallocated && (missing || len(image) > len(withFill(file, 0))) {
 			t.Fatalf("a record from %d to %d, sectors missing: %v: %d records, %+v, %v", begin, len(file), missing, n, tail, err)
 		}
 		if tail.torn {
@@ -92,10 +92,10 @@ func TestUnfinishedWriteIsCut(t *testing.T) {
 }
 
 // TANLOG6: with room behind, too, an altered byte is damage, wherever it is, and so are zeros in the place of a sector.
-func TestAlteredBeforeRoom(t *testing.T) {
+func TestDamageInPreallocatedLog(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		file, ends := encode(drawRecords(t))
-		image := withRoom(file, 3*diskSector)
+		image := withFill(file, 3*diskSector)
 		what := rapid.SampledFrom([]string{"byte", "header", "length", "sector", "room", "into room"}).Draw(t, "what")
 		switch what {
 		case "byte":
@@ -114,7 +114,7 @@ func TestAlteredBeforeRoom(t *testing.T) {
 			for range rapid.IntRange(1, 8).Draw(t, "bytes") {
 				image[len(file)+rnd.IntN(len(image)-len(file))] ^= byte(1 + rnd.IntN(255))
 			}
-			if bytes.Equal(image, withRoom(file, 3*diskSector)) {
+			if bytes.Equal(image, withFill(file, 3*diskSector)) {
 				t.Skip("altered twice")
 			}
 		case "into room": // with a whole record behind it
@@ -122,13 +122,13 @@ func TestAlteredBeforeRoom(t *testing.T) {
 				t.Skip("there is none")
 			}
 			at := rapid.IntRange(0, int(ends[len(ends)-2])/diskSector-1).Draw(t, "at") * diskSector
-			copy(image[at:], withRoom(nil, diskSector))
+			copy(image[at:], withFill(nil, diskSector))
 		case "header":
 			image[rapid.IntRange(0, headerSize-1).Draw(t, "at")] ^= rapid.ByteRange(1, 255).Draw(t, "mask")
 		case "sector":
 			at := rapid.IntRange(0, (len(file)-1)/diskSector).Draw(t, "at") * diskSector
 			clear(image[at:min(len(file), at+diskSector)])
-			if bytes.Equal(image, withRoom(file, 3*diskSector)) {
+			if bytes.Equal(image, withFill(file, 3*diskSector)) {
 				t.Skip("it was zero")
 			}
 		}
@@ -136,7 +136,7 @@ func TestAlteredBeforeRoom(t *testing.T) {
 		if what == "room" && err == nil && n == len(ends) && tail.end == int64(len(file)) && onlyAtSectorEdges(image, len(file)) {
 			return // a torn write can leave the same bytes, and every record is kept
 		}
-		var f *flaw
+		var f *corruption
 		if !errors.As(err, &f) {
 			t.Fatalf("%s altered in a file of %d bytes: %+v, %v", what, len(file), tail, err)
 		}
@@ -146,7 +146,7 @@ func TestAlteredBeforeRoom(t *testing.T) {
 // onlyAtSectorEdges reports whether each byte after end that is not room is less than a header away from a sector boundary.
 func onlyAtSectorEdges(image []byte, end int) bool {
 	for at := end; at < len(image); at++ {
-		if in := at % diskSector; roomIn(image[at:at+1], int64(at)) == 0 && in >= headerSize && diskSector-in >= headerSize {
+		if in := at % diskSector; countFillBytes(image[at:at+1], int64(at)) == 0 && in >= headerSize && diskSector-in >= headerSize {
 			return false
 		}
 	}
@@ -160,7 +160,7 @@ func TestTornWriteLeavesLessThanAHeader(t *testing.T) {
 			for last := range headerSize {
 				synced := boundary - first
 				file := AppendRecord(nil, 0, make([]byte, synced-headerSize))
-				image := withRoom(file, 4*diskSector)
+				image := withFill(file, 4*diskSector)
 				size := 2*diskSector + last - headerSize
 				if boundary != blockSize {
 					size += first
@@ -168,7 +168,7 @@ func TestTornWriteLeavesLessThanAHeader(t *testing.T) {
 				file = AppendRecord(file, int64(synced), make([]byte, size))
 				copy(image[synced:boundary], file[synced:])
 				copy(image[boundary+2*diskSector:], file[boundary+2*diskSector:])
-				if n, tail, err := scanLog(image); err != nil || n != 1 || tail.end != int64(synced) || !tail.room {
+				if n, tail, err := scanLog(image); err != nil || n != 1 || tail.end != int64(synced) || !tail.preallocated {
 					t.Errorf("%d bytes before offset %d and the last %d bytes: %d records, %+v, %v", first, boundary, last, n, tail, err)
 				}
 			}
@@ -177,7 +177,7 @@ func TestTornWriteLeavesLessThanAHeader(t *testing.T) {
 }
 
 // TANLOG6: a log that is finished may have room, and nothing torn; the index still knows what must be there.
-func TestRoomInFinishedLogs(t *testing.T) {
+func TestPreallocatedSpaceInFinishedLogs(t *testing.T) {
 	for name, c := range map[string]struct {
 		log    string
 		finish bool
@@ -185,16 +185,16 @@ func TestRoomInFinishedLogs(t *testing.T) {
 		rooms  int
 		ok     bool
 	}{
-		"the last":                 {"000003.log", false, func(f []byte) []byte { return withRoom(f, diskSector) }, 1, true},
-		"the last, finished":       {"000003.log", true, func(f []byte) []byte { return withRoom(f, diskSector) }, 1, true},
-		"an earlier one":           {"000002.log", true, func(f []byte) []byte { return withRoom(f, diskSector) }, 1, true},
-		"room for an indexed one":  {"000002.log", true, func(f []byte) []byte { return withRoom(f[:0], diskSector) }, 0, false},
-		"room for the last one":    {"000003.log", true, func(f []byte) []byte { return withRoom(f[:0], diskSector) }, 0, false},
-		"nothing but a new record": {"000003.log", false, func(f []byte) []byte { return withRoom(f[:0], diskSector) }, 1, true},
+		"the last":                 {"000003.log", false, func(f []byte) []byte { return withFill(f, diskSector) }, 1, true},
+		"the last, finished":       {"000003.log", true, func(f []byte) []byte { return withFill(f, diskSector) }, 1, true},
+		"an earlier one":           {"000002.log", true, func(f []byte) []byte { return withFill(f, diskSector) }, 1, true},
+		"room for an indexed one":  {"000002.log", true, func(f []byte) []byte { return withFill(f[:0], diskSector) }, 0, false},
+		"room for the last one":    {"000003.log", true, func(f []byte) []byte { return withFill(f[:0], diskSector) }, 0, false},
+		"nothing but a new record": {"000003.log", false, func(f []byte) []byte { return withFill(f[:0], diskSector) }, 1, true},
 	} {
 		f := handmade()
 		if c.finish {
-			f["000003.index"] = file(indexOf(3, 37)...)
+			f["000003.index"] = recordFile(indexOf(3, 37)...)
 		}
 		f[c.log] = c.change(f[c.log])
 		dir := t.TempDir()
@@ -207,16 +207,16 @@ func TestRoomInFinishedLogs(t *testing.T) {
 }
 
 // Cut at its room, a log is what it was without, for Dragonboat, too.
-func TestDragonboatReadsWhatIsCut(t *testing.T) {
+func TestDragonboatReadsTruncatedLog(t *testing.T) {
 	slow.Skip(t)
-	live, _, killed := images(t)
-	path := one(t, killed, "*.log")
+	live, _, killed := makeImages(t)
+	path := lastMatch(t, killed, "*.log")
 	all := entriesIn(t, killed)
 	log, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(path, withRoom(log, 100*diskSector), 0o600); err != nil {
+	if err := os.WriteFile(path, withFill(log, 100*diskSector), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	r := mustCheck(t, killed)
@@ -226,30 +226,30 @@ func TestDragonboatReadsWhatIsCut(t *testing.T) {
 	if err := os.Truncate(path, r.Room[0].End); err != nil {
 		t.Fatal(err)
 	}
-	startsWith(t, live, killed, all)
+	expectEntriesAfterStart(t, live, killed, all)
 }
 
 // TANLOG6: an altered length is damage also where the record ends in the very byte that room would have there.
-func TestAlteredLengthOfARecordThatEndsLikeRoom(t *testing.T) {
+func TestAlteredLengthOfRecordEndingInFillByte(t *testing.T) {
 	record := []byte("12345678")
-	record[len(record)-1] = roomMark[(headerSize+len(record)-1)%len(roomMark)]
+	record[len(record)-1] = fillPattern[(headerSize+len(record)-1)%len(fillPattern)]
 	file, _ := encode([][]byte{record})
-	image := withRoom(file, 3*diskSector)
+	image := withFill(file, 3*diskSector)
 	image[5] ^= 2
-	var f *flaw
+	var f *corruption
 	if _, tail, err := scanLog(image); !errors.As(err, &f) {
 		t.Errorf("%+v, %v", tail, err)
 	}
 }
 
 // TANLOG6: a whole record after a lost sector shows damage, also if its last byte is the one that room would have there.
-func TestLostSectorBeforeARecordThatEndsLikeRoom(t *testing.T) {
+func TestLostSectorBeforeRecordEndingInFillByte(t *testing.T) {
 	file := AppendRecord(nil, 0, make([]byte, 2*diskSector))
 	record := []byte("12345678")
-	record[len(record)-1] = roomMark[(len(file)+headerSize+len(record)-1)%len(roomMark)]
-	image := withRoom(AppendRecord(file, int64(len(file)), record), 3*diskSector)
-	copy(image, withRoom(nil, diskSector))
-	var f *flaw
+	record[len(record)-1] = fillPattern[(len(file)+headerSize+len(record)-1)%len(fillPattern)]
+	image := withFill(AppendRecord(file, int64(len(file)), record), 3*diskSector)
+	copy(image, withFill(nil, diskSector))
+	var f *corruption
 	if _, tail, err := scanLog(image); !errors.As(err, &f) {
 		t.Errorf("%+v, %v", tail, err)
 	}

@@ -5,37 +5,37 @@ import (
 	"io"
 )
 
-// roomMark is what a log's file repeats, from its beginning, where it has room for what comes. A letter is no type of
+// fillPattern is what a log's file repeats, from its beginning, where it has room for what comes. A letter is no type of
 // a chunk, so room begins no record; and it is nothing that a disk makes up when it loses something.
-const roomMark = "room for the log"
+const fillPattern = "room for the log"
 
 // RoomMark is what the owner of a log repeats where nothing is written yet (package logfile).
-func RoomMark() []byte { return []byte(roomMark) }
+func RoomMark() []byte { return []byte(fillPattern) }
 
 const diskSector = 512 // what a disk writes wholly or not at all
 
-// commitRun is how many bytes of unsynced records may come before an entry in the same write. Such a record only advances the
+// maxCommitRecordBytes is how many bytes of unsynced records may come before an entry in the same write. Such a record only advances the
 // commit index, and has about 35 bytes.
-const commitRun = 256
+const maxCommitRecordBytes = 256
 
-// behind judges what follows the last whole record of a log, at end, if it is not the beginning of a record: room, which
+// checkPreallocatedTail judges what follows the last whole record of a log, at end, if it is not the beginning of a record: room, which
 // says that there is nothing, or what a power failure left of a write into room. The disk had sectors of that write and not
 // others, in any order; what it had not is room still. That is how an unfinished write differs from an altered record,
 // of which every sector is there. ok is false if it is neither.
-func behind(file io.ReaderAt, size, end int64) (t tail, ok bool, err error) {
-	stop, err := lastWritten(file, size, end)
+func checkPreallocatedTail(file io.ReaderAt, size, end int64) (t tail, ok bool, err error) {
+	stop, err := endOfWrittenData(file, size, end)
 	if err != nil {
 		return tail{}, false, err
 	}
 	if stop == end && stop < size {
-		return tail{end: end, room: true}, true, nil
+		return tail{end: end, preallocated: true}, true, nil
 	}
-	ok, err = unfinished(file, size, end, stop)
-	return tail{end: end, torn: true, room: true, why: "sectors of the last record were not written"}, ok, err
+	ok, err = isTornWrite(file, size, end, stop)
+	return tail{end: end, torn: true, preallocated: true, why: "sectors of the last record were not written"}, ok, err
 }
 
-// lastWritten is where the room begins in which a file ends, end at least.
-func lastWritten(file io.ReaderAt, size, end int64) (int64, error) {
+// endOfWrittenData is where the room begins in which a file ends, end at least.
+func endOfWrittenData(file io.ReaderAt, size, end int64) (int64, error) {
 	block := make([]byte, blockSize)
 	for to := size; to > end; {
 		from := max(end, (to-1)/blockSize*blockSize)
@@ -44,7 +44,7 @@ func lastWritten(file io.ReaderAt, size, end int64) (int64, error) {
 			return 0, err
 		}
 		for i := len(b) - 1; i >= 0; i-- {
-			if b[i] != roomMark[(from+int64(i))%int64(len(roomMark))] {
+			if b[i] != fillPattern[(from+int64(i))%int64(len(fillPattern))] {
 				return from + int64(i) + 1, nil
 			}
 		}
@@ -53,17 +53,17 @@ func lastWritten(file io.ReaderAt, size, end int64) (int64, error) {
 	return end, nil
 }
 
-// unfinished says whether a write into room that went from end to stop, or beyond, was not finished: at least a sector of it
+// isTornWrite says whether a write into room that went from end to stop, or beyond, was not finished: at least a sector of it
 // is room, the others are not, and no record begins behind the first one that is. A write that used up the room was to make
 // the file longer as well: then the last sector of the file may be there, and what lacks is before it. If the write's first
 // sector lacks, records may begin within commitRun bytes: they were part of the same write.
-func unfinished(file io.ReaderAt, size, end, stop int64) (bool, error) {
+func isTornWrite(file io.ReaderAt, size, end, stop int64) (bool, error) {
 	begin := end
 	if left := blockSize - end%blockSize; left < headerSize {
 		begin += left // the end of a block that is too short for a header
 	}
 	block := make([]byte, blockSize)
-	written, lacking, lastBegin := 0, 0, begin
+	written, missing, lastBegin := 0, 0, begin
 	for at := end; at < stop; {
 		from := at / blockSize * blockSize
 		to := min(from+blockSize, stop)
@@ -73,17 +73,17 @@ func unfinished(file io.ReaderAt, size, end, stop int64) (bool, error) {
 		}
 		for p := at; p < to; p = p/diskSector*diskSector + diskSector {
 			part := b[p-at : min(to, p/diskSector*diskSector+diskSector)-at]
-			room := roomIn(part, p)
+			fill := countFillBytes(part, p)
 			switch {
-			case room == len(part):
-				lacking++
+			case fill == len(part):
+				missing++
 				if p == end {
-					lastBegin = end + commitRun
+					lastBegin = end + maxCommitRecordBytes
 				}
-			case 2*room > len(part): // bytes were altered where nothing was written
+			case 2*fill > len(part): // bytes were altered where nothing was written
 				return false, nil
 			}
-			written += len(part) - room
+			written += len(part) - fill
 		}
 		rest := b[min(int64(len(b)), max(0, lastBegin+1-at)):]
 		for {
@@ -100,16 +100,16 @@ func unfinished(file io.ReaderAt, size, end, stop int64) (bool, error) {
 	}
 	if written < headerSize { // too little to parse; a write leaves that only where a sector boundary cuts off its beginning or end
 		toBoundary := diskSector - end%diskSector
-		return lacking > 0 || toBoundary < headerSize && stop <= end+toBoundary, nil
+		return missing > 0 || toBoundary < headerSize && stop <= end+toBoundary, nil
 	}
-	if lacking > 0 || stop == size {
-		return lacking > 0, nil
+	if missing > 0 || stop == size {
+		return missing > 0, nil
 	}
-	return goesOn(file, size, begin, stop)
+	return continuesInUnwrittenSectors(file, size, begin, stop)
 }
 
-// goesOn says whether a record that begins at p goes on in the sectors behind stop, which are room.
-func goesOn(file io.ReaderAt, fileSize, p, stop int64) (bool, error) {
+// continuesInUnwrittenSectors says whether a record that begins at p goes on in the sectors behind stop, which are room.
+func continuesInUnwrittenSectors(file io.ReaderAt, fileSize, p, stop int64) (bool, error) {
 	sectors := (stop + diskSector - 1) / diskSector * diskSector
 	block := make([]byte, blockSize)
 	for p+headerSize <= stop {
@@ -134,10 +134,10 @@ func goesOn(file io.ReaderAt, fileSize, p, stop int64) (bool, error) {
 	return p+headerSize > sectors, nil
 }
 
-// roomIn counts the bytes of b, at an offset of a file, that are as room has them.
-func roomIn(b []byte, at int64) (n int) {
+// countFillBytes counts the bytes of b, at an offset of a file, that are as room has them.
+func countFillBytes(b []byte, at int64) (n int) {
 	for i, c := range b {
-		if c == roomMark[(at+int64(i))%int64(len(roomMark))] {
+		if c == fillPattern[(at+int64(i))%int64(len(fillPattern))] {
 			n++
 		}
 	}

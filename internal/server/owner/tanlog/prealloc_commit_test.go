@@ -19,8 +19,8 @@ func TestTornWriteOfCommitRecordsAndAnEntry(t *testing.T) {
 		for _, size := range c.sizes {
 			file = AppendRecord(file, int64(len(file)), make([]byte, size))
 		}
-		image := withRoom(file, 4*diskSector)
-		copy(image, withRoom(file[:synced], 0))
+		image := withFill(file, 4*diskSector)
+		copy(image, withFill(file[:synced], 0))
 		n, tail, err := scanLog(image)
 		if torn := err == nil && n == 1 && tail.torn && tail.end == synced; torn != c.torn || !torn && err == nil {
 			t.Errorf("%s: %d records, %+v, %v", c.name, n, tail, err)
