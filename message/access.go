@@ -43,21 +43,21 @@ func (a Access) Permit(need Access, credential, what string) error {
 
 // Needs returns the role that a client needs to send m. It is that of the operation's Spec, with the exceptions below.
 //
-// Some reads send logged operations or REGPUT. The result is ReadOnly for those, but a node must not take them as they are:
-// it confines a read-only client to transactions of its own, and writes back only register values that a replica holds.
+// Some reads send logged operations or REGPUT. The result is ReadOnly for those, but a node must restrict them further: it
+// confines a read-only client to that client's own transactions, and writes back only register values that a replica holds.
 func (m *Message) Needs() Access {
 	need := specs[m.Op].Access
 	switch m.Op {
-	case CHANGE, PLEDGE: // a reader locks what keeps changing while it reads
+	case CHANGE, PLEDGE: // a reader takes locks if the data keeps changing while it reads
 		items, err := ParseItems(m.Data)
 		if err == nil && m.Flags&Receipt == 0 && !slices.ContainsFunc(items, func(x Item) bool { return x.Changes() }) {
 			return ReadOnly
 		}
-	case FULFIL, ABORT, OUTCOME, FINISH: // and releases those locks
+	case FULFIL, ABORT, OUTCOME, FINISH: // a reader releases those locks
 		if m.Address == 0 && m.Flags&Receipt == 0 {
 			return ReadOnly
 		}
-	case REGPUT: // the second round of a read
+	case REGPUT: // the write-back phase of a register read
 		return ReadOnly
 	case MONKEY:
 		if q := new(MonkeyRequest); json.Unmarshal(m.Data, q) == nil && q.Do == "" {

@@ -1,13 +1,13 @@
 package message
 
-// Acks says how many owners of a company must have applied a change of the heap before it is acknowledged. An allocation has
-// one, for as long as it lives.
+// Acks says how many owners of a company must apply a change to the heap before it is acknowledged. An allocation keeps the same
+// value for its whole lifetime.
 type Acks uint8
 
 const (
-	AcksAsSet    Acks = iota // as many as the cluster's setting says
-	AcksMajority             // more than half of them
-	AcksAll                  // all that vote
+	AcksAsSet    Acks = iota // use the cluster's setting
+	AcksMajority             // a majority of the owners
+	AcksAll                  // all voting owners
 
 	acksEnd
 )
@@ -21,13 +21,13 @@ func (a Acks) String() string {
 	return "unknown"
 }
 
-// Valid says whether there is such a choice.
+// Valid reports whether a is one of the defined values.
 func (a Acks) Valid() bool { return a < acksEnd }
 
-// MarshalText makes it a word in JSON.
+// MarshalText encodes a as its name.
 func (a Acks) MarshalText() ([]byte, error) { return []byte(a.String()), nil }
 
-// UnmarshalText takes what ParseAcks takes, and nothing for AcksAsSet.
+// UnmarshalText accepts the same names as ParseAcks, and empty text for AcksAsSet.
 func (a *Acks) UnmarshalText(b []byte) (err error) {
 	if *a = AcksAsSet; len(b) > 0 {
 		*a, err = ParseAcks(string(b))
@@ -35,7 +35,7 @@ func (a *Acks) UnmarshalText(b []byte) (err error) {
 	return err
 }
 
-// ParseAcks reads "majority" or "all".
+// ParseAcks parses "majority" or "all".
 func ParseAcks(word string) (Acks, error) {
 	for a := AcksMajority; a < acksEnd; a++ {
 		if word == acksNames[a] {
@@ -45,7 +45,7 @@ func ParseAcks(word string) (Acks, error) {
 	return AcksAsSet, Errorf(InvalidArgument, "invalid acks setting %s: expected majority or all", Quote(word))
 }
 
-// All says whether every owner must have applied a change, in a cluster with this setting.
+// All reports whether every voting owner must apply a change, given the cluster's acks setting.
 func (a Acks) All(setting string) bool {
 	return a == AcksAll || a == AcksAsSet && setting == acksNames[AcksAll]
 }

@@ -7,7 +7,7 @@ import (
 
 const (
 	MaxBatch    = 4 << 20 // bytes of a Raft entry, well below Dragonboat's in-memory log limit
-	MaxMessages = 8192    // messages of a Raft entry
+	MaxMessages = 8192    // messages in a Raft entry
 )
 
 const (
@@ -21,12 +21,12 @@ const (
 	maxFormat           = math.MaxUint16
 )
 
-// Batch is what one Raft entry carries: messages that were waiting together, in the order of their arrival.
+// Batch is the payload of one Raft entry: messages that were queued at the same time, in order of arrival.
 type Batch struct {
-	Origin   uint64 // random number of the proposer's run
-	Number   uint64 // of the batch in that run: 1, 2, …
-	Term     uint64 // in which the proposer believed to lead
-	Node     NodeID // that proposed
+	Origin   uint64 // a random ID of the proposer's instance
+	Number   uint64 // the sequence number of the batch within that instance, from 1
+	Term     uint64 // the term in which the proposer believed itself to be the leader
+	Node     NodeID // the proposer
 	Elapsed  uint64 // milliseconds since the same leader's previous batch
 	Messages []*Message
 	// Format is the cluster format that the proposer knew. It selects the rules by which the entry is applied, so that an
@@ -37,7 +37,7 @@ type Batch struct {
 	Now uint64
 }
 
-// AppendHead encodes everything but the messages; AppendMessage follows count times.
+// AppendHead appends the batch's header to buf. The caller must then call AppendMessage count times.
 func (b *Batch) AppendHead(buf []byte, count int) []byte {
 	switch {
 	case b.Format < firstRecordedFormat:
@@ -54,11 +54,11 @@ func (b *Batch) AppendHead(buf []byte, count int) []byte {
 	return buf
 }
 
-// usual is about what a message takes in a batch besides its data.
+// typicalOverhead is the approximate encoded size of a message without its data.
 const typicalOverhead = 64
 
-// AppendMessage encodes a message of a batch behind buf. Its length stands before it: room is left for one that is as long
-// as is usual, and what was encoded behind it is moved where that was wrong.
+// AppendMessage appends one length-prefixed message of a batch to buf. It reserves space for the prefix from an estimate of the
+// length, and shifts the encoded message if the prefix turns out longer or shorter.
 func AppendMessage(buf []byte, m *Message) ([]byte, error) {
 	at := len(buf)
 	prefixLen := uvarintLen(uint64(len(m.Data) + typicalOverhead))
@@ -80,7 +80,7 @@ func AppendMessage(buf []byte, m *Message) ([]byte, error) {
 	return buf, nil
 }
 
-// Append encodes the whole batch behind buf.
+// Append appends the encoding of the whole batch to buf.
 func (b *Batch) Append(buf []byte) ([]byte, error) {
 	buf = b.AppendHead(buf, len(b.Messages))
 	for _, m := range b.Messages {
@@ -92,19 +92,19 @@ func (b *Batch) Append(buf []byte) ([]byte, error) {
 	return buf, nil
 }
 
-// DecodeBatch reads a batch that fills b. Data of its messages points into b.
+// DecodeBatch decodes b, which must be exactly one batch. The Data of its messages aliases b.
 func DecodeBatch(b []byte) (*Batch, error) { return new(BatchReader).Read(b) }
 
-// BatchReader reads one batch after the other into the same memory. Its zero value is ready.
+// BatchReader decodes successive batches into the same memory. The zero value is ready to use.
 type BatchReader struct {
 	batch    Batch
 	messages []Message
 }
 
-// mostKept is how many messages a BatchReader keeps the memory of.
+// maxRetainedMessages is the largest buffer, in messages, that a BatchReader retains between batches.
 const maxRetainedMessages = 1024
 
-// Read is DecodeBatch. What it returns is the reader's: it holds until Read or Done is called.
+// Read is like DecodeBatch, but the result is valid only until the next call of Read or Done.
 func (d *BatchReader) Read(b []byte) (*Batch, error) {
 	d.Done()
 	if len(b) == 0 || b[0] < Version || b[0] > versionWithTime {
@@ -155,7 +155,7 @@ func (d *BatchReader) Read(b []byte) (*Batch, error) {
 	return &d.batch, nil
 }
 
-// make has so many messages in the batch. Where there are more than ever before, the next batches may have as many.
+// resize gives the batch count messages. It allocates only if the reader's buffer is too small.
 func (d *BatchReader) resize(count int) {
 	if count > cap(d.messages) {
 		d.messages = make([]Message, count)
@@ -167,7 +167,7 @@ func (d *BatchReader) resize(count int) {
 	}
 }
 
-// Done lets go of what was read, and of the bytes that it points into.
+// Done releases the last batch, and with it the references to the bytes that it was decoded from.
 func (d *BatchReader) Done() {
 	if cap(d.messages) > maxRetainedMessages {
 		*d = BatchReader{}

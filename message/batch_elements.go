@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 )
 
-// MaxElements is the number of elements in one BATCH or GATHER at most. Other requests of the company wait while it is applied.
+// MaxElements is the maximum number of elements in a BATCH or GATHER. The company's other requests wait while one is applied.
 const MaxElements = 4096
 
 // Element is one operation of a BATCH or GATHER. Section 25 lists the fields that each kind uses.
@@ -21,7 +21,8 @@ type Element struct {
 	Version     uint64
 }
 
-// ElementOverhead is at least what encoding adds to the key and data of an Element, or to the data of a Gathered.
+// ElementOverhead is an upper bound on the bytes that encoding adds to the key and data of an Element, or to the data of a
+// Gathered.
 const ElementOverhead = 48
 
 // Batchable reports whether a request of op, BATCH or GATHER, can have elements of the given kind.
@@ -113,10 +114,10 @@ func (r *reader) uvarintUpTo(limit uint64, name string) uint64 {
 	return v
 }
 
-// prefixed takes bytes that follow their length. They may be empty.
+// lengthPrefixed reads a length-prefixed byte string, which may be empty.
 func (r *reader) lengthPrefixed() []byte { return r.take(int(r.uvarintUpTo(MaxData, "length"))) }
 
-// tableKey takes a key that a user has given to a table. A batch can therefore not change a table's marker or placement.
+// tableKey reads a user's key in a table. It rejects internal keys, so a batch cannot change a table's marker or placement.
 func (r *reader) tableKey() []byte {
 	key := r.lengthPrefixed()
 	if len(key) <= TableID || len(key) > MaxKey || key[TableID] != TableKeys {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Whatever decodes as elements or results encodes to the same bytes, so replicas cannot read one request in two ways.
+// Any input that decodes as elements or results re-encodes to the same bytes, so replicas cannot read one request in two ways.
 func FuzzElements(f *testing.F) {
 	key := append(bytes.Repeat([]byte{7}, TableID), TableKeys, 'k')
 	for _, kind := range []Op{MALLOC, FREE, WRITE, CHANGE, READ, GET} {

@@ -1,28 +1,29 @@
 package message
 
-// Deed is what has happened to a node, a link or the whole cluster, as its launcher saw it.
+// Deed is the kind of an event in the launcher's event log (the chronicle). An event concerns a node, a link or the whole
+// cluster.
 type Deed string
 
-// The deeds. Those of a node name it; Text has what stands behind the dash.
+// The kinds of events. An event about a node sets Happening.Node.
 const (
-	ClusterUp  Deed = "up"     // every node runs
-	NodeKilled Deed = "kill"   // somebody killed it
-	NodeDied   Deed = "death"  // nobody did - why it ended
-	NodePaused Deed = "pause"  // it was frozen
-	NodeGoesOn Deed = "resume" // it was frozen, and goes on
-	NodeStarts Deed = "start"  // its process runs again - "with an empty disk", if its files were lost
-	NodeIsBack Deed = "revive" // it has caught up
-	NodeJoined Deed = "join"   // it is new, and takes part
-	NodeLeaves Deed = "leave"  // it gives away what it owns
-	NodeLeft   Deed = "left"   // it owns nothing, and its process has ended
-	FaultBegan Deed = "fault"  // - its words
-	FaultEnded Deed = "heal"   // by somebody's hand, or by itself - its words
-	Announced  Deed = "drill"  // a drill says what it does - in these words
+	ClusterUp  Deed = "up"     // all nodes are running
+	NodeKilled Deed = "kill"   // the node was killed on request
+	NodeDied   Deed = "death"  // the node exited unexpectedly; Text is the reason
+	NodePaused Deed = "pause"  // the node was paused
+	NodeGoesOn Deed = "resume" // the node was resumed
+	NodeStarts Deed = "start"  // the node was restarted; Text is "with an empty disk" if it lost its files
+	NodeIsBack Deed = "revive" // the node has caught up
+	NodeJoined Deed = "join"   // a new node has joined
+	NodeLeaves Deed = "leave"  // the node is being drained
+	NodeLeft   Deed = "left"   // the node has been drained, and its process has exited
+	FaultBegan Deed = "fault"  // a fault was injected; Text describes it
+	FaultEnded Deed = "heal"   // a fault was healed or has expired; Text describes it
+	Announced  Deed = "drill"  // a drill reported what it is doing; Text is the report
 )
 
-// Happening is one thing that has happened.
+// Happening is one event in the launcher's event log.
 type Happening struct {
-	Number uint64  `json:"number"` // counts up from 1 with the launcher's start
+	Number uint64  `json:"number"` // starts at 1 when the launcher starts
 	AtMS   int64   `json:"at_ms"`
 	What   Deed    `json:"what"`
 	Node   *NodeID `json:"node,omitempty"`
@@ -31,15 +32,15 @@ type Happening struct {
 
 // ChronicleRequest is the Data of CHRONICLE.
 type ChronicleRequest struct {
-	After  uint64 `json:"after,omitempty"`   // the number of the last happening that is known already
-	WaitMS int64  `json:"wait_ms,omitempty"` // for how long the answer may wait for a new one
+	After  uint64 `json:"after,omitempty"`   // the number of the last event that the caller has
+	WaitMS int64  `json:"wait_ms,omitempty"` // how long the launcher may wait for a new event
 }
 
-// Chronicle answers CHRONICLE: the last happenings, the oldest first. The launcher keeps 256 of them.
+// Chronicle is the reply to CHRONICLE: the latest events, oldest first. The launcher retains 256 events.
 type Chronicle struct {
 	NowMS      int64       `json:"now_ms"` // by the launcher's clock
 	Happenings []Happening `json:"happenings"`
 }
 
-// MaxAnnounced bounds the text of a happening, in bytes.
+// MaxAnnounced is the maximum length of an event's text, in bytes.
 const MaxAnnounced = 200

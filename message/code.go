@@ -6,7 +6,7 @@ import (
 	"net/http"
 )
 
-// Code classes an outcome. Numbers cross the wire and never change their meaning: append only.
+// Code classifies the outcome of a request. The numbers are part of the wire format, so only append to the list.
 type Code uint8
 
 const (
@@ -19,30 +19,30 @@ const (
 	NoSuchNode
 	AlreadyDead
 	AlreadyAlive
-	Unavailable // no majority now
+	Unavailable // no majority is reachable at the moment
 	Timeout
 	Unsupported
-	NotLeader  // go to Final, or ask another owner
-	Stale      // the sender's directory is older than Epoch: fetch it again
-	Retry      // the outcome is unknown here: send the same seq again
-	TooOld     // the seq lies below the client's own low
-	Elsewhere  // the address is backed by the Blocks in the answer
-	Leased     // a foreign lease forbids it
-	Busy       // a bounded queue was full, nothing was done
-	Internal   // a defect of dmalloc
-	Corrupt    // kept files were altered
+	NotLeader  // retry at node Final, or at another owner
+	Stale      // the sender's directory is older than Epoch, and must be fetched again
+	Retry      // this node does not know the outcome; resend with the same seq
+	TooOld     // the seq is below the client's own low, or the stored reply may have been evicted
+	Elsewhere  // redirect: the reply's Blocks say where the data is stored
+	Leased     // the request conflicts with another holder's lease
+	Busy       // a bounded queue was full; nothing was done
+	Internal   // a bug in dmalloc
+	Corrupt    // stored files are damaged
 	Canceled   // the caller gave up
-	Aborted    // the transaction was aborted before
-	Forbidden  // the caller may not do this
-	NotWritten // nothing was written to the register, or nothing of it is here
-	NoSuchJob  // no module of jobs has this name
-	JobFailed  // the job itself failed, and nothing else did
-	Broken     // a check has found that a promise was not kept
-	Fenced     // the lease or the term under which it was asked is over
-	Taken      // the name stands for something else
+	Aborted    // the transaction had already been aborted
+	Forbidden  // the caller lacks permission
+	NotWritten // the register was never written, or this node does not have it
+	NoSuchJob  // no job module has this name
+	JobFailed  // the job's own code failed
+	Broken     // a check found that a guarantee was violated
+	Fenced     // the request's lease or term has ended
+	Taken      // the name is already in use
 	Missing    // nothing has this name
-	Conflict   // what a transaction has read is not so any more
-	Lost       // the newest bytes of a mapped page were on a machine that is gone
+	Conflict   // data that the transaction read has changed since
+	Lost       // the latest version of a mapped page was on a machine that is gone
 	InUse      // programs have the allocation mapped
 	Rejected   // a namespace's custom pager has refused the request
 
@@ -94,7 +94,7 @@ var codes = [...]struct {
 	PagerUnavailable: {"pager_unavailable", http.StatusServiceUnavailable},
 }
 
-// String is the code's word, as JSON answers carry it.
+// String returns the code's name, as it appears in JSON.
 func (c Code) String() string {
 	if c < codeEnd {
 		return codes[c].name
@@ -102,7 +102,7 @@ func (c Code) String() string {
 	return fmt.Sprintf("code_%d", uint8(c))
 }
 
-// HTTPStatus is the status that an HTTP answer with this code has.
+// HTTPStatus returns the HTTP status that corresponds to the code.
 func (c Code) HTTPStatus() int {
 	if c < codeEnd {
 		return codes[c].status
@@ -110,10 +110,10 @@ func (c Code) HTTPStatus() int {
 	return http.StatusInternalServerError
 }
 
-// Valid says whether the code has a meaning in this version.
+// Valid reports whether this version of the protocol defines the code.
 func (c Code) Valid() bool { return c < codeEnd }
 
-// Codes lists every code, for tables in documents and tests.
+// Codes returns all codes, for generated documentation and tests.
 func Codes() []Code {
 	all := make([]Code, codeEnd)
 	for i := range all {
@@ -122,7 +122,7 @@ func Codes() []Code {
 	return all
 }
 
-// ParseCode finds the code of a word.
+// ParseCode returns the code with the given name.
 func ParseCode(name string) (Code, bool) {
 	for c := range codes {
 		if codes[c].name == name {
@@ -132,12 +132,12 @@ func ParseCode(name string) (Code, bool) {
 	return 0, false
 }
 
-// Error is a refusal or failure with its class. It crosses the wire as Status and Text.
+// Error is an error with a Code. A reply carries it in Status and Text.
 type Error struct {
-	Op   string // what was being done, as "block.Free"; may be empty
+	Op   string // the failed operation, such as "block.Free"; may be empty
 	Code Code
-	Text string // names what was asked, what is true and what to do next
-	Err  error  // the cause, where there is one; does not cross the wire
+	Text string // says what was requested, why it failed, and what to do next
+	Err  error  // the cause, or nil; not a field of the reply
 }
 
 func (e *Error) Error() string {
@@ -156,18 +156,18 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// Is makes errors.Is(err, &Error{Code: c}) ask for the class alone.
+// Is makes errors.Is(err, &Error{Code: c}) compare only the code.
 func (e *Error) Is(target error) bool {
 	t, ok := target.(*Error)
 	return ok && t.Code == e.Code && t.Op == "" && t.Text == ""
 }
 
-// Errorf makes an Error of a class.
+// Errorf returns an Error with the code c and a formatted text.
 func Errorf(c Code, format string, args ...any) *Error {
 	return &Error{Code: c, Text: fmt.Sprintf(format, args...)}
 }
 
-// CodeOf is the class of an error: Done for nil, Internal for one that has none.
+// CodeOf returns the code of an error: Done for nil, and Internal if err wraps no Error.
 func CodeOf(err error) Code {
 	if err == nil {
 		return Done

@@ -8,20 +8,20 @@ import (
 	"unicode/utf8"
 )
 
-// Version of the wire format.
+// Version is the version of the wire format.
 const Version = 1
 
-// MaxMessage bounds the encoding of a message: its data and all its other fields at their largest.
+// MaxMessage is an upper bound on the encoded size of a message, with every field at its largest.
 const MaxMessage = MaxData + MaxText + MaxBlocks*4*binary.MaxVarintLen64 + MaxPath*binary.MaxVarintLen32 + 512
 
-// FormatError says why bytes are not a message or a batch.
+// FormatError reports why a message or a batch is malformed.
 type FormatError struct{ Why string }
 
 func (e *FormatError) Error() string { return "malformed message: " + e.Why }
 
 func malformed(format string, args ...any) error { return &FormatError{fmt.Sprintf(format, args...)} }
 
-// field is a bit of the bitmap, in the order of the specification.
+// field is a bit in the bitmap of present fields. The order is that of section 2.
 type field uint32
 
 const (
@@ -54,17 +54,17 @@ const (
 	fEnd
 )
 
-// wireNode maps NoNode to 0, so that a client costs nothing.
+// wireNode returns the encoded form of a node ID. NoNode becomes 0, so that the field is omitted for a client.
 func wireNode(n NodeID) uint64 { return uint64(n + 1) }
 
-// Append encodes the message behind b. It refuses what Decode would refuse: bounds are the sender's duty too.
+// Append appends the encoding of m to b. It rejects any message that Decode would reject.
 func (m *Message) Append(b []byte) ([]byte, error) {
 	b, _, err := m.append(b, true)
 	return b, err
 }
 
-// AppendAround is Append without the bytes of Data. They belong at position at of the result, and a caller that sends them from
-// where they are saves a copy.
+// AppendAround is like Append, but omits the bytes of Data, which belong at offset at of the result. The caller can send them
+// from their own buffer and avoid a copy.
 func (m *Message) AppendAround(b []byte) (_ []byte, at int, err error) { return m.append(b, false) }
 
 func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
@@ -165,7 +165,7 @@ func (m *Message) idsInRange() bool {
 	return ok
 }
 
-// Decode reads one message that fills b. The message's Data points into b.
+// Decode decodes b, which must be exactly one message. The message's Data aliases b.
 func Decode(b []byte) (*Message, error) {
 	m := new(Message)
 	if err := DecodeTo(m, b); err != nil {
@@ -174,10 +174,10 @@ func Decode(b []byte) (*Message, error) {
 	return m, nil
 }
 
-// DecodeTo decodes into m. If it fails, the content of m means nothing.
+// DecodeTo is like Decode, but decodes into m. After an error, the content of m is undefined.
 func DecodeTo(m *Message, b []byte) error { return m.decode(b) }
 
-// HasData says whether the message that fills b would point into it.
+// HasData reports whether the message encoded in b has Data, and so would alias b once it is decoded.
 func HasData(b []byte) bool {
 	return len(b) >= 6 && field(binary.LittleEndian.Uint32(b[2:]))&fData != 0
 }
@@ -291,7 +291,7 @@ func (m *Message) decode(b []byte) error {
 	return r.err
 }
 
-// reader takes fields off a slice and remembers the first thing that was wrong.
+// reader consumes fields from a slice. It records the first error, and returns zero values after it.
 type reader struct {
 	b   []byte
 	err error
@@ -303,12 +303,12 @@ func (r *reader) fail(format string, args ...any) {
 	}
 }
 
-// uvarint takes a varint of minimal length.
+// uvarint reads a varint, which must be minimally encoded.
 func (r *reader) uvarint() uint64 {
 	if r.err != nil {
 		return 0
 	}
-	if len(r.b) > 0 && r.b[0] < 0x80 { // as most are
+	if len(r.b) > 0 && r.b[0] < 0x80 { // fast path for a single byte
 		v := uint64(r.b[0])
 		r.b = r.b[1:]
 		return v
@@ -326,10 +326,10 @@ func (r *reader) uvarint() uint64 {
 	return v
 }
 
-// uvarintLen is how many bytes a varint takes at least.
+// uvarintLen returns the length of the minimal varint encoding of v.
 func uvarintLen(v uint64) int { return max(1, (bits.Len64(v)+6)/7) }
 
-// length takes the length of something that follows and is not empty.
+// length reads a length prefix, which must be between 1 and limit.
 func (r *reader) length(limit uint64, name string) int {
 	n := r.uvarint()
 	if r.err != nil {
@@ -342,7 +342,7 @@ func (r *reader) length(limit uint64, name string) int {
 	return int(n)
 }
 
-// take takes n bytes without copying them.
+// take returns the next n bytes without copying them.
 func (r *reader) take(n int) []byte {
 	if r.err != nil {
 		return nil

@@ -35,7 +35,7 @@ func genMessage(t *rapid.T) *Message {
 	return m
 }
 
-// MESSAGE2: what was encoded decodes to the same message.
+// MESSAGE2: decoding an encoded message yields the same message.
 func TestRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := genMessage(t)
@@ -88,7 +88,7 @@ func TestBatchRoundTrip(t *testing.T) {
 	})
 }
 
-// What a reader has read before does not show, not even where it did not decode.
+// A reused BatchReader leaks nothing from earlier batches, even from one that failed to decode.
 func TestBatchReaderReuse(t *testing.T) {
 	var reader BatchReader
 	long, short := &Batch{Messages: []*Message{New(WRITE), New(WRITE), New(WRITE)}}, &Batch{Messages: []*Message{New(FREE)}}
@@ -113,7 +113,7 @@ func TestBatchReaderReuse(t *testing.T) {
 	}
 }
 
-// A message's length stands before it in as few bytes as it can, however wrong the guess was.
+// A message's length prefix is minimally encoded, even if the estimate of its size was wrong.
 func TestAppendMessage(t *testing.T) {
 	for _, text := range []int{0, 1, 50, 100, 200} {
 		for _, around := range []int{0, 1 << 7, 1 << 14} {
@@ -163,7 +163,7 @@ func TestDecodeRejectsMalformedInput(t *testing.T) {
 	}
 }
 
-// MESSAGE1: bytes that decode are the one encoding of what they decode to.
+// MESSAGE1: any input that decodes is the only encoding of its message.
 func FuzzDecode(f *testing.F) {
 	seed, _ := (&Message{Op: COMMIT, Flags: Traced, Client: ClientID{1}, Seq: 7, Low: 3, Source: 1, Target: 2, Final: NoNode, Address: HeapBase, Size: 1 << 40,
 		Data: []byte("hello"), Company: 3, Blocks: []Block{{HeapBase, 1, 2, 3, nil}}, Text: "ok", Path: []NodeID{1, 2}}).Append(nil)

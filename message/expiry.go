@@ -39,7 +39,7 @@ func ttlTooLong(ttl string) error {
 	return Errorf(InvalidArgument, "invalid TTL %s: the limit is %.0f h (10 years); omit it if the key should not expire", ttl, MaxTTL.Hours())
 }
 
-// ParseTTL reads a time to live as users write it: a Go duration such as 1h30m, which may begin with days, as in 7d or 1d12h.
+// ParseTTL parses a time to live as users write it: a Go duration such as 1h30m, which may begin with days, as in 7d or 1d12h.
 func ParseTTL(text string) (time.Duration, error) {
 	ttl, err := time.ParseDuration(text)
 	if number, rest, ok := strings.Cut(text, "d"); ok && strings.Trim(number, "0123456789.") == "" {
@@ -67,8 +67,8 @@ func TimeLeft(deadline, now uint64) time.Duration {
 	return time.Duration(max(deadline, now+1)-now) * time.Millisecond
 }
 
-// NeedsFormat6 reports whether a request has items that older formats lack: a TTL, an ExtendKey or anything of a move. It does
-// not allocate, because leaders call it for every change. Its result for malformed items is unspecified.
+// NeedsFormat6 reports whether a request has items that older formats lack: a TTL, an ExtendKey, or any part of a slot move. It
+// does not allocate, because leaders call it for every change. Its result for malformed items is unspecified.
 func (m *Message) NeedsFormat6() bool {
 	if m.Op != CHANGE && m.Op != PLEDGE {
 		return false

@@ -6,30 +6,29 @@ import (
 	"strings"
 )
 
-// Explanation is what a person needs to know of a code: what it means, whether anything was done, and what to
-// do now.
+// Explanation documents a code for users: what it means, whether anything was changed, and what to do next.
 type Explanation struct {
 	Code  string `json:"code"`
 	HTTP  int    `json:"http_status"`
 	Exit  string `json:"exit_status"` // of a script, a subcommand or a node's process
 	Means string `json:"means"`
-	Done  string `json:"done"` // whether anything was done
+	Done  string `json:"done"` // whether anything was changed
 	Do    string `json:"do"`
 }
 
 // nothingDone is the outcome of most refusals.
 const nothingDone = "No. The request was rejected, and nothing was changed."
 
-// repeating explains how to retry a request that must not be applied twice.
+// retryAdvice explains how to retry a request that must not be applied twice.
 const retryAdvice = "If the outcome of `m`, `add` or `cas` is unknown, run `again`, which retries the request without applying it twice. Over HTTP, send an Idempotency-Key header and retry with the same key."
 
 // failedExit is the exit status of a script after a failed command.
 const failedExit = "1 if the command was part of a script"
 
-// passing is the advice for codes that package client handles itself.
+// handledByClients is the advice for codes that package client handles itself.
 const handledByClients = "The shell, the HTTP API and the Go client handle this code automatically, so only programs that use the wire protocol directly should see it. If you see it anywhere else, run `sysdump` and report a bug."
 
-// explanations has a row for each code; its test compares it with the table of codes.
+// explanations has a row for each code. TestExplanations checks that none is missing.
 var explanations = [...]struct{ means, done, do, exit string }{
 	Done: {"The request succeeded.", "Yes, if the request was a change. It was applied in full.", "No action is needed.", "0"},
 	InvalidArgument: {"An argument, such as a name, number, size or file, is not valid. The message identifies the argument and the allowed values.",
@@ -111,7 +110,7 @@ var explanations = [...]struct{ means, done, do, exit string }{
 		"Not by this attempt. If an earlier attempt had an unknown outcome, retry with the same idempotency key.", "Run `ns ls` to see whether the pager is running. Start or fix it, and try again. Cached documents can still be read.", failedExit},
 }
 
-// Explain says what a code means. A code of a later version has an explanation, too.
+// Explain returns the explanation of a code. A code from a newer version gets a generic one.
 func Explain(c Code) Explanation {
 	e := Explanation{Code: c.String(), HTTP: c.HTTPStatus(), Exit: failedExit, Means: "This code was introduced by a newer version of dmalloc.", Done: "See the message.", Do: "Use a client with the same version as the nodes."}
 	if int(c) < len(explanations) {
@@ -121,7 +120,7 @@ func Explain(c Code) Explanation {
 	return e
 }
 
-// onlyHTTP are the codes of refusals that only HTTP has. The cluster itself never answers with them.
+// httpOnlyExplanations covers the errors that only the HTTP API returns. The wire protocol has no Code for them.
 var httpOnlyExplanations = []Explanation{
 	{Code: "not_found", HTTP: http.StatusNotFound, Means: "The path does not exist.", Done: nothingDone, Do: "Request `GET /v1` to list all paths."},
 	{Code: "method_not_allowed", HTTP: http.StatusMethodNotAllowed, Means: "The path does not support this HTTP method.", Done: nothingDone, Do: "Use one of the methods listed in the `Allow` header."},
@@ -130,7 +129,7 @@ var httpOnlyExplanations = []Explanation{
 	{Code: "unauthorized", HTTP: http.StatusUnauthorized, Means: "The node was started with --token-file, and the request does not include a valid token.", Done: nothingDone, Do: "Send the header `Authorization: Bearer TOKEN` with a token from that file."},
 }
 
-// Explanations lists all codes: those of the cluster, then those that only HTTP has.
+// Explanations returns the explanations of all protocol codes, followed by those of the HTTP-only codes.
 func Explanations() []Explanation {
 	var all []Explanation
 	for _, c := range Codes() {
@@ -139,7 +138,7 @@ func Explanations() []Explanation {
 	return append(all, httpOnlyExplanations...)
 }
 
-// FindExplanation finds the explanation of a code.
+// FindExplanation returns the explanation of the code with the given name.
 func FindExplanation(word string) (Explanation, bool) {
 	for _, e := range Explanations() {
 		if e.Code == word {
@@ -149,7 +148,7 @@ func FindExplanation(word string) (Explanation, bool) {
 	return Explanation{}, false
 }
 
-// Page is the explanation as the shell prints it.
+// Page formats the explanation for the shell.
 func (e Explanation) Page() string {
 	exit := ""
 	if e.Exit != "" {
@@ -158,7 +157,7 @@ func (e Explanation) Page() string {
 	return fmt.Sprintf("%s\n\n  %s\n\n  Was anything changed? %s\n  What to do: %s\n  HTTP status: %d%s\n", e.Code, e.Means, e.Done, e.Do, e.HTTP, exit)
 }
 
-// ErrorsMarkdown is docs/reference/errors.md: a section for each code.
+// ErrorsMarkdown generates docs/reference/errors.md, which has a section for each code.
 func ErrorsMarkdown() string {
 	var b strings.Builder
 	b.WriteString(`# Error codes

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Every code has its explanation, complete, and no explanation has lost its code.
+// Every code has a complete explanation, and every explanation has a code.
 func TestExplanations(t *testing.T) {
 	if len(explanations) != len(Codes()) {
 		t.Errorf("%d explanations of %d codes", len(explanations), len(Codes()))

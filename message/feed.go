@@ -5,18 +5,19 @@ import (
 	"math"
 )
 
-// FeedRow is a change of a key, as FEED tells it.
+// FeedRow is one change to a key in a change feed (FEED).
 type FeedRow struct {
 	Key     []byte
-	Index   uint64 // of the entry that made the change
-	Version uint64 // that the key has now; 0: it is gone
-	Before  uint64 // that it had; 0: it was not there
-	Edit    []byte // what has made one version of the other; nil: the value was set, or the edit is too long to be told
+	Index   uint64 // the log entry that made the change
+	Version uint64 // the key's new version; 0 if it was deleted
+	Before  uint64 // its previous version; 0 if it did not exist
+	Edit    []byte // the edit from Before to Version; nil if the value was replaced, or the edit is too long to send
 	Cause   Cause  // a row with an Edit always has CauseRequest
 }
 
-// AppendFeedRow encodes a row: its key behind the key's length; index, version and version before as varints; and the edit behind
-// its length. A cause is encoded as that many padding bytes in the length 0, which clients that predate causes skip.
+// AppendFeedRow appends the encoding of a row: the length-prefixed key; Index, Version and Before as varints; and the
+// length-prefixed edit. Without an edit, the varint for its length 0 is padded with Cause extra bytes, which clients that predate
+// causes skip.
 func AppendFeedRow(b []byte, r *FeedRow) []byte {
 	b = binary.AppendUvarint(b, uint64(len(r.Key)))
 	b = append(b, r.Key...)
@@ -31,7 +32,7 @@ func AppendFeedRow(b []byte, r *FeedRow) []byte {
 	return append(b, r.Edit...)
 }
 
-// ParseFeedRows reads the rows of an answer to FEED. Their bytes are those of b.
+// ParseFeedRows decodes the rows of a reply to FEED. Their slices alias b.
 func ParseFeedRows(b []byte) (all []FeedRow, err error) {
 	truncated := func() ([]FeedRow, error) { return nil, Errorf(Internal, "the list of changes is truncated") }
 	readBytes := func(limit uint64) ([]byte, bool) {

@@ -36,7 +36,7 @@ func TestFeedRows(t *testing.T) {
 	}
 }
 
-// Rows that can be read mean the same when they are written again.
+// Rows that decode are unchanged by encoding and decoding them again.
 func FuzzFeedRows(f *testing.F) {
 	var b []byte
 	for _, r := range feedRows() {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// What people write for addresses, sizes and tags is refused, or means the same when it is written again.
+// User input for addresses, sizes and tags is either rejected, or keeps its value when it is formatted and parsed again.
 func FuzzTextRoundTrip(f *testing.F) {
 	for _, s := range []string{"0x500000001000", "87960930226176", "1MiB", "4k", "reg:1", "heap:0x500000001000", "18446744073709551616", "18440774463709551616", "-1", "1e3", "",
 		`{"ts":1,"writer":"00112233445566778899aabbccddeeff","op":2}`} {

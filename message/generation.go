@@ -26,8 +26,8 @@ func generationText(n uint64, bits int) string {
 	return text
 }
 
-// ParseIndex parses a log index, version or revision, either in the form of IndexText or as the single number that JSON has.
-// Like ParseNumber, it returns strconv.ErrSyntax or strconv.ErrRange.
+// ParseIndex parses a log index, version or revision, either in the form of IndexText or as the single number that JSON has. Like
+// ParseNumber, it returns strconv.ErrSyntax or strconv.ErrRange.
 func ParseIndex(s string) (uint64, error) {
 	high, low, split := strings.Cut(s, ":")
 	if !split {

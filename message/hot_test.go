@@ -6,7 +6,7 @@ import (
 	"dmalloc/internal/testing/allocs"
 )
 
-// hot is what every request and every answer goes through.
+// hotPathOperations returns the operations that every request and reply goes through.
 func hotPathOperations(tb testing.TB) []allocs.Operation {
 	request := &Message{Op: WRITE, Client: ClientID{1}, Seq: 1, Low: 1, Source: NoNode, Target: 1, Final: NoNode, Address: HeapBase, Size: 16, Data: make([]byte, 16), Company: 1}
 	batch := &Batch{Origin: 1, Number: 2, Term: 3, Node: 1}
@@ -51,11 +51,11 @@ func hotPathOperations(tb testing.TB) []allocs.Operation {
 	}
 }
 
-var replySink *Message // or an answer would not outlive its call, as those do that are sent
+var replySink *Message // makes a reply escape to the heap, as one that is sent does
 
 func clone(b []byte) []byte { return append([]byte(nil), b...) }
 
-// What this package is asked again and again allocates no more than it did.
+// The hot path stays within its allocation budget.
 func TestAllocations(t *testing.T) { allocs.Test(t, hotPathOperations(t)...) }
 
 func BenchmarkHot(b *testing.B) { allocs.Bench(b, hotPathOperations(b)...) }

@@ -4,42 +4,42 @@ import (
 	"encoding/binary"
 )
 
-// ItemKind says what an Item checks or changes. Numbers cross the wire and never change their meaning: append only.
+// ItemKind says what an Item checks or changes. The numbers are part of the wire format, so only append to the list.
 type ItemKind uint8
 
 const (
-	CheckBytes ItemKind = iota + 1 // the Size bytes at Address are Data, or Data is their SHA-256 if there are more than MaxPlain
-	SetBytes                       // Data goes to Address
-	AddWord                        // Value is added to the 8 bytes at Address
-	CheckKey                       // the entry of Key has version Value; 0: there is none; see also ExistingVersion
-	CheckKeys                      // the entries from Key on and before Last, Size of them at most, have the digest Data
-	SetKey                         // the value of Key is Data, of type Value
-	DropKey                        // Key has no value
-	TakeBlock                      // the Size bytes at Address, which Of has reserved in this company, are an allocation
-	FreeBlock                      // the allocation of Size bytes at Address is free
-	EditKey                        // the edit in Data is merged into the document that Key has, of type Value
-	ExtendKey                      // Key, which must exist, expires after TTL; its value and version stay
-	MoveKeys                       // the keys from Key on and before Last are removed if the table's placement record gives them to another company
+	CheckBytes ItemKind = iota + 1 // the Size bytes at Address must equal Data or, if Size exceeds MaxPlain, have the SHA-256 Data
+	SetBytes                       // write Data at Address
+	AddWord                        // add Value to the 8 bytes at Address
+	CheckKey                       // Key must have version Value, or not exist if Value is 0; see also ExistingVersion
+	CheckKeys                      // the first Size keys in [Key, Last) must have the digest Data
+	SetKey                         // set Key to Data, of type Value
+	DropKey                        // delete Key
+	TakeBlock                      // allocate the Size bytes at Address, which Of has reserved in this company
+	FreeBlock                      // free the allocation of Size bytes at Address
+	EditKey                        // merge the edit in Data into the document at Key, of type Value
+	ExtendKey                      // make Key, which must exist, expire after TTL; its value and version do not change
+	MoveKeys                       // remove the keys in [Key, Last) that the table's placement record assigns to another company
 	itemEnd
 )
 
 const (
-	// MaxItems is how many items a transaction has in one company at most.
+	// MaxItems is the maximum number of items that a transaction has in one company.
 	MaxItems = 4096
-	// MaxPlain is up to how many bytes a check carries them as they are.
+	// MaxPlain is the size up to which a CheckBytes carries the expected bytes instead of their hash.
 	MaxPlain = 32
-	// MaxKey is how many bytes a key has at most, with the id of its table.
+	// MaxKey is the maximum length of a key in bytes, including the ID of its table.
 	MaxKey = 1024
 )
 
-// Item is one thing that a transaction checks or changes in a company.
+// Item is one check or change that a transaction makes in a company.
 type Item struct {
 	Kind ItemKind
 	// Route, which needs format 6, says how the client found the company of a table whose keys have moved. In an item about one
 	// key, it is the company that had the key first, if that is another one. In a CheckKeys and in a change of the table's
 	// marker, it is the number of companies, including the directory, to which the client sends the same item.
 	Route   uint8
-	Of      Txn // of an allocation over several companies, where the bytes are not in its first one
+	Of      Txn // identifies an allocation that spans companies, if the bytes are outside its home company
 	Address Addr
 	Size    uint64
 	Value   uint64
@@ -49,8 +49,8 @@ type Item struct {
 
 	// The remaining fields need format 6.
 
-	// TTL is the number of milliseconds after which the key of a SetKey or an ExtendKey expires. The leader's clock
-	// decides when they begin. A SetKey without a TTL clears the key's deadline.
+	// TTL is the number of milliseconds after which the key of a SetKey or an ExtendKey expires, measured by the leader's clock.
+	// A SetKey without a TTL clears the key's deadline.
 	TTL uint64
 	// Version, if it is not 0, marks a key that moves between companies. A SetKey stores the key with this version and
 	// Deadline. A DropKey is a conflict unless the key has both.
@@ -59,7 +59,7 @@ type Item struct {
 	Deadline uint64
 }
 
-// Changes says whether the item changes anything, or only checks.
+// Changes reports whether the item is a change rather than a check.
 func (i *Item) Changes() bool {
 	switch i.Kind {
 	case SetBytes, AddWord, SetKey, DropKey, TakeBlock, FreeBlock, EditKey, ExtendKey, MoveKeys:
@@ -68,7 +68,7 @@ func (i *Item) Changes() bool {
 	return false
 }
 
-// Length is how many bytes of the heap the item is about; 0: it is about keys.
+// Length returns the number of heap bytes that the item covers, or 0 for an item about keys.
 func (i *Item) Length() uint64 {
 	switch i.Kind {
 	case CheckBytes, TakeBlock, FreeBlock:
@@ -81,17 +81,17 @@ func (i *Item) Length() uint64 {
 	return 0
 }
 
-// Flags in the byte of an item's kind. Each announces fields that follow that byte.
+// Flags in an item's kind byte. Each indicates that optional fields follow that byte.
 const (
-	itemOf    = 0x80 // the transaction of its allocation
+	itemOf    = 0x80 // Of
 	itemTTL   = 0x40 // TTL
 	itemMoved = 0x20 // Version and Deadline
 	itemRoute = 0x10 // Route
 	itemFlags = itemOf | itemTTL | itemMoved | itemRoute
 )
 
-// AppendItem encodes an item: its kind, then address, size and value as varints, then key, last key and data, each behind its
-// length. What an item of its kind does not have is left out.
+// AppendItem appends the encoding of an item: the kind byte and the optional fields that it indicates; Address, Size and Value as
+// varints; then Key, Last and Data, each with a length prefix. Fields that the kind does not use are omitted.
 func AppendItem(b []byte, i *Item) []byte {
 	kind := byte(i.Kind)
 	if !i.Of.IsZero() {
@@ -142,7 +142,7 @@ const (
 	hasData
 )
 
-// has are the fields that items of a kind have.
+// fields returns the set of fields that items of this kind use, or 0 for an unknown kind.
 func (k ItemKind) fields() int {
 	switch k {
 	case CheckBytes:
@@ -167,14 +167,14 @@ func (k ItemKind) fields() int {
 	return 0
 }
 
-// ParseItems decodes the items of a transaction. Their bytes are those of b.
+// ParseItems decodes the items of a transaction. Their slices alias b.
 //
 // Companies store the texts of its errors, so they must not change: see internal/core/refusal.
 func ParseItems(b []byte) ([]Item, error) {
 	if len(b) == 0 {
 		return nil, nil
 	}
-	return ParseItemsInto(make([]Item, 0, 2), b) // a change of one key has a check beside it
+	return ParseItemsInto(make([]Item, 0, 2), b) // a change to one key usually comes with a check
 }
 
 // ParseItemsInto is like ParseItems, but overwrites buffer and allocates only if that is too small.
@@ -249,7 +249,7 @@ func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
 	return all, nil
 }
 
-// allows reports whether items of a kind can have exactly these of the flags itemTTL and itemMoved.
+// allows reports whether this combination of itemTTL and itemMoved is valid for the kind.
 func (k ItemKind) allows(flags byte) bool {
 	switch flags {
 	case 0:
@@ -277,7 +277,7 @@ func (i *Item) parseTimes(kind byte, b []byte) (rest []byte, ok bool) {
 	return b[max(n, 0):], n > 0 && i.Deadline <= LastDeadline && (i.Version != 0 || i.Deadline != 0 && i.Kind == SetKey)
 }
 
-// wrong says what cannot be of an item, whatever the company holds.
+// wrong returns the reason why the item is invalid regardless of the company's state, or "" if it is valid.
 func (i *Item) wrong() string {
 	switch {
 	case i.Kind == CheckBytes && (i.Size == 0 || i.Size > MaxData || len(i.Data) != int(min(i.Size, MaxPlain))):
@@ -296,7 +296,7 @@ func (i *Item) wrong() string {
 	return ""
 }
 
-// shortest reads a varint that has no byte too many.
+// minimalUvarint is like binary.Uvarint, but returns n == 0 for a varint that is not minimally encoded.
 func minimalUvarint(b []byte) (v uint64, n int) {
 	if v, n = binary.Uvarint(b); n > 1 && v < 1<<(7*(n-1)) {
 		return 0, 0
@@ -304,7 +304,8 @@ func minimalUvarint(b []byte) (v uint64, n int) {
 	return v, n
 }
 
-// Doubt is a transaction that will change what was read, if its home has committed it.
+// Doubt identifies an in-doubt transaction: a prepared one that changes the data that a read returned, if its coordinator, Home,
+// has committed it.
 type Doubt struct {
 	Txn  Txn
 	Home CompanyID
@@ -312,13 +313,13 @@ type Doubt struct {
 
 const doubtSize = len(ClientID{}) + 8 + 4
 
-// AppendDoubt puts a doubt behind the bytes that were read.
+// AppendDoubt appends the encoding of d to b. In a reply, these encodings follow the data that was read.
 func AppendDoubt(b []byte, d Doubt) []byte {
 	b = binary.LittleEndian.AppendUint64(append(b, d.Txn.Client[:]...), d.Txn.Seq)
 	return binary.LittleEndian.AppendUint32(b, uint32(d.Home))
 }
 
-// ParseDoubts reads what stands behind the bytes that were read.
+// ParseDoubts decodes the list of in-doubt transactions that follows the data in a reply.
 func ParseDoubts(b []byte) (all []Doubt, err error) {
 	for ; len(b) >= doubtSize; b = b[doubtSize:] {
 		var d Doubt

@@ -69,7 +69,7 @@ func TestItems(t *testing.T) {
 	}
 }
 
-// An item has one encoding: owners compare logs, and receipts name them.
+// An item must have exactly one encoding, because owners compare logs and receipts refer to items.
 func FuzzItems(f *testing.F) {
 	for i := range someItems {
 		f.Add(encodeItems(someItems[:i+1]))

@@ -9,41 +9,41 @@ import (
 )
 
 const (
-	MaxJobAddresses = 1024     // addresses that one job is given
-	MaxJobLost      = 3        // nodes that may go away while they have a job: it may be what ends them
+	MaxJobAddresses = 1024     // input addresses of one job
+	MaxJobLost      = 3        // nodes that may fail while running one job; the job itself may be crashing them
 	MaxJobModule    = 16 << 20 // bytes of a module
 	MaxJobName      = 64       // bytes of a module's name
 	MaxJobResult    = 512 << 10
 	MaxJobArgs      = 64 << 10
 )
 
-// JobRequest asks for work where its data is.
+// JobRequest asks the cluster to run a job on a node that stores its input.
 type JobRequest struct {
 	Job       string          `json:"job"` // a built-in, or the name of a module
 	Addresses []JobAddress    `json:"addresses"`
-	Args      json.RawMessage `json:"args,omitempty"` // any JSON; the job knows what it means
+	Args      json.RawMessage `json:"args,omitempty"` // any JSON; the job interprets it
 }
 
-// JobResult is what a job answered, and what it cost.
+// JobResult is the output of a job, with its cost.
 type JobResult struct {
 	Job         string          `json:"job"`
 	Node        NodeID          `json:"node"`         // where it ran
 	Result      json.RawMessage `json:"result"`       // any JSON
-	LocalBytes  uint64          `json:"local_bytes"`  // bytes it read of what its node holds
-	RemoteBytes uint64          `json:"remote_bytes"` // bytes it read of what only others hold
-	Holds       map[NodeID]int  `json:"holds"`        // how many of the addresses each node holds
-	Millis      float64         `json:"job_ms"`       // from its start to its end
+	LocalBytes  uint64          `json:"local_bytes"`  // bytes read from its own node
+	RemoteBytes uint64          `json:"remote_bytes"` // bytes read from other nodes
+	Holds       map[NodeID]int  `json:"holds"`        // how many of the addresses each node stores
+	Millis      float64         `json:"job_ms"`       // running time
 }
 
-// JobAddress is a register or a heap address. In text and JSON a number in the heap's windows is a heap
-// address and any other a register; "reg:N" and "heap:A" say which. Numbers over 2^53 are written as
-// strings in JSON.
+// JobAddress is a register number or a heap address. In text and JSON, a plain number is a heap address if it is within the
+// heap's address range, and a register otherwise. The forms "reg:N" and "heap:A" are explicit. JSON has a string for a number
+// from 2^53 on.
 type JobAddress struct {
 	Heap   bool
 	Number uint64
 }
 
-// ParseJobAddress reads 1, 0x500000001000, reg:1 or heap:0x500000001000.
+// ParseJobAddress parses forms such as 1, 0x500000001000, reg:1 and heap:0x500000001000.
 func ParseJobAddress(s string) (JobAddress, error) {
 	word, rest, named := strings.Cut(s, ":")
 	if !named {
@@ -65,7 +65,7 @@ func ParseJobAddress(s string) (JobAddress, error) {
 	return JobAddress{Heap: inHeap, Number: uint64(a)}, nil
 }
 
-// String is the shortest form that ParseJobAddress reads as the same.
+// String returns the shortest form that ParseJobAddress parses back to a.
 func (a JobAddress) String() string {
 	_, inHeap := Addr(a.Number).Company()
 	switch {
@@ -77,10 +77,10 @@ func (a JobAddress) String() string {
 	return strconv.FormatUint(a.Number, 10)
 }
 
-// Register is the register that it names, if it is one.
+// Register returns the register that a names. It is meaningful only if Heap is false.
 func (a JobAddress) Register() RegisterID { return RegisterID{Address: a.Number} }
 
-// MarshalJSON writes a number where it is exact for everybody, else a string.
+// MarshalJSON encodes a register as a number if that is unambiguous and exact as a float64, and anything else as a string.
 func (a JobAddress) MarshalJSON() ([]byte, error) {
 	if s := a.String(); !a.Heap && a.Number < 1<<53 && !strings.Contains(s, ":") {
 		return []byte(s), nil
@@ -88,7 +88,7 @@ func (a JobAddress) MarshalJSON() ([]byte, error) {
 	return json.Marshal(a.String())
 }
 
-// UnmarshalJSON reads a number or a string.
+// UnmarshalJSON accepts a number or a string.
 func (a *JobAddress) UnmarshalJSON(b []byte) (err error) {
 	s := string(bytes.TrimSpace(b))
 	if strings.HasPrefix(s, `"`) {
@@ -100,7 +100,7 @@ func (a *JobAddress) UnmarshalJSON(b []byte) (err error) {
 	return err
 }
 
-// CheckJobName says why a name is none for a module, nil if it is one.
+// CheckJobName returns an error if name is not a valid name for a job module.
 func CheckJobName(name string) error {
 	ok := name != "" && len(name) <= MaxJobName
 	for i := 0; ok && i < len(name); i++ {
@@ -113,8 +113,8 @@ func CheckJobName(name string) error {
 	return nil
 }
 
-// Value of an answer to JOB or JOBRUN that is an error. Without one the job may have done something.
+// The Value of an error reply to JOB or JOBRUN. If it is 0, the job may have had effects.
 const (
-	JobNotBegun = 1 // the job had no turn
-	JobLeft     = 2 // the node is stopping or stood still, and the job has written nothing: another node can do it
+	JobNotBegun = 1 // the job did not start
+	JobLeft     = 2 // the node is stopping or has stalled, and the job has written nothing, so another node can run it
 )

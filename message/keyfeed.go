@@ -28,7 +28,7 @@ func AppendFeedValue(b []byte, v *FeedValue) []byte {
 	return append(b, v.Data...)
 }
 
-// ParseFeedValue is the inverse of AppendFeedValue. The result's Data is a part of b.
+// ParseFeedValue is the inverse of AppendFeedValue. The result's Data aliases b.
 func ParseFeedValue(b []byte) (v FeedValue, ok bool) {
 	for _, field := range [...]*uint64{&v.Kind, &v.Deadline, &v.Size} {
 		var n int

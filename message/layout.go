@@ -1,14 +1,14 @@
 package message
 
-// Layout is how full the addresses of a company are, in cells of equal size from its base on.
+// Layout is an occupancy map of a company's address window, which it divides into cells of equal size, starting at the base.
 type Layout struct {
 	Cell uint64 `json:"cell"` // bytes
-	// Used has a digit for each cell up to the last that is used: 0 for an empty one, 9 for a full one.
+	// Used has one digit for each cell, up to the last one in use: from 0 for an empty cell to 9 for a full one.
 	Used  string `json:"used"`
 	Free  uint64 `json:"free"`  // bytes of the largest free range that can be allocated
-	AtMS  int64  `json:"at_ms"` // when somebody looked
+	AtMS  int64  `json:"at_ms"` // when the map was computed
 	Holes int    `json:"holes"` // free ranges between allocations
 }
 
-// MostCells is how many cells a Layout has at most.
+// MostCells is the maximum number of cells in a Layout.
 const MostCells = 512

@@ -1,29 +1,31 @@
 package message
 
-// The nouns of section 21 of the protocol: mapped allocations.
+// This file has the types of section 21: allocations that programs map into memory. Each node whose programs have mapped an
+// allocation is a member of the mapping, through its mapd. The company lends units of pages to one member, the home, which grants
+// pages to the others.
 
 const (
-	MaxMappings = 1024 // of a company
+	MaxMappings = 1024 // mappings in a company
 	MaxMappers  = 64   // nodes that have one allocation mapped at a time
-	MaxUnits    = 1024 // parts of a mapping that the log lends one by one
+	MaxUnits    = 1024 // units in a mapping; the company lends each separately
 
-	// MapperLease is for how many milliseconds a node stays a member of a mapping without RENEW.
+	// MapperLease is the number of milliseconds for which a node remains a member of a mapping without sending RENEW.
 	MapperLease = 3000
 )
 
-// Mapping is what the log of a company knows of a mapped allocation.
+// Mapping is a company's replicated state for a mapped allocation.
 type Mapping struct {
 	Address   Addr     `json:"address"`
 	Size      uint64   `json:"size"`
-	Token     uint64   `json:"token"` // names this mapping of the allocation for ever
-	Epoch     uint64   `json:"epoch"` // grows whenever a member comes, goes or begins again
+	Token     uint64   `json:"token"` // identifies this mapping of the allocation; never reused
+	Epoch     uint64   `json:"epoch"` // increases whenever a member joins, leaves or restarts
 	Home      NodeID   `json:"home"`  // the member that grants pages
 	HomeSince uint64   `json:"home_since"`
 	Members   []Mapper `json:"members,omitempty"`
-	Dead      *Mapper  `json:"dead,omitempty"`    // the last member that went away and can never come back
-	Awaited   []NodeID `json:"awaited,omitempty"` // whose time has run out: their programs may come back, so the mapping stays
+	Dead      *Mapper  `json:"dead,omitempty"`    // the latest member to leave that can never return
+	Awaited   []NodeID `json:"awaited,omitempty"` // members whose lease expired; the mapping stays for their programs
 	Units     []Unit   `json:"units,omitempty"`
-	Unlinked  string   `json:"unlinked,omitempty"` // the program that removed the name: the allocation is freed with the mapping
+	Unlinked  string   `json:"unlinked,omitempty"` // the program that unlinked it; the allocation is freed with the mapping
 	File      *File    `json:"file,omitempty"`     // from format 6 on; a mapping that has one outlives its members
 }
 
@@ -55,39 +57,39 @@ func (m *Mapping) Attributes() File {
 	return File{Size: m.Size, Mode: 0o666, UID: -1, GID: -1}
 }
 
-// Mapper is the mapd of a node as a member of a mapping. Since, Joined and Left are epochs.
+// Mapper is a member of a mapping: the mapd of one node. Since, Joined and Left are epochs of the mapping.
 type Mapper struct {
 	Node    NodeID `json:"node"`
-	Session uint64 `json:"session"` // lasts as long as the mapd has its pages
+	Session uint64 `json:"session"` // stays the same for as long as the mapd has its pages
 	Listens string `json:"listens,omitempty"`
-	Since   uint64 `json:"since,omitempty"`  // of its first MapJoin
-	Joined  uint64 `json:"joined,omitempty"` // of its last one
-	Left    uint64 `json:"left,omitempty"`   // the first one without it; 0: it is present
+	Since   uint64 `json:"since,omitempty"`  // its first MapJoin
+	Joined  uint64 `json:"joined,omitempty"` // its latest MapJoin
+	Left    uint64 `json:"left,omitempty"`   // the first epoch without it; 0 while it is present
 }
 
-// Loan says how far the log has lent a unit to programs.
+// Loan is the level of access to a unit that the company has granted to programs.
 type Loan uint8
 
 const (
-	NotLent     Loan = iota // only the log has the bytes
+	NotLent     Loan = iota // only the company has the data
 	LentToRead              // programs may have copies
-	LentToWrite             // programs may have newer bytes than the log
+	LentToWrite             // programs may have newer data than the company
 )
 
-// Unit is the pages of a mapping that are lent together.
+// Unit is the state of a group of pages that the company lends together.
 type Unit struct {
 	Loan  Loan   `json:"loan,omitempty"`
-	Floor uint64 `json:"floor,omitempty"` // the stamp at which it was lent to write
-	AtMS  int64  `json:"at_ms,omitempty"` // and the time of day, for people
+	Floor uint64 `json:"floor,omitempty"` // the page version (stamp) at which it was lent for writing
+	AtMS  int64  `json:"at_ms,omitempty"` // the wall-clock time of that loan, for display
 }
 
-// Pages is how many pages the mapping has.
+// Pages returns the number of pages in the mapping.
 func (m *Mapping) Pages() int { return int((m.Size + PageSize - 1) / PageSize) }
 
-// UnitPages is how many pages a unit has.
+// UnitPages returns the number of pages in a unit.
 func (m *Mapping) UnitPages() int { return max(1, (m.Pages()+MaxUnits-1)/MaxUnits) }
 
-// UnitsOf is the units, from first to before end, that size bytes at an address touch.
+// UnitsOf returns the range [first, end) of the units that overlap the size bytes at a.
 func (m *Mapping) UnitsOf(a Addr, size uint64) (first, end int) {
 	from, to := max(a, m.Address), min(a+Addr(size), m.Address+Addr(m.Size))
 	if from >= to {
@@ -97,7 +99,7 @@ func (m *Mapping) UnitsOf(a Addr, size uint64) (first, end int) {
 	return int((from - m.Address) / unit), int((to - m.Address + unit - 1) / unit)
 }
 
-// Member finds a node among the members; nil if it is none.
+// Member returns the member on node n, or nil if there is none.
 func (m *Mapping) Member(n NodeID) *Mapper {
 	for i := range m.Members {
 		if m.Members[i].Node == n {
@@ -107,13 +109,13 @@ func (m *Mapping) Member(n NodeID) *Mapper {
 	return nil
 }
 
-// Attended says whether a member is present. The home is one of those.
+// Attended reports whether any member is present. If one is, the home is present, too.
 func (m *Mapping) Attended() bool {
 	home := m.Member(m.Home)
 	return home != nil && home.Left == 0
 }
 
-// Absent lists the members that went away and may have taken pages along.
+// Absent returns the members that have dropped out and may still hold pages.
 func (m *Mapping) Absent() (all []Mapper) {
 	for _, x := range m.Members {
 		if x.Left != 0 {
@@ -126,34 +128,34 @@ func (m *Mapping) Absent() (all []Mapper) {
 	return all
 }
 
-// The steps of MAP, in its Value. Users ask for those before MapJoin.
+// The steps of MAP, in its Value. Users request the steps before MapJoin.
 const (
-	MapOpen   = iota + 1 // the allocation is mapped
-	MapClose             // it is no longer
-	MapAccept            // lost pages go on with what is left of them
-	MapUnlink            // the allocation is freed when its last member has left
-	MapJoin              // a member comes, comes back, or asks for a new epoch
-	MapLeave             // a member goes, and holds nothing
-	MapLend              // units are lent as far as Loan
-	MapReturn            // units are lent no further than Loan
-	MapSave              // Data is written at the offset Size
-	MapExpire            // the time of a member is over
+	MapOpen   = iota + 1 // create the mapping
+	MapClose             // remove the mapping
+	MapAccept            // accept the loss of pages, and continue with the versions that survive
+	MapUnlink            // free the allocation when the last member has left
+	MapJoin              // a member joins, rejoins, or requests a new epoch
+	MapLeave             // a member that holds no pages leaves
+	MapLend              // raise the loan of a range of units to at least Unit.Loan
+	MapReturn            // lower the loan of a range of units to at most Unit.Loan
+	MapSave              // write Data at the offset Size
+	MapExpire            // a member's lease has expired
 	MapCreate            // format 6: allocate and map an empty File in the company whose window contains Address
 	MapChange            // format 6: change the File, and resize the allocation in place
 )
 
-// What MAPS asks, in its Value.
+// The queries of MAPS, in its Value.
 const (
-	MapsList  = iota // the mappings from Address on
-	MapsLoad         // Size bytes at Address, however they are lent
-	MapsTerm         // the term of the last leader that the log knows
+	MapsList  = iota // list the mappings, starting at Address
+	MapsLoad         // read Size bytes at Address, even if they are lent
+	MapsTerm         // return the latest leader's term that the log records
 	MapsFirst        // like MapsList, but only the first mapping
 )
 
-// MapStep is the Data of MAP, for all steps but MapSave.
+// MapStep is the Data of MAP, for all steps except MapSave.
 type MapStep struct {
 	Member Mapper      `json:"member,omitzero"`
-	First  int         `json:"first,omitempty"` // unit
+	First  int         `json:"first,omitempty"` // the step covers the units [First, End)
 	End    int         `json:"end,omitempty"`
 	Unit   Unit        `json:"unit,omitzero"`
 	By     string      `json:"by,omitempty"`
@@ -163,19 +165,20 @@ type MapStep struct {
 // Renewal is the Data of RENEW.
 type Renewal struct {
 	Member   Mapper   `json:"member"`
-	Turn     uint64   `json:"turn"`               // of the recalls that the member knows
-	Programs []string `json:"programs,omitempty"` // some of those that have the memory mapped there
-	Lost     []int    `json:"lost,omitempty"`     // from the home: the units with lost pages
+	Turn     uint64   `json:"turn"`               // the version of the recall list that the member has
+	Programs []string `json:"programs,omitempty"` // some of the programs on its node that have mapped the allocation
+	Lost     []int    `json:"lost,omitempty"`     // set by the home: the units that have lost pages
 }
 
-// Renewed is the answer to RENEW.
+// Renewed is the reply to RENEW.
 type Renewed struct {
-	Mapping *Mapping `json:"mapping,omitempty"` // if it has another epoch than the member knows
+	Mapping *Mapping `json:"mapping,omitempty"` // set if its epoch differs from the member's
 	Turn    uint64   `json:"turn"`
 	Recalls []Recall `json:"recalls,omitempty"`
 }
 
-// Recall is what a waiting request needs of a mapping: units that are lent no further than Loan, or its end.
+// Recall is what a blocked request needs from a mapping: that the loan of the units [First, End) is lowered to Loan, or that the
+// mapping is closed.
 type Recall struct {
 	First int  `json:"first"`
 	End   int  `json:"end"`
@@ -183,7 +186,7 @@ type Recall struct {
 	Close bool `json:"close,omitempty"`
 }
 
-// The private heaps of programs lie behind the last company's window. All have the same addresses, as a child has those of its parent.
+// The values of Mapped.Kind.
 const (
 	PrivateSize = 256 << 30
 	PrivateBase = HeapBase + MaxCompany*WindowSize
@@ -195,7 +198,7 @@ const (
 	PrivateMemory = "private"
 )
 
-// Mapped is a memory of programs as people see it. Here, Elsewhere and Lost are bytes.
+// Mapped describes a shared or private memory region of programs, for display. Here, Elsewhere and Lost are in bytes.
 type Mapped struct {
 	Name      string    `json:"name"`
 	Kind      string    `json:"kind"`
@@ -205,7 +208,7 @@ type Mapped struct {
 	Here      uint64    `json:"here"` // at the home
 	Elsewhere uint64    `json:"elsewhere"`
 	Lost      uint64    `json:"lost"`
-	Copies    int       `json:"copies,omitempty"` // private: the least number of nodes that have a page which is elsewhere
+	Copies    int       `json:"copies,omitempty"` // private memory: the minimum number of copies of any remote page
 	Unlinked  string    `json:"unlinked_by,omitempty"`
 	Programs  []Program `json:"programs"`
 }
@@ -217,7 +220,7 @@ type Program struct {
 	Name string `json:"name"`
 }
 
-// PageUse is what one node has seen of a shared page.
+// PageUse is one node's statistics for a shared page.
 type PageUse struct {
 	Node    NodeID `json:"node"`
 	Address Addr   `json:"address"`
@@ -226,26 +229,26 @@ type PageUse struct {
 	Faults  uint64 `json:"faults"`
 	Rate    uint64 `json:"arrivals_per_second"`
 	WaitUS  int64  `json:"wait_p50_us"`
-	Writer  string `json:"writer,omitempty"` // the program and thread that last had to wait to write
-	Offset  int    `json:"offset"`           // where in the page
+	Writer  string `json:"writer,omitempty"` // the last program and thread that had to wait to write
+	Offset  int    `json:"offset"`           // the offset of that write in the page
 }
 
-// MapdReport is the answer to MAPD: what the mapd of one node has.
+// MapdReport is the reply to MAPD: the status of one node's mapd.
 type MapdReport struct {
-	Pid      int       `json:"pid,omitempty"` // of its worker; 0: the node has no mapd running
+	Pid      int       `json:"pid,omitempty"` // of its worker process; 0 if no mapd is running
 	Session  uint64    `json:"session,omitempty"`
 	Listens  string    `json:"listens,omitempty"`
-	Stashed  uint64    `json:"stashed,omitempty"` // bytes that it keeps for programs of other nodes
+	Stashed  uint64    `json:"stashed,omitempty"` // bytes that it stores for programs on other nodes
 	Memories []Mapped  `json:"memories,omitempty"`
-	Pages    []PageUse `json:"pages,omitempty"` // the one that was asked for, or the busiest
+	Pages    []PageUse `json:"pages,omitempty"` // the requested page, or the busiest pages
 }
 
-// Bytes is what the pages of programs take of the node's machine.
+// Bytes returns the memory that the pages of programs occupy on the node's machine.
 func (r MapdReport) Bytes() uint64 {
 	sum := r.Stashed
 	for _, m := range r.Memories {
 		if sum += m.Here; m.Kind == SharedMemory {
-			sum += m.Elsewhere // than at the home
+			sum += m.Elsewhere // for shared memory, Elsewhere means outside the home
 		}
 	}
 	return sum

@@ -2,36 +2,37 @@ package message
 
 import "cmp"
 
-// MemoryUse is what a node holds in memory by what it is for, in bytes, and what it is to stay within.
+// MemoryUse breaks down a node's memory by purpose, and has its limits. All numbers are in bytes.
 //
 //	limit = heap + cache + Overhead            docs/design/memory.md
 //	resident = the parts + other
 //
-// With --spill the pages lie in a mapped file: they are no part of resident, and limit has a share of the heap for its tables.
+// With --spill, pages are stored in a memory-mapped file. They then do not count as resident, and the limit includes only a
+// fraction of the heap, for its tables.
 type MemoryUse struct {
-	Limit      uint64 `json:"limit"`       // for all of the process
-	HeapLimit  uint64 `json:"heap_limit"`  // for pages: what the node gives
-	CacheLimit uint64 `json:"cache_limit"` // for copies under leases
-	Pages      uint64 `json:"pages"`       // of the companies that it owns
-	Snapshots  uint64 `json:"snapshots"`   // at most: pages that only snapshots which are being written still have
-	Cache      uint64 `json:"cache"`       // copies of pages under leases
-	Log        uint64 `json:"log"`         // requests that wait, and entries that are under way
-	Tables     uint64 `json:"tables"`      // about: allocations, transactions, answers that are kept, and the page table in SQL
-	Registers  uint64 `json:"registers"`   // the index, and what waits for the disk
-	Other      uint64 `json:"other"`       // the program, buffers, garbage that is not collected yet
-	Resident   uint64 `json:"resident"`    // as the system counts
-	// Spill is what the file takes of the disk that the pages lie in; 0: they are in memory.
+	Limit      uint64 `json:"limit"`       // for the whole process
+	HeapLimit  uint64 `json:"heap_limit"`  // for pages: the node's contribution to the heap
+	CacheLimit uint64 `json:"cache_limit"` // for pages cached under leases
+	Pages      uint64 `json:"pages"`       // pages of the node's replicas
+	Snapshots  uint64 `json:"snapshots"`   // upper bound: pages retained only for snapshots that are being written
+	Cache      uint64 `json:"cache"`       // pages cached under leases
+	Log        uint64 `json:"log"`         // queued requests and log entries in flight
+	Tables     uint64 `json:"tables"`      // estimate: allocations, transactions, stored replies and the SQL page table
+	Registers  uint64 `json:"registers"`   // the index, and writes that are not yet on disk
+	Other      uint64 `json:"other"`       // code, buffers and uncollected garbage
+	Resident   uint64 `json:"resident"`    // as reported by the operating system
+	// Spill is the disk space used by the file that stores the pages, or 0 if the pages are in memory.
 	Spill uint64 `json:"spill,omitempty"`
 }
 
-// Overhead is what a node may take besides pages and cache: about 35 MiB for an idle process, what waits and is under
-// way of the log and of registers, tables, and garbage between two collections.
+// Overhead is the memory that a node may use in addition to pages and cache. It covers the idle process (about 35 MiB), queued
+// and in-flight log entries and register writes, tables, and the garbage between two collections.
 const Overhead = 192 << 20
 
-// tableShare is the part of a heap whose pages lie in a file that its tables may take of the memory.
+// spillTablesDivisor limits the memory for the tables of a spilled heap to 1/16 of the heap's size.
 const spillTablesDivisor = 16
 
-// InMemory is what the pages take of the process's own memory.
+// InMemory returns the process memory that pages occupy, which is 0 if they are spilled.
 func (u MemoryUse) InMemory() uint64 {
 	if u.Spill > 0 {
 		return 0
@@ -39,7 +40,7 @@ func (u MemoryUse) InMemory() uint64 {
 	return u.Pages + u.Snapshots
 }
 
-// WithLimits fills in what a node that gives so much to the heap, and so much to the cache, stays within.
+// WithLimits returns u with the limits of a node that has the given heap and cache sizes.
 func (u MemoryUse) WithLimits(heap, cache uint64) MemoryUse {
 	u.HeapLimit, u.CacheLimit = heap, cache
 	if u.Spill > 0 {
@@ -52,7 +53,7 @@ func (u MemoryUse) WithLimits(heap, cache uint64) MemoryUse {
 	return u
 }
 
-// WithResident fills in what the process takes, and so what nobody has counted.
+// WithResident returns u with the process's resident size, and with Other set to the part of it that no other field counts.
 func (u MemoryUse) WithResident(bytes uint64) MemoryUse {
 	u.Resident = bytes
 	u.Other = bytes - min(bytes, u.InMemory()+u.Cache+u.Log+u.Tables+u.Registers)
@@ -65,7 +66,7 @@ type MemoryPart struct {
 	Bytes uint64
 }
 
-// Parts lists what sums to resident, as long as what is counted has been touched.
+// Parts returns the breakdown of Resident. The parts add up to it, provided that all counted memory has been touched.
 func (u MemoryUse) Parts() []MemoryPart {
 	if u.Spill > 0 {
 		u.Pages, u.Snapshots = 0, 0
@@ -74,17 +75,17 @@ func (u MemoryUse) Parts() []MemoryPart {
 		{"registers", u.Registers}, {"other", u.Other}}
 }
 
-// Full says whether more is resident than should be.
+// Full reports whether the resident size exceeds the limit.
 func (u MemoryUse) Full() bool { return u.Limit > 0 && u.Resident > u.Limit }
 
-// CacheBudget is how much the cache may keep now: its limit, and less where what cannot be given up, the pages and all
-// that is counted, comes near the limit of the process. Half of Overhead is left for what is not counted.
+// CacheBudget returns the size that the cache may have now. That is CacheLimit, or less if the memory that cannot be released
+// (pages, log, tables and registers) approaches the process's limit. Half of Overhead is reserved for memory that is not counted.
 func (u MemoryUse) CacheBudget() uint64 {
 	need := u.InMemory() + u.Log + u.Tables + u.Registers + Overhead/2
 	return min(u.CacheLimit, u.Limit-min(u.Limit, need))
 }
 
-// Memory is the memory that a node gives to the heap.
+// Memory returns the number of bytes that a node contributes to the heap.
 func (d *Directory) Memory(id NodeID) uint64 {
 	if n := d.Node(id); n != nil {
 		return cmp.Or(n.Memory, d.Settings.Memory)

@@ -7,21 +7,21 @@ import (
 	"time"
 )
 
-// Flags of a message.
+// Flags is the set of a message's flags.
 type Flags uint8
 
 const (
-	NeedCallback Flags = 1 << iota // answer ALIVE before the work starts
-	Traced                         // answers tell the path
-	PartOf                         // Address is behind a block of Txn, not an address of a user
-	Exclusive                      // a lease to write; without it one to read
-	WriteBack                      // the holder of the lease may keep writes to itself
-	Confirm                        // a READ that a majority confirms, whatever lease the leader has
-	AskFirst                       // a JOB that stops before its first write and asks
-	Receipt                        // what is done becomes a leaf of its company's tree: section 18. The last flag that there is room for
+	NeedCallback Flags = 1 << iota // send ALIVE before starting the work
+	Traced                         // the reply lists the nodes that the request passed through
+	PartOf                         // Address is the backing address (Block.Behind) in a block of Txn, not a user's address
+	Exclusive                      // a write lease; without the flag, a read lease
+	WriteBack                      // the lease holder may buffer writes
+	Confirm                        // a READ must be confirmed by a majority, even if the leader has a leader lease
+	AskFirst                       // a JOB pauses before its first write and asks for permission
+	Receipt                        // add the change to the company's receipt tree: section 18. This is the last available bit
 )
 
-// Message is the one unit that clients, nodes and companies exchange. See the package comment for its fields.
+// Message is the single type that clients, nodes and companies exchange. Section 2 of the package comment describes its fields.
 type Message struct {
 	Op      Op
 	Flags   Flags
@@ -44,30 +44,30 @@ type Message struct {
 	Status  Code
 	Text    string
 	Path    []NodeID
-	Token   uint64 // of the lease under which it is asked
-	Length  uint64 // of a lease, milliseconds
+	Token   uint64 // the lease under which the request is made
+	Length  uint64 // the duration of a lease, in milliseconds
 	Attempt Attempt
 }
 
-// New makes a message from a client, to nobody yet.
+// New returns a message with the given operation, whose Source, Target and Final are NoNode.
 func New(op Op) *Message {
 	return &Message{Op: op, Source: NoNode, Target: NoNode, Final: NoNode}
 }
 
-// Answer makes the OK to m: same client and seq, on its way back.
+// Answer returns a reply to m: an OK with the same client, seq and company, and with source and target swapped.
 func (m *Message) Answer(c Code, text string) *Message {
 	a := new(Message)
 	m.AnswerTo(a, c, text)
 	return a
 }
 
-// AnswerTo writes the answer to m into a.
+// AnswerTo is like Answer, but writes the reply into a.
 func (m *Message) AnswerTo(a *Message, c Code, text string) {
 	*a = Message{Op: OK, Client: m.Client, Seq: m.Seq, Source: m.Target, Target: m.Source, Final: NoNode,
 		Company: m.Company, Status: c, Text: text}
 }
 
-// Fail makes the answer that carries an error.
+// Fail returns a reply to m that carries err.
 func (m *Message) Fail(err error) *Message {
 	return m.Answer(CodeOf(err), truncateText(err.Error()))
 }
@@ -79,7 +79,7 @@ func truncateText(s string) string {
 	return strings.ToValidUTF8(s[:MaxText-3], "") + "..."
 }
 
-// Err is the error that an answer carries, nil for success.
+// Err returns the error that a reply carries, or nil for success.
 func (m *Message) Err() error {
 	if m.Status == Done {
 		return nil
@@ -110,7 +110,7 @@ func (m *Message) Equal(n *Message) bool {
 	return true
 }
 
-// String is the one-line form that trace prints: op, source -> target, final target, what, how much.
+// String returns the one-line form that `trace` prints: the operation, source -> target, the final target and the main arguments.
 func (m *Message) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s %s -> %s", m.Op, m.Source, m.Target)
@@ -152,5 +152,5 @@ func (m *Message) String() string {
 	return b.String()
 }
 
-// ClientExpiry is how long a company's clock must not have seen a client before it is forgotten.
+// ClientExpiry is how long a client must be inactive, by the company's clock, before the company drops its deduplication state.
 const ClientExpiry = 15 * time.Minute

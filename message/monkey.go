@@ -1,53 +1,55 @@
 package message
 
-// MonkeyRequest is the Data of MONKEY. Without words it only asks what the monkey did.
+// MonkeyRequest is the Data of MONKEY. If Do is empty, it only queries the monkey's status.
 type MonkeyRequest struct {
 	Do      MonkeyDeed `json:"do,omitempty"`
-	EveryMS int64      `json:"every_ms,omitempty"` // the mean time between the beginnings of faults; 0: 30 s
-	Faults  string     `json:"faults,omitempty"`   // the kinds, as a drill takes them; empty: the usual ones
-	At      string     `json:"at,omitempty"`       // MonkeyLeaders or MonkeyBackups; empty: any node
-	Seed    uint64     `json:"seed,omitempty"`     // 0: the launcher draws one
-	ForMS   int64      `json:"for_ms,omitempty"`   // 0: until it is stopped
+	EveryMS int64      `json:"every_ms,omitempty"` // the mean interval between the starts of faults; 0 means 30 s
+	Faults  string     `json:"faults,omitempty"`   // the kinds of faults, in a drill's syntax; empty for the default kinds
+	At      string     `json:"at,omitempty"`       // MonkeyLeaders or MonkeyBackups; empty for any node
+	Seed    uint64     `json:"seed,omitempty"`     // 0 lets the launcher choose one
+	ForMS   int64      `json:"for_ms,omitempty"`   // 0 means until it is stopped
 }
 
-// How long the mean time between the beginnings of a monkey's faults can be, in milliseconds.
+// The bounds of MonkeyRequest.EveryMS.
 const (
 	MonkeyFastestMS = 1000
 	MonkeySlowestMS = 3600 * 1000
 )
 
-// MonkeyDeed is what the monkey is to do.
+// MonkeyDeed is a command to the monkey.
 type MonkeyDeed string
 
-// The deeds.
+// The commands.
 const (
 	MonkeyStart MonkeyDeed = "start"
 	MonkeyStop  MonkeyDeed = "stop"
 )
 
-// Whom a monkey breaks.
+// The values of MonkeyRequest.At, which select the nodes that the monkey targets.
 const (
 	MonkeyLeaders = "leaders"
 	MonkeyBackups = "backups"
 )
 
-// Monkey is what the launcher's monkey does, or did last: it breaks nodes and links while people work, and heals them.
+// Monkey is the status of the current or last run of the launcher's chaos monkey, which injects and heals random node and link
+// faults while the cluster is in use.
 type Monkey struct {
 	Running   bool           `json:"running"`
 	Seed      uint64         `json:"seed"`
 	EveryMS   int64          `json:"every_ms"`
 	At        string         `json:"at,omitempty"`
 	BeganMS   int64          `json:"began_ms"`
-	TookMS    int64          `json:"took_ms"` // until now, or until it ended
+	TookMS    int64          `json:"took_ms"` // the duration of the run so far
 	Faults    int            `json:"faults"`
-	Kinds     map[string]int `json:"kinds"`      // of Faults
-	Passed    int            `json:"passed"`     // faults that it left out, because they could have cost a majority
-	Elections int            `json:"elections"`  // leaders that came into office meanwhile, by anybody's doing
-	LongestMS int64          `json:"longest_ms"` // that a company had no leader
-	Verified  int            `json:"verified"`   // how often the owners were compared
+	Kinds     map[string]int `json:"kinds"`      // Faults by kind
+	Passed    int            `json:"passed"`     // faults that it skipped because they could have cost a majority
+	Elections int            `json:"elections"`  // leader changes during the run, whatever their cause
+	LongestMS int64          `json:"longest_ms"` // the longest time for which a company had no leader
+	Verified  int            `json:"verified"`   // the number of times that the replicas were compared
 	Wrong     string         `json:"wrong,omitempty"`
-	Now       string         `json:"now,omitempty"` // what it does, or waits for
-	Text      string         `json:"text"`          // all of it in a line
-	// Script has what it did as commands with pauses, which the shell and a drill can replay. The oldest lines are forgotten.
+	Now       string         `json:"now,omitempty"` // what it is doing or waiting for
+	Text      string         `json:"text"`          // a one-line summary
+	// Script lists the monkey's actions as commands with pauses, which the shell or a drill can replay. The oldest lines are
+	// dropped.
 	Script []string `json:"script"`
 }

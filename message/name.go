@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Name stands for an address of the heap. A name has one address, and an address has at most one name.
+// Name binds a name to a heap address. A name has one address, and an address has at most one name.
 type Name struct {
 	Name    string `json:"name"`
 	Address Addr   `json:"address"`
@@ -54,7 +54,7 @@ const (
 	TagForget = 4 // the directory has purged the ended tags in Data
 )
 
-// The questions of TAGS, in its Value.
+// The queries of TAGS, in its Value.
 const (
 	TagsState = 0 // the TagState of each entry in Data
 	TagsNames = 1 // the names of the addresses in Data
@@ -122,17 +122,18 @@ func FreedBy(items []byte) (freed []Addr) {
 
 const (
 	MaxNames = 1 << 20 // in a cluster, from format 6 on
-	// MaxListedNames is how many names Directory.Names holds, of which every node and client has a copy. It is the limit of format 5.
+	// MaxListedNames is the maximum length of Directory.Names, which every node and client copies. In format 5, it limits all
+	// names.
 	MaxListedNames = 1024
-	// MaxNameBatch is how many entries one message about names carries.
+	// MaxNameBatch is the maximum number of name entries in one message.
 	MaxNameBatch = 4096
 	MaxNameLen   = 64
 )
 
-// reserved are words that stand where an address can, or will.
+// reservedNames are keywords that the shell accepts, or will accept, in place of an address.
 var reservedNames = []string{"net", "company", "node", "accept", "_"}
 
-// CheckName says why a word cannot be the name of an address, nil if it can. What reads as a number or as a file's path cannot.
+// CheckName returns an error if name is not a valid name for an address. A name must not look like a number or a file path.
 func CheckName(name string) error {
 	for _, r := range reservedNames {
 		if strings.EqualFold(name, r) {
@@ -145,7 +146,7 @@ func CheckName(name string) error {
 	return nil
 }
 
-// IsName says whether a word has the form of a name: then it is no number and no path.
+// IsName reports whether word has the syntax of a name, which excludes numbers and paths.
 func IsName(word string) bool {
 	ok := word != "" && len(word) <= MaxNameLen
 	for i := 0; ok && i < len(word); i++ {
@@ -155,7 +156,7 @@ func IsName(word string) bool {
 	return ok
 }
 
-// Named is the address that a name stands for, as this copy of the directory has it. It misses names if MoreNames is set.
+// Named returns the address of a name in this copy of the directory. It can miss names if MoreNames is set.
 func (d *Directory) Named(name string) (Addr, bool) {
 	for _, n := range d.Names {
 		if n.Name == name {
@@ -165,7 +166,7 @@ func (d *Directory) Named(name string) (Addr, bool) {
 	return 0, false
 }
 
-// NameOf is the name of an address, "" if it has none. It misses names if MoreNames is set.
+// NameOf returns the name of an address, or "" if it has none. It can miss names if MoreNames is set.
 func (d *Directory) NameOf(a Addr) string {
 	for _, n := range d.Names {
 		if n.Address == a {
@@ -201,5 +202,5 @@ func (d *Directory) Reindexing() bool {
 	return false
 }
 
-// Format is the version of the rules by which the directory and the companies apply their logs.
+// Format returns the cluster format: the version of the rules by which the directory and the companies apply their logs.
 func (d *Directory) Format() int { return max(d.Settings.Version, d.Raised) }

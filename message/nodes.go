@@ -1,6 +1,6 @@
 package message
 
-// Present are the nodes that have not left for good.
+// Present returns the nodes that have not permanently left the cluster.
 func (d *Directory) Present() []Node {
 	nodes := make([]Node, 0, len(d.Nodes))
 	for _, n := range d.Nodes {
@@ -11,7 +11,8 @@ func (d *Directory) Present() []Node {
 	return nodes
 }
 
-// MasterNow is the master, if one was chosen and has not left: it leads all companies that it owns whenever it is there.
+// MasterNow returns the master, which is the preferred leader of all companies that it owns. It returns false if there is no
+// master, or if that node is leaving or has left.
 func (d *Directory) MasterNow() (NodeID, bool) {
 	if d.Master == nil {
 		return NoNode, false
@@ -20,7 +21,7 @@ func (d *Directory) MasterNow() (NodeID, bool) {
 	return *d.Master, n != nil && !n.Gone && !n.Leaving
 }
 
-// From are the present nodes, beginning with the first whose id is not below that of a node, and around.
+// From returns the present nodes in ring order, starting with the first whose ID is at least id.
 func (d *Directory) From(id NodeID) []Node {
 	nodes := d.Present()
 	for i, n := range nodes {

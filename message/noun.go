@@ -15,9 +15,9 @@ import (
 const (
 	PageSize   = 4096             // bytes: the unit of leasing, caching, copying and hashing
 	Alignment  = 16               // bytes: the smallest allocation, and the alignment of those below a page
-	HeapBase   = 0x5000_0000_0000 // where the heap starts, so that it can later be mapped at one place in every process
-	WindowSize = 64 << 30         // bytes of address space a company manages
-	MaxData    = 1 << 20          // bytes that one message carries; larger transfers are cut
+	HeapBase   = 0x5000_0000_0000 // the first heap address; fixed, so that every process can map the heap at the same place
+	WindowSize = 64 << 30         // bytes in a company's address window
+	MaxData    = 1 << 20          // bytes of data in a message; larger transfers are split
 	MaxText    = 4096             // bytes of text in a message
 	MaxBlocks  = 256              // blocks in a message
 	MaxPath    = 256              // hops in a message
@@ -25,24 +25,24 @@ const (
 	MaxCompany = 64               // companies besides the directory
 )
 
-// Addr is a place in the heap. Prints as 0x500000001000.
+// Addr is a heap address. It prints as 0x500000001000.
 type Addr uint64
 
 func (a Addr) String() string { return fmt.Sprintf("%#x", uint64(a)) }
 
-// MarshalText makes an address a hexadecimal string in JSON, for a JSON number holds only 53 bits.
+// MarshalText encodes the address as a hexadecimal string, because a JSON number is exact only up to 53 bits.
 func (a Addr) MarshalText() ([]byte, error) { return []byte(a.String()), nil }
 
-// UnmarshalText takes what ParseAddr takes.
+// UnmarshalText accepts the same forms as ParseAddr.
 func (a *Addr) UnmarshalText(b []byte) (err error) {
 	*a, err = ParseAddr(string(b))
 	return err
 }
 
-// Page is the number of the page that holds the address.
+// Page returns the number of the page that contains the address.
 func (a Addr) Page() uint64 { return uint64(a) / PageSize }
 
-// Company is the company whose window holds the address, and false outside of all windows.
+// Company returns the company whose window contains the address, or false if the address is outside all windows.
 func (a Addr) Company() (CompanyID, bool) {
 	if a < HeapBase || a >= HeapBase+MaxCompany*WindowSize {
 		return 0, false
@@ -50,7 +50,7 @@ func (a Addr) Company() (CompanyID, bool) {
 	return CompanyID((uint64(a)-HeapBase)/WindowSize) + 1, true
 }
 
-// ParseAddr reads an address, which is a number as ParseNumber reads it: 0x500000001000, or decimal.
+// ParseAddr parses an address in any form that ParseNumber accepts, such as 0x500000001000 or a decimal number.
 func ParseAddr(s string) (Addr, error) {
 	n, err := ParseNumber(s)
 	if err != nil {
@@ -59,19 +59,19 @@ func ParseAddr(s string) (Addr, error) {
 	return Addr(n), nil
 }
 
-// ParseSize reads a number of bytes: 100, 4k, 1MiB. K, M, G and T are powers of 1024, with or without
-// "B" or "iB", in either case. It reads what SizeText writes, too: 1 byte, 4 KiB, 1.5 MiB. Zero is parsed; whether it makes
-// sense is the caller's to say.
+// ParseSize parses a number of bytes, such as 100, 4k or 1MiB. K, M, G and T are powers of 1024. They are case-insensitive, and
+// may be followed by "B" or "iB". ParseSize also accepts the output of SizeText, such as 1 byte, 4 KiB or 1.5 MiB. It accepts
+// zero, which the caller must reject if necessary.
 func ParseSize(s string) (uint64, error) {
 	bad := func(why string) (uint64, error) {
 		return 0, Errorf(InvalidArgument, "invalid size %s: %s", Quote(s), why)
 	}
 	i := len(s)
-	if !hasBasePrefix(s) { // whose digits may be letters
+	if !hasBasePrefix(s) { // after a base prefix, letters may be digits
 		i -= len(strings.TrimLeft(s, "0123456789_"))
 	}
 	unit, fraction := strings.ToLower(s[i:]), ""
-	if strings.HasPrefix(unit, ".") && strings.HasSuffix(unit, "ib") { // 1.5k may be a file's name
+	if strings.HasPrefix(unit, ".") && strings.HasSuffix(unit, "ib") { // 1.5k could be a file name
 		rest := strings.TrimLeft(unit[1:], "0123456789")
 		fraction, unit = unit[1:len(unit)-len(rest)], rest
 	}
@@ -99,19 +99,19 @@ func ParseSize(s string) (uint64, error) {
 		if err != nil || len(fraction) > maxFractionDigits || part<<shift%scale != 0 {
 			return bad("not a whole number of bytes")
 		}
-		n += part << shift / scale // which is below one unit, so that it fits
+		n += part << shift / scale // less than one unit, so the sum cannot overflow
 	}
 	return n, nil
 }
 
-// longestFraction is how many digits may stand behind the point of a size: with more, the bits of a tebibyte would not fit.
+// maxFractionDigits limits the digits after the decimal point of a size. With more, a fraction of a TiB could overflow 64 bits.
 const maxFractionDigits = 6
 
-// units are the powers of two that a size can be given in.
+// sizeUnitShifts maps each unit of size to its base-2 logarithm.
 var sizeUnitShifts = map[string]uint{"": 0, "b": 0, "byte": 0, "bytes": 0, "k": 10, "kb": 10, "kib": 10, "m": 20, "mb": 20, "mib": 20,
 	"g": 30, "gb": 30, "gib": 30, "t": 40, "tb": 40, "tib": 40}
 
-// FormatSize writes a size as ParseSize reads it, for what a user is to type: the largest unit that loses nothing.
+// FormatSize formats a size as a command argument that ParseSize accepts, in the largest unit that is exact.
 func FormatSize(n uint64) string {
 	for i, unit := range []string{"TiB", "GiB", "MiB", "KiB"} {
 		if shift := 40 - 10*i; n >= 1<<shift && n&(1<<shift-1) == 0 {
@@ -121,12 +121,12 @@ func FormatSize(n uint64) string {
 	return strconv.FormatUint(n, 10)
 }
 
-// SizeText writes a size for people: 1 byte, 100 bytes, 4 KiB, 1.5 MiB. It loses nothing: what is no multiple of half a
-// unit stands in a smaller one.
+// SizeText formats a size for display, such as 1 byte, 100 bytes, 4 KiB or 1.5 MiB. The result is exact: it uses the largest unit
+// in which the size is at least 1 and a multiple of 0.5.
 func SizeText(n uint64) string {
 	for i, unit := range []string{"TiB", "GiB", "MiB", "KiB"} {
 		if half := uint64(1) << (39 - 10*i); n >= 2*half && n%half == 0 {
-			return strconv.FormatUint(n/half/2, 10) + strings.Repeat(".5", int(n/half%2)) + " " + unit // a float has too few bits
+			return strconv.FormatUint(n/half/2, 10) + strings.Repeat(".5", int(n/half%2)) + " " + unit // a float64 would lose precision
 		}
 	}
 	if n == 1 {
@@ -135,7 +135,7 @@ func SizeText(n uint64) string {
 	return strconv.FormatUint(n, 10) + " bytes"
 }
 
-// RoughSize is SizeText for what is measured or moves on: at least two digits are exact, and the rest is left out.
+// RoughSize is like SizeText, but rounds down, keeping at least two significant digits. Use it for measured or changing sizes.
 func RoughSize(n uint64) string {
 	for shift := 40; shift > 0; shift -= 10 {
 		if n >= 10<<shift {
@@ -145,7 +145,7 @@ func RoughSize(n uint64) string {
 	return SizeText(n)
 }
 
-// Quote shows a word of a user in an error: control characters escaped, long words cut.
+// Quote quotes user input for an error message. It escapes control characters and truncates long input.
 func Quote(s string) string {
 	const limit = 60
 	if len(s) > limit {
@@ -154,10 +154,10 @@ func Quote(s string) string {
 	return strconv.Quote(s)
 }
 
-// NodeID names a node. On the wire it is one larger, so that zero can mean "a client".
+// NodeID identifies a node. The wire format adds 1 to it, so that 0 can mean a client.
 type NodeID uint32
 
-// NoNode is a client, or nobody.
+// NoNode stands for a client, or for the absence of a node.
 const NoNode NodeID = math.MaxUint32
 
 func (n NodeID) String() string {
@@ -167,12 +167,12 @@ func (n NodeID) String() string {
 	return strconv.FormatUint(uint64(n), 10)
 }
 
-// CompanyID names a company. Company 0 is the directory.
+// CompanyID identifies a company: a shard, replicated by one Raft group. Company 0 is the directory.
 type CompanyID uint32
 
 func (c CompanyID) String() string { return strconv.FormatUint(uint64(c), 10) }
 
-// Name is what people call the company: company 0 is the directory.
+// Name returns the company's name for messages: "company N", or "the directory" for company 0.
 func (c CompanyID) Name() string {
 	if c == 0 {
 		return "the directory"
@@ -180,21 +180,21 @@ func (c CompanyID) Name() string {
 	return "company " + c.String()
 }
 
-// Base is the first address of the company's window.
+// Base returns the first address of the company's window.
 func (c CompanyID) Base() Addr { return HeapBase + Addr(c-1)*WindowSize }
 
-// Limit is the first address after the company's window.
+// Limit returns the first address after the company's window.
 func (c CompanyID) Limit() Addr { return c.Base() + WindowSize }
 
-// ClientID names one instance of a client: 128 random bits. Zero is nobody, and never retried.
+// ClientID identifies a client instance by 128 random bits. A request with the zero ID is anonymous, and is never retried.
 type ClientID [16]byte
 
 func (c ClientID) String() string { return hex.EncodeToString(c[:]) }
 
-// GenerationOf is the generation of a company in whose log an entry has this index.
+// GenerationOf returns the company generation to which a log index belongs.
 func GenerationOf(index uint64) uint64 { return index >> IndexBits }
 
-// Txn names an allocation that spans companies: the MALLOC request that asked for it.
+// Txn identifies a transaction by the client request that started it, such as the MALLOC of an allocation that spans companies.
 type Txn struct {
 	Client ClientID
 	Seq    uint64
@@ -204,7 +204,7 @@ func (t Txn) IsZero() bool { return t == Txn{} }
 
 func (t Txn) String() string { return fmt.Sprintf("%x/%d", t.Client[:4], t.Seq) }
 
-// Less orders transactions, for listings that must not depend on a map's order.
+// Less orders transactions, for listings that must not depend on map iteration order.
 func (t Txn) Less(u Txn) bool {
 	if t.Client != u.Client {
 		return string(t.Client[:]) < string(u.Client[:])
@@ -212,8 +212,8 @@ func (t Txn) Less(u Txn) bool {
 	return t.Seq < u.Seq
 }
 
-// Block is an extent of an allocation: what a user sees at Address lies in Company at Behind.
-// Nodes are the owners; they do not cross the wire in a Message but are filled in from the directory.
+// Block is the part of an allocation that one company stores. The user sees it at Address, and Company stores it at the backing
+// address Behind. Nodes are the company's owners. A Message does not encode them; they are filled in from the directory.
 type Block struct {
 	Address Addr      `json:"address"`
 	Size    uint64    `json:"size"`
@@ -222,16 +222,16 @@ type Block struct {
 	Nodes   []NodeID  `json:"nodes"`
 }
 
-// State is where an extent stands in its life.
+// State is the allocation state of an extent.
 type State uint8
 
 const (
-	Free      State = iota // nobody's
+	Free      State = iota // not allocated
 	Allocated              // an allocation, or the home block of one
-	Reserved               // taken for a transaction that is not confirmed
-	Part                   // a confirmed part of an allocation whose home is elsewhere
-	Freeing                // freed; parts elsewhere are not yet all released
-	Tabled                 // has values of tables
+	Reserved               // reserved by a transaction that is not yet confirmed
+	Part                   // a confirmed block of an allocation whose home is another company
+	Freeing                // freed, but not all of its blocks in other companies are released yet
+	Tabled                 // stores table values
 )
 
 var stateNames = [...]string{Free: "free", Allocated: "allocated", Reserved: "reserved", Part: "part", Freeing: "freeing", Tabled: "tabled"}
@@ -243,10 +243,10 @@ func (s State) String() string {
 	return fmt.Sprintf("state_%d", uint8(s))
 }
 
-// MarshalText makes a state its word in JSON.
+// MarshalText encodes the state as its name.
 func (s State) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// UnmarshalText reads the word.
+// UnmarshalText is the inverse of MarshalText.
 func (s *State) UnmarshalText(b []byte) error {
 	for i, name := range stateNames {
 		if name == string(b) {
@@ -257,40 +257,39 @@ func (s *State) UnmarshalText(b []byte) error {
 	return Errorf(InvalidArgument, "invalid allocation state %s", Quote(string(b)))
 }
 
-// Allocation is what malloc returned: one contiguous range for its user, whatever lies behind it.
+// Allocation is the result of a malloc. The user sees one contiguous address range, however many blocks back it.
 type Allocation struct {
 	Address Addr    `json:"address"`
 	Size    uint64  `json:"size"`
 	State   State   `json:"state"`
 	Blocks  []Block `json:"blocks"`
-	Acks    Acks    `json:"acks,omitempty"` // that were chosen for it; nothing: as many as the cluster's setting says
+	Acks    Acks    `json:"acks,omitempty"` // as chosen at allocation; omitted if the cluster's setting applies
 }
 
-// Settings are what a cluster is made with. They never change after its creation, but for those that
-// the directory logs.
+// Settings are the parameters with which a cluster was created. They never change, except through entries in the directory's log.
 type Settings struct {
-	Cluster   string `json:"cluster"`            // 16 hexadecimal digits: keeps strangers' nodes out
-	Version   int    `json:"version"`            // of the kept files
-	Nodes     int    `json:"nodes"`              // how many
-	Replicas  int    `json:"replicas"`           // owners of a company
-	Companies int    `json:"companies"`          // besides the directory
-	Memory    uint64 `json:"memory"`             // bytes of heap a node gives
+	Cluster   string `json:"cluster"`            // 16 hexadecimal digits; keeps out the nodes of other clusters
+	Version   int    `json:"version"`            // the format of the stored files
+	Nodes     int    `json:"nodes"`              // the initial number of nodes
+	Replicas  int    `json:"replicas"`           // owners per company
+	Companies int    `json:"companies"`          // excluding the directory
+	Memory    uint64 `json:"memory"`             // bytes that each node contributes to the heap
 	Acks      string `json:"acks"`               // "majority" or "all"
 	Tick      int    `json:"tick_ms"`            // length of a Raft tick
 	Election  int    `json:"election_ticks"`     // election timeout
 	Heartbeat int    `json:"heartbeat_ticks"`    // heartbeat interval
-	Topology  []Edge `json:"topology,omitempty"` // direct links; none means everybody reaches everybody
-	// RegisterReplicas is how many replicas a register has; 0, in settings of an older cluster, is 3.
+	Topology  []Edge `json:"topology,omitempty"` // direct links; empty for a full mesh
+	// RegisterReplicas is the number of replicas of a register. Older clusters have 0, which means 3.
 	RegisterReplicas int `json:"register_replicas,omitempty"`
-	// Signed says that registers are signed, so that they bear replicas that lie.
+	// Signed is set if registers are signed, so that they tolerate Byzantine replicas.
 	Signed bool `json:"signed_registers,omitempty"`
-	// ReplaceAfter is how many milliseconds a node may be dead before others take its place; 0, in settings of an
-	// older cluster, is DefaultReplaceAfter, and a negative number means that nobody ever does.
+	// ReplaceAfter is the number of milliseconds for which a node may be dead before its replicas are replaced. Older clusters
+	// have 0, which means DefaultReplaceAfter. A negative number turns replacement off.
 	ReplaceAfter int    `json:"replace_after_ms,omitempty"`
-	WriteBack    bool   `json:"write_back,omitempty"` // holders of exclusive leases may keep writes to themselves
-	Runs         int    `json:"runs,omitempty"`       // small blocks that a node has set aside at once; 0: it has none
-	Cache        uint64 `json:"cache,omitempty"`      // bytes of leased pages that a node keeps; 0 is DefaultCache
-	LogShards    int    `json:"log_shards"`           // engine settings that can never change
+	WriteBack    bool   `json:"write_back,omitempty"` // holders of exclusive leases may buffer writes
+	Runs         int    `json:"runs,omitempty"`       // small blocks that a node preallocates at a time; 0 turns this off
+	Cache        uint64 `json:"cache,omitempty"`      // bytes of leased pages that a node caches; 0 means DefaultCache
+	LogShards    int    `json:"log_shards"`           // this and Executors configure the Raft engine, and can never change
 	Executors    int    `json:"executors"`
 }
 
@@ -299,9 +298,8 @@ const (
 	DefaultCache        = 64 << 20 // bytes
 )
 
-// LongestRoundTrip is how long a frame and its answer may take between two owners of a company for it to elect a
-// leader: one that was just elected steps down if a majority has not answered within an election timeout, of which
-// a third is left for disks and ticks.
+// LongestRoundTrip returns the longest round-trip time between two owners with which a company can still elect a leader. A new
+// leader steps down unless a majority replies within an election timeout, a third of which is reserved for disk writes and ticks.
 func (s Settings) LongestRoundTrip() time.Duration {
 	return time.Duration(s.Tick*s.Election) * time.Millisecond * 2 / 3
 }
@@ -313,50 +311,51 @@ type Edge struct {
 	LatencyUS int64  `json:"latency_us,omitempty"` // one way, microseconds
 }
 
-// Owner is a replica of a company on a node. Replica ids are never used twice in a company.
+// Owner is a replica of a company on a node. A company never reuses a replica ID.
 type Owner struct {
 	Node    NodeID `json:"node"`
 	Replica uint64 `json:"replica"`
-	Joining bool   `json:"joining,omitempty"` // non-voting: catching up
-	Instead uint64 `json:"instead,omitempty"` // of a joining one: the replica that leaves when it votes; 0 if none does
-	Leaving bool   `json:"leaving,omitempty"` // leaves, and nobody takes its place: the cluster has too few nodes
+	Joining bool   `json:"joining,omitempty"` // a learner: it is catching up, and does not vote
+	Instead uint64 `json:"instead,omitempty"` // for a learner: the replica that leaves when it is promoted, or 0
+	Leaving bool   `json:"leaving,omitempty"` // being removed without a replacement, because the cluster has too few nodes
 }
 
-// IndexBits are those of an index that count within a generation of a company; above them is the generation.
+// IndexBits is the number of low bits of a log index that count within a generation. The generation is stored above them.
 const IndexBits = 40
 
-// Company is a shard of the heap as the directory knows it.
+// Company is the directory's record of a shard of the heap.
 type Company struct {
 	ID       CompanyID `json:"id"`
 	Base     Addr      `json:"base"`
 	Limit    Addr      `json:"limit"`
-	Capacity uint64    `json:"capacity"` // bytes: the least share of its owners
+	Capacity uint64    `json:"capacity"` // bytes: the smallest share that any of its owners gives it
 	Owners   []Owner   `json:"owners"`
-	Next     uint64    `json:"next"` // the next replica id
-	// Founders are with whom a company began that was founded later. Those of the others are in the plan.
+	Next     uint64    `json:"next"` // the next replica ID
+	// Founders are the initial replicas of a company that was created after the cluster. For the other companies, they follow
+	// from the cluster's initial placement.
 	Founders []Founder `json:"founders,omitempty"`
-	// Generation counts how often the company has begun anew: from one survivor, after a majority was lost for good, or from a
-	// snapshot.
+	// Generation increases whenever the company is restarted from a snapshot, or from one survivor after the permanent loss of a
+	// majority.
 	Generation uint64 `json:"generation,omitempty"`
-	// Image is with which piece of a snapshot this generation began.
+	// Image is the hash of the snapshot chunk from which this generation started.
 	Image string `json:"image,omitempty"`
-	// Tree is the edge of the tree of receipts as it was when this generation began from a snapshot, which has an older one.
+	// Tree is the right edge of the receipt tree when this generation started from a snapshot. The snapshot's own tree is older.
 	Tree string `json:"tree,omitempty"`
-	// Restored is the last generation that did not go on from the one before: it began from a snapshot, or empty.
+	// Restored is the latest generation that started from a snapshot or empty, rather than from the previous generation's state.
 	Restored uint64 `json:"restored,omitempty"`
 	// Unindexed is set after a restore or a recovery, until the directory has loaded the company's names.
 	Unindexed bool `json:"unindexed,omitempty"`
 }
 
-// Founder is a replica with which a company begins, and the disk that it begins on.
+// Founder is one of a company's initial replicas. Incarnation identifies the disk on which it starts.
 type Founder struct {
 	Node        NodeID `json:"node"`
 	Replica     uint64 `json:"replica"`
 	Incarnation uint64 `json:"incarnation,omitempty"`
-	From        uint64 `json:"from,omitempty"` // after RECOVER: the replica there whose state it begins with
+	From        uint64 `json:"from,omitempty"` // after RECOVER: the replica on that node whose state it starts with
 }
 
-// Owner finds a replica among the owners, nil if it is none.
+// Owner returns the owner with the given replica ID, or nil if there is none.
 func (c *Company) Owner(replica uint64) *Owner {
 	for i := range c.Owners {
 		if c.Owners[i].Replica == replica {
@@ -366,7 +365,7 @@ func (c *Company) Owner(replica uint64) *Owner {
 	return nil
 }
 
-// Changing says whether a change of the owners is under way.
+// Changing reports whether a membership change is in progress.
 func (c *Company) Changing() bool {
 	for _, o := range c.Owners {
 		if o.Joining || o.Leaving {
@@ -376,7 +375,7 @@ func (c *Company) Changing() bool {
 	return false
 }
 
-// OwnerNodes lists the nodes of the owners.
+// OwnerNodes returns the nodes of the owners.
 func (c *Company) OwnerNodes() []NodeID {
 	nodes := make([]NodeID, len(c.Owners))
 	for i, o := range c.Owners {
@@ -385,46 +384,51 @@ func (c *Company) OwnerNodes() []NodeID {
 	return nodes
 }
 
-// Node is a node as the directory knows it.
+// Node is the directory's record of a node.
 type Node struct {
 	ID      NodeID `json:"id"`
 	Host    string `json:"host"`
-	Address string `json:"address"` // of its messages
+	Address string `json:"address"` // for the wire protocol
 	HTTP    string `json:"http"`
-	Boot    uint64 `json:"boot"` // how many times it has started: an older copy of its files is refused
-	// Incarnation counts the disks that the node has lost. A new one has new replica ids and a new Raft
-	// address, so that nothing sent to the old one reaches it.
+	Boot    uint64 `json:"boot"` // how often it has started; used to refuse an outdated copy of its files
+	// Incarnation counts the disks that the node has lost. Each incarnation has new replica IDs and a new Raft address, so that
+	// it receives nothing that was sent to the previous one.
 	Incarnation uint64 `json:"incarnation"`
-	Memory      uint64 `json:"memory,omitempty"`  // bytes of heap that it gives; 0 means what the settings say
-	Leaving     bool   `json:"leaving,omitempty"` // gets nothing new, and what it owns moves away
-	Gone        bool   `json:"gone,omitempty"`    // has left for good: its id is not used again
-	// Key is what a node that joined drew at random before it asked for admission: asked again, it gets the same id.
+	Memory      uint64 `json:"memory,omitempty"`  // bytes that it contributes to the heap; 0 means Settings.Memory
+	Leaving     bool   `json:"leaving,omitempty"` // being drained: it gets no new replicas, and its replicas move away
+	Gone        bool   `json:"gone,omitempty"`    // permanently removed; its ID is never reused
+	// Key is a random number that a joining node chose before it sent ADMIT, so that a retry gets the same ID.
 	Key uint64 `json:"key,omitempty"`
-	// Signs is the public key with which it signs receipts, as a file of keys has it.
+	// Signs is the public key with which the node signs receipts, in the format of a key file.
 	Signs string `json:"signs,omitempty"`
 }
 
-// Job is a module of jobs, as the directory knows it. Its bytes lie in registers of JobSpace.
+// Job is the directory's record of a job module. The module's bytes are stored in registers of JobSpace.
 type Job struct {
 	Name   string `json:"name"`
 	Size   uint64 `json:"size"`   // bytes
-	SHA256 string `json:"sha256"` // of the bytes, hexadecimal
-	// Generation is drawn anew each time a module is added: its pieces are shared with no other one.
+	SHA256 string `json:"sha256"` // of the module, in hexadecimal
+	// Generation is chosen at random each time a module is added, so that no two modules share chunks.
 	Generation uint64 `json:"generation,omitempty"`
 }
 
-// Move names a change of a company's owners. In REPLACE: the replica on Node votes now, and the one that it
-// takes the place of leaves; with Node NoNode, Replica has left and nobody took its place. In MOVE: Node joins, in
-// a new replica, instead of replica From; with From 0 nobody leaves, and with Node NoNode nobody joins. Where From
-// itself is joining, Node is NoNode: the attempt is given up, and another one may join when From is out. In
-// RECOVER: the company begins anew from what replica From on Node holds.
+// Move describes a membership change of a company. Its meaning depends on the operation:
+//
+// MOVE starts a change: a new replica on Node joins, to replace replica From. If From is 0, no replica leaves, and if Node is
+// NoNode, none joins. If From is itself a learner, Node is NoNode: that attempt is abandoned, and another replica may join once
+// From has been removed.
+//
+// REPLACE completes a change: the replica on Node is now a voter, and the one that it replaces leaves. If Node is NoNode, Replica
+// has left without a replacement.
+//
+// RECOVER restarts the company from the state of replica From on Node.
 type Move struct {
 	Company CompanyID `json:"company"`
 	Node    NodeID    `json:"node"`
 	Replica uint64    `json:"replica,omitempty"`
 	From    uint64    `json:"from,omitempty"`
-	Epoch   uint64    `json:"epoch,omitempty"` // in MOVE and RECOVER: refused if the directory has changed since
-	// Voters are in REPLACE the replicas that vote in the company, as its leader read it from Raft after the change.
+	Epoch   uint64    `json:"epoch,omitempty"` // in MOVE and RECOVER: the request is refused if the directory has another epoch
+	// Voters, in REPLACE, are the company's voting replicas, as its leader read them from Raft after the change.
 	Voters []uint64 `json:"voters,omitempty"`
 }
 
@@ -436,47 +440,48 @@ type Lease struct {
 	Mode      string    `json:"mode"`    // "r" shared, "w" exclusive
 	Token     uint64    `json:"token"`
 	Holder    NodeID    `json:"holder"`
-	Session   uint64    `json:"session"` // of the holder: a process of it
+	Session   uint64    `json:"session"` // identifies the holder's process
 	LengthMS  uint64    `json:"length_ms"`
-	LeftMS    uint64    `json:"ms_left"` // that the leader gives it at most, as far as it knows
+	LeftMS    uint64    `json:"ms_left"` // the leader's upper bound on the remaining time
 	WriteBack bool      `json:"write_back,omitempty"`
-	Mapped    bool      `json:"mapped,omitempty"` // programs hold it, and Holder is the home of their memory
+	Mapped    bool      `json:"mapped,omitempty"` // held by programs; Holder is the home of their mapping
 }
 
-// MaxLease bounds the length of a lease, in milliseconds; DefaultLease is what is asked for where nothing is said.
+// MaxLease is the maximum duration of a lease, and DefaultLease is the default. Both are in milliseconds.
 const (
 	MaxLease     = 30_000
 	DefaultLease = 10_000
 )
 
-// Directory is company 0's state: who is there and who owns what. Everybody else caches it by epoch.
+// Directory is the state of company 0: the cluster's metadata, such as its nodes and each company's owners. Nodes and clients
+// cache it, and compare epochs to detect an outdated copy.
 type Directory struct {
 	Epoch     uint64    `json:"epoch"`
 	Settings  Settings  `json:"settings"`
-	Nodes     []Node    `json:"nodes"`                      // by id
-	Companies []Company `json:"companies"`                  // by id; the first is the directory itself
-	Registers Registers `json:"registers"`                  // who keeps the registers
-	Chosen    bool      `json:"registers_chosen,omitempty"` // a user has said on which nodes: others do not join by themselves
-	Jobs      []Job     `json:"jobs,omitempty"`             // modules of jobs, by name
+	Nodes     []Node    `json:"nodes"`                      // indexed by ID
+	Companies []Company `json:"companies"`                  // indexed by ID; the first is the directory itself
+	Registers Registers `json:"registers"`                  // the nodes that store registers
+	Chosen    bool      `json:"registers_chosen,omitempty"` // a user chose those nodes, so others are not added automatically
+	Jobs      []Job     `json:"jobs,omitempty"`             // job modules, sorted by name
 	Names     []Name    `json:"names,omitempty"`            // at most MaxListedNames of them, in alphabetical order
-	Tables    []Table   `json:"tables,omitempty"`           // of keys with values, in alphabetical order
-	Former    []Former  `json:"former,omitempty"`           // the last MaxTables namespaces that were removed, the oldest first
-	Signers   []Signer  `json:"signers,omitempty"`          // of signed registers: all members that there ever were
-	Writers   []Writer  `json:"writers,omitempty"`          // of signed registers, the oldest first
+	Tables    []Table   `json:"tables,omitempty"`           // key-value tables, in alphabetical order
+	Former    []Former  `json:"former,omitempty"`           // the last MaxTables removed namespaces, oldest first
+	Signers   []Signer  `json:"signers,omitempty"`          // all past and present members of signed registers
+	Writers   []Writer  `json:"writers,omitempty"`          // writers of signed registers, oldest first
 	// MoreNames is set while the cluster has names that Names does not list. NAMES reads all of them.
 	MoreNames bool `json:"more_names,omitempty"`
-	// KeysMoved is set for good by the first move of any table's slots.
+	// KeysMoved is set permanently by the first move of any table's slots.
 	KeysMoved bool `json:"keys_moved,omitempty"`
-	// Snapshots are those of the whole heap, the oldest first.
+	// Snapshots lists the snapshots of the heap, oldest first.
 	Snapshots []Snapshot `json:"snapshots,omitempty"`
-	Schedule  *Schedule  `json:"schedule,omitempty"` // nil: nobody takes any but users
-	// Master leads all companies that it owns whenever it is there; nil: nobody was chosen.
+	Schedule  *Schedule  `json:"schedule,omitempty"` // nil if there are no automatic snapshots
+	// Master is the preferred leader of all companies that it owns, or nil if there is none.
 	Master *NodeID `json:"master,omitempty"`
-	// Raised is the format that the cluster keeps since its last UPGRADE; 0: that of the settings.
+	// Raised is the format that the last UPGRADE set, or 0 if the format is still Settings.Version.
 	Raised int `json:"raised,omitempty"`
 }
 
-// Company finds a company, nil if there is none.
+// Company returns the company with the given ID, or nil if there is none.
 func (d *Directory) Company(id CompanyID) *Company {
 	if int(id) >= len(d.Companies) {
 		return nil
@@ -484,7 +489,7 @@ func (d *Directory) Company(id CompanyID) *Company {
 	return &d.Companies[id]
 }
 
-// Node finds a node, nil if there is none.
+// Node returns the node with the given ID, or nil if there is none.
 func (d *Directory) Node(id NodeID) *Node {
 	if int64(id) >= int64(len(d.Nodes)) {
 		return nil
@@ -492,8 +497,8 @@ func (d *Directory) Node(id NodeID) *Node {
 	return &d.Nodes[id]
 }
 
-// Links are the direct links as they are now. A node that came later and has none of its own has one to everybody,
-// for it was not in the drawing. None at all means that everybody reaches everybody.
+// Links returns the current direct links, or nil for a full mesh. A node that joined later and does not appear in the configured
+// topology has a link to every other node.
 func (d *Directory) Links() []Edge {
 	edges := append([]Edge(nil), d.Settings.Topology...)
 	if len(edges) == 0 {
@@ -520,7 +525,8 @@ func (d *Directory) Links() []Edge {
 	return edges
 }
 
-// Patience is for how long a node may be dead, in milliseconds, before others take its place; false: for ever.
+// Patience returns the number of milliseconds for which a node may be dead before its replicas are replaced. ever is false if
+// they are never replaced.
 func (s Settings) Patience() (ms int64, ever bool) {
 	switch {
 	case s.ReplaceAfter < 0:
@@ -531,7 +537,7 @@ func (s Settings) Patience() (ms int64, ever bool) {
 	return int64(s.ReplaceAfter), true
 }
 
-// Clone copies the directory.
+// Clone returns a copy of the directory with its own slices. Values that are never modified in place remain shared.
 func (d *Directory) Clone() *Directory {
 	e := *d
 	e.Nodes = append([]Node(nil), d.Nodes...)
@@ -552,7 +558,7 @@ func (d *Directory) Clone() *Directory {
 	return &e
 }
 
-// JSON encodes a noun that this package defines; such values always encode.
+// JSON encodes a value of one of this package's types. It panics on an error, which such values cannot cause.
 func JSON(v any) []byte {
 	b, err := json.Marshal(v)
 	if err != nil {

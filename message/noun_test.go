@@ -25,7 +25,7 @@ func TestParseSize(t *testing.T) {
 	}
 }
 
-// A size for people loses nothing, or next to nothing where it is rough.
+// SizeText is exact, and RoughSize is close.
 func TestSizeText(t *testing.T) {
 	for n, want := range map[uint64][2]string{0: {"0 bytes", "0 bytes"}, 1: {"1 byte", "1 byte"}, 100: {"100 bytes", "100 bytes"}, 4096: {"4 KiB", "4 KiB"},
 		4097: {"4097 bytes", "4097 bytes"}, 1536: {"1.5 KiB", "1.5 KiB"}, 3 << 19: {"1.5 MiB", "1.5 MiB"}, 10_000_000: {"10000000 bytes", "9765 KiB"},

@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// ParseNumber reads a whole number as people write it. Zeros before it mean nothing: 010 is 10. 0x stands before
-// hexadecimal digits, 0o before octal ones and 0b before binary ones, and 1_000 is 1000. The error is strconv.ErrSyntax or
-// strconv.ErrRange: what the number should have been is the caller's to say.
+// ParseNumber parses an unsigned integer as users write it. Leading zeros are ignored, so 010 is 10. The prefixes 0x, 0o and 0b
+// select hexadecimal, octal and binary, and 1_000 is 1000. The error is strconv.ErrSyntax or strconv.ErrRange, so that the caller
+// can say what it expected.
 func ParseNumber(s string) (uint64, error) {
 	if digits := strings.TrimLeft(s, "0"); digits == "" && s != "" {
 		return 0, nil
 	} else if len(digits) < len(s) && (digits[0] == '_' || digits[0] >= '0' && digits[0] <= '9') {
-		s = strings.TrimPrefix(digits, "_") // strconv takes a zero for the sign of an octal number
+		s = strings.TrimPrefix(digits, "_") // strconv would treat a leading zero as an octal prefix
 	}
 	n, err := strconv.ParseUint(s, 0, 64)
 	if err != nil {
@@ -22,7 +22,7 @@ func ParseNumber(s string) (uint64, error) {
 	return n, nil
 }
 
-// ParseWord reads 64 bits: a number, or one with a sign, of which a negative one stands for its two's complement.
+// ParseWord parses a 64-bit word: a number with an optional sign. A negative number yields its two's complement.
 func ParseWord(s string) (uint64, error) {
 	digits, negative := strings.CutPrefix(s, "-")
 	if !negative {
@@ -40,13 +40,14 @@ func ParseWord(s string) (uint64, error) {
 	return -n, nil
 }
 
-// isBased says whether a number names its base, as 0x10 does.
+// hasBasePrefix reports whether s starts with 0x, 0o or 0b, in either case, and has more after it.
 func hasBasePrefix(s string) bool {
 	return len(s) > 2 && s[0] == '0' && strings.IndexByte("xXoObB", s[1]) >= 0
 }
 
-// ungrouped is a number without the signs between its thousands, "" if it is no such number. Whether 1.000 is one or a
-// thousand depends on where its writer lives, so it is never read, but an error can say what to write.
+// stripThousandsSeparators returns s without its thousands separators, or "" if s is not a number with such separators. Whether
+// 1.000 is one or a thousand depends on the locale, so such input is never accepted; the result only serves as a hint in the
+// error.
 func stripThousandsSeparators(s string) string {
 	groups := strings.FieldsFunc(s, func(r rune) bool { return strings.ContainsRune(",.'’", r) })
 	if len(groups) < 2 || len(strings.Join(groups, ","))+strings.Count(s, "’")*2 != len(s) {

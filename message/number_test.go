@@ -38,7 +38,7 @@ func TestParseWord(t *testing.T) {
 	}
 }
 
-// Thousands with signs between them are refused, and the error says what to write.
+// The error for a number with thousands separators suggests the plain form.
 func TestThousandsSeparatorsAreRejected(t *testing.T) {
 	for in, want := range map[string]string{"1,000": "write 1000", "1.000.000": "write 1000000", "12'345": "write 12345", "12’345": "write 12345",
 		"1,00": "expected a number of bytes", "1234,567": "expected a number of bytes", "1.5": "expected a number of bytes", ",000": "expected a number of bytes", "1,,000": "expected a number of bytes", "1,000,": "expected a number of bytes"} {

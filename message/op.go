@@ -5,39 +5,42 @@ import (
 	"math"
 )
 
-// Op is what a message asks. Numbers are part of the wire format: append only. Each operation also needs a row
-// in specs, below.
+// Op is the operation of a message. The numbers are part of the wire format, so only append to the list. Each operation also
+// needs a row in specs.
+//
+// In the comments on the constants, "directory:", "launcher:" and the like name the recipient, capitalized words are fields of
+// Message, and sections are those of the package comment.
 type Op uint8
 
 const (
-	NONE  Op = iota // nothing
-	OK              // the answer
-	ALIVE           // proof of life; also the answer to NeedCallback
+	NONE  Op = iota // no operation
+	OK              // the reply to a request
+	ALIVE           // liveness signal; also the early reply that NeedCallback requests
 	TEST            // echo
 
 	MALLOC // allocate Size bytes
 	FREE   // free the allocation that starts at Address
 	WRITE  // write Data at Address
 	READ   // read Size bytes at Address
-	DUMP   // describe the allocation that holds Address
-	TABLE  // list allocations from Address on, at most Value of them
+	DUMP   // describe the allocation that contains Address
+	TABLE  // list at most Value allocations, starting at Address
 
-	LEASE   // grant node Final, in its session Value, the pages of Size bytes at Address: section 10
-	RELEASE // the lease with Token is given back; without one all of node Final in its sessions up to Value
-	REVOKE  // holder: give the lease with Token back
-	SNAP    // hold Company, keep it as it is, let it go: section 15
+	LEASE   // lease the pages of the Size bytes at Address to node Final, in its session Value: section 10
+	RELEASE // release lease Token or, without a token, all leases of node Final in its sessions up to Value
+	REVOKE  // lease holder: release lease Token
+	SNAP    // freeze Company, capture its state for a snapshot, or unfreeze it: section 15
 
-	LEADER      // have node Value lead Company
-	WHOISLEADER // who leads Company?
-	LEADEROK    // the election of Company is over: Final leads in Term
-	LEADERAGAIN // the leader you named is dead: ask again
+	LEADER      // transfer the leadership of Company to node Value
+	WHOISLEADER // ask for the leader of Company
+	LEADEROK    // reply: Final is the leader of Company in Term
+	LEADERAGAIN // reply: no live leader is known; ask again
 
-	DIE    // end Final's process with SIGKILL; Size: DieMachine, DiePower
-	REVIVE // start Final's process again
-	PAUSE  // stop Final's process with SIGSTOP; Size 1: its mapd, too
-	RESUME // continue Final's process with SIGCONT
+	DIE    // launcher: send SIGKILL to node Value; Size may have the bits DieMachine and DiePower
+	REVIVE // launcher: restart node Value
+	PAUSE  // launcher: send SIGSTOP to node Value and, if Size is 1, to its mapd
+	RESUME // launcher: send SIGCONT to node Value
 
-	RESERVE // section 5
+	RESERVE // RESERVE to FINISH: two-phase commit of an allocation that spans companies: section 5
 	COMMIT
 	CONFIRM
 	ABORT
@@ -45,144 +48,144 @@ const (
 	DROP
 	FINISH
 
-	TERM // the first entry of a new leader
-	CAS  // compare the 8 bytes at Address with Size and replace them with Value
+	TERM // the first log entry of a new leader
+	CAS  // if the 8 bytes at Address equal Size, replace them with Value
 	ADD  // add Value to the 8 bytes at Address
 
-	DIRECTORY // the directory, as JSON in the answer's Data; Value 1: as a majority of its owners has it
-	STATUS    // what this node knows of itself and its companies, as JSON
-	STATS     // counters and latencies of this node, as JSON
+	DIRECTORY // return the directory as JSON; Value 1 requests a linearizable read
+	STATUS    // return the status of this node and its replicas as JSON
+	STATS     // return this node's counters and latencies as JSON
 	SQL       // run the read-only query in Data on this node's page table
-	LOG       // the last Value operations of Company as this node knows them
-	ELECTIONS // what this node saw of elections
-	BOOT      // directory: a node starts; Data describes it
-	REPLACE   // directory: a joining replica, a Move in Data, votes now
-	RETIRE    // directory: the node in Data lost its disk and comes back under the incarnation there
+	LOG       // return the last Value operations of Company that this node knows of
+	ELECTIONS // return the elections that this node has observed
+	BOOT      // directory: the node described in Data is starting
+	REPLACE   // directory: the learner described in Data (Move) has become a voter
+	RETIRE    // directory: the node in Data has lost its disk, and returns with the incarnation given there
 
-	REGTAG // section 6
+	REGTAG // REGTAG to REGDIGEST: the quorum protocol of registers: section 6
 	REGGET
 	REGPUT
 	REGCONF
 	REGLIST
 	REGDIGEST
-	REGCHANGE // directory: the registers' members shall be those in Data; Value 1: as planned, by nobody's choice, for the directory of epoch Size; Value 0: as a user chose who saw the registers at epoch Size, 0 for any
-	REGDONE   // directory: the change to epoch Value is done
-	GOSSIP    // one packet of the failure detector; it gets no answer
-	JOB       // do a job, described in Data, where most of its bytes are
-	JOBRUN    // do it here
-	JOBADD    // directory: a module of jobs, described in Data
-	JOBDROP   // directory: the module named in Data is no more
-	FAULT     // launcher: begin the fault described in Data; the answer's Data has its id
-	HEAL      // launcher: end the faults that Data chooses, or all; the answer's Data lists them
-	FAULTS    // launcher: list the faults that last
-	CORRUPT   // launcher: flip bits in the kept files of node Value, which is down
+	REGCHANGE // directory: set the registers' members to those in Data. Value 1: planned at directory epoch Size. Value 0: chosen by a user at register epoch Size (0: any)
+	REGDONE   // directory: the registers' reconfiguration of epoch Value is complete
+	GOSSIP    // a packet of the failure detector; it has no reply
+	JOB       // run the job described in Data on the node that stores most of its input
+	JOBRUN    // run the job on this node
+	JOBADD    // directory: add the job module described in Data
+	JOBDROP   // directory: remove the job module named in Data
+	FAULT     // launcher: inject the fault described in Data; the reply's Data has its ID
+	HEAL      // launcher: end the faults that Data selects, or all faults; the reply's Data lists them
+	FAULTS    // launcher: list the active faults
+	CORRUPT   // launcher: flip bits in the data directory of node Value, which must be down
 
-	GOROUTINES // the stacks of this node's goroutines, as text of at most MaxData bytes
-	METRICS    // what /metrics shows, as text of at most MaxData bytes
-	JOURNAL    // the last lines that this node wrote to its log
-	VERIFY     // sums of what this owner of Company holds: section 7
+	GOROUTINES // return this node's goroutine stacks, as at most MaxData bytes of text
+	METRICS    // return the content of /metrics, as at most MaxData bytes of text
+	JOURNAL    // return the last lines of this node's diagnostic log
+	VERIFY     // return the checksums of this node's replica of Company: section 7
 
-	EXPIRE // the lease with Token is over, as the leader of Term has decided: section 10
-	SYNC   // holder: write back what is dirty of the Size bytes at Address; size 0 means all
-	LEASES // list the leases of Company from Address on, at most Value of them
+	EXPIRE // the leader of Term has decided that lease Token has expired: section 10
+	SYNC   // lease holder: write back the dirty data in the Size bytes at Address, or all dirty data if Size is 0
+	LEASES // list at most Value leases of Company, starting at Address
 
-	CAPACITY   // Company may back Value bytes from now on
-	ADMIT      // directory: the node described in Data comes in; the answer's Value is its id
-	DISMISS    // directory: node Value is to leave
-	GONE       // directory: node Value has left, it holds nothing any more
-	MOVE       // directory: the change of a company's owners in Data (Move) begins
-	FOUND      // directory: the company described in Data begins to exist
-	NODEADD    // launcher: start another node, as Data says
-	NODEREMOVE // launcher: drain node Value and let it go
-	RECOVER    // directory: a company begins anew from what a survivor, both in Data (Move), holds
-	MEMBER     // owners: does Raft count replica Value of Company? Only who leads it answers, with JSON: true or false
+	CAPACITY   // set the capacity of Company to Value bytes
+	ADMIT      // directory: add the node described in Data; the reply's Value is its ID
+	DISMISS    // directory: start to remove node Value
+	GONE       // directory: node Value stores nothing any more, and has left the cluster
+	MOVE       // directory: start the membership change described in Data (Move)
+	FOUND      // directory: create the company described in Data
+	NODEADD    // launcher: start a new node, as described in Data (AddRequest)
+	NODEREMOVE // launcher: drain and remove node Value
+	RECOVER    // directory: restart a company from one surviving replica; Data (Move) names both
+	MEMBER     // ask whether replica Value is in the Raft configuration of Company; only the leader replies, with JSON true or false
 
-	RUN    // set Length blocks of Size bytes aside for node Final in its session Value: section 11
-	CLAIM  // of run Token the blocks below Size are handed out, and those below Length may be
-	SETTLE // what node Final did not hand out in its sessions up to Value, or of run Token, comes back
-	TAKE   // node: hand out Size bytes of what is set aside for you
-	TELL   // node: have the companies know what you handed out
+	RUN    // preallocate a run of Length blocks of Size bytes for node Final, in its session Value: section 11
+	CLAIM  // report that the blocks of run Token below Size are allocated, and ask to allocate those below Length
+	SETTLE // reclaim the unused blocks of run Token, or of node Final's sessions up to Value
+	TAKE   // node: allocate Size bytes from your runs
+	TELL   // node: report to the companies what you have allocated from your runs
 
-	NAME    // directory: the name in Data (Name) stands for its address from now on; Value 1: no longer
-	UPGRADE // directory: the cluster keeps format Value from now on
-	RAISE   // launcher: see to UPGRADE, and have older programs refuse the files
+	NAME    // directory: bind the name in Data (Name) to its address; Value 1 removes the name
+	UPGRADE // directory: raise the cluster format to Value
+	RAISE   // launcher: perform UPGRADE, and mark the files so that older programs refuse them
 
-	CHRONICLE // launcher: what has happened to nodes and links, and what drills said
-	ANNOUNCE  // launcher: put the text in Data into the chronicle
-	PULSE     // what STATUS says, as soon as there is news or in Size milliseconds: section 14
+	CHRONICLE // launcher: return the event log, which covers nodes, links and the announcements of drills
+	ANNOUNCE  // launcher: append the text in Data to the event log
+	PULSE     // long poll for STATUS, which returns after an event or after Size milliseconds: section 14
 
-	SPACE // how full the addresses of Company are, as this owner knows it: a Layout, as JSON
+	SPACE // return this replica's view of how full the address window of Company is (Layout, JSON)
 
-	KEPT     // what this node has of snapshots, or what became of the cut Token of Company: section 15
-	FETCH    // the pieces of snapshots that are named in Data
-	STORE    // keep the pieces in Data
-	KEEP     // directory: the snapshot described in Data is on the list
-	FORGET   // directory: the snapshot named in Data is no longer
-	RESTORE  // directory: the companies begin anew as Data (Restore) says; Value 1: what was planned before is given up
-	SCHEDULE // directory: the cluster takes snapshots as Data (Schedule) says
-	MASTER   // directory: node Value leads all companies that it owns, whenever it is there; Size 1: nobody does
+	KEPT     // list the snapshots that this node stores, or return the result of capture Token of Company: section 15
+	FETCH    // return the snapshot chunks whose hashes are in Data
+	STORE    // store the snapshot chunks in Data
+	KEEP     // directory: add the snapshot described in Data to the list of snapshots
+	FORGET   // directory: remove the snapshot named in Data from the list
+	RESTORE  // directory: restart the companies as Data (Restore) describes; Value 1 cancels all restores planned so far
+	SCHEDULE // directory: set the snapshot schedule to Data (Schedule)
+	MASTER   // directory: make node Value the preferred leader of all companies that it owns; Size 1 clears the preference
 
-	APPLIED // say when replica Value of Company has applied the entry Index: section 16
-	CHECK   // read all that this node has of the snapshot named in Data, and mend what is damaged
+	APPLIED // reply when replica Value of Company has applied entry Index: section 16
+	CHECK   // scrub this node's chunks of the snapshot named in Data, and repair the damaged ones
 
-	MONKEY // launcher: break nodes and links while people work, as Data says
+	MONKEY // launcher: start, stop or query the injection of random faults, as Data (MonkeyRequest) says
 
-	CHANGE // do what the items in Data check and change, or nothing; with a Txn this decides it, and Blocks names the other companies: section 17
-	PLEDGE // check the items in Data and keep them for Txn, whose home is company Value
-	FULFIL // do what Txn has pledged: its home has decided so
-	LOOK   // check the items in Data, which change nothing
-	GET    // the value of the key in Data
-	SCAN   // the keys that the item in Data checks
+	CHANGE // apply the items in Data atomically; with Txn, this is the commit decision and Blocks lists the participants: section 17
+	PLEDGE // prepare: validate and lock the items in Data for Txn, whose coordinator is company Value
+	FULFIL // commit the prepared items of Txn, which its coordinator has decided to commit
+	LOOK   // validate the checks in Data without changing anything
+	GET    // return the value of the key in Data
+	SCAN   // list the keys in the range of the CheckKeys item in Data
 
-	TABLEADD  // directory: there is the table described in Data, or its values have a newer type
-	TABLEDROP // directory: the table named in Data is no more
+	TABLEADD  // directory: create the table described in Data, or give its values a newer type
+	TABLEDROP // directory: drop the table named in Data
 
-	SIGN   // sign the root of the tree of Company: section 18
-	PROVE  // the proof that a leaf is in it, or that it continues an earlier one
-	LEAVES // the leaves of Company from number Value on
+	SIGN   // sign the root of the receipt tree of Company: section 18
+	PROVE  // return an inclusion proof or a consistency proof for that tree
+	LEAVES // return the leaves of that tree, starting at number Value
 
-	FEED // what has become of the keys of Company since the cursor Value, as soon as there is something or in Size milliseconds: section 19
+	FEED // change feed: wait up to Size milliseconds for changes to the keys of Company after cursor Value: section 19
 
-	REFRESH // what has become of the keys whose versions Data says: section 17
+	REFRESH // return the keys whose versions differ from those in Data: section 17
 
-	PAGEOUT // what the leader of Term has answered from its memory, in Data, and Size versions for what it will answer: section 20
+	PAGEOUT // write back the live documents in Data for the leader of Term, and reserve Size more versions for it: section 20
 
-	SEEK // the documents in Data are watched here: ask the service that their namespace mirrors for them
+	SEEK // the documents in Data are being watched: fetch them from the service that their namespace mirrors
 
-	MAP   // do step Value with the mapping of the allocation at Address: section 21
-	MAPS  // read what Value says of the mappings of Company
-	RENEW // the member in Data still has the allocation at Address mapped
-	MAPD  // what the mapd of this node has; Value 1: start it if it does not run
+	MAP   // perform step Value on the mapping of the allocation at Address: section 21
+	MAPS  // query the mappings of Company; Value selects the query
+	RENEW // renew the lease of the member in Data on the mapping at Address
+	MAPD  // return the status of this node's mapd; Value 1 starts it if it is not running
 
-	REGSHOW   // sign what is here of a signed register: section 22
-	REGPERMIT // sign that the write in Data may have its tag
-	REGSTORE  // keep the certified value in Data, and sign that
-	REGKEY    // do step Value with the key of a writer in Data
-	REGLIARS  // do step Value with the evidence that this node keeps
+	REGSHOW   // return this replica's signed state of a signed register: section 22
+	REGPERMIT // sign a permit for the write in Data to use its tag
+	REGSTORE  // store the certified value in Data, and sign an acknowledgment
+	REGKEY    // directory: perform step Value on the writer's key in Data
+	REGLIARS  // perform step Value on this node's evidence against Byzantine replicas
 
-	RECORD // directory: return the outcome stored under this client and seq; if there is none, do step Value: section 4
+	RECORD // directory: return the outcome stored under this client and seq or, if there is none, perform step Value: section 4
 
-	TAG  // do step Value with the tag that ties a name to the allocation at Address: section 23
+	TAG  // perform step Value on the tag that ties a name to the allocation at Address: section 23
 	TAGS // read which of the names in Data still have their allocation
 
 	FORMAT // value 0: the newest format that the node's program supports; otherwise: whether all members support format Value
 
-	PEER // who this node is, and where it knows the others to be, as JSON; a node sends its own table in Data
+	PEER // return this node's identity and the peer addresses that it knows, as JSON; a node sends its own table in Data
 
 	REAP // remove the expired keys in Data, each only if it still has the version and deadline given there: section 17
 
-	TABLEMOVE // directory: step Value of the move of a table's slots that Data describes
+	TABLEMOVE // directory: perform step Value of the slot move that Data describes
 
-	PIN // do step Value with a point-in-time view of a range of the keys of Company: see PinOpen
+	PIN // perform step Value on a point-in-time view of a key range of Company: see PinOpen
 
-	OUTBOUND // the end of the next batch of a move of slots or, with Txn, the keys that it has locked: section 17
+	OUTBOUND // return the end of the next batch of a slot move or, with Txn, the keys that the batch has locked: section 17
 
-	PAGER // do step Value of the exchange with a custom pager: section 24
+	PAGER // perform step Value of the exchange with a custom pager: section 24
 
 	BATCH  // apply the independent changes in Data, all of the kind Value: section 25
 	GATHER // serve the independent reads in Data, all of the kind Value
 
-	NAMES // read at most Value entries of the directory's index of names, from the name in Data on: section 23
+	NAMES // read at most Value entries of the directory's name index, starting at the name in Data: section 23
 
 	opEnd
 )
@@ -194,14 +197,14 @@ func (o Op) String() string {
 	return fmt.Sprintf("OP(%d)", uint8(o))
 }
 
-// Valid says whether the op has a meaning in this version.
+// Valid reports whether this version of the protocol defines the operation.
 func (o Op) Valid() bool { return o < opEnd }
 
 // Spec returns the row that describes the operation. The caller must not modify it. An operation that is not Valid has
 // the zero Spec.
 func (o Op) Spec() *Spec { return &specs[o] }
 
-// Logged says whether the op changes a company and therefore goes through its log.
+// Logged reports whether the operation changes a company, and therefore goes through its Raft log.
 func (o Op) Logged() bool { return specs[o].Logged }
 
 // specs has one row for each operation, and an element for every value of Op, so that a lookup needs no bounds check.
@@ -226,7 +229,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 	COMMIT:  logged("COMMIT", ToCompany, FromAnyone, ReadWrite, "commit", withReceipt, keepInDoubt, anyFormat),
 	CONFIRM: logged("CONFIRM", ToCompany, FromAnyone, ReadWrite, "confirm", noReceipt, noDoubt, anyFormat),
 	ABORT:   logged("ABORT", ToCompany, FromAnyone, ReadWrite, "abort", noReceipt, noDoubt, anyFormat),
-	OUTCOME: logged("OUTCOME", ToCompany, FromAnyone, ReadWrite, "abort", noReceipt, noDoubt, anyFormat), // all that it can change is an abort
+	OUTCOME: logged("OUTCOME", ToCompany, FromAnyone, ReadWrite, "abort", noReceipt, noDoubt, anyFormat), // the only change that it can make is an abort
 	DROP:    logged("DROP", ToCompany, FromAnyone, ReadWrite, "drop", noReceipt, noDoubt, anyFormat),
 	FINISH:  logged("FINISH", ToCompany, FromAnyone, ReadWrite, "finish", noReceipt, noDoubt, anyFormat),
 

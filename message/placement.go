@@ -9,14 +9,14 @@ import (
 // that the table was created with: each of its first companies starts with SlotsPerCompany consecutive slots. So the first move
 // rehashes nothing. The companies know which keys they own; the directory's map only tells clients where to ask first.
 
-// tableSlots is the least number of slots of a table.
+// tableSlots is the minimum number of slots in a table.
 const tableSlots = 256
 
 // Steps of TABLEMOVE, in its Value.
 const (
 	MoveBegin  = 0 // record the move, and let the table use its target
 	MoveEnd    = 1 // the companies have finished: update the slot map
-	MoveCancel = 2 // the keys that have moved shall go back
+	MoveCancel = 2 // move back the keys that have already moved
 )
 
 // KnowsSlots is the Size of a KEEP or RESTORE whose sender has preserved the tables' slot maps.
@@ -133,7 +133,7 @@ type SlotShare struct {
 	Slots   int       `json:"slots"`
 }
 
-// SlotFlow is the number of slots whose keys are on their way between two companies.
+// SlotFlow is the number of slots whose keys are being moved between two companies.
 type SlotFlow struct {
 	From  CompanyID `json:"from"`
 	To    CompanyID `json:"to"`

@@ -2,19 +2,19 @@ package message
 
 import "encoding/binary"
 
-// AnyOther is a version that no key has: REFRESH tells of such a key whatever it is.
+// AnyOther is a version that no key has. REFRESH therefore always returns a row for a key that is sent with it.
 const AnyOther = 1<<64 - 1
 
-// RefreshRow is a key that is not as the one who asked had it, as REFRESH tells it.
+// RefreshRow is a row in the reply to REFRESH: a key whose version differs, or may differ, from the one that the caller has.
 type RefreshRow struct {
-	Item    uint64 // which one of the request: they count from 0
-	Version uint64 // that the key has now; 0: it is not there
-	Alone   bool   // ask for it with GET: a transaction is about to change it
-	Value   []byte // nil if only versions were asked for
+	Item    uint64 // the index of the key's item in the request, from 0
+	Version uint64 // the key's current version; 0 if it does not exist
+	Alone   bool   // the caller must use GET, because a prepared transaction changes the key or the key has moved
+	Value   []byte // empty if only versions were requested
 }
 
-// AppendRefreshRow encodes a row: item and version as varints, then 0 if it has to be asked for alone, and otherwise the length of the
-// value, and one more, with the value behind it.
+// AppendRefreshRow appends the encoding of a row: Item and Version as varints, then 0 if Alone is set, and otherwise the length
+// of the value plus 1, followed by the value.
 func AppendRefreshRow(b []byte, r *RefreshRow) []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(b, r.Item), r.Version)
 	if r.Alone {
@@ -23,7 +23,7 @@ func AppendRefreshRow(b []byte, r *RefreshRow) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(r.Value))+1), r.Value...)
 }
 
-// ParseRefreshRows reads the rows of an answer to REFRESH, which has looked at so many items. Their bytes are those of b.
+// ParseRefreshRows decodes the rows of a reply to a REFRESH that examined the given number of items. Their values alias b.
 func ParseRefreshRows(b []byte, items uint64) (all []RefreshRow, err error) {
 	for next := uint64(0); len(b) > 0; {
 		var r RefreshRow

@@ -6,20 +6,20 @@ import (
 	"fmt"
 )
 
-// Space keeps registers of different uses apart: equal addresses in two spaces are two registers.
+// Space is a namespace of registers. The same number in two spaces identifies two different registers.
 type Space uint8
 
 const (
-	UserSpace Space = iota // what users read and write
-	JobSpace               // pieces of the modules of jobs
+	UserSpace Space = iota // the registers that users read and write
+	JobSpace               // chunks of job modules
 
 	spaceEnd
 )
 
-// Valid says whether the space has a meaning in this version.
+// Valid reports whether this version of the protocol defines the space.
 func (s Space) Valid() bool { return s < spaceEnd }
 
-// RegisterID names a register: any number of 64 bits, in a space.
+// RegisterID identifies a register by its space and an arbitrary 64-bit number.
 type RegisterID struct {
 	Space   Space
 	Address uint64
@@ -32,7 +32,7 @@ func (r RegisterID) String() string {
 	return fmt.Sprintf("register %d of space %d", r.Address, r.Space)
 }
 
-// Less orders registers, by space and address.
+// Less orders registers by space, then by address.
 func (r RegisterID) Less(o RegisterID) bool {
 	if r.Space != o.Space {
 		return r.Space < o.Space
@@ -40,16 +40,16 @@ func (r RegisterID) Less(o RegisterID) bool {
 	return r.Address < o.Address
 }
 
-// Tag orders the writes of a register: by TS, then Writer, then Op. No two writes have the same tag,
-// since a writer is one live process and numbers its operations. The zero Tag is that of a register that
-// was never written. JSON: {"ts":3,"writer":"32 hexadecimal digits","op":1}.
+// Tag orders the writes to a register: by TS, then Writer, then Op. No two writes have the same tag, because a writer is one live
+// process and numbers its operations. A register that was never written has the zero Tag. The JSON form is {"ts":3,"writer":"32
+// hexadecimal digits","op":1}.
 type Tag struct {
 	TS     uint64
 	Writer ClientID
 	Op     uint64
 }
 
-// Compare is negative where t is older than u, positive where it is newer.
+// Compare returns -1 if t is older than u, +1 if it is newer, and 0 if they are equal.
 func (t Tag) Compare(u Tag) int {
 	switch {
 	case t.TS != u.TS:
@@ -69,7 +69,7 @@ func compareResult(less bool) int {
 	return 1
 }
 
-// IsZero says whether nothing was written under the tag.
+// IsZero reports whether t is the tag of a register that was never written.
 func (t Tag) IsZero() bool { return t == Tag{} }
 
 func (t Tag) String() string { return fmt.Sprintf("%d.%x.%d", t.TS, t.Writer[:4], t.Op) }
@@ -80,12 +80,12 @@ type tagJSON struct {
 	Op     uint64 `json:"op"`
 }
 
-// MarshalJSON writes the three parts.
+// MarshalJSON encodes the tag as an object with the fields ts, writer and op.
 func (t Tag) MarshalJSON() ([]byte, error) {
 	return json.Marshal(tagJSON{t.TS, t.Writer.String(), t.Op})
 }
 
-// UnmarshalJSON reads the three parts.
+// UnmarshalJSON is the inverse of MarshalJSON.
 func (t *Tag) UnmarshalJSON(b []byte) error {
 	var j tagJSON
 	if err := json.Unmarshal(b, &j); err != nil {
@@ -99,23 +99,23 @@ func (t *Tag) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// Tag is the tag that a message of registers carries: in value (TS) and txn (writer and op).
+// Tag returns the tag of a register message, which carries TS in Value, and Writer and Op in Txn.
 func (m *Message) Tag() Tag { return Tag{TS: m.Value, Writer: m.Txn.Client, Op: m.Txn.Seq} }
 
-// SetTag puts a tag there.
+// SetTag sets the fields that Tag reads.
 func (m *Message) SetTag(t Tag) { m.Value, m.Txn = t.TS, Txn{Client: t.Writer, Seq: t.Op} }
 
-// Register is the register that a message of registers is about: its space in company, its number in address.
+// Register returns the register of a register message, which carries the space in Company and the number in Address.
 func (m *Message) Register() RegisterID {
 	return RegisterID{Space: Space(m.Company), Address: uint64(m.Address)}
 }
 
-// SetRegister puts it there.
+// SetRegister sets the fields that Register reads.
 func (m *Message) SetRegister(r RegisterID) {
 	m.Company, m.Address = CompanyID(r.Space), Addr(r.Address)
 }
 
-// Member is a node as the keeper of registers. An incarnation that lost its disk is another member.
+// Member is a node that stores registers. After losing its disk, the node has a new incarnation and counts as a different member.
 type Member struct {
 	Node        NodeID `json:"node"`
 	Incarnation uint64 `json:"incarnation"`
@@ -128,21 +128,20 @@ func (m Member) String() string {
 	return fmt.Sprintf("%s.%d", m.Node, m.Incarnation)
 }
 
-// Registers says among whom the registers are spread: the configuration that their epochs number. Next
-// is there while members change: then each operation asks a quorum of the old replicas and one of the
-// new ones.
+// Registers is the configuration of the registers: the nodes that store them in one epoch. Next is set during a reconfiguration,
+// when each operation needs a quorum of the old replicas and a quorum of the new ones.
 type Registers struct {
-	Cluster  string   `json:"cluster,omitempty"` // whose configuration it is: another cluster's is never taken
-	Epoch    uint64   `json:"epoch"`             // grows with each change, from 1
-	Replicas int      `json:"replicas"`          // of each register
-	Members  []Member `json:"members"`           // by node
-	Next     []Member `json:"next,omitempty"`    // by node
+	Cluster  string   `json:"cluster,omitempty"` // a configuration from another cluster is never accepted
+	Epoch    uint64   `json:"epoch"`             // starts at 1 and increases with each change
+	Replicas int      `json:"replicas"`          // per register
+	Members  []Member `json:"members"`           // sorted by node
+	Next     []Member `json:"next,omitempty"`    // sorted by node
 }
 
-// MaxReplicas is how many replicas a register or a company has at most.
+// MaxReplicas is the maximum number of replicas of a register or a company.
 const MaxReplicas = 9
 
-// Check says what is wrong with a configuration that came from elsewhere, nil if nothing is.
+// Check validates a configuration that was received from another process.
 func (r Registers) Check() error {
 	if r.Epoch == 0 || r.Replicas < 1 || r.Replicas > MaxReplicas || len(r.Members) == 0 {
 		return Errorf(InvalidArgument, "invalid register configuration: %d replicas on %d nodes in epoch %d", r.Replicas, len(r.Members), r.Epoch)
@@ -160,7 +159,7 @@ func (r Registers) Check() error {
 	return nil
 }
 
-// Clone copies the configuration.
+// Clone returns a deep copy of the configuration.
 func (r Registers) Clone() Registers {
 	r.Members = append([]Member(nil), r.Members...)
 	r.Next = append([]Member(nil), r.Next...)

@@ -1,9 +1,9 @@
 package message
 
-// Bounds of runs: section 11.
+// Limits of runs, which are blocks that a company preallocates for a node: section 11.
 const (
-	MaxRun     = 1024 // blocks that are set aside at once
-	MaxRunSize = 512  // bytes of such a block
-	MaxOpen    = 32   // blocks of a run that its node may hand out before it tells of it
-	MaxRuns    = 32   // runs that a node has in a company
+	MaxRun     = 1024 // blocks in a run
+	MaxRunSize = 512  // bytes in each block
+	MaxOpen    = 32   // blocks of a run that its node may allocate before it reports them
+	MaxRuns    = 32   // runs per node and company
 )

@@ -5,30 +5,30 @@ import (
 	"encoding/hex"
 )
 
-// The nouns of section 22 of the protocol: signed registers.
+// This file has the types of section 22: signed registers, which tolerate Byzantine replicas.
 
 const (
-	// MaxSigned is how many bytes a signed register holds. Its signatures take the rest of a message.
+	// MaxSigned is the maximum size of a signed register's value, in bytes. Signatures take the rest of a message.
 	MaxSigned = MaxData - 1024
-	// MaxWriters is how many keys the directory lists that may write, and how many that are shut out.
+	// MaxWriters is the maximum number of active writer keys in the directory, and also of banned ones.
 	MaxWriters = 1024
 )
 
-// PublicKey is one of Ed25519. As text it has 64 hexadecimal digits.
+// PublicKey is an Ed25519 public key. Its text form is 64 hexadecimal digits.
 type PublicKey [32]byte
 
 func (k PublicKey) String() string { return hex.EncodeToString(k[:]) }
 
-// Writer is the name that the key has in tags.
+// Writer returns the ID that represents the key in tags: the first 16 bytes of its SHA-256.
 func (k PublicKey) Writer() ClientID {
 	sum := sha256.Sum256(k[:])
 	return ClientID(sum[:])
 }
 
-// MarshalText writes the digits.
+// MarshalText encodes the key in hexadecimal.
 func (k PublicKey) MarshalText() ([]byte, error) { return []byte(k.String()), nil }
 
-// UnmarshalText reads the digits.
+// UnmarshalText is the inverse of MarshalText.
 func (k *PublicKey) UnmarshalText(text []byte) error {
 	b, err := hex.DecodeString(string(text))
 	if err != nil || len(b) != len(k) {
@@ -38,16 +38,16 @@ func (k *PublicKey) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Signer is a member of signed registers with its key. The directory keeps it for ever, because values outlive the members that
-// have certified them.
+// Signer is a member that stores signed registers, with its key. The directory never removes it, because values outlive the
+// members that certified them.
 type Signer struct {
 	Member
 	Key PublicKey `json:"key,omitzero"` // zero until its node has started
-	// Epochs are those in which it became one of Registers.Members and ceased to be one, in turns. The slice is replaced, never changed.
+	// Epochs lists, alternately, the epochs in which it joined and left Registers.Members. The slice is never modified in place.
 	Epochs []uint64 `json:"epochs,omitempty"`
 }
 
-// In says whether it was one of Registers.Members in an epoch.
+// In reports whether the signer was in Registers.Members in the given epoch.
 func (s *Signer) In(epoch uint64) (is bool) {
 	for _, e := range s.Epochs {
 		if e <= epoch {
@@ -60,22 +60,22 @@ func (s *Signer) In(epoch uint64) (is bool) {
 // Writer is a key that writes signed registers.
 type Writer struct {
 	Key     PublicKey `json:"key"`
-	Name    string    `json:"name,omitempty"` // for people: what its process says of itself
-	Node    *NodeID   `json:"node,omitempty"` // whose key it is, for HTTP and jobs; nil: a client's
+	Name    string    `json:"name,omitempty"` // how its process describes itself, for display
+	Node    *NodeID   `json:"node,omitempty"` // the node that uses the key for HTTP and jobs; nil for a client's key
 	ShutOut bool      `json:"shut_out,omitempty"`
 }
 
 // The steps of REGKEY, in its Value. Its Data is a Writer.
 const (
-	KeyList  = iota // the key may write
-	KeyLeave        // its process ends
-	KeyShut         // it may not write any more
-	KeyAdmit        // it may again
+	KeyList  = iota // register the key as a writer
+	KeyLeave        // unregister it, because its process is exiting
+	KeyShut         // ban it from writing
+	KeyAdmit        // lift the ban
 )
 
 // The steps of REGLIARS, in its Value.
 const (
-	LiarsList    = iota // the answer has all evidence that the node keeps
-	LiarsAccuse         // keep the evidence in Data
+	LiarsList    = iota // return all evidence of Byzantine behavior that the node stores
+	LiarsAccuse         // verify and store the evidence in Data
 	LiarsForgive        // drop the evidence against node Size
 )

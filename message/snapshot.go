@@ -5,32 +5,32 @@ import (
 	"strings"
 )
 
-// MaxSnapshots is how many snapshots a cluster keeps: every node has the list.
+// MaxSnapshots is the maximum number of snapshots in a cluster. Every node has a copy of the list.
 const MaxSnapshots = 256
 
-// MaxNote is how many bytes the note of a snapshot has at most.
+// MaxNote is the maximum length of a snapshot's note, in bytes.
 const MaxNote = 200
 
 // Steps of SNAP, in Value.
 const (
-	SnapHold    = 1 // Token is its name, Length how many milliseconds it lasts at most; 0: until it is let go
-	SnapCut     = 2 // keep the company as it is now, and let it go
-	SnapCutHeld = 3 // keep it, and hold on
+	SnapHold    = 1 // freeze the company; Token identifies the freeze, which lasts at most Length milliseconds (0: no limit)
+	SnapCut     = 2 // capture the company's state, and unfreeze it
+	SnapCutHeld = 3 // capture its state, and leave it frozen
 	SnapLetGo   = 4
 )
 
-// Snapshot is a row of the directory's list of snapshots: the whole heap as it was at one instant.
+// Snapshot is an entry in the directory's list of snapshots. A snapshot is a point-in-time copy of the whole heap.
 type Snapshot struct {
-	ID          string `json:"id"` // 64 hexadecimal digits: it follows from what is in it
+	ID          string `json:"id"` // a hash of its content, as 64 hexadecimal digits
 	TakenMS     int64  `json:"taken_ms"`
 	Note        string `json:"note,omitempty"`
 	Allocations uint64 `json:"allocations"`
-	Size        uint64 `json:"size"`                 // bytes that they were asked for
-	Added       uint64 `json:"added"`                // bytes that one copy of each company took when it was taken
-	Companies   int    `json:"companies"`            // that it has
-	Scheduled   bool   `json:"scheduled,omitempty"`  // taken by the schedule, which removes it
-	Undoes      string `json:"undoes,omitempty"`     // the heap before that snapshot was restored
-	Incomplete  bool   `json:"incomplete,omitempty"` // companies were left out that had no majority
+	Size        uint64 `json:"size"`                 // the total requested size of the allocations, in bytes
+	Added       uint64 `json:"added"`                // new bytes that it stored, counting one copy of each company
+	Companies   int    `json:"companies"`            // the number of companies that it contains
+	Scheduled   bool   `json:"scheduled,omitempty"`  // taken by the schedule, which also deletes it
+	Undoes      string `json:"undoes,omitempty"`     // the ID of the snapshot before whose restore this one was taken
+	Incomplete  bool   `json:"incomplete,omitempty"` // companies without a majority were left out
 	Registers   uint64 `json:"registers,omitempty"`  // the number of registers that it contains
 }
 
@@ -40,15 +40,15 @@ const RegisterPart CompanyID = 0
 
 // RegisterSet describes the registers in a snapshot.
 type RegisterSet struct {
-	Image string `json:"image"` // the name of the root of their chunks
+	Image string `json:"image"` // the hash of the root of their chunk tree
 	Count uint64 `json:"count"`
 	Size  uint64 `json:"size"` // of all values, in bytes
 }
 
-// LastSnapshot stands for the snapshot that was taken last. No id begins with it.
+// LastSnapshot refers to the most recent snapshot. It is not a prefix of any ID.
 const LastSnapshot = "last"
 
-// FindSnapshot finds the one snapshot of a list whose id begins with these digits, or the last.
+// FindSnapshot returns the only snapshot whose ID has the prefix begin, or the most recent one if begin is LastSnapshot.
 func FindSnapshot(all []Snapshot, begin string) (Snapshot, error) {
 	if begin == LastSnapshot {
 		if len(all) == 0 {
@@ -66,9 +66,9 @@ func FindSnapshot(all []Snapshot, begin string) (Snapshot, error) {
 	return all[0], nil
 }
 
-// Schedule is that the cluster takes snapshots by itself, and removes the oldest of them beyond Keep.
+// Schedule configures automatic snapshots. The cluster retains the newest Keep of them.
 type Schedule struct {
-	EveryMS int64 `json:"every_ms"` // 0: none
+	EveryMS int64 `json:"every_ms"` // 0 turns them off
 	Keep    int   `json:"keep"`
 	// To is an absolute path, or empty. Every node writes the scheduled snapshots as files into that directory on its own
 	// host, and keeps the newest Keep of them.
@@ -78,57 +78,57 @@ type Schedule struct {
 // MaxBackupPath is the maximum length of Schedule.To, in bytes.
 const MaxBackupPath = 1024
 
-// Restore is how the companies begin anew from a snapshot.
+// Restore is the plan for restarting the companies from a snapshot.
 type Restore struct {
-	Epoch     uint64     `json:"epoch"` // of the directory that it was planned for
+	Epoch     uint64     `json:"epoch"` // the directory epoch that the plan is based on
 	Companies []Restored `json:"companies"`
 	Names     []Name     `json:"names,omitempty"`
 	Tables    []Table    `json:"tables,omitempty"`
-	// MoreNames is that of the snapshot's record.
+	// MoreNames is copied from the SnapshotRecord.
 	MoreNames bool `json:"more_names,omitempty"`
-	// Undo is the snapshot of the heap as it was until then. It is on the list if and only if the restore is done.
+	// Undo is a snapshot of the heap just before the restore. It is added to the list if and only if the restore takes place.
 	Undo *Snapshot `json:"undo,omitempty"`
 	// RegisterTS is the timestamp with which the client then writes the snapshot's registers; 0 if it has none.
 	RegisterTS uint64 `json:"register_ts,omitempty"`
 }
 
-// Restored is one company of a Restore. Founders are nodes that have what it begins with; Image names that, and is empty for
-// a company that begins empty.
+// Restored is the part of a Restore for one company. Image is the hash of the chunk tree with the company's initial state, or
+// empty if the company starts empty. Founders are nodes that store that chunk tree.
 type Restored struct {
 	Company  CompanyID `json:"company"`
 	Image    string    `json:"image,omitempty"`
 	Founders []NodeID  `json:"founders"`
-	Tree     string    `json:"tree,omitempty"` // of receipts, as it is now; empty if there are none
+	Tree     string    `json:"tree,omitempty"` // the current receipt tree; empty if there are no receipts
 }
 
-// Kept is what an owner has of a company that was cut: the answer of KEPT with a token.
+// Kept describes an owner's stored capture of a company. It is the reply to KEPT with a token.
 type Kept struct {
 	Company     CompanyID `json:"company"`
-	Image       string    `json:"image"` // the name of its piece
+	Image       string    `json:"image"` // the hash of its root chunk
 	Allocations uint64    `json:"allocations"`
-	Size        uint64    `json:"size"`           // bytes that they were asked for
-	Added       uint64    `json:"added"`          // bytes that the owner did not have before
-	Tree        string    `json:"tree,omitempty"` // of receipts; empty if there are none
+	Size        uint64    `json:"size"`           // the total requested size of the allocations, in bytes
+	Added       uint64    `json:"added"`          // bytes that the owner did not store already
+	Tree        string    `json:"tree,omitempty"` // the receipt tree; empty if there are no receipts
 }
 
-// Copy is what a node has of a snapshot: a row of the answer of KEPT without a token.
+// Copy describes the part of a snapshot that one node stores. It is a row of the reply to KEPT without a token.
 type Copy struct {
 	ID        string      `json:"id"`
-	Companies []CompanyID `json:"companies"` // that are whole here
-	Alone     uint64      `json:"alone"`     // bytes that the node would have more without it
+	Companies []CompanyID `json:"companies"` // the companies that the node stores completely
+	Alone     uint64      `json:"alone"`     // bytes that deleting the snapshot would free on the node
 }
 
-// Checked is what a node found when it read all that it has of a snapshot: the answer of CHECK.
+// Checked is the result of scrubbing a snapshot on one node. It is the reply to CHECK.
 type Checked struct {
 	Node   NodeID `json:"node"`
-	Pieces uint64 `json:"pieces"` // that it read
-	Mended uint64 `json:"mended"` // that were damaged, and came from other nodes
-	Lost   uint64 `json:"lost"`   // that are damaged, and no other node has them whole
-	Anew   bool   `json:"anew"`   // the lists of its store were damaged: it fetches everything again
+	Pieces uint64 `json:"pieces"` // chunks read
+	Mended uint64 `json:"mended"` // damaged chunks that were repaired from other nodes
+	Lost   uint64 `json:"lost"`   // damaged chunks of which no other node has an intact copy
+	Anew   bool   `json:"anew"`   // the store's metadata was damaged, so the node fetches everything again
 }
 
-// SnapshotRecord is the text of a snapshot's own piece, whose names are the images of Companies. It says what a file needs to
-// be read without the cluster.
+// SnapshotRecord is the text of a snapshot's root chunk, whose children are the chunk trees of Companies. It has the metadata
+// that is needed to read a snapshot file without the cluster.
 type SnapshotRecord struct {
 	Version   int         `json:"version"` // SnapshotVersion
 	Cluster   string      `json:"cluster"`

@@ -31,7 +31,7 @@ type Spec struct {
 	// refuses such a request if its process stalled while the request waited.
 	NotLate bool
 
-	initialized bool // built by logged, unlogged or reply, which have no defaults
+	initialized bool // built by logged, unlogged or reply, whose arguments have no defaults
 }
 
 // OldestFormat is the oldest cluster format that this program opens.
@@ -58,11 +58,11 @@ const (
 	FromAnyone          Sender = iota + 1 // shells, programs and nodes
 	FromNodes                             // nodes only
 	FromLauncherOrNodes                   // also the launcher
-	FromJoinersOrNodes                    // also a peer that is about to become a node: with certificates, one that has a node's
+	FromJoinersOrNodes                    // also a peer that is about to join; where certificates are used, it needs a node certificate
 	FromNobody                            // for ToOwnLog and NotARequest
 )
 
-// String names the senders, for a refusal.
+// String describes the senders for an error message.
 func (s Sender) String() string {
 	switch s {
 	case FromAnyone:
@@ -77,7 +77,7 @@ func (s Sender) String() string {
 	return "nobody"
 }
 
-// Each yes-or-no column has a type of its own, so a row that omits or swaps a decision does not compile.
+// Each Boolean column has its own type, so that a row that omits or swaps an argument does not compile.
 type (
 	receiptRule bool // Spec.Receipt
 	doubtRule   bool // Spec.InDoubt

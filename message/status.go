@@ -2,32 +2,32 @@ package message
 
 import "fmt"
 
-// What follows travels as JSON in the Data of answers: it is asked for by people, not on the hot path.
+// The types in this file are sent as JSON in the Data of replies. They serve diagnostics, and are not on the hot path.
 
-// ReplicaStatus is what an owner knows of one company.
+// ReplicaStatus is the status of one replica of a company.
 type ReplicaStatus struct {
 	Company  CompanyID `json:"company"`
 	Replica  uint64    `json:"replica"`
 	Leader   *NodeID   `json:"leader"` // nil while there is none
 	Term     uint64    `json:"term"`
 	Applied  uint64    `json:"applied"`
-	Members  uint64    `json:"members,omitempty"` // the entry that changed its company's members last, as far as it has applied them
+	Members  uint64    `json:"members,omitempty"` // the index of the last membership change that it has applied
 	Used     uint64    `json:"used"`              // bytes allocated, reserved and held as parts
 	Capacity uint64    `json:"capacity"`          // bytes
 	Count    uint64    `json:"allocations"`
-	Room     uint64    `json:"room"`            // the largest size that a MALLOC would get
-	Bytes    uint64    `json:"resident"`        // bytes of pages that exist
-	State    string    `json:"state,omitempty"` // "", or why it does not serve
-	// SinceMS is for how many milliseconds this owner has known this leader, or of none.
+	Room     uint64    `json:"room"`            // the largest size that a MALLOC could allocate
+	Bytes    uint64    `json:"resident"`        // bytes of materialized pages
+	State    string    `json:"state,omitempty"` // why it is not serving; empty if it is
+	// SinceMS is the number of milliseconds for which the replica has had its current leader, or no leader.
 	SinceMS int64  `json:"since_ms,omitempty"`
-	Changes uint64 `json:"changes,omitempty"` // that it has applied since its process began
+	Changes uint64 `json:"changes,omitempty"` // changes applied since the process started
 	// Stored is the bytes that allocations, keys and values take. Unlike Used, it leaves out the gaps between values.
 	Stored uint64 `json:"stored,omitempty"`
 	// Lacking lists the tables whose keys have moved to the company, but not all to this replica. It is set only while there is no leader.
 	Lacking []string `json:"lacking,omitempty"`
 }
 
-// NodeStatus is what a node knows of itself: the answer to STATUS.
+// NodeStatus is a node's own status: the reply to STATUS.
 type NodeStatus struct {
 	ID          NodeID          `json:"id"`
 	Pid         int             `json:"pid"`
@@ -38,21 +38,21 @@ type NodeStatus struct {
 	Incarnation uint64          `json:"incarnation"`
 	UptimeMS    int64           `json:"uptime_ms"`
 	Memory      uint64          `json:"memory"`               // resident bytes of the process
-	MemoryUse   *MemoryUse      `json:"memory_use,omitempty"` // what it is taken by; nil from an older program
-	Cache       CacheStatus     `json:"cache"`                // what it keeps under leases
+	MemoryUse   *MemoryUse      `json:"memory_use,omitempty"` // the breakdown of Memory; nil from an older program
+	Cache       CacheStatus     `json:"cache"`                // pages cached under leases
 	CaughtUp    bool            `json:"caught_up"`
 	Stopping    bool            `json:"stopping,omitempty"` // it is handing over its work before a planned stop
-	Control     string          `json:"control,omitempty"`  // where the launcher takes kill, revive, pause, resume
+	Control     string          `json:"control,omitempty"`  // where the launcher accepts kill, revive, pause and resume
 	Replicas    []ReplicaStatus `json:"replicas"`
-	// Detector is what the failure detector of this node believes of the others.
+	// Detector is this node's failure detector's view of the other nodes.
 	Detector []Belief `json:"detector,omitempty"`
-	Jobs     int      `json:"jobs,omitempty"` // that run here
-	TimeMS   int64    `json:"time_ms"`        // Unix milliseconds, when this was said
-	// DiskFree and DiskTotal are of the file system that holds the node's files, in bytes; 0 where it is not known.
+	Jobs     int      `json:"jobs,omitempty"` // jobs running on this node
+	TimeMS   int64    `json:"time_ms"`        // when the status was taken, in Unix milliseconds
+	// DiskFree and DiskTotal describe the file system that holds the node's files, in bytes. They are 0 if unknown.
 	DiskFree  uint64 `json:"disk_free"`
 	DiskTotal uint64 `json:"disk_total"`
-	// Delays are what a topology or a fault puts on the frames that this node sends to its neighbours, where it
-	// does; not what the network itself takes.
+	// Delays are the artificial delays that a topology or a fault adds to the frames that this node sends to its neighbors. They
+	// do not include the network's own latency.
 	Delays []Delay `json:"delays,omitempty"`
 	// Certificates is nil without TLS, and from an older program.
 	Certificates *CertificateStatus `json:"certificates,omitempty"`
@@ -77,60 +77,60 @@ type CertificateStatus struct {
 	AuthorityExpiresMS int64 `json:"authority_expires_ms"`
 }
 
-// CacheStatus is what a node keeps under leases.
+// CacheStatus describes a node's cache of leased pages.
 type CacheStatus struct {
 	Bytes  uint64 `json:"bytes"`
-	Budget uint64 `json:"budget"` // that it may keep now
+	Budget uint64 `json:"budget"` // the current limit for Bytes
 	Pages  uint64 `json:"pages"`
-	Dirty  uint64 `json:"dirty"` // bytes that are not written back
+	Dirty  uint64 `json:"dirty"` // bytes not yet written back
 	Leases uint64 `json:"leases"`
-	Lost   uint64 `json:"lost,omitempty"` // bytes that were absorbed and could not be written back, since the process began
+	Lost   uint64 `json:"lost,omitempty"` // buffered bytes that could not be written back, since the process started
 }
 
-// Delay is how late frames to a node leave.
+// Delay is the artificial delay of the frames that are sent to a node.
 type Delay struct {
 	Node NodeID `json:"node"`
 	US   int64  `json:"us"` // microseconds
 }
 
-// Belief is what a node's failure detector says of another node, and for how long.
+// Belief is a failure detector's view of another node, and how long it has held that view.
 type Belief struct {
 	Node  NodeID `json:"node"`
 	State string `json:"state"` // alive, suspect, dead, unknown
 	ForMS int64  `json:"for_ms"`
 }
 
-// Watched is a document that is watched through a node.
+// Watched is a document that clients are watching through a node.
 type Watched struct {
 	Name     string    `json:"name"`
 	Company  CompanyID `json:"company"`
 	Watchers int       `json:"watchers"`
-	Rev      uint64    `json:"rev,string"` // that the node knows; 0: none, or the document is not there
-	Fresh    bool      `json:"fresh"`      // it is the newest
+	Rev      uint64    `json:"rev,string"` // the revision that the node has; 0 if it has none or the document does not exist
+	Fresh    bool      `json:"fresh"`      // Rev is the latest revision
 }
 
-// Tenure is one leadership of a company as a node saw it.
+// Tenure is one leader's time in office in a company, as a node observed it.
 type Tenure struct {
 	Company CompanyID `json:"company"`
 	Term    uint64    `json:"term"`
 	Leader  NodeID    `json:"leader"`
 	FromMS  int64     `json:"from_ms"` // Unix milliseconds
-	ToMS    int64     `json:"to_ms"`   // 0 while it lasts
-	GapMS   int64     `json:"gap_ms"`  // how long nobody led before it
+	ToMS    int64     `json:"to_ms"`   // 0 while it is still the leader
+	GapMS   int64     `json:"gap_ms"`  // how long the company had no leader before
 }
 
 // LogLine is one operation of a company: "S1 allocate 0x500000001000".
 type LogLine struct {
 	Company   CompanyID `json:"company"`
 	Index     uint64    `json:"index"`
-	Actor     NodeID    `json:"actor"` // node whose owner led and proposed it
+	Actor     NodeID    `json:"actor"` // the leader that proposed it
 	Operation string    `json:"operation"`
-	Address   Addr      `json:"address,omitzero"` // none where it concerns no address
+	Address   Addr      `json:"address,omitzero"` // 0 if the operation has no address
 	Size      uint64    `json:"size"`
 	Status    Code      `json:"-"`
 }
 
-// String is the line as people read it; what concerns no address, such as "S1 lead", has none.
+// String formats the line for display. It omits the address if the operation has none, as in "S1 lead".
 func (l LogLine) String() string {
 	if l.Address == 0 {
 		return fmt.Sprintf("S%s %s", l.Actor, l.Operation)
@@ -138,14 +138,14 @@ func (l LogLine) String() string {
 	return fmt.Sprintf("S%s %s %s", l.Actor, l.Operation, l.Address)
 }
 
-// Rows is the answer to SQL.
+// Rows is the reply to SQL.
 type Rows struct {
 	Columns []string `json:"columns"`
 	Rows    [][]any  `json:"rows"`
-	More    bool     `json:"more,omitempty"` // the answer was cut at the limit
+	More    bool     `json:"more,omitempty"` // the result was truncated at the limit
 }
 
-// Latency sums up a distribution, in microseconds.
+// Latency summarizes a latency distribution, in microseconds.
 type Latency struct {
 	Count uint64  `json:"count"`
 	P50   float64 `json:"p50_us"`
@@ -153,13 +153,13 @@ type Latency struct {
 	Max   float64 `json:"max_us"`
 }
 
-// Counter is one number of STATS.
+// Counter is one named counter in the reply to STATS.
 type Counter struct {
 	Name  string `json:"name"`
 	Value uint64 `json:"value"`
 }
 
-// NodeStats is the answer to STATS: what passed each stage and how long it took there.
+// NodeStats is the reply to STATS: request counts and latencies, by operation and by processing stage.
 type NodeStats struct {
 	Node       NodeID             `json:"node"`
 	Operations map[string]Latency `json:"operations"` // by op
@@ -167,43 +167,43 @@ type NodeStats struct {
 	Counters   []Counter          `json:"counters"`
 }
 
-// Sums is the answer to VERIFY: Merkle sums of what an owner holds of a company, as hexadecimal SHA-256.
+// Sums is the reply to VERIFY: the Merkle hashes of a replica's state, as hexadecimal SHA-256.
 type Sums struct {
 	Company CompanyID `json:"company"`
-	Index   uint64    `json:"index"` // of the last entry that the state holds
+	Index   uint64    `json:"index"` // the last log entry that the state includes
 	Root    string    `json:"root"`
-	State   string    `json:"state"`           // of all but the pages: allocations, transactions, answers that are kept
-	Parts   []Sum     `json:"parts,omitempty"` // of the pages in groups, or of one group's pages
+	State   string    `json:"state"`           // covers all but the pages: allocations, transactions and stored replies
+	Parts   []Sum     `json:"parts,omitempty"` // one for each group of pages, or for each page of one group
 }
 
-// Sum is the sum of a group of pages, or of a page, by number; what has only zeros has none.
+// Sum is the hash of a numbered page or group of pages. Pages and groups that contain only zeros have none.
 type Sum struct {
 	Number uint64 `json:"n"`
 	Sum    string `json:"sum"`
 }
 
-// Pulse is the answer to PULSE.
+// Pulse is the reply to PULSE.
 type Pulse struct {
 	NodeStatus
-	Epoch  uint64 `json:"epoch"`          // of the directory that the node has
-	HeldMS int64  `json:"held_ms"`        // how long the node has waited with the answer
-	Work   []Work `json:"work,omitempty"` // of the last second, by kind; nil: not known yet
+	Epoch  uint64 `json:"epoch"`          // of the node's copy of the directory
+	HeldMS int64  `json:"held_ms"`        // how long the node held the request before replying
+	Work   []Work `json:"work,omitempty"` // the last second's operations, by kind; nil if not yet known
 	Votes  []Vote `json:"votes,omitempty"`
 }
 
-// Work is what a node did for users, and how long that took on the node.
+// Work is the rate and the server-side latency of one kind of user operation on a node.
 type Work struct {
-	Kind  string `json:"kind"` // read, write, malloc, free, register, job; "all" for all of them, which comes first
-	Ops   uint64 `json:"ops"`  // each second. Of an operation on a register, each replica that it asks first counts one
+	Kind  string `json:"kind"` // read, write, malloc, free, register or job; the total, "all", comes first
+	Ops   uint64 `json:"ops"`  // per second; a register operation counts once at each replica that it contacts first
 	P99US uint64 `json:"p99_us"`
 }
 
-// Vote is a vote in the election of a company's leader, as a node has sent or received it.
+// Vote is a Raft vote that a node sent or received.
 type Vote struct {
 	Company CompanyID `json:"company"`
 	Term    uint64    `json:"term"`
-	For     NodeID    `json:"for"` // it asks for votes
-	By      NodeID    `json:"by"`  // it answers. A node that asks votes for itself
+	For     NodeID    `json:"for"` // the candidate
+	By      NodeID    `json:"by"`  // the voter; a candidate votes for itself
 	Yes     bool      `json:"yes"`
-	Trial   bool      `json:"trial,omitempty"` // the question is whether an election would be won; the vote does not bind
+	Trial   bool      `json:"trial,omitempty"` // a pre-vote, which is not binding
 }

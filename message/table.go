@@ -7,23 +7,23 @@ import (
 )
 
 const (
-	TableID       = 8       // bytes of a table's id, with which its keys begin
-	TableKeys     = 1       // the byte behind it in the keys that people give; others are the table's own
+	TableID       = 8       // bytes of a table's ID, which is the prefix of all its keys
+	TableKeys     = 1       // the byte after the ID in users' keys; other values mark internal keys
 	MaxTables     = 256     // in a cluster: every node has a copy of the directory
-	MaxTableTypes = 16      // of the values of a table, one after another
-	MaxTableText  = 2048    // bytes of the types of a table, all together
-	MaxValue      = 1000000 // bytes of a value in a table, as it is stored
-	MaxOptions    = 1024    // bytes of the options of a pager
+	MaxTableTypes = 16      // successive versions of a table's value type
+	MaxTableText  = 2048    // total bytes of a table's types
+	MaxValue      = 1000000 // bytes of a value in its stored form
+	MaxOptions    = 1024    // bytes of a pager's options
 )
 
-// Table is a table of keys with values, as the directory has it. Package table says what Key and Types mean.
+// Table is the directory's definition of a key-value table. Package table defines the meaning of Key and Types.
 type Table struct {
 	Name string `json:"name"`
-	// ID is drawn at random when a table is made, 16 hexadecimal digits. All its keys begin with it, so what comes late for one
-	// that was dropped does not get into another of the same name.
+	// ID is 16 hexadecimal digits, chosen at random when the table is created. It is the prefix of all the table's keys, so a
+	// delayed request for a dropped table cannot affect a new table with the same name.
 	ID    string            `json:"id"`
-	Key   string            `json:"key"`   // kind of the keys: text, int, bytes, content, or several columns
-	Types []json.RawMessage `json:"types"` // of the values, the oldest first. A value keeps the number of its own, which counts from 1
+	Key   string            `json:"key"`   // the key type: text, int, bytes, content, or several columns
+	Types []json.RawMessage `json:"types"` // the value types, oldest first; each value records the number of its type, from 1
 	// Companies is the number of companies, including the directory, when the table was created. It fixes the table's slots.
 	Companies int `json:"companies"`
 	// Span is the number of companies that the table may use, or 0 before its first move. Use Reach.
@@ -35,43 +35,43 @@ type Table struct {
 	Moves uint64    `json:"moves,omitempty"`
 	// Legacy marks a table that predates format 6 and has not moved. Its users may have clients that cannot follow a move.
 	Legacy bool `json:"legacy,omitempty"`
-	// Pager is there if and only if the values are documents. Then the table is a namespace.
+	// Pager is set if and only if the values are documents, in which case the table is a namespace.
 	Pager *Pager `json:"pager,omitempty"`
 }
 
-// Former is a namespace that was removed. The next one of its name has the same companies.
+// Former records a removed namespace, so that the next namespace with its name uses the same companies.
 type Former struct {
 	Name      string `json:"name"`
 	Companies int    `json:"companies"`
 }
 
-// Pager says what reading and writing documents mean in a namespace.
+// Pager is the storage mode of a namespace: it determines how documents are read and written.
 type Pager struct {
 	Kind    string          `json:"kind"`              // one of PagerKinds
-	Options json.RawMessage `json:"options,omitempty"` // a JSON object; its kind says what is in it
+	Options json.RawMessage `json:"options,omitempty"` // a JSON object whose fields depend on Kind
 }
 
 // PagerHost is a host that nodes may call for namespaces with the pager remote.
 type PagerHost struct {
-	Address string `json:"address"`         // HOST:PORT, as URLs have it
-	Token   string `json:"token,omitempty"` // that it is shown
+	Address string `json:"address"`         // HOST:PORT, as in a URL
+	Token   string `json:"token,omitempty"` // the token that nodes present to the host
 }
 
-// PagerLive is the kind of pager whose documents a leader answers from memory: section 20.
+// PagerLive is the kind of pager whose documents the leader serves from memory: section 20.
 const PagerLive = "live"
 
-// Mirrors says whether the documents of a namespace are also on another side, which the leaders of their companies talk to.
+// Mirrors reports whether the namespace mirrors a remote service, which the leaders of its companies contact. p may be nil.
 func (p *Pager) Mirrors() bool { return p != nil && (p.Kind == "remote" || p.Kind == "sim") }
 
 // TypeDocument is the type of a namespace's values.
 const TypeDocument = "document"
 
-// PagerKinds are the kinds of pagers. The first is what a namespace has if nobody says another.
+// PagerKinds returns the kinds of pagers. The first is the default.
 func PagerKinds() []string {
 	return []string{"cluster", "live", "remote", "readonly", "sim", PagerCustom}
 }
 
-// Namespaces are the tables whose values are documents, in alphabetical order.
+// Namespaces returns the tables whose values are documents, in alphabetical order.
 func (d *Directory) Namespaces() (all []Table) {
 	for _, t := range d.Tables {
 		if t.Pager != nil {
@@ -81,7 +81,7 @@ func (d *Directory) Namespaces() (all []Table) {
 	return all
 }
 
-// Table finds a table by its name, nil if there is none.
+// Table returns the table with the given name, or nil if there is none.
 func (d *Directory) Table(name string) *Table {
 	i, found := d.FindTable(name)
 	if !found {
@@ -90,7 +90,7 @@ func (d *Directory) Table(name string) *Table {
 	return &d.Tables[i]
 }
 
-// FindTable is the place of a table in the list, or where it would belong.
+// FindTable returns the index of the named table in d.Tables, or the index at which to insert it, and whether it exists.
 func (d *Directory) FindTable(name string) (int, bool) {
 	return slices.BinarySearchFunc(d.Tables, name, func(t Table, name string) int { return strings.Compare(t.Name, name) })
 }
