@@ -26,47 +26,47 @@ import (
 //	ACKS3  Who waits in vain is told that the change is made, and by whom it is lacking, and may go on waiting.
 
 const (
-	acksPatience = 400 * time.Millisecond // for which a request waits here before its client is told who is missing
-	acksTick     = 50 * time.Millisecond
-	acksAgain    = time.Second            // after which a question without an answer is asked again
-	acksPause    = 200 * time.Millisecond // after one that failed
-	acksForget   = 10 * time.Second       // after which a request is forgotten that nobody asked for again
-	mostOwed     = 1 << 14                // changes of a company that wait
+	ackWaitTimeout      = 400 * time.Millisecond // for which a request waits here before its client is told who is missing
+	ackCheckInterval    = 50 * time.Millisecond
+	queryResendInterval = time.Second            // after which a question without an answer is asked again
+	queryRetryDelay     = 200 * time.Millisecond // after one that failed
+	ackRetention        = 10 * time.Second       // after which a request is forgotten that nobody asked for again
+	maxPendingAcks      = 1 << 14                // changes of a company that wait
 )
 
 // owed is a change that is made, and not yet acknowledged.
-type owed struct {
-	index   uint64 // of its entry
-	answer  *message.Message
-	replies []func(*message.Message) // of the request and its copies; none while its client was told to ask again
-	until   time.Time                // they are told who is missing, or the change is forgotten
+type pendingAck struct {
+	index    uint64 // of its entry
+	answer   *message.Message
+	replies  []func(*message.Message) // of the request and its copies; none while its client was told to ask again
+	deadline time.Time                // they are told who is missing, or the change is forgotten
 }
 
-func (o *owed) name() copyOf { return copyOf{o.answer.Client, o.answer.Seq} }
+func (o *pendingAck) id() requestID { return requestID{o.answer.Client, o.answer.Seq} }
 
 // peer is another owner that votes.
 type peer struct {
-	replica uint64
-	node    message.NodeID
-	has     uint64    // the index up to which it has said that it has applied everything
-	number  uint64    // of the question that is open; 0: there is none
-	again   time.Time // when it is asked anew
-	cancel  func()
+	replica   uint64
+	node      message.NodeID
+	applied   uint64    // the index up to which it has said that it has applied everything
+	queryID   uint64    // of the question that is open; 0: there is none
+	nextQuery time.Time // when it is asked anew
+	cancel    func()
 }
 
 // acks are a leader's changes that other owners must have.
-type acks struct {
-	r    *Replica
-	told atomic.Int64 // how many are in late, so that requests need not look there
+type ackTracker struct {
+	r            *Replica
+	numRetryable atomic.Int64 // how many are in late, so that requests need not look there
 
-	mu      sync.Mutex // guards what follows
-	waiting []*owed    // by index
-	late    map[copyOf]*owed
-	peers   []*peer
-	shifts  uint64 // the machine's when peers were taken in
-	number  uint64 // of the last question
-	ticking bool
-	closed  bool
+	mu             sync.Mutex    // guards what follows
+	waiting        []*pendingAck // by index
+	retryable      map[requestID]*pendingAck
+	peers          []*peer
+	configVersion  uint64 // the machine's when peers were taken in
+	lastQueryID    uint64 // of the last question
+	checkScheduled bool
+	closed         bool
 }
 
 // owes says whether a change has to be on every owner before it is acknowledged. Length says of some operations that a majority
@@ -91,25 +91,25 @@ func (r *Replica) owes(m *message.Message, x *company.Result) bool {
 }
 
 // owe has answers wait until every owner has what they tell of. They are of one entry, or were repeated in it.
-func (a *acks) owe(all []*owed) {
+func (a *ackTracker) add(all []*pendingAck) {
 	if len(all) == 0 {
 		return
 	}
 	now := time.Now()
 	a.mu.Lock()
-	a.know(false)
-	has := a.least()
-	var done []*owed
-	var full []overdue
+	a.refreshPeers(false)
+	applied := a.minApplied()
+	var done []*pendingAck
+	var full []overdueAck
 	for _, o := range all {
 		switch {
-		case o.index <= has:
+		case o.index <= applied:
 			done = append(done, o)
-		case a.closed || len(a.waiting) >= mostOwed:
-			full = append(full, overdue{o, a.missing(o)})
+		case a.closed || len(a.waiting) >= maxPendingAcks:
+			full = append(full, overdueAck{o, a.laggingNodes(o)})
 		default:
-			o.until = now.Add(acksPatience)
-			at, _ := slices.BinarySearchFunc(a.waiting, o.index, func(x *owed, index uint64) int {
+			o.deadline = now.Add(ackWaitTimeout)
+			at, _ := slices.BinarySearchFunc(a.waiting, o.index, func(x *pendingAck, index uint64) int {
 				if x.index <= index {
 					return -1
 				}
@@ -118,27 +118,27 @@ func (a *acks) owe(all []*owed) {
 			a.waiting = slices.Insert(a.waiting, at, o)
 		}
 	}
-	ask := a.questions(now)
-	a.tick()
+	queries := a.dueQueries(now)
+	a.scheduleCheck()
 	a.mu.Unlock()
-	a.send(ask)
+	a.send(queries)
 	a.acknowledge(done)
-	a.putOff(full)
+	a.replyOverdue(full)
 }
 
 // join has a request wait on whose client was told to ask again, and says whether it was one.
-func (a *acks) join(m *message.Message, reply func(*message.Message)) bool {
-	if a.told.Load() == 0 {
+func (a *ackTracker) rejoin(m *message.Message, reply func(*message.Message)) bool {
+	if a.numRetryable.Load() == 0 {
 		return false
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	o := a.late[copyOf{m.Client, m.Seq}]
-	if o == nil || len(o.replies) >= mostCopies {
+	o := a.retryable[requestID{m.Client, m.Seq}]
+	if o == nil || len(o.replies) >= maxDuplicates {
 		return false
 	}
 	if len(o.replies) == 0 {
-		o.until = time.Now().Add(acksPatience)
+		o.deadline = time.Now().Add(ackWaitTimeout)
 	}
 	o.replies = append(o.replies, reply)
 	return true
@@ -146,9 +146,9 @@ func (a *acks) join(m *message.Message, reply func(*message.Message)) bool {
 
 // know takes in who votes, if that may have changed. An entry that changed it without another one behind it is noticed only by
 // who looks anyway. a.mu is held.
-func (a *acks) know(look bool) {
-	shifts := a.r.machine.shifts.Load()
-	if a.peers != nil && shifts == a.shifts && !look {
+func (a *ackTracker) refreshPeers(force bool) {
+	version := a.r.machine.configVersion.Load()
+	if a.peers != nil && version == a.configVersion && !force {
 		return
 	}
 	voters := a.r.host.voters(a.r.shard())
@@ -168,7 +168,7 @@ func (a *acks) know(look bool) {
 		next = append(next, &peer{replica: replica, node: node})
 	}
 	slices.SortFunc(next, func(p, q *peer) int { return int(p.node) - int(q.node) })
-	a.peers, a.shifts = next, shifts
+	a.peers, a.configVersion = next, version
 }
 
 // voters are the replicas of a group that vote, as far as this node has applied its log; nil if that is not known.
@@ -184,23 +184,23 @@ func (h *Host) voters(shard uint64) map[uint64]string {
 }
 
 // least is the index up to which every owner has applied everything. a.mu is held.
-func (a *acks) least() uint64 {
+func (a *ackTracker) minApplied() uint64 {
 	if a.peers == nil {
 		return 0
 	}
-	has := uint64(math.MaxUint64)
+	applied := uint64(math.MaxUint64)
 	for _, p := range a.peers {
 		if !plantedHasty || p != a.peers[len(a.peers)-1] {
-			has = min(has, p.has)
+			applied = min(applied, p.applied)
 		}
 	}
-	return has
+	return applied
 }
 
 // missing are the nodes whose owners lack a change. a.mu is held.
-func (a *acks) missing(o *owed) (all []message.NodeID) {
+func (a *ackTracker) laggingNodes(o *pendingAck) (all []message.NodeID) {
 	for _, p := range a.peers {
-		if p.has < o.index {
+		if p.applied < o.index {
 			all = append(all, p.node)
 		}
 	}
@@ -208,24 +208,24 @@ func (a *acks) missing(o *owed) (all []message.NodeID) {
 }
 
 // question is an APPLIED that is to be sent.
-type question struct {
-	to     *peer
-	number uint64
-	m      *message.Message
+type appliedQuery struct {
+	to *peer
+	id uint64
+	m  *message.Message
 }
 
 // questions are for the owners that lack something and have no question open, or have had one for too long. Each is about the
 // first change that its owner lacks, so that the answer comes as soon as there is one to acknowledge. a.mu is held.
-func (a *acks) questions(now time.Time) (all []question) {
+func (a *ackTracker) dueQueries(now time.Time) (all []appliedQuery) {
 	if a.closed {
 		return nil
 	}
 	for _, p := range a.peers {
-		if now.Before(p.again) {
+		if now.Before(p.nextQuery) {
 			continue
 		}
-		at, _ := slices.BinarySearchFunc(a.waiting, p.has, func(o *owed, has uint64) int {
-			if o.index <= has {
+		at, _ := slices.BinarySearchFunc(a.waiting, p.applied, func(o *pendingAck, applied uint64) int {
+			if o.index <= applied {
 				return -1
 			}
 			return 1
@@ -236,21 +236,21 @@ func (a *acks) questions(now time.Time) (all []question) {
 		if p.cancel != nil {
 			p.cancel()
 		}
-		a.number++
-		p.number, p.again, p.cancel = a.number, now.Add(acksAgain), nil
+		a.lastQueryID++
+		p.queryID, p.nextQuery, p.cancel = a.lastQueryID, now.Add(queryResendInterval), nil
 		m := message.New(message.APPLIED)
 		m.Company, m.Value, m.Index = a.r.ID, p.replica, a.waiting[at].index
-		all = append(all, question{p, p.number, m})
+		all = append(all, appliedQuery{p, p.queryID, m})
 	}
 	return all
 }
 
 // send asks. An answer may come before it returns.
-func (a *acks) send(all []question) {
+func (a *ackTracker) send(all []appliedQuery) {
 	for _, q := range all {
-		cancel := a.r.host.cfg.Ask(q.to.node, q.m, func(m *message.Message, err error) { a.heard(q, m, err) })
+		cancel := a.r.host.cfg.Ask(q.to.node, q.m, func(m *message.Message, err error) { a.handleReply(q, m, err) })
 		a.mu.Lock()
-		open := q.to.number == q.number && !a.closed
+		open := q.to.queryID == q.id && !a.closed
 		if open {
 			q.to.cancel = cancel
 		}
@@ -262,33 +262,33 @@ func (a *acks) send(all []question) {
 }
 
 // heard takes in an answer. One that says nothing new is asked for again by the next tick.
-func (a *acks) heard(q question, m *message.Message, err error) {
+func (a *ackTracker) handleReply(q appliedQuery, m *message.Message, err error) {
 	now, p := time.Now(), q.to
 	a.mu.Lock()
-	news := err == nil && m.Status == message.Done && m.Index > p.has
-	if p.number == q.number {
-		p.number, p.cancel, p.again = 0, nil, now
-		if !news {
-			p.again = now.Add(acksPause)
+	progress := err == nil && m.Status == message.Done && m.Index > p.applied
+	if p.queryID == q.id {
+		p.queryID, p.cancel, p.nextQuery = 0, nil, now
+		if !progress {
+			p.nextQuery = now.Add(queryRetryDelay)
 		}
 	}
-	if !news {
+	if !progress {
 		a.mu.Unlock()
 		return
 	}
-	p.has = m.Index
-	done := a.settled()
-	ask := a.questions(now)
+	p.applied = m.Index
+	done := a.takeReplicated()
+	queries := a.dueQueries(now)
 	a.mu.Unlock()
 	a.acknowledge(done)
-	a.send(ask)
+	a.send(queries)
 }
 
 // settled takes out what every owner has. a.mu is held.
-func (a *acks) settled() (done []*owed) {
-	has, n := a.least(), 0
-	for n < len(a.waiting) && a.waiting[n].index <= has {
-		a.forget(a.waiting[n])
+func (a *ackTracker) takeReplicated() (done []*pendingAck) {
+	applied, n := a.minApplied(), 0
+	for n < len(a.waiting) && a.waiting[n].index <= applied {
+		a.unmarkRetryable(a.waiting[n])
 		n++
 	}
 	done = slices.Clone(a.waiting[:n])
@@ -297,110 +297,110 @@ func (a *acks) settled() (done []*owed) {
 }
 
 // tick sees to it that look is called while something waits. a.mu is held.
-func (a *acks) tick() {
-	if !a.ticking && len(a.waiting) > 0 && !a.closed {
-		a.ticking = true
-		time.AfterFunc(acksTick, a.look)
+func (a *ackTracker) scheduleCheck() {
+	if !a.checkScheduled && len(a.waiting) > 0 && !a.closed {
+		a.checkScheduled = true
+		time.AfterFunc(ackCheckInterval, a.check)
 	}
 }
 
 // look does what no answer causes: it notices who has left, asks again, and tells those who have waited for long.
-func (a *acks) look() {
+func (a *ackTracker) check() {
 	if !a.r.Leads() {
-		a.dismiss()
+		a.abortAll()
 	}
 	now := time.Now()
 	a.mu.Lock()
-	if a.ticking = false; a.closed {
+	if a.checkScheduled = false; a.closed {
 		a.mu.Unlock()
 		return
 	}
-	a.know(true)
-	done := a.settled()
-	var late []overdue
-	a.waiting = slices.DeleteFunc(a.waiting, func(o *owed) bool {
-		if now.Before(o.until) {
+	a.refreshPeers(true)
+	done := a.takeReplicated()
+	var overdue []overdueAck
+	a.waiting = slices.DeleteFunc(a.waiting, func(o *pendingAck) bool {
+		if now.Before(o.deadline) {
 			return false
 		}
 		if len(o.replies) > 0 {
-			late = append(late, overdue{&owed{o.index, o.answer, o.replies, o.until}, a.missing(o)})
-			if a.expect(o) {
-				o.replies, o.until = nil, now.Add(acksForget)
+			overdue = append(overdue, overdueAck{&pendingAck{o.index, o.answer, o.replies, o.deadline}, a.laggingNodes(o)})
+			if a.markRetryable(o) {
+				o.replies, o.deadline = nil, now.Add(ackRetention)
 				return false
 			}
 		}
-		a.forget(o)
+		a.unmarkRetryable(o)
 		return true
 	})
-	ask := a.questions(now)
-	a.tick()
+	queries := a.dueQueries(now)
+	a.scheduleCheck()
 	a.mu.Unlock()
-	a.send(ask)
+	a.send(queries)
 	a.acknowledge(done)
-	a.putOff(late)
+	a.replyOverdue(overdue)
 }
 
 // expect notes that a request will come again, and says whether it will find this change here. What has no number is done
 // anew, and of two copies that went through the log one is enough. a.mu is held.
-func (a *acks) expect(o *owed) bool {
-	name := o.name()
-	if name.client == (message.ClientID{}) || a.late[name] != nil && a.late[name] != o {
+func (a *ackTracker) markRetryable(o *pendingAck) bool {
+	id := o.id()
+	if id.client == (message.ClientID{}) || a.retryable[id] != nil && a.retryable[id] != o {
 		return false
 	}
-	if a.late[name] == nil {
-		if a.late == nil {
-			a.late = map[copyOf]*owed{}
+	if a.retryable[id] == nil {
+		if a.retryable == nil {
+			a.retryable = map[requestID]*pendingAck{}
 		}
-		a.late[name] = o
-		a.told.Add(1)
+		a.retryable[id] = o
+		a.numRetryable.Add(1)
 	}
 	return true
 }
 
 // forget has a request that comes again go through the log, which knows its answer. a.mu is held.
-func (a *acks) forget(o *owed) {
-	if name := o.name(); a.late[name] == o {
-		delete(a.late, name)
-		a.told.Add(-1)
+func (a *ackTracker) unmarkRetryable(o *pendingAck) {
+	if id := o.id(); a.retryable[id] == o {
+		delete(a.retryable, id)
+		a.numRetryable.Add(-1)
 	}
 }
 
 // dismiss has all that wait ask the next leader.
-func (a *acks) dismiss() {
+func (a *ackTracker) abortAll() {
 	a.mu.Lock()
 	left := a.waiting
-	a.waiting, a.late = nil, nil
-	a.told.Store(0)
+	a.waiting, a.retryable = nil, nil
+	a.numRetryable.Store(0)
 	for _, p := range a.peers {
 		if p.cancel != nil {
 			p.cancel()
 		}
-		p.number, p.cancel, p.again = 0, nil, time.Time{}
+		p.queryID, p.cancel, p.nextQuery = 0, nil, time.Time{}
 	}
 	a.mu.Unlock()
 	for _, o := range left {
 		for _, reply := range o.replies {
-			reply(o.retry(fmt.Sprintf("company %s lost its leader while the request was in progress", a.r.ID)))
+			reply(o.retryReply(fmt.Sprintf("company %s lost its leader while the request was in progress", a.r.ID)))
 		}
 	}
 }
 
-func (a *acks) close() {
+func (a *ackTracker) close() {
 	a.mu.Lock()
 	a.closed = true
 	a.mu.Unlock()
-	a.dismiss()
+	a.abortAll()
 }
 
 // retry is the answer that has a client ask again.
-func (o *owed) retry(text string) *message.Message {
+func (o *pendingAck) retryReply(text string) *message.Message {
 	m := *o.answer
 	m.Status, m.Text, m.Data, m.Blocks, m.Index = message.Retry, text, nil, nil, 0
 	return &m
 }
 
 // acknowledge answers that changes are done.
-func (a *acks) acknowledge(all []*owed) {
+func (a *ackTracker) acknowledge(all []*pendingAck) {
 	if len(all) == 0 {
 		return
 	}
@@ -419,17 +419,17 @@ func (a *acks) acknowledge(all []*owed) {
 }
 
 // overdue is a change for which its clients have waited for long, and the nodes whose owners lack it.
-type overdue struct {
-	*owed
-	missing []message.NodeID
+type overdueAck struct {
+	*pendingAck
+	lagging []message.NodeID
 }
 
 // putOff has clients ask again, and tells them for whom they wait.
-func (a *acks) putOff(all []overdue) {
+func (a *ackTracker) replyOverdue(all []overdueAck) {
 	for _, o := range all {
 		for _, reply := range o.replies {
-			m := o.retry(fmt.Sprintf("company %s has committed the change, but the owners on nodes %v have not applied it yet; send the request again to wait for them", a.r.ID, o.missing))
-			m.Index, m.Data = o.index, message.JSON(o.missing)
+			m := o.retryReply(fmt.Sprintf("company %s has committed the change, but the owners on nodes %v have not applied it yet; send the request again to wait for them", a.r.ID, o.lagging))
+			m.Index, m.Data = o.index, message.JSON(o.lagging)
 			reply(m)
 		}
 	}

@@ -34,112 +34,112 @@ import (
 //	follower         acknowledges ── bound ──────────────────────────────────────▶ + binding    ····▶ election timeout
 //
 // Source: section 6.4.1 of Ongaro's dissertation, "Consensus: Bridging Theory and Practice".
-type ballots struct {
-	now     func() time.Duration
-	binding time.Duration
-	bar     func(shard, term uint64) // no lease in this term, nor before; called before the message leaves
+type leaseGuard struct {
+	now      func() time.Duration
+	duration time.Duration
+	revoke   func(shard, term uint64) // no lease in this term, nor before; called before the message leaves
 
-	mu sync.Mutex         // guards what follows
-	of map[uint64]*ballot // by shard
+	mu       sync.Mutex          // guards what follows
+	promises map[uint64]*promise // by shard
 }
 
 // ballot is what one replica has said to others.
-type ballot struct {
-	bound   time.Duration // until then it grants no vote of a term greater than
-	term    uint64        // that of the leader it acknowledged last
-	granted uint64        // greatest term in which it granted a vote
-	handed  uint64        // greatest term in which a candidate was asked to take over
+type promise struct {
+	until        time.Duration // until then it grants no vote of a term greater than
+	ackedTerm    uint64        // that of the leader it acknowledged last
+	votedTerm    uint64        // greatest term in which it granted a vote
+	transferTerm uint64        // greatest term in which a candidate was asked to take over
 }
 
 // leaseOf is how long a leader may answer reads by itself after it was confirmed, and bindingOf how long its followers
 // keep to that. Both grow with the election timeout. A clock may run a quarter faster than another.
-func leaseOf(election time.Duration) time.Duration   { return election / 2 }
-func bindingOf(election time.Duration) time.Duration { return leaseOf(election) * 5 / 4 }
+func leaseDuration(election time.Duration) time.Duration   { return election / 2 }
+func promiseDuration(election time.Duration) time.Duration { return leaseDuration(election) * 5 / 4 }
 
-func newBallots(now func() time.Duration, binding time.Duration, bar func(shard, term uint64)) *ballots {
-	return &ballots{now: now, binding: binding, bar: bar, of: map[uint64]*ballot{}}
+func newLeaseGuard(now func() time.Duration, duration time.Duration, revoke func(shard, term uint64)) *leaseGuard {
+	return &leaseGuard{now: now, duration: duration, revoke: revoke, promises: map[uint64]*promise{}}
 }
 
 // ballot is the shard's, made where there is none. b.mu is held.
-func (b *ballots) ballot(shard uint64) *ballot {
-	x := b.of[shard]
+func (b *leaseGuard) promiseOf(shard uint64) *promise {
+	x := b.promises[shard]
 	if x == nil {
-		x = &ballot{}
-		b.of[shard] = x
+		x = &promise{}
+		b.promises[shard] = x
 	}
 	return x
 }
 
 // restarted binds a replica that was there before this process was.
-func (b *ballots) restarted(shard uint64) {
+func (b *leaseGuard) noteRestart(shard uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.ballot(shard).bound = b.now() + b.binding
+	b.promiseOf(shard).until = b.now() + b.duration
 }
 
 // acknowledge says whether an acknowledgement of a leader of that term may leave.
-func (b *ballots) acknowledge(shard, term uint64) bool {
+func (b *leaseGuard) allowAck(shard, term uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	x := b.ballot(shard)
-	if x.granted > term {
+	x := b.promiseOf(shard)
+	if x.votedTerm > term {
 		return false
 	}
-	if term >= x.term {
-		x.bound, x.term = b.now()+b.binding, term
+	if term >= x.ackedTerm {
+		x.until, x.ackedTerm = b.now()+b.duration, term
 	}
 	return true
 }
 
 // boundFor is how much longer a replica is bound to its leader.
-func (b *ballots) boundFor(shard uint64) time.Duration {
+func (b *leaseGuard) remaining(shard uint64) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return max(0, b.ballot(shard).bound-b.now())
+	return max(0, b.promiseOf(shard).until-b.now())
 }
 
 // grant says whether a vote may leave.
-func (b *ballots) grant(shard, term uint64) bool {
-	if !b.vote(shard, term) {
+func (b *leaseGuard) allowVote(shard, term uint64) bool {
+	if !b.recordVote(shard, term) {
 		return false
 	}
 	if term > 0 {
-		b.bar(shard, term-1)
+		b.revoke(shard, term-1)
 	}
 	return true
 }
 
-func (b *ballots) vote(shard, term uint64) bool {
+func (b *leaseGuard) recordVote(shard, term uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	x := b.ballot(shard)
-	if term > x.handed && term > x.term && b.now() < x.bound {
+	x := b.promiseOf(shard)
+	if term > x.transferTerm && term > x.ackedTerm && b.now() < x.until {
 		return false
 	}
-	x.granted = max(x.granted, term)
+	x.votedTerm = max(x.votedTerm, term)
 	return true
 }
 
 // asked notes that a candidate of that term was asked by its leader to take over.
-func (b *ballots) asked(shard, term uint64) {
+func (b *leaseGuard) noteTransfer(shard, term uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	x := b.ballot(shard)
-	x.handed = max(x.handed, term)
+	x := b.promiseOf(shard)
+	x.transferTerm = max(x.transferTerm, term)
 }
 
 // pass gives those of the messages that may leave.
-func (b *ballots) pass(all []pb.Message) []pb.Message { return passing(all, b.may) }
+func (b *leaseGuard) filter(all []pb.Message) []pb.Message { return filterMessages(all, b.allow) }
 
 // passing asks once for each message whether it may leave. The list is Dragonboat's: it is copied where one may not.
-func passing(all []pb.Message, may func(*pb.Message) bool) []pb.Message {
+func filterMessages(all []pb.Message, allow func(*pb.Message) bool) []pb.Message {
 	for i := range all {
-		if may(&all[i]) {
+		if allow(&all[i]) {
 			continue
 		}
 		kept := append([]pb.Message(nil), all[:i]...)
 		for j := i + 1; j < len(all); j++ {
-			if may(&all[j]) {
+			if allow(&all[j]) {
 				kept = append(kept, all[j])
 			}
 		}
@@ -148,16 +148,16 @@ func passing(all []pb.Message, may func(*pb.Message) bool) []pb.Message {
 	return all
 }
 
-func (b *ballots) may(m *pb.Message) bool {
+func (b *leaseGuard) allow(m *pb.Message) bool {
 	switch m.Type {
 	case pb.HeartbeatResp, pb.ReplicateResp:
-		return b.acknowledge(m.ShardID, m.Term)
+		return b.allowAck(m.ShardID, m.Term)
 	case pb.RequestVote: // its sender has voted for itself
-		return m.Hint == m.From || b.boundFor(m.ShardID) == 0
+		return m.Hint == m.From || b.remaining(m.ShardID) == 0
 	case pb.RequestVoteResp:
-		return m.Reject || b.grant(m.ShardID, m.Term)
+		return m.Reject || b.allowVote(m.ShardID, m.Term)
 	case pb.TimeoutNow:
-		b.bar(m.ShardID, m.Term)
+		b.revoke(m.ShardID, m.Term)
 	case pb.Propose:
 		return !slices.ContainsFunc(m.Entries, func(e pb.Entry) bool { return e.Type != pb.ConfigChangeEntry })
 	}

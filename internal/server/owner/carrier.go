@@ -24,13 +24,13 @@ type Carrier interface {
 // Inbox takes Raft's traffic from other nodes and gives Dragonboat only what it may see. It exists
 // before the Host, because the transport does.
 type Inbox struct {
-	to      atomic.Pointer[raftTransport]
-	Refused atomic.Uint64 // batches and chunks that were dropped as malformed or misdirected
+	transport atomic.Pointer[raftTransport]
+	Refused   atomic.Uint64 // batches and chunks that were dropped as malformed or misdirected
 }
 
 // open is where deliveries go, nil if nowhere. The caller holds it open until it calls gate.RUnlock.
-func (in *Inbox) open() *raftTransport {
-	t := in.to.Load()
+func (in *Inbox) acquire() *raftTransport {
+	t := in.transport.Load()
 	if t == nil || !t.enter() {
 		return nil
 	}
@@ -39,42 +39,42 @@ func (in *Inbox) open() *raftTransport {
 
 // HungUp hears that a connection which carried batches to or from a node has ended.
 func (in *Inbox) HungUp(node message.NodeID) {
-	if t := in.to.Load(); t != nil {
-		t.pacer.hungUp(node)
+	if t := in.transport.Load(); t != nil {
+		t.pacer.connectionLost(node)
 	}
 }
 
 // Batch takes a batch of Raft messages that arrived from a node. It keeps nothing of the payload.
 func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) {
-	t := in.open()
+	t := in.acquire()
 	if t == nil {
 		return
 	}
 	defer t.gate.RUnlock()
 	batch, err := decodeBatch(payload)
 	if err == nil {
-		err = t.check(from, incarnation, batch)
+		err = t.validate(from, incarnation, batch)
 	}
 	if err != nil {
 		in.Refused.Add(1)
 		return
 	}
-	t.votes.note(batch.Requests)
-	t.pacer.h.noticeLeaders(batch.Requests)
-	if batch.Requests = t.pacer.arriving(place{from, incarnation}, batch.Requests); len(batch.Requests) > 0 {
+	t.votes.trace(batch.Requests)
+	t.pacer.h.detectNewLeaders(batch.Requests)
+	if batch.Requests = t.pacer.filterIncoming(nodeAddr{from, incarnation}, batch.Requests); len(batch.Requests) > 0 {
 		t.messages(*batch)
 	}
 }
 
 // Chunk takes a piece of a snapshot; false ends the sender's stream.
 func (in *Inbox) Chunk(from message.NodeID, incarnation uint64, payload []byte) bool {
-	t := in.open()
+	t := in.acquire()
 	if t == nil {
 		return false
 	}
 	defer t.gate.RUnlock()
 	chunk, err := decodeChunk(payload)
-	if err != nil || chunk.DeploymentId != t.cfg.GetDeploymentID() || !known(chunk.ShardID) {
+	if err != nil || chunk.DeploymentId != t.cfg.GetDeploymentID() || !validShard(chunk.ShardID) {
 		in.Refused.Add(1)
 		return false
 	}
@@ -105,24 +105,24 @@ func decodeChunk(payload []byte) (c *pb.Chunk, err error) {
 }
 
 // factory makes the transport that Dragonboat sees.
-type factory struct{ h *Host }
+type transportFactory struct{ h *Host }
 
-func (f *factory) Create(nh config.NodeHostConfig, messages raftio.MessageHandler, chunks raftio.ChunkHandler) raftio.ITransport {
+func (f *transportFactory) Create(nh config.NodeHostConfig, messages raftio.MessageHandler, chunks raftio.ChunkHandler) raftio.ITransport {
 	h := f.h
-	return &raftTransport{owner: h.cfg, ballots: h.ballots, traffic: h.traffic, votes: h.votes, pacer: h.pacer, cfg: nh, messages: messages, chunks: chunks}
+	return &raftTransport{owner: h.cfg, guard: h.guard, traffic: h.traffic, votes: h.votes, pacer: h.pacer, cfg: nh, messages: messages, chunks: chunks}
 }
 
 // Validate accepts the logical addresses of this cluster's nodes.
-func (f *factory) Validate(address string) bool {
+func (f *transportFactory) Validate(address string) bool {
 	_, _, ok := parseTarget(f.h.cfg.Settings.Cluster, address)
 	return ok
 }
 
 type raftTransport struct {
 	owner    Config
-	ballots  *ballots
+	guard    *leaseGuard
 	traffic  *traffic
-	votes    *votes
+	votes    *voteTracer
 	pacer    *pacer
 	cfg      config.NodeHostConfig
 	messages raftio.MessageHandler
@@ -152,7 +152,7 @@ func (t *raftTransport) enter() bool {
 }
 
 // batch is a batch as Dragonboat takes it.
-func (t *raftTransport) batch(all []pb.Message) pb.MessageBatch {
+func (t *raftTransport) newBatch(all []pb.Message) pb.MessageBatch {
 	return pb.MessageBatch{Requests: all, DeploymentId: t.cfg.GetDeploymentID(), BinVer: raftio.TransportBinVersion}
 }
 
@@ -160,20 +160,20 @@ var errMisdirected = errors.New("the message is not addressed to this node, or i
 
 // check refuses what would make Dragonboat panic or believe a stranger: a batch of another cluster, a
 // sender that is not the connection's, kinds of messages that never cross the network.
-func (t *raftTransport) check(from message.NodeID, incarnation uint64, b *pb.MessageBatch) error {
+func (t *raftTransport) validate(from message.NodeID, incarnation uint64, b *pb.MessageBatch) error {
 	if b.DeploymentId != t.cfg.GetDeploymentID() {
 		return errMisdirected
 	}
-	var room [64]byte
-	if b.SourceAddress != string(appendTarget(room[:0], t.owner.Settings.Cluster, from, incarnation)) {
+	var buf [64]byte
+	if b.SourceAddress != string(appendTarget(buf[:0], t.owner.Settings.Cluster, from, incarnation)) {
 		return errMisdirected
 	}
 	for i := range b.Requests {
 		m := &b.Requests[i]
 		if m.Type == pb.RequestVote && m.Hint == m.From {
-			t.ballots.asked(m.ShardID, m.Term)
+			t.guard.noteTransfer(m.ShardID, m.Term)
 		}
-		if !known(m.ShardID) || m.From == 0 || m.To == 0 || local(m.Type) {
+		if !validShard(m.ShardID) || m.From == 0 || m.To == 0 || isLocal(m.Type) {
 			return errMisdirected
 		}
 	}
@@ -181,7 +181,7 @@ func (t *raftTransport) check(from message.NodeID, incarnation uint64, b *pb.Mes
 }
 
 // known says whether there can be a group of that number.
-func known(shard uint64) bool {
+func validShard(shard uint64) bool {
 	id, _ := splitShard(shard)
 	return id <= message.MaxCompany
 }
@@ -189,7 +189,7 @@ func known(shard uint64) bool {
 // local says whether a kind of message stays within its node. NoOP does not: with it a replica whose term is greater than its
 // leader's, and which therefore hears nothing of it, has the leader step down. Without it that replica would stay behind until
 // the leader dies.
-func local(t pb.MessageType) bool {
+func isLocal(t pb.MessageType) bool {
 	switch t {
 	case pb.LocalTick, pb.Election, pb.LeaderHeartbeat, pb.ConfigChangeEvent, pb.SnapshotStatus,
 		pb.Unreachable, pb.CheckQuorum, pb.BatchedReadIndex, pb.SnapshotReceived, pb.LogQuery:
@@ -202,8 +202,8 @@ func local(t pb.MessageType) bool {
 func (t *raftTransport) Name() string { return "dmalloc" }
 
 func (t *raftTransport) Start() error {
-	t.pacer.through.Store(t)
-	t.owner.Inbox.to.Store(t)
+	t.pacer.transport.Store(t)
+	t.owner.Inbox.transport.Store(t)
 	return nil
 }
 
@@ -212,7 +212,7 @@ func (t *raftTransport) Close() error {
 	t.gate.Lock()
 	t.closed = true
 	t.gate.Unlock()
-	t.owner.Inbox.to.CompareAndSwap(t, nil)
+	t.owner.Inbox.transport.CompareAndSwap(t, nil)
 	return nil
 }
 
@@ -229,14 +229,14 @@ func (t *raftTransport) connect(ctx context.Context, address string) (*connectio
 	if !ok {
 		return nil, message.Errorf(message.Internal, "invalid Raft address %s", address)
 	}
-	return &connection{ctx, t, reached{}, place{n, i}}, nil
+	return &connection{ctx, t, sentIndexes{}, nodeAddr{n, i}}, nil
 }
 
 type connection struct {
-	ctx     context.Context
-	t       *raftTransport
-	reached reached // of the one goroutine that sends batches
-	to      place
+	ctx      context.Context
+	t        *raftTransport
+	lastSent sentIndexes // of the one goroutine that sends batches
+	to       nodeAddr
 }
 
 func (c *connection) Close() {}
@@ -244,8 +244,8 @@ func (c *connection) Close() {}
 // SendMessageBatch drops what cannot be sent: an error would make Dragonboat hold the peer back for
 // longer than our own reconnecting takes.
 func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
-	c.t.pacer.leaving(c.to, b.Requests)
-	b.Requests = c.t.pacer.h.withoutNotices(c.to, c.t.ballots.pass(b.Requests))
+	c.t.pacer.observeOutgoing(c.to, b.Requests)
+	b.Requests = c.t.pacer.h.deferNotices(c.to, c.t.guard.filter(b.Requests))
 	if len(b.Requests) == 0 {
 		return nil
 	}
@@ -257,8 +257,8 @@ func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
 	for _, p := range parts {
 		size += len(p)
 	}
-	c.t.traffic.count(c.reached, b.Requests, size)
-	c.t.votes.note(b.Requests)
+	c.t.traffic.count(c.lastSent, b.Requests, size)
+	c.t.votes.trace(b.Requests)
 	_ = c.t.owner.Carrier.SendRaft(c.to.node, c.to.incarnation, parts...)
 	return nil
 }

@@ -12,8 +12,8 @@ import (
 )
 
 // Close comes behind what is being delivered, and nothing is delivered behind it: Dragonboat's parts are gone then.
-func TestNothingIsDeliveredBehindClose(t *testing.T) {
-	batch := pb.MessageBatch{DeploymentId: 7, SourceAddress: target(kitCluster, 1, 2), Requests: []pb.Message{{Type: pb.Heartbeat, From: 1, To: 2, ShardID: 1}}}
+func TestNothingIsDeliveredAfterClose(t *testing.T) {
+	batch := pb.MessageBatch{DeploymentId: 7, SourceAddress: target(testCluster, 1, 2), Requests: []pb.Message{{Type: pb.Heartbeat, From: 1, To: 2, ShardID: 1}}}
 	aBatch, err := batch.Marshal()
 	if err != nil {
 		t.Fatal(err)
@@ -35,7 +35,7 @@ func TestNothingIsDeliveredBehindClose(t *testing.T) {
 			<-release
 			delivered.Add(1)
 		}
-		tr := &raftTransport{pacer: emptyHost(Config{}).pacer, votes: &votes{}, owner: Config{Settings: message.Settings{Cluster: kitCluster}, Inbox: &in}, cfg: config.NodeHostConfig{DeploymentID: 7},
+		tr := &raftTransport{pacer: emptyHost(Config{}).pacer, votes: &voteTracer{}, owner: Config{Settings: message.Settings{Cluster: testCluster}, Inbox: &in}, cfg: config.NodeHostConfig{DeploymentID: 7},
 			messages: func(pb.MessageBatch) { handle() }, chunks: func(pb.Chunk) bool { handle(); return true }}
 		if err := tr.Start(); err != nil {
 			t.Fatal(err)
@@ -56,7 +56,7 @@ func TestNothingIsDeliveredBehindClose(t *testing.T) {
 		if n := <-closed; n != 1 {
 			t.Fatalf("%s: %d delivered when Close returned", name, n)
 		}
-		in.to.Store(tr) // who had looked before Close
+		in.transport.Store(tr) // who had looked before Close
 		if deliver(&in); delivered.Load() != 1 {
 			t.Fatalf("%s was delivered behind Close", name)
 		}
@@ -65,16 +65,16 @@ func TestNothingIsDeliveredBehindClose(t *testing.T) {
 
 // A NoOP crosses the network: with it a replica whose term is greater than its leader's has the leader step down. What stays
 // within a node is refused, with all that came with it.
-func TestWhatMayCross(t *testing.T) {
+func TestInboxRefusesLocalMessageTypes(t *testing.T) {
 	for kind, crosses := range map[pb.MessageType]bool{pb.NoOP: true, pb.Heartbeat: true, pb.LocalTick: false, pb.Election: false, pb.CheckQuorum: false} {
 		var in Inbox
 		var delivered []pb.Message
-		tr := &raftTransport{pacer: emptyHost(Config{}).pacer, votes: &votes{}, owner: Config{Settings: message.Settings{Cluster: kitCluster}, Inbox: &in}, cfg: config.NodeHostConfig{DeploymentID: 7},
+		tr := &raftTransport{pacer: emptyHost(Config{}).pacer, votes: &voteTracer{}, owner: Config{Settings: message.Settings{Cluster: testCluster}, Inbox: &in}, cfg: config.NodeHostConfig{DeploymentID: 7},
 			messages: func(b pb.MessageBatch) { delivered = append(delivered, b.Requests...) }}
 		if err := tr.Start(); err != nil {
 			t.Fatal(err)
 		}
-		batch := pb.MessageBatch{DeploymentId: 7, SourceAddress: target(kitCluster, 1, 2), Requests: []pb.Message{{Type: pb.ReplicateResp, From: 1, To: 2, ShardID: 1, Term: 5}, {Type: kind, From: 1, To: 2, ShardID: 1, Term: 5}}}
+		batch := pb.MessageBatch{DeploymentId: 7, SourceAddress: target(testCluster, 1, 2), Requests: []pb.Message{{Type: pb.ReplicateResp, From: 1, To: 2, ShardID: 1, Term: 5}, {Type: kind, From: 1, To: 2, ShardID: 1, Term: 5}}}
 		b, err := batch.Marshal()
 		if err != nil {
 			t.Fatal(err)

@@ -31,24 +31,24 @@ func TestCloseDuringNestedDelivery(t *testing.T) {
 	if err := tr.Start(); err != nil {
 		t.Fatal(err)
 	}
-	outer := in.open()
+	outer := in.acquire()
 	closed := make(chan error, 1)
 	go func() { closed <- tr.Close() }()
 	for ; tr.gate.TryRLock(); runtime.Gosched() { // until Close waits for the outer delivery
 		tr.gate.RUnlock()
 	}
-	finishes(t, "the inner delivery", func() { tr.pacer.give([]pb.Message{{Type: pb.LocalTick}}) })
+	finishes(t, "the inner delivery", func() { tr.pacer.deliverLocal([]pb.Message{{Type: pb.LocalTick}}) })
 	outer.gate.RUnlock()
 	finishes(t, "Close", func() { <-closed })
 }
 
 // Dragonboat may report an election while the replica stops.
 func TestStoppedReplicaDoesNotLead(t *testing.T) {
-	h, r, _, err := openAlone(alone(t.TempDir()))
+	h, r, _, err := openSingleNode(singleNodeConfig(t.TempDir()))
 	if err != nil {
 		t.Fatal(err)
 	}
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	_, term, _ := r.Leader()
 	h.Close()
 	r.setLeader(0, term+1, true)

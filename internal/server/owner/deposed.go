@@ -15,11 +15,11 @@ import (
 
 // noticeLeaders ends every leadership on this node that the incoming messages show to be over. It must run before
 // Dragonboat gets the messages.
-func (h *Host) noticeLeaders(incoming []pb.Message) {
+func (h *Host) detectNewLeaders(incoming []pb.Message) {
 	for i := range incoming {
 		switch m := &incoming[i]; m.Type {
 		case pb.Heartbeat, pb.Replicate, pb.ReadIndexResp:
-			if r := h.of(m.ShardID, m.To); r != nil {
+			if r := h.findReplica(m.ShardID, m.To); r != nil {
 				r.stepDown(m.Term)
 			}
 		}
@@ -37,7 +37,7 @@ func (r *Replica) stepDown(term uint64) {
 		// Compare and swap, so that a report that arrives at this moment is not overwritten.
 		if r.lead.CompareAndSwap(old, &leadership{node: message.NoNode, term: old.term, over: make(chan struct{}), since: time.Now()}) {
 			close(old.over)
-			r.acks.dismiss()
+			r.acks.abortAll()
 			return
 		}
 	}

@@ -73,8 +73,8 @@ func TestOnlyANewerLeaderDeposes(t *testing.T) {
 		h := emptyHost(Config{})
 		r := newReplica(h, Seat{Company: 1, Generation: 2, Replica: 1}, &machine{})
 		h.replicas[1].Store(r)
-		r.lead.Store(&leadership{term: termIn(2, 5), known: true, mine: true, over: make(chan struct{})})
-		h.noticeLeaders([]pb.Message{{Type: c.kind, ShardID: r.shard(), From: 2, To: 1, Term: c.term}})
+		r.lead.Store(&leadership{term: globalTerm(2, 5), known: true, mine: true, over: make(chan struct{})})
+		h.detectNewLeaders([]pb.Message{{Type: c.kind, ShardID: r.shard(), From: 2, To: 1, Term: c.term}})
 		if r.Leads() == c.deposed {
 			t.Errorf("after %v of term %d, the leader of term 5 still leads: %v", c.kind, c.term, r.Leads())
 		}

@@ -26,7 +26,7 @@ import (
 // where nobody can recover. The sentinel reports the failure instead, once, and does not let the call return:
 // what was not written is never acknowledged, and the process ends by its own will and with one line.
 // Goroutines that are held so end with the process.
-type sentinel struct {
+type diskGuard struct {
 	node   message.NodeID
 	dir    string
 	report func(error) // nil: failures pass on to Dragonboat
@@ -42,8 +42,8 @@ type sentinel struct {
 	err error // the first failure
 }
 
-func newSentinel(cfg Config) *sentinel {
-	s := &sentinel{node: cfg.Node, dir: cfg.Dir, report: cfg.Failed, failed: make(chan struct{}), inner: cfg.Files, disk: cfg.Disk}
+func newDiskGuard(cfg Config) *diskGuard {
+	s := &diskGuard{node: cfg.Node, dir: cfg.Dir, report: cfg.Failed, failed: make(chan struct{}), inner: cfg.Files, disk: cfg.Disk}
 	if s.inner == nil {
 		s.inner = powerfs.FS
 	}
@@ -52,32 +52,32 @@ func newSentinel(cfg Config) *sentinel {
 }
 
 // wrap makes the file system that Dragonboat gets.
-func (s *sentinel) wrap() {
+func (s *diskGuard) wrap() {
 	files := logfile.Wrap(s.inner, logfile.Options{Log: isLog, Room: tanlog.RoomMark(), Journal: s.journal})
-	s.fs = faultfs.Wrap(files, faultfs.Options{Disk: s.disk, Failed: s.heard})
+	s.fs = faultfs.Wrap(files, faultfs.Options{Disk: s.disk, Failed: s.onFailure})
 }
 
 // heard is told of each failure, in the goroutine that met it.
-func (s *sentinel) heard(op, path string, cause error) { s.halt(s.explain(op, path, cause)) }
+func (s *diskGuard) onFailure(op, path string, cause error) { s.halt(s.explain(op, path, cause)) }
 
 // halt records the reason for which the node must end. Once Dragonboat runs, it reports the first reason and never returns.
-func (s *sentinel) halt(reason error) {
-	held := s.report != nil && s.armed.Load()
+func (s *diskGuard) halt(reason error) {
+	block := s.report != nil && s.armed.Load()
 	s.mu.Lock()
 	if s.err == nil {
 		s.err = reason
-		if held { // before anyone else can see the failure: who gets it as an error finds it reported
+		if block { // before anyone else can see the failure: who gets it as an error finds it reported
 			s.report(s.err)
 		}
 		close(s.failed)
 	}
 	s.mu.Unlock()
-	if held {
+	if block {
 		select {} // see sentinel
 	}
 }
 
-func (s *sentinel) failure() error {
+func (s *diskGuard) failure() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.err
@@ -94,14 +94,14 @@ var remedies = []struct {
 	{[]error{nil}, "failed", "check the disk and run `revive %s`, adding --wipe if the data is damaged"},
 }
 
-func (s *sentinel) explain(op, path string, cause error) error {
+func (s *diskGuard) explain(op, path string, cause error) error {
 	if rel, err := filepath.Rel(s.dir, path); err == nil {
 		path = rel
 	}
 	for _, r := range remedies {
 		for _, c := range r.causes {
 			if c == nil || errors.Is(cause, c) {
-				return &message.Error{Code: message.Unavailable, Err: plain(cause), Text: fmt.Sprintf(
+				return &message.Error{Code: message.Unavailable, Err: rootCause(cause), Text: fmt.Sprintf(
 					"the disk of node %s (directory %s) %s; "+r.do+"; failed to %s %s", s.node, s.dir, r.is, s.node, op, path)}
 			}
 		}
@@ -110,7 +110,7 @@ func (s *sentinel) explain(op, path string, cause error) error {
 }
 
 // plain takes the path, which is named already, out of an error.
-func plain(err error) error {
+func rootCause(err error) error {
 	for range 16 { // a bound, should an error contain itself
 		var next error
 		switch e := err.(type) {
@@ -128,14 +128,14 @@ func plain(err error) error {
 }
 
 // prepare readies the directory, of which dir below it is Dragonboat's.
-func (s *sentinel) prepare(dir string) error {
+func (s *diskGuard) prepare(dir string) error {
 	err := s.probe()
 	if err == nil {
-		s.name()
-		err = s.clear(dir)
+		s.syncAncestors()
+		err = s.removeAbortedStart(dir)
 	}
 	if err == nil {
-		err = s.settle(dir)
+		err = s.syncTree(dir)
 	}
 	if failure := s.failure(); failure != nil {
 		return failure
@@ -145,7 +145,7 @@ func (s *sentinel) prepare(dir string) error {
 
 // clear removes what a first start left that ended before there was a replica: Dragonboat writes its flag files in
 // place, and does not start from half of one. Whoever knows that there was a replica finds it missing.
-func (s *sentinel) clear(dir string) error {
+func (s *diskGuard) removeAbortedStart(dir string) error {
 	if had, err := s.hasReplica(dir); had || err != nil {
 		return err
 	}
@@ -153,7 +153,7 @@ func (s *sentinel) clear(dir string) error {
 }
 
 // hasReplica says whether there is a trace of any replica: founders, a log, a snapshot.
-func (s *sentinel) hasReplica(dir string) (bool, error) {
+func (s *diskGuard) hasReplica(dir string) (bool, error) {
 	names, err := s.fs.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
@@ -176,7 +176,7 @@ func (s *sentinel) hasReplica(dir string) (bool, error) {
 }
 
 // probe writes, syncs and removes a file: what cannot be written is found before anything counts on it.
-func (s *sentinel) probe() error {
+func (s *diskGuard) probe() error {
 	path := filepath.Join(s.dir, "probe")
 	if err := s.fs.MkdirAll(s.dir, 0o700); err != nil {
 		return err
@@ -195,7 +195,7 @@ func (s *sentinel) probe() error {
 // settle makes durable what the process before this one wrote. When that one was killed, the end of its log may be
 // only in the system's memory: Dragonboat reads it, builds upon it, and does not sync it. A power loss then takes
 // from the middle of the log what was taken for granted.
-func (s *sentinel) settle(dir string) error {
+func (s *diskGuard) syncTree(dir string) error {
 	names, err := s.fs.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -211,11 +211,11 @@ func (s *sentinel) settle(dir string) error {
 		case err != nil:
 			return err
 		case info.IsDir():
-			if err := s.settle(path); err != nil {
+			if err := s.syncTree(path); err != nil {
 				return err
 			}
 		case info.Mode().IsRegular():
-			s.trim(path, info.Size())
+			s.releaseReserved(path, info.Size())
 			if err := s.sync(path); err != nil {
 				return err
 			}
@@ -227,7 +227,7 @@ func (s *sentinel) settle(dir string) error {
 // trim gives back what was reserved behind the end of a log that nobody writes any more: each start begins a new one,
 // and a node that is killed again and again would fill the disk. What cannot be given
 // back stays reserved, which hurts nobody else.
-func (s *sentinel) trim(path string, size int64) {
+func (s *diskGuard) releaseReserved(path string, size int64) {
 	if isLog(path) && s.inner == powerfs.FS {
 		_ = os.Truncate(path, size)
 	}
@@ -235,7 +235,7 @@ func (s *sentinel) trim(path string, size int64) {
 
 // cut takes the room out of logs of which a process was killed, and what a power failure left of a write into it: Dragonboat
 // would take both for records, and is told neither. It is durable before Dragonboat notes where in the log everything is.
-func (s *sentinel) cut(rooms []tanlog.Room) error {
+func (s *diskGuard) truncateLogs(rooms []tanlog.Room) error {
 	for _, r := range rooms {
 		err := os.Truncate(r.File, r.End)
 		if err == nil {
@@ -248,7 +248,7 @@ func (s *sentinel) cut(rooms []tanlog.Room) error {
 	return nil
 }
 
-func (s *sentinel) sync(path string) error {
+func (s *diskGuard) sync(path string) error {
 	f, err := s.fs.Open(path)
 	if err != nil {
 		return err
@@ -259,7 +259,7 @@ func (s *sentinel) sync(path string) error {
 // name makes the names of the directory and of those above it durable: who made them may not have done it, and
 // all that is acknowledged would go with a name. Directories that are not ours to open are somebody else's to keep.
 // The directories above a temporary one are left out, because its name need not survive a power failure.
-func (s *sentinel) name() {
+func (s *diskGuard) syncAncestors() {
 	temporary := powerfs.IsTemporary(s.dir)
 	for dir := s.dir; !temporary || powerfs.IsTemporary(dir); dir = filepath.Dir(dir) {
 		if d, err := s.inner.OpenDir(dir); err == nil {
@@ -273,7 +273,7 @@ func (s *sentinel) name() {
 }
 
 // open opens Dragonboat's files. Our own goroutine does it, so that failures may return, and panics too.
-func (s *sentinel) open(format int, cfg config.NodeHostConfig) (nh *dragonboat.NodeHost, err error) {
+func (s *diskGuard) open(format int, cfg config.NodeHostConfig) (nh *dragonboat.NodeHost, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = message.Errorf(message.Internal, "Dragonboat panicked: %v", r)
@@ -295,7 +295,7 @@ func (s *sentinel) open(format int, cfg config.NodeHostConfig) (nh *dragonboat.N
 }
 
 // run has Dragonboat do what may use the disk, and comes back also if it is held.
-func (s *sentinel) run(f func() error) error {
+func (s *diskGuard) run(f func() error) error {
 	if s.report == nil {
 		return f()
 	}
@@ -314,7 +314,7 @@ func (s *sentinel) run(f func() error) error {
 
 // resign ends the leadership of all replicas after halt: requests that wait are answered, and
 // no new ones are taken.
-func (h *Host) resign() {
+func (h *Host) resignOnFailure() {
 	select {
 	case <-h.ctx.Done():
 	case <-h.disk.failed:

@@ -27,14 +27,14 @@ import (
 func TestFullDiskEndsTheNode(t *testing.T) {
 	dir := t.TempDir()
 	var disk faultfs.Switch
-	cfg := alone(dir)
+	cfg := singleNodeConfig(dir)
 	failed := make(chan error, 16)
 	cfg.Disk, cfg.Failed = &disk, func(err error) { failed <- err }
-	h, r, _, err := openAlone(cfg)
+	h, r, _, err := openSingleNode(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	for seq := range uint64(20) {
 		if code := propose(r, seq, 100); code != message.Done {
 			t.Fatalf("write %d: %s", seq, code)
@@ -60,7 +60,7 @@ func TestFullDiskEndsTheNode(t *testing.T) {
 	}
 	checkDiskError(t, err, dir, syscall.ENOSPC, "is full")
 
-	if _, _, _, err := openAlone(cfg); err == nil {
+	if _, _, _, err := openSingleNode(cfg); err == nil {
 		t.Error("it starts on a disk that is still full")
 	} else {
 		checkDiskError(t, err, dir, syscall.ENOSPC, "is full")
@@ -87,13 +87,13 @@ func checkDiskLine(t *testing.T, text, dir, what string) {
 func TestDragonboatPanicsOnFullDisk(t *testing.T) {
 	if dir := os.Getenv("DMALLOC_FULL_DISK"); dir != "" {
 		var disk faultfs.Switch
-		cfg := alone(dir)
+		cfg := singleNodeConfig(dir)
 		cfg.Disk = &disk // and nobody is told
-		_, r, _, err := openAlone(cfg)
+		_, r, _, err := openSingleNode(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
-		caughtUp(t, r)
+		awaitCaughtUp(t, r)
 		disk.Set(true, 0)
 		propose(r, 1, 100)
 		<-time.After(30 * time.Second) // the panic is another goroutine's, and may come later than the refusal
@@ -117,13 +117,13 @@ func (readOnly) Create(path string) (vfs.File, error) {
 
 func TestReadOnlyDirectoryIsNamedAtTheStart(t *testing.T) {
 	files := vfs.NewStrictMem()
-	cfg := alone("/node")
+	cfg := singleNodeConfig("/node")
 	cfg.Files = files
-	h, r, _, err := openAlone(cfg)
+	h, r, _, err := openSingleNode(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	h.Close()
 	cfg.Files = readOnly{files}
 	_, err = Open(cfg)
@@ -149,11 +149,11 @@ func TestStartSyncsWhatItReads(t *testing.T) {
 			written[p] = b
 		}
 	}
-	cfg := alone("/node")
+	cfg := singleNodeConfig("/node")
 	for _, start := range []bool{false, true} {
 		files := afterKill(t, written, synced)
 		if cfg.Files = files; start {
-			if err := newSentinel(cfg).prepare("/node/raft"); err != nil {
+			if err := newDiskGuard(cfg).prepare("/node/raft"); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -169,7 +169,7 @@ func TestStartSyncsWhatItReads(t *testing.T) {
 }
 
 // What a first start left that did not come to a replica is begun anew; a trace of a replica is not touched.
-func TestHalfStart(t *testing.T) {
+func TestAbortedFirstStartIsRemoved(t *testing.T) {
 	for name, want := range map[string]bool{
 		"raft/dragonboat.ds":                                       true,
 		"raft/host/00c0ffee/tandb/LOCK":                            true,
@@ -179,14 +179,14 @@ func TestHalfStart(t *testing.T) {
 		"raft/host/00c0ffee/snapshot-part-1/snapshot-1-1/anything": false,
 	} {
 		files := newCrashFS()
-		cfg := alone("/node")
+		cfg := singleNodeConfig("/node")
 		cfg.Files = files
 		content := tree{"/node/" + name: "half"}
 		for dir := filepath.Dir("/node/" + name); dir != "/"; dir = filepath.Dir(dir) {
 			content[dir+"/"] = ""
 		}
 		files.put(t, content)
-		if err := newSentinel(cfg).prepare("/node/raft"); err != nil {
+		if err := newDiskGuard(cfg).prepare("/node/raft"); err != nil {
 			t.Error(err)
 		}
 		if _, there := files.tree()["/node/"+name]; there == want {
@@ -196,18 +196,18 @@ func TestHalfStart(t *testing.T) {
 }
 
 // What was acknowledged before the disk was full is there when it has room again.
-func TestFullDiskKeepsWhatItHad(t *testing.T) {
+func TestFullDiskLosesNoAcknowledgedWrite(t *testing.T) {
 	var disk faultfs.Switch
 	files := newCrashFS()
-	cfg := alone("/node")
+	cfg := singleNodeConfig("/node")
 	failed := make(chan error, 1)
 	cfg.Files, cfg.Disk, cfg.Failed = files, &disk, func(err error) { failed <- err }
-	h, r, _, err := openAlone(cfg)
+	h, r, _, err := openSingleNode(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	caughtUp(t, r)
-	w := &world{t: t, acked: map[uint64]bool{}}
+	awaitCaughtUp(t, r)
+	w := &crashNode{t: t, acked: map[uint64]bool{}}
 	for ; w.next < 50; w.next++ {
 		disk.Set(w.next >= 40, 0)
 		if propose(r, w.next, 100) == message.Done {
@@ -221,11 +221,11 @@ func TestFullDiskKeepsWhatItHad(t *testing.T) {
 	written, synced := files.crash(h.Close)
 	disk.Set(false, 0)
 	cfg.Files = afterKill(t, written, synced)
-	h, r, state, err := openAlone(cfg)
+	h, r, state, err := openSingleNode(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	r.View(func(Machine) { w.check(state.seqs) })
 	if code := propose(r, w.next, 100); code != message.Done {
 		t.Errorf("a write with room again: %s", code)
@@ -239,14 +239,14 @@ func TestFullDiskKeepsWhatItHad(t *testing.T) {
 func TestDiskFailsAnywhere(t *testing.T) {
 	slow.Long(t)
 	if dir := os.Getenv("DMALLOC_DISK_FAILS"); dir != "" {
-		lifeOn(dir)
+		childMain(dir)
 		return
 	}
 	const (
 		start = 48      // writes and syncs of the first start, of which each is another one
 		never = 1 << 30 // more of them than any life has
 	)
-	total := never - life(t, never, nil).left
+	total := never - runChild(t, never, nil).left
 	said := map[string]int{}
 	tried := 0
 	for n := 0; n < total && !t.Failed(); n++ {
@@ -255,7 +255,7 @@ func TestDiskFailsAnywhere(t *testing.T) {
 		}
 		tried++
 		which := tried % len(diskCauses)
-		l := life(t, n, diskCauses[which].err)
+		l := runChild(t, n, diskCauses[which].err)
 		if l.end == "" {
 			continue // it came to its end before
 		}
@@ -277,14 +277,14 @@ var diskCauses = []struct {
 }{{syscall.EIO, "failed"}, {syscall.ENOSPC, "is full"}, {syscall.EROFS, "is not writable"}}
 
 // ended is what a process told before it ended.
-type ended struct {
+type childResult struct {
 	dir  string
 	end  string // why it ended early
 	left int    // writes and syncs that the disk had still worked for
 }
 
 // life has a process live on a disk that works n times, and checks what it leaves.
-func life(t *testing.T, n int, cause error) (l ended) {
+func runChild(t *testing.T, n int, cause error) (l childResult) {
 	t.Helper()
 	l.dir = t.TempDir()
 	number := 0
@@ -297,7 +297,7 @@ func life(t *testing.T, n int, cause error) (l ended) {
 	if err != nil || strings.Contains(string(out), "panic") {
 		t.Fatalf("the disk fails after %d: %v: %.3000s", n, err, out)
 	}
-	w := &world{t: t, acked: map[uint64]bool{}, next: lifeWrites}
+	w := &crashNode{t: t, acked: map[uint64]bool{}, next: childWrites}
 	for line := range strings.Lines(string(out)) {
 		line = strings.TrimSpace(line)
 		if seq, ok := strings.CutPrefix(line, "done "); ok {
@@ -315,34 +315,34 @@ func life(t *testing.T, n int, cause error) (l ended) {
 			l.end = text
 		}
 	}
-	if l.end == "" && len(w.acked) != lifeWrites {
+	if l.end == "" && len(w.acked) != childWrites {
 		t.Errorf("only %d writes were acknowledged, and nothing is said: %.3000s", len(w.acked), out)
 	}
-	h, r, state, err := openAlone(alone(l.dir))
+	h, r, state, err := openSingleNode(singleNodeConfig(l.dir))
 	if err != nil {
 		t.Fatalf("the disk, which failed after %d, works again, and the node does not start: %v", n, err)
 	}
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	r.View(func(Machine) { w.check(state.seqs) })
 	h.Close()
 	return l
 }
 
-const lifeWrites = 6
+const childWrites = 6
 
 // lifeOn is the process of life.
-func lifeOn(dir string) {
-	disk := &failing{}
+func childMain(dir string) {
+	disk := &failingDisk{}
 	var left, cause int
 	fmt.Sscan(os.Getenv("DMALLOC_DISK_LEFT"), &left, &cause)
 	disk.left.Store(int64(left))
 	disk.err = syscall.Errno(cause)
-	cfg := alone(dir)
+	cfg := singleNodeConfig(dir)
 	failed := make(chan error, 16)
 	cfg.Disk, cfg.Failed = disk, func(err error) { failed <- err }
-	h, r, _, err := openAlone(cfg)
+	h, r, _, err := openSingleNode(cfg)
 	if err == nil {
-		liveOn(h, r, failed)
+		childWorkload(h, r, failed)
 		h.Close()
 	} else if len(failed) == 0 {
 		failed <- err
@@ -353,15 +353,15 @@ func lifeOn(dir string) {
 	fmt.Printf("left %d\n", disk.left.Load())
 }
 
-func liveOn(h *Host, r *Replica, failed chan error) {
+func childWorkload(h *Host, r *Replica, failed chan error) {
 	for !r.Leads() && len(failed) == 0 {
 		time.Sleep(time.Millisecond)
 	}
-	for seq := range uint64(lifeWrites) {
+	for seq := range uint64(childWrites) {
 		if propose(r, seq, 100) == message.Done {
 			fmt.Printf("done %d\n", seq)
 		}
-		if seq != lifeWrites/2 {
+		if seq != childWrites/2 {
 			continue
 		}
 		if s, err := h.nh.RequestSnapshot(1, dragonboat.SnapshotOption{}, h.pacer.timeout(time.Second)); err == nil {
@@ -375,14 +375,14 @@ func liveOn(h *Host, r *Replica, failed chan error) {
 }
 
 // failing is a disk that works for a while and then never again.
-type failing struct {
+type failingDisk struct {
 	left atomic.Int64
 	err  error
 }
 
-func (f *failing) BeforeWrite(int) error { return f.BeforeSync() }
+func (f *failingDisk) BeforeWrite(int) error { return f.BeforeSync() }
 
-func (f *failing) BeforeSync() error {
+func (f *failingDisk) BeforeSync() error {
 	if f.left.Add(-1) < 0 {
 		return f.err
 	}

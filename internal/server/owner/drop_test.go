@@ -15,16 +15,16 @@ import (
 )
 
 // A kill while a replica is deleted: at any step the node starts again, and goes on deleting.
-func TestDropCutShort(t *testing.T) {
+func TestInterruptedDropResumes(t *testing.T) {
 	slow.Skip(t)
 	for _, snapshot := range []bool{false, true} {
 		t.Run(fmt.Sprintf("snapshot %v", snapshot), func(t *testing.T) {
 			dir := t.TempDir()
-			h, r, _, err := openAlone(alone(dir))
+			h, r, _, err := openSingleNode(singleNodeConfig(dir))
 			if err != nil {
 				t.Fatal(err)
 			}
-			caughtUp(t, r)
+			awaitCaughtUp(t, r)
 			for seq := range uint64(10) {
 				if code := propose(r, seq, 100); code != message.Done {
 					t.Fatalf("write %d: %s", seq, code)
@@ -37,28 +37,28 @@ func TestDropCutShort(t *testing.T) {
 				}
 				<-s.ResultC()
 			}
-			whole := files(t, dir)
+			whole := readTree(t, dir)
 			drop(t, h)
 			h.Close()
-			dropped := files(t, dir)
+			dropped := readTree(t, dir)
 
 			// Dragonboat deletes the record of the founders, marks the directory of snapshots, and empties it.
-			images := map[string]tree{"nothing deleted": whole, "all deleted": dropped, "the founders deleted": cut(whole, "BOOTSTRAP")}
-			marked := cut(whole, "BOOTSTRAP")
+			images := map[string]tree{"nothing deleted": whole, "all deleted": dropped, "the founders deleted": withoutFiles(whole, "BOOTSTRAP")}
+			marked := withoutFiles(whole, "BOOTSTRAP")
 			for p, b := range dropped {
 				if strings.Contains(p, "DELETED") {
 					marked[p] = b
 				}
 			}
 			images["marked"] = marked
-			images["a part of the snapshot deleted"] = cut(marked, "metadata")
-			images["half a mark"] = half(marked)
+			images["a part of the snapshot deleted"] = withoutFiles(marked, "metadata")
+			images["half a mark"] = withEmptyMarker(marked)
 			for name, image := range images {
 				again := t.TempDir()
 				if err := image.save(again); err != nil {
 					t.Fatal(err)
 				}
-				cfg := alone(again)
+				cfg := singleNodeConfig(again)
 				cfg.Leaving = []Seat{{Company: 1, Replica: 1}}
 				h, err := Open(cfg)
 				if err != nil {
@@ -70,7 +70,7 @@ func TestDropCutShort(t *testing.T) {
 					t.Errorf("%s: it keeps %v", name, kept)
 				}
 				h.Close()
-				if h, err = Open(alone(again)); err != nil { // it is forgotten now
+				if h, err = Open(singleNodeConfig(again)); err != nil { // it is forgotten now
 					t.Errorf("%s: later: %v", name, err)
 					continue
 				}
@@ -80,7 +80,7 @@ func TestDropCutShort(t *testing.T) {
 			if err := images["the founders deleted"].save(again); err != nil {
 				t.Fatal(err)
 			}
-			if h, err := Open(alone(again)); !isDamage(err) {
+			if h, err := Open(singleNodeConfig(again)); !isDamage(err) {
 				t.Errorf("of one that is not about to be deleted the founders are missed: %v", err)
 				if h != nil {
 					h.Close()
@@ -94,17 +94,17 @@ func TestDropCutShort(t *testing.T) {
 // is known, and the old one goes while the new one runs.
 func TestTwoReplicasOfACompany(t *testing.T) {
 	dir := t.TempDir()
-	h, r, _, err := openAlone(alone(dir))
+	h, r, _, err := openSingleNode(singleNodeConfig(dir))
 	if err != nil {
 		t.Fatal(err)
 	}
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	h.Close()
-	if h, err = Open(alone(dir)); err != nil {
+	if h, err = Open(singleNodeConfig(dir)); err != nil {
 		t.Fatal(err)
 	}
 	defer h.Close()
-	if _, err = h.Start(Seat{Company: 1, Replica: 2, Join: true}, &numbers{}); err != nil {
+	if _, err = h.Start(Seat{Company: 1, Replica: 2, Join: true}, &seqMachine{}); err != nil {
 		t.Fatal(err)
 	}
 	if !h.Keeps(1, 0, 1) || !h.Keeps(1, 0, 2) || h.Keeps(1, 0, 3) || h.Keeps(2, 0, 1) {
@@ -126,7 +126,7 @@ func drop(t *testing.T, h *Host) {
 }
 
 // cut is a tree without the files whose path has that part.
-func cut(from tree, part string) tree {
+func withoutFiles(from tree, part string) tree {
 	to := tree{}
 	for p, b := range from {
 		if !strings.Contains(filepath.Base(p), part) {
@@ -137,8 +137,8 @@ func cut(from tree, part string) tree {
 }
 
 // half has the mark empty, as a kill can leave it.
-func half(from tree) tree {
-	to := cut(from, "\x00")
+func withEmptyMarker(from tree) tree {
+	to := withoutFiles(from, "\x00")
 	for p := range to {
 		if strings.Contains(p, "DELETED") {
 			to[p] = ""

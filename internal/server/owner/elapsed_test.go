@@ -7,7 +7,7 @@ import (
 
 // A leader moves its company's clock by the time that passes on its own: at most a minute at once, and by nothing
 // if a concurrent proposal has read the time later.
-func TestElapsed(t *testing.T) {
+func TestElapsedAdvancesCompanyClock(t *testing.T) {
 	begin := time.Unix(1_700_000_000, 0)
 	var r Replica
 	for i, step := range []struct {

@@ -8,36 +8,36 @@ import (
 )
 
 // mostLent is the largest entry whose memory is used again: any but one that a single message makes larger.
-const mostLent = message.MaxBatch + 64<<10
+const pooledEntrySize = message.MaxBatch + 64<<10
 
 // entries are memory for long entries between their encoding and Dragonboat's copy of them.
-var entries sync.Pool
+var entryPool sync.Pool
 
 // entryMemory is empty memory for an entry of about so many bytes.
-func entryMemory(size int) []byte {
-	if size < partFrom {
+func newEntryBuffer(size int) []byte {
+	if size < minZeroCopyBytes {
 		return make([]byte, 0, size)
 	}
-	if b, ok := entries.Get().(*[]byte); ok && cap(*b) >= size {
+	if b, ok := entryPool.Get().(*[]byte); ok && cap(*b) >= size {
 		return (*b)[:0]
 	}
-	return make([]byte, 0, max(size, mostLent))
+	return make([]byte, 0, max(size, pooledEntrySize))
 }
 
 // lend has an entry's memory used again.
-func lend(entry []byte) {
-	if cap(entry) == mostLent {
-		entries.Put(&entry)
+func releaseEntryBuffer(entry []byte) {
+	if cap(entry) == pooledEntrySize {
+		entryPool.Put(&entry)
 	}
 }
 
 // encode drops what only mattered on the way here.
-func encode(b *message.Batch, batch []request) ([]byte, error) {
+func encodeEntry(b *message.Batch, batch []request) ([]byte, error) {
 	size := 64
 	for _, q := range batch {
 		size += 96 + len(q.m.Data) + len(q.m.Blocks)*40
 	}
-	buf := b.AppendHead(entryMemory(size), len(batch))
+	buf := b.AppendHead(newEntryBuffer(size), len(batch))
 	for _, q := range batch {
 		m := *q.m
 		m.Source, m.Target, m.Epoch, m.Path = message.NoNode, message.NoNode, 0, nil

@@ -13,10 +13,10 @@ var entryRoom uint64
 var leastEntryRoom uint64
 
 // linked is false if a later Dragonboat has not both. Then entries cost what they did.
-var linked = entryRoom > 0 && leastEntryRoom > 0
+var entrySliceLinked = entryRoom > 0 && leastEntryRoom > 0
 
 func init() {
-	if linked {
+	if entrySliceLinked {
 		entryRoom, leastEntryRoom = 8, 2
 	}
 }

@@ -3,7 +3,7 @@ package owner
 import "testing"
 
 func TestDragonboatHasTheSettingsThatAreLinked(t *testing.T) {
-	if !linked {
+	if !entrySliceLinked {
 		t.Error("Dragonboat has renamed what entries.go sets; each entry allocates 45 KB again")
 	}
 }

@@ -198,7 +198,7 @@ func (r *Replica) reap(now uint64) (removed uint64, blocked bool) {
 }
 
 // expire removes overdue keys while this replica leads, until the replica stops. It has one timer, for the earliest deadline.
-func (r *Replica) expire() {
+func (r *Replica) expiryLoop() {
 	x := &r.machine.expiry
 	defer func() {
 		for _, d := range x.takeDelayed(true) {
@@ -232,7 +232,7 @@ func (r *Replica) expire() {
 		case <-timer.C:
 		case <-x.wake:
 		case <-l.over:
-		case <-r.ended:
+		case <-r.stopped:
 			return
 		}
 	}

@@ -15,7 +15,7 @@ const fuzzedCluster = "00112233aabbccdd"
 // Whatever a node sends in Raft's name, nothing panics, and what reaches Dragonboat is from whom it says and of
 // a kind that crosses the network.
 func FuzzInbox(f *testing.F) {
-	own := &raftTransport{votes: &votes{}, owner: Config{Settings: message.Settings{Cluster: fuzzedCluster}}, cfg: config.NodeHostConfig{DeploymentID: 7}}
+	own := &raftTransport{votes: &voteTracer{}, owner: Config{Settings: message.Settings{Cluster: fuzzedCluster}}, cfg: config.NodeHostConfig{DeploymentID: 7}}
 	source := target(fuzzedCluster, 1, 2)
 	for _, b := range []pb.MessageBatch{
 		{DeploymentId: 7, SourceAddress: source, Requests: []pb.Message{{Type: pb.Heartbeat, From: 1, To: 2, ShardID: 1}}},
@@ -45,7 +45,7 @@ func FuzzInbox(f *testing.F) {
 				t.Fatalf("a batch of %d from %s", b.DeploymentId, b.SourceAddress)
 			}
 			for _, m := range b.Requests {
-				if local(m.Type) || m.From == 0 || m.To == 0 || m.ShardID > message.MaxCompany {
+				if isLocal(m.Type) || m.From == 0 || m.To == 0 || m.ShardID > message.MaxCompany {
 					t.Fatalf("%+v", m)
 				}
 			}
@@ -56,7 +56,7 @@ func FuzzInbox(f *testing.F) {
 			}
 			return true
 		}
-		in.to.Store(&tr)
+		in.transport.Store(&tr)
 		in.Batch(1, 2, payload)
 		in.Chunk(1, 2, payload)
 	})

@@ -12,28 +12,28 @@ import (
 	"dmalloc/message"
 )
 
-const entryTakes = 3 * time.Millisecond
+const entryLatency = 3 * time.Millisecond
 
 // crowd lets clients work on a queue whose entries take a while: each asks again when it was answered, after a pause.
 // It returns how many entries there were, and how long all took, by the clock of a bubble.
-func crowd(t *testing.T, clients, each int, pause func() time.Duration) (entries int, took time.Duration) {
+func runClients(t *testing.T, clients, each int, pause func() time.Duration) (entries int, took time.Duration) {
 	t.Helper()
-	q := newGathering(new(atomic.Int64))
+	q := newBatchingQueue(new(atomic.Int64))
 	taken := atomic.Int64{}
-	var lanes, all sync.WaitGroup
-	for range proposeLanes {
-		lanes.Go(func() {
+	var workers, all sync.WaitGroup
+	for range proposalWorkers {
+		workers.Go(func() {
 			for {
 				batch := q.take(nil)
 				if len(batch) == 0 {
 					return
 				}
 				taken.Add(1)
-				time.Sleep(entryTakes)
+				time.Sleep(entryLatency)
 				for _, r := range batch {
 					r.reply(nil)
 				}
-				q.done(len(batch), entryTakes)
+				q.done(len(batch), entryLatency)
 			}
 		})
 	}
@@ -53,16 +53,16 @@ func crowd(t *testing.T, clients, each int, pause func() time.Duration) (entries
 	all.Wait()
 	took = time.Since(begin)
 	q.close()
-	lanes.Wait()
+	workers.Wait()
 	return int(taken.Load()), took
 }
 
 // Many clients that come back soon nearly all have their requests in the same entry.
-func TestACrowdIsGathered(t *testing.T) {
+func TestManyClientsShareEntries(t *testing.T) {
 	for _, clients := range []int{16, 85, 300} {
 		synctest.Test(t, func(t *testing.T) {
 			const each = 100
-			entries, _ := crowd(t, clients, each, func() time.Duration { return time.Duration(rand.IntN(1000)) * time.Microsecond })
+			entries, _ := runClients(t, clients, each, func() time.Duration { return time.Duration(rand.IntN(1000)) * time.Microsecond })
 			if got := float64(clients*each) / float64(entries); got < 0.6*float64(clients) {
 				t.Errorf("%d clients had %.1f requests an entry", clients, got)
 			}
@@ -71,43 +71,43 @@ func TestACrowdIsGathered(t *testing.T) {
 }
 
 // Who comes alone, or with few others, waits for nobody; not much longer does one who stays when many have gone.
-func TestFewAreNotHeldUp(t *testing.T) {
+func TestFewClientsAreNotDelayed(t *testing.T) {
 	at := func() time.Duration { return 0 }
 	synctest.Test(t, func(t *testing.T) {
-		if entries, took := crowd(t, 1, 50, at); entries != 50 || took != 50*entryTakes {
+		if entries, took := runClients(t, 1, 50, at); entries != 50 || took != 50*entryLatency {
 			t.Errorf("one client took %v and %d entries for 50 requests", took, entries)
 		}
-		if _, took := crowd(t, fewClients, 50, at); took > 100*entryTakes {
-			t.Errorf("%d clients took %v for 50 requests each", fewClients, took)
+		if _, took := runClients(t, maxFewClients, 50, at); took > 100*entryLatency {
+			t.Errorf("%d clients took %v for 50 requests each", maxFewClients, took)
 		}
 	})
 	synctest.Test(t, func(t *testing.T) {
 		var late atomic.Int64
-		_, took := crowd(t, 64, 101, func() time.Duration {
+		_, took := runClients(t, 64, 101, func() time.Duration {
 			if late.Add(1) > 6400 {
 				return 0
 			}
 			return time.Duration(rand.IntN(1000)) * time.Microsecond
 		})
-		if most := 101 * 2 * (entryTakes + leastLag); took > most {
+		if most := 101 * 2 * (entryLatency + baseDelay); took > most {
 			t.Errorf("64 clients took %v for 101 requests each, more than %v", took, most)
 		}
 	})
 }
 
 // Requests at random moments, by many who do not wait for answers, wait for an entry and the lag at most.
-func TestStrangersWaitForALag(t *testing.T) {
+func TestOpenLoopLatencyIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := newGathering(new(atomic.Int64))
-		var lanes sync.WaitGroup
-		for range proposeLanes {
-			lanes.Go(func() {
+		q := newBatchingQueue(new(atomic.Int64))
+		var workers sync.WaitGroup
+		for range proposalWorkers {
+			workers.Go(func() {
 				for batch := q.take(nil); len(batch) > 0; batch = q.take(nil) {
-					time.Sleep(entryTakes)
+					time.Sleep(entryLatency)
 					for _, r := range batch {
 						r.reply(nil)
 					}
-					q.done(len(batch), entryTakes)
+					q.done(len(batch), entryLatency)
 				}
 			})
 		}
@@ -124,22 +124,22 @@ func TestStrangersWaitForALag(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		q.close()
-		lanes.Wait()
-		if most := 2*entryTakes + longestLag; n.Load() != 5000 || time.Duration(longest.Load()) > most {
+		workers.Wait()
+		if most := 2*entryLatency + maxDelay; n.Load() != 5000 || time.Duration(longest.Load()) > most {
 			t.Errorf("%d were answered, the last after %v; none may wait for longer than %v", n.Load(), time.Duration(longest.Load()), most)
 		}
 	})
 }
 
 // Long writes are not held back: they follow each other through the log.
-func TestLongWritesAreNotGathered(t *testing.T) {
-	g := gather{crowd: 64}
+func TestLargeWritesAreNotDelayed(t *testing.T) {
+	g := batchPolicy{clients: 64}
 	for _, c := range []struct {
 		waiting, bytes, under int
 		rested, want          bool
 	}{
 		{40, 40 << 10, 24, true, false}, {48, 48 << 10, 16, false, true}, {40, 40 << 10, 0, false, false}, {1, 1 << 10, 0, true, true},
-		{32, longWrites, 32, false, true}, {8, longWrites, 0, false, true}, {8, longWrites, 9, false, false}, {0, 0, 0, true, false},
+		{32, largeBatchBytes, 32, false, true}, {8, largeBatchBytes, 0, false, true}, {8, largeBatchBytes, 9, false, false}, {0, 0, 0, true, false},
 	} {
 		if got := g.due(c.waiting, c.bytes, c.under, c.rested); got != c.want {
 			t.Errorf("%s: %v", fmt.Sprintf("%d requests of %d bytes, %d under way, rested %v", c.waiting, c.bytes, c.under, c.rested), got)
@@ -148,9 +148,9 @@ func TestLongWritesAreNotGathered(t *testing.T) {
 }
 
 // Each entry that leaves nothing under way has those who were answered waited for anew.
-func TestEachEntryIsFollowedByARest(t *testing.T) {
+func TestDelayRestartsAfterEachEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := newGathering(new(atomic.Int64))
+		q := newBatchingQueue(new(atomic.Int64))
 		defer q.close()
 		put := func(n int) {
 			for range n {
@@ -162,14 +162,14 @@ func TestEachEntryIsFollowedByARest(t *testing.T) {
 			defer q.mu.Unlock()
 			return q.due()
 		}
-		put(2 * fewClients)
+		put(2 * maxFewClients)
 		for entry := range 3 {
-			q.done(len(q.take(nil)), entryTakes)
+			q.done(len(q.take(nil)), entryLatency)
 			put(1)
 			if due() {
-				t.Errorf("entry %d: one of %d who were answered is back, and not waited with for the others", entry, q.gather.crowd)
+				t.Errorf("entry %d: one of %d who were answered is back, and not waited with for the others", entry, q.policy.clients)
 			}
-			time.Sleep(longestLag + 1)
+			time.Sleep(maxDelay + 1)
 			synctest.Wait()
 			if !due() {
 				t.Errorf("entry %d: the others had their time, and are still waited for", entry)
@@ -179,11 +179,11 @@ func TestEachEntryIsFollowedByARest(t *testing.T) {
 }
 
 // A larger crowd is given more time to come back, but never more than an entry takes.
-func TestLag(t *testing.T) {
+func TestBatchDelay(t *testing.T) {
 	const ms = time.Millisecond
-	for g, want := range map[gather]time.Duration{{10, ms}: ms, {10, 9 * ms}: leastLag, {60, 9 * ms}: 3 * ms, {60, 2 * ms}: 2 * ms, {5000, 9 * ms}: longestLag} {
-		if got := g.lag(); got != want {
-			t.Errorf("%d clients, entries of %v: %v, want %v", g.crowd, g.took, got, want)
+	for g, want := range map[batchPolicy]time.Duration{{10, ms}: ms, {10, 9 * ms}: baseDelay, {60, 9 * ms}: 3 * ms, {60, 2 * ms}: 2 * ms, {5000, 9 * ms}: maxDelay} {
+		if got := g.delay(); got != want {
+			t.Errorf("%d clients, entries of %v: %v, want %v", g.clients, g.latency, got, want)
 		}
 	}
 }

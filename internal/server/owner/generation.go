@@ -29,7 +29,7 @@ func splitShard(shard uint64) (id message.CompanyID, generation uint64) {
 }
 
 // termIn is a term of Raft as everybody else is told of it; 0, none, stays 0.
-func termIn(generation, term uint64) uint64 {
+func globalTerm(generation, term uint64) uint64 {
 	if term == 0 {
 		return 0
 	}
@@ -40,7 +40,7 @@ func termIn(generation, term uint64) uint64 {
 func raftTerm(term uint64) uint64 { return term & (1<<generationBits - 1) }
 
 // indexIn is an index of Raft's log as everybody else is told of it; 0, none, stays 0.
-func indexIn(generation, index uint64) uint64 {
+func globalIndex(generation, index uint64) uint64 {
 	if index == 0 {
 		return 0
 	}
@@ -51,6 +51,6 @@ func indexIn(generation, index uint64) uint64 {
 func FirstIndex(generation uint64) uint64 { return generation << indexBits }
 
 // rawIndex is what indexIn was made of; of an earlier generation it is 0, for no entry of this one is meant.
-func rawIndex(generation, told uint64) uint64 {
-	return told - min(told, generation<<indexBits)
+func raftIndex(generation, global uint64) uint64 {
+	return global - min(global, generation<<indexBits)
 }

@@ -37,14 +37,14 @@ func unreadableEntries(t *testing.T) map[string][]byte {
 func TestOwnerStopsAtAnEntryItCannotApply(t *testing.T) {
 	for reason, entry := range unreadableEntries(t) {
 		t.Run(reason, func(t *testing.T) {
-			cfg, failed := alone(t.TempDir()), make(chan error, 1)
+			cfg, failed := singleNodeConfig(t.TempDir()), make(chan error, 1)
 			cfg.Failed = func(err error) { failed <- err }
-			h, r, state, err := openAlone(cfg)
+			h, r, state, err := openSingleNode(cfg)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer h.Close()
-			caughtUp(t, r)
+			awaitCaughtUp(t, r)
 			if code := propose(r, 1, 0); code != message.Done {
 				t.Fatal(code)
 			}
@@ -70,9 +70,9 @@ func TestOwnerStopsAtAnEntryItCannotApply(t *testing.T) {
 // `recover` applies the end of the log outside Raft, and must not skip an entry either.
 func TestRecoveryRefusesAnEntryItCannotApply(t *testing.T) {
 	for reason, entry := range unreadableEntries(t) {
-		c := &machine{id: 1, state: &numbers{}}
+		c := &machine{id: 1, state: &seqMachine{}}
 		_, err := c.retire(func(uint64) (uint64, []pb.Entry) { return 1, []pb.Entry{{Index: 1, Cmd: entry}} })
-		if err == nil || !strings.Contains(err.Error(), reason) || c.over {
+		if err == nil || !strings.Contains(err.Error(), reason) || c.retired {
 			t.Errorf("%s: %v", reason, err)
 		}
 	}
@@ -80,7 +80,7 @@ func TestRecoveryRefusesAnEntryItCannotApply(t *testing.T) {
 
 func TestOwnerStopsAtASnapshotItCannotLoad(t *testing.T) {
 	var halted error
-	c := &machine{id: 1, state: &numbers{}, halt: func(err error) { halted = err }}
+	c := &machine{id: 1, state: &seqMachine{}, halt: func(err error) { halted = err }}
 	if err := c.RecoverFromSnapshot(strings.NewReader("odd"), nil, nil); err == nil || halted != err || !strings.Contains(err.Error(), "a snapshot of company 1") {
 		t.Errorf("returned %v, reported %v", err, halted)
 	}
@@ -95,7 +95,7 @@ func TestLeaderLogsOnlyWhatDecodes(t *testing.T) {
 	} {
 		m := message.New(message.FREE)
 		spoil(m)
-		if entry, err := encode(&message.Batch{}, []request{{m: m}}); err == nil {
+		if entry, err := encodeEntry(&message.Batch{}, []request{{m: m}}); err == nil {
 			_, err = message.DecodeBatch(entry)
 			t.Errorf("a message with an invalid %s was encoded; decoding it gives: %v", name, err)
 		}

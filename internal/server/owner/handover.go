@@ -25,10 +25,10 @@ type Hold func(ctx context.Context, id message.CompanyID) (release func(), err e
 // this replica no longer leads. Writes are not paused at all if the successor does not respond, and never for longer
 // than two election timeouts.
 func (r *Replica) HandOver(ctx context.Context, to message.Owner, hold Hold) error {
-	if !r.handing.CompareAndSwap(false, true) {
+	if !r.handingOver.CompareAndSwap(false, true) {
 		return message.Errorf(message.Busy, "company %s is already transferring its leadership", r.ID)
 	}
-	defer r.handing.Store(false)
+	defer r.handingOver.Store(false)
 	l := r.lead.Load()
 	if !l.mine {
 		return nil
@@ -48,7 +48,7 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner, hold Hold) err
 	quiet, cancel := context.WithTimeout(ctx, election)
 	defer cancel()
 	if poll(quiet, r.writes.idle) {
-		r.expect(false)               // no entry follows that would carry the commit index
+		r.setDeferNotices(false)      // no entry follows that would carry the commit index
 		_ = r.awaitApplied(quiet, to) // on a slow link, the transfer is worth trying anyway
 	}
 	if r.lead.Load() != l {
@@ -68,8 +68,8 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner, hold Hold) err
 
 // awaitApplied waits until another owner has applied all that this one has applied now.
 func (r *Replica) awaitApplied(ctx context.Context, o message.Owner) error {
-	r.stir()
-	index := indexIn(r.Generation, r.machine.applied.Load())
+	r.keepActive()
+	index := globalIndex(r.Generation, r.machine.applied.Load())
 	for {
 		m := message.New(message.APPLIED)
 		m.Company, m.Value, m.Index = r.ID, o.Replica, index
@@ -88,7 +88,7 @@ func (r *Replica) awaitApplied(ctx context.Context, o message.Owner) error {
 			}
 			// An APPLIED request for `--acks all` has replaced this one: an owner keeps one pending for each node.
 			wait.Sleep(ctx, handOverPoll)
-		case <-time.After(acksAgain): // the request or its reply may be lost
+		case <-time.After(queryResendInterval): // the request or its reply may be lost
 			forget()
 		case <-ctx.Done():
 			forget()

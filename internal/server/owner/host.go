@@ -80,14 +80,14 @@ type Config struct {
 type Host struct {
 	cfg    Config
 	nh     *dragonboat.NodeHost
-	disk   *sentinel
+	disk   *diskGuard
 	origin uint64
 
 	clock   boottime.Clock
 	lease   time.Duration // of a leader that was confirmed, from when that was asked for
-	ballots *ballots
+	guard   *leaseGuard
 	traffic *traffic
-	votes   *votes
+	votes   *voteTracer
 	pacer   *pacer
 
 	// This node's owners by company. They change under mu, and are found without it: there is a look for each request.
@@ -96,7 +96,7 @@ type Host struct {
 	mu    sync.RWMutex                 // guards what follows
 	nodes map[[2]uint64]message.NodeID // company, replica -> node
 	// Reports of leaders whose node was not known yet: a replica that joined while this node was away.
-	strangers map[message.CompanyID]raftio.LeaderInfo
+	unresolvedLeaders map[message.CompanyID]raftio.LeaderInfo
 
 	closeMu sync.RWMutex // held for reading during info
 	closed  bool
@@ -105,10 +105,10 @@ type Host struct {
 
 	snapshotGap time.Duration // the constant, except in tests
 
-	outgrown chan message.CompanyID // companies whose log wants a snapshot; full means that one is under way
-	ctx      context.Context
-	cancel   context.CancelFunc
-	tasks    sync.WaitGroup
+	snapshotRequests chan message.CompanyID // companies whose log wants a snapshot; full means that one is under way
+	ctx              context.Context
+	cancel           context.CancelFunc
+	tasks            sync.WaitGroup
 }
 
 const (
@@ -129,7 +129,7 @@ func Open(cfg Config) (_ *Host, err error) {
 		cfg.Together = func(answer func()) { answer() }
 	}
 	dir := filepath.Join(cfg.Dir, raftDir)
-	disk := newSentinel(cfg)
+	disk := newDiskGuard(cfg)
 	defer func() {
 		if err != nil {
 			disk.closeJournal()
@@ -139,12 +139,12 @@ func Open(cfg Config) (_ *Host, err error) {
 		return nil, err
 	}
 	if cfg.Files == nil {
-		if err := disk.replay(cfg.Journal); err != nil {
+		if err := disk.replayJournal(cfg.Journal); err != nil {
 			return nil, err
 		}
-		kept, err := tanlog.Check(dir, pairs(cfg.Leaving)...)
+		kept, err := tanlog.Check(dir, tanlogPairs(cfg.Leaving)...)
 		if err == nil {
-			err = disk.cut(kept.Room)
+			err = disk.truncateLogs(kept.Room)
 		}
 		if err != nil {
 			return nil, err
@@ -155,14 +155,14 @@ func Open(cfg Config) (_ *Host, err error) {
 		return nil, fmt.Errorf("generate a run id: %w", err)
 	}
 	h := &Host{cfg: cfg, origin: binary.LittleEndian.Uint64(random[:]) | 1,
-		nodes: map[[2]uint64]message.NodeID{}, strangers: map[message.CompanyID]raftio.LeaderInfo{}, outgrown: make(chan message.CompanyID, message.MaxCompany+1),
+		nodes: map[[2]uint64]message.NodeID{}, unresolvedLeaders: map[message.CompanyID]raftio.LeaderInfo{}, snapshotRequests: make(chan message.CompanyID, message.MaxCompany+1),
 		disk: disk, traffic: &traffic{}, snapshotGap: snapshotGap}
 	h.clock.Source = cfg.Uptime
-	h.votes = &votes{tell: cfg.Voted, node: h.nodeOf}
+	h.votes = &voteTracer{report: cfg.Voted, node: h.nodeOf}
 	h.pacer = newPacer(h)
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	election := time.Duration(cfg.Settings.Election*cfg.Settings.Tick) * time.Millisecond
-	h.lease, h.ballots = leaseOf(election), newBallots(h.clock.Now, bindingOf(election), h.barLease)
+	h.lease, h.guard = leaseDuration(election), newLeaseGuard(h.clock.Now, promiseDuration(election), h.revokeLease)
 	cluster, err := strconv.ParseUint(cfg.Settings.Cluster, 16, 64)
 	if err != nil {
 		return nil, message.Errorf(message.InvalidArgument, "invalid cluster id %s: expected hexadecimal digits", message.Quote(cfg.Settings.Cluster))
@@ -172,15 +172,15 @@ func Open(cfg Config) (_ *Host, err error) {
 	shards := uint64(cfg.Settings.Executors)
 	h.nh, err = h.disk.open(cfg.Format(), config.NodeHostConfig{
 		DeploymentID:        cluster,
-		RTTMillisecond:      uint64(ownTick.Milliseconds()),
+		RTTMillisecond:      uint64(dragonboatTick.Milliseconds()),
 		RaftAddress:         target(cfg.Settings.Cluster, cfg.Node, cfg.Incarnation),
 		MaxSendQueueSize:    maxRaftQueue,
 		MaxReceiveQueueSize: maxRaftQueue,
-		RaftEventListener:   listener{h},
-		SystemEventListener: events{h.pacer},
+		RaftEventListener:   leaderListener{h},
+		SystemEventListener: systemListener{h.pacer},
 		Expert: config.ExpertConfig{
 			LogDBFactory:     logFactory{disk.commit, cfg.OnGrid, election},
-			TransportFactory: &factory{h},
+			TransportFactory: &transportFactory{h},
 			LogDB:            logdb,
 			Engine: config.EngineConfig{ExecShards: shards, CommitShards: shards, ApplyShards: shards,
 				SnapshotShards: 1, CloseShards: 1},
@@ -192,16 +192,16 @@ func Open(cfg Config) (_ *Host, err error) {
 	}
 	if info := h.info(dragonboat.NodeHostInfoOption{}); info != nil {
 		for _, n := range info.LogInfo {
-			h.ballots.restarted(n.ShardID)
+			h.guard.noteRestart(n.ShardID)
 		}
 	}
-	h.tasks.Go(h.pacer.keepTime)
-	h.tasks.Go(h.snapshots)
-	h.tasks.Go(h.resign)
+	h.tasks.Go(h.pacer.tickLoop)
+	h.tasks.Go(h.snapshotLoop)
+	h.tasks.Go(h.resignOnFailure)
 	return h, nil
 }
 
-func pairs(seats []Seat) (all []tanlog.Pair) {
+func tanlogPairs(seats []Seat) (all []tanlog.Pair) {
 	for _, s := range seats {
 		all = append(all, tanlog.Pair{Shard: shardOf(s.Company, s.Generation), Replica: s.Replica})
 	}
@@ -266,13 +266,13 @@ func (h *Host) Start(seat Seat, state Machine) (*Replica, error) {
 	}
 	h.Know(seat.Company, known)
 	if seat.Seeded {
-		if err := h.plantSeed(seat, state); err != nil {
+		if err := h.loadSeed(seat, state); err != nil {
 			return nil, err
 		}
 	}
-	m := &machine{id: seat.Company, generation: seat.Generation, origin: h.origin, observer: h.cfg.Observer, keepFirst: h.cfg.Keep, halt: h.disk.halt,
+	m := &machine{id: seat.Company, generation: seat.Generation, origin: h.origin, observer: h.cfg.Observer, beforeCompact: h.cfg.Keep, halt: h.disk.halt,
 		state: state, waiting: map[uint64]chan []company.Result{}}
-	h.outgrow(m, seat.Company)
+	h.initSnapshotTrigger(m, seat.Company)
 	r := newReplica(h, seat, m)
 	h.mu.Lock()
 	h.replicas[seat.Company].Store(r)
@@ -284,7 +284,7 @@ func (h *Host) Start(seat Seat, state Machine) (*Replica, error) {
 			CheckQuorum: true, PreVote: true, OrderedConfigChange: true,
 			ElectionRTT: uint64(h.cfg.Settings.Election), HeartbeatRTT: uint64(h.cfg.Settings.Heartbeat),
 			MaxInMemLogSize:    maxInMemLog,
-			CompactionOverhead: keptEntries,
+			CompactionOverhead: maxKeptEntries,
 			IsNonVoting:        !seat.Voting,
 		})
 	})
@@ -295,7 +295,7 @@ func (h *Host) Start(seat Seat, state Machine) (*Replica, error) {
 		r.stop()
 		return nil, fmt.Errorf("start replica %d of company %s: %w", seat.Replica, seat.Company, err)
 	}
-	r.stir()
+	r.keepActive()
 	return r, nil
 }
 
@@ -306,7 +306,7 @@ func (h *Host) Drop(ctx context.Context, id message.CompanyID, generation, repli
 	h.mu.Lock()
 	r := h.Replica(id)
 	if r != nil && r.Replica == replica {
-		r.bar(math.MaxUint64) // barLease does not find it from here on
+		r.revokeLease(math.MaxUint64) // barLease does not find it from here on
 		h.replicas[id].Store(nil)
 	}
 	h.mu.Unlock()
@@ -354,12 +354,12 @@ func (h *Host) Know(id message.CompanyID, owners []message.Owner) {
 	for _, o := range owners {
 		h.nodes[[2]uint64{uint64(id), o.Replica}] = o.Node
 	}
-	info, waiting := h.strangers[id]
+	info, waiting := h.unresolvedLeaders[id]
 	if waiting {
 		_, waiting = h.nodes[[2]uint64{uint64(id), info.LeaderID}]
 	}
 	if waiting {
-		delete(h.strangers, id)
+		delete(h.unresolvedLeaders, id)
 	}
 	h.mu.Unlock()
 	if waiting {
@@ -398,26 +398,26 @@ func (h *Host) Kept() map[message.CompanyID]uint64 {
 	return kept
 }
 
-func (h *Host) observe(queued, begin, end time.Time) {
+func (h *Host) observeEntry(queued, begin, end time.Time) {
 	if h.cfg.Entry != nil {
 		h.cfg.Entry(begin.Sub(queued), end.Sub(begin))
 	}
 }
 
-func (h *Host) readIndex(took time.Duration) {
+func (h *Host) observeReadIndex(took time.Duration) {
 	if h.cfg.Index != nil {
 		h.cfg.Index(took)
 	}
 }
 
 // listener takes Dragonboat's reports of leadership.
-type listener struct{ h *Host }
+type leaderListener struct{ h *Host }
 
-func (l listener) LeaderUpdated(info raftio.LeaderInfo) {
+func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
 	h := l.h
 	id, _ := splitShard(info.ShardID)
 	h.mu.Lock()
-	delete(h.strangers, id)
+	delete(h.unresolvedLeaders, id)
 	h.mu.Unlock()
 	if !h.reportLeader(info) {
 		return
@@ -425,7 +425,7 @@ func (l listener) LeaderUpdated(info raftio.LeaderInfo) {
 	// Know may repeat the report only from now on. Otherwise "no leader" could overwrite its result, and Dragonboat does not report
 	// the same leader twice.
 	h.mu.Lock()
-	h.strangers[id] = info
+	h.unresolvedLeaders[id] = info
 	h.mu.Unlock()
 	h.Know(id, nil) // it may have learned the node meanwhile
 }
@@ -436,7 +436,7 @@ func (h *Host) reportLeader(info raftio.LeaderInfo) (unknown bool) {
 		return false
 	}
 	id, generation := splitShard(info.ShardID)
-	term := termIn(generation, info.Term)
+	term := globalTerm(generation, info.Term)
 	node := message.NoNode
 	if info.LeaderID != 0 {
 		if n, ok := h.nodeOf(id, info.LeaderID); ok {

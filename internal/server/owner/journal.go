@@ -25,7 +25,7 @@ const journalFile = "journal"
 func isLog(path string) bool { return filepath.Ext(path) == ".log" }
 
 // replay puts into the logs what only the journal has, and begins an empty one. It comes before the logs are checked.
-func (s *sentinel) replay(want Journal) error {
+func (s *diskGuard) replayJournal(want Journal) error {
 	path := filepath.Join(s.dir, journalFile)
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) || want == KeptJournal {
 		into := logfile.Replay{Dir: s.dir, Log: isLog}
@@ -64,7 +64,7 @@ func (s *sentinel) replay(want Journal) error {
 }
 
 // commit makes durable what Dragonboat has asked to be synced, of the logs in these directories or of all.
-func (s *sentinel) commit(dirs ...string) error {
+func (s *diskGuard) commit(dirs ...string) error {
 	if s.journal == nil {
 		return nil
 	}
@@ -74,13 +74,13 @@ func (s *sentinel) commit(dirs ...string) error {
 		if of := (*fs.PathError)(nil); errors.As(err, &of) {
 			path = of.Path
 		}
-		s.heard("sync", path, err)
+		s.onFailure("sync", path, err)
 	}
 	return err
 }
 
 // closeJournal leaves an empty journal. If that fails, the next start replays it.
-func (s *sentinel) closeJournal() {
+func (s *diskGuard) closeJournal() {
 	if s.journal != nil && s.failure() == nil {
 		_ = s.journal.Close()
 	}

@@ -16,16 +16,16 @@ import (
 const journalCompanies = 4
 
 // openMany starts a node that is the one owner of several companies.
-func openMany(t *testing.T, dir string, j Journal) (h *Host, all []*Replica, states []*numbers) {
+func openMany(t *testing.T, dir string, j Journal) (h *Host, all []*Replica, states []*seqMachine) {
 	t.Helper()
-	cfg := alone(dir)
+	cfg := singleNodeConfig(dir)
 	cfg.Journal = j
 	h, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for id := message.CompanyID(1); id <= journalCompanies; id++ {
-		seat, state := Seat{Company: id, Replica: 1, Voting: true}, &numbers{}
+		seat, state := Seat{Company: id, Replica: 1, Voting: true}, &seqMachine{}
 		if _, kept := h.Kept()[id]; !kept {
 			seat.Founders = []message.Founder{{Node: 0, Replica: 1}}
 		}
@@ -33,14 +33,14 @@ func openMany(t *testing.T, dir string, j Journal) (h *Host, all []*Replica, sta
 		if err != nil {
 			t.Fatal(err)
 		}
-		caughtUp(t, r)
+		awaitCaughtUp(t, r)
 		all, states = append(all, r), append(states, state)
 	}
 	return h, all, states
 }
 
 // untilShared has all companies acknowledge numbers, until some of the last ones are durable in the journal alone.
-func untilShared(t *testing.T, h *Host, all []*Replica) (acknowledged []uint64) {
+func writeUntilSharedSync(t *testing.T, h *Host, all []*Replica) (acknowledged []uint64) {
 	for before := h.disk.journal.Commits().Writes; h.disk.journal.Commits().Writes == before; {
 		seq := uint64(len(acknowledged) + 1)
 		if seq > 10000 {
@@ -61,7 +61,7 @@ func untilShared(t *testing.T, h *Host, all []*Replica) (acknowledged []uint64) 
 }
 
 // killed is a copy of the files of a node that runs.
-func killed(t *testing.T, dir string) string {
+func copyAsIfKilled(t *testing.T, dir string) string {
 	to := t.TempDir()
 	if err := os.CopyFS(to, os.DirFS(dir)); err != nil {
 		t.Fatal(err)
@@ -69,13 +69,13 @@ func killed(t *testing.T, dir string) string {
 	return to
 }
 
-func TestTheJournalKeepsWhatLogsLack(t *testing.T) {
+func TestJournalRestoresUnsyncedLogs(t *testing.T) {
 	slow.Skip(t)
 	dir := t.TempDir()
 	h, all, _ := openMany(t, dir, NewJournal)
 	end := sync.OnceFunc(h.Close)
 	defer end()
-	want := untilShared(t, h, all)
+	want := writeUntilSharedSync(t, h, all)
 	whole := func(dir string, j Journal) bool {
 		h, all, states := openMany(t, dir, j)
 		defer h.Close()
@@ -85,15 +85,15 @@ func TestTheJournalKeepsWhatLogsLack(t *testing.T) {
 		}
 		return is
 	}
-	if !whole(killed(t, dir), KeptJournal) {
+	if !whole(copyAsIfKilled(t, dir), KeptJournal) {
 		t.Error("something that was acknowledged is gone after a kill")
 	}
 
-	without := killed(t, dir)
+	without := copyAsIfKilled(t, dir)
 	if err := os.Remove(filepath.Join(without, journalFile)); err != nil {
 		t.Fatal(err)
 	}
-	cfg := alone(without)
+	cfg := singleNodeConfig(without)
 	cfg.Journal = KeptJournal
 	var damage *tanlog.DamageError
 	if _, err := Open(cfg); !errors.As(err, &damage) {

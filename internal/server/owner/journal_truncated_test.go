@@ -15,11 +15,11 @@ func TestTruncatedJournalIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	h, all, _ := openMany(t, dir, NewJournal)
 	defer h.Close()
-	untilShared(t, h, all)
+	writeUntilSharedSync(t, h, all)
 	info, err := os.Stat(filepath.Join(dir, journalFile))
 	must(t, err)
 	for _, length := range []int64{0, 1, 40, 4096, info.Size() - 1} {
-		cfg := alone(killed(t, dir))
+		cfg := singleNodeConfig(copyAsIfKilled(t, dir))
 		cfg.Journal = KeptJournal
 		must(t, os.Truncate(filepath.Join(cfg.Dir, journalFile), length))
 		for start := range 2 {

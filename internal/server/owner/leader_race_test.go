@@ -11,17 +11,17 @@ import (
 
 // A node that has just started may hear of a leader while it learns from the directory where that replica is.
 func TestLeaderIsKnownWhicheverArrivesFirst(t *testing.T) {
-	h, r, _, err := openAlone(alone(t.TempDir()))
+	h, r, _, err := openSingleNode(singleNodeConfig(t.TempDir()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer h.Close()
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	for replica := uint64(100); replica < 20_000; replica++ {
 		var both sync.WaitGroup
 		both.Go(func() { h.Know(r.ID, []message.Owner{{Node: 7, Replica: replica}}) })
 		both.Go(func() {
-			listener{h}.LeaderUpdated(raftio.LeaderInfo{ShardID: r.shard(), ReplicaID: r.Replica, Term: replica, LeaderID: replica})
+			leaderListener{h}.LeaderUpdated(raftio.LeaderInfo{ShardID: r.shard(), ReplicaID: r.Replica, Term: replica, LeaderID: replica})
 		})
 		both.Wait()
 		if node, term, known := r.Leader(); !known || node != 7 {

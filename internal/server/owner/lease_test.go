@@ -11,14 +11,14 @@ import (
 // A confirmed leader answers many reads by itself, and none once it is barred.
 func TestReadsUnderLease(t *testing.T) {
 	var rounds atomic.Int64
-	cfg := alone(t.TempDir())
+	cfg := singleNodeConfig(t.TempDir())
 	cfg.Index = func(time.Duration) { rounds.Add(1) }
-	h, r, _, err := openAlone(cfg)
+	h, r, _, err := openSingleNode(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer h.Close()
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	flags := message.Flags(0)
 	read := func() {
 		t.Helper()
@@ -32,7 +32,7 @@ func TestReadsUnderLease(t *testing.T) {
 	}
 	h.lease = time.Hour // on a machine that is busy the usual length may be over before it is used
 	read()
-	if !r.leads() {
+	if !r.hasLease() {
 		t.Fatal("confirmed, and it holds no lease")
 	}
 	before := rounds.Load()
@@ -46,11 +46,11 @@ func TestReadsUnderLease(t *testing.T) {
 	for range 10 {
 		read()
 	}
-	if n := rounds.Load() - before; n != 10 || !r.leads() {
+	if n := rounds.Load() - before; n != 10 || !r.hasLease() {
 		t.Errorf("10 reads that are to be confirmed took %d rounds under a lease", n)
 	}
 	flags, before = 0, rounds.Load()
-	h.barLease(r.shard(), raftTerm(r.lead.Load().term))
+	h.revokeLease(r.shard(), raftTerm(r.lead.Load().term))
 	for range 10 {
 		read()
 	}
@@ -60,7 +60,7 @@ func TestReadsUnderLease(t *testing.T) {
 	l := *r.lead.Load() // the same node, in the next term
 	l.term, l.over = l.term+1, make(chan struct{})
 	r.lead.Store(&l)
-	if r.leads() {
+	if r.hasLease() {
 		t.Error("the lease of one term holds in the next")
 	}
 	h.lease = -1

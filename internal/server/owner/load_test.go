@@ -9,12 +9,12 @@ import (
 )
 
 // Who asks for what a replica knows is answered while it loads a snapshot.
-func TestLoadLocksNobodyOut(t *testing.T) {
+func TestLoadingSnapshotDoesNotBlockView(t *testing.T) {
 	var image bytes.Buffer
-	if _, err := (&numbers{index: 7, seqs: []uint64{1, 2}}).Snapshot().WriteTo(&image); err != nil {
+	if _, err := (&seqMachine{index: 7, seqs: []uint64{1, 2}}).Snapshot().WriteTo(&image); err != nil {
 		t.Fatal(err)
 	}
-	state := &numbers{index: 3}
+	state := &seqMachine{index: 3}
 	c := &machine{id: 1, state: state, waiting: map[uint64]chan []company.Result{}}
 	r := &Replica{ID: 1, machine: c}
 	in, out := io.Pipe()
@@ -30,7 +30,7 @@ func TestLoadLocksNobodyOut(t *testing.T) {
 		if index != 3 {
 			t.Errorf("half of a snapshot is shown: index %d", index)
 		}
-	case <-soon(t).Done():
+	case <-testContext(t).Done():
 		t.Fatal("it waits for the snapshot")
 	}
 	if _, err := out.Write(image.Bytes()); err != nil {

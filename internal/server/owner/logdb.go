@@ -24,15 +24,15 @@ type logFactory struct {
 
 func (logFactory) Name() string { return tan.Factory.Name() }
 
-func (f logFactory) Create(cfg config.NodeHostConfig, hear config.LogDBCallback, dirs, low []string) (raftio.ILogDB, error) {
-	db, err := newRotatingLog(cfg, hear, dirs, low)
+func (f logFactory) Create(cfg config.NodeHostConfig, callback config.LogDBCallback, dirs, low []string) (raftio.ILogDB, error) {
+	db, err := newRotatingLog(cfg, callback, dirs, low)
 	if err != nil {
 		return nil, err
 	}
 	if f.onGrid { // Dragonboat makes its tickers next
 		time.Sleep(coalesce.Until(coalesce.Beat))
 	}
-	return newReadCache(&pieces{ILogDB: &stateLog{ILogDB: committing{db, f.commit}, states: map[replicaKey]raftpb.State{}}}, f.election), nil
+	return newReadCache(&boundedLog{ILogDB: &stateLog{ILogDB: journaledLog{db, f.commit}, states: map[replicaKey]raftpb.State{}}}, f.election), nil
 }
 
 type replicaKey struct{ shard, replica uint64 }
@@ -86,19 +86,19 @@ func (l *stateLog) forget(shard, replica uint64) {
 
 // committing completes the syncs of each call that has any before it returns. tan asks for one sync of each replica's log; the
 // journal makes one of all.
-type committing struct {
+type journaledLog struct {
 	raftio.ILogDB
 	commit func(dirs ...string) error
 }
 
-func (c committing) then(err error) error {
+func (c journaledLog) commitAfter(err error) error {
 	if err != nil {
 		return err
 	}
 	return c.commit()
 }
 
-func (c committing) SaveRaftState(updates []raftpb.Update, worker uint64) error {
+func (c journaledLog) SaveRaftState(updates []raftpb.Update, worker uint64) error {
 	if len(updates) == 0 {
 		return nil
 	}
@@ -112,18 +112,18 @@ func (c committing) SaveRaftState(updates []raftpb.Update, worker uint64) error 
 	return c.commit(dirs...) // not those of the other workers, which sync theirs meanwhile
 }
 
-func (c committing) SaveSnapshots(updates []raftpb.Update) error {
-	return c.then(c.ILogDB.SaveSnapshots(updates))
+func (c journaledLog) SaveSnapshots(updates []raftpb.Update) error {
+	return c.commitAfter(c.ILogDB.SaveSnapshots(updates))
 }
 
-func (c committing) RemoveEntriesTo(shard, replica, index uint64) error {
-	return c.then(c.ILogDB.RemoveEntriesTo(shard, replica, index))
+func (c journaledLog) RemoveEntriesTo(shard, replica, index uint64) error {
+	return c.commitAfter(c.ILogDB.RemoveEntriesTo(shard, replica, index))
 }
 
-func (c committing) RemoveNodeData(shard, replica uint64) error {
-	return c.then(c.ILogDB.RemoveNodeData(shard, replica))
+func (c journaledLog) RemoveNodeData(shard, replica uint64) error {
+	return c.commitAfter(c.ILogDB.RemoveNodeData(shard, replica))
 }
 
-func (c committing) ImportSnapshot(s raftpb.Snapshot, replica uint64) error {
-	return c.then(c.ILogDB.ImportSnapshot(s, replica))
+func (c journaledLog) ImportSnapshot(s raftpb.Snapshot, replica uint64) error {
+	return c.commitAfter(c.ILogDB.ImportSnapshot(s, replica))
 }

@@ -8,23 +8,23 @@ import (
 )
 
 // kept is a log that only notes what it is to save.
-type kept struct {
+type recordingLog struct {
 	raftio.ILogDB
 	saved []raftpb.Update
 }
 
-func (k *kept) SaveRaftState(updates []raftpb.Update, _ uint64) error {
+func (k *recordingLog) SaveRaftState(updates []raftpb.Update, _ uint64) error {
 	k.saved = append(k.saved, updates...)
 	return nil
 }
 
-func (k *kept) RemoveNodeData(uint64, uint64) error { return nil }
+func (k *recordingLog) RemoveNodeData(uint64, uint64) error { return nil }
 
-func (k *kept) ImportSnapshot(raftpb.Snapshot, uint64) error { return nil }
+func (k *recordingLog) ImportSnapshot(raftpb.Snapshot, uint64) error { return nil }
 
 // An update without a state is saved with the replica's last one, so that the log sees no change where there is none.
 func TestStateIsRepeated(t *testing.T) {
-	db := &kept{}
+	db := &recordingLog{}
 	l := &stateLog{ILogDB: db, states: map[replicaKey]raftpb.State{}}
 	state := func(term, commit uint64) raftpb.State { return raftpb.State{Term: term, Vote: 1, Commit: commit} }
 	save := func(u raftpb.Update, want raftpb.State) {

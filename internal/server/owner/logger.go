@@ -14,23 +14,23 @@ var logOnce sync.Once
 // LogTo sends Dragonboat's log to l. Only the first call has an effect.
 func LogTo(l *slog.Logger) {
 	logOnce.Do(func() {
-		logger.SetLoggerFactory(func(pkg string) logger.ILogger { return &bridge{l.With("part", "raft/"+pkg)} })
+		logger.SetLoggerFactory(func(pkg string) logger.ILogger { return &slogAdapter{l.With("part", "raft/"+pkg)} })
 	})
 }
 
 // bridge passes on warnings and errors; Dragonboat's information is chatter to our users.
-type bridge struct{ l *slog.Logger }
+type slogAdapter struct{ l *slog.Logger }
 
-func (b *bridge) SetLevel(logger.LogLevel)         {}
-func (b *bridge) Debugf(string, ...any)            {}
-func (b *bridge) Infof(format string, args ...any) { b.l.Debug(fmt.Sprintf(format, args...)) }
-func (b *bridge) Warningf(format string, args ...any) {
+func (b *slogAdapter) SetLevel(logger.LogLevel)         {}
+func (b *slogAdapter) Debugf(string, ...any)            {}
+func (b *slogAdapter) Infof(format string, args ...any) { b.l.Debug(fmt.Sprintf(format, args...)) }
+func (b *slogAdapter) Warningf(format string, args ...any) {
 	b.l.Warn(fmt.Sprintf(format, args...))
 }
-func (b *bridge) Errorf(format string, args ...any) { b.l.Error(fmt.Sprintf(format, args...)) }
+func (b *slogAdapter) Errorf(format string, args ...any) { b.l.Error(fmt.Sprintf(format, args...)) }
 
 // Panicf must panic: Dragonboat counts on not returning from it.
-func (b *bridge) Panicf(format string, args ...any) {
+func (b *slogAdapter) Panicf(format string, args ...any) {
 	s := fmt.Sprintf(format, args...)
 	if strings.HasPrefix(s, "invalid commitTo index") {
 		s += ": this node's log lacks entries that it has acknowledged, as when its data directory was restored from a copy; start it with an empty data directory"

@@ -54,7 +54,7 @@ func (h *Heap) Bytes() uint64 {
 }
 
 // letGo says that a snapshot of a Machine was read for the last time. The directory's has nothing to give back.
-func letGo(snapshot any) {
+func releaseSnapshot(snapshot any) {
 	if s, ok := snapshot.(interface{ End() }); ok {
 		s.End()
 	}
@@ -91,36 +91,36 @@ type machine struct {
 	id     message.CompanyID
 	origin uint64 // of the batches that are answered here
 	// Of the company. The state is told of indexes as indexIn makes them; Raft's own are only in here.
-	generation uint64
-	observer   Observer
-	keepFirst  func(message.CompanyID) error // before the log is cut; may be nil
-	outgrown   func()                        // the log has outgrown the state: ask for a snapshot; must not wait
-	halt       func(error)                   // ends the node; may be nil
+	generation      uint64
+	observer        Observer
+	beforeCompact   func(message.CompanyID) error // before the log is cut; may be nil
+	enqueueSnapshot func()                        // the log has outgrown the state: ask for a snapshot; must not wait
+	halt            func(error)                   // ends the node; may be nil
 
-	mu    sync.RWMutex // guards state: Apply and Load exclusively
-	state Machine
-	over  bool // the company has begun anew: nothing of this group is applied any more
+	mu      sync.RWMutex // guards state: Apply and Load exclusively
+	state   Machine
+	retired bool // the company has begun anew: nothing of this group is applied any more
 
-	applied atomic.Uint64 // Raft's index of the last entry that state holds
-	asked   atomic.Bool   // for a snapshot that has not ended
-	saved   atomic.Int64  // when that ended last, in nanoseconds since 1970
-	changes atomic.Uint64 // messages applied since the process began
-	shifts  atomic.Uint64 // how often the group's members may have changed: entries that did not come here
-	recent  recent        // under mu
-	log     retention     // under mu
-	gap     time.Duration // as snapshotGap
-	idle    *time.Timer   // calls compactIfIdle; may be nil
-	saving  saving        // which snapshots are being written; under mu
+	applied         atomic.Uint64   // Raft's index of the last entry that state holds
+	snapshotPending atomic.Bool     // for a snapshot that has not ended
+	lastSnapshotEnd atomic.Int64    // when that ended last, in nanoseconds since 1970
+	changes         atomic.Uint64   // messages applied since the process began
+	configVersion   atomic.Uint64   // how often the group's members may have changed: entries that did not come here
+	recent          recentSizes     // under mu
+	log             retention       // under mu
+	snapshotGap     time.Duration   // as snapshotGap
+	idleTimer       *time.Timer     // calls compactIfIdle; may be nil
+	saving          activeSnapshots // which snapshots are being written; under mu
 
 	deadline atomic.Uint64 // the earliest of all keys, or 0; written under mu
 	expiry   expiry
 
-	arrivals arrivals
-	keep     sums // for VERIFY
-	space    spaces
+	applyWaiters applyWaiters
+	checksums    checksums // for VERIFY
+	space        spaceCache
 
 	batches message.BatchReader // Update's, of which there is one at a time
-	did     company.Applied     // Update's, too
+	output  company.Applied     // Update's, too
 
 	waitMu  sync.Mutex
 	waiting map[uint64]chan []company.Result // by batch number
@@ -154,26 +154,26 @@ func (c *machine) deliver(number uint64, results []company.Result) {
 }
 
 // resultMemory is memory for the results of entries between their being applied and answered, as *[]company.Result.
-var resultMemory sync.Pool
+var resultPool sync.Pool
 
 // own gives Update memory for the results of an entry of this node's: it will be the lane's.
-func (c *machine) own() {
-	if r, ok := resultMemory.Get().(*[]company.Result); ok {
-		c.did.Results = *r
+func (c *machine) acquireResults() {
+	if r, ok := resultPool.Get().(*[]company.Result); ok {
+		c.output.Results = *r
 	} else {
-		c.did.Results = nil
+		c.output.Results = nil
 	}
 }
 
 // answered has the memory of results used again.
-func answered(results []company.Result) {
-	if n := cap(results); n > 0 && n <= mostResults {
+func releaseResults(results []company.Result) {
+	if n := cap(results); n > 0 && n <= maxPooledResults {
 		clear(results)
-		resultMemory.Put(&results)
+		resultPool.Put(&results)
 	}
 }
 
-const mostResults = 1024 // whose memory is used again
+const maxPooledResults = 1024 // whose memory is used again
 
 // Update applies committed entries. It stops the node at one that this program cannot apply (OWNER7).
 func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
@@ -182,26 +182,26 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 		e := &entries[i]
 		e.Result = sm.Result{Value: e.Index}
 		if e.Index != c.applied.Load()+1 {
-			c.shifts.Add(1)
+			c.configVersion.Add(1)
 		}
 		b, err := readEntry(&c.batches, e.Cmd)
 		if err != nil {
 			return nil, c.stop(entryName(e.Index), err)
 		}
 		c.mu.Lock()
-		if c.over {
+		if c.retired {
 			c.mu.Unlock()
 			continue
 		}
-		index := indexIn(c.generation, e.Index)
+		index := globalIndex(c.generation, e.Index)
 		mine := b.Origin == c.origin
 		if mine {
-			c.own()
+			c.acquireResults()
 		}
-		c.did.Unasked = !mine
-		c.state.ApplyTo(&c.did, index, b)
+		c.output.Unasked = !mine
+		c.state.ApplyTo(&c.output, index, b)
 		c.noteDeadline()
-		c.keep.applied(index, c.state)
+		c.checksums.applied(index, c.state)
 		size := uint64(len(e.Cmd)) + entryOverhead
 		c.recent.add(size)
 		c.log.add(size, now)
@@ -209,15 +209,15 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 		c.mu.Unlock()
 		c.applied.Store(e.Index)
 		if c.observer != nil {
-			c.observer.Applied(c.id, &c.did)
+			c.observer.Applied(c.id, &c.output)
 		}
 		if mine {
-			c.deliver(b.Number, c.did.Results)
-			c.did.Results = nil
+			c.deliver(b.Number, c.output.Results)
+			c.output.Results = nil
 		}
 	}
 	c.batches.Done()
-	c.arrived()
+	c.notifyApplied()
 	c.compactIfDue()
 	return entries, nil
 }
@@ -254,9 +254,9 @@ func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection,
 		c.mu.Lock()
 		c.saving.count--
 		c.mu.Unlock()
-		letGo(s)
+		releaseSnapshot(s)
 	}()
-	if c.keepFirst != nil && c.keepFirst(c.id) != nil {
+	if c.beforeCompact != nil && c.beforeCompact(c.id) != nil {
 		return sm.ErrSnapshotStopped
 	}
 	counted := &countingWriter{Writer: w}
@@ -295,9 +295,9 @@ func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, _ <-chan
 	c.log.estimated = c.state.Bytes()
 	c.log.complete(counted.n)
 	c.noteDeadline()
-	c.applied.Store(rawIndex(c.generation, c.state.Index()))
+	c.applied.Store(raftIndex(c.generation, c.state.Index()))
 	c.mu.Unlock()
-	c.arrived()
+	c.notifyApplied()
 	if c.observer != nil {
 		c.observer.Restored(c.id)
 	}
@@ -305,8 +305,8 @@ func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, _ <-chan
 }
 
 func (c *machine) Close() error {
-	if c.idle != nil {
-		c.idle.Stop()
+	if c.idleTimer != nil {
+		c.idleTimer.Stop()
 	}
 	return nil
 }

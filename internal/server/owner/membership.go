@@ -14,11 +14,11 @@ import (
 
 // membersAgain is after how long the company is asked anew for its members: Raft drops questions while its leader changes, and says
 // nothing of that.
-const membersAgain = time.Second
+const membershipTimeout = time.Second
 
 // members asks a majority once.
-func (r *Replica) members(ctx context.Context) (m *dragonboat.Membership, err error) {
-	err = r.ask(ctx, func(ctx context.Context) error {
+func (r *Replica) queryMembership(ctx context.Context) (m *dragonboat.Membership, err error) {
+	err = r.syncRequest(ctx, func(ctx context.Context) error {
 		m, err = r.host.nh.SyncGetShardMembership(ctx, r.shard())
 		return err
 	})
@@ -27,8 +27,8 @@ func (r *Replica) members(ctx context.Context) (m *dragonboat.Membership, err er
 
 func (r *Replica) membership(ctx context.Context) (*dragonboat.Membership, error) {
 	for {
-		short, cancel := context.WithTimeout(ctx, membersAgain)
-		m, err := r.members(short)
+		short, cancel := context.WithTimeout(ctx, membershipTimeout)
+		m, err := r.queryMembership(short)
 		cancel()
 		if !errors.Is(err, dragonboat.ErrTimeout) || ctx.Err() != nil {
 			return m, err
@@ -42,20 +42,20 @@ func (r *Replica) Members(ctx context.Context, d *message.Directory) (ring.Membe
 	if err != nil {
 		return ring.Members{}, 0, fmt.Errorf("get the members of company %s: %w", r.ID, err)
 	}
-	r.known.Store(m)
-	return r.sortOut(m, d), m.ConfigChangeID, nil
+	r.lastMembership.Store(m)
+	return r.classifyMembers(m, d), m.ConfigChangeID, nil
 }
 
 // KnownMembers is Members without a question to anybody, if this replica has applied no change since it asked last.
 func (r *Replica) KnownMembers(d *message.Directory) (_ ring.Members, known bool) {
-	m := r.known.Load()
-	if m == nil || r.host.changed()[replicaKey{r.shard(), r.Replica}] != m.ConfigChangeID {
+	m := r.lastMembership.Load()
+	if m == nil || r.host.configChangeIndexes()[replicaKey{r.shard(), r.Replica}] != m.ConfigChangeID {
 		return ring.Members{}, false
 	}
-	return r.sortOut(m, d), true
+	return r.classifyMembers(m, d), true
 }
 
-func (r *Replica) sortOut(m *dragonboat.Membership, d *message.Directory) ring.Members {
+func (r *Replica) classifyMembers(m *dragonboat.Membership, d *message.Directory) ring.Members {
 	cluster := r.host.cfg.Settings.Cluster
 	out := ring.Members{Voting: map[uint64]message.NodeID{}, Joining: map[uint64]message.NodeID{}, Gone: map[uint64]bool{}, Lost: map[uint64]bool{}}
 	for replica, address := range m.Nodes {
@@ -75,7 +75,7 @@ func (r *Replica) sortOut(m *dragonboat.Membership, d *message.Directory) ring.M
 }
 
 // changed is, for each replica, the entry that changed its members last. Dragonboat tells that of all its groups at once.
-func (h *Host) changed() map[replicaKey]uint64 {
+func (h *Host) configChangeIndexes() map[replicaKey]uint64 {
 	members := map[replicaKey]uint64{}
 	if info := h.info(dragonboat.NodeHostInfoOption{SkipLogInfo: true}); info != nil {
 		for _, s := range info.ShardInfoList {
@@ -87,7 +87,7 @@ func (h *Host) changed() map[replicaKey]uint64 {
 
 // Status is what all replicas of this node know of themselves, by company.
 func (h *Host) Status() []message.ReplicaStatus {
-	members := h.changed()
+	members := h.configChangeIndexes()
 	var all []message.ReplicaStatus
 	for _, r := range h.Replicas() {
 		s := r.Status()
@@ -99,7 +99,7 @@ func (h *Host) Status() []message.ReplicaStatus {
 
 // Counts says whether a replica belongs to the company now, with or without a vote.
 func (r *Replica) Counts(ctx context.Context, replica uint64) (bool, error) {
-	m, err := r.members(ctx)
+	m, err := r.queryMembership(ctx)
 	if err != nil {
 		return false, message.Errorf(message.Unavailable, "cannot get the members of company %s: %v", r.ID, err)
 	}
@@ -113,7 +113,7 @@ func (r *Replica) Counts(ctx context.Context, replica uint64) (bool, error) {
 func (r *Replica) Take(ctx context.Context, s ring.Step, incarnation, order uint64) error {
 	nh, shard := r.host.nh, r.shard()
 	address := dragonboat.Target(target(r.host.cfg.Settings.Cluster, s.Node, incarnation))
-	err := r.ask(ctx, func(ctx context.Context) error {
+	err := r.syncRequest(ctx, func(ctx context.Context) error {
 		switch s.Kind {
 		case ring.Join:
 			return nh.SyncRequestAddNonVoting(ctx, shard, s.Replica, address, order)

@@ -10,10 +10,10 @@ import (
 
 // What replicas know of themselves names the entry that changed their members last, and another replica costs what a
 // replica costs, however many there are: many nodes ask each other all the time while owners change.
-func TestStatusOfAll(t *testing.T) {
+func TestHostStatusIsLinearAndReportsConfigChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const few, many, each = 2, 24, 5 // each: allocations for one
-		cfg := alone(t.TempDir())
+		cfg := singleNodeConfig(t.TempDir())
 		cfg.Settings.Tick = 100 // little else is to go on
 		h, err := Open(cfg)
 		if err != nil {
@@ -23,7 +23,7 @@ func TestStatusOfAll(t *testing.T) {
 		start := func(from, to message.CompanyID) {
 			for id := from; id <= to; id++ {
 				seat := Seat{Company: id, Replica: 1, Voting: true, Founders: []message.Founder{{Node: 0, Replica: 1}}}
-				if _, err := h.Start(seat, &numbers{}); err != nil {
+				if _, err := h.Start(seat, &seqMachine{}); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -42,8 +42,8 @@ func TestStatusOfAll(t *testing.T) {
 			t.Errorf("what %d replicas know takes %v allocations, what %d do %v", few, before, many, now)
 		}
 		r := h.Replica(few)
-		caughtUp(t, r)
-		_, order, err := r.Members(soon(t), &message.Directory{})
+		awaitCaughtUp(t, r)
+		_, order, err := r.Members(testContext(t), &message.Directory{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -54,7 +54,7 @@ func TestStatusOfAll(t *testing.T) {
 	})
 }
 
-func TestTargets(t *testing.T) {
+func TestParseTarget(t *testing.T) {
 	n, i, ok := parseTarget("00ff", target("00ff", 12, 3))
 	if !ok || n != 12 || i != 3 {
 		t.Errorf("%v %v %v", n, i, ok)

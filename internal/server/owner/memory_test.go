@@ -9,9 +9,9 @@ import (
 )
 
 // stalled takes nothing until it is let go.
-type stalled struct{ begun, goOn chan struct{} }
+type blockedWriter struct{ begun, goOn chan struct{} }
 
-func (w stalled) Write(p []byte) (int, error) {
+func (w blockedWriter) Write(p []byte) (int, error) {
 	select {
 	case w.begun <- struct{}{}:
 	default:
@@ -21,7 +21,7 @@ func (w stalled) Write(p []byte) (int, error) {
 }
 
 // While a snapshot is written, the pages that the state has since replaced are counted, and not a moment longer.
-func TestSnapshotsAreCounted(t *testing.T) {
+func TestMemoryCountsPagesPinnedBySnapshots(t *testing.T) {
 	m := &machine{state: NewHeap(company.Config{ID: 1, Capacity: 1 << 20}), waiting: map[uint64]chan []company.Result{}}
 	r := &Replica{machine: m, writes: newQueue(new(atomic.Int64)), reads: newQueue(new(atomic.Int64))}
 	index := uint64(0)
@@ -54,7 +54,7 @@ func TestSnapshotsAreCounted(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w := stalled{make(chan struct{}, 1), make(chan struct{})}
+		w := blockedWriter{make(chan struct{}, 1), make(chan struct{})}
 		done := make(chan error, 1)
 		go func() { done <- m.SaveSnapshot(s, w, nil, nil) }()
 		<-w.begun
@@ -83,15 +83,15 @@ func TestQueuesShareABound(t *testing.T) {
 	if n, k := put(a), put(b); n != maxQueuedBytes/message.MaxData || k != (maxQueuedAll-maxQueuedBytes)/message.MaxData {
 		t.Fatalf("%d and %d requests were taken", n, k)
 	}
-	if a.load() < maxQueuedBytes {
-		t.Errorf("%d bytes are counted", a.load())
+	if a.memoryUse() < maxQueuedBytes {
+		t.Errorf("%d bytes are counted", a.memoryUse())
 	}
 	taken := len(a.take(nil))
 	if n := put(b); n != taken {
 		t.Errorf("%d were taken by one, the other took %d", taken, n)
 	}
 	a.close()
-	for b.load() > 0 {
+	for b.memoryUse() > 0 {
 		b.done(len(b.take(nil)), 0)
 	}
 	if all.Load() != 0 {

@@ -64,7 +64,7 @@ func (l testLink) SendChunk(_ context.Context, to message.NodeID, _ uint64, payl
 
 // config returns the configuration of a node, with an election timeout of 200 ms.
 func (n *testNetwork) config(id message.NodeID, dir string) Config {
-	cfg := alone(dir)
+	cfg := singleNodeConfig(dir)
 	cfg.Node, cfg.Carrier, cfg.Inbox = id, testLink{n, id}, &n.inboxes[id]
 	cfg.Settings.Tick = 20
 	return cfg
@@ -73,7 +73,7 @@ func (n *testNetwork) config(id message.NodeID, dir string) Config {
 // testOwner is a host that runs one replica of company 1.
 type testOwner struct {
 	*Replica
-	state *numbers
+	state *seqMachine
 	close func()
 }
 
@@ -84,7 +84,7 @@ func startOwner(t *testing.T, cfg Config, seat Seat) testOwner {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := testOwner{state: &numbers{}, close: sync.OnceFunc(h.Close)}
+	o := testOwner{state: &seqMachine{}, close: sync.OnceFunc(h.Close)}
 	t.Cleanup(o.close)
 	h.Know(1, []message.Owner{{Node: 0, Replica: 1}, {Node: 1, Replica: 2}, {Node: 2, Replica: 3}})
 	seat.Company, seat.Replica = 1, uint64(cfg.Node)+1

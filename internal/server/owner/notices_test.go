@@ -12,12 +12,12 @@ import (
 )
 
 // overheard is a network that tells the commit index of each Replicate.
-type overheard struct {
-	nowhere
+type commitRecorder struct {
+	nullCarrier
 	commits chan uint64
 }
 
-func (o overheard) SendRaft(_ message.NodeID, _ uint64, parts ...[]byte) error {
+func (o commitRecorder) SendRaft(_ message.NodeID, _ uint64, parts ...[]byte) error {
 	var b pb.MessageBatch
 	err := b.Unmarshal(bytes.Join(parts, nil))
 	for _, m := range b.Requests {
@@ -28,23 +28,23 @@ func (o overheard) SendRaft(_ message.NodeID, _ uint64, parts ...[]byte) error {
 	return err
 }
 
-func TestANoticeIsHeldAndNotLost(t *testing.T) {
-	cfg, net := alone(t.TempDir()), overheard{commits: make(chan uint64, 4)}
+func TestCommitNoticeIsDeferredNotLost(t *testing.T) {
+	cfg, net := singleNodeConfig(t.TempDir()), commitRecorder{commits: make(chan uint64, 4)}
 	cfg.Carrier = net
-	h, r, _, err := openAlone(cfg)
+	h, r, _, err := openSingleNode(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer h.Close()
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	propose(r, 1, 0) // after which no lane sets what is expected
 	leaves := func(commit uint64, entries ...pb.Entry) bool {
-		return len(h.withoutNotices(place{1, 1}, []pb.Message{{Type: pb.Replicate, ShardID: r.shard(), From: r.Replica, To: 2, Commit: commit, Entries: entries}})) == 1
+		return len(h.deferNotices(nodeAddr{1, 1}, []pb.Message{{Type: pb.Replicate, ShardID: r.shard(), From: r.Replica, To: 2, Commit: commit, Entries: entries}})) == 1
 	}
 	if !leaves(1) {
 		t.Error("a notice is held although no entry is expected")
 	}
-	r.expect(true)
+	r.setDeferNotices(true)
 	if !leaves(2, pb.Entry{}) || leaves(3) {
 		t.Error("under a crowd entries are to leave at once, and notices not")
 	}
@@ -54,7 +54,7 @@ func TestANoticeIsHeldAndNotLost(t *testing.T) {
 }
 
 // Raft sends a follower nothing until it hears how its snapshot has ended, which Dragonboat's own clock would tell it days later.
-func TestRaftHearsOfSnapshots(t *testing.T) {
+func TestSnapshotStatusIsDeliveredWithBackoff(t *testing.T) {
 	h := emptyHost(Config{})
 	r := newReplica(h, Seat{Company: 1, Replica: 1}, nil)
 	h.replicas[1].Store(r)
@@ -64,11 +64,11 @@ func TestRaftHearsOfSnapshots(t *testing.T) {
 		failed bool
 		after  time.Duration
 	}{{true, election}, {true, 2 * election}, {true, 4 * election}, {false, election}, {true, election}} {
-		p.sent(info, c.failed)
-		if early := p.appendStatuses(nil, p.run+c.after-1); len(early) > 0 {
+		p.snapshotSent(info, c.failed)
+		if early := p.appendStatuses(nil, p.clock+c.after-1); len(early) > 0 {
 			t.Fatalf("%d: told before %v", i, c.after)
 		}
-		got := p.appendStatuses(nil, p.run+c.after+p.times.Look()+p.times.Tick)
+		got := p.appendStatuses(nil, p.clock+c.after+p.times.Look()+p.times.Tick)
 		if len(got) != 1 || got[0].Type != pb.SnapshotStatus || got[0].From != 2 || got[0].To != 1 || got[0].Reject != c.failed {
 			t.Fatalf("%d: %+v", i, got)
 		}

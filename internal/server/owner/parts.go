@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	partFrom = 16 << 10 // commands from here on are sent from where they lie: they never change
+	minZeroCopyBytes = 16 << 10 // commands from here on are sent from where they lie: they never change
 
 	// Of the encoding of pb.MessageBatch, pb.Message (protocol buffers) and pb.Entry (Colfer).
 	requestsKey = 1<<3 | 2
@@ -22,7 +22,7 @@ const (
 func encodeParts(b *pb.MessageBatch) ([][]byte, error) {
 	long := false
 	for i := range b.Requests {
-		long = long || hasLong(&b.Requests[i])
+		long = long || hasLargeCommand(&b.Requests[i])
 	}
 	if !long {
 		payload, err := b.Marshal()
@@ -42,9 +42,9 @@ func encodeParts(b *pb.MessageBatch) ([][]byte, error) {
 	return append(w.parts, w.b), nil
 }
 
-func hasLong(m *pb.Message) bool {
+func hasLargeCommand(m *pb.Message) bool {
 	for i := range m.Entries {
-		if len(m.Entries[i].Cmd) >= partFrom {
+		if len(m.Entries[i].Cmd) >= minZeroCopyBytes {
 			return true
 		}
 	}
@@ -84,7 +84,7 @@ func (w *partsWriter) message(m *pb.Message) error {
 	for i := range m.Entries {
 		e := &m.Entries[i]
 		w.head(entriesKey, e.Size())
-		if len(e.Cmd) < partFrom {
+		if len(e.Cmd) < minZeroCopyBytes {
 			if err := w.marshal(e); err != nil {
 				return err
 			}

@@ -20,13 +20,13 @@ func TestPartsDecodeToTheBatch(t *testing.T) {
 				LogTerm: 3, LogIndex: number.Draw(t, "index"), Commit: 9, Reject: rapid.Bool().Draw(t, "reject"), Hint: 4, HintHigh: number.Draw(t, "hint")}
 			m.Snapshot.Index = number.Draw(t, "snapshot")
 			for range rapid.IntRange(0, 4).Draw(t, "entries") {
-				n := rapid.SampledFrom([]int{0, 1, 127, 128, partFrom - 1, partFrom, partFrom + 1, 3 << 20}).Draw(t, "bytes")
+				n := rapid.SampledFrom([]int{0, 1, 127, 128, minZeroCopyBytes - 1, minZeroCopyBytes, minZeroCopyBytes + 1, 3 << 20}).Draw(t, "bytes")
 				e := pb.Entry{Term: number.Draw(t, "term"), Index: number.Draw(t, "index"), Type: pb.EncodedEntry, Key: number.Draw(t, "key"),
 					ClientID: number.Draw(t, "client"), SeriesID: number.Draw(t, "series"), RespondedTo: number.Draw(t, "responded")}
 				if n > 0 {
 					e.Cmd = bytes.Repeat([]byte{byte(n), 5}, n/2+1)[:n]
 				}
-				if n >= partFrom {
+				if n >= minZeroCopyBytes {
 					long = append(long, e.Cmd)
 				}
 				m.Entries = append(m.Entries, e)

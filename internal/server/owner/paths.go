@@ -47,7 +47,7 @@ type virtualFS struct {
 }
 
 // virtualize returns the file system that Dragonboat gets, and the path of its directory there.
-func (s *sentinel) virtualize(format int, deployment uint64) (_ vfs.FS, nodeHostDir string, err error) {
+func (s *diskGuard) virtualize(format int, deployment uint64) (_ vfs.FS, nodeHostDir string, err error) {
 	v := &virtualFS{FS: s.fs, root: virtualDir, dir: s.dir, snapshots: fmt.Sprintf("/%020d/snapshot-part-", deployment)}
 	if format < virtualFrom {
 		if v.root, err = filepath.Abs(s.dir); err != nil {
@@ -67,7 +67,7 @@ func (s *sentinel) virtualize(format int, deployment uint64) (_ vfs.FS, nodeHost
 
 // hostDir finds the directory that holds the replicas; a new node names it after the host. There can be others without
 // replicas: older programs created one at each refused start under a new host name.
-func (s *sentinel) hostDir(host string) (string, error) {
+func (s *diskGuard) hostDir(host string) (string, error) {
 	dir := filepath.Join(s.dir, raftDir)
 	names, err := s.fs.List(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -19,7 +19,7 @@ func snapshotted(t *testing.T, cfg Config) string {
 	o := startOwner(t, cfg, founderSeat(1))
 	defer o.close()
 	commitAtLeader(t, []testOwner{o}, 1, 0)
-	if err := o.Seal(soon(t)); err != nil {
+	if err := o.Seal(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	log, err := o.host.nh.GetLogReader(1)
@@ -86,10 +86,10 @@ func TestRelocatedDirectoryRebuildsAReplica(t *testing.T) {
 					leader := startOwner(t, cfg, founderSeat(1))
 					commitAtLeader(t, []testOwner{leader}, 2, 0)
 					joiner := startOwner(t, net.config(1, t.TempDir()), Seat{Join: true})
-					members, err := leader.membership(soon(t))
+					members, err := leader.membership(testContext(t))
 					must(t, err)
-					must(t, leader.Take(soon(t), ring.Step{Kind: ring.Join, Node: 1, Replica: 2}, 1, members.ConfigChangeID))
-					waitUntil(t, "the new replica has caught up", func() bool { leader.stir(); return joiner.has(1) && joiner.has(2) })
+					must(t, leader.Take(testContext(t), ring.Step{Kind: ring.Join, Node: 1, Replica: 2}, 1, members.ConfigChangeID))
+					waitUntil(t, "the new replica has caught up", func() bool { leader.keepActive(); return joiner.has(1) && joiner.has(2) })
 				})
 			})
 		}

@@ -15,24 +15,24 @@ import (
 // dead meanwhile, elected another one, which did the same, and so on until the replica had caught up. And as long as it
 // had not answered, it was sent the same again with each heartbeat.
 const (
-	pieceBytes   = 4 << 20 // but for an entry that is larger alone
-	pieceEntries = 256     // each is looked up by itself, which takes about a tenth of a millisecond
+	maxReadBytes   = 4 << 20 // but for an entry that is larger alone
+	maxReadEntries = 256     // each is looked up by itself, which takes about a tenth of a millisecond
 )
 
 // While clients write, every commit makes the leader read another piece for a follower that has restarted, and the next
 // write waits for it. So a log that has just been appended to is read in smaller pieces.
 const (
-	busyEntries = 24
-	busyFor     = 50 * time.Millisecond // after an append
+	maxBusyReadEntries = 24
+	busyFor            = 50 * time.Millisecond // after an append
 )
 
 // pieces is a log of which no more than a piece is read at once.
-type pieces struct {
+type boundedLog struct {
 	raftio.ILogDB
 	busyUntil [256]atomic.Int64 // coalesce.Now, by the shard's lowest byte; a collision only makes pieces smaller
 }
 
-func (p *pieces) SaveRaftState(updates []pb.Update, worker uint64) error {
+func (p *boundedLog) SaveRaftState(updates []pb.Update, worker uint64) error {
 	err := p.ILogDB.SaveRaftState(updates, worker)
 	for i := range updates {
 		if u := &updates[i]; len(u.EntriesToSave) > 0 {
@@ -44,18 +44,18 @@ func (p *pieces) SaveRaftState(updates []pb.Update, worker uint64) error {
 
 // IterateEntries appends entries to ents. A size above maxSize tells Dragonboat that there are more; it then leaves out
 // the last one of them, if it is not the only one.
-func (p *pieces) IterateEntries(ents []pb.Entry, size, shard, replica, low, high, maxSize uint64) ([]pb.Entry, uint64, error) {
+func (p *boundedLog) IterateEntries(ents []pb.Entry, size, shard, replica, low, high, maxSize uint64) ([]pb.Entry, uint64, error) {
 	if maxSize == 0 { // one entry
 		return p.ILogDB.IterateEntries(ents, size, shard, replica, low, high, maxSize)
 	}
-	count := uint64(pieceEntries)
+	count := uint64(maxReadEntries)
 	if int64(coalesce.Now()) < p.busyUntil[byte(shard)].Load() {
-		count = busyEntries
+		count = maxBusyReadEntries
 	}
-	most, end := min(maxSize, pieceBytes), min(high, low+count)
+	limit, end := min(maxSize, maxReadBytes), min(high, low+count)
 	had := uint64(len(ents))
-	ents, size, err := p.ILogDB.IterateEntries(ents, size, shard, replica, low, end, most)
-	if err == nil && (size > most || end < high && uint64(len(ents))-had == end-low) {
+	ents, size, err := p.ILogDB.IterateEntries(ents, size, shard, replica, low, end, limit)
+	if err == nil && (size > limit || end < high && uint64(len(ents))-had == end-low) {
 		size = max(size, maxSize+1)
 	}
 	return ents, size, err

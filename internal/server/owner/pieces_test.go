@@ -15,12 +15,12 @@ import (
 // longLog is a log of entries of one size, read as Dragonboat's is.
 type longLog struct {
 	raftio.ILogDB
-	entry uint64
-	most  uint64 // that was asked for
+	entry        uint64
+	largestLimit uint64 // that was asked for
 }
 
 func (l *longLog) IterateEntries(ents []pb.Entry, size, _, _, low, high, maxSize uint64) ([]pb.Entry, uint64, error) {
-	l.most = max(l.most, maxSize)
+	l.largestLimit = max(l.largestLimit, maxSize)
 	for ; low < high && (maxSize == 0 || size <= maxSize); low++ {
 		ents = append(ents, pb.Entry{Index: low})
 		size += l.entry
@@ -29,7 +29,7 @@ func (l *longLog) IterateEntries(ents []pb.Entry, size, _, _, low, high, maxSize
 }
 
 // No more than a piece is read at once, and what is read says whether there is more.
-func TestLogIsReadInPieces(t *testing.T) {
+func TestLogReadsAreBounded(t *testing.T) {
 	for _, row := range []struct {
 		name              string
 		entry, high, most uint64
@@ -37,28 +37,28 @@ func TestLogIsReadInPieces(t *testing.T) {
 		more              bool
 		asked             uint64
 	}{
-		{"all of it", 1 << 20, 3, 64 << 20, 2, false, pieceBytes},
-		{"exactly a piece", 1 << 20, 5, 64 << 20, 4, false, pieceBytes},
-		{"a piece of it", 1 << 20, 100, 64 << 20, 5, true, pieceBytes},
-		{"one that is larger", 8 << 20, 100, 64 << 20, 1, true, pieceBytes},
-		{"one that is larger and the last", 8 << 20, 2, 64 << 20, 1, true, pieceBytes},
+		{"all of it", 1 << 20, 3, 64 << 20, 2, false, maxReadBytes},
+		{"exactly a piece", 1 << 20, 5, 64 << 20, 4, false, maxReadBytes},
+		{"a piece of it", 1 << 20, 100, 64 << 20, 5, true, maxReadBytes},
+		{"one that is larger", 8 << 20, 100, 64 << 20, 1, true, maxReadBytes},
+		{"one that is larger and the last", 8 << 20, 2, 64 << 20, 1, true, maxReadBytes},
 		{"less than a piece", 1 << 20, 100, 2 << 20, 3, true, 2 << 20},
-		{"many", 100, 1000, 64 << 20, pieceEntries, true, pieceBytes},
-		{"as many as a piece has", 100, 1 + pieceEntries, 64 << 20, pieceEntries, false, pieceBytes},
+		{"many", 100, 1000, 64 << 20, maxReadEntries, true, maxReadBytes},
+		{"as many as a piece has", 100, 1 + maxReadEntries, 64 << 20, maxReadEntries, false, maxReadBytes},
 		{"its term", 1 << 20, 2, 0, 1, true, 0},
 	} {
 		l := &longLog{entry: row.entry}
-		ents, size, err := (&pieces{ILogDB: l}).IterateEntries(nil, 0, 1, 1, 1, row.high, row.most)
-		if err != nil || len(ents) != row.entries || size > row.most != row.more || l.most != row.asked {
-			t.Errorf("%s: %d entries, more: %v, asked for %d bytes, %v", row.name, len(ents), size > row.most, l.most, err)
+		ents, size, err := (&boundedLog{ILogDB: l}).IterateEntries(nil, 0, 1, 1, 1, row.high, row.most)
+		if err != nil || len(ents) != row.entries || size > row.most != row.more || l.largestLimit != row.asked {
+			t.Errorf("%s: %d entries, more: %v, asked for %d bytes, %v", row.name, len(ents), size > row.most, l.largestLimit, err)
 		}
 	}
 }
 
 func (*longLog) SaveRaftState([]pb.Update, uint64) error { return nil }
 
-func TestBusyLogIsReadInSmallPieces(t *testing.T) {
-	p := &pieces{ILogDB: &longLog{entry: 100}}
+func TestBusyLogReadsAreSmaller(t *testing.T) {
+	p := &boundedLog{ILogDB: &longLog{entry: 100}}
 	if err := p.SaveRaftState([]pb.Update{{ShardID: 1, EntriesToSave: make([]pb.Entry, 1)}, {ShardID: 2}}, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func TestBusyLogIsReadInSmallPieces(t *testing.T) {
 		t.Fatal("an append does not make the log busy")
 	}
 	p.busyUntil[1].Add(int64(time.Hour))
-	for shard, want := range map[uint64]int{1: busyEntries, 2: pieceEntries} {
+	for shard, want := range map[uint64]int{1: maxBusyReadEntries, 2: maxReadEntries} {
 		if ents, size, err := p.IterateEntries(nil, 0, shard, 1, 1, 1000, 1<<20); err != nil || len(ents) != want || size <= 1<<20 {
 			t.Errorf("shard %d: %d entries, size %d, %v", shard, len(ents), size, err)
 		}
@@ -76,14 +76,14 @@ func TestBusyLogIsReadInSmallPieces(t *testing.T) {
 // What a replica starts with from its log, piece by piece, is the whole log.
 func TestLongLogIsReplayed(t *testing.T) {
 	slow.Skip(t)
-	cfg := alone(t.TempDir())
+	cfg := singleNodeConfig(t.TempDir())
 	cfg.Settings.Tick = 10 // a candidate reads the last entry with each of its elections
-	h, r, _, err := openAlone(cfg)
+	h, r, _, err := openSingleNode(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	caughtUp(t, r)
-	const writes = 2*pieceEntries + 8
+	awaitCaughtUp(t, r)
+	const writes = 2*maxReadEntries + 8
 	for seq := range uint64(writes) {
 		size := 10
 		if seq < 8 {
@@ -94,12 +94,12 @@ func TestLongLogIsReplayed(t *testing.T) {
 		}
 	}
 	h.Close()
-	h, r, state, err := openAlone(cfg)
+	h, r, state, err := openSingleNode(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer h.Close()
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	log, err := h.nh.GetLogReader(r.shard())
 	if err != nil {
 		t.Fatal(err)
@@ -111,7 +111,7 @@ func TestLongLogIsReplayed(t *testing.T) {
 		for _, e := range some {
 			size += len(e.Cmd)
 		}
-		if err != nil || len(some) == 0 || some[0].Index != next || size > pieceBytes || len(some) > pieceEntries {
+		if err != nil || len(some) == 0 || some[0].Index != next || size > maxReadBytes || len(some) > maxReadEntries {
 			t.Fatalf("from %d on %d entries of %d bytes at once, %v", next, len(some), size, err)
 		}
 		if next = some[len(some)-1].Index + 1; next > last && piece < 3 {

@@ -35,10 +35,10 @@ func TestPowerLoss(t *testing.T) {
 	for node := range powerNodes {
 		nodes.Go(func() {
 			rnd := rand.New(rand.NewPCG(uint64(node), 1))
-			var w *world
+			var w *crashNode
 			for losses := 0; losses < each && !t.Failed(); {
 				if w == nil || w.lives > powerLives {
-					w = &world{t: t, rnd: rnd, fs: newCrashFS(), dir: filepath.Join(t.TempDir(), fmt.Sprint(node)), acked: map[uint64]bool{}}
+					w = &crashNode{t: t, rnd: rnd, fs: newCrashFS(), dir: filepath.Join(t.TempDir(), fmt.Sprint(node)), acked: map[uint64]bool{}}
 				}
 				if rnd.IntN(4) == 0 {
 					w.run(false)
@@ -59,7 +59,7 @@ func TestPowerLoss(t *testing.T) {
 }
 
 // world is a node and what is known of it.
-type world struct {
+type crashNode struct {
 	t     *testing.T
 	rnd   *rand.Rand
 	fs    *crashFS
@@ -72,16 +72,16 @@ type world struct {
 }
 
 // run is a life of the node, up to its end.
-func (w *world) run(power bool) {
+func (w *crashNode) run(power bool) {
 	w.lives++
-	cfg := alone("/node")
+	cfg := singleNodeConfig("/node")
 	cfg.Files = w.fs
-	h, r, state, err := openAlone(cfg)
+	h, r, state, err := openSingleNode(cfg)
 	if err != nil {
 		w.t.Error(err)
 		return
 	}
-	caughtUp(w.t, r)
+	awaitCaughtUp(w.t, r)
 	var seqs []uint64
 	r.View(func(Machine) { seqs = append(seqs, state.seqs...) })
 	w.check(seqs)
@@ -143,7 +143,7 @@ func (w *world) run(power bool) {
 }
 
 // check compares what the node has after its start with what it was asked and has answered.
-func (w *world) check(seqs []uint64) {
+func (w *crashNode) check(seqs []uint64) {
 	seen := map[uint64]bool{}
 	for i, seq := range seqs {
 		if seen[seq] || seq >= w.next {

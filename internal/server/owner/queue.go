@@ -18,50 +18,50 @@ const (
 
 // request is a message that waits, and where its answer goes.
 type request struct {
-	m     *message.Message
-	reply func(*message.Message)
-	at    time.Time
-	since stall.Moment // the same by the clock of gaps; 0 for a read
+	m         *message.Message
+	reply     func(*message.Message)
+	at        time.Time
+	stallMark stall.Moment // the same by the clock of gaps; 0 for a read
 }
 
 // queue holds requests until a lane takes all of them at once: that is the whole of group commit.
 //
 // How long it gathers them before a lane may is for gather to say. A full entry does not wait.
 type queue struct {
-	mu     sync.Mutex
-	ready  sync.Cond
-	items  []request
-	bytes  int
-	under  int         // requests that lanes have taken and not yet done
-	first  bool        // one must not wait: it came by putFirst, or is a step of a snapshot, for which writers of all companies wait
-	gather gather      // knows of no crowd where rest is nil
-	rest   *time.Timer // since nothing is under way; nil where nobody is waited for
-	rested bool        // it has fired
-	paused bool        // the proposal workers take no requests: see Replica.HandOver
-	closed bool
-	all    *atomic.Int64 // bytes in all queues of the node
+	mu           sync.Mutex
+	ready        sync.Cond
+	items        []request
+	bytes        int
+	inFlight     int         // requests that lanes have taken and not yet done
+	urgent       bool        // one must not wait: it came by putFirst, or is a step of a snapshot, for which writers of all companies wait
+	policy       batchPolicy // knows of no crowd where rest is nil
+	delayTimer   *time.Timer // since nothing is under way; nil where nobody is waited for
+	delayElapsed bool        // it has fired
+	paused       bool        // the proposal workers take no requests: see Replica.HandOver
+	closed       bool
+	nodeBytes    *atomic.Int64 // bytes in all queues of the node
 }
 
-func newQueue(all *atomic.Int64) *queue {
-	q := &queue{all: all}
+func newQueue(nodeBytes *atomic.Int64) *queue {
+	q := &queue{nodeBytes: nodeBytes}
 	q.ready.L = &q.mu
 	return q
 }
 
 // newGathering makes a queue that waits for those who come back.
-func newGathering(all *atomic.Int64) *queue {
-	q := newQueue(all)
-	q.rest = time.AfterFunc(time.Hour, q.hasRested)
-	q.rest.Stop()
+func newBatchingQueue(nodeBytes *atomic.Int64) *queue {
+	q := newQueue(nodeBytes)
+	q.delayTimer = time.AfterFunc(time.Hour, q.onDelayElapsed)
+	q.delayTimer.Stop()
 	return q
 }
 
 // hasRested takes no part in what has begun meanwhile: each done that leaves nothing under way says anew.
-func (q *queue) hasRested() {
+func (q *queue) onDelayElapsed() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.rested = true
-	q.tell()
+	q.delayElapsed = true
+	q.signalIfDue()
 }
 
 // put says whether there was room.
@@ -71,17 +71,17 @@ func (q *queue) put(r request) bool {
 	if q.closed || len(q.items) >= maxQueued || q.bytes+len(r.m.Data) > maxQueuedBytes {
 		return false
 	}
-	if q.all.Add(int64(len(r.m.Data))) > maxQueuedAll {
-		q.all.Add(-int64(len(r.m.Data)))
+	if q.nodeBytes.Add(int64(len(r.m.Data))) > maxQueuedAll {
+		q.nodeBytes.Add(-int64(len(r.m.Data)))
 		return false
 	}
 	q.items = append(q.items, r)
 	q.bytes += len(r.m.Data)
-	q.first = q.first || r.m.Op == message.SNAP
-	if q.rest != nil {
-		q.gather.seen(len(q.items), q.under)
+	q.urgent = q.urgent || r.m.Op == message.SNAP
+	if q.delayTimer != nil {
+		q.policy.noteEnqueue(len(q.items), q.inFlight)
 	}
-	q.tell()
+	q.signalIfDue()
 	return true
 }
 
@@ -90,14 +90,14 @@ func (q *queue) due() bool {
 	if q.paused {
 		return false
 	}
-	if len(q.items) > 0 && (q.first || q.bytes >= message.MaxBatch || len(q.items) >= message.MaxMessages) {
+	if len(q.items) > 0 && (q.urgent || q.bytes >= message.MaxBatch || len(q.items) >= message.MaxMessages) {
 		return true
 	}
-	return q.gather.due(len(q.items), q.bytes, q.under, q.rested)
+	return q.policy.due(len(q.items), q.bytes, q.inFlight, q.delayElapsed)
 }
 
 // tell wakes a lane if there is something for it.
-func (q *queue) tell() {
+func (q *queue) signalIfDue() {
 	if q.due() {
 		q.ready.Signal()
 	}
@@ -107,13 +107,13 @@ func (q *queue) tell() {
 func (q *queue) done(n int, took time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.under -= n
-	q.gather.done(took)
-	if q.rest != nil && q.under == 0 && q.gather.many() && !q.closed {
-		q.rested = false
-		q.rest.Reset(q.gather.lag())
+	q.inFlight -= n
+	q.policy.noteLatency(took)
+	if q.delayTimer != nil && q.inFlight == 0 && q.policy.manyClients() && !q.closed {
+		q.delayElapsed = false
+		q.delayTimer.Reset(q.policy.delay())
 	}
-	q.tell()
+	q.signalIfDue()
 }
 
 // pause stops or resumes the proposal workers (lanes). Requests are still accepted.
@@ -121,15 +121,15 @@ func (q *queue) pause(on bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.paused = on
-	q.first = q.first || !on && len(q.items) > 0 // they have waited long enough
-	q.tell()
+	q.urgent = q.urgent || !on && len(q.items) > 0 // they have waited long enough
+	q.signalIfDue()
 }
 
 // idle reports whether all requests that the proposal workers have taken are answered.
 func (q *queue) idle() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.under == 0
+	return q.inFlight == 0
 }
 
 // putFirst goes before all others and always has room: a new leader's first entry.
@@ -137,12 +137,12 @@ func (q *queue) putFirst(r request) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.items = append([]request{r}, q.items...)
-	q.first = true
+	q.urgent = true
 	q.ready.Signal()
 }
 
 // headroom is what a message costs in a batch besides its data: all its other fields at their usual size.
-const headroom = 512
+const messageOverhead = 512
 
 // take waits for requests and gives as many as fit in one Raft entry, none when the queue was closed.
 // It reuses buf. Who took them says when they are done.
@@ -152,29 +152,29 @@ func (q *queue) take(buf []request) []request {
 	for !q.due() && !q.closed {
 		q.ready.Wait()
 	}
-	if q.rest != nil {
-		q.rest.Stop()
-		q.gather.taking(len(q.items), q.under)
+	if q.delayTimer != nil {
+		q.delayTimer.Stop()
+		q.policy.noteTake(len(q.items), q.inFlight)
 	}
-	q.first = false
+	q.urgent = false
 	n, size := 0, 0
 	for n < len(q.items) && n < message.MaxMessages {
 		m := q.items[n].m
-		more := headroom + len(m.Data) + len(m.Blocks)*40
+		more := messageOverhead + len(m.Data) + len(m.Blocks)*40
 		if n > 0 && size+more > message.MaxBatch {
 			break
 		}
 		size += more
 		q.bytes -= len(m.Data)
-		q.all.Add(-int64(len(m.Data)))
+		q.nodeBytes.Add(-int64(len(m.Data)))
 		n++
 	}
-	q.under += n
+	q.inFlight += n
 	buf = append(buf[:0], q.items[:n]...)
 	rest := copy(q.items, q.items[n:])
 	clear(q.items[rest:])
 	q.items = q.items[:rest]
-	q.tell() // another lane
+	q.signalIfDue() // another lane
 	return buf
 }
 
@@ -183,27 +183,27 @@ func (q *queue) close() []request {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.closed = true
-	if q.rest != nil {
-		q.rest.Stop()
+	if q.delayTimer != nil {
+		q.delayTimer.Stop()
 	}
 	left := q.items
 	q.items = nil
-	q.all.Add(-int64(q.bytes))
+	q.nodeBytes.Add(-int64(q.bytes))
 	q.bytes = 0
 	q.ready.Broadcast()
 	return left
 }
 
 // crowded says whether many clients are at work.
-func (q *queue) crowded() bool {
+func (q *queue) manyClients() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.gather.many()
+	return q.policy.manyClients()
 }
 
 // load is about how many bytes the waiting requests take.
-func (q *queue) load() uint64 {
+func (q *queue) memoryUse() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return uint64(q.bytes + headroom*len(q.items))
+	return uint64(q.bytes + messageOverhead*len(q.items))
 }

@@ -10,25 +10,25 @@ import (
 )
 
 // OWNER4: a queue never holds more than its bounds, loses nothing that it took, and keeps the order.
-func TestQueue(t *testing.T) {
+func TestQueueKeepsOrderAndBounds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		q := newQueue(new(atomic.Int64))
 		var want, got []uint64
-		seq, under := uint64(0), 0
+		seq, inFlight := uint64(0), 0
 		take := func() {
 			if len(got) == len(want) {
 				return
 			}
-			if len(want)-len(got) < under { // it waits for what is under way
-				q.done(under, 0)
-				under = 0
+			if len(want)-len(got) < inFlight { // it waits for what is under way
+				q.done(inFlight, 0)
+				inFlight = 0
 			}
 			size := 0
 			batch := q.take(nil)
-			under += len(batch)
+			inFlight += len(batch)
 			for i, r := range batch {
 				got = append(got, r.m.Seq)
-				size += len(r.m.Data) + headroom
+				size += len(r.m.Data) + messageOverhead
 				if i > 0 && size > message.MaxBatch {
 					t.Fatalf("a batch of %d bytes", size)
 				}
@@ -74,7 +74,7 @@ func TestGroupCommit(t *testing.T) {
 	take := func(want int) {
 		t.Helper()
 		if !q.due() {
-			t.Fatalf("%d wait with %d under way", len(q.items), q.under)
+			t.Fatalf("%d wait with %d under way", len(q.items), q.inFlight)
 		}
 		if got := len(q.take(nil)); got != want {
 			t.Fatalf("took %d, want %d", got, want)
@@ -83,7 +83,7 @@ func TestGroupCommit(t *testing.T) {
 	waits := func() {
 		t.Helper()
 		if q.due() {
-			t.Fatalf("%d of them go with %d under way", len(q.items), q.under)
+			t.Fatalf("%d of them go with %d under way", len(q.items), q.inFlight)
 		}
 	}
 	waits()
@@ -111,7 +111,7 @@ func TestGroupCommit(t *testing.T) {
 	take(2) // neither does a step of a snapshot
 	put(1)
 	waits()
-	q.done(q.under, 0)
+	q.done(q.inFlight, 0)
 	take(1)
 	put(2)
 	take(2) // a full entry's worth of bytes goes, too

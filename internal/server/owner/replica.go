@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	proposeLanes = 4 // entries of a company in flight
-	readLanes    = 1 // ReadIndex rounds of a company in flight: a second one halves the batches and gains nothing
+	proposalWorkers = 4 // entries of a company in flight
+	readWorkers     = 1 // ReadIndex rounds of a company in flight: a second one halves the batches and gains nothing
 
 	// How long an entry may be under way before its messages are answered Retry. Clients try again
 	// much sooner; this only bounds what a lane waits for.
@@ -43,37 +43,37 @@ type Replica struct {
 	Generation uint64 // of the company
 	Replica    uint64
 
-	host    *Host
-	session *client.Session // Dragonboat's that stands for none: what repeats a request is known to the company
-	machine *machine
-	lead    atomic.Pointer[leadership]
-	writes  *queue
-	reads   *queue
-	number  atomic.Uint64
-	copies  copies
-	acks    acks
-	flying  atomic.Int64 // bytes of entries that were proposed and have no outcome yet
-	paced   paced
-	notices notices
-	owing   atomic.Bool                           // the last entry had changes that every owner must have
-	known   atomic.Pointer[dragonboat.Membership] // as a majority said last
-	handing atomic.Bool                           // HandOver is running
-	sized   atomic.Bool                           // caches Sized
-	lanes   sync.WaitGroup
-	ended   chan struct{} // closed by stop
+	host            *Host
+	session         *client.Session // Dragonboat's that stands for none: what repeats a request is known to the company
+	machine         *machine
+	lead            atomic.Pointer[leadership]
+	writes          *queue
+	reads           *queue
+	lastBatchNumber atomic.Uint64
+	duplicates      duplicates
+	acks            ackTracker
+	inFlightBytes   atomic.Int64 // bytes of entries that were proposed and have no outcome yet
+	paced           paceState
+	notices         commitNotices
+	lastNeededAll   atomic.Bool                           // the last entry had changes that every owner must have
+	lastMembership  atomic.Pointer[dragonboat.Membership] // as a majority said last
+	handingOver     atomic.Bool                           // HandOver is running
+	sized           atomic.Bool                           // caches Sized
+	workers         sync.WaitGroup
+	stopped         chan struct{} // closed by stop
 
-	hold    atomic.Pointer[hold]
-	barred  atomic.Uint64 // no lease in this term of Raft, nor before it
-	renewal chan struct{} // has room for one
+	lease       atomic.Pointer[leaderLease]
+	revokedTerm atomic.Uint64 // no lease in this term of Raft, nor before it
+	renewal     chan struct{} // has room for one
 
 	elapsedMu sync.Mutex
 	lastBatch time.Time // when this leader last proposed
 }
 
 func newReplica(h *Host, seat Seat, m *machine) *Replica {
-	r := &Replica{ID: seat.Company, Generation: seat.Generation, Replica: seat.Replica, host: h, machine: m, writes: newGathering(&h.queued), reads: newQueue(&h.queued), ended: make(chan struct{}), renewal: make(chan struct{}, 1)}
+	r := &Replica{ID: seat.Company, Generation: seat.Generation, Replica: seat.Replica, host: h, machine: m, writes: newBatchingQueue(&h.queued), reads: newQueue(&h.queued), stopped: make(chan struct{}), renewal: make(chan struct{}, 1)}
 	r.acks.r = r
-	r.paced = paced{pace.New(h.pacer.times), map[uint64]place{}, map[uint64]int{}}
+	r.paced = paceState{pace.New(h.pacer.times), map[uint64]nodeAddr{}, map[uint64]int{}}
 	r.lead.Store(&leadership{node: message.NoNode, over: make(chan struct{}), since: time.Now()})
 	return r
 }
@@ -84,20 +84,20 @@ func (r *Replica) shard() uint64 { return shardOf(r.ID, r.Generation) }
 func (r *Replica) start() {
 	r.session = r.host.nh.GetNoOPSession(r.shard())
 	r.machine.expiry.wake = make(chan struct{}, 1)
-	for range proposeLanes {
-		r.lanes.Go(func() { r.lane(r.writes, r.propose) })
+	for range proposalWorkers {
+		r.workers.Go(func() { r.runWorker(r.writes, r.propose) })
 	}
-	r.lanes.Go(r.renewals)
+	r.workers.Go(r.renewLoop)
 	if r.ID != 0 {
-		r.lanes.Go(r.expire)
+		r.workers.Go(r.expiryLoop)
 	}
-	for range readLanes {
-		r.lanes.Go(func() { r.lane(r.reads, r.readTogether) })
+	for range readWorkers {
+		r.workers.Go(func() { r.runWorker(r.reads, r.readBatch) })
 	}
 }
 
 func (r *Replica) stop() {
-	close(r.ended)
+	close(r.stopped)
 	left := append(r.writes.close(), r.reads.close()...)
 	for _, q := range left {
 		q.reply(q.m.Answer(message.Retry, "the node is stopping"))
@@ -105,11 +105,11 @@ func (r *Replica) stop() {
 	r.setLeader(message.NoNode, 0, false)
 	r.acks.close()
 	r.notices.close()
-	r.machine.arrivals.leave()
-	r.lanes.Wait()
+	r.machine.applyWaiters.close()
+	r.workers.Wait()
 }
 
-func (r *Replica) lane(q *queue, work func([]request)) {
+func (r *Replica) runWorker(q *queue, work func([]request)) {
 	var batch []request
 	for {
 		batch = q.take(batch)
@@ -125,17 +125,17 @@ func (r *Replica) lane(q *queue, work func([]request)) {
 
 // Do has a logged message done and replies once. It does not wait.
 func (r *Replica) Do(m *message.Message, reply func(*message.Message)) {
-	if r.acks.join(m, reply) {
+	if r.acks.rejoin(m, reply) {
 		return
 	}
-	if reply = r.copies.join(m, reply); reply != nil {
+	if reply = r.duplicates.join(m, reply); reply != nil {
 		r.enqueue(r.writes, m, reply)
 	}
 }
 
 // Read has a message answered that changes nothing: linearizable, and once. It does not wait.
 func (r *Replica) Read(m *message.Message, reply func(*message.Message)) {
-	if a := r.readAtOnce(m); a != nil {
+	if a := r.tryInlineRead(m); a != nil {
 		reply(a)
 		return
 	}
@@ -153,7 +153,7 @@ func (r *Replica) enqueue(q *queue, m *message.Message, reply func(*message.Mess
 	}
 	if !q.put(request{m, reply, coalesce.Time(), since}) {
 		full := fmt.Sprintf("the queue of company %s is full", r.ID)
-		if q.all.Load()+int64(len(m.Data)) > maxQueuedAll {
+		if q.nodeBytes.Load()+int64(len(m.Data)) > maxQueuedAll {
 			full = "the queues of all companies on this node are full"
 		}
 		reply(m.Answer(message.Busy, full+"; nothing was changed; try again"))
@@ -185,9 +185,9 @@ func (r *Replica) propose(batch []request) {
 		return
 	}
 	begin := time.Now()
-	b := message.Batch{Origin: r.host.origin, Number: r.number.Add(1), Term: l.term, Node: r.host.cfg.Node, Elapsed: r.elapsed(begin),
+	b := message.Batch{Origin: r.host.origin, Number: r.lastBatchNumber.Add(1), Term: l.term, Node: r.host.cfg.Node, Elapsed: r.elapsed(begin),
 		Format: r.host.cfg.Format(), Now: r.stamp(l, batch)}
-	entry, err := encode(&b, batch)
+	entry, err := encodeEntry(&b, batch)
 	if err != nil { // a message that came in decoded cannot fail to encode
 		for _, q := range batch {
 			q.reply(q.m.Answer(message.Internal, err.Error()))
@@ -195,20 +195,20 @@ func (r *Replica) propose(batch []request) {
 		return
 	}
 	if plantedEarly {
-		acknowledge(batch)
+		acknowledgeEarly(batch)
 	}
-	r.flying.Add(int64(len(entry)))
-	defer r.flying.Add(-int64(len(entry)))
+	r.inFlightBytes.Add(int64(len(entry)))
+	defer r.inFlightBytes.Add(-int64(len(entry)))
 	done := r.machine.await(b.Number)
 	defer r.machine.forget(b.Number)
-	if r.late(batch) {
+	if r.refuseIfStalled(batch) {
 		return
 	}
-	r.expect(r.ID != 0 && r.writes.crowded() && !r.owing.Load())
-	r.begin()
+	r.setDeferNotices(r.ID != 0 && r.writes.manyClients() && !r.lastNeededAll.Load())
+	r.beginRequest()
 	state, err := r.host.nh.Propose(r.session, entry, r.host.pacer.timeout(entryTimeout))
-	defer r.end(err != nil || len(entry) >= longWrites)
-	lend(entry) // Dragonboat has copied it
+	defer r.endRequest(err != nil || len(entry) >= largeBatchBytes)
+	releaseEntryBuffer(entry) // Dragonboat has copied it
 	if err != nil {
 		for _, q := range batch {
 			q.reply(q.m.Answer(message.Busy, fmt.Sprintf("company %s cannot accept a proposal right now (%v); nothing was changed", r.ID, err)))
@@ -238,12 +238,12 @@ func (r *Replica) propose(batch []request) {
 	end := time.Now()
 	r.host.cfg.Together(func() {
 		var answers []message.Message // room for the next ones
-		var due []*owed
+		var due []*pendingAck
 		defer func() {
-			if r.owing.Store(len(due) > 0); len(due) > 0 {
-				r.expect(false)
+			if r.lastNeededAll.Store(len(due) > 0); len(due) > 0 {
+				r.setDeferNotices(false)
 			}
-			r.acks.owe(due)
+			r.acks.add(due)
 		}()
 		for i, q := range batch {
 			if results == nil {
@@ -251,28 +251,28 @@ func (r *Replica) propose(batch []request) {
 				continue
 			}
 			if len(answers) == 0 {
-				answers = make([]message.Message, min(answersAtOnce, len(batch)-i))
+				answers = make([]message.Message, min(repliesPerAlloc, len(batch)-i))
 			}
 			a := &answers[0]
 			answers = answers[1:]
 			results[i].AnswerTo(a, q.m)
 			a.Term = l.term
-			r.host.observe(q.at, begin, end)
+			r.host.observeEntry(q.at, begin, end)
 			if r.owes(q.m, &results[i]) {
-				due = append(due, &owed{index: results[i].Index, answer: a, replies: []func(*message.Message){q.reply}})
+				due = append(due, &pendingAck{index: results[i].Index, answer: a, replies: []func(*message.Message){q.reply}})
 				continue
 			}
 			q.reply(a)
 		}
 	})
-	answered(results)
+	releaseResults(results)
 }
 
 // answersAtOnce is how many answers are made in one piece of memory. Who keeps one of them keeps all: 4 KiB.
-const answersAtOnce = 16
+const repliesPerAlloc = 16
 
 // acknowledge is a planted bug: it answers what has only been asked.
-func acknowledge(batch []request) {
+func acknowledgeEarly(batch []request) {
 	for i, q := range batch {
 		if q.m.Op == message.WRITE {
 			a := q.m.Answer(message.Done, "")
@@ -302,20 +302,20 @@ func (r *Replica) elapsed(now time.Time) uint64 {
 // catchUpTry is how long the first ReadIndex of CatchUp may take. Dragonboat forgets one that was asked while
 // there was no leader, or of a leader that is gone, and only its own timeout tells. The next has longer, for it
 // takes two round trips, and owners may be far apart.
-const catchUpTry = 300 * time.Millisecond
+const firstCatchUpTimeout = 300 * time.Millisecond
 
 // CatchUp waits until this owner has applied all that was committed when it was called.
 func (r *Replica) CatchUp(ctx context.Context) error {
-	for try := catchUpTry; ; {
+	for try := firstCatchUpTimeout; ; {
 		if r.lead.Load().known {
-			if r.confirm(ctx, try) {
+			if r.tryReadIndex(ctx, try) {
 				return nil
 			}
 			try = min(2*try, entryTimeout)
 		}
 		select {
 		case <-time.After(10 * time.Millisecond):
-		case <-r.ended:
+		case <-r.stopped:
 			return message.Errorf(message.Unavailable, "this replica of company %s has stopped", r.ID)
 		case <-ctx.Done():
 			return ctx.Err()
@@ -324,10 +324,10 @@ func (r *Replica) CatchUp(ctx context.Context) error {
 }
 
 // confirm says whether one ReadIndex succeeded.
-func (r *Replica) confirm(ctx context.Context, most time.Duration) bool {
-	r.begin()
-	defer r.end(false)
-	state, err := r.host.nh.ReadIndex(r.shard(), r.host.pacer.timeout(most))
+func (r *Replica) tryReadIndex(ctx context.Context, timeout time.Duration) bool {
+	r.beginRequest()
+	defer r.endRequest(false)
+	state, err := r.host.nh.ReadIndex(r.shard(), r.host.pacer.timeout(timeout))
 	if err != nil {
 		return false
 	}
@@ -353,10 +353,10 @@ func (r *Replica) setLeader(node message.NodeID, term uint64, mine bool) {
 	l := &leadership{node: node, term: term, known: node != message.NoNode, mine: mine, over: make(chan struct{}), since: time.Now()}
 	close(r.lead.Swap(l).over) // each value is swapped out, and so closed, once
 	if old.mine && !mine {
-		r.acks.dismiss()
+		r.acks.abortAll()
 	}
 	select {
-	case <-r.ended: // a report that raced with stop; Raft gets no more ticks, so a proposal would never time out
+	case <-r.stopped: // a report that raced with stop; Raft gets no more ticks, so a proposal would never time out
 		r.setLeader(message.NoNode, 0, false)
 		return
 	default:
@@ -370,7 +370,7 @@ func (r *Replica) setLeader(node message.NodeID, term uint64, mine bool) {
 }
 
 // termAgain is after how long a leader repeats its first entry.
-const termAgain = 50 * time.Millisecond
+const termRetryDelay = 50 * time.Millisecond
 
 // beginTerm has the log tell of a leader's term. Raft may drop the entry, as it may any; it is repeated then, for
 // leases wait for it: without it this leader would never end one.
@@ -381,7 +381,7 @@ func (r *Replica) beginTerm(l *leadership) {
 		if a.Status == message.Done {
 			l.begun.Store(true)
 		} else if r.lead.Load() == l {
-			time.AfterFunc(termAgain, func() {
+			time.AfterFunc(termRetryDelay, func() {
 				if r.lead.Load() == l {
 					r.beginTerm(l)
 				}
@@ -391,10 +391,10 @@ func (r *Replica) beginTerm(l *leadership) {
 }
 
 // late refuses all of a batch if this process stood still since one of them came: newer writes may have been done elsewhere.
-func (r *Replica) late(batch []request) bool {
-	oldest := batch[0].since
+func (r *Replica) refuseIfStalled(batch []request) bool {
+	oldest := batch[0].stallMark
 	for _, q := range batch {
-		oldest = min(oldest, q.since)
+		oldest = min(oldest, q.stallMark)
 	}
 	if !r.host.cfg.Gap.Stood(oldest) {
 		return false
@@ -417,7 +417,7 @@ func (r *Replica) Leads() bool { return r.lead.Load().mine }
 // Status is what this owner knows of its company.
 func (r *Replica) Status() message.ReplicaStatus {
 	l := r.lead.Load()
-	s := message.ReplicaStatus{Company: r.ID, Replica: r.Replica, Term: l.term, Applied: indexIn(r.Generation, r.machine.applied.Load()),
+	s := message.ReplicaStatus{Company: r.ID, Replica: r.Replica, Term: l.term, Applied: globalIndex(r.Generation, r.machine.applied.Load()),
 		SinceMS: time.Since(l.since).Milliseconds(), Changes: r.machine.changes.Load()}
 	if l.known {
 		node := l.node
@@ -442,7 +442,7 @@ func (r *Replica) View(f func(Machine)) {
 
 // Transfer asks Raft to move the leadership to another replica, and does not wait. Under load, use HandOver.
 func (r *Replica) Transfer(to uint64) error {
-	r.stir()
+	r.keepActive()
 	if err := r.host.nh.RequestLeaderTransfer(r.shard(), to); err != nil && err != dragonboat.ErrSystemBusy {
 		return message.Errorf(message.Unavailable, "company %s cannot transfer its leadership right now: %v", r.ID, err)
 	}

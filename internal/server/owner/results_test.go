@@ -13,7 +13,7 @@ import (
 
 // The results of this node's entries are the lane's that asked for them, whatever is applied meanwhile: its own entries, those
 // of others, and the same ones again.
-func TestResultsAreTheLanes(t *testing.T) {
+func TestDeliveredResultsAreNotOverwritten(t *testing.T) {
 	const here, elsewhere = 1, 2
 	m := &machine{origin: here, state: NewHeap(company.Config{ID: 1, Capacity: 1 << 30}), waiting: map[uint64]chan []company.Result{}}
 	index := uint64(0)
@@ -54,7 +54,7 @@ func TestResultsAreTheLanes(t *testing.T) {
 				if now := fmt.Sprintf("%+v", g.results); now != g.said {
 					t.Fatalf("results were %s, and are %s now", g.said, now)
 				}
-				answered(g.results)
+				releaseResults(g.results)
 			}
 			all = nil
 		}
@@ -62,14 +62,14 @@ func TestResultsAreTheLanes(t *testing.T) {
 }
 
 // Who keeps an answer keeps it as it was, whatever others of the same entry are told.
-func TestAnswersAreKept(t *testing.T) {
-	h, r, _, err := openAlone(alone(t.TempDir()))
+func TestRepliesAreNotOverwritten(t *testing.T) {
+	h, r, _, err := openSingleNode(singleNodeConfig(t.TempDir()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer h.Close()
-	caughtUp(t, r)
-	const many = 5 * answersAtOnce
+	awaitCaughtUp(t, r)
+	const many = 5 * repliesPerAlloc
 	got := make(chan *message.Message, many)
 	for seq := range uint64(many) {
 		m := message.New(message.FREE)

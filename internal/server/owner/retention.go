@@ -7,11 +7,11 @@ import (
 
 // The rule for log retention; docs/design/durability.md derives the bound on disk use from it.
 const (
-	lookup      = 4 << 10  // bytes that could be sent in the time in which an entry is looked up
-	logMultiple = 2        // times its state's size that a log's cost may reach; this bounds write amplification
-	minLog      = 4 << 20  // cost that any log may reach
-	busyLog     = 64 << 20 // cost that any log may reach within snapshotGap
-	smallState  = 64 << 20 // size below which a snapshot is too brief to disturb clients
+	entryLookupCost = 4 << 10  // bytes that could be sent in the time in which an entry is looked up
+	logMultiple     = 2        // times its state's size that a log's cost may reach; this bounds write amplification
+	minLog          = 4 << 20  // cost that any log may reach
+	busyLog         = 64 << 20 // cost that any log may reach within snapshotGap
+	smallState      = 64 << 20 // size below which a snapshot is too brief to disturb clients
 
 	// snapshotGap spreads the fixed cost of a snapshot, about twenty syncs, over many writes. A replica that has applied
 	// nothing for this long is idle.
@@ -32,7 +32,7 @@ type retention struct {
 
 // cost estimates the work of reading the log since the last snapshot, in bytes. Dragonboat opens and reads the log file once for
 // each record, so a log of small entries costs far more than its size: 64 MiB of them take about a minute to replay.
-func (r *retention) cost() uint64 { return r.bytes + lookup*r.entries }
+func (r *retention) cost() uint64 { return r.bytes + entryLookupCost*r.entries }
 
 // add notes an applied entry.
 func (r *retention) add(size uint64, now time.Time) {
@@ -78,21 +78,21 @@ func (c *machine) compactIfDue() {
 	c.mu.RLock()
 	estimate, log := c.state.Bytes(), c.log
 	c.mu.RUnlock()
-	if log.due(estimate, c.gap) {
-		c.ask()
+	if log.due(estimate, c.snapshotGap) {
+		c.requestSnapshot()
 	}
-	if c.idle != nil && log.dueWhenIdle(estimate) {
-		c.idle.Reset(c.gap)
+	if c.idleTimer != nil && log.dueWhenIdle(estimate) {
+		c.idleTimer.Reset(c.snapshotGap)
 	}
 }
 
 // compactIfIdle asks for the snapshot that no entry has come to ask for.
 func (c *machine) compactIfIdle() {
 	c.mu.RLock()
-	due := c.log.dueWhenIdle(c.state.Bytes()) && time.Since(c.log.applied) >= c.gap
+	due := c.log.dueWhenIdle(c.state.Bytes()) && time.Since(c.log.applied) >= c.snapshotGap
 	c.mu.RUnlock()
 	if due {
-		c.ask()
+		c.requestSnapshot()
 	}
 }
 

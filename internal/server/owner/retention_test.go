@@ -37,19 +37,19 @@ func diskUse(dir string) (bytes int64, logs int) {
 // startWithGap starts a company of one, whose snapshotGap is gap.
 func startWithGap(t *testing.T, dir string, gap time.Duration, state Machine) (*Host, *Replica) {
 	t.Helper()
-	cfg := alone(dir)
+	cfg := singleNodeConfig(dir)
 	cfg.Journal = NewJournal
 	h, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	h.snapshotGap = gap
-	r, err := h.Start(kitSeat(h), state)
+	r, err := h.Start(singleSeat(h), state)
 	if err != nil {
 		h.Close()
 		t.Fatal(err)
 	}
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	return h, r
 }
 
@@ -59,7 +59,7 @@ func writeAndSettle(t *testing.T, r *Replica, seq uint64, size int) {
 	if code := propose(r, seq, size); code != message.Done {
 		t.Fatal(code)
 	}
-	waitUntil(t, "the snapshot is complete", func() bool { return !r.machine.asked.Load() })
+	waitUntil(t, "the snapshot is complete", func() bool { return !r.machine.snapshotPending.Load() })
 }
 
 // A small state needs little disk space, however much is written to it, and survives the rotations of its log.
@@ -67,7 +67,7 @@ func TestDiskUseFollowsTheState(t *testing.T) {
 	slow.Long(t)
 	const size, writes, bound = 64 << 10, 1600, 12 << 20 // 100 MiB are written
 	dir := t.TempDir()
-	h, r := startWithGap(t, dir, time.Nanosecond, &numbers{})
+	h, r := startWithGap(t, dir, time.Nanosecond, &seqMachine{})
 	defer func() { h.Close() }()
 	for seq := range uint64(writes) {
 		writeAndSettle(t, r, seq, size)
@@ -79,7 +79,7 @@ func TestDiskUseFollowsTheState(t *testing.T) {
 		}
 	}
 	h.Close()
-	state := &numbers{}
+	state := &seqMachine{}
 	h, r = startWithGap(t, dir, time.Hour, state)
 	r.View(func(Machine) {
 		if len(state.seqs) != writes {
@@ -97,7 +97,7 @@ func TestDiskSpaceIsReturned(t *testing.T) {
 	for _, end := range []string{"idle", "dropped"} {
 		t.Run(end, func(t *testing.T) {
 			dir := t.TempDir()
-			h, r := startWithGap(t, dir, time.Hour, &numbers{})
+			h, r := startWithGap(t, dir, time.Hour, &seqMachine{})
 			defer func() { h.Close() }()
 			const writes = 80 // of 1 MiB: one snapshot, and a part of the next interval
 			for seq := range uint64(writes) {
@@ -110,8 +110,8 @@ func TestDiskSpaceIsReturned(t *testing.T) {
 				r.machine.mu.Lock()
 				r.machine.log.applied = time.Now().Add(-time.Hour)
 				r.machine.mu.Unlock()
-				r.machine.idle.Reset(0)
-			} else if err := h.Drop(soon(t), 1, 0, 1); err != nil {
+				r.machine.idleTimer.Reset(0)
+			} else if err := h.Drop(testContext(t), 1, 0, 1); err != nil {
 				t.Fatal(err)
 			}
 			waitUntil(t, "one short log file is left", func() bool {
@@ -120,7 +120,7 @@ func TestDiskSpaceIsReturned(t *testing.T) {
 			})
 			if end == "idle" {
 				h.Close()
-				state := &numbers{}
+				state := &seqMachine{}
 				h, r = startWithGap(t, dir, time.Hour, state)
 				writeAndSettle(t, r, writes, 0)
 				r.View(func(Machine) {
@@ -141,9 +141,9 @@ func TestIdleReplicaAsksForASnapshot(t *testing.T) {
 
 func idleReplicaAsks(t *testing.T, stateSize uint64) {
 	t.Helper()
-	h := &Host{snapshotGap: time.Millisecond, outgrown: make(chan message.CompanyID, 1)}
-	c := &machine{id: 1, origin: 1, state: &numbers{}}
-	h.outgrow(c, 1)
+	h := &Host{snapshotGap: time.Millisecond, snapshotRequests: make(chan message.CompanyID, 1)}
+	c := &machine{id: 1, origin: 1, state: &seqMachine{}}
+	h.initSnapshotTrigger(c, 1)
 	defer c.Close()
 	c.log.began, c.log.bytes, c.log.uncounted = time.Now().Add(time.Hour), minLog, stateSize
 	entry, err := (&message.Batch{Origin: 2, Messages: []*message.Message{message.New(message.FREE)}}).Append(nil)
@@ -153,8 +153,8 @@ func idleReplicaAsks(t *testing.T, stateSize uint64) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	waitUntil(t, "a snapshot is requested", c.asked.Load)
-	if kept := c.kept(); kept != 0 {
+	waitUntil(t, "a snapshot is requested", c.snapshotPending.Load)
+	if kept := c.entriesToKeep(); kept != 0 {
 		t.Errorf("an idle replica keeps %d entries", kept)
 	}
 }
@@ -175,7 +175,7 @@ func TestRetentionBounds(t *testing.T) {
 		for range 100_000 {
 			now = now.Add(time.Duration(size * uint64(time.Second) / rate))
 			r.add(size, now)
-			cost += size + lookup
+			cost += size + entryLookupCost
 			if r.bytes > bound+size {
 				t.Fatalf("seed %d: %d bytes of log for a state of %d at %d bytes/s", seed, r.bytes, state, rate)
 			}
@@ -228,13 +228,13 @@ func TestShrunkenStateReplacesItsSnapshot(t *testing.T) {
 
 // loadCounter counts the snapshots that it loads.
 type loadCounter struct {
-	*numbers
+	*seqMachine
 	loads atomic.Int64
 }
 
 func (l *loadCounter) Load(r io.Reader) (func(), error) {
 	l.loads.Add(1)
-	return l.numbers.Load(r)
+	return l.seqMachine.Load(r)
 }
 
 // A follower that misses a few entries gets them from the log, although the others have rotated theirs meanwhile.
@@ -252,7 +252,7 @@ func TestFollowerCatchesUpAcrossARotation(t *testing.T) {
 	node := (leader.host.cfg.Node + 1) % 3
 	late := owners[node]
 	waitUntil(t, "the follower is up to date", func() bool { return late.has(99) })
-	counter := &loadCounter{numbers: late.state}
+	counter := &loadCounter{seqMachine: late.state}
 	late.machine.mu.Lock()
 	late.machine.state = counter
 	late.machine.mu.Unlock()
@@ -302,15 +302,15 @@ func TestCrashAtEachStepOfARotation(t *testing.T) {
 	slow.Long(t)
 	slow.Sequential(t)
 	for n := int64(1); !t.Failed(); n++ {
-		w := &world{t: t, rnd: rand.New(rand.NewPCG(uint64(n), 0)), fs: newCrashFS(), acked: map[uint64]bool{}}
+		w := &crashNode{t: t, rnd: rand.New(rand.NewPCG(uint64(n), 0)), fs: newCrashFS(), acked: map[uint64]bool{}}
 		disk := &nthSync{reached: make(chan struct{}), release: make(chan struct{})}
-		cfg := alone("/node")
+		cfg := singleNodeConfig("/node")
 		cfg.Files, cfg.Disk = w.fs, disk
-		h, r, _, err := openAlone(cfg)
+		h, r, _, err := openSingleNode(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
-		caughtUp(t, r)
+		awaitCaughtUp(t, r)
 		disk.left.Store(n)
 		done := make(chan struct{})
 		go func() {
@@ -322,7 +322,7 @@ func TestCrashAtEachStepOfARotation(t *testing.T) {
 					}
 					w.next++
 				}
-				r.snapshot(soon(t), kept)
+				r.snapshot(testContext(t), kept)
 				time.Sleep(5 * time.Millisecond) // the compaction usually precedes the next entry, then
 			}
 		}()
@@ -345,13 +345,13 @@ func TestCrashAtEachStepOfARotation(t *testing.T) {
 			if _, err := tanlog.Check(filepath.Join(dir, "node", "raft")); err != nil {
 				t.Fatalf("sync %d: %v", n, err)
 			}
-			cfg := alone("/node")
+			cfg := singleNodeConfig("/node")
 			cfg.Files = files
-			h, r, state, err := openAlone(cfg)
+			h, r, state, err := openSingleNode(cfg)
 			if err != nil {
 				t.Fatalf("sync %d: %v", n, err)
 			}
-			caughtUp(t, r)
+			awaitCaughtUp(t, r)
 			w.known = nil
 			r.View(func(Machine) { w.check(state.seqs) })
 			h.Close()

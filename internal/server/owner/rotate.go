@@ -57,16 +57,16 @@ type replicaLog struct {
 	lastIsSpare bool
 }
 
-func newRotatingLog(cfg config.NodeHostConfig, hear config.LogDBCallback, dirs, low []string) (*rotatingLog, error) {
+func newRotatingLog(cfg config.NodeHostConfig, callback config.LogDBCallback, dirs, low []string) (*rotatingLog, error) {
 	cfg.Expert.LogDB.KVWriteBufferSize = recordBuffer
-	db, err := tan.Factory.Create(cfg, hear, dirs, low)
+	db, err := tan.Factory.Create(cfg, callback, dirs, low)
 	if err != nil {
 		return nil, err
 	}
 	create := func(fs vfs.FS) (raftio.ILogDB, error) {
 		own := cfg
 		own.Expert.FS = fs
-		return tan.Factory.Create(own, hear, dirs, low)
+		return tan.Factory.Create(own, callback, dirs, low)
 	}
 	return &rotatingLog{ILogDB: db, create: create, fs: cfg.Expert.FS, replicas: map[replicaKey]*replicaLog{}}, nil
 }

@@ -66,11 +66,11 @@ func (h *Host) WriteSeed(id message.CompanyID, replica uint64) error {
 		return message.Errorf(message.Internal, "this node has no replica of company %s to start a new generation from", id)
 	}
 	return h.disk.run(func() error {
-		image, err := r.machine.retire(r.tail)
+		image, err := r.machine.retire(r.unappliedEntries)
 		if err != nil {
 			return err
 		}
-		defer letGo(image)
+		defer releaseSnapshot(image)
 		return h.saveSeed(h.seedPath(id, replica), image)
 	})
 }
@@ -111,7 +111,7 @@ func (h *Host) syncDir() error {
 }
 
 // plantSeed puts a replica's seed into its state.
-func (h *Host) plantSeed(seat Seat, state Machine) error {
+func (h *Host) loadSeed(seat Seat, state Machine) error {
 	path := h.seedPath(seat.Company, seat.Replica)
 	from := func() (io.ReadCloser, error) { return h.disk.fs.Open(path) }
 	if seat.Seed != nil {
@@ -154,7 +154,7 @@ func (c *machine) retire(tail func(applied uint64) (first uint64, entries []pb.E
 	if first > applied+1 {
 		return nil, message.Errorf(message.Busy, "company %s is loading a Raft snapshot (its state is at entry %d, and its log starts at %d); try again", c.id, applied, first)
 	}
-	entries = slices.DeleteFunc(entries, func(e pb.Entry) bool { return c.over || e.Index <= applied || len(command(e)) == 0 })
+	entries = slices.DeleteFunc(entries, func(e pb.Entry) bool { return c.retired || e.Index <= applied || len(command(e)) == 0 })
 	batches := make([]*message.Batch, len(entries))
 	for i, e := range entries { // decode all first, so that a refusal leaves the state unchanged
 		var err error
@@ -163,9 +163,9 @@ func (c *machine) retire(tail func(applied uint64) (first uint64, entries []pb.E
 		}
 	}
 	for i, b := range batches {
-		c.state.ApplyTo(new(company.Applied), indexIn(c.generation, entries[i].Index), b)
+		c.state.ApplyTo(new(company.Applied), globalIndex(c.generation, entries[i].Index), b)
 	}
-	c.over = true
+	c.retired = true
 	return s.Seed(), nil
 }
 
@@ -180,19 +180,19 @@ func command(e pb.Entry) []byte {
 	return nil
 }
 
-const tailPiece = 64 << 20 // bytes of entries that are read at once
+const tailReadBytes = 64 << 20 // bytes of entries that are read at once
 
 // tail is where the log begins, and what it holds and the state does not: entries of which this replica has not heard
 // that they were committed. Some were, and acknowledged; the others nobody was told of, and may happen as well as not.
 // Without them more than need be would be lost, so what cannot be read is left out.
-func (r *Replica) tail(applied uint64) (first uint64, all []pb.Entry) {
+func (r *Replica) unappliedEntries(applied uint64) (first uint64, all []pb.Entry) {
 	log, err := r.host.nh.GetLogReader(r.shard())
 	if err != nil {
 		return 0, nil
 	}
 	first, last := log.GetRange()
 	for next := max(first, applied+1); next <= last; next = all[len(all)-1].Index + 1 {
-		some, err := log.Entries(next, last+1, tailPiece)
+		some, err := log.Entries(next, last+1, tailReadBytes)
 		if err != nil || len(some) == 0 {
 			break
 		}
@@ -216,7 +216,7 @@ func (r *Replica) Seal(ctx context.Context) error {
 		r.snapshot(ctx, 0)
 		select {
 		case <-time.After(10 * time.Millisecond):
-		case <-r.ended:
+		case <-r.stopped:
 			return message.Errorf(message.Unavailable, "this replica of company %s has stopped", r.ID)
 		case <-ctx.Done():
 			return ctx.Err()

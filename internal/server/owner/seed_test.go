@@ -21,7 +21,7 @@ import (
 )
 
 // Seed makes numbers something that can begin anew.
-func (n *numbers) Seed() io.WriterTo {
+func (n *seqMachine) Seed() io.WriterTo {
 	s := image(make([]byte, 8))
 	for _, seq := range n.seqs {
 		s = binary.LittleEndian.AppendUint64(s, seq)
@@ -30,11 +30,11 @@ func (n *numbers) Seed() io.WriterTo {
 }
 
 // heir is the founder of company 1's next generation.
-func heir() Seat {
+func successorSeat() Seat {
 	return Seat{Company: 1, Generation: 1, Replica: 2, Voting: true, Founders: []message.Founder{{Node: 0, Replica: 2, From: 1}}, Seeded: true}
 }
 
-func soon(t testing.TB) context.Context {
+func testContext(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	t.Cleanup(cancel)
 	return ctx
@@ -42,22 +42,22 @@ func soon(t testing.TB) context.Context {
 
 // begin does what a node does whose company begins anew, whatever was done before: keep what the old replica holds,
 // delete that, start the new one.
-func begin(t testing.TB, cfg Config) (*Host, *Replica, *numbers, error) {
+func recoverCompany(t testing.TB, cfg Config) (*Host, *Replica, *seqMachine, error) {
 	h, err := Open(cfg)
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	fail := func(err error) (*Host, *Replica, *numbers, error) {
+	fail := func(err error) (*Host, *Replica, *seqMachine, error) {
 		h.Close()
 		return nil, nil, nil, err
 	}
 	kept, removed := h.Kept()[1], filepath.Join(cfg.Dir, "removed") // stands for what the node's identity says of the old replica
 	if _, gone := h.disk.fs.Stat(removed); gone != nil {
-		old, err := h.Start(Seat{Company: 1, Replica: 1, Voting: true}, &numbers{})
+		old, err := h.Start(Seat{Company: 1, Replica: 1, Voting: true}, &seqMachine{})
 		if err != nil {
 			return fail(err)
 		}
-		caughtUp(t, old)
+		awaitCaughtUp(t, old)
 		if err := h.WriteSeed(1, 2); err != nil {
 			return fail(err)
 		}
@@ -66,11 +66,11 @@ func begin(t testing.TB, cfg Config) (*Host, *Replica, *numbers, error) {
 		}
 	}
 	if kept != 2 {
-		if err := h.Drop(soon(t), 1, 0, 1); err != nil {
+		if err := h.Drop(testContext(t), 1, 0, 1); err != nil {
 			return fail(err)
 		}
 	}
-	seat, state := heir(), &numbers{}
+	seat, state := successorSeat(), &seqMachine{}
 	if kept == 2 {
 		seat.Founders, seat.Seeded = nil, h.HasSeed(1, 2)
 	}
@@ -83,14 +83,14 @@ func begin(t testing.TB, cfg Config) (*Host, *Replica, *numbers, error) {
 
 // A company that begins anew has what its survivor had, under greater terms, also after starts from its seed and from
 // the snapshot that takes the seed's place.
-func TestBeginAnew(t *testing.T) {
+func TestNewGenerationKeepsState(t *testing.T) {
 	slow.Skip(t)
-	cfg := alone(t.TempDir())
-	h, r, _, err := openAlone(cfg)
+	cfg := singleNodeConfig(t.TempDir())
+	h, r, _, err := openSingleNode(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	for seq := uint64(1); seq <= 20; seq++ {
 		if code := propose(r, seq, 10); code != message.Done {
 			t.Fatal(code)
@@ -104,16 +104,16 @@ func TestBeginAnew(t *testing.T) {
 		want = append(want, seq)
 	}
 	for life := range uint64(4) {
-		h, r, state, err := begin(t, cfg)
+		h, r, state, err := recoverCompany(t, cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
-		caughtUp(t, r)
+		awaitCaughtUp(t, r)
 		if _, term, _ := r.Leader(); term <= before || term>>32 != 1 {
 			t.Errorf("it begins anew in term %d, after %d", term, before)
 		}
 		r.View(func(Machine) {
-			if got := state.seqs; !slices.Equal(clean(got), want) {
+			if got := state.seqs; !slices.Equal(withoutZeros(got), want) {
 				t.Errorf("life %d has %v, want %v", life, got, want)
 			}
 		})
@@ -128,7 +128,7 @@ func TestBeginAnew(t *testing.T) {
 		})
 		told = max(told, r.Status().Applied)
 		if life == 2 {
-			if err := r.Seal(soon(t)); err != nil {
+			if err := r.Seal(testContext(t)); err != nil {
 				t.Fatal(err)
 			}
 			log, err := h.nh.GetLogReader(r.shard())
@@ -147,25 +147,25 @@ func TestBeginAnew(t *testing.T) {
 }
 
 // clean leaves out the entries by which leaders begin.
-func clean(seqs []uint64) []uint64 {
+func withoutZeros(seqs []uint64) []uint64 {
 	return slices.DeleteFunc(slices.Clone(seqs), func(s uint64) bool { return s == 0 })
 }
 
 // After a power loss at any moment of beginning anew, everything is there when it is done again.
-func TestBeginAnewPowerLoss(t *testing.T) {
+func TestNewGenerationSurvivesPowerLoss(t *testing.T) {
 	slow.Long(t)
 	rnd := rand.New(rand.NewPCG(7, 7))
 	const cuts = 16
 	done := 0
 	for cut := range cuts {
 		fs := newCrashFS()
-		cfg := alone("/node")
+		cfg := singleNodeConfig("/node")
 		cfg.Files = fs
-		h, r, _, err := openAlone(cfg)
+		h, r, _, err := openSingleNode(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
-		caughtUp(t, r)
+		awaitCaughtUp(t, r)
 		var want []uint64
 		for seq := uint64(1); seq <= 10; seq++ {
 			if propose(r, seq, 1000) == message.Done {
@@ -177,7 +177,7 @@ func TestBeginAnewPowerLoss(t *testing.T) {
 		limit := int64(rnd.IntN(60)) // changes of the disk until the power is lost
 		cutting := cfg
 		over := make(chan struct{})
-		cutting.Files = &counting{FS: fs, at: func() {
+		cutting.Files = &hookFS{FS: fs, at: func() {
 			if step.Add(1) == limit {
 				close(over)
 				fs.mu.Lock()
@@ -185,11 +185,11 @@ func TestBeginAnewPowerLoss(t *testing.T) {
 				fs.mu.Unlock()
 			}
 		}}
-		h, r, _, err = begin(t, cutting)
+		h, r, _, err = recoverCompany(t, cutting)
 		if err != nil {
 			t.Fatalf("cut %d: %v", cut, err)
 		}
-		caughtUp(t, r)
+		awaitCaughtUp(t, r)
 		select {
 		case <-over:
 			done++
@@ -199,13 +199,13 @@ func TestBeginAnewPowerLoss(t *testing.T) {
 		h.Close()
 		fs.ResetToSyncedState()
 		fs.SetIgnoreSyncs(false)
-		h, r, state, err := begin(t, cfg)
+		h, r, state, err := recoverCompany(t, cfg)
 		if err != nil {
 			t.Fatalf("cut %d after %d changes: %v", cut, limit, err)
 		}
-		caughtUp(t, r)
+		awaitCaughtUp(t, r)
 		r.View(func(Machine) {
-			if got := clean(state.seqs); !slices.Equal(got, want) {
+			if got := withoutZeros(state.seqs); !slices.Equal(got, want) {
 				t.Errorf("cut %d after %d changes: %v, want %v", cut, limit, got, want)
 			}
 		})
@@ -215,27 +215,27 @@ func TestBeginAnewPowerLoss(t *testing.T) {
 }
 
 // counting tells of each change of a seed and of the directory's names.
-type counting struct {
+type hookFS struct {
 	vfs.FS
 	at func()
 }
 
-func (c *counting) Create(name string) (vfs.File, error) {
+func (c *hookFS) Create(name string) (vfs.File, error) {
 	c.at()
 	return c.FS.Create(name)
 }
 
-func (c *counting) Rename(from, to string) error {
+func (c *hookFS) Rename(from, to string) error {
 	c.at()
 	return c.FS.Rename(from, to)
 }
 
-func (c *counting) RemoveAll(name string) error {
+func (c *hookFS) RemoveAll(name string) error {
 	c.at()
 	return c.FS.RemoveAll(name)
 }
 
-func (c *counting) OpenDir(name string) (vfs.File, error) {
+func (c *hookFS) OpenDir(name string) (vfs.File, error) {
 	c.at()
 	return c.FS.OpenDir(name)
 }
@@ -243,7 +243,7 @@ func (c *counting) OpenDir(name string) (vfs.File, error) {
 // A seed that is missing or damaged is never taken for an empty state; half of one has no name.
 func TestDamagedSeed(t *testing.T) {
 	dir := t.TempDir()
-	h, err := Open(alone(dir))
+	h, err := Open(singleNodeConfig(dir))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -252,7 +252,7 @@ func TestDamagedSeed(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, err := h.Start(heir(), &numbers{})
+		_, err := h.Start(successorSeat(), &seqMachine{})
 		if message.CodeOf(err) != message.Corrupt {
 			t.Errorf("with %s: %v", name, err)
 		}
@@ -268,22 +268,22 @@ func TestDamagedSeed(t *testing.T) {
 // What a company begins anew from is not taken from a replica that has started and not loaded its snapshot yet: its
 // state is empty until then.
 func TestNoSeedBeforeTheSnapshotIsLoaded(t *testing.T) {
-	c := &machine{id: 1, state: &numbers{}}
+	c := &machine{id: 1, state: &seqMachine{}}
 	tail := func(uint64) (uint64, []pb.Entry) { return 21, nil }
-	if _, err := c.retire(tail); message.CodeOf(err) != message.Busy || c.over {
+	if _, err := c.retire(tail); message.CodeOf(err) != message.Busy || c.retired {
 		t.Errorf("with entries 1 to 20 in a snapshot that is not loaded: %v", err)
 	}
 	c.applied.Store(20)
-	if _, err := c.retire(tail); err != nil || !c.over {
+	if _, err := c.retire(tail); err != nil || !c.retired {
 		t.Errorf("when it is loaded: %v", err)
 	}
 
-	cfg := alone(t.TempDir())
-	h, r, _, err := openAlone(cfg)
+	cfg := singleNodeConfig(t.TempDir())
+	h, r, _, err := openSingleNode(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	var want []uint64
 	for seq := uint64(1); seq <= 20; seq++ {
 		if code := propose(r, seq, 10); code != message.Done {
@@ -291,22 +291,22 @@ func TestNoSeedBeforeTheSnapshotIsLoaded(t *testing.T) {
 		}
 		want = append(want, seq)
 	}
-	if err := r.Seal(soon(t)); err != nil {
+	if err := r.Seal(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	h.Close()
-	if h, _, _, err = openAlone(cfg); err != nil {
+	if h, _, _, err = openSingleNode(cfg); err != nil {
 		t.Fatal(err)
 	}
 	defer h.Close()
-	for ctx := soon(t); ; {
+	for ctx := testContext(t); ; {
 		if err = h.WriteSeed(1, 2); err == nil || ctx.Err() != nil {
 			break
 		}
 		time.Sleep(time.Millisecond)
 	}
-	seed, state := heir(), &numbers{}
-	if err != nil || h.plantSeed(seed, state) != nil || !slices.Equal(clean(state.seqs), want) {
+	seed, state := successorSeat(), &seqMachine{}
+	if err != nil || h.loadSeed(seed, state) != nil || !slices.Equal(withoutZeros(state.seqs), want) {
 		t.Errorf("the seed has %v, %v; want %v", state.seqs, err, want)
 	}
 }

@@ -17,29 +17,29 @@ import (
 //	Shorten ──▶ outgrown ──▶ Host.snapshots: save, beside Apply ──▶ compact ──▶ Shorten says yes ──▶ Join
 
 const (
-	keptEntries = 256     // entries kept behind a snapshot at most, so that a follower a little late needs no snapshot
-	keptBytes   = 4 << 20 // bytes of them, if an eighth of the state is no more
-	keptPart    = 8
+	maxKeptEntries = 256     // entries kept behind a snapshot at most, so that a follower a little late needs no snapshot
+	minSlackBytes  = 4 << 20 // bytes of them, if an eighth of the state is no more
+	slackDivisor   = 8
 
-	snapshotTime = 10 * time.Minute // to save one; others wait for it
-	shortFor     = 30 * time.Second // that nobody who joins waits for another snapshot: writes may be faster than those
+	snapshotTimeout    = 10 * time.Minute // to save one; others wait for it
+	joinSnapshotMaxAge = 30 * time.Second // that nobody who joins waits for another snapshot: writes may be faster than those
 )
 
 // recent are the sizes of the last entries.
-type recent struct {
-	sizes [keptEntries]uint64
+type recentSizes struct {
+	sizes [maxKeptEntries]uint64
 	next  int
 }
 
-func (r *recent) add(size uint64) {
+func (r *recentSizes) add(size uint64) {
 	r.sizes[r.next] = size
-	r.next = (r.next + 1) % keptEntries
+	r.next = (r.next + 1) % maxKeptEntries
 }
 
 // within is how many of the last entries are no more than so many bytes together.
-func (r *recent) within(most uint64) (n uint64) {
-	for sum := uint64(0); n < keptEntries; n++ {
-		if sum += r.sizes[(r.next+keptEntries-1-int(n))%keptEntries]; sum > most {
+func (r *recentSizes) countWithin(limit uint64) (n uint64) {
+	for sum := uint64(0); n < maxKeptEntries; n++ {
+		if sum += r.sizes[(r.next+maxKeptEntries-1-int(n))%maxKeptEntries]; sum > limit {
 			break
 		}
 	}
@@ -47,24 +47,24 @@ func (r *recent) within(most uint64) (n uint64) {
 }
 
 // slack is how many bytes of entries a log may have besides a snapshot without being long. c.mu is held.
-func (c *machine) slack() uint64 { return max(keptBytes, c.state.Bytes()/keptPart) }
+func (c *machine) slack() uint64 { return max(minSlackBytes, c.state.Bytes()/slackDivisor) }
 
 // kept is how many entries a snapshot leaves in the log for followers that are behind. The limit of half the entries lets
 // the file of the snapshot before be deleted. An idle replica with a small state keeps none: its followers have had time to
 // catch up, and a snapshot costs little for one that was down.
-func (c *machine) kept() uint64 {
+func (c *machine) entriesToKeep() uint64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	if time.Since(c.log.applied) >= c.gap && c.log.size(c.state.Bytes()) < tanFileSize {
+	if time.Since(c.log.applied) >= c.snapshotGap && c.log.size(c.state.Bytes()) < tanFileSize {
 		return 0
 	}
-	return min(c.recent.within(c.slack()), (c.log.entries+1)/2)
+	return min(c.recent.countWithin(c.slack()), (c.log.entries+1)/2)
 }
 
 // ask has a snapshot made, unless one is being made. It does not wait.
-func (c *machine) ask() {
-	if c.asked.CompareAndSwap(false, true) {
-		c.outgrown()
+func (c *machine) requestSnapshot() {
+	if c.snapshotPending.CompareAndSwap(false, true) {
+		c.enqueueSnapshot()
 	}
 }
 
@@ -72,26 +72,26 @@ func (c *machine) ask() {
 // asked again: it does not wait. Where that cannot be done it says yes after one attempt, for a long log does, too.
 func (r *Replica) Shorten() bool {
 	c := r.machine
-	if c.asked.Load() {
+	if c.snapshotPending.Load() {
 		return false // the cost counts from when a snapshot is begun; until it is there, an older one would be sent
 	}
 	c.mu.RLock()
 	short := c.log.cost() <= c.slack()
 	c.mu.RUnlock()
-	if short || time.Now().UnixNano()-c.saved.Load() < int64(shortFor) {
+	if short || time.Now().UnixNano()-c.lastSnapshotEnd.Load() < int64(joinSnapshotMaxAge) {
 		return true
 	}
-	c.ask()
+	c.requestSnapshot()
 	return false
 }
 
 // snapshots makes a snapshot of each company that asked for one, one after another.
-func (h *Host) snapshots() {
+func (h *Host) snapshotLoop() {
 	for {
 		select {
 		case <-h.ctx.Done():
 			return
-		case id := <-h.outgrown:
+		case id := <-h.snapshotRequests:
 			if r := h.Replica(id); r != nil {
 				h.snapshot(r)
 			}
@@ -100,42 +100,42 @@ func (h *Host) snapshots() {
 }
 
 func (h *Host) snapshot(r *Replica) {
-	ctx, cancel := context.WithTimeout(h.ctx, snapshotTime)
+	ctx, cancel := context.WithTimeout(h.ctx, snapshotTimeout)
 	defer cancel()
 	// A refusal is no failure: the log keeps everything, and its growth will ask again.
 	c := r.machine
-	kept := c.kept()
+	kept := c.entriesToKeep()
 	r.snapshot(ctx, kept)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if kept == 0 && c.log.entries == 0 {
 		c.log.previous = 0
 	}
-	c.saved.Store(time.Now().UnixNano())
-	c.asked.Store(false)
+	c.lastSnapshotEnd.Store(time.Now().UnixNano())
+	c.snapshotPending.Store(false)
 	if c.log.dueWhenIdle(c.state.Bytes()) { // a request that came meanwhile was dropped
-		c.idle.Reset(c.gap)
+		c.idleTimer.Reset(c.snapshotGap)
 	}
 }
 
 // snapshot has Raft take a snapshot, and leave so many entries behind it in the log.
 func (r *Replica) snapshot(ctx context.Context, kept uint64) {
-	_ = r.ask(ctx, func(ctx context.Context) error {
+	_ = r.syncRequest(ctx, func(ctx context.Context) error {
 		_, err := r.host.nh.SyncRequestSnapshot(ctx, r.shard(), dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: kept})
 		return err
 	})
 }
 
 // outgrow gives a machine the way to ask for a snapshot.
-func (h *Host) outgrow(m *machine, id message.CompanyID) {
-	m.outgrown = func() {
+func (h *Host) initSnapshotTrigger(m *machine, id message.CompanyID) {
+	m.enqueueSnapshot = func() {
 		select {
-		case h.outgrown <- id:
+		case h.snapshotRequests <- id:
 		default:
-			m.asked.Store(false)
+			m.snapshotPending.Store(false)
 		}
 	}
-	m.gap, m.log.began = h.snapshotGap, time.Now()
-	m.idle = time.AfterFunc(m.gap, m.compactIfIdle)
-	m.idle.Stop()
+	m.snapshotGap, m.log.began = h.snapshotGap, time.Now()
+	m.idleTimer = time.AfterFunc(m.snapshotGap, m.compactIfIdle)
+	m.idleTimer.Stop()
 }

@@ -12,50 +12,52 @@ import (
 )
 
 // last is a Machine whose state is the last number only: its log grows, and its state does not.
-type last struct{ numbers }
+type lastSeqMachine struct{ seqMachine }
 
-func (l *last) Snapshot() io.WriterTo {
-	kept := numbers{index: l.index}
+func (l *lastSeqMachine) Snapshot() io.WriterTo {
+	kept := seqMachine{index: l.index}
 	if n := len(l.seqs); n > 0 {
 		kept.seqs = l.seqs[n-1:]
 	}
 	return kept.Snapshot()
 }
 
-func (l *last) Bytes() uint64 { return 16 }
+func (l *lastSeqMachine) Bytes() uint64 { return 16 }
 
 // blockedSnapshot holds the writing of a snapshot until it is let go.
 type blockedSnapshot struct {
-	last
+	lastSeqMachine
 	began chan struct{}
 	goOn  chan struct{}
 }
 
-func (s *blockedSnapshot) Snapshot() io.WriterTo { return held{s.last.Snapshot(), s.began, s.goOn} }
+func (s *blockedSnapshot) Snapshot() io.WriterTo {
+	return blockedImage{s.lastSeqMachine.Snapshot(), s.began, s.goOn}
+}
 
-type held struct {
+type blockedImage struct {
 	io.WriterTo
 	began, goOn chan struct{}
 }
 
-func (h held) WriteTo(w io.Writer) (int64, error) {
+func (h blockedImage) WriteTo(w io.Writer) (int64, error) {
 	h.began <- struct{}{}
 	<-h.goOn
 	return h.WriterTo.WriteTo(w)
 }
 
-func startAlone(t *testing.T, state Machine) (*Host, *Replica) {
+func startSingleNode(t *testing.T, state Machine) (*Host, *Replica) {
 	t.Helper()
-	h, err := Open(alone(t.TempDir()))
+	h, err := Open(singleNodeConfig(t.TempDir()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(h.Close)
-	r, err := h.Start(kitSeat(h), state)
+	r, err := h.Start(singleSeat(h), state)
 	if err != nil {
 		t.Fatal(err)
 	}
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	return h, r
 }
 
@@ -70,12 +72,12 @@ func fill(t *testing.T, r *Replica, from, to uint64) {
 
 // Before somebody joins the log is cut off behind a snapshot, so that it is not sent; what is done meanwhile does not
 // wait for the snapshot, and whether it is there is not guessed.
-func TestShorten(t *testing.T) {
+func TestShortenCompactsLogBeforeJoin(t *testing.T) {
 	state := &blockedSnapshot{began: make(chan struct{}, 1), goOn: make(chan struct{})}
-	h, r := startAlone(t, state)
-	letGo := sync.OnceFunc(func() { close(state.goOn) })
-	t.Cleanup(letGo)  // before the host is closed, which waits for the snapshot
-	const writes = 12 // of 1 MiB
+	h, r := startSingleNode(t, state)
+	release := sync.OnceFunc(func() { close(state.goOn) })
+	t.Cleanup(release) // before the host is closed, which waits for the snapshot
+	const writes = 12  // of 1 MiB
 	if !r.Shorten() {
 		t.Fatal("a log of nothing is long")
 	}
@@ -85,15 +87,15 @@ func TestShorten(t *testing.T) {
 	}
 	select {
 	case <-state.began:
-	case <-soon(t).Done():
+	case <-testContext(t).Done():
 		t.Fatal("no snapshot is made")
 	}
 	fill(t, r, writes, writes+2) // while it is written
 	if r.Shorten() {
 		t.Error("who joins now is sent the log, or an older snapshot")
 	}
-	letGo()
-	for ctx := soon(t); !r.Shorten(); time.Sleep(time.Millisecond) {
+	release()
+	for ctx := testContext(t); !r.Shorten(); time.Sleep(time.Millisecond) {
 		if ctx.Err() != nil {
 			t.Fatal("the log does not become short")
 		}
@@ -104,21 +106,21 @@ func TestShorten(t *testing.T) {
 	}
 	fill(t, r, writes+2, writes+3) // the log is cut off with an entry, which may be answered before
 	first, end := log.GetRange()
-	for ctx := soon(t); first == 1 && ctx.Err() == nil; time.Sleep(time.Millisecond) {
+	for ctx := testContext(t); first == 1 && ctx.Err() == nil; time.Sleep(time.Millisecond) {
 		first, end = log.GetRange()
 	}
-	if log.Snapshot().Index < writes || first == 1 || (end-first)*message.MaxData > 2*keptBytes {
+	if log.Snapshot().Index < writes || first == 1 || (end-first)*message.MaxData > 2*minSlackBytes {
 		t.Errorf("the snapshot holds the log up to %d, and the log has %d to %d", log.Snapshot().Index, first, end)
 	}
 }
 
 // sized is a Machine that reports a fixed size.
-type sized struct {
-	numbers
+type fixedSizeMachine struct {
+	seqMachine
 	bytes uint64
 }
 
-func (s *sized) Bytes() uint64 { return s.bytes }
+func (s *fixedSizeMachine) Bytes() uint64 { return s.bytes }
 
 // A restart reads each entry since the last snapshot by itself. Small entries must therefore cause a snapshot by their number,
 // long before their bytes would, but not so often that saving a large state becomes the main work.
@@ -128,45 +130,45 @@ func TestManySmallEntriesCauseASnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, row := range []struct{ state, least, most uint64 }{{16, 15_000, 16_384}, {128 << 20, 60_000, 65_536}} {
-		c := &machine{id: 1, origin: 1, state: &sized{bytes: row.state}, outgrown: func() {}, gap: time.Hour, log: retention{began: time.Now()}}
+		c := &machine{id: 1, origin: 1, state: &fixedSizeMachine{bytes: row.state}, enqueueSnapshot: func() {}, snapshotGap: time.Hour, log: retention{began: time.Now()}}
 		var index uint64
 		for round := range 2 { // the count starts again with each snapshot
 			begin := index
-			for !c.asked.Load() && index-begin <= row.most {
+			for !c.snapshotPending.Load() && index-begin <= row.most {
 				index++
 				if _, err := c.Update([]sm.Entry{{Index: index, Cmd: entry}}); err != nil {
 					t.Fatal(err)
 				}
 			}
 			if n := index - begin; n < row.least || n > row.most {
-				t.Fatalf("state of %d bytes, round %d: asked is %v after %d entries; want a snapshot after %d to %d", row.state, round, c.asked.Load(), n, row.least, row.most)
+				t.Fatalf("state of %d bytes, round %d: asked is %v after %d entries; want a snapshot after %d to %d", row.state, round, c.snapshotPending.Load(), n, row.least, row.most)
 			}
 			if _, err := c.PrepareSnapshot(); err != nil {
 				t.Fatal(err)
 			}
-			c.asked.Store(false)
+			c.snapshotPending.Store(false)
 		}
 	}
 }
 
-func TestRecent(t *testing.T) {
-	var r recent
+func TestRecentSizesCountWithin(t *testing.T) {
+	var r recentSizes
 	for range 3 {
 		r.add(100)
 	}
 	for _, row := range []struct{ most, want uint64 }{{0, 0}, {99, 0}, {100, 1}, {299, 2}} {
-		if got := r.within(row.most); got != row.want {
+		if got := r.countWithin(row.most); got != row.want {
 			t.Errorf("%d entries of 100 are within %d", got, row.most)
 		}
 	}
-	for range 2 * keptEntries {
+	for range 2 * maxKeptEntries {
 		r.add(10)
 	}
 	r.add(1000)
-	if got := r.within(1020); got != 3 {
+	if got := r.countWithin(1020); got != 3 {
 		t.Errorf("%d entries", got)
 	}
-	if got := r.within(1 << 40); got != keptEntries {
+	if got := r.countWithin(1 << 40); got != maxKeptEntries {
 		t.Errorf("%d entries", got)
 	}
 }

@@ -99,7 +99,7 @@ func endLogWithLargeRecord(t *testing.T, id message.NodeID, dir string, committe
 	log, err := o.host.nh.GetLogReader(1)
 	must(t, err)
 	waitUntil(t, "the entry is in the log", func() bool {
-		o.host.pacer.give([]pb.Message{replicate})
+		o.host.pacer.deliverLocal([]pb.Message{replicate})
 		_, last := log.GetRange()
 		return last > founders
 	})

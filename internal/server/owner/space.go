@@ -12,7 +12,7 @@ import (
 const spaceShare = 100
 
 // spaces keeps how full a company's addresses were when somebody last looked. There is nothing to do while nobody asks.
-type spaces struct {
+type spaceCache struct {
 	mu   sync.Mutex // guards what follows, and is held while the records are walked
 	last message.Layout
 	next time.Time // before that, the last answer is given again

@@ -9,17 +9,17 @@ import (
 )
 
 // Who asks again before looking is cheap enough gets the last answer, and later a new one.
-func TestSpaceIsLookedAtRarely(t *testing.T) {
-	h, err := Open(alone(t.TempDir()))
+func TestSpaceIsCached(t *testing.T) {
+	h, err := Open(singleNodeConfig(t.TempDir()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer h.Close()
-	r, err := h.Start(kitSeat(h), NewHeap(company.Config{ID: 1, Capacity: 1 << 20}))
+	r, err := h.Start(singleSeat(h), NewHeap(company.Config{ID: 1, Capacity: 1 << 20}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	used := func() string {
 		s, err := r.Space()
 		if err != nil {

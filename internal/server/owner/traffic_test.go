@@ -7,7 +7,7 @@ import (
 )
 
 // Entries are counted apart from the rest of a batch, and those that a replica was sent before once more.
-func TestTraffic(t *testing.T) {
+func TestTrafficCountsResentEntries(t *testing.T) {
 	entries := func(from, to uint64) (all []pb.Entry) {
 		for i := from; i < to; i++ {
 			all = append(all, pb.Entry{Index: i, Cmd: make([]byte, 1000)})
@@ -15,7 +15,7 @@ func TestTraffic(t *testing.T) {
 		return all
 	}
 	var c traffic
-	r := reached{}
+	r := sentIndexes{}
 	one := entries(1, 2)[0]
 	size := uint64(one.Size())
 	for _, row := range []struct {
@@ -31,9 +31,9 @@ func TestTraffic(t *testing.T) {
 		{"of another group", []pb.Message{{Type: pb.Replicate, ShardID: 2, To: 2, Entries: entries(1, 2)}}, int(size), 1, 0, 0},
 		{"again, and more", []pb.Message{{Type: pb.Replicate, ShardID: 1, To: 2, Entries: entries(2, 6)}, {Type: pb.Heartbeat, ShardID: 1, To: 2}}, int(4*size) + 10, 4, 2, 10},
 	} {
-		log, again, other := c.log.Load(), c.again.Load(), c.other.Load()
+		log, again, other := c.log.Load(), c.resent.Load(), c.other.Load()
 		c.count(r, row.batch, row.bytes)
-		log, again, other = c.log.Load()-log, c.again.Load()-again, c.other.Load()-other
+		log, again, other = c.log.Load()-log, c.resent.Load()-again, c.other.Load()-other
 		// The size of an entry depends a little on its index.
 		if near := func(a, b uint64) bool { return a+20 >= b && b+20 >= a }; !near(log, row.log*size) || !near(again, row.again*size) || !near(other, row.other) {
 			t.Errorf("%s: %d bytes of entries, %d again, %d else", row.name, log, again, other)

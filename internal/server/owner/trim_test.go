@@ -14,11 +14,11 @@ func TestOldLogsAreTrimmed(t *testing.T) {
 	dir := t.TempDir()
 	const starts = 4
 	for range starts {
-		h, r, _, err := openAlone(alone(dir))
+		h, r, _, err := openSingleNode(singleNodeConfig(dir))
 		if err != nil {
 			t.Fatal(err)
 		}
-		caughtUp(t, r)
+		awaitCaughtUp(t, r)
 		propose(r, 1, 100)
 		h.Close()
 	}

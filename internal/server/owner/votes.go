@@ -10,18 +10,18 @@ import (
 
 // votes tells of the votes that Raft sends and receives, while somebody looks. It sees what has left and what has arrived, not
 // what was wished: ballots hold some back.
-type votes struct {
-	looked atomic.Bool
-	tell   func(message.Vote)
-	node   func(id message.CompanyID, replica uint64) (message.NodeID, bool)
+type voteTracer struct {
+	enabled atomic.Bool
+	report  func(message.Vote)
+	node    func(id message.CompanyID, replica uint64) (message.NodeID, bool)
 }
 
 // LookAtVotes has Config.Voted hear of votes from now on, or not.
-func (h *Host) LookAtVotes(on bool) { h.votes.looked.Store(on && h.cfg.Voted != nil) }
+func (h *Host) LookAtVotes(on bool) { h.votes.enabled.Store(on && h.cfg.Voted != nil) }
 
 // note looks through messages that pass. It is nearly all of what Raft sends, so it does nothing while nobody looks.
-func (v *votes) note(batch []pb.Message) {
-	if !v.looked.Load() {
+func (v *voteTracer) trace(batch []pb.Message) {
+	if !v.enabled.Load() {
 		return
 	}
 	for i := range batch {
@@ -35,10 +35,10 @@ func (v *votes) note(batch []pb.Message) {
 			continue
 		}
 		id, generation := splitShard(m.ShardID)
-		asks, known := v.node(id, candidate)
-		answers, too := v.node(id, voter)
-		if known && too {
-			v.tell(message.Vote{Company: id, Term: termIn(generation, m.Term), For: asks, By: answers, Yes: yes,
+		candidateNode, candidateKnown := v.node(id, candidate)
+		voterNode, voterKnown := v.node(id, voter)
+		if candidateKnown && voterKnown {
+			v.report(message.Vote{Company: id, Term: globalTerm(generation, m.Term), For: candidateNode, By: voterNode, Yes: yes,
 				Trial: m.Type == pb.RequestPreVote || m.Type == pb.RequestPreVoteResp})
 		}
 	}

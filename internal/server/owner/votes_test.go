@@ -9,9 +9,9 @@ import (
 	"dmalloc/message"
 )
 
-func TestVotes(t *testing.T) {
+func TestVoteTracerReportsVotes(t *testing.T) {
 	var told []message.Vote
-	v := &votes{tell: func(x message.Vote) { told = append(told, x) },
+	v := &voteTracer{report: func(x message.Vote) { told = append(told, x) },
 		node: func(id message.CompanyID, replica uint64) (message.NodeID, bool) {
 			return message.NodeID(10*uint64(id) + replica), replica < 4
 		}}
@@ -24,11 +24,11 @@ func TestVotes(t *testing.T) {
 		{Type: pb.RequestVoteResp, ShardID: shard, From: 3, To: 1, Term: 6, Reject: true},
 		{Type: pb.RequestVoteResp, ShardID: shard, From: 4, To: 1, Term: 6}, // of a replica that is not known yet
 	}
-	if n := testing.AllocsPerRun(100, func() { v.note(batch) }); n != 0 || told != nil {
+	if n := testing.AllocsPerRun(100, func() { v.trace(batch) }); n != 0 || told != nil {
 		t.Errorf("while nobody looks, %v allocations and %v", n, told)
 	}
-	v.looked.Store(true)
-	v.note(batch)
+	v.enabled.Store(true)
+	v.trace(batch)
 	want := []message.Vote{{Company: 3, Term: 6, For: 31, By: 31, Yes: true, Trial: true}, {Company: 3, Term: 6, For: 31, By: 31, Yes: true},
 		{Company: 3, Term: 6, For: 31, By: 32, Yes: true}, {Company: 3, Term: 6, For: 31, By: 33}}
 	if !reflect.DeepEqual(told, want) {

@@ -8,19 +8,19 @@ import (
 )
 
 // Copies of a long request that is under way share its entry and its answer; one that comes later has an entry of its own.
-func TestCopiesShareAnEntry(t *testing.T) {
-	h, r, state, err := openAlone(alone(t.TempDir()))
+func TestDuplicatesShareAnEntry(t *testing.T) {
+	h, r, state, err := openSingleNode(singleNodeConfig(t.TempDir()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer h.Close()
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	for _, c := range []struct {
 		bytes  int
 		seq    uint64
 		nobody bool
 		want   int
-	}{{longFrom, 7, false, 1}, {longFrom - 1, 8, false, 3}, {longFrom, 9, true, 3}} {
+	}{{minDedupBytes, 7, false, 1}, {minDedupBytes - 1, 8, false, 3}, {minDedupBytes, 9, true, 3}} {
 		m := message.New(message.FREE)
 		m.Seq, m.Data = c.seq, make([]byte, c.bytes)
 		if !c.nobody {
@@ -66,21 +66,21 @@ func TestCopiesShareAnEntry(t *testing.T) {
 			t.Errorf("a late copy: applied %d times, want %d", got, c.want+1)
 		}
 	}
-	if len(r.copies.of) != 0 {
-		t.Errorf("%d requests are remembered", len(r.copies.of))
+	if len(r.duplicates.waiting) != 0 {
+		t.Errorf("%d requests are remembered", len(r.duplicates.waiting))
 	}
 }
 
 // Copies are bounded, too.
-func TestCopiesAreBounded(t *testing.T) {
-	var c copies
+func TestDuplicatesAreBounded(t *testing.T) {
+	var c duplicates
 	m := message.New(message.WRITE)
-	m.Client, m.Seq, m.Data = message.ClientID{1}, 3, make([]byte, longFrom)
+	m.Client, m.Seq, m.Data = message.ClientID{1}, 3, make([]byte, minDedupBytes)
 	count := map[message.Code]int{}
 	own := map[*message.Message]bool{} // who gets an answer may write into it
 	hear := func(a *message.Message) { count[a.Status]++; own[a] = true }
 	first := c.join(m, hear)
-	for range mostCopies + 2 {
+	for range maxDuplicates + 2 {
 		if c.join(m, hear) != nil {
 			t.Fatal("a copy is taken for the first")
 		}
@@ -89,7 +89,7 @@ func TestCopiesAreBounded(t *testing.T) {
 		t.Errorf("answered %v", count)
 	}
 	first(m.Answer(message.Done, ""))
-	if count[message.Done] != mostCopies+1 || len(own) != mostCopies+1+2 {
+	if count[message.Done] != maxDuplicates+1 || len(own) != maxDuplicates+1+2 {
 		t.Errorf("answered %v, with %d messages", count, len(own))
 	}
 	if c.join(m, hear) == nil {

@@ -9,37 +9,37 @@ import (
 )
 
 // deposing is a Machine during whose next read something happens.
-type deposing struct {
-	numbers
+type readHookMachine struct {
+	seqMachine
 	reads  atomic.Int64
 	during atomic.Pointer[func()]
 }
 
-func (d *deposing) Read(m *message.Message) *message.Message {
+func (d *readHookMachine) Read(m *message.Message) *message.Message {
 	d.reads.Add(1)
 	if f := d.during.Swap(nil); f != nil {
 		(*f)()
 	}
-	return d.numbers.Read(m)
+	return d.seqMachine.Read(m)
 }
 
 // Reads that wait together are answered under a lease only if it still holds behind them: if it ended meanwhile, somebody
 // else may have changed what they saw, and a majority is asked before they are done again.
-func TestALeaseThatEndsDuringReads(t *testing.T) {
+func TestReadsAreRepeatedIfLeaseEnds(t *testing.T) {
 	var rounds atomic.Int64
-	cfg := alone(t.TempDir())
+	cfg := singleNodeConfig(t.TempDir())
 	cfg.Index = func(time.Duration) { rounds.Add(1) }
 	h, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer h.Close()
-	state := &deposing{}
-	r, err := h.Start(kitSeat(h), state)
+	state := &readHookMachine{}
+	r, err := h.Start(singleSeat(h), state)
 	if err != nil {
 		t.Fatal(err)
 	}
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	h.lease = time.Hour // on a machine that is busy the usual length may be over before it is used
 	read := func() (asked, done int64) {
 		t.Helper()
@@ -48,10 +48,10 @@ func TestALeaseThatEndsDuringReads(t *testing.T) {
 		var batch []request
 		for range cap(answers) {
 			m := message.New(message.READ)
-			m.Size = inlineRead + 1
+			m.Size = maxInlineRead + 1
 			batch = append(batch, request{m: m, reply: func(a *message.Message) { answers <- a }})
 		}
-		r.readTogether(batch)
+		r.readBatch(batch)
 		for range batch {
 			if a := <-answers; a.Status != message.Done || a.Term != r.lead.Load().term {
 				t.Fatalf("%v in term %d", a, a.Term)
@@ -59,13 +59,13 @@ func TestALeaseThatEndsDuringReads(t *testing.T) {
 		}
 		return rounds.Load() - asked, state.reads.Load() - done
 	}
-	if !r.index(r.lead.Load()) || !r.leads() {
+	if !r.confirmLeadership(r.lead.Load()) || !r.hasLease() {
 		t.Fatal("no lease")
 	}
 	if asked, done := read(); asked != 0 || done != 3 {
 		t.Fatalf("3 reads under a lease took %d rounds and %d reads", asked, done)
 	}
-	end := func() { h.barLease(r.shard(), raftTerm(r.lead.Load().term)) }
+	end := func() { h.revokeLease(r.shard(), raftTerm(r.lead.Load().term)) }
 	state.during.Store(&end)
 	if asked, done := read(); asked != 1 || done != 6 {
 		t.Errorf("3 reads during which the lease ended took %d rounds and %d reads; want 1 and 6", asked, done)

@@ -19,15 +19,15 @@ import (
 // the company goes on.
 //
 // A snapshot costs what is written beside it. One wait at a time, and one tree that is kept, bound that.
-type sums struct {
-	turn sync.Mutex                // held by the one that asks
-	want atomic.Pointer[wantState] // nil: nobody waits
-	last *company.Tree             // guarded by turn
+type checksums struct {
+	mu   sync.Mutex                   // held by the one that asks
+	want atomic.Pointer[stateRequest] // nil: nobody waits
+	last *company.Tree                // guarded by turn
 }
 
-type wantState struct {
-	from uint64
-	got  chan stateAt // has room for the one
+type stateRequest struct {
+	from   uint64
+	result chan stateAt // has room for the one
 }
 
 // stateAt is a state and the index of the last entry that it holds.
@@ -37,33 +37,33 @@ type stateAt struct {
 }
 
 // applied gives the state after an entry to who waits for it. The machine's lock is held.
-func (s *sums) applied(index uint64, state Machine) {
+func (s *checksums) applied(index uint64, state Machine) {
 	if w := s.want.Load(); w != nil && index >= w.from && s.want.CompareAndSwap(w, nil) {
-		w.got <- stateAt{index, state.Snapshot()}
+		w.result <- stateAt{index, state.Snapshot()}
 	}
 }
 
 // Sums sums up the state after the first entry whose index is at least from, or as it is when none has come
 // for so long. With level 0 it is told as a whole; the other levels tell more of the tree that was made last,
 // which must be that of index from.
-func (r *Replica) Sums(ctx context.Context, from, level uint64, patience time.Duration) (message.Sums, error) {
-	k := &r.machine.keep
-	for !k.turn.TryLock() {
+func (r *Replica) Sums(ctx context.Context, from, level uint64, timeout time.Duration) (message.Sums, error) {
+	k := &r.machine.checksums
+	for !k.mu.TryLock() {
 		select {
 		case <-time.After(5 * time.Millisecond):
 		case <-ctx.Done():
 			return message.Sums{}, message.Errorf(message.Busy, "company %s is computing checksums for other requests; try again", r.ID)
 		}
 	}
-	defer k.turn.Unlock()
+	defer k.mu.Unlock()
 	if level > 0 {
 		if k.last == nil || k.last.Index() != from {
 			return message.Sums{}, message.Errorf(message.Stale, "the checksums of company %s at index %d are no longer available; request the root again", r.ID, from)
 		}
 		return k.last.Sums(r.ID, level), nil
 	}
-	at := r.machine.stateAfter(ctx, from, patience)
-	defer letGo(at.state)
+	at := r.machine.stateAfter(ctx, from, timeout)
+	defer releaseSnapshot(at.state)
 	switch s := at.state.(type) {
 	case *company.Snapshot:
 		k.last = s.Tree()
@@ -80,25 +80,25 @@ func (r *Replica) Sums(ctx context.Context, from, level uint64, patience time.Du
 }
 
 // stateAfter waits for the entry, but not for ever.
-func (c *machine) stateAfter(ctx context.Context, from uint64, patience time.Duration) stateAt {
-	w := &wantState{from, make(chan stateAt, 1)}
+func (c *machine) stateAfter(ctx context.Context, from uint64, timeout time.Duration) stateAt {
+	w := &stateRequest{from, make(chan stateAt, 1)}
 	c.mu.Lock()
 	if c.state.Index() >= from {
 		defer c.mu.Unlock()
 		return stateAt{c.state.Index(), c.state.Snapshot()}
 	}
-	c.keep.want.Store(w)
+	c.checksums.want.Store(w)
 	c.mu.Unlock()
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
-	case s := <-w.got:
+	case s := <-w.result:
 		return s
 	case <-timer.C:
 	case <-ctx.Done():
 	}
-	if !c.keep.want.CompareAndSwap(w, nil) {
-		return <-w.got // it came just now
+	if !c.checksums.want.CompareAndSwap(w, nil) {
+		return <-w.result // it came just now
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,34 +13,34 @@ import (
 // A deposed leader forwards no entry to its successor, but changes of the members may pass (OWNER16).
 func TestEntriesAreNotForwarded(t *testing.T) {
 	now := time.Duration(0)
-	b, _ := ballotsAt(&now)
+	b, _ := newTestGuard(&now)
 	for kind, want := range map[pb.EntryType]bool{pb.ApplicationEntry: false, pb.EncodedEntry: false, pb.ConfigChangeEntry: true} {
-		if got := b.may(&pb.Message{Type: pb.Propose, Entries: []pb.Entry{{Type: kind}}}); got != want {
+		if got := b.allow(&pb.Message{Type: pb.Propose, Entries: []pb.Entry{{Type: kind}}}); got != want {
 			t.Errorf("%v may leave: %v", kind, got)
 		}
 	}
 }
 
 // What waited while the process stood still is refused as a whole, nothing having been done (OWNER17).
-func TestLateBatch(t *testing.T) {
+func TestBatchIsRefusedAfterStall(t *testing.T) {
 	now := time.Duration(0)
 	h := emptyHost(Config{Gap: stall.New(func() time.Duration { return now })})
 	r := newReplica(h, Seat{Company: 1}, nil)
 	var answers []message.Code
 	ask := func() request {
-		return request{m: message.New(message.WRITE), reply: func(a *message.Message) { answers = append(answers, a.Status) }, since: h.cfg.Gap.Now()}
+		return request{m: message.New(message.WRITE), reply: func(a *message.Message) { answers = append(answers, a.Status) }, stallMark: h.cfg.Gap.Now()}
 	}
 	old := ask()
 	now += stall.Longest
-	if r.late([]request{old}) || len(answers) > 0 {
+	if r.refuseIfStalled([]request{old}) || len(answers) > 0 {
 		t.Error("a slow process refuses what waits")
 	}
 	now += time.Second
 	fresh := ask()
-	if !r.late([]request{fresh, old}) || len(answers) != 2 || answers[0] != message.Unavailable {
+	if !r.refuseIfStalled([]request{fresh, old}) || len(answers) != 2 || answers[0] != message.Unavailable {
 		t.Errorf("answers %v", answers)
 	}
-	if r.late([]request{fresh}) {
+	if r.refuseIfStalled([]request{fresh}) {
 		t.Error("what came after the gap is late")
 	}
 }

@@ -10,15 +10,15 @@ import (
 
 // arrivals are the questions of leaders whether this owner has applied an entry: APPLIED. They are answered when it has. Each
 // node has one question open; a newer one takes its place.
-type arrivals struct {
-	next atomic.Uint64 // the least index that somebody waits for, as Raft has it; 0: nobody does
+type applyWaiters struct {
+	minIndex atomic.Uint64 // the least index that somebody waits for, as Raft has it; 0: nobody does
 
-	mu   sync.Mutex // guards what follows
-	open map[message.NodeID]arrivalOf
-	over bool
+	mu     sync.Mutex // guards what follows
+	byNode map[message.NodeID]applyWaiter
+	closed bool
 }
 
-type arrivalOf struct {
+type applyWaiter struct {
 	index uint64
 	m     *message.Message
 	reply func(*message.Message)
@@ -30,79 +30,79 @@ func (r *Replica) Applied(m *message.Message, reply func(*message.Message)) {
 		reply(m.Answer(message.Stale, fmt.Sprintf("node %s has replica %d of company %s, not %d", r.host.cfg.Node, r.Replica, r.ID, m.Value)))
 		return
 	}
-	c, index := r.machine, rawIndex(r.Generation, m.Index)
-	x := &c.arrivals
+	c, index := r.machine, raftIndex(r.Generation, m.Index)
+	x := &c.applyWaiters
 	if c.applied.Load() < index {
 		x.mu.Lock()
-		before, was := x.open[m.Source]
-		over := x.over
-		if !over {
-			if x.open == nil {
-				x.open = map[message.NodeID]arrivalOf{}
+		previous, replaced := x.byNode[m.Source]
+		closed := x.closed
+		if !closed {
+			if x.byNode == nil {
+				x.byNode = map[message.NodeID]applyWaiter{}
 			}
-			x.open[m.Source] = arrivalOf{index, m, reply}
-			x.least()
+			x.byNode[m.Source] = applyWaiter{index, m, reply}
+			x.updateMinIndex()
 		}
 		x.mu.Unlock()
 		switch {
-		case over:
+		case closed:
 			reply(m.Answer(message.Unavailable, "the node is stopping"))
-		case was:
-			c.tell(before)
+		case replaced:
+			c.replyApplied(previous)
 		}
 		if c.applied.Load() >= index { // meanwhile
-			c.arrived()
+			c.notifyApplied()
 		}
 		return
 	}
-	c.tell(arrivalOf{index, m, reply})
+	c.replyApplied(applyWaiter{index, m, reply})
 }
 
 // least notes the least index that is waited for. x.mu is held.
-func (x *arrivals) least() {
+func (x *applyWaiters) updateMinIndex() {
 	next := uint64(0)
-	for _, a := range x.open {
+	for _, a := range x.byNode {
 		if next == 0 || a.index < next {
 			next = a.index
 		}
 	}
-	x.next.Store(next)
+	x.minIndex.Store(next)
 }
 
 // tell answers with the last entry that is applied.
-func (c *machine) tell(q arrivalOf) {
+func (c *machine) replyApplied(q applyWaiter) {
 	a := q.m.Answer(message.Done, "")
-	a.Index = indexIn(c.generation, c.applied.Load())
+	a.Index = globalIndex(c.generation, c.applied.Load())
 	q.reply(a)
 }
 
 // arrived answers the questions whose entries are applied.
-func (c *machine) arrived() {
-	x, applied := &c.arrivals, c.applied.Load()
-	if next := x.next.Load(); next == 0 || applied < next {
+func (c *machine) notifyApplied() {
+	x, applied := &c.applyWaiters, c.applied.Load()
+	if next := x.minIndex.Load(); next == 0 || applied < next {
 		return
 	}
 	x.mu.Lock()
-	var done []arrivalOf
-	for from, q := range x.open {
+	var done []applyWaiter
+	for from, q := range x.byNode {
 		if q.index <= applied {
 			done = append(done, q)
-			delete(x.open, from)
+			delete(x.byNode, from)
 		}
 	}
-	x.least()
+	x.updateMinIndex()
 	x.mu.Unlock()
 	for _, q := range done {
-		c.tell(q)
+		c.replyApplied(q)
 	}
 }
 
 // leave answers all questions that are open, and none after them.
-func (x *arrivals) leave() {
+func (x *applyWaiters) close() {
 	x.mu.Lock()
-	open := x.open
-	x.open, x.over = nil, true
-	x.next.Store(0)
+	open := x.byNode
+	x.byNode, x.closed = nil, true
+	x.minIndex.Store(0)
 	x.mu.Unlock()
 	for _, q := range open {
 		q.reply(q.m.Answer(message.Unavailable, "the node is stopping"))

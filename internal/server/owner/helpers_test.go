@@ -15,35 +15,35 @@ import (
 )
 
 func init() {
-	logger.SetLoggerFactory(func(string) logger.ILogger { return quiet{} })
+	logger.SetLoggerFactory(func(string) logger.ILogger { return quietLogger{} })
 }
 
-type quiet struct{}
+type quietLogger struct{}
 
-func (quiet) SetLevel(logger.LogLevel)  {}
-func (quiet) Debugf(string, ...any)     {}
-func (quiet) Infof(string, ...any)      {}
-func (quiet) Warningf(string, ...any)   {}
-func (quiet) Errorf(string, ...any)     {}
-func (quiet) Panicf(f string, a ...any) { panic(fmt.Sprintf(f, a...)) }
+func (quietLogger) SetLevel(logger.LogLevel)  {}
+func (quietLogger) Debugf(string, ...any)     {}
+func (quietLogger) Infof(string, ...any)      {}
+func (quietLogger) Warningf(string, ...any)   {}
+func (quietLogger) Errorf(string, ...any)     {}
+func (quietLogger) Panicf(f string, a ...any) { panic(fmt.Sprintf(f, a...)) }
 
 // nowhere is the network of a company of one.
-type nowhere struct{}
+type nullCarrier struct{}
 
-func (nowhere) SendRaft(message.NodeID, uint64, ...[]byte) error { return nil }
-func (nowhere) SendChunk(context.Context, message.NodeID, uint64, []byte) error {
+func (nullCarrier) SendRaft(message.NodeID, uint64, ...[]byte) error { return nil }
+func (nullCarrier) SendChunk(context.Context, message.NodeID, uint64, []byte) error {
 	return message.Errorf(message.Unavailable, "there is nobody")
 }
 
 // numbers is a Machine that remembers the seq of each FREE in the order in which they were applied.
-type numbers struct {
+type seqMachine struct {
 	index uint64
 	seqs  []uint64
 }
 
-func (*numbers) RetryWindows() (replies, keys uint64, ok bool) { return 0, 0, false }
+func (*seqMachine) RetryWindows() (replies, keys uint64, ok bool) { return 0, 0, false }
 
-func (n *numbers) ApplyTo(a *company.Applied, index uint64, b *message.Batch) {
+func (n *seqMachine) ApplyTo(a *company.Applied, index uint64, b *message.Batch) {
 	n.index = index
 	results := make([]company.Result, len(b.Messages))
 	for i, m := range b.Messages {
@@ -55,11 +55,11 @@ func (n *numbers) ApplyTo(a *company.Applied, index uint64, b *message.Batch) {
 	*a = company.Applied{Results: results}
 }
 
-func (n *numbers) Read(m *message.Message) *message.Message { return m.Answer(message.Done, "") }
-func (n *numbers) Index() uint64                            { return n.index }
-func (n *numbers) Bytes() uint64                            { return uint64(len(n.seqs)) * 8 }
+func (n *seqMachine) Read(m *message.Message) *message.Message { return m.Answer(message.Done, "") }
+func (n *seqMachine) Index() uint64                            { return n.index }
+func (n *seqMachine) Bytes() uint64                            { return uint64(len(n.seqs)) * 8 }
 
-func (n *numbers) Snapshot() io.WriterTo {
+func (n *seqMachine) Snapshot() io.WriterTo {
 	s := image(binary.LittleEndian.AppendUint64(nil, n.index))
 	for _, seq := range n.seqs {
 		s = binary.LittleEndian.AppendUint64(s, seq)
@@ -67,7 +67,7 @@ func (n *numbers) Snapshot() io.WriterTo {
 	return s
 }
 
-func (n *numbers) Load(r io.Reader) (install func(), err error) {
+func (n *seqMachine) Load(r io.Reader) (install func(), err error) {
 	b, err := io.ReadAll(r)
 	if err != nil || len(b) < 8 || len(b)%8 != 0 {
 		return nil, fmt.Errorf("a snapshot of %d bytes, %v", len(b), err)
@@ -87,24 +87,24 @@ func (i image) WriteTo(w io.Writer) (int64, error) {
 	return int64(n), err
 }
 
-const kitCluster = "00c0ffee"
+const testCluster = "00c0ffee"
 
 // alone is the configuration of a node that is a whole cluster.
-func alone(dir string) Config {
-	return Config{Node: 0, Incarnation: 1, Dir: dir, Carrier: nowhere{}, Inbox: &Inbox{},
-		Settings: message.Settings{Cluster: kitCluster, Tick: 1, Election: 10, Heartbeat: 1, Executors: 1, LogShards: 1}}
+func singleNodeConfig(dir string) Config {
+	return Config{Node: 0, Incarnation: 1, Dir: dir, Carrier: nullCarrier{}, Inbox: &Inbox{},
+		Settings: message.Settings{Cluster: testCluster, Tick: 1, Election: 10, Heartbeat: 1, Executors: 1, LogShards: 1}}
 }
 
 // emptyHost has no files, no Dragonboat and no replicas.
 func emptyHost(cfg Config) *Host {
-	cfg.Settings = alone("").Settings
+	cfg.Settings = singleNodeConfig("").Settings
 	h := &Host{cfg: cfg}
 	h.pacer = newPacer(h)
 	return h
 }
 
 // kitSeat is the one replica of such a node. Who has a log needs no founders.
-func kitSeat(h *Host) Seat {
+func singleSeat(h *Host) Seat {
 	s := Seat{Company: 1, Replica: 1, Voting: true}
 	if _, ok := h.Kept()[1]; !ok {
 		s.Founders = []message.Founder{{Node: 0, Replica: 1}}
@@ -113,13 +113,13 @@ func kitSeat(h *Host) Seat {
 }
 
 // openAlone starts a node and its replica, with state empty.
-func openAlone(cfg Config) (*Host, *Replica, *numbers, error) {
+func openSingleNode(cfg Config) (*Host, *Replica, *seqMachine, error) {
 	h, err := Open(cfg)
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	state := &numbers{}
-	r, err := h.Start(kitSeat(h), state)
+	state := &seqMachine{}
+	r, err := h.Start(singleSeat(h), state)
 	if err != nil {
 		h.Close()
 		return nil, nil, nil, err
@@ -128,7 +128,7 @@ func openAlone(cfg Config) (*Host, *Replica, *numbers, error) {
 }
 
 // caughtUp waits until the replica leads and has applied what it kept.
-func caughtUp(t testing.TB, r *Replica) {
+func awaitCaughtUp(t testing.TB, r *Replica) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()

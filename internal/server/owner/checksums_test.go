@@ -8,12 +8,12 @@ import (
 
 // Whoever asks before the entry came gets the state right after it, however many follow.
 func TestSumsWaitForTheirEntry(t *testing.T) {
-	h, r, _, err := openAlone(alone(t.TempDir()))
+	h, r, _, err := openSingleNode(singleNodeConfig(t.TempDir()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer h.Close()
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	propose(r, 1, 0)
 	now, err := r.Sums(t.Context(), 0, 0, 0)
 	if err != nil || now.Index == 0 {

@@ -21,7 +21,7 @@ import (
 )
 
 // files reads a directory of the system.
-func files(t testing.TB, dir string) tree {
+func readTree(t testing.TB, dir string) tree {
 	t.Helper()
 	all := tree{}
 	err := filepath.WalkDir(dir, func(p string, d fs.DirEntry, err error) error {
@@ -58,16 +58,16 @@ var fileKinds = []string{".log", ".index", "MANIFEST", "CURRENT", "BOOTSTRAP", "
 
 // keptImages makes the files of a node that took a snapshot and ended cleanly, and those of one that was killed. Both
 // hold the numbers below the one that comes along.
-func keptImages(t *testing.T) (ended, killed tree, next uint64) {
+func dataDirImages(t *testing.T) (ended, killed tree, next uint64) {
 	t.Helper()
 	dir := t.TempDir()
-	cfg := alone(dir)
+	cfg := singleNodeConfig(dir)
 	for life := range 2 {
-		h, r, _, err := openAlone(cfg)
+		h, r, _, err := openSingleNode(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
-		caughtUp(t, r)
+		awaitCaughtUp(t, r)
 		for ; next < uint64(40*(life+1)); next++ {
 			if code := propose(r, next, 200); code != message.Done {
 				t.Fatalf("write %d: %s", next, code)
@@ -81,11 +81,11 @@ func keptImages(t *testing.T) (ended, killed tree, next uint64) {
 			}
 		}
 		if life == 1 {
-			killed = files(t, dir) // a company of one is at rest when it has answered
+			killed = readTree(t, dir) // a company of one is at rest when it has answered
 		}
 		h.Close()
 	}
-	return files(t, dir), killed, next
+	return readTree(t, dir), killed, next
 }
 
 // What was altered on the disk while the node was down is found before anything is served from it, or it changes
@@ -93,7 +93,7 @@ func keptImages(t *testing.T) (ended, killed tree, next uint64) {
 // was written.
 func TestAlteredFilesAreNeverServed(t *testing.T) {
 	slow.Long(t)
-	ended, killed, next := keptImages(t)
+	ended, killed, next := dataDirImages(t)
 	rnd := rand.New(rand.NewPCG(1, 2))
 	const rounds = 4
 	var tried, refused, harmless, torn int
@@ -190,15 +190,15 @@ func startFrom(t *testing.T, image tree) (uint64, error) {
 	if err := image.save(dir); err != nil {
 		t.Fatal(err)
 	}
-	h, r, state, err := openAlone(alone(dir))
+	h, r, state, err := openSingleNode(singleNodeConfig(dir))
 	if err != nil {
-		if after := files(t, dir); isDamage(err) && !sameFiles(image, after) {
+		if after := readTree(t, dir); isDamage(err) && !sameFiles(image, after) {
 			t.Errorf("the files that are refused were changed: %v", err)
 		}
 		return 0, err
 	}
 	defer h.Close()
-	caughtUp(t, r)
+	awaitCaughtUp(t, r)
 	var n uint64
 	r.View(func(Machine) {
 		for _, seq := range state.seqs {

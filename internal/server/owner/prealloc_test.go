@@ -15,9 +15,9 @@ import (
 
 // A node that was killed, or lost its power in the middle of a write, left room in its log, and some sectors of that write.
 // It starts with all that was acknowledged, and neither is in the log any more.
-func TestStartCutsRoom(t *testing.T) {
+func TestStartTruncatesPreallocatedSpace(t *testing.T) {
 	slow.Skip(t)
-	_, killed, next := keptImages(t)
+	_, killed, next := dataDirImages(t)
 	for _, unfinished := range []bool{false, true} {
 		dir := t.TempDir()
 		if err := killed.save(dir); err != nil {
@@ -32,14 +32,14 @@ func TestStartCutsRoom(t *testing.T) {
 		}
 		room := kept.Room[0]
 		if unfinished {
-			halfWrite(t, room)
+			writeTornRecord(t, room)
 		}
-		image := files(t, dir)
+		image := readTree(t, dir)
 		if n, err := startFrom(t, image); err != nil || n != next {
 			t.Errorf("unfinished %v: it starts with %d of %d numbers, %v", unfinished, n, next, err)
 		}
-		cfg := alone(dir)
-		h, _, _, err := openAlone(cfg)
+		cfg := singleNodeConfig(dir)
+		h, _, _, err := openSingleNode(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -52,7 +52,7 @@ func TestStartCutsRoom(t *testing.T) {
 }
 
 // halfWrite writes a part of a record into the room of a log: all of its sectors but one in the middle.
-func halfWrite(t *testing.T, room tanlog.Room) {
+func writeTornRecord(t *testing.T, room tanlog.Room) {
 	t.Helper()
 	f, err := os.OpenFile(room.File, os.O_RDWR, 0)
 	if err != nil {
@@ -76,14 +76,14 @@ func halfWrite(t *testing.T, room tanlog.Room) {
 }
 
 // noticed is a disk that notes how long a file is whenever something is synced.
-type noticed struct {
+type sizeRecorder struct {
 	path  string
 	sizes []int64
 }
 
-func (*noticed) BeforeWrite(int) error { return nil }
+func (*sizeRecorder) BeforeWrite(int) error { return nil }
 
-func (n *noticed) BeforeSync() error {
+func (n *sizeRecorder) BeforeSync() error {
 	info, err := os.Stat(n.path)
 	if err == nil {
 		n.sizes = append(n.sizes, info.Size())
@@ -93,13 +93,13 @@ func (n *noticed) BeforeSync() error {
 
 // What was cut does not come back with the power: Dragonboat builds upon a log that ends there, and what was torn in it would be
 // taken for damage then.
-func TestCutIsSynced(t *testing.T) {
+func TestLogTruncationIsSynced(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "000001.log")
 	if err := os.WriteFile(path, make([]byte, 100), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	disk := &noticed{path: path}
-	if err := newSentinel(Config{Dir: filepath.Dir(path), Disk: disk}).cut([]tanlog.Room{{File: path, End: 40}}); err != nil {
+	disk := &sizeRecorder{path: path}
+	if err := newDiskGuard(Config{Dir: filepath.Dir(path), Disk: disk}).truncateLogs([]tanlog.Room{{File: path, End: 40}}); err != nil {
 		t.Fatal(err)
 	}
 	if len(disk.sizes) != 1 || disk.sizes[0] != 40 {
