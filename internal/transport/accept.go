@@ -10,8 +10,8 @@ import (
 	"dmalloc/message"
 )
 
-// acceptLoop takes connections until the listener is closed. A full table of descriptors, or whatever else the
-// kernel has to say, ends nothing: it waits a little and goes on (TRANSPORT3).
+// acceptLoop accepts connections until the listener is closed. After any other error, such as running out of file descriptors, it
+// backs off and continues (TRANSPORT3).
 func (t *Transport) acceptLoop() {
 	backoff := time.Duration(0)
 	for {
@@ -40,9 +40,9 @@ func (t *Transport) acceptLoop() {
 	}
 }
 
-// serve carries an accepted connection from its hello to its end.
+// serve performs the handshake on an accepted connection, and then serves it until it closes.
 func (t *Transport) serve(raw net.Conn) {
-	since := t.cfg.Gap.Now() // before the hello, after which requests come
+	since := t.cfg.Gap.Now() // taken before the handshake, so it precedes every request
 	nc, h, ok := t.serverHandshake(raw)
 	if !ok {
 		_ = raw.Close()
@@ -56,7 +56,7 @@ func (t *Transport) serve(raw net.Conn) {
 		c.link = t.link(h.from)
 		c.link.noteHeard()
 		for i := range c.link.dialers {
-			c.link.dialers[i].reset(false) // it lives: what failed before may work now
+			c.link.dialers[i].reset(false) // the node is up, so stop backing off
 		}
 	}
 	if c.class == classMessage {
@@ -66,18 +66,18 @@ func (t *Transport) serve(raw net.Conn) {
 			defer c.link.accepted.CompareAndSwap(c, nil)
 		}
 	}
-	_ = c.run(t.ctx) // nobody waits for this connection in particular: why it ended is the other side's to know
+	_ = c.run(t.ctx) // no local request depends on an accepted connection; the dialer reports the failure
 	t.oldClients.disconnected(c.release)
 }
 
-// acceptedHello is the hello of an accepted connection, and the role in which its sender acts.
+// acceptedHello is the hello of an accepted connection, with the role of its sender.
 type acceptedHello struct {
 	hello
 	role Role
 }
 
-// serverHandshake reads the hello and answers it, within Limits.Hello, with TLS after the handshake. Of a stranger nothing
-// is kept but a few bytes, and what the handshake needs.
+// serverHandshake performs the listener's side of the handshake, within Limits.Hello: TLS if it is configured, authentication,
+// and the exchange of hellos. Until it succeeds, the peer costs only a few bytes and the TLS state.
 func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool) {
 	defer t.handshakes.Remove(raw)
 	closed := make(chan struct{})
@@ -102,7 +102,7 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 	switch {
 	case errors.As(err, &bad):
 		why = message.Errorf(message.InvalidArgument, "%s; this port accepts only dmalloc nodes and clients", bad.Why)
-	case err != nil: // gone, silent, or a refusal: there is nobody to talk to
+	case err != nil: // the peer disconnected, timed out or sent a refusal, so there is no point in replying
 		t.count(hellosRefused)
 		return nil, acceptedHello{}, false
 	default:
@@ -143,15 +143,15 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 	return nc, acceptedHello{h, t.peerRole(nc, h, who.access)}, true
 }
 
-// refuse says why.
+// refuse sends the refusal f, and drains the connection so that the peer receives it.
 func refuse(nc net.Conn, f *frame) {
 	if _, err := nc.Write(f.append(nil)); err == nil {
 		drain(nc)
 	}
 }
 
-// drain reads away what a stranger had sent, at most a little: a connection closed over unread bytes is reset,
-// and what was said last would be lost.
+// drain half-closes nc and discards a bounded amount of input. Closing a socket with unread data resets the connection, and the
+// peer could then lose the last bytes that were sent to it.
 func drain(nc net.Conn) {
 	if half, ok := nc.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
 		_, _ = io.CopyN(io.Discard, nc, segmentSize)

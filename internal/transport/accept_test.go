@@ -60,7 +60,7 @@ func TestHelloRefused(t *testing.T) {
 	mustCall(t, w.nodes[1], 0, request(1, "x"))
 }
 
-// A refusal reaches who dialled, in words.
+// The dialer's error includes the listener's reason for the refusal.
 func TestDialerReportsRefusal(t *testing.T) {
 	w := newNetwork(t, 1, nil, nil)
 	tr := start(t, Config{Self: 1, Cluster: 0xbad})
@@ -71,8 +71,8 @@ func TestDialerReportsRefusal(t *testing.T) {
 	}
 }
 
-// The reason arrives even where much more was said than was read: closing over unread bytes would reset
-// the connection and lose it.
+// The refusal arrives even if the peer sent much more than was read. Closing a socket with unread data would reset the connection
+// and lose it.
 func TestRefusalSurvivesUnreadBytes(t *testing.T) {
 	w := newNetwork(t, 1, nil, nil)
 	for range 50 {
@@ -125,7 +125,7 @@ func TestTooManyConnections(t *testing.T) {
 	}
 }
 
-// Before its hello a stranger costs little, whatever it promises.
+// A connection that has not completed its hello uses little memory, whatever length it declares.
 func TestPendingHandshakesUseLittleMemory(t *testing.T) {
 	const n = 200
 	w := newNetwork(t, 1, nil, func(c *Config) { c.Limits.Hello = time.Hour })
@@ -145,7 +145,7 @@ func TestPendingHandshakesUseLittleMemory(t *testing.T) {
 	}
 }
 
-// What breaks the rules after the hello costs the connection, and only that one.
+// A protocol violation after the handshake closes that connection and no other.
 func TestProtocolViolationClosesConnection(t *testing.T) {
 	w := newNetwork(t, 2, nil, nil)
 	raw := func(f frame) []byte { return f.append(nil) }
@@ -177,7 +177,7 @@ func TestProtocolViolationClosesConnection(t *testing.T) {
 	mustCall(t, w.nodes[1], 0, request(1, "x"))
 }
 
-// A request that cannot be decoded is answered; the frame itself was in order.
+// A valid frame with an undecodable request gets an error reply.
 func TestMalformedRequestIsAnswered(t *testing.T) {
 	w := newNetwork(t, 1, nil, nil)
 	s := dialRaw(t, w.peers[0].Address)
@@ -197,7 +197,7 @@ func TestMalformedRequestIsAnswered(t *testing.T) {
 	}
 }
 
-// A connection whose other side does not read ends, and nobody else waits for it.
+// A peer that does not read is disconnected, and does not block other peers.
 func TestSlowReaderIsClosed(t *testing.T) {
 	data := make([]byte, message.MaxData)
 	w := newNetwork(t, 1, nil, func(c *Config) {
@@ -222,7 +222,8 @@ func TestSlowReaderIsClosed(t *testing.T) {
 	mustCall(t, w.client(t, 0), 0, request(1, "x"))
 }
 
-// Long answers that find no room become Busy ones; one who does not read even those is closed (TRANSPORT2).
+// Long replies that do not fit in the queue become Busy replies. A peer that does not read even those is disconnected
+// (TRANSPORT2).
 func TestReplyQueueOverflow(t *testing.T) {
 	data := make([]byte, message.MaxData)
 	// No answer may arrive before every request has been started, because its callback blocks the client's reader.
@@ -278,7 +279,7 @@ func TestReplyQueueOverflow(t *testing.T) {
 	}
 }
 
-// shortOfDescriptors fails as often as it is told before it accepts.
+// shortOfDescriptors is a listener whose first Accept calls fail with EMFILE.
 type shortOfDescriptors struct {
 	net.Listener
 	mu    sync.Mutex

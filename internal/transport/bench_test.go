@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// plainAndTLS runs a benchmark without TLS and with it. change is for the nodes, and with for clients.
+// plainAndTLS runs a benchmark without and with TLS. change configures the nodes, and with is the TLS for clients.
 func plainAndTLS(b *testing.B, nodes int, run func(b *testing.B, change func(*Config), with *TLS)) {
 	b.Run("plain", func(b *testing.B) { run(b, func(*Config) {}, nil) })
 	b.Run("TLS", func(b *testing.B) {
@@ -17,7 +17,7 @@ func plainAndTLS(b *testing.B, nodes int, run func(b *testing.B, change func(*Co
 	})
 }
 
-// BenchmarkDial is a connection from its first packet to its hello.
+// BenchmarkDial measures connecting, up to the end of the handshake.
 func BenchmarkDial(b *testing.B) {
 	plainAndTLS(b, 1, func(b *testing.B, change func(*Config), with *TLS) {
 		w := newNetwork(b, 1, nil, change)
@@ -94,7 +94,7 @@ func benchmarkRaft(b *testing.B, change func(*Config), _ *TLS) {
 	}
 }
 
-// BenchmarkCallers256 is as clients are: each waits for its answer before it asks again.
+// BenchmarkCallers256 models typical clients: each caller waits for its reply before it sends the next request.
 func BenchmarkCallers256(b *testing.B) {
 	w := newNetwork(b, 1, nil, func(*Config) {})
 	c := w.newDialer(b, message.NoNode, nil)

@@ -9,14 +9,15 @@ import (
 	"dmalloc/message"
 )
 
-// Sink is told what becomes of requests: Alive for each ALIVE of one, and then Done, once, with the answer or a
-// *LinkError. tag is what was given to Ask with the request. Both run on a connection's goroutine and must not block.
+// Sink receives the outcome of requests. Alive is called for each ALIVE message of a request. Done is then called once, with the
+// reply or a *LinkError. tag is the value that was passed to Ask. Both methods run on a connection's goroutine and must not
+// block.
 type Sink interface {
 	Alive(tag uint64)
 	Done(tag uint64, m *message.Message, err error)
 }
 
-// funcSink is a Sink for one request.
+// funcSink adapts two functions to a Sink.
 type funcSink struct {
 	alive func()
 	done  func(*message.Message, error)
@@ -30,11 +31,11 @@ func (f *funcSink) Alive(uint64) {
 
 func (f *funcSink) Done(_ uint64, m *message.Message, err error) { f.done(m, err) }
 
-// Funcs makes a Sink for one request of two functions, of which alive may be nil.
+// Funcs returns a Sink for a single request that calls alive and done. alive may be nil.
 func Funcs(alive func(), done func(*message.Message, error)) Sink { return &funcSink{alive, done} }
 
-// Ask sends m to a node and returns at once; s is told what becomes of it, possibly before that. m.Source and
-// m.Target are set; m belongs to the caller again when Ask returns. Forget takes the id.
+// Ask sends m to a node without blocking, and reports the outcome to s, possibly before it returns. It sets m.Source and
+// m.Target, and does not retain m. The returned ID can be passed to Forget.
 func (t *Transport) Ask(to message.NodeID, m *message.Message, s Sink, tag uint64) (id uint64) {
 	m.Source, m.Target = t.cfg.Self, to
 	f := frame{kind: kindRequest, src: t.cfg.Self, dst: to}
@@ -45,8 +46,8 @@ func (t *Transport) Ask(to message.NodeID, m *message.Message, s Sink, tag uint6
 	return id
 }
 
-// Tell sends m to a node that gives no answer. An error means that it is dropped; no error does not mean that it arrives. It
-// takes the connection that the node has dialled rather than make a second one.
+// Tell sends a one-way message to a node. An error means that the message was dropped; nil does not mean that it will arrive. If
+// this side has no connection to the node but the node has dialed one, Tell uses that instead of opening a second one.
 func (t *Transport) Tell(to message.NodeID, m *message.Message) error {
 	m.Source, m.Target = t.cfg.Self, to
 	l, e := t.nextLink(to)
@@ -66,7 +67,7 @@ func (t *Transport) Tell(to message.NodeID, m *message.Message) error {
 	return t.sendOneWay(l, q, f, m)
 }
 
-// sendOneWay queues a frame that nobody answers.
+// sendOneWay queues a frame that gets no reply.
 func (t *Transport) sendOneWay(l *link, q *queue, f *frame, m *message.Message) error {
 	due, lost := l.schedule(f.kind)
 	if lost {
@@ -81,21 +82,21 @@ func (t *Transport) sendOneWay(l *link, q *queue, f *frame, m *message.Message) 
 	return nil
 }
 
-// Forget gives a request up: its Sink is not told any more what becomes of it, or is just being told. There need be
-// no such request, as there is none of id 0.
+// Forget cancels a request. Its Sink is not called again, except for a call that is already in progress. Forget ignores unknown
+// IDs, including 0.
 func (t *Transport) Forget(id uint64) {
 	if id != 0 {
 		t.pending.remove(id)
 	}
 }
 
-// Start is Ask and, as cancel, Forget.
+// Start is like Ask, but takes callbacks, and returns a function that calls Forget.
 func (t *Transport) Start(to message.NodeID, m *message.Message, alive func(), done func(*message.Message, error)) (cancel func()) {
 	id := t.Ask(to, m, Funcs(alive, done), 0)
 	return func() { t.Forget(id) }
 }
 
-// Call is Start for one who waits: for the answer, a *LinkError or the end of ctx.
+// Call sends m to a node and waits for the reply. If the request fails or ctx ends first, the error is a *LinkError.
 func (t *Transport) Call(ctx context.Context, to message.NodeID, m *message.Message, alive func()) (*message.Message, error) {
 	type outcome struct {
 		m   *message.Message
@@ -120,10 +121,11 @@ func contextError(ctx context.Context, to message.NodeID, text string) *LinkErro
 	return &LinkError{To: to, Code: code, Sent: true, Text: text, Err: context.Cause(ctx)}
 }
 
-// maxInFlightForFlush is up to how many requests under way on a connection are written each by who makes it.
+// maxInFlightForFlush is the number of requests in flight on a connection up to which each sender flushes its own request. Above
+// it, the writer goroutine batches them.
 const maxInFlightForFlush = 2
 
-// sendRequest registers who waits and sends a request, whose payload is m encoded if there is one.
+// sendRequest registers w and queues the request f. If m is not nil, its encoding is the payload.
 func (t *Transport) sendRequest(f *frame, m *message.Message, w pendingRequest) (uint64, *LinkError) {
 	l, e := t.nextLink(f.dst)
 	if e != nil {
@@ -135,23 +137,23 @@ func (t *Transport) sendRequest(f *frame, m *message.Message, w pendingRequest) 
 		e.To = f.dst
 		return 0, e
 	}
-	// Registered first, for the answer may be faster than we are.
+	// Register the request before queuing it, because the reply may arrive before this function returns.
 	w.to, w.queue = f.dst, q
-	if !w.local || t.pending.numProxied.Load() > 0 { // nothing else expires: the clock costs more than the rest of this
+	if !w.local || t.pending.numProxied.Load() > 0 { // only proxied requests expire, and reading the clock is the costliest step here
 		w.started = t.now()
 	}
-	q.registering.RLock() // who ends the connection meanwhile waits until it is known whether this went into the queue
+	q.registering.RLock() // makes unsentRequests wait until this request is either queued or rejected
 	id, v, lost, err := t.registerAndEnqueue(l, f, m, &w)
 	q.registering.RUnlock()
 	if v == putOK {
-		if lost { // as on a real wire: nobody is told
+		if lost { // as on a real network, the sender does not learn of the loss
 			return id, nil
 		}
 		t.count(framesOut)
 		if q.inFlight.Load() <= maxInFlightForFlush {
 			q.flush()
 		} else {
-			q.notify() // others will follow before the writer runs
+			q.notify() // more requests will probably be queued before the writer runs
 		}
 		return id, nil
 	}
@@ -171,7 +173,8 @@ func (t *Transport) sendRequest(f *frame, m *message.Message, w pendingRequest) 
 	return 0, e
 }
 
-// registerAndEnqueue registers who waits and puts the request into its queue, or does neither.
+// registerAndEnqueue adds w to the pending table and the request to its queue. If either step fails, it leaves neither. lost
+// means that the frame was not queued but the caller must report no error: a link fault dropped it, or w has already been failed.
 func (t *Transport) registerAndEnqueue(l *link, f *frame, m *message.Message, w *pendingRequest) (id uint64, v putResult, lost bool, err error) {
 	id, ok := t.pending.add(w)
 	if !ok {
@@ -186,15 +189,15 @@ func (t *Transport) registerAndEnqueue(l *link, f *frame, m *message.Message, w 
 		v = putClosed
 	}
 	if v != putOK {
-		if _, mine := t.pending.remove(id); !mine { // somebody has told it
+		if _, mine := t.pending.remove(id); !mine { // another goroutine has already failed the request
 			v, lost = putOK, true
 		}
 	}
 	return id, v, lost, err
 }
 
-// SendRaft queues a Raft batch for a node's incarnation, in parts that must not change any more. An error
-// means that it is dropped; no error does not mean that it arrives.
+// SendRaft queues a Raft batch, the concatenation of parts, for the given incarnation of a node. The caller must not modify the
+// parts afterward. An error means that the batch was dropped; nil does not mean that it will arrive.
 func (t *Transport) SendRaft(to message.NodeID, incarnation uint64, parts ...[]byte) error {
 	f := &frame{kind: kindRaft, src: t.cfg.Self, dst: to, prefix: t.incarnationPrefix(incarnation)}
 	switch len(parts) {
@@ -213,14 +216,14 @@ func (t *Transport) SendRaft(to message.NodeID, incarnation uint64, parts ...[]b
 	return nil
 }
 
-// incarnationPrefix is what stands before Raft's bytes: for whom they are and from whom.
+// incarnationPrefix encodes the receiver's incarnation and this node's, which precede a Raft batch or chunk.
 func (t *Transport) incarnationPrefix(incarnation uint64) []byte {
 	b := make([]byte, 0, incarnationsSize)
 	b = binary.LittleEndian.AppendUint64(b, incarnation)
 	return binary.LittleEndian.AppendUint64(b, t.cfg.Incarnation)
 }
 
-// forward sends a frame on its next link. What cannot be sent is dropped and counted.
+// forward queues f on the link to its next hop. If that fails, the frame is dropped and counted.
 func (t *Transport) forward(f *frame) *LinkError {
 	l, e := t.nextLink(f.dst)
 	if e != nil {
@@ -246,7 +249,7 @@ func (t *Transport) forward(f *frame) *LinkError {
 	return nil
 }
 
-// chunkWaiter is a chunk that is on its way.
+// chunkWaiter waits for the acknowledgment of a snapshot chunk.
 type chunkWaiter struct{ result chan error }
 
 var errChunkRefused = errors.New("the node refused the chunk")
@@ -261,8 +264,8 @@ func (w *chunkWaiter) reply(f frame) {
 	w.result <- nil
 }
 
-// SendChunk sends a piece of a snapshot and waits until the node's incarnation has taken it: one chunk of
-// a stream is under way at a time, which is all the flow control that snapshots need.
+// SendChunk sends a snapshot chunk and waits until the given incarnation of the node has accepted it. A stream therefore has one
+// chunk in flight at a time, which is all the flow control that snapshots need.
 func (t *Transport) SendChunk(ctx context.Context, to message.NodeID, incarnation uint64, payload []byte) error {
 	if len(payload) > MaxRaft {
 		return unsent(to, message.InvalidArgument, "a chunk of %d bytes exceeds the limit of %d", len(payload), MaxRaft)

@@ -17,35 +17,35 @@ import (
 )
 
 const (
-	nodeBufferSize    = 64 << 10 // bytes read at once from a node
-	clientBufferSize  = 16 << 10 // and from a client: there may be thousands
-	initialBufferSize = 2 << 10  // until more has come at once: between most nodes there is only gossip
+	nodeBufferSize    = 64 << 10 // maximum read buffer for a connection to a node
+	clientBufferSize  = 16 << 10 // smaller for clients, of which there may be thousands
+	initialBufferSize = 2 << 10  // used until traffic fills it; most pairs of nodes exchange only gossip
 )
 
-// conn is an established connection: one goroutine reads, one writes, and run waits for both.
+// conn is a connection that has completed its handshake. It has a reader goroutine and a writer goroutine.
 type conn struct {
 	t           *Transport
 	nc          net.Conn
-	node        message.NodeID // at the other end; NoNode is a client
-	role        Role           // of a client; what a node says goes by its frames
+	node        message.NodeID // the peer; NoNode for a client
+	role        Role           // a client's role; on a node's connection, each frame determines the role
 	incarnation uint64
 	class       class
 	link        *link // nil for a client
 	queue       *queue
 	address     string
-	numProxied  atomic.Int32 // requests of this client that are passed on and not answered
-	release     *Release     // of a client; the reader's, and nil until it has been asked
-	gotReply    bool         // an answer has come in what was read last; the reader's
-	since       atomic.Int64 // the gap.Moment after which what comes on it was sent; of an accepted one
+	numProxied  atomic.Int32 // this client's proxied requests in flight
+	release     *Release     // a client's version; nil until it has been probed; owned by the reader
+	gotReply    bool         // the current batch of incoming frames included a reply; owned by the reader
+	since       atomic.Int64 // a stall.Moment, see earliestRequest; set only for accepted connections
 
-	ctx      context.Context // ends with the connection
+	ctx      context.Context // canceled when the connection closes
 	once     sync.Once
-	closeErr error // why it ended; set once, before queue is closed
+	closeErr error // set once, before queue is closed
 }
 
 var errClosedLocally = errors.New("connection closed locally")
 
-// run carries the connection until it breaks or ctx ends, and says why.
+// run serves the connection until it fails or ctx ends, and returns the reason. The calling goroutine becomes the writer.
 func (c *conn) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -70,7 +70,7 @@ func (c *conn) run(ctx context.Context) error {
 	return c.closeErr
 }
 
-// close ends the connection for the reason given, if it has not ended yet.
+// close closes the connection and records why. Only the first call has an effect.
 func (c *conn) close(why error) {
 	c.once.Do(func() {
 		c.closeErr = why
@@ -79,6 +79,8 @@ func (c *conn) close(why error) {
 	})
 }
 
+// read reads and dispatches frames until an error occurs. It corks the send queue while complete frames remain in its buffer, so
+// that the output for a whole batch goes out in one write.
 func (c *conn) read() error {
 	size := nodeBufferSize
 	if c.link == nil && c.t.cfg.Self != message.NoNode {
@@ -87,7 +89,7 @@ func (c *conn) read() error {
 	r := bufio.NewReaderSize(c.nc, initialBufferSize)
 	maxSize, next := c.class.maxFrameSize(), nextFrame
 	if c.class == classBulk {
-		next = readFrame // who takes a chunk may keep it
+		next = readFrame // Config.Chunk may retain the payload
 	}
 	if c.node == message.NoNode {
 		maxSize = maxMessageFrame
@@ -97,7 +99,7 @@ func (c *conn) read() error {
 		if corked && !frameBuffered(r) {
 			if c.gotReply {
 				c.gotReply = false
-				runtime.Gosched() // who got an answer may have the next question: all of them are one write
+				runtime.Gosched() // let the callers queue their next requests, so that they share one write
 			}
 			corked = false
 			c.queue.uncork()
@@ -118,7 +120,7 @@ func (c *conn) read() error {
 			if r.Size() < size && f.bodySize()+r.Buffered() > initialBufferSize*3/4 {
 				r = growReader(r, c.nc, size)
 			}
-			if f.kind == kindRaft && f.dst == c.t.cfg.Self { // what is passed on is written from where it lies
+			if f.kind == kindRaft && f.dst == c.t.cfg.Self { // a relayed frame's buffer may still be in a send queue
 				f.recycle()
 			}
 		}
@@ -135,7 +137,7 @@ func (c *conn) read() error {
 	}
 }
 
-// growReader goes on where r is, with a buffer of size bytes.
+// growReader returns a reader with a buffer of the given size that continues where r left off.
 func growReader(r *bufio.Reader, from io.Reader, size int) *bufio.Reader {
 	left, _ := r.Peek(r.Buffered())
 	return bufio.NewReaderSize(io.MultiReader(bytes.NewReader(left), from), size)
@@ -153,7 +155,7 @@ func (c *conn) write() error {
 		}
 		if len(taken) == 0 {
 			c.waitForFrames(next)
-			runtime.Gosched() // who woke this goroutine is followed by others that have frames, too: one write for all
+			runtime.Gosched() // let other senders queue their frames, so that they share one write
 			continue
 		}
 		out = appendBuffers(out[:0], taken)
@@ -170,10 +172,10 @@ func (c *conn) write() error {
 	}
 }
 
-// waitForFrames waits for something to write, until the moment next if there is one.
+// waitForFrames blocks until the writer is woken or, if next is not 0, until that timestamp.
 func (c *conn) waitForFrames(next int64) {
 	if next == 0 {
-		<-c.queue.wake // closing the queue wakes too
+		<-c.queue.wake // closing the queue also sends a wakeup
 		return
 	}
 	timer := time.NewTimer(time.Duration(next - c.t.now()))
@@ -184,7 +186,7 @@ func (c *conn) waitForFrames(next int64) {
 	}
 }
 
-// writeBuffers writes buffers, in pieces for which the other side has Limits.Stall each.
+// writeBuffers writes out in pieces of at most maxWriteSize. The peer has Limits.Stall to read each piece.
 func (c *conn) writeBuffers(out net.Buffers) error {
 	for len(out) > 0 {
 		if err := c.nc.SetWriteDeadline(time.Now().Add(c.t.cfg.Limits.Stall)); err != nil {
@@ -203,7 +205,7 @@ func (c *conn) writeBuffers(out net.Buffers) error {
 		for size := len(out[0]); n < len(out) && size+len(out[n]) <= maxWriteSize; n++ {
 			size += len(out[n])
 		}
-		now := out[:n:n] // WriteTo uses its receiver up
+		now := out[:n:n] // WriteTo consumes its receiver
 		wrote, err := now.WriteTo(c.nc)
 		if err != nil {
 			return err
@@ -214,7 +216,7 @@ func (c *conn) writeBuffers(out net.Buffers) error {
 	return nil
 }
 
-// send queues a frame on this very connection, as answers are.
+// send queues a frame on this connection, without routing. Replies are sent this way.
 func (c *conn) send(f *frame, m *message.Message) (putResult, error) {
 	due, lost := c.link.schedule(f.kind)
 	if lost {
@@ -233,7 +235,8 @@ func (c *conn) send(f *frame, m *message.Message) (putResult, error) {
 	return v, err
 }
 
-// sendOrClose sends a short frame. Who does not even read those loses the connection (TRANSPORT2).
+// sendOrClose queues a short frame. If even that does not fit, the peer is not reading, and the connection is closed
+// (TRANSPORT2).
 func (c *conn) sendOrClose(f *frame, m *message.Message) {
 	if v, _ := c.send(f, m); v == putFull {
 		c.t.count(slowClosed)

@@ -15,28 +15,28 @@ import (
 )
 
 const (
-	minBackoff = 20 * time.Millisecond  // before the first redial
-	maxBackoff = 500 * time.Millisecond // between redials
+	minBackoff = 20 * time.Millisecond  // backoff before the first redial
+	maxBackoff = 500 * time.Millisecond // upper limit of the exponential backoff
 )
 
-// RedialWithin is the time within which clients and nodes dial an address again that has refused their connections.
+// RedialWithin is the longest time that clients and nodes back off before they redial an address that refused a connection.
 const RedialWithin = maxBackoff
 
-// dialer is the kept connection of one class to a neighbour. It dials when something is to be sent; after
-// a failure it refuses at once until a pause is over, so that nobody waits for the dead.
+// dialer maintains the outgoing connection of one class to a neighbor. It dials on demand. After a failure it backs off
+// exponentially, and sends fail immediately in the meantime, so that callers do not wait for a dead node.
 type dialer struct {
 	link  *link
 	class class
 
 	mu         sync.Mutex         // guards what follows
-	queue      *queue             // nil while there is no connection and none is being made
-	disconnect context.CancelFunc // ends the connection; nil with queue
-	retryAt    int64              // it is not dialled before
-	failures   int                // in a row
-	lastErr    error              // of the last failure
+	queue      *queue             // nil unless connected or dialing
+	disconnect context.CancelFunc // closes the connection; nil if queue is nil
+	retryAt    int64              // timestamp at which the backoff ends
+	failures   int                // consecutive failures
+	lastErr    error              // why the last connection or dial failed
 }
 
-// open gives the queue to the node, dialling if need be.
+// open returns the connection's send queue. If there is no connection, it starts dialing in the background.
 func (o *dialer) open() (*queue, *LinkError) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -63,14 +63,14 @@ func (o *dialer) open() (*queue, *LinkError) {
 	return q, nil
 }
 
-// connected says whether there is a connection, or one is being made.
+// connected reports whether a connection exists or is being dialed.
 func (o *dialer) connected() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.queue != nil
 }
 
-// run dials, and carries the connection until it ends.
+// run dials and then serves the connection until it closes.
 func (o *dialer) run(ctx context.Context, q *queue, address string) {
 	t := o.link.t
 	t.count(dials)
@@ -88,7 +88,8 @@ func (o *dialer) run(ctx context.Context, q *queue, address string) {
 	o.closed(q, err, time.Duration(t.now()-since) > time.Second)
 }
 
-// closed makes the next open dial again, after a pause, and fails what was under way.
+// closed cleans up after a failed dial or a closed connection: it starts the backoff and fails the requests in flight. wasStable
+// resets the backoff to its minimum.
 func (o *dialer) closed(q *queue, err error, wasStable bool) {
 	t := o.link.t
 	o.mu.Lock()
@@ -96,7 +97,7 @@ func (o *dialer) closed(q *queue, err error, wasStable bool) {
 		o.failures = 0
 	}
 	backoff := min(minBackoff<<min(o.failures, 8), maxBackoff)
-	backoff = backoff/2 + rand.N(backoff/2) // so that nodes do not come back in step
+	backoff = backoff/2 + rand.N(backoff/2) // jitter, so that nodes do not redial in lockstep
 	o.failures++
 	o.lastErr, o.retryAt = err, t.now()+int64(backoff)
 	o.queue, o.disconnect = nil, nil
@@ -105,9 +106,9 @@ func (o *dialer) closed(q *queue, err error, wasStable bool) {
 	o.failRequests(q, err)
 }
 
-// failRequests fails what was under way through a queue that is closed: our own requests here, and those of others that
-// we were to pass on by a frame to who asked. Of those that were taken nobody knows what became of them: who
-// asked waits no longer than it chose to.
+// failRequests fails the requests that were sent through q, which is closed. This node's requests fail locally. For a relayed
+// request that never left the queue, it sends a failure frame to the source. A relayed request that did leave has an unknown
+// outcome, and its sender relies on its own timeout.
 func (o *dialer) failRequests(q *queue, why error) {
 	t := o.link.t
 	unsent := map[uint64]bool{}
@@ -128,14 +129,15 @@ func (o *dialer) failRequests(q *queue, why error) {
 	})
 }
 
-// lastError is why the last connection ended, nil if none has.
+// lastError returns why the last connection or dial failed, or nil if none has.
 func (o *dialer) lastError() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.lastErr
 }
 
-// reset forgets past failures, for there is news of the node; hang up, too, if it has moved.
+// reset clears the backoff, because there is new information about the node. If the node has moved, it also closes the
+// connection.
 func (o *dialer) reset(moved bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -145,7 +147,7 @@ func (o *dialer) reset(moved bool) {
 	}
 }
 
-// dial connects, with TLS shakes hands, and exchanges hellos.
+// dial connects to address, performs the TLS handshake if TLS is configured, and exchanges hellos.
 func (t *Transport) dial(ctx context.Context, address string, h hello) (net.Conn, listenerHello, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.cfg.Limits.Dial)
 	defer cancel()
@@ -154,7 +156,7 @@ func (t *Transport) dial(ctx context.Context, address string, h hello) (net.Conn
 		return nil, listenerHello{}, err
 	}
 	enableKeepAlive(raw)
-	// The deadline ends a silent handshake, and so does the end of ctx.
+	// Both the deadline and the end of ctx abort a handshake with a silent peer.
 	_ = raw.SetDeadline(time.Now().Add(t.cfg.Limits.Hello))
 	closed := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() { defer close(closed); _ = raw.Close() })
@@ -207,28 +209,28 @@ func (t *Transport) clientHandshake(nc net.Conn, h hello) (listenerHello, error)
 // ErrOtherCluster is the cause of a failed connection to a node outside the cluster that was pinned.
 var ErrOtherCluster = errors.New("the address now belongs to another cluster")
 
-// Pin makes a client refuse the nodes of all other clusters (TRANSPORT13). Config.Cluster cannot serve for that, because a client
-// that sends the ID acts as the launcher.
+// Pin makes a client refuse the nodes of all other clusters (TRANSPORT13). Config.Cluster cannot be used for that, because a
+// client that sends the cluster's ID acts as the launcher.
 func (t *Transport) Pin(cluster uint64) { t.pinned.Store(cluster) }
 
-// enableKeepAlive has the kernel find out when the other machine is gone. Go switches Nagle's delay off by itself.
+// enableKeepAlive turns on TCP keepalive, to detect that the peer's machine is gone. Go already disables Nagle's algorithm.
 func enableKeepAlive(nc net.Conn) {
 	if tc, ok := nc.(*net.TCPConn); ok {
 		_ = tc.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3})
 	}
 }
 
-// Greeting is what a node says of itself to whoever knows only its address.
+// Greeting is a node's identity, as returned by Identify.
 type Greeting struct {
 	Node        message.NodeID
 	Cluster     uint64
 	Incarnation uint64
 	Guarded     bool        // the node admits only its own Unix user and callers with a token
-	Guard       *auth.Guard // a copy of the node's, which it shares only with its own Unix user
+	Guard       *auth.Guard // a copy of the node's guard, which it shares only with its own Unix user
 }
 
-// Identify asks who listens at an address, as a client, with TLS if the Transport has it. It ends with ctx, not with Close.
-// If the node shares its tokens, the Transport uses them from then on to reach nodes on other hosts.
+// Identify connects to address as a client, using TLS if it is configured, and returns the identity of the node there. Only ctx
+// cancels it; Close does not. If the node shares its tokens, the Transport uses them from then on to reach nodes on other hosts.
 func (t *Transport) Identify(ctx context.Context, address string) (Greeting, error) {
 	nc, h, err := t.dial(ctx, address, hello{from: message.NoNode, to: message.NoNode, version: Version})
 	if refusal, ok := errors.AsType[auth.Refusal](err); ok {

@@ -10,8 +10,8 @@ import (
 	"dmalloc/internal/sys/platform"
 )
 
-// enableDirectWrites has flush write to the connection's socket. TLS has a state of its own and may have to wait: there
-// the writer does it all.
+// enableDirectWrites lets flush write to the connection's socket. That requires plain TCP. A TLS connection has its own state and
+// may block, so only the writer goroutine writes to it.
 func (q *queue) enableDirectWrites(c *conn) {
 	tcp, ok := c.nc.(*net.TCPConn)
 	if !ok || !platform.CanWriteNow {
@@ -30,7 +30,7 @@ func (q *queue) enableDirectWrites(c *conn) {
 	}
 }
 
-// frameBuffered says whether the next frame has been read from the socket already, so that it can be had without waiting.
+// frameBuffered reports whether r has buffered the entire next frame, so that reading it will not block.
 func frameBuffered(r *bufio.Reader) bool {
 	have := r.Buffered()
 	if have < lengthSize {
@@ -40,15 +40,15 @@ func frameBuffered(r *bufio.Reader) bool {
 	return err == nil && uint64(have-lengthSize) >= uint64(binary.LittleEndian.Uint32(head))
 }
 
-// replyBatch gathers the answers of many requests that end at once: each connection gets its own in one write.
+// replyBatch collects the queues that receive replies during Together, so that each connection gets its replies in one write.
 type replyBatch struct {
-	active atomic.Int32 // functions that are running
+	active atomic.Int32 // calls of Together in progress
 
 	mu     sync.Mutex // guards what follows
 	queues []*queue
 }
 
-// Together runs f; answers that f gives are written when it is done.
+// Together calls f, and defers writing the replies that f sends until it returns.
 func (t *Transport) Together(f func()) {
 	g := &t.batch
 	g.active.Add(1)
@@ -66,7 +66,7 @@ func (t *Transport) Together(f func()) {
 	}
 }
 
-// deferFlush says that what was put into a queue is going to be flushed.
+// deferFlush reports whether a call of Together is in progress. If so, it adds q to the queues that will be flushed afterward.
 func (g *replyBatch) deferFlush(q *queue) bool {
 	if g.active.Load() == 0 {
 		return false

@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// dispatch does with a frame what it is for. An error ends the connection: its other end breaks the rules.
+// dispatch handles an incoming frame. An error means that the peer violated the protocol, and closes the connection.
 func (c *conn) dispatch(f *frame) error {
 	if c.node == message.NoNode && c.noteRelease(f) {
 		return nil
@@ -26,7 +26,7 @@ func (c *conn) dispatch(f *frame) error {
 		return nil
 	}
 	if f.transient && f.kind == kindReply && message.HasData(f.payload) {
-		f.payload = bytes.Clone(f.payload) // who asked keeps the answer, whose data point into it
+		f.payload = bytes.Clone(f.payload) // the caller retains the reply, whose Data points into the payload
 	}
 	switch f.kind {
 	case kindRequest:
@@ -65,7 +65,7 @@ func (c *conn) dispatch(f *frame) error {
 	return nil
 }
 
-// validate holds TRANSPORT6: who may send what, and in whose name.
+// validate checks that the peer may send this kind of frame, with this source (TRANSPORT6).
 func (c *conn) validate(f *frame) error {
 	switch {
 	case f.kind == kindHello || f.kind == kindRefuse:
@@ -80,18 +80,19 @@ func (c *conn) validate(f *frame) error {
 	return nil
 }
 
-// inboundRequest is a request and where its answer goes: in one piece of memory, for there is one for each request. It outlives
-// the frame, which it must not hold.
+// inboundRequest holds a request and the address for its reply, so that each request needs only one allocation. It outlives the
+// frame and must not reference it.
 type inboundRequest struct {
 	c    *conn
 	id   uint64
-	src  message.NodeID   // the frame's: a client's goes back through the node that passed its request on
-	from message.NodeID   // who is to be answered, NoNode a client
-	path []message.NodeID // by which the request came, if it is traced
+	src  message.NodeID   // the frame's source, to which the reply is routed; for a proxied request, the proxy
+	from message.NodeID   // the original sender; NoNode for a client
+	path []message.NodeID // the nodes that relayed the request, if it is traced
 	m    message.Message
 }
 
-// handleRequest hands a request of who is to be answered, NoNode a client, to the node.
+// handleRequest decodes and authorizes a request, and passes it to Config.Handle. from is the original sender, NoNode for a
+// client.
 func (c *conn) handleRequest(f *frame, from message.NodeID, role Role, payload []byte) error {
 	t := c.t
 	x := &inboundRequest{c: c, id: f.id, src: f.src, from: from}
@@ -103,7 +104,7 @@ func (c *conn) handleRequest(f *frame, from message.NodeID, role Role, payload [
 		x.reply(r)
 		return nil
 	}
-	if f.transient { // all else is decoded into memory of its own
+	if f.transient { // Data is the only field that points into the payload
 		m.Data = bytes.Clone(m.Data)
 	}
 	m.Source, m.Target = from, t.cfg.Self
@@ -123,13 +124,13 @@ func (c *conn) handleRequest(f *frame, from message.NodeID, role Role, payload [
 	return nil
 }
 
-// reply sends an answer, or an ALIVE before it, on the connection on which the request came.
+// reply sends an ALIVE or the final reply on the connection that carried the request.
 func (x *inboundRequest) reply(a *message.Message) {
 	c, to := x.c, x.from
-	if x.id == 0 && to != message.NoNode { // it came by Tell
+	if x.id == 0 && to != message.NoNode { // a one-way message from Tell
 		return
 	}
-	own := *a // the caller may share its answer, for it is kept for repetitions
+	own := *a // copy it: the caller may have cached a for retries of the request
 	own.Source, own.Target = c.t.cfg.Self, to
 	if len(own.Path) == 0 {
 		own.Path = x.path
@@ -143,7 +144,7 @@ func (x *inboundRequest) reply(a *message.Message) {
 	case v == putUnencodable:
 		own = *message.New(message.OK)
 		own.Status, own.Text = message.Internal, fmt.Sprintf("node %s cannot encode its reply: %v", c.t.cfg.Self, err)
-	case v == putFull: // only what reads has long answers: nothing was done
+	case v == putFull: // only reads have long replies, so the request had no effect and Busy is safe
 		c.t.count(requestsRefused)
 		own = *message.New(message.OK)
 		own.Status, own.Text = message.Busy, fmt.Sprintf("node %s has too many unread replies for this connection; read them before sending more requests", c.t.cfg.Self)
@@ -154,7 +155,8 @@ func (x *inboundRequest) reply(a *message.Message) {
 	c.sendOrClose(&back, &own)
 }
 
-// checkIncarnations checks for whom and from whom Raft's bytes are.
+// checkIncarnations strips the incarnations from a raft or chunk frame. ok is false unless the frame is for this node's
+// incarnation and, if it was not relayed, from the incarnation in the peer's hello.
 func (c *conn) checkIncarnations(f *frame) (from uint64, data []byte, ok bool) {
 	if len(f.payload) >= incarnationsSize {
 		to := binary.LittleEndian.Uint64(f.payload)
@@ -167,7 +169,7 @@ func (c *conn) checkIncarnations(f *frame) (from uint64, data []byte, ok bool) {
 	return 0, nil, false
 }
 
-// handleChunk has a piece of a snapshot taken. It may block on the disk: that is the stream's flow control.
+// handleChunk passes a snapshot chunk to Config.Chunk and acknowledges it. It may block on the disk, which throttles the sender.
 func (c *conn) handleChunk(f *frame) {
 	taken := byte(0)
 	if from, data, ok := c.checkIncarnations(f); ok && c.t.cfg.Chunk != nil && c.t.cfg.Chunk(f.src, from, data) {
@@ -176,7 +178,8 @@ func (c *conn) handleChunk(f *frame) {
 	c.sendOrClose(&frame{kind: kindChunkAck, src: c.t.cfg.Self, dst: f.src, id: f.id, payload: []byte{taken}}, nil)
 }
 
-// relay passes on a frame that is for another. What nobody can carry is told to who asked.
+// relay forwards a frame that is addressed to another node, or proxies it if it comes from a client. If a request cannot be sent
+// on, relay reports that to its source. Frames that loop or have too many hops are dropped silently.
 func (c *conn) relay(f *frame) {
 	t := c.t
 	seen := (f.src == t.cfg.Self || f.relayedBy(t.cfg.Self)) && !plantedLoop
@@ -190,7 +193,7 @@ func (c *conn) relay(f *frame) {
 	}
 	t.count(relayed)
 	onward := *f
-	// A copy, not an append behind the payload's end: the bytes there are the trail's own.
+	// Copy the relay list instead of appending in place, because it points into the buffer that the frame was read from.
 	onward.relays = binary.LittleEndian.AppendUint32(append(make([]byte, 0, len(f.relays)+hopSize), f.relays...), uint32(t.cfg.Self))
 	var e *LinkError
 	if c.node == message.NoNode {
@@ -212,7 +215,7 @@ func (c *conn) relay(f *frame) {
 	}
 }
 
-// failureFrame tells who asked that its request goes no further.
+// failureFrame returns the frame that tells the source of a request that a relay could not forward it.
 func (e *LinkError) failureFrame(self, to message.NodeID, id uint64) *frame {
 	sent := byte(0)
 	if e.Sent {
@@ -226,7 +229,7 @@ func (e *LinkError) failureFrame(self, to message.NodeID, id uint64) *frame {
 	return &frame{kind: kindRelayFailed, src: self, dst: to, id: id, payload: p}
 }
 
-// handleRelayFailure ends a request that a relay could not pass on.
+// handleRelayFailure fails the request that a kindRelayFailed frame refers to.
 func (c *conn) handleRelayFailure(f *frame) {
 	if len(f.payload) < 2 || !message.Code(f.payload[0]).Valid() {
 		c.t.count(malformedFrames)
@@ -241,10 +244,10 @@ func (c *conn) handleRelayFailure(f *frame) {
 		Text: fmt.Sprintf("node %s could not relay the request: %s", f.src, sanitize(f.payload[2:]))})
 }
 
-// proxiedRequest is a client's request that this node sends under an id of its own.
+// proxiedRequest is a client's request that this node has sent on under its own ID. It passes the replies back to the client.
 type proxiedRequest struct {
 	c    *conn
-	id   uint64 // the client's
+	id   uint64 // the request's ID on the client's connection
 	to   message.NodeID
 	once sync.Once
 }

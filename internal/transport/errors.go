@@ -6,13 +6,13 @@ import (
 	"dmalloc/message"
 )
 
-// LinkError says why a request has no answer. It unwraps to a *message.Error with its Code.
+// LinkError reports why a request got no reply. It unwraps to a *message.Error with the same Code.
 type LinkError struct {
 	To   message.NodeID
 	Code message.Code // Unavailable, Busy, Timeout, Canceled, InvalidArgument
-	Sent bool         // the request may have reached the node; false: certainly not
+	Sent bool         // the request may have reached the node; if false, it certainly did not
 	Text string
-	Err  error // the cause, where there is one
+	Err  error // the underlying error, if any
 }
 
 func (e *LinkError) Error() string {
@@ -27,7 +27,7 @@ func (e *LinkError) Error() string {
 	return fmt.Sprintf("node %s: %s; %s", e.To, text, known)
 }
 
-// MaybeSent says whether the request may have reached the node.
+// MaybeSent reports whether the request may have reached the node.
 func (e *LinkError) MaybeSent() bool { return e.Sent }
 
 func (e *LinkError) Unwrap() []error {

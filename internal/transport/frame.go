@@ -7,28 +7,28 @@ import (
 	"dmalloc/message"
 )
 
-// Version of the frames.
+// Version is the version of the frame format.
 const Version = 1
 
-// kind is what a frame carries. Numbers are part of the wire format: append only.
+// kind is the type of a frame. The values are part of the wire format: append only.
 type kind uint8
 
 const (
 	kindHello       kind = iota + 1
-	kindRefuse           // code and reason, instead of a hello
-	kindRequest          // a message to be answered
-	kindAlive            // an ALIVE: the answer is still to come
-	kindReply            // the answer
-	kindRelayFailed      // a relay could not pass the request on: code, whether it may have been sent, reason
-	kindRaft             // a Raft batch; nobody answers
-	kindChunk            // a piece of a snapshot
-	kindChunkAck         // whether the chunk was taken: one byte
-	kindProxied          // a request of a client that the source passes on: a byte for its role, and the message
+	kindRefuse           // sent instead of a hello: an error code and the reason
+	kindRequest          // a request message
+	kindAlive            // an ALIVE message: the request is still in progress
+	kindReply            // the final reply to a request
+	kindRelayFailed      // a relay could not forward the request: error code, whether it may have been sent, reason
+	kindRaft             // a Raft batch; not acknowledged
+	kindChunk            // a snapshot chunk
+	kindChunkAck         // one byte: 1 if the chunk was accepted
+	kindProxied          // a client's request that the source node proxies: one byte for the client's role, then the message
 
 	kindEnd
 )
 
-// class is what a connection is for.
+// class is the kind of traffic that a connection carries.
 type class uint8
 
 const (
@@ -46,7 +46,7 @@ func (c class) String() string {
 	return fmt.Sprintf("class_%d", uint8(c))
 }
 
-// class on which a kind travels.
+// class returns the class of the connections that carry frames of kind k.
 func (k kind) class() class {
 	switch k {
 	case kindRaft:
@@ -59,19 +59,19 @@ func (k kind) class() class {
 
 const (
 	lengthSize = 4
-	headerSize = 1 + 1 + 4 + 4 + 8 // what every frame has behind its length
+	headerSize = 1 + 1 + 4 + 4 + 8 // kind, hops, source, destination and ID; follows the length
 	hopSize    = 4
 	maxHops    = min(message.MaxPath, 255)
 
-	// MaxRaft bounds a Raft batch or chunk.
+	// MaxRaft is the maximum size of a Raft batch or a snapshot chunk.
 	MaxRaft = 64 << 20
 
 	maxMessageFrame  = message.MaxMessage + 64
 	maxRaftFrame     = MaxRaft + 64
-	incarnationsSize = 16 // bytes before Raft's own: for whom and from whom
+	incarnationsSize = 16 // the receiver's and the sender's incarnation, which precede a batch or chunk
 )
 
-// maxFrameSize is the largest frame of a class, hops included.
+// maxFrameSize returns the size limit for frames of the class, including the relay list.
 func (c class) maxFrameSize() int {
 	if c == classMessage {
 		return maxMessageFrame + maxHops*hopSize
@@ -79,27 +79,28 @@ func (c class) maxFrameSize() int {
 	return maxRaftFrame + maxHops*hopSize
 }
 
-// frame is one unit on a connection. payload and trail point into the bytes it was read from.
+// frame is the unit of transmission on a connection. In an incoming frame, payload and relays point into the buffer that it was
+// parsed from.
 type frame struct {
 	kind      kind
 	src, dst  message.NodeID
 	id        uint64
-	prefix    []byte // of the payload, when a frame is made; nil in one that was read
+	prefix    []byte // outgoing frames only: bytes that precede payload
 	payload   []byte
-	parts     [][]byte // of the payload, when a frame is made; what is long is written from where it lies
-	relays    []byte   // hopSize bytes a relay
-	pooled    *[]byte  // what payload and trail point into, if it is to be used again
-	transient bool     // payload and trail are valid until the next frame is read
+	parts     [][]byte // outgoing frames only: bytes that follow payload; long parts are written without copying
+	relays    []byte   // the IDs of the nodes that relayed the frame, hopSize bytes each
+	pooled    *[]byte  // the pooled buffer that payload and relays point into, if any
+	transient bool     // payload and relays are valid only until the next frame is read
 }
 
-// FrameError says why bytes are not a frame.
+// FrameError reports a malformed frame or a protocol violation.
 type FrameError struct{ Why string }
 
 func (e *FrameError) Error() string { return "frame: " + e.Why }
 
 func malformed(format string, args ...any) error { return &FrameError{fmt.Sprintf(format, args...)} }
 
-// appendHeader encodes length and head of a frame whose payload and trail have rest bytes.
+// appendHeader appends the length and the header of a frame whose body has bodySize bytes.
 func (f *frame) appendHeader(b []byte, bodySize int) []byte {
 	b = binary.LittleEndian.AppendUint32(b, uint32(headerSize+bodySize))
 	b = append(b, byte(f.kind), byte(len(f.relays)/hopSize))
@@ -108,7 +109,7 @@ func (f *frame) appendHeader(b []byte, bodySize int) []byte {
 	return binary.LittleEndian.AppendUint64(b, f.id)
 }
 
-// bodySize is how many bytes follow the head.
+// bodySize returns the number of bytes after the header.
 func (f *frame) bodySize() int {
 	n := len(f.prefix) + len(f.payload) + len(f.relays)
 	for _, p := range f.parts {
@@ -117,7 +118,7 @@ func (f *frame) bodySize() int {
 	return n
 }
 
-// append encodes the frame.
+// append appends the encoded frame to b.
 func (f *frame) append(b []byte) []byte {
 	b = f.appendHeader(b, f.bodySize())
 	b = append(append(b, f.prefix...), f.payload...)
@@ -127,7 +128,7 @@ func (f *frame) append(b []byte) []byte {
 	return append(b, f.relays...)
 }
 
-// path lists the nodes that relayed the frame.
+// path returns the nodes that relayed the frame, in order.
 func (f *frame) path() []message.NodeID {
 	if len(f.relays) == 0 {
 		return nil
@@ -139,7 +140,7 @@ func (f *frame) path() []message.NodeID {
 	return nodes
 }
 
-// relayedBy says whether a node relayed the frame.
+// relayedBy reports whether node n has relayed the frame.
 func (f *frame) relayedBy(n message.NodeID) bool {
 	for t := f.relays; len(t) > 0; t = t[hopSize:] {
 		if message.NodeID(binary.LittleEndian.Uint32(t)) == n {
@@ -149,7 +150,7 @@ func (f *frame) relayedBy(n message.NodeID) bool {
 	return false
 }
 
-// lastHop is the node that sent the frame on its last link.
+// lastHop returns the frame's last relay, or its source if it was not relayed.
 func (f *frame) lastHop() message.NodeID {
 	if n := len(f.relays); n > 0 {
 		return message.NodeID(binary.LittleEndian.Uint32(f.relays[n-hopSize:]))
@@ -157,12 +158,12 @@ func (f *frame) lastHop() message.NodeID {
 	return f.src
 }
 
-// expectsReply says whether a frame of the kind is answered.
+// expectsReply reports whether the sender of such a frame waits for a reply.
 func (k kind) expectsReply() bool { return k == kindRequest || k == kindProxied || k == kindChunk }
 
 func isNode(n message.NodeID) bool { return n < message.MaxNodes }
 
-// parseFrame reads a frame that fills b, which has no length before it.
+// parseFrame parses b, which holds exactly one frame without its length prefix.
 func parseFrame(b []byte) (frame, error) {
 	if len(b) < headerSize {
 		return frame{}, malformed("a frame of %d bytes is too short", len(b))

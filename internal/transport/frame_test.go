@@ -93,7 +93,7 @@ func TestFrameRefusals(t *testing.T) {
 	}
 }
 
-// A promise of 64 MiB costs what arrives, not what was promised (TRANSPORT1).
+// A frame that declares 64 MiB allocates according to the bytes that arrive, not the declared length (TRANSPORT1).
 func TestDeclaredLengthIsNotAllocated(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)

@@ -12,16 +12,16 @@ import (
 const (
 	magic       = "DMAL"
 	helloSize   = len(magic) + 1 + 1 + 8 + 8
-	helloLength = headerSize + helloSize // the one length that a hello can have
+	helloLength = headerSize + helloSize // every hello frame has exactly this length
 	maxRefusal  = headerSize + 2 + 1024
 )
 
-// hello is the first thing that each side says.
+// hello is the first frame that each side sends.
 type hello struct {
-	from, to    message.NodeID // to is NoNode where whoever listens is meant
+	from, to    message.NodeID // to is NoNode if any listener will do
 	version     uint8
 	class       class
-	cluster     uint64 // 0: a client that does not know it yet
+	cluster     uint64 // 0 from a client that does not know the ID yet
 	incarnation uint64
 }
 
@@ -33,7 +33,7 @@ func (h hello) frame() *frame {
 	return &frame{kind: kindHello, src: h.from, dst: h.to, payload: b}
 }
 
-// parseHello reads a hello that fills b, which has no length before it.
+// parseHello parses b, which holds exactly one hello frame without its length prefix.
 func parseHello(b []byte) (hello, error) {
 	f, err := parseFrame(b)
 	if err != nil {
@@ -47,7 +47,8 @@ func parseHello(b []byte) (hello, error) {
 		cluster: binary.LittleEndian.Uint64(p[2:]), incarnation: binary.LittleEndian.Uint64(p[10:])}, nil
 }
 
-// readHello reads a hello, or the refusal that came instead, without any buffer that outlives it.
+// readHello reads a hello. If a refusal or a challenge arrives instead, it returns that as the error. It reads unbuffered, so it
+// consumes nothing after the frame.
 func readHello(nc net.Conn) (hello, error) {
 	var head [lengthSize]byte
 	if _, err := io.ReadFull(nc, head[:]); err != nil {
@@ -82,12 +83,12 @@ func readHello(nc net.Conn) (hello, error) {
 	return hello{}, err
 }
 
-// refusalFrame carries an error of the hello.
+// refusalFrame returns the frame that rejects a hello with err.
 func refusalFrame(self message.NodeID, err *message.Error) *frame {
 	return &frame{kind: kindRefuse, src: self, dst: message.NoNode, payload: append([]byte{byte(err.Code)}, err.Text...)}
 }
 
-// parseRefusal is the error that a refuse frame carries.
+// parseRefusal returns the error in a refuse frame.
 func parseRefusal(f *frame) error {
 	if len(f.payload) == 0 || !message.Code(f.payload[0]).Valid() {
 		return malformed("the peer refused the connection without a reason")
@@ -95,7 +96,7 @@ func parseRefusal(f *frame) error {
 	return message.Errorf(message.Code(f.payload[0]), "refused: %s", sanitize(f.payload[1:]))
 }
 
-// sanitize makes a stranger's words fit for an error: valid UTF-8 of moderate length, without control characters.
+// sanitize makes untrusted text safe for an error message: valid UTF-8 of limited length, without control characters.
 func sanitize(b []byte) string {
 	const maxLength = 300
 	runes := []rune(string(b[:min(len(b), maxLength)]))
@@ -107,8 +108,8 @@ func sanitize(b []byte) string {
 	return string(runes)
 }
 
-// helloVersion returns the version for the hello of a new connection (TRANSPORT10). Released programs refuse every version but
-// 1, and nothing else in a hello, so the format takes the place of the version.
+// helloVersion returns the version for the hello of a new connection (TRANSPORT10). Released programs refuse every version but 1,
+// and no other field can make them refuse, so the cluster's format takes the place of the version.
 func (t *Transport) helloVersion(c class) uint8 {
 	if c != classMessage && t.cfg.Format != nil {
 		if f := t.cfg.Format(); f > directory.Unannounced {
@@ -118,7 +119,7 @@ func (t *Transport) helloVersion(c class) uint8 {
 	return Version
 }
 
-// checkHello says why a hello is refused, nil if it is welcome.
+// checkHello returns the reason to refuse a dialer's hello, or nil if it is acceptable.
 func (t *Transport) checkHello(h hello) *message.Error {
 	self := t.cfg.Self
 	switch {

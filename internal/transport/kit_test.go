@@ -15,7 +15,7 @@ import (
 
 const testCluster = 0xc1
 
-// testTimeout is how long a test waits for what must come. It is never waited for in a test that passes.
+// testTimeout is how long a test waits for an expected event. A passing test never waits that long.
 const testTimeout = 20 * time.Second
 
 func testContext(t testing.TB) context.Context {
@@ -24,7 +24,7 @@ func testContext(t testing.TB) context.Context {
 	return ctx
 }
 
-// eventually polls for what happens on other goroutines.
+// eventually polls until ok returns true, and fails the test after testTimeout.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(testTimeout); !ok(); runtime.Gosched() {
@@ -65,7 +65,7 @@ func start(t testing.TB, cfg Config) *Transport {
 	return tr
 }
 
-// echo answers each request with what it holds, after an ALIVE if one was asked for.
+// echo replies with the request's data and value, after an ALIVE if the request asks for one.
 func echo(_ context.Context, _ Peer, m *message.Message, reply func(*message.Message)) {
 	if m.Flags&message.NeedCallback != 0 {
 		alive := m.Answer(message.Done, "")
@@ -77,7 +77,7 @@ func echo(_ context.Context, _ Peer, m *message.Message, reply func(*message.Mes
 	reply(a)
 }
 
-// network is n nodes that know each other.
+// network is a set of nodes that know each other's addresses.
 type network struct {
 	nodes []*Transport
 	peers map[message.NodeID]Peer
@@ -101,7 +101,7 @@ func newNetwork(t testing.TB, n int, edges []message.Edge, change func(*Config))
 	return w
 }
 
-// client is one that knows only the nodes given.
+// client returns a client that knows the addresses of only the given nodes.
 func (w *network) client(t testing.TB, nodes ...message.NodeID) *Transport {
 	t.Helper()
 	c := start(t, Config{Self: message.NoNode, Cluster: testCluster})
@@ -119,7 +119,7 @@ func request(value uint64, data string) *message.Message {
 	return m
 }
 
-// mustCall calls and expects an answer.
+// mustCall sends a request and fails the test if there is no reply.
 func mustCall(t testing.TB, tr *Transport, to message.NodeID, m *message.Message) *message.Message {
 	t.Helper()
 	a, err := tr.Call(testContext(t), to, m, nil)
@@ -129,10 +129,10 @@ func mustCall(t testing.TB, tr *Transport, to message.NodeID, m *message.Message
 	return a
 }
 
-// stat is a counter's value.
+// stat returns the value of a counter.
 func stat(tr *Transport, c counter) uint64 { return tr.counters[c].Load() }
 
-// linkError expects one and returns it.
+// linkError returns err as a *LinkError, and fails the test if it is not one.
 func linkError(t testing.TB, err error) *LinkError {
 	t.Helper()
 	var e *LinkError
@@ -142,7 +142,7 @@ func linkError(t testing.TB, err error) *LinkError {
 	return e
 }
 
-// rawConn is a connection on which a test speaks for itself.
+// rawConn is a connection on which the test writes the protocol's bytes itself.
 type rawConn struct {
 	t testing.TB
 	net.Conn
@@ -174,7 +174,7 @@ func (s rawConn) handshake(h hello) {
 	}
 }
 
-// expectClosed expects that the other side closes, whatever it says before.
+// expectClosed discards input until the peer closes the connection, and fails the test if it does not.
 func (s rawConn) expectClosed() {
 	s.t.Helper()
 	_, err := io.Copy(io.Discard, s)
@@ -192,7 +192,7 @@ func nodeHello(n message.NodeID, c class, incarnation uint64) hello {
 	return hello{from: n, to: message.NoNode, version: Version, class: c, cluster: testCluster, incarnation: incarnation}
 }
 
-// heldRequests is a Handle that keeps its requests until the test answers them.
+// heldRequests provides a Config.Handle that holds requests until the test replies to them.
 type heldRequests struct {
 	mu   sync.Mutex
 	held []func()

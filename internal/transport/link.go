@@ -9,42 +9,41 @@ import (
 	"dmalloc/message"
 )
 
-// LinkFault is what a drill does to the frames that this node sends to a neighbour. The zero value is a
-// healthy link.
+// LinkFault is an injected fault that affects the frames that this node sends to a neighbor. The zero value is a healthy link.
 type LinkFault struct {
-	Cut   bool          // everything is lost
+	Cut   bool          // drop all frames
 	Delay time.Duration // added to the latency of the topology
-	Drop  float64       // share of messages and Raft batches lost, 0 to 1. Snapshots are spared: nothing repeats a single chunk
+	Drop  float64       // fraction of messages and Raft batches to drop, 0 to 1; chunks are exempt, because they are not retransmitted
 }
 
-// maxDelay bounds what a frame can be made to wait.
+// maxDelay is the longest that a link delays a frame.
 const maxDelay = time.Minute
 
-// link is everything about one other node: how it is reached, what is wrong with the way, when it spoke.
+// link holds the state for one other node: its address, the connections to it, injected faults, and when it was last heard from.
 type link struct {
 	t          *Transport
 	node       message.NodeID
-	heard      atomic.Int64               // moment of the last frame from the node; 0: never
-	replied    atomic.Int64               // moment of its last reply to this node; 0: never
-	peer       atomic.Pointer[Peer]       // nil: no address is known
-	conditions atomic.Pointer[conditions] // nil: neither faults nor latency
+	heard      atomic.Int64               // timestamp of the last frame from the node; 0 if none
+	replied    atomic.Int64               // timestamp of its last reply to this node; 0 if none
+	peer       atomic.Pointer[Peer]       // nil if no address is known
+	conditions atomic.Pointer[conditions] // nil if there is no fault and no latency
 	dialers    [numClasses]dialer
-	// The connection for messages that the node has dialled last; nil if that has ended.
+	// accepted is the latest message connection that the node dialed to this one, or nil if that has closed.
 	accepted atomic.Pointer[conn]
 
-	mu      sync.Mutex // guards what follows, from which way is made
+	mu      sync.Mutex // guards what follows, from which conditions is computed
 	latency time.Duration
 	fault   LinkFault
 }
 
-// conditions is how a link behaves at present.
+// conditions is the combined effect of a link's latency and fault. It is immutable, so senders read it without a lock.
 type conditions struct {
 	cut   bool
 	delay int64 // nanoseconds
 	drop  float64
 }
 
-// link finds the link to a node, nil if there can be no such node.
+// link returns the link to node n, creating it if necessary. It returns nil if n is not a valid node ID.
 func (t *Transport) link(n message.NodeID) *link {
 	if !isNode(n) {
 		return nil
@@ -60,7 +59,8 @@ func (t *Transport) link(n message.NodeID) *link {
 	return t.links[n].Load()
 }
 
-// updateConditions puts latency and fault into effect. Frames that wait already keep their moment.
+// updateConditions calls change with l.mu held, and then recomputes l.conditions. Frames that are already queued keep their due
+// time.
 func (l *link) updateConditions(change func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -73,7 +73,8 @@ func (l *link) updateConditions(change func()) {
 	l.conditions.Store(&w)
 }
 
-// schedule says when a frame may leave on this link, or that it is lost. A nil link, to a client, is healthy.
+// schedule applies the link's conditions to an outgoing frame. It returns the frame's due time (0 for immediately), or that the
+// frame is lost. A client's connection has a nil link, which has no faults.
 func (l *link) schedule(k kind) (due int64, lost bool) {
 	if l == nil {
 		return 0, false
@@ -92,7 +93,7 @@ func (l *link) schedule(k kind) (due int64, lost bool) {
 	return l.t.now() + w.delay, false
 }
 
-// noteHeard notes a sign of life.
+// noteHeard records that a frame from the node has just arrived.
 func (l *link) noteHeard() {
 	if l != nil {
 		l.heard.Store(l.t.now())
@@ -106,14 +107,14 @@ func (l *link) noteReply() {
 	}
 }
 
-// SetFault makes frames to a neighbour suffer; the zero LinkFault heals the link.
+// SetFault injects a fault into the link to a neighbor. The zero LinkFault heals the link.
 func (t *Transport) SetFault(to message.NodeID, f LinkFault) {
 	if l := t.link(to); l != nil {
 		l.updateConditions(func() { l.fault = f })
 	}
 }
 
-// Fault is what SetFault set.
+// Fault returns the fault that SetFault last set for the link.
 func (t *Transport) Fault(to message.NodeID) LinkFault {
 	l := t.link(to)
 	if l == nil {
@@ -124,7 +125,7 @@ func (t *Transport) Fault(to message.NodeID) LinkFault {
 	return l.fault
 }
 
-// Delay is how long frames to a neighbour are held back, by the topology and by a fault.
+// Delay returns how long frames to a neighbor are delayed, by the topology's latency and an injected fault together.
 func (t *Transport) Delay(to message.NodeID) time.Duration {
 	if l := t.link(to); l != nil {
 		if w := l.conditions.Load(); w != nil {
@@ -134,8 +135,8 @@ func (t *Transport) Delay(to message.NodeID) time.Duration {
 	return 0
 }
 
-// Heard is when the last frame of a node arrived, directly or through others; zero if none ever did. It shows that the
-// node runs, but not that it can be reached: see Replied.
+// Heard returns when the last frame from a node arrived, directly or relayed, or the zero time if none has. It shows that the
+// node is running, but not that it can be reached: see Replied.
 func (t *Transport) Heard(from message.NodeID) time.Time {
 	if l := t.link(from); l != nil {
 		return t.timeOf(l.heard.Load())
@@ -143,8 +144,8 @@ func (t *Transport) Heard(from message.NodeID) time.Time {
 	return time.Time{}
 }
 
-// Replied is when a node last replied to a request of this one; zero if it never did. Only a reply shows that the link
-// works in both directions.
+// Replied returns when a node last replied to a request from this one, or the zero time if it never has. Only a reply shows that
+// the link works in both directions.
 func (t *Transport) Replied(from message.NodeID) time.Time {
 	if l := t.link(from); l != nil {
 		return t.timeOf(l.replied.Load())

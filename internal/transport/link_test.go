@@ -20,7 +20,7 @@ func TestCutLink(t *testing.T) {
 	}
 	cancel := w.nodes[0].Start(1, request(2, "y"), nil, func(*message.Message, error) { t.Error("something came over a cut link") })
 	if err := w.nodes[0].SendRaft(1, 1, []byte("lost")); err != nil {
-		t.Fatal(err) // as on a real wire
+		t.Fatal(err) // as on a real network, the sender does not learn of the loss
 	}
 	if got := stat(w.nodes[0], framesLost); got != 2 {
 		t.Fatalf("%d frames lost", got)
@@ -35,14 +35,14 @@ func TestCutLink(t *testing.T) {
 		t.Fatal(got)
 	}
 
-	// The other way round: the request arrives, its answer is lost.
+	// Cut the other direction: the request arrives, but its reply is lost.
 	w.nodes[1].SetFault(0, LinkFault{Cut: true})
 	cancel = w.nodes[0].Start(1, request(4, "a"), nil, func(*message.Message, error) { t.Error("an answer came over a cut link") })
 	eventually(t, "the answer is lost", func() bool { return stat(w.nodes[1], framesLost) == 1 })
 	cancel()
 }
 
-// What is lost by a fault ends with its connection, like all that was under way (TRANSPORT5).
+// A request that a fault dropped fails when its connection closes, like any other request in flight (TRANSPORT5).
 func TestDroppedRequestsFailOnClose(t *testing.T) {
 	w := newNetwork(t, 2, nil, nil)
 	w.nodes[0].SetFault(1, LinkFault{Cut: true})
@@ -69,7 +69,7 @@ func TestDrops(t *testing.T) {
 	}
 	for range 20 {
 		if err := w.nodes[0].SendChunk(testContext(t), 1, 1, []byte("x")); err != nil {
-			t.Fatal(err) // chunks are spared
+			t.Fatal(err) // chunks are never dropped
 		}
 	}
 	w.nodes[0].SetFault(1, LinkFault{})
@@ -97,7 +97,7 @@ func TestLatencyKeepsOrder(t *testing.T) {
 		case n / 3:
 			w.nodes[0].SetFault(1, LinkFault{Delay: delay})
 		case 2 * n / 3:
-			w.nodes[0].SetTopology(2, nil) // and now without any
+			w.nodes[0].SetTopology(2, nil) // remove all delay
 			w.nodes[0].SetFault(1, LinkFault{})
 		}
 		if err := w.nodes[0].SendRaft(1, 1, binary.LittleEndian.AppendUint64(nil, i)); err != nil {

@@ -9,23 +9,23 @@ import (
 	"dmalloc/message"
 )
 
-// waiter is who waits for frames: for a chunk, or as a client whose request this node passed on. After answer or fail
-// it is told nothing more. Frames come by value: each that is read would else be made on the heap.
+// waiter receives the raw reply frames for a snapshot chunk or a proxied request. No method is called after reply or fail. Frames
+// are passed by value, because a pointer would make every incoming frame escape to the heap.
 type waiter interface {
 	alive(f frame)
 	reply(f frame)
 	fail(e *LinkError)
 }
 
-// pendingRequest is a request under way.
+// pendingRequest is a request that awaits its reply.
 type pendingRequest struct {
-	sink    Sink // who made it; nil: waiter did
+	sink    Sink // receives the outcome; if nil, waiter does
 	tag     uint64
 	waiter  waiter
 	to      message.NodeID
-	local   bool   // its caller will cancel it; others expire
-	queue   *queue // the queue it went into
-	started int64  // where something may expire
+	local   bool   // made by a local caller, who cancels it; otherwise it is proxied, and expires
+	queue   *queue // the queue that it was sent through
+	started int64  // timestamp; 0 unless proxied requests are in flight
 }
 
 func (w *pendingRequest) alive(f frame) {
@@ -57,21 +57,21 @@ func (w *pendingRequest) fail(e *LinkError) {
 	w.waiter.fail(e)
 }
 
-// proxiedTimeout is how long a relayed request of a client may stay unanswered.
+// proxiedTimeout is how long a proxied request may wait for its reply.
 const proxiedTimeout = int64(time.Minute)
 
-// pendingTable finds the request of an answer. It is bounded: beyond that, requests are Busy.
+// pendingTable matches replies to requests by ID. It holds at most limit requests; further ones fail with Busy.
 type pendingTable struct {
 	limit      int
-	numProxied atomic.Int32 // requests that are not ours
+	numProxied atomic.Int32 // requests that are not local
 
 	mu         sync.Mutex // guards what follows
 	lastID     uint64
 	requests   map[uint64]pendingRequest
-	lastExpiry int64 // when the expired were last looked for
+	lastExpiry int64 // timestamp of the last scan for expired requests
 }
 
-// The first id is random: an answer to a request of this node's last life must find nothing.
+// newPendingTable starts with a random ID, so that a reply to a request from before a restart matches nothing.
 func newPendingTable(limit int) *pendingTable {
 	return &pendingTable{limit: limit, lastID: rand.Uint64(), requests: map[uint64]pendingRequest{}}
 }
@@ -81,7 +81,7 @@ func (p *pendingTable) add(w *pendingRequest) (id uint64, ok bool) {
 	old := p.removeExpired(w.started)
 	ok = len(p.requests) < p.limit
 	if ok {
-		if p.lastID++; p.lastID == 0 { // which is no request
+		if p.lastID++; p.lastID == 0 { // ID 0 is reserved for one-way messages
 			p.lastID++
 		}
 		id = p.lastID
@@ -99,8 +99,8 @@ func (p *pendingTable) add(w *pendingRequest) (id uint64, ok bool) {
 	return id, ok
 }
 
-// removeExpired removes, now and then, clients' requests that nothing will answer any more: theirs are the only
-// ones that nobody here cancels.
+// removeExpired removes and returns the proxied requests that have timed out. They need a timeout because no local caller cancels
+// them. It scans the table at most four times per proxiedTimeout. p.mu must be held.
 func (p *pendingTable) removeExpired(now int64) (old []pendingRequest) {
 	if now-p.lastExpiry < proxiedTimeout/4 {
 		return nil
@@ -115,7 +115,7 @@ func (p *pendingTable) removeExpired(now int64) (old []pendingRequest) {
 	return old
 }
 
-// get finds a request that a node may answer.
+// get returns the request with the given ID, provided that it was sent to node from.
 func (p *pendingTable) get(id uint64, from message.NodeID) (pendingRequest, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -123,7 +123,7 @@ func (p *pendingTable) get(id uint64, from message.NodeID) (pendingRequest, bool
 	return w, ok && w.to == from
 }
 
-// take removes a request that a node answers.
+// take is like get, but also removes the request.
 func (p *pendingTable) take(id uint64, from message.NodeID) (pendingRequest, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -143,7 +143,7 @@ func (p *pendingTable) take(id uint64, from message.NodeID) (pendingRequest, boo
 	return w, true
 }
 
-// delete is called with mu held.
+// delete removes a request and updates the counts. p.mu must be held.
 func (p *pendingTable) delete(id uint64, w pendingRequest) {
 	delete(p.requests, id)
 	w.queue.inFlight.Add(-1)
@@ -152,7 +152,7 @@ func (p *pendingTable) delete(id uint64, w pendingRequest) {
 	}
 }
 
-// remove forgets a request, and says whether it was still there.
+// remove removes a request, whichever node it was sent to, and reports whether it was present.
 func (p *pendingTable) remove(id uint64) (pendingRequest, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -163,7 +163,8 @@ func (p *pendingTable) remove(id uint64) (pendingRequest, bool) {
 	return w, ok
 }
 
-// failQueue fails what went through a queue that is closed now. Those in unsent were never taken from it.
+// failQueue fails all requests that were sent through q, which is closed. unsent holds the IDs of those that never left the
+// queue.
 func (p *pendingTable) failQueue(q *queue, unsent map[uint64]bool, why func(to message.NodeID, sent bool) *LinkError) {
 	type lost struct {
 		w    pendingRequest

@@ -2,19 +2,19 @@
 
 package transport
 
-// Planted bugs, to show that tests find them.
+// Planted bugs are deliberate faults that show that the tests detect them.
 var (
-	plantedMix         bool // an answer goes to another request to the same node
-	plantedAnyone      bool // an answer counts whichever node it comes from
+	plantedMix         bool // a reply is matched to another request to the same node
+	plantedAnyone      bool // a reply is accepted from any node
 	plantedDouble      bool // a frame is delivered twice
-	plantedTorn        bool // a frame that a lost connection has cut off is taken for whole
-	plantedLoop        bool // a relay passes on what it has passed on before
-	plantedName        bool // a certificate is not compared with the name that its holder claims
-	plantedIncarnation bool // Raft's frames for another incarnation are delivered
+	plantedTorn        bool // a frame truncated by a lost connection is treated as complete
+	plantedLoop        bool // a relay forwards a frame that it has already forwarded
+	plantedName        bool // a certificate is not checked against the node ID in the hello
+	plantedIncarnation bool // Raft frames for another incarnation are delivered
 )
 
-// Plant makes every Transport of this process wrong in the named way, and says whether the name is known. It is
-// called before anything runs.
+// Plant enables the named bug in every Transport of this process, and reports whether the name is known. It must be called before
+// any Transport is created.
 func Plant(name string) bool {
 	bug := map[string]*bool{
 		"mixed-answers":   &plantedMix,
@@ -32,7 +32,7 @@ func Plant(name string) bool {
 	return true
 }
 
-// Plants are the names that Plant knows.
+// Plants returns the names that Plant accepts.
 func Plants() []string {
 	return []string{"mixed-answers", "any-answerer", "frame-twice", "torn-frame", "relay-loop", "any-name", "any-incarnation"}
 }

@@ -2,8 +2,8 @@
 
 package transport
 
-// Bugs that a test must find stand behind the build tag planted (plant.go). Here they are constants, and what asks
-// for them is not even compiled.
+// Planted bugs require the build tag planted (plant.go). Without it they are false constants, so the compiler removes the code
+// that depends on them.
 const (
 	plantedMix         = false
 	plantedAnyone      = false

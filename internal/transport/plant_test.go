@@ -17,8 +17,8 @@ func TestPlantedBugsFail(t *testing.T) {
 		{Name: "frame-twice", Test: "TestPipelining"},
 		{Name: "torn-frame", Test: "TestFrameRefusals"},
 		{Name: "relay-loop", Test: "TestRoutingLoopIsDetected"},
-		{Name: "any-name", Test: "TestTLSRefusals"}, // by who listens
-		{Name: "any-name", Test: "TestTLSImpostor"}, // by who dials
+		{Name: "any-name", Test: "TestTLSRefusals"}, // the listener's check
+		{Name: "any-name", Test: "TestTLSImpostor"}, // the dialer's check
 		{Name: "any-incarnation", Test: "TestOtherIncarnationIsDropped"},
 	})
 }

@@ -9,51 +9,52 @@ import (
 )
 
 const (
-	segmentSize  = 64 << 10 // of the buffers that small frames share
-	minZeroCopy  = 16 << 10 // payloads from here on are written from where they lie
-	maxWriteSize = 1 << 20  // bytes between two write deadlines
+	segmentSize  = 64 << 10 // size of the pooled buffers that small frames share
+	minZeroCopy  = 16 << 10 // payloads of at least this size are written without copying
+	maxWriteSize = 1 << 20  // bytes written under one write deadline
 )
 
 var segmentPool = sync.Pool{New: func() any { b := make([]byte, 0, segmentSize); return &b }}
 
-// segment is a piece of the byte stream: many small frames, or a part of a large one.
+// segment is a contiguous part of the outgoing byte stream: many small frames, or a part of a large one.
 type segment struct {
 	b        []byte
-	due      int64        // not to be written before; 0: at once
-	requests []requestRef // requests whose frames begin here
-	pooled   *[]byte      // where b came from, if from the pool
+	due      int64        // earliest timestamp for writing it; 0 means immediately
+	requests []requestRef // the requests whose frames begin in this segment
+	pooled   *[]byte      // the pooled buffer that backs b, if any
 }
 
-// requestRef names a request: who made it, and under which id.
+// requestRef identifies a request by its source node and ID.
 type requestRef struct {
 	src message.NodeID
 	id  uint64
 }
 
-// queue holds what waits to be written to a connection: frames already encoded, bounded in bytes. Many put. The
-// connection's writer takes, or whoever put writes at once by flush, where that does not block: a goroutine less
-// is woken then. Who knows that more is to come corks the queue meanwhile, so that all of it is one write.
+// queue is the send queue of a connection. It holds encoded frames and is bounded in bytes. Any goroutine may call put. The
+// frames leave in one of two ways: the connection's writer goroutine takes them, or the sender calls flush, which tries a
+// non-blocking write and so avoids waking the writer. A sender that expects more frames corks the queue, so that they all go out
+// in one write.
 //
-//	put … put ── wake ──▶ take, written     the writer, which may wait for the other side
-//	          └─ flush ─▶ direct            what the socket does not take at once is left to the writer
+//	put … put ── wake ──▶ take, written     the writer, which may block on the peer
+//	          └─ flush ─▶ tryWrite          what the socket does not accept at once is left to the writer
 type queue struct {
 	maxBytes int
-	wake     chan struct{} // one token: there is something to take, or the queue was closed
-	inFlight atomic.Int32  // requests that went into it and are not answered
+	wake     chan struct{} // capacity 1; signals that there are frames to take, or that the queue was closed
+	inFlight atomic.Int32  // requests sent through the queue that await a reply
 
-	registering sync.RWMutex // read locked from a request's registration until it is in the queue or refused
+	registering sync.RWMutex // read-locked from a request's registration until it is queued or rejected
 
-	batched bool // it is one of together's; guarded by that one's mutex
+	batched bool // the queue is in replyBatch.queues; guarded by replyBatch.mu
 
 	mu        sync.Mutex // guards what follows
 	segments  []segment
-	unwritten []segment // taken by flush and not written; goes before list
-	bytes     int       // in left and list, and taken but not yet written
+	unwritten []segment // the remainder of a partial flush; written before segments
+	bytes     int       // bytes in unwritten and segments, plus those being written
 	tryWrite  func([]byte) (int, bool)
-	writing   bool // somebody has taken, and writes
+	writing   bool // the writer or flush is writing
 	corks     int
 	closed    bool
-	unsent    []requestRef // requests that were never taken, once closed
+	unsent    []requestRef // set by close: the requests that were never taken
 }
 
 type putResult uint8
@@ -63,14 +64,14 @@ const (
 	putFull
 	putClosed
 	putUnencodable    // the message cannot be encoded
-	putTooManyPending // requests are under way
+	putTooManyPending // the pending table is full
 )
 
 func newQueue(maxBytes int) *queue { return &queue{maxBytes: maxBytes, wake: make(chan struct{}, 1)} }
 
-// put appends a frame; its payload is m encoded, if there is one. What a frame points to must not change
-// until it is written: payloads belong to the queue from here on, messages are copied. An empty queue
-// takes a frame of any size, so that none is too large for ever.
+// put appends a frame. If m is not nil, its encoding is the payload. The queue may retain the frame's payload and the Data of a
+// long reply, so the caller must not modify them; everything else is copied. An empty queue accepts a frame of any size, so that
+// a frame above the limit can still be sent.
 func (q *queue) put(f *frame, m *message.Message, due int64) (putResult, error) {
 	size := lengthSize + headerSize + f.bodySize()
 	if m != nil {
@@ -94,7 +95,7 @@ func (q *queue) put(f *frame, m *message.Message, due int64) (putResult, error) 
 	return putOK, nil
 }
 
-// wakeWriter wakes the writer.
+// wakeWriter wakes the writer goroutine. It does not block.
 func (q *queue) wakeWriter() {
 	select {
 	case q.wake <- struct{}{}:
@@ -102,8 +103,8 @@ func (q *queue) wakeWriter() {
 	}
 }
 
-// notify wakes the writer for what was put, unless somebody will flush. It does not wait for that with more than flush
-// writes: long answers would fill the queue, and be refused, with nobody to empty it.
+// notify wakes the writer, unless a write is in progress or an uncork will flush the queue. It ignores the cork once more than
+// maxDirectWrite bytes are queued: otherwise long replies would fill the queue and be refused while nothing drains it.
 func (q *queue) notify() {
 	q.mu.Lock()
 	held := q.writing || q.corks > 0 && q.bytes <= maxDirectWrite
@@ -113,21 +114,21 @@ func (q *queue) notify() {
 	}
 }
 
-// exceedsDirectWrite says whether more waits than flush writes.
+// exceedsDirectWrite reports whether the queue holds more than flush would write.
 func (q *queue) exceedsDirectWrite() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.bytes > maxDirectWrite
 }
 
-// cork has tell and flush wait for uncork.
+// cork defers the effect of notify and flush until the matching uncork.
 func (q *queue) cork() {
 	q.mu.Lock()
 	q.corks++
 	q.mu.Unlock()
 }
 
-// uncork flushes what was put meanwhile.
+// uncork undoes one cork and flushes the queue.
 func (q *queue) uncork() {
 	q.mu.Lock()
 	q.corks--
@@ -135,14 +136,14 @@ func (q *queue) uncork() {
 	q.flush()
 }
 
-// maxDirectWrite is how much is written without the writer: more may well not fit into the socket's buffer.
+// maxDirectWrite is the most that flush writes itself. More is unlikely to fit in the socket's buffer.
 const maxDirectWrite = 128 << 10
 
-// flush writes what waits, if nobody else does and the socket takes it at once. Otherwise that is the writer's.
+// flush writes the queued frames from the calling goroutine, without blocking. It wakes the writer for whatever it cannot write.
 func (q *queue) flush() {
 	q.mu.Lock()
 	if q.corks > 0 || q.writing || q.closed || len(q.unwritten)+len(q.segments) == 0 {
-		q.mu.Unlock() // who writes looks again
+		q.mu.Unlock() // whoever has corked the queue or is writing checks it again afterward
 		return
 	}
 	n, bytes := 0, 0
@@ -156,11 +157,11 @@ func (q *queue) flush() {
 		return
 	}
 	q.writing = true
-	q.unwritten, q.segments = q.segments, q.unwritten // left is empty
+	q.unwritten, q.segments = q.segments, q.unwritten // unwritten is empty
 	q.mu.Unlock()
 
 	done, all := 0, true
-	for i := range q.unwritten { // nobody else touches left while writing is set
+	for i := range q.unwritten { // no other goroutine uses unwritten while writing is set
 		s := &q.unwritten[i]
 		var wrote int
 		wrote, all = q.tryWrite(s.b)
@@ -186,8 +187,8 @@ func (q *queue) flush() {
 	}
 }
 
-// limit is how much may wait once a frame is queued. Short answers have room of their own, so that a long
-// one that finds none can be replaced by a short one that says so.
+// limit returns how many bytes the queue may hold after f is added. Short replies get extra space, so that a long reply that does
+// not fit can be replaced by a short Busy reply.
 func (q *queue) limit(f *frame, size int) int {
 	switch f.kind {
 	case kindAlive, kindReply, kindRelayFailed, kindChunkAck:
@@ -198,7 +199,7 @@ func (q *queue) limit(f *frame, size int) int {
 	return q.maxBytes
 }
 
-// estimateSize is at least the length of a message's encoding.
+// estimateSize returns an upper estimate of the size of m's encoding.
 func estimateSize(m *message.Message) int {
 	return 256 + len(m.Data) + len(m.Text) + len(m.Blocks)*40 + len(m.Path)*5
 }
@@ -211,7 +212,7 @@ func (q *queue) encode(f *frame, m *message.Message, size int, due int64) error 
 	start := len(s.b)
 	b, err := m.Append(f.appendHeader(s.b, 0))
 	if err != nil {
-		return err // s.b is as it was: what was written behind its end is not seen
+		return err // s.b keeps its old length, so the partial encoding is discarded
 	}
 	b = append(b, f.relays...)
 	putLength(b[start:], len(b)-start-lengthSize)
@@ -223,7 +224,8 @@ func (q *queue) encode(f *frame, m *message.Message, size int, due int64) error 
 	return nil
 }
 
-// encodeZeroCopy encodes an answer with much data, which is written from where it lies: nobody changes an answer's data.
+// encodeZeroCopy encodes a reply with a long Data field, which becomes a separate segment and is not copied. That is safe because
+// the data of a reply is never modified.
 func (q *queue) encodeZeroCopy(f *frame, m *message.Message, size int, due int64) error {
 	s := q.segmentFor(size, due)
 	start := len(s.b)
@@ -248,7 +250,7 @@ func putLength(b []byte, n int) {
 	b[0], b[1], b[2], b[3] = byte(n), byte(n>>8), byte(n>>16), byte(n>>24)
 }
 
-// appendFrame appends an encoded frame. A large payload becomes a segment of its own, where it lies.
+// appendFrame appends a frame whose payload is already encoded. A large payload becomes a separate segment and is not copied.
 func (q *queue) appendFrame(f *frame, due int64) {
 	if len(f.parts) > 0 {
 		q.appendParts(f, due)
@@ -277,7 +279,7 @@ func (q *queue) appendFrame(f *frame, due int64) {
 	}
 }
 
-// appendParts is copy for a payload of several parts.
+// appendParts is appendFrame for a payload with several parts.
 func (q *queue) appendParts(f *frame, due int64) {
 	bodySize := f.bodySize()
 	q.bytes += lengthSize + headerSize + bodySize
@@ -302,7 +304,8 @@ func (q *queue) appendParts(f *frame, due int64) {
 	add(f.relays)
 }
 
-// segmentFor is the last segment if size more bytes fit there and go at the same moment, or else a new one.
+// segmentFor returns a segment with space for size more bytes. It reuses the last segment if the bytes fit and have the same due
+// time.
 func (q *queue) segmentFor(size int, due int64) *segment {
 	if n := len(q.segments); n > 0 {
 		if s := &q.segments[n-1]; s.pooled != nil && s.due == due && cap(s.b)-len(s.b) >= size {
@@ -320,15 +323,16 @@ func (q *queue) segmentFor(size int, due int64) *segment {
 	return &q.segments[len(q.segments)-1]
 }
 
-// take moves what is due to out, about writeAtOnce bytes of it. With nothing due it says when the first
-// will be, 0 if there is none. ok is false once the queue is closed.
+// take moves up to about maxWriteSize bytes of due segments to out. The caller must pass them to written afterward. If nothing is
+// due, next is the due time of the first segment, or 0 if the writer should wait for a wakeup. ok is false once the queue is
+// closed.
 func (q *queue) take(now int64, out []segment) (_ []segment, next int64, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
 		return out, 0, false
 	}
-	if q.writing { // flush, which wakes the writer if it leaves something
+	if q.writing { // flush is writing, and wakes the writer if anything remains
 		return out, 0, true
 	}
 	if len(q.unwritten) > 0 {
@@ -354,7 +358,7 @@ func (q *queue) take(now int64, out []segment) (_ []segment, next int64, ok bool
 	return out, 0, true
 }
 
-// written gives taken segments back.
+// written releases the segments that take returned.
 func (q *queue) written(taken []segment) {
 	bytes := 0
 	for i := range taken {
@@ -377,7 +381,7 @@ func (s *segment) recycle() {
 	}
 }
 
-// close ends the queue; what nobody took is dropped. It may be called again.
+// close closes the queue and drops the segments that have not been taken. It is idempotent.
 func (q *queue) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -393,15 +397,16 @@ func (q *queue) close() {
 	q.wakeWriter()
 }
 
-// isClosed says whether the queue is closed.
+// isClosed reports whether the queue is closed.
 func (q *queue) isClosed() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.closed
 }
 
-// unsentRequests lists the requests of a closed queue of which no byte was taken. Before, it waits for those that have registered
-// and came too late for the queue: they find it closed, and are not registered any more.
+// unsentRequests returns the requests in a closed queue of which no byte was taken. It first waits for senders that have
+// registered a request but not yet queued it. They find the queue closed and unregister the request, so it is not mistaken for
+// one that was sent.
 func (q *queue) unsentRequests() []requestRef {
 	q.registering.Lock()
 	defer q.registering.Unlock()
@@ -410,7 +415,7 @@ func (q *queue) unsentRequests() []requestRef {
 	return q.unsent
 }
 
-// appendBuffers are the bytes of segments, for one vectored write.
+// appendBuffers appends the bytes of the segments to out, for a vectored write.
 func appendBuffers(out net.Buffers, taken []segment) net.Buffers {
 	for i := range taken {
 		out = append(out, taken[i].b)

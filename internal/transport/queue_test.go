@@ -11,24 +11,24 @@ import (
 	"dmalloc/message"
 )
 
-// modelFrame is a frame in the model of a queue: its bytes and when they may go.
+// modelFrame is a frame in the model of a queue: its bytes and its due time.
 type modelFrame struct {
 	encoded []byte
 	due     int64
 	request requestRef
 }
 
-// A queue gives out the bytes that were put in, in order, none before its moment, never more than its
-// bound, and knows at its end which requests nobody took.
+// A queue emits the bytes that were put into it, in order and never before they are due. It respects its size limit, and after
+// close it knows which requests were never taken.
 func TestQueueAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		const maxBytes = 200 << 10
 		q := newQueue(maxBytes)
-		var model []modelFrame // not yet taken completely
+		var model []modelFrame // frames that have not been taken completely
 		var got, want []byte
 		var out []segment
 		now, held := int64(0), 0
-		// consume takes bytes off the model, which must be due.
+		// consume removes bytes from the model, and checks that they were due.
 		consume := func(bytes int) {
 			held -= bytes
 			for bytes > 0 {
@@ -43,7 +43,8 @@ func TestQueueAgainstModel(t *testing.T) {
 				}
 			}
 		}
-		// markTaken is after a flush, which takes all or nothing: what was taken may have been sent.
+		// markTaken updates the model after a flush, which takes all segments or none. A request that was taken may have been
+		// sent.
 		markTaken := func() {
 			for i := range model {
 				if len(q.segments) == 0 {
@@ -51,7 +52,7 @@ func TestQueueAgainstModel(t *testing.T) {
 				}
 			}
 		}
-		space := 0 // in the socket
+		space := 0 // free space in the socket's buffer
 		q.tryWrite = func(b []byte) (int, bool) {
 			n := min(len(b), space)
 			space -= n
@@ -171,7 +172,7 @@ func TestQueueAgainstModel(t *testing.T) {
 	})
 }
 
-// Short answers have room that long ones do not have.
+// A queue that is too full for a long reply still accepts short ones.
 func TestQueueReservesSpaceForShortReplies(t *testing.T) {
 	q := newQueue(100 << 10)
 	put := func(k kind, size int) putResult {
@@ -202,7 +203,7 @@ func TestQueueRefusesWhatCannotBeEncoded(t *testing.T) {
 	}
 }
 
-// An answer counts only if it comes from the node that was asked.
+// A reply is accepted only from the node that the request was sent to.
 func TestPendingRejectsReplyFromOtherNode(t *testing.T) {
 	p := newPendingTable(10)
 	id, _ := p.add(&pendingRequest{waiter: &chunkWaiter{}, to: 1, queue: newQueue(1)})
@@ -223,7 +224,7 @@ func TestPendingRejectsReplyFromOtherNode(t *testing.T) {
 	}
 }
 
-// What is put while many are answered together is written when all are answered, in one write for each connection.
+// Replies that are queued during Together are written when it returns, in one write per connection.
 func TestTogether(t *testing.T) {
 	tr := start(t, Config{Self: 0, Cluster: testCluster, Incarnation: 1, Listener: listen(t)})
 	queues := []*queue{newQueue(1 << 20), newQueue(1 << 20)}
@@ -245,7 +246,7 @@ func TestTogether(t *testing.T) {
 		for range 5 {
 			put()
 		}
-		tr.Together(put) // its end does not wait for the other's
+		tr.Together(put) // flushes without waiting for the outer call
 		if writes[0] != 1 || writes[1] != 1 {
 			t.Errorf("%d writes, want 1 for each connection when the first is done", writes)
 		}
@@ -259,7 +260,7 @@ func TestTogether(t *testing.T) {
 	}
 }
 
-// Whoever writes without waiting leaves what does not fit to the writer, and what comes meanwhile goes behind it.
+// flush leaves to the writer what the socket does not accept, and later frames are written after that remainder.
 func TestFlushLeavesRemainderToWriter(t *testing.T) {
 	q := newQueue(1 << 20)
 	var got []byte
@@ -287,7 +288,7 @@ func TestFlushLeavesRemainderToWriter(t *testing.T) {
 		t.Fatal(v)
 	}
 	space = 1 << 20
-	q.flush() // may not overtake
+	q.flush() // must not overtake the remainder
 	for range 2 {
 		out, _, ok := q.take(0, nil)
 		if !ok {
@@ -303,7 +304,8 @@ func TestFlushLeavesRemainderToWriter(t *testing.T) {
 	}
 }
 
-// The writer does not wait for who answers many at once when their answers are long: there may be more than the queue takes.
+// Long replies wake the writer even during Together or while the queue is corked, because they could otherwise overflow the
+// queue.
 func TestLongRepliesWakeWriter(t *testing.T) {
 	tr := start(t, Config{Self: 0, Cluster: testCluster, Incarnation: 1, Listener: listen(t)})
 	for name, during := range map[string]func(q *queue, f func()){

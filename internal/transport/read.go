@@ -7,15 +7,16 @@ import (
 	"sync"
 )
 
-// maxPooledFrame is the largest body whose memory is used again. Few are larger: an entry of a company's log is half of it.
+// maxPooledFrame is the size of the largest frame that is read into a pooled buffer. Few frames are larger, because a Raft log
+// entry is at most half this size.
 const maxPooledFrame = 8 << 20
 
-// frameBuffers are memory for long frames that nobody keeps once they are dispatched. Those who copy a large company's log
-// would else make garbage as fast as they copy.
+// frameBuffers holds buffers for long frames that are not retained after dispatch. Without it, the followers of a company with a
+// large log would produce garbage as fast as they replicate.
 var frameBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// readFrame reads one frame of at most bound bytes, into memory of its own. A long one that is to be used up at once
-// may be put into lent memory; done gives that back.
+// readFrame reads a frame of at most maxSize bytes into its own buffer. If usePool is set, a long frame uses a pooled buffer,
+// which frame.recycle returns to the pool.
 func readFrame(r *bufio.Reader, maxSize int, usePool bool) (frame, error) {
 	head, err := r.Peek(lengthSize)
 	if err != nil {
@@ -44,8 +45,8 @@ func readFrame(r *bufio.Reader, maxSize int, usePool bool) (frame, error) {
 	return f, err
 }
 
-// nextFrame is readFrame, but a short frame that has come as a whole stays where it was read: it is valid until the next one is
-// read. Most frames are short, and most of what they say is used up at once.
+// nextFrame is like readFrame, but parses a short frame in place if r has buffered all of it. Such a frame is transient: it is
+// valid only until the next read. This saves an allocation for most frames, which are short and are consumed at once.
 func nextFrame(r *bufio.Reader, maxSize int, usePool bool) (frame, error) {
 	head, err := r.Peek(lengthSize)
 	if err != nil {
@@ -67,7 +68,7 @@ func nextFrame(r *bufio.Reader, maxSize int, usePool bool) (frame, error) {
 	return f, err
 }
 
-// recycle gives lent memory back: nothing may point into the frame any more.
+// recycle returns the frame's buffer to the pool, if it came from there. Nothing may reference the buffer afterward.
 func (f *frame) recycle() {
 	if f.pooled != nil {
 		frameBuffers.Put(f.pooled)
@@ -75,8 +76,8 @@ func (f *frame) recycle() {
 	}
 }
 
-// readBody reads n bytes, into have if they fit there. Memory follows the bytes that came, not the length that was
-// promised (TRANSPORT1).
+// readBody reads n bytes, into have if its capacity suffices. Otherwise it grows a buffer as the bytes arrive, instead of
+// trusting the declared length (TRANSPORT1).
 func readBody(r io.Reader, n int, have []byte) ([]byte, error) {
 	const initialSize = 2 << 20
 	var b []byte

@@ -9,8 +9,8 @@ import (
 	"dmalloc/message"
 )
 
-// What a node is asked, and what it answers, may be kept while more comes on the same connection, also through a node
-// that relays.
+// Requests and replies stay intact when they are retained while later frames are read from the same connection, with or without a
+// relay.
 func TestMessagesOutliveReadBuffer(t *testing.T) {
 	const many = 500
 	type kept struct {
@@ -40,7 +40,7 @@ func TestMessagesOutliveReadBuffer(t *testing.T) {
 				t.Fatal("not all requests and answers have come")
 			}
 		}
-		text := func(i uint64) string { return fmt.Sprintf("request %0300d of node %s", i, to) } // more than all buffers hold
+		text := func(i uint64) string { return fmt.Sprintf("request %0300d of node %s", i, to) } // together, the requests exceed every buffer
 		answers, answered := []*message.Message{}, make(chan struct{}, 1)
 		for i := range uint64(many) {
 			c.Start(to, request(i, text(i)), nil, func(a *message.Message, err error) {
@@ -76,7 +76,7 @@ func TestMessagesOutliveReadBuffer(t *testing.T) {
 	}
 }
 
-// A piece of a snapshot belongs to who takes it, also when the next one is read.
+// Config.Chunk owns its payload, which stays intact when the next chunk is read.
 func TestChunksOutliveReadBuffer(t *testing.T) {
 	var mu sync.Mutex
 	var kept []string

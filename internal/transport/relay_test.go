@@ -95,7 +95,7 @@ func TestRelayReportsUnreachableNode(t *testing.T) {
 			return linkError(t, err).Code == message.Unavailable
 		})
 	}
-	// The connection on which a chunk came tells about it, too.
+	// The failure of a chunk is reported too.
 	if e := linkError(t, w.nodes[0].SendChunk(testContext(t), 3, 1, []byte("x"))); e.Code != message.Unavailable {
 		t.Fatal(e)
 	}
@@ -120,7 +120,7 @@ func TestDownNodesRelayNothing(t *testing.T) {
 	mustCall(t, w.nodes[0], 3, traced())
 }
 
-// Two nodes whose topologies contradict each other must not play ball for ever.
+// Two nodes with contradictory topologies must not bounce a frame between them forever.
 func TestRoutingLoopIsDetected(t *testing.T) {
 	w := newNetwork(t, 3, nil, nil)
 	w.nodes[0].SetTopology(3, edges(0, 1, 1, 2))
@@ -161,7 +161,7 @@ func TestProxiedRequestLimit(t *testing.T) {
 	})
 }
 
-// What could not be passed on does not count as passed on.
+// A request that could not be proxied does not count against Limits.Relayed.
 func TestFailedRelaysAreNotCounted(t *testing.T) {
 	w := newNetwork(t, 1, nil, func(c *Config) { c.Limits.Relayed = 3 })
 	c := w.client(t, 0)
@@ -201,8 +201,8 @@ func (failCounter) alive(frame)       {}
 func (failCounter) reply(frame)       {}
 func (f failCounter) fail(*LinkError) { *f.n++ }
 
-// Each request notes when it began where one may expire: a client's that was passed on, or any beside such a one, so that
-// somebody looks for those. Nobody reads the clock for the others.
+// A proxied request records its start time, because it can expire. So does any request made while one is in flight, because that
+// timestamp drives the scan for expired requests. Other requests do not read the clock.
 func TestStartTimeIsRecordedOnlyWhileProxying(t *testing.T) {
 	w := newNetwork(t, 2, edges(0, 1), func(c *Config) {
 		c.Handle = func(context.Context, Peer, *message.Message, func(*message.Message)) {} // nothing is ever answered

@@ -11,7 +11,7 @@ import (
 // format 6 does not know FORMAT, so it refuses that as malformed. Later ones answer Unsupported.
 
 const (
-	releaseProbeID = 1 // the frame's ID; a node sends a client no other request
+	releaseProbeID = 1 // the probe's frame ID; a node sends a client no other request
 	// oldClientGrace is how long an old client counts after its connection has ended, so that it can restart.
 	oldClientGrace = 10 * time.Minute
 )
@@ -38,7 +38,7 @@ func (c *conn) noteRelease(f *frame) bool {
 	case r != nil && f.kind == kindReply && f.id == releaseProbeID:
 		select {
 		case <-r.Known:
-			return false // a second answer breaks the rules
+			return false // a second reply is a protocol violation
 		default:
 		}
 		if a, err := message.Decode(f.payload); err == nil && a.Status == message.InvalidArgument {
@@ -54,10 +54,10 @@ func (c *conn) noteRelease(f *frame) bool {
 // oldClients tracks the connections of clients from before format 6.
 type oldClients struct {
 	connected      atomic.Int32
-	lastDisconnect atomic.Pointer[time.Time] // when the last one ended
+	lastDisconnect atomic.Pointer[time.Time] // when the most recent one closed
 }
 
-// disconnected takes in the end of a connection. r may be nil.
+// disconnected records that a client's connection has closed. r may be nil.
 func (o *oldClients) disconnected(r *Release) {
 	if r != nil && r.Old() {
 		o.lastDisconnect.Store(new(time.Now()))

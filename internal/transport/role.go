@@ -7,17 +7,17 @@ import (
 	"dmalloc/message"
 )
 
-// Role is as whom a request was sent. Numbers are part of the wire format: append only.
+// Role is the capacity in which a request was sent. The values are part of the wire format: append only.
 //
-// With certificates they say it. Without, nothing is proved: a node is who claims an id and knows the cluster's
-// number, the launcher a client that knows the number, and whoever reaches a port can ask for that. It keeps those
-// apart that do not lie; against those that do there are certificates.
+// With TLS, the certificate determines the role. Without TLS, these claims are not proved: a node is a peer that claims a node ID
+// and knows the cluster's ID, and the launcher is a client that knows the cluster's ID, which anyone who can connect may ask for.
+// That separates honest peers; keeping out dishonest ones takes certificates.
 type Role uint8
 
 const (
-	RoleClient    Role = iota // whoever may connect, with full access
-	RoleCandidate             // a client with a node's certificate: it may be about to become that node
-	RoleLauncher              // who starts the processes of nodes
+	RoleClient    Role = iota // any admitted client, with full access
+	RoleCandidate             // a client with a node's certificate, which may be about to become that node
+	RoleLauncher              // the process that starts the nodes
 	RoleNode
 	RoleReader // a client whose token or certificate has the role read-only
 	RoleWriter // the same for read-write
@@ -32,7 +32,7 @@ func (r Role) String() string {
 	return fmt.Sprintf("role_%d", uint8(r))
 }
 
-// peerRole says as whom the other side of a connection acts, whose hello was found in order.
+// peerRole returns the role of a peer whose hello has been accepted.
 func (t *Transport) peerRole(nc net.Conn, h hello, access message.Access) Role {
 	switch {
 	case access == message.ReadWrite:
@@ -56,7 +56,7 @@ func (t *Transport) peerRole(nc net.Conn, h hello, access message.Access) Role {
 	return RoleClient
 }
 
-// parseProxied takes apart the request of a client that a node passes on: as whom the client acts, and the request.
+// parseProxied splits the payload of a kindProxied frame into the client's role and its request.
 func parseProxied(f *frame) (Role, []byte, error) {
 	if len(f.payload) == 0 || Role(f.payload[0]) == RoleNode || Role(f.payload[0]) >= numRoles {
 		return RoleClient, nil, malformed("a relayed client request has no valid role")

@@ -8,13 +8,13 @@ import (
 	"dmalloc/message"
 )
 
-// sender is what Handle was told of who sent a request.
+// sender is what Handle learned about the sender of a request.
 type sender struct {
 	role   Role
 	source message.NodeID
 }
 
-// recordSenders is a Handle that answers and hands on what it was told.
+// recordSenders installs a Handle that sends each request's sender to ch and then replies.
 func recordSenders(ch chan sender) func(*Config) {
 	return func(c *Config) {
 		c.Handle = func(ctx context.Context, p Peer, m *message.Message, reply func(*message.Message)) {
@@ -24,7 +24,7 @@ func recordSenders(ch chan sender) func(*Config) {
 	}
 }
 
-// TRANSPORT6: what a node passes on for a client is the client's, over one node and over several, and its answer comes back.
+// TRANSPORT6: a proxied request keeps the client's role over any number of hops, and its reply reaches the client.
 func TestProxiedRequestsKeepClientRole(t *testing.T) {
 	ch := make(chan sender, 10)
 	w := newNetwork(t, 4, lineTopology(), recordSenders(ch))
@@ -57,7 +57,7 @@ func TestProxiedRequestsKeepClientRole(t *testing.T) {
 	}
 }
 
-// With certificates, those say who is the launcher, and not what a client says it knows.
+// With TLS, the certificate identifies the launcher. Knowing the cluster's ID does not.
 func TestRolesByCertificate(t *testing.T) {
 	ch := make(chan sender, 10)
 	dir := makeCerts(t, 2)
@@ -78,7 +78,7 @@ func TestRolesByCertificate(t *testing.T) {
 	}
 }
 
-// A client cannot claim to pass on, and a node cannot make a client of itself more than it may be.
+// A client may not send a proxied frame, and a node's proxied frame must carry a client's role.
 func TestInvalidProxiedFrames(t *testing.T) {
 	w := newNetwork(t, 1, nil, nil)
 	for _, c := range []struct {

@@ -7,17 +7,17 @@ import (
 	"dmalloc/message"
 )
 
-// routes says through which neighbour each node is reached. It is pure, and never changes once made.
+// routes is a routing table: it gives the next hop toward each node. It is immutable.
 type routes struct {
 	self   message.NodeID
-	parent []message.NodeID // by destination: the node before it on its path; NoNode: unreachable
-	next   []message.NodeID // by destination: the neighbour that its path begins with
-	mesh   bool             // everybody is everybody's neighbour
+	parent []message.NodeID // by destination: the previous node on its path; NoNode if unreachable
+	next   []message.NodeID // by destination: the first hop of its path
+	mesh   bool             // full mesh: every node is a neighbor
 }
 
-// newRoutes finds the paths with the fewest hops from self to each of n nodes; among equal ones the one
-// whose nodes are lower. No edges mean a full mesh. A node that is down relays nothing, but it can still
-// be addressed: whoever believes it dead may be wrong.
+// newRoutes computes the paths with the fewest hops from self to each of n nodes, and breaks ties by lower node IDs. No edges
+// means a full mesh. A node that is down is not used as a relay, but remains a valid destination, because the belief that it is
+// down may be wrong.
 func newRoutes(self message.NodeID, n int, edges []message.Edge, down map[message.NodeID]bool) *routes {
 	if len(edges) == 0 || !isNode(self) {
 		return &routes{self: self, mesh: true}
@@ -29,8 +29,8 @@ func newRoutes(self message.NodeID, n int, edges []message.Edge, down map[messag
 		r.parent[i], r.next[i] = message.NoNode, message.NoNode
 	}
 	r.parent[self] = self
-	// Breadth first, lower ids first: the queue is sorted by the path to each node, so that the first
-	// path found is the least of the shortest.
+	// Breadth-first search, visiting lower IDs first. The queue stays sorted by path, so the first path found to a node is the
+	// lexicographically smallest of the shortest ones.
 	for queue := []message.NodeID{self}; len(queue) > 0; queue = queue[1:] {
 		a := queue[0]
 		if a != self && down[a] {
@@ -50,7 +50,7 @@ func newRoutes(self message.NodeID, n int, edges []message.Edge, down map[messag
 	return r
 }
 
-// neighbors lists those of each node, ascending. Edges to nodes that do not exist and loops lead nowhere.
+// neighbors returns the sorted adjacency list of each node. It ignores self-loops and edges to nodes that do not exist.
 func neighbors(n int, edges []message.Edge) [][]message.NodeID {
 	near := make([][]message.NodeID, n)
 	for _, e := range edges {
@@ -65,7 +65,7 @@ func neighbors(n int, edges []message.Edge) [][]message.NodeID {
 	return near
 }
 
-// nextHop is the neighbour to which a frame for a node goes.
+// nextHop returns the neighbor to which frames for a node are sent.
 func (r *routes) nextHop(to message.NodeID) (message.NodeID, bool) {
 	if to == r.self || !isNode(to) {
 		return message.NoNode, false
@@ -79,7 +79,7 @@ func (r *routes) nextHop(to message.NodeID) (message.NodeID, bool) {
 	return r.next[to], true
 }
 
-// path lists the nodes from the neighbour to the destination, both included.
+// path returns the nodes from the next hop to the destination, inclusive, or nil if there is no route.
 func (r *routes) path(to message.NodeID) []message.NodeID {
 	if _, ok := r.nextHop(to); !ok {
 		return nil
@@ -97,8 +97,8 @@ func (r *routes) path(to message.NodeID) []message.NodeID {
 	return back
 }
 
-// LongestRoundTrip is how long the latencies of edges make the way between two of n nodes there and back, for
-// those that are farthest apart while all relay. It is 0 in a full mesh.
+// LongestRoundTrip returns the largest round-trip latency between any two of n nodes, along the routes that apply when no node is
+// down. It returns 0 if there are no edges (a full mesh).
 func LongestRoundTrip(n int, edges []message.Edge) time.Duration {
 	latency := map[[2]message.NodeID]time.Duration{}
 	for _, e := range edges {

@@ -19,7 +19,7 @@ func edges(pairs ...message.NodeID) (out []message.Edge) {
 	return out
 }
 
-// referenceGraph is the graph of the original: six nodes, from 1.
+// referenceGraph returns a sample topology of six nodes, numbered from 1.
 func referenceGraph() []message.Edge { return edges(1, 2, 2, 3, 3, 4, 4, 5, 5, 6, 1, 4, 2, 4, 3, 6) }
 
 func TestReferenceDistances(t *testing.T) {
@@ -72,8 +72,8 @@ func TestPaths(t *testing.T) {
 	}
 }
 
-// Every node routes by itself. Together they must follow the first one's path, and that is as short as
-// the slowest correct algorithm says.
+// Each node routes independently. Following the next hops must give the path that the source computed, and its length must match
+// the distance from Bellman-Ford.
 func TestHopByHopIsShortest(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(2, 9).Draw(t, "n")
@@ -113,7 +113,7 @@ func TestHopByHopIsShortest(t *testing.T) {
 	})
 }
 
-// bellmanFord gives hops from a, 0 where there is no way.
+// bellmanFord returns the number of hops from a to each node, or 0 if the node is unreachable.
 func bellmanFord(n int, list []message.Edge, down map[message.NodeID]bool, a message.NodeID) []int {
 	const far = 1 << 20
 	d := make([]int, n)

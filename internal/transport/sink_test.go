@@ -7,13 +7,13 @@ import (
 	"dmalloc/message"
 )
 
-// recordingSink is a Sink for many requests at once.
+// recordingSink records the outcome of many requests, by tag.
 type recordingSink struct {
 	all      sync.WaitGroup
 	mu       sync.Mutex
 	done     map[uint64]int
 	errs     map[uint64]error
-	wrongTag bool // an answer came under the tag of another request
+	wrongTag bool // a reply arrived with the tag of another request
 }
 
 func (*recordingSink) Alive(uint64) {}
@@ -27,7 +27,7 @@ func (s *recordingSink) Done(tag uint64, m *message.Message, err error) {
 	s.wrongTag = s.wrongTag || err == nil && m.Value != tag
 }
 
-// One Sink may wait for many requests: each ends once, under its own tag.
+// One Sink can serve many requests. Each completes once, with its own tag.
 func TestOneSinkForManyRequests(t *testing.T) {
 	w := newNetwork(t, 1, nil, nil)
 	c := w.client(t, 0)

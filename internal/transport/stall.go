@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	drainInterval  = 50 * time.Millisecond // after a gap, until what was sent during it has come, and was read
-	maxDrainChecks = 20                    // times settling: a connection that is never empty for so long ends
+	drainInterval  = 50 * time.Millisecond // time for data sent during a stall to arrive and be read
+	maxDrainChecks = 20                    // a connection that is not empty at any of this many checks is closed
 )
 
 var errStalled = errors.New("this process was paused; reconnect")
 
-// trackInbound enters a connection on which requests come, until the function that it returns is called.
+// trackInbound registers an accepted message connection for the checks after a stall, until untrack is called.
 func (t *Transport) trackInbound(c *conn) (untrack func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -29,8 +29,9 @@ func (t *Transport) trackInbound(c *conn) (untrack func()) {
 	}
 }
 
-// AfterGap has the connections on which requests come taken for new again, once all that was sent before the end of the last
-// gap has been read (TRANSPORT9). If the machine slept they end instead: other machines repeat for long what it did not hear.
+// AfterGap must be called after the process has stalled. In the background, it waits until each accepted message connection has
+// delivered everything that was sent before the stall ended, and then treats its requests as fresh again (TRANSPORT9). If the
+// machine slept, it closes the connections instead, because other machines keep retransmitting the old data for a long time.
 func (t *Transport) AfterGap(slept bool) {
 	t.spawn(func() {
 		for try := 1; ; try++ {
@@ -46,7 +47,8 @@ func (t *Transport) AfterGap(slept bool) {
 	})
 }
 
-// checkDrained takes the empty connections for new, ends the others if end is set, and says whether there are none left.
+// checkDrained examines the connections that are still stale from a stall. If force is set, it closes them all. Otherwise it
+// marks those without unread data as fresh. It reports whether no stale connection remains.
 func (t *Transport) checkDrained(force bool) (all bool) {
 	now := t.cfg.Gap.Now()
 	var stale []*conn
@@ -71,10 +73,10 @@ func (t *Transport) checkDrained(force bool) (all bool) {
 	return all
 }
 
-// earliestRequest is when the requests of a connection can have come at the earliest.
+// earliestRequest returns the earliest time at which a request that is read from the connection can have arrived.
 func (c *conn) earliestRequest() stall.Moment { return stall.Moment(c.since.Load()) }
 
-// hasUnread says whether bytes have come that nobody has read.
+// hasUnread reports whether the socket's receive buffer holds unread bytes.
 func hasUnread(nc net.Conn) bool {
 	if s, ok := nc.(interface{ NetConn() net.Conn }); ok { // TLS
 		nc = s.NetConn()
@@ -88,6 +90,6 @@ func hasUnread(nc net.Conn) bool {
 		return false
 	}
 	n := 0
-	_ = raw.Control(func(fd uintptr) { n, _ = platform.Unread(fd) }) // a closed one has none
+	_ = raw.Control(func(fd uintptr) { n, _ = platform.Unread(fd) }) // a closed socket counts as empty
 	return n > 0
 }

@@ -10,8 +10,8 @@ import (
 	"dmalloc/message"
 )
 
-// A node that stood still tells late requests from new ones and passes no late one on, until its connections have been empty;
-// after a sleep they end, and who dials again is served (TRANSPORT9).
+// After a stall, a node marks requests as stale and relays none of them until their connection has drained. After a sleep it
+// closes the connections, and serves the peers when they redial (TRANSPORT9).
 func TestRequestsAreStaleAfterStall(t *testing.T) {
 	var clock atomic.Int64
 	watch := stall.New(func() time.Duration { return time.Duration(clock.Load()) })
@@ -28,7 +28,7 @@ func TestRequestsAreStaleAfterStall(t *testing.T) {
 			echo(ctx, p, m, reply)
 		}
 	})
-	near, far := w.client(t, 1), w.nodes[0] // of which one is answered by node 1, and the other one through it
+	near, far := w.client(t, 1), w.nodes[0] // near is connected to node 1; far reaches node 2 through node 1
 	check := func(when string, late uint64) {
 		t.Helper()
 		if a := mustCall(t, near, 1, request(0, "")); a.Value != late {

@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// counter is one of the numbers that Stats gives.
+// counter identifies one of the values that Stats returns.
 type counter int
 
 const (
@@ -15,22 +15,22 @@ const (
 	bytesIn
 	bytesOut
 	relayed
-	framesLost        // by a fault of a link
-	framesDropped     // Raft's, whose link was down or full
-	requestsRefused   // with Busy
-	repliesDropped    // nobody waits for them any more
+	framesLost        // dropped by an injected fault
+	framesDropped     // Raft batches, one-way messages and relayed frames whose link was down or full
+	requestsRefused   // refused with Busy because a send queue was full
+	repliesDropped    // the request was no longer pending, or the connection had closed
 	unroutable        // no path, too many hops, or a loop
-	otherIncarnation  // Raft's, for or from another life
-	malformedFrames   // the connection was closed
-	hellosRefused     // or silent
-	handshakesEvicted // for newer ones
-	slowClosed        // connections whose other side did not read
-	acceptErrors      // survived
-	dials             // tried
-	dialsFailed       // and failed
-	connectionsOpened // in both directions, after the hello
+	otherIncarnation  // Raft frames for or from another incarnation
+	malformedFrames   // invalid frames, which close the connection, and undecodable payloads
+	hellosRefused     // includes handshakes that timed out
+	handshakesEvicted // closed to make space for newer ones
+	slowClosed        // connections closed because the peer did not read
+	acceptErrors      // the accept loop continued after each
+	dials             // attempts
+	dialsFailed
+	connectionsOpened // accepted or dialed, counted after the handshake
 	connectionsClosed
-	tlsHandshakesFailed // of TLS, by strangers
+	tlsHandshakesFailed // on accepted connections
 
 	numCounters
 )
@@ -51,13 +51,13 @@ func (t *Transport) count(c counter) { t.counters[c].Add(1) }
 
 func (t *Transport) add(c counter, n int) { t.counters[c].Add(uint64(n)) }
 
-// Stats are the transport's counters, in a fixed order, and how many connections are open now.
+// Stats returns the transport's counters in a fixed order, followed by the number of open connections.
 func (t *Transport) Stats() []message.Counter {
 	out := make([]message.Counter, 0, numCounters+1)
 	for c := range numCounters {
 		out = append(out, message.Counter{Name: "transport_" + counterNames[c], Value: t.counters[c].Load()})
 	}
-	// Closed is read first above, so the difference is never negative.
+	// connectionsClosed was read before this load of connectionsOpened, so the difference is never negative.
 	open := t.counters[connectionsOpened].Load() - out[connectionsClosed].Value
 	return append(out, message.Counter{Name: "transport_connections_open", Value: open})
 }

@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// What is told gets no answer, and the other node tells over the same connection.
+// A one-way message gets no reply, and the receiver sends its own one-way messages over the same connection.
 func TestTell(t *testing.T) {
 	heard := make(chan *message.Message, 1)
 	w := newNetwork(t, 2, edges(0, 1), func(c *Config) {

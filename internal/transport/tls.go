@@ -10,18 +10,19 @@ import (
 	"dmalloc/message"
 )
 
-// TLS makes every connection of a Transport TLS with certificates on both sides (TRANSPORT8). Package certs makes and
-// loads what it needs; several Transports may share one.
+// TLS configures mutual TLS for all connections of a Transport (TRANSPORT8). Package certs creates and loads the certificates.
+// Several Transports may share one TLS.
 type TLS struct {
-	// Server is for connections that are accepted. It must ask for a certificate and verify it. A client has none.
+	// Server is used for accepted connections. It must require and verify a client certificate. A client leaves it nil.
 	Server *tls.Config
-	// Client is for connections that this side makes, asked for each, so that what it gives can be renewed.
+	// Client returns the configuration for dialing. It is called for each connection, so certificates can be renewed without a
+	// restart.
 	Client func() *tls.Config
-	// Whose says which node a certificate belongs to, NoNode for a client. Its signature was verified before.
+	// Whose returns the node that a certificate belongs to, or NoNode for a client. The certificate has already been verified.
 	Whose func(*x509.Certificate) (message.NodeID, error)
-	// Launches says whether a certificate that is no node's is the launcher's. nil: none is.
+	// Launches reports whether a certificate that belongs to no node is the launcher's. If it is nil, none is.
 	Launches func(*x509.Certificate) bool
-	// Access returns what a client's certificate permits. nil: everything.
+	// Access returns what a client's certificate permits. If it is nil, everything is permitted.
 	Access func(*x509.Certificate) message.Access
 }
 
@@ -37,19 +38,20 @@ func (s *TLS) check(listens bool) error {
 	return nil
 }
 
-// tlsConn is a TLS connection as this package uses one. Close says no goodbye, for that could wait on a peer that
-// does not read; frames have their length, so that nothing that was cut off is taken for whole.
+// tlsConn is a TLS connection whose Close sends no close_notify alert, which could block on a peer that is not reading. Frames
+// carry their length, so truncation is detected without the alert.
 type tlsConn struct{ *tls.Conn }
 
 func (s tlsConn) Close() error { return s.NetConn().Close() }
 
-// serverTLS is the server's handshake. Who is not let in is told why in its own language, TLS or plain.
+// serverTLS performs the server's TLS handshake, if TLS is configured. A rejected peer gets the reason in the protocol that it
+// used: a TLS alert or a plaintext refuse frame.
 func (t *Transport) serverTLS(nc net.Conn) (net.Conn, bool) {
 	if t.cfg.TLS == nil {
 		return nc, true
 	}
 	s := tlsConn{tls.Server(nc, t.cfg.TLS.Server)}
-	err := s.Handshake() // ends with the deadline, or with nc
+	err := s.Handshake() // returns when the deadline passes or nc is closed
 	if err == nil {
 		return s, true
 	}
@@ -60,11 +62,11 @@ func (t *Transport) serverTLS(nc net.Conn) (net.Conn, bool) {
 			"node %s accepts only TLS connections; connect with the cluster's certificates", t.cfg.Self)))
 		return nil, false
 	}
-	drain(nc) // TLS has sent its alert, which must not be lost
+	drain(nc) // so that the peer receives the TLS alert
 	return nil, false
 }
 
-// certificateOwner says whose certificate the other side of a connection has shown.
+// certificateOwner returns the node whose certificate the peer presented, or NoNode for a client's certificate.
 func (t *Transport) certificateOwner(nc net.Conn) (message.NodeID, *message.Error) {
 	state := nc.(tlsConn).ConnectionState()
 	if len(state.VerifiedChains) == 0 {
@@ -77,8 +79,8 @@ func (t *Transport) certificateOwner(nc net.Conn) (message.NodeID, *message.Erro
 	return n, nil
 }
 
-// checkDialerCertificate says why the certificate does not allow the hello that came after it, nil if it does: a node's is
-// for this node, and for clients.
+// checkDialerCertificate returns an error if the dialer's hello claims more than its certificate allows. Any valid certificate
+// may act as a client, but only a node's own certificate may act as that node.
 func (t *Transport) checkDialerCertificate(nc net.Conn, h hello) *message.Error {
 	if t.cfg.TLS == nil {
 		return nil
@@ -100,7 +102,7 @@ func peerName(n message.NodeID) string {
 
 func possessive(n message.NodeID) string { return peerName(n) + "'s" }
 
-// clientTLS is the client's handshake on a connection that was dialled.
+// clientTLS performs the client's TLS handshake on a dialed connection, if TLS is configured.
 func (t *Transport) clientTLS(nc net.Conn, address string) (net.Conn, error) {
 	if t.cfg.TLS == nil {
 		return nc, nil
@@ -123,7 +125,7 @@ func (t *Transport) clientTLS(nc net.Conn, address string) (net.Conn, error) {
 	return s, nil
 }
 
-// checkListenerCertificate says why whoever answered is not who its certificate says.
+// checkListenerCertificate returns an error if the listener's hello and its certificate name different nodes.
 func (t *Transport) checkListenerCertificate(nc net.Conn, h hello) error {
 	if t.cfg.TLS == nil {
 		return nil
@@ -138,7 +140,7 @@ func (t *Transport) checkListenerCertificate(nc net.Conn, h hello) error {
 	return nil
 }
 
-// firstBytes remembers how the other side's first record begins, which tells TLS from what is not.
+// firstBytes records the first bytes that the peer sends, which show whether it uses TLS.
 type firstBytes struct {
 	net.Conn
 	head [3]byte
@@ -153,14 +155,14 @@ func (f *firstBytes) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// isPlaintext says whether the other side spoke, and not TLS.
+// isPlaintext reports whether the peer has sent something other than TLS.
 func (f *firstBytes) isPlaintext() bool { return f.n == len(f.head) && !looksLikeTLS(f.head[:]) }
 
-// looksLikeTLS says whether a record of TLS may begin so: its type, and 3 as the major version. A hello or refusal
-// begins with its length, which never looks like this.
+// looksLikeTLS reports whether head could begin a TLS record: a content type, then the major version 3. A hello or a refusal
+// begins with its length, which looks like this only from 788 to 791 bytes. A hello is always shorter.
 func looksLikeTLS(head []byte) bool { return head[0] >= 20 && head[0] <= 23 && head[1] == 3 }
 
-// explainTLSError says what a failed handshake means for who dialled.
+// explainTLSError turns the dialer's TLS handshake error into one that tells the user what is wrong.
 func explainTLSError(err error, first *firstBytes) error {
 	var unverified *tls.CertificateVerificationError
 	switch {
@@ -172,8 +174,8 @@ func explainTLSError(err error, first *firstBytes) error {
 	return fmt.Errorf("TLS handshake: %w", explainAlert(err))
 }
 
-// explainAlert explains an alert of the other side. TLS 1.3 has the client finish first: what the other side thinks
-// of its certificate comes where the hello is awaited.
+// explainAlert adds advice to err if it is a TLS alert from the peer. In TLS 1.3 the client finishes its handshake first, so it
+// learns that its certificate was rejected only when it reads the hello.
 func explainAlert(err error) error {
 	var remote *net.OpError
 	if !errors.As(err, &remote) || remote.Op != "remote error" {
@@ -182,7 +184,7 @@ func explainAlert(err error) error {
 	return &message.Error{Code: message.Forbidden, Text: "the peer rejected the local certificate (renew it, or copy it again from the directory where it was created)", Err: remote.Err}
 }
 
-// certificateAdvice on a certificate that could not be verified.
+// certificateAdvice returns a suffix for an error message that explains why verification failed and what to do, or "".
 func certificateAdvice(err error) string {
 	var invalid x509.CertificateInvalidError
 	var name x509.HostnameError

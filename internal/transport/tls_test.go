@@ -17,7 +17,7 @@ import (
 	"dmalloc/message"
 )
 
-// makeCerts is a directory with the certificates of a heap.
+// makeCerts returns a directory with new certificates for a cluster.
 func makeCerts(t testing.TB, nodes int) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -27,7 +27,7 @@ func makeCerts(t testing.TB, nodes int) string {
 	return dir
 }
 
-// loadTLS is the TLS of a role.
+// loadTLS loads the TLS configuration of a role from dir.
 func loadTLS(t testing.TB, dir string, r certs.Role) *TLS {
 	t.Helper()
 	c, err := certs.Load(dir, r)
@@ -42,14 +42,14 @@ func withTLS(t testing.TB, dir string) func(*Config) {
 	return func(c *Config) { c.TLS = loadTLS(t, dir, certs.Node(c.Self)) }
 }
 
-// newDialer is a Transport that does not listen and knows the network's nodes.
+// newDialer returns a Transport that knows the network's nodes and does not listen.
 func (w *network) newDialer(t testing.TB, self message.NodeID, with *TLS) *Transport {
 	tr := start(t, Config{Self: self, Cluster: testCluster, Incarnation: 1, TLS: with})
 	tr.SetPeers(w.peers)
 	return tr
 }
 
-// expectRefused expects that a call is, before anything was sent, in words that hold all of these.
+// expectRefused checks that a call fails before anything is sent, with an error that contains all of words.
 func expectRefused(t *testing.T, tr *Transport, to message.NodeID, words ...string) {
 	t.Helper()
 	_, err := tr.Call(testContext(t), to, request(1, "x"), nil)
@@ -97,12 +97,12 @@ func TestTLSNetwork(t *testing.T) {
 	if n := stat(w.nodes[1], tlsHandshakesFailed); n != 0 {
 		t.Fatalf("%d handshakes failed", n)
 	}
-	// A node's certificate is also good for a client.
+	// A node's certificate is also valid for a client.
 	mustCall(t, w.newDialer(t, message.NoNode, loadTLS(t, dir, certs.Node(1))), 0, request(1, "x"))
 	mustCall(t, w.newDialer(t, message.NoNode, loadTLS(t, dir, certs.Launcher)), 0, request(1, "x"))
 }
 
-// TRANSPORT8, from the side of who listens and of who dials.
+// TRANSPORT8, as enforced by the listener and by the dialer.
 func TestTLSRefusals(t *testing.T) {
 	dir, other := makeCerts(t, 3), makeCerts(t, 3)
 	w := newNetwork(t, 1, nil, withTLS(t, dir))
@@ -115,7 +115,7 @@ func TestTLSRefusals(t *testing.T) {
 		return c
 	}
 	trusting := loadTLS(t, other, certs.Client)
-	trusting.Client = func() *tls.Config { // takes our node for genuine, and shows what another authority signed
+	trusting.Client = func() *tls.Config { // trusts our node, but presents a certificate from another authority
 		c := with()
 		c.GetClientCertificate = loadTLS(t, other, certs.Client).Client().GetClientCertificate
 		return c
@@ -153,7 +153,7 @@ func TestTLSRefusals(t *testing.T) {
 	}
 }
 
-// Why a certificate was refused arrives even where much was said after it, as a refusal does without TLS.
+// The TLS alert reaches the dialer even if it has sent much unread data, just as a refusal does without TLS.
 func TestAlertSurvivesUnreadBytes(t *testing.T) {
 	dir := makeCerts(t, 1)
 	w := newNetwork(t, 1, nil, withTLS(t, dir))
@@ -176,7 +176,7 @@ func TestAlertSurvivesUnreadBytes(t *testing.T) {
 	}
 }
 
-// Who answers must be who its certificate says, even if it is the node that was looked for by its own account.
+// A listener is refused if its certificate belongs to another node, even if its hello names the node that was dialed.
 func TestTLSImpostor(t *testing.T) {
 	dir := makeCerts(t, 3)
 	w := newNetwork(t, 1, nil, func(c *Config) { c.TLS = loadTLS(t, dir, certs.Node(2)) })
@@ -192,7 +192,7 @@ func TestTLSImpostor(t *testing.T) {
 	expectRefused(t, w.newDialer(t, message.NoNode, shell), 0, "presented a client's certificate") // a node as the launcher
 }
 
-// A client's certificate cannot listen, whatever it calls itself.
+// A listener with a client's certificate is refused, whatever its hello claims.
 func TestClientCannotListen(t *testing.T) {
 	dir := makeCerts(t, 1)
 	w := newNetwork(t, 1, nil, func(c *Config) { c.TLS = loadTLS(t, dir, certs.Client) })
@@ -226,7 +226,7 @@ func TestExpiredCertificate(t *testing.T) {
 	expectRefused(t, w.nodes[1], 0, "rejected the local certificate", "expired certificate")
 }
 
-// Renewed files are taken at the next connection; connections that are there stay.
+// Renewed certificates take effect with the next connection. Existing connections stay open.
 func TestRenewedWithoutRestart(t *testing.T) {
 	dir := t.TempDir()
 	if err := certs.MakeAt(dir, nil, 1, time.Now().AddDate(0, -6, 0)); err != nil {
@@ -254,7 +254,7 @@ func TestRenewedWithoutRestart(t *testing.T) {
 		t.Fatalf("until %v, then until %v", before.NotAfter, after.NotAfter)
 	}
 
-	// Another authority altogether: both sides change at once.
+	// Replace the authority too. Both sides switch at the same time.
 	other := makeCerts(t, 1)
 	files, err := filepath.Glob(filepath.Join(other, "*"))
 	if err != nil {
@@ -271,7 +271,7 @@ func TestRenewedWithoutRestart(t *testing.T) {
 	}
 }
 
-// Who is slow in the handshake keeps nobody waiting, and leaves when newer ones come or its time is over.
+// A slow TLS handshake blocks no other connection. It is evicted by newer ones, or times out.
 func TestSlowHandshakes(t *testing.T) {
 	dir := makeCerts(t, 2)
 	w := newNetwork(t, 1, nil, func(c *Config) {
@@ -298,7 +298,7 @@ func TestSlowHandshakes(t *testing.T) {
 	s.expectClosed()
 }
 
-// A silent other side costs who dials no more than its deadline.
+// A dial to a silent listener fails when the handshake times out.
 func TestDialTimesOutOnSilentListener(t *testing.T) {
 	dir := makeCerts(t, 1)
 	l := listen(t)
@@ -308,7 +308,7 @@ func TestDialTimesOutOnSilentListener(t *testing.T) {
 	expectRefused(t, tr, 0, "handshake", "timeout")
 }
 
-// A node without certificates says so to whom comes with TLS.
+// A node without certificates explains that to a peer that starts a TLS handshake.
 func TestTLSAgainstPlain(t *testing.T) {
 	w := newNetwork(t, 1, nil, nil)
 	s := dialRaw(t, w.peers[0].Address)
@@ -319,7 +319,7 @@ func TestTLSAgainstPlain(t *testing.T) {
 	s.expectClosed()
 }
 
-// What is no TLS is told so in words, as without TLS, and garbage ends the connection.
+// A TLS listener sends a plaintext refusal to a plaintext peer, and closes the connection on malformed TLS records.
 func TestGarbageAgainstTLS(t *testing.T) {
 	w := newNetwork(t, 1, nil, withTLS(t, makeCerts(t, 1)))
 	for _, say := range []string{"GET / HTTP/1.1\r\n\r\n", string(clientHello().frame().append(nil))} {
@@ -341,7 +341,7 @@ func TestGarbageAgainstTLS(t *testing.T) {
 	}
 }
 
-// The end of a connection is told as such, though no side says goodbye in TLS.
+// A closed TLS connection is reported as closed by the peer, although neither side sends close_notify.
 func TestTLSConnectionLost(t *testing.T) {
 	g := &heldRequests{}
 	dir := makeCerts(t, 2)
@@ -355,7 +355,7 @@ func TestTLSConnectionLost(t *testing.T) {
 	}
 }
 
-// A peer that does not read is closed without waiting for it to take a goodbye.
+// A TLS peer that does not read is disconnected without blocking on close_notify.
 func TestTLSSlowReader(t *testing.T) {
 	dir := makeCerts(t, 1)
 	data := make([]byte, message.MaxData)
@@ -398,7 +398,7 @@ func TestTLSConfigRefusals(t *testing.T) {
 	start(t, Config{Self: message.NoNode, TLS: none})
 }
 
-// What is read first tells TLS from our own frames, whose length stands there.
+// The first bytes distinguish a TLS record from a frame, which begins with its length.
 func TestLooksLikeTLS(t *testing.T) {
 	for n := range uint32(maxRefusal + 1) {
 		if b := []byte{byte(n), byte(n >> 8), byte(n >> 16)}; n < 768 && looksLikeTLS(b) {
@@ -425,7 +425,7 @@ func TestLooksLikeTLS(t *testing.T) {
 	}
 }
 
-// connWithReads is a connection from which these come, one a Read.
+// connWithReads returns a connection that yields one of the strings per Read.
 func connWithReads(all ...string) net.Conn {
 	var r []io.Reader
 	for _, p := range all {

@@ -23,12 +23,13 @@ const (
 	maxTokenList       = 8 << 20 // bytes
 )
 
-// challenge is a refuse frame with an id other than 0. Older programs take it for a refusal and show its text.
+// challenge is an authentication challenge, sent as a refuse frame with a nonzero ID. Older programs treat it as a refusal and
+// show its text.
 type challenge uint64
 
 func (challenge) Error() string { return auth.ErrNoToken.Error() }
 
-// listenerHello is a listener's hello, and what the handshake showed about its guard.
+// listenerHello is a listener's hello, with what the handshake showed about its guard.
 type listenerHello struct {
 	hello
 	guarded bool
@@ -44,7 +45,7 @@ type credentials struct {
 	sameUser bool // it has full access, because it runs as this Unix user
 }
 
-// authenticate decides whether the sender of a hello may go on, and with which access.
+// authenticate decides whether to admit the sender of a hello, and with which access.
 func (t *Transport) authenticate(nc net.Conn, h hello) (credentials, error) {
 	if t.cfg.Guard == nil {
 		return credentials{access: t.certifiedAccess(nc)}, nil
@@ -100,7 +101,7 @@ func (t *Transport) awaitHello(nc net.Conn, sent hello) (got listenerHello, err 
 	}
 	if err == nil && got.class&tokensFollow != 0 {
 		got.guarded = true
-		if auth.SameUser(nc) { // a joining node must not accept tokens that a stranger chose
+		if auth.SameUser(nc) { // a joining node must not accept tokens that another user chose
 			got.tokens, err = readTokens(nc)
 		}
 	}

@@ -13,57 +13,61 @@ import (
 	"dmalloc/message"
 )
 
-// Peer is a node as the transport needs to know it.
+// Peer describes the other side: a node in SetPeers, or the sender of a request in Config.Handle.
 type Peer struct {
 	Address     string // host:port
 	Incarnation uint64
-	Role        Role // to Handle: as whom the request was sent, which may have come through a node
-	// Since, to Handle, is when the request can have come at the earliest.
+	Role        Role // set for Handle: the role of the original sender, even if a node relayed the request
+	// Since is set for Handle. It is the earliest time at which the request can have arrived (TRANSPORT9).
 	Since stall.Moment
-	// Release, to Handle, is set for a directly connected client that has used tables or snapshots.
+	// Release is set for Handle if the sender is a directly connected client that has used tables or snapshots.
 	Release *Release
 }
 
-// Config is what a Transport needs.
+// Config configures a Transport.
 type Config struct {
 	Self        message.NodeID // NoNode for a client
-	Cluster     uint64         // a client leaves it 0: any; without TLS only the launcher does not
+	Cluster     uint64         // the cluster's ID; 0 in a client matches any; without TLS, a client that sets it is the launcher
 	Incarnation uint64
 	Listener    net.Listener // nil for a client; the Transport closes it
-	// Handle takes each request, in order, on its connection's goroutine: it must not block. reply may be
-	// called from anywhere and several times, for each ALIVE and last for the answer. ctx ends with the connection.
-	// The Source of the message is the node that sent it; NoNode where it is a client's, also when a node passed it on.
+	// Handle is called for each request, in order, on the connection's reader goroutine. It must not block. reply may be called
+	// from any goroutine: any number of times with an ALIVE (a sign that the request is still in progress), and then once with
+	// the final reply. ctx is canceled when the connection closes. m.Source is the sending node, or NoNode for a client's
+	// request, even if a node relayed it.
 	Handle func(ctx context.Context, from Peer, m *message.Message, reply func(*message.Message))
-	// Raft takes a batch that arrived. It must not block, and not keep the payload.
+	// Raft is called for each incoming Raft batch. It must not block or retain the payload.
 	Raft func(from message.NodeID, fromIncarnation uint64, payload []byte)
-	// HungUp hears that a connection for Raft to or from a node has ended, and not by Close. It must not block. nil: nobody does.
+	// HungUp, if not nil, is called when a Raft connection to or from a node closes, unless Close caused that. It must not block.
 	HungUp func(node message.NodeID)
-	// Chunk takes a piece of a snapshot, and owns it; false ends the sender's stream. It may take its time.
+	// Chunk is called for each incoming snapshot chunk. It may block, and owns the payload. Returning false aborts the sender's
+	// stream.
 	Chunk func(from message.NodeID, fromIncarnation uint64, payload []byte) bool
-	// Dial makes a connection; nil means TCP.
+	// Dial opens a connection. If it is nil, TCP is used.
 	Dial   func(ctx context.Context, address string) (net.Conn, error)
-	TLS    *TLS         // for all connections, in both directions; nil: none
-	Gap    *stall.Watch // knows when this process stood still (TRANSPORT9); nil: never
+	TLS    *TLS         // applies to accepted and dialed connections; nil means plaintext
+	Gap    *stall.Watch // detects stalls of this process (TRANSPORT9); may be nil
 	Limits Limits
-	// Format returns the cluster's format. It must not block. nil: any program may receive Raft's traffic (TRANSPORT10).
+	// Format returns the cluster's format. It must not block. If it is nil, any version of the program may receive Raft traffic
+	// (TRANSPORT10).
 	Format func() int
-	// Guard restricts who may connect, and whom this side accepts as a listener (TRANSPORT11). nil: anybody. TLS replaces it.
+	// Guard restricts who may connect, and whom this side accepts as a listener (TRANSPORT11). A nil Guard admits everyone. It is
+	// ignored if TLS is set.
 	Guard *auth.Guard
-	Keys  []auth.Key // answer the challenges of listeners, together with the keys of Guard
+	Keys  []auth.Key // used, with the keys of Guard, to answer a listener's challenge
 	Realm string     // distinguishes a listener from a node with the same id; both sides must agree on it
 }
 
-// Limits bound what a Transport holds and waits for. Zeros mean what stands here.
+// Limits bounds the resources and waiting times of a Transport. A zero field selects the default, given in parentheses.
 type Limits struct {
-	Messages    int           // bytes waiting on a connection for messages: 32 MiB; beyond: Busy
-	Raft        int           // bytes waiting on one for Raft or snapshots: 64 MiB; beyond: dropped, Busy
-	Pending     int           // requests under way: 65536; beyond: Busy
-	Relayed     int           // requests of one client passed on: 4096; beyond: Busy
-	Strangers   int           // connections before their hello, handshakes of TLS too: 256; beyond: the oldest is closed
-	Connections int           // accepted connections after it: 4096; beyond: refused
-	Hello       time.Duration // for the hello, handshake included: 3 s
-	Dial        time.Duration // for connecting, hello included: 3 s
-	Stall       time.Duration // for the other side to read 1 MiB: 10 s; beyond: closed
+	Messages    int           // bytes queued on a message connection (32 MiB); further requests get Busy
+	Raft        int           // bytes queued on a Raft or bulk connection (64 MiB); further batches are dropped, chunks get Busy
+	Pending     int           // requests in flight (65536); further ones get Busy
+	Relayed     int           // proxied requests in flight per client (4096); further ones get Busy
+	Strangers   int           // handshakes in progress, including TLS (256); a further one evicts the oldest
+	Connections int           // accepted connections past the handshake (4096); further ones are refused
+	Hello       time.Duration // timeout of the handshake, including TLS (3 s)
+	Dial        time.Duration // timeout for connecting, including the handshake (3 s)
+	Stall       time.Duration // time for the peer to read 1 MiB (10 s); a slower peer is disconnected
 }
 
 func (l Limits) withDefaults() Limits {
@@ -97,25 +101,25 @@ func (l *Limits) queueSize(c class) int {
 	return l.Raft
 }
 
-// Transport carries frames to and from other nodes. All its methods may be called from many goroutines at once.
+// Transport sends frames to other nodes and receives theirs. It is safe for concurrent use.
 type Transport struct {
 	oldClients  oldClients
 	cfg         Config
-	epoch       time.Time // moments are nanoseconds since then, by the monotonic clock
+	epoch       time.Time // timestamps in this package are monotonic nanoseconds since epoch
 	ctx         context.Context
 	cancel      context.CancelFunc
 	pending     *pendingTable
-	handshakes  auth.Pending // connections before their hello
+	handshakes  auth.Pending // accepted connections whose handshake is in progress
 	keys        atomic.Pointer[[]auth.Key]
-	pinned      atomic.Uint64 // the only cluster that a client connects to; 0: any
+	pinned      atomic.Uint64 // the only cluster that a client connects to; 0 means any
 	batch       replyBatch
-	numAccepted atomic.Int32 // accepted connections
+	numAccepted atomic.Int32 // accepted connections past the handshake
 	counters    counterValues
 	links       [message.MaxNodes]atomic.Pointer[link]
 	routes      atomic.Pointer[routes]
 
 	mu      sync.Mutex         // guards what follows
-	inbound map[*conn]struct{} // accepted connections for messages
+	inbound map[*conn]struct{} // accepted message connections
 	nodes   int
 	edges   []message.Edge
 	down    map[message.NodeID]bool
@@ -125,7 +129,7 @@ type Transport struct {
 	tasks   sync.WaitGroup
 }
 
-// New makes a Transport and begins to listen, if there is a listener.
+// New returns a Transport. If cfg has a listener, it starts accepting connections.
 func New(cfg Config) (*Transport, error) {
 	if cfg.Self != message.NoNode && !isNode(cfg.Self) {
 		return nil, message.Errorf(message.InvalidArgument, "invalid node id %d: expected 0 to %d", uint32(cfg.Self), message.MaxNodes-1)
@@ -146,7 +150,7 @@ func New(cfg Config) (*Transport, error) {
 		}
 	}
 	t := &Transport{cfg: cfg, epoch: time.Now(), pending: newPendingTable(cfg.Limits.Pending), inbound: map[*conn]struct{}{}}
-	t.epoch = t.epoch.Add(-1) // so that no moment is 0, which means never
+	t.epoch = t.epoch.Add(-1) // timestamp 0 is reserved for "never"
 	t.handshakes.Max = cfg.Limits.Strangers
 	t.keys.Store(new(slices.Concat(cfg.Keys, cfg.Guard.Keys())))
 	t.ctx, t.cancel = context.WithCancel(context.Background())
@@ -157,10 +161,10 @@ func New(cfg Config) (*Transport, error) {
 	return t, nil
 }
 
-// now is the present moment.
+// now returns the current timestamp.
 func (t *Transport) now() int64 { return int64(time.Since(t.epoch)) }
 
-// spawn starts a goroutine that Close waits for; false once Close has begun.
+// spawn runs f in a goroutine that Close waits for. It returns false, without running f, once Close has begun.
 func (t *Transport) spawn(f func()) bool {
 	t.closeMu.RLock()
 	defer t.closeMu.RUnlock()
@@ -171,8 +175,8 @@ func (t *Transport) spawn(f func()) bool {
 	return true
 }
 
-// Close ends every connection, fails what is under way and waits for every goroutine. It must not be
-// called from Handle, Raft, Chunk or a Sink.
+// Close closes all connections, fails the requests in flight and waits for all goroutines. It must not be called from Handle,
+// Raft, Chunk or a Sink.
 func (t *Transport) Close() error {
 	t.closeMu.Lock()
 	t.closed = true
@@ -186,8 +190,8 @@ func (t *Transport) Close() error {
 	return err
 }
 
-// SetPeers says where the nodes are. A node that has moved is dialled anew; one that is missing is not
-// reached any more. Either way this is news: what could not be reached before is tried again at once.
+// SetPeers replaces the addresses of the nodes. Connections to a node that has moved or is missing from peers are closed.
+// SetPeers also resets the redial backoff of every node, so the next send dials at once.
 func (t *Transport) SetPeers(peers map[message.NodeID]Peer) {
 	for i := range t.links {
 		n := message.NodeID(i)
@@ -210,8 +214,8 @@ func (t *Transport) SetPeers(peers map[message.NodeID]Peer) {
 	}
 }
 
-// SetTopology says which nodes have direct links, and how slow those are. No edges mean that everybody
-// has one to everybody. A client's links are not part of it.
+// SetTopology sets the direct links between n nodes, and their latencies. No edges means a full mesh. The topology does not apply
+// to clients.
 func (t *Transport) SetTopology(n int, edges []message.Edge) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -234,7 +238,7 @@ func (t *Transport) SetTopology(n int, edges []message.Edge) {
 	t.reroute()
 }
 
-// SetDown says which nodes are believed dead: nothing is relayed through them.
+// SetDown sets the nodes that are believed to be down. No frame is routed through them.
 func (t *Transport) SetDown(down map[message.NodeID]bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -245,19 +249,19 @@ func (t *Transport) SetDown(down map[message.NodeID]bool) {
 	t.reroute()
 }
 
-// Down says whether SetDown has named a node.
+// Down reports whether the last call of SetDown marked n as down.
 func (t *Transport) Down(n message.NodeID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.down[n]
 }
 
-// reroute is called with mu held.
+// reroute recomputes the routes. t.mu must be held.
 func (t *Transport) reroute() {
 	t.routes.Store(newRoutes(t.cfg.Self, t.nodes, t.edges, t.down))
 }
 
-// SetDirectory takes addresses and topology from a directory. Nodes whose address it does not know keep theirs.
+// SetDirectory sets the peers and the topology from d. A node that has no address in d keeps its current one.
 func (t *Transport) SetDirectory(d *message.Directory) {
 	if d == nil {
 		return
@@ -278,8 +282,7 @@ func (t *Transport) SetDirectory(d *message.Directory) {
 	t.SetTopology(len(d.Nodes), d.Links())
 }
 
-// Path lists the nodes that a frame for a node passes at present, that node included; nil if it is
-// unreachable.
+// Path returns the current route to a node, from the next hop to the node itself. It returns nil if there is no route.
 func (t *Transport) Path(to message.NodeID) []message.NodeID {
 	if t.cfg.Self != message.NoNode {
 		return t.routes.Load().path(to)
@@ -294,7 +297,7 @@ func (t *Transport) Path(to message.NodeID) []message.NodeID {
 	return []message.NodeID{l.node, to}
 }
 
-// nextLink is the link on which a frame for a node leaves.
+// nextLink returns the link to the next hop toward a node.
 func (t *Transport) nextLink(to message.NodeID) (*link, *LinkError) {
 	if !isNode(to) {
 		return nil, unsent(to, message.NoSuchNode, "no such node: ids range from 0 to %d", message.MaxNodes-1)
@@ -312,8 +315,8 @@ func (t *Transport) nextLink(to message.NodeID) (*link, *LinkError) {
 	return t.link(next), nil
 }
 
-// clientLink is the link on which a client's request leaves: to the node itself where its address is known, else
-// to the lowest node that is known, which passes it on.
+// clientLink returns the link for a client's request: the link to the destination if its address is known, and otherwise the link
+// to the lowest node with a known address, which proxies the request.
 func (t *Transport) clientLink(to message.NodeID) (*link, *LinkError) {
 	if l := t.link(to); l.hasAddress() {
 		return l, nil

@@ -63,7 +63,7 @@ func TestPipelining(t *testing.T) {
 		})
 	}
 	all.Wait()
-	_ = w.nodes[0].Close() // waits for who appends to order
+	_ = w.nodes[0].Close() // waits for the goroutine that appends to order
 	for i, v := range order {
 		if v != uint64(i) {
 			t.Fatalf("request %d arrived as number %d", v, i)
@@ -102,7 +102,7 @@ func TestRequestThatCannotBeEncoded(t *testing.T) {
 	if e := linkError(t, err); e.Code != message.InvalidArgument || e.MaybeSent() {
 		t.Fatal(err)
 	}
-	mustCall(t, w.nodes[0], 1, request(1, "x")) // the connection is none the worse
+	mustCall(t, w.nodes[0], 1, request(1, "x")) // the connection still works
 }
 
 func TestReplyThatCannotBeEncoded(t *testing.T) {
@@ -142,14 +142,14 @@ func TestReconnectOnAnotherPort(t *testing.T) {
 	_ = w.nodes[1].Close()
 	again := start(t, Config{Self: 1, Cluster: testCluster, Incarnation: 2, Listener: listen(t), Handle: echo})
 	w.nodes[0].SetPeers(map[message.NodeID]Peer{1: {Address: again.cfg.Listener.Addr().String(), Incarnation: 2}})
-	// The end of the old connection may still be unnoticed: then this request was lost with it.
+	// A request can still be lost on the old connection, if its closing has not been noticed yet.
 	eventually(t, "an answer from the new port", func() bool {
 		a, err := w.nodes[0].Call(testContext(t), 1, request(2, "y"), nil)
 		return err == nil && a.Value == 2
 	})
 }
 
-// A peer that dials us lives: what failed before is tried again at once, without waiting for the pause.
+// An inbound connection shows that the peer is up, so the next send to it dials without waiting for the backoff.
 func TestInboundConnectionResetsBackoff(t *testing.T) {
 	a := start(t, Config{Self: 0, Cluster: testCluster, Listener: listen(t), Handle: echo})
 	l := listen(t)
@@ -179,7 +179,7 @@ func TestLostConnectionReportsMaybeSent(t *testing.T) {
 	if e := linkError(t, receive(t, got, "the failure")); !e.MaybeSent() || e.Code != message.Unavailable {
 		t.Fatal(e)
 	}
-	g.held[0]() // an answer to nobody harms nothing
+	g.held[0]() // replying on a closed connection is harmless
 }
 
 func TestCancel(t *testing.T) {
@@ -217,7 +217,7 @@ func TestBusy(t *testing.T) {
 	}
 }
 
-// A queue that is full refuses requests and drops Raft's batches, at once (TRANSPORT2).
+// A full queue refuses requests and drops Raft batches, without blocking (TRANSPORT2).
 func TestFullQueue(t *testing.T) {
 	blocked := make(chan struct{})
 	tr := start(t, Config{Self: 0, Limits: Limits{Messages: 1000, Raft: 1000}, Dial: func(ctx context.Context, _ string) (net.Conn, error) {
@@ -247,7 +247,7 @@ func TestFullQueue(t *testing.T) {
 	}
 	close(blocked)
 	for range 99 {
-		if e := linkError(t, receive(t, results, "a failure")); e.MaybeSent() { // TRANSPORT5: no byte left
+		if e := linkError(t, receive(t, results, "a failure")); e.MaybeSent() { // TRANSPORT5: nothing was sent
 			t.Fatal(e)
 		}
 	}
@@ -306,7 +306,7 @@ func TestOtherIncarnationIsDropped(t *testing.T) {
 	}
 	eventually(t, "both are counted", func() bool { return stat(w.nodes[1], otherIncarnation) == 2 })
 
-	// A node that says another incarnation in its batch than in its hello.
+	// The sender's incarnation in the batch differs from the one in its hello.
 	s := dialRaw(t, w.peers[1].Address)
 	s.handshake(nodeHello(0, classRaft, 7))
 	f := &frame{kind: kindRaft, src: 0, dst: 1, prefix: make([]byte, incarnationsSize)}
@@ -337,7 +337,7 @@ func TestSetDirectory(t *testing.T) {
 		t.Fatalf("path %v", got)
 	}
 	d = d.Clone()
-	d.Nodes[1].Address = "" // not known now: what was known stays
+	d.Nodes[1].Address = "" // the node keeps its previous address
 	tr.SetDirectory(d)
 	mustCall(t, tr, 2, request(1, "x"))
 }

@@ -10,8 +10,8 @@ import (
 	"dmalloc/message"
 )
 
-// TRANSPORT5, from the other side: what never left is told as not sent, also when the connection fails between a request's
-// registration and its place in the queue.
+// The converse of TRANSPORT5: a request that never left is reported as not sent, even if the connection fails after the request
+// is registered and before it is queued.
 func TestUnsentRequestsReportNotSent(t *testing.T) {
 	const transports, callers = 300, 8
 	for range transports {

@@ -14,7 +14,7 @@
 // binding, which the caller chooses to name the listener that the dialer meant to reach.
 //
 //	AUTH1  Only the key of a token without scopes is accepted. Nodes present only keys with full access, so the holder of
-//	    a token with a limited role can be neither a node nor the listener that a node has dialled.
+//	    a token with a limited role can be neither a node nor the listener that a node has dialed.
 //	AUTH2  No proof contains a token or a key, and none is valid for another challenge, side or binding.
 //	AUTH3  Only an open, established socket identifies a user. If the kernel cannot tell, the peer needs a key.
 //

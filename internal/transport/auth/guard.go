@@ -36,7 +36,7 @@ const (
 func (r Refusal) Error() string { return string(r) }
 func (r Refusal) Unwrap() error { return &message.Error{Code: message.Forbidden} }
 
-// Guard decides which peers a listener admits. A nil Guard stands for a port that is open to all.
+// Guard decides which peers a listener admits. A nil Guard means that the port is open to all.
 type Guard struct {
 	tokens       [][]byte
 	full, scoped []Key
@@ -49,8 +49,8 @@ type limitedKey struct {
 	access message.Access
 }
 
-// RolePrefix begins a role, in a token file and after a key in a list of tokens. Programs that know no roles take it for
-// a scope, and refuse the token.
+// RolePrefix introduces a role, in a token file and after a key in a list of tokens. Programs that predate roles treat it as a
+// scope, and refuse the token.
 const RolePrefix = "role:"
 
 // RoleIn returns the role that follows the key in an entry of a token list. It is Admin if there is none.
