@@ -9,15 +9,15 @@ import (
 	"dmalloc/message"
 )
 
-// Client is a connection to replicas in other processes.
+// Client sends requests to replicas that run Serve in other processes.
 type Client struct {
 	transport *transport.Transport
 	leaders   []message.NodeID // by group
-	next      atomic.Uint64    // counts operations, which go to the groups in turns
+	next      atomic.Uint64    // counts operations, to distribute them round-robin over the groups
 }
 
-// Dial connects to the replicas that serve at addresses, in the order of their indexes, and finds the leaders of as many
-// groups, which it waits for until they are on different replicas, as far as there are enough.
+// Dial connects to the replicas at addresses, which are ordered by replica index, and waits until every group has a leader. With
+// several groups, it waits until group g is led by replica g modulo the number of replicas.
 func Dial(ctx context.Context, addresses []string, groups int) (*Client, error) {
 	t, err := transport.New(transport.Config{Self: message.NoNode})
 	if err != nil {
@@ -57,18 +57,18 @@ func (c *Client) call(ctx context.Context, to message.NodeID, group int, op mess
 	return a, a.Err()
 }
 
-// do asks the leader of the group whose turn it is.
+// do sends a request to the leader of the next group.
 func (c *Client) do(ctx context.Context, op message.Op, p []byte) error {
 	g := int(c.next.Add(1) % uint64(len(c.leaders)))
 	_, err := c.call(ctx, c.leaders[g], g, op, p)
 	return err
 }
 
-// Write has p proposed.
+// Write proposes p and waits until it is applied.
 func (c *Client) Write(ctx context.Context, p []byte) error { return c.do(ctx, message.WRITE, p) }
 
-// Confirm reads linearizably.
+// Confirm performs a linearizable read.
 func (c *Client) Confirm(ctx context.Context) error { return c.do(ctx, message.READ, nil) }
 
-// Close ends the connection.
+// Close closes the client's connections.
 func (c *Client) Close() error { return c.transport.Close() }

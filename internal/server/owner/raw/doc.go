@@ -1,8 +1,9 @@
-// Package raw measures Dragonboat alone, so that a heap can be compared with it. Its replicas run on loopback with a
-// company's settings for log and engine. Each operation is one proposal, and the state machine only counts.
+// Package raw runs Dragonboat without dmalloc, as a baseline for benchmarks. Its replicas run on loopback, with the same log
+// and engine settings as a company (a shard, replicated by one Raft group). Each write is one proposal, and the state machine
+// only counts them.
 //
-//	Start   all replicas and the clients in one process
-//	Serve   one replica a process; clients outside send it the frames that a node gets (server.go, client.go)
+//	Start   runs all replicas in the caller's process
+//	Serve   runs one replica per process; clients send it the same frames as they would send a node (server.go, client.go)
 //
-// Raft's own traffic is Dragonboat's in both.
+// In both modes, Raft messages use Dragonboat's own transport.
 package raw

@@ -18,7 +18,7 @@ import (
 	sm "github.com/lni/dragonboat/v4/statemachine"
 )
 
-// counter is the least that a state machine can do.
+// counter is a minimal state machine that counts entries.
 type counter struct{ n uint64 }
 
 func (c *counter) Update(entries []sm.Entry) ([]sm.Entry, error) {
@@ -39,22 +39,22 @@ func (c *counter) RecoverFromSnapshot(io.Reader, []sm.SnapshotFile, <-chan struc
 func (c *counter) Close() error { return nil }
 
 const (
-	firstShard = 1               // the first one
-	opTimeout  = 5 * time.Second // for an operation whose caller sets none
+	firstShard = 1               // the shard ID of group 0
+	opTimeout  = 5 * time.Second // timeout for a single proposal or read
 )
 
-// Group is the replicas of one shard.
+// Group is a Raft group whose replicas all run in this process.
 type Group struct {
 	dir    string
 	hosts  []*dragonboat.NodeHost
 	leader int
 }
 
-// Config is what a Group, or one replica of it, needs.
+// Config configures a Group, or a single replica for Serve.
 type Config struct {
-	Replicas  int    // 0: three
-	Groups    int    // of processes of their own; 0: one. Their leaders are on different replicas, as far as there are enough
-	Dir       string // for its logs; "" means a temporary directory
+	Replicas  int    // 0 means 3
+	Groups    int    // Raft groups, for Serve; 0 means 1; their leaders are spread over the replicas
+	Dir       string // the directory for the logs; "" means a temporary directory
 	Tick      int    // milliseconds
 	Election  int    // ticks
 	Heartbeat int
@@ -69,7 +69,7 @@ func (c Config) replicas() int {
 
 func (c Config) groups() int { return max(c.Groups, 1) }
 
-// Version is that of Dragonboat in this program, "" where nobody wrote it down.
+// Version returns the version of Dragonboat in this program, or "" if the build information does not record it.
 func Version() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
@@ -117,7 +117,7 @@ func Start(ctx context.Context, cfg Config) (_ *Group, err error) {
 	}
 }
 
-// startReplica starts the one that listens at addresses[i], with its files in dir.
+// startReplica starts the NodeHost that listens at addresses[i] and stores its files in dir, with one replica of each group.
 func startReplica(dir string, i int, addresses []string, cfg Config) (*dragonboat.NodeHost, error) {
 	members := map[uint64]dragonboat.Target{}
 	for j, a := range addresses {
@@ -145,26 +145,26 @@ func startReplica(dir string, i int, addresses []string, cfg Config) (*dragonboa
 	return nh, nil
 }
 
-// propose has one operation, a proposal of its own, committed and applied.
+// propose submits p as a single proposal, and waits until it is committed and applied.
 func propose(ctx context.Context, nh *dragonboat.NodeHost, group int, p []byte) error {
 	_, err := nh.SyncPropose(ctx, nh.GetNoOPSession(uint64(firstShard+group)), p)
 	return err
 }
 
-// linearizableRead reads linearizably.
+// linearizableRead performs a read with Raft's ReadIndex protocol.
 func linearizableRead(ctx context.Context, nh *dragonboat.NodeHost, group int) error {
 	_, err := nh.SyncRead(ctx, uint64(firstShard+group), nil)
 	return err
 }
 
-// Write proposes p at the replica that led when the group had started.
+// Write proposes p at the replica that was the leader when Start returned.
 func (g *Group) Write(ctx context.Context, p []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, opTimeout) // Dragonboat wants a limit
+	ctx, cancel := context.WithTimeout(ctx, opTimeout) // Dragonboat requires a deadline
 	defer cancel()
 	return propose(ctx, g.hosts[g.leader], 0, p)
 }
 
-// Confirm reads there.
+// Confirm performs a linearizable read at the same replica as Write.
 func (g *Group) Confirm(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, opTimeout)
 	defer cancel()
@@ -192,15 +192,15 @@ func (g *Group) Close() {
 	_ = os.RemoveAll(g.dir)
 }
 
-// Propose has clients propose size bytes each, at the leader, one proposal under way a client, and
-// returns how long each took.
+// Propose runs concurrent clients that propose entries of size bytes at the leader, each with one proposal in flight. It returns
+// the latencies of the successful proposals that began after the warmup.
 func (g *Group) Propose(ctx context.Context, clients, size int, warmup, length time.Duration) []time.Duration {
 	return g.run(ctx, clients, warmup, length, func(ctx context.Context, nh *dragonboat.NodeHost) error {
 		return propose(ctx, nh, 0, make([]byte, size))
 	})
 }
 
-// Read has clients read linearizably at the leader.
+// Read is like Propose, but the clients perform linearizable reads.
 func (g *Group) Read(ctx context.Context, clients int, warmup, length time.Duration) []time.Duration {
 	return g.run(ctx, clients, warmup, length, func(ctx context.Context, nh *dragonboat.NodeHost) error { return linearizableRead(ctx, nh, 0) })
 }

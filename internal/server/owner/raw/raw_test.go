@@ -14,14 +14,14 @@ import (
 
 var testConfig = Config{Replicas: 3, Tick: 10, Election: 20, Heartbeat: 2}
 
-// testContext is what a test may take on a machine that is busy with something else.
+// testContext returns a context whose timeout is long enough for a busy machine.
 func testContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// A group in one process writes and reads.
+// An in-process group serves writes and reads.
 func TestGroup(t *testing.T) {
 	ctx := testContext(t)
 	cfg := testConfig
@@ -50,7 +50,7 @@ func TestGroup(t *testing.T) {
 	}
 }
 
-// Replicas that serve clients do what a group does, find their leader, and refuse what is none of their business.
+// Replicas that run Serve handle writes and reads, report their leaders, and refuse unknown groups and operations.
 func TestServe(t *testing.T) {
 	slow.Skip(t)
 	for _, groups := range []int{1, 3} {
@@ -119,7 +119,7 @@ func TestServeRejectsInvalidIndex(t *testing.T) {
 	}
 }
 
-// Who asks too much at once is told so (and nothing is queued).
+// A request beyond the concurrency limit gets Busy and is not queued.
 func TestBusy(t *testing.T) {
 	s := &server{groups: 1, slots: make(chan struct{}, 1)}
 	s.slots <- struct{}{}
@@ -130,7 +130,7 @@ func TestBusy(t *testing.T) {
 	}
 }
 
-// Where nobody serves, a client ends with its context.
+// If no replica is listening, Dial returns when its context ends.
 func TestDialStopsWithContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

@@ -14,20 +14,20 @@ import (
 	"dmalloc/message"
 )
 
-// maxInFlight is how many operations may be under way at once; beyond them Busy.
+// maxInFlight limits the number of concurrent operations. Further requests get Busy.
 const maxInFlight = 4096
 
-// ServerConfig is one replica in a process of its own.
+// ServerConfig configures a replica that runs in its own process.
 type ServerConfig struct {
 	Config
-	Index  int      // which of Raft it is, from 0
-	Raft   []string // where the replicas listen for each other
-	Listen string   // and this one for clients
+	Index  int      // this replica's index in Raft, from 0
+	Raft   []string // the Raft addresses of all replicas
+	Listen string   // the address at which this replica serves clients
 }
 
-// Serve runs one replica for clients of other processes until ctx ends. What it is asked with WRITE is one proposal,
-// with READ one linearizable read, in the group that the message's company numbers, from 0; WHOISLEADER tells the index of
-// that group's leader in Value. Of several groups each replica takes the lead of its share once.
+// Serve runs one replica and serves clients until ctx ends. A request's Company field selects the group, numbered from 0. WRITE
+// makes one proposal, READ makes one linearizable read, and WHOISLEADER returns the index of the group's leader in Value. If
+// there are several groups, each replica acquires the leadership of its share of them once, at startup.
 func Serve(ctx context.Context, cfg ServerConfig) error {
 	if cfg.Index < 0 || cfg.Index >= len(cfg.Raft) {
 		return message.Errorf(message.InvalidArgument, "replica %d does not exist: there are %d, numbered from 0", cfg.Index, len(cfg.Raft))
@@ -48,7 +48,7 @@ func Serve(ctx context.Context, cfg ServerConfig) error {
 		nh.Close()
 		return err
 	}
-	if cfg.groups() > 1 { // of one, whoever was elected leads: clients may have found it already
+	if cfg.groups() > 1 { // a single group keeps its elected leader, which clients may have found already
 		for g := cfg.Index; g < cfg.groups(); g += len(cfg.Raft) {
 			s.acquireLeadership(ctx, g, uint64(cfg.Index+1))
 		}
@@ -67,10 +67,10 @@ type server struct {
 	running sync.WaitGroup
 }
 
-// transferRetryInterval is after how long a replica asks again for the lead of a group.
+// transferRetryInterval is the time between two requests for a leadership transfer.
 const transferRetryInterval = 100 * time.Millisecond
 
-// acquireLeadership waits until a replica, which is this one, leads a group, and asks for that.
+// acquireLeadership requests leadership transfers until replica, the local one, leads the group or ctx ends.
 func (s *server) acquireLeadership(ctx context.Context, group int, replica uint64) {
 	for ctx.Err() == nil {
 		id, _, ok, err := s.host.GetLeaderID(uint64(firstShard + group))
@@ -78,7 +78,7 @@ func (s *server) acquireLeadership(ctx context.Context, group int, replica uint6
 			return
 		}
 		if ok {
-			_ = s.host.RequestLeaderTransfer(uint64(firstShard+group), replica) // Raft may not do it: it is asked again
+			_ = s.host.RequestLeaderTransfer(uint64(firstShard+group), replica) // may fail silently; the loop retries
 		}
 		select {
 		case <-time.After(transferRetryInterval):
@@ -99,7 +99,7 @@ func (s *server) handle(ctx context.Context, _ transport.Peer, m *message.Messag
 		reply(s.leaderReply(m, group))
 		return
 	case message.WRITE:
-		p := bytes.Clone(m.Data) // the log keeps it longer than the frame lasts
+		p := bytes.Clone(m.Data) // the Raft log retains the data after the request has ended
 		do = func(ctx context.Context) error { return propose(ctx, s.host, group, p) }
 	case message.READ:
 		do = func(ctx context.Context) error { return linearizableRead(ctx, s.host, group) }

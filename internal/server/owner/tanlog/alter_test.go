@@ -13,7 +13,8 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-// makeImages makes what a clean end leaves and what a kill leaves, of a node that was started twice and took a snapshot.
+// makeImages runs a node that takes a snapshot and restarts. It returns the node's directory, a copy from after a clean shutdown,
+// and a copy of what a kill would have left.
 func makeImages(t *testing.T) (live, ended, killed string) {
 	t.Helper()
 	rnd := newRand(3)
@@ -34,7 +35,7 @@ func makeImages(t *testing.T) (live, ended, killed string) {
 	return live, ended, killed
 }
 
-// alteration changes one byte of a file, and back.
+// alteration flips bits in one byte of a file. Applying it again restores the byte.
 type alteration struct {
 	file   string
 	offset int64
@@ -58,7 +59,7 @@ func (a alteration) apply(t *testing.T) {
 	}
 }
 
-// fileKind is what a file is for, to count by.
+// fileKind returns the type of a file, for statistics.
 func fileKind(path string) string {
 	name := filepath.Base(path)
 	if ext := filepath.Ext(name); ext == ".log" || ext == ".index" || ext == ".gbsnap" {
@@ -68,7 +69,7 @@ func fileKind(path string) string {
 	return name
 }
 
-// sampleAlterations picks bytes to alter: some anywhere, all headers of some records, and every byte of the last 64.
+// sampleAlterations picks bytes to alter: n at random, each of the last 64, and in a log file up to n more in record headers.
 func sampleAlterations(t *testing.T, path string, seed uint64, n int) []alteration {
 	t.Helper()
 	st, err := os.Stat(path)
@@ -108,7 +109,7 @@ func sampleAlterations(t *testing.T, path string, seed uint64, n int) []alterati
 	return all
 }
 
-// Nothing in these images is torn, so that an altered byte anywhere must be refused.
+// These images have no torn tail, so an altered byte anywhere must be refused.
 func TestEveryAlteredByteIsRefused(t *testing.T) {
 	slow.Long(t)
 	_, ended, killed := makeImages(t)
@@ -129,7 +130,7 @@ func TestEveryAlteredByteIsRefused(t *testing.T) {
 				}
 			}
 		}
-		mustCheck(t, dir) // what was altered was put back
+		mustCheck(t, dir) // all alterations have been undone
 	}
 	for _, k := range []string{".log", ".index", ".gbsnap", "CURRENT", "MANIFEST", "BOOTSTRAP", "NODEHOST.ID", "dragonboat.ds", "snapshot.metadata"} {
 		if tried[k] == 0 {
@@ -139,7 +140,7 @@ func TestEveryAlteredByteIsRefused(t *testing.T) {
 	}
 }
 
-// A torn end hides nothing that is whole: an altered byte before it is refused, the last record's length too.
+// A torn tail does not mask damage to the complete records before it, including damage to a record's length.
 func TestAlteredBytesBeforeTornEnd(t *testing.T) {
 	slow.Long(t)
 	_, _, killed := makeImages(t)
@@ -169,8 +170,8 @@ func TestAlteredBytesBeforeTornEnd(t *testing.T) {
 	}
 }
 
-// A crash cuts the last log file anywhere. Dragonboat must start from what Check lets pass, and with
-// every entry that was whole.
+// A crash can truncate the last log file anywhere. Dragonboat must start from every file that Check accepts, with all complete
+// entries.
 func TestTruncatedLastLogPasses(t *testing.T) {
 	slow.Long(t)
 	live, _, killed := makeImages(t)
@@ -192,7 +193,7 @@ func TestTruncatedLastLogPasses(t *testing.T) {
 		if err := os.WriteFile(path, full[:cut], 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if i%5 == 0 { // the file grew, its last bytes did not reach the disk
+		if i%5 == 0 { // the file was extended, but its last bytes did not reach the disk
 			if err := os.Truncate(path, cut+rnd.Int64N(100<<10)); err != nil {
 				t.Fatal(err)
 			}
@@ -207,7 +208,7 @@ func TestTruncatedLastLogPasses(t *testing.T) {
 		r, err := Check(killed)
 		var d *DamageError
 		if i%5 == 0 && cut != end && errors.As(err, &d) {
-			continue // zeros complete a record: tan does not start from that either
+			continue // the zeros complete a record, and tan does not start from that either
 		}
 		if err != nil {
 			t.Fatalf("cut at %d: %v", cut, err)
@@ -224,7 +225,7 @@ func TestTruncatedLastLogPasses(t *testing.T) {
 	}
 }
 
-// entriesIn counts the entries that users wrote, of all whole records of the log.
+// entriesIn counts the user entries in all complete records of the log.
 func entriesIn(t *testing.T, dir string) (count uint64) {
 	t.Helper()
 	seen := map[uint64]bool{}
@@ -255,7 +256,7 @@ func entriesIn(t *testing.T, dir string) (count uint64) {
 	return count
 }
 
-// expectEntriesAfterStart puts an image where the node lived, starts it and counts its entries.
+// expectEntriesAfterStart restores an image to the node's directory, starts the node and checks its number of entries.
 func expectEntriesAfterStart(t *testing.T, live, from string, want uint64) {
 	t.Helper()
 	copyDir(t, from, live)
@@ -268,8 +269,8 @@ func expectEntriesAfterStart(t *testing.T, live, from string, want uint64) {
 	mustCheck(t, live)
 }
 
-// What tan cannot tell from a torn end: the same image, with one byte altered in the header of a
-// record in the middle, would start without what follows.
+// Check refuses damage that tan mistakes for a torn tail. With one altered byte in the header of a record in the middle of the
+// log, Dragonboat would start without the records that follow.
 func TestSilentLossIsRefused(t *testing.T) {
 	slow.Skip(t)
 	live, _, killed := makeImages(t)
@@ -282,7 +283,7 @@ func TestSilentLossIsRefused(t *testing.T) {
 	lost := 0
 	for i := 1; i <= 4; i++ {
 		begin := records[len(records)*i/5]
-		a := alteration{path, begin + 6, 4} // full becomes a type that tan takes for the end
+		a := alteration{path, begin + 6, 4} // turns fullChunk into a type that tan treats as the end of the log
 		a.apply(t)
 		if _, err := Check(killed); err == nil {
 			t.Fatalf("accepted at offset %d", a.offset)

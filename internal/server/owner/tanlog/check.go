@@ -9,32 +9,32 @@ import (
 	"slices"
 )
 
-// Report says what Check has read.
+// Report summarizes the files that Check has read.
 type Report struct {
-	Logs  int   // replicas' logs
+	Logs  int   // number of replica logs
 	Files int   // files read
 	Bytes int64 // bytes read
 	Torn  []Torn
 	Room  []Room
 }
 
-// Room is a log file that holds nothing behind End but room, and what a power failure left of an unfinished write into it. It
-// must be cut there before Dragonboat reads it.
+// Room identifies a log file that has only preallocated space after End, possibly with the remains of a torn write in it. The
+// caller must truncate the file at End before Dragonboat reads it.
 type Room struct {
 	File string
 	End  int64
 }
 
-// Torn is a file that ends as a crash leaves it. What follows End was never acknowledged.
+// Torn identifies a file whose last write was torn by a crash. The data after End was never acknowledged.
 type Torn struct {
 	File string
-	End  int64 // where its last whole record ends
+	End  int64 // the end of the last complete record
 	Why  string
 }
 
-// Check reads every file that Dragonboat kept below dir, which nothing may have open. No directory is a
-// clean one. A *DamageError means that what is kept is not what was written. leaving are the replicas whose deletion has
-// begun: of those any part may be gone already.
+// Check verifies all of Dragonboat's files under dir, which must not be in use. A dir that does not exist passes. A *DamageError
+// means that the files differ from what was written. leaving lists the replicas whose deletion has begun, so that some of their
+// files may already be gone.
 func Check(dir string, leaving ...Pair) (Report, error) {
 	c := &checker{replicas: map[replicaKey]*replica{}, leaving: leaving}
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
@@ -58,26 +58,26 @@ func Check(dir string, leaving ...Pair) (Report, error) {
 type checker struct {
 	report   Report
 	replicas map[replicaKey]*replica
-	order    []replicaKey // of replicas, as met
+	order    []replicaKey // the keys of replicas, in order of discovery
 	leaving  []Pair
 }
 
-// Pair names a replica of a Raft group, wherever its files are.
+// Pair identifies a replica of a Raft group.
 type Pair struct{ Shard, Replica uint64 }
 
-// replicaKey names a replica. Its files lie in several directories below host.
+// replicaKey identifies a replica, whose files are spread over several directories under host.
 type replicaKey struct {
 	host             string
 	shard, replicaID uint64
 }
 
-// replica is what the directories of one replica told.
+// replica collects what was found in the directories of one replica.
 type replica struct {
-	hasBootstrap   bool   // its founders are recorded
-	hasLog         bool   // it has a log
-	hasRecords     bool   // with something in it
-	hasSnapshotDir bool   // it has a directory of snapshots
-	deleted        bool   // which says that the replica was removed from here
+	hasBootstrap   bool // its initial members are recorded
+	hasLog         bool
+	hasRecords     bool // the log is not empty
+	hasSnapshotDir bool
+	deleted        bool   // the snapshot directory marks the replica as removed from this host
 	newestSnapshot uint64 // index of its newest snapshot
 	neededSnapshot uint64 // index of the snapshot that its log starts from
 }
@@ -93,7 +93,7 @@ func (c *checker) replica(host string, shard, id uint64) *replica {
 	return r
 }
 
-// checkDirectory checks the files that lie in one directory.
+// checkDirectory checks the files in dir, which it recognizes by name.
 func (c *checker) checkDirectory(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -127,7 +127,7 @@ func (c *checker) checkDirectory(dir string) error {
 	return nil
 }
 
-// checkReplicas compares what the directories of a replica told about each other (TANLOG4).
+// checkReplicas cross-checks the directories of each replica, to detect missing files (TANLOG4).
 func (c *checker) checkReplicas() error {
 	for _, k := range c.order {
 		r := c.replicas[k]
@@ -150,7 +150,7 @@ func (c *checker) checkReplicas() error {
 	return nil
 }
 
-// open opens a file for one reading and counts it.
+// open opens a regular file for reading, returns its size, and counts it in the report.
 func (c *checker) open(path string) (*os.File, int64, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -169,7 +169,7 @@ func (c *checker) open(path string) (*os.File, int64, error) {
 	return f, st.Size(), nil
 }
 
-// scanFile scans a file of records.
+// scanFile calls each for every record in a file, and returns how the file ends.
 func (c *checker) scanFile(path string, keepData bool, each func(begin, end int64, data []byte) error) (tail, error) {
 	f, size, err := c.open(path)
 	if err != nil {
@@ -184,7 +184,7 @@ func (c *checker) scanFile(path string, keepData bool, each func(begin, end int6
 	return t, fileError(path, err)
 }
 
-// scanFinishedFile scans a file of records that was synced before it got its name, so that it cannot be torn (TANLOG2).
+// scanFinishedFile is scanFile for a file that was synced before it got its name, so that a torn tail is damage (TANLOG2).
 func (c *checker) scanFinishedFile(path string, keepData bool, each func(begin, end int64, data []byte) error) error {
 	t, err := c.scanFile(path, keepData, each)
 	if err == nil && t.torn {

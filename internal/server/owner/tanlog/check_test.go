@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// A node lives: it starts, ends, starts, is killed, starts, is killed again, with snapshots between.
+// Check accepts a node's files through a series of clean shutdowns, kills and snapshots.
 func TestUnalteredFilesPass(t *testing.T) {
 	slow.Skip(t)
 	rnd := newRand(1)
@@ -51,7 +51,7 @@ func TestUnalteredFilesPass(t *testing.T) {
 	}
 }
 
-// One file alone cannot tell of these; another one does (TANLOG4).
+// These faults can be detected only by comparing files with each other (TANLOG4).
 func TestMissingFilesAreRefused(t *testing.T) {
 	base := filepath.Join(t.TempDir(), "node")
 	s := openSingleHost(t, base)
@@ -110,7 +110,7 @@ func TestMissingFilesAreRefused(t *testing.T) {
 	}
 }
 
-// snapshotOf is the directory of the newest snapshot of the replica whose log is at node.
+// snapshotOf returns the directory of the newest snapshot of the replica whose log directory is node.
 func snapshotOf(t *testing.T, node string) string {
 	return filepath.Dir(lastMatch(t, filepath.Join(node, "..", ".."), "*.gbsnap"))
 }
@@ -124,7 +124,7 @@ func fileNames(t *testing.T, dir string) []string {
 	return all
 }
 
-// recordEnds lists where the records of a file end.
+// recordEnds returns the end offset of each record in a file.
 func recordEnds(path string) ([]int64, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -140,7 +140,8 @@ func recordEnds(path string) ([]int64, error) {
 	return all, err
 }
 
-// dropLastRecords drops a file's last n records. In a log every second one may be empty, which no index mentions.
+// dropLastRecords truncates the last n records of a file. In a log, every second record may be empty, and no index refers to
+// those.
 func dropLastRecords(path string, n int) error {
 	all, err := recordEnds(path)
 	if err != nil || len(all) <= n {

@@ -13,7 +13,7 @@ const (
 	prime5 uint64 = 2870177450012600261
 )
 
-// checksum is a chunk's: the low half of XXH64 with seed 0 over its type and bytes.
+// checksum returns the low 32 bits of XXH64 with seed 0. A chunk's checksum covers its type and data.
 func checksum(b []byte) uint32 {
 	n := uint64(len(b))
 	h := prime5
@@ -42,9 +42,9 @@ func checksum(b []byte) uint32 {
 	return uint32(h)
 }
 
-// stripes takes the whole stripes of 32 bytes and returns what is left.
+// stripes hashes the complete 32-byte stripes of b, and returns the hash state and the remaining bytes.
 func stripes(b []byte) (uint64, []byte) {
-	p1, p2 := prime1, prime2 // the sums below wrap around, which constants may not
+	p1, p2 := prime1, prime2 // variables, because the expressions below overflow, which constants may not
 	v1, v2, v3, v4 := p1+p2, p2, uint64(0), -p1
 	for len(b) >= 32 {
 		v1 = round(v1, binary.LittleEndian.Uint64(b[0:8]))

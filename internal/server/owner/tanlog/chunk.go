@@ -10,12 +10,12 @@ import (
 const (
 	blockSize  = 32 << 10
 	headerSize = 7  // checksum 4, length 2, type 1
-	slackSize  = 10 // so many zeros at the end of a block or file hold no chunk for tan's reader
+	slackSize  = 10 // tan's reader treats up to this many zeros at the end of a block or file as padding
 
-	maxRecordSize = 256 << 20 // bytes of one record that is held in memory; tan's index of a full log is below 50 MiB
+	maxRecordSize = 256 << 20 // limit for a record that is held in memory; tan's index of a full log is below 50 MiB
 )
 
-// Types of a chunk.
+// Chunk types.
 const (
 	fullChunk   = 1 // a record in one chunk
 	firstChunk  = 2
@@ -25,34 +25,35 @@ const (
 
 var zeros [blockSize]byte
 
-// tail is how a file of records ends.
+// tail describes how a file of records ends.
 type tail struct {
 	torn         bool
-	end          int64  // where the last whole record ends
-	preallocated bool   // behind which the file has room, and no record, whole or not, that counts
-	why          string // what a torn end looks like
+	end          int64  // the end of the last complete record
+	preallocated bool   // only preallocated space follows end, possibly with the remains of a torn write
+	why          string // describes the torn tail
 }
 
-// scanner reads a file of records and tells where each begins and ends.
+// scanner parses a file of records and verifies their checksums.
 type scanner struct {
 	r        io.Reader
-	keepData bool // whether each gets the record's bytes
-	// each is called once a record, with the end of the record before it (which is how tan's index
-	// names a record, whether padding follows or not) and its own end. The bytes are the scanner's.
+	keepData bool // pass the record's bytes to each
+	// each is called for every record. begin is the end of the previous record, which is how tan's index addresses a record even
+	// if padding lies between them. data is valid only during the call.
 	each func(begin, end int64, data []byte) error
-	// file is the file again, if it may have room behind its records, and size its size.
+	// file gives random access to the same bytes as r, and size is its length. They are set only if the file may have
+	// preallocated space.
 	file io.ReaderAt
 	size int64
 
-	eachFailed bool // by each
+	eachFailed bool // each returned an error
 	block      [blockSize]byte
 	base       int64 // offset of the block in the file
-	end        int64 // of the last whole record
+	end        int64 // the end of the last complete record
 	inRecord   bool  // between a record's first chunk and its last
 	data       []byte
 }
 
-// scan reads to the end. A *flaw means damage; other errors come from the file or from each.
+// scan reads the whole file. A *corruption error means damage; other errors come from reading or from each.
 func (s *scanner) scan() (tail, error) {
 	for {
 		n, err := io.ReadFull(s.r, s.block[:])
@@ -83,7 +84,7 @@ func (s *scanner) scan() (tail, error) {
 	return tail{end: s.end}, nil
 }
 
-// scanBlock reads the chunks of a block of which n bytes are there. It returns how the file is torn, if it is.
+// scanBlock parses the chunks in the first n bytes of s.block. If it finds a torn tail, it returns a description of it.
 func (s *scanner) scanBlock(n int) (torn string, err error) {
 	for p := 0; p < n; {
 		rest := s.block[p:n]
@@ -112,7 +113,7 @@ func (s *scanner) scanBlock(n int) (torn string, err error) {
 	return "", nil
 }
 
-// scanChunk takes a chunk of which every byte is there.
+// scanChunk verifies a complete chunk at offset at, and calls s.each if the chunk ends a record.
 func (s *scanner) scanChunk(c []byte, at int64, atBlockEnd bool) error {
 	kind := c[6]
 	switch {
@@ -148,7 +149,8 @@ func (s *scanner) scanChunk(c []byte, at int64, atBlockEnd bool) error {
 	return err
 }
 
-// checkZeroTail judges a block that goes on with a header of zeros: torn if nothing else follows in the file.
+// checkZeroTail handles a chunk header that is all zeros. It is a torn tail if the rest of the file is zero too, and damage
+// otherwise.
 func (s *scanner) checkZeroTail(rest []byte, at int64) (string, error) {
 	if !allZero(rest) {
 		return "", corruptionf(at, "found zeros instead of a record, followed by more data")
@@ -167,8 +169,8 @@ func (s *scanner) checkZeroTail(rest []byte, at int64) (string, error) {
 	}
 }
 
-// checkTruncatedChunk judges a chunk that would end, at end of its block, beyond the bytes that are there: torn, unless
-// its length is what was altered (TANLOG3).
+// checkTruncatedChunk handles a chunk that extends past the available bytes, to offset end in its block. It is a torn tail,
+// unless there is evidence that the chunk's header is damaged (TANLOG3).
 func (s *scanner) checkTruncatedChunk(rest []byte, at int64, end int) (string, error) {
 	if end > blockSize {
 		return "", corruptionf(at, "a record fragment is longer than its block")
@@ -186,8 +188,9 @@ func (s *scanner) checkTruncatedChunk(rest []byte, at int64, end int) (string, e
 	return "the file ends in the middle of a record", nil
 }
 
-// lengthAltered says whether a chunk's checksum is right for another length than it has: for all that is
-// there, or one that differs in a byte. More are not tried, for each is a chance to be right by accident.
+// lengthAltered reports whether the chunk's checksum matches for a length other than the one in its header. It tries the length
+// of the available data and the lengths that differ in one byte. It tries no others, because each attempt could match by
+// accident.
 func lengthAltered(c []byte) bool {
 	want, has := binary.LittleEndian.Uint32(c), int(binary.LittleEndian.Uint16(c[4:6]))
 	for n := range len(c) - headerSize + 1 {
@@ -199,7 +202,7 @@ func lengthAltered(c []byte) bool {
 	return false
 }
 
-// findChunk looks for a chunk with a right checksum, beginning anywhere.
+// findChunk returns the first offset in b at which a chunk with a valid checksum begins.
 func findChunk(b []byte) (int, bool) {
 	for p := 0; p+headerSize <= len(b); p++ {
 		kind := b[p+6]
@@ -212,5 +215,5 @@ func findChunk(b []byte) (int, bool) {
 	return 0, false
 }
 
-// allZero says whether all of b, at most a block, is zero.
+// allZero reports whether b, which must not be longer than a block, contains only zeros.
 func allZero(b []byte) bool { return bytes.Equal(b, zeros[:len(b)]) }

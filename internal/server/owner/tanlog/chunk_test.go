@@ -25,7 +25,7 @@ func TestChecksumIsXXH64(t *testing.T) {
 	}
 }
 
-// encode writes records as tan does. It is the model that the scanner is compared with.
+// encode encodes records as tan does. It is the reference implementation for testing the scanner.
 func encode(records [][]byte) (file []byte, ends []int64) {
 	for _, r := range records {
 		if left := blockSize - len(file)%blockSize; left < headerSize {
@@ -77,7 +77,7 @@ func drawRecords(t *rapid.T) [][]byte {
 	return all
 }
 
-// TANLOG3: what a cut leaves is torn or clean, and everything whole is read.
+// TANLOG3: a truncated file is torn or clean, never damaged, and all its complete records are read.
 func TestTruncatedFiles(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		records := drawRecords(t)
@@ -105,7 +105,7 @@ func TestTruncatedFiles(t *testing.T) {
 	})
 }
 
-// TANLOG3: one altered byte in a file of whole records is damage, wherever it is.
+// TANLOG3: one altered byte anywhere in a file of complete records is damage.
 func TestAlteredFiles(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		file, _ := encode(drawRecords(t))
@@ -119,7 +119,7 @@ func TestAlteredFiles(t *testing.T) {
 	})
 }
 
-// TANLOG3: without a whole block in the middle, or with zeros in its place, nothing is taken for torn.
+// TANLOG3: a block of zeros in the middle of a file is damage, not a torn tail.
 func TestLostBlocks(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		file, _ := encode(drawRecords(t))
@@ -152,7 +152,7 @@ func TestChunksOutOfOrder(t *testing.T) {
 		file []byte
 		why  string
 	}{
-		{"middle gone", append(bytes.Clone(long[:blockSize]), long[3*blockSize:]...), ""}, // as a shorter record: no trace
+		{"middle gone", append(bytes.Clone(long[:blockSize]), long[3*blockSize:]...), ""}, // undetectable: it looks like a shorter record
 		{"beginning gone", long[blockSize:], "the first fragment of a record is missing"},
 		{"end gone", append(bytes.Clone(long[:blockSize]), short...), "the last fragment of the previous record is missing"},
 		{"type of another format", wrongType, "invalid record fragment type 5"},
@@ -179,7 +179,7 @@ func (b brokenDisk) Read(p []byte) (int, error) {
 
 var errBroken = errors.New("broken")
 
-// An unreadable file is not a torn one.
+// A read error is not mistaken for a torn tail.
 func TestReadErrors(t *testing.T) {
 	long, _ := encode([][]byte{bytes.Repeat([]byte{1}, 3*blockSize)})
 	for _, file := range [][]byte{nil, long[:blockSize], long, make([]byte, 2*blockSize)} {

@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// DamageError says that a kept file is not what was written. Its class is message.Corrupt.
+// DamageError reports that a data file differs from what was written. Its code is message.Corrupt.
 type DamageError struct {
 	File   string
 	Offset int64
@@ -22,12 +22,12 @@ func (e *DamageError) Error() string {
 		"Run `revive ID --wipe` to start the node empty and resynchronize it from the other replicas", e.File, e.Offset, e.Why)
 }
 
-// Unwrap gives the error its class.
+// Unwrap returns a *message.Error with the code Corrupt.
 func (e *DamageError) Unwrap() error {
 	return &message.Error{Op: "tanlog.Check", Code: message.Corrupt, Text: e.Why}
 }
 
-// corruption is damage in a file whose name the finder does not know.
+// corruption is damage found by code that does not know the file's name. fileError converts it to a DamageError.
 type corruption struct {
 	offset int64
 	why    string
@@ -43,7 +43,8 @@ func damagef(file string, offset int64, format string, args ...any) error {
 	return &DamageError{file, offset, fmt.Sprintf(format, args...)}
 }
 
-// fileError turns what went wrong with a file into the error that Check returns.
+// fileError converts an error about a file into the error that Check returns. Corruption, an I/O error and a missing file are
+// damage; other errors are Unavailable.
 func fileError(file string, err error) error {
 	var f *corruption
 	var d *DamageError

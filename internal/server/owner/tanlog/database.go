@@ -22,7 +22,7 @@ func (f databaseFiles) any() bool {
 	return f.current || len(f.manifests)+len(f.logs)+len(f.indexes) > 0
 }
 
-// listDatabase picks the files of a log by name. Temporary ones are not among them: tan removes those.
+// listDatabase selects the files of a log by name. It ignores temporary files, which tan removes.
 func listDatabase(names []string) databaseFiles {
 	var f databaseFiles
 	for _, name := range names {
@@ -39,7 +39,7 @@ func listDatabase(names []string) databaseFiles {
 	return f
 }
 
-// parseNumbered reads a name as tan writes it, with six digits or more.
+// parseNumbered parses a file name whose number is in tan's format: zero-padded to at least six digits.
 func parseNumbered(name, prefix, suffix string) (uint64, bool) {
 	s, ok := strings.CutPrefix(name, prefix)
 	if !ok {
@@ -53,7 +53,7 @@ func parseNumbered(name, prefix, suffix string) (uint64, bool) {
 	return n, err == nil && fmt.Sprintf("%06d", n) == s
 }
 
-// parsePair reads a name that ends in a shard and a replica.
+// parsePair parses a name of the form prefix + "SHARD-REPLICA".
 func parsePair(prefix, name string) (shard, id uint64, ok bool) {
 	s, ok := strings.CutPrefix(name, prefix)
 	if !ok {
@@ -68,7 +68,7 @@ func parsePair(prefix, name string) (shard, id uint64, ok bool) {
 	return shard, id, err1 == nil && err2 == nil && fmt.Sprintf("%d-%d", shard, id) == s
 }
 
-// checkDatabase checks the log of a replica: CURRENT names the manifest, the manifest the log files.
+// checkDatabase checks a replica's log: CURRENT names the manifest, and the manifest lists the log files.
 func (c *checker) checkDatabase(dir string, files databaseFiles) error {
 	c.report.Logs++
 	r := &replica{}
@@ -77,7 +77,7 @@ func (c *checker) checkDatabase(dir string, files databaseFiles) error {
 	}
 	r.hasLog = true
 	if !files.current {
-		// tan names its first manifest by CURRENT before it writes anything else.
+		// tan creates its first manifest and then CURRENT before any other file, so only that manifest can exist without CURRENT.
 		if len(files.logs)+len(files.indexes) > 0 || !slices.Equal(files.manifests, []uint64{1}) {
 			return damagef(filepath.Join(dir, "CURRENT"), 0, "the file is missing, though there is a log")
 		}
@@ -93,8 +93,8 @@ func (c *checker) checkDatabase(dir string, files databaseFiles) error {
 	return c.checkLogs(dir, files, m, r)
 }
 
-// checkUnlistedLogs refuses a log file with records that the manifest does not know: tan would delete it as
-// left over. Left over are those of before the manifest; a crash can also leave one that is empty yet.
+// checkUnlistedLogs reports damage if a log file has records but the manifest does not mention it, because tan would delete it as
+// obsolete. Files that are older than the manifest really are obsolete, and a crash can leave a new file that is still empty.
 func checkUnlistedLogs(dir string, files databaseFiles, m *manifest) error {
 	for _, n := range files.logs {
 		if m.live[n] || m.dropped[n] || n < m.number {
@@ -112,12 +112,12 @@ func checkUnlistedLogs(dir string, files databaseFiles, m *manifest) error {
 	return nil
 }
 
-// checkLogs checks the log files that the manifest names, the last first, because an index may point into an
-// earlier log file: at the latest state and snapshot.
+// checkLogs checks the live log files and their indexes. It goes from newest to oldest, because an index may refer to an earlier
+// log file for the latest Raft state and snapshot.
 func (c *checker) checkLogs(dir string, files databaseFiles, m *manifest, r *replica) error {
 	live := m.liveLogs()
 	refs := &recordRefs{byLog: map[uint64][]recordRef{}}
-	newest := true // until an index was read
+	newest := true // true until the first index has been read
 	for i, n := range slices.Backward(live) {
 		last := i == len(live)-1
 		indexed := slices.Contains(files.indexes, n)
@@ -128,7 +128,8 @@ func (c *checker) checkLogs(dir string, files databaseFiles, m *manifest, r *rep
 			return damagef(filepath.Join(dir, indexName(n)), 0, "the file is missing, though a newer log file exists")
 		}
 		if indexed {
-			// A last log file without index may have moved state and snapshot away from where the newest index has them.
+			// Only the last log file's index is final. A later file may hold a newer state and snapshot than this index refers
+			// to.
 			snapshot, err := c.readIndex(dir, &indexReader{log: n, manifest: m, refs: refs, final: last})
 			if err != nil {
 				return err
@@ -146,7 +147,7 @@ func (c *checker) checkLogs(dir string, files databaseFiles, m *manifest, r *rep
 	return nil
 }
 
-// checkLogFile checks one log file and that a record begins at each place. It returns whether there are records.
+// checkLogFile checks log file n, and that a record begins at each offset in refs. It reports whether the file has any records.
 func (c *checker) checkLogFile(dir string, n uint64, mayBeTorn bool, refs []recordRef) (bool, error) {
 	path := filepath.Join(dir, logName(n))
 	slices.SortFunc(refs, func(a, b recordRef) int { return cmp.Compare(a.offset, b.offset) })

@@ -1,63 +1,66 @@
-// Package tanlog checks the files that a replica kept, before Dragonboat opens them.
+// Package tanlog checks the integrity of a replica's files before Dragonboat opens them.
 //
-// When Dragonboat's tan log meets a record that it cannot read, it takes it for the torn end of a crash and cuts the log
-// there. So one flipped bit in the middle can silently drop acknowledged writes. Check reads the same files, by the
-// same format, and tells the two apart:
+// When Dragonboat's log store, tan, meets a record that it cannot read, it assumes that a crash tore the last write, and
+// truncates the log there. One flipped bit in the middle of a log can therefore silently drop acknowledged writes. Check
+// parses the same files and distinguishes a torn write from damage:
 //
-//	a crash cuts:     ▇▇▇▇▇▇▇▇▇▇▇▇▇▇▇▌            the file ends inside its last record, in zeros or in room
-//	                  ▇▇▇▇▇▇▇▇▇▇▇▇▇▒▇▒▒▒▒▒        or sectors of its last record are room
-//	damage alters:    ▇▇▇▇▇▇▇▇░▇▇▇▇▇▇▇▇▇▇▇▇       every byte is there, and one of them is wrong
+//	torn by a crash:  ▇▇▇▇▇▇▇▇▇▇▇▇▇▇▇▌            the file ends inside its last record, in zeros or in preallocated space,
+//	                  ▇▇▇▇▇▇▇▇▇▇▇▇▇▒▇▒▒▒▒▒        or some sectors of its last record were never written
+//	damaged:          ▇▇▇▇▇▇▇▇░▇▇▇▇▇▇▇▇▇▇▇▇       every byte is present, and one of them is wrong
 //
-//	NODEHOST.ID, dragonboat.ds                    flag files: a digest before their content
-//	HOST/DEPLOYMENT/tandb/bootstrap/BOOTSTRAP-S-R the replica's founders: one record
+// The files, where S is a shard ID and R a replica ID:
+//
+//	NODEHOST.ID, dragonboat.ds                    flag files: a digest, followed by the content
+//	HOST/DEPLOYMENT/tandb/bootstrap/BOOTSTRAP-S-R one record: the group's initial members
 //	HOST/DEPLOYMENT/tandb/node-S-R/CURRENT        one record: the name of the manifest
-//	                              MANIFEST-N      records: which log files are current
+//	                              MANIFEST-N      records: which log files are live
 //	                              N.log           records: the replica's Raft log
-//	                              N.index         records: where in N.log everything is; written when N.log is full,
-//	                                              at a clean end, and at a start for the log of a crash
-//	HOST/DEPLOYMENT/snapshot-part-P/snapshot-S-R/snapshot-I/  a snapshot in blocks, and flag files
+//	                              N.index         records: offsets into N.log; written when N.log is full, on a clean
+//	                                              shutdown, or at the first start after a crash
+//	HOST/DEPLOYMENT/snapshot-part-P/snapshot-S-R/snapshot-I/  a snapshot in checksummed blocks, and flag files
 //
-// A record is cut into chunks that never cross a block of 32 KiB; a chunk is checksum, length, type, bytes.
+// As in LevelDB's log format, a record is split into chunks that never cross the boundary of a 32 KiB block. A chunk consists
+// of a checksum, a length, a type and data. A log file is finished once it has an index.
 //
-//	TANLOG1  Check changes nothing. Damage is reported as a *DamageError, and the files stay as they are.
-//	TANLOG2  Only the last log file, while it has no index, and the manifest may end torn: the crash cut
-//	    their last write. Every other file was finished and synced before it got its name.
-//	TANLOG3  A torn end is what is left when a file is cut: part of a chunk that runs beyond the end of the
-//	    file, a record that lacks its last chunks, or zeros up to the end. If all bytes of a chunk are
-//	    there and its checksum differs, or if a whole chunk follows, it is damage.
-//	TANLOG4  Every log file that the manifest names is there, all but the last have an index, every place
-//	    that an index names is where a record begins, and no log file with records goes unnamed.
-//	TANLOG5  Memory is bounded by the largest index; a log file is read once, in blocks of 32 KiB, and what follows its
-//	    last whole record once more.
-//	TANLOG6  Behind its records a log file may have room, which repeats RoomMark; appends write over it (package logfile).
-//	    If the disk loses power in such a write, some of its sectors are there and the others are still room; of an
-//	    altered record every sector is there. Report.Room says where such files must be cut before Dragonboat reads
-//	    them. A finished file may have room, but nothing torn.
+//	TANLOG1  Check modifies nothing. It reports damage as a *DamageError and leaves the files as they are.
+//	TANLOG2  Only the manifest and the last log file, as long as it has no index, may have a torn tail. Every other file was
+//	    completely written and synced before it got its name.
+//	TANLOG3  A torn tail is what truncation leaves: a chunk that extends past the end of the file, a record without its last
+//	    chunks, or zeros up to the end of the file. A complete chunk with a wrong checksum is damage, and so is an invalid
+//	    chunk that is followed by a valid one.
+//	TANLOG4  Every log file that the manifest lists exists, and all but the last have an index. Every offset in an index is the
+//	    start of a record. The manifest lists every log file that contains records.
+//	TANLOG5  Memory use is bounded by the largest index. A log file is read once, in blocks of 32 KiB; only the part after its
+//	    last complete record is read again.
+//	TANLOG6  A log file may have preallocated space after its records, filled with the pattern RoomMark, which appends overwrite
+//	    (package logfile). After a power failure during such a write, some of its sectors hold new data and the others still
+//	    hold the pattern, whereas all sectors of a damaged record were written. Report.Room says where to truncate such files
+//	    before Dragonboat reads them. A finished file may have preallocated space, but no torn write.
 //
-// What stays undetected:
-//   - A last log file that something other than a crash cut short, or whose end was replaced by zeros: nothing
-//     in it shows that there was more. With an index, a lost write is found.
-//   - A last whole record with its length altered in both bytes, or with something else as well, when
-//     nothing whole follows: it looks cut.
-//   - What a crash left of its last write, which was never acknowledged.
-//   - An older, consistent copy of all the files. The number of the boot, kept elsewhere, finds that one.
-//   - A snapshot that is missing while only the last log file, still without index, knows of it:
-//     Dragonboat refuses to start then.
-//   - Chunks do not carry their place: a block within a long record that was replaced by another such
-//     block of the same log, both whole.
-//   - A whole directory of a replica that is missing without trace.
-//   - An alteration of the last acknowledged record, when a power failure cut a write behind it as well.
-//   - A sector of the last record of a log that is not finished, altered into room; or a lost write of the 256 bytes before it.
-//   - An alteration that keeps the 32-bit checksum: one in 4 billion by chance, any by intent.
+// Check does not detect:
+//   - A last log file that something other than a crash truncated, or whose end was replaced by zeros, because nothing in
+//     it shows that it was longer. If the file has an index, the lost write is detected.
+//   - Damage to both length bytes of the last complete record, or to its length and something else, if no complete chunk
+//     follows. It looks like truncation.
+//   - Damage to the remains of a torn write, which was never acknowledged.
+//   - An older, consistent copy of all the files. The boot number, which is stored elsewhere, detects that.
+//   - A missing snapshot that only the last log file refers to, while that file has no index. Dragonboat then refuses to start.
+//   - A block in the middle of a long record that was replaced by another such block of the same log, both intact. Chunks do
+//     not record their position.
+//   - A replica's directory that is missing entirely, with no other trace of it.
+//   - Damage to the last acknowledged record, if a power failure also tore the write after it.
+//   - In an unfinished log, a sector of the last record that has reverted to the fill pattern, or a lost write of the 256 bytes
+//     before that record.
+//   - Damage that preserves the 32-bit checksum: one case in 4 billion by chance, and any deliberate forgery.
 //
-// Some files are refused although no acknowledged write was lost:
-//   - Altered room, except for a few bytes at a sector boundary, which a torn write can leave as well.
-//   - A power failure in an unsynced write after which the disk has a whole record without more than 256 bytes before it, or
-//     zeros where there was no room, with bytes behind them. Dragonboat does not start from that either, or drops it
-//     without looking.
-//   - A cut last record whose user data contains a whole chunk.
+// Check refuses some files although no acknowledged write was lost:
+//   - Damaged preallocated space, except for a few bytes at a sector boundary, which a torn write can also leave.
+//   - An unsynced write that a power failure tore so that the disk has a complete record after more than 256 missing bytes, or
+//     has zeros followed by data where no space was preallocated. Dragonboat either fails to start from such a file too, or
+//     drops the data unchecked.
+//   - A torn last record whose user data contains a valid chunk.
 //
-// A replica that is refused rejoins from the other owners.
+// A replica whose files are refused recovers by rejoining from the other owners (replicas).
 //
-// There is no goroutine here. Next: package owner, which calls Check before it opens a Host.
+// The package starts no goroutines. Next: package owner, which calls Check before it opens a Host.
 package tanlog

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Any bytes end in a verdict.
+// The scanner gives a consistent result for any input.
 func FuzzRecords(f *testing.F) {
 	short, _ := encode([][]byte{{1, 2, 3, 4}, bytes.Repeat([]byte{5}, 100)})
 	long, _ := encode([][]byte{bytes.Repeat([]byte{1}, 2*blockSize)})

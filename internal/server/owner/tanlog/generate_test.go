@@ -38,7 +38,7 @@ func (nopLogger) Warningf(string, ...any)   {}
 func (nopLogger) Errorf(string, ...any)     {}
 func (nopLogger) Panicf(f string, a ...any) { panic(fmt.Sprintf(f, a...)) }
 
-// chanTransport connects the hosts of this process, whatever their addresses.
+// chanTransport connects the hosts in this process through channels, and accepts any address.
 type chanTransport struct{ transport.ChanTransportFactory }
 
 func (chanTransport) Validate(string) bool { return true }
@@ -47,7 +47,7 @@ func (chanTransport) Create(cfg config.NodeHostConfig, m raftio.MessageHandler, 
 	return transport.NewChanTransport(cfg, m, c)
 }
 
-// counter is a state machine: it counts entries, and its snapshots are padded to more than one block.
+// counter is a state machine that counts entries. Its snapshots are padded to more than one block.
 type counter struct{ count uint64 }
 
 const snapshotPadding = 2<<20 + 12345
@@ -79,7 +79,7 @@ func (s *counter) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, _ <-chan
 	return nil
 }
 
-// testHost is a running NodeHost with replica id of shard 1.
+// testHost is a running NodeHost with one replica of shard 1.
 type testHost struct {
 	t         testing.TB
 	nh        *dragonboat.NodeHost
@@ -89,7 +89,7 @@ type testHost struct {
 
 const shard = 1
 
-// address is the same for every host of a directory.
+// address derives a Raft address from the directory's name, so that it stays the same across restarts.
 func address(dir string, id uint64) string { return fmt.Sprintf("%s:%d", filepath.Base(dir), id) }
 
 func openHost(t testing.TB, dir string, id uint64, members map[uint64]string) *testHost {
@@ -115,14 +115,14 @@ func openHost(t testing.TB, dir string, id uint64, members map[uint64]string) *t
 	return s
 }
 
-// close ends the host, unless it has ended.
+// close stops the host. It is idempotent.
 func (s *testHost) close() { s.closeOnce.Do(s.nh.Close) }
 
 func openSingleHost(t testing.TB, dir string) *testHost {
 	return openHost(t, dir, 1, map[uint64]string{1: address(dir, 1)})
 }
 
-// retry repeats what fails while nobody leads.
+// retry calls what until it succeeds, tolerating temporary errors such as a missing leader.
 func (s *testHost) retry(what func(context.Context) error) {
 	s.t.Helper()
 	all, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -196,7 +196,7 @@ func randomBytes(rnd *rand.Rand, n int) []byte {
 
 func newRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 1)) }
 
-// copyDir copies a directory in the order in which its files depend on each other.
+// copyDir replaces the directory to with a copy of from.
 func copyDir(t testing.TB, from, to string) {
 	t.Helper()
 	if err := os.RemoveAll(to); err != nil {
@@ -207,7 +207,8 @@ func copyDir(t testing.TB, from, to string) {
 	}
 }
 
-// crashImage copies the directory of a running host: what a kill would leave. It waits until nothing changes any more.
+// crashImage copies the directory of a running host, which gives the files that a kill would leave. It first waits until they
+// stop changing.
 func crashImage(t testing.TB, from, to string) {
 	t.Helper()
 	before := ""
@@ -257,7 +258,7 @@ func filesOf(t testing.TB, dir string) []string {
 	return all
 }
 
-// mustCheck is Check where nothing was altered.
+// mustCheck calls Check on files that are known to be undamaged.
 func mustCheck(t testing.TB, dir string) Report {
 	t.Helper()
 	r, err := Check(dir)
@@ -267,7 +268,7 @@ func mustCheck(t testing.TB, dir string) Report {
 	return r
 }
 
-// lastMatch returns the only file that matches, or the last.
+// lastMatch returns the last file under dir whose name matches pattern.
 func lastMatch(t testing.TB, dir, pattern string) string {
 	t.Helper()
 	found := ""

@@ -10,7 +10,7 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-// A log file that is full gets its index and a successor; a snapshot lets old ones go.
+// Check handles log rotation: a full log file gets an index and a successor, and a snapshot allows old files to be deleted.
 func TestFullLogFiles(t *testing.T) {
 	slow.Skip(t)
 	dir := filepath.Join(t.TempDir(), "node")
@@ -54,7 +54,7 @@ func TestFullLogFiles(t *testing.T) {
 	}
 }
 
-// One of three replicas comes back late and gets a snapshot instead of the log.
+// One of three replicas falls behind, and catches up from a snapshot instead of the log.
 func TestReplicaThatGotASnapshot(t *testing.T) {
 	slow.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -92,6 +92,6 @@ func TestReplicaThatGotASnapshot(t *testing.T) {
 			mustCheck(t, dirs[id])
 		}
 		mustCheck(t, crash)
-		lastMatch(t, crash, "*.gbsnap") // it did get one
+		lastMatch(t, crash, "*.gbsnap") // fails unless the replica received a snapshot
 	})
 }

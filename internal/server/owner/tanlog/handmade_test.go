@@ -14,7 +14,7 @@ import (
 	"testing"
 )
 
-// uvarints writes what manifests and indexes consist of.
+// uvarints encodes numbers as manifests and indexes do.
 func uvarints(all ...uint64) (b []byte) {
 	for _, n := range all {
 		b = binary.AppendUvarint(b, n)
@@ -27,13 +27,14 @@ func recordFile(records ...[]byte) []byte {
 	return b
 }
 
-// An index of one replica: entries 1 to 9 at offset 0 and 10 to 19 at second, no snapshot, the state at second.
+// indexOf returns the records of an index for one replica: entries 1 to 9 at offset 0, entries 10 to 19 and the state at offset
+// second, and no snapshot.
 func indexOf(log, second uint64) [][]byte {
 	return [][]byte{uvarints(1), uvarints(1, 1), uvarints(2, 1, 9, log, 0, 0, 10, 19, log, second, 0, 0),
 		uvarints(1, 0, 0, 0, 0, 0, 0), uvarints(1, 19, math.MaxUint64, log, second, 0, 0)}
 }
 
-// handmade is a directory with two log files, of which the first is finished.
+// handmade returns the files of a log directory with two log files, of which the first is finished.
 func handmade() map[string][]byte {
 	entry := bytes.Repeat([]byte{9}, 30)
 	return map[string][]byte{
@@ -81,7 +82,7 @@ func TestHandmadeLogs(t *testing.T) {
 	for _, c := range []struct {
 		what   string
 		change func(files)
-		why    string // part of the refusal, "" if it passes
+		why    string // a substring of the error; "" if Check must pass
 		torn   int
 	}{
 		{"as it is", func(files) {}, "", 0},
@@ -172,7 +173,7 @@ func encodeSnapshot(payload []byte) []byte {
 	return b
 }
 
-// Every altered byte of a snapshot is found, and so is every cut.
+// Every altered byte and every truncation of a snapshot is detected.
 func TestHandmadeSnapshots(t *testing.T) {
 	big := encodeSnapshot(append(bytes.Repeat([]byte{1}, snapshotBlockSize), make([]byte, snapshotBlockSize+1)...))
 	if err := checkSnapshot(bytes.NewReader(big), int64(len(big))); err != nil {

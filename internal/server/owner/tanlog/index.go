@@ -5,13 +5,13 @@ import (
 	"path/filepath"
 )
 
-// recordRef is where a record must begin, and the index that says so.
+// recordRef is an offset at which a record must begin, with the number of the index file that refers to it.
 type recordRef struct {
 	offset int64
 	index  uint64
 }
 
-// recordRefs collects what indexes say about log files that are still to be read.
+// recordRefs collects the references to log files that have not been checked yet.
 type recordRefs struct{ byLog map[uint64][]recordRef }
 
 func (p *recordRefs) take(log uint64) []recordRef {
@@ -20,37 +20,37 @@ func (p *recordRefs) take(log uint64) []recordRef {
 	return refs
 }
 
-// Ends that mark an index entry as one of the latest state or snapshot.
+// Values of indexEntry.end that mark the entry for the latest Raft state or snapshot.
 const (
 	stateEnd    = math.MaxUint64
 	snapshotEnd = math.MaxUint64 - 1
 )
 
-// indexEntry says where a log keeps the Raft entries from start to end, or the latest state or snapshot.
+// indexEntry gives the location of the Raft entries from start to end, or of the latest state or snapshot.
 type indexEntry struct{ start, end, log, offset, length uint64 }
 
-// An index has one record with the number of its replicas, and then four a replica.
+// An index begins with a record that holds the number of replicas. These four records follow for each replica.
 const (
 	replicaPart  = iota // shard and replica
 	entriesPart         // entries in this log file
-	snapshotPart        // latest snapshot, in this log file or an earlier
+	snapshotPart        // latest snapshot, in this log file or an earlier one
 	statePart           // latest state, likewise
 	partCount
 )
 
-// indexReader takes the records of the index of one log file.
+// indexReader parses the records of one log file's index.
 type indexReader struct {
 	log      uint64
 	manifest *manifest
 	refs     *recordRefs
-	final    bool // nothing was written after it: all that it points at must be there
+	final    bool // no later log file exists, so every file that the index refers to must be live
 
 	replicas uint64
 	records  uint64
 	snapshot uint64 // Raft index of the latest snapshot
 }
 
-// readIndex reads an index into r.places and returns the Raft index of the latest snapshot that it knows.
+// readIndex reads an index file, adds its references to r.refs, and returns the Raft index of the latest snapshot in it.
 func (c *checker) readIndex(dir string, r *indexReader) (uint64, error) {
 	path := filepath.Join(dir, indexName(r.log))
 	err := c.scanFinishedFile(path, true, func(begin, _ int64, data []byte) error { return r.readRecord(begin, data) })
@@ -65,7 +65,7 @@ func (c *checker) readIndex(dir string, r *indexReader) (uint64, error) {
 
 func (r *indexReader) readRecord(begin int64, data []byte) error {
 	d := decoder{data}
-	part := (r.records - 1) % partCount // of no meaning for the first record
+	part := (r.records - 1) % partCount // meaningless for the first record
 	first := r.records == 0
 	r.records++
 	ok := true
@@ -98,7 +98,7 @@ func (r *indexReader) readEntries(begin int64, part uint64, d decoder) error {
 		}
 	}
 	if ok {
-		_, ok = d.uvarint() // up to where the log was compacted
+		_, ok = d.uvarint() // the Raft index up to which the log was compacted
 	}
 	if !ok || !d.done() {
 		return corruptionf(begin, "cannot decode index record %d", r.records)
@@ -106,7 +106,7 @@ func (r *indexReader) readEntries(begin int64, part uint64, d decoder) error {
 	return nil
 }
 
-// addEntry notes where the record of an entry must begin.
+// addEntry validates an index entry and adds its offset to r.refs.
 func (r *indexReader) addEntry(begin int64, part uint64, e indexEntry) error {
 	if part != entriesPart && e.log == 0 {
 		return nil // no snapshot or state yet
@@ -128,7 +128,7 @@ func (r *indexReader) addEntry(begin int64, part uint64, e indexEntry) error {
 		if r.final {
 			return corruptionf(begin, "the index refers to log file %d, which %s does not list", e.log, r.manifest.name())
 		}
-		return nil // the state or snapshot was written anew since
+		return nil // a later log file has a newer state or snapshot
 	}
 	r.refs.byLog[e.log] = append(r.refs.byLog[e.log], recordRef{int64(e.offset), r.log})
 	return nil

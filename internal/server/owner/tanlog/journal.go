@@ -6,8 +6,8 @@ import (
 	"strconv"
 )
 
-// AppendRecord appends a record to b as it stands at an offset of a log. With it, a file that is not Dragonboat's is checked
-// like one that is: the journal of package logfile.
+// AppendRecord appends to b the encoding of a record that will be written at offset at of a file. It lets the journal of package
+// logfile use tan's record format, and so the same checks.
 func AppendRecord(b []byte, at int64, record []byte) []byte {
 	for first := true; ; first = false {
 		left := int(blockSize - at%blockSize)
@@ -35,7 +35,8 @@ func AppendRecord(b []byte, at int64, record []byte) []byte {
 	}
 }
 
-// ReadRecords gives each the whole records of such a file, if it is not damaged. Its end may be torn (TANLOG3, TANLOG6).
+// ReadRecords calls each for every complete record in a file that was written with AppendRecord. It verifies the whole file
+// first, so each is not called if the file is damaged. A torn tail is allowed (TANLOG3, TANLOG6).
 func ReadRecords(path string, each func(record []byte) error) error {
 	f, size, err := new(checker).open(path)
 	if err != nil {
@@ -52,7 +53,7 @@ func ReadRecords(path string, each func(record []byte) error) error {
 	return fileError(path, err)
 }
 
-// Dir is the name of the directory that has the logs of a replica.
+// Dir returns the name of the directory that holds a replica's log files.
 func Dir(shard, replica uint64) string {
 	return "node-" + strconv.FormatUint(shard, 10) + "-" + strconv.FormatUint(replica, 10)
 }

@@ -23,7 +23,7 @@ func TestAppendRecordWritesAsTanDoes(t *testing.T) {
 	})
 }
 
-// A damaged file gives no record at all: nothing is built upon the part before the damage.
+// A damaged file yields no records at all, so the caller never acts on the part before the damage.
 func TestReadRecords(t *testing.T) {
 	whole, ends := encode([][]byte{bytes.Repeat([]byte("a"), 600), bytes.Repeat([]byte("b"), 600), bytes.Repeat([]byte("c"), 2000)})
 	fill := bytes.Repeat(RoomMark(), 1024)

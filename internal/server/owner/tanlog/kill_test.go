@@ -14,8 +14,8 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-// childEnv makes the test program a node: it opens the directory that it names, says what it counts and
-// then writes and takes snapshots until it is killed.
+// childEnv makes the test binary run as a node. The node opens the directory that the variable names, prints its entry count, and
+// then writes entries and takes snapshots until it is killed.
 const childEnv = "TANLOG_TEST_NODE"
 
 func TestMain(m *testing.M) {
@@ -29,15 +29,15 @@ func TestMain(m *testing.M) {
 	rnd := newRand(uint64(os.Getpid()))
 	data := randomBytes(rnd, 4<<20)
 	for i := 1; ; i++ {
-		n := rnd.IntN(len(data)) >> rnd.IntN(12) // the large ones take long enough to be hit
+		n := rnd.IntN(len(data)) >> rnd.IntN(12) // large writes last long enough for a kill to interrupt them
 		fmt.Println(s.write(data[:n+1]))
 		if i%4 == 0 {
-			s.snapshot() // which lets old log files and snapshots go
+			s.snapshot() // allows old log files and snapshots to be deleted
 		}
 	}
 }
 
-// childT fails by ending the process.
+// childT is a testing.TB whose Fatal exits the process.
 type childT struct{ testing.TB }
 
 func (*childT) Helper()        {}
@@ -47,8 +47,8 @@ func (*childT) Fatal(args ...any) {
 	os.Exit(3)
 }
 
-// runAndKill starts a node in dir and kills it a while after it acknowledged that many entries. It returns
-// what it counted first and last.
+// runAndKill starts a node in dir, waits for the given number of acknowledged entries and then for pause, and kills it. It
+// returns the first and last entry counts that the node printed.
 func runAndKill(t *testing.T, dir string, acknowledged int, pause time.Duration) (first, last uint64) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
@@ -73,7 +73,7 @@ func runAndKill(t *testing.T, dir string, acknowledged int, pause time.Duration)
 		}
 		if i == acknowledged {
 			time.Sleep(pause)
-			_ = cmd.Process.Kill() // in the middle of a later write, for nobody waits for it
+			_ = cmd.Process.Kill() // the node keeps writing, so this interrupts a later write
 		}
 	}
 	_ = cmd.Wait() // it was killed
@@ -83,7 +83,7 @@ func runAndKill(t *testing.T, dir string, acknowledged int, pause time.Duration)
 	return first, last
 }
 
-// Kill after kill, all that was acknowledged stays, and Check never refuses.
+// Across repeated kills, no acknowledged entry is lost and Check never reports damage.
 func TestKilledNodesPass(t *testing.T) {
 	slow.Long(t)
 	dir := filepath.Join(t.TempDir(), "node")
@@ -100,8 +100,8 @@ func TestKilledNodesPass(t *testing.T) {
 	t.Logf("%d entries, %d torn ends in 10 kills", last, torn)
 }
 
-// A power failure may leave a last record of which zeros took the place of what did not reach the
-// disk. Dragonboat does not start from one, so Check may as well say why.
+// A power failure may leave zeros in place of the unwritten part of the last record. Dragonboat does not start from such a log,
+// so Check refuses it with an explanation.
 func TestZerosInLastRecord(t *testing.T) {
 	slow.Skip(t)
 	dir := filepath.Join(t.TempDir(), "node")

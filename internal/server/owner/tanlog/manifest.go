@@ -15,13 +15,13 @@ const (
 	newFileTag  = 3
 )
 
-// manifest is what the records of a manifest add up to.
+// manifest is the state that results from applying all records of a manifest file.
 type manifest struct {
 	number  uint64
 	live    map[uint64]bool // log files in use
-	dropped map[uint64]bool // log files that were, and may still lie around
+	dropped map[uint64]bool // removed log files, which may still exist on disk
 	records int
-	end     int64 // of its last whole record
+	end     int64 // the end of the last complete record
 }
 
 func (m *manifest) name() string { return manifestName(m.number) }
@@ -57,8 +57,8 @@ func (c *checker) readManifest(dir string) (*manifest, error) {
 		return nil, err
 	}
 	m.end = t.end
-	// The first manifest begins with one record. Each later one is named by CURRENT only after it
-	// got a second, the change for which it was made.
+	// The first manifest starts with one record. CURRENT points to a later manifest only after that has a second record: the edit
+	// for which it was created.
 	if m.records < 1 || m.number > 1 && m.records < 2 {
 		return nil, damagef(path, t.end, "the manifest is incomplete: it ends after %d records", m.records)
 	}
@@ -68,7 +68,7 @@ func (c *checker) readManifest(dir string) (*manifest, error) {
 	return m, nil
 }
 
-// apply takes one record, which begins at an offset.
+// apply applies one record. begin is its offset, for error messages.
 func (m *manifest) apply(begin int64, data []byte) error {
 	m.records++
 	d := decoder{data}
@@ -99,7 +99,7 @@ func (m *manifest) apply(begin int64, data []byte) error {
 	return nil
 }
 
-// decoder reads the variable-length numbers of manifests and indexes.
+// decoder reads the varints that make up manifests and indexes.
 type decoder struct{ b []byte }
 
 func (d *decoder) done() bool { return len(d.b) == 0 }

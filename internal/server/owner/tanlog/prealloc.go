@@ -5,23 +5,22 @@ import (
 	"io"
 )
 
-// fillPattern is what a log's file repeats, from its beginning, where it has room for what comes. A letter is no type of
-// a chunk, so room begins no record; and it is nothing that a disk makes up when it loses something.
+// fillPattern fills the preallocated space of a log file. It repeats, aligned to the start of the file. None of its bytes is a
+// valid chunk type, so it cannot be parsed as a record, and unlike zeros it is not something that a disk returns for lost data.
 const fillPattern = "room for the log"
 
-// RoomMark is what the owner of a log repeats where nothing is written yet (package logfile).
+// RoomMark returns the pattern with which package logfile fills preallocated space.
 func RoomMark() []byte { return []byte(fillPattern) }
 
-const diskSector = 512 // what a disk writes wholly or not at all
+const diskSector = 512 // the unit that a disk writes atomically
 
-// maxCommitRecordBytes is how many bytes of unsynced records may come before an entry in the same write. Such a record only advances the
-// commit index, and has about 35 bytes.
+// maxCommitRecordBytes is how many bytes of unsynced records may precede an entry in the same write. Such a record only advances
+// the commit index, and has about 35 bytes.
 const maxCommitRecordBytes = 256
 
-// checkPreallocatedTail judges what follows the last whole record of a log, at end, if it is not the beginning of a record: room, which
-// says that there is nothing, or what a power failure left of a write into room. The disk had sectors of that write and not
-// others, in any order; what it had not is room still. That is how an unfinished write differs from an altered record,
-// of which every sector is there. ok is false if it is neither.
+// checkPreallocatedTail examines the bytes after the last complete record, which ends at end. ok is true if they are untouched
+// preallocated space, or a torn write into such space. A power failure can persist any subset of a write's sectors, and the
+// others still hold the fill pattern. That distinguishes a torn write from a damaged record, all of whose sectors were written.
 func checkPreallocatedTail(file io.ReaderAt, size, end int64) (t tail, ok bool, err error) {
 	stop, err := endOfWrittenData(file, size, end)
 	if err != nil {
@@ -34,7 +33,7 @@ func checkPreallocatedTail(file io.ReaderAt, size, end int64) (t tail, ok bool, 
 	return tail{end: end, torn: true, preallocated: true, why: "sectors of the last record were not written"}, ok, err
 }
 
-// endOfWrittenData is where the room begins in which a file ends, end at least.
+// endOfWrittenData returns the offset from which the file contains only the fill pattern, but not less than end.
 func endOfWrittenData(file io.ReaderAt, size, end int64) (int64, error) {
 	block := make([]byte, blockSize)
 	for to := size; to > end; {
@@ -53,21 +52,24 @@ func endOfWrittenData(file io.ReaderAt, size, end int64) (int64, error) {
 	return end, nil
 }
 
-// isTornWrite says whether a write into room that went from end to stop, or beyond, was not finished: at least a sector of it
-// is room, the others are not, and no record begins behind the first one that is. A write that used up the room was to make
-// the file longer as well: then the last sector of the file may be there, and what lacks is before it. If the write's first
-// sector lacks, records may begin within commitRun bytes: they were part of the same write.
+// isTornWrite reports whether the bytes from end to stop are the remains of a torn write into preallocated space. The write may
+// have extended past stop. At least one of its sectors must still hold the fill pattern, no other sector may consist mostly of
+// the pattern, and no record may begin after the write's first one.
+//
+// A write that used up the preallocated space was also meant to extend the file. The file's last sector may then have been
+// written, and the missing sector must come before it. If the write's first sector is missing, records may begin within
+// maxCommitRecordBytes of end, because they were part of the same write.
 func isTornWrite(file io.ReaderAt, size, end, stop int64) (bool, error) {
 	begin := end
 	if left := blockSize - end%blockSize; left < headerSize {
-		begin += left // the end of a block that is too short for a header
+		begin += left // skip the padding at the end of a block
 	}
 	block := make([]byte, blockSize)
 	written, missing, lastBegin := 0, 0, begin
 	for at := end; at < stop; {
 		from := at / blockSize * blockSize
 		to := min(from+blockSize, stop)
-		b := block[:min(from+blockSize, size)-at] // past stop, because a record's last bytes may look like room
+		b := block[:min(from+blockSize, size)-at] // read past stop, because a record's last bytes may match the fill pattern
 		if err := readAt(file, b, at); err != nil {
 			return false, err
 		}
@@ -80,7 +82,7 @@ func isTornWrite(file io.ReaderAt, size, end, stop int64) (bool, error) {
 				if p == end {
 					lastBegin = end + maxCommitRecordBytes
 				}
-			case 2*fill > len(part): // bytes were altered where nothing was written
+			case 2*fill > len(part): // mostly fill: damage to a sector that was never written
 				return false, nil
 			}
 			written += len(part) - fill
@@ -108,12 +110,13 @@ func isTornWrite(file io.ReaderAt, size, end, stop int64) (bool, error) {
 	return continuesInUnwrittenSectors(file, size, begin, stop)
 }
 
-// continuesInUnwrittenSectors says whether a record that begins at p goes on in the sectors behind stop, which are room.
+// continuesInUnwrittenSectors reports whether the record that begins at p extends into the sectors after stop, which hold only
+// the fill pattern.
 func continuesInUnwrittenSectors(file io.ReaderAt, fileSize, p, stop int64) (bool, error) {
 	sectors := (stop + diskSector - 1) / diskSector * diskSector
 	block := make([]byte, blockSize)
 	for p+headerSize <= stop {
-		rest := block[:min(fileSize, p/blockSize*blockSize+blockSize)-p] // a record's last bytes may look like room
+		rest := block[:min(fileSize, p/blockSize*blockSize+blockSize)-p] // a record's last bytes may match the fill pattern
 		if err := readAt(file, rest, p); err != nil {
 			return false, err
 		}
@@ -134,7 +137,7 @@ func continuesInUnwrittenSectors(file io.ReaderAt, fileSize, p, stop int64) (boo
 	return p+headerSize > sectors, nil
 }
 
-// countFillBytes counts the bytes of b, at an offset of a file, that are as room has them.
+// countFillBytes returns how many bytes of b, which was read at file offset at, match the fill pattern.
 func countFillBytes(b []byte, at int64) (n int) {
 	for i, c := range b {
 		if c == fillPattern[(at+int64(i))%int64(len(fillPattern))] {

@@ -13,7 +13,7 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-// withFill is a file of records with room behind them, as the owner of a log writes it.
+// withFill appends the fill pattern to file as package logfile does: up to the next sector boundary, and then extra bytes more.
 func withFill(file []byte, extra int) []byte {
 	file = slices.Clip(file)
 	for n := (len(file)+diskSector-1)/diskSector*diskSector + extra; len(file) < n; {
@@ -31,7 +31,7 @@ func scanLog(file []byte) (records int, t tail, err error) {
 	return records, t, err
 }
 
-// TANLOG6: room behind the records is no damage and no tear, and is where they end.
+// TANLOG6: preallocated space after the records is neither damage nor a torn tail, and the scanner reports where it begins.
 func TestPreallocatedSpaceIsNotDamage(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		file, ends := encode(drawRecords(t))
@@ -46,21 +46,22 @@ func TestPreallocatedSpaceIsNotDamage(t *testing.T) {
 	}
 }
 
-// TANLOG6: a power failure leaves any sectors of a write into room. Everything before that write is read, and it is said where
-// it ends.
+// TANLOG6: a power failure can persist any subset of a write's sectors. The scanner reads all earlier records and reports where
+// they end.
 func TestTornWriteIntoPreallocatedSpace(t *testing.T) {
 	slow.Skip(t)
 	torn := 0
 	rapid.Check(t, func(t *rapid.T) {
 		file, ends := encode(drawRecords(t))
-		begin := 0 // of the record that is being written
+		begin := 0 // the start of the record that is being written
 		if len(ends) > 1 {
 			begin = int(ends[len(ends)-2])
 		}
 		whole := withFill(file, 64*diskSector)
 		image := withFill(file[:begin:begin], 0)
 		image = withFill(image, len(whole)-len(image))
-		// A write that uses up the room goes on behind the file's end, and is longer only once all of it is there.
+		// A write that uses up the preallocated space extends past the end of the file, which grows only once the write is
+		// complete.
 		if length := rapid.IntRange(len(withFill(file[:begin:begin], 0))/diskSector, len(whole)/diskSector).Draw(t, "length"); rapid.Bool().Draw(t, "to its end") {
 			whole, image = whole[:length*diskSector], image[:length*diskSector]
 		}
@@ -91,7 +92,7 @@ func TestTornWriteIntoPreallocatedSpace(t *testing.T) {
 	}
 }
 
-// TANLOG6: with room behind, too, an altered byte is damage, wherever it is, and so are zeros in the place of a sector.
+// TANLOG6: in a file with preallocated space, an altered byte anywhere is still damage, and so is a zeroed sector.
 func TestDamageInPreallocatedLog(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		file, ends := encode(drawRecords(t))
@@ -109,7 +110,7 @@ func TestDamageInPreallocatedLog(t *testing.T) {
 				at += left
 			}
 			image[at+4+rapid.IntRange(0, 1).Draw(t, "byte")] ^= rapid.ByteRange(1, 255).Draw(t, "mask")
-		case "room": // as `corrupt` does, anywhere
+		case "room": // anywhere in the preallocated space, as the `corrupt` command does
 			rnd := newRand(rapid.Uint64().Draw(t, "room"))
 			for range rapid.IntRange(1, 8).Draw(t, "bytes") {
 				image[len(file)+rnd.IntN(len(image)-len(file))] ^= byte(1 + rnd.IntN(255))
@@ -117,7 +118,7 @@ func TestDamageInPreallocatedLog(t *testing.T) {
 			if bytes.Equal(image, withFill(file, 3*diskSector)) {
 				t.Skip("altered twice")
 			}
-		case "into room": // with a whole record behind it
+		case "into room": // a sector reverts to the fill pattern, and a complete record follows
 			if len(ends) < 2 || ends[len(ends)-2] < diskSector {
 				t.Skip("there is none")
 			}
@@ -143,7 +144,8 @@ func TestDamageInPreallocatedLog(t *testing.T) {
 	})
 }
 
-// onlyAtSectorEdges reports whether each byte after end that is not room is less than a header away from a sector boundary.
+// onlyAtSectorEdges reports whether every byte after end that differs from the fill pattern is less than a header's length from a
+// sector boundary.
 func onlyAtSectorEdges(image []byte, end int) bool {
 	for at := end; at < len(image); at++ {
 		if in := at % diskSector; countFillBytes(image[at:at+1], int64(at)) == 0 && in >= headerSize && diskSector-in >= headerSize {
@@ -176,7 +178,7 @@ func TestTornWriteLeavesLessThanAHeader(t *testing.T) {
 	}
 }
 
-// TANLOG6: a log that is finished may have room, and nothing torn; the index still knows what must be there.
+// TANLOG6: a finished log may have preallocated space, but must still contain every record that its index refers to.
 func TestPreallocatedSpaceInFinishedLogs(t *testing.T) {
 	for name, c := range map[string]struct {
 		log    string
@@ -206,7 +208,7 @@ func TestPreallocatedSpaceInFinishedLogs(t *testing.T) {
 	}
 }
 
-// Cut at its room, a log is what it was without, for Dragonboat, too.
+// Dragonboat reads all entries of a log that was truncated where Report.Room says.
 func TestDragonboatReadsTruncatedLog(t *testing.T) {
 	slow.Skip(t)
 	live, _, killed := makeImages(t)
@@ -229,7 +231,7 @@ func TestDragonboatReadsTruncatedLog(t *testing.T) {
 	expectEntriesAfterStart(t, live, killed, all)
 }
 
-// TANLOG6: an altered length is damage also where the record ends in the very byte that room would have there.
+// TANLOG6: an altered length is damage even if the record's last byte matches the fill pattern.
 func TestAlteredLengthOfRecordEndingInFillByte(t *testing.T) {
 	record := []byte("12345678")
 	record[len(record)-1] = fillPattern[(headerSize+len(record)-1)%len(fillPattern)]
@@ -242,7 +244,7 @@ func TestAlteredLengthOfRecordEndingInFillByte(t *testing.T) {
 	}
 }
 
-// TANLOG6: a whole record after a lost sector shows damage, also if its last byte is the one that room would have there.
+// TANLOG6: a complete record after a lost sector shows damage, even if its last byte matches the fill pattern.
 func TestLostSectorBeforeRecordEndingInFillByte(t *testing.T) {
 	file := AppendRecord(nil, 0, make([]byte, 2*diskSector))
 	record := []byte("12345678")

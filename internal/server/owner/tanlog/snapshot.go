@@ -16,12 +16,12 @@ import (
 
 const (
 	snapshotHeaderSize  = 1 << 10
-	snapshotTrailerSize = 16      // bytes of blocks with their checksums 8, magic 8
-	snapshotBlockSize   = 2 << 20 // followed by a checksum of 4 bytes; the last one may be shorter
+	snapshotTrailerSize = 16      // 8 bytes for the total size of the blocks and their checksums, 8 bytes of magic
+	snapshotBlockSize   = 2 << 20 // each block is followed by a 4-byte checksum; the last block may be shorter
 	snapshotFormat      = 2
 	checksumSize        = 4
 
-	digestSize  = 8       // of a flag file
+	digestSize  = 8       // size of a flag file's digest
 	maxFlagFile = 1 << 20 // bytes; what Dragonboat writes there is far smaller
 )
 
@@ -29,7 +29,7 @@ var snapshotMagic = []byte{0x3F, 0x5B, 0xCB, 0xF1, 0xFA, 0xBA, 0x81, 0x9F}
 
 func snapshotDir(index uint64) string { return fmt.Sprintf("snapshot-%016X", index) }
 
-// checkSnapshots checks the finished snapshots of a replica. Dragonboat removes the unfinished ones.
+// checkSnapshots checks the completed snapshots of a replica. Dragonboat removes incomplete ones.
 func (c *checker) checkSnapshots(dir string, r *replica) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -48,7 +48,7 @@ func (c *checker) checkSnapshots(dir string, r *replica) error {
 		}
 		file := filepath.Join(dir, e.Name(), e.Name()+".gbsnap")
 		if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) {
-			continue // a crash came while Dragonboat removed it; if it is the one needed, replicasAgree says so
+			continue // a crash interrupted its removal; checkReplicas reports it if the log needs it
 		}
 		if err := c.checkSnapshotFiles(file); err != nil {
 			return err
@@ -62,7 +62,7 @@ func (c *checker) checkSnapshotFiles(path string) error {
 	for _, name := range []string{"snapshot.metadata", "dragonboat.snapshot.message"} {
 		path := filepath.Join(filepath.Dir(path), name)
 		if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
-			continue // the first is not written for a snapshot that was received, the second goes when the log knows it
+			continue // a received snapshot has no metadata file, and the message file is removed once the log records the snapshot
 		}
 		if err := c.checkFlagFile(path); err != nil {
 			return err
@@ -76,7 +76,7 @@ func (c *checker) checkSnapshotFiles(path string) error {
 	return fileError(path, checkSnapshot(f, size))
 }
 
-// checkSnapshot reads a snapshot of that many bytes: header, blocks, tail.
+// checkSnapshot verifies the header, blocks and trailer of a snapshot file of the given size.
 func checkSnapshot(r io.Reader, size int64) error {
 	blocks := size - snapshotHeaderSize - snapshotTrailerSize
 	if blocks < 0 {
@@ -107,7 +107,7 @@ func checkSnapshot(r io.Reader, size int64) error {
 	return nil
 }
 
-// checkSnapshotBlocks reads the blocks and returns the checksum over their checksums.
+// checkSnapshotBlocks verifies each block, and returns the checksum of the blocks' checksums.
 func checkSnapshotBlocks(r io.Reader, left int64) ([]byte, error) {
 	at := int64(snapshotHeaderSize)
 	all, one := crc32.NewIEEE(), crc32.NewIEEE()
@@ -135,7 +135,7 @@ func checkSnapshotBlocks(r io.Reader, left int64) ([]byte, error) {
 	return all.Sum(nil), nil
 }
 
-// Fields of a snapshot's header, in the numbers that protocol buffers give a field and its form.
+// Protocol buffer tags (field number and wire type) of the snapshot header's fields.
 const (
 	headerChecksumTag = 5<<3 | 2
 	blocksChecksumTag = 6<<3 | 2
@@ -143,8 +143,8 @@ const (
 	formatTag         = 8 << 3
 )
 
-// checkSnapshotHeader checks the header and returns the checksum over the blocks' checksums. Its own
-// checksum was taken before it was put in, so it is cut out again.
+// checkSnapshotHeader verifies the header, and returns the expected checksum of the blocks' checksums. Dragonboat computes the
+// header's own checksum before it adds that field, so the field is excluded here.
 func checkSnapshotHeader(head []byte) ([]byte, error) {
 	size := binary.LittleEndian.Uint64(head)
 	if size > snapshotHeaderSize-8-checksumSize {
@@ -156,7 +156,7 @@ func checkSnapshotHeader(head []byte) ([]byte, error) {
 	}
 	var own, blocks []byte
 	var format, kind uint64
-	ownStart, ownEnd := 0, 0 // from where to where the header's own checksum is
+	ownStart, ownEnd := 0, 0 // the range of the header's own checksum field
 	d := decoder{body}
 	for !d.done() {
 		from := len(body) - len(d.b)
@@ -191,7 +191,7 @@ func checkSnapshotHeader(head []byte) ([]byte, error) {
 	return blocks, nil
 }
 
-// checkFlagFile checks a file that begins with a digest of the rest.
+// checkFlagFile verifies a file that begins with a digest of its remaining content.
 func (c *checker) checkFlagFile(path string) error {
 	f, _, err := c.open(path)
 	if err != nil {
