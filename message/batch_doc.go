@@ -1,7 +1,7 @@
 // # 25. Batches
 //
 // BATCH and GATHER carry up to MaxElements independent operations of one kind to one company. Value is that kind, and Data
-// has the elements. Numbers are varints, and keys and data follow their lengths.
+// has the elements. Numbers are varints, and keys and data are length-prefixed.
 //
 //	request  value   fields of an element
 //	BATCH    MALLOC  size

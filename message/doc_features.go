@@ -1,269 +1,298 @@
 // # 14. Watching a cluster
 //
-// A viewer keeps a PULSE open with each node. A node keeps no list of viewers: it answers when it has news that is newer
-// than value, and otherwise after size milliseconds, 10000 at most. News is that a company has another leader or none, that
-// a node asks for votes or gives one, that a node is believed dead or alive again, and that the directory has changed.
+// A viewer long-polls each node with PULSE. A node keeps no list of viewers: it replies when it has an event newer than value,
+// and otherwise after size milliseconds, at most 10000. An event occurs when a company changes or loses its leader, when a node
+// requests or casts a vote, when a node is declared dead or alive again, and when the directory changes.
 //
-// The answer's value is the number of the node's last news, which the next question has as its value. A question with value 0
-// is answered at once. The data is a Pulse: what STATUS says, the operations of the last second, and the votes since the
-// news of the question. While nobody asks, nodes note neither votes nor operations for it, so the first answer has none.
+// The reply's value is the number of the node's latest event, which the viewer sends as the value of its next request. A node
+// replies to value 0 immediately. The reply's data is a Pulse: the result of STATUS, the operations of the last second, and the
+// votes since the event in the request. A node records votes and operations only while it has viewers, so the first reply has
+// none.
 //
-// A viewer waits 50 ms between two questions to a node. A node that is busy with 256 open questions answers Busy, and an
-// older one, which does not know the operation, answers InvalidArgument: then ask for STATUS, once a second.
+// A viewer waits 50 ms between two requests to a node. A node with 256 pending requests replies Busy. An older node, which does
+// not know the operation, replies InvalidArgument; the viewer then polls STATUS once a second.
 //
 // # 15. Snapshots
 //
-// A snapshot is the heap at one instant. Who takes one has all companies hold still, and when all do, has each keep what it
-// is. Token is the same random number in all of it:
+// A snapshot is a point-in-time copy of the heap. The client that takes one first freezes all companies. When all are frozen, it
+// makes each capture its state. Token is the same random number in all these requests:
 //
-//	SNAP  company, token, value 1, length   nothing in the company changes any more, for at most length milliseconds; 0: until it
-//	                                        is let go. Requests that would change it are answered Busy. The answer is Leased while
-//	                                        somebody may have newer bytes than the company
-//	      value 2                           each owner keeps the company as it is, and it goes on. Stale: the hold had ended, so
-//	                                        the attempt is void. Value 3: it is held on
-//	      value 4                           the company goes on
-//	KEPT  company, token, size              to an owner: waits up to size milliseconds until it has on its disk what was cut. The
-//	                                        answer's data (Kept, JSON) has the name of that image
+//	SNAP  company, token, value 1, length   freezes the company for at most length milliseconds or, with 0, until it is
+//	                                        unfrozen. The reply to a request that would change it is Busy. The reply to this
+//	                                        step is Leased while a lease holder may have newer data than the company
+//	      value 2                           each owner captures the company's state, and the company is unfrozen. Stale: the
+//	                                        freeze had ended, so the attempt is void. Value 3: the same, but it stays frozen
+//	      value 4                           unfreezes the company
+//	KEPT  company, token, size              to an owner: waits up to size milliseconds until the capture is on its disk. The
+//	                                        reply's data (Kept, JSON) has the hash of that image
 //
-// An image is a tree of pieces, each named by the SHA-256 of what is in it: package image has their encoding. The snapshot's
-// own piece is a list of the images of its companies, with a SnapshotRecord as text (JSON). Its name is the snapshot's.
-// If the snapshot has registers, the record has version 2, and the list ends with their root, as company 0.
+// An image is a tree of content-addressed chunks, each identified by the SHA-256 of its content. Package image defines their
+// encoding. A snapshot's root chunk lists the images of its companies, and its text is a SnapshotRecord (JSON). Its hash is the
+// snapshot's ID. If the snapshot has registers, the record has version 2, and the list ends with their root, as company 0.
 //
-//	STORE  token, data                      to a node: data is the body of a snapshot's own piece. From now on the node keeps the
-//	                                        snapshot, with those of its companies that it has. An owner of company 0 first
-//	                                        fetches the registers, from node length-1 if length is not 0
-//	       value 1, size                    data are pieces of a snapshot that comes from a file, in the file's order, size of them
-//	                                        have come before. The answer's value is how many bytes were new so far. Without data more
-//	                                        will come: when nothing has come for two minutes, the node forgets them
-//	       value 2                          it forgets them now
-//	KEEP   data                             to company 0: the snapshot (Snapshot, JSON) is on the list
-//	FORGET data                             to company 0: the snapshot with that id is not, and nodes delete it
-//	FETCH  data: names, 32 bytes each       to a node: the pieces with these names, as many as it can read quickly and fit into the
-//	                                        answer's data; value says how many. Missing: the node does not have the next one
-//	KEPT   without a token                  what the node has of all snapshots (JSON), or of the one whose id is in data
-//	CHECK  data                             to a node: reads all that it has of the snapshot with that id, and mends from others what is
-//	                                        damaged. The answer is a Checked (JSON)
-//	RESTORE   data                          to company 0: the companies begin anew as data (Restore, JSON) says, if the epoch is still
-//	                                        the one that it names. Value 1: nothing but a new epoch, so that no restore which
-//	                                        was planned before is done any more
-//	SCHEDULE  data                          to company 0: who leads it takes snapshots as data (Schedule, JSON) says. If that
-//	                                        names a directory, every node writes them there as files
+//	STORE  token, data                      to a node: data is the body of a snapshot's root chunk. From now on, the node retains
+//	                                        the snapshot, with those of its companies that the node has. An owner of company 0
+//	                                        first fetches the registers, from node length-1 if length is not 0
+//	       value 1, size                    uploads a snapshot file: data has its chunks in file order, and size chunks were sent
+//	                                        before. The reply's value is the number of new bytes so far. Empty data is a
+//	                                        keepalive: the node discards an upload after two minutes without a request
+//	       value 2                          discards the upload now
+//	KEEP   data                             to company 0: adds the snapshot (Snapshot, JSON) to the list
+//	FORGET data                             to company 0: removes the snapshot with that ID from the list, and nodes delete it
+//	FETCH  data: hashes, 32 bytes each      to a node: returns these chunks, as many as it can read quickly and fit into the
+//	                                        reply's data; value is their number. Missing: the node does not have the next one
+//	KEPT   without a token                  returns what the node stores of all snapshots (JSON), or of the one whose ID is in data
+//	CHECK  data                             to a node: scrubs its chunks of the snapshot with that ID, and repairs damaged ones
+//	                                        from other nodes. The reply is a Checked (JSON)
+//	RESTORE   data                          to company 0: restarts the companies as data (Restore, JSON) describes, if the
+//	                                        directory still has the epoch given there. Value 1 only starts a new epoch, which
+//	                                        cancels all restores that were planned before
+//	SCHEDULE  data                          to company 0: its leader takes snapshots as data (Schedule, JSON) says. If that
+//	                                        names a file system directory, every node writes them there as files
 //
-// # 16. Who must have a change
+// # 16. Acknowledgments
 //
-// A change is acknowledged when a majority of its company's owners has it on disk and the leader has applied it. In a
-// cluster whose setting acks is "all", and for allocations that were made with length 2, the answer waits until every owner
-// that votes has applied it. Length 1 makes an allocation for which a majority is always enough, and 0 one that goes by the
-// setting. RESERVE and COMMIT have the length of their allocation.
+// A change is acknowledged when a majority of its company's owners has it on disk and the leader has applied it. If the cluster's
+// setting acks is "all", or the allocation was created with length 2, the reply waits until every voting owner has applied it.
+// Length 1 creates an allocation for which a majority is always enough, and length 0 one that follows the setting. RESERVE and
+// COMMIT carry the length of their allocation.
 //
-// If an owner lacks the change for long, the leader answers Retry. Index is then that of the change, and data lists the
-// nodes that lack it (JSON). The change is made and stays. The client sends the request again, with its number, for as long
-// as it wants to wait. Owners that leave the company are not waited for.
+// If an owner lags for too long, the leader replies Retry, with the change's index in index and the lagging nodes in data (JSON).
+// The change is committed and will not be undone. The client resends the request with the same number for as long as it is
+// willing to wait. The leader does not wait for owners that are leaving the company.
 //
-// APPLIED asks an owner, replica value of company, to answer when it has applied entry index. The answer's index is that of
-// the last entry that it has applied. Length 1 in a WRITE or OUTCOME asks for an answer as soon as a majority has it.
+// APPLIED asks an owner, replica value of company, to reply when it has applied entry index. The reply's index is that of its
+// last applied entry. Length 1 in a WRITE or OUTCOME requests a reply as soon as a majority has the change.
 //
 // # 17. Transactions
 //
-// A transaction is a list of items for each company that it touches: checks of what its client has read, and changes. Either
-// all checks hold and all changes are made, in all companies at one instant, or nothing happens. Item has their encoding.
+// Transactions are optimistic. A transaction has a list of items for each company that it touches: checks that validate what the
+// client has read, and changes. If all checks pass, all changes are applied atomically across the companies. Otherwise nothing
+// changes. AppendItem defines the encoding of an Item.
 //
-//	CHANGE  company, data             one company: done in one entry. Conflict names the check that failed: value is its number
+//	CHANGE  company, data             commits a single-company transaction in one entry. Conflict: value is the number of the
+//	                                  check that failed
 //
-// Over several companies one of them is the home. A transaction is named by the client's CHANGE request:
+// A transaction over several companies uses two-phase commit. One company, the home, is the coordinator, and the others are
+// participants. The client's CHANGE request identifies the transaction:
 //
-//	PLEDGE  company, txn, value, data to all but the home, which value names: checked here and now, and kept. What is checked stays
-//	                                  as it is until the home has decided, and what is changed is neither read nor changed.
-//	                                  length 2 in the answer: every owner must have it before it is acknowledged
-//	CHANGE  company, txn, blocks, data, index  to the home: checks, changes and decides in one entry. blocks names the other
-//	                                  companies. index is any of the home's from when the transaction began: Aborted means that
-//	                                  the heap was restored since, or that others gave the transaction up
-//	FULFIL  company, txn              to the others: what was pledged is done. From format 6 on, length is the last key's version
-//	FINISH  company, txn              to the home: all have done it
+//	PLEDGE  company, txn, value, data prepare, to each participant; value is the home. Validates and stores the items. Until
+//	                                  the home decides, checked data cannot change, and data to be changed can be neither read
+//	                                  nor changed. Length 2 in the reply: every owner must have it before it is acknowledged
+//	CHANGE  company, txn, blocks, data, index  to the home: validates, applies and decides in one entry. Blocks lists the
+//	                                  participants. Index is any log index of the home from when the transaction began. Aborted
+//	                                  means that the heap was restored since, or that others aborted the transaction
+//	FULFIL  company, txn              commit, to each participant: applies the prepared items. From format 6 on, length is the
+//	                                  last key's version
+//	FINISH  company, txn              to the home: all participants have committed
 //
-// A PLEDGE whose only item is a CheckKeys of size 0 locks that range of keys against new changes. From format 6 on, it is
-// granted even while earlier pledges change keys in the range.
+// A PLEDGE whose only item is a CheckKeys of size 0 locks that key range against new changes. From format 6 on, it is granted
+// even while transactions that were prepared earlier change keys in the range.
 //
-// From format 6 on, each entry has a work budget. A CHANGE or PLEDGE that exceeds what is left of it is answered Busy.
+// From format 6 on, each entry has a work budget. The reply to a CHANGE or PLEDGE that exceeds the remaining budget is Busy.
 //
-// ABORT gives a pledge up, and OUTCOME asks the home, as in section 5. A READ that meets changes which are pledged is answered
-// Retry. Its data has the bytes as they are without those, and behind them each transaction (Doubt). The bytes are the answer if
-// a LOOK at the home of each then finds it undecided: value 0. If one has committed, value 1, FULFIL it here, and read again. Value 2:
-// it is over. Read again; if it is still in the way, it was given up, and the bytes are right.
+// ABORT aborts a prepared transaction, and OUTCOME asks the home for its decision, as in section 5. The reply to a READ that
+// overlaps prepared changes is Retry. Its data has the bytes without those changes, followed by each in-doubt transaction
+// (Doubt). The client then sends a LOOK to the home of each, and acts on the reply's value:
 //
-//	LOOK    company, data             checks alone, without an entry. The answer's index is that of the last change to what was
-//	                                  checked, or a later one
-//	LOOK    company                   the transactions that have pledges there, as a READ names them
+//   - 0: the transaction is undecided. If all are, the bytes are the result of the read.
+//   - 1: it has committed. Send FULFIL to the company that was read, and read again.
+//   - 2: it has ended. Read again. If it is still in the way, it was aborted, and the bytes are correct.
 //
-// A company also has keys with values. A key is up to 1024 bytes, and begins with the id of its table. Only transactions change keys:
-// length in the answer to a CHANGE is the version of the key that it set last; those that it set before have the versions just below.
+// LOOK also has these forms:
 //
-//	GET     company, data             the value of the key in data; value: its type; length: its version. Where there
-//	                                  is none that is 0, and value is the newest version of all keys
-//	SCAN    company, data             a CheckKeys item: rows of the keys from one on and before another, size of them at most;
-//	                                  bit 0 of length: more follow. value is a ScanMode, which the other bits of length repeat: rows
-//	                                  with deadlines; rows with values of at most size bytes together; or only a count (Tally)
+//	LOOK    company, data             validates checks without a log entry. The reply's index is that of the last change to the
+//	                                  checked data, or a later one
+//	LOOK    company                   lists the company's prepared transactions, encoded as in the reply to a READ
 //
-// Both are answered Retry, with transactions behind the value or rows, as a READ is. size says where those begin.
+// A company also stores keys with values. A key has up to 1024 bytes, and starts with the ID of its table. Only transactions
+// change keys. In the reply to a CHANGE, length is the version of the last key that it set. The keys that it set before have the
+// immediately preceding versions.
 //
-//	REFRESH company, data, size       CheckKey items: a row for each key that has another version (RefreshRow), with its value. size:
-//	                                  bytes that the rows may have, unless it is one; 0: versions are enough. The answer's value says
-//	                                  how many items were looked at, and length is the newest version of all keys
+//	GET     company, data             returns the value of the key in data, its type in value, and its version in length. If the
+//	                                  key does not exist, length is 0, and value is the newest version of all keys
+//	SCAN    company, data             data is a CheckKeys item. Returns at most the item's size rows of its half-open key range.
+//	                                  Bit 0 of length: more follow. Value is a ScanMode, which the other bits of length repeat: rows
+//	                                  with deadlines; rows with values of at most size bytes in total; or only a count (Tally)
 //
-// A key that a transaction is about to change has a row that says so. Ask for it with GET.
+// Like a READ, both can get the reply Retry. The in-doubt transactions then follow the value or the rows, at the offset in size.
+//
+//	REFRESH company, data, size       data has CheckKey items. Returns a row (RefreshRow) with the value for each key that has another
+//	                                  version. Size limits the bytes of the rows, unless there is only one; 0 requests only versions.
+//	                                  The reply's value is the number of items examined, and length is the newest version of all keys
+//
+// If a prepared transaction changes a key, its row says so, and the client must read the key with GET.
 //
 // From format 6 on, a key may have a deadline in Unix milliseconds. A SetKey sets it with a TTL or a deadline, and clears it
-// otherwise. An ExtendKey gives a key that exists a new TTL and keeps its version. A TTL counts from the time that the leader
+// otherwise. An ExtendKey gives an existing key a new TTL and keeps its version. A TTL counts from the time that the leader
 // stamps on the entry of the CHANGE or PLEDGE (Batch). A SetKey or DropKey with a version moves a key between companies.
 //
 //	REAP    company, data             from a leader into its log: up to 512 DropKey items. Each removes its key if the key still
 //	                                  has the item's version and deadline, and no prepared transaction needs it
 //
-// From format 6 on, the slots of a table can move (package slots). A company answers Elsewhere to a GET, LOOK, CHANGE or PLEDGE about
-// a key that it does not own: value is the company to ask, and blocks say which items belong where. With value 0, Elsewhere refuses a
-// SCAN, a range lock or a change of the table's marker whose Item.Route leaves out some of the table's companies. Other checks of
-// such a range are a Conflict. The value of a GET is its Item.Route. MoveKeys items end the PLEDGE of a batch. They lock their
-// ranges, and FULFIL removes the keys in them that the placement record before them gives away. A CHANGE that sets a placement
-// record is Aborted if it has an index of another generation of the company.
+// From format 6 on, the slots of a table can move (package slots). A company replies Elsewhere to a GET, LOOK, CHANGE or PLEDGE
+// about a key that it does not own: value is the company to ask, and blocks say which items belong where. With value 0, Elsewhere
+// refuses a SCAN, a range lock or a change of the table's marker whose Item.Route leaves out some of the table's companies. Other
+// checks of such a range are a Conflict. The value of a GET is its Item.Route.
 //
-//	OUTBOUND company, data, value, size  data is such a PLEDGE's. The answer's data is the key that follows a batch of at most value
-//	                                  keys and size bytes; it is empty if the batch can have all keys
+// The PLEDGE that moves a batch of keys ends with MoveKeys items. They lock their ranges, and FULFIL removes the keys in them
+// that the preceding placement record assigns to another company. A CHANGE that sets a placement record is Aborted if its index
+// is from another generation of the company.
+//
+//	OUTBOUND company, data, value, size  data is that of such a PLEDGE. The reply's data is the key that follows a batch of at most
+//	                                  value keys and size bytes; it is empty if all keys fit into the batch
 //	OUTBOUND company, txn             the keys that txn will remove, as SetKey items; value counts them, size is their size, and length
 //	                                  is the company's newest version or index. Conflict while other transactions lock some of them
 //
-// A read that meets an overdue key waits for its removal; a CHANGE or PLEDGE removes it first. If the key of a GET has a
-// deadline, token in the reply is one more than the milliseconds left. In the reply to a SCAN, token is the leader's time if any
-// key of the company has a deadline.
+// A read that finds an expired key waits for its removal; a CHANGE or PLEDGE removes it first. If the key of a GET has a
+// deadline, the reply's token is the remaining milliseconds plus 1. In the reply to a SCAN, token is the leader's time if any key
+// of the company has a deadline.
 //
-// An EditKey merges an edit into the document that a key has: package document has the rules, and the bytes of edits and reports. It is the
-// one change of its CHANGE, which has no txn; checks of keys may stand beside it. The answer's data is the report, and length the version
-// that the document has now. An edit that the document remembers changes nothing, whatever the checks say: the answer has the report of
-// then, or no data if the document has forgotten it. Documents are changed in larger transactions, too: the client merges there, and
-// sets the key. From format 6 on, the answer to an edit with low 1, or from a leader's memory, has the document's hash in the
-// low 32 bits of size, and bit 32 set.
+// An EditKey merges an edit into the document at a key. Package document defines the rules, and the encoding of edits and
+// reports. An EditKey must be the only change in its CHANGE, which has no txn but may have checks of keys. The reply's data is
+// the report, and length is the document's new version. An edit that the document has already applied changes nothing, regardless
+// of the checks: the reply has the original report, or no data if the document no longer has that report. To change a document in
+// a larger transaction, the client merges the edit itself and sets the key. From format 6 on, the reply to an edit with low 1, or
+// from a leader's memory, has the document's hash in the low 32 bits of size, and bit 32 set.
 //
-// A lock is a key with a TTL in the table LockTable, in company 1, and its token is the key's version. A CHANGE acquires it with a
-// CheckKey for version 0 and a SetKey. With a CheckKey for the token, an ExtendKey renews it and a DropKey releases it.
+// A lock is a key with a TTL in the table LockTable, in company 1, and its token is the key's version. A CHANGE acquires it with
+// a CheckKey for version 0 and a SetKey. With a CheckKey for the token, an ExtendKey renews it and a DropKey releases it.
 //
 // # 18. Receipts
 //
-// A change with the flag Receipt becomes a leaf of its company's tree if it succeeds. The tree is that of RFC 6962, and
-// docs/reference/receipts.md has a leaf's text. low of the answer is the leaf's number, and one more; the numbers begin with 0. Index
-// divided by 2^40 is the generation of the company, and each generation has a tree of its own. In the requests, token is the
-// generation:
+// A successful change with the flag Receipt becomes a leaf of its company's Merkle tree, as defined in RFC 6962.
+// docs/reference/receipts.md specifies the text of a leaf. Leaves are numbered from 0, and the reply's low is the leaf's number
+// plus 1. Index divided by 2^40 is the company's generation, and each generation has its own tree. In the following requests,
+// token is the generation:
 //
-//	SIGN    company, token, size, index      to an owner, who signs the root of the first size leaves, as soon as it has applied entry
-//	                                         index. Size 0 asks for the newest tree, of whatever generation. The answer's data is the checkpoint with
-//	                                         the owner's signature, size how many leaves it is of, and index that of the last entry
-//	PROVE   company, token, size, value      the answer's data: the hashes, 32 bytes each, which prove that leaf value is among the
-//	                                         first size leaves; and behind them the leaf. The answer's size says where that begins
-//	        length                           with length instead of value: that the first size leaves begin with the first length
-//	LEAVES  company, token, value, size      the leaves from number value on and before size, as many as fit into the answer's data. Each
-//	                                         is a varint with its length, and its text
+//	SIGN    company, token, size, index      to an owner, which signs the root of the first size leaves once it has applied entry
+//	                                         index. Size 0 requests the newest tree, of any generation. The reply's data is the signed
+//	                                         checkpoint, size is its number of leaves, and index is that of the last entry
+//	PROVE   company, token, size, value      inclusion proof that leaf value is among the first size leaves. The reply's data has the
+//	                                         hashes, 32 bytes each, followed by the leaf at the offset in size
+//	        length                           with length instead of value: consistency proof that the first length leaves are a
+//	                                         prefix of the first size leaves
+//	LEAVES  company, token, value, size      the leaves in [value, size), as many as fit into the reply's data. Each is its length as
+//	                                         a varint, followed by its text
 //
-// # 19. Changes of keys
+// # 19. Change feeds
 //
-// FEED asks any owner of a company what has become of its keys. What an owner has applied is committed, so nothing that is told is
-// ever taken back.
+// FEED asks any owner of a company for the changes to its keys. An owner applies only committed entries, so a reported change is
+// never rolled back.
 //
-//	FEED    company, value, size, data       value is a cursor: all that was told up to now. 0: from now on. The answer comes as soon as
-//	                                         there is something, and otherwise after size milliseconds, 10000 at most. data: ids of tables,
-//	                                         8 bytes each; the answer leaves out the keys of others. Without data it has all
+//	FEED    company, value, size, data       value is a cursor: the position up to which the client has the changes, or 0 to start now.
+//	                                         The owner replies as soon as there is a change, and otherwise after size milliseconds, at
+//	                                         most 10000. Data has table IDs, 8 bytes each, and limits the reply to those tables.
+//	                                         Without data, the reply covers all tables
 //
-// The answer's value is the next cursor, and its data has a row for each change, in the order of the log: FeedRow. epoch is that of the
-// directory that the owner knows. Cursors are indexes of the log, so that of one owner is good at another one. If length is 1, the owner does
-// not know any more what has changed since the cursor: read again what you watch, and go on from value. An answer without rows is
-// only given after a majority has confirmed that there is nothing. An owner that nobody has asked for 15 seconds notes no changes.
+// The reply's value is the next cursor, and its data has a FeedRow for each change, in log order. Epoch is that of the owner's
+// directory. Cursors are log indexes, so one owner's cursor is valid at another. If length is 1, the owner no longer has the
+// changes since the cursor, and the client must reread the keys that it watches and continue from value. An owner sends a reply
+// without rows only after a majority has confirmed that there are no changes. It stops recording changes after 15 seconds without
+// a request.
 //
 // A FEED with length 2 is for watches on keys. The owner then also records the type, the deadline and, up to 16 KiB, the value of
-// each key that is set in the tables of data. A row has them in place of an edit (FeedValue), or has nothing there if they were not
-// recorded. The answer's token is the owner's clock in Unix milliseconds. An older release answers with plain rows and token 0.
+// each key that is set in the tables of data. A row has them in place of an edit (FeedValue), or has nothing there if they were
+// not recorded. The reply's token is the owner's clock in Unix milliseconds. An older release replies with plain rows and token
+// 0.
 //
-// A namespace that mirrors one of another cluster fetches only the documents that are asked for:
+// A namespace that mirrors a namespace of another cluster fetches documents only on demand:
 //
-//	SEEK    company, data                    the CheckKey items are documents that somebody watches. The leader answers, and
-//	                                         asks the other cluster for them
+//	SEEK    company, data                    the CheckKey items are documents that a client watches. The leader replies, and
+//	                                         requests them from the other cluster
 //
 // # 20. Live namespaces
 //
-// The leader of a company answers what is about documents of a live namespace from its memory: GET, LOOK, REFRESH, and each CHANGE of one of
-// them. It does so while it holds the leader's lease, so there are never two. For all else it writes them into the log first.
+// A company's leader keeps the documents of a live namespace in a write-back cache. It serves GET, LOOK, REFRESH and each CHANGE
+// of one such document from memory. It does so only while it holds the leader lease, so two nodes never do so at once. Before any
+// other operation on the documents, it writes them to the log.
 //
-// Changes in memory have versions, too, and those of a company's live documents are one after another. So versions are the cursors and the
-// indexes of what is live: in answers to GET and REFRESH, whose token is 1 then, and in FEED with length 1, which only the leader answers. NotLeader names the one to ask.
+// Changes in memory also get versions, which are sequential across a company's live documents. For live documents, versions
+// therefore serve as cursors and indexes. This applies to replies to GET and REFRESH, whose token is then 1, and to FEED with
+// length 1, which only the leader serves. NotLeader names the node to ask.
 //
-//	PAGEOUT company, term, size, data        from a leader, into the log: what is in its memory, and versions for it
+//	PAGEOUT company, term, size, data        from a leader into its log: writes back its documents, and reserves versions
 //
-// Each row of data (FeedRow) has a document instead of an edit, and as version before the one that the log has. A row whose key is the id of a table gives all its keys new versions: a new leader begins with this, for nobody knows which ones the last one has told. The leader gets size
-// versions, those behind value, up to length of the answer. The answer's data has a byte for each row: 0 it is in the log; 1 the log has
-// another version, or a transaction needs the key; 2 there is no room. Then comes a row for each key with a new version, up to 512 KiB.
+// Each row of data (FeedRow) has a document in place of an edit, and its Before is the version that the log has. A row whose key
+// is the ID of a table gives all keys of that table new versions. A new leader starts with such rows, because it cannot know
+// which versions its predecessor issued. The leader is granted size versions: those after value, up to the reply's length.
 //
-// From format 6 on, a row's index may be the length of a batch of answers that precedes the document in its data. These are the
+// The reply's data has one byte for each row: 0 if it was written to the log; 1 if the log has another version, or a transaction
+// needs the key; 2 if there is not enough space. A row for each key with a new version follows, up to 512 KiB.
+//
+// From format 6 on, a row's index may be the length of a batch of replies that precedes the document in its data. These are the
 // replies that the leader gave from memory (client, seq, low, status, text, value, length, size). If the row is written, the
 // company stores them for deduplication (section 4).
 //
-// What a leader had not written back when it died is lost. The next one's first answer to FEED has length 1, and these last rows: whoever was
-// told a later version than the one before has seen what is lost. Whoever has that very version has what there is.
+// If a leader dies, the changes that it has not written back are lost. The next leader's first reply to FEED has length 1, and
+// the rows for the keys with new versions. A client that has seen a version later than a row's Before has seen lost changes. A
+// client that has exactly that version has the current content.
 //
-// From format 7 on, the token of a PAGEOUT is a version up to which the log then has all changes. The company so knows which versions
-// each of its last 64 leaders may have lost. An answer to FEED that starts a new cursor ends with a row without a key for each such
-// range: the versions between the row's version before and its version. A document's own row takes precedence.
+// From format 7 on, the token of a PAGEOUT is a version up to which the log then has all changes. The company therefore knows
+// which versions each of its last 64 leaders may have lost. A reply to FEED that starts a new cursor ends with one row without a
+// key for each such range: the versions between the row's Before and its Version. A document's own row takes precedence.
 //
 // # 21. Mapped allocations
 //
-// The log of a company knows who has an allocation mapped, and which parts of it are lent to programs: Mapping. A request
-// that touches such a part is answered Leased, with one lease that says mapped. The leader lets it wait, and recalls the
-// part from the home. docs/design/mapped-memory.md has the rules, and mapping.go the JSON.
+// A company's replicated state records which nodes have mapped an allocation, and which parts of it are lent to programs
+// (Mapping). The reply to a request that touches such a part is Leased, with one lease that is marked as mapped. The leader holds
+// the request, and recalls the part from the mapping's home. docs/design/mapped-memory.md has the rules, and mapping.go defines
+// the JSON.
 //
-//	MAP     company, address, value, data    value is the step, and data a MapStep. token, if not 0, must be the mapping's.
-//	        token, length, size              length is the epoch in which the step was decided. MapSave has bytes in data,
-//	                                         and their offset in size. The answer has the mapping's address, size, token,
+//	MAP     company, address, value, data    value is the step, and data is a MapStep. Token, if not 0, must be the mapping's.
+//	        token, length, size              Length is the epoch in which the step was decided. MapSave has bytes in data,
+//	                                         and their offset in size. The reply has the mapping's address, size, token,
 //	                                         epoch (length) and home (value)
-//	MAPS    company, value, address, size    MapsList answers with JSON, and its value is the address to go on from, or 0
-//	RENEW   company, address, token, length  to the leader, with a Renewal. The answer, a Renewed, comes as soon as the epoch
-//	                                         or the recalls change, and otherwise after 500 ms. Fenced: the member has to
-//	                                         join again. Missing: the mapping has ended
-//	MAPD    value, address                   to any node. The answer is a MapdReport, with the page at address or with the
+//	MAPS    company, value, address, size    for MapsList, the reply has JSON, and its value is the address from which to
+//	                                         continue, or 0
+//	RENEW   company, address, token, length  to the leader, with a Renewal. It replies with a Renewed as soon as the epoch or
+//	                                         the recalls change, and otherwise after 500 ms. Fenced: the member must
+//	                                         rejoin. Missing: the mapping has ended
+//	MAPD    value, address                   to any node. The reply is a MapdReport, with the page at address or with the
 //	                                         busiest pages
 //
 // From format 6 on, a mapping can have a File: the exact size, mode and owner of a POSIX shared memory object. MapCreate
 // allocates an empty one, and MapChange changes it and starts a new epoch. Both have a FileChange in their MapStep.
 //
-// Steps from MapJoin on, and RENEW, need a node's certificate where there are certificates.
+// In a cluster with certificates, RENEW and the steps from MapJoin on need a node's certificate.
 //
 // # 22. Signed registers
 //
-// Where the setting signed_registers is true, REGTAG, REGPUT and REGGET with a term are Unsupported. Registers have their
-// replicas as in section 6, 4 or 7 of them, and a quorum is 3 or 5. A client takes configurations from the directory alone.
-// It has the keys of members (signers) and of writers. docs/design/signed.md explains the rules.
+// Signed registers tolerate Byzantine replicas. If the setting signed_registers is true, REGTAG, REGPUT and REGGET with a term
+// are Unsupported. A register has 4 or 7 replicas, placed as in section 6, and a quorum is 3 or 5. A client accepts
+// configurations only from the directory, which also has the keys of members (signers) and writers. docs/design/signed.md
+// explains the rules.
 //
-// Numbers in the following have 8 bytes, little endian. Keys and signatures are those of Ed25519, digests SHA-256.
+// In the following, numbers have 8 bytes and are little endian. Keys and signatures are Ed25519, and digests are SHA-256.
 //
-//	tag          ts, 16 bytes of writer, op. Writer is the beginning of the digest of its key. Op is the epoch of the permits
+//	tag          ts, 16 bytes of writer, op. Writer is a prefix of the digest of the writer's key. Op is the epoch of the permits
 //	statement    key, a byte of claim, a byte of space, the register's number, epoch, tag, 32 bytes of seal, 32 of nonce,
-//	             signature. Signed is the digest of "dmalloc signed register 1\n", the cluster's id, and all before the signature
-//	certificate  tag, digest of the value, the writer's key and signature, a byte that counts the permits, and of each a key
-//	             and a signature. The signatures are those of statements whose epoch is the tag's op, and whose nonce is zero
+//	             signature. The signature covers the digest of "dmalloc signed register 1\n", the cluster's ID, and all the
+//	             preceding fields
+//	certificate  tag, digest of the value, the writer's key and signature, a byte that counts the permits, and a key and a
+//	             signature for each. The signatures are those of statements whose epoch is the tag's op, and whose nonce is zero
 //
-//	claim 1  the writer gives this tag to the value whose digest is the seal
-//	claim 2  a replica permits that
-//	claim 3  a replica has this tag. The seal is the digest of its certificate with the value's digest behind it; zero without a value
+//	claim 1  the writer assigns this tag to the value whose digest is the seal
+//	claim 2  a replica permits that assignment
+//	claim 3  a replica has this tag. The seal is the digest of its certificate followed by the value's digest, or zero if it
+//	         has no value
 //	claim 4  a replica has this tag or a greater one. The seal is zero
 //
-// Each request has the register in company and address, its epoch in term, that of the client's directory in epoch, and a
-// nonce of 32 unguessable bytes at the beginning of data. The answer's data begins with a statement.
+// Each request has the register in company and address, the register epoch in term, and the epoch of the client's directory in
+// epoch. Its data starts with a nonce of 32 unpredictable bytes. The reply's data starts with a statement.
 //
 //	REGSHOW    size                         claim 3, then the certificate, and then a byte 1 and the value if it has at most size bytes
 //	REGPERMIT  data: claim 1, and the base  claim 2. The base is claims 3 or 4 of a quorum for one tag, in this epoch; none for ts 1
 //	REGSTORE   data: certificate, value     claim 4. A value has up to 1023 KiB (MaxSigned)
 //
-// A read asks a quorum with REGSHOW, and sends the newest value with REGSTORE until a quorum has signed its tag. A write does
-// the same, asks the members (not those of next) to permit the next ts, and stores its value with exactly a quorum of permits.
-// A writer has one write of a register under way, and finishes it before the next. In a new epoch a write without a certificate
-// begins again under the ts that it had. Refusals are not signed: Busy asks to repeat, Stale and Missing to fetch the directory.
+// A read sends REGSHOW to a quorum, and then writes back the newest value with REGSTORE until a quorum has signed its tag. A
+// write does the same, asks the members (excluding those of next) to permit the next ts, and stores its value with exactly a
+// quorum of permits. A writer must finish one write to a register before it starts the next. In a new epoch, a write that has no
+// certificate yet restarts with the same ts. Refusals are not signed. After Busy the client retries, and after Stale or Missing
+// it fetches the directory.
 //
-//	REGKEY     value, data                  to company 0. Data is a Writer (JSON), and value 0 lists its key, 1 takes it off the
-//	                                        list, 2 shuts it out, which begins an epoch, and 3 admits it again
-//	REGLIARS   value, data, size            to any node. Value 0: the answer's data lists the evidence that it keeps (JSON). 1: it
-//	                                        checks and keeps the evidence in data. 2: it drops that against node size
+//	REGKEY     value, data                  to company 0. Data is a Writer (JSON). Value 0 registers its key, 1 unregisters it,
+//	                                        2 bans it, which starts a new epoch, and 3 lifts the ban
+//	REGLIARS   value, data, size            to any node. Value 0 returns the node's evidence of Byzantine behavior in data (JSON).
+//	                                        1 verifies and stores the evidence in data. 2 drops the evidence against node size
 package message

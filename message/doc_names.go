@@ -4,22 +4,22 @@
 // names of its allocations, and the directory has an index of all names that makes them unique. Each entry of the index has a tag:
 // a number with which the company identifies that use of the name. A company never reuses a tag, and ends it in the log entry that
 // frees the allocation or removes the name. An entry counts only while its tag is live. An entry without a tag is from format 5, and
-// counts as it is. Directory.Names lists at most MaxListedNames of the entries, and Directory.MoreNames says that there are others.
+// always counts. Directory.Names lists at most MaxListedNames of the entries, and Directory.MoreNames says that there are others.
 //
 // A client resolves a name with NAMES and then TAGS. It may skip NAMES if TAGS confirms the entry of an earlier lookup. Lists of entries
 // are encoded by AppendName.
 //
-//	NAMES  data, value             to company 0. The answer's data has at most value entries, from the name in data on. Token is the sum
+//	NAMES  data, value             to company 0. The reply's data has at most value entries, from the name in data on. Token is the sum
 //	                               of the companies' generations. Length 1 means that entries may be missing, so ask again
-//	TAGS   company, data, value 0  data is a list of entries. The answer's data has one byte for each: 0 the tag has ended, 1 it is
-//	                               live, 2 or 3 it is undecided, so ask again. If the generation in the answer's index is not the one
+//	TAGS   company, data, value 0  data is a list of entries. The reply's data has one byte for each: 0 the tag has ended, 1 it is
+//	                               live, 2 or 3 it is undecided, so ask again. If the generation in the reply's index is not the one
 //	                               that the directory has for the company, start again
-//	TAGS   company, data, value 1  the answer's data has the live entries of the addresses in data
+//	TAGS   company, data, value 1  the reply's data has the live entries of the addresses in data
 //
-// A client changes names with
+// A client changes names with these requests:
 //
 //	MALLOC, COMMIT  data, epoch  data is the name of the new allocation, and epoch that of the client's directory. The request
-//	                             needs a client and a seq. The final answer has the tag in token, also if the directory refused the
+//	                             needs a client and a seq. The final reply has the tag in token, also if the directory refused the
 //	                             name; nothing is allocated then. Success without a token means that the cluster has format 5 and
 //	                             has ignored the name
 //	NAME      data, value, size  to company 0. Data is a Name (JSON) without a tag. Value 0 gives the name to the allocation that starts
@@ -31,18 +31,18 @@
 //
 //	TAG   address, data, value 0                 issues a pending tag for the name in data
 //	TAG   address, value 1, token, status, text  decides on the pending tag. Status 0 confirms it. Any other status rejects it, and
-//	                                             becomes the answer to the request that issued it
+//	                                             becomes the reply to the request that issued it
 //	TAG   address, data, value 2                 like value 0, for an entry from format 5
 //	TAG   address, value 3, token                ends a live tag
 //	TAG   address, data, value 4                 forgets the ended tags in the list, whose entries have been purged
 //	NAME  data, value 2                          removes exactly this entry, because its tag has ended
 //	NAME  data, value 3                          adds the tag to an entry from format 5
-//	NAME  data, value 4                          adds the entry of a pending tag. With Taken, the answer's data may have the other entry
-//	NAME  data, value 5                          the answer's data has the entry of the name, and its value the company's generation. An
+//	NAME  data, value 4                          adds the entry of a pending tag. With Taken, the reply's data may have the other entry
+//	NAME  data, value 5                          the reply's data has the entry of the name, and its value the company's generation. An
 //	                                             entry from format 5 is removed instead
 //	NAME  data, value 6                          removes the entries of a NameReport (JSON), and stores its fence
-//	NAME  data, value 7                          adds the entries of a NameReport, while the company is Unindexed. The answer's data has
+//	NAME  data, value 7                          adds the entries of a NameReport, while the company is Unindexed. The reply's data has
 //	                                             those whose names are taken
 //
-// While a tag is pending, its MALLOC, COMMIT, OUTCOME or TAG is answered with Retry.
+// While a tag is pending, its MALLOC, COMMIT, OUTCOME or TAG gets the reply Retry.
 package message
