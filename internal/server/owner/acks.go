@@ -14,63 +14,63 @@ import (
 	"dmalloc/message"
 )
 
-// A change that every owner must have (`--acks all`) is done here like any other, and then waits until the other owners have
-// done it, too. The leader has one question open with each of them: "say when you have applied entry N". The answer covers all
-// that waits up to what it says.
+// With `--acks all`, the leader commits and applies a change as usual, but delays the reply until the other owners have applied
+// it too. It keeps at most one APPLIED query pending with each of them, which means "reply when you have applied entry N". The
+// reply carries the owner's applied index, and so covers every pending change up to that index.
 //
-//	propose ─▶ owe ─▶ ask ──APPLIED──▶ owner: arrivals ─▶ its answer ─▶ settle ─▶ the client
-//	                                     patience over ─▶ Retry, which names who lacks it; asked again it waits on
+//	propose ─▶ add ─▶ send ──APPLIED──▶ owner: applyWaiters ─▶ handleReply ─▶ acknowledge ─▶ the client
+//	            └─ after ackWaitTimeout ─▶ Retry, naming the lagging nodes; the retried request resumes waiting
 //
-//	ACKS1  What is answered with a success is applied by every owner that votes, as this leader knows them.
-//	ACKS2  An owner that left is not waited for, nor one that does not vote yet.
-//	ACKS3  Who waits in vain is told that the change is made, and by whom it is lacking, and may go on waiting.
+//	ACKS1  A change that is reported as successful has been applied by every voting owner that this leader knows of.
+//	ACKS2  The leader does not wait for an owner that has left, or for one that does not vote yet.
+//	ACKS3  A client whose wait times out learns that the change is committed and which nodes lack it, and may keep waiting.
 
 const (
-	ackWaitTimeout      = 400 * time.Millisecond // for which a request waits here before its client is told who is missing
+	ackWaitTimeout      = 400 * time.Millisecond // how long a request waits before its client is told which nodes lag
 	ackCheckInterval    = 50 * time.Millisecond
-	queryResendInterval = time.Second            // after which a question without an answer is asked again
-	queryRetryDelay     = 200 * time.Millisecond // after one that failed
-	ackRetention        = 10 * time.Second       // after which a request is forgotten that nobody asked for again
-	maxPendingAcks      = 1 << 14                // changes of a company that wait
+	queryResendInterval = time.Second            // after this, an unanswered query is sent again
+	queryRetryDelay     = 200 * time.Millisecond // pause after a query that failed or showed no progress
+	ackRetention        = 10 * time.Second       // how long a timed-out change is kept for its client's retry
+	maxPendingAcks      = 1 << 14                // per company
 )
 
-// owed is a change that is made, and not yet acknowledged.
+// pendingAck is a change that the leader has applied but not yet acknowledged.
 type pendingAck struct {
 	index    uint64 // of its entry
 	answer   *message.Message
-	replies  []func(*message.Message) // of the request and its copies; none while its client was told to ask again
-	deadline time.Time                // they are told who is missing, or the change is forgotten
+	replies  []func(*message.Message) // of the request and its duplicates; empty between a Retry and the client's retry
+	deadline time.Time                // when the callers get Retry or, if there are none, when the change is dropped
 }
 
 func (o *pendingAck) id() requestID { return requestID{o.answer.Client, o.answer.Seq} }
 
-// peer is another owner that votes.
+// peer is another voting owner.
 type peer struct {
 	replica   uint64
 	node      message.NodeID
-	applied   uint64    // the index up to which it has said that it has applied everything
-	queryID   uint64    // of the question that is open; 0: there is none
-	nextQuery time.Time // when it is asked anew
+	applied   uint64    // the highest applied index that it has reported
+	queryID   uint64    // of the pending query; 0 if there is none
+	nextQuery time.Time // the earliest time for the next query
 	cancel    func()
 }
 
-// acks are a leader's changes that other owners must have.
+// ackTracker delays a leader's replies until every voting owner has applied the changes.
 type ackTracker struct {
 	r            *Replica
-	numRetryable atomic.Int64 // how many are in late, so that requests need not look there
+	numRetryable atomic.Int64 // len(retryable), so that most requests can skip the lock
 
-	mu             sync.Mutex    // guards what follows
-	waiting        []*pendingAck // by index
+	mu             sync.Mutex    // guards the fields below
+	waiting        []*pendingAck // sorted by index
 	retryable      map[requestID]*pendingAck
 	peers          []*peer
-	configVersion  uint64 // the machine's when peers were taken in
-	lastQueryID    uint64 // of the last question
+	configVersion  uint64 // machine.configVersion when peers was last refreshed
+	lastQueryID    uint64 // IDs start at 1
 	checkScheduled bool
 	closed         bool
 }
 
-// owes says whether a change has to be on every owner before it is acknowledged. Length says of some operations that a majority
-// is enough for whoever asks.
+// owes reports whether every owner must apply a change before it is acknowledged. A WRITE or an OUTCOME can opt out by setting
+// Length to AcksMajority.
 func (r *Replica) owes(m *message.Message, x *company.Result) bool {
 	if x.Code != message.Done || r.ID == 0 || !x.Acks.All(r.host.cfg.Settings.Acks) {
 		return false
@@ -83,14 +83,15 @@ func (r *Replica) owes(m *message.Message, x *company.Result) bool {
 	case message.BATCH:
 		return len(x.Blocks) > 0
 	case message.CAS:
-		return x.Size == 1 // it has changed something
+		return x.Size == 1 // the swap took place
 	case message.OUTCOME:
 		return x.Value == 1 && m.Length != uint64(message.AcksMajority)
 	}
 	return false
 }
 
-// owe has answers wait until every owner has what they tell of. They are of one entry, or were repeated in it.
+// add delays replies until every owner has applied their changes. The requests come from one entry, but a retried request has the
+// index of the entry that first executed it.
 func (a *ackTracker) add(all []*pendingAck) {
 	if len(all) == 0 {
 		return
@@ -126,7 +127,7 @@ func (a *ackTracker) add(all []*pendingAck) {
 	a.replyOverdue(full)
 }
 
-// join has a request wait on whose client was told to ask again, and says whether it was one.
+// rejoin attaches a retried request to its pending change, and reports whether it did.
 func (a *ackTracker) rejoin(m *message.Message, reply func(*message.Message)) bool {
 	if a.numRetryable.Load() == 0 {
 		return false
@@ -144,8 +145,8 @@ func (a *ackTracker) rejoin(m *message.Message, reply func(*message.Message)) bo
 	return true
 }
 
-// know takes in who votes, if that may have changed. An entry that changed it without another one behind it is noticed only by
-// who looks anyway. a.mu is held.
+// refreshPeers reloads the voting members if they may have changed, or if force is set. The machine notices a membership change
+// only when it applies the next regular entry, so until then only a forced refresh sees it. a.mu is held.
 func (a *ackTracker) refreshPeers(force bool) {
 	version := a.r.machine.configVersion.Load()
 	if a.peers != nil && version == a.configVersion && !force {
@@ -171,7 +172,8 @@ func (a *ackTracker) refreshPeers(force bool) {
 	a.peers, a.configVersion = next, version
 }
 
-// voters are the replicas of a group that vote, as far as this node has applied its log; nil if that is not known.
+// voters returns the addresses of a shard's voting replicas, according to the log that this node has applied. It returns nil if
+// they are unknown.
 func (h *Host) voters(shard uint64) map[uint64]string {
 	if info := h.info(dragonboat.NodeHostInfoOption{SkipLogInfo: true}); info != nil {
 		for _, s := range info.ShardInfoList {
@@ -183,7 +185,7 @@ func (h *Host) voters(shard uint64) map[uint64]string {
 	return nil
 }
 
-// least is the index up to which every owner has applied everything. a.mu is held.
+// minApplied returns the highest index that all peers have applied. a.mu is held.
 func (a *ackTracker) minApplied() uint64 {
 	if a.peers == nil {
 		return 0
@@ -197,7 +199,7 @@ func (a *ackTracker) minApplied() uint64 {
 	return applied
 }
 
-// missing are the nodes whose owners lack a change. a.mu is held.
+// laggingNodes returns the nodes whose owners have not reported applying a change. a.mu is held.
 func (a *ackTracker) laggingNodes(o *pendingAck) (all []message.NodeID) {
 	for _, p := range a.peers {
 		if p.applied < o.index {
@@ -207,15 +209,15 @@ func (a *ackTracker) laggingNodes(o *pendingAck) (all []message.NodeID) {
 	return all
 }
 
-// question is an APPLIED that is to be sent.
+// appliedQuery is an APPLIED request to a peer.
 type appliedQuery struct {
 	to *peer
 	id uint64
 	m  *message.Message
 }
 
-// questions are for the owners that lack something and have no question open, or have had one for too long. Each is about the
-// first change that its owner lacks, so that the answer comes as soon as there is one to acknowledge. a.mu is held.
+// dueQueries creates a query for each lagging peer whose nextQuery time has come. A query names the first change that the peer
+// lacks, so that the peer replies as soon as any change can be acknowledged. a.mu is held.
 func (a *ackTracker) dueQueries(now time.Time) (all []appliedQuery) {
 	if a.closed {
 		return nil
@@ -245,7 +247,7 @@ func (a *ackTracker) dueQueries(now time.Time) (all []appliedQuery) {
 	return all
 }
 
-// send asks. An answer may come before it returns.
+// send sends queries. a.mu must not be held, because a reply may arrive before send returns.
 func (a *ackTracker) send(all []appliedQuery) {
 	for _, q := range all {
 		cancel := a.r.host.cfg.Ask(q.to.node, q.m, func(m *message.Message, err error) { a.handleReply(q, m, err) })
@@ -261,7 +263,7 @@ func (a *ackTracker) send(all []appliedQuery) {
 	}
 }
 
-// heard takes in an answer. One that says nothing new is asked for again by the next tick.
+// handleReply processes the reply to a query. After a failure or a reply without progress, a later check repeats the query.
 func (a *ackTracker) handleReply(q appliedQuery, m *message.Message, err error) {
 	now, p := time.Now(), q.to
 	a.mu.Lock()
@@ -284,7 +286,7 @@ func (a *ackTracker) handleReply(q appliedQuery, m *message.Message, err error) 
 	a.send(queries)
 }
 
-// settled takes out what every owner has. a.mu is held.
+// takeReplicated removes and returns the changes that every owner has applied. a.mu is held.
 func (a *ackTracker) takeReplicated() (done []*pendingAck) {
 	applied, n := a.minApplied(), 0
 	for n < len(a.waiting) && a.waiting[n].index <= applied {
@@ -296,7 +298,7 @@ func (a *ackTracker) takeReplicated() (done []*pendingAck) {
 	return done
 }
 
-// tick sees to it that look is called while something waits. a.mu is held.
+// scheduleCheck makes sure that check will run, if any change is pending. a.mu is held.
 func (a *ackTracker) scheduleCheck() {
 	if !a.checkScheduled && len(a.waiting) > 0 && !a.closed {
 		a.checkScheduled = true
@@ -304,7 +306,7 @@ func (a *ackTracker) scheduleCheck() {
 	}
 }
 
-// look does what no answer causes: it notices who has left, asks again, and tells those who have waited for long.
+// check does the work that no reply triggers. It notices owners that have left, repeats queries, and times out requests.
 func (a *ackTracker) check() {
 	if !a.r.Leads() {
 		a.abortAll()
@@ -340,8 +342,9 @@ func (a *ackTracker) check() {
 	a.replyOverdue(overdue)
 }
 
-// expect notes that a request will come again, and says whether it will find this change here. What has no number is done
-// anew, and of two copies that went through the log one is enough. a.mu is held.
+// markRetryable registers a change so that the client's retry can find it, and reports whether it is registered. A request
+// without a client ID cannot be recognized, and is executed again. If two duplicates went through the log, only one is
+// registered. a.mu is held.
 func (a *ackTracker) markRetryable(o *pendingAck) bool {
 	id := o.id()
 	if id.client == (message.ClientID{}) || a.retryable[id] != nil && a.retryable[id] != o {
@@ -357,7 +360,8 @@ func (a *ackTracker) markRetryable(o *pendingAck) bool {
 	return true
 }
 
-// forget has a request that comes again go through the log, which knows its answer. a.mu is held.
+// unmarkRetryable undoes markRetryable. A later retry goes through the log, and gets the reply that the company has stored. a.mu
+// is held.
 func (a *ackTracker) unmarkRetryable(o *pendingAck) {
 	if id := o.id(); a.retryable[id] == o {
 		delete(a.retryable, id)
@@ -365,7 +369,7 @@ func (a *ackTracker) unmarkRetryable(o *pendingAck) {
 	}
 }
 
-// dismiss has all that wait ask the next leader.
+// abortAll replies Retry to all pending requests, so that their clients turn to the next leader.
 func (a *ackTracker) abortAll() {
 	a.mu.Lock()
 	left := a.waiting
@@ -392,14 +396,14 @@ func (a *ackTracker) close() {
 	a.abortAll()
 }
 
-// retry is the answer that has a client ask again.
+// retryReply returns a reply that tells the client to send the request again.
 func (o *pendingAck) retryReply(text string) *message.Message {
 	m := *o.answer
 	m.Status, m.Text, m.Data, m.Blocks, m.Index = message.Retry, text, nil, nil, 0
 	return &m
 }
 
-// acknowledge answers that changes are done.
+// acknowledge sends the delayed replies.
 func (a *ackTracker) acknowledge(all []*pendingAck) {
 	if len(all) == 0 {
 		return
@@ -408,7 +412,7 @@ func (a *ackTracker) acknowledge(all []*pendingAck) {
 		for _, o := range all {
 			for i, reply := range o.replies {
 				m := o.answer
-				if i > 0 { // who gets an answer writes into it where it goes
+				if i > 0 { // each caller needs its own copy, because it writes the destination into the reply
 					m = new(message.Message)
 					*m = *o.answer
 				}
@@ -418,13 +422,13 @@ func (a *ackTracker) acknowledge(all []*pendingAck) {
 	})
 }
 
-// overdue is a change for which its clients have waited for long, and the nodes whose owners lack it.
+// overdueAck is a change whose wait has timed out, with the nodes whose owners lack it.
 type overdueAck struct {
 	*pendingAck
 	lagging []message.NodeID
 }
 
-// putOff has clients ask again, and tells them for whom they wait.
+// replyOverdue replies Retry, and tells the clients which nodes lag.
 func (a *ackTracker) replyOverdue(all []overdueAck) {
 	for _, o := range all {
 		for _, reply := range o.replies {

@@ -8,12 +8,12 @@ import (
 	"dmalloc/message"
 )
 
-// arrivals are the questions of leaders whether this owner has applied an entry: APPLIED. They are answered when it has. Each
-// node has one question open; a newer one takes its place.
+// applyWaiters holds the APPLIED queries that wait for this replica to apply an entry. It is the follower's side of acks.go and
+// handover.go. Each node has at most one pending query, and a newer one replaces it.
 type applyWaiters struct {
-	minIndex atomic.Uint64 // the least index that somebody waits for, as Raft has it; 0: nobody does
+	minIndex atomic.Uint64 // the lowest Raft index that a query waits for; 0 if there is none
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	byNode map[message.NodeID]applyWaiter
 	closed bool
 }
@@ -24,7 +24,7 @@ type applyWaiter struct {
 	reply func(*message.Message)
 }
 
-// Applied answers an APPLIED once this replica has applied the entry that it names. It does not wait.
+// Applied replies to an APPLIED query once this replica has applied the entry that the query names. It does not block.
 func (r *Replica) Applied(m *message.Message, reply func(*message.Message)) {
 	if m.Value != r.Replica {
 		reply(m.Answer(message.Stale, fmt.Sprintf("node %s has replica %d of company %s, not %d", r.host.cfg.Node, r.Replica, r.ID, m.Value)))
@@ -50,7 +50,7 @@ func (r *Replica) Applied(m *message.Message, reply func(*message.Message)) {
 		case replaced:
 			c.replyApplied(previous)
 		}
-		if c.applied.Load() >= index { // meanwhile
+		if c.applied.Load() >= index { // the entry was applied while the query was being registered
 			c.notifyApplied()
 		}
 		return
@@ -58,7 +58,7 @@ func (r *Replica) Applied(m *message.Message, reply func(*message.Message)) {
 	c.replyApplied(applyWaiter{index, m, reply})
 }
 
-// least notes the least index that is waited for. x.mu is held.
+// updateMinIndex recomputes minIndex. x.mu is held.
 func (x *applyWaiters) updateMinIndex() {
 	next := uint64(0)
 	for _, a := range x.byNode {
@@ -69,14 +69,14 @@ func (x *applyWaiters) updateMinIndex() {
 	x.minIndex.Store(next)
 }
 
-// tell answers with the last entry that is applied.
+// replyApplied replies to a query with the current applied index.
 func (c *machine) replyApplied(q applyWaiter) {
 	a := q.m.Answer(message.Done, "")
 	a.Index = globalIndex(c.generation, c.applied.Load())
 	q.reply(a)
 }
 
-// arrived answers the questions whose entries are applied.
+// notifyApplied replies to the queries whose entries have been applied.
 func (c *machine) notifyApplied() {
 	x, applied := &c.applyWaiters, c.applied.Load()
 	if next := x.minIndex.Load(); next == 0 || applied < next {
@@ -97,7 +97,7 @@ func (c *machine) notifyApplied() {
 	}
 }
 
-// leave answers all questions that are open, and none after them.
+// close fails the pending queries, and every later one that would have to wait.
 func (x *applyWaiters) close() {
 	x.mu.Lock()
 	open := x.byNode

@@ -8,51 +8,52 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 )
 
-// A leader whose majority has just confirmed it may answer reads by itself for a while: nobody else can have been
-// elected meanwhile. This file is why. Raft's own rules nearly suffice: a follower that hears from a leader drops
-// requests for votes until its election timeout is over. They have exceptions, so what leaves this node is looked at:
+// leaseGuard makes leader leases safe. A leader that a majority has just confirmed may serve reads locally for a while, provided
+// that no other leader can be elected in that time. Raft almost guarantees this, because a follower that hears from a leader
+// ignores vote requests until its election timeout expires. That rule has exceptions, so leaseGuard filters the Raft messages
+// that leave this node:
 //
-//	OWNER11  Who acknowledges a leader of term t (HeartbeatResp, ReplicateResp) grants no vote of a greater term for
-//	     the binding time, measured from when the acknowledgement left. The message with such a vote is dropped,
-//	     and so is its request for votes.
-//	OWNER12  Who has granted a vote of a greater term acknowledges no leader of term t any more. So the two cannot
-//	     overtake each other between this node's connections.
-//	OWNER13  A replica that has just been started again grants no votes for the binding time: it may have acknowledged a
-//	     leader before.
-//	OWNER14  A leader that asks another to take over (TimeoutNow), or grants a vote itself, holds no lease from then on,
-//	     in that term and all before it. It is barred before the message leaves.
-//	OWNER15  The candidate that was asked to take over says so, and gets its votes at once, in spite of OWNER11 and OWNER13: the
-//	     leader of every earlier term that could hold a lease is barred by OWNER14.
-//	OWNER16  No entry of a company is forwarded to the leader. Only a replica that was deposed without knowing it would do so,
-//	     perhaps after its process was frozen for long: such an entry would come late, after newer ones. Its clients are told
-//	     that they have to ask again as soon as the replica knows.
+//	OWNER11  A replica that acknowledges a leader of term t (HeartbeatResp, ReplicateResp) promises to grant no vote in a
+//	     higher term. The promise lasts for promiseDuration from when the acknowledgment is sent. Until it expires, such
+//	     votes are dropped, and so are the replica's own vote requests.
+//	OWNER12  A replica that has granted a vote in a term above t no longer acknowledges a leader of term t. It is therefore
+//	     harmless if a vote overtakes an acknowledgment that is queued for another connection.
+//	OWNER13  A replica that has just restarted grants no votes for promiseDuration, because it may have acknowledged a
+//	     leader before the restart.
+//	OWNER14  A leader that transfers its leadership (TimeoutNow) or grants a vote holds no lease from then on, in its term or
+//	     any earlier one. The lease is revoked before the message is sent.
+//	OWNER15  The target of a leadership transfer marks its vote requests, and gets its votes at once despite OWNER11 and
+//	     OWNER13. OWNER14 has already revoked any lease that a leader of an earlier term could hold.
+//	OWNER16  A replica never forwards a company's entry to the leader. Only a leader that was deposed without knowing it would
+//	     do so, perhaps after a long stall, and its entry would then be applied after newer ones. Instead, its clients are
+//	     told to retry as soon as it learns that it was deposed.
 //
-// What is dropped is for Raft a message that was lost. A follower's own election timeout is about twice the length of a
-// lease, and the binding time between the two, so none is dropped where a leader has really died.
+// To Raft, a dropped message looks like message loss. A follower's election timeout is about twice the lease duration, and the
+// promise expires between the two. No vote is dropped, therefore, when the leader has really died.
 //
-//	leader    begin ── ReadIndex ──▶ confirmed:  lease ·····················▶ begin + length
-//	follower         acknowledges ── bound ──────────────────────────────────────▶ + binding    ····▶ election timeout
+//	leader    begin ── ReadIndex ──▶ confirmed:  lease ·····▶ begin + leaseDuration
+//	follower         acknowledges ── promise ──────────────────────▶ + promiseDuration    ····▶ election timeout
 //
 // Source: section 6.4.1 of Ongaro's dissertation, "Consensus: Bridging Theory and Practice".
 type leaseGuard struct {
 	now      func() time.Duration
 	duration time.Duration
-	revoke   func(shard, term uint64) // no lease in this term, nor before; called before the message leaves
+	revoke   func(shard, term uint64) // revokes the leases of this and earlier terms; called before the message is sent
 
-	mu       sync.Mutex          // guards what follows
+	mu       sync.Mutex          // guards the fields below
 	promises map[uint64]*promise // by shard
 }
 
-// ballot is what one replica has said to others.
+// promise records the acknowledgments and votes that one replica has sent.
 type promise struct {
-	until        time.Duration // until then it grants no vote of a term greater than
-	ackedTerm    uint64        // that of the leader it acknowledged last
-	votedTerm    uint64        // greatest term in which it granted a vote
-	transferTerm uint64        // greatest term in which a candidate was asked to take over
+	until        time.Duration // before this time, it grants no vote in a term above ackedTerm
+	ackedTerm    uint64        // the term of the last leader that it acknowledged
+	votedTerm    uint64        // the highest term in which it granted a vote
+	transferTerm uint64        // the highest term in which a candidate was the target of a leadership transfer
 }
 
-// leaseOf is how long a leader may answer reads by itself after it was confirmed, and bindingOf how long its followers
-// keep to that. Both grow with the election timeout. A clock may run a quarter faster than another.
+// leaseDuration is how long a confirmed leader may serve reads locally, and promiseDuration is how long its followers withhold
+// their votes. The margin between them allows one clock to run 25% faster than another.
 func leaseDuration(election time.Duration) time.Duration   { return election / 2 }
 func promiseDuration(election time.Duration) time.Duration { return leaseDuration(election) * 5 / 4 }
 
@@ -60,7 +61,7 @@ func newLeaseGuard(now func() time.Duration, duration time.Duration, revoke func
 	return &leaseGuard{now: now, duration: duration, revoke: revoke, promises: map[uint64]*promise{}}
 }
 
-// ballot is the shard's, made where there is none. b.mu is held.
+// promiseOf returns a shard's promise, and creates it if necessary. b.mu is held.
 func (b *leaseGuard) promiseOf(shard uint64) *promise {
 	x := b.promises[shard]
 	if x == nil {
@@ -70,14 +71,15 @@ func (b *leaseGuard) promiseOf(shard uint64) *promise {
 	return x
 }
 
-// restarted binds a replica that was there before this process was.
+// noteRestart starts a promise for a replica that existed before this process started (OWNER13).
 func (b *leaseGuard) noteRestart(shard uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.promiseOf(shard).until = b.now() + b.duration
 }
 
-// acknowledge says whether an acknowledgement of a leader of that term may leave.
+// allowAck reports whether an acknowledgment of a leader of the given term may be sent. If that leader is the latest one, it
+// renews the promise.
 func (b *leaseGuard) allowAck(shard, term uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -91,14 +93,14 @@ func (b *leaseGuard) allowAck(shard, term uint64) bool {
 	return true
 }
 
-// boundFor is how much longer a replica is bound to its leader.
+// remaining returns the time until a replica's promise expires.
 func (b *leaseGuard) remaining(shard uint64) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return max(0, b.promiseOf(shard).until-b.now())
 }
 
-// grant says whether a vote may leave.
+// allowVote reports whether a vote may be sent. If so, it revokes the replica's own leases of earlier terms.
 func (b *leaseGuard) allowVote(shard, term uint64) bool {
 	if !b.recordVote(shard, term) {
 		return false
@@ -120,7 +122,7 @@ func (b *leaseGuard) recordVote(shard, term uint64) bool {
 	return true
 }
 
-// asked notes that a candidate of that term was asked by its leader to take over.
+// noteTransfer records that the candidate of the given term is the target of a leadership transfer (OWNER15).
 func (b *leaseGuard) noteTransfer(shard, term uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -128,10 +130,11 @@ func (b *leaseGuard) noteTransfer(shard, term uint64) {
 	x.transferTerm = max(x.transferTerm, term)
 }
 
-// pass gives those of the messages that may leave.
+// filter returns the messages that may be sent.
 func (b *leaseGuard) filter(all []pb.Message) []pb.Message { return filterMessages(all, b.allow) }
 
-// passing asks once for each message whether it may leave. The list is Dragonboat's: it is copied where one may not.
+// filterMessages calls allow once for each message, and returns those that it accepts. The slice belongs to Dragonboat, so it is
+// copied if a message has to be dropped.
 func filterMessages(all []pb.Message, allow func(*pb.Message) bool) []pb.Message {
 	for i := range all {
 		if allow(&all[i]) {
@@ -152,7 +155,7 @@ func (b *leaseGuard) allow(m *pb.Message) bool {
 	switch m.Type {
 	case pb.HeartbeatResp, pb.ReplicateResp:
 		return b.allowAck(m.ShardID, m.Term)
-	case pb.RequestVote: // its sender has voted for itself
+	case pb.RequestVote: // an implicit vote for the sender; Hint == From marks a leadership transfer
 		return m.Hint == m.From || b.remaining(m.ShardID) == 0
 	case pb.RequestVoteResp:
 		return m.Reject || b.allowVote(m.ShardID, m.Term)

@@ -14,21 +14,21 @@ import (
 	"dmalloc/message"
 )
 
-// Carrier takes Raft's traffic to other nodes; package transport has it. What it cannot deliver it may
-// drop: Raft repeats. A chunk of a snapshot that is not delivered is an error.
+// Carrier sends Raft's traffic to other nodes. Package transport implements it. It may drop a batch that it cannot deliver,
+// because Raft retransmits. It must return an error for a snapshot chunk that it cannot deliver.
 type Carrier interface {
-	SendRaft(to message.NodeID, incarnation uint64, parts ...[]byte) error // of one payload; they do not change any more
+	SendRaft(to message.NodeID, incarnation uint64, parts ...[]byte) error // the parts form one payload, and are never modified afterward
 	SendChunk(ctx context.Context, to message.NodeID, incarnation uint64, payload []byte) error
 }
 
-// Inbox takes Raft's traffic from other nodes and gives Dragonboat only what it may see. It exists
-// before the Host, because the transport does.
+// Inbox receives Raft's traffic from other nodes, validates it and passes it to Dragonboat. It is separate from the Host because
+// the transport needs it before the Host exists.
 type Inbox struct {
 	transport atomic.Pointer[raftTransport]
 	Refused   atomic.Uint64 // batches and chunks that were dropped as malformed or misdirected
 }
 
-// open is where deliveries go, nil if nowhere. The caller holds it open until it calls gate.RUnlock.
+// acquire returns the transport to deliver to, or nil if none is open. The caller must call gate.RUnlock on a non-nil result.
 func (in *Inbox) acquire() *raftTransport {
 	t := in.transport.Load()
 	if t == nil || !t.enter() {
@@ -37,14 +37,14 @@ func (in *Inbox) acquire() *raftTransport {
 	return t
 }
 
-// HungUp hears that a connection which carried batches to or from a node has ended.
+// HungUp reports that a connection that carried Raft batches to or from a node has closed.
 func (in *Inbox) HungUp(node message.NodeID) {
 	if t := in.transport.Load(); t != nil {
 		t.pacer.connectionLost(node)
 	}
 }
 
-// Batch takes a batch of Raft messages that arrived from a node. It keeps nothing of the payload.
+// Batch delivers a batch of Raft messages from a node. It does not retain the payload.
 func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) {
 	t := in.acquire()
 	if t == nil {
@@ -66,7 +66,7 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 	}
 }
 
-// Chunk takes a piece of a snapshot; false ends the sender's stream.
+// Chunk delivers a chunk of a snapshot. A result of false aborts the sender's stream.
 func (in *Inbox) Chunk(from message.NodeID, incarnation uint64, payload []byte) bool {
 	t := in.acquire()
 	if t == nil {
@@ -104,7 +104,7 @@ func decodeChunk(payload []byte) (c *pb.Chunk, err error) {
 	return c, err
 }
 
-// factory makes the transport that Dragonboat sees.
+// transportFactory creates the transport that Dragonboat uses.
 type transportFactory struct{ h *Host }
 
 func (f *transportFactory) Create(nh config.NodeHostConfig, messages raftio.MessageHandler, chunks raftio.ChunkHandler) raftio.ITransport {
@@ -118,6 +118,7 @@ func (f *transportFactory) Validate(address string) bool {
 	return ok
 }
 
+// raftTransport implements Dragonboat's transport interface on top of a Carrier and an Inbox.
 type raftTransport struct {
 	owner    Config
 	guard    *leaseGuard
@@ -128,8 +129,8 @@ type raftTransport struct {
 	messages raftio.MessageHandler
 	chunks   raftio.ChunkHandler
 
-	// Held for reading while something is delivered: Dragonboat takes itself apart behind Close, and what is delivered
-	// then meets nothing.
+	// gate is held for reading during a delivery. Dragonboat tears itself down once Close returns, so no delivery may still be
+	// running then.
 	gate   sync.RWMutex
 	closed bool // guarded by gate
 }
@@ -151,15 +152,16 @@ func (t *raftTransport) enter() bool {
 	return true
 }
 
-// batch is a batch as Dragonboat takes it.
+// newBatch wraps messages in a batch that Dragonboat accepts.
 func (t *raftTransport) newBatch(all []pb.Message) pb.MessageBatch {
 	return pb.MessageBatch{Requests: all, DeploymentId: t.cfg.GetDeploymentID(), BinVer: raftio.TransportBinVersion}
 }
 
 var errMisdirected = errors.New("the message is not addressed to this node, or its sender is not the node that it names")
 
-// check refuses what would make Dragonboat panic or believe a stranger: a batch of another cluster, a
-// sender that is not the connection's, kinds of messages that never cross the network.
+// validate rejects a batch that would make Dragonboat panic or trust the wrong sender: one from another cluster, one whose source
+// is not the connection's peer, or one with a message type that never crosses the network. It also tells the lease guard about
+// leadership transfers.
 func (t *raftTransport) validate(from message.NodeID, incarnation uint64, b *pb.MessageBatch) error {
 	if b.DeploymentId != t.cfg.GetDeploymentID() {
 		return errMisdirected
@@ -180,15 +182,15 @@ func (t *raftTransport) validate(from message.NodeID, incarnation uint64, b *pb.
 	return nil
 }
 
-// known says whether there can be a group of that number.
+// validShard reports whether a shard ID can belong to a company.
 func validShard(shard uint64) bool {
 	id, _ := splitShard(shard)
 	return id <= message.MaxCompany
 }
 
-// local says whether a kind of message stays within its node. NoOP does not: with it a replica whose term is greater than its
-// leader's, and which therefore hears nothing of it, has the leader step down. Without it that replica would stay behind until
-// the leader dies.
+// isLocal reports whether a message type is unknown or must not cross the network. NoOP may cross it. A replica whose term is
+// higher than its leader's ignores that leader, and sends NoOP to make it step down. Without NoOP, the replica would lag until
+// the leader died.
 func isLocal(t pb.MessageType) bool {
 	switch t {
 	case pb.LocalTick, pb.Election, pb.LeaderHeartbeat, pb.ConfigChangeEvent, pb.SnapshotStatus,
@@ -207,7 +209,7 @@ func (t *raftTransport) Start() error {
 	return nil
 }
 
-// Close waits for what is being delivered.
+// Close waits for the deliveries in progress.
 func (t *raftTransport) Close() error {
 	t.gate.Lock()
 	t.closed = true
@@ -235,14 +237,14 @@ func (t *raftTransport) connect(ctx context.Context, address string) (*connectio
 type connection struct {
 	ctx      context.Context
 	t        *raftTransport
-	lastSent sentIndexes // of the one goroutine that sends batches
+	lastSent sentIndexes // used only by the goroutine that sends batches
 	to       nodeAddr
 }
 
 func (c *connection) Close() {}
 
-// SendMessageBatch drops what cannot be sent: an error would make Dragonboat hold the peer back for
-// longer than our own reconnecting takes.
+// SendMessageBatch silently drops a batch that cannot be sent. After an error, Dragonboat would back off from the peer for longer
+// than the Carrier needs to reconnect.
 func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
 	c.t.pacer.observeOutgoing(c.to, b.Requests)
 	b.Requests = c.t.pacer.h.deferNotices(c.to, c.t.guard.filter(b.Requests))

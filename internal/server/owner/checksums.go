@@ -14,38 +14,39 @@ import (
 	"dmalloc/message"
 )
 
-// sums is how owners compare what they hold at the same place of the log. Each asks for the state after the
-// first entry from an index on: whoever had not applied that entry yet gets the same state as all others, while
-// the company goes on.
+// checksums lets the owners of a company compare their states at the same log index, without pausing the company. Each owner
+// captures its state after the first entry at or above a given index. All owners that had not applied that entry yet capture the
+// same state.
 //
-// A snapshot costs what is written beside it. One wait at a time, and one tree that is kept, bound that.
+// A snapshot costs memory for whatever is written while it exists. To bound that, only one request runs at a time, and only one
+// checksum tree is retained.
 type checksums struct {
-	mu   sync.Mutex                   // held by the one that asks
-	want atomic.Pointer[stateRequest] // nil: nobody waits
-	last *company.Tree                // guarded by turn
+	mu   sync.Mutex                   // held for the whole of a Sums call
+	want atomic.Pointer[stateRequest] // nil if no request is waiting
+	last *company.Tree                // guarded by mu
 }
 
 type stateRequest struct {
 	from   uint64
-	result chan stateAt // has room for the one
+	result chan stateAt // capacity 1
 }
 
-// stateAt is a state and the index of the last entry that it holds.
+// stateAt is a snapshot of the state, and the index of its last entry.
 type stateAt struct {
 	index uint64
 	state io.WriterTo
 }
 
-// applied gives the state after an entry to who waits for it. The machine's lock is held.
+// applied is called after each entry, and passes a snapshot to the request that waits for it. The machine's lock is held.
 func (s *checksums) applied(index uint64, state Machine) {
 	if w := s.want.Load(); w != nil && index >= w.from && s.want.CompareAndSwap(w, nil) {
 		w.result <- stateAt{index, state.Snapshot()}
 	}
 }
 
-// Sums sums up the state after the first entry whose index is at least from, or as it is when none has come
-// for so long. With level 0 it is told as a whole; the other levels tell more of the tree that was made last,
-// which must be that of index from.
+// Sums returns checksums of the state. With level 0, it returns the root for the state after the first entry whose index is at
+// least from, or for the current state if no such entry is applied within timeout. Higher levels return details of the last tree
+// that was computed, whose index must be from.
 func (r *Replica) Sums(ctx context.Context, from, level uint64, timeout time.Duration) (message.Sums, error) {
 	k := &r.machine.checksums
 	for !k.mu.TryLock() {
@@ -79,7 +80,8 @@ func (r *Replica) Sums(ctx context.Context, from, level uint64, timeout time.Dur
 	}
 }
 
-// stateAfter waits for the entry, but not for ever.
+// stateAfter returns a snapshot once the applied index is at least from. After timeout, or when ctx ends, it returns the current
+// state.
 func (c *machine) stateAfter(ctx context.Context, from uint64, timeout time.Duration) stateAt {
 	w := &stateRequest{from, make(chan stateAt, 1)}
 	c.mu.Lock()
@@ -98,7 +100,7 @@ func (c *machine) stateAfter(ctx context.Context, from uint64, timeout time.Dura
 	case <-ctx.Done():
 	}
 	if !c.checksums.want.CompareAndSwap(w, nil) {
-		return <-w.result // it came just now
+		return <-w.result // the entry has just been applied
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 // leader, so a completed ReadIndex alone does not prove leadership. A forwarded one completes only through a message
 // from that leader, and each such message passes here first (OWNER18).
 
-// noticeLeaders ends every leadership on this node that the incoming messages show to be over. It must run before
-// Dragonboat gets the messages.
+// detectNewLeaders ends every leadership on this node that the incoming messages show to be over. It must run before Dragonboat
+// gets the messages.
 func (h *Host) detectNewLeaders(incoming []pb.Message) {
 	for i := range incoming {
 		switch m := &incoming[i]; m.Type {

@@ -22,21 +22,20 @@ import (
 	"dmalloc/message"
 )
 
-// sentinel stands between Dragonboat and the disk. Dragonboat panics on a write that failed, in a goroutine
-// where nobody can recover. The sentinel reports the failure instead, once, and does not let the call return:
-// what was not written is never acknowledged, and the process ends by its own will and with one line.
-// Goroutines that are held so end with the process.
+// diskGuard sits between Dragonboat and the disk (OWNER5). When a write fails, Dragonboat panics in a goroutine where no caller
+// can recover. The guard instead reports the first failure and blocks the failed call forever. Unwritten data is thus never
+// acknowledged, and the process can exit in an orderly way with a one-line error. The blocked goroutines end with the process.
 type diskGuard struct {
 	node   message.NodeID
 	dir    string
-	report func(error) // nil: failures pass on to Dragonboat
-	armed  atomic.Bool // holds the caller of what failed; not while the caller is ours
+	report func(error) // if nil, failures are returned to Dragonboat
+	armed  atomic.Bool // failed calls block; false during Open, which handles the errors itself
 	failed chan struct{}
 
-	inner   vfs.FS // that the failures are not told of
+	inner   vfs.FS // the underlying file system, whose failures are not reported
 	fs      vfs.FS
 	disk    faultfs.Disk
-	journal *logfile.Journal // nil: none
+	journal *logfile.Journal // may be nil
 
 	mu  sync.Mutex
 	err error // the first failure
@@ -51,29 +50,30 @@ func newDiskGuard(cfg Config) *diskGuard {
 	return s
 }
 
-// wrap makes the file system that Dragonboat gets.
+// wrap builds the file system that Dragonboat uses.
 func (s *diskGuard) wrap() {
 	files := logfile.Wrap(s.inner, logfile.Options{Log: isLog, Room: tanlog.RoomMark(), Journal: s.journal})
 	s.fs = faultfs.Wrap(files, faultfs.Options{Disk: s.disk, Failed: s.onFailure})
 }
 
-// heard is told of each failure, in the goroutine that met it.
+// onFailure is called for each disk failure, in the goroutine whose call failed.
 func (s *diskGuard) onFailure(op, path string, cause error) { s.halt(s.explain(op, path, cause)) }
 
-// halt records the reason for which the node must end. Once Dragonboat runs, it reports the first reason and never returns.
+// halt records why the node must exit. If the guard is armed and has a report function, halt reports the first reason and never
+// returns.
 func (s *diskGuard) halt(reason error) {
 	block := s.report != nil && s.armed.Load()
 	s.mu.Lock()
 	if s.err == nil {
 		s.err = reason
-		if block { // before anyone else can see the failure: who gets it as an error finds it reported
+		if block { // report first, so that a caller who gets the failure as an error finds it already reported
 			s.report(s.err)
 		}
 		close(s.failed)
 	}
 	s.mu.Unlock()
 	if block {
-		select {} // see sentinel
+		select {} // see diskGuard
 	}
 }
 
@@ -83,7 +83,7 @@ func (s *diskGuard) failure() error {
 	return s.err
 }
 
-// remedies say what a failure is and what to do about it.
+// remedies maps the causes of a failure to a description and advice. The last row matches any cause.
 var remedies = []struct {
 	causes []error
 	is, do string
@@ -109,12 +109,12 @@ func (s *diskGuard) explain(op, path string, cause error) error {
 	return cause
 }
 
-// plain takes the path, which is named already, out of an error.
+// rootCause unwraps an error to drop the path, which the caller's message already names.
 func rootCause(err error) error {
-	for range 16 { // a bound, should an error contain itself
+	for range 16 { // bounded in case an error wraps itself
 		var next error
 		switch e := err.(type) {
-		case interface{ Cause() error }: // a stack around the error
+		case interface{ Cause() error }: // an error with a stack trace
 			next = e.Cause()
 		case interface{ Unwrap() error }:
 			next = e.Unwrap()
@@ -127,7 +127,7 @@ func rootCause(err error) error {
 	return err
 }
 
-// prepare readies the directory, of which dir below it is Dragonboat's.
+// prepare checks that the node's directory is writable, and makes its contents durable. dir is Dragonboat's subdirectory.
 func (s *diskGuard) prepare(dir string) error {
 	err := s.probe()
 	if err == nil {
@@ -143,8 +143,8 @@ func (s *diskGuard) prepare(dir string) error {
 	return err
 }
 
-// clear removes what a first start left that ended before there was a replica: Dragonboat writes its flag files in
-// place, and does not start from half of one. Whoever knows that there was a replica finds it missing.
+// removeAbortedStart removes dir if it holds no replica. Dragonboat writes its flag files in place, and refuses to start if an
+// interrupted first start has left a partial one. A caller that knows that a replica existed will notice that it is missing.
 func (s *diskGuard) removeAbortedStart(dir string) error {
 	if had, err := s.hasReplica(dir); had || err != nil {
 		return err
@@ -152,7 +152,7 @@ func (s *diskGuard) removeAbortedStart(dir string) error {
 	return s.fs.RemoveAll(dir)
 }
 
-// hasReplica says whether there is a trace of any replica: founders, a log, a snapshot.
+// hasReplica reports whether dir holds any trace of a replica: a bootstrap record, a log or a snapshot.
 func (s *diskGuard) hasReplica(dir string) (bool, error) {
 	names, err := s.fs.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -175,7 +175,7 @@ func (s *diskGuard) hasReplica(dir string) (bool, error) {
 	return false, err
 }
 
-// probe writes, syncs and removes a file: what cannot be written is found before anything counts on it.
+// probe writes, syncs and removes a file, to detect an unwritable directory before anything depends on it.
 func (s *diskGuard) probe() error {
 	path := filepath.Join(s.dir, "probe")
 	if err := s.fs.MkdirAll(s.dir, 0o700); err != nil {
@@ -192,16 +192,16 @@ func (s *diskGuard) probe() error {
 	return errors.Join(err, f.Close(), s.fs.Remove(path))
 }
 
-// settle makes durable what the process before this one wrote. When that one was killed, the end of its log may be
-// only in the system's memory: Dragonboat reads it, builds upon it, and does not sync it. A power loss then takes
-// from the middle of the log what was taken for granted.
+// syncTree makes the files of the previous process durable (OWNER6). If that process was killed, the tail of its log may be only
+// in the page cache. Dragonboat reads that tail and relies on it, but does not sync it, so a later power failure would leave a
+// hole in the middle of the log.
 func (s *diskGuard) syncTree(dir string) error {
 	names, err := s.fs.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	for _, name := range names {
-		if name == "LOCK" { // closing it would give up a lock that this process may hold
+		if name == "LOCK" { // closing it would release a lock that this process may hold
 			continue
 		}
 		path := filepath.Join(dir, name)
@@ -224,17 +224,17 @@ func (s *diskGuard) syncTree(dir string) error {
 	return errors.Join(err, s.sync(dir))
 }
 
-// trim gives back what was reserved behind the end of a log that nobody writes any more: each start begins a new one,
-// and a node that is killed again and again would fill the disk. What cannot be given
-// back stays reserved, which hurts nobody else.
+// releaseReserved frees the disk space that is reserved beyond the end of an old log file. Each start creates a new file, so a
+// node that is killed repeatedly would otherwise fill the disk. A failure is harmless: the space just stays reserved.
 func (s *diskGuard) releaseReserved(path string, size int64) {
 	if isLog(path) && s.inner == powerfs.FS {
 		_ = os.Truncate(path, size)
 	}
 }
 
-// cut takes the room out of logs of which a process was killed, and what a power failure left of a write into it: Dragonboat
-// would take both for records, and is told neither. It is durable before Dragonboat notes where in the log everything is.
+// truncateLogs removes the preallocated space that a killed process has left in its logs, along with any write into that space
+// that a power failure has torn. Dragonboat knows of neither, and would read both as records. The truncation is durable before
+// Dragonboat indexes the log.
 func (s *diskGuard) truncateLogs(rooms []tanlog.Room) error {
 	for _, r := range rooms {
 		err := os.Truncate(r.File, r.End)
@@ -256,9 +256,9 @@ func (s *diskGuard) sync(path string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// name makes the names of the directory and of those above it durable: who made them may not have done it, and
-// all that is acknowledged would go with a name. Directories that are not ours to open are somebody else's to keep.
-// The directories above a temporary one are left out, because its name need not survive a power failure.
+// syncAncestors syncs the node's directory and its ancestors. Their creator may not have done so, and losing one directory entry
+// would lose all acknowledged data. It skips the directories that it cannot open, which are not this node's responsibility. It
+// also skips the ancestors of a temporary directory, which need not survive a power failure.
 func (s *diskGuard) syncAncestors() {
 	temporary := powerfs.IsTemporary(s.dir)
 	for dir := s.dir; !temporary || powerfs.IsTemporary(dir); dir = filepath.Dir(dir) {
@@ -272,17 +272,17 @@ func (s *diskGuard) syncAncestors() {
 	}
 }
 
-// open opens Dragonboat's files. Our own goroutine does it, so that failures may return, and panics too.
+// open starts Dragonboat. This happens in the caller's goroutine, so disk failures and panics can be returned as errors.
 func (s *diskGuard) open(format int, cfg config.NodeHostConfig) (nh *dragonboat.NodeHost, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = message.Errorf(message.Internal, "Dragonboat panicked: %v", r)
 		}
-		if err == nil && nh == nil { // it recovers from some of its panics and returns nothing at all
+		if err == nil && nh == nil { // NewNodeHost recovers from some of its panics and returns nil, nil
 			err = message.Errorf(message.Internal, "Dragonboat failed to start without reporting an error")
 		}
 		if failure := s.failure(); failure != nil {
-			nh, err = nil, failure // whatever it started has nothing to do, and ends with the process
+			nh, err = nil, failure // any goroutines that it has started are idle, and end with the process
 		} else if err != nil {
 			err = fmt.Errorf("open the Raft log in %s: %w", filepath.Join(s.dir, raftDir), err)
 		}
@@ -294,7 +294,7 @@ func (s *diskGuard) open(format int, cfg config.NodeHostConfig) (nh *dragonboat.
 	return dragonboat.NewNodeHost(cfg)
 }
 
-// run has Dragonboat do what may use the disk, and comes back also if it is held.
+// run calls f, which may use the disk. If the disk fails, run returns the failure even though f is blocked forever.
 func (s *diskGuard) run(f func() error) error {
 	if s.report == nil {
 		return f()
@@ -312,8 +312,8 @@ func (s *diskGuard) run(f func() error) error {
 	}
 }
 
-// resign ends the leadership of all replicas after halt: requests that wait are answered, and
-// no new ones are taken.
+// resignOnFailure waits for halt and then ends the leadership of all replicas, so that pending requests get a reply and new ones
+// are refused.
 func (h *Host) resignOnFailure() {
 	select {
 	case <-h.ctx.Done():

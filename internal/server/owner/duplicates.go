@@ -8,12 +8,12 @@ import (
 )
 
 const (
-	minDedupBytes = 64 << 10 // bytes of data from which on it is worth knowing whether a copy waits already
-	maxDuplicates = 16       // that wait for one answer
+	minDedupBytes = 64 << 10 // smaller requests are not worth checking for duplicates
+	maxDuplicates = 16       // how many duplicates may wait for one reply
 )
 
-// copies are the long messages that have no answer yet. A client that hears nothing for a while sends a copy, which may
-// mean that the leader has much to do; a copy that went through the log, too, would have it and everybody else do it twice.
+// duplicates deduplicates large requests that are in flight. A client resends a request when the reply is slow, which may mean
+// that the leader is overloaded. If the duplicate also went through the log, every owner would do the work twice.
 type duplicates struct {
 	mu      sync.Mutex
 	waiting map[requestID][]func(*message.Message)
@@ -24,8 +24,8 @@ type requestID struct {
 	seq    uint64
 }
 
-// join is reply if m is the first of its copies, and otherwise nil: then reply gets the answer that the first one gets.
-// What it returns must be called once.
+// join returns the function that replies to m and to its later duplicates. The caller must call it exactly once. If m is itself a
+// duplicate, join returns nil, and reply gets the reply to the original, or Busy if too many duplicates are waiting.
 func (c *duplicates) join(m *message.Message, reply func(*message.Message)) func(*message.Message) {
 	if len(m.Data) < minDedupBytes || m.Client == (message.ClientID{}) || m.Seq == 0 {
 		return reply
@@ -52,7 +52,7 @@ func (c *duplicates) join(m *message.Message, reply func(*message.Message)) func
 		waiting := c.waiting[key]
 		delete(c.waiting, key)
 		c.mu.Unlock()
-		all := make([]message.Message, len(waiting)) // who gets an answer writes into it where it goes
+		all := make([]message.Message, len(waiting)) // each caller writes the destination into its reply
 		for i := range all {
 			all[i] = *a
 		}

@@ -7,13 +7,13 @@ import (
 	"dmalloc/message"
 )
 
-// mostLent is the largest entry whose memory is used again: any but one that a single message makes larger.
+// pooledEntrySize is the capacity of a pooled buffer. Only an entry with a single oversized message needs more.
 const pooledEntrySize = message.MaxBatch + 64<<10
 
-// entries are memory for long entries between their encoding and Dragonboat's copy of them.
+// entryPool holds buffers for large entries. A buffer is in use from encoding until Dragonboat has copied the entry.
 var entryPool sync.Pool
 
-// entryMemory is empty memory for an entry of about so many bytes.
+// newEntryBuffer returns an empty buffer with a capacity of at least size.
 func newEntryBuffer(size int) []byte {
 	if size < minZeroCopyBytes {
 		return make([]byte, 0, size)
@@ -24,14 +24,14 @@ func newEntryBuffer(size int) []byte {
 	return make([]byte, 0, max(size, pooledEntrySize))
 }
 
-// lend has an entry's memory used again.
+// releaseEntryBuffer returns a buffer to the pool, if it has the pool's size.
 func releaseEntryBuffer(entry []byte) {
 	if cap(entry) == pooledEntrySize {
 		entryPool.Put(&entry)
 	}
 }
 
-// encode drops what only mattered on the way here.
+// encodeEntry encodes requests as the command of a Raft entry. It omits the fields and flags that matter only in transit.
 func encodeEntry(b *message.Batch, batch []request) ([]byte, error) {
 	size := 64
 	for _, q := range batch {
@@ -42,7 +42,7 @@ func encodeEntry(b *message.Batch, batch []request) ([]byte, error) {
 		m := *q.m
 		m.Source, m.Target, m.Epoch, m.Path = message.NoNode, message.NoNode, 0, nil
 		m.Flags &= message.PartOf | message.Exclusive | message.WriteBack | message.Receipt
-		if m.Op == message.LEASE { // it is this leader who decides, now
+		if m.Op == message.LEASE { // the lease is granted by this leader, in its current term
 			m.Term = b.Term
 		}
 		if m.Attempt.Age != 0 {

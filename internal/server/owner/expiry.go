@@ -30,7 +30,7 @@ const (
 
 // expiry is the part of a replica that waits for deadlines.
 type expiry struct {
-	wake chan struct{} // has room for one signal
+	wake chan struct{} // capacity 1
 
 	mu      sync.Mutex // guards the fields below
 	delayed []delayedRead
@@ -197,7 +197,7 @@ func (r *Replica) reap(now uint64) (removed uint64, blocked bool) {
 	return removed, next != 0 && next <= now
 }
 
-// expire removes overdue keys while this replica leads, until the replica stops. It has one timer, for the earliest deadline.
+// expiryLoop removes overdue keys while this replica leads, until the replica stops. It has one timer, for the earliest deadline.
 func (r *Replica) expiryLoop() {
 	x := &r.machine.expiry
 	defer func() {

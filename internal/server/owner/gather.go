@@ -3,36 +3,37 @@ package owner
 import "time"
 
 const (
-	maxFewClients   = 8                       // up to which nothing is waited for
-	baseDelay       = 1500 * time.Microsecond // that those who were answered may take to come back
-	delayPerClient  = 50 * time.Microsecond   // or this for each of them, for they share processors
+	maxFewClients   = 8                       // with no more clients than this, batches are not delayed
+	baseDelay       = 1500 * time.Microsecond // the time that clients get to send their next requests after a reply
+	delayPerClient  = 50 * time.Microsecond   // replaces baseDelay if the total is longer, because clients share processors
 	maxDelay        = 4 * time.Millisecond
-	largeBatchBytes = 256 << 10 // bytes for which nothing is waited: it is they that cost, not the entry
+	largeBatchBytes = 256 << 10 // a batch this large is not delayed: its data costs more than the entry's overhead
 )
 
-// gather says how long a queue gathers requests before a lane takes them.
+// batchPolicy decides how long a queue collects requests before a worker takes them.
 //
-// An entry costs its syncs, its messages and the goroutines that they wake once for all requests in it. Whoever waits
-// for an answer asks again soon after it has come, so those who were just answered are worth waiting for: with them, the
-// next entry has nearly everybody's request instead of those that happened to come while the last one was under way.
+// All requests in an entry share its fixed cost: the syncs, the messages and the goroutine wakeups. A client usually sends its
+// next request soon after it gets a reply, so it pays to wait for the clients that were just answered. The next entry then holds
+// a request from nearly every client, not only those that arrived while the previous entry was in flight.
 //
-//	nothing under way           ── few are there ──▶ take
-//	                            ── many ──▶ take when most of them wait, or those who were answered have had their time
-//	something under way         ── few ──▶ take when as many wait as are under way, so that half of them gather
-//	                            ── many ──▶ take when most of them wait; otherwise wait for its end
+//	in flight   clients   a worker takes the queued requests
+//	nothing     few       at once
+//	nothing     many      when most clients have a request queued, or when the delay has elapsed
+//	something   few       when as many requests are queued as are in flight, so that a batch has half of the clients
+//	something   many      when most clients have a request queued; otherwise it waits for the entries in flight
 //
-// How many there are is known from how many waited and were under way lately. Who comes alone never waits, and clients
-// that do not come back are waited for a few times only: the estimate falls by an eighth an entry.
+// The number of clients is estimated from the recent number of queued and in-flight requests. A lone client is never delayed.
+// Clients that have left delay only a few entries, because the estimate decays by an eighth with each entry.
 type batchPolicy struct {
-	clients int           // how many requests are believed to be there, waiting or under way
-	latency time.Duration // about what an entry takes
+	clients int           // estimated number of outstanding requests, queued or in flight
+	latency time.Duration // moving average of the time that an entry takes
 }
 
-// many says whether there are enough to be waited for.
+// manyClients reports whether there are enough clients to make a delay worthwhile.
 func (g *batchPolicy) manyClients() bool { return g.clients > maxFewClients }
 
-// due says whether so many that wait, with so many bytes, are to be taken while so many are under way. rested means that
-// nothing has been under way for as long as lag says.
+// due reports whether a worker should take the queued requests. waiting and bytes are their number and size. delayElapsed means
+// that nothing has been in flight for the time that delay returns.
 func (g *batchPolicy) due(waiting, bytes, inFlight int, delayElapsed bool) bool {
 	switch {
 	case waiting == 0:
@@ -43,17 +44,17 @@ func (g *batchPolicy) due(waiting, bytes, inFlight int, delayElapsed bool) bool 
 	return 4*waiting >= 3*g.clients || inFlight == 0 && delayElapsed
 }
 
-// seen notes how many wait and are under way, now that one more waits.
+// noteEnqueue updates the estimate after a request was queued.
 func (g *batchPolicy) noteEnqueue(waiting, inFlight int) {
 	g.clients = max(g.clients, waiting+inFlight)
 }
 
-// taking notes that a lane takes: from here on the estimate has to be confirmed.
+// noteTake decays the estimate when a worker takes a batch. It stays high only if further requests confirm it.
 func (g *batchPolicy) noteTake(waiting, inFlight int) {
 	g.clients = max(g.clients-(g.clients+7)/8, waiting+inFlight)
 }
 
-// done notes what an entry took.
+// noteLatency records how long an entry took.
 func (g *batchPolicy) noteLatency(took time.Duration) {
 	if g.latency == 0 {
 		g.latency = took
@@ -61,8 +62,8 @@ func (g *batchPolicy) noteLatency(took time.Duration) {
 	g.latency += (took - g.latency) / 8
 }
 
-// lag is how long those who were just answered are given to come back. It is no more than an entry takes, so that waiting in
-// vain does not double what anybody waits.
+// delay returns how long to wait for the clients that were just answered. It never exceeds the latency of an entry, so a useless
+// wait at most doubles the latency of a request.
 func (g *batchPolicy) delay() time.Duration {
 	return min(g.latency, max(baseDelay, time.Duration(g.clients)*delayPerClient), maxDelay)
 }

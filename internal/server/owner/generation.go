@@ -2,18 +2,19 @@ package owner
 
 import "dmalloc/message"
 
-// A company's generation is a Raft group of its own, so nothing that the replicas of an earlier one say to each other
-// reaches those of a later one, even when all of them come back. Its number holds both:
+// A company starts a new generation when it is recovered or restored. Each generation is a separate Raft group, so messages from
+// the replicas of an earlier one never reach those of a later one, even if all of the old replicas return. The group's shard ID
+// holds both numbers:
 //
 //	63        32 31         0
 //	 generation   company
 //
-// A term is said with its generation in the same place. So terms grow also where Raft's begin anew, and whoever
-// compares them, in a company's state or in a client, needs to know nothing of generations.
+// Outside Raft, a term has the generation in the same bits. Such global terms keep growing when Raft's terms start over, so the
+// company's state and its clients can compare them without knowing about generations.
 //
-// So is an index of the log, further up, for there are more of those: tokens of leases, the places of answers that were
-// kept and of what a holder has heard of are compared, also with those of an earlier generation. What that one had and
-// lost has numbers that no later one uses.
+// A global log index also includes the generation, but in higher bits, because indexes grow faster than terms. Indexes are
+// compared across generations: as lease tokens, as the positions of stored replies, and as the position that a lease holder has
+// seen. A later generation never reuses the index of an entry that an earlier one has lost.
 const (
 	generationBits = 32
 	indexBits      = message.IndexBits
@@ -23,12 +24,12 @@ func shardOf(id message.CompanyID, generation uint64) uint64 {
 	return uint64(id) | generation<<generationBits
 }
 
-// splitShard is what shardOf put together.
+// splitShard is the inverse of shardOf.
 func splitShard(shard uint64) (id message.CompanyID, generation uint64) {
 	return message.CompanyID(shard & (1<<generationBits - 1)), shard >> generationBits
 }
 
-// termIn is a term of Raft as everybody else is told of it; 0, none, stays 0.
+// globalTerm adds the generation to a Raft term. Term 0, which means none, stays 0.
 func globalTerm(generation, term uint64) uint64 {
 	if term == 0 {
 		return 0
@@ -36,10 +37,10 @@ func globalTerm(generation, term uint64) uint64 {
 	return term | generation<<generationBits
 }
 
-// raftTerm is what termIn was given.
+// raftTerm is the inverse of globalTerm.
 func raftTerm(term uint64) uint64 { return term & (1<<generationBits - 1) }
 
-// indexIn is an index of Raft's log as everybody else is told of it; 0, none, stays 0.
+// globalIndex adds the generation to a Raft log index. Index 0, which means none, stays 0.
 func globalIndex(generation, index uint64) uint64 {
 	if index == 0 {
 		return 0
@@ -47,10 +48,10 @@ func globalIndex(generation, index uint64) uint64 {
 	return index + generation<<indexBits
 }
 
-// FirstIndex is greater than every index and every token of earlier generations, and than none of this one.
+// FirstIndex returns a global index that is above every index and token of earlier generations, and above none of the given one.
 func FirstIndex(generation uint64) uint64 { return generation << indexBits }
 
-// rawIndex is what indexIn was made of; of an earlier generation it is 0, for no entry of this one is meant.
+// raftIndex is the inverse of globalIndex. It returns 0 for an index of an earlier generation, which names no entry of this one.
 func raftIndex(generation, global uint64) uint64 {
 	return global - min(global, generation<<indexBits)
 }

@@ -17,8 +17,8 @@ import (
 // handOverPoll is how often HandOver checks a condition while writes are paused.
 const handOverPoll = 500 * time.Microsecond
 
-// Hold moves what only the leader of a company has into the log, and keeps it from accepting more such data until release is
-// called. release is not nil, even with an error.
+// Hold commits the data that only a company's leader has to the log, and keeps the leader from accepting more such data until
+// release is called. release is never nil, even with an error.
 type Hold func(ctx context.Context, id message.CompanyID) (release func(), err error)
 
 // HandOver transfers the leadership to another owner, and pauses writes for only a few round trips. It returns nil if
@@ -66,7 +66,7 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner, hold Hold) err
 	return nil
 }
 
-// awaitApplied waits until another owner has applied all that this one has applied now.
+// awaitApplied waits until another owner has reached this owner's current applied index.
 func (r *Replica) awaitApplied(ctx context.Context, o message.Owner) error {
 	r.keepActive()
 	index := globalIndex(r.Generation, r.machine.applied.Load())

@@ -29,54 +29,59 @@ import (
 	"dmalloc/message"
 )
 
-// Config is what a Host needs.
+// Config configures a Host.
 type Config struct {
 	Node        message.NodeID
 	Incarnation uint64
 	Settings    message.Settings
-	Dir         string // of its own: kept files, nothing else
+	Dir         string // the directory for the Host's persistent files
 	Carrier     Carrier
 	Inbox       *Inbox
 	Observer    Observer
-	// Led hears of a change of leadership, from one goroutine: node is NoNode while nobody leads.
+	// Led is called when a company's leader changes. node is NoNode while there is no leader. The calls come from Dragonboat's
+	// event goroutine, or from Know if the leader's node was unknown before.
 	Led func(id message.CompanyID, term uint64, node message.NodeID)
-	// Voted hears of each vote that leaves or arrives while LookAtVotes is on; it must not wait. nil: nobody does.
+	// Voted, if not nil, is called for each vote that is sent or received while LookAtVotes is on. It must not block.
 	Voted func(message.Vote)
-	// Entry and Index hear how long a request waited and its entry took, and how long a ReadIndex took.
+	// Entry receives the time that a request was queued and the time that its entry took. Index receives the time that a
+	// ReadIndex took.
 	Entry func(wait, commit time.Duration)
 	Index func(took time.Duration)
-	Files vfs.FS       // where Dir is; nil means the machine's files. Other files are not checked before they are opened
-	Disk  faultfs.Disk // what is wrong with the disk on purpose; nil: nothing
-	// Journal counts only with the machine's files.
+	Files vfs.FS       // holds Dir; nil means the OS file system, the only one whose files Open checks for damage
+	Disk  faultfs.Disk // injects disk faults; may be nil
+	// Journal is ignored unless Files is nil.
 	Journal Journal
-	// OnGrid has Open wait for a beat of package grid, so that Dragonboat wakes an idle process only when something else does.
+	// OnGrid makes Open wait for a multiple of coalesce.Beat, so that Dragonboat's tickers wake an idle process only when other
+	// timers do.
 	OnGrid bool
-	Rush   time.Duration // from Open on, in which followers wait four times as long for their leaders
-	// Now is the node's clock: it says how long a leader's entries are apart, which moves the company's clock.
-	// nil: time.Now.
+	Rush   time.Duration // for this long after Open, followers wait four times as long for their leaders
+	// Now is the node's wall clock, which decides when keys expire. The default is time.Now.
 	Now func() time.Time
-	// Uptime measures leader leases. nil: the machine's.
+	// Uptime is the clock for leader leases. The default is the machine's uptime.
 	Uptime boottime.Source
-	// Format is the cluster format that the node knows now. Each proposed entry records it. nil: that of Settings.
+	// Format returns the cluster format that the node currently knows. Each proposed entry records it. The default is
+	// Settings.Version.
 	Format func() int
-	// Together runs a function that answers many requests, so that what it answers can be sent together. nil: it is just run.
+	// Together runs a function that replies to many requests, so that the replies can be sent together. The default just calls
+	// it.
 	Together func(func())
-	// Gap knows when this process stood still: what waited for a lane before is refused (OWNER17). nil: never.
+	// Gap detects stalls of this process. Writes that were queued before a stall are refused (OWNER17). If nil, none is detected.
 	Gap *stall.Watch
-	// Ask asks another node, and done hears its answer, perhaps at once. Nobody hears more after cancel. Leaders need it for
-	// changes that every owner must have.
+	// Ask sends a request to another node and calls done with the reply, possibly before it returns. done is not called after
+	// cancel. Leaders use it for APPLIED queries.
 	Ask func(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func())
-	// Keep is called before a snapshot lets a company's log be cut: what others know of entries must be on the disk then. With an
-	// error the log stays. nil: nobody keeps anything.
+	// Keep, if not nil, is called before a snapshot allows a company's log to be compacted. It must make durable whatever other
+	// components have derived from the entries. If it fails, the log is kept.
 	Keep func(message.CompanyID) error
-	// Failed is called once when the disk fails or an entry cannot be applied: the process has to end. It must not block.
-	// Without it Dragonboat panics.
+	// Failed is called once when the disk fails or an entry cannot be applied. The process must then exit. Failed must not block.
+	// If it is nil, Dragonboat panics.
 	Failed func(error)
-	// Leaving are the replicas whose Drop has begun: it may have been cut short anywhere.
+	// Leaving lists the replicas whose Drop has begun. It may have been interrupted at any step, so their files may be
+	// incomplete.
 	Leaving []Seat
 }
 
-// Host holds the replicas of this node over one Dragonboat NodeHost.
+// Host runs all replicas of this node on one Dragonboat NodeHost.
 type Host struct {
 	cfg    Config
 	nh     *dragonboat.NodeHost
@@ -84,18 +89,18 @@ type Host struct {
 	origin uint64
 
 	clock   boottime.Clock
-	lease   time.Duration // of a leader that was confirmed, from when that was asked for
+	lease   time.Duration // the duration of a leader lease, counted from when its ReadIndex was requested
 	guard   *leaseGuard
 	traffic *traffic
 	votes   *voteTracer
 	pacer   *pacer
 
-	// This node's owners by company. They change under mu, and are found without it: there is a look for each request.
+	// This node's owners, by company. Writers hold mu. Readers do not, because every request looks up its replica.
 	replicas [message.MaxCompany + 1]atomic.Pointer[Replica]
 
-	mu    sync.RWMutex                 // guards what follows
+	mu    sync.RWMutex                 // guards the fields below
 	nodes map[[2]uint64]message.NodeID // company, replica -> node
-	// Reports of leaders whose node was not known yet: a replica that joined while this node was away.
+	// Leader reports that name a replica whose node is not known yet, because it joined while this node was down.
 	unresolvedLeaders map[message.CompanyID]raftio.LeaderInfo
 
 	closeMu sync.RWMutex // held for reading during info
@@ -105,7 +110,7 @@ type Host struct {
 
 	snapshotGap time.Duration // the constant, except in tests
 
-	snapshotRequests chan message.CompanyID // companies whose log wants a snapshot; full means that one is under way
+	snapshotRequests chan message.CompanyID // companies that need a snapshot; a request that finds it full is dropped
 	ctx              context.Context
 	cancel           context.CancelFunc
 	tasks            sync.WaitGroup
@@ -116,8 +121,8 @@ const (
 	maxRaftQueue = 128 << 20 // bytes of Dragonboat's queues to and from a peer
 )
 
-// Open checks the kept files and opens them. A *tanlog.DamageError means that they were altered, a
-// *message.Error of class Unavailable that the disk does not take what is written.
+// Open checks the node's files and opens them. It returns a *tanlog.DamageError if they are corrupt, and a *message.Error with
+// the code Unavailable if the disk cannot be written.
 func Open(cfg Config) (_ *Host, err error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -241,22 +246,22 @@ func (h *Host) info(o dragonboat.NodeHostInfoOption) *dragonboat.NodeHostInfo {
 	return h.nh.GetNodeHostInfo(o)
 }
 
-// Seat is a replica that this node is to run.
+// Seat is a replica assignment: it describes a replica that this node is to run.
 type Seat struct {
 	Company    message.CompanyID
 	Generation uint64 // of the company
 	Replica    uint64
-	Founders   []message.Founder // with whom the company begins; nil when the log exists already, or when joining
-	Join       bool              // the replica is added to a company that exists, and has no log yet
+	Founders   []message.Founder // the company's initial members; nil if the log already exists, or when joining
+	Join       bool              // the replica is being added to an existing company, and has no log yet
 	Voting     bool              // false while it catches up
-	Seeded     bool              // its log begins with the state in its seed
-	// Seed opens the seed where that is no file of this Host; nil: it is one.
+	Seeded     bool              // its log starts from the state in a seed; see seed.go
+	// Seed opens the seed. If it is nil, the seed is the file that WriteSeed wrote.
 	Seed func() (io.ReadCloser, error)
-	// Tree is the tree of receipts that a Seed goes on from.
+	// Tree is the receipt tree that the company continues, if Seed is set.
 	Tree string
 }
 
-// Start begins to own a company, with the state empty.
+// Start starts a replica of a company. state must be empty.
 func (h *Host) Start(seat Seat, state Machine) (*Replica, error) {
 	members := map[uint64]dragonboat.Target{}
 	known := []message.Owner{{Node: h.cfg.Node, Replica: seat.Replica}}
@@ -299,14 +304,13 @@ func (h *Host) Start(seat Seat, state Machine) (*Replica, error) {
 	return r, nil
 }
 
-// Drop ends a replica that the company has removed, and deletes what was kept of it. Asked again it goes on where it
-// was cut short.
+// Drop stops a replica that its company has removed, and deletes its files. If it is interrupted, another call completes it.
 func (h *Host) Drop(ctx context.Context, id message.CompanyID, generation, replica uint64) error {
 	shard := shardOf(id, generation)
 	h.mu.Lock()
 	r := h.Replica(id)
 	if r != nil && r.Replica == replica {
-		r.revokeLease(math.MaxUint64) // barLease does not find it from here on
+		r.revokeLease(math.MaxUint64) // Host.revokeLease cannot find the replica after this
 		h.replicas[id].Store(nil)
 	}
 	h.mu.Unlock()
@@ -329,7 +333,7 @@ func (h *Host) Drop(ctx context.Context, id message.CompanyID, generation, repli
 	return nil
 }
 
-// Replica is this node's owner of a company, nil if it has none.
+// Replica returns this node's owner of a company, or nil if there is none.
 func (h *Host) Replica(id message.CompanyID) *Replica {
 	if int(id) >= len(h.replicas) {
 		return nil
@@ -337,7 +341,7 @@ func (h *Host) Replica(id message.CompanyID) *Replica {
 	return h.replicas[id].Load()
 }
 
-// Replicas lists this node's owners by company.
+// Replicas returns this node's owners, ordered by company.
 func (h *Host) Replicas() []*Replica {
 	var all []*Replica
 	for id := range h.replicas {
@@ -348,7 +352,7 @@ func (h *Host) Replicas() []*Replica {
 	return all
 }
 
-// Know records on which nodes a company's replicas live.
+// Know records which nodes a company's replicas are on. If that identifies the node of a leader, it reports the leader.
 func (h *Host) Know(id message.CompanyID, owners []message.Owner) {
 	h.mu.Lock()
 	for _, o := range owners {
@@ -374,7 +378,7 @@ func (h *Host) nodeOf(id message.CompanyID, replica uint64) (message.NodeID, boo
 	return n, ok
 }
 
-// Keeps says whether a replica has a log here.
+// Keeps reports whether a replica has a log on this node.
 func (h *Host) Keeps(id message.CompanyID, generation, replica uint64) bool {
 	if info := h.info(dragonboat.NodeHostInfoOption{}); info != nil {
 		for _, n := range info.LogInfo {
@@ -386,13 +390,14 @@ func (h *Host) Keeps(id message.CompanyID, generation, replica uint64) bool {
 	return false
 }
 
-// Kept lists the replicas that have a log here, of each company one: two have while the deletion of one goes on.
+// Kept returns the ID of the replica that has a log on this node, for each company. While an old replica is being deleted, a
+// company can have two. Kept then returns the newer one.
 func (h *Host) Kept() map[message.CompanyID]uint64 {
 	kept := map[message.CompanyID]uint64{}
 	if info := h.info(dragonboat.NodeHostInfoOption{}); info != nil {
 		for _, n := range info.LogInfo {
 			id, _ := splitShard(n.ShardID)
-			kept[id] = max(kept[id], n.ReplicaID) // of an earlier one the rest is about to be deleted
+			kept[id] = max(kept[id], n.ReplicaID) // what remains of an older replica is about to be deleted
 		}
 	}
 	return kept
@@ -410,7 +415,7 @@ func (h *Host) observeReadIndex(took time.Duration) {
 	}
 }
 
-// listener takes Dragonboat's reports of leadership.
+// leaderListener receives Dragonboat's reports of leader changes.
 type leaderListener struct{ h *Host }
 
 func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
@@ -452,19 +457,19 @@ func (h *Host) reportLeader(info raftio.LeaderInfo) (unknown bool) {
 	return info.LeaderID != 0 && node == message.NoNode
 }
 
-// target is the logical Raft address of a node: it outlives ports, but not the node's disk.
+// target returns the logical Raft address of a node. The address survives a change of ports, but not the loss of the node's disk.
 func target(cluster string, n message.NodeID, incarnation uint64) string {
 	return string(appendTarget(nil, cluster, n, incarnation))
 }
 
-// appendTarget is target without memory of its own: each batch of Raft that comes in is compared with one.
+// appendTarget appends a target to b. It avoids an allocation for each incoming batch, whose source is compared with a target.
 func appendTarget(b []byte, cluster string, n message.NodeID, incarnation uint64) []byte {
 	b = append(append(append(b, 'c'), cluster...), "-n"...)
 	b = append(strconv.AppendUint(b, uint64(n), 10), "-i"...)
 	return strconv.AppendUint(b, incarnation, 10)
 }
 
-// parseTarget reads what target wrote.
+// parseTarget is the inverse of target. It returns the node and its incarnation.
 func parseTarget(cluster, s string) (message.NodeID, uint64, bool) {
 	rest, ok := strings.CutPrefix(s, "c"+cluster+"-n")
 	if !ok {

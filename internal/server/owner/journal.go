@@ -11,20 +11,21 @@ import (
 	"dmalloc/message"
 )
 
-// Journal says whether the logs of a node share syncs, through the journal of package logfile.
+// Journal selects whether the logs of a node share their syncs, through the journal of package logfile.
 type Journal uint8
 
 const (
-	NoJournal   Journal = iota // each log syncs by itself, as programs expect that know no journal
-	NewJournal                 // there may be none yet
-	KeptJournal                // there was one: without it acknowledged entries may be missing
+	NoJournal   Journal = iota // each log is synced separately, as versions without a journal expect
+	NewJournal                 // use a journal, which may not exist yet
+	KeptJournal                // a journal must exist: without it, acknowledged entries may be missing
 )
 
 const journalFile = "journal"
 
 func isLog(path string) bool { return filepath.Ext(path) == ".log" }
 
-// replay puts into the logs what only the journal has, and begins an empty one. It comes before the logs are checked.
+// replayJournal copies the records that only the journal has into the logs, and starts an empty journal. It must run before the
+// logs are checked.
 func (s *diskGuard) replayJournal(want Journal) error {
 	path := filepath.Join(s.dir, journalFile)
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) || want == KeptJournal {
@@ -63,7 +64,7 @@ func (s *diskGuard) replayJournal(want Journal) error {
 	return nil
 }
 
-// commit makes durable what Dragonboat has asked to be synced, of the logs in these directories or of all.
+// commit completes the syncs that Dragonboat has requested for the logs in dirs, or for all logs if dirs is empty.
 func (s *diskGuard) commit(dirs ...string) error {
 	if s.journal == nil {
 		return nil
@@ -86,7 +87,7 @@ func (s *diskGuard) closeJournal() {
 	}
 }
 
-// Syncs are the counters of how the logs were made durable.
+// Syncs returns the counters of log syncs and journal syncs.
 func (h *Host) Syncs() []message.Counter {
 	var c logfile.Commits
 	if j := h.disk.journal; j != nil {

@@ -9,21 +9,22 @@ import (
 	"dmalloc/message"
 )
 
-// hold is a leader's leave to answer reads by itself (ballot.go says why it may).
+// leaderLease allows a leader to serve reads without contacting a majority. ballot.go explains why that is safe.
 type leaderLease struct {
 	leadership *leadership
 	until      time.Duration
 }
 
-// inlineRead is up to how many bytes a read is answered where it arrives, if the leader holds a lease and nothing is
-// being applied. Larger ones would keep those waiting that arrive behind them.
+// maxInlineRead is the size of the largest read that the receiving goroutine serves itself, provided that the leader holds a
+// lease and no entry is being applied. A larger read would delay the requests that arrive after it.
 const maxInlineRead = 64 << 10
 
-// leads says whether nobody else can have led the company until this moment. What was read before is then what the
-// company held while it was being read.
+// hasLease reports whether this replica holds a lease, so that no other replica can have become the leader yet. If so, whatever
+// it read before the call was current when it was read.
 func (r *Replica) hasLease() bool { return r.leaseRemaining(r.lease.Load()) > 0 }
 
-// left is how much longer a hold lasts; no more than 0 where it is over.
+// leaseRemaining returns the time until a lease expires. The result is not positive if the lease is nil, expired or revoked, or
+// belongs to an earlier leadership.
 func (r *Replica) leaseRemaining(h *leaderLease) time.Duration {
 	if h == nil || h.leadership != r.lead.Load() || !h.leadership.mine || raftTerm(h.leadership.term) <= r.revokedTerm.Load() {
 		return 0
@@ -31,7 +32,8 @@ func (r *Replica) leaseRemaining(h *leaderLease) time.Duration {
 	return h.until - r.host.clock.Now()
 }
 
-// Confirmed waits until this owner has applied all that was acknowledged before the call. The leader has, while it holds its lease.
+// Confirmed waits until this owner has applied every change that was acknowledged before the call. A leader that holds a lease
+// returns at once.
 func (r *Replica) Confirmed(ctx context.Context) error {
 	if r.hasLease() {
 		return nil
@@ -39,7 +41,7 @@ func (r *Replica) Confirmed(ctx context.Context) error {
 	return r.CatchUp(ctx)
 }
 
-// confirmed takes in that a majority has acknowledged the leader since begin.
+// extendLease records that a majority has acknowledged the leader at some time after begin.
 func (r *Replica) extendLease(l *leadership, begin time.Duration) {
 	until := begin + r.host.lease
 	for {
@@ -53,7 +55,7 @@ func (r *Replica) extendLease(l *leadership, begin time.Duration) {
 	}
 }
 
-// bar ends every lease in a term of Raft, and in those before it, for ever.
+// revokeLease permanently revokes the leases of a Raft term and of all earlier terms, including any that are granted later.
 func (r *Replica) revokeLease(term uint64) {
 	for {
 		old := r.revokedTerm.Load()
@@ -63,7 +65,7 @@ func (r *Replica) revokeLease(term uint64) {
 	}
 }
 
-// barLease is bar for the replica of a shard here.
+// revokeLease calls Replica.revokeLease on this node's replica of a shard.
 func (h *Host) revokeLease(shard, term uint64) {
 	id, _ := splitShard(shard)
 	if r := h.Replica(id); r != nil && r.shard() == shard {
@@ -71,7 +73,7 @@ func (h *Host) revokeLease(shard, term uint64) {
 	}
 }
 
-// brief reports whether a read is quick enough for the goroutine that received it.
+// isSmallRead reports whether a read is quick enough to run in the goroutine that received it.
 func isSmallRead(m *message.Message) bool {
 	switch m.Op {
 	case message.READ, message.GET:
@@ -84,7 +86,7 @@ func isSmallRead(m *message.Message) bool {
 	return false
 }
 
-// readAtOnce answers a read here and now, or not at all.
+// tryInlineRead serves a read under the lease, without blocking. It returns nil if the read has to be queued.
 func (r *Replica) tryInlineRead(m *message.Message) *message.Message {
 	h := r.lease.Load()
 	if h == nil || !isSmallRead(m) || needsConfirmation(m) {
@@ -94,7 +96,7 @@ func (r *Replica) tryInlineRead(m *message.Message) *message.Message {
 	if a == nil || m.Op == message.GET && a.Token != 0 { // a key with a deadline may be overdue, which readNow checks
 		return nil
 	}
-	left := r.leaseRemaining(h) // a hold that was there before the read, and is not over behind it: the clock is read once
+	left := r.leaseRemaining(h) // the lease existed before the read, so one look at the clock after it is enough
 	if left <= 0 {
 		return nil
 	}
@@ -103,14 +105,14 @@ func (r *Replica) tryInlineRead(m *message.Message) *message.Message {
 	return a
 }
 
-// renew has a lease that lasts for so much longer confirmed anew, once half of it is over. It does not wait.
+// renewIfDue starts a renewal in the background if less than half of the lease is left.
 func (r *Replica) renewIfDue(left time.Duration) {
 	if left < r.host.lease/2 {
-		wait.Signal(r.renewal) // it is under way
+		wait.Signal(r.renewal) // does nothing if a signal is already pending
 	}
 }
 
-// renewals confirms the leader whenever renew asks for it, until the replica ends.
+// renewLoop renews the lease whenever renewIfDue signals, until the replica stops.
 func (r *Replica) renewLoop() {
 	for {
 		select {
@@ -122,8 +124,8 @@ func (r *Replica) renewLoop() {
 	}
 }
 
-// index has a majority confirm that this replica leads, and says whether it did: everything that was acknowledged
-// before the call is applied here then.
+// confirmLeadership runs a ReadIndex, and extends the lease if it succeeds. A result of true means that this replica has applied
+// every change that was acknowledged before the call.
 func (r *Replica) confirmLeadership(l *leadership) bool {
 	if !l.mine {
 		return false
@@ -150,11 +152,11 @@ func (r *Replica) confirmLeadership(l *leadership) bool {
 	return false
 }
 
-// confirm says whether a majority has to confirm the leader for this very read: who asks trusts no clock.
+// needsConfirmation reports whether a read requires a ReadIndex even under a lease, because its client does not trust clocks.
 func needsConfirmation(m *message.Message) bool { return m.Flags&message.Confirm != 0 }
 
-// readTogether answers all reads that wait, under the leader's lease or, if one of them is to be confirmed, with one
-// ReadIndex.
+// readBatch serves a batch of reads under the lease. If there is no lease, or if any of the reads needs confirmation, they all
+// share one ReadIndex.
 func (r *Replica) readBatch(batch []request) {
 	l := r.lead.Load()
 	if !slices.ContainsFunc(batch, func(q request) bool { return needsConfirmation(q.m) }) && r.hasLease() {
@@ -165,7 +167,7 @@ func (r *Replica) readBatch(batch []request) {
 		for i, q := range batch {
 			answers[i].reply, answers[i].now = r.readNow(q.m)
 		}
-		if r.hasLease() { // still: nobody else can have changed what was read
+		if r.hasLease() { // the lease outlasted the reads, so no other leader can have changed the data
 			r.host.cfg.Together(func() {
 				for i, q := range batch {
 					r.answerRead(l, q, answers[i].reply, answers[i].now)
@@ -191,8 +193,8 @@ func (r *Replica) readBatch(batch []request) {
 	})
 }
 
-// Holds says whether nobody else can have led the company until this moment, as readAtOnce has to know it, and has the lease renewed in
-// time. A leader that nobody has asked for a while has none; any Read gives it one.
+// Holds reports whether this replica holds a leader lease, and renews the lease when that is due. It gives other readers the
+// check that tryInlineRead makes. A leader that has served no reads for a while has no lease. Any Read acquires one.
 func (r *Replica) Holds() bool {
 	left := r.leaseRemaining(r.lease.Load())
 	if left <= 0 {

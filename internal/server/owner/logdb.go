@@ -14,10 +14,10 @@ import (
 	"dmalloc/internal/sys/coalesce"
 )
 
-// logFactory makes tan's logs, without the syncs that Raft does not need, and read in pieces. Its name is that of the
-// log itself, for that is what the files say.
+// logFactory creates the Raft log store. That is tan, Dragonboat's log engine, inside these wrappers, from the outermost:
+// readCache, boundedLog, stateLog, journaledLog and rotatingLog. The factory has tan's name, because the files record it.
 type logFactory struct {
-	commit   func(dirs ...string) error // completes the syncs that tan has asked for
+	commit   func(dirs ...string) error // completes the syncs that tan has requested
 	onGrid   bool                       // as in Config
 	election time.Duration              // the election timeout
 }
@@ -29,7 +29,7 @@ func (f logFactory) Create(cfg config.NodeHostConfig, callback config.LogDBCallb
 	if err != nil {
 		return nil, err
 	}
-	if f.onGrid { // Dragonboat makes its tickers next
+	if f.onGrid { // Dragonboat creates its tickers next
 		time.Sleep(coalesce.Until(coalesce.Beat))
 	}
 	return newReadCache(&boundedLog{ILogDB: &stateLog{ILogDB: journaledLog{db, f.commit}, states: map[replicaKey]raftpb.State{}}}, f.election), nil
@@ -37,14 +37,14 @@ func (f logFactory) Create(cfg config.NodeHostConfig, callback config.LogDBCallb
 
 type replicaKey struct{ shard, replica uint64 }
 
-// stateLog repeats a replica's state in every update that is saved.
+// stateLog fills in a replica's Raft state in every update that lacks it, to avoid needless syncs.
 //
-// Raft has to sync entries, term and vote, but not how far it has committed: that is found out again. tan does not sync an update
-// in which only the commit index is another than in the last. But Dragonboat leaves the state out of an update that does not
-// change it, and tan takes what was left out for term 0: each state after one that was left out, and each left out after one
-// that was not, is a change of term to it. Entries that a majority is told of one by one cost two more syncs each, for nothing.
+// Raft must sync entries, the term and the vote, but not the commit index, which it can learn again. Accordingly, tan does not
+// sync an update that changes only the commit index. However, Dragonboat omits the state from an update that does not change it,
+// and tan treats an omitted state as term 0. Each switch between an omitted and a present state then looks like a new term. When
+// entries are replicated one at a time, that costs two extra syncs for each.
 //
-// What is repeated is exactly what was saved last: all of a replica's updates pass here, those of one replica one after the other.
+// The state that is filled in is exactly the last one saved, because all updates of a replica pass through here, one at a time.
 type stateLog struct {
 	raftio.ILogDB
 
@@ -53,7 +53,7 @@ type stateLog struct {
 }
 
 func (l *stateLog) SaveRaftState(updates []raftpb.Update, worker uint64) error {
-	updates = slices.Clone(updates) // Dragonboat goes on to use its own
+	updates = slices.Clone(updates) // Dragonboat keeps using its slice
 	l.mu.Lock()
 	for i := range updates {
 		u := &updates[i]
@@ -84,8 +84,8 @@ func (l *stateLog) forget(shard, replica uint64) {
 	delete(l.states, replicaKey{shard, replica})
 }
 
-// committing completes the syncs of each call that has any before it returns. tan asks for one sync of each replica's log; the
-// journal makes one of all.
+// journaledLog completes the syncs that a call has requested before the call returns. tan requests one sync for each replica's
+// log, and the journal combines them into one.
 type journaledLog struct {
 	raftio.ILogDB
 	commit func(dirs ...string) error
@@ -109,7 +109,7 @@ func (c journaledLog) SaveRaftState(updates []raftpb.Update, worker uint64) erro
 	for i := range updates {
 		dirs[i] = tanlog.Dir(updates[i].ShardID, updates[i].ReplicaID)
 	}
-	return c.commit(dirs...) // not those of the other workers, which sync theirs meanwhile
+	return c.commit(dirs...) // only these logs: Dragonboat's other workers sync theirs concurrently
 }
 
 func (c journaledLog) SaveSnapshots(updates []raftpb.Update) error {

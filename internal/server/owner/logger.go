@@ -18,7 +18,8 @@ func LogTo(l *slog.Logger) {
 	})
 }
 
-// bridge passes on warnings and errors; Dragonboat's information is chatter to our users.
+// slogAdapter forwards Dragonboat's warnings and errors. It logs informational messages at debug level, because they are noise to
+// users.
 type slogAdapter struct{ l *slog.Logger }
 
 func (b *slogAdapter) SetLevel(logger.LogLevel)         {}
@@ -29,7 +30,7 @@ func (b *slogAdapter) Warningf(format string, args ...any) {
 }
 func (b *slogAdapter) Errorf(format string, args ...any) { b.l.Error(fmt.Sprintf(format, args...)) }
 
-// Panicf must panic: Dragonboat counts on not returning from it.
+// Panicf must panic, because Dragonboat relies on it not returning.
 func (b *slogAdapter) Panicf(format string, args ...any) {
 	s := fmt.Sprintf(format, args...)
 	if strings.HasPrefix(s, "invalid commitTo index") {

@@ -13,17 +13,20 @@ import (
 	"dmalloc/message"
 )
 
-// Machine is what an owner replicates: a heap company, or the directory. ApplyTo is exclusive, Read and
-// Status run beside each other, and a Snapshot is written while Apply goes on. Load runs beside Read and Status, for it
-// takes long; what it has read becomes the state by install, which is exclusive and takes no time.
+// Machine is the state machine that an owner replicates: a heap company, or the directory.
+//
+// ApplyTo runs exclusively. Read and Status may run concurrently with each other. A Snapshot is written while further entries are
+// applied. Load is slow, so it runs concurrently with Read and Status and leaves the state unchanged. The install function that
+// it returns replaces the state, runs exclusively and must be quick.
 type Machine interface {
-	ApplyTo(a *company.Applied, index uint64, b *message.Batch) // into a's memory; keeps nothing of a and b
+	ApplyTo(a *company.Applied, index uint64, b *message.Batch) // reuses the memory of a; retains neither a nor b
 	Read(m *message.Message) *message.Message
 	Snapshot() io.WriterTo
 	Load(r io.Reader) (install func(), err error)
-	Index() uint64 // of the last entry that it holds
-	Bytes() uint64 // roughly how much a snapshot would hold
-	// RetryWindows returns for how many milliseconds it has kept replies, and recognized keys, if it knows.
+	Index() uint64 // of the last applied entry
+	Bytes() uint64 // the approximate size of a snapshot
+	// RetryWindows returns for how many milliseconds the state has retained replies and idempotency keys. ok is false if that is
+	// unknown.
 	RetryWindows() (replies, keys uint64, ok bool)
 }
 
@@ -35,7 +38,7 @@ type Heap struct {
 
 func NewHeap(cfg company.Config) *Heap { return &Heap{company.New(cfg), cfg} }
 
-// Seed is a snapshot with which another log begins.
+// Seed returns a snapshot from which a new log can start.
 func (h *Heap) Seed() io.WriterTo { return h.Company.Snapshot().Anew() }
 
 func (h *Heap) Snapshot() io.WriterTo { return h.Company.Snapshot() }
@@ -53,7 +56,7 @@ func (h *Heap) Bytes() uint64 {
 	return s.Resident + h.KeyTree().Bytes() + 40*s.Count
 }
 
-// letGo says that a snapshot of a Machine was read for the last time. The directory's has nothing to give back.
+// releaseSnapshot frees the resources of a Machine's snapshot after its last use. The directory's snapshots have none.
 func releaseSnapshot(snapshot any) {
 	if s, ok := snapshot.(interface{ End() }); ok {
 		s.End()
@@ -79,38 +82,38 @@ func (d *Directory) ApplyTo(a *company.Applied, index uint64, b *message.Batch) 
 	*a = d.Apply(index, b)
 }
 
-// Observer hears what happens to a company on this node. Its calls come from the goroutine that applies
-// entries: it must note and return, not wait, and keep nothing of what it is shown.
+// Observer is notified of the changes to the companies on this node. Its methods run in the goroutine that applies entries, so
+// they must not block. They must not retain their arguments.
 type Observer interface {
 	Applied(id message.CompanyID, a *company.Applied)
 	Restored(id message.CompanyID) // the whole state was replaced
 }
 
-// machine joins a Machine to Dragonboat.
+// machine adapts a Machine to Dragonboat's state machine interface.
 type machine struct {
 	id     message.CompanyID
-	origin uint64 // of the batches that are answered here
-	// Of the company. The state is told of indexes as indexIn makes them; Raft's own are only in here.
+	origin uint64 // identifies the batches that this process proposed, and must reply to
+	// The company's generation. The state sees only global indexes (see globalIndex), never Raft's own.
 	generation      uint64
 	observer        Observer
-	beforeCompact   func(message.CompanyID) error // before the log is cut; may be nil
-	enqueueSnapshot func()                        // the log has outgrown the state: ask for a snapshot; must not wait
+	beforeCompact   func(message.CompanyID) error // Config.Keep; may be nil
+	enqueueSnapshot func()                        // passes a snapshot request to the Host; must not block
 	halt            func(error)                   // ends the node; may be nil
 
-	mu      sync.RWMutex // guards state: Apply and Load exclusively
+	mu      sync.RWMutex // guards state; held exclusively to apply an entry or install a snapshot
 	state   Machine
-	retired bool // the company has begun anew: nothing of this group is applied any more
+	retired bool // the company has a new generation, so no more entries of this group are applied
 
-	applied         atomic.Uint64   // Raft's index of the last entry that state holds
-	snapshotPending atomic.Bool     // for a snapshot that has not ended
-	lastSnapshotEnd atomic.Int64    // when that ended last, in nanoseconds since 1970
-	changes         atomic.Uint64   // messages applied since the process began
-	configVersion   atomic.Uint64   // how often the group's members may have changed: entries that did not come here
+	applied         atomic.Uint64   // the Raft index of the last applied entry
+	snapshotPending atomic.Bool     // a snapshot was requested and has not finished
+	lastSnapshotEnd atomic.Int64    // when the last requested snapshot finished, in Unix nanoseconds
+	changes         atomic.Uint64   // messages applied since the process started
+	configVersion   atomic.Uint64   // counts gaps in the applied indexes, each of which may be a membership change
 	recent          recentSizes     // under mu
 	log             retention       // under mu
-	snapshotGap     time.Duration   // as snapshotGap
+	snapshotGap     time.Duration   // the constant, except in tests
 	idleTimer       *time.Timer     // calls compactIfIdle; may be nil
-	saving          activeSnapshots // which snapshots are being written; under mu
+	saving          activeSnapshots // under mu
 
 	deadline atomic.Uint64 // the earliest of all keys, or 0; written under mu
 	expiry   expiry
@@ -119,8 +122,8 @@ type machine struct {
 	checksums    checksums // for VERIFY
 	space        spaceCache
 
-	batches message.BatchReader // Update's, of which there is one at a time
-	output  company.Applied     // Update's, too
+	batches message.BatchReader // used only by Update, which never runs concurrently
+	output  company.Applied     // likewise
 
 	waitMu  sync.Mutex
 	waiting map[uint64]chan []company.Result // by batch number
@@ -128,7 +131,7 @@ type machine struct {
 
 var _ sm.IConcurrentStateMachine = (*machine)(nil)
 
-// await makes the results of this node's batch of that number come to the channel.
+// await returns a channel that receives the results of this process's batch with the given number.
 func (c *machine) await(number uint64) chan []company.Result {
 	ch := make(chan []company.Result, 1)
 	c.waitMu.Lock()
@@ -149,14 +152,15 @@ func (c *machine) deliver(number uint64, results []company.Result) {
 	delete(c.waiting, number)
 	c.waitMu.Unlock()
 	if ch != nil {
-		ch <- results // has room for the one
+		ch <- results // never blocks: the capacity is 1
 	}
 }
 
-// resultMemory is memory for the results of entries between their being applied and answered, as *[]company.Result.
+// resultPool holds *[]company.Result. A slice is in use from when its entry is applied until the replies are sent.
 var resultPool sync.Pool
 
-// own gives Update memory for the results of an entry of this node's: it will be the lane's.
+// acquireResults gives Update a separate slice for the results of an entry that this process proposed. The proposal worker will
+// own that slice.
 func (c *machine) acquireResults() {
 	if r, ok := resultPool.Get().(*[]company.Result); ok {
 		c.output.Results = *r
@@ -165,7 +169,7 @@ func (c *machine) acquireResults() {
 	}
 }
 
-// answered has the memory of results used again.
+// releaseResults returns a slice of results to the pool.
 func releaseResults(results []company.Result) {
 	if n := cap(results); n > 0 && n <= maxPooledResults {
 		clear(results)
@@ -173,7 +177,7 @@ func releaseResults(results []company.Result) {
 	}
 }
 
-const maxPooledResults = 1024 // whose memory is used again
+const maxPooledResults = 1024 // the largest capacity that is pooled
 
 // Update applies committed entries. It stops the node at one that this program cannot apply (OWNER7).
 func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
@@ -224,7 +228,7 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 
 const entryOverhead = 64 // bytes of log an entry costs besides its command
 
-// tryRead answers a read of bytes if nothing is being applied, and returns nil otherwise.
+// tryRead serves a read without blocking. It returns nil if the state is locked for writing.
 func (c *machine) tryRead(m *message.Message) *message.Message {
 	if !c.mu.TryRLock() {
 		return nil
@@ -233,7 +237,7 @@ func (c *machine) tryRead(m *message.Message) *message.Message {
 	return c.state.Read(m)
 }
 
-// Lookup is Dragonboat's way to read, which we do not take: reads go through Replica.Read.
+// Lookup is Dragonboat's read path, which is unused: reads go through Replica.Read.
 func (c *machine) Lookup(any) (any, error) {
 	return nil, message.Errorf(message.Unsupported, "Lookup is not supported: reads go through the company's owner")
 }
@@ -269,7 +273,7 @@ func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection,
 	return err
 }
 
-// stopWriter ends a snapshot when the replica is being stopped.
+// stopWriter aborts a snapshot when the replica stops.
 type stopWriter struct {
 	io.Writer
 	done <-chan struct{}
@@ -286,7 +290,7 @@ func (w stopWriter) Write(p []byte) (int, error) {
 
 func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, _ <-chan struct{}) error {
 	counted := &countingReader{Reader: r}
-	install, err := c.state.Load(counted) // nothing is applied meanwhile, and who asks how far this replica is gets an answer
+	install, err := c.state.Load(counted) // without the lock, so that status requests are served; no entry is applied meanwhile
 	if err != nil {
 		return c.stop("a snapshot", err)
 	}

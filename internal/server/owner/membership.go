@@ -12,11 +12,11 @@ import (
 	"dmalloc/message"
 )
 
-// membersAgain is after how long the company is asked anew for its members: Raft drops questions while its leader changes, and says
-// nothing of that.
+// membershipTimeout is how long to wait before repeating a membership query. Raft silently drops queries while its leader
+// changes.
 const membershipTimeout = time.Second
 
-// members asks a majority once.
+// queryMembership makes one attempt at a linearizable read of the membership.
 func (r *Replica) queryMembership(ctx context.Context) (m *dragonboat.Membership, err error) {
 	err = r.syncRequest(ctx, func(ctx context.Context) error {
 		m, err = r.host.nh.SyncGetShardMembership(ctx, r.shard())
@@ -36,7 +36,8 @@ func (r *Replica) membership(ctx context.Context) (*dragonboat.Membership, error
 	}
 }
 
-// Members asks the company who belongs to it, and looks up in a directory whose disks are lost.
+// Members returns the company's current membership and its ConfigChangeID. It uses d to find the voters that have lost their
+// disks.
 func (r *Replica) Members(ctx context.Context, d *message.Directory) (ring.Members, uint64, error) {
 	m, err := r.membership(ctx)
 	if err != nil {
@@ -46,7 +47,8 @@ func (r *Replica) Members(ctx context.Context, d *message.Directory) (ring.Membe
 	return r.classifyMembers(m, d), m.ConfigChangeID, nil
 }
 
-// KnownMembers is Members without a question to anybody, if this replica has applied no change since it asked last.
+// KnownMembers returns the membership that Members last read, without contacting other nodes. known is false if there is none, or
+// if it is not the latest one that this replica has applied.
 func (r *Replica) KnownMembers(d *message.Directory) (_ ring.Members, known bool) {
 	m := r.lastMembership.Load()
 	if m == nil || r.host.configChangeIndexes()[replicaKey{r.shard(), r.Replica}] != m.ConfigChangeID {
@@ -74,7 +76,7 @@ func (r *Replica) classifyMembers(m *dragonboat.Membership, d *message.Directory
 	return out
 }
 
-// changed is, for each replica, the entry that changed its members last. Dragonboat tells that of all its groups at once.
+// configChangeIndexes returns the log index of each replica's last membership change. Dragonboat reports all groups in one call.
 func (h *Host) configChangeIndexes() map[replicaKey]uint64 {
 	members := map[replicaKey]uint64{}
 	if info := h.info(dragonboat.NodeHostInfoOption{SkipLogInfo: true}); info != nil {
@@ -85,7 +87,7 @@ func (h *Host) configChangeIndexes() map[replicaKey]uint64 {
 	return members
 }
 
-// Status is what all replicas of this node know of themselves, by company.
+// Status returns the status of all replicas on this node, ordered by company.
 func (h *Host) Status() []message.ReplicaStatus {
 	members := h.configChangeIndexes()
 	var all []message.ReplicaStatus
@@ -97,7 +99,7 @@ func (h *Host) Status() []message.ReplicaStatus {
 	return all
 }
 
-// Counts says whether a replica belongs to the company now, with or without a vote.
+// Counts reports whether a replica is currently a member of the company, voting or not.
 func (r *Replica) Counts(ctx context.Context, replica uint64) (bool, error) {
 	m, err := r.queryMembership(ctx)
 	if err != nil {
@@ -109,7 +111,7 @@ func (r *Replica) Counts(ctx context.Context, replica uint64) (bool, error) {
 	return votes || joins || witness, nil
 }
 
-// Take makes a Join, Remove or Promote happen. order is the ConfigChangeID that the step was planned at.
+// Take executes a Join, Remove or Promote step. order is the ConfigChangeID of the membership that the step was planned for.
 func (r *Replica) Take(ctx context.Context, s ring.Step, incarnation, order uint64) error {
 	nh, shard := r.host.nh, r.shard()
 	address := dragonboat.Target(target(r.host.cfg.Settings.Cluster, s.Node, incarnation))
@@ -130,7 +132,7 @@ func (r *Replica) Take(ctx context.Context, s ring.Step, incarnation, order uint
 	return nil
 }
 
-// Sized reports whether the replica has had a capacity. That of a company founded at run time starts without one.
+// Sized reports whether the replica has ever had a capacity. A company that is founded at run time starts without one.
 func (r *Replica) Sized() bool {
 	if !r.sized.Load() {
 		r.View(func(m Machine) {
@@ -142,7 +144,7 @@ func (r *Replica) Sized() bool {
 	return r.sized.Load()
 }
 
-// Charge says whether a company's capacity is not what it should be and can be brought nearer to that.
+// Charge reports whether a CAPACITY request for the given target would change the company's capacity.
 func (r *Replica) Charge(to uint64) (can bool) {
 	r.View(func(m Machine) {
 		if h, ok := m.(*Heap); ok {

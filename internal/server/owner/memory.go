@@ -2,15 +2,16 @@ package owner
 
 import "dmalloc/internal/core/company"
 
-// Memory is what a replica takes of its node's memory, in bytes.
+// Memory is the memory use of a replica, in bytes.
 type Memory struct {
-	Pages     uint64 // that exist
-	Snapshots uint64 // at most: pages that only snapshots which are being written still have
-	Tables    uint64 // about: what else its state keeps
-	Log       uint64 // requests that wait and entries of this leader that are under way
+	Pages     uint64 // the pages of the current state
+	Snapshots uint64 // upper bound for the pages that only snapshots in progress still hold
+	Tables    uint64 // estimate for the rest of the state
+	Log       uint64 // queued requests, and this leader's entries in flight
 }
 
-// Memory counts. What Dragonboat keeps of another leader's entries until they are applied, it does not tell.
+// Memory returns the replica's memory use. It omits the unapplied entries from other leaders, whose size Dragonboat does not
+// report.
 func (r *Replica) Memory() Memory {
 	m := Memory{Log: r.writes.memoryUse() + r.reads.memoryUse() + uint64(max(0, r.inFlightBytes.Load()))}
 	r.machine.mu.RLock()
@@ -25,22 +26,22 @@ func (r *Replica) Memory() Memory {
 	return m
 }
 
-// saving counts what the snapshots that are being written keep from being freed. Of several at once only the oldest
-// counts: what the state has left since then, one of them has.
+// activeSnapshots tracks the memory that is pinned by the snapshots being written. If there are several, it measures from the
+// oldest, because each page that the state has replaced since then is held by one of them.
 type activeSnapshots struct {
-	count    int    // that are being written
-	baseline uint64 // what the state had left when the oldest was prepared
+	count    int    // snapshots being written
+	baseline uint64 // company.Memory.Left when the oldest was prepared
 }
 
-// prepare notes where a snapshot begins. One that is prepared and never written is as if it had not been.
+// prepare records the baseline for a snapshot. A snapshot that is prepared but never written has no effect.
 func (s *activeSnapshots) prepare(m Machine) {
 	if h, ok := m.(*Heap); ok && s.count == 0 {
 		s.baseline = h.Company.Memory().Left
 	}
 }
 
-// held is what only snapshots have. A state that was loaded meanwhile counts from 0 again; that of before, which they
-// belong to, is not known any more.
+// pinnedBytes returns the size of the pages that only snapshots hold. If a new state was loaded meanwhile, its counter has
+// restarted at 0, and the pages of the old state are no longer counted.
 func (s *activeSnapshots) pinnedBytes(m company.Memory) uint64 {
 	if s.count == 0 {
 		return 0

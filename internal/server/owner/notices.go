@@ -7,14 +7,15 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 )
 
-// longestHold is how late a follower hears at most that an entry is committed.
+// maxNoticeDelay is the longest time that a commit notice is deferred.
 const maxNoticeDelay = 10 * time.Millisecond
 
-// notices holds back the messages by which a leader only tells that an entry is committed. They and their answers are half
-// of Raft's messages, and the next entry tells the same. So where a crowd of clients makes it sure that one follows, a notice is
-// sent only if it does not. For Raft that is a message which was late, or lost.
+// commitNotices defers commit notices: the Replicate messages without entries by which a leader announces a new commit index.
+// These and their responses are half of Raft's messages, and the next entry carries the commit index anyway. When many clients
+// are active, another entry is almost certain, so a notice is sent only if none follows in time. To Raft, this looks like a
+// delayed or lost message.
 type commitNotices struct {
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards the fields below
 	deferring bool
 	deferred  []commitNotice
 	timer     *time.Timer
@@ -26,7 +27,8 @@ type commitNotice struct {
 	m  pb.Message
 }
 
-// expect says whether another entry is about to follow, with nobody waiting for followers to apply the last one.
+// setDeferNotices turns deferral on or off. more means that another entry is expected soon, and that no request is waiting for
+// the followers to apply the last one.
 func (r *Replica) setDeferNotices(more bool) {
 	n := &r.notices
 	n.mu.Lock()
@@ -37,7 +39,8 @@ func (r *Replica) setDeferNotices(more bool) {
 	}
 }
 
-// withhold says whether a Replicate is held back. Any other takes the place of the notice that waits for the same follower.
+// deferNotice reports whether it has deferred a Replicate message. Deferred or not, the message supersedes any notice that is
+// waiting for the same follower.
 func (r *Replica) deferNotice(to nodeAddr, m *pb.Message) bool {
 	n := &r.notices
 	n.mu.Lock()
@@ -62,7 +65,7 @@ func (r *Replica) deferNotice(to nodeAddr, m *pb.Message) bool {
 	return true
 }
 
-// notify sends the notices that wait.
+// flushNotices sends the deferred notices.
 func (r *Replica) flushNotices() {
 	n := &r.notices
 	n.mu.Lock()
@@ -82,7 +85,7 @@ func (n *commitNotices) close() {
 	}
 }
 
-// withoutNotices gives those of the messages that leave now.
+// deferNotices defers the commit notices among outgoing messages, and returns the messages to send now.
 func (h *Host) deferNotices(to nodeAddr, all []pb.Message) []pb.Message {
 	return filterMessages(all, func(m *pb.Message) bool {
 		if m.Type != pb.Replicate {

@@ -16,34 +16,36 @@ import (
 	"dmalloc/message"
 )
 
-// pacer is Raft's clock on this node: one timer for all replicas, which ticks for those that package pace wants awake. Dragonboat's
-// own clock cannot rest, so it is set to tick once a day (ticks.go), and the pacer's ticks come in by the transport.
+// pacer drives Raft's logical clock on this node. It has one timer for all replicas, and ticks only those that package pace
+// considers active. Dragonboat's own ticker cannot be paused, so it is set to fire once a day (ticks.go), and the pacer injects
+// its ticks through the transport.
 //
-// A lull is a message of the type Quiesce, which Dragonboat never gets:
+// The leader of an idle (quiescent) group sends idle heartbeats, which package pace calls lulls. They are messages of type
+// Quiesce, and never reach Dragonboat:
 //
-//	leader to follower  Term and Commit; Hint 1 asks for an answer
-//	follower to leader  Term 0; Reject objects
+//	leader to follower  Term and Commit are set; Hint 1 requests a reply
+//	follower to leader  Term is 0; Reject is set if the follower refuses to become idle
 type pacer struct {
 	h         *Host
 	times     pace.Times
 	transport atomic.Pointer[raftTransport]
-	wake      chan struct{} // one token: a replica is awake, and the timer is slow
+	wake      chan struct{} // capacity 1; signals that a replica became active while allIdle was set
 
-	mu       sync.Mutex    // guards what follows, and paced of each replica
-	clock    time.Duration // the clock of package pace, at the last step
-	lastStep time.Duration // by the grid
-	allIdle  bool          // all replicas rested then
+	mu       sync.Mutex    // guards the fields below, and Replica.paced of every replica
+	clock    time.Duration // the time at the last step, by the clock that package pace sees
+	lastStep time.Duration // the time of the last step, by coalesce.Now
+	allIdle  bool          // all replicas are idle, so the timer fires less often
 	statuses []snapshotStatus
 }
 
-// paced is what the pacer keeps of a replica.
+// paceState is the pacer's state for one replica.
 type paceState struct {
 	*pace.Replica
-	followers        map[uint64]nodeAddr // of its followers
-	snapshotFailures map[uint64]int      // snapshots in a row that did not reach a follower
+	followers        map[uint64]nodeAddr // by replica ID
+	snapshotFailures map[uint64]int      // consecutive failures to send a snapshot, by follower
 }
 
-// place is where a replica is.
+// nodeAddr identifies one incarnation of a node.
 type nodeAddr struct {
 	node        message.NodeID
 	incarnation uint64
@@ -56,12 +58,13 @@ func newPacer(h *Host) *pacer {
 		times: pace.Times{Tick: tick, Election: s.Election, Heartbeat: s.Heartbeat, Phase: rand.N(tick)}}
 }
 
-// now does not count the time by which the timer is much too late: a process that stood still cannot tell who was silent. p.mu is held.
+// now converts a time from coalesce.Now to the clock of package pace. That clock skips the time by which a step is far overdue,
+// because a stalled process cannot tell whether its peers were silent. p.mu is held.
 func (p *pacer) now(at time.Duration) time.Duration {
 	return p.clock + min(at-p.lastStep, p.times.Look()+p.times.Tick)
 }
 
-// keepTime steps all replicas until the Host is closed.
+// tickLoop calls step until the Host is closed.
 func (p *pacer) tickLoop() {
 	timer := time.NewTimer(p.untilTick())
 	defer timer.Stop()
@@ -81,7 +84,7 @@ func (p *pacer) untilTick() time.Duration {
 	return coalesce.Next(coalesce.Now()+p.times.Phase, p.times.Tick)
 }
 
-// step gives ticks and sends lulls, and says when it wants to go on.
+// step delivers the ticks and sends the idle heartbeats that are due. It returns the time until the next step.
 func (p *pacer) step() time.Duration {
 	var ticks []pb.Message
 	idleBeats := map[nodeAddr][]pb.Message{}
@@ -121,7 +124,8 @@ func (p *pacer) step() time.Duration {
 	return p.untilTick()
 }
 
-// appendTicks adds the last n ticks that the replica was given. Their numbers are the clock of Dragonboat's timeouts. The pacer's mu is held.
+// appendTicks appends messages for the last n ticks that package pace has granted the replica. Dragonboat measures timeouts by
+// the tick number in Hint. The pacer's mu is held.
 func (r *Replica) appendTicks(to []pb.Message, n int) []pb.Message {
 	for i := n - 1; i >= 0; i-- {
 		to = append(to, pb.Message{Type: pb.LocalTick, ShardID: r.shard(), From: r.Replica, To: r.Replica, Hint: r.paced.Ticks() - uint64(i)})
@@ -129,7 +133,7 @@ func (r *Replica) appendTicks(to []pb.Message, n int) []pb.Message {
 	return to
 }
 
-// give hands Dragonboat messages that no other node has sent.
+// deliverLocal passes messages that originate on this node to Dragonboat.
 func (p *pacer) deliverLocal(msgs []pb.Message) {
 	t := p.transport.Load()
 	if len(msgs) == 0 || t == nil || !t.enter() {
@@ -139,7 +143,7 @@ func (p *pacer) deliverLocal(msgs []pb.Message) {
 	t.messages(t.newBatch(msgs))
 }
 
-// send sends messages that Dragonboat has not made.
+// send sends messages directly to another node, bypassing Dragonboat.
 func (p *pacer) send(to nodeAddr, msgs []pb.Message) {
 	t := p.transport.Load()
 	if len(msgs) == 0 || t == nil || p.h.disk.failure() != nil {
@@ -149,11 +153,11 @@ func (p *pacer) send(to nodeAddr, msgs []pb.Message) {
 	b.SourceAddress = t.cfg.RaftAddress
 	if payload, err := b.Marshal(); err == nil {
 		p.h.traffic.other.Add(uint64(len(payload)))
-		_ = p.h.cfg.Carrier.SendRaft(to.node, to.incarnation, payload) // as Raft's own, it may be lost
+		_ = p.h.cfg.Carrier.SendRaft(to.node, to.incarnation, payload) // like any Raft message, it may be lost
 	}
 }
 
-// change runs f, which tells the pace of replicas what has happened, and gives the ticks that f returns.
+// update calls f with p.mu held, and then delivers the ticks that f returns. f reports events to package pace.
 func (p *pacer) update(f func(now time.Duration) []pb.Message) {
 	p.mu.Lock()
 	ticks := f(p.now(coalesce.Now()))
@@ -161,7 +165,7 @@ func (p *pacer) update(f func(now time.Duration) []pb.Message) {
 	p.deliverLocal(ticks)
 }
 
-// awake has the timer tick for a replica that does not rest. p.mu is held.
+// wakeIfActive returns the timer to the tick rate if r is active. p.mu is held.
 func (p *pacer) wakeIfActive(r *Replica) {
 	if p.allIdle && !r.paced.Resting() {
 		p.allIdle = false
@@ -169,14 +173,14 @@ func (p *pacer) wakeIfActive(r *Replica) {
 	}
 }
 
-// work keeps a replica awake, and adds the ticks that it has missed. p.mu is held.
+// activate marks a replica as active, and appends the ticks that it has missed. p.mu is held.
 func (p *pacer) activate(r *Replica, now time.Duration, ticks []pb.Message) []pb.Message {
 	ticks = r.appendTicks(ticks, r.paced.Work(now))
 	p.wakeIfActive(r)
 	return ticks
 }
 
-// begin keeps the replica awake for a request to Dragonboat, until end.
+// beginRequest keeps the replica active for a request to Dragonboat, until endRequest.
 func (r *Replica) beginRequest() {
 	p := r.host.pacer
 	p.update(func(now time.Duration) []pb.Message {
@@ -185,6 +189,7 @@ func (r *Replica) beginRequest() {
 	})
 }
 
+// endRequest ends what beginRequest began. heavy means that the request may have made Raft rate-limit proposals.
 func (r *Replica) endRequest(heavy bool) {
 	p := r.host.pacer
 	p.mu.Lock()
@@ -192,13 +197,13 @@ func (r *Replica) endRequest(heavy bool) {
 	r.paced.End(heavy)
 }
 
-// stir keeps the replica awake for a while.
+// keepActive keeps the replica active for a while, as a finished request does.
 func (r *Replica) keepActive() {
 	r.beginRequest()
 	r.endRequest(false)
 }
 
-// of is the replica that a message is from or for; nil if it is not here.
+// findReplica returns the replica with the given shard and replica ID, or nil if it does not run on this node.
 func (h *Host) findReplica(shard, replica uint64) *Replica {
 	id, _ := splitShard(shard)
 	if r := h.Replica(id); r != nil && r.shard() == shard && r.Replica == replica {
@@ -207,12 +212,12 @@ func (h *Host) findReplica(shard, replica uint64) *Replica {
 	return nil
 }
 
-// routine says whether Raft sends such a message also when there is nothing to do.
+// isRoutine reports whether Raft sends such a message even when the group has no work.
 func isRoutine(m *pb.Message) bool {
 	return m.Type == pb.RateLimit || (m.Type == pb.Heartbeat || m.Type == pb.HeartbeatResp) && m.Hint == 0
 }
 
-// leaving takes in what Dragonboat sends.
+// observeOutgoing reports the messages that Dragonboat sends to package pace.
 func (p *pacer) observeOutgoing(to nodeAddr, batch []pb.Message) {
 	p.update(func(now time.Duration) (ticks []pb.Message) {
 		for i := range batch {
@@ -233,7 +238,8 @@ func (p *pacer) observeOutgoing(to nodeAddr, batch []pb.Message) {
 	})
 }
 
-// arriving takes in what another node has sent, and returns what Dragonboat is to get of it.
+// filterIncoming reports another node's messages to package pace and handles the idle heartbeats among them. It returns the
+// messages for Dragonboat.
 func (p *pacer) filterIncoming(from nodeAddr, batch []pb.Message) []pb.Message {
 	var answers []pb.Message
 	p.update(func(now time.Duration) (ticks []pb.Message) {
@@ -262,8 +268,9 @@ func (p *pacer) filterIncoming(from nodeAddr, batch []pb.Message) []pb.Message {
 	return slices.DeleteFunc(batch, func(m pb.Message) bool { return m.Type == pb.Quiesce })
 }
 
-// lulled takes in a lull, and adds the answer if there is one. Where Raft has to hear of it, it makes a heartbeat of it. That commits
-// nothing: only the leader's Raft knows how much of the log here is its own. The pacer's mu is held.
+// handleIdleHeartbeat processes an idle heartbeat, and appends the reply if one is due. If Raft needs to hear from the leader, it
+// turns m into a regular heartbeat. That heartbeat has no commit index, because only the leader's Raft knows how much of this
+// follower's log matches its own. The pacer's mu is held.
 func (r *Replica) handleIdleHeartbeat(now time.Duration, m *pb.Message, answers []pb.Message) []pb.Message {
 	l := r.lead.Load()
 	beat, reject := r.paced.Lulled(now, pace.Beat{Leader: m.From, Term: m.Term, Commit: m.Commit}, l.known && !l.mine && raftTerm(l.term) == m.Term)
@@ -276,7 +283,7 @@ func (r *Replica) handleIdleHeartbeat(now time.Duration, m *pb.Message, answers 
 	return answers
 }
 
-// hungUp hears that a connection for Raft with a node has ended, as it does at once when the node's process dies.
+// connectionLost handles the loss of a Raft connection to a node. When a node's process dies, its connections close at once.
 func (p *pacer) connectionLost(node message.NodeID) {
 	p.update(func(now time.Duration) (ticks []pb.Message) {
 		for _, r := range p.h.Replicas() {
@@ -292,7 +299,7 @@ func (p *pacer) connectionLost(node message.NodeID) {
 	})
 }
 
-// Resting is how many replicas rest.
+// Resting returns the number of idle (quiescent) replicas.
 func (h *Host) Resting() (n int) {
 	h.pacer.mu.Lock()
 	defer h.pacer.mu.Unlock()
@@ -304,7 +311,7 @@ func (h *Host) Resting() (n int) {
 	return n
 }
 
-// ask runs a request to Dragonboat that takes its timeout from a context.
+// syncRequest runs a blocking Dragonboat request that takes its timeout from a context.
 func (r *Replica) syncRequest(ctx context.Context, request func(context.Context) error) error {
 	r.beginRequest()
 	defer r.endRequest(false)

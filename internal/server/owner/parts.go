@@ -8,17 +8,17 @@ import (
 )
 
 const (
-	minZeroCopyBytes = 16 << 10 // commands from here on are sent from where they lie: they never change
+	minZeroCopyBytes = 16 << 10 // commands of at least this size are sent without a copy; they are immutable
 
-	// Of the encoding of pb.MessageBatch, pb.Message (protocol buffers) and pb.Entry (Colfer).
+	// Tags in the encodings of pb.MessageBatch and pb.Message (protocol buffers), and of pb.Entry (Colfer).
 	requestsKey = 1<<3 | 2
 	entriesKey  = 11<<3 | 2
 	commandKey  = 7 // the last field of an entry
 	entryEnd    = 0x7f
 )
 
-// encodeParts encodes a batch as its own Marshal does, but for the long commands of entries: these are parts by
-// themselves, where they lie. Each entry goes to every follower, and copying it for each is most of what sending costs.
+// encodeParts encodes a batch in the format of its Marshal method, as a list of slices. Each large command is a slice of its own
+// that aliases the entry. Every entry goes to every follower, and those copies would be most of the cost of sending.
 func encodeParts(b *pb.MessageBatch) ([][]byte, error) {
 	long := false
 	for i := range b.Requests {
@@ -51,7 +51,7 @@ func hasLargeCommand(m *pb.Message) bool {
 	return false
 }
 
-// partsWriter gathers parts: those before b are done.
+// partsWriter builds the result of encodeParts. parts holds the finished slices, and b is the current one.
 type partsWriter struct {
 	parts [][]byte
 	b     []byte
@@ -73,7 +73,7 @@ func (w *partsWriter) head(key byte, size int) {
 	w.b = binary.AppendUvarint(append(w.b, key), uint64(size))
 }
 
-// message writes the entries behind the other fields: a decoder takes fields in any order.
+// message encodes m with its entries after the other fields. The decoder accepts fields in any order.
 func (w *partsWriter) message(m *pb.Message) error {
 	w.head(requestsKey, m.Size())
 	rest := *m
@@ -95,7 +95,7 @@ func (w *partsWriter) message(m *pb.Message) error {
 		if err := w.marshal(&without); err != nil {
 			return err
 		}
-		w.b = w.b[:len(w.b)-1] // the end, which follows the command
+		w.b = w.b[:len(w.b)-1] // remove entryEnd, which must follow the command
 		w.head(commandKey, len(e.Cmd))
 		w.parts = append(w.parts, w.b, e.Cmd)
 		w.b = []byte{entryEnd}

@@ -10,26 +10,26 @@ import (
 	"dmalloc/internal/sys/coalesce"
 )
 
-// What is read from the log at once is bounded. Dragonboat reads up to 64 MiB for a replica that is behind, in the
-// goroutine that also sends its leader's heartbeats, and sends them as one message: the followers took the leader for
-// dead meanwhile, elected another one, which did the same, and so on until the replica had caught up. And as long as it
-// had not answered, it was sent the same again with each heartbeat.
+// Each read from the log is bounded. For a lagging follower, Dragonboat would read up to 64 MiB and send it as one message, in
+// the goroutine that also sends the leader's heartbeats. The other followers would time out and elect a new leader, which would
+// do the same, until the follower had caught up. The leader would also resend the message with every heartbeat until the follower
+// replied.
 const (
-	maxReadBytes   = 4 << 20 // but for an entry that is larger alone
-	maxReadEntries = 256     // each is looked up by itself, which takes about a tenth of a millisecond
+	maxReadBytes   = 4 << 20 // a single entry may exceed this
+	maxReadEntries = 256     // each entry is looked up separately, which takes about 0.1 ms
 )
 
-// While clients write, every commit makes the leader read another piece for a follower that has restarted, and the next
-// write waits for it. So a log that has just been appended to is read in smaller pieces.
+// While clients write, every commit makes the leader read more entries for a follower that has restarted, and the next write
+// waits for that read. The limit is therefore lower for a log that has just been appended to.
 const (
 	maxBusyReadEntries = 24
 	busyFor            = 50 * time.Millisecond // after an append
 )
 
-// pieces is a log of which no more than a piece is read at once.
+// boundedLog is a log that limits how much one call to IterateEntries reads.
 type boundedLog struct {
 	raftio.ILogDB
-	busyUntil [256]atomic.Int64 // coalesce.Now, by the shard's lowest byte; a collision only makes pieces smaller
+	busyUntil [256]atomic.Int64 // by coalesce.Now, indexed by the shard's lowest byte; a collision only makes reads smaller
 }
 
 func (p *boundedLog) SaveRaftState(updates []pb.Update, worker uint64) error {
@@ -42,8 +42,8 @@ func (p *boundedLog) SaveRaftState(updates []pb.Update, worker uint64) error {
 	return err
 }
 
-// IterateEntries appends entries to ents. A size above maxSize tells Dragonboat that there are more; it then leaves out
-// the last one of them, if it is not the only one.
+// IterateEntries appends entries to ents. A size above maxSize tells Dragonboat that more entries follow. Dragonboat then
+// discards the last returned entry, unless it is the only one.
 func (p *boundedLog) IterateEntries(ents []pb.Entry, size, shard, replica, low, high, maxSize uint64) ([]pb.Entry, uint64, error) {
 	if maxSize == 0 { // one entry
 		return p.ILogDB.IterateEntries(ents, size, shard, replica, low, high, maxSize)

@@ -2,15 +2,15 @@
 
 package owner
 
-// Planted bugs, to show that a drill finds them.
+// Injected bugs, which show that drills detect them.
 var (
 	plantedEarly bool // a WRITE is acknowledged before its entry is on a majority
-	plantedStale bool // any owner answers reads from what it has applied, without asking a quorum
-	plantedHasty bool // one owner is not waited for where all have to have a change
+	plantedStale bool // any owner serves reads from its own state, without contacting a majority
+	plantedHasty bool // `--acks all` does not wait for one of the owners
 )
 
-// Plant makes every owner of this process wrong in the named way, and says whether the name is known. It is
-// called before anything runs.
+// Plant enables the named bug in every owner of this process, and reports whether the name is known. It must be called before any
+// Host is opened.
 func Plant(name string) bool {
 	bug := map[string]*bool{"early-ack": &plantedEarly, "stale-read": &plantedStale, "hasty-all": &plantedHasty}[name]
 	if bug == nil {
@@ -20,5 +20,5 @@ func Plant(name string) bool {
 	return true
 }
 
-// Plants are the names that Plant knows.
+// Plants returns the names that Plant accepts.
 func Plants() []string { return []string{"early-ack", "stale-read", "hasty-all"} }

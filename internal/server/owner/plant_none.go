@@ -2,8 +2,8 @@
 
 package owner
 
-// Bugs that a drill must find stand behind the build tag planted (plant.go). Here they are constants, and what
-// asks for them is not even compiled.
+// The build tag planted enables the injected bugs of plant.go. Without it, the flags are constants, and the compiler removes the
+// code that depends on them.
 const (
 	plantedEarly = false
 	plantedStale = false

@@ -9,34 +9,34 @@ import (
 	"dmalloc/message"
 )
 
-// Bounds of a replica's queues, and of all of a node's together. Beyond them Do and Read answer Busy.
+// Limits for each queue, and for all queues of a node together. Beyond them, Do and Read reply Busy (OWNER4).
 const (
 	maxQueued      = 16384    // messages
 	maxQueuedBytes = 64 << 20 // bytes of data
 	maxQueuedAll   = 96 << 20 // bytes of data in all queues of a node
 )
 
-// request is a message that waits, and where its answer goes.
+// request is a queued message and the function that receives its reply.
 type request struct {
 	m         *message.Message
 	reply     func(*message.Message)
 	at        time.Time
-	stallMark stall.Moment // the same by the clock of gaps; 0 for a read
+	stallMark stall.Moment // when it was queued, by the clock of Config.Gap; 0 for a read
 }
 
-// queue holds requests until a lane takes all of them at once: that is the whole of group commit.
+// queue implements group commit: it collects requests until a worker takes them as one batch.
 //
-// How long it gathers them before a lane may is for gather to say. A full entry does not wait.
+// batchPolicy decides when a worker may do so, but requests that fill an entry are never delayed.
 type queue struct {
 	mu           sync.Mutex
 	ready        sync.Cond
 	items        []request
 	bytes        int
-	inFlight     int         // requests that lanes have taken and not yet done
-	urgent       bool        // one must not wait: it came by putFirst, or is a step of a snapshot, for which writers of all companies wait
-	policy       batchPolicy // knows of no crowd where rest is nil
-	delayTimer   *time.Timer // since nothing is under way; nil where nobody is waited for
-	delayElapsed bool        // it has fired
+	inFlight     int         // requests that workers have taken and not yet finished
+	urgent       bool        // holds a request from putFirst, or a SNAP, which writers of all companies wait for
+	policy       batchPolicy // its estimate of clients stays 0 if delayTimer is nil
+	delayTimer   *time.Timer // starts when nothing is in flight; nil if the queue does not wait for clients
+	delayElapsed bool        // delayTimer has fired
 	paused       bool        // the proposal workers take no requests: see Replica.HandOver
 	closed       bool
 	nodeBytes    *atomic.Int64 // bytes in all queues of the node
@@ -48,7 +48,7 @@ func newQueue(nodeBytes *atomic.Int64) *queue {
 	return q
 }
 
-// newGathering makes a queue that waits for those who come back.
+// newBatchingQueue returns a queue that delays batches for the clients that were just answered.
 func newBatchingQueue(nodeBytes *atomic.Int64) *queue {
 	q := newQueue(nodeBytes)
 	q.delayTimer = time.AfterFunc(time.Hour, q.onDelayElapsed)
@@ -56,7 +56,8 @@ func newBatchingQueue(nodeBytes *atomic.Int64) *queue {
 	return q
 }
 
-// hasRested takes no part in what has begun meanwhile: each done that leaves nothing under way says anew.
+// onDelayElapsed is called by delayTimer. A late call is harmless if a batch was taken meanwhile, because done resets
+// delayElapsed whenever it restarts the timer.
 func (q *queue) onDelayElapsed() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -64,7 +65,7 @@ func (q *queue) onDelayElapsed() {
 	q.signalIfDue()
 }
 
-// put says whether there was room.
+// put queues a request. It returns false if the queue is full or closed.
 func (q *queue) put(r request) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -85,7 +86,7 @@ func (q *queue) put(r request) bool {
 	return true
 }
 
-// due says whether a lane may take what waits.
+// due reports whether a worker may take the queued requests. q.mu is held.
 func (q *queue) due() bool {
 	if q.paused {
 		return false
@@ -96,14 +97,14 @@ func (q *queue) due() bool {
 	return q.policy.due(len(q.items), q.bytes, q.inFlight, q.delayElapsed)
 }
 
-// tell wakes a lane if there is something for it.
+// signalIfDue wakes a worker if a batch is due. q.mu is held.
 func (q *queue) signalIfDue() {
 	if q.due() {
 		q.ready.Signal()
 	}
 }
 
-// done says that n of the requests that were taken are answered, and how long after that.
+// done records that a worker has finished a batch of n requests, and how long that took.
 func (q *queue) done(n int, took time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -116,7 +117,7 @@ func (q *queue) done(n int, took time.Duration) {
 	q.signalIfDue()
 }
 
-// pause stops or resumes the proposal workers (lanes). Requests are still accepted.
+// pause stops or resumes the proposal workers. Requests are still accepted.
 func (q *queue) pause(on bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -132,7 +133,7 @@ func (q *queue) idle() bool {
 	return q.inFlight == 0
 }
 
-// putFirst goes before all others and always has room: a new leader's first entry.
+// putFirst queues a request ahead of all others, regardless of the limits. It is for a new leader's first entry.
 func (q *queue) putFirst(r request) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -141,11 +142,11 @@ func (q *queue) putFirst(r request) {
 	q.ready.Signal()
 }
 
-// headroom is what a message costs in a batch besides its data: all its other fields at their usual size.
+// messageOverhead is the space that a message takes in a batch besides its data, if its other fields have typical sizes.
 const messageOverhead = 512
 
-// take waits for requests and gives as many as fit in one Raft entry, none when the queue was closed.
-// It reuses buf. Who took them says when they are done.
+// take waits until a batch is due, and returns as many requests as fit in one Raft entry. It returns none if the queue is closed.
+// It reuses buf. The caller must call done when it has finished the batch.
 func (q *queue) take(buf []request) []request {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -174,11 +175,11 @@ func (q *queue) take(buf []request) []request {
 	rest := copy(q.items, q.items[n:])
 	clear(q.items[rest:])
 	q.items = q.items[:rest]
-	q.signalIfDue() // another lane
+	q.signalIfDue() // another worker may take the rest
 	return buf
 }
 
-// close wakes the lanes and gives back what still waited.
+// close wakes the workers and returns the requests that were still queued.
 func (q *queue) close() []request {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -194,14 +195,14 @@ func (q *queue) close() []request {
 	return left
 }
 
-// crowded says whether many clients are at work.
+// manyClients reports whether enough clients are active for batches to be delayed.
 func (q *queue) manyClients() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.policy.manyClients()
 }
 
-// load is about how many bytes the waiting requests take.
+// memoryUse estimates the size of the queued requests in bytes.
 func (q *queue) memoryUse() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -21,17 +21,18 @@ const (
 	proposalWorkers = 4 // entries of a company in flight
 	readWorkers     = 1 // ReadIndex rounds of a company in flight: a second one halves the batches and gains nothing
 
-	// How long an entry may be under way before its messages are answered Retry. Clients try again
-	// much sooner; this only bounds what a lane waits for.
+	// entryTimeout is how long an entry may be in flight before its requests get Retry. Clients retry much sooner, so this only
+	// bounds how long a worker waits.
 	entryTimeout = 3 * time.Second
 )
 
-// leadership is who leads, as this node last heard. A new value replaces it and closes over.
+// leadership is this node's latest knowledge of a company's leader. A change replaces the whole value, and closes the old value's
+// channel over.
 type leadership struct {
 	node  message.NodeID
 	term  uint64
-	known bool // somebody leads
-	mine  bool // this replica does
+	known bool // there is a leader, and its node is known
+	mine  bool // this replica is the leader
 	over  chan struct{}
 	since time.Time
 	begun atomic.Bool // this replica leads, and has applied the first entry of its term
@@ -44,7 +45,7 @@ type Replica struct {
 	Replica    uint64
 
 	host            *Host
-	session         *client.Session // Dragonboat's that stands for none: what repeats a request is known to the company
+	session         *client.Session // a no-op session: the company deduplicates requests itself
 	machine         *machine
 	lead            atomic.Pointer[leadership]
 	writes          *queue
@@ -52,19 +53,19 @@ type Replica struct {
 	lastBatchNumber atomic.Uint64
 	duplicates      duplicates
 	acks            ackTracker
-	inFlightBytes   atomic.Int64 // bytes of entries that were proposed and have no outcome yet
+	inFlightBytes   atomic.Int64 // bytes of proposed entries that have no outcome yet
 	paced           paceState
 	notices         commitNotices
-	lastNeededAll   atomic.Bool                           // the last entry had changes that every owner must have
-	lastMembership  atomic.Pointer[dragonboat.Membership] // as a majority said last
+	lastNeededAll   atomic.Bool                           // the last entry had changes that every owner must apply
+	lastMembership  atomic.Pointer[dragonboat.Membership] // what Members last read
 	handingOver     atomic.Bool                           // HandOver is running
 	sized           atomic.Bool                           // caches Sized
 	workers         sync.WaitGroup
 	stopped         chan struct{} // closed by stop
 
 	lease       atomic.Pointer[leaderLease]
-	revokedTerm atomic.Uint64 // no lease in this term of Raft, nor before it
-	renewal     chan struct{} // has room for one
+	revokedTerm atomic.Uint64 // no lease is valid in this Raft term or an earlier one
+	renewal     chan struct{} // capacity 1; wakes renewLoop
 
 	elapsedMu sync.Mutex
 	lastBatch time.Time // when this leader last proposed
@@ -78,7 +79,7 @@ func newReplica(h *Host, seat Seat, m *machine) *Replica {
 	return r
 }
 
-// shard is the number of the Raft group.
+// shard returns the ID of the replica's Raft group.
 func (r *Replica) shard() uint64 { return shardOf(r.ID, r.Generation) }
 
 func (r *Replica) start() {
@@ -123,7 +124,7 @@ func (r *Replica) runWorker(q *queue, work func([]request)) {
 	}
 }
 
-// Do has a logged message done and replies once. It does not wait.
+// Do executes a request through the Raft log, and calls reply exactly once. It does not block.
 func (r *Replica) Do(m *message.Message, reply func(*message.Message)) {
 	if r.acks.rejoin(m, reply) {
 		return
@@ -133,7 +134,7 @@ func (r *Replica) Do(m *message.Message, reply func(*message.Message)) {
 	}
 }
 
-// Read has a message answered that changes nothing: linearizable, and once. It does not wait.
+// Read executes a linearizable read, and calls reply exactly once. It does not block.
 func (r *Replica) Read(m *message.Message, reply func(*message.Message)) {
 	if a := r.tryInlineRead(m); a != nil {
 		reply(a)
@@ -160,12 +161,12 @@ func (r *Replica) enqueue(q *queue, m *message.Message, reply func(*message.Mess
 	}
 }
 
-// NotLeader answers who leads instead of this replica.
+// NotLeader returns a NotLeader reply to m, which names the leader if it is known.
 func (r *Replica) NotLeader(m *message.Message) *message.Message {
 	return r.notLeader(m, r.lead.Load())
 }
 
-// notLeader names the one to ask.
+// notLeader is NotLeader for a given leadership.
 func (r *Replica) notLeader(m *message.Message, l *leadership) *message.Message {
 	a := m.Answer(message.NotLeader, fmt.Sprintf("company %s has no leader", r.ID))
 	a.Term = l.term
@@ -175,7 +176,7 @@ func (r *Replica) notLeader(m *message.Message, l *leadership) *message.Message 
 	return a
 }
 
-// propose sends a batch through the log and answers its messages (OWNER1, OWNER3).
+// propose commits a batch of requests as one Raft entry, and replies to them (OWNER1, OWNER3).
 func (r *Replica) propose(batch []request) {
 	l := r.lead.Load()
 	if !l.mine {
@@ -188,7 +189,7 @@ func (r *Replica) propose(batch []request) {
 	b := message.Batch{Origin: r.host.origin, Number: r.lastBatchNumber.Add(1), Term: l.term, Node: r.host.cfg.Node, Elapsed: r.elapsed(begin),
 		Format: r.host.cfg.Format(), Now: r.stamp(l, batch)}
 	entry, err := encodeEntry(&b, batch)
-	if err != nil { // a message that came in decoded cannot fail to encode
+	if err != nil { // cannot happen for messages that were decoded from the network
 		for _, q := range batch {
 			q.reply(q.m.Answer(message.Internal, err.Error()))
 		}
@@ -219,14 +220,14 @@ func (r *Replica) propose(batch []request) {
 	select {
 	case results = <-done:
 		defer func() {
-			select { // the notice follows the results at once; without it the state is left to the collector
+			select { // Dragonboat reports completion right after the results; if not, state is garbage collected
 			case <-state.ResultC():
 				state.Release()
 			case <-l.over:
 			}
 		}()
 	case res := <-state.ResultC():
-		if res.Completed() { // Update delivered before Dragonboat told
+		if res.Completed() { // Update has delivered the results before Dragonboat reports completion
 			select {
 			case results = <-done:
 			case <-l.over:
@@ -237,7 +238,7 @@ func (r *Replica) propose(batch []request) {
 	}
 	end := time.Now()
 	r.host.cfg.Together(func() {
-		var answers []message.Message // room for the next ones
+		var answers []message.Message // allocated, and not used yet
 		var due []*pendingAck
 		defer func() {
 			if r.lastNeededAll.Store(len(due) > 0); len(due) > 0 {
@@ -268,10 +269,10 @@ func (r *Replica) propose(batch []request) {
 	releaseResults(results)
 }
 
-// answersAtOnce is how many answers are made in one piece of memory. Who keeps one of them keeps all: 4 KiB.
+// repliesPerAlloc is how many replies share one allocation. A caller that retains one of them retains all, which is 4 KiB.
 const repliesPerAlloc = 16
 
-// acknowledge is a planted bug: it answers what has only been asked.
+// acknowledgeEarly is an injected bug: it acknowledges writes before they are proposed.
 func acknowledgeEarly(batch []request) {
 	for i, q := range batch {
 		if q.m.Op == message.WRITE {
@@ -292,19 +293,19 @@ func (r *Replica) elapsed(now time.Time) uint64 {
 	if !r.lastBatch.IsZero() {
 		ms = uint64(max(0, min(now.Sub(r.lastBatch).Milliseconds(), 60_000)))
 	}
-	// Kept while it is 0, so that many batches within a millisecond still add up.
+	// lastBatch stays unchanged while ms is 0, so that intervals below a millisecond still add up.
 	if ms > 0 || r.lastBatch.IsZero() {
 		r.lastBatch = now
 	}
 	return ms
 }
 
-// catchUpTry is how long the first ReadIndex of CatchUp may take. Dragonboat forgets one that was asked while
-// there was no leader, or of a leader that is gone, and only its own timeout tells. The next has longer, for it
-// takes two round trips, and owners may be far apart.
+// firstCatchUpTimeout is the timeout of CatchUp's first ReadIndex. Dragonboat silently drops a ReadIndex if there is no leader or
+// the leader is gone, and only the timeout reveals that. Later attempts wait longer, because a ReadIndex takes two round trips
+// and the owners may be far apart.
 const firstCatchUpTimeout = 300 * time.Millisecond
 
-// CatchUp waits until this owner has applied all that was committed when it was called.
+// CatchUp waits until this owner has applied every entry that was committed before the call.
 func (r *Replica) CatchUp(ctx context.Context) error {
 	for try := firstCatchUpTimeout; ; {
 		if r.lead.Load().known {
@@ -323,7 +324,7 @@ func (r *Replica) CatchUp(ctx context.Context) error {
 	}
 }
 
-// confirm says whether one ReadIndex succeeded.
+// tryReadIndex runs one ReadIndex, and reports whether it succeeded.
 func (r *Replica) tryReadIndex(ctx context.Context, timeout time.Duration) bool {
 	r.beginRequest()
 	defer r.endRequest(false)
@@ -340,14 +341,14 @@ func (r *Replica) tryReadIndex(ctx context.Context, timeout time.Duration) bool 
 	}
 }
 
-// setLeader takes in who leads. A leader that is this node begins its term with an entry that says so,
-// for an entry of Raft does not carry its term.
+// setLeader records a change of leader. If this replica is the new leader, it proposes a TERM entry, because Dragonboat does not
+// tell the state machine the term of an entry.
 func (r *Replica) setLeader(node message.NodeID, term uint64, mine bool) {
 	old := r.lead.Load()
 	if old.node == node && old.term == term && old.mine == mine {
 		return
 	}
-	if term != 0 && term < old.term { // an old report that was held back until its node was known
+	if term != 0 && term < old.term { // a stale report, which was delayed until its node was known
 		return
 	}
 	l := &leadership{node: node, term: term, known: node != message.NoNode, mine: mine, over: make(chan struct{}), since: time.Now()}
@@ -369,11 +370,11 @@ func (r *Replica) setLeader(node message.NodeID, term uint64, mine bool) {
 	}
 }
 
-// termAgain is after how long a leader repeats its first entry.
+// termRetryDelay is how long a leader waits before it proposes a failed TERM entry again.
 const termRetryDelay = 50 * time.Millisecond
 
-// beginTerm has the log tell of a leader's term. Raft may drop the entry, as it may any; it is repeated then, for
-// leases wait for it: without it this leader would never end one.
+// beginTerm proposes the TERM entry that records a leader's term in the log. Raft may drop it like any other entry, so beginTerm
+// retries. Client leases depend on the entry: without it, this leader would never expire one.
 func (r *Replica) beginTerm(l *leadership) {
 	m := message.New(message.TERM)
 	m.Term, m.Final, m.Company = l.term, l.node, r.ID
@@ -390,7 +391,8 @@ func (r *Replica) beginTerm(l *leadership) {
 	}, time.Now(), r.host.cfg.Gap.Now()})
 }
 
-// late refuses all of a batch if this process stood still since one of them came: newer writes may have been done elsewhere.
+// refuseIfStalled refuses a whole batch if this process has stalled since any of its requests arrived, and reports whether it
+// did. Newer writes may have been committed elsewhere during the stall (OWNER17).
 func (r *Replica) refuseIfStalled(batch []request) bool {
 	oldest := batch[0].stallMark
 	for _, q := range batch {
@@ -405,16 +407,16 @@ func (r *Replica) refuseIfStalled(batch []request) bool {
 	return true
 }
 
-// Leader is who leads, as this node last heard.
+// Leader returns the company's leader, as far as this node knows.
 func (r *Replica) Leader() (node message.NodeID, term uint64, known bool) {
 	l := r.lead.Load()
 	return l.node, l.term, l.known
 }
 
-// Leads says whether this replica believes to lead.
+// Leads reports whether this replica believes that it is the leader.
 func (r *Replica) Leads() bool { return r.lead.Load().mine }
 
-// Status is what this owner knows of its company.
+// Status returns this owner's view of its company.
 func (r *Replica) Status() message.ReplicaStatus {
 	l := r.lead.Load()
 	s := message.ReplicaStatus{Company: r.ID, Replica: r.Replica, Term: l.term, Applied: globalIndex(r.Generation, r.machine.applied.Load()),
@@ -433,7 +435,7 @@ func (r *Replica) Status() message.ReplicaStatus {
 	return s
 }
 
-// View shows the state to f, which may only read and must not wait.
+// View calls f with the state locked for reading. f must not modify the state or block.
 func (r *Replica) View(f func(Machine)) {
 	r.machine.mu.RLock()
 	defer r.machine.mu.RUnlock()

@@ -7,8 +7,8 @@ import (
 
 // The rule for log retention; docs/design/durability.md derives the bound on disk use from it.
 const (
-	entryLookupCost = 4 << 10  // bytes that could be sent in the time in which an entry is looked up
-	logMultiple     = 2        // times its state's size that a log's cost may reach; this bounds write amplification
+	entryLookupCost = 4 << 10  // the time to look up one entry, expressed as the bytes that could be sent in it
+	logMultiple     = 2        // a log's cost may reach this multiple of the state's size; bounds write amplification
 	minLog          = 4 << 20  // cost that any log may reach
 	busyLog         = 64 << 20 // cost that any log may reach within snapshotGap
 	smallState      = 64 << 20 // size below which a snapshot is too brief to disturb clients
@@ -21,25 +21,25 @@ const (
 // retention decides when a replica takes a snapshot. Its methods take the current result of Machine.Bytes as estimate.
 type retention struct {
 	bytes, entries uint64    // applied since the last snapshot began
-	applied        time.Time // when the last of them was
+	applied        time.Time // when the last of them was applied
 	began          time.Time // when the last snapshot began, or else the replica
 
 	previous  uint64 // bytes in the older log file that the last snapshot could not delete
 	estimated uint64 // the estimate when the last snapshot began
 	stored    uint64 // the size of the last complete snapshot
-	uncounted uint64 // by how much that exceeded its estimate
+	uncounted uint64 // by how much stored exceeded its estimate
 }
 
 // cost estimates the work of reading the log since the last snapshot, in bytes. Dragonboat opens and reads the log file once for
 // each record, so a log of small entries costs far more than its size: 64 MiB of them take about a minute to replay.
 func (r *retention) cost() uint64 { return r.bytes + entryLookupCost*r.entries }
 
-// add notes an applied entry.
+// add records an applied entry.
 func (r *retention) add(size uint64, now time.Time) {
 	r.bytes, r.entries, r.applied = r.bytes+size, r.entries+1, now
 }
 
-// size is how large a snapshot would be now.
+// size returns the expected size of a snapshot taken now.
 func (r *retention) size(estimate uint64) uint64 { return estimate + r.uncounted }
 
 // excessive reports whether a snapshot is worth its cost. Either the log has outgrown the state, or the files are left over from a
@@ -62,18 +62,18 @@ func (r *retention) due(estimate uint64, gap time.Duration) bool {
 	return r.excessive(estimate) && (r.cost() > busyLog || r.applied.Sub(r.began) >= gap)
 }
 
-// begin notes that a snapshot begins.
+// begin records the start of a snapshot.
 func (r *retention) begin(estimate uint64, now time.Time) {
 	r.previous, r.estimated = min(r.bytes, tanFileSize), estimate
 	r.bytes, r.entries, r.began = 0, 0, now
 }
 
-// complete notes the real size of the snapshot. Estimates leave out parts of the state, such as the directory's contents.
+// complete records the actual size of the snapshot. Estimates leave out parts of the state, such as the directory's contents.
 func (r *retention) complete(size uint64) {
 	r.stored, r.uncounted = size, size-min(size, r.estimated)
 }
 
-// compactIfDue is called after entries were applied. It asks for a snapshot if one is due.
+// compactIfDue is called after entries were applied. It requests a snapshot if one is due.
 func (c *machine) compactIfDue() {
 	c.mu.RLock()
 	estimate, log := c.state.Bytes(), c.log
@@ -86,7 +86,8 @@ func (c *machine) compactIfDue() {
 	}
 }
 
-// compactIfIdle asks for the snapshot that no entry has come to ask for.
+// compactIfIdle is called by idleTimer. It requests a snapshot if one is due for an idle replica, which has no next entry to
+// trigger it.
 func (c *machine) compactIfIdle() {
 	c.mu.RLock()
 	due := c.log.dueWhenIdle(c.state.Bytes()) && time.Since(c.log.applied) >= c.snapshotGap

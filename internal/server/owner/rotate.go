@@ -39,20 +39,20 @@ type rotatingLog struct {
 	create func(vfs.FS) (raftio.ILogDB, error)
 	fs     vfs.FS
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	replicas map[replicaKey]*replicaLog
 	closed   bool
 }
 
 // replicaLog is the log of one replica.
 type replicaLog struct {
-	mu     sync.Mutex    // guards what follows, and is held during each call to db
+	mu     sync.Mutex    // guards the fields below, and is held during each call to db
 	db     raftio.ILogDB // nil: not open
 	closed bool
-	file   vfs.File // the newest
+	file   vfs.File // the newest log file
 	first  uint64   // lowest index that was appended to file, or 0 if it has no entries
 	last   uint64   // index of the last entry that this process appended
-	state  pb.State // that this process saved last
+	state  pb.State // the last state that this process saved
 	// lastIsSpare is set while the last entry is in the previous file, and is not the only entry there.
 	lastIsSpare bool
 }
@@ -184,8 +184,8 @@ func (l *rotatingLog) SaveRaftState(updates []pb.Update, _ uint64) error {
 
 func hasEntries(u pb.Update) bool { return len(u.EntriesToSave) > 0 }
 
-// SaveSnapshots records each snapshot at the start of a new file. A large state does without: tan's own files are small
-// beside it, and opening its long log would delay writes.
+// SaveSnapshots records each snapshot at the start of a new file. It does not rotate for a large state: tan's files are small in
+// comparison, and reopening a long log would delay writes.
 func (l *rotatingLog) SaveSnapshots(updates []pb.Update) error {
 	for i, u := range updates {
 		err := l.with(u.ShardID, u.ReplicaID, func(r *replicaLog) error {

@@ -17,29 +17,30 @@ import (
 	"dmalloc/message"
 )
 
-// A seed is the state with which the founder of a company's next generation begins, in a file beside the log:
+// A seed is the initial state of the replica that founds a company's next generation. It is a file next to the log, and goes
+// through these steps:
 //
-//	WriteSeed  what the survivor has applied and what its log holds besides, in a temporary file that gets its name
-//	           when it is whole and on the disk
-//	Drop       the survivor's replica and its log are deleted: the seed is all there is
-//	Start      the founder's state is the seed, and its log begins behind that; at every start until
-//	           (one that begins from a snapshot of the heap has its seed there: Seat.Seed)
-//	Seal       a snapshot of Raft holds all of it and the log's beginning is gone; only then may others join, for who
-//	           replays a log from its first entry does not see the seed
+//	WriteSeed  saves the surviving replica's state, including the unapplied tail of its log. It writes a temporary file, and
+//	           renames it once it is complete and synced.
+//	Drop       deletes the survivor and its log. The seed is now the only copy.
+//	Start      loads the seed as the founder's state, and the new log continues from there. Every start does so until Seal.
+//	           (A company that is restored from a snapshot of the heap reads its seed from there: see Seat.Seed.)
+//	Seal       takes a Raft snapshot and compacts the start of the log. Only then may other replicas join, because one
+//	           that replayed the log from its first entry would miss the seed.
 //
-// Whoever is cut short goes on with the step before: a file that has its name is whole, and a seed that is read
-// again before a snapshot gives the same state as the first time.
+// After a crash, the node resumes from the previous step. That is safe because a file with its final name is complete, and
+// because loading the seed again before a snapshot yields the same state.
 
-// seeder is a Machine that another log can begin with.
+// seeder is a Machine from whose state a new log can start.
 type seeder interface {
-	Seed() io.WriterTo // its state as before the first entry; nothing may run beside this call
+	Seed() io.WriterTo // the state, marked as preceding the first entry; must be called exclusively
 }
 
 func (h *Host) seedPath(id message.CompanyID, replica uint64) string {
 	return filepath.Join(h.cfg.Dir, fmt.Sprintf("seed-%s-%d", id, replica))
 }
 
-// HasSeed says whether there is a seed for a replica.
+// HasSeed reports whether a replica has a seed file.
 func (h *Host) HasSeed(id message.CompanyID, replica uint64) bool {
 	_, err := h.disk.fs.Stat(h.seedPath(id, replica))
 	return err == nil
@@ -58,8 +59,8 @@ func (h *Host) RemoveSeed(id message.CompanyID, replica uint64) error {
 	})
 }
 
-// WriteSeed keeps what the replica of a company that runs here holds as the seed for another replica. From then on
-// the one that runs does nothing more for its group.
+// WriteSeed saves the state of the company's running replica as the seed for another replica. The running replica applies no more
+// entries afterward.
 func (h *Host) WriteSeed(id message.CompanyID, replica uint64) error {
 	r := h.Replica(id)
 	if r == nil {
@@ -75,7 +76,7 @@ func (h *Host) WriteSeed(id message.CompanyID, replica uint64) error {
 	})
 }
 
-// saveSeed makes a file whole and durable before it gets its name.
+// saveSeed writes a file atomically and durably.
 func (h *Host) saveSeed(path string, image io.WriterTo) error {
 	f, err := h.disk.fs.Create(path + ".tmp")
 	if err != nil {
@@ -110,7 +111,7 @@ func (h *Host) syncDir() error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// plantSeed puts a replica's seed into its state.
+// loadSeed loads a replica's seed into state.
 func (h *Host) loadSeed(seat Seat, state Machine) error {
 	path := h.seedPath(seat.Company, seat.Replica)
 	from := func() (io.ReadCloser, error) { return h.disk.fs.Open(path) }
@@ -139,9 +140,10 @@ func (h *Host) loadSeed(seat Seat, state Machine) error {
 	})
 }
 
-// retire ends the part that a machine takes in its group and gives its state, with the tail of the log applied to it.
-// It is refused while the log begins behind the state: Raft loads a snapshot in the background after a start, and when
-// one has come from a leader. Without that the state would be one of long ago, or empty, and all there is from then on.
+// retire applies the tail of the log, stops the machine from applying further entries, and returns its state as a seed.
+//
+// It fails if there is a gap between the state and the log. That happens while Raft loads a snapshot in the background, after a
+// start or after receiving one from the leader. The state is then old or empty, and must not become the only copy.
 func (c *machine) retire(tail func(applied uint64) (first uint64, entries []pb.Entry)) (io.WriterTo, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -169,7 +171,7 @@ func (c *machine) retire(tail func(applied uint64) (first uint64, entries []pb.E
 	return s.Seed(), nil
 }
 
-// command is what was proposed with an entry; nil if nobody proposed it.
+// command returns the proposed command of an entry, or nil if Raft created the entry itself.
 func command(e pb.Entry) []byte {
 	switch {
 	case e.Type == pb.ApplicationEntry:
@@ -182,9 +184,9 @@ func command(e pb.Entry) []byte {
 
 const tailReadBytes = 64 << 20 // bytes of entries that are read at once
 
-// tail is where the log begins, and what it holds and the state does not: entries of which this replica has not heard
-// that they were committed. Some were, and acknowledged; the others nobody was told of, and may happen as well as not.
-// Without them more than need be would be lost, so what cannot be read is left out.
+// unappliedEntries returns the first index of the log, and the entries after applied. This replica may not know whether they were
+// committed. Some were, and have been acknowledged. The others were never acknowledged, so applying them is as correct as
+// dropping them. To lose as little as possible, a read error just ends the result early.
 func (r *Replica) unappliedEntries(applied uint64) (first uint64, all []pb.Entry) {
 	log, err := r.host.nh.GetLogReader(r.shard())
 	if err != nil {
@@ -201,8 +203,8 @@ func (r *Replica) unappliedEntries(applied uint64) (first uint64, all []pb.Entry
 	return first, all
 }
 
-// Seal has a snapshot of Raft hold what this replica began with, and waits until its log does not reach back to the
-// beginning. Then its seed is needed no more, and others may join.
+// Seal takes a Raft snapshot that includes the seed, and waits until the first entry of the log has been compacted. The seed is
+// then no longer needed, and other replicas may join.
 func (r *Replica) Seal(ctx context.Context) error {
 	for {
 		log, err := r.host.nh.GetLogReader(r.shard())
@@ -212,7 +214,7 @@ func (r *Replica) Seal(ctx context.Context) error {
 		if first, _ := log.GetRange(); first > 1 && log.Snapshot().Index > 0 {
 			return nil
 		}
-		// A refusal is no failure: nothing new was applied, or another snapshot is under way.
+		// Raft may refuse because nothing new was applied or another snapshot is in progress. The loop tries again.
 		r.snapshot(ctx, 0)
 		select {
 		case <-time.After(10 * time.Millisecond):

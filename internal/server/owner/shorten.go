@@ -9,23 +9,23 @@ import (
 	"dmalloc/message"
 )
 
-// A replica that joins gets a snapshot and the entries behind it, or all entries where the log still has the first one.
-// A log holds each write, also where another one has replaced its bytes, and is sent by the goroutine that all of the
-// company waits for, entry by entry; a snapshot holds the state alone, and is sent beside it. So before somebody joins the
-// log is cut off behind a new snapshot, where it holds much more than that.
+// A joining replica receives a snapshot and the entries after it, or the whole log if that still starts at the first entry. The
+// log contains every write, even one that was overwritten later, and is sent entry by entry from the goroutine that the whole
+// company depends on. A snapshot contains only the state, and is sent in the background. So if the log is much larger than the
+// state, the leader takes a snapshot and compacts the log before a replica joins.
 //
-//	Shorten ──▶ outgrown ──▶ Host.snapshots: save, beside Apply ──▶ compact ──▶ Shorten says yes ──▶ Join
+//	Shorten ──▶ snapshotRequests ──▶ Host.snapshotLoop: save, concurrently with Apply ──▶ compact ──▶ Shorten is true ──▶ Join
 
 const (
-	maxKeptEntries = 256     // entries kept behind a snapshot at most, so that a follower a little late needs no snapshot
-	minSlackBytes  = 4 << 20 // bytes of them, if an eighth of the state is no more
+	maxKeptEntries = 256     // entries that a snapshot may leave in the log, so that a slightly lagging follower needs no snapshot
+	minSlackBytes  = 4 << 20 // the limit for their size, or an eighth of the state if that is more
 	slackDivisor   = 8
 
-	snapshotTimeout    = 10 * time.Minute // to save one; others wait for it
-	joinSnapshotMaxAge = 30 * time.Second // that nobody who joins waits for another snapshot: writes may be faster than those
+	snapshotTimeout    = 10 * time.Minute // for saving one snapshot; those of other companies wait for it
+	joinSnapshotMaxAge = 30 * time.Second // after a snapshot, joins wait for no other for this long: writes may outpace snapshots
 )
 
-// recent are the sizes of the last entries.
+// recentSizes is a ring buffer with the sizes of the latest entries.
 type recentSizes struct {
 	sizes [maxKeptEntries]uint64
 	next  int
@@ -36,7 +36,7 @@ func (r *recentSizes) add(size uint64) {
 	r.next = (r.next + 1) % maxKeptEntries
 }
 
-// within is how many of the last entries are no more than so many bytes together.
+// countWithin returns how many of the latest entries fit in limit bytes.
 func (r *recentSizes) countWithin(limit uint64) (n uint64) {
 	for sum := uint64(0); n < maxKeptEntries; n++ {
 		if sum += r.sizes[(r.next+maxKeptEntries-1-int(n))%maxKeptEntries]; sum > limit {
@@ -46,12 +46,12 @@ func (r *recentSizes) countWithin(limit uint64) (n uint64) {
 	return n
 }
 
-// slack is how many bytes of entries a log may have besides a snapshot without being long. c.mu is held.
+// slack returns how many bytes of entries a log may hold after a snapshot and still count as short. c.mu is held.
 func (c *machine) slack() uint64 { return max(minSlackBytes, c.state.Bytes()/slackDivisor) }
 
-// kept is how many entries a snapshot leaves in the log for followers that are behind. The limit of half the entries lets
-// the file of the snapshot before be deleted. An idle replica with a small state keeps none: its followers have had time to
-// catch up, and a snapshot costs little for one that was down.
+// entriesToKeep returns how many entries a snapshot leaves in the log for lagging followers. It keeps at most half of those since
+// the previous snapshot, so that the older log file can be deleted. An idle replica with a small state keeps none: its followers
+// have had time to catch up, and a snapshot is cheap to send to one that was down.
 func (c *machine) entriesToKeep() uint64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -61,19 +61,20 @@ func (c *machine) entriesToKeep() uint64 {
 	return min(c.recent.countWithin(c.slack()), (c.log.entries+1)/2)
 }
 
-// ask has a snapshot made, unless one is being made. It does not wait.
+// requestSnapshot requests a snapshot unless one is pending. It does not block.
 func (c *machine) requestSnapshot() {
 	if c.snapshotPending.CompareAndSwap(false, true) {
 		c.enqueueSnapshot()
 	}
 }
 
-// Shorten says whether who joins now is sent little more than the state. Otherwise it has the log cut off, and is to be
-// asked again: it does not wait. Where that cannot be done it says yes after one attempt, for a long log does, too.
+// Shorten reports whether a replica that joins now would receive little more than the state. If not, it starts compacting the log
+// in the background, and the caller should try again later. If the compaction fails, Shorten returns true after that one attempt,
+// because a join also works with a long log.
 func (r *Replica) Shorten() bool {
 	c := r.machine
 	if c.snapshotPending.Load() {
-		return false // the cost counts from when a snapshot is begun; until it is there, an older one would be sent
+		return false // the cost is reset when a snapshot begins, but until it is complete an older one would be sent
 	}
 	c.mu.RLock()
 	short := c.log.cost() <= c.slack()
@@ -85,7 +86,7 @@ func (r *Replica) Shorten() bool {
 	return false
 }
 
-// snapshots makes a snapshot of each company that asked for one, one after another.
+// snapshotLoop takes the requested snapshots, one at a time.
 func (h *Host) snapshotLoop() {
 	for {
 		select {
@@ -102,7 +103,7 @@ func (h *Host) snapshotLoop() {
 func (h *Host) snapshot(r *Replica) {
 	ctx, cancel := context.WithTimeout(h.ctx, snapshotTimeout)
 	defer cancel()
-	// A refusal is no failure: the log keeps everything, and its growth will ask again.
+	// It is harmless if Raft refuses the snapshot: the log is kept, and its growth triggers another request.
 	c := r.machine
 	kept := c.entriesToKeep()
 	r.snapshot(ctx, kept)
@@ -113,12 +114,12 @@ func (h *Host) snapshot(r *Replica) {
 	}
 	c.lastSnapshotEnd.Store(time.Now().UnixNano())
 	c.snapshotPending.Store(false)
-	if c.log.dueWhenIdle(c.state.Bytes()) { // a request that came meanwhile was dropped
+	if c.log.dueWhenIdle(c.state.Bytes()) { // any request that was made meanwhile has been dropped
 		c.idleTimer.Reset(c.snapshotGap)
 	}
 }
 
-// snapshot has Raft take a snapshot, and leave so many entries behind it in the log.
+// snapshot makes Raft take a snapshot, and compact all but the last kept entries that it covers.
 func (r *Replica) snapshot(ctx context.Context, kept uint64) {
 	_ = r.syncRequest(ctx, func(ctx context.Context) error {
 		_, err := r.host.nh.SyncRequestSnapshot(ctx, r.shard(), dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: kept})
@@ -126,7 +127,7 @@ func (r *Replica) snapshot(ctx context.Context, kept uint64) {
 	})
 }
 
-// outgrow gives a machine the way to ask for a snapshot.
+// initSnapshotTrigger connects a machine to snapshotLoop, and creates its idle timer.
 func (h *Host) initSnapshotTrigger(m *machine, id message.CompanyID) {
 	m.enqueueSnapshot = func() {
 		select {

@@ -8,17 +8,17 @@ import (
 	"dmalloc/message"
 )
 
-// spaceShare is the part of a core that looking at the addresses of a company takes at most: one hundredth.
+// spaceShare limits the scans of a company's address space to one hundredth of a core.
 const spaceShare = 100
 
-// spaces keeps how full a company's addresses were when somebody last looked. There is nothing to do while nobody asks.
+// spaceCache holds the result of the last scan of a company's address space. Scans run only on demand.
 type spaceCache struct {
-	mu   sync.Mutex // guards what follows, and is held while the records are walked
+	mu   sync.Mutex // guards the fields below, and is held during a scan
 	last message.Layout
-	next time.Time // before that, the last answer is given again
+	next time.Time // until this time, Space returns last
 }
 
-// Space says how full the company's addresses are. The company goes on while its records are walked.
+// Space returns the occupancy of the company's address space. The company keeps applying entries during the scan.
 func (r *Replica) Space() (message.Layout, error) {
 	k := &r.machine.space
 	k.mu.Lock()
@@ -37,7 +37,7 @@ func (r *Replica) Space() (message.Layout, error) {
 	return k.last, nil
 }
 
-// layout is where the allocations lie now; nil for the directory.
+// layout returns a view of the current allocations, or nil for the directory.
 func (c *machine) layout() *company.Layout {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -10,20 +10,20 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 )
 
-// ownTick is the period of Dragonboat's own clock, which the pacer replaces. Two more things go by that clock, and this file
-// makes up for both: Dragonboat divides timeouts by it, and it waits for some of its ticks before it tells Raft how the sending of a
-// snapshot has ended.
+// dragonboatTick is the period of Dragonboat's own ticker, which the pacer replaces. Two other things depend on that period, and
+// this file compensates for both. Dragonboat divides timeouts by it, and it waits for several ticks before it tells Raft the
+// result of sending a snapshot.
 //
-// Such a tick sets the clock of timeouts back until the pacer's next one. A request of that moment may time out at once, and is
-// repeated like any other.
+// When that ticker does fire, it sets the clock for timeouts back until the pacer's next tick. A request at that moment may time
+// out at once, and is retried like any other.
 const dragonboatTick = 24 * time.Hour
 
-// timeout is what Dragonboat has to be told for a request to time out after d.
+// timeout returns the timeout to pass to Dragonboat so that a request times out after d.
 func (p *pacer) timeout(d time.Duration) time.Duration {
 	return min(d/p.times.Tick+1, math.MaxInt64/dragonboatTick/2) * dragonboatTick
 }
 
-// within is a context that ends with ctx, and shows Dragonboat the deadline by its own clock.
+// scaleDeadline returns a context that ends with ctx, but whose Deadline is scaled for Dragonboat as in timeout.
 func (p *pacer) scaleDeadline(ctx context.Context) context.Context {
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) > 0 {
 		return scaledContext{ctx, time.Now().Add(p.timeout(time.Until(deadline)) + dragonboatTick/2)}
@@ -38,17 +38,17 @@ type scaledContext struct {
 
 func (s scaledContext) Deadline() (time.Time, bool) { return s.deadline, true }
 
-// status is the end of the sending of a snapshot, of which Raft is to hear when it is due.
+// snapshotStatus is the result of sending a snapshot, and the time at which to deliver it to Raft.
 type snapshotStatus struct {
 	due time.Duration
 	m   pb.Message
 }
 
-// mostDoublings bounds the pause after snapshots that failed.
+// maxBackoffDoublings limits the exponential backoff after a snapshot could not be sent.
 const maxBackoffDoublings = 5
 
-// sent hears how the sending of a snapshot has ended. Raft sends that follower nothing until it is told, so an election timeout
-// passes first: the follower loads the snapshot, or what made it fail goes away.
+// snapshotSent schedules the result of sending a snapshot for delivery to Raft, which sends that follower nothing until then. The
+// delay is at least one election timeout, so that the follower can load the snapshot, or the cause of a failure can go away.
 func (p *pacer) snapshotSent(info raftio.SnapshotInfo, failed bool) {
 	id, _ := splitShard(info.ShardID)
 	r := p.h.Replica(id)
@@ -68,7 +68,7 @@ func (p *pacer) snapshotSent(info raftio.SnapshotInfo, failed bool) {
 	})
 }
 
-// appendStatuses adds those that are due. p.mu is held.
+// appendStatuses removes the snapshot results that are due, and appends their messages. p.mu is held.
 func (p *pacer) appendStatuses(to []pb.Message, now time.Duration) []pb.Message {
 	p.statuses = slices.DeleteFunc(p.statuses, func(s snapshotStatus) bool {
 		if s.due <= now {
@@ -79,7 +79,7 @@ func (p *pacer) appendStatuses(to []pb.Message, now time.Duration) []pb.Message 
 	return to
 }
 
-// events takes Dragonboat's reports of what it does.
+// systemListener receives Dragonboat's system events.
 type systemListener struct{ p *pacer }
 
 func (e systemListener) SendSnapshotCompleted(info raftio.SnapshotInfo) {

@@ -8,25 +8,25 @@ import (
 	"dmalloc/message"
 )
 
-// traffic is what Raft had this node send to others, in bytes by kind.
+// traffic counts the bytes of Raft traffic that this node has sent, by kind.
 type traffic struct {
 	log      atomic.Uint64 // entries
-	resent   atomic.Uint64 // of those the ones that had been sent to the same replica
+	resent   atomic.Uint64 // the part of log that had already been sent to the same replica
 	snapshot atomic.Uint64
-	other    atomic.Uint64 // heartbeats, acknowledgements, votes
+	other    atomic.Uint64 // heartbeats, acknowledgments, votes
 }
 
-// Traffic are the counters of what Raft had this node send.
+// Traffic returns the counters of the Raft traffic that this node has sent.
 func (h *Host) Traffic() []message.Counter {
 	t := h.traffic
 	return []message.Counter{{Name: "raft_log_bytes_out", Value: t.log.Load()}, {Name: "raft_log_again_bytes_out", Value: t.resent.Load()},
 		{Name: "raft_snapshot_bytes_out", Value: t.snapshot.Load()}, {Name: "raft_other_bytes_out", Value: t.other.Load()}}
 }
 
-// reached is which entry was the last that a replica was sent, by group and replica.
+// sentIndexes maps a shard and a replica ID to the highest log index that was sent to that replica.
 type sentIndexes map[[2]uint64]uint64
 
-// count takes in a batch that leaves, size bytes in all.
+// count records an outgoing batch whose encoding has size bytes.
 func (t *traffic) count(r sentIndexes, batch []pb.Message, size int) {
 	log := 0
 	for i := range batch {

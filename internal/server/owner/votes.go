@@ -8,18 +8,18 @@ import (
 	"dmalloc/message"
 )
 
-// votes tells of the votes that Raft sends and receives, while somebody looks. It sees what has left and what has arrived, not
-// what was wished: ballots hold some back.
+// voteTracer reports the votes that this node sends and receives, while it is enabled. It does not see the votes that leaseGuard
+// drops.
 type voteTracer struct {
 	enabled atomic.Bool
 	report  func(message.Vote)
 	node    func(id message.CompanyID, replica uint64) (message.NodeID, bool)
 }
 
-// LookAtVotes has Config.Voted hear of votes from now on, or not.
+// LookAtVotes turns the calls to Config.Voted on or off.
 func (h *Host) LookAtVotes(on bool) { h.votes.enabled.Store(on && h.cfg.Voted != nil) }
 
-// note looks through messages that pass. It is nearly all of what Raft sends, so it does nothing while nobody looks.
+// trace reports the votes in a batch. Nearly all Raft traffic passes through it, so it returns at once while it is disabled.
 func (v *voteTracer) trace(batch []pb.Message) {
 	if !v.enabled.Load() {
 		return
