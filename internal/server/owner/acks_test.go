@@ -7,8 +7,8 @@ import (
 	"dmalloc/message"
 )
 
-// With `--acks all`, an operation that owes does not know is acknowledged by a majority, and nothing else would notice.
-// So every operation that a company logs is listed here, with the cases in which it waits for all owners.
+// With `--acks all`, an operation that Replica.owes does not list is acknowledged after only a majority has it, and no other test
+// would notice. This test therefore lists every logged operation, with the cases in which it waits for all owners.
 func TestEveryLoggedOperationDecidesItsAcks(t *testing.T) {
 	type rule func(m *message.Message, x *company.Result) bool
 	always := func(*message.Message, *company.Result) bool { return true }

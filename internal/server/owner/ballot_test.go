@@ -28,16 +28,16 @@ func TestLeaseGuardFiltersMessages(t *testing.T) {
 			t.Errorf("%v in term %d may leave: %v", m.Type, m.Term, got)
 		}
 	}
-	check(true, message(pb.RequestVoteResp, 2)) // bound to nobody
+	check(true, message(pb.RequestVoteResp, 2)) // no promise yet
 	if *revoked != 1 {
 		t.Errorf("granting a vote in term 2 barred leases up to term %d", *revoked)
 	}
 	check(true, message(pb.HeartbeatResp, 2))
 	now += testPromise - 1
 	check(false, message(pb.RequestVoteResp, 3))                             // OWNER11
-	check(true, pb.Message{Type: pb.RequestVoteResp, Term: 3, Reject: true}) // no vote
-	check(true, message(pb.RequestVoteResp, 2))                              // of the leader's own election
-	check(true, message(pb.ReplicateResp, 2))                                // binds anew
+	check(true, pb.Message{Type: pb.RequestVoteResp, Term: 3, Reject: true}) // a rejection is not a vote
+	check(true, message(pb.RequestVoteResp, 2))                              // a vote in the acknowledged leader's own term
+	check(true, message(pb.ReplicateResp, 2))                                // renews the promise
 	now += testPromise - 1
 	check(false, message(pb.RequestVoteResp, 3))
 	now++
@@ -60,27 +60,27 @@ func TestLeaseGuardFiltersMessages(t *testing.T) {
 	}
 }
 
-// voter is as much of a Raft replica as leases depend on. Unlike Raft's own it grants votes whenever it is asked: that
-// none does harm is for the ballots to see to.
+// voter models the parts of a Raft replica that leases depend on. Unlike a real replica, it grants a vote even if it has just
+// heard from a leader, so safety depends on the leaseGuard alone.
 type voter struct {
 	guard       *leaseGuard
 	revoked     *uint64
 	term        uint64
-	voted       uint64 // greatest term in which it voted
+	voted       uint64 // the highest term in which it voted
 	heard       time.Duration
-	leads       uint64          // term in which it leads, 0 if it does not
-	lease       time.Duration   // until when, in
-	leased      uint64          // which term; it may not have heard yet that it does not lead any more
-	begins      []time.Duration // of the rounds under way: acknowledgements that were sent and not received
+	leads       uint64          // the term in which it leads, or 0
+	lease       time.Duration   // when its lease expires
+	leased      uint64          // the term of that lease; the voter may not know yet that it was deposed
+	begins      []time.Duration // the start time of each confirmation round
 	acks        []map[int]bool
-	grants      map[int]bool // votes it has as a candidate of its term
-	candidate   bool         // as a candidate
-	delayedAcks []func()     // acknowledgements that may not have left
-	transferee  bool         // whom a leader asked to take over
+	grants      map[int]bool // the votes that it has received as a candidate in its term
+	candidate   bool         // it is campaigning
+	delayedAcks []func()     // acknowledgments that may still be waiting to be sent
+	transferee  bool         // it is the target of a leadership transfer
 }
 
-// Whoever is elected, and however late messages are: nobody with an earlier term holds a lease then. Rounds of
-// acknowledgements and elections run in every order, replicas restart, leaders hand over, time goes on in steps.
+// When a leader is elected, no replica holds a lease of an earlier term, however late messages arrive. The model randomly
+// interleaves confirmation rounds, elections, restarts, leadership transfers and clock steps.
 func TestNoLeaseOutlivesAnElection(t *testing.T) {
 	var held, elections int
 	for seed := range uint64(20_000) {
@@ -123,7 +123,7 @@ func (g *electionModel) step() {
 	switch g.random.IntN(16) {
 	case 0, 1:
 		g.now += time.Duration(1+g.random.IntN(70)) * time.Millisecond
-	case 2, 3: // its own election timeout, which is Raft's
+	case 2, 3: // Raft's election timeout
 		if v.leads == 0 && g.now-v.heard >= testTimeout {
 			g.campaign(a, false)
 		}
@@ -146,7 +146,7 @@ func (g *electionModel) step() {
 			v.begins, v.acks = append(v.begins, g.now), append(v.acks, map[int]bool{})
 		}
 	case 8, 9, 10, 11:
-		for a, v := range g.voters { // whoever stands, if anybody does
+		for a, v := range g.voters { // the first candidate, if there is one
 			if v.candidate && a != b {
 				g.vote(a, b)
 				break
@@ -162,7 +162,7 @@ func (g *electionModel) step() {
 	}
 }
 
-// see takes in a term.
+// see makes the voter a follower if term is higher than its own.
 func (v *voter) see(term uint64) {
 	if term > v.term {
 		v.term, v.leads, v.candidate = term, 0, false
@@ -208,12 +208,12 @@ func (g *electionModel) acknowledge(v, o *voter, i int) {
 	o.heard = g.now
 	round, leads := g.random.IntN(len(v.begins)), v.leads
 	o.delayedAcks = append(o.delayedAcks, func() { g.sendAck(v, o, i, leads, round) })
-	if g.random.IntN(2) == 0 { // else it waits on its connection, and others overtake it
+	if g.random.IntN(2) == 0 { // otherwise it stays queued on its connection, and other messages overtake it
 		o.delayedAcks[len(o.delayedAcks)-1]()
 	}
 }
 
-// leave is an acknowledgement that leaves its node, and arrives at once.
+// sendAck passes an acknowledgment through the sender's guard, and delivers it at once.
 func (g *electionModel) sendAck(v, o *voter, i int, leads uint64, round int) {
 	if v.leads != leads {
 		return

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// Close comes behind what is being delivered, and nothing is delivered behind it: Dragonboat's parts are gone then.
+// Close waits for a delivery in progress, and nothing is delivered after it, because Dragonboat is torn down then.
 func TestNothingIsDeliveredAfterClose(t *testing.T) {
 	batch := pb.MessageBatch{DeploymentId: 7, SourceAddress: target(testCluster, 1, 2), Requests: []pb.Message{{Type: pb.Heartbeat, From: 1, To: 2, ShardID: 1}}}
 	aBatch, err := batch.Marshal()
@@ -50,21 +50,21 @@ func TestNothingIsDeliveredAfterClose(t *testing.T) {
 		select {
 		case <-closed:
 			t.Fatalf("%s is being delivered, and Close has returned", name)
-		case <-time.After(20 * time.Millisecond): // only so long does a wrong Close have for being found out
+		case <-time.After(20 * time.Millisecond): // the time that a faulty Close gets to return early
 		}
 		close(release)
 		if n := <-closed; n != 1 {
 			t.Fatalf("%s: %d delivered when Close returned", name, n)
 		}
-		in.transport.Store(tr) // who had looked before Close
+		in.transport.Store(tr) // simulates a caller that loaded the pointer before Close
 		if deliver(&in); delivered.Load() != 1 {
 			t.Fatalf("%s was delivered behind Close", name)
 		}
 	}
 }
 
-// A NoOP crosses the network: with it a replica whose term is greater than its leader's has the leader step down. What stays
-// within a node is refused, with all that came with it.
+// A NoOP may cross the network, because a replica with a higher term than its leader uses it to make the leader step down. A
+// local message type causes its whole batch to be refused.
 func TestInboxRefusesLocalMessageTypes(t *testing.T) {
 	for kind, crosses := range map[pb.MessageType]bool{pb.NoOP: true, pb.Heartbeat: true, pb.LocalTick: false, pb.Election: false, pb.CheckQuorum: false} {
 		var in Inbox

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Whoever asks before the entry came gets the state right after it, however many follow.
+// A request for a future index waits for that entry, and gets a state that includes it.
 func TestSumsWaitForTheirEntry(t *testing.T) {
 	h, r, _, err := openSingleNode(singleNodeConfig(t.TempDir()))
 	if err != nil {

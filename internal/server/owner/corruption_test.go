@@ -20,7 +20,7 @@ import (
 	"dmalloc/message"
 )
 
-// files reads a directory of the system.
+// readTree reads a directory of the OS file system.
 func readTree(t testing.TB, dir string) tree {
 	t.Helper()
 	all := tree{}
@@ -43,7 +43,7 @@ func readTree(t testing.TB, dir string) tree {
 	return all
 }
 
-// fileKind is what a kept file is for.
+// fileKind classifies one of Dragonboat's files by its name.
 func fileKind(path string) string {
 	name := filepath.Base(path)
 	if ext := filepath.Ext(name); ext == ".log" || ext == ".index" || ext == ".gbsnap" {
@@ -53,11 +53,11 @@ func fileKind(path string) string {
 	return name
 }
 
-// fileKinds are the kept files of a replica. LOCK is one more, and empty.
+// fileKinds lists the kinds of a replica's files, except for LOCK, which is empty.
 var fileKinds = []string{".log", ".index", "MANIFEST", "CURRENT", "BOOTSTRAP", ".gbsnap", "snapshot.metadata", "NODEHOST.ID", "dragonboat.ds"}
 
-// keptImages makes the files of a node that took a snapshot and ended cleanly, and those of one that was killed. Both
-// hold the numbers below the one that comes along.
+// dataDirImages returns the files of a node that has taken a snapshot, both after a clean shutdown and after a kill. Both images
+// hold the writes with sequence numbers below next.
 func dataDirImages(t *testing.T) (ended, killed tree, next uint64) {
 	t.Helper()
 	dir := t.TempDir()
@@ -81,16 +81,15 @@ func dataDirImages(t *testing.T) (ended, killed tree, next uint64) {
 			}
 		}
 		if life == 1 {
-			killed = readTree(t, dir) // a company of one is at rest when it has answered
+			killed = readTree(t, dir) // a company with one owner writes nothing more once it has replied
 		}
 		h.Close()
 	}
 	return readTree(t, dir), killed, next
 }
 
-// What was altered on the disk while the node was down is found before anything is served from it, or it changes
-// nothing. The one thing that cannot be told from a crash is a last log that lost its end: what is left of it is what
-// was written.
+// If a file is corrupted while the node is down, the node either detects that before it serves anything, or is unaffected. The
+// only exception is a truncated last log file, which looks the same as a crash. The node then serves a prefix of the writes.
 func TestAlteredFilesAreNeverServed(t *testing.T) {
 	slow.Long(t)
 	ended, killed, next := dataDirImages(t)
@@ -179,7 +178,7 @@ func isDamage(err error) bool {
 	return errors.As(err, &d)
 }
 
-// startFrom starts a node from files and says how many numbers it has: exactly the first ones, in their order.
+// startFrom starts a node from an image and returns how many writes it has. It checks that they are the first ones, in order.
 func startFrom(t *testing.T, image tree) (uint64, error) {
 	t.Helper()
 	dir, err := os.MkdirTemp(t.TempDir(), "")

@@ -13,19 +13,20 @@ import (
 	"github.com/lni/vfs"
 )
 
-// crashFS are files in memory that can stop at a moment: what was written until then, and what of it was synced.
+// crashFS is an in-memory file system that simulates a crash. It can show what had been written at that moment, and what had been
+// synced.
 type crashFS struct {
 	*vfs.MemFS
-	mu sync.RWMutex // held for reading by whatever changes something
+	mu sync.RWMutex // held for reading by every operation that changes files
 }
 
 func newCrashFS() *crashFS { return &crashFS{MemFS: vfs.NewStrictMem()} }
 
-// tree are files by path; directories have no content and end in a slash.
+// tree maps paths to file contents. The path of a directory ends in a slash, and its content is empty.
 type tree map[string]string
 
-// crash stops the disk: nothing counts any more. It shows what was there and what of it was synced; stop must end
-// whoever uses the files.
+// crash returns the files as they were written and as they were synced. Later changes are discarded. stop must stop every user of
+// the files.
 func (c *crashFS) crash(stop func()) (written, synced tree) {
 	c.mu.Lock()
 	c.SetIgnoreSyncs(true)
@@ -76,11 +77,11 @@ func (t tree) paths() []string {
 	for p := range t {
 		all = append(all, p)
 	}
-	sort.Strings(all) // directories before what is in them
+	sort.Strings(all) // a directory sorts before its contents
 	return all
 }
 
-// afterPowerLoss is the disk after the power came back: what was synced, and some of what was appended and not synced.
+// afterPowerLoss returns the disk after a power failure. It has the synced data, and a random prefix of each unsynced append.
 func afterPowerLoss(t testing.TB, rnd *rand.Rand, written, synced tree) *crashFS {
 	kept := tree{}
 	for _, p := range synced.paths() {
@@ -94,8 +95,8 @@ func afterPowerLoss(t testing.TB, rnd *rand.Rand, written, synced tree) *crashFS
 	return c
 }
 
-// afterKill is the disk after only the process died: all that was written is there, and a power loss can still take
-// what was not synced.
+// afterKill returns the disk after the process was killed. It has all written data, but a later power failure can still lose the
+// unsynced part.
 func afterKill(t testing.TB, written, synced tree) *crashFS {
 	c := newCrashFS()
 	c.put(t, synced)
@@ -160,7 +161,7 @@ func (c *crashFS) put(t testing.TB, files tree) {
 	}
 }
 
-// save puts files into a directory of the system.
+// save replaces a directory of the OS file system with the tree.
 func (t tree) save(dir string) error {
 	if err := os.RemoveAll(dir); err != nil {
 		return err

@@ -23,7 +23,7 @@ import (
 	"dmalloc/message"
 )
 
-// A disk that fills up ends the node with one line, after everything that was acknowledged is kept.
+// When the disk fills up, the node reports one line and acknowledges no more writes (OWNER5).
 func TestFullDiskEndsTheNode(t *testing.T) {
 	dir := t.TempDir()
 	var disk faultfs.Switch
@@ -82,13 +82,13 @@ func checkDiskLine(t *testing.T, text, dir, what string) {
 	}
 }
 
-// Without the sentinel Dragonboat ends the process on a full disk by a panic in a goroutine of its own. Should this
-// test fail, it has learned to return an error, and the sentinel can go.
+// Without the diskGuard, a full disk makes Dragonboat panic in one of its own goroutines. If this test fails, Dragonboat has
+// learned to return an error, and the guard can be removed.
 func TestDragonboatPanicsOnFullDisk(t *testing.T) {
 	if dir := os.Getenv("DMALLOC_FULL_DISK"); dir != "" {
 		var disk faultfs.Switch
 		cfg := singleNodeConfig(dir)
-		cfg.Disk = &disk // and nobody is told
+		cfg.Disk = &disk // cfg.Failed is nil, so the failure reaches Dragonboat
 		_, r, _, err := openSingleNode(cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -96,7 +96,7 @@ func TestDragonboatPanicsOnFullDisk(t *testing.T) {
 		awaitCaughtUp(t, r)
 		disk.Set(true, 0)
 		propose(r, 1, 100)
-		<-time.After(30 * time.Second) // the panic is another goroutine's, and may come later than the refusal
+		<-time.After(30 * time.Second) // another goroutine panics, possibly after the write was refused
 		return
 	}
 	cmd := exec.Command(os.Args[0], "-test.run", "^TestDragonboatPanicsOnFullDisk$", "-test.timeout", "60s")
@@ -108,7 +108,7 @@ func TestDragonboatPanicsOnFullDisk(t *testing.T) {
 	t.Logf("%d lines of panic", strings.Count(string(out), "\n"))
 }
 
-// readOnly is a disk whose files can be read.
+// readOnly is a file system that refuses to create files.
 type readOnly struct{ vfs.FS }
 
 func (readOnly) Create(path string) (vfs.File, error) {
@@ -136,7 +136,7 @@ func TestReadOnlyDirectoryIsNamedAtTheStart(t *testing.T) {
 	}
 }
 
-// OWNER6: what a killed process wrote and did not sync is on the disk when the next one has begun, and so are the names.
+// OWNER6: a start syncs the data and the directory entries that a killed process left unsynced.
 func TestStartSyncsWhatItReads(t *testing.T) {
 	log := "/node/raft/host/00c0ffee/tandb/node-1-1/000002.log"
 	synced := tree{log: "synced"}
@@ -168,7 +168,7 @@ func TestStartSyncsWhatItReads(t *testing.T) {
 	}
 }
 
-// What a first start left that did not come to a replica is begun anew; a trace of a replica is not touched.
+// A start removes the leftovers of a first start that created no replica, but never any trace of a replica.
 func TestAbortedFirstStartIsRemoved(t *testing.T) {
 	for name, want := range map[string]bool{
 		"raft/dragonboat.ds":                                       true,
@@ -195,7 +195,7 @@ func TestAbortedFirstStartIsRemoved(t *testing.T) {
 	}
 }
 
-// What was acknowledged before the disk was full is there when it has room again.
+// Writes that were acknowledged before the disk filled up are still there once space has been freed.
 func TestFullDiskLosesNoAcknowledgedWrite(t *testing.T) {
 	var disk faultfs.Switch
 	files := newCrashFS()
@@ -233,9 +233,9 @@ func TestFullDiskLosesNoAcknowledgedWrite(t *testing.T) {
 	h.Close()
 }
 
-// Wherever in its life the disk of a node fails, at its start, under load, in a snapshot or at its end, the node says
-// so once and in one line, and does not panic; the next start has all that was acknowledged. Each node is a process:
-// what is held ends with it, and Dragonboat has locks that all hosts of a process share.
+// The disk may fail at any point: during startup, under load, in a snapshot or during shutdown. The node reports the failure
+// once, in one line, and does not panic. After a restart, it has every acknowledged write. Each node runs in a child process,
+// because blocked goroutines end only with the process, and because all Dragonboat hosts in a process share some locks.
 func TestDiskFailsAnywhere(t *testing.T) {
 	slow.Long(t)
 	if dir := os.Getenv("DMALLOC_DISK_FAILS"); dir != "" {
@@ -243,8 +243,8 @@ func TestDiskFailsAnywhere(t *testing.T) {
 		return
 	}
 	const (
-		start = 48      // writes and syncs of the first start, of which each is another one
-		never = 1 << 30 // more of them than any life has
+		start = 48      // the writes and syncs of the first start, which all differ
+		never = 1 << 30 // more writes and syncs than any run makes
 	)
 	total := never - runChild(t, never, nil).left
 	said := map[string]int{}
@@ -257,7 +257,7 @@ func TestDiskFailsAnywhere(t *testing.T) {
 		which := tried % len(diskCauses)
 		l := runChild(t, n, diskCauses[which].err)
 		if l.end == "" {
-			continue // it came to its end before
+			continue // the child finished before the disk failed
 		}
 		checkDiskLine(t, l.end, l.dir, diskCauses[which].is)
 		_, what, _ := strings.Cut(l.end, "failed to ")
@@ -276,14 +276,14 @@ var diskCauses = []struct {
 	is  string
 }{{syscall.EIO, "failed"}, {syscall.ENOSPC, "is full"}, {syscall.EROFS, "is not writable"}}
 
-// ended is what a process told before it ended.
+// childResult is what a child process reported.
 type childResult struct {
 	dir  string
-	end  string // why it ended early
-	left int    // writes and syncs that the disk had still worked for
+	end  string // the failure that ended it early, if any
+	left int    // how many more writes and syncs would have succeeded
 }
 
-// life has a process live on a disk that works n times, and checks what it leaves.
+// runChild runs a node in a child process whose disk fails after n writes and syncs, and checks the files that it leaves.
 func runChild(t *testing.T, n int, cause error) (l childResult) {
 	t.Helper()
 	l.dir = t.TempDir()
@@ -330,7 +330,7 @@ func runChild(t *testing.T, n int, cause error) (l childResult) {
 
 const childWrites = 6
 
-// lifeOn is the process of life.
+// childMain is the body of the process that runChild starts.
 func childMain(dir string) {
 	disk := &failingDisk{}
 	var left, cause int
@@ -374,7 +374,7 @@ func childWorkload(h *Host, r *Replica, failed chan error) {
 	}
 }
 
-// failing is a disk that works for a while and then never again.
+// failingDisk fails permanently after a number of writes and syncs.
 type failingDisk struct {
 	left atomic.Int64
 	err  error

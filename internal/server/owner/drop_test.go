@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// A kill while a replica is deleted: at any step the node starts again, and goes on deleting.
+// A node that is killed at any step of deleting a replica can restart and complete the deletion.
 func TestInterruptedDropResumes(t *testing.T) {
 	slow.Skip(t)
 	for _, snapshot := range []bool{false, true} {
@@ -42,7 +42,7 @@ func TestInterruptedDropResumes(t *testing.T) {
 			h.Close()
 			dropped := readTree(t, dir)
 
-			// Dragonboat deletes the record of the founders, marks the directory of snapshots, and empties it.
+			// Dragonboat deletes the bootstrap record, marks the snapshot directory as deleted, and then empties it.
 			images := map[string]tree{"nothing deleted": whole, "all deleted": dropped, "the founders deleted": withoutFiles(whole, "BOOTSTRAP")}
 			marked := withoutFiles(whole, "BOOTSTRAP")
 			for p, b := range dropped {
@@ -70,7 +70,7 @@ func TestInterruptedDropResumes(t *testing.T) {
 					t.Errorf("%s: it keeps %v", name, kept)
 				}
 				h.Close()
-				if h, err = Open(singleNodeConfig(again)); err != nil { // it is forgotten now
+				if h, err = Open(singleNodeConfig(again)); err != nil { // Leaving is no longer needed
 					t.Errorf("%s: later: %v", name, err)
 					continue
 				}
@@ -90,8 +90,8 @@ func TestInterruptedDropResumes(t *testing.T) {
 	}
 }
 
-// An old and a new replica of a company can both have a log, when the deletion of the old one did not end in time. Each
-// is known, and the old one goes while the new one runs.
+// An old and a new replica of a company can both have a log, if the deletion of the old one has not finished. The Host knows
+// both, and can drop the old one while the new one runs.
 func TestTwoReplicasOfACompany(t *testing.T) {
 	dir := t.TempDir()
 	h, r, _, err := openSingleNode(singleNodeConfig(dir))
@@ -125,7 +125,7 @@ func drop(t *testing.T, h *Host) {
 	}
 }
 
-// cut is a tree without the files whose path has that part.
+// withoutFiles returns a copy of a tree without the files whose name contains part.
 func withoutFiles(from tree, part string) tree {
 	to := tree{}
 	for p, b := range from {
@@ -136,7 +136,7 @@ func withoutFiles(from tree, part string) tree {
 	return to
 }
 
-// half has the mark empty, as a kill can leave it.
+// withEmptyMarker returns a copy of a tree in which the deletion marker is empty, as a kill can leave it.
 func withEmptyMarker(from tree) tree {
 	to := withoutFiles(from, "\x00")
 	for p := range to {

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// Copies of a long request that is under way share its entry and its answer; one that comes later has an entry of its own.
+// Duplicates of a large request in flight share its entry and its reply. A duplicate that arrives later gets its own entry.
 func TestDuplicatesShareAnEntry(t *testing.T) {
 	h, r, state, err := openSingleNode(singleNodeConfig(t.TempDir()))
 	if err != nil {
@@ -39,7 +39,7 @@ func TestDuplicatesShareAnEntry(t *testing.T) {
 				t.Fatal("no answer")
 			}
 		}
-		r.View(func(Machine) { // nothing is applied meanwhile
+		r.View(func(Machine) { // blocks Update
 			ask()
 			ask()
 			ask()
@@ -71,13 +71,13 @@ func TestDuplicatesShareAnEntry(t *testing.T) {
 	}
 }
 
-// Copies are bounded, too.
+// Only maxDuplicates duplicates may wait for one reply. Further ones get Busy.
 func TestDuplicatesAreBounded(t *testing.T) {
 	var c duplicates
 	m := message.New(message.WRITE)
 	m.Client, m.Seq, m.Data = message.ClientID{1}, 3, make([]byte, minDedupBytes)
 	count := map[message.Code]int{}
-	own := map[*message.Message]bool{} // who gets an answer may write into it
+	own := map[*message.Message]bool{} // each caller may modify its reply, so the replies must be distinct
 	hear := func(a *message.Message) { count[a.Status]++; own[a] = true }
 	first := c.join(m, hear)
 	for range maxDuplicates + 2 {

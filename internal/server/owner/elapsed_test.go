@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A leader moves its company's clock by the time that passes on its own: at most a minute at once, and by nothing
-// if a concurrent proposal has read the time later.
+// A leader advances its company's clock by the time that has elapsed on its own clock, but by at most a minute per entry. It does
+// not advance it if a concurrent proposal has already used a later time.
 func TestElapsedAdvancesCompanyClock(t *testing.T) {
 	begin := time.Unix(1_700_000_000, 0)
 	var r Replica

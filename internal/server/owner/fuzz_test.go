@@ -12,8 +12,7 @@ import (
 
 const fuzzedCluster = "00112233aabbccdd"
 
-// Whatever a node sends in Raft's name, nothing panics, and what reaches Dragonboat is from whom it says and of
-// a kind that crosses the network.
+// No payload causes a panic. Whatever reaches Dragonboat names its true sender, and has a type that may cross the network.
 func FuzzInbox(f *testing.F) {
 	own := &raftTransport{votes: &voteTracer{}, owner: Config{Settings: message.Settings{Cluster: fuzzedCluster}}, cfg: config.NodeHostConfig{DeploymentID: 7}}
 	source := target(fuzzedCluster, 1, 2)
@@ -38,7 +37,7 @@ func FuzzInbox(f *testing.F) {
 	f.Add(bytes.Repeat([]byte{0xff}, 40))
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		var in Inbox
-		in.Batch(1, 2, payload) // nobody is there yet
+		in.Batch(1, 2, payload) // there is no transport yet
 		tr := raftTransport{pacer: emptyHost(Config{}).pacer, votes: own.votes, owner: own.owner, cfg: own.cfg}
 		tr.messages = func(b pb.MessageBatch) {
 			if b.DeploymentId != 7 || b.SourceAddress != source {

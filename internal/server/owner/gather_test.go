@@ -14,8 +14,8 @@ import (
 
 const entryLatency = 3 * time.Millisecond
 
-// crowd lets clients work on a queue whose entries take a while: each asks again when it was answered, after a pause.
-// It returns how many entries there were, and how long all took, by the clock of a bubble.
+// runClients runs closed-loop clients against a queue whose entries take entryLatency. Each client pauses after a reply and then
+// sends its next request. It returns the number of entries and the total time, and must run in a synctest bubble.
 func runClients(t *testing.T, clients, each int, pause func() time.Duration) (entries int, took time.Duration) {
 	t.Helper()
 	q := newBatchingQueue(new(atomic.Int64))
@@ -57,7 +57,7 @@ func runClients(t *testing.T, clients, each int, pause func() time.Duration) (en
 	return int(taken.Load()), took
 }
 
-// Many clients that come back soon nearly all have their requests in the same entry.
+// If many clients send their next requests promptly, most of them share each entry.
 func TestManyClientsShareEntries(t *testing.T) {
 	for _, clients := range []int{16, 85, 300} {
 		synctest.Test(t, func(t *testing.T) {
@@ -70,7 +70,7 @@ func TestManyClientsShareEntries(t *testing.T) {
 	}
 }
 
-// Who comes alone, or with few others, waits for nobody; not much longer does one who stays when many have gone.
+// A lone client, or one of a few, is not delayed. A client that remains after many others have left is delayed only slightly.
 func TestFewClientsAreNotDelayed(t *testing.T) {
 	at := func() time.Duration { return 0 }
 	synctest.Test(t, func(t *testing.T) {
@@ -95,7 +95,7 @@ func TestFewClientsAreNotDelayed(t *testing.T) {
 	})
 }
 
-// Requests at random moments, by many who do not wait for answers, wait for an entry and the lag at most.
+// If requests arrive at random times, independently of replies, each is queued for at most one entry's latency plus the delay.
 func TestOpenLoopLatencyIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newBatchingQueue(new(atomic.Int64))
@@ -131,7 +131,7 @@ func TestOpenLoopLatencyIsBounded(t *testing.T) {
 	})
 }
 
-// Long writes are not held back: they follow each other through the log.
+// Large writes are pipelined through the log, without waiting for other clients.
 func TestLargeWritesAreNotDelayed(t *testing.T) {
 	g := batchPolicy{clients: 64}
 	for _, c := range []struct {
@@ -147,7 +147,7 @@ func TestLargeWritesAreNotDelayed(t *testing.T) {
 	}
 }
 
-// Each entry that leaves nothing under way has those who were answered waited for anew.
+// The delay restarts after each entry that leaves nothing in flight.
 func TestDelayRestartsAfterEachEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newBatchingQueue(new(atomic.Int64))
@@ -178,7 +178,7 @@ func TestDelayRestartsAfterEachEntry(t *testing.T) {
 	})
 }
 
-// A larger crowd is given more time to come back, but never more than an entry takes.
+// The delay grows with the number of clients, but never exceeds the latency of an entry.
 func TestBatchDelay(t *testing.T) {
 	const ms = time.Millisecond
 	for g, want := range map[batchPolicy]time.Duration{{10, ms}: ms, {10, 9 * ms}: baseDelay, {60, 9 * ms}: 3 * ms, {60, 2 * ms}: 2 * ms, {5000, 9 * ms}: maxDelay} {

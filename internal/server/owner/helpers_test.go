@@ -27,7 +27,7 @@ func (quietLogger) Warningf(string, ...any)   {}
 func (quietLogger) Errorf(string, ...any)     {}
 func (quietLogger) Panicf(f string, a ...any) { panic(fmt.Sprintf(f, a...)) }
 
-// nowhere is the network of a company of one.
+// nullCarrier is the Carrier of a single-node cluster. It delivers nothing.
 type nullCarrier struct{}
 
 func (nullCarrier) SendRaft(message.NodeID, uint64, ...[]byte) error { return nil }
@@ -35,7 +35,7 @@ func (nullCarrier) SendChunk(context.Context, message.NodeID, uint64, []byte) er
 	return message.Errorf(message.Unavailable, "there is nobody")
 }
 
-// numbers is a Machine that remembers the seq of each FREE in the order in which they were applied.
+// seqMachine is a Machine that records the sequence number of each FREE that it applies, in order.
 type seqMachine struct {
 	index uint64
 	seqs  []uint64
@@ -89,13 +89,13 @@ func (i image) WriteTo(w io.Writer) (int64, error) {
 
 const testCluster = "00c0ffee"
 
-// alone is the configuration of a node that is a whole cluster.
+// singleNodeConfig returns the configuration of a single-node cluster.
 func singleNodeConfig(dir string) Config {
 	return Config{Node: 0, Incarnation: 1, Dir: dir, Carrier: nullCarrier{}, Inbox: &Inbox{},
 		Settings: message.Settings{Cluster: testCluster, Tick: 1, Election: 10, Heartbeat: 1, Executors: 1, LogShards: 1}}
 }
 
-// emptyHost has no files, no Dragonboat and no replicas.
+// emptyHost returns a Host without files, Dragonboat or replicas.
 func emptyHost(cfg Config) *Host {
 	cfg.Settings = singleNodeConfig("").Settings
 	h := &Host{cfg: cfg}
@@ -103,7 +103,7 @@ func emptyHost(cfg Config) *Host {
 	return h
 }
 
-// kitSeat is the one replica of such a node. Who has a log needs no founders.
+// singleSeat returns the seat of the only replica in a single-node cluster. It names a founder only if there is no log yet.
 func singleSeat(h *Host) Seat {
 	s := Seat{Company: 1, Replica: 1, Voting: true}
 	if _, ok := h.Kept()[1]; !ok {
@@ -112,7 +112,7 @@ func singleSeat(h *Host) Seat {
 	return s
 }
 
-// openAlone starts a node and its replica, with state empty.
+// openSingleNode opens a Host and starts its replica with an empty seqMachine.
 func openSingleNode(cfg Config) (*Host, *Replica, *seqMachine, error) {
 	h, err := Open(cfg)
 	if err != nil {
@@ -127,7 +127,7 @@ func openSingleNode(cfg Config) (*Host, *Replica, *seqMachine, error) {
 	return h, r, state, nil
 }
 
-// caughtUp waits until the replica leads and has applied what it kept.
+// awaitCaughtUp waits until the replica leads and has applied its log.
 func awaitCaughtUp(t testing.TB, r *Replica) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
@@ -144,7 +144,7 @@ func awaitCaughtUp(t testing.TB, r *Replica) {
 	}
 }
 
-// propose has a number remembered and waits for the answer.
+// propose writes a sequence number with data bytes of payload, and returns the status of the reply.
 func propose(r *Replica, seq uint64, data int) message.Code {
 	m := message.New(message.FREE)
 	m.Seq, m.Data = seq, make([]byte, data)

@@ -15,7 +15,7 @@ import (
 
 const journalCompanies = 4
 
-// openMany starts a node that is the one owner of several companies.
+// openMany starts a node that is the only owner of several companies.
 func openMany(t *testing.T, dir string, j Journal) (h *Host, all []*Replica, states []*seqMachine) {
 	t.Helper()
 	cfg := singleNodeConfig(dir)
@@ -39,7 +39,7 @@ func openMany(t *testing.T, dir string, j Journal) (h *Host, all []*Replica, sta
 	return h, all, states
 }
 
-// untilShared has all companies acknowledge numbers, until some of the last ones are durable in the journal alone.
+// writeUntilSharedSync writes to all companies concurrently, until some of the latest writes are durable only in the journal.
 func writeUntilSharedSync(t *testing.T, h *Host, all []*Replica) (acknowledged []uint64) {
 	for before := h.disk.journal.Commits().Writes; h.disk.journal.Commits().Writes == before; {
 		seq := uint64(len(acknowledged) + 1)
@@ -60,7 +60,7 @@ func writeUntilSharedSync(t *testing.T, h *Host, all []*Replica) (acknowledged [
 	return acknowledged
 }
 
-// killed is a copy of the files of a node that runs.
+// copyAsIfKilled copies the files of a running node, and returns the new directory.
 func copyAsIfKilled(t *testing.T, dir string) string {
 	to := t.TempDir()
 	if err := os.CopyFS(to, os.DirFS(dir)); err != nil {

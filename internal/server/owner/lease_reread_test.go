@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// deposing is a Machine during whose next read something happens.
+// readHookMachine is a Machine that counts its reads, and calls a hook during the next one.
 type readHookMachine struct {
 	seqMachine
 	reads  atomic.Int64
@@ -23,8 +23,8 @@ func (d *readHookMachine) Read(m *message.Message) *message.Message {
 	return d.seqMachine.Read(m)
 }
 
-// Reads that wait together are answered under a lease only if it still holds behind them: if it ended meanwhile, somebody
-// else may have changed what they saw, and a majority is asked before they are done again.
+// A batch of reads is answered under a lease only if the lease still holds afterward. Otherwise, another leader may have changed
+// the data, so the reads are repeated after a ReadIndex.
 func TestReadsAreRepeatedIfLeaseEnds(t *testing.T) {
 	var rounds atomic.Int64
 	cfg := singleNodeConfig(t.TempDir())
@@ -40,7 +40,7 @@ func TestReadsAreRepeatedIfLeaseEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitCaughtUp(t, r)
-	h.lease = time.Hour // on a machine that is busy the usual length may be over before it is used
+	h.lease = time.Hour // on a busy machine, a normal lease could expire before it is used
 	read := func() (asked, done int64) {
 		t.Helper()
 		asked, done = rounds.Load(), state.reads.Load()

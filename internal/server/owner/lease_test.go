@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// A confirmed leader answers many reads by itself, and none once it is barred.
+// A confirmed leader serves reads without a ReadIndex, until its lease is revoked or expires.
 func TestReadsUnderLease(t *testing.T) {
 	var rounds atomic.Int64
 	cfg := singleNodeConfig(t.TempDir())
@@ -30,7 +30,7 @@ func TestReadsUnderLease(t *testing.T) {
 			t.Fatalf("%v in term %d", a, a.Term)
 		}
 	}
-	h.lease = time.Hour // on a machine that is busy the usual length may be over before it is used
+	h.lease = time.Hour // on a busy machine, a normal lease could expire before it is used
 	read()
 	if !r.hasLease() {
 		t.Fatal("confirmed, and it holds no lease")

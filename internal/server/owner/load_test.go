@@ -8,7 +8,7 @@ import (
 	"dmalloc/internal/core/company"
 )
 
-// Who asks for what a replica knows is answered while it loads a snapshot.
+// A replica's state can be read while the replica loads a snapshot.
 func TestLoadingSnapshotDoesNotBlockView(t *testing.T) {
 	var image bytes.Buffer
 	if _, err := (&seqMachine{index: 7, seqs: []uint64{1, 2}}).Snapshot().WriteTo(&image); err != nil {
@@ -20,7 +20,7 @@ func TestLoadingSnapshotDoesNotBlockView(t *testing.T) {
 	in, out := io.Pipe()
 	loaded := make(chan error, 1)
 	go func() { loaded <- c.RecoverFromSnapshot(in, nil, nil) }()
-	if _, err := out.Write(image.Next(8)); err != nil { // returns when it is being read
+	if _, err := out.Write(image.Next(8)); err != nil { // returns once Load is reading
 		t.Fatal(err)
 	}
 	seen := make(chan uint64, 1)

@@ -7,7 +7,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 )
 
-// kept is a log that only notes what it is to save.
+// recordingLog is a log that only records the updates that it is given.
 type recordingLog struct {
 	raftio.ILogDB
 	saved []raftpb.Update
@@ -22,7 +22,7 @@ func (k *recordingLog) RemoveNodeData(uint64, uint64) error { return nil }
 
 func (k *recordingLog) ImportSnapshot(raftpb.Snapshot, uint64) error { return nil }
 
-// An update without a state is saved with the replica's last one, so that the log sees no change where there is none.
+// An update without a Raft state is saved with the replica's last state, so that tan sees no change of term.
 func TestStateIsRepeated(t *testing.T) {
 	db := &recordingLog{}
 	l := &stateLog{ILogDB: db, states: map[replicaKey]raftpb.State{}}
@@ -44,7 +44,7 @@ func TestStateIsRepeated(t *testing.T) {
 	save(raftpb.Update{ShardID: 1, ReplicaID: 1}, none) // nothing is known yet
 	save(raftpb.Update{ShardID: 1, ReplicaID: 1, State: state(3, 7)}, state(3, 7))
 	save(raftpb.Update{ShardID: 1, ReplicaID: 1}, state(3, 7))
-	save(raftpb.Update{ShardID: 2, ReplicaID: 1}, none) // another's is not
+	save(raftpb.Update{ShardID: 2, ReplicaID: 1}, none) // replicas do not share states
 	save(raftpb.Update{ShardID: 1, ReplicaID: 2}, none)
 	save(raftpb.Update{ShardID: 1, ReplicaID: 1, State: state(4, 7)}, state(4, 7))
 	save(raftpb.Update{ShardID: 1, ReplicaID: 1}, state(4, 7))

@@ -8,13 +8,13 @@ import (
 	"dmalloc/message"
 )
 
-// What replicas know of themselves names the entry that changed their members last, and another replica costs what a
-// replica costs, however many there are: many nodes ask each other all the time while owners change.
+// Host.Status reports the index of each replica's last membership change. Its cost is linear in the number of replicas, which
+// matters because many nodes poll each other while owners change.
 func TestHostStatusIsLinearAndReportsConfigChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const few, many, each = 2, 24, 5 // each: allocations for one
+		const few, many, each = 2, 24, 5 // each: allocations per replica
 		cfg := singleNodeConfig(t.TempDir())
-		cfg.Settings.Tick = 100 // little else is to go on
+		cfg.Settings.Tick = 100 // reduces background activity
 		h, err := Open(cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -29,7 +29,7 @@ func TestHostStatusIsLinearAndReportsConfigChange(t *testing.T) {
 			}
 		}
 		cost := func() float64 {
-			least := math.Inf(1) // others allocate now and then
+			least := math.Inf(1) // take the minimum, because other goroutines also allocate
 			for range 100 {
 				least = min(least, testing.AllocsPerRun(5, func() { h.Status() }))
 			}

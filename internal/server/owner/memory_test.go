@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// stalled takes nothing until it is let go.
+// blockedWriter blocks every write until goOn is closed.
 type blockedWriter struct{ begun, goOn chan struct{} }
 
 func (w blockedWriter) Write(p []byte) (int, error) {
@@ -20,7 +20,7 @@ func (w blockedWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// While a snapshot is written, the pages that the state has since replaced are counted, and not a moment longer.
+// Pages that the state has replaced are counted while a snapshot is being written, and no longer.
 func TestMemoryCountsPagesPinnedBySnapshots(t *testing.T) {
 	m := &machine{state: NewHeap(company.Config{ID: 1, Capacity: 1 << 20}), waiting: map[uint64]chan []company.Result{}}
 	r := &Replica{machine: m, writes: newQueue(new(atomic.Int64)), reads: newQueue(new(atomic.Int64))}
@@ -69,7 +69,7 @@ func TestMemoryCountsPagesPinnedBySnapshots(t *testing.T) {
 	}
 }
 
-// The queues of a node share a bound (OWNER4), and give back what they took of it.
+// The queues of a node share a limit (OWNER4), and release their share of it when they are emptied.
 func TestQueuesShareABound(t *testing.T) {
 	var all atomic.Int64
 	a, b := newQueue(&all), newQueue(&all)

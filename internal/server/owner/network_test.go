@@ -97,7 +97,7 @@ func startOwner(t *testing.T, cfg Config, seat Seat) testOwner {
 	return o
 }
 
-// founderSeat is the seat of a founder in a company of so many nodes.
+// founderSeat returns the seat of a founder in a company with the given number of nodes.
 func founderSeat(nodes int) Seat {
 	s := Seat{Voting: true}
 	for i := range nodes {

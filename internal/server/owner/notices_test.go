@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// overheard is a network that tells the commit index of each Replicate.
+// commitRecorder is a Carrier that reports the commit index of each Replicate message.
 type commitRecorder struct {
 	nullCarrier
 	commits chan uint64
@@ -37,7 +37,7 @@ func TestCommitNoticeIsDeferredNotLost(t *testing.T) {
 	}
 	defer h.Close()
 	awaitCaughtUp(t, r)
-	propose(r, 1, 0) // after which no lane sets what is expected
+	propose(r, 1, 0) // after this, no worker calls setDeferNotices
 	leaves := func(commit uint64, entries ...pb.Entry) bool {
 		return len(h.deferNotices(nodeAddr{1, 1}, []pb.Message{{Type: pb.Replicate, ShardID: r.shard(), From: r.Replica, To: 2, Commit: commit, Entries: entries}})) == 1
 	}
@@ -53,7 +53,8 @@ func TestCommitNoticeIsDeferredNotLost(t *testing.T) {
 	}
 }
 
-// Raft sends a follower nothing until it hears how its snapshot has ended, which Dragonboat's own clock would tell it days later.
+// Raft sends a follower nothing until it learns the result of sending it a snapshot. By Dragonboat's own ticker, that would take
+// days.
 func TestSnapshotStatusIsDeliveredWithBackoff(t *testing.T) {
 	h := emptyHost(Config{})
 	r := newReplica(h, Seat{Company: 1, Replica: 1}, nil)

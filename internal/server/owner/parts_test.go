@@ -9,7 +9,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// What is sent in parts is as long as what Dragonboat would send, and decodes to the same; long commands are not copied.
+// The result of encodeParts has the same length as Dragonboat's encoding, and decodes to the same batch. Large commands are not
+// copied.
 func TestPartsDecodeToTheBatch(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		number := rapid.OneOf(rapid.Just(uint64(0)), rapid.Uint64Range(0, 1<<56))
@@ -58,7 +59,7 @@ func TestPartsDecodeToTheBatch(t *testing.T) {
 		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Fatalf("other messages, %v", err)
 		}
-		clear(payload) // whose memory the transport uses again
+		clear(payload) // the transport reuses this memory
 		if !reflect.DeepEqual(got, want) {
 			t.Fatal("what was decoded points into what was received")
 		}

@@ -12,11 +12,11 @@ import (
 	"dmalloc/message"
 )
 
-// longLog is a log of entries of one size, read as Dragonboat's is.
+// longLog is a log of equally sized entries, whose IterateEntries behaves like Dragonboat's.
 type longLog struct {
 	raftio.ILogDB
 	entry        uint64
-	largestLimit uint64 // that was asked for
+	largestLimit uint64 // the largest maxSize that it was given
 }
 
 func (l *longLog) IterateEntries(ents []pb.Entry, size, _, _, low, high, maxSize uint64) ([]pb.Entry, uint64, error) {
@@ -28,7 +28,7 @@ func (l *longLog) IterateEntries(ents []pb.Entry, size, _, _, low, high, maxSize
 	return ents, size, nil
 }
 
-// No more than a piece is read at once, and what is read says whether there is more.
+// A read stays within the limits, and its size tells whether more entries follow.
 func TestLogReadsAreBounded(t *testing.T) {
 	for _, row := range []struct {
 		name              string
@@ -73,11 +73,11 @@ func TestBusyLogReadsAreSmaller(t *testing.T) {
 	}
 }
 
-// What a replica starts with from its log, piece by piece, is the whole log.
+// A restarted replica replays its whole log, although that takes several bounded reads.
 func TestLongLogIsReplayed(t *testing.T) {
 	slow.Skip(t)
 	cfg := singleNodeConfig(t.TempDir())
-	cfg.Settings.Tick = 10 // a candidate reads the last entry with each of its elections
+	cfg.Settings.Tick = 10 // a candidate reads the last entry in each election
 	h, r, _, err := openSingleNode(cfg)
 	if err != nil {
 		t.Fatal(err)

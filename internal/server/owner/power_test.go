@@ -19,13 +19,13 @@ import (
 
 const (
 	powerLosses  = 200
-	powerNodes   = 4  // that lose power independently of each other
-	powerLives   = 12 // after which a node's disk is replaced by an empty one
-	powerClients = 16 // of each
+	powerNodes   = 4  // they lose power independently
+	powerLives   = 12 // runs after which a node's disk is replaced by an empty one
+	powerClients = 16 // per node
 )
 
-// Whatever was acknowledged is there after the power was lost (OWNER1), and nothing that nobody wrote. Between power
-// losses some nodes are killed: what only the system's memory has then is read as if it were on the disk.
+// After a power failure, a node has every acknowledged write (OWNER1), and none that was never sent. Some runs end with a kill
+// instead, after which the node reads unsynced data from the page cache as if it were durable.
 func TestPowerLoss(t *testing.T) {
 	slow.Skip(t)
 	begin := time.Now()
@@ -58,20 +58,20 @@ func TestPowerLoss(t *testing.T) {
 	t.Logf("%d power losses and %d kills in %s: %d writes acknowledged, %d of unknown outcome", each*powerNodes, kills.Load(), time.Since(begin).Round(time.Millisecond), acked.Load(), unknown.Load())
 }
 
-// world is a node and what is known of it.
+// crashNode is a node that crashes repeatedly, and the test's record of what it must hold.
 type crashNode struct {
 	t     *testing.T
 	rnd   *rand.Rand
 	fs    *crashFS
-	dir   string // for what a crash left, to be checked as files
+	dir   string // where the files are copied after a crash, for tanlog.Check
 	lives int
-	next  uint64 // number that is written next
+	next  uint64 // the next sequence number to write
 	mu    sync.Mutex
 	acked map[uint64]bool
-	known []uint64 // what was there at the last start: it never changes any more
+	known []uint64 // the writes present at the last start, which must never change
 }
 
-// run is a life of the node, up to its end.
+// run starts the node, writes to it, and crashes it with a power failure or a kill.
 func (w *crashNode) run(power bool) {
 	w.lives++
 	cfg := singleNodeConfig("/node")
@@ -105,7 +105,7 @@ func (w *crashNode) run(power bool) {
 				if propose(r, seq, size) != message.Done {
 					continue
 				}
-				if !stop.Load() { // what is acknowledged after the end of the disk is worth nothing
+				if !stop.Load() { // an acknowledgment after the crash does not count
 					w.mu.Lock()
 					w.acked[seq] = !stop.Load()
 					w.mu.Unlock()
@@ -116,7 +116,7 @@ func (w *crashNode) run(power bool) {
 			}
 		})
 	}
-	if w.rnd.IntN(3) == 0 { // the end comes while a snapshot is under way, or after it
+	if w.rnd.IntN(3) == 0 { // crash during or after a snapshot
 		s, err := h.nh.RequestSnapshot(1, dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: 10}, h.pacer.timeout(time.Second))
 		if err == nil && w.rnd.IntN(2) == 0 {
 			<-s.ResultC()
@@ -142,7 +142,7 @@ func (w *crashNode) run(power bool) {
 	_ = os.RemoveAll(w.dir)
 }
 
-// check compares what the node has after its start with what it was asked and has answered.
+// check compares the writes that a restarted node has with those that were sent and acknowledged.
 func (w *crashNode) check(seqs []uint64) {
 	seen := map[uint64]bool{}
 	for i, seq := range seqs {

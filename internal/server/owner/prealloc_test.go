@@ -13,8 +13,8 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-// A node that was killed, or lost its power in the middle of a write, left room in its log, and some sectors of that write.
-// It starts with all that was acknowledged, and neither is in the log any more.
+// A kill leaves preallocated space in the log, and a power failure may also leave a torn write in that space. The node restarts
+// with every acknowledged write, and removes both.
 func TestStartTruncatesPreallocatedSpace(t *testing.T) {
 	slow.Skip(t)
 	_, killed, next := dataDirImages(t)
@@ -51,7 +51,7 @@ func TestStartTruncatesPreallocatedSpace(t *testing.T) {
 	}
 }
 
-// halfWrite writes a part of a record into the room of a log: all of its sectors but one in the middle.
+// writeTornRecord writes a record into a log's preallocated space, but leaves out one sector in the middle.
 func writeTornRecord(t *testing.T, room tanlog.Room) {
 	t.Helper()
 	f, err := os.OpenFile(room.File, os.O_RDWR, 0)
@@ -75,7 +75,7 @@ func writeTornRecord(t *testing.T, room tanlog.Room) {
 	}
 }
 
-// noticed is a disk that notes how long a file is whenever something is synced.
+// sizeRecorder is a disk that records the size of a file at every sync.
 type sizeRecorder struct {
 	path  string
 	sizes []int64
@@ -91,8 +91,8 @@ func (n *sizeRecorder) BeforeSync() error {
 	return err
 }
 
-// What was cut does not come back with the power: Dragonboat builds upon a log that ends there, and what was torn in it would be
-// taken for damage then.
+// The truncation of a log must survive a power failure. Dragonboat relies on the log ending there, so a torn write that
+// reappeared would be reported as corruption.
 func TestLogTruncationIsSynced(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "000001.log")
 	if err := os.WriteFile(path, make([]byte, 100), 0o600); err != nil {

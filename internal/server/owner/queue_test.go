@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// OWNER4: a queue never holds more than its bounds, loses nothing that it took, and keeps the order.
+// OWNER4: a queue stays within its limits, loses no request that it has accepted, and preserves their order.
 func TestQueueKeepsOrderAndBounds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		q := newQueue(new(atomic.Int64))
@@ -19,7 +19,7 @@ func TestQueueKeepsOrderAndBounds(t *testing.T) {
 			if len(got) == len(want) {
 				return
 			}
-			if len(want)-len(got) < inFlight { // it waits for what is under way
+			if len(want)-len(got) < inFlight { // take would block until the requests in flight are done
 				q.done(inFlight, 0)
 				inFlight = 0
 			}
@@ -61,7 +61,7 @@ func TestQueueKeepsOrderAndBounds(t *testing.T) {
 	})
 }
 
-// A request goes at once where nothing is under way, and where it makes up as many as are; otherwise it waits for one or the other.
+// A batch is due when at least as many requests are queued as are in flight.
 func TestGroupCommit(t *testing.T) {
 	q := newQueue(new(atomic.Int64))
 	put := func(n int) {
@@ -90,11 +90,11 @@ func TestGroupCommit(t *testing.T) {
 	put(1)
 	take(1)
 	put(1)
-	take(1) // 2 under way
+	take(1) // 2 in flight
 	put(1)
 	waits()
 	put(1)
-	take(2) // 4 under way
+	take(2) // 4 in flight
 	put(3)
 	waits()
 	q.done(1, 0)
@@ -102,19 +102,19 @@ func TestGroupCommit(t *testing.T) {
 	put(1)
 	waits()
 	q.putFirst(request{m: message.New(message.TERM)})
-	take(2) // a leader's first entry waits for nothing
+	take(2) // a leader's first entry is never delayed
 	put(1)
 	waits()
 	if !q.put(request{m: message.New(message.SNAP)}) {
 		t.Fatal("refused")
 	}
-	take(2) // neither does a step of a snapshot
+	take(2) // nor is a SNAP
 	put(1)
 	waits()
 	q.done(q.inFlight, 0)
 	take(1)
 	put(2)
-	take(2) // a full entry's worth of bytes goes, too
+	take(2) // below: data that fills an entry is not delayed either
 	for range 2 {
 		if !q.put(request{m: &message.Message{Data: make([]byte, message.MaxData)}}) {
 			t.Fatal("refused")

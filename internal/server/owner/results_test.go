@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// The results of this node's entries are the lane's that asked for them, whatever is applied meanwhile: its own entries, those
-// of others, and the same ones again.
+// The results that a proposal worker has received stay unchanged when further entries are applied, whether those come from this
+// node or another one, or repeat earlier requests.
 func TestDeliveredResultsAreNotOverwritten(t *testing.T) {
 	const here, elsewhere = 1, 2
 	m := &machine{origin: here, state: NewHeap(company.Config{ID: 1, Capacity: 1 << 30}), waiting: map[uint64]chan []company.Result{}}
@@ -48,7 +48,7 @@ func TestDeliveredResultsAreNotOverwritten(t *testing.T) {
 		}
 		all = append(all, given{results, fmt.Sprintf("%+v", results)})
 		apply(elsewhere, 100+number)
-		apply(here, number) // nobody waits for these any more
+		apply(here, number) // no worker waits for these results
 		if len(all) == 3 {
 			for _, g := range all {
 				if now := fmt.Sprintf("%+v", g.results); now != g.said {
@@ -61,7 +61,7 @@ func TestDeliveredResultsAreNotOverwritten(t *testing.T) {
 	}
 }
 
-// Who keeps an answer keeps it as it was, whatever others of the same entry are told.
+// A reply that a caller retains is not overwritten by other replies from the same entry.
 func TestRepliesAreNotOverwritten(t *testing.T) {
 	h, r, _, err := openSingleNode(singleNodeConfig(t.TempDir()))
 	if err != nil {

@@ -34,7 +34,7 @@ func diskUse(dir string) (bytes int64, logs int) {
 	return bytes, logs
 }
 
-// startWithGap starts a company of one, whose snapshotGap is gap.
+// startWithGap starts a company with one owner, whose snapshotGap is gap.
 func startWithGap(t *testing.T, dir string, gap time.Duration, state Machine) (*Host, *Replica) {
 	t.Helper()
 	cfg := singleNodeConfig(dir)

@@ -20,7 +20,7 @@ import (
 	"dmalloc/message"
 )
 
-// Seed makes numbers something that can begin anew.
+// Seed makes seqMachine a seeder.
 func (n *seqMachine) Seed() io.WriterTo {
 	s := image(make([]byte, 8))
 	for _, seq := range n.seqs {
@@ -29,7 +29,7 @@ func (n *seqMachine) Seed() io.WriterTo {
 	return s
 }
 
-// heir is the founder of company 1's next generation.
+// successorSeat returns the seat of the founder of company 1's next generation.
 func successorSeat() Seat {
 	return Seat{Company: 1, Generation: 1, Replica: 2, Voting: true, Founders: []message.Founder{{Node: 0, Replica: 2, From: 1}}, Seeded: true}
 }
@@ -40,8 +40,8 @@ func testContext(t testing.TB) context.Context {
 	return ctx
 }
 
-// begin does what a node does whose company begins anew, whatever was done before: keep what the old replica holds,
-// delete that, start the new one.
+// recoverCompany starts the next generation of company 1 as a node would. It saves the old replica's state as a seed, drops that
+// replica and starts the new one. It skips the steps that an earlier call has completed.
 func recoverCompany(t testing.TB, cfg Config) (*Host, *Replica, *seqMachine, error) {
 	h, err := Open(cfg)
 	if err != nil {
@@ -51,7 +51,7 @@ func recoverCompany(t testing.TB, cfg Config) (*Host, *Replica, *seqMachine, err
 		h.Close()
 		return nil, nil, nil, err
 	}
-	kept, removed := h.Kept()[1], filepath.Join(cfg.Dir, "removed") // stands for what the node's identity says of the old replica
+	kept, removed := h.Kept()[1], filepath.Join(cfg.Dir, "removed") // stands in for the record in the node's identity file
 	if _, gone := h.disk.fs.Stat(removed); gone != nil {
 		old, err := h.Start(Seat{Company: 1, Replica: 1, Voting: true}, &seqMachine{})
 		if err != nil {
@@ -81,8 +81,8 @@ func recoverCompany(t testing.TB, cfg Config) (*Host, *Replica, *seqMachine, err
 	return h, r, state, nil
 }
 
-// A company that begins anew has what its survivor had, under greater terms, also after starts from its seed and from
-// the snapshot that takes the seed's place.
+// A new generation has the survivor's state and higher terms. That also holds after restarts from the seed, and from the snapshot
+// that replaces the seed.
 func TestNewGenerationKeepsState(t *testing.T) {
 	slow.Skip(t)
 	cfg := singleNodeConfig(t.TempDir())
@@ -146,12 +146,12 @@ func TestNewGenerationKeepsState(t *testing.T) {
 	}
 }
 
-// clean leaves out the entries by which leaders begin.
+// withoutZeros returns seqs without the sequence number 0.
 func withoutZeros(seqs []uint64) []uint64 {
 	return slices.DeleteFunc(slices.Clone(seqs), func(s uint64) bool { return s == 0 })
 }
 
-// After a power loss at any moment of beginning anew, everything is there when it is done again.
+// If the power fails at any point while a new generation starts, repeating the procedure loses nothing.
 func TestNewGenerationSurvivesPowerLoss(t *testing.T) {
 	slow.Long(t)
 	rnd := rand.New(rand.NewPCG(7, 7))
@@ -174,7 +174,7 @@ func TestNewGenerationSurvivesPowerLoss(t *testing.T) {
 		}
 		h.Close()
 		var step atomic.Int64
-		limit := int64(rnd.IntN(60)) // changes of the disk until the power is lost
+		limit := int64(rnd.IntN(60)) // file system operations until the power fails
 		cutting := cfg
 		over := make(chan struct{})
 		cutting.Files = &hookFS{FS: fs, at: func() {
@@ -214,7 +214,7 @@ func TestNewGenerationSurvivesPowerLoss(t *testing.T) {
 	t.Logf("%d of %d power losses fell into it", done, cuts)
 }
 
-// counting tells of each change of a seed and of the directory's names.
+// hookFS calls a hook before each operation that changes or syncs a directory.
 type hookFS struct {
 	vfs.FS
 	at func()
@@ -240,7 +240,7 @@ func (c *hookFS) OpenDir(name string) (vfs.File, error) {
 	return c.FS.OpenDir(name)
 }
 
-// A seed that is missing or damaged is never taken for an empty state; half of one has no name.
+// A missing or corrupt seed is never treated as an empty state. A partly written one has only its temporary name.
 func TestDamagedSeed(t *testing.T) {
 	dir := t.TempDir()
 	h, err := Open(singleNodeConfig(dir))
@@ -265,8 +265,7 @@ func TestDamagedSeed(t *testing.T) {
 	}
 }
 
-// What a company begins anew from is not taken from a replica that has started and not loaded its snapshot yet: its
-// state is empty until then.
+// A replica that has started but not yet loaded its snapshot has an empty state, so no seed may be taken from it.
 func TestNoSeedBeforeTheSnapshotIsLoaded(t *testing.T) {
 	c := &machine{id: 1, state: &seqMachine{}}
 	tail := func(uint64) (uint64, []pb.Entry) { return 21, nil }

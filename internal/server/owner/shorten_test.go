@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// last is a Machine whose state is the last number only: its log grows, and its state does not.
+// lastSeqMachine is a Machine whose snapshot holds only the last sequence number, so its log grows but its state does not.
 type lastSeqMachine struct{ seqMachine }
 
 func (l *lastSeqMachine) Snapshot() io.WriterTo {
@@ -24,7 +24,7 @@ func (l *lastSeqMachine) Snapshot() io.WriterTo {
 
 func (l *lastSeqMachine) Bytes() uint64 { return 16 }
 
-// blockedSnapshot holds the writing of a snapshot until it is let go.
+// blockedSnapshot is a Machine whose snapshots block in WriteTo until goOn is closed.
 type blockedSnapshot struct {
 	lastSeqMachine
 	began chan struct{}
@@ -70,13 +70,13 @@ func fill(t *testing.T, r *Replica, from, to uint64) {
 	}
 }
 
-// Before somebody joins the log is cut off behind a snapshot, so that it is not sent; what is done meanwhile does not
-// wait for the snapshot, and whether it is there is not guessed.
+// Shorten compacts a long log, so that a joining replica does not receive it. Writes continue during the snapshot, and Shorten
+// returns true only once the snapshot is complete.
 func TestShortenCompactsLogBeforeJoin(t *testing.T) {
 	state := &blockedSnapshot{began: make(chan struct{}, 1), goOn: make(chan struct{})}
 	h, r := startSingleNode(t, state)
 	release := sync.OnceFunc(func() { close(state.goOn) })
-	t.Cleanup(release) // before the host is closed, which waits for the snapshot
+	t.Cleanup(release) // runs before Host.Close, which waits for the snapshot
 	const writes = 12  // of 1 MiB
 	if !r.Shorten() {
 		t.Fatal("a log of nothing is long")
@@ -90,7 +90,7 @@ func TestShortenCompactsLogBeforeJoin(t *testing.T) {
 	case <-testContext(t).Done():
 		t.Fatal("no snapshot is made")
 	}
-	fill(t, r, writes, writes+2) // while it is written
+	fill(t, r, writes, writes+2) // while the snapshot is being written
 	if r.Shorten() {
 		t.Error("who joins now is sent the log, or an older snapshot")
 	}
@@ -104,7 +104,7 @@ func TestShortenCompactsLogBeforeJoin(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fill(t, r, writes+2, writes+3) // the log is cut off with an entry, which may be answered before
+	fill(t, r, writes+2, writes+3) // the next entry triggers the compaction, and may be acknowledged before it
 	first, end := log.GetRange()
 	for ctx := testContext(t); first == 1 && ctx.Err() == nil; time.Sleep(time.Millisecond) {
 		first, end = log.GetRange()
@@ -114,7 +114,7 @@ func TestShortenCompactsLogBeforeJoin(t *testing.T) {
 	}
 }
 
-// sized is a Machine that reports a fixed size.
+// fixedSizeMachine is a Machine that reports a fixed size.
 type fixedSizeMachine struct {
 	seqMachine
 	bytes uint64

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// Who asks again before looking is cheap enough gets the last answer, and later a new one.
+// Space returns the cached result until the next scan is allowed, and a new one after that.
 func TestSpaceIsCached(t *testing.T) {
 	h, err := Open(singleNodeConfig(t.TempDir()))
 	if err != nil {

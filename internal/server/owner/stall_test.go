@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// A deposed leader forwards no entry to its successor, but changes of the members may pass (OWNER16).
+// A deposed leader forwards no entries to its successor, except for membership changes (OWNER16).
 func TestEntriesAreNotForwarded(t *testing.T) {
 	now := time.Duration(0)
 	b, _ := newTestGuard(&now)
@@ -21,7 +21,7 @@ func TestEntriesAreNotForwarded(t *testing.T) {
 	}
 }
 
-// What waited while the process stood still is refused as a whole, nothing having been done (OWNER17).
+// A batch with a request that was queued during a stall is refused as a whole (OWNER17).
 func TestBatchIsRefusedAfterStall(t *testing.T) {
 	now := time.Duration(0)
 	h := emptyHost(Config{Gap: stall.New(func() time.Duration { return now })})

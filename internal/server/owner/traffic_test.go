@@ -6,7 +6,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 )
 
-// Entries are counted apart from the rest of a batch, and those that a replica was sent before once more.
+// Entries are counted separately from the rest of a batch. Those that a replica was sent before are also counted as resent.
 func TestTrafficCountsResentEntries(t *testing.T) {
 	entries := func(from, to uint64) (all []pb.Entry) {
 		for i := from; i < to; i++ {
@@ -22,7 +22,7 @@ func TestTrafficCountsResentEntries(t *testing.T) {
 		name       string
 		batch      []pb.Message
 		bytes      int
-		log, again uint64 // of these entries
+		log, again uint64 // in entries
 		other      uint64
 	}{
 		{"a heartbeat", []pb.Message{{Type: pb.Heartbeat, ShardID: 1, To: 2}}, 50, 0, 0, 50},

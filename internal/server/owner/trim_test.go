@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// Logs of earlier starts take as much of the disk as they hold, whatever was reserved for them.
+// The log files of earlier starts occupy only as much disk space as their contents need.
 func TestOldLogsAreTrimmed(t *testing.T) {
 	dir := t.TempDir()
 	const starts = 4
@@ -39,7 +39,7 @@ func TestOldLogsAreTrimmed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The last start's log is reserved still, and the file system may have reserved none.
+	// The last start's log still has its reservation, unless the file system reserves no space.
 	if logs < starts || large > 1 {
 		t.Errorf("of %d logs %d take more of the disk than they hold", logs, large)
 	}

@@ -22,7 +22,7 @@ func TestVoteTracerReportsVotes(t *testing.T) {
 		{Type: pb.RequestVote, ShardID: shard, From: 1, To: 2, Term: 6},
 		{Type: pb.RequestVoteResp, ShardID: shard, From: 2, To: 1, Term: 6},
 		{Type: pb.RequestVoteResp, ShardID: shard, From: 3, To: 1, Term: 6, Reject: true},
-		{Type: pb.RequestVoteResp, ShardID: shard, From: 4, To: 1, Term: 6}, // of a replica that is not known yet
+		{Type: pb.RequestVoteResp, ShardID: shard, From: 4, To: 1, Term: 6}, // from a replica whose node is not known yet
 	}
 	if n := testing.AllocsPerRun(100, func() { v.trace(batch) }); n != 0 || told != nil {
 		t.Errorf("while nobody looks, %v allocations and %v", n, told)
