@@ -65,6 +65,19 @@ func TestUntrustedConfigurations(t *testing.T) {
 	eventually(t, "what the directory says has effect", func() bool { return w.storedTS(0, 7) == -1 })
 }
 
+// A store with a full queue rejects a write synchronously, as a closed one does. The node must reply, and not deadlock.
+func TestConfigurationRejectedByStore(t *testing.T) {
+	w := newTestNet(t, 1, 1)
+	if err := w.nodes[0].store.Close(); err != nil {
+		t.Fatal(err)
+	}
+	newer := w.config.Clone()
+	newer.Epoch = 5
+	if code := w.sendConfig(0, newer, 1); code == message.Done {
+		t.Error("a configuration that was not saved was acknowledged")
+	}
+}
+
 // If a member loses its disk between the fence and the listing, its list omits writes that it acknowledged. The move must not
 // rely on that list.
 func TestMoveRejectsListOfNewIncarnation(t *testing.T) {

@@ -192,7 +192,7 @@ func (k *Keeper) wakeSweeper() {
 }
 
 // adopt switches to c if it is newer than the current configuration. In either case, it calls done once the resulting
-// configuration is durable, or with the error of saving it.
+// configuration is durable, or with the error of saving it. With an error, done may run while k.mu is held.
 func (k *Keeper) adopt(c message.Registers, done func(error)) {
 	k.mu.Lock()
 	if k.replica.Adopt(c) {
@@ -421,12 +421,13 @@ func (k *Keeper) handleConfig(m *message.Message, reply func(*message.Message)) 
 		}
 	}
 	answer := func(err error) {
-		config := k.Registers()
-		if err == nil && k.durableEpoch.Load() < config.Epoch { // a newer configuration arrived in the meantime
-			err = message.Errorf(message.Busy, "a newer register configuration is being written to disk")
-		}
-		if err != nil {
+		if err != nil { // k.mu may be held
 			reply(m.Fail(err))
+			return
+		}
+		config := k.Registers()
+		if k.durableEpoch.Load() < config.Epoch { // a newer configuration arrived in the meantime
+			reply(m.Fail(message.Errorf(message.Busy, "a newer register configuration is being written to disk")))
 			return
 		}
 		a := m.Answer(message.Done, "")

@@ -22,7 +22,7 @@
 //	    the manifest lists all segments. A missing, swapped or outdated file is therefore detected as damage.
 //	DISK5  A segment is deleted only when all of its live records are durable elsewhere. A register's live record is the one with
 //	    the highest tag, regardless of its position, so moving a record has no visible effect.
-//	DISK6  After a failed write or sync, the store accepts and serves nothing more, because the state of the disk is unknown.
+//	DISK6  After a failed write or sync, the store accepts no writes and serves no values, because the state of the disk is unknown.
 //	    Running out of space before the sync is not such a failure: the store truncates the partial write, rejects the puts
 //	    with OutOfMemory, and continues.
 //
