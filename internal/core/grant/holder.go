@@ -20,7 +20,7 @@ type Memory interface {
 }
 
 // maxAsked is how many Wants of a node are under way.
-const maxAsked = 64
+const maxPendingWants = 64
 
 // Holder is one node's side of a shared memory.
 type Holder struct {
@@ -29,14 +29,14 @@ type Holder struct {
 	mem   Memory
 	out   Sender
 
-	epoch uint64 // 0: it is in none
-	home  message.NodeID
-	begun bool
-	asked []run
-	given map[int]struct{} // pages that got a spare in this epoch
+	epoch        uint64 // 0: it is in none
+	home         message.NodeID
+	begun        bool
+	pendingWants []pageRun
+	given        map[int]struct{} // pages that got a spare in this epoch
 }
 
-type run struct{ first, n int }
+type pageRun struct{ first, n int }
 
 // NewHolder goes on from a table. It finishes what the Holder before it may have left half done.
 func NewHolder(self message.NodeID, table []Entry, mem Memory, out Sender) *Holder {
@@ -69,13 +69,13 @@ func (h *Holder) Holds() (valid, spares int) {
 
 // Enter begins an epoch.
 func (h *Holder) Enter(m *message.Mapping) {
-	h.epoch, h.home, h.begun, h.asked = m.Epoch, m.Home, false, nil
+	h.epoch, h.home, h.begun, h.pendingWants = m.Epoch, m.Home, false, nil
 	for i, e := range h.table {
 		if e.State().Valid() {
 			h.table[i] = entry(e.State(), firstStamp(m.Epoch))
 		}
 	}
-	h.settle(0)
+	h.releaseSpares(0)
 	clear(h.given) // the survey decides about these spares
 	h.Tell(Message{Kind: Have, Data: reportOf(h.table)})
 }
@@ -93,7 +93,7 @@ func (h *Holder) Freeze() {
 		Runs(0, len(h.table), h.State, func(first, n int, s State) {
 			if s == step[0] {
 				h.mem.Stow(first, n)
-				h.turn(first, n, step[1])
+				h.setState(first, n, step[1])
 				h.mem.Punch(first, n)
 			}
 		})
@@ -105,7 +105,7 @@ func (h *Holder) Freeze() {
 func (h *Holder) Wipe() (unseen bool) {
 	for i, e := range h.table {
 		if e != 0 {
-			unseen, h.table[i] = unseen || e.heir() == h.self, 0
+			unseen, h.table[i] = unseen || e.recipient() == h.self, 0
 		}
 	}
 	h.mem.Forget(0, len(h.table))
@@ -124,11 +124,11 @@ func (h *Holder) Want(first, n int, write bool) {
 		return
 	}
 	lacks := func(page int) bool {
-		return !h.State(page).Allows(write) && !slices.ContainsFunc(h.asked, func(r run) bool { return r.first <= page && page < r.first+r.n })
+		return !h.State(page).Allows(write) && !slices.ContainsFunc(h.pendingWants, func(r pageRun) bool { return r.first <= page && page < r.first+r.n })
 	}
 	Runs(first, min(first+n, len(h.table)), lacks, func(first, n int, lacking bool) {
-		if lacking && len(h.asked) < maxAsked {
-			h.asked = append(h.asked, run{first, n})
+		if lacking && len(h.pendingWants) < maxPendingWants {
+			h.pendingWants = append(h.pendingWants, pageRun{first, n})
 			h.Tell(Message{Kind: Want, First: first, Pages: n, Write: write})
 		}
 	})
@@ -147,39 +147,39 @@ func (h *Holder) Handle(m Message) bool {
 	case Give:
 		h.give(m)
 	case Drop:
-		h.turn(m.First, m.Pages, Absent)
+		h.setState(m.First, m.Pages, Absent)
 		h.mem.Punch(m.First, m.Pages)
 		h.Tell(Message{Kind: Done, First: m.First})
 	case Show:
 		h.protect(m)
-		h.turn(m.First, m.Pages, Shared)
+		h.setState(m.First, m.Pages, Shared)
 		h.Tell(Message{Kind: Done, First: m.First, Data: h.mem.Read(m.First, m.Pages)})
 	case Bytes, Upgrade, Again, Lost:
-		h.answered(m)
+		h.handleReply(m)
 	case Revive:
 		h.mem.Unstow(m.First, m.Pages)
-		h.set(m, Shared)
+		h.setEntries(m, Shared)
 		h.mem.Forget(m.First, m.Pages)
 	case Forget:
-		h.turn(m.First, m.Pages, Absent)
+		h.setState(m.First, m.Pages, Absent)
 		h.mem.Forget(m.First, m.Pages)
 	case Settled:
-		h.settle(m.Stamp)
+		h.releaseSpares(m.Stamp)
 	}
 	return true
 }
 
-func (h *Holder) answered(m Message) {
-	h.asked = slices.DeleteFunc(h.asked, func(r run) bool { return r.first == m.First })
+func (h *Holder) handleReply(m Message) {
+	h.pendingWants = slices.DeleteFunc(h.pendingWants, func(r pageRun) bool { return r.first == m.First })
 	switch m.Kind {
 	case Upgrade:
-		h.set(m, Exclusive)
+		h.setEntries(m, Exclusive)
 	case Bytes:
 		h.mem.Fill(m.First, m.Data)
 		if m.Write {
-			h.set(m, Exclusive)
+			h.setEntries(m, Exclusive)
 		} else {
-			h.set(m, Shared)
+			h.setEntries(m, Shared)
 		}
 		h.Tell(Message{Kind: Done, First: m.First})
 	}
@@ -190,13 +190,13 @@ func (h *Holder) give(m Message) {
 	h.protect(m)
 	if m.Write {
 		m.Data = h.mem.Stow(m.First, m.Pages)
-		h.set(m, spareFor+State(m.Node))
+		h.setEntries(m, spareFor+State(m.Node))
 		h.mem.Punch(m.First, m.Pages)
 		for i := range m.Pages {
 			h.given[m.First+i] = struct{}{}
 		}
 	} else {
-		h.set(m, Shared)
+		h.setEntries(m, Shared)
 		m.Data = h.mem.Read(m.First, m.Pages)
 	}
 	m.Kind, m.Stamp = Bytes, m.Stamp+1
@@ -210,40 +210,40 @@ func (h *Holder) protect(m Message) {
 }
 
 // settle forgets the spares of pages that have come back, or were given before a stamp.
-func (h *Holder) settle(before uint64) {
-	var over run
+func (h *Holder) releaseSpares(before uint64) {
+	var batch pageRun
 	for _, page := range slices.Sorted(maps.Keys(h.given)) {
 		if e := h.table[page]; e.State() >= spare {
 			if e.Stamp() >= before {
 				continue
 			}
-			h.turn(page, 1, Absent)
+			h.setState(page, 1, Absent)
 		}
 		delete(h.given, page)
-		if page != over.first+over.n {
-			h.forget(over)
-			over = run{first: page}
+		if page != batch.first+batch.n {
+			h.forget(batch)
+			batch = pageRun{first: page}
 		}
-		over.n++
+		batch.n++
 	}
-	h.forget(over)
+	h.forget(batch)
 }
 
-func (h *Holder) forget(r run) {
+func (h *Holder) forget(r pageRun) {
 	if r.n > 0 {
 		h.mem.Forget(r.first, r.n)
 	}
 }
 
 // set gives the pages of a message a state and the message's stamp.
-func (h *Holder) set(m Message, s State) {
+func (h *Holder) setEntries(m Message, s State) {
 	for i := range m.Pages {
 		h.table[m.First+i] = entry(s, m.Stamp)
 	}
 }
 
 // turn changes the state of pages and keeps their stamps.
-func (h *Holder) turn(first, n int, s State) {
+func (h *Holder) setState(first, n int, s State) {
 	for i := first; i < first+n; i++ {
 		h.table[i] = entry(s, h.table[i].Stamp())
 	}

@@ -4,4 +4,4 @@ package grant
 
 import "testing"
 
-func TestLongHistories(t *testing.T) { playSeeds(t, 1500) }
+func TestLongHistories(t *testing.T) { runHistories(t, 1500) }

@@ -60,10 +60,10 @@ type Sender interface {
 	Send(to message.NodeID, m Message)
 }
 
-const headSize = 24
+const headerSize = 24
 
 var (
-	order        = binary.LittleEndian
+	byteOrder    = binary.LittleEndian
 	errMalformed = errors.New("malformed page message")
 )
 
@@ -73,20 +73,20 @@ func (m *Message) Append(b []byte) []byte {
 	if m.Write {
 		b[len(b)-1] = 1
 	}
-	b = order.AppendUint16(b, uint16(m.Node))
-	b = order.AppendUint32(b, uint32(m.Epoch))
-	b = order.AppendUint32(b, uint32(m.First))
-	b = order.AppendUint32(b, uint32(m.Pages))
-	return append(order.AppendUint64(b, m.Stamp), m.Data...)
+	b = byteOrder.AppendUint16(b, uint16(m.Node))
+	b = byteOrder.AppendUint32(b, uint32(m.Epoch))
+	b = byteOrder.AppendUint32(b, uint32(m.First))
+	b = byteOrder.AppendUint32(b, uint32(m.Pages))
+	return append(byteOrder.AppendUint64(b, m.Stamp), m.Data...)
 }
 
 // Parse decodes a message that fills b. Its Data is a part of b.
 func Parse(b []byte) (Message, error) {
-	if len(b) < headSize || b[1] > 1 || order.Uint16(b[2:]) >= message.MaxNodes {
+	if len(b) < headerSize || b[1] > 1 || byteOrder.Uint16(b[2:]) >= message.MaxNodes {
 		return Message{}, errMalformed
 	}
-	return Message{Kind: Kind(b[0]), Write: b[1] == 1, Node: message.NodeID(order.Uint16(b[2:])), Epoch: uint64(order.Uint32(b[4:])),
-		First: int(order.Uint32(b[8:])), Pages: int(order.Uint32(b[12:])), Stamp: order.Uint64(b[16:]), Data: b[headSize:]}, nil
+	return Message{Kind: Kind(b[0]), Write: b[1] == 1, Node: message.NodeID(byteOrder.Uint16(b[2:])), Epoch: uint64(byteOrder.Uint32(b[4:])),
+		First: int(byteOrder.Uint32(b[8:])), Pages: int(byteOrder.Uint32(b[12:])), Stamp: byteOrder.Uint64(b[16:]), Data: b[headerSize:]}, nil
 }
 
 // Runs calls f for each run of pages from first to before end that have the same key. A run has at most MaxRun pages.

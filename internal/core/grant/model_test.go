@@ -22,20 +22,20 @@ const (
 var seeds = flag.Int("seeds", 300, "histories that TestHistories plays")
 
 type world struct {
-	dice    *rand.Rand
-	bug     string
-	m       *message.Mapping
-	logged  [modelPages]uint64
-	newest  [modelPages]uint64
-	unsure  [modelPages]bool   // somebody has accepted an older version
-	least   [modelPages]uint64 // the log had this, so not even accepting goes behind it
-	writes  uint64
-	nodes   [modelNodes]*machine
-	links   [modelNodes][modelNodes]link
-	entries []func() // on their way to the log, and answers on their way back
-	recalls []message.Recall
-	deaths  int
-	losses  int
+	rng           *rand.Rand
+	bug           string
+	m             *message.Mapping
+	logged        [modelPages]uint64
+	newest        [modelPages]uint64
+	mayBeStale    [modelPages]bool   // somebody has accepted an older version
+	oldestAllowed [modelPages]uint64 // the log had this, so not even accepting goes behind it
+	writes        uint64
+	nodes         [modelNodes]*machine
+	links         [modelNodes][modelNodes]link
+	entries       []func() // on their way to the log, and answers on their way back
+	recalls       []message.Recall
+	deaths        int
+	losses        int
 }
 
 type link struct {
@@ -54,20 +54,20 @@ type machine struct {
 	reads, stores [modelPages]bool // what the page tables of its programs allow
 	holder        *Holder
 	home          *Home
-	fuse          int // it is killed in the middle of so many more calls; 0: never
+	crashAfter    int // it is killed in the middle of so many more calls; 0: never
 }
 
 type (
-	killed struct{}
-	broken string
+	killed    struct{}
+	violation string
 )
 
 // between is a moment between two calls of the Holder. Programs run on, and the process may be killed.
-func (n *machine) between() {
-	if page := n.dice.IntN(modelPages); n.stores[page] {
+func (n *machine) interleave() {
+	if page := n.rng.IntN(modelPages); n.stores[page] {
 		n.access(page, true)
 	}
-	if n.fuse--; n.fuse == 0 {
+	if n.crashAfter--; n.crashAfter == 0 {
 		panic(killed{})
 	}
 }
@@ -75,30 +75,30 @@ func (n *machine) between() {
 func encode(words []uint64) []byte {
 	b := make([]byte, len(words)*message.PageSize)
 	for i, w := range words {
-		order.PutUint64(b[i*message.PageSize:], w)
+		byteOrder.PutUint64(b[i*message.PageSize:], w)
 	}
 	return b
 }
 
 func decode(words []uint64, b []byte) {
 	for i := range len(b) / message.PageSize {
-		words[i] = order.Uint64(b[i*message.PageSize:])
+		words[i] = byteOrder.Uint64(b[i*message.PageSize:])
 	}
 }
 
-func (n *machine) Fill(first int, data []byte) { decode(n.bytes[first:], data); n.between() }
-func (n *machine) Unstow(first, k int)         { copy(n.bytes[first:], n.spares[first:][:k]); n.between() }
-func (n *machine) Forget(first, k int)         { n.between(); clear(n.spares[first:][:k]) }
-func (n *machine) Read(first, k int) []byte    { defer n.between(); return encode(n.bytes[first:][:k]) }
+func (n *machine) Fill(first int, data []byte) { decode(n.bytes[first:], data); n.interleave() }
+func (n *machine) Unstow(first, k int)         { copy(n.bytes[first:], n.spares[first:][:k]); n.interleave() }
+func (n *machine) Forget(first, k int)         { n.interleave(); clear(n.spares[first:][:k]) }
+func (n *machine) Read(first, k int) []byte    { defer n.interleave(); return encode(n.bytes[first:][:k]) }
 
 func (n *machine) Protect(first, k int) {
-	if n.between(); n.bug != "copies before it protects" {
+	if n.interleave(); n.bug != "copies before it protects" {
 		clear(n.stores[first:][:k])
 	}
 }
 
 func (n *machine) Punch(first, k int) {
-	n.between()
+	n.interleave()
 	if clear(n.stores[first:][:k]); n.bug != "answers before it punches" {
 		clear(n.reads[first:][:k])
 		clear(n.bytes[first:][:k])
@@ -120,15 +120,15 @@ func (n *machine) Send(to message.NodeID, m Message) {
 }
 
 // logOf is the log for the home of one epoch.
-type logOf struct {
+type epochLog struct {
 	*machine
-	of uint64
+	homeEpoch uint64
 }
 
-func (l logOf) do(step uint64, s message.MapStep, effect, then func()) {
+func (l epochLog) do(step uint64, s message.MapStep, effect, then func()) {
 	home := l.home
 	l.entries = append(l.entries, func() {
-		epoch := l.of
+		epoch := l.homeEpoch
 		if l.bug == "takes steps of an old epoch" {
 			epoch = l.m.Epoch
 		}
@@ -137,21 +137,21 @@ func (l logOf) do(step uint64, s message.MapStep, effect, then func()) {
 		}
 		effect()
 		l.entries = append(l.entries, func() {
-			if l.home == home && l.epoch == l.of {
+			if l.home == home && l.epoch == l.homeEpoch {
 				then()
 			}
 		})
 	})
 }
 
-func (l logOf) Step(step uint64, s message.MapStep, then func()) { l.do(step, s, func() {}, then) }
+func (l epochLog) Step(step uint64, s message.MapStep, then func()) { l.do(step, s, func() {}, then) }
 
-func (l logOf) Load(first, n int, then func([]byte)) {
+func (l epochLog) Load(first, n int, then func([]byte)) {
 	var data []byte
 	l.do(message.MapOpen, message.MapStep{}, func() { data = encode(l.logged[first:][:n]) }, func() { then(data) })
 }
 
-func (l logOf) Save(first int, data []byte, then func()) {
+func (l epochLog) Save(first int, data []byte, then func()) {
 	l.do(message.MapSave, message.MapStep{}, func() { decode(l.logged[first:], data) }, then)
 }
 
@@ -165,8 +165,8 @@ func (w *world) step(step, epoch uint64, s message.MapStep) bool {
 
 // use reads a word, which must be the newest of its page, and may write it.
 func (w *world) use(who string, page int, word *uint64, write bool) {
-	if *word != w.newest[page] && (!w.unsure[page] || *word < w.least[page]) {
-		panic(broken(fmt.Sprintf("%s reads %d in page %d, which has %d", who, *word, page, w.newest[page])))
+	if *word != w.newest[page] && (!w.mayBeStale[page] || *word < w.oldestAllowed[page]) {
+		panic(violation(fmt.Sprintf("%s reads %d in page %d, which has %d", who, *word, page, w.newest[page])))
 	}
 	if write {
 		w.writes++
@@ -178,7 +178,7 @@ func (w *world) use(who string, page int, word *uint64, write bool) {
 func (n *machine) access(page int, write bool) {
 	n.use("node "+n.id.String(), page, &n.bytes[page], write)
 	if n.epoch == n.m.Epoch && n.holder.Begun() {
-		n.unsure[page] = false
+		n.mayBeStale[page] = false
 	}
 }
 
@@ -188,7 +188,7 @@ func (n *machine) touch(page int, write bool) bool {
 		n.reads[page], n.stores[page] = true, s == Exclusive
 	}
 	if !n.reads[page] || write && !n.stores[page] {
-		n.holder.Want(page, 1+n.dice.IntN(3), write)
+		n.holder.Want(page, 1+n.rng.IntN(3), write)
 		return false
 	}
 	n.access(page, write)
@@ -196,7 +196,7 @@ func (n *machine) touch(page int, write bool) bool {
 }
 
 // call is a client's read or write through the log; false if it has to wait.
-func (w *world) call(page int, write bool) bool {
+func (w *world) clientAccess(page int, write bool) bool {
 	r := message.Recall{First: page, End: page + 1, Loan: message.LentToRead}
 	if write {
 		r.Loan = message.NotLent
@@ -207,11 +207,11 @@ func (w *world) call(page int, write bool) bool {
 		return false
 	}
 	w.use("a client", page, &w.logged[page], write)
-	w.unsure[page], w.least[page] = false, w.logged[page]
+	w.mayBeStale[page], w.oldestAllowed[page] = false, w.logged[page]
 	return true
 }
 
-func (n *machine) me() message.MapStep {
+func (n *machine) memberStep() message.MapStep {
 	s := message.MapStep{Member: message.Mapper{Node: n.id, Session: n.session}}
 	if x := n.m.Member(n.id); x != nil {
 		s.Member.Joined = x.Joined
@@ -222,7 +222,7 @@ func (n *machine) me() message.MapStep {
 // renew joins if that is due, and hears of the newest epoch.
 func (n *machine) renew() {
 	if n.joined == 0 {
-		if !n.step(message.MapJoin, 0, n.me()) {
+		if !n.step(message.MapJoin, 0, n.memberStep()) {
 			return
 		}
 		n.joined = n.m.Epoch
@@ -238,7 +238,7 @@ func (n *machine) renew() {
 			if n.bug == "overlooks dead members" {
 				m.Dead = nil
 			}
-			n.home = NewHome(m, before, n, logOf{n, n.epoch})
+			n.home = NewHome(m, before, n, epochLog{n, n.epoch})
 		}
 		n.holder.Enter(n.m)
 	}
@@ -248,11 +248,11 @@ func (n *machine) renew() {
 }
 
 func (n *machine) restart() {
-	n.fuse, n.epoch, n.joined, n.home = 0, 0, 0, nil
+	n.crashAfter, n.epoch, n.joined, n.home = 0, 0, 0, nil
 	n.holder = NewHolder(n.id, n.table[:], n, n)
 }
 
-func (n *machine) hear(from int) {
+func (n *machine) receive(from int) {
 	l := &n.links[from][n.id]
 	if len(l.queue) == 0 {
 		return
@@ -269,46 +269,46 @@ func (n *machine) hear(from int) {
 	}
 }
 
-func (n *machine) suffer(deadly bool) {
-	switch kind := n.dice.IntN(8); {
+func (n *machine) injectFault(deadly bool) {
+	switch kind := n.rng.IntN(8); {
 	case kind == 0:
-		n.fuse = 1 + n.dice.IntN(4)
+		n.crashAfter = 1 + n.rng.IntN(4)
 	case kind == 1:
-		l := &n.links[n.id][n.dice.IntN(modelNodes)]
-		l.queue, l.broken, n.joined = l.queue[:n.dice.IntN(len(l.queue)+1)], n.m.Epoch, 0
+		l := &n.links[n.id][n.rng.IntN(modelNodes)]
+		l.queue, l.broken, n.joined = l.queue[:n.rng.IntN(len(l.queue)+1)], n.m.Epoch, 0
 	case kind <= 4:
 		if n.bug != "does not freeze" {
 			n.holder.Freeze()
 		}
 		if n.epoch, n.joined = 0, 0; kind > 2 {
-			n.step(message.MapExpire, 0, n.me())
+			n.step(message.MapExpire, 0, n.memberStep())
 		}
 	case kind == 5 && deadly:
-		n.step(message.MapExpire, 0, n.me())
+		n.step(message.MapExpire, 0, n.memberStep())
 		*n = machine{world: n.world, id: n.id, session: n.session + 1}
 		n.deaths++
 		n.restart()
-	case kind == 6 && deadly && n.dice.IntN(3) == 0:
+	case kind == 6 && deadly && n.rng.IntN(3) == 0:
 		n.accept()
 	default:
 		if valid, spares := n.holder.Holds(); valid+spares == 0 && n.epoch != 0 {
 			epoch := n.epoch
 			n.restart()
-			n.step(message.MapLeave, epoch, n.me())
+			n.step(message.MapLeave, epoch, n.memberStep())
 		}
 	}
 }
 
 func (w *world) accept() {
 	for _, page := range Unsaved(w.m) {
-		w.unsure[page] = true
+		w.mayBeStale[page] = true
 	}
 	w.step(message.MapAccept, 0, message.MapStep{})
 }
 
 // turn lets one thing happen. Without users, only what is under way goes on.
-func (w *world) turn(users, deadly bool) {
-	n, page, write := w.nodes[w.dice.IntN(modelNodes)], w.dice.IntN(modelPages), w.dice.IntN(2) == 0
+func (w *world) randomEvent(users, deadly bool) {
+	n, page, write := w.nodes[w.rng.IntN(modelNodes)], w.rng.IntN(modelPages), w.rng.IntN(2) == 0
 	defer func() {
 		if r := recover(); r == (killed{}) {
 			n.restart()
@@ -316,18 +316,18 @@ func (w *world) turn(users, deadly bool) {
 			panic(r)
 		}
 	}()
-	switch x := w.dice.IntN(400); {
+	switch x := w.rng.IntN(400); {
 	case x < 290:
-		n.hear(w.dice.IntN(modelNodes))
+		n.receive(w.rng.IntN(modelNodes))
 	case x < 315:
 		if len(w.entries) > 0 {
-			i := w.dice.IntN(len(w.entries))
+			i := w.rng.IntN(len(w.entries))
 			f := w.entries[i]
 			w.entries = slices.Delete(w.entries, i, i+1)
 			f()
 		}
 	case x < 350:
-		if n.joined != 0 || !users || w.dice.IntN(8) == 0 {
+		if n.joined != 0 || !users || w.rng.IntN(8) == 0 {
 			n.renew()
 		}
 	case x < 355:
@@ -338,53 +338,53 @@ func (w *world) turn(users, deadly bool) {
 	case x < 395:
 		n.touch(page, write)
 	case x < 398:
-		w.call(page, write)
+		w.clientAccess(page, write)
 	case x < 399:
 		n.holder.Tell(Message{Kind: Flush, First: page, Pages: modelPages - page, Write: write})
 	default:
-		n.suffer(deadly)
+		n.injectFault(deadly)
 	}
 }
 
 // until heals all, and waits for f.
-func (w *world) until(what string, f func() bool) {
+func (w *world) runUntil(what string, f func() bool) {
 	for i := 0; !f(); i++ {
 		if i == 2000 {
-			panic(broken(what + " waits for ever"))
+			panic(violation(what + " waits for ever"))
 		}
 		for range 10 {
-			w.turn(false, false)
+			w.randomEvent(false, false)
 		}
 	}
 }
 
-func play(seed uint64, bug string) (w *world, wrong broken) {
+func runHistory(seed uint64, bug string) (w *world, found violation) {
 	defer func() {
 		if r := recover(); r != nil {
 			var ok bool
-			if wrong, ok = r.(broken); !ok {
+			if found, ok = r.(violation); !ok {
 				panic(r)
 			}
 		}
 	}()
-	w = &world{dice: rand.New(rand.NewPCG(seed, 18)), bug: bug, m: Open(message.HeapBase, modelPages*message.PageSize, 1, 0)}
+	w = &world{rng: rand.New(rand.NewPCG(seed, 18)), bug: bug, m: Open(message.HeapBase, modelPages*message.PageSize, 1, 0)}
 	for i := range w.nodes {
 		w.nodes[i] = &machine{world: w, id: message.NodeID(i), session: 1}
 		w.nodes[i].restart()
 	}
 	for range 10_000 {
-		w.turn(true, seed%2 == 1)
+		w.randomEvent(true, seed%2 == 1)
 	}
 	for _, n := range w.nodes {
-		n.fuse = 0
+		n.crashAfter = 0
 	}
 	if w.deaths > 0 { // without deaths nothing stays lost
 		w.accept()
 	}
 	for page := range modelPages {
 		w.recalls = nil
-		w.until("a program", func() bool { return w.nodes[page%modelNodes].touch(page, true) })
-		w.until("a client", func() bool { return w.call(page, true) })
+		w.runUntil("a program", func() bool { return w.nodes[page%modelNodes].touch(page, true) })
+		w.runUntil("a client", func() bool { return w.clientAccess(page, true) })
 	}
 	return w, ""
 }
@@ -392,13 +392,13 @@ func play(seed uint64, bug string) (w *world, wrong broken) {
 // Nobody reads an old word, unless somebody has accepted that, and all goes on after the faults: GRANT1 to GRANT7.
 func TestHistories(t *testing.T) {
 	slow.Skip(t)
-	playSeeds(t, *seeds)
+	runHistories(t, *seeds)
 }
 
-func playSeeds(t *testing.T, count int) {
+func runHistories(t *testing.T, count int) {
 	writes, losses := uint64(0), 0
 	for seed := range uint64(count) {
-		w, wrong := play(seed, "")
+		w, wrong := runHistory(seed, "")
 		if wrong != "" {
 			t.Fatalf("seed %d: %s", seed, wrong)
 		}
@@ -411,9 +411,9 @@ func playSeeds(t *testing.T, count int) {
 
 func TestPlantedBugsAreFound(t *testing.T) {
 	for _, bug := range []string{"copies before it protects", "answers before it punches", "keeps no spare", "takes steps of an old epoch", "overlooks dead members", "does not freeze"} {
-		wrong := broken("")
+		wrong := violation("")
 		for seed := uint64(0); seed < 2000 && wrong == ""; seed++ {
-			_, wrong = play(seed, bug)
+			_, wrong = runHistory(seed, bug)
 		}
 		if wrong == "" {
 			t.Errorf("a node or log that %s is not found", bug)
@@ -434,13 +434,13 @@ func FuzzMessages(f *testing.F) {
 			t.Fatalf("%+v is written otherwise than it was read", m)
 		}
 		m.Node %= modelNodes
-		n := &machine{world: &world{dice: rand.New(rand.NewPCG(1, 1)), m: Open(message.HeapBase, modelPages*message.PageSize, 1, 0)}}
+		n := &machine{world: &world{rng: rand.New(rand.NewPCG(1, 1)), m: Open(message.HeapBase, modelPages*message.PageSize, 1, 0)}}
 		n.restart()
 		n.renew()
 		for range 2 { // during the survey, and after it
 			n.holder.Handle(m)
 			n.home.Handle(0, m)
-			n.hear(0)
+			n.receive(0)
 		}
 	})
 }

@@ -55,9 +55,9 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 	case step == message.MapLend:
 		lend(&m, s)
 	case step == message.MapReturn:
-		takeBack(&m, s)
+		reduceLoans(&m, s)
 	}
-	tidy(&m)
+	normalize(&m)
 	return &m, nil
 }
 
@@ -98,7 +98,7 @@ func lend(m *message.Mapping, s message.MapStep) {
 	}
 }
 
-func takeBack(m *message.Mapping, s message.MapStep) {
+func reduceLoans(m *message.Mapping, s message.MapStep) {
 	for i := s.First; i < s.End; i++ {
 		if m.Units[i].Loan > s.Unit.Loan {
 			m.Units[i] = message.Unit{Loan: s.Unit.Loan}
@@ -107,7 +107,7 @@ func takeBack(m *message.Mapping, s message.MapStep) {
 }
 
 // tidy finds a home, ends loans that nobody uses, and forgets absent members that can have nothing newer than the log.
-func tidy(m *message.Mapping) {
+func normalize(m *message.Mapping) {
 	if i := slices.IndexFunc(m.Members, func(x message.Mapper) bool { return x.Left == 0 }); i >= 0 && !m.Attended() {
 		m.Home, m.HomeSince = m.Members[i].Node, m.Epoch
 	}

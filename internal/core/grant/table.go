@@ -38,7 +38,7 @@ func (e Entry) State() State { return State(e & (1<<stateBits - 1)) }
 func (e Entry) Stamp() uint64 { return uint64(e >> stateBits) }
 
 // heir is the one node that can have newer bytes than a spare; NoNode if any can.
-func (e Entry) heir() message.NodeID {
+func (e Entry) recipient() message.NodeID {
 	if e.State() < spareFor {
 		return message.NoNode
 	}
@@ -55,7 +55,7 @@ const runSize = 12
 func reportOf(table []Entry) (r report) {
 	for i, e := range table {
 		if i+1 == len(table) || table[i+1] != e {
-			r = order.AppendUint64(order.AppendUint32(r, uint32(i+1)), uint64(e))
+			r = byteOrder.AppendUint64(byteOrder.AppendUint32(r, uint32(i+1)), uint64(e))
 		}
 	}
 	return r
@@ -64,8 +64,8 @@ func reportOf(table []Entry) (r report) {
 // at is the entry of a page. Pages are asked for in rising order.
 func (r *report) at(page int) Entry {
 	for ; len(*r) >= runSize; *r = (*r)[runSize:] {
-		if page < int(order.Uint32(*r)) {
-			return Entry(order.Uint64((*r)[4:]))
+		if page < int(byteOrder.Uint32(*r)) {
+			return Entry(byteOrder.Uint64((*r)[4:]))
 		}
 	}
 	return 0

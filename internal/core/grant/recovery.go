@@ -3,25 +3,25 @@ package grant
 import "dmalloc/message"
 
 // verdict is what becomes of the spares of a page.
-type verdict struct{ revive, forget nodes }
+type spareDecision struct{ revive, forget memberSet }
 
 // survey learns from the members' reports where each page is.
-func (h *Home) survey() {
-	sure := uint64(0) // no absent member has bytes that are newer than this stamp
+func (h *Home) rebuild() {
+	safeStamp := uint64(0) // no absent member has bytes that are newer than this stamp
 	for _, x := range h.m.Absent() {
-		sure = max(sure, firstStamp(x.Left))
+		safeStamp = max(safeStamp, firstStamp(x.Left))
 	}
-	entries, stamp := make([]Entry, len(h.m.Members)), h.next()
-	judged, last := -1, verdict{}
-	Runs(0, len(h.pages), func(i int) verdict {
-		if i > judged { // Runs looks twice at the first page of a run
+	entries, stamp := make([]Entry, len(h.m.Members)), h.nextStamp()
+	recovered, last := -1, spareDecision{}
+	Runs(0, len(h.pages), func(i int) spareDecision {
+		if i > recovered { // Runs looks twice at the first page of a run
 			for n := range h.present.all() {
 				entries[n] = h.reports[n].at(i)
 			}
-			judged, last = i, h.judge(i, entries, sure)
+			recovered, last = i, h.recoverPage(i, entries, safeStamp)
 		}
 		return last
-	}, func(first, n int, v verdict) {
+	}, func(first, n int, v spareDecision) {
 		h.send(v.revive, Message{Kind: Revive, First: first, Pages: n, Stamp: stamp})
 		h.send(v.forget, Message{Kind: Forget, First: first, Pages: n})
 	})
@@ -30,9 +30,9 @@ func (h *Home) survey() {
 }
 
 // judge decides about one page (GRANT6).
-func (h *Home) judge(i int, entries []Entry, sure uint64) verdict {
+func (h *Home) recoverPage(i int, entries []Entry, safeStamp uint64) spareDecision {
 	p, u := &h.pages[i], h.unit(i)
-	var spares, owner nodes
+	var spares, owner memberSet
 	best := entry(spare, h.m.Units[u].Floor) // the log's bytes, unless a spare is newer
 	for n, e := range entries {
 		switch s := e.State(); {
@@ -44,21 +44,21 @@ func (h *Home) judge(i int, entries []Entry, sure uint64) verdict {
 			}
 		}
 	}
-	if p.holders != 0 || !p.written {
-		return verdict{forget: spares}
+	if p.holders != 0 || !p.dirty {
+		return spareDecision{forget: spares}
 	}
-	heir := h.place(best.heir())
-	unreceived := heir >= 0 && firstStamp(h.m.Members[heir].Since) <= best.Stamp() && entries[heir].Stamp() <= best.Stamp()
-	if best.Stamp() < sure && !unreceived {
+	recipient := h.memberIndex(best.recipient())
+	unreceived := recipient >= 0 && firstStamp(h.m.Members[recipient].Since) <= best.Stamp() && entries[recipient].Stamp() <= best.Stamp()
+	if best.Stamp() < safeStamp && !unreceived {
 		p.lost = true
 		h.lostPages++
 		if n := len(h.lostUnits); n == 0 || h.lostUnits[n-1] != u {
 			h.lostUnits = append(h.lostUnits, u)
 		}
-		return verdict{}
+		return spareDecision{}
 	}
-	p.holders, p.written = owner, owner != 0
-	return verdict{revive: owner, forget: spares &^ owner}
+	p.holders, p.dirty = owner, owner != 0
+	return spareDecision{revive: owner, forget: spares &^ owner}
 }
 
 // Unsaved lists the units of which programs may have newer bytes than the log. Where no member is present, they are lost.
