@@ -16,57 +16,57 @@ import (
 )
 
 const (
-	maxLast      = 4 << 10 // bytes of a process's last words
+	maxTailBytes = 4 << 10 // bytes of a process's last words
 	maxNodeLine  = 64 << 10
-	maxLastLines = 12
+	maxTailLines = 12
 )
 
 // start runs a node in its directory, which it makes.
-func (w *warden) start(o order) (report, error) {
-	if c := w.nodes[o.Node]; c != nil && c.alive() {
-		return report{}, message.Errorf(message.AlreadyAlive, "node %s is already running (process %d)", o.Node, c.cmd.Process.Pid)
+func (h *hostAgent) start(req agentRequest) (agentReport, error) {
+	if c := h.nodes[req.Node]; c != nil && c.alive() {
+		return agentReport{}, message.Errorf(message.AlreadyAlive, "node %s is already running (process %d)", req.Node, c.cmd.Process.Pid)
 	}
-	if o.Kept {
-		if names, err := dataFiles(o.Dir); err != nil || !slices.ContainsFunc(names, func(name string) bool { return name != clusterFile }) {
-			return report{}, message.Errorf(message.Corrupt, "the files of node %s in %s are missing; run `revive %s --wipe` to start it empty", o.Node, o.Dir, o.Node)
+	if req.Kept {
+		if names, err := dataFiles(req.Dir); err != nil || !slices.ContainsFunc(names, func(name string) bool { return name != clusterFile }) {
+			return agentReport{}, message.Errorf(message.Corrupt, "the files of node %s in %s are missing; run `revive %s --wipe` to start it empty", req.Node, req.Dir, req.Node)
 		}
 	}
-	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
-		return report{}, message.Errorf(message.InvalidArgument, "node %s cannot use %s: %v; choose a writable directory", o.Node, o.Dir, err)
+	if err := os.MkdirAll(req.Dir, 0o700); err != nil {
+		return agentReport{}, message.Errorf(message.InvalidArgument, "node %s cannot use %s: %v; choose a writable directory", req.Node, req.Dir, err)
 	}
-	w.putCopy(o.Dir)
+	h.writeCopy(req.Dir)
 	path, err := program("")
 	if err != nil {
-		return report{}, err
+		return agentReport{}, err
 	}
-	c := &child{node: o.Node, run: o.Run, last: &tail{}, ended: make(chan struct{}), gone: make(chan struct{})}
-	c.cmd = exec.Command(path, o.Args...)
+	c := &child{node: req.Node, run: req.Run, stderr: &tail{}, reaped: make(chan struct{}), reported: make(chan struct{})}
+	c.cmd = exec.Command(path, req.Args...)
 	c.cmd.Env = append(os.Environ(), "DMALLOC_CONFIG=-") // the node reads standard input, and ignores the other DMALLOC_* settings
 	if name, err := executable(); err == nil {
 		c.cmd.Args[0] = name // what ps shows
 	}
-	c.output = &splitter{line: func(line string) { w.report(report{Says: saysLine, Node: o.Node, Run: o.Run, Line: line}) }}
-	c.cmd.Dir, c.cmd.SysProcAttr, c.cmd.WaitDelay = o.Dir, platform.ChildAttr(), pipePatience
-	c.cmd.Stdout, c.cmd.Stderr = c.output, c.last
+	c.output = &lineSplitter{line: func(line string) { h.report(agentReport{Says: eventLine, Node: req.Node, Run: req.Run, Line: line}) }}
+	c.cmd.Dir, c.cmd.SysProcAttr, c.cmd.WaitDelay = req.Dir, platform.ChildAttr(), pipeDrainTimeout
+	c.cmd.Stdout, c.cmd.Stderr = c.output, c.stderr
 	in, err := c.cmd.StdinPipe()
 	if err != nil {
-		return report{}, message.Errorf(message.Busy, "cannot start node %s: %v", o.Node, err)
+		return agentReport{}, message.Errorf(message.Busy, "cannot start node %s: %v", req.Node, err)
 	}
 	started := make(chan error, 1)
-	w.spawn <- func() { started <- c.cmd.Start() }
+	h.spawn <- func() { started <- c.cmd.Start() }
 	if err := <-started; err != nil {
-		return report{}, message.Errorf(message.Busy, "cannot start node %s: %v", o.Node, err)
+		return agentReport{}, message.Errorf(message.Busy, "cannot start node %s: %v", req.Node, err)
 	}
-	c.input = newFeeder(in)
-	c.input.put(o.Line)
-	w.nodes[o.Node] = c
-	w.doors.open(o.Node, o.Line)
-	w.tasks.Go(func() { w.await(c) })
-	return report{Pid: c.cmd.Process.Pid}, nil
+	c.input = newStdinWriter(in)
+	c.input.put(req.Line)
+	h.nodes[req.Node] = c
+	h.sockets.open(req.Node, req.Line)
+	h.tasks.Go(func() { h.reap(c) })
+	return agentReport{Pid: c.cmd.Process.Pid}, nil
 }
 
 // await reaps a process and tells how it ended.
-func (w *warden) await(c *child) {
+func (h *hostAgent) reap(c *child) {
 	err := c.cmd.Wait()
 	how := "exited with status 0"
 	var status *exec.ExitError
@@ -74,14 +74,14 @@ func (w *warden) await(c *child) {
 		how = status.Error()
 	}
 	c.input.close()
-	close(c.ended)
-	w.report(report{Says: saysExited, Node: c.node, Run: c.run, Text: how, Last: c.last.String()})
-	close(c.gone)
+	close(c.reaped)
+	h.report(agentReport{Says: eventExited, Node: c.node, Run: c.run, Text: how, Last: c.stderr.String()})
+	close(c.reported)
 }
 
 func (c *child) alive() bool {
 	select {
-	case <-c.ended:
+	case <-c.reaped:
 		return false
 	default:
 		return true
@@ -108,28 +108,28 @@ func executable() (string, error) {
 }
 
 // maxAnswers bounds the answers that wait for a node to read them. The launcher does no more orders at a time.
-const maxAnswers = deskSlots
+const maxQueuedReplies = maxActiveRequests
 
 // feeder writes lines to a process that may not read, and makes nobody wait. It keeps the first line, which is the
 // configuration, the latest of the others, which replaces those before, and the answers to the node's orders.
-type feeder struct {
+type stdinWriter struct {
 	mu      sync.Mutex
 	first   *string
 	latest  *string
-	answers []string
+	replies []string
 	closed  bool
 	wake    chan struct{}
 	done    chan struct{}
 	in      io.WriteCloser
 }
 
-func newFeeder(in io.WriteCloser) *feeder {
-	f := &feeder{in: in, wake: make(chan struct{}, 1), done: make(chan struct{})}
+func newStdinWriter(in io.WriteCloser) *stdinWriter {
+	f := &stdinWriter{in: in, wake: make(chan struct{}, 1), done: make(chan struct{})}
 	go f.run() // ends with close, which waits for it
 	return f
 }
 
-func (f *feeder) put(line string) {
+func (f *stdinWriter) put(line string) {
 	f.mu.Lock()
 	if f.first == nil {
 		f.first = &line
@@ -137,23 +137,23 @@ func (f *feeder) put(line string) {
 		f.latest = &line
 	}
 	f.mu.Unlock()
-	f.nudge()
+	f.notify()
 }
 
 // answer adds a line that no other replaces. When too many are unread the oldest goes: nobody waits for it by now.
-func (f *feeder) answer(line string) {
+func (f *stdinWriter) putReply(line string) {
 	f.mu.Lock()
-	f.answers = append(f.answers, line)
-	f.answers = f.answers[max(0, len(f.answers)-maxAnswers):]
+	f.replies = append(f.replies, line)
+	f.replies = f.replies[max(0, len(f.replies)-maxQueuedReplies):]
 	f.mu.Unlock()
-	f.nudge()
+	f.notify()
 }
 
-func (f *feeder) nudge() {
+func (f *stdinWriter) notify() {
 	wait.Signal(f.wake)
 }
 
-func (f *feeder) run() {
+func (f *stdinWriter) run() {
 	defer close(f.done)
 	began := false
 	for range f.wake {
@@ -165,7 +165,7 @@ func (f *feeder) run() {
 		if f.latest != nil {
 			out, f.latest = append(out, *f.latest), nil
 		}
-		out, f.answers = append(out, f.answers...), nil
+		out, f.replies = append(out, f.replies...), nil
 		closed := f.closed
 		f.mu.Unlock()
 		if closed {
@@ -180,22 +180,22 @@ func (f *feeder) run() {
 }
 
 // close gives up what is unread. A Write under way ends because the pipe's reader is gone or it is closed.
-func (f *feeder) close() {
+func (f *stdinWriter) close() {
 	f.mu.Lock()
 	f.closed = true
 	f.mu.Unlock()
 	_ = f.in.Close()
-	f.nudge()
+	f.notify()
 	<-f.done
 }
 
 // splitter cuts what a process prints into lines, and lines that are too long into pieces.
-type splitter struct {
+type lineSplitter struct {
 	line func(string)
 	rest []byte
 }
 
-func (s *splitter) Write(b []byte) (int, error) {
+func (s *lineSplitter) Write(b []byte) (int, error) {
 	n := len(b)
 	for len(b) > 0 {
 		i := bytes.IndexByte(b, '\n')
@@ -223,8 +223,8 @@ type tail struct {
 func (t *tail) Write(b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.text = append(t.text, b[max(0, len(b)-maxLast):]...)
-	if over := len(t.text) - maxLast; over > 0 {
+	t.text = append(t.text, b[max(0, len(b)-maxTailBytes):]...)
+	if over := len(t.text) - maxTailBytes; over > 0 {
 		t.text = append(t.text[:0], t.text[over:]...)
 	}
 	return len(b), nil
@@ -236,5 +236,5 @@ func (t *tail) String() string {
 	defer t.mu.Unlock()
 	text := strings.ToValidUTF8(strings.TrimSpace(string(t.text)), "?")
 	all := strings.Split(text, "\n")
-	return strings.Join(all[max(0, len(all)-maxLastLines):], "\n")
+	return strings.Join(all[max(0, len(all)-maxTailLines):], "\n")
 }

@@ -13,7 +13,7 @@ import (
 
 // Kill ends a node's process at once, a paused one too, and returns when it is gone. The last node stays.
 func (l *Launcher) Kill(ctx context.Context, id message.NodeID) error {
-	defer l.giveWay(ctx)()
+	defer l.preemptMonkey(ctx)()
 	return l.kill(ctx, id)
 }
 
@@ -56,7 +56,7 @@ func (l *Launcher) kill(ctx context.Context, id message.NodeID) error {
 	a := l.agents[m.host]
 	l.mu.Unlock()
 	if a != nil { // else the warden has just ended, and the node with it
-		_, err = a.ask(ctx, order{Do: doSignal, Node: id, Run: run, Signal: "KILL"})
+		_, err = a.call(ctx, agentRequest{Do: opSignal, Node: id, Run: run, Signal: "KILL"})
 		if code := message.CodeOf(err); code == message.AlreadyDead || code == message.Unavailable {
 			err = nil // it ended by itself
 		}
@@ -77,12 +77,12 @@ func (l *Launcher) kill(ctx context.Context, id message.NodeID) error {
 
 // Pause freezes a node's process (SIGSTOP).
 func (l *Launcher) Pause(ctx context.Context, id message.NodeID) error {
-	defer l.giveWay(ctx)()
+	defer l.preemptMonkey(ctx)()
 	return l.pause(ctx, id)
 }
 
 func (l *Launcher) pause(ctx context.Context, id message.NodeID) error {
-	return l.freeze(ctx, id, "STOP", Paused, func(m *member) error {
+	return l.changeRunState(ctx, id, "STOP", Paused, func(m *member) error {
 		switch m.state {
 		case Paused:
 			return message.Errorf(message.InvalidArgument, "node %s is already paused", id)
@@ -95,7 +95,7 @@ func (l *Launcher) pause(ctx context.Context, id message.NodeID) error {
 
 // Resume lets a paused node go on (SIGCONT).
 func (l *Launcher) Resume(ctx context.Context, id message.NodeID) error {
-	return l.freeze(ctx, id, "CONT", Alive, func(m *member) error {
+	return l.changeRunState(ctx, id, "CONT", Alive, func(m *member) error {
 		if m.state != Paused {
 			return message.Errorf(message.AlreadyAlive, "node %s is %s, not paused", id, m.state)
 		}
@@ -103,14 +103,14 @@ func (l *Launcher) Resume(ctx context.Context, id message.NodeID) error {
 	})
 }
 
-func (l *Launcher) freeze(ctx context.Context, id message.NodeID, signal, state string, refuse func(*member) error) error {
+func (l *Launcher) changeRunState(ctx context.Context, id message.NodeID, signal, state string, check func(*member) error) error {
 	l.mu.Lock()
 	m, err := l.member(id)
 	if err == nil && (m.state == Dead || m.killing) {
 		err = message.Errorf(message.AlreadyDead, "node %s is dead; run `revive %s` to restart it", id, id)
 	}
 	if err == nil {
-		err = refuse(m)
+		err = check(m)
 	}
 	if err != nil {
 		l.mu.Unlock()
@@ -121,7 +121,7 @@ func (l *Launcher) freeze(ctx context.Context, id message.NodeID, signal, state 
 	if a == nil {
 		return message.Errorf(message.AlreadyDead, "node %s has just died, because its host agent exited", id)
 	}
-	if _, err := a.ask(ctx, order{Do: doSignal, Node: id, Run: run, Signal: signal}); err != nil {
+	if _, err := a.call(ctx, agentRequest{Do: opSignal, Node: id, Run: run, Signal: signal}); err != nil {
 		return fmt.Errorf("send SIG%s to node %s: %w", signal, id, err)
 	}
 	l.mu.Lock()
@@ -129,7 +129,7 @@ func (l *Launcher) freeze(ctx context.Context, id message.NodeID, signal, state 
 	if m.run != run || m.state == Dead {
 		return message.Errorf(message.AlreadyDead, "node %s has just died", id)
 	}
-	m.state, m.since, m.back = state, time.Now(), time.Time{}
+	m.state, m.since, m.restoreAt = state, time.Now(), time.Time{}
 	l.wake()
 	return nil
 }
@@ -152,26 +152,26 @@ func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, pro
 		err = m.revivable()
 	}
 	if err == nil {
-		err = l.open(l.closing)
+		err = l.errIfClosing(l.closing)
 	}
 	if err != nil {
 		l.mu.Unlock()
 		return err
 	}
-	m.begin()
-	m.awaited++
+	m.beginRun()
+	m.waiters++
 	run := m.run
 	l.mu.Unlock()
 	defer func() {
 		l.mu.Lock()
-		m.awaited--
+		m.waiters--
 		l.mu.Unlock()
 	}()
-	fresh, err := l.prepare(ctx, m, wipe, progress)
+	fresh, err := l.prepareRevive(ctx, m, wipe, progress)
 	if err != nil {
 		l.mu.Lock()
 		if m.run == run && m.state != Dead {
-			m.die(err.Error())
+			m.markDead(err.Error())
 			l.wake()
 		}
 		l.mu.Unlock()
@@ -183,7 +183,7 @@ func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, pro
 	}
 	l.sendPeers()
 	progress(fmt.Sprintf("node %s is catching up", id))
-	return l.settled(ctx, m, run, "catch up", func() bool { return m.state != Starting })
+	return l.awaitStage(ctx, m, run, "catch up", func() bool { return m.state != Starting })
 }
 
 // revivable refuses a node that is not dead. The launcher's mutex is held.
@@ -203,14 +203,14 @@ func (m *member) revivable() error {
 // incarnation. The order matters: that an incarnation has ended is kept before its files go, so that a
 // launcher that dies in between never starts an empty node under it, which would vote twice. fresh says
 // that the node begins without files.
-func (l *Launcher) prepare(ctx context.Context, m *member, wipe bool, progress func(string)) (fresh bool, err error) {
+func (l *Launcher) prepareRevive(ctx context.Context, m *member, wipe bool, progress func(string)) (fresh bool, err error) {
 	l.mu.Lock()
 	a := l.agents[m.host]
 	l.mu.Unlock()
 	if a == nil { // only then wait for hireMu, which an attempt to reach another host may hold for long
-		l.hireMu.Lock()
-		a, err = l.agent(ctx, m.host)
-		l.hireMu.Unlock()
+		l.agentStartMu.Lock()
+		a, err = l.ensureAgent(ctx, m.host)
+		l.agentStartMu.Unlock()
 		if err != nil {
 			return false, err
 		}
@@ -220,20 +220,20 @@ func (l *Launcher) prepare(ctx context.Context, m *member, wipe bool, progress f
 		recorded = l.recordedIncarnation(ctx, m.id)
 	}
 	l.mu.Lock()
-	lost := slices.Contains(l.kept.Lost, m.id)
+	lost := slices.Contains(l.state.Lost, m.id)
 	if wipe {
-		*l.kept.incarnation(m.id) = max(*l.kept.incarnation(m.id), recorded) + 1
-		l.kept.forgetLoss(m.id)
-		l.kept.Lost = append(l.kept.Lost, m.id)
+		*l.state.incarnation(m.id) = max(*l.state.incarnation(m.id), recorded) + 1
+		l.state.forgetLoss(m.id)
+		l.state.Lost = append(l.state.Lost, m.id)
 		lost = true
 		err = l.save()
 	}
-	incarnation := *l.kept.incarnation(m.id)
+	incarnation := *l.state.incarnation(m.id)
 	l.mu.Unlock()
 	if err != nil || !lost {
 		return false, err
 	}
-	r, err := a.ask(ctx, order{Do: doAside, Node: m.id, Dir: m.dir})
+	r, err := a.call(ctx, agentRequest{Do: opAside, Node: m.id, Dir: m.dir})
 	if err != nil {
 		return false, fmt.Errorf("move aside the old files of node %s: %w", m.id, err)
 	}
@@ -247,7 +247,7 @@ func (l *Launcher) prepare(ctx context.Context, m *member, wipe bool, progress f
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.kept.forgetLoss(m.id)
+	l.state.forgetLoss(m.id)
 	return true, l.save()
 }
 
@@ -255,35 +255,35 @@ func (l *Launcher) prepare(ctx context.Context, m *member, wipe bool, progress f
 func (l *Launcher) relaunch(ctx context.Context, m *member, run uint64, fresh bool) (uint64, error) {
 	l.mu.Lock()
 	listen, httpListen := withPort(m.listen, m.address), withPort(m.httpListen, m.http)
-	kept := l.kept.formed(m.id) && !fresh
+	expectFiles := l.state.formed(m.id) && !fresh
 	l.mu.Unlock()
-	err := l.try(ctx, m, run, listen, httpListen, kept)
+	err := l.launchAndListen(ctx, m, run, listen, httpListen, expectFiles)
 	if err == nil {
 		return run, nil
 	}
 	l.mu.Lock()
-	again := m.run == run && m.state == Dead && m.failure != nil && !m.heard && message.CodeOf(m.failure) == message.InvalidArgument && !l.closing
+	again := m.run == run && m.state == Dead && m.failure != nil && !m.listening && message.CodeOf(m.failure) == message.InvalidArgument && !l.closing
 	if again {
-		m.begin()
+		m.beginRun()
 		run = m.run
 	}
 	l.mu.Unlock()
 	if !again {
 		return run, err
 	}
-	return run, l.try(ctx, m, run, withPort(listen, ":0"), withPort(httpListen, ":0"), kept)
+	return run, l.launchAndListen(ctx, m, run, withPort(listen, ":0"), withPort(httpListen, ":0"), expectFiles)
 }
 
 // try starts the process once and waits until it listens.
-func (l *Launcher) try(ctx context.Context, m *member, run uint64, listen, httpListen string, kept bool) error {
-	if err := l.launch(ctx, m, listen, httpListen, kept); err != nil {
+func (l *Launcher) launchAndListen(ctx context.Context, m *member, run uint64, listen, httpListen string, expectFiles bool) error {
+	if err := l.launch(ctx, m, listen, httpListen, expectFiles); err != nil {
 		return err
 	}
-	return l.settled(ctx, m, run, "start", func() bool { return m.heard })
+	return l.awaitStage(ctx, m, run, "start", func() bool { return m.listening })
 }
 
 // settled waits until a run of a node has come as far as reached says, or has ended.
-func (l *Launcher) settled(ctx context.Context, m *member, run uint64, what string, reached func() bool) error {
+func (l *Launcher) awaitStage(ctx context.Context, m *member, run uint64, what string, reached func() bool) error {
 	err := l.await(ctx, func() (bool, error) {
 		switch {
 		case m.run != run:
@@ -296,13 +296,13 @@ func (l *Launcher) settled(ctx context.Context, m *member, run uint64, what stri
 		return reached(), nil
 	})
 	if err != nil && ctx.Err() != nil && err == ctx.Err() {
-		return &message.Error{Code: gaveUp(err), Text: fmt.Sprintf("node %s is still starting; run `nodes` to check its state", m.id), Err: err}
+		return &message.Error{Code: contextCode(err), Text: fmt.Sprintf("node %s is still starting; run `nodes` to check its state", m.id), Err: err}
 	}
 	return err
 }
 
 // gaveUp is the code for a wait that ended with its context's error.
-func gaveUp(err error) message.Code {
+func contextCode(err error) message.Code {
 	if errors.Is(err, context.Canceled) {
 		return message.Canceled
 	}

@@ -39,9 +39,9 @@ const (
 // DataVersion is the version of the files that a new cluster keeps, and of the rules by which a log is applied: owners that
 // replay it by different ones would differ. Older clusters are opened as they are; Upgrade raises them.
 const (
-	DataVersion   = directory.Latest
-	oldestVersion = 3 // that is still read
-	withRuns      = 4
+	DataVersion          = directory.Latest
+	oldestVersion        = 3 // that is still read
+	firstVersionWithRuns = 4
 )
 
 // Config is how a cluster is to be started. What is zero is as the kept directory has it, and as the
@@ -218,15 +218,15 @@ func plainPath(s string) bool {
 
 // settle makes the settings of a cluster: those of found where a directory has some, else new ones. It
 // refuses what was asked for where that contradicts how the cluster was made.
-func (c *Config) settle(found *kept) (message.Settings, error) {
+func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) {
 	if found != nil {
-		c.usualPorts(highest(found.ids()))
+		c.usualPorts(portsNeeded(found.ids()))
 		s := found.Settings
-		c.change(&s)
-		if s.Version < withRuns && s.Runs != 0 {
+		c.applyMutable(&s)
+		if s.Version < firstVersionWithRuns && s.Runs != 0 {
 			return s, message.Errorf(message.InvalidArgument, "the cluster in %s has data format %d, which does not support --runs; omit the option, or run `upgrade` first", c.Data, s.Version)
 		}
-		return s, c.agrees(found)
+		return s, c.checkImmutable(found)
 	}
 	c.usualPorts(or(c.Nodes, DefaultNodes))
 	s := message.Settings{Version: DataVersion, Nodes: or(c.Nodes, DefaultNodes), Replicas: or(c.Replicas, DefaultReplicas),
@@ -234,8 +234,8 @@ func (c *Config) settle(found *kept) (message.Settings, error) {
 		Election: c.Election, Heartbeat: or(c.Heartbeat, DefaultHeartbeat), Topology: c.Topology,
 		RegisterReplicas: or(c.RegisterReplicas, DefaultRegisters),
 		LogShards:        or(c.LogShards, DefaultLogShards), Executors: or(c.Executors, DefaultExecutors)}
-	c.change(&s)
-	if err := c.sign(&s); err != nil {
+	c.applyMutable(&s)
+	if err := c.applySigned(&s); err != nil {
 		return s, err
 	}
 	s.Companies = or(c.Companies, ring.Companies(s.Nodes, s.Memory))
@@ -265,7 +265,7 @@ func (c *Config) settle(found *kept) (message.Settings, error) {
 }
 
 // sign makes the registers of a new cluster signed, if that was asked for. They bear two liars where there are nodes enough.
-func (c *Config) sign(s *message.Settings) error {
+func (c *Config) applySigned(s *message.Settings) error {
 	if s.Signed = c.Signed != nil && *c.Signed; !s.Signed {
 		return nil
 	}
@@ -290,7 +290,7 @@ func electionFor(roundTrip time.Duration, tick int) int {
 }
 
 // change puts in what may differ from one start to the next.
-func (c *Config) change(s *message.Settings) {
+func (c *Config) applyMutable(s *message.Settings) {
 	s.ReplaceAfter = or(c.ReplaceAfter, s.ReplaceAfter)
 	s.Cache = or(c.Cache, s.Cache)
 	s.Acks = or(c.Acks, s.Acks)
@@ -311,11 +311,11 @@ func or[T comparable](a, b T) T {
 }
 
 // agrees refuses a request that the kept cluster cannot fulfil, for its files are laid out otherwise.
-func (c *Config) agrees(found *kept) error {
+func (c *Config) checkImmutable(found *clusterState) error {
 	s := &found.Settings
-	differ := func(what string, made, asked any) error {
+	differ := func(what string, created, asked any) error {
 		return message.Errorf(message.InvalidArgument, "the cluster in %s was created with %s %v, which cannot be changed to %v; omit the option or choose another directory",
-			c.Data, what, made, asked)
+			c.Data, what, created, asked)
 	}
 	switch {
 	case c.Nodes != 0 && c.Nodes != len(found.ids()):
@@ -350,7 +350,7 @@ func (c *Config) agrees(found *kept) error {
 }
 
 // addresses are where node id on a host is to listen, for messages and for HTTP.
-func (c *Config) addresses(id message.NodeID, host string, allHere bool) (listen, http string, err error) {
+func (c *Config) addresses(id message.NodeID, host string, allLocal bool) (listen, http string, err error) {
 	port := 0
 	if c.Port != 0 {
 		port = c.Port + int(id)
@@ -370,15 +370,15 @@ func (c *Config) addresses(id message.NodeID, host string, allHere bool) (listen
 	if port < 0 || port > 65535 || httpPort > 65535 {
 		return "", "", message.Errorf(message.InvalidArgument, "node %s would need port %d, but the highest port is 65535; choose a lower base port", id, max(port, httpPort))
 	}
-	return net.JoinHostPort(c.bind(host, allHere), strconv.Itoa(port)), net.JoinHostPort(httpHost, strconv.Itoa(httpPort)), nil
+	return net.JoinHostPort(c.bind(host, allLocal), strconv.Itoa(port)), net.JoinHostPort(httpHost, strconv.Itoa(httpPort)), nil
 }
 
 // bind is the address of a host on which its nodes listen.
-func (c *Config) bind(host string, allHere bool) string {
+func (c *Config) bind(host string, allLocal bool) string {
 	switch {
 	case c.Bind != nil:
 		return c.Bind(host)
-	case allHere:
+	case allLocal:
 		return "127.0.0.1"
 	}
 	// Other hosts know this machine by the address that the hostfile gives, but for localhost, which is each host's own.

@@ -16,12 +16,12 @@ import (
 
 // save keeps the launcher's books, here and in the copies. l.mu is held.
 func (l *Launcher) save() error {
-	if err := l.store.save(&l.kept); err != nil {
+	if err := l.store.save(&l.state); err != nil {
 		return err
 	}
-	if c := l.copy(); c != "" {
+	if c := l.stateCopy(); c != "" {
 		for _, a := range l.agents {
-			a.tell(order{Do: doCopy, Copy: c})
+			a.send(agentRequest{Do: opCopy, Copy: c})
 		}
 	}
 	return nil
@@ -29,32 +29,32 @@ func (l *Launcher) save() error {
 
 // copy is what the nodes' directories are to hold: nothing for a cluster that is temporary or that never ran, for its next
 // start may ask for something else.
-func (l *Launcher) copy() string {
-	if l.store.dir == "" || !l.kept.Formed {
+func (l *Launcher) stateCopy() string {
+	if l.store.dir == "" || !l.state.Formed {
 		return ""
 	}
-	return string(l.kept.encode())
+	return string(l.state.encode())
 }
 
 // keepCopy puts a copy with the files of each node that was started here.
-func (w *warden) keepCopy(o order) (report, error) {
-	w.copy = o.Copy
-	for _, c := range w.nodes {
-		w.putCopy(c.cmd.Dir)
+func (h *hostAgent) updateCopies(req agentRequest) (agentReport, error) {
+	h.stateCopy = req.Copy
+	for _, c := range h.nodes {
+		h.writeCopy(c.cmd.Dir)
 	}
-	return report{}, nil
+	return agentReport{}, nil
 }
 
 // putCopy writes the copy into a node's directory. There are others, so nobody waits for the disk, and no failure matters.
-func (w *warden) putCopy(dir string) {
+func (h *hostAgent) writeCopy(dir string) {
 	path := filepath.Join(dir, clusterFile)
-	if w.copy != "" && os.WriteFile(path+".tmp", []byte(w.copy), 0o600) == nil {
+	if h.stateCopy != "" && os.WriteFile(path+".tmp", []byte(h.stateCopy), 0o600) == nil {
 		_ = os.Rename(path+".tmp", path)
 	}
 }
 
 // copies are those in the nodes' directories below dir that can be read, the newest file first.
-func copies(dir string) (all []*kept, paths []string) {
+func readCopies(dir string) (all []*clusterState, paths []string) {
 	found, _ := filepath.Glob(filepath.Join(dir, "node-*", clusterFile)) // the pattern is good
 	written := map[string]int64{}
 	for _, path := range found {
@@ -71,7 +71,7 @@ func copies(dir string) (all []*kept, paths []string) {
 		if err != nil {
 			continue
 		}
-		if k, err := decodeKept(dir, path, b); err == nil {
+		if k, err := decodeState(dir, path, b); err == nil {
 			all, paths = append(all, k), append(paths, path)
 		}
 	}
@@ -79,17 +79,17 @@ func copies(dir string) (all []*kept, paths []string) {
 }
 
 // copied is what the copies know of the cluster in a directory, nil if there is none.
-func copied(dir string) *kept {
-	all, _ := copies(dir)
+func newestCopy(dir string) *clusterState {
+	all, _ := readCopies(dir)
 	if len(all) == 0 {
 		return nil
 	}
-	return slices.MaxFunc(all, func(a, b *kept) int { return slices.Compare(a.progress(), b.progress()) })
+	return slices.MaxFunc(all, func(a, b *clusterState) int { return slices.Compare(a.logicalVersion(), b.logicalVersion()) })
 }
 
 // progress grows with each change of the books, so that copies can be compared without a clock: the first number that
 // differs decides.
-func (k *kept) progress() []int {
+func (k *clusterState) logicalVersion() []int {
 	incarnations, formed, known := 0, 0, 0
 	for _, n := range k.Incarnations {
 		incarnations += int(n)
@@ -107,8 +107,8 @@ func (k *kept) progress() []int {
 }
 
 // foreign refuses a directory with the files of another cluster: that cluster.json is missing here does not make them free.
-func foreign(dir, cluster, host string) error {
-	all, paths := copies(dir)
+func checkSameCluster(dir, cluster, host string) error {
+	all, paths := readCopies(dir)
 	for i, k := range all {
 		if k.Settings.Cluster != cluster {
 			return message.Errorf(message.InvalidArgument, "%s on host %s contains the files of another cluster (%s); to start that cluster, copy %s from that host into the local data directory; otherwise choose another directory",

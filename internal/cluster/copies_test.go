@@ -11,7 +11,7 @@ import (
 )
 
 // withoutCopies takes the copies of cluster.json away.
-func withoutCopies(t *testing.T, data string) {
+func removeCopies(t *testing.T, data string) {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(data, "node-*", clusterFile))
 	if err != nil || len(found) == 0 {
@@ -25,8 +25,8 @@ func withoutCopies(t *testing.T, data string) {
 }
 
 // Without cluster.json, or with a damaged one, the cluster goes on from the copy that any one node has.
-func TestCopiesStandIn(t *testing.T) {
-	play(t)
+func TestStartFromClusterFileCopy(t *testing.T) {
+	setUpProcesses(t)
 	data := filepath.Join(t.TempDir(), "data")
 	l := start(t, Config{Nodes: 2, Data: data})
 	id := l.Settings().Cluster
@@ -57,38 +57,40 @@ func TestCopiesStandIn(t *testing.T) {
 		}
 	}
 	// On another host, where the launcher finds no cluster.json of its own, the nodes' files are not taken for nobody's.
-	err := foreign(data, "00", "beta")
-	refused(t, err, message.InvalidArgument, id, "node-", "copy")
-	if err := foreign(data, id, "beta"); err != nil {
+	err := checkSameCluster(data, "00", "beta")
+	wantError(t, err, message.InvalidArgument, id, "node-", "copy")
+	if err := checkSameCluster(data, id, "beta"); err != nil {
 		t.Error(err)
 	}
 }
 
 // Each step of a cluster's life is further than the one before, however the copies were written.
-func TestProgress(t *testing.T) {
-	k := func(change func(*kept)) *kept {
-		all := &kept{Settings: message.Settings{Version: 4, Nodes: 3}, Formed: true, Hosts: []string{"", "", ""}, Incarnations: []uint64{0, 0, 0}}
+func TestLogicalVersionIncreases(t *testing.T) {
+	k := func(change func(*clusterState)) *clusterState {
+		all := &clusterState{Settings: message.Settings{Version: 4, Nodes: 3}, Formed: true, Hosts: []string{"", "", ""}, Incarnations: []uint64{0, 0, 0}}
 		if change != nil {
 			change(all)
 		}
 		return all
 	}
-	life := []*kept{
+	life := []*clusterState{
 		k(nil),
-		k(func(k *kept) { k.Incarnations[1], k.Lost = 1, []message.NodeID{1} }),
-		k(func(k *kept) { k.Incarnations[1] = 1 }),
-		k(func(k *kept) { k.Incarnations[1], k.Added = 1, []added{{ID: message.NoNode, Key: 1}} }),
-		k(func(k *kept) { k.Incarnations[1], k.Added = 1, []added{{ID: 3, Key: 1}} }),
-		k(func(k *kept) { k.Incarnations[1], k.Added = 1, []added{{ID: 3, Key: 1, Formed: true}} }),
-		k(func(k *kept) {
-			k.Incarnations[1], k.Added, k.Leaving = 1, []added{{ID: 3, Key: 1, Formed: true}}, []message.NodeID{3}
+		k(func(k *clusterState) { k.Incarnations[1], k.Lost = 1, []message.NodeID{1} }),
+		k(func(k *clusterState) { k.Incarnations[1] = 1 }),
+		k(func(k *clusterState) { k.Incarnations[1], k.Added = 1, []addedNode{{ID: message.NoNode, Key: 1}} }),
+		k(func(k *clusterState) { k.Incarnations[1], k.Added = 1, []addedNode{{ID: 3, Key: 1}} }),
+		k(func(k *clusterState) { k.Incarnations[1], k.Added = 1, []addedNode{{ID: 3, Key: 1, Formed: true}} }),
+		k(func(k *clusterState) {
+			k.Incarnations[1], k.Added, k.Leaving = 1, []addedNode{{ID: 3, Key: 1, Formed: true}}, []message.NodeID{3}
 		}),
-		k(func(k *kept) { k.Incarnations[1], k.Gone = 1, []message.NodeID{3} }),
-		k(func(k *kept) { k.Incarnations[1], k.Gone, k.Settings.Version, k.Made = 1, []message.NodeID{3}, 5, 4 }),
+		k(func(k *clusterState) { k.Incarnations[1], k.Gone = 1, []message.NodeID{3} }),
+		k(func(k *clusterState) {
+			k.Incarnations[1], k.Gone, k.Settings.Version, k.Made = 1, []message.NodeID{3}, 5, 4
+		}),
 	}
 	for i := 1; i < len(life); i++ {
-		if slices.Compare(life[i-1].progress(), life[i].progress()) >= 0 {
-			t.Errorf("step %d: %v is not further than %v", i, life[i].progress(), life[i-1].progress())
+		if slices.Compare(life[i-1].logicalVersion(), life[i].logicalVersion()) >= 0 {
+			t.Errorf("step %d: %v is not further than %v", i, life[i].logicalVersion(), life[i-1].logicalVersion())
 		}
 	}
 }

@@ -13,31 +13,31 @@ import (
 	"dmalloc/message"
 )
 
-const flips = 8 // bits that are flipped by one order, or all that there are
+const maxFlips = 8 // bits that are flipped by one order, or all that there are
 
 // corrupt flips bits in the files of a node without a process.
-func (w *warden) corrupt(o order) (report, error) {
-	if c := w.nodes[o.Node]; c != nil && c.alive() {
-		return report{}, message.Errorf(message.AlreadyAlive, "node %s is running in %s; kill it first", o.Node, o.Dir)
+func (h *hostAgent) corrupt(req agentRequest) (agentReport, error) {
+	if c := h.nodes[req.Node]; c != nil && c.alive() {
+		return agentReport{}, message.Errorf(message.AlreadyAlive, "node %s is running in %s; kill it first", req.Node, req.Dir)
 	}
-	targets, err := keptFiles(o.Dir)
+	targets, err := corruptibleFiles(req.Dir)
 	if err != nil {
-		return report{}, message.Errorf(message.InvalidArgument, "cannot read the files of node %s: %v", o.Node, err)
+		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot read the files of node %s: %v", req.Node, err)
 	}
 	if len(targets) == 0 {
-		return report{}, message.Errorf(message.InvalidArgument, "node %s has no files to corrupt in %s", o.Node, o.Dir)
+		return agentReport{}, message.Errorf(message.InvalidArgument, "node %s has no files to corrupt in %s", req.Node, req.Dir)
 	}
-	done := chooseFlips(targets, o.Seed)
+	done := chooseFlips(targets, req.Seed)
 	for _, f := range done {
-		if err := flip(filepath.Join(o.Dir, f.File), f.Offset, f.Bit); err != nil {
-			return report{}, message.Errorf(message.InvalidArgument, "cannot modify %s of node %s: %v", f.File, o.Node, err)
+		if err := flip(filepath.Join(req.Dir, f.File), f.Offset, f.Bit); err != nil {
+			return agentReport{}, message.Errorf(message.InvalidArgument, "cannot modify %s of node %s: %v", f.File, req.Node, err)
 		}
 	}
-	return report{Flips: done}, nil
+	return agentReport{Flips: done}, nil
 }
 
 // target is a file and how much of it counts: what is reserved behind the end reads as zeroes.
-type target struct {
+type targetFile struct {
 	name string
 	size int64
 }
@@ -46,7 +46,7 @@ type target struct {
 const snapshotsDir = "snapshots"
 
 // keptFiles lists what a node keeps, by name. Locks hold nothing, the copy of cluster.json is not the node's, and a name that is gone by now is not kept.
-func keptFiles(dir string) (all []target, err error) {
+func corruptibleFiles(dir string) (all []targetFile, err error) {
 	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.IsDir() && (path == filepath.Join(dir, snapshotsDir) || path != dir && isForeign(dir, e.Name())) {
 			return fs.SkipDir
@@ -54,19 +54,19 @@ func keptFiles(dir string) (all []target, err error) {
 		if err != nil || isSystemFile(e.Name()) || !e.Type().IsRegular() || path == filepath.Join(dir, clusterFile) || strings.EqualFold(strings.TrimPrefix(filepath.Ext(e.Name()), "."), "lock") || strings.EqualFold(e.Name(), "lock") {
 			return err
 		}
-		size, err := filled(path)
+		size, err := usedSize(path)
 		if err != nil || size == 0 {
 			return err
 		}
 		name, err := filepath.Rel(dir, path)
-		all = append(all, target{name, size})
+		all = append(all, targetFile{name, size})
 		return err
 	})
 	return all, err
 }
 
 // filled is the length of a file without the zeroes at its end.
-func filled(path string) (int64, error) {
+func usedSize(path string) (int64, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return 0, err
@@ -92,7 +92,7 @@ func filled(path string) (int64, error) {
 
 // chooseFlips picks bits by a seed, each file as often as it is large. The first is in the first half of the largest
 // file: damage to nothing but a log's last record looks like a write that a crash cut short.
-func chooseFlips(targets []target, seed uint64) []message.Flip {
+func chooseFlips(targets []targetFile, seed uint64) []message.Flip {
 	rng := rand.New(rand.NewPCG(seed, seed))
 	var total, largest int64
 	for i, t := range targets {
@@ -103,14 +103,14 @@ func chooseFlips(targets []target, seed uint64) []message.Flip {
 	}
 	seen := map[message.Flip]bool{} // a bit that is flipped twice is as it was
 	var all []message.Flip
-	add := func(t target, at int64) {
+	add := func(t targetFile, at int64) {
 		if f := (message.Flip{File: t.name, Offset: at, Bit: rng.IntN(8)}); !seen[f] {
 			seen[f] = true
 			all = append(all, f)
 		}
 	}
 	add(targets[largest], rng.Int64N((targets[largest].size+1)/2))
-	for range flips - 1 {
+	for range maxFlips - 1 {
 		at := rng.Int64N(total)
 		for _, t := range targets {
 			if at < t.size {

@@ -7,7 +7,7 @@ import (
 )
 
 // What is flipped keeps a node from starting, so it is never in its snapshots, however large they are.
-func TestKeptFiles(t *testing.T) {
+func TestCorruptibleFiles(t *testing.T) {
 	dir := t.TempDir()
 	for name, size := range map[string]int{"raft/log": 100, "snapshots/000001.sst": 5000, "lock": 3, "identity.json": 50} {
 		path := filepath.Join(dir, name)
@@ -20,8 +20,8 @@ func TestKeptFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	all, err := keptFiles(dir)
-	if err != nil || len(all) != 2 || all[0] != (target{"identity.json", 50}) || all[1] != (target{filepath.Join("raft", "log"), 100}) {
+	all, err := corruptibleFiles(dir)
+	if err != nil || len(all) != 2 || all[0] != (targetFile{"identity.json", 50}) || all[1] != (targetFile{filepath.Join("raft", "log"), 100}) {
 		t.Errorf("%v %v", all, err)
 	}
 }

@@ -12,71 +12,71 @@ import (
 )
 
 const (
-	deskSlots   = 64                     // orders under way; beyond them Busy
-	deskKeeps   = 1024                   // answers that are kept for repetitions; the oldest is forgotten for a newer one
-	orderTime   = 2 * time.Minute        // that an order may take; a revive copies what its node has missed
-	partingTime = 200 * time.Millisecond // for a node to pass on that it is about to end
+	maxActiveRequests = 64                     // orders under way; beyond them Busy
+	maxCachedReplies  = 1024                   // answers that are kept for repetitions; the oldest is forgotten for a newer one
+	requestTimeout    = 2 * time.Minute        // that an order may take; a revive copies what its node has missed
+	selfStopDelay     = 200 * time.Millisecond // for a node to pass on that it is about to end
 )
 
 // desk remembers the orders of clients, so that each is done once (CLUSTER12).
-type desk struct {
-	slots   chan struct{}
-	readers chan struct{} // who asks for the chronicle waits for news, and keeps nobody's order from being done
+type requestTable struct {
+	slots       chan struct{}
+	readerSlots chan struct{} // who asks for the chronicle waits for news, and keeps nobody's order from being done
 
-	mu    sync.Mutex // guards what follows
-	kept  map[name]*task
-	names []name // of kept, oldest first
+	mu   sync.Mutex // guards what follows
+	byID map[requestID]*trackedRequest
+	ids  []requestID // of kept, oldest first
 }
 
 // name is what a client calls an order.
-type name struct {
+type requestID struct {
 	client message.ClientID
 	seq    uint64
 }
 
 // task is an order that is being done, or was.
-type task struct {
-	over   chan struct{} // closed when there is an answer
-	answer *message.Message
+type trackedRequest struct {
+	done  chan struct{} // closed when there is an answer
+	reply *message.Message
 }
 
-func newDesk() *desk {
-	return &desk{slots: make(chan struct{}, deskSlots), readers: make(chan struct{}, deskSlots), kept: map[name]*task{}}
+func newRequestTable() *requestTable {
+	return &requestTable{slots: make(chan struct{}, maxActiveRequests), readerSlots: make(chan struct{}, maxActiveRequests), byID: map[requestID]*trackedRequest{}}
 }
 
 // once does an order unless its name is known; then it waits for the answer that there was, or is to come.
-func (d *desk) once(m *message.Message, do func() *message.Message) *message.Message {
-	n := name{m.Client, m.Seq}
+func (d *requestTable) once(m *message.Message, do func() *message.Message) *message.Message {
+	n := requestID{m.Client, m.Seq}
 	if n.client == (message.ClientID{}) {
 		return do()
 	}
 	d.mu.Lock()
-	t, known := d.kept[n]
+	t, known := d.byID[n]
 	if !known {
-		t = &task{over: make(chan struct{})}
-		d.kept[n], d.names = t, append(d.names, n)
-		d.forget()
+		t = &trackedRequest{done: make(chan struct{})}
+		d.byID[n], d.ids = t, append(d.ids, n)
+		d.evictOldest()
 	}
 	d.mu.Unlock()
 	if known {
-		<-t.over
-		return t.answer
+		<-t.done
+		return t.reply
 	}
-	t.answer = do()
-	close(t.over)
-	return t.answer
+	t.reply = do()
+	close(t.done)
+	return t.reply
 }
 
 // forget drops the oldest answer if there are too many. Orders under way are fewer and stay. d.mu is held.
-func (d *desk) forget() {
-	if len(d.names) <= deskKeeps {
+func (d *requestTable) evictOldest() {
+	if len(d.ids) <= maxCachedReplies {
 		return
 	}
-	for i, n := range d.names {
+	for i, n := range d.ids {
 		select {
-		case <-d.kept[n].over:
-			delete(d.kept, n)
-			d.names = append(d.names[:i], d.names[i+1:]...)
+		case <-d.byID[n].done:
+			delete(d.byID, n)
+			d.ids = append(d.ids[:i], d.ids[i+1:]...)
 			return
 		default:
 		}
@@ -84,40 +84,40 @@ func (d *desk) forget() {
 }
 
 // said marks an answer as the launcher's own.
-func said(a *message.Message) *message.Message {
+func fromLauncher(a *message.Message) *message.Message {
 	a.Value = message.FromLauncher
 	return a
 }
 
 // take does what a client asks of the launcher. The order came by the pipe of a node, or by NoNode through the port.
 // reply may be called before take returns.
-func (l *Launcher) take(m *message.Message, by message.NodeID, reply func(*message.Message)) {
+func (l *Launcher) handleRequest(m *message.Message, via message.NodeID, reply func(*message.Message)) {
 	if own, _ := strconv.ParseUint(l.Settings().Cluster, 16, 64); m.Token != 0 && m.Token != own {
 		reply(m.Answer(message.Forbidden, fmt.Sprintf("this launcher manages cluster %016x, but the request is for cluster %016x; connect to a node of that cluster", own, m.Token)))
 		return
 	}
 	if m.Op == message.STATUS || m.Op == message.FAULTS && m.Size == message.AllProcesses {
 		nodes, err := l.Nodes(l.stopping)
-		reply(answered(m, nodes, err))
+		reply(replyWith(m, nodes, err))
 		return
 	}
-	order := orders[m.Op]
-	if order == nil {
-		reply(said(m.Answer(message.Unsupported, "the launcher does not support "+m.Op.String())))
+	handler := orders[m.Op]
+	if handler == nil {
+		reply(fromLauncher(m.Answer(message.Unsupported, "the launcher does not support "+m.Op.String())))
 		return
 	}
 	if m.Value > uint64(message.MaxNodes) {
-		reply(said(m.Answer(message.NoSuchNode, "no such node; run `nodes` to list the nodes")))
+		reply(fromLauncher(m.Answer(message.NoSuchNode, "no such node; run `nodes` to list the nodes")))
 		return
 	}
-	slots := l.desk.slots
+	slots := l.requests.slots
 	if m.Op == message.CHRONICLE {
-		slots = l.desk.readers
+		slots = l.requests.readerSlots
 	}
 	select {
 	case slots <- struct{}{}:
 	default:
-		reply(said(m.Answer(message.Busy, fmt.Sprintf("the launcher is busy with %d requests; try again", deskSlots))))
+		reply(fromLauncher(m.Answer(message.Busy, fmt.Sprintf("the launcher is busy with %d requests; try again", maxActiveRequests))))
 		return
 	}
 	l.mu.Lock()
@@ -125,91 +125,91 @@ func (l *Launcher) take(m *message.Message, by message.NodeID, reply func(*messa
 	if !closing {
 		l.tasks.Go(func() { // ends with the order, or soon after the launcher is told to stop
 			defer func() { <-slots }()
-			l.do(m, by, order, reply)
+			l.execute(m, via, handler, reply)
 		})
 	}
 	l.mu.Unlock()
 	if closing {
 		<-slots
-		reply(said(m.Answer(message.Unavailable, "the cluster is shutting down")))
+		reply(fromLauncher(m.Answer(message.Unavailable, "the cluster is shutting down")))
 	}
 }
 
 // do does an order that has a slot.
-func (l *Launcher) do(m *message.Message, by message.NodeID, order doer, reply func(*message.Message)) {
+func (l *Launcher) execute(m *message.Message, via message.NodeID, handler requestHandler, reply func(*message.Message)) {
 	do := func() *message.Message {
-		ctx, cancel := context.WithTimeout(l.stopping, orderTime)
+		ctx, cancel := context.WithTimeout(l.stopping, requestTimeout)
 		defer cancel()
-		if l.part(m, by, order) {
-			return said(m.Answer(message.Done, ""))
+		if l.deferSelfStop(m, via, handler) {
+			return fromLauncher(m.Answer(message.Done, ""))
 		}
-		v, err := order(ctx, l, m)
-		return answered(m, v, err)
+		v, err := handler(ctx, l, m)
+		return replyWith(m, v, err)
 	}
 	if m.Op == message.FAULTS || m.Op == message.CHRONICLE {
 		reply(do())
 		return
 	}
-	reply(l.desk.once(m, do))
+	reply(l.requests.once(m, do))
 }
 
 // answered is the answer to an order: what it gave as JSON, nil as no data, or the error.
-func answered(m *message.Message, v any, err error) *message.Message {
+func replyWith(m *message.Message, v any, err error) *message.Message {
 	if err != nil {
-		return said(m.Fail(err))
+		return fromLauncher(m.Fail(err))
 	}
 	a := m.Answer(message.Done, "")
 	if v != nil {
 		a.Data = message.JSON(v)
 	}
-	return said(a)
+	return fromLauncher(a)
 }
 
 // part lets a node that asks for its own end, or for its own pause, pass the answer on first: nobody else could. The
 // order is done a moment later. It returns false where the order need not wait, or is about to be refused.
-func (l *Launcher) part(m *message.Message, by message.NodeID, order doer) bool {
-	if message.NodeID(m.Value) != by || m.Op != message.DIE && m.Op != message.PAUSE {
+func (l *Launcher) deferSelfStop(m *message.Message, via message.NodeID, handler requestHandler) bool {
+	if message.NodeID(m.Value) != via || m.Op != message.DIE && m.Op != message.PAUSE {
 		return false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.find(by)
-	if n == nil || n.state != Alive || n.killing || n.parting || l.closing || m.Op == message.DIE && l.living() == 1 {
+	n := l.find(via)
+	if n == nil || n.state != Alive || n.killing || n.selfStopping || l.closing || m.Op == message.DIE && l.living() == 1 {
 		return false
 	}
-	n.parting, n.after = true, 0
+	n.selfStopping, n.restoreAfter = true, 0
 	l.tasks.Go(func() { // ends with the order, or soon after the launcher is told to stop
 		select {
-		case <-time.After(partingTime):
+		case <-time.After(selfStopDelay):
 		case <-l.stopping.Done():
 		}
-		_, err := order(l.stopping, l, m)
+		_, err := handler(l.stopping, l, m)
 		l.mu.Lock()
-		n.parting = false
-		after := n.after
+		n.selfStopping = false
+		after := n.restoreAfter
 		l.mu.Unlock()
 		if err == nil && after > 0 {
-			err = l.Return(l.stopping, by, after)
+			err = l.Return(l.stopping, via, after)
 		}
 		if err != nil && l.stopping.Err() == nil && message.CodeOf(err) != message.AlreadyDead {
-			l.cfg.Notice(fmt.Sprintf("node %s could not be killed or paused as it requested: %v", by, err))
+			l.cfg.Notice(fmt.Sprintf("node %s could not be killed or paused as it requested: %v", via, err))
 		}
 	})
 	return true
 }
 
 // doer does an order. What it returns goes back as JSON, nil as no data.
-type doer func(ctx context.Context, l *Launcher, m *message.Message) (any, error)
+type requestHandler func(ctx context.Context, l *Launcher, m *message.Message) (any, error)
 
 // orders are what the launcher does for others, besides STATUS. They are filled by init, because an order can lead to the
 // launcher's taking further ones.
-var orders map[message.Op]doer
+var orders map[message.Op]requestHandler
 
 func init() {
-	orders = map[message.Op]doer{
+	orders = map[message.Op]requestHandler{
 		message.DIE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) { return nil, l.die(ctx, m) },
 		message.REVIVE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			q, err := asked[message.ReturnRequest](m)
+			q, err := decodeArgs[message.ReturnRequest](m)
 			if err != nil {
 				return nil, err
 			}
@@ -232,18 +232,18 @@ func init() {
 			return nil, l.Resume(ctx, message.NodeID(m.Value))
 		},
 		message.FAULT: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			q, err := asked[message.FaultRequest](m)
+			q, err := decodeArgs[message.FaultRequest](m)
 			if err != nil {
 				return nil, err
 			}
-			lasts, err := milliseconds(q.ForMS)
+			duration, err := milliseconds(q.ForMS)
 			if err != nil {
 				return nil, err
 			}
-			return l.Fault(ctx, q.Fault, lasts)
+			return l.Fault(ctx, q.Fault, duration)
 		},
 		message.HEAL: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			q, err := asked[message.FaultRequest](m)
+			q, err := decodeArgs[message.FaultRequest](m)
 			if err != nil {
 				return nil, err
 			}
@@ -251,25 +251,25 @@ func init() {
 		},
 		message.FAULTS: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) { return l.Faults(ctx) },
 		message.CHRONICLE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			q, err := asked[message.ChronicleRequest](m)
+			q, err := decodeArgs[message.ChronicleRequest](m)
 			if err != nil {
 				return nil, err
 			}
-			all, err := l.Chronicle(ctx, q.After, time.Duration(min(max(0, q.WaitMS), chronicleWaits.Milliseconds()))*time.Millisecond)
+			all, err := l.Chronicle(ctx, q.After, time.Duration(min(max(0, q.WaitMS), maxEventWait.Milliseconds()))*time.Millisecond)
 			return message.Chronicle{NowMS: time.Now().UnixMilli(), Happenings: all}, err
 		},
 		message.ANNOUNCE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
 			return nil, l.Announce(ctx, string(m.Data))
 		},
 		message.MONKEY: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			q, err := asked[message.MonkeyRequest](m)
+			q, err := decodeArgs[message.MonkeyRequest](m)
 			if err != nil {
 				return nil, err
 			}
 			return l.Monkey(ctx, q)
 		},
 		message.NODEADD: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			q, err := asked[message.AddRequest](m)
+			q, err := decodeArgs[message.AddRequest](m)
 			if err != nil {
 				return nil, err
 			}
@@ -280,7 +280,7 @@ func init() {
 		},
 		message.RAISE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) { return l.Upgrade(ctx) },
 		message.CORRUPT: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			q, err := asked[message.CorruptRequest](m)
+			q, err := decodeArgs[message.CorruptRequest](m)
 			if err != nil {
 				return nil, err
 			}
@@ -294,7 +294,7 @@ func (l *Launcher) die(ctx context.Context, m *message.Message) error {
 	id, machine := message.NodeID(m.Value), m.Size&message.DieMachine != 0
 	switch {
 	case m.Size == message.DiePower && m.Value == message.AllNodes:
-		q, err := asked[message.ReturnRequest](m)
+		q, err := decodeArgs[message.ReturnRequest](m)
 		if err != nil {
 			return err
 		}
@@ -319,7 +319,7 @@ func milliseconds(n int64) (time.Duration, error) {
 }
 
 // asked reads what an order asks for in detail.
-func asked[T any](m *message.Message) (q T, err error) {
+func decodeArgs[T any](m *message.Message) (q T, err error) {
 	if len(m.Data) == 0 {
 		return q, nil
 	}

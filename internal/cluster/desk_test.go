@@ -13,27 +13,27 @@ import (
 )
 
 // take asks a launcher as a client does, by the pipe of a node or by NoNode, and waits for the answer.
-func take(l *Launcher, m *message.Message, by message.NodeID) *message.Message {
+func request(l *Launcher, m *message.Message, via message.NodeID) *message.Message {
 	got := make(chan *message.Message, 1)
-	l.take(m, by, func(a *message.Message) { got <- a })
+	l.handleRequest(m, via, func(a *message.Message) { got <- a })
 	return <-got
 }
 
 // orderFor is an order about a node, with the name that client 7 gave it.
-func orderFor(op message.Op, id message.NodeID, seq uint64) *message.Message {
+func requestFor(op message.Op, id message.NodeID, seq uint64) *message.Message {
 	m := message.New(op)
 	m.Value, m.Client, m.Seq = uint64(id), message.ClientID{7}, seq
 	return m
 }
 
 // An order that arrives twice is done once, also when it is still under way, and each time gets the same answer.
-func TestOrdersAreDoneOnce(t *testing.T) {
-	play(t)
+func TestRequestsAreDeduplicated(t *testing.T) {
+	setUpProcesses(t)
 	l := start(t, Config{Nodes: 3})
-	ctx := within(t)
+	ctx := testContext(t)
 	answers := make(chan *message.Message, 8)
-	for by := range message.NodeID(8) {
-		l.take(orderFor(message.DIE, 2, 1), by%2, func(a *message.Message) { answers <- a })
+	for via := range message.NodeID(8) {
+		l.handleRequest(requestFor(message.DIE, 2, 1), via%2, func(a *message.Message) { answers <- a })
 	}
 	for range 8 {
 		if a := <-answers; a.Err() != nil || a.Value != message.FromLauncher {
@@ -44,62 +44,62 @@ func TestOrdersAreDoneOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	pid := state(l, 2).Pid
-	if a := take(l, orderFor(message.DIE, 2, 1), message.NoNode); a.Err() != nil || state(l, 2).Pid != pid {
+	if a := request(l, requestFor(message.DIE, 2, 1), message.NoNode); a.Err() != nil || state(l, 2).Pid != pid {
 		t.Errorf("CLUSTER12: a late copy killed the next process: %v", a)
 	}
-	if a := take(l, orderFor(message.DIE, 2, 2), message.NoNode); a.Err() != nil || state(l, 2).State != Dead {
+	if a := request(l, requestFor(message.DIE, 2, 2), message.NoNode); a.Err() != nil || state(l, 2).State != Dead {
 		t.Errorf("a new order is done: %v", a)
 	}
-	if a := take(l, orderFor(message.DIE, 2, 3), message.NoNode); a.Status != message.AlreadyDead {
+	if a := request(l, requestFor(message.DIE, 2, 3), message.NoNode); a.Status != message.AlreadyDead {
 		t.Errorf("%v", a)
 	}
 }
 
 // The desk forgets old answers, never an order under way.
-func TestDeskForgets(t *testing.T) {
-	d := newDesk()
+func TestRequestTableEviction(t *testing.T) {
+	d := newRequestTable()
 	hold, began := make(chan struct{}), make(chan struct{})
-	first := orderFor(message.DIE, 0, 1)
+	first := requestFor(message.DIE, 0, 1)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		d.once(first, func() *message.Message { close(began); <-hold; return first })
 	}()
 	<-began
-	for seq := range uint64(2 * deskKeeps) {
-		m := orderFor(message.DIE, 0, seq+2)
+	for seq := range uint64(2 * maxCachedReplies) {
+		m := requestFor(message.DIE, 0, seq+2)
 		d.once(m, func() *message.Message { return m })
 	}
-	if len(d.kept) != deskKeeps || len(d.names) != deskKeeps || d.kept[name{first.Client, 1}] == nil {
-		t.Errorf("%d and %d are kept, the one under way: %v", len(d.kept), len(d.names), d.kept[name{first.Client, 1}])
+	if len(d.byID) != maxCachedReplies || len(d.ids) != maxCachedReplies || d.byID[requestID{first.Client, 1}] == nil {
+		t.Errorf("%d and %d are kept, the one under way: %v", len(d.byID), len(d.ids), d.byID[requestID{first.Client, 1}])
 	}
 	close(hold)
 	<-done
 }
 
-func TestOrdersForAnotherCluster(t *testing.T) {
-	play(t)
+func TestRequestForAnotherCluster(t *testing.T) {
+	setUpProcesses(t)
 	l := start(t, Config{Nodes: 2})
 	own, err := strconv.ParseUint(l.Settings().Cluster, 16, 64)
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := orderFor(message.DIE, 1, 1)
+	m := requestFor(message.DIE, 1, 1)
 	m.Token = own + 1
-	if a := take(l, m, message.NoNode); a.Status != message.Forbidden || a.Value == message.FromLauncher || state(l, 1).State != Alive {
+	if a := request(l, m, message.NoNode); a.Status != message.Forbidden || a.Value == message.FromLauncher || state(l, 1).State != Alive {
 		t.Errorf("%v", a)
 	}
 	m.Token = own
-	if a := take(l, m, message.NoNode); a.Err() != nil {
+	if a := request(l, m, message.NoNode); a.Err() != nil {
 		t.Error(a)
 	}
 }
 
 // A node passes orders on by its pipes, also one for its own end: then it has the answer before it ends.
-func TestOrdersByPipe(t *testing.T) {
-	tmp := play(t)
+func TestRequestsThroughPipe(t *testing.T) {
+	tmp := setUpProcesses(t)
 	l := start(t, Config{Nodes: 3})
-	dir := func(id string) string { return filepath.Join(left(t, tmp)[0], "node-"+id) }
+	dir := func(id string) string { return filepath.Join(tempClusterDirs(t, tmp)[0], "node-"+id) }
 	by := func(node string, m *message.Message) (a *message.Message) {
 		t.Helper()
 		b, err := m.Append(nil)
@@ -119,43 +119,43 @@ func TestOrdersByPipe(t *testing.T) {
 		})
 		return a
 	}
-	if a := by("0", orderFor(message.DIE, 2, 1)); a.Err() != nil || state(l, 2).State != Dead {
+	if a := by("0", requestFor(message.DIE, 2, 1)); a.Err() != nil || state(l, 2).State != Dead {
 		t.Errorf("%v, node 2 is %s", a, state(l, 2).State)
 	}
-	if a := by("0", orderFor(message.REVIVE, 2, 2)); a.Err() != nil || state(l, 2).State != Alive {
+	if a := by("0", requestFor(message.REVIVE, 2, 2)); a.Err() != nil || state(l, 2).State != Alive {
 		t.Errorf("%v, node 2 is %s", a, state(l, 2).State)
 	}
 	if a := by("1", message.New(message.STATUS)); a.Err() != nil || len(a.Data) == 0 {
 		t.Errorf("%v", a)
 	}
-	if a := by("1", orderFor(message.DIE, 1, 3)); a.Err() != nil {
+	if a := by("1", requestFor(message.DIE, 1, 3)); a.Err() != nil {
 		t.Errorf("%v", a)
 	}
-	back := orderFor(message.REVIVE, 1, 4)
+	back := requestFor(message.REVIVE, 1, 4)
 	back.Data = message.JSON(message.ReturnRequest{AfterMS: 1})
-	if a := take(l, back, message.NoNode); a.Err() != nil {
+	if a := request(l, back, message.NoNode); a.Err() != nil {
 		t.Errorf("a node that is about to end can be told to come back: %v", a)
 	}
 	pid := state(l, 1).Pid
 	eventually(t, "node 1 to end and to be back", func() bool { s := state(l, 1); return s.State == Alive && s.Pid != pid })
 	for id := range message.NodeID(2) {
-		if err := l.Kill(within(t), id); err != nil {
+		if err := l.Kill(testContext(t), id); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if a := by("2", orderFor(message.DIE, 2, 5)); a.Status != message.InvalidArgument {
+	if a := by("2", requestFor(message.DIE, 2, 5)); a.Status != message.InvalidArgument {
 		t.Errorf("CLUSTER6: %v", a)
 	}
 }
 
 // What a node does not read in time is bounded, and the newest answers stay.
-func TestAnswersAreBounded(t *testing.T) {
-	f := &feeder{wake: make(chan struct{}, 1)}
-	for i := range 3 * maxAnswers {
-		f.answer(strconv.Itoa(i))
+func TestQueuedRepliesAreBounded(t *testing.T) {
+	f := &stdinWriter{wake: make(chan struct{}, 1)}
+	for i := range 3 * maxQueuedReplies {
+		f.putReply(strconv.Itoa(i))
 	}
-	if len(f.answers) != maxAnswers || !slices.Contains(f.answers, strconv.Itoa(3*maxAnswers-1)) {
-		t.Errorf("%d wait: %v", len(f.answers), f.answers)
+	if len(f.replies) != maxQueuedReplies || !slices.Contains(f.replies, strconv.Itoa(3*maxQueuedReplies-1)) {
+		t.Errorf("%d wait: %v", len(f.replies), f.replies)
 	}
 }
 
@@ -175,18 +175,18 @@ func TestPipe(t *testing.T) {
 		}
 	}()
 	for _, op := range []message.Op{message.DIE, message.PAUSE} {
-		if a, err := p.Call(within(t), message.New(op)); err != nil || a.Text != op.String() {
+		if a, err := p.Call(testContext(t), message.New(op)); err != nil || a.Text != op.String() {
 			t.Errorf("%v, %v", a, err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(within(t), time.Millisecond)
+	ctx, cancel := context.WithTimeout(testContext(t), time.Millisecond)
 	defer cancel()
-	_, err := p.Call(ctx, orderFor(message.DIE, 9, 1))
-	refused(t, err, message.Timeout, "the outcome is unknown")
+	_, err := p.Call(ctx, requestFor(message.DIE, 9, 1))
+	wantError(t, err, message.Timeout, "the outcome is unknown")
 	long := message.New(message.FAULT)
-	long.Data = make([]byte, maxErrand)
-	_, err = p.Call(within(t), long)
-	refused(t, err, message.InvalidArgument, "shorten it")
+	long.Data = make([]byte, maxPipeRequest)
+	_, err = p.Call(testContext(t), long)
+	wantError(t, err, message.InvalidArgument, "shorten it")
 	if len(p.waiting) != 0 {
 		t.Errorf("%d are still waited for", len(p.waiting))
 	}

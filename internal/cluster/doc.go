@@ -5,7 +5,7 @@
 //	(dmalloc up)        ◀─reports──────────  ◀──events──────                    one too; it is the parent
 //	      └── AGENT b dmalloc warden ──────▶ warden of host b ─▶ node 4, …       of the host's nodes
 //
-// All lines are JSON over pipes: order.go has those between launcher and warden, proto.go those that a
+// All lines are JSON over pipes: agent_protocol.go has those between launcher and warden, proto.go those that a
 // node sees. A node is given its configuration and, again with each change, the addresses of all and its
 // faults; it says listening, ready, faulted, failed, or ordered.
 //
@@ -77,7 +77,7 @@
 // waits), lines to a node (the configuration, the latest peers, and 64 answers; older ones are dropped). Orders of
 // clients: 64 under way, then Busy; the answers to the last 1024 are kept.
 //
-// Nodes come and go (grow.go): the directory gives a new node its id, the launcher its place and its process; a
+// Nodes come and go (membership.go): the directory gives a new node its id, the launcher its place and its process; a
 // node that leaves is watched until the directory says that it holds nothing. Nodes that joined by themselves are
 // not managed by the launcher: it can remove them, but cannot kill or revive them. A node that cannot reach the launcher
 // removes nodes and raises the format by itself, so the launcher also follows the directory (follow.go).

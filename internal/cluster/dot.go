@@ -19,7 +19,7 @@ const maxDot = 32 << 20
 
 // ReadTopology reads the network of a cluster of n nodes from a file; 0: of as many as the file names. doubts are what its
 // author may have meant otherwise, also where the network is refused.
-func ReadTopology(path string, n int) (edges []message.Edge, doubts []string, err error) {
+func ReadTopology(path string, n int) (edges []message.Edge, warnings []string, err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read the topology file: %v", err)
@@ -49,37 +49,37 @@ func ReadTopology(path string, n int) (edges []message.Edge, doubts []string, er
 // below it, as far as its subgraph goes; other attributes are for drawing and pass unread. A latency may stand without
 // quotes, which DOT would want around it. The graph must reach every node. If n is 0, the highest node in it is the last
 // one. name is for errors only.
-func ParseTopology(name, text string, n int) (edges []message.Edge, doubts []string, err error) {
+func ParseTopology(name, text string, n int) (edges []message.Edge, warnings []string, err error) {
 	if n < 0 || n > message.MaxNodes {
 		return nil, nil, message.Errorf(message.InvalidArgument, "invalid number of nodes %d for a topology: expected 1 to %d", n, message.MaxNodes)
 	}
-	p := &dotParser{lexer: lexer{name: name, text: plainSpace(text), line: 1, column: 1}, nodes: or(n, message.MaxNodes), edges: map[[2]message.NodeID]edgeAt{}}
+	p := &dotParser{lexer: lexer{name: name, text: normalizeSpace(text), line: 1, column: 1}, nodes: or(n, message.MaxNodes), edges: map[[2]message.NodeID]edgeAt{}}
 	if err := p.graph(); err != nil {
-		return nil, p.doubts, err
+		return nil, p.warnings, err
 	}
 	if n == 0 {
 		p.nodes = p.highest + 1
 	}
-	if err := p.connected(); err != nil {
-		return nil, p.doubts, err
+	if err := p.checkConnected(); err != nil {
+		return nil, p.warnings, err
 	}
 	edges = make([]message.Edge, 0, len(p.edges))
 	for ends, e := range p.edges {
 		edges = append(edges, message.Edge{A: ends[0], B: ends[1], LatencyUS: e.latency.Microseconds()})
 	}
 	slices.SortFunc(edges, func(a, b message.Edge) int { return cmp.Or(cmp.Compare(a.A, b.A), cmp.Compare(a.B, b.B)) })
-	return edges, p.doubts, nil
+	return edges, p.warnings, nil
 }
 
 type dotParser struct {
 	lexer
-	nodes   int
-	highest int // of the nodes in the text
-	edges   map[[2]message.NodeID]edgeAt
-	latency time.Duration // of edges without their own
-	depth   int           // of subgraphs
-	next    token
-	doubts  []string
+	nodes    int
+	highest  int // of the nodes in the text
+	edges    map[[2]message.NodeID]edgeAt
+	latency  time.Duration // of edges without their own
+	depth    int           // of subgraphs
+	next     token
+	warnings []string
 }
 
 // maxDepth bounds subgraphs in subgraphs, which take a stack.
@@ -101,10 +101,10 @@ func (p *dotParser) graph() error {
 		}
 	}
 	if p.next.keyword("digraph") {
-		return p.at(p.next, "digraph is not supported, because links are bidirectional; use graph and --")
+		return p.errorAt(p.next, "digraph is not supported, because links are bidirectional; use graph and --")
 	}
 	if !p.next.keyword("graph") {
-		return p.at(p.next, "unexpected %s; expected a graph, such as graph { 0 -- 1; }", p.next)
+		return p.errorAt(p.next, "unexpected %s; expected a graph, such as graph { 0 -- 1; }", p.next)
 	}
 	if err := p.advance(); err != nil {
 		return err
@@ -118,28 +118,28 @@ func (p *dotParser) graph() error {
 		return err
 	}
 	if p.next.kind != end {
-		return p.at(p.next, "unexpected %s after the graph; the file must contain exactly one graph", p.next)
+		return p.errorAt(p.next, "unexpected %s after the graph; the file must contain exactly one graph", p.next)
 	}
 	return nil
 }
 
 // place is a node where it stands in the text.
-type place struct {
+type nodeRef struct {
 	node message.NodeID
 	at   token
 }
 
 // block reads "{ statements }" and gives the nodes in it.
-func (p *dotParser) block() ([]place, error) {
+func (p *dotParser) block() ([]nodeRef, error) {
 	if p.depth++; p.depth > maxDepth+1 { // the graph itself is a block too
-		return nil, p.at(p.next, "subgraphs are nested more than %d levels deep", maxDepth)
+		return nil, p.errorAt(p.next, "subgraphs are nested more than %d levels deep", maxDepth)
 	}
 	latency := p.latency
 	defer func() { p.depth, p.latency = p.depth-1, latency }()
 	if err := p.expect('{'); err != nil {
 		return nil, err
 	}
-	var all []place
+	var all []nodeRef
 	seen := map[message.NodeID]bool{}
 	for p.next.kind != '}' {
 		nodes, err := p.statement()
@@ -157,17 +157,17 @@ func (p *dotParser) block() ([]place, error) {
 }
 
 // statement gives the nodes that it names.
-func (p *dotParser) statement() ([]place, error) {
+func (p *dotParser) statement() ([]nodeRef, error) {
 	first := p.next
 	switch {
 	case first.kind == ';':
 		return nil, p.advance()
 	case first.kind == end:
-		return nil, p.at(first, "unexpected end of file: missing }")
+		return nil, p.errorAt(first, "unexpected end of file: missing }")
 	case first.kind == '{' || first.keyword("subgraph"):
 		return p.chain(first)
 	case first.kind != word:
-		return nil, p.at(first, "unexpected %s; expected a node", first)
+		return nil, p.errorAt(first, "unexpected %s; expected a node", first)
 	}
 	if err := p.advance(); err != nil {
 		return nil, err
@@ -183,22 +183,22 @@ func (p *dotParser) statement() ([]place, error) {
 		if err := p.advance(); err != nil {
 			return nil, err
 		}
-		p.doubt(first, false)
+		p.warnIfLatency(first, false)
 		return nil, p.expect(word)
 	}
 	return p.chain(first)
 }
 
 // chain reads the rest of "a -- b -- {c d} [attributes]", of which a word that comes first is read already.
-func (p *dotParser) chain(first token) ([]place, error) {
+func (p *dotParser) chain(first token) ([]nodeRef, error) {
 	nodes, err := p.nodesAt(first)
 	if err != nil {
 		return nil, err
 	}
-	ends := [][]place{nodes}
+	ends := [][]nodeRef{nodes}
 	for {
 		if p.next.kind == arrow {
-			return nil, p.at(p.next, "directed edges (->) are not supported, because links are bidirectional; use --")
+			return nil, p.errorAt(p.next, "directed edges (->) are not supported, because links are bidirectional; use --")
 		}
 		if p.next.kind != line {
 			break
@@ -237,7 +237,7 @@ func (p *dotParser) chain(first token) ([]place, error) {
 }
 
 // nodesAt reads one end of an edge: a node, whose word is read already, or a subgraph, which stands for all nodes in it.
-func (p *dotParser) nodesAt(t token) ([]place, error) {
+func (p *dotParser) nodesAt(t token) ([]nodeRef, error) {
 	if t.keyword("subgraph") {
 		if err := p.advance(); err != nil {
 			return nil, err
@@ -253,17 +253,17 @@ func (p *dotParser) nodesAt(t token) ([]place, error) {
 		return p.block()
 	}
 	n, err := p.node(t)
-	return []place{{n, t}}, err
+	return []nodeRef{{n, t}}, err
 }
 
 // node reads the id of a node, and skips a port behind it, which is for drawing.
 func (p *dotParser) node(t token) (message.NodeID, error) {
 	n, err := strconv.ParseUint(t.text, 10, 32)
 	if err != nil {
-		return 0, p.at(t, "invalid node id %s: expected 0 to %d", t, p.nodes-1)
+		return 0, p.errorAt(t, "invalid node id %s: expected 0 to %d", t, p.nodes-1)
 	}
 	if n >= uint64(p.nodes) {
-		return 0, p.at(t, "node %d does not exist: a cluster of %d nodes has ids 0 to %d; start more nodes with -n", n, p.nodes, p.nodes-1)
+		return 0, p.errorAt(t, "node %d does not exist: a cluster of %d nodes has ids 0 to %d; start more nodes with -n", n, p.nodes, p.nodes-1)
 	}
 	for p.next.kind == ':' {
 		if err := p.advance(); err != nil {
@@ -279,12 +279,12 @@ func (p *dotParser) node(t token) (message.NodeID, error) {
 
 func (p *dotParser) edge(t token, a, b message.NodeID, latency time.Duration) error {
 	if a == b {
-		return p.at(t, "node %s cannot have an edge to itself", a)
+		return p.errorAt(t, "node %s cannot have an edge to itself", a)
 	}
 	ends := [2]message.NodeID{min(a, b), max(a, b)}
 	have, ok := p.edges[ends]
 	if ok && have.latency != latency {
-		return p.at(t, "edge %s -- %s has latency %s here, but %s on line %d", ends[0], ends[1], latency, have.latency, have.line)
+		return p.errorAt(t, "edge %s -- %s has latency %s here, but %s on line %d", ends[0], ends[1], latency, have.latency, have.line)
 	}
 	if !ok {
 		p.edges[ends] = edgeAt{latency, t.line}
@@ -313,7 +313,7 @@ func (p *dotParser) attributes(edges bool) (latency time.Duration, given bool, e
 					return 0, false, err
 				}
 			}
-			p.doubt(key, edges)
+			p.warnIfLatency(key, edges)
 			if edges && key.text == latencyName {
 				if latency, err = p.duration(value); err != nil {
 					return 0, false, err
@@ -335,23 +335,23 @@ func (p *dotParser) attributes(edges bool) (latency time.Duration, given bool, e
 
 const (
 	latencyName = "latency"
-	maxDoubts   = 8
+	maxWarnings = 8
 )
 
 // doubt notes an attribute that looks like a latency and is none: nothing else would show that a link is fast.
-func (p *dotParser) doubt(key token, edges bool) {
-	if len(p.doubts) == maxDoubts || !likeLatency(key.text) || edges && key.text == latencyName {
+func (p *dotParser) warnIfLatency(key token, edges bool) {
+	if len(p.warnings) == maxWarnings || !resemblesLatency(key.text) || edges && key.text == latencyName {
 		return
 	}
 	why := fmt.Sprintf("unknown attribute %s is ignored; did you mean %s?", message.Quote(key.text), latencyName)
 	if key.text == latencyName {
 		why = `latency applies only to edges: use 0 -- 1 [latency="20ms"] for one edge, or edge [latency="20ms"] for all later edges`
 	}
-	p.doubts = append(p.doubts, fmt.Sprintf("%s:%d:%d: %s", p.name, key.line, key.column, why))
+	p.warnings = append(p.warnings, fmt.Sprintf("%s:%d:%d: %s", p.name, key.line, key.column, why))
 }
 
 // likeLatency says whether a name is latency, or that but for its case, additions, or two letters in one place.
-func likeLatency(name string) bool {
+func resemblesLatency(name string) bool {
 	name = strings.ToLower(name)
 	if strings.Contains(name, latencyName) {
 		return true
@@ -373,25 +373,25 @@ const maxLatency = time.Minute
 func (p *dotParser) duration(t token) (time.Duration, error) {
 	d, err := time.ParseDuration(t.text)
 	if err != nil {
-		return 0, p.at(t, "invalid latency %s: expected a duration, such as 20ms", t)
+		return 0, p.errorAt(t, "invalid latency %s: expected a duration, such as 20ms", t)
 	}
 	if d < 0 || d > maxLatency {
-		return 0, p.at(t, "invalid latency %s: expected 0 to %s", d, maxLatency)
+		return 0, p.errorAt(t, "invalid latency %s: expected 0 to %s", d, maxLatency)
 	}
 	return d.Truncate(time.Microsecond), nil
 }
 
 // connected refuses a network in which some nodes could never speak with others.
-func (p *dotParser) connected() error {
-	near := make([][]message.NodeID, p.nodes)
+func (p *dotParser) checkConnected() error {
+	neighbors := make([][]message.NodeID, p.nodes)
 	for ends := range p.edges {
-		near[ends[0]] = append(near[ends[0]], ends[1])
-		near[ends[1]] = append(near[ends[1]], ends[0])
+		neighbors[ends[0]] = append(neighbors[ends[0]], ends[1])
+		neighbors[ends[1]] = append(neighbors[ends[1]], ends[0])
 	}
 	reached := make([]bool, p.nodes)
 	reached[0] = true
 	for queue := []message.NodeID{0}; len(queue) > 0; queue = queue[1:] {
-		for _, n := range near[queue[0]] {
+		for _, n := range neighbors[queue[0]] {
 			if !reached[n] {
 				reached[n] = true
 				queue = append(queue, n)
@@ -399,7 +399,7 @@ func (p *dotParser) connected() error {
 		}
 	}
 	for n := range reached {
-		if p.nodes > 1 && len(near[n]) == 0 {
+		if p.nodes > 1 && len(neighbors[n]) == 0 {
 			return message.Errorf(message.InvalidArgument, "%s: node %d has no edge, but every node from 0 to %d needs one; add an edge such as %d -- %d",
 				p.name, n, p.nodes-1, n, (n+1)%p.nodes)
 		}

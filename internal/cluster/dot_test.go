@@ -51,9 +51,9 @@ func TestParseTopology(t *testing.T) {
 		{2, "graph { 0 -- 1 [latency=0s] }", edges(0, 1)},
 		{2, "graph { 0 -- 1;; }\n", edges(0, 1)},
 	} {
-		got, doubts, err := ParseTopology("net.dot", c.text, c.n)
-		if err != nil || len(doubts) > 0 || !reflect.DeepEqual(got, c.want) {
-			t.Errorf("%s: %v, %v, %v; want %v", c.text, got, doubts, err, c.want)
+		got, warnings, err := ParseTopology("net.dot", c.text, c.n)
+		if err != nil || len(warnings) > 0 || !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%s: %v, %v, %v; want %v", c.text, got, warnings, err, c.want)
 		}
 	}
 }
@@ -105,14 +105,14 @@ func TestParseTopologyRefuses(t *testing.T) {
 			t.Errorf("%s was taken as %v", c.text, got)
 			continue
 		}
-		refused(t, err, message.InvalidArgument, c.words...)
+		wantError(t, err, message.InvalidArgument, c.words...)
 	}
 	_, _, err := ReadTopology("/nonexistent/net.dot", 2)
-	refused(t, err, message.InvalidArgument, "/nonexistent/net.dot")
+	wantError(t, err, message.InvalidArgument, "/nonexistent/net.dot")
 }
 
 // A latency that is written otherwise would leave a link fast, and nothing would show it.
-func TestLatencyMisspelt(t *testing.T) {
+func TestMisspelledLatencyWarns(t *testing.T) {
 	for text, word := range map[string]string{
 		"graph { 0 -- 1 [Latency=100ms] }":                     `1:17: unknown attribute "Latency" is ignored; did you mean latency?`,
 		"graph { edge [latenzy=\"100ms\"]; 0 -- 1 }":           `unknown attribute "latenzy" is ignored; did you mean latency?`,
@@ -124,8 +124,8 @@ func TestLatencyMisspelt(t *testing.T) {
 		"graph { 0 -- 1 [latency=1ms, label=a, lhead=b] }":     "",
 		"graph { layers=\"a:b\"; 0 -- 1 [layer=a, len=2.0]; }": "",
 	} {
-		_, doubts, err := ParseTopology("net.dot", text, 2)
-		if all := strings.Join(doubts, "\n"); err != nil || (word == "") != (all == "") || !strings.Contains(all, word) {
+		_, warnings, err := ParseTopology("net.dot", text, 2)
+		if all := strings.Join(warnings, "\n"); err != nil || (word == "") != (all == "") || !strings.Contains(all, word) {
 			t.Errorf("%s: %q, %v; want %q", text, all, err, word)
 		}
 	}
@@ -152,7 +152,7 @@ func FuzzParseTopology(f *testing.F) {
 		const n = 3
 		got, _, err := ParseTopology("x", s, n)
 		if err != nil {
-			refused(t, err, message.InvalidArgument)
+			wantError(t, err, message.InvalidArgument)
 			return
 		}
 		var b strings.Builder

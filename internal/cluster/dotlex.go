@@ -54,7 +54,7 @@ type lexer struct {
 }
 
 // at is the error for a place in the text.
-func (l *lexer) at(t token, format string, args ...any) error {
+func (l *lexer) errorAt(t token, format string, args ...any) error {
 	return message.Errorf(message.InvalidArgument, "%s:%d:%d: %s", l.name, t.line, t.column, fmt.Sprintf(format, args...))
 }
 
@@ -73,7 +73,7 @@ func (l *lexer) step(n int) {
 func (l *lexer) here(kind rune) token { return token{kind: kind, line: l.line, column: l.column} }
 
 // plainSpace has lines end as on Unix, and blanks that look like others be such: Graphviz would take them for letters.
-func plainSpace(s string) string {
+func normalizeSpace(s string) string {
 	s = strings.ReplaceAll(strings.ReplaceAll(s, "\r\n", "\n"), "\r", "\n")
 	return strings.Map(func(r rune) rune {
 		if r >= utf8.RuneSelf && unicode.IsSpace(r) {
@@ -84,7 +84,7 @@ func plainSpace(s string) string {
 }
 
 // space skips white space and comments.
-func (l *lexer) space() error {
+func (l *lexer) skipSpace() error {
 	for l.pos < len(l.text) {
 		rest := l.text[l.pos:]
 		switch {
@@ -99,7 +99,7 @@ func (l *lexer) space() error {
 		case strings.HasPrefix(rest, "/*"):
 			n := strings.Index(rest[2:], "*/")
 			if n < 0 {
-				return l.at(l.here(end), "unterminated /* comment")
+				return l.errorAt(l.here(end), "unterminated /* comment")
 			}
 			l.step(n + 4)
 		default:
@@ -111,7 +111,7 @@ func (l *lexer) space() error {
 
 // scan reads the next token.
 func (l *lexer) scan() (token, error) {
-	if err := l.space(); err != nil {
+	if err := l.skipSpace(); err != nil {
 		return token{}, err
 	}
 	t := l.here(end)
@@ -140,7 +140,7 @@ func (l *lexer) scan() (token, error) {
 		}
 		if n == 0 {
 			r, _ := utf8.DecodeRuneInString(rest)
-			return t, l.at(t, "unexpected character %q", r)
+			return t, l.errorAt(t, "unexpected character %q", r)
 		}
 		t.kind, t.text = word, rest[:n]
 		l.step(n)
@@ -159,10 +159,10 @@ func (l *lexer) quoted(t token) (token, error) {
 	var b strings.Builder
 	t.kind, t.quoted = word, true
 	for {
-		if err := l.piece(&b); err != nil {
+		if err := l.quotedPart(&b); err != nil {
 			return t, err
 		}
-		if err := l.space(); err != nil {
+		if err := l.skipSpace(); err != nil {
 			return t, err
 		}
 		if !strings.HasPrefix(l.text[l.pos:], "+") {
@@ -170,18 +170,18 @@ func (l *lexer) quoted(t token) (token, error) {
 			return t, nil
 		}
 		l.step(1)
-		if err := l.space(); err != nil {
+		if err := l.skipSpace(); err != nil {
 			return t, err
 		}
 		if !strings.HasPrefix(l.text[l.pos:], `"`) {
-			return t, l.at(l.here(end), "expected a quoted string after +")
+			return t, l.errorAt(l.here(end), "expected a quoted string after +")
 		}
 	}
 }
 
 // piece reads one string. In DOT only \" is an escape, but \\ stays together, so that a quote behind it ends the string.
 // A backslash before the end of a line joins lines.
-func (l *lexer) piece(b *strings.Builder) error {
+func (l *lexer) quotedPart(b *strings.Builder) error {
 	rest := l.text[l.pos:]
 	for i := 1; i < len(rest); i++ {
 		switch {
@@ -200,7 +200,7 @@ func (l *lexer) piece(b *strings.Builder) error {
 			b.WriteByte(rest[i])
 		}
 	}
-	return l.at(l.here(end), "unterminated quoted string")
+	return l.errorAt(l.here(end), "unterminated quoted string")
 }
 
 // html reads an HTML string, which ends with the > that closes its first <.
@@ -224,7 +224,7 @@ func (l *lexer) html(t token) (token, error) {
 			}
 		}
 	}
-	return t, l.at(t, "unterminated HTML string")
+	return t, l.errorAt(t, "unterminated HTML string")
 }
 
 // advance takes the next token.
@@ -236,7 +236,7 @@ func (p *dotParser) advance() (err error) {
 // expect goes over a token of a kind.
 func (p *dotParser) expect(kind rune) error {
 	if p.next.kind != kind {
-		return p.at(p.next, "unexpected %s; expected %s", p.next, kindName(kind))
+		return p.errorAt(p.next, "unexpected %s; expected %s", p.next, kindName(kind))
 	}
 	return p.advance()
 }

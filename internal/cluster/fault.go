@@ -16,33 +16,33 @@ import (
 
 // takenIn is how long a command waits for the nodes that run to say that they behave as the faults are now. One
 // that is frozen by somebody else's hand cannot say it, and takes them in when it wakes.
-const takenIn = 2 * time.Second
+const faultAckTimeout = 2 * time.Second
 
 // Fault begins a fault, which words describe as package fault reads them, and returns when the nodes that run
 // have taken it in. It ends by itself after lasts, if that is not 0. Nodes that start later are told as well.
-func (l *Launcher) Fault(ctx context.Context, words string, lasts time.Duration) (client.Fault, error) {
-	defer l.giveWay(ctx)()
-	return l.fault(ctx, words, lasts)
+func (l *Launcher) Fault(ctx context.Context, words string, duration time.Duration) (client.Fault, error) {
+	defer l.preemptMonkey(ctx)()
+	return l.fault(ctx, words, duration)
 }
 
-func (l *Launcher) fault(ctx context.Context, words string, lasts time.Duration) (client.Fault, error) {
+func (l *Launcher) fault(ctx context.Context, words string, duration time.Duration) (client.Fault, error) {
 	l.mu.Lock()
-	span := l.span()
+	span := l.idLimit()
 	l.mu.Unlock()
 	f, err := fault.Parse(strings.Fields(words), span)
 	if err != nil {
 		return client.Fault{}, err
 	}
-	if lasts < 0 {
-		return client.Fault{}, message.Errorf(message.InvalidArgument, "invalid fault duration %s: expected a positive duration, such as 5s", lasts)
+	if duration < 0 {
+		return client.Fault{}, message.Errorf(message.InvalidArgument, "invalid fault duration %s: expected a positive duration, such as 5s", duration)
 	}
 	if f.Kind == fault.DiskFull {
-		if err := l.harmless("filling a disk"); err != nil {
+		if err := l.checkDamageAllowed("filling a disk"); err != nil {
 			return client.Fault{}, err
 		}
 	}
 	if f.Kind == fault.Lying && f.Lie != fault.Silent && !l.Settings().Signed {
-		if err := l.harmless("making a node lie about unsigned registers"); err != nil {
+		if err := l.checkDamageAllowed("making a node lie about unsigned registers"); err != nil {
 			return client.Fault{}, err
 		}
 	}
@@ -50,23 +50,23 @@ func (l *Launcher) fault(ctx context.Context, words string, lasts time.Duration)
 		return client.Fault{}, err
 	}
 	now := time.Now()
-	if lasts > 0 {
-		f.Until = now.Add(lasts)
+	if duration > 0 {
+		f.Until = now.Add(duration)
 	}
 	l.mu.Lock()
-	if err = l.open(l.closing); err == nil {
+	if err = l.errIfClosing(l.closing); err == nil {
 		f, err = l.faults.Add(f)
 	}
 	if err == nil {
-		l.chronicle.add(now, message.FaultBegan, message.NoNode, f.String())
+		l.events.add(now, message.FaultBegan, message.NoNode, f.String())
 	}
-	turn := l.turned()
+	version := l.bumpFaultVersion()
 	l.mu.Unlock()
 	if err != nil {
 		return client.Fault{}, err
 	}
 	l.sendPeers()
-	return health.FaultOf(f, now), l.taken(ctx, turn)
+	return health.FaultOf(f, now), l.awaitFaultAcks(ctx, version)
 }
 
 // Heal ends the faults that words choose, as fault.ParseChoice reads them, and returns those that ended when the
@@ -79,9 +79,9 @@ func (l *Launcher) Heal(ctx context.Context, words string) ([]client.Fault, erro
 	l.mu.Lock()
 	ended := l.faults.Heal(choice)
 	for _, f := range ended {
-		l.chronicle.add(time.Now(), message.FaultEnded, message.NoNode, f.String())
+		l.events.add(time.Now(), message.FaultEnded, message.NoNode, f.String())
 	}
-	turn := l.turned()
+	version := l.bumpFaultVersion()
 	l.mu.Unlock()
 	if choice.ID != 0 && len(ended) == 0 {
 		return nil, message.Errorf(message.InvalidArgument, "fault %d does not exist or has already ended; run `faults` to list the active faults", choice.ID)
@@ -91,7 +91,7 @@ func (l *Launcher) Heal(ctx context.Context, words string) ([]client.Fault, erro
 	for _, f := range ended {
 		all = append(all, health.FaultOf(f, now))
 	}
-	return all, l.taken(ctx, turn)
+	return all, l.awaitFaultAcks(ctx, version)
 }
 
 // Faults lists the faults that last: the nodes that were killed or frozen, which have no number, by id, then the
@@ -110,7 +110,7 @@ func (l *Launcher) Faults(context.Context) ([]client.Fault, error) {
 		default:
 			continue
 		}
-		all = append(all, client.Fault{Kind: what, Fault: what + " " + m.id.String(), LeftMS: health.LeftMS(m.back, now)})
+		all = append(all, client.Fault{Kind: what, Fault: what + " " + m.id.String(), LeftMS: health.LeftMS(m.restoreAt, now)})
 	}
 	for _, f := range l.faults.List() {
 		all = append(all, health.FaultOf(f, now))
@@ -129,28 +129,28 @@ func (l *Launcher) Return(_ context.Context, id message.NodeID, after time.Durat
 		return err
 	case after <= 0:
 		return message.Errorf(message.InvalidArgument, "cannot bring node %s back after %s: expected a positive duration, such as 5s", id, after)
-	case m.parting:
-		m.after = after
+	case m.selfStopping:
+		m.restoreAfter = after
 		return nil
 	case m.state != Paused && m.state != Dead || m.killing:
 		return message.Errorf(message.AlreadyAlive, "node %s is %s; only a killed or paused node can be brought back", id, m.state)
 	}
-	m.back = time.Now().Add(after)
+	m.restoreAt = time.Now().Add(after)
 	l.wake()
-	return l.open(l.closing)
+	return l.errIfClosing(l.closing)
 }
 
 // restore begins to bring back the nodes whose time has come. l.mu is held.
-func (l *Launcher) restore(now time.Time) {
+func (l *Launcher) restoreDueNodes(now time.Time) {
 	for _, m := range l.nodes {
-		if m.back.IsZero() || m.back.After(now) || l.closing {
+		if m.restoreAt.IsZero() || m.restoreAt.After(now) || l.closing {
 			continue
 		}
-		m.back = time.Time{}
-		frozen := m.state == Paused
+		m.restoreAt = time.Time{}
+		paused := m.state == Paused
 		l.tasks.Go(func() { // ends when the node has caught up or cannot, or with the launcher
 			bring := func() error { return l.Revive(l.stopping, m.id, false, nil) }
-			if frozen {
+			if paused {
 				bring = func() error { return l.Resume(l.stopping, m.id) }
 			}
 			if err := bring(); err != nil && l.stopping.Err() == nil && message.CodeOf(err) != message.AlreadyAlive {
@@ -161,18 +161,18 @@ func (l *Launcher) restore(now time.Time) {
 }
 
 // due is when expire has something to do, and false if it has nothing. l.mu is held.
-func (l *Launcher) due() (time.Time, bool) {
+func (l *Launcher) nextExpiry() (time.Time, bool) {
 	next, some := l.faults.Next()
 	for _, m := range l.nodes {
-		if !m.back.IsZero() && (!some || m.back.Before(next)) {
-			next, some = m.back, true
+		if !m.restoreAt.IsZero() && (!some || m.restoreAt.Before(next)) {
+			next, some = m.restoreAt, true
 		}
 	}
 	return next, some
 }
 
 // harmless refuses what can hurt data that is meant to be kept.
-func (l *Launcher) harmless(what string) error {
+func (l *Launcher) checkDamageAllowed(what string) error {
 	if l.store.dir == "" || l.cfg.Drills {
 		return nil
 	}
@@ -180,18 +180,18 @@ func (l *Launcher) harmless(what string) error {
 }
 
 // turned counts a change of the faults, and wakes expire. l.mu is held.
-func (l *Launcher) turned() uint64 {
-	l.turn++
+func (l *Launcher) bumpFaultVersion() uint64 {
+	l.faultVersion++
 	l.wake()
-	return l.turn
+	return l.faultVersion
 }
 
 // taken waits until the nodes that run behave as the faults were at a turn.
-func (l *Launcher) taken(ctx context.Context, turn uint64) error {
-	short, cancel := context.WithTimeout(ctx, takenIn)
+func (l *Launcher) awaitFaultAcks(ctx context.Context, version uint64) error {
+	short, cancel := context.WithTimeout(ctx, faultAckTimeout)
 	defer cancel()
 	err := l.await(short, func() (bool, error) {
-		return !slices.ContainsFunc(l.nodes, func(m *member) bool { return m.state == Alive && !m.killing && m.turn < turn }), nil
+		return !slices.ContainsFunc(l.nodes, func(m *member) bool { return m.state == Alive && !m.killing && m.faultVersion < version }), nil
 	})
 	if err != nil && short.Err() != nil {
 		return ctx.Err()
@@ -203,7 +203,7 @@ func (l *Launcher) taken(ctx context.Context, turn uint64) error {
 func (l *Launcher) expire() {
 	for {
 		l.mu.Lock()
-		next, some := l.due()
+		next, some := l.nextExpiry()
 		changed := l.changed
 		l.mu.Unlock()
 		timer := time.NewTimer(time.Until(next))
@@ -222,13 +222,13 @@ func (l *Launcher) expire() {
 		}
 		l.mu.Lock()
 		now := time.Now()
-		l.restore(now)
+		l.restoreDueNodes(now)
 		ended := l.faults.Expire(now)
 		for _, f := range ended {
-			l.chronicle.add(f.Until, message.FaultEnded, message.NoNode, f.String())
+			l.events.add(f.Until, message.FaultEnded, message.NoNode, f.String())
 		}
 		if len(ended) > 0 {
-			l.turned()
+			l.bumpFaultVersion()
 		}
 		l.mu.Unlock()
 		if len(ended) > 0 {
@@ -243,7 +243,7 @@ func (l *Launcher) expire() {
 // Corrupt flips bits in the kept files of a node that is down. The same seed does the same to the same files;
 // with 0 one is drawn.
 func (l *Launcher) Corrupt(ctx context.Context, id message.NodeID, seed uint64) (message.Damage, error) {
-	if err := l.harmless("corrupting files"); err != nil {
+	if err := l.checkDamageAllowed("corrupting files"); err != nil {
 		return message.Damage{}, err
 	}
 	l.mu.Lock()
@@ -255,16 +255,16 @@ func (l *Launcher) Corrupt(ctx context.Context, id message.NodeID, seed uint64) 
 	if err != nil {
 		return message.Damage{}, err
 	}
-	l.hireMu.Lock()
-	a, err := l.agent(ctx, m.host)
-	l.hireMu.Unlock()
+	l.agentStartMu.Lock()
+	a, err := l.ensureAgent(ctx, m.host)
+	l.agentStartMu.Unlock()
 	if err != nil {
 		return message.Damage{}, err
 	}
 	if seed == 0 {
 		seed = 1 + rand.Uint64N(1<<32) // short enough to be typed again
 	}
-	r, err := a.ask(ctx, order{Do: doCorrupt, Node: id, Dir: m.dir, Seed: seed})
+	r, err := a.call(ctx, agentRequest{Do: opCorrupt, Node: id, Dir: m.dir, Seed: seed})
 	if err != nil {
 		return message.Damage{}, fmt.Errorf("corrupt the files of node %s: %w", id, err)
 	}

@@ -20,9 +20,9 @@ import (
 )
 
 // begin begins a fault that must be possible.
-func begin(t *testing.T, l *Launcher, words string, lasts time.Duration) client.Fault {
+func injectFault(t *testing.T, l *Launcher, words string, duration time.Duration) client.Fault {
 	t.Helper()
-	f, err := l.Fault(within(t), words, lasts)
+	f, err := l.Fault(testContext(t), words, duration)
 	if err != nil {
 		t.Fatalf("%s: %v", words, err)
 	}
@@ -30,9 +30,9 @@ func begin(t *testing.T, l *Launcher, words string, lasts time.Duration) client.
 }
 
 // listed are the words of the faults that last.
-func listed(t *testing.T, l *Launcher) (all []string) {
+func activeFaults(t *testing.T, l *Launcher) (all []string) {
 	t.Helper()
-	list, err := l.Faults(within(t))
+	list, err := l.Faults(testContext(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,10 +45,10 @@ func listed(t *testing.T, l *Launcher) (all []string) {
 // A fault is known to the nodes that run when its command returns, to a frozen one when it wakes, and to a dead one
 // when it comes back. So is its end.
 func TestFaultsReachNodes(t *testing.T) {
-	tmp := play(t)
+	tmp := setUpProcesses(t)
 	l := start(t, Config{Nodes: 3})
-	ctx := within(t)
-	home := left(t, tmp)[0]
+	ctx := testContext(t)
+	home := tempClusterDirs(t, tmp)[0]
 	dir := func(id string) string { return filepath.Join(home, "node-"+id) }
 	view := func(id string) fault.View {
 		if v := peersOf(dir(id)).Faults; v != nil {
@@ -57,7 +57,7 @@ func TestFaultsReachNodes(t *testing.T) {
 		return fault.View{}
 	}
 
-	if f := begin(t, l, "partition  0|2,1", 0); f != (client.Fault{ID: 1, Kind: "partition", Fault: "partition 0|1,2"}) {
+	if f := injectFault(t, l, "partition  0|2,1", 0); f != (client.Fault{ID: 1, Kind: "partition", Fault: "partition 0|1,2"}) {
 		t.Errorf("%+v", f)
 	}
 	cut := fault.Link{Cut: true}
@@ -74,8 +74,8 @@ func TestFaultsReachNodes(t *testing.T) {
 	if err := l.Kill(ctx, 2); err != nil {
 		t.Fatal(err)
 	}
-	begin(t, l, "clock 1 +2s", 0)
-	begin(t, l, "disk slow 2 100ms", 0)
+	injectFault(t, l, "clock 1 +2s", 0)
+	injectFault(t, l, "disk slow 2 100ms", 0)
 	if v := view("1"); v.Clock != 0 {
 		t.Errorf("node 1 is frozen, and sees %+v", v)
 	}
@@ -95,13 +95,13 @@ func TestFaultsReachNodes(t *testing.T) {
 		t.Errorf("healed %+v, %v; node 2 sees %+v", ended, err, view("2"))
 	}
 	_, err = l.Heal(ctx, "3")
-	refused(t, err, message.InvalidArgument, "fault 3 does not exist", "run `faults`")
+	wantError(t, err, message.InvalidArgument, "fault 3 does not exist", "run `faults`")
 	_, err = l.Heal(ctx, "everything")
-	refused(t, err, message.InvalidArgument, "everything")
-	if got := listed(t, l); !slices.Equal(got, []string{"partition 0|1,2", "clock 1 +2s"}) {
+	wantError(t, err, message.InvalidArgument, "everything")
+	if got := activeFaults(t, l); !slices.Equal(got, []string{"partition 0|1,2", "clock 1 +2s"}) {
 		t.Errorf("left are %q", got)
 	}
-	if ended, err := l.Heal(ctx, ""); err != nil || len(ended) != 2 || len(listed(t, l)) != 0 {
+	if ended, err := l.Heal(ctx, ""); err != nil || len(ended) != 2 || len(activeFaults(t, l)) != 0 {
 		t.Errorf("healed %+v, %v", ended, err)
 	}
 	for _, id := range []string{"0", "1", "2"} {
@@ -111,51 +111,51 @@ func TestFaultsReachNodes(t *testing.T) {
 	}
 	for words, code := range map[string]message.Code{"": message.InvalidArgument, "slow 0 3 5ms": message.NoSuchNode, "burn 1": message.InvalidArgument} {
 		_, err := l.Fault(ctx, words, 0)
-		refused(t, err, code)
+		wantError(t, err, code)
 	}
 	_, err = l.Fault(ctx, "clock 1 +2s", -time.Second)
-	refused(t, err, message.InvalidArgument, "invalid fault duration")
+	wantError(t, err, message.InvalidArgument, "invalid fault duration")
 }
 
 // A node that says nothing does not hold up a command for ever, and no other node for a moment.
-func TestDeafNode(t *testing.T) {
-	tmp := play(t)
+func TestFaultWithUnresponsiveNode(t *testing.T) {
+	tmp := setUpProcesses(t)
 	l := start(t, Config{Nodes: 2})
-	home := left(t, tmp)[0]
+	home := tempClusterDirs(t, tmp)[0]
 	if err := os.WriteFile(filepath.Join(home, "node-1", "deaf"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	begin(t, l, "clock 0 +2s", 0)
+	injectFault(t, l, "clock 0 +2s", 0)
 	if p := peersOf(filepath.Join(home, "node-0")); p.Faults == nil || p.Turn != 1 {
 		t.Errorf("node 0 was told %+v", p)
 	}
-	ctx, cancel := context.WithCancel(within(t))
+	ctx, cancel := context.WithCancel(testContext(t))
 	cancel()
 	if _, err := l.Fault(ctx, "clock 0 +2s", 0); err != context.Canceled {
 		t.Errorf("a canceled command: %v", err)
 	}
 }
 
-func TestFaultsEndByThemselves(t *testing.T) {
-	tmp := play(t)
+func TestFaultsExpire(t *testing.T) {
+	tmp := setUpProcesses(t)
 	var mu sync.Mutex
 	var notices []string
 	l := start(t, Config{Nodes: 2, Notice: func(s string) { mu.Lock(); defer mu.Unlock(); notices = append(notices, s) }})
-	begin(t, l, "slow 0 1 5ms", 0)
-	begin(t, l, "drop 0 1 10%", time.Hour)
-	if f := begin(t, l, "clock 1 +2s", 10*time.Millisecond); f.LeftMS != 10 {
+	injectFault(t, l, "slow 0 1 5ms", 0)
+	injectFault(t, l, "drop 0 1 10%", time.Hour)
+	if f := injectFault(t, l, "clock 1 +2s", 10*time.Millisecond); f.LeftMS != 10 {
 		t.Errorf("%+v", f)
 	}
 	eventually(t, "the end of a fault", func() bool {
-		v := peersOf(filepath.Join(left(t, tmp)[0], "node-1")).Faults
-		return len(listed(t, l)) == 2 && v != nil && v.Clock == 0 && v.Links[0].Drop > 0
+		v := peersOf(filepath.Join(tempClusterDirs(t, tmp)[0], "node-1")).Faults
+		return len(activeFaults(t, l)) == 2 && v != nil && v.Clock == 0 && v.Links[0].Drop > 0
 	})
 	eventually(t, "the notice of it", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return slices.Equal(notices, []string{"fault 3 has ended: clock 1 +2s"})
 	})
-	all, err := l.Faults(within(t))
+	all, err := l.Faults(testContext(t))
 	if err != nil || all[0].LeftMS != 0 || all[1].LeftMS < 1 || all[1].LeftMS > time.Hour.Milliseconds() {
 		t.Errorf("%+v, %v", all, err)
 	}
@@ -163,40 +163,40 @@ func TestFaultsEndByThemselves(t *testing.T) {
 
 // Faults are of links: where the network has none, there is nothing to trouble.
 func TestFaultsNeedLinks(t *testing.T) {
-	play(t)
+	setUpProcesses(t)
 	l := start(t, Config{Nodes: 4, Topology: []message.Edge{{A: 0, B: 1}, {A: 2, B: 1}, {A: 2, B: 3}}})
 	for _, words := range []string{"slow 0 2 5ms", "drop 3 0 5%", "partition 0|2", "partition 0,1>3", "partition 0|2|0"} {
-		_, err := l.Fault(within(t), words, 0)
-		refused(t, err, message.InvalidArgument)
+		_, err := l.Fault(testContext(t), words, 0)
+		wantError(t, err, message.InvalidArgument)
 		if words != "partition 0|2|0" {
-			refused(t, err, message.InvalidArgument, "`graph FILE cluster`")
+			wantError(t, err, message.InvalidArgument, "`graph FILE cluster`")
 		}
 	}
 	for _, words := range []string{"slow 1 2 5ms", "drop 1 0 5%", "partition 0,1|2,3", "partition 3,0>2", "partition 0|3|2"} {
-		begin(t, l, words, 0)
+		injectFault(t, l, words, 0)
 	}
 }
 
 // Data that is meant to be kept is not hurt without leave.
-func TestHarmNeedsLeave(t *testing.T) {
-	tmp := play(t)
+func TestDamagingFaultsNeedDrills(t *testing.T) {
+	tmp := setUpProcesses(t)
 	data := filepath.Join(tmp, "kept")
 	for _, drills := range []bool{false, true} {
 		l := start(t, Config{Nodes: 2, Data: data, Drills: drills})
-		ctx := within(t)
+		ctx := testContext(t)
 		if err := l.Kill(ctx, 1); err != nil {
 			t.Fatal(err)
 		}
 		_, full := l.Fault(ctx, "disk full 0", 0)
 		_, corrupt := l.Corrupt(ctx, 1, 7)
 		if !drills {
-			refused(t, full, message.Unsupported, "--drills", data)
-			refused(t, corrupt, message.Unsupported, "--drills", data)
+			wantError(t, full, message.Unsupported, "--drills", data)
+			wantError(t, corrupt, message.Unsupported, "--drills", data)
 		} else if full != nil || corrupt != nil {
 			t.Errorf("with leave: %v, %v", full, corrupt)
 		}
 		for _, words := range []string{"partition 0|1", "slow 0 1 5ms", "drop 0 1 5%", "disk slow 0 5ms", "clock 0 +1s"} {
-			begin(t, l, words, 0)
+			injectFault(t, l, words, 0)
 		}
 		if err := l.Close(); err != nil {
 			t.Fatal(err)
@@ -205,14 +205,14 @@ func TestHarmNeedsLeave(t *testing.T) {
 }
 
 func TestCorrupt(t *testing.T) {
-	tmp := play(t)
+	tmp := setUpProcesses(t)
 	l := start(t, Config{Nodes: 2})
-	ctx := within(t)
-	dir := filepath.Join(left(t, tmp)[0], "node-1")
+	ctx := testContext(t)
+	dir := filepath.Join(tempClusterDirs(t, tmp)[0], "node-1")
 	_, err := l.Corrupt(ctx, 1, 7)
-	refused(t, err, message.AlreadyAlive, "`kill 1` first")
+	wantError(t, err, message.AlreadyAlive, "`kill 1` first")
 	_, err = l.Corrupt(ctx, 2, 7)
-	refused(t, err, message.NoSuchNode)
+	wantError(t, err, message.NoSuchNode)
 	if err := l.Kill(ctx, 1); err != nil {
 		t.Fatal(err)
 	}
@@ -237,7 +237,7 @@ func TestCorrupt(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = l.Corrupt(ctx, 1, 7)
-	refused(t, err, message.InvalidArgument, "cannot read")
+	wantError(t, err, message.InvalidArgument, "cannot read")
 }
 
 func contents(t *testing.T, dir string) map[string][]byte {
@@ -258,9 +258,9 @@ func contents(t *testing.T, dir string) map[string][]byte {
 // The choice depends on the seed only, flips no bit twice, and damages what is not the last record of a log.
 func TestChooseFlips(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var targets []target
+		var targets []targetFile
 		for i, size := range rapid.SliceOfN(rapid.Int64Range(1, 1<<20), 1, 5).Draw(t, "sizes") {
-			targets = append(targets, target{strings.Repeat("x", i+1), size})
+			targets = append(targets, targetFile{strings.Repeat("x", i+1), size})
 		}
 		seed := rapid.Uint64().Draw(t, "seed")
 		got := chooseFlips(targets, seed)
@@ -274,14 +274,14 @@ func TestChooseFlips(t *testing.T) {
 				t.Fatalf("%+v of %+v", f, x)
 			}
 			seen[f] = true
-			if i == 0 && (f.Offset > x.size/2 || slices.ContainsFunc(targets, func(y target) bool { return y.size > x.size })) {
+			if i == 0 && (f.Offset > x.size/2 || slices.ContainsFunc(targets, func(y targetFile) bool { return y.size > x.size })) {
 				t.Fatalf("the first is %+v of %+v", f, targets)
 			}
 		}
 	})
 }
 
-func TestFilled(t *testing.T) {
+func TestUsedSize(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "log")
 	for _, c := range []struct {
 		head, zeroes int
@@ -289,7 +289,7 @@ func TestFilled(t *testing.T) {
 		if err := os.WriteFile(path, append(bytes.Repeat([]byte{7}, c.head), make([]byte, c.zeroes)...), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if n, err := filled(path); err != nil || n != int64(c.head) {
+		if n, err := usedSize(path); err != nil || n != int64(c.head) {
 			t.Errorf("%+v: %d, %v", c, n, err)
 		}
 	}
@@ -297,7 +297,7 @@ func TestFilled(t *testing.T) {
 
 // The same through the control port, as a shell that connects later and HTTP ask.
 func TestFaultsThroughControl(t *testing.T) {
-	play(t)
+	setUpProcesses(t)
 	port, err := Listen(client.Options{}, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -305,14 +305,14 @@ func TestFaultsThroughControl(t *testing.T) {
 	defer port.Close()
 	l := start(t, Config{Nodes: 2})
 	port.Serve(l)
-	c, ctx := client.NewControl(port.Address(), client.Options{}), within(t)
+	c, ctx := client.NewControl(port.Address(), client.Options{}), testContext(t)
 	defer c.Close()
 	f, err := c.Fault(ctx, "slow 0 1 50ms", time.Hour)
 	if err != nil || f.ID != 1 || f.Fault != "slow 0 1 50ms" || f.LeftMS != time.Hour.Milliseconds() {
 		t.Errorf("%+v, %v", f, err)
 	}
 	_, err = c.Fault(ctx, "slow 0 5 50ms", 0)
-	refused(t, err, message.NoSuchNode, "2 nodes")
+	wantError(t, err, message.NoSuchNode, "2 nodes")
 	if f, err := c.Fault(ctx, "clock 0 +1s", 1); err != nil || f.LeftMS != 1 {
 		t.Errorf("a nanosecond is rounded up, not to for ever: %+v, %v", f, err)
 	}
@@ -340,7 +340,7 @@ func TestFaultsThroughControl(t *testing.T) {
 		t.Errorf("%+v, %v", d, err)
 	}
 	_, err = c.Corrupt(ctx, 0, 7)
-	refused(t, err, message.AlreadyAlive)
+	wantError(t, err, message.AlreadyAlive)
 	for _, op := range []message.Op{message.FAULT, message.HEAL, message.CORRUPT} {
 		m := message.New(op)
 		m.Data = []byte(`{"fault":7}`)
@@ -348,7 +348,7 @@ func TestFaultsThroughControl(t *testing.T) {
 		if err == nil {
 			err = a.Err()
 		}
-		refused(t, err, message.InvalidArgument, op.String())
+		wantError(t, err, message.InvalidArgument, op.String())
 	}
 	m := message.New(message.FAULT)
 	m.Data = []byte(`{"fault":"clock 0 +1s","for_ms":9223372036854775807}`)
@@ -358,21 +358,21 @@ func TestFaultsThroughControl(t *testing.T) {
 }
 
 // A node that was killed or frozen for a time comes back by itself, unless somebody was faster.
-func TestReturn(t *testing.T) {
-	play(t)
+func TestScheduledReturn(t *testing.T) {
+	setUpProcesses(t)
 	var mu sync.Mutex
 	var notices []string
 	l := start(t, Config{Nodes: 4, Notice: func(s string) { mu.Lock(); defer mu.Unlock(); notices = append(notices, s) }})
-	ctx := within(t)
-	refused(t, l.Return(ctx, 0, time.Hour), message.AlreadyAlive)
-	refused(t, l.Return(ctx, 9, time.Hour), message.NoSuchNode)
+	ctx := testContext(t)
+	wantError(t, l.Return(ctx, 0, time.Hour), message.AlreadyAlive)
+	wantError(t, l.Return(ctx, 9, time.Hour), message.NoSuchNode)
 	pid := state(l, 1).Pid
 	for _, err := range []error{l.Kill(ctx, 1), l.Pause(ctx, 2), l.Kill(ctx, 3)} {
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	refused(t, l.Return(ctx, 1, 0), message.InvalidArgument, "positive duration")
+	wantError(t, l.Return(ctx, 1, 0), message.InvalidArgument, "positive duration")
 	if err := l.Return(ctx, 3, time.Hour); err != nil {
 		t.Fatal(err)
 	}

@@ -10,16 +10,16 @@ import (
 )
 
 // followEvery is how often the launcher looks for changes that were made without it. They are rare and not urgent.
-const followEvery = 10 * time.Second
+const followInterval = 10 * time.Second
 
 // follow applies removals and upgrades that a node has made because it could not reach the launcher.
 func (l *Launcher) follow() {
-	for wait.Sleep(l.stopping, followEvery) {
+	for wait.Sleep(l.stopping, followInterval) {
 		directory, err := l.registry()
 		if err != nil {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(l.stopping, drainAsk)
+		ctx, cancel := context.WithTimeout(l.stopping, directoryTimeout)
 		d, err := directory.Directory(ctx)
 		cancel()
 		if err == nil {

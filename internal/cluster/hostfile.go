@@ -52,10 +52,10 @@ func ReadHostfile(path string) ([]Host, error) {
 }
 
 // room is what the lines of a hostfile say of one host.
-type room struct {
-	slots int  // of all its lines; a line without a number has one
-	given bool // some line has a number of slots
-	most  int  // the smallest max_slots; 0: none is given
+type hostSlots struct {
+	slots    int  // of all its lines; a line without a number has one
+	explicit bool // some line has a number of slots
+	maxSlots int  // the smallest max_slots; 0: none is given
 }
 
 // ParseHostfile reads Open MPI's format: a line "host slots=K max_slots=M", both counts optional, with
@@ -64,11 +64,11 @@ type room struct {
 // errors only.
 func ParseHostfile(name string, r io.Reader) ([]Host, error) {
 	var hosts []Host
-	rooms := map[string]*room{}
+	totals := map[string]*hostSlots{}
 	at := map[string]int{} // index in hosts
 	lines := bufio.NewScanner(text.NewReader(r))
 	lines.Buffer(nil, maxHostLine+len("\r\n"))
-	lines.Split(anyLine)
+	lines.Split(scanAnyLine)
 	n := 0
 	for lines.Scan() {
 		if n++; len(lines.Bytes()) > maxHostLine {
@@ -82,24 +82,24 @@ func ParseHostfile(name string, r io.Reader) ([]Host, error) {
 			continue
 		}
 		key := strings.ToLower(host)
-		all, ok := rooms[key]
+		all, ok := totals[key]
 		if !ok {
-			all = &room{}
-			rooms[key], at[key] = all, len(hosts)
+			all = &hostSlots{}
+			totals[key], at[key] = all, len(hosts)
 			hosts = append(hosts, Host{Name: host})
 		}
-		all.slots, all.given = min(all.slots+here.slots, math.MaxInt32), all.given || here.given
-		if here.most > 0 && (all.most == 0 || here.most < all.most) {
-			all.most = here.most
+		all.slots, all.explicit = min(all.slots+here.slots, math.MaxInt32), all.explicit || here.explicit
+		if here.maxSlots > 0 && (all.maxSlots == 0 || here.maxSlots < all.maxSlots) {
+			all.maxSlots = here.maxSlots
 		}
-		if all.most > 0 && all.slots > all.most {
+		if all.maxSlots > 0 && all.slots > all.maxSlots {
 			return nil, message.Errorf(message.InvalidArgument, "%s:%d: host %s has %d slots, more than its max_slots=%d; raise max_slots or lower slots",
-				name, n, host, all.slots, all.most)
+				name, n, host, all.slots, all.maxSlots)
 		}
 		h := &hosts[at[key]]
-		h.Slots, h.Most = all.slots, all.most
-		if !all.given && all.most > 0 {
-			h.Slots = all.most
+		h.Slots, h.Most = all.slots, all.maxSlots
+		if !all.explicit && all.maxSlots > 0 {
+			h.Slots = all.maxSlots
 		}
 	}
 	if err := lines.Err(); errors.Is(err, bufio.ErrTooLong) {
@@ -118,7 +118,7 @@ func longHostLine(name string, line int) error {
 }
 
 // anyLine splits at line ends of every system: "\n", "\r\n" and "\r".
-func anyLine(data []byte, last bool) (advance int, token []byte, err error) {
+func scanAnyLine(data []byte, last bool) (advance int, token []byte, err error) {
 	i := bytes.IndexAny(data, "\r\n")
 	switch {
 	case i < 0 && last && len(data) > 0:
@@ -132,7 +132,7 @@ func anyLine(data []byte, last bool) (advance int, token []byte, err error) {
 }
 
 // parseHost reads a line; the host's name is empty where the line holds none.
-func parseHost(line string) (name string, r room, err error) {
+func parseHost(line string) (name string, r hostSlots, err error) {
 	line, _, _ = strings.Cut(line, "#")
 	words := strings.Fields(strings.ReplaceAll(line, "=", " = "))
 	if len(words) == 0 {
@@ -147,7 +147,7 @@ func parseHost(line string) (name string, r room, err error) {
 		if r.slots, err = parseCount("slots", count); err != nil {
 			return "", r, err
 		}
-		r.given = true
+		r.explicit = true
 	}
 	for rest := words[1:]; len(rest) > 0; rest = rest[3:] {
 		key := rest[0]
@@ -158,7 +158,7 @@ func parseHost(line string) (name string, r room, err error) {
 		if len(rest) < 3 || rest[1] != "=" {
 			return "", r, fmt.Errorf("%s requires a number, as in %s=4", key, key)
 		}
-		if key == "slots" && r.given || key == "max_slots" && r.most > 0 {
+		if key == "slots" && r.explicit || key == "max_slots" && r.maxSlots > 0 {
 			return "", r, fmt.Errorf("%s is specified twice", key)
 		}
 		n, err := parseCount(key, rest[2])
@@ -166,9 +166,9 @@ func parseHost(line string) (name string, r room, err error) {
 			return "", r, err
 		}
 		if key == "slots" {
-			r.slots, r.given = n, true
+			r.slots, r.explicit = n, true
 		} else {
-			r.most = n
+			r.maxSlots = n
 		}
 	}
 	return name, r, nil
@@ -225,7 +225,7 @@ func Assign(hosts []Host, n int) ([]string, error) {
 }
 
 // machine is the same for all names of this machine, and for all spellings of another's.
-func machine(host string) string {
+func machineKey(host string) string {
 	if isLocal(host) {
 		return localHost
 	}
@@ -240,30 +240,30 @@ func isLocal(host string) bool {
 	if a, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil {
 		return localhost.Address(a)
 	}
-	return fullName(host)
+	return isLocalFQDN(host)
 }
 
 // lookupPatience is how long a name server may take to say whose a name is.
-const lookupPatience = 2 * time.Second
+const localNameTimeout = 2 * time.Second
 
 // fullNames has what was found out about names, so that a name server is asked once.
-var fullNames sync.Map
+var localFQDNs sync.Map
 
 // fullName says whether a host is this machine's own name with a domain that only a name server knows. No other names
 // are looked up.
-func fullName(host string) bool {
+func isLocalFQDN(host string) bool {
 	short, _, dotted := strings.Cut(host, ".")
 	if !dotted || !localhost.Name(short) || short == localHost {
 		return false
 	}
-	if known, ok := fullNames.Load(host); ok {
+	if known, ok := localFQDNs.Load(host); ok {
 		return known.(bool)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), lookupPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), localNameTimeout)
 	defer cancel()
 	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	own := err == nil && len(all) > 0 && !slices.ContainsFunc(all, func(a netip.Addr) bool { return !localhost.Address(a) })
-	fullNames.Store(host, own)
+	localFQDNs.Store(host, own)
 	return own
 }
 

@@ -69,10 +69,10 @@ func TestParseHostfileRefuses(t *testing.T) {
 			t.Errorf("%q was taken as %v", in, got)
 			continue
 		}
-		refused(t, err, message.InvalidArgument, words...)
+		wantError(t, err, message.InvalidArgument, words...)
 	}
 	_, err := ReadHostfile("/nonexistent/hosts")
-	refused(t, err, message.InvalidArgument, "/nonexistent/hosts")
+	wantError(t, err, message.InvalidArgument, "/nonexistent/hosts")
 }
 
 func TestAssign(t *testing.T) {
@@ -81,10 +81,10 @@ func TestAssign(t *testing.T) {
 		t.Errorf("%v, %v", got, err)
 	}
 	_, err := Assign(hosts, 7)
-	refused(t, err, message.InvalidArgument, "7 nodes", "6 slots")
+	wantError(t, err, message.InvalidArgument, "7 nodes", "6 slots")
 	for _, n := range []int{0, -1, message.MaxNodes + 1, 1 << 40} {
 		_, err := Assign(LocalHosts(), n)
-		refused(t, err, message.InvalidArgument, "1 to 1024")
+		wantError(t, err, message.InvalidArgument, "1 to 1024")
 	}
 }
 
@@ -117,7 +117,7 @@ func FuzzParseHostfile(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		hosts, err := ParseHostfile("hosts", strings.NewReader(s))
 		if err != nil {
-			refused(t, err, message.InvalidArgument)
+			wantError(t, err, message.InvalidArgument)
 			return
 		}
 		seen := map[string]bool{}

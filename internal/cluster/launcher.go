@@ -20,37 +20,37 @@ import (
 // Launcher is a running cluster, as its launcher sees it. Its methods may be called at any time and by
 // anybody.
 type Launcher struct {
-	cfg     Config
-	store   *store
-	desk    *desk
-	allHere bool // every host is this machine
+	cfg      Config
+	store    *store
+	requests *requestTable
+	allLocal bool // every host is this machine
 	// advertised is how others reach this machine, if Config.Listen has the nodes listen on all of its interfaces.
 	advertised string
 
-	mu        sync.Mutex
-	kept      kept
-	faults    fault.Set
-	leaving   map[message.NodeID]*removal // by id
-	turn      uint64                      // counts the changes of faults
-	nodes     []*member                   // in the order of their ids, of which some may be missing
-	agents    map[string]*agent           // by host
-	homes     map[string]string           // by host: where its nodes' directories are
-	stored    map[string][]message.NodeID // by host: the nodes whose files it had when its host agent started
-	called    map[string]string           // by host: the name or address by which other hosts reach it, where the hostfile does not say it
-	chronicle chronicle
-	monkey    *monkey       // the last one; nil if there was none
-	changed   chan struct{} // closed and renewed with each change of what mu guards
-	closing   bool
+	mu            sync.Mutex
+	state         clusterState
+	faults        fault.Set
+	leaving       map[message.NodeID]*removal // by id
+	faultVersion  uint64                      // counts the changes of faults
+	nodes         []*member                   // in the order of their ids, of which some may be missing
+	agents        map[string]*agentConn       // by host
+	homes         map[string]string           // by host: where its nodes' directories are
+	stored        map[string][]message.NodeID // by host: the nodes whose files it had when its host agent started
+	hostAddresses map[string]string           // by host: the name or address by which other hosts reach it, where the hostfile does not say it
+	events        eventLog
+	monkey        *monkey       // the last one; nil if there was none
+	changed       chan struct{} // closed and renewed with each change of what mu guards
+	closing       bool
 
-	peersMu  sync.Mutex // held while peers are sent: a later list is sent later
-	onPeers  func([]message.Node)
-	hireMu   sync.Mutex     // held while a command hires a warden
-	growMu   sync.Mutex     // held while a node is added
-	tasks    sync.WaitGroup // orders that nobody waits for
-	stopping context.Context
-	stop     context.CancelFunc
-	closed   sync.Once
-	closeErr error
+	peersMu      sync.Mutex // held while peers are sent: a later list is sent later
+	onPeers      func([]message.Node)
+	agentStartMu sync.Mutex     // held while a command hires a warden
+	addNodeMu    sync.Mutex     // held while a node is added
+	tasks        sync.WaitGroup // orders that nobody waits for
+	stopping     context.Context
+	stop         context.CancelFunc
+	closed       sync.Once
+	closeErr     error
 }
 
 // Start launches a cluster and returns when all its nodes are ready. A node of a kept cluster whose
@@ -64,16 +64,16 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.lost != "" {
-		cfg.Notice(fmt.Sprintf("%s in %s %s; using a node's backup copy instead", clusterFile, s.dir, s.lost))
+	if s.problem != "" {
+		cfg.Notice(fmt.Sprintf("%s in %s %s; using a node's backup copy instead", clusterFile, s.dir, s.problem))
 	}
-	l := &Launcher{cfg: cfg, store: s, desk: newDesk(), agents: map[string]*agent{}, homes: map[string]string{}, stored: map[string][]message.NodeID{}, called: map[string]string{}, leaving: map[message.NodeID]*removal{}, changed: make(chan struct{})}
+	l := &Launcher{cfg: cfg, store: s, requests: newRequestTable(), agents: map[string]*agentConn{}, homes: map[string]string{}, stored: map[string][]message.NodeID{}, hostAddresses: map[string]string{}, leaving: map[message.NodeID]*removal{}, changed: make(chan struct{})}
 	l.stopping, l.stop = context.WithCancel(context.Background())
 	sent := found != nil
 	defer func() {
 		if err != nil {
 			if !sent {
-				s.forget() // no node has written anything: the next start may ask for something else
+				s.removeClusterFile() // no node has written anything: the next start may ask for something else
 			}
 			_ = l.Close()
 		}
@@ -86,38 +86,38 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 	if err := l.plan(ctx, found); err != nil {
 		return nil, err
 	}
-	if err := s.save(&l.kept); err != nil {
+	if err := s.save(&l.state); err != nil {
 		return nil, err
 	}
-	if err := l.hireAll(ctx, l.hosts()); err != nil {
+	if err := l.startAgents(ctx, l.hosts()); err != nil {
 		return nil, err
 	}
-	if err := l.placeAll(ctx); err != nil {
+	if err := l.resolveAddresses(ctx); err != nil {
 		return nil, err
 	}
-	if err := l.freePorts(); err != nil {
+	if err := l.checkPortsFree(); err != nil {
 		return nil, err
 	}
 	if err := l.startAll(ctx); err != nil {
 		return nil, err
 	}
-	if err := l.awaitAll(ctx, Listening, nil, func(m *member) bool { return m.heard }); err != nil {
+	if err := l.awaitAll(ctx, Listening, nil, func(m *member) bool { return m.listening }); err != nil {
 		return nil, err
 	}
-	if err := l.meet(ctx, ""); err != nil {
+	if err := l.checkConnectivity(ctx, ""); err != nil {
 		return nil, err
 	}
 	sent = true
 	l.sendPeers()
-	if err := l.awaitAll(ctx, Ready, l.without, func(m *member) bool { return m.state == Alive }); err != nil {
+	if err := l.awaitAll(ctx, Ready, l.handleStalledStart, func(m *member) bool { return m.state == Alive }); err != nil {
 		return nil, err
 	}
 	l.tasks.Go(l.expire)
-	if err := l.form(); err != nil {
+	if err := l.markFormed(); err != nil {
 		return nil, err
 	}
-	l.openChronicle()
-	l.drainOn()
+	l.openEventLog()
+	l.resumeRemovals()
 	if cfg.Restart {
 		l.tasks.Go(l.supervise)
 	}
@@ -125,8 +125,8 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 }
 
 // plan settles who is where.
-func (l *Launcher) plan(ctx context.Context, found *kept) error {
-	settings, err := l.cfg.settle(found)
+func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
+	settings, err := l.cfg.resolveSettings(found)
 	if err != nil {
 		return err
 	}
@@ -137,25 +137,25 @@ func (l *Launcher) plan(ctx context.Context, found *kept) error {
 	// A machine with several names in the hostfile is one all the same: copies are spread by these names.
 	first := map[string]string{}
 	for i, host := range hosts {
-		if _, ok := first[machine(host)]; !ok {
-			first[machine(host)] = host
+		if _, ok := first[machineKey(host)]; !ok {
+			first[machineKey(host)] = host
 		}
-		hosts[i] = first[machine(host)]
+		hosts[i] = first[machineKey(host)]
 	}
-	l.kept = kept{Settings: settings, Hosts: hosts, Incarnations: make([]uint64, settings.Nodes)}
+	l.state = clusterState{Settings: settings, Hosts: hosts, Incarnations: make([]uint64, settings.Nodes)}
 	if found != nil {
-		l.kept.Hosts = found.Hosts // the first directory is computed from them at each start
-		l.kept.Made = found.Made
-		l.kept.Formed, l.kept.Incarnations, l.kept.Lost = found.Formed, found.Incarnations, found.Lost
-		l.kept.Added, l.kept.Leaving, l.kept.Gone = found.Added, found.Leaving, found.Gone
+		l.state.Hosts = found.Hosts // the first directory is computed from them at each start
+		l.state.Made = found.Made
+		l.state.Formed, l.state.Incarnations, l.state.Lost = found.Formed, found.Incarnations, found.Lost
+		l.state.Added, l.state.Leaving, l.state.Gone = found.Added, found.Leaving, found.Gone
 	}
 	located, err := l.locate(ctx, hosts)
 	if err != nil {
 		return err
 	}
-	ids := l.kept.ids()
-	l.allHere = !slices.ContainsFunc(ids, func(id message.NodeID) bool { return !isLocal(located[id]) })
-	if l.advertised, err = l.cfg.listenOn(ctx, l.allHere); err != nil {
+	ids := l.state.ids()
+	l.allLocal = !slices.ContainsFunc(ids, func(id message.NodeID) bool { return !isLocal(located[id]) })
+	if l.advertised, err = l.cfg.listenOn(ctx, l.allLocal); err != nil {
 		return err
 	}
 	l.mu.Lock() // locate may have started host agents
@@ -166,10 +166,10 @@ func (l *Launcher) plan(ctx context.Context, found *kept) error {
 		if home := l.homes[host]; home != "" {
 			m.dir = filepath.Join(home, "node-"+id.String())
 		}
-		if m.listen, m.httpListen, err = l.cfg.addresses(m.id, host, l.allHere); err != nil {
+		if m.listen, m.httpListen, err = l.cfg.addresses(m.id, host, l.allLocal); err != nil {
 			return err
 		}
-		if err := l.cfg.guarded(m.listen, m.httpListen); err != nil {
+		if err := l.cfg.checkExposure(m.listen, m.httpListen); err != nil {
 			return err
 		}
 		l.nodes = append(l.nodes, m)
@@ -178,7 +178,7 @@ func (l *Launcher) plan(ctx context.Context, found *kept) error {
 }
 
 // freePorts finds out early, and says plainly, when a fixed port of this machine is taken.
-func (l *Launcher) freePorts() error {
+func (l *Launcher) checkPortsFree() error {
 	taken := map[string]message.NodeID{}
 	for _, m := range l.nodes {
 		if !isLocal(m.host) {
@@ -203,12 +203,12 @@ func (l *Launcher) freePorts() error {
 }
 
 // hireAll starts the host agents of several hosts concurrently.
-func (l *Launcher) hireAll(ctx context.Context, hosts []string) error {
+func (l *Launcher) startAgents(ctx context.Context, hosts []string) error {
 	hosts = slices.Compact(slices.Sorted(slices.Values(hosts)))
 	errs := make(chan error, len(hosts))
 	for _, host := range hosts {
 		go func() {
-			_, err := l.agent(ctx, host)
+			_, err := l.ensureAgent(ctx, host)
 			errs <- err
 		}()
 	}
@@ -224,17 +224,17 @@ func (l *Launcher) hireAll(ctx context.Context, hosts []string) error {
 }
 
 // agent is the warden of a host, hired now if there is none.
-func (l *Launcher) agent(ctx context.Context, host string) (*agent, error) {
+func (l *Launcher) ensureAgent(ctx context.Context, host string) (*agentConn, error) {
 	l.mu.Lock()
 	a, closing, home := l.agents[host], l.closing, l.homes[host]
 	l.mu.Unlock()
 	if a != nil || closing {
-		return a, l.open(closing)
+		return a, l.errIfClosing(closing)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(l.stopping, cancel)()
-	a, err := hire(ctx, &l.cfg, host, l.event, l.lost)
+	a, err := startAgent(ctx, &l.cfg, host, l.handleReport, l.handleAgentExit)
 	if err != nil {
 		return nil, err
 	}
@@ -242,13 +242,13 @@ func (l *Launcher) agent(ctx context.Context, host string) (*agent, error) {
 	if temp {
 		dir = home // of the warden before, whose nodes' files may still be there
 	}
-	r, err := a.ask(ctx, order{Do: doHome, Dir: dir, Temp: temp, Host: host, Cluster: l.kept.Settings.Cluster, Copy: l.copy()})
+	r, err := a.call(ctx, agentRequest{Do: opHome, Dir: dir, Temp: temp, Host: host, Cluster: l.state.Settings.Cluster, Copy: l.stateCopy()})
 	if err != nil {
-		a.fire()
+		a.disconnect()
 		return nil, fmt.Errorf("host %s: %w", host, err)
 	}
 	if r.Warning != "" {
-		l.cfg.Notice(fmt.Sprintf("warning: on host %s, %s", spoken(host), r.Warning))
+		l.cfg.Notice(fmt.Sprintf("warning: on host %s, %s", displayHost(host), r.Warning))
 	}
 	l.mu.Lock()
 	if closing = l.closing; !closing {
@@ -261,18 +261,18 @@ func (l *Launcher) agent(ctx context.Context, host string) (*agent, error) {
 	}
 	l.mu.Unlock()
 	if closing {
-		_ = a.dismiss()
+		_ = a.stop()
 	}
 	select {
-	case <-a.gone: // perhaps before it was in the books
-		l.lost(a)
+	case <-a.exited: // perhaps before it was in the books
+		l.handleAgentExit(a)
 	default:
 	}
-	return a, l.open(closing)
+	return a, l.errIfClosing(closing)
 }
 
 // open refuses what comes after Close.
-func (l *Launcher) open(closing bool) error {
+func (l *Launcher) errIfClosing(closing bool) error {
 	if closing {
 		return message.Errorf(message.Canceled, "the cluster is shutting down")
 	}
@@ -303,16 +303,16 @@ func (l *Launcher) startAll(ctx context.Context) error {
 // startFirst starts a node with the cluster. What went wrong is found by awaitAll, as its state.
 func (l *Launcher) startFirst(ctx context.Context, m *member) {
 	l.mu.Lock()
-	if slices.Contains(l.kept.Lost, m.id) {
+	if slices.Contains(l.state.Lost, m.id) {
 		m.failure = message.Errorf(message.Corrupt, "node %s lost its files; run `revive %s` to restart it", m.id, m.id)
 		m.reason = m.failure.Error()
 		l.mu.Unlock()
 		return
 	}
-	m.begin()
-	m.awaited++
+	m.beginRun()
+	m.waiters++
 	l.mu.Unlock()
-	_ = l.launch(ctx, m, m.listen, m.httpListen, l.kept.formed(m.id))
+	_ = l.launch(ctx, m, m.listen, m.httpListen, l.state.formed(m.id))
 }
 
 // awaitAll waits until each node that lives has come as far as reached says. When no further node does so for too long,
@@ -330,7 +330,7 @@ func (l *Launcher) awaitAll(ctx context.Context, stage string, stuck func(done m
 				continue
 			}
 			if m.state == Dead {
-				if err := l.tolerable(m); err != nil {
+				if err := l.startupError(m); err != nil {
 					l.mu.Unlock()
 					return err
 				}
@@ -369,14 +369,14 @@ func (l *Launcher) awaitAll(ctx context.Context, stage string, stuck func(done m
 				return stuck(done)
 			}
 		case <-ctx.Done():
-			return l.late(ctx, stage, done)
+			return l.interruptedStartError(ctx, stage, done)
 		}
 	}
 }
 
 // without lets a cluster that has run before go on without the nodes that are not ready: what they lack may be a majority of
 // the directory, which no waiting brings. A new cluster has nothing to lose and is given up.
-func (l *Launcher) without(done map[message.NodeID]bool) error {
+func (l *Launcher) handleStalledStart(done map[message.NodeID]bool) error {
 	var missing []string
 	l.mu.Lock()
 	for _, m := range l.nodes {
@@ -384,10 +384,10 @@ func (l *Launcher) without(done map[message.NodeID]bool) error {
 			missing = append(missing, fmt.Sprintf("node %s on host %s", m.id, m.host))
 		}
 	}
-	formed := l.kept.Formed
+	formed := l.state.Formed
 	l.mu.Unlock()
-	names := strings.Join(missing[:min(len(missing), mostNamed)], ", ")
-	if more := len(missing) - mostNamed; more > 0 {
+	names := strings.Join(missing[:min(len(missing), maxNamedNodes)], ", ")
+	if more := len(missing) - maxNamedNodes; more > 0 {
 		names += fmt.Sprintf(" and %d more", more)
 	}
 	if formed {
@@ -398,13 +398,13 @@ func (l *Launcher) without(done map[message.NodeID]bool) error {
 }
 
 // mostNamed is how many nodes a message names.
-const mostNamed = 8
+const maxNamedNodes = 8
 
 // late says which nodes kept a start waiting.
-func (l *Launcher) late(ctx context.Context, stage string, done map[message.NodeID]bool) error {
+func (l *Launcher) interruptedStartError(ctx context.Context, stage string, done map[message.NodeID]bool) error {
 	var missing []string
 	for _, m := range l.nodes {
-		if !done[m.id] && len(missing) < mostNamed {
+		if !done[m.id] && len(missing) < maxNamedNodes {
 			missing = append(missing, m.id.String())
 		}
 	}
@@ -417,8 +417,8 @@ func (l *Launcher) late(ctx context.Context, stage string, done map[message.Node
 
 // tolerable is the error for a node that died while the cluster started, nil where the others go on
 // without it. l.mu is held.
-func (l *Launcher) tolerable(m *member) error {
-	if l.kept.Formed && message.CodeOf(m.failure) == message.Corrupt || slices.Contains(l.kept.Leaving, m.id) {
+func (l *Launcher) startupError(m *member) error {
+	if l.state.Formed && message.CodeOf(m.failure) == message.Corrupt || slices.Contains(l.state.Leaving, m.id) {
 		return nil
 	}
 	code := message.Unavailable
@@ -429,24 +429,24 @@ func (l *Launcher) tolerable(m *member) error {
 }
 
 // form remembers that the cluster has run: from now on, missing files are a loss.
-func (l *Launcher) form() error {
+func (l *Launcher) markFormed() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, m := range l.nodes {
-		m.awaited--
-		if a := l.kept.late(m.id); a != nil && m.state == Alive {
+		m.waiters--
+		if a := l.state.findAdded(m.id); a != nil && m.state == Alive {
 			a.Formed = true
 		}
 	}
-	l.kept.Formed = true
+	l.state.Formed = true
 	return l.save()
 }
 
 // Settings are what the cluster was made with.
-func (l *Launcher) Settings() message.Settings { return l.kept.made() }
+func (l *Launcher) Settings() message.Settings { return l.state.initialSettings() }
 
 // Hosts are the hosts of the nodes that the cluster was made with, by id.
-func (l *Launcher) Hosts() []string { return slices.Clone(l.kept.Hosts) }
+func (l *Launcher) Hosts() []string { return slices.Clone(l.state.Hosts) }
 
 // Close stops every node, removes what is temporary and gives the directory back. It waits for all of
 // that; when it returns, no process of the cluster is left.
@@ -458,18 +458,18 @@ func (l *Launcher) Close() error {
 func (l *Launcher) close() error {
 	l.mu.Lock()
 	l.closing = true
-	agents := make([]*agent, 0, len(l.agents))
+	agents := make([]*agentConn, 0, len(l.agents))
 	for _, a := range l.agents {
 		agents = append(agents, a)
 	}
 	l.mu.Unlock()
 	l.stop()
-	l.hireMu.Lock() // a warden that is being hired is dismissed by its hirer
-	defer l.hireMu.Unlock()
+	l.agentStartMu.Lock() // a warden that is being hired is dismissed by its hirer
+	defer l.agentStartMu.Unlock()
 	unmapAll(agents)
 	errs := make(chan error, len(agents))
 	for _, a := range agents {
-		go func() { errs <- a.dismiss() }()
+		go func() { errs <- a.stop() }()
 	}
 	var all error
 	for range agents {

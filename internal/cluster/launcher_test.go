@@ -42,12 +42,12 @@ func peersOf(dir string) (p Peers) {
 }
 
 func TestFiveNodes(t *testing.T) {
-	tmp := play(t)
+	tmp := setUpProcesses(t)
 	var seen []string
 	var told [][]message.Node
 	l := start(t, Config{Nodes: 5, Progress: func(p Progress) { seen = append(seen, p.String()) }})
 	l.OnPeers(func(p []message.Node) { told = append(told, p) })
-	ctx := within(t)
+	ctx := testContext(t)
 	if want := []string{"hosts 1/1", "started 1/5", "listening 1/5", "listening 5/5", "ready 5/5"}; !containsInOrder(seen, want) {
 		t.Errorf("progress %v lacks some of %v", seen, want)
 	}
@@ -61,7 +61,7 @@ func TestFiveNodes(t *testing.T) {
 	if len(ports) != 10 {
 		t.Errorf("10 ports, but they are %v", ports)
 	}
-	home := left(t, tmp)[0]
+	home := tempClusterDirs(t, tmp)[0]
 	c := nodeConfig(t, filepath.Join(home, "node-3"))
 	if c.ID != 3 || c.Join || !c.Temporary || c.Settings.Nodes != 5 || c.Settings.Companies != 5 || len(c.Settings.Cluster) != 16 || len(c.Hosts) != 5 {
 		t.Errorf("%+v", c)
@@ -74,9 +74,9 @@ func TestFiveNodes(t *testing.T) {
 	if s := state(l, 3); running(before.Pid) || s.State != Dead || s.Pid != 0 || s.Reason != "killed" {
 		t.Errorf("after the kill: %+v", s)
 	}
-	refused(t, l.Kill(ctx, 3), message.AlreadyDead, "node 3")
-	refused(t, l.Pause(ctx, 3), message.AlreadyDead, "revive 3")
-	refused(t, l.Resume(ctx, 3), message.AlreadyDead, "revive 3")
+	wantError(t, l.Kill(ctx, 3), message.AlreadyDead, "node 3")
+	wantError(t, l.Pause(ctx, 3), message.AlreadyDead, "revive 3")
+	wantError(t, l.Resume(ctx, 3), message.AlreadyDead, "revive 3")
 	var steps []string
 	if err := l.Revive(ctx, 3, false, func(s string) { steps = append(steps, s) }); err != nil {
 		t.Fatal(err)
@@ -87,9 +87,9 @@ func TestFiveNodes(t *testing.T) {
 	if len(steps) != 2 || len(told) != 2 {
 		t.Errorf("steps %v, peers told %d times; want 2 and 2", steps, len(told))
 	}
-	refused(t, l.Revive(ctx, 3, false, nil), message.AlreadyAlive, "node 3")
+	wantError(t, l.Revive(ctx, 3, false, nil), message.AlreadyAlive, "node 3")
 	for _, err := range []error{l.Kill(ctx, 5), l.Revive(ctx, 5, true, nil), l.Pause(ctx, message.NoNode), l.Resume(ctx, 1000)} {
-		refused(t, err, message.NoSuchNode, "0 to 4")
+		wantError(t, err, message.NoSuchNode, "0 to 4")
 	}
 }
 
@@ -103,9 +103,9 @@ func containsInOrder(all, want []string) bool {
 }
 
 func TestPause(t *testing.T) {
-	play(t)
+	setUpProcesses(t)
 	l := start(t, Config{Nodes: 3})
-	ctx := within(t)
+	ctx := testContext(t)
 	pid := state(l, 1).Pid
 	stopped := func() bool { // every thread
 		tasks, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
@@ -118,15 +118,15 @@ func TestPause(t *testing.T) {
 		}
 		return err == nil && len(tasks) > 0
 	}
-	refused(t, l.Resume(ctx, 1), message.AlreadyAlive, "not paused")
+	wantError(t, l.Resume(ctx, 1), message.AlreadyAlive, "not paused")
 	if err := l.Pause(ctx, 1); err != nil || state(l, 1).State != Paused {
 		t.Fatal(err, state(l, 1))
 	}
 	if !stopped() {
 		t.Error("paused, and a thread still runs")
 	}
-	refused(t, l.Pause(ctx, 1), message.InvalidArgument, "already paused")
-	refused(t, l.Revive(ctx, 1, false, nil), message.InvalidArgument, "resume 1")
+	wantError(t, l.Pause(ctx, 1), message.InvalidArgument, "already paused")
+	wantError(t, l.Revive(ctx, 1, false, nil), message.InvalidArgument, "resume 1")
 	if err := l.Resume(ctx, 1); err != nil || state(l, 1).State != Alive {
 		t.Fatal(err, state(l, 1))
 	}
@@ -151,9 +151,9 @@ func TestPause(t *testing.T) {
 }
 
 func TestTheLastNodeIsNotKilled(t *testing.T) {
-	play(t)
+	setUpProcesses(t)
 	l := start(t, Config{Nodes: 4})
-	ctx := within(t)
+	ctx := testContext(t)
 	results := make(chan error, 4)
 	var all sync.WaitGroup
 	for id := range message.NodeID(4) {
@@ -164,7 +164,7 @@ func TestTheLastNodeIsNotKilled(t *testing.T) {
 	for range 4 {
 		if err := <-results; err != nil {
 			failed++
-			refused(t, err, message.InvalidArgument, "the last running node", "exit")
+			wantError(t, err, message.InvalidArgument, "the last running node", "exit")
 		}
 	}
 	if failed != 1 || len(pidsOf(l)) != 1 {
@@ -173,7 +173,7 @@ func TestTheLastNodeIsNotKilled(t *testing.T) {
 }
 
 func TestWipe(t *testing.T) {
-	play(t)
+	setUpProcesses(t)
 	data := filepath.Join(t.TempDir(), "data")
 	broken := true
 	var told []uint64
@@ -185,12 +185,12 @@ func TestWipe(t *testing.T) {
 		return nil
 	}}
 	l := start(t, c)
-	ctx := within(t)
-	refused(t, l.Revive(ctx, 2, true, nil), message.AlreadyAlive)
+	ctx := testContext(t)
+	wantError(t, l.Revive(ctx, 2, true, nil), message.AlreadyAlive)
 	if err := l.Kill(ctx, 2); err != nil {
 		t.Fatal(err)
 	}
-	refused(t, l.Revive(ctx, 2, true, nil), message.Unavailable, "no leader")
+	wantError(t, l.Revive(ctx, 2, true, nil), message.Unavailable, "no leader")
 	if s := state(l, 2); s.State != Dead || s.Incarnation != 1 {
 		t.Errorf("CLUSTER4: %+v", s)
 	}
@@ -230,46 +230,46 @@ func TestWipe(t *testing.T) {
 	})
 }
 
-func TestUnexpectedEnd(t *testing.T) {
-	tmp := play(t)
+func TestUnexpectedNodeExit(t *testing.T) {
+	tmp := setUpProcesses(t)
 	notices := make(chan string, 10)
 	l := start(t, Config{Nodes: 3, Notice: func(s string) { notices <- s }})
-	ctx := within(t)
+	ctx := testContext(t)
 	if err := syscall.Kill(state(l, 1).Pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	if s := <-notices; !strings.Contains(s, "node 1") || !strings.Contains(s, "killed") {
 		t.Errorf("notice %q", s)
 	}
-	dir := filepath.Join(left(t, tmp)[0], "node-1")
+	dir := filepath.Join(tempClusterDirs(t, tmp)[0], "node-1")
 	if err := os.WriteFile(filepath.Join(dir, "crash"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	refused(t, l.Revive(ctx, 1, false, nil), message.Unavailable, "node 1", "exit status 7", "something burst")
+	wantError(t, l.Revive(ctx, 1, false, nil), message.Unavailable, "node 1", "exit status 7", "something burst")
 	if err := os.Rename(filepath.Join(dir, "crash"), filepath.Join(dir, "corrupt")); err != nil {
 		t.Fatal(err)
 	}
-	refused(t, l.Revive(ctx, 1, false, nil), message.Corrupt, "node 1", "were altered")
+	wantError(t, l.Revive(ctx, 1, false, nil), message.Corrupt, "node 1", "were altered")
 	if s := state(l, 1); s.State != Dead || !strings.Contains(s.Reason, "were altered") {
 		t.Errorf("%+v", s)
 	}
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
-	refused(t, l.Revive(ctx, 1, false, nil), message.Corrupt, "are missing", "revive 1 --wipe")
+	wantError(t, l.Revive(ctx, 1, false, nil), message.Corrupt, "are missing", "revive 1 --wipe")
 	if err := l.Revive(ctx, 1, true, nil); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestReviveIsGivenUpAndKilled(t *testing.T) {
-	tmp := play(t)
+func TestReviveCanceledOrKilled(t *testing.T) {
+	tmp := setUpProcesses(t)
 	l := start(t, Config{Nodes: 3})
-	ctx := within(t)
+	ctx := testContext(t)
 	if err := l.Kill(ctx, 1); err != nil {
 		t.Fatal(err)
 	}
-	slow := filepath.Join(left(t, tmp)[0], "node-1", "slow")
+	slow := filepath.Join(tempClusterDirs(t, tmp)[0], "node-1", "slow")
 	if err := os.WriteFile(slow, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -277,10 +277,10 @@ func TestReviveIsGivenUpAndKilled(t *testing.T) {
 	result := make(chan error, 1)
 	go func() { result <- l.Revive(short, 1, false, nil) }()
 	eventually(t, "the node listens again", func() bool { s := state(l, 1); return s.State == Starting && s.Pid != 0 })
-	refused(t, l.Pause(ctx, 1), message.InvalidArgument, "still starting")
-	refused(t, l.Revive(ctx, 1, false, nil), message.AlreadyAlive, "starting")
+	wantError(t, l.Pause(ctx, 1), message.InvalidArgument, "still starting")
+	wantError(t, l.Revive(ctx, 1, false, nil), message.AlreadyAlive, "starting")
 	cancel()
-	refused(t, <-result, message.Canceled, "node 1", "still starting")
+	wantError(t, <-result, message.Canceled, "node 1", "still starting")
 	go func() { result <- l.Kill(ctx, 1) }()
 	if err := <-result; err != nil || state(l, 1).State != Dead {
 		t.Fatal(err, state(l, 1))
@@ -290,17 +290,17 @@ func TestReviveIsGivenUpAndKilled(t *testing.T) {
 	if err := l.Kill(ctx, 1); err != nil {
 		t.Fatal(err)
 	}
-	refused(t, <-result, message.Unavailable, "node 1", "killed")
+	wantError(t, <-result, message.Unavailable, "node 1", "killed")
 }
 
-func TestCloseEndsWhatWaits(t *testing.T) {
-	tmp := play(t)
+func TestCloseInterruptsRevive(t *testing.T) {
+	tmp := setUpProcesses(t)
 	l := start(t, Config{Nodes: 2})
-	ctx := within(t)
+	ctx := testContext(t)
 	if err := l.Kill(ctx, 1); err != nil {
 		t.Fatal(err)
 	}
-	home := left(t, tmp)[0]
+	home := tempClusterDirs(t, tmp)[0]
 	for _, name := range []string{"slow", "stubborn"} {
 		if err := os.WriteFile(filepath.Join(home, "node-1", name), nil, 0o600); err != nil {
 			t.Fatal(err)
@@ -316,10 +316,10 @@ func TestCloseEndsWhatWaits(t *testing.T) {
 	if err := <-result; err == nil {
 		t.Error("the revive succeeded in a cluster that was stopped")
 	}
-	if slices.ContainsFunc(pids, running) || len(left(t, tmp)) > 0 {
-		t.Errorf("CLUSTER1: of %v some run, or %v is left", pids, left(t, tmp))
+	if slices.ContainsFunc(pids, running) || len(tempClusterDirs(t, tmp)) > 0 {
+		t.Errorf("CLUSTER1: of %v some run, or %v is left", pids, tempClusterDirs(t, tmp))
 	}
-	refused(t, l.Revive(ctx, 1, false, nil), message.Canceled, "shutting down")
+	wantError(t, l.Revive(ctx, 1, false, nil), message.Canceled, "shutting down")
 }
 
 // freePorts finds neighbouring free ports, below those that the kernel gives to others meanwhile.
@@ -344,25 +344,25 @@ func freePorts(t *testing.T, n int) int {
 }
 
 func TestPorts(t *testing.T) {
-	play(t)
+	setUpProcesses(t)
 	data := filepath.Join(t.TempDir(), "data")
 	port := freePorts(t, 6) + 1
 	taken, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = Start(within(t), Config{Nodes: 3, Port: port - 1, Data: data})
-	refused(t, err, message.InvalidArgument, "node 1", strconv.Itoa(port), "in use")
-	_, err = Start(within(t), Config{Nodes: 3, HTTP: taken.Addr().String(), Data: data})
-	refused(t, err, message.InvalidArgument, "node 0", strconv.Itoa(port), "in use")
+	_, err = Start(testContext(t), Config{Nodes: 3, Port: port - 1, Data: data})
+	wantError(t, err, message.InvalidArgument, "node 1", strconv.Itoa(port), "in use")
+	_, err = Start(testContext(t), Config{Nodes: 3, HTTP: taken.Addr().String(), Data: data})
+	wantError(t, err, message.InvalidArgument, "node 0", strconv.Itoa(port), "in use")
 	_ = taken.Close()
-	_, err = Start(within(t), Config{Nodes: 3, Port: port, HTTP: fmt.Sprintf("127.0.0.1:%d", port+2)})
-	refused(t, err, message.InvalidArgument, "nodes 0 and 2", "do not overlap")
-	_, err = Start(within(t), Config{Nodes: 3, Port: 65534})
-	refused(t, err, message.InvalidArgument, "65536")
+	_, err = Start(testContext(t), Config{Nodes: 3, Port: port, HTTP: fmt.Sprintf("127.0.0.1:%d", port+2)})
+	wantError(t, err, message.InvalidArgument, "nodes 0 and 2", "do not overlap")
+	_, err = Start(testContext(t), Config{Nodes: 3, Port: 65534})
+	wantError(t, err, message.InvalidArgument, "65536")
 	for _, address := range []string{"x", "127.0.0.1", "127.0.0.1:x", "127.0.0.1:70000"} {
-		_, err = Start(within(t), Config{Nodes: 3, HTTP: address})
-		refused(t, err, message.InvalidArgument, address)
+		_, err = Start(testContext(t), Config{Nodes: 3, HTTP: address})
+		wantError(t, err, message.InvalidArgument, address)
 	}
 
 	// What a refused start was asked for binds nobody.
@@ -370,7 +370,7 @@ func TestPorts(t *testing.T) {
 	if s := state(l, 0); s.Address != fmt.Sprintf("127.0.0.1:%d", port) {
 		t.Errorf("%+v", s)
 	}
-	ctx := within(t)
+	ctx := testContext(t)
 	if err := l.Kill(ctx, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -388,57 +388,57 @@ func TestPorts(t *testing.T) {
 }
 
 func TestBadConfig(t *testing.T) {
-	play(t)
+	setUpProcesses(t)
 	for _, c := range []Config{{Nodes: -1}, {Nodes: message.MaxNodes + 1}, {Nodes: 3, Companies: -1}, {Nodes: 3, Companies: message.MaxCompany + 1}, {Nodes: 3, Replicas: -1}, {Nodes: 3, Replicas: 10}, {Nodes: 3, Acks: "one"}, {Nodes: 3, Agent: "  "},
 		{Nodes: 3, Hosts: []Host{{"localhost", 2, 0}}}, {Nodes: 3, Memory: 100}, {Nodes: 3, Tick: -1}, {Nodes: 3, Election: 4, Heartbeat: 2}, {Nodes: 3, Port: -5},
 		{Nodes: 3, RemoteBinary: "/opt/my programs/dmalloc"}, {Nodes: 3, Data: "/proc/nowhere"}} {
-		l, err := Start(within(t), c)
+		l, err := Start(testContext(t), c)
 		if err == nil {
 			t.Errorf("%+v was started", c)
 			_ = l.Close()
 			continue
 		}
-		refused(t, err, message.InvalidArgument)
+		wantError(t, err, message.InvalidArgument)
 	}
 }
 
 func TestStartFails(t *testing.T) {
-	tmp := play(t)
-	_, err := Start(within(t), Config{Nodes: 3, WardenArgs: []string{"-test.run=^$"}})
-	refused(t, err, message.Unavailable, "localhost", "before it was ready")
-	_, err = Start(within(t), Config{Nodes: 3, Binary: "/nonexistent/dmalloc"})
-	refused(t, err, message.Unavailable, "localhost", "/nonexistent/dmalloc")
-	_, err = Start(within(t), Config{Nodes: 3, NodeArgs: []string{"-test.run=^$"}})
-	refused(t, err, message.Unavailable, "did not start", "exited with status 0")
-	ctx, cancel := context.WithCancel(within(t))
+	tmp := setUpProcesses(t)
+	_, err := Start(testContext(t), Config{Nodes: 3, WardenArgs: []string{"-test.run=^$"}})
+	wantError(t, err, message.Unavailable, "localhost", "before it was ready")
+	_, err = Start(testContext(t), Config{Nodes: 3, Binary: "/nonexistent/dmalloc"})
+	wantError(t, err, message.Unavailable, "localhost", "/nonexistent/dmalloc")
+	_, err = Start(testContext(t), Config{Nodes: 3, NodeArgs: []string{"-test.run=^$"}})
+	wantError(t, err, message.Unavailable, "did not start", "exited with status 0")
+	ctx, cancel := context.WithCancel(testContext(t))
 	_, err = Start(ctx, Config{Nodes: 3, Progress: func(p Progress) {
 		if p.Stage == Listening {
 			cancel()
 		}
 	}})
 	if err != nil { // or it was ready before it looked
-		refused(t, err, message.Canceled)
+		wantError(t, err, message.Canceled)
 	}
-	if names := left(t, tmp); len(names) > 0 && err != nil {
+	if names := tempClusterDirs(t, tmp); len(names) > 0 && err != nil {
 		t.Errorf("CLUSTER1: left: %v", names)
 	}
 }
 
 // A node that cannot join keeps nobody waiting for ever: a new cluster is given up, and an old one goes on without it.
 func TestNodeThatNeverJoins(t *testing.T) {
-	tmp := play(t)
+	tmp := setUpProcesses(t)
 	slow := func(dir string) {
 		t.Helper()
 		if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, "slow"), nil, 0o600)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	_, err := Start(within(t), Config{Nodes: 3, Patience: 300 * time.Millisecond, Progress: func(p Progress) {
+	_, err := Start(testContext(t), Config{Nodes: 3, Patience: 300 * time.Millisecond, Progress: func(p Progress) {
 		if p.Stage == "hosts" {
-			slow(filepath.Join(left(t, tmp)[0], "node-1"))
+			slow(filepath.Join(tempClusterDirs(t, tmp)[0], "node-1"))
 		}
 	}})
-	refused(t, err, message.Timeout, "node 1 on host localhost")
+	wantError(t, err, message.Timeout, "node 1 on host localhost")
 
 	data := filepath.Join(t.TempDir(), "data")
 	l := start(t, Config{Nodes: 3, Data: data})
@@ -455,7 +455,7 @@ func TestNodeThatNeverJoins(t *testing.T) {
 
 // Copies are spread by the names of hosts, so a machine has one, and keeps it with the cluster.
 func TestOneMachineWithSeveralNames(t *testing.T) {
-	play(t)
+	setUpProcesses(t)
 	own, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)
@@ -475,13 +475,13 @@ func TestOneMachineWithSeveralNames(t *testing.T) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if host, err := l.room(""); err != nil || host != want[0] {
+	if host, err := l.chooseHost(""); err != nil || host != want[0] {
 		t.Errorf("another node is on %s, %v", host, err)
 	}
 }
 
-func TestAnotherAgentsHosts(t *testing.T) {
-	tmp := play(t)
+func TestRemoteHostsWithCustomShell(t *testing.T) {
+	tmp := setUpProcesses(t)
 	script := filepath.Join(t.TempDir(), "agent")
 	log := filepath.Join(t.TempDir(), "log")
 	text := "#!/bin/sh\n# agent [option] HOST COMMAND...\nshift\nhost=$1; shift\necho welcome to $host\necho $host $* >> " + log + "\n\"$@\"\n"
@@ -495,7 +495,7 @@ func TestAnotherAgentsHosts(t *testing.T) {
 	c := Config{Nodes: 5, Hosts: []Host{{"alpha.example", 2, 0}, {"beta.example", 2, 0}, {"localhost", 4, 0}}, Agent: script + " -q", RemoteBinary: binary,
 		Bind: func(string) string { return "127.0.0.1" }}
 	l := start(t, c)
-	ctx := within(t)
+	ctx := testContext(t)
 	var hosts []string
 	for _, s := range l.States() {
 		hosts = append(hosts, s.Host)
@@ -516,31 +516,31 @@ func TestAnotherAgentsHosts(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if slices.ContainsFunc(pids, running) || len(left(t, tmp)) > 0 {
-		t.Errorf("CLUSTER1: of %v some run, or %v is left", pids, left(t, tmp))
+	if slices.ContainsFunc(pids, running) || len(tempClusterDirs(t, tmp)) > 0 {
+		t.Errorf("CLUSTER1: of %v some run, or %v is left", pids, tempClusterDirs(t, tmp))
 	}
 
 	c.Agent = "false"
 	_, err = Start(ctx, c)
-	refused(t, err, message.Unavailable, "alpha.example", "beta.example")
+	wantError(t, err, message.Unavailable, "alpha.example", "beta.example")
 	c.Agent, c.RemoteBinary = script+" -q", "/nonexistent/dmalloc"
 	_, err = Start(ctx, c)
-	refused(t, err, message.Unavailable, "alpha.example", "not executable at /nonexistent/dmalloc", "--remote-binary")
+	wantError(t, err, message.Unavailable, "alpha.example", "not executable at /nonexistent/dmalloc", "--remote-binary")
 }
 
-func wardenOf(l *Launcher) int {
+func agentPid(l *Launcher) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.agents[localHost].cmd.Process.Pid
 }
 
-func TestLostWarden(t *testing.T) {
-	tmp := play(t)
+func TestKilledHostAgent(t *testing.T) {
+	tmp := setUpProcesses(t)
 	notices := make(chan string, 10)
 	l := start(t, Config{Nodes: 3, Notice: func(s string) { notices <- s }})
-	ctx := within(t)
+	ctx := testContext(t)
 	pids := pidsOf(l)
-	if err := syscall.Kill(wardenOf(l), syscall.SIGKILL); err != nil {
+	if err := syscall.Kill(agentPid(l), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	if s := <-notices; !strings.Contains(s, "localhost") {
@@ -552,14 +552,14 @@ func TestLostWarden(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := syscall.Kill(wardenOf(l), syscall.SIGKILL); err != nil {
+	if err := syscall.Kill(agentPid(l), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	<-notices
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if names := left(t, tmp); len(names) > 0 {
+	if names := tempClusterDirs(t, tmp); len(names) > 0 {
 		t.Errorf("CLUSTER1: left: %v", names)
 	}
 }
@@ -567,7 +567,7 @@ func TestLostWarden(t *testing.T) {
 func TestKilledLauncher(t *testing.T) {
 	for _, data := range []bool{false, true} {
 		t.Run(fmt.Sprintf("data=%v", data), func(t *testing.T) {
-			tmp := play(t)
+			tmp := setUpProcesses(t)
 			dir := ""
 			if data {
 				dir = filepath.Join(t.TempDir(), "data")
@@ -577,7 +577,7 @@ func TestKilledLauncher(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			cmd := exec.CommandContext(within(t), binary, "launcher")
+			cmd := exec.CommandContext(testContext(t), binary, "launcher")
 			cmd.Stderr = os.Stderr
 			out, err := cmd.StdoutPipe()
 			if err != nil {
@@ -591,8 +591,8 @@ func TestKilledLauncher(t *testing.T) {
 				t.Fatalf("%v, %+v", err, states)
 			}
 			if data {
-				_, err := Start(within(t), Config{Data: dir})
-				refused(t, err, message.InvalidArgument, dir, "process id "+strconv.Itoa(cmd.Process.Pid))
+				_, err := Start(testContext(t), Config{Data: dir})
+				wantError(t, err, message.InvalidArgument, dir, "process id "+strconv.Itoa(cmd.Process.Pid))
 			}
 			if err := cmd.Process.Kill(); err != nil {
 				t.Fatal(err)
@@ -605,7 +605,7 @@ func TestKilledLauncher(t *testing.T) {
 				}
 			}
 			eventually(t, "CLUSTER1: nothing is left", func() bool {
-				return !slices.ContainsFunc(states, func(s State) bool { return running(s.Pid) }) && len(left(t, tmp)) == 0
+				return !slices.ContainsFunc(states, func(s State) bool { return running(s.Pid) }) && len(tempClusterDirs(t, tmp)) == 0
 			})
 		})
 	}

@@ -12,23 +12,23 @@ import (
 )
 
 // listenOn applies Config.Listen, and returns the name or address that the nodes advertise if they listen on all interfaces.
-func (c *Config) listenOn(ctx context.Context, allHere bool) (called string, err error) {
+func (c *Config) listenOn(ctx context.Context, allLocal bool) (advertised string, err error) {
 	host := c.Listen
 	if host == "" {
 		return "", nil
 	}
-	if !allHere {
+	if !allLocal {
 		return "", message.Errorf(message.InvalidArgument, "--listen applies only to a cluster on one machine; omit it, because the hostfile determines the addresses")
 	}
 	switch ip, notIP := netip.ParseAddr(host); {
 	case notIP == nil && ip.IsUnspecified():
-		if called, err = c.outwardName(ip.Is4()); err != nil {
+		if advertised, err = c.outwardName(ip.Is4()); err != nil {
 			return "", err
 		}
 	case notIP == nil && !localhost.Address(ip):
 		return "", message.Errorf(message.InvalidArgument, "--listen %s is not an address of this machine; use one that is, or 0.0.0.0 for all of them", host)
 	case notIP != nil && host != localHost:
-		ctx, cancel := context.WithTimeout(ctx, lookPatience)
+		ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 		defer cancel()
 		all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 		if err != nil || !slices.ContainsFunc(all, func(a netip.Addr) bool { return localhost.Address(a.Unmap()) }) {
@@ -36,11 +36,11 @@ func (c *Config) listenOn(ctx context.Context, allHere bool) (called string, err
 		}
 		// A certificate needs the name to be advertised, and Debian resolves a machine's own name to a loopback address.
 		if c.Certs != "" || slices.ContainsFunc(all, netip.Addr.IsLoopback) {
-			host, called = "0.0.0.0", host
+			host, advertised = "0.0.0.0", host
 		}
 	}
 	c.Bind = func(string) string { return host }
-	return called, nil
+	return advertised, nil
 }
 
 // outwardName returns how other machines reach this one: its name if certificates must match it, and otherwise its first

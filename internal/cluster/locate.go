@@ -19,22 +19,22 @@ import (
 func (l *Launcher) locate(ctx context.Context, assigned []string) (map[message.NodeID]string, error) {
 	hosts := map[message.NodeID]string{}
 	names := map[string]string{} // by machine: each has one host agent, and so one name
-	for _, id := range l.kept.ids() {
-		hosts[id] = l.kept.host(id)
-		names[machine(hosts[id])] = hosts[id]
+	for _, id := range l.state.ids() {
+		hosts[id] = l.state.host(id)
+		names[machineKey(hosts[id])] = hosts[id]
 	}
 	name := func(host string) string {
-		names[machine(host)] = or(names[machine(host)], host)
-		return names[machine(host)]
+		names[machineKey(host)] = or(names[machineKey(host)], host)
+		return names[machineKey(host)]
 	}
 	var founders []message.NodeID
 	renamed := map[string]string{} // by original machine
-	for _, id := range l.kept.ids() {
-		if l.kept.late(id) != nil {
+	for _, id := range l.state.ids() {
+		if l.state.findAdded(id) != nil {
 			continue
 		}
 		founders = append(founders, id)
-		if old := machine(hosts[id]); old != machine(assigned[id]) {
+		if old := machineKey(hosts[id]); old != machineKey(assigned[id]) {
 			hosts[id] = name(assigned[id])
 			renamed[old] = hosts[id]
 		}
@@ -48,12 +48,12 @@ func (l *Launcher) locate(ctx context.Context, assigned []string) (map[message.N
 	for _, h := range l.cfg.Hosts {
 		listed = append(listed, name(h.Name))
 	}
-	for i := range l.kept.Added {
-		a := &l.kept.Added[i]
+	for i := range l.state.Added {
+		a := &l.state.Added[i]
 		if a.ID == message.NoNode {
 			continue
 		}
-		host, err := l.locateAdded(ctx, a, renamed[machine(a.Host)], listed)
+		host, err := l.locateAdded(ctx, a, renamed[machineKey(a.Host)], listed)
 		if err != nil {
 			return nil, err
 		}
@@ -71,10 +71,10 @@ func (l *Launcher) confirmHosts(ctx context.Context, founders []message.NodeID, 
 	for _, id := range founders {
 		used = append(used, hosts[id])
 	}
-	if l.kept.Formed {
-		if err := l.hireAll(ctx, used); err != nil {
+	if l.state.Formed {
+		if err := l.startAgents(ctx, used); err != nil {
 			for _, id := range founders {
-				if old := l.kept.Hosts[id]; ctx.Err() == nil && machine(old) != machine(hosts[id]) && !l.hired(hosts[id]) {
+				if old := l.state.Hosts[id]; ctx.Err() == nil && machineKey(old) != machineKey(hosts[id]) && !l.hasAgent(hosts[id]) {
 					return message.Errorf(message.InvalidArgument, "node %s was created on host %s, and the hostfile places it on %s, where its files cannot be checked: %v", id, old, hosts[id], err)
 				}
 			}
@@ -83,15 +83,15 @@ func (l *Launcher) confirmHosts(ctx context.Context, founders []message.NodeID, 
 	}
 	missing := slices.DeleteFunc(slices.Clone(founders), func(id message.NodeID) bool { return l.holds(hosts[id], id) })
 	for _, id := range missing {
-		old := l.kept.Hosts[id]
-		if machine(old) == machine(hosts[id]) {
+		old := l.state.Hosts[id]
+		if machineKey(old) == machineKey(hosts[id]) {
 			continue
 		}
 		if i := slices.IndexFunc(used, func(host string) bool { return l.holds(host, id) }); i >= 0 {
 			return message.Errorf(message.InvalidArgument, "the files of node %s are on host %s, but the hostfile places the node on %s; list the hosts in their original order, with the same slots", id, used[i], hosts[id])
 		}
 		regrouped := slices.ContainsFunc(founders, func(other message.NodeID) bool {
-			return (hosts[other] == hosts[id]) != (machine(l.kept.Hosts[other]) == machine(old))
+			return (hosts[other] == hosts[id]) != (machineKey(l.state.Hosts[other]) == machineKey(old))
 		})
 		if regrouped || 2*len(missing) >= len(founders) {
 			return message.Errorf(message.InvalidArgument, "node %s was created on host %s, and its files are not on %s, where the hostfile places it; use a hostfile that lists the cluster's hosts in their original order, or choose another directory", id, old, hosts[id])
@@ -102,21 +102,21 @@ func (l *Launcher) confirmHosts(ctx context.Context, founders []message.NodeID, 
 
 // locateAdded finds the host of a node that `node add` started, which has no fixed place in the hostfile. renamed is the new
 // name of its last host, if that is known.
-func (l *Launcher) locateAdded(ctx context.Context, a *added, renamed string, listed []string) (string, error) {
+func (l *Launcher) locateAdded(ctx context.Context, a *addedNode, renamed string, listed []string) (string, error) {
 	if renamed != "" && l.holds(renamed, a.ID) {
 		return renamed, nil
 	}
-	if slices.ContainsFunc(listed, func(host string) bool { return machine(host) == machine(a.Host) }) {
+	if slices.ContainsFunc(listed, func(host string) bool { return machineKey(host) == machineKey(a.Host) }) {
 		return a.Host, nil
 	}
 	if renamed != "" {
 		return renamed, nil // it has lost its files
 	}
-	_, unreachable := l.agent(ctx, a.Host)
+	_, unreachable := l.ensureAgent(ctx, a.Host)
 	if unreachable == nil {
 		return a.Host, nil
 	}
-	_ = l.hireAll(ctx, listed) // a host that fails holds nothing
+	_ = l.startAgents(ctx, listed) // a host that fails holds nothing
 	holders := map[string]bool{}
 	for _, host := range listed {
 		if l.holds(host, a.ID) {
@@ -129,7 +129,7 @@ func (l *Launcher) locateAdded(ctx context.Context, a *added, renamed string, li
 	return slices.Collect(maps.Keys(holders))[0], nil
 }
 
-func (l *Launcher) hired(host string) bool {
+func (l *Launcher) hasAgent(host string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.agents[host] != nil

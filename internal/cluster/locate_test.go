@@ -12,7 +12,7 @@ import (
 )
 
 func TestRenamedHosts(t *testing.T) {
-	play(t)
+	setUpProcesses(t)
 	root := t.TempDir()
 	data, agent := filepath.Join(root, "data"), filepath.Join(root, "agent")
 	must := func(err error) {
@@ -52,8 +52,8 @@ func TestRenamedHosts(t *testing.T) {
 		t.Helper()
 		c := config(names)
 		c.Nodes = 0
-		_, err := Start(within(t), c)
-		refused(t, err, message.InvalidArgument, text)
+		_, err := Start(testContext(t), c)
+		wantError(t, err, message.InvalidArgument, text)
 	}
 	for _, host := range strings.Fields("h-a h-b h-c h-d empty-1 empty-2") {
 		must(os.Mkdir(filepath.Join(root, host), 0o700))
@@ -61,8 +61,8 @@ func TestRenamedHosts(t *testing.T) {
 	l := start(t, config("h-a h-b h-c"))
 	must(l.Close())
 	// Two nodes were added: one beside node 1, and one on a host of its own.
-	l.kept.Added = []added{{ID: 3, Host: "h-b", Formed: true}, {ID: 4, Host: "h-d", Formed: true}}
-	must(l.store.save(&l.kept))
+	l.state.Added = []addedNode{{ID: 3, Host: "h-b", Formed: true}, {ID: 4, Host: "h-d", Formed: true}}
+	must(l.store.save(&l.state))
 	for _, dir := range []string{"h-b/node-3", "h-d/node-4"} {
 		must(os.Mkdir(filepath.Join(root, dir), 0o700))
 		must(os.WriteFile(filepath.Join(root, dir, "file"), nil, 0o600))

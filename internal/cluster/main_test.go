@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 	parts := map[string]func() error{
 		"warden":   func() error { return RunWarden(context.Background(), os.Stdin, os.Stdout) },
 		"node":     fakeNode,
-		"launcher": orphan,
+		"launcher": doomedLauncher,
 	}
 	part := parts[os.Args[1]]
 	if part == nil {
@@ -56,10 +56,10 @@ func fakeNode() error {
 	if err := json.Unmarshal(first, &c); err != nil {
 		return err
 	}
-	if has("corrupt") {
+	if fileExists("corrupt") {
 		return fail(message.Errorf(message.Corrupt, "the files of node %s were altered", c.ID))
 	}
-	if has("crash") {
+	if fileExists("crash") {
 		fmt.Fprintln(os.Stderr, "something burst")
 		os.Exit(7)
 	}
@@ -73,7 +73,7 @@ func fakeNode() error {
 	}
 	fmt.Println("this line is no event")
 	tell(Event{Event: Listening, Address: l.Addr().String(), HTTP: h.Addr().String()})
-	if has("stubborn") {
+	if fileExists("stubborn") {
 		signal.Ignore(syscall.SIGTERM)
 	}
 	go relay(tell)
@@ -99,10 +99,10 @@ func fakeNode() error {
 		if err := json.Unmarshal(line, &p); err != nil {
 			return err
 		}
-		if !has("deaf") {
+		if !fileExists("deaf") {
 			tell(Event{Event: Faulted, Turn: p.Turn})
 		}
-		if !ready && !has("slow") {
+		if !ready && !fileExists("slow") {
 			tell(Event{Event: Ready})
 		}
 	}
@@ -127,13 +127,13 @@ func relay(tell func(Event)) {
 	}
 }
 
-func has(file string) bool {
+func fileExists(file string) bool {
 	_, err := os.Stat(file)
 	return err == nil
 }
 
 // orphan launches a cluster, freezes a node, says who is there and waits to be killed.
-func orphan() error {
+func doomedLauncher() error {
 	l, err := Start(context.Background(), Config{Nodes: 3, Data: os.Getenv("DMALLOC_TEST_DATA")})
 	if err != nil {
 		return err
@@ -148,7 +148,7 @@ func orphan() error {
 }
 
 // play prepares a test in which the program plays several parts. What they leave is the test's failure.
-func play(t *testing.T) (tmp string) {
+func setUpProcesses(t *testing.T) (tmp string) {
 	t.Helper()
 	slow.Long(t)
 	tmp = t.TempDir()
@@ -160,7 +160,7 @@ func play(t *testing.T) (tmp string) {
 // start launches a cluster that the test's end closes.
 func start(t *testing.T, c Config) *Launcher {
 	t.Helper()
-	l, err := Start(within(t), c)
+	l, err := Start(testContext(t), c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -179,7 +179,7 @@ func start(t *testing.T, c Config) *Launcher {
 }
 
 // within bounds a test, generously.
-func within(t *testing.T) context.Context {
+func testContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
@@ -188,7 +188,7 @@ func within(t *testing.T) context.Context {
 // eventually waits for what other processes do.
 func eventually(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	ctx := within(t)
+	ctx := testContext(t)
 	for !cond() {
 		select {
 		case <-ctx.Done():
@@ -218,7 +218,7 @@ func pidsOf(l *Launcher) (pids []int) {
 }
 
 // left lists the temporary directories of clusters.
-func left(t *testing.T, tmp string) []string {
+func tempClusterDirs(t *testing.T, tmp string) []string {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(tmp, "dmalloc-*"))
 	if err != nil {
@@ -228,7 +228,7 @@ func left(t *testing.T, tmp string) []string {
 }
 
 // refused checks an error's class and that it says each of the words.
-func refused(t *testing.T, err error, code message.Code, words ...string) {
+func wantError(t *testing.T, err error, code message.Code, words ...string) {
 	t.Helper()
 	if message.CodeOf(err) != code || err == nil {
 		t.Errorf("%v is %s; want %s", err, message.CodeOf(err), code)

@@ -24,7 +24,7 @@ const (
 )
 
 // byForce is how a process ended that somebody killed, or the kernel for want of memory.
-var byForce = "signal: " + syscall.SIGKILL.String()
+var exitBySIGKILL = "signal: " + syscall.SIGKILL.String()
 
 // reasonKilled is why a node is dead that a command has killed.
 const reasonKilled = "killed"
@@ -56,32 +56,32 @@ type member struct {
 	since              time.Time
 	reason             string        // why it is dead
 	failure            error         // what it reported before it ended
-	heard              bool          // this run has said where it listens
-	turn               uint64        // of the faults that this run has taken in
-	back               time.Time     // when a dead or frozen one is to be revived or resumed; zero: never
+	listening          bool          // this run has said where it listens
+	faultVersion       uint64        // of the faults that this run has taken in
+	restoreAt          time.Time     // when a dead or frozen one is to be revived or resumed; zero: never
 	killing            bool          // somebody is killing it
 	powerFailed        bool          // this run was told to end as in a power failure
-	parting            bool          // it asked for its own end or pause, which comes when it has passed the answer on
-	after              time.Duration // how long after that it is to be brought back; 0: not at all
+	selfStopping       bool          // it asked for its own end or pause, which comes when it has passed the answer on
+	restoreAfter       time.Duration // how long after that it is to be brought back; 0: not at all
 	noticed            bool
 	restarts           restarts
-	awaited            int // how many wait for it, and will say what became of it
+	waiters            int // how many wait for it, and will say what became of it
 }
 
 // begin makes the books ready for another run.
-func (m *member) begin() {
+func (m *member) beginRun() {
 	m.run++
 	m.state, m.since, m.reason = Starting, time.Now(), ""
-	m.failure, m.heard, m.turn, m.killing, m.noticed = nil, false, 0, false, false
-	m.back, m.powerFailed, m.restarts.due = time.Time{}, false, time.Time{}
+	m.failure, m.listening, m.faultVersion, m.killing, m.noticed = nil, false, 0, false, false
+	m.restoreAt, m.powerFailed, m.restarts.due = time.Time{}, false, time.Time{}
 }
 
-func (m *member) die(reason string) {
-	if m.restarts.onPurpose = m.killing; m.killing || m.state == Alive && time.Since(m.since) >= stableRun {
+func (m *member) markDead(reason string) {
+	if m.restarts.killed = m.killing; m.killing || m.state == Alive && time.Since(m.since) >= stableRun {
 		m.restarts.delay = 0
 	}
 	m.state, m.pid, m.since, m.reason, m.killing = Dead, 0, time.Now(), reason, false
-	m.back = time.Time{}
+	m.restoreAt = time.Time{}
 }
 
 // States lists the nodes by id.
@@ -91,7 +91,7 @@ func (l *Launcher) States() []State {
 	states := make([]State, len(l.nodes))
 	for i, m := range l.nodes {
 		states[i] = State{ID: m.id, State: m.state, Pid: m.pid, Host: m.host, Address: m.address, HTTP: m.http, Since: m.since, Reason: m.reason,
-			Incarnation: *l.kept.incarnation(m.id)}
+			Incarnation: *l.state.incarnation(m.id)}
 	}
 	return states
 }
@@ -109,7 +109,7 @@ func (l *Launcher) living() int {
 
 // wake lets everybody look again who waits for a change. l.mu is held.
 func (l *Launcher) wake() {
-	l.write()
+	l.logStateChanges()
 	close(l.changed)
 	l.changed = make(chan struct{})
 }
@@ -129,32 +129,32 @@ func (l *Launcher) await(ctx context.Context, cond func() (bool, error)) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-l.stopping.Done():
-			return l.open(true)
+			return l.errIfClosing(true)
 		}
 	}
 }
 
 // launch starts the process of a node whose books begin has made ready.
-func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen string, kept bool) error {
+func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen string, expectFiles bool) error {
 	l.mu.Lock()
 	if m.killing {
-		m.die(reasonKilled)
+		m.markDead(reasonKilled)
 		l.wake()
 		l.mu.Unlock()
 		return message.Errorf(message.AlreadyDead, "node %s was killed before it could start", m.id)
 	}
 	a, run := l.agents[m.host], m.run
-	incarnation := *l.kept.incarnation(m.id)
-	late := l.kept.late(m.id) != nil
-	line := string(message.JSON(NodeConfig{ID: m.id, Settings: l.kept.made(), Dir: m.dir, Listen: listen, HTTPListen: httpListen, Called: l.calls(m.host),
-		Control: l.port(m.host), Orders: true, Hosts: l.kept.Hosts, Host: m.host, Temporary: l.store.dir == "", Incarnation: incarnation, Join: incarnation > 0 || late, Debug: l.cfg.Debug,
+	incarnation := *l.state.incarnation(m.id)
+	added := l.state.findAdded(m.id) != nil
+	line := string(message.JSON(NodeConfig{ID: m.id, Settings: l.state.initialSettings(), Dir: m.dir, Listen: listen, HTTPListen: httpListen, Called: l.hostAddress(m.host),
+		Control: l.controlAddress(m.host), Orders: true, Hosts: l.state.Hosts, Host: m.host, Temporary: l.store.dir == "", Incarnation: incarnation, Join: incarnation > 0 || added, Debug: l.cfg.Debug,
 		Spill: l.cfg.Spill, Certs: l.cfg.Certs, Insecure: l.cfg.Insecure, Tokens: l.cfg.Tokens, Origins: l.cfg.Origins, PublicURLs: l.cfg.PublicURLs, Pagers: l.cfg.Pagers}))
-	o := order{Do: doStart, Node: m.id, Run: run, Dir: m.dir, Kept: kept, Args: l.cfg.NodeArgs, Line: line}
+	req := agentRequest{Do: opStart, Node: m.id, Run: run, Dir: m.dir, Kept: expectFiles, Args: l.cfg.NodeArgs, Line: line}
 	l.mu.Unlock()
-	var r report
-	err := l.open(a == nil)
+	var r agentReport
+	err := l.errIfClosing(a == nil)
 	if err == nil {
-		r, err = a.ask(ctx, o)
+		r, err = a.call(ctx, req)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -168,13 +168,13 @@ func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen str
 	}
 	if err != nil {
 		m.failure = err
-		m.die(err.Error())
+		m.markDead(err.Error())
 	}
 	return err
 }
 
 // port is where programs on a host find the launcher: it listens on loopback, so only on its own machine.
-func (l *Launcher) port(host string) string {
+func (l *Launcher) controlAddress(host string) string {
 	if isLocal(host) {
 		return l.cfg.Control
 	}
@@ -182,17 +182,17 @@ func (l *Launcher) port(host string) string {
 }
 
 // event takes in what a warden reports of its own accord.
-func (l *Launcher) event(a *agent, r report) {
+func (l *Launcher) handleReport(a *agentConn, r agentReport) {
 	notice := ""
 	l.mu.Lock()
 	if l.agents[a.host] == a {
 		if m := l.find(r.Node); m != nil && m.host == a.host && m.run == r.Run && m.state != Dead {
 			switch r.Says {
-			case saysLine:
-				l.heard(a, m, r.Line)
-			case saysExited:
-				notice = l.exited(m, r)
-				if len(l.kept.Settings.Topology) > 0 && !l.closing {
+			case eventLine:
+				l.handleNodeLine(a, m, r.Line)
+			case eventExited:
+				notice = l.handleExit(m, r)
+				if len(l.state.Settings.Topology) > 0 && !l.closing {
 					l.tasks.Go(l.sendPeers) // nothing is to be relayed through it
 				}
 			}
@@ -206,73 +206,73 @@ func (l *Launcher) event(a *agent, r report) {
 }
 
 // heard takes in a line of a node. What is no event is not for us. l.mu is held.
-func (l *Launcher) heard(a *agent, m *member, line string) {
+func (l *Launcher) handleNodeLine(a *agentConn, m *member, line string) {
 	var e Event
 	if json.Unmarshal([]byte(line), &e) != nil {
 		return
 	}
 	switch e.Event {
 	case Listening:
-		m.address, m.http, m.heard = l.reachable(m.host, m.listen, e.Address), l.reachable(m.host, m.httpListen, e.HTTP), true
+		m.address, m.http, m.listening = l.reachableAddress(m.host, m.listen, e.Address), l.reachableAddress(m.host, m.httpListen, e.HTTP), true
 	case Ready:
 		if m.state == Starting {
 			m.state, m.since = Alive, time.Now()
 		}
 	case Faulted:
-		m.turn = e.Turn
+		m.faultVersion = e.Turn
 	case Failed:
 		m.failure = e.Err()
 		l.killLater(a, m) // nobody may wait for a node that has failed and stays
 	case Ordered:
 		if run := m.run; e.Order != nil && !l.closing {
-			l.tasks.Go(func() { l.errand(a, m.id, run, e.Order) }) // ends when the answer is in the queue, or with the warden
+			l.tasks.Go(func() { l.handlePipeRequest(a, m.id, run, e.Order) }) // ends when the answer is in the queue, or with the warden
 		}
 	}
 }
 
 // killLater has a node's process killed without waiting for that. l.mu is held.
-func (l *Launcher) killLater(a *agent, m *member) {
-	o := order{Do: doSignal, Node: m.id, Run: m.run, Signal: "KILL"}
+func (l *Launcher) killLater(a *agentConn, m *member) {
+	req := agentRequest{Do: opSignal, Node: m.id, Run: m.run, Signal: "KILL"}
 	if !l.closing {
-		l.tasks.Go(func() { a.tell(o) }) // ends when the order is in the queue, or with the warden
+		l.tasks.Go(func() { a.send(req) }) // ends when the order is in the queue, or with the warden
 	}
 }
 
 // reachable puts the host's name or address in the place of one that only means "all". l.mu is held. With certificates it is
 // the name by which the host was given, for that is what its certificate is made out to.
-func (l *Launcher) reachable(host, listen, address string) string {
+func (l *Launcher) reachableAddress(host, listen, address string) string {
 	h, port, err := net.SplitHostPort(address)
 	if own, _, bad := net.SplitHostPort(listen); err == nil && bad == nil && l.cfg.Certs != "" {
 		h = own
 		address = net.JoinHostPort(h, port)
 	}
 	if ip := net.ParseIP(h); err == nil && (h == "" || ip != nil && ip.IsUnspecified()) {
-		return net.JoinHostPort(l.calls(host), port)
+		return net.JoinHostPort(l.hostAddress(host), port)
 	}
 	return address
 }
 
 // calls is the name or address by which other hosts reach one. l.mu is held.
-func (l *Launcher) calls(host string) string {
-	if called := l.called[host]; called != "" {
-		return called
+func (l *Launcher) hostAddress(host string) string {
+	if advertised := l.hostAddresses[host]; advertised != "" {
+		return advertised
 	}
 	return or(l.advertised, bareHost(host))
 }
 
 // exited takes in the end of a process and gives what to say of it if nobody expected it. l.mu is held.
-func (l *Launcher) exited(m *member, r report) string {
+func (l *Launcher) handleExit(m *member, r agentReport) string {
 	reason := r.Text
 	switch {
 	case m.failure != nil:
 		reason = m.failure.Error()
 	case m.killing:
 		reason = reasonKilled
-	case r.Last != "" && r.Text != byForce: // such an end comes without a word
+	case r.Last != "" && r.Text != exitBySIGKILL: // such an end comes without a word
 		reason += "; last output: " + r.Last
 	}
-	expected, pid := m.killing || m.awaited > 0 || l.closing, m.pid
-	m.die(reason)
+	expected, pid := m.killing || m.waiters > 0 || l.closing, m.pid
+	m.markDead(reason)
 	if expected {
 		return ""
 	}
@@ -280,20 +280,20 @@ func (l *Launcher) exited(m *member, r report) string {
 }
 
 // lost takes in that a warden is gone, and its nodes with it.
-func (l *Launcher) lost(a *agent) {
+func (l *Launcher) handleAgentExit(a *agentConn) {
 	l.mu.Lock()
 	notice := ""
 	if l.agents[a.host] == a {
 		if !l.closing {
 			delete(l.agents, a.host)
 			notice = fmt.Sprintf("the nodes on host %s are down, because its host agent exited", a.host)
-			if last := a.last.String(); last != "" {
+			if last := a.lastOutput.String(); last != "" {
 				notice += ": " + last
 			}
 		}
 		for _, m := range l.nodes {
 			if m.host == a.host && m.state != Dead {
-				m.die("the host agent on " + a.host + " exited")
+				m.markDead("the host agent on " + a.host + " exited")
 			}
 		}
 		l.wake()
@@ -308,34 +308,34 @@ func (l *Launcher) lost(a *agent) {
 func (l *Launcher) sendPeers() {
 	l.peersMu.Lock()
 	defer l.peersMu.Unlock()
-	type letter struct {
-		to *agent
-		o  order
+	type update struct {
+		to *agentConn
+		o  agentRequest
 	}
-	var letters []letter
+	var updates []update
 	l.mu.Lock()
 	var p Peers
 	for _, m := range l.nodes {
-		p.Peers = append(p.Peers, message.Node{ID: m.id, Host: m.host, Address: m.address, HTTP: m.http, Incarnation: *l.kept.incarnation(m.id)})
+		p.Peers = append(p.Peers, message.Node{ID: m.id, Host: m.host, Address: m.address, HTTP: m.http, Incarnation: *l.state.incarnation(m.id)})
 		if m.state == Dead {
 			p.Down = append(p.Down, m.id)
 		}
 	}
-	p.Turn = l.turn
+	p.Turn = l.faultVersion
 	healthy := string(message.JSON(p)) // the same for all but the nodes that a fault troubles
 	for _, m := range l.nodes {
 		if a := l.agents[m.host]; a != nil { // the mapd of a dead node goes on
 			line := healthy
-			if v := l.faults.For(m.id, l.span()); !v.Healthy() {
+			if v := l.faults.For(m.id, l.idLimit()); !v.Healthy() {
 				p.Faults = &v
 				line = string(message.JSON(p))
 			}
-			letters = append(letters, letter{a, order{Do: doSend, Node: m.id, Run: m.run, Line: line}})
+			updates = append(updates, update{a, agentRequest{Do: opSend, Node: m.id, Run: m.run, Line: line}})
 		}
 	}
 	l.mu.Unlock()
-	for _, x := range letters {
-		x.to.tell(x.o)
+	for _, x := range updates {
+		x.to.send(x.o)
 	}
 	if l.onPeers != nil {
 		l.onPeers(p.Peers)
@@ -365,13 +365,13 @@ func (l *Launcher) member(id message.NodeID) (*member, error) {
 	if m := l.find(id); m != nil {
 		return m, nil
 	}
-	if slices.Contains(l.kept.Gone, id) {
+	if slices.Contains(l.state.Gone, id) {
 		return nil, message.Errorf(message.NoSuchNode, "node %s has left the cluster", id)
 	}
 	if len(l.nodes) == 0 {
 		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist or was not started by this launcher, which has no nodes left", id)
 	}
-	return nil, message.Errorf(message.NoSuchNode, "node %s does not exist or was not started by this launcher, which manages nodes %s", id, l.listed())
+	return nil, message.Errorf(message.NoSuchNode, "node %s does not exist or was not started by this launcher, which manages nodes %s", id, l.describeIDs())
 }
 
 // find is nil if there is no such node. l.mu is held.
@@ -385,18 +385,18 @@ func (l *Launcher) find(id message.NodeID) *member {
 }
 
 // span is one more than the greatest id. l.mu is held.
-func (l *Launcher) span() int {
+func (l *Launcher) idLimit() int {
 	if len(l.nodes) == 0 { // all have been removed, and only standalone nodes remain in the cluster
-		return int(slices.Max(l.kept.Gone)) + 1
+		return int(slices.Max(l.state.Gone)) + 1
 	}
 	return int(l.nodes[len(l.nodes)-1].id) + 1
 }
 
 // listed names the nodes for a person: 0 to 4, or 0 to 6 without 3. l.mu is held.
-func (l *Launcher) listed() string {
-	text := fmt.Sprintf("%s to %d", l.nodes[0].id, l.span()-1)
+func (l *Launcher) describeIDs() string {
+	text := fmt.Sprintf("%s to %d", l.nodes[0].id, l.idLimit()-1)
 	var missing []string
-	for id := l.nodes[0].id; int(id) < l.span(); id++ {
+	for id := l.nodes[0].id; int(id) < l.idLimit(); id++ {
 		if l.find(id) == nil {
 			missing = append(missing, id.String())
 		}
@@ -408,6 +408,6 @@ func (l *Launcher) listed() string {
 }
 
 // forgetLoss strikes a node from the list of those whose new incarnation the directory may not know.
-func (k *kept) forgetLoss(id message.NodeID) {
+func (k *clusterState) forgetLoss(id message.NodeID) {
 	k.Lost = slices.DeleteFunc(k.Lost, func(n message.NodeID) bool { return n == id })
 }

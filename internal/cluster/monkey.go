@@ -19,14 +19,14 @@ import (
 )
 
 const (
-	monkeyEvery  = 30 * time.Second       // between the beginnings of faults, where nothing is said
-	monkeyLines  = 400                    // of its script that are kept
-	monkeyLooks  = 500 * time.Millisecond // between two looks at the cluster during a fault
-	monkeyRests  = 30 * time.Second       // at most, until the cluster is itself again after a fault
-	monkeyChecks = 5                      // faults between two comparisons of the owners
-	monkeyYields = 10 * time.Second       // at most, for a user who wants to break something
-	monkeyEnds   = time.Minute            // for healing and comparing in the end
-	forever      = 100 * 365 * 24 * time.Hour
+	monkeyDefaultInterval = 30 * time.Second       // between the beginnings of faults, where nothing is said
+	monkeyScriptLines     = 400                    // of its script that are kept
+	monkeyPollInterval    = 500 * time.Millisecond // between two looks at the cluster during a fault
+	monkeyRecoveryTimeout = 30 * time.Second       // at most, until the cluster is itself again after a fault
+	monkeyVerifyEvery     = 5                      // faults between two comparisons of the owners
+	monkeyYieldTimeout    = 10 * time.Second       // at most, for a user who wants to break something
+	monkeyCleanupTimeout  = time.Minute            // for healing and comparing in the end
+	forever               = 100 * 365 * 24 * time.Hour
 )
 
 // Witness is what a monkey asks of the cluster. client.Heap has it.
@@ -44,20 +44,20 @@ type Pranks func(q message.MonkeyRequest, round int, r health.Report) ([]Prank, 
 type monkey struct {
 	l       *Launcher
 	witness Witness
-	asked   message.MonkeyRequest
+	request message.MonkeyRequest
 	stop    context.CancelFunc
-	over    chan struct{} // closed when it has healed and judged
+	done    chan struct{} // closed when it has healed and judged
 	began   time.Time
 	last    time.Time                    // when the last fault was due
 	written time.Time                    // when the last fault of the script began
 	terms   map[message.CompanyID]uint64 // whose elections are counted
 
-	turn   chan struct{} // has room for one: who breaks something, the monkey or a user
-	wanted atomic.Int32  // users who wait for their turn
-	nudge  chan struct{} // there is one more; has room for one
+	faultLock    chan struct{} // has room for one: who breaks something, the monkey or a user
+	waitingUsers atomic.Int32  // users who wait for their turn
+	userArrived  chan struct{} // there is one more; has room for one
 
-	mu sync.Mutex // guards is
-	is message.Monkey
+	mu     sync.Mutex // guards is
+	status message.Monkey
 }
 
 // Monkey starts or stops the monkey, and says what it did.
@@ -69,12 +69,12 @@ func (l *Launcher) Monkey(ctx context.Context, q message.MonkeyRequest) (message
 	case message.MonkeyStart:
 		return l.startMonkey(ctx, q)
 	case message.MonkeyStop:
-		if k == nil || !k.tell().Running {
+		if k == nil || !k.report().Running {
 			return message.Monkey{}, message.Errorf(message.InvalidArgument, "the monkey is not running; run `monkey start` to start it")
 		}
 		k.stop()
 		select {
-		case <-k.over:
+		case <-k.done:
 		case <-ctx.Done():
 			return message.Monkey{}, message.Errorf(message.Timeout, "the monkey is stopping, but is still healing its faults; run `monkey` to check on it")
 		}
@@ -85,7 +85,7 @@ func (l *Launcher) Monkey(ctx context.Context, q message.MonkeyRequest) (message
 	default:
 		return message.Monkey{}, message.Errorf(message.InvalidArgument, "unknown monkey action %s: expected start or stop", message.Quote(string(q.Do)))
 	}
-	return k.tell(), nil
+	return k.report(), nil
 }
 
 func (l *Launcher) startMonkey(ctx context.Context, q message.MonkeyRequest) (message.Monkey, error) {
@@ -98,7 +98,7 @@ func (l *Launcher) startMonkey(ctx context.Context, q message.MonkeyRequest) (me
 		return none, message.Errorf(message.Unsupported, "this launcher does not support the monkey; start the cluster with `dmalloc up`")
 	}
 	if q.EveryMS == 0 {
-		q.EveryMS = monkeyEvery.Milliseconds()
+		q.EveryMS = monkeyDefaultInterval.Milliseconds()
 	}
 	if q.EveryMS < message.MonkeyFastestMS || q.EveryMS > message.MonkeySlowestMS {
 		return none, message.Errorf(message.InvalidArgument, "invalid fault interval %v: expected 1s to 1h", time.Duration(q.EveryMS)*time.Millisecond)
@@ -120,17 +120,17 @@ func (l *Launcher) startMonkey(ctx context.Context, q message.MonkeyRequest) (me
 	if err != nil {
 		return none, err
 	}
-	lasts := time.Duration(q.ForMS) * time.Millisecond
-	if lasts == 0 {
-		lasts = forever
+	duration := time.Duration(q.ForMS) * time.Millisecond
+	if duration == 0 {
+		duration = forever
 	}
-	life, stop := context.WithTimeout(l.stopping, lasts)
+	life, stop := context.WithTimeout(l.stopping, duration)
 	now := time.Now()
-	k := &monkey{l: l, witness: witness, asked: q, stop: stop, over: make(chan struct{}), began: now, last: now, terms: map[message.CompanyID]uint64{}, turn: make(chan struct{}, 1), nudge: make(chan struct{}, 1)}
-	k.is = message.Monkey{Running: true, Seed: q.Seed, EveryMS: q.EveryMS, At: q.At, BeganMS: now.UnixMilli(), Kinds: map[string]int{}}
+	k := &monkey{l: l, witness: witness, request: q, stop: stop, done: make(chan struct{}), began: now, last: now, terms: map[message.CompanyID]uint64{}, faultLock: make(chan struct{}, 1), userArrived: make(chan struct{}, 1)}
+	k.status = message.Monkey{Running: true, Seed: q.Seed, EveryMS: q.EveryMS, At: q.At, BeganMS: now.UnixMilli(), Kinds: map[string]int{}}
 	l.mu.Lock()
-	err = l.open(l.closing)
-	if err == nil && l.monkey != nil && l.monkey.tell().Running {
+	err = l.errIfClosing(l.closing)
+	if err == nil && l.monkey != nil && l.monkey.report().Running {
 		err = message.Errorf(message.InvalidArgument, "the monkey is already running; run `monkey stop` to stop it")
 	}
 	if err == nil {
@@ -145,66 +145,66 @@ func (l *Launcher) startMonkey(ctx context.Context, q message.MonkeyRequest) (me
 		stop()
 		return none, err
 	}
-	return k.tell(), nil
+	return k.report(), nil
 }
 
 // giveWay has the monkey heal what it broke, and break nothing until the function that is returned was called: a user is about to
 // break something, and both together could take a majority. It waits for that, but not for ever.
-func (l *Launcher) giveWay(ctx context.Context) (done func()) {
+func (l *Launcher) preemptMonkey(ctx context.Context) (done func()) {
 	l.mu.Lock()
 	k := l.monkey
 	l.mu.Unlock()
 	if k == nil {
 		return func() {}
 	}
-	k.wanted.Add(1)
-	defer k.wanted.Add(-1)
-	wait.Signal(k.nudge)
-	ctx, cancel := context.WithTimeout(ctx, monkeyYields)
+	k.waitingUsers.Add(1)
+	defer k.waitingUsers.Add(-1)
+	wait.Signal(k.userArrived)
+	ctx, cancel := context.WithTimeout(ctx, monkeyYieldTimeout)
 	defer cancel()
 	select {
-	case k.turn <- struct{}{}:
-		return func() { <-k.turn }
+	case k.faultLock <- struct{}{}:
+		return func() { <-k.faultLock }
 	case <-ctx.Done():
 		return func() {}
 	}
 }
 
 // tell is what the monkey did until now.
-func (k *monkey) tell() message.Monkey {
+func (k *monkey) report() message.Monkey {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	is := k.is
-	is.Kinds, is.Script = maps.Clone(is.Kinds), append([]string{}, is.Script...)
-	if is.Running {
-		is.TookMS = time.Since(k.began).Milliseconds()
+	status := k.status
+	status.Kinds, status.Script = maps.Clone(status.Kinds), append([]string{}, status.Script...)
+	if status.Running {
+		status.TookMS = time.Since(k.began).Milliseconds()
 	}
-	is.Text = summary(is)
-	return is
+	status.Text = summary(status)
+	return status
 }
 
 // summary is all of it in a line.
-func summary(is message.Monkey) string {
-	took := time.Duration(is.TookMS) * time.Millisecond
-	text := fmt.Sprintf("%s in %s, %s", counted(is.Faults, "fault"), round(took), counted(is.Elections, "election"))
-	if is.LongestMS > 0 {
-		text += fmt.Sprintf(", longest time without a leader %.1f s", float64(is.LongestMS)/1000)
+func summary(status message.Monkey) string {
+	took := time.Duration(status.TookMS) * time.Millisecond
+	text := fmt.Sprintf("%s in %s, %s", plural(status.Faults, "fault"), formatDuration(took), plural(status.Elections, "election"))
+	if status.LongestMS > 0 {
+		text += fmt.Sprintf(", longest time without a leader %.1f s", float64(status.LongestMS)/1000)
 	}
 	switch {
-	case is.Wrong != "":
-		text += "; " + is.Wrong
-	case is.Verified > 0:
+	case status.Wrong != "":
+		text += "; " + status.Wrong
+	case status.Verified > 0:
 		text += "; all owners agree"
-	case !is.Running:
+	case !status.Running:
 		text += "; the owners could not be compared"
 	}
-	if is.Running && is.Now != "" {
-		text += "; now: " + is.Now
+	if status.Running && status.Now != "" {
+		text += "; now: " + status.Now
 	}
 	return text
 }
 
-func counted(n int, what string) string {
+func plural(n int, what string) string {
 	if n != 1 {
 		what += "s"
 	}
@@ -212,7 +212,7 @@ func counted(n int, what string) string {
 }
 
 // round is a duration without what nobody reads: 7m, 1m30s, 4.2s.
-func round(d time.Duration) string {
+func formatDuration(d time.Duration) string {
 	if d < 10*time.Second {
 		return d.Round(100 * time.Millisecond).String()
 	}
@@ -224,41 +224,43 @@ func round(d time.Duration) string {
 }
 
 // note changes what the monkey tells of itself.
-func (k *monkey) note(change func(*message.Monkey)) {
+func (k *monkey) update(change func(*message.Monkey)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	change(&k.is)
+	change(&k.status)
 }
 
-func (k *monkey) now(what string) { k.note(func(is *message.Monkey) { is.Now = what }) }
+func (k *monkey) setActivity(what string) {
+	k.update(func(status *message.Monkey) { status.Now = what })
+}
 
 // run plays until ctx ends, and then judges.
 func (k *monkey) run(ctx context.Context, pranks []Prank) {
-	defer close(k.over)
-	k.announce(fmt.Sprintf("the monkey started with seed %d", k.asked.Seed))
+	defer close(k.done)
+	k.announce(fmt.Sprintf("the monkey started with seed %d", k.request.Seed))
 	for round := 1; ctx.Err() == nil && len(pranks) > 0; round++ {
 		for _, p := range pranks {
-			k.now("waiting to inject the next fault")
-			if !idle(ctx, time.Until(k.last.Add(p.After))) {
+			k.setActivity("waiting to inject the next fault")
+			if !sleep(ctx, time.Until(k.last.Add(p.After))) {
 				break
 			}
 			k.last = time.Now()
 			select {
-			case k.turn <- struct{}{}:
+			case k.faultLock <- struct{}{}:
 			case <-ctx.Done():
 				continue
 			}
-			before := k.tell().Faults
-			k.play(ctx, p)
-			<-k.turn
-			k.count(k.l.stopping)
-			if n := k.tell().Faults; n > before && n%monkeyChecks == 0 && ctx.Err() == nil {
+			before := k.report().Faults
+			k.runFault(ctx, p)
+			<-k.faultLock
+			k.countElections(k.l.stopping)
+			if n := k.report().Faults; n > before && n%monkeyVerifyEvery == 0 && ctx.Err() == nil {
 				k.verify(ctx, false)
 			}
 		}
 		r, err := k.witness.Status(ctx)
 		if err == nil {
-			pranks, err = k.l.cfg.Pranks(k.asked, round, r)
+			pranks, err = k.l.cfg.Pranks(k.request, round, r)
 		}
 		if err != nil && ctx.Err() == nil { // there may be fewer nodes now
 			k.announce("the monkey is stopping: " + err.Error())
@@ -270,27 +272,27 @@ func (k *monkey) run(ctx context.Context, pranks []Prank) {
 
 // finish judges when all is healed. The launcher may be about to end.
 func (k *monkey) finish() {
-	ctx, cancel := context.WithTimeout(k.l.stopping, monkeyEnds)
+	ctx, cancel := context.WithTimeout(k.l.stopping, monkeyCleanupTimeout)
 	defer cancel()
-	k.now("comparing the replicas")
-	k.count(ctx)
+	k.setActivity("comparing the replicas")
+	k.countElections(ctx)
 	k.verify(ctx, true)
-	k.note(func(is *message.Monkey) {
-		is.Running, is.Now, is.TookMS = false, "", time.Since(k.began).Milliseconds()
+	k.update(func(status *message.Monkey) {
+		status.Running, status.Now, status.TookMS = false, "", time.Since(k.began).Milliseconds()
 	})
-	k.announce("the monkey stopped: " + k.tell().Text)
+	k.announce("the monkey stopped: " + k.report().Text)
 }
 
 // announce tells those who watch the cluster.
 func (k *monkey) announce(text string) {
 	k.l.mu.Lock()
 	defer k.l.mu.Unlock()
-	k.l.chronicle.add(time.Now(), message.Announced, message.NoNode, text)
+	k.l.events.add(time.Now(), message.Announced, message.NoNode, text)
 	k.l.wake()
 }
 
 // idle waits, and is false when ctx ended.
-func idle(ctx context.Context, d time.Duration) bool {
+func sleep(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(max(0, d))
 	defer t.Stop()
 	select {
@@ -302,38 +304,38 @@ func idle(ctx context.Context, d time.Duration) bool {
 }
 
 // play does one prank, if that costs no majority now, and ends it.
-func (k *monkey) play(ctx context.Context, p Prank) {
-	k.now("waiting for all nodes to catch up")
-	r, states, ok := k.calm(ctx, true)
+func (k *monkey) runFault(ctx context.Context, p Prank) {
+	k.setActivity("waiting for all nodes to catch up")
+	r, states, ok := k.awaitCaughtUp(ctx, true)
 	if !ok {
 		return
 	}
 	words, victim, ok := p.choose(r, k.l.Directory().Links())
-	if !ok || !slices.Equal(states, k.l.processes()) { // somebody was faster
-		k.note(func(is *message.Monkey) { is.Passed++ })
+	if !ok || !slices.Equal(states, k.l.fingerprint()) { // somebody was faster
+		k.update(func(status *message.Monkey) { status.Passed++ })
 		return
 	}
-	end, err := k.begin(ctx, p, words, victim)
+	end, err := k.inject(ctx, p, words, victim)
 	if err != nil {
-		k.note(func(is *message.Monkey) { is.Passed++ })
+		k.update(func(status *message.Monkey) { status.Passed++ })
 		return
 	}
-	k.now(words)
+	k.setActivity(words)
 	k.hold(ctx, p.Lasts)
-	heal, cancel := context.WithTimeout(k.l.stopping, monkeyEnds) // also where it was told to stop
+	heal, cancel := context.WithTimeout(k.l.stopping, monkeyCleanupTimeout) // also where it was told to stop
 	defer cancel()
 	end(heal)
-	k.now("waiting for the cluster to recover")
-	rest, done := context.WithTimeout(heal, monkeyRests)
-	k.calm(rest, false)
+	k.setActivity("waiting for the cluster to recover")
+	recovery, done := context.WithTimeout(heal, monkeyRecoveryTimeout)
+	k.awaitCaughtUp(recovery, false)
 	done()
 }
 
 // calm waits until no owner is behind, for a time at most: then others can do without one more node. Before a fault begins, a
 // user who wants to break something goes first.
-func (k *monkey) calm(ctx context.Context, begins bool) (r health.Report, states []string, ok bool) {
-	for deadline := time.Now().Add(monkeyRests); ; {
-		states = k.l.processes()
+func (k *monkey) awaitCaughtUp(ctx context.Context, yieldToUsers bool) (r health.Report, states []string, ok bool) {
+	for deadline := time.Now().Add(monkeyRecoveryTimeout); ; {
+		states = k.l.fingerprint()
 		r, err := k.witness.Status(ctx)
 		if err != nil || ctx.Err() != nil {
 			return r, states, false
@@ -342,35 +344,35 @@ func (k *monkey) calm(ctx context.Context, begins bool) (r health.Report, states
 		if !behind || time.Now().After(deadline) {
 			return r, states, !behind
 		}
-		if begins && k.wanted.Load() > 0 {
+		if yieldToUsers && k.waitingUsers.Load() > 0 {
 			return r, states, false
 		}
-		idle(ctx, monkeyLooks/2)
+		sleep(ctx, monkeyPollInterval/2)
 	}
 }
 
 // processes are the states of all processes: while they stay, what was seen of the cluster is still so.
-func (l *Launcher) processes() (all []string) {
+func (l *Launcher) fingerprint() (all []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, m := range l.nodes {
 		all = append(all, fmt.Sprint(m.id, m.state, m.run, m.killing))
 	}
-	return append(all, fmt.Sprint(l.turn))
+	return append(all, fmt.Sprint(l.faultVersion))
 }
 
 // hold waits until a fault has lasted long enough, or a user wants to break something, or too many nodes have died by
 // themselves.
-func (k *monkey) hold(ctx context.Context, lasts time.Duration) {
-	for end := time.Now().Add(lasts); ; {
+func (k *monkey) hold(ctx context.Context, duration time.Duration) {
+	for end := time.Now().Add(duration); ; {
 		left := time.Until(end)
-		if left <= 0 || k.wanted.Load() > 0 {
+		if left <= 0 || k.waitingUsers.Load() > 0 {
 			return
 		}
-		look := time.NewTimer(min(left, monkeyLooks))
+		look := time.NewTimer(min(left, monkeyPollInterval))
 		select {
 		case <-look.C:
-		case <-k.nudge: // perhaps by a user whose turn is over
+		case <-k.userArrived: // perhaps by a user whose turn is over
 			look.Stop()
 			continue
 		case <-ctx.Done():
@@ -378,15 +380,15 @@ func (k *monkey) hold(ctx context.Context, lasts time.Duration) {
 			return
 		}
 		r, err := k.witness.Status(ctx)
-		if err == nil && len(down(r)) > spare(r) {
+		if err == nil && len(downNodes(r)) > faultTolerance(r) {
 			return
 		}
 	}
 }
 
 // begin begins a fault and returns what ends it. Should the monkey not come to that, the launcher ends it a little later.
-func (k *monkey) begin(ctx context.Context, p Prank, words string, victim message.NodeID) (end func(context.Context), err error) {
-	const late = 10 * time.Second
+func (k *monkey) inject(ctx context.Context, p Prank, words string, victim message.NodeID) (end func(context.Context), err error) {
+	const grace = 10 * time.Second
 	l, begins := k.l, time.Now()
 	switch p.Kind {
 	case "kill":
@@ -398,16 +400,16 @@ func (k *monkey) begin(ctx context.Context, p Prank, words string, victim messag
 			return nil, err
 		}
 	default:
-		f, err := l.fault(ctx, words, p.Lasts+late)
+		f, err := l.fault(ctx, words, p.Lasts+grace)
 		if err != nil && f.ID == 0 {
 			return nil, err
 		}
-		k.write(p, words, begins)
+		k.record(p, words, begins)
 		return func(ctx context.Context) { _, _ = l.Heal(ctx, strconv.FormatUint(f.ID, 10)) }, nil // it may have ended
 	}
-	_ = l.Return(ctx, victim, p.Lasts+late) // a user may have been faster
+	_ = l.Return(ctx, victim, p.Lasts+grace) // a user may have been faster
 	run := l.runOf(victim)
-	k.write(p, words, begins)
+	k.record(p, words, begins)
 	return func(ctx context.Context) {
 		if l.runOf(victim) != run {
 			return // a user has revived it, and may have killed it again
@@ -434,37 +436,37 @@ func (l *Launcher) runOf(id message.NodeID) uint64 {
 }
 
 // write puts a fault into the script, as a user would type it.
-func (k *monkey) write(p Prank, words string, at time.Time) {
+func (k *monkey) record(p Prank, words string, at time.Time) {
 	line := fmt.Sprintf("%s --for %s", words, p.Lasts.Round(time.Millisecond))
-	k.note(func(is *message.Monkey) {
+	k.update(func(status *message.Monkey) {
 		from := k.began
-		if is.Faults > 0 {
+		if status.Faults > 0 {
 			from = k.written
 		}
-		is.Script = append(is.Script, "sleep "+strconv.FormatFloat(float64(at.Sub(from).Milliseconds())/1000, 'f', -1, 64), line)
-		if extra := len(is.Script) - monkeyLines; extra > 0 {
-			is.Script = slices.Delete(is.Script, 0, extra)
+		status.Script = append(status.Script, "sleep "+strconv.FormatFloat(float64(at.Sub(from).Milliseconds())/1000, 'f', -1, 64), line)
+		if extra := len(status.Script) - monkeyScriptLines; extra > 0 {
+			status.Script = slices.Delete(status.Script, 0, extra)
 		}
-		is.Faults++
-		is.Kinds[p.Kind]++
+		status.Faults++
+		status.Kinds[p.Kind]++
 	})
 	k.written = at
 	k.announce("the monkey ran: " + line)
 }
 
 // count counts the elections since it began.
-func (k *monkey) count(ctx context.Context) {
+func (k *monkey) countElections(ctx context.Context) {
 	all, err := k.witness.Elections(ctx)
 	if err != nil {
 		return
 	}
 	slices.SortFunc(all, func(a, b message.Tenure) int { return int(a.Term) - int(b.Term) })
-	k.note(func(is *message.Monkey) {
+	k.update(func(status *message.Monkey) {
 		for _, t := range all {
-			if t.FromMS >= is.BeganMS && t.Term > k.terms[t.Company] {
+			if t.FromMS >= status.BeganMS && t.Term > k.terms[t.Company] {
 				k.terms[t.Company] = t.Term
-				is.Elections++
-				is.LongestMS = max(is.LongestMS, t.GapMS)
+				status.Elections++
+				status.LongestMS = max(status.LongestMS, t.GapMS)
 			}
 		}
 	})
@@ -481,13 +483,13 @@ func (k *monkey) verify(ctx context.Context, wait bool) {
 		for _, v := range all {
 			missing = missing || v.Missing != ""
 			if v.Wrong != "" {
-				k.note(func(is *message.Monkey) { is.Wrong = v.Wrong })
+				k.update(func(status *message.Monkey) { status.Wrong = v.Wrong })
 				k.announce("the monkey found replicas that differ: " + v.Wrong)
 				k.stop()
 			}
 		}
-		if !missing || !wait || !idle(ctx, monkeyLooks) {
-			k.note(func(is *message.Monkey) { is.Verified++ })
+		if !missing || !wait || !sleep(ctx, monkeyPollInterval) {
+			k.update(func(status *message.Monkey) { status.Verified++ })
 			return
 		}
 	}

@@ -24,12 +24,12 @@ type Prank struct {
 }
 
 // out says whether a prank takes a node out of its companies.
-func (p Prank) out() bool {
+func (p Prank) removesNode() bool {
 	return p.Kind == "kill" || p.Kind == "pause" || p.Kind == "partition" || p.Kind == "oneway"
 }
 
 // down are the nodes that some company or register lacks now, by number.
-func down(r health.Report) []message.NodeID {
+func downNodes(r health.Report) []message.NodeID {
 	all := slices.Clone(r.Registers.Down)
 	for _, c := range r.Companies {
 		all = slices.Concat(all, c.Missing, c.Broken, c.CutOff)
@@ -39,7 +39,7 @@ func down(r health.Report) []message.NodeID {
 }
 
 // spare is how many nodes may be out at once: any two may keep the same company or register.
-func spare(r health.Report) int {
+func faultTolerance(r health.Report) int {
 	n := (min(len(r.Nodes), r.Cluster.Replicas, max(1, r.Cluster.RegisterReplicas)) - 1) / 2
 	if r.Cluster.Signed {
 		return min(n, signed.Liars(r.Cluster.RegisterReplicas))
@@ -93,8 +93,8 @@ func (p Prank) victims(r health.Report) (all []message.NodeID) {
 // choose says in the shell's words what a prank does to the cluster as it is, and to whom; false where nothing can be done
 // without a risk for a majority (CLUSTER14). edges are the links of a network that is no mesh.
 func (p Prank) choose(r health.Report, edges []message.Edge) (words string, victim message.NodeID, ok bool) {
-	careful := p.out() && !plantedBlind
-	if careful && len(down(r))+1 > spare(r) {
+	careful := p.removesNode() && !plantedBlind
+	if careful && len(downNodes(r))+1 > faultTolerance(r) {
 		return "", 0, false
 	}
 	for _, n := range p.victims(r) {
@@ -102,7 +102,7 @@ func (p Prank) choose(r health.Report, edges []message.Edge) (words string, vict
 		if i < 0 || !r.Nodes[i].Answers || r.Nodes[i].State != "alive" || careful && r.Nodes[i].KillCosts != "" {
 			continue
 		}
-		for _, words := range p.words(n, r, edges) {
+		for _, words := range p.commands(n, r, edges) {
 			if p.Kind == "kill" || p.Kind == "pause" || r.CutCosts(words) == "" {
 				return words, n, true
 			}
@@ -112,7 +112,7 @@ func (p Prank) choose(r health.Report, edges []message.Edge) (words string, vict
 }
 
 // words are the faults that a prank can be for a node.
-func (p Prank) words(n message.NodeID, r health.Report, edges []message.Edge) (all []string) {
+func (p Prank) commands(n message.NodeID, r health.Report, edges []message.Edge) (all []string) {
 	var others []message.NodeID
 	for i := range r.Nodes {
 		if x := r.Nodes[(i+p.Pick)%len(r.Nodes)]; x.ID != n && x.Answers {

@@ -14,7 +14,7 @@ import (
 )
 
 // judged is a cluster of n nodes of which some are dead, and one is cut off, if cut is not negative.
-func judged(n int, dead []int, cut int) health.Report {
+func healthReport(n int, dead []int, cut int) health.Report {
 	d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: n, Replicas: 3, RegisterReplicas: 3, Companies: n, Memory: 1 << 30}, make([]string, n))
 	v := health.View{Directory: d, Said: map[message.NodeID]message.NodeStatus{}, Processes: map[message.NodeID]string{}, Clocks: map[message.NodeID]health.Clock{}}
 	for i := range n {
@@ -66,7 +66,7 @@ func TestMonkeyTakesNoMajority(t *testing.T) {
 		p := Prank{Kind: rapid.SampledFrom([]string{"kill", "pause", "partition", "oneway", "slow", "drop", "disk-slow"}).Draw(t, "kind"), Pick: rapid.IntRange(0, 20).Draw(t, "pick"),
 			At: rapid.SampledFrom([]string{"", message.MonkeyLeaders, message.MonkeyBackups}).Draw(t, "at"), Company: message.CompanyID(rapid.IntRange(0, n).Draw(t, "company")),
 			All: rapid.Bool().Draw(t, "all"), Amount: "10%"}
-		r := judged(n, dead, cut)
+		r := healthReport(n, dead, cut)
 		words, victim, ok := p.choose(r, nil)
 		if !ok {
 			if len(dead) == 0 && cut < 0 && n >= 3 && !(p.At == message.MonkeyBackups && n == 1) {
@@ -81,7 +81,7 @@ func TestMonkeyTakesNoMajority(t *testing.T) {
 		if cut >= 0 {
 			out[message.NodeID(cut)] = true
 		}
-		if out[victim] && p.out() {
+		if out[victim] && p.removesNode() {
 			t.Fatalf("%s hits who is out already", words)
 		}
 		for _, c := range r.Companies {
@@ -95,7 +95,7 @@ func TestMonkeyTakesNoMajority(t *testing.T) {
 			}
 			had := 2*lives() > len(c.Owners)
 			was := out[victim]
-			out[victim] = was || p.out()
+			out[victim] = was || p.removesNode()
 			if had && 2*lives() <= len(c.Owners) {
 				t.Fatalf("%s takes the majority of company %s, of which %v are owners; %v are dead, %d is cut off", words, c.ID, c.Owners, dead, cut)
 			}
@@ -105,8 +105,8 @@ func TestMonkeyTakesNoMajority(t *testing.T) {
 }
 
 // A monkey hits whom it is told to hit.
-func TestMonkeyAims(t *testing.T) {
-	r := judged(5, nil, -1)
+func TestMonkeyTargets(t *testing.T) {
+	r := healthReport(5, nil, -1)
 	leads := func(n message.NodeID, c message.CompanyID) bool { return *r.Companies[c].Leader == n }
 	for c := range message.CompanyID(6) {
 		if _, n, ok := (Prank{Kind: "kill", At: message.MonkeyLeaders, Company: c}).choose(r, nil); !ok || !leads(n, c) {

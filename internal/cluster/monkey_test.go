@@ -11,49 +11,51 @@ import (
 )
 
 // blind sees nothing of the cluster.
-type blind struct{}
+type failingWitness struct{}
 
-var errBlind = message.Errorf(message.Unavailable, "nothing can be seen")
+var errNoStatus = message.Errorf(message.Unavailable, "nothing can be seen")
 
-func (blind) Status(context.Context) (health.Report, error)       { return health.Report{}, errBlind }
-func (blind) Elections(context.Context) ([]message.Tenure, error) { return nil, errBlind }
-func (blind) Verify(context.Context, message.CompanyID, bool) ([]client.Verified, error) {
-	return nil, errBlind
+func (failingWitness) Status(context.Context) (health.Report, error) {
+	return health.Report{}, errNoStatus
+}
+func (failingWitness) Elections(context.Context) ([]message.Tenure, error) { return nil, errNoStatus }
+func (failingWitness) Verify(context.Context, message.CompanyID, bool) ([]client.Verified, error) {
+	return nil, errNoStatus
 }
 
 // CLUSTER14: a user who wants to break something waits until the monkey has healed, and the monkey heals at once for that.
-func TestUsersGoFirst(t *testing.T) {
-	k := &monkey{witness: blind{}, turn: make(chan struct{}, 1), nudge: make(chan struct{}, 1)}
+func TestUserFaultPreemptsMonkey(t *testing.T) {
+	k := &monkey{witness: failingWitness{}, faultLock: make(chan struct{}, 1), userArrived: make(chan struct{}, 1)}
 	l := &Launcher{monkey: k}
-	k.turn <- struct{}{} // the monkey has broken something
+	k.faultLock <- struct{}{} // the monkey has broken something
 	users := make(chan func(), 1)
-	go func() { users <- l.giveWay(t.Context()) }()
+	go func() { users <- l.preemptMonkey(t.Context()) }()
 	k.hold(t.Context(), time.Hour)
 	select {
 	case <-users:
 		t.Fatal("the user did not wait until all was healed")
 	default:
 	}
-	<-k.turn
+	<-k.faultLock
 	done := <-users
 	select {
-	case k.turn <- struct{}{}:
+	case k.faultLock <- struct{}{}:
 		t.Error("the monkey goes on while the user breaks something")
 	default:
 	}
 	done()
-	k.turn <- struct{}{} // it is free again, or this would wait for ever
-	(&Launcher{}).giveWay(t.Context())()
+	k.faultLock <- struct{}{} // it is free again, or this would wait for ever
+	(&Launcher{}).preemptMonkey(t.Context())()
 }
 
-func TestMonkeyInWords(t *testing.T) {
-	for want, is := range map[string]message.Monkey{
+func TestMonkeySummary(t *testing.T) {
+	for want, status := range map[string]message.Monkey{
 		"14 faults in 7m, 15 elections, longest time without a leader 0.9 s; all owners agree": {Faults: 14, TookMS: 420_000, Elections: 15, LongestMS: 870, Verified: 3},
 		"1 fault in 1m30s, 1 election; the owners could not be compared":                       {Faults: 1, TookMS: 90_200, Elections: 1},
 		"0 faults in 4.2s, 0 elections; now: waiting to inject the next fault":                 {Running: true, TookMS: 4_210, Now: "waiting to inject the next fault"},
 		"2 faults in 10s, 0 elections; node 2 is wrong about company 1 at index 7: it differs": {Faults: 2, TookMS: 10_000, Verified: 1, Wrong: "node 2 is wrong about company 1 at index 7: it differs"},
 	} {
-		if got := summary(is); got != want {
+		if got := summary(status); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

@@ -29,7 +29,7 @@ type Errand struct {
 }
 
 // maxErrand bounds an order that a node sends: it must fit into a line.
-const maxErrand = 32 << 10
+const maxPipeRequest = 32 << 10
 
 // NewPipe makes a Pipe. Somebody must print its Events, and hand it what is Answered.
 func NewPipe() *Pipe {
@@ -56,8 +56,8 @@ func (p *Pipe) Call(ctx context.Context, m *message.Message) (*message.Message, 
 	if err != nil {
 		return nil, message.Errorf(message.InvalidArgument, "cannot send %s to the launcher: %v", m.Op, err)
 	}
-	if len(b) > maxErrand {
-		return nil, message.Errorf(message.InvalidArgument, "the %s request is %d bytes, but the launcher accepts at most %d; shorten it", m.Op, len(b), maxErrand)
+	if len(b) > maxPipeRequest {
+		return nil, message.Errorf(message.InvalidArgument, "the %s request is %d bytes, but the launcher accepts at most %d; shorten it", m.Op, len(b), maxPipeRequest)
 	}
 	answer := make(chan *message.Message, 1)
 	p.mu.Lock()
@@ -73,17 +73,17 @@ func (p *Pipe) Call(ctx context.Context, m *message.Message) (*message.Message, 
 	select {
 	case p.events <- Event{Event: Ordered, Order: &Errand{number, b}}:
 	case <-ctx.Done():
-		return nil, unanswered(ctx)
+		return nil, noReplyError(ctx)
 	}
 	select {
 	case a := <-answer:
 		return a, nil
 	case <-ctx.Done():
-		return nil, unanswered(ctx)
+		return nil, noReplyError(ctx)
 	}
 }
 
-func unanswered(ctx context.Context) error {
+func noReplyError(ctx context.Context) error {
 	code := message.Timeout
 	if errors.Is(ctx.Err(), context.Canceled) {
 		code = message.Canceled
@@ -92,16 +92,16 @@ func unanswered(ctx context.Context) error {
 }
 
 // errand does what a node asks by its pipe, and sends the answer back.
-func (l *Launcher) errand(a *agent, id message.NodeID, run uint64, e *Errand) {
+func (l *Launcher) handlePipeRequest(a *agentConn, id message.NodeID, run uint64, e *Errand) {
 	m, err := message.Decode(e.Message)
 	if err != nil {
 		return // not from a node of this version: nobody waits for long
 	}
-	l.take(m, id, func(back *message.Message) {
+	l.handleRequest(m, id, func(back *message.Message) {
 		b, err := back.Append(nil)
 		if err != nil {
-			b, _ = said(m.Answer(message.Internal, "cannot encode the launcher's reply: "+err.Error())).Append(nil)
+			b, _ = fromLauncher(m.Answer(message.Internal, "cannot encode the launcher's reply: "+err.Error())).Append(nil)
 		}
-		a.tell(order{Do: doAnswer, Node: id, Run: run, Line: string(message.JSON(Told{Answer: &Errand{e.Number, b}}))})
+		a.send(agentRequest{Do: opAnswer, Node: id, Run: run, Line: string(message.JSON(Told{Answer: &Errand{e.Number, b}}))})
 	})
 }

@@ -32,10 +32,10 @@ func Listen(o client.Options, tokens [][]byte) (*Port, error) {
 		Guard: auth.NewGuard(tokens), Realm: transport.LauncherRealm,
 		Handle: func(_ context.Context, _ transport.Peer, m *message.Message, reply func(*message.Message)) {
 			if l := p.launcher.Load(); l != nil {
-				l.take(m, message.NoNode, reply)
+				l.handleRequest(m, message.NoNode, reply)
 				return
 			}
-			reply(said(m.Answer(message.Unavailable, "the cluster is still starting; try again")))
+			reply(fromLauncher(m.Answer(message.Unavailable, "the cluster is still starting; try again")))
 		}})
 	if err != nil {
 		_ = l.Close()

@@ -11,21 +11,21 @@ import (
 )
 
 const (
-	powerPatience = 30 * time.Second // for a node to drop what it has not synced, and end
-	powerOff      = time.Second      // until all nodes start again, unless the caller gives a time
+	powerFailTimeout = 30 * time.Second // for a node to drop what it has not synced, and end
+	defaultOutage    = time.Second      // until all nodes start again, unless the caller gives a time
 )
 
 // doomed is one run of a node that is marked as being killed.
-type doomed struct {
+type powerVictim struct {
 	*member
-	process uint64 // the run
+	victimRun uint64 // the run
 }
 
 // FailPower ends a node as a power failure would: it loses what it had not synced. With machine its mapd ends, too. A paused
 // node is woken for this, because only its process knows what is unsynced. The last node stays.
 func (l *Launcher) FailPower(ctx context.Context, id message.NodeID, machine bool) error {
 	fail := func(ctx context.Context, id message.NodeID) error {
-		defer l.giveWay(ctx)()
+		defer l.preemptMonkey(ctx)()
 		l.mu.Lock()
 		m, err := l.killable(id)
 		if err != nil {
@@ -33,7 +33,7 @@ func (l *Launcher) FailPower(ctx context.Context, id message.NodeID, machine boo
 			return err
 		}
 		m.killing = true
-		victim := doomed{m, m.run}
+		victim := powerVictim{m, m.run}
 		l.mu.Unlock()
 		return l.cutPower(victim)
 	}
@@ -48,19 +48,19 @@ func (l *Launcher) FailPower(ctx context.Context, id message.NodeID, machine boo
 // they start all the same.
 func (l *Launcher) FailPowerAll(ctx context.Context, off time.Duration) error {
 	if off == 0 {
-		off = powerOff
+		off = defaultOutage
 	}
-	defer l.giveWay(ctx)()
+	defer l.preemptMonkey(ctx)()
 	l.mu.Lock()
-	if err := l.open(l.closing); err != nil {
+	if err := l.errIfClosing(l.closing); err != nil {
 		l.mu.Unlock()
 		return err
 	}
-	var victims []doomed
+	var victims []powerVictim
 	for _, m := range l.nodes {
 		if m.state != Dead && !m.killing {
 			m.killing = true
-			victims = append(victims, doomed{m, m.run})
+			victims = append(victims, powerVictim{m, m.run})
 		}
 	}
 	done := make(chan error, 1)
@@ -70,17 +70,17 @@ func (l *Launcher) FailPowerAll(ctx context.Context, off time.Duration) error {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return &message.Error{Code: gaveUp(ctx.Err()), Text: "the nodes lost power and are not back yet; they restart automatically (run `nodes` to check)", Err: ctx.Err()}
+		return &message.Error{Code: contextCode(ctx.Err()), Text: "the nodes lost power and are not back yet; they restart automatically (run `nodes` to check)", Err: ctx.Err()}
 	}
 }
 
 // blackout cuts the power of all victims, and revives them side by side: each needs a majority to catch up.
-func (l *Launcher) blackout(victims []doomed, off time.Duration) error {
+func (l *Launcher) blackout(victims []powerVictim, off time.Duration) error {
 	if len(victims) == 0 {
 		return message.Errorf(message.AlreadyDead, "no node is running; start one with `revive`")
 	}
 	errs := make([]error, len(victims))
-	each := func(do func(doomed) error) {
+	each := func(do func(powerVictim) error) {
 		var all sync.WaitGroup
 		for i, v := range victims {
 			all.Go(func() { errs[i] = errors.Join(errs[i], do(v)) })
@@ -92,7 +92,7 @@ func (l *Launcher) blackout(victims []doomed, off time.Duration) error {
 	case <-time.After(off):
 	case <-l.stopping.Done():
 	}
-	each(func(v doomed) error {
+	each(func(v powerVictim) error {
 		if err := l.Revive(l.stopping, v.id, false, nil); message.CodeOf(err) != message.AlreadyAlive {
 			return err
 		}
@@ -108,32 +108,32 @@ func (l *Launcher) blackout(victims []doomed, off time.Duration) error {
 
 // cutPower tells a node to fail, and waits until its process is gone. It takes no context of the caller: the order cannot be
 // taken back, and a node whose disk hangs must not stay.
-func (l *Launcher) cutPower(v doomed) error {
-	ctx, cancel := context.WithTimeout(l.stopping, powerPatience)
+func (l *Launcher) cutPower(v powerVictim) error {
+	ctx, cancel := context.WithTimeout(l.stopping, powerFailTimeout)
 	defer cancel()
 	l.mu.Lock()
-	if v.run == v.process {
+	if v.run == v.victimRun {
 		v.powerFailed = true
 	}
 	a := l.agents[v.host]
-	if a != nil && !v.heard { // it has opened no file yet, and may not even have a process
+	if a != nil && !v.listening { // it has opened no file yet, and may not even have a process
 		l.killLater(a, v.member)
 	}
 	l.mu.Unlock()
 	if a != nil { // else the warden has just ended, and the node with it
-		a.tell(order{Do: doAnswer, Node: v.id, Run: v.process, Line: string(message.JSON(Told{PowerFails: true}))})
-		a.tell(order{Do: doSignal, Node: v.id, Run: v.process, Signal: "CONT"})
+		a.send(agentRequest{Do: opAnswer, Node: v.id, Run: v.victimRun, Line: string(message.JSON(Told{PowerFails: true}))})
+		a.send(agentRequest{Do: opSignal, Node: v.id, Run: v.victimRun, Signal: "CONT"})
 	}
-	gone := func() (bool, error) { return v.run != v.process || v.state == Dead, nil }
+	gone := func() (bool, error) { return v.run != v.victimRun || v.state == Dead, nil }
 	late := l.await(ctx, gone)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case v.run != v.process:
+	case v.run != v.victimRun:
 		return nil
 	case late != nil && a != nil && !l.closing:
 		l.killLater(a, v.member)
-		return message.Errorf(message.Timeout, "node %s did not drop its unsynced data within %v, so it is being killed with SIGKILL instead", v.id, powerPatience)
+		return message.Errorf(message.Timeout, "node %s did not drop its unsynced data within %v, so it is being killed with SIGKILL instead", v.id, powerFailTimeout)
 	case late != nil:
 		return late
 	case v.failure != nil:

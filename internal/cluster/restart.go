@@ -8,18 +8,18 @@ import (
 )
 
 const (
-	firstRestart = 250 * time.Millisecond // after a crash; the delay doubles with each further one
-	lastRestart  = 30 * time.Second       // the longest delay
-	stableRun    = time.Minute            // a node that was alive for this long starts again at the shortest delay
+	minRestartDelay = 250 * time.Millisecond // after a crash; the delay doubles with each further one
+	maxRestartDelay = 30 * time.Second       // the longest delay
+	stableRun       = time.Minute            // a node that was alive for this long starts again at the shortest delay
 )
 
 // restarts is a member's state for Config.Restart.
 type restarts struct {
-	onPurpose bool          // a command stopped its last run
-	handled   uint64        // the last run whose end has been dealt with
-	due       time.Time     // of the next restart; zero if none is planned
-	delay     time.Duration // before the last restart
-	reviving  bool          // a restart is under way
+	killed   bool          // a command stopped its last run
+	handled  uint64        // the last run whose end has been dealt with
+	due      time.Time     // of the next restart; zero if none is planned
+	delay    time.Duration // before the last restart
+	reviving bool          // a restart is under way
 }
 
 // supervise restarts nodes that crash, until the launcher closes.
@@ -71,12 +71,12 @@ func (m *member) planRestart() string {
 	}
 	r.handled = m.run
 	switch {
-	case r.onPurpose:
+	case r.killed:
 		return ""
 	case message.CodeOf(m.failure) == message.Corrupt:
 		return fmt.Sprintf("node %s will not be restarted: %s", m.id, m.reason)
 	}
-	r.delay = min(max(2*r.delay, firstRestart), lastRestart)
+	r.delay = min(max(2*r.delay, minRestartDelay), maxRestartDelay)
 	r.due = time.Now().Add(r.delay)
 	return fmt.Sprintf("restarting node %s in %v", m.id, r.delay)
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func TestRestart(t *testing.T) {
-	play(t)
+	setUpProcesses(t)
 	var mu sync.Mutex
 	var notices []string
 	l := start(t, Config{Nodes: 4, Data: filepath.Join(t.TempDir(), "data"), Restart: true, Notice: func(text string) {
@@ -37,7 +37,7 @@ func TestRestart(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := l.Kill(within(t), 0); err != nil {
+	if err := l.Kill(testContext(t), 0); err != nil {
 		t.Fatal(err)
 	}
 	crash(1, "crash")
@@ -49,7 +49,7 @@ func TestRestart(t *testing.T) {
 	await("restarting node 1 in 500ms")
 
 	// `kill` ends a crash loop, whichever part of it the command meets.
-	eventually(t, "the kill", func() bool { return l.Kill(within(t), 1) == nil })
+	eventually(t, "the kill", func() bool { return l.Kill(testContext(t), 1) == nil })
 
 	// Nodes also return after their host agent has crashed.
 	old := l.States()[3].Pid
@@ -79,14 +79,14 @@ type fixedRegistry struct {
 func (r fixedRegistry) Directory(context.Context) (*message.Directory, error) { return r.d, nil }
 
 func TestWipeAfterStandaloneIncarnations(t *testing.T) {
-	play(t)
+	setUpProcesses(t)
 	registry := fixedRegistry{d: &message.Directory{Nodes: []message.Node{{ID: 0}, {ID: 1, Incarnation: 2}}}}
 	l := start(t, Config{Nodes: 2, Registry: func() Registry { return registry }})
 	for _, want := range []uint64{3, 4} {
-		if err := l.Kill(within(t), 1); err != nil {
+		if err := l.Kill(testContext(t), 1); err != nil {
 			t.Fatal(err)
 		}
-		if err := l.Revive(within(t), 1, true, nil); err != nil || l.States()[1].Incarnation != want {
+		if err := l.Revive(testContext(t), 1, true, nil); err != nil || l.States()[1].Incarnation != want {
 			t.Fatalf("incarnation %d, want %d: %v", l.States()[1].Incarnation, want, err)
 		}
 	}

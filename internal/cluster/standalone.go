@@ -17,7 +17,7 @@ func (c Config) NewSettings() (message.Settings, error) {
 	if err != nil {
 		return message.Settings{}, err
 	}
-	s, err := c.settle(nil)
+	s, err := c.resolveSettings(nil)
 	s.Cluster = ""
 	return s, err
 }
@@ -25,12 +25,12 @@ func (c Config) NewSettings() (message.Settings, error) {
 // Resume returns the settings of an existing cluster, with the changes that c asks for. It refuses to change a setting
 // that was fixed when the cluster was created. format is the cluster's current data format.
 func (c Config) Resume(s message.Settings, format int) (message.Settings, error) {
-	c.change(&s)
-	if format < withRuns && s.Runs != 0 {
+	c.applyMutable(&s)
+	if format < firstVersionWithRuns && s.Runs != 0 {
 		return s, message.Errorf(message.InvalidArgument, "the cluster has data format %d, which does not support --runs; omit the option, or run `upgrade` first", format)
 	}
 	c.Nodes = 0
-	return s, c.agrees(&kept{Settings: s})
+	return s, c.checkImmutable(&clusterState{Settings: s})
 }
 
 // Origin returns how a launcher created the cluster that the node directory dir belongs to. It reads the node's copy of
@@ -46,9 +46,9 @@ func Origin(dir string) (settings message.Settings, hosts []string, ok bool, err
 			err = message.Errorf(message.InvalidArgument, "cannot read %s: %v", path, unread)
 			continue
 		}
-		var k *kept
-		if k, err = decodeKept(dir, path, b); err == nil {
-			return k.made(), k.Hosts, true, nil
+		var k *clusterState
+		if k, err = decodeState(dir, path, b); err == nil {
+			return k.initialSettings(), k.Hosts, true, nil
 		}
 	}
 	return settings, nil, false, err
@@ -56,7 +56,7 @@ func Origin(dir string) (settings message.Settings, hosts []string, ok bool, err
 
 // IsLauncherDirectory reports whether dir is the data directory of a whole cluster, as opposed to that of one node.
 func IsLauncherDirectory(dir string) bool {
-	all, _ := copies(dir)
-	wardens, _ := filepath.Glob(filepath.Join(dir, "warden-*.lock"))
-	return len(all) > 0 || len(wardens) > 0
+	all, _ := readCopies(dir)
+	agentLocks, _ := filepath.Glob(filepath.Join(dir, "warden-*.lock"))
+	return len(all) > 0 || len(agentLocks) > 0
 }

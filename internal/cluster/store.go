@@ -26,7 +26,7 @@ const (
 )
 
 // kept is cluster.json: what a directory knows of the cluster in it.
-type kept struct {
+type clusterState struct {
 	// Settings has the version that the cluster keeps now, by which older programs refuse it.
 	Settings message.Settings `json:"settings"`
 	Made     int              `json:"made,omitempty"` // the version that it was made with, if it was raised since
@@ -38,13 +38,13 @@ type kept struct {
 	Lost []message.NodeID `json:"lost,omitempty"`
 	// Added are the nodes that came later, in the order of their coming. Settings.Nodes, Hosts and Incarnations
 	// are those of the beginning for ever: all nodes compute the first directory from them.
-	Added   []added          `json:"added,omitempty"`
+	Added   []addedNode      `json:"added,omitempty"`
 	Leaving []message.NodeID `json:"leaving,omitempty"` // are being drained, and then let go
 	Gone    []message.NodeID `json:"gone,omitempty"`    // have left for good
 }
 
 // added is a node that came after the beginning.
-type added struct {
+type addedNode struct {
 	ID          message.NodeID `json:"id"` // message.NoNode until the directory has given it one
 	Host        string         `json:"host"`
 	Key         uint64         `json:"key"` // by which the directory knows a repeated request for admission
@@ -53,7 +53,7 @@ type added struct {
 }
 
 // made are the settings that the cluster was made with: nodes compute the first directory from them.
-func (k *kept) made() message.Settings {
+func (k *clusterState) initialSettings() message.Settings {
 	s := k.Settings
 	if k.Made != 0 {
 		s.Version = k.Made
@@ -62,7 +62,7 @@ func (k *kept) made() message.Settings {
 }
 
 // late finds a node that came later, nil if there is none.
-func (k *kept) late(id message.NodeID) *added {
+func (k *clusterState) findAdded(id message.NodeID) *addedNode {
 	for i := range k.Added {
 		if k.Added[i].ID == id {
 			return &k.Added[i]
@@ -72,23 +72,23 @@ func (k *kept) late(id message.NodeID) *added {
 }
 
 // incarnation is where a node's incarnation stands.
-func (k *kept) incarnation(id message.NodeID) *uint64 {
-	if a := k.late(id); a != nil {
+func (k *clusterState) incarnation(id message.NodeID) *uint64 {
+	if a := k.findAdded(id); a != nil {
 		return &a.Incarnation
 	}
 	return &k.Incarnations[id]
 }
 
 // formed says whether a node must have files.
-func (k *kept) formed(id message.NodeID) bool {
-	if a := k.late(id); a != nil {
+func (k *clusterState) formed(id message.NodeID) bool {
+	if a := k.findAdded(id); a != nil {
 		return a.Formed
 	}
 	return k.Formed
 }
 
 // ids are the nodes that there are, in order.
-func (k *kept) ids() []message.NodeID {
+func (k *clusterState) ids() []message.NodeID {
 	var ids []message.NodeID
 	for i := range k.Hosts {
 		if id := message.NodeID(i); !slices.Contains(k.Gone, id) {
@@ -105,21 +105,21 @@ func (k *kept) ids() []message.NodeID {
 }
 
 // host is where a node's files are.
-func (k *kept) host(id message.NodeID) string {
-	if a := k.late(id); a != nil {
+func (k *clusterState) host(id message.NodeID) string {
+	if a := k.findAdded(id); a != nil {
 		return a.Host
 	}
 	return k.Hosts[id]
 }
 
 // check refuses what no launcher writes.
-func (k *kept) check() error {
+func (k *clusterState) check() error {
 	n := k.Settings.Nodes
 	if n < 1 || n > message.MaxNodes || len(k.Hosts) != n || len(k.Incarnations) != n {
 		return fmt.Errorf("%d nodes, %d hosts, %d incarnations", n, len(k.Hosts), len(k.Incarnations))
 	}
 	for i, a := range k.Added {
-		if a.ID != message.NoNode && (int64(a.ID) < int64(n) || a.ID >= message.MaxNodes || k.late(a.ID) != &k.Added[i]) {
+		if a.ID != message.NoNode && (int64(a.ID) < int64(n) || a.ID >= message.MaxNodes || k.findAdded(a.ID) != &k.Added[i]) {
 			return fmt.Errorf("invalid id %s in the list of added nodes", a.ID)
 		}
 	}
@@ -137,13 +137,13 @@ func (k *kept) check() error {
 
 // store is the kept directory, locked; or nothing, for a temporary cluster.
 type store struct {
-	dir  string // absolute; empty: temporary
-	lock *flock.Flock
-	lost string // what was wrong with cluster.json, if a copy stands in for it
+	dir     string // absolute; empty: temporary
+	lock    *flock.Flock
+	problem string // what was wrong with cluster.json, if a copy stands in for it
 }
 
 // openStore locks a directory, which it makes, and reads what it holds: nil if nothing.
-func openStore(dir string) (*store, *kept, error) {
+func openStore(dir string) (*store, *clusterState, error) {
 	if dir == "" {
 		return &store{}, nil, nil
 	}
@@ -199,23 +199,23 @@ func (s *store) holder() string {
 }
 
 // read gives nil for a directory that is empty but for locks.
-func (s *store) read() (*kept, error) {
+func (s *store) read() (*clusterState, error) {
 	path := filepath.Join(s.dir, clusterFile)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		if k := copied(s.dir); k != nil {
-			s.lost = "was missing"
+		if k := newestCopy(s.dir); k != nil {
+			s.problem = "was missing"
 			return k, nil
 		}
-		return nil, s.empty()
+		return nil, s.checkEmpty()
 	}
 	if err != nil {
 		return nil, message.Errorf(message.InvalidArgument, "cannot read %s: %v", path, err)
 	}
-	k, err := decodeKept(s.dir, path, b)
+	k, err := decodeState(s.dir, path, b)
 	if message.CodeOf(err) == message.Corrupt {
-		if c := copied(s.dir); c != nil {
-			s.lost = "was corrupt"
+		if c := newestCopy(s.dir); c != nil {
+			s.problem = "was corrupt"
 			return c, nil
 		}
 	}
@@ -223,7 +223,7 @@ func (s *store) read() (*kept, error) {
 }
 
 // decodeKept reads cluster.json, or a copy of it, of the cluster in a directory.
-func decodeKept(dir, path string, b []byte) (*kept, error) {
+func decodeState(dir, path string, b []byte) (*clusterState, error) {
 	var version struct {
 		Settings struct{ Version int }
 	}
@@ -232,30 +232,30 @@ func decodeKept(dir, path string, b []byte) (*kept, error) {
 		err = text.UnmarshalJSON(b, &version)
 	}
 	if err != nil {
-		return nil, damaged(path, err)
+		return nil, corruptFileError(path, err)
 	}
 	if v := version.Settings.Version; v < oldestVersion || v > DataVersion {
 		return nil, message.Errorf(message.InvalidArgument, "%s has data format %d, but this version of dmalloc supports formats %d to %d; use the version that wrote the data, or choose another directory", dir, v, oldestVersion, DataVersion)
 	}
-	var k kept
+	var k clusterState
 	if err := strictJSON(b, &k); err != nil {
-		return nil, damaged(path, err)
+		return nil, corruptFileError(path, err)
 	}
 	if len(k.Hosts) > 0 && len(k.ids()) == 0 {
 		return nil, message.Errorf(message.InvalidArgument, "all nodes in %s have been removed from their cluster; start the remaining nodes with `dmalloc node`, or choose another directory for a new cluster", dir)
 	}
 	if err := k.check(); err != nil {
-		return nil, damaged(path, err)
+		return nil, corruptFileError(path, err)
 	}
 	return &k, nil
 }
 
-func damaged(path string, err error) error {
+func corruptFileError(path string, err error) error {
 	return message.Errorf(message.Corrupt, "%s is corrupt (%v); restore it from a backup or choose another directory", path, err)
 }
 
 // empty refuses a directory that holds something else than a cluster.
-func (s *store) empty() error {
+func (s *store) checkEmpty() error {
 	names, err := dataFiles(s.dir)
 	if err != nil {
 		return message.Errorf(message.InvalidArgument, "cannot read data directory %s: %v", s.dir, err)
@@ -277,7 +277,7 @@ func (s *store) empty() error {
 }
 
 // encode is the content of cluster.json.
-func (k *kept) encode() []byte {
+func (k *clusterState) encode() []byte {
 	b, err := json.MarshalIndent(k, "", "  ")
 	if err != nil {
 		panic("cluster.json: " + err.Error()) // numbers, words and lists always encode
@@ -286,7 +286,7 @@ func (k *kept) encode() []byte {
 }
 
 // save replaces cluster.json at once and durably.
-func (s *store) save(k *kept) error {
+func (s *store) save(k *clusterState) error {
 	if s.dir == "" {
 		return nil
 	}
@@ -322,7 +322,7 @@ func ReplaceFile(path string, b []byte) error {
 }
 
 // forget takes back the creation of a cluster that never ran.
-func (s *store) forget() {
+func (s *store) removeClusterFile() {
 	if s.dir != "" {
 		_ = os.Remove(filepath.Join(s.dir, clusterFile))
 	}
@@ -336,7 +336,7 @@ func (s *store) close() {
 
 // Kept gives the settings of the cluster in a directory, and false where it holds none.
 func Kept(dir string) (message.Settings, bool, error) {
-	if _, err := os.Stat(filepath.Join(dir, clusterFile)); errors.Is(err, fs.ErrNotExist) && copied(dir) == nil {
+	if _, err := os.Stat(filepath.Join(dir, clusterFile)); errors.Is(err, fs.ErrNotExist) && newestCopy(dir) == nil {
 		return message.Settings{}, false, nil
 	}
 	k, err := (&store{dir: dir}).read()

@@ -12,16 +12,16 @@ import (
 	"dmalloc/message"
 )
 
-func TestKeptCluster(t *testing.T) {
-	play(t)
+func TestPersistentCluster(t *testing.T) {
+	setUpProcesses(t)
 	data := filepath.Join(t.TempDir(), "a", "data")
 	if _, found, err := Kept(data); found || err != nil {
 		t.Errorf("Kept of nothing: %v, %v", found, err)
 	}
 	made := Config{Nodes: 3, Replicas: 1, Companies: 7, Memory: 1 << 20, Data: data, Topology: []message.Edge{{A: 0, B: 1}, {A: 1, B: 2}}}
 	l := start(t, made)
-	_, err := Start(within(t), Config{Data: data})
-	refused(t, err, message.InvalidArgument, data, "process id "+strconv.Itoa(os.Getpid()))
+	_, err := Start(testContext(t), Config{Data: data})
+	wantError(t, err, message.InvalidArgument, data, "process id "+strconv.Itoa(os.Getpid()))
 	cluster := l.Settings().Cluster
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
@@ -44,8 +44,8 @@ func TestKeptCluster(t *testing.T) {
 		{Config{Hosts: []Host{{"localhost", 1, 0}, {"b.example", 2, 0}}, Agent: "false"}, []string{"node 1", "host localhost", "on b.example"}},
 	} {
 		c.config.Data = data
-		_, err := Start(within(t), c.config)
-		refused(t, err, message.InvalidArgument, c.words...)
+		_, err := Start(testContext(t), c.config)
+		wantError(t, err, message.InvalidArgument, c.words...)
 	}
 	if s, found, err := Kept(data); !found || err != nil || s.Nodes != 3 {
 		t.Errorf("%+v, %v, %v", s, found, err)
@@ -61,7 +61,7 @@ func TestKeptCluster(t *testing.T) {
 }
 
 // change edits cluster.json as text.
-func change(t *testing.T, data, old, new string) {
+func editClusterFile(t *testing.T, data, old, new string) {
 	t.Helper()
 	path := filepath.Join(data, clusterFile)
 	b, err := os.ReadFile(path)
@@ -77,17 +77,17 @@ func change(t *testing.T, data, old, new string) {
 }
 
 func TestDamagedDirectory(t *testing.T) {
-	play(t)
+	setUpProcesses(t)
 	data := filepath.Join(t.TempDir(), "data")
 	if err := start(t, Config{Nodes: 2, Data: data}).Close(); err != nil {
 		t.Fatal(err)
 	}
 	was, next := fmt.Sprintf(`"version": %d`, DataVersion), fmt.Sprintf(`"version": %d`, DataVersion+1)
-	change(t, data, was, next)
-	_, err := Start(within(t), Config{Data: data})
-	refused(t, err, message.InvalidArgument, fmt.Sprintf("format %d", DataVersion+1), fmt.Sprintf("formats %d to %d", oldestVersion, DataVersion))
-	change(t, data, next, was)
-	withoutCopies(t, data)
+	editClusterFile(t, data, was, next)
+	_, err := Start(testContext(t), Config{Data: data})
+	wantError(t, err, message.InvalidArgument, fmt.Sprintf("format %d", DataVersion+1), fmt.Sprintf("formats %d to %d", oldestVersion, DataVersion))
+	editClusterFile(t, data, next, was)
+	removeCopies(t, data)
 	for _, c := range []struct {
 		old, new string
 		code     message.Code
@@ -100,25 +100,25 @@ func TestDamagedDirectory(t *testing.T) {
 		{`"formed"`, `"fromed"`, message.Corrupt, []string{"fromed"}},
 		{`"formed"`, `"lost": [9], "formed"`, message.Corrupt, []string{"node 9 does not exist"}},
 	} {
-		change(t, data, c.old, c.new)
-		_, err := Start(within(t), Config{Data: data})
-		refused(t, err, c.code, c.words...)
-		change(t, data, c.new, c.old)
+		editClusterFile(t, data, c.old, c.new)
+		_, err := Start(testContext(t), Config{Data: data})
+		wantError(t, err, c.code, c.words...)
+		editClusterFile(t, data, c.new, c.old)
 	}
 	if err := os.Rename(filepath.Join(data, clusterFile), filepath.Join(data, "kept")); err != nil {
 		t.Fatal(err)
 	}
-	_, err = Start(within(t), Config{Data: data})
-	refused(t, err, message.InvalidArgument, `"kept"`, "empty directory")
+	_, err = Start(testContext(t), Config{Data: data})
+	wantError(t, err, message.InvalidArgument, `"kept"`, "empty directory")
 	if err := os.Rename(filepath.Join(data, "kept"), filepath.Join(t.TempDir(), "kept")); err != nil {
 		t.Fatal(err)
 	}
-	_, err = Start(within(t), Config{Data: data})
-	refused(t, err, message.Corrupt, "node-0", clusterFile)
+	_, err = Start(testContext(t), Config{Data: data})
+	wantError(t, err, message.Corrupt, "node-0", clusterFile)
 }
 
 func TestDamagedNodesStayDead(t *testing.T) {
-	play(t)
+	setUpProcesses(t)
 	data := filepath.Join(t.TempDir(), "data")
 	if err := start(t, Config{Nodes: 4, Data: data}).Close(); err != nil {
 		t.Fatal(err)
@@ -139,9 +139,9 @@ func TestDamagedNodesStayDead(t *testing.T) {
 	if len(notices) != 2 {
 		t.Errorf("notices %q", notices)
 	}
-	refused(t, l.Revive(within(t), 2, false, nil), message.Corrupt, "are missing", "--wipe")
+	wantError(t, l.Revive(testContext(t), 2, false, nil), message.Corrupt, "are missing", "--wipe")
 	for id := range message.NodeID(2) {
-		if err := l.Revive(within(t), id+1, true, nil); err != nil {
+		if err := l.Revive(testContext(t), id+1, true, nil); err != nil {
 			t.Error(err)
 		}
 	}
@@ -153,13 +153,13 @@ func TestDamagedNodesStayDead(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	_, err := Start(within(t), Config{Data: data})
-	refused(t, err, message.Corrupt, "no node could be started")
+	_, err := Start(testContext(t), Config{Data: data})
+	wantError(t, err, message.Corrupt, "no node could be started")
 }
 
 // What was made before there were runs is opened as it is, and has none.
 func TestClusterBeforeRuns(t *testing.T) {
-	found := &kept{Settings: message.Settings{Version: oldestVersion, Nodes: 1, Replicas: 3}, Hosts: []string{""}, Incarnations: []uint64{0}}
+	found := &clusterState{Settings: message.Settings{Version: oldestVersion, Nodes: 1, Replicas: 3}, Hosts: []string{""}, Incarnations: []uint64{0}}
 	s := &store{dir: t.TempDir()}
 	if err := s.save(found); err != nil {
 		t.Fatal(err)
@@ -169,22 +169,22 @@ func TestClusterBeforeRuns(t *testing.T) {
 	}
 	runs, none := 64, 0
 	c := Config{Runs: &runs}
-	_, err := c.settle(found)
-	refused(t, err, message.InvalidArgument, "format 3", "does not support --runs")
+	_, err := c.resolveSettings(found)
+	wantError(t, err, message.InvalidArgument, "format 3", "does not support --runs")
 	for _, c := range []Config{{}, {Runs: &none}} {
-		if s, err := c.settle(found); err != nil || s.Version != oldestVersion || s.Runs != 0 {
+		if s, err := c.resolveSettings(found); err != nil || s.Version != oldestVersion || s.Runs != 0 {
 			t.Fatalf("%+v %v", s, err)
 		}
 	}
-	if s, err := c.settle(&kept{Settings: message.Settings{Version: DataVersion, Nodes: 1}, Hosts: []string{""}, Incarnations: []uint64{0}}); err != nil || s.Runs != 64 {
+	if s, err := c.resolveSettings(&clusterState{Settings: message.Settings{Version: DataVersion, Nodes: 1}, Hosts: []string{""}, Incarnations: []uint64{0}}); err != nil || s.Runs != 64 {
 		t.Fatalf("%+v %v", s, err)
 	}
 }
 
-func TestKeptFileIsReadable(t *testing.T) {
+func TestClusterFileRoundTrip(t *testing.T) {
 	data := t.TempDir()
 	s := &store{dir: data}
-	want := kept{Settings: message.Settings{Version: DataVersion, Nodes: 2, Cluster: "00112233aabbccdd"}, Hosts: []string{"a", "b"}, Incarnations: []uint64{0, 3}, Lost: []message.NodeID{1}}
+	want := clusterState{Settings: message.Settings{Version: DataVersion, Nodes: 2, Cluster: "00112233aabbccdd"}, Hosts: []string{"a", "b"}, Incarnations: []uint64{0, 3}, Lost: []message.NodeID{1}}
 	if err := s.save(&want); err != nil {
 		t.Fatal(err)
 	}

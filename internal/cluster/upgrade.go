@@ -28,14 +28,14 @@ func (l *Launcher) Upgrade(ctx context.Context) (format int, err error) {
 func (l *Launcher) storeFormat(format int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	before := l.kept
+	before := l.state
 	if before.Settings.Version >= format {
 		return nil
 	}
-	l.kept.Made, l.kept.Settings.Version = before.made().Version, format
+	l.state.Made, l.state.Settings.Version = before.initialSettings().Version, format
 	err := l.save()
 	if err != nil {
-		l.kept = before
+		l.state = before
 	}
 	return err
 }

@@ -74,7 +74,7 @@ func firstTaken(first, count int) int {
 }
 
 // highest is how many ports from the first one on a range must have for these nodes.
-func highest(ids []message.NodeID) int {
+func portsNeeded(ids []message.NodeID) int {
 	most := 0
 	for _, id := range ids {
 		most = max(most, int(id)+1)

@@ -22,11 +22,11 @@ import (
 )
 
 const (
-	stopPatience   = 3 * time.Second        // between SIGTERM and SIGKILL
-	pipePatience   = 300 * time.Millisecond // for the output of a process that has ended
-	freezePatience = 5 * time.Second        // for every thread of a process to stop
-	homePatience   = 4 * time.Second        // for the nodes of a launcher that has just died
-	maxReports     = 1024                   // reports that wait for the launcher; beyond them the nodes' output waits
+	stopGracePeriod  = 3 * time.Second        // between SIGTERM and SIGKILL
+	pipeDrainTimeout = 300 * time.Millisecond // for the output of a process that has ended
+	pauseTimeout     = 5 * time.Second        // for every thread of a process to stop
+	homeLockTimeout  = 4 * time.Second        // for the nodes of a launcher that has just died
+	maxReports       = 1024                   // reports that wait for the launcher; beyond them the nodes' output waits
 )
 
 // RunWarden keeps the nodes of one host until the launcher, at the other end of in and out, stops it or
@@ -41,223 +41,223 @@ func RunWarden(ctx context.Context, in io.Reader, out io.Writer) error {
 	signal.Notify(broken, syscall.SIGPIPE)
 	defer signal.Stop(broken)
 
-	w := &warden{reports: make(chan report, maxReports), quit: make(chan struct{}), spawn: make(chan func()), nodes: map[message.NodeID]*child{}, doors: doors{}}
-	w.tasks.Go(w.spawner)
+	h := &hostAgent{reports: make(chan agentReport, maxReports), quit: make(chan struct{}), spawn: make(chan func()), nodes: map[message.NodeID]*child{}, sockets: controlSockets{}}
+	h.tasks.Go(h.spawner)
 	written := make(chan struct{})
 	go func() { // ends with quit, or with the process where the launcher is frozen
 		defer close(written)
-		w.write(out)
+		h.write(out)
 	}()
-	w.report(report{Says: saysHello, Version: wardenVersion, Pid: os.Getpid(), Address: reachedAt()})
-	orders := make(chan order)
+	h.report(agentReport{Says: eventHello, Version: agentProtocolVersion, Pid: os.Getpid(), Address: sshServerAddress()})
+	requests := make(chan agentRequest)
 	go func() { // ends with in, or with the process
-		defer close(orders)
-		w.read(in, orders)
+		defer close(requests)
+		h.read(in, requests)
 	}()
 	stopped := false
 	for !stopped {
-		var o order
+		var req agentRequest
 		var ok bool
 		select {
 		case <-ctx.Done():
-		case o, ok = <-orders:
+		case req, ok = <-requests:
 		}
 		if !ok {
 			break
 		}
-		stopped = o.Do == doStop
-		w.obey(o)
+		stopped = req.Do == opStop
+		h.handle(req)
 	}
-	close(w.quit) // first, so that nothing waits for a launcher that reads no more
-	w.closeDoors()
-	w.kill()
-	w.tasks.Wait()
-	err := w.leave()
+	close(h.quit) // first, so that nothing waits for a launcher that reads no more
+	h.closeSockets()
+	h.killAll()
+	h.tasks.Wait()
+	err := h.releaseHome()
 	select {
 	case <-written:
-	case <-time.After(pipePatience):
+	case <-time.After(pipeDrainTimeout):
 	}
 	return err
 }
 
 // warden is one host's keeper of processes. Only the goroutine that obeys orders touches its fields,
 // except where they say otherwise.
-type warden struct {
-	home    string
-	temp    bool
-	copy    string // of cluster.json, for the nodes' directories; empty: none
-	lock    *flock.Flock
-	nodes   map[message.NodeID]*child
-	doors   doors
-	reports chan report
-	spawn   chan func()
-	quit    chan struct{} // closed in the end: nothing more is reported
-	tasks   sync.WaitGroup
+type hostAgent struct {
+	home      string
+	temp      bool
+	stateCopy string // of cluster.json, for the nodes' directories; empty: none
+	lock      *flock.Flock
+	nodes     map[message.NodeID]*child
+	sockets   controlSockets
+	reports   chan agentReport
+	spawn     chan func()
+	quit      chan struct{} // closed in the end: nothing more is reported
+	tasks     sync.WaitGroup
 }
 
 // child is a node's process, started once.
 type child struct {
-	node   message.NodeID
-	run    uint64
-	cmd    *exec.Cmd
-	input  *feeder
-	output *splitter
-	last   *tail
-	ended  chan struct{} // closed when the process has ended and was waited for
-	gone   chan struct{} // closed when that was reported too
+	node     message.NodeID
+	run      uint64
+	cmd      *exec.Cmd
+	input    *stdinWriter
+	output   *lineSplitter
+	stderr   *tail
+	reaped   chan struct{} // closed when the process has ended and was waited for
+	reported chan struct{} // closed when that was reported too
 }
 
 // spawner starts processes. A parent-death signal comes when the thread that started a process ends, so
 // this goroutine keeps its thread until no process is left.
-func (w *warden) spawner() {
+func (h *hostAgent) spawner() {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	for {
 		select {
-		case f := <-w.spawn:
+		case f := <-h.spawn:
 			f()
-		case <-w.quit:
+		case <-h.quit:
 			return
 		}
 	}
 }
 
-func (w *warden) report(r report) {
+func (h *hostAgent) report(r agentReport) {
 	select {
-	case w.reports <- r:
-	case <-w.quit:
+	case h.reports <- r:
+	case <-h.quit:
 	}
 }
 
 // write sends reports until the end, and then those that wait. A launcher that is gone reads none.
-func (w *warden) write(out io.Writer) {
+func (h *hostAgent) write(out io.Writer) {
 	for {
 		select {
-		case r := <-w.reports:
+		case r := <-h.reports:
 			_ = writeLine(out, r)
 			continue
 		default:
 		}
 		select {
-		case r := <-w.reports:
+		case r := <-h.reports:
 			_ = writeLine(out, r)
-		case <-w.quit:
-			if len(w.reports) == 0 {
+		case <-h.quit:
+			if len(h.reports) == 0 {
 				return
 			}
 		}
 	}
 }
 
-func (w *warden) read(in io.Reader, orders chan<- order) {
+func (h *hostAgent) read(in io.Reader, requests chan<- agentRequest) {
 	l := lines(in)
 	for l.Scan() {
-		var o order
-		if err := json.Unmarshal(l.Bytes(), &o); err != nil {
+		var req agentRequest
+		if err := json.Unmarshal(l.Bytes(), &req); err != nil {
 			return // nobody whom we understand: end as if the launcher were gone
 		}
 		select {
-		case orders <- o:
-		case <-w.quit:
+		case requests <- req:
+		case <-h.quit:
 			return
 		}
 	}
 }
 
 // obey does an order and answers it.
-func (w *warden) obey(o order) {
-	table := map[string]func(order) (report, error){
-		doHome: w.openHome, doStart: w.start, doSend: w.send, doAnswer: w.send, doSignal: w.signal, doAside: w.aside, doCorrupt: w.corrupt, doCopy: w.keepCopy, doRemove: w.remove, doStop: w.stop,
-		doPlace: w.place, doReach: w.reach, doUnmap: w.unmap, doMachine: w.machine,
+func (h *hostAgent) handle(req agentRequest) {
+	table := map[string]func(agentRequest) (agentReport, error){
+		opHome: h.openHome, opStart: h.start, opSend: h.send, opAnswer: h.send, opSignal: h.signal, opAside: h.setAside, opCorrupt: h.corrupt, opCopy: h.updateCopies, opRemove: h.remove, opStop: h.stop,
+		opPlace: h.findAddress, opReach: h.probe, opUnmap: h.unmap, opMachine: h.signalMapd,
 	}
-	var r report
-	err := error(message.Errorf(message.Unsupported, "the host agent does not support the command %s", message.Quote(o.Do)))
-	if f := table[o.Do]; f != nil {
-		r, err = f(o)
+	var r agentReport
+	err := error(message.Errorf(message.Unsupported, "the host agent does not support the command %s", message.Quote(req.Do)))
+	if f := table[req.Do]; f != nil {
+		r, err = f(req)
 	}
-	r.Number, r.Node, r.Run = o.Number, o.Node, o.Run
+	r.Number, r.Node, r.Run = req.Number, req.Node, req.Run
 	if err != nil {
 		r.Code, r.Text = message.CodeOf(err).String(), err.Error()
 	}
-	w.report(r)
+	h.report(r)
 }
 
 // openHome makes or takes the directory that the nodes' directories are in. Its lock keeps a second
 // warden out until the nodes of the first are gone, also those of a launcher that was killed just now.
 // It bears the host's name, for hosts may share a file system.
-func (w *warden) openHome(o order) (report, error) {
-	home := o.Dir
+func (h *hostAgent) openHome(req agentRequest) (agentReport, error) {
+	home := req.Dir
 	if home == "" {
 		var err error
 		if home, err = os.MkdirTemp("", "dmalloc-*"); err != nil {
-			return report{}, message.Errorf(message.InvalidArgument, "cannot create a temporary directory: %v; set TMPDIR or use --data", err)
+			return agentReport{}, message.Errorf(message.InvalidArgument, "cannot create a temporary directory: %v; set TMPDIR or use --data", err)
 		}
 	} else if err := os.MkdirAll(home, 0o700); err != nil {
-		return report{}, message.Errorf(message.InvalidArgument, "cannot use %s: %v; choose a writable directory", home, err)
+		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot use %s: %v; choose a writable directory", home, err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), homePatience)
+	ctx, cancel := context.WithTimeout(context.Background(), homeLockTimeout)
 	defer cancel()
-	lock := flock.New(filepath.Join(home, "warden-"+o.Host+".lock"))
+	lock := flock.New(filepath.Join(home, "warden-"+req.Host+".lock"))
 	ok, err := lock.TryLockContext(ctx, 10*time.Millisecond)
 	if !ok {
 		if err == nil || errors.Is(err, context.DeadlineExceeded) {
 			err = errors.New("it is still in use by the nodes of another launcher; stop that launcher first")
 		}
-		return report{}, message.Errorf(message.InvalidArgument, "cannot use %s: %v", home, err)
+		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot use %s: %v", home, err)
 	}
-	if err := foreign(home, o.Cluster, o.Host); err != nil {
+	if err := checkSameCluster(home, req.Cluster, req.Host); err != nil {
 		_ = lock.Unlock()
-		return report{}, err
+		return agentReport{}, err
 	}
-	w.home, w.temp, w.lock, w.copy = home, o.Temp, lock, o.Copy
-	if o.Temp {
-		return report{Dir: home}, nil
+	h.home, h.temp, h.lock, h.stateCopy = home, req.Temp, lock, req.Copy
+	if req.Temp {
+		return agentReport{Dir: home}, nil
 	}
-	return report{Dir: home, Warning: VolatileWarning(home), Stored: storedNodes(home)}, nil
+	return agentReport{Dir: home, Warning: VolatileWarning(home), Stored: storedNodes(home)}, nil
 }
 
-func (w *warden) send(o order) (report, error) {
-	if o.Do == doSend {
-		w.doors.tell(o.Node, o.Line)
+func (h *hostAgent) send(req agentRequest) (agentReport, error) {
+	if req.Do == opSend {
+		h.sockets.sendPeers(req.Node, req.Line)
 	}
-	c := w.nodes[o.Node]
-	if c == nil || c.run != o.Run || !c.alive() {
-		return report{}, message.Errorf(message.AlreadyDead, "node %s is not running", o.Node)
+	c := h.nodes[req.Node]
+	if c == nil || c.run != req.Run || !c.alive() {
+		return agentReport{}, message.Errorf(message.AlreadyDead, "node %s is not running", req.Node)
 	}
-	if o.Do == doAnswer {
-		c.input.answer(o.Line)
+	if req.Do == opAnswer {
+		c.input.putReply(req.Line)
 	} else {
-		c.input.put(o.Line)
+		c.input.put(req.Line)
 	}
-	return report{}, nil
+	return agentReport{}, nil
 }
 
-func (w *warden) signal(o order) (report, error) {
-	s, ok := map[string]syscall.Signal{"KILL": syscall.SIGKILL, "STOP": syscall.SIGSTOP, "CONT": syscall.SIGCONT}[o.Signal]
+func (h *hostAgent) signal(req agentRequest) (agentReport, error) {
+	s, ok := map[string]syscall.Signal{"KILL": syscall.SIGKILL, "STOP": syscall.SIGSTOP, "CONT": syscall.SIGCONT}[req.Signal]
 	if !ok {
-		return report{}, message.Errorf(message.Unsupported, "the host agent does not support signal %s", message.Quote(o.Signal))
+		return agentReport{}, message.Errorf(message.Unsupported, "the host agent does not support signal %s", message.Quote(req.Signal))
 	}
-	c := w.nodes[o.Node]
-	if c == nil || c.run != o.Run || !c.alive() {
-		return report{}, message.Errorf(message.AlreadyDead, "node %s is not running", o.Node)
+	c := h.nodes[req.Node]
+	if c == nil || c.run != req.Run || !c.alive() {
+		return agentReport{}, message.Errorf(message.AlreadyDead, "node %s is not running", req.Node)
 	}
 	if err := c.cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return report{}, fmt.Errorf("send SIG%s to node %s: %w", o.Signal, o.Node, err)
+		return agentReport{}, fmt.Errorf("send SIG%s to node %s: %w", req.Signal, req.Node, err)
 	}
 	if s == syscall.SIGSTOP {
-		return report{}, c.stopped()
+		return agentReport{}, c.awaitStopped()
 	}
 	if s == syscall.SIGCONT {
-		w.doors.signal(o.Node, o.Signal)
+		h.sockets.signal(req.Node, req.Signal)
 	}
-	return report{}, nil
+	return agentReport{}, nil
 }
 
 // stopped waits until a stop signal has reached every thread: until then the others run on, and a node
 // that was told to be frozen would still answer. Both a process that ends meanwhile and one that somebody
 // else lets go on end the wait.
-func (c *child) stopped() error {
-	for end := time.Now().Add(freezePatience); c.alive(); time.Sleep(100 * time.Microsecond) {
+func (c *child) awaitStopped() error {
+	for end := time.Now().Add(pauseTimeout); c.alive(); time.Sleep(100 * time.Microsecond) {
 		stopped, err := platform.Stopped(c.cmd.Process.Pid)
 		if stopped {
 			return nil
@@ -273,83 +273,83 @@ func (c *child) stopped() error {
 }
 
 // aside moves a directory to the first free name with .lost-1, .lost-2, …
-func (w *warden) aside(o order) (report, error) {
-	if c := w.nodes[o.Node]; c != nil && c.alive() {
-		return report{}, message.Errorf(message.AlreadyAlive, "node %s is running in %s", o.Node, o.Dir)
+func (h *hostAgent) setAside(req agentRequest) (agentReport, error) {
+	if c := h.nodes[req.Node]; c != nil && c.alive() {
+		return agentReport{}, message.Errorf(message.AlreadyAlive, "node %s is running in %s", req.Node, req.Dir)
 	}
-	if _, err := os.Lstat(o.Dir); errors.Is(err, os.ErrNotExist) {
-		return report{}, nil
+	if _, err := os.Lstat(req.Dir); errors.Is(err, os.ErrNotExist) {
+		return agentReport{}, nil
 	}
-	to, err := moveAside(o.Dir)
+	to, err := moveAside(req.Dir)
 	if err != nil {
-		return report{}, message.Errorf(message.InvalidArgument, "cannot move aside the old files of node %s: %v", o.Node, err)
+		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot move aside the old files of node %s: %v", req.Node, err)
 	}
-	return report{Dir: to}, nil
+	return agentReport{Dir: to}, nil
 }
 
 // remove ends a node that has left for good and deletes its files. Nothing else waits for it here but orders.
-func (w *warden) remove(o order) (report, error) {
-	w.doors.close(o.Node)
-	if c := w.nodes[o.Node]; c != nil {
+func (h *hostAgent) remove(req agentRequest) (agentReport, error) {
+	h.sockets.close(req.Node)
+	if c := h.nodes[req.Node]; c != nil {
 		_ = c.cmd.Process.Signal(syscall.SIGCONT)
 		_ = c.cmd.Process.Signal(syscall.SIGTERM)
 		select {
-		case <-c.gone:
-		case <-time.After(stopPatience):
+		case <-c.reported:
+		case <-time.After(stopGracePeriod):
 			_ = c.cmd.Process.Kill()
-			<-c.gone
+			<-c.reported
 		}
-		delete(w.nodes, o.Node)
+		delete(h.nodes, req.Node)
 	}
-	if err := removeFiles(o.Dir); err != nil {
-		return report{}, message.Errorf(message.InvalidArgument, "cannot delete the files of node %s: %v", o.Node, err)
+	if err := removeFiles(req.Dir); err != nil {
+		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot delete the files of node %s: %v", req.Node, err)
 	}
-	return report{}, nil
+	return agentReport{}, nil
 }
 
 // stop ends every node, politely first. Frozen ones are woken for that.
-func (w *warden) stop(order) (report, error) {
-	w.closeDoors()
-	for _, c := range w.nodes {
+func (h *hostAgent) stop(agentRequest) (agentReport, error) {
+	h.closeSockets()
+	for _, c := range h.nodes {
 		_ = c.cmd.Process.Signal(syscall.SIGCONT)
 		_ = c.cmd.Process.Signal(syscall.SIGTERM)
 	}
-	patience := time.NewTimer(stopPatience)
-	defer patience.Stop()
-	for _, c := range w.nodes {
+	grace := time.NewTimer(stopGracePeriod)
+	defer grace.Stop()
+	for _, c := range h.nodes {
 		select {
-		case <-c.gone:
+		case <-c.reported:
 			continue
-		case <-patience.C:
+		case <-grace.C:
 		}
 		break
 	}
-	w.kill()
-	return report{}, w.leave()
+	h.killAll()
+	return agentReport{}, h.releaseHome()
 }
 
 // kill ends every node at once and waits until they are gone.
-func (w *warden) kill() {
-	for _, c := range w.nodes {
+func (h *hostAgent) killAll() {
+	for _, c := range h.nodes {
 		_ = c.cmd.Process.Kill() // of a process that has ended it knows that, and signals nobody else
 	}
-	for _, c := range w.nodes {
-		<-c.gone
+	for _, c := range h.nodes {
+		<-c.reported
 	}
 }
 
 // leave removes the temporary directory and gives the lock back.
-func (w *warden) leave() error {
+func (h *hostAgent) releaseHome() error {
 	var err error
-	if w.temp && w.home != "" {
-		if err = os.RemoveAll(w.home); err != nil {
+	if h.temp && h.home != "" {
+		if err = os.RemoveAll(h.home); err != nil {
 			err = fmt.Errorf("remove the temporary directory: %w", err)
 		}
 	}
-	w.temp = false
-	if w.lock != nil {
-		err = errors.Join(err, w.lock.Unlock())
-		w.lock = nil
+	h.temp = false
+	if h.lock != nil {
+		err = errors.Join(err, h.lock.Unlock())
+		h.lock = nil
 	}
 	return err
 }

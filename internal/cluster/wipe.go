@@ -24,7 +24,7 @@ func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 	defer l.mu.Unlock()
 	intact := len(owners)
 	for _, m := range l.nodes {
-		lost := m.id == id || slices.Contains(l.kept.Lost, m.id) || m.state == Dead && message.CodeOf(m.failure) == message.Corrupt
+		lost := m.id == id || slices.Contains(l.state.Lost, m.id) || m.state == Dead && message.CodeOf(m.failure) == message.Corrupt
 		if lost && slices.Contains(owners, m.id) {
 			intact--
 		}

@@ -24,7 +24,7 @@ func TestLoopback(t *testing.T) {
 		}
 	}
 	err := Loopback("10.0.0.1:7000")
-	refused(t, err, message.Forbidden, "refusing to listen on 10.0.0.1:7000", "dmalloc certs DIR", "--certs DIR", "--insecure")
+	wantError(t, err, message.Forbidden, "refusing to listen on 10.0.0.1:7000", "dmalloc certs DIR", "--certs DIR", "--insecure")
 	if err := Loopback("alpha.example:0"); strings.Contains(err.Error(), ":0") || !strings.Contains(err.Error(), "alpha.example (any port)") {
 		t.Error(err)
 	}
@@ -32,7 +32,7 @@ func TestLoopback(t *testing.T) {
 
 // CLUSTER7: what others could reach is refused before anything is started, unless there are certificates or it was accepted.
 func TestOpenAddressesAreRefused(t *testing.T) {
-	play(t)
+	setUpProcesses(t)
 	open := func(string) string { return "10.99.99.99" } // on which nothing here could listen
 	for name, c := range map[string]Config{
 		"messages":     {Nodes: 1, Bind: open},
@@ -40,7 +40,7 @@ func TestOpenAddressesAreRefused(t *testing.T) {
 		"all HTTP":     {Nodes: 1, HTTP: ":0"},
 		"another host": {Nodes: 3, Hosts: []Host{{localHost, 2, 0}, {"alpha.example", 1, 0}}, Agent: "false"},
 	} {
-		_, err := Start(within(t), c)
+		_, err := Start(testContext(t), c)
 		var refusal *OpenError
 		if !errors.As(err, &refusal) {
 			t.Errorf("%s: %v", name, err)
@@ -50,13 +50,13 @@ func TestOpenAddressesAreRefused(t *testing.T) {
 			start(t, c)
 			continue
 		}
-		if l, err := Start(within(t), c); errors.As(err, &refusal) {
+		if l, err := Start(testContext(t), c); errors.As(err, &refusal) {
 			t.Errorf("%s with Insecure: %v", name, err)
 		} else if err == nil {
 			_ = l.Close()
 		}
 		c.Insecure, c.Certs = false, "certs"
-		if l, err := Start(within(t), c); errors.As(err, &refusal) {
+		if l, err := Start(testContext(t), c); errors.As(err, &refusal) {
 			t.Errorf("%s with certificates: %v", name, err)
 		} else if err == nil {
 			_ = l.Close()
@@ -80,10 +80,10 @@ func TestOpenAddressesAreRefused(t *testing.T) {
 
 // Nodes are told where their certificates are, whatever directory they work in, and what tokens to take.
 func TestNodesGetCertsAndTokens(t *testing.T) {
-	tmp := play(t)
+	tmp := setUpProcesses(t)
 	token := []byte("0123456789abcdef0123456789abcdef")
 	start(t, Config{Nodes: 1, Certs: "some/certs", Insecure: true, Tokens: [][]byte{token}, Origins: []string{"https://app.example"}})
-	c := nodeConfig(t, filepath.Join(left(t, tmp)[0], "node-0"))
+	c := nodeConfig(t, filepath.Join(tempClusterDirs(t, tmp)[0], "node-0"))
 	if want, err := filepath.Abs("some/certs"); err != nil || c.Certs != want || !c.Insecure || len(c.Tokens) != 1 || len(c.Origins) != 1 || string(c.Tokens[0]) != string(token) {
 		t.Errorf("%+v; want %s, %v", c, want, err)
 	}
@@ -97,7 +97,7 @@ func TestNodesGetCertsAndTokens(t *testing.T) {
 		{"certs", "localhost", "127.0.0.1:0", "127.0.0.1:7000", "127.0.0.1:7000"},
 	} {
 		l := &Launcher{cfg: Config{Certs: c.certs}}
-		if got := l.reachable(c.host, c.listen, c.said); got != c.want {
+		if got := l.reachableAddress(c.host, c.listen, c.said); got != c.want {
 			t.Errorf("%+v: %s", c, got)
 		}
 	}
@@ -105,7 +105,7 @@ func TestNodesGetCertsAndTokens(t *testing.T) {
 
 // The launcher's port takes orders from who has a certificate of the heap, and speaks as the launcher.
 func TestSecureControl(t *testing.T) {
-	play(t)
+	setUpProcesses(t)
 	dir, other := t.TempDir(), t.TempDir()
 	for _, d := range []string{dir, other} {
 		if err := certs.Make(d, nil, 1); err != nil {
@@ -128,7 +128,7 @@ func TestSecureControl(t *testing.T) {
 	ask := func(address string, o client.Options) error {
 		control := client.NewControl(address, o)
 		defer control.Close()
-		a, err := control.Call(within(t), message.New(message.STATUS))
+		a, err := control.Call(testContext(t), message.New(message.STATUS))
 		if err == nil {
 			err = a.Err()
 		}

@@ -23,7 +23,7 @@ func (e *OpenError) Error() string {
 func (e *OpenError) Unwrap() error { return &message.Error{Code: message.Forbidden} }
 
 // guarded refuses an open address without certificates, unless that was accepted.
-func (c *Config) guarded(addresses ...string) error {
+func (c *Config) checkExposure(addresses ...string) error {
 	if c.Certs != "" || c.Insecure {
 		return nil
 	}
@@ -33,7 +33,7 @@ func (c *Config) guarded(addresses ...string) error {
 // Guarded does the same for a node, which may have been started by hand.
 func (c *NodeConfig) Guarded() error {
 	own := Config{Certs: c.Certs, Insecure: c.Insecure}
-	return own.guarded(c.Listen, c.HTTPListen)
+	return own.checkExposure(c.Listen, c.HTTPListen)
 }
 
 // Loopback is an OpenError for the first of some addresses at which others may connect. Names are not looked

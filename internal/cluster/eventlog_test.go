@@ -13,7 +13,7 @@ import (
 )
 
 // told is a chronicle in words, without times.
-func told(all []message.Happening) string {
+func formatEvents(all []message.Happening) string {
 	var words []string
 	for i, h := range all {
 		if i > 0 && (h.Number != all[i-1].Number+1 || h.AtMS < all[i-1].AtMS) {
@@ -31,10 +31,10 @@ func told(all []message.Happening) string {
 	return strings.Join(words, ", ")
 }
 
-func TestChronicle(t *testing.T) {
-	play(t)
+func TestEventLog(t *testing.T) {
+	setUpProcesses(t)
 	l := start(t, Config{Nodes: 3})
-	ctx := within(t)
+	ctx := testContext(t)
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -55,7 +55,7 @@ func TestChronicle(t *testing.T) {
 	all, err := l.Chronicle(ctx, 0, 0)
 	must(err)
 	const want = "up, kill 2, start 2, revive 2, pause 1, resume 1, fault (slow 0 1 5ms), heal (slow 0 1 5ms), drill (drill: the first phase), death 0 (signal: killed)"
-	if got := told(all); got != want {
+	if got := formatEvents(all); got != want {
 		t.Errorf("%s\nwant %s", got, want)
 	}
 
@@ -67,21 +67,21 @@ func TestChronicle(t *testing.T) {
 	if past, err := l.Chronicle(ctx, last+1000, 0); len(past) != len(all) || err != nil {
 		t.Errorf("who knows another launcher's past gets %d of %d, %v", len(past), len(all), err)
 	}
-	answers := make(chan *message.Message, deskSlots)
-	for range deskSlots {
+	answers := make(chan *message.Message, maxActiveRequests)
+	for range maxActiveRequests {
 		m := message.New(message.CHRONICLE)
 		m.Data = message.JSON(message.ChronicleRequest{After: last, WaitMS: 1 << 40})
-		l.take(m, message.NoNode, func(a *message.Message) { answers <- a })
+		l.handleRequest(m, message.NoNode, func(a *message.Message) { answers <- a })
 	}
-	if a := take(l, message.New(message.CHRONICLE), message.NoNode); a.Status != message.Busy {
+	if a := request(l, message.New(message.CHRONICLE), message.NoNode); a.Status != message.Busy {
 		t.Errorf("one more than can wait: %v", a)
 	}
-	if a := take(l, orderFor(message.DIE, 2, 1), message.NoNode); a.Err() != nil {
+	if a := request(l, requestFor(message.DIE, 2, 1), message.NoNode); a.Err() != nil {
 		t.Error(a.Err())
 	}
-	for range deskSlots {
+	for range maxActiveRequests {
 		var c message.Chronicle
-		if a := <-answers; json.Unmarshal(a.Data, &c) != nil || told(c.Happenings) != "kill 2" || c.NowMS == 0 {
+		if a := <-answers; json.Unmarshal(a.Data, &c) != nil || formatEvents(c.Happenings) != "kill 2" || c.NowMS == 0 {
 			t.Fatalf("%v: %s", a, a.Data)
 		}
 	}
@@ -89,14 +89,14 @@ func TestChronicle(t *testing.T) {
 
 func TestAnnouncementsAreBounded(t *testing.T) {
 	l := &Launcher{changed: make(chan struct{})}
-	refused(t, l.Announce(t.Context(), " "), message.InvalidArgument)
-	refused(t, l.Announce(t.Context(), strings.Repeat("x", message.MaxAnnounced+1)), message.InvalidArgument)
-	l.chronicle.said, l.chronicle.count = time.Now().Add(time.Hour), announceMost
-	refused(t, l.Announce(t.Context(), "at once again"), message.Busy)
-	for i := range 2 * chronicleKeeps {
-		l.chronicle.add(time.Now(), message.NodeDied, 1, fmt.Sprintf("%d %s", i, strings.Repeat("ü", 200)))
+	wantError(t, l.Announce(t.Context(), " "), message.InvalidArgument)
+	wantError(t, l.Announce(t.Context(), strings.Repeat("x", message.MaxAnnounced+1)), message.InvalidArgument)
+	l.events.windowStart, l.events.windowCount = time.Now().Add(time.Hour), maxAnnouncementsPerSecond
+	wantError(t, l.Announce(t.Context(), "at once again"), message.Busy)
+	for i := range 2 * maxLoggedEvents {
+		l.events.add(time.Now(), message.NodeDied, 1, fmt.Sprintf("%d %s", i, strings.Repeat("ü", 200)))
 	}
-	if all := l.chronicle.all; len(all) != chronicleKeeps || all[0].Number != chronicleKeeps+1 ||
+	if all := l.events.events; len(all) != maxLoggedEvents || all[0].Number != maxLoggedEvents+1 ||
 		slices.ContainsFunc(all, func(h message.Happening) bool {
 			return len(h.Text) > message.MaxAnnounced || strings.ContainsRune(h.Text, '\uFFFD')
 		}) {

@@ -10,30 +10,30 @@ import (
 )
 
 const (
-	chronicleKeeps = 256              // happenings; the oldest is forgotten for a new one
-	chronicleWaits = 10 * time.Second // at most, for a new one
-	announceMost   = 10               // announcements in a second
+	maxLoggedEvents           = 256              // happenings; the oldest is forgotten for a new one
+	maxEventWait              = 10 * time.Second // at most, for a new one
+	maxAnnouncementsPerSecond = 10               // announcements in a second
 )
 
 // chronicle remembers what was done to the cluster, and what the launcher saw happen to the nodes. It begins anew with each
 // launcher, also for a cluster that is kept. The launcher's mutex guards it.
-type chronicle struct {
-	open  bool // the cluster is up: how its nodes started is no news
-	all   []message.Happening
-	last  uint64                  // number given
-	known map[message.NodeID]seen // what it has told of each node
-	said  time.Time               // the first announcement of this second
-	count int                     // of announcements in it
+type eventLog struct {
+	open        bool // the cluster is up: how its nodes started is no news
+	events      []message.Happening
+	last        uint64                           // number given
+	known       map[message.NodeID]observedState // what it has told of each node
+	windowStart time.Time                        // the first announcement of this second
+	windowCount int                              // of announcements in it
 }
 
 // seen is how a node was when the chronicle last looked.
-type seen struct {
+type observedState struct {
 	state       string
 	incarnation uint64
-	took        bool // it has taken part
+	wasAlive    bool // it has taken part
 }
 
-func (c *chronicle) add(at time.Time, what message.Deed, node message.NodeID, text string) {
+func (c *eventLog) add(at time.Time, what message.Deed, node message.NodeID, text string) {
 	c.last++
 	text = strings.Join(strings.Fields(text), " ") // last words may be several lines
 	if len(text) > message.MaxAnnounced {
@@ -43,37 +43,37 @@ func (c *chronicle) add(at time.Time, what message.Deed, node message.NodeID, te
 	if node != message.NoNode {
 		h.Node = &node
 	}
-	if n := len(c.all); n > 0 {
-		h.AtMS = max(h.AtMS, c.all[n-1].AtMS) // what was noticed late keeps its place
+	if n := len(c.events); n > 0 {
+		h.AtMS = max(h.AtMS, c.events[n-1].AtMS) // what was noticed late keeps its place
 	}
-	if len(c.all) == chronicleKeeps {
-		c.all = slices.Delete(c.all, 0, 1)
+	if len(c.events) == maxLoggedEvents {
+		c.events = slices.Delete(c.events, 0, 1)
 	}
-	c.all = append(c.all, h)
+	c.events = append(c.events, h)
 }
 
 // openChronicle begins to write: the cluster is up.
-func (l *Launcher) openChronicle() {
+func (l *Launcher) openEventLog() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.chronicle.known = map[message.NodeID]seen{}
-	l.chronicle.add(time.Now(), message.ClusterUp, message.NoNode, "")
-	l.chronicle.open = true
+	l.events.known = map[message.NodeID]observedState{}
+	l.events.add(time.Now(), message.ClusterUp, message.NoNode, "")
+	l.events.open = true
 	for _, m := range l.nodes {
-		l.chronicle.known[m.id] = seen{Alive, *l.kept.incarnation(m.id), true}
+		l.events.known[m.id] = observedState{Alive, *l.state.incarnation(m.id), true}
 	}
 	l.wake()
 }
 
 // write puts down how the nodes have changed since the last time. l.mu is held.
-func (l *Launcher) write() {
-	c := &l.chronicle
+func (l *Launcher) logStateChanges() {
+	c := &l.events
 	if !c.open || l.closing {
 		return
 	}
 	for _, m := range l.nodes {
-		was, now := c.known[m.id], seen{m.state, *l.kept.incarnation(m.id), m.state == Alive}
-		now.took = now.took || was.took
+		was, now := c.known[m.id], observedState{m.state, *l.state.incarnation(m.id), m.state == Alive}
+		now.wasAlive = now.wasAlive || was.wasAlive
 		if now == was {
 			continue
 		}
@@ -93,13 +93,13 @@ func (l *Launcher) write() {
 			c.add(m.since, message.NodePaused, m.id, "")
 		case m.state == Alive && was.state == Paused:
 			c.add(m.since, message.NodeGoesOn, m.id, "")
-		case m.state == Alive && was.took:
+		case m.state == Alive && was.wasAlive:
 			c.add(m.since, message.NodeIsBack, m.id, "")
 		case m.state == Alive:
 			c.add(m.since, message.NodeJoined, m.id, "")
-		case was.took && now.incarnation > was.incarnation:
+		case was.wasAlive && now.incarnation > was.incarnation:
 			c.add(m.since, message.NodeStarts, m.id, "with an empty disk")
-		case was.took:
+		case was.wasAlive:
 			c.add(m.since, message.NodeStarts, m.id, "")
 		}
 	}
@@ -107,24 +107,24 @@ func (l *Launcher) write() {
 
 // Chronicle says what has happened after the happening with a number, and waits for a while if that is nothing.
 func (l *Launcher) Chronicle(ctx context.Context, after uint64, wait time.Duration) ([]message.Happening, error) {
-	short, cancel := context.WithTimeout(ctx, min(wait, chronicleWaits))
+	short, cancel := context.WithTimeout(ctx, min(wait, maxEventWait))
 	defer cancel()
-	var news []message.Happening
+	var events []message.Happening
 	err := l.await(short, func() (bool, error) {
-		all := l.chronicle.all
-		if after > l.chronicle.last {
+		all := l.events.events
+		if after > l.events.last {
 			after = 0 // it knows what another launcher told
 		}
 		i := slices.IndexFunc(all, func(h message.Happening) bool { return h.Number > after })
 		if i >= 0 {
-			news = slices.Clone(all[i:])
+			events = slices.Clone(all[i:])
 		}
 		return i >= 0, nil
 	})
 	if short.Err() != nil {
 		err = ctx.Err() // nothing has happened
 	}
-	return news, err
+	return events, err
 }
 
 // Announce puts a line of a drill into the chronicle.
@@ -135,16 +135,16 @@ func (l *Launcher) Announce(_ context.Context, text string) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.open(l.closing); err != nil {
+	if err := l.errIfClosing(l.closing); err != nil {
 		return err
 	}
 	now := time.Now()
-	c := &l.chronicle
-	if now.Sub(c.said) >= time.Second {
-		c.said, c.count = now, 0
+	c := &l.events
+	if now.Sub(c.windowStart) >= time.Second {
+		c.windowStart, c.windowCount = now, 0
 	}
-	if c.count++; c.count > announceMost {
-		return message.Errorf(message.Busy, "too many announcements: the limit is %d per second; try again", announceMost)
+	if c.windowCount++; c.windowCount > maxAnnouncementsPerSecond {
+		return message.Errorf(message.Busy, "too many announcements: the limit is %d per second; try again", maxAnnouncementsPerSecond)
 	}
 	c.add(now, message.Announced, message.NoNode, text)
 	l.wake()

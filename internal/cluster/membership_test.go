@@ -16,25 +16,25 @@ import (
 )
 
 // roll is a directory that keeps who is there. Nodes that leave hold what they hold until drained is called.
-type roll struct {
-	mu    sync.Mutex
-	d     *message.Directory
-	lose  bool // the next admission is done, but its answer is lost
-	asked int
+type fakeRegistry struct {
+	mu        sync.Mutex
+	d         *message.Directory
+	dropReply bool // the next admission is done, but its answer is lost
+	asked     int
 }
 
-func newRoll(l *Launcher) *roll {
-	r := &roll{d: l.Directory()}
+func newFakeRegistry(l *Launcher) *fakeRegistry {
+	r := &fakeRegistry{d: l.Directory()}
 	return r
 }
 
-func (r *roll) Directory(context.Context) (*message.Directory, error) {
+func (r *fakeRegistry) Directory(context.Context) (*message.Directory, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.d.Clone(), nil
 }
 
-func (r *roll) Admit(_ context.Context, n message.Node) (message.NodeID, error) {
+func (r *fakeRegistry) Admit(_ context.Context, n message.Node) (message.NodeID, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.asked++
@@ -44,21 +44,21 @@ func (r *roll) Admit(_ context.Context, n message.Node) (message.NodeID, error) 
 		n.ID = message.NodeID(at)
 		r.d.Nodes = append(r.d.Nodes, n)
 	}
-	if r.lose {
-		r.lose = false
+	if r.dropReply {
+		r.dropReply = false
 		return message.NoNode, message.Errorf(message.Unavailable, "the answer is lost")
 	}
 	return message.NodeID(at), nil
 }
 
-func (r *roll) Dismiss(_ context.Context, id message.NodeID) error {
+func (r *fakeRegistry) Dismiss(_ context.Context, id message.NodeID) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.d.Nodes[id].Leaving = true
 	return nil
 }
 
-func (r *roll) Gone(_ context.Context, id message.NodeID) error {
+func (r *fakeRegistry) Gone(_ context.Context, id message.NodeID) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if ring.Holds(r.d, id) {
@@ -68,9 +68,9 @@ func (r *roll) Gone(_ context.Context, id message.NodeID) error {
 	return nil
 }
 
-func (r *roll) CheckUpgrade(context.Context) error { return nil }
+func (r *fakeRegistry) CheckUpgrade(context.Context) error { return nil }
 
-func (r *roll) Raise(context.Context) (int, error) {
+func (r *fakeRegistry) Raise(context.Context) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.d.Raised = DataVersion
@@ -78,7 +78,7 @@ func (r *roll) Raise(context.Context) (int, error) {
 }
 
 // drained takes everything from a node.
-func (r *roll) drained(id message.NodeID) {
+func (r *fakeRegistry) drain(id message.NodeID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := range r.d.Companies {
@@ -89,7 +89,7 @@ func (r *roll) drained(id message.NodeID) {
 }
 
 // growing starts a cluster whose directory is a roll.
-func growing(t *testing.T, c Config, r **roll) *Launcher {
+func startWithRegistry(t *testing.T, c Config, r **fakeRegistry) *Launcher {
 	t.Helper()
 	c.Registry = func() Registry {
 		if *r == nil {
@@ -99,21 +99,21 @@ func growing(t *testing.T, c Config, r **roll) *Launcher {
 	}
 	l := start(t, c)
 	if *r == nil {
-		*r = newRoll(l)
+		*r = newFakeRegistry(l)
 	}
 	return l
 }
 
-func TestNodesComeAndGo(t *testing.T) {
-	play(t)
+func TestAddAndRemoveNodes(t *testing.T) {
+	setUpProcesses(t)
 	data := t.TempDir()
-	var r *roll
-	l := growing(t, Config{Nodes: 2, Data: data}, &r)
-	ctx := within(t)
+	var r *fakeRegistry
+	l := startWithRegistry(t, Config{Nodes: 2, Data: data}, &r)
+	ctx := testContext(t)
 
-	r.lose = true
+	r.dropReply = true
 	_, err := l.AddNode(ctx, "", nil)
-	refused(t, err, message.Unavailable, "lost")
+	wantError(t, err, message.Unavailable, "lost")
 	var steps []string
 	n, err := l.AddNode(ctx, "", func(s string) { steps = append(steps, s) })
 	if err != nil || n.ID != 2 || n.State != Alive || n.Pid == 0 || len(steps) != 3 {
@@ -137,7 +137,7 @@ func TestNodesComeAndGo(t *testing.T) {
 		t.Fatalf("%+v, %v", n, err)
 	}
 	_, err = l.AddNode(ctx, "alpha.example", nil)
-	refused(t, err, message.InvalidArgument, "alpha.example", "loopback")
+	wantError(t, err, message.InvalidArgument, "alpha.example", "loopback")
 
 	// Node 1 goes; nobody need wait for that.
 	short, cancel := context.WithCancel(ctx)
@@ -147,9 +147,9 @@ func TestNodesComeAndGo(t *testing.T) {
 		}
 		cancel()
 	})
-	refused(t, err, message.Canceled, "the removal continues", "node remove 1")
+	wantError(t, err, message.Canceled, "the removal continues", "node remove 1")
 	pid := state(l, 1).Pid
-	r.drained(1)
+	r.drain(1)
 	s, err := l.RemoveNode(ctx, 1, nil)
 	if err != nil || !s.Done || s.Of == 0 || running(pid) {
 		t.Fatalf("%+v, %v", s, err)
@@ -158,19 +158,19 @@ func TestNodesComeAndGo(t *testing.T) {
 		t.Error("its files are still there:", err)
 	}
 	_, err = l.RemoveNode(ctx, 1, nil)
-	refused(t, err, message.NoSuchNode, "left")
+	wantError(t, err, message.NoSuchNode, "left")
 	_, err = l.RemoveNode(ctx, 9, nil)
-	refused(t, err, message.NoSuchNode, "node 9")
-	refused(t, l.Kill(ctx, 1), message.NoSuchNode, "node 1 has left")
-	refused(t, l.Kill(ctx, 9), message.NoSuchNode, "0 to 3 except 1")
+	wantError(t, err, message.NoSuchNode, "node 9")
+	wantError(t, l.Kill(ctx, 1), message.NoSuchNode, "node 1 has left")
+	wantError(t, l.Kill(ctx, 9), message.NoSuchNode, "0 to 3 except 1")
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
 
 	// Everybody is there again who was there.
 	_, err = Start(ctx, Config{Nodes: 2, Data: data})
-	refused(t, err, message.InvalidArgument, "3 nodes", "created with 2, 2 added, 1 removed", "-n 3")
-	l = growing(t, Config{Nodes: 3, Data: data}, &r)
+	wantError(t, err, message.InvalidArgument, "3 nodes", "created with 2, 2 added, 1 removed", "-n 3")
+	l = startWithRegistry(t, Config{Nodes: 3, Data: data}, &r)
 	var ids []message.NodeID
 	for _, s := range l.States() {
 		ids = append(ids, s.ID)
@@ -188,35 +188,35 @@ func TestNodesComeAndGo(t *testing.T) {
 }
 
 // A node that leaves goes on leaving after the launcher has ended, wherever it stood.
-func TestLeavingGoesOn(t *testing.T) {
-	play(t)
+func TestRemovalResumesAfterRestart(t *testing.T) {
+	setUpProcesses(t)
 	data := t.TempDir()
-	var r *roll
-	l := growing(t, Config{Nodes: 3, Data: data}, &r)
-	ctx := within(t)
+	var r *fakeRegistry
+	l := startWithRegistry(t, Config{Nodes: 3, Data: data}, &r)
+	ctx := testContext(t)
 	if s, err := l.Remove(ctx, 2, false); err != nil || s.Done || s.Left == 0 || s.Note == "" {
 		t.Fatalf("%+v, %v", s, err)
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	r.drained(2)
-	l = growing(t, Config{Data: data}, &r)
+	r.drain(2)
+	l = startWithRegistry(t, Config{Data: data}, &r)
 	eventually(t, "node 2 goes", func() bool { return len(l.States()) == 2 })
 	for _, id := range []message.NodeID{1} {
-		r.drained(id)
+		r.drain(id)
 		if _, err := l.RemoveNode(ctx, id, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
 	_, err := l.RemoveNode(ctx, 0, nil)
-	refused(t, err, message.InvalidArgument, "node 0: it is the last")
+	wantError(t, err, message.InvalidArgument, "node 0: it is the last")
 }
 
-func TestRoom(t *testing.T) {
+func TestChooseHost(t *testing.T) {
 	l := &Launcher{cfg: Config{Hosts: []Host{{"a", 1, 0}, {"b", 2, 3}, {"localhost", 1, 2}}}, nodes: []*member{{id: 0, host: "a"}, {id: 1, host: "b"}}}
 	for _, step := range []struct{ asked, want string }{{"", "b"}, {"", "localhost"}, {"", "b"}, {"", "localhost"}, {"", ""}, {"a", "a"}, {"b", ""}, {"127.0.0.1", ""}, {"-x", ""}, {"c", "c"}} {
-		got, err := l.room(step.asked)
+		got, err := l.chooseHost(step.asked)
 		if got != step.want || (err != nil) != (step.want == "") {
 			t.Errorf("asked for %q: %q, %v; want %q", step.asked, got, err, step.want)
 		}
@@ -226,19 +226,19 @@ func TestRoom(t *testing.T) {
 	}
 }
 
-func TestControlCarriesMembers(t *testing.T) {
-	play(t)
+func TestAddAndRemoveThroughControl(t *testing.T) {
+	setUpProcesses(t)
 	control, err := Listen(client.Options{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer control.Close()
-	var r *roll
-	l := growing(t, Config{Nodes: 2, Control: control.Address()}, &r)
+	var r *fakeRegistry
+	l := startWithRegistry(t, Config{Nodes: 2, Control: control.Address()}, &r)
 	control.Serve(l)
 	shell := client.NewControl(control.Address(), client.Options{})
 	defer shell.Close()
-	ctx := within(t)
+	ctx := testContext(t)
 	n, err := shell.AddNode(ctx, "", nil)
 	if err != nil || n.ID != 2 || n.Address == "" {
 		t.Fatalf("%+v, %v", n, err)
@@ -246,7 +246,7 @@ func TestControlCarriesMembers(t *testing.T) {
 	told := ""
 	s, err := shell.RemoveNode(ctx, 1, func(text string) {
 		if told == "" {
-			r.drained(1)
+			r.drain(1)
 		}
 		told = text
 	})
@@ -255,19 +255,19 @@ func TestControlCarriesMembers(t *testing.T) {
 	}
 	none := client.NewControl("", client.Options{})
 	_, err = none.AddNode(ctx, "", nil)
-	refused(t, err, message.Unsupported, "node --join")
+	wantError(t, err, message.Unsupported, "node --join")
 }
 
 func TestSettingsThatMayChange(t *testing.T) {
 	yes := true
 	made := message.Settings{Version: DataVersion, Nodes: 1, Replicas: 3}
 	c := Config{ReplaceAfter: -1, Cache: 4096, WriteBack: &yes}
-	s, err := c.settle(&kept{Settings: made, Hosts: []string{""}, Incarnations: []uint64{0}})
+	s, err := c.resolveSettings(&clusterState{Settings: made, Hosts: []string{""}, Incarnations: []uint64{0}})
 	if err != nil || s.ReplaceAfter != -1 || s.Cache != 4096 || !s.WriteBack || s.Replicas != 3 {
 		t.Errorf("%+v, %v", s, err)
 	}
 	c = Config{}
-	if again, err := c.settle(&kept{Settings: s, Hosts: []string{""}, Incarnations: []uint64{0}}); err != nil || again.ReplaceAfter != -1 || !again.WriteBack || again.Cache != 4096 {
+	if again, err := c.resolveSettings(&clusterState{Settings: s, Hosts: []string{""}, Incarnations: []uint64{0}}); err != nil || again.ReplaceAfter != -1 || !again.WriteBack || again.Cache != 4096 {
 		t.Errorf("left out, they stay: %+v, %v", again, err)
 	}
 }

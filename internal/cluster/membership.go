@@ -16,13 +16,13 @@ import (
 )
 
 // history says how a cluster came to its nodes, where that is not as it was made.
-func (k *kept) history() string {
-	came, left := len(k.ids())-(k.Settings.Nodes-k.goneFirst()), len(k.Gone)
-	if came == 0 && left == 0 {
+func (k *clusterState) history() string {
+	present, left := len(k.ids())-(k.Settings.Nodes-k.removedFounders()), len(k.Gone)
+	if present == 0 && left == 0 {
 		return ""
 	}
 	text := fmt.Sprintf(" (created with %d", k.Settings.Nodes)
-	if n := came + left - k.goneFirst(); n > 0 {
+	if n := present + left - k.removedFounders(); n > 0 {
 		text += fmt.Sprintf(", %d added", n)
 	}
 	if left > 0 {
@@ -32,7 +32,7 @@ func (k *kept) history() string {
 }
 
 // goneFirst counts the nodes of the beginning that have left.
-func (k *kept) goneFirst() int {
+func (k *clusterState) removedFounders() int {
 	n := 0
 	for _, id := range k.Gone {
 		if int(id) < len(k.Hosts) {
@@ -63,21 +63,21 @@ func (l *Launcher) AddNode(ctx context.Context, host string, progress func(strin
 	if err != nil {
 		return client.Node{}, err
 	}
-	l.growMu.Lock()
-	defer l.growMu.Unlock()
-	wanted, err := l.wanted(host)
+	l.addNodeMu.Lock()
+	defer l.addNodeMu.Unlock()
+	admission, err := l.prepareAdmission(host)
 	if err != nil {
 		return client.Node{}, err
 	}
-	if err := l.certified(ctx, directory, wanted); err != nil {
+	if err := l.checkCertificate(ctx, directory, admission); err != nil {
 		return client.Node{}, err
 	}
 	progress("registering the new node in the directory")
-	id, err := directory.Admit(ctx, message.Node{ID: message.NoNode, Host: wanted.Host, Key: wanted.Key})
+	id, err := directory.Admit(ctx, message.Node{ID: message.NoNode, Host: admission.Host, Key: admission.Key})
 	if err != nil {
 		return client.Node{}, fmt.Errorf("admit a node: %w", err)
 	}
-	m, err := l.enter(id, wanted)
+	m, err := l.recordAdmission(id, admission)
 	if err != nil {
 		return client.Node{}, err
 	}
@@ -92,42 +92,42 @@ func (l *Launcher) AddNode(ctx context.Context, host string, progress func(strin
 
 // wanted is the admission to ask for: one that was begun before, or a new one, which is kept before anybody
 // is asked.
-func (l *Launcher) wanted(host string) (added, error) {
+func (l *Launcher) prepareAdmission(host string) (addedNode, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.open(l.closing); err != nil {
-		return added{}, err
+	if err := l.errIfClosing(l.closing); err != nil {
+		return addedNode{}, err
 	}
-	if l.span() >= message.MaxNodes {
-		return added{}, message.Errorf(message.InvalidArgument, "the cluster has used all %d node ids, and ids are never reused", message.MaxNodes)
+	if l.idLimit() >= message.MaxNodes {
+		return addedNode{}, message.Errorf(message.InvalidArgument, "the cluster has used all %d node ids, and ids are never reused", message.MaxNodes)
 	}
-	host, err := l.room(host)
+	host, err := l.chooseHost(host)
 	if err != nil {
-		return added{}, err
+		return addedNode{}, err
 	}
-	next := message.NodeID(l.span())
-	listen, httpListen, err := l.cfg.addresses(next, host, l.allHere)
+	next := message.NodeID(l.idLimit())
+	listen, httpListen, err := l.cfg.addresses(next, host, l.allLocal)
 	if err == nil {
-		err = l.cfg.guarded(listen, httpListen)
+		err = l.cfg.checkExposure(listen, httpListen)
 	}
 	if err != nil {
-		return added{}, err
+		return addedNode{}, err
 	}
-	if a := l.kept.late(message.NoNode); a != nil {
+	if a := l.state.findAdded(message.NoNode); a != nil {
 		a.Host = host
 		return *a, nil
 	}
 	var key [8]byte
 	if _, err := rand.Read(key[:]); err != nil {
-		return added{}, fmt.Errorf("generate node key: %w", err)
+		return addedNode{}, fmt.Errorf("generate node key: %w", err)
 	}
-	a := added{ID: message.NoNode, Host: host, Key: binary.LittleEndian.Uint64(key[:]) | 1}
-	l.kept.Added = append(l.kept.Added, a)
+	a := addedNode{ID: message.NoNode, Host: host, Key: binary.LittleEndian.Uint64(key[:]) | 1}
+	l.state.Added = append(l.state.Added, a)
 	return a, l.save()
 }
 
 // certified refuses a node on this machine that would have no certificate, before it is given an id.
-func (l *Launcher) certified(ctx context.Context, directory Registry, a added) error {
+func (l *Launcher) checkCertificate(ctx context.Context, directory Registry, a addedNode) error {
 	if l.cfg.Certs == "" || !isLocal(a.Host) {
 		return nil
 	}
@@ -150,34 +150,34 @@ func (l *Launcher) certified(ctx context.Context, directory Registry, a added) e
 // room is the host for another node: the first of the hostfile with a free slot, then the first whose max_slots
 // allow more. A host that is named needs no free slot, for who names it knows; max_slots bind it all the same.
 // l.mu is held.
-func (l *Launcher) room(host string) (string, error) {
+func (l *Launcher) chooseHost(host string) (string, error) {
 	used := map[string]int{}
 	names := map[string]string{} // by which nodes are on a machine: there is one warden for each name
 	for _, m := range l.nodes {
-		used[machine(m.host)]++
-		names[machine(m.host)] = m.host
+		used[machineKey(m.host)]++
+		names[machineKey(m.host)] = m.host
 	}
 	if host != "" {
 		if err := checkHost(host); err != nil {
 			return "", message.Errorf(message.InvalidArgument, "%v; specify a host from the hostfile", err)
 		}
-		if l.allHere && !isLocal(host) {
+		if l.allLocal && !isLocal(host) {
 			return "", message.Errorf(message.InvalidArgument, "host %s cannot reach the cluster, because all nodes listen on loopback; start the cluster with a hostfile that lists both hosts", host)
 		}
 		for _, h := range l.cfg.Hosts {
-			if machine(h.Name) == machine(host) {
-				if h.Most > 0 && used[machine(host)] >= h.Most {
-					return "", message.Errorf(message.InvalidArgument, "host %s already has %d nodes, the limit set by max_slots; choose another host or raise max_slots", host, used[machine(host)])
+			if machineKey(h.Name) == machineKey(host) {
+				if h.Most > 0 && used[machineKey(host)] >= h.Most {
+					return "", message.Errorf(message.InvalidArgument, "host %s already has %d nodes, the limit set by max_slots; choose another host or raise max_slots", host, used[machineKey(host)])
 				}
-				return or(names[machine(host)], h.Name), nil
+				return or(names[machineKey(host)], h.Name), nil
 			}
 		}
-		return or(names[machine(host)], host), nil
+		return or(names[machineKey(host)], host), nil
 	}
-	for _, most := range []func(Host) int{func(h Host) int { return h.Slots }, func(h Host) int { return h.Most }} {
+	for _, limit := range []func(Host) int{func(h Host) int { return h.Slots }, func(h Host) int { return h.Most }} {
 		for _, h := range l.cfg.Hosts {
-			if used[machine(h.Name)] < most(h) && (!l.allHere || h.Local()) {
-				return or(names[machine(h.Name)], h.Name), nil
+			if used[machineKey(h.Name)] < limit(h) && (!l.allLocal || h.Local()) {
+				return or(names[machineKey(h.Name)], h.Name), nil
 			}
 		}
 	}
@@ -185,20 +185,20 @@ func (l *Launcher) room(host string) (string, error) {
 }
 
 // enter puts an admitted node into the books.
-func (l *Launcher) enter(id message.NodeID, a added) (*member, error) {
+func (l *Launcher) recordAdmission(id message.NodeID, a addedNode) (*member, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if m := l.find(id); m != nil {
 		return nil, message.Errorf(message.Internal, "the directory assigned node id %s, which is already in use", id)
 	}
-	listen, httpListen, err := l.cfg.addresses(id, a.Host, l.allHere)
+	listen, httpListen, err := l.cfg.addresses(id, a.Host, l.allLocal)
 	if err == nil {
-		err = l.cfg.guarded(listen, httpListen)
+		err = l.cfg.checkExposure(listen, httpListen)
 	}
 	if err != nil {
 		return nil, err
 	}
-	l.kept.late(message.NoNode).ID = id
+	l.state.findAdded(message.NoNode).ID = id
 	m := &member{id: id, host: a.Host, state: Dead, since: time.Now(), reason: "not started yet", listen: listen, httpListen: httpListen}
 	if home := l.homes[a.Host]; home != "" {
 		m.dir = filepath.Join(home, "node-"+id.String())
@@ -211,11 +211,11 @@ func (l *Launcher) enter(id message.NodeID, a added) (*member, error) {
 
 // bringUp starts a new node and waits until it takes part.
 func (l *Launcher) bringUp(ctx context.Context, m *member, progress func(string)) error {
-	l.hireMu.Lock()
-	_, err := l.agent(ctx, m.host)
-	l.hireMu.Unlock()
+	l.agentStartMu.Lock()
+	_, err := l.ensureAgent(ctx, m.host)
+	l.agentStartMu.Unlock()
 	if err == nil {
-		err = l.place(ctx, m.host)
+		err = l.resolveAddress(ctx, m.host)
 	}
 	if err != nil {
 		return err
@@ -225,40 +225,40 @@ func (l *Launcher) bringUp(ctx context.Context, m *member, progress func(string)
 		l.mu.Unlock()
 		return err
 	}
-	m.begin()
-	m.awaited++
+	m.beginRun()
+	m.waiters++
 	run := m.run
 	l.mu.Unlock()
 	defer func() {
 		l.mu.Lock()
-		m.awaited--
+		m.waiters--
 		l.mu.Unlock()
 	}()
 	progress(fmt.Sprintf("node %s is starting on %s", m.id, m.host))
 	if run, err = l.relaunch(ctx, m, run, true); err != nil {
 		return err
 	}
-	if err := l.meet(ctx, m.host); err != nil {
+	if err := l.checkConnectivity(ctx, m.host); err != nil {
 		_ = l.Kill(context.WithoutCancel(ctx), m.id) // that it cannot join is said already
 		return err
 	}
 	l.sendPeers()
 	progress(fmt.Sprintf("node %s is loading the directory", m.id))
-	if err := l.settled(ctx, m, run, "join the cluster", func() bool { return m.state != Starting }); err != nil {
+	if err := l.awaitStage(ctx, m, run, "join the cluster", func() bool { return m.state != Starting }); err != nil {
 		return err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if a := l.kept.late(m.id); a != nil {
+	if a := l.state.findAdded(m.id); a != nil {
 		a.Formed = true
 	}
 	return l.save()
 }
 
 const (
-	drainEvery = 100 * time.Millisecond // between looks at a node that leaves
-	drainAsk   = 2 * time.Second        // for the directory to answer
-	removeWait = time.Second            // for a removal that was only asked about
+	drainPollInterval = 100 * time.Millisecond // between looks at a node that leaves
+	directoryTimeout  = 2 * time.Second        // for the directory to answer
+	removeWait        = time.Second            // for a removal that was only asked about
 )
 
 // removal is a node on its way out. The launcher's mutex guards it.
@@ -270,11 +270,11 @@ type removal struct {
 // RemoveNode drains a node and lets it go: its companies and registers move to the others, then its process
 // ends and its files are deleted. When ctx ends first, the draining goes on.
 func (l *Launcher) RemoveNode(ctx context.Context, id message.NodeID, progress func(string)) (message.Removal, error) {
-	if err := l.dismiss(ctx, id); err != nil {
+	if err := l.beginRemoval(ctx, id); err != nil {
 		return message.Removal{}, err
 	}
 	for {
-		s, err := l.removing(ctx, id)
+		s, err := l.awaitRemovalProgress(ctx, id)
 		if err != nil || s.Done {
 			return s, err
 		}
@@ -291,15 +291,15 @@ func (l *Launcher) Remove(ctx context.Context, id message.NodeID, again bool) (m
 	known := l.leaving[id] != nil
 	l.mu.Unlock()
 	if !again || !known {
-		if err := l.dismiss(ctx, id); err != nil {
+		if err := l.beginRemoval(ctx, id); err != nil {
 			return message.Removal{}, err
 		}
 	}
-	return l.removing(ctx, id)
+	return l.awaitRemovalProgress(ctx, id)
 }
 
 // removing waits for a change, but no longer than removeWait.
-func (l *Launcher) removing(ctx context.Context, id message.NodeID) (message.Removal, error) {
+func (l *Launcher) awaitRemovalProgress(ctx context.Context, id message.NodeID) (message.Removal, error) {
 	short, cancel := context.WithTimeout(ctx, removeWait)
 	defer cancel()
 	l.mu.Lock()
@@ -325,7 +325,7 @@ func (l *Launcher) removing(ctx context.Context, id message.NodeID) (message.Rem
 
 // dismiss tells the directory that a node is to leave, and begins to watch over that. A repetition finds what
 // was begun.
-func (l *Launcher) dismiss(ctx context.Context, id message.NodeID) error {
+func (l *Launcher) beginRemoval(ctx context.Context, id message.NodeID) error {
 	directory, err := l.registry()
 	if err != nil {
 		return err
@@ -379,7 +379,7 @@ func (l *Launcher) running(ctx context.Context, d *message.Directory) func(messa
 func (l *Launcher) drainNode(id message.NodeID, d *message.Directory) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.open(l.closing); err != nil {
+	if err := l.errIfClosing(l.closing); err != nil {
 		return err
 	}
 	if r := l.leaving[id]; r != nil && !r.state.Done {
@@ -391,18 +391,18 @@ func (l *Launcher) drainNode(id message.NodeID, d *message.Directory) error {
 		r.state.Of, r.state.Note = now.Of, now.Note
 	}
 	l.leaving[id] = r
-	l.chronicle.add(time.Now(), message.NodeLeaves, id, "")
-	if l.find(id) != nil && !slices.Contains(l.kept.Leaving, id) {
-		l.kept.Leaving = append(l.kept.Leaving, id)
+	l.events.add(time.Now(), message.NodeLeaves, id, "")
+	if l.find(id) != nil && !slices.Contains(l.state.Leaving, id) {
+		l.state.Leaving = append(l.state.Leaving, id)
 	}
 	l.tasks.Go(func() { l.drain(id, r) }) // ends when the node has left, or with the launcher
 	return l.save()
 }
 
 // drainOn resumes the node removals that were in progress when the cluster was stopped, and starts polling the directory.
-func (l *Launcher) drainOn() {
+func (l *Launcher) resumeRemovals() {
 	l.mu.Lock()
-	ids := slices.Clone(l.kept.Leaving)
+	ids := slices.Clone(l.state.Leaving)
 	l.mu.Unlock()
 	for _, id := range ids {
 		_ = l.drainNode(id, nil) // it can only fail to keep what is kept
@@ -413,7 +413,7 @@ func (l *Launcher) drainOn() {
 // drain watches a node that leaves until it holds nothing, and then lets it go.
 func (l *Launcher) drain(id message.NodeID, r *removal) {
 	for {
-		gone, text, left := l.lookAt(id)
+		gone, text, left := l.pollRemoval(id)
 		l.mu.Lock()
 		if r.state.Of = max(r.state.Of, left); text != "" && (text != r.state.Text || left != r.state.Left) {
 			r.state.Text, r.state.Left = text, left
@@ -421,21 +421,21 @@ func (l *Launcher) drain(id message.NodeID, r *removal) {
 		}
 		l.mu.Unlock()
 		if gone {
-			err := l.letGo(id)
+			err := l.finishRemoval(id)
 			l.mu.Lock()
 			r.err = err
 			r.state.Done, r.state.Left, r.state.Text = err == nil, 0, fmt.Sprintf("node %s has left", id)
 			if err != nil {
 				delete(l.leaving, id) // the next request tries again
 			} else {
-				l.chronicle.add(time.Now(), message.NodeLeft, id, "")
+				l.events.add(time.Now(), message.NodeLeft, id, "")
 			}
 			l.wake()
 			l.mu.Unlock()
 			return
 		}
 		select {
-		case <-time.After(drainEvery):
+		case <-time.After(drainPollInterval):
 		case <-l.stopping.Done():
 			return
 		}
@@ -443,12 +443,12 @@ func (l *Launcher) drain(id message.NodeID, r *removal) {
 }
 
 // lookAt asks the directory how far a node that leaves has come, and declares it gone when it holds nothing.
-func (l *Launcher) lookAt(id message.NodeID) (gone bool, text string, left int) {
+func (l *Launcher) pollRemoval(id message.NodeID) (gone bool, text string, left int) {
 	directory, err := l.registry()
 	if err != nil {
 		return false, "", 0
 	}
-	ctx, cancel := context.WithTimeout(l.stopping, drainAsk)
+	ctx, cancel := context.WithTimeout(l.stopping, directoryTimeout)
 	defer cancel()
 	d, err := directory.Directory(ctx)
 	if err != nil {
@@ -469,7 +469,7 @@ func (l *Launcher) lookAt(id message.NodeID) (gone bool, text string, left int) 
 
 // letGo ends the process of a node that has left, and deletes its files. That it is gone is kept first: a
 // launcher that dies in between must not start it again.
-func (l *Launcher) letGo(id message.NodeID) error {
+func (l *Launcher) finishRemoval(id message.NodeID) error {
 	l.mu.Lock()
 	m := l.find(id)
 	if m == nil {
@@ -478,16 +478,16 @@ func (l *Launcher) letGo(id message.NodeID) error {
 	}
 	m.killing = true
 	l.mu.Unlock()
-	l.hireMu.Lock()
-	a, err := l.agent(l.stopping, m.host)
-	l.hireMu.Unlock()
+	l.agentStartMu.Lock()
+	a, err := l.ensureAgent(l.stopping, m.host)
+	l.agentStartMu.Unlock()
 	l.mu.Lock()
-	l.kept.leave(id)
+	l.state.markGone(id)
 	l.nodes = slices.DeleteFunc(l.nodes, func(n *member) bool { return n == m })
 	err2 := l.save()
 	l.mu.Unlock()
 	if err == nil {
-		_, err = a.ask(l.stopping, order{Do: doRemove, Node: id, Dir: m.dir})
+		_, err = a.call(l.stopping, agentRequest{Do: opRemove, Node: id, Dir: m.dir})
 	}
 	l.sendPeers()
 	if err == nil {
@@ -500,9 +500,9 @@ func (l *Launcher) letGo(id message.NodeID) error {
 }
 
 // leave strikes a node from the books for good.
-func (k *kept) leave(id message.NodeID) {
+func (k *clusterState) markGone(id message.NodeID) {
 	k.forgetLoss(id)
-	k.Added = slices.DeleteFunc(k.Added, func(a added) bool { return a.ID == id })
+	k.Added = slices.DeleteFunc(k.Added, func(a addedNode) bool { return a.ID == id })
 	k.Leaving = slices.DeleteFunc(k.Leaving, func(n message.NodeID) bool { return n == id })
 	k.Gone = append(k.Gone, id)
 }

@@ -10,23 +10,23 @@ import (
 
 // What an order asks.
 const (
-	doHome    = "home"    // use Dir, which must hold no files of another cluster than Cluster, or a new temporary directory; answers Dir
-	doStart   = "start"   // start a node in Dir, give it Line; answers Pid
-	doSend    = "send"    // give a node a further Line, in the place of one that it has not read yet
-	doAnswer  = "answer"  // give a node a Line that no later one replaces: the answer to an order of its own, or a power failure
-	doSignal  = "signal"  // send a node Signal: KILL, STOP or CONT
-	doCorrupt = "corrupt" // flip bits in the files in Dir by Seed; answers Flips
-	doAside   = "aside"   // move a node's Dir out of the way; answers the new name, empty if there was none
-	doCopy    = "copy"    // put Copy with the files of each node, and with those of nodes that start later
-	doRemove  = "remove"  // end a node's process, if there is one, politely first, and delete its Dir
-	doStop    = "stop"    // end all nodes, remove what is temporary
-	doUnmap   = "unmap"   // have the mapds save and bring back the pages of programs
-	doMachine = "machine" // do to a node's mapd what Signal would do to its machine
-	doPlace   = "place"   // find the Address by which this host reaches one of the hosts To
-	doReach   = "reach"   // connect to each address in To; answers Failures
+	opHome    = "home"    // use Dir, which must hold no files of another cluster than Cluster, or a new temporary directory; answers Dir
+	opStart   = "start"   // start a node in Dir, give it Line; answers Pid
+	opSend    = "send"    // give a node a further Line, in the place of one that it has not read yet
+	opAnswer  = "answer"  // give a node a Line that no later one replaces: the answer to an order of its own, or a power failure
+	opSignal  = "signal"  // send a node Signal: KILL, STOP or CONT
+	opCorrupt = "corrupt" // flip bits in the files in Dir by Seed; answers Flips
+	opAside   = "aside"   // move a node's Dir out of the way; answers the new name, empty if there was none
+	opCopy    = "copy"    // put Copy with the files of each node, and with those of nodes that start later
+	opRemove  = "remove"  // end a node's process, if there is one, politely first, and delete its Dir
+	opStop    = "stop"    // end all nodes, remove what is temporary
+	opUnmap   = "unmap"   // have the mapds save and bring back the pages of programs
+	opMachine = "machine" // do to a node's mapd what Signal would do to its machine
+	opPlace   = "place"   // find the Address by which this host reaches one of the hosts To
+	opReach   = "reach"   // connect to each address in To; answers Failures
 )
 
-type order struct {
+type agentRequest struct {
 	Number  uint64         `json:"number"`
 	Do      string         `json:"do"`
 	Node    message.NodeID `json:"node,omitempty"`
@@ -46,12 +46,12 @@ type order struct {
 
 // What a report tells that nobody asked for.
 const (
-	saysHello  = "hello"  // the warden's first line; Version must be the launcher's, Address is where an agent reached it
-	saysLine   = "line"   // a node printed Line
-	saysExited = "exited" // a node's process has ended: Text is how, Last its last words
+	eventHello  = "hello"  // the warden's first line; Version must be the launcher's, Address is where an agent reached it
+	eventLine   = "line"   // a node printed Line
+	eventExited = "exited" // a node's process has ended: Text is how, Last its last words
 )
 
-type report struct {
+type agentReport struct {
 	Number  uint64           `json:"number,omitempty"`
 	Says    string           `json:"says,omitempty"`
 	Version int              `json:"version,omitempty"`
@@ -72,9 +72,9 @@ type report struct {
 }
 
 // wardenVersion changes with the meaning of orders and reports.
-const wardenVersion = 5
+const agentProtocolVersion = 5
 
-func (r *report) err() error {
+func (r *agentReport) err() error {
 	if r.Code == "" {
 		return nil
 	}

@@ -13,10 +13,10 @@ import (
 )
 
 // doors are those at which a warden's nodes meet programs. A door outlives the processes of its node, and ends with its machine.
-type doors map[message.NodeID]*ctlsock.Porter
+type controlSockets map[message.NodeID]*ctlsock.Porter
 
 // open makes the door of a node that starts with a configuration, unless it has one.
-func (d doors) open(node message.NodeID, config string) {
+func (d controlSockets) open(node message.NodeID, config string) {
 	var c NodeConfig
 	if d.signal(node, "CONT"); d[node] != nil || json.Unmarshal([]byte(config), &c) != nil || c.Settings.Cluster == "" {
 		return
@@ -26,25 +26,25 @@ func (d doors) open(node message.NodeID, config string) {
 }
 
 // tell passes a line of Peers on.
-func (d doors) tell(node message.NodeID, line string) {
+func (d controlSockets) sendPeers(node message.NodeID, line string) {
 	d[node].Tell(func(b *ctlsock.Brief) { b.Told = line })
 }
 
 // signal does to a node's mapd what a signal to its whole machine would.
-func (d doors) signal(node message.NodeID, signal string) {
+func (d controlSockets) signal(node message.NodeID, signal string) {
 	d[node].Tell(func(b *ctlsock.Brief) { b.Frozen, b.Dead = signal == "STOP", signal == "KILL" })
 	if signal == "KILL" {
 		d.close(node)
 	}
 }
 
-func (d doors) close(node message.NodeID) {
+func (d controlSockets) close(node message.NodeID) {
 	d[node].Close()
 	delete(d, node)
 }
 
 // each does something with all doors at once.
-func (d doors) each(f func(*ctlsock.Porter)) {
+func (d controlSockets) each(f func(*ctlsock.Porter)) {
 	var all sync.WaitGroup
 	for _, p := range d {
 		all.Go(func() { f(p) })
@@ -53,31 +53,31 @@ func (d doors) each(f func(*ctlsock.Porter)) {
 }
 
 // unmap has the programs' pages saved and brought back, while all nodes still run.
-func (w *warden) unmap(order) (report, error) {
-	for _, c := range w.nodes {
+func (h *hostAgent) unmap(agentRequest) (agentReport, error) {
+	for _, c := range h.nodes {
 		_ = c.cmd.Process.Signal(syscall.SIGCONT)
 	}
-	w.doors.each((*ctlsock.Porter).Leave)
-	return report{}, nil
+	h.sockets.each((*ctlsock.Porter).Leave)
+	return agentReport{}, nil
 }
 
-func (w *warden) closeDoors() {
-	w.doors.each((*ctlsock.Porter).Leave)
-	w.doors.each((*ctlsock.Porter).Close)
-	clear(w.doors)
+func (h *hostAgent) closeSockets() {
+	h.sockets.each((*ctlsock.Porter).Leave)
+	h.sockets.each((*ctlsock.Porter).Close)
+	clear(h.sockets)
 }
 
 // unmapAll comes before the end of any host, for programs have pages on other hosts.
-func unmapAll(agents []*agent) {
-	ctx, cancel := context.WithTimeout(context.Background(), ctlsock.LeaveTime+byePatience)
+func unmapAll(agents []*agentConn) {
+	ctx, cancel := context.WithTimeout(context.Background(), ctlsock.LeaveTime+agentStopTimeout)
 	defer cancel()
 	var all sync.WaitGroup
 	for _, a := range agents {
 		all.Go(func() {
 			short, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
-			if _, err := a.ask(short, order{Do: doReach}); err == nil { // a frozen warden is not waited for
-				_, _ = a.ask(ctx, order{Do: doUnmap}) // the cluster ends whatever came of it
+			if _, err := a.call(short, agentRequest{Do: opReach}); err == nil { // a frozen warden is not waited for
+				_, _ = a.call(ctx, agentRequest{Do: opUnmap}) // the cluster ends whatever came of it
 			}
 		})
 	}
@@ -98,7 +98,7 @@ func (l *Launcher) withMachine(ctx context.Context, id message.NodeID, signal st
 	if err := node(ctx, id); err != nil {
 		return err
 	}
-	var a *agent
+	var a *agentConn
 	l.mu.Lock()
 	if m := l.find(id); m != nil {
 		a = l.agents[m.host]
@@ -107,13 +107,13 @@ func (l *Launcher) withMachine(ctx context.Context, id message.NodeID, signal st
 	if a == nil {
 		return nil // the warden has just ended, and mapd with it
 	}
-	if _, err := a.ask(ctx, order{Do: doMachine, Node: id, Signal: signal}); err != nil {
+	if _, err := a.call(ctx, agentRequest{Do: opMachine, Node: id, Signal: signal}); err != nil {
 		return fmt.Errorf("signal mapd of node %s: %w", id, err)
 	}
 	return nil
 }
 
-func (w *warden) machine(o order) (report, error) {
-	w.doors.signal(o.Node, o.Signal)
-	return report{}, nil
+func (h *hostAgent) signalMapd(req agentRequest) (agentReport, error) {
+	h.sockets.signal(req.Node, req.Signal)
+	return agentReport{}, nil
 }

@@ -21,14 +21,14 @@ import (
 // others (CLUSTER13).
 
 const (
-	lookPatience  = 3 * time.Second // for names to be looked up on a host
-	reachPatience = 4 * time.Second // for a connection to another host; below byePatience, for a warden does one thing at a time
-	reachTries    = 3
+	resolveTimeout = 3 * time.Second // for names to be looked up on a host
+	probeTimeout   = 4 * time.Second // for a connection to another host; below byePatience, for a warden does one thing at a time
+	probeAttempts  = 3
 )
 
 // placeAll finds the addresses of all hosts, this machine's first: the others are asked how they would reach it.
-func (l *Launcher) placeAll(ctx context.Context) error {
-	if l.allHere {
+func (l *Launcher) resolveAddresses(ctx context.Context) error {
+	if l.allLocal {
 		return nil
 	}
 	hosts := l.hosts()
@@ -42,7 +42,7 @@ func (l *Launcher) placeAll(ctx context.Context) error {
 		return 1
 	})
 	for _, host := range hosts {
-		if err := l.place(ctx, host); err != nil {
+		if err := l.resolveAddress(ctx, host); err != nil {
 			return err
 		}
 	}
@@ -63,21 +63,21 @@ func (l *Launcher) hosts() (all []string) {
 
 // place finds out where the nodes of a host are to listen, and has them do so, unless the hostfile or Bind says it. The
 // host's warden must be there.
-func (l *Launcher) place(ctx context.Context, host string) error {
-	name := l.cfg.bind(host, l.allHere)
-	if _, err := netip.ParseAddr(name); err == nil || l.allHere || l.cfg.Bind != nil {
+func (l *Launcher) resolveAddress(ctx context.Context, host string) error {
+	name := l.cfg.bind(host, l.allLocal)
+	if _, err := netip.ParseAddr(name); err == nil || l.allLocal || l.cfg.Bind != nil {
 		return nil
 	}
-	listen, called := "", name // with certificates a host goes by the name in its own, whatever that leads to
+	listen, advertised := "", name // with certificates a host goes by the name in its own, whatever that leads to
 	if l.cfg.Certs == "" {
 		l.mu.Lock()
-		a, known := l.agents[host], l.called[host]
+		a, known := l.agents[host], l.hostAddresses[host]
 		l.mu.Unlock()
 		if known == "" {
 			if a == nil {
-				return l.open(true)
+				return l.errIfClosing(true)
 			}
-			r, err := a.ask(ctx, order{Do: doPlace, To: append(l.ways(ctx, host), name)})
+			r, err := a.call(ctx, agentRequest{Do: opPlace, To: append(l.routeTargets(ctx, host), name)})
 			if err != nil {
 				return fmt.Errorf("host %s: %w", host, err)
 			}
@@ -85,11 +85,11 @@ func (l *Launcher) place(ctx context.Context, host string) error {
 				return message.Errorf(message.Unavailable, "cannot determine the address at which other hosts reach host %s; use IP addresses instead of names in the hostfile", host)
 			}
 		}
-		listen, called = known, known
+		listen, advertised = known, known
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.called[host] = called
+	l.hostAddresses[host] = advertised
 	for _, m := range l.nodes {
 		if m.host == host && m.state == Dead {
 			m.listen = withPort(net.JoinHostPort(listen, "0"), m.listen)
@@ -100,13 +100,13 @@ func (l *Launcher) place(ctx context.Context, host string) error {
 
 // ways are addresses and names by which a host may reach the others, what is sure first. Its own come last: the others may
 // be out of reach, and meet says that better.
-func (l *Launcher) ways(ctx context.Context, from string) (all []string) {
-	ctx, cancel := context.WithTimeout(ctx, lookPatience)
+func (l *Launcher) routeTargets(ctx context.Context, from string) (all []string) {
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	var names, own []string
 	for _, host := range l.hosts() {
 		l.mu.Lock()
-		known := l.called[host]
+		known := l.hostAddresses[host]
 		if a := l.agents[host]; known == "" && a != nil && !isLocal(host) {
 			known = a.address
 		}
@@ -144,10 +144,10 @@ func lookUp(ctx context.Context, host string) []netip.Addr {
 }
 
 // place answers by which of its addresses this host reaches the first host that it can.
-func (w *warden) place(o order) (report, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), lookPatience)
+func (h *hostAgent) findAddress(req agentRequest) (agentReport, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
 	defer cancel()
-	for _, to := range o.To {
+	for _, to := range req.To {
 		for _, a := range lookUp(ctx, to) {
 			c, err := net.Dial("udp", net.JoinHostPort(a.String(), "9")) // sends nothing: the kernel chooses the way
 			if err != nil {
@@ -156,15 +156,15 @@ func (w *warden) place(o order) (report, error) {
 			own, err := netip.ParseAddrPort(c.LocalAddr().String())
 			_ = c.Close()
 			if err == nil && !own.Addr().IsLoopback() {
-				return report{Address: own.Addr().Unmap().String()}, nil
+				return agentReport{Address: own.Addr().Unmap().String()}, nil
 			}
 		}
 	}
-	return report{}, nil
+	return agentReport{}, nil
 }
 
 // reachedAt is the address at which an agent such as ssh has reached this host, empty if that is not known.
-func reachedAt() string {
+func sshServerAddress() string {
 	words := strings.Fields(os.Getenv("SSH_CONNECTION")) // client, its port, server, its port
 	if len(words) != 4 {
 		return ""
@@ -178,15 +178,15 @@ func reachedAt() string {
 
 // meet refuses to go on if hosts cannot reach each other: their nodes would wait for each other for ever, or be two
 // clusters. Hosts without a link between them need not. With only, no more is tried than the ways from and to that host.
-func (l *Launcher) meet(ctx context.Context, only string) error {
-	if l.allHere {
+func (l *Launcher) checkConnectivity(ctx context.Context, only string) error {
+	if l.allLocal {
 		return nil
 	}
-	paths := l.paths(only)
+	paths := l.planProbes(only)
 	for try := 1; ; try++ {
 		errs := make(chan error, len(paths))
 		for from, to := range paths {
-			go func() { errs <- l.reach(ctx, from, to) }()
+			go func() { errs <- l.probeFrom(ctx, from, to) }()
 		}
 		var all []string
 		for range paths {
@@ -200,7 +200,7 @@ func (l *Launcher) meet(ctx context.Context, only string) error {
 		if len(all) == 0 {
 			return nil
 		}
-		if try == reachTries {
+		if try == probeAttempts {
 			slices.Sort(all)
 			advice := "check that no firewall blocks the connection, and that the names or addresses in the hostfile are valid on every host"
 			if l.cfg.Port == 0 {
@@ -213,31 +213,31 @@ func (l *Launcher) meet(ctx context.Context, only string) error {
 }
 
 // way is where a host is to be reached: at one of its nodes.
-type way struct{ host, address string }
+type probeTarget struct{ host, address string }
 
 // paths are the ways that each host needs to others. This machine, "", needs one to each: the shell asks all nodes.
-func (l *Launcher) paths(only string) map[string][]way {
+func (l *Launcher) planProbes(only string) map[string][]probeTarget {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	links := map[[2]message.NodeID]bool{}
-	for _, e := range l.kept.Settings.Topology {
+	for _, e := range l.state.Settings.Topology {
 		links[[2]message.NodeID{e.A, e.B}] = true
 	}
-	paths := map[string][]way{}
+	paths := map[string][]probeTarget{}
 	add := func(from string, to *member) {
-		if (only == "" || from == only || to.host == only) && !slices.ContainsFunc(paths[from], func(w way) bool { return w.host == to.host }) {
-			paths[from] = append(paths[from], way{to.host, to.address})
+		if (only == "" || from == only || to.host == only) && !slices.ContainsFunc(paths[from], func(w probeTarget) bool { return w.host == to.host }) {
+			paths[from] = append(paths[from], probeTarget{to.host, to.address})
 		}
 	}
 	for _, b := range l.nodes {
-		if !b.heard {
+		if !b.listening {
 			continue
 		}
 		if !isLocal(b.host) {
 			add("", b)
 		}
 		for _, a := range l.nodes {
-			if a.heard && a.host != b.host && !isLocal(a.host) && (len(links) == 0 || links[[2]message.NodeID{min(a.id, b.id), max(a.id, b.id)}]) {
+			if a.listening && a.host != b.host && !isLocal(a.host) && (len(links) == 0 || links[[2]message.NodeID{min(a.id, b.id), max(a.id, b.id)}]) {
 				add(a.host, b)
 			}
 		}
@@ -246,14 +246,14 @@ func (l *Launcher) paths(only string) map[string][]way {
 }
 
 // reach has a host try its ways, and says which lead nowhere.
-func (l *Launcher) reach(ctx context.Context, from string, to []way) error {
+func (l *Launcher) probeFrom(ctx context.Context, from string, to []probeTarget) error {
 	addresses := make([]string, len(to))
 	for i, w := range to {
 		addresses[i] = w.address
 	}
 	var failures []string
 	if from == "" {
-		failures = tryAll(ctx, addresses)
+		failures = dialAll(ctx, addresses)
 	} else {
 		l.mu.Lock()
 		a := l.agents[from]
@@ -261,7 +261,7 @@ func (l *Launcher) reach(ctx context.Context, from string, to []way) error {
 		if a == nil {
 			return fmt.Errorf("the nodes on host %s are down", from)
 		}
-		r, err := a.ask(ctx, order{Do: doReach, To: addresses})
+		r, err := a.call(ctx, agentRequest{Do: opReach, To: addresses})
 		if err != nil {
 			return fmt.Errorf("host %s: %w", from, err)
 		}
@@ -270,7 +270,7 @@ func (l *Launcher) reach(ctx context.Context, from string, to []way) error {
 	var all []string
 	for i, why := range failures {
 		if why != "" && i < len(to) {
-			all = append(all, fmt.Sprintf("host %s cannot reach host %s at %s: %s", spoken(from), spoken(to[i].host), to[i].address, why))
+			all = append(all, fmt.Sprintf("host %s cannot reach host %s at %s: %s", displayHost(from), displayHost(to[i].host), to[i].address, why))
 		}
 	}
 	if len(all) == 0 {
@@ -280,7 +280,7 @@ func (l *Launcher) reach(ctx context.Context, from string, to []way) error {
 }
 
 // spoken is a host as a person knows it, also where the hostfile says localhost.
-func spoken(host string) string {
+func displayHost(host string) string {
 	if own, err := os.Hostname(); err == nil && (host == "" || host == localHost) {
 		return own
 	}
@@ -288,13 +288,13 @@ func spoken(host string) string {
 }
 
 // reach tries to connect to nodes of other hosts.
-func (w *warden) reach(o order) (report, error) {
-	return report{Failures: tryAll(context.Background(), o.To)}, nil
+func (h *hostAgent) probe(req agentRequest) (agentReport, error) {
+	return agentReport{Failures: dialAll(context.Background(), req.To)}, nil
 }
 
 // tryAll connects to each address, all at once, and says why where that fails.
-func tryAll(ctx context.Context, addresses []string) []string {
-	ctx, cancel := context.WithTimeout(ctx, reachPatience)
+func dialAll(ctx context.Context, addresses []string) []string {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	failures := make([]string, len(addresses))
 	var tasks sync.WaitGroup
