@@ -1,24 +1,35 @@
-// Package grant decides which node has which page of a shared memory: one writer or many readers a page. It has the three
-// parts of the protocol, and none of their sockets, files and clocks. docs/design/mapped-memory.md explains the whole.
+// Package grant is the coherence protocol of shared memory: each page has a single writer or multiple readers. The package
+// holds the protocol's three state machines, and has no sockets, files or clocks. docs/design/mapped-memory.md describes the
+// whole design.
 //
-//	the log (Step)        members, epoch, and which units are lent
+//   - [Step] updates the replicated state of a mapping in its company's Raft log: the members (the nodes that map it), the
+//     epoch, and which units (groups of pages) are lent to the members for reading or writing.
+//   - [Home] runs on one member. It tracks which nodes hold each page, and serializes their requests.
+//   - [Holder] runs on every member. It manages that node's copies of the pages.
+//
+// A page fault takes this path:
+//
+//	the log (Step)
 //	   ▲ lend, save, return
 //	Home ◀── Want ── Holder ◀── Bytes ── Holder
 //	   └──────────────── Give ─────────────▲
 //
-// Whatever goes wrong, the cure is a new epoch: each Holder reports its table, and a new Home goes on from the reports.
+// A spare is a backup copy of a page that programs cannot access. A stamp is a logical timestamp: an epoch and a counter.
 //
-//	GRANT1  A page is exclusive at one node and absent at all others, or all its valid copies are equal.
-//	GRANT2  Nodes have copies only of lent units, and write only to units that are lent to write.
-//	GRANT3  A Holder gives a page up in this order: protect, copy, note it in the table, punch, send. Its table is true
-//	        after each of these, so a process that is killed between two loses nothing.
-//	GRANT4  The giver keeps a spare of a page until the home says that the page has arrived.
-//	GRANT5  Stamps grow over all epochs. A copy had the newest bytes at the time of its stamp.
-//	GRANT6  A page without a valid copy goes on from a spare or from the log only if no absent member can have newer
-//	        bytes. Otherwise it is lost, until the member is back or somebody accepts.
-//	GRANT7  Messages and steps of another epoch count for nothing.
+// Every failure is handled by starting a new epoch. Each Holder reports its page table, and a new Home rebuilds its state from
+// the reports.
+//
+//	GRANT1  Either one node has a page exclusively and no other node has it, or all valid copies of the page are equal.
+//	GRANT2  Nodes hold copies only of lent units, and write only to units that are lent for writing.
+//	GRANT3  A Holder gives up a page in this order: write-protect, copy, update the table, punch, send. The table is accurate
+//	        after each step, so no data is lost if the process is killed between two steps.
+//	GRANT4  The sender of a page keeps a spare until the home confirms that the page has arrived.
+//	GRANT5  Stamps increase, also across epochs. A copy was up to date at the time of its stamp.
+//	GRANT6  A page without a valid copy is recovered from a spare or from the log only if no absent member can have a newer
+//	        version. Otherwise the page is lost until that member returns or a user accepts the older version.
+//	GRANT7  Messages and log steps from another epoch have no effect.
 //	GRANT8  A resize starts a new epoch. The units that it removes, shortens or regroups are not lent at that moment.
 //
-// The caller keeps two promises. Within an epoch, messages from one node to another arrive in order, and none arrives behind
-// a lost one. A Holder is frozen before the log takes its node for absent.
+// The caller must guarantee two things. Within an epoch, messages from one node to another arrive in order, and none is
+// delivered after a lost one. A Holder is frozen before the log marks its node as absent.
 package grant

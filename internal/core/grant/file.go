@@ -6,7 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// rememberedChanges is how many request IDs a File keeps. A program repeats a request as soon as mapd has a new worker.
+// rememberedChanges is how many request IDs a File keeps for deduplication. A program retries a request as soon as mapd has a new
+// worker.
 const rememberedChanges = 16
 
 // Create returns the mapping of a new, empty File in an allocation of one page.
@@ -56,5 +57,5 @@ func Change(old *message.Mapping, c message.FileChange) (m *message.Mapping, rec
 	return &next, old.Size
 }
 
-// Exhausted reports whether a mapping has only the epochs left that its members need to leave.
+// Exhausted reports whether a mapping's remaining epochs are all reserved for its members to leave.
 func Exhausted(m *message.Mapping) bool { return m.Epoch >= MaxEpoch-2*message.MaxMappers }

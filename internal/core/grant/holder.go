@@ -7,29 +7,30 @@ import (
 	"dmalloc/message"
 )
 
-// Memory is a node's pages of one shared memory, and their spares. Programs reach a page only after the caller has let them,
-// which it does by the table.
+// Memory stores a node's pages of one shared memory region, and their spares. Programs can access a page only after the caller
+// has mapped it for them, which it does according to the Holder's table.
 type Memory interface {
-	Fill(first int, data []byte) // pages that no program reaches
-	Protect(first, n int)        // programs write them no more
-	Punch(first, n int)          // programs read them no more, and the bytes go
-	Read(first, n int) []byte    // good until the next call
-	Stow(first, n int) []byte    // copies pages to their spares, and returns those
+	Fill(first int, data []byte) // writes pages that no program can access yet
+	Protect(first, n int)        // revokes the programs' write access
+	Punch(first, n int)          // revokes all access and discards the contents
+	Read(first, n int) []byte    // the result is valid until the next call
+	Stow(first, n int) []byte    // copies pages to their spares, and returns the spares
 	Unstow(first, n int)         // copies spares to their pages
-	Forget(first, n int)         // the spares go
+	Forget(first, n int)         // discards the spares
 }
 
-// maxAsked is how many Wants of a node are under way.
+// maxPendingWants limits a node's unanswered Want messages.
 const maxPendingWants = 64
 
-// Holder is one node's side of a shared memory.
+// Holder is one node's side of the protocol. It requests pages from the home, and sends, downgrades or invalidates its copies
+// when the home tells it to.
 type Holder struct {
 	self  message.NodeID
-	table []Entry // outlives the Holder, as the Memory does
+	table []Entry // outlives the Holder, like mem
 	mem   Memory
 	out   Sender
 
-	epoch        uint64 // 0: it is in none
+	epoch        uint64 // 0 before Enter and after Freeze
 	home         message.NodeID
 	begun        bool
 	pendingWants []pageRun
@@ -38,7 +39,8 @@ type Holder struct {
 
 type pageRun struct{ first, n int }
 
-// NewHolder goes on from a table. It finishes what the Holder before it may have left half done.
+// NewHolder returns a Holder that continues from an existing table. It punches all pages that are not valid, because the previous
+// Holder may have been killed between updating the table and punching.
 func NewHolder(self message.NodeID, table []Entry, mem Memory, out Sender) *Holder {
 	h := &Holder{self: self, table: table, mem: mem, out: out, given: map[int]struct{}{}}
 	Runs(0, len(table), h.State, func(first, n int, s State) {
@@ -49,10 +51,10 @@ func NewHolder(self message.NodeID, table []Entry, mem Memory, out Sender) *Hold
 	return h
 }
 
-// State is what the node has of a page.
+// State returns the state of the node's copy of a page.
 func (h *Holder) State(page int) State { return h.table[page].State() }
 
-// Begun says whether the home grants pages.
+// Begun reports whether the home has finished recovery and grants pages.
 func (h *Holder) Begun() bool { return h.begun }
 
 // Holds counts the valid pages and the spares.
@@ -67,7 +69,7 @@ func (h *Holder) Holds() (valid, spares int) {
 	return valid, spares
 }
 
-// Enter begins an epoch.
+// Enter starts the epoch of m, and reports the node's table to the home.
 func (h *Holder) Enter(m *message.Mapping) {
 	h.epoch, h.home, h.begun, h.pendingWants = m.Epoch, m.Home, false, nil
 	for i, e := range h.table {
@@ -76,11 +78,12 @@ func (h *Holder) Enter(m *message.Mapping) {
 		}
 	}
 	h.releaseSpares(0)
-	clear(h.given) // the survey decides about these spares
+	clear(h.given) // the home's recovery decides what happens to these spares
 	h.Tell(Message{Kind: Have, Data: reportOf(h.table)})
 }
 
-// Freeze leaves the epoch and takes all pages from the programs. They stay as spares, for the next epoch to decide about.
+// Freeze leaves the epoch and revokes the programs' access to all pages. The pages become spares, which the recovery of the next
+// epoch revives or discards.
 func (h *Holder) Freeze() {
 	h.epoch, h.begun = 0, false
 	Runs(0, len(h.table), h.State, func(first, n int, s State) {
@@ -88,7 +91,7 @@ func (h *Holder) Freeze() {
 			h.mem.Protect(first, n)
 		}
 	})
-	// Shared pages go first: others will soon write them without asking.
+	// Revoke shared pages first, because other nodes will soon write them without asking this one.
 	for _, step := range [][2]State{{Shared, spare}, {Exclusive, spareFor + State(h.self)}} {
 		Runs(0, len(h.table), h.State, func(first, n int, s State) {
 			if s == step[0] {
@@ -100,8 +103,8 @@ func (h *Holder) Freeze() {
 	}
 }
 
-// Wipe forgets all that a frozen Holder has, because the log has forgotten its node. It says whether programs had written
-// pages that nobody else has seen.
+// Wipe discards everything that a frozen Holder has, after the log has dropped its node from the mapping. It reports whether that
+// included pages held exclusively, whose writes no other node has seen.
 func (h *Holder) Wipe() (unseen bool) {
 	for i, e := range h.table {
 		if e != 0 {
@@ -118,7 +121,8 @@ func (h *Holder) Tell(m Message) {
 	h.out.Send(h.home, m)
 }
 
-// Want asks for those of the pages that are neither here nor asked for. Fewer may come: the caller asks again after each answer.
+// Want requests those pages of a range that the node lacks and has not requested yet. The home may grant only some of them, so
+// the caller calls Want again after each reply.
 func (h *Holder) Want(first, n int, write bool) {
 	if !h.begun {
 		return
@@ -134,7 +138,7 @@ func (h *Holder) Want(first, n int, write bool) {
 	})
 }
 
-// Handle does what a message asks. False means that it counts for nothing (GRANT7).
+// Handle processes a message. It returns false if it ignores the message as malformed or as part of another epoch (GRANT7).
 func (h *Holder) Handle(m Message) bool {
 	if h.epoch == 0 || m.Epoch != h.epoch || m.First+m.Pages > len(h.table) || m.Pages > MaxRun || m.Kind == Bytes && len(m.Data) != m.Pages*message.PageSize {
 		return false
@@ -185,7 +189,7 @@ func (h *Holder) handleReply(m Message) {
 	}
 }
 
-// give keeps the order of GRANT3.
+// give sends pages to another node, following the order of GRANT3.
 func (h *Holder) give(m Message) {
 	h.protect(m)
 	if m.Write {
@@ -209,7 +213,7 @@ func (h *Holder) protect(m Message) {
 	}
 }
 
-// settle forgets the spares of pages that have come back, or were given before a stamp.
+// releaseSpares discards the spares of pages that have returned to this node, or that it sent with a stamp less than before.
 func (h *Holder) releaseSpares(before uint64) {
 	var batch pageRun
 	for _, page := range slices.Sorted(maps.Keys(h.given)) {
@@ -235,14 +239,14 @@ func (h *Holder) forget(r pageRun) {
 	}
 }
 
-// set gives the pages of a message a state and the message's stamp.
+// setEntries sets the pages of m to state s and to m's stamp.
 func (h *Holder) setEntries(m Message, s State) {
 	for i := range m.Pages {
 		h.table[m.First+i] = entry(s, m.Stamp)
 	}
 }
 
-// turn changes the state of pages and keeps their stamps.
+// setState changes the state of pages and keeps their stamps.
 func (h *Holder) setState(first, n int, s State) {
 	for i := first; i < first+n; i++ {
 		h.table[i] = entry(s, h.table[i].Stamp())

@@ -8,15 +8,15 @@ import (
 	"dmalloc/message"
 )
 
-// Log is the company's log as the home of one epoch uses it. Each method returns at once, and calls then when it is done. After
-// a failure it never does, and the caller begins a new epoch.
+// Log is the company's Raft log, as seen by the home of one epoch. Each method returns immediately, and invokes the callback then
+// on completion. After a failure the callback is never invoked, and the Home's caller starts a new epoch.
 type Log interface {
 	Step(step uint64, s message.MapStep, then func()) // MapLend or MapReturn
 	Load(first, n int, then func(data []byte))
-	Save(first int, data []byte, then func()) // keeps nothing of data
+	Save(first int, data []byte, then func()) // must not retain data
 }
 
-// nodes is a set of members, by their places in the mapping.
+// memberSet is a bit set of indexes into the mapping's Members.
 type memberSet uint64
 
 func (s memberSet) all() iter.Seq[int] {
@@ -26,21 +26,21 @@ func (s memberSet) all() iter.Seq[int] {
 	}
 }
 
-// page is what the home knows of one.
+// pageInfo is the home's record of one page.
 type pageInfo struct {
 	holders   memberSet
 	exclusive bool
-	dirty     bool // it may be newer than the log's
-	busy      bool // a job has it
+	dirty     bool // may be newer than the log's version
+	busy      bool // part of a transfer
 	lost      bool
 }
 
-// job is pages on their way.
+// transfer is an operation in progress on a run of pages: a move to another node, a save or an invalidation.
 type transfer struct {
 	pageRun
 	stamp       uint64
-	pendingAcks int               // for so many Done
-	then        func(data []byte) // after the last
+	pendingAcks int               // Done messages still expected
+	then        func(data []byte) // called after the last one
 }
 
 type want struct {
@@ -49,7 +49,8 @@ type want struct {
 	write bool
 }
 
-// Home grants the pages of a shared memory for one epoch.
+// Home coordinates access to the pages of one shared memory region for one epoch. It starts by collecting the members' tables
+// (recovery.go). It then serves their requests, borrowing units from the log and returning them as needed (loan.go).
 type Home struct {
 	m    message.Mapping
 	out  Sender
@@ -57,7 +58,7 @@ type Home struct {
 	self int
 
 	reports    []report
-	unreported memberSet // have not reported yet
+	unreported memberSet // members whose tables have not arrived yet
 	present    memberSet
 
 	pages      []pageInfo
@@ -65,14 +66,14 @@ type Home struct {
 	lostUnits  []int
 	lostPages  int
 	stamp      uint64
-	givers     memberSet // may have spares
+	givers     memberSet // members that may have spares to release
 	transfers  map[int]*transfer
 	wants      []want // first come, first served
 	writeBacks []*writeBack
 	recalls    []message.Recall
 }
 
-// NewHome begins an epoch. before is this node's Home of an earlier one, or nil.
+// NewHome starts the epoch of m. previous is this node's Home from an earlier epoch, or nil.
 func NewHome(m message.Mapping, previous *Home, out Sender, log Log) *Home {
 	m.Units = slices.Clone(m.Units)
 	h := &Home{m: m, out: out, log: log, reports: make([]report, len(m.Members)), pages: make([]pageInfo, m.Pages()),
@@ -104,22 +105,22 @@ func (h *Home) send(to memberSet, m Message) {
 	}
 }
 
-// next is a new stamp. The one behind it is for the receiver of a page.
+// nextStamp returns a new stamp. The following value is reserved for the receiver of the page.
 func (h *Home) nextStamp() uint64 {
 	h.stamp += 2
 	return h.stamp
 }
 
-// Spent says that the epoch's stamps will run out: it is time for another.
+// Spent reports whether half of the epoch's stamps are used, in which case the caller should start a new epoch.
 func (h *Home) Spent() bool { return h.stamp-firstStamp(h.m.Epoch) >= 1<<(countBits-1) }
 
-// Lost is how many pages are lost, and in which units.
+// Lost returns the number of lost pages, and the units that contain them.
 func (h *Home) Lost() (pages int, units []int) { return h.lostPages, h.lostUnits }
 
-// IsLost says whether a page is.
+// IsLost reports whether a page is lost (GRANT6).
 func (h *Home) IsLost(page int) bool { return h.pages[page].lost }
 
-// Handle takes a message from a holder.
+// Handle processes a message from a holder.
 func (h *Home) Handle(node message.NodeID, m Message) {
 	from := h.memberIndex(node)
 	if from < 0 || m.Epoch != h.m.Epoch || m.First+m.Pages > len(h.pages) {
@@ -143,7 +144,7 @@ func (h *Home) Handle(node message.NodeID, m Message) {
 	h.advance()
 }
 
-// Settle lets holders forget the spares of pages that have arrived (GRANT4). The caller does it now and then.
+// Settle tells holders to discard the spares of pages that have arrived (GRANT4). The caller calls it periodically.
 func (h *Home) Settle() {
 	before := h.stamp + 1
 	for _, t := range h.transfers {
@@ -155,7 +156,8 @@ func (h *Home) Settle() {
 	}
 }
 
-// advance begins all that can begin. Programs go before chores, so a unit that was lent is used before it is returned.
+// advance starts all work that is not blocked. Page requests go before write-backs, so that a newly lent unit is used before it
+// is returned.
 func (h *Home) advance() {
 	for more := h.unreported == 0; more; {
 		h.wants = slices.DeleteFunc(h.wants, h.serve)
@@ -163,7 +165,8 @@ func (h *Home) advance() {
 	}
 }
 
-// serve answers a want, or begins to, for as many of its pages as are alike. False means that it has to wait.
+// serve answers a request or starts a transfer for it. The transfer covers the leading pages that are in the same state. serve
+// returns false if the request has to wait.
 func (h *Home) serve(w want) bool {
 	p, to, need := h.pages[w.first], memberSet(1)<<w.from, message.LentToRead
 	if w.write {
@@ -191,7 +194,8 @@ func (h *Home) serve(w want) bool {
 	return true
 }
 
-// move brings pages, which are all as p, to the node that wants them.
+// transferPages grants the pages r, which are all in state p, to the node that sent w. For a write, it first invalidates the
+// other copies.
 func (h *Home) transferPages(r pageRun, p pageInfo, w want) {
 	to, source := memberSet(1)<<w.from, h.source(p.holders)
 	after := pageInfo{holders: p.holders | to, dirty: p.dirty}
@@ -225,7 +229,7 @@ func (h *Home) transferPages(r pageRun, p pageInfo, w want) {
 	})
 }
 
-// source chooses one of the holders: this node if it can, which saves a message.
+// source chooses the holder that sends a page. It prefers this node, which saves a network message.
 func (h *Home) source(holders memberSet) memberSet {
 	if self := memberSet(1) << h.self; holders&self != 0 {
 		return self
@@ -233,7 +237,7 @@ func (h *Home) source(holders memberSet) memberSet {
 	return holders & -holders
 }
 
-// begin makes a job. Its pages are noted as they will be after it.
+// beginTransfer marks the pages as busy, and records the state that they will have after the transfer.
 func (h *Home) beginTransfer(r pageRun, after pageInfo) *transfer {
 	after.busy = true
 	for i := range r.n {
@@ -244,7 +248,7 @@ func (h *Home) beginTransfer(r pageRun, after pageInfo) *transfer {
 	return t
 }
 
-// ask sends a message, and goes on after one Done for each receiver.
+// sendAndAwait sends m, and arranges for then to be called once every receiver has replied with Done.
 func (h *Home) sendAndAwait(t *transfer, to memberSet, m Message, then func(data []byte)) {
 	if to == 0 {
 		then(nil)

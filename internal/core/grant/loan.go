@@ -6,15 +6,17 @@ import (
 	"dmalloc/message"
 )
 
-// The home borrows units from the log when programs want their pages, and returns them when others do (GRANT2).
+// The home borrows units from the log when programs need their pages. It returns them when a client's request needs them, or when
+// a holder asks for a flush (GRANT2).
 
 const (
-	readAhead          = 64   // units that are borrowed together to read
-	writeBackPages     = 2048 // that a chore keeps from programs at a time, if a unit has no more
-	maxConcurrentSaves = 8    // runs that a chore saves at a time
+	readAhead          = 64   // units borrowed at once for reading
+	writeBackPages     = 2048 // pages that a write-back locks at a time, unless a single unit is larger
+	maxConcurrentSaves = 8    // runs of pages that a write-back saves at a time
 )
 
-// borrow has the log lend the units of the pages, unless the first of them has to wait.
+// borrow asks the log to lend the units that contain r. It does nothing if the first unit is locked, is being recalled, or is
+// already lent as needed.
 func (h *Home) borrow(r pageRun, loan message.Loan) {
 	free := func(u int) bool {
 		return !h.locked[u] && h.m.Units[u].Loan < loan &&
@@ -24,7 +26,7 @@ func (h *Home) borrow(r pageRun, loan message.Loan) {
 	if !free(first) {
 		return
 	}
-	if loan == message.LentToRead { // nothing can be lost by it
+	if loan == message.LentToRead { // reading ahead is safe, because a read loan cannot lose data
 		limit = min(max(limit, first+readAhead), len(h.m.Units))
 	}
 	s := message.MapStep{First: first, End: first, Unit: message.Unit{Loan: loan, Floor: h.nextStamp()}}
@@ -38,21 +40,21 @@ func (h *Home) borrow(r pageRun, loan message.Loan) {
 	})
 }
 
-// chore returns units to the log, some at a time.
+// writeBack saves the dirty pages of a range of units in the log and returns the units, one batch at a time.
 type writeBack struct {
-	next, end  int          // units
-	loan       message.Loan // that may stay
-	invalidate memberSet    // from these it takes the copies
+	next, end  int          // the remaining units are [next, end)
+	loan       message.Loan // the highest loan that may remain
+	invalidate memberSet    // members whose copies it invalidates
 	then       func(lost bool)
 	lost       bool
 
-	lockedEnd int // it has locked the units from next to before here
+	lockedEnd int // the current batch is the units [next, lockedEnd)
 	stage     int
 	cursor    int // the next page to save
-	inFlight  int // under way
+	inFlight  int // operations in progress
 }
 
-// The stages of a chore's locked units.
+// Each batch of a writeBack goes through these stages. stageDrain waits for the transfers that overlap the batch.
 const (
 	stageLock = iota
 	stageDrain
@@ -62,7 +64,8 @@ const (
 	stageUnlock
 )
 
-// Recall takes in what waiting requests need now. Until the next call those units are not borrowed again.
+// Recall sets the units that waiting client requests need back, and starts a write-back for each new entry. Until the next call,
+// those units are not borrowed beyond the loan that the entry allows.
 func (h *Home) Recall(all []message.Recall) {
 	for _, r := range all {
 		if !slices.Contains(h.recalls, r) && r.First >= 0 {
@@ -88,7 +91,8 @@ func (h *Home) flush(from int, m Message) {
 	h.writeBacks = append(h.writeBacks, wb)
 }
 
-// doChores goes on with all chores, until one unlocks units: then it says so, and that chore goes to the end of the line.
+// advanceWriteBacks runs the write-backs in order until one finishes a batch and unlocks its units, and reports whether that
+// happened. That write-back moves to the end of the queue.
 func (h *Home) advanceWriteBacks() (unlocked bool) {
 	for i := 0; i < len(h.writeBacks) && !unlocked; i++ {
 		wb := h.writeBacks[i]
@@ -110,7 +114,7 @@ func (h *Home) advanceWriteBacks() (unlocked bool) {
 	return unlocked
 }
 
-// step does a stage, and says whether the next one follows.
+// runStage runs the current stage of wb, and reports whether wb can move on to the next one.
 func (h *Home) runStage(wb *writeBack) bool {
 	if wb.inFlight > 0 && wb.stage != stageSave {
 		return false
@@ -142,7 +146,8 @@ func (h *Home) runStage(wb *writeBack) bool {
 	return true
 }
 
-// choose locks the next units that need work. A unit with a lost page stays as it is.
+// lockUnits locks the next batch of units that need work, and reports whether there is one. It skips units that contain a lost
+// page.
 func (h *Home) lockUnits(wb *writeBack) bool {
 	lost := func(u int) bool { _, is := slices.BinarySearch(h.lostUnits, u); return is }
 	for ; wb.next < wb.end && !h.locked[wb.next]; wb.next++ {
@@ -159,7 +164,7 @@ func (h *Home) lockUnits(wb *writeBack) bool {
 	return wb.lockedEnd > wb.next
 }
 
-// save brings written pages to the log. Their holders keep copies.
+// save writes dirty pages to the log. Their holders keep shared copies.
 func (h *Home) save(wb *writeBack, end int) {
 	for wb.cursor < end && wb.inFlight < maxConcurrentSaves {
 		r, p := pageRun{wb.cursor, 1}, h.pages[wb.cursor]
@@ -181,7 +186,7 @@ func (h *Home) save(wb *writeBack, end int) {
 	}
 }
 
-// take has holders drop their copies, which are equal to the log's bytes.
+// invalidateCopies tells the members in wb.invalidate to drop their copies, which by now equal the log's version.
 func (h *Home) invalidateCopies(wb *writeBack, first, end int) {
 	Runs(first, end, func(i int) memberSet { return h.pages[i].holders }, func(first, n int, holders memberSet) {
 		if holders&wb.invalidate == 0 {

@@ -7,45 +7,45 @@ import (
 	"dmalloc/message"
 )
 
-// Kind is what a message asks or tells. Numbers cross the wire: append only.
+// Kind is the type of a Message. The values are part of the wire format, so new ones must be appended.
 type Kind uint8
 
-// To the home.
+// Messages to the home.
 const (
 	Have  Kind = iota + 1 // Data is the sender's table
-	Want                  // the pages, or the first of them; one of Bytes, Upgrade, Again and Lost answers
-	Done                  // with what was asked for the pages from First on; after Show, Data has their bytes
-	Flush                 // bring the pages to the log; with Write also take the sender's copies. Stamp names the request
+	Want                  // requests the pages, or a prefix of them; the reply is Bytes, Upgrade, Again or Lost
+	Done                  // acknowledges the command for the pages at First; after Show, Data has their contents
+	Flush                 // save the pages in the log; with Write, also invalidate the sender's copies. Stamp is the request ID
 )
 
-// To holders.
+// Messages to holders.
 const (
-	Survey  Kind = iota + 16 // send Have
-	Begin                    // all have reported
-	Give                     // send the pages to Node; without Write keep a copy
-	Drop                     // the copies
-	Show                     // stop writing, and send the bytes to the home
-	Bytes                    // the pages that were wanted
-	Upgrade                  // the copies may be written
-	Again                    // the sender of Want has the page already
-	Lost                     // the page is
-	Revive                   // the spares are valid copies
-	Forget                   // the spares
-	Settled                  // all that was given before Stamp has arrived
-	Flushed                  // Flush is done; with Write, but for lost pages
-	Wake                     // up to Pages programs that wait at the offset Stamp; it is for the caller, in any epoch
+	Survey  Kind = iota + 16 // reply with Have
+	Begin                    // all members have reported, so the home accepts Want
+	Give                     // send the pages to Node; keep a shared copy unless Write is set
+	Drop                     // invalidate the copies
+	Show                     // downgrade the copies to shared, and send their contents to the home
+	Bytes                    // the contents of the requested pages
+	Upgrade                  // the shared copies are now exclusive
+	Again                    // the requester already has the page
+	Lost                     // the page is lost
+	Revive                   // turn the spares into shared copies
+	Forget                   // discard the spares
+	Settled                  // all pages that were sent before Stamp have arrived
+	Flushed                  // Flush is complete; Write is set if it skipped lost pages
+	Wake                     // wake up to Pages programs that wait at offset Stamp; handled by the caller, in any epoch
 )
 
-// ForHome says whether the Home handles the kind.
+// ForHome reports whether the Home handles messages of this kind.
 func (k Kind) ForHome() bool { return k < Survey }
 
-// Takes says whether the kind takes pages, or the right to write them, from programs.
+// Takes reports whether messages of this kind revoke the programs' read or write access to pages.
 func (k Kind) Takes() bool { return k == Give || k == Drop || k == Show }
 
-// MaxRun is how many pages change hands in one message.
+// MaxRun is the maximum number of pages that one message transfers.
 const MaxRun = 256
 
-// Message goes from one node to another, or to itself.
+// Message is a protocol message about the Pages pages that start at First. A node may send one to itself.
 type Message struct {
 	Kind         Kind
 	Write        bool
@@ -55,7 +55,7 @@ type Message struct {
 	Data         []byte
 }
 
-// Sender takes messages. It keeps nothing of Data, and delivers nothing before it has returned.
+// Sender sends messages. Send must not retain Data, and must not deliver the message before it returns.
 type Sender interface {
 	Send(to message.NodeID, m Message)
 }
@@ -80,7 +80,7 @@ func (m *Message) Append(b []byte) []byte {
 	return append(byteOrder.AppendUint64(b, m.Stamp), m.Data...)
 }
 
-// Parse decodes a message that fills b. Its Data is a part of b.
+// Parse decodes b, which must hold exactly one message. The result's Data aliases b.
 func Parse(b []byte) (Message, error) {
 	if len(b) < headerSize || b[1] > 1 || byteOrder.Uint16(b[2:]) >= message.MaxNodes {
 		return Message{}, errMalformed
@@ -89,7 +89,7 @@ func Parse(b []byte) (Message, error) {
 		First: int(byteOrder.Uint32(b[8:])), Pages: int(byteOrder.Uint32(b[12:])), Stamp: byteOrder.Uint64(b[16:]), Data: b[headerSize:]}, nil
 }
 
-// Runs calls f for each run of pages from first to before end that have the same key. A run has at most MaxRun pages.
+// Runs calls f for each run of consecutive pages in [first, end) that have the same key. A run has at most MaxRun pages.
 func Runs[K comparable](first, end int, key func(page int) K, f func(first, n int, k K)) {
 	for first < end {
 		k, n := key(first), 1

@@ -12,7 +12,8 @@ import (
 	"dmalloc/message"
 )
 
-// The model plays nodes, programs, links and the log under a seed. A page holds one number, and each write makes a new one.
+// The model simulates nodes, programs, network links and the log, driven by a seed. Each page holds one number, and each write
+// stores a new, higher one.
 
 const (
 	modelNodes = 4
@@ -27,12 +28,12 @@ type world struct {
 	m             *message.Mapping
 	logged        [modelPages]uint64
 	newest        [modelPages]uint64
-	mayBeStale    [modelPages]bool   // somebody has accepted an older version
-	oldestAllowed [modelPages]uint64 // the log had this, so not even accepting goes behind it
+	mayBeStale    [modelPages]bool   // a user has accepted an older version
+	oldestAllowed [modelPages]uint64 // the log once had this value, so even an accepted version cannot be older
 	writes        uint64
 	nodes         [modelNodes]*machine
 	links         [modelNodes][modelNodes]link
-	entries       []func() // on their way to the log, and answers on their way back
+	entries       []func() // pending log proposals and their replies
 	recalls       []message.Recall
 	deaths        int
 	losses        int
@@ -40,7 +41,7 @@ type world struct {
 
 type link struct {
 	queue  []Message
-	broken uint64 // up to this epoch
+	broken uint64 // messages up to this epoch are dropped
 }
 
 type machine struct {
@@ -48,13 +49,13 @@ type machine struct {
 	id            message.NodeID
 	session       uint64
 	since, epoch  uint64
-	joined        uint64 // the least epoch that it may enter
+	joined        uint64 // the lowest epoch that it may enter
 	table         [modelPages]Entry
 	bytes, spares [modelPages]uint64
 	reads, stores [modelPages]bool // what the page tables of its programs allow
 	holder        *Holder
 	home          *Home
-	crashAfter    int // it is killed in the middle of so many more calls; 0: never
+	crashAfter    int // the process is killed during the nth next Memory call; 0 means never
 }
 
 type (
@@ -62,7 +63,8 @@ type (
 	violation string
 )
 
-// between is a moment between two calls of the Holder. Programs run on, and the process may be killed.
+// interleave simulates what can happen between two of the Holder's Memory calls: a program may write, and the process may be
+// killed.
 func (n *machine) interleave() {
 	if page := n.rng.IntN(modelPages); n.stores[page] {
 		n.access(page, true)
@@ -119,7 +121,7 @@ func (n *machine) Send(to message.NodeID, m Message) {
 	}
 }
 
-// logOf is the log for the home of one epoch.
+// epochLog implements Log for the home of one epoch.
 type epochLog struct {
 	*machine
 	homeEpoch uint64
@@ -163,7 +165,7 @@ func (w *world) step(step, epoch uint64, s message.MapStep) bool {
 	return err == nil
 }
 
-// use reads a word, which must be the newest of its page, and may write it.
+// use checks that word is the latest value of its page, and overwrites it if write is set.
 func (w *world) use(who string, page int, word *uint64, write bool) {
 	if *word != w.newest[page] && (!w.mayBeStale[page] || *word < w.oldestAllowed[page]) {
 		panic(violation(fmt.Sprintf("%s reads %d in page %d, which has %d", who, *word, page, w.newest[page])))
@@ -182,7 +184,7 @@ func (n *machine) access(page int, write bool) {
 	}
 }
 
-// touch is a program's load or store; false if it has to wait.
+// touch simulates a program's load or store. It returns false if the program has to wait for the page.
 func (n *machine) touch(page int, write bool) bool {
 	if s := n.holder.State(page); s.Valid() {
 		n.reads[page], n.stores[page] = true, s == Exclusive
@@ -195,7 +197,7 @@ func (n *machine) touch(page int, write bool) bool {
 	return true
 }
 
-// call is a client's read or write through the log; false if it has to wait.
+// clientAccess simulates a client's read or write through the log. It returns false if the client has to wait for a recall.
 func (w *world) clientAccess(page int, write bool) bool {
 	r := message.Recall{First: page, End: page + 1, Loan: message.LentToRead}
 	if write {
@@ -219,7 +221,7 @@ func (n *machine) memberStep() message.MapStep {
 	return s
 }
 
-// renew joins if that is due, and hears of the newest epoch.
+// renew joins the mapping if necessary, and enters the latest epoch.
 func (n *machine) renew() {
 	if n.joined == 0 {
 		if !n.step(message.MapJoin, 0, n.memberStep()) {
@@ -306,7 +308,7 @@ func (w *world) accept() {
 	w.step(message.MapAccept, 0, message.MapStep{})
 }
 
-// turn lets one thing happen. Without users, only what is under way goes on.
+// randomEvent simulates one random event. If users is false, it starts no new accesses or faults.
 func (w *world) randomEvent(users, deadly bool) {
 	n, page, write := w.nodes[w.rng.IntN(modelNodes)], w.rng.IntN(modelPages), w.rng.IntN(2) == 0
 	defer func() {
@@ -346,7 +348,7 @@ func (w *world) randomEvent(users, deadly bool) {
 	}
 }
 
-// until heals all, and waits for f.
+// runUntil runs the model without new accesses or faults until f returns true.
 func (w *world) runUntil(what string, f func() bool) {
 	for i := 0; !f(); i++ {
 		if i == 2000 {
@@ -378,7 +380,7 @@ func runHistory(seed uint64, bug string) (w *world, found violation) {
 	for _, n := range w.nodes {
 		n.crashAfter = 0
 	}
-	if w.deaths > 0 { // without deaths nothing stays lost
+	if w.deaths > 0 { // no page may stay lost unless a node has died
 		w.accept()
 	}
 	for page := range modelPages {
@@ -389,7 +391,8 @@ func runHistory(seed uint64, bug string) (w *world, found violation) {
 	return w, ""
 }
 
-// Nobody reads an old word, unless somebody has accepted that, and all goes on after the faults: GRANT1 to GRANT7.
+// TestHistories checks GRANT1 to GRANT7: no read returns a stale value unless a user has accepted it, and every page becomes
+// usable again after the faults.
 func TestHistories(t *testing.T) {
 	slow.Skip(t)
 	runHistories(t, *seeds)
@@ -437,7 +440,7 @@ func FuzzMessages(f *testing.F) {
 		n := &machine{world: &world{rng: rand.New(rand.NewPCG(1, 1)), m: Open(message.HeapBase, modelPages*message.PageSize, 1, 0)}}
 		n.restart()
 		n.renew()
-		for range 2 { // during the survey, and after it
+		for range 2 { // during recovery, and after it
 			n.holder.Handle(m)
 			n.home.Handle(0, m)
 			n.receive(0)

@@ -2,19 +2,20 @@ package grant
 
 import "dmalloc/message"
 
-// verdict is what becomes of the spares of a page.
+// spareDecision lists the members that must revive their spare of a page, and those that must discard it.
 type spareDecision struct{ revive, forget memberSet }
 
-// survey learns from the members' reports where each page is.
+// rebuild reconstructs the state of every page from the members' tables. It tells the members what to do with their spares, and
+// then lets them request pages.
 func (h *Home) rebuild() {
-	safeStamp := uint64(0) // no absent member has bytes that are newer than this stamp
+	safeStamp := uint64(0) // no absent member has data newer than this stamp
 	for _, x := range h.m.Absent() {
 		safeStamp = max(safeStamp, firstStamp(x.Left))
 	}
 	entries, stamp := make([]Entry, len(h.m.Members)), h.nextStamp()
 	recovered, last := -1, spareDecision{}
 	Runs(0, len(h.pages), func(i int) spareDecision {
-		if i > recovered { // Runs looks twice at the first page of a run
+		if i > recovered { // Runs may call this twice for the first page of a run
 			for n := range h.present.all() {
 				entries[n] = h.reports[n].at(i)
 			}
@@ -29,11 +30,13 @@ func (h *Home) rebuild() {
 	h.send(h.present, Message{Kind: Begin})
 }
 
-// judge decides about one page (GRANT6).
+// recoverPage finds the holders of page i. If the page is dirty and has no valid copy, it falls back to the newest spare or to
+// the log's version. That version must be provably the latest: either it is at least as new as safeStamp, or it was sent to a
+// present member that never received it. Otherwise the page is lost (GRANT6).
 func (h *Home) recoverPage(i int, entries []Entry, safeStamp uint64) spareDecision {
 	p, u := &h.pages[i], h.unit(i)
 	var spares, owner memberSet
-	best := entry(spare, h.m.Units[u].Floor) // the log's bytes, unless a spare is newer
+	best := entry(spare, h.m.Units[u].Floor) // the log's version, unless a spare is newer
 	for n, e := range entries {
 		switch s := e.State(); {
 		case s.Valid():
@@ -61,7 +64,8 @@ func (h *Home) recoverPage(i int, entries []Entry, safeStamp uint64) spareDecisi
 	return spareDecision{revive: owner, forget: spares &^ owner}
 }
 
-// Unsaved lists the units of which programs may have newer bytes than the log. Where no member is present, they are lost.
+// Unsaved lists the units that programs may have changed since the log last saved them. If no member is present, these units are
+// lost.
 func Unsaved(m *message.Mapping) (units []int) {
 	for i, u := range m.Units {
 		if u.Loan == message.LentToWrite {

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// Open is the mapping of an allocation that nobody has joined yet.
+// Open returns the mapping of an allocation that no node has joined yet.
 func Open(a message.Addr, size, token uint64, home message.NodeID) *message.Mapping {
 	m := &message.Mapping{Address: a, Size: size, Token: token, Home: home}
 	_, units := m.UnitsOf(a, size)
@@ -19,7 +19,7 @@ func Open(a message.Addr, size, token uint64, home message.NodeID) *message.Mapp
 	return m
 }
 
-// Step is the mapping after a step that its sender has decided in an epoch. The old one stays as it is.
+// Step applies a step that its sender proposed in the given epoch, and returns the new mapping. It does not modify old.
 func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message.Mapping, *message.Error) {
 	if step >= message.MapLeave && step <= message.MapSave && (epoch != old.Epoch || !old.Attended()) {
 		return nil, message.Errorf(message.Fenced, "epoch %d of the mapping at %s has ended; nothing was changed", epoch, old.Address)
@@ -106,7 +106,8 @@ func reduceLoans(m *message.Mapping, s message.MapStep) {
 	}
 }
 
-// tidy finds a home, ends loans that nobody uses, and forgets absent members that can have nothing newer than the log.
+// normalize runs after every step. It chooses a new home if the old one has left, and ends the read loans if no member is
+// present. It also drops the absent members that cannot have anything newer than the log.
 func normalize(m *message.Mapping) {
 	if i := slices.IndexFunc(m.Members, func(x message.Mapper) bool { return x.Left == 0 }); i >= 0 && !m.Attended() {
 		m.Home, m.HomeSince = m.Members[i].Node, m.Epoch
@@ -122,7 +123,7 @@ func normalize(m *message.Mapping) {
 	forgetAbsent(m, oldest)
 }
 
-// forgetAbsent forgets the members that have left up to an epoch.
+// forgetAbsent drops the members that left in or before the given epoch.
 func forgetAbsent(m *message.Mapping, epoch uint64) {
 	m.Members = slices.DeleteFunc(m.Members, func(x message.Mapper) bool { return x.Left != 0 && x.Left <= epoch })
 	if m.Dead != nil && m.Dead.Left <= epoch {
@@ -130,7 +131,8 @@ func forgetAbsent(m *message.Mapping, epoch uint64) {
 	}
 }
 
-// Orphan is a mapping in a company that has lost the end of its log. Programs may have written any page, so all are lost.
+// Orphan returns the replacement for a mapping whose company has lost the end of its log. Programs may have written any page, so
+// all pages count as lost.
 func Orphan(old *message.Mapping, token uint64) *message.Mapping {
 	m := Open(old.Address, old.Size, token, old.Home)
 	m.Epoch, m.Dead, m.Unlinked, m.File = 1, &message.Mapper{Node: old.Home, Left: 1}, old.Unlinked, old.File
@@ -138,7 +140,7 @@ func Orphan(old *message.Mapping, token uint64) *message.Mapping {
 	return m
 }
 
-// Check says why there can be no such mapping, nil if there can.
+// Check returns an error if the mapping is inconsistent.
 func Check(m *message.Mapping) error {
 	if m.Size == 0 || m.Size > message.WindowSize || m.Address%message.PageSize != 0 || len(m.Members) > message.MaxMappers {
 		return errors.New("invalid address, size or number of members")
@@ -152,7 +154,7 @@ func Check(m *message.Mapping) error {
 	return nil
 }
 
-// Met says whether a mapping is as a recall needs it.
+// Met reports whether the mapping satisfies a recall.
 func Met(m *message.Mapping, r message.Recall) bool {
 	if r.Close {
 		return !m.Attended()
@@ -160,7 +162,8 @@ func Met(m *message.Mapping, r message.Recall) bool {
 	return !slices.ContainsFunc(m.Units[r.First:r.End], func(u message.Unit) bool { return u.Loan > r.Loan })
 }
 
-// Loss is the error for a lost page. name is that of the memory, or empty; nowMS is the time of day.
+// Loss returns the error for a lost page. name is the name of the shared memory, or empty. nowMS is the current Unix time in
+// milliseconds.
 func Loss(m *message.Mapping, name string, page int, nowMS int64) *message.Error {
 	var nodes []string
 	for _, x := range m.Absent() {

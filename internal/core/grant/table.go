@@ -2,42 +2,43 @@ package grant
 
 import "dmalloc/message"
 
-// State is what a node has of a page.
+// State is the state of a node's copy of a page.
 type State uint16
 
 const (
 	Absent    State = iota
-	Shared          // a valid copy, to read
-	Exclusive       // the only valid copy, to write
-	spare           // bytes that programs do not see, and that others may have written over
-	spareFor        // and above: a spare that only the node with the number State-spareFor can have written over
+	Shared          // a valid, read-only copy
+	Exclusive       // the only valid copy; writable
+	spare           // a backup copy that programs cannot access; any node may have a newer version
+	spareFor        // spareFor+n is a spare that only node n can have superseded
 )
 
-// Valid says whether programs may read the page.
+// Valid reports whether programs may read the page.
 func (s State) Valid() bool { return s == Shared || s == Exclusive }
 
-// Allows says whether programs may read the page, or write it.
+// Allows reports whether programs may read the page or, if write is set, write it.
 func (s State) Allows(write bool) bool { return s == Exclusive || s == Shared && !write }
 
-// Entry is a page's state and stamp in one word, so that one store changes both (GRANT3). An absent page keeps its last stamp.
+// Entry packs a page's state and stamp into one word, so that a single store updates both (GRANT3). An absent page keeps its last
+// stamp.
 type Entry uint64
 
 const (
 	stateBits = 11
-	countBits = 28 // of a stamp; its epoch is above them
+	countBits = 28 // the counter of a stamp; the epoch is in the bits above it
 	// MaxEpoch is the last epoch of a mapping.
 	MaxEpoch = 1<<(64-stateBits-countBits) - 1
 )
 
 func entry(s State, stamp uint64) Entry { return Entry(stamp<<stateBits) | Entry(s) }
 
-// State is what the node has of the page.
+// State returns the state of the node's copy.
 func (e Entry) State() State { return State(e & (1<<stateBits - 1)) }
 
-// Stamp says when the copy was known to be the newest (GRANT5).
+// Stamp returns the logical time at which the copy was known to be up to date (GRANT5).
 func (e Entry) Stamp() uint64 { return uint64(e >> stateBits) }
 
-// heir is the one node that can have newer bytes than a spare; NoNode if any can.
+// recipient returns the only node that can have a newer version than this spare, or NoNode if any node can.
 func (e Entry) recipient() message.NodeID {
 	if e.State() < spareFor {
 		return message.NoNode
@@ -47,7 +48,7 @@ func (e Entry) recipient() message.NodeID {
 
 func firstStamp(epoch uint64) uint64 { return epoch << countBits }
 
-// report is a table as runs of equal entries: the page before which each ends, and the entry.
+// report is a run-length encoded table. Each run consists of its end page (exclusive) and its entry.
 type report []byte
 
 const runSize = 12
@@ -61,7 +62,7 @@ func reportOf(table []Entry) (r report) {
 	return r
 }
 
-// at is the entry of a page. Pages are asked for in rising order.
+// at returns the entry of a page. It consumes the report, so pages must be looked up in ascending order.
 func (r *report) at(page int) Entry {
 	for ; len(*r) >= runSize; *r = (*r)[runSize:] {
 		if page < int(byteOrder.Uint32(*r)) {
