@@ -16,19 +16,19 @@ import (
 )
 
 const (
-	helloTimeout      = 30 * time.Second // for a host to answer: an agent may have to log in
-	agentStopTimeout  = 5 * time.Second  // for a warden to end when it was told to
-	agentExitTimeout  = 2 * time.Second  // for one to end that is no longer spoken to
-	maxQueuedRequests = 1024             // orders that wait for a warden; beyond them the caller waits
+	helloTimeout      = 30 * time.Second // for a host agent's first report; the remote shell may have to log in
+	agentStopTimeout  = 5 * time.Second  // for a host agent to answer opStop
+	agentExitTimeout  = 2 * time.Second  // for a host agent to exit after its input is closed
+	maxQueuedRequests = 1024             // per host agent; when the queue is full, callers block
 
 	notRunnable, notFound = 126, 127 // exit statuses of a shell that cannot run a program
 )
 
-// agent is the launcher's end of the conversation with one host's warden. Its goroutines end with the
-// warden's process, which fire waits for.
+// agentConn is the launcher's connection to one host agent. Its goroutines end with the agent's process, and disconnect waits for
+// them.
 type agentConn struct {
 	host string
-	// address is where the agent reached the host, if the warden knows it. It is set before others have the agent.
+	// address is where the remote shell connected to the host, if the host agent knows it. It is set before startAgent returns.
 	address    string
 	cmd        *exec.Cmd
 	in         io.Closer
@@ -43,8 +43,8 @@ type agentConn struct {
 	pending    map[uint64]chan agentReport // nil once the process has ended
 }
 
-// hire starts a host's warden and waits for its first words. event gets what it reports of its own
-// accord, and ended is called when it is gone.
+// startAgent starts the host agent on a host and waits for its hello. It calls event for each report that is not a reply, and
+// ended once the process has exited.
 func startAgent(ctx context.Context, c *Config, host string, event func(*agentConn, agentReport), ended func(*agentConn)) (*agentConn, error) {
 	path, err := program(c.Binary)
 	if err != nil {
@@ -66,7 +66,7 @@ func startAgent(ctx context.Context, c *Config, host string, event func(*agentCo
 	if name, err := executable(); err == nil && command[0] == self {
 		a.cmd.Args[0] = name // what ps shows
 	}
-	// A session of its own: Ctrl-C in the terminal is for the shell and must not reach the nodes.
+	// Use a separate session, because Ctrl-C in the terminal is meant for the shell and must not reach the nodes.
 	a.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	a.cmd.Stderr, a.cmd.WaitDelay = a.lastOutput, pipeDrainTimeout
 	in, err := a.cmd.StdinPipe()
@@ -110,7 +110,7 @@ func startAgent(ctx context.Context, c *Config, host string, event func(*agentCo
 	return nil, err
 }
 
-// remotePath is where the program is expected on other hosts: where it is here.
+// remotePath returns the default path of the binary on other hosts, which is the same as on this one.
 func remotePath(binary string) (string, error) {
 	if binary == "" {
 		var err error
@@ -151,7 +151,7 @@ func (a *agentConn) read(out io.Reader, hello chan<- agentReport, event func(*ag
 	for l.Scan() {
 		var r agentReport
 		if json.Unmarshal(l.Bytes(), &r) != nil {
-			_, _ = a.lastOutput.Write(append(l.Bytes(), '\n')) // an agent's banner, or what a shell says
+			_, _ = a.lastOutput.Write(append(l.Bytes(), '\n')) // a login banner, or other output of the remote shell
 			continue
 		}
 		switch {
@@ -172,7 +172,7 @@ func (a *agentConn) read(out io.Reader, hello chan<- agentReport, event func(*ag
 			event(a, r)
 		}
 	}
-	_, _ = io.Copy(io.Discard, out) // a line that is too long ends the conversation, not the warden's writing
+	_, _ = io.Copy(io.Discard, out) // after an oversized line, keep reading so that the host agent does not block
 	_ = a.cmd.Wait()
 	a.mu.Lock()
 	a.pending = nil
@@ -181,7 +181,7 @@ func (a *agentConn) read(out io.Reader, hello chan<- agentReport, event func(*ag
 	ended(a)
 }
 
-// ask gives an order and waits for the answer.
+// call sends a request and waits for the reply.
 func (a *agentConn) call(ctx context.Context, req agentRequest) (agentReport, error) {
 	answer := make(chan agentReport, 1)
 	a.mu.Lock()
@@ -220,7 +220,7 @@ func (a *agentConn) call(ctx context.Context, req agentRequest) (agentReport, er
 	}
 }
 
-// tell gives an order whose answer nobody waits for.
+// send queues a request without waiting for the reply.
 func (a *agentConn) send(req agentRequest) {
 	select {
 	case a.queue <- req:
@@ -228,20 +228,21 @@ func (a *agentConn) send(req agentRequest) {
 	}
 }
 
-// dismiss has the warden end its nodes and go, and waits for that.
+// stop tells the host agent to stop its nodes and exit, and waits until it has.
 func (a *agentConn) stop() error {
 	ctx, cancel := context.WithTimeout(context.Background(), agentStopTimeout)
 	defer cancel()
 	_, err := a.call(ctx, agentRequest{Do: opStop})
 	if message.CodeOf(err) == message.Unavailable {
-		err = nil // it is gone already, and its nodes with it
+		err = nil // it has already exited, and so have its nodes
 	}
 	a.disconnect()
 	return err
 }
 
-// fire stops speaking to the warden, which is its sign to end all and go, and waits until it is gone.
-// One that does not go is killed, or the agent in front of it; its output may then be held by others.
+// disconnect closes the host agent's input, which makes it kill its nodes and exit, and waits for that. After a timeout it kills
+// the local process, which is the host agent or its remote shell. It then also closes the output pipe, because other processes
+// may hold that open.
 func (a *agentConn) disconnect() {
 	_ = a.in.Close()
 	select {

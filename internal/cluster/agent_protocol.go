@@ -4,53 +4,54 @@ import (
 	"dmalloc/message"
 )
 
-// The launcher speaks with each warden in lines of JSON: orders on the warden's standard input, reports
-// on its standard output. Every order is answered by one report with its number; what happens by itself
-// has number 0.
+// The launcher and a host agent exchange JSON lines: requests on the agent's standard input, and reports on its standard output.
+// Each request gets exactly one reply, a report with the same Number. Events are reports with Number 0.
 
-// What an order asks.
+// The operations of an agentRequest.
 const (
-	opHome    = "home"    // use Dir, which must hold no files of another cluster than Cluster, or a new temporary directory; answers Dir
-	opStart   = "start"   // start a node in Dir, give it Line; answers Pid
-	opSend    = "send"    // give a node a further Line, in the place of one that it has not read yet
-	opAnswer  = "answer"  // give a node a Line that no later one replaces: the answer to an order of its own, or a power failure
+	opHome    = "home"    // lock Dir, which must hold no other cluster than Cluster, or create a temporary directory; returns Dir
+	opStart   = "start"   // start a node in Dir with the configuration Line; returns Pid
+	opSend    = "send"    // send a node the peer list Line, replacing any that is still queued
+	opAnswer  = "answer"  // send a node a Line that is never replaced: the reply to a request, or a power failure
 	opSignal  = "signal"  // send a node Signal: KILL, STOP or CONT
-	opCorrupt = "corrupt" // flip bits in the files in Dir by Seed; answers Flips
-	opAside   = "aside"   // move a node's Dir out of the way; answers the new name, empty if there was none
-	opCopy    = "copy"    // put Copy with the files of each node, and with those of nodes that start later
-	opRemove  = "remove"  // end a node's process, if there is one, politely first, and delete its Dir
-	opStop    = "stop"    // end all nodes, remove what is temporary
-	opUnmap   = "unmap"   // have the mapds save and bring back the pages of programs
-	opMachine = "machine" // do to a node's mapd what Signal would do to its machine
-	opPlace   = "place"   // find the Address by which this host reaches one of the hosts To
-	opReach   = "reach"   // connect to each address in To; answers Failures
+	opCorrupt = "corrupt" // flip bits in the files in Dir, chosen by Seed; returns Flips
+	opAside   = "aside"   // move a node's Dir aside; returns the new name, or "" if Dir does not exist
+	opCopy    = "copy"    // write Copy into the directory of each node, including nodes that start later
+	opRemove  = "remove"  // stop a node's process, if any, with SIGTERM and then SIGKILL, and delete its Dir
+	opStop    = "stop"    // stop all nodes and remove temporary files
+	opUnmap   = "unmap"   // make each mapd save its shared pages and fetch back its private ones
+	opMachine = "machine" // simulate for a node's mapd that Signal was sent to its whole machine
+	opPlace   = "place"   // return the local Address from which this host reaches one of the hosts in To
+	opReach   = "reach"   // connect to each address in To; returns Failures
 )
 
+// agentRequest is a line from the launcher to a host agent. Field comments name the operations that use the field.
 type agentRequest struct {
 	Number  uint64         `json:"number"`
 	Do      string         `json:"do"`
 	Node    message.NodeID `json:"node,omitempty"`
-	Run     uint64         `json:"run,omitempty"` // numbers the starts of a node's processes: reports carry it
+	Run     uint64         `json:"run,omitempty"` // identifies one process of the node; reports repeat it
 	Dir     string         `json:"dir,omitempty"`
-	Host    string         `json:"host,omitempty"`    // home: the name that the launcher knows this host by
-	Temp    bool           `json:"temp,omitempty"`    // home: remove Dir in the end
-	Kept    bool           `json:"kept,omitempty"`    // start: Dir must hold files from before
-	Args    []string       `json:"args,omitempty"`    // start: after the program's name
+	Host    string         `json:"host,omitempty"`    // home: the launcher's name for this host
+	Temp    bool           `json:"temp,omitempty"`    // home: remove Dir on exit
+	Kept    bool           `json:"kept,omitempty"`    // start: Dir must already hold the node's files
+	Args    []string       `json:"args,omitempty"`    // start: the command-line arguments
 	Line    string         `json:"line,omitempty"`    // start, send, answer: for the node's standard input
 	Signal  string         `json:"signal,omitempty"`  // signal
 	Seed    uint64         `json:"seed,omitempty"`    // corrupt
 	Cluster string         `json:"cluster,omitempty"` // home: the id of the cluster
-	Copy    string         `json:"copy,omitempty"`    // home, copy: cluster.json; empty as long as it is not worth keeping
+	Copy    string         `json:"copy,omitempty"`    // home, copy: the contents of cluster.json; empty if no copies are needed
 	To      []string       `json:"to,omitempty"`      // place, reach
 }
 
-// What a report tells that nobody asked for.
+// The events that a host agent reports.
 const (
-	eventHello  = "hello"  // the warden's first line; Version must be the launcher's, Address is where an agent reached it
+	eventHello  = "hello"  // the first line; Version must match the launcher's, and Address is where ssh connected
 	eventLine   = "line"   // a node printed Line
-	eventExited = "exited" // a node's process has ended: Text is how, Last its last words
+	eventExited = "exited" // a node's process has exited: Text is its status, and Last the end of its error output
 )
 
+// agentReport is a line from a host agent to the launcher: a reply or an event.
 type agentReport struct {
 	Number  uint64           `json:"number,omitempty"`
 	Says    string           `json:"says,omitempty"`
@@ -66,12 +67,12 @@ type agentReport struct {
 	Address string           `json:"address,omitempty"`
 	Stored  []message.NodeID `json:"stored,omitempty"`  // home: the nodes that have files in Dir
 	Warning string           `json:"warning,omitempty"` // home: for the user
-	// Failures are why addresses could not be reached, in the order of To; empty for those that could.
+	// Failures has one entry for each address in To: the connection error, or "" on success.
 	Failures []string `json:"failures,omitempty"`
-	Code     string   `json:"code,omitempty"` // an order was refused: the word of a message.Code; Text says why
+	Code     string   `json:"code,omitempty"` // the name of a message.Code if the request failed; Text is the error
 }
 
-// wardenVersion changes with the meaning of orders and reports.
+// agentProtocolVersion must change whenever the meaning of requests or reports does.
 const agentProtocolVersion = 5
 
 func (r *agentReport) err() error {

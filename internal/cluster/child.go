@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	maxTailBytes = 4 << 10 // bytes of a process's last words
+	maxTailBytes = 4 << 10 // how much of a process's error output is kept
 	maxNodeLine  = 64 << 10
 	maxTailLines = 12
 )
 
-// start runs a node in its directory, which it makes.
+// start creates a node's directory if necessary, and starts the node in it.
 func (h *hostAgent) start(req agentRequest) (agentReport, error) {
 	if c := h.nodes[req.Node]; c != nil && c.alive() {
 		return agentReport{}, message.Errorf(message.AlreadyAlive, "node %s is already running (process %d)", req.Node, c.cmd.Process.Pid)
@@ -65,7 +65,7 @@ func (h *hostAgent) start(req agentRequest) (agentReport, error) {
 	return agentReport{Pid: c.cmd.Process.Pid}, nil
 }
 
-// await reaps a process and tells how it ended.
+// reap waits for a node's process to exit, and reports how it ended.
 func (h *hostAgent) reap(c *child) {
 	err := c.cmd.Wait()
 	how := "exited with status 0"
@@ -88,7 +88,7 @@ func (c *child) alive() bool {
 	}
 }
 
-// program is the path of a program to run, by default this one.
+// program returns path, or the path of the running binary if path is empty.
 func program(path string) (string, error) {
 	if path != "" {
 		return path, nil
@@ -107,11 +107,11 @@ func executable() (string, error) {
 	return path, nil
 }
 
-// maxAnswers bounds the answers that wait for a node to read them. The launcher does no more orders at a time.
+// maxQueuedReplies limits the replies that a node has not read yet. The launcher executes no more requests than this at a time.
 const maxQueuedReplies = maxActiveRequests
 
-// feeder writes lines to a process that may not read, and makes nobody wait. It keeps the first line, which is the
-// configuration, the latest of the others, which replaces those before, and the answers to the node's orders.
+// stdinWriter writes lines to a node's standard input without ever blocking the caller, even if the node does not read. It
+// buffers the first line (the configuration), the latest peer list, and the replies to requests that the node forwarded.
 type stdinWriter struct {
 	mu      sync.Mutex
 	first   *string
@@ -125,10 +125,11 @@ type stdinWriter struct {
 
 func newStdinWriter(in io.WriteCloser) *stdinWriter {
 	f := &stdinWriter{in: in, wake: make(chan struct{}, 1), done: make(chan struct{})}
-	go f.run() // ends with close, which waits for it
+	go f.run() // close stops it and waits for it
 	return f
 }
 
+// put queues the configuration on the first call. Later calls queue a peer list, which replaces any that is not written yet.
 func (f *stdinWriter) put(line string) {
 	f.mu.Lock()
 	if f.first == nil {
@@ -140,7 +141,8 @@ func (f *stdinWriter) put(line string) {
 	f.notify()
 }
 
-// answer adds a line that no other replaces. When too many are unread the oldest goes: nobody waits for it by now.
+// putReply queues a line that later lines do not replace. If the queue is full it drops the oldest reply, whose caller has given
+// up by then.
 func (f *stdinWriter) putReply(line string) {
 	f.mu.Lock()
 	f.replies = append(f.replies, line)
@@ -179,7 +181,7 @@ func (f *stdinWriter) run() {
 	}
 }
 
-// close gives up what is unread. A Write under way ends because the pipe's reader is gone or it is closed.
+// close discards the unwritten lines. A Write in progress fails, because the pipe is closed or has no reader.
 func (f *stdinWriter) close() {
 	f.mu.Lock()
 	f.closed = true
@@ -189,7 +191,7 @@ func (f *stdinWriter) close() {
 	<-f.done
 }
 
-// splitter cuts what a process prints into lines, and lines that are too long into pieces.
+// lineSplitter splits a process's output into lines. It breaks up lines longer than maxNodeLine.
 type lineSplitter struct {
 	line func(string)
 	rest []byte
@@ -214,7 +216,7 @@ func (s *lineSplitter) Write(b []byte) (int, error) {
 	return n, nil
 }
 
-// tail keeps the end of what is written to it.
+// tail is a writer that keeps only the last maxTailBytes bytes.
 type tail struct {
 	mu   sync.Mutex
 	text []byte
@@ -230,7 +232,7 @@ func (t *tail) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// String is the last lines.
+// String returns the last maxTailLines lines.
 func (t *tail) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()

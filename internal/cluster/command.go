@@ -11,13 +11,14 @@ import (
 	"dmalloc/message"
 )
 
-// Kill ends a node's process at once, a paused one too, and returns when it is gone. The last node stays.
+// Kill sends SIGKILL to a node, even a paused one, and waits until its process has exited. It refuses to kill the last running
+// node.
 func (l *Launcher) Kill(ctx context.Context, id message.NodeID) error {
 	defer l.preemptMonkey(ctx)()
 	return l.kill(ctx, id)
 }
 
-// killable finds a node that a command may kill (CLUSTER6). l.mu is held.
+// killable returns the node, or an error if a command may not kill it (CLUSTER6). l.mu is held.
 func (l *Launcher) killable(id message.NodeID) (*member, error) {
 	m, err := l.member(id)
 	switch {
@@ -55,10 +56,10 @@ func (l *Launcher) kill(ctx context.Context, id message.NodeID) error {
 	run := m.run
 	a := l.agents[m.host]
 	l.mu.Unlock()
-	if a != nil { // else the warden has just ended, and the node with it
+	if a != nil { // otherwise the host agent has just exited, and the node with it
 		_, err = a.call(ctx, agentRequest{Do: opSignal, Node: id, Run: run, Signal: "KILL"})
 		if code := message.CodeOf(err); code == message.AlreadyDead || code == message.Unavailable {
-			err = nil // it ended by itself
+			err = nil // it has already exited
 		}
 	}
 	if err == nil {
@@ -75,7 +76,7 @@ func (l *Launcher) kill(ctx context.Context, id message.NodeID) error {
 	return nil
 }
 
-// Pause freezes a node's process (SIGSTOP).
+// Pause stops a node's process with SIGSTOP.
 func (l *Launcher) Pause(ctx context.Context, id message.NodeID) error {
 	defer l.preemptMonkey(ctx)()
 	return l.pause(ctx, id)
@@ -93,7 +94,7 @@ func (l *Launcher) pause(ctx context.Context, id message.NodeID) error {
 	})
 }
 
-// Resume lets a paused node go on (SIGCONT).
+// Resume continues a paused node with SIGCONT.
 func (l *Launcher) Resume(ctx context.Context, id message.NodeID) error {
 	return l.changeRunState(ctx, id, "CONT", Alive, func(m *member) error {
 		if m.state != Paused {
@@ -103,6 +104,7 @@ func (l *Launcher) Resume(ctx context.Context, id message.NodeID) error {
 	})
 }
 
+// changeRunState sends a signal to a running or paused node and records its new state, unless check returns an error.
 func (l *Launcher) changeRunState(ctx context.Context, id message.NodeID, signal, state string, check func(*member) error) error {
 	l.mu.Lock()
 	m, err := l.member(id)
@@ -134,9 +136,8 @@ func (l *Launcher) changeRunState(ctx context.Context, id message.NodeID, signal
 	return nil
 }
 
-// Revive starts a dead node again and returns when it has caught up. With wipe its files are moved aside
-// and it comes back as a new incarnation, which gets everything from the others. When ctx ends first, the
-// node goes on starting. progress may be nil.
+// Revive restarts a dead node and waits until it has caught up. With wipe, the node's files are moved aside, and it returns as a
+// new incarnation that copies all its data from other nodes. If ctx ends first, the node continues to start. progress may be nil.
 func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, progress func(string)) error {
 	if progress == nil {
 		progress = func(string) {}
@@ -186,7 +187,7 @@ func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, pro
 	return l.awaitStage(ctx, m, run, "catch up", func() bool { return m.state != Starting })
 }
 
-// revivable refuses a node that is not dead. The launcher's mutex is held.
+// revivable returns an error unless the node is dead. Launcher.mu is held.
 func (m *member) revivable() error {
 	switch {
 	case m.killing:
@@ -199,15 +200,16 @@ func (m *member) revivable() error {
 	return nil
 }
 
-// prepare finds the node's warden and, when its files are lost, has the directory know of its next
-// incarnation. The order matters: that an incarnation has ended is kept before its files go, so that a
-// launcher that dies in between never starts an empty node under it, which would vote twice. fresh says
-// that the node begins without files.
+// prepareRevive makes sure that the node's host agent runs. If the node is being wiped or has lost its files, it also registers
+// the new incarnation in the directory, and returns fresh = true: the node starts without files.
+//
+// The new incarnation is saved before the files are moved aside. Otherwise, a launcher that died in between could later start an
+// empty node under the old incarnation, and that node could vote twice in a Raft term.
 func (l *Launcher) prepareRevive(ctx context.Context, m *member, wipe bool, progress func(string)) (fresh bool, err error) {
 	l.mu.Lock()
 	a := l.agents[m.host]
 	l.mu.Unlock()
-	if a == nil { // only then wait for hireMu, which an attempt to reach another host may hold for long
+	if a == nil { // avoid agentStartMu otherwise: an attempt to reach another host may hold it for a long time
 		l.agentStartMu.Lock()
 		a, err = l.ensureAgent(ctx, m.host)
 		l.agentStartMu.Unlock()
@@ -251,7 +253,7 @@ func (l *Launcher) prepareRevive(ctx context.Context, m *member, wipe bool, prog
 	return true, l.save()
 }
 
-// relaunch starts the process where it listened before, or on free ports if those are taken by now.
+// relaunch starts the node on its previous ports, or on free ports if those are now taken. It returns the number of the run.
 func (l *Launcher) relaunch(ctx context.Context, m *member, run uint64, fresh bool) (uint64, error) {
 	l.mu.Lock()
 	listen, httpListen := withPort(m.listen, m.address), withPort(m.httpListen, m.http)
@@ -274,7 +276,7 @@ func (l *Launcher) relaunch(ctx context.Context, m *member, run uint64, fresh bo
 	return run, l.launchAndListen(ctx, m, run, withPort(listen, ":0"), withPort(httpListen, ":0"), expectFiles)
 }
 
-// try starts the process once and waits until it listens.
+// launchAndListen starts the process once and waits until it listens.
 func (l *Launcher) launchAndListen(ctx context.Context, m *member, run uint64, listen, httpListen string, expectFiles bool) error {
 	if err := l.launch(ctx, m, listen, httpListen, expectFiles); err != nil {
 		return err
@@ -282,7 +284,7 @@ func (l *Launcher) launchAndListen(ctx context.Context, m *member, run uint64, l
 	return l.awaitStage(ctx, m, run, "start", func() bool { return m.listening })
 }
 
-// settled waits until a run of a node has come as far as reached says, or has ended.
+// awaitStage waits until reached returns true, and fails if the given run of the node ends first. what names the stage in errors.
 func (l *Launcher) awaitStage(ctx context.Context, m *member, run uint64, what string, reached func() bool) error {
 	err := l.await(ctx, func() (bool, error) {
 		switch {
@@ -301,7 +303,7 @@ func (l *Launcher) awaitStage(ctx context.Context, m *member, run uint64, what s
 	return err
 }
 
-// gaveUp is the code for a wait that ended with its context's error.
+// contextCode returns the error code for a context's error.
 func contextCode(err error) message.Code {
 	if errors.Is(err, context.Canceled) {
 		return message.Canceled
@@ -309,7 +311,7 @@ func contextCode(err error) message.Code {
 	return message.Timeout
 }
 
-// withPort is an address with the port of another one, where that has any.
+// withPort returns address with the port of other. It returns address unchanged if either has no port.
 func withPort(address, other string) string {
 	host, _, err := net.SplitHostPort(address)
 	_, port, bad := net.SplitHostPort(other)

@@ -20,11 +20,11 @@ import (
 	"dmalloc/message"
 )
 
-// What a new cluster gets where its Config says nothing.
+// Defaults for the fields of Config that are zero when a cluster is created.
 const (
 	DefaultNodes     = 20
 	DefaultReplicas  = 3
-	DefaultMemory    = 1 << 30 // bytes a node; only pages that are written to take any
+	DefaultMemory    = 1 << 30 // bytes per node; only written pages use memory
 	DefaultAcks      = "majority"
 	DefaultTick      = 30 // ms
 	DefaultElection  = 10 // ticks
@@ -36,101 +36,101 @@ const (
 	DefaultPatience  = 50 * time.Second
 )
 
-// DataVersion is the version of the files that a new cluster keeps, and of the rules by which a log is applied: owners that
-// replay it by different ones would differ. Older clusters are opened as they are; Upgrade raises them.
+// DataVersion is the data format of a new cluster. It covers the files and also the rules for applying a Raft log, because
+// replicas that applied a log by different rules would diverge. An older cluster keeps its format until Upgrade is called.
 const (
 	DataVersion          = directory.Latest
-	oldestVersion        = 3 // that is still read
+	oldestVersion        = 3 // the oldest format that can still be opened
 	firstVersionWithRuns = 4
 )
 
-// Config is how a cluster is to be started. What is zero is as the kept directory has it, and as the
-// Default constants say for a new cluster.
+// Config describes the cluster to start. A zero field takes its value from the data directory if the cluster exists, and
+// otherwise from the Default constants.
 type Config struct {
 	Nodes                     int
-	Replicas                  int   // owners of a company
-	Companies                 int   // besides the directory; 0 for a new cluster: as many as ring.Companies says
-	RegisterReplicas          int   // replicas of a register
-	Signed                    *bool // registers bear replicas that lie
+	Replicas                  int   // owners (replicas) per company
+	Companies                 int   // not counting the directory; the default is ring.Companies
+	RegisterReplicas          int   // replicas per register
+	Signed                    *bool // registers tolerate Byzantine replicas
 	Memory                    uint64
-	Tick, Election, Heartbeat int // Raft's times: ms, ticks, ticks
-	LogShards, Executors      int // engine settings that can never change
+	Tick, Election, Heartbeat int // Raft timing, in ms, ticks and ticks
+	LogShards, Executors      int // Raft engine settings, fixed at creation
 	Topology                  []message.Edge
 
 	Hosts []Host                   // nil: this machine
-	Bind  func(host string) string // address on which a host's nodes listen; nil: loopback if all run here, else the host's name
+	Bind  func(host string) string // a host's listen address; nil: loopback if all hosts are local, else the host's name
 	// Listen is a name or address of this machine on which the nodes of a one-machine cluster listen. It replaces Bind.
 	Listen string
 	Port   int    // node i listens on Port+i; 0: free ports
-	HTTP   string // HOST:PORT of node 0's HTTP, node i is on PORT+i; empty: free ports on loopback
-	// UsualPorts has nodes listen on ports 7000 and up, with HTTP on 8000 and up, where Port and HTTP say nothing and
-	// every host is this machine.
+	HTTP   string // HOST:PORT of node 0's HTTP server, with node i on PORT+i; empty: free ports on loopback
+	// UsualPorts makes nodes listen on ports 7000 and up, with HTTP on 8000 and up. It applies only if Port and HTTP are unset
+	// and every host is this machine.
 	UsualPorts bool
-	Data       string // directory that is kept; empty: a temporary one
+	Data       string // data directory of a persistent cluster; empty: a temporary one
 
-	Agent        string   // reaches other hosts, as AGENT HOST RemoteBinary warden; split at spaces
+	Agent        string   // the remote shell, split at spaces and run as AGENT HOST RemoteBinary warden
 	RemoteBinary string   // empty: Binary's path
 	Binary       string   // empty: this program
-	NodeArgs     []string // that make the program a node; nil: "node"
-	WardenArgs   []string // that make it a warden; nil: "warden"
+	NodeArgs     []string // arguments that run the binary as a node; nil: "node"
+	WardenArgs   []string // arguments that run it as a host agent; nil: "warden"
 
-	Control string // address of the launcher's control port, told to the nodes
+	Control string // address of the launcher's control port, passed to the nodes
 	Debug   bool
-	Restart bool // nodes that crash are started again
-	Drills  bool // faults that can hurt data are allowed on kept data, too
+	Restart bool // restart nodes that crash
+	Drills  bool // allow faults that can damage data, even in a persistent cluster
 
-	Spill    string              // directory on every host for the heap's pages, which then need not fit into memory; empty: they are in memory
+	Spill    string              // directory on every host that backs the heap's pages, so they need not fit in memory; empty: none
 	Certs    string              // directory with the nodes' certificates, at the same path on every host; empty: no TLS
-	Insecure bool                // listen where others can connect, without certificates
+	Insecure bool                // allow non-loopback addresses without certificates
 	Tokens   [][]byte            // from web.ReadTokens; they guard HTTP and, without Certs, every other port. Empty: no token is needed
 	Token    string              // the launcher's own token, which Tokens lists without scopes
 	Origins  []string            // sites whose pages may use documents
-	Pagers   []message.PagerHost // what namespaces with the pager remote may call
+	Pagers   []message.PagerHost // the hosts that the remote pager may call
 
 	PublicURLs []string // addresses at which a reverse proxy serves the cluster
 
-	// Patience is how long Start waits for one more node to be ready; 0 means DefaultPatience. Then a new cluster is given up,
-	// and one that has run before goes on without the nodes that are not ready.
+	// Patience is how long Start waits for the next node to become ready; 0 means DefaultPatience. After that, a new cluster
+	// fails to start, and an existing one continues without the nodes that are not ready.
 	Patience time.Duration
 
-	Progress func(Progress) // of Start, called by its goroutine
-	Notice   func(string)   // something happened that nobody asked for; must not wait
+	Progress func(Progress) // reports the progress of Start, on its goroutine
+	Notice   func(string)   // reports asynchronous events to the user; must not block
 	// Opened is called when Start has locked the data directory, before any node starts; may be nil.
 	Opened func(ctx context.Context, dir string) error
-	// Retire tells the directory that a node lost its disk and comes back under a new incarnation.
+	// Retire records in the directory that a node has lost its disk and returns as a new incarnation.
 	Retire func(ctx context.Context, id message.NodeID, incarnation uint64) error
 	// LeaderlessOwners returns the directory's owners while it has no leader. It returns nil if it has one, or if that is unknown.
 	LeaderlessOwners func(ctx context.Context) []message.NodeID
-	// Registry is the directory's side of nodes that come and go; nil as long as it cannot be asked. Without it
-	// none can.
+	// Registry returns the directory's membership interface, or nil while that is not available. Without it, nodes cannot be
+	// added or removed.
 	Registry func() Registry
 
-	// Witness looks at the cluster for the monkey, and Pranks plans what it does; nil: there is no monkey.
+	// Witness observes the cluster for the chaos monkey, and Pranks plans its faults. If either is nil, there is no monkey.
 	Witness func() Witness
 	Pranks  Pranks
 
-	// What may change from one start of a kept cluster to the next; zero leaves it as it was.
-	ReplaceAfter int    // ms that a node may be dead before others take its place; negative: for ever
-	Cache        uint64 // bytes of leased pages that a node keeps
-	WriteBack    *bool  // holders of exclusive leases may keep writes to themselves
-	Runs         *int   // small blocks that a node has set aside at once; 0: none
+	// These settings may change at each start of a persistent cluster. Zero keeps the previous value.
+	ReplaceAfter int    // ms that a node may be dead before its replicas are replaced; negative: never
+	Cache        uint64 // bytes of leased pages that a node caches
+	WriteBack    *bool  // holders of exclusive leases may buffer writes
+	Runs         *int   // small blocks that a node preallocates at a time; 0: none
 	Acks         string // "majority" or "all": how many owners must have a change before it is acknowledged
 }
 
-// Registry is what the launcher asks of the directory. client.Heap has it.
+// Registry is the part of the directory's interface that the launcher uses. client.Heap implements it.
 type Registry interface {
 	Directory(ctx context.Context) (*message.Directory, error)
-	Admit(ctx context.Context, n message.Node) (message.NodeID, error) // repeated with the same key it is the same node
+	Admit(ctx context.Context, n message.Node) (message.NodeID, error) // idempotent for the same n.Key
 	Dismiss(ctx context.Context, id message.NodeID) error
 	Gone(ctx context.Context, id message.NodeID) error
 	CheckUpgrade(ctx context.Context) error
 	Raise(ctx context.Context) (format int, err error)
 }
 
-// Progress says how far a start is.
+// Progress describes how far Start has come.
 type Progress struct {
 	Stage string         // "hosts", "started", "listening", "ready"
-	Node  message.NodeID // the latest; message.NoNode where a stage has none
+	Node  message.NodeID // the latest node to reach the stage, or message.NoNode
 	Done  int
 	Total int
 }
@@ -139,7 +139,7 @@ func (p Progress) String() string {
 	return fmt.Sprintf("%s %d/%d", p.Stage, p.Done, p.Total)
 }
 
-// withDefaults is a copy in which what does not depend on kept files is filled in and judged.
+// withDefaults returns a copy of c in which the fields that do not depend on the data directory are validated and filled in.
 func (c Config) withDefaults() (Config, error) {
 	bad := func(format string, args ...any) (Config, error) {
 		return c, message.Errorf(message.InvalidArgument, format, args...)
@@ -193,7 +193,7 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.Certs != "" {
 		var err error
-		if c.Certs, err = filepath.Abs(c.Certs); err != nil { // nodes have working directories of their own
+		if c.Certs, err = filepath.Abs(c.Certs); err != nil { // each node has its own working directory
 			return bad("cannot resolve the certificate directory %s: %v", message.Quote(c.Certs), err)
 		}
 	}
@@ -209,15 +209,15 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-// plainPath says whether a remote shell takes a path as it is.
+// plainPath reports whether a path can be passed to a remote shell without quoting.
 func plainPath(s string) bool {
 	return s != "" && s[0] != '-' && !strings.ContainsFunc(s, func(r rune) bool {
 		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("/._-+@,~", r))
 	})
 }
 
-// settle makes the settings of a cluster: those of found where a directory has some, else new ones. It
-// refuses what was asked for where that contradicts how the cluster was made.
+// resolveSettings returns the cluster's settings: those of found, or new ones if found is nil. It returns an error if c conflicts
+// with a setting that was fixed at creation.
 func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) {
 	if found != nil {
 		c.usualPorts(portsNeeded(found.ids()))
@@ -264,7 +264,8 @@ func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) 
 	return s, nil
 }
 
-// sign makes the registers of a new cluster signed, if that was asked for. They bear two liars where there are nodes enough.
+// applySigned enables signed registers for a new cluster if c asks for them. By default they tolerate two Byzantine replicas if
+// there are enough nodes, and otherwise one.
 func (c *Config) applySigned(s *message.Settings) error {
 	if s.Signed = c.Signed != nil && *c.Signed; !s.Signed {
 		return nil
@@ -281,15 +282,14 @@ func (c *Config) applySigned(s *message.Settings) error {
 	return nil
 }
 
-// electionFor is the election timeout, in ticks, for nodes that are far apart: three round trips, so that votes,
-// and the first answers to a new leader, arrive well within one. Near nodes keep the default, which ends a
-// dead leader's reign sooner.
+// electionFor returns the election timeout in ticks. For distant nodes it is three round trips, so that votes and the first
+// replies to a new leader arrive well within it. Nearby nodes keep the default, which replaces a dead leader sooner.
 func electionFor(roundTrip time.Duration, tick int) int {
 	length := time.Duration(tick) * time.Millisecond
 	return max(DefaultElection, int((3*roundTrip+length-1)/length))
 }
 
-// change puts in what may differ from one start to the next.
+// applyMutable copies to s the settings that may change between starts.
 func (c *Config) applyMutable(s *message.Settings) {
 	s.ReplaceAfter = or(c.ReplaceAfter, s.ReplaceAfter)
 	s.Cache = or(c.Cache, s.Cache)
@@ -310,7 +310,7 @@ func or[T comparable](a, b T) T {
 	return a
 }
 
-// agrees refuses a request that the kept cluster cannot fulfil, for its files are laid out otherwise.
+// checkImmutable returns an error if c conflicts with a setting that the existing cluster's files depend on.
 func (c *Config) checkImmutable(found *clusterState) error {
 	s := &found.Settings
 	differ := func(what string, created, asked any) error {
@@ -349,7 +349,7 @@ func (c *Config) checkImmutable(found *clusterState) error {
 	return nil
 }
 
-// addresses are where node id on a host is to listen, for messages and for HTTP.
+// addresses returns the listen addresses of a node, for messages and for HTTP.
 func (c *Config) addresses(id message.NodeID, host string, allLocal bool) (listen, http string, err error) {
 	port := 0
 	if c.Port != 0 {
@@ -373,7 +373,7 @@ func (c *Config) addresses(id message.NodeID, host string, allLocal bool) (liste
 	return net.JoinHostPort(c.bind(host, allLocal), strconv.Itoa(port)), net.JoinHostPort(httpHost, strconv.Itoa(httpPort)), nil
 }
 
-// bind is the address of a host on which its nodes listen.
+// bind returns the name or address on which a host's nodes listen.
 func (c *Config) bind(host string, allLocal bool) string {
 	switch {
 	case c.Bind != nil:
@@ -381,7 +381,7 @@ func (c *Config) bind(host string, allLocal bool) string {
 	case allLocal:
 		return "127.0.0.1"
 	}
-	// Other hosts know this machine by the address that the hostfile gives, but for localhost, which is each host's own.
+	// Other hosts reach this machine at the address in the hostfile. That does not work for localhost, so use the host name.
 	if ip := net.ParseIP(bareHost(host)); isLocal(host) && (ip == nil || ip.IsLoopback()) {
 		if own, err := os.Hostname(); err == nil {
 			return own
@@ -390,7 +390,7 @@ func (c *Config) bind(host string, allLocal bool) string {
 	return bareHost(host)
 }
 
-// bareHost drops the user that an agent logs in as, and the brackets of an IPv6 address.
+// bareHost strips the user@ prefix and the brackets of an IPv6 address.
 func bareHost(host string) string {
 	return strings.Trim(host[strings.LastIndexByte(host, '@')+1:], "[]")
 }

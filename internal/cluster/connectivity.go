@@ -16,17 +16,18 @@ import (
 	"dmalloc/message"
 )
 
-// A host's name need not lead to it from everywhere: on Debian a machine's own name is 127.0.1.1 to itself. So a node
-// listens at the address by which its machine reaches the other hosts, and before the nodes meet, each host tries the
-// others (CLUSTER13).
+// A host's name may not resolve to the same address everywhere: on Debian, a machine resolves its own name to 127.0.1.1. A node
+// therefore listens on the address from which its machine reaches the other hosts. Before the nodes receive their peer lists,
+// each host checks that it can connect to the others (CLUSTER13).
 
 const (
-	resolveTimeout = 3 * time.Second // for names to be looked up on a host
-	probeTimeout   = 4 * time.Second // for a connection to another host; below byePatience, for a warden does one thing at a time
+	resolveTimeout = 3 * time.Second // for DNS lookups on a host
+	probeTimeout   = 4 * time.Second // for a connection to another host; below agentStopTimeout, as agents handle requests serially
 	probeAttempts  = 3
 )
 
-// placeAll finds the addresses of all hosts, this machine's first: the others are asked how they would reach it.
+// resolveAddresses determines the listen addresses of all hosts. This machine goes first, because the others are asked for their
+// route to it.
 func (l *Launcher) resolveAddresses(ctx context.Context) error {
 	if l.allLocal {
 		return nil
@@ -49,7 +50,7 @@ func (l *Launcher) resolveAddresses(ctx context.Context) error {
 	return nil
 }
 
-// hosts are those that nodes are on, in the order of the nodes.
+// hosts returns the hosts that have nodes, in node order.
 func (l *Launcher) hosts() (all []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -61,14 +62,14 @@ func (l *Launcher) hosts() (all []string) {
 	return all
 }
 
-// place finds out where the nodes of a host are to listen, and has them do so, unless the hostfile or Bind says it. The
-// host's warden must be there.
+// resolveAddress determines the address on which a host's nodes listen, unless the hostfile or Config.Bind specifies it. The host
+// agent must be running.
 func (l *Launcher) resolveAddress(ctx context.Context, host string) error {
 	name := l.cfg.bind(host, l.allLocal)
 	if _, err := netip.ParseAddr(name); err == nil || l.allLocal || l.cfg.Bind != nil {
 		return nil
 	}
-	listen, advertised := "", name // with certificates a host goes by the name in its own, whatever that leads to
+	listen, advertised := "", name // with certificates, listen on all interfaces and advertise the certificate's name
 	if l.cfg.Certs == "" {
 		l.mu.Lock()
 		a, known := l.agents[host], l.hostAddresses[host]
@@ -98,8 +99,8 @@ func (l *Launcher) resolveAddress(ctx context.Context, host string) error {
 	return nil
 }
 
-// ways are addresses and names by which a host may reach the others, what is sure first. Its own come last: the others may
-// be out of reach, and meet says that better.
+// routeTargets returns addresses and names of the other hosts, for the host from to find a route to. Addresses come before names.
+// The host's own addresses come last, as a fallback: if the others are unreachable, checkConnectivity gives a better error.
 func (l *Launcher) routeTargets(ctx context.Context, from string) (all []string) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
@@ -129,7 +130,7 @@ func (l *Launcher) routeTargets(ctx context.Context, from string) (all []string)
 	return slices.Concat(all, names, own)
 }
 
-// lookUp gives the addresses of a host that are not loopback ones, those of IPv4 first: more hosts have them.
+// lookUp returns a host's non-loopback addresses. IPv4 addresses come first, because more hosts support them.
 func lookUp(ctx context.Context, host string) []netip.Addr {
 	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {
@@ -143,13 +144,13 @@ func lookUp(ctx context.Context, host string) []netip.Addr {
 	return all
 }
 
-// place answers by which of its addresses this host reaches the first host that it can.
+// findAddress returns this host's source address on the route to the first routable host in req.To.
 func (h *hostAgent) findAddress(req agentRequest) (agentReport, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
 	defer cancel()
 	for _, to := range req.To {
 		for _, a := range lookUp(ctx, to) {
-			c, err := net.Dial("udp", net.JoinHostPort(a.String(), "9")) // sends nothing: the kernel chooses the way
+			c, err := net.Dial("udp", net.JoinHostPort(a.String(), "9")) // sends nothing; the kernel only selects a route
 			if err != nil {
 				continue
 			}
@@ -163,21 +164,22 @@ func (h *hostAgent) findAddress(req agentRequest) (agentReport, error) {
 	return agentReport{}, nil
 }
 
-// reachedAt is the address at which an agent such as ssh has reached this host, empty if that is not known.
+// sshServerAddress returns the address at which ssh connected to this host, or "" if that is unknown.
 func sshServerAddress() string {
 	words := strings.Fields(os.Getenv("SSH_CONNECTION")) // client, its port, server, its port
 	if len(words) != 4 {
 		return ""
 	}
-	// A launcher that was itself started over ssh hands its own on to agents of other kinds.
+	// If the launcher itself was started over ssh, a remote shell other than ssh may pass on the launcher's variable.
 	if a, err := netip.ParseAddr(words[2]); err != nil || a.IsLoopback() || !localhost.Address(a) {
 		return ""
 	}
 	return words[2]
 }
 
-// meet refuses to go on if hosts cannot reach each other: their nodes would wait for each other for ever, or be two
-// clusters. Hosts without a link between them need not. With only, no more is tried than the ways from and to that host.
+// checkConnectivity returns an error if hosts cannot reach each other, because their nodes would wait forever or form two
+// clusters. It skips pairs of hosts that the topology does not link. If only is set, it checks just the connections from and to
+// that host.
 func (l *Launcher) checkConnectivity(ctx context.Context, only string) error {
 	if l.allLocal {
 		return nil
@@ -212,10 +214,11 @@ func (l *Launcher) checkConnectivity(ctx context.Context, only string) error {
 	}
 }
 
-// way is where a host is to be reached: at one of its nodes.
+// probeTarget is a host, with the address of one of its nodes.
 type probeTarget struct{ host, address string }
 
-// paths are the ways that each host needs to others. This machine, "", needs one to each: the shell asks all nodes.
+// planProbes returns the connections to check, by source host. This machine has the key "", and must reach every other host,
+// because the shell talks to all nodes.
 func (l *Launcher) planProbes(only string) map[string][]probeTarget {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -245,7 +248,7 @@ func (l *Launcher) planProbes(only string) map[string][]probeTarget {
 	return paths
 }
 
-// reach has a host try its ways, and says which lead nowhere.
+// probeFrom makes a host connect to its targets, and returns an error that lists the failures.
 func (l *Launcher) probeFrom(ctx context.Context, from string, to []probeTarget) error {
 	addresses := make([]string, len(to))
 	for i, w := range to {
@@ -279,7 +282,7 @@ func (l *Launcher) probeFrom(ctx context.Context, from string, to []probeTarget)
 	return errors.New(strings.Join(all, "; "))
 }
 
-// spoken is a host as a person knows it, also where the hostfile says localhost.
+// displayHost returns a host's name for messages. It replaces localhost with this machine's name.
 func displayHost(host string) string {
 	if own, err := os.Hostname(); err == nil && (host == "" || host == localHost) {
 		return own
@@ -287,12 +290,12 @@ func displayHost(host string) string {
 	return host
 }
 
-// reach tries to connect to nodes of other hosts.
+// probe tries to connect to nodes on other hosts.
 func (h *hostAgent) probe(req agentRequest) (agentReport, error) {
 	return agentReport{Failures: dialAll(context.Background(), req.To)}, nil
 }
 
-// tryAll connects to each address, all at once, and says why where that fails.
+// dialAll connects to all addresses concurrently. For each one it returns the reason for the failure, or "".
 func dialAll(ctx context.Context, addresses []string) []string {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

@@ -12,25 +12,26 @@ import (
 	"dmalloc/message"
 )
 
-// doors are those at which a warden's nodes meet programs. A door outlives the processes of its node, and ends with its machine.
+// controlSockets holds, for each node of a host agent, the control socket through which programs reach the node's mapd (its
+// shared memory daemon). A socket survives restarts of its node, but not a simulated failure of the node's machine.
 type controlSockets map[message.NodeID]*ctlsock.Porter
 
-// open makes the door of a node that starts with a configuration, unless it has one.
+// open creates the socket of a node that starts with the given configuration, unless it already exists.
 func (d controlSockets) open(node message.NodeID, config string) {
 	var c NodeConfig
 	if d.signal(node, "CONT"); d[node] != nil || json.Unmarshal([]byte(config), &c) != nil || c.Settings.Cluster == "" {
 		return
 	}
-	// Without a door the node serves all but programs, and `dmalloc run` says what is wrong.
+	// Without a socket, the node still serves everything but programs, and `dmalloc run` reports the problem.
 	d[node], _ = ctlsock.Listen(ctlsock.Brief{Cluster: c.Settings.Cluster, Node: node, Listen: c.Listen, Called: c.Called, Certs: c.Certs, Tokens: c.Tokens})
 }
 
-// tell passes a line of Peers on.
+// sendPeers forwards a line of Peers to the node's mapd.
 func (d controlSockets) sendPeers(node message.NodeID, line string) {
 	d[node].Tell(func(b *ctlsock.Brief) { b.Told = line })
 }
 
-// signal does to a node's mapd what a signal to its whole machine would.
+// signal simulates for a node's mapd that its whole machine is stopped, continued or killed.
 func (d controlSockets) signal(node message.NodeID, signal string) {
 	d[node].Tell(func(b *ctlsock.Brief) { b.Frozen, b.Dead = signal == "STOP", signal == "KILL" })
 	if signal == "KILL" {
@@ -43,7 +44,7 @@ func (d controlSockets) close(node message.NodeID) {
 	delete(d, node)
 }
 
-// each does something with all doors at once.
+// each calls f for all sockets concurrently, and waits.
 func (d controlSockets) each(f func(*ctlsock.Porter)) {
 	var all sync.WaitGroup
 	for _, p := range d {
@@ -52,7 +53,7 @@ func (d controlSockets) each(f func(*ctlsock.Porter)) {
 	all.Wait()
 }
 
-// unmap has the programs' pages saved and brought back, while all nodes still run.
+// unmap makes each mapd save its shared pages and fetch back its private ones, while all nodes still run.
 func (h *hostAgent) unmap(agentRequest) (agentReport, error) {
 	for _, c := range h.nodes {
 		_ = c.cmd.Process.Signal(syscall.SIGCONT)
@@ -67,7 +68,7 @@ func (h *hostAgent) closeSockets() {
 	clear(h.sockets)
 }
 
-// unmapAll comes before the end of any host, for programs have pages on other hosts.
+// unmapAll sends opUnmap to all host agents. It must finish before any host stops, because programs have pages on other hosts.
 func unmapAll(agents []*agentConn) {
 	ctx, cancel := context.WithTimeout(context.Background(), ctlsock.LeaveTime+agentStopTimeout)
 	defer cancel()
@@ -76,20 +77,20 @@ func unmapAll(agents []*agentConn) {
 		all.Go(func() {
 			short, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
-			if _, err := a.call(short, agentRequest{Do: opReach}); err == nil { // a frozen warden is not waited for
-				_, _ = a.call(ctx, agentRequest{Do: opUnmap}) // the cluster ends whatever came of it
+			if _, err := a.call(short, agentRequest{Do: opReach}); err == nil { // do not wait for an unresponsive host agent
+				_, _ = a.call(ctx, agentRequest{Do: opUnmap}) // the cluster stops whatever the result
 			}
 		})
 	}
 	all.Wait()
 }
 
-// KillMachine is Kill that takes the node's mapd along, and so the pages that programs have there.
+// KillMachine is like Kill, but also kills the node's mapd, and with it the pages that programs hold there.
 func (l *Launcher) KillMachine(ctx context.Context, id message.NodeID) error {
 	return l.withMachine(ctx, id, "KILL", l.Kill)
 }
 
-// PauseMachine is Pause that cuts the node's mapd off, too, until Resume.
+// PauseMachine is like Pause, but also cuts off the node's mapd until Resume.
 func (l *Launcher) PauseMachine(ctx context.Context, id message.NodeID) error {
 	return l.withMachine(ctx, id, "STOP", l.Pause)
 }
@@ -105,7 +106,7 @@ func (l *Launcher) withMachine(ctx context.Context, id message.NodeID, signal st
 	}
 	l.mu.Unlock()
 	if a == nil {
-		return nil // the warden has just ended, and mapd with it
+		return nil // the host agent has just exited, and mapd with it
 	}
 	if _, err := a.call(ctx, agentRequest{Do: opMachine, Node: id, Signal: signal}); err != nil {
 		return fmt.Errorf("signal mapd of node %s: %w", id, err)

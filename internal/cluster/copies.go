@@ -11,10 +11,10 @@ import (
 	"dmalloc/message"
 )
 
-// The files of all nodes cannot be opened without cluster.json, which is one small file on one machine. So each node's
-// directory holds a copy. The warden of its host writes it, and a start without cluster.json takes the copy that is furthest.
+// No node's files can be opened without cluster.json, which is a single small file on one machine. The host agents therefore
+// write a copy of it into each node's directory. If the original is missing or corrupt, the launcher starts from the newest copy.
 
-// save keeps the launcher's books, here and in the copies. l.mu is held.
+// save writes the launcher's state to cluster.json, and sends copies to the host agents. l.mu is held.
 func (l *Launcher) save() error {
 	if err := l.store.save(&l.state); err != nil {
 		return err
@@ -27,8 +27,8 @@ func (l *Launcher) save() error {
 	return nil
 }
 
-// copy is what the nodes' directories are to hold: nothing for a cluster that is temporary or that never ran, for its next
-// start may ask for something else.
+// stateCopy returns the contents of the copies. It returns "" for a temporary cluster, and for one that has never run, because
+// that may still be started with other settings.
 func (l *Launcher) stateCopy() string {
 	if l.store.dir == "" || !l.state.Formed {
 		return ""
@@ -36,7 +36,7 @@ func (l *Launcher) stateCopy() string {
 	return string(l.state.encode())
 }
 
-// keepCopy puts a copy with the files of each node that was started here.
+// updateCopies writes a new copy into the directory of each node that this host agent has started.
 func (h *hostAgent) updateCopies(req agentRequest) (agentReport, error) {
 	h.stateCopy = req.Copy
 	for _, c := range h.nodes {
@@ -45,7 +45,7 @@ func (h *hostAgent) updateCopies(req agentRequest) (agentReport, error) {
 	return agentReport{}, nil
 }
 
-// putCopy writes the copy into a node's directory. There are others, so nobody waits for the disk, and no failure matters.
+// writeCopy writes the copy into a node's directory. It does not sync and ignores errors, because there are other copies.
 func (h *hostAgent) writeCopy(dir string) {
 	path := filepath.Join(dir, clusterFile)
 	if h.stateCopy != "" && os.WriteFile(path+".tmp", []byte(h.stateCopy), 0o600) == nil {
@@ -53,9 +53,9 @@ func (h *hostAgent) writeCopy(dir string) {
 	}
 }
 
-// copies are those in the nodes' directories below dir that can be read, the newest file first.
+// readCopies returns the readable copies in the node directories under dir, most recently modified first.
 func readCopies(dir string) (all []*clusterState, paths []string) {
-	found, _ := filepath.Glob(filepath.Join(dir, "node-*", clusterFile)) // the pattern is good
+	found, _ := filepath.Glob(filepath.Join(dir, "node-*", clusterFile)) // the pattern is valid
 	written := map[string]int64{}
 	for _, path := range found {
 		if info, err := os.Stat(path); err == nil {
@@ -78,7 +78,7 @@ func readCopies(dir string) (all []*clusterState, paths []string) {
 	return all, paths
 }
 
-// copied is what the copies know of the cluster in a directory, nil if there is none.
+// newestCopy returns the most advanced copy under dir, or nil if there is none.
 func newestCopy(dir string) *clusterState {
 	all, _ := readCopies(dir)
 	if len(all) == 0 {
@@ -87,8 +87,8 @@ func newestCopy(dir string) *clusterState {
 	return slices.MaxFunc(all, func(a, b *clusterState) int { return slices.Compare(a.logicalVersion(), b.logicalVersion()) })
 }
 
-// progress grows with each change of the books, so that copies can be compared without a clock: the first number that
-// differs decides.
+// logicalVersion returns a vector that increases lexicographically with each change of membership, incarnations or format. It
+// orders copies without relying on clocks.
 func (k *clusterState) logicalVersion() []int {
 	incarnations, formed, known := 0, 0, 0
 	for _, n := range k.Incarnations {
@@ -106,7 +106,8 @@ func (k *clusterState) logicalVersion() []int {
 	return []int{k.Settings.Version, len(k.Gone), len(k.Added), known, formed, len(k.Leaving), incarnations, -len(k.Lost)}
 }
 
-// foreign refuses a directory with the files of another cluster: that cluster.json is missing here does not make them free.
+// checkSameCluster returns an error if dir contains the node files of another cluster. A missing cluster.json does not mean that
+// the files may be reused.
 func checkSameCluster(dir, cluster, host string) error {
 	all, paths := readCopies(dir)
 	for i, k := range all {

@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// withoutCopies takes the copies of cluster.json away.
+// removeCopies deletes the nodes' copies of cluster.json.
 func removeCopies(t *testing.T, data string) {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(data, "node-*", clusterFile))
@@ -24,7 +24,7 @@ func removeCopies(t *testing.T, data string) {
 	}
 }
 
-// Without cluster.json, or with a damaged one, the cluster goes on from the copy that any one node has.
+// If cluster.json is missing or corrupt, a single node's copy is enough to start the cluster.
 func TestStartFromClusterFileCopy(t *testing.T) {
 	setUpProcesses(t)
 	data := filepath.Join(t.TempDir(), "data")
@@ -56,7 +56,7 @@ func TestStartFromClusterFileCopy(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// On another host, where the launcher finds no cluster.json of its own, the nodes' files are not taken for nobody's.
+	// A launcher without cluster.json, as on another host, must not treat the nodes' files as unused.
 	err := checkSameCluster(data, "00", "beta")
 	wantError(t, err, message.InvalidArgument, id, "node-", "copy")
 	if err := checkSameCluster(data, id, "beta"); err != nil {
@@ -64,7 +64,7 @@ func TestStartFromClusterFileCopy(t *testing.T) {
 	}
 }
 
-// Each step of a cluster's life is further than the one before, however the copies were written.
+// Each change of the state increases its logical version, regardless of when the copies were written.
 func TestLogicalVersionIncreases(t *testing.T) {
 	k := func(change func(*clusterState)) *clusterState {
 		all := &clusterState{Settings: message.Settings{Version: 4, Nodes: 3}, Formed: true, Hosts: []string{"", "", ""}, Incarnations: []uint64{0, 0, 0}}

@@ -13,9 +13,9 @@ import (
 	"dmalloc/message"
 )
 
-const maxFlips = 8 // bits that are flipped by one order, or all that there are
+const maxFlips = 8 // bits flipped per request; fewer if the same bit is drawn twice
 
-// corrupt flips bits in the files of a node without a process.
+// corrupt flips bits in the files of a node that is not running.
 func (h *hostAgent) corrupt(req agentRequest) (agentReport, error) {
 	if c := h.nodes[req.Node]; c != nil && c.alive() {
 		return agentReport{}, message.Errorf(message.AlreadyAlive, "node %s is running in %s; kill it first", req.Node, req.Dir)
@@ -36,16 +36,18 @@ func (h *hostAgent) corrupt(req agentRequest) (agentReport, error) {
 	return agentReport{Flips: done}, nil
 }
 
-// target is a file and how much of it counts: what is reserved behind the end reads as zeroes.
+// targetFile is a file that may be corrupted. size excludes trailing zeros, which may be preallocated space.
 type targetFile struct {
 	name string
 	size int64
 }
 
-// snapshotsDir is where a node keeps its snapshots. They are left alone: a node mends them from others, and starts without them.
+// snapshotsDir holds a node's heap snapshots. They are not corrupted, because a node starts without them and repairs them from
+// other nodes.
 const snapshotsDir = "snapshots"
 
-// keptFiles lists what a node keeps, by name. Locks hold nothing, the copy of cluster.json is not the node's, and a name that is gone by now is not kept.
+// corruptibleFiles lists a node's data files in name order. It skips snapshots, system files, lock files, empty files and the
+// copy of cluster.json.
 func corruptibleFiles(dir string) (all []targetFile, err error) {
 	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.IsDir() && (path == filepath.Join(dir, snapshotsDir) || path != dir && isForeign(dir, e.Name())) {
@@ -65,7 +67,7 @@ func corruptibleFiles(dir string) (all []targetFile, err error) {
 	return all, err
 }
 
-// filled is the length of a file without the zeroes at its end.
+// usedSize returns the length of a file without its trailing zeros.
 func usedSize(path string) (int64, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -90,8 +92,8 @@ func usedSize(path string) (int64, error) {
 	return 0, nil
 }
 
-// chooseFlips picks bits by a seed, each file as often as it is large. The first is in the first half of the largest
-// file: damage to nothing but a log's last record looks like a write that a crash cut short.
+// chooseFlips picks bits deterministically from a seed, weighting files by size. The first bit is in the first half of the
+// largest file, because damage to only the last record of a log would look like a torn write.
 func chooseFlips(targets []targetFile, seed uint64) []message.Flip {
 	rng := rand.New(rand.NewPCG(seed, seed))
 	var total, largest int64
@@ -101,7 +103,7 @@ func chooseFlips(targets []targetFile, seed uint64) []message.Flip {
 		}
 		total += t.size
 	}
-	seen := map[message.Flip]bool{} // a bit that is flipped twice is as it was
+	seen := map[message.Flip]bool{} // flipping a bit twice would restore it
 	var all []message.Flip
 	add := func(t targetFile, at int64) {
 		if f := (message.Flip{File: t.name, Offset: at, Bit: rng.IntN(8)}); !seen[f] {
@@ -123,7 +125,7 @@ func chooseFlips(targets []targetFile, seed uint64) []message.Flip {
 	return all
 }
 
-// flip turns a bit of a file over, durably.
+// flip inverts one bit of a file and syncs the file.
 func flip(path string, offset int64, bit int) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// What is flipped keeps a node from starting, so it is never in its snapshots, however large they are.
+// Corruption must keep a node from starting, so it never targets snapshots, however large they are.
 func TestCorruptibleFiles(t *testing.T) {
 	dir := t.TempDir()
 	for name, size := range map[string]int{"raft/log": 100, "snapshots/000001.sst": 5000, "lock": 3, "identity.json": 50} {

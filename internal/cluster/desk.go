@@ -12,31 +12,31 @@ import (
 )
 
 const (
-	maxActiveRequests = 64                     // orders under way; beyond them Busy
-	maxCachedReplies  = 1024                   // answers that are kept for repetitions; the oldest is forgotten for a newer one
-	requestTimeout    = 2 * time.Minute        // that an order may take; a revive copies what its node has missed
-	selfStopDelay     = 200 * time.Millisecond // for a node to pass on that it is about to end
+	maxActiveRequests = 64                     // further requests fail with Busy
+	maxCachedReplies  = 1024                   // for deduplication; the oldest is evicted first
+	requestTimeout    = 2 * time.Minute        // long enough for a revived node to catch up
+	selfStopDelay     = 200 * time.Millisecond // for a node to forward the reply before it is killed or paused
 )
 
-// desk remembers the orders of clients, so that each is done once (CLUSTER12).
+// requestTable limits the number of concurrent client requests, and deduplicates them so that each is executed once (CLUSTER12).
 type requestTable struct {
 	slots       chan struct{}
-	readerSlots chan struct{} // who asks for the chronicle waits for news, and keeps nobody's order from being done
+	readerSlots chan struct{} // separate slots for CHRONICLE, whose long polls must not block other requests
 
 	mu   sync.Mutex // guards what follows
 	byID map[requestID]*trackedRequest
-	ids  []requestID // of kept, oldest first
+	ids  []requestID // the keys of byID, oldest first
 }
 
-// name is what a client calls an order.
+// requestID identifies a client's request across retries.
 type requestID struct {
 	client message.ClientID
 	seq    uint64
 }
 
-// task is an order that is being done, or was.
+// trackedRequest is a request that is in progress or complete.
 type trackedRequest struct {
-	done  chan struct{} // closed when there is an answer
+	done  chan struct{} // closed once reply is set
 	reply *message.Message
 }
 
@@ -44,7 +44,8 @@ func newRequestTable() *requestTable {
 	return &requestTable{slots: make(chan struct{}, maxActiveRequests), readerSlots: make(chan struct{}, maxActiveRequests), byID: map[requestID]*trackedRequest{}}
 }
 
-// once does an order unless its name is known; then it waits for the answer that there was, or is to come.
+// once calls do unless the request is a duplicate, in which case it waits for the original's reply. Requests without a client ID
+// are not deduplicated.
 func (d *requestTable) once(m *message.Message, do func() *message.Message) *message.Message {
 	n := requestID{m.Client, m.Seq}
 	if n.client == (message.ClientID{}) {
@@ -67,7 +68,8 @@ func (d *requestTable) once(m *message.Message, do func() *message.Message) *mes
 	return t.reply
 }
 
-// forget drops the oldest answer if there are too many. Orders under way are fewer and stay. d.mu is held.
+// evictOldest drops the oldest completed request if the table is over its limit. Requests in progress are never dropped; there
+// are far fewer of them than the limit. d.mu is held.
 func (d *requestTable) evictOldest() {
 	if len(d.ids) <= maxCachedReplies {
 		return
@@ -83,14 +85,14 @@ func (d *requestTable) evictOldest() {
 	}
 }
 
-// said marks an answer as the launcher's own.
+// fromLauncher marks a reply as coming from the launcher.
 func fromLauncher(a *message.Message) *message.Message {
 	a.Value = message.FromLauncher
 	return a
 }
 
-// take does what a client asks of the launcher. The order came by the pipe of a node, or by NoNode through the port.
-// reply may be called before take returns.
+// handleRequest handles a client's request. via is the node whose pipe delivered it, or NoNode for the control port. reply may be
+// called before handleRequest returns.
 func (l *Launcher) handleRequest(m *message.Message, via message.NodeID, reply func(*message.Message)) {
 	if own, _ := strconv.ParseUint(l.Settings().Cluster, 16, 64); m.Token != 0 && m.Token != own {
 		reply(m.Answer(message.Forbidden, fmt.Sprintf("this launcher manages cluster %016x, but the request is for cluster %016x; connect to a node of that cluster", own, m.Token)))
@@ -123,7 +125,7 @@ func (l *Launcher) handleRequest(m *message.Message, via message.NodeID, reply f
 	l.mu.Lock()
 	closing := l.closing
 	if !closing {
-		l.tasks.Go(func() { // ends with the order, or soon after the launcher is told to stop
+		l.tasks.Go(func() { // ends with the request, or soon after the launcher starts closing
 			defer func() { <-slots }()
 			l.execute(m, via, handler, reply)
 		})
@@ -135,7 +137,7 @@ func (l *Launcher) handleRequest(m *message.Message, via message.NodeID, reply f
 	}
 }
 
-// do does an order that has a slot.
+// execute runs a request that has acquired a slot. Read-only requests bypass deduplication.
 func (l *Launcher) execute(m *message.Message, via message.NodeID, handler requestHandler, reply func(*message.Message)) {
 	do := func() *message.Message {
 		ctx, cancel := context.WithTimeout(l.stopping, requestTimeout)
@@ -153,7 +155,7 @@ func (l *Launcher) execute(m *message.Message, via message.NodeID, handler reque
 	reply(l.requests.once(m, do))
 }
 
-// answered is the answer to an order: what it gave as JSON, nil as no data, or the error.
+// replyWith builds the reply to m from err if it is set, and otherwise from v as JSON. A nil v means no data.
 func replyWith(m *message.Message, v any, err error) *message.Message {
 	if err != nil {
 		return fromLauncher(m.Fail(err))
@@ -165,8 +167,9 @@ func replyWith(m *message.Message, v any, err error) *message.Message {
 	return fromLauncher(a)
 }
 
-// part lets a node that asks for its own end, or for its own pause, pass the answer on first: nobody else could. The
-// order is done a moment later. It returns false where the order need not wait, or is about to be refused.
+// deferSelfStop handles a request to kill or pause the node that forwarded it. Only that node can deliver the reply, so the
+// request is acknowledged first and executed after selfStopDelay. deferSelfStop returns false if the request needs no delay or is
+// going to be refused.
 func (l *Launcher) deferSelfStop(m *message.Message, via message.NodeID, handler requestHandler) bool {
 	if message.NodeID(m.Value) != via || m.Op != message.DIE && m.Op != message.PAUSE {
 		return false
@@ -178,7 +181,7 @@ func (l *Launcher) deferSelfStop(m *message.Message, via message.NodeID, handler
 		return false
 	}
 	n.selfStopping, n.restoreAfter = true, 0
-	l.tasks.Go(func() { // ends with the order, or soon after the launcher is told to stop
+	l.tasks.Go(func() { // ends with the request, or soon after the launcher starts closing
 		select {
 		case <-time.After(selfStopDelay):
 		case <-l.stopping.Done():
@@ -198,11 +201,11 @@ func (l *Launcher) deferSelfStop(m *message.Message, via message.NodeID, handler
 	return true
 }
 
-// doer does an order. What it returns goes back as JSON, nil as no data.
+// requestHandler executes a request. Its result is sent back as JSON; nil means no data.
 type requestHandler func(ctx context.Context, l *Launcher, m *message.Message) (any, error)
 
-// orders are what the launcher does for others, besides STATUS. They are filled by init, because an order can lead to the
-// launcher's taking further ones.
+// orders maps each operation that the launcher supports, except STATUS, to its handler. It is set in init to avoid an
+// initialization cycle: handlers indirectly refer to handleRequest.
 var orders map[message.Op]requestHandler
 
 func init() {
@@ -289,7 +292,7 @@ func init() {
 	}
 }
 
-// die does a DIE.
+// die handles a DIE request.
 func (l *Launcher) die(ctx context.Context, m *message.Message) error {
 	id, machine := message.NodeID(m.Value), m.Size&message.DieMachine != 0
 	switch {
@@ -318,7 +321,7 @@ func milliseconds(n int64) (time.Duration, error) {
 	return time.Duration(n) * time.Millisecond, nil
 }
 
-// asked reads what an order asks for in detail.
+// decodeArgs decodes the JSON arguments of a request. A request without data yields the zero value.
 func decodeArgs[T any](m *message.Message) (q T, err error) {
 	if len(m.Data) == 0 {
 		return q, nil

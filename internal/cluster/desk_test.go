@@ -12,21 +12,21 @@ import (
 	"dmalloc/message"
 )
 
-// take asks a launcher as a client does, by the pipe of a node or by NoNode, and waits for the answer.
+// request sends a client request to l through a node's pipe, or through the control port for NoNode, and waits for the reply.
 func request(l *Launcher, m *message.Message, via message.NodeID) *message.Message {
 	got := make(chan *message.Message, 1)
 	l.handleRequest(m, via, func(a *message.Message) { got <- a })
 	return <-got
 }
 
-// orderFor is an order about a node, with the name that client 7 gave it.
+// requestFor returns a request about a node, from client 7 with the given sequence number.
 func requestFor(op message.Op, id message.NodeID, seq uint64) *message.Message {
 	m := message.New(op)
 	m.Value, m.Client, m.Seq = uint64(id), message.ClientID{7}, seq
 	return m
 }
 
-// An order that arrives twice is done once, also when it is still under way, and each time gets the same answer.
+// A duplicate request is not executed again, even while the original is in progress, and gets the same reply.
 func TestRequestsAreDeduplicated(t *testing.T) {
 	setUpProcesses(t)
 	l := start(t, Config{Nodes: 3})
@@ -55,7 +55,7 @@ func TestRequestsAreDeduplicated(t *testing.T) {
 	}
 }
 
-// The desk forgets old answers, never an order under way.
+// The table evicts old replies, but never a request in progress.
 func TestRequestTableEviction(t *testing.T) {
 	d := newRequestTable()
 	hold, began := make(chan struct{}), make(chan struct{})
@@ -95,7 +95,7 @@ func TestRequestForAnotherCluster(t *testing.T) {
 	}
 }
 
-// A node passes orders on by its pipes, also one for its own end: then it has the answer before it ends.
+// A node forwards requests through its pipes. If it forwards a request to kill itself, it gets the reply first.
 func TestRequestsThroughPipe(t *testing.T) {
 	tmp := setUpProcesses(t)
 	l := start(t, Config{Nodes: 3})
@@ -148,7 +148,7 @@ func TestRequestsThroughPipe(t *testing.T) {
 	}
 }
 
-// What a node does not read in time is bounded, and the newest answers stay.
+// The queue of unread replies is bounded, and keeps the newest ones.
 func TestQueuedRepliesAreBounded(t *testing.T) {
 	f := &stdinWriter{wake: make(chan struct{}, 1)}
 	for i := range 3 * maxQueuedReplies {
@@ -159,7 +159,7 @@ func TestQueuedRepliesAreBounded(t *testing.T) {
 	}
 }
 
-// A pipe gives each answer to who asked, and nobody waits longer than its context.
+// A pipe delivers each reply to its caller, and a call ends with its context.
 func TestPipe(t *testing.T) {
 	p := NewPipe()
 	go func() {
@@ -171,7 +171,7 @@ func TestPipe(t *testing.T) {
 			a := m.Answer(message.Done, m.Op.String())
 			b, _ := a.Append(nil)
 			p.Answered(Errand{e.Order.Number, b})
-			p.Answered(Errand{e.Order.Number, b}) // once more harms nobody
+			p.Answered(Errand{e.Order.Number, b}) // a duplicate is harmless
 		}
 	}()
 	for _, op := range []message.Op{message.DIE, message.PAUSE} {

@@ -14,11 +14,11 @@ import (
 	"dmalloc/message"
 )
 
-// maxDot bounds a topology: a complete graph of 1024 nodes, written generously, is smaller.
+// maxDot limits the size of a topology file. Even a verbose complete graph of 1024 nodes is smaller.
 const maxDot = 32 << 20
 
-// ReadTopology reads the network of a cluster of n nodes from a file; 0: of as many as the file names. doubts are what its
-// author may have meant otherwise, also where the network is refused.
+// ReadTopology reads the network topology of a cluster of n nodes from a file. If n is 0, the file determines the number.
+// warnings lists likely mistakes, and may be set even if there is an error.
 func ReadTopology(path string, n int) (edges []message.Edge, warnings []string, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -38,17 +38,16 @@ func ReadTopology(path string, n int) (edges []message.Edge, warnings []string, 
 	return ParseTopology(path, string(b), n)
 }
 
-// ParseTopology reads an undirected DOT graph whose nodes are 0 to n-1 and gives its edges, the smaller
-// node of each first, in order. It takes of DOT:
+// ParseTopology parses an undirected DOT graph with the nodes 0 to n-1. It returns the edges in sorted order, each with its lower
+// node first. It accepts this subset of DOT:
 //
 //	graph      [strict] graph [ID] { statements }
 //	statement  a node or a chain of edges, "1 -- 2 -- {3 4} [latency="20ms"]"; NAME=VALUE; node, edge, graph [...]; or a subgraph
 //	comments   //, /* */ and #
 //
-// latency is one way, in Go's notation of durations; "edge [latency=…]" is the default for the edges
-// below it, as far as its subgraph goes; other attributes are for drawing and pass unread. A latency may stand without
-// quotes, which DOT would want around it. The graph must reach every node. If n is 0, the highest node in it is the last
-// one. name is for errors only.
+// The attribute latency is the one-way delay, as a Go duration. Unlike in DOT, it needs no quotes. "edge [latency=…]" sets the
+// default for the later edges of its subgraph. Other attributes are ignored. The graph must be connected. If n is 0, the highest
+// node in the text is the last one. name is used only in errors.
 func ParseTopology(name, text string, n int) (edges []message.Edge, warnings []string, err error) {
 	if n < 0 || n > message.MaxNodes {
 		return nil, nil, message.Errorf(message.InvalidArgument, "invalid number of nodes %d for a topology: expected 1 to %d", n, message.MaxNodes)
@@ -74,18 +73,18 @@ func ParseTopology(name, text string, n int) (edges []message.Edge, warnings []s
 type dotParser struct {
 	lexer
 	nodes    int
-	highest  int // of the nodes in the text
+	highest  int // the highest node ID seen so far
 	edges    map[[2]message.NodeID]edgeAt
-	latency  time.Duration // of edges without their own
-	depth    int           // of subgraphs
+	latency  time.Duration // the default for edges that specify none
+	depth    int           // subgraph nesting depth
 	next     token
 	warnings []string
 }
 
-// maxDepth bounds subgraphs in subgraphs, which take a stack.
+// maxDepth limits the nesting of subgraphs, which are parsed recursively.
 const maxDepth = 100
 
-// edgeAt remembers where an edge stood first, for the error when it comes again with another latency.
+// edgeAt records the line of an edge's first occurrence, for the error if it is repeated with a different latency.
 type edgeAt struct {
 	latency time.Duration
 	line    int
@@ -123,13 +122,13 @@ func (p *dotParser) graph() error {
 	return nil
 }
 
-// place is a node where it stands in the text.
+// nodeRef is an occurrence of a node in the text.
 type nodeRef struct {
 	node message.NodeID
 	at   token
 }
 
-// block reads "{ statements }" and gives the nodes in it.
+// block parses "{ statements }" and returns the nodes in it.
 func (p *dotParser) block() ([]nodeRef, error) {
 	if p.depth++; p.depth > maxDepth+1 { // the graph itself is a block too
 		return nil, p.errorAt(p.next, "subgraphs are nested more than %d levels deep", maxDepth)
@@ -156,7 +155,7 @@ func (p *dotParser) block() ([]nodeRef, error) {
 	return all, p.advance()
 }
 
-// statement gives the nodes that it names.
+// statement parses a statement and returns the nodes in it.
 func (p *dotParser) statement() ([]nodeRef, error) {
 	first := p.next
 	switch {
@@ -189,7 +188,7 @@ func (p *dotParser) statement() ([]nodeRef, error) {
 	return p.chain(first)
 }
 
-// chain reads the rest of "a -- b -- {c d} [attributes]", of which a word that comes first is read already.
+// chain parses "a -- b -- {c d} [attributes]". If first is a node, it has already been consumed.
 func (p *dotParser) chain(first token) ([]nodeRef, error) {
 	nodes, err := p.nodesAt(first)
 	if err != nil {
@@ -236,7 +235,7 @@ func (p *dotParser) chain(first token) ([]nodeRef, error) {
 	return slices.Concat(ends...), nil
 }
 
-// nodesAt reads one end of an edge: a node, whose word is read already, or a subgraph, which stands for all nodes in it.
+// nodesAt parses one end of an edge: a node, whose token has already been consumed, or a subgraph, which means all nodes in it.
 func (p *dotParser) nodesAt(t token) ([]nodeRef, error) {
 	if t.keyword("subgraph") {
 		if err := p.advance(); err != nil {
@@ -256,7 +255,7 @@ func (p *dotParser) nodesAt(t token) ([]nodeRef, error) {
 	return []nodeRef{{n, t}}, err
 }
 
-// node reads the id of a node, and skips a port behind it, which is for drawing.
+// node parses a node ID and skips any port after it, which matters only for drawing.
 func (p *dotParser) node(t token) (message.NodeID, error) {
 	n, err := strconv.ParseUint(t.text, 10, 32)
 	if err != nil {
@@ -292,7 +291,7 @@ func (p *dotParser) edge(t token, a, b message.NodeID, latency time.Duration) er
 	return nil
 }
 
-// attributes reads any number of attribute lists and gives the latency in them, if they are those of edges.
+// attributes parses any number of attribute lists. If they belong to edges, it returns the latency that they specify.
 func (p *dotParser) attributes(edges bool) (latency time.Duration, given bool, err error) {
 	for p.next.kind == '[' {
 		if err := p.advance(); err != nil {
@@ -338,7 +337,7 @@ const (
 	maxWarnings = 8
 )
 
-// doubt notes an attribute that looks like a latency and is none: nothing else would show that a link is fast.
+// warnIfLatency warns about an ignored attribute that looks like a latency. Otherwise the link would silently have no delay.
 func (p *dotParser) warnIfLatency(key token, edges bool) {
 	if len(p.warnings) == maxWarnings || !resemblesLatency(key.text) || edges && key.text == latencyName {
 		return
@@ -350,7 +349,7 @@ func (p *dotParser) warnIfLatency(key token, edges bool) {
 	p.warnings = append(p.warnings, fmt.Sprintf("%s:%d:%d: %s", p.name, key.line, key.column, why))
 }
 
-// likeLatency says whether a name is latency, or that but for its case, additions, or two letters in one place.
+// resemblesLatency reports whether name, ignoring case, contains "latency" or differs from it in at most two adjacent letters.
 func resemblesLatency(name string) bool {
 	name = strings.ToLower(name)
 	if strings.Contains(name, latencyName) {
@@ -367,7 +366,7 @@ func resemblesLatency(name string) bool {
 	return max(len(name), len(latencyName))-begin-tail <= 2
 }
 
-// maxLatency is beyond what any link has and below what would look like a cut one to Raft for ever.
+// maxLatency exceeds the latency of any real link. A much slower link would always look broken to Raft.
 const maxLatency = time.Minute
 
 func (p *dotParser) duration(t token) (time.Duration, error) {
@@ -381,7 +380,7 @@ func (p *dotParser) duration(t token) (time.Duration, error) {
 	return d.Truncate(time.Microsecond), nil
 }
 
-// connected refuses a network in which some nodes could never speak with others.
+// checkConnected returns an error unless the graph is connected.
 func (p *dotParser) checkConnected() error {
 	neighbors := make([][]message.NodeID, p.nodes)
 	for ends := range p.edges {

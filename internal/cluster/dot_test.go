@@ -111,7 +111,7 @@ func TestParseTopologyRefuses(t *testing.T) {
 	wantError(t, err, message.InvalidArgument, "/nonexistent/net.dot")
 }
 
-// A latency that is written otherwise would leave a link fast, and nothing would show it.
+// A misspelled or misplaced latency gets a warning, because the link would otherwise silently have no delay.
 func TestMisspelledLatencyWarns(t *testing.T) {
 	for text, word := range map[string]string{
 		"graph { 0 -- 1 [Latency=100ms] }":                     `1:17: unknown attribute "Latency" is ignored; did you mean latency?`,
@@ -131,7 +131,7 @@ func TestMisspelledLatencyWarns(t *testing.T) {
 	}
 }
 
-// A file comes as editors save it.
+// A file may have a byte-order mark or be encoded in UTF-16.
 func TestReadTopology(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "net.dot")
 	for name, text := range map[string]string{"a mark": "\ufeff# made by hand\ngraph net { 0 -- 1; }", "UTF-16": "\xff\xfe" + strings.Join(strings.Split("graph { 0 -- 1 }", ""), "\x00") + "\x00"} {

@@ -17,7 +17,7 @@ const (
 	arrow                  // ->
 )
 
-// kindNames are for errors.
+// kindNames names the token kinds in errors.
 var kindNames = map[rune]string{end: "end of file", word: "a name or number", line: "--", arrow: "->"}
 
 type token struct {
@@ -27,7 +27,7 @@ type token struct {
 	line, column int
 }
 
-// keyword compares as DOT does: in either case, and never with a quoted word.
+// keyword reports whether t is the keyword k. As in DOT, case is ignored, and a quoted word is never a keyword.
 func (t token) keyword(k string) bool {
 	return t.kind == word && !t.quoted && strings.EqualFold(t.text, k)
 }
@@ -46,19 +46,19 @@ func kindName(kind rune) string {
 	return string(kind)
 }
 
-// lexer cuts DOT into tokens and knows where it is.
+// lexer splits DOT text into tokens, and tracks the line and column.
 type lexer struct {
 	name, text   string
 	pos          int
 	line, column int
 }
 
-// at is the error for a place in the text.
+// errorAt returns an error that includes the position of t.
 func (l *lexer) errorAt(t token, format string, args ...any) error {
 	return message.Errorf(message.InvalidArgument, "%s:%d:%d: %s", l.name, t.line, t.column, fmt.Sprintf(format, args...))
 }
 
-// step goes over n bytes.
+// step advances by n bytes.
 func (l *lexer) step(n int) {
 	for _, r := range l.text[l.pos : l.pos+n] {
 		if r == '\n' {
@@ -72,7 +72,7 @@ func (l *lexer) step(n int) {
 
 func (l *lexer) here(kind rune) token { return token{kind: kind, line: l.line, column: l.column} }
 
-// plainSpace has lines end as on Unix, and blanks that look like others be such: Graphviz would take them for letters.
+// normalizeSpace converts line endings to "\n", and non-ASCII white space, which Graphviz would treat as letters, to spaces.
 func normalizeSpace(s string) string {
 	s = strings.ReplaceAll(strings.ReplaceAll(s, "\r\n", "\n"), "\r", "\n")
 	return strings.Map(func(r rune) rune {
@@ -83,7 +83,7 @@ func normalizeSpace(s string) string {
 	}, s)
 }
 
-// space skips white space and comments.
+// skipSpace skips white space and comments.
 func (l *lexer) skipSpace() error {
 	for l.pos < len(l.text) {
 		rest := l.text[l.pos:]
@@ -148,13 +148,13 @@ func (l *lexer) scan() (token, error) {
 	return t, nil
 }
 
-// wordByte says what a word consists of: letters, digits, _ and . as in 1.5, a sign in front, and any
-// byte beyond ASCII.
+// wordByte reports whether c can be part of a word: a letter, a digit, "_", "." (as in 1.5), a leading minus sign, or any
+// non-ASCII byte.
 func wordByte(c byte, first bool) bool {
 	return c == '_' || c == '.' || c >= '0' && c <= '9' || c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= utf8.RuneSelf || first && c == '-'
 }
 
-// quoted reads a string, and those that + adds to it.
+// quoted reads a quoted string, and any further strings concatenated to it with +.
 func (l *lexer) quoted(t token) (token, error) {
 	var b strings.Builder
 	t.kind, t.quoted = word, true
@@ -179,8 +179,8 @@ func (l *lexer) quoted(t token) (token, error) {
 	}
 }
 
-// piece reads one string. In DOT only \" is an escape, but \\ stays together, so that a quote behind it ends the string.
-// A backslash before the end of a line joins lines.
+// quotedPart reads one quoted string. The only escape in DOT is \", but \\ is consumed as a pair, so that a quote after it ends
+// the string. A backslash at the end of a line joins the lines.
 func (l *lexer) quotedPart(b *strings.Builder) error {
 	rest := l.text[l.pos:]
 	for i := 1; i < len(rest); i++ {
@@ -227,13 +227,13 @@ func (l *lexer) html(t token) (token, error) {
 	return t, l.errorAt(t, "unterminated HTML string")
 }
 
-// advance takes the next token.
+// advance reads the next token.
 func (p *dotParser) advance() (err error) {
 	p.next, err = p.scan()
 	return err
 }
 
-// expect goes over a token of a kind.
+// expect consumes a token of the given kind, or returns an error.
 func (p *dotParser) expect(kind rune) error {
 	if p.next.kind != kind {
 		return p.errorAt(p.next, "unexpected %s; expected %s", p.next, kindName(kind))

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// Elections take as long as ever where nodes are near, and a multiple of the way there and back where they are not.
+// The election timeout is the default for nearby nodes, and a multiple of the round-trip time for distant ones.
 func TestElectionTimeoutFollowsTopology(t *testing.T) {
 	for latency, want := range map[time.Duration]int{0: 10, 20 * time.Millisecond: 10, 60 * time.Millisecond: 12, 150 * time.Millisecond: 30} {
 		c := Config{Nodes: 3}

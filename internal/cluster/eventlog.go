@@ -10,32 +10,32 @@ import (
 )
 
 const (
-	maxLoggedEvents           = 256              // happenings; the oldest is forgotten for a new one
-	maxEventWait              = 10 * time.Second // at most, for a new one
-	maxAnnouncementsPerSecond = 10               // announcements in a second
+	maxLoggedEvents           = 256              // older events are dropped
+	maxEventWait              = 10 * time.Second // the longest that Chronicle waits for a new event
+	maxAnnouncementsPerSecond = 10
 )
 
-// chronicle remembers what was done to the cluster, and what the launcher saw happen to the nodes. It begins anew with each
-// launcher, also for a cluster that is kept. The launcher's mutex guards it.
+// eventLog records the commands applied to the cluster and the state changes of its nodes. Clients read it with CHRONICLE. It is
+// not saved, so it starts empty with each launcher, even for a persistent cluster. Launcher.mu guards it.
 type eventLog struct {
-	open        bool // the cluster is up: how its nodes started is no news
+	open        bool // startup is complete; state changes during startup are not logged
 	events      []message.Happening
-	last        uint64                           // number given
-	known       map[message.NodeID]observedState // what it has told of each node
-	windowStart time.Time                        // the first announcement of this second
-	windowCount int                              // of announcements in it
+	last        uint64                           // the number of the latest event
+	known       map[message.NodeID]observedState // each node's last observed state
+	windowStart time.Time                        // the start of the one-second window that limits announcements
+	windowCount int                              // announcements in that window
 }
 
-// seen is how a node was when the chronicle last looked.
+// observedState is a node's state when the event log last checked it.
 type observedState struct {
 	state       string
 	incarnation uint64
-	wasAlive    bool // it has taken part
+	wasAlive    bool // it has been Alive at some point
 }
 
 func (c *eventLog) add(at time.Time, what message.Deed, node message.NodeID, text string) {
 	c.last++
-	text = strings.Join(strings.Fields(text), " ") // last words may be several lines
+	text = strings.Join(strings.Fields(text), " ") // a process's error output may have several lines
 	if len(text) > message.MaxAnnounced {
 		text = strings.ToValidUTF8(text[:message.MaxAnnounced-3], "") + "..."
 	}
@@ -44,7 +44,7 @@ func (c *eventLog) add(at time.Time, what message.Deed, node message.NodeID, tex
 		h.Node = &node
 	}
 	if n := len(c.events); n > 0 {
-		h.AtMS = max(h.AtMS, c.events[n-1].AtMS) // what was noticed late keeps its place
+		h.AtMS = max(h.AtMS, c.events[n-1].AtMS) // keep the times in order if an event is noticed late
 	}
 	if len(c.events) == maxLoggedEvents {
 		c.events = slices.Delete(c.events, 0, 1)
@@ -52,7 +52,7 @@ func (c *eventLog) add(at time.Time, what message.Deed, node message.NodeID, tex
 	c.events = append(c.events, h)
 }
 
-// openChronicle begins to write: the cluster is up.
+// openEventLog starts logging, once the cluster is up.
 func (l *Launcher) openEventLog() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -65,7 +65,7 @@ func (l *Launcher) openEventLog() {
 	l.wake()
 }
 
-// write puts down how the nodes have changed since the last time. l.mu is held.
+// logStateChanges logs the nodes' state changes since the previous call. l.mu is held.
 func (l *Launcher) logStateChanges() {
 	c := &l.events
 	if !c.open || l.closing {
@@ -82,7 +82,7 @@ func (l *Launcher) logStateChanges() {
 			continue
 		}
 		switch {
-		case m.state == Dead && was.state == "": // it was not started yet
+		case m.state == Dead && was.state == "": // not started yet
 		case m.state == Dead && m.reason == reasonKilled && m.powerFailed:
 			c.add(m.since, message.NodeKilled, m.id, "power failure")
 		case m.state == Dead && m.reason == reasonKilled:
@@ -105,7 +105,8 @@ func (l *Launcher) logStateChanges() {
 	}
 }
 
-// Chronicle says what has happened after the happening with a number, and waits for a while if that is nothing.
+// Chronicle returns the events with numbers greater than after. If there are none, it waits for one for the given time, but no
+// longer than maxEventWait.
 func (l *Launcher) Chronicle(ctx context.Context, after uint64, wait time.Duration) ([]message.Happening, error) {
 	short, cancel := context.WithTimeout(ctx, min(wait, maxEventWait))
 	defer cancel()
@@ -113,7 +114,7 @@ func (l *Launcher) Chronicle(ctx context.Context, after uint64, wait time.Durati
 	err := l.await(short, func() (bool, error) {
 		all := l.events.events
 		if after > l.events.last {
-			after = 0 // it knows what another launcher told
+			after = 0 // the number came from an earlier launcher
 		}
 		i := slices.IndexFunc(all, func(h message.Happening) bool { return h.Number > after })
 		if i >= 0 {
@@ -122,12 +123,12 @@ func (l *Launcher) Chronicle(ctx context.Context, after uint64, wait time.Durati
 		return i >= 0, nil
 	})
 	if short.Err() != nil {
-		err = ctx.Err() // nothing has happened
+		err = ctx.Err() // a wait that ends without events is not an error
 	}
 	return events, err
 }
 
-// Announce puts a line of a drill into the chronicle.
+// Announce adds a line of text from a drill to the event log.
 func (l *Launcher) Announce(_ context.Context, text string) error {
 	text = strings.TrimSpace(text)
 	if text == "" || len(text) > message.MaxAnnounced {

@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// told is a chronicle in words, without times.
+// formatEvents formats events as text, without their times.
 func formatEvents(all []message.Happening) string {
 	var words []string
 	for i, h := range all {
@@ -59,7 +59,7 @@ func TestEventLog(t *testing.T) {
 		t.Errorf("%s\nwant %s", got, want)
 	}
 
-	// Who knows all of it waits for news, and others' orders do not wait for that.
+	// A reader that is up to date waits for new events, without blocking other requests.
 	last := all[len(all)-1].Number
 	if news, err := l.Chronicle(ctx, last, time.Millisecond); len(news) != 0 || err != nil {
 		t.Errorf("%v, %v", news, err)

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// OpenError is the refusal to listen where others can connect while nothing tells friends from strangers.
+// OpenError is the refusal to listen, without certificates, on an address that other machines can reach (CLUSTER7).
 type OpenError struct{ Address string }
 
 func (e *OpenError) Error() string {
@@ -19,10 +19,10 @@ func (e *OpenError) Error() string {
 	return fmt.Sprintf("refusing to listen on %s without certificates: other machines could connect, and read and change all data; create certificates with `dmalloc certs DIR` and pass --certs DIR, or accept the risk with --insecure", address)
 }
 
-// Unwrap gives its class.
+// Unwrap gives the error the code Forbidden.
 func (e *OpenError) Unwrap() error { return &message.Error{Code: message.Forbidden} }
 
-// guarded refuses an open address without certificates, unless that was accepted.
+// checkExposure returns an OpenError for a non-loopback address, unless c has certificates or Insecure is set.
 func (c *Config) checkExposure(addresses ...string) error {
 	if c.Certs != "" || c.Insecure {
 		return nil
@@ -30,14 +30,15 @@ func (c *Config) checkExposure(addresses ...string) error {
 	return Loopback(addresses...)
 }
 
-// Guarded does the same for a node, which may have been started by hand.
+// Guarded returns an OpenError if the node would listen on a non-loopback address without certificates or Insecure. Nodes check
+// this themselves, because they may be started without a launcher.
 func (c *NodeConfig) Guarded() error {
 	own := Config{Certs: c.Certs, Insecure: c.Insecure}
 	return own.checkExposure(c.Listen, c.HTTPListen)
 }
 
-// Loopback is an OpenError for the first of some addresses at which others may connect. Names are not looked
-// up, for what they mean is another's to say and may change: of these only localhost is taken.
+// Loopback returns an OpenError for the first address that is not a loopback address. The only name that it accepts is localhost.
+// It resolves no names, because DNS is controlled by others and may change.
 func Loopback(addresses ...string) error {
 	for _, a := range addresses {
 		host, _, err := net.SplitHostPort(a)

@@ -30,10 +30,10 @@ func TestLoopback(t *testing.T) {
 	}
 }
 
-// CLUSTER7: what others could reach is refused before anything is started, unless there are certificates or it was accepted.
+// CLUSTER7: a non-loopback address is refused before anything starts, unless there are certificates or Insecure is set.
 func TestOpenAddressesAreRefused(t *testing.T) {
 	setUpProcesses(t)
-	open := func(string) string { return "10.99.99.99" } // on which nothing here could listen
+	open := func(string) string { return "10.99.99.99" } // not an address of this machine
 	for name, c := range map[string]Config{
 		"messages":     {Nodes: 1, Bind: open},
 		"HTTP":         {Nodes: 1, HTTP: "0.0.0.0:0"},
@@ -46,7 +46,7 @@ func TestOpenAddressesAreRefused(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 		c.Insecure = true
-		if name == "HTTP" { // a port of this machine, for a moment
+		if name == "HTTP" { // briefly opens a real port
 			start(t, c)
 			continue
 		}
@@ -62,7 +62,7 @@ func TestOpenAddressesAreRefused(t *testing.T) {
 			_ = l.Close()
 		}
 	}
-	// Hosts of a hostfile that no node is on do not matter.
+	// Hosts that get no nodes are not checked.
 	l := start(t, Config{Nodes: 1, Hosts: []Host{{localHost, 1, 0}, {"alpha.example", 1, 0}}})
 	if s := state(l, 0); s.State != Alive {
 		t.Errorf("%+v", s)
@@ -78,7 +78,7 @@ func TestOpenAddressesAreRefused(t *testing.T) {
 	}
 }
 
-// Nodes are told where their certificates are, whatever directory they work in, and what tokens to take.
+// Nodes receive the absolute path of their certificates, and the tokens to accept.
 func TestNodesGetCertsAndTokens(t *testing.T) {
 	tmp := setUpProcesses(t)
 	token := []byte("0123456789abcdef0123456789abcdef")
@@ -87,7 +87,7 @@ func TestNodesGetCertsAndTokens(t *testing.T) {
 	if want, err := filepath.Abs("some/certs"); err != nil || c.Certs != want || !c.Insecure || len(c.Tokens) != 1 || len(c.Origins) != 1 || string(c.Tokens[0]) != string(token) {
 		t.Errorf("%+v; want %s, %v", c, want, err)
 	}
-	// With certificates a host goes by the name that its certificate can bear, not by what that name resolves to.
+	// With certificates, a host is addressed by the name in its certificate, not by the address that the name resolves to.
 	for _, c := range []struct{ certs, host, listen, said, want string }{
 		{"", "alpha.example", "alpha.example:0", "10.0.0.5:7000", "10.0.0.5:7000"},
 		{"certs", "alpha.example", "alpha.example:0", "10.0.0.5:7000", "alpha.example:7000"},
@@ -103,7 +103,7 @@ func TestNodesGetCertsAndTokens(t *testing.T) {
 	}
 }
 
-// The launcher's port takes orders from who has a certificate of the heap, and speaks as the launcher.
+// The control port requires one of the heap's certificates from clients, and identifies itself as the launcher.
 func TestSecureControl(t *testing.T) {
 	setUpProcesses(t)
 	dir, other := t.TempDir(), t.TempDir()
@@ -146,7 +146,7 @@ func TestSecureControl(t *testing.T) {
 	if err := ask(c.Address(), own(other, certs.Client)); err == nil || !strings.Contains(err.Error(), "different authority") {
 		t.Errorf("another authority's: %v", err)
 	}
-	// A node is not taken for the launcher.
+	// A node's certificate is not accepted as the launcher's.
 	impostor, err := Listen(own(dir, certs.Node(0)), nil)
 	if err != nil {
 		t.Fatal(err)

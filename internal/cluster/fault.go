@@ -14,12 +14,12 @@ import (
 	"dmalloc/message"
 )
 
-// takenIn is how long a command waits for the nodes that run to say that they behave as the faults are now. One
-// that is frozen by somebody else's hand cannot say it, and takes them in when it wakes.
+// faultAckTimeout is how long a command waits for the running nodes to acknowledge a change of the faults. A node that was
+// stopped from outside the launcher cannot acknowledge, and applies the change when it continues.
 const faultAckTimeout = 2 * time.Second
 
-// Fault begins a fault, which words describe as package fault reads them, and returns when the nodes that run
-// have taken it in. It ends by itself after lasts, if that is not 0. Nodes that start later are told as well.
+// Fault injects the fault that words describe, in the syntax of fault.Parse, and waits until the running nodes have applied it.
+// The fault expires after duration, unless that is 0. Nodes that start later also receive it.
 func (l *Launcher) Fault(ctx context.Context, words string, duration time.Duration) (client.Fault, error) {
 	defer l.preemptMonkey(ctx)()
 	return l.fault(ctx, words, duration)
@@ -69,8 +69,8 @@ func (l *Launcher) fault(ctx context.Context, words string, duration time.Durati
 	return health.FaultOf(f, now), l.awaitFaultAcks(ctx, version)
 }
 
-// Heal ends the faults that words choose, as fault.ParseChoice reads them, and returns those that ended when the
-// nodes that run know it. What is chosen by its number must be there.
+// Heal ends the faults that words select, in the syntax of fault.ParseChoice. It waits until the running nodes have applied the
+// change, and returns the faults that ended. Selecting a fault number that is not active is an error.
 func (l *Launcher) Heal(ctx context.Context, words string) ([]client.Fault, error) {
 	choice, err := fault.ParseChoice(strings.Fields(words))
 	if err != nil {
@@ -94,8 +94,8 @@ func (l *Launcher) Heal(ctx context.Context, words string) ([]client.Fault, erro
 	return all, l.awaitFaultAcks(ctx, version)
 }
 
-// Faults lists the faults that last: the nodes that were killed or frozen, which have no number, by id, then the
-// others in the order of their beginning.
+// Faults lists the active faults. Killed and paused nodes come first, in ID order and without a fault number. The other faults
+// follow in the order of their injection.
 func (l *Launcher) Faults(context.Context) ([]client.Fault, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -118,8 +118,8 @@ func (l *Launcher) Faults(context.Context) ([]client.Fault, error) {
 	return all, nil
 }
 
-// Return has a node that was killed or frozen revived or resumed after a time, unless somebody does it, or kills it,
-// before.
+// Return schedules a dead or paused node to be revived or resumed after a delay. If the node changes state in the meantime, the
+// schedule is canceled.
 func (l *Launcher) Return(_ context.Context, id message.NodeID, after time.Duration) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -140,7 +140,7 @@ func (l *Launcher) Return(_ context.Context, id message.NodeID, after time.Durat
 	return l.errIfClosing(l.closing)
 }
 
-// restore begins to bring back the nodes whose time has come. l.mu is held.
+// restoreDueNodes starts to revive or resume the nodes whose scheduled time has come. l.mu is held.
 func (l *Launcher) restoreDueNodes(now time.Time) {
 	for _, m := range l.nodes {
 		if m.restoreAt.IsZero() || m.restoreAt.After(now) || l.closing {
@@ -160,7 +160,7 @@ func (l *Launcher) restoreDueNodes(now time.Time) {
 	}
 }
 
-// due is when expire has something to do, and false if it has nothing. l.mu is held.
+// nextExpiry returns when expire next has work to do, or false if nothing is scheduled. l.mu is held.
 func (l *Launcher) nextExpiry() (time.Time, bool) {
 	next, some := l.faults.Next()
 	for _, m := range l.nodes {
@@ -171,7 +171,8 @@ func (l *Launcher) nextExpiry() (time.Time, bool) {
 	return next, some
 }
 
-// harmless refuses what can hurt data that is meant to be kept.
+// checkDamageAllowed returns an error if the cluster is persistent and was not started for drills (CLUSTER9). what names the
+// damaging action.
 func (l *Launcher) checkDamageAllowed(what string) error {
 	if l.store.dir == "" || l.cfg.Drills {
 		return nil
@@ -179,14 +180,15 @@ func (l *Launcher) checkDamageAllowed(what string) error {
 	return message.Errorf(message.Unsupported, "the cluster in %s is persistent, and %s could damage its data; to allow this, start the cluster with --drills or without --data", l.store.dir, what)
 }
 
-// turned counts a change of the faults, and wakes expire. l.mu is held.
+// bumpFaultVersion records a change of the faults, wakes expire, and returns the new version. l.mu is held.
 func (l *Launcher) bumpFaultVersion() uint64 {
 	l.faultVersion++
 	l.wake()
 	return l.faultVersion
 }
 
-// taken waits until the nodes that run behave as the faults were at a turn.
+// awaitFaultAcks waits until the running nodes have applied the given version of the faults. Reaching faultAckTimeout is not an
+// error.
 func (l *Launcher) awaitFaultAcks(ctx context.Context, version uint64) error {
 	short, cancel := context.WithTimeout(ctx, faultAckTimeout)
 	defer cancel()
@@ -199,7 +201,7 @@ func (l *Launcher) awaitFaultAcks(ctx context.Context, version uint64) error {
 	return err
 }
 
-// expire ends the faults whose time is over, deaths and frosts too.
+// expire ends timed faults, including timed kills and pauses, until the launcher closes.
 func (l *Launcher) expire() {
 	for {
 		l.mu.Lock()
@@ -240,8 +242,8 @@ func (l *Launcher) expire() {
 	}
 }
 
-// Corrupt flips bits in the kept files of a node that is down. The same seed does the same to the same files;
-// with 0 one is drawn.
+// Corrupt flips bits in the data files of a dead node. The same seed flips the same bits in the same files. If seed is 0, a
+// random one is chosen.
 func (l *Launcher) Corrupt(ctx context.Context, id message.NodeID, seed uint64) (message.Damage, error) {
 	if err := l.checkDamageAllowed("corrupting files"); err != nil {
 		return message.Damage{}, err
@@ -262,7 +264,7 @@ func (l *Launcher) Corrupt(ctx context.Context, id message.NodeID, seed uint64) 
 		return message.Damage{}, err
 	}
 	if seed == 0 {
-		seed = 1 + rand.Uint64N(1<<32) // short enough to be typed again
+		seed = 1 + rand.Uint64N(1<<32) // short enough to retype
 	}
 	r, err := a.call(ctx, agentRequest{Do: opCorrupt, Node: id, Dir: m.dir, Seed: seed})
 	if err != nil {

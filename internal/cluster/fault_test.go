@@ -19,7 +19,7 @@ import (
 	"dmalloc/message"
 )
 
-// begin begins a fault that must be possible.
+// injectFault injects a fault, and fails the test on an error.
 func injectFault(t *testing.T, l *Launcher, words string, duration time.Duration) client.Fault {
 	t.Helper()
 	f, err := l.Fault(testContext(t), words, duration)
@@ -29,7 +29,7 @@ func injectFault(t *testing.T, l *Launcher, words string, duration time.Duration
 	return f
 }
 
-// listed are the words of the faults that last.
+// activeFaults returns the descriptions of the active faults.
 func activeFaults(t *testing.T, l *Launcher) (all []string) {
 	t.Helper()
 	list, err := l.Faults(testContext(t))
@@ -42,8 +42,8 @@ func activeFaults(t *testing.T, l *Launcher) (all []string) {
 	return all
 }
 
-// A fault is known to the nodes that run when its command returns, to a frozen one when it wakes, and to a dead one
-// when it comes back. So is its end.
+// Running nodes know of a fault when the command returns, a paused node when it resumes, and a dead node when it is revived. The
+// same holds for healing.
 func TestFaultsReachNodes(t *testing.T) {
 	tmp := setUpProcesses(t)
 	l := start(t, Config{Nodes: 3})
@@ -117,7 +117,7 @@ func TestFaultsReachNodes(t *testing.T) {
 	wantError(t, err, message.InvalidArgument, "invalid fault duration")
 }
 
-// A node that says nothing does not hold up a command for ever, and no other node for a moment.
+// A node that does not acknowledge a fault delays the command only for a limited time, and does not delay other nodes.
 func TestFaultWithUnresponsiveNode(t *testing.T) {
 	tmp := setUpProcesses(t)
 	l := start(t, Config{Nodes: 2})
@@ -161,7 +161,7 @@ func TestFaultsExpire(t *testing.T) {
 	}
 }
 
-// Faults are of links: where the network has none, there is nothing to trouble.
+// A network fault is refused if the topology has no link that it would affect.
 func TestFaultsNeedLinks(t *testing.T) {
 	setUpProcesses(t)
 	l := start(t, Config{Nodes: 4, Topology: []message.Edge{{A: 0, B: 1}, {A: 2, B: 1}, {A: 2, B: 3}}})
@@ -177,7 +177,7 @@ func TestFaultsNeedLinks(t *testing.T) {
 	}
 }
 
-// Data that is meant to be kept is not hurt without leave.
+// Faults that could damage a persistent cluster's data require Config.Drills.
 func TestDamagingFaultsNeedDrills(t *testing.T) {
 	tmp := setUpProcesses(t)
 	data := filepath.Join(tmp, "kept")
@@ -255,7 +255,7 @@ func contents(t *testing.T, dir string) map[string][]byte {
 	return all
 }
 
-// The choice depends on the seed only, flips no bit twice, and damages what is not the last record of a log.
+// The flips depend only on the seed, never repeat a bit, and include one in the first half of the largest file.
 func TestChooseFlips(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var targets []targetFile
@@ -295,7 +295,7 @@ func TestUsedSize(t *testing.T) {
 	}
 }
 
-// The same through the control port, as a shell that connects later and HTTP ask.
+// Faults can also be managed through the control port.
 func TestFaultsThroughControl(t *testing.T) {
 	setUpProcesses(t)
 	port, err := Listen(client.Options{}, nil)
@@ -357,7 +357,7 @@ func TestFaultsThroughControl(t *testing.T) {
 	}
 }
 
-// A node that was killed or frozen for a time comes back by itself, unless somebody was faster.
+// A node that was killed or paused for a limited time returns automatically, unless a user brings it back first.
 func TestScheduledReturn(t *testing.T) {
 	setUpProcesses(t)
 	var mu sync.Mutex
@@ -383,7 +383,7 @@ func TestScheduledReturn(t *testing.T) {
 	if ended, err := l.Heal(ctx, ""); err != nil || len(ended) != 0 {
 		t.Errorf("heal ended %+v, %v", ended, err)
 	}
-	if err := l.Revive(ctx, 3, false, nil); err != nil { // faster
+	if err := l.Revive(ctx, 3, false, nil); err != nil { // before its scheduled time
 		t.Fatal(err)
 	}
 	for _, id := range []message.NodeID{1, 2} {
@@ -400,7 +400,7 @@ func TestScheduledReturn(t *testing.T) {
 	if all, err := l.Faults(ctx); err != nil || len(all) != 0 {
 		t.Errorf("%+v, %v", all, err)
 	}
-	// One that waits for its time when the cluster stops holds up nobody.
+	// A scheduled return does not delay Close.
 	if err := l.Pause(ctx, 2); err != nil {
 		t.Fatal(err)
 	}

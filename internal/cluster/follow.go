@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// followEvery is how often the launcher looks for changes that were made without it. They are rare and not urgent.
+// followInterval is how often the launcher polls for changes that were made without it. They are rare and not urgent.
 const followInterval = 10 * time.Second
 
 // follow applies removals and upgrades that a node has made because it could not reach the launcher.

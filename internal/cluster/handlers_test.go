@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// A node forwards by message.Spec, so the launcher must have an order for exactly the operations that Spec sends here.
+// Nodes forward requests according to message.Spec, so the launcher must have a handler for exactly those operations.
 func TestEveryLauncherOperationHasAHandler(t *testing.T) {
 	for op := message.NONE; op.Valid(); op++ {
 		if want, has := op.Spec().Target == message.ToLauncher, orders[op] != nil; has != want {

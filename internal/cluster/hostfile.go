@@ -22,23 +22,23 @@ import (
 	"dmalloc/message"
 )
 
-// Host is a machine of a hostfile and how many nodes it takes.
+// Host is a machine in a hostfile, with the number of nodes that it takes.
 type Host struct {
 	Name  string
 	Slots int
-	Most  int // max_slots: nodes that are added may take more than Slots, up to here; 0: nothing is said
+	Most  int // max_slots: added nodes may exceed Slots up to this limit; 0 if not specified
 }
 
 const (
 	localHost   = "localhost"
-	maxHostLine = 4096 // bytes; a longer line is no hostfile's
+	maxHostLine = 4096 // bytes
 	maxHostName = 253
 )
 
-// Local says whether the host is this machine.
+// Local reports whether the host is this machine.
 func (h Host) Local() bool { return isLocal(h.Name) }
 
-// LocalHosts is what stands for a hostfile when there is none: this machine, which takes any number.
+// LocalHosts returns the default hostfile: this machine, with a slot for every possible node.
 func LocalHosts() []Host { return []Host{{Name: localHost, Slots: message.MaxNodes}} }
 
 // ReadHostfile reads a hostfile from a file.
@@ -51,17 +51,16 @@ func ReadHostfile(path string) ([]Host, error) {
 	return ParseHostfile(path, f)
 }
 
-// room is what the lines of a hostfile say of one host.
+// hostSlots holds the slot counts that a hostfile gives for one host.
 type hostSlots struct {
-	slots    int  // of all its lines; a line without a number has one
-	explicit bool // some line has a number of slots
-	maxSlots int  // the smallest max_slots; 0: none is given
+	slots    int  // the sum over its lines; a line without a count adds one
+	explicit bool // at least one line has a slot count
+	maxSlots int  // the smallest max_slots; 0 if not specified
 }
 
-// ParseHostfile reads Open MPI's format: a line "host slots=K max_slots=M", both counts optional, with
-// or without spaces around "=". It also reads MPICH's, "host:K". A host alone has one slot, and max_slots alone means
-// that many; a host that comes again adds its slots to the earlier ones. What follows # is a comment. name is for
-// errors only.
+// ParseHostfile parses Open MPI's format, with lines "host slots=K max_slots=M". Both counts are optional, and spaces around "="
+// are allowed. It also accepts MPICH's "host:K". A host without counts has one slot, and a host with only max_slots has that
+// many. The slots of a repeated host add up. "#" starts a comment. name is used only in errors.
 func ParseHostfile(name string, r io.Reader) ([]Host, error) {
 	var hosts []Host
 	totals := map[string]*hostSlots{}
@@ -117,7 +116,7 @@ func longHostLine(name string, line int) error {
 	return message.Errorf(message.InvalidArgument, "%s:%d: the line is longer than %s; expected one \"host slots=K\" entry per line", name, line, message.SizeText(maxHostLine))
 }
 
-// anyLine splits at line ends of every system: "\n", "\r\n" and "\r".
+// scanAnyLine is a bufio.SplitFunc for lines that end in "\n", "\r\n" or "\r".
 func scanAnyLine(data []byte, last bool) (advance int, token []byte, err error) {
 	i := bytes.IndexAny(data, "\r\n")
 	switch {
@@ -131,7 +130,7 @@ func scanAnyLine(data []byte, last bool) (advance int, token []byte, err error) 
 	return i + 1, data[:i], nil
 }
 
-// parseHost reads a line; the host's name is empty where the line holds none.
+// parseHost parses one line. name is empty if the line has no host.
 func parseHost(line string) (name string, r hostSlots, err error) {
 	line, _, _ = strings.Cut(line, "#")
 	words := strings.Fields(strings.ReplaceAll(line, "=", " = "))
@@ -182,7 +181,7 @@ func parseCount(key, digits string) (int, error) {
 	return int(n), nil
 }
 
-// cutCount takes the number of slots from MPICH's host:K. In an IPv6 address without brackets colons are its own.
+// cutCount splits MPICH's "host:K". The colons of an IPv6 address without brackets are not separators.
 func cutCount(host string) (name, count string, found bool) {
 	i := strings.LastIndexByte(host, ':')
 	if i < 0 || strings.Contains(host[:i], ":") && host[i-1] != ']' {
@@ -191,7 +190,7 @@ func cutCount(host string) (name, count string, found bool) {
 	return host[:i], host[i+1:], true
 }
 
-// checkHost keeps names out that an agent such as ssh would take for an option or a shell for syntax.
+// checkHost rejects names that ssh would interpret as an option, or a shell as syntax.
 func checkHost(name string) error {
 	bad := func(r rune) bool {
 		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune(".-_@:[]%", r))
@@ -202,7 +201,7 @@ func checkHost(name string) error {
 	return nil
 }
 
-// Assign gives each of n nodes its host, by id: node 0 is on the first host, which is filled first.
+// Assign returns the hosts of n nodes, indexed by node ID. It fills the hosts in order, so node 0 is on the first one.
 func Assign(hosts []Host, n int) ([]string, error) {
 	total := 0
 	names := make([]string, 0, max(0, min(n, message.MaxNodes)))
@@ -224,7 +223,7 @@ func Assign(hosts []Host, n int) ([]string, error) {
 	return names, nil
 }
 
-// machine is the same for all names of this machine, and for all spellings of another's.
+// machineKey returns a key that is equal for all names of this machine, and that ignores case for other hosts.
 func machineKey(host string) string {
 	if isLocal(host) {
 		return localHost
@@ -232,7 +231,7 @@ func machineKey(host string) string {
 	return strings.ToLower(host)
 }
 
-// isLocal says whether a host is this machine.
+// isLocal reports whether a host is this machine.
 func isLocal(host string) bool {
 	if host == "" || localhost.Name(host) {
 		return true
@@ -243,14 +242,14 @@ func isLocal(host string) bool {
 	return isLocalFQDN(host)
 }
 
-// lookupPatience is how long a name server may take to say whose a name is.
+// localNameTimeout limits the DNS lookup in isLocalFQDN.
 const localNameTimeout = 2 * time.Second
 
-// fullNames has what was found out about names, so that a name server is asked once.
+// localFQDNs caches the results of isLocalFQDN, so that each name is looked up once.
 var localFQDNs sync.Map
 
-// fullName says whether a host is this machine's own name with a domain that only a name server knows. No other names
-// are looked up.
+// isLocalFQDN reports whether host is this machine's name followed by a domain, and resolves only to this machine's addresses. It
+// looks up no other names.
 func isLocalFQDN(host string) bool {
 	short, _, dotted := strings.Cut(host, ".")
 	if !dotted || !localhost.Name(short) || short == localHost {
@@ -267,7 +266,7 @@ func isLocalFQDN(host string) bool {
 	return own
 }
 
-// Login is a host as an agent such as ssh takes it: an IPv6 address has no brackets there.
+// Login returns a host in the form that ssh expects, without brackets around an IPv6 address.
 func Login(host string) string {
 	at := strings.LastIndexByte(host, '@') + 1
 	return host[:at] + bareHost(host)

@@ -101,7 +101,7 @@ func TestIsLocal(t *testing.T) {
 	}
 }
 
-// ssh takes no brackets around an address.
+// ssh does not accept brackets around an address.
 func TestLogin(t *testing.T) {
 	for host, want := range map[string]string{"alpha": "alpha", "me@alpha": "me@alpha", "[fd00::1]": "fd00::1", "me@[fd00::1]": "me@fd00::1", "fd00::1": "fd00::1"} {
 		if got := Login(host); got != want {

@@ -17,8 +17,7 @@ import (
 	"dmalloc/message"
 )
 
-// Launcher is a running cluster, as its launcher sees it. Its methods may be called at any time and by
-// anybody.
+// Launcher manages the processes of a running cluster. Its methods are safe for concurrent use.
 type Launcher struct {
 	cfg      Config
 	store    *store
@@ -31,30 +30,30 @@ type Launcher struct {
 	state         clusterState
 	faults        fault.Set
 	leaving       map[message.NodeID]*removal // by id
-	faultVersion  uint64                      // counts the changes of faults
-	nodes         []*member                   // in the order of their ids, of which some may be missing
+	faultVersion  uint64                      // incremented with each change of faults
+	nodes         []*member                   // sorted by ID; the IDs may have gaps
 	agents        map[string]*agentConn       // by host
-	homes         map[string]string           // by host: where its nodes' directories are
+	homes         map[string]string           // by host: the parent of its node directories
 	stored        map[string][]message.NodeID // by host: the nodes whose files it had when its host agent started
-	hostAddresses map[string]string           // by host: the name or address by which other hosts reach it, where the hostfile does not say it
+	hostAddresses map[string]string           // by host: how other hosts reach it, if the hostfile does not determine that
 	events        eventLog
-	monkey        *monkey       // the last one; nil if there was none
-	changed       chan struct{} // closed and renewed with each change of what mu guards
+	monkey        *monkey       // the most recent one, or nil
+	changed       chan struct{} // closed and replaced with each change of the state that mu guards
 	closing       bool
 
-	peersMu      sync.Mutex // held while peers are sent: a later list is sent later
+	peersMu      sync.Mutex // held while peer lists are sent, to keep them in order
 	onPeers      func([]message.Node)
-	agentStartMu sync.Mutex     // held while a command hires a warden
+	agentStartMu sync.Mutex     // held while a command starts a host agent
 	addNodeMu    sync.Mutex     // held while a node is added
-	tasks        sync.WaitGroup // orders that nobody waits for
+	tasks        sync.WaitGroup // background goroutines; Close waits for them
 	stopping     context.Context
 	stop         context.CancelFunc
 	closed       sync.Once
 	closeErr     error
 }
 
-// Start launches a cluster and returns when all its nodes are ready. A node of a kept cluster whose
-// files were altered or are gone stays dead, with a notice; any other failure ends all of it.
+// Start launches a cluster and returns when all its nodes are ready. In a persistent cluster, a node whose files are corrupt or
+// missing stays dead, and a notice says so. Any other failure stops the whole cluster.
 func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 	cfg, err = cfg.withDefaults()
 	if err != nil {
@@ -73,7 +72,7 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 	defer func() {
 		if err != nil {
 			if !sent {
-				s.removeClusterFile() // no node has written anything: the next start may ask for something else
+				s.removeClusterFile() // no node has written anything, so the next start may use other settings
 			}
 			_ = l.Close()
 		}
@@ -124,7 +123,7 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 	return l, nil
 }
 
-// plan settles who is where.
+// plan determines the cluster's settings, and each node's host and listen addresses.
 func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
 	settings, err := l.cfg.resolveSettings(found)
 	if err != nil {
@@ -134,7 +133,7 @@ func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
 	if err != nil {
 		return err
 	}
-	// A machine with several names in the hostfile is one all the same: copies are spread by these names.
+	// Use one name for a machine that the hostfile lists under several, because replicas are spread across hosts by name.
 	first := map[string]string{}
 	for i, host := range hosts {
 		if _, ok := first[machineKey(host)]; !ok {
@@ -177,7 +176,7 @@ func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
 	return nil
 }
 
-// freePorts finds out early, and says plainly, when a fixed port of this machine is taken.
+// checkPortsFree returns an early, clear error if a fixed port on this machine is in use or is assigned twice.
 func (l *Launcher) checkPortsFree() error {
 	taken := map[string]message.NodeID{}
 	for _, m := range l.nodes {
@@ -202,7 +201,7 @@ func (l *Launcher) checkPortsFree() error {
 	return nil
 }
 
-// hireAll starts the host agents of several hosts concurrently.
+// startAgents starts the host agents of several hosts concurrently.
 func (l *Launcher) startAgents(ctx context.Context, hosts []string) error {
 	hosts = slices.Compact(slices.Sorted(slices.Values(hosts)))
 	errs := make(chan error, len(hosts))
@@ -223,7 +222,7 @@ func (l *Launcher) startAgents(ctx context.Context, hosts []string) error {
 	return all
 }
 
-// agent is the warden of a host, hired now if there is none.
+// ensureAgent returns the connection to a host's agent, and starts the agent if necessary.
 func (l *Launcher) ensureAgent(ctx context.Context, host string) (*agentConn, error) {
 	l.mu.Lock()
 	a, closing, home := l.agents[host], l.closing, l.homes[host]
@@ -240,7 +239,7 @@ func (l *Launcher) ensureAgent(ctx context.Context, host string) (*agentConn, er
 	}
 	dir, temp := l.store.dir, l.store.dir == ""
 	if temp {
-		dir = home // of the warden before, whose nodes' files may still be there
+		dir = home // reuse the previous host agent's directory, which may still hold its nodes' files
 	}
 	r, err := a.call(ctx, agentRequest{Do: opHome, Dir: dir, Temp: temp, Host: host, Cluster: l.state.Settings.Cluster, Copy: l.stateCopy()})
 	if err != nil {
@@ -264,14 +263,14 @@ func (l *Launcher) ensureAgent(ctx context.Context, host string) (*agentConn, er
 		_ = a.stop()
 	}
 	select {
-	case <-a.exited: // perhaps before it was in the books
+	case <-a.exited: // it may have exited before it was added to l.agents
 		l.handleAgentExit(a)
 	default:
 	}
 	return a, l.errIfClosing(closing)
 }
 
-// open refuses what comes after Close.
+// errIfClosing returns the error for operations after Close if closing is true, and otherwise nil.
 func (l *Launcher) errIfClosing(closing bool) error {
 	if closing {
 		return message.Errorf(message.Canceled, "the cluster is shutting down")
@@ -300,7 +299,7 @@ func (l *Launcher) startAll(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// startFirst starts a node with the cluster. What went wrong is found by awaitAll, as its state.
+// startFirst starts a node during cluster startup. A failure is recorded in the node's state, where awaitAll finds it.
 func (l *Launcher) startFirst(ctx context.Context, m *member) {
 	l.mu.Lock()
 	if slices.Contains(l.state.Lost, m.id) {
@@ -315,8 +314,8 @@ func (l *Launcher) startFirst(ctx context.Context, m *member) {
 	_ = l.launch(ctx, m, m.listen, m.httpListen, l.state.formed(m.id))
 }
 
-// awaitAll waits until each node that lives has come as far as reached says. When no further node does so for too long,
-// stuck decides whether the rest is waited for; nil: it is, without end.
+// awaitAll waits until reached is true for every node that is not dead. If no further node gets there within Config.Patience, it
+// returns the result of stuck. If stuck is nil, it waits until ctx ends.
 func (l *Launcher) awaitAll(ctx context.Context, stage string, stuck func(done map[message.NodeID]bool) error, reached func(*member) bool) error {
 	done := map[message.NodeID]bool{}
 	idle := time.NewTimer(l.cfg.Patience)
@@ -374,8 +373,8 @@ func (l *Launcher) awaitAll(ctx context.Context, stage string, stuck func(done m
 	}
 }
 
-// without lets a cluster that has run before go on without the nodes that are not ready: what they lack may be a majority of
-// the directory, which no waiting brings. A new cluster has nothing to lose and is given up.
+// handleStalledStart lets a cluster that has run before continue without the nodes that are not ready. They may be waiting for a
+// majority of the directory, in which case more time would not help. A new cluster has no data to lose, so its start fails.
 func (l *Launcher) handleStalledStart(done map[message.NodeID]bool) error {
 	var missing []string
 	l.mu.Lock()
@@ -397,10 +396,10 @@ func (l *Launcher) handleStalledStart(done map[message.NodeID]bool) error {
 	return message.Errorf(message.Timeout, "startup timed out: no node became ready for %v; still waiting for %s", l.cfg.Patience, names)
 }
 
-// mostNamed is how many nodes a message names.
+// maxNamedNodes limits how many nodes a message lists.
 const maxNamedNodes = 8
 
-// late says which nodes kept a start waiting.
+// interruptedStartError returns the error for a start whose context has ended. It lists the nodes that had not reached the stage.
 func (l *Launcher) interruptedStartError(ctx context.Context, stage string, done map[message.NodeID]bool) error {
 	var missing []string
 	for _, m := range l.nodes {
@@ -415,8 +414,7 @@ func (l *Launcher) interruptedStartError(ctx context.Context, stage string, done
 	return &message.Error{Code: code, Text: fmt.Sprintf("stopped waiting for the nodes: %d of %d are not %s, including %s", len(l.nodes)-len(done), len(l.nodes), stage, strings.Join(missing, ", ")), Err: ctx.Err()}
 }
 
-// tolerable is the error for a node that died while the cluster started, nil where the others go on
-// without it. l.mu is held.
+// startupError returns the error for a node that died during startup, or nil if the cluster can start without it. l.mu is held.
 func (l *Launcher) startupError(m *member) error {
 	if l.state.Formed && message.CodeOf(m.failure) == message.Corrupt || slices.Contains(l.state.Leaving, m.id) {
 		return nil
@@ -428,7 +426,7 @@ func (l *Launcher) startupError(m *member) error {
 	return message.Errorf(code, "node %s on host %s did not start: %s", m.id, m.host, m.reason)
 }
 
-// form remembers that the cluster has run: from now on, missing files are a loss.
+// markFormed saves that the cluster has run. From then on, missing node files mean data loss.
 func (l *Launcher) markFormed() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -442,14 +440,14 @@ func (l *Launcher) markFormed() error {
 	return l.save()
 }
 
-// Settings are what the cluster was made with.
+// Settings returns the cluster's settings, with the data format that it was created with.
 func (l *Launcher) Settings() message.Settings { return l.state.initialSettings() }
 
-// Hosts are the hosts of the nodes that the cluster was made with, by id.
+// Hosts returns the original hosts of the nodes that the cluster was created with, indexed by node ID.
 func (l *Launcher) Hosts() []string { return slices.Clone(l.state.Hosts) }
 
-// Close stops every node, removes what is temporary and gives the directory back. It waits for all of
-// that; when it returns, no process of the cluster is left.
+// Close stops every node, removes temporary files and unlocks the data directory. When it returns, no process of the cluster is
+// left.
 func (l *Launcher) Close() error {
 	l.closed.Do(func() { l.closeErr = l.close() })
 	return l.closeErr
@@ -464,7 +462,7 @@ func (l *Launcher) close() error {
 	}
 	l.mu.Unlock()
 	l.stop()
-	l.agentStartMu.Lock() // a warden that is being hired is dismissed by its hirer
+	l.agentStartMu.Lock() // a host agent that is still starting is stopped by ensureAgent
 	defer l.agentStartMu.Unlock()
 	unmapAll(agents)
 	errs := make(chan error, len(agents))
@@ -477,7 +475,7 @@ func (l *Launcher) close() error {
 	}
 	l.tasks.Wait()
 	for host, home := range l.homes {
-		// What a warden that was killed could not remove.
+		// A host agent that was killed could not remove its temporary directory.
 		if l.store.dir == "" && isLocal(host) {
 			all = errors.Join(all, os.RemoveAll(home))
 		}

@@ -22,7 +22,7 @@ import (
 
 func state(l *Launcher, id int) State { return l.States()[id] }
 
-// nodeConfig is what a node was given at its latest start.
+// nodeConfig returns the configuration that a node received at its latest start.
 func nodeConfig(t *testing.T, dir string) (c NodeConfig) {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(dir, "config.json"))
@@ -198,7 +198,7 @@ func TestWipe(t *testing.T) {
 		t.Error(err)
 	}
 
-	// The launcher ends before the directory knows: the next one must not start the node without it.
+	// The launcher exits before the directory has recorded the wipe. The next launcher must not start the node until it has.
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -322,7 +322,7 @@ func TestCloseInterruptsRevive(t *testing.T) {
 	wantError(t, l.Revive(ctx, 1, false, nil), message.Canceled, "shutting down")
 }
 
-// freePorts finds neighbouring free ports, below those that the kernel gives to others meanwhile.
+// freePorts finds n consecutive free ports below the ephemeral range, from which the kernel could assign them to others.
 func freePorts(t *testing.T, n int) int {
 	t.Helper()
 	for port := 20000 + os.Getpid()%500*20; port < 32000; port += n {
@@ -365,7 +365,7 @@ func TestPorts(t *testing.T) {
 		wantError(t, err, message.InvalidArgument, address)
 	}
 
-	// What a refused start was asked for binds nobody.
+	// A failed start does not fix the cluster's settings.
 	l := start(t, Config{Nodes: 2, Port: port, Data: data})
 	if s := state(l, 0); s.Address != fmt.Sprintf("127.0.0.1:%d", port) {
 		t.Errorf("%+v", s)
@@ -416,7 +416,7 @@ func TestStartFails(t *testing.T) {
 			cancel()
 		}
 	}})
-	if err != nil { // or it was ready before it looked
+	if err != nil { // the cluster may have become ready before Start noticed the cancellation
 		wantError(t, err, message.Canceled)
 	}
 	if names := tempClusterDirs(t, tmp); len(names) > 0 && err != nil {
@@ -424,7 +424,7 @@ func TestStartFails(t *testing.T) {
 	}
 }
 
-// A node that cannot join keeps nobody waiting for ever: a new cluster is given up, and an old one goes on without it.
+// A node that never joins does not block startup forever: a new cluster fails, and an existing one continues without it.
 func TestNodeThatNeverJoins(t *testing.T) {
 	tmp := setUpProcesses(t)
 	slow := func(dir string) {
@@ -453,7 +453,7 @@ func TestNodeThatNeverJoins(t *testing.T) {
 	}
 }
 
-// Copies are spread by the names of hosts, so a machine has one, and keeps it with the cluster.
+// Replicas are spread by host name, so each machine gets a single name, which is saved with the cluster.
 func TestOneMachineWithSeveralNames(t *testing.T) {
 	setUpProcesses(t)
 	own, err := os.Hostname()
@@ -598,7 +598,7 @@ func TestKilledLauncher(t *testing.T) {
 				t.Fatal(err)
 			}
 			_ = cmd.Wait()
-			if data { // CLUSTER2: at once, while the nodes may still be there
+			if data { // CLUSTER2: start immediately, while the old nodes may still be running
 				l := start(t, Config{Data: dir})
 				if n := len(pidsOf(l)); n != 3 {
 					t.Errorf("%d nodes", n)

@@ -21,7 +21,7 @@ func TestRenamedHosts(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// Each host has a disk of its own: the agent replaces the data directory in the launcher's orders.
+	// Simulate a separate disk per host: the remote shell rewrites the data directory in the launcher's requests.
 	script := fmt.Sprintf("#!/bin/sh\nhost=$1; shift\n[ -d %[1]s/$host ] || exit 255\nsed -u \"s,%[2]s,%[1]s/$host,\" | \"$@\"\n", root, data)
 	must(os.WriteFile(agent, []byte(script), 0o700))
 	binary, err := os.Executable()

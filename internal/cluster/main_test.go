@@ -18,7 +18,7 @@ import (
 	"dmalloc/message"
 )
 
-// TestMain makes the test's own program play the other parts, by its first argument.
+// TestMain lets the test binary act as a host agent, a node or a launcher, depending on its first argument.
 func TestMain(m *testing.M) {
 	if os.Getenv("DMALLOC_TEST_PARTS") == "" || len(os.Args) < 2 {
 		os.Exit(m.Run())
@@ -39,8 +39,8 @@ func TestMain(m *testing.M) {
 	os.Exit(0)
 }
 
-// fakeNode speaks a node's part. Files in its directory make it misbehave. It does not end with its
-// input: that is for the warden to see to.
+// fakeNode implements a node's side of the protocol. Marker files in its directory make it misbehave. It does not exit when its
+// input closes, so that tests can check that the host agent kills it.
 func fakeNode() error {
 	in := bufio.NewReaderSize(os.Stdin, 1<<20)
 	tell := func(e Event) { _ = json.NewEncoder(os.Stdout).Encode(e) }
@@ -80,7 +80,7 @@ func fakeNode() error {
 	for ready := false; ; ready = true {
 		line, err := in.ReadBytes('\n')
 		if err != nil {
-			select {} // its launcher is gone, and it does not care
+			select {} // keep running although the launcher is gone
 		}
 		var told Told
 		if json.Unmarshal(line, &told) == nil && told.Answer != nil {
@@ -116,7 +116,7 @@ func publish(name string, b []byte) error {
 	return os.Rename(name+".tmp", name)
 }
 
-// relay gives the launcher the order in the file "order", whenever there is one.
+// relay forwards the request in the file "order" to the launcher, whenever that file appears.
 func relay(tell func(Event)) {
 	for n := uint64(1); ; time.Sleep(time.Millisecond) {
 		if b, err := os.ReadFile("order"); err == nil {
@@ -132,7 +132,7 @@ func fileExists(file string) bool {
 	return err == nil
 }
 
-// orphan launches a cluster, freezes a node, says who is there and waits to be killed.
+// doomedLauncher starts a cluster, pauses a node, prints the node states and waits to be killed.
 func doomedLauncher() error {
 	l, err := Start(context.Background(), Config{Nodes: 3, Data: os.Getenv("DMALLOC_TEST_DATA")})
 	if err != nil {
@@ -147,7 +147,8 @@ func doomedLauncher() error {
 	select {}
 }
 
-// play prepares a test in which the program plays several parts. What they leave is the test's failure.
+// setUpProcesses prepares a test that runs the test binary as other processes. It returns their TMPDIR, which tests check for
+// leftovers.
 func setUpProcesses(t *testing.T) (tmp string) {
 	t.Helper()
 	slow.Long(t)
@@ -157,7 +158,7 @@ func setUpProcesses(t *testing.T) (tmp string) {
 	return tmp
 }
 
-// start launches a cluster that the test's end closes.
+// start launches a cluster and closes it at the end of the test.
 func start(t *testing.T, c Config) *Launcher {
 	t.Helper()
 	l, err := Start(testContext(t), c)
@@ -178,14 +179,14 @@ func start(t *testing.T, c Config) *Launcher {
 	return l
 }
 
-// within bounds a test, generously.
+// testContext returns a context with a generous timeout.
 func testContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// eventually waits for what other processes do.
+// eventually polls until cond is true, and fails the test after a timeout.
 func eventually(t *testing.T, what string, cond func() bool) {
 	t.Helper()
 	ctx := testContext(t)
@@ -198,7 +199,7 @@ func eventually(t *testing.T, what string, cond func() bool) {
 	}
 }
 
-// running says whether a process exists and is no zombie.
+// running reports whether a process exists and is not a zombie.
 func running(pid int) bool {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -217,7 +218,7 @@ func pidsOf(l *Launcher) (pids []int) {
 	return pids
 }
 
-// left lists the temporary directories of clusters.
+// tempClusterDirs lists the temporary directories of clusters.
 func tempClusterDirs(t *testing.T, tmp string) []string {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(tmp, "dmalloc-*"))
@@ -227,7 +228,7 @@ func tempClusterDirs(t *testing.T, tmp string) []string {
 	return names
 }
 
-// refused checks an error's class and that it says each of the words.
+// wantError checks that err has the given code and contains each of the words.
 func wantError(t *testing.T, err error, code message.Code, words ...string) {
 	t.Helper()
 	if message.CodeOf(err) != code || err == nil {

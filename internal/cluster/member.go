@@ -15,60 +15,60 @@ import (
 	"dmalloc/message"
 )
 
-// What a node's process is doing.
+// The states of a node's process.
 const (
-	Starting = "starting" // its process runs and has yet to catch up
+	Starting = "starting" // running, but not caught up yet
 	Alive    = "alive"
 	Paused   = "paused"
 	Dead     = "dead"
 )
 
-// byForce is how a process ended that somebody killed, or the kernel for want of memory.
+// exitBySIGKILL is the exit status of a process that was killed, for example by a user or by the kernel's OOM killer.
 var exitBySIGKILL = "signal: " + syscall.SIGKILL.String()
 
-// reasonKilled is why a node is dead that a command has killed.
+// reasonKilled is the State.Reason of a node that a command has killed.
 const reasonKilled = "killed"
 
-// State is what the launcher knows of a node.
+// State is the launcher's view of a node.
 type State struct {
 	ID          message.NodeID `json:"id"`
 	State       string         `json:"state"`
 	Pid         int            `json:"pid"` // 0 for a dead node
 	Host        string         `json:"host"`
-	Address     string         `json:"address"` // the last known, also of a dead node
+	Address     string         `json:"address"` // the last known address, even if the node is dead
 	HTTP        string         `json:"http"`
-	Since       time.Time      `json:"since"`            // when it came into this state
+	Since       time.Time      `json:"since"`            // when it entered this state
 	Reason      string         `json:"reason,omitempty"` // why it is dead
 	Incarnation uint64         `json:"incarnation"`
 }
 
-// member is a node in the launcher's books. The launcher's mutex guards it, but for what never changes:
-// id, host and httpListen; listen does not change once the node has been started.
+// member is the launcher's record of a node. Launcher.mu guards it, except for id, host and httpListen, which never change, and
+// listen, which does not change once the node has been started.
 type member struct {
 	id                 message.NodeID
 	host               string
 	listen, httpListen string // as configured
-	dir                string // its own, on its host
+	dir                string // the node's directory on its host
 	state              string
-	run                uint64 // counts the starts: what a former process reports is told from it
+	run                uint64 // incremented at each start, so that reports about earlier processes can be ignored
 	pid                int
-	address, http      string // where it listens; of a dead node where it did
+	address, http      string // the actual addresses; for a dead node, the last ones
 	since              time.Time
 	reason             string        // why it is dead
-	failure            error         // what it reported before it ended
-	listening          bool          // this run has said where it listens
-	faultVersion       uint64        // of the faults that this run has taken in
-	restoreAt          time.Time     // when a dead or frozen one is to be revived or resumed; zero: never
-	killing            bool          // somebody is killing it
-	powerFailed        bool          // this run was told to end as in a power failure
-	selfStopping       bool          // it asked for its own end or pause, which comes when it has passed the answer on
-	restoreAfter       time.Duration // how long after that it is to be brought back; 0: not at all
+	failure            error         // the error that it reported before it exited
+	listening          bool          // this run has reported its addresses
+	faultVersion       uint64        // the latest version that this run has acknowledged
+	restoreAt          time.Time     // when to revive or resume it; zero: never
+	killing            bool          // a kill is in progress
+	powerFailed        bool          // this run was told to simulate a power failure
+	selfStopping       bool          // a kill or pause is waiting for the node to forward the reply (deferSelfStop)
+	restoreAfter       time.Duration // the delay from that kill or pause to restoreAt; 0: none
 	noticed            bool
 	restarts           restarts
-	waiters            int // how many wait for it, and will say what became of it
+	waiters            int // callers that wait for this node and will report its failure themselves
 }
 
-// begin makes the books ready for another run.
+// beginRun resets the record for a new process.
 func (m *member) beginRun() {
 	m.run++
 	m.state, m.since, m.reason = Starting, time.Now(), ""
@@ -96,7 +96,7 @@ func (l *Launcher) States() []State {
 	return states
 }
 
-// living counts the nodes that have a process and are not being killed. l.mu is held.
+// living counts the nodes that are neither dead nor being killed. l.mu is held.
 func (l *Launcher) living() int {
 	n := 0
 	for _, m := range l.nodes {
@@ -107,14 +107,14 @@ func (l *Launcher) living() int {
 	return n
 }
 
-// wake lets everybody look again who waits for a change. l.mu is held.
+// wake logs any state changes, and wakes all goroutines that wait on l.changed. l.mu is held.
 func (l *Launcher) wake() {
 	l.logStateChanges()
 	close(l.changed)
 	l.changed = make(chan struct{})
 }
 
-// await waits until cond, which is called with l.mu held, says that it is done.
+// await blocks until cond returns true or an error, ctx ends, or the launcher closes. cond is called with l.mu held.
 func (l *Launcher) await(ctx context.Context, cond func() (bool, error)) error {
 	for {
 		l.mu.Lock()
@@ -134,7 +134,7 @@ func (l *Launcher) await(ctx context.Context, cond func() (bool, error)) error {
 	}
 }
 
-// launch starts the process of a node whose books begin has made ready.
+// launch starts a node's process, after beginRun. If expectFiles is set, it fails unless the node's files exist.
 func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen string, expectFiles bool) error {
 	l.mu.Lock()
 	if m.killing {
@@ -160,11 +160,11 @@ func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen str
 	defer l.mu.Unlock()
 	defer l.wake()
 	if m.run != run || m.state == Dead {
-		return err // it has ended already
+		return err // the run has already ended
 	}
 	m.pid = r.Pid
 	if a != nil && (err != nil || m.killing) {
-		l.killLater(a, m) // also after an error: when ctx ended, it may have been started
+		l.killLater(a, m) // also after an error, because the process may have started although ctx ended
 	}
 	if err != nil {
 		m.failure = err
@@ -173,7 +173,8 @@ func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen str
 	return err
 }
 
-// port is where programs on a host find the launcher: it listens on loopback, so only on its own machine.
+// controlAddress returns the launcher's control address for a host. It is "" for other machines, because the launcher listens on
+// loopback.
 func (l *Launcher) controlAddress(host string) string {
 	if isLocal(host) {
 		return l.cfg.Control
@@ -181,7 +182,7 @@ func (l *Launcher) controlAddress(host string) string {
 	return ""
 }
 
-// event takes in what a warden reports of its own accord.
+// handleReport handles a host agent's report that is not a reply.
 func (l *Launcher) handleReport(a *agentConn, r agentReport) {
 	notice := ""
 	l.mu.Lock()
@@ -193,7 +194,7 @@ func (l *Launcher) handleReport(a *agentConn, r agentReport) {
 			case eventExited:
 				notice = l.handleExit(m, r)
 				if len(l.state.Settings.Topology) > 0 && !l.closing {
-					l.tasks.Go(l.sendPeers) // nothing is to be relayed through it
+					l.tasks.Go(l.sendPeers) // so that the other nodes stop relaying through it
 				}
 			}
 			l.wake()
@@ -205,7 +206,7 @@ func (l *Launcher) handleReport(a *agentConn, r agentReport) {
 	}
 }
 
-// heard takes in a line of a node. What is no event is not for us. l.mu is held.
+// handleNodeLine handles a line of a node's output, and ignores it if it is not an Event. l.mu is held.
 func (l *Launcher) handleNodeLine(a *agentConn, m *member, line string) {
 	var e Event
 	if json.Unmarshal([]byte(line), &e) != nil {
@@ -222,24 +223,25 @@ func (l *Launcher) handleNodeLine(a *agentConn, m *member, line string) {
 		m.faultVersion = e.Turn
 	case Failed:
 		m.failure = e.Err()
-		l.killLater(a, m) // nobody may wait for a node that has failed and stays
+		l.killLater(a, m) // make sure that it exits, because callers wait for that
 	case Ordered:
 		if run := m.run; e.Order != nil && !l.closing {
-			l.tasks.Go(func() { l.handlePipeRequest(a, m.id, run, e.Order) }) // ends when the answer is in the queue, or with the warden
+			l.tasks.Go(func() { l.handlePipeRequest(a, m.id, run, e.Order) }) // ends when the reply is queued, or with the host agent
 		}
 	}
 }
 
-// killLater has a node's process killed without waiting for that. l.mu is held.
+// killLater kills a node's process asynchronously. l.mu is held.
 func (l *Launcher) killLater(a *agentConn, m *member) {
 	req := agentRequest{Do: opSignal, Node: m.id, Run: m.run, Signal: "KILL"}
 	if !l.closing {
-		l.tasks.Go(func() { a.send(req) }) // ends when the order is in the queue, or with the warden
+		l.tasks.Go(func() { a.send(req) }) // ends when the request is queued, or with the host agent
 	}
 }
 
-// reachable puts the host's name or address in the place of one that only means "all". l.mu is held. With certificates it is
-// the name by which the host was given, for that is what its certificate is made out to.
+// reachableAddress converts the address that a node reports into one that others can dial, by replacing a wildcard with the
+// host's name or address. With certificates it uses the configured name, because the certificate is issued for that name. l.mu is
+// held.
 func (l *Launcher) reachableAddress(host, listen, address string) string {
 	h, port, err := net.SplitHostPort(address)
 	if own, _, bad := net.SplitHostPort(listen); err == nil && bad == nil && l.cfg.Certs != "" {
@@ -252,7 +254,7 @@ func (l *Launcher) reachableAddress(host, listen, address string) string {
 	return address
 }
 
-// calls is the name or address by which other hosts reach one. l.mu is held.
+// hostAddress returns the name or address by which other hosts reach a host. l.mu is held.
 func (l *Launcher) hostAddress(host string) string {
 	if advertised := l.hostAddresses[host]; advertised != "" {
 		return advertised
@@ -260,7 +262,7 @@ func (l *Launcher) hostAddress(host string) string {
 	return or(l.advertised, bareHost(host))
 }
 
-// exited takes in the end of a process and gives what to say of it if nobody expected it. l.mu is held.
+// handleExit records that a node's process has exited. It returns a notice for the user if the exit was unexpected. l.mu is held.
 func (l *Launcher) handleExit(m *member, r agentReport) string {
 	reason := r.Text
 	switch {
@@ -268,7 +270,7 @@ func (l *Launcher) handleExit(m *member, r agentReport) string {
 		reason = m.failure.Error()
 	case m.killing:
 		reason = reasonKilled
-	case r.Last != "" && r.Text != exitBySIGKILL: // such an end comes without a word
+	case r.Last != "" && r.Text != exitBySIGKILL: // the last output does not explain a SIGKILL
 		reason += "; last output: " + r.Last
 	}
 	expected, pid := m.killing || m.waiters > 0 || l.closing, m.pid
@@ -279,7 +281,7 @@ func (l *Launcher) handleExit(m *member, r agentReport) string {
 	return fmt.Sprintf("node %s (process %d) died: %s", m.id, pid, reason)
 }
 
-// lost takes in that a warden is gone, and its nodes with it.
+// handleAgentExit records that a host agent has exited, and marks its nodes as dead.
 func (l *Launcher) handleAgentExit(a *agentConn) {
 	l.mu.Lock()
 	notice := ""
@@ -304,7 +306,7 @@ func (l *Launcher) handleAgentExit(a *agentConn) {
 	}
 }
 
-// sendPeers tells every node where all of them are, and what is wrong with it on purpose.
+// sendPeers sends every node the addresses of all nodes, and the injected faults that affect it.
 func (l *Launcher) sendPeers() {
 	l.peersMu.Lock()
 	defer l.peersMu.Unlock()
@@ -322,9 +324,9 @@ func (l *Launcher) sendPeers() {
 		}
 	}
 	p.Turn = l.faultVersion
-	healthy := string(message.JSON(p)) // the same for all but the nodes that a fault troubles
+	healthy := string(message.JSON(p)) // shared by all nodes that no fault affects
 	for _, m := range l.nodes {
-		if a := l.agents[m.host]; a != nil { // the mapd of a dead node goes on
+		if a := l.agents[m.host]; a != nil { // dead nodes too, because their mapd keeps running
 			line := healthy
 			if v := l.faults.For(m.id, l.idLimit()); !v.Healthy() {
 				p.Faults = &v
@@ -342,8 +344,7 @@ func (l *Launcher) sendPeers() {
 	}
 }
 
-// OnPeers has f told where the nodes are, now and after each change. It must not wait, and replaces an
-// earlier one.
+// OnPeers calls f with the nodes' addresses, now and after each change. f must not block. It replaces any earlier callback.
 func (l *Launcher) OnPeers(f func([]message.Node)) {
 	l.peersMu.Lock()
 	l.onPeers = f
@@ -360,7 +361,7 @@ func cannotListen(id message.NodeID, address string, err error) error {
 	return message.Errorf(message.InvalidArgument, "node %s cannot listen on %s: %v", id, address, err)
 }
 
-// member finds a node for a command. l.mu is held.
+// member returns the node with the given ID, or an error for the user. l.mu is held.
 func (l *Launcher) member(id message.NodeID) (*member, error) {
 	if m := l.find(id); m != nil {
 		return m, nil
@@ -374,7 +375,7 @@ func (l *Launcher) member(id message.NodeID) (*member, error) {
 	return nil, message.Errorf(message.NoSuchNode, "node %s does not exist or was not started by this launcher, which manages nodes %s", id, l.describeIDs())
 }
 
-// find is nil if there is no such node. l.mu is held.
+// find returns the node with the given ID, or nil. l.mu is held.
 func (l *Launcher) find(id message.NodeID) *member {
 	for _, m := range l.nodes {
 		if m.id == id {
@@ -384,7 +385,7 @@ func (l *Launcher) find(id message.NodeID) *member {
 	return nil
 }
 
-// span is one more than the greatest id. l.mu is held.
+// idLimit returns the highest node ID plus one. l.mu is held.
 func (l *Launcher) idLimit() int {
 	if len(l.nodes) == 0 { // all have been removed, and only standalone nodes remain in the cluster
 		return int(slices.Max(l.state.Gone)) + 1
@@ -392,7 +393,7 @@ func (l *Launcher) idLimit() int {
 	return int(l.nodes[len(l.nodes)-1].id) + 1
 }
 
-// listed names the nodes for a person: 0 to 4, or 0 to 6 without 3. l.mu is held.
+// describeIDs formats the node IDs for a message, as in "0 to 4" or "0 to 6 except 3". l.mu is held.
 func (l *Launcher) describeIDs() string {
 	text := fmt.Sprintf("%s to %d", l.nodes[0].id, l.idLimit()-1)
 	var missing []string
@@ -407,7 +408,7 @@ func (l *Launcher) describeIDs() string {
 	return text
 }
 
-// forgetLoss strikes a node from the list of those whose new incarnation the directory may not know.
+// forgetLoss removes a node from k.Lost.
 func (k *clusterState) forgetLoss(id message.NodeID) {
 	k.Lost = slices.DeleteFunc(k.Lost, func(n message.NodeID) bool { return n == id })
 }

@@ -15,7 +15,7 @@ import (
 	"dmalloc/message"
 )
 
-// history says how a cluster came to its nodes, where that is not as it was made.
+// history describes, for an error message, how many nodes were added and removed since creation. It returns "" if none were.
 func (k *clusterState) history() string {
 	present, left := len(k.ids())-(k.Settings.Nodes-k.removedFounders()), len(k.Gone)
 	if present == 0 && left == 0 {
@@ -31,7 +31,7 @@ func (k *clusterState) history() string {
 	return text + ")"
 }
 
-// goneFirst counts the nodes of the beginning that have left.
+// removedFounders counts the original nodes that have been removed.
 func (k *clusterState) removedFounders() int {
 	n := 0
 	for _, id := range k.Gone {
@@ -42,7 +42,7 @@ func (k *clusterState) removedFounders() int {
 	return n
 }
 
-// registry is the directory's side, or the error that there is none.
+// registry returns the directory's membership interface, or an error if it is not available yet.
 func (l *Launcher) registry() (Registry, error) {
 	if l.cfg.Registry != nil {
 		if r := l.cfg.Registry(); r != nil {
@@ -52,9 +52,9 @@ func (l *Launcher) registry() (Registry, error) {
 	return nil, message.Errorf(message.Unavailable, "cannot add or remove nodes while the cluster is starting; try again")
 }
 
-// AddNode admits another node and starts it, on a host that has room where none is named. It returns when the
-// node takes part; the companies that it is given move to it afterwards. An admission whose outcome was not
-// known is repeated under its key, so that no id is lost (CLUSTER10).
+// AddNode registers a new node in the directory and starts it. If host is empty, it chooses one with a free slot. It returns once
+// the node has joined; the companies assigned to the node move there afterward. An earlier admission with an unknown outcome is
+// retried with the same key, so that no node ID is wasted (CLUSTER10).
 func (l *Launcher) AddNode(ctx context.Context, host string, progress func(string)) (client.Node, error) {
 	if progress == nil {
 		progress = func(string) {}
@@ -90,8 +90,7 @@ func (l *Launcher) AddNode(ctx context.Context, host string, progress func(strin
 	return client.Node{ID: id, State: m.state, Pid: m.pid, Address: m.address, HTTP: m.http, Host: m.host}, nil
 }
 
-// wanted is the admission to ask for: one that was begun before, or a new one, which is kept before anybody
-// is asked.
+// prepareAdmission returns the admission to request: an unfinished earlier one, or else a new one, which it saves first.
 func (l *Launcher) prepareAdmission(host string) (addedNode, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -126,7 +125,7 @@ func (l *Launcher) prepareAdmission(host string) (addedNode, error) {
 	return a, l.save()
 }
 
-// certified refuses a node on this machine that would have no certificate, before it is given an id.
+// checkCertificate returns an error if a new node on this machine would have no certificate. It runs before an ID is assigned.
 func (l *Launcher) checkCertificate(ctx context.Context, directory Registry, a addedNode) error {
 	if l.cfg.Certs == "" || !isLocal(a.Host) {
 		return nil
@@ -147,12 +146,12 @@ func (l *Launcher) checkCertificate(ctx context.Context, directory Registry, a a
 	return nil
 }
 
-// room is the host for another node: the first of the hostfile with a free slot, then the first whose max_slots
-// allow more. A host that is named needs no free slot, for who names it knows; max_slots bind it all the same.
-// l.mu is held.
+// chooseHost returns the host for a new node. If host is empty, that is the first one in the hostfile with a free slot, or else
+// the first that is below its max_slots. A host that the user names needs no free slot, but max_slots still applies. l.mu is
+// held.
 func (l *Launcher) chooseHost(host string) (string, error) {
 	used := map[string]int{}
-	names := map[string]string{} // by which nodes are on a machine: there is one warden for each name
+	names := map[string]string{} // the name in use for each machine; a second name would start a second host agent
 	for _, m := range l.nodes {
 		used[machineKey(m.host)]++
 		names[machineKey(m.host)] = m.host
@@ -184,7 +183,7 @@ func (l *Launcher) chooseHost(host string) (string, error) {
 	return "", message.Errorf(message.InvalidArgument, "all slots in the hostfile are in use; add slots, or choose a host with `node add HOST`")
 }
 
-// enter puts an admitted node into the books.
+// recordAdmission adds an admitted node to the launcher's state, and saves it.
 func (l *Launcher) recordAdmission(id message.NodeID, a addedNode) (*member, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -209,7 +208,7 @@ func (l *Launcher) recordAdmission(id message.NodeID, a addedNode) (*member, err
 	return m, l.save()
 }
 
-// bringUp starts a new node and waits until it takes part.
+// bringUp starts a new node and waits until it has joined.
 func (l *Launcher) bringUp(ctx context.Context, m *member, progress func(string)) error {
 	l.agentStartMu.Lock()
 	_, err := l.ensureAgent(ctx, m.host)
@@ -239,7 +238,7 @@ func (l *Launcher) bringUp(ctx context.Context, m *member, progress func(string)
 		return err
 	}
 	if err := l.checkConnectivity(ctx, m.host); err != nil {
-		_ = l.Kill(context.WithoutCancel(ctx), m.id) // that it cannot join is said already
+		_ = l.Kill(context.WithoutCancel(ctx), m.id) // err already explains why it cannot join
 		return err
 	}
 	l.sendPeers()
@@ -256,19 +255,19 @@ func (l *Launcher) bringUp(ctx context.Context, m *member, progress func(string)
 }
 
 const (
-	drainPollInterval = 100 * time.Millisecond // between looks at a node that leaves
+	drainPollInterval = 100 * time.Millisecond // between directory polls during a removal
 	directoryTimeout  = 2 * time.Second        // for the directory to answer
-	removeWait        = time.Second            // for a removal that was only asked about
+	removeWait        = time.Second            // the longest that one Remove call waits for progress
 )
 
-// removal is a node on its way out. The launcher's mutex guards it.
+// removal tracks a node that is being removed. Launcher.mu guards it.
 type removal struct {
 	state message.Removal
-	err   error // it cannot go on
+	err   error // set if the removal has failed
 }
 
-// RemoveNode drains a node and lets it go: its companies and registers move to the others, then its process
-// ends and its files are deleted. When ctx ends first, the draining goes on.
+// RemoveNode drains a node and removes it: its companies and registers move to other nodes, and then its process is stopped and
+// its files are deleted. If ctx ends first, the removal continues in the background.
 func (l *Launcher) RemoveNode(ctx context.Context, id message.NodeID, progress func(string)) (message.Removal, error) {
 	if err := l.beginRemoval(ctx, id); err != nil {
 		return message.Removal{}, err
@@ -284,8 +283,8 @@ func (l *Launcher) RemoveNode(ctx context.Context, id message.NodeID, progress f
 	}
 }
 
-// Remove begins to drain a node, or goes on waiting for that, and says how far it is: at once if that has changed,
-// and after a second.
+// Remove is the polling form of RemoveNode. It starts the removal, unless again is set and the removal is already known. It
+// returns the progress as soon as that changes, or after a second.
 func (l *Launcher) Remove(ctx context.Context, id message.NodeID, again bool) (message.Removal, error) {
 	l.mu.Lock()
 	known := l.leaving[id] != nil
@@ -298,7 +297,7 @@ func (l *Launcher) Remove(ctx context.Context, id message.NodeID, again bool) (m
 	return l.awaitRemovalProgress(ctx, id)
 }
 
-// removing waits for a change, but no longer than removeWait.
+// awaitRemovalProgress waits up to removeWait for a removal's state to change, and returns the state.
 func (l *Launcher) awaitRemovalProgress(ctx context.Context, id message.NodeID) (message.Removal, error) {
 	short, cancel := context.WithTimeout(ctx, removeWait)
 	defer cancel()
@@ -323,8 +322,8 @@ func (l *Launcher) awaitRemovalProgress(ctx context.Context, id message.NodeID) 
 	return r.state, nil
 }
 
-// dismiss tells the directory that a node is to leave, and begins to watch over that. A repetition finds what
-// was begun.
+// beginRemoval marks a node as leaving in the directory, and starts to monitor its removal. It does nothing if the removal is
+// already in progress.
 func (l *Launcher) beginRemoval(ctx context.Context, id message.NodeID) error {
 	directory, err := l.registry()
 	if err != nil {
@@ -375,7 +374,7 @@ func (l *Launcher) running(ctx context.Context, d *message.Directory) func(messa
 	return func(id message.NodeID) bool { return runs[id] }
 }
 
-// drainNode begins to watch over a node that leaves, unless somebody does.
+// drainNode starts the goroutine that monitors a node's removal, unless one is already running.
 func (l *Launcher) drainNode(id message.NodeID, d *message.Directory) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -399,18 +398,18 @@ func (l *Launcher) drainNode(id message.NodeID, d *message.Directory) error {
 	return l.save()
 }
 
-// drainOn resumes the node removals that were in progress when the cluster was stopped, and starts polling the directory.
+// resumeRemovals resumes the node removals that were in progress when the cluster was stopped, and starts polling the directory.
 func (l *Launcher) resumeRemovals() {
 	l.mu.Lock()
 	ids := slices.Clone(l.state.Leaving)
 	l.mu.Unlock()
 	for _, id := range ids {
-		_ = l.drainNode(id, nil) // it can only fail to keep what is kept
+		_ = l.drainNode(id, nil) // at worst it fails to save state that is already saved
 	}
 	l.tasks.Go(l.follow)
 }
 
-// drain watches a node that leaves until it holds nothing, and then lets it go.
+// drain polls the directory until a leaving node holds no data, and then finishes the removal.
 func (l *Launcher) drain(id message.NodeID, r *removal) {
 	for {
 		gone, text, left := l.pollRemoval(id)
@@ -442,7 +441,8 @@ func (l *Launcher) drain(id message.NodeID, r *removal) {
 	}
 }
 
-// lookAt asks the directory how far a node that leaves has come, and declares it gone when it holds nothing.
+// pollRemoval reads a removal's progress from the directory. Once the node holds no data, it asks the directory to mark the node
+// as gone.
 func (l *Launcher) pollRemoval(id message.NodeID) (gone bool, text string, left int) {
 	directory, err := l.registry()
 	if err != nil {
@@ -467,14 +467,14 @@ func (l *Launcher) pollRemoval(id message.NodeID) (gone bool, text string, left 
 	return false, r.Text, r.Left
 }
 
-// letGo ends the process of a node that has left, and deletes its files. That it is gone is kept first: a
-// launcher that dies in between must not start it again.
+// finishRemoval stops the process of a removed node and deletes its files. It saves the removal first, so that the node is not
+// started again if the launcher dies in between.
 func (l *Launcher) finishRemoval(id message.NodeID) error {
 	l.mu.Lock()
 	m := l.find(id)
 	if m == nil {
 		l.mu.Unlock()
-		return nil // somebody else started it
+		return nil // not started by this launcher
 	}
 	m.killing = true
 	l.mu.Unlock()
@@ -499,7 +499,7 @@ func (l *Launcher) finishRemoval(id message.NodeID) error {
 	return nil
 }
 
-// leave strikes a node from the books for good.
+// markGone records that a node has been removed permanently.
 func (k *clusterState) markGone(id message.NodeID) {
 	k.forgetLoss(id)
 	k.Added = slices.DeleteFunc(k.Added, func(a addedNode) bool { return a.ID == id })

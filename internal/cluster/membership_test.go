@@ -15,11 +15,11 @@ import (
 	"dmalloc/message"
 )
 
-// roll is a directory that keeps who is there. Nodes that leave hold what they hold until drained is called.
+// fakeRegistry is an in-memory directory that tracks membership. A leaving node keeps its replicas until drain is called.
 type fakeRegistry struct {
 	mu        sync.Mutex
 	d         *message.Directory
-	dropReply bool // the next admission is done, but its answer is lost
+	dropReply bool // the next admission succeeds, but its reply is lost
 	asked     int
 }
 
@@ -77,7 +77,7 @@ func (r *fakeRegistry) Raise(context.Context) (int, error) {
 	return r.d.Format(), nil
 }
 
-// drained takes everything from a node.
+// drain removes all replicas from a node.
 func (r *fakeRegistry) drain(id message.NodeID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -88,7 +88,7 @@ func (r *fakeRegistry) drain(id message.NodeID) {
 	r.d.Registers.Members = slices.DeleteFunc(r.d.Registers.Members, func(m message.Member) bool { return m.Node == id })
 }
 
-// growing starts a cluster whose directory is a roll.
+// startWithRegistry starts a cluster whose directory is *r, and creates *r if it is nil.
 func startWithRegistry(t *testing.T, c Config, r **fakeRegistry) *Launcher {
 	t.Helper()
 	c.Registry = func() Registry {
@@ -139,7 +139,7 @@ func TestAddAndRemoveNodes(t *testing.T) {
 	_, err = l.AddNode(ctx, "alpha.example", nil)
 	wantError(t, err, message.InvalidArgument, "alpha.example", "loopback")
 
-	// Node 1 goes; nobody need wait for that.
+	// The removal of node 1 continues after the caller stops waiting.
 	short, cancel := context.WithCancel(ctx)
 	_, err = l.RemoveNode(short, 1, func(text string) {
 		if !strings.Contains(text, "node 1 still owns") {
@@ -167,7 +167,7 @@ func TestAddAndRemoveNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// Everybody is there again who was there.
+	// The membership survives a restart.
 	_, err = Start(ctx, Config{Nodes: 2, Data: data})
 	wantError(t, err, message.InvalidArgument, "3 nodes", "created with 2, 2 added, 1 removed", "-n 3")
 	l = startWithRegistry(t, Config{Nodes: 3, Data: data}, &r)
@@ -187,7 +187,7 @@ func TestAddAndRemoveNodes(t *testing.T) {
 	}
 }
 
-// A node that leaves goes on leaving after the launcher has ended, wherever it stood.
+// A removal in progress resumes when the launcher is restarted.
 func TestRemovalResumesAfterRestart(t *testing.T) {
 	setUpProcesses(t)
 	data := t.TempDir()

@@ -19,48 +19,49 @@ import (
 )
 
 const (
-	monkeyDefaultInterval = 30 * time.Second       // between the beginnings of faults, where nothing is said
-	monkeyScriptLines     = 400                    // of its script that are kept
-	monkeyPollInterval    = 500 * time.Millisecond // between two looks at the cluster during a fault
-	monkeyRecoveryTimeout = 30 * time.Second       // at most, until the cluster is itself again after a fault
-	monkeyVerifyEvery     = 5                      // faults between two comparisons of the owners
-	monkeyYieldTimeout    = 10 * time.Second       // at most, for a user who wants to break something
-	monkeyCleanupTimeout  = time.Minute            // for healing and comparing in the end
+	monkeyDefaultInterval = 30 * time.Second       // from the start of one fault to the next
+	monkeyScriptLines     = 400                    // lines kept of the replay script
+	monkeyPollInterval    = 500 * time.Millisecond // between status checks during a fault
+	monkeyRecoveryTimeout = 30 * time.Second       // for the cluster to recover after a fault
+	monkeyVerifyEvery     = 5                      // faults between two comparisons of the replicas
+	monkeyYieldTimeout    = 10 * time.Second       // the longest that a user's fault waits for the monkey
+	monkeyCleanupTimeout  = time.Minute            // for healing a fault, and for the final comparison
 	forever               = 100 * 365 * 24 * time.Hour
 )
 
-// Witness is what a monkey asks of the cluster. client.Heap has it.
+// Witness lets the monkey observe the cluster. client.Heap implements it.
 type Witness interface {
 	Status(ctx context.Context) (health.Report, error)
 	Elections(ctx context.Context) ([]message.Tenure, error)
 	Verify(ctx context.Context, company message.CompanyID, all bool) ([]client.Verified, error)
 }
 
-// Pranks plans the faults of a monkey. The same round of the same seed has the same ones. An error says what was asked for and
-// cannot be.
+// Pranks plans one round of the monkey's faults. The same seed and round give the same faults. It returns an error if the request
+// cannot be satisfied.
 type Pranks func(q message.MonkeyRequest, round int, r health.Report) ([]Prank, error)
 
-// monkey breaks nodes and links while people work, one at a time, and heals each before the next. One goroutine does it all.
+// monkey is the chaos monkey. It injects node and link faults into a cluster that is in use, one at a time, and heals each before
+// the next. It runs on a single goroutine.
 type monkey struct {
 	l       *Launcher
 	witness Witness
 	request message.MonkeyRequest
 	stop    context.CancelFunc
-	done    chan struct{} // closed when it has healed and judged
+	done    chan struct{} // closed after the final healing and comparison
 	began   time.Time
 	last    time.Time                    // when the last fault was due
 	written time.Time                    // when the last fault of the script began
-	terms   map[message.CompanyID]uint64 // whose elections are counted
+	terms   map[message.CompanyID]uint64 // the latest term whose election has been counted
 
-	faultLock    chan struct{} // has room for one: who breaks something, the monkey or a user
-	waitingUsers atomic.Int32  // users who wait for their turn
-	userArrived  chan struct{} // there is one more; has room for one
+	faultLock    chan struct{} // capacity 1; held by the monkey or by a user who injects a fault
+	waitingUsers atomic.Int32  // users waiting for faultLock
+	userArrived  chan struct{} // capacity 1; signaled when waitingUsers increases
 
-	mu     sync.Mutex // guards is
+	mu     sync.Mutex // guards status
 	status message.Monkey
 }
 
-// Monkey starts or stops the monkey, and says what it did.
+// Monkey starts, stops or queries the monkey, and returns its status.
 func (l *Launcher) Monkey(ctx context.Context, q message.MonkeyRequest) (message.Monkey, error) {
 	l.mu.Lock()
 	k := l.monkey
@@ -110,7 +111,7 @@ func (l *Launcher) startMonkey(ctx context.Context, q message.MonkeyRequest) (me
 		return none, message.Errorf(message.InvalidArgument, "invalid monkey target %s: expected %s or %s", message.Quote(q.At), message.MonkeyLeaders, message.MonkeyBackups)
 	}
 	if q.Seed == 0 {
-		q.Seed = 1 + rand.Uint64N(1<<32) // short enough to be typed again
+		q.Seed = 1 + rand.Uint64N(1<<32) // short enough to retype
 	}
 	r, err := witness.Status(ctx)
 	if err != nil {
@@ -135,7 +136,7 @@ func (l *Launcher) startMonkey(ctx context.Context, q message.MonkeyRequest) (me
 	}
 	if err == nil {
 		l.monkey = k
-		l.tasks.Go(func() { // ends with stop, its time, or the launcher
+		l.tasks.Go(func() { // ends with stop, the time limit, or the launcher
 			defer stop()
 			k.run(life, first)
 		})
@@ -148,8 +149,8 @@ func (l *Launcher) startMonkey(ctx context.Context, q message.MonkeyRequest) (me
 	return k.report(), nil
 }
 
-// giveWay has the monkey heal what it broke, and break nothing until the function that is returned was called: a user is about to
-// break something, and both together could take a majority. It waits for that, but not for ever.
+// preemptMonkey makes the monkey heal its current fault, and keeps it from injecting another until done is called. It precedes a
+// user's fault, because the two together could cost a company its majority. It waits for at most monkeyYieldTimeout.
 func (l *Launcher) preemptMonkey(ctx context.Context) (done func()) {
 	l.mu.Lock()
 	k := l.monkey
@@ -170,7 +171,7 @@ func (l *Launcher) preemptMonkey(ctx context.Context) (done func()) {
 	}
 }
 
-// tell is what the monkey did until now.
+// report returns a copy of the monkey's status.
 func (k *monkey) report() message.Monkey {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -183,7 +184,7 @@ func (k *monkey) report() message.Monkey {
 	return status
 }
 
-// summary is all of it in a line.
+// summary formats the monkey's status as one line.
 func summary(status message.Monkey) string {
 	took := time.Duration(status.TookMS) * time.Millisecond
 	text := fmt.Sprintf("%s in %s, %s", plural(status.Faults, "fault"), formatDuration(took), plural(status.Elections, "election"))
@@ -211,7 +212,7 @@ func plural(n int, what string) string {
 	return strconv.Itoa(n) + " " + what
 }
 
-// round is a duration without what nobody reads: 7m, 1m30s, 4.2s.
+// formatDuration rounds a duration for display: 7m, 1m30s, 4.2s.
 func formatDuration(d time.Duration) string {
 	if d < 10*time.Second {
 		return d.Round(100 * time.Millisecond).String()
@@ -223,7 +224,7 @@ func formatDuration(d time.Duration) string {
 	return text
 }
 
-// note changes what the monkey tells of itself.
+// update modifies the monkey's status under its lock.
 func (k *monkey) update(change func(*message.Monkey)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -234,7 +235,7 @@ func (k *monkey) setActivity(what string) {
 	k.update(func(status *message.Monkey) { status.Now = what })
 }
 
-// run plays until ctx ends, and then judges.
+// run injects faults until ctx ends, and then compares the replicas.
 func (k *monkey) run(ctx context.Context, pranks []Prank) {
 	defer close(k.done)
 	k.announce(fmt.Sprintf("the monkey started with seed %d", k.request.Seed))
@@ -270,7 +271,7 @@ func (k *monkey) run(ctx context.Context, pranks []Prank) {
 	k.finish()
 }
 
-// finish judges when all is healed. The launcher may be about to end.
+// finish compares the replicas after the last fault is healed, and marks the monkey as stopped. The launcher may be closing.
 func (k *monkey) finish() {
 	ctx, cancel := context.WithTimeout(k.l.stopping, monkeyCleanupTimeout)
 	defer cancel()
@@ -283,7 +284,7 @@ func (k *monkey) finish() {
 	k.announce("the monkey stopped: " + k.report().Text)
 }
 
-// announce tells those who watch the cluster.
+// announce adds a line to the launcher's event log.
 func (k *monkey) announce(text string) {
 	k.l.mu.Lock()
 	defer k.l.mu.Unlock()
@@ -291,7 +292,7 @@ func (k *monkey) announce(text string) {
 	k.l.wake()
 }
 
-// idle waits, and is false when ctx ended.
+// sleep waits for d, and returns false if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(max(0, d))
 	defer t.Stop()
@@ -303,7 +304,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// play does one prank, if that costs no majority now, and ends it.
+// runFault injects one fault, holds it and heals it. It skips the fault if that would cost a company its majority.
 func (k *monkey) runFault(ctx context.Context, p Prank) {
 	k.setActivity("waiting for all nodes to catch up")
 	r, states, ok := k.awaitCaughtUp(ctx, true)
@@ -311,7 +312,7 @@ func (k *monkey) runFault(ctx context.Context, p Prank) {
 		return
 	}
 	words, victim, ok := p.choose(r, k.l.Directory().Links())
-	if !ok || !slices.Equal(states, k.l.fingerprint()) { // somebody was faster
+	if !ok || !slices.Equal(states, k.l.fingerprint()) { // no safe target, or the cluster has changed since the status check
 		k.update(func(status *message.Monkey) { status.Passed++ })
 		return
 	}
@@ -322,7 +323,7 @@ func (k *monkey) runFault(ctx context.Context, p Prank) {
 	}
 	k.setActivity(words)
 	k.hold(ctx, p.Lasts)
-	heal, cancel := context.WithTimeout(k.l.stopping, monkeyCleanupTimeout) // also where it was told to stop
+	heal, cancel := context.WithTimeout(k.l.stopping, monkeyCleanupTimeout) // heal even if the monkey was told to stop
 	defer cancel()
 	end(heal)
 	k.setActivity("waiting for the cluster to recover")
@@ -331,8 +332,9 @@ func (k *monkey) runFault(ctx context.Context, p Prank) {
 	done()
 }
 
-// calm waits until no owner is behind, for a time at most: then others can do without one more node. Before a fault begins, a
-// user who wants to break something goes first.
+// awaitCaughtUp waits up to monkeyRecoveryTimeout until every company has a leader and no replica is catching up, so that the
+// cluster can tolerate losing a node. If yieldToUsers is set, it gives up when a user is waiting to inject a fault. states is the
+// launcher's fingerprint from just before r was taken.
 func (k *monkey) awaitCaughtUp(ctx context.Context, yieldToUsers bool) (r health.Report, states []string, ok bool) {
 	for deadline := time.Now().Add(monkeyRecoveryTimeout); ; {
 		states = k.l.fingerprint()
@@ -351,7 +353,7 @@ func (k *monkey) awaitCaughtUp(ctx context.Context, yieldToUsers bool) (r health
 	}
 }
 
-// processes are the states of all processes: while they stay, what was seen of the cluster is still so.
+// fingerprint summarizes the state of all processes and faults. While it is unchanged, an earlier health report still applies.
 func (l *Launcher) fingerprint() (all []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -361,8 +363,8 @@ func (l *Launcher) fingerprint() (all []string) {
 	return append(all, fmt.Sprint(l.faultVersion))
 }
 
-// hold waits until a fault has lasted long enough, or a user wants to break something, or too many nodes have died by
-// themselves.
+// hold waits until a fault has lasted for its duration, a user wants to inject a fault, or more nodes are down than the cluster
+// tolerates.
 func (k *monkey) hold(ctx context.Context, duration time.Duration) {
 	for end := time.Now().Add(duration); ; {
 		left := time.Until(end)
@@ -372,7 +374,7 @@ func (k *monkey) hold(ctx context.Context, duration time.Duration) {
 		look := time.NewTimer(min(left, monkeyPollInterval))
 		select {
 		case <-look.C:
-		case <-k.userArrived: // perhaps by a user whose turn is over
+		case <-k.userArrived: // possibly stale, so check waitingUsers again
 			look.Stop()
 			continue
 		case <-ctx.Done():
@@ -386,7 +388,8 @@ func (k *monkey) hold(ctx context.Context, duration time.Duration) {
 	}
 }
 
-// begin begins a fault and returns what ends it. Should the monkey not come to that, the launcher ends it a little later.
+// inject starts a fault and returns a function that heals it. As a fallback, the launcher ends the fault shortly after its
+// planned duration.
 func (k *monkey) inject(ctx context.Context, p Prank, words string, victim message.NodeID) (end func(context.Context), err error) {
 	const grace = 10 * time.Second
 	l, begins := k.l, time.Now()
@@ -405,9 +408,9 @@ func (k *monkey) inject(ctx context.Context, p Prank, words string, victim messa
 			return nil, err
 		}
 		k.record(p, words, begins)
-		return func(ctx context.Context) { _, _ = l.Heal(ctx, strconv.FormatUint(f.ID, 10)) }, nil // it may have ended
+		return func(ctx context.Context) { _, _ = l.Heal(ctx, strconv.FormatUint(f.ID, 10)) }, nil // it may already have ended
 	}
-	_ = l.Return(ctx, victim, p.Lasts+grace) // a user may have been faster
+	_ = l.Return(ctx, victim, p.Lasts+grace) // a user may already have brought it back
 	run := l.runOf(victim)
 	k.record(p, words, begins)
 	return func(ctx context.Context) {
@@ -425,7 +428,7 @@ func (k *monkey) inject(ctx context.Context, p Prank, words string, victim messa
 	}, nil
 }
 
-// runOf counts the starts of a node.
+// runOf returns the number of a node's current run, or 0 if there is no such node.
 func (l *Launcher) runOf(id message.NodeID) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -435,7 +438,7 @@ func (l *Launcher) runOf(id message.NodeID) uint64 {
 	return 0
 }
 
-// write puts a fault into the script, as a user would type it.
+// record appends a fault to the replay script, as a shell command.
 func (k *monkey) record(p Prank, words string, at time.Time) {
 	line := fmt.Sprintf("%s --for %s", words, p.Lasts.Round(time.Millisecond))
 	k.update(func(status *message.Monkey) {
@@ -454,7 +457,7 @@ func (k *monkey) record(p Prank, words string, at time.Time) {
 	k.announce("the monkey ran: " + line)
 }
 
-// count counts the elections since it began.
+// countElections updates the statistics on elections since the monkey started.
 func (k *monkey) countElections(ctx context.Context) {
 	all, err := k.witness.Elections(ctx)
 	if err != nil {
@@ -472,7 +475,8 @@ func (k *monkey) countElections(ctx context.Context) {
 	})
 }
 
-// verify compares the owners. In the end it waits until none is missing.
+// verify compares the replicas of all companies, and stops the monkey if they differ. If wait is set, it retries until no replica
+// is missing.
 func (k *monkey) verify(ctx context.Context, wait bool) {
 	for {
 		all, err := k.witness.Verify(ctx, 0, true)

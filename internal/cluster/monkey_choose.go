@@ -11,24 +11,24 @@ import (
 	"dmalloc/message"
 )
 
-// Prank is a fault that a monkey plans. Whom it hits is decided when it comes.
+// Prank is a fault that the monkey plans to inject. Its target node is chosen at injection time.
 type Prank struct {
-	After   time.Duration // the beginning of the one before
+	After   time.Duration // the delay from the start of the previous fault
 	Lasts   time.Duration
 	Kind    string            // kill, pause, partition, oneway, slow, drop, disk-slow
 	At      string            // message.MonkeyLeaders or MonkeyBackups; empty: any node
-	Company message.CompanyID // whose leader or backup is hit, if that can be
-	Pick    int               // decides among equals
-	All     bool              // oneway: all others do not hear the node, not just one
-	Amount  string            // of slow, drop and disk-slow: 50ms, 10%
+	Company message.CompanyID // the company whose leader or follower is targeted, if possible
+	Pick    int               // selects among equivalent targets
+	All     bool              // oneway: drop the node's messages to all other nodes, not just to one
+	Amount  string            // for slow, drop and disk-slow, such as 50ms or 10%
 }
 
-// out says whether a prank takes a node out of its companies.
+// removesNode reports whether the fault makes its target unavailable to its companies.
 func (p Prank) removesNode() bool {
 	return p.Kind == "kill" || p.Kind == "pause" || p.Kind == "partition" || p.Kind == "oneway"
 }
 
-// down are the nodes that some company or register lacks now, by number.
+// downNodes returns the sorted IDs of the nodes that are unavailable to some company or register.
 func downNodes(r health.Report) []message.NodeID {
 	all := slices.Clone(r.Registers.Down)
 	for _, c := range r.Companies {
@@ -38,7 +38,7 @@ func downNodes(r health.Report) []message.NodeID {
 	return slices.Compact(all)
 }
 
-// spare is how many nodes may be out at once: any two may keep the same company or register.
+// faultTolerance returns how many nodes may be down at once, assuming that any two may share a company or register.
 func faultTolerance(r health.Report) int {
 	n := (min(len(r.Nodes), r.Cluster.Replicas, max(1, r.Cluster.RegisterReplicas)) - 1) / 2
 	if r.Cluster.Signed {
@@ -47,7 +47,7 @@ func faultTolerance(r health.Report) int {
 	return n
 }
 
-// victims are the nodes that a prank may hit, those that it is meant for first.
+// victims returns the nodes that the fault may target, in order of preference.
 func (p Prank) victims(r health.Report) (all []message.NodeID) {
 	add := func(n message.NodeID) {
 		if !slices.Contains(all, n) {
@@ -73,7 +73,7 @@ func (p Prank) victims(r health.Report) (all []message.NodeID) {
 			}
 		}
 	case message.MonkeyBackups:
-		for _, idle := range []bool{true, false} { // who leads nothing at all comes first
+		for _, idle := range []bool{true, false} { // prefer nodes that lead no company
 			for _, c := range around {
 				for i := range c.Owners {
 					if n := c.Owners[(i+p.Pick)%len(c.Owners)]; c.Leader != nil && n != *c.Leader && leads[n] != idle {
@@ -90,8 +90,8 @@ func (p Prank) victims(r health.Report) (all []message.NodeID) {
 	return all
 }
 
-// choose says in the shell's words what a prank does to the cluster as it is, and to whom; false where nothing can be done
-// without a risk for a majority (CLUSTER14). edges are the links of a network that is no mesh.
+// choose picks a target in the current cluster, and returns the fault as a shell command. It returns false if every choice would
+// put a majority at risk (CLUSTER14). edges is the topology, or empty for a full mesh.
 func (p Prank) choose(r health.Report, edges []message.Edge) (words string, victim message.NodeID, ok bool) {
 	careful := p.removesNode() && !plantedBlind
 	if careful && len(downNodes(r))+1 > faultTolerance(r) {
@@ -111,7 +111,7 @@ func (p Prank) choose(r health.Report, edges []message.Edge) (words string, vict
 	return "", 0, false
 }
 
-// words are the faults that a prank can be for a node.
+// commands returns the shell commands that could apply the fault to node n.
 func (p Prank) commands(n message.NodeID, r health.Report, edges []message.Edge) (all []string) {
 	var others []message.NodeID
 	for i := range r.Nodes {

@@ -13,7 +13,8 @@ import (
 	"dmalloc/message"
 )
 
-// judged is a cluster of n nodes of which some are dead, and one is cut off, if cut is not negative.
+// healthReport returns the report of a cluster of n nodes with the given dead nodes. Node cut is partitioned off, unless cut is
+// negative.
 func healthReport(n int, dead []int, cut int) health.Report {
 	d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: n, Replicas: 3, RegisterReplicas: 3, Companies: n, Memory: 1 << 30}, make([]string, n))
 	v := health.View{Directory: d, Said: map[message.NodeID]message.NodeStatus{}, Processes: map[message.NodeID]string{}, Clocks: map[message.NodeID]health.Clock{}}
@@ -27,7 +28,7 @@ func healthReport(n int, dead []int, cut int) health.Report {
 		v.Said[id] = message.NodeStatus{ID: id, CaughtUp: true, Version: "v1", DiskFree: 1 << 40, DiskTotal: 2 << 40}
 	}
 	for _, c := range d.Companies {
-		var leader *message.NodeID // the first that lives
+		var leader *message.NodeID // the first owner that is alive and reachable
 		for _, o := range c.Owners {
 			s, lives := v.Said[o.Node]
 			if !lives {
@@ -56,7 +57,7 @@ func others(n, but int) string {
 	return strings.Join(names, ",")
 }
 
-// CLUSTER14: whatever users have killed or cut off, a monkey leaves every company the majority that it has.
+// CLUSTER14: whichever nodes users have killed or partitioned, the monkey never costs a company its majority.
 func TestMonkeyTakesNoMajority(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 9).Draw(t, "nodes")
@@ -104,7 +105,7 @@ func TestMonkeyTakesNoMajority(t *testing.T) {
 	})
 }
 
-// A monkey hits whom it is told to hit.
+// The monkey targets leaders or followers as requested, and only links that exist.
 func TestMonkeyTargets(t *testing.T) {
 	r := healthReport(5, nil, -1)
 	leads := func(n message.NodeID, c message.CompanyID) bool { return *r.Companies[c].Leader == n }

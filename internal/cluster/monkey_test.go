@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// blind sees nothing of the cluster.
+// failingWitness is a Witness whose calls all fail.
 type failingWitness struct{}
 
 var errNoStatus = message.Errorf(message.Unavailable, "nothing can be seen")
@@ -23,11 +23,11 @@ func (failingWitness) Verify(context.Context, message.CompanyID, bool) ([]client
 	return nil, errNoStatus
 }
 
-// CLUSTER14: a user who wants to break something waits until the monkey has healed, and the monkey heals at once for that.
+// CLUSTER14: a user's fault waits until the monkey has healed its own, which the monkey does immediately.
 func TestUserFaultPreemptsMonkey(t *testing.T) {
 	k := &monkey{witness: failingWitness{}, faultLock: make(chan struct{}, 1), userArrived: make(chan struct{}, 1)}
 	l := &Launcher{monkey: k}
-	k.faultLock <- struct{}{} // the monkey has broken something
+	k.faultLock <- struct{}{} // the monkey has a fault in progress
 	users := make(chan func(), 1)
 	go func() { users <- l.preemptMonkey(t.Context()) }()
 	k.hold(t.Context(), time.Hour)
@@ -44,7 +44,7 @@ func TestUserFaultPreemptsMonkey(t *testing.T) {
 	default:
 	}
 	done()
-	k.faultLock <- struct{}{} // it is free again, or this would wait for ever
+	k.faultLock <- struct{}{} // blocks forever unless done released the lock
 	(&Launcher{}).preemptMonkey(t.Context())()
 }
 

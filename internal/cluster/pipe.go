@@ -8,12 +8,11 @@ import (
 	"dmalloc/message"
 )
 
-// Pipe is a node's way to its launcher: the standard input and output that the node was started with. So it works on every
-// host, needs no port, and nobody else can use it. An order goes out as an event, and its answer comes as a line among
-// those of the peers.
+// Pipe forwards client requests from a node to its launcher, over the node's standard input and output. It therefore works on
+// every host, needs no port, and is private to the node. A request goes out as an Event, and the reply arrives as a Told line.
 //
-//	Call ─▶ Events ─▶ standard output ═══ warden ═══▶ launcher, which does it
-//	   ◀── Answered ◀── standard input ◀═══ warden ═══
+//	Call ─▶ Events ─▶ standard output ═══ host agent ═══▶ launcher
+//	   ◀── Answered ◀── standard input ◀═══ host agent ═══
 type Pipe struct {
 	events chan Event
 
@@ -22,24 +21,24 @@ type Pipe struct {
 	waiting map[uint64]chan *message.Message
 }
 
-// Errand is an order on its way to the launcher, or the answer to one.
+// Errand is a request that a node forwards to the launcher, or the reply to one.
 type Errand struct {
-	Number  uint64 `json:"number"`  // by which an answer finds its order
-	Message []byte `json:"message"` // encoded as package message says
+	Number  uint64 `json:"number"`  // matches a reply to its request
+	Message []byte `json:"message"` // an encoded message.Message
 }
 
-// maxErrand bounds an order that a node sends: it must fit into a line.
+// maxPipeRequest limits the size of a forwarded request, which must fit in one line of a node's output.
 const maxPipeRequest = 32 << 10
 
-// NewPipe makes a Pipe. Somebody must print its Events, and hand it what is Answered.
+// NewPipe returns a Pipe. The caller must print its Events, and pass the launcher's replies to Answered.
 func NewPipe() *Pipe {
 	return &Pipe{events: make(chan Event), waiting: map[uint64]chan *message.Message{}}
 }
 
-// Events are lines for standard output.
+// Events returns the events to print on standard output.
 func (p *Pipe) Events() <-chan Event { return p.events }
 
-// Answered takes in the answer to an order. Nobody may wait for it any more.
+// Answered delivers a reply from the launcher. It drops the reply if no call is waiting for it.
 func (p *Pipe) Answered(e Errand) {
 	m, err := message.Decode(e.Message)
 	p.mu.Lock()
@@ -50,7 +49,7 @@ func (p *Pipe) Answered(e Errand) {
 	}
 }
 
-// Call has the launcher answer a message.
+// Call sends a request to the launcher and waits for the reply.
 func (p *Pipe) Call(ctx context.Context, m *message.Message) (*message.Message, error) {
 	b, err := m.Append(nil)
 	if err != nil {
@@ -91,11 +90,11 @@ func noReplyError(ctx context.Context) error {
 	return &message.Error{Code: code, Text: "the launcher did not respond in time, so the outcome is unknown; run `nodes` and `faults` to check"}
 }
 
-// errand does what a node asks by its pipe, and sends the answer back.
+// handlePipeRequest handles a request that a node has forwarded, and sends the reply to that node.
 func (l *Launcher) handlePipeRequest(a *agentConn, id message.NodeID, run uint64, e *Errand) {
 	m, err := message.Decode(e.Message)
 	if err != nil {
-		return // not from a node of this version: nobody waits for long
+		return // the node runs another version; its call will time out
 	}
 	l.handleRequest(m, id, func(back *message.Message) {
 		b, err := back.Append(nil)

@@ -2,11 +2,11 @@
 
 package cluster
 
-// plantedBlind is a planted bug of monkeys: they break nodes whoever is down (CLUSTER14).
+// plantedBlind injects a bug: the monkey ignores which nodes are already down, violating CLUSTER14.
 var plantedBlind bool
 
-// Plant makes every monkey of this process wrong in the named way, and says whether the name is known. It is called before
-// anything runs.
+// Plant enables the named bug for the whole process, and reports whether the name is known. It must be called before anything
+// else runs.
 func Plant(name string) bool {
 	if name != "blind-monkey" {
 		return false
@@ -15,5 +15,5 @@ func Plant(name string) bool {
 	return true
 }
 
-// Plants are the names that Plant knows.
+// Plants returns the names that Plant accepts.
 func Plants() []string { return []string{"blind-monkey"} }

@@ -2,6 +2,5 @@
 
 package cluster
 
-// A bug that a test must find stands behind the build tag planted (plant.go). Here it is a constant, and what asks for it is
-// not even compiled.
+// Without the build tag planted, the injected bug of plant.go is compiled out.
 const plantedBlind = false

@@ -11,16 +11,15 @@ import (
 	"dmalloc/message"
 )
 
-// Port is where the launcher takes orders from programs on its own machine: shells that connect later, and Go clients.
-// Nodes, and by them programs on other machines, use the pipes of the nodes instead (pipe.go). Section 13 of package
-// message, and its order.go, say what can be asked.
+// Port is the launcher's control port. It accepts requests from shells and Go clients on the same machine. Programs on other
+// machines go through a node's pipes instead (pipe.go). Section 13 of package message and message/order.go describe the requests.
 type Port struct {
 	transport *transport.Transport
 	listener  net.Listener
 	launcher  atomic.Pointer[Launcher]
 }
 
-// Listen opens the port on loopback, before there is a launcher: nodes are told of it when they start. tokens
+// Listen opens the port on loopback. It is called before Start, because nodes receive the address in their configuration. tokens
 // is Config.Tokens.
 func Listen(o client.Options, tokens [][]byte) (*Port, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -44,11 +43,11 @@ func Listen(o client.Options, tokens [][]byte) (*Port, error) {
 	return p, nil
 }
 
-// Address is where it listens.
+// Address returns the address that the port listens on.
 func (p *Port) Address() string { return p.listener.Addr().String() }
 
-// Serve begins to take orders for a launcher.
+// Serve starts passing requests to l.
 func (p *Port) Serve(l *Launcher) { p.launcher.Store(l) }
 
-// Close ends the port. Orders that came through it end with their launcher.
+// Close closes the port. Requests in progress are not canceled until their launcher closes.
 func (p *Port) Close() { _ = p.transport.Close() }

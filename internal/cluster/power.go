@@ -11,18 +11,18 @@ import (
 )
 
 const (
-	powerFailTimeout = 30 * time.Second // for a node to drop what it has not synced, and end
-	defaultOutage    = time.Second      // until all nodes start again, unless the caller gives a time
+	powerFailTimeout = 30 * time.Second // for a node to drop its unsynced data and exit
+	defaultOutage    = time.Second      // until the nodes restart after FailPowerAll
 )
 
-// doomed is one run of a node that is marked as being killed.
+// powerVictim is one run of a node that is marked as being killed.
 type powerVictim struct {
 	*member
-	victimRun uint64 // the run
+	victimRun uint64
 }
 
-// FailPower ends a node as a power failure would: it loses what it had not synced. With machine its mapd ends, too. A paused
-// node is woken for this, because only its process knows what is unsynced. The last node stays.
+// FailPower simulates a power failure of one node, which loses its unsynced data. If machine is set, its mapd is killed too. A
+// paused node is resumed first, because only its process knows what is unsynced. FailPower refuses the last running node.
 func (l *Launcher) FailPower(ctx context.Context, id message.NodeID, machine bool) error {
 	fail := func(ctx context.Context, id message.NodeID) error {
 		defer l.preemptMonkey(ctx)()
@@ -43,9 +43,9 @@ func (l *Launcher) FailPower(ctx context.Context, id message.NodeID, machine boo
 	return fail(ctx, id)
 }
 
-// FailPowerAll is FailPower for all running nodes at once. They start again after off, or after a second if that is 0, because
-// clients on other hosts could not reach the launcher without a node. It returns when they have caught up. If ctx ends first,
-// they start all the same.
+// FailPowerAll is FailPower for all running nodes at once. It restarts them after off, or after a second if off is 0, because
+// clients on other hosts cannot reach the launcher without a node. It returns when the nodes have caught up. They restart even if
+// ctx ends first.
 func (l *Launcher) FailPowerAll(ctx context.Context, off time.Duration) error {
 	if off == 0 {
 		off = defaultOutage
@@ -74,7 +74,8 @@ func (l *Launcher) FailPowerAll(ctx context.Context, off time.Duration) error {
 	}
 }
 
-// blackout cuts the power of all victims, and revives them side by side: each needs a majority to catch up.
+// blackout cuts the power of all victims and then revives them. It does so concurrently, because each needs a majority to catch
+// up.
 func (l *Launcher) blackout(victims []powerVictim, off time.Duration) error {
 	if len(victims) == 0 {
 		return message.Errorf(message.AlreadyDead, "no node is running; start one with `revive`")
@@ -96,7 +97,7 @@ func (l *Launcher) blackout(victims []powerVictim, off time.Duration) error {
 		if err := l.Revive(l.stopping, v.id, false, nil); message.CodeOf(err) != message.AlreadyAlive {
 			return err
 		}
-		return nil // somebody else has revived it
+		return nil // already revived by another caller
 	})
 	for _, err := range errs {
 		if err != nil {
@@ -106,8 +107,8 @@ func (l *Launcher) blackout(victims []powerVictim, off time.Duration) error {
 	return nil
 }
 
-// cutPower tells a node to fail, and waits until its process is gone. It takes no context of the caller: the order cannot be
-// taken back, and a node whose disk hangs must not stay.
+// cutPower tells a node to simulate a power failure, and waits until its process has exited. It does not use the caller's
+// context: the request cannot be withdrawn, and a node whose disk hangs must still be killed.
 func (l *Launcher) cutPower(v powerVictim) error {
 	ctx, cancel := context.WithTimeout(l.stopping, powerFailTimeout)
 	defer cancel()
@@ -120,7 +121,7 @@ func (l *Launcher) cutPower(v powerVictim) error {
 		l.killLater(a, v.member)
 	}
 	l.mu.Unlock()
-	if a != nil { // else the warden has just ended, and the node with it
+	if a != nil { // otherwise the host agent has just exited, and the node with it
 		a.send(agentRequest{Do: opAnswer, Node: v.id, Run: v.victimRun, Line: string(message.JSON(Told{PowerFails: true}))})
 		a.send(agentRequest{Do: opSignal, Node: v.id, Run: v.victimRun, Signal: "CONT"})
 	}

@@ -11,44 +11,44 @@ import (
 	"dmalloc/message"
 )
 
-// maxLine bounds a line between launcher, warden and node. The longest is an order that carries the
-// configuration of a node of a complete network of 1024 nodes.
+// maxLine limits the length of a line between the launcher, a host agent and a node. The longest line is the request that starts
+// a node with a complete topology of 1024 nodes.
 const maxLine = 64 << 20
 
-// NodeConfig is the first line on a node's standard input: all that it needs to start.
+// NodeConfig is the first line on a node's standard input. It has everything that the node needs to start.
 type NodeConfig struct {
 	ID         message.NodeID   `json:"id"`
 	Settings   message.Settings `json:"settings"`
-	Dir        string           `json:"dir"`         // the node's own; also its working directory
+	Dir        string           `json:"dir"`         // the node's data directory and working directory
 	Listen     string           `json:"listen"`      // for messages; port 0 means a free one
 	HTTPListen string           `json:"http_listen"` // for HTTP, likewise
-	// Called is the name or address of this machine to others, for where the node listens at all of its addresses.
+	// Called is the name or address that the node advertises if it listens on all interfaces.
 	Called      string   `json:"called,omitempty"`
 	Control     string   `json:"control"`        // the launcher's control address on this machine; empty if there is none
-	Hosts       []string `json:"hosts"`          // of all nodes, by id
+	Hosts       []string `json:"hosts"`          // the hosts of the original nodes, by ID
 	Host        string   `json:"host,omitempty"` // the current name of this node's host
 	Temporary   bool     `json:"temporary"`      // the files are deleted when the cluster stops
 	Incarnation uint64   `json:"incarnation"`    // counts the disks that the node has lost
 	Orders      bool     `json:"orders"`         // the launcher accepts requests through the node's pipes: see Pipe
-	Join        bool     `json:"join"`           // the node has lost a disk, and starts the replicas that the directory assigns to it
+	Join        bool     `json:"join"`           // the node was added or wiped, and starts the replicas that the directory assigns to it
 	Debug       bool     `json:"debug"`
 	Spill       string   `json:"spill,omitempty"`    // a directory for the heap's pages; empty: they are in memory
 	Certs       string   `json:"certs,omitempty"`    // directory with the node's certificate; empty: no TLS
-	Insecure    bool     `json:"insecure,omitempty"` // take addresses that others reach, without certificates
+	Insecure    bool     `json:"insecure,omitempty"` // allow non-loopback addresses without certificates
 	Tokens      [][]byte `json:"tokens,omitempty"`   // as in Config
 	Origins     []string `json:"origins,omitempty"`  // sites whose pages may use documents
 
-	Pagers     []message.PagerHost `json:"pagers,omitempty"`      // what namespaces with the pager remote may call
+	Pagers     []message.PagerHost `json:"pagers,omitempty"`      // the hosts that the remote pager may call
 	PublicURLs []string            `json:"public_urls,omitempty"` // addresses at which a reverse proxy serves the cluster
 }
 
-// What an Event says.
+// The kinds of Event.
 const (
 	Listening = "listening" // both ports are open: Address and HTTP
 	Ready     = "ready"     // the node has caught up with its companies
-	Faulted   = "faulted"   // it behaves as the faults of Turn say
-	Failed    = "failed"    // it cannot go on, and ends: Code and Message
-	Ordered   = "ordered"   // somebody asks the launcher for what is in Order
+	Faulted   = "faulted"   // the node has applied version Turn of the faults
+	Failed    = "failed"    // the node cannot continue and will exit: Code and Message
+	Ordered   = "ordered"   // the node forwards the client request in Order
 )
 
 // Event is a line on a node's standard output.
@@ -57,12 +57,12 @@ type Event struct {
 	Address string  `json:"address,omitempty"`
 	HTTP    string  `json:"http,omitempty"`
 	Turn    uint64  `json:"turn,omitempty"`
-	Code    string  `json:"code,omitempty"` // the word of a message.Code
+	Code    string  `json:"code,omitempty"` // the name of a message.Code
 	Message string  `json:"message,omitempty"`
 	Order   *Errand `json:"order,omitempty"`
 }
 
-// Err is the error that a failed event carries.
+// Err returns the error of a Failed event.
 func (e *Event) Err() error {
 	code, ok := message.ParseCode(e.Code)
 	if !ok || code == message.Done {
@@ -71,23 +71,23 @@ func (e *Event) Err() error {
 	return &message.Error{Code: code, Text: e.Message}
 }
 
-// Told is each further line on a node's standard input: the peers, the answer to an order, or a power failure.
+// Told is any line after the first on a node's standard input: a peer list, the reply to a forwarded request, or a power failure.
 type Told struct {
 	Peers
 	Answer     *Errand `json:"answer,omitempty"`
 	PowerFails bool    `json:"power_fails,omitempty"` // the node drops what it has not synced, and kills itself
 }
 
-// Peers is where all nodes are now, and what is wrong with this one on purpose. A later line replaces all earlier
-// ones, and a line that a slow node has not read in time is left out.
+// Peers holds the current addresses of all nodes, and the injected faults that affect the receiver. Each line replaces all
+// earlier ones, so a slow node may skip some.
 type Peers struct {
 	Peers  []message.Node   `json:"peers"`
-	Down   []message.NodeID `json:"down,omitempty"`   // those that are dead: nothing is relayed through them
-	Faults *fault.View      `json:"faults,omitempty"` // nil: nothing is wrong
-	Turn   uint64           `json:"turn,omitempty"`   // counts the changes of faults: Faulted answers it
+	Down   []message.NodeID `json:"down,omitempty"`   // dead nodes, which must not be used as relays
+	Faults *fault.View      `json:"faults,omitempty"` // nil if no fault affects the node
+	Turn   uint64           `json:"turn,omitempty"`   // the version of the faults; the node acknowledges it with Faulted
 }
 
-// lines cuts a stream into lines of bounded length.
+// lines returns a scanner for lines of up to maxLine bytes.
 func lines(r io.Reader) *bufio.Scanner {
 	s := bufio.NewScanner(r)
 	s.Buffer(make([]byte, 0, 4096), maxLine)
@@ -104,7 +104,7 @@ func writeLine(w io.Writer, v any) error {
 	return err
 }
 
-// strictJSON refuses fields that it does not know, which another version would send.
+// strictJSON decodes a single JSON value. It rejects unknown fields, which another version might send.
 func strictJSON(b []byte, v any) error {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()

@@ -15,7 +15,7 @@ const (
 
 // restarts is a member's state for Config.Restart.
 type restarts struct {
-	killed   bool          // a command stopped its last run
+	killed   bool          // a command killed its last run
 	handled  uint64        // the last run whose end has been dealt with
 	due      time.Time     // of the next restart; zero if none is planned
 	delay    time.Duration // before the last restart

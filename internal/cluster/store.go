@@ -25,34 +25,34 @@ const (
 	lockFile    = "lock"
 )
 
-// kept is cluster.json: what a directory knows of the cluster in it.
+// clusterState is the launcher's persistent state, stored in cluster.json.
 type clusterState struct {
-	// Settings has the version that the cluster keeps now, by which older programs refuse it.
+	// Settings.Version is the current data format, so that older binaries refuse to open the cluster.
 	Settings message.Settings `json:"settings"`
-	Made     int              `json:"made,omitempty"` // the version that it was made with, if it was raised since
-	Hosts    []string         `json:"hosts"`          // of the nodes, by id: their files are there
-	// Formed says that every node has been ready once, so that each must have files from now on.
+	Made     int              `json:"made,omitempty"` // the data format at creation, if it has been upgraded since
+	Hosts    []string         `json:"hosts"`          // the hosts of the original nodes at creation, by ID
+	// Formed is set once startup has completed for the first time. From then on, every node must have files.
 	Formed       bool     `json:"formed"`
-	Incarnations []uint64 `json:"incarnations"` // of the nodes, by id
-	// Lost nodes have a new incarnation that the directory may not know yet.
+	Incarnations []uint64 `json:"incarnations"` // of the original nodes, by ID
+	// Lost lists the nodes whose new incarnation the directory may not have recorded yet.
 	Lost []message.NodeID `json:"lost,omitempty"`
-	// Added are the nodes that came later, in the order of their coming. Settings.Nodes, Hosts and Incarnations
-	// are those of the beginning for ever: all nodes compute the first directory from them.
+	// Added lists the nodes that were added after creation, in order. Settings.Nodes, Hosts and Incarnations always cover just
+	// the original nodes, because every node computes the initial directory from them.
 	Added   []addedNode      `json:"added,omitempty"`
-	Leaving []message.NodeID `json:"leaving,omitempty"` // are being drained, and then let go
-	Gone    []message.NodeID `json:"gone,omitempty"`    // have left for good
+	Leaving []message.NodeID `json:"leaving,omitempty"` // being drained for removal
+	Gone    []message.NodeID `json:"gone,omitempty"`    // permanently removed
 }
 
-// added is a node that came after the beginning.
+// addedNode is a node that was added after the cluster was created.
 type addedNode struct {
-	ID          message.NodeID `json:"id"` // message.NoNode until the directory has given it one
+	ID          message.NodeID `json:"id"` // message.NoNode until the directory has assigned one
 	Host        string         `json:"host"`
-	Key         uint64         `json:"key"` // by which the directory knows a repeated request for admission
+	Key         uint64         `json:"key"` // lets the directory recognize a retried admission
 	Incarnation uint64         `json:"incarnation"`
 	Formed      bool           `json:"formed"` // it has been ready once, and must have files from now on
 }
 
-// made are the settings that the cluster was made with: nodes compute the first directory from them.
+// initialSettings returns the settings with the data format at creation. Nodes compute the initial directory from them.
 func (k *clusterState) initialSettings() message.Settings {
 	s := k.Settings
 	if k.Made != 0 {
@@ -61,7 +61,7 @@ func (k *clusterState) initialSettings() message.Settings {
 	return s
 }
 
-// late finds a node that came later, nil if there is none.
+// findAdded returns the added node with the given ID, or nil. NoNode finds an unfinished admission.
 func (k *clusterState) findAdded(id message.NodeID) *addedNode {
 	for i := range k.Added {
 		if k.Added[i].ID == id {
@@ -71,7 +71,7 @@ func (k *clusterState) findAdded(id message.NodeID) *addedNode {
 	return nil
 }
 
-// incarnation is where a node's incarnation stands.
+// incarnation returns a pointer to a node's incarnation number.
 func (k *clusterState) incarnation(id message.NodeID) *uint64 {
 	if a := k.findAdded(id); a != nil {
 		return &a.Incarnation
@@ -79,7 +79,7 @@ func (k *clusterState) incarnation(id message.NodeID) *uint64 {
 	return &k.Incarnations[id]
 }
 
-// formed says whether a node must have files.
+// formed reports whether a node must have files.
 func (k *clusterState) formed(id message.NodeID) bool {
 	if a := k.findAdded(id); a != nil {
 		return a.Formed
@@ -87,7 +87,7 @@ func (k *clusterState) formed(id message.NodeID) bool {
 	return k.Formed
 }
 
-// ids are the nodes that there are, in order.
+// ids returns the sorted IDs of the current nodes.
 func (k *clusterState) ids() []message.NodeID {
 	var ids []message.NodeID
 	for i := range k.Hosts {
@@ -104,7 +104,7 @@ func (k *clusterState) ids() []message.NodeID {
 	return ids
 }
 
-// host is where a node's files are.
+// host returns the host that is recorded for a node.
 func (k *clusterState) host(id message.NodeID) string {
 	if a := k.findAdded(id); a != nil {
 		return a.Host
@@ -112,7 +112,7 @@ func (k *clusterState) host(id message.NodeID) string {
 	return k.Hosts[id]
 }
 
-// check refuses what no launcher writes.
+// check returns an error if the state is inconsistent.
 func (k *clusterState) check() error {
 	n := k.Settings.Nodes
 	if n < 1 || n > message.MaxNodes || len(k.Hosts) != n || len(k.Incarnations) != n {
@@ -135,14 +135,14 @@ func (k *clusterState) check() error {
 	return nil
 }
 
-// store is the kept directory, locked; or nothing, for a temporary cluster.
+// store is the locked data directory. A temporary cluster has the zero store, which saves nothing.
 type store struct {
 	dir     string // absolute; empty: temporary
 	lock    *flock.Flock
-	problem string // what was wrong with cluster.json, if a copy stands in for it
+	problem string // what was wrong with cluster.json, if a copy was used instead
 }
 
-// openStore locks a directory, which it makes, and reads what it holds: nil if nothing.
+// openStore creates and locks a data directory, and reads its state. The state is nil if the directory holds no cluster.
 func openStore(dir string) (*store, *clusterState, error) {
 	if dir == "" {
 		return &store{}, nil, nil
@@ -168,7 +168,7 @@ func openStore(dir string) (*store, *clusterState, error) {
 	}
 	found, err := s.read()
 	if err == nil {
-		// Into the very file that is locked: a new one would have no lock.
+		// Write to the locked file in place, because a replacement file would not be locked.
 		err = os.WriteFile(s.lock.Path(), []byte(strconv.Itoa(os.Getpid())+"\n"), 0o600)
 	}
 	if err != nil {
@@ -188,7 +188,7 @@ func InUse(dir string) (pid string, used bool) {
 	return s.holder(), true
 }
 
-// holder is the process id that the lock's holder wrote.
+// holder returns the process ID in the lock file, or "unknown".
 func (s *store) holder() string {
 	b, err := os.ReadFile(s.lock.Path())
 	pid, bad := strconv.Atoi(strings.TrimSpace(string(b)))
@@ -198,7 +198,7 @@ func (s *store) holder() string {
 	return strconv.Itoa(pid)
 }
 
-// read gives nil for a directory that is empty but for locks.
+// read loads cluster.json, or its newest copy if it is missing or corrupt. It returns nil if the directory is unused.
 func (s *store) read() (*clusterState, error) {
 	path := filepath.Join(s.dir, clusterFile)
 	b, err := os.ReadFile(path)
@@ -222,7 +222,7 @@ func (s *store) read() (*clusterState, error) {
 	return k, err
 }
 
-// decodeKept reads cluster.json, or a copy of it, of the cluster in a directory.
+// decodeState parses and validates cluster.json or a copy of it. dir and path are used only in errors.
 func decodeState(dir, path string, b []byte) (*clusterState, error) {
 	var version struct {
 		Settings struct{ Version int }
@@ -254,7 +254,8 @@ func corruptFileError(path string, err error) error {
 	return message.Errorf(message.Corrupt, "%s is corrupt (%v); restore it from a backup or choose another directory", path, err)
 }
 
-// empty refuses a directory that holds something else than a cluster.
+// checkEmpty returns an error unless a directory without cluster.json is free for a new cluster. Lock files, logs and empty node
+// directories are allowed.
 func (s *store) checkEmpty() error {
 	names, err := dataFiles(s.dir)
 	if err != nil {
@@ -276,16 +277,16 @@ func (s *store) checkEmpty() error {
 	return nil
 }
 
-// encode is the content of cluster.json.
+// encode returns the contents of cluster.json.
 func (k *clusterState) encode() []byte {
 	b, err := json.MarshalIndent(k, "", "  ")
 	if err != nil {
-		panic("cluster.json: " + err.Error()) // numbers, words and lists always encode
+		panic("cluster.json: " + err.Error()) // numbers, strings and slices always encode
 	}
 	return append(b, '\n')
 }
 
-// save replaces cluster.json at once and durably.
+// save replaces cluster.json atomically and durably.
 func (s *store) save(k *clusterState) error {
 	if s.dir == "" {
 		return nil
@@ -297,7 +298,7 @@ func (s *store) save(k *clusterState) error {
 	return nil
 }
 
-// ReplaceFile replaces a file at once and durably.
+// ReplaceFile replaces a file atomically and durably.
 func ReplaceFile(path string, b []byte) error {
 	f, err := os.OpenFile(path+".tmp", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -314,14 +315,14 @@ func ReplaceFile(path string, b []byte) error {
 	if err != nil {
 		return err
 	}
-	// Some file systems cannot sync a directory: the rename is then as durable as they make it.
+	// Some file systems cannot sync a directory. The rename is then only as durable as they make it.
 	if err = d.Sync(); errors.Is(err, syscall.EINVAL) {
 		err = nil
 	}
 	return errors.Join(err, d.Close())
 }
 
-// forget takes back the creation of a cluster that never ran.
+// removeClusterFile undoes the creation of a cluster that never ran.
 func (s *store) removeClusterFile() {
 	if s.dir != "" {
 		_ = os.Remove(filepath.Join(s.dir, clusterFile))
@@ -334,7 +335,7 @@ func (s *store) close() {
 	}
 }
 
-// Kept gives the settings of the cluster in a directory, and false where it holds none.
+// Kept returns the settings of the cluster in a data directory, or false if there is none.
 func Kept(dir string) (message.Settings, bool, error) {
 	if _, err := os.Stat(filepath.Join(dir, clusterFile)); errors.Is(err, fs.ErrNotExist) && newestCopy(dir) == nil {
 		return message.Settings{}, false, nil

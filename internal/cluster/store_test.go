@@ -60,7 +60,7 @@ func TestPersistentCluster(t *testing.T) {
 	}
 }
 
-// change edits cluster.json as text.
+// editClusterFile replaces text in cluster.json.
 func editClusterFile(t *testing.T, data, old, new string) {
 	t.Helper()
 	path := filepath.Join(data, clusterFile)
@@ -157,7 +157,7 @@ func TestDamagedNodesStayDead(t *testing.T) {
 	wantError(t, err, message.Corrupt, "no node could be started")
 }
 
-// What was made before there were runs is opened as it is, and has none.
+// A cluster whose format predates Config.Runs opens unchanged, and cannot enable runs.
 func TestClusterBeforeRuns(t *testing.T) {
 	found := &clusterState{Settings: message.Settings{Version: oldestVersion, Nodes: 1, Replicas: 3}, Hosts: []string{""}, Incarnations: []uint64{0}}
 	s := &store{dir: t.TempDir()}

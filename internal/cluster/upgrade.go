@@ -5,8 +5,9 @@ import (
 	"fmt"
 )
 
-// Upgrade has the cluster keep the newest format, and returns it. cluster.json comes first: an older program must refuse the
-// cluster before its log has anything that such a program does not know. If it is interrupted, ask again.
+// Upgrade switches the cluster to the newest data format, and returns that format. It updates cluster.json first, so that older
+// binaries refuse the cluster before its log contains anything that they do not understand. An interrupted upgrade can be
+// retried.
 func (l *Launcher) Upgrade(ctx context.Context) (format int, err error) {
 	directory, err := l.registry()
 	if err != nil {

@@ -11,8 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// Where a person finds the nodes of a cluster on one machine: node i takes messages on UsualPort+i and HTTP on
-// UsualHTTP+i.
+// The default ports of a cluster on one machine: node i listens on UsualPort+i for messages and on UsualHTTP+i for HTTP.
 const (
 	UsualPort = 7000
 	UsualHTTP = 8000
@@ -21,15 +20,15 @@ const (
 	portTries = 10
 )
 
-// usualPorts has the nodes listen where a person expects them. Both ranges move together, as a whole, until every port
-// in them is free; then the user is told. Where too many are taken, each node finds free ports.
+// usualPorts applies Config.UsualPorts. If a port is in use, it shifts both ranges together until all their ports are free, and
+// notifies the user. If it finds no free ranges, each node picks free ports.
 func (c *Config) usualPorts(nodes int) {
 	if !c.UsualPorts || c.Port != 0 || c.HTTP != "" {
 		return
 	}
 	for _, h := range c.Hosts {
 		if !h.Local() {
-			return // which ports are free there is not known here
+			return // the free ports of other hosts are unknown
 		}
 	}
 	step := (nodes + portStep - 1) / portStep * portStep
@@ -57,10 +56,10 @@ func (c *Config) usualPorts(nodes int) {
 	c.Notice(fmt.Sprintf("port %d and the alternative ranges are in use; using free ports instead (run `nodes` to list them)", taken))
 }
 
-// firstTaken is the first of some ports on loopback that another program listens on; 0 if there is none.
+// firstTaken returns the first port of a range that is in use on loopback, or 0 if all are free.
 func firstTaken(first, count int) int {
 	for port := first; port < first+count; port++ {
-		// A program that has localhost only for IPv6 would get the requests for this cluster's node, too.
+		// Check IPv6 too: a program that listens only on ::1 would receive requests that are sent to localhost.
 		for _, host := range []string{"127.0.0.1", "::1"} {
 			l, err := localhost.Listen(net.JoinHostPort(host, strconv.Itoa(port)))
 			if err == nil {
@@ -73,7 +72,7 @@ func firstTaken(first, count int) int {
 	return 0
 }
 
-// highest is how many ports from the first one on a range must have for these nodes.
+// portsNeeded returns the length of the port range for these nodes: the highest ID plus one.
 func portsNeeded(ids []message.NodeID) int {
 	most := 0
 	for _, id := range ids {

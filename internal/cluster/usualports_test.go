@@ -8,11 +8,11 @@ import (
 	"testing"
 )
 
-// One port that is taken moves both ranges, and the user is told which and where to.
+// One busy port shifts both ranges, and the user is told the busy port and the new ranges.
 func TestUsualPortsMove(t *testing.T) {
 	for _, taken := range []int{UsualPort + 2, UsualHTTP + 1} {
 		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", taken))
-		if err == nil { // else another program has it, which does as well
+		if err == nil { // otherwise another program uses the port, which serves the same purpose
 			defer l.Close()
 		}
 		var told string
@@ -27,7 +27,7 @@ func TestUsualPortsMove(t *testing.T) {
 	}
 }
 
-// What was asked for stays, and nobody knows here which ports are free on other hosts.
+// The usual ports are not applied if ports are configured, or if there are other hosts, whose free ports are unknown.
 func TestUsualPortsStay(t *testing.T) {
 	for _, c := range []Config{
 		{UsualPorts: false},

@@ -8,8 +8,8 @@ import (
 	"dmalloc/message"
 )
 
-// Directory is the directory that the cluster began with, with the nodes and addresses of now: what a client
-// needs to reach the nodes, who know the rest. Of nodes that others started nothing is known here.
+// Directory returns the cluster's initial directory, updated with the current nodes and addresses. That is enough for a client to
+// reach the nodes, which have the current directory. It has no information on nodes that this launcher did not start.
 func (l *Launcher) Directory() *message.Directory {
 	d := ring.Plan(l.Settings(), l.Hosts())
 	known := map[message.NodeID]bool{}
@@ -27,7 +27,7 @@ func (l *Launcher) Directory() *message.Directory {
 	return d
 }
 
-// Dirs are the directories of the nodes, each on its host.
+// Dirs returns the path of each node's directory on its host.
 func (l *Launcher) Dirs() (all []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -37,7 +37,7 @@ func (l *Launcher) Dirs() (all []string) {
 	return all
 }
 
-// Nodes says what became of the nodes' processes, as clients show it.
+// Nodes returns the state of the nodes' processes, in the form that clients display.
 func (l *Launcher) Nodes(context.Context) ([]client.Node, error) {
 	states := l.States()
 	nodes := make([]client.Node, len(states))

@@ -24,19 +24,19 @@ import (
 const (
 	stopGracePeriod  = 3 * time.Second        // between SIGTERM and SIGKILL
 	pipeDrainTimeout = 300 * time.Millisecond // for the output of a process that has ended
-	pauseTimeout     = 5 * time.Second        // for every thread of a process to stop
-	homeLockTimeout  = 4 * time.Second        // for the nodes of a launcher that has just died
-	maxReports       = 1024                   // reports that wait for the launcher; beyond them the nodes' output waits
+	pauseTimeout     = 5 * time.Second        // for every thread of a process to stop after SIGSTOP
+	homeLockTimeout  = 4 * time.Second        // for the nodes of a launcher that has just died to exit
+	maxReports       = 1024                   // queued reports; when the queue is full, the nodes' output blocks
 )
 
-// RunWarden keeps the nodes of one host until the launcher, at the other end of in and out, stops it or
-// is gone. It ends every process that it started and removes what is temporary before it returns. It is
-// the whole of its process: it takes the process's signals, and a reader of in stays behind.
+// RunWarden runs the host agent, which manages the nodes of one host for the launcher at the other end of in and out. It returns
+// when the launcher stops it or disappears, after killing every process that it started and removing temporary files. It must
+// have the process to itself: it handles the process's signals, and leaves behind a goroutine that reads from in.
 func RunWarden(ctx context.Context, in io.Reader, out io.Writer) error {
 	ctx, cancel := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 	defer cancel()
-	// A broken pipe must be an error: its signal would end the warden before it has cleaned up. It is
-	// taken and not ignored, for nodes would inherit that.
+	// A broken pipe must result in an error, because SIGPIPE would kill the host agent before it has cleaned up. The signal is
+	// caught and not ignored, because nodes would inherit an ignored signal.
 	broken := make(chan os.Signal, 1)
 	signal.Notify(broken, syscall.SIGPIPE)
 	defer signal.Stop(broken)
@@ -44,7 +44,7 @@ func RunWarden(ctx context.Context, in io.Reader, out io.Writer) error {
 	h := &hostAgent{reports: make(chan agentReport, maxReports), quit: make(chan struct{}), spawn: make(chan func()), nodes: map[message.NodeID]*child{}, sockets: controlSockets{}}
 	h.tasks.Go(h.spawner)
 	written := make(chan struct{})
-	go func() { // ends with quit, or with the process where the launcher is frozen
+	go func() { // ends with quit, or with the process if the launcher does not read
 		defer close(written)
 		h.write(out)
 	}()
@@ -68,7 +68,7 @@ func RunWarden(ctx context.Context, in io.Reader, out io.Writer) error {
 		stopped = req.Do == opStop
 		h.handle(req)
 	}
-	close(h.quit) // first, so that nothing waits for a launcher that reads no more
+	close(h.quit) // first, so that nothing blocks on a launcher that no longer reads
 	h.closeSockets()
 	h.killAll()
 	h.tasks.Wait()
@@ -80,22 +80,22 @@ func RunWarden(ctx context.Context, in io.Reader, out io.Writer) error {
 	return err
 }
 
-// warden is one host's keeper of processes. Only the goroutine that obeys orders touches its fields,
-// except where they say otherwise.
+// hostAgent manages the node processes of one host. Other goroutines use only its channels; the remaining fields belong to the
+// goroutine that handles requests.
 type hostAgent struct {
 	home      string
 	temp      bool
-	stateCopy string // of cluster.json, for the nodes' directories; empty: none
+	stateCopy string // the copy of cluster.json for the nodes' directories; empty: none
 	lock      *flock.Flock
 	nodes     map[message.NodeID]*child
 	sockets   controlSockets
 	reports   chan agentReport
 	spawn     chan func()
-	quit      chan struct{} // closed in the end: nothing more is reported
+	quit      chan struct{} // closed at shutdown; later reports may be dropped
 	tasks     sync.WaitGroup
 }
 
-// child is a node's process, started once.
+// child is one run of a node's process.
 type child struct {
 	node     message.NodeID
 	run      uint64
@@ -103,12 +103,12 @@ type child struct {
 	input    *stdinWriter
 	output   *lineSplitter
 	stderr   *tail
-	reaped   chan struct{} // closed when the process has ended and was waited for
-	reported chan struct{} // closed when that was reported too
+	reaped   chan struct{} // closed when the process has exited and been reaped
+	reported chan struct{} // closed when the exit has also been reported
 }
 
-// spawner starts processes. A parent-death signal comes when the thread that started a process ends, so
-// this goroutine keeps its thread until no process is left.
+// spawner starts processes. The kernel sends the parent-death signal when the thread that started a process exits, so this
+// goroutine stays locked to its thread until shutdown.
 func (h *hostAgent) spawner() {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -129,7 +129,7 @@ func (h *hostAgent) report(r agentReport) {
 	}
 }
 
-// write sends reports until the end, and then those that wait. A launcher that is gone reads none.
+// write sends reports until shutdown, and then flushes the queue. It ignores errors, because the launcher may be gone.
 func (h *hostAgent) write(out io.Writer) {
 	for {
 		select {
@@ -154,7 +154,7 @@ func (h *hostAgent) read(in io.Reader, requests chan<- agentRequest) {
 	for l.Scan() {
 		var req agentRequest
 		if err := json.Unmarshal(l.Bytes(), &req); err != nil {
-			return // nobody whom we understand: end as if the launcher were gone
+			return // treat invalid input as if the launcher were gone
 		}
 		select {
 		case requests <- req:
@@ -164,7 +164,7 @@ func (h *hostAgent) read(in io.Reader, requests chan<- agentRequest) {
 	}
 }
 
-// obey does an order and answers it.
+// handle executes a request and replies to it.
 func (h *hostAgent) handle(req agentRequest) {
 	table := map[string]func(agentRequest) (agentReport, error){
 		opHome: h.openHome, opStart: h.start, opSend: h.send, opAnswer: h.send, opSignal: h.signal, opAside: h.setAside, opCorrupt: h.corrupt, opCopy: h.updateCopies, opRemove: h.remove, opStop: h.stop,
@@ -182,9 +182,9 @@ func (h *hostAgent) handle(req agentRequest) {
 	h.report(r)
 }
 
-// openHome makes or takes the directory that the nodes' directories are in. Its lock keeps a second
-// warden out until the nodes of the first are gone, also those of a launcher that was killed just now.
-// It bears the host's name, for hosts may share a file system.
+// openHome creates or reuses the parent of the node directories, and locks it. The lock keeps a second host agent out until the
+// first one's nodes have exited, even if their launcher was just killed. The lock file is named after the host, because hosts may
+// share a file system.
 func (h *hostAgent) openHome(req agentRequest) (agentReport, error) {
 	home := req.Dir
 	if home == "" {
@@ -253,9 +253,8 @@ func (h *hostAgent) signal(req agentRequest) (agentReport, error) {
 	return agentReport{}, nil
 }
 
-// stopped waits until a stop signal has reached every thread: until then the others run on, and a node
-// that was told to be frozen would still answer. Both a process that ends meanwhile and one that somebody
-// else lets go on end the wait.
+// awaitStopped waits until SIGSTOP has stopped every thread, because until then the node could still answer requests. It also
+// returns if the process exits. If another process continues the node first, the wait times out.
 func (c *child) awaitStopped() error {
 	for end := time.Now().Add(pauseTimeout); c.alive(); time.Sleep(100 * time.Microsecond) {
 		stopped, err := platform.Stopped(c.cmd.Process.Pid)
@@ -272,7 +271,7 @@ func (c *child) awaitStopped() error {
 	return nil
 }
 
-// aside moves a directory to the first free name with .lost-1, .lost-2, …
+// setAside renames a node's directory by appending the first unused suffix of .lost-1, .lost-2, …
 func (h *hostAgent) setAside(req agentRequest) (agentReport, error) {
 	if c := h.nodes[req.Node]; c != nil && c.alive() {
 		return agentReport{}, message.Errorf(message.AlreadyAlive, "node %s is running in %s", req.Node, req.Dir)
@@ -287,7 +286,7 @@ func (h *hostAgent) setAside(req agentRequest) (agentReport, error) {
 	return agentReport{Dir: to}, nil
 }
 
-// remove ends a node that has left for good and deletes its files. Nothing else waits for it here but orders.
+// remove stops a node that has left the cluster, and deletes its files. Only later requests are blocked while it waits.
 func (h *hostAgent) remove(req agentRequest) (agentReport, error) {
 	h.sockets.close(req.Node)
 	if c := h.nodes[req.Node]; c != nil {
@@ -307,7 +306,7 @@ func (h *hostAgent) remove(req agentRequest) (agentReport, error) {
 	return agentReport{}, nil
 }
 
-// stop ends every node, politely first. Frozen ones are woken for that.
+// stop sends every node SIGTERM, and SIGKILL after stopGracePeriod. Paused nodes are continued first.
 func (h *hostAgent) stop(agentRequest) (agentReport, error) {
 	h.closeSockets()
 	for _, c := range h.nodes {
@@ -328,17 +327,17 @@ func (h *hostAgent) stop(agentRequest) (agentReport, error) {
 	return agentReport{}, h.releaseHome()
 }
 
-// kill ends every node at once and waits until they are gone.
+// killAll sends every node SIGKILL, and waits until all have exited.
 func (h *hostAgent) killAll() {
 	for _, c := range h.nodes {
-		_ = c.cmd.Process.Kill() // of a process that has ended it knows that, and signals nobody else
+		_ = c.cmd.Process.Kill() // a no-op for a reaped process, so a reused PID is never signaled
 	}
 	for _, c := range h.nodes {
 		<-c.reported
 	}
 }
 
-// leave removes the temporary directory and gives the lock back.
+// releaseHome removes the directory if it is temporary, and releases the lock.
 func (h *hostAgent) releaseHome() error {
 	var err error
 	if h.temp && h.home != "" {

@@ -15,13 +15,13 @@ import (
 	"dmalloc/message"
 )
 
-// wardenByHand is a warden whose orders the test writes itself.
+// testAgent is a host agent process to which the test sends requests directly.
 type testAgent struct {
 	t   *testing.T
 	cmd *exec.Cmd
 	in  io.WriteCloser
 	out *bufio.Scanner
-	// unasked are the reports that came while an answer was awaited.
+	// events holds the reports that arrived while call waited for a reply.
 	events []agentReport
 	number uint64
 }
@@ -85,7 +85,7 @@ func (w *testAgent) startNode(dir string, run uint64) agentReport {
 	return w.call(agentRequest{Do: opStart, Node: 1, Run: run, Dir: dir, Args: []string{"node"}, Line: string(message.JSON(c))})
 }
 
-// ended waits for the warden's end.
+// awaitExit waits for the host agent to exit.
 func (w *testAgent) awaitExit() {
 	w.t.Helper()
 	for w.out.Scan() {
@@ -134,7 +134,7 @@ func TestHostAgentRejectsBadRequests(t *testing.T) {
 	}
 }
 
-// A node that reads nothing must not hold up its warden, however much it is sent.
+// A node that does not read its input must not block its host agent, however much is sent to it.
 func TestHostAgentDoesNotBlockOnNode(t *testing.T) {
 	tmp := setUpProcesses(t)
 	w := startTestAgent(t)
@@ -193,7 +193,7 @@ func TestHostAgentCleansUpOnExit(t *testing.T) {
 	}
 }
 
-// CLUSTER2: a warden waits for the nodes of the one before, and not for ever.
+// CLUSTER2: a host agent waits, for a limited time, until the previous one has released the directory.
 func TestHostAgentsShareDirectory(t *testing.T) {
 	setUpProcesses(t)
 	data := t.TempDir()
