@@ -412,7 +412,7 @@ func (a *ackTracker) acknowledge(all []*pendingAck) {
 		for _, o := range all {
 			for i, reply := range o.replies {
 				m := o.answer
-				if i > 0 { // each caller needs its own copy, because it writes the destination into the reply
+				if i < len(o.replies)-1 { // a caller modifies its reply, so only the last one may have the original
 					m = new(message.Message)
 					*m = *o.answer
 				}
