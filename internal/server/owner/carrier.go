@@ -172,11 +172,11 @@ func (t *raftTransport) validate(from message.NodeID, incarnation uint64, b *pb.
 	}
 	for i := range b.Requests {
 		m := &b.Requests[i]
-		if m.Type == pb.RequestVote && m.Hint == m.From {
-			t.guard.noteTransfer(m.ShardID, m.Term)
-		}
 		if !validShard(m.ShardID) || m.From == 0 || m.To == 0 || isLocal(m.Type) {
 			return errMisdirected
+		}
+		if m.Type == pb.RequestVote && m.Hint == m.From {
+			t.guard.noteTransfer(m.ShardID, m.Term)
 		}
 	}
 	return nil

@@ -39,18 +39,22 @@ func FuzzInbox(f *testing.F) {
 		var in Inbox
 		in.Batch(1, 2, payload) // there is no transport yet
 		tr := raftTransport{pacer: emptyHost(Config{}).pacer, votes: own.votes, owner: own.owner, cfg: own.cfg}
+		inRange := func(shard uint64) bool { // the other bits of a shard ID hold the generation
+			id, _ := splitShard(shard)
+			return id <= message.MaxCompany
+		}
 		tr.messages = func(b pb.MessageBatch) {
 			if b.DeploymentId != 7 || b.SourceAddress != source {
 				t.Fatalf("a batch of %d from %s", b.DeploymentId, b.SourceAddress)
 			}
 			for _, m := range b.Requests {
-				if isLocal(m.Type) || m.From == 0 || m.To == 0 || m.ShardID > message.MaxCompany {
+				if isLocal(m.Type) || m.From == 0 || m.To == 0 || !inRange(m.ShardID) {
 					t.Fatalf("%+v", m)
 				}
 			}
 		}
 		tr.chunks = func(c pb.Chunk) bool {
-			if c.DeploymentId != 7 || c.ShardID > message.MaxCompany {
+			if c.DeploymentId != 7 || !inRange(c.ShardID) {
 				t.Fatalf("%+v", c)
 			}
 			return true
