@@ -331,8 +331,9 @@ func (l *Launcher) beginRemoval(ctx context.Context, id message.NodeID) error {
 	}
 	l.mu.Lock()
 	r := l.leaving[id]
+	inProgress := r != nil && !r.state.Done
 	l.mu.Unlock()
-	if r != nil && !r.state.Done {
+	if inProgress {
 		return nil
 	}
 	d, err := directory.Directory(ctx)
