@@ -24,7 +24,7 @@ func TestLead(t *testing.T) {
 		{"two", []Led{{1, 0, may(0, 1)}, {2, 0, may(0, 1)}}, 1, 1, true},
 		{"the preferred one", []Led{{1, 0, may(0, 2, 1)}, {2, 0, may(1, 2)}}, 1, 2, true},
 		{"the largest difference", []Led{{1, 0, may(0, 1)}, {2, 0, may(0, 1)}, {3, 0, may(2)}, {4, 1, may(1)}}, 3, 2, true},
-		{"only to who may", []Led{{1, 0, may(0)}, {2, 0, may(0)}, {3, 1, may(0, 1, 2)}}, 0, 0, false},
+		{"only to eligible owners", []Led{{1, 0, may(0)}, {2, 0, may(0)}, {3, 1, may(0, 1, 2)}}, 0, 0, false},
 	} {
 		if c, to, ok := Lead(row.all); c != row.c || to != row.to || ok != row.ok {
 			t.Errorf("%s: company %d to node %d, %v", row.name, c, to, ok)
@@ -33,7 +33,7 @@ func TestLead(t *testing.T) {
 }
 
 // It ends, never goes back, and then no hand-over is worth it.
-func TestLeadEnds(t *testing.T) {
+func TestLeadTerminates(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := rapid.IntRange(1, 9).Draw(t, "nodes")
 		all := make([]Led, rapid.IntRange(0, 20).Draw(t, "companies"))
@@ -66,7 +66,7 @@ func TestLeadEnds(t *testing.T) {
 				t.Fatalf("company %d goes to node %d", c, to)
 			}
 			if x.Leader = to; squares() >= before {
-				t.Fatalf("company %d to node %d is no gain", c, to)
+				t.Fatalf("company %d to node %d does not improve the balance", c, to)
 			}
 		}
 	})

@@ -60,8 +60,8 @@ func NextBeside(d *message.Directory, b Beliefs) Change {
 	if len(p.usable) == 0 {
 		return Change{}
 	}
-	for _, look := range []func() (Change, bool){p.abandon, p.replace, p.spread, p.balance, p.found, p.goes} {
-		if c, ok := look(); ok {
+	for _, rule := range []func() (Change, bool){p.cancelJoin, p.replace, p.moveRegisters, p.balance, p.addCompany, p.finishRemoval} {
+		if c, ok := rule(); ok {
 			return c
 		}
 	}
@@ -70,44 +70,44 @@ func NextBeside(d *message.Directory, b Beliefs) Change {
 
 // planner is a directory as Next looks at it.
 type planner struct {
-	d      *message.Directory
-	dead   func(message.NodeID) bool
-	down   func(message.NodeID) bool
-	away   func(message.NodeID) bool
-	usable []message.NodeID // neither gone nor leaving nor dead
-	can    map[message.NodeID]bool
-	load   map[message.NodeID]int // companies >= 1 that a node will own when all moves have ended
-	firsts map[message.NodeID]int // of which it is the first owner
-	moves  int                    // under way, and not stuck
-	around map[message.NodeID]int // place on the circle
+	d         *message.Directory
+	dead      func(message.NodeID) bool
+	down      func(message.NodeID) bool
+	away      func(message.NodeID) bool
+	usable    []message.NodeID // neither gone nor leaving nor dead
+	isUsable  map[message.NodeID]bool
+	load      map[message.NodeID]int // companies >= 1 that a node will own when all moves have ended
+	preferred map[message.NodeID]int // of which it is the first owner
+	moves     int                    // under way, and not stuck
+	position  map[message.NodeID]int // place on the circle
 }
 
 func newPlanner(d *message.Directory, b Beliefs) *planner {
 	b = b.withDefaults()
-	p := &planner{d: d, dead: b.Dead, down: b.Down, away: b.Away, can: map[message.NodeID]bool{}, load: map[message.NodeID]int{}, firsts: map[message.NodeID]int{}, around: map[message.NodeID]int{}}
-	var there []message.Node
+	p := &planner{d: d, dead: b.Dead, down: b.Down, away: b.Away, isUsable: map[message.NodeID]bool{}, load: map[message.NodeID]int{}, preferred: map[message.NodeID]int{}, position: map[message.NodeID]int{}}
+	var candidates []message.Node
 	for _, n := range d.Nodes {
-		if !p.lost(n.ID) && (n.Key == 0 || n.Boot > 0 || p.keeps(n.ID)) { // one that was admitted must have come, too
+		if !p.excluded(n.ID) && (n.Key == 0 || n.Boot > 0 || p.isRegisterMember(n.ID)) { // one that was admitted must have come, too
 			p.usable = append(p.usable, n.ID)
-			p.can[n.ID] = true
-			there = append(there, n)
+			p.isUsable[n.ID] = true
+			candidates = append(candidates, n)
 		}
 	}
-	for i, n := range circle(there) {
-		p.around[n] = i
+	for i, n := range circle(candidates) {
+		p.position[n] = i
 	}
 	for i := range d.Companies {
 		c := &d.Companies[i]
-		if p.busy(c) && !b.Stuck(c.ID) {
+		if p.moveInProgress(c) && !b.Stuck(c.ID) {
 			p.moves++
 		}
 		if c.ID == 0 {
 			continue
 		}
-		for at, o := range final(c) {
+		for at, o := range finalOwners(c) {
 			p.load[o.Node]++
 			if at == 0 {
-				p.firsts[o.Node]++
+				p.preferred[o.Node]++
 			}
 		}
 	}
@@ -115,19 +115,19 @@ func newPlanner(d *message.Directory, b Beliefs) *planner {
 }
 
 // lost says whether a node gets nothing any more.
-func (p *planner) lost(id message.NodeID) bool {
+func (p *planner) excluded(id message.NodeID) bool {
 	n := &p.d.Nodes[id]
 	return n.Gone || n.Leaving || p.dead(id)
 }
 
 // keeps says whether a node is a member of the registers.
-func (p *planner) keeps(id message.NodeID) bool {
+func (p *planner) isRegisterMember(id message.NodeID) bool {
 	is := func(m message.Member) bool { return m.Node == id }
 	return slices.ContainsFunc(p.d.Registers.Members, is) || slices.ContainsFunc(p.d.Registers.Next, is)
 }
 
 // final are a company's owners when what is under way has ended.
-func final(c *message.Company) []message.Owner {
+func finalOwners(c *message.Company) []message.Owner {
 	var owners []message.Owner
 	for _, o := range c.Owners {
 		if o.Leaving || o.Joining {
@@ -149,7 +149,7 @@ func final(c *message.Company) []message.Owner {
 }
 
 // live counts the voters of a company, and those of them that are not dead.
-func (p *planner) live(c *message.Company) (live, voters int) {
+func (p *planner) countVoters(c *message.Company) (live, voters int) {
 	for _, o := range c.Owners {
 		if !o.Joining {
 			voters++
@@ -162,15 +162,15 @@ func (p *planner) live(c *message.Company) (live, voters int) {
 }
 
 // alive says whether a company has a majority: without one nothing can be changed.
-func (p *planner) alive(c *message.Company) bool {
-	live, voters := p.live(c)
+func (p *planner) hasMajority(c *message.Company) bool {
+	live, voters := p.countVoters(c)
 	return live > voters/2
 }
 
 // busy says whether the nodes of a company have work with a change of its owners: it can be made, and nobody who joins
 // is on a node that is dead.
-func (p *planner) busy(c *message.Company) bool {
-	return c.Changing() && p.alive(c) && !slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Joining && p.dead(o.Node) })
+func (p *planner) moveInProgress(c *message.Company) bool {
+	return c.Changing() && p.hasMajority(c) && !slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Joining && p.dead(o.Node) })
 }
 
 // wanted is how many owners a company should have.
@@ -184,7 +184,7 @@ func (p *planner) wanted(c *message.Company) int {
 // hosts are those of a company's owners, without one replica.
 func (p *planner) hosts(c *message.Company, without uint64) map[string]bool {
 	hosts := map[string]bool{}
-	for _, o := range final(c) {
+	for _, o := range finalOwners(c) {
 		if o.Replica != without {
 			hosts[p.d.Nodes[o.Node].Host] = true
 		}
@@ -195,16 +195,16 @@ func (p *planner) hosts(c *message.Company, without uint64) map[string]bool {
 // choose is the best node to join a company instead of one of its replicas: one that is not down, on a host that the others
 // are not on if there is one, and the emptiest. For the directory it is the next on the circle.
 func (p *planner) choose(c *message.Company, instead uint64) (message.NodeID, bool) {
-	return p.chooseOf(p.usable, c, instead)
+	return p.chooseFrom(p.usable, c, instead)
 }
 
 // chooseOf is choose among some of the usable nodes.
-func (p *planner) chooseOf(nodes []message.NodeID, c *message.Company, instead uint64) (message.NodeID, bool) {
+func (p *planner) chooseFrom(nodes []message.NodeID, c *message.Company, instead uint64) (message.NodeID, bool) {
 	hosts, taken := p.hosts(c, instead), ownerNodes(c)
 	best, found := message.NoNode, false
 	better := func(a, b message.NodeID) bool {
-		return cmp.Or(order(p.down(a), p.down(b)), order(hosts[p.d.Nodes[a].Host], hosts[p.d.Nodes[b].Host]),
-			cmp.Compare(p.burden(c, a), p.burden(c, b)), cmp.Compare(a, b)) < 0
+		return cmp.Or(compareBool(p.down(a), p.down(b)), compareBool(hosts[p.d.Nodes[a].Host], hosts[p.d.Nodes[b].Host]),
+			cmp.Compare(p.cost(c, a), p.cost(c, b)), cmp.Compare(a, b)) < 0
 	}
 	for _, n := range nodes {
 		if !taken[n] && (!found || better(n, best)) {
@@ -214,15 +214,15 @@ func (p *planner) chooseOf(nodes []message.NodeID, c *message.Company, instead u
 	return best, found
 }
 
-func (p *planner) burden(c *message.Company, n message.NodeID) int {
+func (p *planner) cost(c *message.Company, n message.NodeID) int {
 	if c.ID == 0 {
-		return p.around[n]
+		return p.position[n]
 	}
 	return p.load[n]
 }
 
 // order puts false before true.
-func order(a, b bool) int {
+func compareBool(a, b bool) int {
 	switch {
 	case a == b:
 		return 0
@@ -237,15 +237,15 @@ func (p *planner) move(c *message.Company, to message.NodeID, from uint64) (Chan
 }
 
 // endangered are the companies in the order of their need: those that can lose the fewest owners first.
-func (p *planner) endangered() []*message.Company {
+func (p *planner) byRisk() []*message.Company {
 	all := make([]*message.Company, 0, len(p.d.Companies))
 	for i := range p.d.Companies {
-		if c := &p.d.Companies[i]; p.alive(c) {
+		if c := &p.d.Companies[i]; p.hasMajority(c) {
 			all = append(all, c)
 		}
 	}
 	spare := func(c *message.Company) int {
-		live, voters := p.live(c)
+		live, voters := p.countVoters(c)
 		return live - voters/2
 	}
 	slices.SortStableFunc(all, func(a, b *message.Company) int { return cmp.Compare(spare(a), spare(b)) })
@@ -255,10 +255,10 @@ func (p *planner) endangered() []*message.Company {
 // abandon gives up who joins on a node that cannot be used any more: it may vote already, so it stays in the list until
 // its company does not count it, and only then another one joins. Where it takes somebody's place, nobody else is left and
 // that one cannot stay, it is waited for. A company that lacks an owner does not wait for a node that is down, if another is up.
-func (p *planner) abandon() (Change, bool) {
-	for _, c := range p.endangered() {
+func (p *planner) cancelJoin() (Change, bool) {
+	for _, c := range p.byRisk() {
 		for _, o := range c.Owners {
-			if !o.Joining || o.Leaving || !p.lost(o.Node) && !p.down(o.Node) {
+			if !o.Joining || o.Leaving || !p.excluded(o.Node) && !p.down(o.Node) {
 				continue
 			}
 			instead := o.Instead
@@ -268,11 +268,11 @@ func (p *planner) abandon() (Change, bool) {
 				}
 			}
 			next, other := p.choose(c, o.Replica)
-			if !p.lost(o.Node) && (instead != 0 || !other || p.down(next)) {
+			if !p.excluded(o.Node) && (instead != 0 || !other || p.down(next)) {
 				continue
 			}
 			old := c.Owner(instead)
-			if stays := old != nil && old.Node != o.Node && p.can[old.Node]; other || stays || instead == 0 {
+			if stays := old != nil && old.Node != o.Node && p.isUsable[old.Node]; other || stays || instead == 0 {
 				return p.move(c, message.NoNode, o.Replica)
 			}
 		}
@@ -285,7 +285,7 @@ func (p *planner) replace() (Change, bool) {
 	if p.moves >= MovesAtOnce {
 		return Change{}, false
 	}
-	all := p.endangered()
+	all := p.byRisk()
 	for _, lost := range []func(message.NodeID) bool{p.dead, func(n message.NodeID) bool { return p.d.Nodes[n].Leaving }} {
 		for _, c := range all {
 			if c.Changing() {
@@ -298,7 +298,7 @@ func (p *planner) replace() (Change, bool) {
 				if to, ok := p.choose(c, o.Replica); ok {
 					return p.move(c, to, o.Replica)
 				}
-				if p.d.Nodes[o.Node].Leaving && p.spared(c, o) || p.dead(o.Node) && p.lighter(c) {
+				if p.d.Nodes[o.Node].Leaving && p.keepsMajorityWithout(c, o) || p.dead(o.Node) && p.gainsByShrinking(c) {
 					return p.move(c, message.NoNode, o.Replica)
 				}
 			}
@@ -315,8 +315,8 @@ func (p *planner) replace() (Change, bool) {
 }
 
 // spared says whether a company keeps a majority without an owner.
-func (p *planner) spared(c *message.Company, o message.Owner) bool {
-	live, voters := p.live(c)
+func (p *planner) keepsMajorityWithout(c *message.Company, o message.Owner) bool {
+	live, voters := p.countVoters(c)
 	if !p.dead(o.Node) {
 		live--
 	}
@@ -326,14 +326,14 @@ func (p *planner) spared(c *message.Company, o message.Owner) bool {
 // lighter says whether a company gets by with a smaller majority without its dead voters. Then it can lose one more of the
 // others; otherwise it gains nothing by giving them up, and a vote that may come back is kept: of 5 with one dead 3 are
 // needed with it and without it, of 4 with one dead 3 with it and 2 without.
-func (p *planner) lighter(c *message.Company) bool {
-	live, voters := p.live(c)
+func (p *planner) gainsByShrinking(c *message.Company) bool {
+	live, voters := p.countVoters(c)
 	return live > voters/2 && live/2 < voters/2
 }
 
 // spread keeps the registers on the nodes that are there. A change that is under way ends first, unless it waits
 // for a node that is lost.
-func (p *planner) spread() (Change, bool) {
+func (p *planner) moveRegisters() (Change, bool) {
 	r := p.d.Registers
 	if len(r.Members) == 0 {
 		return Change{}, false
@@ -345,9 +345,9 @@ func (p *planner) spread() (Change, bool) {
 			return Change{}, false
 		}
 	}
-	nodes := p.keepers(wanted)
+	nodes := p.registerNodes(wanted)
 	if p.d.Settings.Signed {
-		nodes = p.enough(nodes)
+		nodes = p.padSigned(nodes)
 	}
 	same := len(wanted) == len(nodes)
 	for i := range wanted {
@@ -359,7 +359,7 @@ func (p *planner) spread() (Change, bool) {
 // keepers are who shall keep the registers: all that are there. Where a user chose, those that stay of the chosen. While
 // members change every operation needs the new ones, too: of those the dead are left out, and where nobody is left the
 // registers stay where they are.
-func (p *planner) keepers(now []message.Member) []message.NodeID {
+func (p *planner) registerNodes(now []message.Member) []message.NodeID {
 	if !p.d.Chosen {
 		return p.usable
 	}
@@ -375,7 +375,7 @@ func (p *planner) keepers(now []message.Member) []message.NodeID {
 }
 
 // enough adds to the keepers of signed registers until each has all its replicas: a dead one is better than smaller quorums.
-func (p *planner) enough(nodes []message.NodeID) []message.NodeID {
+func (p *planner) padSigned(nodes []message.NodeID) []message.NodeID {
 	all := func(message.NodeID) bool { return true }
 	more := slices.Concat(p.usable, p.staying(p.d.Registers.Next, all), p.staying(p.d.Registers.Members, all))
 	for _, n := range p.d.Nodes {
@@ -409,20 +409,20 @@ func (p *planner) balance() (Change, bool) {
 		return Change{}, false
 	}
 	type option struct {
-		c        *message.Company
-		from     message.Owner
-		to       message.NodeID
-		gap      int
-		spreads  bool // onto one host more
-		unevenly bool // the first owner's place goes where there are more of them, or stays where there are more
+		c            *message.Company
+		from         message.Owner
+		to           message.NodeID
+		gap          int
+		addsHost     bool // onto one host more
+		skewsLeaders bool // the first owner's place goes where there are more of them, or stays where there are more
 	}
 	var best *option
 	better := func(a, b *option) bool {
-		return cmp.Or(cmp.Compare(b.gap, a.gap), order(b.spreads, a.spreads), order(a.unevenly, b.unevenly), cmp.Compare(a.c.ID, b.c.ID), cmp.Compare(a.to, b.to)) < 0
+		return cmp.Or(cmp.Compare(b.gap, a.gap), compareBool(b.addsHost, a.addsHost), compareBool(a.skewsLeaders, b.skewsLeaders), cmp.Compare(a.c.ID, b.c.ID), cmp.Compare(a.to, b.to)) < 0
 	}
 	for i := range p.d.Companies {
 		c := &p.d.Companies[i]
-		if c.ID == 0 || c.Changing() || !p.alive(c) {
+		if c.ID == 0 || c.Changing() || !p.hasMajority(c) {
 			continue
 		}
 		owners := ownerNodes(c)
@@ -430,14 +430,14 @@ func (p *planner) balance() (Change, bool) {
 			hosts := p.hosts(c, o.Replica)
 			for _, to := range p.usable {
 				gap := p.load[o.Node] - p.load[to]
-				if gap < 2 || owners[to] || !p.can[o.Node] || p.down(to) {
+				if gap < 2 || owners[to] || !p.isUsable[o.Node] || p.down(to) {
 					continue
 				}
 				had, has := !hosts[p.d.Nodes[o.Node].Host], !hosts[p.d.Nodes[to].Host]
 				if had && !has {
 					continue
 				}
-				x := &option{c, o, to, gap, has && !had, (at == 0) != (p.firsts[o.Node] > p.firsts[to])}
+				x := &option{c, o, to, gap, has && !had, (at == 0) != (p.preferred[o.Node] > p.preferred[to])}
 				if best == nil || better(x, best) {
 					best = x
 				}
@@ -453,28 +453,28 @@ func (p *planner) balance() (Change, bool) {
 // found begins another company when there are more nodes than at the beginning. Who gave the cluster another number
 // of companies than usual keeps that difference. Founders are there: a company of whose founders a majority has lost its
 // disk before it began would never begin. Where too few are there now it waits.
-func (p *planner) found() (Change, bool) {
+func (p *planner) addCompany() (Change, bool) {
 	s := p.d.Settings
 	usual := Companies(s.Nodes, s.Memory)
 	wanted := min(Companies(len(p.usable), s.Memory)+s.Companies-usual, message.MaxCompany)
 	if len(p.d.Companies)-1 >= wanted || p.moves > 0 {
 		return Change{}, false
 	}
-	here := slices.DeleteFunc(slices.Clone(p.usable), p.away)
+	present := slices.DeleteFunc(slices.Clone(p.usable), p.away)
 	c := message.Company{ID: message.CompanyID(len(p.d.Companies))}
 	for len(c.Owners) < p.wanted(&c) {
-		n, ok := p.chooseOf(here, &c, 0)
+		n, ok := p.chooseFrom(present, &c, 0)
 		if !ok {
 			return Change{}, false
 		}
 		c.Owners = append(c.Owners, message.Owner{Node: n, Replica: uint64(len(c.Owners)) + 1})
 	}
-	slices.SortStableFunc(c.Owners, func(a, b message.Owner) int { return cmp.Compare(p.firsts[a.Node], p.firsts[b.Node]) })
+	slices.SortStableFunc(c.Owners, func(a, b message.Owner) int { return cmp.Compare(p.preferred[a.Node], p.preferred[b.Node]) })
 	return Change{Op: message.FOUND, Company: c}, true
 }
 
 // goes finds a node that was dismissed and holds nothing any more.
-func (p *planner) goes() (Change, bool) {
+func (p *planner) finishRemoval() (Change, bool) {
 	held := map[message.NodeID]bool{}
 	for i := range p.d.Companies {
 		for n := range ownerNodes(&p.d.Companies[i]) {

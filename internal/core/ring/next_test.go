@@ -12,25 +12,25 @@ import (
 )
 
 // book is the directory's company as the planner's tests need it: it does what Next says, at once.
-type book struct {
+type fakeDirectory struct {
 	d     *message.Directory
 	dead  map[message.NodeID]bool
 	moved int // replicas that were copied
 }
 
-func newBook(nodes, replicas int, hosts []string) *book {
+func newFakeDirectory(nodes, replicas int, hosts []string) *fakeDirectory {
 	s := message.Settings{Nodes: nodes, Replicas: replicas, Memory: 1 << 30}
 	s.Companies = Companies(nodes, s.Memory)
-	return &book{d: Plan(s, hosts), dead: map[message.NodeID]bool{}}
+	return &fakeDirectory{d: Plan(s, hosts), dead: map[message.NodeID]bool{}}
 }
 
-func (b *book) isDead(n message.NodeID) bool { return b.dead[n] }
+func (b *fakeDirectory) isDead(n message.NodeID) bool { return b.dead[n] }
 
-func (b *book) planner() *planner {
+func (b *fakeDirectory) planner() *planner {
 	return newPlanner(b.d, Beliefs{Dead: b.isDead})
 }
 
-func (b *book) add(host string) message.NodeID {
+func (b *fakeDirectory) add(host string) message.NodeID {
 	id := message.NodeID(len(b.d.Nodes))
 	b.d.Nodes = append(b.d.Nodes, message.Node{ID: id, Host: host, Key: uint64(id), Boot: 1})
 	b.d.Epoch++
@@ -38,10 +38,10 @@ func (b *book) add(host string) message.NodeID {
 }
 
 // do begins a change, in the directory only.
-func (b *book) do(t fatal, c Change) {
+func (b *fakeDirectory) apply(t fatal, c Change) {
 	// Those whose joiner is dead do not count, and may come back later.
 	if p := b.planner(); c.Op == message.MOVE && c.Move.Node != message.NoNode && p.moves >= MovesAtOnce {
-		t.Fatalf("another move begins beside %d", p.moves)
+		t.Fatalf("a move starts while %d are in progress", p.moves)
 	}
 	b.d.Epoch++
 	switch c.Op {
@@ -83,8 +83,8 @@ func (b *book) do(t fatal, c Change) {
 }
 
 // finish ends what is under way in one company, as its leader would, if it has a majority.
-func (b *book) finish(c *message.Company) {
-	if p := b.planner(); !p.alive(c) {
+func (b *fakeDirectory) finish(c *message.Company) {
+	if p := b.planner(); !p.hasMajority(c) {
 		return
 	}
 	for _, o := range c.Owners {
@@ -93,14 +93,14 @@ func (b *book) finish(c *message.Company) {
 		}
 	}
 	b.d.Epoch++
-	kept := final(c)
+	kept := finalOwners(c)
 	for i := range kept {
 		kept[i] = message.Owner{Node: kept[i].Node, Replica: kept[i].Replica}
 	}
 	c.Owners = kept
 }
 
-func (b *book) finishAll() {
+func (b *fakeDirectory) finishAll() {
 	for i := range b.d.Companies {
 		if c := &b.d.Companies[i]; c.Changing() {
 			b.finish(c)
@@ -114,10 +114,10 @@ func (b *book) finishAll() {
 type fatal interface{ Fatalf(string, ...any) }
 
 // settle goes on until nothing is to be done.
-func (b *book) settle(t fatal) (changes int) {
+func (b *fakeDirectory) settle(t fatal) (changes int) {
 	for ; ; changes++ {
 		if changes > 2000 {
-			t.Fatalf("RING5: it does not end: %s", message.JSON(b.d))
+			t.Fatalf("RING5: no termination: %s", message.JSON(b.d))
 		}
 		c := Next(b.d, b.isDead)
 		if c.Op == message.NONE {
@@ -129,12 +129,12 @@ func (b *book) settle(t fatal) (changes int) {
 			}
 			continue
 		}
-		b.do(t, c)
+		b.apply(t, c)
 		b.check(t)
 	}
 }
 
-func (b *book) check(t fatal) {
+func (b *fakeDirectory) check(t fatal) {
 	for i := range b.d.Companies {
 		c := &b.d.Companies[i]
 		nodes := map[message.NodeID]bool{}
@@ -148,7 +148,7 @@ func (b *book) check(t fatal) {
 }
 
 // held counts the companies of each node, those that have left without a row.
-func (b *book) held() []int {
+func (b *fakeDirectory) loads() []int {
 	var held []int
 	p := b.planner()
 	for _, n := range p.usable {
@@ -159,17 +159,17 @@ func (b *book) held() []int {
 
 // A sixth node costs two copied replicas for balance and none for the sixth company, which is empty.
 func TestNextForASixthNode(t *testing.T) {
-	b := newBook(5, 3, nil)
+	b := newFakeDirectory(5, 3, nil)
 	b.add("")
 	b.settle(t)
-	if held := b.held(); len(b.d.Companies) != 7 || spread(held) != 0 {
+	if held := b.loads(); len(b.d.Companies) != 7 || spread(held) != 0 {
 		t.Errorf("%d companies, held %v", len(b.d.Companies), held)
 	}
 	if b.moved != 2 {
 		t.Errorf("%d replicas were copied; 2 are enough", b.moved)
 	}
-	if p := b.planner(); spread([]int{p.firsts[0], p.firsts[1], p.firsts[2], p.firsts[3], p.firsts[4], p.firsts[5]}) != 0 {
-		t.Errorf("first owners: %v", p.firsts)
+	if p := b.planner(); spread([]int{p.preferred[0], p.preferred[1], p.preferred[2], p.preferred[3], p.preferred[4], p.preferred[5]}) != 0 {
+		t.Errorf("first owners: %v", p.preferred)
 	}
 	if len(b.d.Registers.Members) != 6 || len(b.d.Companies[0].Owners) != 5 {
 		t.Errorf("registers on %v, the directory on %v", b.d.Registers.Members, b.d.Companies[0].OwnerNodes())
@@ -178,7 +178,7 @@ func TestNextForASixthNode(t *testing.T) {
 
 // A node that is dead for long is replaced everywhere, with one copy for each of its replicas; back again it gets work.
 func TestNextForADeadNode(t *testing.T) {
-	b := newBook(6, 3, nil)
+	b := newFakeDirectory(6, 3, nil)
 	b.dead[2] = true
 	b.settle(t)
 	for i := range b.d.Companies {
@@ -186,23 +186,23 @@ func TestNextForADeadNode(t *testing.T) {
 			t.Errorf("company %d is on %v", c.ID, c.OwnerNodes())
 		}
 	}
-	if b.moved != 4 || spread(b.held()) > 1 || len(b.d.Registers.Members) != 5 { // 3 companies and the directory
-		t.Errorf("%d copied, held %v, registers on %v", b.moved, b.held(), b.d.Registers.Members)
+	if b.moved != 4 || spread(b.loads()) > 1 || len(b.d.Registers.Members) != 5 { // 3 companies and the directory
+		t.Errorf("%d copied, held %v, registers on %v", b.moved, b.loads(), b.d.Registers.Members)
 	}
 	b.dead[2] = false
 	b.moved = 0
 	b.settle(t)
-	if held := b.held(); spread(held) > 1 || b.moved != 3 || len(b.d.Registers.Members) != 6 || len(b.d.Companies) != 7 {
+	if held := b.loads(); spread(held) > 1 || b.moved != 3 || len(b.d.Registers.Members) != 6 || len(b.d.Companies) != 7 {
 		t.Errorf("held %v, %d copied", held, b.moved)
 	}
 }
 
-func (b *book) want(c *message.Company) int { return b.planner().wanted(c) }
+func (b *fakeDirectory) want(c *message.Company) int { return b.planner().wanted(c) }
 
 // A node that leaves is drained and goes; with too few others its replicas have no successors.
 func TestNextForALeavingNode(t *testing.T) {
 	for _, nodes := range []int{6, 3, 2} {
-		b := newBook(nodes, 3, nil)
+		b := newFakeDirectory(nodes, 3, nil)
 		b.d.Nodes[1].Leaving = true
 		b.settle(t)
 		if !b.d.Nodes[1].Gone {
@@ -224,13 +224,13 @@ func TestNextWithoutAnotherNode(t *testing.T) {
 		dead  []message.NodeID
 		want  int // owners of the directory
 	}{{3, []message.NodeID{1}, 3}, {4, []message.NodeID{1}, 3}, {5, []message.NodeID{1}, 5}, {5, []message.NodeID{1, 3}, 3}, {6, []message.NodeID{1}, 5}} {
-		b := newBook(row.nodes, 3, nil)
+		b := newFakeDirectory(row.nodes, 3, nil)
 		for _, n := range row.dead {
 			b.dead[n] = true
 		}
 		b.settle(t)
 		c := b.d.Company(0)
-		if live, _ := b.planner().live(c); len(c.Owners) != row.want || live != min(5, row.nodes-len(row.dead)) {
+		if live, _ := b.planner().countVoters(c); len(c.Owners) != row.want || live != min(5, row.nodes-len(row.dead)) {
 			t.Errorf("of %d nodes %v are dead: the directory is on %v", row.nodes, row.dead, c.OwnerNodes())
 		}
 		b.dead = map[message.NodeID]bool{}
@@ -243,14 +243,14 @@ func TestNextWithoutAnotherNode(t *testing.T) {
 
 // One more owner that dies while it joins is given up also where there is no other node: the company is whole without it.
 func TestNextForADeadJoiner(t *testing.T) {
-	b := newBook(4, 3, nil)
+	b := newFakeDirectory(4, 3, nil)
 	b.dead[2] = true
 	b.settle(t)
 	delete(b.dead, 2)
 	if c := Next(b.d, b.isDead); c.Op != message.MOVE || c.Move.Company != 0 || c.Move.Node != 2 {
 		t.Fatalf("node 2 is back, and next is %+v", c)
 	} else {
-		b.do(t, c)
+		b.apply(t, c)
 	}
 	b.dead[2] = true
 	b.settle(t)
@@ -261,11 +261,11 @@ func TestNextForADeadJoiner(t *testing.T) {
 
 // A node that is down, but not for long enough to be replaced, gets a new replica only if no other node can take it.
 func TestNextAvoidsNodesThatAreDown(t *testing.T) {
-	next := func(b *book, down ...message.NodeID) Change {
+	next := func(b *fakeDirectory, down ...message.NodeID) Change {
 		return NextBeside(b.d, Beliefs{Down: func(n message.NodeID) bool { return slices.Contains(down, n) }})
 	}
-	recovered := func() *book { // company 1 is left with node 0
-		b := newBook(5, 3, nil)
+	recovered := func() *fakeDirectory { // company 1 is left with node 0
+		b := newFakeDirectory(5, 3, nil)
 		b.d.Company(1).Owners = b.d.Company(1).Owners[:1]
 		return b
 	}
@@ -274,7 +274,7 @@ func TestNextAvoidsNodesThatAreDown(t *testing.T) {
 	}
 
 	b := recovered()
-	b.do(t, next(b)) // before the failure detector has noticed
+	b.apply(t, next(b)) // before the failure detector has noticed
 	joiner := b.d.Company(1).Owners[1]
 	if c := next(b, joiner.Node); c.Op != message.MOVE || c.Move.Node != message.NoNode || c.Move.From != joiner.Replica {
 		t.Errorf("node %s joins and is down, and next is %+v", joiner.Node, c)
@@ -283,14 +283,14 @@ func TestNextAvoidsNodesThatAreDown(t *testing.T) {
 		t.Errorf("no other node is up, and next is %+v", c)
 	}
 
-	b = newBook(5, 3, nil)
+	b = newFakeDirectory(5, 3, nil)
 	wiped := b.d.Company(1)
 	wiped.Owners = append(wiped.Owners, message.Owner{Node: 2, Replica: wiped.Next, Joining: true})
 	if c := next(b, 2); c.Op != message.NONE {
 		t.Errorf("node 2 restarts with an empty disk, and next is %+v", c)
 	}
 
-	b = newBook(5, 3, nil)
+	b = newFakeDirectory(5, 3, nil)
 	b.settle(t)
 	if _, ok := newPlanner(b.d, Beliefs{}).balance(); ok {
 		t.Fatal("a new cluster is not balanced")
@@ -305,30 +305,30 @@ func TestNextAvoidsNodesThatAreDown(t *testing.T) {
 }
 
 // Who is away now, though not for long, founds no company: its disk may be lost. Where too few are left it waits.
-func TestNextFoundsWithThoseThatAreThere(t *testing.T) {
+func TestNextCreatesCompaniesOnReachableNodes(t *testing.T) {
 	for _, row := range []struct {
 		away []message.NodeID
 		ok   bool
 	}{{nil, true}, {[]message.NodeID{2}, true}, {[]message.NodeID{0, 1, 4}, true}, {[]message.NodeID{0, 1, 4, 5}, false}} {
-		b := newBook(5, 3, nil)
+		b := newFakeDirectory(5, 3, nil)
 		b.settle(t)
 		b.add("")
 		p := newPlanner(b.d, Beliefs{Away: func(n message.NodeID) bool { return slices.Contains(row.away, n) }})
-		c, ok := p.found()
+		c, ok := p.addCompany()
 		if ok != row.ok || ok && len(c.Company.Owners) != 3 {
-			t.Errorf("away are %v: %+v, %v", row.away, c, ok)
+			t.Errorf("nodes %v are away: %+v, %v", row.away, c, ok)
 		}
 		for _, o := range c.Company.Owners {
 			if slices.Contains(row.away, o.Node) {
-				t.Errorf("away are %v, and founders %v", row.away, c.Company.OwnerNodes())
+				t.Errorf("nodes %v are away, and the founders are %v", row.away, c.Company.OwnerNodes())
 			}
 		}
 	}
 }
 
 // The most endangered company goes first.
-func TestNextHelpsTheMostEndangered(t *testing.T) {
-	b := newBook(8, 5, nil)
+func TestNextRepairsTheCompanyAtMostRiskFirst(t *testing.T) {
+	b := newFakeDirectory(8, 5, nil)
 	b.d.Companies[3].Owners = b.d.Companies[3].Owners[:2] // on 2 and 3: one more death ends it
 	b.dead[7] = true
 	for len(b.d.Companies[1].Owners) < 5 {
@@ -340,12 +340,12 @@ func TestNextHelpsTheMostEndangered(t *testing.T) {
 	b.dead = map[message.NodeID]bool{2: true, 4: true}
 	b.d.Companies[3].Owners = Plan(b.d.Settings, nil).Companies[3].Owners[:3] // on 2 3 4: no majority
 	if c := Next(b.d, b.isDead); c.Op != message.MOVE || c.Move.Company == 3 {
-		t.Fatalf("what has no majority cannot be helped: %+v", c)
+		t.Fatalf("a company without a majority cannot be repaired: %+v", c)
 	}
 }
 
 func TestNextPrefersAnotherHost(t *testing.T) {
-	b := newBook(6, 3, []string{"a", "b", "c", "a", "b", "c"})
+	b := newFakeDirectory(6, 3, []string{"a", "b", "c", "a", "b", "c"})
 	b.add("c")
 	b.dead[2] = true
 	b.settle(t)
@@ -358,7 +358,7 @@ func TestNextPrefersAnotherHost(t *testing.T) {
 
 // RING5: whatever comes and goes, it ends; then nothing is on lost nodes, nothing lacks owners, and the load is even where
 // hosts do not forbid it.
-func TestNextEnds(t *testing.T) {
+func TestNextTerminates(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := rapid.IntRange(1, 12).Draw(t, "nodes")
 		several := rapid.Bool().Draw(t, "hosts")
@@ -372,14 +372,14 @@ func TestNextEnds(t *testing.T) {
 		for i := range hosts {
 			hosts[i] = host(i)
 		}
-		b := newBook(nodes, rapid.IntRange(1, 5).Draw(t, "replicas"), hosts)
+		b := newFakeDirectory(nodes, rapid.IntRange(1, 5).Draw(t, "replicas"), hosts)
 		for range rapid.IntRange(1, 12).Draw(t, "events") {
 			id := message.NodeID(rapid.IntRange(0, len(b.d.Nodes)-1).Draw(t, "node"))
 			switch rapid.IntRange(0, 5).Draw(t, "event") {
 			case 0:
 				b.add(host(len(b.d.Nodes)))
 			case 1:
-				if p := b.planner(); p.can[id] && len(p.usable) > 1 {
+				if p := b.planner(); p.isUsable[id] && len(p.usable) > 1 {
 					b.d.Nodes[id].Leaving = true
 				}
 			case 2:
@@ -389,7 +389,7 @@ func TestNextEnds(t *testing.T) {
 			case 4: // some time
 				for range rapid.IntRange(1, 4).Draw(t, "changes") {
 					if c := Next(b.d, b.isDead); c.Op != message.NONE {
-						b.do(t, c)
+						b.apply(t, c)
 						b.check(t)
 					}
 				}
@@ -415,7 +415,7 @@ func TestNextEnds(t *testing.T) {
 				t.Fatalf("node %d stays", n.ID)
 			}
 		}
-		if held := b.held(); !several && spread(held) > 1 {
+		if held := b.loads(); !several && spread(held) > 1 {
 			t.Fatalf("held %v", held)
 		}
 		if text, _ := json.Marshal(Next(b.d, b.isDead)); Next(b.d, b.isDead).Op != message.NONE {
@@ -426,7 +426,7 @@ func TestNextEnds(t *testing.T) {
 
 // Where a user has said who keeps the registers, nobody else joins; who leaves does leave.
 func TestNextKeepsChosenRegisters(t *testing.T) {
-	b := newBook(5, 3, nil)
+	b := newFakeDirectory(5, 3, nil)
 	b.d.Chosen, b.d.Registers.Members = true, b.d.Registers.Members[1:3]
 	b.add("")
 	b.settle(t)
@@ -452,14 +452,14 @@ func TestNextForDeadChosenRegisters(t *testing.T) {
 		{[]message.NodeID{2}, []message.NodeID{0, 1, 2, 3, 4}},
 		{[]message.NodeID{1, 2}, []message.NodeID{1}},
 	} {
-		b := newBook(5, 3, nil)
+		b := newFakeDirectory(5, 3, nil)
 		b.dead[2] = true
 		b.d.Chosen = true
 		for _, n := range row.chosen {
 			b.d.Registers.Next = append(b.d.Registers.Next, message.Member{Node: n})
 		}
 		p := b.planner()
-		if c, ok := p.spread(); !ok || !slices.Equal(c.Nodes, row.want) {
+		if c, ok := p.moveRegisters(); !ok || !slices.Equal(c.Nodes, row.want) {
 			t.Errorf("chosen %v: %+v", row.chosen, c)
 		}
 	}
@@ -467,12 +467,12 @@ func TestNextForDeadChosenRegisters(t *testing.T) {
 
 // Moves that get nowhere hold nobody up: those of nodes that are dead, and those that are said to be stuck.
 func TestNextBesideStuckMoves(t *testing.T) {
-	b := newBook(8, 3, nil)
+	b := newFakeDirectory(8, 3, nil)
 	begin := func() (joining []message.NodeID) {
-		b.d = newBook(8, 3, nil).d
+		b.d = newFakeDirectory(8, 3, nil).d
 		for id := message.CompanyID(3); id < 3+MovesAtOnce; id++ { // on 2 3 4 and 3 4 5
 			c := b.d.Company(id)
-			b.do(t, Change{Op: message.MOVE, Move: message.Move{Company: id, Node: message.NodeID(5 + id - 2), From: 2, Epoch: b.d.Epoch}})
+			b.apply(t, Change{Op: message.MOVE, Move: message.Move{Company: id, Node: message.NodeID(5 + id - 2), From: 2, Epoch: b.d.Epoch}})
 			joining = append(joining, c.Owners[3].Node)
 		}
 		return joining
@@ -499,13 +499,13 @@ func TestNextBesideStuckMoves(t *testing.T) {
 		}
 	}
 	if c := Next(b.d, b.isDead); c.Op != message.MOVE {
-		t.Errorf("nobody joins on a node that lives: %+v", c)
+		t.Errorf("no move started, although all joining replicas are on dead nodes: %+v", c)
 	}
 }
 
 // Signed registers keep a dead member while no other node can take its place.
 func TestNextKeepsAllReplicasOfSignedRegisters(t *testing.T) {
-	b := newBook(4, 3, nil)
+	b := newFakeDirectory(4, 3, nil)
 	b.d.Settings.Signed, b.d.Registers.Replicas = true, 4
 	b.dead[2] = true
 	if b.settle(t); len(b.d.Registers.Members) != 4 {

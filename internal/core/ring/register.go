@@ -49,11 +49,11 @@ func Groups(r message.Registers, shard int) [][]message.Member {
 func (p *Placement) Groups(shard int) [][]message.Member { return p.groups[shard] }
 
 // Short finds a shard of which no quorum of the members that shall keep it is there, and says who they are.
-func Short(r message.Registers, quorum func(replicas int) int, there func(message.Member) bool) (replicas []message.Member, few bool) {
+func Short(r message.Registers, quorum func(replicas int) int, available func(message.Member) bool) (replicas []message.Member, few bool) {
 	for s := range Shards {
 		all, n := Replicas(s, r.Members, r.Replicas), 0
 		for _, m := range all {
-			if there(m) {
+			if available(m) {
 				n++
 			}
 		}

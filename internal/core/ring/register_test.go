@@ -92,7 +92,7 @@ func TestReplicasAreEven(t *testing.T) {
 		spread[Shard(message.RegisterID{Address: a})]++
 	}
 	if most := slices.Max(spread); most > 2*64 {
-		t.Errorf("neighbouring registers crowd: %d of %d in one shard", most, Shards*64)
+		t.Errorf("adjacent registers cluster: %d of %d in one shard", most, Shards*64)
 	}
 }
 
@@ -117,7 +117,7 @@ func TestPlace(t *testing.T) {
 	}
 }
 
-func TestShort(t *testing.T) {
+func TestShortFindsShardWithoutQuorum(t *testing.T) {
 	r := message.Registers{Replicas: 3}
 	for n := range message.NodeID(5) {
 		r.Members = append(r.Members, message.Member{Node: n})

@@ -29,7 +29,7 @@ func TestOwnersNeverChange(t *testing.T) {
 	}
 }
 
-func TestOwnersAtTheEdges(t *testing.T) {
+func TestOwnersEdgeCases(t *testing.T) {
 	for _, c := range []struct {
 		nodes []message.NodeID
 		r     int

@@ -51,7 +51,7 @@ func NextStep(c *message.Company, now Members, self uint64, caughtUp func(replic
 	// What the directory does not list any more: joined or promoted, then lost or given up before that was recorded.
 	// It must go first, or it counts in the majority for ever. One that the directory does not list yet stays.
 	var wait Step
-	if old, ok := p.leftover(); ok {
+	if old, ok := p.unlisted(); ok {
 		if wait = p.remove(old); wait.Kind != Wait {
 			return wait
 		}
@@ -79,7 +79,7 @@ type stepper struct {
 }
 
 // leftover is the lowest replica that Raft has and the directory had.
-func (p *stepper) leftover() (lowest uint64, found bool) {
+func (p *stepper) unlisted() (lowest uint64, found bool) {
 	for _, have := range []map[uint64]message.NodeID{p.now.Voting, p.now.Joining} {
 		for replica := range have {
 			if p.c.Owner(replica) == nil && replica < p.c.Next && (!found || replica < lowest) {
@@ -97,10 +97,10 @@ func (p *stepper) step(o message.Owner) Step {
 	old, replaces := p.replaces(o)
 	switch {
 	case !o.Joining && !o.Leaving:
-		if p.now.Gone[o.Replica] && !p.replaced(o) && !p.succeeded(o) { // its successor was given up after it had left
+		if p.now.Gone[o.Replica] && !p.beingReplaced(o) && !p.hasVotingSuccessor(o) { // its successor was given up after it had left
 			return Step{Forget, o.Replica, o.Node}
 		}
-		if votes && p.now.Lost[o.Replica] && !p.replaced(o) { // its successor was given up: it never votes again
+		if votes && p.now.Lost[o.Replica] && !p.beingReplaced(o) { // its successor was given up: it never votes again
 			return p.remove(o.Replica)
 		}
 		return Step{}
@@ -142,7 +142,7 @@ func (p *stepper) replaces(o message.Owner) (uint64, bool) {
 }
 
 // replaced says whether another one is taking a replica's place.
-func (p *stepper) replaced(o message.Owner) bool {
+func (p *stepper) beingReplaced(o message.Owner) bool {
 	return slices.ContainsFunc(p.c.Owners, func(j message.Owner) bool {
 		old, ok := p.replaces(j)
 		return j.Joining && !j.Leaving && ok && old == o.Replica
@@ -150,7 +150,7 @@ func (p *stepper) replaced(o message.Owner) bool {
 }
 
 // succeeded says whether a voter has taken a replica's place, also if it was to be given up.
-func (p *stepper) succeeded(o message.Owner) bool {
+func (p *stepper) hasVotingSuccessor(o message.Owner) bool {
 	return slices.ContainsFunc(p.c.Owners, func(j message.Owner) bool {
 		_, votes := p.now.Voting[j.Replica]
 		return j.Joining && votes && j.Instead == o.Replica
@@ -180,24 +180,24 @@ func (p *stepper) remove(replica uint64) Step {
 	if replica != p.self {
 		return Step{Remove, replica, node}
 	}
-	if heir, ok := p.heir(); ok {
-		return Step{Handover, heir.Replica, heir.Node}
+	if next, ok := p.nextLeader(); ok {
+		return Step{Handover, next.Replica, next.Node}
 	}
 	return Step{Wait, replica, node}
 }
 
 // heir is who leads after a leader that leaves: the one that takes its place, or the first owner that stays.
-func (p *stepper) heir() (heir message.Owner, found bool) {
+func (p *stepper) nextLeader() (next message.Owner, found bool) {
 	for _, o := range p.c.Owners {
-		if _, votes := p.now.Voting[o.Replica]; !votes || o.Replica == p.self || o.Leaving || p.dead(o.Replica) || p.replaced(o) {
+		if _, votes := p.now.Voting[o.Replica]; !votes || o.Replica == p.self || o.Leaving || p.dead(o.Replica) || p.beingReplaced(o) {
 			continue
 		}
 		if old, ok := p.replaces(o); o.Joining && ok && old == p.self {
 			return o, true
 		}
 		if !found {
-			heir, found = o, true
+			next, found = o, true
 		}
 	}
-	return heir, found
+	return next, found
 }

@@ -16,7 +16,7 @@ import (
 // group is a company as Raft has it.
 type group struct {
 	ring.Members
-	knows  map[uint64]bool // replicas that hold the log, on a disk that is there
+	hasLog map[uint64]bool // replicas that hold the log, on a disk that is there
 	leader uint64
 }
 
@@ -35,16 +35,16 @@ func newCluster(t *rapid.T) *cluster {
 	s.Companies = ring.Companies(s.Nodes, s.Memory)
 	w := &cluster{t: t, s: directory.New(ring.Plan(s, nil)), dead: map[message.NodeID]bool{}}
 	w.history = append(w.history, w.s.Current())
-	w.groupsFollow()
+	w.startNewGroups()
 	return w
 }
 
 // groupsFollow begins the companies that are new in the directory.
-func (w *cluster) groupsFollow() {
+func (w *cluster) startNewGroups() {
 	for _, c := range w.s.Current().Companies[len(w.groups):] {
-		g := &group{Members: ring.Members{Voting: map[uint64]message.NodeID{}, Joining: map[uint64]message.NodeID{}, Gone: map[uint64]bool{}}, knows: map[uint64]bool{}}
+		g := &group{Members: ring.Members{Voting: map[uint64]message.NodeID{}, Joining: map[uint64]message.NodeID{}, Gone: map[uint64]bool{}}, hasLog: map[uint64]bool{}}
 		for _, o := range c.Owners {
-			g.Voting[o.Replica], g.knows[o.Replica] = o.Node, true
+			g.Voting[o.Replica], g.hasLog[o.Replica] = o.Node, true
 		}
 		w.groups = append(w.groups, g)
 	}
@@ -64,28 +64,28 @@ func (w *cluster) log(op message.Op, v any, value uint64) message.Code {
 		w.t.Fatal(err)
 	}
 	w.history = append(w.history, w.s.Current())
-	w.groupsFollow()
+	w.startNewGroups()
 	return r.Code
 }
 
 // dropSeats has each node that lives delete the replicas that the directory does not list any more.
-func (w *cluster) dropSeats() {
+func (w *cluster) deleteUnlisted() {
 	for id, g := range w.groups {
 		for _, have := range []map[uint64]message.NodeID{g.Voting, g.Joining} {
 			for r, n := range have {
-				if !w.dead[n] && !w.same(id, r) {
-					delete(g.knows, r)
+				if !w.dead[n] && !w.listed(id, r) {
+					delete(g.hasLog, r)
 				}
 			}
 		}
 	}
-	w.majorities("a node deleted what the directory does not list")
+	w.checkMajorities("a node deleted what the directory does not list")
 }
 
-func (w *cluster) majorities(after any) {
+func (w *cluster) checkMajorities(after any) {
 	for id, g := range w.groups {
-		if g.known() <= len(g.Voting)/2 {
-			w.t.Fatalf("company %d: after %+v of the voters %v only %v know the log; the directory has %+v", id, after, g.Voting, g.knows, w.s.Current().Company(message.CompanyID(id)).Owners)
+		if g.votersWithLog() <= len(g.Voting)/2 {
+			w.t.Fatalf("company %d: after %+v of the voters %v only %v know the log; the directory has %+v", id, after, g.Voting, g.hasLog, w.s.Current().Company(message.CompanyID(id)).Owners)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func (w *cluster) plan() bool {
 
 func (g *group) live(dead map[message.NodeID]bool) (live int) {
 	for r, n := range g.Voting {
-		if g.knows[r] && !dead[n] {
+		if g.hasLog[r] && !dead[n] {
 			live++
 		}
 	}
@@ -120,9 +120,9 @@ func (g *group) live(dead map[message.NodeID]bool) (live int) {
 }
 
 // known counts the voters that hold the log.
-func (g *group) known() (known int) {
+func (g *group) votersWithLog() (known int) {
 	for r := range g.Voting {
-		if g.knows[r] {
+		if g.hasLog[r] {
 			known++
 		}
 	}
@@ -136,7 +136,7 @@ func (w *cluster) elect(g *group) bool {
 	}
 	can := func(r uint64) bool {
 		n, votes := g.Voting[r]
-		return votes && g.knows[r] && !w.dead[n]
+		return votes && g.hasLog[r] && !w.dead[n]
 	}
 	if can(g.leader) {
 		return true
@@ -165,14 +165,14 @@ func (w *cluster) step(id, late int) ring.StepKind {
 	}
 	g.Lost = map[uint64]bool{}
 	for r := range g.Voting {
-		g.Lost[r] = !g.knows[r] // a disk that is lost is known from its address
+		g.Lost[r] = !g.hasLog[r] // a disk that is lost is known from its address
 	}
 	s := ring.NextStep(c, g.Members, g.leader, func(r uint64) bool {
 		n := g.Joining[r]
-		if w.dead[n] || !w.same(id, r) {
+		if w.dead[n] || !w.listed(id, r) {
 			return false
 		}
-		g.knows[r] = true
+		g.hasLog[r] = true
 		return true
 	}, func(n message.NodeID) bool { return w.dead[n] })
 	switch s.Kind {
@@ -182,13 +182,13 @@ func (w *cluster) step(id, late int) ring.StepKind {
 		}
 		g.Joining[s.Replica] = s.Node
 	case ring.Promote:
-		if !g.knows[s.Replica] {
-			w.t.Fatalf("company %d: replica %d votes and knows nothing", id, s.Replica)
+		if !g.hasLog[s.Replica] {
+			w.t.Fatalf("company %d: replica %d votes without the log", id, s.Replica)
 		}
 		delete(g.Joining, s.Replica)
 		g.Voting[s.Replica] = s.Node
 	case ring.Remove:
-		alive := g.knows[s.Replica] && !w.dead[s.Node]
+		alive := g.hasLog[s.Replica] && !w.dead[s.Node]
 		if s.Replica == g.leader {
 			w.t.Fatalf("company %d: its leader removes itself", id)
 		}
@@ -213,12 +213,12 @@ func (w *cluster) step(id, late int) ring.StepKind {
 		}
 		w.log(message.REPLACE, message.Move{Company: c.ID, Node: message.NoNode, Replica: s.Replica, Voters: slices.Sorted(maps.Keys(g.Voting))}, 0)
 	}
-	w.majorities(s)
+	w.checkMajorities(s)
 	return s.Kind
 }
 
 // same says whether a replica is one that its node has started: the directory has listed it for this disk.
-func (w *cluster) same(id int, replica uint64) bool {
+func (w *cluster) listed(id int, replica uint64) bool {
 	o := w.s.Current().Company(message.CompanyID(id)).Owner(replica)
 	return o != nil
 }
@@ -233,11 +233,11 @@ func (w *cluster) usable() (n int) {
 }
 
 // lose takes a node's disk, if every company keeps a majority that knows its log.
-func (w *cluster) lose(n message.NodeID) {
+func (w *cluster) loseDisk(n message.NodeID) {
 	for _, g := range w.groups {
-		known := g.known()
+		known := g.votersWithLog()
 		for r, at := range g.Voting {
-			if at == n && g.knows[r] {
+			if at == n && g.hasLog[r] {
 				known--
 			}
 		}
@@ -252,7 +252,7 @@ func (w *cluster) lose(n message.NodeID) {
 		for _, have := range []map[uint64]message.NodeID{g.Voting, g.Joining} {
 			for r, at := range have {
 				if at == n {
-					delete(g.knows, r)
+					delete(g.hasLog, r)
 				}
 			}
 		}
@@ -265,7 +265,7 @@ func (w *cluster) stuck() string {
 	text := string(message.JSON(ring.Next(w.s.Current(), func(message.NodeID) bool { return false })))
 	for id, g := range w.groups {
 		if c := w.s.Current().Company(message.CompanyID(id)); c.Changing() {
-			text += fmt.Sprintf("\ncompany %d: Raft has %v and %v, %v know, the directory has %+v", id, g.Voting, g.Joining, g.knows, c.Owners)
+			text += fmt.Sprintf("\ncompany %d: Raft has %v and %v, %v know, the directory has %+v", id, g.Voting, g.Joining, g.hasLog, c.Owners)
 		}
 	}
 	return text
@@ -277,7 +277,7 @@ func TestNextStepKeepsMajorities(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newCluster(t)
 		for range rapid.IntRange(5, 120).Draw(t, "events") {
-			w.dropSeats()
+			w.deleteUnlisted()
 			d := w.s.Current()
 			n := message.NodeID(rapid.IntRange(0, len(d.Nodes)-1).Draw(t, "node"))
 			switch rapid.IntRange(0, 15).Draw(t, "event") {
@@ -293,7 +293,7 @@ func TestNextStepKeepsMajorities(t *testing.T) {
 			case 3, 4:
 				w.dead = map[message.NodeID]bool{}
 			case 5:
-				w.lose(n)
+				w.loseDisk(n)
 			case 6, 7, 8:
 				w.plan()
 			default:
@@ -303,9 +303,9 @@ func TestNextStepKeepsMajorities(t *testing.T) {
 		w.dead = map[message.NodeID]bool{}
 		for rounds, busy := 0, true; busy; rounds++ {
 			if rounds > 3000 {
-				t.Fatalf("it does not end: %s", w.stuck())
+				t.Fatalf("no termination: %s", w.stuck())
 			}
-			w.dropSeats()
+			w.deleteUnlisted()
 			busy = w.plan()
 			for id := range w.groups {
 				busy = w.step(id, 0) != ring.Settled || busy
@@ -317,7 +317,7 @@ func TestNextStepKeepsMajorities(t *testing.T) {
 				t.Fatalf("company %d: Raft has %v and %v, the directory %+v", id, g.Voting, g.Joining, c.Owners)
 			}
 			for _, o := range c.Owners {
-				if n, votes := g.Voting[o.Replica]; !votes || n != o.Node || !g.knows[o.Replica] {
+				if n, votes := g.Voting[o.Replica]; !votes || n != o.Node || !g.hasLog[o.Replica] {
 					t.Fatalf("company %d: Raft has %v, the directory %+v", id, g.Voting, c.Owners)
 				}
 			}
