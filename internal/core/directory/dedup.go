@@ -13,9 +13,9 @@ const (
 	withDedup = 6
 
 	// The deduplication window. When one of the bounds is exceeded, the oldest answer is evicted.
-	maxAnswers     = company.MaxClients
-	maxAnswerBytes = 32 << 20 // of their texts and data
-	answerLifetime = uint64(message.ClientExpiry / 1e6)
+	maxReplies    = company.MaxClients
+	maxReplyBytes = 32 << 20 // of their texts and data
+	replyLifetime = uint64(message.ClientExpiry / 1e6)
 
 	// maxElapsed is how many milliseconds one entry can advance the clock, so that one leader's wrong clock cannot end the window.
 	maxElapsed = 60_000
@@ -28,7 +28,7 @@ type requestID struct {
 }
 
 // answer is what the directory answered to a request. It is immutable, because snapshots share it.
-type answer struct {
+type storedReply struct {
 	Client  message.ClientID `json:"client"`
 	Seq     uint64           `json:"seq"`
 	Clock   uint64           `json:"clock"` // when it was given
@@ -61,10 +61,10 @@ func (b basis) generations(d *message.Directory) (sum uint64) {
 	return sum
 }
 
-func (a *answer) id() requestID { return requestID{a.Client, a.Seq} }
-func (a *answer) size() int     { return len(a.Text) + len(a.Data) }
+func (a *storedReply) id() requestID { return requestID{a.Client, a.Seq} }
+func (a *storedReply) size() int     { return len(a.Text) + len(a.Data) }
 
-func (a *answer) result(d *message.Directory) company.Result {
+func (a *storedReply) result(d *message.Directory) company.Result {
 	if a.Basis != (basis{}) && a.Basis.generations(d) != a.Basis.Generations {
 		return refuse(message.TooOld, "the first attempt with this idempotency key is out of date, because the heap has since been restored or a company recovered; "+
 			"nothing was changed; check the data, and send the request again with a new key")
@@ -74,18 +74,18 @@ func (a *answer) result(d *message.Directory) company.Result {
 
 // window is the part of the deduplication state that a snapshot stores.
 type window struct {
-	Clock   uint64    `json:"clock"`             // milliseconds, advanced by the log alone
-	Answers []*answer `json:"answers"`           // oldest first; only appended to and cut at the front, so snapshots can share the array
-	Evicted []byte    `json:"evicted,omitempty"` // from format 7 on, an encoded evicted.Set; only in a snapshot
+	Clock   uint64         `json:"clock"`             // milliseconds, advanced by the log alone
+	Answers []*storedReply `json:"answers"`           // oldest first; only appended to and cut at the front, so snapshots can share the array
+	Evicted []byte         `json:"evicted,omitempty"` // from format 7 on, an encoded evicted.Set; only in a snapshot
 }
 
 // dedup remembers the answers to recent requests (DIRECTORY19). Unlike a company it ignores the client's Low: changes of the
 // directory are rare, and most come from clients that send a single one.
 type dedup struct {
 	window
-	byID map[requestID]*answer
-	size int // of all answers
-	dead int // size of evicted answers that the array behind Answers still holds
+	byID    map[requestID]*storedReply
+	size    int // of all answers
+	garbage int // size of evicted answers that the array behind Answers still holds
 
 	extended bool // the format is 7 or newer, so evictions are recorded
 	evicted  evicted.Set
@@ -94,20 +94,20 @@ type dedup struct {
 // advance moves the clock, and evicts the answers that have expired.
 func (x *dedup) advance(elapsed uint64) {
 	x.Clock += min(elapsed, maxElapsed)
-	for len(x.Answers) > 0 && x.Clock-x.Answers[0].Clock > answerLifetime {
+	for len(x.Answers) > 0 && x.Clock-x.Answers[0].Clock > replyLifetime {
 		x.evict()
 	}
 	x.evicted.Expire(x.Clock)
 }
 
-func (x *dedup) add(a *answer) {
+func (x *dedup) add(a *storedReply) {
 	if x.byID == nil {
-		x.byID = map[requestID]*answer{}
+		x.byID = map[requestID]*storedReply{}
 	}
 	x.byID[a.id()] = a
 	x.Answers = append(x.Answers, a)
 	x.size += a.size()
-	for len(x.Answers) > maxAnswers || x.size > maxAnswerBytes {
+	for len(x.Answers) > maxReplies || x.size > maxReplyBytes {
 		x.evict()
 	}
 }
@@ -120,8 +120,8 @@ func (x *dedup) evict() {
 	}
 	x.Answers = x.Answers[1:]
 	x.size -= a.size()
-	if x.dead += a.size(); x.dead > x.size { // a snapshot may share the array, so it is replaced instead of cleared
-		x.Answers, x.dead = append([]*answer(nil), x.Answers...), 0
+	if x.garbage += a.size(); x.garbage > x.size { // a snapshot may share the array, so it is replaced instead of cleared
+		x.Answers, x.garbage = append([]*storedReply(nil), x.Answers...), 0
 	}
 }
 
@@ -144,7 +144,7 @@ func (x *dedup) load(w *window) (err error) {
 }
 
 // once applies m, unless it is a duplicate: then it returns the first result.
-func (s *State) once(index uint64, m *message.Message, apply func() company.Result) company.Result {
+func (s *State) applyOnce(index uint64, m *message.Message, apply func() company.Result) company.Result {
 	if s.d.Format() < withDedup || m.Client == (message.ClientID{}) || m.Seq == 0 || leaderStep(m) {
 		return apply()
 	}
@@ -169,7 +169,7 @@ func (s *State) once(index uint64, m *message.Message, apply func() company.Resu
 			r.Token, r.Data = m.Token, m.Data
 		}
 	}
-	a := &answer{Client: m.Client, Seq: m.Seq, Clock: s.dedup.Clock, Index: index, Basis: b, Key: m.Attempt.Key, Attempt: m.Attempt.ID,
+	a := &storedReply{Client: m.Client, Seq: m.Seq, Clock: s.dedup.Clock, Index: index, Basis: b, Key: m.Attempt.Key, Attempt: m.Attempt.ID,
 		Code: uint8(r.Code), Value: r.Value, Token: r.Token, Text: []byte(r.Text), Data: bytes.Clone(r.Data)}
 	s.dedup.add(a)
 	return a.result(s.d)

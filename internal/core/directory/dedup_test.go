@@ -134,7 +134,7 @@ func TestStaleIsNotRemembered(t *testing.T) {
 
 func TestAnswersAreBounded(t *testing.T) {
 	slow.Skip(t)
-	for _, c := range []struct{ size, fit int }{{1, maxAnswers}, {message.MaxData, maxAnswerBytes / message.MaxData}} {
+	for _, c := range []struct{ size, fit int }{{1, maxReplies}, {message.MaxData, maxReplyBytes / message.MaxData}} {
 		s, data := stateOfFormat(6), string(make([]byte, c.size))
 		for seq := range uint64(c.fit) {
 			send(s, recordStep(seq+1, message.RecordResult, data))

@@ -42,7 +42,7 @@ func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 		s.dedup.advance(b.Elapsed)
 	}
 	for i, m := range b.Messages {
-		out.Results[i] = s.once(index, m, func() company.Result {
+		out.Results[i] = s.applyOnce(index, m, func() company.Result {
 			result := s.execute(m)
 			result.Index = index
 			if result.Code == message.Done || m.Op == message.TERM {
@@ -67,7 +67,7 @@ func (s *State) execute(m *message.Message) company.Result {
 	}
 	d.Epoch++ // DIRECTORY1
 	if d.Settings.Signed {
-		noteMembers(d)
+		recordMembers(d)
 	}
 	if why := tooLarge(s.d, d, m.Op); why.Code != message.Done {
 		return why
@@ -100,11 +100,11 @@ func change(d *message.Directory, m *message.Message) company.Result {
 			return refuse(message.Stale, "the directory changed from epoch %d to %d after this register move was planned; plan it again", m.Size, d.Epoch) // DIRECTORY6
 		}
 		if m.Value == 1 {
-			return spread(d, m.Data, true, 0)
+			return beginRegisterChange(d, m.Data, true, 0)
 		}
-		return spread(d, m.Data, false, m.Size)
+		return beginRegisterChange(d, m.Data, false, m.Size)
 	case message.REGDONE:
-		return spreadDone(d, m.Value)
+		return finishRegisterChange(d, m.Value)
 	case message.REGKEY:
 		return changeWriter(d, m.Value, m.Data)
 	case message.JOBADD:
@@ -114,13 +114,13 @@ func change(d *message.Directory, m *message.Message) company.Result {
 	case message.ADMIT:
 		return admit(d, m.Data)
 	case message.DISMISS:
-		return dismiss(d, m.Value)
+		return beginRemoval(d, m.Value)
 	case message.GONE:
-		return leave(d, m.Value)
+		return finishRemoval(d, m.Value)
 	case message.MOVE:
-		return begin(d, m.Data)
+		return beginOwnerChange(d, m.Data)
 	case message.FOUND:
-		return found(d, m.Data)
+		return addCompany(d, m.Data)
 	case message.RECOVER:
 		return recoverFrom(d, m.Data)
 	case message.NAME:
@@ -128,18 +128,18 @@ func change(d *message.Directory, m *message.Message) company.Result {
 	case message.UPGRADE:
 		return upgrade(d, m.Value)
 	case message.KEEP:
-		return keepSnapshot(d, m.Data)
+		return addSnapshot(d, m.Data)
 	case message.FORGET:
-		return forgetSnapshot(d, string(m.Data))
+		return removeSnapshot(d, string(m.Data))
 	case message.RESTORE:
 		if m.Value == 1 { // the epoch has grown, which voids what was planned before
 			return company.Result{}
 		}
 		return restore(d, m.Data)
 	case message.SCHEDULE:
-		return schedule(d, m.Data)
+		return setSchedule(d, m.Data)
 	case message.MASTER:
-		return master(d, m.Value, m.Size == 1)
+		return setMaster(d, m.Value, m.Size == 1)
 	case message.TABLEADD:
 		return addTable(d, m.Data)
 	case message.TABLEDROP:
@@ -155,47 +155,47 @@ func change(d *message.Directory, m *message.Message) company.Result {
 		if err := json.Unmarshal(m.Data, &move); err != nil {
 			return refuse(message.InvalidArgument, "the description of a move is not JSON")
 		}
-		return replace(d, move)
+		return finishOwnerChange(d, move)
 	}
-	var said message.Node
-	if err := json.Unmarshal(m.Data, &said); err != nil {
+	var req message.Node
+	if err := json.Unmarshal(m.Data, &req); err != nil {
 		return refuse(message.InvalidArgument, "the description of a node is not JSON")
 	}
-	n := d.Node(said.ID)
+	n := d.Node(req.ID)
 	if n == nil {
-		return refuse(message.NoSuchNode, "node %s is not in the directory; it has %d nodes", said.ID, len(d.Nodes))
+		return refuse(message.NoSuchNode, "node %s is not in the directory; it has %d nodes", req.ID, len(d.Nodes))
 	}
 	if m.Op == message.BOOT {
-		r := boot(n, said)
+		r := boot(n, req)
 		if r.Code == message.Done && d.Format() >= withTransactions { // older programs would drop it
-			n.Signs = said.Signs
+			n.Signs = req.Signs
 		}
 		if r.Code == message.Done && d.Settings.Signed {
-			return noteKey(d, n)
+			return recordKey(d, n)
 		}
 		return r
 	}
-	return retire(d, n, said.Incarnation)
+	return retire(d, n, req.Incarnation)
 }
 
 // boot keeps DIRECTORY3.
-func boot(n *message.Node, said message.Node) company.Result {
+func boot(n *message.Node, req message.Node) company.Result {
 	if n.Gone {
-		return goneForGood(n)
+		return nodeRemoved(n)
 	}
-	if why := tooLong(said); why.Code != message.Done {
+	if why := tooLong(req); why.Code != message.Done {
 		return why
 	}
-	if said.Incarnation != n.Incarnation {
-		return refuse(message.Corrupt, "the files of node %s are out of date: they are of incarnation %d, and the directory has incarnation %d; start it with revive %s --wipe", n.ID, said.Incarnation, n.Incarnation, n.ID)
+	if req.Incarnation != n.Incarnation {
+		return refuse(message.Corrupt, "the files of node %s are out of date: they are of incarnation %d, and the directory has incarnation %d; start it with revive %s --wipe", n.ID, req.Incarnation, n.Incarnation, n.ID)
 	}
-	same := said.Boot == n.Boot && said.Address == n.Address
-	if said.Boot <= n.Boot && !same {
-		return refuse(message.Corrupt, "the files of node %s are an older copy: they count %d starts, and the directory has seen %d; start the node with revive %s --wipe", n.ID, said.Boot, n.Boot, n.ID)
+	same := req.Boot == n.Boot && req.Address == n.Address
+	if req.Boot <= n.Boot && !same {
+		return refuse(message.Corrupt, "the files of node %s are an older copy: they count %d starts, and the directory has seen %d; start the node with revive %s --wipe", n.ID, req.Boot, n.Boot, n.ID)
 	}
-	n.Boot, n.Address, n.HTTP = said.Boot, said.Address, said.HTTP
-	if said.Host != "" {
-		n.Host = said.Host
+	n.Boot, n.Address, n.HTTP = req.Boot, req.Address, req.HTTP
+	if req.Host != "" {
+		n.Host = req.Host
 	}
 	return company.Result{}
 }
@@ -250,8 +250,8 @@ func (s *State) Snapshot() *Snapshot {
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 const (
-	magic   = "DMD1"
-	maxSize = 96 << 20 // bytes: above the largest directory with a full deduplication window
+	magic           = "DMD1"
+	maxSnapshotSize = 96 << 20 // bytes: above the largest directory with a full deduplication window
 )
 
 // WriteTo writes magic, index, length, JSON and the CRC-32C of all that. The index of names follows if the JSON does not list them all.
@@ -277,7 +277,7 @@ func Load(r io.Reader) (*State, error) {
 		return nil, fmt.Errorf("read the directory's Raft snapshot: %w", err)
 	}
 	size := binary.LittleEndian.Uint32(head[12:])
-	if string(head[:4]) != magic || size > maxSize {
+	if string(head[:4]) != magic || size > maxSnapshotSize {
 		return nil, message.Errorf(message.Corrupt, "the directory's Raft snapshot is corrupt: invalid header")
 	}
 	rest, err := io.ReadAll(io.LimitReader(r, int64(size)+4))

@@ -30,7 +30,7 @@ func apply(t *testing.T, s *State, m *message.Message) company.Result {
 	return r
 }
 
-func boots(node message.NodeID, boot, incarnation uint64, address string) *message.Message {
+func bootMessage(node message.NodeID, boot, incarnation uint64, address string) *message.Message {
 	m := message.New(message.BOOT)
 	m.Data = message.JSON(message.Node{ID: node, Boot: boot, Incarnation: incarnation, Address: address})
 	return m
@@ -43,13 +43,13 @@ func TestBoot(t *testing.T) {
 		m    *message.Message
 		want message.Code
 	}{
-		{boots(1, 1, 0, "a"), message.Done},
-		{boots(1, 1, 0, "a"), message.Done}, // the same request again
-		{boots(1, 1, 0, "b"), message.Corrupt},
-		{boots(1, 3, 0, "b"), message.Done},
-		{boots(1, 2, 0, "b"), message.Corrupt},
-		{boots(1, 4, 1, "b"), message.Corrupt},
-		{boots(7, 1, 0, "b"), message.NoSuchNode},
+		{bootMessage(1, 1, 0, "a"), message.Done},
+		{bootMessage(1, 1, 0, "a"), message.Done}, // the same request again
+		{bootMessage(1, 1, 0, "b"), message.Corrupt},
+		{bootMessage(1, 3, 0, "b"), message.Done},
+		{bootMessage(1, 2, 0, "b"), message.Corrupt},
+		{bootMessage(1, 4, 1, "b"), message.Corrupt},
+		{bootMessage(7, 1, 0, "b"), message.NoSuchNode},
 	} {
 		if r := apply(t, s, step.m); r.Code != step.want {
 			t.Errorf("%s: %v %s, want %v", step.m.Data, r.Code, r.Text, step.want)
@@ -96,7 +96,7 @@ func TestRetireAndReplace(t *testing.T) {
 
 func TestSnapshot(t *testing.T) {
 	s := New(sample())
-	apply(t, s, boots(0, 1, 0, "x"))
+	apply(t, s, bootMessage(0, 1, 0, "x"))
 	var b bytes.Buffer
 	if _, err := s.Snapshot().WriteTo(&b); err != nil {
 		t.Fatal(err)

@@ -22,7 +22,7 @@ func TestEvictedRecordsAreRefused(t *testing.T) {
 		return s.Apply(s.Index()+1, &message.Batch{Format: Latest, Elapsed: elapsed, Messages: all}).Results[0].Code
 	}
 	apply(0, record(1, message.RecordResult, message.Attempt{Key: 1, ID: evicted.NewID(1, 0)}))
-	flood := make([]*message.Message, maxAnswers)
+	flood := make([]*message.Message, maxReplies)
 	for i := range flood {
 		flood[i] = record(uint64(10+i), message.RecordResult, message.Attempt{Key: uint64(10 + i)})
 	}

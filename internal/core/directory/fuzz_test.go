@@ -8,7 +8,7 @@ import (
 )
 
 // sealed is a snapshot with this body and right sums, so that what is behind the checksum is tried, too.
-func sealed(index uint64, body []byte) []byte {
+func checksummed(index uint64, body []byte) []byte {
 	b := append([]byte(magic), make([]byte, 12)...)
 	binary.LittleEndian.PutUint64(b[4:], index)
 	binary.LittleEndian.PutUint32(b[12:], uint32(len(body)))
@@ -28,7 +28,7 @@ func FuzzLoad(f *testing.F) {
 	f.Add(uint64(0), []byte(`null`))
 	f.Fuzz(func(t *testing.T, index uint64, body []byte) {
 		_, _ = Load(bytes.NewReader(body)) // as it stands, without sums: it must not panic
-		s, err := Load(bytes.NewReader(sealed(index, body)))
+		s, err := Load(bytes.NewReader(checksummed(index, body)))
 		if err != nil {
 			return
 		}

@@ -28,7 +28,7 @@ func hot(tb testing.TB) []allocs.Operation {
 		{Name: "answer with all of it", Most: 82, Do: func() { s.Read(ask) }},
 		{Name: "a node starts", Most: 115, Do: func() {
 			boot++
-			if r := change(boots(7, boot, 0, "127.0.0.1:7007")); r.Code != message.Done {
+			if r := change(bootMessage(7, boot, 0, "127.0.0.1:7007")); r.Code != message.Done {
 				tb.Fatal(r)
 			}
 		}},

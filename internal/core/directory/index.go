@@ -95,7 +95,7 @@ func hasSpace(d message.Directory) bool {
 		size += entryOverhead + len(n.Name)
 	}
 	d.Names = nil
-	return size+len(message.JSON(&d)) <= askedSize
+	return size+len(message.JSON(&d)) <= maxUserSize
 }
 
 // reindex brings the index into line with a change of the directory value that has raised its format or begun new generations.

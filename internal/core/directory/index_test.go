@@ -15,13 +15,13 @@ import (
 )
 
 func entryStep(step uint64, n message.Name) *message.Message {
-	m := describing(message.NAME, n)
+	m := jsonMessage(message.NAME, n)
 	m.Value = step
 	return m
 }
 
 func reportStep(step, generation uint64, r message.NameReport) *message.Message {
-	m := describing(message.NAME, r)
+	m := jsonMessage(message.NAME, r)
 	m.Value, m.Length = step, generation
 	return m
 }
@@ -166,7 +166,7 @@ func TestRecoveredCompanyIsIndexedAgain(t *testing.T) {
 	s, other := withIndex(2), message.Name{Name: "moved", Address: message.CompanyID(2).Base() + 0x1000, Tag: 1}
 	want(t, applyOnly(s, entryStep(message.NameClaim, other)), message.Done)
 	owner := s.d.Companies[1].Owners[0]
-	generation := want(t, applyOnly(s, describing(message.RECOVER, message.Move{Company: 1, Node: owner.Node, From: owner.Replica, Epoch: s.d.Epoch})), message.Done).Value
+	generation := want(t, applyOnly(s, jsonMessage(message.RECOVER, message.Move{Company: 1, Node: owner.Node, From: owner.Replica, Epoch: s.d.Epoch})), message.Done).Value
 	if got := indexed(t, s); !slices.Equal(got, []message.Name{other}) || !slices.Equal(s.d.Names, got) || !s.d.Reindexing() {
 		t.Fatalf("after the recovery, the index has %v and the list %v", got, s.d.Names)
 	}

@@ -8,21 +8,21 @@ import (
 const (
 	// mostSize is how many bytes the directory may have as JSON (DIRECTORY10): one message carries it, with what nodes put into
 	// their copies of it, who were told other addresses by whoever started them.
-	mostSize = message.MaxData - 64*message.MaxNodes
+	maxDirectorySize = message.MaxData - 64*message.MaxNodes
 	// askedSize is how large it may become by what is asked from outside. The rest is for what the cluster has to write
 	// to keep its companies alive.
-	askedSize = mostSize / 2
+	maxUserSize = maxDirectorySize / 2
 	// maxName is how long a host's name and an address may be.
 	maxName = 255
 	// leastMemory has room for a page of every company there may be.
-	leastMemory = message.MaxCompany * message.PageSize
+	minNodeMemory = message.MaxCompany * message.PageSize
 )
 
 // tooLarge refuses what makes the directory too large (DIRECTORY10), except for what makes it no larger.
 func tooLarge(before, after *message.Directory, op message.Op) company.Result {
-	most := mostSize
+	most := maxDirectorySize
 	if op == message.ADMIT || op == message.JOBADD || op == message.NAME || op == message.TABLEADD || op == message.REGKEY {
-		most = askedSize
+		most = maxUserSize
 	}
 	size := len(message.JSON(after))
 	if size <= most || size <= len(message.JSON(before)) {

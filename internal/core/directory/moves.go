@@ -15,29 +15,29 @@ func CanMoveSlots(d *message.Directory) error {
 
 // moveSlots applies one step of a move (DIRECTORY20). A step that was planned for another state is refused with Stale.
 func moveSlots(d *message.Directory, step uint64, data []byte) company.Result {
-	var said message.TableMove
-	if err := json.Unmarshal(data, &said); err != nil || step > message.MoveCancel {
+	var req message.TableMove
+	if err := json.Unmarshal(data, &req); err != nil || step > message.MoveCancel {
 		return refuse(message.InvalidArgument, "invalid move of slots: the step is unknown, or the description is not valid JSON")
 	}
 	if why := lacks(d, "moving keys between companies", message.TABLEMOVE.Spec().Format); why.Code != message.Done {
 		return why
 	}
-	t := d.Table(said.Name)
-	if t == nil || t.ID != said.ID {
-		return refuse(message.Missing, "table %s does not exist; run `kv tables` to list the tables", message.Quote(said.Name))
+	t := d.Table(req.Name)
+	if t == nil || t.ID != req.ID {
+		return refuse(message.Missing, "table %s does not exist; run `kv tables` to list the tables", message.Quote(req.Name))
 	}
 	if step == message.MoveBegin {
-		if said.After != nil && *said.After != d.MovesBegun() {
+		if req.After != nil && *req.After != d.MovesBegun() {
 			return refuse(message.Stale, "another move began after this move of table %s was planned; plan it again", t.Name)
 		}
-		return beginMove(d, t, said.Move)
+		return beginMove(d, t, req.Move)
 	}
-	if !t.Move.Equal(&said.Move) || said.Generations != d.Company(t.Move.From).Generation+d.Company(t.Move.To).Generation {
-		return refuse(message.Stale, "move %d of table %s has ended or changed; read the directory again", said.Move.ID, t.Name)
+	if !t.Move.Equal(&req.Move) || req.Generations != d.Company(t.Move.From).Generation+d.Company(t.Move.To).Generation {
+		return refuse(message.Stale, "move %d of table %s has ended or changed; read the directory again", req.Move.ID, t.Name)
 	}
 	if step == message.MoveCancel {
-		said.Move.Cancelled = true
-		t.Move = &said.Move
+		req.Move.Cancelled = true
+		t.Move = &req.Move
 		return company.Result{}
 	}
 	if !t.Move.Cancelled {
@@ -94,7 +94,7 @@ func restorePlacements(d *message.Directory) company.Result {
 	for i := range d.Tables {
 		t := &d.Tables[i]
 		if d.Format() < message.TABLEMOVE.Spec().Format {
-			forgetPlacement(t) // as older programs do, which ignore the fields
+			clearPlacement(t) // as older programs do, which ignore the fields
 		}
 		if !validPlacement(d, t) {
 			return refuse(message.InvalidArgument, "the snapshot has an invalid slot map for table %s", message.Quote(t.Name))
@@ -114,7 +114,7 @@ func dropsSlotMaps(d *message.Directory, m *message.Message) company.Result {
 }
 
 // forgetPlacement clears the fields of a table that format 6 has added.
-func forgetPlacement(t *message.Table) {
+func clearPlacement(t *message.Table) {
 	t.Span, t.Slots, t.Move, t.Moves, t.Legacy = 0, nil, nil, 0, false
 }
 

@@ -12,13 +12,13 @@ import (
 func withTable(t *testing.T) *State {
 	s := planned(3)
 	s.d.Settings.Version = Latest
-	want(t, apply(t, s, tabling(message.TABLEADD, "a", "text", `"int"`)), message.Done)
+	want(t, apply(t, s, tableMessage(message.TABLEADD, "a", "text", `"int"`)), message.Done)
 	s.d.Table("a").Companies = 3
 	return s
 }
 
 func slotStep(step uint64, move message.SlotMove, generations uint64) *message.Message {
-	m := describing(message.TABLEMOVE, message.TableMove{Name: "a", ID: "0123456789abcdef", Move: move, Generations: generations})
+	m := jsonMessage(message.TABLEMOVE, message.TableMove{Name: "a", ID: "0123456789abcdef", Move: move, Generations: generations})
 	m.Value = step
 	return m
 }
@@ -40,7 +40,7 @@ func TestMoveOfSlots(t *testing.T) {
 	move := message.SlotMove{ID: 1, From: 1, To: 3, Slots: []uint16{0, 127}}
 	want(t, apply(t, s, slotStep(message.MoveBegin, move, 0)), message.Done)
 	want(t, apply(t, s, slotStep(message.MoveBegin, message.SlotMove{ID: 2, From: 2, To: 3, Slots: []uint16{128}}, 0)), message.Stale)
-	want(t, apply(t, s, tabling(message.TABLEADD, "a", "text", `"int"`)), message.Done)
+	want(t, apply(t, s, tableMessage(message.TABLEADD, "a", "text", `"int"`)), message.Done)
 	if x := s.Current().Table("a"); x.Reach() != 4 || x.SlotOwner(0) != 1 || !x.Move.Equal(&move) {
 		t.Fatalf("during the move: %+v", x)
 	}
@@ -60,9 +60,9 @@ func TestMoveOfSlots(t *testing.T) {
 	}
 
 	// DIRECTORY21
-	want(t, apply(t, s, describing(message.KEEP, message.Snapshot{ID: strings.Repeat("0b", 32)})), message.Unsupported)
-	want(t, apply(t, s, describing(message.TABLEDROP, before)), message.Stale)
-	want(t, apply(t, s, describing(message.TABLEDROP, x)), message.Done)
+	want(t, apply(t, s, jsonMessage(message.KEEP, message.Snapshot{ID: strings.Repeat("0b", 32)})), message.Unsupported)
+	want(t, apply(t, s, jsonMessage(message.TABLEDROP, before)), message.Stale)
+	want(t, apply(t, s, jsonMessage(message.TABLEDROP, x)), message.Done)
 }
 
 func TestUpgradeMarksLegacyTables(t *testing.T) {
@@ -70,7 +70,7 @@ func TestUpgradeMarksLegacyTables(t *testing.T) {
 	s.d.Settings.Version = 5
 	begin := slotStep(message.MoveBegin, message.SlotMove{ID: 1, From: 1, To: 3, Slots: []uint16{0}}, 0)
 	want(t, apply(t, s, begin), message.Unsupported)
-	want(t, apply(t, s, about(message.UPGRADE, 6)), message.Done)
+	want(t, apply(t, s, valueMessage(message.UPGRADE, 6)), message.Done)
 	legacy := s.Current().Table("a").Legacy
 	want(t, apply(t, s, begin), message.Done)
 	if !legacy || s.Current().Table("a").Legacy {
@@ -88,7 +88,7 @@ func TestRestoreOfMovedTables(t *testing.T) {
 		for id := range message.CompanyID(3) {
 			r.Companies = append(r.Companies, message.Restored{Company: id + 1, Founders: []message.NodeID{0}})
 		}
-		m := describing(message.RESTORE, r)
+		m := jsonMessage(message.RESTORE, r)
 		m.Size = message.KnowsSlots
 		return m
 	}
@@ -116,10 +116,10 @@ func TestRestoreOfMovedTables(t *testing.T) {
 // Two leaders plan moves of different tables into the same free space.
 func TestMovesPlannedAtTheSameTime(t *testing.T) {
 	s := withTable(t)
-	want(t, apply(t, s, tabling(message.TABLEADD, "b", "text", `"int"`)), message.Done)
+	want(t, apply(t, s, tableMessage(message.TABLEADD, "b", "text", `"int"`)), message.Done)
 	begin := func(name string, after uint64) *message.Message {
 		move := message.SlotMove{ID: 1, From: 1, To: 3, Slots: []uint16{0}}
-		m := describing(message.TABLEMOVE, message.TableMove{Name: name, ID: s.Current().Table(name).ID, Move: move, After: &after})
+		m := jsonMessage(message.TABLEMOVE, message.TableMove{Name: name, ID: s.Current().Table(name).ID, Move: move, After: &after})
 		m.Value = message.MoveBegin
 		return m
 	}

@@ -46,18 +46,18 @@ func CanRestore(d *message.Directory, r message.SnapshotRecord) error {
 
 // changeName applies NAME before format 6.
 func changeName(d *message.Directory, m *message.Message) company.Result {
-	var said message.Name
-	if err := json.Unmarshal(m.Data, &said); err != nil {
+	var req message.Name
+	if err := json.Unmarshal(m.Data, &req); err != nil {
 		return refuse(message.InvalidArgument, "the description of a name is not JSON")
 	}
 	if why := lacks(d, "names", withNames); why.Code != message.Done {
 		return why
 	}
-	if message.CheckName(said.Name) != nil {
-		return invalidName(said.Name)
+	if message.CheckName(req.Name) != nil {
+		return invalidName(req.Name)
 	}
-	said.Tag = 0
-	return name(d, said, m.Value == message.NameRemove)
+	req.Tag = 0
+	return setOrRemoveName(d, req, m.Value == message.NameRemove)
 }
 
 // invalidName refuses a name that message.CheckName rejects. It has its own texts because they are stored.
@@ -69,28 +69,28 @@ func invalidName(name string) company.Result {
 }
 
 // name adds an entry, or removes one if it has the given address (DIRECTORY12).
-func name(d *message.Directory, said message.Name, away bool) company.Result {
-	at, found := slices.BinarySearchFunc(d.Names, said.Name, func(n message.Name, name string) int { return strings.Compare(n.Name, name) })
+func setOrRemoveName(d *message.Directory, req message.Name, remove bool) company.Result {
+	at, found := slices.BinarySearchFunc(d.Names, req.Name, func(n message.Name, name string) int { return strings.Compare(n.Name, name) })
 	switch {
-	case away && (!found || said.Address != 0 && said.Address != d.Names[at].Address):
-		return refuse(message.NotAllocated, "nothing is called %s; name ls lists the names", said.Name)
-	case away:
+	case remove && (!found || req.Address != 0 && req.Address != d.Names[at].Address):
+		return refuse(message.NotAllocated, "nothing is called %s; name ls lists the names", req.Name)
+	case remove:
 		d.Names = slices.Delete(d.Names, at, at+1)
 		return company.Result{}
-	case said.Address < message.HeapBase:
-		return refuse(message.InvalidArgument, "%s is no address of the heap and gets no name", said.Address)
-	case found && d.Names[at].Address == said.Address:
+	case req.Address < message.HeapBase:
+		return refuse(message.InvalidArgument, "%s is no address of the heap and gets no name", req.Address)
+	case found && d.Names[at].Address == req.Address:
 		return company.Result{} // a repetition
 	case found:
-		return refuse(message.Taken, "%s is the name of %s already; choose another name, or take it away with name rm %s", said.Name, d.Names[at].Address, said.Name)
+		return refuse(message.Taken, "%s is the name of %s already; choose another name, or take it away with name rm %s", req.Name, d.Names[at].Address, req.Name)
 	}
-	if old := d.NameOf(said.Address); old != "" {
-		return refuse(message.Taken, "%s has the name %s already; take it away with name rm %s", said.Address, old, old)
+	if old := d.NameOf(req.Address); old != "" {
+		return refuse(message.Taken, "%s has the name %s already; take it away with name rm %s", req.Address, old, old)
 	}
 	if len(d.Names) >= message.MaxListedNames {
 		return refuse(message.OutOfMemory, "the cluster has %d names, as many as it can; take one away with name rm NAME", len(d.Names))
 	}
-	d.Names = slices.Insert(d.Names, at, said)
+	d.Names = slices.Insert(d.Names, at, req)
 	return company.Result{}
 }
 

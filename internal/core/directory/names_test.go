@@ -12,12 +12,12 @@ import (
 	"dmalloc/message"
 )
 
-func naming(name string, a message.Addr) *message.Message {
-	return describing(message.NAME, message.Name{Name: name, Address: a, Tag: 1})
+func setNameMessage(name string, a message.Addr) *message.Message {
+	return jsonMessage(message.NAME, message.Name{Name: name, Address: a, Tag: 1})
 }
 
-func unnaming(name string, a message.Addr) *message.Message {
-	m := naming(name, a)
+func removeNameMessage(name string, a message.Addr) *message.Message {
+	m := setNameMessage(name, a)
 	m.Value = 1
 	return m
 }
@@ -28,12 +28,12 @@ const somewhere = message.HeapBase + 0x1000
 func TestUpgrade(t *testing.T) {
 	s := planned(3)
 	s.d.Settings.Version = 4
-	want(t, apply(t, s, naming("config", somewhere)), message.Unsupported)
-	want(t, apply(t, s, about(message.UPGRADE, Latest+1)), message.Unsupported)
-	if r := want(t, apply(t, s, about(message.UPGRADE, Latest)), message.Done); r.Value != Latest {
+	want(t, apply(t, s, setNameMessage("config", somewhere)), message.Unsupported)
+	want(t, apply(t, s, valueMessage(message.UPGRADE, Latest+1)), message.Unsupported)
+	if r := want(t, apply(t, s, valueMessage(message.UPGRADE, Latest)), message.Done); r.Value != Latest {
 		t.Errorf("raised to %d", r.Value)
 	}
-	want(t, apply(t, s, about(message.UPGRADE, 3)), message.Done)
+	want(t, apply(t, s, valueMessage(message.UPGRADE, 3)), message.Done)
 	if f := s.Current().Format(); f != Latest || s.Current().Settings.Version != 4 {
 		t.Errorf("format %d, made with %d", f, s.Current().Settings.Version)
 	}
@@ -59,31 +59,31 @@ func TestNamesInFormat5(t *testing.T) {
 		m    *message.Message
 		want message.Code
 	}{
-		{naming("config", somewhere), message.Done},
-		{naming("config", somewhere), message.Done}, // the same request again
-		{naming("config", somewhere+64), message.Taken},
-		{naming("other", somewhere), message.Taken},
-		{naming("net", somewhere+64), message.InvalidArgument},
-		{naming("4k", somewhere+64), message.InvalidArgument},
-		{naming("0x10", somewhere+64), message.InvalidArgument},
-		{naming("a/b", somewhere+64), message.InvalidArgument},
-		{naming("low", 0), message.InvalidArgument},
-		{unnaming("config", somewhere+64), message.NotAllocated}, // it stands for something else by now
-		{unnaming("config", somewhere), message.Done},
-		{unnaming("config", 0), message.NotAllocated},
-		{naming("config", somewhere+64), message.Done},
-		{unnaming("config", 0), message.Done},
+		{setNameMessage("config", somewhere), message.Done},
+		{setNameMessage("config", somewhere), message.Done}, // the same request again
+		{setNameMessage("config", somewhere+64), message.Taken},
+		{setNameMessage("other", somewhere), message.Taken},
+		{setNameMessage("net", somewhere+64), message.InvalidArgument},
+		{setNameMessage("4k", somewhere+64), message.InvalidArgument},
+		{setNameMessage("0x10", somewhere+64), message.InvalidArgument},
+		{setNameMessage("a/b", somewhere+64), message.InvalidArgument},
+		{setNameMessage("low", 0), message.InvalidArgument},
+		{removeNameMessage("config", somewhere+64), message.NotAllocated}, // it stands for something else by now
+		{removeNameMessage("config", somewhere), message.Done},
+		{removeNameMessage("config", 0), message.NotAllocated},
+		{setNameMessage("config", somewhere+64), message.Done},
+		{removeNameMessage("config", 0), message.Done},
 	} {
 		if r := apply(t, s, step.m); r.Code != step.want {
 			t.Errorf("%s: %v %s, want %v", step.m.Data, r.Code, r.Text, step.want)
 		}
 	}
 	for i := range message.MaxListedNames {
-		want(t, apply(t, s, naming(fmt.Sprint("n", i), somewhere+message.Addr(i)*16)), message.Done)
+		want(t, apply(t, s, setNameMessage(fmt.Sprint("n", i), somewhere+message.Addr(i)*16)), message.Done)
 	}
-	want(t, apply(t, s, naming("more", somewhere+1<<20)), message.OutOfMemory)
+	want(t, apply(t, s, setNameMessage("more", somewhere+1<<20)), message.OutOfMemory)
 
-	want(t, apply(t, s, about(message.UPGRADE, Latest)), message.Done)
+	want(t, apply(t, s, valueMessage(message.UPGRADE, Latest)), message.Done)
 	want(t, apply(t, s, entryStep(message.NameClaim, message.Name{Name: "more", Address: somewhere + 1<<20, Tag: 1})), message.Done)
 	if got := indexed(t, s); len(got) != message.MaxListedNames+1 {
 		t.Errorf("after the upgrade, the index has %d names", len(got))
@@ -95,7 +95,7 @@ func TestTaggedNames(t *testing.T) {
 	s.d.Settings.Version = withNames
 	step := func(step, tag, generation uint64, code message.Code, tags ...uint64) {
 		t.Helper()
-		m := describing(message.NAME, message.Name{Name: "config", Address: somewhere, Tag: tag})
+		m := jsonMessage(message.NAME, message.Name{Name: "config", Address: somewhere, Tag: tag})
 		m.Value, m.Length = step, generation
 		want(t, applyOnly(s, m), code)
 		if got := s.Current().Names; !slices.EqualFunc(got, tags, func(n message.Name, tag uint64) bool { return n.Tag == tag }) {
@@ -103,7 +103,7 @@ func TestTaggedNames(t *testing.T) {
 		}
 	}
 	step(message.NamePurge, 7, 3, message.Done, 0) // format 5 treats every step but removal as NameSet, and stores no tag
-	want(t, apply(t, s, about(message.UPGRADE, Latest)), message.Done)
+	want(t, apply(t, s, valueMessage(message.UPGRADE, Latest)), message.Done)
 	step(message.NameAdopt, 7, 1, message.Stale, 0)
 	step(message.NameAdopt, 7, 0, message.Done, 7)
 	step(message.NameAdopt, 7, 0, message.Done, 7)
@@ -131,7 +131,7 @@ func TestNamesAgreeWithMaps(t *testing.T) {
 			name := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(r, "name")
 			a := somewhere + message.Addr(rapid.IntRange(0, 2).Draw(r, "address"))*16
 			if rapid.Bool().Draw(r, "away") {
-				if done := apply(t, s, unnaming(name, a)).Code == message.Done; done != (of[name] == a) {
+				if done := apply(t, s, removeNameMessage(name, a)).Code == message.Done; done != (of[name] == a) {
 					r.Fatalf("unname %s %s: %v", name, a, done)
 				} else if done {
 					delete(of, name)
@@ -140,7 +140,7 @@ func TestNamesAgreeWithMaps(t *testing.T) {
 				continue
 			}
 			free := of[name] == 0 && at[a] == "" || of[name] == a
-			if done := apply(t, s, naming(name, a)).Code == message.Done; done != free {
+			if done := apply(t, s, setNameMessage(name, a)).Code == message.Done; done != free {
 				r.Fatalf("name %s %s: %v, with %v", name, a, done, of)
 			} else if done {
 				of[name], at[a] = a, name

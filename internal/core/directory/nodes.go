@@ -10,38 +10,38 @@ import (
 
 // admit takes in a node and answers its id. Asked again with the same key it answers the same.
 func admit(d *message.Directory, data []byte) company.Result {
-	var said message.Node
-	if err := json.Unmarshal(data, &said); err != nil {
+	var req message.Node
+	if err := json.Unmarshal(data, &req); err != nil {
 		return refuse(message.InvalidArgument, "the description of a node is not JSON")
 	}
-	if said.Key == 0 {
+	if req.Key == 0 {
 		return refuse(message.InvalidArgument, "a node that joins needs a random key, and 0 is none")
 	}
 	for i := range d.Nodes {
-		if n := &d.Nodes[i]; n.Key == said.Key {
+		if n := &d.Nodes[i]; n.Key == req.Key {
 			if n.Gone {
-				return goneForGood(n)
+				return nodeRemoved(n)
 			}
 			return company.Result{Value: uint64(n.ID)}
 		}
 	}
-	if why := tooLong(said); why.Code != message.Done {
+	if why := tooLong(req); why.Code != message.Done {
 		return why
 	}
-	if least := min(leastMemory, d.Settings.Memory); said.Memory != 0 && said.Memory < least {
+	if least := min(minNodeMemory, d.Settings.Memory); req.Memory != 0 && req.Memory < least {
 		return refuse(message.InvalidArgument, "a node with %s of memory is too small: the companies that it owns would have no room; give it at least %s, or leave the size to the cluster",
-			message.SizeText(said.Memory), message.SizeText(least))
+			message.SizeText(req.Memory), message.SizeText(least))
 	}
 	if len(d.Nodes) >= message.MaxNodes {
 		return refuse(message.OutOfMemory, "the cluster has used all %d node ids, those of nodes that left among them; no further node can join", len(d.Nodes))
 	}
 	id := message.NodeID(len(d.Nodes))
-	d.Nodes = append(d.Nodes, message.Node{ID: id, Host: said.Host, Address: said.Address, HTTP: said.HTTP, Memory: said.Memory, Key: said.Key})
+	d.Nodes = append(d.Nodes, message.Node{ID: id, Host: req.Host, Address: req.Address, HTTP: req.HTTP, Memory: req.Memory, Key: req.Key})
 	return company.Result{Value: uint64(id)}
 }
 
 // dismiss begins to let a node go.
-func dismiss(d *message.Directory, id uint64) company.Result {
+func beginRemoval(d *message.Directory, id uint64) company.Result {
 	n := node(d, id)
 	if n == nil {
 		return noNode(d, message.NodeID(id))
@@ -61,7 +61,7 @@ func dismiss(d *message.Directory, id uint64) company.Result {
 }
 
 // leave ends it: the node holds nothing that others need.
-func leave(d *message.Directory, id uint64) company.Result {
+func finishRemoval(d *message.Directory, id uint64) company.Result {
 	n := node(d, id)
 	if n == nil {
 		return noNode(d, message.NodeID(id))
@@ -101,6 +101,6 @@ func noCompany(d *message.Directory, id message.CompanyID) company.Result {
 	return refuse(message.InvalidArgument, "company %s does not exist; the last is %d", id, len(d.Companies)-1)
 }
 
-func goneForGood(n *message.Node) company.Result {
+func nodeRemoved(n *message.Node) company.Result {
 	return refuse(message.NoSuchNode, "node %s has left the cluster for good; join with an empty directory to become another node", n.ID)
 }

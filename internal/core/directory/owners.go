@@ -14,7 +14,7 @@ import (
 // the node anyway is not brought back.
 func retire(d *message.Directory, n *message.Node, incarnation uint64) company.Result {
 	if n.Gone {
-		return goneForGood(n)
+		return nodeRemoved(n)
 	}
 	if incarnation <= n.Incarnation {
 		if incarnation == n.Incarnation {
@@ -33,7 +33,7 @@ func retire(d *message.Directory, n *message.Node, incarnation uint64) company.R
 				}
 				continue
 			}
-			if o.Node == n.ID && !o.Leaving && !replaced(c, o.Replica) {
+			if o.Node == n.ID && !o.Leaving && !beingReplaced(c, o.Replica) {
 				again = true
 			}
 			kept = append(kept, o)
@@ -50,13 +50,13 @@ func retire(d *message.Directory, n *message.Node, incarnation uint64) company.R
 }
 
 // replaced says whether another replica joins instead of this one.
-func replaced(c *message.Company, replica uint64) bool {
+func beingReplaced(c *message.Company, replica uint64) bool {
 	return slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Joining && o.Instead == replica })
 }
 
 // begin has a company's owners change. It is refused where the directory is not the one that the change was planned
 // for, so a repetition does nothing.
-func begin(d *message.Directory, data []byte) company.Result {
+func beginOwnerChange(d *message.Directory, data []byte) company.Result {
 	var m message.Move
 	if err := json.Unmarshal(data, &m); err != nil {
 		return refuse(message.InvalidArgument, "the description of a move is not JSON")
@@ -78,7 +78,7 @@ func begin(d *message.Directory, data []byte) company.Result {
 		return refuse(message.Busy, "a membership change is already in progress in company %s; try again when it has finished", c.ID) // DIRECTORY6
 	}
 	if m.Node == message.NoNode {
-		return giveUp(d, c, from)
+		return markLeaving(d, c, from)
 	}
 	if from != nil && from.Joining {
 		return refuse(message.Busy, "replica %d is joining company %s and may already be a voter; remove it before adding a replacement", from.Replica, c.ID) // DIRECTORY9
@@ -102,7 +102,7 @@ func begin(d *message.Directory, data []byte) company.Result {
 
 // giveUp has a replica leave without a successor; of a joining one it ends the attempt. It stays on the list until
 // Raft does not count it (DIRECTORY9): it may have got its vote in the meantime.
-func giveUp(d *message.Directory, c *message.Company, from *message.Owner) company.Result {
+func markLeaving(d *message.Directory, c *message.Company, from *message.Owner) company.Result {
 	if from == nil {
 		return refuse(message.InvalidArgument, "a move of company %s names no replica that joins or leaves", c.ID)
 	}
@@ -115,13 +115,13 @@ func giveUp(d *message.Directory, c *message.Company, from *message.Owner) compa
 
 // replace ends a change of owners: a joining replica votes and stands where the one stood that it replaces, whom it
 // leads is led by its node then; or one is out for good, and nobody has its place.
-func replace(d *message.Directory, move message.Move) company.Result {
+func finishOwnerChange(d *message.Directory, move message.Move) company.Result {
 	c := d.Company(move.Company)
 	if c == nil {
 		return noCompany(d, move.Company)
 	}
 	if move.Node == message.NoNode {
-		return forget(d, c, move.Replica, move.Voters)
+		return unlistReplica(d, c, move.Replica, move.Voters)
 	}
 	o := c.Owner(move.Replica)
 	if o == nil || o.Node != move.Node {
@@ -166,7 +166,7 @@ func unfinished(c *message.Company, o *message.Owner, voters []uint64) string {
 
 // forget takes a replica off the list, which Raft does not count any more (DIRECTORY8). For one that was to stay its
 // company's leader has to have said so.
-func forget(d *message.Directory, c *message.Company, replica uint64, voters []uint64) company.Result {
+func unlistReplica(d *message.Directory, c *message.Company, replica uint64, voters []uint64) company.Result {
 	o := c.Owner(replica)
 	if o == nil {
 		if replica < c.Next {
@@ -191,22 +191,22 @@ func forget(d *message.Directory, c *message.Company, replica uint64, voters []u
 }
 
 // found begins a company, the next by number. It is empty, and gets its capacity from its own log.
-func found(d *message.Directory, data []byte) company.Result {
-	var said message.Company
-	if err := json.Unmarshal(data, &said); err != nil {
+func addCompany(d *message.Directory, data []byte) company.Result {
+	var req message.Company
+	if err := json.Unmarshal(data, &req); err != nil {
 		return refuse(message.InvalidArgument, "the description of a company is not JSON")
 	}
-	if int(said.ID) < len(d.Companies) {
-		return refuse(message.Stale, "company %s already exists", said.ID)
+	if int(req.ID) < len(d.Companies) {
+		return refuse(message.Stale, "company %s already exists", req.ID)
 	}
-	if int(said.ID) != len(d.Companies) || said.ID > message.MaxCompany {
-		return refuse(message.InvalidArgument, "company %s cannot be founded: the next one is %d, and the last possible one is %d", said.ID, len(d.Companies), message.MaxCompany)
+	if int(req.ID) != len(d.Companies) || req.ID > message.MaxCompany {
+		return refuse(message.InvalidArgument, "company %s cannot be founded: the next one is %d, and the last possible one is %d", req.ID, len(d.Companies), message.MaxCompany)
 	}
-	if len(said.Owners) == 0 || len(said.Owners) > message.MaxReplicas {
-		return refuse(message.InvalidArgument, "company %s cannot have %d owners", said.ID, len(said.Owners))
+	if len(req.Owners) == 0 || len(req.Owners) > message.MaxReplicas {
+		return refuse(message.InvalidArgument, "company %s cannot have %d owners", req.ID, len(req.Owners))
 	}
-	c := message.Company{ID: said.ID, Base: said.ID.Base(), Limit: said.ID.Limit(), Next: 1}
-	for _, o := range said.Owners {
+	c := message.Company{ID: req.ID, Base: req.ID.Base(), Limit: req.ID.Limit(), Next: 1}
+	for _, o := range req.Owners {
 		n := d.Node(o.Node)
 		if n == nil {
 			return noNode(d, o.Node)

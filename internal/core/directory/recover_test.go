@@ -6,9 +6,9 @@ import (
 	"dmalloc/message"
 )
 
-func recovering(s *State, m message.Move) *message.Message {
+func recoverMessage(s *State, m message.Move) *message.Message {
 	m.Epoch = s.Current().Epoch
-	return describing(message.RECOVER, m)
+	return jsonMessage(message.RECOVER, m)
 }
 
 // A company begins anew from one owner, in a replica that never was, as planned for the directory that there is.
@@ -17,15 +17,15 @@ func TestRecover(t *testing.T) {
 	c := s.Current().Company(1)
 	last := c.Owners[2]
 	from := message.Move{Company: 1, Node: last.Node, From: last.Replica}
-	want(t, apply(t, s, recovering(s, message.Move{Company: 0, Node: 0, From: 1})), message.Unsupported)
-	want(t, apply(t, s, recovering(s, message.Move{Company: 64, Node: 0, From: 1})), message.InvalidArgument)
-	want(t, apply(t, s, recovering(s, message.Move{Company: 1, Node: last.Node, From: 77})), message.InvalidArgument)
-	want(t, apply(t, s, recovering(s, message.Move{Company: 1, Node: 4, From: last.Replica})), message.InvalidArgument)
+	want(t, apply(t, s, recoverMessage(s, message.Move{Company: 0, Node: 0, From: 1})), message.Unsupported)
+	want(t, apply(t, s, recoverMessage(s, message.Move{Company: 64, Node: 0, From: 1})), message.InvalidArgument)
+	want(t, apply(t, s, recoverMessage(s, message.Move{Company: 1, Node: last.Node, From: 77})), message.InvalidArgument)
+	want(t, apply(t, s, recoverMessage(s, message.Move{Company: 1, Node: 4, From: last.Replica})), message.InvalidArgument)
 	if m := message.New(message.RECOVER); want(t, apply(t, s, m), message.InvalidArgument).Text == "" {
 		t.Error("no reason")
 	}
-	want(t, apply(t, s, moving(s, message.Move{Company: 1, Node: 4, From: c.Owners[0].Replica})), message.Done) // is under way
-	next, m := s.Current().Company(1).Next, recovering(s, from)
+	want(t, apply(t, s, moveMessage(s, message.Move{Company: 1, Node: 4, From: c.Owners[0].Replica})), message.Done) // is under way
+	next, m := s.Current().Company(1).Next, recoverMessage(s, from)
 	if r := want(t, apply(t, s, m), message.Done); r.Value != 1 {
 		t.Errorf("generation %d, want 1", r.Value)
 	}
@@ -37,12 +37,12 @@ func TestRecover(t *testing.T) {
 	}
 	// What the old group's leader still tells of its moves changes nothing.
 	for _, old := range []message.Move{{Company: 1, Node: 4, Replica: next - 1}, {Company: 1, Node: last.Node, Replica: last.Replica}} {
-		want(t, apply(t, s, describing(message.REPLACE, old)), message.InvalidArgument)
+		want(t, apply(t, s, jsonMessage(message.REPLACE, old)), message.InvalidArgument)
 	}
 	if again := s.Current().Company(1); len(again.Owners) != 1 || again.Owners[0].Replica != next {
 		t.Errorf("%s", message.JSON(again))
 	}
-	if r := want(t, apply(t, s, recovering(s, message.Move{Company: 1, Node: last.Node, From: next})), message.Done); r.Value != 2 {
+	if r := want(t, apply(t, s, recoverMessage(s, message.Move{Company: 1, Node: last.Node, From: next})), message.Done); r.Value != 2 {
 		t.Errorf("generation %d, want 2", r.Value)
 	}
 }

@@ -13,7 +13,7 @@ import (
 // that is under way: until REGDONE everything is on a quorum of the old members too. What was not planned was chosen,
 // unless it is all nodes. Whoever chose may say at which epoch of the registers: a request that comes late, or comes
 // again, does not undo what was changed since.
-func spread(d *message.Directory, data []byte, planned bool, seen uint64) company.Result {
+func beginRegisterChange(d *message.Directory, data []byte, planned bool, expectedEpoch uint64) company.Result {
 	var nodes []message.NodeID
 	if err := json.Unmarshal(data, &nodes); err != nil || len(nodes) == 0 {
 		return refuse(message.InvalidArgument, "registers need at least one node; name the nodes that will keep them")
@@ -30,15 +30,15 @@ func spread(d *message.Directory, data []byte, planned bool, seen uint64) compan
 			return refuse(message.NoSuchNode, "node %s is not in the directory; it has %d nodes", id, len(d.Nodes))
 		}
 		if n.Gone {
-			return goneForGood(n)
+			return nodeRemoved(n)
 		}
 		next[i] = message.Member{Node: id, Incarnation: n.Incarnation}
 	}
-	if r := &d.Registers; seen != 0 && seen != r.Epoch {
-		if slices.Equal(next, heading(r)) {
+	if r := &d.Registers; expectedEpoch != 0 && expectedEpoch != r.Epoch {
+		if slices.Equal(next, targetMembers(r)) {
 			return company.Result{} // a repetition
 		}
-		return refuse(message.Fenced, "the nodes that keep registers have changed since you looked: from epoch %d to %d; nothing was done, look again and repeat the command", seen, r.Epoch) // DIRECTORY6
+		return refuse(message.Fenced, "the nodes that keep registers have changed since you looked: from epoch %d to %d; nothing was done, look again and repeat the command", expectedEpoch, r.Epoch) // DIRECTORY6
 	}
 	setNext(&d.Registers, next)
 	if !planned {
@@ -48,7 +48,7 @@ func spread(d *message.Directory, data []byte, planned bool, seen uint64) compan
 }
 
 // heading are the members when what is under way has ended.
-func heading(r *message.Registers) []message.Member {
+func targetMembers(r *message.Registers) []message.Member {
 	if len(r.Next) > 0 {
 		return r.Next
 	}
@@ -57,7 +57,7 @@ func heading(r *message.Registers) []message.Member {
 
 // setNext keeps DIRECTORY5. Members that shall stay as they are need no change, and end one.
 func setNext(r *message.Registers, next []message.Member) {
-	if slices.Equal(next, heading(r)) {
+	if slices.Equal(next, targetMembers(r)) {
 		return
 	}
 	if slices.Equal(next, r.Members) {
@@ -68,7 +68,7 @@ func setNext(r *message.Registers, next []message.Member) {
 }
 
 // spreadDone ends the change that began with an epoch.
-func spreadDone(d *message.Directory, epoch uint64) company.Result {
+func finishRegisterChange(d *message.Directory, epoch uint64) company.Result {
 	r := &d.Registers
 	if len(r.Next) == 0 {
 		if epoch < r.Epoch {
@@ -87,7 +87,7 @@ func spreadDone(d *message.Directory, epoch uint64) company.Result {
 // moveRegisters begins to replace the lost incarnation of a node among the registers' members.
 func moveRegisters(d *message.Directory, n *message.Node) {
 	r := &d.Registers
-	next := slices.Clone(heading(r))
+	next := slices.Clone(targetMembers(r))
 	for i := range next {
 		if next[i].Node == n.ID {
 			next[i].Incarnation = n.Incarnation

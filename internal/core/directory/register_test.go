@@ -13,19 +13,19 @@ func withRegisters() *State {
 	return New(d)
 }
 
-func spreads(nodes ...message.NodeID) *message.Message {
+func regChangeMessage(nodes ...message.NodeID) *message.Message {
 	m := message.New(message.REGCHANGE)
 	m.Data = message.JSON(nodes)
 	return m
 }
 
-func done(epoch uint64) *message.Message {
+func regDoneMessage(epoch uint64) *message.Message {
 	m := message.New(message.REGDONE)
 	m.Value = epoch
 	return m
 }
 
-func retires(node message.NodeID, incarnation uint64) *message.Message {
+func retireMessage(node message.NodeID, incarnation uint64) *message.Message {
 	m := message.New(message.RETIRE)
 	m.Data = message.JSON(message.Node{ID: node, Incarnation: incarnation})
 	return m
@@ -43,24 +43,24 @@ func TestRegisters(t *testing.T) {
 		epoch         uint64
 		members, next []message.Member
 	}{
-		{done(1), message.InvalidArgument, 1, []message.Member{at(0, 0), at(1, 0), at(2, 0)}, nil},
-		{spreads(2, 0, 0), message.Done, 2, []message.Member{at(0, 0), at(1, 0), at(2, 0)}, []message.Member{at(0, 0), at(2, 0)}},
-		{spreads(0, 2), message.Done, 2, []message.Member{at(0, 0), at(1, 0), at(2, 0)}, []message.Member{at(0, 0), at(2, 0)}},
-		{retires(2, 1), message.Done, 3, []message.Member{at(0, 0), at(1, 0), at(2, 0)}, []message.Member{at(0, 0), at(2, 1)}},
-		{done(2), message.Stale, 3, []message.Member{at(0, 0), at(1, 0), at(2, 0)}, []message.Member{at(0, 0), at(2, 1)}},
-		{done(3), message.Done, 4, []message.Member{at(0, 0), at(2, 1)}, nil},
-		{done(3), message.Done, 4, []message.Member{at(0, 0), at(2, 1)}, nil},
-		{spreads(0, 1, 2), message.Done, 5, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(0, 0), at(1, 0), at(2, 1)}},
-		{spreads(0, 2), message.Done, 6, []message.Member{at(0, 0), at(2, 1)}, nil}, // taken back
-		{retires(1, 1), message.Done, 6, []message.Member{at(0, 0), at(2, 1)}, nil}, // keeps none
-		{spreads(0, 2), message.Done, 6, []message.Member{at(0, 0), at(2, 1)}, nil},
-		{retires(0, 1), message.Done, 7, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(0, 1), at(2, 1)}},
-		{spreads(2), message.Done, 8, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(2, 1)}},
-		{retires(0, 2), message.Done, 9, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(2, 1)}}, // its list is worth nothing now
-		{done(8), message.Stale, 9, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(2, 1)}},
-		{spreads(0, 2), message.Done, 10, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(0, 2), at(2, 1)}},
-		{spreads(), message.InvalidArgument, 10, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(0, 2), at(2, 1)}},
-		{spreads(0, 7), message.NoSuchNode, 10, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(0, 2), at(2, 1)}},
+		{regDoneMessage(1), message.InvalidArgument, 1, []message.Member{at(0, 0), at(1, 0), at(2, 0)}, nil},
+		{regChangeMessage(2, 0, 0), message.Done, 2, []message.Member{at(0, 0), at(1, 0), at(2, 0)}, []message.Member{at(0, 0), at(2, 0)}},
+		{regChangeMessage(0, 2), message.Done, 2, []message.Member{at(0, 0), at(1, 0), at(2, 0)}, []message.Member{at(0, 0), at(2, 0)}},
+		{retireMessage(2, 1), message.Done, 3, []message.Member{at(0, 0), at(1, 0), at(2, 0)}, []message.Member{at(0, 0), at(2, 1)}},
+		{regDoneMessage(2), message.Stale, 3, []message.Member{at(0, 0), at(1, 0), at(2, 0)}, []message.Member{at(0, 0), at(2, 1)}},
+		{regDoneMessage(3), message.Done, 4, []message.Member{at(0, 0), at(2, 1)}, nil},
+		{regDoneMessage(3), message.Done, 4, []message.Member{at(0, 0), at(2, 1)}, nil},
+		{regChangeMessage(0, 1, 2), message.Done, 5, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(0, 0), at(1, 0), at(2, 1)}},
+		{regChangeMessage(0, 2), message.Done, 6, []message.Member{at(0, 0), at(2, 1)}, nil}, // taken back
+		{retireMessage(1, 1), message.Done, 6, []message.Member{at(0, 0), at(2, 1)}, nil},    // keeps none
+		{regChangeMessage(0, 2), message.Done, 6, []message.Member{at(0, 0), at(2, 1)}, nil},
+		{retireMessage(0, 1), message.Done, 7, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(0, 1), at(2, 1)}},
+		{regChangeMessage(2), message.Done, 8, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(2, 1)}},
+		{retireMessage(0, 2), message.Done, 9, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(2, 1)}}, // its list is worth nothing now
+		{regDoneMessage(8), message.Stale, 9, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(2, 1)}},
+		{regChangeMessage(0, 2), message.Done, 10, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(0, 2), at(2, 1)}},
+		{regChangeMessage(), message.InvalidArgument, 10, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(0, 2), at(2, 1)}},
+		{regChangeMessage(0, 7), message.NoSuchNode, 10, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(0, 2), at(2, 1)}},
 	} {
 		r := apply(t, s, step.m)
 		if have := s.Current().Registers; r.Code != step.want || have.Epoch != step.epoch || !slices.Equal(have.Members, step.members) || !slices.Equal(have.Next, step.next) {
@@ -70,16 +70,16 @@ func TestRegisters(t *testing.T) {
 }
 
 // DIRECTORY6: what was planned before a user chose, and comes late, does not undo the choice.
-func TestPlannedTooLate(t *testing.T) {
+func TestLatePlannedRegisterChangeIsRefused(t *testing.T) {
 	s := withRegisters()
-	planned := spreads(0, 1)
+	planned := regChangeMessage(0, 1)
 	planned.Value, planned.Size = 1, s.Current().Epoch
-	again := spreads(0, 1, 2)
+	again := regChangeMessage(0, 1, 2)
 	again.Value, again.Size = 1, s.Current().Epoch
 	if r := apply(t, s, planned); r.Code != message.Done || s.Current().Chosen {
 		t.Fatal(r)
 	}
-	if r := apply(t, s, spreads(0, 2)); r.Code != message.Done || !s.Current().Chosen { // the user
+	if r := apply(t, s, regChangeMessage(0, 2)); r.Code != message.Done || !s.Current().Chosen { // the user
 		t.Fatal(r)
 	}
 	for _, late := range []*message.Message{planned, again} {
@@ -93,10 +93,10 @@ func TestPlannedTooLate(t *testing.T) {
 }
 
 // DIRECTORY6: a user's request that comes again, late, does not undo what another has asked for since.
-func TestChosenTooLate(t *testing.T) {
+func TestLateUserRegisterChangeIsRefused(t *testing.T) {
 	s := withRegisters()
 	at := func(seen uint64, nodes ...message.NodeID) *message.Message {
-		m := spreads(nodes...)
+		m := regChangeMessage(nodes...)
 		m.Size = seen
 		return m
 	}
@@ -108,16 +108,16 @@ func TestChosenTooLate(t *testing.T) {
 	}{
 		{first, message.Done, 2},
 		{first, message.Done, 2}, // under way
-		{done(2), message.Done, 0},
+		{regDoneMessage(2), message.Done, 0},
 		{first, message.Done, 0}, // done
 		{at(1, 0, 1, 2), message.Fenced, 0},
 		{at(3, 0, 1, 2), message.Done, 3},
 		{first, message.Fenced, 3},
-		{retires(1, 1), message.Done, 3},
+		{retireMessage(1, 1), message.Done, 3},
 		{at(4, 2), message.Fenced, 3},
-		{done(5), message.Done, 0},
+		{regDoneMessage(5), message.Done, 0},
 		{first, message.Fenced, 0},
-		{spreads(1), message.Done, 1}, // whatever there is
+		{regChangeMessage(1), message.Done, 1}, // whatever there is
 	} {
 		r := apply(t, s, step.m)
 		if have := s.Current().Registers; r.Code != step.want || len(have.Next) != step.next {

@@ -22,7 +22,7 @@ func signer(d *message.Directory, m message.Member) *message.Signer {
 }
 
 // noteKey takes the key of a node that has started. A member has one key for ever: DIRECTORY17.
-func noteKey(d *message.Directory, n *message.Node) company.Result {
+func recordKey(d *message.Directory, n *message.Node) company.Result {
 	key, err := chain.PublicOf(n.Signs)
 	if err != nil {
 		return refuse(message.InvalidArgument, "node %s cannot keep signed registers: %v", n.ID, err)
@@ -36,7 +36,7 @@ func noteKey(d *message.Directory, n *message.Node) company.Result {
 }
 
 // noteMembers writes down in which epoch members of the registers come and go: DIRECTORY17.
-func noteMembers(d *message.Directory) {
+func recordMembers(d *message.Directory) {
 	r := &d.Registers
 	for _, m := range r.Members {
 		signer(d, m)
@@ -49,9 +49,9 @@ func noteMembers(d *message.Directory) {
 }
 
 // tooFew refuses to have signed registers on fewer nodes than they have replicas: they would bear fewer liars than was asked for.
-func tooFew(d *message.Directory, nodes int, instead string) company.Result {
+func tooFew(d *message.Directory, nodes int, advice string) company.Result {
 	if r := d.Registers.Replicas; d.Settings.Signed && nodes < r {
-		return refuse(message.InvalidArgument, "signed registers need %d nodes, and only %d would keep them; nothing was done; %s", r, nodes, instead)
+		return refuse(message.InvalidArgument, "signed registers need %d nodes, and only %d would keep them; nothing was done; %s", r, nodes, advice)
 	}
 	return company.Result{}
 }

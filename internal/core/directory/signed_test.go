@@ -15,7 +15,7 @@ func withSigned(nodes int) *State {
 	return New(ring.Plan(message.Settings{Cluster: "c", Version: Latest, Nodes: nodes, Replicas: 3, Memory: 1 << 30, RegisterReplicas: 4, Signed: true}, nil))
 }
 
-func bootsWith(t *testing.T, n message.Node, seed byte) *message.Message {
+func signedBootMessage(t *testing.T, n message.Node, seed byte) *message.Message {
 	key, err := chain.NewKey(chain.NodeName("c", n.ID), bytes.Repeat([]byte{seed}, chain.SeedSize))
 	if err != nil {
 		t.Fatal(err)
@@ -44,12 +44,12 @@ func TestSigners(t *testing.T) {
 		m    *message.Message
 		want message.Code
 	}{
-		{bootsWith(t, message.Node{ID: 2, Boot: 1}, 1), message.Done},
-		{bootsWith(t, message.Node{ID: 2, Boot: 2}, 2), message.Corrupt},
-		{spreads(0, 1, 2), message.InvalidArgument},
-		{spreads(0, 1, 2, 3), message.Done}, {done(2), message.Done},
-		{retires(2, 1), message.Done}, {bootsWith(t, message.Node{ID: 2, Boot: 1, Incarnation: 1}, 2), message.Done}, {done(4), message.Done},
-		{spreads(0, 1, 2, 3, 4), message.Done}, {done(6), message.Done},
+		{signedBootMessage(t, message.Node{ID: 2, Boot: 1}, 1), message.Done},
+		{signedBootMessage(t, message.Node{ID: 2, Boot: 2}, 2), message.Corrupt},
+		{regChangeMessage(0, 1, 2), message.InvalidArgument},
+		{regChangeMessage(0, 1, 2, 3), message.Done}, {regDoneMessage(2), message.Done},
+		{retireMessage(2, 1), message.Done}, {signedBootMessage(t, message.Node{ID: 2, Boot: 1, Incarnation: 1}, 2), message.Done}, {regDoneMessage(4), message.Done},
+		{regChangeMessage(0, 1, 2, 3, 4), message.Done}, {regDoneMessage(6), message.Done},
 		{dismiss(4), message.Done}, {dismiss(3), message.InvalidArgument},
 	} {
 		if r := apply(t, s, step.m); r.Code != step.want {

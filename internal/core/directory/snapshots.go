@@ -18,7 +18,7 @@ const (
 	withBackups      = 6  // registers in snapshots, and schedules that write files
 	idBytes          = 32 // of a snapshot
 	// shortestSchedule is how often a schedule may take a snapshot, in milliseconds.
-	shortestSchedule = 1000
+	minScheduleMS = 1000
 )
 
 // CanSnapRegisters returns an error if the cluster's format has no registers in snapshots. Older programs may then run in the
@@ -59,7 +59,7 @@ func findSnapshot(d *message.Directory, id string) int {
 }
 
 // keepSnapshot puts a snapshot on the list, the last.
-func keepSnapshot(d *message.Directory, data []byte) company.Result {
+func addSnapshot(d *message.Directory, data []byte) company.Result {
 	var s message.Snapshot
 	if err := json.Unmarshal(data, &s); err != nil || !isID(s.ID) || len(s.Note) > message.MaxNote {
 		return refuse(message.InvalidArgument, "the description of a snapshot is not JSON, has no id, or a note of more than %d bytes", message.MaxNote)
@@ -80,7 +80,7 @@ func keepSnapshot(d *message.Directory, data []byte) company.Result {
 	return company.Result{}
 }
 
-func forgetSnapshot(d *message.Directory, id string) company.Result {
+func removeSnapshot(d *message.Directory, id string) company.Result {
 	i := findSnapshot(d, id)
 	if i < 0 {
 		return refuse(message.Missing, "there is no snapshot %s; snap ls lists them", message.Quote(id))
@@ -89,7 +89,7 @@ func forgetSnapshot(d *message.Directory, id string) company.Result {
 	return company.Result{}
 }
 
-func schedule(d *message.Directory, data []byte) company.Result {
+func setSchedule(d *message.Directory, data []byte) company.Result {
 	var s message.Schedule
 	if err := json.Unmarshal(data, &s); err != nil {
 		return refuse(message.InvalidArgument, "the description of a schedule is not JSON")
@@ -106,7 +106,7 @@ func schedule(d *message.Directory, data []byte) company.Result {
 	switch {
 	case s.EveryMS == 0:
 		d.Schedule = nil
-	case s.EveryMS < shortestSchedule:
+	case s.EveryMS < minScheduleMS:
 		return refuse(message.InvalidArgument, "a snapshot every %d ms is not possible; take one a second at most", s.EveryMS)
 	case s.Keep < 1 || s.Keep > message.MaxSnapshots/2:
 		return refuse(message.InvalidArgument, "%d snapshots of a schedule cannot be kept; keep 1 to %d", s.Keep, message.MaxSnapshots/2)
@@ -140,7 +140,7 @@ func restore(d *message.Directory, data []byte) company.Result {
 		}
 	}
 	if r.Undo != nil {
-		if why := keepSnapshot(d, message.JSON(r.Undo)); why.Code != message.Done {
+		if why := addSnapshot(d, message.JSON(r.Undo)); why.Code != message.Done {
 			return why
 		}
 	}
@@ -151,7 +151,7 @@ func restore(d *message.Directory, data []byte) company.Result {
 	}
 	for i := range before {
 		if d.Table(before[i].Name) == nil {
-			remember(d, &before[i])
+			recordFormerNamespace(d, &before[i])
 		}
 	}
 	ring.Share(d)
@@ -192,7 +192,7 @@ func restoreOne(d *message.Directory, id message.CompanyID, generation uint64, x
 }
 
 // master chooses the node that leads all companies it owns, or ends that choice.
-func master(d *message.Directory, id uint64, nobody bool) company.Result {
+func setMaster(d *message.Directory, id uint64, nobody bool) company.Result {
 	if why := lacks(d, "master", withSnapshots); why.Code != message.Done {
 		return why
 	}

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-func keeping(nodes int) *State {
+func withSnapshotFormat(nodes int) *State {
 	s := planned(nodes)
 	s.d.Settings.Version = Latest
 	return s
@@ -30,7 +30,7 @@ func ask(s *State, op message.Op, data any, set func(*message.Message)) (message
 }
 
 func TestSnapshotsAreListed(t *testing.T) {
-	s, id := keeping(3), strings.Repeat("0a", 32)
+	s, id := withSnapshotFormat(3), strings.Repeat("0a", 32)
 	for range 2 { // a repetition does nothing
 		if code, text := ask(s, message.KEEP, message.Snapshot{ID: id, Note: "first"}, nil); code != message.Done {
 			t.Fatal(text)
@@ -63,7 +63,7 @@ func TestSnapshotsAreListed(t *testing.T) {
 
 // DIRECTORY14, and DIRECTORY11: every company begins anew, also one that was not there, or none does.
 func TestRestore(t *testing.T) {
-	s, image := keeping(3), strings.Repeat("0b", 32)
+	s, image := withSnapshotFormat(3), strings.Repeat("0b", 32)
 	before := s.Current()
 	r := message.Restore{Epoch: before.Epoch}
 	for i := range 5 {
@@ -120,13 +120,13 @@ func TestRestore(t *testing.T) {
 func TestBackupFieldsNeedFormat6(t *testing.T) {
 	for _, format := range []int{5, 6} {
 		d := &message.Directory{Settings: message.Settings{Version: format}}
-		keepSnapshot(d, message.JSON(message.Snapshot{ID: strings.Repeat("ab", idBytes), Registers: 3}))
-		schedule(d, message.JSON(message.Schedule{EveryMS: 1000, Keep: 1, To: "/backups"}))
+		addSnapshot(d, message.JSON(message.Snapshot{ID: strings.Repeat("ab", idBytes), Registers: 3}))
+		setSchedule(d, message.JSON(message.Schedule{EveryMS: 1000, Keep: 1, To: "/backups"}))
 		if want := format == 6; (d.Snapshots[0].Registers > 0) != want || (d.Schedule.To != "") != want {
 			t.Errorf("format %d: %+v, %+v", format, d.Snapshots, d.Schedule)
 		}
 		for _, path := range []string{"backups", "~/b", "/b\r", "/b ", "\ufeff/b", "/\xff", "/" + strings.Repeat("b", message.MaxBackupPath)} {
-			if got := schedule(d, message.JSON(message.Schedule{EveryMS: 1000, Keep: 1, To: path})); (got.Code == message.InvalidArgument) != (format == 6) {
+			if got := setSchedule(d, message.JSON(message.Schedule{EveryMS: 1000, Keep: 1, To: path})); (got.Code == message.InvalidArgument) != (format == 6) {
 				t.Errorf("format %d, path %.20q: %+v", format, path, got)
 			}
 		}
@@ -134,7 +134,7 @@ func TestBackupFieldsNeedFormat6(t *testing.T) {
 }
 
 func TestMasterAndSchedule(t *testing.T) {
-	s := keeping(3)
+	s := withSnapshotFormat(3)
 	lead := func(n uint64) func(*message.Message) { return func(m *message.Message) { m.Value = n } }
 	if code, _ := ask(s, message.MASTER, nil, lead(3)); code != message.NoSuchNode {
 		t.Error(code)

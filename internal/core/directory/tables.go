@@ -19,77 +19,77 @@ const (
 
 // addTable puts a table on the list, or gives the values of one that is there a newer type (DIRECTORY15).
 func addTable(d *message.Directory, data []byte) company.Result {
-	var said message.Table
-	if err := json.Unmarshal(data, &said); err != nil || len(said.Types) != 1 {
+	var req message.Table
+	if err := json.Unmarshal(data, &req); err != nil || len(req.Types) != 1 {
 		return refuse(message.InvalidArgument, "the description of a table is not JSON, or does not have one type")
 	}
 	things := "tables"
-	if said.Pager != nil {
+	if req.Pager != nil {
 		things = "documents"
 	}
 	if why := lacks(d, things, withTables); why.Code != message.Done {
 		return why
 	}
-	if !message.IsName(said.Name) {
-		return refuse(message.InvalidArgument, "%s cannot be the name of a table: use up to %d letters a to z, digits, - and _, and begin with a letter", message.Quote(said.Name), message.MaxNameLen)
+	if !message.IsName(req.Name) {
+		return refuse(message.InvalidArgument, "%s cannot be the name of a table: use up to %d letters a to z, digits, - and _, and begin with a letter", message.Quote(req.Name), message.MaxNameLen)
 	}
-	kind, err := table.ParseKey(said.Key)
+	kind, err := table.ParseKey(req.Key)
 	if err != nil {
 		return refuse(message.CodeOf(err), "%s", err.Error())
 	}
-	t, err := table.ParseType(said.Types[0])
+	t, err := table.ParseType(req.Types[0])
 	if err != nil {
 		return refuse(message.CodeOf(err), "%s", err.Error())
 	}
-	said.Key, said.Types = kind.String(), []json.RawMessage{t.JSON()}
-	if t.IsDocument() && said.Key != "text" || !t.IsDocument() && said.Pager != nil {
-		return refuse(message.InvalidArgument, "documents have keys of the kind text, and only they have a pager; ns add %s makes a namespace for them", said.Name)
+	req.Key, req.Types = kind.String(), []json.RawMessage{t.JSON()}
+	if t.IsDocument() && req.Key != "text" || !t.IsDocument() && req.Pager != nil {
+		return refuse(message.InvalidArgument, "documents have keys of the kind text, and only they have a pager; ns add %s makes a namespace for them", req.Name)
 	}
-	if why := pager(said.Pager, pagerKinds(d)); why.Code != message.Done {
+	if why := normalizePager(req.Pager, pagerKinds(d)); why.Code != message.Done {
 		return why
 	}
 	for _, to := range t.Refs() {
-		if x := d.Table(to); to != said.Name && (x == nil || x.Key != "content") || to == said.Name && !kind.Content {
+		if x := d.Table(to); to != req.Name && (x == nil || x.Key != "content") || to == req.Name && !kind.Content {
 			return refuse(message.Missing, "there is no table %s with keys by content, which a ref leads to; make it first", to)
 		}
 	}
-	at, found := d.FindTable(said.Name)
+	at, found := d.FindTable(req.Name)
 	if found {
-		return renewTable(&d.Tables[at], said, t)
+		return alterTable(&d.Tables[at], req, t)
 	}
-	if id, err := hex.DecodeString(said.ID); err != nil || len(id) != tableIDSize {
-		return refuse(message.InvalidArgument, "a table has an id of %d bytes, not %s", tableIDSize, message.Quote(said.ID))
+	if id, err := hex.DecodeString(req.ID); err != nil || len(id) != tableIDSize {
+		return refuse(message.InvalidArgument, "a table has an id of %d bytes, not %s", tableIDSize, message.Quote(req.ID))
 	}
-	if CanLock(d) == nil && strings.EqualFold(said.ID, hex.EncodeToString([]byte(message.LockTable))) {
-		return refuse(message.InvalidArgument, "the table ID %s is reserved for locks; choose another ID", said.ID)
+	if CanLock(d) == nil && strings.EqualFold(req.ID, hex.EncodeToString([]byte(message.LockTable))) {
+		return refuse(message.InvalidArgument, "the table ID %s is reserved for locks; choose another ID", req.ID)
 	}
 	if len(d.Tables) >= message.MaxTables {
 		return refuse(message.OutOfMemory, "the cluster has %d tables, as many as it can; remove one with kv drop TABLE", len(d.Tables))
 	}
-	if len(said.Types[0]) > message.MaxTableText {
-		return refuse(message.InvalidArgument, "the type has %d bytes, and at most %d are possible", len(said.Types[0]), message.MaxTableText)
+	if len(req.Types[0]) > message.MaxTableText {
+		return refuse(message.InvalidArgument, "the type has %d bytes, and at most %d are possible", len(req.Types[0]), message.MaxTableText)
 	}
-	if t.IsDocument() && said.Pager == nil {
-		said.Pager = &message.Pager{Kind: message.PagerKinds()[0]}
+	if t.IsDocument() && req.Pager == nil {
+		req.Pager = &message.Pager{Kind: message.PagerKinds()[0]}
 	}
-	forgetPlacement(&said)
-	said.Companies = len(d.Companies)
-	if i := slices.IndexFunc(d.Former, func(x message.Former) bool { return x.Name == said.Name }); i >= 0 && said.Pager != nil {
-		said.Companies = d.Former[i].Companies
+	clearPlacement(&req)
+	req.Companies = len(d.Companies)
+	if i := slices.IndexFunc(d.Former, func(x message.Former) bool { return x.Name == req.Name }); i >= 0 && req.Pager != nil {
+		req.Companies = d.Former[i].Companies
 	}
-	d.Tables = slices.Insert(d.Tables, at, said)
+	d.Tables = slices.Insert(d.Tables, at, req)
 	return company.Result{}
 }
 
 // renewTable gives the values of a table a newer type.
-func renewTable(x *message.Table, said message.Table, t *table.Type) company.Result {
+func alterTable(x *message.Table, req message.Table, t *table.Type) company.Result {
 	last := x.Types[len(x.Types)-1]
-	if said.Key != x.Key {
+	if req.Key != x.Key {
 		return refuse(message.Taken, "the table %s is there with keys of the kind %s, which cannot change; choose another name, or remove it with kv drop %s", x.Name, x.Key, x.Name)
 	}
-	if string(said.Types[0]) == string(last) { // a repetition, or another pager
-		if said.Pager != nil {
-			x.Pager = said.Pager
+	if string(req.Types[0]) == string(last) { // a repetition, or another pager
+		if req.Pager != nil {
+			x.Pager = req.Pager
 		}
 		return company.Result{}
 	}
@@ -100,19 +100,19 @@ func renewTable(x *message.Table, said message.Table, t *table.Type) company.Res
 	if err != nil {
 		return refuse(message.Taken, "the table %s is there with another type: %s", x.Name, err.Error())
 	}
-	size := len(said.Types[0])
+	size := len(req.Types[0])
 	for _, b := range x.Types {
 		size += len(b)
 	}
 	if len(x.Types) >= message.MaxTableTypes || size > message.MaxTableText {
 		return refuse(message.OutOfMemory, "the table %s has had %d types, and there is room for %d, with %d bytes in all; make another table", x.Name, len(x.Types), message.MaxTableTypes, message.MaxTableText)
 	}
-	x.Types = append(slices.Clone(x.Types), said.Types[0])
+	x.Types = append(slices.Clone(x.Types), req.Types[0])
 	return company.Result{}
 }
 
 // pager judges what a namespace is to have, and writes its options so that equal ones are equal texts.
-func pager(p *message.Pager, kinds []string) company.Result {
+func normalizePager(p *message.Pager, kinds []string) company.Result {
 	if p == nil {
 		return company.Result{}
 	}
@@ -131,24 +131,24 @@ func pager(p *message.Pager, kinds []string) company.Result {
 }
 
 func dropTable(d *message.Directory, data []byte) company.Result {
-	var said message.Table
-	if err := json.Unmarshal(data, &said); err != nil {
+	var req message.Table
+	if err := json.Unmarshal(data, &req); err != nil {
 		return refuse(message.InvalidArgument, "the description of a table is not JSON")
 	}
-	at, found := d.FindTable(said.Name)
-	if !found || d.Tables[at].ID != said.ID {
-		return refuse(message.Missing, "there is no table %s; kv tables lists them", message.Quote(said.Name))
+	at, found := d.FindTable(req.Name)
+	if !found || d.Tables[at].ID != req.ID {
+		return refuse(message.Missing, "there is no table %s; kv tables lists them", message.Quote(req.Name))
 	}
-	if t := &d.Tables[at]; t.Span != 0 && said.Moves != t.Moves { // DIRECTORY21
-		return refuse(message.Stale, "keys of %s have moved to other companies; remove it again, with a current version of dmalloc", said.Name)
+	if t := &d.Tables[at]; t.Span != 0 && req.Moves != t.Moves { // DIRECTORY21
+		return refuse(message.Stale, "keys of %s have moved to other companies; remove it again, with a current version of dmalloc", req.Name)
 	}
-	remember(d, &d.Tables[at])
+	recordFormerNamespace(d, &d.Tables[at])
 	d.Tables = slices.Delete(d.Tables, at, at+1)
 	return company.Result{}
 }
 
 // remember notes the companies of a table that goes, if it is a namespace (DIRECTORY16).
-func remember(d *message.Directory, t *message.Table) {
+func recordFormerNamespace(d *message.Directory, t *message.Table) {
 	if t.Pager == nil {
 		return
 	}

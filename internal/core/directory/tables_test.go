@@ -9,15 +9,15 @@ import (
 	"dmalloc/message"
 )
 
-func tabling(op message.Op, name, key, types string) *message.Message {
-	return describing(op, message.Table{Name: name, ID: "0123456789abcdef", Key: key, Types: []json.RawMessage{json.RawMessage(types)}})
+func tableMessage(op message.Op, name, key, types string) *message.Message {
+	return jsonMessage(op, message.Table{Name: name, ID: "0123456789abcdef", Key: key, Types: []json.RawMessage{json.RawMessage(types)}})
 }
 
 // A table keeps what its keys and values rely on (DIRECTORY15), and formats before 5 have none (DIRECTORY13).
 func TestTables(t *testing.T) {
 	s := planned(3)
 	s.d.Settings.Version = 4
-	want(t, apply(t, s, tabling(message.TABLEADD, "a", "text", `"int"`)), message.Unsupported)
+	want(t, apply(t, s, tableMessage(message.TABLEADD, "a", "text", `"int"`)), message.Unsupported)
 	s.d.Settings.Version = Latest
 	for _, x := range []struct {
 		name, key, types string
@@ -36,7 +36,7 @@ func TestTables(t *testing.T) {
 		{"d", "thing", `"int"`, message.InvalidArgument},
 		{"d", "text", `"thing"`, message.InvalidArgument},
 	} {
-		if r := apply(t, s, tabling(message.TABLEADD, x.name, x.key, x.types)); r.Code != x.want {
+		if r := apply(t, s, tableMessage(message.TABLEADD, x.name, x.key, x.types)); r.Code != x.want {
 			t.Errorf("%s %s %s: %s %s", x.name, x.key, x.types, r.Code, r.Text)
 		}
 	}
@@ -46,16 +46,16 @@ func TestTables(t *testing.T) {
 	if a := s.Current().Table("a"); a.Pager != nil || len(s.Current().Namespaces()) != 0 {
 		t.Errorf("%+v", a)
 	}
-	want(t, apply(t, s, describing(message.TABLEDROP, message.Table{Name: "a", ID: "another"})), message.Missing)
-	want(t, apply(t, s, tabling(message.TABLEDROP, "a", "", `null`)), message.Done)
-	want(t, apply(t, s, tabling(message.TABLEDROP, "a", "", `null`)), message.Missing)
+	want(t, apply(t, s, jsonMessage(message.TABLEDROP, message.Table{Name: "a", ID: "another"})), message.Missing)
+	want(t, apply(t, s, tableMessage(message.TABLEDROP, "a", "", `null`)), message.Done)
+	want(t, apply(t, s, tableMessage(message.TABLEDROP, "a", "", `null`)), message.Missing)
 }
 
 // A namespace is a table of documents with a pager, which can change (DIRECTORY15, V23).
 func TestNamespaces(t *testing.T) {
 	s := planned(3)
 	adding := func(name, key, typ string, p *message.Pager) *message.Message {
-		return describing(message.TABLEADD, message.Table{Name: name, ID: "0123456789abcdef", Key: key, Types: []json.RawMessage{json.RawMessage(typ)}, Pager: p})
+		return jsonMessage(message.TABLEADD, message.Table{Name: name, ID: "0123456789abcdef", Key: key, Types: []json.RawMessage{json.RawMessage(typ)}, Pager: p})
 	}
 	options := func(kind, text string) *message.Pager {
 		return &message.Pager{Kind: kind, Options: json.RawMessage(text)}
@@ -101,13 +101,13 @@ func TestNamespaces(t *testing.T) {
 }
 
 // A namespace that is made again in a cluster that has grown has the companies that it had (DIRECTORY16).
-func TestNamespaceMadeAgain(t *testing.T) {
+func TestRecreatedNamespaceKeepsItsCompanies(t *testing.T) {
 	s := planned(3)
 	s.d.Settings.Version = Latest
 	companies := func(name string) int { // of a namespace that is made and removed
-		want(t, apply(t, s, tabling(message.TABLEADD, name, "text", `"document"`)), message.Done)
+		want(t, apply(t, s, tableMessage(message.TABLEADD, name, "text", `"document"`)), message.Done)
 		n := s.Current().Table(name).Companies
-		want(t, apply(t, s, tabling(message.TABLEDROP, name, "", `null`)), message.Done)
+		want(t, apply(t, s, tableMessage(message.TABLEDROP, name, "", `null`)), message.Done)
 		return n
 	}
 	all := s.d.Companies
