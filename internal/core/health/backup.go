@@ -24,7 +24,7 @@ type BackupFailure struct {
 }
 
 // backups reports on the schedule, and returns what the verdict says if it is failing.
-func (j *judge) backups() (b *Backup, parts []string) {
+func (j *evaluator) backups() (b *Backup, parts []string) {
 	if j.d.Schedule == nil {
 		return nil, nil
 	}

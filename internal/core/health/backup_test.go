@@ -8,7 +8,7 @@ import (
 )
 
 func TestBackupFailuresDegrade(t *testing.T) {
-	v := world(3)
+	v := healthyView(3)
 	if r := Judge(v); r.Backup != nil || r.Backup.Text() != "" {
 		t.Errorf("without a schedule: %+v", r.Backup)
 	}

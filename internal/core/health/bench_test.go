@@ -12,7 +12,7 @@ func BenchmarkJudge(b *testing.B) {
 		for i := range n / 2 {
 			dead = append(dead, 2*i)
 		}
-		v := without(world(n), "dead", dead...)
+		v := without(healthyView(n), "dead", dead...)
 		b.Run(fmt.Sprintf("half of %d", n), func(b *testing.B) {
 			for b.Loop() {
 				Judge(v)

@@ -19,7 +19,7 @@ func NearlyFull(r message.ReplicaStatus) bool {
 }
 
 // capacities warns about nearly full companies. A table key belongs to a fixed company, so free space elsewhere does not help it.
-func (j *judge) capacities() {
+func (j *evaluator) capacities() {
 	var full []message.CompanyID
 	var fullest message.ReplicaStatus
 	for i := range j.d.Companies {
@@ -42,7 +42,7 @@ func (j *judge) capacities() {
 }
 
 // newestReplica is the status of the serving owner that has applied the most; zero if none serves.
-func (j *judge) newestReplica(c *message.Company) (newest message.ReplicaStatus) {
+func (j *evaluator) newestReplica(c *message.Company) (newest message.ReplicaStatus) {
 	for _, o := range c.Owners {
 		s, answers := j.answers(o.Node)
 		if r, ok := replica(s, c.ID, o.Replica); answers && ok && !o.Joining && r.State == "" && r.Applied >= newest.Applied {

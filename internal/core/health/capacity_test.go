@@ -23,7 +23,7 @@ func TestNearlyFullCompanies(t *testing.T) {
 			"; 2 companies are nearly full; 1 warning", "2 companies are nearly full (company 4 has 10 MiB left of 1000 MiB)"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			v := world(5)
+			v := healthyView(5)
 			for _, s := range v.Said {
 				for i := range s.Replicas {
 					r := &s.Replicas[i]

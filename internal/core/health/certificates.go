@@ -49,7 +49,7 @@ func (e Expiry) Advice() string {
 
 // certificates reports the certificates that need attention, each by the clock of its node. Open connections outlive a
 // certificate, so a cluster seems well until the first reconnect fails.
-func (j *judge) certificates() {
+func (j *evaluator) certificates() {
 	for _, n := range j.report.Nodes {
 		s, answers := j.answers(n.ID)
 		if !answers || s.Certificates == nil {
@@ -70,7 +70,7 @@ func (j *judge) certificates() {
 	}
 }
 
-func (j *judge) expiry(node message.NodeID, authority bool, endMS, nowMS int64) {
+func (j *evaluator) expiry(node message.NodeID, authority bool, endMS, nowMS int64) {
 	if endMS-nowMS >= RenewalTime.Milliseconds() {
 		return
 	}
@@ -85,7 +85,7 @@ func (j *judge) expiry(node message.NodeID, authority bool, endMS, nowMS int64) 
 }
 
 // expired describes the expired certificates, for the verdict.
-func (j *judge) expired() (parts []string) {
+func (j *evaluator) expired() (parts []string) {
 	for _, e := range j.report.Certificates {
 		if e.Expired {
 			parts = append(parts, e.String())

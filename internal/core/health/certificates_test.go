@@ -24,7 +24,7 @@ func TestCertificateExpiry(t *testing.T) {
 		{[3]int{-1, -1, -1}, -1, "degraded: the CA certificate (ca.crt) on nodes 0,1,2 expired on 2030-05-31",
 			"the CA certificate (ca.crt) on nodes 0,1,2 expired on 2030-05-31, so new connections fail; " + ReplaceAdvice},
 	} {
-		v := world(3)
+		v := healthyView(3)
 		for id, s := range v.Said {
 			s.TimeMS, s.Certificates = day(0), &message.CertificateStatus{ExpiresMS: day(c.days[id]), AuthorityExpiresMS: day(c.authority)}
 			v.Said[id] = s

@@ -1,7 +1,7 @@
 package health
 
 // oldClients reports the clients that cannot follow moved keys. Before format 6, no key moves.
-func (j *judge) oldClients() {
+func (j *evaluator) oldClients() {
 	for _, n := range j.report.Nodes {
 		if s, answers := j.answers(n.ID); answers && s.OldClient && j.d.Format() >= 6 {
 			j.report.OldClients = append(j.report.OldClients, n.ID)

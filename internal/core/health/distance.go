@@ -9,12 +9,12 @@ import (
 )
 
 // mostWays is how many ways a warning names.
-const mostWays = 4
+const maxNamedLinks = 4
 
 // distances warns of owners that are too far apart to elect a leader: nothing shows it while they have one.
-func (j *judge) distances() {
-	bears := j.d.Settings.LongestRoundTrip()
-	if bears == 0 { // an unknown cluster
+func (j *evaluator) distances() {
+	limit := j.d.Settings.LongestRoundTrip()
+	if limit == 0 { // an unknown cluster
 		return
 	}
 	var far []string
@@ -22,7 +22,7 @@ func (j *judge) distances() {
 	for a := range j.d.Nodes {
 		for b := range a {
 			one, two := j.d.Nodes[b].ID, j.d.Nodes[a].ID
-			if trip := j.delay(one, two) + j.delay(two, one); trip > bears && j.share(one, two) {
+			if trip := j.delay(one, two) + j.delay(two, one); trip > limit && j.shareCompany(one, two) {
 				far = append(far, fmt.Sprintf("%s-%s", one, two))
 				longest = max(longest, trip)
 			}
@@ -31,16 +31,16 @@ func (j *judge) distances() {
 	if len(far) == 0 {
 		return
 	}
-	names := strings.Join(far[:min(len(far), mostWays)], ", ")
-	if len(far) > mostWays {
-		names += fmt.Sprintf(" and %d more", len(far)-mostWays)
+	names := strings.Join(far[:min(len(far), maxNamedLinks)], ", ")
+	if len(far) > maxNamedLinks {
+		names += fmt.Sprintf(" and %d more", len(far)-maxNamedLinks)
 	}
 	j.warn("a round trip between nodes %s takes up to %v, but an election must finish within %v; the affected companies keep their current leaders but may be unable to elect new ones; heal the slow links",
-		names, longest.Round(time.Millisecond), bears)
+		names, longest.Round(time.Millisecond), limit)
 }
 
 // delay is how late frames leave from one node to another, as the first says.
-func (j *judge) delay(from, to message.NodeID) time.Duration {
+func (j *evaluator) delay(from, to message.NodeID) time.Duration {
 	s, ok := j.answers(from)
 	if !ok {
 		return 0
@@ -54,7 +54,7 @@ func (j *judge) delay(from, to message.NodeID) time.Duration {
 }
 
 // share says whether two nodes own a company together.
-func (j *judge) share(a, b message.NodeID) bool {
+func (j *evaluator) shareCompany(a, b message.NodeID) bool {
 	for i := range j.d.Companies {
 		var one, two bool
 		for _, o := range j.d.Companies[i].Owners {

@@ -34,7 +34,7 @@ func TestDistances(t *testing.T) {
 			if strings.HasPrefix(name, "no company") {
 				n = 9
 			}
-			v := world(n)
+			v := healthyView(n)
 			v.Directory.Settings.Tick, v.Directory.Settings.Election = 30, 10
 			c.change(v)
 			got := strings.Join(Judge(v).Warnings, "\n")

@@ -9,25 +9,25 @@ import (
 )
 
 const (
-	farBehind  = 1024      // log entries: an owner further behind than that is catching up
-	littleDisk = 256 << 20 // bytes
-	clockApart = 500       // milliseconds
-	unknown    = "unknown" // of a node that says nothing and of which nobody knows more
-	silent     = "silent"  // of a node whose process runs and does not answer
+	maxLag       = 1024      // log entries: an owner further behind than that is catching up
+	lowDiskSpace = 256 << 20 // bytes
+	maxClockSkew = 500       // milliseconds
+	unknown      = "unknown" // of a node that says nothing and of which nobody knows more
+	silent       = "silent"  // of a node whose process runs and does not answer
 )
 
 // judge gathers what the parts of the judgement share.
-type judge struct {
-	v      View
-	recall *Memory
-	d      *message.Directory
-	states map[message.NodeID]string
-	cuts   Cuts               // made by faults
-	torn   bool               // other links may be cut, too
-	near   [][]message.NodeID // by node, its direct links; nil until somebody asks
-	relays []bool             // by node
-	full   string             // which companies are nearly full, for the verdict
-	report Report
+type evaluator struct {
+	v                View
+	cache            *Memory
+	d                *message.Directory
+	states           map[message.NodeID]string
+	cuts             Cuts               // made by faults
+	mayBePartitioned bool               // other links may be cut, too
+	neighbors        [][]message.NodeID // by node, its direct links; nil until somebody asks
+	relays           []bool             // by node
+	full             string             // which companies are nearly full, for the verdict
+	report           Report
 }
 
 // Judge makes the report of a view.
@@ -36,11 +36,11 @@ func Judge(v View) Report {
 	if d == nil {
 		d = &message.Directory{}
 	}
-	j := &judge{v: v, d: d, states: map[message.NodeID]string{}, report: Report{Revive: [][]message.NodeID{}, Nodes: []Node{}, Companies: []Company{}, Warnings: []string{}, Faults: append([]Fault{}, v.Faults...)}}
+	j := &evaluator{v: v, d: d, states: map[message.NodeID]string{}, report: Report{Revive: [][]message.NodeID{}, Nodes: []Node{}, Companies: []Company{}, Warnings: []string{}, Faults: append([]Fault{}, v.Faults...)}}
 	j.cuts = CutBy(v.Faults, len(d.Nodes))
 	j.nodes()
 	j.certificates()
-	j.apart()
+	j.warnPartitions()
 	j.cluster()
 	var needs []need
 	for i := range d.Companies {
@@ -50,14 +50,14 @@ func Judge(v View) Report {
 	}
 	j.capacities()
 	j.oldClients()
-	j.guard()
+	j.setKillCosts()
 	j.distances()
 	wants := j.registers()
 	j.verdict(append(needs, wants...))
 	return j.report
 }
 
-func (j *judge) nodes() {
+func (j *evaluator) nodes() {
 	for _, n := range j.d.Present() {
 		s, answers := j.v.Said[n.ID]
 		state := j.v.Processes[n.ID]
@@ -71,7 +71,7 @@ func (j *judge) nodes() {
 		}
 		answers = answers && state == "alive" // an answer may have been under way when the process stopped
 		j.states[n.ID] = state
-		x := Node{ID: n.ID, State: state, Answers: answers, Detector: j.believed(n.ID)}
+		x := Node{ID: n.ID, State: state, Answers: answers, Detector: j.detectorState(n.ID)}
 		if answers {
 			x.CatchingUp, x.DiskFree, x.Version, x.Memory = !s.CaughtUp, s.DiskFree, s.Version, s.Memory
 			if u := s.MemoryUse; u != nil {
@@ -83,27 +83,27 @@ func (j *judge) nodes() {
 			if c, ok := j.v.Clocks[n.ID]; ok && !c.Unmeasured {
 				x.Clock = &c
 			}
-			if s.DiskTotal > 0 && s.DiskFree < littleDisk {
+			if s.DiskTotal > 0 && s.DiskFree < lowDiskSpace {
 				j.warn("node %s has only %s of disk space left; free some before the disk fills up", n.ID, message.RoughSize(s.DiskFree))
 			}
 		}
 		j.report.Nodes = append(j.report.Nodes, x)
 	}
 	for _, x := range j.report.Nodes {
-		if c := x.Clock; c != nil && max(c.AheadMS, -c.AheadMS)-c.WithinMS > clockApart {
+		if c := x.Clock; c != nil && max(c.AheadMS, -c.AheadMS)-c.WithinMS > maxClockSkew {
 			j.warn("the clock of node %s is off by %d ms, which affects log timestamps and certificate checks", x.ID, c.AheadMS)
 		}
 	}
 }
 
 // answers says whether a node said something that counts.
-func (j *judge) answers(n message.NodeID) (message.NodeStatus, bool) {
+func (j *evaluator) answers(n message.NodeID) (message.NodeStatus, bool) {
 	s, ok := j.v.Said[n]
 	return s, ok && j.states[n] == "alive"
 }
 
 // believed is what most of the other nodes' failure detectors say of a node.
-func (j *judge) believed(id message.NodeID) string {
+func (j *evaluator) detectorState(id message.NodeID) string {
 	votes := map[string]int{}
 	for _, n := range j.d.Nodes {
 		for _, b := range j.v.Said[n.ID].Detector {
@@ -121,7 +121,7 @@ func (j *judge) believed(id message.NodeID) string {
 	return best
 }
 
-func (j *judge) cluster() {
+func (j *evaluator) cluster() {
 	s := j.d.Settings
 	c := Cluster{ID: s.Cluster, Nodes: len(j.d.Present()), Versions: []string{}, Epoch: j.d.Epoch, Replicas: s.Replicas,
 		RegisterReplicas: j.d.Registers.Replicas, Signed: s.Signed, Acks: s.Acks, Memory: s.Memory}
@@ -164,15 +164,15 @@ func (j *judge) cluster() {
 	j.report.Cluster = c
 }
 
-func (j *judge) warn(format string, args ...any) {
+func (j *evaluator) warn(format string, args ...any) {
 	j.report.Warnings = append(j.report.Warnings, fmt.Sprintf(format, args...))
 }
 
 // verdict sums up in one line and finds who would restore what is unavailable.
-func (j *judge) verdict(needs []need) {
+func (j *evaluator) verdict(needs []need) {
 	r := &j.report
 	r.State = r.Registers.State
-	var lost, split, leaderless, weak, torn, behind, waiting []message.CompanyID
+	var lost, split, leaderless, underReplicated, cutOff, behind, waiting []message.CompanyID
 	for _, c := range r.Companies {
 		r.State = worse(r.State, c.State)
 		switch {
@@ -183,16 +183,16 @@ func (j *judge) verdict(needs []need) {
 		case c.State == Unavailable:
 			leaderless = append(leaderless, c.ID)
 		case len(c.Missing)+len(c.Broken) > 0:
-			weak = append(weak, c.ID)
+			underReplicated = append(underReplicated, c.ID)
 		case len(c.CutOff) > 0:
-			torn = append(torn, c.ID)
+			cutOff = append(cutOff, c.ID)
 		case len(c.CatchingUp) > 0:
 			behind = append(behind, c.ID)
 		case c.State == Degraded:
 			waiting = append(waiting, c.ID)
 		}
 	}
-	sets, exact := j.restore(needs)
+	sets, exact := j.cachedSearch(needs)
 	r.Exact = exact
 	if len(sets) > 0 {
 		r.Revive = sets
@@ -209,7 +209,7 @@ func (j *judge) verdict(needs []need) {
 		parts = append(parts, companies(split)+" no majority of owners that can reach each other")
 	}
 	if len(leaderless) > 0 {
-		parts = append(parts, companies(leaderless)+" a majority but no leader yet ("+j.election()+")")
+		parts = append(parts, companies(leaderless)+" a majority but no leader yet ("+j.noLeaderReason()+")")
 	}
 	if n := r.Registers.Unavailable; n > 0 {
 		lack := "have no quorum"
@@ -218,11 +218,11 @@ func (j *judge) verdict(needs []need) {
 		}
 		parts = append(parts, fmt.Sprintf("%d of %s %s", n, count(r.Registers.Shards, "register shard"), lack))
 	}
-	if heap := slices.DeleteFunc(slices.Clone(weak), func(id message.CompanyID) bool { return id == 0 }); len(heap) > 0 && j.d.Settings.Acks == "all" {
+	if heap := slices.DeleteFunc(slices.Clone(underReplicated), func(id message.CompanyID) bool { return id == 0 }); len(heap) > 0 && j.d.Settings.Acks == "all" {
 		parts = append(parts, "writes to companies "+list(heap)+" are blocked until all of their owners are reachable")
 	}
 	if r.State == Degraded {
-		parts = j.weaknesses(weak, torn, behind, waiting)
+		parts = j.degradedReasons(underReplicated, cutOff, behind, waiting)
 	}
 	if expired := j.expired(); len(expired) > 0 {
 		r.State, parts = worse(r.State, Degraded), append(parts, expired...)
@@ -267,7 +267,7 @@ func (j *judge) verdict(needs []need) {
 }
 
 // died lists the dead nodes that nobody has killed on purpose.
-func (j *judge) died() (all []message.NodeID) {
+func (j *evaluator) died() (all []message.NodeID) {
 	for _, n := range j.report.Nodes {
 		if n.State == "dead" && !slices.ContainsFunc(j.v.Faults, func(f Fault) bool { return f.Fault == "kill "+n.ID.String() }) {
 			all = append(all, n.ID)
@@ -277,15 +277,15 @@ func (j *judge) died() (all []message.NodeID) {
 }
 
 // election is why a company has no leader that could have one.
-func (j *judge) election() string {
-	if j.torn {
+func (j *evaluator) noLeaderReason() string {
+	if j.mayBePartitioned {
 		return "an election is in progress, or the network is partitioned"
 	}
 	return "an election is in progress"
 }
 
 // weaknesses say why a cluster that works is not healthy.
-func (j *judge) weaknesses(weak, torn, behind, waiting []message.CompanyID) (parts []string) {
+func (j *evaluator) degradedReasons(underReplicated, cutOff, behind, waiting []message.CompanyID) (parts []string) {
 	var quiet []message.NodeID
 	for _, n := range j.report.Nodes {
 		if !n.Answers {
@@ -299,22 +299,22 @@ func (j *judge) weaknesses(weak, torn, behind, waiting []message.CompanyID) (par
 		}
 		parts = append(parts, fmt.Sprintf("%s %s unreachable", nodes(quiet), verb))
 	}
-	var thin []string
-	if len(weak) > 0 {
-		thin = append(thin, strings.TrimSuffix(strings.TrimSuffix(companies(weak), " has"), " have"))
+	var subjects []string
+	if len(underReplicated) > 0 {
+		subjects = append(subjects, strings.TrimSuffix(strings.TrimSuffix(companies(underReplicated), " has"), " have"))
 	}
 	if r := j.report.Registers; r.Degraded > 0 {
-		thin = append(thin, fmt.Sprintf("registers (%d of %s)", r.Degraded, count(r.Shards, "shard")))
+		subjects = append(subjects, fmt.Sprintf("registers (%d of %s)", r.Degraded, count(r.Shards, "shard")))
 	}
-	if len(thin) > 0 {
+	if len(subjects) > 0 {
 		verb := "are"
-		if len(weak) == 1 && len(thin) == 1 {
+		if len(underReplicated) == 1 && len(subjects) == 1 {
 			verb = "is"
 		}
-		parts = append(parts, strings.Join(thin, " and ")+" "+verb+" under-replicated")
+		parts = append(parts, strings.Join(subjects, " and ")+" "+verb+" under-replicated")
 	}
-	if len(torn) > 0 {
-		parts = append(parts, companies(torn)+" owners that are cut off from the leader")
+	if len(cutOff) > 0 {
+		parts = append(parts, companies(cutOff)+" owners that are cut off from the leader")
 	}
 	if len(behind) > 0 {
 		parts = append(parts, companies(behind)+" owners that are catching up")

@@ -12,7 +12,7 @@ import (
 )
 
 // world is a cluster of n nodes in which everybody is well.
-func world(n int) View {
+func healthyView(n int) View {
 	s := message.Settings{Cluster: "00000000000000aa", Nodes: n, Replicas: 3, Companies: n, Memory: 1 << 30}
 	hosts := make([]string, n)
 	d := ring.Plan(s, hosts)
@@ -81,7 +81,7 @@ func change(v View, n int, f func(*message.NodeStatus)) View {
 }
 
 func TestVerdicts(t *testing.T) {
-	nobodyLeads := world(3)
+	nobodyLeads := healthyView(3)
 	for i := range 3 {
 		for k := range nobodyLeads.Said[message.NodeID(i)].Replicas {
 			if r := &nobodyLeads.Said[message.NodeID(i)].Replicas[k]; r.Company == 2 {
@@ -89,13 +89,13 @@ func TestVerdicts(t *testing.T) {
 			}
 		}
 	}
-	lostDisk := world(3)
+	lostDisk := healthyView(3)
 	change(lostDisk, 1, func(s *message.NodeStatus) { s.Incarnation = 1 })
-	noLauncher := without(world(3), "dead", 1, 2)
+	noLauncher := without(healthyView(3), "dead", 1, 2)
 	noLauncher.Processes = nil
-	late := world(3) // its answers were under way when it was frozen
+	late := healthyView(3) // its answers were under way when it was frozen
 	late.Processes[0], late.Processes[2] = "paused", "dead"
-	acksAll := without(world(3), "dead", 1)
+	acksAll := without(healthyView(3), "dead", 1)
 	acksAll.Directory.Settings.Acks = "all"
 	for _, c := range []struct {
 		name    string
@@ -103,28 +103,28 @@ func TestVerdicts(t *testing.T) {
 		state   State
 		verdict string
 	}{
-		{"all well", world(5), Healthy, "healthy: 5 nodes, 5 companies, all replicas available"},
-		{"one dead", without(world(3), "dead", 1), Degraded, "degraded: node 1 is unreachable, companies 0,1,2,3 and registers (1024 of 1024 shards) are under-replicated; revive 1"},
-		{"two dead", without(world(3), "dead", 0, 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; revive 0 or 2"},
-		{"dead and frozen", without(without(world(3), "dead", 0), "paused", 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; revive 0 or resume 2"},
-		{"two frozen", without(world(3), "paused", 0, 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; resume 0 or 2"},
-		{"all dead", without(world(3), "dead", 0, 1, 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; revive 0 and 1, or 0 and 2, or 1 and 2"},
+		{"all well", healthyView(5), Healthy, "healthy: 5 nodes, 5 companies, all replicas available"},
+		{"one dead", without(healthyView(3), "dead", 1), Degraded, "degraded: node 1 is unreachable, companies 0,1,2,3 and registers (1024 of 1024 shards) are under-replicated; revive 1"},
+		{"two dead", without(healthyView(3), "dead", 0, 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; revive 0 or 2"},
+		{"dead and frozen", without(without(healthyView(3), "dead", 0), "paused", 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; revive 0 or resume 2"},
+		{"two frozen", without(healthyView(3), "paused", 0, 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; resume 0 or 2"},
+		{"all dead", without(healthyView(3), "dead", 0, 1, 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; revive 0 and 1, or 0 and 2, or 1 and 2"},
 		{"no launcher to ask", noLauncher, Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; restart node 1 or 2; if those nodes have lost their data, restore the cluster from a backup"},
 		{"late answers", late, Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; resume 0 or revive 2"},
 		{"all must acknowledge", acksAll, Unavailable, "unavailable: 1024 of 1024 register shards are missing a replica (acks all requires every one), writes to companies 1,2,3 are blocked until all of their owners are reachable; revive 1"},
 		{"an election", nobodyLeads, Unavailable, "unavailable: company 2 has a majority but no leader yet (an election is in progress)"},
 		{"a lost disk", lostDisk, Degraded, "degraded: registers (1024 of 1024 shards) are under-replicated"},
-		{"behind", change(world(3), 2, func(s *message.NodeStatus) { s.Replicas[1].Applied = 5; s.CaughtUp = false }), Degraded, "degraded: company 1 has owners that are catching up"},
-		{"does not serve", change(world(3), 2, func(s *message.NodeStatus) { s.Replicas[1].State = "its log is damaged" }), Degraded, "degraded: company 1 is under-replicated"},
-		{"two versions", change(world(3), 2, func(s *message.NodeStatus) { s.Version = "v2" }), Healthy, "healthy: 3 nodes, 3 companies, all replicas available; 1 warning"},
-		{"a full disk", change(world(3), 2, func(s *message.NodeStatus) { s.DiskFree = 1 << 20 }), Healthy, "healthy: 3 nodes, 3 companies, all replicas available; 1 warning"},
-		{"cut in two", faulty(world(5), "partition 0,1|2,3,4"), Unavailable, "unavailable: companies 0,2,5 have a majority but no leader yet (an election is in progress); injected faults: partition 0,1|2,3,4 (end with `heal`)"},
-		{"two of three cut off", faulty(world(3), "partition 0|1"), Degraded, "degraded: companies 0,1,2 have owners that are cut off from the leader; injected faults: partition 0|1 (end with `heal`)"},
-		{"cut in three", faulty(world(3), "partition 0|1|2"), Unavailable, "unavailable: companies 0,1,2,3 have no majority of owners that can reach each other; injected faults: partition 0|1|2 (end with `heal`)"},
-		{"all messages lost", faulty(world(3), "drop 0 1 100%", "drop 1 2 100%", "drop 0 2 100%"), Unavailable, "unavailable: companies 0,1,2,3 have no majority of owners that can reach each other; injected faults: drop 0 1 100% (end with `heal`), drop 1 2 100% (end with `heal`), drop 0 2 100% (end with `heal`)"},
-		{"killed, and the others cut off", faulty(without(world(3), "dead", 1), "kill 1", "partition 0>2"), Unavailable, "unavailable: companies 0,1,2,3 have no majority of owners that can reach each other; injected faults: kill 1 (end with `revive 1`), partition 0>2 (end with `heal`)"},
-		{"frozen", faulty(without(world(3), "paused", 1), "pause 1"), Degraded, "degraded: node 1 is unreachable, companies 0,1,2,3 and registers (1024 of 1024 shards) are under-replicated; injected faults: pause 1 (end with `resume 1`)"},
-		{"slow", faulty(world(3), "slow 0 1 5ms", "disk slow 2 1s", "clock 1 +1s", "drop 0 1 1%", "clock 1 +2s"), Healthy, "healthy: 3 nodes, 3 companies, all replicas available; injected faults: slow 0 1 5ms (end with `heal`), disk slow 2 1s (end with `heal`), clock 1 +1s (end with `heal`), drop 0 1 1% (end with `heal`), 1 more (see `faults`)"},
+		{"behind", change(healthyView(3), 2, func(s *message.NodeStatus) { s.Replicas[1].Applied = 5; s.CaughtUp = false }), Degraded, "degraded: company 1 has owners that are catching up"},
+		{"does not serve", change(healthyView(3), 2, func(s *message.NodeStatus) { s.Replicas[1].State = "its log is damaged" }), Degraded, "degraded: company 1 is under-replicated"},
+		{"two versions", change(healthyView(3), 2, func(s *message.NodeStatus) { s.Version = "v2" }), Healthy, "healthy: 3 nodes, 3 companies, all replicas available; 1 warning"},
+		{"a full disk", change(healthyView(3), 2, func(s *message.NodeStatus) { s.DiskFree = 1 << 20 }), Healthy, "healthy: 3 nodes, 3 companies, all replicas available; 1 warning"},
+		{"cut in two", faulty(healthyView(5), "partition 0,1|2,3,4"), Unavailable, "unavailable: companies 0,2,5 have a majority but no leader yet (an election is in progress); injected faults: partition 0,1|2,3,4 (end with `heal`)"},
+		{"two of three cut off", faulty(healthyView(3), "partition 0|1"), Degraded, "degraded: companies 0,1,2 have owners that are cut off from the leader; injected faults: partition 0|1 (end with `heal`)"},
+		{"cut in three", faulty(healthyView(3), "partition 0|1|2"), Unavailable, "unavailable: companies 0,1,2,3 have no majority of owners that can reach each other; injected faults: partition 0|1|2 (end with `heal`)"},
+		{"all messages lost", faulty(healthyView(3), "drop 0 1 100%", "drop 1 2 100%", "drop 0 2 100%"), Unavailable, "unavailable: companies 0,1,2,3 have no majority of owners that can reach each other; injected faults: drop 0 1 100% (end with `heal`), drop 1 2 100% (end with `heal`), drop 0 2 100% (end with `heal`)"},
+		{"killed, and the others cut off", faulty(without(healthyView(3), "dead", 1), "kill 1", "partition 0>2"), Unavailable, "unavailable: companies 0,1,2,3 have no majority of owners that can reach each other; injected faults: kill 1 (end with `revive 1`), partition 0>2 (end with `heal`)"},
+		{"frozen", faulty(without(healthyView(3), "paused", 1), "pause 1"), Degraded, "degraded: node 1 is unreachable, companies 0,1,2,3 and registers (1024 of 1024 shards) are under-replicated; injected faults: pause 1 (end with `resume 1`)"},
+		{"slow", faulty(healthyView(3), "slow 0 1 5ms", "disk slow 2 1s", "clock 1 +1s", "drop 0 1 1%", "clock 1 +2s"), Healthy, "healthy: 3 nodes, 3 companies, all replicas available; injected faults: slow 0 1 5ms (end with `heal`), disk slow 2 1s (end with `heal`), clock 1 +1s (end with `heal`), drop 0 1 1% (end with `heal`), 1 more (see `faults`)"},
 		{"nothing", View{}, Unavailable, "unavailable: no information about the cluster"},
 	} {
 		r := Judge(c.v)
@@ -150,10 +150,10 @@ func TestNewOwnerThatDoesNotAnswer(t *testing.T) {
 		owners[slices.IndexFunc(owners, func(o message.Owner) bool { return o.Node == 2 })].Joining = true
 		return v
 	}
-	if c := Judge(joining(world(3))).Companies[1]; c.State != Degraded || c.Why != "node 2 catching up" {
+	if c := Judge(joining(healthyView(3))).Companies[1]; c.State != Degraded || c.Why != "node 2 catching up" {
 		t.Errorf("while it answers: %+v", c)
 	}
-	r := Judge(joining(without(world(3), "dead", 2)))
+	r := Judge(joining(without(healthyView(3), "dead", 2)))
 	if c := r.Companies[1]; c.State != Degraded || len(c.CatchingUp)+len(c.Missing) > 0 || c.Why != "waiting for node 2 to respond and join" {
 		t.Errorf("while it is dead: %+v", c)
 	}
@@ -163,8 +163,8 @@ func TestNewOwnerThatDoesNotAnswer(t *testing.T) {
 }
 
 // Without nodes 1 and 2 of twenty only some companies are lost, and each says who would restore it.
-func TestEachCompanySaysWho(t *testing.T) {
-	r := Judge(without(world(20), "dead", 1, 2))
+func TestEachCompanyNamesNodesToRevive(t *testing.T) {
+	r := Judge(without(healthyView(20), "dead", 1, 2))
 	lost := 0
 	for _, c := range r.Companies {
 		switch {
@@ -191,7 +191,7 @@ func TestEachCompanySaysWho(t *testing.T) {
 // 3 and 4 are silent, too. A node that is dead behind a dead one needs both.
 func TestPaths(t *testing.T) {
 	line := func() View {
-		v := world(5)
+		v := healthyView(5)
 		for i := range message.NodeID(4) {
 			v.Directory.Settings.Topology = append(v.Directory.Settings.Topology, message.Edge{A: i, B: i + 1})
 		}
@@ -216,14 +216,14 @@ func TestPaths(t *testing.T) {
 	if r := Judge(without(line(), "dead", 0, 1, 2, 3, 4)); !reflect.DeepEqual(r.Revive, [][]message.NodeID{ids(0, 1, 2, 3), ids(1, 2, 3, 4)}) {
 		t.Errorf("of a line without a living node: %v", r.Revive)
 	}
-	if r := Judge(without(world(3), "alive", 0, 2)); !strings.HasSuffix(r.Verdict, "; reconnect 0 or 2") {
+	if r := Judge(without(healthyView(3), "alive", 0, 2)); !strings.HasSuffix(r.Verdict, "; reconnect 0 or 2") {
 		t.Errorf("%s", r.Verdict)
 	}
 }
 
 // While members change an operation needs a quorum of the old and of the new replicas.
 func TestRegistersThatMove(t *testing.T) {
-	v := without(world(6), "dead", 4, 5)
+	v := without(healthyView(6), "dead", 4, 5)
 	v.Directory.Registers.Members = []message.Member{{Node: 0}, {Node: 1}, {Node: 2}}
 	if r := Judge(v); r.Registers.State != Healthy || r.Registers.Moving {
 		t.Errorf("the members are there: %+v", r.Registers)
@@ -236,7 +236,7 @@ func TestRegistersThatMove(t *testing.T) {
 
 // What the detectors and the clocks say warns, and changes no verdict.
 func TestWarnings(t *testing.T) {
-	v := world(3)
+	v := healthyView(3)
 	v.Clocks[1] = Clock{AheadMS: -4000, WithinMS: 10}
 	v.Clocks[2] = Clock{AheadMS: 4000, WithinMS: 3900}
 	for i := range 2 {
@@ -249,8 +249,8 @@ func TestWarnings(t *testing.T) {
 }
 
 // HEALTH4: where the detectors are at odds, the same word wins however a map is walked.
-func TestBeliefsAtOdds(t *testing.T) {
-	v := world(3)
+func TestDetectorTieIsDeterministic(t *testing.T) {
+	v := healthyView(3)
 	change(v, 0, func(s *message.NodeStatus) { s.Detector = []message.Belief{{Node: 2, State: "dead"}} })
 	change(v, 1, func(s *message.NodeStatus) { s.Detector = []message.Belief{{Node: 2, State: "suspect"}} })
 	for range 50 {
@@ -261,8 +261,8 @@ func TestBeliefsAtOdds(t *testing.T) {
 }
 
 // A company whose owners answer without serving cannot be restored by anybody's return.
-func TestNobodyWouldRestore(t *testing.T) {
-	v := world(3)
+func TestNoRevivalHelpsBrokenOwners(t *testing.T) {
+	v := healthyView(3)
 	for i := range 2 {
 		change(v, i, func(s *message.NodeStatus) { s.Replicas[1].State = "its log is damaged" })
 	}
@@ -273,8 +273,8 @@ func TestNobodyWouldRestore(t *testing.T) {
 }
 
 // Who is cut off from whom is said once, by what faults do or by what the nodes believe of each other.
-func TestWhoIsCutOff(t *testing.T) {
-	torn := world(4)
+func TestPartitionWarnings(t *testing.T) {
+	torn := healthyView(4)
 	for _, pair := range [][2]int{{0, 2}, {0, 3}, {1, 2}, {1, 3}} {
 		for i := range pair {
 			change(torn, pair[i], func(s *message.NodeStatus) {
@@ -283,9 +283,9 @@ func TestWhoIsCutOff(t *testing.T) {
 		}
 	}
 	for warning, v := range map[string]View{
-		"nodes 0,1 and nodes 2,3,4 are partitioned from each other":                                                            faulty(world(5), "partition 0,1|2,3,4"),
-		"node 0, node 1 and node 2 are partitioned from each other":                                                            faulty(world(3), "partition 0|1|2"),
-		"node 0 and nodes 1,2 cannot reach each other":                                                                         faulty(world(4), "partition 0>1", "drop 2 0 100%"),
+		"nodes 0,1 and nodes 2,3,4 are partitioned from each other":                                                            faulty(healthyView(5), "partition 0,1|2,3,4"),
+		"node 0, node 1 and node 2 are partitioned from each other":                                                            faulty(healthyView(3), "partition 0|1|2"),
+		"node 0 and nodes 1,2 cannot reach each other":                                                                         faulty(healthyView(4), "partition 0>1", "drop 2 0 100%"),
 		"nodes 0,1 and nodes 2,3 consider each other dead: the network between them is partitioned, or was until a moment ago": torn,
 	} {
 		if r := Judge(v); len(r.Warnings) != 1 || r.Warnings[0] != warning {
@@ -298,7 +298,7 @@ func TestWhoIsCutOff(t *testing.T) {
 func TestMemory(t *testing.T) {
 	remembers := &Memory{}
 	for _, n := range []int{5, 12} {
-		views := []View{world(n), without(world(n), "dead", 1), without(world(n), "dead", 1, 2, 3), without(world(n), "paused", 1, 2, 3), world(n)}
+		views := []View{healthyView(n), without(healthyView(n), "dead", 1), without(healthyView(n), "dead", 1, 2, 3), without(healthyView(n), "paused", 1, 2, 3), healthyView(n)}
 		for i, v := range views {
 			want := Judge(v)
 			v.Memory = remembers
@@ -311,8 +311,8 @@ func TestMemory(t *testing.T) {
 	}
 }
 
-func BenchmarkJudgeAgain(b *testing.B) {
-	v := without(world(20), "dead", 1, 2, 3, 4, 5, 6, 7, 8, 9, 10)
+func BenchmarkJudgeCached(b *testing.B) {
+	v := without(healthyView(20), "dead", 1, 2, 3, 4, 5, 6, 7, 8, 9, 10)
 	v.Memory = &Memory{}
 	for b.Loop() {
 		Judge(v)

@@ -8,10 +8,10 @@ import (
 
 // search finds the smallest sets for needs in this cluster. Where the network is not a mesh, a node also needs
 // a path of living nodes to those that answer, and a living one that is cut off comes back with its path.
-func (j *judge) search(needs []need) (sets [][]message.NodeID, exact bool) {
+func (j *evaluator) search(needs []need) (sets [][]message.NodeID, exact bool) {
 	needs = distinct(needs)
 	if len(needs) == 0 || len(j.d.Settings.Topology) == 0 {
-		return restore(needs)
+		return minimalSets(needs)
 	}
 	var down []message.NodeID
 	for _, n := range j.d.Present() {
@@ -19,19 +19,19 @@ func (j *judge) search(needs []need) (sets [][]message.NodeID, exact bool) {
 			down = append(down, n.ID)
 		}
 	}
-	budget := mostSteps
+	budget := maxSearchSteps
 	for size := 1; size <= len(down); size++ {
 		var found [][]message.NodeID
 		full := false
-		choose(down, size, func(set []message.NodeID) bool {
-			back := j.back(set)
+		forEachSubset(down, size, func(set []message.NodeID) bool {
+			back := j.reachableWith(set)
 			if budget -= len(needs) + len(j.d.Nodes); budget <= 0 {
 				return false
 			}
-			if slices.ContainsFunc(needs, func(n need) bool { return !filled(n, back) }) {
+			if slices.ContainsFunc(needs, func(n need) bool { return !satisfied(n, back) }) {
 				return true
 			}
-			if full = len(found) == mostSets; !full {
+			if full = len(found) == maxSets; !full {
 				found = append(found, slices.Clone(set))
 			}
 			return !full
@@ -43,13 +43,13 @@ func (j *judge) search(needs []need) (sets [][]message.NodeID, exact bool) {
 			break
 		}
 	}
-	sets, _ = restore(needs) // the paths left aside
+	sets, _ = minimalSets(needs) // the paths left aside
 	return sets, false
 }
 
 // back are the nodes that answer again if those of a set come back: all that have a path to one that answers
 // now, or to the set's first if nobody does.
-func (j *judge) back(set []message.NodeID) map[message.NodeID]bool {
+func (j *evaluator) reachableWith(set []message.NodeID) map[message.NodeID]bool {
 	living := func(n message.NodeID) bool {
 		_, answers := j.answers(n)
 		return answers || j.states[n] == silent || slices.Contains(set, n)
@@ -86,7 +86,7 @@ func (j *judge) back(set []message.NodeID) map[message.NodeID]bool {
 }
 
 // choose calls f with each subset of a size, in order, until it returns false.
-func choose(of []message.NodeID, size int, f func([]message.NodeID) bool) {
+func forEachSubset(of []message.NodeID, size int, f func([]message.NodeID) bool) {
 	set := make([]message.NodeID, 0, size)
 	var rest func(from int) bool
 	rest = func(from int) bool {

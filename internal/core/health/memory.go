@@ -11,9 +11,9 @@ import (
 // nodes that would restore what is unavailable. Both depend only on the directory and on which nodes answer. The zero Memory is
 // ready; it has no lock.
 type Memory struct {
-	world     string // what all that follows was found out for
+	key       string // what all that follows was found out for
 	registers *shards
-	restored  map[string]restored
+	searches  map[string]searchResult
 }
 
 type shards struct {
@@ -21,19 +21,19 @@ type shards struct {
 	needs  []need
 }
 
-type restored struct {
+type searchResult struct {
 	sets  [][]message.NodeID
 	exact bool
 }
 
 // memory is the caller's, emptied if the world is another one; an empty one if the caller has none.
-func (j *judge) memory() *Memory {
-	if j.recall != nil {
-		return j.recall
+func (j *evaluator) memory() *Memory {
+	if j.cache != nil {
+		return j.cache
 	}
-	j.recall = j.v.Memory
-	if j.recall == nil {
-		j.recall = &Memory{}
+	j.cache = j.v.Memory
+	if j.cache == nil {
+		j.cache = &Memory{}
 	}
 	var b strings.Builder
 	fmt.Fprint(&b, j.d.Epoch, j.d.Registers.Epoch, len(j.d.Registers.Next))
@@ -41,23 +41,23 @@ func (j *judge) memory() *Memory {
 		s, answers := j.answers(n.ID)
 		fmt.Fprint(&b, " ", n.ID, j.states[n.ID], answers, s.Incarnation)
 	}
-	if world := b.String(); world != j.recall.world {
-		*j.recall = Memory{world: world, restored: map[string]restored{}}
+	if key := b.String(); key != j.cache.key {
+		*j.cache = Memory{key: key, searches: map[string]searchResult{}}
 	}
-	return j.recall
+	return j.cache
 }
 
 // restore is search, unless the memory knows what it would find.
-func (j *judge) restore(needs []need) (sets [][]message.NodeID, exact bool) {
+func (j *evaluator) cachedSearch(needs []need) (sets [][]message.NodeID, exact bool) {
 	if len(needs) == 0 {
 		return nil, true
 	}
 	m := j.memory()
 	key := fmt.Sprint(needs)
-	r, ok := m.restored[key]
+	r, ok := m.searches[key]
 	if !ok {
 		r.sets, r.exact = j.search(needs)
-		m.restored[key] = r
+		m.searches[key] = r
 	}
 	return r.sets, r.exact
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // company judges one company, and says what it would need.
-func (j *judge) company(d *message.Company) (Company, []need) {
+func (j *evaluator) company(d *message.Company) (Company, []need) {
 	c := Company{ID: d.ID, State: Healthy, Owners: []message.NodeID{}, Missing: []message.NodeID{}, Broken: []message.NodeID{},
 		CatchingUp: []message.NodeID{}, CutOff: []message.NodeID{}, Revive: [][]message.NodeID{}}
 	var applied, term uint64
@@ -50,23 +50,23 @@ func (j *judge) company(d *message.Company) (Company, []need) {
 		}
 	}
 	for _, n := range c.Owners {
-		if r, ok := serving[n]; ok && (applied-r.Applied > farBehind || applied > r.Applied && !j.v.Said[n].CaughtUp) && !slices.Contains(c.CatchingUp, n) {
+		if r, ok := serving[n]; ok && (applied-r.Applied > maxLag || applied > r.Applied && !j.v.Said[n].CaughtUp) && !slices.Contains(c.CatchingUp, n) {
 			c.CatchingUp = append(c.CatchingUp, n)
 		}
 	}
 	j.cutOff(&c, serving)
-	return c, j.settle(&c, len(serving), absent)
+	return c, j.setState(&c, len(serving), absent)
 }
 
 // cutOff finds the owners that serve and do not reach those whom they would have to.
-func (j *judge) cutOff(c *Company, serving map[message.NodeID]message.ReplicaStatus) {
+func (j *evaluator) cutOff(c *Company, serving map[message.NodeID]message.ReplicaStatus) {
 	living := slices.Sorted(maps.Keys(serving))
 	able := MayLead(living, len(c.Owners), j.cuts)
 	if c.Leader != nil && !slices.Contains(able, *c.Leader) {
 		c.Leader = nil // it has not noticed yet that it can do nothing
 	}
 	for _, n := range living {
-		if c.Leader != nil && j.cuts.apart(n, *c.Leader) || c.Leader == nil && !slices.Contains(able, n) {
+		if c.Leader != nil && j.cuts.separates(n, *c.Leader) || c.Leader == nil && !slices.Contains(able, n) {
 			c.CutOff = append(c.CutOff, n)
 		}
 	}
@@ -82,7 +82,7 @@ func replica(s message.NodeStatus, c message.CompanyID, id uint64) (message.Repl
 }
 
 // settle decides how a company is, whose owners are sorted out.
-func (j *judge) settle(c *Company, serving int, absent []message.NodeID) []need {
+func (j *evaluator) setState(c *Company, serving int, absent []message.NodeID) []need {
 	majority := len(c.Owners)/2 + 1
 	slices.Sort(c.Missing)
 	switch {
@@ -98,13 +98,13 @@ func (j *judge) settle(c *Company, serving int, absent []message.NodeID) []need 
 			c.Why += "; reviving the unreachable owners will not be enough; check the logs of " + nodes(c.Broken)
 			return nil
 		}
-		c.Revive, _ = j.restore([]need{n})
+		c.Revive, _ = j.cachedSearch([]need{n})
 		c.Why += "; " + alternatives(c.Revive, j.states)
 		return []need{n}
 	case c.Leader == nil && len(c.CutOff) == serving:
 		c.State, c.Why = Unavailable, fmt.Sprintf("%d of %d owners available, but none can reach a majority", serving, len(c.Owners))
 	case c.Leader == nil:
-		c.State, c.Why = Unavailable, "no leader: "+j.election()
+		c.State, c.Why = Unavailable, "no leader: "+j.noLeaderReason()
 	case len(c.Missing)+len(c.Broken) > 0:
 		c.State = Degraded
 		if c.Why == "" {
@@ -121,7 +121,7 @@ func (j *judge) settle(c *Company, serving int, absent []message.NodeID) []need 
 }
 
 // registers judges the shards of the registers, and says what they would need.
-func (j *judge) registers() (needs []need) {
+func (j *evaluator) registers() (needs []need) {
 	d := j.d.Registers
 	r := Registers{State: Healthy, Epoch: d.Epoch, Moving: len(d.Next) > 0, Down: []message.NodeID{}, Revive: [][]message.NodeID{}}
 	defer func() {
@@ -165,7 +165,7 @@ func (j *judge) registers() (needs []need) {
 		}
 		r.State = worse(r.State, state)
 	}
-	if sets, _ := j.restore(needs); len(sets) > 0 {
+	if sets, _ := j.cachedSearch(needs); len(sets) > 0 {
 		r.Revive = sets
 	}
 	return needs
@@ -173,7 +173,7 @@ func (j *judge) registers() (needs []need) {
 
 // group judges the replicas of a shard. A member whose disk was lost does not come back: its node is another
 // member now.
-func (j *judge) group(group []message.Member, up map[message.Member]bool) (State, need) {
+func (j *evaluator) group(group []message.Member, up map[message.Member]bool) (State, need) {
 	want := register.Quorum(len(group))
 	if j.d.Settings.Signed {
 		want = signed.Quorum(len(group))

@@ -20,7 +20,7 @@ func TestWarningAfterRemoval(t *testing.T) {
 		{"created with one", 1, 3, 1, ""},
 		{"created with two, and one replaced", 2, 3, 2, ""},
 	} {
-		v := world(c.remains)
+		v := healthyView(c.remains)
 		d := v.Directory
 		d.Settings.Nodes, d.Settings.Replicas = c.created, c.replicas
 		for len(d.Nodes) < max(c.created, c.remains+1) {

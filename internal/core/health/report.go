@@ -154,11 +154,11 @@ func list[T fmt.Stringer](xs []T) string {
 }
 
 // offered is how many sets the verdict names; JSON has the others.
-const offered = 4
+const maxNamedSets = 4
 
 // alternatives says "revive 0 or 2", "revive 0 and 1, or 0 and 2"; frozen nodes are resumed.
 func alternatives(sets [][]message.NodeID, states map[message.NodeID]string) string {
-	shown := sets[:min(len(sets), offered)]
+	shown := sets[:min(len(sets), maxNamedSets)]
 	verbs := map[string]bool{}
 	for _, set := range shown {
 		for _, n := range set {

@@ -23,17 +23,17 @@ func TestKillCosts(t *testing.T) {
 		node int
 		want string
 	}{
-		"nobody is missing":      {world(3), 0, ""},
-		"one is dead":            {without(world(3), "dead", 2), 0, "companies 0,1,2,3 would lose their majority and be unavailable until an owner returns"},
-		"one is frozen":          {without(world(3), "paused", 2), 1, "companies 0,1,2,3 would lose"},
-		"dead already":           {without(world(3), "dead", 2), 2, ""},
-		"no majority now":        {without(world(3), "dead", 1, 2), 0, ""},
-		"one is cut off":         {faulty(world(3), "partition 0,1|2"), 0, "companies 0,1,2,3 would lose"},
-		"the one that is cut":    {faulty(world(3), "partition 0,1|2"), 2, ""},
-		"the middle of a line":   {line(world(3)), 1, "companies 0,1,2,3 would lose"},
-		"the end of a line":      {line(world(3)), 0, ""},
-		"many":                   {without(world(40), "dead", 1), 2, "compan"},
-		"a company of one owner": {alone(world(1)), 0, "the directory (company 0) would lose its majority and"},
+		"nobody is missing":      {healthyView(3), 0, ""},
+		"one is dead":            {without(healthyView(3), "dead", 2), 0, "companies 0,1,2,3 would lose their majority and be unavailable until an owner returns"},
+		"one is frozen":          {without(healthyView(3), "paused", 2), 1, "companies 0,1,2,3 would lose"},
+		"dead already":           {without(healthyView(3), "dead", 2), 2, ""},
+		"no majority now":        {without(healthyView(3), "dead", 1, 2), 0, ""},
+		"one is cut off":         {faulty(healthyView(3), "partition 0,1|2"), 0, "companies 0,1,2,3 would lose"},
+		"the one that is cut":    {faulty(healthyView(3), "partition 0,1|2"), 2, ""},
+		"the middle of a line":   {line(healthyView(3)), 1, "companies 0,1,2,3 would lose"},
+		"the end of a line":      {line(healthyView(3)), 0, ""},
+		"many":                   {without(healthyView(40), "dead", 1), 2, "compan"},
+		"a company of one owner": {directoryOnly(healthyView(1)), 0, "the directory (company 0) would lose its majority and"},
 	} {
 		if got := Judge(c.view).Nodes[c.node].KillCosts; (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
@@ -42,7 +42,7 @@ func TestKillCosts(t *testing.T) {
 }
 
 // alone leaves nothing but the directory.
-func alone(v View) View {
+func directoryOnly(v View) View {
 	v.Directory.Companies = v.Directory.Companies[:1]
 	return v
 }
@@ -64,10 +64,10 @@ func TestKillCostsAreTrue(t *testing.T) {
 			}
 			faults = append(faults, "partition "+message.NodeID(cut).String()+"|"+strings.Join(rest, ","))
 		}
-		view := func(dead []int) View { return faulty(without(world(n), "dead", dead...), faults...) }
+		view := func(dead []int) View { return faulty(without(healthyView(n), "dead", dead...), faults...) }
 		able := func(dead []int) (all []message.CompanyID) {
 			for _, c := range Judge(view(dead)).Companies {
-				if c.led(message.NoNode, CutBy(view(nil).Faults, n), nil) {
+				if c.canElect(message.NoNode, CutBy(view(nil).Faults, n), nil) {
 					all = append(all, c.ID)
 				}
 			}
@@ -87,7 +87,7 @@ func TestKillCostsAreTrue(t *testing.T) {
 }
 
 func TestCutCosts(t *testing.T) {
-	five := world(5)
+	five := healthyView(5)
 	for fault, want := range map[string]bool{
 		"partition 0,1,2,3|4":         false,
 		"partition 0|1|2|3|4":         true,
@@ -99,7 +99,7 @@ func TestCutCosts(t *testing.T) {
 			t.Errorf("%s: %q", fault, got)
 		}
 	}
-	if got := Judge(without(world(3), "dead", 2)).CutCosts("drop 0 1 100%"); !strings.Contains(got, "until the fault is healed") {
+	if got := Judge(without(healthyView(3), "dead", 2)).CutCosts("drop 0 1 100%"); !strings.Contains(got, "until the fault is healed") {
 		t.Errorf("the last link of two: %q", got)
 	}
 }

@@ -31,14 +31,14 @@ func TestRestore(t *testing.T) {
 		"the greedy answer is worse": {[]need{{1, ids(1, 9)}, {1, ids(1, 8)}, {1, ids(2, 9)}, {1, ids(2, 8)}}, [][]message.NodeID{ids(1, 2), ids(8, 9)}},
 		"the same twice":             {[]need{{1, ids(4)}, {1, ids(4)}}, [][]message.NodeID{ids(4)}},
 	} {
-		if got, exact := restore(c.needs); !reflect.DeepEqual(got, c.want) || !exact {
+		if got, exact := minimalSets(c.needs); !reflect.DeepEqual(got, c.want) || !exact {
 			t.Errorf("%s: %v (exact %v), want %v", name, got, exact, c.want)
 		}
 	}
 }
 
 // HEALTH3: the sets are exactly those that trying all subsets finds.
-func TestRestoreIsExact(t *testing.T) {
+func TestMinimalSetsAreExact(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		const nodes = 7
 		needs := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) need {
@@ -54,7 +54,7 @@ func TestRestoreIsExact(t *testing.T) {
 					set[message.NodeID(i)] = true
 				}
 			}
-			if slices.ContainsFunc(needs, func(n need) bool { return !filled(n, set) }) {
+			if slices.ContainsFunc(needs, func(n need) bool { return !satisfied(n, set) }) {
 				continue
 			}
 			if best == nil || len(set) < len(best[0]) {
@@ -65,19 +65,19 @@ func TestRestoreIsExact(t *testing.T) {
 			}
 		}
 		slices.SortFunc(best, slices.Compare)
-		if got, exact := restore(needs); !reflect.DeepEqual(got, best) || !exact {
+		if got, exact := minimalSets(needs); !reflect.DeepEqual(got, best) || !exact {
 			t.Fatalf("%v: %v (exact %v), want %v", needs, got, exact, best)
 		}
 	})
 }
 
 // A search that would take too long ends with sets that are enough, and says so.
-func TestRestoreEnds(t *testing.T) {
+func TestSearchIsBounded(t *testing.T) {
 	var needs []need
 	for i := range 300 {
 		needs = append(needs, need{1, ids(i*7%100, 100+i*11%100, 200+i*13%100)})
 	}
-	sets, exact := restore(needs)
+	sets, exact := minimalSets(needs)
 	if exact || len(sets) == 0 {
 		t.Fatalf("%d sets, exact %v", len(sets), exact)
 	}
@@ -87,7 +87,7 @@ func TestRestoreEnds(t *testing.T) {
 			in[n] = true
 		}
 		for _, n := range needs {
-			if !filled(n, in) {
+			if !satisfied(n, in) {
 				t.Fatalf("%v does not fill %v", set, n)
 			}
 		}

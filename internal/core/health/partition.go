@@ -9,15 +9,15 @@ import (
 
 // apart says which of the nodes that answer do not reach each other: because a fault cuts them off or, as a real network can
 // be cut, too, because both believe the other one dead. Shortly after a cut has ended they still do.
-func (j *judge) apart() {
+func (j *evaluator) warnPartitions() {
 	var living []message.NodeID
 	for _, n := range j.report.Nodes {
 		if n.Answers {
 			living = append(living, n.ID)
 		}
 	}
-	if groups := grouped(living, j.cuts); len(groups) > 1 {
-		j.warn("%s are partitioned from each other", sides(groups))
+	if groups := connectedGroups(living, j.cuts); len(groups) > 1 {
+		j.warn("%s are partitioned from each other", describeGroups(groups))
 		return
 	}
 	held := Cuts{}
@@ -33,15 +33,15 @@ func (j *judge) apart() {
 			delete(held, pair)
 		}
 	}
-	if groups := grouped(living, held); len(groups) > 1 {
-		j.torn = true
-		j.warn("%s consider each other dead: the network between them is partitioned, or was until a moment ago", sides(groups))
+	if groups := connectedGroups(living, held); len(groups) > 1 {
+		j.mayBePartitioned = true
+		j.warn("%s consider each other dead: the network between them is partitioned, or was until a moment ago", describeGroups(groups))
 		return
 	}
 	for _, n := range j.report.Nodes {
 		var cut []message.NodeID // those with a greater id: each pair is named once
 		if n.Answers && len(j.cuts) > 0 {
-			cut = slices.DeleteFunc(slices.Clone(living), func(x message.NodeID) bool { return x <= n.ID || !j.cuts.apart(n.ID, x) })
+			cut = slices.DeleteFunc(slices.Clone(living), func(x message.NodeID) bool { return x <= n.ID || !j.cuts.separates(n.ID, x) })
 		}
 		switch {
 		case len(cut) > 0:
@@ -53,7 +53,7 @@ func (j *judge) apart() {
 }
 
 // sides names groups of nodes: "nodes 0,1 and nodes 2,3,4".
-func sides(groups [][]message.NodeID) string {
+func describeGroups(groups [][]message.NodeID) string {
 	words := make([]string, len(groups))
 	for i, g := range groups {
 		words[i] = nodes(g)
@@ -62,14 +62,14 @@ func sides(groups [][]message.NodeID) string {
 }
 
 // grouped are the nodes that reach each other, directly or through others.
-func grouped(living []message.NodeID, cuts Cuts) (groups [][]message.NodeID) {
+func connectedGroups(living []message.NodeID, cuts Cuts) (groups [][]message.NodeID) {
 	left := slices.Clone(living)
 	for len(left) > 0 {
 		group := []message.NodeID{left[0]}
 		left = left[1:]
 		for i := 0; i < len(group); i++ {
 			left = slices.DeleteFunc(left, func(n message.NodeID) bool {
-				if cuts.apart(group[i], n) {
+				if cuts.separates(group[i], n) {
 					return false
 				}
 				group = append(group, n)

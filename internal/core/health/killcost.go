@@ -10,32 +10,32 @@ import (
 // guard says of each node which companies would lose their majority without it. That is what a kill costs, and also a pause,
 // or a fault that cuts the node off from all others. Where the network is no mesh, a node takes those with it that are reached
 // through it alone.
-func (j *judge) guard() {
-	now, parts := j.islands(message.NoNode)
+func (j *evaluator) setKillCosts() {
+	now, parts := j.components(message.NoNode)
 	lost := map[message.NodeID][]message.CompanyID{}
 	var led []Company // there is something to lose
 	for _, c := range j.report.Companies {
-		if !c.led(message.NoNode, j.cuts, now) {
+		if !c.canElect(message.NoNode, j.cuts, now) {
 			continue
 		}
 		led = append(led, c)
 		for _, n := range c.serving() {
-			if !c.led(n, j.cuts, now) {
+			if !c.canElect(n, j.cuts, now) {
 				lost[n] = append(lost[n], c.ID)
 			}
 		}
 	}
 	for i := range j.report.Nodes {
 		n := &j.report.Nodes[i]
-		if then, more := j.islands(n.ID); n.Answers && more > parts {
+		if then, more := j.components(n.ID); n.Answers && more > parts {
 			for _, c := range led {
-				if c.torn(then) && !slices.Contains(lost[n.ID], c.ID) && !c.led(n.ID, j.cuts, then) {
+				if c.spansComponents(then) && !slices.Contains(lost[n.ID], c.ID) && !c.canElect(n.ID, j.cuts, then) {
 					lost[n.ID] = append(lost[n.ID], c.ID)
 				}
 			}
 			slices.Sort(lost[n.ID])
 		}
-		n.KillCosts = majorities(lost[n.ID], "until an owner returns")
+		n.KillCosts = describeLoss(lost[n.ID], "until an owner returns")
 	}
 }
 
@@ -49,11 +49,11 @@ func (r Report) CutCosts(fault string) string {
 	now, then := CutBy(r.Faults, span), CutBy(append(slices.Clone(r.Faults), Fault{Fault: fault}), span)
 	var lost []message.CompanyID
 	for _, c := range r.Companies {
-		if c.led(message.NoNode, now, nil) && !c.led(message.NoNode, then, nil) {
+		if c.canElect(message.NoNode, now, nil) && !c.canElect(message.NoNode, then, nil) {
 			lost = append(lost, c.ID)
 		}
 	}
-	return majorities(lost, "until the fault is healed")
+	return describeLoss(lost, "until the fault is healed")
 }
 
 // serving are the owners that answer and do their work, cut off or not.
@@ -65,13 +65,13 @@ func (c Company) serving() []message.NodeID {
 
 // led says whether some owner could lead the company without a node, if nothing passes where there are cuts, or from one island
 // to another.
-func (c Company) led(without message.NodeID, cuts Cuts, islands []int) bool {
+func (c Company) canElect(without message.NodeID, cuts Cuts, components []int) bool {
 	living := slices.DeleteFunc(c.serving(), func(n message.NodeID) bool { return n == without })
-	if islands != nil {
+	if components != nil {
 		apart := Cuts{}
 		for _, a := range living {
 			for _, b := range living {
-				if cuts.apart(a, b) || islands[a] != islands[b] {
+				if cuts.separates(a, b) || components[a] != components[b] {
 					apart[[2]message.NodeID{a, b}] = true
 				}
 			}
@@ -82,10 +82,10 @@ func (c Company) led(without message.NodeID, cuts Cuts, islands []int) bool {
 }
 
 // torn says whether owners are on different islands.
-func (c Company) torn(islands []int) bool {
+func (c Company) spansComponents(components []int) bool {
 	first := -1
 	for _, n := range c.Owners {
-		if at := islands[n]; at >= 0 && first >= 0 && at != first {
+		if at := components[n]; at >= 0 && first >= 0 && at != first {
 			return true
 		} else if at >= 0 {
 			first = at
@@ -96,22 +96,22 @@ func (c Company) torn(islands []int) bool {
 
 // islands numbers the parts into which the network falls without a node, by the nodes' ids: each has the number of its
 // part's first node, and -1 stands for nodes that relay nothing. It is nil for a mesh, which never falls apart.
-func (j *judge) islands(without message.NodeID) (part []int, parts int) {
+func (j *evaluator) components(without message.NodeID) (part []int, parts int) {
 	if len(j.d.Settings.Topology) == 0 {
 		return nil, 0
 	}
-	if j.near == nil {
-		j.near = make([][]message.NodeID, len(j.d.Nodes))
+	if j.neighbors == nil {
+		j.neighbors = make([][]message.NodeID, len(j.d.Nodes))
 		j.relays = make([]bool, len(j.d.Nodes))
 		for _, e := range j.d.Links() {
-			j.near[e.A], j.near[e.B] = append(j.near[e.A], e.B), append(j.near[e.B], e.A)
+			j.neighbors[e.A], j.neighbors[e.B] = append(j.neighbors[e.A], e.B), append(j.neighbors[e.B], e.A)
 		}
 		for i := range j.relays {
 			state := j.states[message.NodeID(i)]
 			j.relays[i] = state == "alive" || state == silent
 		}
 	}
-	part = make([]int, len(j.near))
+	part = make([]int, len(j.neighbors))
 	for i := range part {
 		part[i] = -1
 	}
@@ -128,7 +128,7 @@ func (j *judge) islands(without message.NodeID) (part []int, parts int) {
 		}
 		parts++
 		for ; len(queue) > 0; queue = queue[1:] {
-			for _, n := range j.near[queue[0]] {
+			for _, n := range j.neighbors[queue[0]] {
 				visit(n, first)
 			}
 		}
@@ -137,8 +137,8 @@ func (j *judge) islands(without message.NodeID) (part []int, parts int) {
 }
 
 // majorities says that companies lose theirs, "" if there are none.
-func majorities(lost []message.CompanyID, until string) string {
-	switch more := len(lost) - mostCompanies; {
+func describeLoss(lost []message.CompanyID, until string) string {
+	switch more := len(lost) - maxNamedCompanies; {
 	case len(lost) == 0:
 		return ""
 	case len(lost) == 1 && lost[0] == 0:
@@ -146,10 +146,10 @@ func majorities(lost []message.CompanyID, until string) string {
 	case len(lost) == 1:
 		return "company " + lost[0].String() + " would lose its majority and be unavailable " + until
 	case more > 0:
-		return fmt.Sprintf("companies %s and %d more would lose their majority and be unavailable %s", list(lost[:mostCompanies]), more, until)
+		return fmt.Sprintf("companies %s and %d more would lose their majority and be unavailable %s", list(lost[:maxNamedCompanies]), more, until)
 	}
 	return "companies " + list(lost) + " would lose their majority and be unavailable " + until
 }
 
 // mostCompanies is how many companies a cost names.
-const mostCompanies = 12
+const maxNamedCompanies = 12

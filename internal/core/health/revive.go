@@ -13,18 +13,18 @@ type need struct {
 }
 
 const (
-	mostSteps = 2_000_000 // needs that the search looks at, a few tenths of a second; beyond them a greedy answer is given
-	mostSets  = 64        // that are listed
+	maxSearchSteps = 2_000_000 // needs that the search looks at, a few tenths of a second; beyond them a greedy answer is given
+	maxSets        = 64        // that are listed
 )
 
 // restore finds the smallest sets of nodes that fill every need (HEALTH3). exact says that it looked at everything.
 // Needs that no nodes can fill must not be among them.
-func restore(needs []need) (sets [][]message.NodeID, exact bool) {
+func minimalSets(needs []need) (sets [][]message.NodeID, exact bool) {
 	needs = distinct(needs)
 	if len(needs) == 0 {
 		return nil, true
 	}
-	s := search{needs: needs, in: map[message.NodeID]bool{}, out: map[message.NodeID]bool{}, steps: mostSteps}
+	s := search{needs: needs, in: map[message.NodeID]bool{}, out: map[message.NodeID]bool{}, steps: maxSearchSteps}
 	enough := greedy(needs)
 	for size := needs[0].k; size <= len(enough) && s.steps > 0 && len(s.found) == 0; size++ {
 		s.deepen(size)
@@ -55,7 +55,7 @@ func greedy(needs []need) []message.NodeID {
 		wanted := map[message.NodeID]int{}
 		best, most := message.NoNode, 0
 		for _, n := range needs {
-			if filled(n, set) {
+			if satisfied(n, set) {
 				continue
 			}
 			for _, x := range n.of {
@@ -75,7 +75,7 @@ func greedy(needs []need) []message.NodeID {
 	}
 }
 
-func filled(n need, set map[message.NodeID]bool) bool {
+func satisfied(n need, set map[message.NodeID]bool) bool {
 	have := 0
 	for _, x := range n.of {
 		if set[x] {
@@ -127,7 +127,7 @@ func (s *search) deepen(left int) {
 		}
 	}
 	if open == nil {
-		s.take()
+		s.record()
 		return
 	}
 	var tried []message.NodeID
@@ -147,8 +147,8 @@ func (s *search) deepen(left int) {
 }
 
 // take keeps what was found. Only the smallest size that has any is searched, so all are of one size.
-func (s *search) take() {
-	if s.full = len(s.found) == mostSets; s.full {
+func (s *search) record() {
+	if s.full = len(s.found) == maxSets; s.full {
 		return
 	}
 	s.found = append(s.found, sorted(s.in))

@@ -37,7 +37,7 @@ func CutBy(faults []Fault, nodes int) Cuts {
 }
 
 // apart says whether two nodes cannot talk: for that both directions are needed.
-func (c Cuts) apart(a, b message.NodeID) bool {
+func (c Cuts) separates(a, b message.NodeID) bool {
 	return c[[2]message.NodeID{a, b}] || c[[2]message.NodeID{b, a}]
 }
 
@@ -46,7 +46,7 @@ func MayLead(living []message.NodeID, voters int, cuts Cuts) []message.NodeID {
 	return slices.DeleteFunc(slices.Clone(living), func(a message.NodeID) bool {
 		reached := 0
 		for _, b := range living {
-			if a == b || !cuts.apart(a, b) {
+			if a == b || !cuts.separates(a, b) {
 				reached++
 			}
 		}
@@ -89,7 +89,7 @@ func (f Fault) nodes() (all []message.NodeID) {
 const InjectedPrefix = "injected faults: "
 
 // mostNamed is how many faults a line names.
-const mostNamed = 4
+const maxNamedFaults = 4
 
 // OnPurpose names the faults that trouble any of these nodes, or all faults if nodes is nil, each with the command that ends
 // it: "kill 0 (end with `revive 0`)". It is empty if there are none.
@@ -100,8 +100,8 @@ func OnPurpose(faults []Fault, nodes []message.NodeID) string {
 			words = append(words, fmt.Sprintf("%s (end with `%s`)", f.Fault, f.Ends()))
 		}
 	}
-	if more := len(words) - mostNamed; more > 0 {
-		words = append(words[:mostNamed], fmt.Sprintf("%d more (see `faults`)", more))
+	if more := len(words) - maxNamedFaults; more > 0 {
+		words = append(words[:maxNamedFaults], fmt.Sprintf("%d more (see `faults`)", more))
 	}
 	return strings.Join(words, ", ")
 }
