@@ -29,14 +29,14 @@ type Tx interface {
 // BankOf has a client of a cluster do transactions; nil if it cannot.
 func BankOf(h Heap) Bank {
 	if c, ok := h.(*client.Heap); ok {
-		return banking{c}
+		return heapBank{c}
 	}
 	return nil
 }
 
-type banking struct{ h *client.Heap }
+type heapBank struct{ h *client.Heap }
 
-func (b banking) Atomically(ctx context.Context, f func(tx Tx) error) error {
+func (b heapBank) Atomically(ctx context.Context, f func(tx Tx) error) error {
 	return b.h.Atomically(ctx, func(tx *client.Tx) error { return f(tx) })
 }
 
@@ -46,45 +46,45 @@ type Money struct {
 	Unknown   int `json:"unknown"`   // that had no answer; what became of them was found out at the end
 	Counted   int `json:"counted"`   // how often all accounts were read at once
 	Companies int `json:"companies"` // that have an account
-	wrong     bool
+	failed    bool
 }
 
 func (m *Money) String() string {
 	text := fmt.Sprintf("bank: %s between accounts in %d of the companies", count(m.Transfers, "transfer"), m.Companies)
-	if !m.wrong {
+	if !m.failed {
 		text += fmt.Sprintf("; the total was correct in all %d checks", m.Counted)
 	}
 	return text
 }
 
 const (
-	tellers = 2
-	deposit = 1000 // in each account at first
+	tellers        = 2
+	initialBalance = 1000 // in each account at first
 )
 
-var errPoor = errors.New("insufficient funds")
+var errInsufficientFunds = errors.New("insufficient funds")
 
 // bank is accounts in several companies, between which tellers move money while faults happen. Another client counts it all, again
 // and again (DRILL51).
 type bank struct {
-	heap     Heap // that allocates
-	do       Bank // that counts
-	cfg      Config
-	blocks   []message.Addr // each in a company of its own
-	accounts []message.Addr // two in each
-	tellers  []*teller
-	result   Money
-	counting []history.Finding // of the goroutine that counts
-	found    []history.Finding // of all else
+	heap          Heap // that allocates
+	client        Bank // that counts
+	cfg           Config
+	blocks        []message.Addr // each in a company of its own
+	accounts      []message.Addr // two in each
+	tellers       []*teller
+	result        Money
+	auditFindings []history.Finding // of the goroutine that counts
+	found         []history.Finding // of all else
 }
 
 // teller moves money. Each try of a transfer leaves its number in the teller's own word, in the same transaction, and notes which
 // number was there before. So the word tells in the end which tries were done, also those without an answer (DRILL52).
 type teller struct {
-	do       Bank
-	dice     *rand.Rand
+	client   Bank
+	rng      *rand.Rand
 	word     message.Addr
-	tries    []transfer
+	attempts []transfer
 	acked    []int // numbers of the tries that were acknowledged
 	unknown  int
 	accounts []message.Addr
@@ -92,9 +92,9 @@ type teller struct {
 
 // transfer is one run of a transfer's function. Its number is its place, from 1.
 type transfer struct {
-	before   uint64 // the number that was there
+	previous uint64 // the number that was there
 	from, to int
-	n        uint64
+	amount   uint64
 }
 
 // newBank makes the accounts. Nothing else is under way.
@@ -109,22 +109,22 @@ func (r *run) newBank(ctx context.Context) error {
 		r.closers = append(r.closers, done)
 		do := r.cluster.Bank(heap)
 		if i == 0 {
-			b.heap, b.do = heap, do
-			if b.blocks, err = apart(ctx, heap, min(wordsMost, r.cfg.Companies)); err != nil {
+			b.heap, b.client = heap, do
+			if b.blocks, err = allocateSpread(ctx, heap, min(maxSpreadCompanies, r.cfg.Companies)); err != nil {
 				return err
 			}
 			for _, a := range b.blocks {
-				b.accounts = append(b.accounts, a, a+wordSize/2)
+				b.accounts = append(b.accounts, a, a+spreadBlockSize/2)
 			}
 			continue
 		}
-		b.tellers = append(b.tellers, &teller{do: do, accounts: b.accounts, dice: rand.New(rand.NewPCG(r.cfg.Seed, 0xba00+uint64(i))),
+		b.tellers = append(b.tellers, &teller{client: do, accounts: b.accounts, rng: rand.New(rand.NewPCG(r.cfg.Seed, 0xba00+uint64(i))),
 			word: b.blocks[i%len(b.blocks)] + message.Addr(i)*message.PageSize})
 	}
 	b.result.Companies = len(b.blocks)
-	return b.do.Atomically(ctx, func(tx Tx) error {
+	return b.client.Atomically(ctx, func(tx Tx) error {
 		for _, a := range b.accounts {
-			if err := tx.Store(a, deposit); err != nil {
+			if err := tx.Store(a, initialBalance); err != nil {
 				return err
 			}
 		}
@@ -161,23 +161,23 @@ func (b *bank) abandon(ctx context.Context) {
 
 // work moves money until stop is closed.
 func (t *teller) work(ctx context.Context, stop <-chan struct{}, cfg Config) {
-	for rests(ctx, stop, calmer*time.Second/time.Duration(cfg.Rate)) {
+	for sleepUnlessStopped(ctx, stop, backgroundSlowdown*time.Second/time.Duration(cfg.Rate)) {
 		call, cancel := context.WithTimeout(ctx, cfg.Timeout)
 		err := t.move(call)
 		cancel()
 		switch {
 		case err == nil:
-			t.acked = append(t.acked, len(t.tries))
-		case !errors.Is(err, errPoor):
+			t.acked = append(t.acked, len(t.attempts))
+		case !errors.Is(err, errInsufficientFunds):
 			t.unknown++
 		}
 	}
 }
 
 func (t *teller) move(ctx context.Context) error {
-	from, n := t.dice.IntN(len(t.accounts)), 1+t.dice.Uint64N(deposit/4)
-	to := (from + 1 + t.dice.IntN(len(t.accounts)-1)) % len(t.accounts)
-	return t.do.Atomically(ctx, func(tx Tx) error {
+	from, n := t.rng.IntN(len(t.accounts)), 1+t.rng.Uint64N(initialBalance/4)
+	to := (from + 1 + t.rng.IntN(len(t.accounts)-1)) % len(t.accounts)
+	return t.client.Atomically(ctx, func(tx Tx) error {
 		before, err := tx.Load(t.word)
 		if err != nil {
 			return err
@@ -187,16 +187,16 @@ func (t *teller) move(ctx context.Context) error {
 			return err
 		}
 		if had < n {
-			return errPoor
+			return errInsufficientFunds
 		}
-		t.tries = append(t.tries, transfer{before, from, to, n})
-		return errors.Join(tx.Store(t.accounts[from], had-n), tx.Add(t.accounts[to], n), tx.Store(t.word, uint64(len(t.tries))))
+		t.attempts = append(t.attempts, transfer{before, from, to, n})
+		return errors.Join(tx.Store(t.accounts[from], had-n), tx.Add(t.accounts[to], n), tx.Store(t.word, uint64(len(t.attempts))))
 	})
 }
 
 // balances reads all accounts at one instant.
 func (b *bank) balances(ctx context.Context) (all []uint64, err error) {
-	err = b.do.Atomically(ctx, func(tx Tx) error {
+	err = b.client.Atomically(ctx, func(tx Tx) error {
 		all, err = wordsAt(tx.Load, b.accounts)
 		return err
 	})
@@ -204,8 +204,8 @@ func (b *bank) balances(ctx context.Context) (all []uint64, err error) {
 }
 
 // count reads all accounts until stop is closed: nothing may be lost, and nothing made (DRILL51).
-func (b *bank) count(ctx context.Context, stop <-chan struct{}) {
-	for rests(ctx, stop, calmer*time.Second/time.Duration(b.cfg.Rate)) && len(b.counting) == 0 {
+func (b *bank) audit(ctx context.Context, stop <-chan struct{}) {
+	for sleepUnlessStopped(ctx, stop, backgroundSlowdown*time.Second/time.Duration(b.cfg.Rate)) && len(b.auditFindings) == 0 {
 		call, cancel := context.WithTimeout(ctx, b.cfg.Timeout)
 		all, err := b.balances(call)
 		cancel()
@@ -213,56 +213,56 @@ func (b *bank) count(ctx context.Context, stop <-chan struct{}) {
 			continue // during faults; what does not work after them is found at the end
 		}
 		b.result.Counted++
-		if wrong := ledger.WrongTotal(all, deposit); wrong != "" {
-			b.counting = append(b.counting, history.Finding{Check: history.Unsound, Text: "a transaction read " + wrong})
+		if wrong := ledger.WrongTotal(all, initialBalance); wrong != "" {
+			b.auditFindings = append(b.auditFindings, history.Finding{Check: history.Unsound, Text: "a transaction read " + wrong})
 		}
 	}
 }
 
 // judge finds out which transfers were done, and whether the accounts have what follows from them.
-func (b *bank) judge(ctx context.Context) []history.Finding {
+func (b *bank) check(ctx context.Context) []history.Finding {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), b.cfg.Stuck)
 	defer cancel()
 	want := make([]uint64, len(b.accounts))
 	for i := range want {
-		want[i] = deposit
+		want[i] = initialBalance
 	}
 	for _, t := range b.tellers {
 		b.result.Unknown += t.unknown
-		last, err := t.last(ctx)
+		last, err := t.fence(ctx)
 		if err != nil {
-			b.find(history.Stuck, "no transaction succeeded within %v after healing: %v", b.cfg.Stuck, err)
-			return b.all()
+			b.report(history.Stuck, "no transaction succeeded within %v after healing: %v", b.cfg.Stuck, err)
+			return b.findings()
 		}
-		done := t.done(last)
+		done := t.committed(last)
 		for _, n := range t.acked {
 			if !done[n] {
-				b.find(history.Lost, "a transfer of %d from account %d to account %d was acknowledged but not applied", t.tries[n-1].n, t.tries[n-1].from, t.tries[n-1].to)
+				b.report(history.Lost, "a transfer of %d from account %d to account %d was acknowledged but not applied", t.attempts[n-1].amount, t.attempts[n-1].from, t.attempts[n-1].to)
 			}
 		}
 		for n := range done {
-			x := t.tries[n-1]
-			want[x.from] -= x.n
-			want[x.to] += x.n
+			x := t.attempts[n-1]
+			want[x.from] -= x.amount
+			want[x.to] += x.amount
 			b.result.Transfers++
 		}
 	}
 	all, err := b.balances(ctx)
 	if err != nil {
-		b.find(history.Stuck, "cannot read the accounts after healing: %v", err)
-		return b.all()
+		b.report(history.Stuck, "cannot read the accounts after healing: %v", err)
+		return b.findings()
 	}
-	if wrong := ledger.WrongTotal(all, deposit); wrong != "" {
-		b.find(history.Unsound, "the final read returned %s", wrong)
+	if wrong := ledger.WrongTotal(all, initialBalance); wrong != "" {
+		b.report(history.Unsound, "the final read returned %s", wrong)
 	} else if fmt.Sprint(all) != fmt.Sprint(want) {
-		b.find(history.Twice, "the final balances are %d, but the committed transfers should result in %d", all, want)
+		b.report(history.Twice, "the final balances are %d, but the committed transfers should result in %d", all, want)
 	}
-	return b.all()
+	return b.findings()
 }
 
 // last reads the teller's word and changes it, so that no transfer that is still under way can be done later.
-func (t *teller) last(ctx context.Context) (last uint64, err error) {
-	err = t.do.Atomically(ctx, func(tx Tx) error {
+func (t *teller) fence(ctx context.Context) (last uint64, err error) {
+	err = t.client.Atomically(ctx, func(tx Tx) error {
 		if last, err = tx.Load(t.word); err != nil {
 			return err
 		}
@@ -272,20 +272,20 @@ func (t *teller) last(ctx context.Context) (last uint64, err error) {
 }
 
 // done are the tries that were done, by number: the last one, and whatever each found there.
-func (t *teller) done(last uint64) map[int]bool {
+func (t *teller) committed(last uint64) map[int]bool {
 	all := map[int]bool{}
-	for n := int(last); n > 0 && n <= len(t.tries) && !all[n]; n = int(t.tries[n-1].before) {
+	for n := int(last); n > 0 && n <= len(t.attempts) && !all[n]; n = int(t.attempts[n-1].previous) {
 		all[n] = true
 	}
 	return all
 }
 
-func (b *bank) find(check, format string, args ...any) {
+func (b *bank) report(check, format string, args ...any) {
 	b.found = append(b.found, history.Finding{Check: check, Text: fmt.Sprintf(format, args...)})
 }
 
-func (b *bank) all() []history.Finding {
-	all := append(b.found, b.counting...)
-	b.result.wrong = len(all) > 0
+func (b *bank) findings() []history.Finding {
+	all := append(b.found, b.auditFindings...)
+	b.result.failed = len(all) > 0
 	return history.AtMost(all)
 }

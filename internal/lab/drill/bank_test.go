@@ -14,13 +14,13 @@ import (
 
 // fakeBank does transactions in a world.
 type fakeBank struct {
-	h     *fakeHeap
-	wrong string // what it does wrong
+	h   *fakeHeap
+	bug string // what it does wrong
 }
 
 // fakeTx changes the world at once, and notes what was there.
 type fakeTx struct {
-	w    *world
+	w    *fakeCluster
 	done []message.Addr
 	was  map[message.Addr]uint64
 }
@@ -61,9 +61,9 @@ func (b fakeBank) Atomically(ctx context.Context, f func(tx Tx) error) error {
 		for i, a := range x.done {
 			is, _ := x.Load(a)
 			switch {
-			case err != nil, wrong && b.wrong == "drops it", wrong && b.wrong == "does half" && i == 0:
+			case err != nil, wrong && b.bug == "drops it", wrong && b.bug == "does half" && i == 0:
 				_ = x.Store(a, x.was[a])
-			case wrong && b.wrong == "does it twice" && i < 2:
+			case wrong && b.bug == "does it twice" && i < 2:
 				_ = x.Store(a, is+is-x.was[a])
 			}
 		}
@@ -72,11 +72,11 @@ func (b fakeBank) Atomically(ctx context.Context, f func(tx Tx) error) error {
 }
 
 // Money moves while nodes die, and the drill finds a transaction that is lost, done by half, or done twice.
-func TestBankOfADrill(t *testing.T) {
+func TestBankWorkloadFindsBrokenTransactions(t *testing.T) {
 	slow.Skip(t)
 	for _, c := range []struct{ wrong, check string }{{"", ""}, {"drops it", history.Lost}, {"does half", history.Unsound}, {"does it twice", history.Twice}} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(5, correct)
+			w := newFakeCluster(5, correct)
 			cluster, cfg := w.cluster(), testConfig()
 			cfg.Companies = 3
 			cluster.Bank = func(h Heap) Bank { return fakeBank{h.(*fakeHeap), c.wrong} }

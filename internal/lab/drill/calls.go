@@ -29,7 +29,7 @@ type Heap interface {
 }
 
 // errFull ends a client: what it called further could not be recorded.
-var errFull = errors.New("the recorder is full")
+var errRecorderFull = errors.New("the recorder is full")
 
 // caller makes calls on a heap and records each.
 type caller struct {
@@ -38,15 +38,15 @@ type caller struct {
 	timeout time.Duration
 	buf     [spanSize]byte
 
-	back bool           // holders may absorb writes
-	home message.NodeID // the node that holds leases for it
+	cachesWrites bool           // holders may absorb writes
+	home         message.NodeID // the node that holds leases for it
 }
 
 // call records one call. Do sets the outcome's fields of the op.
 func (c *caller) call(ctx context.Context, o history.Op, do func(ctx context.Context, o *history.Op) error) (history.Op, history.Outcome, error) {
 	o, room := c.log.Begin(o)
 	if !room {
-		return o, history.Refused, errFull
+		return o, history.Refused, errRecorderFull
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
@@ -58,7 +58,7 @@ func (c *caller) call(ctx context.Context, o history.Op, do func(ctx context.Con
 
 func (c *caller) op(t *target, do history.Action) history.Op {
 	o := history.Op{Key: t.key, Do: do, Addr: t.addr, Size: uint64(t.width()), Mapped: t.mapped}
-	if c.back && t.shape != register {
+	if c.cachesWrites && t.shape != register {
 		o.Back, o.Holder = true, c.home
 	}
 	return o

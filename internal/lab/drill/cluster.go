@@ -98,11 +98,11 @@ func (c Config) WithDefaults() (Config, error) {
 	c.Timeout, c.Heal, c.Stuck = or(c.Timeout, 4*time.Second), or(c.Heal, time.Minute), or(c.Stuck, 10*time.Second)
 	c.Registers = or(c.Registers, 0xd000_0000_0000_0000|c.Seed<<20&0x0fff_ffff_fff0_0000)
 	if c.Script != nil {
-		c.Length = or(c.Length, lasts(c.Script))
+		c.Length = or(c.Length, scriptDuration(c.Script))
 	}
 	c.Length = or(c.Length, 30*time.Second)
 	c.Judge = or(c.Judge, max(time.Minute, c.Length/4))
-	c.MaxCalls = or(c.MaxCalls, int(min(mostCalls, max(fewCalls, 2*c.Length.Seconds()*float64(c.Rate)*float64(c.Clients+c.Mapped)))))
+	c.MaxCalls = or(c.MaxCalls, int(min(maxDefaultCalls, max(minDefaultCalls, 2*c.Length.Seconds()*float64(c.Rate)*float64(c.Clients+c.Mapped)))))
 	if c.Kinds == nil {
 		c.Kinds = DefaultKinds()
 		if c.plan().Minority() < 1 {
@@ -128,8 +128,8 @@ func (c Config) WithDefaults() (Config, error) {
 
 // Of calls that are recorded, unless another number is asked for.
 const (
-	fewCalls  = 1_000_000
-	mostCalls = 8_000_000
+	minDefaultCalls = 1_000_000
+	maxDefaultCalls = 8_000_000
 )
 
 func or[T comparable](v, otherwise T) T {
@@ -146,12 +146,12 @@ func (c Config) plan() Plan {
 
 // timetable is that of the plan, which begins now.
 func (c Config) timetable(now time.Duration) *timetable {
-	rows, _ := c.plan().rows() // the plan was made
-	return &timetable{begin: now, spare: c.plan().pace(rows).spare, began: map[int]moment{}}
+	rows, _ := c.plan().specs() // the plan was made
+	return &timetable{begin: now, margin: c.plan().pace(rows).margin, began: map[int]stepTime{}}
 }
 
 // planned counts the faults of a script, by kind.
-func planned(steps []Step, replaceAfter time.Duration) map[string]int {
+func countFaults(steps []Step, replaceAfter time.Duration) map[string]int {
 	all := map[string]int{}
 	for i, s := range steps {
 		k := s.Command.Kind()
@@ -166,8 +166,8 @@ func planned(steps []Step, replaceAfter time.Duration) map[string]int {
 }
 
 // moves says whether owners of companies may change while the run plays its steps.
-func (c Config) moves(steps []Step) bool {
-	return c.plan().replaces() || slices.ContainsFunc(steps, func(s Step) bool { return s.Command.moves() })
+func (c Config) changesOwners(steps []Step) bool {
+	return c.plan().replaces() || slices.ContainsFunc(steps, func(s Step) bool { return s.Command.changesMembership() })
 }
 
 // steps is the script that the run plays.
@@ -175,7 +175,7 @@ func (c Config) steps() ([]Step, error) {
 	if c.Script == nil {
 		return c.plan().Steps()
 	}
-	return c.Script, known(c.Script, stateOf(c.IDs, c.Next))
+	return c.Script, checkNodesExist(c.Script, newState(c.IDs, c.Next))
 }
 
 // nodes lists every node that a command names.
@@ -188,7 +188,7 @@ func (c Command) nodes() []Who {
 }
 
 // whole says why the cluster is not whole, "" if it is.
-func notWhole(companies []client.Company) string {
+func unhealthyReason(companies []client.Company) string {
 	if len(companies) == 0 {
 		return "no companies found"
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // longestFault bounds every duration in a command: a longer one is a mistaken unit.
-const longestFault = time.Hour
+const maxFaultDuration = time.Hour
 
 // Role says how a victim is chosen when the fault comes.
 type Role string
@@ -99,50 +99,50 @@ type Command struct {
 type operand uint8
 
 const (
-	aNode operand = iota
-	theGroups
-	theNodes // one word, with commas
-	aTime
-	aShift
-	aPercent
-	aLie
+	nodeOperand operand = iota
+	groupsOperand
+	nodeListOperand // one word, with commas
+	durationOperand
+	offsetOperand
+	percentOperand
+	lieOperand
 )
 
 // form is what follows a verb.
-type form struct {
+type syntax struct {
 	verb     string
 	operands []operand
 	timed    bool // takes --for
 }
 
-func forms() []form {
-	return []form{
-		{"kill", []operand{aNode}, true},
+func syntaxes() []syntax {
+	return []syntax{
+		{"kill", []operand{nodeOperand}, true},
 		{"kill all", nil, true},
-		{"revive", []operand{aNode}, false},
-		{"pause", []operand{aNode}, true},
-		{"resume", []operand{aNode}, false},
-		{"partition", []operand{theGroups}, true},
-		{"slow", []operand{aNode, aNode, aTime}, true},
-		{"drop", []operand{aNode, aNode, aPercent}, true},
-		{"drop replies", []operand{aNode, aPercent}, true},
-		{"disk full", []operand{aNode}, true},
-		{"disk slow", []operand{aNode, aTime}, true},
-		{"corrupt", []operand{aNode}, false},
-		{"clock", []operand{aNode, aShift}, true},
-		{"lie", []operand{aNode, aLie}, true},
-		{"reg spread", []operand{theNodes}, false},
+		{"revive", []operand{nodeOperand}, false},
+		{"pause", []operand{nodeOperand}, true},
+		{"resume", []operand{nodeOperand}, false},
+		{"partition", []operand{groupsOperand}, true},
+		{"slow", []operand{nodeOperand, nodeOperand, durationOperand}, true},
+		{"drop", []operand{nodeOperand, nodeOperand, percentOperand}, true},
+		{"drop replies", []operand{nodeOperand, percentOperand}, true},
+		{"disk full", []operand{nodeOperand}, true},
+		{"disk slow", []operand{nodeOperand, durationOperand}, true},
+		{"corrupt", []operand{nodeOperand}, false},
+		{"clock", []operand{nodeOperand, offsetOperand}, true},
+		{"lie", []operand{nodeOperand, lieOperand}, true},
+		{"reg spread", []operand{nodeListOperand}, false},
 		{"node add", nil, false},
-		{"node remove", []operand{aNode}, false},
+		{"node remove", []operand{nodeOperand}, false},
 		{"heal", nil, false},
 	}
 }
 
-func formOf(verb string) (form, bool) {
-	all := forms()
-	i := slices.IndexFunc(all, func(f form) bool { return f.verb == verb })
+func syntaxOf(verb string) (syntax, bool) {
+	all := syntaxes()
+	i := slices.IndexFunc(all, func(f syntax) bool { return f.verb == verb })
 	if i < 0 {
-		return form{}, false
+		return syntax{}, false
 	}
 	return all[i], true
 }
@@ -150,23 +150,23 @@ func formOf(verb string) (form, bool) {
 // String is the line.
 func (c Command) String() string {
 	words := []string{c.Verb}
-	f, _ := formOf(c.Verb)
+	f, _ := syntaxOf(c.Verb)
 	who := c.Who
 	for _, o := range f.operands {
 		switch o {
-		case aNode:
+		case nodeOperand:
 			if len(who) > 0 {
 				words, who = append(words, who[0].String()), who[1:]
 			}
-		case theGroups, theNodes:
+		case groupsOperand, nodeListOperand:
 			words = append(words, c.groups())
-		case aTime:
+		case durationOperand:
 			words = append(words, c.Amount.String())
-		case aShift:
+		case offsetOperand:
 			words = append(words, withSign(c.Amount))
-		case aLie:
+		case lieOperand:
 			words = append(words, c.Lie)
-		case aPercent:
+		case percentOperand:
 			words = append(words, strconv.Itoa(c.Lose)+"%")
 		}
 	}
@@ -217,16 +217,16 @@ func ParseCommand(line string) (Command, error) {
 	}
 	verb, rest := words[0], words[1:]
 	if len(rest) > 0 {
-		if _, known := formOf(verb + " " + rest[0]); known || verb == "disk" || verb == "reg" || verb == "node" {
+		if _, known := syntaxOf(verb + " " + rest[0]); known || verb == "disk" || verb == "reg" || verb == "node" {
 			verb, rest = verb+" "+rest[0], rest[1:]
 		}
 	}
-	f, ok := formOf(verb)
+	f, ok := syntaxOf(verb)
 	if !ok {
 		return Command{}, message.Errorf(message.InvalidArgument, "unknown fault %s: expected kill, revive, pause, resume, partition, slow, drop, disk full, disk slow, corrupt, clock, lie, reg spread, node add, node remove or heal", message.Quote(verb))
 	}
 	c := Command{Verb: verb}
-	rest, err := c.options(f, rest)
+	rest, err := c.parseOptions(f, rest)
 	if err != nil {
 		return Command{}, err
 	}
@@ -237,7 +237,7 @@ func ParseCommand(line string) (Command, error) {
 		return Command{}, message.Errorf(message.InvalidArgument, "wrong number of arguments for %s: expected %d, but %s has %d", verb, len(f.operands), message.Quote(line), len(rest))
 	}
 	for i, o := range f.operands {
-		if err := c.operand(o, rest[i]); err != nil {
+		if err := c.parseOperand(o, rest[i]); err != nil {
 			return Command{}, err
 		}
 	}
@@ -248,7 +248,7 @@ func ParseCommand(line string) (Command, error) {
 }
 
 // options takes --wipe, --power and --for out of the words.
-func (c *Command) options(f form, words []string) ([]string, error) {
+func (c *Command) parseOptions(f syntax, words []string) ([]string, error) {
 	var rest []string
 	for i := 0; i < len(words); i++ {
 		switch {
@@ -258,7 +258,7 @@ func (c *Command) options(f form, words []string) ([]string, error) {
 			c.Power = true
 		case words[i] == "--for" && f.timed && c.For == 0 && i+1 < len(words):
 			i++
-			d, err := parseTime(words[i])
+			d, err := parseDuration(words[i])
 			if err != nil {
 				return nil, err
 			}
@@ -272,25 +272,25 @@ func (c *Command) options(f form, words []string) ([]string, error) {
 	return rest, nil
 }
 
-func (c *Command) operand(o operand, s string) (err error) {
+func (c *Command) parseOperand(o operand, s string) (err error) {
 	switch o {
-	case aNode:
+	case nodeOperand:
 		var w Who
 		w, err = parseWho(s)
 		c.Who = append(c.Who, w)
-	case theGroups:
+	case groupsOperand:
 		err = c.parseGroups(s)
-	case theNodes:
+	case nodeListOperand:
 		err = c.parseNodes(s)
-	case aTime:
-		c.Amount, err = parseTime(s)
-	case aShift:
-		c.Amount, err = parseShift(s)
-	case aLie:
+	case durationOperand:
+		c.Amount, err = parseDuration(s)
+	case offsetOperand:
+		c.Amount, err = parseOffset(s)
+	case lieOperand:
 		if c.Lie = s; !slices.Contains(fault.Lies(), s) {
 			return message.Errorf(message.InvalidArgument, "invalid lie mode %s: expected old, other, silent or split", message.Quote(s))
 		}
-	case aPercent:
+	case percentOperand:
 		n, e := strconv.Atoi(strings.TrimSuffix(s, "%"))
 		if e != nil || !strings.HasSuffix(s, "%") || n < 1 || n > 100 {
 			return message.Errorf(message.InvalidArgument, "invalid loss rate %s: expected 1%% to 100%%", message.Quote(s))
@@ -300,18 +300,18 @@ func (c *Command) operand(o operand, s string) (err error) {
 	return err
 }
 
-func parseTime(s string) (time.Duration, error) {
+func parseDuration(s string) (time.Duration, error) {
 	d, err := time.ParseDuration(s)
-	if err != nil || d <= 0 || d > longestFault {
-		return 0, message.Errorf(message.InvalidArgument, "invalid duration %s: expected a value such as 50ms or 5s, up to %v", message.Quote(s), longestFault)
+	if err != nil || d <= 0 || d > maxFaultDuration {
+		return 0, message.Errorf(message.InvalidArgument, "invalid duration %s: expected a value such as 50ms or 5s, up to %v", message.Quote(s), maxFaultDuration)
 	}
 	return d, nil
 }
 
-func parseShift(s string) (time.Duration, error) {
+func parseOffset(s string) (time.Duration, error) {
 	d, err := time.ParseDuration(s)
-	if err != nil || d == 0 || d.Abs() > longestFault || (s[0] != '+' && s[0] != '-') {
-		return 0, message.Errorf(message.InvalidArgument, "invalid clock offset %s: expected a signed value such as +2s or -2s, up to %v", message.Quote(s), longestFault)
+	if err != nil || d == 0 || d.Abs() > maxFaultDuration || (s[0] != '+' && s[0] != '-') {
+		return 0, message.Errorf(message.InvalidArgument, "invalid clock offset %s: expected a signed value such as +2s or -2s, up to %v", message.Quote(s), maxFaultDuration)
 	}
 	return d, nil
 }

@@ -20,7 +20,7 @@
 //	DRILL4  Every fault ends: by its opposite, by --for, or at the end by heal and revive.
 //	DRILL5  A plan that is late catches up between faults (pace.go): each lasts as long as planned, and DRILL2 and DRILL3 hold.
 //
-// Nodes may come and go (schedule_moves.go, moves.go): join, leave, and replace, which leaves a node dead until others
+// Nodes may come and go (schedule_membership.go, membership.go): join, leave, and replace, which leaves a node dead until others
 // have taken its place. A plan stands still while a node is added or drained. A node leaves or is replaced only while no
 // other node is out, and faults that take nodes out wait while a company lacks owners. So DRILL2 and DRILL3 hold there,
 // too. Clients use the nodes that there are. In the end every company must have all its owners, and none may be changing.
@@ -35,14 +35,14 @@
 // Clients take short leases, too, to read and to write, work under them, and give them back or let them end: what
 // they read then comes from copies, and must be just as linearizable.
 //
-// Write-back (watch.go, tend.go)
+// Write-back (losses.go, private.go)
 //
 // Where holders may keep writes to themselves, the answer to a write says that it was absorbed. It may be lost, but only
 // with its holder, or when a lease is over before it is written back; and a node that lives must say so. So while
 // the clients work the nodes are asked how much they have lost, and in which session. Clients tend allocations that
 // others seldom look at: there writes stay absorbed until they are synced, given back, revoked or lost.
 //
-// Snapshots (snaps.go, restore.go), where the cluster has them: one client takes some while faults happen. When all else was judged,
+// Snapshots (snapshots.go, restore.go), where the cluster has them: one client takes some while faults happen. When all else was judged,
 // each is read, and one is restored, compared and undone.
 //
 //	DRILL41  Words in several companies are counted up one after the other, each after the answer of the one before. So at every
@@ -57,7 +57,7 @@
 //	DRILL52  The accounts have in the end what follows from the transfers that were done. What was acknowledged was done, once. Of
 //	    those without an answer the drill finds out, so none stays in doubt.
 //
-// Documents (desk.go), where the cluster has them: clients edit some while faults happen, and one watcher a node writes down what it is told.
+// Documents (documents.go), where the cluster has them: clients edit some while faults happen, and one watcher a node writes down what it is told.
 //
 //	DRILL61  An edit is repeated under its id until there is an answer. In the end each has been done, once.
 //	DRILL62  The revs that a watcher is told of a document grow. It is told of each edit, and of the last state within Config.Stuck.

@@ -22,30 +22,30 @@ var (
 )
 
 // world is a heap in one process, with the faults of a cluster. Its time is that of the test's bubble.
-type world struct {
-	mu     sync.Mutex
-	dice   *rand.Rand
-	nodes  int
-	dead   map[message.NodeID]bool
-	ice    map[message.NodeID]bool
-	blocks map[message.Addr][]byte
-	regs   map[uint64][]byte
-	old    map[message.Addr][]byte // bytes as they were before the last fault, for heaps that go back
-	lines  []string
-	breaks bug
-	ops    int
-	refuse map[string]error
-	slow   time.Duration // that each fault takes
-	tags   bool          // registers have tags
-	tagged map[uint64]message.Tag
-	token  uint64
-	dialed []message.NodeID
-	long   time.Duration  // that nodes which come or go take
-	lacks  bool           // since the first line a company lacks an owner, until all is healed
-	modes  map[string]int // of leases
-	back   bool           // node homes absorb what they write; it goes to the blocks when another looks
-	dirty  map[message.Addr]absorbedBytes
-	lost   map[message.NodeID]*Holding
+type fakeCluster struct {
+	mu              sync.Mutex
+	rng             *rand.Rand
+	nodes           int
+	dead            map[message.NodeID]bool
+	paused          map[message.NodeID]bool
+	blocks          map[message.Addr][]byte
+	regs            map[uint64][]byte
+	old             map[message.Addr][]byte // bytes as they were before the last fault, for heaps that go back
+	lines           []string
+	bug             bug
+	ops             int
+	refuse          map[string]error
+	commandDelay    time.Duration // that each fault takes
+	tags            bool          // registers have tags
+	tagged          map[uint64]message.Tag
+	token           uint64
+	dialed          []message.NodeID
+	membershipDelay time.Duration  // that nodes which come or go take
+	missingOwner    bool           // since the first line a company lacks an owner, until all is healed
+	modes           map[string]int // of leases
+	writeBack       bool           // node homes absorb what they write; it goes to the blocks when another looks
+	dirty           map[message.Addr]absorbedBytes
+	lost            map[message.NodeID]*Holding
 }
 
 // absorbedBytes are what a node has absorbed at an address.
@@ -55,17 +55,17 @@ type absorbedBytes struct {
 }
 
 // level writes back what is absorbed at an address, unless it is a node's own.
-func (w *world) level(a message.Addr, but message.NodeID) {
+func (w *fakeCluster) flush(a message.Addr, but message.NodeID) {
 	if d, some := w.dirty[a]; some && d.node != but {
 		delete(w.dirty, a)
-		if b, err := w.find(a, len(d.bytes)); err == nil && !(w.breaks == dropsAbsorbed && w.hit(10)) {
+		if b, err := w.find(a, len(d.bytes)); err == nil && !(w.bug == dropsAbsorbed && w.hit(10)) {
 			copy(b, d.bytes)
 		}
 	}
 }
 
 // forget is a node's death.
-func (w *world) forget(n message.NodeID) {
+func (w *fakeCluster) crash(n message.NodeID) {
 	for a, d := range w.dirty {
 		if d.node == n {
 			delete(w.dirty, a)
@@ -74,7 +74,7 @@ func (w *world) forget(n message.NodeID) {
 	w.holding(n).Session++
 }
 
-func (w *world) holding(n message.NodeID) *Holding {
+func (w *fakeCluster) holding(n message.NodeID) *Holding {
 	if w.lost[n] == nil {
 		w.lost[n] = &Holding{Session: 1}
 	}
@@ -87,13 +87,13 @@ type bug string
 const (
 	correct      bug = ""
 	losesWrite   bug = "acknowledges a write that it drops"
-	staleRead    bug = "answers from before the last fault"
+	staleRead    bug = "reads data from before the last fault"
 	appliesTwice bug = "adds twice"
 	noWriteBack  bug = "shows a register's write, then does not"
-	overlapping  bug = "gives out what is taken"
-	keepsBytes   bug = "gives out what it has not zeroed"
+	overlapping  bug = "allocates overlapping blocks"
+	keepsBytes   bug = "allocates without zeroing"
 	freedIsRead  bug = "reads freed bytes"
-	leaks        bug = "frees without giving back"
+	leaks        bug = "leaks freed blocks"
 	tears        bug = "writes half"
 	losesBlock   bug = "forgets an allocation"
 	mallocsTwice bug = "allocates twice"
@@ -101,15 +101,15 @@ const (
 	oldTokens    bug = "grants leases with tokens of older ones"
 	neverHeals   bug = "stays without a leader"
 
-	dropsAbsorbed bug = "forgets what was absorbed when it is called back"
+	dropsAbsorbed bug = "drops cached writes on revocation"
 )
 
-func newWorld(nodes int, b bug) *world {
-	return &world{dice: rand.New(rand.NewPCG(1, 2)), nodes: nodes, dead: map[message.NodeID]bool{}, ice: map[message.NodeID]bool{},
-		blocks: map[message.Addr][]byte{}, regs: map[uint64][]byte{}, breaks: b, refuse: map[string]error{}, tagged: map[uint64]message.Tag{}, token: 10, modes: map[string]int{}, dirty: map[message.Addr]absorbedBytes{}, lost: map[message.NodeID]*Holding{}}
+func newFakeCluster(nodes int, b bug) *fakeCluster {
+	return &fakeCluster{rng: rand.New(rand.NewPCG(1, 2)), nodes: nodes, dead: map[message.NodeID]bool{}, paused: map[message.NodeID]bool{},
+		blocks: map[message.Addr][]byte{}, regs: map[uint64][]byte{}, bug: b, refuse: map[string]error{}, tagged: map[uint64]message.Tag{}, token: 10, modes: map[string]int{}, dirty: map[message.Addr]absorbedBytes{}, lost: map[message.NodeID]*Holding{}}
 }
 
-func (w *world) cluster() Cluster {
+func (w *fakeCluster) cluster() Cluster {
 	return Cluster{Faults: w, View: w, Holding: w.ask, Dial: func(_ context.Context, n message.NodeID) (Heap, func(), error) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -118,20 +118,20 @@ func (w *world) cluster() Cluster {
 	}}
 }
 
-func (w *world) ask(_ context.Context, n message.NodeID) (Holding, error) {
+func (w *fakeCluster) ask(_ context.Context, n message.NodeID) (Holding, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.dead[n] || w.ice[n] {
+	if w.dead[n] || w.paused[n] {
 		return Holding{}, message.Errorf(message.Unavailable, "no answer")
 	}
 	return *w.holding(n), nil
 }
 
 // Do is the shell of the world: kills and pauses make calls fail now and then, the rest is only noted.
-func (w *world) Do(ctx context.Context, line string) error {
-	wait.Sleep(ctx, w.slow)
+func (w *fakeCluster) Do(ctx context.Context, line string) error {
+	wait.Sleep(ctx, w.commandDelay)
 	if strings.HasPrefix(line, "node ") {
-		wait.Sleep(ctx, w.long)
+		wait.Sleep(ctx, w.membershipDelay)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -153,10 +153,10 @@ func (w *world) Do(ctx context.Context, line string) error {
 			return message.Errorf(message.AlreadyDead, "dead")
 		}
 		w.dead[c.Who[0].Node] = true
-		w.forget(c.Who[0].Node)
+		w.crash(c.Who[0].Node)
 	case "kill all":
 		for n := range message.NodeID(w.nodes) {
-			w.forget(n)
+			w.crash(n)
 		}
 	case "revive":
 		if !w.dead[c.Who[0].Node] {
@@ -164,14 +164,14 @@ func (w *world) Do(ctx context.Context, line string) error {
 		}
 		delete(w.dead, c.Who[0].Node)
 	case "pause":
-		w.ice[c.Who[0].Node] = true
+		w.paused[c.Who[0].Node] = true
 	case "resume":
-		delete(w.ice, c.Who[0].Node)
+		delete(w.paused, c.Who[0].Node)
 	}
 	return nil
 }
 
-func (w *world) Companies(context.Context) ([]client.Company, error) {
+func (w *fakeCluster) Companies(context.Context) ([]client.Company, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var used uint64
@@ -179,14 +179,14 @@ func (w *world) Companies(context.Context) ([]client.Company, error) {
 		used += uint64(len(b))
 	}
 	c := client.Company{ID: 1, Used: used}
-	if w.lacks && w.ops > 0 && !slices.Contains(w.lines, "heal") {
+	if w.missingOwner && w.ops > 0 && !slices.Contains(w.lines, "heal") {
 		c.Missing = 1
 	}
 	for n := range message.NodeID(w.nodes) {
 		c.Owners = append(c.Owners, n)
 		if !w.dead[n] {
 			c.Alive++
-			if c.Leader == nil && !w.ice[n] && !(w.breaks == neverHeals && len(w.lines) > 0) {
+			if c.Leader == nil && !w.paused[n] && !(w.bug == neverHeals && len(w.lines) > 0) {
 				c.Leader = &n
 			}
 		}
@@ -196,7 +196,7 @@ func (w *world) Companies(context.Context) ([]client.Company, error) {
 
 // fakeHeap is one client's way to a world.
 type fakeHeap struct {
-	w    *world
+	w    *fakeCluster
 	home message.NodeID
 }
 
@@ -205,9 +205,9 @@ type fakeHeap struct {
 func (h *fakeHeap) act(ctx context.Context, do func() error) error {
 	w := h.w
 	w.mu.Lock()
-	before, after := time.Duration(w.dice.IntN(3000))*time.Microsecond, time.Duration(w.dice.IntN(3000))*time.Microsecond
-	gone := (len(w.dead) > 0 || len(w.ice) > 0) && w.dice.IntN(100) == 0
-	happens := w.dice.IntN(2) == 0
+	before, after := time.Duration(w.rng.IntN(3000))*time.Microsecond, time.Duration(w.rng.IntN(3000))*time.Microsecond
+	gone := (len(w.dead) > 0 || len(w.paused) > 0) && w.rng.IntN(100) == 0
+	happens := w.rng.IntN(2) == 0
 	w.ops++
 	w.mu.Unlock()
 	if !wait.Sleep(ctx, before) {
@@ -228,10 +228,10 @@ func (h *fakeHeap) act(ctx context.Context, do func() error) error {
 	return err
 }
 
-func (w *world) hit(one int) bool { return w.ops > 200 && w.dice.IntN(one) == 0 }
+func (w *fakeCluster) hit(one int) bool { return w.ops > 200 && w.rng.IntN(one) == 0 }
 
 // find is the block that holds an address. The lock is held.
-func (w *world) find(a message.Addr, n int) ([]byte, error) {
+func (w *fakeCluster) find(a message.Addr, n int) ([]byte, error) {
 	for base, b := range w.blocks {
 		if a >= base && a < base+message.Addr(len(b)) {
 			if int(a-base)+n > len(b) {
@@ -246,24 +246,24 @@ func (w *world) find(a message.Addr, n int) ([]byte, error) {
 func (h *fakeHeap) Malloc(ctx context.Context, size uint64) (out message.Allocation, err error) {
 	err = h.act(ctx, func() error {
 		times := 1
-		if h.w.breaks == mallocsTwice && h.w.hit(20) {
+		if h.w.bug == mallocsTwice && h.w.hit(20) {
 			times = 2
 		}
 		for range times {
-			at := h.w.room(size)
-			if h.w.breaks == overlapping && h.w.hit(20) && len(h.w.blocks) > 8 {
+			at := h.w.firstFit(size)
+			if h.w.bug == overlapping && h.w.hit(20) && len(h.w.blocks) > 8 {
 				for a := range h.w.blocks {
 					at = a + 16
 				}
 			}
 			bytes := make([]byte, size)
-			if h.w.breaks == keepsBytes && h.w.hit(5) {
+			if h.w.bug == keepsBytes && h.w.hit(5) {
 				fill(bytes, history.MakeValue(0, 3))
 			}
 			h.w.blocks[at] = bytes
 			out = message.Allocation{Address: at, Size: size, State: message.Allocated}
 		}
-		if h.w.breaks == silentMalloc && h.w.hit(5) {
+		if h.w.bug == silentMalloc && h.w.hit(5) {
 			return message.Errorf(message.Unavailable, "whether it happened cannot be known yet")
 		}
 		return nil
@@ -272,7 +272,7 @@ func (h *fakeHeap) Malloc(ctx context.Context, size uint64) (out message.Allocat
 }
 
 // room is the first address with so many free bytes. The lock is held.
-func (w *world) room(size uint64) message.Addr {
+func (w *fakeCluster) firstFit(size uint64) message.Addr {
 	var bases []message.Addr
 	for a := range w.blocks {
 		bases = append(bases, a)
@@ -293,7 +293,7 @@ func (h *fakeHeap) Free(ctx context.Context, a message.Addr) error {
 		if h.w.blocks[a] == nil {
 			return message.Errorf(message.AlreadyFree, "%s is already free", a)
 		}
-		if h.w.breaks == leaks && h.w.hit(20) || h.w.breaks == freedIsRead && h.w.hit(5) {
+		if h.w.bug == leaks && h.w.hit(20) || h.w.bug == freedIsRead && h.w.hit(5) {
 			return nil
 		}
 		for at := range h.w.dirty {
@@ -312,10 +312,10 @@ func (h *fakeHeap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 		if err != nil {
 			return err
 		}
-		h.w.level(a, h.home)
+		h.w.flush(a, h.home)
 		copy(p, b)
 		copy(p, h.w.dirty[a].bytes)
-		if h.w.breaks == staleRead && h.w.hit(30) {
+		if h.w.bug == staleRead && h.w.hit(30) {
 			for base, old := range h.w.old {
 				if a >= base && int(a-base)+len(p) <= len(old) {
 					copy(p, old[a-base:])
@@ -333,18 +333,18 @@ func (h *fakeHeap) Write(ctx context.Context, p []byte, a message.Addr) (out cli
 		if err != nil {
 			return err
 		}
-		h.w.level(a, h.home)
-		if h.w.back && !h.w.dead[h.home] && h.w.dice.IntN(2) == 0 {
+		h.w.flush(a, h.home)
+		if h.w.writeBack && !h.w.dead[h.home] && h.w.rng.IntN(2) == 0 {
 			h.w.dirty[a] = absorbedBytes{h.home, slices.Clone(p)}
 			out = client.Written{WriteBack: true}
 			return nil
 		}
 		delete(h.w.dirty, a)
 		switch {
-		case h.w.breaks == losesWrite && h.w.hit(30):
-		case h.w.breaks == tears && h.w.hit(20):
+		case h.w.bug == losesWrite && h.w.hit(30):
+		case h.w.bug == tears && h.w.hit(20):
 			copy(b, p[:len(p)/2])
-		case h.w.breaks == losesBlock && h.w.hit(10):
+		case h.w.bug == losesBlock && h.w.hit(10):
 			for base := range h.w.blocks {
 				if a >= base && a < base+message.Addr(len(h.w.blocks[base])) {
 					delete(h.w.blocks, base)
@@ -364,7 +364,7 @@ func (h *fakeHeap) CompareAndSwap(ctx context.Context, a message.Addr, old, new 
 		if err != nil {
 			return err
 		}
-		h.w.level(a, message.NoNode)
+		h.w.flush(a, message.NoNode)
 		if cur = binary.LittleEndian.Uint64(b); cur == old {
 			binary.LittleEndian.PutUint64(b, new)
 			ok = true
@@ -380,9 +380,9 @@ func (h *fakeHeap) FetchAdd(ctx context.Context, a message.Addr, delta uint64) (
 		if err != nil {
 			return err
 		}
-		h.w.level(a, message.NoNode)
+		h.w.flush(a, message.NoNode)
 		old = binary.LittleEndian.Uint64(b)
-		if h.w.breaks == appliesTwice && h.w.hit(30) {
+		if h.w.bug == appliesTwice && h.w.hit(30) {
 			delta *= 2
 		}
 		binary.LittleEndian.PutUint64(b, old+delta)
@@ -427,10 +427,10 @@ func (h *fakeHeap) Lease(ctx context.Context, a message.Addr, mode string, lengt
 			return err
 		}
 		h.w.token++
-		if h.w.breaks == oldTokens && h.w.hit(3) {
+		if h.w.bug == oldTokens && h.w.hit(3) {
 			h.w.token -= 2
 		}
-		h.w.level(a, message.NoNode)
+		h.w.flush(a, message.NoNode)
 		l = message.Lease{Company: 1, Holder: h.home, Address: a, Size: message.PageSize, Mode: mode, Token: h.w.token, LengthMS: uint64(length.Milliseconds())}
 		h.w.modes[mode]++
 		return nil
@@ -439,13 +439,13 @@ func (h *fakeHeap) Lease(ctx context.Context, a message.Addr, mode string, lengt
 }
 
 func (h *fakeHeap) Release(ctx context.Context, a message.Addr) (message.Lease, error) {
-	return message.Lease{}, h.act(ctx, func() error { h.w.level(a, message.NoNode); return nil })
+	return message.Lease{}, h.act(ctx, func() error { h.w.flush(a, message.NoNode); return nil })
 }
 
 // WriteRegister stores at once what noWriteBack takes back for a moment: a reader sees it, the next does not.
 func (h *fakeHeap) WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error) {
 	w := h.w
-	if w.breaks != noWriteBack {
+	if w.bug != noWriteBack {
 		var tag message.Tag
 		err := h.act(ctx, func() error {
 			w.regs[address] = slices.Clone(value)
@@ -474,7 +474,7 @@ func (h *fakeHeap) WriteRegister(ctx context.Context, address uint64, value []by
 // Sync and Release know the address of a block's allocation or of a cell in it.
 func (h *fakeHeap) Sync(ctx context.Context, a message.Addr) (n uint64, err error) {
 	return n, h.act(ctx, func() error {
-		h.w.level(a, message.NoNode)
+		h.w.flush(a, message.NoNode)
 		return nil
 	})
 }

@@ -13,29 +13,29 @@ import (
 	"dmalloc/message"
 )
 
-const lookAgain = 50 * time.Millisecond // between two looks at a cluster that is becoming whole
+const pollInterval = 50 * time.Millisecond // between two looks at a cluster that is becoming whole
 
 // ending is the last part of a run: nobody works any more and everything is healed.
-type ending struct {
-	cluster  Cluster
-	cfg      Config
-	rec      *history.Recorder
-	nodes    []message.NodeID
-	targets  []*target
-	limbo    []message.Allocation
-	evidence *history.Evidence
-	found    []history.Finding
-	mu       sync.Mutex // guards found while nodes are read at the same time
+type finalCheck struct {
+	cluster    Cluster
+	cfg        Config
+	rec        *history.Recorder
+	nodes      []message.NodeID
+	targets    []*target
+	maybeFreed []message.Allocation
+	evidence   *history.Evidence
+	found      []history.Finding
+	mu         sync.Mutex // guards found while nodes are read at the same time
 }
 
-func (e *ending) find(check, format string, args ...any) {
+func (e *finalCheck) report(check, format string, args ...any) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.found = append(e.found, history.Finding{Check: check, Text: fmt.Sprintf(format, args...)})
 }
 
 // run reads everything from everywhere, frees everything and looks at what is left.
-func (e *ending) run(ctx context.Context) {
+func (e *finalCheck) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, n := range e.nodes {
 		wg.Go(func() { e.readAll(ctx, n) })
@@ -44,23 +44,23 @@ func (e *ending) run(ctx context.Context) {
 	e.verify(ctx)
 	heap, done, err := e.cluster.Dial(ctx, message.NoNode)
 	if err != nil {
-		e.find(history.Stuck, "cannot reach any node for the final check: %v", err)
+		e.report(history.Stuck, "cannot reach any node for the final check: %v", err)
 		return
 	}
 	defer done()
 	c := &caller{heap: heap, log: e.rec.LastLog(), timeout: e.cfg.Timeout}
-	after, err := tableOf(ctx, heap, e.cfg.Timeout)
+	after, err := readTable(ctx, heap, e.cfg.Timeout)
 	if err != nil {
-		e.find(history.Stuck, "cannot read the allocation table for the final check: %v", err)
+		e.report(history.Stuck, "cannot read the allocation table for the final check: %v", err)
 		return
 	}
 	e.evidence.After, e.evidence.AfterStamp = after, e.rec.Stamp()
 	e.freeAll(ctx, c)
-	e.settle(ctx, heap)
+	e.checkLeaks(ctx, heap)
 }
 
 // verify compares the owners while they hold what the run has written.
-func (e *ending) verify(ctx context.Context) {
+func (e *finalCheck) verify(ctx context.Context) {
 	if e.cluster.Verify == nil {
 		return
 	}
@@ -70,38 +70,38 @@ func (e *ending) verify(ctx context.Context) {
 	switch {
 	case err == nil:
 	case message.CodeOf(err) == message.Broken:
-		e.find(history.Diverged, "%v", err)
+		e.report(history.Diverged, "%v", err)
 	default:
-		e.find(history.Stuck, "cannot compare the companies' owners for the final check: %v", err)
+		e.report(history.Stuck, "cannot compare the companies' owners for the final check: %v", err)
 	}
 }
 
 // readAll reads every key that is left through one node.
-func (e *ending) readAll(ctx context.Context, n message.NodeID) {
+func (e *finalCheck) readAll(ctx context.Context, n message.NodeID) {
 	heap, done, err := e.cluster.Dial(ctx, n)
 	if err != nil {
-		e.find(history.Stuck, "cannot reach node %s for the final check: %v", n, err)
+		e.report(history.Stuck, "cannot reach node %s for the final check: %v", n, err)
 		return
 	}
 	defer done()
-	c := &caller{heap: heap, log: e.rec.LastLog(), timeout: e.cfg.Timeout, back: e.cfg.WriteBack, home: n}
+	c := &caller{heap: heap, log: e.rec.LastLog(), timeout: e.cfg.Timeout, cachesWrites: e.cfg.WriteBack, home: n}
 	for _, t := range e.targets {
-		err := e.insist(ctx, func() (history.Outcome, error) { _, out, err := c.read(ctx, t); return out, err })
+		err := e.retry(ctx, func() (history.Outcome, error) { _, out, err := c.read(ctx, t); return out, err })
 		if err != nil {
-			e.find(history.Stuck, "node %s could not read %s after healing: %v", n, t.key, err)
+			e.report(history.Stuck, "node %s could not read %s after healing: %v", n, t.key, err)
 			return
 		}
 	}
 }
 
 // insist repeats a call until it is answered. Only what may be done twice is repeated.
-func (e *ending) insist(ctx context.Context, call func() (history.Outcome, error)) error {
+func (e *finalCheck) retry(ctx context.Context, call func() (history.Outcome, error)) error {
 	for {
 		out, err := call()
 		if out == history.Answered {
 			return nil
 		}
-		if full(err) != nil || !wait.Sleep(ctx, lookAgain) {
+		if onlyErrFull(err) != nil || !wait.Sleep(ctx, pollInterval) {
 			return err
 		}
 	}
@@ -109,8 +109,8 @@ func (e *ending) insist(ctx context.Context, call func() (history.Outcome, error
 
 // freeAll frees what the clients held. Nobody allocates now, so that a free may be repeated, and a second
 // one must find the address free already.
-func (e *ending) freeAll(ctx context.Context, c *caller) {
-	blocks := slices.Clone(e.limbo)
+func (e *finalCheck) freeAll(ctx context.Context, c *caller) {
+	blocks := slices.Clone(e.maybeFreed)
 	for _, t := range e.targets {
 		if t.shape != register {
 			blocks = append(blocks, t.block)
@@ -125,8 +125,8 @@ func (e *ending) freeAll(ctx context.Context, c *caller) {
 			continue // it was freed by a call that had no answer, or is lost, which the tables tell
 		}
 		free := func() (history.Outcome, error) { _, out, err := c.free(ctx, a); return out, err }
-		if err := e.insist(ctx, free); err != nil {
-			e.find(history.Stuck, "cannot free %s after healing: %v", a.Address, err)
+		if err := e.retry(ctx, free); err != nil {
+			e.report(history.Stuck, "cannot free %s after healing: %v", a.Address, err)
 			return
 		}
 		if i%8 == 0 {
@@ -137,16 +137,16 @@ func (e *ending) freeAll(ctx context.Context, c *caller) {
 
 // settle frees what mallocs without an answer have left, and waits until all of the run is gone, or nothing can be
 // expected to go any more.
-func (e *ending) settle(ctx context.Context, heap Heap) {
+func (e *finalCheck) checkLeaks(ctx context.Context, heap Heap) {
 	known := map[message.Addr]bool{}
 	for _, a := range e.evidence.Before {
 		known[a.Address] = true
 	}
 	acked, lost := e.rec.Mallocs()
 	shared := e.evidence.Shared
-	var still stillness
+	var still idleDetector
 	for {
-		table, err := tableOf(ctx, heap, e.cfg.Timeout)
+		table, err := readTable(ctx, heap, e.cfg.Timeout)
 		var companies []client.Company
 		if err == nil {
 			left := 0
@@ -160,19 +160,19 @@ func (e *ending) settle(ctx context.Context, heap Heap) {
 				}
 			}
 			var used uint64
-			if companies, used, err = usedOf(ctx, e.cluster.View, e.cfg.Timeout); err == nil {
+			if companies, used, err = readUsage(ctx, e.cluster.View, e.cfg.Timeout); err == nil {
 				e.evidence.End, e.evidence.UsedEnd, e.evidence.Tables = table, used, true
 				if left == 0 && (shared || used == e.evidence.UsedBefore) {
 					return
 				}
 			}
 		}
-		if still.since(time.Now(), err == nil, companies, table) {
+		if still.observe(time.Now(), err == nil, companies, table) {
 			return
 		}
-		if !wait.Sleep(ctx, lookAgain) {
+		if !wait.Sleep(ctx, pollInterval) {
 			if !e.evidence.Tables {
-				e.find(history.Stuck, "cannot check for leaked allocations: %v", err)
+				e.report(history.Stuck, "cannot check for leaked allocations: %v", err)
 			}
 			return
 		}
@@ -180,18 +180,18 @@ func (e *ending) settle(ctx context.Context, heap Heap) {
 }
 
 // holds reports whether an allocation is one that the clients held at the end.
-func (e *ending) holds(a message.Allocation) bool {
+func (e *finalCheck) holds(a message.Allocation) bool {
 	return slices.ContainsFunc(e.targets, func(t *target) bool { return t.block.Address == a.Address && t.block.Size == a.Size })
 }
 
-func (e *ending) freeOrphan(ctx context.Context, heap Heap, a message.Allocation) error {
+func (e *finalCheck) freeOrphan(ctx context.Context, heap Heap, a message.Allocation) error {
 	ctx, cancel := context.WithTimeout(ctx, e.cfg.Timeout)
 	defer cancel()
 	return heap.Free(ctx, a.Address)
 }
 
 // tableOf reads the whole table.
-func tableOf(ctx context.Context, heap Heap, limit time.Duration) ([]message.Allocation, error) {
+func readTable(ctx context.Context, heap Heap, limit time.Duration) ([]message.Allocation, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	const page = 1000
@@ -211,7 +211,7 @@ func tableOf(ctx context.Context, heap Heap, limit time.Duration) ([]message.All
 }
 
 // usedOf adds up what all companies say is used; the directory has no heap.
-func usedOf(ctx context.Context, view View, limit time.Duration) ([]client.Company, uint64, error) {
+func readUsage(ctx context.Context, view View, limit time.Duration) ([]client.Company, uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	companies, err := view.Companies(ctx)
@@ -230,7 +230,7 @@ func usedOf(ctx context.Context, view View, limit time.Duration) ([]client.Compa
 
 // becomeWhole waits until every company has a leader and all its owners for some looks in a row, and says why not
 // when ctx ends.
-func becomeWhole(ctx context.Context, view View, looks int) error {
+func awaitHealthy(ctx context.Context, view View, polls int) error {
 	for whole := 0; ; {
 		var (
 			companies []client.Company
@@ -239,10 +239,10 @@ func becomeWhole(ctx context.Context, view View, looks int) error {
 		look, cancel := context.WithTimeout(ctx, 5*time.Second)
 		companies, err = view.Companies(look)
 		cancel()
-		why := notWhole(companies)
+		why := unhealthyReason(companies)
 		switch {
 		case err == nil && why == "":
-			if whole++; whole >= looks {
+			if whole++; whole >= polls {
 				return nil
 			}
 			why = "the cluster did not stay healthy"
@@ -251,7 +251,7 @@ func becomeWhole(ctx context.Context, view View, looks int) error {
 		default:
 			whole = 0
 		}
-		if !wait.Sleep(ctx, lookAgain) {
+		if !wait.Sleep(ctx, pollInterval) {
 			return message.Errorf(message.Unavailable, "%s", why)
 		}
 	}

@@ -27,7 +27,7 @@ type httpClients struct {
 func (r *run) newHTTP(ctx context.Context) error {
 	cfg := r.cfg
 	w, err := httpdrill.New(ctx, httpdrill.Config{Access: *r.cluster.HTTP, Format: cfg.Format, Companies: cfg.Companies, Seed: cfg.Seed,
-		Registers: cfg.Registers + httpRegisters, Pause: max(minHTTPPause, calmer*time.Second/time.Duration(cfg.Rate)),
+		Registers: cfg.Registers + httpRegisters, Pause: max(minHTTPPause, backgroundSlowdown*time.Second/time.Duration(cfg.Rate)),
 		Timeout: cfg.Timeout, Patience: cfg.Heal, NoLeases: cfg.Leases == NoLeases, Signed: cfg.Liars > 0, FullHeap: cfg.FullHeap})
 	var broken *httpdrill.SetupError
 	switch {
@@ -47,7 +47,7 @@ func (r *run) newHTTP(ctx context.Context) error {
 func (h *httpClients) active() bool { return h != nil && h.workload != nil }
 
 // judgeHTTP collects the findings of the HTTP clients, and checks the progress that their probes saw.
-func (r *run) judgeHTTP() {
+func (r *run) checkHTTP() {
 	if r.http == nil {
 		return
 	}
@@ -58,6 +58,6 @@ func (r *run) judgeHTTP() {
 		return
 	}
 	var stalled []history.Finding
-	r.progress, stalled = r.cfg.judgeProgress(r.http.report.Stalls, r.begin, r.cfg.majorityPeriods(r.player.spans(), time.Duration(r.rec.Healed())))
+	r.progress, stalled = r.cfg.checkProgress(r.http.report.Stalls, r.begin, r.cfg.majorityPeriods(r.player.spans(), time.Duration(r.rec.Healed())))
 	r.found = append(r.found, stalled...)
 }

@@ -17,10 +17,10 @@ func (r *run) newKeys(ctx context.Context) (err error) {
 	if r.cfg.Format < keydrill.Format {
 		return nil
 	}
-	cfg := keydrill.Config{Companies: r.cfg.Companies, Seed: r.cfg.Seed, Begin: r.begin, Pause: 2 * calmer * time.Second / time.Duration(r.cfg.Rate),
+	cfg := keydrill.Config{Companies: r.cfg.Companies, Seed: r.cfg.Seed, Begin: r.begin, Pause: 2 * backgroundSlowdown * time.Second / time.Duration(r.cfg.Rate),
 		Timeout: r.cfg.Timeout, Patience: r.cfg.Stuck}
-	if r.desk != nil {
-		cfg.Namespace = r.desk.name
+	if r.docs != nil {
+		cfg.Namespace = r.docs.name
 	}
 	for i := range keyHeaps {
 		heap, done, err := r.cluster.Dial(ctx, r.cfg.IDs[i%len(r.cfg.IDs)])
@@ -39,7 +39,7 @@ func (r *run) newKeys(ctx context.Context) (err error) {
 }
 
 // judgeKeys ends the key workload and collects its findings.
-func (r *run) judgeKeys(ctx context.Context) {
+func (r *run) checkKeys(ctx context.Context) {
 	if r.keys == nil {
 		return
 	}

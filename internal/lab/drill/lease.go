@@ -17,19 +17,19 @@ const (
 
 const (
 	// A lease is short: whoever it keeps out, while its holder is dead, shall not have to give up.
-	shortestLease = 300 * time.Millisecond
-	longestLease  = 2 * time.Second
-	leaseWait     = time.Second // for a grant; a node that is down cannot hold a lease
-	leaseTurn     = 12          // of so many steps of a client one is about leases
+	minLease     = 300 * time.Millisecond
+	maxLease     = 2 * time.Second
+	leaseTimeout = time.Second // for a grant; a node that is down cannot hold a lease
+	leaseOneIn   = 12          // of so many steps of a client one is about leases
 )
 
 // lease takes a lease of a cell's block, and says for how long it may last. What has no answer ends by itself.
 func (c *caller) lease(ctx context.Context, t *target, mode string, length time.Duration) (time.Duration, error) {
 	o, room := c.log.Begin(c.op(t, history.Hold))
 	if !room {
-		return 0, errFull
+		return 0, errRecorderFull
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(c.timeout, leaseWait))
+	ctx, cancel := context.WithTimeout(ctx, min(c.timeout, leaseTimeout))
 	defer cancel()
 	l, err := c.heap.Lease(ctx, t.addr, mode, length)
 	if err != nil {
@@ -57,7 +57,7 @@ func (c *caller) sync(ctx context.Context, t *target) {
 
 // writeBack does what leaves nothing of a cell at its node alone, and counts it.
 func (c *caller) writeBack(ctx context.Context, t *target, count *int, do func(context.Context) error) {
-	ctx, cancel := context.WithTimeout(ctx, min(c.timeout, leaseWait))
+	ctx, cancel := context.WithTimeout(ctx, min(c.timeout, leaseTimeout))
 	defer cancel()
 	o := c.log.Start(c.op(t, history.Sync))
 	if do(ctx) == nil {
@@ -67,57 +67,57 @@ func (c *caller) writeBack(ctx context.Context, t *target, count *int, do func(c
 }
 
 // holding is the lease that a client took last: it works more on that key than on others.
-type holding struct {
+type heldLease struct {
 	slot  int
 	cell  *target
 	until time.Time
 }
 
 // draw is how a lease is asked for.
-func (w *worker) draw() (mode string, length time.Duration) {
+func (w *worker) randomLease() (mode string, length time.Duration) {
 	mode = "r"
-	if w.leases == AnyLease && (w.dice.IntN(2) == 0 || w.back && w.dice.IntN(2) == 0) {
+	if w.leases == AnyLease && (w.rng.IntN(2) == 0 || w.cachesWrites && w.rng.IntN(2) == 0) {
 		mode = "w"
 	}
-	return mode, shortestLease + time.Duration(w.dice.Int64N(int64(longestLease-shortestLease)))
+	return mode, minLease + time.Duration(w.rng.Int64N(int64(maxLease-minLease)))
 }
 
 // hold gives a lease back, or takes one of a hot cell.
-func (w *worker) hold(ctx context.Context) error {
+func (w *worker) toggleLease(ctx context.Context) error {
 	if w.held.cell != nil {
 		t := w.held.cell
-		w.held = holding{}
+		w.held = heldLease{}
 		w.release(ctx, t)
 		return nil
 	}
 	keys := w.work.keys
-	i := w.dice.IntN(len(keys.slots))
+	i := w.rng.IntN(len(keys.slots))
 	if keys.slots[i].shape == register {
 		return nil
 	}
-	t, calm, make := keys.pick(i)
+	t, readOnly, create := keys.pick(i)
 	if t == nil {
-		if make {
+		if create {
 			keys.put(i, nil)
 		}
 		return nil
 	}
-	mode, length := w.draw()
+	mode, length := w.randomLease()
 	lasts, err := w.lease(ctx, t, mode, length)
-	keys.done(i, t, calm, false)
+	keys.done(i, t, readOnly, false)
 	if lasts > 0 {
-		w.held = holding{i, t, time.Now().Add(lasts)}
+		w.held = heldLease{i, t, time.Now().Add(lasts)}
 	}
 	return err
 }
 
 // favorite is the slot of the key whose lease the client has, half of the time; otherwise any.
-func (w *worker) favorite() int {
+func (w *worker) pickSlot() int {
 	if w.held.cell != nil && time.Now().After(w.held.until) {
-		w.held = holding{} // it is let end by itself
+		w.held = heldLease{} // it is let end by itself
 	}
-	if w.held.cell != nil && w.dice.IntN(2) == 0 {
+	if w.held.cell != nil && w.rng.IntN(2) == 0 {
 		return w.held.slot
 	}
-	return w.dice.IntN(len(w.work.keys.slots))
+	return w.rng.IntN(len(w.work.keys.slots))
 }

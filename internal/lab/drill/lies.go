@@ -41,7 +41,7 @@ func (r *run) liars(ctx context.Context) []client.Liar {
 }
 
 // judgeLiars is DRILL81. known are those that had lied before the drill.
-func (r *run) judgeLiars(ctx context.Context, known []client.Liar) {
+func (r *run) checkLiars(ctx context.Context, known []client.Liar) {
 	if r.cluster.Court == nil {
 		return
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // DRILL2 of signed registers: liars and the dead count together, and the dead alone are a minority of a company.
-func TestPlanBreaksNoMoreThanRegistersBear(t *testing.T) {
+func TestPlanStaysWithinSignedRegisterTolerance(t *testing.T) {
 	both := false
 	rapid.Check(t, func(t *rapid.T) {
 		keepers := rapid.SampledFrom([]int{4, 7}).Draw(t, "register replicas")
@@ -24,8 +24,8 @@ func TestPlanBreaksNoMoreThanRegistersBear(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		state, at := wholeCluster(p.Nodes), time.Duration(0)
-		for _, s := range concrete(t, p, steps) {
+		state, at := healthyState(p.Nodes), time.Duration(0)
+		for _, s := range resolvePlan(t, p, steps) {
 			at += s.After
 			state.Do(at, s.Command)
 			out, lying := len(state.Out(at)), 0
@@ -45,26 +45,26 @@ func TestPlanBreaksNoMoreThanRegistersBear(t *testing.T) {
 	}
 }
 
-type court struct {
+type fakeEvidence struct {
 	liars    []client.Liar
 	forgiven []message.NodeID
 }
 
-func (c *court) Liars(context.Context) ([]client.Liar, error) { return c.liars, nil }
+func (c *fakeEvidence) Liars(context.Context) ([]client.Liar, error) { return c.liars, nil }
 
-func (c *court) Forgive(_ context.Context, n message.NodeID) ([]message.NodeID, error) {
+func (c *fakeEvidence) Forgive(_ context.Context, n message.NodeID) ([]message.NodeID, error) {
 	c.forgiven = append(c.forgiven, n)
 	return nil, nil
 }
 
 // DRILL81.
 func TestEvidenceAgainstAnHonestNodeFailsADrill(t *testing.T) {
-	c := &court{liars: []client.Liar{{Node: 0}, {Node: 1}, {Node: 2}}}
+	c := &fakeEvidence{liars: []client.Liar{{Node: 0}, {Node: 1}, {Node: 2}}}
 	r := &run{cluster: Cluster{Court: c}, cfg: Config{Timeout: time.Second}, player: &player{now: func() time.Duration { return 0 }}}
 	for node, lie := range map[message.NodeID]string{1: "old", 2: "silent", 3: "other"} {
 		r.player.done = append(r.player.done, Done{Command: Command{Verb: "lie", Who: []Who{nodeWho(node)}, Lie: lie}})
 	}
-	r.judgeLiars(t.Context(), c.liars[:1])
+	r.checkLiars(t.Context(), c.liars[:1])
 	one := []message.NodeID{1}
 	if len(r.found) != 1 || r.found[0].Check != history.Slander || !slices.Equal(r.lies.Lied, []message.NodeID{1, 3}) || !slices.Equal(r.lies.Caught, one) || !slices.Equal(c.forgiven, one) {
 		t.Errorf("found %v of %+v, and forgave %v", r.found, r.lies, c.forgiven)

@@ -40,31 +40,31 @@ func (t *Touches) String() string {
 
 const (
 	// MostPrograms is how many a drill starts at most.
-	MostPrograms = 64
-	sharedPages  = 128
-	clientShare  = 8 // programs call so many times as often as clients, whose every call takes a page from them
+	MostPrograms              = 64
+	sharedPages               = 128
+	programCallsPerClientCall = 8 // programs call so many times as often as clients, whose every call takes a page from them
 )
 
 // commons is a shared memory in which programs and clients work on the same words: DRILL71.
-type commons struct {
+type mappedWorkload struct {
 	r        *run
 	block    message.Allocation
-	keys     *keyring
+	keys     *keyPool
 	words    atomic.Uint64 // that were given out
 	programs []Program
 	users    []*worker // a client and a program in turn
 	result   Touches
 }
 
-func (r *run) newCommons(ctx context.Context) (err error) {
+func (r *run) newMappedWorkload(ctx context.Context) (err error) {
 	if r.cluster.Programs == nil {
 		return message.Errorf(message.Unsupported, "this cluster's data format does not support shared memory; omit --mapped, or run `upgrade`")
 	}
-	c := &commons{r: r, keys: &keyring{slots: []slot{{shape: word}, {shape: word}, {shape: counter}}}}
+	c := &mappedWorkload{r: r, keys: &keyPool{slots: []slot{{shape: word}, {shape: word}, {shape: counter}}}}
 	if c.block, err = r.workers[0].heap.Malloc(ctx, sharedPages*message.PageSize); err != nil {
 		return err
 	}
-	r.commons = c
+	r.mapped = c
 	for i := 0; len(c.programs) < r.cfg.Mapped; i++ {
 		node := r.cfg.IDs[i%len(r.cfg.IDs)]
 		p, err := r.cluster.Programs.Start(ctx, node, c.block.Address)
@@ -80,15 +80,15 @@ func (r *run) newCommons(ctx context.Context) (err error) {
 			return err
 		}
 		r.closers = append(r.closers, done)
-		for _, h := range []Heap{heap, touching{heap, p}} {
-			c.users = append(c.users, &worker{caller: caller{heap: h, log: r.rec.Log(), timeout: r.cfg.Timeout}, dice: rand.New(rand.NewPCG(^r.cfg.Seed, uint64(len(c.users))))})
+		for _, h := range []Heap{heap, mappedHeap{heap, p}} {
+			c.users = append(c.users, &worker{caller: caller{heap: h, log: r.rec.Log(), timeout: r.cfg.Timeout}, rng: rand.New(rand.NewPCG(^r.cfg.Seed, uint64(len(c.users))))})
 		}
 	}
 	return nil
 }
 
 // fresh is a word that nobody has used, nil if none is left. Two in a row share a page.
-func (c *commons) fresh(s shape) *target {
+func (c *mappedWorkload) newTarget(s shape) *target {
 	n := c.words.Add(1) - 1
 	if n >= c.block.Size/8 {
 		return nil
@@ -97,18 +97,18 @@ func (c *commons) fresh(s shape) *target {
 	return &target{shape: s, key: history.Key{Space: history.Cells, ID: c.r.work.numbers.Add(1)}, addr: c.block.Address + message.Addr(offset), mapped: true}
 }
 
-func (c *commons) work(ctx context.Context, stop <-chan struct{}, w *worker) {
+func (c *mappedWorkload) work(ctx context.Context, stop <-chan struct{}, w *worker) {
 	interval := time.Second / time.Duration(c.r.cfg.Rate)
-	if _, program := w.heap.(touching); !program {
-		interval *= clientShare
+	if _, program := w.heap.(mappedHeap); !program {
+		interval *= programCallsPerClientCall
 	}
-	for rests(ctx, stop, interval) {
-		i := w.dice.IntN(len(c.keys.slots))
-		if t, calm, make := c.keys.pick(i); make {
-			c.keys.put(i, c.fresh(c.keys.slots[i].shape))
+	for sleepUnlessStopped(ctx, stop, interval) {
+		i := w.rng.IntN(len(c.keys.slots))
+		if t, readOnly, create := c.keys.pick(i); create {
+			c.keys.put(i, c.newTarget(c.keys.slots[i].shape))
 		} else if t != nil {
-			o, out, err := w.hot(ctx, t, calm)
-			if c.keys.done(i, t, calm, out == history.Unknown && o.Changes()); errors.Is(err, errFull) {
+			o, out, err := w.callHotKey(ctx, t, readOnly)
+			if c.keys.done(i, t, readOnly, out == history.Unknown && o.Changes()); errors.Is(err, errRecorderFull) {
 				return
 			}
 		}
@@ -116,29 +116,29 @@ func (c *commons) work(ctx context.Context, stop <-chan struct{}, w *worker) {
 }
 
 // end kills the programs, has their pages saved, and reads each word from the log: DRILL72.
-func (c *commons) end(ctx context.Context, e *ending) {
+func (c *mappedWorkload) end(ctx context.Context, e *finalCheck) {
 	for i, p := range c.programs {
 		p.Close()
 		c.result.Clients += c.users[2*i].log.Answered()
 		c.result.Programs += c.users[2*i+1].log.Answered()
 	}
-	err := e.insist(ctx, func() (history.Outcome, error) {
+	err := e.retry(ctx, func() (history.Outcome, error) {
 		err := c.r.cluster.Programs.Unmap(ctx, c.block.Address)
 		return history.Classify(err), err
 	})
 	reader := &caller{heap: c.r.workers[0].heap, log: e.rec.LastLog(), timeout: e.cfg.Timeout}
 	for _, t := range c.keys.all() {
 		if err == nil {
-			err = e.insist(ctx, func() (history.Outcome, error) { _, out, err := reader.read(ctx, t); return out, err })
+			err = e.retry(ctx, func() (history.Outcome, error) { _, out, err := reader.read(ctx, t); return out, err })
 		}
 	}
 	if err != nil {
-		e.find(history.Stuck, "cannot unmap and read the shared memory after healing: %v", err)
+		e.report(history.Stuck, "cannot unmap and read the shared memory after healing: %v", err)
 	}
 }
 
 // close frees the memory, if there is one.
-func (c *commons) close(ctx context.Context) []history.Finding {
+func (c *mappedWorkload) close(ctx context.Context) []history.Finding {
 	if c == nil {
 		return nil
 	}
@@ -154,12 +154,12 @@ func (c *commons) close(ctx context.Context) []history.Finding {
 }
 
 // touching is a heap whose words a program reads and writes in its own memory.
-type touching struct {
+type mappedHeap struct {
 	Heap
 	program Program
 }
 
-func (t touching) do(ctx context.Context, o probe.Order) (uint64, error) {
+func (t mappedHeap) do(ctx context.Context, o probe.Order) (uint64, error) {
 	r, err := t.program.Do(ctx, o)
 	if message.CodeOf(err) == message.Lost { // an instruction that ends in SIGBUS has done nothing
 		err = message.Errorf(message.Busy, "%v", err)
@@ -167,22 +167,22 @@ func (t touching) do(ctx context.Context, o probe.Order) (uint64, error) {
 	return r.Value, err
 }
 
-func (t touching) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
+func (t mappedHeap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	v, err := t.do(ctx, probe.Order{Verb: probe.Load, Address: a})
 	fill(p, v)
 	return err
 }
 
-func (t touching) Write(ctx context.Context, p []byte, a message.Addr) (client.Written, error) {
+func (t mappedHeap) Write(ctx context.Context, p []byte, a message.Addr) (client.Written, error) {
 	_, err := t.do(ctx, probe.Order{Verb: probe.Store, Address: a, Arg: binary.LittleEndian.Uint64(p)})
 	return client.Written{}, err
 }
 
-func (t touching) CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (uint64, bool, error) {
+func (t mappedHeap) CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (uint64, bool, error) {
 	v, err := t.do(ctx, probe.Order{Verb: probe.Swap, Address: a, Arg: new, Old: old})
 	return v, v == old, err
 }
 
-func (t touching) FetchAdd(ctx context.Context, a message.Addr, delta uint64) (uint64, error) {
+func (t mappedHeap) FetchAdd(ctx context.Context, a message.Addr, delta uint64) (uint64, error) {
 	return t.do(ctx, probe.Order{Verb: probe.Add, Address: a, Arg: delta})
 }

@@ -65,7 +65,7 @@ func TestPlanKeepsItsWeights(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := planned(steps, 0); n["kill"] < 2*n["slow"] || n["kill"] > 4*n["slow"] {
+	if n := countFaults(steps, 0); n["kill"] < 2*n["slow"] || n["kill"] > 4*n["slow"] {
 		t.Errorf("%v, though kill comes three times as often", n)
 	}
 }
@@ -73,7 +73,7 @@ func TestPlanKeepsItsWeights(t *testing.T) {
 // Steps that are late do not make the rest late, faults keep their lengths, and wait for those that end before.
 func TestTimetable(t *testing.T) {
 	const ms = time.Millisecond
-	tt := &timetable{spare: 100 * ms, began: map[int]moment{}}
+	tt := &timetable{margin: 100 * ms, began: map[int]stepTime{}}
 	who := func(v int) []Who { return []Who{{Victim: v}} }
 	for i, c := range []struct {
 		after   time.Duration
@@ -101,18 +101,18 @@ func TestTimetable(t *testing.T) {
 
 // A cluster that takes long for its faults gets fewer of them, and the result says which are missing.
 func TestSlowFaultsAreCounted(t *testing.T) {
-	w := newWorld(5, correct)
-	w.slow = 700 * time.Millisecond
+	w := newFakeCluster(5, correct)
+	w.commandDelay = 700 * time.Millisecond
 	cfg := testConfig()
 	cfg.Kinds, cfg.Pace = []Kind{Kill, Pause}, 200*time.Millisecond
-	res := drillWorld(t, w, cfg)
+	res := runOnFake(t, w, cfg)
 	done, planned := res.Faults["kill"]+res.Faults["pause"], res.Planned["kill"]+res.Planned["pause"]
 	if !res.OK() || planned < 40 || done > 10 || res.missing() == "" {
 		t.Errorf("%d of %d\n%s", done, planned, res.Story())
 	}
-	w = newWorld(5, correct)
+	w = newFakeCluster(5, correct)
 	w.refuse["heal"] = message.Errorf(message.Unavailable, "no launcher") // what could not be done is not missing too
-	if res := drillWorld(t, w, testConfig()); res.OK() || res.missing() != "" {
+	if res := runOnFake(t, w, testConfig()); res.OK() || res.missing() != "" {
 		t.Error(res.Story())
 	}
 }

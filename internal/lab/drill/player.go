@@ -31,28 +31,28 @@ func (d Done) note() string {
 
 // player plays a script: it waits, chooses victims, does the commands and notes them. One goroutine owns it.
 type player struct {
-	cluster Cluster
-	now     func() time.Duration
-	say     func(string)
-	state   *State
-	victims map[int]message.NodeID
-	failed  map[message.NodeID]bool // whose fault could not be injected: there is nothing to end
-	done    []Done
-	steps   []Step            // what was really done
-	refused []history.Finding // nodes that did not start after a power failure
-	last    time.Duration
-	times   *timetable // of a plan; nil where a script is played
-	moves   bool       // owners may change: what takes nodes out waits for those that are needed
-	moved   func([]message.NodeID)
+	cluster         Cluster
+	now             func() time.Duration
+	say             func(string)
+	state           *State
+	victims         map[int]message.NodeID
+	failed          map[message.NodeID]bool // whose fault could not be injected: there is nothing to end
+	done            []Done
+	steps           []Step            // what was really done
+	restartFailures []history.Finding // nodes that did not start after a power failure
+	last            time.Duration
+	times           *timetable // of a plan; nil where a script is played
+	ownersChange    bool       // owners may change: what takes nodes out waits for those that are needed
+	onMembership    func([]message.NodeID)
 }
 
 const (
-	doLimit   = 90 * time.Second // for one command; revive with all its data takes the longest
-	lookLimit = time.Second      // for asking who leads
+	commandTimeout = 90 * time.Second // for one command; revive with all its data takes the longest
+	viewTimeout    = time.Second      // for asking who leads
 )
 
 // play does the steps until they are over, ctx ends, or it has taken most, where that is not 0.
-func (p *player) play(ctx context.Context, steps []Step, most time.Duration) {
+func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
 	begin := p.now()
 	p.last = begin
 	for i, s := range steps {
@@ -61,25 +61,25 @@ func (p *player) play(ctx context.Context, steps []Step, most time.Duration) {
 		pause, c := s.After, s.Command
 		if p.times != nil {
 			due := p.times.due(s)
-			c = p.concrete(ctx, c) // before the pause: asking who leads takes time, most of all on a busy machine
+			c = p.resolve(ctx, c) // before the pause: asking who leads takes time, limit of all on a busy machine
 			pause = due - p.now()
 		}
-		if !wait.Sleep(ctx, pause) || most > 0 && p.now()-begin > most {
+		if !wait.Sleep(ctx, pause) || limit > 0 && p.now()-begin > limit {
 			return
 		}
 		if c.Verb == "" {
 			continue
 		}
 		at := p.now()
-		if err := p.calm(ctx, c, steps[i+1:]); err != nil {
-			p.refuse(p.concrete(ctx, c), err)
+		if err := p.awaitOwners(ctx, c, steps[i+1:]); err != nil {
+			p.refuse(p.resolve(ctx, c), err)
 		} else {
 			waited := p.now() - at
-			p.do(ctx, p.concrete(ctx, c))
-			if c.moves() {
+			p.do(ctx, p.resolve(ctx, c))
+			if c.changesMembership() {
 				waited = p.now() - at
 			}
-			most = p.stretch(most, waited)
+			limit = p.delayPlan(limit, waited)
 		}
 		if p.times != nil {
 			p.times.done(s.Command, p.now())
@@ -100,7 +100,7 @@ func (p *player) do(ctx context.Context, c Command) {
 		err = nil // it ended by itself: a node with a full disk that did not stop, a replay of what is below
 	case c.Verb == "revive" && !c.Wipe && message.CodeOf(err) == message.Corrupt:
 		if p.state.onlyLostPower(c.Who[0].Node) {
-			p.refused = append(p.refused, history.Finding{Check: Unrecovered, Text: fmt.Sprintf("after a power failure, %v", err)})
+			p.restartFailures = append(p.restartFailures, history.Finding{Check: Unrecovered, Text: fmt.Sprintf("after a power failure, %v", err)})
 		}
 		p.say(fmt.Sprintf("%s: %v; deleting the node's files", c, err))
 		c.Wipe = true
@@ -118,14 +118,14 @@ func (p *player) do(ctx context.Context, c Command) {
 		p.afterBlackout(ctx, err)
 	case err == nil:
 		p.state.Do(p.now(), c)
-		if c.moves() && p.moved != nil {
-			p.moved(slices.Clone(p.state.nodes))
+		if c.changesMembership() && p.onMembership != nil {
+			p.onMembership(slices.Clone(p.state.nodes))
 		}
 	}
 }
 
 // blocks reports whether the command returns only when its effect is over.
-func (c Command) blocks() bool { return c.moves() || c.Verb == "kill all" }
+func (c Command) blocks() bool { return c.changesMembership() || c.Verb == "kill all" }
 
 // afterBlackout brings the state up to date after a power failure of all nodes, and revives those that did not come back.
 func (p *player) afterBlackout(ctx context.Context, err error) {
@@ -142,7 +142,7 @@ func (p *player) afterBlackout(ctx context.Context, err error) {
 func (p *player) run(ctx context.Context, c Command) error {
 	at := p.now()
 	p.steps = append(p.steps, Step{After: max(0, at-p.last).Round(time.Millisecond), Command: c})
-	ctx, cancel := context.WithTimeout(ctx, doLimit)
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	p.say(c.String())
 	err := p.cluster.Faults.Do(ctx, c.String())
@@ -151,7 +151,7 @@ func (p *player) run(ctx context.Context, c Command) error {
 }
 
 // concrete puts nodes in the place of victims.
-func (p *player) concrete(ctx context.Context, c Command) Command {
+func (p *player) resolve(ctx context.Context, c Command) Command {
 	out := p.state.Out(p.now())
 	var taken []message.NodeID // by this command
 	node := func(w Who) Who {
@@ -207,7 +207,7 @@ func (p *player) choose(ctx context.Context, w Who, out, taken []message.NodeID)
 		return p.state.has(n) && !slices.Contains(out, n) && !slices.Contains(taken, n)
 	}
 	if w.Role == Leader || w.Role == Backup {
-		look, cancel := context.WithTimeout(ctx, lookLimit)
+		look, cancel := context.WithTimeout(ctx, viewTimeout)
 		defer cancel()
 		companies, _ := p.cluster.View.Companies(look) // what it cannot tell is chosen by number
 		for _, c := range companies {
@@ -244,7 +244,7 @@ func (p *player) choose(ctx context.Context, w Who, out, taken []message.NodeID)
 }
 
 // close ends everything that lasts.
-func (p *player) close(ctx context.Context) {
+func (p *player) healAll(ctx context.Context) {
 	clear(p.failed)
 	for _, c := range p.state.Closing() {
 		p.do(ctx, c)
@@ -263,7 +263,7 @@ func (p *player) spans() []Done {
 			continue
 		}
 		for _, e := range p.done[i+1:] {
-			if e.Command.Verb == "heal" && !lastsBeyondHeal(d.Command.Verb) || (e.Command.Verb == "revive" || e.Command.Verb == "resume") &&
+			if e.Command.Verb == "heal" && !needsRevive(d.Command.Verb) || (e.Command.Verb == "revive" || e.Command.Verb == "resume") &&
 				len(d.Command.Who) == 1 && d.Command.Who[0] == e.Command.Who[0] && d.Command.Kind() != "" {
 				d.Until = e.At
 				break
@@ -300,7 +300,7 @@ func (c Command) Kind() Kind {
 
 // findings are the commands that could not be done.
 func (p *player) findings() []history.Finding {
-	out := slices.Clone(p.refused)
+	out := slices.Clone(p.restartFailures)
 	for _, d := range p.done {
 		if d.Err != nil {
 			out = append(out, history.Finding{Check: history.NotInject, Text: fmt.Sprintf("cannot run `%s`: %v", d.Command, d.Err)})

@@ -59,7 +59,7 @@ func (c Config) majorityPeriods(done []Done, end time.Duration) []period {
 
 	var periods []period
 	var lasting []Done // commands that have begun, and whose Until has not come
-	state, next := stateOf(c.IDs, c.Next), 0
+	state, next := newState(c.IDs, c.Next), 0
 	for i, now := range instants[:len(instants)-1] {
 		for ; next < len(done) && takesEffect(next) <= now; next++ {
 			if d := done[next]; d.Command.Verb != "kill all" { // that one lasts until it returns, whatever its --for says
@@ -96,7 +96,7 @@ func impaired(out []message.NodeID, lasting []Done, all []message.NodeID) int {
 
 // judgeProgress finds the companies that accepted no write for too long although they had a connected majority (DRILL92). The
 // limit includes a call's timeout, because every probe may be waiting for a node that has just failed.
-func (c Config) judgeProgress(stalls []httpdrill.Stall, begin time.Time, majority []period) (*Progress, []history.Finding) {
+func (c Config) checkProgress(stalls []httpdrill.Stall, begin time.Time, majority []period) (*Progress, []history.Finding) {
 	limit := c.Stuck + c.Timeout
 	out := &Progress{LimitMS: limit.Milliseconds()}
 	var found []history.Finding

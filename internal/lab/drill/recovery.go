@@ -16,14 +16,14 @@ func awaitRecovery(ctx context.Context, rec *history.Recorder, limit time.Durati
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for {
-		if missing = rec.Unrecovered(); missing == "" || !wait.Sleep(ctx, lookAgain) {
+		if missing = rec.Unrecovered(); missing == "" || !wait.Sleep(ctx, pollInterval) {
 			return missing
 		}
 	}
 }
 
 // slowToReturn finds what did not work again in time after everything was healed.
-func slowToReturn(h *history.History, limit time.Duration) []history.Finding {
+func slowRecoveries(h *history.History, limit time.Duration) []history.Finding {
 	var out []history.Finding
 	for _, name := range slices.Sorted(maps.Keys(h.Back)) {
 		switch took := h.Back[name].Round(time.Millisecond); {

@@ -9,7 +9,7 @@ import (
 
 func TestSlowestGroup(t *testing.T) {
 	h := &history.History{Back: map[string]time.Duration{"a": 4 * time.Second, "d": time.Second, "b": 3 * time.Second, "c": 2 * time.Second}, Never: []string{"a", "d"}}
-	if f := slowToReturn(h, 2*time.Second); len(f) != 2 || f[0].Check != history.Stuck {
+	if f := slowRecoveries(h, 2*time.Second); len(f) != 2 || f[0].Check != history.Stuck {
 		t.Error(f)
 	}
 	if n, d := slowestGroup(h); n != "b" || d != 3*time.Second {
@@ -18,14 +18,14 @@ func TestSlowestGroup(t *testing.T) {
 }
 
 // A heap that is whole again says how long it took, and fails where that is too long.
-func TestSlowReturnFails(t *testing.T) {
+func TestSlowRecoveryFails(t *testing.T) {
 	cfg := testConfig()
-	res := drillWorld(t, newWorld(5, correct), cfg)
+	res := runOnFake(t, newFakeCluster(5, correct), cfg)
 	if !res.OK() || len(res.BackMS) < 3 {
 		t.Errorf("%v\n%s", res.BackMS, res.Story())
 	}
 	cfg.Stuck = time.Millisecond
-	if res := drillWorld(t, newWorld(5, correct), cfg); res.OK() || res.Findings[0].Check != history.Stuck {
+	if res := runOnFake(t, newFakeCluster(5, correct), cfg); res.OK() || res.Findings[0].Check != history.Stuck {
 		t.Error(res.Story())
 	}
 }

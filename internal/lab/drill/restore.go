@@ -15,19 +15,19 @@ import (
 )
 
 const (
-	sampled     = 32      // allocations of a snapshot that are read after it was restored
-	sampledMost = 4 << 10 // bytes of each
+	sampledAllocations = 32      // allocations of a snapshot that are read after it was restored
+	maxSampleBytes     = 4 << 10 // bytes of each
 )
 
 // judge reads every snapshot of the run, restores one, undoes that, and removes them. Nobody works any more, all is healed, and
 // the run has freed what it had.
-func (s *snapper) judge(ctx context.Context) []history.Finding {
+func (s *snapshotWorkload) check(ctx context.Context) []history.Finding {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.Heal)
 	defer cancel()
-	list, err := s.album.Snapshots(ctx)
+	list, err := s.store.Snapshots(ctx)
 	if err != nil {
-		s.find(history.Stuck, "cannot list the snapshots for the final check: %v", err)
-		return s.all()
+		s.report(history.Stuck, "cannot list the snapshots for the final check: %v", err)
+		return s.findings()
 	}
 	var good []message.Snapshot
 	mine := slices.DeleteFunc(slices.Clone(list), func(x message.Snapshot) bool { return x.Note != s.note })
@@ -38,13 +38,13 @@ func (s *snapper) judge(ctx context.Context) []history.Finding {
 				continue
 			}
 		}
-		if s.look(ctx, x.ID) {
+		if s.checkSnapshot(ctx, x.ID) {
 			good = append(good, x)
 		}
 	}
 	for _, t := range s.taken {
 		if !slices.ContainsFunc(mine, func(x message.Snapshot) bool { return x.ID == t.id }) {
-			s.find(history.Lost, "snapshot %.8s was taken, but is not listed", t.id)
+			s.report(history.Lost, "snapshot %.8s was taken, but is not listed", t.id)
 		}
 	}
 	s.result.Taken, s.result.torn = len(mine), len(good)+s.result.Gone < len(mine)
@@ -52,28 +52,28 @@ func (s *snapper) judge(ctx context.Context) []history.Finding {
 	if len(good) > 0 && !s.keepHeap {
 		undo, ok := s.restore(ctx, good[rand.New(rand.NewPCG(s.cfg.Seed, 1)).IntN(len(good))].ID)
 		if !ok {
-			return s.all() // what the heap was is in a snapshot, and somebody may need it
+			return s.findings() // what the heap was is in a snapshot, and somebody may need it
 		}
 		drop = append(drop, undo...)
 	}
 	for _, x := range drop {
-		if err := s.album.DropSnapshot(ctx, x.ID); err != nil {
-			s.find(history.Stuck, "cannot remove snapshot %.8s: %v", x.ID, err)
+		if err := s.store.DropSnapshot(ctx, x.ID); err != nil {
+			s.report(history.Stuck, "cannot remove snapshot %.8s: %v", x.ID, err)
 		}
 	}
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.Timeout)
 	defer cancel()
 	if err := s.free(last); err != nil {
-		s.find(history.Stuck, "cannot free a counter of the snapshot workload: %v", err)
+		s.report(history.Stuck, "cannot free a counter of the snapshot workload: %v", err)
 	}
-	return s.all()
+	return s.findings()
 }
 
 // mayBeGone says whether as many disks were lost since a snapshot was taken as had to have it then. Nodes copy to each other what
 // they lack, but that takes its time.
-func (s *snapper) mayBeGone(x message.Snapshot) bool {
+func (s *snapshotWorkload) mayBeGone(x message.Snapshot) bool {
 	lost := 0
-	for _, at := range s.lost {
+	for _, at := range s.diskLosses {
 		if at.UnixMilli() >= x.TakenMS {
 			lost++
 		}
@@ -81,54 +81,56 @@ func (s *snapper) mayBeGone(x message.Snapshot) bool {
 	return lost > s.cfg.Replicas/2
 }
 
-func (s *snapper) all() []history.Finding { return history.AtMost(slices.Concat(s.found, s.counting)) }
+func (s *snapshotWorkload) findings() []history.Finding {
+	return history.AtMost(slices.Concat(s.found, s.counterFindings))
+}
 
 // look reads the words of a snapshot, and says whether they were like that at one instant.
-func (s *snapper) look(ctx context.Context, id string) bool {
+func (s *snapshotWorkload) checkSnapshot(ctx context.Context, id string) bool {
 	_, words, err := s.read(ctx, id)
 	if err != nil {
-		s.find(history.Lost, "cannot read snapshot %.8s: %v", id, err)
+		s.report(history.Lost, "cannot read snapshot %.8s: %v", id, err)
 		return false
 	}
 	for i, n := range words {
 		if i > 0 && (n > words[i-1] || n+1 < words[0]) {
-			s.find(history.Torn, "snapshot %.8s is inconsistent: it contains %s, but the counters are incremented in order and never had these values at the same time", id, s.text(words))
+			s.report(history.Torn, "snapshot %.8s is inconsistent: it contains %s, but the counters are incremented in order and never had these values at the same time", id, s.text(words))
 			return false
 		}
 	}
 	if s.bank != nil {
-		money, err := s.money(ctx, id)
+		money, err := s.balances(ctx, id)
 		if err != nil {
-			s.find(history.Lost, "cannot read snapshot %.8s: %v", id, err)
+			s.report(history.Lost, "cannot read snapshot %.8s: %v", id, err)
 			return false
 		}
-		if wrong := ledger.WrongTotal(money, deposit); wrong != "" {
-			s.find(history.Torn, "snapshot %.8s contains %s", id, wrong)
+		if wrong := ledger.WrongTotal(money, initialBalance); wrong != "" {
+			s.report(history.Torn, "snapshot %.8s contains %s", id, wrong)
 			return false
 		}
 	}
-	at := slices.IndexFunc(s.taken, func(t taken) bool { return t.id == id })
+	at := slices.IndexFunc(s.taken, func(t ackedSnapshot) bool { return t.id == id })
 	if at >= 0 && len(words) > 0 && (words[0] < s.taken[at].low || words[0] > s.taken[at].high) {
-		s.find(history.Torn, "snapshot %.8s contains %s, but the first counter was between %d and %d while the snapshot was taken", id, s.text(words), s.taken[at].low, s.taken[at].high)
+		s.report(history.Torn, "snapshot %.8s contains %s, but the first counter was between %d and %d while the snapshot was taken", id, s.text(words), s.taken[at].low, s.taken[at].high)
 		return false
 	}
 	return true
 }
 
 // read opens a snapshot and reads its words. Nodes that were out may still be fetching what they lack.
-func (s *snapper) read(ctx context.Context, id string) (past Past, words []uint64, err error) {
+func (s *snapshotWorkload) read(ctx context.Context, id string) (past Past, words []uint64, err error) {
 	for begin := time.Now(); ; {
-		if past, err = s.album.Past(ctx, id); err == nil {
+		if past, err = s.store.Past(ctx, id); err == nil {
 			words, err = s.wordsOf(past.ReadAt)
 		}
-		if err == nil || time.Since(begin) > s.cfg.Stuck || !wait.Sleep(ctx, lookAgain) {
+		if err == nil || time.Since(begin) > s.cfg.Stuck || !wait.Sleep(ctx, pollInterval) {
 			return past, words, err
 		}
 	}
 }
 
 // money reads the accounts of a snapshot.
-func (s *snapper) money(ctx context.Context, id string) ([]uint64, error) {
+func (s *snapshotWorkload) balances(ctx context.Context, id string) ([]uint64, error) {
 	past, _, err := s.read(ctx, id)
 	if err != nil {
 		return nil, err
@@ -136,7 +138,7 @@ func (s *snapper) money(ctx context.Context, id string) ([]uint64, error) {
 	return wordsAt(loader(past.ReadAt), s.bank.accounts)
 }
 
-func (s *snapper) text(words []uint64) string {
+func (s *snapshotWorkload) text(words []uint64) string {
 	text := ""
 	for i, n := range words {
 		if i > 0 {
@@ -149,39 +151,39 @@ func (s *snapper) text(words []uint64) string {
 
 // restore restores a snapshot, compares, and undoes it. It returns the snapshots that this has made, and whether the heap is what
 // it was before.
-func (s *snapper) restore(ctx context.Context, id string) (made []message.Snapshot, ok bool) {
-	before, table, err := s.now(ctx)
+func (s *snapshotWorkload) restore(ctx context.Context, id string) (made []message.Snapshot, ok bool) {
+	before, table, err := s.readHeap(ctx)
 	if err != nil {
-		s.find(history.Stuck, "cannot read the heap before restoring a snapshot: %v", err)
+		s.report(history.Stuck, "cannot read the heap before restoring a snapshot: %v", err)
 		return nil, false
 	}
-	there, err := s.album.Restore(ctx, id)
+	there, err := s.store.Restore(ctx, id)
 	if err != nil {
-		s.find(history.Stuck, "cannot restore snapshot %.8s after healing: %v; run `snap ls` to look for a snapshot of the heap from before the restore", id, err)
+		s.report(history.Stuck, "cannot restore snapshot %.8s after healing: %v; run `snap ls` to look for a snapshot of the heap from before the restore", id, err)
 		return nil, false
 	}
 	wrong := s.differs(ctx, id)
 	if wrong != "" {
-		s.find(history.Restoring, "after restoring snapshot %.8s, %s", id, wrong)
+		s.report(history.Restoring, "after restoring snapshot %.8s, %s", id, wrong)
 	}
 	undo, words, err := s.read(ctx, there.Undo.ID)
 	if err == nil && !slices.Equal(words, before) {
 		err = fmt.Errorf("it contains %s, but before the restore the heap contained %s", s.text(words), s.text(before))
 	}
 	if err == nil {
-		err = lacks(undo, table)
+		err = compareTables(undo, table)
 	}
 	if err != nil {
-		s.find(history.Restoring, "snapshot %.8s should match the heap just before %.8s was restored: %v; both snapshots were kept", there.Undo.ID, id, err)
+		s.report(history.Restoring, "snapshot %.8s should match the heap just before %.8s was restored: %v; both snapshots were kept", there.Undo.ID, id, err)
 		return nil, false
 	}
-	back, err := s.album.Restore(ctx, there.Undo.ID)
+	back, err := s.store.Restore(ctx, there.Undo.ID)
 	if err != nil {
-		s.find(history.Stuck, "cannot restore snapshot %.8s to undo the restore of %.8s: %v; the snapshot was kept", there.Undo.ID, id, err)
+		s.report(history.Stuck, "cannot restore snapshot %.8s to undo the restore of %.8s: %v; the snapshot was kept", there.Undo.ID, id, err)
 		return nil, false
 	}
 	if wrong := s.differs(ctx, there.Undo.ID); wrong != "" {
-		s.find(history.Restoring, "after restoring snapshot %.8s, %s; the snapshot was kept", there.Undo.ID, wrong)
+		s.report(history.Restoring, "after restoring snapshot %.8s, %s; the snapshot was kept", there.Undo.ID, wrong)
 		return nil, false
 	}
 	s.result.Restored = wrong == ""
@@ -189,16 +191,16 @@ func (s *snapper) restore(ctx context.Context, id string) (made []message.Snapsh
 }
 
 // now is what the heap has: the words, and the table.
-func (s *snapper) now(ctx context.Context) (words []uint64, table []message.Allocation, err error) {
+func (s *snapshotWorkload) readHeap(ctx context.Context) (words []uint64, table []message.Allocation, err error) {
 	words, err = s.wordsOf(func(p []byte, a message.Addr) error { return s.heap.ReadAt(ctx, p, a) })
 	if err == nil {
-		table, err = tableOf(ctx, s.heap, s.cfg.Timeout)
+		table, err = readTable(ctx, s.heap, s.cfg.Timeout)
 	}
 	return words, table, err
 }
 
 // lacks compares the tables of a snapshot and of the heap. What was only half allocated or half freed then has come to an end since.
-func lacks(past Past, table []message.Allocation) error {
+func compareTables(past Past, table []message.Allocation) error {
 	then, now := map[history.Extent]bool{}, map[history.Extent]bool{}
 	for _, a := range table {
 		now[history.Extent{Addr: a.Address, Size: a.Size}] = true
@@ -221,27 +223,27 @@ func lacks(past Past, table []message.Allocation) error {
 }
 
 // differs compares the heap with the snapshot that was restored: the words, the table, and the bytes of some allocations.
-func (s *snapper) differs(ctx context.Context, id string) (wrong string) {
+func (s *snapshotWorkload) differs(ctx context.Context, id string) (wrong string) {
 	past, words, err := s.read(ctx, id)
 	if err != nil {
 		return fmt.Sprintf("the snapshot could not be read: %v", err)
 	}
-	now, table, err := s.now(ctx)
+	now, table, err := s.readHeap(ctx)
 	if err != nil {
 		return fmt.Sprintf("the heap could not be read: %v", err)
 	}
 	if !slices.Equal(words, now) {
 		return fmt.Sprintf("the heap contains %s, but the snapshot contains %s", s.text(now), s.text(words))
 	}
-	if err := lacks(past, table); err != nil {
+	if err := compareTables(past, table); err != nil {
 		return err.Error()
 	}
-	for i := 0; i < len(table); i += 1 + len(table)/sampled {
+	for i := 0; i < len(table); i += 1 + len(table)/sampledAllocations {
 		a := table[i]
 		if a.State != message.Allocated {
 			continue
 		}
-		was, is := make([]byte, min(a.Size, sampledMost)), make([]byte, min(a.Size, sampledMost))
+		was, is := make([]byte, min(a.Size, maxSampleBytes)), make([]byte, min(a.Size, maxSampleBytes))
 		if err := past.ReadAt(was, a.Address); err != nil {
 			return fmt.Sprintf("%s could not be read from the snapshot: %v", a.Address, err)
 		}

@@ -78,11 +78,11 @@ func (r *run) result(e *history.Evidence) *Result {
 	if r.bank != nil {
 		out.Bank = &r.bank.result
 	}
-	if r.desk != nil {
-		out.Documents = &r.desk.result
+	if r.docs != nil {
+		out.Documents = &r.docs.result
 	}
-	if r.commons != nil {
-		out.Mapped = &r.commons.result
+	if r.mapped != nil {
+		out.Mapped = &r.mapped.result
 	}
 	if r.http != nil {
 		out.HTTP = &r.http.report.Figures
@@ -94,7 +94,7 @@ func (r *run) result(e *history.Evidence) *Result {
 	slices.SortStableFunc(out.Findings, func(a, b history.Finding) int { return cmp.Compare(rank(a), rank(b)) })
 	out.heading = []string{fmt.Sprintf("dmalloc drill --seed %d --for %v --clients %d: %s", r.cfg.Seed, r.cfg.Length, r.cfg.Clients, out.Verdict),
 		fmt.Sprintf("%d nodes, %d replicas, %d companies", r.cfg.Nodes, r.cfg.Replicas, r.cfg.Companies)}
-	if r.commons != nil {
+	if r.mapped != nil {
 		out.heading = append(out.heading, fmt.Sprintf("--mapped %d", r.cfg.Mapped))
 	}
 	if r.cfg.FullHeap {
@@ -138,7 +138,7 @@ func (r *Result) WriteHTML(w io.Writer) error {
 	return history.Picture(w, history.Sample(r.History.Ops), faultsOf(r.Done))
 }
 
-const mostShown = 40 // calls of a counter-example in the story; the picture has them all
+const maxShownCalls = 40 // calls of a counter-example in the story; the picture has them all
 
 // Story says what happened, for people.
 func (r *Result) Story() string {
@@ -198,10 +198,10 @@ func (r *Result) Story() string {
 	}
 	if f := r.Example(); f != nil {
 		fmt.Fprintf(&b, "shortest counterexample found (%s):\n", count(len(f.Ops), "call"))
-		for _, o := range f.Ops[:min(len(f.Ops), mostShown)] {
+		for _, o := range f.Ops[:min(len(f.Ops), maxShownCalls)] {
 			fmt.Fprintf(&b, "  %s\n", o.Line())
 		}
-		if more := len(f.Ops) - mostShown; more > 0 {
+		if more := len(f.Ops) - maxShownCalls; more > 0 {
 			fmt.Fprintf(&b, "  and %d more\n", more)
 		}
 	}

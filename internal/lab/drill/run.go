@@ -24,11 +24,11 @@ type run struct {
 	workers []*worker
 	closers []func()
 	player  *player
-	snaps   *snapper // nil where the cluster has no snapshots
-	bank    *bank    // nil where the cluster has no transactions
-	desk    *desk    // nil where the cluster has no documents
-	commons *commons // nil without programs
-	lies    *Lies    // nil where registers are not signed
+	snaps   *snapshotWorkload // nil where the cluster has no snapshots
+	bank    *bank             // nil where the cluster has no transactions
+	docs    *docWorkload      // nil where the cluster has no documents
+	mapped  *mappedWorkload   // nil without programs
+	lies    *Lies             // nil where registers are not signed
 	found   []history.Finding
 
 	keys       *keydrill.Workload // nil where the cluster's format is too old
@@ -55,18 +55,18 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	if say == nil {
 		say = func(string) {}
 	}
-	r := &run{cluster: cluster, cfg: cfg, begin: time.Now(), planned: planned(steps, cfg.ReplaceAfter), work: &workload{keys: newKeyring()}}
+	r := &run{cluster: cluster, cfg: cfg, begin: time.Now(), planned: countFaults(steps, cfg.ReplaceAfter), work: &workload{keys: newKeyPool()}}
 	r.work.next.Store(cfg.Registers)
 	now := func() time.Duration { return time.Since(r.begin) }
 	r.rec = history.NewRecorder(now, cfg.MaxCalls)
-	r.player = &player{cluster: cluster, now: now, say: say, state: stateOf(cfg.IDs, cfg.Next), moves: cfg.moves(steps),
-		moved:   func(nodes []message.NodeID) { r.work.nodes.Store(&nodes) },
-		victims: map[int]message.NodeID{}, failed: map[message.NodeID]bool{}}
+	r.player = &player{cluster: cluster, now: now, say: say, state: newState(cfg.IDs, cfg.Next), ownersChange: cfg.changesOwners(steps),
+		onMembership: func(nodes []message.NodeID) { r.work.nodes.Store(&nodes) },
+		victims:      map[int]message.NodeID{}, failed: map[message.NodeID]bool{}}
 	if cluster.Announce != nil { // what is done to the nodes, they see themselves
 		quietly := say
 		say = func(line string) { quietly(line); cluster.Announce(line) }
 	}
-	defer r.hangUp()
+	defer r.closeClients()
 	evidence, err := r.prepare(ctx)
 	if err != nil {
 		if r.keys != nil {
@@ -74,28 +74,28 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 		}
 		r.snaps.abandon(ctx)
 		r.bank.abandon(ctx)
-		r.desk.abandon(ctx)
-		r.commons.close(ctx)
+		r.docs.abandon(ctx)
+		r.mapped.close(ctx)
 		return nil, err
 	}
-	watch, known := r.watch(ctx), r.liars(ctx)
-	r.breakIt(ctx, steps, say)
-	r.end(ctx, evidence, say)
+	watch, known := r.monitorLosses(ctx), r.liars(ctx)
+	r.injectFaults(ctx, steps, say)
+	r.runFinalCheck(ctx, evidence, say)
 	evidence.Losses = watch(ctx)
 	evidence.History = r.rec.History()
 	evidence.Losses.Grants = evidence.Grants
 	say(fmt.Sprintf("checking %d calls", len(evidence.Ops)))
 	r.found = append(r.found, r.player.findings()...)
-	r.found = append(r.found, slowToReturn(&evidence.History, r.cfg.Stuck)...)
+	r.found = append(r.found, slowRecoveries(&evidence.History, r.cfg.Stuck)...)
 	r.found = append(r.found, history.Check(*evidence, cfg.Judge)...)
-	r.judgeHTTP()
-	r.judgeKeys(ctx)
-	r.judgeLiars(ctx, known)
+	r.checkHTTP()
+	r.checkKeys(ctx)
+	r.checkLiars(ctx, known)
 	if r.bank != nil {
-		r.found = append(r.found, r.bank.judge(ctx)...)
+		r.found = append(r.found, r.bank.check(ctx)...)
 	}
-	if r.desk != nil {
-		r.found = append(r.found, r.desk.judge(ctx)...)
+	if r.docs != nil {
+		r.found = append(r.found, r.docs.check(ctx)...)
 	}
 	if r.snaps != nil {
 		say("checking the snapshots")
@@ -103,39 +103,39 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 		for _, d := range r.player.spans() {
 			switch d.kind(cfg.ReplaceAfter) {
 			case Wipe, Corrupt, Replace, Leave:
-				r.snaps.lost = append(r.snaps.lost, r.begin.Add(d.Until))
+				r.snaps.diskLosses = append(r.snaps.diskLosses, r.begin.Add(d.Until))
 			}
 		}
-		r.found = append(r.found, r.snaps.judge(ctx)...)
+		r.found = append(r.found, r.snaps.check(ctx)...)
 	}
 	if r.bank != nil {
 		r.found = append(r.found, r.bank.close(ctx)...)
 	}
-	if r.desk != nil {
-		r.found = append(r.found, r.desk.close(ctx)...)
+	if r.docs != nil {
+		r.found = append(r.found, r.docs.close(ctx)...)
 	}
-	r.found = append(r.found, r.commons.close(ctx)...)
+	r.found = append(r.found, r.mapped.close(ctx)...)
 	return r.result(evidence), nil
 }
 
 // watch begins to ask nodes what they lose. What it returns ends that.
-func (r *run) watch(ctx context.Context) (stop func(ctx context.Context) history.Losses) {
+func (r *run) monitorLosses(ctx context.Context) (stop func(ctx context.Context) history.Losses) {
 	if !r.cfg.WriteBack || r.cluster.Holding == nil {
 		return func(context.Context) history.Losses { return history.Losses{} }
 	}
-	w := &watcher{ask: r.cluster.Holding, rec: r.rec, nodes: func() []message.NodeID {
+	w := &lossMonitor{ask: r.cluster.Holding, rec: r.rec, nodes: func() []message.NodeID {
 		if now := r.work.nodes.Load(); now != nil {
 			return *now
 		}
 		return r.cfg.IDs
 	}}
-	w.watch(context.WithoutCancel(ctx)) // a drill that is cut short is judged, too
+	w.start(context.WithoutCancel(ctx)) // a drill that is cut short is judged, too
 	return func(ctx context.Context) history.Losses {
 		return history.Losses{Windows: w.stop(context.WithoutCancel(ctx)), Faults: faultsOf(r.player.spans())}
 	}
 }
 
-func (r *run) hangUp() {
+func (r *run) closeClients() {
 	for _, c := range r.closers {
 		c()
 	}
@@ -145,7 +145,7 @@ func (r *run) hangUp() {
 func (r *run) prepare(ctx context.Context) (*history.Evidence, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Heal)
 	defer cancel()
-	if err := becomeWhole(ctx, r.cluster.View, 1); err != nil {
+	if err := awaitHealthy(ctx, r.cluster.View, 1); err != nil {
 		return nil, fmt.Errorf("cannot start the drill: %w", err)
 	}
 	for i := range r.cfg.Clients {
@@ -154,13 +154,13 @@ func (r *run) prepare(ctx context.Context) (*history.Evidence, error) {
 		if err != nil {
 			return nil, fmt.Errorf("cannot start the drill: client %d: %w", i, err)
 		}
-		w := &worker{dial: r.cluster.Dial, close: done, place: i, caller: caller{heap: heap, log: r.rec.Log(), timeout: r.cfg.Timeout, back: r.cfg.WriteBack, home: home},
-			work: r.work, leases: r.cfg.Leases, dice: rand.New(rand.NewPCG(r.cfg.Seed, uint64(i)+1))}
+		w := &worker{dial: r.cluster.Dial, close: done, index: i, caller: caller{heap: heap, log: r.rec.Log(), timeout: r.cfg.Timeout, cachesWrites: r.cfg.WriteBack, home: home},
+			work: r.work, leases: r.cfg.Leases, rng: rand.New(rand.NewPCG(r.cfg.Seed, uint64(i)+1))}
 		r.closers = append(r.closers, func() { w.close() }) // it may have gone to another node
 		r.workers = append(r.workers, w)
 	}
 	if r.cluster.Album != nil { // what it allocates is there before the run, for the judge
-		if err := r.newSnapper(ctx); err != nil {
+		if err := r.newSnapshotWorkload(ctx); err != nil {
 			return nil, fmt.Errorf("cannot start the drill: snapshot workload: %w", err)
 		}
 	}
@@ -173,7 +173,7 @@ func (r *run) prepare(ctx context.Context) (*history.Evidence, error) {
 		}
 	}
 	if r.cluster.Desk != nil {
-		if err := r.newDesk(ctx); err != nil {
+		if err := r.newDocWorkload(ctx); err != nil {
 			return nil, fmt.Errorf("cannot start the drill: document workload: %w", err)
 		}
 	}
@@ -181,19 +181,19 @@ func (r *run) prepare(ctx context.Context) (*history.Evidence, error) {
 		return nil, fmt.Errorf("cannot start the drill: key workload: %w", err)
 	}
 	if r.cfg.Mapped > 0 {
-		if err := r.newCommons(ctx); err != nil {
+		if err := r.newMappedWorkload(ctx); err != nil {
 			return nil, fmt.Errorf("cannot start the drill: shared-memory workload: %w", err)
 		}
 	}
 	e := &history.Evidence{Shared: r.cluster.Command != nil}
 	var err error
-	if e.Before, err = tableOf(ctx, r.workers[0].heap, r.cfg.Timeout); err != nil {
+	if e.Before, err = readTable(ctx, r.workers[0].heap, r.cfg.Timeout); err != nil {
 		return nil, fmt.Errorf("cannot start the drill: read the allocation table: %w", err)
 	}
-	if _, e.UsedBefore, err = usedOf(ctx, r.cluster.View, r.cfg.Timeout); err != nil {
+	if _, e.UsedBefore, err = readUsage(ctx, r.cluster.View, r.cfg.Timeout); err != nil {
 		return nil, fmt.Errorf("cannot start the drill: %w", err)
 	}
-	if err := r.firstKeys(ctx); err != nil {
+	if err := r.createFirstKeys(ctx); err != nil {
 		return nil, err
 	}
 	return e, r.startUsers(ctx)
@@ -233,11 +233,11 @@ func (r *run) freeKeys(ctx context.Context) {
 	}
 }
 
-func (r *run) firstKeys(ctx context.Context) error {
+func (r *run) createFirstKeys(ctx context.Context) error {
 	w := r.workers[0]
 	for i := range r.work.keys.slots {
 		for {
-			t, err := w.fresh(ctx, r.work.keys.slots[i].shape)
+			t, err := w.newTarget(ctx, r.work.keys.slots[i].shape)
 			if err != nil {
 				return fmt.Errorf("cannot start the drill: %w", err)
 			}
@@ -254,15 +254,15 @@ func (r *run) firstKeys(ctx context.Context) error {
 }
 
 // looks is how often a cluster must be whole in a row to be so: between two moves of owners it seems so, too.
-func (r *run) looks() int {
-	if r.player.moves {
+func (r *run) healthyPolls() int {
+	if r.player.ownersChange {
 		return 20
 	}
 	return 1
 }
 
 // breakIt plays the script while the clients work, and heals.
-func (r *run) breakIt(ctx context.Context, steps []Step, say func(string)) {
+func (r *run) injectFaults(ctx context.Context, steps []Step, say func(string)) {
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	play, enough := context.WithCancel(ctx) // faults without clients prove nothing
@@ -279,20 +279,20 @@ func (r *run) breakIt(ctx context.Context, steps []Step, say func(string)) {
 		wg.Go(func() { r.snaps.take(ctx, stop) })
 	}
 	if r.bank != nil {
-		wg.Go(func() { r.bank.count(ctx, stop) })
+		wg.Go(func() { r.bank.audit(ctx, stop) })
 		for _, t := range r.bank.tellers {
 			wg.Go(func() { t.work(ctx, stop, r.cfg) })
 		}
 	}
-	if r.desk != nil {
-		r.desk.watch(ctx)
-		for _, x := range r.desk.editors {
-			wg.Go(func() { x.work(ctx, stop, r.desk) })
+	if r.docs != nil {
+		r.docs.watch(ctx)
+		for _, x := range r.docs.editors {
+			wg.Go(func() { x.work(ctx, stop, r.docs) })
 		}
 	}
-	if r.commons != nil {
-		for _, w := range r.commons.users {
-			wg.Go(func() { r.commons.work(ctx, stop, w) })
+	if r.mapped != nil {
+		for _, w := range r.mapped.users {
+			wg.Go(func() { r.mapped.work(ctx, stop, w) })
 		}
 	}
 	if r.keys != nil {
@@ -301,31 +301,31 @@ func (r *run) breakIt(ctx context.Context, steps []Step, say func(string)) {
 	if r.http.active() {
 		wg.Go(func() { r.http.report = r.http.workload.Run(stop) })
 	}
-	most := r.cfg.Length + 2*spare // commands take time too, and the run shall not grow by it
+	limit := r.cfg.Length + 2*faultMargin // commands take time too, and the run shall not grow by it
 	if r.cfg.Script != nil {
-		most = 0
+		limit = 0
 	}
 	if r.cfg.Script == nil {
 		r.player.times = r.cfg.timetable(r.player.now())
 	}
-	r.player.play(play, steps, most)
+	r.player.play(play, steps, limit)
 	if play.Err() != nil && ctx.Err() == nil {
 		say(fmt.Sprintf("reached the limit of %d recorded calls; ending the drill early", r.cfg.MaxCalls))
 	}
 	if ctx.Err() != nil {
 		r.found = append(r.found, history.Finding{Check: history.Idle, Text: "the drill was interrupted; only the calls up to that point were checked"})
 	}
-	heal, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Heal+doLimit)
+	heal, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Heal+commandTimeout)
 	defer cancel()
 	if r.command != nil {
 		r.command.faultsOver()
 	}
 	say("healing")
-	r.player.close(heal)
+	r.player.healAll(heal)
 	r.rec.Heal()
 	whole, cancelWhole := context.WithTimeout(heal, r.cfg.Heal)
 	defer cancelWhole()
-	if err := becomeWhole(whole, r.cluster.View, r.looks()); err != nil {
+	if err := awaitHealthy(whole, r.cluster.View, r.healthyPolls()); err != nil {
 		r.found = append(r.found, history.Finding{Check: history.Stuck, Text: fmt.Sprintf("the cluster was still unhealthy %v after healing: %v", r.cfg.Heal, err)})
 	}
 	if r.http.active() {
@@ -347,19 +347,19 @@ func (r *run) breakIt(ctx context.Context, steps []Step, say func(string)) {
 }
 
 // end reads everything once more and frees it.
-func (r *run) end(ctx context.Context, evidence *history.Evidence, say func(string)) {
+func (r *run) runFinalCheck(ctx context.Context, evidence *history.Evidence, say func(string)) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Heal)
 	defer cancel()
 	say("reading all data through every node")
-	e := &ending{cluster: r.cluster, cfg: r.cfg, rec: r.rec, nodes: r.player.state.nodes, targets: r.work.keys.all(), evidence: evidence}
+	e := &finalCheck{cluster: r.cluster, cfg: r.cfg, rec: r.rec, nodes: r.player.state.nodes, targets: r.work.keys.all(), evidence: evidence}
 	for _, w := range r.workers {
-		e.targets = append(e.targets, w.own...)
+		e.targets = append(e.targets, w.private...)
 		if !evidence.Shared { // the user's program may have been given the same address and size since
-			e.limbo = append(e.limbo, w.limbo...)
+			e.maybeFreed = append(e.maybeFreed, w.maybeFreed...)
 		}
 	}
-	if r.commons != nil {
-		r.commons.end(ctx, e)
+	if r.mapped != nil {
+		r.mapped.end(ctx, e)
 	}
 	e.run(ctx)
 	r.found = append(r.found, e.found...)

@@ -21,7 +21,7 @@ func testConfig() Config {
 }
 
 // drillWorld runs a drill on a world in time that passes only as the drill waits.
-func drillWorld(t *testing.T, w *world, cfg Config) (res *Result) {
+func runOnFake(t *testing.T, w *fakeCluster, cfg Config) (res *Result) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		var err error
@@ -33,17 +33,17 @@ func drillWorld(t *testing.T, w *world, cfg Config) (res *Result) {
 }
 
 func TestCorrectHeapPasses(t *testing.T) {
-	w := newWorld(5, correct)
-	res := drillWorld(t, w, testConfig())
+	w := newFakeCluster(5, correct)
+	res := runOnFake(t, w, testConfig())
 	t.Log(res.Story())
 	if !res.OK() || len(res.Findings) != 0 {
 		t.Fatal("a correct heap failed")
 	}
 	if res.Operations < 1000 || res.Unknown == 0 || len(res.Faults) < 3 || res.LongestMS == 0 {
-		t.Errorf("the run proves little: %+v", res)
+		t.Errorf("the run had too little activity: %+v", res)
 	}
-	if len(w.blocks) != 0 || len(w.dead) != 0 || len(w.ice) != 0 {
-		t.Errorf("left behind: %d blocks, dead %v, frozen %v", len(w.blocks), w.dead, w.ice)
+	if len(w.blocks) != 0 || len(w.dead) != 0 || len(w.paused) != 0 {
+		t.Errorf("left behind: %d blocks, dead %v, frozen %v", len(w.blocks), w.dead, w.paused)
 	}
 	j, err := json.Marshal(res)
 	var back map[string]any
@@ -78,7 +78,7 @@ func TestBrokenHeapsFail(t *testing.T) {
 		{neverHeals, []string{history.Stuck}},
 	} {
 		t.Run(string(c.bug), func(t *testing.T) {
-			res := drillWorld(t, newWorld(5, c.bug), testConfig())
+			res := runOnFake(t, newFakeCluster(5, c.bug), testConfig())
 			if res.OK() {
 				t.Fatal("it passed")
 			}
@@ -98,25 +98,25 @@ func TestBrokenHeapsFail(t *testing.T) {
 					return
 				}
 			}
-			t.Errorf("found, but by none of %v:\n%s", c.checks, res.Story())
+			t.Errorf("the drill failed, but with none of the checks %v:\n%s", c.checks, res.Story())
 		})
 	}
 }
 
 // A fault that cannot be injected fails the drill, also when the heap is fine.
 func TestRefusedFaultFails(t *testing.T) {
-	w := newWorld(5, correct)
+	w := newFakeCluster(5, correct)
 	script := "sleep 1\nclock 1 +2s\nsleep 1\nkill 2\nsleep 1\nrevive 2\n"
 	w.refuse["clock 1 +2s"] = message.Errorf(message.Unsupported, "no clock")
 	cfg := testConfig()
 	cfg.Script, _ = ParseScript(script)
 	cfg.Length = 0
-	res := drillWorld(t, w, cfg)
+	res := runOnFake(t, w, cfg)
 	if res.OK() || len(res.Findings) != 1 || res.Findings[0].Check != history.NotInject {
 		t.Fatal(res.Story())
 	}
 	if res.Steps[0].After != time.Second {
-		t.Errorf("the first pause is written down as %v", res.Steps[0].After)
+		t.Errorf("the first pause was recorded as %v", res.Steps[0].After)
 	}
 	if res.Faults["kill"] != 1 || res.Faults["clock"] != 0 {
 		t.Errorf("%v", res.Faults)
@@ -125,67 +125,67 @@ func TestRefusedFaultFails(t *testing.T) {
 
 // What could not be begun is not ended either.
 func TestRefusedFaultIsNotEnded(t *testing.T) {
-	w := newWorld(5, correct)
+	w := newFakeCluster(5, correct)
 	w.refuse["kill 2"] = message.Errorf(message.Unsupported, "no helper")
 	cfg := testConfig()
 	cfg.Script, _ = ParseScript("sleep 1\nkill 2\nsleep 1\nrevive 2\nsleep 1")
-	res := drillWorld(t, w, cfg)
+	res := runOnFake(t, w, cfg)
 	if got := strings.Join(w.lines, "; "); got != "kill 2; heal" || res.OK() || len(res.Faults) != 0 {
 		t.Errorf("%s\n%s", got, res.Story())
 	}
 }
 
 // Mallocs without an answer leave allocations that nobody knows: they are found by their sizes and freed.
-func TestSilentMallocPasses(t *testing.T) {
-	w := newWorld(5, silentMalloc)
-	if res := drillWorld(t, w, testConfig()); !res.OK() || len(res.History.Lost) < 3 || len(w.blocks) != 0 {
+func TestUnansweredMallocPasses(t *testing.T) {
+	w := newFakeCluster(5, silentMalloc)
+	if res := runOnFake(t, w, testConfig()); !res.OK() || len(res.History.Lost) < 3 || len(w.blocks) != 0 {
 		t.Error(res.Story(), len(w.blocks))
 	}
 }
 
 // Whatever a script leaves undone is ended, what is no fault of the cluster's is none, and damaged files are
 // thrown away when the node refuses them.
-func TestClosesAndMends(t *testing.T) {
+func TestDrillEndsFaultsAndWipesCorruptNodes(t *testing.T) {
 	for _, c := range []struct{ script, refused, then, kinds string }{
 		{"sleep 2\nkill 2\nsleep 1\npause 1\nsleep 1", "", "revive 2", "1 kill, 1 pause"},
 		{"sleep 3\nrevive 2", "", "heal", "none"},
 		{"sleep 2\nkill 2\nsleep 1\ncorrupt 2\nrevive 2", "revive 2", "revive 2 --wipe", "1 corrupt, 1 kill, 1 wipe"},
 	} {
-		w := newWorld(5, correct)
+		w := newFakeCluster(5, correct)
 		if c.refused != "" {
 			w.refuse[c.refused] = message.Errorf(message.Corrupt, "kept files were altered")
 		}
 		cfg := testConfig()
 		cfg.Script, _ = ParseScript(c.script)
-		res := drillWorld(t, w, cfg)
-		if !res.OK() || len(w.dead)+len(w.ice) != 0 || !strings.Contains(res.Script(), "\n"+c.then+"\n") || res.faultList() != c.kinds {
-			t.Errorf("%q: dead %v, frozen %v\n%s%s", c.script, w.dead, w.ice, res.Story(), res.Script())
+		res := runOnFake(t, w, cfg)
+		if !res.OK() || len(w.dead)+len(w.paused) != 0 || !strings.Contains(res.Script(), "\n"+c.then+"\n") || res.faultList() != c.kinds {
+			t.Errorf("%q: dead %v, frozen %v\n%s%s", c.script, w.dead, w.paused, res.Story(), res.Script())
 		}
 	}
 }
 
 // A drill that is cut short heals, and does not pass.
-func TestCutShort(t *testing.T) {
-	w := newWorld(5, correct)
+func TestInterruptedDrillHealsAndFails(t *testing.T) {
+	w := newFakeCluster(5, correct)
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
 		defer cancel()
 		res, err := Run(ctx, w.cluster(), testConfig(), nil)
-		if err != nil || res.OK() || res.Findings[0].Check != history.Idle || len(w.dead)+len(w.ice)+len(w.blocks) != 0 {
+		if err != nil || res.OK() || res.Findings[0].Check != history.Idle || len(w.dead)+len(w.paused)+len(w.blocks) != 0 {
 			t.Errorf("%v %v %v", res, err, w.dead)
 		}
 	})
 }
 
 // A drill that cannot begin says so and does nothing.
-func TestCannotBegin(t *testing.T) {
-	for name, change := range map[string]func(*Config, *world){
-		"not whole":    func(_ *Config, w *world) { w.dead[3] = true },
-		"no such node": func(c *Config, _ *world) { c.Script, _ = ParseScript("kill 9") },
-		"too many":     func(c *Config, _ *world) { c.Clients = 10_000 },
-		"one replica":  func(c *Config, _ *world) { c.Replicas, c.Kinds = 1, []Kind{Kill} },
+func TestDrillThatCannotStartInjectsNothing(t *testing.T) {
+	for name, change := range map[string]func(*Config, *fakeCluster){
+		"unhealthy":    func(_ *Config, w *fakeCluster) { w.dead[3] = true },
+		"no such node": func(c *Config, _ *fakeCluster) { c.Script, _ = ParseScript("kill 9") },
+		"too many":     func(c *Config, _ *fakeCluster) { c.Clients = 10_000 },
+		"one replica":  func(c *Config, _ *fakeCluster) { c.Replicas, c.Kinds = 1, []Kind{Kill} },
 	} {
-		cfg, w := testConfig(), newWorld(5, correct)
+		cfg, w := testConfig(), newFakeCluster(5, correct)
 		change(&cfg, w)
 		synctest.Test(t, func(t *testing.T) {
 			if res, err := Run(t.Context(), w.cluster(), cfg, nil); err == nil || len(w.lines) != 0 {
@@ -196,50 +196,50 @@ func TestCannotBegin(t *testing.T) {
 }
 
 // A key takes few writes at once, and gives way when it has had its share.
-func TestKeyring(t *testing.T) {
-	r := newKeyring()
-	if _, _, make := r.pick(0); !make {
-		t.Fatal("an empty slot is not to be filled")
+func TestKeyPool(t *testing.T) {
+	r := newKeyPool()
+	if _, _, create := r.pick(0); !create {
+		t.Fatal("pick did not ask to fill an empty slot")
 	}
-	if _, _, make := r.pick(0); make {
-		t.Fatal("two fill one slot")
+	if _, _, create := r.pick(0); create {
+		t.Fatal("pick asked two callers to fill one slot")
 	}
 	a := &target{}
 	r.put(0, a)
-	for i := range mostOpen + 1 {
-		if got, calm, _ := r.pick(0); got != a || calm != (i == mostOpen) {
-			t.Fatalf("write %d: %v %v", i, got, calm)
+	for i := range maxOpenWrites + 1 {
+		if got, readOnly, _ := r.pick(0); got != a || readOnly != (i == maxOpenWrites) {
+			t.Fatalf("write %d: %v %v", i, got, readOnly)
 		}
 	}
-	for range mostOpen {
+	for range maxOpenWrites {
 		r.done(0, a, false, true)
 	}
-	if got, _, make := r.pick(0); got != nil || !make || len(r.all()) != 1 {
+	if got, _, create := r.pick(0); got != nil || !create || len(r.all()) != 1 {
 		t.Error("a key with unknown writes stays hot")
 	}
 	b := &target{}
 	r.put(0, b)
-	for range mostOps {
+	for range maxKeyCalls {
 		r.pick(0)
 		r.done(0, b, false, false)
 	}
 	if got, _, _ := r.pick(0); got == b {
-		t.Error("a key is hot for ever")
+		t.Error("a key was never retired")
 	}
 }
 
 // What was done, as a script, does the same again.
 func TestReplay(t *testing.T) {
-	a := newWorld(5, correct)
-	first := drillWorld(t, a, testConfig())
+	a := newFakeCluster(5, correct)
+	first := runOnFake(t, a, testConfig())
 	cfg := testConfig()
 	var err error
 	if cfg.Script, err = ParseScript(first.Script()); err != nil {
 		t.Fatal(err)
 	}
 	cfg.Length = 0
-	b := newWorld(5, correct)
-	second := drillWorld(t, b, cfg)
+	b := newFakeCluster(5, correct)
+	second := runOnFake(t, b, cfg)
 	if !second.OK() {
 		t.Fatal(second.Story())
 	}
@@ -250,21 +250,21 @@ func TestReplay(t *testing.T) {
 }
 
 // A record that is full ends the drill early, which does not pass; everything is healed and freed all the same.
-func TestFullRecordFails(t *testing.T) {
-	w := newWorld(5, correct)
+func TestFullRecorderFails(t *testing.T) {
+	w := newFakeCluster(5, correct)
 	cfg := testConfig()
 	cfg.Length, cfg.MaxCalls = time.Hour, 2000
-	res := drillWorld(t, w, cfg)
-	if res.OK() || len(res.Findings) != 1 || res.Findings[0].Check != history.Idle || len(w.dead)+len(w.ice)+len(w.blocks) != 0 || len(res.Done) > 100 {
+	res := runOnFake(t, w, cfg)
+	if res.OK() || len(res.Findings) != 1 || res.Findings[0].Check != history.Idle || len(w.dead)+len(w.paused)+len(w.blocks) != 0 || len(res.Done) > 100 {
 		t.Errorf("%s%d faults, %d blocks", res.Story(), len(res.Done), len(w.blocks))
 	}
 }
 
 // The answers' tags are taken down.
 func TestTagsAreRecorded(t *testing.T) {
-	w := newWorld(3, correct)
+	w := newFakeCluster(3, correct)
 	w.tags = true
-	res := drillWorld(t, w, testConfig())
+	res := runOnFake(t, w, testConfig())
 	reads, writes := 0, 0
 	for _, o := range res.History.Ops {
 		if ok := o.Key.Space == history.Registers && !o.Unknown && o.Code == message.Done && o.Torn == "" && !o.Tag.IsZero(); ok && o.Do == history.Read {

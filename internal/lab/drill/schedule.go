@@ -39,35 +39,35 @@ const (
 )
 
 // kindRow says what a kind costs.
-type kindRow struct {
-	kind  Kind
-	out   int  // nodes that it takes out
-	links bool // needs two nodes
-	alone bool // only while everybody else is whole (DRILL3)
-	back  bool // ends with a revive, which takes time
-	plan  func(p *planner, hold time.Duration)
+type kindSpec struct {
+	kind      Kind
+	out       int  // nodes that it takes out
+	links     bool // needs two nodes
+	exclusive bool // only while everybody else is whole (DRILL3)
+	revives   bool // ends with a revive, which takes time
+	plan      func(p *planner, hold time.Duration)
 }
 
-func kindRows() []kindRow {
-	return []kindRow{
-		{kind: Kill, out: 1, back: true, plan: (*planner).kill},
-		{kind: Wipe, out: 1, alone: true, back: true, plan: (*planner).wipe},
+func kindSpecs() []kindSpec {
+	return []kindSpec{
+		{kind: Kill, out: 1, revives: true, plan: (*planner).kill},
+		{kind: Wipe, out: 1, exclusive: true, revives: true, plan: (*planner).wipe},
 		{kind: Pause, out: 1, plan: (*planner).pause},
 		{kind: Partition, out: 1, links: true, plan: (*planner).partition},
 		{kind: OneWay, out: 1, links: true, plan: (*planner).oneWay},
 		{kind: Slow, links: true, plan: (*planner).slow},
 		{kind: Drop, links: true, plan: (*planner).drop},
-		{kind: DiskFull, out: 1, back: true, plan: (*planner).diskFull},
+		{kind: DiskFull, out: 1, revives: true, plan: (*planner).diskFull},
 		{kind: DiskSlow, plan: (*planner).diskSlow},
-		{kind: Corrupt, out: 1, alone: true, back: true, plan: (*planner).corrupt},
+		{kind: Corrupt, out: 1, exclusive: true, revives: true, plan: (*planner).corrupt},
 		{kind: Clock, plan: (*planner).clock},
-		{kind: Majority, alone: true, back: true, plan: (*planner).majority},
+		{kind: Majority, exclusive: true, revives: true, plan: (*planner).majority},
 		{kind: Join, plan: (*planner).join},
-		{kind: Leave, alone: true, plan: (*planner).leave},
-		{kind: Replace, out: 1, alone: true, back: true, plan: (*planner).replace},
+		{kind: Leave, exclusive: true, plan: (*planner).leave},
+		{kind: Replace, out: 1, exclusive: true, revives: true, plan: (*planner).replace},
 		{kind: Lie, out: 1, plan: (*planner).lie},
 		// New kinds go to the end, so that a seed keeps its plan.
-		{kind: Power, out: 1, back: true, plan: (*planner).power},
+		{kind: Power, out: 1, revives: true, plan: (*planner).power},
 		{kind: DropReplies, plan: (*planner).dropReplies},
 		{kind: OneWayLong, out: 1, links: true, plan: (*planner).oneWayLong},
 	}
@@ -76,7 +76,7 @@ func kindRows() []kindRow {
 // Kinds lists all kinds.
 func Kinds() []Kind {
 	var all []Kind
-	for _, r := range kindRows() {
+	for _, r := range kindSpecs() {
 		all = append(all, r.kind)
 	}
 	return all
@@ -87,7 +87,7 @@ func DefaultKinds() []Kind {
 	return []Kind{Kill, Pause, Partition, OneWay, Slow, Drop, Power, DropReplies, OneWayLong}
 }
 
-const mostWeight = 100 // of a kind in a list
+const maxWeight = 100 // of a kind in a list
 
 // ParseKinds reads a list such as "kill,pause,slow" or "kill:3,slow". A kind of weight 3 stands there three
 // times, and is drawn three times as often.
@@ -101,8 +101,8 @@ func ParseKinds(list string) ([]Kind, error) {
 		}
 		if weighed {
 			var err error
-			if weight, err = strconv.Atoi(number); err != nil || weight < 1 || weight > mostWeight {
-				return nil, message.Errorf(message.InvalidArgument, "invalid weight in %s: expected 1 to %d, such as kill:3", message.Quote(word), mostWeight)
+			if weight, err = strconv.Atoi(number); err != nil || weight < 1 || weight > maxWeight {
+				return nil, message.Errorf(message.InvalidArgument, "invalid weight in %s: expected 1 to %d, such as kill:3", message.Quote(word), maxWeight)
 			}
 		}
 		if slices.Contains(kinds, k) {
@@ -156,10 +156,10 @@ type Plan struct {
 }
 
 const (
-	spare     = 250 * time.Millisecond // between the end of a fault by itself and what relies on it
-	shortest  = 400 * time.Millisecond // that a fault lasts
-	longest   = 4 * time.Second
-	mostLinks = 3 // faults of links and disks that slow things down, at once
+	faultMargin   = 250 * time.Millisecond // between the end of a fault by itself and what relies on it
+	minHold       = 400 * time.Millisecond // that a fault lasts
+	maxHold       = 4 * time.Second
+	maxMildFaults = 3 // faults of links and disks that slow things down, at once
 )
 
 // Minority is how many nodes may be out at once (DRILL2): any two may own the same company.
@@ -175,17 +175,17 @@ func Bears(owners, keepers int, isSigned bool) (replicas, liars int) {
 }
 
 // broken is how many nodes may be out or lie at once (DRILL2). A liar takes nothing from its companies.
-func (p Plan) broken() int { return max(p.Minority(), p.Liars) }
+func (p Plan) maxFaulty() int { return max(p.Minority(), p.Liars) }
 
 // planner makes the steps of a plan.
 type planner struct {
 	Plan
-	dice    *rand.Rand
+	rng     *rand.Rand
 	pace    pace
 	at      time.Duration
 	due     time.Duration // when the next fault would begin if others left room for it
 	events  []event
-	going   []going
+	ongoing []plannedFault
 	victims int
 	nodes   int           // that there will be
 	longCut time.Duration // from when on the next one-way cut may be a long one
@@ -197,44 +197,44 @@ type event struct {
 }
 
 // going is a fault whose end lies ahead.
-type going struct {
-	ends  time.Duration
-	out   int
-	alone bool
-	lies  bool
+type plannedFault struct {
+	ends      time.Duration
+	out       int
+	exclusive bool
+	lies      bool
 }
 
 // Steps makes the script (DRILL1). Its last step is a heal at the plan's length.
 func (p Plan) Steps() ([]Step, error) {
-	rows, err := p.rows()
+	rows, err := p.specs()
 	if err != nil {
 		return nil, err
 	}
-	g := &planner{Plan: p, nodes: p.Nodes, pace: p.pace(rows), dice: rand.New(rand.NewPCG(p.Seed, 0x6472696c6c))}
+	g := &planner{Plan: p, nodes: p.Nodes, pace: p.pace(rows), rng: rand.New(rand.NewPCG(p.Seed, 0x6472696c6c))}
 	g.at = g.between(200*time.Millisecond, min(time.Second, p.Length/4+200*time.Millisecond))
 	g.due = g.at
-	for again := (*kindRow)(nil); ; {
-		hold := g.between(shortest, longest)
-		if g.dice.IntN(4) == 0 {
-			hold = g.between(shortest, 2*shortest)
+	for again := (*kindSpec)(nil); ; {
+		hold := g.between(minHold, maxHold)
+		if g.rng.IntN(4) == 0 {
+			hold = g.between(minHold, 2*minHold)
 		}
-		hold = min(g.pace.scaled(hold), (p.Length - g.at - 2*g.pace.spare).Truncate(time.Millisecond))
-		if hold < g.pace.scaled(shortest) {
+		hold = min(g.pace.scaleHold(hold), (p.Length - g.at - 2*g.pace.margin).Truncate(time.Millisecond))
+		if hold < g.pace.scaleHold(minHold) {
 			break
 		}
-		row := rows[g.dice.IntN(len(rows))]
+		row := rows[g.rng.IntN(len(rows))]
 		if again != nil {
 			row = *again
-		} else if row.kind == Power && (g.Minority() == 0 || g.dice.IntN(blackoutOneIn) == 0) {
-			row = blackoutRow()
+		} else if row.kind == Power && (g.Minority() == 0 || g.rng.IntN(blackoutOneIn) == 0) {
+			row = blackoutSpec()
 		}
-		if row = g.instead(row); !g.possible(row) {
-			g.at += g.pace.pause(g.between(10*time.Millisecond, 200*time.Millisecond))
+		if row = g.substitute(row); !g.possible(row) {
+			g.at += g.pace.scaleGap(g.between(10*time.Millisecond, 200*time.Millisecond))
 			again = nil
 			continue
 		}
 		if when, fits := g.fits(row); !fits {
-			g.at = max(when, g.at) + g.pace.pause(g.between(10*time.Millisecond, 200*time.Millisecond))
+			g.at = max(when, g.at) + g.pace.scaleGap(g.between(10*time.Millisecond, 200*time.Millisecond))
 			if p.Pace > 0 {
 				again = &row // its turn, or those that are always possible would come more often than their weight
 			}
@@ -242,8 +242,8 @@ func (p Plan) Steps() ([]Step, error) {
 		}
 		again = nil
 		row.plan(g, hold)
-		if row.back {
-			g.going[len(g.going)-1].ends += g.pace.back
+		if row.revives {
+			g.ongoing[len(g.ongoing)-1].ends += g.pace.revive
 		}
 		g.next()
 	}
@@ -259,19 +259,19 @@ func (p Plan) Steps() ([]Step, error) {
 }
 
 // rows are the kinds that the plan allows, or why one of them cannot be had.
-func (p Plan) rows() ([]kindRow, error) {
+func (p Plan) specs() ([]kindSpec, error) {
 	switch {
 	case p.Nodes < 1 || p.Nodes > message.MaxNodes:
 		return nil, message.Errorf(message.InvalidArgument, "invalid number of nodes %d for a drill: expected 1 to %d", p.Nodes, message.MaxNodes)
 	case p.Length < time.Second:
 		return nil, message.Errorf(message.InvalidArgument, "a drill of %v is too short; the minimum is 1s", p.Length)
-	case p.Pace != 0 && (p.Pace < fastest || p.Pace > slowest):
-		return nil, message.Errorf(message.InvalidArgument, "invalid pace %v: expected %v to %v", p.Pace, fastest, slowest)
+	case p.Pace != 0 && (p.Pace < minPace || p.Pace > maxPace):
+		return nil, message.Errorf(message.InvalidArgument, "invalid pace %v: expected %v to %v", p.Pace, minPace, maxPace)
 	case len(p.Kinds) == 0:
 		return nil, message.Errorf(message.InvalidArgument, "no fault kinds specified; choose from %s", kindList(Kinds()))
 	}
-	var rows []kindRow
-	for _, r := range kindRows() {
+	var rows []kindSpec
+	for _, r := range kindSpecs() {
 		n := weight(p.Kinds, r.kind)
 		if n == 0 {
 			continue
@@ -283,10 +283,10 @@ func (p Plan) rows() ([]kindRow, error) {
 			return nil, message.Errorf(message.InvalidArgument, "%s would break a majority: the cluster cannot tolerate the loss of a node (nodes: %d, replicas: %d); use more replicas, or the fault kind majority to test this deliberately",
 				r.kind, p.Nodes, p.Replicas)
 		}
-		if err := p.mayMove(r.kind); err != nil {
+		if err := p.checkMembershipKind(r.kind); err != nil {
 			return nil, err
 		}
-		rows = append(rows, slices.Repeat([]kindRow{r}, n)...)
+		rows = append(rows, slices.Repeat([]kindSpec{r}, n)...)
 	}
 	if len(rows) != len(p.Kinds) {
 		return nil, message.Errorf(message.InvalidArgument, "%s contains an unknown fault kind; choose from %s", message.Quote(kindList(p.Kinds)), kindList(Kinds()))
@@ -295,26 +295,26 @@ func (p Plan) rows() ([]kindRow, error) {
 }
 
 // fits says whether the fault may begin now, or when to look again.
-func (g *planner) fits(row kindRow) (when time.Duration, fits bool) {
-	g.going = slices.DeleteFunc(g.going, func(f going) bool { return f.ends+g.pace.spare <= g.at })
+func (g *planner) fits(row kindSpec) (when time.Duration, fits bool) {
+	g.ongoing = slices.DeleteFunc(g.ongoing, func(f plannedFault) bool { return f.ends+g.pace.margin <= g.at })
 	out, lying, slow, next := 0, 0, 0, time.Duration(0)
-	for _, f := range g.going {
+	for _, f := range g.ongoing {
 		if out += f.out; f.lies {
 			lying++
 		}
 		if f.out == 0 {
 			slow++
 		}
-		if next == 0 || f.ends+g.pace.spare < next {
-			next = f.ends + g.pace.spare
+		if next == 0 || f.ends+g.pace.margin < next {
+			next = f.ends + g.pace.margin
 		}
-		if f.alone && (row.out > 0 || row.alone) {
-			return f.ends + g.pace.spare, false
+		if f.exclusive && (row.out > 0 || row.exclusive) {
+			return f.ends + g.pace.margin, false
 		}
 	}
 	switch {
-	case row.alone && len(g.going) > slow, row.out > 0 && out+row.out > g.broken(), row.out > 0 && row.kind != Lie && out-lying+row.out > g.Minority(),
-		row.out == 0 && !row.alone && slow >= mostLinks:
+	case row.exclusive && len(g.ongoing) > slow, row.out > 0 && out+row.out > g.maxFaulty(), row.out > 0 && row.kind != Lie && out-lying+row.out > g.Minority(),
+		row.out == 0 && !row.exclusive && slow >= maxMildFaults:
 		return next, false
 	}
 	return 0, true
@@ -322,7 +322,7 @@ func (g *planner) fits(row kindRow) (when time.Duration, fits bool) {
 
 // gap is irregular: often a second or two, at times hardly anything.
 func (g *planner) gap() time.Duration {
-	if g.dice.IntN(4) == 0 {
+	if g.rng.IntN(4) == 0 {
 		return g.between(20*time.Millisecond, 200*time.Millisecond)
 	}
 	return g.between(200*time.Millisecond, 2*time.Second)
@@ -330,14 +330,14 @@ func (g *planner) gap() time.Duration {
 
 // between is a time in whole milliseconds.
 func (g *planner) between(low, high time.Duration) time.Duration {
-	return low.Truncate(time.Millisecond) + time.Duration(g.dice.Int64N(int64(high-low)/1e6+1))*time.Millisecond
+	return low.Truncate(time.Millisecond) + time.Duration(g.rng.Int64N(int64(high-low)/1e6+1))*time.Millisecond
 }
 
 func (g *planner) event(at time.Duration, c Command) { g.events = append(g.events, event{at, c}) }
 
 // begins notes a fault that takes out some nodes until hold is over.
-func (g *planner) begins(hold time.Duration, out int, alone bool) {
-	g.going = append(g.going, going{ends: g.at + hold, out: out, alone: alone})
+func (g *planner) markOngoing(hold time.Duration, out int, alone bool) {
+	g.ongoing = append(g.ongoing, plannedFault{ends: g.at + hold, out: out, exclusive: alone})
 }
 
 // victim is a node that will be chosen when the fault comes: leaders are preferred.
@@ -345,8 +345,8 @@ func (g *planner) victim() Who {
 	g.victims++
 	w := Who{Victim: g.victims, Role: Any}
 	if g.Companies > 0 {
-		w.Company = message.CompanyID(1 + g.dice.IntN(g.Companies))
-		switch d := g.dice.IntN(20); {
+		w.Company = message.CompanyID(1 + g.rng.IntN(g.Companies))
+		switch d := g.rng.IntN(20); {
 		case d < 11:
 			w.Role = Leader
 		case d < 17:
@@ -371,4 +371,4 @@ func (g *planner) link() []Who {
 }
 
 // again is a victim in a later command.
-func again(w Who) Who { return Who{Victim: w.Victim} }
+func sameVictim(w Who) Who { return Who{Victim: w.Victim} }

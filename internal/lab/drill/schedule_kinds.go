@@ -11,87 +11,87 @@ import (
 func (g *planner) kill(hold time.Duration) {
 	v := g.victim()
 	g.event(g.at, Command{Verb: "kill", Who: []Who{v}})
-	g.event(g.at+hold, Command{Verb: "revive", Who: []Who{again(v)}})
-	g.begins(hold, 1, false)
+	g.event(g.at+hold, Command{Verb: "revive", Who: []Who{sameVictim(v)}})
+	g.markOngoing(hold, 1, false)
 }
 
 func (g *planner) wipe(hold time.Duration) {
 	v := g.victim()
 	g.event(g.at, Command{Verb: "kill", Who: []Who{v}})
-	g.event(g.at+hold, Command{Verb: "revive", Who: []Who{again(v)}, Wipe: true})
-	g.begins(hold, 1, true)
+	g.event(g.at+hold, Command{Verb: "revive", Who: []Who{sameVictim(v)}, Wipe: true})
+	g.markOngoing(hold, 1, true)
 }
 
 func (g *planner) corrupt(hold time.Duration) {
 	v := g.victim()
 	g.event(g.at, Command{Verb: "kill", Who: []Who{v}})
-	g.event(g.at+(hold/2).Truncate(time.Millisecond), Command{Verb: "corrupt", Who: []Who{again(v)}})
-	g.event(g.at+hold, Command{Verb: "revive", Who: []Who{again(v)}})
-	g.begins(hold, 1, true)
+	g.event(g.at+(hold/2).Truncate(time.Millisecond), Command{Verb: "corrupt", Who: []Who{sameVictim(v)}})
+	g.event(g.at+hold, Command{Verb: "revive", Who: []Who{sameVictim(v)}})
+	g.markOngoing(hold, 1, true)
 }
 
 func (g *planner) pause(hold time.Duration) {
 	v := g.victim()
 	g.event(g.at, Command{Verb: "pause", Who: []Who{v}})
-	g.event(g.at+hold, Command{Verb: "resume", Who: []Who{again(v)}})
-	g.begins(hold, 1, false)
+	g.event(g.at+hold, Command{Verb: "resume", Who: []Who{sameVictim(v)}})
+	g.markOngoing(hold, 1, false)
 }
 
 func (g *planner) partition(hold time.Duration) {
 	g.event(g.at, Command{Verb: "partition", Groups: [][]Who{{g.victim()}}, Rest: true, For: hold})
-	g.begins(hold, 1, false)
+	g.markOngoing(hold, 1, false)
 }
 
 func (g *planner) oneWay(hold time.Duration) {
 	l := g.link()
 	c := Command{Verb: "partition", Groups: [][]Who{{l[0]}, {l[1]}}, OneWay: true, For: hold}
-	if g.dice.IntN(2) == 0 {
+	if g.rng.IntN(2) == 0 {
 		c.Groups, c.Rest = c.Groups[:1], true
 	}
 	g.event(g.at, c)
-	g.begins(hold, 1, false)
+	g.markOngoing(hold, 1, false)
 }
 
 func (g *planner) slow(hold time.Duration) {
 	late := g.between(5*time.Millisecond, 200*time.Millisecond)
 	g.event(g.at, Command{Verb: "slow", Who: g.link(), Amount: late, For: hold})
-	g.begins(hold, 0, false)
+	g.markOngoing(hold, 0, false)
 }
 
 func (g *planner) drop(hold time.Duration) {
-	g.event(g.at, Command{Verb: "drop", Who: g.link(), Lose: 5 + g.dice.IntN(46), For: hold})
-	g.begins(hold, 0, false)
+	g.event(g.at, Command{Verb: "drop", Who: g.link(), Lose: 5 + g.rng.IntN(46), For: hold})
+	g.markOngoing(hold, 0, false)
 }
 
 // diskFull ends with a revive: a node may stop when its disk is full.
 func (g *planner) diskFull(hold time.Duration) {
 	v := g.victim()
-	spare := g.pace.spare
-	full := max(hold-spare, g.pace.scaled(shortest)/2).Truncate(time.Millisecond)
+	spare := g.pace.margin
+	full := max(hold-spare, g.pace.scaleHold(minHold)/2).Truncate(time.Millisecond)
 	g.event(g.at, Command{Verb: "disk full", Who: []Who{v}, For: full})
-	g.event(g.at+full+spare, Command{Verb: "revive", Who: []Who{again(v)}})
-	g.begins(full+spare, 1, false)
+	g.event(g.at+full+spare, Command{Verb: "revive", Who: []Who{sameVictim(v)}})
+	g.markOngoing(full+spare, 1, false)
 }
 
 func (g *planner) diskSlow(hold time.Duration) {
 	late := g.between(20*time.Millisecond, 300*time.Millisecond)
 	g.event(g.at, Command{Verb: "disk slow", Who: []Who{g.victim()}, Amount: late, For: hold})
-	g.begins(hold, 0, false)
+	g.markOngoing(hold, 0, false)
 }
 
 func (g *planner) clock(hold time.Duration) {
 	shift := g.between(500*time.Millisecond, 5*time.Second)
-	if g.dice.IntN(2) == 0 {
+	if g.rng.IntN(2) == 0 {
 		shift = -shift
 	}
 	g.event(g.at, Command{Verb: "clock", Who: []Who{g.victim()}, Amount: shift, For: hold})
-	g.begins(hold, 0, false)
+	g.markOngoing(hold, 0, false)
 }
 
 func (g *planner) lie(hold time.Duration) {
 	all := fault.Lies()
-	g.event(g.at, Command{Verb: "lie", Who: []Who{g.victim()}, Lie: all[g.dice.IntN(len(all))], For: hold})
-	g.going = append(g.going, going{ends: g.at + hold, out: 1, lies: true})
+	g.event(g.at, Command{Verb: "lie", Who: []Who{g.victim()}, Lie: all[g.rng.IntN(len(all))], For: hold})
+	g.ongoing = append(g.ongoing, plannedFault{ends: g.at + hold, out: 1, lies: true})
 }
 
 // majority kills just one node more than a minority, so that the first revive has somebody to catch up with.
@@ -103,16 +103,16 @@ func (g *planner) majority(hold time.Duration) {
 		g.event(g.at, Command{Verb: "kill", Who: []Who{v}})
 	}
 	for i := range all {
-		g.event(g.at+hold, Command{Verb: "revive", Who: []Who{again(all[i])}})
+		g.event(g.at+hold, Command{Verb: "revive", Who: []Who{sameVictim(all[i])}})
 	}
-	g.begins(hold, len(all), true)
+	g.markOngoing(hold, len(all), true)
 }
 
 func (g *planner) power(hold time.Duration) {
 	v := g.victim()
 	g.event(g.at, Command{Verb: "kill", Who: []Who{v}, Power: true})
-	g.event(g.at+hold, Command{Verb: "revive", Who: []Who{again(v)}})
-	g.begins(hold, 1, false)
+	g.event(g.at+hold, Command{Verb: "revive", Who: []Who{sameVictim(v)}})
+	g.markOngoing(hold, 1, false)
 }
 
 // blackoutOneIn is how many power failures there are for each one of all nodes. Only those show a missing sync: after any
@@ -120,33 +120,33 @@ func (g *planner) power(hold time.Duration) {
 const blackoutOneIn = 4
 
 // blackoutRow is the variant of Power that takes all nodes.
-func blackoutRow() kindRow {
-	return kindRow{kind: Power, alone: true, back: true, plan: (*planner).blackout}
+func blackoutSpec() kindSpec {
+	return kindSpec{kind: Power, exclusive: true, revives: true, plan: (*planner).blackout}
 }
 
 // blackout leaves most of its time for the restart: nothing happens while all nodes are off.
 func (g *planner) blackout(hold time.Duration) {
-	g.event(g.at, Command{Verb: "kill all", Power: true, For: stretched(hold, 0.25)})
-	g.begins(hold, g.nodes, true)
+	g.event(g.at, Command{Verb: "kill all", Power: true, For: scaleDuration(hold, 0.25)})
+	g.markOngoing(hold, g.nodes, true)
 }
 
 // dropReplies leaves some replies, so that a client that repeats its request gets one in the end.
 func (g *planner) dropReplies(hold time.Duration) {
-	g.event(g.at, Command{Verb: "drop replies", Who: []Who{g.victim()}, Lose: 10 + g.dice.IntN(61), For: hold})
-	g.begins(hold, 0, false)
+	g.event(g.at, Command{Verb: "drop replies", Who: []Who{g.victim()}, Lose: 10 + g.rng.IntN(61), For: hold})
+	g.markOngoing(hold, 0, false)
 }
 
 const (
-	longestCut   = 20 * time.Second // longer than a connected majority may go without progress
+	maxLongCut   = 20 * time.Second // longer than a connected majority may go without progress
 	longCutShare = 6                // long cuts take at most one part in so many of a plan
 )
 
 // oneWayLong mostly cuts what a node receives. That node goes on sending, so it looks alive to all others.
 func (g *planner) oneWayLong(hold time.Duration) {
 	if g.at >= g.longCut {
-		long := min(longestCut, g.Length/longCutShare, g.Length-g.at-2*g.pace.spare).Truncate(time.Millisecond)
-		hold, g.longCut = max(hold, long), g.at+longCutShare*longestCut
+		long := min(maxLongCut, g.Length/longCutShare, g.Length-g.at-2*g.pace.margin).Truncate(time.Millisecond)
+		hold, g.longCut = max(hold, long), g.at+longCutShare*maxLongCut
 	}
-	g.event(g.at, Command{Verb: "partition", Groups: [][]Who{{g.victim()}}, Rest: true, Inward: g.dice.IntN(4) > 0, OneWay: true, For: hold})
-	g.begins(hold, 1, false)
+	g.event(g.at, Command{Verb: "partition", Groups: [][]Who{{g.victim()}}, Rest: true, Inward: g.rng.IntN(4) > 0, OneWay: true, For: hold})
+	g.markOngoing(hold, 1, false)
 }

@@ -45,7 +45,7 @@ func TestDefaultPlanHasPowerFailuresLostRepliesAndLongCuts(t *testing.T) {
 		switch c := s.Command; {
 		case c.Power, c.Verb == "drop replies":
 			seen[c.Verb]++
-		case c.OneWay && c.For == longestCut:
+		case c.OneWay && c.For == maxLongCut:
 			seen[fmt.Sprint("long cut, inward ", c.Inward)]++
 		}
 	}
@@ -54,7 +54,7 @@ func TestDefaultPlanHasPowerFailuresLostRepliesAndLongCuts(t *testing.T) {
 			t.Errorf("the plan has no %s: %v", what, seen)
 		}
 	}
-	if n := seen["long cut, inward true"] + seen["long cut, inward false"]; time.Duration(n)*longestCut > p.Length/longCutShare {
+	if n := seen["long cut, inward true"] + seen["long cut, inward false"]; time.Duration(n)*maxLongCut > p.Length/longCutShare {
 		t.Errorf("%d long cuts leave too little time for other faults", n)
 	}
 }
@@ -92,7 +92,7 @@ func TestRefusedFilesAfterAPowerFailureFailTheDrill(t *testing.T) {
 			t.Fatal(err)
 		}
 		disk := &damagedDisk{}
-		p := &player{cluster: Cluster{Faults: disk}, now: func() time.Duration { return 0 }, say: func(string) {}, state: wholeCluster(3), failed: map[message.NodeID]bool{}}
+		p := &player{cluster: Cluster{Faults: disk}, now: func() time.Duration { return 0 }, say: func(string) {}, state: healthyState(3), failed: map[message.NodeID]bool{}}
 		p.play(t.Context(), steps, 0)
 		found := slices.ContainsFunc(p.findings(), func(f history.Finding) bool { return f.Check == Unrecovered })
 		if out := p.state.Out(0); found != want || !disk.wiped || len(out) > 0 {

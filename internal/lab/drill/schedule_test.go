@@ -38,13 +38,13 @@ func drawPlan(t *rapid.T) Plan {
 }
 
 // view shows leaders as the test moves them.
-type view struct {
+type randomLeaderView struct {
 	t         *rapid.T
 	nodes     int
 	companies int
 }
 
-func (v view) Companies(context.Context) ([]client.Company, error) {
+func (v randomLeaderView) Companies(context.Context) ([]client.Company, error) {
 	all := []client.Company{{ID: 0}}
 	for id := range v.companies {
 		c := client.Company{ID: message.CompanyID(id + 1), Owners: []message.NodeID{0, 1, message.NodeID(v.nodes - 1)}}
@@ -57,15 +57,15 @@ func (v view) Companies(context.Context) ([]client.Company, error) {
 }
 
 // concrete plays a plan without doing anything and without time, and returns the commands with their nodes.
-func concrete(t *rapid.T, p Plan, steps []Step) []Step {
-	state := wholeCluster(p.Nodes)
+func resolvePlan(t *rapid.T, p Plan, steps []Step) []Step {
+	state := healthyState(p.Nodes)
 	at := time.Duration(0)
-	pl := &player{cluster: Cluster{View: view{t, p.Nodes, p.Companies}}, now: func() time.Duration { return at },
+	pl := &player{cluster: Cluster{View: randomLeaderView{t, p.Nodes, p.Companies}}, now: func() time.Duration { return at },
 		state: state, victims: map[int]message.NodeID{}, failed: map[message.NodeID]bool{}}
 	out := slices.Clone(steps)
 	for i, s := range steps {
 		at += s.After
-		out[i].Command = pl.concrete(t.Context(), s.Command)
+		out[i].Command = pl.resolve(t.Context(), s.Command)
 		state.Do(at, out[i].Command)
 	}
 	return out
@@ -80,18 +80,18 @@ func TestSameSeedSameScript(t *testing.T) {
 	}
 	b, _ := p.Steps()
 	if Script(a) != Script(b) {
-		t.Error("two scripts of one seed")
+		t.Error("one seed generated two different scripts")
 	}
 	p.Seed++
 	if c, _ := p.Steps(); Script(a) == Script(c) {
-		t.Error("one script of two seeds")
+		t.Error("two seeds generated the same script")
 	}
 	if len(a) < 15 {
 		t.Errorf("few faults in 30 s:\n%s", Script(a))
 	}
 	back, err := ParseScript(Script(a))
 	if err != nil || Script(back) != Script(a) {
-		t.Errorf("the plan is not read back: %v", err)
+		t.Errorf("the script does not round-trip: %v", err)
 	}
 }
 
@@ -103,8 +103,8 @@ func TestPlanKeepsItsBounds(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		played := concrete(t, p, steps)
-		state, at := wholeCluster(p.Nodes), time.Duration(0)
+		played := resolvePlan(t, p, steps)
+		state, at := healthyState(p.Nodes), time.Duration(0)
 		damaged := map[message.NodeID]bool{}
 		for _, s := range played {
 			if s.After < 0 || s.After%time.Millisecond != 0 {
@@ -192,7 +192,7 @@ func TestParseKinds(t *testing.T) {
 
 // Closing ends what lasts, in an order in which each can work.
 func TestClosing(t *testing.T) {
-	s := wholeCluster(5)
+	s := healthyState(5)
 	for _, line := range []string{"kill 3", "pause 1", "slow 0 1 5ms", "kill 0 --for 1s", "disk full 4 --for 1s", "pause 2 --for 1s"} {
 		c, err := ParseCommand(line)
 		if err != nil {
@@ -211,4 +211,4 @@ func TestClosing(t *testing.T) {
 }
 
 // wholeCluster is the state of a cluster of nodes from 0 on.
-func wholeCluster(nodes int) *State { return stateOf(firstNodes(nodes), message.NodeID(nodes)) }
+func healthyState(nodes int) *State { return newState(firstNodes(nodes), message.NodeID(nodes)) }

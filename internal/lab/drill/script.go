@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	maxSteps     = 100_000   // of a script that is read; more is refused
-	longestSleep = time.Hour // of one sleep, in the shell too; longer pauses are several
+	maxSteps = 100_000   // of a script that is read; more is refused
+	maxSleep = time.Hour // of one sleep, in the shell too; longer pauses are several
 )
 
 // Step is a command and the pause before it. A step without a verb only waits.
@@ -27,8 +27,8 @@ func Script(steps []Step, heading ...string) string {
 		b.WriteString("# " + strings.ReplaceAll(h, "\n", " ") + "\n")
 	}
 	for _, s := range steps {
-		for pause := s.After; pause > 0; pause -= longestSleep {
-			b.WriteString("sleep " + strconv.FormatFloat(float64(min(pause, longestSleep).Round(time.Millisecond).Milliseconds())/1000, 'f', -1, 64) + "\n")
+		for pause := s.After; pause > 0; pause -= maxSleep {
+			b.WriteString("sleep " + strconv.FormatFloat(float64(min(pause, maxSleep).Round(time.Millisecond).Milliseconds())/1000, 'f', -1, 64) + "\n")
 		}
 		if s.Command.Verb != "" {
 			b.WriteString(s.Command.String() + "\n")
@@ -80,15 +80,15 @@ func parseSleep(line string) (d time.Duration, is bool, err error) {
 	}
 	if len(words) == 2 {
 		s, err := strconv.ParseFloat(words[1], 64)
-		if err == nil && s >= 0 && s <= longestSleep.Seconds() {
+		if err == nil && s >= 0 && s <= maxSleep.Seconds() {
 			return time.Duration(math.Round(s*1000)) * time.Millisecond, true, nil
 		}
 	}
-	return 0, true, message.Errorf(message.InvalidArgument, "invalid command %s: expected sleep and a number of seconds from 0 to %.0f", message.Quote(line), longestSleep.Seconds())
+	return 0, true, message.Errorf(message.InvalidArgument, "invalid command %s: expected sleep and a number of seconds from 0 to %.0f", message.Quote(line), maxSleep.Seconds())
 }
 
 // lasts is how long a script takes if its commands take no time.
-func lasts(steps []Step) (d time.Duration) {
+func scriptDuration(steps []Step) (d time.Duration) {
 	for _, s := range steps {
 		d += s.After
 	}

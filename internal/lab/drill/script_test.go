@@ -72,7 +72,7 @@ func drawWho(t *rapid.T, used map[Who]bool) Who {
 }
 
 func drawCommand(t *rapid.T) Command {
-	f := rapid.SampledFrom(forms()).Draw(t, "form")
+	f := rapid.SampledFrom(syntaxes()).Draw(t, "form")
 	c := Command{Verb: f.verb}
 	used := map[Who]bool{}
 	span := func() time.Duration {
@@ -80,19 +80,19 @@ func drawCommand(t *rapid.T) Command {
 	}
 	for _, o := range f.operands {
 		switch o {
-		case aNode:
+		case nodeOperand:
 			c.Who = append(c.Who, drawWho(t, used))
-		case aTime:
+		case durationOperand:
 			c.Amount = span()
-		case aShift:
+		case offsetOperand:
 			c.Amount = span() * time.Duration(rapid.SampledFrom([]int{-1, 1}).Draw(t, "sign"))
-		case aLie:
+		case lieOperand:
 			c.Lie = rapid.SampledFrom(fault.Lies()).Draw(t, "lie")
-		case aPercent:
+		case percentOperand:
 			c.Lose = rapid.IntRange(1, 100).Draw(t, "lose")
-		case theNodes:
+		case nodeListOperand:
 			c.Groups = [][]Who{{drawWho(t, used), drawWho(t, used)}}
-		case theGroups:
+		case groupsOperand:
 			c.OneWay = rapid.Bool().Draw(t, "one way")
 			c.Rest = rapid.Bool().Draw(t, "rest")
 			c.Inward = c.OneWay && c.Rest && rapid.Bool().Draw(t, "inward")

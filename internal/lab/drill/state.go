@@ -11,18 +11,18 @@ import (
 type State struct {
 	nodes  []message.NodeID // that are there, by number
 	next   message.NodeID   // the number of the next that joins
-	active []active
+	active []activeFault
 }
 
 // active is a fault that has not ended.
-type active struct {
+type activeFault struct {
 	command Command
 	out     []message.NodeID // who can do nothing, or may not be able to
 	ends    time.Duration    // by itself; 0 means not
 }
 
 // stateOf is a whole cluster, where the next node gets a number.
-func stateOf(nodes []message.NodeID, next message.NodeID) *State {
+func newState(nodes []message.NodeID, next message.NodeID) *State {
 	return &State{nodes: slices.Clone(nodes), next: next}
 }
 
@@ -48,15 +48,15 @@ func (s *State) Do(at time.Duration, c Command) {
 	case "node remove":
 		n := c.Who[0].Node
 		s.nodes = slices.DeleteFunc(s.nodes, func(x message.NodeID) bool { return x == n })
-		s.active = slices.DeleteFunc(s.active, func(a active) bool { return len(a.command.Who) == 1 && a.command.Who[0].Node == n })
+		s.active = slices.DeleteFunc(s.active, func(a activeFault) bool { return len(a.command.Who) == 1 && a.command.Who[0].Node == n })
 	case "revive":
 		s.end(c.Who[0].Node, "kill", "disk full", "corrupt", "pause")
 	case "resume":
 		s.end(c.Who[0].Node, "pause")
 	case "heal":
-		s.active = slices.DeleteFunc(s.active, func(a active) bool { return !lastsBeyondHeal(a.command.Verb) })
+		s.active = slices.DeleteFunc(s.active, func(a activeFault) bool { return !needsRevive(a.command.Verb) })
 	default:
-		a := active{command: c, out: s.outOf(c)}
+		a := activeFault{command: c, out: s.outOf(c)}
 		if c.For > 0 {
 			a.ends = at + c.For
 		} else if c.Verb == "kill all" {
@@ -67,19 +67,19 @@ func (s *State) Do(at time.Duration, c Command) {
 }
 
 // lastsBeyondHeal is what only revive ends; a full disk may have killed the node.
-func lastsBeyondHeal(verb string) bool {
+func needsRevive(verb string) bool {
 	return verb == "kill" || verb == "corrupt" || verb == "disk full"
 }
 
 // expire ends what ends by itself. What a full disk killed does not come back by itself.
 func (s *State) expire(at time.Duration) {
-	s.active = slices.DeleteFunc(s.active, func(a active) bool {
+	s.active = slices.DeleteFunc(s.active, func(a activeFault) bool {
 		return a.ends > 0 && a.ends <= at && a.command.Verb != "disk full"
 	})
 }
 
 func (s *State) end(n message.NodeID, verbs ...string) {
-	s.active = slices.DeleteFunc(s.active, func(a active) bool {
+	s.active = slices.DeleteFunc(s.active, func(a activeFault) bool {
 		return slices.Contains(verbs, a.command.Verb) && a.command.Who[0].Node == n
 	})
 }
@@ -117,7 +117,7 @@ func (s *State) outOf(c Command) []message.NodeID {
 // onlyLostPower reports whether a node is down by a power failure, and nothing else has harmed its files.
 func (s *State) onlyLostPower(n message.NodeID) (only bool) {
 	for _, a := range s.active {
-		if c := a.command; c.of(nodeWho(n)) {
+		if c := a.command; c.targets(nodeWho(n)) {
 			if c.Verb == "corrupt" {
 				return false
 			}
@@ -149,7 +149,7 @@ func (s *State) Closing() []Command {
 			if a.command.Verb == "pause" {
 				first = append(first, Command{Verb: "resume", Who: []Who{nodeWho(n)}})
 			}
-			if lastsBeyondHeal(a.command.Verb) {
+			if needsRevive(a.command.Verb) {
 				last = append(last, Command{Verb: "revive", Who: []Who{nodeWho(n)}})
 				break
 			}

@@ -26,9 +26,9 @@ const (
 const (
 	spanSize = 64
 	// A register's value is padded to this size now and then: beyond 16 KiB it travels in another way.
-	largeValue = 20 << 10
-	mostOpen   = 3   // writes that are under way or of unknown outcome, at once on a key: the search doubles with each
-	mostOps    = 800 // calls to a key until another takes its place
+	largeValue    = 20 << 10
+	maxOpenWrites = 3   // writes that are under way or of unknown outcome, at once on a key: the search doubles with each
+	maxKeyCalls   = 800 // calls to a key until another takes its place
 )
 
 // target is a key that clients work on for a while.
@@ -65,7 +65,7 @@ func newCell(s shape, number uint64, a message.Allocation) *target {
 }
 
 // cellBytes is the least size of an allocation that newCell can place a cell in.
-const cellBytes = message.PageSize + 2*spanSize
+const minCellBlock = message.PageSize + 2*spanSize
 
 // fill writes a value all over a cell's bytes.
 func fill(p []byte, v uint64) {
@@ -111,7 +111,7 @@ func decodeRegister(p []byte) (v uint64, torn string) {
 }
 
 // keyring holds the few targets that are hot, and all that were.
-type keyring struct {
+type keyPool struct {
 	mu      sync.Mutex
 	slots   []slot
 	retired []*target
@@ -124,8 +124,8 @@ type slot struct {
 	making bool
 }
 
-func newKeyring() *keyring {
-	r := &keyring{}
+func newKeyPool() *keyPool {
+	r := &keyPool{}
 	for _, s := range []shape{word, word, counter, span, span, register, register, register} {
 		r.slots = append(r.slots, slot{shape: s})
 	}
@@ -134,40 +134,40 @@ func newKeyring() *keyring {
 
 // pick is the target of a slot. Without one the caller shall make it and give it to put, unless another
 // already does: then it is nil and make is false. Calm says that only reads may be made now.
-func (r *keyring) pick(i int) (t *target, calm, make bool) {
+func (r *keyPool) pick(i int) (t *target, readOnly, create bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := &r.slots[i]
 	if s.t == nil {
-		make = !s.making
+		create = !s.making
 		s.making = true
-		return nil, false, make
+		return nil, false, create
 	}
 	s.t.ops++
-	if calm = s.t.open+s.t.unknown >= mostOpen; !calm {
+	if readOnly = s.t.open+s.t.unknown >= maxOpenWrites; !readOnly {
 		s.t.open++
 	}
-	return s.t, calm, false
+	return s.t, readOnly, false
 }
 
 // put fills a slot, or leaves it for the next to try if t is nil.
-func (r *keyring) put(i int, t *target) {
+func (r *keyPool) put(i int, t *target) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.slots[i].t, r.slots[i].making = t, false
 }
 
 // done ends what pick began, and retires a target that has had its share.
-func (r *keyring) done(i int, t *target, calm, unknown bool) {
+func (r *keyPool) done(i int, t *target, readOnly, unknown bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !calm {
+	if !readOnly {
 		t.open--
 	}
 	if unknown {
 		t.unknown++
 	}
-	if r.slots[i].t == t && (t.ops >= mostOps || t.unknown >= mostOpen) {
+	if r.slots[i].t == t && (t.ops >= maxKeyCalls || t.unknown >= maxOpenWrites) {
 		r.slots[i].t = nil
 		r.retired = append(r.retired, t)
 	}
@@ -175,10 +175,10 @@ func (r *keyring) done(i int, t *target, calm, unknown bool) {
 
 // oldest takes out a target that retired long ago, if there are more than enough to read at the end. Nobody
 // works on it any more.
-func (r *keyring) oldest() *target {
+func (r *keyPool) oldest() *target {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.retired) <= mostRetired {
+	if len(r.retired) <= maxRetired {
 		return nil
 	}
 	t := r.retired[0]
@@ -190,10 +190,10 @@ func (r *keyring) oldest() *target {
 }
 
 // mostRetired is how many targets, besides the hot ones, are kept for the final reads.
-const mostRetired = 256
+const maxRetired = 256
 
 // all lists every target that is still there. No client works any more.
-func (r *keyring) all() []*target {
+func (r *keyPool) all() []*target {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	out := append([]*target(nil), r.retired...)

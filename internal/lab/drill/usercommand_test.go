@@ -43,7 +43,7 @@ func (p *fakeProgram) Kill() (syscall.WaitStatus, error) {
 }
 
 // drillWithProgram runs a drill whose program leaves one allocation behind, and exits with a status after some time.
-func drillWithProgram(t *testing.T, w *world, cfg Config, after time.Duration, status int, onTerm *syscall.WaitStatus) (res *Result, left message.Addr) {
+func drillWithProgram(t *testing.T, w *fakeCluster, cfg Config, after time.Duration, status int, onTerm *syscall.WaitStatus) (res *Result, left message.Addr) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		cluster := w.cluster()
@@ -84,7 +84,7 @@ func TestCommandIsPartOfTheVerdict(t *testing.T) {
 		"ignores SIGTERM":    {time.Hour, 0, nil, CommandResult{Status: 137, Signal: "SIGKILL", Terminated: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(5, correct)
+			w := newFakeCluster(5, correct)
 			cfg := testConfig()
 			cfg.Length, cfg.Rate = 5*time.Second, 40
 			res, left := drillWithProgram(t, w, cfg, c.after, c.status, c.onTerm)
@@ -107,7 +107,7 @@ func TestHeapIsStillCheckedBesideACommand(t *testing.T) {
 	cfg := testConfig()
 	cfg.Length = 20 * time.Second
 	for _, b := range []bug{losesWrite, losesBlock, overlapping, leaks} {
-		if res, _ := drillWithProgram(t, newWorld(5, b), cfg, cfg.Length-time.Second, 0, nil); res.OK() {
+		if res, _ := drillWithProgram(t, newFakeCluster(5, b), cfg, cfg.Length-time.Second, 0, nil); res.OK() {
 			t.Errorf("a heap that %s passed", b)
 		}
 	}
@@ -115,7 +115,7 @@ func TestHeapIsStillCheckedBesideACommand(t *testing.T) {
 
 func TestCommandThatCannotStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, failure := newWorld(5, correct), errors.New("exec format error")
+		w, failure := newFakeCluster(5, correct), errors.New("exec format error")
 		cluster := w.cluster()
 		cluster.Command = func(context.Context) (UserProcess, error) { return nil, failure }
 		if _, err := Run(t.Context(), cluster, testConfig(), nil); !errors.Is(err, failure) {

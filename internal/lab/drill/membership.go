@@ -11,45 +11,45 @@ import (
 )
 
 // calmLimit is how long what takes nodes out waits until the owners of companies are complete.
-const calmLimit = 30 * time.Second
+const ownerWaitTimeout = 30 * time.Second
 
 // moves says whether nodes come or go by the command, which takes as long as it takes.
-func (c Command) moves() bool { return c.Verb == "node add" || c.Verb == "node remove" }
+func (c Command) changesMembership() bool { return c.Verb == "node add" || c.Verb == "node remove" }
 
 // stretch has the plan stand still for a while: what nodes that come and go take does not count.
-func (p *player) stretch(most, by time.Duration) time.Duration {
+func (p *player) delayPlan(limit, by time.Duration) time.Duration {
 	if p.times != nil {
 		p.times.begin += by
 	}
-	if most > 0 {
-		most += by
+	if limit > 0 {
+		limit += by
 	}
-	return most
+	return limit
 }
 
 // calm waits, where owners change, until a fault takes out no more owners than it should (DRILL2, DRILL3): the place of a
 // dead owner is empty until another has caught up. A fault that throws files away must not come before.
-func (p *player) calm(ctx context.Context, c Command, later []Step) error {
-	if !p.moves || !c.takesOut() {
+func (p *player) awaitOwners(ctx context.Context, c Command, later []Step) error {
+	if !p.ownersChange || !c.takesOut() {
 		return nil
 	}
 	damages := c.damages(later)
-	ctx, cancel := context.WithTimeout(ctx, calmLimit)
+	ctx, cancel := context.WithTimeout(ctx, ownerWaitTimeout)
 	defer cancel()
 	for {
-		look, done := context.WithTimeout(ctx, lookLimit)
+		look, done := context.WithTimeout(ctx, viewTimeout)
 		companies, err := p.cluster.View.Companies(look)
 		done()
-		why := lacking(companies, len(p.state.Out(p.now())), damages)
+		why := underReplicated(companies, len(p.state.Out(p.now())), damages)
 		if err == nil && why == "" {
 			return nil
 		}
-		if !wait.Sleep(ctx, lookAgain) {
+		if !wait.Sleep(ctx, pollInterval) {
 			break
 		}
 	}
 	if damages {
-		return message.Errorf(message.Unavailable, "some companies still had too few owners after %v, so losing a disk could lose data", calmLimit)
+		return message.Errorf(message.Unavailable, "some companies still had too few owners after %v, so losing a disk could lose data", ownerWaitTimeout)
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func (c Command) damages(later []Step) bool {
 		return false
 	}
 	for _, s := range later {
-		if s.Command.ends() && s.Command.of(c.Who[0]) {
+		if s.Command.ends() && s.Command.targets(c.Who[0]) {
 			return s.Command.Wipe || s.Command.Verb == "corrupt"
 		}
 	}
@@ -73,13 +73,13 @@ func (c Command) damages(later []Step) bool {
 }
 
 // of says whether a command is about a node that was named before.
-func (c Command) of(w Who) bool {
+func (c Command) targets(w Who) bool {
 	return len(c.Who) > 0 && c.Who[0].Victim == w.Victim && (w.Victim != 0 || c.Who[0].Node == w.Node)
 }
 
 // lacking says which company has fewer owners than it should have but for those that are out. A strict look
 // forbids changes under way, too.
-func lacking(companies []client.Company, out int, strict bool) string {
+func underReplicated(companies []client.Company, out int, strict bool) string {
 	for _, c := range companies {
 		if c.Missing > out || strict && len(c.Moves) > 0 {
 			return "company " + c.ID.String() + " is missing an owner"
@@ -111,7 +111,7 @@ func deadFor(steps []Step) (d time.Duration) {
 	}
 	for _, s := range steps[1:] {
 		d += s.After
-		if s.Command.Verb == "revive" && s.Command.of(c.Who[0]) {
+		if s.Command.Verb == "revive" && s.Command.targets(c.Who[0]) {
 			return d
 		}
 	}
@@ -119,7 +119,7 @@ func deadFor(steps []Step) (d time.Duration) {
 }
 
 // known follows a script and refuses a node that is not there when it is named.
-func known(steps []Step, s *State) error {
+func checkNodesExist(steps []Step, s *State) error {
 	for _, step := range steps {
 		c := step.Command
 		for _, w := range c.nodes() {
@@ -127,7 +127,7 @@ func known(steps []Step, s *State) error {
 				return message.Errorf(message.NoSuchNode, "%s: node %s does not exist at that point in the script; the nodes are %s", c, w, nodeList(s.nodes))
 			}
 		}
-		if c.moves() && (len(c.Who) == 0 || c.Who[0].Victim == 0) {
+		if c.changesMembership() && (len(c.Who) == 0 || c.Who[0].Victim == 0) {
 			s.Do(0, c)
 		}
 		if len(s.nodes) == 0 {
@@ -153,13 +153,13 @@ func nodeList(nodes []message.NodeID) string {
 }
 
 // settle has a client go to a node that there is, when nodes have come or gone: its place among them is its number.
-func (w *worker) settle(ctx context.Context) {
+func (w *worker) followMembership(ctx context.Context) {
 	nodes := w.work.nodes.Load()
-	if nodes == nil || nodes == w.settled || time.Now().Before(w.retry) {
+	if nodes == nil || nodes == w.knownNodes || time.Now().Before(w.retry) {
 		return
 	}
 	w.retry = time.Now().Add(time.Second) // a cluster that is broken has other things to do
-	n := (*nodes)[w.place%len(*nodes)]
+	n := (*nodes)[w.index%len(*nodes)]
 	if n != w.home {
 		ctx, cancel := context.WithTimeout(ctx, w.timeout)
 		defer cancel()
@@ -168,7 +168,7 @@ func (w *worker) settle(ctx context.Context) {
 			return
 		}
 		w.close()
-		w.heap, w.close, w.home, w.held = heap, done, n, holding{}
+		w.heap, w.close, w.home, w.held = heap, done, n, heldLease{}
 	}
-	w.settled, w.retry = nodes, time.Time{}
+	w.knownNodes, w.retry = nodes, time.Time{}
 }

@@ -20,23 +20,23 @@ import (
 )
 
 // fakeAlbum has the snapshots of a world.
-type fakeAlbum struct {
-	w     *world
-	wrong string // what it does wrong
+type fakeSnapshots struct {
+	w     *fakeCluster
+	bug   string // what it does wrong
 	list  []message.Snapshot
-	kept  map[string]fakePast
+	kept  map[string]fakeSnapshotReader
 	tries int
 }
 
-type fakePast map[message.Addr][]byte
+type fakeSnapshotReader map[message.Addr][]byte
 
-func (p fakePast) ReadAt(b []byte, a message.Addr) error {
-	x, err := (&world{blocks: p}).find(a, len(b))
+func (p fakeSnapshotReader) ReadAt(b []byte, a message.Addr) error {
+	x, err := (&fakeCluster{blocks: p}).find(a, len(b))
 	copy(b, x)
 	return err
 }
 
-func (p fakePast) Table(from message.Addr) iter.Seq2[message.Allocation, error] {
+func (p fakeSnapshotReader) Table(from message.Addr) iter.Seq2[message.Allocation, error] {
 	return func(yield func(message.Allocation, error) bool) {
 		for _, a := range slices.Sorted(maps.Keys(p)) {
 			if a >= from && !yield(message.Allocation{Address: a, Size: uint64(len(p[a])), State: message.Allocated}, nil) {
@@ -47,9 +47,9 @@ func (p fakePast) Table(from message.Addr) iter.Seq2[message.Allocation, error] 
 }
 
 // keep is a snapshot of the world. Its lock is held.
-func (f *fakeAlbum) keep(x message.Snapshot) message.Snapshot {
+func (f *fakeSnapshots) capture(x message.Snapshot) message.Snapshot {
 	x.ID = fmt.Sprintf("%08d%056d", len(f.kept), 0)
-	past := fakePast{}
+	past := fakeSnapshotReader{}
 	for a, b := range f.w.blocks {
 		past[a] = bytes.Clone(b)
 	}
@@ -57,17 +57,17 @@ func (f *fakeAlbum) keep(x message.Snapshot) message.Snapshot {
 	return x
 }
 
-func (f *fakeAlbum) Snap(_ context.Context, note string) (client.Snapped, error) {
+func (f *fakeSnapshots) Snap(_ context.Context, note string) (client.Snapped, error) {
 	f.w.mu.Lock()
 	defer f.w.mu.Unlock()
 	if f.tries++; f.tries == 2 {
 		return client.Snapped{}, message.Errorf(message.Unavailable, "company 1 has no majority")
 	}
-	x := f.keep(message.Snapshot{Note: note})
-	switch f.wrong {
+	x := f.capture(message.Snapshot{Note: note})
+	switch f.bug {
 	case "too early": // one company as it was long before
 		for _, b := range f.kept[x.ID] {
-			if n := binary.LittleEndian.Uint64(b); len(b) == wordSize && n > 0 {
+			if n := binary.LittleEndian.Uint64(b); len(b) == spreadBlockSize && n > 0 {
 				binary.LittleEndian.PutUint64(b, 0)
 			}
 		}
@@ -77,46 +77,46 @@ func (f *fakeAlbum) Snap(_ context.Context, note string) (client.Snapped, error)
 	return client.Snapped{Snapshot: x}, nil
 }
 
-func (f *fakeAlbum) Snapshots(context.Context) ([]message.Snapshot, error) { return f.list, nil }
+func (f *fakeSnapshots) Snapshots(context.Context) ([]message.Snapshot, error) { return f.list, nil }
 
-func (f *fakeAlbum) Past(_ context.Context, id string) (Past, error) {
-	if f.wrong == "gone" {
+func (f *fakeSnapshots) Past(_ context.Context, id string) (Past, error) {
+	if f.bug == "gone" {
 		return nil, message.Errorf(message.Missing, "no node has it")
 	}
 	return f.kept[id], nil
 }
 
-func (f *fakeAlbum) Restore(_ context.Context, id string) (r client.Restored, err error) {
+func (f *fakeSnapshots) Restore(_ context.Context, id string) (r client.Restored, err error) {
 	f.w.mu.Lock()
 	defer f.w.mu.Unlock()
-	if f.wrong == "undo is late" {
-		defer func() { r.Undo = f.keep(message.Snapshot{Undoes: id}) }()
+	if f.bug == "undo is late" {
+		defer func() { r.Undo = f.capture(message.Snapshot{Undoes: id}) }()
 	} else {
-		r.Undo = f.keep(message.Snapshot{Undoes: id})
+		r.Undo = f.capture(message.Snapshot{Undoes: id})
 	}
 	f.w.blocks = map[message.Addr][]byte{}
 	for a, b := range f.kept[id] {
 		f.w.blocks[a] = bytes.Clone(b)
-		if f.wrong == "half" && len(f.w.blocks) > 2 {
+		if f.bug == "half" && len(f.w.blocks) > 2 {
 			clear(f.w.blocks[a])
 		}
 	}
 	return r, nil
 }
 
-func (f *fakeAlbum) DropSnapshot(_ context.Context, id string) error {
+func (f *fakeSnapshots) DropSnapshot(_ context.Context, id string) error {
 	f.list = slices.DeleteFunc(f.list, func(x message.Snapshot) bool { return x.ID == id })
 	return nil
 }
 
 // A drill takes snapshots, restores one, and leaves neither a snapshot nor an allocation of its own. Those of others stay.
-func TestSnapshotsOfADrill(t *testing.T) {
+func TestSnapshotWorkloadFindsBrokenSnapshots(t *testing.T) {
 	slow.Skip(t)
 	for _, c := range []struct{ wrong, check string }{{"", ""}, {"too early", history.Torn}, {"forgotten", history.Lost}, {"gone", history.Lost}, {"half", history.Restoring}, {"undo is late", history.Restoring}} {
-		w := newWorld(5, correct)
-		w.blocks[w.room(100)] = []byte(strings.Repeat("x", 100))
-		f := &fakeAlbum{w: w, wrong: c.wrong, kept: map[string]fakePast{}}
-		f.keep(message.Snapshot{Note: "of somebody else"})
+		w := newFakeCluster(5, correct)
+		w.blocks[w.firstFit(100)] = []byte(strings.Repeat("x", 100))
+		f := &fakeSnapshots{w: w, bug: c.wrong, kept: map[string]fakeSnapshotReader{}}
+		f.capture(message.Snapshot{Note: "of somebody else"})
 		synctest.Test(t, func(t *testing.T) {
 			cluster := w.cluster()
 			cluster.Album = f
@@ -142,29 +142,29 @@ func TestSnapshotsOfADrill(t *testing.T) {
 }
 
 // Words that were counted up one after the other show a snapshot that is of no instant.
-func TestLookAtSnapshots(t *testing.T) {
+func TestCheckSnapshotCounters(t *testing.T) {
 	for _, c := range []struct {
 		words [3]uint64
 		ok    bool
 	}{{[3]uint64{7, 7, 7}, true}, {[3]uint64{8, 7, 7}, true}, {[3]uint64{8, 8, 7}, true},
 		{[3]uint64{7, 8, 7}, false}, {[3]uint64{7, 7, 8}, false}, {[3]uint64{8, 7, 8}, false}, {[3]uint64{8, 8, 6}, false}, {[3]uint64{9, 7, 7}, false},
 		{[3]uint64{6, 6, 6}, false}, {[3]uint64{9, 9, 9}, false}} {
-		past := fakePast{}
-		s := &snapper{album: &fakeAlbum{kept: map[string]fakePast{"7": past}}, taken: []taken{{"7", 7, 8}}}
+		past := fakeSnapshotReader{}
+		s := &snapshotWorkload{store: &fakeSnapshots{kept: map[string]fakeSnapshotReader{"7": past}}, taken: []ackedSnapshot{{"7", 7, 8}}}
 		for i, n := range c.words {
 			a := message.CompanyID(i + 1).Base()
 			s.words, past[a] = append(s.words, a), binary.LittleEndian.AppendUint64(nil, n)
 		}
-		if ok := s.look(t.Context(), "7"); ok != c.ok || len(s.found) == 0 != ok {
+		if ok := s.checkSnapshot(t.Context(), "7"); ok != c.ok || len(s.found) == 0 != ok {
 			t.Errorf("%v: %v %v", c.words, ok, s.found)
 		}
 	}
 }
 
 // A snapshot may be gone only if a majority of disks went after it was taken.
-func TestSnapshotsGoWithDisks(t *testing.T) {
+func TestSnapshotMayBeLostWithMajorityOfDisks(t *testing.T) {
 	at := time.UnixMilli(1000)
-	s := &snapper{cfg: Config{Replicas: 3}, lost: []time.Time{at, at.Add(time.Second), at.Add(2 * time.Second)}}
+	s := &snapshotWorkload{cfg: Config{Replicas: 3}, diskLosses: []time.Time{at, at.Add(time.Second), at.Add(2 * time.Second)}}
 	for ms, want := range map[int64]bool{500: true, 1500: true, 2500: false, 3500: false} {
 		if got := s.mayBeGone(message.Snapshot{TakenMS: ms}); got != want {
 			t.Errorf("taken at %d ms: %v", ms, got)

@@ -18,18 +18,18 @@ import (
 )
 
 // fakeDesk has the documents of a world, which all its clients share.
-type fakeDesk struct {
-	docs      map[string]*fakeDocument
-	wrong     string // what it does wrong
-	chances   int    // that it has had for it
-	forgotten string // the edit of which no watcher is told
-	spaces    int
+type fakeDocStore struct {
+	docs       map[string]*fakeDocument
+	bug        string // what it does wrong
+	chances    int    // that it has had for it
+	forgotten  string // the edit of which no watcher is told
+	namespaces int
 }
 
 // errs says whether the desk makes a mistake now. It counts, because dice that many goroutines share may never fall
 // on a rare chance. The world's lock is held.
-func (d *fakeDesk) errs(mistake string) bool {
-	if d.wrong != mistake {
+func (d *fakeDocStore) triggers(mistake string) bool {
+	if d.bug != mistake {
 		return false
 	}
 	d.chances++
@@ -43,22 +43,22 @@ type fakeDocument struct {
 }
 
 // at is a client's way to it.
-type deskAt struct {
-	*fakeDesk
+type fakeDocClient struct {
+	*fakeDocStore
 	h *fakeHeap
 }
 
-func (d deskAt) MakeNamespace(context.Context, string, message.Pager) (message.Table, error) {
-	d.spaces++
+func (d fakeDocClient) MakeNamespace(context.Context, string, message.Pager) (message.Table, error) {
+	d.namespaces++
 	return message.Table{}, nil
 }
 
-func (d deskAt) DropNamespace(context.Context, string) error {
-	d.spaces--
+func (d fakeDocClient) DropNamespace(context.Context, string) error {
+	d.namespaces--
 	return nil
 }
 
-func (d deskAt) Document(ctx context.Context, name string) (is *client.Document, rev uint64, err error) {
+func (d fakeDocClient) Document(ctx context.Context, name string) (is *client.Document, rev uint64, err error) {
 	err = d.h.act(ctx, func() error {
 		s, err := document.ParseStored(d.docs[name].stored)
 		is, rev = &s.Document, d.docs[name].version
@@ -67,7 +67,7 @@ func (d deskAt) Document(ctx context.Context, name string) (is *client.Document,
 	return is, rev, err
 }
 
-func (d deskAt) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, _ uint64) (done client.Edited, err error) {
+func (d fakeDocClient) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, _ uint64) (done client.Edited, err error) {
 	err = d.h.act(ctx, func() error {
 		x := d.docs[name]
 		if x == nil {
@@ -76,10 +76,10 @@ func (d deskAt) EditDocument(ctx context.Context, name string, e *client.Documen
 		}
 		asked := *e
 		asked.Of, asked.ID = name, cmp.Or(e.ID, "first")
-		if len(e.Changes) > 0 && d.errs("drops an edit") {
+		if len(e.Changes) > 0 && d.triggers("drops an edit") {
 			return nil
 		}
-		if x.removed != "" && d.errs("brings an entry back") {
+		if x.removed != "" && d.triggers("brings an entry back") {
 			asked.Changes = append(slices.Clone(e.Changes), client.DocumentChange{Kind: client.DocumentInsert, Entry: client.DocumentEntry{ID: x.removed, Sig: "back"}})
 		}
 		for _, c := range e.Changes {
@@ -87,7 +87,7 @@ func (d deskAt) EditDocument(ctx context.Context, name string, e *client.Documen
 				x.removed = c.Entry.ID
 			}
 		}
-		if d.forgotten == "" && e.ID != "" && d.errs("forgets an edit") {
+		if d.forgotten == "" && e.ID != "" && d.triggers("forgets an edit") {
 			d.forgotten = e.ID
 		}
 		next, report, err := document.Merge(x.stored, x.version, document.AppendEdit(nil, &asked))
@@ -106,14 +106,14 @@ func (d deskAt) EditDocument(ctx context.Context, name string, e *client.Documen
 }
 
 // WatchDocuments tells the whole document whenever it looks and finds another one, with the edits that are new.
-func (d deskAt) WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error {
+func (d fakeDocClient) WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error {
 	told, named := map[string]uint64{}, map[string]bool{}
 	for wait.Sleep(ctx, 5*time.Millisecond) {
 		var events []client.DocumentEvent
 		d.h.w.mu.Lock()
 		for _, s := range seen {
 			x := d.docs[s.Name]
-			if x.version == told[s.Name] || d.wrong == "does not tell the end" && x.version > 20 {
+			if x.version == told[s.Name] || d.bug == "omits the final state" && x.version > 20 {
 				continue
 			}
 			is, err := document.ParseStored(x.stored)
@@ -125,7 +125,7 @@ func (d deskAt) WatchDocuments(ctx context.Context, seen []client.Seen, f func(c
 			for _, id := range e.Edits {
 				named[id] = true
 			}
-			if told[s.Name] > 1 && d.errs("goes back") {
+			if told[s.Name] > 1 && d.triggers("reports an older revision") {
 				e.Rev = told[s.Name] - 1
 			}
 			told[s.Name] = x.version
@@ -142,14 +142,14 @@ func (d deskAt) WatchDocuments(ctx context.Context, seen []client.Seen, f func(c
 }
 
 // Documents are edited while nodes die, and the drill finds edits that are lost, done twice, or not told, and watchers that go back.
-func TestDocumentsOfADrill(t *testing.T) {
+func TestDocumentWorkloadFindsBrokenEditsAndFeeds(t *testing.T) {
 	slow.Skip(t)
-	for _, c := range []struct{ wrong, check string }{{"", ""}, {"drops an edit", history.Lost}, {"brings an entry back", history.Twice}, {"does not tell the end", history.Lost}, {"goes back", history.Stale}, {"forgets an edit", history.Lost}} {
+	for _, c := range []struct{ wrong, check string }{{"", ""}, {"drops an edit", history.Lost}, {"brings an entry back", history.Twice}, {"omits the final state", history.Lost}, {"reports an older revision", history.Stale}, {"forgets an edit", history.Lost}} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(5, correct)
+			w := newFakeCluster(5, correct)
 			cluster, cfg := w.cluster(), testConfig()
-			all := &fakeDesk{docs: map[string]*fakeDocument{}, wrong: c.wrong}
-			cluster.Desk = func(h Heap) Desk { return deskAt{all, h.(*fakeHeap)} }
+			all := &fakeDocStore{docs: map[string]*fakeDocument{}, bug: c.wrong}
+			cluster.Desk = func(h Heap) Desk { return fakeDocClient{all, h.(*fakeHeap)} }
 			res, err := Run(t.Context(), cluster, cfg, nil)
 			if err != nil {
 				t.Fatal(err)
@@ -164,8 +164,8 @@ func TestDocumentsOfADrill(t *testing.T) {
 			if !res.OK() || res.Documents.Edits < 200 || res.Documents.Events < 500 || !strings.Contains(res.Story(), "received every edit") {
 				t.Error(res.Story())
 			}
-			if all.spaces != 0 {
-				t.Errorf("%d namespaces are left", all.spaces)
+			if all.namespaces != 0 {
+				t.Errorf("%d namespaces are left", all.namespaces)
 			}
 		})
 	}

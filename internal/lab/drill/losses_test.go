@@ -7,14 +7,14 @@ import (
 	"dmalloc/internal/lab/history"
 )
 
-func TestWindows(t *testing.T) {
-	seen := []sight{{1, 2, Holding{7, 0}}, {3, 4, Holding{7, 0}}, {5, 6, Holding{7, 8}}, {7, 8, Holding{9, 0}}, {9, 10, Holding{9, 0}}}
+func TestLossWindows(t *testing.T) {
+	seen := []lossSample{{1, 2, Holding{7, 0}}, {3, 4, Holding{7, 0}}, {5, 6, Holding{7, 8}}, {7, 8, Holding{9, 0}}, {9, 10, Holding{9, 0}}}
 	want := []history.Window{{Node: 1, From: 0, To: 2, Died: true}, {Node: 1, From: 3, To: 6}, {Node: 1, From: 5, To: 8, Died: true, Sure: true}, {Node: 1, From: 9, To: 20, Died: true}}
-	if got := windows(1, seen, 20); !slices.Equal(got, want) {
+	if got := lossWindows(1, seen, 20); !slices.Equal(got, want) {
 		t.Errorf("%+v, want %+v", got, want)
 	}
-	if got, want := windows(1, nil, 20), []history.Window{{Node: 1, From: 0, To: 20, Died: true}}; !slices.Equal(got, want) {
-		t.Errorf("never heard: %+v, want %+v", got, want)
+	if got, want := lossWindows(1, nil, 20), []history.Window{{Node: 1, From: 0, To: 20, Died: true}}; !slices.Equal(got, want) {
+		t.Errorf("without samples: %+v, want %+v", got, want)
 	}
 }
 

@@ -40,11 +40,11 @@ type Snapping interface {
 }
 
 // AlbumOf is the album of a client's cluster.
-func AlbumOf(h Snapping) Album { return album{h} }
+func AlbumOf(h Snapping) Album { return heapSnapshots{h} }
 
-type album struct{ Snapping }
+type heapSnapshots struct{ Snapping }
 
-func (a album) Snapshots(ctx context.Context) (all []message.Snapshot, err error) {
+func (a heapSnapshots) Snapshots(ctx context.Context) (all []message.Snapshot, err error) {
 	kept, err := a.KeptSnapshots(ctx)
 	for _, k := range kept {
 		all = append(all, k.Snapshot)
@@ -52,7 +52,7 @@ func (a album) Snapshots(ctx context.Context) (all []message.Snapshot, err error
 	return all, err
 }
 
-func (a album) Past(ctx context.Context, id string) (Past, error) {
+func (a heapSnapshots) Past(ctx context.Context, id string) (Past, error) {
 	p, err := a.Snapping.Past(ctx, id)
 	if err != nil {
 		return nil, err
@@ -87,16 +87,16 @@ func (s *Snapshots) String() string {
 }
 
 const (
-	wordsMost = 3                // companies that have a word
-	wordSize  = 1 << 20          // of its allocation: large, so that the next one goes elsewhere
-	calmer    = 4                // times as long as other clients it rests: the drill is theirs
-	snapLimit = 20 * time.Second // for one snapshot
+	maxSpreadCompanies = 3                // companies that have a word
+	spreadBlockSize    = 1 << 20          // of its allocation: large, so that the next one goes elsewhere
+	backgroundSlowdown = 4                // times as long as other clients it rests: the drill is theirs
+	snapshotTimeout    = 20 * time.Second // for one snapshot
 )
 
 // snapper takes snapshots while faults happen. Meanwhile it counts in words of several companies: up in the first, then in the
 // second, and so on, each after the answer of the one before (DRILL41).
-type snapper struct {
-	album Album
+type snapshotWorkload struct {
+	store Album
 	heap  Heap
 	cfg   Config
 	note  string // of its snapshots, and of no others
@@ -105,39 +105,39 @@ type snapper struct {
 
 	keepHeap bool // restore no snapshot: the heap holds the data of the user's program
 
-	asked, done atomic.Uint64 // the most and the least that the first word can be
-	taken       []taken
-	lost        []time.Time // when the files of a node went
-	result      Snapshots
-	counting    []history.Finding // of the goroutine that counts
-	found       []history.Finding // of all else
+	requested, acked atomic.Uint64 // the most and the least that the first word can be
+	taken            []ackedSnapshot
+	diskLosses       []time.Time // when the files of a node went
+	result           Snapshots
+	counterFindings  []history.Finding // of the goroutine that counts
+	found            []history.Finding // of all else
 }
 
 // taken is a snapshot that was acknowledged, and what its first word can be.
-type taken struct {
+type ackedSnapshot struct {
 	id        string
 	low, high uint64
 }
 
 // newSnapper makes the words. Nothing else is under way.
-func (r *run) newSnapper(ctx context.Context) error {
+func (r *run) newSnapshotWorkload(ctx context.Context) error {
 	heap, done, err := r.cluster.Dial(ctx, message.NoNode)
 	if err != nil {
 		return err
 	}
 	r.closers = append(r.closers, done)
-	s := &snapper{album: r.cluster.Album, heap: heap, cfg: r.cfg, note: fmt.Sprintf("drill %d of %s", r.cfg.Seed, time.Now().UTC().Format("2006-01-02 15:04:05.000"))}
+	s := &snapshotWorkload{store: r.cluster.Album, heap: heap, cfg: r.cfg, note: fmt.Sprintf("drill %d of %s", r.cfg.Seed, time.Now().UTC().Format("2006-01-02 15:04:05.000"))}
 	r.snaps = s
-	s.words, err = apart(ctx, heap, min(wordsMost, r.cfg.Companies))
+	s.words, err = allocateSpread(ctx, heap, min(maxSpreadCompanies, r.cfg.Companies))
 	return err
 }
 
 // apart allocates words in so many companies, or in as many as have room.
-func apart(ctx context.Context, heap Heap, companies int) (words []message.Addr, err error) {
+func allocateSpread(ctx context.Context, heap Heap, companies int) (words []message.Addr, err error) {
 	seen := map[message.CompanyID]bool{}
 	var others []message.Addr
-	for range 4 * wordsMost {
-		a, err := heap.Malloc(ctx, wordSize)
+	for range 4 * maxSpreadCompanies {
+		a, err := heap.Malloc(ctx, spreadBlockSize)
 		if err != nil {
 			if len(words) > 0 && message.CodeOf(err) == message.OutOfMemory {
 				break
@@ -170,14 +170,14 @@ func freeAll(ctx context.Context, heap Heap, all []message.Addr) (left []message
 }
 
 // free gives the words back.
-func (s *snapper) free(ctx context.Context) error {
+func (s *snapshotWorkload) free(ctx context.Context) error {
 	left, err := freeAll(ctx, s.heap, s.words)
 	s.words = left
 	return err
 }
 
 // abandon frees what there is of a run that cannot begin.
-func (s *snapper) abandon(ctx context.Context) {
+func (s *snapshotWorkload) abandon(ctx context.Context) {
 	if s == nil {
 		return
 	}
@@ -187,21 +187,21 @@ func (s *snapper) abandon(ctx context.Context) {
 }
 
 // count counts until stop is closed.
-func (s *snapper) count(ctx context.Context, stop <-chan struct{}) {
-	for n := uint64(0); rests(ctx, stop, calmer*time.Second/time.Duration(s.cfg.Rate)); n++ {
-		s.asked.Store(n + 1)
+func (s *snapshotWorkload) count(ctx context.Context, stop <-chan struct{}) {
+	for n := uint64(0); sleepUnlessStopped(ctx, stop, backgroundSlowdown*time.Second/time.Duration(s.cfg.Rate)); n++ {
+		s.requested.Store(n + 1)
 		for _, a := range s.words {
-			if !s.raise(ctx, stop, a, n) {
+			if !s.increment(ctx, stop, a, n) {
 				return
 			}
 		}
-		s.done.Store(n + 1)
+		s.acked.Store(n + 1)
 	}
 }
 
 // raise makes a word one more than n. Nobody else writes there and it only grows, so that it can be asked for until there is an
 // answer, and what comes late does nothing.
-func (s *snapper) raise(ctx context.Context, stop <-chan struct{}, a message.Addr, n uint64) bool {
+func (s *snapshotWorkload) increment(ctx context.Context, stop <-chan struct{}, a message.Addr, n uint64) bool {
 	for {
 		call, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 		now, _, err := s.heap.CompareAndSwap(call, a, n, n+1)
@@ -210,23 +210,23 @@ func (s *snapper) raise(ctx context.Context, stop <-chan struct{}, a message.Add
 		case err == nil && (now == n || now == n+1):
 			return true
 		case err == nil:
-			s.counting = append(s.counting, history.Finding{Check: history.Lost, Text: fmt.Sprintf("the counter at %s is %d, but its only writer had reached %d", a, now, n)})
+			s.counterFindings = append(s.counterFindings, history.Finding{Check: history.Lost, Text: fmt.Sprintf("the counter at %s is %d, but its only writer had reached %d", a, now, n)})
 			return false
 		case message.CodeOf(err) == message.NotAllocated:
-			s.counting = append(s.counting, history.Finding{Check: history.Lost, Text: fmt.Sprintf("the counter at %s is missing, although no client freed it: %v", a, err)})
+			s.counterFindings = append(s.counterFindings, history.Finding{Check: history.Lost, Text: fmt.Sprintf("the counter at %s is missing, although no client freed it: %v", a, err)})
 			return false
 		}
-		if !rests(ctx, stop, lookAgain) {
+		if !sleepUnlessStopped(ctx, stop, pollInterval) {
 			return false
 		}
 	}
 }
 
 // take takes snapshots now and then until stop is closed. If there is none by then, it takes one of the healed cluster.
-func (s *snapper) take(ctx context.Context, stop <-chan struct{}) {
-	dice := rand.New(rand.NewPCG(s.cfg.Seed, 0))
+func (s *snapshotWorkload) take(ctx context.Context, stop <-chan struct{}) {
+	rng := rand.New(rand.NewPCG(s.cfg.Seed, 0))
 	mean := max(s.cfg.Length/40, min(3*time.Second, s.cfg.Length/3), time.Millisecond)
-	for rests(ctx, stop, mean/2+time.Duration(dice.Int64N(int64(mean)))) {
+	for sleepUnlessStopped(ctx, stop, mean/2+time.Duration(rng.Int64N(int64(mean)))) {
 		if s.snap(ctx) != nil {
 			s.result.Refused++
 		}
@@ -241,36 +241,36 @@ func (s *snapper) take(ctx context.Context, stop <-chan struct{}) {
 		if err == nil {
 			return
 		}
-		if !wait.Sleep(ctx, lookAgain) {
-			s.find(history.Stuck, "cannot take a snapshot after healing: %v", err)
+		if !wait.Sleep(ctx, pollInterval) {
+			s.report(history.Stuck, "cannot take a snapshot after healing: %v", err)
 			return
 		}
 	}
 }
 
-func (s *snapper) snap(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, snapLimit)
+func (s *snapshotWorkload) snap(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
-	x := taken{low: s.done.Load()}
-	is, err := s.album.Snap(ctx, s.note)
+	x := ackedSnapshot{low: s.acked.Load()}
+	is, err := s.store.Snap(ctx, s.note)
 	switch message.CodeOf(err) {
 	case message.Done:
-		x.id, x.high = is.ID, s.asked.Load()
+		x.id, x.high = is.ID, s.requested.Load()
 		s.taken = append(s.taken, x)
 	case message.Broken:
-		s.find(history.Diverged, "%v", err)
+		s.report(history.Diverged, "%v", err)
 	case message.Internal:
-		s.find(history.Defect, "%v", err)
+		s.report(history.Defect, "%v", err)
 	}
 	return err
 }
 
-func (s *snapper) find(check, format string, args ...any) {
+func (s *snapshotWorkload) report(check, format string, args ...any) {
 	s.found = append(s.found, history.Finding{Check: check, Text: fmt.Sprintf(format, args...)})
 }
 
 // wordsOf reads the words, somewhere.
-func (s *snapper) wordsOf(read func(p []byte, a message.Addr) error) ([]uint64, error) {
+func (s *snapshotWorkload) wordsOf(read func(p []byte, a message.Addr) error) ([]uint64, error) {
 	return wordsAt(loader(read), s.words)
 }
 

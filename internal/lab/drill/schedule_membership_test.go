@@ -12,7 +12,7 @@ import (
 )
 
 // However nodes come and go, a company keeps its owners, and a node leaves or is replaced only while no other is out.
-func TestPlanMovesAlone(t *testing.T) {
+func TestPlanRemovesNodesOnlyWhileNoneIsOut(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := drawPlan(t)
 		p.Kinds = append(p.Kinds, rapid.SampledFrom([]Kind{Join, Leave, Replace}).Draw(t, "kind"))
@@ -22,9 +22,9 @@ func TestPlanMovesAlone(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		state, at := wholeCluster(p.Nodes), time.Duration(0)
+		state, at := healthyState(p.Nodes), time.Duration(0)
 		alone := map[message.NodeID]bool{} // dead until others take its place
-		played := concrete(t, p, steps)
+		played := resolvePlan(t, p, steps)
 		for i, s := range played {
 			at += s.After
 			c := s.Command
@@ -38,7 +38,7 @@ func TestPlanMovesAlone(t *testing.T) {
 					t.Fatalf("%s while %v are out\n%s", c, out, Script(played))
 				}
 			}
-			if c.Verb == "kill" && slices.Contains(p.Kinds, Replace) && deadFor(played[i:]) > p.ReplaceAfter+shortestGone && len(alone) == 0 && !slices.ContainsFunc(p.Kinds, longer5) {
+			if c.Verb == "kill" && slices.Contains(p.Kinds, Replace) && deadFor(played[i:]) > p.ReplaceAfter+minReplaceTime && len(alone) == 0 && !slices.ContainsFunc(p.Kinds, keepsNodeDead) {
 				alone[c.Who[0].Node] = true
 				if out := state.Out(at); len(out) > 0 {
 					t.Fatalf("%s for long while %v are out\n%s", c, out, Script(played))
@@ -48,7 +48,7 @@ func TestPlanMovesAlone(t *testing.T) {
 				delete(alone, c.Who[0].Node)
 			}
 			state.Do(at, c)
-			if len(state.nodes) < p.floor() || len(state.nodes) > p.Nodes+mostJoined {
+			if len(state.nodes) < p.minNodes() || len(state.nodes) > p.Nodes+maxJoined {
 				t.Fatalf("after %s there are %v; the plan began with %d\n%s", c, state.nodes, p.Nodes, Script(played))
 			}
 		}
@@ -56,17 +56,17 @@ func TestPlanMovesAlone(t *testing.T) {
 }
 
 // longer5 are kinds whose nodes may be dead for as long as those that are replaced.
-func longer5(k Kind) bool {
+func keepsNodeDead(k Kind) bool {
 	return k == Kill || k == Wipe || k == Corrupt || k == Majority || k == DiskFull
 }
 
-func TestPlanOfEachMove(t *testing.T) {
+func TestPlanContainsEachMembershipChange(t *testing.T) {
 	p := Plan{Seed: 1, Length: time.Minute, Nodes: 5, Replicas: 3, Companies: 3, ReplaceAfter: time.Second}
 	for _, c := range []struct {
 		kinds []Kind
 		most  map[string]int // 0 means any number
 	}{
-		{[]Kind{Join}, map[string]int{"join": mostJoined}},
+		{[]Kind{Join}, map[string]int{"join": maxJoined}},
 		{[]Kind{Leave}, map[string]int{"leave": 2}},
 		{[]Kind{Join, Leave}, map[string]int{"join": 0, "leave": 0}},
 		{[]Kind{Replace}, map[string]int{"replace": 0}},
@@ -78,7 +78,7 @@ func TestPlanOfEachMove(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := planned(steps, p.ReplaceAfter)
+			got := countFaults(steps, p.ReplaceAfter)
 			for k, most := range c.most {
 				if got[k] == 0 && k != "kill" || most > 0 && got[k] > most {
 					t.Errorf("%v: %v\n%s", c.kinds, got, Script(steps))
@@ -88,17 +88,17 @@ func TestPlanOfEachMove(t *testing.T) {
 	}
 }
 
-func TestPlanRefusesMoves(t *testing.T) {
+func TestPlanRejectsImpossibleMembershipChanges(t *testing.T) {
 	good := Plan{Length: 10 * time.Second, Nodes: 5, Replicas: 3, ReplaceAfter: time.Second, Kinds: []Kind{Leave, Replace}}
 	if _, err := good.Steps(); err != nil {
 		t.Fatal(err)
 	}
 	for name, change := range map[string]func(*Plan){
-		"nobody to leave":      func(p *Plan) { p.Nodes = 3 },
-		"never replaced":       func(p *Plan) { p.ReplaceAfter = 0 },
-		"replaced after long":  func(p *Plan) { p.ReplaceAfter = time.Minute },
-		"no time to replace":   func(p *Plan) { p.Length = 3900 * time.Millisecond },
-		"nobody to replace by": func(p *Plan) { p.Replicas = 5 },
+		"too few nodes to leave": func(p *Plan) { p.Nodes = 3 },
+		"never replaced":         func(p *Plan) { p.ReplaceAfter = 0 },
+		"replace-after too long": func(p *Plan) { p.ReplaceAfter = time.Minute },
+		"no time to replace":     func(p *Plan) { p.Length = 3900 * time.Millisecond },
+		"no spare node":          func(p *Plan) { p.Replicas = 5 },
 	} {
 		p := good
 		change(&p)
@@ -108,7 +108,7 @@ func TestPlanRefusesMoves(t *testing.T) {
 	}
 }
 
-func TestKnownNodes(t *testing.T) {
+func TestCheckNodesExist(t *testing.T) {
 	for text, ok := range map[string]bool{
 		"node add\nkill 5\nrevive 5":       true,
 		"kill 5\nnode add":                 false,
@@ -121,7 +121,7 @@ func TestKnownNodes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := known(steps, wholeCluster(5)); (err == nil) != ok || !ok && message.CodeOf(err) != message.NoSuchNode {
+		if err := checkNodesExist(steps, healthyState(5)); (err == nil) != ok || !ok && message.CodeOf(err) != message.NoSuchNode {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
@@ -131,14 +131,14 @@ func TestKnownNodes(t *testing.T) {
 }
 
 // A drill goes on with the nodes that there are: clients move to them, and all are read at the end.
-func TestNodesComeAndGo(t *testing.T) {
-	w, cfg := newWorld(5, correct), testConfig()
+func TestClientsFollowMembershipChanges(t *testing.T) {
+	w, cfg := newFakeCluster(5, correct), testConfig()
 	cfg.IDs, cfg.Next = []message.NodeID{0, 1, 3, 4, 6}, 9
-	w.slow = 3 * time.Second
+	w.commandDelay = 3 * time.Second
 	cfg.Replicas = 3
 	cfg.Script, _ = ParseScript("sleep 1\nnode add\nkill 9\nsleep 1\nrevive 9\nnode remove 0\nsleep 2")
 	cfg.Length = 0
-	res := drillWorld(t, w, cfg)
+	res := runOnFake(t, w, cfg)
 	if !res.OK() || res.Faults["join"] != 1 || res.Faults["leave"] != 1 || res.Faults["kill"] != 1 {
 		t.Fatal(res.Story())
 	}
@@ -153,11 +153,11 @@ func TestNodesComeAndGo(t *testing.T) {
 }
 
 // What nodes that come and go take does not count: the rest of a plan is done all the same.
-func TestPlanStandsStillForMoves(t *testing.T) {
+func TestPlanPausesForMembershipChanges(t *testing.T) {
 	slow.Skip(t)
-	w, cfg := newWorld(5, correct), testConfig()
-	w.long, cfg.Replicas, cfg.Kinds = 8*time.Second, 3, []Kind{Join, Leave, Pause}
-	res := drillWorld(t, w, cfg)
+	w, cfg := newFakeCluster(5, correct), testConfig()
+	w.membershipDelay, cfg.Replicas, cfg.Kinds = 8*time.Second, 3, []Kind{Join, Leave, Pause}
+	res := runOnFake(t, w, cfg)
 	if !res.OK() || res.missing() != "" || res.Faults["join"]+res.Faults["leave"] == 0 {
 		t.Error(res.Story())
 	}
@@ -167,10 +167,10 @@ func TestPlanStandsStillForMoves(t *testing.T) {
 func TestDamageWaitsForOwners(t *testing.T) {
 	slow.Skip(t)
 	for _, lacks := range []bool{false, true} {
-		w, cfg := newWorld(5, correct), testConfig()
-		cfg.ReplaceAfter, cfg.Replicas, cfg.Length, w.lacks = time.Second, 3, 0, lacks
+		w, cfg := newFakeCluster(5, correct), testConfig()
+		cfg.ReplaceAfter, cfg.Replicas, cfg.Length, w.missingOwner = time.Second, 3, 0, lacks
 		cfg.Script, _ = ParseScript("sleep 1\nkill 2\nsleep 0.5\nrevive 2 --wipe\nsleep 1\npause 1\nsleep 0.1\nresume 1")
-		res := drillWorld(t, w, cfg)
+		res := runOnFake(t, w, cfg)
 		if killed := slices.Contains(w.lines, "kill 2"); killed == lacks || !slices.Contains(w.lines, "pause 1") || res.OK() == lacks {
 			t.Errorf("lacks %v: %v\n%s", lacks, w.lines, res.Story())
 		}

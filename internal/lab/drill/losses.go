@@ -18,14 +18,14 @@ type Holding struct {
 }
 
 // sight is one answer, with the stamps of the question and of the answer.
-type sight struct {
-	asked, said int64
+type lossSample struct {
+	asked, answered int64
 	Holding
 }
 
 // watcher asks every node again and again what it has lost, so that a loss is known to lie between two answers. What a
 // node does not say is no loss: then the clients' calls tell of it, and the drill fails.
-type watcher struct {
+type lossMonitor struct {
 	ask   func(ctx context.Context, n message.NodeID) (Holding, error)
 	rec   *history.Recorder
 	nodes func() []message.NodeID // that there are
@@ -34,19 +34,19 @@ type watcher struct {
 	wg     sync.WaitGroup
 
 	mu   sync.Mutex
-	seen map[message.NodeID][]sight // only the first, and those that differ from the one before, with that one
+	seen map[message.NodeID][]lossSample // only the first, and those that differ from the one before, with that one
 }
 
 const (
-	watchEvery = 100 * time.Millisecond
-	watchLimit = time.Second // for one answer; one that is later says as much as the next
-	lastTries  = 20          // at the end, until a node is taken to be gone
+	lossPollInterval = 100 * time.Millisecond
+	lossPollTimeout  = time.Second // for one answer; one that is later says as much as the next
+	finalLossPolls   = 20          // at the end, until a node is taken to be gone
 )
 
 // watch begins to ask, one goroutine a node, until stop.
-func (w *watcher) watch(ctx context.Context) {
+func (w *lossMonitor) start(ctx context.Context) {
 	ctx, w.cancel = context.WithCancel(ctx)
-	w.seen = map[message.NodeID][]sight{}
+	w.seen = map[message.NodeID][]lossSample{}
 	w.wg.Go(func() {
 		var under []message.NodeID
 		for {
@@ -59,7 +59,7 @@ func (w *watcher) watch(ctx context.Context) {
 					w.wg.Go(func() { w.follow(ctx, n) })
 				}
 			}
-			if !wait.Sleep(ctx, watchEvery) {
+			if !wait.Sleep(ctx, lossPollInterval) {
 				return
 			}
 		}
@@ -67,21 +67,21 @@ func (w *watcher) watch(ctx context.Context) {
 }
 
 // follow asks one node until ctx ends.
-func (w *watcher) follow(ctx context.Context, n message.NodeID) {
-	for wait.Sleep(ctx, watchEvery) {
-		w.look(ctx, n)
+func (w *lossMonitor) follow(ctx context.Context, n message.NodeID) {
+	for wait.Sleep(ctx, lossPollInterval) {
+		w.poll(ctx, n)
 	}
 }
 
-func (w *watcher) look(ctx context.Context, n message.NodeID) (heard bool) {
-	ctx, cancel := context.WithTimeout(ctx, watchLimit)
+func (w *lossMonitor) poll(ctx context.Context, n message.NodeID) (heard bool) {
+	ctx, cancel := context.WithTimeout(ctx, lossPollTimeout)
 	defer cancel()
-	s := sight{asked: w.rec.Stamp()}
+	s := lossSample{asked: w.rec.Stamp()}
 	h, err := w.ask(ctx, n)
 	if err != nil {
 		return false // dead, frozen or cut off: what it has lost meanwhile it says later, if ever
 	}
-	s.said, s.Holding = w.rec.Stamp(), h
+	s.answered, s.Holding = w.rec.Stamp(), h
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	all := w.seen[n]
@@ -95,42 +95,42 @@ func (w *watcher) look(ctx context.Context, n message.NodeID) (heard bool) {
 
 // stop ends the asking and asks once more: now all is healed, but may be slow. It returns the windows in which something
 // was lost.
-func (w *watcher) stop(ctx context.Context) []history.Window {
+func (w *lossMonitor) stop(ctx context.Context) []history.Window {
 	w.cancel()
 	w.wg.Wait()
 	var wg sync.WaitGroup
 	for _, n := range w.nodes() {
 		wg.Go(func() {
-			for tries := 0; tries < lastTries && !w.look(ctx, n) && wait.Sleep(ctx, watchEvery); tries++ {
+			for tries := 0; tries < finalLossPolls && !w.poll(ctx, n) && wait.Sleep(ctx, lossPollInterval); tries++ {
 			}
 		})
 	}
 	wg.Wait()
 	var out []history.Window
 	for n, all := range w.seen {
-		out = append(out, windows(n, all, w.rec.Stamp())...)
+		out = append(out, lossWindows(n, all, w.rec.Stamp())...)
 	}
 	return out
 }
 
 // windows are those that a node's answers show: between two of them its process was another, or it had lost more. What
 // was before the first and after the last nobody heard.
-func windows(n message.NodeID, all []sight, end int64) (out []history.Window) {
+func lossWindows(n message.NodeID, all []lossSample, end int64) (out []history.Window) {
 	if len(all) == 0 {
 		return []history.Window{{Node: n, To: end, Died: true}}
 	}
 	for i, s := range all {
-		before := sight{Holding: Holding{Session: s.Session - 1}} // there may have been another process
+		before := lossSample{Holding: Holding{Session: s.Session - 1}} // there may have been another process
 		if i > 0 {
 			before = all[i-1]
 		}
 		died := s.Session != before.Session
 		if died {
-			out = append(out, history.Window{Node: n, From: before.asked, To: s.said, Died: true, Sure: i > 0}) // of use only if a command stopped it
+			out = append(out, history.Window{Node: n, From: before.asked, To: s.answered, Died: true, Sure: i > 0}) // of use only if a command stopped it
 			before.Lost = 0
 		}
 		if s.Lost > before.Lost {
-			out = append(out, history.Window{Node: n, From: before.asked, To: s.said})
+			out = append(out, history.Window{Node: n, From: before.asked, To: s.answered})
 		}
 	}
 	return append(out, history.Window{Node: n, From: all[len(all)-1].asked, To: end, Died: true})

@@ -12,9 +12,9 @@ import (
 
 const (
 	// stillFor is how long nothing may change in a whole cluster until what is left is taken for left for good.
-	stillFor = 8 * time.Second
+	idleDuration = 8 * time.Second
 	// stillLooks is how many looks in a row must have shown it: a machine that stands still shows nothing.
-	stillLooks = 40
+	idlePolls = 40
 )
 
 // stillness finds out when waiting has no use any more. It can only make a drill fail sooner: what ends it well is
@@ -31,27 +31,27 @@ const (
 //
 // A new leader counts those 2 s anew, and an owner that comes back may bring what it knows: so both begin the
 // time anew, and no look that failed counts.
-type stillness struct {
+type idleDetector struct {
 	seen  string
 	begin time.Time
-	looks int
+	polls int
 }
 
 // since takes in a look, and says whether there were enough of them that showed the same.
-func (s *stillness) since(now time.Time, looked bool, companies []client.Company, table []message.Allocation) bool {
-	if !looked || notWhole(companies) != "" {
-		*s = stillness{}
+func (s *idleDetector) observe(now time.Time, looked bool, companies []client.Company, table []message.Allocation) bool {
+	if !looked || unhealthyReason(companies) != "" {
+		*s = idleDetector{}
 		return false
 	}
-	if seen := picture(companies, table); s.looks == 0 || seen != s.seen {
-		*s = stillness{seen: seen, begin: now}
+	if seen := fingerprint(companies, table); s.polls == 0 || seen != s.seen {
+		*s = idleDetector{seen: seen, begin: now}
 	}
-	s.looks++
-	return s.looks >= stillLooks && now.Sub(s.begin) >= stillFor
+	s.polls++
+	return s.polls >= idlePolls && now.Sub(s.begin) >= idleDuration
 }
 
 // picture is all that something which finishes would change.
-func picture(companies []client.Company, table []message.Allocation) string {
+func fingerprint(companies []client.Company, table []message.Allocation) string {
 	var b []byte
 	for _, c := range companies {
 		b = fmt.Appendf(b, "%d %d %d %d\n", c.ID, *c.Leader, c.Term, c.Used)

@@ -39,47 +39,47 @@ type Papers struct {
 	Watchers  int   `json:"watchers"`
 	Events    int   `json:"events"`    // that they were told
 	LongestMS int64 `json:"latest_ms"` // from the beginning of an edit until the last watcher knew of it, at most
-	wrong     bool
+	failed    bool
 }
 
 func (p *Papers) String() string {
 	text := fmt.Sprintf("%s of %s, %d of them acknowledged after a retry", count(p.Edits, "edit"), count(p.Documents, "document"), p.Repeated)
-	if !p.wrong {
+	if !p.failed {
 		text += fmt.Sprintf("; %s received every edit within %v", count(p.Watchers, "watcher"), time.Duration(p.LongestMS)*time.Millisecond)
 	}
 	return text
 }
 
 const (
-	editors    = 2
-	documents  = 8
-	mostSheets = 12 // entries that an editor leaves in a document
+	editors          = 2
+	documents        = 8
+	maxEditorEntries = 12 // entries that an editor leaves in a document
 )
 
 // desk is documents that editors fill while faults happen. One watcher a node writes down what it is told.
-type desk struct {
-	cfg      Config
-	do       Desk
-	name     string // of the namespace
-	names    []string
-	editors  []*editor
-	watchers []*reader
-	end      context.CancelFunc // of the watchers
-	reading  sync.WaitGroup
-	result   Papers
-	found    []history.Finding
+type docWorkload struct {
+	cfg          Config
+	client       Desk
+	name         string // of the namespace
+	names        []string
+	editors      []*editor
+	watchers     []*docWatcher
+	stopWatchers context.CancelFunc // of the watchers
+	watching     sync.WaitGroup
+	result       Papers
+	found        []history.Finding
 }
 
 // editor puts entries into documents, and takes its oldest away. It repeats an edit under its id until there is an answer (DRILL61).
 type editor struct {
-	do     Desk
-	dice   *rand.Rand
-	number int
-	acked  []sentEdit
-	there  map[string][]string // its entries, by document
-	taken  map[string]bool     // those that it has removed
-	again  int
-	err    error // why the last edit has no answer
+	client       Desk
+	rng          *rand.Rand
+	number       int
+	acked        []sentEdit
+	present      map[string][]string // its entries, by document
+	removed      map[string]bool     // those that it has removed
+	deduplicated int
+	err          error // why the last edit has no answer
 }
 
 type sentEdit struct {
@@ -88,28 +88,28 @@ type sentEdit struct {
 }
 
 // reader is a watcher.
-type reader struct {
-	do   Desk
-	node message.NodeID
+type docWatcher struct {
+	client Desk
+	node   message.NodeID
 
 	mu     sync.Mutex // guards what follows
-	docs   map[string]*heard
+	docs   map[string]*watchedDoc
 	events int
 	found  []history.Finding
 	err    error
 }
 
 // heard is what a watcher was told of a document.
-type heard struct {
-	rev   uint64
-	hash  string
-	edits map[string]time.Time
-	gap   bool // more edits were done between two events than the document remembers
+type watchedDoc struct {
+	rev        uint64
+	hash       string
+	edits      map[string]time.Time
+	incomplete bool // more edits were done between two events than the document remembers
 }
 
 // newDesk makes the documents. Nothing else is under way.
-func (r *run) newDesk(ctx context.Context) error {
-	d := &desk{cfg: r.cfg, name: "drill-" + client.NewDocumentID()}
+func (r *run) newDocWorkload(ctx context.Context) error {
+	d := &docWorkload{cfg: r.cfg, name: "drill-" + client.NewDocumentID()}
 	heaps := max(editors, len(r.cfg.IDs))
 	for i := range heaps {
 		heap, done, err := r.cluster.Dial(ctx, r.cfg.IDs[i%len(r.cfg.IDs)])
@@ -119,22 +119,22 @@ func (r *run) newDesk(ctx context.Context) error {
 		r.closers = append(r.closers, done)
 		do := r.cluster.Desk(heap)
 		if i == 0 {
-			d.do = do
+			d.client = do
 			if _, err := do.MakeNamespace(ctx, d.name, message.Pager{}); err != nil {
 				return err
 			}
-			r.desk = d
+			r.docs = d
 		}
 		if i < editors {
-			d.editors = append(d.editors, &editor{do: do, dice: rand.New(rand.NewPCG(r.cfg.Seed, 0xd0c0+uint64(i))), there: map[string][]string{}, taken: map[string]bool{}, number: i << 32})
+			d.editors = append(d.editors, &editor{client: do, rng: rand.New(rand.NewPCG(r.cfg.Seed, 0xd0c0+uint64(i))), present: map[string][]string{}, removed: map[string]bool{}, number: i << 32})
 		}
 		if i < len(r.cfg.IDs) {
-			d.watchers = append(d.watchers, &reader{do: do, node: r.cfg.IDs[i], docs: map[string]*heard{}})
+			d.watchers = append(d.watchers, &docWatcher{client: do, node: r.cfg.IDs[i], docs: map[string]*watchedDoc{}})
 		}
 	}
 	for i := range documents {
 		name := fmt.Sprintf("%s/%d", d.name, i)
-		if _, err := d.do.EditDocument(ctx, name, &client.DocumentEdit{}, client.AnyVersion); err != nil {
+		if _, err := d.client.EditDocument(ctx, name, &client.DocumentEdit{}, client.AnyVersion); err != nil {
 			return err
 		}
 		d.names = append(d.names, name)
@@ -144,15 +144,15 @@ func (r *run) newDesk(ctx context.Context) error {
 }
 
 // watch has the watchers begin.
-func (d *desk) watch(ctx context.Context) {
-	ctx, d.end = context.WithCancel(context.WithoutCancel(ctx)) // a drill that is cut short is judged, too
+func (d *docWorkload) watch(ctx context.Context) {
+	ctx, d.stopWatchers = context.WithCancel(context.WithoutCancel(ctx)) // a drill that is cut short is judged, too
 	seen := make([]client.Seen, len(d.names))
 	for i, name := range d.names {
 		seen[i].Name = name
 	}
 	for _, w := range d.watchers {
-		d.reading.Go(func() {
-			err := w.do.WatchDocuments(ctx, seen, w.hear)
+		d.watching.Go(func() {
+			err := w.client.WatchDocuments(ctx, seen, w.record)
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			if ctx.Err() == nil {
@@ -163,7 +163,7 @@ func (d *desk) watch(ctx context.Context) {
 }
 
 // hear writes down what the watcher is told.
-func (w *reader) hear(e client.DocumentEvent) error {
+func (w *docWatcher) record(e client.DocumentEvent) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if e.Kind == client.DocumentState {
@@ -171,18 +171,18 @@ func (w *reader) hear(e client.DocumentEvent) error {
 	}
 	h := w.docs[e.Name]
 	if h == nil {
-		h = &heard{edits: map[string]time.Time{}}
+		h = &watchedDoc{edits: map[string]time.Time{}}
 		w.docs[e.Name] = h
 	}
 	w.events++
 	switch {
 	case e.Kind == client.DocumentGone:
-		w.find(history.Lost, "node %s reported document %s as deleted after revision %d, but no client deleted it", w.node, e.Name, h.rev)
+		w.report(history.Lost, "node %s reported document %s as deleted after revision %d, but no client deleted it", w.node, e.Name, h.rev)
 	case e.Kind != client.DocumentCurrent && e.Rev <= h.rev:
-		w.find(history.Stale, "node %s reported revision %d of document %s after revision %d", w.node, e.Rev, e.Name, h.rev)
+		w.report(history.Stale, "node %s reported revision %d of document %s after revision %d", w.node, e.Rev, e.Name, h.rev)
 	}
 	if h.rev != 0 && len(e.Edits) >= document.Remembered {
-		h.gap = true
+		h.incomplete = true
 	}
 	now := time.Now()
 	for _, id := range e.Edits {
@@ -194,23 +194,23 @@ func (w *reader) hear(e client.DocumentEvent) error {
 	return nil
 }
 
-func (w *reader) find(check, format string, args ...any) {
-	if len(w.found) < mostFound {
+func (w *docWatcher) report(check, format string, args ...any) {
+	if len(w.found) < maxWatcherFindings {
 		w.found = append(w.found, history.Finding{Check: check, Text: fmt.Sprintf(format, args...)})
 	}
 }
 
-const mostFound = 5 // of one watcher: more of them say the same
+const maxWatcherFindings = 5 // of one watcher: more of them say the same
 
 // work edits until stop is closed and the last edit has an answer, or for no longer than Stuck after that.
-func (x *editor) work(ctx context.Context, stop <-chan struct{}, d *desk) {
-	for x.err == nil && rests(ctx, stop, calmer*time.Second/time.Duration(d.cfg.Rate)) {
-		name := d.names[x.dice.IntN(len(d.names))]
+func (x *editor) work(ctx context.Context, stop <-chan struct{}, d *docWorkload) {
+	for x.err == nil && sleepUnlessStopped(ctx, stop, backgroundSlowdown*time.Second/time.Duration(d.cfg.Rate)) {
+		name := d.names[x.rng.IntN(len(d.names))]
 		e, removes := x.next(name)
-		x.insist(ctx, stop, d.cfg, name, e)
+		x.sendUntilAcked(ctx, stop, d.cfg, name, e)
 		if x.err == nil && removes {
-			x.taken[x.there[name][0]] = true
-			x.there[name] = x.there[name][1:]
+			x.removed[x.present[name][0]] = true
+			x.present[name] = x.present[name][1:]
 		}
 	}
 }
@@ -220,28 +220,28 @@ func (x *editor) next(name string) (e *client.DocumentEdit, removes bool) {
 	x.number++
 	id := fmt.Sprintf("%x", x.number)
 	e = &client.DocumentEdit{ID: client.NewDocumentID(), Changes: []client.DocumentChange{{Kind: client.DocumentInsert, Index: document.End, Entry: client.DocumentEntry{ID: id, Sig: id}}}}
-	if mine := x.there[name]; len(mine) >= mostSheets {
+	if mine := x.present[name]; len(mine) >= maxEditorEntries {
 		e.Changes = append(e.Changes, client.DocumentChange{Kind: client.DocumentRemove, Entry: client.DocumentEntry{ID: mine[0]}, Was: mine[0]})
 		removes = true
 	}
-	x.there[name] = append(x.there[name], id)
+	x.present[name] = append(x.present[name], id)
 	return e, removes
 }
 
 // insist asks for an edit until there is an answer.
-func (x *editor) insist(ctx context.Context, stop <-chan struct{}, cfg Config, name string, e *client.DocumentEdit) {
+func (x *editor) sendUntilAcked(ctx context.Context, stop <-chan struct{}, cfg Config, name string, e *client.DocumentEdit) {
 	begun, until := time.Now(), time.Time{}
 	for {
 		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), cfg.Timeout)
-		done, err := x.do.EditDocument(call, name, e, client.AnyVersion)
+		done, err := x.client.EditDocument(call, name, e, client.AnyVersion)
 		cancel()
 		if err == nil {
 			if x.acked = append(x.acked, sentEdit{name, e.ID, begun}); done.Repeated {
-				x.again++
+				x.deduplicated++
 			}
 			return
 		}
-		if !rests(ctx, stop, lookAgain) {
+		if !sleepUnlessStopped(ctx, stop, pollInterval) {
 			if until.IsZero() {
 				until = time.Now().Add(cfg.Stuck)
 			}
@@ -249,54 +249,54 @@ func (x *editor) insist(ctx context.Context, stop <-chan struct{}, cfg Config, n
 				return
 			}
 			x.err = nil
-			time.Sleep(lookAgain)
+			time.Sleep(pollInterval)
 		}
 	}
 }
 
 // judge compares what was acknowledged with what is there, and with what the watchers have heard. Nobody edits any more.
-func (d *desk) judge(ctx context.Context) []history.Finding {
+func (d *docWorkload) check(ctx context.Context) []history.Finding {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), d.cfg.Stuck)
 	defer cancel()
 	for _, x := range d.editors {
 		d.result.Edits += len(x.acked)
-		d.result.Repeated += x.again
+		d.result.Repeated += x.deduplicated
 		if x.err != nil {
-			d.find(history.Stuck, "a document edit got no reply within %v after healing: %v", d.cfg.Stuck, x.err)
+			d.report(history.Stuck, "a document edit got no reply within %v after healing: %v", d.cfg.Stuck, x.err)
 		}
 	}
 	for _, name := range d.names {
-		is, _, err := d.do.Document(ctx, name)
+		is, _, err := d.client.Document(ctx, name)
 		if err != nil {
-			d.find(history.Stuck, "cannot read document %s after healing: %v", name, err)
+			d.report(history.Stuck, "cannot read document %s after healing: %v", name, err)
 			continue
 		}
 		d.compare(name, is)
 		hash := client.DocumentHash(is)
 		for _, w := range d.watchers {
-			for !w.knows(name, hash) {
-				if !wait.Sleep(ctx, lookAgain) {
-					d.find(history.Lost, "node %s did not report the final state of document %s within %v", w.node, name, d.cfg.Stuck)
+			for !w.hasSeen(name, hash) {
+				if !wait.Sleep(ctx, pollInterval) {
+					d.report(history.Lost, "node %s did not report the final state of document %s within %v", w.node, name, d.cfg.Stuck)
 					break
 				}
 			}
 		}
 	}
-	d.end()
-	d.reading.Wait()
+	d.stopWatchers()
+	d.watching.Wait()
 	for _, w := range d.watchers {
 		if w.err != nil {
-			d.find(history.Stuck, "the change feed of node %s stopped: %v", w.node, w.err)
+			d.report(history.Stuck, "the change feed of node %s stopped: %v", w.node, w.err)
 		}
 		d.result.Events += w.events
 		d.found = append(d.found, w.found...)
-		d.missed(w)
+		d.checkFeed(w)
 	}
-	d.result.wrong = len(d.found) > 0
+	d.result.failed = len(d.found) > 0
 	return history.AtMost(d.found)
 }
 
-func (w *reader) knows(name, hash string) bool {
+func (w *docWatcher) hasSeen(name, hash string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	h := w.docs[name]
@@ -304,34 +304,34 @@ func (w *reader) knows(name, hash string) bool {
 }
 
 // compare finds entries that are missing, and those that are back (DRILL61).
-func (d *desk) compare(name string, is *client.Document) {
+func (d *docWorkload) compare(name string, is *client.Document) {
 	for _, x := range d.editors {
 		if x.err != nil {
 			continue // nobody knows of its last edit
 		}
-		for _, id := range x.there[name] {
+		for _, id := range x.present[name] {
 			if is.Index(id) < 0 {
-				d.find(history.Lost, "the edit that added entry %s to document %s was acknowledged, but the entry is missing", id, name)
+				d.report(history.Lost, "the edit that added entry %s to document %s was acknowledged, but the entry is missing", id, name)
 			}
 		}
 		for _, e := range is.Entries {
-			if x.taken[e.ID] {
-				d.find(history.Twice, "entry %s was removed from document %s, but reappeared", e.ID, name)
+			if x.removed[e.ID] {
+				d.report(history.Twice, "entry %s was removed from document %s, but reappeared", e.ID, name)
 			}
 		}
 	}
 }
 
 // missed finds edits of which a watcher was not told (DRILL62).
-func (d *desk) missed(w *reader) {
+func (d *docWorkload) checkFeed(w *docWatcher) {
 	for _, x := range d.editors {
 		for _, e := range x.acked {
 			h := w.docs[e.name]
-			if h == nil || h.gap {
+			if h == nil || h.incomplete {
 				continue
 			}
 			if at, told := h.edits[e.id]; !told {
-				d.find(history.Lost, "edit %s of document %s was acknowledged, but node %s never reported it", e.id, e.name, w.node)
+				d.report(history.Lost, "edit %s of document %s was acknowledged, but node %s never reported it", e.id, e.name, w.node)
 			} else {
 				d.result.LongestMS = max(d.result.LongestMS, at.Sub(e.begun).Milliseconds())
 			}
@@ -339,22 +339,22 @@ func (d *desk) missed(w *reader) {
 	}
 }
 
-func (d *desk) find(check, format string, args ...any) {
+func (d *docWorkload) report(check, format string, args ...any) {
 	d.found = append(d.found, history.Finding{Check: check, Text: fmt.Sprintf(format, args...)})
 }
 
 // close removes the documents at the end.
-func (d *desk) close(ctx context.Context) []history.Finding {
+func (d *docWorkload) close(ctx context.Context) []history.Finding {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), d.cfg.Timeout)
 	defer cancel()
-	if err := d.do.DropNamespace(ctx, d.name); err != nil {
+	if err := d.client.DropNamespace(ctx, d.name); err != nil {
 		return []history.Finding{{Check: history.Stuck, Text: fmt.Sprintf("cannot remove the drill's documents: %v", err)}}
 	}
 	return nil
 }
 
 // abandon removes what there is of a run that cannot begin.
-func (d *desk) abandon(ctx context.Context) {
+func (d *docWorkload) abandon(ctx context.Context) {
 	if d != nil {
 		_ = d.close(ctx) // the error that is told is why the run cannot begin
 	}

@@ -1,0 +1,92 @@
+package drill
+
+import (
+	"slices"
+	"time"
+
+	"dmalloc/message"
+)
+
+const (
+	maxJoined         = 3               // nodes that a plan has more than the cluster began with
+	minRemainingNodes = 3               // that a plan leaves
+	maxReplaceAfter   = 5 * time.Second // the longest --replace-after that a drill waits for
+)
+
+// floor is how many nodes a plan leaves at least: each company still has all its owners, and each signed register its replicas.
+func (p Plan) minNodes() int { return max(minRemainingNodes, p.Replicas, 3*p.Liars+1) }
+
+func (p Plan) replaces() bool { return p.ReplaceAfter > 0 && p.ReplaceAfter <= maxReplaceAfter }
+
+// mayMove refuses a kind for which the cluster is not made.
+func (p Plan) checkMembershipKind(k Kind) error {
+	switch {
+	case k == Leave && p.Nodes <= p.minNodes() && !slices.Contains(p.Kinds, Join):
+		return message.Errorf(message.InvalidArgument, "leave removes a node, but at least %d of the %d nodes must remain; use more nodes, or add the fault kind join", p.minNodes(), p.Nodes)
+	case k == Replace && !p.replaces():
+		after := "is never"
+		if p.ReplaceAfter > 0 {
+			after = "is " + p.ReplaceAfter.String()
+		}
+		return message.Errorf(message.InvalidArgument, "replace waits for other nodes to replace a dead node, but this cluster's --replace-after %s; start the cluster with --replace-after between 1s and %v", after, maxReplaceAfter)
+	case k == Replace && p.Length < p.ReplaceAfter+minReplaceTime+2*time.Second: // faults begin within a second
+		return message.Errorf(message.InvalidArgument, "%v is too short for replace with --replace-after %v; use %v or longer", p.Length, p.ReplaceAfter, p.ReplaceAfter+minReplaceTime+2*time.Second)
+	case k == Replace && p.Nodes <= p.Replicas:
+		return message.Errorf(message.InvalidArgument, "replace needs a spare node, but there are %d nodes for %d replicas; use more nodes", p.Nodes, p.Replicas)
+	}
+	return nil
+}
+
+// instead is a kind's opposite where the cluster has too few nodes for it, or enough.
+func (g *planner) substitute(row kindSpec) kindSpec {
+	opposite := map[Kind]Kind{Join: Leave, Leave: Join}[row.kind]
+	if g.possible(row) || weight(g.Kinds, opposite) == 0 {
+		return row
+	}
+	all := kindSpecs()
+	return all[slices.IndexFunc(all, func(r kindSpec) bool { return r.kind == opposite })]
+}
+
+// possible says whether the cluster has the nodes, and the plan the time, for a kind.
+func (g *planner) possible(row kindSpec) bool {
+	switch row.kind {
+	case Join:
+		return g.nodes < g.Nodes+maxJoined
+	case Leave:
+		return g.nodes > g.minNodes()
+	case Replace:
+		return g.at+g.ReplaceAfter+minReplaceTime+2*g.pace.margin <= g.Length
+	}
+	return true
+}
+
+func (g *planner) join(hold time.Duration) {
+	g.nodes++
+	g.event(g.at, Command{Verb: "node add"})
+	g.markOngoing(hold, 0, false)
+}
+
+// leave most often takes a node that has joined, so that clients' own nodes stay.
+func (g *planner) leave(hold time.Duration) {
+	v := g.victim()
+	if g.rng.IntN(4) > 0 {
+		v.Role, v.Company = Newest, 0
+	}
+	g.nodes--
+	g.event(g.at, Command{Verb: "node remove", Who: []Who{v}})
+	g.markOngoing(hold, 0, true)
+}
+
+// For how long a node is dead beyond --replace-after: others notice, and copy what it had.
+const (
+	minReplaceTime = time.Second
+	maxReplaceTime = 3 * time.Second
+)
+
+func (g *planner) replace(time.Duration) {
+	v := g.victim()
+	hold := min(g.ReplaceAfter+g.between(minReplaceTime, maxReplaceTime), g.Length-g.at-2*g.pace.margin).Truncate(time.Millisecond)
+	g.event(g.at, Command{Verb: "kill", Who: []Who{v}})
+	g.event(g.at+hold, Command{Verb: "revive", Who: []Who{sameVictim(v)}})
+	g.markOngoing(hold, 1, true)
+}
