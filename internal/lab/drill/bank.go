@@ -13,20 +13,20 @@ import (
 	"dmalloc/message"
 )
 
-// Bank does transactions.
+// Bank runs transactions.
 type Bank interface {
-	// Atomically runs f, perhaps several times, and makes its changes at one instant, or none.
+	// Atomically calls f, possibly several times, and commits its changes atomically or not at all.
 	Atomically(ctx context.Context, f func(tx Tx) error) error
 }
 
-// Tx is a transaction while its function runs. client.Tx has it.
+// Tx is a transaction in progress. client.Tx implements it.
 type Tx interface {
 	Load(a message.Addr) (uint64, error)
 	Store(a message.Addr, n uint64) error
 	Add(a message.Addr, delta uint64) error
 }
 
-// BankOf has a client of a cluster do transactions; nil if it cannot.
+// BankOf returns a Bank that uses h, or nil if h does not support transactions.
 func BankOf(h Heap) Bank {
 	if c, ok := h.(*client.Heap); ok {
 		return heapBank{c}
@@ -40,12 +40,12 @@ func (b heapBank) Atomically(ctx context.Context, f func(tx Tx) error) error {
 	return b.h.Atomically(ctx, func(tx *client.Tx) error { return f(tx) })
 }
 
-// Money is what became of the bank of a run.
+// Money is the result of the bank workload.
 type Money struct {
-	Transfers int `json:"transfers"` // that were done
-	Unknown   int `json:"unknown"`   // that had no answer; what became of them was found out at the end
-	Counted   int `json:"counted"`   // how often all accounts were read at once
-	Companies int `json:"companies"` // that have an account
+	Transfers int `json:"transfers"` // committed transfers
+	Unknown   int `json:"unknown"`   // transfers without a reply; the final check resolves them
+	Counted   int `json:"counted"`   // reads of all accounts in one transaction
+	Companies int `json:"companies"` // companies that hold an account
 	failed    bool
 }
 
@@ -59,45 +59,45 @@ func (m *Money) String() string {
 
 const (
 	tellers        = 2
-	initialBalance = 1000 // in each account at first
+	initialBalance = 1000 // of each account
 )
 
 var errInsufficientFunds = errors.New("insufficient funds")
 
-// bank is accounts in several companies, between which tellers move money while faults happen. Another client counts it all, again
-// and again (DRILL51).
+// bank is the transaction workload. During the faults, tellers transfer money between accounts in several companies, and another
+// client repeatedly checks the total (DRILL51).
 type bank struct {
-	heap          Heap // that allocates
-	client        Bank // that counts
+	heap          Heap // allocates and frees the accounts
+	client        Bank // reads the balances
 	cfg           Config
-	blocks        []message.Addr // each in a company of its own
-	accounts      []message.Addr // two in each
+	blocks        []message.Addr // one per company
+	accounts      []message.Addr // two per block
 	tellers       []*teller
 	result        Money
-	auditFindings []history.Finding // of the goroutine that counts
-	found         []history.Finding // of all else
+	auditFindings []history.Finding // owned by the audit goroutine
+	found         []history.Finding // all other findings
 }
 
-// teller moves money. Each try of a transfer leaves its number in the teller's own word, in the same transaction, and notes which
-// number was there before. So the word tells in the end which tries were done, also those without an answer (DRILL52).
+// teller transfers money. Each attempt reads the previous attempt number from the teller's word and stores its own, in the same
+// transaction. The committed attempts therefore form a chain from the word's final value, even those without a reply (DRILL52).
 type teller struct {
 	client   Bank
 	rng      *rand.Rand
 	word     message.Addr
 	attempts []transfer
-	acked    []int // numbers of the tries that were acknowledged
+	acked    []int // numbers of the acknowledged attempts
 	unknown  int
 	accounts []message.Addr
 }
 
-// transfer is one run of a transfer's function. Its number is its place, from 1.
+// transfer is one attempt at a transfer. Attempts are numbered from 1, in the order of teller.attempts.
 type transfer struct {
-	previous uint64 // the number that was there
+	previous uint64 // the attempt number that it read from the teller's word
 	from, to int
 	amount   uint64
 }
 
-// newBank makes the accounts. Nothing else is under way.
+// newBank creates the accounts. It runs before the clients start.
 func (r *run) newBank(ctx context.Context) error {
 	b := &bank{cfg: r.cfg}
 	r.bank = b
@@ -132,14 +132,14 @@ func (r *run) newBank(ctx context.Context) error {
 	})
 }
 
-// free gives the accounts back.
+// free frees the accounts.
 func (b *bank) free(ctx context.Context) error {
 	left, err := freeAll(ctx, b.heap, b.blocks)
 	b.blocks = left
 	return err
 }
 
-// close frees the accounts at the end, when nobody needs them any more.
+// close frees the accounts after all checks that read them.
 func (b *bank) close(ctx context.Context) []history.Finding {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), b.cfg.Timeout)
 	defer cancel()
@@ -149,17 +149,17 @@ func (b *bank) close(ctx context.Context) []history.Finding {
 	return nil
 }
 
-// abandon frees what there is of a run that cannot begin.
+// abandon cleans up after a run that failed to start.
 func (b *bank) abandon(ctx context.Context) {
 	if b == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), b.cfg.Timeout)
 	defer cancel()
-	_ = b.free(ctx) // the error that is told is why the run cannot begin
+	_ = b.free(ctx) // the caller reports why the run failed to start
 }
 
-// work moves money until stop is closed.
+// work transfers money until stop is closed.
 func (t *teller) work(ctx context.Context, stop <-chan struct{}, cfg Config) {
 	for sleepUnlessStopped(ctx, stop, backgroundSlowdown*time.Second/time.Duration(cfg.Rate)) {
 		call, cancel := context.WithTimeout(ctx, cfg.Timeout)
@@ -194,7 +194,7 @@ func (t *teller) move(ctx context.Context) error {
 	})
 }
 
-// balances reads all accounts at one instant.
+// balances reads all accounts in one transaction.
 func (b *bank) balances(ctx context.Context) (all []uint64, err error) {
 	err = b.client.Atomically(ctx, func(tx Tx) error {
 		all, err = wordsAt(tx.Load, b.accounts)
@@ -203,14 +203,14 @@ func (b *bank) balances(ctx context.Context) (all []uint64, err error) {
 	return all, err
 }
 
-// count reads all accounts until stop is closed: nothing may be lost, and nothing made (DRILL51).
+// audit checks that the total of all accounts is unchanged, until stop is closed (DRILL51).
 func (b *bank) audit(ctx context.Context, stop <-chan struct{}) {
 	for sleepUnlessStopped(ctx, stop, backgroundSlowdown*time.Second/time.Duration(b.cfg.Rate)) && len(b.auditFindings) == 0 {
 		call, cancel := context.WithTimeout(ctx, b.cfg.Timeout)
 		all, err := b.balances(call)
 		cancel()
 		if err != nil {
-			continue // during faults; what does not work after them is found at the end
+			continue // expected during faults; the final check reports errors that persist
 		}
 		b.result.Counted++
 		if wrong := ledger.WrongTotal(all, initialBalance); wrong != "" {
@@ -219,7 +219,7 @@ func (b *bank) audit(ctx context.Context, stop <-chan struct{}) {
 	}
 }
 
-// judge finds out which transfers were done, and whether the accounts have what follows from them.
+// check determines which transfers committed, and verifies that they explain the final balances.
 func (b *bank) check(ctx context.Context) []history.Finding {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), b.cfg.Stuck)
 	defer cancel()
@@ -260,7 +260,7 @@ func (b *bank) check(ctx context.Context) []history.Finding {
 	return b.findings()
 }
 
-// last reads the teller's word and changes it, so that no transfer that is still under way can be done later.
+// fence reads the teller's word and resets it, so that no transfer still in flight can commit later.
 func (t *teller) fence(ctx context.Context) (last uint64, err error) {
 	err = t.client.Atomically(ctx, func(tx Tx) error {
 		if last, err = tx.Load(t.word); err != nil {
@@ -271,7 +271,7 @@ func (t *teller) fence(ctx context.Context) (last uint64, err error) {
 	return last, err
 }
 
-// done are the tries that were done, by number: the last one, and whatever each found there.
+// committed returns the numbers of the committed attempts, by following the chain back from last.
 func (t *teller) committed(last uint64) map[int]bool {
 	all := map[int]bool{}
 	for n := int(last); n > 0 && n <= len(t.attempts) && !all[n]; n = int(t.attempts[n-1].previous) {

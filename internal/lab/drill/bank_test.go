@@ -12,13 +12,13 @@ import (
 	"dmalloc/message"
 )
 
-// fakeBank does transactions in a world.
+// fakeBank runs transactions on a fakeCluster.
 type fakeBank struct {
 	h   *fakeHeap
-	bug string // what it does wrong
+	bug string // the injected bug, if any
 }
 
-// fakeTx changes the world at once, and notes what was there.
+// fakeTx writes in place, and remembers the old values for a rollback.
 type fakeTx struct {
 	w    *fakeCluster
 	done []message.Addr
@@ -71,7 +71,7 @@ func (b fakeBank) Atomically(ctx context.Context, f func(tx Tx) error) error {
 	})
 }
 
-// Money moves while nodes die, and the drill finds a transaction that is lost, done by half, or done twice.
+// The drill detects a transaction that is lost, partly applied or applied twice while nodes fail.
 func TestBankWorkloadFindsBrokenTransactions(t *testing.T) {
 	slow.Skip(t)
 	for _, c := range []struct{ wrong, check string }{{"", ""}, {"drops it", history.Lost}, {"does half", history.Unsound}, {"does it twice", history.Twice}} {

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// Heap is what a client of the drill needs. client.Heap has it.
+// Heap is the API that a drill client uses. client.Heap implements it.
 type Heap interface {
 	Malloc(ctx context.Context, size uint64) (message.Allocation, error)
 	Free(ctx context.Context, a message.Addr) error
@@ -28,7 +28,7 @@ type Heap interface {
 	Sync(ctx context.Context, a message.Addr) (uint64, error)
 }
 
-// errFull ends a client: what it called further could not be recorded.
+// errRecorderFull stops a client, because its further calls could not be recorded.
 var errRecorderFull = errors.New("the recorder is full")
 
 // caller makes calls on a heap and records each.
@@ -38,11 +38,11 @@ type caller struct {
 	timeout time.Duration
 	buf     [spanSize]byte
 
-	cachesWrites bool           // holders may absorb writes
-	home         message.NodeID // the node that holds leases for it
+	cachesWrites bool           // lease holders may cache writes (write-back)
+	home         message.NodeID // the node that holds this client's leases
 }
 
-// call records one call. Do sets the outcome's fields of the op.
+// call runs and records one call. The function do fills in the op's result fields.
 func (c *caller) call(ctx context.Context, o history.Op, do func(ctx context.Context, o *history.Op) error) (history.Op, history.Outcome, error) {
 	o, room := c.log.Begin(o)
 	if !room {
@@ -108,7 +108,7 @@ func (c *caller) write(ctx context.Context, t *target, large bool) (history.Op, 
 			}
 			return err
 		}
-		p := make([]byte, t.width()) // the heap may keep it when the call is given up
+		p := make([]byte, t.width()) // not c.buf: the heap may retain it after the call times out
 		fill(p, o.Arg)
 		w, err := c.heap.Write(ctx, p, t.addr)
 		o.Absorbed = err == nil && w.WriteBack
@@ -162,7 +162,7 @@ func (c *caller) free(ctx context.Context, a message.Allocation) (history.Op, hi
 	})
 }
 
-// peek reads where the client has freed: nothing of what it held may be there.
+// peek reads an address that the client has freed. The old contents must not be visible.
 func (c *caller) peek(ctx context.Context, t *target) (history.Op, history.Outcome, error) {
 	return c.call(ctx, c.op(t, history.Peek), func(ctx context.Context, o *history.Op) error {
 		p := c.buf[:t.width()]

@@ -10,71 +10,71 @@ import (
 	"dmalloc/message"
 )
 
-// Faults does what a line of the script says.
+// Faults injects the faults of a script.
 type Faults interface {
-	// Do runs one line as the shell would and returns when the fault is there, or ended: it does not wait for
-	// --for, which ends the fault in the background. Revive returns when the node has caught up. A node that lives
-	// already is revived with AlreadyAlive, and one whose files are refused with Corrupt.
+	// Do runs one line as the shell would, and returns once the fault is injected or ended. It does not wait for --for, which ends
+	// the fault in the background. A revive returns when the node has caught up. It fails with AlreadyAlive if the node is running,
+	// and with Corrupt if the node rejects its files.
 	Do(ctx context.Context, line string) error
 }
 
-// View tells how the cluster is. client.Heap has it.
+// View reports the state of the companies. client.Heap implements it.
 type View interface {
 	Companies(ctx context.Context) ([]client.Company, error)
 }
 
-// Dial makes a heap of its own for a client, which talks to one node first, or to any if that is NoNode. No
-// two heaps share what makes a retry harmless. Close is called once.
+// Dial creates a client that contacts the given node first, or any node for NoNode. Clients must not share the state that
+// deduplicates retries. The drill calls close once.
 type Dial func(ctx context.Context, node message.NodeID) (heap Heap, close func(), err error)
 
-// Cluster is what a drill breaks.
+// Cluster is the system under test.
 type Cluster struct {
 	Faults Faults
 	View   View
 	Dial   Dial
-	// Verify compares what the owners of every company hold when all is healed and nobody works. It returns
-	// message.Broken where they differ, and retries what may yet come until ctx ends. nil: nothing is compared.
+	// Verify compares the replicas of every company, after healing and when the clients have stopped. It returns message.Broken if
+	// they differ, and retries transient errors until ctx ends. If nil, replicas are not compared.
 	Verify func(ctx context.Context) error
-	// Holding asks a node what it has lost of what it absorbed. nil where no holder absorbs anything.
+	// Holding asks a node how much cached write data it has lost. It is nil if lease holders do not cache writes.
 	Holding func(ctx context.Context, n message.NodeID) (Holding, error)
-	// Album has the snapshots. nil where the cluster has none: then the drill takes none.
+	// Album is the snapshot service. If nil, the drill takes no snapshots.
 	Album Album
-	// Bank has a client do transactions. nil where the cluster has none: then the drill does none.
+	// Bank returns a client's transaction API. If nil, the drill runs no transactions.
 	Bank func(Heap) Bank
-	// Desk has a client edit documents and watch them. nil where the cluster has none: then nobody does.
+	// Desk returns a client's document API. If nil, the drill neither edits nor watches documents.
 	Desk func(Heap) Desk
-	// Programs maps shared memory. nil where the cluster has none.
+	// Programs starts processes that map shared memory. It is nil if the cluster does not support that.
 	Programs *Programs
-	// Court knows who has lied in signed registers. nil where they are not signed.
+	// Court holds the evidence against lying replicas of signed registers. It is nil if registers are not signed.
 	Court Court
 	// HTTP says how to reach the nodes' HTTP API. nil: the drill does not use it, and does not check progress.
 	HTTP *httpdrill.Access
 	// Command starts the user's program, just before the first fault. nil: there is none.
 	Command func(ctx context.Context) (UserProcess, error)
-	// Announce tells those who watch the cluster what the drill does, besides its faults. It must not wait for long. nil: nobody
-	// is told.
+	// Announce reports the drill's phases, but not its faults, to observers of the cluster. It may be nil, and must not block for
+	// long.
 	Announce func(text string)
 }
 
-// Config says how a drill goes. Nodes, IDs, Next, Replicas, Liars, Companies, ReplaceAfter and WriteBack describe the cluster.
+// Config configures a drill. Nodes, IDs, Next, Replicas, Liars, Companies, ReplaceAfter and WriteBack describe the cluster.
 type Config struct {
 	Seed      uint64
-	Length    time.Duration // how long faults come; 0 means 30 s, or what the script takes
-	Kinds     []Kind        // nil means DefaultKinds, or Majority where one owner is all there is
-	Pace      time.Duration // the mean time between the beginnings of faults; 0 means what Plan says
-	Script    []Step        // played instead of a plan, where it is not nil
+	Length    time.Duration // how long faults are injected; 0 means 30 s, or the script's duration
+	Kinds     []Kind        // nil means DefaultKinds, or Majority if the cluster tolerates no failure
+	Pace      time.Duration // the mean time between fault starts; 0 means Plan's default
+	Script    []Step        // if not nil, it is played instead of a generated plan
 	Nodes     int
-	IDs       []message.NodeID // of the nodes, by number; nil means from 0 on
-	Next      message.NodeID   // the number of the next node that joins; 0 means one more than the last
+	IDs       []message.NodeID // node IDs in ascending order; nil means 0 to Nodes-1
+	Next      message.NodeID   // the ID of the next node to join; 0 means the highest ID plus 1
 	Replicas  int
 	Liars     int // see Plan
-	Companies int // besides the directory
-	// ReplaceAfter is for how long a node may be dead before others take its place; 0 means that nobody does.
+	Companies int // not counting the directory
+	// ReplaceAfter is how long a node may be dead before its replicas are reassigned; 0 means never.
 	ReplaceAfter time.Duration
-	// WriteBack says that the holder of an exclusive lease may keep writes to itself.
+	// WriteBack reports whether the holder of an exclusive lease may cache writes.
 	WriteBack bool
 	Leases    Leasing
-	Format    int  // of the cluster's data
+	Format    int  // the cluster's data format
 	AcksAll   bool // a change waits for all owners, not only a majority
 	Relayed   bool // some nodes reach each other only through others, so one failure may disconnect a majority
 	FullHeap  bool // keep the heap full or nearly full during the faults; it needs Cluster.HTTP
@@ -82,17 +82,17 @@ type Config struct {
 	Active []string
 
 	Clients   int           // 0 means 4
-	Mapped    int           // programs on shared memory, each with one more client beside it
-	Rate      int           // calls a second of each client, at most; 0 means 200
-	Timeout   time.Duration // of a call; 0 means 4 s
-	Heal      time.Duration // how long the cluster may take to be whole again; 0 means 60 s
-	Stuck     time.Duration // within which every company, the registers and malloc must work after the heal; 0 means 10 s
-	Judge     time.Duration // how long the checker may take; 0 means 60 s, or a quarter of a longer Length. What it has not judged then fails the drill
-	MaxCalls  int           // that are recorded, about 250 bytes each; beyond them the drill fails. 0 means what clients can make at their rate, 1,000,000 to 8,000,000
-	Registers uint64        // the first register to use; those that hold something are passed over. 0 means one by the seed
+	Mapped    int           // programs that map shared memory, each paired with an additional client
+	Rate      int           // maximum calls per second and client; 0 means 200
+	Timeout   time.Duration // per call; 0 means 4 s
+	Heal      time.Duration // time limit for the cluster to become healthy; 0 means 60 s
+	Stuck     time.Duration // time limit after healing for every company, the registers and malloc to work; 0 means 10 s
+	Judge     time.Duration // time limit for the checker, after which the drill fails; 0 means 60 s or Length/4, whichever is longer
+	MaxCalls  int           // the drill fails after recording this many, of about 250 bytes each; 0 means enough for Rate, from 1 to 8 million
+	Registers uint64        // the first register to use; registers that hold a value are skipped; 0 derives it from the seed
 }
 
-// WithDefaults fills in and judges a configuration.
+// WithDefaults fills in the defaults and validates the configuration.
 func (c Config) WithDefaults() (Config, error) {
 	c.Clients, c.Rate = or(c.Clients, 4), or(c.Rate, 200)
 	c.Timeout, c.Heal, c.Stuck = or(c.Timeout, 4*time.Second), or(c.Heal, time.Minute), or(c.Stuck, 10*time.Second)
@@ -126,7 +126,7 @@ func (c Config) WithDefaults() (Config, error) {
 	return c, nil
 }
 
-// Of calls that are recorded, unless another number is asked for.
+// Bounds on the default of Config.MaxCalls.
 const (
 	minDefaultCalls = 1_000_000
 	maxDefaultCalls = 8_000_000
@@ -144,13 +144,13 @@ func (c Config) plan() Plan {
 	return Plan{Seed: c.Seed, Length: c.Length, Nodes: c.Nodes, Replicas: c.Replicas, Liars: c.Liars, Companies: c.Companies, Kinds: c.Kinds, Pace: c.Pace, ReplaceAfter: c.ReplaceAfter}
 }
 
-// timetable is that of the plan, which begins now.
+// timetable returns the timetable for a plan that starts now.
 func (c Config) timetable(now time.Duration) *timetable {
-	rows, _ := c.plan().specs() // the plan was made
+	rows, _ := c.plan().specs() // Steps has already validated the plan
 	return &timetable{begin: now, margin: c.plan().pace(rows).margin, began: map[int]stepTime{}}
 }
 
-// planned counts the faults of a script, by kind.
+// countFaults counts the faults of a script by kind.
 func countFaults(steps []Step, replaceAfter time.Duration) map[string]int {
 	all := map[string]int{}
 	for i, s := range steps {
@@ -165,12 +165,12 @@ func countFaults(steps []Step, replaceAfter time.Duration) map[string]int {
 	return all
 }
 
-// moves says whether owners of companies may change while the run plays its steps.
+// changesOwners reports whether the owners of companies may change while the steps are played.
 func (c Config) changesOwners(steps []Step) bool {
 	return c.plan().replaces() || slices.ContainsFunc(steps, func(s Step) bool { return s.Command.changesMembership() })
 }
 
-// steps is the script that the run plays.
+// steps returns the script to play.
 func (c Config) steps() ([]Step, error) {
 	if c.Script == nil {
 		return c.plan().Steps()
@@ -187,7 +187,7 @@ func (c Command) nodes() []Who {
 	return all
 }
 
-// whole says why the cluster is not whole, "" if it is.
+// unhealthyReason describes why the cluster is unhealthy, or returns "" if it is healthy.
 func unhealthyReason(companies []client.Company) string {
 	if len(companies) == 0 {
 		return "no companies found"

@@ -11,30 +11,30 @@ import (
 	"dmalloc/message"
 )
 
-// longestFault bounds every duration in a command: a longer one is a mistaken unit.
+// maxFaultDuration bounds every duration in a command. A longer one probably has the wrong unit.
 const maxFaultDuration = time.Hour
 
-// Role says how a victim is chosen when the fault comes.
+// Role says how a victim is chosen when its fault is injected.
 type Role string
 
 const (
-	Leader Role = "leader" // of a company
-	Backup Role = "backup" // another owner of it
-	Any    Role = "any"    // some node
-	Newest Role = "newest" // the node that came last
-	Same   Role = ""       // who was chosen under this number before
+	Leader Role = "leader" // a company's leader
+	Backup Role = "backup" // one of a company's followers
+	Any    Role = "any"    // any node
+	Newest Role = "newest" // the node that joined last
+	Same   Role = ""       // the node that was chosen earlier for the same victim number
 )
 
-// Who is a node in a command: a number, or in a plan a victim that is chosen when the fault comes, written
-// @leader:2#5 (victim 5 is the leader of company 2) and from then on @#5.
+// Who names a node in a command. It is either a node ID or, in a plan, a victim: a placeholder that is resolved when the fault is
+// injected. @leader:2#5 defines victim 5 as the leader of company 2, and later commands refer to it as @#5.
 type Who struct {
 	Node    message.NodeID
-	Victim  int // from 1; 0 means that Node is meant
+	Victim  int // numbered from 1; 0 means that Node is set
 	Role    Role
 	Company message.CompanyID
 }
 
-// Node makes a Who of a number.
+// nodeWho returns the Who for a node ID.
 func nodeWho(n message.NodeID) Who { return Who{Node: n} }
 
 func (w Who) String() string {
@@ -80,20 +80,20 @@ func parseWho(s string) (Who, error) {
 	return w, nil
 }
 
-// Command is one line of a script, as the shell takes it.
+// Command is one line of a script, in the shell's syntax.
 type Command struct {
-	Verb   string        // a row of forms
+	Verb   string        // one of the verbs in syntaxes
 	Who    []Who         // the nodes it names, in order
-	Groups [][]Who       // of a partition; of reg spread one, the nodes that keep registers from then on
-	Rest   bool          // the last group is everybody else; only in plans
-	Inward bool          // with Rest and OneWay: everybody else is the first group, not the last
-	OneWay bool          // the first group does not reach the second, the other way is open
-	Amount time.Duration // of slow, disk slow and clock; negative only for clock
-	Lose   int           // percent that drop and drop replies lose
-	Lie    string        // how a node lies
+	Groups [][]Who       // the sides of a partition; for reg spread, one group with the new register replicas
+	Rest   bool          // all other nodes form the last group; only in plans
+	Inward bool          // with Rest and OneWay: all other nodes form the first group instead
+	OneWay bool          // only traffic from the first group to the second is cut
+	Amount time.Duration // for slow, disk slow and clock; negative only for clock
+	Lose   int           // loss rate in percent, for drop and drop replies
+	Lie    string        // the lie mode
 	Wipe   bool          // revive without the node's files
 	Power  bool          // kill by a power failure
-	For    time.Duration // the fault ends by itself after this long; 0 means that it stays
+	For    time.Duration // the fault expires after this long; 0 means never
 }
 
 type operand uint8
@@ -101,14 +101,14 @@ type operand uint8
 const (
 	nodeOperand operand = iota
 	groupsOperand
-	nodeListOperand // one word, with commas
+	nodeListOperand // comma-separated
 	durationOperand
 	offsetOperand
 	percentOperand
 	lieOperand
 )
 
-// form is what follows a verb.
+// syntax describes the arguments of a verb.
 type syntax struct {
 	verb     string
 	operands []operand
@@ -147,7 +147,7 @@ func syntaxOf(verb string) (syntax, bool) {
 	return all[i], true
 }
 
-// String is the line.
+// String formats the command as a script line.
 func (c Command) String() string {
 	words := []string{c.Verb}
 	f, _ := syntaxOf(c.Verb)
@@ -209,7 +209,7 @@ func (c Command) groups() string {
 	return strings.Join(groups, "|")
 }
 
-// ParseCommand reads one line.
+// ParseCommand parses one script line.
 func ParseCommand(line string) (Command, error) {
 	words := strings.Fields(line)
 	if len(words) == 0 {
@@ -247,7 +247,7 @@ func ParseCommand(line string) (Command, error) {
 	return c, nil
 }
 
-// options takes --wipe, --power and --for out of the words.
+// parseOptions parses --wipe, --power and --for, and returns the remaining words.
 func (c *Command) parseOptions(f syntax, words []string) ([]string, error) {
 	var rest []string
 	for i := 0; i < len(words); i++ {
@@ -350,7 +350,7 @@ func (c *Command) parseGroups(s string) error {
 	return nil
 }
 
-// parseNodes reads who shall keep the registers.
+// parseNodes parses the node list of reg spread.
 func (c *Command) parseNodes(s string) error {
 	group, err := parseGroup(s, map[Who]bool{})
 	if err == nil && group == nil {
@@ -360,7 +360,7 @@ func (c *Command) parseNodes(s string) error {
 	return err
 }
 
-// parseGroup reads nodes with commas between them. It is nil if one of them was seen before.
+// parseGroup parses a comma-separated list of nodes. It returns nil if one of them is already in seen.
 func parseGroup(s string, seen map[Who]bool) ([]Who, error) {
 	var group []Who
 	for name := range strings.SplitSeq(s, ",") {

@@ -1,80 +1,82 @@
-// Package drill breaks a cluster on purpose and gives a verdict. A seed makes a script of faults. While the script
-// plays, clients work and record every call. Then the cluster is healed and the record is judged.
+// Package drill injects faults into a running cluster and checks the result, in the manner of Jepsen. A seed generates a script
+// of faults. While the script plays, clients run workloads and record every call. Then the drill heals the cluster and checks
+// the recorded history.
 //
-//	seed ──▶ Plan ──▶ steps ──▶ runner ──▶ Faults.Do("kill 2")      what was really done is itself a script:
-//	         (pure)               │                                 replayed, it does the same again
+//	seed ──▶ Plan ──▶ steps ──▶ player ──▶ Faults.Do("kill 2")      the commands that were run are recorded
+//	         (pure)               │                                 as a script, which can be replayed
 //	                              ├──▶ clients ──▶ Heap ──▶ the cluster
-//	                              │       └──────▶ Recorder         call, return, outcome; one log a client
+//	                              │       └──────▶ Recorder         call, return, outcome; one log per client
 //	                              ▼
 //	  heal, wait until healthy, read every key from every node, free everything
 //	                              │
 //	                              ▼
-//	  history.Check: linearizability of each key, and plain checks of the whole run ──▶ Result: pass or fail, story, picture
+//	  history.Check: linearizability of each key, and checks of the whole run ──▶ Result: verdict, report, HTML timeline
 //
-// The script (schedule.go, state.go, script.go)
+// The script (schedule.go, state.go, script.go). A node is "out" while it is down, paused or cut off.
 //
-//	DRILL1  A seed makes the same steps wherever and whenever it is asked.
-//	DRILL2  At most a minority of a company's replicas is down, frozen or cut off at once, except by kind "majority". Of the
-//	    3f+1 replicas of a signed register at most f are, those that lie counted with them.
-//	DRILL3  A node's files are damaged or thrown away only while every other node is whole, until it is back.
-//	DRILL4  Every fault ends: by its opposite, by --for, or at the end by heal and revive.
-//	DRILL5  A plan that is late catches up between faults (pace.go): each lasts as long as planned, and DRILL2 and DRILL3 hold.
+//	DRILL1  A seed always generates the same steps, on every machine.
+//	DRILL2  At most a minority of a company's replicas is out at once, except with kind "majority" or a power failure of all
+//	    nodes. Of the 3f+1 replicas of a signed register, at most f are out or lying.
+//	DRILL3  A node's files are corrupted or wiped only while no other node is out, and none goes out until the node is back.
+//	DRILL4  Every fault ends: by the opposite command, by --for, or by the final heal and revives.
+//	DRILL5  A plan that runs late catches up between faults (pace.go). Each lasts as long as planned, and DRILL2 and DRILL3 hold.
 //
-// Nodes may come and go (schedule_membership.go, membership.go): join, leave, and replace, which leaves a node dead until others
-// have taken its place. A plan stands still while a node is added or drained. A node leaves or is replaced only while no
-// other node is out, and faults that take nodes out wait while a company lacks owners. So DRILL2 and DRILL3 hold there,
-// too. Clients use the nodes that there are. In the end every company must have all its owners, and none may be changing.
+// Membership may change (schedule_membership.go, membership.go) by the kinds join, leave and replace. Replace keeps a node dead
+// until its replicas are reassigned. A plan pauses while a node is added or drained. A node leaves or is replaced only while no
+// other node is out, and faults that take nodes out wait while a company lacks owners, so DRILL2 and DRILL3 still hold. Clients
+// move to the current members. At the end, every company must have all its owners and no change in progress.
 //
-// Registers may be moved by a script, too (reg spread 0,1,2); they stay there.
+// A script may also move the registers (reg spread 0,1,2). The drill does not move them back.
 //
 // The verdict. Package history records the calls and checks them.
 //
-//	DRILL21  It is "pass" only if every fault was injected, every key was judged legal in time, and nothing is left over.
-//	DRILL24  After the heal all that the clients use works within Config.Stuck.
+//	DRILL21  It is "pass" only if every fault was injected, every key's history was found legal in time, and nothing has leaked.
+//	DRILL24  After the heal, everything that the clients use works within Config.Stuck.
 //
-// Clients take short leases, too, to read and to write, work under them, and give them back or let them end: what
-// they read then comes from copies, and must be just as linearizable.
+// Clients also take short read and write leases, and release them or let them expire. Reads under a lease come from a cache,
+// and must be linearizable too.
 //
 // Write-back (losses.go, private.go)
 //
-// Where holders may keep writes to themselves, the answer to a write says that it was absorbed. It may be lost, but only
-// with its holder, or when a lease is over before it is written back; and a node that lives must say so. So while
-// the clients work the nodes are asked how much they have lost, and in which session. Clients tend allocations that
-// others seldom look at: there writes stay absorbed until they are synced, given back, revoked or lost.
+// If lease holders may cache writes, the reply to a write says whether it was cached ("absorbed"). Such a write may be lost, but
+// only if its holder dies or the lease ends before the write-back, and a node that survives must report the loss. So the drill
+// polls each node for its session and its lost bytes. Clients also write private allocations that others rarely read, where
+// writes stay cached until they are synced or lost, or the lease is released or revoked.
 //
-// Snapshots (snapshots.go, restore.go), where the cluster has them: one client takes some while faults happen. When all else was judged,
-// each is read, and one is restored, compared and undone.
+// Snapshots (snapshots.go, restore.go), if the cluster supports them: one client takes snapshots during the faults. After the
+// other checks, the drill reads each, restores one, compares the heap with it, and undoes the restore.
 //
-//	DRILL41  Words in several companies are counted up one after the other, each after the answer of the one before. So at every
-//	    instant none is greater than the one before it, nor smaller than the first by more than 1; and so it is in a snapshot.
-//	    One may be gone only if as many disks were lost since as had to have it.
-//	DRILL42  The heap is what it was before the restore, or a snapshot that has it is kept.
+//	DRILL41  Counters in several companies are incremented in order, each after the previous one was acknowledged. So at any
+//	    instant, and in every snapshot, none is greater than the one before it or more than 1 below the first. A snapshot may
+//	    be missing only if a majority's worth of disks was lost after it was taken.
+//	DRILL42  The heap returns to its state from before the restore, or a snapshot of that state is kept.
 //
-// A bank (bank.go), where the cluster has transactions: clients move money between accounts in several companies while faults
-// happen, and another one counts.
+// A bank (bank.go), if the cluster supports transactions: during the faults, clients transfer money between accounts in several
+// companies, and another client checks the total.
 //
-//	DRILL51  Whoever reads all accounts in one transaction finds what was put in, and so does who reads them in a snapshot.
-//	DRILL52  The accounts have in the end what follows from the transfers that were done. What was acknowledged was done, once. Of
-//	    those without an answer the drill finds out, so none stays in doubt.
+//	DRILL51  A transaction that reads all accounts finds the initial total, and so does every snapshot.
+//	DRILL52  The final balances follow from the committed transfers. Every acknowledged transfer committed exactly once. The drill
+//	    determines the outcome of every unanswered transfer, so none stays in doubt.
 //
-// Documents (documents.go), where the cluster has them: clients edit some while faults happen, and one watcher a node writes down what it is told.
+// Documents (documents.go), if the cluster supports them: clients edit documents during the faults, and one watcher per node
+// records the change feed.
 //
-//	DRILL61  An edit is repeated under its id until there is an answer. In the end each has been done, once.
-//	DRILL62  The revs that a watcher is told of a document grow. It is told of each edit, and of the last state within Config.Stuck.
+//	DRILL61  An edit is retried with the same ID until it is acknowledged. At the end, each has been applied exactly once.
+//	DRILL62  A watcher sees increasing revisions of a document. It sees every edit, and the final state within Config.Stuck.
 //
-// Shared memory (mapped.go), where Config.Mapped asks for it: programs load, store, swap and add there, and clients call the same words.
+// Shared memory (mapped.go), if Config.Mapped is set: programs load, store, swap and add words that clients also use.
 //
-//	DRILL71  The calls of both are one history. No machine dies and no loss is accepted, so nothing that a program has stored may be lost.
-//	DRILL72  In the end the programs are killed, and the log has each word's last value.
+//	DRILL71  The calls of both form one history. No machine dies and no loss is accepted, so no store by a program may be lost.
+//	DRILL72  At the end the programs are killed, and the log has each word's last value.
 //
-// Signed registers (lies.go): their history is judged like any other.
+// Signed registers (lies.go): their history is checked like any other.
 //
-//	DRILL81  Evidence is found only against nodes that the script has made lie. The drill drops it in the end.
+//	DRILL81  There is evidence only against nodes that the script made lie. The drill removes that evidence at the end.
 //
 // The paths that users take: HTTP (http.go, and package httpdrill), progress (progress.go) and the user's own program (usercommand.go).
 //
-//	DRILL91  The HTTP clients check their own results as they go. They remove all they made before the table of allocations is
-//	    judged, so an allocation that a repeated request left behind is found there.
+//	DRILL91  The HTTP clients check their own results as they go. They remove all they created before the allocation table is
+//	    checked, so an allocation that a retried request left behind is found there.
 //	DRILL92  While the faults leave every company a connected majority, each accepts a write through some node within
 //	    Config.Stuck plus Config.Timeout.
 //	DRILL93  A drill with a user's program passes only if the program exits with status 0. None of its processes outlives the drill.
@@ -83,12 +85,12 @@
 //
 //	DRILL94  A deadline may be off by the offsets of the clock faults that were active around it, and by no more.
 //
-// Clients touch only what the run made, and report any other change of the table as an error. So no other program may use the heap
-// during a drill, except the one that Cluster.Command starts. With that one, the drill does not judge or free allocations that it
-// cannot prove to be its own, and restores no snapshot.
+// Clients touch only what the run created, and report any other change of the table as an error. So no other program may use the
+// heap during a drill, except the one that Cluster.Command starts. With that one, the drill does not check or free allocations
+// that it cannot prove to be its own, and restores no snapshot.
 //
-// A pass is no proof. A drill cannot see a lost value that no client read before its key was written again, nor what
-// goes wrong only under other timing.
+// A pass is not a proof. A drill cannot detect a lost value that was overwritten before any client read it, or a bug that needs
+// different timing.
 //
 // Goroutines: Run starts one for each client and for each node's final reads, and waits for all of them; the
 // caller's goroutine plays the script. Next: package cluster, which injects the faults.

@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// Desk has documents. client.Heap has it.
+// Desk is the document API. client.Heap implements it.
 type Desk interface {
 	MakeNamespace(ctx context.Context, name string, p message.Pager) (message.Table, error)
 	DropNamespace(ctx context.Context, name string) error
@@ -23,7 +23,7 @@ type Desk interface {
 	WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error
 }
 
-// DeskOf has a client of a cluster edit documents; nil if it cannot.
+// DeskOf returns the document API of h, or nil if h has none.
 func DeskOf(h Heap) Desk {
 	if c, ok := h.(*client.Heap); ok {
 		return c
@@ -31,14 +31,14 @@ func DeskOf(h Heap) Desk {
 	return nil
 }
 
-// Papers is what became of the documents of a run.
+// Papers is the result of the document workload.
 type Papers struct {
 	Documents int   `json:"documents"`
-	Edits     int   `json:"edits"`    // that were acknowledged
-	Repeated  int   `json:"repeated"` // of them, done by an attempt that had no answer
+	Edits     int   `json:"edits"`    // acknowledged edits
+	Repeated  int   `json:"repeated"` // those that an earlier, unanswered attempt had applied
 	Watchers  int   `json:"watchers"`
-	Events    int   `json:"events"`    // that they were told
-	LongestMS int64 `json:"latest_ms"` // from the beginning of an edit until the last watcher knew of it, at most
+	Events    int   `json:"events"`    // events that the watchers received
+	LongestMS int64 `json:"latest_ms"` // the longest time from the start of an edit until a watcher saw it
 	failed    bool
 }
 
@@ -53,33 +53,33 @@ func (p *Papers) String() string {
 const (
 	editors          = 2
 	documents        = 8
-	maxEditorEntries = 12 // entries that an editor leaves in a document
+	maxEditorEntries = 12 // entries that one editor keeps in a document
 )
 
-// desk is documents that editors fill while faults happen. One watcher a node writes down what it is told.
+// docWorkload edits documents during the faults. One watcher per node records the change feed.
 type docWorkload struct {
 	cfg          Config
 	client       Desk
-	name         string // of the namespace
+	name         string // the namespace
 	names        []string
 	editors      []*editor
 	watchers     []*docWatcher
-	stopWatchers context.CancelFunc // of the watchers
+	stopWatchers context.CancelFunc // cancels the watchers' context
 	watching     sync.WaitGroup
 	result       Papers
 	found        []history.Finding
 }
 
-// editor puts entries into documents, and takes its oldest away. It repeats an edit under its id until there is an answer (DRILL61).
+// editor appends entries to documents and removes its oldest. It retries each edit with the same ID until it succeeds (DRILL61).
 type editor struct {
 	client       Desk
 	rng          *rand.Rand
 	number       int
 	acked        []sentEdit
 	present      map[string][]string // its entries, by document
-	removed      map[string]bool     // those that it has removed
+	removed      map[string]bool     // entries that it has removed
 	deduplicated int
-	err          error // why the last edit has no answer
+	err          error // why its last edit was not acknowledged
 }
 
 type sentEdit struct {
@@ -87,27 +87,27 @@ type sentEdit struct {
 	begun    time.Time
 }
 
-// reader is a watcher.
+// docWatcher records the change feed of one node.
 type docWatcher struct {
 	client Desk
 	node   message.NodeID
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	docs   map[string]*watchedDoc
 	events int
 	found  []history.Finding
 	err    error
 }
 
-// heard is what a watcher was told of a document.
+// watchedDoc is what a watcher has received about one document.
 type watchedDoc struct {
 	rev        uint64
 	hash       string
 	edits      map[string]time.Time
-	incomplete bool // more edits were done between two events than the document remembers
+	incomplete bool // there may have been more edits between two events than a document remembers
 }
 
-// newDesk makes the documents. Nothing else is under way.
+// newDocWorkload creates the documents. It runs before the clients start.
 func (r *run) newDocWorkload(ctx context.Context) error {
 	d := &docWorkload{cfg: r.cfg, name: "drill-" + client.NewDocumentID()}
 	heaps := max(editors, len(r.cfg.IDs))
@@ -143,9 +143,9 @@ func (r *run) newDocWorkload(ctx context.Context) error {
 	return nil
 }
 
-// watch has the watchers begin.
+// watch starts the watchers.
 func (d *docWorkload) watch(ctx context.Context) {
-	ctx, d.stopWatchers = context.WithCancel(context.WithoutCancel(ctx)) // a drill that is cut short is judged, too
+	ctx, d.stopWatchers = context.WithCancel(context.WithoutCancel(ctx)) // an interrupted drill is checked too
 	seen := make([]client.Seen, len(d.names))
 	for i, name := range d.names {
 		seen[i].Name = name
@@ -162,7 +162,7 @@ func (d *docWorkload) watch(ctx context.Context) {
 	}
 }
 
-// hear writes down what the watcher is told.
+// record handles one event of the change feed.
 func (w *docWatcher) record(e client.DocumentEvent) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -200,9 +200,9 @@ func (w *docWatcher) report(check, format string, args ...any) {
 	}
 }
 
-const maxWatcherFindings = 5 // of one watcher: more of them say the same
+const maxWatcherFindings = 5 // more findings from one watcher add nothing
 
-// work edits until stop is closed and the last edit has an answer, or for no longer than Stuck after that.
+// work edits documents until stop is closed. It then retries the last edit for up to Config.Stuck.
 func (x *editor) work(ctx context.Context, stop <-chan struct{}, d *docWorkload) {
 	for x.err == nil && sleepUnlessStopped(ctx, stop, backgroundSlowdown*time.Second/time.Duration(d.cfg.Rate)) {
 		name := d.names[x.rng.IntN(len(d.names))]
@@ -215,7 +215,7 @@ func (x *editor) work(ctx context.Context, stop <-chan struct{}, d *docWorkload)
 	}
 }
 
-// next is an edit that puts an entry behind the others, and takes the editor's oldest away if there are many.
+// next returns an edit that appends an entry, and removes the editor's oldest entry if it has too many.
 func (x *editor) next(name string) (e *client.DocumentEdit, removes bool) {
 	x.number++
 	id := fmt.Sprintf("%x", x.number)
@@ -228,7 +228,7 @@ func (x *editor) next(name string) (e *client.DocumentEdit, removes bool) {
 	return e, removes
 }
 
-// insist asks for an edit until there is an answer.
+// sendUntilAcked retries an edit until it succeeds. It gives up and sets x.err Config.Stuck after stop is closed.
 func (x *editor) sendUntilAcked(ctx context.Context, stop <-chan struct{}, cfg Config, name string, e *client.DocumentEdit) {
 	begun, until := time.Now(), time.Time{}
 	for {
@@ -254,7 +254,7 @@ func (x *editor) sendUntilAcked(ctx context.Context, stop <-chan struct{}, cfg C
 	}
 }
 
-// judge compares what was acknowledged with what is there, and with what the watchers have heard. Nobody edits any more.
+// check compares the acknowledged edits with the documents and with what the watchers received. The editors have stopped.
 func (d *docWorkload) check(ctx context.Context) []history.Finding {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), d.cfg.Stuck)
 	defer cancel()
@@ -303,11 +303,11 @@ func (w *docWatcher) hasSeen(name, hash string) bool {
 	return h != nil && h.hash == hash
 }
 
-// compare finds entries that are missing, and those that are back (DRILL61).
+// compare reports entries that are missing, and removed entries that have reappeared (DRILL61).
 func (d *docWorkload) compare(name string, is *client.Document) {
 	for _, x := range d.editors {
 		if x.err != nil {
-			continue // nobody knows of its last edit
+			continue // the outcome of its last edit is unknown
 		}
 		for _, id := range x.present[name] {
 			if is.Index(id) < 0 {
@@ -322,7 +322,7 @@ func (d *docWorkload) compare(name string, is *client.Document) {
 	}
 }
 
-// missed finds edits of which a watcher was not told (DRILL62).
+// checkFeed reports acknowledged edits that a watcher did not receive (DRILL62).
 func (d *docWorkload) checkFeed(w *docWatcher) {
 	for _, x := range d.editors {
 		for _, e := range x.acked {
@@ -353,9 +353,9 @@ func (d *docWorkload) close(ctx context.Context) []history.Finding {
 	return nil
 }
 
-// abandon removes what there is of a run that cannot begin.
+// abandon cleans up after a run that failed to start.
 func (d *docWorkload) abandon(ctx context.Context) {
 	if d != nil {
-		_ = d.close(ctx) // the error that is told is why the run cannot begin
+		_ = d.close(ctx) // the caller reports why the run failed to start
 	}
 }

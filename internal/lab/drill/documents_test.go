@@ -17,17 +17,17 @@ import (
 	"dmalloc/message"
 )
 
-// fakeDesk has the documents of a world, which all its clients share.
+// fakeDocStore holds the documents of a fakeCluster. All clients share it.
 type fakeDocStore struct {
 	docs       map[string]*fakeDocument
-	bug        string // what it does wrong
-	chances    int    // that it has had for it
-	forgotten  string // the edit of which no watcher is told
+	bug        string // the injected bug, if any
+	chances    int    // how often the bug could have triggered
+	forgotten  string // the edit that is hidden from watchers
 	namespaces int
 }
 
-// errs says whether the desk makes a mistake now. It counts, because dice that many goroutines share may never fall
-// on a rare chance. The world's lock is held.
+// triggers reports whether the named bug occurs now. It counts instead of drawing, because a generator that many goroutines share
+// might never hit a rare opportunity. The cluster's mutex is held.
 func (d *fakeDocStore) triggers(mistake string) bool {
 	if d.bug != mistake {
 		return false
@@ -42,7 +42,7 @@ type fakeDocument struct {
 	removed string // the id of the entry that was removed last
 }
 
-// at is a client's way to it.
+// fakeDocClient is one client of a fakeDocStore.
 type fakeDocClient struct {
 	*fakeDocStore
 	h *fakeHeap
@@ -105,7 +105,7 @@ func (d fakeDocClient) EditDocument(ctx context.Context, name string, e *client.
 	return done, err
 }
 
-// WatchDocuments tells the whole document whenever it looks and finds another one, with the edits that are new.
+// WatchDocuments polls, and reports each changed document in full, with the IDs of its new edits.
 func (d fakeDocClient) WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error {
 	told, named := map[string]uint64{}, map[string]bool{}
 	for wait.Sleep(ctx, 5*time.Millisecond) {
@@ -141,7 +141,7 @@ func (d fakeDocClient) WatchDocuments(ctx context.Context, seen []client.Seen, f
 	return ctx.Err()
 }
 
-// Documents are edited while nodes die, and the drill finds edits that are lost, done twice, or not told, and watchers that go back.
+// The drill detects edits that are lost, applied twice or missing from a change feed, and revisions that go backward.
 func TestDocumentWorkloadFindsBrokenEditsAndFeeds(t *testing.T) {
 	slow.Skip(t)
 	for _, c := range []struct{ wrong, check string }{{"", ""}, {"drops an edit", history.Lost}, {"brings an entry back", history.Twice}, {"omits the final state", history.Lost}, {"reports an older revision", history.Stale}, {"forgets an edit", history.Lost}} {

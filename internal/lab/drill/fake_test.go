@@ -15,13 +15,13 @@ import (
 	"dmalloc/message"
 )
 
-// Every heap of the project's clients can be drilled.
+// The real client implements the drill's interfaces.
 var (
 	_ Heap = (*client.Heap)(nil)
 	_ View = (*client.Heap)(nil)
 )
 
-// world is a heap in one process, with the faults of a cluster. Its time is that of the test's bubble.
+// fakeCluster is an in-process heap that simulates the faults of a cluster. It runs on synctest's fake clock.
 type fakeCluster struct {
 	mu              sync.Mutex
 	rng             *rand.Rand
@@ -30,31 +30,31 @@ type fakeCluster struct {
 	paused          map[message.NodeID]bool
 	blocks          map[message.Addr][]byte
 	regs            map[uint64][]byte
-	old             map[message.Addr][]byte // bytes as they were before the last fault, for heaps that go back
+	old             map[message.Addr][]byte // the contents before the last fault, for staleRead
 	lines           []string
 	bug             bug
 	ops             int
 	refuse          map[string]error
-	commandDelay    time.Duration // that each fault takes
+	commandDelay    time.Duration // how long each command takes
 	tags            bool          // registers have tags
 	tagged          map[uint64]message.Tag
 	token           uint64
 	dialed          []message.NodeID
-	membershipDelay time.Duration  // that nodes which come or go take
-	missingOwner    bool           // since the first line a company lacks an owner, until all is healed
-	modes           map[string]int // of leases
-	writeBack       bool           // node homes absorb what they write; it goes to the blocks when another looks
+	membershipDelay time.Duration  // additional time for adding or removing a node
+	missingOwner    bool           // a company lacks an owner from the first call until the heal
+	modes           map[string]int // granted leases by mode
+	writeBack       bool           // a client's home node may cache its writes until another node accesses them
 	dirty           map[message.Addr]absorbedBytes
 	lost            map[message.NodeID]*Holding
 }
 
-// absorbedBytes are what a node has absorbed at an address.
+// absorbedBytes is a write that a node has cached.
 type absorbedBytes struct {
 	node  message.NodeID
 	bytes []byte
 }
 
-// level writes back what is absorbed at an address, unless it is a node's own.
+// flush writes back the cached write at an address, unless the node but holds it.
 func (w *fakeCluster) flush(a message.Addr, but message.NodeID) {
 	if d, some := w.dirty[a]; some && d.node != but {
 		delete(w.dirty, a)
@@ -64,7 +64,7 @@ func (w *fakeCluster) flush(a message.Addr, but message.NodeID) {
 	}
 }
 
-// forget is a node's death.
+// crash drops a node's cached writes and starts a new session.
 func (w *fakeCluster) crash(n message.NodeID) {
 	for a, d := range w.dirty {
 		if d.node == n {
@@ -81,7 +81,7 @@ func (w *fakeCluster) holding(n message.NodeID) *Holding {
 	return w.lost[n]
 }
 
-// bug is what a broken world does wrong.
+// bug is a defect injected into a fakeCluster.
 type bug string
 
 const (
@@ -97,7 +97,7 @@ const (
 	tears        bug = "writes half"
 	losesBlock   bug = "forgets an allocation"
 	mallocsTwice bug = "allocates twice"
-	silentMalloc bug = "does not always answer a malloc" // which is right
+	silentMalloc bug = "does not always answer a malloc" // allowed behavior
 	oldTokens    bug = "grants leases with tokens of older ones"
 	neverHeals   bug = "stays without a leader"
 
@@ -127,7 +127,7 @@ func (w *fakeCluster) ask(_ context.Context, n message.NodeID) (Holding, error) 
 	return *w.holding(n), nil
 }
 
-// Do is the shell of the world: kills and pauses make calls fail now and then, the rest is only noted.
+// Do implements Faults. Kills and pauses make some calls fail; other faults are only recorded.
 func (w *fakeCluster) Do(ctx context.Context, line string) error {
 	wait.Sleep(ctx, w.commandDelay)
 	if strings.HasPrefix(line, "node ") {
@@ -194,14 +194,14 @@ func (w *fakeCluster) Companies(context.Context) ([]client.Company, error) {
 	return []client.Company{{ID: 0, Leader: c.Leader, Alive: c.Alive, Owners: c.Owners}, c}, nil
 }
 
-// fakeHeap is one client's way to a world.
+// fakeHeap is one client of a fakeCluster.
 type fakeHeap struct {
 	w    *fakeCluster
 	home message.NodeID
 }
 
-// act does something under the lock, after and before some time. While nodes are out, some calls have no
-// answer: whether they happened is a matter of dice.
+// act calls do under the mutex, with random delays before and after. While nodes are down, some calls get no reply, and chance
+// decides whether they took effect.
 func (h *fakeHeap) act(ctx context.Context, do func() error) error {
 	w := h.w
 	w.mu.Lock()
@@ -230,7 +230,7 @@ func (h *fakeHeap) act(ctx context.Context, do func() error) error {
 
 func (w *fakeCluster) hit(one int) bool { return w.ops > 200 && w.rng.IntN(one) == 0 }
 
-// find is the block that holds an address. The lock is held.
+// find returns the n bytes at an address. w.mu is held.
 func (w *fakeCluster) find(a message.Addr, n int) ([]byte, error) {
 	for base, b := range w.blocks {
 		if a >= base && a < base+message.Addr(len(b)) {
@@ -271,7 +271,7 @@ func (h *fakeHeap) Malloc(ctx context.Context, size uint64) (out message.Allocat
 	return out, err
 }
 
-// room is the first address with so many free bytes. The lock is held.
+// firstFit returns the lowest address with size free bytes. w.mu is held.
 func (w *fakeCluster) firstFit(size uint64) message.Addr {
 	var bases []message.Addr
 	for a := range w.blocks {
@@ -420,7 +420,7 @@ func (h *fakeHeap) ReadRegister(ctx context.Context, address uint64) (r client.R
 	return r, err
 }
 
-// Lease grants whatever is asked for: the world keeps no copies, so that nobody can see that.
+// Lease grants every request. The fake caches no reads, so conflicting leases have no visible effect.
 func (h *fakeHeap) Lease(ctx context.Context, a message.Addr, mode string, length time.Duration) (l message.Lease, err error) {
 	err = h.act(ctx, func() error {
 		if _, err := h.w.find(a, 1); err != nil {
@@ -442,7 +442,7 @@ func (h *fakeHeap) Release(ctx context.Context, a message.Addr) (message.Lease, 
 	return message.Lease{}, h.act(ctx, func() error { h.w.flush(a, message.NoNode); return nil })
 }
 
-// WriteRegister stores at once what noWriteBack takes back for a moment: a reader sees it, the next does not.
+// WriteRegister with the bug noWriteBack stores the value and then briefly reverts it, so one reader sees it and the next does not.
 func (h *fakeHeap) WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error) {
 	w := h.w
 	if w.bug != noWriteBack {
@@ -471,7 +471,7 @@ func (h *fakeHeap) WriteRegister(ctx context.Context, address uint64, value []by
 	return message.Tag{}, h.act(ctx, func() error { w.regs[address] = slices.Clone(value); return nil })
 }
 
-// Sync and Release know the address of a block's allocation or of a cell in it.
+// Sync, like Release, flushes only the cached write at exactly this address.
 func (h *fakeHeap) Sync(ctx context.Context, a message.Addr) (n uint64, err error) {
 	return n, h.act(ctx, func() error {
 		h.w.flush(a, message.NoNode)

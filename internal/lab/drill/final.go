@@ -13,9 +13,9 @@ import (
 	"dmalloc/message"
 )
 
-const pollInterval = 50 * time.Millisecond // between two looks at a cluster that is becoming whole
+const pollInterval = 50 * time.Millisecond // between polls of a recovering cluster
 
-// ending is the last part of a run: nobody works any more and everything is healed.
+// finalCheck is the last phase of a run. The clients have stopped and all faults are healed.
 type finalCheck struct {
 	cluster    Cluster
 	cfg        Config
@@ -25,7 +25,7 @@ type finalCheck struct {
 	maybeFreed []message.Allocation
 	evidence   *history.Evidence
 	found      []history.Finding
-	mu         sync.Mutex // guards found while nodes are read at the same time
+	mu         sync.Mutex // guards found while the nodes are read concurrently
 }
 
 func (e *finalCheck) report(check, format string, args ...any) {
@@ -34,7 +34,7 @@ func (e *finalCheck) report(check, format string, args ...any) {
 	e.found = append(e.found, history.Finding{Check: check, Text: fmt.Sprintf(format, args...)})
 }
 
-// run reads everything from everywhere, frees everything and looks at what is left.
+// run reads every key through every node, frees everything, and checks for leaks.
 func (e *finalCheck) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, n := range e.nodes {
@@ -59,7 +59,7 @@ func (e *finalCheck) run(ctx context.Context) {
 	e.checkLeaks(ctx, heap)
 }
 
-// verify compares the owners while they hold what the run has written.
+// verify compares the replicas while they still hold the run's data.
 func (e *finalCheck) verify(ctx context.Context) {
 	if e.cluster.Verify == nil {
 		return
@@ -76,7 +76,7 @@ func (e *finalCheck) verify(ctx context.Context) {
 	}
 }
 
-// readAll reads every key that is left through one node.
+// readAll reads every remaining key through one node.
 func (e *finalCheck) readAll(ctx context.Context, n message.NodeID) {
 	heap, done, err := e.cluster.Dial(ctx, n)
 	if err != nil {
@@ -94,7 +94,7 @@ func (e *finalCheck) readAll(ctx context.Context, n message.NodeID) {
 	}
 }
 
-// insist repeats a call until it is answered. Only what may be done twice is repeated.
+// retry repeats a call until it is answered. The call must be safe to repeat.
 func (e *finalCheck) retry(ctx context.Context, call func() (history.Outcome, error)) error {
 	for {
 		out, err := call()
@@ -107,8 +107,8 @@ func (e *finalCheck) retry(ctx context.Context, call func() (history.Outcome, er
 	}
 }
 
-// freeAll frees what the clients held. Nobody allocates now, so that a free may be repeated, and a second
-// one must find the address free already.
+// freeAll frees the clients' allocations. Nothing allocates now, so a free is safe to repeat. Some are repeated deliberately, and
+// must find the address already free.
 func (e *finalCheck) freeAll(ctx context.Context, c *caller) {
 	blocks := slices.Clone(e.maybeFreed)
 	for _, t := range e.targets {
@@ -122,7 +122,7 @@ func (e *finalCheck) freeAll(ctx context.Context, c *caller) {
 	}
 	for i, a := range blocks {
 		if !there[history.Extent{Addr: a.Address, Size: a.Size}] {
-			continue // it was freed by a call that had no answer, or is lost, which the tables tell
+			continue // freed by an unanswered call, or lost; comparing the tables tells which
 		}
 		free := func() (history.Outcome, error) { _, out, err := c.free(ctx, a); return out, err }
 		if err := e.retry(ctx, free); err != nil {
@@ -135,8 +135,8 @@ func (e *finalCheck) freeAll(ctx context.Context, c *caller) {
 	}
 }
 
-// settle frees what mallocs without an answer have left, and waits until all of the run is gone, or nothing can be
-// expected to go any more.
+// checkLeaks frees the allocations that unanswered mallocs left behind. It waits until all of the run's allocations are gone, or
+// until the cluster is idle.
 func (e *finalCheck) checkLeaks(ctx context.Context, heap Heap) {
 	known := map[message.Addr]bool{}
 	for _, a := range e.evidence.Before {
@@ -151,12 +151,12 @@ func (e *finalCheck) checkLeaks(ctx context.Context, heap Heap) {
 		if err == nil {
 			left := 0
 			for _, a := range table {
-				if known[a.Address] || shared && !e.holds(a) { // what the user's program may own is never freed
+				if known[a.Address] || shared && !e.holds(a) { // never free what the user's program may own
 					continue
 				}
 				left++
 				if !acked[history.Extent{Addr: a.Address, Size: a.Size}] && slices.Contains(lost, a.Size) {
-					_ = e.freeOrphan(ctx, heap, a) // the next look tells whether it worked
+					_ = e.freeOrphan(ctx, heap, a) // the next poll shows whether it worked
 				}
 			}
 			var used uint64
@@ -190,7 +190,7 @@ func (e *finalCheck) freeOrphan(ctx context.Context, heap Heap, a message.Alloca
 	return heap.Free(ctx, a.Address)
 }
 
-// tableOf reads the whole table.
+// readTable reads the whole allocation table.
 func readTable(ctx context.Context, heap Heap, limit time.Duration) ([]message.Allocation, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -210,7 +210,7 @@ func readTable(ctx context.Context, heap Heap, limit time.Duration) ([]message.A
 	}
 }
 
-// usedOf adds up what all companies say is used; the directory has no heap.
+// readUsage returns the companies and the sum of their used bytes. The directory has no heap.
 func readUsage(ctx context.Context, view View, limit time.Duration) ([]client.Company, uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -228,8 +228,8 @@ func readUsage(ctx context.Context, view View, limit time.Duration) ([]client.Co
 	return companies, sum, err
 }
 
-// becomeWhole waits until every company has a leader and all its owners for some looks in a row, and says why not
-// when ctx ends.
+// awaitHealthy waits until every company has a leader and all its owners in polls consecutive polls. If ctx ends first, the error
+// describes the last problem.
 func awaitHealthy(ctx context.Context, view View, polls int) error {
 	for whole := 0; ; {
 		var (

@@ -46,7 +46,7 @@ func (r *run) newHTTP(ctx context.Context) error {
 
 func (h *httpClients) active() bool { return h != nil && h.workload != nil }
 
-// judgeHTTP collects the findings of the HTTP clients, and checks the progress that their probes saw.
+// checkHTTP collects the findings of the HTTP clients, and checks the progress that their probes saw.
 func (r *run) checkHTTP() {
 	if r.http == nil {
 		return

@@ -11,33 +11,31 @@ import (
 )
 
 const (
-	// stillFor is how long nothing may change in a whole cluster until what is left is taken for left for good.
+	// idleDuration is how long a healthy cluster must stay unchanged before the remaining allocations count as leaked.
 	idleDuration = 8 * time.Second
-	// stillLooks is how many looks in a row must have shown it: a machine that stands still shows nothing.
+	// idlePolls is how many consecutive polls must agree, so that time in which the machine was stalled proves nothing.
 	idlePolls = 40
 )
 
-// stillness finds out when waiting has no use any more. It can only make a drill fail sooner: what ends it well is
-// that nothing is left, which is looked for first. It does so rightly if whatever may yet finish by itself shows
-// within stillFor:
+// idleDetector tells the leak check when to stop waiting. It can only make a drill fail sooner, because the check tests for
+// success first. It is correct if all pending work has a visible effect within idleDuration:
 //
-//   - No client has a call under way: all have stopped, and each call has ended by its timeout.
-//   - A request that a node still holds was refused, or has gone into the log, which takes at most 3 s; a whole
-//     company with a leader that stays applies its log within round trips.
-//   - What a coordinator left reserved or freeing is ended by the leader of its company, which asks twice a second
-//     for all that has stood for 2 s, and gives it a second each time. So each is tried several times in stillFor; one
-//     that is done changes what is used, and then all the others get the whole time again.
-//   - What mallocs without an answer have left is freed by settle itself, at each look.
+//   - No client has a call in flight: all have stopped, and each call has returned or timed out.
+//   - A node rejects a request or appends it to the log within 3 s, and a healthy company with a stable leader applies its
+//     log within a few round trips.
+//   - A company's leader finishes allocations that a coordinator left reserved or freeing. Twice a second it looks for those
+//     older than 2 s, and it gives each attempt a second, so each gets several attempts. A success changes the used bytes,
+//     which restarts the timer for the others.
+//   - checkLeaks itself frees the allocations of unanswered mallocs at each poll.
 //
-// A new leader counts those 2 s anew, and an owner that comes back may bring what it knows: so both begin the
-// time anew, and no look that failed counts.
+// A new leader restarts those 2 s, and a returning owner may bring new state, so both restart the timer. So does a failed poll.
 type idleDetector struct {
 	seen  string
 	begin time.Time
 	polls int
 }
 
-// since takes in a look, and says whether there were enough of them that showed the same.
+// observe records a poll, and reports whether the cluster has been unchanged for long enough.
 func (s *idleDetector) observe(now time.Time, looked bool, companies []client.Company, table []message.Allocation) bool {
 	if !looked || unhealthyReason(companies) != "" {
 		*s = idleDetector{}
@@ -50,7 +48,7 @@ func (s *idleDetector) observe(now time.Time, looked bool, companies []client.Co
 	return s.polls >= idlePolls && now.Sub(s.begin) >= idleDuration
 }
 
-// picture is all that something which finishes would change.
+// fingerprint returns a string that changes whenever pending work finishes.
 func fingerprint(companies []client.Company, table []message.Allocation) string {
 	var b []byte
 	for _, c := range companies {

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// Only looks in a row at a whole cluster in which nothing moves count, and only with enough time between them.
+// Only consecutive polls of a healthy, unchanged cluster count, and only if they span enough time.
 func TestIdleDetector(t *testing.T) {
 	leader, other := message.NodeID(1), message.NodeID(2)
 	company := func(used, term uint64, leader *message.NodeID, alive int) []client.Company {
@@ -40,7 +40,7 @@ func TestIdleDetector(t *testing.T) {
 			var s idleDetector
 			now := time.Now()
 			polls := 0
-			for range idlePolls - 1 { // of which the last but one is the disturbance
+			for range idlePolls - 1 { // the next to last poll is the disturbed one
 				polls++
 				now = now.Add(step)
 				if polls == idlePolls-2 {
@@ -59,7 +59,7 @@ func TestIdleDetector(t *testing.T) {
 	}
 	var s idleDetector
 	now := time.Now()
-	for range 10 * idlePolls { // many looks at once are no time
+	for range 10 * idlePolls { // many polls at the same instant are not enough
 		if s.observe(now, true, whole, rows) {
 			t.Fatal("idle although no time has passed")
 		}

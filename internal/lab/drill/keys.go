@@ -38,7 +38,7 @@ func (r *run) newKeys(ctx context.Context) (err error) {
 	return err
 }
 
-// judgeKeys ends the key workload and collects its findings.
+// checkKeys ends the key workload and collects its findings.
 func (r *run) checkKeys(ctx context.Context) {
 	if r.keys == nil {
 		return
@@ -50,8 +50,8 @@ func (r *run) checkKeys(ctx context.Context) {
 	}
 }
 
-// clockSkews lists the periods in which a clock may have been wrong: by a fault that was active before the drill, or by one of the
-// script's commands. A command that failed counts too, because it may have had its effect.
+// clockSkews lists the periods in which a clock may have been wrong, because of a fault that was active before the drill or a
+// command of the script. A command that failed counts too, because it may have taken effect.
 func clockSkews(active []string, done []Done) (all []keydrill.Skew) {
 	for _, line := range active {
 		if c, err := ParseCommand(line); err == nil && c.Kind() == Clock {

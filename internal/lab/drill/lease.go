@@ -16,14 +16,14 @@ const (
 )
 
 const (
-	// A lease is short: whoever it keeps out, while its holder is dead, shall not have to give up.
+	// Leases are short, so that calls blocked by a dead holder's lease do not time out.
 	minLease     = 300 * time.Millisecond
 	maxLease     = 2 * time.Second
 	leaseTimeout = time.Second // for a grant; a node that is down cannot hold a lease
-	leaseOneIn   = 12          // of so many steps of a client one is about leases
+	leaseOneIn   = 12          // one in this many client steps takes or releases a lease
 )
 
-// lease takes a lease of a cell's block, and says for how long it may last. What has no answer ends by itself.
+// lease requests a lease on a cell's block and returns its length, or 0 if it got none. An unacknowledged grant just expires.
 func (c *caller) lease(ctx context.Context, t *target, mode string, length time.Duration) (time.Duration, error) {
 	o, room := c.log.Begin(c.op(t, history.Hold))
 	if !room {
@@ -33,13 +33,13 @@ func (c *caller) lease(ctx context.Context, t *target, mode string, length time.
 	defer cancel()
 	l, err := c.heap.Lease(ctx, t.addr, mode, length)
 	if err != nil {
-		return 0, nil // another holds it, or no answer: the clients go on without
+		return 0, nil // held by another node, or no reply; continue without it
 	}
 	c.log.Granted(o, l)
 	return time.Duration(l.LengthMS) * time.Millisecond, nil
 }
 
-// release gives back the lease of a cell's block, if the node has it still.
+// release releases the lease on a cell's block, if the node still holds it.
 func (c *caller) release(ctx context.Context, t *target) {
 	c.writeBack(ctx, t, &c.log.Released, func(ctx context.Context) error {
 		_, err := c.heap.Release(ctx, t.addr)
@@ -47,7 +47,7 @@ func (c *caller) release(ctx context.Context, t *target) {
 	})
 }
 
-// sync has the node write back what it has absorbed of a cell's block.
+// sync makes the node write back its cached writes to a cell's block.
 func (c *caller) sync(ctx context.Context, t *target) {
 	c.writeBack(ctx, t, &c.log.Synced, func(ctx context.Context) error {
 		_, err := c.heap.Sync(ctx, t.addr)
@@ -55,7 +55,7 @@ func (c *caller) sync(ctx context.Context, t *target) {
 	})
 }
 
-// writeBack does what leaves nothing of a cell at its node alone, and counts it.
+// writeBack calls do, which must flush a cell's cached writes. On success it records the flush and increments count.
 func (c *caller) writeBack(ctx context.Context, t *target, count *int, do func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(ctx, min(c.timeout, leaseTimeout))
 	defer cancel()
@@ -66,14 +66,14 @@ func (c *caller) writeBack(ctx context.Context, t *target, count *int, do func(c
 	}
 }
 
-// holding is the lease that a client took last: it works more on that key than on others.
+// heldLease is the lease that a client took last. The client prefers that key to the others.
 type heldLease struct {
 	slot  int
 	cell  *target
 	until time.Time
 }
 
-// draw is how a lease is asked for.
+// randomLease chooses the mode and length of a lease request.
 func (w *worker) randomLease() (mode string, length time.Duration) {
 	mode = "r"
 	if w.leases == AnyLease && (w.rng.IntN(2) == 0 || w.cachesWrites && w.rng.IntN(2) == 0) {
@@ -82,7 +82,7 @@ func (w *worker) randomLease() (mode string, length time.Duration) {
 	return mode, minLease + time.Duration(w.rng.Int64N(int64(maxLease-minLease)))
 }
 
-// hold gives a lease back, or takes one of a hot cell.
+// toggleLease releases the client's lease, or takes one on a hot cell if it has none.
 func (w *worker) toggleLease(ctx context.Context) error {
 	if w.held.cell != nil {
 		t := w.held.cell
@@ -111,10 +111,10 @@ func (w *worker) toggleLease(ctx context.Context) error {
 	return err
 }
 
-// favorite is the slot of the key whose lease the client has, half of the time; otherwise any.
+// pickSlot returns a random slot. While the client holds a lease, it returns that key's slot half of the time.
 func (w *worker) pickSlot() int {
 	if w.held.cell != nil && time.Now().After(w.held.until) {
-		w.held = heldLease{} // it is let end by itself
+		w.held = heldLease{} // let it expire
 	}
 	if w.held.cell != nil && w.rng.IntN(2) == 0 {
 		return w.held.slot

@@ -10,16 +10,16 @@ import (
 	"dmalloc/message"
 )
 
-// Court has the evidence against replicas of signed registers. client.Heap has it.
+// Court holds the evidence against replicas of signed registers. client.Heap implements it.
 type Court interface {
 	Liars(ctx context.Context) ([]client.Liar, error)
 	Forgive(ctx context.Context, node message.NodeID) (missing []message.NodeID, err error)
 }
 
-// Lies counts the nodes that lied in signed registers, and those that were caught.
+// Lies lists the nodes that lied in signed registers, and those that were caught.
 type Lies struct {
-	Lied   []message.NodeID `json:"lied"`   // by more than silence, which cannot be proved
-	Caught []message.NodeID `json:"caught"` // against which there was evidence in the end
+	Lied   []message.NodeID `json:"lied"`   // not counting silence, which cannot be proved
+	Caught []message.NodeID `json:"caught"` // those with evidence against them at the end
 }
 
 func (l *Lies) String() string {
@@ -29,18 +29,18 @@ func (l *Lies) String() string {
 	return fmt.Sprintf("signed registers: found evidence against %d of the %d nodes that returned false values", len(l.Caught), len(l.Lied))
 }
 
-// liars are those against which there is evidence now.
+// liars returns the nodes that there is evidence against.
 func (r *run) liars(ctx context.Context) []client.Liar {
 	if r.cluster.Court == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Timeout)
 	defer cancel()
-	all, _ := r.cluster.Court.Liars(ctx) // what has come in time is enough
+	all, _ := r.cluster.Court.Liars(ctx) // a partial result is enough
 	return all
 }
 
-// judgeLiars is DRILL81. known are those that had lied before the drill.
+// checkLiars checks DRILL81. known lists the nodes that had been caught before the drill.
 func (r *run) checkLiars(ctx context.Context, known []client.Liar) {
 	if r.cluster.Court == nil {
 		return
@@ -57,7 +57,7 @@ func (r *run) checkLiars(ctx context.Context, known []client.Liar) {
 		if slices.Contains(r.lies.Lied, l.Node) {
 			r.lies.Caught = append(r.lies.Caught, l.Node)
 			if !before {
-				_, _ = r.cluster.Court.Forgive(ctx, l.Node) // evidence that stays is true all the same
+				_, _ = r.cluster.Court.Forgive(ctx, l.Node) // on failure the evidence stays, and is still true
 			}
 		} else if !before {
 			r.found = append(r.found, history.Finding{Check: history.Slander, Text: fmt.Sprintf("found evidence against node %s, which had no `lie` fault: %s", l.Node, l.What)})

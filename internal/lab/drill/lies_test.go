@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// DRILL2 of signed registers: liars and the dead count together, and the dead alone are a minority of a company.
+// DRILL2 for signed registers: lying and dead nodes count together, and the dead alone are a minority of a company.
 func TestPlanStaysWithinSignedRegisterTolerance(t *testing.T) {
 	both := false
 	rapid.Check(t, func(t *rapid.T) {

@@ -11,39 +11,39 @@ import (
 	"dmalloc/message"
 )
 
-// Holding is what a node says of itself as a holder of leases.
+// Holding is a node's report on the writes that it cached as a lease holder.
 type Holding struct {
-	Session uint64 // grows with every start of its process
-	Lost    uint64 // bytes that it absorbed and could not write back, since it started
+	Session uint64 // increases with every start of its process
+	Lost    uint64 // cached bytes that it failed to write back since it started
 }
 
-// sight is one answer, with the stamps of the question and of the answer.
+// lossSample is one report, with the recorder's stamps of the request and the reply.
 type lossSample struct {
 	asked, answered int64
 	Holding
 }
 
-// watcher asks every node again and again what it has lost, so that a loss is known to lie between two answers. What a
-// node does not say is no loss: then the clients' calls tell of it, and the drill fails.
+// lossMonitor polls every node for lost cached writes, which places each loss between two replies. A loss that a node does not
+// report is not excused: it shows up in the clients' history and fails the drill.
 type lossMonitor struct {
 	ask   func(ctx context.Context, n message.NodeID) (Holding, error)
 	rec   *history.Recorder
-	nodes func() []message.NodeID // that there are
+	nodes func() []message.NodeID // returns the current members
 
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
 	mu   sync.Mutex
-	seen map[message.NodeID][]lossSample // only the first, and those that differ from the one before, with that one
+	seen map[message.NodeID][]lossSample // only the first and last of each run of equal samples
 }
 
 const (
 	lossPollInterval = 100 * time.Millisecond
-	lossPollTimeout  = time.Second // for one answer; one that is later says as much as the next
-	finalLossPolls   = 20          // at the end, until a node is taken to be gone
+	lossPollTimeout  = time.Second // a late reply says no more than the next poll
+	finalLossPolls   = 20          // attempts at the end before a node is considered gone
 )
 
-// watch begins to ask, one goroutine a node, until stop.
+// start polls each node in its own goroutine, until stop is called.
 func (w *lossMonitor) start(ctx context.Context) {
 	ctx, w.cancel = context.WithCancel(ctx)
 	w.seen = map[message.NodeID][]lossSample{}
@@ -66,7 +66,7 @@ func (w *lossMonitor) start(ctx context.Context) {
 	})
 }
 
-// follow asks one node until ctx ends.
+// follow polls one node until ctx ends.
 func (w *lossMonitor) follow(ctx context.Context, n message.NodeID) {
 	for wait.Sleep(ctx, lossPollInterval) {
 		w.poll(ctx, n)
@@ -79,7 +79,7 @@ func (w *lossMonitor) poll(ctx context.Context, n message.NodeID) (heard bool) {
 	s := lossSample{asked: w.rec.Stamp()}
 	h, err := w.ask(ctx, n)
 	if err != nil {
-		return false // dead, frozen or cut off: what it has lost meanwhile it says later, if ever
+		return false // dead, paused or cut off; it may report its losses later
 	}
 	s.answered, s.Holding = w.rec.Stamp(), h
 	w.mu.Lock()
@@ -93,8 +93,8 @@ func (w *lossMonitor) poll(ctx context.Context, n message.NodeID) (heard bool) {
 	return true
 }
 
-// stop ends the asking and asks once more: now all is healed, but may be slow. It returns the windows in which something
-// was lost.
+// stop ends the polling and polls each node once more, with retries because a healed cluster may be slow. It returns the windows in
+// which writes may have been lost.
 func (w *lossMonitor) stop(ctx context.Context) []history.Window {
 	w.cancel()
 	w.wg.Wait()
@@ -113,20 +113,20 @@ func (w *lossMonitor) stop(ctx context.Context) []history.Window {
 	return out
 }
 
-// windows are those that a node's answers show: between two of them its process was another, or it had lost more. What
-// was before the first and after the last nobody heard.
+// lossWindows returns the windows between two samples in which a node restarted or reported more lost bytes. The times before the
+// first sample and after the last were not observed, so the node may have died in them.
 func lossWindows(n message.NodeID, all []lossSample, end int64) (out []history.Window) {
 	if len(all) == 0 {
 		return []history.Window{{Node: n, To: end, Died: true}}
 	}
 	for i, s := range all {
-		before := lossSample{Holding: Holding{Session: s.Session - 1}} // there may have been another process
+		before := lossSample{Holding: Holding{Session: s.Session - 1}} // it may have restarted before the first sample
 		if i > 0 {
 			before = all[i-1]
 		}
 		died := s.Session != before.Session
 		if died {
-			out = append(out, history.Window{Node: n, From: before.asked, To: s.answered, Died: true, Sure: i > 0}) // of use only if a command stopped it
+			out = append(out, history.Window{Node: n, From: before.asked, To: s.answered, Died: true, Sure: i > 0}) // excuses a loss only if a command stopped the node
 			before.Lost = 0
 		}
 		if s.Lost > before.Lost {
@@ -136,7 +136,7 @@ func lossWindows(n message.NodeID, all []lossSample, end int64) (out []history.W
 	return append(out, history.Window{Node: n, From: all[len(all)-1].asked, To: end, Died: true})
 }
 
-// stops says whether the command ends a node's process, or may.
+// stops reports whether the command may end the process of node n.
 func (c Command) stops(n message.NodeID) bool {
 	return c.Verb == "kill all" || (c.Verb == "kill" || c.Verb == "disk full" || c.Verb == "corrupt" || c.Verb == "node remove") && c.Who[0].Node == n
 }

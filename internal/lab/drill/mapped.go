@@ -15,7 +15,7 @@ import (
 	"dmalloc/message"
 )
 
-// Program is a process that has a shared memory mapped. probe.Probe is one.
+// Program is a process that has mapped a shared memory. probe.Probe implements it.
 type Program interface {
 	Do(ctx context.Context, o probe.Order) (probe.Result, error)
 	Close()
@@ -23,7 +23,7 @@ type Program interface {
 
 // Programs is what a drill needs for shared memory.
 type Programs struct {
-	// Start starts one. NoSuchNode means that the node runs on another machine.
+	// Start starts a Program. NoSuchNode means that the node runs on another machine.
 	Start func(ctx context.Context, node message.NodeID, memory message.Addr) (Program, error)
 	Unmap func(ctx context.Context, memory message.Addr) error
 }
@@ -39,20 +39,20 @@ func (t *Touches) String() string {
 }
 
 const (
-	// MostPrograms is how many a drill starts at most.
+	// MostPrograms is the maximum number of programs in a drill.
 	MostPrograms              = 64
 	sharedPages               = 128
-	programCallsPerClientCall = 8 // programs call so many times as often as clients, whose every call takes a page from them
+	programCallsPerClientCall = 8 // clients call less often, because each call takes a page away from the programs
 )
 
-// commons is a shared memory in which programs and clients work on the same words: DRILL71.
+// mappedWorkload has programs and clients operate on the same words of one shared memory (DRILL71).
 type mappedWorkload struct {
 	r        *run
 	block    message.Allocation
 	keys     *keyPool
-	words    atomic.Uint64 // that were given out
+	words    atomic.Uint64 // number of words handed out
 	programs []Program
-	users    []*worker // a client and a program in turn
+	users    []*worker // alternately a client and a program
 	result   Touches
 }
 
@@ -87,7 +87,7 @@ func (r *run) newMappedWorkload(ctx context.Context) (err error) {
 	return nil
 }
 
-// fresh is a word that nobody has used, nil if none is left. Two in a row share a page.
+// newTarget returns an unused word, or nil if none is left. Each pair of consecutive words shares a page.
 func (c *mappedWorkload) newTarget(s shape) *target {
 	n := c.words.Add(1) - 1
 	if n >= c.block.Size/8 {
@@ -115,7 +115,7 @@ func (c *mappedWorkload) work(ctx context.Context, stop <-chan struct{}, w *work
 	}
 }
 
-// end kills the programs, has their pages saved, and reads each word from the log: DRILL72.
+// end kills the programs, has their pages saved, and reads each word from the log (DRILL72).
 func (c *mappedWorkload) end(ctx context.Context, e *finalCheck) {
 	for i, p := range c.programs {
 		p.Close()
@@ -137,7 +137,7 @@ func (c *mappedWorkload) end(ctx context.Context, e *finalCheck) {
 	}
 }
 
-// close frees the memory, if there is one.
+// close frees the shared memory. c may be nil.
 func (c *mappedWorkload) close(ctx context.Context) []history.Finding {
 	if c == nil {
 		return nil
@@ -153,7 +153,7 @@ func (c *mappedWorkload) close(ctx context.Context) []history.Finding {
 	return nil
 }
 
-// touching is a heap whose words a program reads and writes in its own memory.
+// mappedHeap is a Heap whose word operations are executed by a program on its own mapping.
 type mappedHeap struct {
 	Heap
 	program Program
@@ -161,7 +161,7 @@ type mappedHeap struct {
 
 func (t mappedHeap) do(ctx context.Context, o probe.Order) (uint64, error) {
 	r, err := t.program.Do(ctx, o)
-	if message.CodeOf(err) == message.Lost { // an instruction that ends in SIGBUS has done nothing
+	if message.CodeOf(err) == message.Lost { // an instruction that raises SIGBUS has no effect
 		err = message.Errorf(message.Busy, "%v", err)
 	}
 	return r.Value, err

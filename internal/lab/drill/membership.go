@@ -10,13 +10,13 @@ import (
 	"dmalloc/message"
 )
 
-// calmLimit is how long what takes nodes out waits until the owners of companies are complete.
+// ownerWaitTimeout is how long a fault that takes nodes out waits for companies to regain their owners.
 const ownerWaitTimeout = 30 * time.Second
 
-// moves says whether nodes come or go by the command, which takes as long as it takes.
+// changesMembership reports whether the command adds or removes a node. A plan cannot predict how long that takes.
 func (c Command) changesMembership() bool { return c.Verb == "node add" || c.Verb == "node remove" }
 
-// stretch has the plan stand still for a while: what nodes that come and go take does not count.
+// delayPlan postpones the rest of the plan and returns the extended time limit, so that membership changes do not use up its time.
 func (p *player) delayPlan(limit, by time.Duration) time.Duration {
 	if p.times != nil {
 		p.times.begin += by
@@ -27,8 +27,8 @@ func (p *player) delayPlan(limit, by time.Duration) time.Duration {
 	return limit
 }
 
-// calm waits, where owners change, until a fault takes out no more owners than it should (DRILL2, DRILL3): the place of a
-// dead owner is empty until another has caught up. A fault that throws files away must not come before.
+// awaitOwners delays a fault until it would take out no more owners than allowed (DRILL2, DRILL3). When owners change, a company is
+// one short until the replacement has caught up. After a timeout, only a fault that destroys files is refused.
 func (p *player) awaitOwners(ctx context.Context, c Command, later []Step) error {
 	if !p.ownersChange || !c.takesOut() {
 		return nil
@@ -54,12 +54,12 @@ func (p *player) awaitOwners(ctx context.Context, c Command, later []Step) error
 	return nil
 }
 
-// takesOut says whether a command stops a node, or cuts it off.
+// takesOut reports whether the command stops a node or cuts it off.
 func (c Command) takesOut() bool {
 	return c.Verb == "kill" || c.Verb == "pause" || c.Verb == "partition" || c.Verb == "disk full"
 }
 
-// damages says whether a kill is followed by harm to the node's files.
+// damages reports whether the command is a kill that is followed by a wipe or corruption of the node's files.
 func (c Command) damages(later []Step) bool {
 	if c.Verb != "kill" {
 		return false
@@ -72,13 +72,13 @@ func (c Command) damages(later []Step) bool {
 	return false
 }
 
-// of says whether a command is about a node that was named before.
+// targets reports whether the command's first node is w.
 func (c Command) targets(w Who) bool {
 	return len(c.Who) > 0 && c.Who[0].Victim == w.Victim && (w.Victim != 0 || c.Who[0].Node == w.Node)
 }
 
-// lacking says which company has fewer owners than it should have but for those that are out. A strict look
-// forbids changes under way, too.
+// underReplicated names a company that lacks more owners than the number of nodes that are out, or returns "". If strict is set, a
+// membership change in progress counts too.
 func underReplicated(companies []client.Company, out int, strict bool) string {
 	for _, c := range companies {
 		if c.Missing > out || strict && len(c.Moves) > 0 {
@@ -88,13 +88,13 @@ func underReplicated(companies []client.Company, out int, strict bool) string {
 	return ""
 }
 
-// refuse notes a command that must not be done.
+// refuse records that a command was not run because it was unsafe.
 func (p *player) refuse(c Command, err error) {
 	p.failed[c.Who[0].Node] = true
 	p.done = append(p.done, Done{At: p.now(), Until: p.now(), Command: c, Err: err})
 }
 
-// kind is what the command was in the end: a node that was dead for long was replaced.
+// kind returns the effective kind of the fault: a kill that lasted longer than replaceAfter counts as Replace.
 func (d Done) kind(replaceAfter time.Duration) Kind {
 	k := d.Command.Kind()
 	if (k == Kill || k == Power && !d.Command.blocks()) && replaceAfter > 0 && d.Until-d.At > replaceAfter {
@@ -103,7 +103,7 @@ func (d Done) kind(replaceAfter time.Duration) Kind {
 	return k
 }
 
-// deadFor is how long the node of a kill, which is the first of some steps, will be dead; 0 if no end is there.
+// deadFor returns how long the kill in steps[0] keeps its node dead, or 0 if the node is never revived.
 func deadFor(steps []Step) (d time.Duration) {
 	c := steps[0].Command
 	if c.For > 0 {
@@ -118,7 +118,7 @@ func deadFor(steps []Step) (d time.Duration) {
 	return 0
 }
 
-// known follows a script and refuses a node that is not there when it is named.
+// checkNodesExist rejects a script that names a node that is not a member at that point, or removes the last node.
 func checkNodesExist(steps []Step, s *State) error {
 	for _, step := range steps {
 		c := step.Command
@@ -137,7 +137,7 @@ func checkNodesExist(steps []Step, s *State) error {
 	return nil
 }
 
-// nodeList shows numbers, as a range where there are no gaps.
+// nodeList formats node IDs, as a range if they are consecutive.
 func nodeList(nodes []message.NodeID) string {
 	if n := len(nodes); n > 1 && int(nodes[n-1]-nodes[0]) == n-1 && slices.IsSorted(nodes) {
 		return nodes[0].String() + " to " + nodes[n-1].String()
@@ -152,13 +152,13 @@ func nodeList(nodes []message.NodeID) string {
 	return text
 }
 
-// settle has a client go to a node that there is, when nodes have come or gone: its place among them is its number.
+// followMembership reconnects the client after a membership change. Its index selects one of the current nodes.
 func (w *worker) followMembership(ctx context.Context) {
 	nodes := w.work.nodes.Load()
 	if nodes == nil || nodes == w.knownNodes || time.Now().Before(w.retry) {
 		return
 	}
-	w.retry = time.Now().Add(time.Second) // a cluster that is broken has other things to do
+	w.retry = time.Now().Add(time.Second) // do not flood a failing cluster with dials
 	n := (*nodes)[w.index%len(*nodes)]
 	if n != w.home {
 		ctx, cancel := context.WithTimeout(ctx, w.timeout)

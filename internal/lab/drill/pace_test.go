@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// A pace is kept whatever the kinds are and however many nodes may be out at once, and faults stay irregular.
+// A plan keeps its pace for any kinds and any number of tolerated failures, and fault durations still vary.
 func TestPlanKeepsItsPace(t *testing.T) {
 	for _, c := range []struct {
 		nodes, replicas int
@@ -57,7 +57,7 @@ func TestPlanKeepsItsPace(t *testing.T) {
 	}
 }
 
-// Weights are kept.
+// Kinds are drawn in proportion to their weights.
 func TestPlanKeepsItsWeights(t *testing.T) {
 	kinds, _ := ParseKinds("kill:6,slow:2")
 	p := Plan{Seed: 3, Length: time.Hour, Nodes: 3, Replicas: 3, Companies: 3, Kinds: kinds, Pace: time.Second}
@@ -70,7 +70,7 @@ func TestPlanKeepsItsWeights(t *testing.T) {
 	}
 }
 
-// Steps that are late do not make the rest late, faults keep their lengths, and wait for those that end before.
+// A late step does not delay the rest, but faults keep their durations and wait for those planned to end earlier.
 func TestTimetable(t *testing.T) {
 	const ms = time.Millisecond
 	tt := &timetable{margin: 100 * ms, began: map[int]stepTime{}}
@@ -84,13 +84,13 @@ func TestTimetable(t *testing.T) {
 		{1000 * ms, Command{Verb: "kill", Who: who(1)}, 1000 * ms, 1300 * ms},
 		{500 * ms, Command{Verb: "revive", Who: who(1)}, 1800 * ms, 2200 * ms},                                 // down as long as planned
 		{200 * ms, Command{Verb: "partition", Groups: [][]Who{who(2)}, For: 500 * ms}, 2300 * ms, 2300 * ms},   // after the revive
-		{100 * ms, Command{Verb: "slow", Who: append(who(3), who(4)...), For: 100 * ms}, 2300 * ms, 2300 * ms}, // the cut goes on
-		{500 * ms, Command{Verb: "pause", Who: who(5)}, 2900 * ms, 2900 * ms},                                  // when the cut is over
+		{100 * ms, Command{Verb: "slow", Who: append(who(3), who(4)...), For: 100 * ms}, 2300 * ms, 2300 * ms}, // overlaps the partition
+		{500 * ms, Command{Verb: "pause", Who: who(5)}, 2900 * ms, 2900 * ms},                                  // after the partition
 		{2000 * ms, Command{Verb: "resume", Who: who(5)}, 4900 * ms, 4900 * ms},
 		{1000 * ms, Command{Verb: "kill", Who: who(6)}, 5300 * ms, 5300 * ms}, // on time again
 		{1 * ms, Command{Verb: "heal"}, 5301 * ms, 5301 * ms},
 		{1000 * ms, Command{Verb: "disk full", Who: who(7), For: 400 * ms}, 6301 * ms, 6501 * ms},
-		{600 * ms, Command{Verb: "revive", Who: who(7)}, 7101 * ms, 7101 * ms}, // not before there is room
+		{600 * ms, Command{Verb: "revive", Who: who(7)}, 7101 * ms, 7101 * ms}, // not before the disk has space
 	} {
 		if due := tt.due(Step{After: c.after, Command: c.command}); due != c.due {
 			t.Errorf("step %d is due at %v, want %v", i, due, c.due)
@@ -99,7 +99,7 @@ func TestTimetable(t *testing.T) {
 	}
 }
 
-// A cluster that takes long for its faults gets fewer of them, and the result says which are missing.
+// A cluster with slow commands gets fewer faults, and the result lists the skipped ones.
 func TestSlowFaultsAreCounted(t *testing.T) {
 	w := newFakeCluster(5, correct)
 	w.commandDelay = 700 * time.Millisecond
@@ -111,7 +111,7 @@ func TestSlowFaultsAreCounted(t *testing.T) {
 		t.Errorf("%d of %d\n%s", done, planned, res.Story())
 	}
 	w = newFakeCluster(5, correct)
-	w.refuse["heal"] = message.Errorf(message.Unavailable, "no launcher") // what could not be done is not missing too
+	w.refuse["heal"] = message.Errorf(message.Unavailable, "no launcher") // a failed command does not count as skipped
 	if res := runOnFake(t, w, testConfig()); res.OK() || res.missing() != "" {
 		t.Error(res.Story())
 	}

@@ -14,10 +14,10 @@ import (
 // Unrecovered is the check that fails when a node refuses its own files after a power failure.
 const Unrecovered = "restart"
 
-// Done is a command that was done, or that failed.
+// Done records a command that was run, successfully or not.
 type Done struct {
 	At      time.Duration // since the run began
-	Until   time.Duration // when what it began ended, as far as the script tells; At otherwise
+	Until   time.Duration // when its fault ended, as far as the script shows; otherwise At
 	Command Command
 	Err     error
 }
@@ -29,39 +29,39 @@ func (d Done) note() string {
 	return ""
 }
 
-// player plays a script: it waits, chooses victims, does the commands and notes them. One goroutine owns it.
+// player plays a script: it waits, resolves victims, runs the commands and records them. One goroutine owns it.
 type player struct {
 	cluster         Cluster
 	now             func() time.Duration
 	say             func(string)
 	state           *State
 	victims         map[int]message.NodeID
-	failed          map[message.NodeID]bool // whose fault could not be injected: there is nothing to end
+	failed          map[message.NodeID]bool // nodes whose fault could not be injected, so there is nothing to end
 	done            []Done
-	steps           []Step            // what was really done
+	steps           []Step            // the commands that were actually run
 	restartFailures []history.Finding // nodes that did not start after a power failure
 	last            time.Duration
-	times           *timetable // of a plan; nil where a script is played
-	ownersChange    bool       // owners may change: what takes nodes out waits for those that are needed
+	times           *timetable // nil when playing a given script rather than a plan
+	ownersChange    bool       // faults that take nodes out first wait in awaitOwners
 	onMembership    func([]message.NodeID)
 }
 
 const (
-	commandTimeout = 90 * time.Second // for one command; revive with all its data takes the longest
-	viewTimeout    = time.Second      // for asking who leads
+	commandTimeout = 90 * time.Second // a revive that copies all data takes the longest
+	viewTimeout    = time.Second      // for asking which node leads
 )
 
-// play does the steps until they are over, ctx ends, or it has taken most, where that is not 0.
+// play runs the steps until they are finished or ctx ends. If limit is not 0, it also stops after that long.
 func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
 	begin := p.now()
 	p.last = begin
 	for i, s := range steps {
-		// A script's pauses are kept even when a command took long, so that what ends by --for has ended when the
-		// next begins.
+		// A script's pauses are kept in full even after a slow command, so that a fault with --for has expired before the next
+		// starts.
 		pause, c := s.After, s.Command
 		if p.times != nil {
 			due := p.times.due(s)
-			c = p.resolve(ctx, c) // before the pause: asking who leads takes time, limit of all on a busy machine
+			c = p.resolve(ctx, c) // before the pause, because finding the leader is slow on a busy machine
 			pause = due - p.now()
 		}
 		if !wait.Sleep(ctx, pause) || limit > 0 && p.now()-begin > limit {
@@ -87,7 +87,7 @@ func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
 	}
 }
 
-// do runs one command, and what must follow if a node's files turn out to be damaged.
+// do runs one command. If a revived node rejects its files, do revives it again with --wipe.
 func (p *player) do(ctx context.Context, c Command) {
 	if c.ends() && p.failed[c.Who[0].Node] {
 		return
@@ -97,7 +97,7 @@ func (p *player) do(ctx context.Context, c Command) {
 	switch {
 	case err == nil:
 	case c.Verb == "revive" && message.CodeOf(err) == message.AlreadyAlive:
-		err = nil // it ended by itself: a node with a full disk that did not stop, a replay of what is below
+		err = nil // a full disk did not stop the node, or this replays the case below
 	case c.Verb == "revive" && !c.Wipe && message.CodeOf(err) == message.Corrupt:
 		if p.state.onlyLostPower(c.Who[0].Node) {
 			p.restartFailures = append(p.restartFailures, history.Finding{Check: Unrecovered, Text: fmt.Sprintf("after a power failure, %v", err)})
@@ -127,7 +127,7 @@ func (p *player) do(ctx context.Context, c Command) {
 // blocks reports whether the command returns only when its effect is over.
 func (c Command) blocks() bool { return c.changesMembership() || c.Verb == "kill all" }
 
-// afterBlackout brings the state up to date after a power failure of all nodes, and revives those that did not come back.
+// afterBlackout updates the state after a power failure of all nodes, and revives those that did not restart.
 func (p *player) afterBlackout(ctx context.Context, err error) {
 	for _, n := range p.state.nodes {
 		p.state.end(n, "pause") // it has a new process
@@ -138,7 +138,7 @@ func (p *player) afterBlackout(ctx context.Context, err error) {
 	}
 }
 
-// run has one line done and writes it down.
+// run executes one command and appends it to the recorded script.
 func (p *player) run(ctx context.Context, c Command) error {
 	at := p.now()
 	p.steps = append(p.steps, Step{After: max(0, at-p.last).Round(time.Millisecond), Command: c})
@@ -150,10 +150,10 @@ func (p *player) run(ctx context.Context, c Command) error {
 	return err
 }
 
-// concrete puts nodes in the place of victims.
+// resolve replaces the victims in a command with node IDs.
 func (p *player) resolve(ctx context.Context, c Command) Command {
 	out := p.state.Out(p.now())
-	var taken []message.NodeID // by this command
+	var taken []message.NodeID // nodes that this command already names
 	node := func(w Who) Who {
 		if w.Victim == 0 {
 			taken = append(taken, w.Node)
@@ -200,8 +200,8 @@ func (p *player) resolve(ctx context.Context, c Command) Command {
 	return c
 }
 
-// choose finds who a victim is: by its role if the cluster tells, else by its number. It is nobody who is out,
-// unless only they are left, and nobody whom the same command names already.
+// choose resolves a victim, by its role if the cluster reports roles and otherwise by its number. It avoids nodes that the same
+// command names, and nodes that are out unless no others are left.
 func (p *player) choose(ctx context.Context, w Who, out, taken []message.NodeID) message.NodeID {
 	free := func(n message.NodeID) bool {
 		return p.state.has(n) && !slices.Contains(out, n) && !slices.Contains(taken, n)
@@ -209,7 +209,7 @@ func (p *player) choose(ctx context.Context, w Who, out, taken []message.NodeID)
 	if w.Role == Leader || w.Role == Backup {
 		look, cancel := context.WithTimeout(ctx, viewTimeout)
 		defer cancel()
-		companies, _ := p.cluster.View.Companies(look) // what it cannot tell is chosen by number
+		companies, _ := p.cluster.View.Companies(look) // on failure, choose by number
 		for _, c := range companies {
 			if c.ID != w.Company {
 				continue
@@ -243,7 +243,7 @@ func (p *player) choose(ctx context.Context, w Who, out, taken []message.NodeID)
 	return nodes[w.Victim%len(nodes)]
 }
 
-// close ends everything that lasts.
+// healAll ends all active faults.
 func (p *player) healAll(ctx context.Context) {
 	clear(p.failed)
 	for _, c := range p.state.Closing() {
@@ -251,7 +251,7 @@ func (p *player) healAll(ctx context.Context) {
 	}
 }
 
-// spans fills in when each fault ended.
+// spans returns the commands that were run, with the end time of each fault filled in.
 func (p *player) spans() []Done {
 	for i := range p.done {
 		d := &p.done[i]
@@ -273,7 +273,7 @@ func (p *player) spans() []Done {
 	return p.done
 }
 
-// Kind is the sort of fault that a command begins, "" if it ends one.
+// Kind returns the kind of fault that the command starts, or "" if it only ends one.
 func (c Command) Kind() Kind {
 	switch {
 	case c.Verb == "revive" && c.Wipe:
@@ -298,7 +298,7 @@ func (c Command) Kind() Kind {
 	return Kind(c.Verb)
 }
 
-// findings are the commands that could not be done.
+// findings reports the failed commands, and the nodes that did not restart after a power failure.
 func (p *player) findings() []history.Finding {
 	out := slices.Clone(p.restartFailures)
 	for _, d := range p.done {

@@ -10,21 +10,20 @@ import (
 	"dmalloc/internal/lab/history"
 )
 
-// Of so many steps of a client, in a cluster whose holders absorb writes, one is about an allocation of its own, and one
-// a look at somebody else's.
+// With write-back, one in this many client steps uses one of the client's private allocations, or reads another client's.
 const (
 	privateOneIn = 3
 	visitOneIn   = 16
 )
 
-// A lease of what a client tends lasts longer than others: hardly anybody waits for it.
+// Leases on private allocations are longer than others, because few calls wait for them.
 const (
 	minPrivateLease = 1500 * time.Millisecond
 	maxPrivateLease = 3 * time.Second
 )
 
-// tend takes the exclusive lease of an allocation of the client's own, writes it, and now and then syncs or reads it.
-// Others look at it seldom. So what is absorbed there stays so for a while, until it is synced, revoked or lost.
+// usePrivate takes an exclusive lease on one of the client's private allocations, writes it, and sometimes syncs or reads it. Other
+// clients rarely read it, so its writes stay cached for a while, until they are synced, revoked or lost.
 func (w *worker) usePrivate(ctx context.Context) error {
 	t := w.private[w.rng.IntN(len(w.private))]
 	d := w.rng.IntN(20)
@@ -48,12 +47,12 @@ func (w *worker) usePrivate(ctx context.Context) error {
 	}
 	_, out, err := w.write(ctx, t, false)
 	if out == history.Unknown {
-		t.unknown++ // only its client writes it
+		t.unknown++ // no lock: only this client writes it
 	}
 	return onlyErrFull(err)
 }
 
-// visit reads what another client tends.
+// visit reads a random private allocation, usually another client's.
 func (w *worker) visit(ctx context.Context) error {
 	t := w.work.private.acquire(w.rng)
 	if t == nil {
@@ -64,7 +63,7 @@ func (w *worker) visit(ctx context.Context) error {
 	return onlyErrFull(err)
 }
 
-// tended are the allocations that clients have of their own, for the others to look at.
+// privateTargets lists the private allocations of all clients, so that others can read them.
 type privateTargets struct {
 	mu  sync.Mutex
 	all []*target
@@ -76,7 +75,7 @@ func (a *privateTargets) add(t *target) {
 	a.all = append(a.all, t)
 }
 
-// enter chooses one, which is not freed until its visitor is done. nil: there is none.
+// acquire returns a random target, or nil if there is none. The target is not freed until the caller calls visitors.Done.
 func (a *privateTargets) acquire(rng *rand.Rand) *target {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -88,7 +87,7 @@ func (a *privateTargets) acquire(rng *rand.Rand) *target {
 	return t
 }
 
-// close lets nobody enter any more, and waits for those who have: each has a call's time.
+// remove unlists a target and waits for its visitors, which takes at most one call's timeout.
 func (a *privateTargets) remove(t *target) {
 	a.mu.Lock()
 	a.all = slices.DeleteFunc(a.all, func(o *target) bool { return o == t })

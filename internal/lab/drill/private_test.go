@@ -9,7 +9,7 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-// A world whose nodes absorb writes, and lose them when they are killed, passes; one that forgets them otherwise fails.
+// A cluster may lose cached writes when their node is killed. One that loses them in any other way fails.
 func TestDrillWithWriteBack(t *testing.T) {
 	slow.Skip(t)
 	for _, b := range []bug{correct, dropsAbsorbed} {

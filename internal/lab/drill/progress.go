@@ -25,7 +25,7 @@ func (p *Progress) String() string {
 	return fmt.Sprintf("longest stall with a connected majority: %s; the limit is %v", longest, time.Duration(p.LimitMS)*time.Millisecond)
 }
 
-// period is a stretch of time, counted from the beginning of the run.
+// period is a time interval, relative to the start of the run.
 type period struct{ from, to time.Duration }
 
 // tolerates is how many nodes may be impaired while every company is still sure to have a connected majority.
@@ -36,8 +36,8 @@ func (c Config) tolerates() int {
 	return (c.Replicas - 1) / 2
 }
 
-// majorityPeriods are the periods until end in which every company was sure to have a connected majority. It errs on the side of
-// the cluster: a slow or lossy node counts as missing, and a command that ends a fault counts only when the next one begins.
+// majorityPeriods returns the periods before end in which every company certainly had a connected majority. It is conservative: a
+// slow or lossy node counts as missing, and a command that ends a fault takes effect only when the next command starts.
 func (c Config) majorityPeriods(done []Done, end time.Duration) []period {
 	done = slices.DeleteFunc(slices.Clone(done), func(d Done) bool { return d.Err != nil })
 	// The player is sequential, so a command has returned when the next one begins.
@@ -62,7 +62,7 @@ func (c Config) majorityPeriods(done []Done, end time.Duration) []period {
 	state, next := newState(c.IDs, c.Next), 0
 	for i, now := range instants[:len(instants)-1] {
 		for ; next < len(done) && takesEffect(next) <= now; next++ {
-			if d := done[next]; d.Command.Verb != "kill all" { // that one lasts until it returns, whatever its --for says
+			if d := done[next]; d.Command.Verb != "kill all" { // it lasts until it returns, regardless of --for
 				state.Do(d.At, d.Command)
 			}
 			lasting = append(lasting, done[next])
@@ -94,8 +94,8 @@ func impaired(out []message.NodeID, lasting []Done, all []message.NodeID) int {
 	return len(slices.Compact(out))
 }
 
-// judgeProgress finds the companies that accepted no write for too long although they had a connected majority (DRILL92). The
-// limit includes a call's timeout, because every probe may be waiting for a node that has just failed.
+// checkProgress finds the companies that accepted no write for too long although they had a connected majority (DRILL92). The limit
+// includes a call's timeout, because every probe may be waiting for a node that has just failed.
 func (c Config) checkProgress(stalls []httpdrill.Stall, begin time.Time, majority []period) (*Progress, []history.Finding) {
 	limit := c.Stuck + c.Timeout
 	out := &Progress{LimitMS: limit.Milliseconds()}

@@ -11,7 +11,8 @@ import (
 	"dmalloc/internal/sys/wait"
 )
 
-// awaitRecovery waits until the clients have allocated and used registers after the heal. It names what they could not use in time.
+// awaitRecovery waits until the clients have allocated and used registers after the heal. It returns what still failed at the
+// limit.
 func awaitRecovery(ctx context.Context, rec *history.Recorder, limit time.Duration) (missing string) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -22,7 +23,7 @@ func awaitRecovery(ctx context.Context, rec *history.Recorder, limit time.Durati
 	}
 }
 
-// slowToReturn finds what did not work again in time after everything was healed.
+// slowRecoveries reports each group of calls (a company, the registers or malloc) that did not work within limit after the heal.
 func slowRecoveries(h *history.History, limit time.Duration) []history.Finding {
 	var out []history.Finding
 	for _, name := range slices.Sorted(maps.Keys(h.Back)) {
@@ -36,11 +37,11 @@ func slowRecoveries(h *history.History, limit time.Duration) []history.Finding {
 	return out
 }
 
-// slowestGroup is the group that took longest to be back.
+// slowestGroup returns the group that took longest to recover.
 func slowestGroup(h *history.History) (name string, took time.Duration) {
 	for _, n := range slices.Sorted(maps.Keys(h.Back)) {
 		if slices.Contains(h.Never, n) {
-			continue // somebody gave up soon, which tells little
+			continue // no call succeeded, so its time says little
 		}
 		if d := h.Back[n]; name == "" || d > took {
 			name, took = n, d

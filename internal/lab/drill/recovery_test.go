@@ -17,7 +17,7 @@ func TestSlowestGroup(t *testing.T) {
 	}
 }
 
-// A heap that is whole again says how long it took, and fails where that is too long.
+// The result reports recovery times, and the drill fails if one exceeds Config.Stuck.
 func TestSlowRecoveryFails(t *testing.T) {
 	cfg := testConfig()
 	res := runOnFake(t, newFakeCluster(5, correct), cfg)

@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	sampledAllocations = 32      // allocations of a snapshot that are read after it was restored
-	maxSampleBytes     = 4 << 10 // bytes of each
+	sampledAllocations = 32      // about this many allocations are compared after a restore
+	maxSampleBytes     = 4 << 10 // per allocation
 )
 
-// judge reads every snapshot of the run, restores one, undoes that, and removes them. Nobody works any more, all is healed, and
-// the run has freed what it had.
+// check verifies every snapshot of the run, restores one, undoes the restore, and removes the snapshots. By now the clients have
+// stopped, all faults are healed, and the run has freed its keys.
 func (s *snapshotWorkload) check(ctx context.Context) []history.Finding {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.Heal)
 	defer cancel()
@@ -31,7 +31,7 @@ func (s *snapshotWorkload) check(ctx context.Context) []history.Finding {
 	}
 	var good []message.Snapshot
 	mine := slices.DeleteFunc(slices.Clone(list), func(x message.Snapshot) bool { return x.Note != s.note })
-	for _, x := range mine { // also those of which the answer was lost
+	for _, x := range mine { // includes those whose reply was lost
 		if s.mayBeGone(x) {
 			if _, _, err := s.read(ctx, x.ID); message.CodeOf(err) == message.Missing {
 				s.result.Gone++
@@ -52,7 +52,7 @@ func (s *snapshotWorkload) check(ctx context.Context) []history.Finding {
 	if len(good) > 0 && !s.keepHeap {
 		undo, ok := s.restore(ctx, good[rand.New(rand.NewPCG(s.cfg.Seed, 1)).IntN(len(good))].ID)
 		if !ok {
-			return s.findings() // what the heap was is in a snapshot, and somebody may need it
+			return s.findings() // keep the snapshots: one holds the heap's previous state
 		}
 		drop = append(drop, undo...)
 	}
@@ -69,8 +69,8 @@ func (s *snapshotWorkload) check(ctx context.Context) []history.Finding {
 	return s.findings()
 }
 
-// mayBeGone says whether as many disks were lost since a snapshot was taken as had to have it then. Nodes copy to each other what
-// they lack, but that takes its time.
+// mayBeGone reports whether a majority's worth of disks was lost after the snapshot was taken. Nodes copy missing data from each
+// other, but that takes time.
 func (s *snapshotWorkload) mayBeGone(x message.Snapshot) bool {
 	lost := 0
 	for _, at := range s.diskLosses {
@@ -85,7 +85,7 @@ func (s *snapshotWorkload) findings() []history.Finding {
 	return history.AtMost(slices.Concat(s.found, s.counterFindings))
 }
 
-// look reads the words of a snapshot, and says whether they were like that at one instant.
+// checkSnapshot reports whether a snapshot's counters and accounts are consistent with a single instant.
 func (s *snapshotWorkload) checkSnapshot(ctx context.Context, id string) bool {
 	_, words, err := s.read(ctx, id)
 	if err != nil {
@@ -117,7 +117,7 @@ func (s *snapshotWorkload) checkSnapshot(ctx context.Context, id string) bool {
 	return true
 }
 
-// read opens a snapshot and reads its words. Nodes that were out may still be fetching what they lack.
+// read opens a snapshot and reads its counters. It retries, because nodes that were down may still be fetching data.
 func (s *snapshotWorkload) read(ctx context.Context, id string) (past Past, words []uint64, err error) {
 	for begin := time.Now(); ; {
 		if past, err = s.store.Past(ctx, id); err == nil {
@@ -129,7 +129,7 @@ func (s *snapshotWorkload) read(ctx context.Context, id string) (past Past, word
 	}
 }
 
-// money reads the accounts of a snapshot.
+// balances reads the bank's accounts from a snapshot.
 func (s *snapshotWorkload) balances(ctx context.Context, id string) ([]uint64, error) {
 	past, _, err := s.read(ctx, id)
 	if err != nil {
@@ -149,8 +149,8 @@ func (s *snapshotWorkload) text(words []uint64) string {
 	return text
 }
 
-// restore restores a snapshot, compares, and undoes it. It returns the snapshots that this has made, and whether the heap is what
-// it was before.
+// restore restores a snapshot, compares the heap with it, and undoes the restore. It returns the snapshots that this created, and
+// whether the heap is back in its previous state.
 func (s *snapshotWorkload) restore(ctx context.Context, id string) (made []message.Snapshot, ok bool) {
 	before, table, err := s.readHeap(ctx)
 	if err != nil {
@@ -190,7 +190,7 @@ func (s *snapshotWorkload) restore(ctx context.Context, id string) (made []messa
 	return []message.Snapshot{there.Undo, back.Undo}, true
 }
 
-// now is what the heap has: the words, and the table.
+// readHeap returns the current counters and allocation table.
 func (s *snapshotWorkload) readHeap(ctx context.Context) (words []uint64, table []message.Allocation, err error) {
 	words, err = s.wordsOf(func(p []byte, a message.Addr) error { return s.heap.ReadAt(ctx, p, a) })
 	if err == nil {
@@ -199,7 +199,8 @@ func (s *snapshotWorkload) readHeap(ctx context.Context) (words []uint64, table 
 	return words, table, err
 }
 
-// lacks compares the tables of a snapshot and of the heap. What was only half allocated or half freed then has come to an end since.
+// compareTables compares a snapshot's allocation table with the heap's. An allocation that was reserved or being freed may differ,
+// because that operation may have finished since.
 func compareTables(past Past, table []message.Allocation) error {
 	then, now := map[history.Extent]bool{}, map[history.Extent]bool{}
 	for _, a := range table {
@@ -222,7 +223,8 @@ func compareTables(past Past, table []message.Allocation) error {
 	return nil
 }
 
-// differs compares the heap with the snapshot that was restored: the words, the table, and the bytes of some allocations.
+// differs compares the heap with the restored snapshot: the counters, the table, and a sample of the contents. It returns "" if
+// equal.
 func (s *snapshotWorkload) differs(ctx context.Context, id string) (wrong string) {
 	past, words, err := s.read(ctx, id)
 	if err != nil {

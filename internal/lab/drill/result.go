@@ -19,41 +19,41 @@ const (
 	Fail = "fail"
 )
 
-// Result is what a drill showed.
+// Result is the outcome of a drill.
 type Result struct {
 	Verdict    string            `json:"verdict"`
 	Seed       uint64            `json:"seed"`
-	Operations int               `json:"operations"` // calls of all clients
-	Unknown    int               `json:"unknown"`    // of them, writes of which nobody knows whether they happened
-	Faults     map[string]int    `json:"faults"`     // that were injected, by kind
-	Planned    map[string]int    `json:"planned"`    // that the script has; what there was no time for was not done
+	Operations int               `json:"operations"` // calls by all clients
+	Unknown    int               `json:"unknown"`    // writes among them with an unknown outcome
+	Faults     map[string]int    `json:"faults"`     // injected faults by kind
+	Planned    map[string]int    `json:"planned"`    // faults in the script; some may be skipped for lack of time
 	LongestMS  int64             `json:"longest_unavailable_ms"`
 	Where      string            `json:"unavailable,omitempty"` // what was unavailable that long
-	BackMS     map[string]int64  `json:"back_ms"`               // how long each company, registers and malloc took until they worked after the heal
-	Leases     int               `json:"leases"`                // that clients were given
-	Absorbed   *history.Absorbed `json:"absorbed,omitempty"`    // writes that holders kept to themselves; nil where none may
-	Snapshots  *Snapshots        `json:"snapshots,omitempty"`   // nil where the cluster has none
-	Bank       *Money            `json:"bank,omitempty"`        // nil where the cluster has no transactions
-	Documents  *Papers           `json:"documents,omitempty"`   // nil where the cluster has none
+	BackMS     map[string]int64  `json:"back_ms"`               // recovery time after the heal, for each company, the registers and malloc
+	Leases     int               `json:"leases"`                // leases granted
+	Absorbed   *history.Absorbed `json:"absorbed,omitempty"`    // writes cached by lease holders; nil without write-back
+	Snapshots  *Snapshots        `json:"snapshots,omitempty"`   // nil if the cluster has no snapshots
+	Bank       *Money            `json:"bank,omitempty"`        // nil if the cluster has no transactions
+	Documents  *Papers           `json:"documents,omitempty"`   // nil if the cluster has no documents
 	Mapped     *Touches          `json:"mapped,omitempty"`      // nil without programs
-	Lies       *Lies             `json:"lies,omitempty"`        // nil where registers are not signed
+	Lies       *Lies             `json:"lies,omitempty"`        // nil if registers are not signed
 	Findings   []history.Finding `json:"findings,omitempty"`
 
-	Keys     *keydrill.Figures  `json:"keys,omitempty"` // nil where the cluster's format is too old
+	Keys     *keydrill.Figures  `json:"keys,omitempty"` // nil if the cluster's format is too old
 	HTTP     *httpdrill.Figures `json:"http,omitempty"`
 	Progress *Progress          `json:"progress,omitempty"` // nil unless the HTTP clients ran
 	Command  *CommandResult     `json:"command,omitempty"`  // nil without a user's program
 
 	History history.History `json:"-"`
-	Done    []Done          `json:"-"` // what was done to the cluster
+	Done    []Done          `json:"-"` // the commands that were run
 	Steps   []Step          `json:"-"` // the same as a script
 	heading []string
 }
 
-// OK says whether the drill passed.
+// OK reports whether the drill passed.
 func (r *Result) OK() bool { return r.Verdict == Pass }
 
-// Script is what was done to the cluster, to be done again by drill --replay or by the shell.
+// Script returns the commands that were run, for replay with drill --replay or in the shell.
 func (r *Result) Script() string { return Script(r.Steps, r.heading...) }
 
 func (r *run) result(e *history.Evidence) *Result {
@@ -90,7 +90,7 @@ func (r *run) result(e *history.Evidence) *Result {
 	if len(out.Findings) > 0 {
 		out.Verdict = Fail
 	}
-	// What a reader should see first: broken promises with the shortest proof, then what could not be judged.
+	// Show violations with a counterexample first, and incomplete checks last.
 	slices.SortStableFunc(out.Findings, func(a, b history.Finding) int { return cmp.Compare(rank(a), rank(b)) })
 	out.heading = []string{fmt.Sprintf("dmalloc drill --seed %d --for %v --clients %d: %s", r.cfg.Seed, r.cfg.Length, r.cfg.Clients, out.Verdict),
 		fmt.Sprintf("%d nodes, %d replicas, %d companies", r.cfg.Nodes, r.cfg.Replicas, r.cfg.Companies)}
@@ -119,7 +119,7 @@ func rank(f history.Finding) int {
 	return 0
 }
 
-// Example is the finding whose calls show best what is wrong, nil if none has any.
+// Example returns the first finding that has a counterexample, or nil.
 func (r *Result) Example() *history.Finding {
 	for i := range r.Findings {
 		if len(r.Findings[i].Ops) > 0 {
@@ -129,8 +129,7 @@ func (r *Result) Example() *history.Finding {
 	return nil
 }
 
-// WriteHTML draws the counter-example with the faults around it, or the calls to the first key of a
-// drill that passed.
+// WriteHTML draws the counterexample with the faults around it. If there is none, it draws the calls to the first key.
 func (r *Result) WriteHTML(w io.Writer) error {
 	if f := r.Example(); f != nil {
 		return history.Picture(w, *f, faultsOf(r.Done))
@@ -138,9 +137,9 @@ func (r *Result) WriteHTML(w io.Writer) error {
 	return history.Picture(w, history.Sample(r.History.Ops), faultsOf(r.Done))
 }
 
-const maxShownCalls = 40 // calls of a counter-example in the story; the picture has them all
+const maxShownCalls = 40 // of a counterexample in Story; WriteHTML shows all
 
-// Story says what happened, for people.
+// Story returns a human-readable report.
 func (r *Result) Story() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s  seed %d\n", strings.ToUpper(r.Verdict), r.Seed)
@@ -217,11 +216,11 @@ func count(n int, what string) string {
 
 func (r *Result) faultList() string { return kindCounts(r.Faults) }
 
-// missing is what was planned and neither done nor refused.
+// missing lists the planned faults that were never attempted.
 func (r *Result) missing() string {
 	left := maps.Clone(r.Planned)
 	if n := left[string(Replace)]; n > 0 {
-		left[string(Kill)] += n // how long a node is dead in the end depends on the machine
+		left[string(Kill)] += n // whether a kill becomes a replace depends on the machine's speed
 		delete(left, string(Replace))
 	}
 	for _, d := range r.Done {

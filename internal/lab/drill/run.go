@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// run is a drill under way.
+// run is a drill in progress.
 type run struct {
 	cluster Cluster
 	cfg     Config
@@ -24,14 +24,14 @@ type run struct {
 	workers []*worker
 	closers []func()
 	player  *player
-	snaps   *snapshotWorkload // nil where the cluster has no snapshots
-	bank    *bank             // nil where the cluster has no transactions
-	docs    *docWorkload      // nil where the cluster has no documents
+	snaps   *snapshotWorkload // nil if the cluster has no snapshots
+	bank    *bank             // nil if the cluster has no transactions
+	docs    *docWorkload      // nil if the cluster has no documents
 	mapped  *mappedWorkload   // nil without programs
-	lies    *Lies             // nil where registers are not signed
+	lies    *Lies             // nil if registers are not signed
 	found   []history.Finding
 
-	keys       *keydrill.Workload // nil where the cluster's format is too old
+	keys       *keydrill.Workload // nil if the cluster's format is too old
 	keyFigures *keydrill.Figures
 
 	http          *httpClients // nil without Cluster.HTTP
@@ -40,9 +40,8 @@ type run struct {
 	commandResult *CommandResult
 }
 
-// Run does a drill and judges it. It returns an error only if the drill could not begin, and leaves a healed
-// cluster behind in any case. When ctx ends before, it heals and says fail. Say gets a line for each
-// thing that happens; it may be nil.
+// Run runs a drill and checks the result. It returns an error only if the drill could not start, and always heals the cluster. If
+// ctx ends early, the verdict is fail. If say is not nil, it receives a line for each event.
 func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*Result, error) {
 	cfg, err := cfg.WithDefaults()
 	if err != nil {
@@ -62,7 +61,7 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	r.player = &player{cluster: cluster, now: now, say: say, state: newState(cfg.IDs, cfg.Next), ownersChange: cfg.changesOwners(steps),
 		onMembership: func(nodes []message.NodeID) { r.work.nodes.Store(&nodes) },
 		victims:      map[int]message.NodeID{}, failed: map[message.NodeID]bool{}}
-	if cluster.Announce != nil { // what is done to the nodes, they see themselves
+	if cluster.Announce != nil { // the player does not announce faults: the nodes see those themselves
 		quietly := say
 		say = func(line string) { quietly(line); cluster.Announce(line) }
 	}
@@ -118,7 +117,7 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	return r.result(evidence), nil
 }
 
-// watch begins to ask nodes what they lose. What it returns ends that.
+// monitorLosses starts polling the nodes for lost cached writes. The returned function stops polling and returns the losses.
 func (r *run) monitorLosses(ctx context.Context) (stop func(ctx context.Context) history.Losses) {
 	if !r.cfg.WriteBack || r.cluster.Holding == nil {
 		return func(context.Context) history.Losses { return history.Losses{} }
@@ -129,7 +128,7 @@ func (r *run) monitorLosses(ctx context.Context) (stop func(ctx context.Context)
 		}
 		return r.cfg.IDs
 	}}
-	w.start(context.WithoutCancel(ctx)) // a drill that is cut short is judged, too
+	w.start(context.WithoutCancel(ctx)) // an interrupted drill is checked too
 	return func(ctx context.Context) history.Losses {
 		return history.Losses{Windows: w.stop(context.WithoutCancel(ctx)), Faults: faultsOf(r.player.spans())}
 	}
@@ -141,7 +140,7 @@ func (r *run) closeClients() {
 	}
 }
 
-// prepare waits for a whole cluster, notes what is there, and makes the first keys while nothing is broken.
+// prepare waits for a healthy cluster, records the existing allocations, and creates the first keys before any fault.
 func (r *run) prepare(ctx context.Context) (*history.Evidence, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Heal)
 	defer cancel()
@@ -156,10 +155,10 @@ func (r *run) prepare(ctx context.Context) (*history.Evidence, error) {
 		}
 		w := &worker{dial: r.cluster.Dial, close: done, index: i, caller: caller{heap: heap, log: r.rec.Log(), timeout: r.cfg.Timeout, cachesWrites: r.cfg.WriteBack, home: home},
 			work: r.work, leases: r.cfg.Leases, rng: rand.New(rand.NewPCG(r.cfg.Seed, uint64(i)+1))}
-		r.closers = append(r.closers, func() { w.close() }) // it may have gone to another node
+		r.closers = append(r.closers, func() { w.close() }) // w.close changes when the client reconnects
 		r.workers = append(r.workers, w)
 	}
-	if r.cluster.Album != nil { // what it allocates is there before the run, for the judge
+	if r.cluster.Album != nil { // before the table is read, so that its allocations count as preexisting
 		if err := r.newSnapshotWorkload(ctx); err != nil {
 			return nil, fmt.Errorf("cannot start the drill: snapshot workload: %w", err)
 		}
@@ -222,13 +221,13 @@ func (r *run) startUsers(ctx context.Context) error {
 	return nil
 }
 
-// freeKeys frees the first keys of a run that cannot begin.
+// freeKeys frees the first keys of a run that failed to start.
 func (r *run) freeKeys(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Timeout)
 	defer cancel()
 	for _, t := range r.work.keys.all() {
 		if t.shape != register {
-			_ = r.workers[0].heap.Free(ctx, t.block.Address) // the caller reports why the run cannot begin
+			_ = r.workers[0].heap.Free(ctx, t.block.Address) // the caller reports why the run failed to start
 		}
 	}
 }
@@ -253,7 +252,7 @@ func (r *run) createFirstKeys(ctx context.Context) error {
 	return nil
 }
 
-// looks is how often a cluster must be whole in a row to be so: between two moves of owners it seems so, too.
+// healthyPolls returns how many consecutive polls must find the cluster healthy. It also looks healthy between two owner changes.
 func (r *run) healthyPolls() int {
 	if r.player.ownersChange {
 		return 20
@@ -261,7 +260,7 @@ func (r *run) healthyPolls() int {
 	return 1
 }
 
-// breakIt plays the script while the clients work, and heals.
+// injectFaults plays the script while the clients run, then heals the cluster and stops the clients.
 func (r *run) injectFaults(ctx context.Context, steps []Step, say func(string)) {
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
@@ -301,7 +300,7 @@ func (r *run) injectFaults(ctx context.Context, steps []Step, say func(string)) 
 	if r.http.active() {
 		wg.Go(func() { r.http.report = r.http.workload.Run(stop) })
 	}
-	limit := r.cfg.Length + 2*faultMargin // commands take time too, and the run shall not grow by it
+	limit := r.cfg.Length + 2*faultMargin // commands take time too, which must not lengthen the run
 	if r.cfg.Script != nil {
 		limit = 0
 	}
@@ -346,7 +345,7 @@ func (r *run) injectFaults(ctx context.Context, steps []Step, say func(string)) 
 	wg.Wait()
 }
 
-// end reads everything once more and frees it.
+// runFinalCheck reads everything once more and frees it.
 func (r *run) runFinalCheck(ctx context.Context, evidence *history.Evidence, say func(string)) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Heal)
 	defer cancel()

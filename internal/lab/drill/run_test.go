@@ -20,7 +20,7 @@ func testConfig() Config {
 		Kinds: []Kind{Kill, Pause, Partition, OneWay, Slow, Drop}}
 }
 
-// drillWorld runs a drill on a world in time that passes only as the drill waits.
+// runOnFake runs a drill against a fakeCluster on synctest's fake clock.
 func runOnFake(t *testing.T, w *fakeCluster, cfg Config) (res *Result) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -56,7 +56,7 @@ func TestCorrectHeapPasses(t *testing.T) {
 	}
 }
 
-// Each promise that is broken is found, with the check that is named for it.
+// Each injected bug is detected by one of the expected checks.
 func TestBrokenHeapsFail(t *testing.T) {
 	slow.Skip(t)
 	for _, c := range []struct {
@@ -123,7 +123,7 @@ func TestRefusedFaultFails(t *testing.T) {
 	}
 }
 
-// What could not be begun is not ended either.
+// A fault that could not be injected is not ended.
 func TestRefusedFaultIsNotEnded(t *testing.T) {
 	w := newFakeCluster(5, correct)
 	w.refuse["kill 2"] = message.Errorf(message.Unsupported, "no helper")
@@ -135,7 +135,7 @@ func TestRefusedFaultIsNotEnded(t *testing.T) {
 	}
 }
 
-// Mallocs without an answer leave allocations that nobody knows: they are found by their sizes and freed.
+// Unanswered mallocs leave orphaned allocations, which the drill recognizes by size and frees.
 func TestUnansweredMallocPasses(t *testing.T) {
 	w := newFakeCluster(5, silentMalloc)
 	if res := runOnFake(t, w, testConfig()); !res.OK() || len(res.History.Lost) < 3 || len(w.blocks) != 0 {
@@ -143,8 +143,8 @@ func TestUnansweredMallocPasses(t *testing.T) {
 	}
 }
 
-// Whatever a script leaves undone is ended, what is no fault of the cluster's is none, and damaged files are
-// thrown away when the node refuses them.
+// The drill ends the faults that a script leaves active, accepts a revive of a running node, and wipes a node that rejects its
+// files.
 func TestDrillEndsFaultsAndWipesCorruptNodes(t *testing.T) {
 	for _, c := range []struct{ script, refused, then, kinds string }{
 		{"sleep 2\nkill 2\nsleep 1\npause 1\nsleep 1", "", "revive 2", "1 kill, 1 pause"},
@@ -164,7 +164,7 @@ func TestDrillEndsFaultsAndWipesCorruptNodes(t *testing.T) {
 	}
 }
 
-// A drill that is cut short heals, and does not pass.
+// An interrupted drill heals the cluster and fails.
 func TestInterruptedDrillHealsAndFails(t *testing.T) {
 	w := newFakeCluster(5, correct)
 	synctest.Test(t, func(t *testing.T) {
@@ -177,7 +177,7 @@ func TestInterruptedDrillHealsAndFails(t *testing.T) {
 	})
 }
 
-// A drill that cannot begin says so and does nothing.
+// A drill that cannot start returns an error and injects no fault.
 func TestDrillThatCannotStartInjectsNothing(t *testing.T) {
 	for name, change := range map[string]func(*Config, *fakeCluster){
 		"unhealthy":    func(_ *Config, w *fakeCluster) { w.dead[3] = true },
@@ -195,7 +195,7 @@ func TestDrillThatCannotStartInjectsNothing(t *testing.T) {
 	}
 }
 
-// A key takes few writes at once, and gives way when it has had its share.
+// A key allows only a few concurrent writes, and is retired after too many calls or unknown outcomes.
 func TestKeyPool(t *testing.T) {
 	r := newKeyPool()
 	if _, _, create := r.pick(0); !create {
@@ -228,7 +228,7 @@ func TestKeyPool(t *testing.T) {
 	}
 }
 
-// What was done, as a script, does the same again.
+// Replaying a result's script runs the same commands.
 func TestReplay(t *testing.T) {
 	a := newFakeCluster(5, correct)
 	first := runOnFake(t, a, testConfig())
@@ -243,13 +243,13 @@ func TestReplay(t *testing.T) {
 	if !second.OK() {
 		t.Fatal(second.Story())
 	}
-	// The second ends with what its own close adds: one more heal.
+	// The replay ends with one more heal, which its own cleanup adds.
 	if got, want := strings.Join(b.lines, "\n"), strings.Join(a.lines, "\n"); !strings.HasPrefix(got, want) {
 		t.Errorf("replayed\n%s\nwas\n%s", got, want)
 	}
 }
 
-// A record that is full ends the drill early, which does not pass; everything is healed and freed all the same.
+// A full recorder ends the drill early and fails it. The drill still heals the cluster and frees everything.
 func TestFullRecorderFails(t *testing.T) {
 	w := newFakeCluster(5, correct)
 	cfg := testConfig()
@@ -260,7 +260,7 @@ func TestFullRecorderFails(t *testing.T) {
 	}
 }
 
-// The answers' tags are taken down.
+// The history records the tags in register replies.
 func TestTagsAreRecorded(t *testing.T) {
 	w := newFakeCluster(3, correct)
 	w.tags = true

@@ -12,12 +12,12 @@ import (
 	"dmalloc/message"
 )
 
-// Kind is a sort of fault that a plan may hold, by the name that --faults takes.
+// Kind is a kind of fault, named as in --faults.
 type Kind string
 
 const (
 	Kill      Kind = "kill"
-	Wipe      Kind = "wipe" // killed, and revived without its files
+	Wipe      Kind = "wipe" // kill a node and revive it without its files
 	Pause     Kind = "pause"
 	Partition Kind = "partition"
 	OneWay    Kind = "oneway" // a partition in one direction
@@ -25,25 +25,25 @@ const (
 	Drop      Kind = "drop"
 	DiskFull  Kind = "disk-full"
 	DiskSlow  Kind = "disk-slow"
-	Corrupt   Kind = "corrupt" // killed, and bits of its files flipped
+	Corrupt   Kind = "corrupt" // kill a node and flip bits in its files
 	Clock     Kind = "clock"
-	Lie       Kind = "lie"      // in registers
-	Majority  Kind = "majority" // so many killed at once that no majority is left
-	Join      Kind = "join"     // a node is added
-	Leave     Kind = "leave"    // a node is removed
-	Replace   Kind = "replace"  // killed for so long that others take its place
+	Lie       Kind = "lie"      // a register replica misbehaves
+	Majority  Kind = "majority" // kill enough nodes at once that no majority is left
+	Join      Kind = "join"     // add a node
+	Leave     Kind = "leave"    // remove a node
+	Replace   Kind = "replace"  // keep a node dead until its replicas are reassigned
 
-	Power       Kind = "power"        // a node, or all at once, loses what it has not synced
-	DropReplies Kind = "drop-replies" // a node makes changes, but does not reply to the clients
-	OneWayLong  Kind = "oneway-long"  // a one-way cut between a node and all others, at times long enough to show a stall
+	Power       Kind = "power"        // one node, or all at once, loses its unsynced data
+	DropReplies Kind = "drop-replies" // a node applies changes, but does not reply to clients
+	OneWayLong  Kind = "oneway-long"  // a one-way cut between a node and all others, sometimes long enough to reveal a stall
 )
 
-// kindRow says what a kind costs.
+// kindSpec describes how to plan a kind of fault.
 type kindSpec struct {
 	kind      Kind
 	out       int  // nodes that it takes out
 	links     bool // needs two nodes
-	exclusive bool // only while everybody else is whole (DRILL3)
+	exclusive bool // allowed only while no other node is out (DRILL3)
 	revives   bool // ends with a revive, which takes time
 	plan      func(p *planner, hold time.Duration)
 }
@@ -82,15 +82,15 @@ func Kinds() []Kind {
 	return all
 }
 
-// DefaultKinds are those that any cluster whose companies have three owners must bear without a wish of its user.
+// DefaultKinds returns the faults that any cluster with three owners per company must tolerate without special settings.
 func DefaultKinds() []Kind {
 	return []Kind{Kill, Pause, Partition, OneWay, Slow, Drop, Power, DropReplies, OneWayLong}
 }
 
-const maxWeight = 100 // of a kind in a list
+const maxWeight = 100 // of a kind in --faults
 
-// ParseKinds reads a list such as "kill,pause,slow" or "kill:3,slow". A kind of weight 3 stands there three
-// times, and is drawn three times as often.
+// ParseKinds parses a list such as "kill,pause,slow" or "kill:3,slow". A kind with weight 3 appears three times in the result, and
+// is drawn three times as often.
 func ParseKinds(list string) ([]Kind, error) {
 	var kinds []Kind
 	for _, word := range strings.Split(list, ",") {
@@ -131,7 +131,7 @@ func kindList(kinds []Kind) string {
 	return strings.Join(words, ",")
 }
 
-// weight is how often a kind stands in a list.
+// weight returns how often k appears in kinds.
 func weight(kinds []Kind, k Kind) (n int) {
 	for _, other := range kinds {
 		if other == k {
@@ -141,54 +141,54 @@ func weight(kinds []Kind, k Kind) (n int) {
 	return n
 }
 
-// Plan is what a script is made from.
+// Plan holds the parameters from which Steps generates a script.
 type Plan struct {
 	Seed      uint64
 	Length    time.Duration
 	Nodes     int
-	Replicas  int // of a company and of a register: the smaller of the two
+	Replicas  int // per company or per register, whichever is smaller
 	Liars     int // how many replicas of a signed register may lie or be out; 0: registers are not signed
-	Companies int // besides the directory
-	// ReplaceAfter is for how long a node may be dead before others take its place; 0 means that nobody does.
+	Companies int // not counting the directory
+	// ReplaceAfter is how long a node may be dead before its replicas are reassigned; 0 means never.
 	ReplaceAfter time.Duration
-	Kinds        []Kind        // one that stands there twice is drawn twice as often
-	Pace         time.Duration // the mean time between the beginnings of faults; 0 means about 0.85 s, or as seldom as their lengths allow
+	Kinds        []Kind        // a kind that appears twice is drawn twice as often
+	Pace         time.Duration // the mean time between fault starts; 0 means about 0.85 s, or longer if the faults' durations require it
 }
 
 const (
-	faultMargin   = 250 * time.Millisecond // between the end of a fault by itself and what relies on it
-	minHold       = 400 * time.Millisecond // that a fault lasts
+	faultMargin   = 250 * time.Millisecond // between a fault's expiry and a step that depends on it
+	minHold       = 400 * time.Millisecond // a hold is the duration of a fault
 	maxHold       = 4 * time.Second
-	maxMildFaults = 3 // faults of links and disks that slow things down, at once
+	maxMildFaults = 3 // concurrent faults that take no node out, such as slow links and disks
 )
 
-// Minority is how many nodes may be out at once (DRILL2): any two may own the same company.
+// Minority returns how many nodes may be out at once (DRILL2), assuming that any two may own the same company.
 func (p Plan) Minority() int { return (min(p.Nodes, p.Replicas) - 1) / 2 }
 
-// Bears is Replicas and Liars of a Plan, for a cluster with so many replicas of a company and of a register.
+// Bears returns Plan.Replicas and Plan.Liars for a cluster with the given numbers of replicas per company and per register.
 func Bears(owners, keepers int, isSigned bool) (replicas, liars int) {
 	if isSigned {
 		liars = signed.Liars(keepers)
-		keepers = 2*liars + 1 // a minority of so many is what they bear
+		keepers = 2*liars + 1 // the size of a majority-based group that tolerates as many failures
 	}
 	return min(owners, or(keepers, owners)), liars
 }
 
-// broken is how many nodes may be out or lie at once (DRILL2). A liar takes nothing from its companies.
+// maxFaulty returns how many nodes may be out or lie at once (DRILL2). A lying node still serves its companies.
 func (p Plan) maxFaulty() int { return max(p.Minority(), p.Liars) }
 
-// planner makes the steps of a plan.
+// planner generates the steps of a plan. Changing the order of its random draws changes every seed's script.
 type planner struct {
 	Plan
 	rng     *rand.Rand
 	pace    pace
 	at      time.Duration
-	due     time.Duration // when the next fault would begin if others left room for it
+	due     time.Duration // when the next fault would start if it did not have to wait
 	events  []event
 	ongoing []plannedFault
 	victims int
-	nodes   int           // that there will be
-	longCut time.Duration // from when on the next one-way cut may be a long one
+	nodes   int           // cluster size after the steps so far
+	longCut time.Duration // the earliest time for the next long one-way cut
 }
 
 type event struct {
@@ -196,7 +196,7 @@ type event struct {
 	c  Command
 }
 
-// going is a fault whose end lies ahead.
+// plannedFault is a fault that has not ended at the planner's current time.
 type plannedFault struct {
 	ends      time.Duration
 	out       int
@@ -204,7 +204,7 @@ type plannedFault struct {
 	lies      bool
 }
 
-// Steps makes the script (DRILL1). Its last step is a heal at the plan's length.
+// Steps generates the script (DRILL1). Its last step is a heal at the plan's length.
 func (p Plan) Steps() ([]Step, error) {
 	rows, err := p.specs()
 	if err != nil {
@@ -236,7 +236,7 @@ func (p Plan) Steps() ([]Step, error) {
 		if when, fits := g.fits(row); !fits {
 			g.at = max(when, g.at) + g.pace.scaleGap(g.between(10*time.Millisecond, 200*time.Millisecond))
 			if p.Pace > 0 {
-				again = &row // its turn, or those that are always possible would come more often than their weight
+				again = &row // keep its turn, or kinds that always fit would exceed their weight
 			}
 			continue
 		}
@@ -258,7 +258,7 @@ func (p Plan) Steps() ([]Step, error) {
 	return steps, nil
 }
 
-// rows are the kinds that the plan allows, or why one of them cannot be had.
+// specs returns the plan's kinds, each repeated by its weight, or an error if the plan is invalid for the cluster.
 func (p Plan) specs() ([]kindSpec, error) {
 	switch {
 	case p.Nodes < 1 || p.Nodes > message.MaxNodes:
@@ -294,7 +294,7 @@ func (p Plan) specs() ([]kindSpec, error) {
 	return rows, nil
 }
 
-// fits says whether the fault may begin now, or when to look again.
+// fits reports whether the fault may start now and, if not, when to try again.
 func (g *planner) fits(row kindSpec) (when time.Duration, fits bool) {
 	g.ongoing = slices.DeleteFunc(g.ongoing, func(f plannedFault) bool { return f.ends+g.pace.margin <= g.at })
 	out, lying, slow, next := 0, 0, 0, time.Duration(0)
@@ -320,7 +320,7 @@ func (g *planner) fits(row kindSpec) (when time.Duration, fits bool) {
 	return 0, true
 }
 
-// gap is irregular: often a second or two, at times hardly anything.
+// gap returns a random time between faults: usually up to two seconds, sometimes very short.
 func (g *planner) gap() time.Duration {
 	if g.rng.IntN(4) == 0 {
 		return g.between(20*time.Millisecond, 200*time.Millisecond)
@@ -328,19 +328,19 @@ func (g *planner) gap() time.Duration {
 	return g.between(200*time.Millisecond, 2*time.Second)
 }
 
-// between is a time in whole milliseconds.
+// between returns a random duration from low to high, in whole milliseconds.
 func (g *planner) between(low, high time.Duration) time.Duration {
 	return low.Truncate(time.Millisecond) + time.Duration(g.rng.Int64N(int64(high-low)/1e6+1))*time.Millisecond
 }
 
 func (g *planner) event(at time.Duration, c Command) { g.events = append(g.events, event{at, c}) }
 
-// begins notes a fault that takes out some nodes until hold is over.
+// markOngoing records a fault that starts now and takes out the given number of nodes for hold.
 func (g *planner) markOngoing(hold time.Duration, out int, alone bool) {
 	g.ongoing = append(g.ongoing, plannedFault{ends: g.at + hold, out: out, exclusive: alone})
 }
 
-// victim is a node that will be chosen when the fault comes: leaders are preferred.
+// victim returns a new victim, which is resolved when the fault is injected. Leaders are preferred.
 func (g *planner) victim() Who {
 	g.victims++
 	w := Who{Victim: g.victims, Role: Any}
@@ -359,7 +359,7 @@ func (g *planner) victim() Who {
 	return w
 }
 
-// link is two victims, most often of one company.
+// link returns two victims, usually of the same company.
 func (g *planner) link() []Who {
 	a := g.victim()
 	g.victims++
@@ -370,5 +370,5 @@ func (g *planner) link() []Who {
 	return []Who{a, b}
 }
 
-// again is a victim in a later command.
+// sameVictim returns a reference to w for a later command.
 func sameVictim(w Who) Who { return Who{Victim: w.Victim} }

@@ -6,7 +6,7 @@ import (
 	"dmalloc/internal/core/fault"
 )
 
-// One function a kind: each writes the fault's commands and notes when it is over.
+// There is one method per kind of fault. Each adds the fault's commands and records when it ends.
 
 func (g *planner) kill(hold time.Duration) {
 	v := g.victim()
@@ -63,7 +63,7 @@ func (g *planner) drop(hold time.Duration) {
 	g.markOngoing(hold, 0, false)
 }
 
-// diskFull ends with a revive: a node may stop when its disk is full.
+// diskFull ends with a revive, because a node may stop when its disk is full.
 func (g *planner) diskFull(hold time.Duration) {
 	v := g.victim()
 	spare := g.pace.margin
@@ -94,7 +94,7 @@ func (g *planner) lie(hold time.Duration) {
 	g.ongoing = append(g.ongoing, plannedFault{ends: g.at + hold, out: 1, lies: true})
 }
 
-// majority kills just one node more than a minority, so that the first revive has somebody to catch up with.
+// majority kills only one node more than a minority, so that the first revived node has a peer to catch up from.
 func (g *planner) majority(hold time.Duration) {
 	var all []Who
 	for range g.Minority() + 1 {
@@ -115,11 +115,11 @@ func (g *planner) power(hold time.Duration) {
 	g.markOngoing(hold, 1, false)
 }
 
-// blackoutOneIn is how many power failures there are for each one of all nodes. Only those show a missing sync: after any
-// other, the remaining owners still have the data.
+// One in blackoutOneIn power failures hits all nodes. Only those reveal a missing sync, because after any other the remaining
+// owners still have the data.
 const blackoutOneIn = 4
 
-// blackoutRow is the variant of Power that takes all nodes.
+// blackoutSpec returns the variant of Power that hits all nodes.
 func blackoutSpec() kindSpec {
 	return kindSpec{kind: Power, exclusive: true, revives: true, plan: (*planner).blackout}
 }
@@ -130,7 +130,7 @@ func (g *planner) blackout(hold time.Duration) {
 	g.markOngoing(hold, g.nodes, true)
 }
 
-// dropReplies leaves some replies, so that a client that repeats its request gets one in the end.
+// dropReplies lets some replies through, so that a client that retries eventually gets one.
 func (g *planner) dropReplies(hold time.Duration) {
 	g.event(g.at, Command{Verb: "drop replies", Who: []Who{g.victim()}, Lose: 10 + g.rng.IntN(61), For: hold})
 	g.markOngoing(hold, 0, false)
@@ -138,10 +138,10 @@ func (g *planner) dropReplies(hold time.Duration) {
 
 const (
 	maxLongCut   = 20 * time.Second // longer than a connected majority may go without progress
-	longCutShare = 6                // long cuts take at most one part in so many of a plan
+	longCutShare = 6                // long cuts take at most 1/longCutShare of a plan
 )
 
-// oneWayLong mostly cuts what a node receives. That node goes on sending, so it looks alive to all others.
+// oneWayLong usually cuts a node's incoming traffic. The node keeps sending, so it looks alive to all others.
 func (g *planner) oneWayLong(hold time.Duration) {
 	if g.at >= g.longCut {
 		long := min(maxLongCut, g.Length/longCutShare, g.Length-g.at-2*g.pace.margin).Truncate(time.Millisecond)

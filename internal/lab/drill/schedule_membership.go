@@ -8,17 +8,17 @@ import (
 )
 
 const (
-	maxJoined         = 3               // nodes that a plan has more than the cluster began with
-	minRemainingNodes = 3               // that a plan leaves
+	maxJoined         = 3               // nodes beyond the initial cluster size
+	minRemainingNodes = 3               // a plan never shrinks the cluster below this
 	maxReplaceAfter   = 5 * time.Second // the longest --replace-after that a drill waits for
 )
 
-// floor is how many nodes a plan leaves at least: each company still has all its owners, and each signed register its replicas.
+// minNodes returns the smallest cluster size that a plan may leave: enough for all replicas of a company and of a signed register.
 func (p Plan) minNodes() int { return max(minRemainingNodes, p.Replicas, 3*p.Liars+1) }
 
 func (p Plan) replaces() bool { return p.ReplaceAfter > 0 && p.ReplaceAfter <= maxReplaceAfter }
 
-// mayMove refuses a kind for which the cluster is not made.
+// checkMembershipKind rejects Leave or Replace if the cluster or the plan's length does not allow it.
 func (p Plan) checkMembershipKind(k Kind) error {
 	switch {
 	case k == Leave && p.Nodes <= p.minNodes() && !slices.Contains(p.Kinds, Join):
@@ -37,7 +37,7 @@ func (p Plan) checkMembershipKind(k Kind) error {
 	return nil
 }
 
-// instead is a kind's opposite where the cluster has too few nodes for it, or enough.
+// substitute swaps Join and Leave if the drawn one is impossible at the current cluster size and the plan allows the other.
 func (g *planner) substitute(row kindSpec) kindSpec {
 	opposite := map[Kind]Kind{Join: Leave, Leave: Join}[row.kind]
 	if g.possible(row) || weight(g.Kinds, opposite) == 0 {
@@ -47,7 +47,7 @@ func (g *planner) substitute(row kindSpec) kindSpec {
 	return all[slices.IndexFunc(all, func(r kindSpec) bool { return r.kind == opposite })]
 }
 
-// possible says whether the cluster has the nodes, and the plan the time, for a kind.
+// possible reports whether the cluster has the nodes, and the plan the time, for a kind.
 func (g *planner) possible(row kindSpec) bool {
 	switch row.kind {
 	case Join:
@@ -66,7 +66,7 @@ func (g *planner) join(hold time.Duration) {
 	g.markOngoing(hold, 0, false)
 }
 
-// leave most often takes a node that has joined, so that clients' own nodes stay.
+// leave usually removes the newest node, so that the clients keep their home nodes.
 func (g *planner) leave(hold time.Duration) {
 	v := g.victim()
 	if g.rng.IntN(4) > 0 {
@@ -77,7 +77,7 @@ func (g *planner) leave(hold time.Duration) {
 	g.markOngoing(hold, 0, true)
 }
 
-// For how long a node is dead beyond --replace-after: others notice, and copy what it had.
+// Bounds on how long a node stays dead beyond --replace-after, while the others notice and copy its data.
 const (
 	minReplaceTime = time.Second
 	maxReplaceTime = 3 * time.Second

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// However nodes come and go, a company keeps its owners, and a node leaves or is replaced only while no other is out.
+// The cluster size stays within bounds, and a node leaves or is replaced only while no other is out.
 func TestPlanRemovesNodesOnlyWhileNoneIsOut(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := drawPlan(t)
@@ -23,7 +23,7 @@ func TestPlanRemovesNodesOnlyWhileNoneIsOut(t *testing.T) {
 			t.Fatal(err)
 		}
 		state, at := healthyState(p.Nodes), time.Duration(0)
-		alone := map[message.NodeID]bool{} // dead until others take its place
+		alone := map[message.NodeID]bool{} // nodes that stay dead until they are replaced
 		played := resolvePlan(t, p, steps)
 		for i, s := range played {
 			at += s.After
@@ -55,7 +55,7 @@ func TestPlanRemovesNodesOnlyWhileNoneIsOut(t *testing.T) {
 	})
 }
 
-// longer5 are kinds whose nodes may be dead for as long as those that are replaced.
+// keepsNodeDead reports whether a kind may keep a node dead for as long as Replace does.
 func keepsNodeDead(k Kind) bool {
 	return k == Kill || k == Wipe || k == Corrupt || k == Majority || k == DiskFull
 }
@@ -130,7 +130,7 @@ func TestCheckNodesExist(t *testing.T) {
 	}
 }
 
-// A drill goes on with the nodes that there are: clients move to them, and all are read at the end.
+// Clients move to the current members, and the final reads use all of them.
 func TestClientsFollowMembershipChanges(t *testing.T) {
 	w, cfg := newFakeCluster(5, correct), testConfig()
 	cfg.IDs, cfg.Next = []message.NodeID{0, 1, 3, 4, 6}, 9
@@ -152,7 +152,7 @@ func TestClientsFollowMembershipChanges(t *testing.T) {
 	}
 }
 
-// What nodes that come and go take does not count: the rest of a plan is done all the same.
+// Membership changes do not use up the plan's time, so no fault is skipped.
 func TestPlanPausesForMembershipChanges(t *testing.T) {
 	slow.Skip(t)
 	w, cfg := newFakeCluster(5, correct), testConfig()
@@ -163,7 +163,7 @@ func TestPlanPausesForMembershipChanges(t *testing.T) {
 	}
 }
 
-// A node's files are not thrown away while a company lacks an owner, and the drill says so.
+// The drill refuses to wipe a node while a company lacks an owner, and fails.
 func TestDamageWaitsForOwners(t *testing.T) {
 	slow.Skip(t)
 	for _, lacks := range []bool{false, true} {

@@ -30,14 +30,14 @@ func drawPlan(t *rapid.T) Plan {
 			p.Kinds = append(p.Kinds, slices.Repeat([]Kind{k}, rapid.IntRange(0, 2).Draw(t, string(k)))...)
 		}
 	}
-	// Some kinds want more nodes than replicas, and a cluster that replaces the dead.
+	// Some kinds need more nodes than replicas, and a cluster that replaces dead nodes.
 	if slices.ContainsFunc(p.Kinds, func(k Kind) bool { return k == Leave || k == Replace }) {
 		p.Nodes, p.ReplaceAfter, p.Length = p.Nodes+1, time.Second, max(p.Length, 4*time.Second)
 	}
 	return p
 }
 
-// view shows leaders as the test moves them.
+// randomLeaderView reports a random leader for each company.
 type randomLeaderView struct {
 	t         *rapid.T
 	nodes     int
@@ -56,7 +56,7 @@ func (v randomLeaderView) Companies(context.Context) ([]client.Company, error) {
 	return all, nil
 }
 
-// concrete plays a plan without doing anything and without time, and returns the commands with their nodes.
+// resolvePlan plays a plan without running commands or waiting, and returns the steps with their victims resolved.
 func resolvePlan(t *rapid.T, p Plan, steps []Step) []Step {
 	state := healthyState(p.Nodes)
 	at := time.Duration(0)
@@ -71,7 +71,7 @@ func resolvePlan(t *rapid.T, p Plan, steps []Step) []Step {
 	return out
 }
 
-// DRILL1: a seed makes the same steps; another one other steps.
+// DRILL1: the same seed generates the same steps, and another seed different ones.
 func TestSameSeedSameScript(t *testing.T) {
 	p := Plan{Seed: 7, Length: 30 * time.Second, Nodes: 5, Replicas: 3, Companies: 4, Kinds: DefaultKinds()}
 	a, err := p.Steps()
@@ -95,7 +95,7 @@ func TestSameSeedSameScript(t *testing.T) {
 	}
 }
 
-// DRILL2, DRILL3 and DRILL4, whoever leads when the faults come.
+// DRILL2, DRILL3 and DRILL4 hold whichever nodes lead when the faults are injected.
 func TestPlanKeepsItsBounds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := drawPlan(t)
@@ -190,7 +190,7 @@ func TestParseKinds(t *testing.T) {
 	}
 }
 
-// Closing ends what lasts, in an order in which each can work.
+// Closing ends all active faults, in an order in which each command can succeed.
 func TestClosing(t *testing.T) {
 	s := healthyState(5)
 	for _, line := range []string{"kill 3", "pause 1", "slow 0 1 5ms", "kill 0 --for 1s", "disk full 4 --for 1s", "pause 2 --for 1s"} {
@@ -210,5 +210,5 @@ func TestClosing(t *testing.T) {
 	}
 }
 
-// wholeCluster is the state of a cluster of nodes from 0 on.
+// healthyState returns the state of a healthy cluster whose node IDs start at 0.
 func healthyState(nodes int) *State { return newState(firstNodes(nodes), message.NodeID(nodes)) }

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	maxSteps = 100_000   // of a script that is read; more is refused
-	maxSleep = time.Hour // of one sleep, in the shell too; longer pauses are several
+	maxSteps = 100_000   // in a parsed script
+	maxSleep = time.Hour // the shell's limit too; a longer pause is written as several sleeps
 )
 
 // Step is a command and the pause before it. A step without a verb only waits.
@@ -20,7 +20,7 @@ type Step struct {
 	Command Command
 }
 
-// Script is the steps as text that the shell runs: sleeps between commands.
+// Script formats steps as a shell script, with sleeps between the commands.
 func Script(steps []Step, heading ...string) string {
 	var b strings.Builder
 	for _, h := range heading {
@@ -37,7 +37,7 @@ func Script(steps []Step, heading ...string) string {
 	return b.String()
 }
 
-// ParseScript reads what Script writes, and what a person wrote like it.
+// ParseScript parses a script in the format that Script writes.
 func ParseScript(text string) ([]Step, error) {
 	var (
 		steps []Step
@@ -87,7 +87,7 @@ func parseSleep(line string) (d time.Duration, is bool, err error) {
 	return 0, true, message.Errorf(message.InvalidArgument, "invalid command %s: expected sleep and a number of seconds from 0 to %.0f", message.Quote(line), maxSleep.Seconds())
 }
 
-// lasts is how long a script takes if its commands take no time.
+// scriptDuration returns how long a script takes if its commands take no time.
 func scriptDuration(steps []Step) (d time.Duration) {
 	for _, s := range steps {
 		d += s.After

@@ -120,7 +120,7 @@ func drawCommand(t *rapid.T) Command {
 	return c
 }
 
-// What Script writes, ParseScript reads.
+// ParseScript is the inverse of Script.
 func TestScriptRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		steps := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) Step {

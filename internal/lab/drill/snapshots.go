@@ -15,7 +15,7 @@ import (
 	"dmalloc/message"
 )
 
-// Album keeps the snapshots of a cluster.
+// Album is the snapshot service of a cluster.
 type Album interface {
 	Snap(ctx context.Context, note string) (client.Snapped, error)
 	Snapshots(ctx context.Context) ([]message.Snapshot, error)
@@ -24,13 +24,13 @@ type Album interface {
 	DropSnapshot(ctx context.Context, id string) error
 }
 
-// Past is the heap as a snapshot has it.
+// Past reads the heap as of a snapshot.
 type Past interface {
 	ReadAt(p []byte, a message.Addr) error
 	Table(from message.Addr) iter.Seq2[message.Allocation, error]
 }
 
-// Snapping is what a client of a cluster can do with snapshots. client.Heap has it.
+// Snapping is a client's snapshot API. client.Heap implements it.
 type Snapping interface {
 	Snap(ctx context.Context, note string) (client.Snapped, error)
 	KeptSnapshots(ctx context.Context) ([]client.KeptSnapshot, error)
@@ -39,7 +39,7 @@ type Snapping interface {
 	DropSnapshot(ctx context.Context, id string) error
 }
 
-// AlbumOf is the album of a client's cluster.
+// AlbumOf adapts a client's snapshot API to Album.
 func AlbumOf(h Snapping) Album { return heapSnapshots{h} }
 
 type heapSnapshots struct{ Snapping }
@@ -60,12 +60,12 @@ func (a heapSnapshots) Past(ctx context.Context, id string) (Past, error) {
 	return p, nil
 }
 
-// Snapshots is what became of the snapshots of a run.
+// Snapshots is the result of the snapshot workload.
 type Snapshots struct {
 	Taken    int  `json:"taken"`
-	Refused  int  `json:"refused"`  // most of them because a company had no majority
-	Gone     int  `json:"gone"`     // with the disks of a majority
-	Restored bool `json:"restored"` // one of them, and it was what it should be
+	Refused  int  `json:"refused"`  // failed attempts, mostly because a company had no majority
+	Gone     int  `json:"gone"`     // lost with a majority of the disks
+	Restored bool `json:"restored"` // one was restored, and the heap matched it
 	torn     bool
 }
 
@@ -87,39 +87,39 @@ func (s *Snapshots) String() string {
 }
 
 const (
-	maxSpreadCompanies = 3                // companies that have a word
-	spreadBlockSize    = 1 << 20          // of its allocation: large, so that the next one goes elsewhere
-	backgroundSlowdown = 4                // times as long as other clients it rests: the drill is theirs
+	maxSpreadCompanies = 3                // companies that counters and accounts are spread over
+	spreadBlockSize    = 1 << 20          // large, so that the next allocation goes to another company
+	backgroundSlowdown = 4                // side workloads call this much less often than the main clients
 	snapshotTimeout    = 20 * time.Second // for one snapshot
 )
 
-// snapper takes snapshots while faults happen. Meanwhile it counts in words of several companies: up in the first, then in the
-// second, and so on, each after the answer of the one before (DRILL41).
+// snapshotWorkload takes snapshots during the faults. Meanwhile it increments counters (words) in several companies in a fixed
+// order, each only after the previous increment was acknowledged (DRILL41).
 type snapshotWorkload struct {
 	store Album
 	heap  Heap
 	cfg   Config
-	note  string // of its snapshots, and of no others
+	note  string // identifies this run's snapshots
 	words []message.Addr
-	bank  *bank // whose money is in each snapshot, too; nil where there is none
+	bank  *bank // its total is checked in each snapshot too; may be nil
 
 	keepHeap bool // restore no snapshot: the heap holds the data of the user's program
 
-	requested, acked atomic.Uint64 // the most and the least that the first word can be
+	requested, acked atomic.Uint64 // upper and lower bound on the first counter
 	taken            []ackedSnapshot
-	diskLosses       []time.Time // when the files of a node went
+	diskLosses       []time.Time // when nodes lost their files
 	result           Snapshots
-	counterFindings  []history.Finding // of the goroutine that counts
-	found            []history.Finding // of all else
+	counterFindings  []history.Finding // owned by the goroutine that runs count
+	found            []history.Finding // all other findings
 }
 
-// taken is a snapshot that was acknowledged, and what its first word can be.
+// ackedSnapshot is an acknowledged snapshot, with the bounds on its first counter.
 type ackedSnapshot struct {
 	id        string
 	low, high uint64
 }
 
-// newSnapper makes the words. Nothing else is under way.
+// newSnapshotWorkload allocates the counters. It runs before the clients start.
 func (r *run) newSnapshotWorkload(ctx context.Context) error {
 	heap, done, err := r.cluster.Dial(ctx, message.NoNode)
 	if err != nil {
@@ -132,7 +132,7 @@ func (r *run) newSnapshotWorkload(ctx context.Context) error {
 	return err
 }
 
-// apart allocates words in so many companies, or in as many as have room.
+// allocateSpread allocates one block in each of the given number of companies, or in as many as it can.
 func allocateSpread(ctx context.Context, heap Heap, companies int) (words []message.Addr, err error) {
 	seen := map[message.CompanyID]bool{}
 	var others []message.Addr
@@ -169,24 +169,24 @@ func freeAll(ctx context.Context, heap Heap, all []message.Addr) (left []message
 	return nil, nil
 }
 
-// free gives the words back.
+// free frees the counters.
 func (s *snapshotWorkload) free(ctx context.Context) error {
 	left, err := freeAll(ctx, s.heap, s.words)
 	s.words = left
 	return err
 }
 
-// abandon frees what there is of a run that cannot begin.
+// abandon cleans up after a run that failed to start.
 func (s *snapshotWorkload) abandon(ctx context.Context) {
 	if s == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.Timeout)
 	defer cancel()
-	_ = s.free(ctx) // the error that is told is why the run cannot begin
+	_ = s.free(ctx) // the caller reports why the run failed to start
 }
 
-// count counts until stop is closed.
+// count increments the counters in order until stop is closed.
 func (s *snapshotWorkload) count(ctx context.Context, stop <-chan struct{}) {
 	for n := uint64(0); sleepUnlessStopped(ctx, stop, backgroundSlowdown*time.Second/time.Duration(s.cfg.Rate)); n++ {
 		s.requested.Store(n + 1)
@@ -199,8 +199,8 @@ func (s *snapshotWorkload) count(ctx context.Context, stop <-chan struct{}) {
 	}
 }
 
-// raise makes a word one more than n. Nobody else writes there and it only grows, so that it can be asked for until there is an
-// answer, and what comes late does nothing.
+// increment changes a counter from n to n+1. The counter has one writer and only grows, so the swap is safe to retry, and a delayed
+// attempt has no effect.
 func (s *snapshotWorkload) increment(ctx context.Context, stop <-chan struct{}, a message.Addr, n uint64) bool {
 	for {
 		call, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
@@ -222,7 +222,7 @@ func (s *snapshotWorkload) increment(ctx context.Context, stop <-chan struct{}, 
 	}
 }
 
-// take takes snapshots now and then until stop is closed. If there is none by then, it takes one of the healed cluster.
+// take takes snapshots at random intervals until stop is closed. If none has succeeded by then, it takes one of the healed cluster.
 func (s *snapshotWorkload) take(ctx context.Context, stop <-chan struct{}) {
 	rng := rand.New(rand.NewPCG(s.cfg.Seed, 0))
 	mean := max(s.cfg.Length/40, min(3*time.Second, s.cfg.Length/3), time.Millisecond)
@@ -269,12 +269,12 @@ func (s *snapshotWorkload) report(check, format string, args ...any) {
 	s.found = append(s.found, history.Finding{Check: check, Text: fmt.Sprintf(format, args...)})
 }
 
-// wordsOf reads the words, somewhere.
+// wordsOf reads the counters with read, from the heap or from a snapshot.
 func (s *snapshotWorkload) wordsOf(read func(p []byte, a message.Addr) error) ([]uint64, error) {
 	return wordsAt(loader(read), s.words)
 }
 
-// loader reads words as read reads bytes.
+// loader turns a function that reads bytes into one that reads a word.
 func loader(read func(p []byte, a message.Addr) error) func(a message.Addr) (uint64, error) {
 	return func(a message.Addr) (uint64, error) {
 		var b [8]byte

@@ -19,10 +19,10 @@ import (
 	"dmalloc/message"
 )
 
-// fakeAlbum has the snapshots of a world.
+// fakeSnapshots is the snapshot service of a fakeCluster.
 type fakeSnapshots struct {
 	w     *fakeCluster
-	bug   string // what it does wrong
+	bug   string // the injected bug, if any
 	list  []message.Snapshot
 	kept  map[string]fakeSnapshotReader
 	tries int
@@ -46,7 +46,7 @@ func (p fakeSnapshotReader) Table(from message.Addr) iter.Seq2[message.Allocatio
 	}
 }
 
-// keep is a snapshot of the world. Its lock is held.
+// capture takes a snapshot. The cluster's mutex is held.
 func (f *fakeSnapshots) capture(x message.Snapshot) message.Snapshot {
 	x.ID = fmt.Sprintf("%08d%056d", len(f.kept), 0)
 	past := fakeSnapshotReader{}
@@ -65,7 +65,7 @@ func (f *fakeSnapshots) Snap(_ context.Context, note string) (client.Snapped, er
 	}
 	x := f.capture(message.Snapshot{Note: note})
 	switch f.bug {
-	case "too early": // one company as it was long before
+	case "too early": // one company's state is much older than the rest
 		for _, b := range f.kept[x.ID] {
 			if n := binary.LittleEndian.Uint64(b); len(b) == spreadBlockSize && n > 0 {
 				binary.LittleEndian.PutUint64(b, 0)
@@ -109,7 +109,7 @@ func (f *fakeSnapshots) DropSnapshot(_ context.Context, id string) error {
 	return nil
 }
 
-// A drill takes snapshots, restores one, and leaves neither a snapshot nor an allocation of its own. Those of others stay.
+// A drill takes snapshots, restores one, and removes its own snapshots and allocations but no others.
 func TestSnapshotWorkloadFindsBrokenSnapshots(t *testing.T) {
 	slow.Skip(t)
 	for _, c := range []struct{ wrong, check string }{{"", ""}, {"too early", history.Torn}, {"forgotten", history.Lost}, {"gone", history.Lost}, {"half", history.Restoring}, {"undo is late", history.Restoring}} {
@@ -141,7 +141,7 @@ func TestSnapshotWorkloadFindsBrokenSnapshots(t *testing.T) {
 	}
 }
 
-// Words that were counted up one after the other show a snapshot that is of no instant.
+// Counters that are incremented in order reveal a snapshot that matches no single instant.
 func TestCheckSnapshotCounters(t *testing.T) {
 	for _, c := range []struct {
 		words [3]uint64
@@ -161,7 +161,7 @@ func TestCheckSnapshotCounters(t *testing.T) {
 	}
 }
 
-// A snapshot may be gone only if a majority of disks went after it was taken.
+// A snapshot may be missing only if a majority of disks was lost after it was taken.
 func TestSnapshotMayBeLostWithMajorityOfDisks(t *testing.T) {
 	at := time.UnixMilli(1000)
 	s := &snapshotWorkload{cfg: Config{Replicas: 3}, diskLosses: []time.Time{at, at.Add(time.Second), at.Add(2 * time.Second)}}

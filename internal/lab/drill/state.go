@@ -7,21 +7,21 @@ import (
 	"dmalloc/message"
 )
 
-// State is what a script has done to a cluster so far, as far as the commands tell.
+// State tracks a cluster's members and active faults, as inferred from the commands run so far.
 type State struct {
-	nodes  []message.NodeID // that are there, by number
-	next   message.NodeID   // the number of the next that joins
+	nodes  []message.NodeID // current members, in ascending order
+	next   message.NodeID   // the ID of the next node to join
 	active []activeFault
 }
 
-// active is a fault that has not ended.
+// activeFault is a fault that has not ended.
 type activeFault struct {
 	command Command
-	out     []message.NodeID // who can do nothing, or may not be able to
-	ends    time.Duration    // by itself; 0 means not
+	out     []message.NodeID // nodes that it makes, or may make, unavailable
+	ends    time.Duration    // when it expires; 0 means never
 }
 
-// stateOf is a whole cluster, where the next node gets a number.
+// newState returns the state of a healthy cluster. next is the ID of the next node to join.
 func newState(nodes []message.NodeID, next message.NodeID) *State {
 	return &State{nodes: slices.Clone(nodes), next: next}
 }
@@ -34,17 +34,17 @@ func firstNodes(n int) []message.NodeID {
 	return all
 }
 
-// has says whether there is such a node.
+// has reports whether n is a member.
 func (s *State) has(n message.NodeID) bool { return slices.Contains(s.nodes, n) }
 
-// Do notes a command that was done. Its nodes are numbers.
+// Do records a command that was run. Its victims must be resolved.
 func (s *State) Do(at time.Duration, c Command) {
 	s.expire(at)
 	switch c.Verb {
-	case "", "reg spread": // registers stay where they are put: nothing is broken
+	case "", "reg spread": // moving registers is not a fault, and is not undone
 	case "node add":
 		s.nodes = append(s.nodes, s.next)
-		s.next++ // numbers are not used again
+		s.next++ // IDs are not reused
 	case "node remove":
 		n := c.Who[0].Node
 		s.nodes = slices.DeleteFunc(s.nodes, func(x message.NodeID) bool { return x == n })
@@ -60,18 +60,18 @@ func (s *State) Do(at time.Duration, c Command) {
 		if c.For > 0 {
 			a.ends = at + c.For
 		} else if c.Verb == "kill all" {
-			a.ends = at + time.Second // as the launcher does it
+			a.ends = at + time.Second // the launcher's default
 		}
 		s.active = append(s.active, a)
 	}
 }
 
-// lastsBeyondHeal is what only revive ends; a full disk may have killed the node.
+// needsRevive reports whether a fault outlasts a heal. A full disk does, because it may have stopped the node.
 func needsRevive(verb string) bool {
 	return verb == "kill" || verb == "corrupt" || verb == "disk full"
 }
 
-// expire ends what ends by itself. What a full disk killed does not come back by itself.
+// expire removes the faults that have expired. A full disk stays active, because a node that it stopped needs a revive.
 func (s *State) expire(at time.Duration) {
 	s.active = slices.DeleteFunc(s.active, func(a activeFault) bool {
 		return a.ends > 0 && a.ends <= at && a.command.Verb != "disk full"
@@ -84,7 +84,7 @@ func (s *State) end(n message.NodeID, verbs ...string) {
 	})
 }
 
-// outOf is who a fault takes out: nodes that stop or lie, and those on the smaller sides of a cut.
+// outOf returns the nodes that a fault takes out: those that stop or lie, and those on the smaller sides of a partition.
 func (s *State) outOf(c Command) []message.NodeID {
 	switch c.Verb {
 	case "kill", "pause", "disk full", "corrupt", "lie":
@@ -127,7 +127,7 @@ func (s *State) onlyLostPower(n message.NodeID) (only bool) {
 	return only
 }
 
-// Out lists who is down, frozen or cut off, by number.
+// Out returns the nodes that are down, paused, cut off or lying, in ascending order.
 func (s *State) Out(at time.Duration) []message.NodeID {
 	s.expire(at)
 	var out []message.NodeID
@@ -138,7 +138,7 @@ func (s *State) Out(at time.Duration) []message.NodeID {
 	return slices.Compact(out)
 }
 
-// Closing is what ends all that lasts: frozen nodes first, then links and disks, then the dead.
+// Closing returns the commands that end all active faults: resumes first, then a heal for links and disks, then revives.
 func (s *State) Closing() []Command {
 	var first, last []Command
 	for _, n := range s.nodes {

@@ -13,37 +13,37 @@ import (
 	"dmalloc/message"
 )
 
-// shape of a target: which calls are made to it.
+// shape is the type of a target, which determines the calls made to it.
 type shape uint8
 
 const (
 	word     shape = iota // 8 bytes: read, write, swap, add
 	counter               // 8 bytes: read, add 1
-	span                  // some bytes across the end of a page: read, write; torn is seen
+	span                  // bytes that cross a page boundary, to detect torn writes: read, write
 	register              // read, write
 )
 
 const (
 	spanSize = 64
-	// A register's value is padded to this size now and then: beyond 16 KiB it travels in another way.
+	// Some register values are padded to this size, because values over 16 KiB take a different path.
 	largeValue    = 20 << 10
-	maxOpenWrites = 3   // writes that are under way or of unknown outcome, at once on a key: the search doubles with each
-	maxKeyCalls   = 800 // calls to a key until another takes its place
+	maxOpenWrites = 3   // writes in flight or with an unknown outcome, per key; each doubles the checker's search
+	maxKeyCalls   = 800 // calls to a key before it is retired
 )
 
-// target is a key that clients work on for a while.
+// target is a key that clients operate on for a while: a register, or a cell (a range of bytes in the heap).
 type target struct {
 	shape  shape
 	key    history.Key
-	block  message.Allocation // that the run allocated for it; none for a register
+	block  message.Allocation // the allocation that holds the cell; zero for a register
 	addr   message.Addr       // of the cell
-	mapped bool               // it lies in shared memory
-	seen   atomic.Uint64      // value that somebody saw last: what a swap expects
+	mapped bool               // the cell is in shared memory
+	seen   atomic.Uint64      // the value that a client saw last, which the next swap expects
 
-	visitors sync.WaitGroup // who reads it, though it is another client's (tended)
-	leased   time.Time      // until when its client's lease lasts, where it tends it
+	visitors sync.WaitGroup // other clients that are reading this private target
+	leased   time.Time      // when the owning client's lease on a private target expires
 
-	// Guarded by the keyring; of a target that is a client's own, by that client.
+	// Guarded by keyPool.mu. For a private target, only its client accesses them.
 	ops, open, unknown int
 }
 
@@ -54,7 +54,7 @@ func (t *target) width() int {
 	return 8
 }
 
-// newCell places a cell in a new allocation: words where it begins, a span across the end of a page.
+// newCell places a cell in a new allocation: a word at its start, or a span across a page boundary.
 func newCell(s shape, number uint64, a message.Allocation) *target {
 	t := &target{shape: s, key: history.Key{Space: history.Cells, ID: number}, block: a, addr: (a.Address + 7) &^ 7}
 	if s == span {
@@ -64,17 +64,17 @@ func newCell(s shape, number uint64, a message.Allocation) *target {
 	return t
 }
 
-// cellBytes is the least size of an allocation that newCell can place a cell in.
+// minCellBlock is the smallest allocation that newCell can place a cell in.
 const minCellBlock = message.PageSize + 2*spanSize
 
-// fill writes a value all over a cell's bytes.
+// fill repeats v over all of p.
 func fill(p []byte, v uint64) {
 	for i := 0; i+8 <= len(p); i += 8 {
 		binary.LittleEndian.PutUint64(p[i:], v)
 	}
 }
 
-// decodeCell takes down what a cell's bytes hold.
+// decodeCell stores the value of a cell's bytes in o.
 func decodeCell(o *history.Op, p []byte) {
 	o.Got, o.Torn = decode(p)
 	if half := len(p) / 2; o.Torn != "" && len(p) == spanSize {
@@ -84,7 +84,7 @@ func decodeCell(o *history.Op, p []byte) {
 	}
 }
 
-// decode is the value that a cell's bytes hold; torn says what they hold if it is not one value.
+// decode returns the value that fill wrote to p. If the words of p differ, torn describes them.
 func decode(p []byte) (v uint64, torn string) {
 	v = binary.LittleEndian.Uint64(p)
 	for i := 8; i+8 <= len(p); i += 8 {
@@ -95,7 +95,7 @@ func decode(p []byte) (v uint64, torn string) {
 	return v, ""
 }
 
-// registerValue is the text that a register holds for a value.
+// registerValue encodes v as a register's value, padded to size.
 func registerValue(v uint64, size int) []byte {
 	text := strconv.FormatUint(v, 10)
 	return []byte(text + strings.Repeat(".", max(0, size-len(text))))
@@ -110,14 +110,14 @@ func decodeRegister(p []byte) (v uint64, torn string) {
 	return v, ""
 }
 
-// keyring holds the few targets that are hot, and all that were.
+// keyPool holds the few hot targets that all clients share, and the retired ones.
 type keyPool struct {
 	mu      sync.Mutex
 	slots   []slot
 	retired []*target
 }
 
-// slot is a place for a target of a shape. It is empty until somebody makes one.
+// slot holds one hot target of a given shape. It is empty until a client creates the target.
 type slot struct {
 	shape  shape
 	t      *target
@@ -132,8 +132,8 @@ func newKeyPool() *keyPool {
 	return r
 }
 
-// pick is the target of a slot. Without one the caller shall make it and give it to put, unless another
-// already does: then it is nil and make is false. Calm says that only reads may be made now.
+// pick returns the target in slot i. If the slot is empty, t is nil, and create tells one caller to create a target and pass it to
+// put. If readOnly is set, the target has too many open writes and the caller may only read.
 func (r *keyPool) pick(i int) (t *target, readOnly, create bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -150,14 +150,14 @@ func (r *keyPool) pick(i int) (t *target, readOnly, create bool) {
 	return s.t, readOnly, false
 }
 
-// put fills a slot, or leaves it for the next to try if t is nil.
+// put fills a slot. If t is nil, the next caller of pick tries again.
 func (r *keyPool) put(i int, t *target) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.slots[i].t, r.slots[i].making = t, false
 }
 
-// done ends what pick began, and retires a target that has had its share.
+// done ends the use that pick began, and retires a target that has had too many calls or unknown outcomes.
 func (r *keyPool) done(i int, t *target, readOnly, unknown bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -173,8 +173,7 @@ func (r *keyPool) done(i int, t *target, readOnly, unknown bool) {
 	}
 }
 
-// oldest takes out a target that retired long ago, if there are more than enough to read at the end. Nobody
-// works on it any more.
+// oldest removes and returns the oldest retired target, if there are more than maxRetired and it has no write in flight.
 func (r *keyPool) oldest() *target {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -189,10 +188,10 @@ func (r *keyPool) oldest() *target {
 	return t
 }
 
-// mostRetired is how many targets, besides the hot ones, are kept for the final reads.
+// maxRetired is how many targets, besides the hot ones, are kept for the final reads.
 const maxRetired = 256
 
-// all lists every target that is still there. No client works any more.
+// all returns every remaining target. The clients must have stopped.
 func (r *keyPool) all() []*target {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -25,7 +25,7 @@ const terminateGrace = 5 * time.Second
 // CommandResult is how the user's program ended.
 type CommandResult struct {
 	Status     int    `json:"status"`           // its exit status; 128 plus the signal's number if a signal ended it
-	Signal     string `json:"signal,omitempty"` // that ended it
+	Signal     string `json:"signal,omitempty"` // the signal that ended it
 	RanMS      int64  `json:"ran_ms"`
 	Early      bool   `json:"early"`      // it ended before the faults did
 	Terminated bool   `json:"terminated"` // the drill sent it SIGTERM
@@ -66,7 +66,7 @@ func watchCommand(p UserProcess) *userCommand {
 // faultsOver notes whether the program saw all the faults.
 func (c *userCommand) faultsOver() { c.early = len(c.ended) > 0 }
 
-// finish gives the program some time to end by itself, then asks it to, then kills it.
+// finish waits for the program to exit, then sends it SIGTERM, then kills it.
 func (c *userCommand) finish(ctx context.Context, patience time.Duration) (*CommandResult, []history.Finding) {
 	out := &CommandResult{Early: c.early}
 	if !c.endsWithin(ctx, patience) {

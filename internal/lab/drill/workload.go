@@ -11,44 +11,44 @@ import (
 	"dmalloc/message"
 )
 
-// worker is one client of the run: it calls one thing after another until it is stopped.
+// worker is one of the run's main clients. It makes one call at a time until it is stopped.
 type worker struct {
 	caller
 	work    *workload
 	rng     *rand.Rand
-	private []*target // allocations of its own, written and not yet freed
+	private []*target // allocations that only this client writes, and has not freed yet
 	held    heldLease
 
-	// Where it is, of the nodes that there were when it looked last.
+	// The client's connection, and the membership that it last saw; see followMembership.
 	dial       Dial
 	close      func()
 	index      int
 	knownNodes *[]message.NodeID
 	retry      time.Time
 
-	// leases are those that it takes.
+	// leases selects which leases it takes.
 	leases Leasing
-	// limbo are allocations whose free had no answer. They must not be freed again while others work: the
-	// address may be somebody else's by now.
+	// maybeFreed holds allocations whose free was not answered. They must not be freed again while other clients run, because the
+	// address may have been reallocated.
 	maybeFreed []message.Allocation
 }
 
 // workload is what the clients of a run share.
 type workload struct {
 	keys    *keyPool
-	numbers atomic.Uint64                    // of cells, and what makes sizes differ
-	next    atomic.Uint64                    // the next register that nobody used
-	nodes   atomic.Pointer[[]message.NodeID] // that there are since some came or went; nil before
+	numbers atomic.Uint64                    // numbers the cells, and varies their allocation sizes
+	next    atomic.Uint64                    // the next unused register
+	nodes   atomic.Pointer[[]message.NodeID] // the current members; nil until the first membership change
 	private privateTargets
 }
 
 const (
-	maxPrivate = 4       // allocations that a client holds besides the hot keys
-	sizePeriod = 60_000  // sizes repeat after so many allocations
+	maxPrivate = 4       // private allocations per client
+	sizePeriod = 60_000  // sizes repeat after this many allocations
 	bigBlock   = 1 << 16 // added to the size of every fourth allocation
 )
 
-// size is one that hardly any other allocation of the run has, so that the table tells whose is which.
+// size returns the next cell number and a nearly unique allocation size, by which the allocation can be recognized in the table.
 func (w *workload) size(least uint64) (number, size uint64) {
 	number = w.numbers.Add(1)
 	size = least + number%sizePeriod
@@ -58,7 +58,7 @@ func (w *workload) size(least uint64) (number, size uint64) {
 	return number, size
 }
 
-// run calls until stop is closed or nothing more can be recorded, which it says, at most one call every interval.
+// run takes at most one step per interval, until stop is closed or the recorder is full. It reports whether the recorder is full.
 func (w *worker) run(ctx context.Context, stop <-chan struct{}, interval time.Duration) (full bool) {
 	for wait := time.Duration(0); ; {
 		if !sleepUnlessStopped(ctx, stop, wait) {
@@ -73,7 +73,7 @@ func (w *worker) run(ctx context.Context, stop <-chan struct{}, interval time.Du
 	}
 }
 
-// rests waits, if there is anything to wait for, and says whether to go on.
+// sleepUnlessStopped sleeps for wait, and reports whether to continue: false if stop is closed or ctx has ended.
 func sleepUnlessStopped(ctx context.Context, stop <-chan struct{}, wait time.Duration) bool {
 	if wait <= 0 {
 		select {
@@ -95,7 +95,7 @@ func sleepUnlessStopped(ctx context.Context, stop <-chan struct{}, wait time.Dur
 	}
 }
 
-// step makes a call or two.
+// step performs one random action of a few calls.
 func (w *worker) step(ctx context.Context) error {
 	if t := w.work.keys.oldest(); t != nil {
 		return w.dropRetired(ctx, t)
@@ -129,7 +129,7 @@ func (w *worker) step(ctx context.Context) error {
 	return err
 }
 
-// hot makes one call to a hot key.
+// callHotKey makes one random call to a hot key.
 func (w *worker) callHotKey(ctx context.Context, t *target, readOnly bool) (history.Op, history.Outcome, error) {
 	d := w.rng.IntN(100)
 	if readOnly || d < 50 {
@@ -149,13 +149,13 @@ func (w *worker) callHotKey(ctx context.Context, t *target, readOnly bool) (hist
 	return w.write(ctx, t, d == 99)
 }
 
-// fresh makes a target of which nothing is known yet but that it is new.
+// newTarget creates an unused target. It returns nil if the attempt failed.
 func (w *worker) newTarget(ctx context.Context, s shape) (*target, error) {
 	if s == register {
 		k := history.Key{Space: history.Registers, ID: w.work.next.Add(1) - 1}
 		r, err := w.registerWritten(ctx, k.ID)
 		if r || err != nil {
-			return nil, nil // written by others before, or no answer: try the next one
+			return nil, nil // already written, or no reply; the caller tries the next one
 		}
 		return &target{shape: s, key: k}, nil
 	}
@@ -167,7 +167,8 @@ func (w *worker) newTarget(ctx context.Context, s shape) (*target, error) {
 	return newCell(s, number, a), nil
 }
 
-// heapRegister says whether a register was ever written. The run has not begun for it, so nothing is recorded.
+// registerWritten reports whether a register was ever written. The register is not a key of the run yet, so the read is not
+// recorded.
 func (w *worker) registerWritten(ctx context.Context, address uint64) (written bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
@@ -178,7 +179,7 @@ func (w *worker) registerWritten(ctx context.Context, address uint64) (written b
 	return err == nil, err
 }
 
-// full keeps of an error only that the recorder is full; all else is an outcome, and recorded.
+// onlyErrFull returns err if the recorder is full, and otherwise nil. Other errors are outcomes, which the history records.
 func onlyErrFull(err error) error {
 	if errors.Is(err, errRecorderFull) {
 		return err
@@ -186,8 +187,7 @@ func onlyErrFull(err error) error {
 	return nil
 }
 
-// churn allocates, or ends the life of what was allocated: new bytes must read as zero, and freed ones
-// must not be read any more.
+// churn creates or frees a private allocation. New bytes must read as zero, and freed bytes must not be readable.
 func (w *worker) churn(ctx context.Context) error {
 	if len(w.private) > 0 && (len(w.private) >= maxPrivate || w.rng.IntN(2) == 0) {
 		i := w.rng.IntN(len(w.private))
@@ -207,7 +207,7 @@ func (w *worker) churn(ctx context.Context) error {
 		return err
 	}
 	w.work.private.add(t)
-	if w.leases != NoLeases && w.rng.IntN(4) == 0 { // what is freed has ended before: no copy may tell of it then
+	if w.leases != NoLeases && w.rng.IntN(4) == 0 { // a free must end the lease, so that no cached copy serves the freed bytes
 		mode, length := w.randomLease()
 		if _, err := w.lease(ctx, t, mode, length); err != nil {
 			return err
@@ -217,7 +217,7 @@ func (w *worker) churn(ctx context.Context) error {
 	return onlyErrFull(err)
 }
 
-// endOwn reads an allocation for the last time, frees it and looks whether it is gone.
+// readAndFree reads an allocation for the last time, frees it, and checks that it is gone.
 func (w *worker) readAndFree(ctx context.Context, t *target) error {
 	w.work.private.remove(t)
 	if _, _, err := w.read(ctx, t); onlyErrFull(err) != nil {
@@ -238,7 +238,7 @@ func (w *worker) readAndFree(ctx context.Context, t *target) error {
 	return nil
 }
 
-// dismiss ends the life of a target that retired long ago.
+// dropRetired reads a retired target for the last time, and frees it unless it is a register.
 func (w *worker) dropRetired(ctx context.Context, t *target) error {
 	if t.shape == register {
 		_, _, err := w.read(ctx, t)
