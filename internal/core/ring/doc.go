@@ -1,13 +1,13 @@
-// Package ring decides which nodes own what. Given the same nodes it gives the same owners on every machine, so
-// no node has to ask another.
+// Package ring decides where replicas are placed. It is deterministic, so every node computes the same placement from the same
+// nodes without communication.
 //
-//	Owners    one key, for ever               rendezvous hashing: each node draws a weight for the key, and
-//	                                          the R heaviest own it
-//	Replicas  a shard of the registers        the same, shard by shard: see Place
-//	Plan      the companies of a new cluster  the circle below, dealt out evenly
-//	Next      a cluster that changes          one change of the directory after the other
-//	NextStep  one company that changes        what its leader asks Raft for next
-//	Lead      leadership                      one hand-over after the other
+//	Owners    placement of one key          rendezvous hashing: each node has a weight for the key, and
+//	                                        the R heaviest nodes own it
+//	Replicas  placement of a register shard rendezvous hashing of the shard: see Place
+//	Plan      companies of a new cluster    spread evenly over the circle below
+//	Next      repair and rebalancing        the next change to the directory
+//	NextStep  one company's reconfiguration the next Raft membership change
+//	Lead      leader balancing              the next leadership transfer
 //
 //	          node 0
 //	       7         1        company 1 starts at node 0:  owners 0 1 2, led by 0
@@ -15,20 +15,20 @@
 //	       5         3        …
 //	          node 4
 //
-// The nodes stand on the circle in the order of their ids. If they run on several hosts, neighbours are on different
-// hosts as far as possible: then one host that dies takes no majority with it.
+// Nodes appear on the circle in ID order. If they run on several hosts, neighbors are on different hosts where possible, so that
+// the loss of one host does not cost a company its majority.
 //
-//	RING1  Owners are distinct, and the first of the nodes' weights: the order of the argument is irrelevant.
-//	RING2  A node that leaves moves only the keys it owned; one that comes moves only those it gets.
-//	RING3  In a plan the numbers of replicas of any two nodes differ by at most 1, and so do the numbers of
-//	    companies that they are first to lead.
-//	RING4  A company's capacity fits on each owner, whatever else that owner holds.
-//	RING5  Next ends. A company never gets two owners on one node, nor fewer than a majority of live ones. Only
-//	    two things are moved: what was on nodes that are lost, and what makes the numbers of RING3 differ by 2 or more.
-//	RING6  Whatever cuts the steps of NextStep short, most voters of a company know its log.
+//	RING1  Owners are distinct and are the nodes with the highest weights. The order of the argument does not matter.
+//	RING2  Removing a node moves only the keys that it owned. Adding one moves only the keys that it receives.
+//	RING3  In a plan, the replica counts of any two nodes differ by at most 1, and so do the numbers of companies
+//	    of which they are the preferred leader.
+//	RING4  A company's capacity fits on each owner, along with that owner's other replicas.
+//	RING5  Next terminates. It never gives a company two owners on one node, or fewer than a majority of live owners. It
+//	    moves a replica only off a lost node, or because the counts of RING3 differ by 2 or more.
+//	RING6  Wherever the steps of NextStep are interrupted, a majority of the company's voters has its log.
 //
-// The circle has a price: it is even, but a node that is added moves more than RING2 allows. Therefore the
-// directory keeps the plan's result, and changes it replica by replica.
+// The circle is even, but recomputing it for an added node would move more than RING2 allows. The directory therefore stores the
+// initial plan and changes it one replica at a time.
 //
-// The package sends nothing, keeps nothing and reads no clock. Next: package directory, which keeps the plan.
+// The package does no I/O, has no state and reads no clock. Next: package directory, which stores the plan.
 package ring

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// hot is finding out who keeps a register, and what that is made from when members change.
+// hot returns the frequent operations: looking up a register's replicas, and computing a placement.
 func hot(testing.TB) []allocs.Operation {
 	var members []message.Member
 	for _, n := range ids(20) {
@@ -21,7 +21,7 @@ func hot(testing.TB) []allocs.Operation {
 	}
 }
 
-// What this package is asked again and again allocates no more than it did.
+// The frequent operations stay within their allocation budgets.
 func TestAllocations(t *testing.T) { allocs.Test(t, hot(t)...) }
 
 func BenchmarkHot(b *testing.B) { allocs.Bench(b, hot(b)...) }

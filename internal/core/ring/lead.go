@@ -2,24 +2,23 @@ package ring
 
 import "dmalloc/message"
 
-// Led is a company as leadership is spread by: who leads it, and which of its owners may, the preferred one first.
+// Led describes one company for leader balancing.
 type Led struct {
 	Company message.CompanyID
 	Leader  message.NodeID
-	May     []message.NodeID // they live, vote and stay
+	May     []message.NodeID // eligible leaders (live voters that are not leaving), most preferred first
 }
 
-// Lead is the next hand-over that makes leadership more even, and false where there is none: from a node that leads to
-// one that leads at least two companies fewer. With each of them the sum of the squares of what nodes lead gets less, so
-// it ends, and what one hand-over did the next does not undo. What would take two hand-overs that are no gain one by one
-// is left alone.
+// Lead returns the next leadership transfer that evens out the leaders, or false if there is none. The target leads at least two
+// companies fewer than the source. Each transfer reduces the sum of the squares of the leader counts, so balancing terminates and
+// never undoes a transfer. Lead does not find improvements that need two transfers of which neither helps alone.
 func Lead(all []Led) (c message.CompanyID, to message.NodeID, ok bool) {
 	leads := map[message.NodeID]int{}
 	for _, x := range all {
 		leads[x.Leader]++
 	}
 	best := 1
-	for _, x := range all { // of equal ones the first company, and in it the most preferred owner
+	for _, x := range all { // ties go to the first company, and then to its most preferred owner
 		for _, n := range x.May {
 			if gap := leads[x.Leader] - leads[n]; gap > best {
 				best, c, to, ok = gap, x.Company, n, true

@@ -32,7 +32,7 @@ func TestLead(t *testing.T) {
 	}
 }
 
-// It ends, never goes back, and then no hand-over is worth it.
+// Every transfer improves the balance, so balancing terminates.
 func TestLeadTerminates(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := rapid.IntRange(1, 9).Draw(t, "nodes")

@@ -7,34 +7,36 @@ import (
 	"dmalloc/message"
 )
 
-// MovesAtOnce is how many companies change their owners at a time: who catches up costs the others disk and network.
+// MovesAtOnce limits the number of companies that change owners concurrently, because a replica that is catching up uses the
+// other owners' disks and network.
 const MovesAtOnce = 2
 
-// Change is what the directory's leader proposes next: nothing, where Op is NONE.
+// Change is the next proposal of the directory's leader. Op is NONE if there is nothing to do.
 type Change struct {
 	Op      message.Op
-	Move    message.Move     // of MOVE
-	Company message.Company  // of FOUND: its id and its owners' nodes, the one that leads first
-	Nodes   []message.NodeID // of REGCHANGE: who shall keep the registers
-	Epoch   uint64           // of REGCHANGE: of the directory that it was planned for
-	Node    message.NodeID   // of GONE
+	Move    message.Move     // for MOVE
+	Company message.Company  // for FOUND: the ID and the owners' nodes, preferred leader first
+	Nodes   []message.NodeID // for REGCHANGE: the nodes that will store the registers
+	Epoch   uint64           // for REGCHANGE: the directory epoch on which the plan is based
+	Node    message.NodeID   // for GONE
 }
 
-// Next is the next change that brings a directory nearer to where it should be. dead says who has been dead for so
-// long that others take its place. It ends: each change makes less of what it looks for (RING5).
+// Next returns the next change that brings d closer to the desired placement. dead reports whether a node has been dead long
+// enough to be replaced. Each change reduces the defect that prompted it, so the sequence terminates (RING5).
 //
-//	owners of dead nodes, then of leaving ones, then those that are missing; the most endangered company first
-//	registers on the nodes that are there; balance; another company; a node that holds nothing goes
+// In order of priority, Next cancels joins that cannot finish; replaces owners on dead nodes, replaces those on leaving nodes and
+// adds missing ones, starting with the company most at risk; moves the registers to the usable nodes; balances replicas; adds a
+// company; and removes a drained node.
 func Next(d *message.Directory, dead func(message.NodeID) bool) Change {
 	return NextBeside(d, Beliefs{Dead: dead})
 }
 
-// Beliefs are what the planner knows beside the directory. What is nil says no.
+// Beliefs is what the planner knows in addition to the directory. A nil function always reports false.
 type Beliefs struct {
-	Dead  func(message.NodeID) bool    // for so long that others take its place
-	Down  func(message.NodeID) bool    // dead or never heard from: it keeps its replicas, but others get new ones first
-	Away  func(message.NodeID) bool    // now: it founds nothing. Its disk may be lost, and the directory not know it yet
-	Stuck func(message.CompanyID) bool // a change gets nowhere there: others need not wait for it
+	Dead  func(message.NodeID) bool    // dead long enough to be replaced
+	Down  func(message.NodeID) bool    // dead or never heard from: it keeps its replicas, but is the last choice for new ones
+	Away  func(message.NodeID) bool    // unreachable now: it founds no company, because its disk may be lost without the directory knowing
+	Stuck func(message.CompanyID) bool // the company's move is not progressing, so other moves need not wait for it
 }
 
 func (b Beliefs) withDefaults() Beliefs {
@@ -54,7 +56,7 @@ func (b Beliefs) withDefaults() Beliefs {
 	return b
 }
 
-// NextBeside is Next for who knows more than who is dead.
+// NextBeside is like Next, but takes all of the planner's beliefs.
 func NextBeside(d *message.Directory, b Beliefs) Change {
 	p := newPlanner(d, b)
 	if len(p.usable) == 0 {
@@ -68,7 +70,7 @@ func NextBeside(d *message.Directory, b Beliefs) Change {
 	return Change{}
 }
 
-// planner is a directory as Next looks at it.
+// planner holds a directory and the statistics that Next derives from it.
 type planner struct {
 	d         *message.Directory
 	dead      func(message.NodeID) bool
@@ -76,10 +78,10 @@ type planner struct {
 	away      func(message.NodeID) bool
 	usable    []message.NodeID // neither gone nor leaving nor dead
 	isUsable  map[message.NodeID]bool
-	load      map[message.NodeID]int // companies >= 1 that a node will own when all moves have ended
-	preferred map[message.NodeID]int // of which it is the first owner
-	moves     int                    // under way, and not stuck
-	position  map[message.NodeID]int // place on the circle
+	load      map[message.NodeID]int // by node, the companies >= 1 that it will own once all moves have finished
+	preferred map[message.NodeID]int // by node, how many of those have it as first owner (preferred leader)
+	moves     int                    // moves that are in progress and not stuck
+	position  map[message.NodeID]int // by node, its index on the circle
 }
 
 func newPlanner(d *message.Directory, b Beliefs) *planner {
@@ -87,7 +89,7 @@ func newPlanner(d *message.Directory, b Beliefs) *planner {
 	p := &planner{d: d, dead: b.Dead, down: b.Down, away: b.Away, isUsable: map[message.NodeID]bool{}, load: map[message.NodeID]int{}, preferred: map[message.NodeID]int{}, position: map[message.NodeID]int{}}
 	var candidates []message.Node
 	for _, n := range d.Nodes {
-		if !p.excluded(n.ID) && (n.Key == 0 || n.Boot > 0 || p.isRegisterMember(n.ID)) { // one that was admitted must have come, too
+		if !p.excluded(n.ID) && (n.Key == 0 || n.Boot > 0 || p.isRegisterMember(n.ID)) { // a node that was admitted must also have started
 			p.usable = append(p.usable, n.ID)
 			p.isUsable[n.ID] = true
 			candidates = append(candidates, n)
@@ -114,19 +116,19 @@ func newPlanner(d *message.Directory, b Beliefs) *planner {
 	return p
 }
 
-// lost says whether a node gets nothing any more.
+// excluded reports whether a node must not receive any more replicas.
 func (p *planner) excluded(id message.NodeID) bool {
 	n := &p.d.Nodes[id]
 	return n.Gone || n.Leaving || p.dead(id)
 }
 
-// keeps says whether a node is a member of the registers.
+// isRegisterMember reports whether a node is in the current or the next register configuration.
 func (p *planner) isRegisterMember(id message.NodeID) bool {
 	is := func(m message.Member) bool { return m.Node == id }
 	return slices.ContainsFunc(p.d.Registers.Members, is) || slices.ContainsFunc(p.d.Registers.Next, is)
 }
 
-// final are a company's owners when what is under way has ended.
+// finalOwners returns the owners that c will have once its membership change has finished.
 func finalOwners(c *message.Company) []message.Owner {
 	var owners []message.Owner
 	for _, o := range c.Owners {
@@ -148,7 +150,7 @@ func finalOwners(c *message.Company) []message.Owner {
 	return owners
 }
 
-// live counts the voters of a company, and those of them that are not dead.
+// countVoters returns the number of c's voters that are not dead, and the number of all its voters.
 func (p *planner) countVoters(c *message.Company) (live, voters int) {
 	for _, o := range c.Owners {
 		if !o.Joining {
@@ -161,19 +163,19 @@ func (p *planner) countVoters(c *message.Company) (live, voters int) {
 	return live, voters
 }
 
-// alive says whether a company has a majority: without one nothing can be changed.
+// hasMajority reports whether c has a live majority, which every membership change needs.
 func (p *planner) hasMajority(c *message.Company) bool {
 	live, voters := p.countVoters(c)
 	return live > voters/2
 }
 
-// busy says whether the nodes of a company have work with a change of its owners: it can be made, and nobody who joins
-// is on a node that is dead.
+// moveInProgress reports whether c has a membership change that can make progress: c has a majority, and no joining replica is on
+// a dead node.
 func (p *planner) moveInProgress(c *message.Company) bool {
 	return c.Changing() && p.hasMajority(c) && !slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Joining && p.dead(o.Node) })
 }
 
-// wanted is how many owners a company should have.
+// wanted returns the target number of owners of c.
 func (p *planner) wanted(c *message.Company) int {
 	if c.ID == 0 {
 		return min(DirectoryOwners, len(p.usable))
@@ -181,7 +183,7 @@ func (p *planner) wanted(c *message.Company) int {
 	return min(max(p.d.Settings.Replicas, 1), len(p.usable), message.MaxReplicas)
 }
 
-// hosts are those of a company's owners, without one replica.
+// hosts returns the hosts of c's final owners, ignoring the replica without.
 func (p *planner) hosts(c *message.Company, without uint64) map[string]bool {
 	hosts := map[string]bool{}
 	for _, o := range finalOwners(c) {
@@ -192,13 +194,13 @@ func (p *planner) hosts(c *message.Company, without uint64) map[string]bool {
 	return hosts
 }
 
-// choose is the best node to join a company instead of one of its replicas: one that is not down, on a host that the others
-// are not on if there is one, and the emptiest. For the directory it is the next on the circle.
+// choose returns the best node to replace c's replica instead. It prefers, in this order, a node that is not down, a host that
+// the other owners do not use, and the lowest load. For the directory, the position on the circle takes the place of the load.
 func (p *planner) choose(c *message.Company, instead uint64) (message.NodeID, bool) {
 	return p.chooseFrom(p.usable, c, instead)
 }
 
-// chooseOf is choose among some of the usable nodes.
+// chooseFrom is like choose, but considers only the given nodes.
 func (p *planner) chooseFrom(nodes []message.NodeID, c *message.Company, instead uint64) (message.NodeID, bool) {
 	hosts, taken := p.hosts(c, instead), ownerNodes(c)
 	best, found := message.NoNode, false
@@ -221,7 +223,7 @@ func (p *planner) cost(c *message.Company, n message.NodeID) int {
 	return p.load[n]
 }
 
-// order puts false before true.
+// compareBool orders false before true.
 func compareBool(a, b bool) int {
 	switch {
 	case a == b:
@@ -236,7 +238,7 @@ func (p *planner) move(c *message.Company, to message.NodeID, from uint64) (Chan
 	return Change{Op: message.MOVE, Move: message.Move{Company: c.ID, Node: to, From: from, Epoch: p.d.Epoch}}, true
 }
 
-// endangered are the companies in the order of their need: those that can lose the fewest owners first.
+// byRisk returns the companies that have a majority, starting with those that can tolerate the fewest further failures.
 func (p *planner) byRisk() []*message.Company {
 	all := make([]*message.Company, 0, len(p.d.Companies))
 	for i := range p.d.Companies {
@@ -252,9 +254,11 @@ func (p *planner) byRisk() []*message.Company {
 	return all
 }
 
-// abandon gives up who joins on a node that cannot be used any more: it may vote already, so it stays in the list until
-// its company does not count it, and only then another one joins. Where it takes somebody's place, nobody else is left and
-// that one cannot stay, it is waited for. A company that lacks an owner does not wait for a node that is down, if another is up.
+// cancelJoin cancels the join of a replica whose node is no longer usable. The replica may already be a voter, so it stays listed
+// until Raft has removed it, and only then does another one join.
+//
+// The join is not canceled if it replaces a replica that cannot stay and no other node is available. A join that adds a missing
+// owner is also canceled if its node is only down and another node is up.
 func (p *planner) cancelJoin() (Change, bool) {
 	for _, c := range p.byRisk() {
 		for _, o := range c.Owners {
@@ -280,7 +284,7 @@ func (p *planner) cancelJoin() (Change, bool) {
 	return Change{}, false
 }
 
-// replace finds a company that has an owner on a node that is dead or leaves, or too few owners.
+// replace repairs a company that has an owner on a dead or leaving node, or too few owners.
 func (p *planner) replace() (Change, bool) {
 	if p.moves >= MovesAtOnce {
 		return Change{}, false
@@ -314,7 +318,7 @@ func (p *planner) replace() (Change, bool) {
 	return Change{}, false
 }
 
-// spared says whether a company keeps a majority without an owner.
+// keepsMajorityWithout reports whether c still has a live majority after o is removed.
 func (p *planner) keepsMajorityWithout(c *message.Company, o message.Owner) bool {
 	live, voters := p.countVoters(c)
 	if !p.dead(o.Node) {
@@ -323,16 +327,16 @@ func (p *planner) keepsMajorityWithout(c *message.Company, o message.Owner) bool
 	return voters > 1 && live > (voters-1)/2
 }
 
-// lighter says whether a company gets by with a smaller majority without its dead voters. Then it can lose one more of the
-// others; otherwise it gains nothing by giving them up, and a vote that may come back is kept: of 5 with one dead 3 are
-// needed with it and without it, of 4 with one dead 3 with it and 2 without.
+// gainsByShrinking reports whether removing c's dead voters makes its quorum smaller, so that it tolerates one more failure.
+// Otherwise they are kept, because they may return. For example, with one dead voter the quorum of 5 voters stays at 3, but that
+// of 4 voters drops from 3 to 2.
 func (p *planner) gainsByShrinking(c *message.Company) bool {
 	live, voters := p.countVoters(c)
 	return live > voters/2 && live/2 < voters/2
 }
 
-// spread keeps the registers on the nodes that are there. A change that is under way ends first, unless it waits
-// for a node that is lost.
+// moveRegisters keeps the registers on the usable nodes. It lets a reconfiguration in progress finish first, unless that is
+// waiting for a dead node.
 func (p *planner) moveRegisters() (Change, bool) {
 	r := p.d.Registers
 	if len(r.Members) == 0 {
@@ -356,9 +360,9 @@ func (p *planner) moveRegisters() (Change, bool) {
 	return Change{Op: message.REGCHANGE, Nodes: nodes, Epoch: p.d.Epoch}, !same
 }
 
-// keepers are who shall keep the registers: all that are there. Where a user chose, those that stay of the chosen. While
-// members change every operation needs the new ones, too: of those the dead are left out, and where nobody is left the
-// registers stay where they are.
+// registerNodes returns the nodes that should store the registers: all usable nodes or, if a user chose the members, those that
+// are not leaving. During a reconfiguration every operation also needs a quorum of the new members, so dead ones are dropped. If
+// none remain, the registers stay on the current members.
 func (p *planner) registerNodes(now []message.Member) []message.NodeID {
 	if !p.d.Chosen {
 		return p.usable
@@ -374,7 +378,7 @@ func (p *planner) registerNodes(now []message.Member) []message.NodeID {
 	return stay
 }
 
-// enough adds to the keepers of signed registers until each has all its replicas: a dead one is better than smaller quorums.
+// padSigned adds nodes until signed registers have their full number of replicas. A dead member is better than smaller quorums.
 func (p *planner) padSigned(nodes []message.NodeID) []message.NodeID {
 	all := func(message.NodeID) bool { return true }
 	more := slices.Concat(p.usable, p.staying(p.d.Registers.Next, all), p.staying(p.d.Registers.Members, all))
@@ -393,7 +397,7 @@ func (p *planner) padSigned(nodes []message.NodeID) []message.NodeID {
 	return nodes
 }
 
-// staying are those of the members that do not leave, and that may stay.
+// staying returns the nodes of the members that are neither gone nor leaving and that satisfy may.
 func (p *planner) staying(members []message.Member, may func(message.NodeID) bool) (stay []message.NodeID) {
 	for _, m := range members {
 		if n := p.d.Nodes[m.Node]; !n.Gone && !n.Leaving && may(m.Node) {
@@ -403,7 +407,7 @@ func (p *planner) staying(members []message.Member, may func(message.NodeID) boo
 	return stay
 }
 
-// balance moves a replica from a node that has at least two more than another. No company gets onto fewer hosts.
+// balance moves a replica to a node that has at least two fewer. It never reduces the number of hosts that a company spans.
 func (p *planner) balance() (Change, bool) {
 	if p.moves >= MovesAtOnce {
 		return Change{}, false
@@ -413,8 +417,8 @@ func (p *planner) balance() (Change, bool) {
 		from         message.Owner
 		to           message.NodeID
 		gap          int
-		addsHost     bool // onto one host more
-		skewsLeaders bool // the first owner's place goes where there are more of them, or stays where there are more
+		addsHost     bool // the company spans one more host afterward
+		skewsLeaders bool // it moves a preferred leader to a node with no fewer of them, or misses the chance to move one to a node with fewer
 	}
 	var best *option
 	better := func(a, b *option) bool {
@@ -450,9 +454,11 @@ func (p *planner) balance() (Change, bool) {
 	return p.move(best.c, best.to, best.from.Replica)
 }
 
-// found begins another company when there are more nodes than at the beginning. Who gave the cluster another number
-// of companies than usual keeps that difference. Founders are there: a company of whose founders a majority has lost its
-// disk before it began would never begin. Where too few are there now it waits.
+// addCompany creates another company when the cluster has grown. If the cluster was created with a non-default number of
+// companies, the difference from the default is preserved.
+//
+// The founders must be reachable, because a company would never start if a majority of its founders had already lost their disks.
+// If too few nodes are reachable, addCompany waits.
 func (p *planner) addCompany() (Change, bool) {
 	s := p.d.Settings
 	usual := Companies(s.Nodes, s.Memory)
@@ -473,7 +479,7 @@ func (p *planner) addCompany() (Change, bool) {
 	return Change{Op: message.FOUND, Company: c}, true
 }
 
-// goes finds a node that was dismissed and holds nothing any more.
+// finishRemoval finds a leaving node that holds no more replicas.
 func (p *planner) finishRemoval() (Change, bool) {
 	held := map[message.NodeID]bool{}
 	for i := range p.d.Companies {

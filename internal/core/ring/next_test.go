@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// book is the directory's company as the planner's tests need it: it does what Next says, at once.
+// fakeDirectory stands in for the directory's Raft group. It applies the changes from Next immediately.
 type fakeDirectory struct {
 	d     *message.Directory
 	dead  map[message.NodeID]bool
@@ -37,9 +37,9 @@ func (b *fakeDirectory) add(host string) message.NodeID {
 	return id
 }
 
-// do begins a change, in the directory only.
+// apply starts a change in the directory.
 func (b *fakeDirectory) apply(t fatal, c Change) {
-	// Those whose joiner is dead do not count, and may come back later.
+	// Moves whose joining replica is dead do not count, although it may return later.
 	if p := b.planner(); c.Op == message.MOVE && c.Move.Node != message.NoNode && p.moves >= MovesAtOnce {
 		t.Fatalf("a move starts while %d are in progress", p.moves)
 	}
@@ -82,7 +82,7 @@ func (b *fakeDirectory) apply(t fatal, c Change) {
 	}
 }
 
-// finish ends what is under way in one company, as its leader would, if it has a majority.
+// finish completes the membership change of c, as its leader would, if c has a majority.
 func (b *fakeDirectory) finish(c *message.Company) {
 	if p := b.planner(); !p.hasMajority(c) {
 		return
@@ -113,7 +113,7 @@ func (b *fakeDirectory) finishAll() {
 
 type fatal interface{ Fatalf(string, ...any) }
 
-// settle goes on until nothing is to be done.
+// settle applies and completes changes until none is left.
 func (b *fakeDirectory) settle(t fatal) (changes int) {
 	for ; ; changes++ {
 		if changes > 2000 {
@@ -147,7 +147,7 @@ func (b *fakeDirectory) check(t fatal) {
 	}
 }
 
-// held counts the companies of each node, those that have left without a row.
+// loads returns the number of companies of each usable node.
 func (b *fakeDirectory) loads() []int {
 	var held []int
 	p := b.planner()
@@ -176,7 +176,7 @@ func TestNextForASixthNode(t *testing.T) {
 	}
 }
 
-// A node that is dead for long is replaced everywhere, with one copy for each of its replicas; back again it gets work.
+// Each replica of a dead node is replaced with one copy. The node gets replicas again when it returns.
 func TestNextForADeadNode(t *testing.T) {
 	b := newFakeDirectory(6, 3, nil)
 	b.dead[2] = true
@@ -199,7 +199,7 @@ func TestNextForADeadNode(t *testing.T) {
 
 func (b *fakeDirectory) want(c *message.Company) int { return b.planner().wanted(c) }
 
-// A node that leaves is drained and goes; with too few others its replicas have no successors.
+// A leaving node is drained and removed. If too few nodes remain, its replicas are not replaced.
 func TestNextForALeavingNode(t *testing.T) {
 	for _, nodes := range []int{6, 3, 2} {
 		b := newFakeDirectory(nodes, 3, nil)
@@ -216,8 +216,8 @@ func TestNextForALeavingNode(t *testing.T) {
 	}
 }
 
-// Dead owners for whom there is no other node are given up where their company can lose one more of the others then.
-// Back again they are owners again.
+// If no node can replace a dead owner, it is removed only if the company then tolerates one more failure. It becomes an owner
+// again when it returns.
 func TestNextWithoutAnotherNode(t *testing.T) {
 	for _, row := range []struct {
 		nodes int
@@ -241,7 +241,7 @@ func TestNextWithoutAnotherNode(t *testing.T) {
 	}
 }
 
-// One more owner that dies while it joins is given up also where there is no other node: the company is whole without it.
+// The join of an additional owner that dies is canceled even if no other node is available, because the company does not need it.
 func TestNextForADeadJoiner(t *testing.T) {
 	b := newFakeDirectory(4, 3, nil)
 	b.dead[2] = true
@@ -304,7 +304,8 @@ func TestNextAvoidsNodesThatAreDown(t *testing.T) {
 	}
 }
 
-// Who is away now, though not for long, founds no company: its disk may be lost. Where too few are left it waits.
+// A node that is unreachable, however briefly, founds no company, because its disk may be lost. The planner waits if too few
+// nodes remain.
 func TestNextCreatesCompaniesOnReachableNodes(t *testing.T) {
 	for _, row := range []struct {
 		away []message.NodeID
@@ -326,10 +327,10 @@ func TestNextCreatesCompaniesOnReachableNodes(t *testing.T) {
 	}
 }
 
-// The most endangered company goes first.
+// The company most at risk is repaired first.
 func TestNextRepairsTheCompanyAtMostRiskFirst(t *testing.T) {
 	b := newFakeDirectory(8, 5, nil)
-	b.d.Companies[3].Owners = b.d.Companies[3].Owners[:2] // on 2 and 3: one more death ends it
+	b.d.Companies[3].Owners = b.d.Companies[3].Owners[:2] // on nodes 2 and 3: it tolerates no further failure
 	b.dead[7] = true
 	for len(b.d.Companies[1].Owners) < 5 {
 		t.Fatal("company 1 lacks owners")
@@ -356,8 +357,8 @@ func TestNextPrefersAnotherHost(t *testing.T) {
 	}
 }
 
-// RING5: whatever comes and goes, it ends; then nothing is on lost nodes, nothing lacks owners, and the load is even where
-// hosts do not forbid it.
+// RING5: planning terminates after any sequence of events. Then no replica is on a lost node, no company lacks owners, and the
+// load is even unless host constraints prevent it.
 func TestNextTerminates(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := rapid.IntRange(1, 12).Draw(t, "nodes")
@@ -424,7 +425,7 @@ func TestNextTerminates(t *testing.T) {
 	})
 }
 
-// Where a user has said who keeps the registers, nobody else joins; who leaves does leave.
+// If a user chose the register members, new nodes are not added, but leaving nodes are still removed.
 func TestNextKeepsChosenRegisters(t *testing.T) {
 	b := newFakeDirectory(5, 3, nil)
 	b.d.Chosen, b.d.Registers.Members = true, b.d.Registers.Members[1:3]
@@ -445,8 +446,8 @@ func TestNextKeepsChosenRegisters(t *testing.T) {
 	}
 }
 
-// A user's choice that cannot be had holds nobody up for good: who is dead before the registers have come to it is
-// left out, and where nobody is left they stay.
+// A chosen member that dies before the registers reach it is dropped, so it cannot block them forever. If no chosen member
+// remains, the registers stay where they are.
 func TestNextForDeadChosenRegisters(t *testing.T) {
 	for _, row := range []struct{ chosen, want []message.NodeID }{
 		{[]message.NodeID{2}, []message.NodeID{0, 1, 2, 3, 4}},
@@ -465,7 +466,7 @@ func TestNextForDeadChosenRegisters(t *testing.T) {
 	}
 }
 
-// Moves that get nowhere hold nobody up: those of nodes that are dead, and those that are said to be stuck.
+// Moves to dead nodes, and moves that are reported as stuck, do not count toward MovesAtOnce.
 func TestNextBesideStuckMoves(t *testing.T) {
 	b := newFakeDirectory(8, 3, nil)
 	begin := func() (joining []message.NodeID) {
@@ -491,7 +492,7 @@ func TestNextBesideStuckMoves(t *testing.T) {
 	for _, n := range begin() {
 		b.dead[n] = true
 	}
-	for i := range b.d.Companies { // they are given up already, and their leaders cannot end that
+	for i := range b.d.Companies { // the joins are canceled, but the leaders cannot complete the cancellation
 		for j := range b.d.Companies[i].Owners {
 			if o := &b.d.Companies[i].Owners[j]; o.Joining {
 				o.Leaving = true

@@ -10,21 +10,21 @@ import (
 )
 
 const (
-	// DirectoryOwners is on how many nodes the directory lies: it survives the loss of two.
+	// DirectoryOwners is the number of replicas of the directory, which therefore tolerates two failures.
 	DirectoryOwners = 5
-	// RegisterReplicas is how many replicas a register has where nothing else is asked for.
+	// RegisterReplicas is the default number of replicas of a register.
 	RegisterReplicas = 3
-	// PieceSize is the least memory of the whole cluster that is worth a company of its own.
+	// PieceSize is the least total memory that justifies a company.
 	PieceSize = 64 << 10
-	// MaxCapacity is what fits in a window, whose first page is never allocated.
+	// MaxCapacity is the usable size of a company's address window, whose first page is never allocated.
 	MaxCapacity = message.WindowSize - message.PageSize
 )
 
-// Companies is how many companies share the heap of so many nodes that give so much memory each:
+// Companies returns the default number of companies for the given number of nodes and memory per node:
 //
 //	max(1, min(nodes, 64, nodes * memory / 64 KiB))
 //
-// One a node, because each active company costs a sync of its own log, and a node without one would idle.
+// It aims for one per node. With more, there would be more logs to sync; with fewer, some nodes would be idle.
 func Companies(nodes int, memory uint64) int {
 	if nodes < 1 {
 		return 1
@@ -37,8 +37,8 @@ func Companies(nodes int, memory uint64) int {
 	return max(companies, 1)
 }
 
-// Plan is the directory that a cluster begins with. hosts names the host of each node, by id; a missing
-// one is empty. Settings out of range are brought into it: the launcher has refused them before.
+// Plan returns the initial directory of a cluster. hosts gives the host of each node by ID; missing entries count as empty. Plan
+// clamps settings that are out of range, which the launcher has already rejected.
 func Plan(s message.Settings, hosts []string) *message.Directory {
 	nodes := max(0, min(s.Nodes, message.MaxNodes))
 	if s.Companies <= 0 {
@@ -66,8 +66,7 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 	d.Companies = append(d.Companies, company(0, around[:min(DirectoryOwners, nodes)]))
 	replicas := max(0, min(max(s.Replicas, 1), nodes))
 	for k := range s.Companies {
-		// Starts that are spread evenly make every arc of the circle, and so every node, meet as many
-		// companies as any other, give or take one (RING3).
+		// With evenly spaced starting points, the number of companies per node differs by at most one (RING3).
 		owners := make([]message.NodeID, replicas)
 		for i := range owners {
 			owners[i] = around[(k*nodes/s.Companies+i)%nodes]
@@ -82,8 +81,8 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 	return d
 }
 
-// Share works out the capacities of a directory's companies from who owns them now. A node with two replicas of a
-// company, one of them lost, gives room to one.
+// Share recomputes the capacity of each company from its current owners. If a node has two replicas of a company, one of which is
+// lost, they count as one.
 func Share(d *message.Directory) {
 	held := make([]uint64, len(d.Nodes)) // companies >= 1, by node
 	for i := range d.Companies {
@@ -100,7 +99,7 @@ func Share(d *message.Directory) {
 	}
 }
 
-// ownerNodes are the nodes of a company's owners, those that join or leave too.
+// ownerNodes returns the nodes of c's owners, including joining and leaving ones.
 func ownerNodes(c *message.Company) map[message.NodeID]bool {
 	nodes := make(map[message.NodeID]bool, len(c.Owners))
 	for _, o := range c.Owners {
@@ -109,7 +108,7 @@ func ownerNodes(c *message.Company) map[message.NodeID]bool {
 	return nodes
 }
 
-// company lists the owners with their first replica ids; the first owner is the one that should lead.
+// company returns a new company on the given nodes, with replica IDs from 1. The first owner is the preferred leader.
 func company(id message.CompanyID, nodes []message.NodeID) message.Company {
 	c := message.Company{ID: id, Owners: make([]message.Owner, len(nodes)), Next: uint64(len(nodes)) + 1}
 	for i, n := range nodes {
@@ -118,8 +117,8 @@ func company(id message.CompanyID, nodes []message.NodeID) message.Company {
 	return c
 }
 
-// capacity is the least share of an owner: what it gives, divided among the replicas that it holds, in
-// whole pages (RING4).
+// capacity returns the smallest share that an owner can give c, rounded down to whole pages. An owner's share is its memory
+// divided by the number of its replicas (RING4).
 func capacity(d *message.Directory, c *message.Company, held []uint64) uint64 {
 	if len(c.Owners) == 0 {
 		return 0
@@ -135,8 +134,8 @@ func capacity(d *message.Directory, c *message.Company, held []uint64) uint64 {
 	return min(least/message.PageSize*message.PageSize, MaxCapacity)
 }
 
-// circle puts the nodes in an order in which neighbours are on different hosts as far as possible: the
-// nodes of each host stand at even distances, and all hosts' nodes are then merged.
+// circle orders the nodes so that neighbors are on different hosts where possible. It spaces the nodes of each host evenly around
+// the circle, and merges the hosts.
 func circle(nodes []message.Node) []message.NodeID {
 	size := map[string]int{}
 	for _, n := range nodes {
@@ -144,7 +143,7 @@ func circle(nodes []message.Node) []message.NodeID {
 	}
 	type place struct {
 		node      message.NodeID
-		at, parts int // stands at (2*at+1)/(2*parts) of the way round
+		at, parts int // the position is (2*at+1)/(2*parts) of a full turn
 	}
 	seen := map[string]int{}
 	places := make([]place, len(nodes))

@@ -2,29 +2,28 @@ package ring
 
 import "dmalloc/message"
 
-// Shards is into how many parts the registers are cut, each with replicas of its own. It must never
-// change: kept registers lie where it said. With 1024, twenty nodes differ in load by about a tenth.
+// Shards is the number of register shards, each of which has its own replicas. It must never change, because it determines where
+// stored registers are. With 1024 shards, the loads of twenty nodes differ by about a tenth.
 const Shards = 1024
 
-// Shard is the part that a register belongs to.
+// Shard returns the shard of a register.
 func Shard(r message.RegisterID) int {
 	return int(mix(r.Address^uint64(r.Space)*0x9e3779b97f4a7c15) >> (64 - 10))
 }
 
-// Replicas are the members that keep a shard, heaviest first: as Owners, by their nodes. A node's new
-// incarnation takes the place of its old one. No node may be there twice.
+// Replicas returns the members that store a shard, highest weight first. As in Owners, the weight depends only on the node ID, so
+// a node's new incarnation takes the place of its old one. members must not contain a node twice.
 func Replicas(shard int, members []message.Member, r int) []message.Member {
 	return heaviest(mix(uint64(shard)), members, r, func(m message.Member) message.NodeID { return m.Node })
 }
 
-// Placement is where each shard's replicas are in one configuration of the registers. It is made once a
-// configuration and then only read.
+// Placement holds the replicas of every shard in one register configuration. It is immutable.
 type Placement struct {
 	Epoch  uint64
 	groups [Shards][][]message.Member
 }
 
-// Place works out a configuration.
+// Place computes the placement for a configuration.
 func Place(r message.Registers) *Placement {
 	p := &Placement{Epoch: r.Epoch}
 	for s := range p.groups {
@@ -33,7 +32,7 @@ func Place(r message.Registers) *Placement {
 	return p
 }
 
-// Groups are the replicas of one shard in a configuration, as Placement.Groups has them.
+// Groups computes the result of Placement.Groups for a single shard.
 func Groups(r message.Registers, shard int) [][]message.Member {
 	groups := [][]message.Member{Replicas(shard, r.Members, r.Replicas)}
 	if len(r.Next) > 0 {
@@ -44,11 +43,11 @@ func Groups(r message.Registers, shard int) [][]message.Member {
 	return groups
 }
 
-// Groups are the replicas of a shard: one group, or, while members change, the old and the new one. An
-// operation needs a quorum of each. The result is not to be changed.
+// Groups returns the replicas of a shard: one group or, during a reconfiguration, the old and the new group. An operation needs a
+// quorum of each. The caller must not modify the result.
 func (p *Placement) Groups(shard int) [][]message.Member { return p.groups[shard] }
 
-// Short finds a shard of which no quorum of the members that shall keep it is there, and says who they are.
+// Short looks for a shard that has fewer than a quorum of available replicas among r.Members, and returns that shard's replicas.
 func Short(r message.Registers, quorum func(replicas int) int, available func(message.Member) bool) (replicas []message.Member, few bool) {
 	for s := range Shards {
 		all, n := Replicas(s, r.Members, r.Replicas), 0
@@ -64,7 +63,7 @@ func Short(r message.Registers, quorum func(replicas int) int, available func(me
 	return nil, false
 }
 
-// Holds says whether a member is among the replicas of a shard, in any group.
+// Holds reports whether m is a replica of the shard in any group.
 func (p *Placement) Holds(shard int, m message.Member) bool {
 	for _, g := range p.groups[shard] {
 		for _, have := range g {
@@ -76,7 +75,7 @@ func (p *Placement) Holds(shard int, m message.Member) bool {
 	return false
 }
 
-// Moving says whether the shard's replicas are changing.
+// Moving reports whether the shard's replicas are changing.
 func (p *Placement) Moving(shard int) bool { return len(p.groups[shard]) > 1 }
 
 func sameMembers(a, b []message.Member) bool {

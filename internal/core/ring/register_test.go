@@ -26,8 +26,8 @@ func nodesOf(members []message.Member) []message.NodeID {
 	return nodes
 }
 
-// Kept registers lie where this said. The first rows are the example that users of three nodes with two
-// replicas know: 1 is on the first two nodes, 3 on the first and the last.
+// The placement of stored registers must not change. The first rows are the familiar example with three nodes and two replicas:
+// register 1 is on the first two nodes, and register 3 on the first and the last.
 func TestReplicasNeverChange(t *testing.T) {
 	for _, row := range []struct {
 		address  uint64
@@ -47,7 +47,7 @@ func TestReplicasNeverChange(t *testing.T) {
 	}
 }
 
-// RING2: a member that comes or goes changes nothing between the others, and what moves is its fair share.
+// RING2: adding or removing a member moves about its fair share of replicas, and none between other members.
 func TestReplicasMoveLittle(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n, r := rapid.IntRange(2, 24).Draw(t, "nodes"), rapid.IntRange(1, 5).Draw(t, "replicas")
@@ -96,8 +96,8 @@ func TestReplicasAreEven(t *testing.T) {
 	}
 }
 
-// While members change, both groups are asked where they differ, and only there. A new incarnation is
-// another member in the same place.
+// During a reconfiguration, a shard has two groups only if its replicas differ. A new incarnation is a different member with the
+// same placement.
 func TestPlace(t *testing.T) {
 	old := members(5)
 	next := slices.Clone(old)

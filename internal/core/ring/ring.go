@@ -6,9 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// mix spreads a number over 64 bits so that each bit of the input turns about half of the output's:
-// the finaliser of SplitMix64 (Steele, Lea and Flood, 2014). It must never change: kept data lies where
-// it said.
+// mix is the finalizer of SplitMix64 (Steele, Lea and Flood, 2014): each input bit flips about half of the output bits. It must
+// never change, because it determines where stored data is.
 func mix(x uint64) uint64 {
 	x += 0x9e3779b97f4a7c15
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
@@ -16,14 +15,14 @@ func mix(x uint64) uint64 {
 	return x ^ x>>31
 }
 
-// weight is what a node draws for a key. The node is mixed on its own first, for ids are small and
-// neighbouring keys must not see them in the same order.
+// weight returns the rendezvous weight of a node for a key. The node ID is mixed separately, because IDs are small and adjacent
+// keys must not rank the nodes in the same order.
 func weight(key uint64, n message.NodeID) uint64 {
 	return mix(key ^ mix(uint64(n)))
 }
 
-// Owners are the r nodes with the greatest weights for the key, heaviest first (RING1). Fewer nodes than
-// r: all of them. A node named twice counts once.
+// Owners returns the r nodes with the highest weights for the key, highest first (RING1), or all nodes if there are fewer than r.
+// Duplicate nodes count once.
 func Owners(key uint64, nodes []message.NodeID, r int) []message.NodeID {
 	if r <= 0 || len(nodes) == 0 {
 		return nil
@@ -31,7 +30,7 @@ func Owners(key uint64, nodes []message.NodeID, r int) []message.NodeID {
 	return heaviest(key, nodes, r, func(n message.NodeID) message.NodeID { return n })
 }
 
-// heaviest is Owners for whatever stands for a node. It weighs each once, and keeps only the best r in order.
+// heaviest implements Owners for any type that identifies a node. It computes each weight once and keeps only the top r.
 func heaviest[T any](key uint64, all []T, r int, node func(T) message.NodeID) []T {
 	r = max(0, min(r, len(all)))
 	best, weights := make([]T, 0, r+1), make([]uint64, 0, r+1)

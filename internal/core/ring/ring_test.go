@@ -18,7 +18,7 @@ func ids(n int) []message.NodeID {
 	return nodes
 }
 
-// The values are part of the format of kept data: a change of the hash would move it.
+// These values are part of the data format: changing the hash would misplace stored data.
 func TestOwnersNeverChange(t *testing.T) {
 	for key, want := range map[uint64][]message.NodeID{
 		0: {5, 12, 14}, 1: {3, 1, 5}, 0x5000_0000_1000: {8, 11, 14},

@@ -2,8 +2,8 @@ package ring
 
 import "dmalloc/message"
 
-// Keepers are the nodes that have a company's part of each snapshot: its owners that vote. A snapshot from another cluster may have
-// companies that this one lacks. Their parts are kept by the nodes that would be their owners.
+// Keepers returns the nodes that store a company's part of each snapshot: its voting owners. A snapshot from another cluster may
+// contain companies that this one lacks. Their parts are placed by rendezvous hashing.
 func Keepers(d *message.Directory, id message.CompanyID) (all []message.NodeID) {
 	if c := d.Company(id); c != nil {
 		for _, o := range c.Owners {

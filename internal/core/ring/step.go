@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// Step is what brings a company's replicas one step nearer to what the directory wants.
+// Step is one action that brings a company's Raft membership closer to the owners that the directory lists.
 type Step struct {
 	Kind    StepKind
 	Replica uint64
@@ -19,37 +19,38 @@ type StepKind uint8
 
 const (
 	Settled  StepKind = iota // nothing to do
-	Join                     // add Replica on Node without a vote
-	Wait                     // for Replica: it is catching up, or too few others live
+	Join                     // add Replica on Node as a learner (non-voting member)
+	Wait                     // Replica is still catching up, or too few other voters are alive to remove it
 	Remove                   // remove Replica
-	Promote                  // give Replica a vote
-	Record                   // Replica votes: tell the directory
-	Handover                 // have Replica lead: the one that leads is to leave
-	Forget                   // Replica is out for good: tell the directory
+	Promote                  // make Replica a voter
+	Record                   // tell the directory that Replica is a voter
+	Handover                 // transfer leadership to Replica, because the leader is to be removed
+	Forget                   // tell the directory that Replica has been removed
 )
 
-// Members is Raft's present view of a company.
+// Members is the current Raft membership of a company.
 type Members struct {
 	Voting  map[uint64]message.NodeID
 	Joining map[uint64]message.NodeID
 	Gone    map[uint64]bool
-	Lost    map[uint64]bool // of those: the disk that they were on is lost
+	Lost    map[uint64]bool // members whose disk is lost
 }
 
-// NextStep decides the next step for one company, whose leader is the replica self. down says who is believed dead.
+// NextStep returns the next step for a company whose leader is the replica self. down reports whether a node is believed dead.
 //
-//	one joins instead of one that lives    join, catch up, promote, remove, record
-//	instead of a dead one, or a lost disk  join, catch up, remove, promote, record
-//	one leaves and nobody joins            remove, forget
-//	an attempt to join is given up         remove, forget; or record, where the other one has left already
+//	replace a live replica           join, catch up, promote, remove, record
+//	replace a dead one or lost disk  join, catch up, remove, promote, record
+//	remove without a replacement     remove, forget
+//	cancel a join                    remove, forget; or record, if the old replica is already removed
 //
-// So the company never counts a replica that knows nothing into its majority, and never loses two votes at once.
-// Each step follows from what the directory and Raft say, whoever took the one before it. A directory that is
-// older than what Raft has done leads to steps that the newer one wants too, or to none.
+// With these orders, an empty replica never counts toward the majority, and the company never loses two votes at once. Each step
+// depends only on the directory and the Raft membership, so a new leader can continue where the last one stopped. A stale
+// directory yields either no step or one that the current directory also calls for.
 func NextStep(c *message.Company, now Members, self uint64, caughtUp func(replica uint64) bool, down func(message.NodeID) bool) Step {
 	p := stepper{c, now, self, caughtUp, down}
-	// What the directory does not list any more: joined or promoted, then lost or given up before that was recorded.
-	// It must go first, or it counts in the majority for ever. One that the directory does not list yet stays.
+	// Start with members that the directory no longer lists: they joined or were promoted, and were then lost or canceled before
+	// that was recorded. They would otherwise count toward the quorum forever. A member that the directory does not list yet
+	// stays.
 	var wait Step
 	if old, ok := p.unlisted(); ok {
 		if wait = p.remove(old); wait.Kind != Wait {
@@ -61,7 +62,7 @@ func NextStep(c *message.Company, now Members, self uint64, caughtUp func(replic
 	for _, o := range want {
 		switch s := p.step(o); s.Kind {
 		case Settled:
-		case Wait: // another one may mend what this one waits for
+		case Wait: // another owner's step may unblock this one
 			wait = s
 		default:
 			return s
@@ -78,7 +79,7 @@ type stepper struct {
 	down     func(message.NodeID) bool
 }
 
-// leftover is the lowest replica that Raft has and the directory had.
+// unlisted returns the lowest replica ID that Raft has and that the directory no longer lists.
 func (p *stepper) unlisted() (lowest uint64, found bool) {
 	for _, have := range []map[uint64]message.NodeID{p.now.Voting, p.now.Joining} {
 		for replica := range have {
@@ -90,22 +91,22 @@ func (p *stepper) unlisted() (lowest uint64, found bool) {
 	return lowest, found
 }
 
-// step is what one owner needs.
+// step returns the next step for one owner.
 func (p *stepper) step(o message.Owner) Step {
 	_, votes := p.now.Voting[o.Replica]
 	_, joined := p.now.Joining[o.Replica]
 	old, replaces := p.replaces(o)
 	switch {
 	case !o.Joining && !o.Leaving:
-		if p.now.Gone[o.Replica] && !p.beingReplaced(o) && !p.hasVotingSuccessor(o) { // its successor was given up after it had left
+		if p.now.Gone[o.Replica] && !p.beingReplaced(o) && !p.hasVotingSuccessor(o) { // its replacement was canceled after it had been removed
 			return Step{Forget, o.Replica, o.Node}
 		}
-		if votes && p.now.Lost[o.Replica] && !p.beingReplaced(o) { // its successor was given up: it never votes again
+		if votes && p.now.Lost[o.Replica] && !p.beingReplaced(o) { // its replacement was canceled, and it can never vote again
 			return p.remove(o.Replica)
 		}
 		return Step{}
 	case o.Joining && o.Leaving && votes && (replaces && p.now.Gone[old] || len(p.now.Voting) == 1):
-		return Step{Record, o.Replica, o.Node} // too late to give it up
+		return Step{Record, o.Replica, o.Node} // too late to cancel the join
 	case o.Leaving && (votes || joined):
 		return p.remove(o.Replica)
 	case o.Leaving || p.now.Gone[o.Replica]:
@@ -128,7 +129,7 @@ func (p *stepper) step(o message.Owner) Step {
 	return Step{Promote, o.Replica, o.Node}
 }
 
-// replaces is the replica that one takes the place of, if it does: the one that it is said to, or the other one on its node.
+// replaces returns the replica that o replaces, if any: o.Instead, or else the other replica on o's node.
 func (p *stepper) replaces(o message.Owner) (uint64, bool) {
 	if o.Instead != 0 {
 		return o.Instead, true
@@ -141,7 +142,7 @@ func (p *stepper) replaces(o message.Owner) (uint64, bool) {
 	return 0, false
 }
 
-// replaced says whether another one is taking a replica's place.
+// beingReplaced reports whether another replica is joining to replace o.
 func (p *stepper) beingReplaced(o message.Owner) bool {
 	return slices.ContainsFunc(p.c.Owners, func(j message.Owner) bool {
 		old, ok := p.replaces(j)
@@ -149,7 +150,7 @@ func (p *stepper) beingReplaced(o message.Owner) bool {
 	})
 }
 
-// succeeded says whether a voter has taken a replica's place, also if it was to be given up.
+// hasVotingSuccessor reports whether o's replacement is already a voter, even if its join was canceled.
 func (p *stepper) hasVotingSuccessor(o message.Owner) bool {
 	return slices.ContainsFunc(p.c.Owners, func(j message.Owner) bool {
 		_, votes := p.now.Voting[j.Replica]
@@ -157,12 +158,13 @@ func (p *stepper) hasVotingSuccessor(o message.Owner) bool {
 	})
 }
 
-// dead says whether a voter cannot be counted on.
+// dead reports whether a voter is down or has lost its disk.
 func (p *stepper) dead(replica uint64) bool {
 	return p.now.Lost[replica] || p.down(p.now.Voting[replica])
 }
 
-// remove takes a replica out, if a majority of those that stay lives. A leader hands over before it goes.
+// remove returns the step that removes a replica. It waits unless a majority of the remaining voters is alive. A leader first
+// transfers its leadership.
 func (p *stepper) remove(replica uint64) Step {
 	node, votes := p.now.Voting[replica]
 	if !votes {
@@ -186,7 +188,7 @@ func (p *stepper) remove(replica uint64) Step {
 	return Step{Wait, replica, node}
 }
 
-// heir is who leads after a leader that leaves: the one that takes its place, or the first owner that stays.
+// nextLeader returns the successor of a leader that is leaving: its replacement, or else the first live voter that stays.
 func (p *stepper) nextLeader() (next message.Owner, found bool) {
 	for _, o := range p.c.Owners {
 		if _, votes := p.now.Voting[o.Replica]; !votes || o.Replica == p.self || o.Leaving || p.dead(o.Replica) || p.beingReplaced(o) {

@@ -13,15 +13,15 @@ import (
 	"dmalloc/message"
 )
 
-// group is a company as Raft has it.
+// group models the Raft group of a company.
 type group struct {
 	ring.Members
-	hasLog map[uint64]bool // replicas that hold the log, on a disk that is there
+	hasLog map[uint64]bool // replicas that have the log on an intact disk
 	leader uint64
 }
 
-// cluster is a directory that changes and companies that follow it, with leaders that die between any two steps and
-// see directories that are out of date.
+// cluster models a changing directory and the companies that follow it. Leaders may die between any two steps, and may see stale
+// directories.
 type cluster struct {
 	t       *rapid.T
 	s       *directory.State
@@ -39,7 +39,7 @@ func newCluster(t *rapid.T) *cluster {
 	return w
 }
 
-// groupsFollow begins the companies that are new in the directory.
+// startNewGroups creates the groups of companies that were added to the directory.
 func (w *cluster) startNewGroups() {
 	for _, c := range w.s.Current().Companies[len(w.groups):] {
 		g := &group{Members: ring.Members{Voting: map[uint64]message.NodeID{}, Joining: map[uint64]message.NodeID{}, Gone: map[uint64]bool{}}, hasLog: map[uint64]bool{}}
@@ -68,7 +68,7 @@ func (w *cluster) log(op message.Op, v any, value uint64) message.Code {
 	return r.Code
 }
 
-// dropSeats has each node that lives delete the replicas that the directory does not list any more.
+// deleteUnlisted makes each live node delete the replicas that the directory no longer lists.
 func (w *cluster) deleteUnlisted() {
 	for id, g := range w.groups {
 		for _, have := range []map[uint64]message.NodeID{g.Voting, g.Joining} {
@@ -90,7 +90,7 @@ func (w *cluster) checkMajorities(after any) {
 	}
 }
 
-// plan has the directory's leader do one thing.
+// plan makes the directory's leader propose one change.
 func (w *cluster) plan() bool {
 	d := w.s.Current()
 	c := ring.Next(d, func(n message.NodeID) bool { return w.dead[n] })
@@ -119,7 +119,7 @@ func (g *group) live(dead map[message.NodeID]bool) (live int) {
 	return live
 }
 
-// known counts the voters that hold the log.
+// votersWithLog counts the voters that hold the log.
 func (g *group) votersWithLog() (known int) {
 	for r := range g.Voting {
 		if g.hasLog[r] {
@@ -129,7 +129,7 @@ func (g *group) votersWithLog() (known int) {
 	return known
 }
 
-// elect makes somebody lead who can, if there is a majority.
+// elect ensures that g has a live leader, and returns false if it has no majority.
 func (w *cluster) elect(g *group) bool {
 	if g.live(w.dead) <= len(g.Voting)/2 {
 		return false
@@ -152,7 +152,7 @@ func (w *cluster) elect(g *group) bool {
 	return true
 }
 
-// step has the leader of a company take one step, as a directory says that may be old.
+// step makes a company's leader take one step, based on a directory that is late versions old.
 func (w *cluster) step(id, late int) ring.StepKind {
 	g := w.groups[id]
 	if !w.elect(g) {
@@ -165,7 +165,7 @@ func (w *cluster) step(id, late int) ring.StepKind {
 	}
 	g.Lost = map[uint64]bool{}
 	for r := range g.Voting {
-		g.Lost[r] = !g.hasLog[r] // a disk that is lost is known from its address
+		g.Lost[r] = !g.hasLog[r] // a lost disk is recognized by its address
 	}
 	s := ring.NextStep(c, g.Members, g.leader, func(r uint64) bool {
 		n := g.Joining[r]
@@ -217,7 +217,7 @@ func (w *cluster) step(id, late int) ring.StepKind {
 	return s.Kind
 }
 
-// same says whether a replica is one that its node has started: the directory has listed it for this disk.
+// listed reports whether the directory lists a replica, which means that its node has started it on the current disk.
 func (w *cluster) listed(id int, replica uint64) bool {
 	o := w.s.Current().Company(message.CompanyID(id)).Owner(replica)
 	return o != nil
@@ -232,7 +232,7 @@ func (w *cluster) usable() (n int) {
 	return n
 }
 
-// lose takes a node's disk, if every company keeps a majority that knows its log.
+// loseDisk wipes a node's disk, unless that would leave a company without a majority that has its log.
 func (w *cluster) loseDisk(n message.NodeID) {
 	for _, g := range w.groups {
 		known := g.votersWithLog()
@@ -260,7 +260,7 @@ func (w *cluster) loseDisk(n message.NodeID) {
 	w.log(message.RETIRE, message.Node{ID: n, Incarnation: w.s.Current().Node(n).Incarnation + 1}, 0)
 }
 
-// stuck describes the companies that still change.
+// stuck describes the companies whose membership is still changing.
 func (w *cluster) stuck() string {
 	text := string(message.JSON(ring.Next(w.s.Current(), func(message.NodeID) bool { return false })))
 	for id, g := range w.groups {
@@ -271,8 +271,8 @@ func (w *cluster) stuck() string {
 	return text
 }
 
-// RING6: whatever is cut short, and however old the directory is that a leader goes by: a majority of the voters always
-// knows the log, a live move costs no vote, and in the end Raft has whom the directory lists.
+// RING6: despite interruptions and stale directories, a majority of the voters always has the log, moving a live replica costs no
+// vote, and Raft's membership eventually matches the directory.
 func TestNextStepKeepsMajorities(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newCluster(t)

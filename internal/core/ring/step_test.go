@@ -9,8 +9,8 @@ import (
 
 func nobody(message.NodeID) bool { return false }
 
-// A lost disk is replaced in the order add, catch up, remove, promote, record; whatever is cut short
-// goes on where it stopped, and the company always keeps a majority of voters that know its log.
+// A lost disk is replaced in the order add, catch up, remove, promote, record. An interrupted replacement resumes where it
+// stopped, and a majority of the voters always has the log.
 func TestNextStepReplacesInOrder(t *testing.T) {
 	owners := []message.Owner{{Node: 0, Replica: 1}, {Node: 1, Replica: 2}, {Node: 2, Replica: 3}, {Node: 2, Replica: 4, Joining: true}}
 	now := Members{Voting: map[uint64]message.NodeID{1: 0, 2: 1, 3: 2}, Joining: map[uint64]message.NodeID{}, Gone: map[uint64]bool{}}
@@ -44,7 +44,7 @@ func TestNextStepReplacesInOrder(t *testing.T) {
 	}
 }
 
-// A leader that is to go hands over before it is removed, to the one that takes its place, and only when that has a vote.
+// Before a leader is removed, it transfers leadership to its replacement, once that is a voter.
 func TestNextStepHandsOverFirst(t *testing.T) {
 	owners := []message.Owner{{Node: 0, Replica: 1}, {Node: 1, Replica: 2}, {Node: 2, Replica: 3}, {Node: 3, Replica: 4, Joining: true, Instead: 1}}
 	now := Members{Voting: map[uint64]message.NodeID{1: 0, 2: 1, 3: 2}, Joining: map[uint64]message.NodeID{}, Gone: map[uint64]bool{}}
