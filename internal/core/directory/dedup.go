@@ -12,7 +12,7 @@ import (
 const (
 	withDedup = 6
 
-	// The deduplication window. When one of the bounds is exceeded, the oldest answer is evicted.
+	// The bounds of the deduplication window. When one is exceeded, the oldest reply is evicted.
 	maxReplies    = company.MaxClients
 	maxReplyBytes = 32 << 20 // of their texts and data
 	replyLifetime = uint64(message.ClientExpiry / 1e6)
@@ -21,17 +21,17 @@ const (
 	maxElapsed = 60_000
 )
 
-// requestID names a request.
+// requestID identifies a request.
 type requestID struct {
 	client message.ClientID
 	seq    uint64
 }
 
-// answer is what the directory answered to a request. It is immutable, because snapshots share it.
+// storedReply is the directory's reply to a request. It is immutable, because snapshots share it.
 type storedReply struct {
 	Client  message.ClientID `json:"client"`
 	Seq     uint64           `json:"seq"`
-	Clock   uint64           `json:"clock"` // when it was given
+	Clock   uint64           `json:"clock"` // when the reply was stored
 	Index   uint64           `json:"index"`
 	Code    uint8            `json:"code,omitempty"`
 	Value   uint64           `json:"value,omitempty"`
@@ -39,19 +39,19 @@ type storedReply struct {
 	Text    []byte           `json:"text,omitempty"` // bytes, because JSON escapes could make a string six times as long
 	Data    []byte           `json:"data,omitempty"`
 	Basis   basis            `json:"basis,omitzero"`
-	Key     uint64           `json:"key,omitempty"` // and Attempt: of the message.Attempt that was applied
+	Key     uint64           `json:"key,omitempty"` // Key and Attempt identify the message.Attempt that was applied
 	Attempt uint32           `json:"attempt,omitempty"`
 }
 
-// basis says which companies a stored lookup describes. A restore or a recovery replaces their data and stored answers, so a
-// repetition that used the lookup afterwards could change somebody else's allocation. The zero value always holds.
+// basis records which companies a stored lookup depends on. A restore or a recovery replaces their data and stored replies, so a
+// retry that used the lookup afterward could change another client's allocation. The zero value is always valid.
 type basis struct {
 	First       message.CompanyID `json:"first"`
 	Last        message.CompanyID `json:"last"`
 	Generations uint64            `json:"generations"` // their sum, which grows whenever one of them does
 }
 
-// generations returns the present sum for the companies of b.
+// generations returns the current sum of the generations of b's companies.
 func (b basis) generations(d *message.Directory) (sum uint64) {
 	for _, c := range d.Companies {
 		if b.First <= c.ID && c.ID <= b.Last {
@@ -79,19 +79,19 @@ type window struct {
 	Evicted []byte         `json:"evicted,omitempty"` // from format 7 on, an encoded evicted.Set; only in a snapshot
 }
 
-// dedup remembers the answers to recent requests (DIRECTORY19). Unlike a company it ignores the client's Low: changes of the
-// directory are rare, and most come from clients that send a single one.
+// dedup stores the replies to recent requests (DIRECTORY19). Unlike a company, it ignores the client's Low, because directory
+// changes are rare and most clients send only one.
 type dedup struct {
 	window
 	byID    map[requestID]*storedReply
-	size    int // of all answers
-	garbage int // size of evicted answers that the array behind Answers still holds
+	size    int // total size of the replies
+	garbage int // size of the evicted replies that the backing array of Answers still holds
 
 	extended bool // the format is 7 or newer, so evictions are recorded
 	evicted  evicted.Set
 }
 
-// advance moves the clock, and evicts the answers that have expired.
+// advance moves the clock, and evicts expired replies.
 func (x *dedup) advance(elapsed uint64) {
 	x.Clock += min(elapsed, maxElapsed)
 	for len(x.Answers) > 0 && x.Clock-x.Answers[0].Clock > replyLifetime {
@@ -143,7 +143,7 @@ func (x *dedup) load(w *window) (err error) {
 	return nil
 }
 
-// once applies m, unless it is a duplicate: then it returns the first result.
+// applyOnce applies m, or returns the stored result if m is a duplicate.
 func (s *State) applyOnce(index uint64, m *message.Message, apply func() company.Result) company.Result {
 	if s.d.Format() < withDedup || m.Client == (message.ClientID{}) || m.Seq == 0 || leaderStep(m) {
 		return apply()
@@ -175,13 +175,14 @@ func (s *State) applyOnce(index uint64, m *message.Message, apply func() company
 	return a.result(s.d)
 }
 
-// RetryWindows returns for how many milliseconds the directory has kept answers, and recognized keys. ok is false before format 7.
+// RetryWindows returns for how many milliseconds the directory has retained replies and recognized keys. ok is false before
+// format 7.
 func (s *State) RetryWindows() (replies, keys uint64, ok bool) {
 	x := &s.dedup
 	return x.evicted.Replies.Window(x.Clock), x.evicted.Keys.Window(x.Clock), s.d.Format() >= message.AttemptFormat
 }
 
-// record returns the answer that a RECORD asks to store, and what it depends on.
+// record returns the reply that a RECORD asks to store, and what it depends on.
 func record(d *message.Directory, m *message.Message) (r company.Result, b basis) {
 	switch code := message.Code(m.Size); m.Value {
 	case message.RecordResult:

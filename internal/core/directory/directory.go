@@ -13,9 +13,9 @@ import (
 	"dmalloc/message"
 )
 
-// State is the directory as its log made it.
+// State is the directory's state machine.
 type State struct {
-	d     *message.Directory // never changed in place: readers and snapshots keep it
+	d     *message.Directory // copy-on-write, because readers and snapshots retain it
 	index uint64
 	dedup dedup
 	names nameIndex
@@ -23,18 +23,18 @@ type State struct {
 	programs Programs // not replicated
 }
 
-// New starts from the directory that the cluster was created with; all owners compute the same one.
+// New returns the state for the cluster's initial directory, which all owners compute identically.
 func New(initial *message.Directory) *State {
 	return &State{d: initial.Clone(), names: newNameIndex(initial.Names)}
 }
 
-// Index is that of the last entry applied.
+// Index returns the index of the last applied entry.
 func (s *State) Index() uint64 { return s.index }
 
-// Current is the directory; it is never changed afterwards.
+// Current returns the current directory, which is immutable.
 func (s *State) Current() *message.Directory { return s.d }
 
-// Apply does one Raft entry.
+// Apply applies one Raft entry.
 func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 	out := company.Applied{Results: make([]company.Result, len(b.Messages))}
 	if s.d.Format() >= withDedup {
@@ -84,7 +84,7 @@ func refuse(c message.Code, format string, args ...any) company.Result {
 	return company.Result{Code: c, Text: fmt.Sprintf(format, args...)}
 }
 
-// change edits d, a copy, as m asks.
+// change applies m to d, which is a private copy.
 func change(d *message.Directory, m *message.Message) company.Result {
 	if why := dropsSlotMaps(d, m); why.Code != message.Done {
 		return why
@@ -132,7 +132,7 @@ func change(d *message.Directory, m *message.Message) company.Result {
 	case message.FORGET:
 		return removeSnapshot(d, string(m.Data))
 	case message.RESTORE:
-		if m.Value == 1 { // the epoch has grown, which voids what was planned before
+		if m.Value == 1 { // only raise the epoch, which invalidates changes that were planned earlier
 			return company.Result{}
 		}
 		return restore(d, m.Data)
@@ -178,7 +178,7 @@ func change(d *message.Directory, m *message.Message) company.Result {
 	return retire(d, n, req.Incarnation)
 }
 
-// boot keeps DIRECTORY3.
+// boot records a node's start, and refuses a node whose files are stale (DIRECTORY3).
 func boot(n *message.Node, req message.Node) company.Result {
 	if n.Gone {
 		return nodeRemoved(n)
@@ -214,14 +214,14 @@ func (s *State) Read(m *message.Message) *message.Message {
 	return answer
 }
 
-// Snapshot is the state at one moment.
+// Snapshot is an immutable view of the state, for a Raft snapshot.
 type Snapshot struct {
 	stored stored
 	index  uint64
 	names  ordered.Tree[message.Name] // nil if the directory value lists them all
 }
 
-// stored is the JSON of a snapshot: the members of the directory and, from format 6 on, some more.
+// stored is the JSON part of a snapshot: the directory's fields and, from format 6 on, a few more.
 type stored struct {
 	*message.Directory
 	Dedup  *window                                `json:"dedup,omitempty"`
@@ -270,7 +270,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	return int64(n) + more, err
 }
 
-// Load reads what WriteTo wrote and refuses everything else.
+// Load reads a snapshot that WriteTo wrote, and rejects any other input.
 func Load(r io.Reader) (*State, error) {
 	head := make([]byte, 16)
 	if _, err := io.ReadFull(r, head); err != nil {
@@ -313,7 +313,7 @@ func Load(r io.Reader) (*State, error) {
 	return s, nil
 }
 
-// Check tests the invariants.
+// Check verifies the invariants.
 func (s *State) Check() error {
 	for i, c := range s.d.Companies {
 		if int(c.ID) != i {

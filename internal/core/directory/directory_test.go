@@ -36,7 +36,7 @@ func bootMessage(node message.NodeID, boot, incarnation uint64, address string) 
 	return m
 }
 
-// DIRECTORY3: a node whose files went back in time is refused, and so is one whose disk was given up.
+// DIRECTORY3: a node is refused if its files are an older copy, or belong to a retired incarnation.
 func TestBoot(t *testing.T) {
 	s := New(sample())
 	for _, step := range []struct {
@@ -60,7 +60,8 @@ func TestBoot(t *testing.T) {
 	}
 }
 
-// A lost disk: new ids join, and the old ones leave when the new ones vote (DIRECTORY2, DIRECTORY4).
+// After a disk is lost, replicas with new IDs join, and the old ones are unlisted once the new ones vote (DIRECTORY2,
+// DIRECTORY4).
 func TestRetireAndReplace(t *testing.T) {
 	s := New(sample())
 	retire := message.New(message.RETIRE)

@@ -6,15 +6,15 @@ import (
 	"dmalloc/message"
 )
 
-// CanSnap says whether the cluster's format has snapshots, for those who would send a large one before they learn it.
+// CanSnap returns an error if the cluster's format has no snapshots. It lets a client find out before it uploads a large one.
 func CanSnap(d *message.Directory) error { return errorOf(lacks(d, "snapshots", withSnapshots)) }
 
-// CanTransact says whether the cluster's format has transactions.
+// CanTransact returns an error if the cluster's format has no transactions.
 func CanTransact(d *message.Directory) error {
 	return errorOf(lacks(d, "transactions", withTransactions))
 }
 
-// CanDeduplicate says whether the directory remembers its answers, which a change of it with a key relies on.
+// CanDeduplicate returns an error if the directory does not store its replies, which idempotency keys rely on.
 func CanDeduplicate(d *message.Directory) error {
 	return errorOf(lacks(d, "idempotency keys for this request", withDedup))
 }

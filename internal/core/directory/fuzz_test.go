@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// sealed is a snapshot with this body and right sums, so that what is behind the checksum is tried, too.
+// checksummed returns a snapshot with the given body and a valid checksum, so that fuzzing reaches the code after that check.
 func checksummed(index uint64, body []byte) []byte {
 	b := append([]byte(magic), make([]byte, 12)...)
 	binary.LittleEndian.PutUint64(b[4:], index)
@@ -16,7 +16,7 @@ func checksummed(index uint64, body []byte) []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// Whatever a snapshot holds, it is refused, or it is a directory that keeps its invariants and comes back the same.
+// Any snapshot is either rejected, or loads as a directory that satisfies its invariants and round-trips.
 func FuzzLoad(f *testing.F) {
 	var whole bytes.Buffer
 	if _, err := New(sample()).Snapshot().WriteTo(&whole); err != nil {
@@ -27,7 +27,7 @@ func FuzzLoad(f *testing.F) {
 	f.Add(uint64(0), []byte(`{"companies":[{"id":0,"owners":[{"node":9,"replica":1}],"next":2}]}`))
 	f.Add(uint64(0), []byte(`null`))
 	f.Fuzz(func(t *testing.T, index uint64, body []byte) {
-		_, _ = Load(bytes.NewReader(body)) // as it stands, without sums: it must not panic
+		_, _ = Load(bytes.NewReader(body)) // the raw input must not cause a panic either
 		s, err := Load(bytes.NewReader(checksummed(index, body)))
 		if err != nil {
 			return

@@ -13,7 +13,7 @@ func planned(nodes int) *State {
 	return New(ring.Plan(message.Settings{Nodes: nodes, Replicas: 3, Memory: 192 << 20}, nil))
 }
 
-// describing is a message about v. A REPLACE that does not say who votes comes from a leader that has done what it tells.
+// jsonMessage returns a message with v as its data. A REPLACE without voters is treated as a truthful leader's report.
 func jsonMessage(op message.Op, v any) *message.Message {
 	if move, ok := v.(message.Move); ok && op == message.REPLACE && move.Voters == nil {
 		move.Voters = []uint64{1 << 40}
@@ -46,7 +46,7 @@ func want(t *testing.T, r company.Result, code message.Code) company.Result {
 	return r
 }
 
-// A node gets one id, however often it asks, and keeps what it has told; when it has left the id is never used again.
+// A node gets one ID however often it asks, and its details are retained. The ID of a removed node is never reused.
 func TestNodesComeAndGo(t *testing.T) {
 	s := planned(5)
 	n := message.Node{Key: 77, Address: "a", Host: "h", Memory: 1 << 20}
@@ -83,7 +83,7 @@ func TestTheLastNodeStays(t *testing.T) {
 	want(t, apply(t, s, valueMessage(message.DISMISS, 0)), message.InvalidArgument)
 }
 
-// A node that keeps registers is not let go.
+// A node that stores registers cannot be removed.
 func TestGoneWithRegisters(t *testing.T) {
 	s := New(sample())
 	s.d.Nodes = append(s.d.Nodes, message.Node{ID: 3})
@@ -96,7 +96,7 @@ func TestGoneWithRegisters(t *testing.T) {
 	want(t, apply(t, s, valueMessage(message.GONE, 3)), message.Done)
 }
 
-// DIRECTORY6, and who stands where after a move.
+// DIRECTORY6, and the order of the owners after a move.
 func TestMove(t *testing.T) {
 	s := planned(5) // company 1 is on 0 1 2, replicas 1 2 3
 	stale := moveMessage(s, message.Move{Company: 1, Node: 3, From: 1})
@@ -112,7 +112,8 @@ func TestMove(t *testing.T) {
 		t.Errorf("capacity %d, then %d", before, after)
 	}
 	want(t, apply(t, s, moveMessage(s, message.Move{Company: 1, Node: 4, From: 2})), message.Busy)
-	// Its node is lost for good, DIRECTORY9: it stays on the list until Raft does not count it, and then another one joins.
+	// Its node is permanently lost. It stays listed until Raft has removed it, and only then can another replica join
+	// (DIRECTORY9).
 	want(t, apply(t, s, moveMessage(s, message.Move{Company: 1, Node: 4, From: 4})), message.Busy)
 	want(t, apply(t, s, moveMessage(s, message.Move{Company: 1, Node: message.NoNode, From: 4})), message.Done)
 	want(t, apply(t, s, moveMessage(s, message.Move{Company: 1, Node: 4, From: 1})), message.Busy)
@@ -134,7 +135,7 @@ func TestMove(t *testing.T) {
 	}
 }
 
-// DIRECTORY8: what is told too early, or by somebody who knows nothing of Raft, unlists nobody who votes.
+// DIRECTORY8: a premature REPLACE, or one without Raft's voters, does not unlist a voter.
 func TestReplaceBeforeItIsDone(t *testing.T) {
 	s := planned(5)
 	forget := func(replica uint64, voters ...uint64) *message.Message {
@@ -163,14 +164,14 @@ func TestReplaceBeforeItIsDone(t *testing.T) {
 	if o := s.Current().Company(1).Owners; len(o) != 3 || o[0].Replica != 4 {
 		t.Fatalf("%+v", o)
 	}
-	// Raft has removed one that was to stay: its leader knows, and it may go.
+	// Raft has removed a replica that was not leaving. Its leader confirms that, so it can be unlisted.
 	want(t, apply(t, s, forget(3, 2, 4)), message.Done)
 	want(t, apply(t, s, moveMessage(s, message.Move{Company: 1, Node: message.NoNode, From: 2})), message.Done)
 	want(t, apply(t, s, forget(2, 2, 4)), message.InvalidArgument)
 	want(t, apply(t, s, forget(2)), message.Done)
 }
 
-// A replica leaves, and nobody takes its place; and an attempt is given up.
+// A replica leaves without a replacement, and a join is canceled.
 func TestLeaveWithoutSuccessor(t *testing.T) {
 	s := planned(4)
 	want(t, apply(t, s, moveMessage(s, message.Move{Company: 1, Node: message.NoNode, From: 2})), message.Done)
@@ -196,7 +197,7 @@ func TestLeaveWithoutSuccessor(t *testing.T) {
 	want(t, apply(t, s, moveMessage(s, message.Move{Company: 1, Node: message.NoNode, From: 3})), message.InvalidArgument)
 }
 
-// A disk that is lost while its node takes a replica over is one more attempt; what leaves a node does not return to it.
+// If a joining replica's disk is lost, the join restarts with a new ID. A replica that is leaving a node is not re-created there.
 func TestRetireDuringAMove(t *testing.T) {
 	s := planned(5)
 	want(t, apply(t, s, moveMessage(s, message.Move{Company: 1, Node: 3, From: 1})), message.Done)
@@ -211,7 +212,7 @@ func TestRetireDuringAMove(t *testing.T) {
 	if o := s.Current().Company(4).Owners; len(o) != 5 { // on 3 4 0, two of which lost their disks
 		t.Fatalf("%+v", o)
 	}
-	// One of those is given up, and its node loses its disk once more: then it is one more attempt.
+	// One of those joins is canceled and its node loses its disk again, which starts another join.
 	old := s.Current().Company(4).Owners
 	want(t, apply(t, s, moveMessage(s, message.Move{Company: 4, Node: message.NoNode, From: old[3].Replica})), message.Done)
 	want(t, apply(t, s, jsonMessage(message.RETIRE, message.Node{ID: old[3].Node, Incarnation: 2})), message.Done)

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// hot is what each node does again and again about the directory of 20 nodes, and the price of one change of it.
+// hot returns a node's frequent operations on a directory of 20 nodes, and one change of that directory.
 func hot(tb testing.TB) []allocs.Operation {
 	d := &message.Directory{Epoch: 1}
 	for i := range message.NodeID(20) {
@@ -35,7 +35,7 @@ func hot(tb testing.TB) []allocs.Operation {
 	}
 }
 
-// What this package is asked again and again allocates no more than it did.
+// The frequent operations stay within their allocation budgets.
 func TestAllocations(t *testing.T) { allocs.Test(t, hot(t)...) }
 
 func BenchmarkHot(b *testing.B) { allocs.Bench(b, hot(b)...) }

@@ -98,7 +98,7 @@ func hasSpace(d message.Directory) bool {
 	return size+len(message.JSON(&d)) <= maxUserSize
 }
 
-// reindex brings the index into line with a change of the directory value that has raised its format or begun new generations.
+// reindex updates the index after a change that raised the format or started new generations.
 func (s *State) reindex(before *message.Directory, m *message.Message) {
 	switch {
 	case !HasTags(s.d):

@@ -6,19 +6,19 @@ import (
 )
 
 const (
-	// mostSize is how many bytes the directory may have as JSON (DIRECTORY10): one message carries it, with what nodes put into
-	// their copies of it, who were told other addresses by whoever started them.
+	// maxDirectorySize limits the directory's JSON, in bytes, so that it fits in one message (DIRECTORY10). It leaves space for
+	// the addresses that nodes substitute in their copies when they were started with different ones.
 	maxDirectorySize = message.MaxData - 64*message.MaxNodes
-	// askedSize is how large it may become by what is asked from outside. The rest is for what the cluster has to write
-	// to keep its companies alive.
+	// maxUserSize is the limit for changes that users request. The rest is reserved for the changes that keep the companies
+	// available.
 	maxUserSize = maxDirectorySize / 2
-	// maxName is how long a host's name and an address may be.
+	// maxName limits the length of a host name or an address.
 	maxName = 255
-	// leastMemory has room for a page of every company there may be.
+	// minNodeMemory is one page for every possible company.
 	minNodeMemory = message.MaxCompany * message.PageSize
 )
 
-// tooLarge refuses what makes the directory too large (DIRECTORY10), except for what makes it no larger.
+// tooLarge refuses a change that exceeds the size limit (DIRECTORY10), unless it does not make the directory larger.
 func tooLarge(before, after *message.Directory, op message.Op) company.Result {
 	most := maxDirectorySize
 	if op == message.ADMIT || op == message.JOBADD || op == message.NAME || op == message.TABLEADD || op == message.REGKEY {
@@ -31,7 +31,7 @@ func tooLarge(before, after *message.Directory, op message.Op) company.Result {
 	return refuse(message.OutOfMemory, "the directory is full: it would have %d bytes, and at most %d are possible; remove tables and modules of jobs that nobody needs", size, most) // DIRECTORY10
 }
 
-// tooLong refuses names that no host has.
+// tooLong refuses a node whose host, addresses or public key exceed maxName.
 func tooLong(n message.Node) company.Result {
 	for _, x := range []struct{ what, is string }{{"host", n.Host}, {"address", n.Address}, {"HTTP address", n.HTTP}, {"public key", n.Signs}} {
 		if len(x.is) > maxName {

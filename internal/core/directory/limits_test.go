@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// The names of nodes are names, not loads.
+// Host names and addresses cannot be used to fill the directory.
 func TestHostAndAddressLengthsAreLimited(t *testing.T) {
 	s := planned(3)
 	long, fits := strings.Repeat("x", 256), strings.Repeat("x", 255)
@@ -24,7 +24,7 @@ func TestHostAndAddressLengthsAreLimited(t *testing.T) {
 	want(t, apply(t, s, jsonMessage(message.BOOT, message.Node{ID: 1, Boot: 1, Host: fits, Address: fits, HTTP: fits})), message.Done)
 }
 
-// A node that gives next to nothing would take the room of every company that it owns.
+// A node with very little memory would shrink the capacity of every company that it owns.
 func TestMinimumNodeMemory(t *testing.T) {
 	s := planned(3)
 	want(t, apply(t, s, jsonMessage(message.ADMIT, message.Node{Key: 7, Memory: 1})), message.InvalidArgument)
@@ -33,7 +33,7 @@ func TestMinimumNodeMemory(t *testing.T) {
 	want(t, apply(t, s, jsonMessage(message.ADMIT, message.Node{Key: 8})), message.Done)
 }
 
-// DIRECTORY10: whatever is asked for, DIRECTORY can be answered, the snapshot read, and the cluster can go on with its work.
+// DIRECTORY10: whatever users add, the directory fits in a reply, its snapshot loads, and the cluster can still change it.
 func TestDirectoryFits(t *testing.T) {
 	slow.Skip(t)
 	s := planned(5)
@@ -63,7 +63,7 @@ func TestDirectoryFits(t *testing.T) {
 		t.Fatalf("%d nodes with long names, and no end", len(s.d.Nodes))
 	}
 	fits()
-	// Work goes on: nodes start, lose their disks and replicas move.
+	// Maintenance still works: nodes start and lose their disks, and replicas move.
 	for id := message.NodeID(5); int(id) < len(s.d.Nodes); id++ {
 		want(t, apply(t, s, bootMessage(id, 1, 0, fmt.Sprintf("10.0.0.1:%d", id))), message.Done)
 	}

@@ -113,7 +113,7 @@ func dropsSlotMaps(d *message.Directory, m *message.Message) company.Result {
 	return refuse(message.Unsupported, "this client is too old for snapshots of a cluster whose tables have moved; use a current version of dmalloc")
 }
 
-// forgetPlacement clears the fields of a table that format 6 has added.
+// clearPlacement clears the fields of a table that format 6 has added.
 func clearPlacement(t *message.Table) {
 	t.Span, t.Slots, t.Move, t.Moves, t.Legacy = 0, nil, nil, 0, false
 }

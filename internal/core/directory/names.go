@@ -9,15 +9,15 @@ import (
 	"dmalloc/message"
 )
 
-// Formats of what a cluster keeps. docs/design/formats.md has what each of them brought.
+// Data formats. docs/design/formats.md describes what each one added.
 const (
-	Latest    = 7 // that this program can keep
+	Latest    = 7 // the newest format that this program supports
 	withNames = 5
 	withTags  = 6
 	withFiles = 6
 )
 
-// lacks refuses what the cluster's format does not have (DIRECTORY13).
+// lacks refuses a feature that needs a newer format than the cluster's (DIRECTORY13).
 func lacks(d *message.Directory, what string, needs int) company.Result {
 	if d.Format() >= needs {
 		return company.Result{}
@@ -68,7 +68,7 @@ func invalidName(name string) company.Result {
 	return refuse(message.InvalidArgument, "%s cannot be a name: use up to %d letters a to z, digits, - and _, and begin with a letter", message.Quote(name), message.MaxNameLen)
 }
 
-// name adds an entry, or removes one if it has the given address (DIRECTORY12).
+// setOrRemoveName adds an entry, or removes one if it has the given address (DIRECTORY12).
 func setOrRemoveName(d *message.Directory, req message.Name, remove bool) company.Result {
 	at, found := slices.BinarySearchFunc(d.Names, req.Name, func(n message.Name, name string) int { return strings.Compare(n.Name, name) })
 	switch {
@@ -80,7 +80,7 @@ func setOrRemoveName(d *message.Directory, req message.Name, remove bool) compan
 	case req.Address < message.HeapBase:
 		return refuse(message.InvalidArgument, "%s is no address of the heap and gets no name", req.Address)
 	case found && d.Names[at].Address == req.Address:
-		return company.Result{} // a repetition
+		return company.Result{} // a duplicate
 	case found:
 		return refuse(message.Taken, "%s is the name of %s already; choose another name, or take it away with name rm %s", req.Name, d.Names[at].Address, req.Name)
 	}

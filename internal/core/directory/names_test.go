@@ -24,7 +24,7 @@ func removeNameMessage(name string, a message.Addr) *message.Message {
 
 const somewhere = message.HeapBase + 0x1000
 
-// DIRECTORY13: a cluster of an older format has no names until it is raised, and what it keeps by then survives a snapshot.
+// DIRECTORY13: a cluster with an older format has no names until it is upgraded, and the upgraded state survives a snapshot.
 func TestUpgrade(t *testing.T) {
 	s := planned(3)
 	s.d.Settings.Version = 4
@@ -68,7 +68,7 @@ func TestNamesInFormat5(t *testing.T) {
 		{setNameMessage("0x10", somewhere+64), message.InvalidArgument},
 		{setNameMessage("a/b", somewhere+64), message.InvalidArgument},
 		{setNameMessage("low", 0), message.InvalidArgument},
-		{removeNameMessage("config", somewhere+64), message.NotAllocated}, // it stands for something else by now
+		{removeNameMessage("config", somewhere+64), message.NotAllocated}, // the name now refers to another address
 		{removeNameMessage("config", somewhere), message.Done},
 		{removeNameMessage("config", 0), message.NotAllocated},
 		{setNameMessage("config", somewhere+64), message.Done},

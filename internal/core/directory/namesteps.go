@@ -10,8 +10,8 @@ import (
 
 // This file applies NAME from format 6 on: see section 23 of package message.
 
-// leaderStep reports whether m is one of the steps that leaders may repeat at will. Their answers are not stored, or a burst of
-// new names would push other requests out of the deduplication window.
+// leaderStep reports whether m is a step that leaders may repeat freely. Its reply is not stored, because a burst of new names
+// would push other requests out of the deduplication window.
 func leaderStep(m *message.Message) bool {
 	return m.Op == message.NAME && m.Value > message.NameRemove && m.Value != message.NameSelect
 }
@@ -82,7 +82,7 @@ func (s *State) claim(home message.CompanyID, n message.Name) company.Result {
 	case n.Tag == 0 || n.Address < message.HeapBase || s.d.Company(home) == nil:
 		return refuse(message.InvalidArgument, "%s is no address of the heap and gets no name", n.Address)
 	case old == n:
-		return company.Result{} // a repetition
+		return company.Result{} // a duplicate
 	case n.Tag <= fence.Last && !slices.Contains(fence.Pending, n.Tag): // DIRECTORY23
 		return refuse(message.Stale, "company %s has already decided on the name %s; nothing was changed", home, n.Name)
 	case s.d.Reindexing():
@@ -116,7 +116,7 @@ func (s *State) adopt(n message.Name) company.Result {
 }
 
 // selectEntry returns the entry that a request to remove a name applies to, in the data, and its company's generation in the value. The
-// answer is stored, so a repeated request cannot remove a later use of the name. An entry from format 5 is removed at once.
+// reply is stored, so a repeated request cannot remove a later use of the name. An entry from format 5 is removed at once.
 func (s *State) selectEntry(n message.Name) company.Result {
 	old, ok := s.names.get(n.Name)
 	switch {
@@ -161,7 +161,7 @@ func (s *State) applyReport(m *message.Message) company.Result {
 	return company.Result{}
 }
 
-// load adds the names of a company that was restored or recovered. The answer's data lists those that another allocation has: a
+// load adds the names of a company that was restored or recovered. The reply's data lists those that another allocation has: a
 // recovery can bring back a name that was removed and used again.
 func (s *State) load(report message.NameReport) (r company.Result) {
 	for _, n := range report.Names {

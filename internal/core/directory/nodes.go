@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// admit takes in a node and answers its id. Asked again with the same key it answers the same.
+// admit adds a node and returns its ID. A retry with the same key returns the same ID.
 func admit(d *message.Directory, data []byte) company.Result {
 	var req message.Node
 	if err := json.Unmarshal(data, &req); err != nil {
@@ -40,14 +40,14 @@ func admit(d *message.Directory, data []byte) company.Result {
 	return company.Result{Value: uint64(id)}
 }
 
-// dismiss begins to let a node go.
+// beginRemoval marks a node as leaving.
 func beginRemoval(d *message.Directory, id uint64) company.Result {
 	n := node(d, id)
 	if n == nil {
 		return noNode(d, message.NodeID(id))
 	}
 	if n.Gone || n.Leaving {
-		return company.Result{} // a repetition
+		return company.Result{} // a duplicate
 	}
 	if !slices.ContainsFunc(d.Nodes, func(o message.Node) bool { return o.ID != n.ID && !o.Gone && !o.Leaving }) {
 		return refuse(message.InvalidArgument, "node %s is the last one and cannot leave; stop the cluster instead", n.ID)
@@ -60,14 +60,14 @@ func beginRemoval(d *message.Directory, id uint64) company.Result {
 	return company.Result{}
 }
 
-// leave ends it: the node holds nothing that others need.
+// finishRemoval marks a leaving node as gone, once it holds no replicas.
 func finishRemoval(d *message.Directory, id uint64) company.Result {
 	n := node(d, id)
 	if n == nil {
 		return noNode(d, message.NodeID(id))
 	}
 	if n.Gone {
-		return company.Result{} // a repetition
+		return company.Result{} // a duplicate
 	}
 	if !n.Leaving {
 		return refuse(message.InvalidArgument, "node %s is not leaving; run node remove %s first", n.ID, n.ID)
@@ -85,7 +85,7 @@ func finishRemoval(d *message.Directory, id uint64) company.Result {
 	return company.Result{}
 }
 
-// node finds a node by a number that came from outside.
+// node returns the node with an untrusted ID, or nil.
 func node(d *message.Directory, id uint64) *message.Node {
 	if id >= uint64(len(d.Nodes)) {
 		return nil

@@ -10,15 +10,15 @@ import (
 	"dmalloc/message"
 )
 
-// retire gives a node that lost its disk a new incarnation and joining replicas (DIRECTORY2, DIRECTORY4). What was about to leave
-// the node anyway is not brought back.
+// retire gives a node that lost its disk a new incarnation and joining replicas (DIRECTORY2, DIRECTORY4). It does not re-create
+// replicas that were about to leave the node.
 func retire(d *message.Directory, n *message.Node, incarnation uint64) company.Result {
 	if n.Gone {
 		return nodeRemoved(n)
 	}
 	if incarnation <= n.Incarnation {
 		if incarnation == n.Incarnation {
-			return company.Result{} // a repetition
+			return company.Result{} // a duplicate
 		}
 		return refuse(message.InvalidArgument, "node %s is at incarnation %d already", n.ID, n.Incarnation)
 	}
@@ -49,13 +49,13 @@ func retire(d *message.Directory, n *message.Node, incarnation uint64) company.R
 	return company.Result{}
 }
 
-// replaced says whether another replica joins instead of this one.
+// beingReplaced reports whether another replica is joining to replace the given one.
 func beingReplaced(c *message.Company, replica uint64) bool {
 	return slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Joining && o.Instead == replica })
 }
 
-// begin has a company's owners change. It is refused where the directory is not the one that the change was planned
-// for, so a repetition does nothing.
+// beginOwnerChange applies MOVE, which starts a membership change. It is refused if the directory's epoch differs from the one in
+// the plan, so a duplicate has no effect.
 func beginOwnerChange(d *message.Directory, data []byte) company.Result {
 	var m message.Move
 	if err := json.Unmarshal(data, &m); err != nil {
@@ -100,8 +100,8 @@ func beginOwnerChange(d *message.Directory, data []byte) company.Result {
 	return company.Result{Value: o.Replica}
 }
 
-// giveUp has a replica leave without a successor; of a joining one it ends the attempt. It stays on the list until
-// Raft does not count it (DIRECTORY9): it may have got its vote in the meantime.
+// markLeaving starts the removal of a replica without a replacement, or cancels a join. The replica stays listed until Raft has
+// removed it (DIRECTORY9), because it may have become a voter in the meantime.
 func markLeaving(d *message.Directory, c *message.Company, from *message.Owner) company.Result {
 	if from == nil {
 		return refuse(message.InvalidArgument, "a move of company %s names no replica that joins or leaves", c.ID)
@@ -113,8 +113,8 @@ func markLeaving(d *message.Directory, c *message.Company, from *message.Owner) 
 	return company.Result{}
 }
 
-// replace ends a change of owners: a joining replica votes and stands where the one stood that it replaces, whom it
-// leads is led by its node then; or one is out for good, and nobody has its place.
+// finishOwnerChange applies REPLACE. Either a joining replica has become a voter, or a replica was removed without a replacement.
+// A new voter takes the list position of the replica that it replaces, and so inherits the role of preferred leader.
 func finishOwnerChange(d *message.Directory, move message.Move) company.Result {
 	c := d.Company(move.Company)
 	if c == nil {
@@ -128,7 +128,7 @@ func finishOwnerChange(d *message.Directory, move message.Move) company.Result {
 		return refuse(message.InvalidArgument, "company %s has no replica %d on node %s", move.Company, move.Replica, move.Node)
 	}
 	if !o.Joining {
-		return company.Result{} // a repetition
+		return company.Result{} // a duplicate
 	}
 	if why := unfinished(c, o, move.Voters); why != "" {
 		return refuse(message.InvalidArgument, "DIRECTORY8: %s", why)
@@ -149,9 +149,9 @@ func finishOwnerChange(d *message.Directory, move message.Move) company.Result {
 	return company.Result{}
 }
 
-// unfinished says why a joining replica does not stand in for others yet, empty if it does. What Raft has done does not
-// become undone: who was given a vote knows the log, and a replica that was removed never comes back. So what a leader
-// said of that is true for ever, however late it arrives.
+// unfinished returns why the joining replica o cannot replace another one yet, or "" if it can. Raft's membership changes are
+// irreversible: a promoted replica has the log, and a removed one never returns. A leader's report of the voters is therefore
+// safe to use however late it arrives.
 func unfinished(c *message.Company, o *message.Owner, voters []uint64) string {
 	if !slices.Contains(voters, o.Replica) {
 		return fmt.Sprintf("replica %d of company %s does not vote yet; the replicas that vote are %v", o.Replica, c.ID, voters)
@@ -164,13 +164,13 @@ func unfinished(c *message.Company, o *message.Owner, voters []uint64) string {
 	return ""
 }
 
-// forget takes a replica off the list, which Raft does not count any more (DIRECTORY8). For one that was to stay its
-// company's leader has to have said so.
+// unlistReplica unlists a replica that Raft has removed (DIRECTORY8). If the replica was neither joining nor leaving, the
+// company's leader must confirm the removal with its list of voters.
 func unlistReplica(d *message.Directory, c *message.Company, replica uint64, voters []uint64) company.Result {
 	o := c.Owner(replica)
 	if o == nil {
 		if replica < c.Next {
-			return company.Result{} // a repetition
+			return company.Result{} // a duplicate
 		}
 		return refuse(message.InvalidArgument, "company %s has no replica %d", c.ID, replica)
 	}
@@ -190,7 +190,8 @@ func unlistReplica(d *message.Directory, c *message.Company, replica uint64, vot
 	return company.Result{}
 }
 
-// found begins a company, the next by number. It is empty, and gets its capacity from its own log.
+// addCompany applies FOUND, which creates the company with the next ID. The company starts empty, and learns its capacity through
+// its own log.
 func addCompany(d *message.Directory, data []byte) company.Result {
 	var req message.Company
 	if err := json.Unmarshal(data, &req); err != nil {

@@ -8,14 +8,14 @@ import (
 	"dmalloc/message"
 )
 
-// maxGeneration bounds the generations of a company. A log's indexes begin at generation * 2^40 in each, and stay below
-// 2^53, beyond which JSON's readers round.
+// maxGeneration bounds a company's generation. The log indexes of a generation start at generation * 2^40, and must stay below
+// 2^53, above which JSON readers round.
 const maxGeneration = 1<<13 - 1
 
-// recoverFrom begins a company's next generation (DIRECTORY11): one owner, in a new replica, with what the named one holds. Its
-// other owners leave the list, and so does a change of them that was under way. If the directory has changed since the request
-// was planned, it is refused, so a repetition does nothing. The directory does not know whether a majority is lost: the caller
-// has looked.
+// recoverFrom starts a company's next generation (DIRECTORY11) with a single owner: a new replica that starts from the state of
+// the named one. It drops the other owners and any membership change in progress. The request is refused if the directory has
+// changed since it was planned, so a duplicate has no effect. The directory cannot tell whether the majority is lost; the caller
+// must have checked.
 func recoverFrom(d *message.Directory, data []byte) company.Result {
 	var m message.Move
 	if err := json.Unmarshal(data, &m); err != nil {

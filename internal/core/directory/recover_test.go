@@ -11,7 +11,7 @@ func recoverMessage(s *State, m message.Move) *message.Message {
 	return jsonMessage(message.RECOVER, m)
 }
 
-// A company begins anew from one owner, in a replica that never was, as planned for the directory that there is.
+// A company restarts from one owner under a new replica ID, and only if the plan has the current epoch.
 func TestRecover(t *testing.T) {
 	s := planned(5)
 	c := s.Current().Company(1)
@@ -24,7 +24,7 @@ func TestRecover(t *testing.T) {
 	if m := message.New(message.RECOVER); want(t, apply(t, s, m), message.InvalidArgument).Text == "" {
 		t.Error("no reason")
 	}
-	want(t, apply(t, s, moveMessage(s, message.Move{Company: 1, Node: 4, From: c.Owners[0].Replica})), message.Done) // is under way
+	want(t, apply(t, s, moveMessage(s, message.Move{Company: 1, Node: 4, From: c.Owners[0].Replica})), message.Done) // a move in progress
 	next, m := s.Current().Company(1).Next, recoverMessage(s, from)
 	if r := want(t, apply(t, s, m), message.Done); r.Value != 1 {
 		t.Errorf("generation %d, want 1", r.Value)
@@ -35,7 +35,7 @@ func TestRecover(t *testing.T) {
 	if c.Generation != 1 || c.Next != next+1 || c.Changing() || len(c.Owners) != 1 || c.Owners[0] != (message.Owner{Node: last.Node, Replica: next}) || len(c.Founders) != 1 || c.Founders[0] != founder {
 		t.Errorf("%s", message.JSON(c))
 	}
-	// What the old group's leader still tells of its moves changes nothing.
+	// Late reports from the old group's leader change nothing.
 	for _, old := range []message.Move{{Company: 1, Node: 4, Replica: next - 1}, {Company: 1, Node: last.Node, Replica: last.Replica}} {
 		want(t, apply(t, s, jsonMessage(message.REPLACE, old)), message.InvalidArgument)
 	}

@@ -9,10 +9,11 @@ import (
 	"dmalloc/message"
 )
 
-// spread begins to keep the registers on the nodes listed in data, a JSON array. It may replace a change
-// that is under way: until REGDONE everything is on a quorum of the old members too. What was not planned was chosen,
-// unless it is all nodes. Whoever chose may say at which epoch of the registers: a request that comes late, or comes
-// again, does not undo what was changed since.
+// beginRegisterChange starts moving the registers to the nodes in data, a JSON array. It may supersede a change in progress,
+// because until REGDONE every value is also on a quorum of the old members.
+//
+// planned is false for a user's request, which pins the members (Directory.Chosen) unless it names all nodes. A user may pass the
+// register epoch that they saw as expectedEpoch, so that a late or duplicate request cannot undo a newer change.
 func beginRegisterChange(d *message.Directory, data []byte, planned bool, expectedEpoch uint64) company.Result {
 	var nodes []message.NodeID
 	if err := json.Unmarshal(data, &nodes); err != nil || len(nodes) == 0 {
@@ -36,7 +37,7 @@ func beginRegisterChange(d *message.Directory, data []byte, planned bool, expect
 	}
 	if r := &d.Registers; expectedEpoch != 0 && expectedEpoch != r.Epoch {
 		if slices.Equal(next, targetMembers(r)) {
-			return company.Result{} // a repetition
+			return company.Result{} // a duplicate
 		}
 		return refuse(message.Fenced, "the nodes that keep registers have changed since you looked: from epoch %d to %d; nothing was done, look again and repeat the command", expectedEpoch, r.Epoch) // DIRECTORY6
 	}
@@ -47,7 +48,7 @@ func beginRegisterChange(d *message.Directory, data []byte, planned bool, expect
 	return company.Result{}
 }
 
-// heading are the members when what is under way has ended.
+// targetMembers returns the members that the registers will have once the change in progress has finished.
 func targetMembers(r *message.Registers) []message.Member {
 	if len(r.Next) > 0 {
 		return r.Next
@@ -55,7 +56,8 @@ func targetMembers(r *message.Registers) []message.Member {
 	return r.Members
 }
 
-// setNext keeps DIRECTORY5. Members that shall stay as they are need no change, and end one.
+// setNext sets the target members and raises the epoch (DIRECTORY5). Setting them to the current members cancels the change in
+// progress.
 func setNext(r *message.Registers, next []message.Member) {
 	if slices.Equal(next, targetMembers(r)) {
 		return
@@ -67,12 +69,12 @@ func setNext(r *message.Registers, next []message.Member) {
 	r.Next = next
 }
 
-// spreadDone ends the change that began with an epoch.
+// finishRegisterChange finishes the change that started at epoch.
 func finishRegisterChange(d *message.Directory, epoch uint64) company.Result {
 	r := &d.Registers
 	if len(r.Next) == 0 {
 		if epoch < r.Epoch {
-			return company.Result{} // a repetition
+			return company.Result{} // a duplicate
 		}
 		return refuse(message.InvalidArgument, "the nodes that keep registers are not changing; they are at epoch %d", r.Epoch)
 	}
@@ -84,7 +86,7 @@ func finishRegisterChange(d *message.Directory, epoch uint64) company.Result {
 	return company.Result{}
 }
 
-// moveRegisters begins to replace the lost incarnation of a node among the registers' members.
+// moveRegisters starts replacing a node's lost incarnation among the register members.
 func moveRegisters(d *message.Directory, n *message.Node) {
 	r := &d.Registers
 	next := slices.Clone(targetMembers(r))
@@ -96,11 +98,11 @@ func moveRegisters(d *message.Directory, n *message.Node) {
 	before := r.Epoch
 	setNext(r, next)
 	if len(r.Next) > 0 && r.Epoch == before && slices.ContainsFunc(r.Members, func(m message.Member) bool { return m.Node == n.ID }) {
-		r.Epoch++ // what the lost disk has told those who copy is worth nothing any more: they begin again
+		r.Epoch++ // what was read from the lost disk no longer counts, so copying must start over
 	}
 }
 
-const maxJobs = 256 // modules of jobs
+const maxJobs = 256 // the limit on job modules
 
 func addJob(d *message.Directory, data []byte) company.Result {
 	var j message.Job
@@ -143,7 +145,7 @@ func findJob(d *message.Directory, name string) (int, bool) {
 	})
 }
 
-// checkRegisters tests that members are nodes, each there once.
+// checkRegisters verifies that the register members are existing nodes, in ascending order.
 func (s *State) checkRegisters() error {
 	for _, list := range [][]message.Member{s.d.Registers.Members, s.d.Registers.Next} {
 		for i, m := range list {

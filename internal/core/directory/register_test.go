@@ -31,7 +31,7 @@ func retireMessage(node message.NodeID, incarnation uint64) *message.Message {
 	return m
 }
 
-// DIRECTORY5, in the order of a story: each step, what it answers, and the configuration behind it.
+// DIRECTORY5: each row is a request, its reply, and the resulting configuration.
 func TestRegisters(t *testing.T) {
 	s := withRegisters()
 	at := func(node message.NodeID, incarnation uint64) message.Member {
@@ -51,12 +51,12 @@ func TestRegisters(t *testing.T) {
 		{regDoneMessage(3), message.Done, 4, []message.Member{at(0, 0), at(2, 1)}, nil},
 		{regDoneMessage(3), message.Done, 4, []message.Member{at(0, 0), at(2, 1)}, nil},
 		{regChangeMessage(0, 1, 2), message.Done, 5, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(0, 0), at(1, 0), at(2, 1)}},
-		{regChangeMessage(0, 2), message.Done, 6, []message.Member{at(0, 0), at(2, 1)}, nil}, // taken back
-		{retireMessage(1, 1), message.Done, 6, []message.Member{at(0, 0), at(2, 1)}, nil},    // keeps none
+		{regChangeMessage(0, 2), message.Done, 6, []message.Member{at(0, 0), at(2, 1)}, nil}, // canceled
+		{retireMessage(1, 1), message.Done, 6, []message.Member{at(0, 0), at(2, 1)}, nil},    // not a member
 		{regChangeMessage(0, 2), message.Done, 6, []message.Member{at(0, 0), at(2, 1)}, nil},
 		{retireMessage(0, 1), message.Done, 7, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(0, 1), at(2, 1)}},
 		{regChangeMessage(2), message.Done, 8, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(2, 1)}},
-		{retireMessage(0, 2), message.Done, 9, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(2, 1)}}, // its list is worth nothing now
+		{retireMessage(0, 2), message.Done, 9, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(2, 1)}}, // what was copied from it no longer counts
 		{regDoneMessage(8), message.Stale, 9, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(2, 1)}},
 		{regChangeMessage(0, 2), message.Done, 10, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(0, 2), at(2, 1)}},
 		{regChangeMessage(), message.InvalidArgument, 10, []message.Member{at(0, 0), at(2, 1)}, []message.Member{at(0, 2), at(2, 1)}},
@@ -69,7 +69,7 @@ func TestRegisters(t *testing.T) {
 	}
 }
 
-// DIRECTORY6: what was planned before a user chose, and comes late, does not undo the choice.
+// DIRECTORY6: a delayed change from the planner does not undo a user's later choice.
 func TestLatePlannedRegisterChangeIsRefused(t *testing.T) {
 	s := withRegisters()
 	planned := regChangeMessage(0, 1)
@@ -92,7 +92,7 @@ func TestLatePlannedRegisterChangeIsRefused(t *testing.T) {
 	}
 }
 
-// DIRECTORY6: a user's request that comes again, late, does not undo what another has asked for since.
+// DIRECTORY6: a delayed duplicate of a user's request does not undo a later request.
 func TestLateUserRegisterChangeIsRefused(t *testing.T) {
 	s := withRegisters()
 	at := func(seen uint64, nodes ...message.NodeID) *message.Message {
@@ -104,7 +104,7 @@ func TestLateUserRegisterChangeIsRefused(t *testing.T) {
 	for i, step := range []struct {
 		m    *message.Message
 		want message.Code
-		next int // how many, after it
+		next int // the number of next members afterward
 	}{
 		{first, message.Done, 2},
 		{first, message.Done, 2}, // under way
@@ -117,7 +117,7 @@ func TestLateUserRegisterChangeIsRefused(t *testing.T) {
 		{at(4, 2), message.Fenced, 3},
 		{regDoneMessage(5), message.Done, 0},
 		{first, message.Fenced, 0},
-		{regChangeMessage(1), message.Done, 1}, // whatever there is
+		{regChangeMessage(1), message.Done, 1}, // unconditional
 	} {
 		r := apply(t, s, step.m)
 		if have := s.Current().Registers; r.Code != step.want || len(have.Next) != step.next {

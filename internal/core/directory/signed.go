@@ -9,10 +9,10 @@ import (
 	"dmalloc/message"
 )
 
-// maxWriterName is how many bytes a writer may say of itself.
+// maxWriterName limits the length of a writer's name, in bytes.
 const maxWriterName = 64
 
-// signer is the row of a member, which is added if there is none.
+// signer returns the entry of a member in d.Signers, adding it if necessary.
 func signer(d *message.Directory, m message.Member) *message.Signer {
 	i := slices.IndexFunc(d.Signers, func(s message.Signer) bool { return s.Member == m })
 	if i < 0 {
@@ -21,7 +21,7 @@ func signer(d *message.Directory, m message.Member) *message.Signer {
 	return &d.Signers[i]
 }
 
-// noteKey takes the key of a node that has started. A member has one key for ever: DIRECTORY17.
+// recordKey records the public key of a node that has started. A member's key never changes (DIRECTORY17).
 func recordKey(d *message.Directory, n *message.Node) company.Result {
 	key, err := chain.PublicOf(n.Signs)
 	if err != nil {
@@ -35,7 +35,7 @@ func recordKey(d *message.Directory, n *message.Node) company.Result {
 	return company.Result{}
 }
 
-// noteMembers writes down in which epoch members of the registers come and go: DIRECTORY17.
+// recordMembers records the epochs in which register members join and leave (DIRECTORY17).
 func recordMembers(d *message.Directory) {
 	r := &d.Registers
 	for _, m := range r.Members {
@@ -48,7 +48,8 @@ func recordMembers(d *message.Directory) {
 	}
 }
 
-// tooFew refuses to have signed registers on fewer nodes than they have replicas: they would bear fewer liars than was asked for.
+// tooFew refuses to put signed registers on fewer nodes than they have replicas, because they would tolerate fewer Byzantine
+// replicas than configured.
 func tooFew(d *message.Directory, nodes int, advice string) company.Result {
 	if r := d.Registers.Replicas; d.Settings.Signed && nodes < r {
 		return refuse(message.InvalidArgument, "signed registers need %d nodes, and only %d would keep them; nothing was done; %s", r, nodes, advice)
@@ -56,7 +57,7 @@ func tooFew(d *message.Directory, nodes int, advice string) company.Result {
 	return company.Result{}
 }
 
-// changeWriter is REGKEY.
+// changeWriter applies REGKEY.
 func changeWriter(d *message.Directory, step uint64, data []byte) company.Result {
 	var w message.Writer
 	if err := json.Unmarshal(data, &w); err != nil || w.Key == (message.PublicKey{}) || len(w.Name) > maxWriterName {
@@ -79,7 +80,7 @@ func changeWriter(d *message.Directory, step uint64, data []byte) company.Result
 			at, d.Writers = len(d.Writers), append(d.Writers, w)
 		}
 		d.Writers[at].ShutOut = true
-		d.Registers.Epoch++ // a replica that has taken it remembers the writer over its restarts: DIRECTORY18
+		d.Registers.Epoch++ // a replica that has adopted this epoch remembers the ban across restarts (DIRECTORY18)
 	case step == message.KeyAdmit && at >= 0:
 		d.Writers[at].ShutOut = false
 	case step > message.KeyAdmit:
@@ -88,8 +89,8 @@ func changeWriter(d *message.Directory, step uint64, data []byte) company.Result
 	return company.Result{}
 }
 
-// listWriter adds a key. It takes the place of its node's last one or, in a full list, of the oldest client's, which lists it again
-// when it writes.
+// listWriter adds a writer's key. A node's key replaces that node's previous one. If the list is full, the oldest client's key is
+// evicted; that client registers it again when it next writes.
 func listWriter(d *message.Directory, w message.Writer) company.Result {
 	before := func(x message.Writer) bool { return w.Node != nil && x.Node != nil && *x.Node == *w.Node }
 	if i := slices.IndexFunc(d.Writers, func(x message.Writer) bool { return before(x) && x.ShutOut }); i >= 0 {

@@ -67,7 +67,7 @@ func TestSigners(t *testing.T) {
 	}
 }
 
-// DIRECTORY18, and what becomes of a node's key.
+// DIRECTORY18, and the life cycle of a node's key.
 func TestWriters(t *testing.T) {
 	s, node := withSigned(4), message.NodeID(1)
 	ann, first, second := message.Writer{Key: message.PublicKey{1}}, message.Writer{Key: message.PublicKey{2}, Node: &node}, message.Writer{Key: message.PublicKey{3}, Node: &node}
@@ -82,14 +82,14 @@ func TestWriters(t *testing.T) {
 		{keyStep(message.KeyList, ann), message.Done, 1, 0, 1},
 		{keyStep(message.KeyShut, ann), message.Done, 0, 1, 2},
 		{keyStep(message.KeyShut, ann), message.Done, 0, 1, 2},
-		{keyStep(message.KeyLeave, ann), message.Done, 0, 1, 2}, // it does not get away so
+		{keyStep(message.KeyLeave, ann), message.Done, 0, 1, 2}, // leaving does not lift the ban
 		{keyStep(message.KeyList, ann), message.Done, 0, 1, 2},
 		{keyStep(message.KeyAdmit, ann), message.Done, 1, 0, 2},
 		{keyStep(message.KeyLeave, ann), message.Done, 0, 0, 2},
 		{keyStep(message.KeyList, first), message.Done, 1, 0, 2},
 		{keyStep(message.KeyList, second), message.Done, 1, 0, 2},
 		{keyStep(message.KeyShut, second), message.Done, 0, 1, 3},
-		{keyStep(message.KeyList, first), message.Forbidden, 0, 1, 3}, // nor does a node by a restart
+		{keyStep(message.KeyList, first), message.Forbidden, 0, 1, 3}, // nor does a node's restart
 	} {
 		r := apply(t, s, step.m)
 		if open, shut := countWriters(s.Current()); r.Code != step.want || open != step.open || shut != step.shut || s.Current().Registers.Epoch != step.epoch {

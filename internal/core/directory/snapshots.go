@@ -16,8 +16,8 @@ const (
 	withSnapshots    = 5
 	withTransactions = 5
 	withBackups      = 6  // registers in snapshots, and schedules that write files
-	idBytes          = 32 // of a snapshot
-	// shortestSchedule is how often a schedule may take a snapshot, in milliseconds.
+	idBytes          = 32 // length of a snapshot ID
+	// minScheduleMS is the shortest interval between scheduled snapshots.
 	minScheduleMS = 1000
 )
 
@@ -48,7 +48,7 @@ func checkBackupPath(path string) company.Result {
 	return company.Result{}
 }
 
-// isID says whether a text can be the id of a snapshot or the name of an image.
+// isID reports whether s is a well-formed snapshot ID or chunk tree name.
 func isID(s string) bool {
 	b, err := hex.DecodeString(s)
 	return err == nil && len(b) == idBytes && hex.EncodeToString(b) == s
@@ -58,7 +58,7 @@ func findSnapshot(d *message.Directory, id string) int {
 	return slices.IndexFunc(d.Snapshots, func(s message.Snapshot) bool { return s.ID == id })
 }
 
-// keepSnapshot puts a snapshot on the list, the last.
+// addSnapshot appends a snapshot to the list.
 func addSnapshot(d *message.Directory, data []byte) company.Result {
 	var s message.Snapshot
 	if err := json.Unmarshal(data, &s); err != nil || !isID(s.ID) || len(s.Note) > message.MaxNote {
@@ -71,7 +71,7 @@ func addSnapshot(d *message.Directory, data []byte) company.Result {
 		s.Registers = 0 // as older programs do, which ignore the field
 	}
 	if findSnapshot(d, s.ID) >= 0 {
-		return company.Result{} // a repetition
+		return company.Result{} // a duplicate
 	}
 	if len(d.Snapshots) >= message.MaxSnapshots {
 		return refuse(message.OutOfMemory, "the cluster has %d snapshots, as many as it can; remove one with snap rm ID", len(d.Snapshots))
@@ -116,8 +116,8 @@ func setSchedule(d *message.Directory, data []byte) company.Result {
 	return company.Result{}
 }
 
-// restore has all companies begin anew, each from its image or empty (DIRECTORY14). It is one entry, so that either all do or
-// none does.
+// restore restarts every company, from its part of the snapshot or empty (DIRECTORY14). It is a single log entry, so it is
+// atomic.
 func restore(d *message.Directory, data []byte) company.Result {
 	var r message.Restore
 	if err := json.Unmarshal(data, &r); err != nil {
@@ -191,7 +191,7 @@ func restoreOne(d *message.Directory, id message.CompanyID, generation uint64, x
 	return company.Result{}
 }
 
-// master chooses the node that leads all companies it owns, or ends that choice.
+// setMaster sets or clears the node that leads all companies that it owns.
 func setMaster(d *message.Directory, id uint64, nobody bool) company.Result {
 	if why := lacks(d, "master", withSnapshots); why.Code != message.Done {
 		return why

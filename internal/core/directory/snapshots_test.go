@@ -61,7 +61,7 @@ func TestSnapshotsAreListed(t *testing.T) {
 	}
 }
 
-// DIRECTORY14, and DIRECTORY11: every company begins anew, also one that was not there, or none does.
+// DIRECTORY11 and DIRECTORY14: a restore restarts all companies, including newly created ones, or none.
 func TestRestore(t *testing.T) {
 	s, image := withSnapshotFormat(3), strings.Repeat("0b", 32)
 	before := s.Current()

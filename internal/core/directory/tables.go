@@ -17,7 +17,7 @@ const (
 	tableIDSize = 8
 )
 
-// addTable puts a table on the list, or gives the values of one that is there a newer type (DIRECTORY15).
+// addTable creates a table, or gives an existing one a newer value type (DIRECTORY15).
 func addTable(d *message.Directory, data []byte) company.Result {
 	var req message.Table
 	if err := json.Unmarshal(data, &req); err != nil || len(req.Types) != 1 {
@@ -81,13 +81,13 @@ func addTable(d *message.Directory, data []byte) company.Result {
 	return company.Result{}
 }
 
-// renewTable gives the values of a table a newer type.
+// alterTable gives a table a newer value type or another pager.
 func alterTable(x *message.Table, req message.Table, t *table.Type) company.Result {
 	last := x.Types[len(x.Types)-1]
 	if req.Key != x.Key {
 		return refuse(message.Taken, "the table %s is there with keys of the kind %s, which cannot change; choose another name, or remove it with kv drop %s", x.Name, x.Key, x.Name)
 	}
-	if string(req.Types[0]) == string(last) { // a repetition, or another pager
+	if string(req.Types[0]) == string(last) { // a duplicate, or another pager
 		if req.Pager != nil {
 			x.Pager = req.Pager
 		}
@@ -111,7 +111,7 @@ func alterTable(x *message.Table, req message.Table, t *table.Type) company.Resu
 	return company.Result{}
 }
 
-// pager judges what a namespace is to have, and writes its options so that equal ones are equal texts.
+// normalizePager validates a namespace's pager, and compacts its options so that equal options have equal text.
 func normalizePager(p *message.Pager, kinds []string) company.Result {
 	if p == nil {
 		return company.Result{}
@@ -147,7 +147,7 @@ func dropTable(d *message.Directory, data []byte) company.Result {
 	return company.Result{}
 }
 
-// remember notes the companies of a table that goes, if it is a namespace (DIRECTORY16).
+// recordFormerNamespace records the company count of a dropped table, if it is a namespace (DIRECTORY16).
 func recordFormerNamespace(d *message.Directory, t *message.Table) {
 	if t.Pager == nil {
 		return

@@ -13,7 +13,7 @@ func tableMessage(op message.Op, name, key, types string) *message.Message {
 	return jsonMessage(op, message.Table{Name: name, ID: "0123456789abcdef", Key: key, Types: []json.RawMessage{json.RawMessage(types)}})
 }
 
-// A table keeps what its keys and values rely on (DIRECTORY15), and formats before 5 have none (DIRECTORY13).
+// A table's key kind and value types stay compatible (DIRECTORY15), and formats before 5 have no tables (DIRECTORY13).
 func TestTables(t *testing.T) {
 	s := planned(3)
 	s.d.Settings.Version = 4
@@ -69,7 +69,7 @@ func TestNamespaces(t *testing.T) {
 		name, key, typ string
 		pager          *message.Pager
 		want           message.Code
-		is             string // of the pager, afterwards
+		is             string // the pager afterward
 	}{
 		{"todo", "text", `"document"`, nil, message.Done, `{"kind":"cluster"}`},
 		{"todo", "text", `"document"`, options("live", `{ "a" : 1 }`), message.Done, `{"kind":"live","options":{"a":1}}`},
@@ -100,7 +100,7 @@ func TestNamespaces(t *testing.T) {
 	}
 }
 
-// A namespace that is made again in a cluster that has grown has the companies that it had (DIRECTORY16).
+// A namespace that is re-created after the cluster has grown gets its former companies (DIRECTORY16).
 func TestRecreatedNamespaceKeepsItsCompanies(t *testing.T) {
 	s := planned(3)
 	s.d.Settings.Version = Latest
