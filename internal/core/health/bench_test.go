@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Whoever asks for the status waits for a second at most, and the judgement is a part of it.
+// A status request has a budget of one second, which includes Judge.
 func BenchmarkJudge(b *testing.B) {
 	for _, n := range []int{20, 200, 1000} {
 		var dead []int

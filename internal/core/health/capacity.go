@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// nearlyFullPercent is the use of a company's capacity from which on the report warns.
+// nearlyFullPercent is the usage of a company's capacity at which the report starts to warn.
 const nearlyFullPercent = 90
 
 // NearlyFull reports whether a company is about to refuse values. Scattered small blocks can occupy all of its pages while few
@@ -41,7 +41,7 @@ func (j *evaluator) capacities() {
 		j.full, which, message.RoughSize(fullest.Room), message.RoughSize(fullest.Capacity))
 }
 
-// newestReplica is the status of the serving owner that has applied the most; zero if none serves.
+// newestReplica returns the status of the serving owner with the highest applied index, or the zero value if none serves.
 func (j *evaluator) newestReplica(c *message.Company) (newest message.ReplicaStatus) {
 	for _, o := range c.Owners {
 		s, answers := j.answers(o.Node)

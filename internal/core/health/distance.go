@@ -8,10 +8,11 @@ import (
 	"dmalloc/message"
 )
 
-// mostWays is how many ways a warning names.
+// maxNamedLinks limits the node pairs that a warning lists.
 const maxNamedLinks = 4
 
-// distances warns of owners that are too far apart to elect a leader: nothing shows it while they have one.
+// distances warns about owners whose round trip is too long for an election. The problem is otherwise invisible while they have a
+// leader.
 func (j *evaluator) distances() {
 	limit := j.d.Settings.LongestRoundTrip()
 	if limit == 0 { // an unknown cluster
@@ -39,7 +40,7 @@ func (j *evaluator) distances() {
 		names, longest.Round(time.Millisecond), limit)
 }
 
-// delay is how late frames leave from one node to another, as the first says.
+// delay returns the delay of frames from one node to another, as the sender reports it.
 func (j *evaluator) delay(from, to message.NodeID) time.Duration {
 	s, ok := j.answers(from)
 	if !ok {
@@ -53,7 +54,7 @@ func (j *evaluator) delay(from, to message.NodeID) time.Duration {
 	return 0
 }
 
-// share says whether two nodes own a company together.
+// shareCompany reports whether some company has both nodes as owners.
 func (j *evaluator) shareCompany(a, b message.NodeID) bool {
 	for i := range j.d.Companies {
 		var one, two bool

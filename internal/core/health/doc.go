@@ -1,26 +1,25 @@
-// Package health judges a cluster from what each node said of itself: what can be used, what cannot, and which
-// nodes have to come back. It works without a quorum, because its caller asks every node directly and hands over
-// the answers.
+// Package health analyzes a cluster's availability from the status of each node: what is usable, what is not, and which nodes
+// must return. It needs no quorum, because the caller queries every node directly and passes in the replies.
 //
-//	View   the directory, the nodes' answers, what the launcher says of processes, clocks
+//	View   the directory, the nodes' replies, the launcher's process states, clocks
 //	  │
-//	  ├─ companies   owners that serve, of those that vote ──┐
-//	  ├─ registers   replicas that answer, by shard ─────────┼─ Need: any k of these nodes
+//	  ├─ companies   serving owners among the voters ────────┐
+//	  ├─ registers   reachable replicas, by shard ───────────┼─ need: any k of these nodes
 //	  └─ nodes       state, suspicion, disk, clock           │
 //	  ▼                                                      ▼
-//	Report: one line of verdict first          restore: the smallest sets that fill every Need
+//	Report: a one-line verdict and details     minimalSets: the smallest sets that satisfy every need
 //
-//	HEALTH1  Healthy means: every owner and every replica is there, and each company has a leader that all of its owners
-//	    can reach.
-//	HEALTH2  Unavailable means: some company or register cannot be used now. Everything else is degraded.
-//	HEALTH3  Each set of Revive restores everything that nodes can restore, and no smaller one does. If the search
-//	    would take too long, the report has one set that is enough, and says so. If the network is not a mesh,
-//	    a node counts as back only if a path of live nodes leads to it.
-//	    Nodes that are cut off need no revival: the verdict names the faults that were made on purpose, and what ends each.
-//	HEALTH4  Equal views give equal reports, whatever the order of a map.
-//	HEALTH5  A node without KillCosts can die, freeze or be cut off, and every company that could be used still can.
+//	HEALTH1  Healthy means that every owner and replica is available, and that each company has a leader that all of its
+//	    owners can reach.
+//	HEALTH2  Unavailable means that some company or register cannot be used now. Any other state is degraded.
+//	HEALTH3  Each set in Revive restores everything that returning nodes can restore, and no smaller set does. If the search
+//	    would take too long, the report has one sufficient set and says so. If the network is not a full mesh, a node
+//	    counts as returned only if a path of live nodes leads to it.
+//	    Partitioned nodes need no revival: the verdict names the injected faults and the command that ends each one.
+//	HEALTH4  Equal views give equal reports, regardless of map iteration order.
+//	HEALTH5  If a node without KillCosts dies, freezes or is cut off, every available company stays available.
 //
-// A report is about a moment ago. A node that answers too late counts as one that does not answer.
+// A report describes the recent past. A node that replies too late counts as unreachable.
 //
-// Next: package client, whose Status makes the View.
+// Next: package client, whose Status builds the View.
 package health

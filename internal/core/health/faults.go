@@ -10,16 +10,17 @@ import (
 	"dmalloc/message"
 )
 
-// Cuts are the links over which nothing passes, by the nodes that send and would receive.
+// Cuts is a set of directed links that drop all traffic. Each key is a sender and a receiver.
 type Cuts map[[2]message.NodeID]bool
 
-// CutBy lists what faults cut in a cluster with that many nodes. Who is dead or frozen is not cut off.
+// CutBy returns the links that faults cut in a cluster with the given number of nodes. Dead and frozen nodes do not count as cut
+// off.
 func CutBy(faults []Fault, nodes int) Cuts {
 	var set fault.Set
 	cuts := Cuts{}
 	for _, f := range faults {
 		if x, err := fault.Parse(strings.Fields(f.Fault), message.MaxNodes); err == nil && (x.Kind == fault.Partition || x.Kind == fault.OneWay || x.Kind == fault.Drop) {
-			_, _ = set.Add(x) // the launcher has no more than a Set holds
+			_, _ = set.Add(x) // the launcher never has more faults than a Set can hold
 		}
 	}
 	if len(set.List()) == 0 {
@@ -36,12 +37,12 @@ func CutBy(faults []Fault, nodes int) Cuts {
 	return cuts
 }
 
-// apart says whether two nodes cannot talk: for that both directions are needed.
+// separates reports whether the link between two nodes is cut in either direction.
 func (c Cuts) separates(a, b message.NodeID) bool {
 	return c[[2]message.NodeID{a, b}] || c[[2]message.NodeID{b, a}]
 }
 
-// MayLead lists those of a company's living owners who reach a majority of all its voters: only they can lead it.
+// MayLead returns the live owners that can reach a majority of the company's voters. Only they can lead it.
 func MayLead(living []message.NodeID, voters int, cuts Cuts) []message.NodeID {
 	return slices.DeleteFunc(slices.Clone(living), func(a message.NodeID) bool {
 		reached := 0
@@ -54,7 +55,7 @@ func MayLead(living []message.NodeID, voters int, cuts Cuts) []message.NodeID {
 	})
 }
 
-// Ends is the command that ends a fault.
+// Ends returns the command that ends a fault.
 func (f Fault) Ends() string {
 	switch f.Kind {
 	case "kill":
@@ -65,7 +66,7 @@ func (f Fault) Ends() string {
 	return "heal"
 }
 
-// nodes are those that a fault troubles.
+// nodes returns the nodes that f affects.
 func (f Fault) nodes() (all []message.NodeID) {
 	words := strings.Fields(f.Fault)
 	x, err := fault.Parse(words, message.MaxNodes)
@@ -88,11 +89,11 @@ func (f Fault) nodes() (all []message.NodeID) {
 // InjectedPrefix introduces the result of OnPurpose in a message.
 const InjectedPrefix = "injected faults: "
 
-// mostNamed is how many faults a line names.
+// maxNamedFaults limits the faults that a message lists.
 const maxNamedFaults = 4
 
-// OnPurpose names the faults that trouble any of these nodes, or all faults if nodes is nil, each with the command that ends
-// it: "kill 0 (end with `revive 0`)". It is empty if there are none.
+// OnPurpose describes the injected faults that affect any of the nodes, or all faults if nodes is nil, each with the command that
+// ends it: "kill 0 (end with `revive 0`)". It returns "" if there are none.
 func OnPurpose(faults []Fault, nodes []message.NodeID) string {
 	var words []string
 	for _, f := range faults {

@@ -9,28 +9,28 @@ import (
 )
 
 const (
-	maxLag       = 1024      // log entries: an owner further behind than that is catching up
+	maxLag       = 1024      // log entries; an owner that lags by more is catching up
 	lowDiskSpace = 256 << 20 // bytes
 	maxClockSkew = 500       // milliseconds
-	unknown      = "unknown" // of a node that says nothing and of which nobody knows more
-	silent       = "silent"  // of a node whose process runs and does not answer
+	unknown      = "unknown" // the node does not respond, and no launcher knows its state
+	silent       = "silent"  // the node's process is running but does not respond
 )
 
-// judge gathers what the parts of the judgement share.
+// evaluator holds the state of one call of Judge.
 type evaluator struct {
 	v                View
 	cache            *Memory
 	d                *message.Directory
 	states           map[message.NodeID]string
-	cuts             Cuts               // made by faults
-	mayBePartitioned bool               // other links may be cut, too
-	neighbors        [][]message.NodeID // by node, its direct links; nil until somebody asks
+	cuts             Cuts               // by injected faults
+	mayBePartitioned bool               // the failure detectors suggest that other links are cut too
+	neighbors        [][]message.NodeID // by node; computed on first use
 	relays           []bool             // by node
 	full             string             // which companies are nearly full, for the verdict
 	report           Report
 }
 
-// Judge makes the report of a view.
+// Judge analyzes a view and returns the report.
 func Judge(v View) Report {
 	d := v.Directory
 	if d == nil {
@@ -69,7 +69,7 @@ func (j *evaluator) nodes() {
 		case state == "alive":
 			state = silent
 		}
-		answers = answers && state == "alive" // an answer may have been under way when the process stopped
+		answers = answers && state == "alive" // a reply may have been in flight when the process stopped
 		j.states[n.ID] = state
 		x := Node{ID: n.ID, State: state, Answers: answers, Detector: j.detectorState(n.ID)}
 		if answers {
@@ -96,13 +96,13 @@ func (j *evaluator) nodes() {
 	}
 }
 
-// answers says whether a node said something that counts.
+// answers returns a node's status, and whether the node replied and is still alive.
 func (j *evaluator) answers(n message.NodeID) (message.NodeStatus, bool) {
 	s, ok := j.v.Said[n]
 	return s, ok && j.states[n] == "alive"
 }
 
-// believed is what most of the other nodes' failure detectors say of a node.
+// detectorState returns the state of a node that most of the other nodes' failure detectors report.
 func (j *evaluator) detectorState(id message.NodeID) string {
 	votes := map[string]int{}
 	for _, n := range j.d.Nodes {
@@ -168,7 +168,7 @@ func (j *evaluator) warn(format string, args ...any) {
 	j.report.Warnings = append(j.report.Warnings, fmt.Sprintf(format, args...))
 }
 
-// verdict sums up in one line and finds who would restore what is unavailable.
+// verdict writes the one-line summary, and finds the nodes whose return would restore availability.
 func (j *evaluator) verdict(needs []need) {
 	r := &j.report
 	r.State = r.Registers.State
@@ -234,7 +234,7 @@ func (j *evaluator) verdict(needs []need) {
 	switch {
 	case r.State == Healthy:
 		r.Verdict = fmt.Sprintf("healthy: %s, %s, all replicas available", count(len(j.d.Present()), "node"), count(len(r.Companies)-1, "company"))
-		if n, all := r.Cluster.Answering, len(j.d.Present()); n < all { // others have taken the places of the rest
+		if n, all := r.Cluster.Answering, len(j.d.Present()); n < all { // the other nodes have been replaced
 			r.Verdict = fmt.Sprintf("healthy: %s, all replicas available; %d of %s reachable", count(len(r.Companies)-1, "company"), n, count(all, "node"))
 		}
 		if j.full != "" {
@@ -266,7 +266,7 @@ func (j *evaluator) verdict(needs []need) {
 	}
 }
 
-// died lists the dead nodes that nobody has killed on purpose.
+// died returns the dead nodes that were not killed by an injected fault.
 func (j *evaluator) died() (all []message.NodeID) {
 	for _, n := range j.report.Nodes {
 		if n.State == "dead" && !slices.ContainsFunc(j.v.Faults, func(f Fault) bool { return f.Fault == "kill "+n.ID.String() }) {
@@ -276,7 +276,7 @@ func (j *evaluator) died() (all []message.NodeID) {
 	return all
 }
 
-// election is why a company has no leader that could have one.
+// noLeaderReason explains why a company with a majority has no leader.
 func (j *evaluator) noLeaderReason() string {
 	if j.mayBePartitioned {
 		return "an election is in progress, or the network is partitioned"
@@ -284,7 +284,7 @@ func (j *evaluator) noLeaderReason() string {
 	return "an election is in progress"
 }
 
-// weaknesses say why a cluster that works is not healthy.
+// degradedReasons explains why an available cluster is not healthy.
 func (j *evaluator) degradedReasons(underReplicated, cutOff, behind, waiting []message.CompanyID) (parts []string) {
 	var quiet []message.NodeID
 	for _, n := range j.report.Nodes {
@@ -325,7 +325,7 @@ func (j *evaluator) degradedReasons(underReplicated, cutOff, behind, waiting []m
 	return parts
 }
 
-// companies begins a sentence: "company 1 has", "companies 1,3 have"; the directory by its name.
+// companies returns the start of a sentence, such as "company 1 has" or "companies 1,3 have".
 func companies(ids []message.CompanyID) string {
 	if len(ids) == 1 {
 		if ids[0] == 0 {

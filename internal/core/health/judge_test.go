@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// world is a cluster of n nodes in which everybody is well.
+// healthyView returns the view of a healthy cluster of n nodes.
 func healthyView(n int) View {
 	s := message.Settings{Cluster: "00000000000000aa", Nodes: n, Replicas: 3, Companies: n, Memory: 1 << 30}
 	hosts := make([]string, n)
@@ -34,13 +34,13 @@ func healthyView(n int) View {
 	return v
 }
 
-// without is the world after nodes have come into a state.
+// without returns v with the given nodes in the given state.
 func without(v View, state string, nodes ...int) View {
 	for _, n := range ids(nodes...) {
 		v.Processes[n] = state
 		delete(v.Said, n)
 	}
-	// Whoever is left elects a leader where it can.
+	// The remaining owners elect a leader where they can.
 	for i := range v.Directory.Companies {
 		c := &v.Directory.Companies[i]
 		var alive []message.NodeID
@@ -64,7 +64,7 @@ func without(v View, state string, nodes ...int) View {
 	return v
 }
 
-// faulty is the world with faults made on purpose. In this one nobody has noticed them yet.
+// faulty returns v with injected faults that no node has noticed yet.
 func faulty(v View, faults ...string) View {
 	for i, f := range faults {
 		kind, _, _ := strings.Cut(f, " ")
@@ -93,7 +93,7 @@ func TestVerdicts(t *testing.T) {
 	change(lostDisk, 1, func(s *message.NodeStatus) { s.Incarnation = 1 })
 	noLauncher := without(healthyView(3), "dead", 1, 2)
 	noLauncher.Processes = nil
-	late := healthyView(3) // its answers were under way when it was frozen
+	late := healthyView(3) // the node's reply was in flight when it was frozen
 	late.Processes[0], late.Processes[2] = "paused", "dead"
 	acksAll := without(healthyView(3), "dead", 1)
 	acksAll.Directory.Settings.Acks = "all"
@@ -162,7 +162,7 @@ func TestNewOwnerThatDoesNotAnswer(t *testing.T) {
 	}
 }
 
-// Without nodes 1 and 2 of twenty only some companies are lost, and each says who would restore it.
+// Without nodes 1 and 2 of twenty, only some companies are unavailable, and each names the nodes that would restore it.
 func TestEachCompanyNamesNodesToRevive(t *testing.T) {
 	r := Judge(without(healthyView(20), "dead", 1, 2))
 	lost := 0
@@ -187,8 +187,8 @@ func TestEachCompanyNamesNodesToRevive(t *testing.T) {
 	}
 }
 
-// In a line 0-1-2-3-4 the end is cut off by a frozen node in the middle: its return is enough, though nodes
-// 3 and 4 are silent, too. A node that is dead behind a dead one needs both.
+// In the line 0-1-2-3-4, a frozen node in the middle cuts off the end. Resuming it is enough, although nodes 3 and 4 are also
+// silent. If a dead node is reachable only through another dead node, both must return.
 func TestPaths(t *testing.T) {
 	line := func() View {
 		v := healthyView(5)
@@ -234,7 +234,7 @@ func TestRegistersThatMove(t *testing.T) {
 	}
 }
 
-// What the detectors and the clocks say warns, and changes no verdict.
+// Failure detectors and clock skew produce warnings, but do not change the verdict.
 func TestWarnings(t *testing.T) {
 	v := healthyView(3)
 	v.Clocks[1] = Clock{AheadMS: -4000, WithinMS: 10}
@@ -248,7 +248,7 @@ func TestWarnings(t *testing.T) {
 	}
 }
 
-// HEALTH4: where the detectors are at odds, the same word wins however a map is walked.
+// HEALTH4: a tie between failure detectors does not depend on map iteration order.
 func TestDetectorTieIsDeterministic(t *testing.T) {
 	v := healthyView(3)
 	change(v, 0, func(s *message.NodeStatus) { s.Detector = []message.Belief{{Node: 2, State: "dead"}} })
@@ -260,7 +260,7 @@ func TestDetectorTieIsDeterministic(t *testing.T) {
 	}
 }
 
-// A company whose owners answer without serving cannot be restored by anybody's return.
+// Reviving nodes cannot restore a company whose owners respond but do not serve.
 func TestNoRevivalHelpsBrokenOwners(t *testing.T) {
 	v := healthyView(3)
 	for i := range 2 {
@@ -272,7 +272,7 @@ func TestNoRevivalHelpsBrokenOwners(t *testing.T) {
 	}
 }
 
-// Who is cut off from whom is said once, by what faults do or by what the nodes believe of each other.
+// A partition is reported once, based on the injected faults or on the failure detectors.
 func TestPartitionWarnings(t *testing.T) {
 	torn := healthyView(4)
 	for _, pair := range [][2]int{{0, 2}, {0, 3}, {1, 2}, {1, 3}} {
@@ -294,7 +294,7 @@ func TestPartitionWarnings(t *testing.T) {
 	}
 }
 
-// A memory of earlier judgements changes none.
+// The cache does not change any report.
 func TestMemory(t *testing.T) {
 	remembers := &Memory{}
 	for _, n := range []int{5, 12} {

@@ -7,13 +7,12 @@ import (
 	"dmalloc/message"
 )
 
-// guard says of each node which companies would lose their majority without it. That is what a kill costs, and also a pause,
-// or a fault that cuts the node off from all others. Where the network is no mesh, a node takes those with it that are reached
-// through it alone.
+// setKillCosts records, for each node, which companies would lose their majority if it were killed, paused or isolated. If the
+// network is not a full mesh, that includes the loss of the nodes that are reachable only through it.
 func (j *evaluator) setKillCosts() {
 	now, parts := j.components(message.NoNode)
 	lost := map[message.NodeID][]message.CompanyID{}
-	var led []Company // there is something to lose
+	var led []Company // the companies that can elect a leader now
 	for _, c := range j.report.Companies {
 		if !c.canElect(message.NoNode, j.cuts, now) {
 			continue
@@ -39,8 +38,8 @@ func (j *evaluator) setKillCosts() {
 	}
 }
 
-// CutCosts says what one more fault between nodes would cost, such as "partition 0|1|2"; "" if no company would lose its
-// majority.
+// CutCosts describes the companies that would lose their majority with one more network fault, such as "partition 0|1|2". It
+// returns "" if there are none.
 func (r Report) CutCosts(fault string) string {
 	span := 0
 	for _, n := range r.Nodes {
@@ -56,15 +55,15 @@ func (r Report) CutCosts(fault string) string {
 	return describeLoss(lost, "until the fault is healed")
 }
 
-// serving are the owners that answer and do their work, cut off or not.
+// serving returns the owners that respond and run their replica, including partitioned ones.
 func (c Company) serving() []message.NodeID {
 	return slices.DeleteFunc(slices.Clone(c.Owners), func(n message.NodeID) bool {
 		return slices.Contains(c.Missing, n) || slices.Contains(c.Broken, n)
 	})
 }
 
-// led says whether some owner could lead the company without a node, if nothing passes where there are cuts, or from one island
-// to another.
+// canElect reports whether some owner other than without could lead c, given the cut links and the network's connected
+// components.
 func (c Company) canElect(without message.NodeID, cuts Cuts, components []int) bool {
 	living := slices.DeleteFunc(c.serving(), func(n message.NodeID) bool { return n == without })
 	if components != nil {
@@ -81,7 +80,7 @@ func (c Company) canElect(without message.NodeID, cuts Cuts, components []int) b
 	return len(MayLead(living, len(c.Owners), cuts)) > 0
 }
 
-// torn says whether owners are on different islands.
+// spansComponents reports whether c has owners in different connected components.
 func (c Company) spansComponents(components []int) bool {
 	first := -1
 	for _, n := range c.Owners {
@@ -94,8 +93,9 @@ func (c Company) spansComponents(components []int) bool {
 	return false
 }
 
-// islands numbers the parts into which the network falls without a node, by the nodes' ids: each has the number of its
-// part's first node, and -1 stands for nodes that relay nothing. It is nil for a mesh, which never falls apart.
+// components returns the connected components of the network after removing the node without, and their number. part maps each
+// node ID to the first node of its component, or to -1 if the node relays nothing. It is nil for a full mesh, which stays
+// connected.
 func (j *evaluator) components(without message.NodeID) (part []int, parts int) {
 	if len(j.d.Settings.Topology) == 0 {
 		return nil, 0
@@ -136,7 +136,7 @@ func (j *evaluator) components(without message.NodeID) (part []int, parts int) {
 	return part, parts
 }
 
-// majorities says that companies lose theirs, "" if there are none.
+// describeLoss says that the given companies would lose their majority. It returns "" if there are none.
 func describeLoss(lost []message.CompanyID, until string) string {
 	switch more := len(lost) - maxNamedCompanies; {
 	case len(lost) == 0:
@@ -151,5 +151,5 @@ func describeLoss(lost []message.CompanyID, until string) string {
 	return "companies " + list(lost) + " would lose their majority and be unavailable " + until
 }
 
-// mostCompanies is how many companies a cost names.
+// maxNamedCompanies limits the companies that describeLoss lists.
 const maxNamedCompanies = 12

@@ -41,13 +41,13 @@ func TestKillCosts(t *testing.T) {
 	}
 }
 
-// alone leaves nothing but the directory.
+// directoryOnly strips v down to the directory.
 func directoryOnly(v View) View {
 	v.Directory.Companies = v.Directory.Companies[:1]
 	return v
 }
 
-// HEALTH5, and the other way round: who has costs is missed.
+// HEALTH5 and its converse: losing a node with KillCosts makes a company unavailable.
 func TestKillCostsAreTrue(t *testing.T) {
 	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {

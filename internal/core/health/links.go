@@ -6,8 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// search finds the smallest sets for needs in this cluster. Where the network is not a mesh, a node also needs
-// a path of living nodes to those that answer, and a living one that is cut off comes back with its path.
+// search finds the smallest sets of nodes that satisfy needs, taking the topology into account. Unless the network is a full
+// mesh, a node also needs a path of live nodes to the responding ones, and a live node that is cut off returns with its path.
 func (j *evaluator) search(needs []need) (sets [][]message.NodeID, exact bool) {
 	needs = distinct(needs)
 	if len(needs) == 0 || len(j.d.Settings.Topology) == 0 {
@@ -43,12 +43,12 @@ func (j *evaluator) search(needs []need) (sets [][]message.NodeID, exact bool) {
 			break
 		}
 	}
-	sets, _ = minimalSets(needs) // the paths left aside
+	sets, _ = minimalSets(needs) // ignore the topology
 	return sets, false
 }
 
-// back are the nodes that answer again if those of a set come back: all that have a path to one that answers
-// now, or to the set's first if nobody does.
+// reachableWith returns the nodes that would respond if those in set returned: all that have a path to a node that responds now
+// or, if none does, to set[0].
 func (j *evaluator) reachableWith(set []message.NodeID) map[message.NodeID]bool {
 	living := func(n message.NodeID) bool {
 		_, answers := j.answers(n)
@@ -85,7 +85,7 @@ func (j *evaluator) reachableWith(set []message.NodeID) map[message.NodeID]bool 
 	return reached
 }
 
-// choose calls f with each subset of a size, in order, until it returns false.
+// forEachSubset calls f with each subset of the given size, in order, until f returns false.
 func forEachSubset(of []message.NodeID, size int, f func([]message.NodeID) bool) {
 	set := make([]message.NodeID, 0, size)
 	var rest func(from int) bool

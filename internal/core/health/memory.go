@@ -7,11 +7,11 @@ import (
 	"dmalloc/message"
 )
 
-// Memory spares whoever judges a cluster every second what takes longest: the shards of the registers, and the search for
-// nodes that would restore what is unavailable. Both depend only on the directory and on which nodes answer. The zero Memory is
-// ready; it has no lock.
+// Memory caches the slow parts of Judge for callers that run it every second: the state of the register shards, and the search
+// for nodes to revive. Both depend only on the directory and on which nodes respond. The zero value is ready to use. It is not
+// safe for concurrent use.
 type Memory struct {
-	key       string // what all that follows was found out for
+	key       string // the epochs and node states for which the cached results are valid
 	registers *shards
 	searches  map[string]searchResult
 }
@@ -26,7 +26,7 @@ type searchResult struct {
 	exact bool
 }
 
-// memory is the caller's, emptied if the world is another one; an empty one if the caller has none.
+// memory returns the caller's cache, cleared if it is out of date, or an empty one if the caller has none.
 func (j *evaluator) memory() *Memory {
 	if j.cache != nil {
 		return j.cache
@@ -47,7 +47,7 @@ func (j *evaluator) memory() *Memory {
 	return j.cache
 }
 
-// restore is search, unless the memory knows what it would find.
+// cachedSearch is search with memoization.
 func (j *evaluator) cachedSearch(needs []need) (sets [][]message.NodeID, exact bool) {
 	if len(needs) == 0 {
 		return nil, true

@@ -7,8 +7,8 @@ import (
 	"dmalloc/message"
 )
 
-// apart says which of the nodes that answer do not reach each other: because a fault cuts them off or, as a real network can
-// be cut, too, because both believe the other one dead. Shortly after a cut has ended they still do.
+// warnPartitions warns about responding nodes that cannot reach each other. It knows that from the injected faults or, for a real
+// partition, from pairs of nodes that consider each other dead. They continue to do so briefly after a partition heals.
 func (j *evaluator) warnPartitions() {
 	var living []message.NodeID
 	for _, n := range j.report.Nodes {
@@ -39,7 +39,7 @@ func (j *evaluator) warnPartitions() {
 		return
 	}
 	for _, n := range j.report.Nodes {
-		var cut []message.NodeID // those with a greater id: each pair is named once
+		var cut []message.NodeID // only higher IDs, so that each pair is reported once
 		if n.Answers && len(j.cuts) > 0 {
 			cut = slices.DeleteFunc(slices.Clone(living), func(x message.NodeID) bool { return x <= n.ID || !j.cuts.separates(n.ID, x) })
 		}
@@ -52,7 +52,7 @@ func (j *evaluator) warnPartitions() {
 	}
 }
 
-// sides names groups of nodes: "nodes 0,1 and nodes 2,3,4".
+// describeGroups formats groups of nodes: "nodes 0,1 and nodes 2,3,4".
 func describeGroups(groups [][]message.NodeID) string {
 	words := make([]string, len(groups))
 	for i, g := range groups {
@@ -61,7 +61,7 @@ func describeGroups(groups [][]message.NodeID) string {
 	return strings.Join(words[:len(words)-1], ", ") + " and " + words[len(words)-1]
 }
 
-// grouped are the nodes that reach each other, directly or through others.
+// connectedGroups returns the groups of nodes that can reach each other, directly or through others.
 func connectedGroups(living []message.NodeID, cuts Cuts) (groups [][]message.NodeID) {
 	left := slices.Clone(living)
 	for len(left) > 0 {

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// company judges one company, and says what it would need.
+// company evaluates one company, and returns what it needs to become available.
 func (j *evaluator) company(d *message.Company) (Company, []need) {
 	c := Company{ID: d.ID, State: Healthy, Owners: []message.NodeID{}, Missing: []message.NodeID{}, Broken: []message.NodeID{},
 		CatchingUp: []message.NodeID{}, CutOff: []message.NodeID{}, Revive: [][]message.NodeID{}}
@@ -43,7 +43,7 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 		}
 		serving[o.Node] = r
 		applied = max(applied, r.Applied)
-		// Only who says it of itself leads: a follower may not have heard of a death yet.
+		// Trust only a node's claim about itself, because a follower may not have noticed the leader's death yet.
 		if r.Leader != nil && *r.Leader == o.Node && r.Term >= term {
 			node := o.Node
 			c.Leader, term = &node, r.Term
@@ -58,12 +58,12 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 	return c, j.setState(&c, len(serving), absent)
 }
 
-// cutOff finds the owners that serve and do not reach those whom they would have to.
+// cutOff finds the serving owners that cannot reach the leader or, if there is none, a majority.
 func (j *evaluator) cutOff(c *Company, serving map[message.NodeID]message.ReplicaStatus) {
 	living := slices.Sorted(maps.Keys(serving))
 	able := MayLead(living, len(c.Owners), j.cuts)
 	if c.Leader != nil && !slices.Contains(able, *c.Leader) {
-		c.Leader = nil // it has not noticed yet that it can do nothing
+		c.Leader = nil // it has not yet noticed that it lost its majority
 	}
 	for _, n := range living {
 		if c.Leader != nil && j.cuts.separates(n, *c.Leader) || c.Leader == nil && !slices.Contains(able, n) {
@@ -81,13 +81,13 @@ func replica(s message.NodeStatus, c message.CompanyID, id uint64) (message.Repl
 	return message.ReplicaStatus{}, false
 }
 
-// settle decides how a company is, whose owners are sorted out.
+// setState derives a company's state from its classified owners.
 func (j *evaluator) setState(c *Company, serving int, absent []message.NodeID) []need {
 	majority := len(c.Owners)/2 + 1
 	slices.Sort(c.Missing)
 	switch {
 	case serving < majority:
-		c.State, c.Leader = Unavailable, nil // who believes to lead can do nothing
+		c.State, c.Leader = Unavailable, nil // a node that still claims to lead cannot commit
 		why := fmt.Sprintf("%d of %d owners available, %d needed", serving, len(c.Owners), majority)
 		if c.Why != "" {
 			why += "; " + c.Why
@@ -120,7 +120,7 @@ func (j *evaluator) setState(c *Company, serving int, absent []message.NodeID) [
 	return nil
 }
 
-// registers judges the shards of the registers, and says what they would need.
+// registers evaluates the register shards, and returns what they need to become available.
 func (j *evaluator) registers() (needs []need) {
 	d := j.d.Registers
 	r := Registers{State: Healthy, Epoch: d.Epoch, Moving: len(d.Next) > 0, Down: []message.NodeID{}, Revive: [][]message.NodeID{}}
@@ -171,8 +171,8 @@ func (j *evaluator) registers() (needs []need) {
 	return needs
 }
 
-// group judges the replicas of a shard. A member whose disk was lost does not come back: its node is another
-// member now.
+// group evaluates one replica group of a shard. A member whose disk was lost cannot return, because its node is now a different
+// member.
 func (j *evaluator) group(group []message.Member, up map[message.Member]bool) (State, need) {
 	want := register.Quorum(len(group))
 	if j.d.Settings.Signed {

@@ -8,12 +8,12 @@ import (
 	"dmalloc/message"
 )
 
-// State is how well something can be used.
+// State is the availability of a cluster or of a part of it.
 type State string
 
 const (
 	Healthy     State = "healthy"
-	Degraded    State = "degraded"    // it works, and survives less than it was made for
+	Degraded    State = "degraded"    // it works, but tolerates fewer failures than configured
 	Unavailable State = "unavailable" // it cannot be used now
 )
 
@@ -24,51 +24,51 @@ func worse(a, b State) State {
 	return b
 }
 
-// View is what is known when the judgement is made.
+// View is the input of Judge.
 type View struct {
 	Directory *message.Directory
-	Said      map[message.NodeID]message.NodeStatus // of those nodes that answered
-	Processes map[message.NodeID]string             // what the launcher says: alive, dead, paused, starting; empty if there is none
-	Clocks    map[message.NodeID]Clock              // of those that answered
-	Faults    []Fault                               // what the launcher says is broken on purpose
+	Said      map[message.NodeID]message.NodeStatus // the replies of the nodes that responded
+	Processes map[message.NodeID]string             // from the launcher, if there is one: alive, dead, paused or starting
+	Clocks    map[message.NodeID]Clock              // of the nodes that responded
+	Faults    []Fault                               // the injected faults, from the launcher
 	Liars     []Liar                                // of signed registers
-	Memory    *Memory                               // of earlier judgements, for speed; may be nil
+	Memory    *Memory                               // caches results between calls; may be nil
 }
 
-// Fault is something that the launcher breaks on purpose until it is healed.
+// Fault is a fault that the launcher has injected.
 type Fault struct {
-	ID     uint64 `json:"id"`                // 0: it has no number, and ends with revive or resume
+	ID     uint64 `json:"id"`                // 0 for kill and pause, which end with revive and resume
 	Kind   string `json:"kind"`              // partition, one-way, slow, drop, disk full, disk slow, clock, lie, kill, pause
-	Fault  string `json:"fault"`             // as it was asked for: slow 0 1 50ms
-	LeftMS int64  `json:"left_ms,omitempty"` // until it ends by itself; 0: it lasts until it is healed
+	Fault  string `json:"fault"`             // the command, such as "slow 0 1 50ms"
+	LeftMS int64  `json:"left_ms,omitempty"` // time until it expires; 0 if it lasts until it is healed
 }
 
 // Liar is a replica of signed registers whose answers contradict its signatures.
 type Liar struct {
 	Node     message.NodeID  `json:"node"`
-	What     string          `json:"what"`     // it has done, in words
+	What     string          `json:"what"`     // a description of its misbehavior
 	Evidence json.RawMessage `json:"evidence"` // a file for dmalloc verify
 }
 
-// Clock is how far a node's clock is ahead of the asker's, as far as that can be known.
+// Clock is an estimate of how far a node's clock is ahead of the caller's.
 type Clock struct {
 	AheadMS    int64 `json:"ahead_ms"`
-	WithinMS   int64 `json:"within_ms"` // half of the time that the answer took
-	Unmeasured bool  `json:"-"`         // the node's version does not say its time
+	WithinMS   int64 `json:"within_ms"` // the error bound: half of the round trip
+	Unmeasured bool  `json:"-"`         // the node's version does not report its time
 }
 
-// Report is the judgement.
+// Report is the result of Judge.
 type Report struct {
 	Verdict   string             `json:"verdict"` // one line
 	State     State              `json:"state"`
 	Revive    [][]message.NodeID `json:"revive"` // the smallest sets of nodes whose return restores what is unavailable
-	Exact     bool               `json:"exact"`  // no smaller set than those does, and none of that size is left out
+	Exact     bool               `json:"exact"`  // Revive has all sets of the minimum size
 	Cluster   Cluster            `json:"cluster"`
 	Nodes     []Node             `json:"nodes"`
 	Companies []Company          `json:"companies"` // the directory, company 0, first
 	Registers Registers          `json:"registers"`
 	Warnings  []string           `json:"warnings"`
-	Faults    []Fault            `json:"faults"` // that last, which were injected on purpose
+	Faults    []Fault            `json:"faults"` // the active injected faults
 	// Certificates are those that need attention. Warnings mentions them, too.
 	Certificates []Expiry `json:"certificates,omitempty"`
 	// OldClients are the nodes that serve a client from before format 6. While there are any, slots do not move automatically.
@@ -77,38 +77,38 @@ type Report struct {
 	Backup *Backup `json:"backup,omitempty"`
 }
 
-// Cluster is what the cluster was made with.
+// Cluster summarizes the cluster's configuration.
 type Cluster struct {
 	ID               string   `json:"id"`
 	Nodes            int      `json:"nodes"`
 	Answering        int      `json:"answering"`
-	Versions         []string `json:"versions"` // of the programs of nodes that answer
+	Versions         []string `json:"versions"` // of the nodes that respond
 	Epoch            uint64   `json:"epoch"`    // of the directory
 	Replicas         int      `json:"replicas"`
 	RegisterReplicas int      `json:"register_replicas"`
 	Signed           bool     `json:"signed_registers,omitempty"`
-	ReplaceAfterMS   int64    `json:"replace_after_ms"` // that a node may be dead before others take its place; -1: for ever
-	Cache            uint64   `json:"cache"`            // bytes of leased pages that a node keeps
-	WriteBack        bool     `json:"write_back"`       // holders of exclusive leases may keep writes to themselves
-	Runs             int      `json:"runs,omitempty"`   // small blocks that a node has set aside at once
+	ReplaceAfterMS   int64    `json:"replace_after_ms"` // how long a node may be dead before it is replaced; -1 means forever
+	Cache            uint64   `json:"cache"`            // size of a node's cache of leased pages, in bytes
+	WriteBack        bool     `json:"write_back"`       // holders of exclusive leases may buffer writes
+	Runs             int      `json:"runs,omitempty"`   // how many small blocks a node reserves at once
 	Acks             string   `json:"acks"`
 	Memory           uint64   `json:"memory"`
-	// Master leads all companies that it owns, whenever it is there; nil: nobody was chosen.
+	// Master leads all companies that it owns whenever it is up. It is nil if none was chosen.
 	Master *message.NodeID `json:"master,omitempty"`
-	// Snapshots are those of the whole heap, and SnapshotMS when the newest was taken.
+	// Snapshots is the number of heap snapshots, and SnapshotMS is when the newest was taken.
 	Snapshots  int   `json:"snapshots,omitempty"`
 	SnapshotMS int64 `json:"snapshot_ms,omitempty"`
 }
 
-// Node is how a node is.
+// Node is the health of a node.
 type Node struct {
 	ID         message.NodeID `json:"id"`
 	State      string         `json:"state"` // alive, paused, dead, starting, silent (its process runs, and does not answer), unknown
 	Answers    bool           `json:"answers"`
-	Detector   string         `json:"detector"` // what most of the others' failure detectors say; empty if none says anything
+	Detector   string         `json:"detector"` // the state that most other nodes' failure detectors report; empty if none reports one
 	CatchingUp bool           `json:"catching_up"`
 	DiskFree   uint64         `json:"disk_free"` // bytes; 0 where it is not known
-	// Memory is resident bytes, and MemoryLimit what it is to stay within; 0 where it is not known.
+	// Memory is the resident size and MemoryLimit its limit, in bytes; 0 if unknown.
 	Memory      uint64 `json:"memory"`
 	MemoryLimit uint64 `json:"memory_limit"`
 	Version     string `json:"version"`
@@ -117,7 +117,7 @@ type Node struct {
 	KillCosts string `json:"kill_costs,omitempty"`
 }
 
-// Company is how a company is.
+// Company is the health of a company.
 type Company struct {
 	ID         message.CompanyID  `json:"id"`
 	State      State              `json:"state"`
@@ -127,15 +127,15 @@ type Company struct {
 	CatchingUp []message.NodeID   `json:"catching_up"` // owners that serve and are behind, and new owners that answer
 	CutOff     []message.NodeID   `json:"cut_off"`     // owners that serve and do not reach the leader or, without one, a majority
 	Leader     *message.NodeID    `json:"leader"`
-	Revive     [][]message.NodeID `json:"revive"` // the smallest sets for this one alone
+	Revive     [][]message.NodeID `json:"revive"` // the smallest sets that restore this company
 	Why        string             `json:"why"`
 }
 
-// Registers is how the registers are, counted in shards.
+// Registers is the health of the registers, counted in shards.
 type Registers struct {
 	State       State              `json:"state"`
 	Epoch       uint64             `json:"epoch"`
-	Moving      bool               `json:"moving"` // members change
+	Moving      bool               `json:"moving"` // a reconfiguration is in progress
 	Shards      int                `json:"shards"`
 	Degraded    int                `json:"degraded"`
 	Unavailable int                `json:"unavailable"`
@@ -144,7 +144,7 @@ type Registers struct {
 	Liars       []Liar             `json:"liars,omitempty"`
 }
 
-// list shows numbers as 0,1,2.
+// list formats IDs as "0,1,2".
 func list[T fmt.Stringer](xs []T) string {
 	words := make([]string, len(xs))
 	for i, x := range xs {
@@ -153,10 +153,11 @@ func list[T fmt.Stringer](xs []T) string {
 	return strings.Join(words, ",")
 }
 
-// offered is how many sets the verdict names; JSON has the others.
+// maxNamedSets limits the sets that the verdict lists. The JSON has the others.
 const maxNamedSets = 4
 
-// alternatives says "revive 0 or 2", "revive 0 and 1, or 0 and 2"; frozen nodes are resumed.
+// alternatives formats sets as advice, such as "revive 0 or 2" or "revive 0 and 1, or 0 and 2". The verb depends on the node's
+// state.
 func alternatives(sets [][]message.NodeID, states map[message.NodeID]string) string {
 	shown := sets[:min(len(sets), maxNamedSets)]
 	verbs := map[string]bool{}
@@ -202,9 +203,9 @@ func verbFor(state string) string {
 		return "resume"
 	case "starting":
 		return "wait for"
-	case silent: // its process need not be started, but something stands between
+	case silent: // its process is running but unreachable
 		return "reconnect"
-	case unknown: // no launcher has its process
+	case unknown: // no launcher manages its process
 		return "restart node"
 	}
 	return "revive"

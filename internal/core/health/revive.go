@@ -6,19 +6,19 @@ import (
 	"dmalloc/message"
 )
 
-// need is one thing that cannot be used: it can again when any k of these nodes are back.
+// need describes something unavailable that becomes available when any k of the given nodes return.
 type need struct {
 	k  int
 	of []message.NodeID // sorted
 }
 
 const (
-	maxSearchSteps = 2_000_000 // needs that the search looks at, a few tenths of a second; beyond them a greedy answer is given
-	maxSets        = 64        // that are listed
+	maxSearchSteps = 2_000_000 // needs examined, a few tenths of a second; after that, the search returns the greedy result
+	maxSets        = 64        // sets returned
 )
 
-// restore finds the smallest sets of nodes that fill every need (HEALTH3). exact says that it looked at everything.
-// Needs that no nodes can fill must not be among them.
+// minimalSets finds the smallest sets of nodes that satisfy every need (HEALTH3), by iterative deepening. exact reports whether
+// the search was exhaustive. Every need must be satisfiable.
 func minimalSets(needs []need) (sets [][]message.NodeID, exact bool) {
 	needs = distinct(needs)
 	if len(needs) == 0 {
@@ -36,7 +36,7 @@ func minimalSets(needs []need) (sets [][]message.NodeID, exact bool) {
 	return s.found, s.steps > 0 && !s.full
 }
 
-// distinct sorts the needs, the largest k first, and drops those that come twice.
+// distinct sorts the needs by descending k and removes duplicates.
 func distinct(needs []need) []need {
 	needs = slices.Clone(needs)
 	slices.SortFunc(needs, func(a, b need) int {
@@ -48,7 +48,7 @@ func distinct(needs []need) []need {
 	return slices.CompactFunc(needs, func(a, b need) bool { return a.k == b.k && slices.Equal(a.of, b.of) })
 }
 
-// greedy takes the node that most needs want, until all are filled.
+// greedy repeatedly adds the node that appears in the most unsatisfied needs, until all are satisfied.
 func greedy(needs []need) []message.NodeID {
 	set := map[message.NodeID]bool{}
 	for {
@@ -94,8 +94,8 @@ func sorted(set map[message.NodeID]bool) []message.NodeID {
 	return out
 }
 
-// search looks for all sets of one size, trying the nodes of the first need that is not filled. A node that
-// one branch took is left out of those to its right, so that no set is found twice.
+// search enumerates all sets of one size by branching on the nodes of the first unsatisfied need. Later branches exclude the
+// nodes that earlier ones chose, so no set is found twice.
 type search struct {
 	needs   []need
 	in, out map[message.NodeID]bool
@@ -146,7 +146,7 @@ func (s *search) deepen(left int) {
 	}
 }
 
-// take keeps what was found. Only the smallest size that has any is searched, so all are of one size.
+// record saves the current set. The search stops after the first size that has a solution, so all sets have the same size.
 func (s *search) record() {
 	if s.full = len(s.found) == maxSets; s.full {
 		return

@@ -71,7 +71,7 @@ func TestMinimalSetsAreExact(t *testing.T) {
 	})
 }
 
-// A search that would take too long ends with sets that are enough, and says so.
+// A search that would take too long returns sufficient sets and reports that they are not exact.
 func TestSearchIsBounded(t *testing.T) {
 	var needs []need
 	for i := range 300 {
