@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-func chosen(size uint64, a message.Acks) *message.Message {
+func mallocWithAcks(size uint64, a message.Acks) *message.Message {
 	m := malloc(size)
 	m.Length = uint64(a)
 	return m
@@ -17,15 +17,15 @@ func chosen(size uint64, a message.Acks) *message.Message {
 
 // What was chosen for an allocation is in its snapshots and images, and a company for which nothing was chosen is saved as
 // programs read it that know no choice.
-func TestAcksAreKept(t *testing.T) {
+func TestAcksSurviveSnapshots(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	plain := d.do(malloc(100)).Address
 	if v := d.Snapshot().version(); v != beforeRuns {
-		t.Errorf("without a choice the version is %d", v)
+		t.Errorf("without custom acks the version is %d", v)
 	}
-	all, few := d.do(chosen(5000, message.AcksAll)).Address, d.do(chosen(20, message.AcksMajority)).Address
-	if r := d.do(chosen(20, message.AcksAll+1)); r.Code != message.InvalidArgument {
-		t.Errorf("a choice that there is not: %v", r)
+	all, few := d.do(mallocWithAcks(5000, message.AcksAll)).Address, d.do(mallocWithAcks(20, message.AcksMajority)).Address
+	if r := d.do(mallocWithAcks(20, message.AcksAll+1)); r.Code != message.InvalidArgument {
+		t.Errorf("an invalid acks setting: %v", r)
 	}
 	loaded, err := Load(bytes.NewReader(save(t, d.Company)), Config{ID: 1, Capacity: testCapacity})
 	if err != nil {
@@ -36,7 +36,7 @@ func TestAcksAreKept(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for what, c := range map[string]*Company{"loaded": loaded, "from an image": redrawn(t, s, name, true)} {
+	for what, c := range map[string]*Company{"loaded": loaded, "from a heap snapshot": restoreCompany(t, s, name, true)} {
 		for a, want := range map[message.Addr]message.Acks{plain: message.AcksAsSet, all: message.AcksAll, few: message.AcksMajority} {
 			if x, ok := c.Extent(a); !ok || x.Acks != want {
 				t.Errorf("%s: %s has acks %q, want %q", what, a, x.Acks, want)
@@ -46,12 +46,12 @@ func TestAcksAreKept(t *testing.T) {
 	d.do(free(all))
 	d.do(free(few))
 	if _, err := Load(bytes.NewReader(save(t, d.Company)), Config{ID: 1, Capacity: testCapacity}); err != nil {
-		t.Errorf("after all with a choice are freed: %v", err)
+		t.Errorf("after freeing all allocations with custom acks: %v", err)
 	}
 }
 
 // An allocation over several companies has its choice in each of them.
-func TestAcksOfSpans(t *testing.T) {
+func TestAcksOfSpanningAllocations(t *testing.T) {
 	home, other := &driver{Company: newTest(1)}, &driver{Company: newTest(2)}
 	txn := message.Txn{Client: message.ClientID{1}, Seq: 1}
 	part := other.do(msg(message.RESERVE, func(m *message.Message) {

@@ -93,47 +93,47 @@ type operation struct {
 // operations has a row for each operation that a company applies or reads.
 var operations = [math.MaxUint8 + 1]operation{
 	message.MALLOC:   {check: Config.checkMalloc, apply: (*Company).malloc},
-	message.FREE:     {check: Config.addressed, apply: (*Company).free},
+	message.FREE:     {check: Config.checkAddress, apply: (*Company).free},
 	message.WRITE:    {check: Config.checkWrite, apply: (*Company).write},
 	message.CAS:      {check: Config.checkWord, apply: (*Company).cas},
 	message.ADD:      {check: Config.checkWord, apply: (*Company).add},
-	message.RESERVE:  {check: Config.transactional, apply: (*Company).reserve},
-	message.COMMIT:   {check: Config.transactional, apply: (*Company).commit},
-	message.CONFIRM:  {check: Config.transactional, apply: (*Company).confirm},
-	message.ABORT:    {check: Config.transactional, apply: (*Company).abort},
-	message.OUTCOME:  {check: Config.transactional, apply: (*Company).outcome},
-	message.DROP:     {check: Config.transactional, apply: (*Company).drop},
-	message.FINISH:   {check: Config.transactional, apply: (*Company).finish},
+	message.RESERVE:  {check: Config.checkTxnStep, apply: (*Company).reserve},
+	message.COMMIT:   {check: Config.checkTxnStep, apply: (*Company).commit},
+	message.CONFIRM:  {check: Config.checkTxnStep, apply: (*Company).confirm},
+	message.ABORT:    {check: Config.checkTxnStep, apply: (*Company).abort},
+	message.OUTCOME:  {check: Config.checkTxnStep, apply: (*Company).outcome},
+	message.DROP:     {check: Config.checkTxnStep, apply: (*Company).drop},
+	message.FINISH:   {check: Config.checkTxnStep, apply: (*Company).finish},
 	message.TERM:     {check: Config.unchecked, apply: (*Company).term},
-	message.LEASE:    {check: Config.leasable, apply: (*Company).grant},
+	message.LEASE:    {check: Config.checkLease, apply: (*Company).grant},
 	message.RELEASE:  {check: Config.checkRelease, apply: (*Company).release},
 	message.EXPIRE:   {check: Config.checkExpire, apply: (*Company).expire},
-	message.RUN:      {check: Config.runnable, apply: (*Company).setAside},
-	message.CLAIM:    {check: Config.runnable, apply: (*Company).claim},
-	message.SETTLE:   {check: Config.runnable, apply: (*Company).settle},
+	message.RUN:      {check: Config.checkRun, apply: (*Company).preallocate},
+	message.CLAIM:    {check: Config.checkRun, apply: (*Company).claim},
+	message.SETTLE:   {check: Config.checkRun, apply: (*Company).settle},
 	message.CAPACITY: {check: Config.unchecked, apply: (*Company).capacity},
 	message.SNAP:     {check: Config.checkSnap, apply: (*Company).snap},
-	message.CHANGE:   {check: Config.changeable, apply: (*Company).change},
-	message.PLEDGE:   {check: Config.changeable, apply: (*Company).promise},
-	message.FULFIL:   {check: Config.transactional, apply: (*Company).fulfil},
+	message.CHANGE:   {check: Config.checkItems, apply: (*Company).change},
+	message.PLEDGE:   {check: Config.checkItems, apply: (*Company).prepare},
+	message.FULFIL:   {check: Config.checkTxnStep, apply: (*Company).commitPrepared},
 	message.PAGEOUT:  {check: Config.checkPageOut, apply: (*Company).pageOut},
 	message.REAP:     {check: Config.checkReap, apply: (*Company).reap},
-	message.MAP:      {check: Config.addressed, apply: (*Company).mapStep},
+	message.MAP:      {check: Config.checkAddress, apply: (*Company).mapStep},
 	message.TAG:      {check: Config.unchecked, apply: (*Company).tagStep},
 	message.BATCH:    {check: Config.checkBatch, apply: (*Company).batch},
 
 	message.GATHER:   {check: Config.checkBatch, read: (*Company).gather},
 	message.READ:     {check: Config.checkRead, read: (*Company).read},
-	message.DUMP:     {check: Config.addressed, read: (*Company).dump},
+	message.DUMP:     {check: Config.checkAddress, read: (*Company).dump},
 	message.TABLE:    {check: Config.unchecked, read: (*Company).table},
 	message.LEASES:   {check: Config.unchecked, read: (*Company).leaseList},
 	message.MAPS:     {check: Config.unchecked, read: (*Company).readMaps},
 	message.TAGS:     {check: Config.unchecked, read: (*Company).readTags},
-	message.LOOK:     {check: Config.changeable, read: (*Company).look},
+	message.LOOK:     {check: Config.checkItems, read: (*Company).look},
 	message.GET:      {check: Config.checkGet, read: (*Company).get},
-	message.SCAN:     {check: Config.changeable, read: (*Company).scan},
+	message.SCAN:     {check: Config.checkItems, read: (*Company).scan},
 	message.OUTBOUND: {check: Config.checkOutbound, read: (*Company).outbound},
-	message.REFRESH:  {check: Config.changeable, read: (*Company).refresh},
+	message.REFRESH:  {check: Config.checkItems, read: (*Company).refresh},
 }
 
 // log notes that m took effect.
@@ -142,17 +142,17 @@ func (c *Company) log(e *entry, m *message.Message, a message.Addr, size uint64)
 }
 
 // did notes that m changed the record that begins or began at a.
-func (c *Company) did(e *entry, m *message.Message, a message.Addr, size uint64) {
+func (c *Company) logChange(e *entry, m *message.Message, a message.Addr, size uint64) {
 	e.Changed = append(e.Changed, a)
 	c.log(e, m, a, size)
 }
 
 // mostKept is how many of each the slices of an Applied that is used again have room for.
-const mostKept = 1024
+const maxReusedCap = 1024
 
 // reset makes room for the results of n messages, in the memory of the entry before.
 func (a *Applied) reset(n int) {
-	if max(cap(a.Results), cap(a.Changed), cap(a.Log), cap(a.Keys)) > mostKept {
+	if max(cap(a.Results), cap(a.Changed), cap(a.Log), cap(a.Keys)) > maxReusedCap {
 		*a = Applied{Unasked: a.Unasked}
 	}
 	*a = Applied{Results: slices.Grow(a.Results[:0], n)[:n], Changed: a.Changed[:0], Log: a.Log[:0], Leases: a.Leases[:0], Keys: a.Keys[:0], Unasked: a.Unasked}
@@ -177,7 +177,7 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 	c.index = index
 	c.pages.Now(index)
 	c.clock += min(b.Elapsed, maxElapsed)
-	c.clients.extended = c.clients.extended || b.Format >= message.AttemptFormat
+	c.clients.format7 = c.clients.format7 || b.Format >= message.AttemptFormat
 	c.clients.expire(c.clock)
 	c.ended.expire(c.clock)
 	a.reset(len(b.Messages))
@@ -199,16 +199,16 @@ func (c *Company) once(e *entry, m *message.Message, r *Result) {
 		c.execute(e, m, r)
 		return
 	}
-	w := c.clients.open(m.Client, c.clock)
-	c.clients.raise(w, m.Low)
+	w := c.clients.touch(m.Client, c.clock)
+	c.clients.advanceLow(w, m.Low)
 	if m.Seq < w.low {
 		*r = Result{Code: message.TooOld, Index: e.index, Text: fmt.Sprintf("request %d of client %s is too old: the client has already acknowledged all replies below %d; nothing was changed; use a new sequence number",
 			m.Seq, m.Client, w.low)}
 		return
 	}
-	if i, ok := w.answers.find(m.Seq); ok && !plantedTwice {
-		*r = w.answers.kept()[i].result(c.cfg.ID)
-		c.recall(m, r)
+	if i, ok := w.replies.find(m.Seq); ok && !plantedTwice {
+		*r = w.replies.stored()[i].result(c.cfg.ID)
+		c.restoreReport(m, r)
 		return
 	}
 	if m.Seq-w.low >= MaxWindow {
@@ -216,26 +216,26 @@ func (c *Company) once(e *entry, m *message.Message, r *Result) {
 			m.Seq, m.Client, MaxWindow, w.low)}
 		return
 	}
-	if c.clients.forgot(m, c.clock) {
+	if c.clients.mayHaveEvicted(m, c.clock) {
 		*r = Result{Code: message.TooOld, Index: e.index, Text: evicted.Refusal}
 		return
 	}
-	c.clients.note(m.Attempt)
+	c.clients.noteAttempt(m.Attempt)
 	c.execute(e, m, r)
-	if !passes(r.Code) {
-		c.clients.keep(w, answerOf(c.cfg.ID, m.Seq, r))
+	if !isTransient(r.Code) {
+		c.clients.store(w, newStoredReply(c.cfg.ID, m.Seq, r))
 	}
 }
 
 // passes says whether nothing was done yet, and the same request asked again may find a better moment (LEASE5).
-func passes(code message.Code) bool {
+func isTransient(code message.Code) bool {
 	return code == message.Retry || code == message.Leased || code == message.Fenced || code == message.Busy
 }
 
 func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 	if apply := operations[m.Op].apply; apply == nil {
 		*r = refuse(message.Unsupported, "company %s cannot do %s through its log; it allocates, frees and writes", c.cfg.ID, m.Op)
-	} else if wrong := c.cfg.arguments(m); wrong != nil {
+	} else if wrong := c.cfg.checkArguments(m); wrong != nil {
 		*r = *wrong
 	} else if held := c.still(m); held != nil {
 		*r = *held
@@ -244,16 +244,16 @@ func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 	}
 	r.Index = e.index
 	if m.Flags&message.Receipt != 0 && r.Code == message.Done {
-		r.Leaf = c.prove(e, m, r)
+		r.Leaf = c.addReceipt(e, m, r)
 	}
 }
 
 // term keeps the greatest term and who leads in it.
 func (c *Company) term(e *entry, m *message.Message) Result {
-	if m.Term > c.lead.term {
-		c.lead = lead{m.Term, m.Final, e.index}
+	if m.Term > c.leader.term {
+		c.leader = leaderInfo{m.Term, m.Final, e.index}
 		e.Term, e.Leader = m.Term, m.Final
 		c.log(e, m, 0, 0)
 	}
-	return Result{Value: c.lead.term}
+	return Result{Value: c.leader.term}
 }

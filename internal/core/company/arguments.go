@@ -10,7 +10,7 @@ import (
 // message may go on. It knows no state on purpose: an earlier attempt of the same request may be on its way through the
 // log, and its client would take a refusal for the outcome of both.
 func Precheck(m *message.Message) *message.Message {
-	if wrong := (Config{ID: m.Company}).WithDefaults().arguments(m); wrong != nil {
+	if wrong := (Config{ID: m.Company}).WithDefaults().checkArguments(m); wrong != nil {
 		return wrong.Answer(m)
 	}
 	return nil
@@ -18,7 +18,7 @@ func Precheck(m *message.Message) *message.Message {
 
 // arguments runs the check in the operation's row, which finds what is wrong with a message whatever the company holds.
 // Precheck calls it, and so does each owner when it applies an entry: all of them must refuse the same.
-func (f Config) arguments(m *message.Message) *Result {
+func (f Config) checkArguments(m *message.Message) *Result {
 	if check := operations[m.Op].check; check != nil {
 		return check(f, m)
 	}
@@ -32,28 +32,28 @@ func (Config) checkMalloc(m *message.Message) *Result {
 	if m.Size == 0 {
 		return wrong("0 bytes cannot be allocated; ask for at least 1")
 	}
-	return allocatable(m)
+	return checkAllocation(m)
 }
 
 func (f Config) checkWrite(m *message.Message) *Result {
 	if n := len(m.Data); n == 0 || n > message.MaxData || uint64(n) != m.Size {
 		return wrong("a write at %s of size %d carries %d bytes; carry as many as the size says, 1 to %d", m.Address, m.Size, n, message.MaxData)
 	}
-	return f.addressed(m)
+	return f.checkAddress(m)
 }
 
 func (f Config) checkRead(m *message.Message) *Result {
 	if m.Size == 0 || m.Size > message.MaxData {
 		return wrong("cannot read %d bytes at %s: the size of one read must be between 1 and %d", m.Size, m.Address, message.MaxData)
 	}
-	return f.addressed(m)
+	return f.checkAddress(m)
 }
 
 func (f Config) checkWord(m *message.Message) *Result {
 	if m.Address%8 != 0 {
 		return wrong("%s works on the 8 bytes at an address that is a multiple of 8; %s is none", m.Op, m.Address)
 	}
-	return f.addressed(m)
+	return f.checkAddress(m)
 }
 
 func (Config) checkGet(m *message.Message) *Result {
@@ -98,7 +98,7 @@ func wrong(format string, args ...any) *Result {
 }
 
 // allocatable refuses an allocation that fits into no window, or is to be acknowledged in a way that there is not.
-func allocatable(m *message.Message) *Result {
+func checkAllocation(m *message.Message) *Result {
 	if m.Length > math.MaxUint8 || !message.Acks(m.Length).Valid() {
 		return wrong("an allocation whose changes are acknowledged in way %d; %d is the majority, %d all owners, 0 what the cluster is set to", m.Length, message.AcksMajority, message.AcksAll)
 	}
@@ -109,18 +109,18 @@ func allocatable(m *message.Message) *Result {
 }
 
 // inside says whether the company can allocate an address.
-func (f Config) inside(a message.Addr) bool { return a >= f.first() && a < f.Limit }
+func (f Config) contains(a message.Addr) bool { return a >= f.firstAddr() && a < f.Limit }
 
-func (f Config) addressed(m *message.Message) *Result {
-	if f.inside(m.Address) {
+func (f Config) checkAddress(m *message.Message) *Result {
+	if f.contains(m.Address) {
 		return nil
 	}
-	r := refuse(message.NotAllocated, "%s is in no allocation: those of company %s lie from %s to %s; list them with t", m.Address, f.ID, f.first(), f.Limit-1)
+	r := refuse(message.NotAllocated, "%s is in no allocation: those of company %s lie from %s to %s; list them with t", m.Address, f.ID, f.firstAddr(), f.Limit-1)
 	return &r
 }
 
 // leasable judges what a LEASE says of its holder and its length.
-func (f Config) leasable(m *message.Message) *Result {
+func (f Config) checkLease(m *message.Message) *Result {
 	switch {
 	case m.Final >= message.MaxNodes || m.Value == 0:
 		return wrong("a lease at %s for node %s in session %d: only a node can hold one, in the session that it is in", m.Address, m.Final, m.Value)
@@ -129,10 +129,10 @@ func (f Config) leasable(m *message.Message) *Result {
 	case m.Flags&(message.Exclusive|message.WriteBack) == message.WriteBack:
 		return wrong("a lease at %s to read with write-back; ask for one to write", m.Address)
 	}
-	return f.addressed(m)
+	return f.checkAddress(m)
 }
 
-func (f Config) transactional(m *message.Message) *Result {
+func (f Config) checkTxnStep(m *message.Message) *Result {
 	if m.Txn.IsZero() {
 		return wrong("%s names no transaction", m.Op)
 	}
@@ -144,20 +144,20 @@ func (f Config) transactional(m *message.Message) *Result {
 		if m.Value == 0 || m.Value > message.MaxCompany {
 			return wrong("company %d cannot be the home of what company %s reserves for transaction %s; name one of 1 to %d", m.Value, f.ID, m.Txn, message.MaxCompany)
 		}
-		return allocatable(m)
+		return checkAllocation(m)
 	case message.CONFIRM:
 		if m.Address == 0 {
 			return wrong("CONFIRM of transaction %s does not name the address of the allocation", m.Txn)
 		}
 	case message.COMMIT:
-		return f.committable(m)
+		return f.checkCommit(m)
 	}
 	return nil
 }
 
 // committable judges the block list of a COMMIT: whole pages in every block but the last, one block a
 // company, no sum that overflows.
-func (f Config) committable(m *message.Message) *Result {
+func (f Config) checkCommit(m *message.Message) *Result {
 	if n := len(m.Blocks); n == 0 || n >= message.MaxBlocks {
 		return wrong("transaction %s names %d blocks besides the home's; 1 to %d are possible", m.Txn, n, message.MaxBlocks-1)
 	}
@@ -182,5 +182,5 @@ func (f Config) committable(m *message.Message) *Result {
 	if sum != m.Size {
 		return wrong("transaction %s allocates %d bytes but its blocks hold %d", m.Txn, m.Size, sum)
 	}
-	return allocatable(m)
+	return checkAllocation(m)
 }

@@ -60,7 +60,7 @@ func (c *Company) batch(e *entry, m *message.Message) (r Result) {
 		if total += one.Size; len(r.Blocks) == 0 {
 			r.Acks = one.Acks
 		}
-		r.Acks = stronger(r.Acks, one.Acks)
+		r.Acks = strongerAcks(r.Acks, one.Acks)
 		if n := len(r.Blocks); n > 0 && result == next && uint64(r.Blocks[n-1].Behind)+r.Blocks[n-1].Size == r.Value {
 			r.Blocks[n-1].Size++
 		} else {
@@ -90,9 +90,9 @@ func (c *Company) element(e *entry, m *message.Message, x *message.Element) Resu
 		return c.malloc(e, m)
 	case m.Op == message.WRITE && c.cfg.checkWrite(m) == nil:
 		return c.write(e, m)
-	case m.Op == message.FREE && c.cfg.inside(m.Address):
+	case m.Op == message.FREE && c.cfg.contains(m.Address):
 		// Other companies, a node's run or the directory take part in freeing the others.
-		if r, ok := c.holder(m.Address); ok && !r.home && r.mark == noMark && c.Tag(m.Address) == 0 {
+		if r, ok := c.recordContaining(m.Address); ok && !r.home && r.mark == noMark && c.Tag(m.Address) == 0 {
 			return c.free(e, m)
 		}
 	}
@@ -114,7 +114,7 @@ func (p *putter) put(c *Company, e *entry, x *message.Element) Result {
 	m := &changeRequest
 	if table := x.Key[:message.TableID]; !bytes.Equal(table, p.table) {
 		p.items[0] = message.Item{Kind: message.CheckKey, Key: slots.MarkerKey(string(table))}
-		p.table, p.open = table, c.judge(m, p.items[:1]) == nil
+		p.table, p.open = table, c.validateItems(m, p.items[:1]) == nil
 	}
 	items := p.items[:0]
 	if x.Conditional {
@@ -124,14 +124,14 @@ func (p *putter) put(c *Company, e *entry, x *message.Element) Result {
 	if !p.open || c.redirect(m.Op, items) != nil || c.applyTime(e, m, items) != nil {
 		return skipped
 	}
-	if c.resolveExisting(e, items); c.judge(m, items) != nil {
+	if c.resolveExisting(e, items); c.validateItems(m, items) != nil {
 		return skipped
 	}
 	places, refused := c.placeNow(e, items, nil)
 	if refused != nil {
 		return skipped
 	}
-	c.perform(e, m, items, places)
+	c.applyItems(e, m, items, places)
 	return Result{Length: c.tables.newest, Size: uint64(len(x.Data))}
 }
 

@@ -39,19 +39,19 @@ func (c *Company) usage() *usage {
 }
 
 // charge adds the work of a request to its entry, or refuses the request: BUDGET1.
-func (c *Company) charge(e *entry, items []message.Item) *Result {
+func (c *Company) chargeWork(e *entry, items []message.Item) *Result {
 	if e.format < 6 {
 		return nil
 	}
-	work, refused := c.affordable(items)
+	work, refused := c.checkBudget(items)
 	c.usage().work += work
 	return refused
 }
 
 // affordable returns the work of a request, or a refusal if the request or its entry would exceed the budget.
-func (c *Company) affordable(items []message.Item) (uint64, *Result) {
+func (c *Company) checkBudget(items []message.Item) (uint64, *Result) {
 	work := c.workOf(items)
-	if limit := baseRequestWork + 2*(c.used+keyWork*uint64(c.tables.cells.Len())); work > limit {
+	if limit := baseRequestWork + 2*(c.used+keyWork*uint64(c.tables.keys.Len())); work > limit {
 		return 0, wrong("the transaction checks %s in company %s, and the limit is %s; nothing was done, read each byte and key only once, or use several transactions",
 			message.SizeText(work), c.cfg.ID, message.SizeText(limit))
 	}
@@ -69,9 +69,9 @@ func (c *Company) workOf(items []message.Item) (work uint64) {
 		case message.CheckBytes:
 			work += x.Size
 		case message.CheckKeys:
-			work += keyWork * min(x.Size, uint64(c.tables.cells.Len()))
+			work += keyWork * min(x.Size, uint64(c.tables.keys.Len()))
 		case message.EditKey:
-			if k, found := c.tables.cells.Find(x.Key); found {
+			if k, found := c.tables.keys.Find(x.Key); found {
 				// The document is rewritten once, and each change may shift the list of its entries.
 				work += k.Size() + min(uint64(len(x.Data)), 4<<10)*min(k.Size(), 16<<10)/16
 			}
@@ -82,10 +82,10 @@ func (c *Company) workOf(items []message.Item) (work uint64) {
 
 // admit charges a transaction to its entry and then evaluates its checks.
 func (c *Company) admit(e *entry, m *message.Message, items []message.Item) *Result {
-	if refused := c.charge(e, items); refused != nil {
+	if refused := c.chargeWork(e, items); refused != nil {
 		return refused
 	}
-	return c.judge(m, items)
+	return c.validateItems(m, items)
 }
 
 // limitReport returns as much of the report of an edit as its entry may keep: BUDGET2. From format 6 on that is all of it, because

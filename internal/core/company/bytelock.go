@@ -11,20 +11,20 @@ import (
 // This file decides what a request may do with bytes that a prepared transaction has locked: CHANGE2.
 
 // pledged refuses to touch bytes that another transaction has pledged: to change them, or to rely on what it will change.
-func (c *Company) pledged(m *message.Message, off, n uint64, change bool) (refused *Result) {
-	if c.locks.Len() == 0 {
+func (c *Company) checkByteLocks(m *message.Message, off, n uint64, change bool) (refused *Result) {
+	if c.pageLocks.Len() == 0 {
 		return nil
 	}
 	first, pages := pagesOf(off, n)
-	ordered.AscendRange(c.locks, lock{page: first}, lock{page: first + pages}, func(l lock) bool {
-		seen := l.page > first && c.locks.Has(lock{l.page - 1, l.by}) // compare with a pledge once, not for each of its pages
-		if l.by.txn != m.Txn && !seen && l.by.touches(off, n, change) {
+	ordered.AscendRange(c.pageLocks, pageLock{page: first}, pageLock{page: first + pages}, func(l pageLock) bool {
+		seen := l.page > first && c.pageLocks.Has(pageLock{l.page - 1, l.owner}) // compare with a pledge once, not for each of its pages
+		if l.owner.txn != m.Txn && !seen && l.owner.conflicts(off, n, change) {
 			code := message.Retry
-			if transacts(m.Op) {
+			if isTxnOp(m.Op) {
 				code = message.Conflict // two that wait for each other would deadlock
 			}
-			r := refuse(code, "%s at %s wait for transaction %s, which company %s decides; try again", message.SizeText(n), c.cfg.Base+message.Addr(off), l.by.txn, l.by.home)
-			r.Txn, r.Value = l.by.txn, uint64(l.by.home)
+			r := refuse(code, "%s at %s wait for transaction %s, which company %s decides; try again", message.SizeText(n), c.cfg.Base+message.Addr(off), l.owner.txn, l.owner.home)
+			r.Txn, r.Value = l.owner.txn, uint64(l.owner.home)
 			refused = &r
 		}
 		return refused == nil
@@ -34,16 +34,16 @@ func (c *Company) pledged(m *message.Message, off, n uint64, change bool) (refus
 
 // doubt makes the answer to a read one that is true only as long as some transactions have not committed: those that will change
 // what was read.
-func (c *Company) doubt(a *message.Message, off uint64) {
-	var last *pledge
+func (c *Company) appendByteDoubts(a *message.Message, off uint64) {
+	var last *preparedTxn
 	first, pages := pagesOf(off, a.Size)
-	doubts := map[*pledge]bool{}
-	ordered.AscendRange(c.locks, lock{page: first}, lock{page: first + pages}, func(l lock) bool {
-		if l.by != last && !doubts[l.by] && l.by.touches(off, a.Size, false) {
-			doubts[l.by] = true
-			a.Data = message.AppendDoubt(a.Data, message.Doubt{Txn: l.by.txn, Home: l.by.home})
+	doubts := map[*preparedTxn]bool{}
+	ordered.AscendRange(c.pageLocks, pageLock{page: first}, pageLock{page: first + pages}, func(l pageLock) bool {
+		if l.owner != last && !doubts[l.owner] && l.owner.conflicts(off, a.Size, false) {
+			doubts[l.owner] = true
+			a.Data = message.AppendDoubt(a.Data, message.Doubt{Txn: l.owner.txn, Home: l.owner.home})
 		}
-		last = l.by
+		last = l.owner
 		return true
 	})
 	if len(doubts) == 0 {
@@ -62,6 +62,6 @@ type byteRange struct {
 }
 
 // touches says whether a pledge is about some of n bytes: at all if they are to change, else as what it will change.
-func (p *pledge) touches(off, n uint64, change bool) bool {
-	return slices.ContainsFunc(p.spans, func(s byteRange) bool { return (change || s.changes) && s.off < off+n && off < s.off+s.n })
+func (p *preparedTxn) conflicts(off, n uint64, change bool) bool {
+	return slices.ContainsFunc(p.ranges, func(s byteRange) bool { return (change || s.changes) && s.off < off+n && off < s.off+s.n })
 }

@@ -9,13 +9,13 @@ import (
 // in one or in 256. It is looked at when addresses are taken. A write never finds that there is no room: whatever it
 // may touch was counted when it was allocated.
 
-const inPage = message.PageSize - 1
+const pageMask = message.PageSize - 1
 
 // pagesHeld is how many bytes the pages have that something backed here is in. No other page can exist (COMPANY3).
-func (c *Company) pagesHeld() uint64 { return c.cfg.window() - c.space.Whole() - c.unbacked }
+func (c *Company) pagesHeld() uint64 { return c.cfg.windowSize() - c.space.Whole() - c.unbacked }
 
 // pageBudget is the capacity in whole pages. A capacity that is no multiple of a page may end within one.
-func (c *Company) pageBudget() uint64 { return (c.cfg.Capacity + inPage) &^ inPage }
+func (c *Company) pageBudget() uint64 { return (c.cfg.Capacity + pageMask) &^ pageMask }
 
 // remaining is what is left of a limit, which may be exceeded.
 func remaining(limit, used uint64) uint64 { return limit - min(limit, used) }
@@ -44,17 +44,17 @@ func (c *Company) fits(e *entry, size uint64) bool {
 }
 
 // room is the largest size that a MALLOC would get now; whatever is smaller would get its place, too.
-func (c *Company) room(format int) uint64 {
+func (c *Company) largestAllocation(format int) uint64 {
 	if c.overCapacity(format) {
 		return 0
 	}
 	room := min(c.bytesLeft(), c.space.Largest())
-	left := min(c.pagesLeft(), c.leftByKeys(format)&^inPage)
+	left := min(c.pagesLeft(), c.leftByKeys(format)&^pageMask)
 	if left == 0 {
 		return min(room, c.space.Between()) &^ (message.Alignment - 1)
 	}
 	if room >= message.PageSize {
-		return min(room, left) &^ inPage
+		return min(room, left) &^ pageMask
 	}
 	return room &^ (message.Alignment - 1)
 }
@@ -62,10 +62,10 @@ func (c *Company) room(format int) uint64 {
 // Sized is the capacity that CAPACITY would set now, in a cluster of the given format. Pages in the reserve do not raise it.
 func (c *Company) Sized(to uint64, format int) uint64 {
 	least := c.pagesHeld()
-	if format >= withKeyCosts {
+	if format >= keyCostsFormat {
 		least = min(least, c.pageBudget())
 	}
-	return max(min(to, c.cfg.window()), least)
+	return max(min(to, c.cfg.windowSize()), least)
 }
 
 // capacity sets how many bytes may be backed here. What is allocated stays: below the pages that it is in, it does not

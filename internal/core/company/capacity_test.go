@@ -34,14 +34,14 @@ func TestSmallAllocationsHoldPages(t *testing.T) {
 		t.Errorf("a page: %+v", r)
 	}
 	if r := d.do(malloc(s.Room)); r.Code != message.Done || d.Status().Resident > s.Capacity {
-		t.Errorf("what there is room for: %+v", r)
+		t.Errorf("an allocation of Room bytes: %+v", r)
 	}
 	d.do(free(all[len(all)-message.PageSize/small]))
 	if r := d.do(malloc(message.PageSize)); r.Code != message.Done {
-		t.Errorf("after a page came free: %+v", r)
+		t.Errorf("after a page was freed: %+v", r)
 	}
 	if r := d.do(message.New(message.CAPACITY)); r.Value != pages*message.PageSize {
-		t.Errorf("the capacity fell to %d below what is held", r.Value)
+		t.Errorf("the capacity fell to %d, below the pages in use", r.Value)
 	}
 	if err := d.Verify(); err != nil {
 		t.Error(err)

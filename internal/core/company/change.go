@@ -21,7 +21,7 @@ import (
 //	CHANGE3  A transaction that was decided at its home stays decided until FINISH; one that is over is never pledged again.
 
 const (
-	maxPledges  = 1 << 12  // of a company, and as many decisions
+	maxPrepared = 1 << 12  // of a company, and as many decisions
 	mostPledged = 16 << 20 // bytes of an allocation: each of its pages is locked
 )
 
@@ -31,21 +31,21 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 		if _, decided := c.decided.Get(&decision{txn: m.Txn}); decided {
 			return Result{Txn: m.Txn, Value: 1}
 		}
-		if c.ended.has(m.Txn) || c.begunBefore(e, m) {
-			return gone(m)
+		if c.ended.has(m.Txn) || c.fromOtherGeneration(e, m) {
+			return txnEnded(m)
 		}
 		// The locks of a pledge do not hold against its own transaction, which could remove a value that it is to overwrite.
-		if p, is := c.pledges.Get(&pledge{txn: m.Txn}); is && slices.Contains(p.places, inPlace) {
+		if p, is := c.prepared.Get(&preparedTxn{txn: m.Txn}); is && slices.Contains(p.places, inPlace) {
 			return *wrong("transaction %s is prepared in company %s and cannot be decided there; its home is company %s", m.Txn, c.cfg.ID, p.home)
 		}
-		if c.decided.Len() >= maxPledges {
-			return refuse(message.Busy, "company %s has reached its limit of %d committed transactions that other companies have not applied yet; nothing was changed; try again", c.cfg.ID, maxPledges)
+		if c.decided.Len() >= maxPrepared {
+			return refuse(message.Busy, "company %s has reached its limit of %d committed transactions that other companies have not applied yet; nothing was changed; try again", c.cfg.ID, maxPrepared)
 		}
 	}
 	var few [2]message.Item                            // a put has a check and a change
 	items, _ := message.ParseItemsInto(few[:], m.Data) // they are good: see changeable
 	if c.staleRecord(e, m, items) {
-		return gone(m)
+		return txnEnded(m)
 	}
 	if refused := c.redirect(m.Op, items); refused != nil {
 		return *refused
@@ -54,7 +54,7 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 		return *refused
 	}
 	c.resolveExisting(e, items)
-	if editOf(items) >= 0 {
+	if editIndex(items) >= 0 {
 		return c.edit(e, m, items)
 	}
 	refused := c.admit(e, m, items)
@@ -67,7 +67,7 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 	}
 	done := Result{Txn: m.Txn, Value: 1}
 	before := c.tables.newest
-	done.Acks = c.perform(e, m, items, places)
+	done.Acks = c.applyItems(e, m, items, places)
 	c.forgetDropped(e, items)
 	if c.tables.newest != before {
 		done.Length = c.tables.newest
@@ -84,7 +84,7 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 
 // begunBefore says that the company has begun anew since the transaction began, whose index is one of that time. What the other
 // companies had pledged or reserved for it may be gone.
-func (c *Company) begunBefore(e *entry, m *message.Message) bool {
+func (c *Company) fromOtherGeneration(e *entry, m *message.Message) bool {
 	return e.index>>message.IndexBits != m.Index>>message.IndexBits
 }
 
@@ -102,7 +102,7 @@ func decisionLess(a, b *decision) bool { return a.txn.Less(b.txn) }
 func (c *Company) look(m *message.Message) *message.Message {
 	if m.Txn.IsZero() && len(m.Data) == 0 {
 		a := (&Result{Index: c.index}).Answer(m)
-		ordered.Ascend(c.pledges, func(p *pledge) bool {
+		ordered.Ascend(c.prepared, func(p *preparedTxn) bool {
 			a.Data = message.AppendDoubt(a.Data, message.Doubt{Txn: p.txn, Home: p.home})
 			return true
 		})
@@ -121,7 +121,7 @@ func (c *Company) look(m *message.Message) *message.Message {
 	if a := c.redirectRead(m, items); a != nil {
 		return a
 	}
-	if refused := c.judge(m, items); refused != nil {
+	if refused := c.validateItems(m, items); refused != nil {
 		refused.Index = c.index
 		return refused.Answer(m)
 	}
@@ -145,16 +145,16 @@ func (c *Company) lastChange(items []message.Item) (index uint64) {
 }
 
 // judge refuses what cannot be done now as a whole: CHANGE1.
-func (c *Company) judge(m *message.Message, items []message.Item) *Result {
+func (c *Company) validateItems(m *message.Message, items []message.Item) *Result {
 	var blocks []message.Item // that the transaction allocates or frees
 	for i := range items {
 		x := &items[i]
-		at := slices.IndexFunc(blocks, func(b message.Item) bool { return x.Length() > 0 && touch(&b, x) })
+		at := slices.IndexFunc(blocks, func(b message.Item) bool { return x.Length() > 0 && overlap(&b, x) })
 		switch {
-		case at >= 0 && !within(&blocks[at], x):
+		case at >= 0 && !writesNewBlock(&blocks[at], x):
 			return wrong("the transaction allocates or frees %s at %s, and item %d is about bytes there", message.SizeText(blocks[at].Size), blocks[at].Address, i+1)
 		case at < 0:
-			if refused := c.judgeOne(m, i, x); refused != nil {
+			if refused := c.validateItem(m, i, x); refused != nil {
 				return refused
 			}
 		}
@@ -166,35 +166,35 @@ func (c *Company) judge(m *message.Message, items []message.Item) *Result {
 }
 
 // touch says whether two items have bytes in common.
-func touch(a, b *message.Item) bool {
+func overlap(a, b *message.Item) bool {
 	return a.Address < b.Address+message.Addr(b.Length()) && b.Address < a.Address+message.Addr(a.Length())
 }
 
 // within says whether an item changes bytes of a block that the transaction itself allocates before.
-func within(b, x *message.Item) bool {
+func writesNewBlock(b, x *message.Item) bool {
 	return b.Kind == message.TakeBlock && (x.Kind == message.SetBytes || x.Kind == message.AddWord) &&
 		b.Address <= x.Address && uint64(x.Address-b.Address)+x.Length() <= b.Size
 }
 
-func (c *Company) judgeOne(m *message.Message, i int, x *message.Item) *Result {
+func (c *Company) validateItem(m *message.Message, i int, x *message.Item) *Result {
 	n := x.Length()
 	if n == 0 {
 		return c.judgeKey(m, i, x)
 	}
 	if x.Kind == message.TakeBlock || x.Kind == message.FreeBlock {
-		return c.judgeBlock(m, x)
+		return c.validateBlock(m, x)
 	}
-	at := c.asked(m, x)
+	at := c.itemRequest(m, x)
 	off, _, refused := c.locate(at, n)
 	if refused != nil {
 		return refused
 	}
 	if x.Changes() {
-		refused = c.fence(at, off, n)
-	} else if refused = c.legible(at, off); refused == nil {
-		refused = c.pledged(at, off, n, false)
+		refused = c.checkWritable(at, off, n)
+	} else if refused = c.checkReadable(at, off); refused == nil {
+		refused = c.checkByteLocks(at, off, n, false)
 	}
-	if refused != nil || x.Kind != message.CheckBytes || c.holds(off, x) {
+	if refused != nil || x.Kind != message.CheckBytes || c.bytesMatch(off, x) {
 		return refused
 	}
 	r := refuse(message.Conflict, "%s at %s are not what the transaction has read; nothing was done, read them again", message.SizeText(n), x.Address)
@@ -203,7 +203,7 @@ func (c *Company) judgeOne(m *message.Message, i int, x *message.Item) *Result {
 }
 
 // asked is the message that would be about an item alone.
-func (c *Company) asked(m *message.Message, x *message.Item) *message.Message {
+func (c *Company) itemRequest(m *message.Message, x *message.Item) *message.Message {
 	at := message.Message{Op: m.Op, Address: x.Address, Size: x.Length(), Txn: m.Txn}
 	if !x.Of.IsZero() {
 		at.Txn, at.Flags = x.Of, message.PartOf
@@ -212,7 +212,7 @@ func (c *Company) asked(m *message.Message, x *message.Item) *message.Message {
 }
 
 // holds says whether bytes are as a check has them.
-func (c *Company) holds(off uint64, x *message.Item) bool {
+func (c *Company) bytesMatch(off uint64, x *message.Item) bool {
 	if x.Size <= message.MaxPlain {
 		var is [message.MaxPlain]byte
 		c.pages.ReadAt(off, is[:x.Size])
@@ -229,8 +229,8 @@ func (c *Company) holds(off uint64, x *message.Item) bool {
 }
 
 // perform makes the changes of a transaction, all of which were judged, and says how many owners must have them.
-func (c *Company) perform(e *entry, m *message.Message, items []message.Item, places []message.Addr) (acks message.Acks) {
-	if len(items) > mostKept/4 { // appending one by one would allocate five times as much
+func (c *Company) applyItems(e *entry, m *message.Message, items []message.Item, places []message.Addr) (acks message.Acks) {
+	if len(items) > maxReusedCap/4 { // appending one by one would allocate five times as much
 		e.Keys, e.Log = slices.Grow(e.Keys, len(items)), slices.Grow(e.Log, len(items))
 	}
 	for i := range items {
@@ -247,15 +247,15 @@ func (c *Company) perform(e *entry, m *message.Message, items []message.Item, pl
 			c.log(e, m, 0, uint64(len(x.Data)))
 			continue
 		case x.Kind == message.TakeBlock || x.Kind == message.FreeBlock:
-			acks = stronger(acks, c.changeBlock(e, m, x))
+			acks = strongerAcks(acks, c.changeBlock(e, m, x))
 			continue
 		}
-		off, chosen, refused := c.locate(c.asked(m, x), x.Length())
+		off, itemAcks, refused := c.locate(c.itemRequest(m, x), x.Length())
 		if refused != nil {
-			c.broken("CHANGE2: cannot apply item %d of transaction %s: %s", i+1, m.Txn, refused.Text)
+			c.noteDefect("CHANGE2: cannot apply item %d of transaction %s: %s", i+1, m.Txn, refused.Text)
 			return acks
 		}
-		acks = stronger(acks, chosen)
+		acks = strongerAcks(acks, itemAcks)
 		p := x.Data
 		if x.Kind == message.AddWord {
 			var word [8]byte
@@ -264,7 +264,7 @@ func (c *Company) perform(e *entry, m *message.Message, items []message.Item, pl
 			p = word[:]
 		}
 		if err := c.pages.WriteAt(off, p); err != nil {
-			c.broken("CHANGE2: %v", err) // locate let it pass
+			c.noteDefect("CHANGE2: %v", err) // locate let it pass
 		}
 		c.log(e, m, x.Address, x.Length())
 	}
@@ -272,7 +272,7 @@ func (c *Company) perform(e *entry, m *message.Message, items []message.Item, pl
 }
 
 // stronger is whichever of two choices has more owners have a change, whatever the cluster is set to.
-func stronger(a, b message.Acks) message.Acks {
+func strongerAcks(a, b message.Acks) message.Acks {
 	if a == message.AcksAll || b == message.AcksMajority {
 		return a
 	}
@@ -281,10 +281,10 @@ func stronger(a, b message.Acks) message.Acks {
 
 // judgeBlock judges what allocates or frees. An allocation of a transaction is reserved before, by a transaction of its own whose home
 // is here, so that it comes back if nothing becomes of it.
-func (c *Company) judgeBlock(m *message.Message, x *message.Item) *Result {
-	r, ok := c.holder(x.Address)
+func (c *Company) validateBlock(m *message.Message, x *message.Item) *Result {
+	r, ok := c.recordContaining(x.Address)
 	there := ok && c.addr(r.at) == x.Address && r.size == x.Size
-	if x.Kind == message.TakeBlock && (!there || r.state != message.Reserved || c.tieAt(r.at).txn != x.Of) {
+	if x.Kind == message.TakeBlock && (!there || r.state != message.Reserved || c.linkAt(r.at).txn != x.Of) {
 		refused := refuse(message.Conflict, "what was reserved at %s has come back; nothing was done, allocate again", x.Address)
 		return &refused
 	}
@@ -293,7 +293,7 @@ func (c *Company) judgeBlock(m *message.Message, x *message.Item) *Result {
 		return &refused
 	}
 	// Another transaction may have allocated it, and not be at its end here: that goes first.
-	if refused := c.freeable(&message.Message{Op: m.Op, Txn: m.Txn}, c.off(x.Address), block.Footprint(x.Size)); refused != nil {
+	if refused := c.checkFreeable(&message.Message{Op: m.Op, Txn: m.Txn}, c.off(x.Address), block.Footprint(x.Size)); refused != nil {
 		return refused
 	}
 	if m.Op == message.PLEDGE && x.Size > mostPledged {
@@ -311,55 +311,55 @@ func (c *Company) judgeBlock(m *message.Message, x *message.Item) *Result {
 func (c *Company) changeBlock(e *entry, m *message.Message, x *message.Item) message.Acks {
 	r, _ := c.recordAt(c.at(x.Address))
 	if x.Kind == message.FreeBlock {
-		c.remove(r)
+		c.removeRecord(r)
 	} else {
-		t := c.tieAt(r.at)
-		c.ties.Delete(t)
-		c.byTxn.Delete(t)
+		t := c.linkAt(r.at)
+		c.links.Delete(t)
+		c.linksByTxn.Delete(t)
 		c.ended.add(t.txn, c.clock)
 		r.state = message.Allocated
 		c.records.ReplaceOrInsert(r)
 		c.count++
 	}
-	c.did(e, m, x.Address, x.Size)
+	c.logChange(e, m, x.Address, x.Size)
 	return r.acks
 }
 
 // pledge is what a transaction has checked here and will change if its home commits it. It is never changed: snapshots share it.
-type pledge struct {
+type preparedTxn struct {
 	txn    message.Txn
 	home   message.CompanyID
 	data   []byte         // its items
 	places []message.Addr // where the values of its keys will lie, or inPlace
-	spans  []byteRange    // the bytes that its items check or change; set by lock
+	ranges []byteRange    // the bytes that its items check or change; set by lock
 	time   uint64         // when it was prepared, if an item has a TTL that counts from then; otherwise 0
 }
 
-func pledgeLess(a, b *pledge) bool { return a.txn.Less(b.txn) }
+func preparedLess(a, b *preparedTxn) bool { return a.txn.Less(b.txn) }
 
 // lock is that a pledge is about bytes of a page.
-type lock struct {
-	page uint64
-	by   *pledge
+type pageLock struct {
+	page  uint64
+	owner *preparedTxn
 }
 
-func lockLess(a, b lock) bool {
+func pageLockLess(a, b pageLock) bool {
 	if a.page != b.page {
 		return a.page < b.page
 	}
-	return b.by != nil && (a.by == nil || a.by.txn.Less(b.by.txn))
+	return b.owner != nil && (a.owner == nil || a.owner.txn.Less(b.owner.txn))
 }
 
 // promise is PLEDGE.
-func (c *Company) promise(e *entry, m *message.Message) Result {
+func (c *Company) prepare(e *entry, m *message.Message) Result {
 	if c.ended.has(m.Txn) {
-		return gone(m)
+		return txnEnded(m)
 	}
-	if _, is := c.pledges.Get(&pledge{txn: m.Txn}); is {
+	if _, is := c.prepared.Get(&preparedTxn{txn: m.Txn}); is {
 		return Result{Txn: m.Txn, Value: 1}
 	}
-	if c.pledges.Len() >= maxPledges {
-		return refuse(message.Busy, "company %s has reached its limit of %d prepared transactions; nothing was changed; try again", c.cfg.ID, maxPledges)
+	if c.prepared.Len() >= maxPrepared {
+		return refuse(message.Busy, "company %s has reached its limit of %d prepared transactions; nothing was changed; try again", c.cfg.ID, maxPrepared)
 	}
 	items, _ := message.ParseItems(m.Data)
 	if refused := c.redirect(m.Op, items); refused != nil {
@@ -377,11 +377,11 @@ func (c *Company) promise(e *entry, m *message.Message) Result {
 	if refused != nil {
 		return *refused
 	}
-	p := &pledge{txn: m.Txn, home: message.CompanyID(m.Value), data: c.stampMove(m.Data, items), places: slices.Clone(places)}
+	p := &preparedTxn{txn: m.Txn, home: message.CompanyID(m.Value), data: c.stampMove(m.Data, items), places: slices.Clone(places)}
 	if hasTTL(items) {
 		p.time = e.now
 	}
-	c.pledges.ReplaceOrInsert(p)
+	c.prepared.ReplaceOrInsert(p)
 	c.lock(p, items)
 	c.log(e, m, 0, 0)
 	return Result{Txn: m.Txn, Value: 1, Length: uint64(c.acksOf(items))}
@@ -391,8 +391,8 @@ func (c *Company) promise(e *entry, m *message.Message) Result {
 func (c *Company) acksOf(items []message.Item) (acks message.Acks) {
 	for i := range items {
 		if x := &items[i]; x.Changes() && x.Length() > 0 {
-			if r, ok := c.holder(x.Address); ok {
-				acks = stronger(acks, r.acks)
+			if r, ok := c.recordContaining(x.Address); ok {
+				acks = strongerAcks(acks, r.acks)
 			}
 		}
 	}
@@ -400,71 +400,71 @@ func (c *Company) acksOf(items []message.Item) (acks message.Acks) {
 }
 
 // lock notes which pages a pledge is about.
-func (c *Company) lock(p *pledge, items []message.Item) {
+func (c *Company) lock(p *preparedTxn, items []message.Item) {
 	for i := range items {
 		if items[i].Length() == 0 {
 			c.lockKey(p, &items[i])
 		} else {
-			p.spans = append(p.spans, byteRange{c.off(items[i].Address), items[i].Length(), items[i].Changes()})
+			p.ranges = append(p.ranges, byteRange{c.off(items[i].Address), items[i].Length(), items[i].Changes()})
 			first, pages := pagesOf(c.off(items[i].Address), items[i].Length())
 			for page := first; page < first+pages; page++ {
-				c.locks.ReplaceOrInsert(lock{page, p})
+				c.pageLocks.ReplaceOrInsert(pageLock{page, p})
 			}
 		}
 	}
 }
 
 // fulfil is FULFIL. What was fulfilled before, or never pledged, has ended. From format 6 on, Length is as in change.
-func (c *Company) fulfil(e *entry, m *message.Message) Result {
-	p, is := c.pledges.Get(&pledge{txn: m.Txn})
+func (c *Company) commitPrepared(e *entry, m *message.Message) Result {
+	p, is := c.prepared.Get(&preparedTxn{txn: m.Txn})
 	if !is {
-		if x, ended := c.ended.byTxn.Get(end{txn: m.Txn}); ended {
+		if x, ended := c.ended.byTxn.Get(endedTxn{txn: m.Txn}); ended {
 			return Result{Txn: m.Txn, Length: x.version}
 		}
 		return refuse(message.NotAllocated, "company %s has no pledge of transaction %s; it was given up or never made", c.cfg.ID, m.Txn)
 	}
 	items, err := message.ParseItems(p.data)
 	if err != nil {
-		c.broken("CHANGE2: %v", err)
+		c.noteDefect("CHANGE2: %v", err)
 	}
 	c.unlock(p, items)
 	setDeadlines(items, p.time)
 	before := c.tables.newest
-	done := Result{Txn: m.Txn, Value: 1, Acks: c.perform(e, &message.Message{Op: m.Op, Txn: p.txn}, items, p.places)}
+	done := Result{Txn: m.Txn, Value: 1, Acks: c.applyItems(e, &message.Message{Op: m.Op, Txn: p.txn}, items, p.places)}
 	if c.ended.add(p.txn, c.clock); e.format >= 6 && c.tables.newest != before {
 		done.Length = c.tables.newest
 	}
-	if c.clients.extended {
+	if c.clients.format7 {
 		c.ended.setVersion(p.txn, done.Length)
 	}
 	return done
 }
 
 // unlock lets go of what a pledge is about.
-func (c *Company) unlock(p *pledge, items []message.Item) {
-	c.pledges.Delete(p)
+func (c *Company) unlock(p *preparedTxn, items []message.Item) {
+	c.prepared.Delete(p)
 	for i := range items {
 		if items[i].Length() == 0 {
 			c.unlockKey(p, &items[i])
 		} else {
 			first, pages := pagesOf(c.off(items[i].Address), items[i].Length())
 			for page := first; page < first+pages; page++ {
-				c.locks.Delete(lock{page, p})
+				c.pageLocks.Delete(pageLock{page, p})
 			}
 		}
 	}
 }
 
-func transacts(op message.Op) bool {
+func isTxnOp(op message.Op) bool {
 	return op == message.CHANGE || op == message.PLEDGE || op == message.LOOK
 }
 
 // renounce gives the pledge of a transaction up, if there is one.
-func (c *Company) renounce(txn message.Txn) {
-	if p, is := c.pledges.Get(&pledge{txn: txn}); is {
+func (c *Company) abortPrepared(txn message.Txn) {
+	if p, is := c.prepared.Get(&preparedTxn{txn: txn}); is {
 		items, err := message.ParseItems(p.data)
 		if err != nil {
-			c.broken("CHANGE2: %v", err)
+			c.noteDefect("CHANGE2: %v", err)
 		}
 		c.unlock(p, items)
 		c.unplace(items, p.places)
@@ -472,7 +472,7 @@ func (c *Company) renounce(txn message.Txn) {
 }
 
 // changeable judges what a message about a transaction says, whatever the company holds.
-func (f Config) changeable(m *message.Message) *Result {
+func (f Config) checkItems(m *message.Message) *Result {
 	var few [2]message.Item
 	items, err := message.ParseItemsInto(few[:], m.Data)
 	switch {
@@ -493,12 +493,12 @@ func (f Config) changeable(m *message.Message) *Result {
 	case m.Op == message.LOOK && slices.ContainsFunc(items, func(x message.Item) bool { return x.Changes() }):
 		return wrong("LOOK is read-only; use CHANGE to commit changes")
 	}
-	if refused := cmp.Or(editable(m, items), movable(m, items)); refused != nil {
+	if refused := cmp.Or(checkEdit(m, items), checkMove(m, items)); refused != nil {
 		return refused
 	}
 	for i := range items {
-		if x := &items[i]; x.Length() > 0 && !f.inside(x.Address) {
-			return f.addressed(&message.Message{Address: x.Address})
+		if x := &items[i]; x.Length() > 0 && !f.contains(x.Address) {
+			return f.checkAddress(&message.Message{Address: x.Address})
 		}
 	}
 	return nil
@@ -507,12 +507,12 @@ func (f Config) changeable(m *message.Message) *Result {
 func (c *Company) loadChanges(r *reader) {
 	c.loadKeys(r)
 	c.tables.dropped.Loaded = c.index
-	for n := r.num(maxPledges, "number of prepared transactions"); n > 0 && r.err == nil; n-- {
-		p := &pledge{txn: r.txn(), home: message.CompanyID(r.num(message.MaxCompany, "home company of a prepared transaction"))}
+	for n := r.num(maxPrepared, "number of prepared transactions"); n > 0 && r.err == nil; n-- {
+		p := &preparedTxn{txn: r.txn(), home: message.CompanyID(r.num(message.MaxCompany, "home company of a prepared transaction"))}
 		p.data = make([]byte, r.num(message.MaxData, "length of a prepared transaction"))
 		r.bytes(p.data)
 		items, err := message.ParseItems(p.data)
-		if last, ok := c.pledges.Max(); r.err == nil && (err != nil || ok && !pledgeLess(last, p)) {
+		if last, ok := c.prepared.Max(); r.err == nil && (err != nil || ok && !preparedLess(last, p)) {
 			r.fail("prepared transaction %s is corrupt or out of order: %v", p.txn, err)
 		}
 		for i := range items {
@@ -528,11 +528,11 @@ func (c *Company) loadChanges(r *reader) {
 			p.time = r.num(message.LastDeadline, "time of a prepared transaction")
 		}
 		if r.err == nil {
-			c.pledges.ReplaceOrInsert(p)
+			c.prepared.ReplaceOrInsert(p)
 			c.lock(p, items)
 		}
 	}
-	for n := r.num(maxPledges, "number of decisions"); n > 0 && r.err == nil; n-- {
+	for n := r.num(maxPrepared, "number of decisions"); n > 0 && r.err == nil; n-- {
 		d := &decision{txn: r.txn(), clock: r.num(c.clock, "clock of a decision")}
 		for k := r.num(message.MaxBlocks, "number of companies"); k > 0 && r.err == nil; k-- {
 			d.others = append(d.others, message.CompanyID(r.num(message.MaxCompany, "company of a decision")))
@@ -547,20 +547,20 @@ func (c *Company) loadChanges(r *reader) {
 // verifyChanges checks CHANGE2 and CHANGE3.
 func (c *Company) verifyChanges() (err error) {
 	locks := 0
-	ordered.Ascend(c.pledges, func(p *pledge) bool {
+	ordered.Ascend(c.prepared, func(p *preparedTxn) bool {
 		items, wrong := message.ParseItems(p.data)
 		pages := map[uint64]bool{}
 		for i := range items {
 			if items[i].Length() == 0 {
 				continue
 			}
-			if _, ok := c.holder(items[i].Address); !ok {
+			if _, ok := c.recordContaining(items[i].Address); !ok {
 				err = defect("CHANGE2: cannot apply item %d of transaction %s: %s is not allocated", i+1, p.txn, items[i].Address)
 				return false
 			}
 			first, n := pagesOf(c.off(items[i].Address), items[i].Length())
 			for page := first; page < first+n; page++ {
-				if pages[page] = true; !c.locks.Has(lock{page, p}) {
+				if pages[page] = true; !c.pageLocks.Has(pageLock{page, p}) {
 					err = defect("CHANGE2: page %d is not locked for transaction %s", page, p.txn)
 				}
 			}
@@ -570,8 +570,8 @@ func (c *Company) verifyChanges() (err error) {
 		}
 		return err == nil
 	})
-	if err == nil && locks != c.locks.Len() {
-		err = defect("CHANGE2: %d pages are locked, but prepared transactions cover %d", c.locks.Len(), locks)
+	if err == nil && locks != c.pageLocks.Len() {
+		err = defect("CHANGE2: %d pages are locked, but prepared transactions cover %d", c.pageLocks.Len(), locks)
 	}
 	ordered.Ascend(c.decided, func(d *decision) bool {
 		if c.ended.has(d.txn) && err == nil {

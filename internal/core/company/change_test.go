@@ -23,7 +23,7 @@ func changeOf(all ...message.Item) *message.Message {
 }
 
 // CHANGE1: all checks hold and all changes are made, or nothing is.
-func TestChange(t *testing.T) {
+func TestChangeIsAtomic(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	a, b := d.do(malloc(100)).Address, d.do(malloc(9000)).Address
 	d.do(write(a, []byte("hello")))
@@ -98,7 +98,7 @@ func TestChangeAllocates(t *testing.T) {
 		t.Error(r)
 	}
 	if r := d.do(changeOf(b)); r.Code == message.Done {
-		t.Error("what came back was allocated")
+		t.Error("a released reservation was allocated")
 	}
 	if err := d.Verify(); err != nil || d.Status().Count != 1 {
 		t.Error(err)
@@ -106,17 +106,17 @@ func TestChangeAllocates(t *testing.T) {
 }
 
 // CHANGE2: what is pledged is neither changed, freed nor leased, and who reads it hears of the home.
-func TestPledge(t *testing.T) {
+func TestPreparedTransactionLocksBytes(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	a := d.do(malloc(100)).Address
 	b := d.do(malloc(5000)).Address
 	txn := message.Txn{Client: message.ClientID{5}, Seq: 1}
-	pledge := msg(message.PLEDGE, func(m *message.Message) {
+	prepareMsg := msg(message.PLEDGE, func(m *message.Message) {
 		m.Txn, m.Value = txn, 2
 		m.Data = items(message.Item{Kind: message.CheckBytes, Address: b, Size: 1, Data: []byte{0}}, message.Item{Kind: message.SetBytes, Address: a, Data: []byte("new")})
 	})
 	for range 2 {
-		if r := d.do(pledge); r.Code != message.Done {
+		if r := d.do(prepareMsg); r.Code != message.Done {
 			t.Fatal(r)
 		}
 	}
@@ -129,10 +129,10 @@ func TestPledge(t *testing.T) {
 		}
 	}
 	if r := d.do(write(a+3, []byte("x"))); r.Code != message.Done {
-		t.Errorf("beside it: %+v", r)
+		t.Errorf("a write next to the locked bytes: %+v", r)
 	}
 	if r := d.Read(read(b, 1)); r.Status != message.Done {
-		t.Errorf("what was only checked can be read: %+v", r)
+		t.Errorf("a read of bytes that were only checked: %+v", r)
 	}
 	r := d.Read(read(a, 3))
 	doubts, err := message.ParseDoubts(r.Data[3:])
@@ -144,17 +144,17 @@ func TestPledge(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.Company = again
-	fulfil := msg(message.FULFIL, func(m *message.Message) { m.Txn = txn })
+	commitMsg := msg(message.FULFIL, func(m *message.Message) { m.Txn = txn })
 	for range 2 {
-		if r := d.do(fulfil); r.Code != message.Done {
+		if r := d.do(commitMsg); r.Code != message.Done {
 			t.Fatal(r)
 		}
 	}
 	if r := d.Read(read(a, 4)); string(r.Data) != "newx" {
 		t.Errorf("%+v", r)
 	}
-	if r := d.do(pledge); r.Code != message.Aborted {
-		t.Errorf("CHANGE3: it is pledged once more: %+v", r)
+	if r := d.do(prepareMsg); r.Code != message.Aborted {
+		t.Errorf("CHANGE3: an ended transaction was prepared again: %+v", r)
 	}
 }
 
@@ -213,7 +213,7 @@ func (b *bank) settle(home int, txn message.Txn) {
 		op = message.FULFIL
 	}
 	for i := range b.shards {
-		if i != home && b.shards[i].pledges.Has(&pledge{txn: txn}) {
+		if i != home && b.shards[i].prepared.Has(&preparedTxn{txn: txn}) {
 			if r := b.do(i, txnOp(op, txn)); r.Code != message.Done {
 				b.t.Fatalf("%+v", r)
 			}
@@ -264,7 +264,7 @@ func (b *bank) next(x *transfer) bool {
 }
 
 // Money moves between companies, and none is made or lost, whatever clients do and wherever they die.
-func TestBank(t *testing.T) {
+func TestTransfersPreserveTheTotal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := &bank{t: t}
 		const each = 5
@@ -283,7 +283,7 @@ func TestBank(t *testing.T) {
 			},
 			"step": func(t *rapid.T) {
 				if len(b.running) == 0 {
-					t.Skip("nobody is there")
+					t.Skip("no transfer is running")
 				}
 				i := rapid.IntRange(0, len(b.running)-1).Draw(t, "who")
 				if !b.next(b.running[i]) {
@@ -292,7 +292,7 @@ func TestBank(t *testing.T) {
 			},
 			"die": func(t *rapid.T) {
 				if len(b.running) == 0 {
-					t.Skip("nobody is there")
+					t.Skip("no transfer is running")
 				}
 				i := rapid.IntRange(0, len(b.running)-1).Draw(t, "who")
 				if x := b.running[i]; rapid.Bool().Draw(t, "settled by the companies") {
@@ -302,7 +302,7 @@ func TestBank(t *testing.T) {
 			},
 			"count": func(t *rapid.T) {
 				if sum := b.total(); sum != uint64(n*each) {
-					t.Fatalf("%d in all, there were %d", sum, n*each)
+					t.Fatalf("the total is %d, want %d", sum, n*each)
 				}
 			},
 		})
@@ -310,13 +310,13 @@ func TestBank(t *testing.T) {
 }
 
 // CHANGE2: a page on which something is pledged is leased to nobody, whichever of its bytes the lease is asked for.
-func TestPledgedPageIsNotLeased(t *testing.T) {
+func TestLockedPageIsNotLeased(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	a := d.do(malloc(100)).Address
 	txn := message.Txn{Client: message.ClientID{5}, Seq: 1}
-	pledge := txnOp(message.PLEDGE, txn)
-	pledge.Value, pledge.Data = 2, items(message.Item{Kind: message.SetBytes, Address: a + 50, Data: []byte("new")})
-	if r := d.do(pledge); r.Code != message.Done {
+	prepareMsg := txnOp(message.PLEDGE, txn)
+	prepareMsg.Value, prepareMsg.Data = 2, items(message.Item{Kind: message.SetBytes, Address: a + 50, Data: []byte("new")})
+	if r := d.do(prepareMsg); r.Code != message.Done {
 		t.Fatal(r)
 	}
 	lease := msg(message.LEASE, func(m *message.Message) { m.Final, m.Value, m.Address, m.Size = 1, 1, a, 10 })
@@ -340,12 +340,12 @@ func TestFinishedIsNotUncommitted(t *testing.T) {
 		t.Fatal(r)
 	}
 	if r := home.Read(txnOp(message.LOOK, txn)); r.Status == message.Done && r.Value == 0 {
-		t.Error("what has committed everywhere is said not to have committed")
+		t.Error("a transaction that committed everywhere is reported as undecided")
 	}
 }
 
 // Two answers to LOOK with the same index say that nothing that is checked has changed between them, even for a moment.
-func TestLookTwice(t *testing.T) {
+func TestLookIndexDetectsInterveningChanges(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	a, other := d.do(malloc(message.PageSize)).Address, d.do(malloc(message.PageSize)).Address
 	key := func(kind message.ItemKind, version uint64) message.Item {
@@ -371,14 +371,14 @@ func TestLookTwice(t *testing.T) {
 		d.do(changeOf(message.Item{Kind: message.SetKey, Key: []byte("k"), Data: []byte("v")}))
 		d.do(changeOf(key(message.DropKey, 0)))
 		if look() == before {
-			t.Errorf("%s: what came and went is not noticed", name)
+			t.Errorf("%s: a change that was undone went unnoticed", name)
 		}
 	}
 }
 
 // What a transaction allocates may exist, though this company has not heard of the commit: whoever has its address waits. And what
 // was reserved and has come back is a conflict, so that the transaction begins anew.
-func TestPledgedAllocation(t *testing.T) {
+func TestPreparedAllocation(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	of, txn := message.Txn{Client: message.ClientID{5}, Seq: 1}, message.Txn{Client: message.ClientID{5}, Seq: 2}
 	reserve := txnOp(message.RESERVE, of)
@@ -386,11 +386,11 @@ func TestPledgedAllocation(t *testing.T) {
 	a := d.do(reserve).Address
 	take := message.Item{Kind: message.TakeBlock, Of: of, Address: a, Size: 100}
 	if r := d.Read(read(a, 1)); r.Status != message.NotAllocated {
-		t.Errorf("what is only reserved: %+v", r)
+		t.Errorf("a read of a reservation: %+v", r)
 	}
-	pledge := txnOp(message.PLEDGE, txn)
-	pledge.Value, pledge.Data = 2, items(take)
-	if r := d.do(pledge); r.Code != message.Done {
+	prepareMsg := txnOp(message.PLEDGE, txn)
+	prepareMsg.Value, prepareMsg.Data = 2, items(take)
+	if r := d.do(prepareMsg); r.Code != message.Done {
 		t.Fatal(r)
 	}
 	if r := d.Read(read(a, 1)); r.Status != message.Retry {
@@ -412,13 +412,13 @@ func TestPledgedAllocation(t *testing.T) {
 	}
 	take.Address += 4096
 	if r := d.do(changeOf(take)); r.Code != message.Conflict {
-		t.Errorf("a reservation that has come back: %+v", r)
+		t.Errorf("a released reservation: %+v", r)
 	}
 }
 
 // What a transaction frees is not touched behind that, and nothing is freed or allocated twice: the company would notice only when it
 // is too late.
-func TestFreedWithin(t *testing.T) {
+func TestTransactionCannotUseWhatItFreed(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	a := d.do(malloc(100)).Address
 	free := message.Item{Kind: message.FreeBlock, Address: a, Size: 100}
@@ -441,7 +441,7 @@ func TestFreedWithin(t *testing.T) {
 }
 
 // The reply to FULFIL has the version of the last key, except in old formats, whose stored replies must not change.
-func TestFulfilReportsTheLastVersion(t *testing.T) {
+func TestCommitReportsTheLastVersion(t *testing.T) {
 	for _, format := range []int{0, 6} {
 		d := driver{Company: newTest(1)}
 		txn := message.Txn{Client: message.ClientID{1}, Seq: 1}

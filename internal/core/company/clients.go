@@ -19,9 +19,9 @@ const (
 
 // client is one whose requests have been done.
 type client struct {
-	id   message.ClientID
-	last uint64 // the company's clock when it was last heard
-	w    *window
+	id       message.ClientID
+	lastSeen uint64 // the company's clock when it was last heard
+	w        *replyWindow
 
 	since   evicted.Horizon // when this entry was made; later evictions have not affected the client
 	attempt message.Attempt // that stored the answers
@@ -29,74 +29,74 @@ type client struct {
 
 // window is what a client was answered. Those of an older generation belong to a snapshot, too, and are
 // copied before they change.
-type window struct {
+type replyWindow struct {
 	gen     uint64
 	low     uint64
-	answers answers
+	replies replyList
 }
 
 // clients is whom the company remembers.
 type clients struct {
-	gen     uint64
-	byID    map[message.ClientID]*list.Element // of *client
-	used    *list.List                         // the longest unused first
-	answers int                                // of all
+	gen        uint64
+	byID       map[message.ClientID]*list.Element // of *client
+	lru        *list.List                         // the longest unused first
+	replyCount int                                // of all
 
-	extended bool // an entry of format 7 was applied, so evictions are recorded
-	evicted  evicted.Set
+	format7 bool // an entry of format 7 was applied, so evictions are recorded
+	evicted evicted.Set
 }
 
 func newClients() clients {
-	return clients{byID: map[message.ClientID]*list.Element{}, used: list.New()}
+	return clients{byID: map[message.ClientID]*list.Element{}, lru: list.New()}
 }
 
 // open returns the client's window, to be changed, and notes that it was heard.
-func (s *clients) open(id message.ClientID, clock uint64) *window {
+func (s *clients) touch(id message.ClientID, clock uint64) *replyWindow {
 	e, ok := s.byID[id]
 	if !ok {
 		if len(s.byID) >= MaxClients {
-			s.forget(s.used.Front(), clock)
+			s.evict(s.lru.Front(), clock)
 		}
-		e = s.used.PushBack(&client{id: id, w: &window{gen: s.gen}, since: s.evicted.Replies})
+		e = s.lru.PushBack(&client{id: id, w: &replyWindow{gen: s.gen}, since: s.evicted.Replies})
 		s.byID[id] = e
 	}
-	s.used.MoveToBack(e)
+	s.lru.MoveToBack(e)
 	c := e.Value.(*client)
-	c.last = clock
+	c.lastSeen = clock
 	if c.w.gen != s.gen {
-		c.w = &window{gen: s.gen, low: c.w.low, answers: c.w.answers.clone()}
+		c.w = &replyWindow{gen: s.gen, low: c.w.low, replies: c.w.replies.clone()}
 	}
 	return c.w
 }
 
 // raise drops the answers that the client has.
-func (s *clients) raise(w *window, low uint64) {
+func (s *clients) advanceLow(w *replyWindow, low uint64) {
 	if low <= w.low {
 		return
 	}
-	s.answers -= w.answers.drop(low)
+	s.replyCount -= w.replies.drop(low)
 	w.low = low
 }
 
 // note records an attempt that may store an answer under the client that was opened last.
-func (s *clients) note(a message.Attempt) {
-	if c := s.used.Back().Value.(*client); s.extended {
+func (s *clients) noteAttempt(a message.Attempt) {
+	if c := s.lru.Back().Value.(*client); s.format7 {
 		c.attempt = evicted.Join(c.attempt, a)
 	}
 }
 
 // keep remembers an answer of the client that was opened last.
-func (s *clients) keep(w *window, a answer) {
-	before := w.answers.len()
-	w.answers.put(a)
-	s.answers += w.answers.len() - before
-	for s.answers > MaxAnswers && s.used.Len() > 1 {
-		s.forget(s.used.Front(), s.used.Back().Value.(*client).last)
+func (s *clients) store(w *replyWindow, a storedReply) {
+	before := w.replies.len()
+	w.replies.put(a)
+	s.replyCount += w.replies.len() - before
+	for s.replyCount > MaxAnswers && s.lru.Len() > 1 {
+		s.evict(s.lru.Front(), s.lru.Back().Value.(*client).lastSeen)
 	}
 }
 
 // forgot reports whether a request that has no stored answer may have had one.
-func (s *clients) forgot(m *message.Message, clock uint64) bool {
+func (s *clients) mayHaveEvicted(m *message.Message, clock uint64) bool {
 	if m.Attempt == (message.Attempt{}) {
 		return false
 	}
@@ -107,19 +107,19 @@ func (s *clients) forgot(m *message.Message, clock uint64) bool {
 	return s.evicted.Refuses(m.Attempt, since, clock)
 }
 
-func (s *clients) forget(e *list.Element, clock uint64) {
-	c := s.used.Remove(e).(*client)
-	if s.extended {
-		s.evicted.Add(c.attempt, c.last, clock)
+func (s *clients) evict(e *list.Element, clock uint64) {
+	c := s.lru.Remove(e).(*client)
+	if s.format7 {
+		s.evicted.Add(c.attempt, c.lastSeen, clock)
 	}
-	s.answers -= c.w.answers.len()
+	s.replyCount -= c.w.replies.len()
 	delete(s.byID, c.id)
 }
 
 // expire forgets those not heard for too long.
 func (s *clients) expire(clock uint64) {
-	for e := s.used.Front(); e != nil && clock-e.Value.(*client).last > expiry; e = s.used.Front() {
-		s.forget(e, clock)
+	for e := s.lru.Front(); e != nil && clock-e.Value.(*client).lastSeen > retention; e = s.lru.Front() {
+		s.evict(e, clock)
 	}
 	s.evicted.Expire(clock)
 }
@@ -132,8 +132,8 @@ func (s *clients) snapshot() []client {
 }
 
 func (s *clients) list() []client {
-	all := make([]client, 0, s.used.Len())
-	for e := s.used.Front(); e != nil; e = e.Next() {
+	all := make([]client, 0, s.lru.Len())
+	for e := s.lru.Front(); e != nil; e = e.Next() {
 		all = append(all, *e.Value.(*client))
 	}
 	return all

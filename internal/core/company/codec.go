@@ -103,7 +103,7 @@ func (r *reader) check(err error) {
 }
 
 // num reads a varint of minimal length that is at most most.
-func (r *reader) num(most uint64, name string) uint64 {
+func (r *reader) num(limit uint64, name string) uint64 {
 	var v uint64
 	for i := 0; ; i++ {
 		b := r.byte()
@@ -122,8 +122,8 @@ func (r *reader) num(most uint64, name string) uint64 {
 			break
 		}
 	}
-	if v > most {
-		r.fail("%s is %d, but the limit is %d", name, v, most)
+	if v > limit {
+		r.fail("%s is %d, but the limit is %d", name, v, limit)
 	}
 	if r.err != nil {
 		return 0
@@ -131,8 +131,8 @@ func (r *reader) num(most uint64, name string) uint64 {
 	return v
 }
 
-func (r *reader) text(most uint64, name string) string {
-	p := make([]byte, r.num(most, name))
+func (r *reader) text(limit uint64, name string) string {
+	p := make([]byte, r.num(limit, name))
 	r.bytes(p)
 	return string(p)
 }

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	expiry     = uint64(message.ClientExpiry / 1e6) // milliseconds of the company's clock
+	retention  = uint64(message.ClientExpiry / 1e6) // milliseconds of the company's clock
 	maxElapsed = 60_000                             // milliseconds that one batch moves the clock at most
 )
 
@@ -39,17 +39,17 @@ func (f Config) WithDefaults() Config {
 	} else if f.Limit-f.Base > message.WindowSize {
 		f.Limit = f.Base + message.WindowSize
 	}
-	f.Capacity = min(f.Capacity, f.window())
+	f.Capacity = min(f.Capacity, f.windowSize())
 	return f
 }
 
 // window is how many bytes can be allocated: the first page never is.
-func (f Config) window() uint64 {
+func (f Config) windowSize() uint64 {
 	size := uint64(f.Limit - f.Base)
 	return size - min(size, message.PageSize)
 }
 
-func (f Config) first() message.Addr { return f.Limit - message.Addr(f.window()) }
+func (f Config) firstAddr() message.Addr { return f.Limit - message.Addr(f.windowSize()) }
 
 // Company is one shard's whole state.
 type Company struct {
@@ -57,28 +57,28 @@ type Company struct {
 	index uint64 // of the last entry
 	clock uint64 // milliseconds that the batches said have passed
 
-	space   *block.Space
-	records ordered.Tree[record] // by address
-	ties    ordered.Tree[*tie]   // by address
-	byTxn   ordered.Tree[*tie]
-	pages   *page.Store
-	leases  *lease.Table
-	maps    ordered.Tree[*message.Mapping] // by address; never changed, only replaced
-	runs    ordered.Tree[*run]             // by node and number
-	settled ordered.Tree[settled]          // by node
-	lastRun uint64                         // the greatest number that a run got
-	clients clients
-	ended   ended
-	lead    lead
-	hold    hold
-	tags    tags
-	tables  tables
-	live    liveLog
-	pledges ordered.Tree[*pledge]   // by transaction
-	locks   ordered.Tree[lock]      // what they are about, by page
-	decided ordered.Tree[*decision] // by transaction
-	ledger  ledger                  // of what has a receipt
-	chosen  bool                    // for some allocation it was chosen how many owners must have its changes
+	space      *block.Space
+	records    ordered.Tree[record]   // by address
+	links      ordered.Tree[*txnLink] // by address
+	linksByTxn ordered.Tree[*txnLink]
+	pages      *page.Store
+	leases     *lease.Table
+	maps       ordered.Tree[*message.Mapping] // by address; never changed, only replaced
+	runs       ordered.Tree[*run]             // by node and number
+	settled    ordered.Tree[settledSession]   // by node
+	lastRun    uint64                         // the greatest number that a run got
+	clients    clients
+	ended      endedTxns
+	leader     leaderInfo
+	hold       hold
+	tags       tags
+	tables     tables
+	live       liveLog
+	prepared   ordered.Tree[*preparedTxn] // by transaction
+	pageLocks  ordered.Tree[pageLock]     // what they are about, by page
+	decided    ordered.Tree[*decision]    // by transaction
+	receipts   receiptTree                // of what has a receipt
+	customAcks bool                       // for some allocation it was chosen how many owners must have its changes
 
 	used     uint64 // bytes asked for that are backed here
 	charged  uint64 // their footprints
@@ -87,7 +87,7 @@ type Company struct {
 	defect   error  // the first broken invariant that an operation met; Verify tells
 }
 
-type lead struct {
+type leaderInfo struct {
 	term  uint64
 	node  message.NodeID
 	index uint64
@@ -97,24 +97,24 @@ type lead struct {
 func New(cfg Config) *Company {
 	cfg = cfg.WithDefaults()
 	return &Company{
-		cfg:     cfg,
-		space:   block.New(cfg.first(), cfg.Limit),
-		records: ordered.New(recordLess),
-		ties:    ordered.New(tieLess),
-		byTxn:   ordered.New(txnLess),
-		pages:   page.New(cfg.Arena),
-		leases:  lease.New(),
-		maps:    newMaps(),
-		runs:    ordered.New(runLess),
-		settled: ordered.New(settledLess),
-		clients: newClients(),
-		ended:   newEnded(),
-		lead:    lead{node: message.NoNode},
-		tags:    newTags(),
-		tables:  newTables(cfg),
-		pledges: ordered.New(pledgeLess),
-		locks:   ordered.New(lockLess),
-		decided: ordered.New(decisionLess),
+		cfg:        cfg,
+		space:      block.New(cfg.firstAddr(), cfg.Limit),
+		records:    ordered.New(recordLess),
+		links:      ordered.New(linkAddrLess),
+		linksByTxn: ordered.New(linkTxnLess),
+		pages:      page.New(cfg.Arena),
+		leases:     lease.New(),
+		maps:       newMaps(),
+		runs:       ordered.New(runLess),
+		settled:    ordered.New(settledLess),
+		clients:    newClients(),
+		ended:      newEnded(),
+		leader:     leaderInfo{node: message.NoNode},
+		tags:       newTags(),
+		tables:     newTables(cfg),
+		prepared:   ordered.New(preparedLess),
+		pageLocks:  ordered.New(pageLockLess),
+		decided:    ordered.New(decisionLess),
 	}
 }
 
@@ -131,17 +131,17 @@ type Status struct {
 }
 
 // Status is StatusIn for the latest format.
-func (c *Company) Status() Status { return c.StatusIn(withKeyCosts) }
+func (c *Company) Status() Status { return c.StatusIn(keyCostsFormat) }
 
 // StatusIn sums the company up. Only Room depends on the cluster's format.
 func (c *Company) StatusIn(format int) Status {
-	return Status{Used: c.used + remaining(c.tables.keyBytes, c.tables.space.Whole()), Capacity: c.cfg.Capacity, Room: c.room(format), Count: c.count,
+	return Status{Used: c.used + remaining(c.tables.keyBytes, c.tables.space.Whole()), Capacity: c.cfg.Capacity, Room: c.largestAllocation(format), Count: c.count,
 		Resident: c.pages.Resident(), Held: min(c.pagesHeld(), c.pageBudget()), Index: c.index, Leases: uint64(c.leases.Len())}
 }
 
 // Lead is who led in the greatest term that an entry has told of, and that entry's index.
 func (c *Company) Lead() (term uint64, node message.NodeID, index uint64) {
-	return c.lead.term, c.lead.node, c.lead.index
+	return c.leader.term, c.leader.node, c.leader.index
 }
 
 // Extent is a record for people and for the page table.
@@ -163,11 +163,11 @@ func (c *Company) extent(r record) Extent {
 		x.State, x.Home = message.Reserved, 0
 		return x
 	}
-	if r.tied() {
-		t := c.tieAt(r.at)
+	if r.linked() {
+		t := c.linkAt(r.at)
 		x.Txn, x.Home, x.HomeCompany = t.txn, t.home, t.company
 	}
-	if r.homed() {
+	if r.isAllocation() {
 		x.Blocks = append([]message.Block(nil), c.blocks(r)...)
 	}
 	return x
@@ -175,7 +175,7 @@ func (c *Company) extent(r record) Extent {
 
 // Extent is the record that starts at a.
 func (c *Company) Extent(a message.Addr) (Extent, bool) {
-	r, ok := c.holder(a)
+	r, ok := c.recordContaining(a)
 	if !ok || c.addr(r.at) != a {
 		return Extent{}, false
 	}
@@ -219,14 +219,14 @@ func (p Pending) Key() PendingKey { return PendingKey{p.Txn, p.State} }
 // Pending lists what is not at its end, by transaction. The owner that leads drives it there.
 func (c *Company) Pending() []Pending {
 	var all []Pending
-	ordered.Ascend(c.byTxn, func(t *tie) bool {
+	ordered.Ascend(c.linksByTxn, func(t *txnLink) bool {
 		if r, _ := c.recordAt(t.at); r.state == message.Reserved || r.state == message.Freeing {
 			all = append(all, Pending{Txn: t.txn, State: r.state, Address: c.addr(t.at), HomeCompany: t.company, Home: t.home,
 				Blocks: append([]message.Block(nil), t.blocks...)})
 		}
 		return true
 	})
-	ordered.Ascend(c.pledges, func(p *pledge) bool {
+	ordered.Ascend(c.prepared, func(p *preparedTxn) bool {
 		all = append(all, Pending{Txn: p.txn, State: message.Reserved, HomeCompany: p.home})
 		return true
 	})

@@ -89,7 +89,7 @@ func TestConfigs(t *testing.T) {
 }
 
 // Room is what it says: that much is given, a byte more is not.
-func TestRoom(t *testing.T) {
+func TestRoomIsExact(t *testing.T) {
 	d := &driver{Company: New(Config{ID: 1, Capacity: 10*message.PageSize + 100})}
 	for _, size := range []uint64{1, 5000, 17, 4096} {
 		room := d.Status().Room
@@ -115,14 +115,14 @@ func TestLastAddresses(t *testing.T) {
 		t.Fatal(r)
 	}
 	if got := d.Extents(limit-1, 5); len(got) != 0 {
-		t.Errorf("behind the last record lie %v", got)
+		t.Errorf("extents after the last record: %v", got)
 	}
 	if d.do(free(r.Address)).Code != message.Done || d.Status().Resident != 0 {
 		t.Error("the window cannot be freed")
 	}
 }
 
-func TestClientsAreForgotten(t *testing.T) {
+func TestClientWindowAndExpiry(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	from := func(client byte, seq, low uint64) *message.Message {
 		m := malloc(1)
@@ -131,7 +131,7 @@ func TestClientsAreForgotten(t *testing.T) {
 	}
 	first := d.do(from(1, 7, 0))
 	if again := d.do(from(1, 7, 0)); again.Address != first.Address || again.Index != first.Index {
-		t.Errorf("the repetition got %v, the first %v", again, first)
+		t.Errorf("the retry got %v, the first attempt %v", again, first)
 	}
 	if r := d.do(from(1, MaxWindow, 0)); r.Code != message.Busy {
 		t.Errorf("a request too far ahead got %v", r)
@@ -139,13 +139,13 @@ func TestClientsAreForgotten(t *testing.T) {
 	if r := d.do(from(1, MaxWindow, 1)); r.Code != message.Done {
 		t.Errorf("a request at the window's end got %v", r)
 	}
-	if r := d.do(from(1, 1<<63, 1<<63)); r.Code != message.Done || d.clients.list()[0].w.answers.len() != 1 {
+	if r := d.do(from(1, 1<<63, 1<<63)); r.Code != message.Done || d.clients.list()[0].w.replies.len() != 1 {
 		t.Errorf("a request far ahead with its low got %v", r)
 	}
 	if r := d.do(from(1, 1<<63-1, 0)); r.Code != message.TooOld {
 		t.Errorf("a request below low got %v", r)
 	}
-	for range expiry/maxElapsed - 1 {
+	for range retention/maxElapsed - 1 {
 		d.apply(1 << 31) // counts as maxElapsed
 	}
 	d.do(from(2, 1, 1))
@@ -155,7 +155,7 @@ func TestClientsAreForgotten(t *testing.T) {
 	d.apply(maxElapsed)
 	d.apply(maxElapsed)
 	if all := d.clients.list(); len(all) != 1 || all[0].id[0] != 2 {
-		t.Errorf("remembered are %v, want client 2 only", all)
+		t.Errorf("the clients are %v, want client 2 only", all)
 	}
 	if err := d.Verify(); err != nil {
 		t.Error(err)
@@ -177,7 +177,7 @@ func TestManyClients(t *testing.T) {
 }
 
 // Long block lists do not fit into one answer: it says where to go on.
-func TestTableInPieces(t *testing.T) {
+func TestTableIsPaginated(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	const many, others = 250, 63
 	for i := range uint64(many) {
@@ -230,7 +230,7 @@ func TestSnapshotIsOneMoment(t *testing.T) {
 	}
 }
 
-func TestLoadRefuses(t *testing.T) {
+func TestLoadRejectsCorruptSnapshots(t *testing.T) {
 	slow.Skip(t)
 	d := &driver{Company: newTest(1)}
 	a := d.do(malloc(100000)).Address
@@ -247,7 +247,7 @@ func TestLoadRefuses(t *testing.T) {
 	try("another company", good, Config{ID: 2, Capacity: testCapacity})
 	wide := newTest(1)
 	wide.cfg.Capacity = message.WindowSize
-	try("a capacity that no window has", saved(t, wide.Snapshot()), cfg)
+	try("a capacity larger than the window", saved(t, wide.Snapshot()), cfg)
 	for i := 0; i < len(good); i += 1 + i/50 {
 		try("cut", good[:i], cfg)
 		bad := bytes.Clone(good)
@@ -278,10 +278,10 @@ func TestCapacity(t *testing.T) {
 		}
 	}
 	if r := d.do(malloc(2 * message.PageSize)); r.Code != message.OutOfMemory {
-		t.Errorf("more than there is room for: %v", r.Code)
+		t.Errorf("an allocation larger than the free space: %v", r.Code)
 	}
 	if r := d.do(free(a.Address)); r.Code != message.Done || set(message.PageSize) != message.PageSize {
-		t.Errorf("what is free stays in the capacity: %+v", d.Status())
+		t.Errorf("the capacity does not shrink after a free: %+v", d.Status())
 	}
 	c, err := Load(bytes.NewReader(save(t, d.Company)), Config{ID: 1, Capacity: testCapacity})
 	if err != nil || c.Status() != d.Status() {

@@ -19,7 +19,7 @@ func SpaceForValues(n uint64) uint64 {
 	if n == 0 {
 		return 0
 	}
-	return valueSlack*n + 2*stretchSize
+	return valueSlack*n + 2*arenaSize
 }
 
 // SpaceFor is an upper bound of how much a request lowers its company's room. The request has passed Precheck.
@@ -30,7 +30,7 @@ func SpaceFor(m *message.Message) uint64 {
 	case message.RUN:
 		return min(m.Length, message.WindowSize/message.PageSize) * (block.Footprint(m.Size) + 2*message.PageSize)
 	case message.MAP:
-		return truth(m.Value > message.MapExpire) * message.WindowSize
+		return boolToUint(m.Value > message.MapExpire) * message.WindowSize
 	case message.BATCH:
 		return batchSpace(m)
 	case message.CAPACITY:

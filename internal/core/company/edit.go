@@ -14,16 +14,16 @@ import (
 //	EDIT2  An edit that is refused changes nothing, and costs no room.
 
 // mostScratch is how many bytes are used again for what is read and merged. There may be many companies.
-const mostScratch = 128 << 10
+const maxScratch = 128 << 10
 
 // editOf is the place of the EditKey among the items of a CHANGE, -1 if there is none.
-func editOf(items []message.Item) int {
+func editIndex(items []message.Item) int {
 	return slices.IndexFunc(items, func(x message.Item) bool { return x.Kind == message.EditKey })
 }
 
 // editable refuses an EditKey that is not the one change of its CHANGE.
-func editable(m *message.Message, items []message.Item) *Result {
-	at := editOf(items)
+func checkEdit(m *message.Message, items []message.Item) *Result {
+	at := editIndex(items)
 	if at < 0 {
 		return nil
 	}
@@ -37,18 +37,18 @@ func editable(m *message.Message, items []message.Item) *Result {
 
 // edit is a CHANGE with an EditKey.
 func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Result {
-	x := &items[editOf(items)]
-	if refused := c.pledgedKeys(m, x); refused != nil {
+	x := &items[editIndex(items)]
+	if refused := c.checkKeyLocks(m, x); refused != nil {
 		return *refused
 	}
-	if refused := c.charge(e, items); refused != nil {
+	if refused := c.chargeWork(e, items); refused != nil {
 		return *refused
 	}
 	version, stored := c.valueOf(x.Key)
 	// A keyed client never confirms a reply, and may ask for it again much later, so its answer keeps the hash. For other clients,
 	// followers save the time of computing it.
 	keepHash := e.format >= 6 && m.Low == 1
-	next, report, err := document.MergeTo(c.tables.merged, stored, version, x.Data, e.Unasked && !keepHash)
+	next, report, err := document.MergeTo(c.tables.mergeBuf, stored, version, x.Data, e.Unasked && !keepHash)
 	done := func(version uint64) Result {
 		r := Result{Value: 1, Length: version, Data: c.limitReport(e, report)}
 		if keepHash {
@@ -59,7 +59,7 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	if err == nil && next == nil { // EDIT1. What is checked was so before the edit was done
 		return done(version)
 	}
-	c.tables.merged = next
+	c.tables.mergeBuf = next
 	for i := range items {
 		if items[i].Kind != message.EditKey {
 			if refused := c.judgeKey(m, i, &items[i]); refused != nil {
@@ -78,9 +78,9 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	if refused != nil {
 		return *refused
 	}
-	c.perform(e, m, items, places)
-	if cap(next) > mostScratch {
-		c.tables.read, c.tables.merged = nil, nil
+	c.applyItems(e, m, items, places)
+	if cap(next) > maxScratch {
+		c.tables.readBuf, c.tables.mergeBuf = nil, nil
 	}
 	change := &e.Keys[len(e.Keys)-1]
 	change.Edit, change.Value = edit, nil // the next edit reuses the memory of the value
@@ -89,22 +89,22 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 
 // valueOf is what a key has, and its version; 0 if it is not there. The bytes are good until it is asked again.
 func (c *Company) valueOf(key []byte) (version uint64, value []byte) {
-	k, found := c.tables.cells.Find(key)
+	k, found := c.tables.keys.Find(key)
 	if !found {
 		return 0, nil
 	}
-	c.tables.read = slices.Grow(c.tables.read[:0], int(k.Size())+1)[:k.Size()]
-	c.pages.ReadAt(c.off(k.At), c.tables.read)
-	return k.Version, c.tables.read
+	c.tables.readBuf = slices.Grow(c.tables.readBuf[:0], int(k.Size())+1)[:k.Size()]
+	c.pages.ReadAt(c.off(k.At), c.tables.readBuf)
+	return k.Version, c.tables.readBuf
 }
 
 // recall puts the report of an edit into the answer that was kept without it, if the document still has it.
-func (c *Company) recall(m *message.Message, r *Result) {
+func (c *Company) restoreReport(m *message.Message, r *Result) {
 	if m.Op != message.CHANGE || r.Code != message.Done || !m.Txn.IsZero() {
 		return
 	}
 	items, err := message.ParseItems(m.Data)
-	at := editOf(items)
+	at := editIndex(items)
 	if err != nil || at < 0 || c.usage().reports >= maxEntryReports { // BUDGET2
 		return
 	}

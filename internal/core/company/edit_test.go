@@ -87,7 +87,7 @@ func TestEdits(t *testing.T) {
 					t.Fatalf("%+v, wrong version: %v", r, wrong)
 				}
 				if x := a.Keys[0]; len(a.Keys) != 1 || x.Before != versions[key] || x.Version != r.Length || !bytes.Equal(x.Edit, document.AppendEdit(nil, e)) {
-					t.Fatalf("it is told as %+v", a.Keys)
+					t.Fatalf("the key changes are %+v", a.Keys)
 				}
 				all[key], versions[key], of[m], sent = next, r.Length, key, append(sent, m)
 			},
@@ -156,11 +156,11 @@ func TestEditAndTransactions(t *testing.T) {
 	}
 	item := message.Item{Kind: message.EditKey, Key: []byte("a"), Value: 1, Data: document.AppendEdit(nil, edit("1", ""))}
 	txn := message.Txn{Client: message.ClientID{1}, Seq: 1}
-	pledge := txnOp(message.PLEDGE, txn)
-	pledge.Value, pledge.Data = 2, items(message.Item{Kind: message.SetKey, Key: []byte("a"), Data: []byte("x")})
-	inTxn, inPledge := changeOf(item), txnOp(message.PLEDGE, txn)
+	prepareMsg := txnOp(message.PLEDGE, txn)
+	prepareMsg.Value, prepareMsg.Data = 2, items(message.Item{Kind: message.SetKey, Key: []byte("a"), Data: []byte("x")})
+	inTxn, inPrepare := changeOf(item), txnOp(message.PLEDGE, txn)
 	inTxn.Txn, inTxn.Blocks = txn, []message.Block{{Company: 2}}
-	inPledge.Value, inPledge.Data = 2, items(item)
+	inPrepare.Value, inPrepare.Data = 2, items(item)
 	for _, x := range []struct {
 		what string
 		m    *message.Message
@@ -169,16 +169,16 @@ func TestEditAndTransactions(t *testing.T) {
 		{"two edits", changeOf(item, item), message.InvalidArgument},
 		{"another change", changeOf(item, message.Item{Kind: message.DropKey, Key: []byte("b")}), message.InvalidArgument},
 		{"over several companies", inTxn, message.InvalidArgument},
-		{"a pledge", inPledge, message.InvalidArgument},
+		{"in a prepared transaction", inPrepare, message.InvalidArgument},
 		{"a damaged edit", changeOf(message.Item{Kind: message.EditKey, Key: []byte("a"), Data: []byte("x")}), message.InvalidArgument},
-		{"more than there is room for", editing("a", edit("1", strings.Repeat("x", 200_000))), message.OutOfMemory},
+		{"larger than the free space", editing("a", edit("1", strings.Repeat("x", 200_000))), message.OutOfMemory},
 		{"room", free(taken), message.Done},
 		{"a document that is gone", editing("a", &document.Edit{ID: "1", Rev: 7}), message.Missing},
-		{"a pledge of the key", pledge, message.Done},
+		{"preparing a change of the key", prepareMsg, message.Done},
 		{"an edit of it", editing("a", edit("1", "")), message.Conflict},
-		{"it is given up", txnOp(message.ABORT, txn), message.Done},
+		{"aborting it", txnOp(message.ABORT, txn), message.Done},
 		{"the edit", editing("a", edit("1", "")), message.Done},
-		{"it again, under a check that holds no more", editing("a", edit("1", ""), message.Item{Kind: message.CheckKey, Key: []byte("a")}), message.Done},
+		{"the same edit, with a check that no longer holds", editing("a", edit("1", ""), message.Item{Kind: message.CheckKey, Key: []byte("a")}), message.Done},
 		{"another under that check", editing("a", edit("2", ""), message.Item{Kind: message.CheckKey, Key: []byte("a")}), message.Conflict},
 	} {
 		x.m.Data = slices.Clone(x.m.Data)

@@ -10,62 +10,62 @@ const MaxEnded = 1 << 18
 
 // end is a transaction that is over here: aborted, dropped or finished. Until it expires, whatever of it
 // comes late is refused (COMPANY5).
-type end struct {
-	txn    message.Txn
-	clock  uint64 // the company's, when it ended
-	number uint64 // orders those of one moment
+type endedTxn struct {
+	txn   message.Txn
+	clock uint64 // the company's, when it ended
+	seq   uint64 // orders those of one moment
 	// version is that of the last key that its FULFIL has set here, from format 7 on. Anybody may send the first FULFIL.
 	version uint64
 }
 
-type ended struct {
-	byTxn ordered.Tree[end]
-	byAge ordered.Tree[end]
+type endedTxns struct {
+	byTxn ordered.Tree[endedTxn]
+	byAge ordered.Tree[endedTxn]
 	next  uint64
 }
 
-func newEnded() ended {
-	return ended{
-		byTxn: ordered.New(func(a, b end) bool { return a.txn.Less(b.txn) }),
-		byAge: ordered.New(func(a, b end) bool { return a.number < b.number }),
+func newEnded() endedTxns {
+	return endedTxns{
+		byTxn: ordered.New(func(a, b endedTxn) bool { return a.txn.Less(b.txn) }),
+		byAge: ordered.New(func(a, b endedTxn) bool { return a.seq < b.seq }),
 	}
 }
 
-func (s *ended) has(txn message.Txn) bool { return s.byTxn.Has(end{txn: txn}) }
+func (s *endedTxns) has(txn message.Txn) bool { return s.byTxn.Has(endedTxn{txn: txn}) }
 
 // add says whether it was not known.
-func (s *ended) add(txn message.Txn, clock uint64) bool {
+func (s *endedTxns) add(txn message.Txn, clock uint64) bool {
 	if s.has(txn) {
 		return false
 	}
 	if s.byTxn.Len() >= MaxEnded {
 		s.forgetOldest()
 	}
-	x := end{txn: txn, clock: clock, number: s.next}
+	x := endedTxn{txn: txn, clock: clock, seq: s.next}
 	s.next++
 	s.byTxn.ReplaceOrInsert(x)
 	s.byAge.ReplaceOrInsert(x)
 	return true
 }
 
-func (s *ended) setVersion(txn message.Txn, version uint64) {
-	if x, ok := s.byTxn.Get(end{txn: txn}); ok && version != 0 {
+func (s *endedTxns) setVersion(txn message.Txn, version uint64) {
+	if x, ok := s.byTxn.Get(endedTxn{txn: txn}); ok && version != 0 {
 		x.version = version
 		s.byTxn.ReplaceOrInsert(x)
 		s.byAge.ReplaceOrInsert(x)
 	}
 }
 
-func (s *ended) forgetOldest() {
+func (s *endedTxns) forgetOldest() {
 	if x, ok := s.byAge.DeleteMin(); ok {
 		s.byTxn.Delete(x)
 	}
 }
 
-func (s *ended) expire(clock uint64) {
+func (s *endedTxns) expire(clock uint64) {
 	for {
 		x, ok := s.byAge.Min()
-		if !ok || clock-x.clock <= expiry {
+		if !ok || clock-x.clock <= retention {
 			return
 		}
 		s.forgetOldest()

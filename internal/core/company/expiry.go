@@ -17,12 +17,12 @@ import (
 //	EXPIRY4  The index of keys knows the earliest deadline in each of its subtrees (KEYTREE3).
 
 // NextDeadline returns the earliest deadline of all keys, or 0 if none has one.
-func (c *Company) NextDeadline() uint64 { return c.tables.cells.NextDeadline() }
+func (c *Company) NextDeadline() uint64 { return c.tables.keys.NextDeadline() }
 
 // expires reports whether a key has a deadline, or a prepared transaction will set one.
 func (c *Company) expires() bool {
 	found := c.NextDeadline() != 0
-	ordered.Ascend(c.pledges, func(p *pledge) bool {
+	ordered.Ascend(c.prepared, func(p *preparedTxn) bool {
 		found = found || p.time != 0
 		return !found
 	})
@@ -49,22 +49,22 @@ func setDeadlines(items []message.Item, now uint64) {
 
 // extendKey performs an ExtendKey. The key is absent only if the same transaction has removed it.
 func (c *Company) extendKey(x *message.Item) {
-	if old, found := c.tables.cells.Find(x.Key); found {
+	if old, found := c.tables.keys.Find(x.Key); found {
 		old.Packed = keytree.Pack(old.Size(), x.Deadline)
-		c.tables.cells.Put(x.Key, old)
+		c.tables.keys.Put(x.Key, old)
 	}
 }
 
 // pinnedBy returns a prepared transaction that keeps a key from expiring, or nil: EXPIRY3. The range lock of a listing does not
 // count. It relies on no key, and the listing's own reads wait for expired keys to go.
-func (c *Company) pinnedBy(key string) (p *pledge) {
+func (c *Company) pinnedBy(key string) (p *preparedTxn) {
 	ordered.AscendRange(c.tables.locks, keyLock{from: key}, keyLock{from: key + "\x00"}, func(l keyLock) bool {
-		p = l.by
+		p = l.owner
 		return false
 	})
 	ordered.Ascend(c.tables.ranges, func(l keyLock) bool {
 		if p == nil && !l.readsNothing && l.from <= key && key < l.before {
-			p = l.by
+			p = l.owner
 		}
 		return p == nil && l.from <= key
 	})
@@ -77,7 +77,7 @@ func (c *Company) overdueIn(x *message.Item, now uint64, limit int) (due []strin
 	case x.Length() > 0:
 	case x.Kind == message.CheckKeys:
 		left := x.Size
-		c.tables.cells.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
+		c.tables.keys.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
 			if left == 0 {
 				return false
 			}
@@ -89,7 +89,7 @@ func (c *Company) overdueIn(x *message.Item, now uint64, limit int) (due []strin
 			return len(due) < limit
 		})
 	default:
-		if k, found := c.tables.cells.Find(x.Key); found && k.Overdue(now) {
+		if k, found := c.tables.keys.Find(x.Key); found && k.Overdue(now) {
 			due = append(due, string(x.Key))
 		}
 	}
@@ -108,7 +108,7 @@ func (c *Company) applyTime(e *entry, m *message.Message, items []message.Item) 
 		return nil
 	}
 	// Finding overdue keys walks the ranges, so the budget must allow the request first. admit charges one that goes on.
-	work, refused := c.affordable(items)
+	work, refused := c.checkBudget(items)
 	if refused == nil {
 		if refused = c.removeOverdue(e, items); refused != nil {
 			c.usage().work += work
@@ -123,7 +123,7 @@ func (c *Company) removeOverdue(e *entry, items []message.Item) *Result {
 		due := c.overdueIn(&items[i], e.now, budget)
 		for _, key := range due {
 			if p := c.pinnedBy(key); p != nil {
-				return waitsFor(p)
+				return keyConflict(p)
 			}
 			c.removeExpired(e, []byte(key))
 		}
@@ -158,7 +158,7 @@ func (c *Company) reap(e *entry, m *message.Message) (r Result) {
 	items, _ := message.ParseItems(m.Data) // checkReap has checked them
 	for i := range items {
 		x := &items[i]
-		k, found := c.tables.cells.Find(x.Key)
+		k, found := c.tables.keys.Find(x.Key)
 		if found && (plantedBlindExpiry || k.Version == x.Version && k.Deadline() == x.Deadline) && c.pinnedBy(string(x.Key)) == nil {
 			c.removeExpired(e, x.Key)
 			r.Value++
@@ -173,15 +173,15 @@ func (c *Company) reap(e *entry, m *message.Message) (r Result) {
 // Reaps returns up to limit REAP requests for the keys that are overdue at now, earliest first. It omits the keys that a
 // prepared transaction keeps.
 func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
-	most := limit * message.ReapBatch
+	maxKeys := limit * message.ReapBatch
 	if c.hold.token != 0 {
 		if c.hold.until == 0 {
 			return nil
 		}
-		most = 1 // it will be refused, but only entries advance the clock that ends an abandoned hold (HOLD4)
+		maxKeys = 1 // it will be refused, but only entries advance the clock that ends an abandoned hold (HOLD4)
 	}
 	n := 0
-	c.tables.cells.Overdue(now, func(key []byte, k keytree.Entry) bool {
+	c.tables.keys.Overdue(now, func(key []byte, k keytree.Entry) bool {
 		switch {
 		case c.pinnedBy(string(key)) != nil:
 			return true
@@ -191,7 +191,7 @@ func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
 		m := reaps[len(reaps)-1]
 		m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.DropKey, Key: key, Version: k.Version, Deadline: k.Deadline()})
 		n++
-		return n < most
+		return n < maxKeys
 	})
 	return reaps
 }

@@ -272,7 +272,7 @@ func (x *expiryModel) check(t *rapid.T) {
 	for _, r := range x.Keys("", "z", 9) {
 		got[string(r.Key)] = modelKey{r.Version, r.Deadline}
 	}
-	if err := x.tables.cells.Check(); err != nil || !maps.Equal(got, x.keys) {
+	if err := x.tables.keys.Check(); err != nil || !maps.Equal(got, x.keys) {
 		t.Fatalf("got %v, want %v: %v", got, x.keys, err)
 	}
 	for key, k := range x.keys {

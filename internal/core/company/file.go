@@ -8,7 +8,7 @@ import (
 
 // withFiles is the first format in which a mapping can be a POSIX shared memory object (message.File). Such an object is
 // resized in place, so it is created with free addresses after it, and other allocations use those addresses last.
-const withFiles = 6
+const filesFormat = 6
 
 // followsFile reports whether a is the first page after a File.
 func (c *Company) followsFile(a message.Addr) bool {
@@ -28,13 +28,13 @@ func (c *Company) fileStep(e *entry, m *message.Message, s message.MapStep) Resu
 		return refuse(message.OutOfMemory, "company %s has %d mappings, as many as it can have; unmap some", c.cfg.ID, c.maps.Len())
 	}
 	if !c.fits(e, message.PageSize) {
-		return c.noRoom(e, message.PageSize)
+		return c.outOfMemory(e, message.PageSize)
 	}
 	a, ok := c.space.TakeWithHeadroom(c.cfg.Capacity)
 	if !ok {
-		return c.noRoom(e, message.PageSize)
+		return c.outOfMemory(e, message.PageSize)
 	}
-	c.keep(record{at: c.at(a), state: message.Allocated, size: message.PageSize}, nil)
+	c.insertRecord(record{at: c.at(a), state: message.Allocated, size: message.PageSize}, nil)
 	return c.storeFile(e, m, grant.Create(a, e.index, s.Member.Node, *s.File))
 }
 
@@ -54,24 +54,24 @@ func (c *Company) changeFile(e *entry, m *message.Message, s message.MapStep) Re
 		return refuse(message.OutOfMemory, "the shared memory at %s has been changed too often; stop its programs, and run `unmap %s`", x.Address, x.Address)
 	case after > before && !c.fits(e, after-before):
 		return refuse(message.OutOfMemory, "cannot grow the shared memory at %s by %s: its company %s has %s free; free some memory, or start the cluster with a larger `--memory`",
-			x.Address, message.SizeText(after-before), c.cfg.ID, message.SizeText(c.room(e.format)))
-	case after > before+next.Size&^inPage:
+			x.Address, message.SizeText(after-before), c.cfg.ID, message.SizeText(c.largestAllocation(e.format)))
+	case after > before+next.Size&^pageMask:
 		return refuse(message.OutOfMemory, "cannot grow the shared memory at %s to %s: the next allocation limits it to %s; copy it to a new object",
-			x.Address, message.SizeText(to), message.SizeText(before+next.Size&^inPage))
+			x.Address, message.SizeText(to), message.SizeText(before+next.Size&^pageMask))
 	}
 	last := min(kept, old.Size-1) // leases and transactions on the last page depend on the size
-	if refused := c.unleased(&message.Message{Op: m.Op}, off+last, old.Size-last); refused != nil {
+	if refused := c.checkLocksAndLeases(&message.Message{Op: m.Op}, off+last, old.Size-last); refused != nil {
 		return *refused
 	}
-	if refused := c.lent(m.Op, off+recall, old.Size-recall, message.NotLent); refused != nil {
+	if refused := c.checkLoans(m.Op, off+recall, old.Size-recall, message.NotLent); refused != nil {
 		return *refused
 	}
 	if from != to {
 		c.pages.Zero(off+kept, before-kept)
 	}
-	r, _ := c.holder(x.Address)
+	r, _ := c.recordContaining(x.Address)
 	if !c.space.Resize(c.extentOf(r), after) {
-		c.broken("COMPANY1: cannot resize %s", c.extentOf(r))
+		c.noteDefect("COMPANY1: cannot resize %s", c.extentOf(r))
 	}
 	r.size, c.used, c.charged = x.Size, c.used-r.size+x.Size, c.charged-before+after
 	c.records.ReplaceOrInsert(r)
@@ -81,6 +81,6 @@ func (c *Company) changeFile(e *entry, m *message.Message, s message.MapStep) Re
 func (c *Company) storeFile(e *entry, m *message.Message, x *message.Mapping) Result {
 	e.Mapped = true
 	c.maps.ReplaceOrInsert(x)
-	c.did(e, m, x.Address, x.Size)
+	c.logChange(e, m, x.Address, x.Size)
 	return mappingResult(x)
 }

@@ -8,46 +8,46 @@ import (
 )
 
 // filing is a company with an empty File, whose only member is node 1.
-type filing struct {
-	lending
+type fileTest struct {
+	mappingTest
 	requests uint64
 }
 
 func createFile(c *Company) *message.Message {
 	return msg(message.MAP, func(m *message.Message) {
-		m.Address, m.Value, m.Data = c.cfg.first(), message.MapCreate, message.JSON(message.MapStep{File: &message.FileChange{}})
+		m.Address, m.Value, m.Data = c.cfg.firstAddr(), message.MapCreate, message.JSON(message.MapStep{File: &message.FileChange{}})
 	})
 }
 
-func newFiling(t *testing.T) *filing {
-	f := &filing{lending: lending{driver: &driver{Company: New(Config{ID: 1, Capacity: 16 << 20})}, t: t}}
-	f.at = f.doIn(withFiles, createFile(f.Company)).Address
+func newFileTest(t *testing.T) *fileTest {
+	f := &fileTest{mappingTest: mappingTest{driver: &driver{Company: New(Config{ID: 1, Capacity: 16 << 20})}, t: t}}
+	f.at = f.doIn(filesFormat, createFile(f.Company)).Address
 	f.want(f.step(message.MapJoin, borrower), message.Done)
 	return f
 }
 
-func (f *filing) resizing(size uint64) *message.Message {
+func (f *fileTest) resizing(size uint64) *message.Message {
 	f.requests++
 	return f.step(message.MapChange, message.MapStep{File: &message.FileChange{Request: f.requests, Size: &size}})
 }
 
 // check applies a request in the format of Files, and compares the result and the size of the File.
-func (f *filing) check(m *message.Message, code message.Code, size uint64) {
+func (f *fileTest) check(m *message.Message, code message.Code, size uint64) {
 	f.t.Helper()
-	if r := f.doIn(withFiles, m); r.Code != code || f.Mapping(f.at).Attributes().Size != size {
+	if r := f.doIn(filesFormat, m); r.Code != code || f.Mapping(f.at).Attributes().Size != size {
 		f.t.Fatalf("got %s %q and size %d, want %s and size %d", r.Code, r.Text, f.Mapping(f.at).Attributes().Size, code, size)
 	}
 	f.want(msg(message.TABLE, nil), message.Done) // verifies the state and its snapshot
 }
 
 func TestFilesNeedFormat6(t *testing.T) {
-	f := newFiling(t)
+	f := newFileTest(t)
 	f.want(createFile(f.Company), message.InvalidArgument)
 	f.want(f.resizing(1), message.InvalidArgument)
 }
 
 func TestFileResizes(t *testing.T) {
-	f := newFiling(t)
+	f := newFileTest(t)
 	f.check(f.resizing(9000), message.Done, 9000)
 	f.want(write(f.at+98, []byte("abc")), message.Done)
 	f.want(write(f.at+8999, []byte("d")), message.Done)
@@ -71,7 +71,7 @@ func TestFileResizes(t *testing.T) {
 
 // GRANT8.
 func TestResizeWaitsForLentUnits(t *testing.T) {
-	f := newFiling(t)
+	f := newFileTest(t)
 	f.check(f.resizing(5000), message.Done, 5000)
 	f.want(f.loan(message.MapLend, 1, message.LentToRead), message.Done)
 	late := f.loan(message.MapLend, 0, message.LentToWrite)
@@ -87,7 +87,7 @@ func TestResizeWaitsForLentUnits(t *testing.T) {
 
 // Other allocations and Files leave a File the addresses to grow into, until there are no others.
 func TestFilesKeepTheirHeadroom(t *testing.T) {
-	f := newFiling(t)
+	f := newFileTest(t)
 	for range 3 {
 		f.check(createFile(f.Company), message.Done, 0)
 	}
@@ -101,8 +101,8 @@ func TestFilesKeepTheirHeadroom(t *testing.T) {
 		}
 	}
 
-	f = &filing{lending: lending{driver: &driver{Company: New(Config{ID: 1, Base: f.cfg.Base, Limit: f.cfg.Base + 1<<20, Capacity: 1 << 20})}, t: t}}
-	f.at = f.doIn(withFiles, createFile(f.Company)).Address
+	f = &fileTest{mappingTest: mappingTest{driver: &driver{Company: New(Config{ID: 1, Base: f.cfg.Base, Limit: f.cfg.Base + 1<<20, Capacity: 1 << 20})}, t: t}}
+	f.at = f.doIn(filesFormat, createFile(f.Company)).Address
 	f.want(malloc(200<<10), message.Done)
 	f.check(f.resizing(600<<10), message.Done, 600<<10)
 	f.check(f.resizing(750<<10), message.OutOfMemory, 600<<10)

@@ -29,7 +29,7 @@ func frames(p []byte) (b []byte) {
 		b = binary.LittleEndian.AppendUint32(b, uint32(n))
 		b = append(b, p[:n]...)
 		p = p[n:]
-		b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(unsummed(b), crc32.MakeTable(crc32.Castagnoli)))
+		b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(withoutChecksums(b), crc32.MakeTable(crc32.Castagnoli)))
 		if n == 0 {
 			return b
 		}
@@ -37,7 +37,7 @@ func frames(p []byte) (b []byte) {
 }
 
 // unsummed drops the sums of the frames before the last, whose own is not yet there.
-func unsummed(b []byte) (p []byte) {
+func withoutChecksums(b []byte) (p []byte) {
 	for len(b) > 0 {
 		n := 4 + int(binary.LittleEndian.Uint32(b))
 		p = append(p, b[:n]...)

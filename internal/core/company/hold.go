@@ -54,7 +54,7 @@ func (c *Company) still(m *message.Message) *Result {
 			return nil
 		}
 	case message.FULFIL, message.ABORT, message.OUTCOME, message.FINISH:
-		if _, allocates := c.tieOf(m.Txn); !allocates {
+		if _, allocates := c.linkOf(m.Txn); !allocates {
 			return nil
 		}
 	}
@@ -72,7 +72,7 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 		r.Token = c.hold.token
 		return r
 	case m.Value == message.SnapHold && !is:
-		if refused := c.absorbed(m); refused != nil {
+		if refused := c.checkWriteBacks(m); refused != nil {
 			return *refused
 		}
 		c.hold = hold{token: m.Token}
@@ -83,31 +83,31 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 		c.hold = hold{}
 	case !is:
 		return refuse(message.Stale, "the hold of company %s has ended, so it may have changed since; nothing was done, hold it again", c.cfg.ID)
-	case m.Value != message.SnapHold && c.pledges.Len() > 0: // HOLD5
-		return refuse(message.Stale, "%d transactions that company %s has pledged have not ended; nothing was done, end them and hold it again", c.pledges.Len(), c.cfg.ID)
+	case m.Value != message.SnapHold && c.prepared.Len() > 0: // HOLD5
+		return refuse(message.Stale, "%d transactions that company %s has pledged have not ended; nothing was done, end them and hold it again", c.prepared.Len(), c.cfg.ID)
 	case m.Value == message.SnapCut || m.Value == message.SnapCutHeld:
 		if m.Value == message.SnapCut {
 			c.hold = hold{}
 		}
-		cut := Moment{m.Token, c.moment()}
+		cut := Moment{m.Token, c.capture()}
 		cut.oneStream = e.format < 6
 		e.Cuts = append(e.Cuts, cut)
 		c.log(e, m, 0, 0)
 	}
 	e.Held = true
-	return Result{Value: m.Value, Token: m.Token, Length: uint64(c.pledges.Len())}
+	return Result{Value: m.Value, Token: m.Token, Length: uint64(c.prepared.Len())}
 }
 
 // absorbed refuses a hold while somebody may have newer bytes than the company: HOLD2.
 // A hold without an end is for a restore, which frees every allocation (MAP3).
-func (c *Company) absorbed(m *message.Message) *Result {
+func (c *Company) checkWriteBacks(m *message.Message) *Result {
 	for _, x := range c.Mappings() {
 		if m.Length == 0 && x.Attended() {
-			return c.mapped(m.Op, x, Closing)
+			return c.mappingConflict(m.Op, x, Closing)
 		}
 	}
-	if refused := c.lent(m.Op, 0, uint64(c.cfg.Limit-c.cfg.Base), message.LentToRead); refused != nil {
+	if refused := c.checkLoans(m.Op, 0, uint64(c.cfg.Limit-c.cfg.Base), message.LentToRead); refused != nil {
 		return refused
 	}
-	return c.leased(m.Op, 0, uint64(c.cfg.Limit-c.cfg.Base)/message.PageSize, func(l lease.Lease) bool { return l.WriteBack })
+	return c.checkLeases(m.Op, 0, uint64(c.cfg.Limit-c.cfg.Base)/message.PageSize, func(l lease.Lease) bool { return l.WriteBack })
 }

@@ -13,7 +13,7 @@ func snap(step, token, length uint64) *message.Message {
 }
 
 // HOLD1 and HOLD3: nothing changes between the hold and its cut, and who was refused may ask again.
-func TestHold(t *testing.T) {
+func TestHoldBlocksChanges(t *testing.T) {
 	d, s := &driver{Company: newTest(1)}, image.NewShelf()
 	a := d.do(malloc(100)).Address
 	before, _, err := d.Snapshot().Draw(s, new(Drawn))
@@ -32,7 +32,7 @@ func TestHold(t *testing.T) {
 		}
 	}
 	if c, err := Load(bytes.NewReader(save(t, d.Company)), Config{ID: 1, Capacity: testCapacity}); err != nil || c.String() != d.String() {
-		t.Fatalf("a held company comes back as\n%s\n%v", c, err)
+		t.Fatalf("a held company loads as\n%s\n%v", c, err)
 	}
 	got := d.apply(1, read(a, 5), snap(message.SnapCut, 7, 0), again)
 	if len(got.Cuts) != 1 || got.Cuts[0].Token != 7 || !got.Held || got.Results[2].Code != message.Done {
@@ -40,8 +40,8 @@ func TestHold(t *testing.T) {
 	}
 	if name, _, err := got.Cuts[0].Draw(s, new(Drawn)); err != nil {
 		t.Fatal(err)
-	} else if c := redrawn(t, s, name, true); c.Read(read(a, 5)).Data[0] != 0 || len(listed(t, c)) != 1 {
-		t.Errorf("what came behind the cut is in it; it was %s", before)
+	} else if c := restoreCompany(t, s, name, true); c.Read(read(a, 5)).Data[0] != 0 || len(listed(t, c)) != 1 {
+		t.Errorf("the cut includes a later change; the earlier root was %s", before)
 	}
 	if r := d.do(snap(message.SnapCut, 7, 0)); r.Code != message.Stale {
 		t.Errorf("HOLD3: a cut without a hold: %+v", r)
@@ -94,16 +94,16 @@ func TestHoldWaitsForWriteBack(t *testing.T) {
 }
 
 // HOLD5: what is pledged has to end before a cut, and can while the company is held. Nothing else is pledged until then.
-func TestHoldWithPledges(t *testing.T) {
+func TestHoldWithPreparedTransactions(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	a := d.do(malloc(100)).Address
 	write := message.Item{Kind: message.SetBytes, Address: a, Data: []byte("hello")}
-	pledge := func(seq uint64) *message.Message {
+	prepareMsg := func(seq uint64) *message.Message {
 		m := txnOp(message.PLEDGE, message.Txn{Client: message.ClientID{1}, Seq: seq})
 		m.Value, m.Data = 2, items(write)
 		return m
 	}
-	d.do(pledge(1))
+	d.do(prepareMsg(1))
 	if r := d.do(snap(message.SnapHold, 7, 0)); r.Code != message.Done || r.Length != 1 {
 		t.Fatalf("%+v", r)
 	}
@@ -111,11 +111,11 @@ func TestHoldWithPledges(t *testing.T) {
 	if all, err := message.ParseDoubts(list.Data); err != nil || len(all) != 1 || all[0].Txn.Seq != 1 || all[0].Home != 2 {
 		t.Errorf("%+v %v", all, err)
 	}
-	if r := d.do(pledge(2)); r.Code != message.Busy {
-		t.Errorf("a held company pledges: %+v", r)
+	if r := d.do(prepareMsg(2)); r.Code != message.Busy {
+		t.Errorf("a held company prepared a transaction: %+v", r)
 	}
 	if r := d.do(snap(message.SnapCut, 7, 0)); r.Code != message.Stale {
-		t.Errorf("a pledge is cut: %+v", r)
+		t.Errorf("a cut with a prepared transaction: %+v", r)
 	}
 	if r := d.do(txnOp(message.FULFIL, message.Txn{Client: message.ClientID{1}, Seq: 1})); r.Code != message.Done {
 		t.Errorf("%+v", r)

@@ -8,7 +8,7 @@ import (
 )
 
 // hot is what an owner does for each entry and for each read. Entries have 16 messages, of one client.
-func hot(tb testing.TB) []allocs.Operation {
+func hotOperations(tb testing.TB) []allocs.Operation {
 	const many = 16
 	d := &driver{Company: New(Config{ID: 1, Capacity: 1 << 36})}
 	a := d.do(malloc(1 << 20)).Address
@@ -68,6 +68,6 @@ func hot(tb testing.TB) []allocs.Operation {
 }
 
 // What this package is asked again and again allocates no more than it did.
-func TestAllocations(t *testing.T) { allocs.Test(t, hot(t)...) }
+func TestAllocations(t *testing.T) { allocs.Test(t, hotOperations(t)...) }
 
-func BenchmarkHot(b *testing.B) { allocs.Bench(b, hot(b)...) }
+func BenchmarkHot(b *testing.B) { allocs.Bench(b, hotOperations(b)...) }

@@ -16,21 +16,21 @@ import (
 var spanTxn = message.Txn{Client: message.ClientID{7}, Seq: 1}
 
 const (
-	flights = 8
-	events  = 7 + flights
+	maxInFlight = 8
+	events      = 7 + maxInFlight
 )
 
 // world is companies 1 and 2 and what is under way.
 type world struct {
-	d      [3]*driver
-	step   int                       // of the coordinator
-	giveUp bool                      // the coordinator aborts
-	flying [flights]*message.Message // what was sent: a second copy may come once, at any time
-	to     [flights]int
-	copies [flights]int // 0 no message, 1 a copy is under way, 2 it came
-	home   message.Addr
-	behind message.Addr
-	leased [3]bool // a node had a lease on what is in the company
+	d        [3]*driver
+	step     int                           // of the coordinator
+	giveUp   bool                          // the coordinator aborts
+	inFlight [maxInFlight]*message.Message // what was sent: a second copy may come once, at any time
+	to       [maxInFlight]int
+	copies   [maxInFlight]int // 0 no message, 1 a copy is under way, 2 it came
+	home     message.Addr
+	backing  message.Addr
+	leased   [3]bool // a node had a lease on what is in the company
 }
 
 func newWorld() *world {
@@ -41,10 +41,10 @@ func newWorld() *world {
 	return w
 }
 
-func (w *world) fly(to int, m *message.Message) {
-	for i := range w.flying {
+func (w *world) send(to int, m *message.Message) {
+	for i := range w.inFlight {
 		if w.copies[i] == 0 {
-			w.flying[i], w.to[i], w.copies[i] = m, to, 1
+			w.inFlight[i], w.to[i], w.copies[i] = m, to, 1
 			return
 		}
 	}
@@ -62,7 +62,7 @@ func (w *world) request(op message.Op) *message.Message {
 		return txnMsg(op, func(m *message.Message) { m.Size, m.Value = 4096, 1 })
 	case message.COMMIT:
 		return txnMsg(op, func(m *message.Message) {
-			m.Size, m.Value, m.Blocks = 8192, 4096, []message.Block{{Size: 4096, Company: 2, Behind: w.behind}}
+			m.Size, m.Value, m.Blocks = 8192, 4096, []message.Block{{Size: 4096, Company: 2, Behind: w.backing}}
 		})
 	case message.CONFIRM, message.FINISH:
 		return txnMsg(op, func(m *message.Message) { m.Address = w.home })
@@ -73,14 +73,14 @@ func (w *world) request(op message.Op) *message.Message {
 }
 
 // line is a message of the coordinator's and the company it goes to.
-type line struct {
+type scriptStep struct {
 	to int
 	op message.Op
 }
 
 var (
-	allocateAndFree = []line{{2, message.RESERVE}, {1, message.COMMIT}, {2, message.CONFIRM}, {1, message.FREE}, {2, message.DROP}, {1, message.FINISH}}
-	abandon         = []line{{1, message.OUTCOME}, {2, message.ABORT}}
+	allocateAndFree = []scriptStep{{2, message.RESERVE}, {1, message.COMMIT}, {2, message.CONFIRM}, {1, message.FREE}, {2, message.DROP}, {1, message.FINISH}}
+	abandon         = []scriptStep{{1, message.OUTCOME}, {2, message.ABORT}}
 )
 
 // coordinate takes the coordinator's next step; false means that it has none.
@@ -94,14 +94,14 @@ func (w *world) coordinate() bool {
 	}
 	s := script[w.step]
 	m := w.request(s.op)
-	w.fly(s.to, m)
+	w.send(s.to, m)
 	r := w.d[s.to].do(m)
 	w.step++
 	switch {
 	case r.Code != message.Done || s.op == message.OUTCOME && r.Value == 1:
 		w.step = 99 // it knows no more than that it failed
 	case s.op == message.RESERVE:
-		w.behind = r.Address
+		w.backing = r.Address
 	case s.op == message.COMMIT:
 		w.home = r.Address
 	}
@@ -114,7 +114,7 @@ func (w *world) lose() bool {
 		return false
 	}
 	s := allocateAndFree[w.step]
-	w.fly(s.to, w.request(s.op))
+	w.send(s.to, w.request(s.op))
 	w.giveUp, w.step = true, 0
 	return true
 }
@@ -184,11 +184,11 @@ func (w *world) act(t *testing.T, n int) bool {
 		return w.lease(n-4) || w.unlease(n-4)
 	}
 	i := n - 7
-	if i >= len(w.flying) || w.copies[i] != 1 {
+	if i >= len(w.inFlight) || w.copies[i] != 1 {
 		return false
 	}
 	w.copies[i] = 2 // came and is gone
-	w.d[w.to[i]].do(w.flying[i])
+	w.d[w.to[i]].do(w.inFlight[i])
 	return true
 }
 
@@ -221,8 +221,8 @@ func (w *world) check(t *testing.T, path []int) {
 			t.Fatalf("%v: %v", path, err)
 		}
 		for _, l := range w.d[id].AllLeases() {
-			if r, ok := w.d[id].holder(w.d[id].pageAddr(l.First)); !ok || r.state != message.Allocated && r.state != message.Part {
-				t.Fatalf("%v: what is leased in company %d does not live", path, id)
+			if r, ok := w.d[id].recordContaining(w.d[id].pageAddr(l.First)); !ok || r.state != message.Allocated && r.state != message.Part {
+				t.Fatalf("%v: a lease in company %d covers no live block", path, id)
 			}
 		}
 	}
@@ -232,14 +232,14 @@ func (w *world) check(t *testing.T, path []int) {
 func (w *world) end(t *testing.T, path []int) {
 	for i := 0; w.settle(t); i++ {
 		if i > 10 {
-			t.Fatalf("%v: the owners come to no end:\n%s%s", path, w.d[1], w.d[2])
+			t.Fatalf("%v: recovery does not terminate:\n%s%s", path, w.d[1], w.d[2])
 		}
 	}
 	w.check(t, path)
 	home, part := w.d[1].Extents(0, 9), w.d[2].Extents(0, 9)
 	if len(home) == 0 && len(part) == 0 {
 		if w.d[1].charged+w.d[2].charged+w.d[1].used+w.d[2].used != 0 {
-			t.Fatalf("%v: nothing is there and something is charged", path)
+			t.Fatalf("%v: nothing is allocated, but bytes are charged", path)
 		}
 		return
 	}
@@ -269,7 +269,7 @@ func TestEveryInterleaving(t *testing.T) {
 			}
 			next := append(path[:len(path):len(path)], n)
 			w.check(t, next)
-			key := fmt.Sprint(w.step, w.giveUp, w.copies, w.flying, w.leased, w.states())
+			key := fmt.Sprint(w.step, w.giveUp, w.copies, w.inFlight, w.leased, w.states())
 			if seen[key] {
 				continue
 			}

@@ -71,7 +71,7 @@ func BenchmarkKeys(b *testing.B) {
 			})
 		}
 		filled := func() {
-			if d == nil || d.tables.cells.Len() < n {
+			if d == nil || d.tables.keys.Len() < n {
 				empty()
 				fill()
 			}
@@ -91,9 +91,9 @@ func BenchmarkKeys(b *testing.B) {
 			}
 		})
 		b.Run(order+"/snapshot of one change", func(b *testing.B) {
-			shelf, drawn := image.NewShelf(), new(Drawn)
+			store, drawn := image.NewShelf(), new(Drawn)
 			draw := func() {
-				if _, _, err := d.Snapshot().Draw(shelf, drawn); err != nil {
+				if _, _, err := d.Snapshot().Draw(store, drawn); err != nil {
 					b.Fatal(err)
 				}
 			}

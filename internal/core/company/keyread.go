@@ -15,15 +15,15 @@ import (
 // get is GET: the value of a key, its type, and its version. Where there is none that is 0, and in the type's place is the newest version of
 // all keys: those that it had are older, and those that it will have are newer.
 func (c *Company) get(m *message.Message) *message.Message {
-	if owner := c.elsewhere(m.Data, m.Value); owner != 0 {
+	if owner := c.redirectTarget(m.Data, m.Value); owner != 0 {
 		r := movedTo(slots.AppendRedirect(nil, 0, owner))
 		r.Index = c.index
 		return r.Answer(m)
 	}
 	x := Result{Index: c.index}
-	k, found := c.tables.cells.Find(m.Data)
+	k, found := c.tables.keys.Find(m.Data)
 	if !found {
-		x.Value, x.Index = c.absence(m.Data)
+		x.Value, x.Index = c.absentVersion(m.Data)
 	} else {
 		x.Address, x.Size, x.Value, x.Length = k.At, k.Size(), k.Kind, k.Version
 		x.Token = k.Deadline() // ReadAt turns it into the time left
@@ -33,7 +33,7 @@ func (c *Company) get(m *message.Message) *message.Message {
 		a.Data = c.copyValue(k)
 	}
 	if c.anyKeyLocked() {
-		c.doubtKeys(a, string(m.Data), string(m.Data)+"\x00")
+		c.appendKeyDoubts(a, string(m.Data), string(m.Data)+"\x00")
 	}
 	return a
 }
@@ -46,18 +46,18 @@ func (c *Company) scan(m *message.Message) *message.Message {
 	}
 	x, a := &items[0], (&Result{Index: c.index}).Answer(m)
 	read := func(at message.Addr, value []byte) { c.pages.ReadAt(c.off(at), value) }
-	stop := keytree.Scan(keytree.Source{Range: c.tables.cells.Range, Read: read}, m, x, a)
-	c.doubtKeys(a, string(x.Key), cmp.Or(string(stop), string(x.Last)))
+	stop := keytree.Scan(keytree.Source{Range: c.tables.keys.Range, Read: read}, m, x, a)
+	c.appendKeyDoubts(a, string(x.Key), cmp.Or(string(stop), string(x.Last)))
 	return a
 }
 
 // doubtKeys makes an answer one that is true only as long as transactions have not committed that will change the keys in it.
-func (c *Company) doubtKeys(a *message.Message, from, before string) {
-	doubts := map[*pledge]bool{}
+func (c *Company) appendKeyDoubts(a *message.Message, from, before string) {
+	doubts := map[*preparedTxn]bool{}
 	note := func(l keyLock) bool {
-		if l.changes && !doubts[l.by] {
-			doubts[l.by] = true
-			a.Data = message.AppendDoubt(a.Data, message.Doubt{Txn: l.by.txn, Home: l.by.home})
+		if l.changes && !doubts[l.owner] {
+			doubts[l.owner] = true
+			a.Data = message.AppendDoubt(a.Data, message.Doubt{Txn: l.owner.txn, Home: l.owner.home})
 		}
 		return true
 	}
@@ -69,16 +69,16 @@ func (c *Company) doubtKeys(a *message.Message, from, before string) {
 }
 
 // Keys lists up to most keys, from one on and before another. Transactions that are not decided do not show.
-func (c *Company) Keys(from, before string, most int) (rows []message.Row) {
-	c.tables.cells.Range([]byte(from), []byte(before), func(key []byte, k keytree.Entry) bool {
+func (c *Company) Keys(from, before string, limit int) (rows []message.Row) {
+	c.tables.keys.Range([]byte(from), []byte(before), func(key []byte, k keytree.Entry) bool {
 		rows = append(rows, k.Row(bytes.Clone(key)))
-		return len(rows) < most
+		return len(rows) < limit
 	})
 	return rows
 }
 
 // KeyTree returns the company's keys, which the caller must not change.
-func (c *Company) KeyTree() *keytree.Tree { return c.tables.cells }
+func (c *Company) KeyTree() *keytree.Tree { return c.tables.keys }
 
 // KeyView is a range of a company's keys at one instant. It may be read while the company applies entries.
 type KeyView = keytree.View
@@ -86,8 +86,8 @@ type KeyView = keytree.View
 // ViewKeys captures the range of a CheckKeys item in constant time. It refuses while a prepared transaction is about to change a key
 // in the range. Like Snapshot, it needs exclusive access to the company.
 func (c *Company) ViewKeys(x *message.Item) (*KeyView, *Result) {
-	if refused := c.pledgedKeys(new(message.Message), x); refused != nil {
+	if refused := c.checkKeyLocks(new(message.Message), x); refused != nil {
 		return nil, refused
 	}
-	return keytree.NewView(c.tables.cells.Snapshot(), x.Key, x.Last, c.pages.Snapshot(), c.cfg.Base), nil
+	return keytree.NewView(c.tables.keys.Snapshot(), x.Key, x.Last, c.pages.Snapshot(), c.cfg.Base), nil
 }

@@ -21,7 +21,7 @@ import (
 
 const (
 	// withKeyCosts is the first format with these rules.
-	withKeyCosts = 6
+	keyCostsFormat = 6
 	// keyOverhead is what a key counts in addition to its bytes. It covers the key's entry and the free space in the index's nodes.
 	keyOverhead = 80
 	// minReserve is the smallest reserve. It holds the values of the largest transaction, with their padding.
@@ -50,7 +50,7 @@ func (c *Company) inUse() uint64 { return c.pagesHeld() - c.tables.space.Whole()
 
 // leftByKeys is how many more bytes of pages the keys allow. Without keys, the other checks of the capacity are the stricter ones.
 func (c *Company) leftByKeys(format int) uint64 {
-	if format < withKeyCosts || c.tables.keyBytes == 0 {
+	if format < keyCostsFormat || c.tables.keyBytes == 0 {
 		return math.MaxUint64
 	}
 	return remaining(c.pageBudget(), c.inUse())
@@ -58,7 +58,7 @@ func (c *Company) leftByKeys(format int) uint64 {
 
 // overCapacity reports whether keys and pages together exceed the capacity, as they can after an upgrade or a restore.
 func (c *Company) overCapacity(format int) bool {
-	return format >= withKeyCosts && c.tables.keyBytes > 0 && c.inUse() > c.pageBudget()
+	return format >= keyCostsFormat && c.tables.keyBytes > 0 && c.inUse() > c.pageBudget()
 }
 
 // growth is the net effect of a change on the data of a company, in bytes. Negative means that the change frees them.
@@ -85,7 +85,7 @@ func (c *Company) growthOf(items []message.Item) (g growth, changes map[string]i
 			g.keys += int64(keyCost(key))
 			g.values += int64(block.Footprint(uint64(len(x.Data))))
 		}
-		if old, found := c.tables.cells.Find(x.Key); found {
+		if old, found := c.tables.keys.Find(x.Key); found {
 			g.keys -= int64(keyCost(key))
 			g.values -= int64(block.Footprint(old.Size()))
 		}
@@ -97,9 +97,9 @@ func (c *Company) growthOf(items []message.Item) (g growth, changes map[string]i
 // accepted although it grows the data. It is called only if the change does not fit.
 func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]message.Addr, *Result) {
 	places, failed := c.placeValues(items, c.fitsPages, nil)
-	if e.format < withKeyCosts {
+	if e.format < keyCostsFormat {
 		if failed != nil {
-			r := c.noRoom(e, uint64(len(failed.Data)))
+			r := c.outOfMemory(e, uint64(len(failed.Data)))
 			return nil, &r
 		}
 		return places, nil
@@ -142,7 +142,7 @@ func (c *Company) fitsReserve(size uint64) bool {
 
 // fitsInPlace reports whether the value of a SetKey fits where the key's present value is.
 func (c *Company) fitsInPlace(x *message.Item) bool {
-	old, found := c.tables.cells.Find(x.Key)
+	old, found := c.tables.keys.Find(x.Key)
 	return found && block.Footprint(uint64(len(x.Data))) <= block.Footprint(old.Size())
 }
 
@@ -150,7 +150,7 @@ func (c *Company) fitsInPlace(x *message.Item) bool {
 func (c *Company) full(e *entry, does string, size uint64) *Result {
 	r := refuse(message.OutOfMemory, "the change %s %s in company %s, which is full (capacity %s); nothing was done, delete keys or free allocations in that company",
 		does, message.SizeText(size), c.cfg.ID, message.SizeText(c.cfg.Capacity))
-	r.Value = c.room(e.format)
+	r.Value = c.largestAllocation(e.format)
 	return &r
 }
 
@@ -166,23 +166,23 @@ func contentSize(stored []byte) int {
 // shrinkValue frees the end of a value that a smaller one has overwritten. If that leaves the end of its stretch unused, the stretch
 // shrinks too, so that allocations can use the space.
 func (c *Company) shrinkValue(from, to block.Extent) {
-	c.unshelve(block.Extent{Addr: to.End(), Size: from.Size - to.Size})
-	r, ok := c.holder(to.End())
+	c.freeValue(block.Extent{Addr: to.End(), Size: from.Size - to.Size})
+	r, ok := c.recordContaining(to.End())
 	free, isFree := c.tables.space.Contains(to.End())
-	stretch := c.extentOf(r)
-	if !ok || !isFree || free.End() < stretch.End() {
+	arena := c.extentOf(r)
+	if !ok || !isFree || free.End() < arena.End() {
 		return
 	}
-	size := wholeStretches(uint64(free.Addr - stretch.Addr))
-	if size >= stretch.Size {
+	size := roundToArena(uint64(free.Addr - arena.Addr))
+	if size >= arena.Size {
 		return
 	}
-	tail := block.Extent{Addr: stretch.Addr + message.Addr(size), Size: stretch.Size - size}
+	tail := block.Extent{Addr: arena.Addr + message.Addr(size), Size: arena.Size - size}
 	if err := c.tables.space.TakeAt(tail); err != nil {
-		c.broken("TABLE2: %v", err)
+		c.noteDefect("TABLE2: %v", err)
 	}
 	if err := c.space.Give(tail); err != nil {
-		c.broken("COMPANY1: %v", err)
+		c.noteDefect("COMPANY1: %v", err)
 	}
 	r.size = size
 	c.records.ReplaceOrInsert(r)
@@ -193,10 +193,10 @@ func (c *Company) shrinkValue(from, to block.Extent) {
 // verifyKeyCosts checks the sum of the keys' costs, and that prepared transactions can overwrite the values that they plan to.
 func (c *Company) verifyKeyCosts() (err error) {
 	var sum uint64
-	for key := range c.tables.cells.All {
+	for key := range c.tables.keys.All {
 		sum += keyCost(key)
 	}
-	ordered.Ascend(c.pledges, func(p *pledge) bool {
+	ordered.Ascend(c.prepared, func(p *preparedTxn) bool {
 		items, _ := message.ParseItems(p.data) // verifyChanges has checked them
 		_, changes := c.growthOf(items)
 		places := p.places

@@ -24,7 +24,7 @@ func setValue(key string, size int) message.Item {
 
 func dropValue(key string) message.Item { return message.Item{Kind: message.DropKey, Key: []byte(key)} }
 
-func pledgeOf(seq uint64, all ...message.Item) *message.Message {
+func prepareOf(seq uint64, all ...message.Item) *message.Message {
 	m := txnOp(message.PLEDGE, message.Txn{Client: message.ClientID{1}, Seq: seq})
 	m.Value, m.Data = 2, items(all...)
 	return m
@@ -81,7 +81,7 @@ func TestKeysCountAgainstTheCapacity(t *testing.T) {
 	if s := d.Status(); accepted < 900 || accepted*1000 > testCapacity || s.Used < testCapacity*99/100 || s.Used > testCapacity || s.Room != 0 {
 		t.Fatalf("%d keys of 1000 bytes were accepted: %+v", accepted, s)
 	}
-	for name, m := range map[string]*message.Message{"an allocation": malloc(1), "a prepared key": pledgeOf(1, setValue(strings.Repeat("k", 1000), 0))} {
+	for name, m := range map[string]*message.Message{"an allocation": malloc(1), "a prepared key": prepareOf(1, setValue(strings.Repeat("k", 1000), 0))} {
 		if r := d.doIn(6, m); r.Code != message.OutOfMemory {
 			t.Errorf("%s: %+v", name, r)
 		}
@@ -95,10 +95,10 @@ func TestKeysCountAgainstTheCapacity(t *testing.T) {
 }
 
 // Used counts whole stretches, so it stays the same while values and keys grow within one. The drill's leak check relies on that.
-func TestUsedCountsWholeStretches(t *testing.T) {
+func TestUsedCountsWholeArenas(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	for _, size := range []int{10, 5000, 20_000} {
-		if d.doIn(6, changeOf(setValue(fmt.Sprint(size), size))); d.Status().Used != stretchSize {
+		if d.doIn(6, changeOf(setValue(fmt.Sprint(size), size))); d.Status().Used != arenaSize {
 			t.Errorf("after a value of %d bytes: %+v", size, d.Status())
 		}
 	}
@@ -167,7 +167,7 @@ func TestFullCompanyAcceptsWhatDoesNotGrow(t *testing.T) {
 					d, m := &driver{Company: loaded, next: start.next}, changeOf(c.items...)
 					want := map[string][]byte{"large": d.value("large"), "a": d.value("a"), "b": d.value("b")}
 					if prepared {
-						m = pledgeOf(1, c.items...)
+						m = prepareOf(1, c.items...)
 					}
 					m.Client[0], m.Seq = 7, 1
 					for range 2 { // the first reply is lost
@@ -214,14 +214,14 @@ func TestOldFormatRefusesAsBefore(t *testing.T) {
 // What a smaller value frees is available to values, to keys and to allocations.
 func TestShrinkingFreesSpace(t *testing.T) {
 	d := &driver{Company: newTest(1)}
-	d.do(changeOf(setValue("large", 4*stretchSize)))
+	d.do(changeOf(setValue("large", 4*arenaSize)))
 	d.fillUp()
 	before := d.Status().Used
 	d.doIn(6, changeOf(setValue("large", message.PageSize)))
-	if freed := before - d.Status().Used; freed < 3*stretchSize || freed > 4*stretchSize {
+	if freed := before - d.Status().Used; freed < 3*arenaSize || freed > 4*arenaSize {
 		t.Errorf("%d bytes were freed", freed)
 	}
-	if r := d.doIn(6, malloc(3*stretchSize)); r.Code != message.Done {
+	if r := d.doIn(6, malloc(3*arenaSize)); r.Code != message.Done {
 		t.Errorf("an allocation: %s", r.Text)
 	}
 	if accepted := d.addLongKeys(6, 100); accepted < 50 || accepted > 62 {
@@ -263,14 +263,14 @@ func TestFullCompanyAcceptsRemovalsFromDocuments(t *testing.T) {
 // KEYS3: the reserve is bounded and does not raise the capacity. KEYS2 holds when it is used up.
 func TestReserveIsBounded(t *testing.T) {
 	slow.Skip(t)
-	const size, capacity = 8 * stretchSize, 8 << 20
+	const size, capacity = 8 * arenaSize, 8 << 20
 	d := &driver{Company: New(Config{ID: 1, Capacity: capacity})}
 	for i := range 12 {
 		d.do(changeOf(setValue(fmt.Sprint("old", i), size)))
 	}
 	d.fillUp()
 	rename := func(i int) *message.Message {
-		return pledgeOf(uint64(i+1), dropValue(fmt.Sprint("old", i)), setValue(fmt.Sprint("new", i), size))
+		return prepareOf(uint64(i+1), dropValue(fmt.Sprint("old", i)), setValue(fmt.Sprint("new", i), size))
 	}
 	prepared := 0
 	for prepared < 11 && d.doIn(6, rename(prepared)).Code == message.Done {
@@ -283,11 +283,11 @@ func TestReserveIsBounded(t *testing.T) {
 	if r := d.doIn(6, msg(message.CAPACITY, func(m *message.Message) { m.Value = capacity })); r.Value != capacity || d.Status().Held > capacity {
 		t.Errorf("the capacity is now %d: %+v", r.Value, d.Status())
 	}
-	if r := d.doIn(6, pledgeOf(100, setValue("old11", size-9000))); r.Code != message.Done {
+	if r := d.doIn(6, prepareOf(100, setValue("old11", size-9000))); r.Code != message.Done {
 		t.Errorf("a smaller value: %s", r.Text)
 	}
 	own := changeOf(dropValue("old11"))
-	own.Txn, own.Blocks = pledgeOf(100).Txn, []message.Block{{Company: 2}}
+	own.Txn, own.Blocks = prepareOf(100).Txn, []message.Block{{Company: 2}}
 	if r := d.doIn(6, own); r.Code != message.InvalidArgument || !strings.Contains(r.Text, "is prepared") {
 		t.Errorf("a transaction that is decided where it is prepared: %+v", r)
 	}
@@ -316,7 +316,7 @@ func TestWriteBackAfterUpgrade(t *testing.T) {
 func TestNearlyFullCompanyAgainstModel(t *testing.T) {
 	slow.Long(t)
 	rapid.Check(t, func(t *rapid.T) {
-		cfg := Config{ID: 1, Capacity: 2*stretchSize + uint64(rapid.IntRange(0, 6000).Draw(t, "spare"))}
+		cfg := Config{ID: 1, Capacity: 2*arenaSize + uint64(rapid.IntRange(0, 6000).Draw(t, "spare"))}
 		d, replica := &driver{Company: New(cfg)}, &driver{Company: New(cfg)}
 		do := func(format int, m *message.Message) Result {
 			r, other := d.doIn(format, m), replica.doIn(format, m)
@@ -349,7 +349,7 @@ func TestNearlyFullCompanyAgainstModel(t *testing.T) {
 			m := changeOf(list...)
 			end := rapid.SampledFrom([]message.Op{message.CHANGE, message.FULFIL, message.ABORT}).Draw(t, "end")
 			if end != message.CHANGE {
-				m = pledgeOf(step+1, list...)
+				m = prepareOf(step+1, list...)
 			}
 			r, grows := do(format, m), cost(next) > cost(values)
 			if r.Code != message.Done && (r.Code != message.OutOfMemory || format == 6 && !grows) {

@@ -15,7 +15,7 @@ type Layout struct {
 
 // Layout keeps the records as they are now, at the cost of a few words. Like Snapshot, it needs the company for itself.
 func (c *Company) Layout() *Layout {
-	return &Layout{c.cfg, min(c.bytesLeft(), c.leftByKeys(withKeyCosts)), ordered.Clone(c.records)}
+	return &Layout{c.cfg, min(c.bytesLeft(), c.leftByKeys(keyCostsFormat)), ordered.Clone(c.records)}
 }
 
 // Space sums the layout up. It walks all records, and may run beside the company's Apply.

@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-func TestSpace(t *testing.T) {
+func TestLayoutOfEmptyCompany(t *testing.T) {
 	c := New(Config{ID: 1, Capacity: 4 << 20})
 	if s := c.Layout().Space(); s.Used != "" || s.Holes != 0 || s.Free != 4<<20 || s.Cell != 16<<10 {
 		t.Errorf("an empty company: %+v", s)
@@ -18,7 +18,7 @@ func TestSpace(t *testing.T) {
 }
 
 // What Space says is what counting each unit of memory would say.
-func TestSpaceCounts(t *testing.T) {
+func TestLayoutAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		const unit, units = message.Alignment, 1 << 14
 		c := New(Config{ID: 1, Capacity: 512 << 10})

@@ -28,16 +28,16 @@ func pagesOf(off, n uint64) (first, pages uint64) {
 }
 
 // fence refuses what would change the n bytes at off, unless no lease forbids it: LEASE2, LEASE3.
-func (c *Company) fence(m *message.Message, off, n uint64) *Result {
-	if refused := c.lent(m.Op, off, n, message.NotLent); refused != nil {
+func (c *Company) checkWritable(m *message.Message, off, n uint64) *Result {
+	if refused := c.checkLoans(m.Op, off, n, message.NotLent); refused != nil {
 		return refused
 	}
-	return c.unleased(m, off, n)
+	return c.checkLocksAndLeases(m, off, n)
 }
 
 // unleased is fence for bytes that no program has.
-func (c *Company) unleased(m *message.Message, off, n uint64) *Result {
-	if refused := c.pledged(m, off, n, true); refused != nil {
+func (c *Company) checkLocksAndLeases(m *message.Message, off, n uint64) *Result {
+	if refused := c.checkByteLocks(m, off, n, true); refused != nil {
 		return refused
 	}
 	if m.Token == 0 && c.leases.Len() == 0 {
@@ -52,50 +52,50 @@ func (c *Company) unleased(m *message.Message, off, n uint64) *Result {
 			m.Op, c.cfg.Base+message.Addr(off), m.Token, c.pageText(first, pages))
 		return &r
 	}
-	return c.leased(m.Op, first, pages, func(lease.Lease) bool { return true })
+	return c.checkLeases(m.Op, first, pages, func(lease.Lease) bool { return true })
 }
 
 // legible refuses to read bytes of which the holder of a lease may have newer ones, unless it asks itself: LEASE6.
-func (c *Company) legible(m *message.Message, off uint64) *Result {
-	if refused := c.lent(m.Op, off, m.Size, message.LentToRead); refused != nil || c.leases.Len() == 0 {
+func (c *Company) checkReadable(m *message.Message, off uint64) *Result {
+	if refused := c.checkLoans(m.Op, off, m.Size, message.LentToRead); refused != nil || c.leases.Len() == 0 {
 		return refused
 	}
 	first, pages := pagesOf(off, m.Size)
-	return c.leased(m.Op, first, pages, func(l lease.Lease) bool { return l.WriteBack && l.Token != m.Token })
+	return c.checkLeases(m.Op, first, pages, func(l lease.Lease) bool { return l.WriteBack && l.Token != m.Token })
 }
 
 // leased is the refusal that names the leases on the pages that forbid it; nil if there are none. Its address and
 // size are those of the pages.
-func (c *Company) leased(op message.Op, first, pages uint64, forbids func(lease.Lease) bool) *Result {
-	var against []lease.Lease
+func (c *Company) checkLeases(op message.Op, first, pages uint64, forbids func(lease.Lease) bool) *Result {
+	var conflicts []lease.Lease
 	for l := range c.leases.Over(first, pages) {
 		if forbids(l) {
-			if against = append(against, l); len(against) == lease.MaxShown {
+			if conflicts = append(conflicts, l); len(conflicts) == lease.MaxShown {
 				break
 			}
 		}
 	}
-	if len(against) == 0 {
+	if len(conflicts) == 0 {
 		return nil
 	}
-	return c.inTheWay(op, first, pages, against)
+	return c.leaseConflict(op, first, pages, conflicts)
 }
 
-func (c *Company) inTheWay(op message.Op, first, pages uint64, against []lease.Lease) *Result {
-	l, more := against[0], ""
-	if n := len(against) - 1; n > 0 {
+func (c *Company) leaseConflict(op message.Op, first, pages uint64, conflicts []lease.Lease) *Result {
+	l, more := conflicts[0], ""
+	if n := len(conflicts) - 1; n > 0 {
 		more = fmt.Sprintf(", and %d more", n)
 	}
 	r := refuse(message.Leased, "%s of %s is blocked: node %s holds lease %d%s; nothing was changed; release the lease or wait for it to expire",
 		op, c.pageText(first, pages), l.Node, l.Token, more)
 	r.Address, r.Size = c.pageAddr(first), pages*message.PageSize
-	for _, l := range against {
-		r.Leases = append(r.Leases, c.shown(l))
+	for _, l := range conflicts {
+		r.Leases = append(r.Leases, c.leaseMessage(l))
 	}
 	return &r
 }
 
-func (c *Company) shown(l lease.Lease) message.Lease { return l.Message(c.cfg.ID, c.cfg.Base) }
+func (c *Company) leaseMessage(l lease.Lease) message.Lease { return l.Message(c.cfg.ID, c.cfg.Base) }
 
 func (c *Company) pageText(first, pages uint64) string {
 	if pages == 1 {
@@ -109,19 +109,19 @@ func (c *Company) pageAddr(page uint64) message.Addr {
 }
 
 // deposed refuses what a leader decided whose term is over: LEASE4.
-func (c *Company) deposed(m *message.Message) *Result {
-	if m.Term >= c.lead.term {
+func (c *Company) checkTerm(m *message.Message) *Result {
+	if m.Term >= c.leader.term {
 		return nil
 	}
 	r := refuse(message.Fenced, "%s was sent by the leader of term %d, but node %s now leads company %s in term %d; nothing was changed; send the request to that node",
-		m.Op, m.Term, c.lead.node, c.cfg.ID, c.lead.term)
+		m.Op, m.Term, c.leader.node, c.cfg.ID, c.leader.term)
 	return &r
 }
 
 // grant gives node Final, in its session Value, a lease on all pages of Size bytes at Address, which must be of
 // one block; size 0 means the rest of the block. So every page holds something that lives.
 func (c *Company) grant(e *entry, m *message.Message) Result {
-	if refused := c.deposed(m); refused != nil {
+	if refused := c.checkTerm(m); refused != nil {
 		return *refused
 	}
 	off, _, refused := c.locate(m, max(m.Size, 1))
@@ -130,19 +130,19 @@ func (c *Company) grant(e *entry, m *message.Message) Result {
 	}
 	size := m.Size
 	if size == 0 {
-		r, _ := c.holder(m.Address)
+		r, _ := c.recordContaining(m.Address)
 		size = c.backed(r) - uint64(m.Address-c.addr(r.at))
 	}
 	want := lease.Lease{Exclusive: m.Flags&message.Exclusive != 0, WriteBack: m.Flags&message.WriteBack != 0, Node: m.Final, Session: m.Value, Length: m.Length}
 	want.First, want.Pages = pagesOf(off, size)
-	if refused := c.pledged(m, want.First*message.PageSize, want.Pages*message.PageSize, true); refused != nil {
+	if refused := c.checkByteLocks(m, want.First*message.PageSize, want.Pages*message.PageSize, true); refused != nil {
 		return *refused
 	}
-	beside := message.LentToRead
+	maxLoan := message.LentToRead
 	if want.Exclusive {
-		beside = message.NotLent
+		maxLoan = message.NotLent
 	}
-	if refused := c.lent(m.Op, off, size, beside); refused != nil {
+	if refused := c.checkLoans(m.Op, off, size, maxLoan); refused != nil {
 		return *refused
 	}
 	if want.Length == 0 {
@@ -153,7 +153,7 @@ func (c *Company) grant(e *entry, m *message.Message) Result {
 		e.Leases = append(e.Leases, LeaseEvent{Lease: l, Ended: true, Message: e.message})
 	}
 	if out.Code != message.Done {
-		return c.notGranted(m, want, out)
+		return c.leaseRefusal(m, want, out)
 	}
 	e.Leases = append(e.Leases, LeaseEvent{Lease: out.Lease, Message: e.message})
 	x := Result{Address: c.pageAddr(want.First), Size: want.Pages * message.PageSize, Token: out.Lease.Token, Length: out.Lease.Length}
@@ -161,11 +161,11 @@ func (c *Company) grant(e *entry, m *message.Message) Result {
 	return x
 }
 
-func (c *Company) notGranted(m *message.Message, want lease.Lease, out lease.Outcome) Result {
+func (c *Company) leaseRefusal(m *message.Message, want lease.Lease, out lease.Outcome) Result {
 	at := c.pageText(want.First, want.Pages)
 	switch out.Code {
 	case message.Leased:
-		return *c.inTheWay(m.Op, want.First, want.Pages, out.Against)
+		return *c.leaseConflict(m.Op, want.First, want.Pages, out.Against)
 	case message.Busy:
 		return refuse(message.Busy, "company %s has reached its limit of %d leases; nothing was changed; release some leases", c.cfg.ID, c.leases.Len())
 	}
@@ -202,7 +202,7 @@ func (c *Company) release(e *entry, m *message.Message) Result {
 
 // expire ends the lease with Token because its leader has waited for long enough: LEASE7.
 func (c *Company) expire(e *entry, m *message.Message) Result {
-	if refused := c.deposed(m); refused != nil {
+	if refused := c.checkTerm(m); refused != nil {
 		return *refused
 	}
 	return c.endLease(e, m)
@@ -225,7 +225,7 @@ func (c *Company) leaseEnded(e *entry, m *message.Message, l lease.Lease) {
 // Lease is the lease with that token, if it stands.
 func (c *Company) Lease(token uint64) (message.Lease, bool) {
 	l, ok := c.leases.Get(token)
-	return c.shown(l), ok
+	return c.leaseMessage(l), ok
 }
 
 // Leases lists at most n leases by address and token, from the one with that token at from on. How long they last
@@ -239,7 +239,7 @@ func (c *Company) Leases(from message.Addr, token uint64, n int) (out []message.
 		if len(out) >= n {
 			break
 		}
-		out = append(out, c.shown(l))
+		out = append(out, c.leaseMessage(l))
 	}
 	ordered.AscendFrom(c.maps, &message.Mapping{Address: c.pageAddr(first)}, func(x *message.Mapping) bool {
 		if x.Attended() && (x.Address > c.pageAddr(first) || x.Token >= token) {

@@ -32,12 +32,12 @@ func TestLoadsVersion1(t *testing.T) {
 	}
 	again, err := Load(bytes.NewReader(save(t, c)), cfg)
 	if err != nil || again.String() != c.String() {
-		t.Fatal("it is not kept as it is", err)
+		t.Fatal("the state changes when it is saved and loaded:", err)
 	}
 }
 
 // Two owners with different leases have different sums.
-func TestLeasesAreSummed(t *testing.T) {
+func TestChecksumCoversLeases(t *testing.T) {
 	sums := map[string]bool{}
 	for _, flags := range []message.Flags{0, message.Exclusive, message.Exclusive | message.WriteBack} {
 		d := &driver{Company: newTest(1)}
@@ -47,6 +47,6 @@ func TestLeasesAreSummed(t *testing.T) {
 		sums[sumsOf(d.Company, 0).State] = true
 	}
 	if len(sums) != 3 {
-		t.Errorf("3 states have %d sums", len(sums))
+		t.Errorf("3 states have %d checksums", len(sums))
 	}
 }

@@ -27,23 +27,23 @@ const (
 const maxGaps = 64
 
 // gap is the versions between Before and Version, both exclusive.
-type gap struct{ Before, Version uint64 }
+type versionGap struct{ Before, Version uint64 }
 
 // liveLog tracks the versions that leaders may have acknowledged without writing them back, from format 7 on.
 type liveLog struct {
-	term uint64 // of the last PAGEOUT
-	open gap    // of that term
-	lost []gap  // of earlier terms, oldest first; snapshots share the array
+	term uint64       // of the last PAGEOUT
+	open versionGap   // of that term
+	lost []versionGap // of earlier terms, oldest first; snapshots share the array
 }
 
 // note takes in a PAGEOUT that has reserved the versions after first, up to last. Its Token is a version up to which all changes are
 // in the log now, or 0.
-func (l *liveLog) note(m *message.Message, first, last uint64) {
+func (l *liveLog) notePageOut(m *message.Message, first, last uint64) {
 	if m.Term != l.term {
 		if l.open.Before+1 < l.open.Version {
 			l.lost = append(slices.Clip(l.lost[max(0, len(l.lost)+1-maxGaps):]), l.open)
 		}
-		l.term, l.open = m.Term, gap{first, 0}
+		l.term, l.open = m.Term, versionGap{first, 0}
 	}
 	if l.open.Before = max(l.open.Before, min(m.Token, first)); m.Size > 0 {
 		l.open.Version = last + 1
@@ -51,8 +51,8 @@ func (l *liveLog) note(m *message.Message, first, last uint64) {
 }
 
 // arrive takes in a document that has moved here. Its versions are another company's, and must not be taken for lost ones.
-func (l *liveLog) arrive(version uint64) {
-	overlaps := func(x gap) bool { return x.Before < version }
+func (l *liveLog) noteArrival(version uint64) {
+	overlaps := func(x versionGap) bool { return x.Before < version }
 	if slices.ContainsFunc(l.lost, overlaps) {
 		l.lost = slices.DeleteFunc(slices.Clone(l.lost), overlaps)
 	}
@@ -69,42 +69,42 @@ func (c *Company) AppendGaps(rows []byte) []byte {
 
 // pageOut is PAGEOUT.
 func (c *Company) pageOut(e *entry, m *message.Message) Result {
-	if refused := c.deposed(m); refused != nil {
+	if refused := c.checkTerm(m); refused != nil {
 		return *refused
 	}
 	rows, _ := message.ParseFeedRows(m.Data) // they are good: see arguments
-	said, renewed := make([]byte, len(rows)), []byte(nil)
+	outcomes, renewed := make([]byte, len(rows)), []byte(nil)
 	for i := range rows {
 		if x := &rows[i]; len(x.Key) == message.TableID {
 			renewed = c.renewTable(e, string(x.Key), renewed)
 		} else if answers, ok := cutAnswers(x); !ok {
-			said[i] = PageChanged
-		} else if said[i] = c.writeBack(e, m, x); said[i] == PagedOut {
-			c.keepAnswers(e, answers)
+			outcomes[i] = PageChanged
+		} else if outcomes[i] = c.writeBack(e, m, x); outcomes[i] == PagedOut {
+			c.storeLiveAnswers(e, answers)
 		}
 	}
-	r := Result{Value: c.tables.newest, Length: c.tables.newest, Data: append(said, renewed...)}
+	r := Result{Value: c.tables.newest, Length: c.tables.newest, Data: append(outcomes, renewed...)}
 	if m.Size > 0 {
 		r.Value = max(c.tables.newest, e.index)
 		c.tables.newest = r.Value + m.Size
 		r.Length = c.tables.newest
 	}
-	if c.clients.extended {
+	if c.clients.format7 {
 		step := *m
-		if slices.ContainsFunc(said, func(outcome byte) bool { return outcome != PagedOut }) {
+		if slices.ContainsFunc(outcomes, func(outcome byte) bool { return outcome != PagedOut }) {
 			step.Token = 0
 		}
-		c.live.note(&step, r.Value, r.Length)
+		c.live.notePageOut(&step, r.Value, r.Length)
 	}
 	return r
 }
 
 // writeBack puts a document into the log, or removes it: PAGEOUT1.
 func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) byte {
-	if c.elsewhere(r.Key, 0) != 0 {
+	if c.redirectTarget(r.Key, 0) != 0 {
 		return PageChanged
 	}
-	old, _ := c.tables.cells.Find(r.Key)
+	old, _ := c.tables.keys.Find(r.Key)
 	is := old.Version
 	if is == r.Version { // it was done before, though its leader does not know
 		return PagedOut
@@ -113,7 +113,7 @@ func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) by
 	if r.Version == 0 {
 		items[0] = message.Item{Kind: message.DropKey, Key: r.Key}
 	}
-	if is != r.Before || r.Version != 0 && r.Version <= is || r.Version > c.tables.newest || c.pledgedKeys(m, &items[0]) != nil {
+	if is != r.Before || r.Version != 0 && r.Version <= is || r.Version > c.tables.newest || c.checkKeyLocks(m, &items[0]) != nil {
 		return PageChanged
 	}
 	// The leader has acknowledged the document already, perhaps before an upgrade made the keys count.
@@ -127,36 +127,36 @@ func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) by
 }
 
 // renewTable gives all keys of a table new versions, and adds a row for each to said, as long as there is room.
-func (c *Company) renewTable(e *entry, id string, said []byte) []byte {
-	var all []cell
+func (c *Company) renewTable(e *entry, id string, rows []byte) []byte {
+	var all []keyEntry
 	end := id + strings.Repeat("\xff", message.MaxKey)
-	c.tables.cells.Range([]byte(id), []byte(end), func(key []byte, k keytree.Entry) bool {
-		all = append(all, cell{string(key), k})
+	c.tables.keys.Range([]byte(id), []byte(end), func(key []byte, k keytree.Entry) bool {
+		all = append(all, keyEntry{string(key), k})
 		return true
 	})
 	for _, k := range all {
 		next := k.Entry
 		c.tables.newest = max(c.tables.newest+1, e.index)
 		next.Version = c.tables.newest
-		c.tables.cells.Put([]byte(k.key), next)
+		c.tables.keys.Put([]byte(k.key), next)
 		e.Keys = append(e.Keys, KeyChange{Key: k.key, Version: next.Version, Before: k.Version})
-		if len(said) < message.MaxData/2 {
-			said = message.AppendFeedRow(said, &message.FeedRow{Key: []byte(k.key), Index: next.Version, Version: next.Version, Before: k.Version})
+		if len(rows) < message.MaxData/2 {
+			rows = message.AppendFeedRow(rows, &message.FeedRow{Key: []byte(k.key), Index: next.Version, Version: next.Version, Before: k.Version})
 		}
 	}
-	return said
+	return rows
 }
 
 // Version is that of a key, 0 if it is not there. free says that the key belongs here, and that no transaction is under way that
 // needs or changes it.
 func (c *Company) Version(key []byte) (version uint64, free bool) {
-	k, _ := c.tables.cells.Find(key)
-	return k.Version, c.pledgedKeys(&message.Message{}, &message.Item{Kind: message.DropKey, Key: key}) == nil && c.elsewhere(key, 0) == 0
+	k, _ := c.tables.keys.Find(key)
+	return k.Version, c.checkKeyLocks(&message.Message{}, &message.Item{Kind: message.DropKey, Key: key}) == nil && c.redirectTarget(key, 0) == 0
 }
 
 // Pledged gives the items that FULFIL of a transaction would do: none if it has ended. known is false if the company has not heard of it.
 func (c *Company) Pledged(txn message.Txn) (items []byte, known bool) {
-	if p, is := c.pledges.Get(&pledge{txn: txn}); is {
+	if p, is := c.prepared.Get(&preparedTxn{txn: txn}); is {
 		return p.data, true
 	}
 	return nil, c.ended.has(txn)

@@ -51,13 +51,13 @@ func cutAnswers(row *message.FeedRow) ([]*message.Message, bool) {
 }
 
 // keepAnswers adds answers that a leader gave from memory to the client table.
-func (c *Company) keepAnswers(e *entry, answers []*message.Message) {
+func (c *Company) storeLiveAnswers(e *entry, answers []*message.Message) {
 	for _, a := range answers {
-		w := c.clients.open(a.Client, c.clock)
-		if c.clients.raise(w, a.Low); a.Seq >= w.low && a.Seq-w.low < MaxWindow {
+		w := c.clients.touch(a.Client, c.clock)
+		if c.clients.advanceLow(w, a.Low); a.Seq >= w.low && a.Seq-w.low < MaxWindow {
 			r := Result{Code: a.Status, Text: a.Text, Value: a.Value, Length: a.Length, Size: a.Size, Index: e.index}
-			c.clients.note(a.Attempt)
-			c.clients.keep(w, answerOf(c.cfg.ID, a.Seq, &r))
+			c.clients.noteAttempt(a.Attempt)
+			c.clients.store(w, newStoredReply(c.cfg.ID, a.Seq, &r))
 		}
 	}
 }
@@ -65,11 +65,11 @@ func (c *Company) keepAnswers(e *entry, answers []*message.Message) {
 // Answered reports whether the client table knows a request or may have evicted it, so that applying it would change nothing.
 func (c *Company) Answered(m *message.Message) bool {
 	known, ok := c.clients.byID[m.Client]
-	if forgot := c.clients.forgot(m, c.clock); forgot || !ok {
+	if forgot := c.clients.mayHaveEvicted(m, c.clock); forgot || !ok {
 		return forgot
 	}
 	w := known.Value.(*client).w
-	_, kept := w.answers.find(m.Seq)
+	_, kept := w.replies.find(m.Seq)
 	return kept || m.Seq < w.low
 }
 

@@ -16,8 +16,8 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 	r := &reader{in: frame.NewReader(in)}
 	version := c.loadHead(r)
 	high := message.Addr(r.num(math.MaxUint64, "high-water mark"))
-	ties := c.loadTies(r)
-	c.loadRecords(r, version, ties)
+	links := c.loadLinks(r)
+	c.loadRecords(r, version, links)
 	if r.err == nil {
 		r.check(c.space.Raise(high))
 	}
@@ -31,16 +31,16 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 	}
 	if version > beforeHolds {
 		c.hold = hold{r.num(math.MaxUint64, "hold"), r.num(math.MaxUint64, "end of a hold")}
-		chosen := r.num(1, "custom acks flag") == 1
-		if r.err == nil && (version == beforeChanges && c.hold.token == 0 && !chosen || c.chosen && !chosen) {
+		customAcks := r.num(1, "custom acks flag") == 1
+		if r.err == nil && (version == beforeChanges && c.hold.token == 0 && !customAcks || c.customAcks && !customAcks) {
 			r.fail("the hold and the custom acks flag are inconsistent with version %d", version)
 		}
-		c.chosen = chosen
+		c.customAcks = customAcks
 	}
 	if version > beforeChanges {
 		c.loadChanges(r)
-		c.ledger.load(r)
-		if r.err == nil && version == beforeMaps && c.pledges.Len()+c.decided.Len() == 0 && c.tables.newest == 0 && c.ledger.edge.Size() == 0 {
+		c.receipts.load(r)
+		if r.err == nil && version == beforeMaps && c.prepared.Len()+c.decided.Len() == 0 && c.tables.newest == 0 && c.receipts.edge.Size() == 0 {
 			r.fail("version %d requires tables, transactions or receipts, but there are none", version)
 		}
 	}
@@ -60,7 +60,7 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 		}
 	}
 	if version > beforeFormat7 {
-		c.loadExtended(r)
+		c.loadFormat7(r)
 	}
 	c.loadPages(r)
 	if err := r.end(); err != nil {
@@ -82,46 +82,46 @@ func (c *Company) loadHead(r *reader) (version uint64) {
 	if version = r.num(math.MaxUint64, "version"); r.err == nil && (version < beforeLeases || version > snapshotVersion) {
 		r.fail("version %d is not supported: expected %d to %d", version, beforeLeases, snapshotVersion)
 	}
-	said := Config{ID: message.CompanyID(r.num(math.MaxUint32, "company")), Base: message.Addr(r.num(math.MaxUint64, "base")),
+	stored := Config{ID: message.CompanyID(r.num(math.MaxUint32, "company")), Base: message.Addr(r.num(math.MaxUint64, "base")),
 		Limit: message.Addr(r.num(math.MaxUint64, "limit")), Capacity: r.num(math.MaxUint64, "capacity")}
-	if r.err == nil && (said.ID != c.cfg.ID || said.Base != c.cfg.Base || said.Limit != c.cfg.Limit || said.Capacity > c.cfg.window()) {
+	if r.err == nil && (stored.ID != c.cfg.ID || stored.Base != c.cfg.Base || stored.Limit != c.cfg.Limit || stored.Capacity > c.cfg.windowSize()) {
 		r.fail("it belongs to company %s (%s to %s, capacity %d), but expected company %s (%s to %s, capacity at most %d)",
-			said.ID, said.Base, said.Limit, said.Capacity, c.cfg.ID, c.cfg.Base, c.cfg.Limit, c.cfg.window())
+			stored.ID, stored.Base, stored.Limit, stored.Capacity, c.cfg.ID, c.cfg.Base, c.cfg.Limit, c.cfg.windowSize())
 	}
 	if r.err == nil {
-		c.cfg.Capacity = said.Capacity // which CAPACITY may have changed since the beginning
+		c.cfg.Capacity = stored.Capacity // which CAPACITY may have changed since the beginning
 	}
 	c.index = r.num(math.MaxUint64, "index")
 	c.clock = r.num(math.MaxUint64, "clock")
-	c.lead.term = r.num(math.MaxUint64, "term")
-	c.lead.node = message.NodeID(r.num(math.MaxUint32, "node")) - 1
-	c.lead.index = r.num(math.MaxUint64, "index")
+	c.leader.term = r.num(math.MaxUint64, "term")
+	c.leader.node = message.NodeID(r.num(math.MaxUint32, "node")) - 1
+	c.leader.index = r.num(math.MaxUint64, "index")
 	return version
 }
 
 // cells is how many places in the window a record can start at.
-func (c *Company) cells() uint64 { return uint64(c.cfg.Limit-c.cfg.Base) / message.Alignment }
+func (c *Company) maxRecords() uint64 { return uint64(c.cfg.Limit-c.cfg.Base) / message.Alignment }
 
-func (c *Company) loadTies(r *reader) map[uint32]*tie {
-	ties := map[uint32]*tie{}
+func (c *Company) loadLinks(r *reader) map[uint32]*txnLink {
+	links := map[uint32]*txnLink{}
 	txns := map[message.Txn]bool{}
 	next := uint64(0)
-	for range r.num(c.cells(), "number of transaction links") {
-		t := &tie{txn: r.txn()}
-		at := r.num(c.cells(), "address of a transaction link")
+	for range r.num(c.maxRecords(), "number of transaction links") {
+		t := &txnLink{txn: r.txn()}
+		at := r.num(c.maxRecords(), "address of a transaction link")
 		t.company = message.CompanyID(r.num(message.MaxCompany, "company of a transaction link"))
 		t.home = message.Addr(r.num(math.MaxUint64, "home of a transaction link"))
 		t.blocks = loadBlocks(r)
-		if r.err == nil && (txns[t.txn] || at < next || at >= c.cells()) {
+		if r.err == nil && (txns[t.txn] || at < next || at >= c.maxRecords()) {
 			r.fail("the link of transaction %s is duplicated or out of order", t.txn)
 		}
 		if r.err != nil {
 			return nil
 		}
 		t.at, next = uint32(at), at+1
-		ties[t.at], txns[t.txn] = t, true
+		links[t.at], txns[t.txn] = t, true
 	}
-	return ties
+	return links
 }
 
 func loadBlocks(r *reader) []message.Block {
@@ -137,10 +137,10 @@ func loadBlocks(r *reader) []message.Block {
 	return blocks
 }
 
-func (c *Company) loadRecords(r *reader, version uint64, ties map[uint32]*tie) {
+func (c *Company) loadRecords(r *reader, version uint64, links map[uint32]*txnLink) {
 	at := uint64(0)
-	for range r.num(c.cells(), "number of records") {
-		at += r.num(c.cells(), "address of a record")
+	for range r.num(c.maxRecords(), "number of records") {
+		at += r.num(c.maxRecords(), "address of a record")
 		x := record{size: r.num(message.WindowSize, "size of a record")}
 		kind := r.byte()
 		if version > beforeHolds && kind&acksBit != 0 {
@@ -148,13 +148,13 @@ func (c *Company) loadRecords(r *reader, version uint64, ties map[uint32]*tie) {
 			if x.acks = message.Acks(r.byte()); x.acks == message.AcksAsSet || !x.acks.Valid() {
 				r.fail("a record has the invalid acks setting %d", x.acks)
 			}
-			c.chosen = true
+			c.customAcks = true
 		}
 		x.at, x.state, x.home, x.mark = uint32(at), message.State(kind&(1<<markShift-1)), kind&homeBit != 0, mark(kind&^homeBit>>markShift)
 		if r.err != nil {
 			return
 		}
-		if at >= c.cells() || x.state == message.Free || x.state > message.Tabled || x.mark > lastMark || x.mark != noMark && (x.state != message.Allocated || x.home) || x.home && !x.homed() || !x.home && x.state == message.Freeing {
+		if at >= c.maxRecords() || x.state == message.Free || x.state > message.Tabled || x.mark > lastMark || x.mark != noMark && (x.state != message.Allocated || x.home) || x.home && !x.isAllocation() || !x.home && x.state == message.Freeing {
 			r.fail("the record at %s has the invalid state %d", c.addr(x.at), kind)
 			return
 		}
@@ -162,8 +162,8 @@ func (c *Company) loadRecords(r *reader, version uint64, ties map[uint32]*tie) {
 			r.fail("%v", err)
 			return
 		}
-		t := ties[x.at]
-		if x.tied() != (t != nil) || x.home != (t != nil && len(t.blocks) > 0) {
+		t := links[x.at]
+		if x.linked() != (t != nil) || x.home != (t != nil && len(t.blocks) > 0) {
 			r.fail("the record at %s does not match its transaction link", c.addr(x.at))
 			return
 		}
@@ -171,11 +171,11 @@ func (c *Company) loadRecords(r *reader, version uint64, ties map[uint32]*tie) {
 			r.fail("the home block at %s is larger than its allocation", c.addr(x.at))
 			return
 		}
-		c.keep(x, t)
-		delete(ties, x.at)
+		c.insertRecord(x, t)
+		delete(links, x.at)
 	}
-	if len(ties) > 0 {
-		r.fail("%d transaction links have no record", len(ties))
+	if len(links) > 0 {
+		r.fail("%d transaction links have no record", len(links))
 	}
 }
 
@@ -192,27 +192,27 @@ func (c *Company) loadClients(r *reader, version uint64) {
 		if r.err != nil {
 			return
 		}
-		w := c.clients.open(id, last)
+		w := c.clients.touch(id, last)
 		w.low = low
 		for next := uint64(0); n > 0; n-- {
-			seq, answer := loadAnswer(r, version)
+			seq, answer := loadReply(r, version)
 			if r.err == nil && (seq < next || low+seq < low) {
 				r.fail("the replies for client %s are out of order", id)
 			}
-			c.chosen = c.chosen || answer.Acks != message.AcksAsSet
-			if r.err == nil && c.clients.answers == MaxAnswers {
+			c.customAcks = c.customAcks || answer.Acks != message.AcksAsSet
+			if r.err == nil && c.clients.replyCount == MaxAnswers {
 				r.fail("more than %d stored replies", MaxAnswers)
 			}
 			if r.err != nil {
 				return
 			}
-			c.clients.keep(w, answerOf(c.cfg.ID, low+seq, &answer))
+			c.clients.store(w, newStoredReply(c.cfg.ID, low+seq, &answer))
 			next = seq + 1
 		}
 	}
 }
 
-func loadAnswer(r *reader, version uint64) (seq uint64, a Result) {
+func loadReply(r *reader, version uint64) (seq uint64, a Result) {
 	seq = r.num(MaxWindow-1, "sequence number of a reply")
 	a.Code = message.Code(r.num(uint64(len(message.Codes())-1), "code of a reply"))
 	a.Address = message.Addr(r.num(math.MaxUint64, "address of a reply"))
@@ -263,15 +263,15 @@ func (c *Company) loadLeases(r *reader) {
 
 func (c *Company) loadRuns(r *reader, version uint64) {
 	c.lastRun = r.num(math.MaxUint64, "last run number")
-	for n := r.num(c.cells(), "number of runs"); n > 0 && r.err == nil; n-- {
+	for n := r.num(c.maxRecords(), "number of runs"); n > 0 && r.err == nil; n-- {
 		x := &run{node: message.NodeID(r.num(message.MaxNodes-1, "node of a run")), number: r.num(c.lastRun, "number of a run"), session: r.num(math.MaxUint64, "session of a run"),
-			size: r.num(message.MaxRunSize, "size of a run's blocks"), heard: r.num(c.clock, "clock of a run"), order: r.num(math.MaxUint64, "order of a run"),
+			size: r.num(message.MaxRunSize, "size of a run's blocks"), lastReport: r.num(c.clock, "clock of a run"), lastClaim: r.num(math.MaxUint64, "order of a run"),
 			next: int(r.num(message.MaxRun, "claimed blocks")), end: int(r.num(message.MaxRun, "open blocks"))}
 		x.blocks = make([]uint32, r.num(message.MaxRun, "number of a run's blocks"))
 		last := uint64(0)
 		for i := range x.blocks {
-			step := r.num(c.cells(), "address of a run's block")
-			if last += step; r.err == nil && (last >= c.cells() || i > 0 && step == 0) {
+			step := r.num(c.maxRecords(), "address of a run's block")
+			if last += step; r.err == nil && (last >= c.maxRecords() || i > 0 && step == 0) {
 				r.fail("the blocks of run %d are out of order", x.number)
 			}
 			x.blocks[i] = uint32(last)
@@ -284,7 +284,7 @@ func (c *Company) loadRuns(r *reader, version uint64) {
 		}
 	}
 	for n := r.num(message.MaxNodes, "number of settled nodes"); n > 0 && r.err == nil; n-- {
-		s := settled{message.NodeID(r.num(message.MaxNodes-1, "a settled node")), r.num(math.MaxUint64, "a settled session")}
+		s := settledSession{message.NodeID(r.num(message.MaxNodes-1, "a settled node")), r.num(math.MaxUint64, "a settled session")}
 		if top, ok := c.settled.Max(); ok && !settledLess(top, s) || s.session == 0 {
 			r.fail("settled sessions are out of order")
 		}

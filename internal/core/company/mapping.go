@@ -51,15 +51,15 @@ func (c *Company) Mappings() (all []*message.Mapping) {
 }
 
 // lent refuses an operation on n bytes at off if one of them is lent further than most: MAP1. The refusal has the bytes.
-func (c *Company) lent(op message.Op, off, n uint64, most message.Loan) (refused *Result) {
+func (c *Company) checkLoans(op message.Op, off, n uint64, maxLoan message.Loan) (refused *Result) {
 	if c.maps.Len() == 0 {
 		return nil
 	}
 	a := c.cfg.Base + message.Addr(off)
 	ordered.DescendFrom(c.maps, &message.Mapping{Address: a + message.Addr(n) - 1}, func(x *message.Mapping) bool {
 		first, end := x.UnitsOf(a, n)
-		if !grant.Met(x, message.Recall{First: first, End: end, Loan: most}) {
-			refused = c.mapped(op, x, uint64(most))
+		if !grant.Met(x, message.Recall{First: first, End: end, Loan: maxLoan}) {
+			refused = c.mappingConflict(op, x, uint64(maxLoan))
 			refused.Address, refused.Size = a, n
 		}
 		return refused == nil && x.Address > a
@@ -67,7 +67,7 @@ func (c *Company) lent(op message.Op, off, n uint64, most message.Loan) (refused
 	return refused
 }
 
-func (c *Company) mapped(op message.Op, x *message.Mapping, need uint64) *Result {
+func (c *Company) mappingConflict(op message.Op, x *message.Mapping, need uint64) *Result {
 	r := refuse(message.Leased, "%s is blocked: programs are using pages of the mapping at %s; nothing was changed; try again", op, x.Address)
 	r.Address, r.Size, r.Value, r.Leases = x.Address, x.Size, need, []message.Lease{c.asLease(x)}
 	return &r
@@ -79,17 +79,17 @@ func (c *Company) asLease(x *message.Mapping) message.Lease {
 }
 
 // freeable is fence for an allocation that is to go. Its lost pages do not matter then (MAP3).
-func (c *Company) freeable(m *message.Message, off, n uint64) *Result {
+func (c *Company) checkFreeable(m *message.Message, off, n uint64) *Result {
 	if x := c.Mapping(c.cfg.Base + message.Addr(off)); x != nil && x.Attended() {
-		return c.mapped(m.Op, x, Closing)
+		return c.mappingConflict(m.Op, x, Closing)
 	}
-	return c.unleased(m, off, n)
+	return c.checkLocksAndLeases(m, off, n)
 }
 
 // mapStep is MAP.
 func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	var s message.MapStep
-	if m.Value < message.MapOpen || m.Value > message.MapChange || m.Value > message.MapExpire && e.format < withFiles || m.Value != message.MapSave && (len(m.Data) > maxStep || json.Unmarshal(m.Data, &s) != nil) {
+	if m.Value < message.MapOpen || m.Value > message.MapChange || m.Value > message.MapExpire && e.format < filesFormat || m.Value != message.MapSave && (len(m.Data) > maxStep || json.Unmarshal(m.Data, &s) != nil) {
 		return *wrong("MAP at %s has step %d, which there is not, or data that cannot be read", m.Address, m.Value)
 	}
 	if m.Value > message.MapExpire {
@@ -103,11 +103,11 @@ func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	if err != nil {
 		return Result{Code: err.Code, Text: err.Text}
 	}
-	if refused := c.mayStep(m, old, s); refused != nil {
+	if refused := c.checkMapStep(m, old, s); refused != nil {
 		return *refused
 	}
 	if m.Value == message.MapSave {
-		return c.save(x, m)
+		return c.saveMapped(x, m)
 	}
 	e.Mapped = true
 	c.maps.ReplaceOrInsert(x)
@@ -134,7 +134,7 @@ func (c *Company) mappingFor(e *entry, m *message.Message, s message.MapStep) (*
 	if m.Token != 0 || m.Value != message.MapOpen && m.Value != message.MapJoin && m.Value != message.MapUnlink {
 		return fail(refuse(message.Missing, "%s is not mapped; maps lists what is", m.Address))
 	}
-	r, ok := c.holder(m.Address)
+	r, ok := c.recordContaining(m.Address)
 	switch {
 	case !ok || r.state != message.Allocated || !r.live():
 		return fail(c.nothingAt(m.Op, m.Address))
@@ -149,31 +149,31 @@ func (c *Company) mappingFor(e *entry, m *message.Message, s message.MapStep) (*
 }
 
 // mayStep refuses a step that has to wait for something else in the company.
-func (c *Company) mayStep(m *message.Message, x *message.Mapping, s message.MapStep) *Result {
+func (c *Company) checkMapStep(m *message.Message, x *message.Mapping, s message.MapStep) *Result {
 	off := c.off(x.Address)
 	switch {
 	case m.Value == message.MapExpire:
-		return c.deposed(m)
+		return c.checkTerm(m)
 	case m.Value == message.MapJoin && !x.Attended(): // a transaction may be about to free it
-		return c.pledged(m, off, x.Size, false)
+		return c.checkByteLocks(m, off, x.Size, false)
 	case m.Value == message.MapClose && x.Attended():
-		return c.mapped(m.Op, x, Closing)
+		return c.mappingConflict(m.Op, x, Closing)
 	case m.Value == message.MapClose:
-		return c.lent(m.Op, off, x.Size, message.NotLent)
+		return c.checkLoans(m.Op, off, x.Size, message.NotLent)
 	case m.Value == message.MapLend && s.End > s.First: // MAP2
 		unit, write := uint64(x.UnitPages())*message.PageSize, s.Unit.Loan == message.LentToWrite
 		from, to := uint64(s.First)*unit, min(uint64(s.End)*unit, x.Size)
-		if refused := c.pledged(m, off+from, to-from, write); refused != nil {
+		if refused := c.checkByteLocks(m, off+from, to-from, write); refused != nil {
 			return refused
 		}
 		first, pages := pagesOf(off+from, to-from)
-		return c.leased(m.Op, first, pages, func(l lease.Lease) bool { return write || l.Exclusive })
+		return c.checkLeases(m.Op, first, pages, func(l lease.Lease) bool { return write || l.Exclusive })
 	}
 	return nil
 }
 
 // save writes pages that programs have written. It leaves out bytes behind the end of the allocation.
-func (c *Company) save(x *message.Mapping, m *message.Message) Result {
+func (c *Company) saveMapped(x *message.Mapping, m *message.Message) Result {
 	if m.Size >= x.Size {
 		return *wrong("the memory at %s has no byte %d", x.Address, m.Size)
 	}
@@ -187,7 +187,7 @@ func (c *Company) save(x *message.Mapping, m *message.Message) Result {
 	if err := c.pages.WriteAt(c.off(a), data); err != nil {
 		return refuse(message.Internal, "%v", err) // they lie in the allocation
 	}
-	r, _ := c.holder(a)
+	r, _ := c.recordContaining(a)
 	return Result{Address: a, Size: uint64(len(data)), Acks: r.acks}
 }
 
@@ -208,7 +208,7 @@ func (c *Company) readMaps(m *message.Message) *message.Message {
 	a := (&Result{Index: c.index}).Answer(m)
 	switch m.Value {
 	case message.MapsTerm:
-		a.Value = c.lead.term
+		a.Value = c.leader.term
 	case message.MapsLoad:
 		x := c.Mapping(m.Address)
 		if x == nil || x.Token != m.Token || m.Size > message.MaxData {
@@ -263,10 +263,10 @@ func (c *Company) loadMaps(r *reader) {
 
 func (c *Company) verifyMaps() error {
 	for _, x := range c.Mappings() {
-		if err := grant.Check(x); err != nil || !c.cfg.inside(x.Address) {
+		if err := grant.Check(x); err != nil || !c.cfg.contains(x.Address) {
 			return defect("the mapping at %s is outside the address range, or is invalid: %v", x.Address, err)
 		}
-		if r, ok := c.holder(x.Address); !ok || c.addr(r.at) != x.Address || r.size != x.Size {
+		if r, ok := c.recordContaining(x.Address); !ok || c.addr(r.at) != x.Address || r.size != x.Size {
 			return defect("MAP3: the mapping at %s has no allocation", x.Address)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // lending is a company with one mapping of four pages, whose only member is node 1.
-type lending struct {
+type mappingTest struct {
 	*driver
 	t  *testing.T
 	at message.Addr
@@ -16,14 +16,14 @@ type lending struct {
 
 var borrower = message.MapStep{Member: message.Mapper{Node: 1, Session: 7, Joined: 1}}
 
-func newLending(t *testing.T) lending {
-	l := lending{driver: &driver{Company: newTest(1)}, t: t}
+func newMappingTest(t *testing.T) mappingTest {
+	l := mappingTest{driver: &driver{Company: newTest(1)}, t: t}
 	l.at = l.do(malloc(4 * message.PageSize)).Address
 	l.want(l.step(message.MapJoin, borrower), message.Done)
 	return l
 }
 
-func (l lending) step(step uint64, s message.MapStep) *message.Message {
+func (l mappingTest) step(step uint64, s message.MapStep) *message.Message {
 	return msg(message.MAP, func(m *message.Message) {
 		m.Address, m.Value, m.Data = l.at, step, message.JSON(s)
 		if x := l.Mapping(l.at); x != nil {
@@ -32,18 +32,18 @@ func (l lending) step(step uint64, s message.MapStep) *message.Message {
 	})
 }
 
-func (l lending) loan(step uint64, page int, loan message.Loan) *message.Message {
+func (l mappingTest) loan(step uint64, page int, loan message.Loan) *message.Message {
 	return l.step(step, message.MapStep{First: page, End: page + 1, Unit: message.Unit{Loan: loan}})
 }
 
-func (l lending) saving(text string) *message.Message {
+func (l mappingTest) saving(text string) *message.Message {
 	m := l.step(message.MapSave, message.MapStep{})
 	m.Data = []byte(text)
 	return m
 }
 
 // want does a request, and goes on with a company that was loaded from a snapshot.
-func (l lending) want(m *message.Message, code message.Code) {
+func (l mappingTest) want(m *message.Message, code message.Code) {
 	l.t.Helper()
 	if !m.Op.Logged() {
 		if a := l.Read(m); a.Status != code {
@@ -61,7 +61,7 @@ func (l lending) want(m *message.Message, code message.Code) {
 
 // MAP1.
 func TestLentUnitsAreFenced(t *testing.T) {
-	l := newLending(t)
+	l := newMappingTest(t)
 	l.want(l.saving("early"), message.Fenced)
 	l.want(l.loan(message.MapLend, 0, message.LentToWrite), message.Done)
 	l.want(l.loan(message.MapLend, 1, message.LentToRead), message.Done)
@@ -81,8 +81,8 @@ func TestLentUnitsAreFenced(t *testing.T) {
 }
 
 // MAP2.
-func TestLoansMeetLeases(t *testing.T) {
-	l := newLending(t)
+func TestLoansConflictWithLeases(t *testing.T) {
+	l := newMappingTest(t)
 	l.want(l.loan(message.MapLend, 0, message.LentToRead), message.Done)
 	l.want(leaseOf(2, l.at, message.Exclusive), message.Leased)
 	l.want(leaseOf(2, l.at, 0), message.Done)
@@ -91,8 +91,8 @@ func TestLoansMeetLeases(t *testing.T) {
 }
 
 // MAP3.
-func TestMappedAllocationsStay(t *testing.T) {
-	l := newLending(t)
+func TestMappedAllocationIsNotFreed(t *testing.T) {
+	l := newMappingTest(t)
 	l.want(free(l.at), message.Leased)
 	l.want(l.step(message.MapUnlink, message.MapStep{By: "a program"}), message.Done)
 	l.want(read(l.at, 1), message.Done)
@@ -107,7 +107,7 @@ func TestMappedAllocationsStay(t *testing.T) {
 
 // A company that has lost the end of its log cannot know which units were lent.
 func TestRecoveryLosesMappedPages(t *testing.T) {
-	l := newLending(t)
+	l := newMappingTest(t)
 	old := l.step(message.MapJoin, borrower)
 	l.Renew(1 << 40)
 	l.want(old, message.Missing)

@@ -10,10 +10,10 @@ import (
 
 // noRoom is the refusal that sends a client to another company: it tells how much there is here. A user sees it only
 // where a company is asked directly; the client says where else there is room.
-func (c *Company) noRoom(e *entry, size uint64) Result {
+func (c *Company) outOfMemory(e *entry, size uint64) Result {
 	r := refuse(message.OutOfMemory, "an allocation of %s was asked for, company %s has room for %s; free something, or ask a company with more room",
-		message.SizeText(size), c.cfg.ID, message.SizeText(c.room(e.format)))
-	r.Value = c.room(e.format)
+		message.SizeText(size), c.cfg.ID, message.SizeText(c.largestAllocation(e.format)))
+	r.Value = c.largestAllocation(e.format)
 	return r
 }
 
@@ -23,24 +23,24 @@ func (c *Company) malloc(e *entry, m *message.Message) Result {
 			return c.awaitName(p.At)
 		}
 	}
-	if named(e, m) {
+	if hasName(e, m) {
 		if answer := c.admitNamed(m); answer != nil {
 			return *answer
 		}
 	}
 	if !c.fits(e, m.Size) {
-		return c.noRoom(e, m.Size)
+		return c.outOfMemory(e, m.Size)
 	}
-	a, ok := c.take(m.Size)
+	a, ok := c.takeAddresses(m.Size)
 	if !ok {
-		return c.noRoom(e, m.Size)
+		return c.outOfMemory(e, m.Size)
 	}
-	r := record{at: c.at(a), state: message.Allocated, acks: c.choose(m), size: m.Size}
-	if named(e, m) {
+	r := record{at: c.at(a), state: message.Allocated, acks: c.requestedAcks(m), size: m.Size}
+	if hasName(e, m) {
 		return c.prepareNamed(e, m, r, nil)
 	}
-	c.keep(r, nil)
-	c.did(e, m, a, m.Size)
+	c.insertRecord(r, nil)
+	c.logChange(e, m, a, m.Size)
 	return Result{Address: a, Size: m.Size, Blocks: c.blocks(r), Acks: r.acks}
 }
 
@@ -48,9 +48,9 @@ func (c *Company) malloc(e *entry, m *message.Message) Result {
 // taken until FINISH says that its parts elsewhere are given back, too.
 func (c *Company) free(e *entry, m *message.Message) Result {
 	if m.Value != 0 {
-		c.hinted(e, m)
+		c.claimFromFree(e, m)
 	}
-	r, ok := c.holder(m.Address)
+	r, ok := c.recordContaining(m.Address)
 	if !ok || !r.live() {
 		if m.Address < c.space.High() {
 			return refuse(message.AlreadyFree, "%s is free already; nothing was done", m.Address)
@@ -58,14 +58,14 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 		return refuse(message.NotAllocated, "%s was never allocated; list the allocations with t", m.Address)
 	}
 	start := c.addr(r.at)
-	if !r.homed() || uint64(m.Address-start) >= r.size {
+	if !r.isAllocation() || uint64(m.Address-start) >= r.size {
 		return c.nothingAt(m.Op, m.Address)
 	}
 	if m.Address != start {
 		return *wrong("%s is inside the allocation of %s that starts at %s; free that address", m.Address, message.SizeText(r.size), start)
 	}
 	if r.state == message.Allocated {
-		if refused := c.freeable(m, c.off(start), block.Footprint(c.backed(r))); refused != nil {
+		if refused := c.checkFreeable(m, c.off(start), block.Footprint(c.backed(r))); refused != nil {
 			return *refused
 		}
 	}
@@ -73,25 +73,25 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 		return c.freeOpen(e, m, r)
 	}
 	if !r.home {
-		c.remove(r)
-		c.did(e, m, start, r.size)
+		c.removeRecord(r)
+		c.logChange(e, m, start, r.size)
 		return Result{Address: start, Size: r.size, Acks: r.acks}
 	}
-	t := c.tieAt(r.at)
+	t := c.linkAt(r.at)
 	if r.state == message.Allocated {
 		r.state = message.Freeing
 		c.tags.End(r.at)
 		c.records.ReplaceOrInsert(r)
 		c.pages.Zero(c.off(start), t.blocks[0].Size)
-		c.did(e, m, start, r.size)
+		c.logChange(e, m, start, r.size)
 	}
 	return Result{Address: start, Size: r.size, Txn: t.txn, Blocks: t.blocks, Acks: r.acks}
 }
 
 // nothingAt is the refusal of an address that is in no allocation of a user. It names the one before it.
 func (c *Company) nothingAt(op message.Op, a message.Addr) Result {
-	if r, ok := c.holder(a); ok && r.state == message.Reserved { // a transaction that allocates it may have committed at its home
-		if refused := c.pledged(&message.Message{Op: op}, c.off(a), 1, false); refused != nil {
+	if r, ok := c.recordContaining(a); ok && r.state == message.Reserved { // a transaction that allocates it may have committed at its home
+		if refused := c.checkByteLocks(&message.Message{Op: op}, c.off(a), 1, false); refused != nil {
 			return *refused
 		}
 	}
@@ -112,7 +112,7 @@ func (c *Company) nothingAt(op message.Op, a message.Addr) Result {
 // it refuses.
 func (c *Company) locate(m *message.Message, n uint64) (uint64, message.Acks, *Result) {
 	fail := func(r Result) (uint64, message.Acks, *Result) { return 0, 0, &r }
-	r, ok := c.holder(m.Address)
+	r, ok := c.recordContaining(m.Address)
 	if !ok {
 		return fail(c.nothingAt(m.Op, m.Address))
 	}
@@ -120,7 +120,7 @@ func (c *Company) locate(m *message.Message, n uint64) (uint64, message.Acks, *R
 	into := uint64(m.Address - start)
 	part := m.Flags&message.PartOf != 0
 	switch {
-	case part && (!r.tied() || r.homed() || c.tieAt(r.at).txn != m.Txn):
+	case part && (!r.linked() || r.isAllocation() || c.linkAt(r.at).txn != m.Txn):
 		return fail(refuse(message.NotAllocated, "%s is not behind a part of transaction %s; ask the home again where the bytes are", m.Address, m.Txn))
 	case part && r.state == message.Reserved:
 		return fail(refuse(message.Retry, "%s is reserved for transaction %s, which is not confirmed yet; try again", m.Address, m.Txn))
@@ -132,7 +132,7 @@ func (c *Company) locate(m *message.Message, n uint64) (uint64, message.Acks, *R
 		return fail(refuse(message.OutOfBounds, "%s at %s were asked for; the allocation has %s at %s, %s from there on", message.SizeText(n), m.Address, message.SizeText(r.size), start, message.SizeText(r.size-into)))
 	}
 	if r.home {
-		if t := c.tieAt(r.at); into+n > t.blocks[0].Size {
+		if t := c.linkAt(r.at); into+n > t.blocks[0].Size {
 			x := refuse(message.Elsewhere, "of the allocation at %s company %s has the first %d bytes; %d bytes at %s lie behind the other blocks", start, c.cfg.ID, t.blocks[0].Size, n, m.Address)
 			x.Address, x.Size, x.Txn, x.Blocks = start, r.size, t.txn, t.blocks
 			return 0, 0, &x
@@ -146,7 +146,7 @@ func (c *Company) write(e *entry, m *message.Message) Result {
 	if refused != nil {
 		return *refused
 	}
-	if refused := c.fence(m, off, m.Size); refused != nil {
+	if refused := c.checkWritable(m, off, m.Size); refused != nil {
 		return *refused
 	}
 	if err := c.pages.WriteAt(off, m.Data); err != nil {
@@ -171,7 +171,7 @@ func (c *Company) exchange(e *entry, m *message.Message, f func(uint64) (uint64,
 	if refused != nil {
 		return *refused
 	}
-	if refused := c.fence(m, off, 8); refused != nil {
+	if refused := c.checkWritable(m, off, 8); refused != nil {
 		return *refused
 	}
 	var word [8]byte

@@ -10,18 +10,18 @@ import (
 )
 
 // held is the model's side of leases: a list, looked through page by page.
-type held struct {
-	leases []message.Lease
-	last   uint64
-	term   uint64
-	index  uint64 // of the entry that is being done
+type leaseModel struct {
+	all   []message.Lease
+	last  uint64
+	term  uint64
+	index uint64 // of the entry that is being done
 }
 
 func pageOf(a message.Addr) message.Addr { return a &^ (message.PageSize - 1) }
 
 // on lists the leases that have one of the pages of n bytes at a.
-func (h *held) on(a message.Addr, n uint64) (out []message.Lease) {
-	for _, l := range h.leases {
+func (h *leaseModel) on(a message.Addr, n uint64) (out []message.Lease) {
+	for _, l := range h.all {
 		for p := pageOf(a); p < a+message.Addr(n); p += message.PageSize {
 			if p >= l.Address && p < l.Address+message.Addr(l.Size) {
 				out = append(out, l)
@@ -33,14 +33,14 @@ func (h *held) on(a message.Addr, n uint64) (out []message.Lease) {
 }
 
 // change is the code for changing n bytes at a under a token.
-func (h *held) change(token uint64, a message.Addr, n uint64) message.Code {
+func (h *leaseModel) change(token uint64, a message.Addr, n uint64) message.Code {
 	if token == 0 {
 		if len(h.on(a, n)) > 0 {
 			return message.Leased
 		}
 		return message.Done
 	}
-	for _, l := range h.leases {
+	for _, l := range h.all {
 		if l.Token == token && l.Mode == "w" && l.Address <= a && a+message.Addr(n) <= l.Address+message.Addr(l.Size) {
 			return message.Done
 		}
@@ -49,21 +49,21 @@ func (h *held) change(token uint64, a message.Addr, n uint64) message.Code {
 }
 
 // reading is the code for a READ of n bytes at a.
-func (h *held) reading(token uint64, a message.Addr, n uint64) message.Code {
+func (h *leaseModel) reading(token uint64, a message.Addr, n uint64) message.Code {
 	if slices.ContainsFunc(h.on(a, n), func(l message.Lease) bool { return l.WriteBack && l.Token != token }) {
 		return message.Leased
 	}
 	return message.Done
 }
 
-func (h *held) drop(gone func(message.Lease) bool) int {
-	n := len(h.leases)
-	h.leases = slices.DeleteFunc(h.leases, gone)
-	return n - len(h.leases)
+func (h *leaseModel) drop(gone func(message.Lease) bool) int {
+	n := len(h.all)
+	h.all = slices.DeleteFunc(h.all, gone)
+	return n - len(h.all)
 }
 
 // lease is what becomes of a LEASE of n bytes that are allocated.
-func (h *held) lease(t *rapid.T, q *message.Message, n uint64, got *Result) message.Code {
+func (h *leaseModel) lease(t *rapid.T, q *message.Message, n uint64, got *Result) message.Code {
 	want := message.Lease{Company: 1, Address: pageOf(q.Address), Mode: "r", Holder: q.Final, Session: q.Value, LengthMS: q.Length, WriteBack: q.Flags&message.WriteBack != 0}
 	want.Size = uint64(pageOf(q.Address+message.Addr(n)+message.PageSize-1) - want.Address)
 	if q.Flags&message.Exclusive != 0 {
@@ -72,7 +72,7 @@ func (h *held) lease(t *rapid.T, q *message.Message, n uint64, got *Result) mess
 	if want.LengthMS == 0 {
 		want.LengthMS = message.DefaultLease
 	}
-	for _, l := range h.leases {
+	for _, l := range h.all {
 		if l.Holder == want.Holder && l.Session > want.Session {
 			return message.Fenced
 		}
@@ -98,7 +98,7 @@ func (h *held) lease(t *rapid.T, q *message.Message, n uint64, got *Result) mess
 	}
 	h.last = max(h.index, h.last+1)
 	want.Token = h.last
-	h.leases = append(h.leases, want)
+	h.all = append(h.all, want)
 	if got.Token != want.Token || got.Length != want.LengthMS || got.Address != want.Address || got.Size != want.Size {
 		t.Fatalf("%s: %+v; want %+v", q, got, want)
 	}
@@ -107,12 +107,12 @@ func (h *held) lease(t *rapid.T, q *message.Message, n uint64, got *Result) mess
 
 // expectLease does a LEASE, RELEASE, EXPIRE or TERM.
 func (m *model) expectLease(t *rapid.T, q *message.Message, got *Result) message.Code {
-	h := &m.held
+	h := &m.leases
 	switch q.Op {
 	case message.TERM:
 		h.term = max(h.term, q.Term)
 	case message.RELEASE:
-		if slices.ContainsFunc(h.leases, func(l message.Lease) bool {
+		if slices.ContainsFunc(h.all, func(l message.Lease) bool {
 			return l.Token == q.Token && q.Final != message.NoNode && l.Holder != q.Final
 		}) {
 			return message.InvalidArgument
@@ -149,15 +149,15 @@ func (m *model) expectLease(t *rapid.T, q *message.Message, got *Result) message
 
 // freeing is the code for giving back the allocation p at start.
 func (m *model) freeing(q *message.Message, start message.Addr, p []byte) message.Code {
-	return m.held.change(q.Token, start, block.Footprint(uint64(len(p))))
+	return m.leases.change(q.Token, start, block.Footprint(uint64(len(p))))
 }
 
 // drawToken is the token of a request: mostly one that stands, or none.
 func (m *model) drawToken(t *rapid.T) uint64 {
-	h := &m.held
+	h := &m.leases
 	switch n := rapid.IntRange(0, 5).Draw(t, "whose token"); {
-	case n < 3 && len(h.leases) > 0:
-		return rapid.SampledFrom(h.leases).Draw(t, "lease").Token
+	case n < 3 && len(h.all) > 0:
+		return rapid.SampledFrom(h.all).Draw(t, "lease").Token
 	case n == 3:
 		return rapid.Uint64Range(0, h.last+1).Draw(t, "token")
 	}
@@ -167,7 +167,7 @@ func (m *model) drawToken(t *rapid.T) uint64 {
 // drawLease fills in a LEASE, RELEASE, EXPIRE or TERM.
 func (m *model) drawLease(t *rapid.T, q *message.Message) {
 	q.Final, q.Value = message.NodeID(rapid.IntRange(0, 2).Draw(t, "node")), rapid.SampledFrom([]uint64{1, 1, 1, 1, 2}).Draw(t, "session")
-	q.Term = m.held.term + rapid.SampledFrom([]uint64{0, 0, 0, 0, 1}).Draw(t, "term")
+	q.Term = m.leases.term + rapid.SampledFrom([]uint64{0, 0, 0, 0, 1}).Draw(t, "term")
 	if q.Op != message.TERM && q.Term > 0 && rapid.IntRange(0, 9).Draw(t, "deposed") == 0 {
 		q.Term--
 	}
@@ -188,7 +188,7 @@ func (m *model) drawLease(t *rapid.T, q *message.Message) {
 
 // compareLeases compares the lists, and what a READ may show.
 func (m *model) compareLeases(t *rapid.T, c *Company) {
-	want := slices.Clone(m.held.leases)
+	want := slices.Clone(m.leases.all)
 	slices.SortFunc(want, func(a, b message.Lease) int {
 		if a.Address != b.Address {
 			return int(a.Address) - int(b.Address)
@@ -202,10 +202,10 @@ func (m *model) compareLeases(t *rapid.T, c *Company) {
 	for a, p := range m.live {
 		q := read(a, uint64(len(p)))
 		q.Token = token
-		want := m.held.reading(token, a, q.Size)
-		if fills(q) { // for the holder of just these pages
+		want := m.leases.reading(token, a, q.Size)
+		if isPageFill(q) { // for the holder of just these pages
 			want = message.Fenced
-			for _, l := range m.held.leases {
+			for _, l := range m.leases.all {
 				if l.Token == token && l.Address <= a && a+message.Addr(q.Size) <= l.Address+message.Addr(l.Size) {
 					want = message.Done
 				}

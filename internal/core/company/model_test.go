@@ -22,12 +22,12 @@ type model struct {
 	capacity uint64
 	low      map[byte]uint64
 	answers  map[byte]map[uint64]Result
-	held     held
+	leases   leaseModel
 	acks     map[message.Addr]message.Acks // of live allocations for which some were chosen
 }
 
 // chosen compares the acks in an answer with those of the allocation that was changed.
-func (m *model) chosen(t *rapid.T, q *message.Message, got *Result, start message.Addr) {
+func (m *model) checkAcks(t *rapid.T, q *message.Message, got *Result, start message.Addr) {
 	if got.Acks != m.acks[start] {
 		t.Fatalf("%s: acks %q, want %q", q, got.Acks, m.acks[start])
 	}
@@ -69,7 +69,7 @@ func (m *model) access(a message.Addr, n uint64) message.Code {
 func (m *model) pages(more message.Addr, size uint64) map[message.Addr]bool {
 	pages := map[message.Addr]bool{}
 	put := func(a message.Addr, size uint64) {
-		for p := a &^ inPage; p < a+message.Addr(size); p += message.PageSize {
+		for p := a &^ pageMask; p < a+message.Addr(size); p += message.PageSize {
 			pages[p] = true
 		}
 	}
@@ -83,14 +83,14 @@ func (m *model) pages(more message.Addr, size uint64) map[message.Addr]bool {
 // fits says whether a footprint is within the budget of pages: it needs none of its own, or there are some left.
 func (m *model) fits(f uint64) bool {
 	pages := m.pages(0, 0)
-	left := (m.capacity+inPage)/message.PageSize - min((m.capacity+inPage)/message.PageSize, uint64(len(pages)))
+	left := (m.capacity+pageMask)/message.PageSize - min((m.capacity+pageMask)/message.PageSize, uint64(len(pages)))
 	if f >= message.PageSize {
 		return f/message.PageSize <= left
 	}
 	run := uint64(0) // of free cells in pages that are in use
 	for a := message.HeapBase + message.Addr(message.PageSize); left == 0 && a < m.high+message.PageSize; a += message.Alignment {
 		_, _, taken := m.find(a)
-		if taken || m.padded(a) || !pages[a&^inPage] {
+		if taken || m.padded(a) || !pages[a&^pageMask] {
 			run = 0
 		} else if run += message.Alignment; run >= f {
 			return true
@@ -131,7 +131,7 @@ func (m *model) expect(t *rapid.T, q *message.Message, got *Result) message.Code
 		if q.Length > 0 {
 			m.acks[a] = message.Acks(q.Length)
 		}
-		m.chosen(t, q, got, a)
+		m.checkAcks(t, q, got, a)
 		m.charged += f
 		m.high = max(m.high, end)
 	case message.FREE:
@@ -148,7 +148,7 @@ func (m *model) expect(t *rapid.T, q *message.Message, got *Result) message.Code
 			return code
 		}
 		m.charged -= block.Footprint(uint64(len(p)))
-		m.chosen(t, q, got, start)
+		m.checkAcks(t, q, got, start)
 		delete(m.live, start)
 		delete(m.acks, start)
 	case message.WRITE:
@@ -158,12 +158,12 @@ func (m *model) expect(t *rapid.T, q *message.Message, got *Result) message.Code
 		if code := m.access(q.Address, q.Size); code != message.Done {
 			return code
 		}
-		if code := m.held.change(q.Token, q.Address, q.Size); code != message.Done {
+		if code := m.leases.change(q.Token, q.Address, q.Size); code != message.Done {
 			return code
 		}
 		start, p, _ := m.find(q.Address)
 		copy(p[q.Address-start:], q.Data)
-		m.chosen(t, q, got, start)
+		m.checkAcks(t, q, got, start)
 	case message.CAPACITY:
 		if m.capacity = max(q.Value, uint64(len(m.pages(0, 0)))*message.PageSize); got.Value != m.capacity {
 			t.Fatalf("%s: the capacity is %d, want %d", q, got.Value, m.capacity)
@@ -175,7 +175,7 @@ func (m *model) expect(t *rapid.T, q *message.Message, got *Result) message.Code
 		if code := m.access(q.Address, 8); code != message.Done {
 			return code
 		}
-		if code := m.held.change(q.Token, q.Address, 8); code != message.Done {
+		if code := m.leases.change(q.Token, q.Address, 8); code != message.Done {
 			return code
 		}
 		start, p, _ := m.find(q.Address)
@@ -185,7 +185,7 @@ func (m *model) expect(t *rapid.T, q *message.Message, got *Result) message.Code
 			t.Fatalf("%s: old value %d, want %d", q, got.Value, old)
 		}
 		if q.Op == message.ADD || old == q.Size {
-			m.chosen(t, q, got, start)
+			m.checkAcks(t, q, got, start)
 		}
 		if q.Op == message.ADD {
 			binary.LittleEndian.PutUint64(word, old+q.Value)
@@ -223,7 +223,7 @@ func (m *model) once(t *rapid.T, q *message.Message, got *Result) {
 	}
 	if was, ok := m.answers[id][q.Seq]; ok {
 		if got.Index != was.Index || got.Code != was.Code || got.Address != was.Address || got.Value != was.Value || got.Size != was.Size || got.Acks != was.Acks {
-			t.Fatalf("%s: the repetition got %v, the first %v", q, got, was)
+			t.Fatalf("%s: the retry got %v, the first attempt %v", q, got, was)
 		}
 		return
 	}
@@ -348,7 +348,7 @@ func TestAgainstModel(t *testing.T) {
 					sent = sent[len(sent)-12:]
 				}
 				elapsed := rapid.Uint64Range(0, 5).Draw(t, "elapsed")
-				m.held.index = d.next + 1
+				m.leases.index = d.next + 1
 				a := d.apply(elapsed, all...)
 				for i, q := range all {
 					m.once(t, q, &a.Results[i])
@@ -366,7 +366,7 @@ func TestAgainstModel(t *testing.T) {
 					t.Fatal(err)
 				}
 				if !bytes.Equal(saved(t, c.Snapshot()), bytes1) {
-					t.Fatal("what was loaded is saved otherwise")
+					t.Fatal("the loaded company writes a different snapshot")
 				}
 				twin = &driver{c, d.next}
 			},

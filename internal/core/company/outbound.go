@@ -41,7 +41,7 @@ func splitMove(items []message.Item) (r *slots.Record, ranges []message.Item) {
 }
 
 // movable refuses MoveKeys items unless they end the request, and follow the record that says which keys leave.
-func movable(m *message.Message, items []message.Item) *Result {
+func checkMove(m *message.Message, items []message.Item) *Result {
 	if m.Op != message.OUTBOUND && !slices.ContainsFunc(items, isMove) {
 		return nil
 	}
@@ -59,7 +59,7 @@ func (Config) checkOutbound(m *message.Message) *Result {
 	if err != nil {
 		return wrong("%v", err)
 	}
-	return movable(m, items)
+	return checkMove(m, items)
 }
 
 // stampMove returns the items that a pledge keeps. Each MoveKeys gets the company's newest version or index as its Value: see
@@ -82,7 +82,7 @@ func (c *Company) stampMove(data []byte, items []message.Item) []byte {
 
 // absence returns the version and the index that a GET reports for an absent key. Watchers ignore later versions unless they exceed
 // both. If the key is leaving, its next company knows only the numbers that were used here before the move read it (SLOTS3).
-func (c *Company) absence(key []byte) (version, index uint64) {
+func (c *Company) absentVersion(key []byte) (version, index uint64) {
 	version, index = c.tables.newest, c.index
 	c.rangeLocks(string(key), string(key)+"\x00", func(l keyLock) bool {
 		if l.changes {
@@ -101,7 +101,7 @@ func (c *Company) rangeLocks(from, before string, f func(keyLock) bool) {
 }
 
 // leaves reports whether a key belongs to another company under the record r.
-func (c *Company) leaves(r *slots.Record, key []byte) bool {
+func (c *Company) belongsElsewhere(r *slots.Record, key []byte) bool {
 	return slots.Placed(key) && r.Owner(key) != c.cfg.ID
 }
 
@@ -109,9 +109,9 @@ func (c *Company) leaves(r *slots.Record, key []byte) bool {
 func (c *Company) moveOut(e *entry, x *message.Item) {
 	r := c.placementOf(x.Key) // the item before has set it: see movable
 	var gone []message.Item
-	c.tables.cells.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
+	c.tables.keys.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
 		// A mover commits only when no key is locked. If it did not wait, a prepared transaction still needs the key's place.
-		if c.leaves(r, key) && !c.isLocked(string(key)) {
+		if c.belongsElsewhere(r, key) && !c.isLocked(string(key)) {
 			gone = append(gone, message.Item{Kind: message.DropKey, Key: slices.Clone(key), Version: k.Version})
 		}
 		return true
@@ -146,25 +146,25 @@ func (c *Company) outbound(m *message.Message) *message.Message {
 func (c *Company) planBatch(m *message.Message) Result {
 	items, _ := message.ParseItems(m.Data) // checkOutbound has checked them
 	r, ranges := splitMove(items)
-	var cells []cell
+	var entries []keyEntry
 	for _, x := range ranges {
 		n := 0
-		c.tables.cells.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
+		c.tables.keys.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
 			if slots.Placed(key) {
-				cells, n = append(cells, cell{string(key), k}), n+1
+				entries, n = append(entries, keyEntry{string(key), k}), n+1
 			}
 			return n <= planScan+maxRanges
 		})
 	}
-	slices.SortFunc(cells, func(a, b cell) int { return slots.PositionOf(a.key).Compare(slots.PositionOf(b.key)) })
+	slices.SortFunc(entries, func(a, b keyEntry) int { return slots.PositionOf(a.key).Compare(slots.PositionOf(b.key)) })
 	var keys, size uint64
-	for i, k := range cells {
+	for i, k := range entries {
 		key, more := []byte(k.key), uint64(0)
-		if c.leaves(r, key) {
+		if c.belongsElsewhere(r, key) {
 			more = uint64(len(key)) + k.Size() + itemOverhead
 		}
 		full := i >= planScan || more > 0 && keys > 0 && (keys >= m.Value || size+more > m.Size)
-		if full && (size+more > fetchBytes || !slots.PositionOf(k.key).Adjoins(slots.PositionOf(cells[i-1].key))) {
+		if full && (size+more > fetchBytes || !slots.PositionOf(k.key).Adjoins(slots.PositionOf(entries[i-1].key))) {
 			return Result{Data: key}
 		}
 		if more > 0 {
@@ -177,9 +177,9 @@ func (c *Company) planBatch(m *message.Message) Result {
 // fetchBatch returns the keys that a prepared transaction will remove, as the items that store them in another company. Value is
 // their number, Size is their size, and Length is at least every version and index that this company has reported for them.
 func (c *Company) fetchBatch(m *message.Message) Result {
-	p, prepared := c.pledges.Get(&pledge{txn: m.Txn})
+	p, prepared := c.prepared.Get(&preparedTxn{txn: m.Txn})
 	if !prepared {
-		return gone(m)
+		return txnEnded(m)
 	}
 	items, _ := message.ParseItems(p.data)
 	r, ranges := splitMove(items)
@@ -188,19 +188,19 @@ func (c *Company) fetchBatch(m *message.Message) Result {
 	}
 	out := Result{Length: max(c.tables.newest, c.index)}
 	for _, x := range ranges {
-		var blocker *pledge
+		var blocker *preparedTxn
 		ordered.AscendRange(c.tables.locks, keyLock{from: string(x.Key)}, keyLock{from: string(x.Last)}, func(l keyLock) bool {
-			if c.leaves(r, []byte(l.from)) {
-				blocker = l.by
+			if c.belongsElsewhere(r, []byte(l.from)) {
+				blocker = l.owner
 			}
 			return blocker == nil
 		})
 		if blocker != nil {
-			return *waitsFor(blocker)
+			return *keyConflict(blocker)
 		}
 		fits := true
-		c.tables.cells.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
-			if !c.leaves(r, key) {
+		c.tables.keys.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
+			if !c.belongsElsewhere(r, key) {
 				return true
 			}
 			if fits = out.Value < fetchKeys && uint64(len(out.Data)+len(key)+itemOverhead)+k.Size() <= fetchBytes; fits {

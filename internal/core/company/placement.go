@@ -45,12 +45,12 @@ func setsRecord(x message.Item) bool { return x.Kind == message.SetKey && slots.
 // staleRecord reports whether a CHANGE sets a record that was computed for another generation of this company. Checking the old
 // record's version is not enough: where there is none, the version is 0 both before and after a restore.
 func (c *Company) staleRecord(e *entry, m *message.Message, items []message.Item) bool {
-	return e.format >= 6 && m.Index != 0 && c.begunBefore(e, m) && slices.ContainsFunc(items, setsRecord)
+	return e.format >= 6 && m.Index != 0 && c.fromOtherGeneration(e, m) && slices.ContainsFunc(items, setsRecord)
 }
 
 // loadPlacements parses the records among the keys of a snapshot, once their values are loaded.
 func (c *Company) loadPlacements() {
-	for key, k := range c.tables.cells.All {
+	for key, k := range c.tables.keys.All {
 		if slots.IsRecord(key) {
 			c.notePlacement(key, c.copyValue(k))
 		}
@@ -68,7 +68,7 @@ func (c *Company) copyValue(k keytree.Entry) []byte {
 
 // elsewhere returns the company to ask for a key, or 0 if this is the one. route is the item's Route: a company that has no
 // record, although a redirect led to it, has been restored or recovered, and sends the client back to the key's first company.
-func (c *Company) elsewhere(key []byte, route uint64) message.CompanyID {
+func (c *Company) redirectTarget(key []byte, route uint64) message.CompanyID {
 	r := c.placementOf(key)
 	if r == nil && route == 0 || !slots.Placed(key) {
 		return 0
@@ -85,7 +85,7 @@ func (c *Company) elsewhere(key []byte, route uint64) message.CompanyID {
 
 // isDropped reports whether the table of a key is being dropped. Every company can then refuse the request by itself.
 func (c *Company) isDropped(key []byte) bool {
-	marker, found := c.tables.cells.Find(slots.MarkerKey(string(key[:message.TableID])))
+	marker, found := c.tables.keys.Find(slots.MarkerKey(string(key[:message.TableID])))
 	return found && marker.Kind == slots.MarkerDropped
 }
 
@@ -108,7 +108,7 @@ func (c *Company) redirect(op message.Op, items []message.Item) *Result {
 			r := refuse(message.Elsewhere, "the table has keys in companies that the request did not cover; nothing was changed; try again, with a current version of dmalloc")
 			return &r
 		case x.Kind != message.CheckKeys && x.Kind != message.MoveKeys:
-			if owner := c.elsewhere(x.Key, uint64(x.Route)); owner != 0 {
+			if owner := c.redirectTarget(x.Key, uint64(x.Route)); owner != 0 {
 				blocks = slots.AppendRedirect(blocks, i, owner)
 			}
 		}
@@ -146,7 +146,7 @@ func (c *Company) forgetDropped(e *entry, items []message.Item) {
 			continue
 		}
 		drop := message.Item{Kind: message.DropKey, Key: slots.RecordKey(string(x.Key[:message.TableID]))}
-		if c.pledgedKeys(&message.Message{}, &drop) == nil {
+		if c.checkKeyLocks(&message.Message{}, &drop) == nil {
 			c.setKeyAs(e, &drop, 0, 0)
 		}
 	}
@@ -155,13 +155,13 @@ func (c *Company) forgetDropped(e *entry, items []message.Item) {
 // verifyPlacement checks SLOTS1, and that the parsed records are those that the keys hold.
 func (c *Company) verifyPlacement() (err error) {
 	stored := map[string]*slots.Record{}
-	c.tables.cells.All(func(key []byte, k keytree.Entry) bool {
+	c.tables.keys.All(func(key []byte, k keytree.Entry) bool {
 		if slots.IsRecord(key) {
 			if r, invalid := slots.Parse(c.copyValue(k)); invalid == nil {
 				stored[string(key[:message.TableID])] = r
 			}
 		}
-		if owner := c.elsewhere(key, 0); owner != 0 {
+		if owner := c.redirectTarget(key, 0); owner != 0 {
 			err = defect("SLOTS1: a key that belongs to company %s is stored here", owner)
 		}
 		return err == nil

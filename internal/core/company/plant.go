@@ -37,15 +37,15 @@ func Plants() []string {
 // before is what a company was when its last entry came; only a snapshot that lacks it asks for that.
 var before = map[*Company]*Snapshot{}
 
-func (c *Company) keepBefore() { before[c] = c.moment() }
+func (c *Company) keepBefore() { before[c] = c.capture() }
 
 // short is a snapshot that says it has the last entry, and has not.
 func (c *Company) short() *Snapshot {
 	s := before[c]
 	if s == nil {
-		return c.moment()
+		return c.capture()
 	}
 	late := *s
-	late.index, late.clock, late.lead = c.index, c.clock, c.lead
+	late.index, late.clock, late.leader = c.index, c.clock, c.leader
 	return &late
 }

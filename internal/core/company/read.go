@@ -11,7 +11,7 @@ const MaxTable = 1000
 
 // Read answers a request that changes nothing: one whose row in operations has a read function.
 func (c *Company) Read(m *message.Message) *message.Message {
-	if wrong := c.cfg.arguments(m); wrong != nil {
+	if wrong := c.cfg.checkArguments(m); wrong != nil {
 		return wrong.Answer(m)
 	}
 	if read := operations[m.Op].read; read != nil {
@@ -22,12 +22,12 @@ func (c *Company) Read(m *message.Message) *message.Message {
 }
 
 func (c *Company) read(m *message.Message) *message.Message {
-	if fills(m) {
-		return c.fill(m)
+	if isPageFill(m) {
+		return c.fillPages(m)
 	}
 	off, _, refused := c.locate(m, m.Size)
 	if refused == nil {
-		refused = c.legible(m, off)
+		refused = c.checkReadable(m, off)
 	}
 	if refused != nil {
 		refused.Index = c.index
@@ -36,21 +36,21 @@ func (c *Company) read(m *message.Message) *message.Message {
 	a := (&Result{Address: m.Address, Size: m.Size, Index: c.index}).Answer(m)
 	a.Data = make([]byte, m.Size)
 	c.pages.ReadAt(off, a.Data)
-	if c.locks.Len() > 0 {
-		c.doubt(a, off)
+	if c.pageLocks.Len() > 0 {
+		c.appendByteDoubts(a, off)
 	}
 	return a
 }
 
 // dump describes the allocation that holds an address.
 func (c *Company) dump(m *message.Message) *message.Message {
-	r, ok := c.holder(m.Address)
+	r, ok := c.recordContaining(m.Address)
 	x := Result{Address: c.addr(r.at), Size: r.size, Blocks: c.blocks(r)}
 	switch {
 	case !ok || r.state != message.Allocated || !r.live() || uint64(m.Address-x.Address) >= r.size:
 		x = c.nothingAt(m.Op, m.Address)
 	case r.home:
-		x.Txn = c.tieAt(r.at).txn
+		x.Txn = c.linkAt(r.at).txn
 	}
 	if x.Code == message.Done {
 		x.Length = uint64(r.acks)
@@ -70,7 +70,7 @@ func (c *Company) table(m *message.Message) *message.Message {
 	x := Result{Index: c.index}
 	data := []byte{'['}
 	c.ascend(m.Address, func(r record) bool {
-		if !r.homed() {
+		if !r.isAllocation() {
 			return true
 		}
 		a := c.addr(r.at)

@@ -18,7 +18,7 @@ import (
 //	RECEIPT2  The tree of a generation begins with the last root of the one before, if that had leaves.
 
 // ledger is what a company has of its leaves: the right edge. The rest is for its owners' disks.
-type ledger struct {
+type receiptTree struct {
 	cluster    string
 	generation uint64
 	edge       chain.Edge
@@ -33,13 +33,13 @@ type ReceiptLeaf struct {
 }
 
 // prove puts a change into the tree, and gives the number of its leaf, and one more.
-func (c *Company) prove(e *entry, m *message.Message, r *Result) uint64 {
+func (c *Company) addReceipt(e *entry, m *message.Message, r *Result) uint64 {
 	now := chain.Origin{Cluster: c.cfg.Cluster, Company: c.cfg.ID, Generation: message.GenerationOf(e.index)}
-	if t := &c.ledger; t.cluster != now.Cluster || t.generation != now.Generation {
+	if t := &c.receipts; t.cluster != now.Cluster || t.generation != now.Generation {
 		before := t.checkpoint(c.cfg.ID)
-		*t = ledger{cluster: now.Cluster, generation: now.Generation}
+		*t = receiptTree{cluster: now.Cluster, generation: now.Generation}
 		if before.Size > 0 && before.Origin.Cluster == now.Cluster { // RECEIPT2
-			c.grow(e, (&chain.After{Origin: now, Before: before}).AppendText(nil))
+			c.appendLeaf(e, (&chain.After{Origin: now, Before: before}).AppendText(nil))
 		}
 	}
 	l := chain.Leaf{Origin: now, Entry: e.index, Place: uint64(e.message), Client: m.Client, Number: m.Seq, Op: m.Op, Address: m.Address, Size: m.Size, Value: m.Value,
@@ -50,23 +50,23 @@ func (c *Company) prove(e *entry, m *message.Message, r *Result) uint64 {
 	if m.Op == message.FREE {
 		l.Size = r.Size
 	}
-	c.grow(e, l.AppendText(nil))
-	return uint64(c.ledger.edge.Size())
+	c.appendLeaf(e, l.AppendText(nil))
+	return uint64(c.receipts.edge.Size())
 }
 
 // grow adds a leaf.
-func (c *Company) grow(e *entry, text []byte) {
-	n := c.ledger.edge.Size()
-	e.Leaves = append(e.Leaves, ReceiptLeaf{c.ledger.generation, n, text, c.ledger.edge.Append(chain.HashOf(text))})
+func (c *Company) appendLeaf(e *entry, text []byte) {
+	n := c.receipts.edge.Size()
+	e.Leaves = append(e.Leaves, ReceiptLeaf{c.receipts.generation, n, text, c.receipts.edge.Append(chain.HashOf(text))})
 }
 
-func (t *ledger) checkpoint(id message.CompanyID) chain.Checkpoint {
+func (t *receiptTree) checkpoint(id message.CompanyID) chain.Checkpoint {
 	return t.edge.Checkpoint(chain.Origin{Cluster: t.cluster, Company: id, Generation: t.generation})
 }
 
 // Ledger is the tree of the company's leaves as it is now, and its edge.
 func (c *Company) Ledger() (chain.Checkpoint, chain.Edge) {
-	return c.ledger.checkpoint(c.cfg.ID), c.ledger.edge
+	return c.receipts.checkpoint(c.cfg.ID), c.receipts.edge
 }
 
 // MaxTree is how many bytes a ReceiptTree has at most.
@@ -74,7 +74,7 @@ const MaxTree = message.MaxText + 2*chain.MaxEdge
 
 // ReceiptTree is the right edge of the company's tree as text, with its origin; "" if there are no leaves.
 func (s *Snapshot) ReceiptTree() string {
-	t := &s.ledger
+	t := &s.receipts
 	if t.edge.Size() == 0 {
 		return ""
 	}
@@ -90,18 +90,18 @@ func (c *Company) Follow(tree string) error {
 	generation, edge, _ := strings.Cut(rest, "/")
 	g, err := strconv.ParseUint(generation, 10, 64-message.IndexBits)
 	b, e := base64.StdEncoding.DecodeString(edge)
-	t := ledger{cluster: cluster, generation: g}
+	t := receiptTree{cluster: cluster, generation: g}
 	if err = errors.Join(err, e); err == nil {
 		t.edge, err = chain.ParseEdge(b)
 	}
 	if err != nil {
 		return fmt.Errorf("read the previous receipt tree: %w", err)
 	}
-	c.ledger = t
+	c.receipts = t
 	return nil
 }
 
-func (t *ledger) write(w *writer) {
+func (t *receiptTree) write(w *writer) {
 	edge := t.edge.AppendBinary(nil)
 	w.text(t.cluster)
 	w.num(t.generation, uint64(len(edge)))
@@ -109,7 +109,7 @@ func (t *ledger) write(w *writer) {
 	w.mark()
 }
 
-func (t *ledger) load(r *reader) {
+func (t *receiptTree) load(r *reader) {
 	t.cluster = r.text(message.MaxText, "cluster ID of the receipt tree")
 	t.generation = r.num(1<<(64-message.IndexBits)-1, "generation of the receipt tree")
 	b := make([]byte, r.num(chain.MaxEdge, "length of the receipt tree's frontier"))

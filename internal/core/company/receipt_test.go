@@ -12,12 +12,12 @@ import (
 )
 
 // kept is what an owner's disk has of a tree.
-type kept struct {
+type receiptStore struct {
 	texts  [][]byte
 	hashes []chain.Hash
 }
 
-func (k *kept) take(t *testing.T, all []ReceiptLeaf) {
+func (k *receiptStore) add(t *testing.T, all []ReceiptLeaf) {
 	t.Helper()
 	for _, l := range all {
 		if l.Number != int64(len(k.texts)) || chain.First(l.Number) != int64(len(k.hashes)) {
@@ -27,14 +27,14 @@ func (k *kept) take(t *testing.T, all []ReceiptLeaf) {
 	}
 }
 
-func (k *kept) ReadHashes(at []int64) (out []tlog.Hash, err error) {
+func (k *receiptStore) ReadHashes(at []int64) (out []tlog.Hash, err error) {
 	for _, i := range at {
 		out = append(out, k.hashes[i])
 	}
 	return out, nil
 }
 
-func proved(m *message.Message, seq uint64) *message.Message {
+func withReceipt(m *message.Message, seq uint64) *message.Message {
 	m.Client[0], m.Seq, m.Flags = 1, seq, m.Flags|message.Receipt
 	return m
 }
@@ -42,18 +42,18 @@ func proved(m *message.Message, seq uint64) *message.Message {
 // RECEIPT1: what was done has one leaf, also when it is asked again, and after a snapshot; what was refused or not asked for has none.
 func TestReceipts(t *testing.T) {
 	cfg := Config{ID: 1, Capacity: testCapacity, Cluster: "0123456789abcdef"}
-	d, disk := &driver{Company: New(cfg)}, new(kept)
+	d, disk := &driver{Company: New(cfg)}, new(receiptStore)
 	do := func(m *message.Message) Result {
 		a := d.apply(1, m)
-		disk.take(t, a.Leaves)
+		disk.add(t, a.Leaves)
 		return a.Results[0]
 	}
-	a := do(proved(malloc(100), 1))
-	w := do(proved(write(a.Address, []byte("hello")), 2))
+	a := do(withReceipt(malloc(100), 1))
+	w := do(withReceipt(write(a.Address, []byte("hello")), 2))
 	if a.Leaf != 1 || w.Leaf != 2 || do(write(a.Address, []byte("plain"))).Leaf != 0 {
 		t.Fatalf("leaves %d and %d", a.Leaf, w.Leaf)
 	}
-	if r := do(proved(write(a.Address+1<<20, []byte("x")), 3)); r.Code == message.Done || r.Leaf != 0 {
+	if r := do(withReceipt(write(a.Address+1<<20, []byte("x")), 3)); r.Code == message.Done || r.Leaf != 0 {
 		t.Fatalf("a refusal has leaf %d", r.Leaf)
 	}
 	state := save(t, d.Company)
@@ -65,11 +65,11 @@ func TestReceipts(t *testing.T) {
 	if !bytes.Equal(save(t, d.Company), state) {
 		t.Fatal("a company with receipts is not written as it was read")
 	}
-	if r := do(proved(write(a.Address, []byte("hello")), 2)); r.Leaf != 2 || r.Index != w.Index {
-		t.Fatalf("asked again, it has leaf %d of entry %d", r.Leaf, r.Index)
+	if r := do(withReceipt(write(a.Address, []byte("hello")), 2)); r.Leaf != 2 || r.Index != w.Index {
+		t.Fatalf("the retry has leaf %d of entry %d", r.Leaf, r.Index)
 	}
 	for i := range uint64(20) {
-		do(proved(write(a.Address, []byte{byte(i)}), 10+i))
+		do(withReceipt(write(a.Address, []byte{byte(i)}), 10+i))
 	}
 	now, _ := d.Ledger()
 	for i, text := range disk.texts {
@@ -90,12 +90,12 @@ func TestReceipts(t *testing.T) {
 func TestReceiptsOfAnotherGeneration(t *testing.T) {
 	cfg := Config{ID: 1, Capacity: testCapacity, Cluster: "0123456789abcdef"}
 	d := &driver{Company: New(cfg)}
-	a := d.do(proved(malloc(100), 1))
+	a := d.do(withReceipt(malloc(100), 1))
 	before, _ := d.Ledger()
 	image := saved(t, d.Snapshot().Anew())
 
 	d.next = 1 << message.IndexBits
-	got := d.apply(1, proved(write(a.Address, []byte("x")), 2))
+	got := d.apply(1, withReceipt(write(a.Address, []byte("x")), 2))
 	if len(got.Leaves) != 2 || got.Results[0].Leaf != 2 {
 		t.Fatalf("%d leaves, number %d", len(got.Leaves), got.Results[0].Leaf)
 	}
@@ -110,7 +110,7 @@ func TestReceiptsOfAnotherGeneration(t *testing.T) {
 		t.Fatal(err)
 	}
 	d = &driver{Company: other}
-	if got := d.apply(1, proved(write(a.Address, []byte("x")), 2)); len(got.Leaves) != 1 || slices.Contains(got.Leaves[0].Text, 0) {
+	if got := d.apply(1, withReceipt(write(a.Address, []byte("x")), 2)); len(got.Leaves) != 1 || slices.Contains(got.Leaves[0].Text, 0) {
 		t.Fatalf("%d leaves in another cluster", len(got.Leaves))
 	}
 }

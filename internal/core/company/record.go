@@ -18,7 +18,7 @@ type record struct {
 }
 
 // tie binds an extent to its transaction. It is replaced, never changed: snapshots share it.
-type tie struct {
+type txnLink struct {
 	txn     message.Txn
 	at      uint32
 	company message.CompanyID // the home's
@@ -26,15 +26,17 @@ type tie struct {
 	blocks  []message.Block   // of a home: all of them, its own first
 }
 
-func recordLess(a, b record) bool { return a.at < b.at }
-func tieLess(a, b *tie) bool      { return a.at < b.at }
-func txnLess(a, b *tie) bool      { return a.txn.Less(b.txn) }
+func recordLess(a, b record) bool     { return a.at < b.at }
+func linkAddrLess(a, b *txnLink) bool { return a.at < b.at }
+func linkTxnLess(a, b *txnLink) bool  { return a.txn.Less(b.txn) }
 
 // tied says whether there is a tie to the record.
-func (r record) tied() bool { return r.home || r.state == message.Reserved || r.state == message.Part }
+func (r record) linked() bool {
+	return r.home || r.state == message.Reserved || r.state == message.Part
+}
 
 // homed says whether it is an allocation that users know.
-func (r record) homed() bool {
+func (r record) isAllocation() bool {
 	return (r.state == message.Allocated || r.state == message.Freeing) && r.live()
 }
 
@@ -53,19 +55,21 @@ func (c *Company) off(a message.Addr) uint64 { return uint64(a - c.cfg.Base) }
 func (c *Company) recordAt(at uint32) (record, bool) { return c.records.Get(record{at: at}) }
 
 // tieAt returns the tie of a tied record (COMPANY4).
-func (c *Company) tieAt(at uint32) *tie {
-	if t, ok := c.ties.Get(&tie{at: at}); ok {
+func (c *Company) linkAt(at uint32) *txnLink {
+	if t, ok := c.links.Get(&txnLink{at: at}); ok {
 		return t
 	}
-	return &tie{at: at, blocks: make([]message.Block, 1)} // contradicts COMPANY4, which Verify tells
+	return &txnLink{at: at, blocks: make([]message.Block, 1)} // contradicts COMPANY4, which Verify tells
 }
 
-func (c *Company) tieOf(txn message.Txn) (*tie, bool) { return c.byTxn.Get(&tie{txn: txn}) }
+func (c *Company) linkOf(txn message.Txn) (*txnLink, bool) {
+	return c.linksByTxn.Get(&txnLink{txn: txn})
+}
 
 // holder is the record in whose footprint a lies. The end of a footprint may lie behind the last byte
 // that a user asked for.
-func (c *Company) holder(a message.Addr) (found record, ok bool) {
-	if !c.cfg.inside(a) {
+func (c *Company) recordContaining(a message.Addr) (found record, ok bool) {
+	if !c.cfg.contains(a) {
 		return record{}, false
 	}
 	ordered.DescendFrom(c.records, record{at: c.at(a)}, func(r record) bool {
@@ -93,7 +97,7 @@ func (c *Company) ascend(from message.Addr, f func(record) bool) {
 // backed is how many bytes of the record lie here.
 func (c *Company) backed(r record) uint64 {
 	if r.home {
-		return c.tieAt(r.at).blocks[0].Size
+		return c.linkAt(r.at).blocks[0].Size
 	}
 	return r.size
 }
@@ -101,41 +105,41 @@ func (c *Company) backed(r record) uint64 {
 // blocks lists where the bytes of an allocation lie. The slice must not be changed.
 func (c *Company) blocks(r record) []message.Block {
 	if r.home {
-		return c.tieAt(r.at).blocks
+		return c.linkAt(r.at).blocks
 	}
-	return []message.Block{wholly(c.cfg.ID, c.addr(r.at), r.size)}
+	return []message.Block{singleBlock(c.cfg.ID, c.addr(r.at), r.size)}
 }
 
 // choose is how many owners must have each change of what m allocates.
-func (c *Company) choose(m *message.Message) message.Acks {
+func (c *Company) requestedAcks(m *message.Message) message.Acks {
 	a := message.Acks(m.Length)
-	c.chosen = c.chosen || a != message.AcksAsSet
+	c.customAcks = c.customAcks || a != message.AcksAsSet
 	return a
 }
 
 // keep enters a record whose addresses are taken, with its tie where it has one.
-func (c *Company) keep(r record, t *tie) {
+func (c *Company) insertRecord(r record, t *txnLink) {
 	if t != nil {
-		c.bind(t)
+		c.putLink(t)
 	}
 	c.records.ReplaceOrInsert(r)
 	n := c.backed(r)
 	c.used += n
 	c.charged += block.Footprint(n)
 	c.unbacked += block.Footprint(r.size) - block.Footprint(n)
-	if r.homed() {
+	if r.isAllocation() {
 		c.count++
 	}
 }
 
 // bind enters a tie, in the place of the one before it.
-func (c *Company) bind(t *tie) {
-	c.ties.ReplaceOrInsert(t)
-	c.byTxn.ReplaceOrInsert(t)
+func (c *Company) putLink(t *txnLink) {
+	c.links.ReplaceOrInsert(t)
+	c.linksByTxn.ReplaceOrInsert(t)
 }
 
 // remove zeroes what is backed here and makes the addresses free.
-func (c *Company) remove(r record) {
+func (c *Company) removeRecord(r record) {
 	if c.maps.Len() > 0 {
 		c.maps.Delete(&message.Mapping{Address: c.addr(r.at)})
 	}
@@ -147,22 +151,22 @@ func (c *Company) remove(r record) {
 	c.used -= n
 	c.charged -= block.Footprint(n)
 	c.unbacked -= block.Footprint(r.size) - block.Footprint(n)
-	if r.homed() {
+	if r.isAllocation() {
 		c.count--
 	}
-	if r.tied() {
-		t := c.tieAt(r.at)
-		c.ties.Delete(t)
-		c.byTxn.Delete(t)
+	if r.linked() {
+		t := c.linkAt(r.at)
+		c.links.Delete(t)
+		c.linksByTxn.Delete(t)
 	}
 	c.records.Delete(r)
 	if err := c.space.Give(c.extentOf(r)); err != nil {
-		c.broken("COMPANY1: %v", err)
+		c.noteDefect("COMPANY1: %v", err)
 	}
 }
 
 // take finds addresses for a size that fits.
-func (c *Company) take(size uint64) (message.Addr, bool) {
+func (c *Company) takeAddresses(size uint64) (message.Addr, bool) {
 	a, ok := c.space.TakeAvoiding(block.Footprint(size), c.followsFile)
 	if plantedOverlap && ok {
 		_ = c.space.Give(block.Extent{Addr: a + message.Addr(block.Footprint(size))/2&^(message.Alignment-1), Size: block.Footprint(size) / 2 &^ (message.Alignment - 1)})
@@ -170,7 +174,7 @@ func (c *Company) take(size uint64) (message.Addr, bool) {
 	return a, ok
 }
 
-func (c *Company) broken(format string, args ...any) {
+func (c *Company) noteDefect(format string, args ...any) {
 	if c.defect == nil {
 		c.defect = message.Errorf(message.Internal, "company "+c.cfg.ID.String()+": "+format, args...)
 	}

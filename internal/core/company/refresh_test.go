@@ -7,7 +7,7 @@ import (
 )
 
 // refreshed asks for all keys that there are, and one that there is not, by versions of which some are right.
-func refreshed(t *rapid.T, d *driver, keys []string, is func(key string) (value string, version uint64), pledged bool) {
+func checkRefresh(t *rapid.T, d *driver, keys []string, is func(key string) (value string, version uint64), prepared bool) {
 	list := []message.Item{{Kind: message.CheckKey, Key: []byte("nowhere")}}
 	for i, key := range keys {
 		_, version := is(key)
@@ -24,13 +24,13 @@ func refreshed(t *rapid.T, d *driver, keys []string, is func(key string) (value 
 				value, version := is(string(x.Key))
 				switch {
 				case len(rows) > 0 && rows[0].Item == uint64(i) && rows[0].Alone:
-					if !pledged {
+					if !prepared {
 						t.Fatalf("%s waits for a transaction, and there is none", x.Key)
 					}
 					rows = rows[1:]
 				case x.Value == version:
 				case len(rows) == 0 || rows[0].Item != uint64(i) || rows[0].Version != version || room > 0 && string(rows[0].Value) != value:
-					t.Fatalf("%s is %q at %d, and was told as %+v", x.Key, value, version, rows)
+					t.Fatalf("%s is %q at version %d, but the rows are %+v", x.Key, value, version, rows)
 				default:
 					rows = rows[1:]
 				}

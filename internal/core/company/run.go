@@ -15,29 +15,29 @@ import (
 type mark uint8
 
 const (
-	noMark   mark = iota
-	aside         // nobody's, and zero: its node may not hand it out yet
-	open          // its node may have handed it out: an allocation to everybody but FREE
-	dropped       // it was open and freed; its address waits for the run to pass it
-	lastMark = dropped
+	noMark       mark = iota
+	preallocated      // nobody's, and zero: its node may not hand it out yet
+	open              // its node may have handed it out: an allocation to everybody but FREE
+	dropped           // it was open and freed; its address waits for the run to pass it
+	lastMark     = dropped
 	// unconfirmed is an allocation that waits for its name (TAG2). It belongs to no run, and snapshots store it with the tags.
 	unconfirmed = lastMark + 1
 )
 
 // silence is after how many milliseconds of the company's clock an open block can be freed without its node's word.
-const silence = 1000
+const runSilenceTimeout = 1000
 
 // run is what is set aside for a node. It is replaced, never changed: snapshots share it.
 type run struct {
-	node    message.NodeID
-	number  uint64
-	session uint64
-	size    uint64   // of each block
-	blocks  []uint32 // where they start, in the order in which they are handed out
-	next    int      // those below are claimed, and no part of the run any more
-	end     int      // those from next up to here are open
-	heard   uint64   // the company's clock when the node told of the run last
-	order   uint64   // of the CLAIM that was done last
+	node       message.NodeID
+	number     uint64
+	session    uint64
+	size       uint64   // of each block
+	blocks     []uint32 // where they start, in the order in which they are handed out
+	next       int      // those below are claimed, and no part of the run any more
+	end        int      // those from next up to here are open
+	lastReport uint64   // the company's clock when the node told of the run last
+	lastClaim  uint64   // of the CLAIM that was done last
 }
 
 func runLess(a, b *run) bool {
@@ -48,15 +48,15 @@ func runLess(a, b *run) bool {
 }
 
 // settled is up to which session what was set aside for a node is settled.
-type settled struct {
+type settledSession struct {
 	node    message.NodeID
 	session uint64
 }
 
-func settledLess(a, b settled) bool { return a.node < b.node }
+func settledLess(a, b settledSession) bool { return a.node < b.node }
 
 func (c *Company) settledTo(node message.NodeID) uint64 {
-	s, _ := c.settled.Get(settled{node: node})
+	s, _ := c.settled.Get(settledSession{node: node})
 	return s.session
 }
 
@@ -92,11 +92,11 @@ func (c *Company) runAt(at uint32) (found *run) {
 }
 
 // remark changes what a block is.
-func (c *Company) remark(e *entry, r record, to mark) {
-	was := r.homed()
+func (c *Company) setMark(e *entry, r record, to mark) {
+	was := r.isAllocation()
 	r.mark = to
 	c.records.ReplaceOrInsert(r)
-	if is := r.homed(); is && !was {
+	if is := r.isAllocation(); is && !was {
 		c.count++
 	} else if was && !is {
 		c.count--
@@ -106,7 +106,7 @@ func (c *Company) remark(e *entry, r record, to mark) {
 }
 
 // runnable judges what a message about runs says.
-func (Config) runnable(m *message.Message) *Result {
+func (Config) checkRun(m *message.Message) *Result {
 	switch {
 	case m.Final >= message.MaxNodes || m.Value == 0:
 		return wrong("%s for node %s in session %d: only a node has runs, in the session that it is in", m.Op, m.Final, m.Value)
@@ -124,7 +124,7 @@ func (c *Company) fencedRun(m *message.Message) Result {
 }
 
 // setAside is RUN. The blocks are taken one by one where they fit best, so they fill the holes that others left.
-func (c *Company) setAside(e *entry, m *message.Message) Result {
+func (c *Company) preallocate(e *entry, m *message.Message) Result {
 	if m.Value <= c.settledTo(m.Final) {
 		return c.fencedRun(m)
 	}
@@ -132,25 +132,25 @@ func (c *Company) setAside(e *entry, m *message.Message) Result {
 		return refuse(message.Busy, "node %s has reached its limit of %d preallocated runs in company %s; nothing was changed", m.Final, message.MaxRuns, c.cfg.ID)
 	}
 	f := block.Footprint(m.Size)
-	most := min(m.Length, min(c.bytesLeft(), c.leftByKeys(e.format))/f/4) // RUN8
-	x := &run{node: m.Final, session: m.Value, size: m.Size, heard: c.clock}
-	for uint64(len(x.blocks)) < most && c.fits(e, m.Size) {
-		a, ok := c.take(m.Size)
+	limit := min(m.Length, min(c.bytesLeft(), c.leftByKeys(e.format))/f/4) // RUN8
+	x := &run{node: m.Final, session: m.Value, size: m.Size, lastReport: c.clock}
+	for uint64(len(x.blocks)) < limit && c.fits(e, m.Size) {
+		a, ok := c.takeAddresses(m.Size)
 		if !ok {
 			break
 		}
-		r := record{at: c.at(a), state: message.Allocated, mark: aside, size: m.Size}
-		c.keep(r, nil)
+		r := record{at: c.at(a), state: message.Allocated, mark: preallocated, size: m.Size}
+		c.insertRecord(r, nil)
 		x.blocks = append(x.blocks, r.at)
 	}
 	slices.Sort(x.blocks)
-	for n := len(x.blocks); n > 0 && len(c.pieces(x)) > message.MaxBlocks; n-- { // what the answer cannot tell
+	for n := len(x.blocks); n > 0 && len(c.runExtents(x)) > message.MaxBlocks; n-- { // what the answer cannot tell
 		r, _ := c.recordAt(x.blocks[n-1])
-		c.remove(r)
+		c.removeRecord(r)
 		x.blocks = x.blocks[:n-1]
 	}
 	if len(x.blocks) == 0 {
-		return c.noRoom(e, m.Size)
+		return c.outOfMemory(e, m.Size)
 	}
 	c.lastRun = max(c.lastRun+1, e.index)
 	x.number = c.lastRun
@@ -158,20 +158,20 @@ func (c *Company) setAside(e *entry, m *message.Message) Result {
 	for i, at := range x.blocks {
 		r, _ := c.recordAt(at)
 		if i < x.end {
-			c.remark(e, r, open)
+			c.setMark(e, r, open)
 		} else {
 			e.Changed = append(e.Changed, c.addr(at))
 		}
 	}
 	c.runs.ReplaceOrInsert(x)
 	c.log(e, m, c.addr(x.blocks[0]), uint64(len(x.blocks))*m.Size)
-	a := c.told(x)
-	a.Address, a.Blocks = c.addr(x.blocks[0]), c.pieces(x)
+	a := c.runResult(x)
+	a.Address, a.Blocks = c.addr(x.blocks[0]), c.runExtents(x)
 	return a
 }
 
 // pieces are a run's blocks, those that follow each other together. A size is that of what they take.
-func (c *Company) pieces(x *run) (all []message.Block) {
+func (c *Company) runExtents(x *run) (all []message.Block) {
 	f := block.Footprint(x.size)
 	for _, at := range x.blocks {
 		a := c.addr(at)
@@ -185,7 +185,7 @@ func (c *Company) pieces(x *run) (all []message.Block) {
 }
 
 // told is what its node is answered about a run.
-func (c *Company) told(x *run) Result {
+func (c *Company) runResult(x *run) Result {
 	return Result{Token: x.number, Size: uint64(len(x.blocks)), Value: uint64(x.next), Length: uint64(x.end)}
 }
 
@@ -195,41 +195,41 @@ func (c *Company) claim(e *entry, m *message.Message) Result {
 	if !ok {
 		return c.fencedRun(m)
 	}
-	if m.Index <= x.order { // it was given up, and comes late: what it closes may have been opened since (RUN1)
-		return c.told(x)
+	if m.Index <= x.lastClaim { // it was given up, and comes late: what it closes may have been opened since (RUN1)
+		return c.runResult(x)
 	}
 	if m.Size > uint64(x.end) {
 		return *wrong("node %s claims %d blocks of run %d, of which it could hand out %d", m.Final, m.Size, m.Token, x.end)
 	}
 	z := *x
-	z.order = m.Index
-	y, refused := c.advance(e, m, &z, int(m.Size), int(m.Length))
+	z.lastClaim = m.Index
+	y, refused := c.advanceRun(e, m, &z, int(m.Size), int(m.Length))
 	if refused != nil {
 		return *refused
 	}
-	return c.told(y)
+	return c.runResult(y)
 }
 
 // advance makes the blocks below n claimed, and has those from there to end open.
-func (c *Company) advance(e *entry, m *message.Message, x *run, n, end int) (*run, *Result) {
+func (c *Company) advanceRun(e *entry, m *message.Message, x *run, n, end int) (*run, *Result) {
 	n = max(n, x.next)
 	end = min(max(end, n), n+message.MaxOpen, len(x.blocks))
-	if refused := c.mayClose(m, x, end); refused != nil {
+	if refused := c.checkClosable(m, x, end); refused != nil {
 		return nil, refused
 	}
-	c.pass(e, m, x, n)
+	c.claimBlocks(e, m, x, n)
 	for i := max(n, min(end, x.end)); i < max(end, x.end); i++ {
 		r, _ := c.recordAt(x.blocks[i])
 		switch {
 		case i < end:
-			c.remark(e, r, open)
+			c.setMark(e, r, open)
 		default:
 			c.pages.Zero(c.off(c.addr(r.at)), block.Footprint(r.size))
-			c.remark(e, r, aside)
+			c.setMark(e, r, preallocated)
 		}
 	}
 	y := *x
-	y.next, y.end, y.heard = n, end, c.clock
+	y.next, y.end, y.lastReport = n, end, c.clock
 	if n == len(y.blocks) {
 		c.runs.Delete(x)
 	} else {
@@ -239,7 +239,7 @@ func (c *Company) advance(e *entry, m *message.Message, x *run, n, end int) (*ru
 }
 
 // mayClose refuses to close the open blocks from end on where a lease forbids to zero what somebody wrote there: RUN6.
-func (c *Company) mayClose(m *message.Message, x *run, end int) *Result {
+func (c *Company) checkClosable(m *message.Message, x *run, end int) *Result {
 	if c.leases.Len() == 0 {
 		return nil
 	}
@@ -250,7 +250,7 @@ func (c *Company) mayClose(m *message.Message, x *run, end int) *Result {
 		off := c.off(c.addr(x.blocks[i]))
 		c.pages.ReadAt(off, p)
 		if slices.ContainsFunc(p, func(b byte) bool { return b != 0 }) {
-			if refused := c.fence(&q, off, uint64(len(p))); refused != nil {
+			if refused := c.checkWritable(&q, off, uint64(len(p))); refused != nil {
 				return refused
 			}
 		}
@@ -259,17 +259,17 @@ func (c *Company) mayClose(m *message.Message, x *run, end int) *Result {
 }
 
 // pass makes the blocks below n claimed; the addresses of those that were freed before are free now.
-func (c *Company) pass(e *entry, m *message.Message, x *run, n int) {
+func (c *Company) claimBlocks(e *entry, m *message.Message, x *run, n int) {
 	var bytes uint64
 	for _, at := range x.blocks[x.next:max(n, x.next)] {
 		r, _ := c.recordAt(at)
 		if r.mark == dropped {
-			c.remove(r)
+			c.removeRecord(r)
 			e.Changed = append(e.Changed, c.addr(at))
 			continue
 		}
 		bytes += r.size
-		c.remark(e, r, noMark)
+		c.setMark(e, r, noMark)
 	}
 	if bytes > 0 {
 		q := message.Message{Op: message.CLAIM}
@@ -285,17 +285,17 @@ func (c *Company) settle(e *entry, m *message.Message) Result {
 			return c.fencedRun(m)
 		}
 		n := min(max(int(min(m.Size, message.MaxRun)), x.next), x.end)
-		if refused := c.mayClose(m, x, n); refused != nil {
+		if refused := c.checkClosable(m, x, n); refused != nil {
 			return *refused
 		}
-		return Result{Value: c.end(e, m, x, n)}
+		return Result{Value: c.endRun(e, m, x, n)}
 	}
-	said := map[uint64]uint64{}
+	reported := map[uint64]uint64{}
 	for _, b := range m.Blocks {
-		said[uint64(b.Address)] = b.Size
+		reported[uint64(b.Address)] = b.Size
 	}
-	handed := func(x *run) int {
-		n, ok := said[x.number]
+	allocated := func(x *run) int {
+		n, ok := reported[x.number]
 		switch {
 		case m.Length != 1 || x.session < m.Value: // of earlier sessions nobody knows: RUN5
 			return x.end
@@ -306,51 +306,51 @@ func (c *Company) settle(e *entry, m *message.Message) Result {
 	}
 	all := slices.DeleteFunc(c.runsOf(m.Final), func(x *run) bool { return x.session > m.Value })
 	for _, x := range all {
-		if refused := c.mayClose(m, x, handed(x)); refused != nil {
+		if refused := c.checkClosable(m, x, allocated(x)); refused != nil {
 			return *refused
 		}
 	}
-	var back uint64
+	var freed uint64
 	for _, x := range all {
-		back += c.end(e, m, x, handed(x))
+		freed += c.endRun(e, m, x, allocated(x))
 	}
 	if m.Value > c.settledTo(m.Final) {
-		c.settled.ReplaceOrInsert(settled{m.Final, m.Value})
+		c.settled.ReplaceOrInsert(settledSession{m.Final, m.Value})
 	}
-	return Result{Value: back}
+	return Result{Value: freed}
 }
 
 // end ends a run of which n blocks are handed out, and says how many bytes come back.
-func (c *Company) end(e *entry, m *message.Message, x *run, n int) (back uint64) {
-	c.pass(e, m, x, n)
+func (c *Company) endRun(e *entry, m *message.Message, x *run, n int) (freed uint64) {
+	c.claimBlocks(e, m, x, n)
 	for _, at := range x.blocks[max(n, x.next):] {
 		r, _ := c.recordAt(at)
-		c.remove(r)
+		c.removeRecord(r)
 		e.Changed = append(e.Changed, c.addr(at))
-		back += r.size
+		freed += r.size
 	}
 	c.runs.Delete(x)
-	if back > 0 {
-		c.log(e, m, c.addr(x.blocks[max(n, x.next)]), back)
+	if freed > 0 {
+		c.log(e, m, c.addr(x.blocks[max(n, x.next)]), freed)
 	}
-	return back
+	return freed
 }
 
 // hinted takes in what a FREE says of the run of its block: RUN7.
-func (c *Company) hinted(e *entry, m *message.Message) {
+func (c *Company) claimFromFree(e *entry, m *message.Message) {
 	if x, ok := c.runOf(m.Final, m.Value, m.Length); ok && m.Size <= uint64(x.end) {
-		_, _ = c.advance(e, m, x, int(m.Size), x.end) // closes nothing, so nothing forbids it
+		_, _ = c.advanceRun(e, m, x, int(m.Size), x.end) // closes nothing, so nothing forbids it
 	}
 }
 
 // freeOpen frees a block that its node may not have handed out: RUN7.
 func (c *Company) freeOpen(e *entry, m *message.Message, r record) Result {
 	a := c.addr(r.at)
-	if x := c.runAt(r.at); x != nil && c.clock-x.heard <= silence {
+	if x := c.runAt(r.at); x != nil && c.clock-x.lastReport <= runSilenceTimeout {
 		return refuse(message.Busy, "node %s has not yet reported whether it allocated %s; nothing was changed; try again", x.node, a)
 	}
 	c.pages.Zero(c.off(a), block.Footprint(r.size))
-	c.remark(e, r, dropped)
+	c.setMark(e, r, dropped)
 	c.log(e, m, a, r.size)
 	return Result{Address: a, Size: r.size}
 }
@@ -384,7 +384,7 @@ func (c *Company) verifyRuns() (err error) {
 		return true
 	})
 	ordered.Ascend(c.runs, func(x *run) bool {
-		if x.number > c.lastRun || x.heard > c.clock || x.session <= c.settledTo(x.node) || x.next > x.end || x.end-x.next > message.MaxOpen || x.next >= len(x.blocks) || x.end > len(x.blocks) {
+		if x.number > c.lastRun || x.lastReport > c.clock || x.session <= c.settledTo(x.node) || x.next > x.end || x.end-x.next > message.MaxOpen || x.next >= len(x.blocks) || x.end > len(x.blocks) {
 			err = defect("RUN4: run %d of node %s in session %d has %d blocks, open from %d to %d", x.number, x.node, x.session, len(x.blocks), x.next, x.end)
 			return false
 		}

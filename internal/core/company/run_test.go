@@ -93,7 +93,7 @@ func TestRunFillsHoles(t *testing.T) {
 const runBlocks = 3
 
 // stocked is a node, and what of it outlives its process.
-type stocked struct {
+type runNode struct {
 	id      message.NodeID
 	alive   bool
 	session uint64
@@ -104,22 +104,22 @@ type stocked struct {
 		number uint64
 		n      int
 	}
-	flying *message.Message // a CLAIM on its way
-	runs   int
-	deaths int
-	claims uint64
+	inFlight *message.Message // a CLAIM on its way
+	runs     int
+	deaths   int
+	claims   uint64
 }
 
 // claim has a CLAIM leave.
-func (s *stocked) claim(end int) {
+func (s *runNode) claim(end int) {
 	s.claims++
-	s.flying = claimOf(s.id, s.session, s.number, uint64(s.n), uint64(end))
-	s.flying.Index = s.claims
+	s.inFlight = claimOf(s.id, s.session, s.number, uint64(s.n), uint64(end))
+	s.inFlight.Index = s.claims
 }
 
 type runWorld struct {
 	d      *driver
-	nodes  [2]*stocked
+	nodes  [2]*runNode
 	owned  map[message.Addr]message.NodeID // handed out by a node, and not freed
 	kept   map[message.Addr]bool           // may stay, though nobody has it
 	frees  int
@@ -130,7 +130,7 @@ type runWorld struct {
 func newRunWorld() *runWorld {
 	w := &runWorld{d: &driver{Company: newTest(1)}, owned: map[message.Addr]message.NodeID{}, kept: map[message.Addr]bool{}}
 	for i := range w.nodes {
-		w.nodes[i] = &stocked{id: message.NodeID(i + 1), alive: true, session: 1}
+		w.nodes[i] = &runNode{id: message.NodeID(i + 1), alive: true, session: 1}
 	}
 	return w
 }
@@ -142,8 +142,8 @@ func (w *runWorld) fail(format string, args ...any) {
 }
 
 // runEvents are what can happen to a node, and what its users do.
-var runEvents = []func(w *runWorld, s *stocked) bool{
-	func(w *runWorld, s *stocked) bool { // it asks for a run
+var runEvents = []func(w *runWorld, s *runNode) bool{
+	func(w *runWorld, s *runNode) bool { // it asks for a run
 		if !s.alive || s.number != 0 || s.runs > 0 {
 			return false
 		}
@@ -160,7 +160,7 @@ var runEvents = []func(w *runWorld, s *stocked) bool{
 		}
 		return true
 	},
-	func(w *runWorld, s *stocked) bool { // it asks for a run, and dies before the answer
+	func(w *runWorld, s *runNode) bool { // it asks for a run, and dies before the answer
 		if !s.alive || s.number != 0 || s.runs > 0 {
 			return false
 		}
@@ -168,7 +168,7 @@ var runEvents = []func(w *runWorld, s *stocked) bool{
 		s.runs, s.alive = 1, false
 		return true
 	},
-	func(w *runWorld, s *stocked) bool { // it hands a block out
+	func(w *runWorld, s *runNode) bool { // it hands a block out
 		if !s.alive || s.number == 0 || s.n >= s.end {
 			return false
 		}
@@ -184,59 +184,59 @@ var runEvents = []func(w *runWorld, s *stocked) bool{
 		}
 		return true
 	},
-	func(w *runWorld, s *stocked) bool { // it claims, and opens one more
-		if !s.alive || s.number == 0 || s.flying != nil || s.n == runBlocks && s.end == s.n {
+	func(w *runWorld, s *runNode) bool { // it claims, and opens one more
+		if !s.alive || s.number == 0 || s.inFlight != nil || s.n == runBlocks && s.end == s.n {
 			return false
 		}
 		s.claim(max(s.end, min(s.n+1, runBlocks)))
 		return true
 	},
-	func(w *runWorld, s *stocked) bool { // it claims and closes
-		if !s.alive || s.number == 0 || s.flying != nil || s.end == s.n {
+	func(w *runWorld, s *runNode) bool { // it claims and closes
+		if !s.alive || s.number == 0 || s.inFlight != nil || s.end == s.n {
 			return false
 		}
 		s.end = s.n
 		s.claim(s.n)
 		return true
 	},
-	func(w *runWorld, s *stocked) bool { // the CLAIM comes, perhaps after its node's death
-		if s.flying == nil {
+	func(w *runWorld, s *runNode) bool { // the CLAIM comes, perhaps after its node's death
+		if s.inFlight == nil {
 			return false
 		}
-		q := s.flying
-		s.flying = nil
+		q := s.inFlight
+		s.inFlight = nil
 		r := w.d.do(q)
 		if s.alive && q.Value == s.session && r.Code == message.Done {
 			if s.end = int(r.Length); r.Value == runBlocks {
 				s.number = 0
 			}
 		} else if s.alive && q.Value == s.session && !(r.Code == message.Fenced && s.n == runBlocks) {
-			w.fail("CLAIM of a node that lives: %+v", r)
+			w.fail("CLAIM of a live node: %+v", r)
 		}
 		return true
 	},
-	func(w *runWorld, s *stocked) bool { // it is killed
+	func(w *runWorld, s *runNode) bool { // it is killed
 		if !s.alive || s.deaths > 0 {
 			return false
 		}
 		s.alive, s.deaths = false, 1
 		return true
 	},
-	func(w *runWorld, s *stocked) bool { // it starts again with its file
+	func(w *runWorld, s *runNode) bool { // it starts again with its file
 		if s.alive {
 			return false
 		}
 		w.restart(s, true)
 		return true
 	},
-	func(w *runWorld, s *stocked) bool { // it starts again without
+	func(w *runWorld, s *runNode) bool { // it starts again without
 		if s.alive {
 			return false
 		}
 		w.restart(s, false)
 		return true
 	},
-	func(w *runWorld, s *stocked) bool { // somebody frees at the node what it handed out last
+	func(w *runWorld, s *runNode) bool { // somebody frees at the node what it handed out last
 		if !s.alive || s.number == 0 || s.n == 0 || w.owned[s.blocks[s.n-1]] != s.id || w.frees > 1 {
 			return false
 		}
@@ -246,25 +246,25 @@ var runEvents = []func(w *runWorld, s *stocked) bool{
 		w.freed(a, w.d.do(q))
 		return true
 	},
-	func(w *runWorld, s *stocked) bool { // somebody frees it elsewhere: now, or when the node was silent for long
+	func(w *runWorld, s *runNode) bool { // somebody frees it elsewhere: now, or when the node was silent for long
 		if s.n == 0 || len(s.blocks) == 0 || w.owned[s.blocks[0]] != s.id || w.frees > 1 {
 			return false
 		}
 		a := s.blocks[0]
 		r := w.d.do(free(a))
 		if r.Code == message.Busy {
-			r = w.d.apply(silence+1, free(a)).Results[0]
+			r = w.d.apply(runSilenceTimeout+1, free(a)).Results[0]
 		}
 		w.freed(a, r)
 		return true
 	},
-	func(w *runWorld, s *stocked) bool { // somebody writes to it
+	func(w *runWorld, s *runNode) bool { // somebody writes to it
 		if s.n == 0 || w.owned[s.blocks[s.n-1]] != s.id || w.wrote {
 			return false
 		}
 		w.wrote = true
 		if r := w.d.do(write(s.blocks[s.n-1], []byte("mine"))); r.Code != message.Done {
-			w.fail("WRITE of what was handed out: %+v", r)
+			w.fail("WRITE to a block that was handed out: %+v", r)
 		}
 		return true
 	},
@@ -282,7 +282,7 @@ func (w *runWorld) freed(a message.Addr, r Result) {
 }
 
 // restart settles what the process before left. Where the file is lost, what is open stays.
-func (w *runWorld) restart(s *stocked, file bool) {
+func (w *runWorld) restart(s *runNode, file bool) {
 	q := msg(message.SETTLE, func(m *message.Message) { m.Final, m.Value = s.id, s.session })
 	if file {
 		q.Length = 1
@@ -336,7 +336,7 @@ func (w *runWorld) finish(t *testing.T, path []int) {
 	w.check(t, path)
 	for _, x := range w.d.Extents(0, 99) {
 		if w.owned[x.Address] == 0 && !w.kept[x.Address] {
-			t.Fatalf("%v: %s is %s and nobody's\n%s", path, x.Address, x.State, w.d)
+			t.Fatalf("%v: %s is %s but has no owner\n%s", path, x.Address, x.State, w.d)
 		}
 	}
 }
@@ -345,8 +345,8 @@ func (w *runWorld) key() string {
 	s := fmt.Sprint(w.owned, w.kept, w.frees, w.wrote, w.d.Extents(0, 99))
 	for _, n := range w.nodes {
 		flying := ""
-		if n.flying != nil {
-			flying = n.flying.String() + fmt.Sprint(n.flying.Value, n.flying.Length)
+		if n.inFlight != nil {
+			flying = n.inFlight.String() + fmt.Sprint(n.inFlight.Value, n.inFlight.Length)
 		}
 		s += fmt.Sprint(";", n.alive, n.session, n.number != 0, n.n, n.end, n.runs, n.deaths, flying)
 		for _, x := range w.d.runsOf(n.id) {
@@ -363,7 +363,7 @@ func (w *runWorld) act(n int) bool {
 // RUN1, RUN4, RUN5, RUN7: no block is handed out twice, none that was comes back, and all others do.
 func TestEveryInterleavingOfRuns(t *testing.T) {
 	slow.Long(t)
-	const most = 3_000 // states, the nearest first; behind them chance decides
+	const limit = 3_000 // states, the nearest first; behind them chance decides
 	replay := func(path []int) *runWorld {
 		w := newRunWorld()
 		for _, n := range path {
@@ -372,7 +372,7 @@ func TestEveryInterleavingOfRuns(t *testing.T) {
 		return w
 	}
 	seen := map[string]bool{}
-	for queue := [][]int{nil}; len(queue) > 0 && len(seen) < most; queue = queue[1:] {
+	for queue := [][]int{nil}; len(queue) > 0 && len(seen) < limit; queue = queue[1:] {
 		for n := range 2 * len(runEvents) {
 			w := replay(queue[0])
 			if !w.act(n) {
@@ -387,7 +387,7 @@ func TestEveryInterleavingOfRuns(t *testing.T) {
 			}
 		}
 	}
-	if len(seen) < most {
+	if len(seen) < limit {
 		t.Errorf("only %d states were tried", len(seen))
 	}
 }
@@ -463,7 +463,7 @@ func TestRunsInSnapshots(t *testing.T) {
 		d := &driver{Company: New(cfg)}
 		var twin *driver
 		for range rapid.IntRange(1, 40).Draw(t, "requests") {
-			m, elapsed := drawRun(t, d.Company), rapid.SampledFrom([]uint64{0, 1, silence + 1}).Draw(t, "elapsed")
+			m, elapsed := drawRun(t, d.Company), rapid.SampledFrom([]uint64{0, 1, runSilenceTimeout + 1}).Draw(t, "elapsed")
 			a := d.apply(elapsed, m)
 			if err := d.Verify(); err != nil {
 				t.Fatalf("%s: %v", m, err)
@@ -481,7 +481,7 @@ func TestRunsInSnapshots(t *testing.T) {
 					t.Fatal(err)
 				}
 				if !bytes.Equal(saved(t, c.Snapshot()), bytes1) {
-					t.Fatal("what was loaded is saved otherwise")
+					t.Fatal("the loaded company writes a different snapshot")
 				}
 				twin = &driver{c, d.next}
 			}

@@ -26,32 +26,32 @@ const (
 
 // Snapshot is a company at one moment.
 type Snapshot struct {
-	cfg     Config
-	index   uint64
-	clock   uint64
-	lead    lead
-	high    message.Addr
-	records ordered.Tree[record]
-	ties    ordered.Tree[*tie]
-	clients []client
-	ended   ordered.Tree[end] // by age
-	leases  *lease.Table
-	maps    ordered.Tree[*message.Mapping]
-	runs    ordered.Tree[*run]
-	settled ordered.Tree[settled]
-	lastRun uint64
-	hold    hold
-	tags    tags
-	chosen  bool
-	keys    *keytree.Tree
-	newest  uint64 // version of a key
-	expires bool   // a key has a deadline, or a prepared transaction will set one
-	pledges ordered.Tree[*pledge]
-	decided ordered.Tree[*decision]
-	ledger  ledger
-	pages   *page.Snapshot
-	evicted *evicted.Set // nil before format 7
-	live    liveLog
+	cfg        Config
+	index      uint64
+	clock      uint64
+	leader     leaderInfo
+	highWater  message.Addr
+	records    ordered.Tree[record]
+	links      ordered.Tree[*txnLink]
+	clients    []client
+	ended      ordered.Tree[endedTxn] // by age
+	leases     *lease.Table
+	maps       ordered.Tree[*message.Mapping]
+	runs       ordered.Tree[*run]
+	settled    ordered.Tree[settledSession]
+	lastRun    uint64
+	hold       hold
+	tags       tags
+	customAcks bool
+	keys       *keytree.Tree
+	newest     uint64 // version of a key
+	expires    bool   // a key has a deadline, or a prepared transaction will set one
+	prepared   ordered.Tree[*preparedTxn]
+	decided    ordered.Tree[*decision]
+	receipts   receiptTree
+	pages      *page.Snapshot
+	evicted    *evicted.Set // nil before format 7
+	live       liveLog
 	// oneStream selects the image layout of format 5, which replicas that run its release also compute.
 	oneStream bool
 }
@@ -62,15 +62,15 @@ func (c *Company) Snapshot() *Snapshot {
 	if plantedShort {
 		return c.short()
 	}
-	return c.moment()
+	return c.capture()
 }
 
-func (c *Company) moment() *Snapshot {
-	s := &Snapshot{live: c.live, cfg: c.cfg, index: c.index, clock: c.clock, lead: c.lead, high: c.space.High(),
-		records: ordered.Clone(c.records), ties: ordered.Clone(c.ties), clients: c.clients.snapshot(), ended: ordered.Clone(c.ended.byAge), leases: c.leases.Clone(),
-		maps: ordered.Clone(c.maps), runs: ordered.Clone(c.runs), settled: ordered.Clone(c.settled), lastRun: c.lastRun, hold: c.hold, tags: c.tags.clone(), chosen: c.chosen,
-		keys: c.tables.cells.Snapshot(), newest: c.tables.newest, expires: c.expires(), pledges: ordered.Clone(c.pledges), decided: ordered.Clone(c.decided), ledger: c.ledger, pages: c.pages.Snapshot()}
-	if c.clients.extended {
+func (c *Company) capture() *Snapshot {
+	s := &Snapshot{live: c.live, cfg: c.cfg, index: c.index, clock: c.clock, leader: c.leader, highWater: c.space.High(),
+		records: ordered.Clone(c.records), links: ordered.Clone(c.links), clients: c.clients.snapshot(), ended: ordered.Clone(c.ended.byAge), leases: c.leases.Clone(),
+		maps: ordered.Clone(c.maps), runs: ordered.Clone(c.runs), settled: ordered.Clone(c.settled), lastRun: c.lastRun, hold: c.hold, tags: c.tags.clone(), customAcks: c.customAcks,
+		keys: c.tables.keys.Snapshot(), newest: c.tables.newest, expires: c.expires(), prepared: ordered.Clone(c.prepared), decided: ordered.Clone(c.decided), receipts: c.receipts, pages: c.pages.Snapshot()}
+	if c.clients.format7 {
 		s.evicted = c.clients.evicted.Clone()
 	}
 	return s
@@ -83,7 +83,7 @@ func (s *Snapshot) End() { s.pages.End() }
 // Anew makes the snapshot one with which a log begins: no entry of that log is in it. Who led stays, for the terms
 // that follow are greater.
 func (s *Snapshot) Anew() *Snapshot {
-	s.index, s.lead.index = 0, 0
+	s.index, s.leader.index = 0, 0
 	return s
 }
 
@@ -123,13 +123,13 @@ func (s *Snapshot) writeState(w *writer) {
 	defer w.mark()
 	w.bytes([]byte(magic))
 	w.num(s.version(), uint64(s.cfg.ID), uint64(s.cfg.Base), uint64(s.cfg.Limit), s.cfg.Capacity, s.index, s.clock,
-		s.lead.term, uint64(s.lead.node+1), s.lead.index, uint64(s.high))
+		s.leader.term, uint64(s.leader.node+1), s.leader.index, uint64(s.highWater))
 	w.mark()
-	s.writeTies(w)
+	s.writeLinks(w)
 	s.writeRecords(w)
 	s.writeClients(w)
 	w.num(uint64(s.ended.Len()))
-	ordered.Ascend(s.ended, func(x end) bool {
+	ordered.Ascend(s.ended, func(x endedTxn) bool {
 		w.txn(x.txn)
 		w.num(x.clock)
 		w.mark()
@@ -140,11 +140,11 @@ func (s *Snapshot) writeState(w *writer) {
 		s.writeRuns(w)
 	}
 	if s.version() > beforeHolds {
-		w.num(s.hold.token, s.hold.until, truth(s.chosen))
+		w.num(s.hold.token, s.hold.until, boolToUint(s.customAcks))
 	}
 	if s.version() > beforeChanges {
 		s.writeChanges(w)
-		s.ledger.write(w)
+		s.receipts.write(w)
 	}
 	if s.version() > beforeMaps {
 		s.writeMaps(w)
@@ -153,11 +153,11 @@ func (s *Snapshot) writeState(w *writer) {
 		s.tags.write(w)
 	}
 	if s.version() > beforeFormat7 {
-		s.writeExtended(w)
+		s.writeFormat7(w)
 	}
 }
 
-func truth(b bool) uint64 {
+func boolToUint(b bool) uint64 {
 	if b {
 		return 1
 	}
@@ -173,9 +173,9 @@ func (s *Snapshot) version() uint64 {
 		return beforeFormat7
 	case s.maps.Len() > 0:
 		return beforeFormat6
-	case s.pledges.Len()+s.decided.Len() > 0 || s.newest > 0 || s.ledger.edge.Size() > 0:
+	case s.prepared.Len()+s.decided.Len() > 0 || s.newest > 0 || s.receipts.edge.Size() > 0:
 		return beforeMaps
-	case s.hold.token != 0 || s.chosen:
+	case s.hold.token != 0 || s.customAcks:
 		return beforeChanges
 	case s.lastRun == 0 && s.settled.Len() == 0:
 		return beforeRuns
@@ -185,8 +185,8 @@ func (s *Snapshot) version() uint64 {
 
 func (s *Snapshot) writeChanges(w *writer) {
 	s.writeKeys(w)
-	w.num(uint64(s.pledges.Len()))
-	ordered.Ascend(s.pledges, func(p *pledge) bool {
+	w.num(uint64(s.prepared.Len()))
+	ordered.Ascend(s.prepared, func(p *preparedTxn) bool {
 		w.txn(p.txn)
 		w.num(uint64(p.home), uint64(len(p.data)))
 		w.bytes(p.data)
@@ -213,7 +213,7 @@ func (s *Snapshot) writeChanges(w *writer) {
 func (s *Snapshot) writeRuns(w *writer) {
 	w.num(s.lastRun, uint64(s.runs.Len()))
 	ordered.Ascend(s.runs, func(x *run) bool {
-		w.num(uint64(x.node), x.number, x.session, x.size, x.heard, x.order, uint64(x.next), uint64(x.end), uint64(len(x.blocks)))
+		w.num(uint64(x.node), x.number, x.session, x.size, x.lastReport, x.lastClaim, uint64(x.next), uint64(x.end), uint64(len(x.blocks)))
 		last := uint32(0)
 		for _, at := range x.blocks {
 			w.num(uint64(at - last))
@@ -222,7 +222,7 @@ func (s *Snapshot) writeRuns(w *writer) {
 		return w.err == nil
 	})
 	w.num(uint64(s.settled.Len()))
-	ordered.Ascend(s.settled, func(x settled) bool {
+	ordered.Ascend(s.settled, func(x settledSession) bool {
 		w.num(uint64(x.node), x.session)
 		return w.err == nil
 	})
@@ -247,9 +247,9 @@ func (s *Snapshot) writeLeases(w *writer) {
 	}
 }
 
-func (s *Snapshot) writeTies(w *writer) {
-	w.num(uint64(s.ties.Len()))
-	ordered.Ascend(s.ties, func(t *tie) bool {
+func (s *Snapshot) writeLinks(w *writer) {
+	w.num(uint64(s.links.Len()))
+	ordered.Ascend(s.links, func(t *txnLink) bool {
 		w.txn(t.txn)
 		w.num(uint64(t.at), uint64(t.company), uint64(t.home), uint64(len(t.blocks)))
 		writeBlocks(w, t.blocks)
@@ -298,11 +298,11 @@ func (s *Snapshot) writeClients(w *writer) {
 	for _, c := range s.clients {
 		w.bytes(c.id[:])
 		if plantedForget {
-			w.num(c.last, c.w.low, 0)
+			w.num(c.lastSeen, c.w.low, 0)
 			continue
 		}
-		w.num(c.last, c.w.low, uint64(c.w.answers.len()))
-		for _, a := range c.w.answers.kept() {
+		w.num(c.lastSeen, c.w.low, uint64(c.w.replies.len()))
+		for _, a := range c.w.replies.stored() {
 			r := a.result(s.cfg.ID)
 			w.num(a.seq-c.w.low, uint64(r.Code), uint64(r.Address), r.Size, r.Value, r.Index)
 			w.text(r.Text)

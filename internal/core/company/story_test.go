@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write what the stories say now into their files")
+var rewrite = flag.Bool("rewrite", false, "overwrite the golden files with the current output")
 
 // A story is commands, each followed by a line of dashes and what came of it. A command is an operation
 // and key=value words; besides those there are print, pending, reload and precheck before an operation.
@@ -29,7 +29,7 @@ func TestStories(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := tell(t, string(want))
+			got := runStory(t, string(want))
 			if *rewrite {
 				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
 					t.Fatal(err)
@@ -41,21 +41,21 @@ func TestStories(t *testing.T) {
 	}
 }
 
-func tell(t *testing.T, story string) string {
+func runStory(t *testing.T, story string) string {
 	companies := map[string]*driver{"1": {Company: newTest(1)}, "2": {Company: newTest(2)}, "3": {Company: newTest(3)}}
 	var out strings.Builder
-	for _, scene := range strings.Split(strings.TrimSpace(story), "\n\n") {
-		lines := strings.Split(scene, "\n")
+	for _, section := range strings.Split(strings.TrimSpace(story), "\n\n") {
+		lines := strings.Split(section, "\n")
 		for i, line := range lines {
 			if line == "----" {
 				lines = lines[:i]
 				break
 			}
 		}
-		var said strings.Builder
+		var output strings.Builder
 		for _, line := range lines {
 			if !strings.HasPrefix(line, "#") {
-				play(t, companies, line, &said)
+				runCommand(t, companies, line, &output)
 				for _, d := range companies {
 					if err := d.Verify(); err != nil {
 						t.Errorf("after %s: %v", line, err)
@@ -63,12 +63,12 @@ func tell(t *testing.T, story string) string {
 				}
 			}
 		}
-		fmt.Fprintf(&out, "%s\n----\n%s\n", strings.Join(lines, "\n"), said.String())
+		fmt.Fprintf(&out, "%s\n----\n%s\n", strings.Join(lines, "\n"), output.String())
 	}
 	return out.String()
 }
 
-func play(t *testing.T, companies map[string]*driver, line string, out *strings.Builder) {
+func runCommand(t *testing.T, companies map[string]*driver, line string, out *strings.Builder) {
 	words := strings.Fields(line)
 	in, elapsed, precheck := "1", uint64(1), false
 	if words[0] == "precheck" {
@@ -150,15 +150,15 @@ func play(t *testing.T, companies map[string]*driver, line string, out *strings.
 	case precheck:
 		m.Company = d.cfg.ID
 		if a := Precheck(m); a != nil {
-			tellAnswer(out, a)
+			printReply(out, a)
 		} else {
 			out.WriteString("may go on\n")
 		}
 	case m.Op == message.READ || m.Op == message.DUMP || m.Op == message.TABLE || m.Op == message.LEASES:
-		tellAnswer(out, d.Read(m))
+		printReply(out, d.Read(m))
 	default:
 		a := d.apply(elapsed, m)
-		tellAnswer(out, a.Results[0].Answer(m))
+		printReply(out, a.Results[0].Answer(m))
 		for _, changed := range a.Changed {
 			fmt.Fprintf(out, "changed %s\n", changed)
 		}
@@ -186,7 +186,7 @@ func opOf(t *testing.T, word string) message.Op {
 	return message.NONE
 }
 
-func tellAnswer(out *strings.Builder, a *message.Message) {
+func printReply(out *strings.Builder, a *message.Message) {
 	fmt.Fprintf(out, "%s", a.Status)
 	if a.Text != "" {
 		fmt.Fprintf(out, ": %s", a.Text)

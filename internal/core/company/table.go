@@ -18,10 +18,10 @@ import (
 //	TABLE2  What is free in a stretch is zero, and a stretch of which all is free goes back.
 //	TABLE3  Two values never share a version, and that of a key grows, also when the company begins anew: see tables.newest and Renew.
 
-const stretchSize = 64 << 10
+const arenaSize = 64 << 10
 
 // cell is a key that has been copied out of the index, with its entry.
-type cell struct {
+type keyEntry struct {
 	key string
 	keytree.Entry
 }
@@ -30,7 +30,7 @@ type cell struct {
 type keyLock struct {
 	from, before string // before is empty for a single key
 	changes      bool
-	by           *pledge
+	owner        *preparedTxn
 	readsNothing bool   // the range only excludes writers, for a listing
 	newest       uint64 // of a range that moves: the company's newest version or index when it was locked
 }
@@ -42,21 +42,21 @@ func keyLockLess(a, b keyLock) bool {
 	if a.before != b.before {
 		return a.before < b.before
 	}
-	return b.by != nil && (a.by == nil || a.by.txn.Less(b.by.txn))
+	return b.owner != nil && (a.owner == nil || a.owner.txn.Less(b.owner.txn))
 }
 
 // tables are a company's keys and where their values lie.
 type tables struct {
-	cells   *keytree.Tree
-	newest  uint64                // version of all that were ever set. The next has the index of its entry, or one more if that is taken
-	space   *block.Space          // what is free in the stretches
-	locks   ordered.Tree[keyLock] // of single keys
-	ranges  ordered.Tree[keyLock] // of several; there are few
-	dropped keytree.DropLog
-	read    []byte         // memory of valueOf
-	merged  []byte         // and of what an edit makes of it
-	places  []message.Addr // memory of placeValues
-	usage   usage          // of the entry that is being applied
+	keys     *keytree.Tree
+	newest   uint64                // version of all that were ever set. The next has the index of its entry, or one more if that is taken
+	space    *block.Space          // what is free in the stretches
+	locks    ordered.Tree[keyLock] // of single keys
+	ranges   ordered.Tree[keyLock] // of several; there are few
+	dropped  keytree.DropLog
+	readBuf  []byte         // memory of valueOf
+	mergeBuf []byte         // and of what an edit makes of it
+	places   []message.Addr // memory of placeValues
+	usage    usage          // of the entry that is being applied
 
 	placements map[string]*slots.Record // by table ID; nil until a table has moved
 
@@ -65,50 +65,50 @@ type tables struct {
 }
 
 func newTables(cfg Config) tables {
-	t := tables{cells: keytree.New(), space: block.New(cfg.first(), cfg.Limit), locks: ordered.New(keyLockLess), ranges: ordered.New(keyLockLess)}
-	if n := cfg.window(); n > 0 {
-		_ = t.space.TakeAt(block.Extent{Addr: cfg.first(), Size: n &^ (message.Alignment - 1)}) // no stretch yet
+	t := tables{keys: keytree.New(), space: block.New(cfg.firstAddr(), cfg.Limit), locks: ordered.New(keyLockLess), ranges: ordered.New(keyLockLess)}
+	if n := cfg.windowSize(); n > 0 {
+		_ = t.space.TakeAt(block.Extent{Addr: cfg.firstAddr(), Size: n &^ (message.Alignment - 1)}) // no stretch yet
 	}
 	return t
 }
 
 // wholeStretches rounds a size up to a multiple of stretchSize.
-func wholeStretches(n uint64) uint64 { return (n + stretchSize - 1) / stretchSize * stretchSize }
+func roundToArena(n uint64) uint64 { return (n + arenaSize - 1) / arenaSize * arenaSize }
 
 // shelve finds room for a value of n bytes. fits says whether it may open a new stretch of some size.
-func (c *Company) shelve(n uint64, fits func(size uint64) bool) (message.Addr, bool) {
+func (c *Company) allocValue(n uint64, fits func(size uint64) bool) (message.Addr, bool) {
 	f := block.Footprint(n)
 	if a, ok := c.tables.space.Take(f); ok {
 		return a, true
 	}
-	size := wholeStretches(f)
+	size := roundToArena(f)
 	if !fits(size) {
 		return 0, false
 	}
-	a, ok := c.take(size)
+	a, ok := c.takeAddresses(size)
 	if !ok {
 		return 0, false
 	}
-	c.keep(record{at: c.at(a), state: message.Tabled, size: size}, nil)
+	c.insertRecord(record{at: c.at(a), state: message.Tabled, size: size}, nil)
 	if err := c.tables.space.Give(block.Extent{Addr: a, Size: size}); err != nil {
-		c.broken("TABLE1: %v", err)
+		c.noteDefect("TABLE1: %v", err)
 	}
 	return c.tables.space.Take(f)
 }
 
 // unshelve gives the room of a value back, and stretches of which all is free: TABLE2.
-func (c *Company) unshelve(x block.Extent) {
+func (c *Company) freeValue(x block.Extent) {
 	c.pages.Zero(c.off(x.Addr), x.Size)
 	if err := c.tables.space.Give(x); err != nil {
-		c.broken("TABLE2: %v", err)
+		c.noteDefect("TABLE2: %v", err)
 		return
 	}
 	free, _ := c.tables.space.Contains(x.Addr)
-	if free.Size < stretchSize { // no stretch is smaller
+	if free.Size < arenaSize { // no stretch is smaller
 		return
 	}
 	var empty []record
-	if r, ok := c.holder(x.Addr); ok {
+	if r, ok := c.recordContaining(x.Addr); ok {
 		c.ascend(c.addr(r.at), func(r record) bool {
 			s := c.extentOf(r)
 			if s.Addr >= x.End() {
@@ -122,9 +122,9 @@ func (c *Company) unshelve(x block.Extent) {
 	}
 	for _, r := range empty {
 		if err := c.tables.space.TakeAt(c.extentOf(r)); err != nil {
-			c.broken("TABLE2: %v", err)
+			c.noteDefect("TABLE2: %v", err)
 		}
-		c.remove(r)
+		c.removeRecord(r)
 	}
 }
 
@@ -144,7 +144,7 @@ func (c *Company) placeValues(items []message.Item, fits func(size uint64) bool,
 			places = append(places, inPlace)
 			continue
 		}
-		a, ok := c.shelve(uint64(len(x.Data)), fits)
+		a, ok := c.allocValue(uint64(len(x.Data)), fits)
 		if !ok {
 			c.unplace(items, places)
 			return nil, x
@@ -167,7 +167,7 @@ func (c *Company) placeNow(e *entry, items []message.Item, exempt func() bool) (
 		}
 	}
 	if one != nil {
-		old, found := c.tables.cells.Find(one.Key)
+		old, found := c.tables.keys.Find(one.Key)
 		if found && old.Size() > 0 && block.Footprint(old.Size()) == block.Footprint(uint64(len(one.Data))) {
 			c.tables.places = append(c.tables.places[:0], old.At)
 			return c.tables.places, nil
@@ -181,7 +181,7 @@ func (c *Company) unplace(items []message.Item, places []message.Addr) {
 	for i := range items {
 		if x := &items[i]; needsPlace(x) && len(places) > 0 {
 			if places[0] != inPlace {
-				c.unshelve(block.Extent{Addr: places[0], Size: block.Footprint(uint64(len(x.Data)))})
+				c.freeValue(block.Extent{Addr: places[0], Size: block.Footprint(uint64(len(x.Data)))})
 			}
 			places = places[1:]
 		}
@@ -190,13 +190,13 @@ func (c *Company) unplace(items []message.Item, places []message.Addr) {
 
 // judgeKey judges an item that is about keys.
 func (c *Company) judgeKey(m *message.Message, i int, x *message.Item) *Result {
-	if refused := c.pledgedKeys(m, x); refused != nil {
+	if refused := c.checkKeyLocks(m, x); refused != nil {
 		return refused
 	}
 	var is string
 	switch x.Kind {
 	case message.CheckKey:
-		old, found := c.tables.cells.Find(x.Key)
+		old, found := c.tables.keys.Find(x.Key)
 		if !found && x.Value == 0 || found && old.Version == x.Value {
 			return nil
 		}
@@ -204,7 +204,7 @@ func (c *Company) judgeKey(m *message.Message, i int, x *message.Item) *Result {
 			is = "has another version"
 		}
 	case message.ExtendKey:
-		if _, found := c.tables.cells.Find(x.Key); found {
+		if _, found := c.tables.keys.Find(x.Key); found {
 			return nil
 		}
 		is = "is not there"
@@ -212,12 +212,12 @@ func (c *Company) judgeKey(m *message.Message, i int, x *message.Item) *Result {
 		if x.Version == 0 {
 			return nil
 		}
-		if old, found := c.tables.cells.Find(x.Key); found && old.Version == x.Version && old.Deadline() == x.Deadline {
+		if old, found := c.tables.keys.Find(x.Key); found && old.Version == x.Version && old.Deadline() == x.Deadline {
 			return nil
 		}
 		is = "has another version"
 	case message.CheckKeys:
-		if !c.uncovered(x) && bytes.Equal(keytree.Digest(c.tables.cells, x), x.Data) {
+		if !c.uncovered(x) && bytes.Equal(keytree.Digest(c.tables.keys, x), x.Data) {
 			return nil
 		}
 		is = "and those behind it are not what they were"
@@ -234,7 +234,7 @@ func (c *Company) judgeKey(m *message.Message, i int, x *message.Item) *Result {
 func (c *Company) resolveExisting(e *entry, items []message.Item) {
 	for i := range items {
 		if x := &items[i]; x.Kind == message.CheckKey && x.Value == message.ExistingVersion && e.format >= 6 {
-			if old, found := c.tables.cells.Find(x.Key); found {
+			if old, found := c.tables.keys.Find(x.Key); found {
 				x.Value = old.Version
 			}
 		}
@@ -266,8 +266,8 @@ func (c *Company) setKey(e *entry, x *message.Item, at message.Addr) {
 		return
 	case x.Kind == message.SetKey && x.Version != 0: // the key arrives from another company
 		c.tables.newest = max(c.tables.newest, x.Version)
-		if r := c.placementOf(x.Key); c.clients.extended && r != nil && r.Namespace != "" && slots.Placed(x.Key) {
-			c.live.arrive(x.Version)
+		if r := c.placementOf(x.Key); c.clients.format7 && r != nil && r.Namespace != "" && slots.Placed(x.Key) {
+			c.live.noteArrival(x.Version)
 		}
 		c.setKeyAs(e, x, at, x.Version)
 		return
@@ -282,21 +282,21 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 	var k, old keytree.Entry
 	var found bool
 	if x.Kind == message.DropKey {
-		old, found = c.tables.cells.Delete(x.Key)
+		old, found = c.tables.keys.Delete(x.Key)
 		c.tables.dropped.Note(x.Key, e.index)
 	} else {
 		c.tables.keyBytes += keyCost(x.Key)
 		if len(x.Data) > 0 {
 			if at == inPlace {
-				old, _ = c.tables.cells.Find(x.Key)
+				old, _ = c.tables.keys.Find(x.Key)
 				at = old.At
 			}
 			if err := c.pages.WriteAt(c.off(at), x.Data); err != nil {
-				c.broken("TABLE1: %v", err)
+				c.noteDefect("TABLE1: %v", err)
 			}
 		}
 		k = keytree.Entry{At: at, Packed: keytree.Pack(uint64(len(x.Data)), x.Deadline), Kind: x.Value, Version: version}
-		old, found = c.tables.cells.Put(x.Key, k)
+		old, found = c.tables.keys.Put(x.Key, k)
 	}
 	change := KeyChange{Key: string(x.Key), Version: k.Version, Deadline: k.Deadline(), Kind: k.Kind, Value: x.Data}
 	if x.Version != 0 {
@@ -312,7 +312,7 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 				c.shrinkValue(old.Extent(), k.Extent())
 			}
 		case old.At != k.At && old.Size() > 0:
-			c.unshelve(old.Extent())
+			c.freeValue(old.Extent())
 		}
 	}
 	if slots.IsRecord(x.Key) {
@@ -324,11 +324,11 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 }
 
 // locksOf are the locks on keys that an item of a pledge needs.
-func locksOf(p *pledge, x *message.Item) (l keyLock, several bool) {
+func locksOf(p *preparedTxn, x *message.Item) (l keyLock, several bool) {
 	return keyLock{string(x.Key), string(x.Last), x.Changes(), p, x.Size == 0 && !x.Changes(), x.Value}, x.Kind == message.CheckKeys || isMove(*x)
 }
 
-func (c *Company) lockKey(p *pledge, x *message.Item) {
+func (c *Company) lockKey(p *preparedTxn, x *message.Item) {
 	if x.Kind == message.SetKey {
 		c.tables.keyBytes += keyCost(x.Key)
 	}
@@ -339,7 +339,7 @@ func (c *Company) lockKey(p *pledge, x *message.Item) {
 	}
 }
 
-func (c *Company) unlockKey(p *pledge, x *message.Item) {
+func (c *Company) unlockKey(p *preparedTxn, x *message.Item) {
 	if x.Kind == message.SetKey {
 		c.tables.keyBytes -= keyCost(x.Key)
 	}
@@ -353,13 +353,13 @@ func (c *Company) unlockKey(p *pledge, x *message.Item) {
 func (c *Company) anyKeyLocked() bool { return c.tables.locks.Len()+c.tables.ranges.Len() > 0 }
 
 // pledgedKeys refuses to rely on keys that another transaction will change, or to change what another one relies on.
-func (c *Company) pledgedKeys(m *message.Message, x *message.Item) (refused *Result) {
+func (c *Company) checkKeyLocks(m *message.Message, x *message.Item) (refused *Result) {
 	if !c.anyKeyLocked() {
 		return nil
 	}
-	against := func(l keyLock) bool {
-		if l.by.txn != m.Txn && (l.changes || x.Changes()) {
-			refused = waitsFor(l.by)
+	check := func(l keyLock) bool {
+		if l.owner.txn != m.Txn && (l.changes || x.Changes()) {
+			refused = keyConflict(l.owner)
 		}
 		return refused == nil
 	}
@@ -369,14 +369,14 @@ func (c *Company) pledgedKeys(m *message.Message, x *message.Item) (refused *Res
 	}
 	// A move gets its lock while earlier transactions still hold keys, and then waits for them. Otherwise a busy key could starve it.
 	if !isMove(*x) || m.Op != message.PLEDGE {
-		ordered.AscendRange(c.tables.locks, keyLock{from: from}, keyLock{from: before}, against)
+		ordered.AscendRange(c.tables.locks, keyLock{from: from}, keyLock{from: before}, check)
 	}
-	c.rangeLocks(from, before, against)
+	c.rangeLocks(from, before, check)
 	return refused
 }
 
 // waitsFor refuses a request that a prepared transaction's lock on a key is in the way of.
-func waitsFor(p *pledge) *Result {
+func keyConflict(p *preparedTxn) *Result {
 	r := refuse(message.Conflict, "a key waits for transaction %s, which company %s decides; nothing was done, try again", p.txn, p.home)
 	r.Txn, r.Value = p.txn, uint64(p.home)
 	return &r
@@ -385,10 +385,10 @@ func waitsFor(p *pledge) *Result {
 // Renew gives all keys new versions, behind one that is greater than any before. The heap was restored from a snapshot, or the company was
 // recovered, so a key may have an older value again. Versions still grow for watchers, and no reader takes the value for one that it has read.
 // For the same reason the pages of mappings are lost.
-func (c *Company) Renew(behind uint64) {
-	c.orphanMaps(behind)
+func (c *Company) Renew(after uint64) {
+	c.orphanMaps(after)
 	if c.tables.newest != 0 { // otherwise no key was ever set, and the snapshot keeps the format without tables
-		c.tables.newest = c.tables.cells.Renumber(max(c.tables.newest, behind))
+		c.tables.newest = c.tables.keys.Renumber(max(c.tables.newest, after))
 	}
 }
 
@@ -425,12 +425,12 @@ func (c *Company) loadKeys(r *reader) {
 		switch {
 		case k.Size() > message.MaxData:
 			r.fail("a value of %d bytes exceeds the limit of %d", k.Size(), message.MaxData)
-		case c.tables.cells.Len() > 0 && bytes.Compare(last, key) >= 0 || (k.Size() > 0) != (k.At > 0):
+		case c.tables.keys.Len() > 0 && bytes.Compare(last, key) >= 0 || (k.Size() > 0) != (k.At > 0):
 			r.fail("keys are out of order, or a value has no address")
 		case k.Size() > 0:
 			values = append(values, k.Extent())
 		}
-		c.tables.cells.Put(key, k)
+		c.tables.keys.Put(key, k)
 		c.tables.keyBytes += keyCost(key)
 	}
 	r.check(c.tables.space.TakeAll(values))
@@ -438,23 +438,23 @@ func (c *Company) loadKeys(r *reader) {
 
 // verifyTables checks TABLE1 to TABLE3.
 func (c *Company) verifyTables() (err error) {
-	if err := c.tables.cells.Check(); err != nil {
+	if err := c.tables.keys.Check(); err != nil {
 		return err
 	}
-	var stretches, values uint64
+	var arenas, values uint64
 	ordered.Ascend(c.records, func(r record) bool {
 		if r.state == message.Tabled {
-			stretches += r.size
+			arenas += r.size
 			if x, ok := c.tables.space.Contains(c.addr(r.at)); ok && x.End() >= c.extentOf(r).End() {
 				err = defect("TABLE2: the table extent at %s is empty", c.addr(r.at))
 			}
 		}
 		return true
 	})
-	c.tables.cells.All(func(_ []byte, k keytree.Entry) bool {
+	c.tables.keys.All(func(_ []byte, k keytree.Entry) bool {
 		if k.Size() > 0 {
 			values += block.Footprint(k.Size())
-			if r, ok := c.holder(k.At); !ok || r.state != message.Tabled {
+			if r, ok := c.recordContaining(k.At); !ok || r.state != message.Tabled {
 				err = defect("TABLE1: the value of %d bytes at %s is outside every table extent", k.Size(), k.At)
 			}
 		}
@@ -463,7 +463,7 @@ func (c *Company) verifyTables() (err error) {
 		}
 		return err == nil
 	})
-	ordered.Ascend(c.pledges, func(p *pledge) bool {
+	ordered.Ascend(c.prepared, func(p *preparedTxn) bool {
 		items, _ := message.ParseItems(p.data)
 		places := p.places
 		for i := range items {
@@ -476,11 +476,11 @@ func (c *Company) verifyTables() (err error) {
 		}
 		return true
 	})
-	if err == nil && values+c.tables.space.Free() != stretches {
-		err = defect("TABLE2: %d bytes of values and %d free bytes do not add up to the %d bytes of table extents", values, c.tables.space.Free(), stretches)
+	if err == nil && values+c.tables.space.Free() != arenas {
+		err = defect("TABLE2: %d bytes of values and %d free bytes do not add up to the %d bytes of table extents", values, c.tables.space.Free(), arenas)
 	}
 	for x := range c.tables.space.All() {
-		p := make([]byte, min(x.Size, stretchSize))
+		p := make([]byte, min(x.Size, arenaSize))
 		for at := x.Addr; at < x.End() && err == nil; at += message.Addr(len(p)) {
 			p = p[:min(uint64(len(p)), uint64(x.End()-at))]
 			if c.pages.ReadAt(c.off(at), p); bytes.Count(p, []byte{0}) != len(p) {

@@ -26,18 +26,18 @@ func TestTables(t *testing.T) {
 	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
 		d, all := &driver{Company: newTest(1)}, values{}
-		seq, pledged, newest := uint64(0), map[uint64][]message.Item{}, uint64(0)
+		seq, prepared, newest := uint64(0), map[uint64][]message.Item{}, uint64(0)
 		keys := rapid.Custom(func(t *rapid.T) []byte { return []byte(fmt.Sprintf("k%d", rapid.IntRange(0, 12).Draw(t, "key"))) })
-		told := map[string]uint64{} // the versions, as a watcher hears of them
+		notified := map[string]uint64{} // the versions, as a watcher hears of them
 		do := func(m *message.Message) Result {
 			a := d.apply(1, m)
 			r := a.Results[0]
 			for _, x := range a.Keys {
-				if told[x.Key] != x.Before || x.Version == x.Before || a.Index != d.next {
-					t.Fatalf("%s: %+v is told, and the version before was %d", m, x, told[x.Key])
+				if notified[x.Key] != x.Before || x.Version == x.Before || a.Index != d.next {
+					t.Fatalf("%s: the key change is %+v, but the previous version was %d", m, x, notified[x.Key])
 				}
-				if told[x.Key] = x.Version; x.Version == 0 {
-					delete(told, x.Key)
+				if notified[x.Key] = x.Version; x.Version == 0 {
+					delete(notified, x.Key)
 				}
 			}
 			if err := d.Verify(); err != nil {
@@ -69,7 +69,7 @@ func TestTables(t *testing.T) {
 			}
 		}
 		busy := func(list []message.Item) bool {
-			for _, other := range pledged {
+			for _, other := range prepared {
 				for _, x := range other {
 					if slices.ContainsFunc(list, func(y message.Item) bool { return bytes.Equal(x.Key, y.Key) }) {
 						return true
@@ -89,7 +89,7 @@ func TestTables(t *testing.T) {
 					}
 				case r.Code == message.Conflict && busy(list), r.Code == message.OutOfMemory:
 				default:
-					t.Fatalf("%+v, in the way: %v", r, busy(list))
+					t.Fatalf("%+v, locked: %v", r, busy(list))
 				}
 			},
 			"check": func(t *rapid.T) {
@@ -103,22 +103,22 @@ func TestTables(t *testing.T) {
 					t.Fatalf("%s is at another version: %+v", key, r)
 				}
 			},
-			"pledge": func(t *rapid.T) {
+			"prepare": func(t *rapid.T) {
 				list := change(t)
 				seq++
 				m := txnOp(message.PLEDGE, message.Txn{Client: message.ClientID{1}, Seq: seq})
 				m.Value, m.Data = 2, items(list...)
 				if do(m).Code == message.Done {
-					pledged[seq] = list
+					prepared[seq] = list
 				}
 			},
 			"end": func(t *rapid.T) {
-				if len(pledged) == 0 {
-					t.Skip("nothing is pledged")
+				if len(prepared) == 0 {
+					t.Skip("nothing is prepared")
 				}
-				n := rapid.SampledFrom(slices.Sorted(maps.Keys(pledged))).Draw(t, "transaction")
-				txn, list := message.Txn{Client: message.ClientID{1}, Seq: n}, pledged[n]
-				delete(pledged, n)
+				n := rapid.SampledFrom(slices.Sorted(maps.Keys(prepared))).Draw(t, "transaction")
+				txn, list := message.Txn{Client: message.ClientID{1}, Seq: n}, prepared[n]
+				delete(prepared, n)
 				if rapid.Bool().Draw(t, "committed") {
 					do(txnOp(message.FULFIL, txn))
 					apply(list)
@@ -132,30 +132,30 @@ func TestTables(t *testing.T) {
 					t.Fatal(err)
 				}
 				if !bytes.Equal(saved(t, again.Snapshot()), saved(t, d.Snapshot())) {
-					t.Fatal("it is saved otherwise after it was loaded")
+					t.Fatal("the loaded company writes a different snapshot")
 				}
 				d.Company = again
 			},
 			"": func(t *rapid.T) {
 				sum := sha256.New()
-				if len(told) != len(all) {
-					t.Fatalf("%d keys are there, and %d were told", len(all), len(told))
+				if len(notified) != len(all) {
+					t.Fatalf("%d keys exist, and %d were reported", len(all), len(notified))
 				}
 				for _, key := range slices.Sorted(maps.Keys(all)) {
 					sum.Write(message.AppendRow(nil, []byte(key), all[key].version))
 					r := d.Read(msg(message.GET, func(m *message.Message) { m.Data = []byte(key) }))
-					if want := all[key]; string(r.Data[:r.Size]) != want.value || r.Length != want.version || told[key] != want.version {
+					if want := all[key]; string(r.Data[:r.Size]) != want.value || r.Length != want.version || notified[key] != want.version {
 						t.Fatalf("%s has %d bytes at version %d, wanted %d at %d", key, r.Size, r.Length, len(want.value), want.version)
 					}
 				}
-				refreshed(t, d, slices.Sorted(maps.Keys(all)), func(key string) (string, uint64) { return all[key].value, all[key].version }, len(pledged) > 0)
+				checkRefresh(t, d, slices.Sorted(maps.Keys(all)), func(key string) (string, uint64) { return all[key].value, all[key].version }, len(prepared) > 0)
 				look := message.Item{Kind: message.CheckKeys, Key: []byte("k"), Last: []byte("l"), Size: 100, Data: sum.Sum(nil)}
 				r := d.Read(msg(message.SCAN, func(m *message.Message) { m.Data = items(look) }))
 				rows, err := message.ParseRows(r.Data[:r.Size])
 				if err != nil || len(rows) != len(all) {
 					t.Fatalf("%d keys are listed, there are %d: %v", len(rows), len(all), err)
 				}
-				if r := do(changeOf(look)); r.Code != message.Done && len(pledged) == 0 {
+				if r := do(changeOf(look)); r.Code != message.Done && len(prepared) == 0 {
 					t.Fatalf("the digest of all keys: %+v", r)
 				}
 			},
@@ -165,12 +165,12 @@ func TestTables(t *testing.T) {
 
 // TABLE3: a company that begins anew from a snapshot of the heap gives its keys versions that nobody has seen. One that never had a key is saved as
 // if there were none.
-func TestRenew(t *testing.T) {
+func TestRenewGivesKeysNewVersions(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	before := saved(t, d.Snapshot())
 	d.Renew(1 << message.IndexBits)
 	if !bytes.Equal(before, saved(t, d.Snapshot())) {
-		t.Error("a company without keys is saved otherwise")
+		t.Error("Renew changed the snapshot of a company without keys")
 	}
 	for _, k := range []string{"b", "a"} {
 		d.do(changeOf(message.Item{Kind: message.SetKey, Key: []byte(k), Value: 1, Data: []byte(k)}))

@@ -17,7 +17,7 @@ import (
 //	TAG3  The entry that confirms or rejects a pending tag also stores the answer to the original request.
 
 // withTags is the first format in which MALLOC and COMMIT carry a name.
-const withTags = 6
+const tagsFormat = 6
 
 // tags holds the names of a company.
 type tags struct {
@@ -34,7 +34,7 @@ func (c *Company) nameOf(x nametag.Tag) message.Name {
 
 // tagAt returns the pending or live tag of the allocation that starts at a.
 func (c *Company) tagAt(a message.Addr) (nametag.Tag, bool) {
-	if !c.cfg.inside(a) || c.addr(c.at(a)) != a {
+	if !c.cfg.contains(a) || c.addr(c.at(a)) != a {
 		return nametag.Tag{}, false
 	}
 	return c.tags.At(c.at(a))
@@ -78,7 +78,7 @@ func (c *Company) EndedNames() message.NameReport {
 }
 
 // named reports whether a MALLOC or COMMIT asks for a name. Older formats ignore the data of these operations.
-func named(e *entry, m *message.Message) bool { return len(m.Data) > 0 && e.format >= withTags }
+func hasName(e *entry, m *message.Message) bool { return len(m.Data) > 0 && e.format >= tagsFormat }
 
 // admitNamed returns the answer to a request that must not get a tag: it is invalid, or it has one already.
 func (c *Company) admitNamed(m *message.Message) *Result {
@@ -97,9 +97,9 @@ func (c *Company) admitNamed(m *message.Message) *Result {
 }
 
 // prepareNamed stores r as an invisible allocation (TAG2).
-func (c *Company) prepareNamed(e *entry, m *message.Message, r record, t *tie) Result {
+func (c *Company) prepareNamed(e *entry, m *message.Message, r record, t *txnLink) Result {
 	r.mark = unconfirmed
-	c.keep(r, t)
+	c.insertRecord(r, t)
 	e.Changed = append(e.Changed, c.addr(r.at))
 	return c.beginTag(e, m, r.at, nametag.Allocating)
 }
@@ -122,7 +122,7 @@ func (c *Company) awaitName(at uint32) Result {
 
 // tagStep applies TAG.
 func (c *Company) tagStep(e *entry, m *message.Message) Result {
-	if refused := c.cfg.addressed(m); refused != nil {
+	if refused := c.cfg.checkAddress(m); refused != nil {
 		return *refused
 	}
 	switch {
@@ -132,7 +132,7 @@ func (c *Company) tagStep(e *entry, m *message.Message) Result {
 		return c.issueTag(e, m, nametag.Adopting)
 	case m.Length != message.GenerationOf(e.index): // a restore brings back tags that had ended
 		return refuse(message.Stale, "company %s was restored or recovered while a name was being changed; nothing was changed; try again", c.cfg.ID)
-	case m.Value == message.TagDecide && !passes(m.Status):
+	case m.Value == message.TagDecide && !isTransient(m.Status):
 		c.decideNamed(e, m)
 		return Result{}
 	case m.Value == message.TagEnd:
@@ -152,7 +152,7 @@ func (c *Company) issueTag(e *entry, m *message.Message, why nametag.Wait) Resul
 	if answer := c.admitNamed(m); answer != nil {
 		return *answer
 	}
-	r, ok := c.holder(m.Address)
+	r, ok := c.recordContaining(m.Address)
 	start := c.addr(r.at)
 	switch x, tagged := c.tags.At(r.at); {
 	case !ok || r.state != message.Allocated || !r.live() || uint64(m.Address-start) >= r.size:
@@ -200,28 +200,28 @@ func (c *Company) decideNamed(e *entry, m *message.Message) {
 		answer = c.confirmNamed(e, p, r)
 	default:
 		if r.home { // OUTCOME now reports an abort, which releases the reservations in other companies
-			c.ended.add(c.tieAt(r.at).txn, c.clock)
+			c.ended.add(c.linkAt(r.at).txn, c.clock)
 		}
-		c.remove(r)
+		c.removeRecord(r)
 		e.Changed = append(e.Changed, c.addr(r.at))
 	}
 	answer.Index, answer.Token = e.index, p.ID
-	if w := c.clients.open(p.Request.Client, c.clock); p.Request.Seq >= w.low && p.Request.Seq-w.low < MaxWindow {
-		c.clients.keep(w, answerOf(c.cfg.ID, p.Request.Seq, &answer))
+	if w := c.clients.touch(p.Request.Client, c.clock); p.Request.Seq >= w.low && p.Request.Seq-w.low < MaxWindow {
+		c.clients.store(w, newStoredReply(c.cfg.ID, p.Request.Seq, &answer))
 	}
 }
 
 // confirmNamed makes a pending allocation visible, and returns the answer to the request that made it.
 func (c *Company) confirmNamed(e *entry, p nametag.Pending, r record) Result {
-	c.remark(e, r, noMark)
+	c.setMark(e, r, noMark)
 	request := message.Message{Op: message.MALLOC, Client: p.Request.Client, Seq: p.Request.Seq, Size: r.size, Data: []byte(p.Name)}
 	answer := Result{Address: c.addr(r.at), Size: r.size, Blocks: c.blocks(r), Acks: r.acks}
 	if r.home {
-		request.Op, request.Value, answer = message.COMMIT, c.backed(r), c.committed(r)
+		request.Op, request.Value, answer = message.COMMIT, c.backed(r), c.commitResult(r)
 	}
 	c.log(e, &request, answer.Address, r.size)
 	if p.Receipt {
-		answer.Leaf = c.prove(e, &request, &answer)
+		answer.Leaf = c.addReceipt(e, &request, &answer)
 	}
 	return answer
 }
@@ -255,8 +255,8 @@ func (c *Company) TagState(n message.Name) message.TagState {
 	}
 	// A prepared transaction that frees the allocation may have committed in its home company already.
 	state, page := message.TagLive, c.off(n.Address)/message.PageSize
-	ordered.AscendRange(c.locks, lock{page: page}, lock{page: page + 1}, func(l lock) bool {
-		if slices.Contains(message.FreedBy(l.by.data), n.Address) {
+	ordered.AscendRange(c.pageLocks, pageLock{page: page}, pageLock{page: page + 1}, func(l pageLock) bool {
+		if slices.Contains(message.FreedBy(l.owner.data), n.Address) {
 			state = message.TagUndecided
 		}
 		return state == message.TagLive
@@ -269,7 +269,7 @@ func (c *Company) TagState(n message.Name) message.TagState {
 func (c *Company) Frees(m *message.Message) (addresses []message.Addr, possible bool) {
 	if e, ok := c.clients.byID[m.Client]; ok {
 		w := e.Value.(*client).w
-		if _, answered := w.answers.find(m.Seq); answered || m.Seq < w.low {
+		if _, answered := w.replies.find(m.Seq); answered || m.Seq < w.low {
 			return nil, false
 		}
 	}
@@ -277,14 +277,14 @@ func (c *Company) Frees(m *message.Message) (addresses []message.Addr, possible 
 	case message.FREE:
 		return []message.Addr{m.Address}, true
 	case message.FULFIL:
-		if p, ok := c.pledges.Get(&pledge{txn: m.Txn}); ok {
+		if p, ok := c.prepared.Get(&preparedTxn{txn: m.Txn}); ok {
 			return message.FreedBy(p.data), true
 		}
 	case message.CHANGE, message.PLEDGE:
-		if addresses = message.FreedBy(m.Data); len(addresses) > 0 && c.cfg.arguments(m) == nil {
+		if addresses = message.FreedBy(m.Data); len(addresses) > 0 && c.cfg.checkArguments(m) == nil {
 			items, _ := message.ParseItems(m.Data) // arguments has checked them
-			refused := c.judge(m, items)
-			return addresses, !c.ended.has(m.Txn) && (refused == nil || passes(refused.Code))
+			refused := c.validateItems(m, items)
+			return addresses, !c.ended.has(m.Txn) && (refused == nil || isTransient(refused.Code))
 		}
 	}
 	return nil, false
@@ -294,13 +294,13 @@ func (c *Company) Frees(m *message.Message) (addresses []message.Addr, possible 
 func (s *Snapshot) omitPendingNames() {
 	pending := s.tags.Pending()
 	if len(pending) > 0 {
-		s.records, s.ties = ordered.Clone(s.records), ordered.Clone(s.ties)
+		s.records, s.links = ordered.Clone(s.records), ordered.Clone(s.links)
 	}
 	s.tags.Table = s.tags.LiveOnly()
 	for _, p := range pending {
 		if p.Wait == nametag.Allocating {
 			s.records.Delete(record{at: p.At})
-			s.ties.Delete(&tie{at: p.At})
+			s.links.Delete(&txnLink{at: p.At})
 		}
 	}
 }
@@ -318,7 +318,7 @@ func (t *tags) write(w *writer) {
 	w.num(uint64(len(pending)))
 	for _, p := range pending {
 		w.txn(p.Request)
-		w.num(uint64(p.At), uint64(p.Wait), truth(p.Receipt))
+		w.num(uint64(p.At), uint64(p.Wait), boolToUint(p.Receipt))
 	}
 	w.num(uint64(len(ended)))
 	for _, x := range ended {
@@ -329,10 +329,10 @@ func (t *tags) write(w *writer) {
 func (c *Company) loadTags(r *reader) {
 	t := &c.tags
 	one := func() nametag.Tag {
-		return nametag.Tag{At: uint32(r.num(min(c.cells(), math.MaxUint32), "address of a tag")), ID: r.num(t.last, "tag"), Name: r.text(message.MaxNameLen, "name")}
+		return nametag.Tag{At: uint32(r.num(min(c.maxRecords(), math.MaxUint32), "address of a tag")), ID: r.num(t.last, "tag"), Name: r.text(message.MaxNameLen, "name")}
 	}
 	t.last = r.num(math.MaxUint64, "last tag")
-	for n, next := r.num(c.cells(), "number of tags"), uint64(0); n > 0 && r.err == nil; n-- {
+	for n, next := r.num(c.maxRecords(), "number of tags"), uint64(0); n > 0 && r.err == nil; n-- {
 		x := one()
 		if uint64(x.At) < next {
 			r.fail("tags are out of order")

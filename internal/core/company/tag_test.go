@@ -19,7 +19,7 @@ func newTagged(t *testing.T) *tagged { return &tagged{driver{Company: newTest(1)
 func (d *tagged) must(want message.Code, m *message.Message) Result {
 	d.t.Helper()
 	d.next++
-	r := d.Apply(d.next, &message.Batch{Node: 1, Elapsed: 1, Format: withTags, Messages: []*message.Message{m}}).Results[0]
+	r := d.Apply(d.next, &message.Batch{Node: 1, Elapsed: 1, Format: tagsFormat, Messages: []*message.Message{m}}).Results[0]
 	if r.Code != want {
 		d.t.Fatalf("%v: got %s (%s), want %s", m, r.Code, r.Text, want)
 	}
@@ -104,7 +104,7 @@ func TestNamingAnExistingAllocation(t *testing.T) {
 	if len(report.Names) != 3 || len(report.Fence.Pending) != 0 || report.Fence.Last != freed.Token {
 		t.Fatalf("the report is %+v, want three ended tags", report)
 	}
-	if plain := d.Snapshot().plain(); len(plain.tags.Ended(10)) != 0 {
+	if plain := d.Snapshot().forHeapSnapshot(); len(plain.tags.Ended(10)) != 0 {
 		t.Error("a snapshot of the heap has ended tags")
 	}
 	forget := tagStep(message.TagForget, a, 0)
@@ -120,13 +120,13 @@ func TestNamedAllocationIsInvisibleUntilConfirmed(t *testing.T) {
 	request.Flags = message.Receipt
 	p := d.must(message.Retry, request)
 	if again := d.must(message.Retry, request); again.Token != p.Token || len(d.PendingNames()) != 1 {
-		t.Fatalf("the repetition allocated again: %v", d.PendingNames())
+		t.Fatalf("the retry allocated again: %v", d.PendingNames())
 	}
 	d.state(p, message.TagUndecided)
 	d.must(message.NotAllocated, write(p.Address, []byte("x")))
 	d.must(message.NotAllocated, tagOf(p.Address, 2))
 	d.must(message.AlreadyFree, free(p.Address))
-	if plain := d.Snapshot().plain(); plain.records.Len()+plain.tags.Len()+len(plain.tags.Pending()) != 0 || d.Status().Count != 0 {
+	if plain := d.Snapshot().forHeapSnapshot(); plain.records.Len()+plain.tags.Len()+len(plain.tags.Pending()) != 0 || d.Status().Count != 0 {
 		t.Error("the pending allocation is counted, or is part of a snapshot of the heap")
 	}
 
@@ -139,7 +139,7 @@ func TestNamedAllocationIsInvisibleUntilConfirmed(t *testing.T) {
 	}
 	d.state(p, message.TagEnded)
 	if r := d.must(message.Done, request); r.Address != p.Address || r.Token != p.Token || r.Leaf != 1 || d.Status().Count != 1 {
-		t.Errorf("the repetition got %+v", r)
+		t.Errorf("the retry got %+v", r)
 	}
 }
 
@@ -154,7 +154,7 @@ func TestPendingNameIsFoundInEveryFormat(t *testing.T) {
 	}
 	d.must(message.Done, decideName(p, message.Done))
 	if r := d.must(message.Done, request); r.Address != p.Address || d.Status().Count != 1 {
-		t.Errorf("the repetition got %+v, and there are %d allocations", r, d.Status().Count)
+		t.Errorf("the retry got %+v, and there are %d allocations", r, d.Status().Count)
 	}
 }
 
@@ -226,7 +226,7 @@ func TestInvalidNamedRequests(t *testing.T) {
 	for range nametag.MaxPending {
 		m := withName(malloc(16), 3)
 		m.Seq, d.next = d.next, d.next+1
-		d.Apply(d.next, &message.Batch{Format: withTags, Messages: []*message.Message{m}})
+		d.Apply(d.next, &message.Batch{Format: tagsFormat, Messages: []*message.Message{m}})
 	}
 	d.must(message.Busy, withName(malloc(64), 4))
 }

@@ -31,7 +31,7 @@ func (c *Company) verifyStructure() error {
 	if err := c.pages.Check(); err != nil {
 		return err
 	}
-	for _, check := range []func() error{c.verifyRecords, c.verifyTies, c.verifyZeros, c.verifyClients, c.verifyLeases, c.verifyRuns, c.verifyChanges, c.verifyTables, c.verifyKeyCosts, c.verifyMaps, c.verifyTags} {
+	for _, check := range []func() error{c.verifyRecords, c.verifyLinks, c.verifyZeros, c.verifyClients, c.verifyLeases, c.verifyRuns, c.verifyChanges, c.verifyTables, c.verifyKeyCosts, c.verifyMaps, c.verifyTags} {
 		if err := check(); err != nil {
 			return err
 		}
@@ -46,8 +46,8 @@ func defect(format string, args ...any) error {
 // verifyRecords checks COMPANY1 and COMPANY2.
 func (c *Company) verifyRecords() (err error) {
 	var taken, used, charged, arenas, count, held uint64
-	paged := c.cfg.first() // the end of the last page that was counted
-	last := c.cfg.first()
+	paged := c.cfg.firstAddr() // the end of the last page that was counted
+	last := c.cfg.firstAddr()
 	ordered.Ascend(c.records, func(r record) bool {
 		x := c.extentOf(r)
 		if x.Addr < last || x.End() > c.cfg.Limit || r.size == 0 {
@@ -56,11 +56,11 @@ func (c *Company) verifyRecords() (err error) {
 		}
 		n := c.backed(r)
 		last, taken, used, charged = x.End(), taken+x.Size, used+n, charged+block.Footprint(n)
-		from, to := max(paged, x.Addr&^inPage), (x.Addr+message.Addr(block.Footprint(n))+inPage)&^inPage
+		from, to := max(paged, x.Addr&^pageMask), (x.Addr+message.Addr(block.Footprint(n))+pageMask)&^pageMask
 		if from < to {
 			held, paged = held+uint64(to-from), to
 		}
-		if r.homed() {
+		if r.isAllocation() {
 			count++
 		}
 		if r.state == message.Tabled {
@@ -72,15 +72,15 @@ func (c *Company) verifyRecords() (err error) {
 	case err != nil:
 	case last > c.space.High():
 		err = defect("COMPANY1: the last record ends at %s, past the high-water mark %s", last, c.space.High())
-	case taken+c.space.Free() != c.cfg.window():
-		err = defect("COMPANY1: %d used and %d free bytes do not add up to the address range of %d", taken, c.space.Free(), c.cfg.window())
-	case used != c.used || charged != c.charged || count != c.count || charged > c.cfg.Capacity && (c.tables.newest == 0 && c.pledges.Len() == 0 || charged-arenas > c.pageBudget()):
+	case taken+c.space.Free() != c.cfg.windowSize():
+		err = defect("COMPANY1: %d used and %d free bytes do not add up to the address range of %d", taken, c.space.Free(), c.cfg.windowSize())
+	case used != c.used || charged != c.charged || count != c.count || charged > c.cfg.Capacity && (c.tables.newest == 0 && c.prepared.Len() == 0 || charged-arenas > c.pageBudget()):
 		err = defect("COMPANY2: used %d (%d), charged %d (%d) of %d, allocations %d (%d)", c.used, used, c.charged, charged, c.cfg.Capacity, c.count, count)
 	case held != c.pagesHeld() || c.pages.Resident() > held:
 		err = defect("COMPANY2: %d bytes of pages are in use (%d), %d exist", c.pagesHeld(), held, c.pages.Resident())
 	}
 	for x := range c.space.All() {
-		if r, ok := c.holder(x.Addr); ok && err == nil {
+		if r, ok := c.recordContaining(x.Addr); ok && err == nil {
 			err = defect("COMPANY1: %s is free but overlaps the allocated extent %s", x, c.extentOf(r))
 		}
 	}
@@ -88,22 +88,22 @@ func (c *Company) verifyRecords() (err error) {
 }
 
 // verifyTies checks COMPANY4 and COMPANY5.
-func (c *Company) verifyTies() (err error) {
-	tied := 0
+func (c *Company) verifyLinks() (err error) {
+	linked := 0
 	ordered.Ascend(c.records, func(r record) bool {
-		if r.tied() {
-			tied++
+		if r.linked() {
+			linked++
 		}
 		return true
 	})
-	if tied != c.ties.Len() || tied != c.byTxn.Len() {
-		return defect("COMPANY4: %d extents need transaction links, but %d links are indexed by address and %d by transaction", tied, c.ties.Len(), c.byTxn.Len())
+	if linked != c.links.Len() || linked != c.linksByTxn.Len() {
+		return defect("COMPANY4: %d extents need transaction links, but %d links are indexed by address and %d by transaction", linked, c.links.Len(), c.linksByTxn.Len())
 	}
-	ordered.Ascend(c.ties, func(t *tie) bool {
+	ordered.Ascend(c.links, func(t *txnLink) bool {
 		r, ok := c.recordAt(t.at)
-		u, same := c.tieOf(t.txn)
+		u, same := c.linkOf(t.txn)
 		switch {
-		case !ok || !r.tied() || !same || u != t:
+		case !ok || !r.linked() || !same || u != t:
 			err = defect("COMPANY4: the link of transaction %s at %s has no extent", t.txn, c.addr(t.at))
 		case c.ended.has(t.txn):
 			err = defect("COMPANY5: transaction %s has ended but is still linked to %s", t.txn, c.addr(t.at))
@@ -118,10 +118,10 @@ func (c *Company) verifyTies() (err error) {
 }
 
 // verifyHome checks that a home's blocks could have come by COMMIT.
-func (c *Company) verifyHome(r record, t *tie) error {
+func (c *Company) verifyHome(r record, t *txnLink) error {
 	a := c.addr(r.at)
 	m := message.Message{Op: message.COMMIT, Txn: t.txn, Size: r.size, Value: t.blocks[0].Size, Blocks: t.blocks[1:]}
-	if wrong := c.cfg.arguments(&m); wrong != nil {
+	if wrong := c.cfg.checkArguments(&m); wrong != nil {
 		return defect("COMPANY4: invalid home block at %s: %s", a, wrong.Text)
 	}
 	if first := t.blocks[0]; t.home != a || t.company != c.cfg.ID || first.Behind != a || first.Company != c.cfg.ID {
@@ -154,7 +154,7 @@ func (c *Company) verifyZeros() error {
 			}
 			return end < to
 		}
-		if r, ok := c.holder(from); ok {
+		if r, ok := c.recordContaining(from); ok {
 			blank(r)
 		}
 		c.ascend(from, blank)
@@ -167,24 +167,24 @@ func (c *Company) verifyZeros() error {
 
 // verifyClients checks COMPANY6.
 func (c *Company) verifyClients() error {
-	answers, last := 0, uint64(0)
+	replies, last := 0, uint64(0)
 	for _, k := range c.clients.list() {
-		answers += k.w.answers.len()
-		if k.last < last || k.last > c.clock || c.clients.byID[k.id] == nil {
-			return defect("COMPANY6: client %s was last seen at %d, the previous client at %d, and the clock is %d", k.id, k.last, last, c.clock)
+		replies += k.w.replies.len()
+		if k.lastSeen < last || k.lastSeen > c.clock || c.clients.byID[k.id] == nil {
+			return defect("COMPANY6: client %s was last seen at %d, the previous client at %d, and the clock is %d", k.id, k.lastSeen, last, c.clock)
 		}
-		last = k.last
-		for i, a := range k.w.answers.kept() {
+		last = k.lastSeen
+		for i, a := range k.w.replies.stored() {
 			if a.seq < k.w.low || a.seq-k.w.low >= MaxWindow {
 				return defect("COMPANY6: client %s has a reply to request %d, outside the window that starts at %d", k.id, a.seq, k.w.low)
 			}
-			if i > 0 && a.seq <= k.w.answers.kept()[i-1].seq {
+			if i > 0 && a.seq <= k.w.replies.stored()[i-1].seq {
 				return defect("COMPANY6: the replies for client %s are out of order at request %d", k.id, a.seq)
 			}
 		}
 	}
-	if answers != c.clients.answers || len(c.clients.byID) != c.clients.used.Len() {
-		return defect("COMPANY6: %d replies are stored and %d counted; %d clients are indexed and %d in the LRU list", answers, c.clients.answers, len(c.clients.byID), c.clients.used.Len())
+	if replies != c.clients.replyCount || len(c.clients.byID) != c.clients.lru.Len() {
+		return defect("COMPANY6: %d replies are stored and %d counted; %d clients are indexed and %d in the LRU list", replies, c.clients.replyCount, len(c.clients.byID), c.clients.lru.Len())
 	}
 	return nil
 }
@@ -203,18 +203,18 @@ func (c *Company) verifyLeases() error {
 func (c *Company) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "company %s from %s to %s: used %d, charged %d of %d, room %d, allocations %d\n", c.cfg.ID, c.cfg.Base, c.cfg.Limit,
-		c.used, c.charged, c.cfg.Capacity, c.room(0), c.count)
-	fmt.Fprintf(&b, "index %d, clock %d ms, node %s leads in term %d since index %d\n", c.index, c.clock, c.lead.node, c.lead.term, c.lead.index)
+		c.used, c.charged, c.cfg.Capacity, c.largestAllocation(0), c.count)
+	fmt.Fprintf(&b, "index %d, clock %d ms, node %s leads in term %d since index %d\n", c.index, c.clock, c.leader.node, c.leader.term, c.leader.index)
 	ordered.Ascend(c.records, func(r record) bool {
 		fmt.Fprintf(&b, "  %s %s %d", c.addr(r.at), r.state, r.size)
 		if r.mark != noMark {
-			b.WriteString([...]string{aside: " aside", open: " open", dropped: " dropped", unconfirmed: " unconfirmed"}[r.mark])
+			b.WriteString([...]string{preallocated: " aside", open: " open", dropped: " dropped", unconfirmed: " unconfirmed"}[r.mark])
 		}
 		if r.acks != message.AcksAsSet {
 			b.WriteString(" acks " + r.acks.String())
 		}
-		if r.tied() {
-			t := c.tieAt(r.at)
+		if r.linked() {
+			t := c.linkAt(r.at)
 			fmt.Fprintf(&b, " txn %s home %s in company %s", t.txn, t.home, t.company)
 			for _, k := range t.blocks {
 				fmt.Fprintf(&b, "\n    %s %d in company %s behind %s", k.Address, k.Size, k.Company, k.Behind)
@@ -225,13 +225,13 @@ func (c *Company) String() string {
 	})
 	b.WriteString("free: " + c.space.String())
 	for _, k := range c.clients.list() {
-		fmt.Fprintf(&b, "client %s heard at %d, low %d:", k.id, k.last, k.w.low)
-		for _, a := range k.w.answers.kept() {
+		fmt.Fprintf(&b, "client %s heard at %d, low %d:", k.id, k.lastSeen, k.w.low)
+		for _, a := range k.w.replies.stored() {
 			fmt.Fprintf(&b, " %d=%s", a.seq, a.code)
 		}
 		b.WriteByte('\n')
 	}
-	ordered.Ascend(c.ended.byAge, func(x end) bool {
+	ordered.Ascend(c.ended.byAge, func(x endedTxn) bool {
 		fmt.Fprintf(&b, "ended %s at %d\n", x.txn, x.clock)
 		return true
 	})
@@ -239,17 +239,17 @@ func (c *Company) String() string {
 		fmt.Fprintf(&b, "leases %d, last token %d\n", c.leases.Len(), c.leases.Last())
 	}
 	for l := range c.leases.All() {
-		x := c.shown(l)
+		x := c.leaseMessage(l)
 		fmt.Fprintf(&b, "  %s %d %s token %d of node %s in session %d for %d ms, write-back %v\n", x.Address, x.Size, x.Mode, x.Token, x.Holder, x.Session, x.LengthMS, x.WriteBack)
 	}
 	for _, x := range c.Mappings() {
 		fmt.Fprintf(&b, "mapping %s\n", message.JSON(x))
 	}
 	ordered.Ascend(c.runs, func(x *run) bool {
-		fmt.Fprintf(&b, "run %d of node %s in session %d: %d blocks of %d, claimed %d, open to %d, heard at %d, claim %d\n", x.number, x.node, x.session, len(x.blocks), x.size, x.next, x.end, x.heard, x.order)
+		fmt.Fprintf(&b, "run %d of node %s in session %d: %d blocks of %d, claimed %d, open to %d, heard at %d, claim %d\n", x.number, x.node, x.session, len(x.blocks), x.size, x.next, x.end, x.lastReport, x.lastClaim)
 		return true
 	})
-	ordered.Ascend(c.settled, func(s settled) bool {
+	ordered.Ascend(c.settled, func(s settledSession) bool {
 		fmt.Fprintf(&b, "node %s is settled to session %d\n", s.node, s.session)
 		return true
 	})
@@ -257,8 +257,8 @@ func (c *Company) String() string {
 	if c.hold.token != 0 {
 		fmt.Fprintf(&b, "held by %d until %d\n", c.hold.token, c.hold.until)
 	}
-	if n := c.ledger.edge.Size(); n > 0 {
-		fmt.Fprintf(&b, "receipts %s", c.ledger.checkpoint(c.cfg.ID).Text())
+	if n := c.receipts.edge.Size(); n > 0 {
+		fmt.Fprintf(&b, "receipts %s", c.receipts.checkpoint(c.cfg.ID).Text())
 	}
 	var sum uint32
 	castagnoli := crc32.MakeTable(crc32.Castagnoli)

@@ -10,7 +10,7 @@ import (
 )
 
 // redrawn is the company with which one that was drawn begins anew.
-func redrawn(t *testing.T, s *image.Shelf, name image.Name, memory bool) *Company {
+func restoreCompany(t *testing.T, s *image.Shelf, name image.Name, memory bool) *Company {
 	t.Helper()
 	pieces, err := s.Get([]image.Name{name})
 	if err != nil {
@@ -33,9 +33,9 @@ func redrawn(t *testing.T, s *image.Shelf, name image.Name, memory bool) *Compan
 
 // An image has all allocations and bytes, and who draws what came of it gets the same name. What has changed since the last
 // one decides what is new in the next.
-func TestDraw(t *testing.T) {
+func TestHeapSnapshotRoundTrip(t *testing.T) {
 	d := &driver{Company: New(Config{ID: 1, Capacity: 1 << 30})}
-	s, dice, drawn := image.NewShelf(), rand.New(rand.NewPCG(3, 4)), new(Drawn)
+	s, random, drawn := image.NewShelf(), rand.New(rand.NewPCG(3, 4)), new(Drawn)
 	all := map[message.Addr][]byte{}
 	seq := uint64(0)
 	ask := func(m *message.Message) Result {
@@ -45,13 +45,13 @@ func TestDraw(t *testing.T) {
 	}
 	for round := range 6 {
 		for range 300 {
-			size := 1 + dice.Uint64N(300)
-			if dice.IntN(20) == 0 {
-				size = 1 + dice.Uint64N(1<<20)
+			size := 1 + random.Uint64N(300)
+			if random.IntN(20) == 0 {
+				size = 1 + random.Uint64N(1<<20)
 			}
 			a := ask(malloc(size)).Address
 			p := make([]byte, min(size, 5000))
-			p[dice.IntN(len(p))] = byte(1 + dice.IntN(255))
+			p[random.IntN(len(p))] = byte(1 + random.IntN(255))
 			if r := ask(write(a, p)); r.Code != message.Done {
 				t.Fatal(r)
 			}
@@ -71,18 +71,18 @@ func TestDraw(t *testing.T) {
 			t.Fatal(err)
 		}
 		if st := d.Status(); im.Allocations != st.Count || im.Size != st.Used || im.Pages*message.PageSize != st.Resident {
-			t.Errorf("the image says %+v, the company %+v", im, st)
+			t.Errorf("the heap snapshot has %+v, the company %+v", im, st)
 		}
-		c := redrawn(t, s, name, true)
+		c := restoreCompany(t, s, name, true)
 		for a, p := range all {
 			if got := c.Read(read(a, uint64(len(p)))); got.Status != message.Done || !bytes.Equal(got.Data, p) {
 				t.Fatalf("round %d: %s has other bytes: %s", round, a, got.Text)
 			}
 		}
 		if again, _, err := c.Snapshot().Draw(s, new(Drawn)); err != nil || again != name {
-			t.Errorf("round %d: drawn again it is %s, not %s: %v", round, again, name, err)
+			t.Errorf("round %d: after a restore the root is %s, want %s: %v", round, again, name, err)
 		}
-		if empty := redrawn(t, s, name, false); len(empty.Extents(0, 1e6)) != len(all) {
+		if empty := restoreCompany(t, s, name, false); len(empty.Extents(0, 1e6)) != len(all) {
 			t.Errorf("without memory there are %d allocations, not %d", len(empty.Extents(0, 1e6)), len(all))
 		}
 		before := s.Len()
@@ -92,13 +92,13 @@ func TestDraw(t *testing.T) {
 			break
 		}
 		if _, _, err := d.Snapshot().Draw(s, drawn); err != nil || s.Len()-before > 16 {
-			t.Errorf("one byte made %d of %d pieces new: %v", s.Len()-before, before, err)
+			t.Errorf("changing one byte added %d chunks to %d: %v", s.Len()-before, before, err)
 		}
 	}
 }
 
 // What a node may have handed out from a run is allocated in an image, and the rest is free.
-func TestDrawRuns(t *testing.T) {
+func TestHeapSnapshotResolvesRuns(t *testing.T) {
 	d, s := &driver{Company: newTest(1)}, image.NewShelf()
 	r := d.do(runOf(2, 7, 100, 200))
 	d.do(claimOf(2, 7, r.Token, 10, 30))
@@ -108,8 +108,8 @@ func TestDrawRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := redrawn(t, s, name, true)
+	c := restoreCompany(t, s, name, true)
 	if got := listed(t, c); len(got) != len(open) || im.Allocations != uint64(len(open)) || len(c.Runs()) != 0 {
-		t.Errorf("%d allocations, the image says %d; there were %d", len(got), im.Allocations, len(open))
+		t.Errorf("%d allocations, and the heap snapshot reports %d; want %d", len(got), im.Allocations, len(open))
 	}
 }

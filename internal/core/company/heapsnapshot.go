@@ -28,15 +28,15 @@ type Drawn struct {
 // free. So owners that were at the same place draw the same, and a company that begins anew can begin with it. It may run
 // beside the company's Apply.
 func (s *Snapshot) Draw(sink image.Sink, drawn *Drawn) (image.Name, Image, error) {
-	plain, im := s.plain(), Image{Company: s.cfg.ID}
+	plain, im := s.forHeapSnapshot(), Image{Company: s.cfg.ID}
 	ordered.Ascend(plain.records, func(r record) bool {
-		if r.homed() {
+		if r.isAllocation() {
 			im.Allocations++
 			im.Size += r.size
 		}
 		return true
 	})
-	err := plain.drawState(sink, drawn, &im)
+	err := plain.writeStateChunks(sink, drawn, &im)
 	if err == nil {
 		im.Memory, im.Pages, err = image.WritePages(sink, s.pages, &drawn.pages)
 	}
@@ -48,7 +48,7 @@ func (s *Snapshot) Draw(sink image.Sink, drawn *Drawn) (image.Name, Image, error
 }
 
 // drawState writes everything but the pages as a stream. From format 6 on, the keys are a subtree of their own: see Image.Keys.
-func (s *Snapshot) drawState(sink image.Sink, drawn *Drawn, im *Image) error {
+func (s *Snapshot) writeStateChunks(sink image.Sink, drawn *Drawn, im *Image) error {
 	stream := image.NewStream(sink)
 	w := &writer{out: stream, stream: stream}
 	var parts []image.Name
@@ -70,9 +70,9 @@ func (s *Snapshot) drawState(sink image.Sink, drawn *Drawn, im *Image) error {
 }
 
 // plain is the snapshot without what an image leaves out.
-func (s *Snapshot) plain() *Snapshot {
+func (s *Snapshot) forHeapSnapshot() *Snapshot {
 	p := *s
-	p.index, p.lead, p.leases, p.hold = 0, lead{node: message.NoNode}, lease.New(), hold{}
+	p.index, p.leader, p.leases, p.hold = 0, leaderInfo{node: message.NoNode}, lease.New(), hold{}
 	p.maps, p.evicted = newMaps(), nil
 	p.omitPendingNames()
 	p.runs, p.settled, p.lastRun = ordered.New(runLess), ordered.New(settledLess), 0

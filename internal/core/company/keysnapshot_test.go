@@ -38,15 +38,15 @@ func (d *driver) cut(t *testing.T, format int, sink image.Sink, drawn *Drawn) im
 // the code that had the released encodings, so they must not change.
 func TestFormat5KeepsItsHashes(t *testing.T) {
 	d, random := newLarge(), rand.New(rand.NewPCG(5, 5))
-	shelf, drawn := image.NewShelf(), new(Drawn)
+	store, drawn := image.NewShelf(), new(Drawn)
 	var root image.Name
 	for range 3 {
 		d.churn(random, 0, 10_000, 12_000)
-		root = d.cut(t, 0, shelf, drawn)
+		root = d.cut(t, 0, store, drawn)
 	}
 	got := fmt.Sprintf("%.8x %.8x %.16s", root[:], sha256.Sum256(saved(t, d.Snapshot())), d.Snapshot().Tree().Sums(1, 0).Root)
 	if want := "c9608756b144972d 92a33efd1e9400ec b21ea1e8136afc98"; got != want {
-		t.Errorf("the image, the Raft snapshot and the checksum are %s, want %s", got, want)
+		t.Errorf("the heap snapshot, the Raft snapshot and the checksum are %s, want %s", got, want)
 	}
 }
 
@@ -54,16 +54,16 @@ func TestFormat5KeepsItsHashes(t *testing.T) {
 // compute the same root.
 func TestRootIsIndependentOfHistory(t *testing.T) {
 	d, random := newLarge(), rand.New(rand.NewPCG(6, 6))
-	shelf, drawn := image.NewShelf(), new(Drawn)
+	store, drawn := image.NewShelf(), new(Drawn)
 	for round, changes := range []int{5000, 1, 0, 30, 2000, 1} {
 		d.churn(random, 6, changes, 4000)
 		restarted := &driver{Company: d.Company, next: d.next}
 		restarted.reload(t)
-		root := d.cut(t, 6, shelf, drawn)
+		root := d.cut(t, 6, store, drawn)
 		if other := restarted.cut(t, 6, image.NewShelf(), new(Drawn)); other != root {
 			t.Fatalf("round %d: the root is %s, but %s after a restart", round, root, other)
 		}
-		if again, im, err := redrawn(t, shelf, root, true).Snapshot().Draw(shelf, new(Drawn)); err != nil || again != root || im.Keys != uint64(d.tables.cells.Len()) {
+		if again, im, err := restoreCompany(t, store, root, true).Snapshot().Draw(store, new(Drawn)); err != nil || again != root || im.Keys != uint64(d.tables.keys.Len()) {
 			t.Fatalf("round %d: the root is %s, but %s with %d keys after a restore: %v", round, root, again, im.Keys, err)
 		}
 	}

@@ -13,15 +13,15 @@ import (
 
 // RetryWindows returns for how many milliseconds the company has kept replies, and recognized keys. ok is false before format 7.
 func (c *Company) RetryWindows() (replies, keys uint64, ok bool) {
-	return c.clients.evicted.Replies.Window(c.clock), c.clients.evicted.Keys.Window(c.clock), c.clients.extended
+	return c.clients.evicted.Replies.Window(c.clock), c.clients.evicted.Keys.Window(c.clock), c.clients.format7
 }
 
-func (s *Snapshot) writeExtended(w *writer) {
+func (s *Snapshot) writeFormat7(w *writer) {
 	for _, c := range s.clients {
 		w.num(uint64(c.since), c.attempt.Key, uint64(c.attempt.ID))
 	}
 	w.text(string(s.evicted.Append(nil)))
-	ordered.Ascend(s.ended, func(x end) bool {
+	ordered.Ascend(s.ended, func(x endedTxn) bool {
 		w.num(x.version)
 		return w.err == nil
 	})
@@ -31,20 +31,22 @@ func (s *Snapshot) writeExtended(w *writer) {
 	}
 }
 
-func (c *Company) loadExtended(r *reader) {
-	for e := c.clients.used.Front(); e != nil; e = e.Next() {
+func (c *Company) loadFormat7(r *reader) {
+	for e := c.clients.lru.Front(); e != nil; e = e.Next() {
 		x := e.Value.(*client)
 		x.since = evicted.Horizon(r.num(c.clock+1, "horizon of a client"))
 		x.attempt = message.Attempt{Key: r.num(math.MaxUint64, "key of a client"), ID: uint32(r.num(math.MaxUint32, "attempt of a client"))}
 	}
 	set, err := evicted.Parse([]byte(r.text(evicted.MaxEncoded, "record of evicted replies")), c.clock)
 	r.check(err)
-	c.clients.extended, c.clients.evicted = true, set
-	ordered.Ascend(ordered.Clone(c.ended.byAge), func(x end) bool {
+	c.clients.format7, c.clients.evicted = true, set
+	ordered.Ascend(ordered.Clone(c.ended.byAge), func(x endedTxn) bool {
 		c.ended.setVersion(x.txn, r.num(math.MaxUint64, "version of an ended transaction"))
 		return r.err == nil
 	})
-	versions := func() gap { return gap{r.num(math.MaxUint64, "start of a gap"), r.num(math.MaxUint64, "end of a gap")} }
+	versions := func() versionGap {
+		return versionGap{r.num(math.MaxUint64, "start of a gap"), r.num(math.MaxUint64, "end of a gap")}
+	}
 	c.live = liveLog{term: r.num(math.MaxUint64, "term of a write-back"), open: versions()}
 	for range r.num(maxGaps, "number of gaps") {
 		c.live.lost = append(c.live.lost, versions())

@@ -13,11 +13,11 @@ type Memory struct {
 const (
 	recordBytes = 24
 	freeBytes   = 64 // in three to four indexes
-	tieBytes    = 160
+	linkBytes   = 160
 	blockBytes  = 56
 	clientBytes = 320
-	answerBytes = 100 // of nearly all
-	endBytes    = 150
+	replyBytes  = 100 // of nearly all
+	endedBytes  = 150
 	leaseBytes  = 160
 	runBytes    = 120 // and 4 a block
 )
@@ -25,14 +25,14 @@ const (
 // Memory counts. It takes as long as there are transactions that span companies, and runs, and no longer.
 func (c *Company) Memory() Memory {
 	m := Memory{Pages: c.pages.Resident(), Left: c.pages.Left()}
-	m.Tables = recordBytes*uint64(c.records.Len()) + freeBytes*uint64(c.space.Len()) + tieBytes*uint64(c.ties.Len()) +
-		clientBytes*uint64(len(c.clients.byID)) + answerBytes*uint64(c.clients.answers) + endBytes*uint64(c.ended.byAge.Len()) + leaseBytes*uint64(c.leases.Len()) + runBytes*uint64(c.runs.Len())
-	m.Tables += c.tables.cells.Bytes() + freeBytes*uint64(c.tables.space.Len())
+	m.Tables = recordBytes*uint64(c.records.Len()) + freeBytes*uint64(c.space.Len()) + linkBytes*uint64(c.links.Len()) +
+		clientBytes*uint64(len(c.clients.byID)) + replyBytes*uint64(c.clients.replyCount) + endedBytes*uint64(c.ended.byAge.Len()) + leaseBytes*uint64(c.leases.Len()) + runBytes*uint64(c.runs.Len())
+	m.Tables += c.tables.keys.Bytes() + freeBytes*uint64(c.tables.space.Len())
 	ordered.Ascend(c.runs, func(x *run) bool {
 		m.Tables += 4 * uint64(len(x.blocks))
 		return true
 	})
-	ordered.Ascend(c.ties, func(t *tie) bool {
+	ordered.Ascend(c.links, func(t *txnLink) bool {
 		m.Tables += blockBytes * uint64(len(t.blocks))
 		return true
 	})

@@ -8,15 +8,15 @@ import (
 // What follows is section 5 of package message: allocations over several companies. Each operation may
 // come again, late, or for a transaction that is over, and then finds out by the tie and by COMPANY5.
 
-func gone(m *message.Message) Result {
+func txnEnded(m *message.Message) Result {
 	return refuse(message.Aborted, "transaction %s is over here: it was aborted, or what it allocated was freed; nothing was done, begin a new one", m.Txn)
 }
 
 func (c *Company) reserve(e *entry, m *message.Message) Result {
 	if c.ended.has(m.Txn) {
-		return gone(m)
+		return txnEnded(m)
 	}
-	if t, ok := c.tieOf(m.Txn); ok {
+	if t, ok := c.linkOf(m.Txn); ok {
 		r, _ := c.recordAt(t.at)
 		if r.home || r.size != m.Size || uint64(t.company) != m.Value {
 			return *wrong("transaction %s has %d bytes of home %s at %s already; it cannot reserve %d of home %d, a company holds one extent of a transaction",
@@ -25,16 +25,16 @@ func (c *Company) reserve(e *entry, m *message.Message) Result {
 		return Result{Address: c.addr(t.at), Size: r.size, Txn: m.Txn, Acks: r.acks}
 	}
 	if !c.fits(e, m.Size) {
-		return c.noRoom(e, m.Size)
+		return c.outOfMemory(e, m.Size)
 	}
-	a, ok := c.take(m.Size)
+	a, ok := c.takeAddresses(m.Size)
 	if !ok {
-		return c.noRoom(e, m.Size)
+		return c.outOfMemory(e, m.Size)
 	}
 	at := c.at(a)
-	r := record{at: at, state: message.Reserved, acks: c.choose(m), size: m.Size}
-	c.keep(r, &tie{txn: m.Txn, at: at, company: message.CompanyID(m.Value)})
-	c.did(e, m, a, m.Size)
+	r := record{at: at, state: message.Reserved, acks: c.requestedAcks(m), size: m.Size}
+	c.insertRecord(r, &txnLink{txn: m.Txn, at: at, company: message.CompanyID(m.Value)})
+	c.logChange(e, m, a, m.Size)
 	return Result{Address: a, Size: m.Size, Txn: m.Txn, Acks: r.acks}
 }
 
@@ -42,30 +42,30 @@ func (c *Company) reserve(e *entry, m *message.Message) Result {
 // charged here.
 func (c *Company) commit(e *entry, m *message.Message) Result {
 	if c.ended.has(m.Txn) && !plantedRevive {
-		return gone(m)
+		return txnEnded(m)
 	}
-	if m.Index != 0 && c.begunBefore(e, m) {
-		return gone(m)
+	if m.Index != 0 && c.fromOtherGeneration(e, m) {
+		return txnEnded(m)
 	}
-	if t, ok := c.tieOf(m.Txn); ok {
+	if t, ok := c.linkOf(m.Txn); ok {
 		if r, _ := c.recordAt(t.at); r.mark == unconfirmed {
 			return c.awaitName(r.at)
 		} else if r.home {
-			return c.committed(r)
+			return c.commitResult(r)
 		}
 		return *wrong("company %s holds a part of transaction %s and cannot be its home", c.cfg.ID, m.Txn)
 	}
-	if named(e, m) {
+	if hasName(e, m) {
 		if answer := c.admitNamed(m); answer != nil {
 			return *answer
 		}
 	}
 	if !c.fits(e, m.Value) {
-		return c.noRoom(e, m.Value)
+		return c.outOfMemory(e, m.Value)
 	}
-	a, ok := c.take(m.Size)
+	a, ok := c.takeAddresses(m.Size)
 	if !ok {
-		return c.noRoom(e, m.Size)
+		return c.outOfMemory(e, m.Size)
 	}
 	blocks := make([]message.Block, 0, 1+len(m.Blocks))
 	blocks = append(blocks, message.Block{Address: a, Size: m.Value, Company: c.cfg.ID, Behind: a})
@@ -74,24 +74,24 @@ func (c *Company) commit(e *entry, m *message.Message) Result {
 		blocks = append(blocks, message.Block{Address: next, Size: b.Size, Company: b.Company, Behind: b.Behind})
 		next += message.Addr(b.Size)
 	}
-	r := record{at: c.at(a), state: message.Allocated, home: true, acks: c.choose(m), size: m.Size}
-	t := &tie{txn: m.Txn, at: r.at, company: c.cfg.ID, home: a, blocks: blocks}
-	if named(e, m) {
+	r := record{at: c.at(a), state: message.Allocated, home: true, acks: c.requestedAcks(m), size: m.Size}
+	t := &txnLink{txn: m.Txn, at: r.at, company: c.cfg.ID, home: a, blocks: blocks}
+	if hasName(e, m) {
 		return c.prepareNamed(e, m, r, t)
 	}
-	c.keep(r, t)
-	c.did(e, m, a, m.Size)
-	return c.committed(r)
+	c.insertRecord(r, t)
+	c.logChange(e, m, a, m.Size)
+	return c.commitResult(r)
 }
 
-func (c *Company) committed(r record) Result {
-	t := c.tieAt(r.at)
+func (c *Company) commitResult(r record) Result {
+	t := c.linkAt(r.at)
 	return Result{Address: t.home, Size: r.size, Txn: t.txn, Blocks: t.blocks, Acks: r.acks}
 }
 
 // confirm makes a reservation a part.
 func (c *Company) confirm(e *entry, m *message.Message) Result {
-	t, ok := c.tieOf(m.Txn)
+	t, ok := c.linkOf(m.Txn)
 	if !ok {
 		return refuse(message.NotAllocated, "company %s holds no reservation of transaction %s; it was given back or never made", c.cfg.ID, m.Txn)
 	}
@@ -105,66 +105,66 @@ func (c *Company) confirm(e *entry, m *message.Message) Result {
 	case r.state == message.Reserved:
 		r.state = message.Part
 		c.records.ReplaceOrInsert(r)
-		c.bind(&tie{txn: t.txn, at: t.at, company: t.company, home: m.Address})
-		c.did(e, m, a, r.size)
+		c.putLink(&txnLink{txn: t.txn, at: t.at, company: t.company, home: m.Address})
+		c.logChange(e, m, a, r.size)
 	}
 	return Result{Address: a, Size: r.size, Txn: m.Txn}
 }
 
 // abort gives a reservation back and lets none follow.
 func (c *Company) abort(e *entry, m *message.Message) Result {
-	t, ok := c.tieOf(m.Txn)
+	t, ok := c.linkOf(m.Txn)
 	if !ok {
 		if _, decided := c.decided.Get(&decision{txn: m.Txn}); decided {
 			return *wrong("transaction %s has committed here and cannot be aborted", m.Txn)
 		}
-		c.renounce(m.Txn)
-		c.over(e, m)
+		c.abortPrepared(m.Txn)
+		c.recordEnd(e, m)
 		return Result{Txn: m.Txn}
 	}
 	r, _ := c.recordAt(t.at)
 	if r.state != message.Reserved {
 		return *wrong("transaction %s is %s here and cannot be aborted; free the allocation at %s", m.Txn, r.state, t.home)
 	}
-	return c.giveBack(e, m, r)
+	return c.freeTxnExtent(e, m, r)
 }
 
 // over records the end of a transaction that has nothing here.
-func (c *Company) over(e *entry, m *message.Message) {
+func (c *Company) recordEnd(e *entry, m *message.Message) {
 	if c.ended.add(m.Txn, c.clock) {
 		c.log(e, m, 0, 0)
 	}
 }
 
 // giveBack frees what a transaction has here, and ends it.
-func (c *Company) giveBack(e *entry, m *message.Message, r record) Result {
+func (c *Company) freeTxnExtent(e *entry, m *message.Message, r record) Result {
 	a := c.addr(r.at)
-	if refused := c.fence(m, c.off(a), block.Footprint(c.backed(r))); refused != nil {
+	if refused := c.checkWritable(m, c.off(a), block.Footprint(c.backed(r))); refused != nil {
 		return *refused
 	}
-	c.remove(r)
+	c.removeRecord(r)
 	c.ended.add(m.Txn, c.clock)
-	c.did(e, m, a, r.size)
+	c.logChange(e, m, a, r.size)
 	return Result{Address: a, Size: r.size, Txn: m.Txn}
 }
 
 // outcome says at the home what became of a transaction: Value 1 means committed. What is not committed
 // by now is aborted by the question, so that the answer stays true.
 func (c *Company) outcome(e *entry, m *message.Message) Result {
-	t, ok := c.tieOf(m.Txn)
+	t, ok := c.linkOf(m.Txn)
 	if !ok {
 		if _, decided := c.decided.Get(&decision{txn: m.Txn}); decided {
 			return Result{Txn: m.Txn, Value: 1}
 		}
-		if p, is := c.pledges.Get(&pledge{txn: m.Txn}); is {
+		if p, is := c.prepared.Get(&preparedTxn{txn: m.Txn}); is {
 			return *wrong("company %s has a pledge of transaction %s; ask its home, company %s", c.cfg.ID, m.Txn, p.home)
 		}
-		c.over(e, m)
+		c.recordEnd(e, m)
 		return Result{Txn: m.Txn}
 	}
 	r, _ := c.recordAt(t.at)
 	if !r.home && t.company == c.cfg.ID { // for a transaction that would have taken it by now
-		return c.giveBack(e, m, r)
+		return c.freeTxnExtent(e, m, r)
 	}
 	if !r.home {
 		return *wrong("company %s holds a part of transaction %s; ask its home, company %s", c.cfg.ID, m.Txn, t.company)
@@ -172,31 +172,31 @@ func (c *Company) outcome(e *entry, m *message.Message) Result {
 	if r.mark == unconfirmed { // the outcome depends on the directory
 		return c.awaitName(r.at)
 	}
-	x := c.committed(r)
+	x := c.commitResult(r)
 	x.Value, x.Token = 1, c.Tag(x.Address)
 	return x
 }
 
 // drop gives back the part of an allocation that was freed at its home.
 func (c *Company) drop(e *entry, m *message.Message) Result {
-	t, ok := c.tieOf(m.Txn)
+	t, ok := c.linkOf(m.Txn)
 	if !ok {
-		c.over(e, m)
+		c.recordEnd(e, m)
 		return Result{Txn: m.Txn}
 	}
 	r, _ := c.recordAt(t.at)
 	if r.home {
 		return *wrong("company %s is the home of transaction %s; free the allocation at %s", c.cfg.ID, m.Txn, t.home)
 	}
-	return c.giveBack(e, m, r)
+	return c.freeTxnExtent(e, m, r)
 }
 
 // finish frees the addresses of an allocation whose parts are all given back.
 func (c *Company) finish(e *entry, m *message.Message) Result {
-	t, ok := c.tieOf(m.Txn)
+	t, ok := c.linkOf(m.Txn)
 	if !ok {
 		if _, decided := c.decided.Delete(&decision{txn: m.Txn}); decided {
-			c.over(e, m)
+			c.recordEnd(e, m)
 		}
 		return Result{Txn: m.Txn}
 	}
@@ -204,5 +204,5 @@ func (c *Company) finish(e *entry, m *message.Message) Result {
 	if r.state != message.Freeing || t.home != m.Address {
 		return *wrong("transaction %s is %s here for the allocation at %s, not being freed at %s; free it first", m.Txn, r.state, t.home, m.Address)
 	}
-	return c.giveBack(e, m, r)
+	return c.freeTxnExtent(e, m, r)
 }

@@ -10,8 +10,8 @@ import (
 func sumsOf(c *Company, level uint64) message.Sums { return c.Snapshot().Tree().Sums(1, level) }
 
 // Equal states have equal sums, also when one of them was kept and loaded; what differs shows in its place.
-func TestTree(t *testing.T) {
-	make2 := func(value byte, at message.Addr) *Company {
+func TestChecksumsLocateDifferences(t *testing.T) {
+	build := func(value byte, at message.Addr) *Company {
 		c := New(Config{ID: 1, Capacity: 64 << 20})
 		batch := &message.Batch{Node: 1, Term: 1}
 		m := message.New(message.MALLOC)
@@ -32,7 +32,7 @@ func TestTree(t *testing.T) {
 		}
 		return c
 	}
-	a, b, other := make2(7, 0), make2(7, 0), make2(9, 4<<20)
+	a, b, other := build(7, 0), build(7, 0), build(9, 4<<20)
 	if x, y := sumsOf(a, 0), sumsOf(b, 0); x.Root != y.Root || x.Index != 5 {
 		t.Errorf("equal states have %+v and %+v", x, y)
 	}
@@ -42,7 +42,7 @@ func TestTree(t *testing.T) {
 	}
 	loaded, err := Load(&kept, Config{ID: 1, Capacity: 64 << 20})
 	if err != nil || sumsOf(loaded, 0).Root != sumsOf(a, 0).Root {
-		t.Errorf("a loaded state has other sums: %v", err)
+		t.Errorf("a loaded state has different checksums: %v", err)
 	}
 	x, y := sumsOf(a, 1), sumsOf(other, 1)
 	if x.Root == y.Root || x.State != y.State || len(x.Parts) != 2 || len(y.Parts) != 2 || x.Parts[0] != y.Parts[0] || x.Parts[1] == y.Parts[1] {
@@ -54,6 +54,6 @@ func TestTree(t *testing.T) {
 	}
 	other.Apply(6, &message.Batch{Node: 1})
 	if sumsOf(other, 0).State == y.State {
-		t.Error("another index has the same sum")
+		t.Error("a different index has the same checksum")
 	}
 }

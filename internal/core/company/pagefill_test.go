@@ -8,7 +8,7 @@ import (
 )
 
 // A holder brings whole pages, and is told which extents of them live; nobody else may read so.
-func TestFill(t *testing.T) {
+func TestPageFillRequiresALease(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	small := d.do(malloc(100)).Address
 	gone := d.do(malloc(100)).Address
@@ -34,7 +34,7 @@ func TestFill(t *testing.T) {
 		live = append(live, b.Address)
 	}
 	if len(live) != 2 || live[0] != small || live[1] != last {
-		t.Errorf("alive are %v, want %v and %v", live, small, last)
+		t.Errorf("the live blocks are %v, want %v and %v", live, small, last)
 	}
 	if at := last - l.Address; !bytes.Equal(a.Data[at:at+4], []byte("last")) {
 		t.Errorf("% x", a.Data[at:at+4])
@@ -53,7 +53,7 @@ func TestFill(t *testing.T) {
 }
 
 // What is brought of a part of an allocation is of its transaction.
-func TestFillOfAPart(t *testing.T) {
+func TestPageFillOfAPart(t *testing.T) {
 	d := &driver{Company: newTest(2)}
 	txn := message.Txn{Client: message.ClientID{1}, Seq: 7}
 	r := d.do(msg(message.RESERVE, func(m *message.Message) { m.Txn, m.Size, m.Value = txn, 2*message.PageSize, 1 }))

@@ -4,14 +4,14 @@ import "dmalloc/message"
 
 // fills says whether a READ brings pages for the holder of a lease: it has the lease's token and asks for whole
 // pages. Its answer is what lies there, whoever it is of; blocks are those that live.
-func fills(m *message.Message) bool {
+func isPageFill(m *message.Message) bool {
 	return m.Token != 0 && m.Address%message.PageSize == 0 && m.Size%message.PageSize == 0
 }
 
 // fill answers it while that lease stands and covers the pages. The parts of allocations among the blocks, which have
 // something behind them, are of one transaction: that of the answer. Those of another one are left out, and so is
 // what finds no room.
-func (c *Company) fill(m *message.Message) *message.Message {
+func (c *Company) fillPages(m *message.Message) *message.Message {
 	off := c.off(m.Address)
 	first, pages := pagesOf(off, m.Size)
 	if l, ok := c.leases.Get(m.Token); !ok || !l.Covers(first, pages) {
@@ -29,7 +29,7 @@ func (c *Company) fill(m *message.Message) *message.Message {
 		b := message.Block{Company: c.cfg.ID, Address: a, Size: c.backed(r)}
 		switch {
 		case r.state == message.Part:
-			txn := c.tieAt(r.at).txn
+			txn := c.linkAt(r.at).txn
 			if !x.Txn.IsZero() && x.Txn != txn {
 				return true
 			}
@@ -41,7 +41,7 @@ func (c *Company) fill(m *message.Message) *message.Message {
 		return true
 	}
 	from := m.Address
-	if r, ok := c.holder(from); ok {
+	if r, ok := c.recordContaining(from); ok {
 		if add(r); c.addr(r.at) >= from {
 			from = c.addr(r.at) + message.Alignment
 		}

@@ -70,8 +70,8 @@ func TestEvictedRequestsAreNotAppliedAgain(t *testing.T) {
 		}
 	}
 	c.reload()
-	if replies, keys, ok := c.RetryWindows(); !ok || replies != 15_000 || keys != expiry {
-		t.Errorf("the windows are %d ms and %d ms (%v), want 15000 and %d", replies, keys, ok, expiry)
+	if replies, keys, ok := c.RetryWindows(); !ok || replies != 15_000 || keys != retention {
+		t.Errorf("the windows are %d ms and %d ms (%v), want 15000 and %d", replies, keys, ok, retention)
 	}
 	expect("a retry with only a key", message.TooOld, addOne(a, 1, 1, keyed(1, 2)))
 	expect("a retry with a key and an age", message.TooOld, addOne(a, 2, 1, message.Attempt{Key: 2, Age: 16_000}))
@@ -82,20 +82,20 @@ func TestEvictedRequestsAreNotAppliedAgain(t *testing.T) {
 	if got := c.apply(0, addOne(a, 7, 1, message.Attempt{}))[0].Value; got != 3 {
 		t.Errorf("three requests have added %d", got)
 	}
-	if v := c.Snapshot().plain().version(); v > beforeFormat7 {
-		t.Errorf("an image has version %d, which released clients cannot read", v)
+	if v := c.Snapshot().forHeapSnapshot().version(); v > beforeFormat7 {
+		t.Errorf("a heap snapshot has version %d, which released clients cannot read", v)
 	}
 }
 
 // Whoever sends FULFIL first, the transaction's own client must learn the version.
-func TestEveryFulfilReturnsTheVersion(t *testing.T) {
+func TestRepeatedCommitReturnsTheVersion(t *testing.T) {
 	c := &reloading{Company: New(Config{ID: 1, Capacity: 1 << 20}), t: t}
-	pledge, fulfil := message.New(message.PLEDGE), message.New(message.FULFIL)
-	pledge.Txn, pledge.Value = message.Txn{Client: message.ClientID{1}, Seq: 1}, 2
-	pledge.Data, fulfil.Txn = message.AppendItem(nil, &message.Item{Kind: message.SetKey, Key: []byte("table id\x01k"), Value: 1, Data: []byte("v")}), pledge.Txn
-	first := c.apply(0, pledge, fulfil)[1].Length
+	prepareMsg, commitMsg := message.New(message.PLEDGE), message.New(message.FULFIL)
+	prepareMsg.Txn, prepareMsg.Value = message.Txn{Client: message.ClientID{1}, Seq: 1}, 2
+	prepareMsg.Data, commitMsg.Txn = message.AppendItem(nil, &message.Item{Kind: message.SetKey, Key: []byte("table id\x01k"), Value: 1, Data: []byte("v")}), prepareMsg.Txn
+	first := c.apply(0, prepareMsg, commitMsg)[1].Length
 	c.reload()
-	if again := c.apply(0, fulfil)[0].Length; first == 0 || again != first {
+	if again := c.apply(0, commitMsg)[0].Length; first == 0 || again != first {
 		t.Errorf("the first FULFIL returned version %d, and the second %d", first, again)
 	}
 }
