@@ -12,7 +12,7 @@ import (
 
 // doubt is a change of which nobody knows yet whether it happened, and that must not be done twice. It keeps its number, under
 // which it can be asked again.
-type doubt struct {
+type inDoubtRequest struct {
 	company message.CompanyID
 	m       message.Message
 	since   time.Time // when m had its age
@@ -29,7 +29,7 @@ type Repeated struct {
 // InDoubt is the number of the last Malloc, FetchAdd or CompareAndSwap that failed without it being known whether it happened;
 // 0 if there is none.
 func (h *Heap) InDoubt() uint64 {
-	if d := h.doubt.Load(); d != nil && h.seqs.Keeps(d.m.Seq) {
+	if d := h.inDoubt.Load(); d != nil && h.seqs.Keeps(d.m.Seq) {
 		return d.m.Seq
 	}
 	return 0
@@ -41,7 +41,7 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return Repeated{}, err
 	}
-	d := h.doubt.Swap(nil)
+	d := h.inDoubt.Swap(nil)
 	if d == nil || !h.seqs.Keeps(d.m.Seq) {
 		return Repeated{}, message.Errorf(message.InvalidArgument, "nothing to retry: no request has an unknown outcome")
 	}
@@ -49,8 +49,8 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 	if h.directory().Format() >= message.AttemptFormat {
 		m.Attempt = m.Attempt.After(time.Since(d.since))
 	}
-	got := h.goOn(ctx, d.company, &m, true)
-	h.ended(d.company, &m, got.err != nil)
+	got := h.resume(ctx, d.company, &m, true)
+	h.releaseSeq(d.company, &m, got.err != nil)
 	if got.err != nil {
 		return Repeated{}, got.err
 	}
@@ -71,7 +71,7 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 }
 
 // goOn sends a message that has its number, and that may have been sent before.
-func (h *Heap) goOn(ctx context.Context, company message.CompanyID, m *message.Message, sent bool) result {
+func (h *Heap) resume(ctx context.Context, company message.CompanyID, m *message.Message, sent bool) result {
 	x := proofs.Request(ctx, m)
 	r := h.request(company, m)
 	defer r.close()
@@ -82,18 +82,18 @@ func (h *Heap) goOn(ctx context.Context, company message.CompanyID, m *message.M
 }
 
 // ended gives back the number of a message, unless it may have to be asked again.
-func (h *Heap) ended(company message.CompanyID, m *message.Message, unsure bool) {
-	if !unsure || !m.Op.Spec().InDoubt || h.seqs.Pinned {
+func (h *Heap) releaseSeq(company message.CompanyID, m *message.Message, unknown bool) {
+	if !unknown || !m.Op.Spec().InDoubt || h.seqs.Pinned {
 		h.seqs.End(m.Seq)
 		return
 	}
 	h.seqs.Keep(m.Seq)
-	h.doubt.Store(&doubt{company, *m, time.Now()})
+	h.inDoubt.Store(&inDoubtRequest{company, *m, time.Now()})
 }
 
 // resolved forgets a change that has turned out to be done.
-func (h *Heap) resolved(seq uint64) {
-	if d := h.doubt.Load(); d != nil && d.m.Seq == seq && h.doubt.CompareAndSwap(d, nil) {
+func (h *Heap) resolveInDoubt(seq uint64) {
+	if d := h.inDoubt.Load(); d != nil && d.m.Seq == seq && h.inDoubt.CompareAndSwap(d, nil) {
 		h.seqs.End(seq)
 	}
 }

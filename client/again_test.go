@@ -1,60 +1,91 @@
 package client
 
 import (
+	"context"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"dmalloc/client/internal/sequence"
 	"dmalloc/message"
 )
 
-// What is believed of where bytes lie may be of an allocation that is no more. A request that was sent there is sent again as
-// one that never was.
-func TestPartsThatAreNoMore(t *testing.T) {
-	c := newCompanies(0, false)
-	owner, other := c.heap(t), c.heap(t)
-	at := func(x message.Allocation) message.Addr { return x.Address + 12*message.PageSize }
-	p := make([]byte, 5)
-	old, err := owner.Malloc(t.Context(), spanSize)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, word := range []string{"first", "again"} {
-		if _, err := owner.WriteAt(t.Context(), []byte(word), at(old)); err != nil {
+// A change of which nobody knows whether it happened is asked again under its own number, which no company forgets before.
+func TestAgainAppliesOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		done := map[uint64]message.Addr{} // by the number of the request, as a company keeps answers
+		lose := true
+		node := func(m *message.Message) *message.Message {
+			if !m.Op.Logged() {
+				return m.Answer(message.Done, "")
+			}
+			for seq := range done {
+				if seq < m.Low {
+					delete(done, seq)
+				}
+			}
+			if _, ok := done[m.Seq]; !ok {
+				done[m.Seq] = message.HeapBase + message.Addr(m.Seq)*message.PageSize
+			}
+			if lose {
+				return nil
+			}
+			a := m.Answer(message.Done, "")
+			a.Address, a.Value = done[m.Seq], 41
+			return a
+		}
+		h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: node, 1: redirectTo(0), 2: redirectTo(0)})
+		if _, err := h.Again(t.Context()); message.CodeOf(err) != message.InvalidArgument {
+			t.Errorf("with no request in doubt: %v", err)
+		}
+		short := func() context.Context {
+			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+			t.Cleanup(cancel)
+			return ctx
+		}
+		if _, err := h.Malloc(short(), 100); err == nil || h.InDoubt() == 0 {
+			t.Fatalf("%v, in doubt: %d", err, h.InDoubt())
+		}
+		seq := h.InDoubt()
+		if _, err := h.Again(short()); err == nil || h.InDoubt() != seq {
+			t.Fatalf("still without an answer: %v, in doubt: %d, not %d", err, h.InDoubt(), seq)
+		}
+		lose = false
+		if err := h.Free(t.Context(), message.HeapBase+message.PageSize); err != nil { // what comes between does not end it
 			t.Fatal(err)
 		}
-		if err := other.ReadAt(t.Context(), p, at(old)); err != nil || string(p) != word {
-			t.Fatalf("%q, %v; want %q", p, err, word)
+		made := len(done)
+		got, err := h.Again(t.Context())
+		if want := message.HeapBase + message.Addr(seq)*message.PageSize; err != nil || got.Op != message.MALLOC || got.Allocation.Address != want || got.Allocation.Size != 100 || len(done) != made {
+			t.Errorf("%+v, %v; want %s, and %d requests, not %d", got, err, want, made, len(done))
 		}
-		if err := owner.Free(t.Context(), old.Address); err != nil {
-			t.Fatal(err)
+		if h.InDoubt() != 0 {
+			t.Errorf("request %d is still in doubt after its reply", h.InDoubt())
 		}
-		next, err := owner.Malloc(t.Context(), spanSize)
-		if err != nil || next.Address != old.Address {
-			t.Fatalf("%+v, %v; want the same addresses", next, err)
+		lose = true
+		if _, err := h.FetchAdd(short(), message.HeapBase+message.PageSize, 1); err == nil || h.InDoubt() == 0 {
+			t.Errorf("%v, in doubt: %d", err, h.InDoubt())
 		}
-		old = next
-	}
-}
-
-// What is known of the other allocations is known also when one of them is no more: also where they end.
-func TestFreeingLeavesTheOthers(t *testing.T) {
-	h := newCompanies(0, false).heap(t)
-	var all []message.Allocation
-	for range 2 {
-		a, err := h.Malloc(t.Context(), 9*message.PageSize)
-		if err != nil || len(a.Blocks) < 2 {
-			t.Fatalf("%+v, %v; want one over two companies", a, err)
+		lose = false
+		if got, err := h.Again(t.Context()); err != nil || got.Op != message.ADD || got.Value != 41 {
+			t.Errorf("%+v, %v", got, err)
 		}
-		if err := h.ReadAt(t.Context(), make([]byte, 1), a.Address+8*message.PageSize); err != nil {
-			t.Fatal(err)
+		// What is asked again too late is not asked at all: its company could not say whether it was done.
+		lose = true
+		if _, err := h.Malloc(short(), 100); err == nil {
+			t.Fatal("Malloc succeeded without a reply")
 		}
-		all = append(all, a)
-	}
-	if err := h.Free(t.Context(), all[0].Address); err != nil {
-		t.Fatal(err)
-	}
-	for i, a := range all {
-		if p, err := h.locate(a.Address); err != nil || p.Left > 0 != (i == 1) {
-			t.Errorf("allocation %d: %+v, %v", i, p, err)
+		lose = false
+		for range sequence.KeepsFor + 1 {
+			if err := h.Free(t.Context(), message.HeapBase+message.PageSize); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
+		if _, err := h.Again(t.Context()); message.CodeOf(err) != message.InvalidArgument {
+			t.Errorf("too late: %v", err)
+		}
+		if len(done) > 2 {
+			t.Errorf("%d answers are kept", len(done))
+		}
+	})
 }

@@ -54,7 +54,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 		return message.Allocation{}, message.Errorf(message.InvalidArgument, "cannot allocate 0 bytes; the minimum size is 1 byte")
 	}
 	if o == (MallocOptions{}) && !proofs.Requested(ctx) {
-		if a, ok := h.takeAside(ctx, size); ok {
+		if a, ok := h.takePreallocated(ctx, size); ok {
 			return a, nil
 		}
 	}
@@ -67,7 +67,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 	for try := 0; ; try++ {
 		tried := map[message.CompanyID]bool{}
 		for {
-			c, ok := h.roomiest(size, tried)
+			c, ok := h.emptiestCompany(size, tried)
 			if !ok {
 				break
 			}
@@ -92,10 +92,10 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 		}
 		// What was believed said no. Ask how much room there is before the user is told so, or before
 		// the bytes are spread over several companies.
-		if err := h.survey(ctx); err != nil {
+		if err := h.refreshFreeSpace(ctx); err != nil {
 			return message.Allocation{}, err
 		}
-		if _, ok := h.roomiest(size, nil); ok && try < 2 {
+		if _, ok := h.emptiestCompany(size, nil); ok && try < 2 {
 			continue
 		}
 		a, again, err := h.mallocSpanning(ctx, size, o)
@@ -123,7 +123,7 @@ func (h *Heap) keyedTooLarge(size uint64) error {
 		free += s.bytes
 	}
 	if free < size { // the key is not the obstacle
-		return full(size, all)
+		return outOfMemoryError(size, all)
 	}
 	most := all[0]
 	return message.Errorf(message.OutOfMemory, "cannot allocate %s: a request with an idempotency key must fit in one company, and the largest free range is about %s, in company %s (nodes %s); request less, or send the request without the key",
@@ -131,20 +131,20 @@ func (h *Heap) keyedTooLarge(size uint64) error {
 }
 
 // roomiest picks the company believed to have most room, at least what size takes; ties go to the lowest id.
-func (h *Heap) roomiest(size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool) {
+func (h *Heap) emptiestCompany(size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	now := time.Now()
 	best, found := message.CompanyID(0), false
-	better := func(c message.CompanyID, r room) bool {
-		b := h.rooms[best]
-		if cold, other := now.Before(r.avoid), now.Before(b.avoid); cold != other {
+	better := func(c message.CompanyID, r spaceEstimate) bool {
+		b := h.freeSpace[best]
+		if avoided, other := now.Before(r.avoidUntil), now.Before(b.avoidUntil); avoided != other {
 			return other
 		}
 		return r.bytes > b.bytes
 	}
 	for id, end := message.CompanyID(1), message.CompanyID(len(h.directory().Companies)); id < end; id++ {
-		r, ok := h.rooms[id]
+		r, ok := h.freeSpace[id]
 		if !ok || except[id] || r.bytes < size {
 			continue
 		}
@@ -165,22 +165,22 @@ func (h *Heap) sendAllocation(ctx context.Context, c message.CompanyID, m *messa
 		}
 	}
 	defer cancel()
-	h.number(m)
+	h.assignSeq(m)
 	got := h.run(short, c, m)
 	if code := message.CodeOf(got.err); !got.sent && (code == message.Unavailable || code == message.Timeout && ctx.Err() == nil) {
-		h.ended(c, m, false)
+		h.releaseSeq(c, m, false)
 		h.mu.Lock()
-		r := h.rooms[c]
-		r.avoid = time.Now().Add(avoidFor)
-		h.rooms[c] = r
+		r := h.freeSpace[c]
+		r.avoidUntil = time.Now().Add(avoidFor)
+		h.freeSpace[c] = r
 		h.mu.Unlock()
 		return nil, rpc.Definite(got.err)
 	}
 	if got.err != nil && ctx.Err() == nil && message.CodeOf(got.err) != message.Canceled {
 		// The short time ended, the caller's has not: the same request, with its number, goes on.
-		got = h.goOn(ctx, c, m, got.sent)
+		got = h.resume(ctx, c, m, got.sent)
 	}
-	h.ended(c, m, got.err != nil && got.sent)
+	h.releaseSeq(c, m, got.err != nil && got.sent)
 	return got.answer()
 }
 
@@ -197,43 +197,43 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o
 		return message.Allocation{}, names.Refusal{Err: answer.Err()}
 	}
 	if answer.Status == message.OutOfMemory {
-		h.setRoom(c, answer.Value)
+		h.setFreeSpace(c, answer.Value)
 		return message.Allocation{}, answer.Err()
 	}
 	if err := answer.Err(); err != nil {
 		return message.Allocation{}, err
 	}
-	h.took(c, size)
+	h.noteAllocated(c, size)
 	x := message.Allocation{Address: answer.Address, Size: size, State: message.Allocated, Blocks: h.withNodes(answer.Blocks), Acks: o.Acks}
 	return names.Finish(ctx, h.NameClient, x, o.Name, answer)
 }
 
-func (h *Heap) setRoom(c message.CompanyID, bytes uint64) {
+func (h *Heap) setFreeSpace(c message.CompanyID, bytes uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	r := h.rooms[c]
+	r := h.freeSpace[c]
 	r.bytes = bytes
-	h.rooms[c] = r
+	h.freeSpace[c] = r
 }
 
 // took lowers what is believed of a company's room.
-func (h *Heap) took(c message.CompanyID, size uint64) {
+func (h *Heap) noteAllocated(c message.CompanyID, size uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	r := h.rooms[c]
+	r := h.freeSpace[c]
 	r.bytes -= min(r.bytes, max(size, message.Alignment))
-	h.rooms[c] = r
+	h.freeSpace[c] = r
 }
 
 // survey asks the companies' leaders for their room.
-func (h *Heap) survey(ctx context.Context) error {
+func (h *Heap) refreshFreeSpace(ctx context.Context) error {
 	companies, err := h.Companies(ctx)
 	if err != nil {
 		return err
 	}
 	for _, c := range companies {
 		if c.ID != 0 && c.Leader != nil {
-			h.setRoom(c.ID, c.Room)
+			h.setFreeSpace(c.ID, c.Room)
 		}
 	}
 	return nil
@@ -250,7 +250,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	defer h.seqs.End(seq)
 	txn := message.Txn{Client: h.id, Seq: seq}
 	home := blocks[0].Company
-	era := h.era(home)
+	generationStart := h.generationStart(home)
 	// The transaction outlives the caller's patience: what was begun is ended either way.
 	for i := 1; i < len(blocks); i++ {
 		m := message.New(message.RESERVE)
@@ -258,7 +258,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 		answer, err := rpc.Ask(ctx, caller{h}, blocks[i].Company, m)
 		if err != nil {
 			if message.CodeOf(err) == message.OutOfMemory {
-				h.setRoom(blocks[i].Company, answer.Value)
+				h.setFreeSpace(blocks[i].Company, answer.Value)
 				again = true
 			}
 			h.abort(ctx, txn, home, blocks[1:])
@@ -268,11 +268,11 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	}
 	m := message.New(message.COMMIT)
 	m.Txn, m.Size, m.Value = txn, size, blocks[0].Size
-	m.Blocks, m.Length, m.Index = blocks[1:], uint64(o.Acks), era
+	m.Blocks, m.Length, m.Index = blocks[1:], uint64(o.Acks), generationStart
 	o.setName(m, h.directory())
 	answer, err := h.do(ctx, home, m)
 	if err == nil && answer.Status == message.OutOfMemory && answer.Token == 0 { // with a tag, it is the name that was refused
-		h.setRoom(home, answer.Value)
+		h.setFreeSpace(home, answer.Value)
 		again = true
 	}
 	if err == nil {
@@ -284,10 +284,10 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 			return a, again, err
 		}
 		// It was committed after all, only the answer was lost.
-		h.resolved(m.Seq)
+		h.resolveInDoubt(m.Seq)
 	}
 	a = message.Allocation{Address: answer.Address, Size: size, State: message.Allocated, Blocks: answer.Blocks, Acks: o.Acks}
-	h.inSpans(func(l *span.Lists) { l.Learn(slices.Clone(answer.Blocks), txn) })
+	h.updateSpans(func(l *span.Lists) { l.Learn(slices.Clone(answer.Blocks), txn) })
 	// It exists now. A part whose CONFIRM is lost asks the home itself.
 	wait.Each(a.Blocks[1:], func(b message.Block) error {
 		m := message.New(message.CONFIRM)
@@ -296,7 +296,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 		return err
 	})
 	for _, b := range a.Blocks {
-		h.took(b.Company, b.Size)
+		h.noteAllocated(b.Company, b.Size)
 	}
 	a.Blocks = h.withNodes(a.Blocks)
 	a, err = names.Finish(ctx, h.NameClient, a, o.Name, answer)
@@ -336,20 +336,20 @@ func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 	if scope.Active(ctx) {
 		return h.freeScoped(ctx, a)
 	}
-	c, err := h.window(ctx, a)
+	c, err := h.companyOf(ctx, a)
 	if err != nil {
 		return err
 	}
 	m := message.New(message.FREE)
 	m.Address, m.Epoch = a, h.directory().Epoch // which may have a name that the company's leader has not heard of
-	if h.runs() {
-		h.ofRun(ctx, m)
+	if h.preallocates() {
+		h.prepareRunFree(ctx, m)
 	}
 	answer, err := rpc.Ask(ctx, caller{h}, c, m)
 	if err != nil {
 		return err
 	}
-	h.forget(a)
+	h.forgetSpan(a)
 	if len(answer.Blocks) > 1 {
 		if err := h.ReleaseParts(ctx, c, a, answer.Txn, answer.Blocks[1:]); err != nil {
 			return err
@@ -359,15 +359,15 @@ func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 	if len(answer.Blocks) > 0 {
 		size = answer.Blocks[0].Size
 	}
-	h.gave(c, size)
+	h.noteFreed(c, size)
 	return nil
 }
 
 // gave raises what is believed of a company's room.
-func (h *Heap) gave(c message.CompanyID, size uint64) {
+func (h *Heap) noteFreed(c message.CompanyID, size uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	r := h.rooms[c]
+	r := h.freeSpace[c]
 	r.bytes = min(r.bytes+size, h.directory().Companies[c].Capacity)
-	h.rooms[c] = r
+	h.freeSpace[c] = r
 }

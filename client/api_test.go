@@ -43,7 +43,7 @@ func TestAPI(t *testing.T) {
 		line = strings.TrimSuffix(line, "\n")
 		kept = append(kept, line)
 		if !have[names.Replace(line+" ")] {
-			t.Errorf("gone, or of another type: %s", line)
+			t.Errorf("removed, or its type has changed: %s", line)
 		}
 	}
 	if *rewrite && !t.Failed() {
@@ -96,11 +96,11 @@ func exported(p *types.Package) (all []string) {
 			if n, ok := types.Unalias(x.Type()).(*types.Named); ok && strings.HasPrefix(n.Obj().Pkg().Path(), "dmalloc/") {
 				value = " = " + x.Val().String()
 			}
-			add("const %s %s%s", name, written(x.Type()), value)
+			add("const %s %s%s", name, typeText(x.Type()), value)
 		case *types.Var:
-			add("var %s %s", name, written(x.Type()))
+			add("var %s %s", name, typeText(x.Type()))
 		case *types.Func:
-			add("func %s%s", name, written(x.Type()))
+			add("func %s%s", name, typeText(x.Type()))
 		case *types.TypeName:
 			methods := types.NewMethodSet(types.NewPointer(x.Type()))
 			switch u := x.Type().Underlying().(type) {
@@ -108,18 +108,18 @@ func exported(p *types.Package) (all []string) {
 				add("type %s struct", name)
 				for i := range u.NumFields() {
 					if f := u.Field(i); f.Exported() {
-						add("field %s.%s %s %s", name, f.Name(), written(f.Type()), u.Tag(i))
+						add("field %s.%s %s %s", name, f.Name(), typeText(f.Type()), u.Tag(i))
 					}
 				}
 			case *types.Interface: // a method more breaks the types that have it now
 				add("type %s interface of %d methods", name, u.NumMethods())
 				methods = types.NewMethodSet(x.Type())
 			default:
-				add("type %s %s", name, written(u))
+				add("type %s %s", name, typeText(u))
 			}
 			for m := range methods.Methods() {
 				if m.Obj().Exported() {
-					add("method %s.%s%s", name, m.Obj().Name(), written(m.Type()))
+					add("method %s.%s%s", name, m.Obj().Name(), typeText(m.Type()))
 				}
 			}
 		}
@@ -128,7 +128,7 @@ func exported(p *types.Package) (all []string) {
 }
 
 // written is a type as the list has it: functions without the names of their parameters, which callers do not use.
-func written(t types.Type) string {
+func typeText(t types.Type) string {
 	f, ok := t.(*types.Signature)
 	if !ok {
 		return types.TypeString(t, byName)
@@ -136,7 +136,7 @@ func written(t types.Type) string {
 	list := func(all *types.Tuple) string {
 		var words []string
 		for v := range all.Variables() {
-			words = append(words, written(v.Type()))
+			words = append(words, typeText(v.Type()))
 		}
 		return "(" + strings.Join(words, ", ") + ")"
 	}

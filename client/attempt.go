@@ -31,7 +31,7 @@ type attempt struct {
 }
 
 // arrival is what came of the attempt with a tag: a sign of life, or its end.
-type arrival struct {
+type attemptEvent struct {
 	tag   uint64
 	at    time.Time
 	alive bool
@@ -40,16 +40,18 @@ type arrival struct {
 }
 
 // arrivals are a request's Sink, and all of it that others than its own goroutine touch.
-type arrivals chan arrival
+type eventQueue chan attemptEvent
 
-func (c arrivals) Alive(tag uint64) { c.post(arrival{tag: tag, at: coalesce.Time(), alive: true}) }
+func (c eventQueue) Alive(tag uint64) {
+	c.post(attemptEvent{tag: tag, at: coalesce.Time(), alive: true})
+}
 
-func (c arrivals) Done(tag uint64, m *message.Message, err error) {
-	c.post(arrival{tag: tag, at: coalesce.Time(), m: m, err: err})
+func (c eventQueue) Done(tag uint64, m *message.Message, err error) {
+	c.post(attemptEvent{tag: tag, at: coalesce.Time(), m: m, err: err})
 }
 
 // post never blocks: what finds no room is as good as lost, and asked for again.
-func (c arrivals) post(a arrival) {
+func (c eventQueue) post(a attemptEvent) {
 	select {
 	case c <- a:
 	default:
@@ -57,16 +59,16 @@ func (c arrivals) post(a arrival) {
 }
 
 const (
-	mostAttempts = 4           // copies under way to one node; the oldest is given up for a newer one
-	mostArrivals = 8           // that wait to be looked at
-	repeatMost   = time.Second // between two copies to a node that gives no answer
+	maxAttemptsPerNode    = 4           // copies under way to one node; the oldest is given up for a newer one
+	maxQueuedEvents       = 8           // that wait to be looked at
+	maxRetransmitInterval = time.Second // between two copies to a node that gives no answer
 )
 
 // send puts a copy of the request under way to a node.
 func (r *request) send(to message.NodeID, callback bool) *attempt {
 	h, m := r.h, r.m
 	t := &r.first
-	if r.made > 0 {
+	if r.started > 0 {
 		t = new(attempt)
 	}
 	t.to, t.at, t.lease = to, r.begin, r.lease
@@ -74,7 +76,7 @@ func (r *request) send(to message.NodeID, callback bool) *attempt {
 		t.at = time.Now()
 	}
 	r.fresh = false
-	r.made++
+	r.started++
 	r.tag++
 	t.tag = r.tag
 	// The message is sent as it lies, and then is again as it was: the carrier keeps nothing of it.
@@ -84,26 +86,26 @@ func (r *request) send(to message.NodeID, callback bool) *attempt {
 		m.Final = to
 	}
 	// One that was heard a moment ago, and usually answers soon, need not prove that it lives.
-	if callback || t.at.Sub(h.cfg.Carrier.Heard(to)) > 50*time.Millisecond || h.pace.answer.Get(to).Mean() > h.cfg.Attempt/2 {
+	if callback || t.at.Sub(h.cfg.Carrier.Heard(to)) > 50*time.Millisecond || h.latency.reply.Get(to).Mean() > h.cfg.Attempt/2 {
 		m.Flags |= message.NeedCallback
-		t.callback, r.called = true, true
+		t.callback, r.askedAlive = true, true
 	}
-	r.event(m)
-	if n, oldest, _ := r.copies(to); n == mostAttempts {
-		r.forget(oldest)
+	r.traceMessage(m)
+	if n, oldest, _ := r.attemptsTo(to); n == maxAttemptsPerNode {
+		r.abandon(oldest)
 	}
-	r.under = append(r.under, t)
-	t.id = h.cfg.Carrier.Ask(to, m, r.arrivals, t.tag)
-	if m.Op == message.FULFIL && r.made == 1 {
-		h.after.told(m.Txn, 1)
+	r.inFlight = append(r.inFlight, t)
+	t.id = h.cfg.Carrier.Ask(to, m, r.events, t.tag)
+	if m.Op == message.FULFIL && r.started == 1 {
+		h.background.markSent(m.Txn, 1)
 	}
 	m.Flags, m.Source, m.Target, m.Final, m.Attempt = flags, source, target, final, first
 	return t
 }
 
 // sender is the attempt of which something came; nil where none is under way with its tag.
-func (r *request) sender(got arrival) *attempt {
-	for _, t := range r.under {
+func (r *request) attemptOf(got attemptEvent) *attempt {
+	for _, t := range r.inFlight {
 		if t.tag == got.tag {
 			return t
 		}
@@ -112,7 +114,7 @@ func (r *request) sender(got arrival) *attempt {
 }
 
 // forget gives up an attempt, of which nothing is known any more.
-func (r *request) forget(t *attempt) {
+func (r *request) abandon(t *attempt) {
 	r.sent = r.sent || r.m.Op.Logged()
 	r.h.cfg.Carrier.Forget(t.id)
 	r.drop(t)
@@ -120,40 +122,40 @@ func (r *request) forget(t *attempt) {
 
 // drop takes an attempt off those under way.
 func (r *request) drop(t *attempt) {
-	if i := slices.Index(r.under, t); i >= 0 {
-		r.under = slices.Delete(r.under, i, i+1)
+	if i := slices.Index(r.inFlight, t); i >= 0 {
+		r.inFlight = slices.Delete(r.inFlight, i, i+1)
 	}
 }
 
 // early says that a node has a copy already, and that it is too soon for another: the pause between copies doubles.
-func (r *request) early(to message.NodeID) bool {
-	n, _, last := r.copies(to)
-	return n > 0 && time.Since(last.at) < min(r.h.patience(to)<<n, repeatMost)
+func (r *request) tooSoonToResend(to message.NodeID) bool {
+	n, _, last := r.attemptsTo(to)
+	return n > 0 && time.Since(last.at) < min(r.h.nodeTimeout(to)<<n, maxRetransmitInterval)
 }
 
 // ask makes one attempt at one node, and waits for its answer for as long as the node lives. It returns the
 // answer if that ends the request, be it from this node or from one asked before; otherwise the node that the
 // answer names, or NoNode.
 func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message, message.NodeID) {
-	if r.early(to) || !r.wanted(ctx) {
+	if r.tooSoonToResend(to) || !r.wanted(ctx) {
 		return nil, message.NoNode
 	}
 	h := r.h
 	t := r.send(to, false)
-	start, wait := t.at, h.patience(to)
-	timer := r.alarm(wait / 2)
+	start, wait := t.at, h.nodeTimeout(to)
+	timer := r.resetTimer(wait / 2)
 	for half := true; ; {
 		select {
-		case got := <-r.arrivals:
-			of := r.sender(got)
-			a, next := r.take(ctx, of, got)
+		case got := <-r.events:
+			of := r.attemptOf(got)
+			a, next := r.handleEvent(ctx, of, got)
 			switch {
 			case a != nil:
 				return a, message.NoNode
 			case of == nil:
 			case of.to == to && got.alive:
-				half, wait = false, h.patience(to)+3*h.cfg.Attempt
-				timer = r.alarm(wait)
+				half, wait = false, h.nodeTimeout(to)+3*h.cfg.Attempt
+				timer = r.resetTimer(wait)
 			case of == t:
 				return nil, next
 			}
@@ -165,23 +167,23 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 				if !heard.After(start) && !t.callback {
 					r.probe(to)
 				}
-				timer = r.alarm(wait - wait/2)
+				timer = r.resetTimer(wait - wait/2)
 			case heard.After(start) && time.Since(heard) < wait:
-				r.alive, r.declined, r.blocked = true, obstacle{}, obstacle{} // only a leader keeps a request this long
-				if r.lost(t, wait) && r.wanted(ctx) {
+				r.alive, r.declined, r.blocked = true, refusalReason{}, refusalReason{} // only a leader keeps a request this long
+				if r.probablyLost(t, wait) && r.wanted(ctx) {
 					t = r.send(to, true)
 				}
 				start = heard
-				wait = min(2*wait, max(repeatMost, h.patience(to)))
-				timer = r.alarm(wait)
+				wait = min(2*wait, max(maxRetransmitInterval, h.nodeTimeout(to)))
+				timer = r.resetTimer(wait)
 			default:
 				r.sent, r.leased = r.sent || r.m.Op.Logged(), false
-				r.silence(to, rpc.ErrSilent)
+				r.markSilent(to, rpc.ErrSilent)
 				return nil, message.NoNode
 			}
 		case <-ctx.Done(): // it was the caller's time that ended, not the node's life
-			a := r.arrived(ctx)
-			r.sent = r.sent || r.m.Op.Logged() && r.open()
+			a := r.drainEvents(ctx)
+			r.sent = r.sent || r.m.Op.Logged() && r.hasInFlight()
 			return a, message.NoNode
 		}
 	}
@@ -197,11 +199,11 @@ func (r *request) wanted(ctx context.Context) bool {
 }
 
 // arrived takes in what has come already. It returns the answer that ends the request, if there is one.
-func (r *request) arrived(ctx context.Context) *message.Message {
+func (r *request) drainEvents(ctx context.Context) *message.Message {
 	for {
 		select {
-		case got := <-r.arrivals:
-			if a, _ := r.take(ctx, r.sender(got), got); a != nil {
+		case got := <-r.events:
+			if a, _ := r.handleEvent(ctx, r.attemptOf(got), got); a != nil {
 				return a
 			}
 		default:
@@ -211,11 +213,11 @@ func (r *request) arrived(ctx context.Context) *message.Message {
 }
 
 // lost says that an attempt, or its answer, has probably been lost on the way to or from a node that lives.
-func (r *request) lost(t *attempt, waited time.Duration) bool {
-	if waited >= repeatMost {
+func (r *request) probablyLost(t *attempt, waited time.Duration) bool {
+	if waited >= maxRetransmitInterval {
 		return true
 	}
-	return !t.alive && time.Since(t.at) >= r.h.pace.answer.Get(t.to).Timeout(r.h.patience(t.to), rtt.Max)
+	return !t.alive && time.Since(t.at) >= r.h.latency.reply.Get(t.to).Timeout(r.h.nodeTimeout(t.to), rtt.Max)
 }
 
 // probe asks a node for a sign of life alone, for the request did not ask for one and may take long. Heard tells
@@ -223,18 +225,18 @@ func (r *request) lost(t *attempt, waited time.Duration) bool {
 func (r *request) probe(to message.NodeID) {
 	m := message.New(message.TEST)
 	m.Target, m.Final = to, to
-	r.event(m)
-	begin, sign := time.Now(), &r.h.pace.sign
+	r.traceMessage(m)
+	begin, liveness := time.Now(), &r.h.latency.liveness
 	r.probes = append(r.probes, r.h.cfg.Carrier.Ask(to, m, transport.Funcs(nil, func(_ *message.Message, err error) {
 		if err == nil {
-			sign.Add(to, time.Since(begin))
+			liveness.Add(to, time.Since(begin))
 		}
 	}), 0))
 }
 
 // take looks at what came of an attempt. It returns an answer that ends the request; otherwise the node that it names,
 // or NoNode. What comes of none, because that was given up or was another request's, says nothing.
-func (r *request) take(ctx context.Context, of *attempt, got arrival) (*message.Message, message.NodeID) {
+func (r *request) handleEvent(ctx context.Context, of *attempt, got attemptEvent) (*message.Message, message.NodeID) {
 	if of == nil {
 		return nil, message.NoNode
 	}
@@ -249,62 +251,62 @@ func (r *request) take(ctx context.Context, of *attempt, got arrival) (*message.
 	}
 	if got.alive {
 		if !of.alive {
-			h.pace.sign.Add(to, took)
+			h.latency.liveness.Add(to, took)
 		}
 		of.alive, r.alive = true, true
 		delete(r.silent, to)
-		r.event(&message.Message{Op: message.ALIVE, Source: to, Target: message.NoNode, Final: message.NoNode})
+		r.traceMessage(&message.Message{Op: message.ALIVE, Source: to, Target: message.NoNode, Final: message.NoNode})
 		return nil, message.NoNode
 	}
 	if got.err != nil {
 		r.leased = r.leased && ctx.Err() != nil
-		r.failed(of, got.err)
+		r.noteFailure(of, got.err)
 		return nil, message.NoNode
 	}
 	r.took = took
-	r.event(got.m)
-	a, next := r.judge(ctx, of, got.m)
+	r.traceMessage(got.m)
+	a, next := r.handleReply(ctx, of, got.m)
 	switch {
 	case a != nil:
-		h.pace.answer.Add(to, took)
-		if took < h.pace.sign.Get(to).Mean() { // the way cannot have taken longer
-			h.pace.sign.Add(to, took)
+		h.latency.reply.Add(to, took)
+		if took < h.latency.liveness.Get(to).Mean() { // the way cannot have taken longer
+			h.latency.liveness.Add(to, took)
 		}
 	case got.m.Status == message.NotLeader && !of.alive: // said at once
-		h.pace.sign.Add(to, took)
+		h.latency.liveness.Add(to, took)
 	}
 	return a, next
 }
 
 // failed notes why there is no answer.
-func (r *request) failed(t *attempt, err error) {
+func (r *request) noteFailure(t *attempt, err error) {
 	var link interface{ MaybeSent() bool }
 	if !errors.As(err, &link) || link.MaybeSent() {
 		r.sent = r.sent || r.m.Op.Logged()
 	}
-	r.last = err
+	r.lastErr = err
 	if message.CodeOf(err) == message.Busy { // our own side is full: it says nothing of the node
-		r.decline(message.Busy, err.Error())
+		r.noteRefusal(message.Busy, err.Error())
 		return
 	}
-	r.silence(t.to, err)
+	r.markSilent(t.to, err)
 }
 
 // silence notes that a node gave no sign of life.
-func (r *request) silence(n message.NodeID, err error) {
+func (r *request) markSilent(n message.NodeID, err error) {
 	if r.silent == nil {
 		r.silent = map[message.NodeID]error{}
 	}
-	r.silent[n], r.last = err, err
+	r.silent[n], r.lastErr = err, err
 	r.h.leaders.Forget(r.company, n)
-	r.note("node %s: %v", n, err)
+	r.traceNote("node %s: %v", n, err)
 }
 
 // judge says what an answer means: it ends the request, or names the node to ask, or neither.
-func (r *request) judge(ctx context.Context, of *attempt, a *message.Message) (*message.Message, message.NodeID) {
+func (r *request) handleReply(ctx context.Context, of *attempt, a *message.Message) (*message.Message, message.NodeID) {
 	delete(r.silent, of.to)
 	if of.lease != nil {
-		return r.judgeHolder(*of.lease, a), message.NoNode
+		return r.handleHolderReply(*of.lease, a), message.NoNode
 	}
 	r.leased = a.Status == message.Leased
 	switch a.Status {
@@ -312,13 +314,13 @@ func (r *request) judge(ctx context.Context, of *attempt, a *message.Message) (*
 		if r.forwards {
 			return a, message.NoNode
 		}
-		r.refused, r.last, r.standing = a.Status, a.Err(), leases.DecodeList(a.Data)
+		r.lastRefusal, r.lastErr, r.blockingLeases = a.Status, a.Err(), leases.DecodeList(a.Data)
 		if r.only == message.NoNode {
 			r.h.leaders.Learn(r.company, of.to, a.Term)
 		}
 		return nil, message.NoNode
 	case message.NotLeader:
-		r.decline(a.Status, a.Text)
+		r.noteRefusal(a.Status, a.Text)
 		if r.only != message.NoNode { // it will find the leader
 			return nil, message.NoNode
 		}
@@ -329,20 +331,20 @@ func (r *request) judge(ctx context.Context, of *attempt, a *message.Message) (*
 		return nil, message.NoNode
 	case message.Retry:
 		if (r.m.Op == message.READ || r.m.Op == message.GET || r.m.Op == message.SCAN) && len(a.Data) > 0 {
-			r.decline(message.Timeout, "a transaction is committing the same data") // a normal wait, not a failure
-			return r.certain(ctx, a), message.NoNode
+			r.noteRefusal(message.Timeout, "a transaction is committing the same data") // a normal wait, not a failure
+			return r.resolveRead(ctx, a), message.NoNode
 		}
 		r.sent = true
-		r.decline(a.Status, a.Text)
-		r.lacking(a)
+		r.noteRefusal(a.Status, a.Text)
+		r.noteLagging(a)
 		return nil, message.NoNode
 	case message.Fenced:
-		if _, write, ok := touched(r.m); !ok || !write || r.m.Token != 0 {
+		if _, write, ok := accessedBytes(r.m); !ok || !write || r.m.Token != 0 {
 			return a, message.NoNode
 		}
 		// Who was asked has done it under a lease of its own, which was over. Nothing was done.
-		r.last = a.Err()
-		r.decline(a.Status, a.Text)
+		r.lastErr = a.Err()
+		r.noteRefusal(a.Status, a.Text)
 		return nil, message.NoNode
 	case message.Busy, message.Unavailable, message.Unsupported, message.Stale:
 		if a.Status == message.Unsupported && a.Final == message.NoNode && (r.company != 0 || r.only != message.NoNode) {
@@ -352,8 +354,8 @@ func (r *request) judge(ctx context.Context, of *attempt, a *message.Message) (*
 		if a.Index != 0 && (a.Status == message.Stale || a.Status == message.Unsupported) {
 			return a, message.NoNode
 		}
-		r.last = a.Err()
-		r.decline(a.Status, a.Text)
+		r.lastErr = a.Err()
+		r.noteRefusal(a.Status, a.Text)
 		if a.Status == message.Stale {
 			r.h.refresh(ctx)
 		}
@@ -366,12 +368,12 @@ func (r *request) judge(ctx context.Context, of *attempt, a *message.Message) (*
 }
 
 // pace is what a client has learned of the ways to the nodes.
-type pace struct {
-	sign   rtt.Table // from a request to the first sign of life: the way there and back
-	answer rtt.Table // from a request of a company to its answer: that, and what the leader does for it
+type latencies struct {
+	liveness rtt.Table // from a request to the first sign of life: the way there and back
+	reply    rtt.Table // from a request of a company to its answer: that, and what the leader does for it
 }
 
 // patience is how long a node may give no sign of life.
-func (h *Heap) patience(n message.NodeID) time.Duration {
-	return h.pace.sign.Get(n).Timeout(h.cfg.Attempt, rtt.Max)
+func (h *Heap) nodeTimeout(n message.NodeID) time.Duration {
+	return h.latency.liveness.Get(n).Timeout(h.cfg.Attempt, rtt.Max)
 }

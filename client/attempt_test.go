@@ -11,26 +11,26 @@ import (
 )
 
 // far is a Carrier to nodes whose answers come only when the test says so, as if the way were long.
-type far struct {
+type manualCarrier struct {
 	mu   sync.Mutex
-	sent []copySent
+	sent []sentCopy
 	more chan struct{}
 }
 
-type copySent struct {
-	to     message.NodeID
-	m      message.Message
-	sink   transport.Sink
-	tag    uint64
-	closed bool
+type sentCopy struct {
+	to        message.NodeID
+	m         message.Message
+	sink      transport.Sink
+	tag       uint64
+	forgotten bool
 }
 
-func (s copySent) done(a *message.Message, err error) { s.sink.Done(s.tag, a, err) }
+func (s sentCopy) done(a *message.Message, err error) { s.sink.Done(s.tag, a, err) }
 
-func (f *far) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
+func (f *manualCarrier) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.sent = append(f.sent, copySent{to: to, m: *m, sink: s, tag: tag})
+	f.sent = append(f.sent, sentCopy{to: to, m: *m, sink: s, tag: tag})
 	select {
 	case f.more <- struct{}{}:
 	default:
@@ -38,15 +38,15 @@ func (f *far) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag u
 	return uint64(len(f.sent))
 }
 
-func (f *far) Forget(id uint64) {
+func (f *manualCarrier) Forget(id uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.sent[id-1].closed = true
+	f.sent[id-1].forgotten = true
 }
 
-func (f *far) Heard(message.NodeID) time.Time  { return time.Time{} }
-func (f *far) SetDirectory(*message.Directory) {}
-func (f *far) writes(to message.NodeID) (all []copySent) {
+func (f *manualCarrier) Heard(message.NodeID) time.Time  { return time.Time{} }
+func (f *manualCarrier) SetDirectory(*message.Directory) {}
+func (f *manualCarrier) writes(to message.NodeID) (all []sentCopy) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, s := range f.sent {
@@ -58,8 +58,8 @@ func (f *far) writes(to message.NodeID) (all []copySent) {
 }
 
 // begin writes in the background and returns once a node has a copy of the write.
-func (f *far) begin(t *testing.T, ctx context.Context, to message.NodeID, copies int) (end chan error) {
-	h, err := New(Config{Carrier: f, Directory: three(), Attempt: time.Millisecond})
+func (f *manualCarrier) begin(t *testing.T, ctx context.Context, to message.NodeID, copies int) (end chan error) {
+	h, err := New(Config{Carrier: f, Directory: threeNodes(), Attempt: time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,21 +72,21 @@ func (f *far) begin(t *testing.T, ctx context.Context, to message.NodeID, copies
 		select {
 		case <-f.more:
 		case err := <-end:
-			t.Fatalf("it ended first: %v", err)
+			t.Fatalf("the write ended early: %v", err)
 		}
 	}
 	return end
 }
 
 // An answer counts that comes when all the others have been asked since.
-func TestLateAnswerCounts(t *testing.T) {
+func TestLateReplyIsAccepted(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	f := &far{more: make(chan struct{}, 1)}
+	f := &manualCarrier{more: make(chan struct{}, 1)}
 	end := f.begin(t, ctx, 2, 1) // nodes 0 and 1 gave no sign of life
 	first := f.writes(0)[0]
-	if first.closed {
-		t.Fatal("the first copy was given up")
+	if first.forgotten {
+		t.Fatal("the first attempt was abandoned")
 	}
 	first.done(serve(&first.m), nil)
 	if err := <-end; err != nil {
@@ -95,47 +95,47 @@ func TestLateAnswerCounts(t *testing.T) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, s := range f.sent {
-		if s.to != 0 && !s.closed {
-			t.Errorf("node %s is still asked", s.to)
+		if s.to != 0 && !s.forgotten {
+			t.Errorf("the attempt at node %s is still in flight", s.to)
 		}
 	}
 }
 
 // What is silent for long gets few copies, and never more of them at once than there is room for.
 func TestCopiesAreBounded(t *testing.T) {
-	ctx := untilTold{t.Context(), make(chan struct{})}
-	f := &far{more: make(chan struct{}, 1)}
-	end := f.begin(t, ctx, 0, mostAttempts+1)
+	ctx := manualDeadline{t.Context(), make(chan struct{})}
+	f := &manualCarrier{more: make(chan struct{}, 1)}
+	end := f.begin(t, ctx, 0, maxAttemptsPerNode+1)
 	all := f.writes(0)
 	open := 0
 	for _, s := range all {
 		if s.m.Seq != all[0].m.Seq {
 			t.Errorf("copies have the numbers %d and %d", all[0].m.Seq, s.m.Seq)
 		}
-		if !s.closed {
+		if !s.forgotten {
 			open++
 		}
 	}
-	if open > mostAttempts {
-		t.Errorf("%d copies are under way to one node", open)
+	if open > maxAttemptsPerNode {
+		t.Errorf("%d attempts are in flight to one node", open)
 	}
-	close(ctx.over)
+	close(ctx.expired)
 	if err := <-end; message.CodeOf(err) != message.Unavailable {
 		t.Errorf("%v", err)
 	}
 }
 
 // untilTold is a context whose deadline passes when the test says so, however slow the machine is.
-type untilTold struct {
+type manualDeadline struct {
 	context.Context
-	over chan struct{}
+	expired chan struct{}
 }
 
-func (e untilTold) Done() <-chan struct{} { return e.over }
+func (e manualDeadline) Done() <-chan struct{} { return e.expired }
 
-func (e untilTold) Err() error {
+func (e manualDeadline) Err() error {
 	select {
-	case <-e.over:
+	case <-e.expired:
 		return context.DeadlineExceeded
 	default:
 		return nil

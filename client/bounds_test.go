@@ -11,19 +11,19 @@ import (
 )
 
 // storage is a Carrier to one allocation, and counts the questions about it.
-type storage struct {
-	mu    sync.Mutex
-	x     message.Allocation
-	looks int
+type oneAllocation struct {
+	mu      sync.Mutex
+	x       message.Allocation
+	lookups int
 }
 
-func (c *storage) Ask(_ message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
+func (c *oneAllocation) Ask(_ message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	a := m.Answer(message.Done, "")
 	a.Term = 1
 	if m.Op == message.DUMP {
-		c.looks++
+		c.lookups++
 		a.Address, a.Size = c.x.Address, c.x.Size
 	} else if err := Fits(c.x, "write", m.Address, m.Size); err != nil {
 		a.Status = message.CodeOf(err)
@@ -32,24 +32,24 @@ func (c *storage) Ask(_ message.NodeID, m *message.Message, s transport.Sink, ta
 	return 0
 }
 
-func (c *storage) Forget(uint64)                   {}
-func (c *storage) Heard(message.NodeID) time.Time  { return time.Now() }
-func (c *storage) SetDirectory(*message.Directory) {}
+func (c *oneAllocation) Forget(uint64)                   {}
+func (c *oneAllocation) Heard(message.NodeID) time.Time  { return time.Now() }
+func (c *oneAllocation) SetDirectory(*message.Directory) {}
 
 // A transfer in many calls looks its allocation up once, and again when the allocation has changed.
-func TestTransferLooksOnce(t *testing.T) {
+func TestTransferLooksUpAllocationOnce(t *testing.T) {
 	const part = 2 * message.MaxData
-	c := &storage{x: message.Allocation{Address: message.HeapBase + message.PageSize, Size: 10 * part}}
-	h, err := New(Config{Carrier: c, Directory: three()})
+	c := &oneAllocation{x: message.Allocation{Address: message.HeapBase + message.PageSize, Size: 10 * part}}
+	h, err := New(Config{Carrier: c, Directory: threeNodes()})
 	if err != nil {
 		t.Fatal(err)
 	}
 	p := make([]byte, part)
-	write := func(i int, want message.Code, looks int) {
+	write := func(i int, want message.Code, lookups int) {
 		t.Helper()
-		c.looks = 0
-		if _, err := h.WriteAt(t.Context(), p, c.x.Address+message.Addr(i*part)); message.CodeOf(err) != want || c.looks != looks {
-			t.Errorf("part %d: %v after %d looks, want %s after %d", i, err, c.looks, want, looks)
+		c.lookups = 0
+		if _, err := h.WriteAt(t.Context(), p, c.x.Address+message.Addr(i*part)); message.CodeOf(err) != want || c.lookups != lookups {
+			t.Errorf("part %d: %v after %d lookups, want %s after %d", i, err, c.lookups, want, lookups)
 		}
 	}
 	write(0, message.Done, 1)

@@ -13,9 +13,9 @@ import (
 )
 
 // A request without a reply is sent again after resendFirst, and then at doubling intervals up to rpc.MaxResendInterval.
-const resendFirst = 500 * time.Millisecond
+const firstResendInterval = 500 * time.Millisecond
 
-type outcome struct {
+type callResult struct {
 	m   *message.Message
 	err error
 }
@@ -42,15 +42,15 @@ func (h *Heap) start(to message.NodeID, m *message.Message, done func(*message.M
 
 // call sends a request to one node, whoever leads, and returns rpc.ErrSilent if there is no reply within most. A link can
 // lose the request or the reply without any error, so call resends requests that are repeatable.
-func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, most time.Duration) (*message.Message, error) {
+func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, limit time.Duration) (*message.Message, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
 	begin, trace := time.Now(), h.tracer()
-	patience := h.patience(to)
-	interval := max(resendFirst, 2*patience)
+	timeout := h.nodeTimeout(to)
+	interval := max(firstResendInterval, 2*timeout)
 	var resend <-chan time.Time
-	if local := h.cfg.Runs != nil && to == h.cfg.Home; most > interval && !local && m.Repeatable() {
+	if local := h.cfg.Runs != nil && to == h.cfg.Home; limit > interval && !local && m.Repeatable() {
 		m.Client, m.Seq = h.id, rand.Uint64()|1
 		resend = time.After(interval)
 	}
@@ -60,17 +60,17 @@ func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, 
 		c := *m
 		trace(Event{After: 0, Message: &c})
 	}
-	done := make(chan outcome, 1)
+	done := make(chan callResult, 1)
 	deliver := func(a *message.Message, err error) {
 		select {
-		case done <- outcome{a, err}:
+		case done <- callResult{a, err}:
 		default: // another copy was answered first
 		}
 	}
 	defer h.start(to, m, deliver)()
 	forgetCopy := func() {} // only the original and the newest copy stay open
 	defer func() { forgetCopy() }()
-	timer := time.NewTimer(max(most, patience))
+	timer := time.NewTimer(max(limit, timeout))
 	defer timer.Stop()
 	for {
 		select {

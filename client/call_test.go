@@ -15,14 +15,14 @@ import (
 func cutFor(t *testing.T, cut time.Duration, answer func(*message.Message) *message.Message) (*Heap, *[]message.Message) {
 	var sent []message.Message
 	healed := time.Now().Add(cut)
-	s := &script{heard: map[message.NodeID]time.Time{}, nodes: map[message.NodeID]func(*message.Message) *message.Message{
+	s := &scriptedCarrier{heard: map[message.NodeID]time.Time{}, nodes: map[message.NodeID]func(*message.Message) *message.Message{
 		1: func(m *message.Message) *message.Message {
 			if sent = append(sent, *m); time.Now().Before(healed) {
 				return nil
 			}
 			return answer(m)
 		}}}
-	h, err := New(Config{Carrier: s, Directory: three()})
+	h, err := New(Config{Carrier: s, Directory: threeNodes()})
 	if err != nil {
 		t.Fatal(err)
 	}

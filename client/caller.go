@@ -23,22 +23,26 @@ func (c caller) Call(ctx context.Context, n message.NodeID, m *message.Message, 
 }
 
 func (c caller) DoNumbered(ctx context.Context, m *message.Message) (*message.Message, error) {
-	return c.h.again(ctx, 0, m)
+	return c.h.doNumbered(ctx, 0, m)
 }
 
-func (c caller) Commit(ctx context.Context, m *message.Message) error    { return c.h.directly(ctx, m) }
-func (c caller) Directory() *message.Directory                           { return c.h.directory() }
-func (c caller) SetDirectory(d *message.Directory)                       { c.h.setDirectory(d) }
-func (c caller) Decided(ctx context.Context) (*message.Directory, error) { return c.h.decided(ctx) }
-func (c caller) Refresh(ctx context.Context)                             { c.h.refresh(ctx) }
-func (c caller) Home() message.NodeID                                    { return c.h.Home() }
-func (c caller) Key() *idempotency.Key                                   { return c.h.key }
-func (c caller) WithoutKey() idempotency.Caller                          { return caller{c.h.unkeyed()} }
-func (c caller) WithKey(id message.ClientID) idempotency.Caller          { return caller{c.h.Idempotent(id)} }
+func (c caller) Commit(ctx context.Context, m *message.Message) error {
+	return c.h.changeDirectory(ctx, m)
+}
+func (c caller) Directory() *message.Directory     { return c.h.directory() }
+func (c caller) SetDirectory(d *message.Directory) { c.h.setDirectory(d) }
+func (c caller) Decided(ctx context.Context) (*message.Directory, error) {
+	return c.h.readDirectory(ctx)
+}
+func (c caller) Refresh(ctx context.Context)                    { c.h.refresh(ctx) }
+func (c caller) Home() message.NodeID                           { return c.h.Home() }
+func (c caller) Key() *idempotency.Key                          { return c.h.key }
+func (c caller) WithoutKey() idempotency.Caller                 { return caller{c.h.unkeyed()} }
+func (c caller) WithKey(id message.ClientID) idempotency.Caller { return caller{c.h.Idempotent(id)} }
 
 func (c caller) WithCommitPoint(p *idempotency.CommitPoint) idempotency.Caller {
 	h := c.h.derive(idempotency.NewID(), false)
-	h.commits = p
+	h.commitPoint = p
 	return caller{h}
 }
 

@@ -7,7 +7,7 @@ import (
 )
 
 // Who trusts no clock asks for a majority's word with each read, of whatever length, and with nothing else.
-func TestConfirm(t *testing.T) {
+func TestConfirmFlagsOnlyReads(t *testing.T) {
 	for _, confirm := range []bool{false, true} {
 		reads := 0
 		node := func(m *message.Message) *message.Message {
@@ -36,7 +36,7 @@ func TestConfirm(t *testing.T) {
 			}
 		}
 		if reads != 2 {
-			t.Errorf("%d reads came", reads)
+			t.Errorf("got %d reads", reads)
 		}
 	}
 }

@@ -20,10 +20,10 @@ import (
 // Conn is a Heap with the connections that it uses.
 type Conn struct {
 	*Heap
-	Control *Control // reaches the launcher; nil for a Conn that Connect made
-	carrier *wire
-	options Options
-	early   bool // the dialled node was still starting, so the addresses that it gave may be out of date
+	Control      *Control // reaches the launcher; nil for a Conn that Connect made
+	carrier      *connCarrier
+	options      Options
+	nodeStarting bool // the dialled node was still starting, so the addresses that it gave may be out of date
 }
 
 // Close releases the locks that were acquired with Lock, and ends the connections.
@@ -31,7 +31,7 @@ func (c *Conn) Close() error {
 	locks.Close(c.LockClient)
 	c.carrier.seeker.close()
 	registers.Close(c.RegisterClient)
-	c.after.all.Wait() // two seconds at most
+	c.background.tasks.Wait() // two seconds at most
 	if c.Control != nil {
 		c.Control.Close()
 	}
@@ -60,7 +60,7 @@ func DialWith(ctx context.Context, address string, o Options) (*Conn, error) {
 		return nil, err
 	}
 	c.carrier.seeker = newSeeker(c, addresses)
-	if c.early {
+	if c.nodeStarting {
 		c.carrier.seeker.start()
 	}
 	return c, nil
@@ -108,7 +108,7 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 		n.Address = address // as it is reached from here, which may be by another name
 	}
 	port := ""
-	if o.Dial == nil && here(address) { // the launcher listens on loopback, for its own machine
+	if o.Dial == nil && isLocalAddress(address) { // the launcher listens on loopback, for its own machine
 		port = s.Control
 	}
 	o.learned = t.Keys()
@@ -119,13 +119,13 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 	if err != nil {
 		return nil, err
 	}
-	c.options, c.early = given, !s.CaughtUp
+	c.options, c.nodeStarting = given, !s.CaughtUp
 	control.SetNodes(c.Heap)
 	return c, nil
 }
 
 // here says whether an address is this machine's. It sends nothing: to connect a UDP socket only chooses the way.
-func here(address string) bool {
+func isLocalAddress(address string) bool {
 	c, err := net.Dial("udp", address)
 	if err != nil {
 		return false
@@ -153,7 +153,7 @@ func Connect(d *message.Directory, home message.NodeID, states func(context.Cont
 }
 
 func connect(t *transport.Transport, d *message.Directory, home message.NodeID, control *Control, states func(context.Context) ([]Node, error), faults func(context.Context) ([]Fault, error), o Options) (*Conn, error) {
-	w := &wire{Transport: t, home: home}
+	w := &connCarrier{Transport: t, home: home}
 	h, err := New(Config{Carrier: w, Home: home, HomeFirst: len(d.Settings.Topology) > 0, Directory: d, States: states, Faults: faults, Chronicle: o.Chronicle, Confirm: o.Confirm, Uptime: o.Uptime})
 	if err != nil {
 		_ = t.Close()
@@ -175,85 +175,85 @@ func (c *Conn) SetPeers(nodes []message.Node) {
 
 // wire is a transport as a client uses it. Where the network has a topology, the client is a guest of one
 // node: it speaks to that one only, and its requests go the way that the node's own would go.
-type wire struct {
+type connCarrier struct {
 	*transport.Transport
-	home  message.NodeID
-	entry atomic.Int64 // moves on from home when the entry node does not answer
-	quiet atomic.Int64 // when the entry node was asked for a sign of life that has not come, in nanoseconds; 0: it was not
-	dir   atomic.Pointer[message.Directory]
+	home       message.NodeID
+	entryMoves atomic.Int64 // moves on from home when the entry node does not answer
+	probedAt   atomic.Int64 // when the entry node was asked for a sign of life that has not come, in nanoseconds; 0: it was not
+	dir        atomic.Pointer[message.Directory]
 
 	seeker *seeker // nil unless Dial made the Conn
 }
 
 // SetDirectory takes addresses from a directory; with a topology, those of the entry node alone.
-func (w *wire) SetDirectory(d *message.Directory) {
+func (w *connCarrier) SetDirectory(d *message.Directory) {
 	w.dir.Store(d)
-	w.apply()
+	w.updatePeers()
 }
 
-func (w *wire) apply() {
+func (w *connCarrier) updatePeers() {
 	d := w.dir.Load()
 	if len(d.Settings.Topology) == 0 {
 		w.Transport.SetDirectory(d)
 		return
 	}
-	n := w.entryNode(d, w.entry.Load())
+	n := w.entryNode(d, w.entryMoves.Load())
 	w.SetPeers(map[message.NodeID]transport.Peer{n.ID: {Address: n.Address}})
 }
 
 // entryNode is the node through which this client speaks after so many moves.
-func (w *wire) entryNode(d *message.Directory, moves int64) message.Node {
+func (w *connCarrier) entryNode(d *message.Directory, moves int64) message.Node {
 	around := d.From(w.home)
 	return around[int(moves)%len(around)]
 }
 
 // Ask sends, and in a topology moves to another entry node when this one is gone.
-func (w *wire) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) (id uint64) {
+func (w *connCarrier) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) (id uint64) {
 	d := w.dir.Load()
 	if len(d.Settings.Topology) > 0 {
-		w.watch(d)
-		at := w.entry.Load()
-		s = &entered{Sink: s, w: w, at: at, entry: w.entryNode(d, at).ID, begin: time.Now()}
+		w.checkEntryNode(d)
+		at := w.entryMoves.Load()
+		s = &entrySink{Sink: s, w: w, moves: at, entry: w.entryNode(d, at).ID, begin: time.Now()}
 	}
 	return w.Transport.Ask(to, m, s, tag)
 }
 
 const (
-	entryRests = 300 * time.Millisecond // without a sign of the entry node, after which it is asked for one
-	entryLives = 400 * time.Millisecond // for that sign to come
+	entryProbeAfter   = 300 * time.Millisecond // without a sign of the entry node, after which it is asked for one
+	entryProbeTimeout = 400 * time.Millisecond // for that sign to come
 )
 
 // watch moves to another entry node when this one is silent. The connection to a frozen node does not break, so no
 // request would ever fail.
-func (w *wire) watch(d *message.Directory) {
-	at, now := w.entry.Load(), time.Now()
+func (w *connCarrier) checkEntryNode(d *message.Directory) {
+	at, now := w.entryMoves.Load(), time.Now()
 	entry := w.entryNode(d, at).ID
-	heard, asked := w.Heard(entry), w.quiet.Load()
+	heard, asked := w.Heard(entry), w.probedAt.Load()
 	switch {
-	case now.Sub(heard) < entryRests:
+	case now.Sub(heard) < entryProbeAfter:
 	case asked == 0 || heard.UnixNano() > asked:
-		if w.quiet.CompareAndSwap(asked, now.UnixNano()) {
+		if w.probedAt.CompareAndSwap(asked, now.UnixNano()) {
 			w.Transport.Ask(entry, message.New(message.TEST), transport.Funcs(nil, func(*message.Message, error) {}), 0)
 		}
-	case now.UnixNano()-asked > int64(entryLives) && w.entry.CompareAndSwap(at, at+1):
-		w.quiet.Store(0)
-		w.apply()
+	case now.UnixNano()-asked > int64(entryProbeTimeout) && w.entryMoves.CompareAndSwap(at, at+1):
+		w.probedAt.Store(0)
+		w.updatePeers()
 	}
 }
 
 // entered is a request that went by an entry node.
-type entered struct {
+type entrySink struct {
 	transport.Sink
-	w     *wire
-	at    int64
+	w     *connCarrier
+	moves int64
 	entry message.NodeID
 	begin time.Time
 }
 
-func (e *entered) Done(tag uint64, a *message.Message, err error) {
+func (e *entrySink) Done(tag uint64, a *message.Message, err error) {
 	w := e.w
-	if err != nil && !w.Heard(e.entry).After(e.begin) && w.entry.CompareAndSwap(e.at, e.at+1) {
-		w.apply()
+	if err != nil && !w.Heard(e.entry).After(e.begin) && w.entryMoves.CompareAndSwap(e.moves, e.moves+1) {
+		w.updatePeers()
 	}
 	e.Sink.Done(tag, a, err)
 }

@@ -12,21 +12,21 @@ import (
 )
 
 // told keeps under which tag, and with what, a request ended.
-type told struct {
+type recordingSink struct {
 	tag  uint64
 	err  error
-	over chan struct{}
+	done chan struct{}
 }
 
-func (*told) Alive(uint64) {}
+func (*recordingSink) Alive(uint64) {}
 
-func (s *told) Done(tag uint64, _ *message.Message, err error) {
+func (s *recordingSink) Done(tag uint64, _ *message.Message, err error) {
 	s.tag, s.err = tag, err
-	close(s.over)
+	close(s.done)
 }
 
 // In a topology a client speaks to one node only, and to the next one when that is gone. Whoever waits is told of it as ever.
-func TestAnEntryNodeThatIsGoneIsLeft(t *testing.T) {
+func TestEntryNodeFailoverWhenDown(t *testing.T) {
 	for name, c := range map[string]struct {
 		topology []message.Edge
 		moves    int64
@@ -40,25 +40,25 @@ func TestAnEntryNodeThatIsGoneIsLeft(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer func() { _ = tr.Close() }()
-			d := three()
+			d := threeNodes()
 			d.Settings.Topology = c.topology
 			for i := range d.Nodes {
 				d.Nodes[i].Address = "127.0.0.1:1"
 			}
-			w := &wire{Transport: tr}
+			w := &connCarrier{Transport: tr}
 			w.SetDirectory(d)
-			s := &told{over: make(chan struct{})}
+			s := &recordingSink{done: make(chan struct{})}
 			w.Ask(0, message.New(message.TEST), s, 7)
-			<-s.over
-			if s.tag != 7 || s.err == nil || w.entry.Load() != c.moves {
-				t.Errorf("told of %d: %v; moved %d times, want %d", s.tag, s.err, w.entry.Load(), c.moves)
+			<-s.done
+			if s.tag != 7 || s.err == nil || w.entryMoves.Load() != c.moves {
+				t.Errorf("completed tag %d: %v; moved %d times, want %d", s.tag, s.err, w.entryMoves.Load(), c.moves)
 			}
 		})
 	}
 }
 
 // A frozen node keeps its connections, and no request ever fails: the client leaves it all the same.
-func TestAFrozenEntryNodeIsLeft(t *testing.T) {
+func TestEntryNodeFailoverWhenFrozen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr, err := transport.New(transport.Config{Self: message.NoNode, Dial: func(ctx context.Context, _ string) (net.Conn, error) {
 			<-ctx.Done()
@@ -68,15 +68,15 @@ func TestAFrozenEntryNodeIsLeft(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer func() { _ = tr.Close() }()
-		d := three()
+		d := threeNodes()
 		d.Settings.Topology = []message.Edge{{A: 0, B: 1}, {A: 1, B: 2}}
 		for i := range d.Nodes {
 			d.Nodes[i].Address = "127.0.0.1:1"
 		}
-		w := &wire{Transport: tr}
+		w := &connCarrier{Transport: tr}
 		w.SetDirectory(d)
 		begin := time.Now()
-		for w.entry.Load() == 0 {
+		for w.entryMoves.Load() == 0 {
 			w.Forget(w.Ask(1, message.New(message.TEST), transport.Funcs(nil, func(*message.Message, error) {}), 0))
 			time.Sleep(100 * time.Millisecond)
 		}

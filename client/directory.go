@@ -8,7 +8,7 @@ import (
 )
 
 // decided is the directory as its company has it now: one consistent read of it.
-func (h *Heap) decided(ctx context.Context) (*message.Directory, error) {
+func (h *Heap) readDirectory(ctx context.Context) (*message.Directory, error) {
 	m := message.New(message.DIRECTORY)
 	m.Value = 1
 	a, err := rpc.Ask(ctx, caller{h}, 0, m)
@@ -23,4 +23,6 @@ func (h *Heap) decided(ctx context.Context) (*message.Directory, error) {
 }
 
 // Decided is the directory as a majority of its owners has it.
-func (f ForNodes) Decided(ctx context.Context) (*message.Directory, error) { return f.h.decided(ctx) }
+func (f ForNodes) Decided(ctx context.Context) (*message.Directory, error) {
+	return f.h.readDirectory(ctx)
+}

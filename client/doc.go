@@ -150,7 +150,7 @@
 //	request.go, attempt.go       retries with backoff; one transmission and its reply
 //	holder.go                    routing through the holder of a lease
 //	memory.go, alloc.go          reads, writes and atomic operations; allocation
-//	tx.go, steps.go              optimistic transactions and two-phase commit; their retries under an idempotency key
+//	tx.go, txsteps.go            optimistic transactions and two-phase commit; their retries under an idempotency key
 //	keyed.go                     Idempotent, on top of internal/idempotency
 //	caller.go, feature_*.go      the adapter that the feature packages use, and their aliases
 //

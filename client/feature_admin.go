@@ -48,11 +48,11 @@ func (c caller) Launcher() admin.Launcher {
 	return admin.Launcher{States: c.h.cfg.States, Faults: c.h.cfg.Faults, Chronicle: c.h.cfg.Chronicle}
 }
 
-func (c caller) Notify(text string)                         { c.h.say(text) }
+func (c caller) Notify(text string)                         { c.h.notify(text) }
 func (c caller) ConnectedNode() message.NodeID              { return c.h.cfg.Home }
 func (c caller) InNode() bool                               { return c.h.cfg.Runs != nil }
-func (c caller) ChooseHome(alive func(message.NodeID) bool) { c.h.house(alive) }
-func (c caller) ReportRuns(ctx context.Context)             { c.h.told(ctx) }
+func (c caller) ChooseHome(alive func(message.NodeID) bool) { c.h.chooseHome(alive) }
+func (c caller) ReportRuns(ctx context.Context)             { c.h.reportRuns(ctx) }
 
 func (c caller) KnownLiars(ctx context.Context) []Liar {
 	return registers.KnownLiars(ctx, c.h.RegisterClient)

@@ -22,8 +22,8 @@ func ErrorAt(err error, i int) error { return batches.ErrorAt(err, i) }
 // These methods make caller a batches.Backend.
 
 func (c caller) PlaceOf(a message.Addr) (span.Place, error)  { return c.h.locate(a) }
-func (c caller) Took(company message.CompanyID, size uint64) { c.h.took(company, size) }
-func (c caller) Gave(company message.CompanyID, size uint64) { c.h.gave(company, size) }
+func (c caller) Took(company message.CompanyID, size uint64) { c.h.noteAllocated(company, size) }
+func (c caller) Gave(company message.CompanyID, size uint64) { c.h.noteFreed(company, size) }
 
 func (c caller) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
 	return c.h.Malloc(ctx, size)
@@ -35,7 +35,7 @@ func (c caller) WriteAt(ctx context.Context, p []byte, a message.Addr) error {
 }
 
 func (c caller) Roomiest(size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool) {
-	return c.h.roomiest(size, except)
+	return c.h.emptiestCompany(size, except)
 }
 
 func (c caller) Allocate(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {

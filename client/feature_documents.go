@@ -20,7 +20,7 @@ func (h *Heap) bindDocuments(from *Heap) {
 }
 
 // NodeTimeout completes caller as a documents.Transport.
-func (c caller) NodeTimeout(n message.NodeID) time.Duration { return c.h.patience(n) }
+func (c caller) NodeTimeout(n message.NodeID) time.Duration { return c.h.nodeTimeout(n) }
 
 // The types of package [documents].
 type (

@@ -9,7 +9,7 @@ import (
 )
 
 func (c caller) LeaseCache() *leases.Cache   { return c.h.leases }
-func (c caller) ForgetBlocks(a message.Addr) { c.h.forget(a) }
+func (c caller) ForgetBlocks(a message.Addr) { c.h.forgetSpan(a) }
 func (c caller) TransferWindow() int         { return c.h.cfg.Window }
 
 func (c caller) Locate(ctx context.Context, a message.Addr) (span.Place, error) {

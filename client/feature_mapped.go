@@ -44,7 +44,7 @@ func (c caller) MallocInOneCompany(ctx context.Context, size uint64, name string
 }
 
 func (c caller) CompanyOf(ctx context.Context, a message.Addr) (message.CompanyID, error) {
-	return c.h.window(ctx, a)
+	return c.h.companyOf(ctx, a)
 }
 
 func (c caller) Named(ctx context.Context, name string) (message.Addr, error) {

@@ -60,7 +60,7 @@ func (f ForNodes) EndedNames(ctx context.Context, d *message.Directory, all []me
 	return names.Ended(ctx, f.h.NameClient, d, all)
 }
 
-func (c caller) Snapshot(ctx context.Context) *Past { return pastOf(ctx) }
+func (c caller) Snapshot(ctx context.Context) *Past { return snapshotOf(ctx) }
 
 func (c caller) ParentNames() (parent names.NameClient) {
 	if c.h.parent != nil {

@@ -17,7 +17,7 @@ func (h *Heap) bindRegisters(from *Heap) {
 }
 
 func (c caller) Tracer() func(Event)                { return c.h.tracer() }
-func (c caller) Background(f func(context.Context)) { c.h.after.run(f) }
+func (c caller) Background(f func(context.Context)) { c.h.background.run(f) }
 
 func (c caller) Start(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func()) {
 	return c.h.start(to, m, done)

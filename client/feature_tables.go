@@ -115,15 +115,15 @@ func (c caller) NewTxn() message.Txn {
 }
 
 func (c caller) SendTxPart(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
-	return c.h.unkeyed().part(ctx, company, m)
+	return c.h.unkeyed().sendPart(ctx, company, m)
 }
 
 func (c caller) AbortTx(ctx context.Context, company message.CompanyID, txn message.Txn) error {
-	return c.h.end(ctx, company, message.ABORT, txn)
+	return c.h.sendTxnOp(ctx, company, message.ABORT, txn)
 }
 
 func (c caller) ValidateReads(ctx context.Context, companies []message.CompanyID, checks map[message.CompanyID][]byte) (bool, error) {
-	return c.h.still(ctx, companies, checks)
+	return c.h.validateReadOnly(ctx, companies, checks)
 }
 
 // txLog is a transaction as a kv.TxLog.

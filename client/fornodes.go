@@ -22,9 +22,9 @@ func (f ForNodes) Change(ctx context.Context, op message.Op, v any) error {
 }
 
 // directly has the directory do a message.
-func (h *Heap) directly(ctx context.Context, m *message.Message) error {
-	if h.commits.Matches(m) {
-		return h.commits.Send(ctx, caller{h}, m)
+func (h *Heap) changeDirectory(ctx context.Context, m *message.Message) error {
+	if h.commitPoint.Matches(m) {
+		return h.commitPoint.Send(ctx, caller{h}, m)
 	}
 	_, err := rpc.Ask(ctx, caller{h}, 0, m)
 	return err
@@ -40,7 +40,7 @@ func (f ForNodes) Carry(ctx context.Context, c ring.Change) error {
 	case message.REGCHANGE:
 		m := message.New(c.Op)
 		m.Data, m.Value, m.Size = message.JSON(c.Nodes), 1, c.Epoch
-		return f.h.directly(ctx, m)
+		return f.h.changeDirectory(ctx, m)
 	case message.GONE:
 		return f.Gone(ctx, c.Node)
 	}
@@ -62,19 +62,19 @@ func (f ForNodes) Admit(ctx context.Context, n message.Node) (message.NodeID, er
 
 // Dismiss makes a node leave: what it owns begins to move to other nodes.
 func (f ForNodes) Dismiss(ctx context.Context, n message.NodeID) error {
-	return f.h.ofNode(ctx, message.DISMISS, n)
+	return f.h.changeNode(ctx, message.DISMISS, n)
 }
 
 // Gone takes a dismissed node off the directory for good. It fails with Busy while the node still holds something.
 func (f ForNodes) Gone(ctx context.Context, n message.NodeID) error {
-	return f.h.ofNode(ctx, message.GONE, n)
+	return f.h.changeNode(ctx, message.GONE, n)
 }
 
 // ofNode has the directory do what concerns one node.
-func (h *Heap) ofNode(ctx context.Context, op message.Op, n message.NodeID) error {
+func (h *Heap) changeNode(ctx context.Context, op message.Op, n message.NodeID) error {
 	m := message.New(op)
 	m.Value = uint64(n)
-	return h.directly(ctx, m)
+	return h.changeDirectory(ctx, m)
 }
 
 // Knows says whether a node has a directory at least as new as d.
@@ -97,13 +97,13 @@ func (f ForNodes) Ask(ctx context.Context, n message.NodeID, m *message.Message)
 }
 
 // Replica is what a node says of one of its replicas; the zero value if it does not answer.
-func (f ForNodes) Replica(ctx context.Context, node message.NodeID, company message.CompanyID, replica uint64) (said message.ReplicaStatus) {
+func (f ForNodes) Replica(ctx context.Context, node message.NodeID, company message.CompanyID, replica uint64) (status message.ReplicaStatus) {
 	for _, r := range rpc.NodeStatus(ctx, caller(f), node).Replicas {
 		if r.Company == company && r.Replica == replica {
 			return r
 		}
 	}
-	return said
+	return status
 }
 
 // Applied is the index of the last log entry that a replica has applied; 0 if its node does not say.
@@ -127,7 +127,7 @@ func (f ForNodes) Member(ctx context.Context, company message.CompanyID, replica
 // answer (Leased), not something to wait for.
 func (f ForNodes) Forward(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
 	if m.Op.Logged() && m.Seq == 0 {
-		f.h.number(m)
+		f.h.assignSeq(m)
 		defer f.h.seqs.End(m.Seq)
 	}
 	r := f.h.request(company, m)
@@ -160,7 +160,7 @@ func (f ForNodes) Settle(ctx context.Context, company, home message.CompanyID, t
 // Conclude has the other companies do what they have pledged for a transaction that its home has decided, and then the home forget it.
 func (f ForNodes) Conclude(ctx context.Context, home message.CompanyID, txn message.Txn, others []message.CompanyID) error {
 	err := wait.Each(others, func(c message.CompanyID) error {
-		err := f.h.end(ctx, c, message.FULFIL, txn)
+		err := f.h.sendTxnOp(ctx, c, message.FULFIL, txn)
 		if message.CodeOf(err) == message.NotAllocated { // done, and long ago
 			return nil
 		}
@@ -169,11 +169,11 @@ func (f ForNodes) Conclude(ctx context.Context, home message.CompanyID, txn mess
 	if err != nil {
 		return err
 	}
-	return f.h.end(ctx, home, message.FINISH, txn)
+	return f.h.sendTxnOp(ctx, home, message.FINISH, txn)
 }
 
 // end has a company do an operation that says nothing but the transaction.
-func (h *Heap) end(ctx context.Context, c message.CompanyID, op message.Op, txn message.Txn) error {
+func (h *Heap) sendTxnOp(ctx context.Context, c message.CompanyID, op message.Op, txn message.Txn) error {
 	m := message.New(op)
 	m.Txn = txn
 	_, err := rpc.Ask(ctx, caller{h}, c, m)
@@ -199,10 +199,12 @@ func (f ForNodes) ReleaseParts(ctx context.Context, home message.CompanyID, a me
 }
 
 // Roomiest is the company that is believed to have the most room, at least size bytes; false if none has as much.
-func (f ForNodes) Roomiest(size uint64) (message.CompanyID, bool) { return f.h.roomiest(size, nil) }
+func (f ForNodes) Roomiest(size uint64) (message.CompanyID, bool) {
+	return f.h.emptiestCompany(size, nil)
+}
 
 // Roomy corrects what is believed of a company's room.
-func (f ForNodes) Roomy(c message.CompanyID, bytes uint64) { f.h.setRoom(c, bytes) }
+func (f ForNodes) Roomy(c message.CompanyID, bytes uint64) { f.h.setFreeSpace(c, bytes) }
 
 // Raise has the directory log that the cluster keeps the newest format that this program knows, and returns the format. The
 // launcher calls it when it has seen to the files; where there is a launcher, use Control.Upgrade.

@@ -32,7 +32,7 @@ func TestAsk(t *testing.T) {
 
 // What the directory's log refuses as planned for another directory is told at once, and not asked again until the time
 // is over.
-func TestPlannedForAnotherDirectory(t *testing.T) {
+func TestStaleDirectoryChangeIsNotRetried(t *testing.T) {
 	h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: func(m *message.Message) *message.Message {
 		a := m.Answer(message.Stale, "DIRECTORY6")
 		a.Index = 7

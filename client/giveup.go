@@ -15,23 +15,23 @@ import (
 )
 
 // obstacle is an owner's reason for not doing a request. The zero value means that there is none.
-type obstacle struct {
+type refusalReason struct {
 	code message.Code
 	text string
 }
 
 // decline notes a refusal after which the request is sent again. A redirect never hides the reason that the leader gave.
-func (r *request) decline(code message.Code, text string) {
-	if r.refused = code; code != message.NotLeader || r.declined.code == message.Done {
+func (r *request) noteRefusal(code message.Code, text string) {
+	if r.lastRefusal = code; code != message.NotLeader || r.declined.code == message.Done {
 		text, _, _ = strings.Cut(text, "; ") // the rest is the outcome of one attempt, and advice for the client
-		r.declined = obstacle{code, text}
+		r.declined = refusalReason{code, text}
 	}
 }
 
 // endRound notes that all owners were asked and none took the request.
 func (r *request) endRound() {
 	if r.declined.code != message.Done {
-		r.blocked, r.declined = r.declined, obstacle{}
+		r.blocked, r.declined = r.declined, refusalReason{}
 	}
 }
 
@@ -42,39 +42,39 @@ func (r *request) giveUp(ctx context.Context) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		text := "canceled"
 		switch {
-		case len(r.behind) > 0:
-			text = "canceled; " + r.fate()
+		case len(r.lagging) > 0:
+			text = "canceled; " + r.committedText()
 		case r.sent:
 			text = "canceled; the outcome is unknown"
 		}
 		return message.Errorf(message.Canceled, "%s", text)
 	}
-	known := "nothing was changed"
+	outcome := "nothing was changed"
 	switch {
 	case r.m.Op == message.SYNC:
-		known = "data that has not been written back remains cached on the node"
+		outcome = "data that has not been written back remains cached on the node"
 	case r.m.Op == message.READ:
-		known = "nothing was read"
+		outcome = "nothing was read"
 	case r.m.Op == message.RESERVE: // only a commit turns a reservation into an allocation
-		known = "nothing was allocated"
+		outcome = "nothing was allocated"
 	case !r.m.Op.Logged(): // others may be the beginning of a write
 	case r.sent:
-		known = "the outcome is unknown"
+		outcome = "the outcome is unknown"
 	}
-	if len(r.behind) > 0 {
-		return r.giveUpBehind(ctx)
+	if len(r.lagging) > 0 {
+		return r.giveUpLagging(ctx)
 	}
 	silent := r.silentList()
 	switch {
-	case r.replaced():
+	case r.clusterReplaced():
 		return message.Errorf(message.Unavailable, "this client is connected to cluster %s, but another cluster now answers at the addresses of %s; %s; "+
-			"restart the original nodes with their data directories, or connect again to use the new cluster", r.h.directory().Settings.Cluster, rpc.Nodes(slices.Sorted(slices.Values(r.candidates()))), known)
+			"restart the original nodes with their data directories, or connect again to use the new cluster", r.h.directory().Settings.Cluster, rpc.Nodes(slices.Sorted(slices.Values(r.candidates()))), outcome)
 	case r.leased && r.sent:
-		return message.Errorf(message.Timeout, "%s", leasedText(r.company, r.m, r.standing, known))
+		return message.Errorf(message.Timeout, "%s", leasedText(r.company, r.m, r.blockingLeases, outcome))
 	case r.leased: // which says that nothing was done
-		return message.Errorf(message.Leased, "%s", leasedText(r.company, r.m, r.standing, known))
+		return message.Errorf(message.Leased, "%s", leasedText(r.company, r.m, r.blockingLeases, outcome))
 	case r.only != message.NoNode:
-		return r.giveUpHolder(ctx, known)
+		return r.giveUpHolder(ctx, outcome)
 	}
 	var owners []message.NodeID
 	if c := r.h.directory().Company(r.company); c != nil {
@@ -82,7 +82,7 @@ func (r *request) giveUp(ctx context.Context) error {
 	}
 	if len(owners) > 0 && 2*len(silent) >= len(owners) {
 		return message.Errorf(message.Unavailable, "company %s is unavailable: %s; %s; %s",
-			r.company, unreachableText(owners, silent), known, r.h.remedy(ctx, owners, "`revive` a node that is down, or `resume` one that is paused"))
+			r.company, unreachableText(owners, silent), outcome, r.h.remedy(ctx, owners, "`revive` a node that is down, or `resume` one that is paused"))
 	}
 	var why string
 	switch r.blocked.code {
@@ -91,7 +91,7 @@ func (r *request) giveUp(ctx context.Context) error {
 		if reason := cmp.Or(r.blocked.text, silenceText(silent)); reason != "" {
 			while += " (" + reason + ")"
 		}
-		return rpc.Expired(ctx, while, known+after("; ", r.h.remedy(ctx, owners, "")))
+		return rpc.Expired(ctx, while, outcome+prefixed("; ", r.h.remedy(ctx, owners, "")))
 	case message.NotLeader:
 		if why = "has no leader"; len(silent) > 0 {
 			why += " that is reachable (" + silenceText(silent) + ")"
@@ -99,11 +99,11 @@ func (r *request) giveUp(ctx context.Context) error {
 	default:
 		why = "could not serve the request (" + r.blocked.text + ")"
 	}
-	return message.Errorf(message.Unavailable, "company %s %s; %s; %s", r.company, why, known, r.h.remedy(ctx, owners, "try again, or run `status`"))
+	return message.Errorf(message.Unavailable, "company %s %s; %s; %s", r.company, why, outcome, r.h.remedy(ctx, owners, "try again, or run `status`"))
 }
 
 // replaced reports whether another cluster answers in place of every node that could serve the request.
-func (r *request) replaced() bool {
+func (r *request) clusterReplaced() bool {
 	possible := func(n message.NodeID) bool { return !errors.Is(r.silent[n], transport.ErrOtherCluster) }
 	return len(r.silent) > 0 && len(r.candidates()) > 0 && !slices.ContainsFunc(r.candidates(), possible)
 }
@@ -127,7 +127,7 @@ func unreachableText(owners, silent []message.NodeID) string {
 }
 
 // after is text behind what separates it, if there is any text.
-func after(separator, text string) string {
+func prefixed(separator, text string) string {
 	if text == "" {
 		return ""
 	}

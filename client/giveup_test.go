@@ -30,24 +30,24 @@ func TestDeadlineBlamesOnlyWithEvidence(t *testing.T) {
 		says  string
 	}{
 		"less time than an answer":  {scripted{0: silent}, 1, message.Timeout, "timed out while waiting for company 1; the outcome is unknown; allow more time"},
-		"redirected to the leader":  {scripted{0: leadBy(2), 2: silent}, 2, message.Timeout, "the outcome is unknown"},
-		"one follower knows nobody": {scripted{0: leadBy(nobody), 1: silent}, 2, message.Timeout, "the outcome is unknown"},
+		"redirected to the leader":  {scripted{0: redirectTo(2), 2: silent}, 2, message.Timeout, "the outcome is unknown"},
+		"one follower knows nobody": {scripted{0: redirectTo(nobody), 1: silent}, 2, message.Timeout, "the outcome is unknown"},
 		"one follower is dead":      {scripted{1: silent}, 1, message.Timeout, "node 0 did not respond"},
-		"the queue is full":         {scripted{0: refusing(message.Busy, "the queue is full"), 1: leadBy(0), 2: leadBy(0)}, rounds, message.Unavailable, "could not serve the request (the queue is full)"},
-		"nobody leads":              {scripted{0: leadBy(nobody), 1: leadBy(nobody), 2: leadBy(nobody)}, rounds, message.Unavailable, "has no leader; nothing was changed"},
-		"they name each other":      {scripted{0: leadBy(1), 1: leadBy(0), 2: leadBy(0)}, rounds, message.Unavailable, "has no leader"},
-		"the leader is frozen":      {scripted{0: silent, 1: leadBy(0), 2: leadBy(0)}, rounds, message.Unavailable, "node 0 did not respond"},
-		"the leader has a reason":   {scripted{0: refusing(message.Unavailable, "the disk is full"), 1: leadBy(0), 2: leadBy(0)}, rounds, message.Unavailable, "the disk is full"},
-		"two are dead":              {scripted{0: leadBy(nobody)}, rounds, message.Unavailable, "company 1 is unavailable: 2 of its 3 owners are unreachable (nodes 1 and 2); nothing was changed"},
+		"the queue is full":         {scripted{0: refusing(message.Busy, "the queue is full"), 1: redirectTo(0), 2: redirectTo(0)}, rounds, message.Unavailable, "could not serve the request (the queue is full)"},
+		"nobody leads":              {scripted{0: redirectTo(nobody), 1: redirectTo(nobody), 2: redirectTo(nobody)}, rounds, message.Unavailable, "has no leader; nothing was changed"},
+		"they name each other":      {scripted{0: redirectTo(1), 1: redirectTo(0), 2: redirectTo(0)}, rounds, message.Unavailable, "has no leader"},
+		"the leader is frozen":      {scripted{0: silent, 1: redirectTo(0), 2: redirectTo(0)}, rounds, message.Unavailable, "node 0 did not respond"},
+		"the leader has a reason":   {scripted{0: refusing(message.Unavailable, "the disk is full"), 1: redirectTo(0), 2: redirectTo(0)}, rounds, message.Unavailable, "the disk is full"},
+		"two are dead":              {scripted{0: redirectTo(nobody)}, rounds, message.Unavailable, "company 1 is unavailable: 2 of its 3 owners are unreachable (nodes 1 and 2); nothing was changed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				ctx := untilTold{t.Context(), make(chan struct{})}
+				ctx := manualDeadline{t.Context(), make(chan struct{})}
 				var asks atomic.Int32
 				for id, node := range c.nodes {
 					c.nodes[id] = func(m *message.Message) *message.Message {
 						if m.Op == message.WRITE && asks.Add(1) == c.asks {
-							close(ctx.over)
+							close(ctx.expired)
 						}
 						return node(m)
 					}
@@ -67,9 +67,9 @@ func TestDeadlineBlamesOnlyWithEvidence(t *testing.T) {
 
 // The node's answer to a job that ran out of time arrives just after the caller's deadline.
 func TestJobReportsCauseAfterDeadline(t *testing.T) {
-	ctx := untilTold{t.Context(), make(chan struct{})}
-	f := &far{more: make(chan struct{}, 1)}
-	h, err := New(Config{Carrier: f, Directory: three(), Attempt: time.Hour})
+	ctx := manualDeadline{t.Context(), make(chan struct{})}
+	f := &manualCarrier{more: make(chan struct{}, 1)}
+	h, err := New(Config{Carrier: f, Directory: threeNodes(), Attempt: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func TestJobReportsCauseAfterDeadline(t *testing.T) {
 			s.done(serve(&s.m), nil)
 			continue
 		}
-		close(ctx.over)
+		close(ctx.expired)
 		runtime.Gosched()
 		s.done(s.m.Answer(message.Unavailable, "company 1 has no majority"), nil)
 	}
@@ -106,7 +106,7 @@ func TestOversizedRequestIsNotSent(t *testing.T) {
 	_, toNode := h.SQL(t.Context(), string(large))
 	m := message.New(message.CHANGE)
 	m.Data = large
-	for _, err := range []error{toNode, h.directly(t.Context(), m)} {
+	for _, err := range []error{toNode, h.changeDirectory(t.Context(), m)} {
 		if message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), "too large") || !strings.Contains(err.Error(), "1 MiB") {
 			t.Errorf("%s: %v", message.CodeOf(err), err)
 		}

@@ -134,52 +134,52 @@ type Heap struct {
 	cfg Config
 	id  message.ClientID
 
-	dir     atomic.Pointer[message.Directory] // changes under mu
-	trace   atomic.Pointer[func(Event)]
-	spanned atomic.Bool           // there are spans; changes under mu
-	doubt   atomic.Pointer[doubt] // the last one
-	waits   atomic.Bool           // a notice has said that a call waits, and none since has gone on
-	instead atomic.Uint32         // the node that answers for the user's, and one more; 0: that one does
+	dir          atomic.Pointer[message.Directory] // changes under mu
+	trace        atomic.Pointer[func(Event)]
+	hasSpans     atomic.Bool                    // there are spans; changes under mu
+	inDoubt      atomic.Pointer[inDoubtRequest] // the last one
+	waitNotified atomic.Bool                    // a notice has said that a call waits, and none since has gone on
+	homeOverride atomic.Uint32                  // the node that answers for the user's, and one more; 0: that one does
 
 	keys    kv.Store      // the key-value layer below tables and documents
 	watches *keywatch.Hub // shared with derived Heaps
 
-	mu     sync.Mutex // guards what follows
-	rooms  map[message.CompanyID]room
-	spans  span.Lists // of spanning allocations
-	notice func(string)
+	mu        sync.Mutex // guards what follows
+	freeSpace map[message.CompanyID]spaceEstimate
+	spans     span.Lists // of spanning allocations
+	notice    func(string)
 
-	seqs    sequence.Numbers
-	attempt idempotency.Attempt      // of a keyed request and all its steps
-	steps   *steps                   // of the one transaction that it is for; nil: of any
-	key     *idempotency.Key         // of a Heap from Idempotent; nil otherwise
-	commits *idempotency.CommitPoint // of the Heap that idempotency.Decide gives to a change; nil otherwise
-	parent  *Heap                    // the long-lived Heap that this one was derived from; nil if this is one
-	pace    *pace
-	leaders *rpc.LeaderCache
-	leases  *leases.Cache
-	guest   *guest
-	ongoing ongoing
-	after   *afterwards
+	seqs        sequence.Numbers
+	attempt     idempotency.Attempt      // of a keyed request and all its steps
+	steps       *txSteps                 // of the one transaction that it is for; nil: of any
+	key         *idempotency.Key         // of a Heap from Idempotent; nil otherwise
+	commitPoint *idempotency.CommitPoint // of the Heap that idempotency.Decide gives to a change; nil otherwise
+	parent      *Heap                    // the long-lived Heap that this one was derived from; nil if this is one
+	latency     *latencies
+	leaders     *rpc.LeaderCache
+	leases      *leases.Cache
+	prealloc    *preallocCache
+	transfers   recentTransfers
+	background  *background
 
 	requests *sync.Pool
 }
 
 // room is what is believed of a company's free budget.
-type room struct {
-	bytes uint64
-	avoid time.Time // until then it is asked last: it had no majority
+type spaceEstimate struct {
+	bytes      uint64
+	avoidUntil time.Time // until then it is asked last: it had no majority
 }
 
 // New makes a Heap from a Config. It sends nothing.
 func New(cfg Config) (*Heap, error) {
-	h := &Heap{cfg: cfg.WithDefaults(), pace: &pace{}, leaders: &rpc.LeaderCache{}, rooms: map[message.CompanyID]room{}, requests: newRequestPool()}
+	h := &Heap{cfg: cfg.WithDefaults(), latency: &latencies{}, leaders: &rpc.LeaderCache{}, freeSpace: map[message.CompanyID]spaceEstimate{}, requests: newRequestPool()}
 	if _, err := rand.Read(h.id[:]); err != nil {
 		return nil, fmt.Errorf("generate a client ID: %w", err)
 	}
 	h.keys.InitRoutes()
 	h.bind(nil)
-	h.leases, h.guest, h.after = &leases.Cache{}, &guest{}, newAfterwards()
+	h.leases, h.prealloc, h.background = &leases.Cache{}, &preallocCache{}, newBackground()
 	h.seqs.Reset()
 	h.setDirectory(cfg.Directory)
 	return h, nil
@@ -204,24 +204,24 @@ func (h *Heap) bind(from *Heap) {
 
 // Home is the user's node: the one that Dial has connected to or, while that one does not answer, the next that does.
 func (h *Heap) Home() message.NodeID {
-	if instead := h.instead.Load(); instead != 0 {
-		return message.NodeID(instead - 1)
+	if override := h.homeOverride.Load(); override != 0 {
+		return message.NodeID(override - 1)
 	}
 	return h.cfg.Home
 }
 
 // house finds the node that answers for the user's, which is that one if it lives. A node's own client stays at home.
-func (h *Heap) house(lives func(message.NodeID) bool) {
+func (h *Heap) chooseHome(alive func(message.NodeID) bool) {
 	if h.cfg.Home == message.NoNode || h.cfg.Runs != nil {
 		return
 	}
 	for _, n := range h.directory().From(h.cfg.Home) {
-		if lives(n.ID) {
-			instead := uint32(0)
+		if alive(n.ID) {
+			override := uint32(0)
 			if n.ID != h.cfg.Home {
-				instead = uint32(n.ID) + 1
+				override = uint32(n.ID) + 1
 			}
-			h.instead.Store(instead)
+			h.homeOverride.Store(override)
 			return
 		}
 	}
@@ -239,7 +239,7 @@ func (h *Heap) SetTrace(f func(Event)) {
 // SetNotice calls f with a line for people when a call has to wait for a node longer than an election lasts; nil ends it.
 // Calls that wait for the same reason say so once. Several goroutines may call f at once.
 func (h *Heap) SetNotice(f func(string)) {
-	h.waits.Store(false)
+	h.waitNotified.Store(false)
 	h.mu.Lock()
 	h.notice = f
 	h.mu.Unlock()
@@ -252,7 +252,7 @@ func (h *Heap) tracer() func(Event) {
 	return nil
 }
 
-func (h *Heap) say(text string) {
+func (h *Heap) notify(text string) {
 	h.mu.Lock()
 	f := h.notice
 	h.mu.Unlock()
@@ -271,7 +271,7 @@ func (h *Heap) setDirectory(d *message.Directory) {
 	newer := known == nil || d.Epoch >= known.Epoch
 	if newer {
 		h.dir.Store(d)
-		h.setRooms(d)
+		h.initFreeSpace(d)
 	}
 	h.mu.Unlock()
 	if h.parent != nil { // so that its next request sees what this one has changed
@@ -285,14 +285,14 @@ func (h *Heap) setDirectory(d *message.Directory) {
 }
 
 // setRooms believes that what is not known is empty: an owner corrects that with its first refusal.
-func (h *Heap) setRooms(d *message.Directory) {
+func (h *Heap) initFreeSpace(d *message.Directory) {
 	for _, c := range d.Companies {
-		if _, ok := h.rooms[c.ID]; !ok && c.ID != 0 {
-			h.rooms[c.ID] = room{bytes: c.Capacity}
+		if _, ok := h.freeSpace[c.ID]; !ok && c.ID != 0 {
+			h.freeSpace[c.ID] = spaceEstimate{bytes: c.Capacity}
 			if h.seqs.Pinned {
 				// Where a repeated MALLOC goes must not depend on what this process remembers, nor on capacities, which
 				// change as nodes come and go: companies are asked in the order of their ids, and each keeps its answer.
-				h.rooms[c.ID] = room{bytes: message.WindowSize}
+				h.freeSpace[c.ID] = spaceEstimate{bytes: message.WindowSize}
 			}
 		}
 	}

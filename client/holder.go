@@ -31,7 +31,7 @@ func (h *Heap) holder() message.NodeID {
 // answers or ctx ends. The answer may be a refusal.
 func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.CompanyID, m *message.Message) (*message.Message, error) {
 	if m.Op.Logged() {
-		h.number(m)
+		h.assignSeq(m)
 		defer h.seqs.End(m.Seq)
 	}
 	r := h.request(c, m)
@@ -48,7 +48,7 @@ func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.C
 //
 // A WRITE with the flag WriteBack may be absorbed by the holder, whose answer then has the flag, too. A READ has the flag
 // under such a lease: the holder shows what it has absorbed to nobody else.
-func (r *request) byHolder(ctx context.Context, l leases.Held) (*message.Message, error) {
+func (r *request) tryHolder(ctx context.Context, l leases.Held) (*message.Message, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
@@ -65,26 +65,26 @@ func (r *request) byHolder(ctx context.Context, l leases.Held) (*message.Message
 		r.m.Flags |= message.WriteBack
 		defer func() { r.m.Flags &^= message.WriteBack }()
 	}
-	r.lease, r.turned = &l, false
-	defer r.leave(l)
+	r.lease, r.redirected = &l, false
+	defer r.leaveHolder(l)
 	for round := 0; ; round++ {
 		if a, _ := r.ask(ctx, l.Node); a != nil {
 			return a, nil
 		}
-		mayHave := absorb && (r.sent || r.open()) // and only its holder can tell
-		if r.turned || ctx.Err() != nil || message.CodeOf(r.last) == message.Busy && !mayHave {
+		maybeCached := absorb && (r.sent || r.hasInFlight()) // and only its holder can tell
+		if r.redirected || ctx.Err() != nil || message.CodeOf(r.lastErr) == message.Busy && !maybeCached {
 			return nil, nil
 		}
 		if r.silent[l.Node] != nil {
 			r.h.leases.Skip(l, time.Now().Add(4*r.h.cfg.Attempt))
 		}
 		switch {
-		case !mayHave:
+		case !maybeCached:
 			return nil, nil
-		case r.astray || !time.Now().Before(l.Until):
+		case r.sessionChanged || !time.Now().Before(l.Until):
 			return nil, message.Errorf(message.Timeout, "the write at %s may still be cached on node %s, which held a lease on it and is now unreachable; the outcome is unknown; read the data, and write it again if it is missing", r.m.Address, l.Node)
 		}
-		if a, over := r.rest(ctx, round); a != nil || over || r.turned {
+		if a, over := r.backoff(ctx, round); a != nil || over || r.redirected {
 			return a, nil
 		}
 	}
@@ -92,9 +92,9 @@ func (r *request) byHolder(ctx context.Context, l leases.Held) (*message.Message
 
 // leave turns from the holder to the leader. What the holder says from now on does not count: it would not be
 // known any more what of it the leader has done, too.
-func (r *request) leave(l leases.Held) {
+func (r *request) leaveHolder(l leases.Held) {
 	r.lease = nil
-	r.under = slices.DeleteFunc(r.under, func(t *attempt) bool {
+	r.inFlight = slices.DeleteFunc(r.inFlight, func(t *attempt) bool {
 		if t.to == l.Node {
 			r.h.cfg.Carrier.Forget(t.id)
 		}
@@ -106,12 +106,12 @@ func (r *request) leave(l leases.Held) {
 // judgeHolder says what a holder's answer means: it ends the request, or sends it to the leader, or neither. A refusal
 // to absorb that names the session is the last word of the holder that may have: it knows the write by its number.
 // Any other speaks for one copy only, and one that was sent before may have been absorbed by an older session.
-func (r *request) judgeHolder(l leases.Held, a *message.Message) *message.Message {
-	turn := func() {
-		if r.m.Flags&message.WriteBack == 0 || !r.sent && !r.open() || a.Value == l.Session {
-			r.turned = true
+func (r *request) handleHolderReply(l leases.Held, a *message.Message) *message.Message {
+	redirect := func() {
+		if r.m.Flags&message.WriteBack == 0 || !r.sent && !r.hasInFlight() || a.Value == l.Session {
+			r.redirected = true
 		} else {
-			r.astray = a.Status == message.Fenced
+			r.sessionChanged = a.Status == message.Fenced
 		}
 	}
 	switch a.Status {
@@ -120,9 +120,9 @@ func (r *request) judgeHolder(l leases.Held, a *message.Message) *message.Messag
 		if a.Status == message.NotLeader && a.Final != message.NoNode {
 			r.h.leaders.Learn(r.company, a.Final, a.Term)
 		}
-		turn()
+		redirect()
 	case message.Busy, message.Unavailable, message.Unsupported, message.Leased:
-		turn()
+		redirect()
 	case message.Retry:
 		r.sent = true
 	default:
@@ -132,38 +132,38 @@ func (r *request) judgeHolder(l leases.Held, a *message.Message) *message.Messag
 }
 
 // giveUpHolder is giveUp for what only one node could be asked.
-func (r *request) giveUpHolder(ctx context.Context, known string) error {
+func (r *request) giveUpHolder(ctx context.Context, outcome string) error {
 	switch {
 	case len(r.silent) > 0:
-		return message.Errorf(message.Unavailable, "node %s, the lease holder for this request, is unreachable; %s; %s", r.only, known,
+		return message.Errorf(message.Unavailable, "node %s, the lease holder for this request, is unreachable; %s; %s", r.only, outcome,
 			r.h.remedy(ctx, []message.NodeID{r.only}, "`revive` it, or connect to another node"))
-	case r.refused == message.Done:
-		return rpc.Expired(ctx, "waiting for node "+r.only.String(), known)
+	case r.lastRefusal == message.Done:
+		return rpc.Expired(ctx, "waiting for node "+r.only.String(), outcome)
 	}
 	why := "it was busy"
-	if r.last != nil {
-		why = r.last.Error()
+	if r.lastErr != nil {
+		why = r.lastErr.Error()
 	}
-	return message.Errorf(message.Unavailable, "node %s refused the request: %s; %s; try again", r.only, why, known)
+	return message.Errorf(message.Unavailable, "node %s refused the request: %s; %s; try again", r.only, why, outcome)
 }
 
 // leasedText is for who has waited for leases in vain: who holds them, and for how long at most.
-func leasedText(company message.CompanyID, m *message.Message, all []message.Lease, known string) string {
+func leasedText(company message.CompanyID, m *message.Message, all []message.Lease, outcome string) string {
 	what := fmt.Sprintf("company %s", company)
 	if m.Address != 0 {
 		what = m.Address.String()
 	}
 	if len(all) == 0 {
-		return fmt.Sprintf("%s is leased by another node, which did not release it in time; %s; run `leases` to see the holder", what, known)
+		return fmt.Sprintf("%s is leased by another node, which did not release it in time; %s; run `leases` to see the holder", what, outcome)
 	}
 	if l := all[0]; l.Mapped {
-		return fmt.Sprintf("programs have mapped the allocation at %s, and its home node, %s, did not recall their pages in time; %s; run `maps` to list the programs, or `faults` to check for cut links", l.Address, l.Holder, known)
+		return fmt.Sprintf("programs have mapped the allocation at %s, and its home node, %s, did not recall their pages in time; %s; run `maps` to list the programs, or `faults` to check for cut links", l.Address, l.Holder, outcome)
 	}
-	const most = 3
+	const maxListed = 3
 	var words []string
 	for i, l := range all {
-		if i == most {
-			words = append(words, fmt.Sprintf("%d more", len(all)-most))
+		if i == maxListed {
+			words = append(words, fmt.Sprintf("%d more", len(all)-maxListed))
 			break
 		}
 		doing := "for reading"
@@ -172,12 +172,12 @@ func leasedText(company message.CompanyID, m *message.Message, all []message.Lea
 		}
 		words = append(words, fmt.Sprintf("node %s holds %s at %s %s (token %d, expires within %v)", l.Holder, message.SizeText(l.Size), l.Address, doing, l.Token, time.Duration(l.LeftMS)*time.Millisecond))
 	}
-	return fmt.Sprintf("%s is leased and was not released in time: %s; %s; try again after the lease expires, or run `release` on the holder", what, strings.Join(words, ", "), known)
+	return fmt.Sprintf("%s is leased and was not released in time: %s; %s; try again after the lease expires, or run `release` on the holder", what, strings.Join(words, ", "), outcome)
 }
 
 // touched is how many bytes at its address an operation needs, and whether it changes them. False are those
 // that no holder does.
-func touched(m *message.Message) (n uint64, write, ok bool) {
+func accessedBytes(m *message.Message) (n uint64, write, ok bool) {
 	switch m.Op {
 	case message.READ:
 		return m.Size, false, true

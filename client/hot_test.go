@@ -11,9 +11,9 @@ import (
 )
 
 // instant is a Carrier whose nodes answer at once, so that what is measured is the client alone.
-type instant struct{ index atomic.Uint64 }
+type instantCarrier struct{ index atomic.Uint64 }
 
-func (c *instant) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
+func (c *instantCarrier) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
 	a := m.Answer(message.Done, "")
 	a.Size, a.Address, a.Index, a.Term = m.Size, m.Address, c.index.Add(1), 1
 	if m.Op == message.MALLOC {
@@ -29,15 +29,15 @@ func (c *instant) Ask(to message.NodeID, m *message.Message, s transport.Sink, t
 	return 0
 }
 
-func (c *instant) Forget(uint64) {}
+func (c *instantCarrier) Forget(uint64) {}
 
-func (c *instant) Heard(message.NodeID) time.Time  { return time.Now() }
-func (c *instant) SetDirectory(*message.Directory) {}
+func (c *instantCarrier) Heard(message.NodeID) time.Time  { return time.Now() }
+func (c *instantCarrier) SetDirectory(*message.Directory) {}
 
 // hot is what programs call again and again. The answer is one allocation of each message, and a read's bytes another: all else is
 // used again.
 func hot(tb testing.TB) []allocs.Operation {
-	h, err := New(Config{Carrier: &instant{}, Directory: three()})
+	h, err := New(Config{Carrier: &instantCarrier{}, Directory: threeNodes()})
 	if err != nil {
 		tb.Fatal(err)
 	}

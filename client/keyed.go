@@ -47,8 +47,8 @@ func (h *Heap) IdempotentAttempt(id message.ClientID, a Attempt) *Heap {
 func (h *Heap) derive(id message.ClientID, repeatable bool) *Heap {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	k := &Heap{cfg: h.cfg, id: id, parent: h.unkeyed(), leaders: h.leaders, rooms: map[message.CompanyID]room{},
-		notice: h.notice, pace: h.pace, leases: h.leases, guest: h.guest, after: h.after, requests: h.requests, attempt: h.attempt}
+	k := &Heap{cfg: h.cfg, id: id, parent: h.unkeyed(), leaders: h.leaders, freeSpace: map[message.CompanyID]spaceEstimate{},
+		notice: h.notice, latency: h.latency, leases: h.leases, prealloc: h.prealloc, background: h.background, requests: h.requests, attempt: h.attempt}
 	k.keys.ShareRoutes(&h.keys)
 	k.bind(h)
 	d := h.directory()
@@ -56,7 +56,7 @@ func (h *Heap) derive(id message.ClientID, repeatable bool) *Heap {
 	k.trace.Store(h.trace.Load())
 	k.seqs.Reset()
 	k.seqs.Pinned = repeatable
-	k.setRooms(d)
+	k.initFreeSpace(d)
 	return k
 }
 
@@ -89,7 +89,7 @@ func (f ForNodes) PinAllocation(ctx context.Context, a message.Addr) (message.Al
 		return f.h.unkeyed().Lookup(ctx, a)
 	}
 	return idempotency.PinLookup(ctx, caller(f), "allocation "+a.String(), func() (x message.Allocation, _ *message.Company, err error) {
-		d, err := f.h.decided(ctx)
+		d, err := f.h.readDirectory(ctx)
 		if err != nil {
 			return x, nil, err
 		}

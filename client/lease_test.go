@@ -18,7 +18,7 @@ import (
 
 // room3 is three nodes of which node 0 leads every company and node 2 is the user's. What each was asked is
 // written down as "node op seq".
-type room3 struct {
+type leaseCluster struct {
 	mu     sync.Mutex
 	asked  []string
 	seqs   map[message.Op][]uint64
@@ -27,7 +27,7 @@ type room3 struct {
 	home   func(m *message.Message) *message.Message
 }
 
-func (r *room3) note(n message.NodeID, m *message.Message) {
+func (r *leaseCluster) record(n message.NodeID, m *message.Message) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.asked = append(r.asked, fmt.Sprintf("%s %s", n, m.Op))
@@ -35,7 +35,7 @@ func (r *room3) note(n message.NodeID, m *message.Message) {
 }
 
 // took gives what was asked since the last time.
-func (r *room3) took() string {
+func (r *leaseCluster) takeLog() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := strings.Join(r.asked, ", ")
@@ -43,7 +43,7 @@ func (r *room3) took() string {
 	return s
 }
 
-func (r *room3) open(t *testing.T) *Heap {
+func (r *leaseCluster) open(t *testing.T) *Heap {
 	t.Helper()
 	r.seqs = map[message.Op][]uint64{}
 	answer := func(n message.NodeID, f *func(m *message.Message) *message.Message) func(m *message.Message) *message.Message {
@@ -54,14 +54,14 @@ func (r *room3) open(t *testing.T) *Heap {
 			if m.Op == message.TEST { // a question for a sign of life, of which none comes
 				return nil
 			}
-			r.note(n, m)
+			r.record(n, m)
 			return (*f)(m)
 		}
 	}
-	follower := leadBy(0)
-	s := &script{heard: map[message.NodeID]time.Time{}, nodes: map[message.NodeID]func(m *message.Message) *message.Message{
+	follower := redirectTo(0)
+	s := &scriptedCarrier{heard: map[message.NodeID]time.Time{}, nodes: map[message.NodeID]func(m *message.Message) *message.Message{
 		0: answer(0, &r.leader), 1: answer(1, &follower), 2: answer(2, &r.home)}}
-	h, err := New(Config{Carrier: s, Home: 2, Directory: three(), Attempt: 20 * time.Millisecond})
+	h, err := New(Config{Carrier: s, Home: 2, Directory: threeNodes(), Attempt: 20 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func granting(m *message.Message, writeBack bool) *message.Message {
 }
 
 // bytesOf answers what is read, written, swapped, added to or freed.
-func bytesOf(m *message.Message) *message.Message {
+func serveBytes(m *message.Message) *message.Message {
 	a := serve(m)
 	if m.Op == message.READ {
 		a.Data = make([]byte, m.Size)
@@ -90,7 +90,7 @@ func bytesOf(m *message.Message) *message.Message {
 	return a
 }
 
-func ending(t *testing.T, d time.Duration) context.Context {
+func withTimeout(t *testing.T, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	t.Cleanup(cancel)
 	return ctx
@@ -98,21 +98,21 @@ func ending(t *testing.T, d time.Duration) context.Context {
 
 // While a lease lasts, its holder is asked first for what it covers, and only for that.
 func TestHolderFirst(t *testing.T) {
-	ctx := ending(t, 10*time.Second)
+	ctx := withTimeout(t, 10*time.Second)
 	for _, mode := range []string{"r", "w"} {
-		r := &room3{leader: bytesOf, home: func(m *message.Message) *message.Message {
+		r := &leaseCluster{leader: serveBytes, home: func(m *message.Message) *message.Message {
 			if m.Op == message.LEASE {
 				return granting(m, false)
 			}
-			return bytesOf(m)
+			return serveBytes(m)
 		}}
 		h := r.open(t)
 		l, err := h.Lease(ctx, leasedPage+5, mode, 0)
 		if err != nil || l.Mode != mode || l.Token != 17 || l.LengthMS != message.DefaultLease {
 			t.Fatalf("%+v %v", l, err)
 		}
-		if got := r.took(); got != "2 LEASE" {
-			t.Errorf("a lease is the holder's to take: %s", got)
+		if got := r.takeLog(); got != "2 LEASE" {
+			t.Errorf("LEASE must go only to the holder: %s", got)
 		}
 		p := make([]byte, 8)
 		for _, row := range []struct {
@@ -134,7 +134,7 @@ func TestHolderFirst(t *testing.T) {
 			if err := row.do(); err != nil {
 				t.Errorf("%s: %v", row.name, err)
 			}
-			if got := r.took(); got != want {
+			if got := r.takeLog(); got != want {
 				t.Errorf("%s under %s: asked %s, want %s", row.name, mode, got, want)
 			}
 		}
@@ -142,8 +142,8 @@ func TestHolderFirst(t *testing.T) {
 			t.Errorf("the holder was taken for the leader: %s", got.Node)
 		}
 		k := h.Idempotent(message.ClientID{1})
-		if err := k.ReadAt(ctx, p, leasedPage); err != nil || r.took() != "2 READ" {
-			t.Error("a client for one request does not know the leases")
+		if err := k.ReadAt(ctx, p, leasedPage); err != nil || r.takeLog() != "2 READ" {
+			t.Error("a derived Heap does not share the lease cache")
 		}
 	}
 }
@@ -156,27 +156,27 @@ func TestFallsBackToTheLeader(t *testing.T) {
 		answer func(m *message.Message) *message.Message
 		again  bool // the holder is still asked first
 	}{
-		{"it has none", leadBy(0), false},
-		{"it owns nothing", func(m *message.Message) *message.Message { return m.Answer(message.Stale, "") }, false},
-		{"it is over", func(m *message.Message) *message.Message { return m.Answer(message.Fenced, "") }, false},
-		{"it reaches nobody", func(m *message.Message) *message.Message { return m.Answer(message.Unavailable, "") }, true},
-		{"it does not know", func(m *message.Message) *message.Message { return m.Answer(message.Retry, "") }, true},
-		{"it is full", func(m *message.Message) *message.Message { return m.Answer(message.Busy, "") }, true},
-		{"it is silent", silent, true}, // but not for a while
+		{"no such lease", redirectTo(0), false},
+		{"not an owner", func(m *message.Message) *message.Message { return m.Answer(message.Stale, "") }, false},
+		{"lease expired", func(m *message.Message) *message.Message { return m.Answer(message.Fenced, "") }, false},
+		{"leader unreachable", func(m *message.Message) *message.Message { return m.Answer(message.Unavailable, "") }, true},
+		{"outcome unknown", func(m *message.Message) *message.Message { return m.Answer(message.Retry, "") }, true},
+		{"busy", func(m *message.Message) *message.Message { return m.Answer(message.Busy, "") }, true},
+		{"silent", silent, true}, // but not for a while
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			ctx := ending(t, 10*time.Second)
-			r := &room3{leader: bytesOf, home: func(m *message.Message) *message.Message { return granting(m, false) }}
+			ctx := withTimeout(t, 10*time.Second)
+			r := &leaseCluster{leader: serveBytes, home: func(m *message.Message) *message.Message { return granting(m, false) }}
 			h := r.open(t)
 			if _, err := h.Lease(ctx, leasedPage, "w", time.Minute/2); err != nil {
 				t.Fatal(err)
 			}
 			r.home = row.answer
-			r.took()
+			r.takeLog()
 			if w, err := h.Write(ctx, []byte("x"), leasedPage); err != nil || w.Index != 7 || w.WriteBack {
 				t.Fatalf("%+v %v", w, err)
 			}
-			if got := r.took(); got != "2 WRITE, 0 WRITE" {
+			if got := r.takeLog(); got != "2 WRITE, 0 WRITE" {
 				t.Errorf("asked %s", got)
 			}
 			if s := r.seqs[message.WRITE]; s[0] != s[1] || s[0] == 0 {
@@ -184,8 +184,8 @@ func TestFallsBackToTheLeader(t *testing.T) {
 			}
 			h.leases.Update(func(all []leases.Held) []leases.Held {
 				for i := range all {
-					if row.name == "it is silent" && all[i].SkipUntil.IsZero() {
-						t.Error("it is not passed over")
+					if row.name == "silent" && all[i].SkipUntil.IsZero() {
+						t.Error("the silent holder is not skipped")
 					}
 					all[i].SkipUntil = time.Time{}
 				}
@@ -194,7 +194,7 @@ func TestFallsBackToTheLeader(t *testing.T) {
 			if _, err := h.WriteAt(ctx, []byte("x"), leasedPage); err != nil {
 				t.Fatal(err)
 			}
-			if got := r.took(); strings.HasPrefix(got, "2 ") != row.again {
+			if got := r.takeLog(); strings.HasPrefix(got, "2 ") != row.again {
 				t.Errorf("then asked %s", got)
 			}
 		})
@@ -205,14 +205,14 @@ func TestFallsBackToTheLeader(t *testing.T) {
 // write is never absorbed. A read says that it is meant for the holder.
 func TestWriteBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx := ending(t, 10*time.Second)
+		ctx := withTimeout(t, 10*time.Second)
 		lost := 0
 		absorb := func(m *message.Message) *message.Message {
 			switch {
 			case m.Op == message.LEASE:
 				return granting(m, true)
 			case m.Flags&message.WriteBack == 0 || m.Op == message.READ:
-				return bytesOf(m)
+				return serveBytes(m)
 			case lost > 0:
 				lost--
 				return nil
@@ -221,7 +221,7 @@ func TestWriteBack(t *testing.T) {
 			a.Flags |= message.WriteBack
 			return a
 		}
-		r := &room3{leader: bytesOf, home: absorb}
+		r := &leaseCluster{leader: serveBytes, home: absorb}
 		h := r.open(t)
 		if _, err := h.Lease(ctx, leasedPage, "w", 0); err != nil {
 			t.Fatal(err)
@@ -238,12 +238,12 @@ func TestWriteBack(t *testing.T) {
 		if err := h.ReadAt(ctx, make([]byte, 1), leasedPage-1); err != nil || r.flags&message.WriteBack != 0 {
 			t.Errorf("a read elsewhere has the flags %v: %v", r.flags, err)
 		}
-		r.took()
+		r.takeLog()
 		lost = 2
 		if w, err := h.Write(ctx, []byte("x"), leasedPage); err != nil || !w.WriteBack {
 			t.Errorf("%+v %v", w, err)
 		}
-		if got := r.took(); got != "2 WRITE, 2 WRITE, 2 WRITE" {
+		if got := r.takeLog(); got != "2 WRITE, 2 WRITE, 2 WRITE" {
 			t.Errorf("asked %s", got)
 		}
 		h.leases.Update(func(all []leases.Held) []leases.Held { // it is over, by this client's clock, while nobody answers
@@ -254,7 +254,7 @@ func TestWriteBack(t *testing.T) {
 		if w, err := h.Write(ctx, []byte("x"), leasedPage); message.CodeOf(err) != message.Timeout {
 			t.Errorf("%+v %v", w, err) // it may be absorbed, written back, and written over by now
 		}
-		if got := r.took(); strings.Contains(got, "0 WRITE") {
+		if got := r.takeLog(); strings.Contains(got, "0 WRITE") {
 			t.Errorf("asked %s", got)
 		}
 	})
@@ -277,15 +277,15 @@ func TestHolderOfAnotherSession(t *testing.T) {
 		want  message.Code
 		asked string
 	}{
-		{"it knows of no copy", 0, refusal(message.Fenced, 0), message.Done, "2 WRITE, 0 WRITE"},
-		{"it may have had one", 1, refusal(message.Fenced, 0), message.Timeout, "2 WRITE, 2 WRITE"},
-		{"it has noted that it does not absorb it", 1, refusal(message.Fenced, 7), message.Done, "2 WRITE, 2 WRITE, 0 WRITE"},
-		{"it is full, and has noted it", 1, refusal(message.Busy, 7), message.Done, "2 WRITE, 2 WRITE, 0 WRITE"},
+		{"no earlier attempt", 0, refusal(message.Fenced, 0), message.Done, "2 WRITE, 0 WRITE"},
+		{"an old session may have cached it", 1, refusal(message.Fenced, 0), message.Timeout, "2 WRITE, 2 WRITE"},
+		{"the same session refuses", 1, refusal(message.Fenced, 7), message.Done, "2 WRITE, 2 WRITE, 0 WRITE"},
+		{"the same session is busy", 1, refusal(message.Busy, 7), message.Done, "2 WRITE, 2 WRITE, 0 WRITE"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			ctx := ending(t, 10*time.Second)
+			ctx := withTimeout(t, 10*time.Second)
 			lost := row.lost
-			r := &room3{leader: bytesOf, home: func(m *message.Message) *message.Message {
+			r := &leaseCluster{leader: serveBytes, home: func(m *message.Message) *message.Message {
 				switch {
 				case m.Op == message.LEASE:
 					a := granting(m, true)
@@ -306,11 +306,11 @@ func TestHolderOfAnotherSession(t *testing.T) {
 			if _, err := h.Lease(ctx, leasedPage, "w", 0); err != nil {
 				t.Fatal(err)
 			}
-			r.took()
+			r.takeLog()
 			if _, err := h.Write(ctx, []byte("x"), leasedPage); message.CodeOf(err) != row.want {
 				t.Errorf("%v", err)
 			}
-			if got := r.took(); got != row.asked {
+			if got := r.takeLog(); got != row.asked {
 				t.Errorf("asked %s", got)
 			}
 		})
@@ -329,24 +329,24 @@ func TestWaitsForALease(t *testing.T) {
 				a.Data = message.JSON(standing)
 				return a
 			}
-			return bytesOf(m)
+			return serveBytes(m)
 		}
-		r := &room3{leader: leased, home: leadBy(0)}
+		r := &leaseCluster{leader: leased, home: redirectTo(0)}
 		h := r.open(t)
 		var said []string
 		var mu sync.Mutex
 		h.SetNotice(func(s string) { mu.Lock(); said = append(said, s); mu.Unlock() })
-		if _, err := h.WriteAt(ending(t, 10*time.Second), []byte("x"), leasedPage); err != nil {
+		if _, err := h.WriteAt(withTimeout(t, 10*time.Second), []byte("x"), leasedPage); err != nil {
 			t.Fatal(err)
 		}
-		if got := r.took(); got != "0 WRITE, 0 WRITE, 0 WRITE, 0 WRITE" {
+		if got := r.takeLog(); got != "0 WRITE, 0 WRITE, 0 WRITE, 0 WRITE" {
 			t.Errorf("asked %s", got)
 		}
 		if s := slices.Compact(r.seqs[message.WRITE]); len(s) != 1 {
 			t.Errorf("the request changed its number: %v", s)
 		}
 		n = 1 << 30
-		_, err := h.WriteAt(ending(t, 700*time.Millisecond), []byte("x"), leasedPage)
+		_, err := h.WriteAt(withTimeout(t, 700*time.Millisecond), []byte("x"), leasedPage)
 		if message.CodeOf(err) != message.Leased || !strings.Contains(err.Error(), "node 1 holds 4 KiB at 0x500000001000 for writing (token 17, expires within 1.5s)") ||
 			!strings.Contains(err.Error(), "nothing was changed") {
 			t.Errorf("%v", err)
@@ -359,7 +359,7 @@ func TestWaitsForALease(t *testing.T) {
 			return m.Answer(message.Leased, "leased")
 		}
 		n = 1
-		_, err = h.WriteAt(ending(t, 500*time.Millisecond), []byte("x"), leasedPage)
+		_, err = h.WriteAt(withTimeout(t, 500*time.Millisecond), []byte("x"), leasedPage)
 		if message.CodeOf(err) != message.Timeout || !strings.Contains(err.Error(), "the outcome is unknown") {
 			t.Errorf("%v", err)
 		}
@@ -390,13 +390,13 @@ func TestLeaseWaits(t *testing.T) {
 			a.Final = 0 // it names the leader, who is not to be asked
 			return a
 		}
-		r := &room3{leader: bytesOf, home: home}
+		r := &leaseCluster{leader: serveBytes, home: home}
 		h := r.open(t)
 		codes = []message.Code{message.Leased, message.NotLeader, message.Done, message.Busy, message.Retry, message.Unavailable}
-		if _, err := h.Lease(ending(t, 10*time.Second), leasedPage, "w", time.Second); err != nil {
+		if _, err := h.Lease(withTimeout(t, 10*time.Second), leasedPage, "w", time.Second); err != nil {
 			t.Fatal(err)
 		}
-		if got := r.took(); strings.Contains(got, "0 ") || strings.Contains(got, "1 ") {
+		if got := r.takeLog(); strings.Contains(got, "0 ") || strings.Contains(got, "1 ") {
 			t.Errorf("asked %s", got)
 		}
 		if s := slices.Compact(r.seqs[message.LEASE]); len(s) != 1 || s[0] == 0 {
@@ -418,7 +418,7 @@ func TestLeaseWaits(t *testing.T) {
 			}, message.InvalidArgument, "its own"},
 		} {
 			r.home = row.home
-			if _, err := h.Lease(ending(t, 150*time.Millisecond), leasedPage, "w", time.Second); message.CodeOf(err) != row.code || !strings.Contains(err.Error(), row.says) {
+			if _, err := h.Lease(withTimeout(t, 150*time.Millisecond), leasedPage, "w", time.Second); message.CodeOf(err) != row.code || !strings.Contains(err.Error(), row.says) {
 				t.Errorf("%v, want %s: %s", err, row.code, row.says)
 			}
 		}
@@ -426,7 +426,7 @@ func TestLeaseWaits(t *testing.T) {
 }
 
 func TestLeaseArguments(t *testing.T) {
-	h := (&room3{leader: bytesOf, home: bytesOf}).open(t)
+	h := (&leaseCluster{leader: serveBytes, home: serveBytes}).open(t)
 	for _, row := range []struct {
 		a      message.Addr
 		mode   string
@@ -448,13 +448,13 @@ func TestLeaseArguments(t *testing.T) {
 }
 
 func TestRelease(t *testing.T) {
-	ctx := ending(t, 10*time.Second)
-	r := &room3{leader: bytesOf, home: func(m *message.Message) *message.Message { return granting(m, false) }}
+	ctx := withTimeout(t, 10*time.Second)
+	r := &leaseCluster{leader: serveBytes, home: func(m *message.Message) *message.Message { return granting(m, false) }}
 	h := r.open(t)
 	if _, err := h.Lease(ctx, leasedPage, "w", 0); err != nil {
 		t.Fatal(err)
 	}
-	r.took()
+	r.takeLog()
 	r.home = func(m *message.Message) *message.Message {
 		if m.Op != message.RELEASE || m.Token != 0 || m.Address != leasedPage+9 || m.Company != 1 {
 			t.Errorf("asked %+v", m)
@@ -481,16 +481,16 @@ func TestRelease(t *testing.T) {
 			t.Errorf("lost with token %d: %+v %v", token, l, err)
 		}
 	}
-	r.took()
+	r.takeLog()
 	r.home = given
 	if _, err := h.Release(ctx, leasedPage+9); err != nil {
 		t.Error(err)
 	}
-	if got := r.took(); got != "2 RELEASE" {
+	if got := r.takeLog(); got != "2 RELEASE" {
 		t.Errorf("asked %s", got)
 	}
-	if err := h.ReadAt(ctx, make([]byte, 1), leasedPage); err != nil || r.took() != "0 READ" {
-		t.Error("the holder is asked under a lease that was given back")
+	if err := h.ReadAt(ctx, make([]byte, 1), leasedPage); err != nil || r.takeLog() != "0 READ" {
+		t.Error("the holder is asked under a released lease")
 	}
 	r.home = func(m *message.Message) *message.Message {
 		a := m.Answer(message.Fenced, "")
@@ -504,9 +504,9 @@ func TestRelease(t *testing.T) {
 }
 
 func TestSync(t *testing.T) {
-	ctx := ending(t, 10*time.Second)
+	ctx := withTimeout(t, 10*time.Second)
 	var got *message.Message
-	r := &room3{leader: func(m *message.Message) *message.Message {
+	r := &leaseCluster{leader: func(m *message.Message) *message.Message {
 		a := m.Answer(message.Done, "")
 		a.Address, a.Size = leasedPage, 100
 		a.Blocks = []message.Block{{Address: leasedPage, Size: 100, Company: 1, Behind: leasedPage}}
@@ -525,7 +525,7 @@ func TestSync(t *testing.T) {
 	if n, err := h.Sync(ctx, leasedPage+50); err != nil || n != 300 || got.Size != 100 || got.Address != leasedPage || got.Company != 1 {
 		t.Errorf("%d %v %+v", n, err, got)
 	}
-	if asked := r.took(); asked != "2 SYNC, 0 DUMP, 2 SYNC" {
+	if asked := r.takeLog(); asked != "2 SYNC, 0 DUMP, 2 SYNC" {
 		t.Errorf("asked %s", asked)
 	}
 	r.home = func(m *message.Message) *message.Message {
@@ -551,13 +551,13 @@ func TestLeases(t *testing.T) {
 		message.CompanyID(1).Base(): {[]message.Lease{at(leasedPage, 3), at(leasedPage, 4)}, leasedPage},
 		leasedPage:                  {[]message.Lease{at(leasedPage, 3), at(leasedPage, 4), at(leasedPage, 2), at(leasedPage+message.PageSize, 9)}, 0},
 	}
-	r := &room3{home: leadBy(0), leader: func(m *message.Message) *message.Message {
+	r := &leaseCluster{home: redirectTo(0), leader: func(m *message.Message) *message.Message {
 		p := pages[m.Address]
 		a := m.Answer(message.Done, "")
 		a.Data, a.Value = message.JSON(p.rows), uint64(p.next)
 		return a
 	}}
-	all, err := r.open(t).Leases(ending(t, 10*time.Second))
+	all, err := r.open(t).Leases(withTimeout(t, 10*time.Second))
 	var tokens []uint64
 	for _, l := range all {
 		tokens = append(tokens, l.Token)
@@ -566,16 +566,16 @@ func TestLeases(t *testing.T) {
 		t.Errorf("%v %v", tokens, err)
 	}
 	r.leader = func(m *message.Message) *message.Message { return m.Answer(message.Unsupported, "") }
-	if _, err := r.open(t).Leases(ending(t, 10*time.Second)); message.CodeOf(err) != message.Unsupported {
+	if _, err := r.open(t).Leases(withTimeout(t, 10*time.Second)); message.CodeOf(err) != message.Unsupported {
 		t.Errorf("%v", err)
 	}
 }
 
 // What a holder passes on keeps its asker's number; its LEASE keeps its holder; and it waits for no lease.
 func TestForward(t *testing.T) {
-	ctx := ending(t, 10*time.Second)
+	ctx := withTimeout(t, 10*time.Second)
 	var got *message.Message
-	r := &room3{home: leadBy(0), leader: func(m *message.Message) *message.Message { got = m; return m.Answer(message.Leased, "") }}
+	r := &leaseCluster{home: redirectTo(0), leader: func(m *message.Message) *message.Message { got = m; return m.Answer(message.Leased, "") }}
 	h := r.open(t)
 	h.leases.Add(leases.Held{Lease: message.Lease{Address: leasedPage, Size: message.PageSize, Mode: "w"}, Node: 2, Until: time.Now().Add(time.Hour)}, time.Now())
 	m := message.New(message.WRITE)
@@ -588,7 +588,7 @@ func TestForward(t *testing.T) {
 	if a, err := h.Forward(ctx, 1, l); err != nil || a.Status != message.Leased || got.Final != 2 || got.Value != 7 || got.Seq == 0 || got.Client != h.id {
 		t.Errorf("%+v %v", got, err)
 	}
-	if asked := r.took(); strings.Contains(asked, "2 ") {
+	if asked := r.takeLog(); strings.Contains(asked, "2 ") {
 		t.Errorf("asked %s", asked)
 	}
 }
@@ -601,10 +601,10 @@ func TestLeaseOfAPart(t *testing.T) {
 		t.Fatalf("%+v %v", a, err)
 	}
 	b := a.Blocks[1]
-	ctx := ending(t, 10*time.Second)
+	ctx := withTimeout(t, 10*time.Second)
 	h := c.heap(t) // which knows nothing of the blocks
 	var got []*message.Message
-	h.cfg.Carrier = holding{c, func(m *message.Message) *message.Message {
+	h.cfg.Carrier = holderCarrier{c, func(m *message.Message) *message.Message {
 		if m.Op == message.LEASE { // its company says where the address is
 			probe := *m
 			probe.Op, probe.Size, probe.Flags, probe.Seq = message.READ, 1, m.Flags&message.PartOf, 0
@@ -625,7 +625,7 @@ func TestLeaseOfAPart(t *testing.T) {
 		t.Fatalf("%+v %v %+v", l, err, got)
 	}
 	if _, ok := h.leases.Covering(b.Behind+7, 8, false, time.Now()); !ok {
-		t.Error("the lease is not remembered by what lies behind")
+		t.Error("the lease is not cached under the backing address")
 	}
 	all, err := h.Table(ctx, 0, 10)
 	if err != nil || len(all) != 1 || all[0].Blocks[1].Behind != b.Behind {
@@ -642,12 +642,12 @@ func TestLeaseOfAPart(t *testing.T) {
 }
 
 // holding is companies whose node answers what holders are asked.
-type holding struct {
+type holderCarrier struct {
 	*companies
 	answer func(m *message.Message) *message.Message
 }
 
-func (c holding) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
+func (c holderCarrier) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
 	switch m.Op {
 	case message.LEASE, message.RELEASE, message.SYNC:
 		own := *m

@@ -8,12 +8,12 @@ import (
 )
 
 // kept is a page that this process can read itself.
-type kept struct {
+type localPage struct {
 	from, to message.Addr
 	txn      message.Txn
 }
 
-func (k kept) Read(a message.Addr, txn message.Txn, p []byte) bool {
+func (k localPage) Read(a message.Addr, txn message.Txn, p []byte) bool {
 	if a < k.from || a+message.Addr(len(p)) > k.to || txn != k.txn {
 		return false
 	}
@@ -25,18 +25,18 @@ func (k kept) Read(a message.Addr, txn message.Txn, p []byte) bool {
 
 // What this process keeps is read without a message and without allocating; the rest is asked for as ever.
 func TestLocal(t *testing.T) {
-	ctx := ending(t, 10*time.Second)
-	r := &room3{leader: bytesOf, home: leadBy(0)}
+	ctx := withTimeout(t, 10*time.Second)
+	r := &leaseCluster{leader: serveBytes, home: redirectTo(0)}
 	h := r.open(t)
-	h.cfg.Local = kept{from: leasedPage, to: leasedPage + message.PageSize}
+	h.cfg.Local = localPage{from: leasedPage, to: leasedPage + message.PageSize}
 	p := make([]byte, 16)
-	if err := h.ReadAt(ctx, p, leasedPage+3); err != nil || p[0] != 3 || p[15] != 18 || r.took() != "" {
+	if err := h.ReadAt(ctx, p, leasedPage+3); err != nil || p[0] != 3 || p[15] != 18 || r.takeLog() != "" {
 		t.Errorf("%v %v", p, err)
 	}
 	if n := testing.AllocsPerRun(100, func() { _ = h.ReadAt(ctx, p, leasedPage) }); n != 0 {
 		t.Errorf("%v allocations a read", n)
 	}
-	if err := h.ReadAt(ctx, p, leasedPage+message.PageSize-8); err != nil || p[15] != 0 || r.took() != "0 READ" {
+	if err := h.ReadAt(ctx, p, leasedPage+message.PageSize-8); err != nil || p[15] != 0 || r.takeLog() != "0 READ" {
 		t.Errorf("%v %v", p, err)
 	}
 }
@@ -58,7 +58,7 @@ func TestLocalPart(t *testing.T) {
 	if err != nil || at.Txn.IsZero() {
 		t.Fatalf("%+v %v", at, err)
 	}
-	h.cfg.Local = kept{from: b.Behind, to: b.Behind + message.PageSize, txn: at.Txn}
+	h.cfg.Local = localPage{from: b.Behind, to: b.Behind + message.PageSize, txn: at.Txn}
 	if err := h.ReadAt(t.Context(), p, b.Address+5); err != nil || p[0] != byte(b.Behind+5) {
 		t.Errorf("%v %v", p, err)
 	}

@@ -14,7 +14,7 @@ import (
 
 // locate finds where the bytes at an address lie, by the cached block lists of spanning allocations.
 func (h *Heap) locate(a message.Addr) (span.Place, error) {
-	if h.spanned.Load() { // few have any, and who has none takes no lock
+	if h.hasSpans.Load() { // few have any, and who has none takes no lock
 		h.mu.Lock()
 		p, ok := h.spans.Find(a)
 		h.mu.Unlock()
@@ -24,24 +24,24 @@ func (h *Heap) locate(a message.Addr) (span.Place, error) {
 	}
 	c, ok := a.Company()
 	if !ok || h.directory().Company(c) == nil {
-		return span.Place{}, h.outside(a)
+		return span.Place{}, h.outsideHeapError(a)
 	}
 	return span.Place{Company: c, Behind: a}, nil
 }
 
 // inSpans changes the cached block lists.
-func (h *Heap) inSpans(f func(*span.Lists)) {
+func (h *Heap) updateSpans(f func(*span.Lists)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	f(&h.spans)
-	h.spanned.Store(h.spans.Len() > 0)
+	h.hasSpans.Store(h.spans.Len() > 0)
 }
 
 // forget forgets the cached block list that has an address.
-func (h *Heap) forget(a message.Addr) { h.inSpans(func(l *span.Lists) { l.Forget(a) }) }
+func (h *Heap) forgetSpan(a message.Addr) { h.updateSpans(func(l *span.Lists) { l.Forget(a) }) }
 
 // outside is the error for an address in no company's window.
-func (h *Heap) outside(a message.Addr) error {
+func (h *Heap) outsideHeapError(a message.Addr) error {
 	if a >= message.PrivateBase && a < message.PrivateBase+message.PrivateSize {
 		return message.Errorf(message.Forbidden, "%s is in the address range of programs' private heaps, which other clients cannot access; run `maps` to list them", a)
 	}
@@ -50,11 +50,11 @@ func (h *Heap) outside(a message.Addr) error {
 }
 
 // messages are used again by access: neither a carrier nor a request keeps one that is over, whatever came of it.
-var messages = sync.Pool{New: func() any { return new(message.Message) }}
+var messagePool = sync.Pool{New: func() any { return new(message.Message) }}
 
 // lend is message.New for access.
-func lend(op message.Op) *message.Message {
-	m := messages.Get().(*message.Message)
+func pooledMessage(op message.Op) *message.Message {
+	m := messagePool.Get().(*message.Message)
 	*m = message.Message{Op: op, Source: message.NoNode, Target: message.NoNode, Final: message.NoNode}
 	return m
 }
@@ -65,7 +65,7 @@ func lend(op message.Op) *message.Message {
 func (h *Heap) access(ctx context.Context, a message.Addr, n uint64, m *message.Message) (*message.Message, error) {
 	answer, err := h.accessBy(ctx, a, n, m, h.do)
 	m.Data = nil // the caller's
-	messages.Put(m)
+	messagePool.Put(m)
 	return answer, err
 }
 
@@ -79,9 +79,9 @@ func (h *Heap) accessBy(ctx context.Context, a message.Addr, n uint64, m *messag
 		}
 		if p.Left > 0 && n > p.Left {
 			if try > 0 || !p.Last() {
-				return nil, errCrosses
+				return nil, errCrossesBlock
 			}
-			h.forget(a) // the allocation may have been freed, and the next one here be longer: its company knows
+			h.forgetSpan(a) // the allocation may have been freed, and the next one here be longer: its company knows
 			continue
 		}
 		p.Address(m)
@@ -91,7 +91,7 @@ func (h *Heap) accessBy(ctx context.Context, a message.Addr, n uint64, m *messag
 		}
 		if answer.Status == message.Elsewhere || answer.Status == message.NotAllocated {
 			again := false
-			h.inSpans(func(l *span.Lists) { again = l.Heard(a, p, answer) })
+			h.updateSpans(func(l *span.Lists) { again = l.Heard(a, p, answer) })
 			if again && try < 4 {
 				continue
 			}
@@ -101,10 +101,10 @@ func (h *Heap) accessBy(ctx context.Context, a message.Addr, n uint64, m *messag
 }
 
 // errCrosses tells the caller of access to cut its piece at the end of the block.
-var errCrosses = message.Errorf(message.Internal, "the range crosses the end of a block")
+var errCrossesBlock = message.Errorf(message.Internal, "the range crosses the end of a block")
 
 // piece cuts the next piece of a transfer: at MaxData, and at the end of a block where that is known.
-func (h *Heap) piece(a message.Addr, n int) int {
+func (h *Heap) pieceSize(a message.Addr, n int) int {
 	n = min(n, message.MaxData)
 	if p, err := h.locate(a); err == nil && p.Left > 0 && uint64(n) > p.Left {
 		n = int(p.Left)
@@ -124,11 +124,11 @@ func (h *Heap) onePiece(n int, a message.Addr) bool {
 
 // transfer runs do on each piece of p, several at once, and returns the first error by address.
 func (h *Heap) transfer(ctx context.Context, p []byte, a message.Addr, do func(ctx context.Context, p []byte, a message.Addr) error) error {
-	if err := h.within(ctx, len(p), a); err != nil {
+	if err := h.checkSpanBounds(ctx, len(p), a); err != nil {
 		return err
 	}
 	if len(p) <= message.MaxData { // most are one piece, or turn out to be two
-		return h.pieceOrHalves(ctx, p, a, do)
+		return h.transferPiece(ctx, p, a, do)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -140,13 +140,13 @@ func (h *Heap) transfer(ctx context.Context, p []byte, a message.Addr, do func(c
 		slots = make(chan struct{}, h.cfg.Window)
 	)
 	for len(p) > 0 && ctx.Err() == nil {
-		n := h.piece(a, len(p))
+		n := h.pieceSize(a, len(p))
 		part, from := p[:n], a
 		p, a = p[n:], a+message.Addr(n)
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			if err := h.pieceOrHalves(ctx, part, from, do); err != nil {
+			if err := h.transferPiece(ctx, part, from, do); err != nil {
 				mu.Lock()
 				if canceled := message.CodeOf(err) == message.Canceled; first == nil || (!canceled && (from < at || message.CodeOf(first) == message.Canceled)) {
 					first, at = err, from
@@ -158,7 +158,7 @@ func (h *Heap) transfer(ctx context.Context, p []byte, a message.Addr, do func(c
 	}
 	wg.Wait()
 	if first != nil {
-		h.ongoing.stop()
+		h.transfers.reset()
 	}
 	if first == nil && len(p) > 0 {
 		return message.Errorf(message.Canceled, "canceled")
@@ -169,24 +169,24 @@ func (h *Heap) transfer(ctx context.Context, p []byte, a message.Addr, do func(c
 // within refuses what leaves its spanning allocation: what lies behind its end may be another one, whose bytes must not be
 // touched. A cached block list may be of an allocation that is no more, so the company has the last word. Where none is
 // cached, the company refuses by itself.
-func (h *Heap) within(ctx context.Context, n int, a message.Addr) error {
+func (h *Heap) checkSpanBounds(ctx context.Context, n int, a message.Addr) error {
 	p, err := h.locate(a)
 	if err != nil || p.Left == 0 || Fits(p.Whole, "", a, uint64(n)) == nil {
 		return nil
 	}
-	h.forget(a)
-	return h.fits(ctx, "transfer", n, a)
+	h.forgetSpan(a)
+	return h.checkBounds(ctx, "transfer", n, a)
 }
 
 // pieceOrHalves does a piece, or what it turns out to consist of.
-func (h *Heap) pieceOrHalves(ctx context.Context, p []byte, a message.Addr, do func(ctx context.Context, p []byte, a message.Addr) error) error {
+func (h *Heap) transferPiece(ctx context.Context, p []byte, a message.Addr, do func(ctx context.Context, p []byte, a message.Addr) error) error {
 	for len(p) > 0 {
-		if err := h.within(ctx, len(p), a); err != nil {
+		if err := h.checkSpanBounds(ctx, len(p), a); err != nil {
 			return err
 		}
-		n := h.piece(a, len(p))
+		n := h.pieceSize(a, len(p))
 		err := do(ctx, p[:n], a)
-		if err == errCrosses {
+		if err == errCrossesBlock {
 			continue // the block list has just become known
 		}
 		if err != nil {
@@ -212,12 +212,12 @@ func (h *Heap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 		return nil
 	}
 	if len(p) > message.MaxData {
-		if err := h.fitsOn(ctx, "read", len(p), a); err != nil {
+		if err := h.checkBoundsCached(ctx, "read", len(p), a); err != nil {
 			return err
 		}
 	}
 	if h.onePiece(len(p), a) {
-		if err := h.readPiece(ctx, p, a); err != errCrosses {
+		if err := h.readPiece(ctx, p, a); err != errCrossesBlock {
 			return err
 		}
 	}
@@ -232,7 +232,7 @@ func (h *Heap) readPiece(ctx context.Context, p []byte, a message.Addr) error {
 			}
 		}
 	}
-	m := lend(message.READ)
+	m := pooledMessage(message.READ)
 	m.Size = uint64(len(p))
 	if h.cfg.Confirm {
 		m.Flags |= message.Confirm
@@ -268,12 +268,12 @@ func (h *Heap) Write(ctx context.Context, p []byte, a message.Addr) (Written, er
 		return Written{}, h.writeScoped(ctx, p, a)
 	}
 	if len(p) > message.MaxData {
-		if err := h.fitsOn(ctx, "write", len(p), a); err != nil {
+		if err := h.checkBoundsCached(ctx, "write", len(p), a); err != nil {
 			return Written{}, err
 		}
 	}
 	if h.onePiece(len(p), a) {
-		if w, err := h.writePiece(ctx, p, a); err != errCrosses {
+		if w, err := h.writePiece(ctx, p, a); err != errCrossesBlock {
 			return w, err
 		}
 	}
@@ -281,7 +281,7 @@ func (h *Heap) Write(ctx context.Context, p []byte, a message.Addr) (Written, er
 }
 
 func (h *Heap) writePiece(ctx context.Context, p []byte, a message.Addr) (Written, error) {
-	m := lend(message.WRITE)
+	m := pooledMessage(message.WRITE)
 	m.Size, m.Data = uint64(len(p)), p
 	answer, err := h.access(ctx, a, uint64(len(p)), m)
 	if err != nil {
@@ -313,11 +313,11 @@ func (h *Heap) CompareAndSwap(ctx context.Context, a message.Addr, old, new uint
 	if scope.Active(ctx) {
 		return h.updateScoped(ctx, a, func(is uint64) (uint64, bool) { return new, is == old })
 	}
-	m := lend(message.CAS)
+	m := pooledMessage(message.CAS)
 	m.Size, m.Value = old, new
 	answer, err := h.access(ctx, a, 8, m)
-	if err == errCrosses {
-		err = wordCrosses(a)
+	if err == errCrossesBlock {
+		err = wordOutOfBounds(a)
 	}
 	if err != nil {
 		return 0, false, err
@@ -332,11 +332,11 @@ func (h *Heap) FetchAdd(ctx context.Context, a message.Addr, delta uint64) (old 
 		old, _, err = h.updateScoped(ctx, a, func(is uint64) (uint64, bool) { return is + delta, true })
 		return old, err
 	}
-	m := lend(message.ADD)
+	m := pooledMessage(message.ADD)
 	m.Value = delta
 	answer, err := h.access(ctx, a, 8, m)
-	if err == errCrosses {
-		err = wordCrosses(a)
+	if err == errCrossesBlock {
+		err = wordOutOfBounds(a)
 	}
 	if err != nil {
 		return 0, err
@@ -345,17 +345,17 @@ func (h *Heap) FetchAdd(ctx context.Context, a message.Addr, delta uint64) (old 
 }
 
 // wordCrosses is for a word at the end of an allocation: within one, blocks meet at pages.
-func wordCrosses(a message.Addr) error {
+func wordOutOfBounds(a message.Addr) error {
 	return message.Errorf(message.OutOfBounds, "the 8 bytes at %s extend past the end of the allocation; run `who %s` to see its size", a, a)
 }
 
 // Lookup describes the allocation that holds a: its address and size, and the companies and nodes behind it. NotAllocated
 // means that there is none.
 func (h *Heap) Lookup(ctx context.Context, a message.Addr) (message.Allocation, error) {
-	if p := pastOf(ctx); p != nil {
-		return h.lookupPast(p, a)
+	if p := snapshotOf(ctx); p != nil {
+		return h.lookupInSnapshot(p, a)
 	}
-	c, err := h.window(ctx, a)
+	c, err := h.companyOf(ctx, a)
 	if err != nil {
 		return message.Allocation{}, err
 	}
@@ -400,13 +400,13 @@ func (h *Heap) withBehind(blocks []message.Block) []message.Block {
 // mean that there are no more. The leaders of the companies are asked one after another, so the list is no atomic view.
 // If one fails, the allocations listed so far come with its error.
 func (h *Heap) Table(ctx context.Context, from message.Addr, limit int) ([]message.Allocation, error) {
-	if p := pastOf(ctx); p != nil {
-		return h.tablePast(p, from, limit)
+	if p := snapshotOf(ctx); p != nil {
+		return h.tableInSnapshot(p, from, limit)
 	}
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	h.told(ctx)
+	h.reportRuns(ctx)
 	d := rpc.CurrentDirectory(ctx, caller{h})
 	first := message.CompanyID(1)
 	if c, ok := from.Company(); ok {

@@ -9,7 +9,7 @@ import (
 )
 
 // remedyTime is how long the launcher may take to say what it broke on purpose, for the text of an error.
-const remedyTime = 300 * time.Millisecond
+const remedyTimeout = 300 * time.Millisecond
 
 // remedy says what to do about nodes that do not do their work: to end the faults that were made there on purpose or, if there
 // are none, what otherwise helps. otherwise may name commands that need a launcher. ctx may be over.
@@ -17,11 +17,11 @@ func (h *Heap) remedy(ctx context.Context, nodes []message.NodeID, otherwise str
 	if h.cfg.Faults == nil {
 		return otherwise
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), remedyTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), remedyTimeout)
 	defer cancel()
 	faults, _ := h.cfg.Faults(ctx)
-	if made := health.OnPurpose(faults, nodes); made != "" && len(nodes) > 0 {
-		return health.InjectedPrefix + made
+	if injected := health.OnPurpose(faults, nodes); injected != "" && len(nodes) > 0 {
+		return health.InjectedPrefix + injected
 	}
 	if h.cfg.States != nil {
 		if _, err := h.cfg.States(ctx); message.CodeOf(err) == message.Unsupported {

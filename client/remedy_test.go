@@ -13,7 +13,7 @@ import (
 
 // An error names what was broken on purpose and ends it. Only a read says that nothing was read, and a command that waits says
 // so once, however many requests it makes.
-func TestGivingUpSaysWhatHelps(t *testing.T) {
+func TestErrorSuggestsRemedy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leaderless := func(m *message.Message) *message.Message { return m.Answer(message.NotLeader, "") }
 		h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: leaderless, 1: leaderless, 2: leaderless})

@@ -37,51 +37,51 @@ type request struct {
 	planned *message.Directory // by which its keys were encoded; nil unless it is fenced
 	trace   func(Event)
 
-	near     bool                     // the home node is asked first
-	only     message.NodeID           // the one node to ask, whoever leads; NoNode: the company's leader
-	forwards bool                     // for a holder: no other one is asked, and Leased is an answer
-	silent   map[message.NodeID]error // why owners gave no sign of life, last time they were asked; nil while there are none
-	sent     bool                     // an attempt left and was not answered definitely: the outcome may be unknown
-	alive    bool                     // somebody works on it
-	said     bool                     // that it waits
-	gaveUp   bool
-	last     error
-	refused  message.Code     // of the last refusal that led elsewhere
-	declined obstacle         // the most telling refusal of this round
-	blocked  obstacle         // the same of the last complete round, unless an owner has worked on the request since
-	leased   bool             // the last answer was that a lease forbids it
-	standing []message.Lease  // those that do
-	behind   []message.NodeID // the change is made, and the owners there had not applied it when the leader said so last
-	over     []message.Txn    // transactions that were in the way of a read, and had ended at their homes
-	took     time.Duration    // of the last attempt
-	lease    *leases.Held     // whose holder is being asked; nil: the company
-	turned   bool             // the holder sent it away
-	astray   bool             // the holder has begun a new session, and an older one may have absorbed it
+	near           bool                     // the home node is asked first
+	only           message.NodeID           // the one node to ask, whoever leads; NoNode: the company's leader
+	forwards       bool                     // for a holder: no other one is asked, and Leased is an answer
+	silent         map[message.NodeID]error // why owners gave no sign of life, last time they were asked; nil while there are none
+	sent           bool                     // an attempt left and was not answered definitely: the outcome may be unknown
+	alive          bool                     // somebody works on it
+	notified       bool                     // that it waits
+	gaveUp         bool
+	lastErr        error
+	lastRefusal    message.Code     // of the last refusal that led elsewhere
+	declined       refusalReason    // the most telling refusal of this round
+	blocked        refusalReason    // the same of the last complete round, unless an owner has worked on the request since
+	leased         bool             // the last answer was that a lease forbids it
+	blockingLeases []message.Lease  // those that do
+	lagging        []message.NodeID // the change is made, and the owners there had not applied it when the leader said so last
+	endedTxns      []message.Txn    // transactions that were in the way of a read, and had ended at their homes
+	took           time.Duration    // of the last attempt
+	lease          *leases.Held     // whose holder is being asked; nil: the company
+	redirected     bool             // the holder sent it away
+	sessionChanged bool             // the holder has begun a new session, and an older one may have absorbed it
 
-	under    []*attempt // that are under way, oldest first
-	room     [2]*attempt
-	first    attempt // where the first one lies
-	fresh    bool    // nothing was sent, nor waited for, since begin
-	made     int     // attempts
-	ended    int     // of them
-	called   bool    // one was asked to say that it lives
-	probes   []uint64
-	arrivals arrivals
-	tag      uint64      // of the last attempt; goes on when the request is used again
-	timer    *time.Timer // of what it waits for; nobody else waits for it, and so it need not be stopped
+	inFlight    []*attempt // that are under way, oldest first
+	inFlightBuf [2]*attempt
+	first       attempt // where the first one lies
+	fresh       bool    // nothing was sent, nor waited for, since begin
+	started     int     // attempts
+	ended       int     // of them
+	askedAlive  bool    // one was asked to say that it lives
+	probes      []uint64
+	events      eventQueue
+	tag         uint64      // of the last attempt; goes on when the request is used again
+	timer       *time.Timer // of what it waits for; nobody else waits for it, and so it need not be stopped
 }
 
 // newRequestPool returns the pool that a Heap shares with those derived from it. It is not global, because a channel or a timer
 // that is made under testing/synctest cannot be used by another test.
 func newRequestPool() *sync.Pool {
-	return &sync.Pool{New: func() any { return &request{arrivals: make(arrivals, mostArrivals)} }}
+	return &sync.Pool{New: func() any { return &request{events: make(eventQueue, maxQueuedEvents)} }}
 }
 
 // do has the message done by the company's leader, whoever that is, until ctx ends. A logged message
 // gets its number here and keeps it through all attempts. The answer may still be a refusal.
 func (h *Heap) do(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
 	if !m.Op.Logged() {
-		return h.again(ctx, company, m)
+		return h.doNumbered(ctx, company, m)
 	}
 	if m.Op == message.BOOT || m.Op == message.ADMIT { // a node that starts or joins announces the newest format that it knows
 		m.Value = directory.Latest
@@ -90,22 +90,22 @@ func (h *Heap) do(ctx context.Context, company message.CompanyID, m *message.Mes
 		return h.steps.do(ctx, h, company, m)
 	}
 	h = h.sender(m.Op)
-	h.number(m)
+	h.assignSeq(m)
 	r := h.run(ctx, company, m)
-	if h.ended(company, m, r.err != nil && r.sent); r.outdated {
+	if h.releaseSeq(company, m, r.err != nil && r.sent); r.outdated {
 		h.seqs.Reuse(m.Seq)
 	}
 	return r.answer()
 }
 
 // number gives a logged message the name under which it is done once.
-func (h *Heap) number(m *message.Message) {
+func (h *Heap) assignSeq(m *message.Message) {
 	m.Client, m.Attempt = h.id, message.Attempt{}
 	m.Seq, m.Low = h.seqs.Begin()
 }
 
 // again is do for a message that has its number.
-func (h *Heap) again(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
+func (h *Heap) doNumbered(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
 	return h.run(ctx, company, m).answer()
 }
 
@@ -130,9 +130,9 @@ func (h *Heap) run(ctx context.Context, company message.CompanyID, m *message.Me
 		c := h.directory().Company(company)
 		r.near = c != nil && slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == h.cfg.Home })
 	}
-	if n, write, ok := touched(m); ok && m.Token == 0 {
+	if n, write, ok := accessedBytes(m); ok && m.Token == 0 {
 		if l, ok := h.leases.Covering(m.Address, n, write, r.begin); ok {
-			if a, err := r.byHolder(ctx, l); a != nil || err != nil {
+			if a, err := r.tryHolder(ctx, l); a != nil || err != nil {
 				return result{m: a, err: err, sent: true}
 			}
 			if ctx.Err() != nil {
@@ -147,7 +147,7 @@ func (h *Heap) run(ctx context.Context, company message.CompanyID, m *message.Me
 func (h *Heap) request(company message.CompanyID, m *message.Message) *request {
 	r := h.requests.Get().(*request)
 	r.h, r.company, r.m, r.begin, r.fresh, r.trace, r.only = h, company, m, time.Now(), true, h.tracer(), message.NoNode
-	r.under = r.room[:0]
+	r.inFlight = r.inFlightBuf[:0]
 	if r.timed = evicted.AtMostOnce(m.Op) && h.directory().Format() >= message.AttemptFormat; r.timed && h.parent != nil {
 		m.Attempt = h.attempt.At(r.begin)
 	}
@@ -192,12 +192,12 @@ func (r *request) run(ctx context.Context) result {
 			}
 		}
 		r.endRound()
-		a, over := r.rest(ctx, round)
+		a, over := r.backoff(ctx, round)
 		if a != nil {
 			return result{m: a, sent: true}
 		}
-		if over || r.replaced() && time.Since(r.begin) > r.h.normal() { // the seeker has had time to find new addresses
-			r.sent = r.sent || r.m.Op.Logged() && r.open()
+		if over || r.clusterReplaced() && time.Since(r.begin) > r.h.electionGrace() { // the seeker has had time to find new addresses
+			r.sent = r.sent || r.m.Op.Logged() && r.hasInFlight()
 			return result{err: r.giveUp(ctx), sent: r.sent}
 		}
 	}
@@ -214,7 +214,7 @@ func (r *request) fence(ctx context.Context) (err error) {
 
 // attempt returns the Attempt for a copy that is sent now.
 func (r *request) attempt() message.Attempt {
-	if r.timed && (r.m.Attempt.Age != 0 || r.sent || r.open()) {
+	if r.timed && (r.m.Attempt.Age != 0 || r.sent || r.hasInFlight()) {
 		return r.m.Attempt.After(time.Since(r.begin))
 	}
 	return r.m.Attempt
@@ -248,23 +248,23 @@ func (r *request) leader() (message.NodeID, bool) {
 // close forgets what is still under way, and keeps the request for another message if it may. Nobody uses it then.
 func (r *request) close() {
 	h := r.h
-	if r.said && !r.gaveUp {
-		h.waits.Store(false)
+	if r.notified && !r.gaveUp {
+		h.waitNotified.Store(false)
 	}
-	for _, t := range r.under {
+	for _, t := range r.inFlight {
 		h.cfg.Carrier.Forget(t.id)
 	}
 	for _, id := range r.probes {
 		h.cfg.Carrier.Forget(id)
 	}
-	if r.ended == r.made && !r.called {
-		*r = request{arrivals: r.arrivals, tag: r.tag, timer: r.timer}
+	if r.ended == r.started && !r.askedAlive {
+		*r = request{events: r.events, tag: r.tag, timer: r.timer}
 		h.requests.Put(r)
 	}
 }
 
 // alarm is a channel on which something comes after a time, instead of what was asked for before.
-func (r *request) alarm(after time.Duration) <-chan time.Time {
+func (r *request) resetTimer(after time.Duration) <-chan time.Time {
 	if r.timer == nil {
 		r.timer = time.NewTimer(after)
 	} else {
@@ -274,11 +274,11 @@ func (r *request) alarm(after time.Duration) <-chan time.Time {
 }
 
 // open says that copies are under way of which nothing is known.
-func (r *request) open() bool { return len(r.under) > 0 }
+func (r *request) hasInFlight() bool { return len(r.inFlight) > 0 }
 
 // copies are how many are under way to a node, the first of them and the last.
-func (r *request) copies(to message.NodeID) (n int, first, last *attempt) {
-	for _, t := range r.under {
+func (r *request) attemptsTo(to message.NodeID) (n int, first, last *attempt) {
+	for _, t := range r.inFlight {
 		if t.to != to {
 			continue
 		}
@@ -323,22 +323,22 @@ func (r *request) candidates() []message.NodeID {
 
 // rest is the backoff after a round in which no owner served the request. It reports the wait and refreshes the directory.
 // It returns a final reply that arrives meanwhile, and whether there is no time for another round.
-func (r *request) rest(ctx context.Context, round int) (*message.Message, bool) {
-	least := r.h.normal()
+func (r *request) backoff(ctx context.Context, round int) (*message.Message, bool) {
+	notifyAfter := r.h.electionGrace()
 	if r.leased {
-		least = 300 * time.Millisecond
+		notifyAfter = 300 * time.Millisecond
 	}
-	if time.Since(r.begin) > least && !r.said && r.h.waits.CompareAndSwap(false, true) {
-		r.said = true
+	if time.Since(r.begin) > notifyAfter && !r.notified && r.h.waitNotified.CompareAndSwap(false, true) {
+		r.notified = true
 		switch {
-		case r.leased && len(r.standing) > 0:
-			r.h.say(fmt.Sprintf("waiting for node %s to release its lease on %s", r.standing[0].Holder, r.standing[0].Address))
-		case len(r.behind) > 0:
-			r.h.say(fmt.Sprintf("company %s has committed the change; waiting for %s to replicate it", r.company, rpc.Nodes(r.behind)))
+		case r.leased && len(r.blockingLeases) > 0:
+			r.h.notify(fmt.Sprintf("waiting for node %s to release its lease on %s", r.blockingLeases[0].Holder, r.blockingLeases[0].Address))
+		case len(r.lagging) > 0:
+			r.h.notify(fmt.Sprintf("company %s has committed the change; waiting for %s to replicate it", r.company, rpc.Nodes(r.lagging)))
 		case r.only != message.NoNode:
-			r.h.say(fmt.Sprintf("waiting for node %s to respond", r.only))
+			r.h.notify(fmt.Sprintf("waiting for node %s to respond", r.only))
 		default:
-			r.h.say(fmt.Sprintf("waiting for company %s to respond", r.company))
+			r.h.notify(fmt.Sprintf("waiting for company %s to respond", r.company))
 		}
 	}
 	if round%8 == 3 && !r.leased {
@@ -350,42 +350,42 @@ func (r *request) rest(ctx context.Context, round int) (*message.Message, bool) 
 		return nil, true // one more would be cut off, and then nobody knew that nothing was done
 	}
 	r.fresh = false
-	over := r.alarm(wait)
+	over := r.resetTimer(wait)
 	for {
 		select {
-		case got := <-r.arrivals:
-			if a, next := r.take(ctx, r.sender(got), got); a != nil || next != message.NoNode {
+		case got := <-r.events:
+			if a, next := r.handleEvent(ctx, r.attemptOf(got), got); a != nil || next != message.NoNode {
 				return a, false
 			}
 		case <-over:
 			return nil, false
 		case <-ctx.Done():
-			return r.arrived(ctx), true
+			return r.drainEvents(ctx), true
 		}
 	}
 }
 
 // normal is how long a company may be without a leader when one has died: an election of three times the shortest length.
-func (h *Heap) normal() time.Duration {
+func (h *Heap) electionGrace() time.Duration {
 	s := h.directory().Settings
 	return max(time.Second, 3*time.Duration(s.Election*s.Tick)*time.Millisecond)
 }
 
-func (r *request) event(m *message.Message) {
+func (r *request) traceMessage(m *message.Message) {
 	if r.trace != nil {
 		c := *m
 		r.trace(Event{After: time.Since(r.begin), Message: &c})
 	}
 }
 
-func (r *request) note(format string, args ...any) {
+func (r *request) traceNote(format string, args ...any) {
 	if r.trace != nil {
 		r.trace(Event{After: time.Since(r.begin), Note: fmt.Sprintf(format, args...)})
 	}
 }
 
 // manyAsk is the number of nodes from which on they spread their questions for the directory over its owners.
-const manyAsk = 32
+const largeClusterNodes = 32
 
 // refresh asks for the directory: its owners first, who apply it, then everybody else. The home node comes
 // last: it may be this very process, which knows what this client knows.
@@ -400,7 +400,7 @@ func (h *Heap) refresh(ctx context.Context) {
 		}
 	}
 	owners, first := d.Companies[0].Owners, 0
-	if h.cfg.HomeFirst && len(d.Nodes) >= manyAsk {
+	if h.cfg.HomeFirst && len(d.Nodes) >= largeClusterNodes {
 		first = int(h.cfg.Home)
 	}
 	for i := range owners {
@@ -419,7 +419,7 @@ func (h *Heap) refresh(ctx context.Context) {
 	for _, n := range order {
 		m := message.New(message.DIRECTORY)
 		m.Epoch = d.Epoch
-		a, err := h.call(ctx, n, m, h.patience(n))
+		a, err := h.call(ctx, n, m, h.nodeTimeout(n))
 		if err != nil || a.Status != message.Done {
 			continue
 		}
@@ -431,7 +431,7 @@ func (h *Heap) refresh(ctx context.Context) {
 			return
 		}
 	}
-	if w, ok := h.cfg.Carrier.(*wire); ok {
+	if w, ok := h.cfg.Carrier.(*connCarrier); ok {
 		w.seeker.start()
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // script is a Carrier whose nodes are functions. A function that returns nil is silent.
-type script struct {
+type scriptedCarrier struct {
 	mu    sync.Mutex
 	nodes map[message.NodeID]func(m *message.Message) *message.Message
 	heard map[message.NodeID]time.Time
@@ -24,7 +24,7 @@ type script struct {
 
 var errGone = errors.New("connection refused")
 
-func (s *script) Ask(to message.NodeID, m *message.Message, sink transport.Sink, tag uint64) uint64 {
+func (s *scriptedCarrier) Ask(to message.NodeID, m *message.Message, sink transport.Sink, tag uint64) uint64 {
 	s.mu.Lock()
 	f := s.nodes[to]
 	if m.Op.Logged() {
@@ -46,22 +46,22 @@ func (s *script) Ask(to message.NodeID, m *message.Message, sink transport.Sink,
 	return 0
 }
 
-func (s *script) Forget(uint64) {}
+func (s *scriptedCarrier) Forget(uint64) {}
 
 // refused is a link error after which certainly nothing was sent.
 type refused struct{ error }
 
 func (refused) MaybeSent() bool { return false }
 
-func (s *script) Heard(to message.NodeID) time.Time {
+func (s *scriptedCarrier) Heard(to message.NodeID) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.heard[to]
 }
 
-func (s *script) SetDirectory(*message.Directory) {}
+func (s *scriptedCarrier) SetDirectory(*message.Directory) {}
 
-func leadBy(n message.NodeID) func(m *message.Message) *message.Message {
+func redirectTo(n message.NodeID) func(m *message.Message) *message.Message {
 	return func(m *message.Message) *message.Message {
 		a := m.Answer(message.NotLeader, "")
 		a.Final, a.Term = n, 5
@@ -75,7 +75,7 @@ func serve(m *message.Message) *message.Message {
 	return a
 }
 
-func three() *message.Directory {
+func threeNodes() *message.Directory {
 	d := &message.Directory{Epoch: 1}
 	for i := range message.NodeID(3) {
 		d.Nodes = append(d.Nodes, message.Node{ID: i})
@@ -87,9 +87,9 @@ func three() *message.Directory {
 	return d
 }
 
-func open(t *testing.T, nodes map[message.NodeID]func(m *message.Message) *message.Message) (*Heap, *script) {
-	s := &script{nodes: nodes, heard: map[message.NodeID]time.Time{}}
-	h, err := New(Config{Carrier: s, Directory: three(), Attempt: 20 * time.Millisecond})
+func open(t *testing.T, nodes map[message.NodeID]func(m *message.Message) *message.Message) (*Heap, *scriptedCarrier) {
+	s := &scriptedCarrier{nodes: nodes, heard: map[message.NodeID]time.Time{}}
+	h, err := New(Config{Carrier: s, Directory: threeNodes(), Attempt: 20 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,10 +106,10 @@ func TestFindsTheLeader(t *testing.T) {
 		last  message.NodeID
 	}{
 		"first leads":                    {map[message.NodeID]func(m *message.Message) *message.Message{0: serve}, 0},
-		"redirected":                     {map[message.NodeID]func(m *message.Message) *message.Message{0: leadBy(2), 2: serve}, 2},
-		"first is dead":                  {map[message.NodeID]func(m *message.Message) *message.Message{1: leadBy(2), 2: serve}, 2},
+		"redirected":                     {map[message.NodeID]func(m *message.Message) *message.Message{0: redirectTo(2), 2: serve}, 2},
+		"first is dead":                  {map[message.NodeID]func(m *message.Message) *message.Message{1: redirectTo(2), 2: serve}, 2},
 		"first is frozen":                {map[message.NodeID]func(m *message.Message) *message.Message{0: silent, 1: serve}, 1},
-		"follower names the dead leader": {map[message.NodeID]func(m *message.Message) *message.Message{0: silent, 1: leadBy(0), 2: serve}, 2},
+		"follower names the dead leader": {map[message.NodeID]func(m *message.Message) *message.Message{0: silent, 1: redirectTo(0), 2: serve}, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, s := open(t, c.nodes)
@@ -157,15 +157,15 @@ func TestWaitsOutAnElection(t *testing.T) {
 }
 
 // When nobody can serve, the error says what is known.
-func TestHonestAtTheEnd(t *testing.T) {
+func TestErrorReportsOutcome(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes map[message.NodeID]func(m *message.Message) *message.Message
 		code  message.Code
 		says  string
 	}{
 		"all dead: nothing was sent":        {nil, message.Unavailable, "nothing was changed"},
-		"leader died with it: cannot know":  {map[message.NodeID]func(m *message.Message) *message.Message{0: silent}, message.Unavailable, "the outcome is unknown"},
-		"nobody leads: nothing was changed": {map[message.NodeID]func(m *message.Message) *message.Message{0: leadBy(message.NoNode), 1: leadBy(message.NoNode), 2: leadBy(message.NoNode)}, message.Unavailable, "nothing was changed"},
+		"leader died: outcome unknown":      {map[message.NodeID]func(m *message.Message) *message.Message{0: silent}, message.Unavailable, "the outcome is unknown"},
+		"nobody leads: nothing was changed": {map[message.NodeID]func(m *message.Message) *message.Message{0: redirectTo(message.NoNode), 1: redirectTo(message.NoNode), 2: redirectTo(message.NoNode)}, message.Unavailable, "nothing was changed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -14,20 +14,20 @@ import (
 
 // rude is a Carrier that keeps to nothing: it answers at once or late, twice, says after the answer that the node lives, and
 // answers what was given up. A read's answer says which address was read, so that one that is for another read is seen.
-type rude struct {
-	mu     sync.Mutex
-	rng    *rand.Rand
-	behind []func() // what is said much later
-	after  sync.WaitGroup
+type unrulyCarrier struct {
+	mu      sync.Mutex
+	rng     *rand.Rand
+	delayed []func() // what is said much later
+	tasks   sync.WaitGroup
 }
 
-func (c *rude) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
+func (c *unrulyCarrier) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
 	a := m.Answer(message.Done, "")
 	a.Term, a.Data = 1, binary.LittleEndian.AppendUint64(nil, uint64(m.Address))
 	done, alive := func() { s.Done(tag, a, nil) }, func() { s.Alive(tag) }
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	later := func(f func()) { c.after.Go(f) }
+	later := func(f func()) { c.tasks.Go(f) }
 	switch c.rng.IntN(6) {
 	case 0:
 		done()
@@ -40,27 +40,27 @@ func (c *rude) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag 
 		later(func() { alive(); done() })
 	case 4: // one now, and one among the answers of other requests
 		later(done)
-		c.behind = append(c.behind, done, alive)
+		c.delayed = append(c.delayed, done, alive)
 	case 5: // none before it is given up
-		c.behind = append(c.behind, done)
+		c.delayed = append(c.delayed, done)
 	}
-	if len(c.behind) > 32 {
-		for _, f := range c.behind {
+	if len(c.delayed) > 32 {
+		for _, f := range c.delayed {
 			later(f)
 		}
-		c.behind = nil
+		c.delayed = nil
 	}
 	return 1
 }
 
-func (c *rude) Forget(uint64)                   {}
-func (c *rude) Heard(message.NodeID) time.Time  { return time.Now() }
-func (c *rude) SetDirectory(*message.Directory) {}
+func (c *unrulyCarrier) Forget(uint64)                   {}
+func (c *unrulyCarrier) Heard(message.NodeID) time.Time  { return time.Now() }
+func (c *unrulyCarrier) SetDirectory(*message.Directory) {}
 
 // Requests are used again: none ever gets what was for another one, whatever is said to it when it is over.
-func TestRequestsAreUsedAgain(t *testing.T) {
-	c := &rude{rng: rand.New(rand.NewPCG(3, 4))}
-	h, err := New(Config{Carrier: c, Directory: three(), Attempt: time.Millisecond})
+func TestReusedRequestIgnoresOldReplies(t *testing.T) {
+	c := &unrulyCarrier{rng: rand.New(rand.NewPCG(3, 4))}
+	h, err := New(Config{Carrier: c, Directory: threeNodes(), Attempt: time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,26 +87,26 @@ func TestRequestsAreUsedAgain(t *testing.T) {
 		})
 	}
 	all.Wait()
-	c.after.Wait()
+	c.tasks.Wait()
 }
 
 // A request is used again only where all that was sent has ended, and nothing was asked to say that it lives.
-func TestWhichRequestsAreUsedAgain(t *testing.T) {
+func TestRequestReuseConditions(t *testing.T) {
 	const none = 0
 	for name, c := range map[string]struct {
 		asked bool // to say that it lives
 		ends  int  // of two copies
 		again bool
 	}{
-		"both have ended":            {false, 2, true},
-		"one is under way":           {false, 1, false},
-		"both are under way":         {false, none, false},
-		"one was asked if it lives":  {true, 2, false},
-		"asked, and still under way": {true, none, false},
+		"both have ended":               {false, 2, true},
+		"one is in flight":              {false, 1, false},
+		"both are in flight":            {false, none, false},
+		"one requested ALIVE":           {true, 2, false},
+		"requested ALIVE and in flight": {true, none, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := &far{more: make(chan struct{}, 1)}
-			h, err := New(Config{Carrier: heardNow{f}, Directory: three()})
+			f := &manualCarrier{more: make(chan struct{}, 1)}
+			h, err := New(Config{Carrier: heardNow{f}, Directory: threeNodes()})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -116,26 +116,26 @@ func TestWhichRequestsAreUsedAgain(t *testing.T) {
 			for _, s := range f.sent[:c.ends] {
 				s.done(serve(&s.m), nil)
 			}
-			r.arrived(t.Context())
-			r.arrived(t.Context())
+			r.drainEvents(t.Context())
+			r.drainEvents(t.Context())
 			r.close()
 			if again := r.h == nil; again != c.again {
-				t.Errorf("used again: %v", again)
+				t.Errorf("reused: %v", again)
 			}
 		})
 	}
 }
 
 // heardNow is far with nodes that were just heard.
-type heardNow struct{ *far }
+type heardNow struct{ *manualCarrier }
 
 func (heardNow) Heard(message.NodeID) time.Time { return time.Now() }
 
 // A message is sent as it lies, and each copy of it names the node that it goes to, and asks for a sign of life only where it
 // should.
 func TestCopiesNameTheirNodes(t *testing.T) {
-	f := &far{more: make(chan struct{}, 1)}
-	h, err := New(Config{Carrier: heardNow{f}, Directory: three()})
+	f := &manualCarrier{more: make(chan struct{}, 1)}
+	h, err := New(Config{Carrier: heardNow{f}, Directory: threeNodes()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,7 +149,7 @@ func TestCopiesNameTheirNodes(t *testing.T) {
 			t.Errorf("to node %s: target %s, final %s, flags %b", to, s.Target, s.Final, s.Flags)
 		}
 		if !m.Equal(&was) {
-			t.Errorf("it was %v, and is %v behind a copy to node %s", &was, m, to)
+			t.Errorf("the message changed from %v to %v after it was sent to node %s", &was, m, to)
 		}
 	}
 }

@@ -21,28 +21,28 @@ type Runs interface {
 }
 
 // guest is what a client knows of the blocks that its node, another process, hands out to it.
-type guest struct {
-	mu     sync.Mutex
-	quiet  time.Time                  // until then the node is not asked: it gave no sign of life
-	strays []message.Allocation       // that came too late for who asked: the next who asks gets them
-	recent map[message.Addr]time.Time // handed out a moment ago: their company may not know
-	order  []message.Addr             // of recent, oldest first
+type preallocCache struct {
+	mu        sync.Mutex
+	skipUntil time.Time                  // until then the node is not asked: it gave no sign of life
+	late      []message.Allocation       // that came too late for who asked: the next who asks gets them
+	recent    map[message.Addr]time.Time // handed out a moment ago: their company may not know
+	order     []message.Addr             // of recent, oldest first
 }
 
 const (
-	maxStrays = 64
-	maxRecent = 64
-	untold    = 100 * time.Millisecond // after which a company knows what was handed out
-	quietFor  = time.Second
+	maxLateBlocks   = 64
+	maxRecentBlocks = 64
+	runReportDelay  = 100 * time.Millisecond // after which a company knows what was handed out
+	skipNodeFor     = time.Second
 )
 
 // stray takes a block out that came too late for another one.
-func (g *guest) stray(size uint64) (message.Allocation, bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for i, a := range g.strays {
+func (c *preallocCache) takeLate(size uint64) (message.Allocation, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i, a := range c.late {
 		if a.Size == size {
-			g.strays = append(g.strays[:i], g.strays[i+1:]...)
+			c.late = append(c.late[:i], c.late[i+1:]...)
 			return a, true
 		}
 	}
@@ -50,57 +50,57 @@ func (g *guest) stray(size uint64) (message.Allocation, bool) {
 }
 
 // late keeps a block that nobody waits for any more.
-func (g *guest) late(a message.Allocation) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if len(g.strays) < maxStrays {
-		g.strays = append(g.strays, a)
+func (c *preallocCache) addLate(a message.Allocation) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.late) < maxLateBlocks {
+		c.late = append(c.late, a)
 	}
 }
 
-func (g *guest) got(a message.Addr) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if len(g.order) >= maxRecent {
-		delete(g.recent, g.order[0])
-		g.order = g.order[1:]
+func (c *preallocCache) addRecent(a message.Addr) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.order) >= maxRecentBlocks {
+		delete(c.recent, c.order[0])
+		c.order = c.order[1:]
 	}
-	if g.recent == nil {
-		g.recent = map[message.Addr]time.Time{}
+	if c.recent == nil {
+		c.recent = map[message.Addr]time.Time{}
 	}
-	g.recent[a] = time.Now()
-	g.order = append(g.order, a)
+	c.recent[a] = time.Now()
+	c.order = append(c.order, a)
 }
 
 // isQuiet says whether the node is not to be asked now.
-func (g *guest) isQuiet() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return time.Now().Before(g.quiet)
+func (c *preallocCache) shouldSkipNode() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return time.Now().Before(c.skipUntil)
 }
 
 // hush has it not be asked for a while.
-func (g *guest) hush() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.quiet = time.Now().Add(quietFor)
+func (c *preallocCache) skipNode() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.skipUntil = time.Now().Add(skipNodeFor)
 }
 
 // isNew says whether a block was handed out a moment ago.
-func (g *guest) isNew(a message.Addr) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	at, ok := g.recent[a]
-	return ok && time.Since(at) < untold
+func (c *preallocCache) isRecent(a message.Addr) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	at, ok := c.recent[a]
+	return ok && time.Since(at) < runReportDelay
 }
 
 // runs says whether the user's node hands out blocks by itself.
-func (h *Heap) runs() bool { return h.directory().Settings.Runs > 0 }
+func (h *Heap) preallocates() bool { return h.directory().Settings.Runs > 0 }
 
 // takeAside has the user's node hand out a block, if it can at once. A keyed request goes through the log, which
 // remembers its answer.
-func (h *Heap) takeAside(ctx context.Context, size uint64) (message.Allocation, bool) {
-	if size > message.MaxRunSize || h.seqs.Pinned || !h.runs() {
+func (h *Heap) takePreallocated(ctx context.Context, size uint64) (message.Allocation, bool) {
+	if size > message.MaxRunSize || h.seqs.Pinned || !h.preallocates() {
 		return message.Allocation{}, false
 	}
 	if h.cfg.Runs != nil {
@@ -113,15 +113,15 @@ func (h *Heap) takeAside(ctx context.Context, size uint64) (message.Allocation, 
 	if h.cfg.Home == message.NoNode {
 		return message.Allocation{}, false
 	}
-	if a, ok := h.guest.stray(size); ok {
+	if a, ok := h.prealloc.takeLate(size); ok {
 		return a, true
 	}
-	return h.askAside(ctx, size)
+	return h.requestPreallocated(ctx, size)
 }
 
 // askAside asks the user's node once, and waits for as long as it takes to see whether it lives.
-func (h *Heap) askAside(ctx context.Context, size uint64) (message.Allocation, bool) {
-	if h.guest.isQuiet() {
+func (h *Heap) requestPreallocated(ctx context.Context, size uint64) (message.Allocation, bool) {
+	if h.prealloc.shouldSkipNode() {
 		return message.Allocation{}, false
 	}
 	m := message.New(message.TAKE)
@@ -138,21 +138,21 @@ func (h *Heap) askAside(ctx context.Context, size uint64) (message.Allocation, b
 	}
 	event(m)
 	var (
-		mu     sync.Mutex
-		over   bool // nobody waits
-		answer = make(chan *message.Message, 1)
+		mu        sync.Mutex
+		abandoned bool // nobody waits
+		answer    = make(chan *message.Message, 1)
 	)
 	h.start(h.cfg.Home, m, func(a *message.Message, err error) {
 		mu.Lock()
 		defer mu.Unlock()
 		switch {
-		case !over:
+		case !abandoned:
 			answer <- a // has room; nil for an error
 		case err == nil && a.Status == message.Done:
-			h.guest.late(h.aside(a))
+			h.prealloc.addLate(h.allocationFromTake(a))
 		}
 	})
-	timer := time.NewTimer(h.patience(h.cfg.Home))
+	timer := time.NewTimer(h.nodeTimeout(h.cfg.Home))
 	defer timer.Stop()
 	var a *message.Message
 	select {
@@ -161,61 +161,61 @@ func (h *Heap) askAside(ctx context.Context, size uint64) (message.Allocation, b
 	case <-ctx.Done():
 	}
 	mu.Lock()
-	over = true
+	abandoned = true
 	if a == nil && len(answer) > 0 { // it came just now
 		a = <-answer
 	}
 	mu.Unlock()
 	if a == nil {
-		h.guest.hush()
+		h.prealloc.skipNode()
 		return message.Allocation{}, false
 	}
 	event(a)
 	if a.Status != message.Done {
 		return message.Allocation{}, false
 	}
-	h.guest.got(a.Address)
-	return h.aside(a), true
+	h.prealloc.addRecent(a.Address)
+	return h.allocationFromTake(a), true
 }
 
 // aside is the allocation in the answer to TAKE.
-func (h *Heap) aside(a *message.Message) message.Allocation {
+func (h *Heap) allocationFromTake(a *message.Message) message.Allocation {
 	return message.Allocation{Address: a.Address, Size: a.Size, State: message.Allocated, Blocks: h.withNodes(a.Blocks)}
 }
 
 // ofRun puts into a FREE what its node knows of the block, or has the node tell it. Without it the FREE of a block
 // that was handed out a moment ago is refused for a moment.
-func (h *Heap) ofRun(ctx context.Context, m *message.Message) {
+func (h *Heap) prepareRunFree(ctx context.Context, m *message.Message) {
 	if h.cfg.Runs != nil {
 		if session, number, handed, ok := h.cfg.Runs.Handed(m.Address); ok {
 			m.Source, m.Final, m.Value, m.Length, m.Size = h.cfg.Home, h.cfg.Home, session, number, handed
 		}
 		return
 	}
-	if h.guest.isNew(m.Address) {
-		h.tell(ctx, m.Address)
+	if h.prealloc.isRecent(m.Address) {
+		h.sendTell(ctx, m.Address)
 	}
 }
 
 // told has the user's node tell what it has handed out, so that what is listed now is what there is.
-func (h *Heap) told(ctx context.Context) {
+func (h *Heap) reportRuns(ctx context.Context) {
 	switch {
-	case !h.runs():
+	case !h.preallocates():
 	case h.cfg.Runs != nil:
 		_ = h.cfg.Runs.Tell(ctx) // without it the list has what may be handed out, too
 	case h.cfg.Home != message.NoNode:
-		h.tell(ctx, 0)
+		h.sendTell(ctx, 0)
 	}
 }
 
 // tell asks the node, if it gives signs of life; 0 means for all.
-func (h *Heap) tell(ctx context.Context, a message.Addr) {
-	if h.guest.isQuiet() {
+func (h *Heap) sendTell(ctx context.Context, a message.Addr) {
+	if h.prealloc.shouldSkipNode() {
 		return
 	}
 	m := message.New(message.TELL)
 	m.Address = a
 	if _, err := h.call(ctx, h.cfg.Home, m, rpc.StatusWait); err != nil && ctx.Err() == nil {
-		h.guest.hush()
+		h.prealloc.skipNode()
 	}
 }

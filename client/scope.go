@@ -17,7 +17,7 @@ func (h *Heap) join(ctx context.Context) (*Tx, error) {
 	tx := txOf(ctx)
 	switch {
 	case tx == nil:
-		return nil, errPast
+		return nil, errSnapshot
 	case tx.h != h:
 		return nil, message.Errorf(message.InvalidArgument, "the transaction belongs to a different Heap; use the Heap that started it")
 	}
@@ -27,9 +27,9 @@ func (h *Heap) join(ctx context.Context) (*Tx, error) {
 // usable refuses a transaction that has ended. A change added to it would be lost without an error.
 func (tx *Tx) usable() error {
 	switch s := tx.session; {
-	case tx.ended || s != nil && s.over:
+	case tx.ended || s != nil && s.ended:
 		return message.Errorf(message.InvalidArgument, "the transaction has ended; start a new one")
-	case s != nil && s.asked:
+	case s != nil && s.inDoubt:
 		return message.Errorf(message.InvalidArgument, "cannot add to the transaction, because it may already have committed; commit again, which is safe to retry")
 	}
 	return nil
@@ -46,14 +46,14 @@ func (s *Session) unscoped(ctx context.Context) (context.Context, error) {
 // catalog returns the tables as of the snapshot in ctx, or the current ones if there is none. A transaction cannot
 // check them when it commits, so it is refused.
 func (h *Heap) catalog(ctx context.Context) (*message.Directory, error) {
-	if p := pastOf(ctx); p != nil {
+	if p := snapshotOf(ctx); p != nil {
 		return &message.Directory{Tables: p.Record.Tables}, nil
 	}
-	return h.decided(ctx)
+	return h.readDirectory(ctx)
 }
 
 func (h *Heap) readScoped(ctx context.Context, p []byte, a message.Addr) error {
-	if past := pastOf(ctx); past != nil {
+	if past := snapshotOf(ctx); past != nil {
 		return past.ReadAt(p, a)
 	}
 	tx, err := h.join(ctx)
@@ -122,14 +122,14 @@ func (h *Heap) freeScoped(ctx context.Context, a message.Addr) error {
 }
 
 // lookupPast is Lookup in a snapshot. The nodes of each block are the current owners of its company, which store the snapshot.
-func (h *Heap) lookupPast(p *Past, a message.Addr) (message.Allocation, error) {
+func (h *Heap) lookupInSnapshot(p *Past, a message.Addr) (message.Allocation, error) {
 	x, err := p.Find(a)
 	x.Blocks = h.withNodes(slices.Clone(x.Blocks))
 	return x, err
 }
 
 // tablePast is Table in a snapshot.
-func (h *Heap) tablePast(p *Past, from message.Addr, limit int) (all []message.Allocation, err error) {
+func (h *Heap) tableInSnapshot(p *Past, from message.Addr, limit int) (all []message.Allocation, err error) {
 	for x, err := range p.Table(from) {
 		if err != nil || len(all) >= limit {
 			return all, err

@@ -27,15 +27,15 @@ import (
 //	Begin ──▶ reads and changes ──▶ Commit ──▶ done, or Conflict: nothing was done
 //	                            └─▶ Abort      Timeout, Unavailable: Commit again, it is done once
 type Session struct {
-	h     *Heap
-	id    message.ClientID // its commit is done once under this name
-	tx    *Tx
-	made  []message.Addr               // allocated for it: free again unless it commits
-	held  uint64                       // bytes of what it has read and will write
-	sent  map[message.CompanyID]uint64 // of them, what a company will get at least
-	asked bool                         // Commit was called, and its outcome is unknown
-	first time.Time                    // when it was called
-	over  bool
+	h           *Heap
+	id          message.ClientID // its commit is done once under this name
+	tx          *Tx
+	allocated   []message.Addr               // allocated for it: free again unless it commits
+	held        uint64                       // bytes of what it has read and will write
+	sent        map[message.CompanyID]uint64 // of them, what a company will get at least
+	inDoubt     bool                         // Commit was called, and its outcome is unknown
+	firstCommit time.Time                    // when it was called
+	ended       bool
 }
 
 // Committed says what a transaction has changed.
@@ -86,7 +86,7 @@ func (s *Session) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 		err = s.hold(len(p))
 	}
 	if err == nil {
-		err = tx.unfreed(a, uint64(len(p)))
+		err = tx.checkNotFreed(a, uint64(len(p)))
 	}
 	if err != nil {
 		return err
@@ -101,7 +101,7 @@ func (s *Session) WriteAt(ctx context.Context, p []byte, a message.Addr) error {
 		err = s.hold(len(p))
 	}
 	if err == nil {
-		err = s.changes(tx, "write", a, uint64(len(p)))
+		err = s.checkChange(tx, "write", a, uint64(len(p)))
 	}
 	if err != nil {
 		return err
@@ -113,7 +113,7 @@ func (s *Session) WriteAt(ctx context.Context, p []byte, a message.Addr) error {
 func (s *Session) Add(ctx context.Context, a message.Addr, delta uint64) error {
 	tx, err := s.Tx(ctx)
 	if err == nil {
-		err = s.changes(tx, "change", a, 8)
+		err = s.checkChange(tx, "change", a, 8)
 	}
 	if err != nil {
 		return err
@@ -144,7 +144,7 @@ func (s *Session) Malloc(ctx context.Context, size uint64, o MallocOptions) (mes
 	}
 	x, err := s.h.MallocWith(scope.Without(ctx), size, o)
 	if err == nil {
-		s.made = append(s.made, x.Address)
+		s.allocated = append(s.allocated, x.Address)
 	}
 	return x, err
 }
@@ -153,7 +153,7 @@ func (s *Session) Malloc(ctx context.Context, size uint64, o MallocOptions) (mes
 func (s *Session) Free(ctx context.Context, a message.Addr) error {
 	tx, err := s.Tx(ctx)
 	if err == nil {
-		err = tx.unfreed(a, 1)
+		err = tx.checkNotFreed(a, 1)
 	}
 	if err != nil {
 		return err
@@ -171,8 +171,8 @@ func (s *Session) hold(n int) error {
 }
 
 // changes refuses a change at once that could not be committed.
-func (s *Session) changes(tx *Tx, what string, a message.Addr, n uint64) error {
-	if err := tx.unfreed(a, n); err != nil {
+func (s *Session) checkChange(tx *Tx, what string, a message.Addr, n uint64) error {
+	if err := tx.checkNotFreed(a, n); err != nil {
 		return err
 	}
 	x, err := s.h.Lookup(tx.ctx, a)
@@ -192,7 +192,7 @@ func (s *Session) changes(tx *Tx, what string, a message.Addr, n uint64) error {
 }
 
 // unfreed refuses to touch what the transaction itself has freed.
-func (tx *Tx) unfreed(a message.Addr, n uint64) error {
+func (tx *Tx) checkNotFreed(a message.Addr, n uint64) error {
 	for _, x := range tx.items {
 		if x.Kind == message.FreeBlock && x.at < a+message.Addr(n) && a < x.at+message.Addr(x.Size) {
 			return message.Errorf(message.AlreadyFree, "this transaction has already freed the allocation at %s", x.at)
@@ -209,7 +209,7 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 	if err != nil {
 		return Committed{}, err
 	}
-	if s.over {
+	if s.ended {
 		return Committed{}, message.Errorf(message.InvalidArgument, "the transaction has ended; start a new one")
 	}
 	changes := 0
@@ -218,55 +218,55 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 			changes++
 		}
 	}
-	if !s.asked {
-		s.first = time.Now()
+	if !s.inDoubt {
+		s.firstCommit = time.Now()
 	}
-	tx, err := s.h.once(ctx, s.id, idempotency.RetrySince(s.first, s.asked), func(tx *Tx) error {
+	tx, err := s.h.commitOnce(ctx, s.id, idempotency.RetrySince(s.firstCommit, s.inDoubt), func(tx *Tx) error {
 		tx.items, tx.planned = slices.Clone(s.tx.items), s.tx.planned
 		return tx.checkPlan()
 	})
-	if s.asked && errors.As(err, new(blocked)) { // the earlier Commit may have got further
+	if s.inDoubt && errors.As(err, new(blockedError)) { // the earlier Commit may have got further
 		err = kv.StillBlocked(err)
 	}
-	if s.asked = unsure(err); s.asked {
+	if s.inDoubt = outcomeUnknown(err); s.inDoubt {
 		return Committed{}, err
 	}
 	if rpc.IsDefinite(err) { // nothing was done; the next Commit must not repeat this attempt's numbers
 		s.id = idempotency.NewID()
 		return Committed{}, err
 	}
-	s.over = true
+	s.ended = true
 	if err == nil {
-		return Committed{Changes: changes + len(s.made), Companies: tx.changed()}, nil
+		return Committed{Changes: changes + len(s.allocated), Companies: tx.changedCompanies()}, nil
 	}
-	s.giveBack(ctx)
-	if i := tx.culprit(); i >= 0 {
+	s.freeAllocated(ctx)
+	if i := tx.failedCheckIndex(); i >= 0 {
 		err = tx.explain(tx.items[i], err)
 	}
 	return Committed{}, err
 }
 
 // Over says that the transaction has ended. It has not while the outcome of its Commit is unknown.
-func (s *Session) Over() bool { return s.over }
+func (s *Session) Over() bool { return s.ended }
 
 // Abort ends the transaction, and nothing of it is done. If the outcome of its Commit is unknown, it stays so.
 func (s *Session) Abort(ctx context.Context) error {
 	ctx, err := s.unscoped(ctx)
-	if err != nil || s.over {
+	if err != nil || s.ended {
 		return err
 	}
-	s.over = true
-	if s.asked {
+	s.ended = true
+	if s.inDoubt {
 		return message.Errorf(message.Unavailable, "cannot abort: a commit was sent, and the outcome is unknown; the transaction's allocations were not freed")
 	}
-	return s.giveBack(ctx)
+	return s.freeAllocated(ctx)
 }
 
 // giveBack frees what was allocated for the transaction.
-func (s *Session) giveBack(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), giveBackTime)
+func (s *Session) freeAllocated(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sessionCleanupTimeout)
 	defer cancel()
-	return wait.Each(s.made, func(a message.Addr) error {
+	return wait.Each(s.allocated, func(a message.Addr) error {
 		err := s.h.Free(ctx, a)
 		switch message.CodeOf(err) {
 		case message.Done, message.AlreadyFree, message.NotAllocated:
@@ -276,7 +276,7 @@ func (s *Session) giveBack(ctx context.Context) error {
 	})
 }
 
-const giveBackTime = 2 * time.Second
+const sessionCleanupTimeout = 2 * time.Second
 
 // explain says what others have changed of what was read, where it still shows.
 func (tx *Tx) explain(x txItem, err error) error {
@@ -291,7 +291,7 @@ func (tx *Tx) explain(x txItem, err error) error {
 		return err
 	}
 	what := message.SizeText(uint64(len(now))) + " at " + x.at.String()
-	was, is := shownBoth(x.Data, now)
+	was, is := formatPair(x.Data, now)
 	if was == "" {
 		return message.Errorf(message.Conflict, "the range of %s was modified after the transaction read it; nothing was changed", what)
 	}
@@ -299,7 +299,7 @@ func (tx *Tx) explain(x txItem, err error) error {
 }
 
 // readable is a short text in quotes, and "" for all else.
-func readable(p []byte) string {
+func quoteIfText(p []byte) string {
 	if len(p) > message.MaxPlain || !utf8.Valid(p) || bytes.ContainsFunc(p, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return ""
 	}

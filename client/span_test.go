@@ -171,7 +171,7 @@ func TestCoordinatorDies(t *testing.T) {
 }
 
 // A transfer that leaves a spanning allocation is refused as a whole, also when its parts are known.
-func TestSpanEnds(t *testing.T) {
+func TestSpanningAllocationBounds(t *testing.T) {
 	c := newCompanies(0, false)
 	h := c.heap(t)
 	a, err := h.Malloc(t.Context(), spanSize)
@@ -198,7 +198,7 @@ func TestSpanEnds(t *testing.T) {
 		}
 		got := make([]byte, len(data))
 		if err := h.ReadAt(t.Context(), got, at); err != nil || !bytes.Equal(got, data) {
-			t.Fatalf("across the seam at %s: %v", at, err)
+			t.Fatalf("across the block boundary at %s: %v", at, err)
 		}
 	}
 	if x, err := h.Lookup(t.Context(), end-1); err != nil || x.Address != a.Address || x.Size != spanSize {

@@ -11,7 +11,7 @@ import (
 // The keys of a table belong to fixed companies, so one full company breaks every table. Large allocations therefore leave
 // headroom. Headroom is only a preference: an allocation that needs it gets it.
 const (
-	leastHeadroom  = 32 // an allocation is spread rather than leave a company less than 1/32 of its capacity
+	minHeadroom    = 32 // an allocation is spread rather than leave a company less than 1/32 of its capacity
 	wantedHeadroom = 8  // once spread, it takes enough companies to leave each 1/8
 )
 
@@ -25,7 +25,7 @@ func (h *Heap) spreadsForHeadroom(ctx context.Context, size uint64) bool {
 		return false
 	}
 	heap := h.directory().Companies[1:]
-	if len(heap) < 2 || !slices.ContainsFunc(heap, func(c message.Company) bool { return size >= c.Capacity/leastHeadroom }) {
+	if len(heap) < 2 || !slices.ContainsFunc(heap, func(c message.Company) bool { return size >= c.Capacity/minHeadroom }) {
 		return false
 	}
 	companies, err := h.Companies(ctx)
@@ -35,20 +35,20 @@ func (h *Heap) spreadsForHeadroom(ctx context.Context, size uint64) bool {
 	var led []space
 	for _, c := range companies {
 		if c.ID != 0 && c.Leader != nil {
-			h.setRoom(c.ID, c.Room)
+			h.setFreeSpace(c.ID, c.Room)
 			led = append(led, space{id: c.ID, bytes: c.Room, capacity: c.Capacity})
 		}
 	}
 	sortSpaces(led)
-	if len(led) < 2 || keepsHeadroom(size, led[:1], leastHeadroom) || fewestKeeping(size, led, leastHeadroom) == 0 {
+	if len(led) < 2 || keepsHeadroom(size, led[:1], minHeadroom) || fewestKeeping(size, led, minHeadroom) == 0 {
 		return false
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, c := range companies { // the others have enough space, so do not wait for a company without a leader
-		if r, ok := h.rooms[c.ID]; ok && c.Leader == nil {
-			r.avoid = time.Now().Add(avoidFor)
-			h.rooms[c.ID] = r
+		if r, ok := h.freeSpace[c.ID]; ok && c.Leader == nil {
+			r.avoidUntil = time.Now().Add(avoidFor)
+			h.freeSpace[c.ID] = r
 		}
 	}
 	return true
@@ -59,9 +59,9 @@ func (h *Heap) planBlocks(size uint64) ([]message.Block, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	all := h.spaces()
-	usable := slices.DeleteFunc(slices.Clone(all), func(s space) bool { return s.away || s.bytes < message.PageSize })
-	if level(size, usable) == nil {
-		return nil, full(size, all)
+	usable := slices.DeleteFunc(slices.Clone(all), func(s space) bool { return s.leaderless || s.bytes < message.PageSize })
+	if levelBlocks(size, usable) == nil {
+		return nil, outOfMemoryError(size, all)
 	}
 	blocks := divide(size, usable)
 	if len(blocks) < 2 {
@@ -72,12 +72,12 @@ func (h *Heap) planBlocks(size uint64) ([]message.Block, error) {
 
 // divide takes as few companies as leave headroom, and all of them if that is impossible. spaces are sorted, and hold size.
 func divide(size uint64, spaces []space) []message.Block {
-	for _, fraction := range []uint64{wantedHeadroom, leastHeadroom} {
+	for _, fraction := range []uint64{wantedHeadroom, minHeadroom} {
 		if n := fewestKeeping(size, spaces, fraction); n > 0 {
-			return level(size, spaces[:n])
+			return levelBlocks(size, spaces[:n])
 		}
 	}
-	return level(size, spaces)
+	return levelBlocks(size, spaces)
 }
 
 // fewestKeeping is how many of the first spaces it takes to hold size and keep 1/fraction of each free; 0 if all are too few.
@@ -91,7 +91,7 @@ func fewestKeeping(size uint64, spaces []space, fraction uint64) int {
 }
 
 func keepsHeadroom(size uint64, spaces []space, fraction uint64) bool {
-	blocks := level(size, spaces)
+	blocks := levelBlocks(size, spaces)
 	for i, b := range blocks {
 		if s := spaces[i]; s.bytes-b.Size < s.capacity/fraction {
 			return false
@@ -102,7 +102,7 @@ func keepsHeadroom(size uint64, spaces []space, fraction uint64) bool {
 
 // level takes size from the spaces, which are sorted with the largest first, so that those it uses keep equally much, to within
 // a page. Only the last block may end inside a page. It returns nil if size does not fit.
-func level(size uint64, spaces []space) []message.Block {
+func levelBlocks(size uint64, spaces []space) []message.Block {
 	pages := func(i int) uint64 { return spaces[i].bytes / message.PageSize }
 	need := size/message.PageSize + min(size%message.PageSize, 1)
 	n, sum := 0, uint64(0)

@@ -18,10 +18,10 @@ func TestDivide(t *testing.T) {
 		for i, n := range rapid.SliceOfN(rapid.Uint64Range(page, capacity), 1, 8).Draw(t, "rooms") {
 			id := message.CompanyID(i + 1)
 			spaces, room[id] = append(spaces, space{id: id, bytes: n, capacity: capacity}), n
-			free, spare = free+n/page*page, spare+(n-min(n, capacity/leastHeadroom))/page*page
+			free, spare = free+n/page*page, spare+(n-min(n, capacity/minHeadroom))/page*page
 		}
 		sortSpaces(spaces)
-		if level(free+1, spaces) != nil {
+		if levelBlocks(free+1, spaces) != nil {
 			t.Fatalf("%d bytes fit into %d", free+1, free)
 		}
 		size := free - rapid.Uint64Range(0, free-1).Draw(t, "unused")
@@ -30,7 +30,7 @@ func TestDivide(t *testing.T) {
 			if b.Size == 0 || b.Size > room[b.Company] || i < len(blocks)-1 && b.Size%page != 0 {
 				t.Fatalf("block %d of %v is invalid", i, blocks)
 			}
-			if size <= spare && room[b.Company]-b.Size < capacity/leastHeadroom {
+			if size <= spare && room[b.Company]-b.Size < capacity/minHeadroom {
 				t.Fatalf("block %d of %v leaves no headroom", i, blocks)
 			}
 			sum, room[b.Company] = sum+b.Size, 0

@@ -8,7 +8,7 @@ import (
 
 // Two clients of one heap. What one remembers of an allocation that the other has freed hides nothing of the next one there,
 // wherever that begins and ends.
-func TestFreedAndAllocatedAnewByAnotherClient(t *testing.T) {
+func TestStaleBlockListAfterFreeByAnotherClient(t *testing.T) {
 	ctx := t.Context()
 	c := newCompanies(0, false)
 	reader, other := c.heap(t), c.heap(t)
@@ -53,7 +53,7 @@ func TestFreedAndAllocatedAnewByAnotherClient(t *testing.T) {
 	for _, size := range []uint64{14 * message.PageSize, 12 * message.PageSize, 10*message.PageSize + 20, 10*message.PageSize + 28, 10*message.PageSize + 60, 9 * message.PageSize, 8 * message.PageSize, 20*message.PageSize + 64} {
 		a := malloc(size)
 		if a.Address > old.Address {
-			t.Fatalf("%d bytes are at %s, behind %s; the test wants them over it", size, a.Address, old.Address)
+			t.Fatalf("%d bytes are at %s, after %s; the test needs them to overlap it", size, a.Address, old.Address)
 		}
 		use(a)
 		free(a)

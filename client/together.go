@@ -29,7 +29,7 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 	}
 	applied = make([]Applied, len(changes))
 	results := make([]TxResult, len(changes))
-	tx, err := f.h.once(ctx, idempotency.NewID(), idempotency.Attempt{}, func(tx *Tx) (err error) {
+	tx, err := f.h.commitOnce(ctx, idempotency.NewID(), idempotency.Attempt{}, func(tx *Tx) (err error) {
 		tx.h.steps.inOrder = true // after a timeout, the caller's later changes must not be overwritten
 		for i, x := range changes {
 			switch {
@@ -52,13 +52,13 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 	if err != nil {
 		return nil, !tx.h.steps.maybeDecided, err
 	}
-	tx.versions(results)
+	tx.fillVersions(results)
 	for i, x := range changes {
 		switch applied[i].Row.Version = results[i].Version; x.Kind {
 		case TxFree: // as Free does, or the next allocation would go to another company
 			c, _ := x.Address.Company()
-			f.h.forget(x.Address)
-			f.h.gave(c, sizes[i])
+			f.h.forgetSpan(x.Address)
+			f.h.noteFreed(c, sizes[i])
 		case TxWrite:
 			applied[i].Written.Index = max(tx.indexAt(x.Address), tx.indexAt(x.Address+message.Addr(len(x.Data)-1)))
 		}

@@ -100,14 +100,14 @@ func (h *Heap) Transact(ctx context.Context, t Transaction) (Committed, []TxResu
 }
 
 // transacted is the result of Transact.
-type transacted struct {
+type transactResult struct {
 	Committed
 	Results []TxResult
 }
 
 const (
 	// mostReplayed is how many attempts a repetition replays before it asks the directory for the result.
-	mostReplayed = 4
+	maxReplayedAttempts = 4
 	// resultWait bounds the time spent on storing or fetching a result. A transaction does not depend on the directory.
 	resultWait = time.Second
 )
@@ -117,7 +117,7 @@ var errRecalled = errors.New("the transaction has already committed")
 
 // transact runs a transaction. Usually the companies' remembered answers reproduce the result for a repetition. The directory
 // stores it where they do not: after many attempts, and where it depends on reads of key versions or of a spanning allocation.
-func (h *Heap) transact(ctx context.Context, t Transaction) (out transacted, err error) {
+func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult, err error) {
 	id := idempotency.NewID()
 	if h.key != nil {
 		id = h.key.ID
@@ -128,38 +128,38 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transacted, err
 		}
 		soon, cancel := context.WithTimeout(ctx, resultWait)
 		defer cancel()
-		first, found, err := idempotency.Recall[transacted](soon, caller{h}, idempotency.ResultLabel)
+		first, found, err := idempotency.Recall[transactResult](soon, caller{h}, idempotency.ResultLabel)
 		out = first
 		return found && err == nil
 	}
 	attempts, spanned := 0, false
-	var last *steps
-	tx, err := h.once(ctx, id, h.attempt, func(tx *Tx) (err error) {
+	var last *txSteps
+	tx, err := h.commitOnce(ctx, id, h.attempt, func(tx *Tx) (err error) {
 		spanned, last = spanned || last != nil && last.spanned, tx.h.steps
-		if attempts++; attempts == mostReplayed+1 && recalled() {
+		if attempts++; attempts == maxReplayedAttempts+1 && recalled() {
 			return errRecalled
 		}
 		out.Results, err = tx.fill(t)
 		return err
 	})
 	spanned = spanned || last.spanned
-	switch i := tx.culprit(); {
+	switch i := tx.failedCheckIndex(); {
 	case err == nil:
 	case errors.Is(err, errRecalled) || spanned && recalled():
 		return out, nil
-	case h.key != nil && errors.As(err, new(blocked)):
-		return transacted{}, kv.StillBlocked(err)
+	case h.key != nil && errors.As(err, new(blockedError)):
+		return transactResult{}, kv.StillBlocked(err)
 	case i >= 0 && i < len(t.If):
-		return transacted{}, &FailedCheck{i, tx.unlike(ctx, t.If[i])}
+		return transactResult{}, &FailedCheck{i, tx.checkFailure(ctx, t.If[i])}
 	default:
-		return transacted{}, err
+		return transactResult{}, err
 	}
-	tx.versions(out.Results)
-	out.Committed = Committed{Changes: len(t.Do), Companies: tx.changed()}
-	if idempotency.CanPin(caller{h}) && (attempts > mostReplayed || spanned || slices.ContainsFunc(t.Do, func(x TxChange) bool { return x.Kind == TxPut })) {
+	tx.fillVersions(out.Results)
+	out.Committed = Committed{Changes: len(t.Do), Companies: tx.changedCompanies()}
+	if idempotency.CanPin(caller{h}) && (attempts > maxReplayedAttempts || spanned || slices.ContainsFunc(t.Do, func(x TxChange) bool { return x.Kind == TxPut })) {
 		soon, cancel := context.WithTimeout(ctx, resultWait)
 		defer cancel()
-		if first, err := idempotency.Pin(soon, caller{h}, idempotency.ResultLabel, func() (transacted, error) { return out, nil }); err == nil {
+		if first, err := idempotency.Pin(soon, caller{h}, idempotency.ResultLabel, func() (transactResult, error) { return out, nil }); err == nil {
 			return first, nil
 		}
 	}
@@ -168,14 +168,14 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transacted, err
 
 // versions fills in the versions of the keys that were set. Each company reports that of its last key, and the others are just below.
 // Without that report, as in format 5, a key is read again. If it has been changed since, its version is unknown.
-func (tx *Tx) versions(results []TxResult) {
+func (tx *Tx) fillVersions(results []TxResult) {
 	tx.h.steps.mu.Lock()
-	newest := maps.Clone(tx.h.steps.newest)
+	newest := maps.Clone(tx.h.steps.lastVersion)
 	tx.h.steps.mu.Unlock()
-	said := map[int]uint64{} // by the place of an item
+	reported := map[int]uint64{} // by the place of an item
 	for i := len(tx.items) - 1; i >= 0; i-- {
 		if x := &tx.items[i]; x.Kind == message.SetKey && newest[x.company] > 0 {
-			said[i] = newest[x.company]
+			reported[i] = newest[x.company]
 			newest[x.company]--
 		}
 	}
@@ -185,7 +185,7 @@ func (tx *Tx) versions(results []TxResult) {
 			continue
 		}
 		x := &tx.items[r.item-1]
-		if r.Version = said[r.item-1]; r.Version != 0 {
+		if r.Version = reported[r.item-1]; r.Version != 0 {
 			continue
 		}
 		if k, err := tx.h.keys.ReadKey(tx.ctx, x.company, x.Key); err == nil && k.Kind == x.Value && string(k.Data) == string(x.Data) {
@@ -248,7 +248,7 @@ func (tx *Tx) check(c TxCheck) error {
 func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 	r.Address = &a
 	if n := map[TxKind]int{TxWrite: len(x.Data), TxAdd: 8, TxFree: 1}[x.Kind]; n > 0 {
-		if err := tx.unfreed(a, uint64(n)); err != nil {
+		if err := tx.checkNotFreed(a, uint64(n)); err != nil {
 			return r, err
 		}
 	}
@@ -301,7 +301,7 @@ func (tx *Tx) removeKey(name, key string) error {
 }
 
 // unlike says how a check failed.
-func (tx *Tx) unlike(ctx context.Context, c TxCheck) error {
+func (tx *Tx) checkFailure(ctx context.Context, c TxCheck) error {
 	if c.Lock != "" {
 		return &message.Error{Code: message.Conflict, Text: "the lock is not held", Err: locks.Lost(c.Lock, c.Token)}
 	}
@@ -321,7 +321,7 @@ func (tx *Tx) unlike(ctx context.Context, c TxCheck) error {
 	if tx.h.ReadAt(ctx, now, c.Address) != nil || bytes.Equal(now, c.Data) { // it was so a moment ago
 		return message.Errorf(message.Conflict, "the range of %s did not contain the expected value; nothing was changed", what)
 	}
-	is, want := shownBoth(now, c.Data)
+	is, want := formatPair(now, c.Data)
 	if is == "" {
 		return message.Errorf(message.Conflict, "the range of %s does not contain the expected value; nothing was changed", what)
 	}
@@ -329,8 +329,8 @@ func (tx *Tx) unlike(ctx context.Context, c TxCheck) error {
 }
 
 // shownBoth shows two values of one length in the same way: as texts, as numbers, or not at all.
-func shownBoth(a, b []byte) (string, string) {
-	first, second := readable(a), readable(b)
+func formatPair(a, b []byte) (string, string) {
+	first, second := quoteIfText(a), quoteIfText(b)
 	switch {
 	case first != "" && second != "":
 		return first, second

@@ -42,9 +42,9 @@ type txItem struct {
 }
 
 const (
-	txFirstPause = time.Millisecond
-	txLastPause  = 100 * time.Millisecond
-	txStale      = 8 * txFirstPause // then the directory is asked for, too: a namespace may have become read-only
+	txMinBackoff     = time.Millisecond
+	txMaxBackoff     = 100 * time.Millisecond
+	txRefreshBackoff = 8 * txMinBackoff // then the directory is asked for, too: a namespace may have become read-only
 )
 
 // Atomically runs f, which reads and changes the heap through tx, and makes all its changes at one instant, or none: everything
@@ -57,20 +57,20 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
-	for pauseFor := txFirstPause; ; pauseFor = min(2*pauseFor, txLastPause) {
+	for backoff := txMinBackoff; ; backoff = min(2*backoff, txMaxBackoff) {
 		tx := &Tx{h: h, ctx: ctx}
 		failed := f(tx)
 		tx.ended = true
 		if failed != nil {
-			tx.giveBack()
+			tx.releaseReservations()
 			tx.items = slices.DeleteFunc(tx.items, func(x txItem) bool { return x.Changes() })
 		}
 		err := tx.commit() // what a failed one has read may never have been true at once; then the failure says nothing
 		if err != nil {
-			tx.giveBack()
+			tx.releaseReservations()
 		}
 		code := message.CodeOf(err)
-		if code == message.Aborted || code == message.Conflict && pauseFor == txStale { // by others who waited for it, or because the heap has been restored
+		if code == message.Aborted || code == message.Conflict && backoff == txRefreshBackoff { // by others who waited for it, or because the heap has been restored
 			tx.h.refresh(ctx)
 		}
 		if err == nil || code != message.Conflict && code != message.Aborted {
@@ -82,7 +82,7 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 		if lost := tx.lostLock(); lost != nil {
 			return lost
 		}
-		if !wait.Sleep(ctx, rand.N(pauseFor)) {
+		if !wait.Sleep(ctx, rand.N(backoff)) {
 			return err
 		}
 	}
@@ -295,17 +295,17 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 		if !changes {
 			m.Op = message.LOOK
 		}
-		_, err := h.part(ctx, home, m)
+		_, err := h.sendPart(ctx, home, m)
 		return err
 	}
 	if !changes {
-		if still, err := h.still(ctx, companies, all); still || err != nil {
+		if valid, err := h.validateReadOnly(ctx, companies, all); valid || err != nil {
 			return err
 		}
 	}
 	seq, _ := h.seqs.Begin()
 	defer h.seqs.End(seq)
-	m.Txn, m.Index = message.Txn{Client: h.id, Seq: seq}, h.era(home)
+	m.Txn, m.Index = message.Txn{Client: h.id, Seq: seq}, h.generationStart(home)
 	for _, c := range others {
 		m.Blocks = append(m.Blocks, message.Block{Company: c})
 	}
@@ -315,7 +315,7 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 	_ = wait.Each(others, func(c message.CompanyID) error {
 		p := message.New(message.PLEDGE)
 		p.Txn, p.Value, p.Data = m.Txn, uint64(home), all[c]
-		a, err := h.part(ctx, c, p)
+		a, err := h.sendPart(ctx, c, p)
 		if err == nil && message.Acks(a.Length) == message.AcksAll {
 			everyOwner.Store(true)
 		}
@@ -324,22 +324,22 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 	})
 	err := kv.CommitError(errs)
 	if err == nil {
-		_, err = h.part(ctx, home, m)
+		_, err = h.sendPart(ctx, home, m)
 	}
 	if err != nil {
 		if h.abort(ctx, m.Txn, home, m.Blocks) == nil {
 			return err
 		}
-		h.resolved(m.Seq) // it was committed after all, only the answer was lost
+		h.resolveInDoubt(m.Seq) // it was committed after all, only the answer was lost
 	}
 	// It has happened. Whoever reads where that is not known yet asks the home.
 	if everyOwner.Load() || h.steps != nil && h.steps.awaitParts || slices.ContainsFunc(others, func(c message.CompanyID) bool { return changesAllocations(all[c]) }) {
-		if err := h.Conclude(ctx, home, m.Txn, others); errors.As(err, new(behind)) {
+		if err := h.Conclude(ctx, home, m.Txn, others); errors.As(err, new(laggingError)) {
 			return err
 		}
 		return nil
 	}
-	h.concludeSoon(home, m.Txn, others)
+	h.concludeAsync(home, m.Txn, others)
 	return nil
 }
 
@@ -352,14 +352,14 @@ func changesAllocations(part []byte) bool {
 
 // part has a company do its part of a transaction. Where another one is in the way that has committed, and of which the company has
 // not heard yet, that is done first: it may be the client's own last one.
-func (h *Heap) part(ctx context.Context, c message.CompanyID, m *message.Message) (*message.Message, error) {
+func (h *Heap) sendPart(ctx context.Context, c message.CompanyID, m *message.Message) (*message.Message, error) {
 	for {
 		a, err := h.do(ctx, c, m)
 		if err != nil {
 			return nil, err
 		}
 		if m.Op == message.LOOK {
-			h.steps.look(c, a)
+			h.steps.noteValidation(c, a)
 		}
 		err = kv.RefusalOf(c, a)
 		if message.CodeOf(err) != message.Conflict || a.Txn.IsZero() || a.Txn == m.Txn || h.steps != nil {
@@ -367,28 +367,28 @@ func (h *Heap) part(ctx context.Context, c message.CompanyID, m *message.Message
 		}
 		look := message.New(message.LOOK)
 		look.Txn = a.Txn
-		said, failed := h.do(ctx, message.CompanyID(a.Value), look)
-		if failed != nil || said.Status != message.Done || said.Value == 0 {
+		reply, failed := h.do(ctx, message.CompanyID(a.Value), look)
+		if failed != nil || reply.Status != message.Done || reply.Value == 0 {
 			return a, err
 		}
 		end := message.FULFIL
-		if said.Value == 2 {
+		if reply.Value == 2 {
 			end = message.ABORT
 		}
-		if h.end(ctx, c, end, a.Txn) != nil {
+		if h.sendTxnOp(ctx, c, end, a.Txn) != nil {
 			return a, err
 		}
 	}
 }
 
 // stillTries is how often it is looked whether nothing changes before a transaction that only reads is pledged like others.
-const stillTries = 3
+const maxValidationRounds = 3
 
 // still says that all checks of a transaction hold at one instant, without an entry in any log: they hold when all companies are
 // asked, and when they are asked again nothing has changed since.
-func (h *Heap) still(ctx context.Context, companies []message.CompanyID, all map[message.CompanyID][]byte) (bool, error) {
+func (h *Heap) validateReadOnly(ctx context.Context, companies []message.CompanyID, all map[message.CompanyID][]byte) (bool, error) {
 	before := make([]uint64, len(companies))
-	for try := range stillTries {
+	for try := range maxValidationRounds {
 		now := make([]uint64, len(companies))
 		var wg sync.WaitGroup
 		errs := make([]error, len(companies))
@@ -398,7 +398,7 @@ func (h *Heap) still(ctx context.Context, companies []message.CompanyID, all map
 				m.Data = all[c]
 				a, err := h.do(ctx, c, m)
 				if err == nil {
-					h.steps.look(c, a)
+					h.steps.noteValidation(c, a)
 					now[i], err = a.Index, kv.RefusalOf(c, a)
 				}
 				errs[i] = err
@@ -417,7 +417,7 @@ func (h *Heap) still(ctx context.Context, companies []message.CompanyID, all map
 }
 
 // era is an index of a company's as its log begins. By it a home knows that it has begun anew since a transaction began.
-func (h *Heap) era(home message.CompanyID) uint64 {
+func (h *Heap) generationStart(home message.CompanyID) uint64 {
 	if c := h.directory().Company(home); c != nil {
 		return c.Generation<<message.IndexBits + 1
 	}
@@ -427,7 +427,7 @@ func (h *Heap) era(home message.CompanyID) uint64 {
 // certain makes an answer to a READ of one that waits for transactions: what was read is right unless one of them has committed.
 // Then that is done where it was read, and the answer is nil: read again. So it is where one is over: whatever is still pledged for
 // it after that has been given up.
-func (r *request) certain(ctx context.Context, a *message.Message) *message.Message {
+func (r *request) resolveRead(ctx context.Context, a *message.Message) *message.Message {
 	if uint64(len(a.Data)) < a.Size {
 		return nil
 	}
@@ -436,35 +436,35 @@ func (r *request) certain(ctx context.Context, a *message.Message) *message.Mess
 		return nil
 	}
 	for _, d := range doubts {
-		if slices.Contains(r.over, d.Txn) {
+		if slices.Contains(r.endedTxns, d.Txn) {
 			continue
 		}
 		m := message.New(message.LOOK)
 		m.Txn = d.Txn
-		said, err := r.h.do(ctx, d.Home, m)
+		reply, err := r.h.do(ctx, d.Home, m)
 		if message.CodeOf(err) == message.Unavailable {
-			r.declined = obstacle{message.Unavailable, "the data is locked by a transaction whose coordinator, company " + d.Home.String() + ", is unavailable"}
+			r.declined = refusalReason{message.Unavailable, "the data is locked by a transaction whose coordinator, company " + d.Home.String() + ", is unavailable"}
 			r.endRound()
 		}
-		if err != nil || said.Status != message.Done {
+		if err != nil || reply.Status != message.Done {
 			return nil
 		}
-		switch said.Value {
+		switch reply.Value {
 		case 1:
-			if r.h.end(ctx, r.company, message.FULFIL, d.Txn) != nil { // its home does it
+			if r.h.sendTxnOp(ctx, r.company, message.FULFIL, d.Txn) != nil { // its home does it
 				return nil
 			}
 			m := *r.m
-			again, _ := r.h.again(ctx, r.company, &m)
+			again, _ := r.h.doNumbered(ctx, r.company, &m)
 			return again
 		case 2:
-			r.over = append(r.over, d.Txn)
+			r.endedTxns = append(r.endedTxns, d.Txn)
 			return nil
 		}
 	}
-	sure := *a
-	sure.Status, sure.Text, sure.Data = message.Done, "", a.Data[:a.Size]
-	return &sure
+	final := *a
+	final.Status, final.Text, final.Data = message.Done, "", a.Data[:a.Size]
+	return &final
 }
 
 // Malloc allocates size bytes, all zero, in one company. They are free again if the transaction does not commit.
@@ -475,7 +475,7 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 		return 0, err
 	}
 	for tried := map[message.CompanyID]bool{}; ; {
-		c, ok := tx.h.roomiest(size, tried)
+		c, ok := tx.h.emptiestCompany(size, tried)
 		if !ok {
 			return 0, message.Errorf(message.OutOfMemory, "cannot allocate %s: an allocation in a transaction must fit in one company, and none has that much free space; allocate before the transaction, or request less", message.SizeText(size))
 		}
@@ -489,7 +489,7 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 			err = a.Err()
 		}
 		if message.CodeOf(err) == message.OutOfMemory {
-			tx.h.setRoom(c, a.Value)
+			tx.h.setFreeSpace(c, a.Value)
 			continue
 		}
 		if err != nil {
@@ -514,20 +514,20 @@ func (tx *Tx) free(ctx context.Context, a message.Addr) error {
 	if x.Address != a {
 		return message.Errorf(message.InvalidArgument, "%s is inside the allocation that starts at %s; free the start address instead", a, x.Address)
 	}
-	if tx.h.runs() {
-		tx.h.told(ctx)
+	if tx.h.preallocates() {
+		tx.h.reportRuns(ctx)
 	}
 	tx.add(message.Item{Kind: message.FreeBlock, Size: x.Size}, a)
 	return nil
 }
 
 // giveBack gives back what was reserved by a transaction that does not commit. What it cannot reach comes back by itself.
-func (tx *Tx) giveBack() {
+func (tx *Tx) releaseReservations() {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(tx.ctx), rpc.CleanupTimeout)
 	defer cancel()
 	for _, x := range tx.items {
 		if c, ok := x.at.Company(); ok && x.Kind == message.TakeBlock {
-			_ = tx.h.end(ctx, c, message.ABORT, x.Of)
+			_ = tx.h.sendTxnOp(ctx, c, message.ABORT, x.Of)
 		}
 	}
 }

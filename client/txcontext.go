@@ -14,9 +14,9 @@ func WithPast(ctx context.Context, p *Past) context.Context {
 	return context.WithValue(ctx, scope.Key{}, p)
 }
 
-func pastOf(ctx context.Context) *Past { return kv.SnapshotOf(ctx) }
+func snapshotOf(ctx context.Context) *Past { return kv.SnapshotOf(ctx) }
 
-var errPast = kv.ErrSnapshot
+var errSnapshot = kv.ErrSnapshot
 
 // A Tx is a context: that of its Atomically, with the transaction as its scope.
 

@@ -77,7 +77,7 @@ func (s *seeker) search() (early bool) {
 		s.heap.setDirectory(c.directory())
 		_ = c.Close()
 	}
-	return err == nil && c.early
+	return err == nil && c.nodeStarting
 }
 
 func (s *seeker) close() {

@@ -6,7 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
-	dice "math/rand/v2"
+	"math/rand/v2"
 	"slices"
 	"sync"
 
@@ -19,16 +19,16 @@ import (
 // steps send the logged messages of one transaction that must be done once, whoever asks for it and however often. Those that decide
 // what becomes of it have numbers that follow from what they are, where they go, and how many such went there before, so that a
 // company answers a repetition as it answered the first. All others may be done as often as they come.
-type steps struct {
-	of *Heap
+type txSteps struct {
+	base *Heap
 
-	mu        sync.Mutex // guards what follows: other companies are asked at once
-	sent      map[step]uint64
-	newest    map[message.CompanyID]uint64      // version of the key that was set last there
-	blockers  map[message.CompanyID]message.Txn // prepared transactions that were in the way
-	refusal   *message.Message                  // the final refusal of the lowest company that gave one
-	refusedBy message.CompanyID
-	spanned   bool // an address turned out to be stored in another company
+	mu          sync.Mutex // guards what follows: other companies are asked at once
+	sent        map[stepKey]uint64
+	lastVersion map[message.CompanyID]uint64      // version of the key that was set last there
+	blockers    map[message.CompanyID]message.Txn // prepared transactions that were in the way
+	refusal     *message.Message                  // the final refusal of the lowest company that gave one
+	refusedBy   message.CompanyID
+	spanned     bool // an address turned out to be stored in another company
 
 	logged       map[message.CompanyID]uint64 // index of the log entry that holds the company's part
 	maybeDecided bool                         // the home may have applied a CHANGE
@@ -36,7 +36,7 @@ type steps struct {
 	awaitParts   bool                         // the commit waits for all companies, whose replies have the versions of keys
 }
 
-type step struct {
+type stepKey struct {
 	company message.CompanyID
 	op      message.Op
 }
@@ -44,34 +44,34 @@ type step struct {
 // stepOps are the messages that decide. Their order counts: numbers come from it.
 var stepOps = [...]message.Op{message.RESERVE, message.PLEDGE, message.CHANGE}
 
-func (s *steps) do(ctx context.Context, h *Heap, c message.CompanyID, m *message.Message) (*message.Message, error) {
+func (s *txSteps) do(ctx context.Context, h *Heap, c message.CompanyID, m *message.Message) (*message.Message, error) {
 	kind := slices.Index(stepOps[:], m.Op)
 	if kind < 0 {
-		a, err := s.of.do(ctx, c, m)
-		s.hear(c, m.Op, a)
+		a, err := s.base.do(ctx, c, m)
+		s.noteReply(c, m.Op, a)
 		return a, err
 	}
 	if s.inOrder {
-		s.of.number(m)
-		defer s.of.seqs.End(m.Seq)
+		s.base.assignSeq(m)
+		defer s.base.seqs.End(m.Seq)
 	} else {
 		s.mu.Lock()
-		x := step{c, m.Op}
+		x := stepKey{c, m.Op}
 		m.Client, m.Seq, m.Low = h.id, s.sent[x]*uint64(len(stepOps))+uint64(kind+1), 1
 		s.sent[x]++
 		s.mu.Unlock()
 	}
 	r := h.run(ctx, c, m)
-	s.hear(c, m.Op, r.m)
+	s.noteReply(c, m.Op, r.m)
 	s.record(c, m.Op, r)
 	return r.answer()
 }
 
 // record notes how far a deciding message got.
-func (s *steps) record(c message.CompanyID, op message.Op, r result) {
+func (s *txSteps) record(c message.CompanyID, op message.Op, r result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maybe := r.sent || errors.As(r.err, new(behind))
+	maybe := r.sent || errors.As(r.err, new(laggingError))
 	if r.err == nil {
 		maybe = r.m.Status == message.Done || r.m.Status == message.TooOld || !idempotency.IsFinal(r.m.Err())
 		s.logged[c] = r.m.Index
@@ -80,7 +80,7 @@ func (s *steps) record(c message.CompanyID, op message.Op, r result) {
 }
 
 // hear takes in an answer.
-func (s *steps) hear(c message.CompanyID, op message.Op, a *message.Message) {
+func (s *txSteps) noteReply(c message.CompanyID, op message.Op, a *message.Message) {
 	if a == nil || op == message.RESERVE {
 		return
 	}
@@ -89,7 +89,7 @@ func (s *steps) hear(c message.CompanyID, op message.Op, a *message.Message) {
 	switch {
 	case a.Status == message.Done:
 		if a.Length > 0 && op != message.PLEDGE && op != message.LOOK {
-			s.newest[c] = a.Length
+			s.lastVersion[c] = a.Length
 		}
 	case op != message.PLEDGE && op != message.CHANGE && op != message.LOOK:
 	case a.Status == message.Elsewhere:
@@ -103,9 +103,9 @@ func (s *steps) hear(c message.CompanyID, op message.Op, a *message.Message) {
 }
 
 // look takes in the answer to checks that were not logged. s may be nil.
-func (s *steps) look(c message.CompanyID, a *message.Message) {
+func (s *txSteps) noteValidation(c message.CompanyID, a *message.Message) {
 	if s != nil {
-		s.hear(c, message.LOOK, a)
+		s.noteReply(c, message.LOOK, a)
 	}
 }
 
@@ -114,14 +114,14 @@ func (s *steps) look(c message.CompanyID, a *message.Message) {
 //
 // Each attempt has its own client id, and companies remember their refusals, so a repetition replays all attempts in order. To keep
 // them few, once waits for a blocking transaction with reads, which are not remembered. If ctx ends meanwhile, the error is a blocked.
-func (h *Heap) once(ctx context.Context, id message.ClientID, attempt idempotency.Attempt, build func(tx *Tx) error) (*Tx, error) {
+func (h *Heap) commitOnce(ctx context.Context, id message.ClientID, attempt idempotency.Attempt, build func(tx *Tx) error) (*Tx, error) {
 	key := h.key
 	h = h.unkeyed() // for the messages that may be applied any number of times
-	for try, most := uint64(0), txFirstPause; ; try, most = try+1, min(2*most, txLastPause) {
+	for try, backoff := uint64(0), txMinBackoff; ; try, backoff = try+1, min(2*backoff, txMaxBackoff) {
 		sum := sha256.Sum256(binary.LittleEndian.AppendUint64(id[:], try))
 		k := h.derive(message.ClientID(sum[:len(id)]), true)
 		k.key, k.attempt = key, attempt
-		k.steps = &steps{of: h, sent: map[step]uint64{}, newest: map[message.CompanyID]uint64{}, blockers: map[message.CompanyID]message.Txn{},
+		k.steps = &txSteps{base: h, sent: map[stepKey]uint64{}, lastVersion: map[message.CompanyID]uint64{}, blockers: map[message.CompanyID]message.Txn{},
 			logged: map[message.CompanyID]uint64{}}
 		tx := &Tx{h: k, ctx: ctx}
 		err := build(tx)
@@ -131,8 +131,8 @@ func (h *Heap) once(ctx context.Context, id message.ClientID, attempt idempotenc
 		if err == nil {
 			return tx, nil
 		}
-		tx.giveBack()
-		if unsure(err) {
+		tx.releaseReservations()
+		if outcomeUnknown(err) {
 			return tx, err
 		}
 		if k.steps.refusal != nil { // of several refusals, commit returns the one that arrived first
@@ -148,21 +148,21 @@ func (h *Heap) once(ctx context.Context, id message.ClientID, attempt idempotenc
 		for c, txn := range k.steps.blockers {
 			h.awaitTransaction(ctx, c, txn)
 		}
-		if ctx.Err() != nil || !wait.Sleep(ctx, dice.N(most)) { // two transactions that blocked each other must not meet again
-			return tx, blocked{err}
+		if ctx.Err() != nil || !wait.Sleep(ctx, rand.N(backoff)) { // two transactions that blocked each other must not meet again
+			return tx, blockedError{err}
 		}
 	}
 }
 
 // blocked says that time ran out while other transactions were in the way. It is not an outcome: another attempt with the same
 // id may commit, or may have committed.
-type blocked struct{ error }
+type blockedError struct{ error }
 
-func (b blocked) Unwrap() error { return b.error }
+func (b blockedError) Unwrap() error { return b.error }
 
 // awaitTransaction waits until a company has no prepared part of a transaction. It returns false if ctx ends first.
 func (h *Heap) awaitTransaction(ctx context.Context, c message.CompanyID, txn message.Txn) bool {
-	for delay := txFirstPause; ; delay = min(2*delay, txLastPause/4) {
+	for delay := txMinBackoff; ; delay = min(2*delay, txMaxBackoff/4) {
 		a, err := h.do(ctx, c, message.New(message.LOOK))
 		if err == nil && a.Status == message.Done {
 			prepared, _ := message.ParseDoubts(a.Data) // after a damaged list, the next attempt finds out
@@ -177,13 +177,13 @@ func (h *Heap) awaitTransaction(ctx context.Context, c message.CompanyID, txn me
 }
 
 // unsure says that nobody knows whether a transaction has committed.
-func unsure(err error) bool {
+func outcomeUnknown(err error) bool {
 	code := message.CodeOf(err)
 	return (code == message.Timeout || code == message.Unavailable || code == message.Canceled) && !rpc.IsDefinite(err)
 }
 
 // culprit is the item whose check did not hold; -1: it is not known.
-func (tx *Tx) culprit() int {
+func (tx *Tx) failedCheckIndex() int {
 	refusal, c := tx.h.steps.refusal, tx.h.steps.refusedBy
 	if refusal == nil || refusal.Status != message.Conflict {
 		return -1
@@ -207,7 +207,7 @@ func (tx *Tx) culprit() int {
 }
 
 // changed lists the companies in which a transaction changed something.
-func (tx *Tx) changed() []message.CompanyID {
+func (tx *Tx) changedCompanies() []message.CompanyID {
 	all, err := tx.parts()
 	if err != nil {
 		return nil // it has committed all the same

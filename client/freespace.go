@@ -13,11 +13,11 @@ import (
 
 // space is how much one allocation could get within a company.
 type space struct {
-	id       message.CompanyID
-	bytes    uint64
-	capacity uint64
-	nodes    []message.NodeID
-	away     bool // it had no leader when it was asked last: what it has room for is not known
+	id         message.CompanyID
+	bytes      uint64
+	capacity   uint64
+	nodes      []message.NodeID
+	leaderless bool // it had no leader when it was asked last: what it has room for is not known
 }
 
 // spaces lists what is believed of every company, the roomiest first. The lock is held.
@@ -26,8 +26,8 @@ func (h *Heap) spaces() []space {
 	now := time.Now()
 	d := h.directory()
 	for id := message.CompanyID(1); int(id) < len(d.Companies); id++ {
-		r := h.rooms[id]
-		all = append(all, space{id, r.bytes, d.Companies[id].Capacity, d.Companies[id].OwnerNodes(), now.Before(r.avoid)})
+		r := h.freeSpace[id]
+		all = append(all, space{id, r.bytes, d.Companies[id].Capacity, d.Companies[id].OwnerNodes(), now.Before(r.avoidUntil)})
 	}
 	sortSpaces(all)
 	return all
@@ -39,13 +39,13 @@ func sortSpaces(all []space) {
 }
 
 // full refuses a size, and says where there is room and what would make some.
-func full(size uint64, all []space) error {
+func outOfMemoryError(size uint64, all []space) error {
 	var sum uint64
 	var largest space
-	var away []string
+	var leaderless []string
 	for _, s := range all {
-		if s.away {
-			away = append(away, s.id.String())
+		if s.leaderless {
+			leaderless = append(leaderless, s.id.String())
 			continue
 		}
 		sum += s.bytes
@@ -60,8 +60,8 @@ func full(size uint64, all []space) error {
 		text += fmt.Sprintf(": only %s is free; the largest free range is %s in company %s (nodes %s)",
 			message.RoughSize(sum), message.RoughSize(largest.bytes), largest.id, rpc.NodeList(largest.nodes))
 	}
-	if len(away) > 0 {
-		text += "; skipped for lack of a leader: company " + strings.Join(away, ", company ")
+	if len(leaderless) > 0 {
+		text += "; skipped for lack of a leader: company " + strings.Join(leaderless, ", company ")
 	}
 	if sum > 0 {
 		text += "; request less, free memory with `f`, or add a node with `node add`"

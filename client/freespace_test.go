@@ -9,7 +9,7 @@ import (
 )
 
 // Who asks for too much is told where there is room.
-func TestFullSaysWhereThereIsRoom(t *testing.T) {
+func TestOutOfMemoryReportsFreeSpace(t *testing.T) {
 	const page = message.PageSize
 	c := newCompanies(0, false)
 	h := c.heap(t)
@@ -44,12 +44,12 @@ func TestFullSaysWhereThereIsRoom(t *testing.T) {
 	}
 }
 
-func TestFullNamesWhoWasNotAsked(t *testing.T) {
+func TestOutOfMemoryNamesSkippedCompanies(t *testing.T) {
 	all := []space{{1, 1 << 20, 1 << 20, []message.NodeID{0, 1, 2}, false}, {2, 1 << 20, 1 << 20, []message.NodeID{1, 2, 3}, true}}
 	for i := range 6 {
 		all = append(all, space{message.CompanyID(3 + i), 4096, 1 << 20, []message.NodeID{4}, false})
 	}
-	err := full(2<<20, all)
+	err := outOfMemoryError(2<<20, all)
 	s := err.Error()
 	for _, want := range []string{"cannot allocate 2 MiB: only 1048 KiB is free; ",
 		"the largest free range is 1 MiB in company 1 (nodes 0,1,2);", "; skipped for lack of a leader: company 2; request less"} {
@@ -58,12 +58,12 @@ func TestFullNamesWhoWasNotAsked(t *testing.T) {
 		}
 	}
 	const rounded = "only 1706 MiB is free; the largest free range is 1706 MiB in"
-	if err := full(100<<30, []space{{id: 1, bytes: 1747488 << 10}}); !strings.Contains(err.Error(), rounded) {
+	if err := outOfMemoryError(100<<30, []space{{id: 1, bytes: 1747488 << 10}}); !strings.Contains(err.Error(), rounded) {
 		t.Errorf("%v; want %q", err, rounded)
 	}
-	h := &Heap{rooms: map[message.CompanyID]room{1: {bytes: 5}, 2: {bytes: 7, avoid: time.Now().Add(time.Hour)}}}
+	h := &Heap{freeSpace: map[message.CompanyID]spaceEstimate{1: {bytes: 5}, 2: {bytes: 7, avoidUntil: time.Now().Add(time.Hour)}}}
 	h.dir.Store(&message.Directory{Companies: make([]message.Company, 3)})
-	if s := h.spaces(); len(s) != 2 || s[0].id != 2 || !s[0].away || s[1].away {
+	if s := h.spaces(); len(s) != 2 || s[0].id != 2 || !s[0].leaderless || s[1].leaderless {
 		t.Errorf("%+v", s)
 	}
 }

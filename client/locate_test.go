@@ -11,9 +11,9 @@ import (
 )
 
 // A company that came after this client last saw the directory is no reason to say that nothing is there.
-func TestCompanyThatIsNew(t *testing.T) {
+func TestAccessFindsNewCompany(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := three()
+		d := threeNodes()
 		d.Epoch, d.Companies = 2, append(d.Companies, message.Company{ID: 2, Base: message.CompanyID(2).Base(), Limit: message.CompanyID(2).Limit(), Capacity: 1 << 20,
 			Owners: []message.Owner{{Node: 1, Replica: 1}}})
 		text, err := json.Marshal(d)
@@ -39,27 +39,27 @@ func TestCompanyThatIsNew(t *testing.T) {
 		a := message.CompanyID(2).Base() + message.PageSize
 		h, _ := open(t, nodes)
 		p := make([]byte, 2)
-		if err := h.ReadAt(ending(t, 5*time.Second), p, a); err != nil || string(p) != "ab" {
+		if err := h.ReadAt(withTimeout(t, 5*time.Second), p, a); err != nil || string(p) != "ab" {
 			t.Errorf("read %q: %v", p, err)
 		}
 		h, _ = open(t, nodes)
-		if err := h.Free(ending(t, 5*time.Second), a); err != nil {
+		if err := h.Free(withTimeout(t, 5*time.Second), a); err != nil {
 			t.Errorf("free: %v", err)
 		}
 		if len(asked) != 2 {
 			t.Errorf("asked for %v", asked)
 		}
-		if err := h.ReadAt(ending(t, 5*time.Second), p, message.CompanyID(3).Base()); message.CodeOf(err) != message.NotAllocated {
-			t.Errorf("a window of nobody: %v", err)
+		if err := h.ReadAt(withTimeout(t, 5*time.Second), p, message.CompanyID(3).Base()); message.CodeOf(err) != message.NotAllocated {
+			t.Errorf("an address of no company: %v", err)
 		}
 	})
 }
 
 // What lists all companies lists the new one, whether the directory's company answers or not; and what concerns one
 // address of it finds it.
-func TestViewsOfCompanyThatIsNew(t *testing.T) {
+func TestListingsIncludeNewCompany(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := three()
+		d := threeNodes()
 		d.Epoch, d.Companies = 2, append(d.Companies, message.Company{ID: 2, Base: message.CompanyID(2).Base(), Limit: message.CompanyID(2).Limit(), Capacity: 1 << 20,
 			Owners: []message.Owner{{Node: 1, Replica: 1}}})
 		a := message.CompanyID(2).Base() + message.PageSize
@@ -85,7 +85,7 @@ func TestViewsOfCompanyThatIsNew(t *testing.T) {
 			}
 			late := func(m *message.Message) *message.Message { // has seen nothing newer
 				if m.Op == message.DIRECTORY && m.Value == 1 {
-					return leadBy(1)(m)
+					return redirectTo(1)(m)
 				}
 				if m.Op == message.TABLE {
 					return knows(m)
@@ -94,17 +94,17 @@ func TestViewsOfCompanyThatIsNew(t *testing.T) {
 			}
 			nodes := map[message.NodeID]func(m *message.Message) *message.Message{0: late, 1: knows, 2: silent}
 			h, _ := open(t, nodes)
-			if all, err := h.Table(ending(t, 30*time.Second), 0, 10); err != nil || len(all) != 1 {
+			if all, err := h.Table(withTimeout(t, 30*time.Second), 0, 10); err != nil || len(all) != 1 {
 				t.Errorf("majority %v: the table is %v: %v", majority, all, err)
 			}
 			h, _ = open(t, nodes)
-			if all, err := h.Leases(ending(t, 30*time.Second)); err != nil || len(all) != 1 {
+			if all, err := h.Leases(withTimeout(t, 30*time.Second)); err != nil || len(all) != 1 {
 				t.Errorf("majority %v: leases are %v: %v", majority, all, err)
 			}
 			h, _ = open(t, nodes)
 			h.leases.Add(leases.Held{Lease: message.Lease{Company: 2, Address: a, Size: message.PageSize, Mode: "w"}, Node: 1, Until: time.Now().Add(time.Hour)}, time.Now())
 			h.cfg.Home = 1
-			if n, err := h.Sync(ending(t, 30*time.Second), a); err != nil || n != 8 {
+			if n, err := h.Sync(withTimeout(t, 30*time.Second), a); err != nil || n != 8 {
 				t.Errorf("majority %v: sync of %d: %v", majority, n, err)
 			}
 		}

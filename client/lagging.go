@@ -13,15 +13,15 @@ import (
 // while an owner is away: the leader says that it is made, and who lacks it, and the request goes on asking.
 
 // lacking takes in that a change is made, if that is what an answer says.
-func (r *request) lacking(a *message.Message) {
+func (r *request) noteLagging(a *message.Message) {
 	var nodes []message.NodeID
 	if a.Index != 0 && json.Unmarshal(a.Data, &nodes) == nil && len(nodes) > 0 {
-		r.behind = nodes
+		r.lagging = nodes
 	}
 }
 
 // fate says what has happened to a change that not every owner has.
-func (r *request) fate() string {
+func (r *request) committedText() string {
 	switch r.m.Op {
 	case message.RESERVE: // what it is for does not come to be
 		return fmt.Sprintf("nothing was allocated: space in company %s was reserved", r.company)
@@ -38,16 +38,16 @@ func (r *request) fate() string {
 }
 
 // giveUpBehind is giveUp for a change that is made, but that some owners lack.
-func (r *request) giveUpBehind(ctx context.Context) error {
-	them, otherwise := rpc.Nodes(r.behind)+" has", fmt.Sprintf("if the node is down, run `revive %s`", r.behind[0])
-	if len(r.behind) > 1 {
-		them, otherwise = rpc.Nodes(r.behind)+" have", "run `revive` for the nodes that are down"
+func (r *request) giveUpLagging(ctx context.Context) error {
+	subject, otherwise := rpc.Nodes(r.lagging)+" has", fmt.Sprintf("if the node is down, run `revive %s`", r.lagging[0])
+	if len(r.lagging) > 1 {
+		subject, otherwise = rpc.Nodes(r.lagging)+" have", "run `revive` for the nodes that are down"
 	}
-	return behind{message.Errorf(message.Timeout, "%s, but %s not replicated it yet, and it is acknowledged only when all owners of company %s have; %s",
-		r.fate(), them, r.company, r.h.remedy(ctx, r.behind, otherwise))}
+	return laggingError{message.Errorf(message.Timeout, "%s, but %s not replicated it yet, and it is acknowledged only when all owners of company %s have; %s",
+		r.committedText(), subject, r.company, r.h.remedy(ctx, r.lagging, otherwise))}
 }
 
 // behind is the error of a change that is made, and that some owners lack.
-type behind struct{ error }
+type laggingError struct{ error }
 
-func (b behind) Unwrap() error { return b.error }
+func (e laggingError) Unwrap() error { return e.error }

@@ -11,7 +11,7 @@ import (
 // window is the company in whose window an address lies. Nodes that come bring companies, of which this client may not
 // have heard: that it knows of none is no answer yet. So it asks all nodes first, of which those that own the company
 // know it.
-func (h *Heap) window(ctx context.Context, a message.Addr) (message.CompanyID, error) {
+func (h *Heap) companyOf(ctx context.Context, a message.Addr) (message.CompanyID, error) {
 	c, ok := a.Company()
 	if ok && h.directory().Company(c) == nil {
 		rpc.LearnNewestDirectory(ctx, caller{h})
@@ -20,7 +20,7 @@ func (h *Heap) window(ctx context.Context, a message.Addr) (message.CompanyID, e
 		}
 	}
 	if !ok || h.directory().Company(c) == nil {
-		return 0, h.outside(a)
+		return 0, h.outsideHeapError(a)
 	}
 	return c, nil
 }
@@ -31,7 +31,7 @@ func (h *Heap) find(ctx context.Context, a message.Addr) (span.Place, error) {
 	if err == nil {
 		return p, nil
 	}
-	if _, err := h.window(ctx, a); err != nil {
+	if _, err := h.companyOf(ctx, a); err != nil {
 		return span.Place{}, err
 	}
 	return h.locate(a)
