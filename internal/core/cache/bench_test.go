@@ -20,7 +20,7 @@ func filled(b testing.TB, pages int) *Cache {
 	return c
 }
 
-func stopped() time.Duration { return 0 }
+func stoppedClock() time.Duration { return 0 }
 
 func benchmarkRead(b *testing.B, size, pages int) {
 	c := filled(b, 1024)
@@ -30,7 +30,7 @@ func benchmarkRead(b *testing.B, size, pages int) {
 	b.RunParallel(func(pb *testing.PB) {
 		p := make([]byte, size)
 		for i := 0; pb.Next(); i++ {
-			if !c.Read(addr(i*7%pages, 64), none, p, stopped) {
+			if !c.Read(addr(i*7%pages, 64), none, p, stoppedClock) {
 				b.Error("missed")
 				return
 			}
@@ -49,7 +49,7 @@ func BenchmarkAbsorb16(b *testing.B) {
 	b.ReportAllocs()
 	p := make([]byte, 16)
 	for i := 0; b.Loop(); i++ {
-		if c.Absorb(addr(i*7%1000, 64), none, p, stopped) != Absorbed {
+		if c.Absorb(addr(i*7%1000, 64), none, p, stoppedClock) != Absorbed {
 			b.Fatal("not absorbed")
 		}
 	}

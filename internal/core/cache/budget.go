@@ -8,72 +8,72 @@ import (
 
 // ranking has the pages that may be evicted, the least recently used first. A page stands where its last use put it
 // when that was last looked at; uses only come later, so the first page whose place is right is the right one.
-type ranking struct{ pages []*page }
+type lruHeap struct{ pages []*page }
 
-func (r *ranking) Len() int { return len(r.pages) }
-func (r *ranking) Less(i, j int) bool {
+func (r *lruHeap) Len() int { return len(r.pages) }
+func (r *lruHeap) Less(i, j int) bool {
 	a, b := r.pages[i], r.pages[j]
-	if a.ranked != b.ranked {
-		return a.ranked < b.ranked
+	if a.heapKey != b.heapKey {
+		return a.heapKey < b.heapKey
 	}
 	if a.lease.lease.Company != b.lease.lease.Company {
 		return a.lease.lease.Company < b.lease.lease.Company
 	}
 	return a.number < b.number
 }
-func (r *ranking) Swap(i, j int) {
+func (r *lruHeap) Swap(i, j int) {
 	r.pages[i], r.pages[j] = r.pages[j], r.pages[i]
-	r.pages[i].slot, r.pages[j].slot = i, j
+	r.pages[i].heapIndex, r.pages[j].heapIndex = i, j
 }
-func (r *ranking) Push(x any) {
+func (r *lruHeap) Push(x any) {
 	p := x.(*page)
-	p.slot = len(r.pages)
+	p.heapIndex = len(r.pages)
 	r.pages = append(r.pages, p)
 }
-func (r *ranking) Pop() any {
+func (r *lruHeap) Pop() any {
 	last := len(r.pages) - 1
 	p := r.pages[last]
 	r.pages[last], r.pages = nil, r.pages[:last]
-	p.slot = -1
+	p.heapIndex = -1
 	return p
 }
 
-func (r *ranking) insert(p *page) {
-	if p.slot < 0 {
-		p.ranked = p.used.Load()
+func (r *lruHeap) insert(p *page) {
+	if p.heapIndex < 0 {
+		p.heapKey = p.used.Load()
 		heap.Push(r, p)
 	}
 }
 
-func (r *ranking) remove(p *page) {
-	if p.slot >= 0 {
-		heap.Remove(r, p.slot)
+func (r *lruHeap) remove(p *page) {
+	if p.heapIndex >= 0 {
+		heap.Remove(r, p.heapIndex)
 	}
 }
 
 // least returns the page that was used least recently, nil where there is none. It stays where it is.
-func (r *ranking) least() *page {
+func (r *lruHeap) oldest() *page {
 	for len(r.pages) > 0 {
 		p := r.pages[0]
 		used := p.used.Load()
-		if used == p.ranked {
+		if used == p.heapKey {
 			return p
 		}
-		p.ranked = used
+		p.heapKey = used
 		heap.Fix(r, 0)
 	}
 	return nil
 }
 
 // room evicts clean pages until so many more bytes fit, and says whether they do (CACHE6).
-func (c *Cache) room(more uint64) bool {
+func (c *Cache) makeRoom(more uint64) bool {
 	for c.bytes+more > c.budget {
-		p := c.clean.least()
+		p := c.clean.oldest()
 		if p == nil {
 			return false
 		}
 		c.setImage(p, nil)
-		c.settle(p)
+		c.reconcile(p)
 		c.evictions++
 	}
 	return true
@@ -85,10 +85,10 @@ func (c *Cache) SetBudget(bytes uint64) (pieces []Piece) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.budget = bytes
-	if c.room(0) {
+	if c.makeRoom(0) {
 		return nil
 	}
-	return c.pressed()
+	return c.flushExcess()
 }
 
 // Stats is what a cache holds, and what it has done since it began.
@@ -113,7 +113,7 @@ func (c *Cache) Stats() Stats {
 		for _, h := range c.companies[i].leases {
 			s.Leases++
 			for _, p := range h.dirty {
-				s.Dirty += p.dirty.bytes() + p.flying.bytes()
+				s.Dirty += p.dirty.bytes() + p.flushing.bytes()
 			}
 		}
 	}
@@ -138,8 +138,8 @@ func (c *Cache) Check() error {
 	for i := range c.companies {
 		leases += int64(len(c.companies[i].leases))
 	}
-	if leases != c.held.Load() {
-		return message.Errorf(message.Internal, "cache: found %d leases, but the counter is %d", leases, c.held.Load())
+	if leases != c.leaseCount.Load() {
+		return message.Errorf(message.Internal, "cache: found %d leases, but the counter is %d", leases, c.leaseCount.Load())
 	}
 	if pages != c.pages || bytes != c.bytes {
 		return message.Errorf(message.Internal, "cache: found %d pages with %d bytes, but the counters are %d and %d", pages, bytes, c.pages, c.bytes)
@@ -158,26 +158,26 @@ func (c *Cache) checkCompany(id message.CompanyID, pages, bytes *uint64) error {
 			return message.Errorf(message.Internal, "cache: leases %d and %d of company %s overlap", c.companies[id].leases[i-1].lease.Token, h.lease.Token, id)
 		}
 		for n, p := range h.pages {
-			quiet := p.image != nil && len(p.writes) == 0 && !h.closing
-			dirty := len(p.dirty) > 0 || len(p.flying) > 0
-			shown := t.get(n)
+			visible := p.image != nil && len(p.writes) == 0 && !h.closing
+			dirty := len(p.dirty) > 0 || len(p.flushing) > 0
+			published := t.get(n)
 			switch {
 			case n != p.number || p.lease != h || n < h.first || n > h.last || h.gone:
 				return fail("misplaced page", p)
-			case (shown != nil) != quiet || quiet && shown != p.image:
+			case (published != nil) != visible || visible && published != p.image:
 				return fail("CACHE1", p)
 			case p.image != nil && (p.image.lease != h || p.image.page != p):
 				return fail("CACHE2", p)
-			case (p.slot >= 0) != (quiet && !dirty), p.slot >= 0 && c.clean.pages[p.slot] != p, dirty && p.image == nil && len(p.dirty) > 0:
+			case (p.heapIndex >= 0) != (visible && !dirty), p.heapIndex >= 0 && c.clean.pages[p.heapIndex] != p, dirty && p.image == nil && len(p.dirty) > 0:
 				return fail("CACHE6", p)
-			case (h.dirty[n] == p) != dirty || !p.dirty.sorted() || !p.flying.sorted():
+			case (h.dirty[n] == p) != dirty || !p.dirty.sorted() || !p.flushing.sorted():
 				return fail("CACHE8", p)
 			}
 			if p.image != nil {
 				*pages++
 				*bytes += p.image.cost()
 			}
-			if shown != nil {
+			if published != nil {
 				seen++
 			}
 		}

@@ -16,74 +16,74 @@ const (
 	// MaxPiece is the most bytes that one piece takes to the log.
 	MaxPiece = 256 << 10
 	// marks is in how many places a company remembers when pages changed.
-	marks = 256
+	changeSlots = 256
 	// maxFloors is how many ranges remember a token of their own (CACHE7).
 	maxFloors = 512
 )
 
 // Cache is what a node holds under leases. Use New.
 type Cache struct {
-	tables [message.MaxCompany + 1]table
-	stamp  atomic.Uint64 // moves on with each fill: what readers write to the pages that they use
-	counts [stripes]count
-	held   atomic.Int64 // leases
+	tables     [message.MaxCompany + 1]table
+	useClock   atomic.Uint64 // moves on with each fill: what readers write to the pages that they use
+	counts     [stripes]readCounter
+	leaseCount atomic.Int64 // leases
 
-	mu        sync.Mutex // guards everything below
-	companies [message.MaxCompany + 1]company
-	budget    uint64
-	bytes     uint64 // of images and the tables' nodes
-	pages     uint64 // images
-	clean     ranking
-	underway  int // writes
-	evictions uint64
-	lost      uint64 // bytes
+	mu           sync.Mutex // guards everything below
+	companies    [message.MaxCompany + 1]company
+	budget       uint64
+	bytes        uint64 // of images and the tables' nodes
+	pages        uint64 // images
+	clean        lruHeap
+	activeWrites int // writes
+	evictions    uint64
+	lost         uint64 // bytes
 }
 
 // company is the leases of one company.
 type company struct {
-	leases  []*held       // by their pages; no page is in two
-	floors  []floor       // by token
-	floor   uint64        // no token up to it is used for any page
-	version uint64        // counts the changes of pages (LEASE17)
-	changed [marks]uint64 // by the number of a page: the version of its last change, or of another's there
+	leases  []*heldLease        // by their pages; no page is in two
+	floors  []floor             // by token
+	floor   uint64              // no token up to it is used for any page
+	version uint64              // counts the changes of pages (LEASE17)
+	changed [changeSlots]uint64 // by the number of a page: the version of its last change, or of another's there
 
-	questions []*Question // LEASEs under way
+	requests []*Question // LEASEs under way
 }
 
 // floor is a token that must not be used any more for the pages from first to last, nor any before it (LEASE15).
 type floor struct{ first, last, token uint64 }
 
 // held is a lease of this node.
-type held struct {
-	lease       message.Lease
-	first, last uint64        // its pages
-	until       time.Duration // when its use ends (LEASE11)
-	pages       map[uint64]*page
-	dirty       map[uint64]*page // those with dirty or flying bytes
-	closing     bool             // it is not used any more but to write back
-	gone        bool             // it is not used at all
-	doubtful    bool             // a LEASE was sent that may have taken its place
-	moved       map[uint64]bool  // pages that went over to the lease that took its place
+type heldLease struct {
+	lease         message.Lease
+	first, last   uint64        // its pages
+	until         time.Duration // when its use ends (LEASE11)
+	pages         map[uint64]*page
+	dirty         map[uint64]*page // those with dirty or flying bytes
+	closing       bool             // it is not used any more but to write back
+	gone          bool             // it is not used at all
+	maybeReplaced bool             // a LEASE was sent that may have taken its place
+	moved         map[uint64]bool  // pages that went over to the lease that took its place
 }
 
-func (h *held) exclusive() bool { return h.lease.Mode == "w" }
+func (h *heldLease) exclusive() bool { return h.lease.Mode == "w" }
 
 // absorbs says whether writes may stay in the copy.
-func (h *held) absorbs() bool { return h.exclusive() && h.lease.WriteBack }
+func (h *heldLease) absorbs() bool { return h.exclusive() && h.lease.WriteBack }
 
 // page is what is kept of a page besides its image.
 type page struct {
-	number uint64
-	used   atomic.Uint64 // stamp of the last use
-	lease  *held
-	image  *image   // nil while there is none; readers see it where CACHE1 allows
-	writes []*Write // under way
-	spoilt bool     // nobody knows what it holds when the writes are over
-	doubt  bool     // a write of it may still be done, for as long as the lease stands
-	dirty  spans    // not yet written back
-	flying spans    // on their way to the log
-	ranked uint64   // the stamp by which it stands in the ranking
-	slot   int      // its place there, -1 for none
+	number    uint64
+	used      atomic.Uint64 // stamp of the last use
+	lease     *heldLease
+	image     *image   // nil while there is none; readers see it where CACHE1 allows
+	writes    []*Write // under way
+	invalid   bool     // nobody knows what it holds when the writes are over
+	inDoubt   bool     // a write of it may still be done, for as long as the lease stands
+	dirty     spans    // not yet written back
+	flushing  spans    // on their way to the log
+	heapKey   uint64   // the stamp by which it stands in the ranking
+	heapIndex int      // its place there, -1 for none
 }
 
 // Range is bytes beside each other.
@@ -109,7 +109,7 @@ func (co *company) find(n uint64) int {
 }
 
 // over returns the leases that have one of the pages.
-func (co *company) over(first, last uint64) []*held {
+func (co *company) overlapping(first, last uint64) []*heldLease {
 	i := co.find(first)
 	j := i
 	for j < len(co.leases) && co.leases[j].first <= last {
@@ -119,7 +119,7 @@ func (co *company) over(first, last uint64) []*held {
 }
 
 // covering returns the one usable lease that has all of the pages, nil where there is none.
-func (co *company) covering(first, last uint64) *held {
+func (co *company) covering(first, last uint64) *heldLease {
 	i := co.find(first)
 	if i == len(co.leases) {
 		return nil
@@ -132,9 +132,9 @@ func (co *company) covering(first, last uint64) *held {
 
 // change notes that a page changes. Pages share marks, so that what is to be remembered of pages that are not kept
 // is bounded; a fill that is dropped for a change of another page is asked for again.
-func (co *company) change(n uint64) {
+func (co *company) markChanged(n uint64) {
 	co.version++
-	co.changed[n%marks] = co.version
+	co.changed[n%changeSlots] = co.version
 }
 
 // forbid keeps a token from being used again (CACHE7). Where there are too many to remember, the smallest is
@@ -177,10 +177,10 @@ func (co *company) forbidden(first, last, token uint64) bool {
 }
 
 // entry returns what is kept of a page under a lease, made where there is nothing.
-func (h *held) entry(n uint64) *page {
+func (h *heldLease) entry(n uint64) *page {
 	p := h.pages[n]
 	if p == nil {
-		p = &page{number: n, lease: h, slot: -1}
+		p = &page{number: n, lease: h, heapIndex: -1}
 		h.pages[n] = p
 	}
 	return p
@@ -200,25 +200,25 @@ func (c *Cache) setImage(p *page, im *image) {
 }
 
 // hide takes a page from the readers.
-func (c *Cache) hide(p *page) { c.place(p, nil) }
+func (c *Cache) hide(p *page) { c.publish(p, nil) }
 
-func (c *Cache) place(p *page, im *image) {
+func (c *Cache) publish(p *page, im *image) {
 	grown := c.tables[p.lease.lease.Company].set(p.number, im)
 	c.bytes += uint64(grown * nodeBytes) // wraps round where it is negative, and back again
 }
 
 // settle brings everything in line with a page that has changed: what readers see (CACHE1), whether it may be evicted
 // (CACHE6), whether its lease has dirty pages, and whether there is still anything to remember of it.
-func (c *Cache) settle(p *page) {
+func (c *Cache) reconcile(p *page) {
 	h := p.lease
-	quiet := p.image != nil && len(p.writes) == 0 && !h.closing && !h.gone
-	if quiet {
-		c.place(p, p.image)
+	visible := p.image != nil && len(p.writes) == 0 && !h.closing && !h.gone
+	if visible {
+		c.publish(p, p.image)
 	} else {
 		c.hide(p)
 	}
-	dirty := len(p.dirty) > 0 || len(p.flying) > 0
-	if quiet && !dirty {
+	dirty := len(p.dirty) > 0 || len(p.flushing) > 0
+	if visible && !dirty {
 		c.clean.insert(p)
 	} else {
 		c.clean.remove(p)
@@ -228,18 +228,18 @@ func (c *Cache) settle(p *page) {
 	} else {
 		delete(h.dirty, p.number)
 	}
-	if p.image == nil && len(p.writes) == 0 && !dirty && !p.doubt {
+	if p.image == nil && len(p.writes) == 0 && !dirty && !p.inDoubt {
 		delete(h.pages, p.number)
 	}
 }
 
 // address is the first address of a page of the lease.
-func (h *held) address(n uint64) uint64 {
+func (h *heldLease) address(n uint64) uint64 {
 	return uint64(h.lease.Company.Base()) + n*message.PageSize
 }
 
 // ranges makes spans what callers see, and counts them as lost.
-func (c *Cache) ranges(all []span) (out []Range) {
+func (c *Cache) recordLost(all []span) (out []Range) {
 	for _, x := range join(all) {
 		out = append(out, Range{message.Addr(x.from), x.to - x.from})
 		c.lost += x.to - x.from

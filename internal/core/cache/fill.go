@@ -13,7 +13,7 @@ type Fill struct {
 	Token   uint64
 	Address message.Addr // whole pages
 	Size    uint64
-	lease   *held
+	lease   *heldLease
 	version uint64
 }
 
@@ -41,7 +41,7 @@ func (c *Cache) Want(a message.Addr, size uint64) (Fill, bool) {
 	for n := first; n <= last; n++ {
 		// Of a page in doubt nothing can be known before its lease is over. One without an image of which bytes still
 		// fly was spoilt: what it holds is not known until they land.
-		if p := h.pages[n]; p != nil && (p.doubt || len(p.writes) > 0 || p.image == nil && len(p.flying) > 0) {
+		if p := h.pages[n]; p != nil && (p.inDoubt || len(p.writes) > 0 || p.image == nil && len(p.flushing) > 0) {
 			return Fill{}, false
 		}
 	}
@@ -62,7 +62,7 @@ func (c *Cache) Filled(f Fill, a message.Addr, bytes []byte, live []Extent) bool
 	if h.closing || h.gone || h.lease.Company != company {
 		return false
 	}
-	c.stamp.Add(1)
+	c.useClock.Add(1)
 	for n := first; n <= last; n++ {
 		if !c.fill(f, n, uint64(a), bytes, live) {
 			ok = false
@@ -74,7 +74,7 @@ func (c *Cache) Filled(f Fill, a message.Addr, bytes []byte, live []Extent) bool
 func (c *Cache) fill(f Fill, n, at uint64, bytes []byte, live []Extent) bool {
 	h := f.lease
 	p := h.pages[n]
-	if c.companies[h.lease.Company].changed[n%marks] > f.version || p != nil && (p.doubt || len(p.writes) > 0) {
+	if c.companies[h.lease.Company].changed[n%changeSlots] > f.version || p != nil && (p.inDoubt || len(p.writes) > 0) {
 		return false // LEASE17
 	}
 	from := max(at, h.address(n))
@@ -92,17 +92,17 @@ func (c *Cache) fill(f Fill, n, at uint64, bytes []byte, live []Extent) bool {
 		c.clean.remove(p) // not for itself
 		more -= old.cost()
 	}
-	if !c.room(more + 2*nodeBytes) {
+	if !c.makeRoom(more + 2*nodeBytes) {
 		if p != nil {
-			c.settle(p)
+			c.reconcile(p)
 		}
 		return false
 	}
 	p = h.entry(n)
-	p.used.Store(c.stamp.Load())
+	p.used.Store(c.useClock.Load())
 	im.lease, im.page = h, p
 	c.setImage(p, im)
-	c.settle(p)
+	c.reconcile(p)
 	return true
 }
 
@@ -110,9 +110,9 @@ func (c *Cache) fill(f Fill, n, at uint64, bytes []byte, live []Extent) bool {
 // there, or itself.
 func merged(old *image, x span, bytes []byte, live []Extent) *image {
 	im := &image{data: new(data)}
-	var have []known
+	var have []segment
 	if old != nil {
-		*im.data, have = *old.data, old.known
+		*im.data, have = *old.data, old.segments
 	}
 	all := slices.Clone(have)
 	for _, e := range live {
@@ -129,19 +129,19 @@ func merged(old *image, x span, bytes []byte, live []Extent) *image {
 		}
 		for _, g := range gaps {
 			copy(im.data[g.from%message.PageSize:], bytes[g.from-x.from:g.to-x.from])
-			all = append(all, known{g.from, g.to, e.Address, e.Txn})
+			all = append(all, segment{g.from, g.to, e.Address, e.Txn})
 		}
 	}
-	slices.SortFunc(all, func(a, b known) int { return cmp.Compare(a.from, b.from) })
+	slices.SortFunc(all, func(a, b segment) int { return cmp.Compare(a.from, b.from) })
 	for _, k := range all {
-		last := len(im.known) - 1
+		last := len(im.segments) - 1
 		switch {
-		case last >= 0 && k.from < im.known[last].to:
+		case last >= 0 && k.from < im.segments[last].to:
 			return nil
-		case last >= 0 && k.from == im.known[last].to && k.block == im.known[last].block && k.txn == im.known[last].txn:
-			im.known[last].to = k.to
+		case last >= 0 && k.from == im.segments[last].to && k.block == im.segments[last].block && k.txn == im.segments[last].txn:
+			im.segments[last].to = k.to
 		default:
-			im.known = append(im.known, k)
+			im.segments = append(im.segments, k)
 		}
 	}
 	return im

@@ -12,7 +12,7 @@ func hot(tb testing.TB) []allocs.Operation {
 	next := func() int { i = (i + 7) % 50; return i } // few: what a page is told first is not what happens again and again
 	return []allocs.Operation{
 		{Name: "read 16 bytes", Most: 0, Do: func() {
-			if !c.Read(addr(next(), 64), none, p, stopped) {
+			if !c.Read(addr(next(), 64), none, p, stoppedClock) {
 				tb.Fatal("missed")
 			}
 		}},
@@ -21,7 +21,7 @@ func hot(tb testing.TB) []allocs.Operation {
 			c.End(w, Written, p)
 		}},
 		{Name: "absorb 16 bytes", Most: 3, Do: func() {
-			if c.Absorb(addr(next(), 64), none, p, stopped) != Absorbed {
+			if c.Absorb(addr(next(), 64), none, p, stoppedClock) != Absorbed {
 				tb.Fatal("not absorbed")
 			}
 		}},

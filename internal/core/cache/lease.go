@@ -21,15 +21,15 @@ func Until(sent time.Duration, lengthMS uint64) time.Duration {
 // new lease was granted while they stood, so nobody else wrote in between. So do dirty bytes if the new lease
 // absorbs writes; otherwise they are lost, and returned. Ask sees to it that there are none.
 func (c *Cache) Granted(l message.Lease, sent, now time.Duration) (ok bool, lost []Range) {
-	company, first, last, shaped := bounds(l.Address, l.Size)
-	if !shaped || company != l.Company || l.Address%message.PageSize != 0 || l.Size%message.PageSize != 0 ||
+	company, first, last, valid := bounds(l.Address, l.Size)
+	if !valid || company != l.Company || l.Address%message.PageSize != 0 || l.Size%message.PageSize != 0 ||
 		l.Token == 0 || l.Mode != "r" && l.Mode != "w" {
 		return false, nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	co := &c.companies[company]
-	old := slices.Clone(co.over(first, last))
+	old := slices.Clone(co.overlapping(first, last))
 	for _, o := range old {
 		if o.lease.Token == l.Token {
 			return !o.closing, nil // the same answer once more
@@ -38,7 +38,7 @@ func (c *Cache) Granted(l message.Lease, sent, now time.Duration) (ok bool, lost
 			return false, nil
 		}
 	}
-	h := &held{lease: l, first: first, last: last, until: Until(sent, l.LengthMS), pages: map[uint64]*page{}, dirty: map[uint64]*page{}, moved: map[uint64]bool{}}
+	h := &heldLease{lease: l, first: first, last: last, until: Until(sent, l.LengthMS), pages: map[uint64]*page{}, dirty: map[uint64]*page{}, moved: map[uint64]bool{}}
 	usable := now < h.until && !co.forbidden(first, last, l.Token) && len(co.leases)-len(old) < MaxLeases
 	var gone []span
 	for _, o := range old { // whatever becomes of the new one, the leader knows nothing of them any more
@@ -50,27 +50,27 @@ func (c *Cache) Granted(l message.Lease, sent, now time.Duration) (ok bool, lost
 	if usable {
 		i := co.find(first)
 		co.leases = slices.Insert(co.leases, i, h)
-		c.held.Add(1)
+		c.leaseCount.Add(1)
 		for _, n := range slices.Sorted(maps.Keys(h.pages)) {
-			c.settle(h.pages[n])
+			c.reconcile(h.pages[n])
 		}
 	}
-	return usable, c.ranges(gone)
+	return usable, c.recordLost(gone)
 }
 
 // inherit moves the pages of an old lease to the new one. What flies under the old token is dirty again: either it
 // is written already, or it is fenced, for the new lease has been granted.
-func (c *Cache) inherit(h, o *held) {
+func (c *Cache) inherit(h, o *heldLease) {
 	for _, n := range slices.Sorted(maps.Keys(o.pages)) {
 		p := o.pages[n]
-		dirty := len(p.dirty) > 0 || len(p.flying) > 0
+		dirty := len(p.dirty) > 0 || len(p.flushing) > 0
 		if p.image == nil || len(p.writes) > 0 || dirty && !h.absorbs() {
 			continue
 		}
-		for _, x := range p.flying {
+		for _, x := range p.flushing {
 			p.dirty = p.dirty.add(x)
 		}
-		p.flying = nil
+		p.flushing = nil
 		p.lease = h
 		im := *p.image
 		im.lease = h
@@ -83,7 +83,7 @@ func (c *Cache) inherit(h, o *held) {
 }
 
 // drop ends a lease and returns what is lost with it. Of what flies its own answer will tell.
-func (c *Cache) drop(h *held) (lost []span) {
+func (c *Cache) drop(h *heldLease) (lost []span) {
 	if h.gone {
 		return nil
 	}
@@ -92,35 +92,35 @@ func (c *Cache) drop(h *held) (lost []span) {
 	for _, n := range slices.Sorted(maps.Keys(h.pages)) {
 		p := h.pages[n]
 		lost = append(lost, p.dirty...)
-		p.dirty, p.flying, p.writes, p.doubt = nil, nil, nil, false
+		p.dirty, p.flushing, p.writes, p.inDoubt = nil, nil, nil, false
 		c.setImage(p, nil)
-		c.settle(p)
+		c.reconcile(p)
 	}
 	if i := slices.Index(co.leases, h); i >= 0 {
 		co.leases = slices.Delete(co.leases, i, i+1)
-		c.held.Add(-1)
+		c.leaseCount.Add(-1)
 	}
 	co.forbid(h.first, h.last, h.lease.Token)
 	return lost
 }
 
 // end makes a lease closing, and gone where nothing is dirty. It returns what is to be written back for it.
-func (c *Cache) end(h *held) []Piece {
+func (c *Cache) beginClose(h *heldLease) []Piece {
 	h.closing = true
 	for _, n := range slices.Sorted(maps.Keys(h.pages)) {
 		p := h.pages[n]
-		if len(p.dirty) == 0 && len(p.flying) == 0 {
+		if len(p.dirty) == 0 && len(p.flushing) == 0 {
 			c.setImage(p, nil)
 		}
-		c.settle(p)
+		c.reconcile(p)
 	}
-	pieces := c.collect(h, h.first, h.last)
-	c.leave(h)
+	pieces := c.flushRange(h, h.first, h.last)
+	c.dropIfClean(h)
 	return pieces
 }
 
 // leave drops a closing lease as soon as nothing of it is dirty.
-func (c *Cache) leave(h *held) {
+func (c *Cache) dropIfClean(h *heldLease) {
 	if h.closing && !h.gone && len(h.dirty) == 0 {
 		c.drop(h)
 	}
@@ -129,7 +129,7 @@ func (c *Cache) leave(h *held) {
 // meant returns the leases that a message about l means: those that have one of its pages and whose tokens are not
 // above its own. They may be older, for l may have taken their place without its answer having come (LEASE15). Where l
 // does not say its pages, all of the company are meant.
-func (c *Cache) meant(l message.Lease) (co *company, first, last uint64, all []*held) {
+func (c *Cache) affectedBy(l message.Lease) (co *company, first, last uint64, all []*heldLease) {
 	if l.Company == 0 || l.Company > message.MaxCompany {
 		return nil, 0, 0, nil
 	}
@@ -138,7 +138,7 @@ func (c *Cache) meant(l message.Lease) (co *company, first, last uint64, all []*
 		first, last = f, t
 	}
 	co = &c.companies[l.Company]
-	for _, h := range co.over(first, last) {
+	for _, h := range co.overlapping(first, last) {
 		if h.lease.Token <= l.Token {
 			all = append(all, h)
 		}
@@ -152,13 +152,13 @@ func (c *Cache) meant(l message.Lease) (co *company, first, last uint64, all []*
 func (c *Cache) Revoke(l message.Lease) (pieces []Piece) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	co, first, last, all := c.meant(l)
+	co, first, last, all := c.affectedBy(l)
 	if co == nil {
 		return nil
 	}
 	co.forbid(first, last, l.Token)
 	for _, h := range all {
-		pieces = append(pieces, c.end(h)...)
+		pieces = append(pieces, c.beginClose(h)...)
 	}
 	return pieces
 }
@@ -170,7 +170,7 @@ func (c *Cache) Release(l message.Lease) []Piece { return c.Revoke(l) }
 func (c *Cache) Gone(l message.Lease) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, _, _, all := c.meant(l)
+	_, _, _, all := c.affectedBy(l)
 	return len(all) == 0
 }
 
@@ -179,11 +179,11 @@ func (c *Cache) Abandon(l message.Lease) []Range {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var lost []span
-	_, _, _, all := c.meant(l)
+	_, _, _, all := c.affectedBy(l)
 	for _, h := range all {
 		lost = append(lost, c.drop(h)...)
 	}
-	return c.ranges(lost)
+	return c.recordLost(lost)
 }
 
 // Drop ends all leases, as a process does that begins a new session, and returns what is lost.
@@ -196,7 +196,7 @@ func (c *Cache) Drop() []Range {
 			lost = append(lost, c.drop(h)...)
 		}
 	}
-	return c.ranges(lost)
+	return c.recordLost(lost)
 }
 
 // Outgrow ends all leases of a company with tokens up to one for good, also those whose answers have not come yet, and
@@ -215,7 +215,7 @@ func (c *Cache) Outgrow(id message.CompanyID, token uint64) []Range {
 			lost = append(lost, c.drop(h)...)
 		}
 	}
-	return c.ranges(lost)
+	return c.recordLost(lost)
 }
 
 // Expire stops the use of the leases whose time is over. What is dirty may be written back still: the pieces are
@@ -226,7 +226,7 @@ func (c *Cache) Expire(now time.Duration) (pieces []Piece) {
 	for i := range c.companies {
 		for _, h := range slices.Clone(c.companies[i].leases) {
 			if !h.closing && now >= h.until {
-				pieces = append(pieces, c.end(h)...)
+				pieces = append(pieces, c.beginClose(h)...)
 			}
 		}
 	}
@@ -249,11 +249,11 @@ func (c *Cache) Held(now time.Duration) (all []message.Lease) {
 }
 
 // Any says whether there is a lease at all, without a lock: mostly there is none.
-func (c *Cache) Any() bool { return c.held.Load() > 0 }
+func (c *Cache) Any() bool { return c.leaseCount.Load() > 0 }
 
 // At finds the lease that can be used on the page of an address.
 func (c *Cache) At(a message.Addr, now time.Duration) (message.Lease, bool) {
-	company, n, ok := window(a)
+	company, n, ok := locate(a)
 	if !ok || !c.Any() {
 		return message.Lease{}, false
 	}

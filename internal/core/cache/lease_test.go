@@ -26,7 +26,7 @@ func TestUntil(t *testing.T) {
 
 // Use is counted from when the LEASE was sent, and ends early (LEASE11).
 func TestUseEndsBeforeTheLease(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	sent := r.now
 	r.now += 9 * second // the answer was slow
 	if ok, _ := r.Granted(lease(5, "r", 0, 1), sent, r.now); !ok {
@@ -34,11 +34,11 @@ func TestUseEndsBeforeTheLease(t *testing.T) {
 	}
 	r.fill(0, 1)
 	r.now = sent + 9880*time.Millisecond - 1
-	r.reads(0, 0, r.at(base, 16))
+	r.expectHit(0, 0, r.at(base, 16))
 	r.now++
-	r.misses(0)
+	r.expectMiss(0)
 	if ok, _ := r.Granted(lease(6, "r", 2, 1), sent, r.now); ok {
-		t.Error("a lease that was over when it came is used")
+		t.Error("a lease that had expired on arrival is used")
 	}
 }
 
@@ -46,7 +46,7 @@ func TestUseEndsBeforeTheLease(t *testing.T) {
 // bytes are there, not before (LEASE12).
 func TestPausedBetweenCheckAndAnswer(t *testing.T) {
 	for _, size := range []int{16, ps + 16} {
-		r := newRig(t)
+		r := newFixture(t)
 		r.grant(5, "r", 0, 2)
 		r.fill(0, 2)
 		p := make([]byte, size)
@@ -80,22 +80,22 @@ func TestRefusedGrants(t *testing.T) {
 		{"beyond everything", func(l *message.Lease) { l.Size = 1<<64 - ps }},
 		{"no length", func(l *message.Lease) { l.LengthMS = 0 }},
 	} {
-		r := newRig(t)
+		r := newFixture(t)
 		l := lease(5, "r", 0, 1)
 		x.edit(&l)
 		if ok, _ := r.Granted(l, r.now, r.now); ok {
 			t.Errorf("%s: the lease is used", x.name)
 		}
-		r.same("leases after "+x.name, r.Stats().Leases, uint64(0))
+		r.equal("leases after "+x.name, r.Stats().Leases, uint64(0))
 	}
 }
 
 // REVOKE can be faster than the answer that grants what it revokes (LEASE15).
 func TestRevokeBeforeTheGrant(t *testing.T) {
 	for _, size := range []uint64{ps, 0} { // what REVOKE says of the range
-		r := newRig(t)
-		if pieces := r.Revoke(about(5, addr(0, 0), size)); pieces != nil || !r.Gone(about(5, addr(0, 0), 0)) {
-			t.Fatal("what was never held cannot be answered at once")
+		r := newFixture(t)
+		if pieces := r.Revoke(leaseRef(5, addr(0, 0), size)); pieces != nil || !r.Gone(leaseRef(5, addr(0, 0), 0)) {
+			t.Fatal("revoking a lease that was never held does not complete at once")
 		}
 		for token := uint64(4); token <= 5; token++ {
 			if ok, _ := r.Granted(lease(token, "r", 0, 1), r.now, r.now); ok {
@@ -107,69 +107,69 @@ func TestRevokeBeforeTheGrant(t *testing.T) {
 }
 
 // The lease that is revoked had replaced an older one of ours, and nobody here has heard of that yet.
-func TestRevokeOfWhatReplacedOurs(t *testing.T) {
+func TestRevokeOfUnseenReplacement(t *testing.T) {
 	for _, size := range []uint64{ps, 0} {
-		r := newRig(t)
+		r := newFixture(t)
 		r.grant(5, "wb", 0, 1)
 		r.grant(6, "r", 1, 1)
 		r.fill(0, 1)
 		r.fill(1, 1)
 		r.absorb(0, 0, "mine")
-		pieces := r.Revoke(about(7, addr(0, 0), size))
-		r.misses(0)
-		r.same("gone", r.Gone(about(7, addr(0, 0), size)), false)
+		pieces := r.Revoke(leaseRef(7, addr(0, 0), size))
+		r.expectMiss(0)
+		r.equal("gone", r.Gone(leaseRef(7, addr(0, 0), size)), false)
 		if lost := r.Flushed(pieces[0], Fenced); len(lost) != 1 {
 			t.Errorf("%v is lost", lost)
 		}
-		r.same("gone when all is told", r.Gone(about(7, addr(0, 0), size)), true)
+		r.equal("gone after the loss was reported", r.Gone(leaseRef(7, addr(0, 0), size)), true)
 		if _, ok := r.read(1, 0, 8); ok != (size > 0) {
-			t.Errorf("the page beside it is answered: %v", ok)
+			t.Errorf("the neighboring page is a hit: %v", ok)
 		}
 	}
 }
 
 // RELEASE and REVOKE meet on their way; and the grant's answer is repeated, for its request was.
-func TestRevokeCrossesRelease(t *testing.T) {
-	r := newRig(t)
+func TestRevokeRacesWithRelease(t *testing.T) {
+	r := newFixture(t)
 	r.grant(5, "r", 0, 1)
 	r.fill(0, 1)
-	r.Release(about(5, addr(0, 0), 0))
-	r.misses(0)
-	r.Revoke(about(5, addr(0, 0), ps))
-	r.same("gone", r.Gone(about(5, addr(0, 0), 0)), true)
+	r.Release(leaseRef(5, addr(0, 0), 0))
+	r.expectMiss(0)
+	r.Revoke(leaseRef(5, addr(0, 0), ps))
+	r.equal("gone", r.Gone(leaseRef(5, addr(0, 0), 0)), true)
 	if ok, _ := r.Granted(lease(5, "r", 0, 1), r.now, r.now); ok {
-		t.Error("a lease that was given back is used again")
+		t.Error("a released lease is used again")
 	}
 }
 
 func TestGrantTwice(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.grant(5, "r", 0, 1)
 	if ok, _ := r.Granted(lease(5, "r", 0, 1), r.now+second, r.now+second); !ok {
-		t.Error("the same answer again ends the lease")
+		t.Error("a duplicate grant ends the lease")
 	}
-	r.same("time left", r.Held(0)[0].LeftMS, uint64(9880))
+	r.equal("time left", r.Held(0)[0].LeftMS, uint64(9880))
 }
 
 // Answers of two LEASEs come in the wrong order.
 func TestOlderGrantComesLater(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.grant(9, "w", 0, 2)
 	if ok, _ := r.Granted(lease(7, "r", 0, 1), r.now, r.now); ok {
 		t.Error("an older lease takes the place of a newer one")
 	}
-	r.same("leases", r.Stats().Leases, uint64(1))
+	r.equal("leases", r.Stats().Leases, uint64(1))
 }
 
 // Pages stay where a lease is asked for again while the old one stands, and only then.
 func TestReplacedLease(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.grant(5, "wb", 1, 1)
 	r.fill(1, 1)
 	r.absorb(1, 0, "mine")
 	late := r.want(1, 1)
 	r.grant(7, "wb", 0, 3)
-	r.reads(1, 0, []byte("mine"))
+	r.expectHit(1, 0, []byte("mine"))
 	if r.Filled(late, late.Address, r.at(late.Address, ps), block()) {
 		t.Error("a fill of the old lease was kept")
 	}
@@ -177,10 +177,10 @@ func TestReplacedLease(t *testing.T) {
 	if len(pieces) != 1 || pieces[0].Token != 7 {
 		t.Fatalf("%v is to be written back", pieces)
 	}
-	r.same("the old lease is gone", r.Gone(about(5, addr(0, 0), 0)), true)
+	r.equal("the old lease is gone", r.Gone(leaseRef(5, addr(0, 0), 0)), true)
 	r.now = 10 * second
 	ok, lost := r.Granted(lease(8, "wb", 0, 3), r.now, r.now)
-	r.misses(1)
+	r.expectMiss(1)
 	if !ok || lost != nil { // what flies tells itself
 		t.Errorf("%v, lost %v", ok, lost)
 	}
@@ -189,9 +189,9 @@ func TestReplacedLease(t *testing.T) {
 	}
 }
 
-func TestInheritedWhileFlying(t *testing.T) {
+func TestLeaseReplacedDuringFlush(t *testing.T) {
 	for _, outcome := range []Outcome{Written, Refused, Fenced, Unknown} {
-		r := newRig(t)
+		r := newFixture(t)
 		r.grant(5, "wb", 0, 1)
 		r.fill(0, 1)
 		r.absorb(0, 0, "mine")
@@ -200,15 +200,15 @@ func TestInheritedWhileFlying(t *testing.T) {
 		if lost := r.Flushed(old[0], outcome); lost != nil {
 			t.Errorf("outcome %d: %v is lost, but the new lease has it", outcome, lost)
 		}
-		r.land(r.FlushAll()...)
-		r.reads(0, 0, []byte("mine"))
-		r.same("unwritten", r.Unwritten(base, ps), uint64(0))
-		r.same("at the leader", string(r.leader[:4]), "mine")
+		r.completeFlush(r.FlushAll()...)
+		r.expectHit(0, 0, []byte("mine"))
+		r.equal("unwritten", r.Unwritten(base, ps), uint64(0))
+		r.equal("at the leader", string(r.leader[:4]), "mine")
 	}
 }
 
-func TestDowngradeLosesWhatIsDirty(t *testing.T) {
-	r := newRig(t)
+func TestDowngradeLosesDirtyBytes(t *testing.T) {
+	r := newFixture(t)
 	r.grant(5, "wb", 0, 1)
 	r.fill(0, 1)
 	r.absorb(0, 8, "mine")
@@ -216,34 +216,34 @@ func TestDowngradeLosesWhatIsDirty(t *testing.T) {
 	if !ok || !reflect.DeepEqual(lost, []Range{{addr(0, 8), 4}}) {
 		t.Errorf("%v, lost %v", ok, lost)
 	}
-	r.misses(0)
-	r.same("lost", r.Stats().Lost, uint64(4))
+	r.expectMiss(0)
+	r.equal("lost", r.Stats().Lost, uint64(4))
 }
 
 // What is forgotten of tokens makes more forbidden, never less (CACHE7).
 func TestManyRevoked(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	for i := range 3 * maxFloors {
-		r.Revoke(about(uint64(i+1), addr(2*i, 0), ps))
+		r.Revoke(leaseRef(uint64(i+1), addr(2*i, 0), ps))
 	}
 	for i := range 3 * maxFloors {
 		if ok, _ := r.Granted(lease(uint64(i+1), "r", 2*i, 1), r.now, r.now); ok {
 			t.Fatalf("lease %d is used", i+1)
 		}
 	}
-	r.same("floors", len(r.companies[1].floors), maxFloors)
+	r.equal("floors", len(r.companies[1].floors), maxFloors)
 	r.grant(uint64(3*maxFloors+1), "r", 0, 1)
 }
 
 func TestTooManyLeases(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	for i := range MaxLeases {
 		r.grant(uint64(i+1), "r", i, 1)
 	}
 	if ok, _ := r.Granted(lease(MaxLeases+1, "r", MaxLeases, 1), r.now, r.now); ok {
 		t.Error("one lease too many is used")
 	}
-	r.Release(about(7, addr(6, 0), ps))
+	r.Release(leaseRef(7, addr(6, 0), ps))
 	r.grant(MaxLeases+2, "r", MaxLeases, 1)
 	if lost := r.Drop(); lost != nil || r.Stats().Leases != 0 || r.Stats().Bytes != 0 {
 		t.Errorf("%v lost, %+v", lost, r.Stats())
@@ -251,7 +251,7 @@ func TestTooManyLeases(t *testing.T) {
 }
 
 func TestHeld(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.grant(9, "w", 4, 2)
 	r.grant(5, "r", 0, 1)
 	r.now = 2 * second
@@ -259,29 +259,29 @@ func TestHeld(t *testing.T) {
 	if len(got) != 2 || got[0].Token != 5 || got[1].Token != 9 || got[1].LeftMS != 7880 || got[1].Size != 2*ps {
 		t.Errorf("%+v", got)
 	}
-	r.Release(about(5, addr(0, 0), 0))
-	r.same("leases", len(r.Held(r.now)), 1)
-	r.same("leases when all are over", len(r.Held(10*second)), 0)
+	r.Release(leaseRef(5, addr(0, 0), 0))
+	r.equal("leases", len(r.Held(r.now)), 1)
+	r.equal("leases after all have expired", len(r.Held(10*second)), 0)
 }
 
-func TestNonsense(t *testing.T) {
-	r := newRig(t)
+func TestInvalidArguments(t *testing.T) {
+	r := newFixture(t)
 	r.Revoke(message.Lease{Company: 99, Token: 5})
 	r.Release(message.Lease{Token: 5})
 	r.Abandon(message.Lease{Company: message.MaxCompany + 1, Token: 1})
-	r.same("gone", r.Gone(message.Lease{Company: 1 << 31, Token: 5}), true)
-	r.same("filled", r.Filled(Fill{}, base, []byte("x"), block()), false)
+	r.equal("gone", r.Gone(message.Lease{Company: 1 << 31, Token: 5}), true)
+	r.equal("filled", r.Filled(Fill{}, base, []byte("x"), block()), false)
 	r.End(&Write{}, Written, nil)
 	r.Flushed(Piece{}, Written)
 	for _, a := range []message.Addr{0, base, message.HeapBase, message.HeapBase + message.WindowSize - 8, 1<<64 - 1} {
 		for _, n := range []int{0, 1, 16, message.MaxData, 2 * message.MaxData} {
-			r.same("read", r.Read(a, none, make([]byte, n), r.clock), false)
-			r.same("absorbed", r.Absorb(a, none, make([]byte, n), r.clock), NotAbsorbed)
+			r.equal("read", r.Read(a, none, make([]byte, n), r.clock), false)
+			r.equal("absorbed", r.Absorb(a, none, make([]byte, n), r.clock), NotAbsorbed)
 			_, ok := r.Want(a, uint64(n))
-			r.same("wanted", ok, false)
+			r.equal("wanted", ok, false)
 			w, _, _ := r.Begin(a, uint64(n), 0)
-			r.same("begun", w == nil, true)
-			r.same("flush", len(r.Flush(a, 1<<64-1)), 0)
+			r.equal("begun", w == nil, true)
+			r.equal("flush", len(r.Flush(a, 1<<64-1)), 0)
 		}
 	}
 }

@@ -12,18 +12,18 @@ import (
 
 // world is a cache, and around it the simplest leader that keeps LEASE1 to LEASE6 and LEASE13: bytes, leases, and whatever is
 // on its way. Everything that is on its way arrives in any order, or twice where a retry makes it so.
-type world struct {
+type model struct {
 	*Cache
 	now       time.Duration // at the leader
 	drift     time.Duration // hundredths that the holder's clock is faster
 	next      uint64        // token, and number of everything
-	committed [worldPages * cell]uint64
-	leases    []standing
+	committed [modelPages * cellsPerPage]uint64
+	leases    []activeLease
 	grants    []grant
 	revokes   []message.Lease
 	consents  []uint64
-	reads     []reading
-	writes    []*writing
+	reads     []pendingRead
+	writes    []*pendingWrite
 	// absorbed is what a read has to show, owed what must be written or be told as lost.
 	absorbed map[int]uint64
 	owed     map[int]uint64
@@ -31,11 +31,11 @@ type world struct {
 
 // The world has few places: worldPages pages of cell places of 8 bytes.
 const (
-	worldPages = 4
-	cell       = 3
+	modelPages   = 4
+	cellsPerPage = 3
 )
 
-type standing struct {
+type activeLease struct {
 	message.Lease
 	since time.Duration
 }
@@ -45,27 +45,27 @@ type grant struct {
 	sent time.Duration
 }
 
-type reading struct {
+type pendingRead struct {
 	Fill
 	bytes []byte // nil before the leader has served it
 }
 
 // writing is a write or a piece, from when it is sent until its answer is there.
-type writing struct {
+type pendingWrite struct {
 	w       *Write
 	piece   Piece
 	token   uint64
-	place   int
+	cell    int
 	values  []uint64
 	applied bool
 	outcome Outcome
 }
 
-func place(i int) message.Addr { return addr(i/cell, i%cell*8) }
+func cellAddr(i int) message.Addr { return addr(i/cellsPerPage, i%cellsPerPage*8) }
 
-func (w *world) holder() time.Duration { return w.now + w.now*w.drift/100 }
+func (w *model) holderClock() time.Duration { return w.now + w.now*w.drift/100 }
 
-func (w *world) number() uint64 { w.next++; return w.next }
+func (w *model) nextNumber() uint64 { w.next++; return w.next }
 
 func encode(values []uint64) (b []byte) {
 	for _, v := range values {
@@ -84,16 +84,16 @@ func decode(b []byte) (v uint64) {
 }
 
 // stands returns the lease at the leader that has a place.
-func (w *world) stands(i int) *standing {
+func (w *model) leaseAt(i int) *activeLease {
 	for j := range w.leases {
-		if l := &w.leases[j]; l.Address <= place(i) && place(i) < l.Address+message.Addr(l.Size) {
+		if l := &w.leases[j]; l.Address <= cellAddr(i) && cellAddr(i) < l.Address+message.Addr(l.Size) {
 			return l
 		}
 	}
 	return nil
 }
 
-func (w *world) expire(keep func(l standing) bool) {
+func (w *model) expire(keep func(l activeLease) bool) {
 	kept := w.leases[:0]
 	for _, l := range w.leases {
 		if keep(l) {
@@ -103,11 +103,11 @@ func (w *world) expire(keep func(l standing) bool) {
 	w.leases = kept
 }
 
-func (w *world) ask(t *rapid.T) {
-	first := rapid.IntRange(0, worldPages-1).Draw(t, "page")
-	n := rapid.IntRange(1, worldPages-first).Draw(t, "pages")
-	l := lease(w.number(), rapid.SampledFrom([]string{"r", "w", "wb", "wb"}).Draw(t, "mode"), first, n)
-	sent := w.holder()
+func (w *model) ask(t *rapid.T) {
+	first := rapid.IntRange(0, modelPages-1).Draw(t, "page")
+	n := rapid.IntRange(1, modelPages-first).Draw(t, "pages")
+	l := lease(w.nextNumber(), rapid.SampledFrom([]string{"r", "w", "wb", "wb"}).Draw(t, "mode"), first, n)
+	sent := w.holderClock()
 	w.now += time.Duration(rapid.IntRange(0, 50).Draw(t, "ms")) * time.Millisecond
 	for _, o := range w.leases {
 		inside := l.Address <= o.Address && o.Address+message.Addr(o.Size) <= l.Address+message.Addr(l.Size)
@@ -116,8 +116,8 @@ func (w *world) ask(t *rapid.T) {
 			return
 		}
 	}
-	w.expire(func(o standing) bool { return o.Address < l.Address || o.Address >= l.Address+message.Addr(l.Size) })
-	w.leases = append(w.leases, standing{l, w.now})
+	w.expire(func(o activeLease) bool { return o.Address < l.Address || o.Address >= l.Address+message.Addr(l.Size) })
+	w.leases = append(w.leases, activeLease{l, w.now})
 	w.grants = append(w.grants, grant{l, sent})
 }
 
@@ -134,7 +134,7 @@ func cut[E any](all *[]E, i int) (e E) {
 	return e
 }
 
-func (w *world) granted(t *rapid.T) {
+func (w *model) granted(t *rapid.T) {
 	i := pick(t, w.grants, "grant")
 	g := w.grants[i]
 	if rapid.IntRange(0, 3).Draw(t, "again later") > 0 {
@@ -148,14 +148,14 @@ func (w *world) granted(t *rapid.T) {
 }
 
 // accept gives the cache a grant. Of pages that did not come over from an older lease, nothing is absorbed any more.
-func (w *world) accept(g grant) (bool, []Range) {
+func (w *model) accept(g grant) (bool, []Range) {
 	had := w.withToken(g.Token) != nil
-	ok, lost := w.Granted(g.Lease, g.sent, w.holder())
-	for p := range worldPages {
+	ok, lost := w.Granted(g.Lease, g.sent, w.holderClock())
+	for p := range modelPages {
 		h := w.companies[1].covering(uint64(p+1), uint64(p+1))
 		if h != nil && h.lease.Token == g.Token && !had && h.pages[uint64(p+1)] == nil {
-			for i := range cell {
-				delete(w.absorbed, p*cell+i)
+			for i := range cellsPerPage {
+				delete(w.absorbed, p*cellsPerPage+i)
 			}
 		}
 	}
@@ -163,15 +163,15 @@ func (w *world) accept(g grant) (bool, []Range) {
 }
 
 // bring fills pages at once.
-func (w *world) bring(a message.Addr, size uint64) {
+func (w *model) fetch(a message.Addr, size uint64) {
 	if f, ok := w.Want(a, size); ok {
-		x := reading{Fill: f}
+		x := pendingRead{Fill: f}
 		w.serve(&x)
-		w.Filled(f, f.Address, x.bytes, []Extent{{Address: base, Size: worldPages * ps}})
+		w.Filled(f, f.Address, x.bytes, []Extent{{Address: base, Size: modelPages * ps}})
 	}
 }
 
-func (w *world) withToken(token uint64) *held {
+func (w *model) withToken(token uint64) *heldLease {
 	for _, h := range w.companies[1].leases {
 		if h.lease.Token == token {
 			return h
@@ -180,10 +180,10 @@ func (w *world) withToken(token uint64) *held {
 	return nil
 }
 
-func (w *world) forget(lost []Range) {
+func (w *model) forget(lost []Range) {
 	for _, x := range lost {
 		for i := range w.committed {
-			if x.Address <= place(i) && uint64(place(i)-x.Address) < x.Size {
+			if x.Address <= cellAddr(i) && uint64(cellAddr(i)-x.Address) < x.Size {
 				delete(w.absorbed, i)
 				delete(w.owed, i)
 			}
@@ -193,7 +193,7 @@ func (w *world) forget(lost []Range) {
 
 // flushed tells the cache of a piece. If its lease was gone before, what is lost is what the piece had, and not what
 // was absorbed there under a newer lease.
-func (w *world) flushed(x *writing, outcome Outcome) {
+func (w *model) flushed(x *pendingWrite, outcome Outcome) {
 	gone := x.piece.lease != nil && x.piece.lease.gone
 	lost := w.Flushed(x.piece, outcome)
 	if !gone {
@@ -201,7 +201,7 @@ func (w *world) flushed(x *writing, outcome Outcome) {
 		return
 	}
 	for k, v := range x.values {
-		if i := x.place + k; len(lost) > 0 && w.owed[i] == v {
+		if i := x.cell + k; len(lost) > 0 && w.owed[i] == v {
 			delete(w.owed, i)
 			if w.absorbed[i] == v {
 				delete(w.absorbed, i)
@@ -210,11 +210,11 @@ func (w *world) flushed(x *writing, outcome Outcome) {
 	}
 }
 
-func (w *world) send(pieces []Piece) {
+func (w *model) send(pieces []Piece) {
 	for _, x := range pieces {
 		for i := range w.committed { // a place is a WRITE of its own here, for the rest of the piece is its old bytes
-			if x.Address <= place(i) && uint64(place(i)-x.Address) < uint64(len(x.Data)) {
-				w.writes = append(w.writes, &writing{piece: x, token: x.Token, place: i, values: []uint64{decode(x.Data[place(i)-x.Address:])}})
+			if x.Address <= cellAddr(i) && uint64(cellAddr(i)-x.Address) < uint64(len(x.Data)) {
+				w.writes = append(w.writes, &pendingWrite{piece: x, token: x.Token, cell: i, values: []uint64{decode(x.Data[cellAddr(i)-x.Address:])}})
 				if len(x.Data) != 8 {
 					w.writes[len(w.writes)-1].values = nil
 					for k := 0; k < len(x.Data); k += 8 {
@@ -228,19 +228,19 @@ func (w *world) send(pieces []Piece) {
 }
 
 // apply lets the leader decide over what was sent.
-func (w *world) apply(x *writing) {
+func (w *model) apply(x *pendingWrite) {
 	if x.applied {
 		return
 	}
 	x.applied, x.outcome = true, Written
 	for k := range x.values {
-		if l := w.stands(x.place + k); l == nil || l.Token != x.token || l.Mode != "w" {
+		if l := w.leaseAt(x.cell + k); l == nil || l.Token != x.token || l.Mode != "w" {
 			x.outcome = Fenced
 			return
 		}
 	}
 	for k, v := range x.values {
-		i := x.place + k
+		i := x.cell + k
 		w.committed[i] = v
 		if x.w != nil {
 			delete(w.absorbed, i)
@@ -251,7 +251,7 @@ func (w *world) apply(x *writing) {
 	}
 }
 
-func (w *world) answered(t *rapid.T, i int, x *writing) {
+func (w *model) answered(t *rapid.T, i int, x *pendingWrite) {
 	if !x.applied && rapid.IntRange(0, 3).Draw(t, "refused") == 0 {
 		x.applied, x.outcome = true, Refused
 	}
@@ -273,10 +273,10 @@ func (w *world) answered(t *rapid.T, i int, x *writing) {
 	}
 }
 
-func (w *world) begin(t *rapid.T) {
+func (w *model) begin(t *rapid.T) {
 	i := rapid.IntRange(0, len(w.committed)-1).Draw(t, "place")
-	n := min(rapid.IntRange(1, 3).Draw(t, "places"), cell-i%cell)
-	x, pieces, wait := w.Begin(place(i), uint64(8*n), w.holder())
+	n := min(rapid.IntRange(1, 3).Draw(t, "places"), cellsPerPage-i%cellsPerPage)
+	x, pieces, wait := w.Begin(cellAddr(i), uint64(8*n), w.holderClock())
 	if x == nil || wait {
 		return
 	}
@@ -295,21 +295,21 @@ func (w *world) begin(t *rapid.T) {
 		w.forget(w.End(x, Refused, nil))
 		return
 	}
-	m := &writing{w: x, token: x.Token, place: i}
+	m := &pendingWrite{w: x, token: x.Token, cell: i}
 	for range n {
-		m.values = append(m.values, w.number())
+		m.values = append(m.values, w.nextNumber())
 	}
 	w.writes = append(w.writes, m)
 }
 
-func (w *world) absorb(t *rapid.T) {
+func (w *model) absorb(t *rapid.T) {
 	i := rapid.IntRange(0, len(w.committed)-1).Draw(t, "place")
-	n := min(rapid.IntRange(1, 3).Draw(t, "places"), cell-i%cell)
+	n := min(rapid.IntRange(1, 3).Draw(t, "places"), cellsPerPage-i%cellsPerPage)
 	var values []uint64
 	for range n {
-		values = append(values, w.number())
+		values = append(values, w.nextNumber())
 	}
-	if w.Absorb(place(i), none, encode(values), w.holder) == Absorbed {
+	if w.Absorb(cellAddr(i), none, encode(values), w.holderClock) == Absorbed {
 		for k, v := range values {
 			w.absorbed[i+k], w.owed[i+k] = v, v
 		}
@@ -317,31 +317,31 @@ func (w *world) absorb(t *rapid.T) {
 }
 
 // read is the question: what is answered is what everybody would have to see.
-func (w *world) read(t *rapid.T) {
+func (w *model) read(t *rapid.T) {
 	for i, want := range w.committed {
 		if v, ok := w.absorbed[i]; ok {
 			want = v
 		}
 		p := make([]byte, 8)
-		if w.Read(place(i), none, p, w.holder) && decode(p) != want {
-			t.Fatalf("place %d reads as %d; it is %d, of which %d is committed; at the leader stands %+v", i, decode(p), want, w.committed[i], w.stands(i))
+		if w.Read(cellAddr(i), none, p, w.holderClock) && decode(p) != want {
+			t.Fatalf("cell %d reads as %d; want %d (committed: %d); the leader's lease is %+v", i, decode(p), want, w.committed[i], w.leaseAt(i))
 		}
 	}
 }
 
-func (w *world) serve(x *reading) {
+func (w *model) serve(x *pendingRead) {
 	x.bytes = make([]byte, x.Size)
 	for i, v := range w.committed {
-		if x.Address <= place(i) && uint64(place(i)-x.Address) < x.Size {
-			copy(x.bytes[place(i)-x.Address:], encode([]uint64{v}))
+		if x.Address <= cellAddr(i) && uint64(cellAddr(i)-x.Address) < x.Size {
+			copy(x.bytes[cellAddr(i)-x.Address:], encode([]uint64{v}))
 		}
 	}
 }
 
-func (w *world) actions() map[string]func(*rapid.T) {
-	live := []Extent{{Address: base, Size: worldPages * ps}}
+func (w *model) actions() map[string]func(*rapid.T) {
+	live := []Extent{{Address: base, Size: modelPages * ps}}
 	return map[string]func(*rapid.T){
-		"":    func(t *rapid.T) { w.settled(t) },
+		"":    func(t *rapid.T) { w.checkInvariants(t) },
 		"ask": w.ask,
 		"take": func(t *rapid.T) { // the way it mostly goes, so that there is something to go wrong
 			w.ask(t)
@@ -349,12 +349,12 @@ func (w *world) actions() map[string]func(*rapid.T) {
 				g := cut(&w.grants, i)
 				_, lost := w.accept(g)
 				w.forget(lost)
-				w.bring(g.Address, g.Size)
+				w.fetch(g.Address, g.Size)
 			}
 		},
 		"bring": func(t *rapid.T) {
 			l := w.leases[pick(t, w.leases, "lease")]
-			w.bring(l.Address, l.Size)
+			w.fetch(l.Address, l.Size)
 		},
 		"grant":  w.granted,
 		"begin":  w.begin,
@@ -373,33 +373,33 @@ func (w *world) actions() map[string]func(*rapid.T) {
 			}
 		},
 		"release": func(t *rapid.T) {
-			held := w.Held(w.holder())
+			held := w.Held(w.holderClock())
 			l := held[pick(t, held, "lease")]
 			w.send(w.Release(l))
 			w.revokes = append(w.revokes, l)
 		},
 		"consent": func(t *rapid.T) {
 			token := cut(&w.consents, pick(t, w.consents, "consent"))
-			w.expire(func(l standing) bool { return l.Token != token })
+			w.expire(func(l activeLease) bool { return l.Token != token })
 		},
 		"tick": func(t *rapid.T) {
 			w.now += time.Duration(rapid.SampledFrom([]int{1, 100, 2000, 9000, 12000}).Draw(t, "ms")) * time.Millisecond
 		},
 		"expire": func(t *rapid.T) {
-			w.expire(func(l standing) bool { return w.now < l.since+l.length()*101/100 })
+			w.expire(func(l activeLease) bool { return w.now < l.since+l.length()*101/100 })
 		},
-		"holder expires": func(t *rapid.T) { w.send(w.Expire(w.holder())) },
+		"holder expires": func(t *rapid.T) { w.send(w.Expire(w.holderClock())) },
 		"foreign": func(t *rapid.T) {
-			if i := rapid.IntRange(0, len(w.committed)-1).Draw(t, "place"); w.stands(i) == nil {
-				w.committed[i] = w.number()
+			if i := rapid.IntRange(0, len(w.committed)-1).Draw(t, "place"); w.leaseAt(i) == nil {
+				w.committed[i] = w.nextNumber()
 				delete(w.absorbed, i)
 			}
 		},
 		"want": func(t *rapid.T) {
-			i := rapid.IntRange(0, worldPages-1).Draw(t, "page")
-			n := rapid.IntRange(1, worldPages-i).Draw(t, "pages")
+			i := rapid.IntRange(0, modelPages-1).Draw(t, "page")
+			n := rapid.IntRange(1, modelPages-i).Draw(t, "pages")
 			if f, ok := w.Want(addr(i, 0), uint64(n*ps)); ok {
-				w.reads = append(w.reads, reading{Fill: f})
+				w.reads = append(w.reads, pendingRead{Fill: f})
 			}
 		},
 		"serve": func(t *rapid.T) { w.serve(&w.reads[pick(t, w.reads, "read")]) },
@@ -412,7 +412,7 @@ func (w *world) actions() map[string]func(*rapid.T) {
 			w.Filled(x.Fill, x.Address, x.bytes, live)
 		},
 		"flush":      func(t *rapid.T) { w.send(w.FlushAll()) },
-		"next flush": func(t *rapid.T) { w.send(w.NextFlush(w.holder())) },
+		"next flush": func(t *rapid.T) { w.send(w.NextFlush(w.holderClock())) },
 		"apply":      func(t *rapid.T) { w.apply(w.writes[pick(t, w.writes, "write")]) },
 		"answer": func(t *rapid.T) {
 			i := pick(t, w.writes, "write")
@@ -424,15 +424,15 @@ func (w *world) actions() map[string]func(*rapid.T) {
 	}
 }
 
-func (l standing) length() time.Duration { return time.Duration(l.LengthMS) * time.Millisecond }
+func (l activeLease) length() time.Duration { return time.Duration(l.LengthMS) * time.Millisecond }
 
 // settled is what holds after each step.
-func (w *world) settled(t *rapid.T) {
+func (w *model) checkInvariants(t *rapid.T) {
 	if err := w.Check(); err != nil {
 		t.Fatal(err)
 	}
 	for i := range w.committed { // what the holder has stopped to use shows nothing
-		n := uint64(i/cell + 1)
+		n := uint64(i/cellsPerPage + 1)
 		if w.companies[1].covering(n, n) == nil {
 			delete(w.absorbed, i)
 		}
@@ -443,7 +443,7 @@ func (w *world) settled(t *rapid.T) {
 // Whatever happens, what is read is what is there, and no byte is lost that is not told of.
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := &world{Cache: New(1 << 20), absorbed: map[int]uint64{}, owed: map[int]uint64{}, now: time.Hour,
+		w := &model{Cache: New(1 << 20), absorbed: map[int]uint64{}, owed: map[int]uint64{}, now: time.Hour,
 			drift: time.Duration(rapid.IntRange(-1, 1).Draw(t, "drift"))}
 		for range 5 { // longer than one: what goes wrong takes some messages that cross
 			t.Repeat(w.actions())
@@ -456,7 +456,7 @@ func TestModel(t *testing.T) {
 			}
 		}
 		if len(w.owed) > 0 {
-			t.Fatalf("%s was absorbed, and neither written nor told as lost", fmt.Sprint(w.owed))
+			t.Fatalf("%s was absorbed, and neither written nor reported as lost", fmt.Sprint(w.owed))
 		}
 	})
 }

@@ -43,15 +43,15 @@ func (s *shared) learn(v uint64) {
 
 // reader reads one piece, or all, and finds one number in it, none that is older than what was known before.
 func (s *shared) reader(t *testing.T, seed uint64) {
-	dice := rand.New(rand.NewPCG(seed, 1))
+	rng := rand.New(rand.NewPCG(seed, 1))
 	p := make([]byte, sharedSize)
 	for !s.done.Load() {
 		from, size := 0, sharedSize
-		if dice.IntN(2) == 0 {
-			from, size = 8*dice.IntN(sharedSize/8-2), 16
+		if rng.IntN(2) == 0 {
+			from, size = 8*rng.IntN(sharedSize/8-2), 16
 		}
 		before := s.known.Load()
-		if !s.Read(addr(1, ps-32+from), none, p[:size], stopped) {
+		if !s.Read(addr(1, ps-32+from), none, p[:size], stoppedClock) {
 			runtime.Gosched()
 			continue
 		}
@@ -76,7 +76,7 @@ func (s *shared) writer(back bool, rounds int) {
 	for i := range rounds {
 		v := s.begun.Add(1)
 		if back && i%4 != 0 {
-			if s.Absorb(addr(1, ps-32), none, numbers(v), stopped) == Absorbed {
+			if s.Absorb(addr(1, ps-32), none, numbers(v), stoppedClock) == Absorbed {
 				s.learn(v)
 				continue
 			}
@@ -84,11 +84,11 @@ func (s *shared) writer(back bool, rounds int) {
 		w, pieces, wait := s.Begin(addr(1, ps-32), sharedSize, 0)
 		if w == nil {
 			if !wait {
-				s.begunAtLeader(v)
+				s.writeWithoutLease(v)
 			}
 			continue
 		}
-		s.land(pieces)
+		s.completeFlush(pieces)
 		s.log.Lock()
 		outcome := Fenced
 		if s.withToken(w.Token) {
@@ -104,7 +104,7 @@ func (s *shared) writer(back bool, rounds int) {
 }
 
 // begunAtLeader writes without a lease, if none stands.
-func (s *shared) begunAtLeader(v uint64) {
+func (s *shared) writeWithoutLease(v uint64) {
 	s.log.Lock()
 	defer s.log.Unlock()
 	if s.token.Load()%2 == 0 { // even: none
@@ -115,7 +115,7 @@ func (s *shared) begunAtLeader(v uint64) {
 
 func (s *shared) withToken(token uint64) bool { return s.token.Load() == token }
 
-func (s *shared) land(pieces []Piece) {
+func (s *shared) completeFlush(pieces []Piece) {
 	for _, x := range pieces {
 		s.log.Lock()
 		outcome := Fenced
@@ -130,11 +130,11 @@ func (s *shared) land(pieces []Piece) {
 
 // leases come, are filled, revoked, and come back.
 func (s *shared) revoker(mode string, seed uint64, rounds int) {
-	dice := rand.New(rand.NewPCG(seed, 2))
+	rng := rand.New(rand.NewPCG(seed, 2))
 	for i := 0; i < rounds || s.answers.Load() == 0; i++ { // no reader may have had its turn yet
 		token := s.token.Add(1) // odd: it stands
 		s.Granted(lease(token, mode, 1, 3), 0, 0)
-		for range 1 + dice.IntN(20) {
+		for range 1 + rng.IntN(20) {
 			if f, ok := s.Want(addr(1, 0), 3*ps); ok {
 				s.log.Lock()
 				b := s.committed
@@ -144,14 +144,14 @@ func (s *shared) revoker(mode string, seed uint64, rounds int) {
 					runtime.Gosched()
 				}
 			}
-			if dice.IntN(4) == 0 {
-				s.land(s.SetBudget(uint64(dice.IntN(2) * 6 * ps)))
+			if rng.IntN(4) == 0 {
+				s.completeFlush(s.SetBudget(uint64(rng.IntN(2) * 6 * ps)))
 				s.SetBudget(1 << 20)
 			}
 		}
-		s.land(s.Revoke(about(token, addr(1, 0), 3*ps)))
-		for !s.Gone(about(token, addr(1, 0), 3*ps)) {
-			s.land(s.NextFlush(0))
+		s.completeFlush(s.Revoke(leaseRef(token, addr(1, 0), 3*ps)))
+		for !s.Gone(leaseRef(token, addr(1, 0), 3*ps)) {
+			s.completeFlush(s.NextFlush(0))
 		}
 		s.log.Lock()
 		s.token.Add(1)
@@ -161,7 +161,7 @@ func (s *shared) revoker(mode string, seed uint64, rounds int) {
 }
 
 // Readers run beside writes, fills, evictions and revocations, and never see half of one, or an old one.
-func TestReadersBesideEverything(t *testing.T) {
+func TestConcurrentReadsAreAtomicAndFresh(t *testing.T) {
 	for _, mode := range []string{"r", "w", "wb"} {
 		s := &shared{Cache: New(1 << 20)}
 		var readers, others sync.WaitGroup

@@ -11,7 +11,7 @@ import (
 const maxPages = message.MaxData/message.PageSize + 1
 
 // window finds the company of an address and the number of its page there.
-func window(a message.Addr) (company message.CompanyID, number uint64, ok bool) {
+func locate(a message.Addr) (company message.CompanyID, number uint64, ok bool) {
 	company, ok = a.Company()
 	if !ok {
 		return 0, 0, false
@@ -21,7 +21,7 @@ func window(a message.Addr) (company message.CompanyID, number uint64, ok bool) 
 
 // bounds is window for size bytes, of which there must be one, within one window.
 func bounds(a message.Addr, size uint64) (company message.CompanyID, first, last uint64, ok bool) {
-	company, first, ok = window(a)
+	company, first, ok = locate(a)
 	if !ok || size == 0 || size > uint64(company.Limit()-a) {
 		return 0, 0, 0, false
 	}
@@ -70,7 +70,7 @@ func (c *Cache) readMany(company message.CompanyID, first, last uint64, a messag
 	t := &c.tables[company]
 	var array [maxPages]*image
 	seen := array[:last-first+1]
-	if !t.collect(seen, first, a, txn, p) || !t.stillHas(seen, first) {
+	if !t.copyPages(seen, first, a, txn, p) || !t.unchanged(seen, first) {
 		return false
 	}
 	end := now() // CACHE4
@@ -84,7 +84,7 @@ func (c *Cache) readMany(company message.CompanyID, first, last uint64, a messag
 }
 
 // collect copies the bytes at an address from the images of the pages from first on, and notes which images it saw.
-func (t *table) collect(seen []*image, first uint64, a message.Addr, txn message.Txn, p []byte) bool {
+func (t *table) copyPages(seen []*image, first uint64, a message.Addr, txn message.Txn, p []byte) bool {
 	var block message.Addr
 	from := uint64(a)
 	for i := range seen {
@@ -107,7 +107,7 @@ func (t *table) collect(seen []*image, first uint64, a message.Addr, txn message
 
 // stillHas says whether images that were seen are all there now. One that was hidden comes back only if its page did
 // not change. So there was a moment, between the last that was seen and now, at which all were current.
-func (t *table) stillHas(seen []*image, first uint64) bool {
+func (t *table) unchanged(seen []*image, first uint64) bool {
 	for i, im := range seen {
 		if t.get(first+uint64(i)) != im {
 			return false
@@ -119,7 +119,7 @@ func (t *table) stillHas(seen []*image, first uint64) bool {
 // touch notes that a page was used. The stamp moves with fills, not with reads, so that mostly there is nothing to
 // write, and readers do not take the line from each other's caches.
 func (c *Cache) touch(p *page) {
-	if now := c.stamp.Load(); p.used.Load() != now {
+	if now := c.useClock.Load(); p.used.Load() != now {
 		p.used.Store(now)
 	}
 }
@@ -127,7 +127,7 @@ func (c *Cache) touch(p *page) {
 const stripes = 64
 
 // count is what readers count, alone on its cache lines.
-type count struct {
+type readCounter struct {
 	hits, misses atomic.Uint64
 	_            [128 - 16]byte
 }

@@ -19,7 +19,7 @@ const (
 // Write is a WRITE, CAS or ADD that goes through the log under a lease. Its pages are not read until End.
 type Write struct {
 	Token    uint64
-	lease    *held
+	lease    *heldLease
 	from, to uint64
 }
 
@@ -41,26 +41,26 @@ func (c *Cache) Begin(a message.Addr, size uint64, now time.Duration) (w *Write,
 	if h == nil || !h.exclusive() || now >= h.until {
 		return nil, nil, false
 	}
-	if c.underway >= MaxWrites {
+	if c.activeWrites >= MaxWrites {
 		return nil, nil, true
 	}
 	for n := first; n <= last; n++ {
-		if p := h.pages[n]; p != nil && (len(p.flying) > 0 || len(p.dirty) > 0 && len(p.writes) > 0) {
+		if p := h.pages[n]; p != nil && (len(p.flushing) > 0 || len(p.dirty) > 0 && len(p.writes) > 0) {
 			return nil, nil, true // CACHE8
 		}
 	}
-	pieces = c.collect(h, first, last)
+	pieces = c.flushRange(h, first, last)
 	w = &Write{h.lease.Token, h, uint64(a), uint64(a) + size}
-	c.underway++
+	c.activeWrites++
 	for n := first; n <= last; n++ {
 		p := h.entry(n)
 		for _, other := range p.writes {
 			// Which of the two comes first in the log, nobody here knows.
-			p.spoilt = p.spoilt || w.from < other.to && other.from < w.to
+			p.invalid = p.invalid || w.from < other.to && other.from < w.to
 		}
 		p.writes = append(p.writes, w)
-		co.change(n)
-		c.settle(p)
+		co.markChanged(n)
+		c.reconcile(p)
 	}
 	return w, pieces, false
 }
@@ -76,12 +76,12 @@ func (c *Cache) End(w *Write, outcome Outcome, bytes []byte) []Range {
 		return nil // ended before
 	}
 	w.lease = nil
-	c.underway--
+	c.activeWrites--
 	if h.gone {
 		return nil
 	}
 	if outcome == Fenced {
-		return c.ranges(c.drop(h))
+		return c.recordLost(c.drop(h))
 	}
 	if outcome == Written && uint64(len(bytes)) != w.to-w.from {
 		outcome = Unknown
@@ -97,26 +97,26 @@ func (c *Cache) End(w *Write, outcome Outcome, bytes []byte) []Range {
 				break
 			}
 		}
-		co.change(n)
+		co.markChanged(n)
 		switch outcome {
 		case Written:
 			c.overlay(p, w.from, bytes)
 		case Unknown:
-			p.spoilt, p.doubt = true, true
+			p.invalid, p.inDoubt = true, true
 		}
-		if p.spoilt && len(p.writes) == 0 {
-			lost = append(lost, c.spoil(p)...)
+		if p.invalid && len(p.writes) == 0 {
+			lost = append(lost, c.invalidate(p)...)
 		}
 	}
 	// Only now, so that nobody sees a part of it (readMany).
 	for n := (w.from - base) / message.PageSize; n <= (w.to-1-base)/message.PageSize; n++ {
 		if p := h.pages[n]; p != nil {
-			c.settle(p)
+			c.reconcile(p)
 		}
 	}
-	c.leave(h)
-	c.room(0)
-	return c.ranges(lost)
+	c.dropIfClean(h)
+	c.makeRoom(0)
+	return c.recordLost(lost)
 }
 
 // overlay gives a page a new image in which the bytes at an address are these, as far as they are in the page.
@@ -126,16 +126,16 @@ func (c *Cache) overlay(p *page, at uint64, bytes []byte) {
 	}
 	start := p.lease.address(p.number)
 	from, to := max(at, start), min(at+uint64(len(bytes)), start+message.PageSize)
-	im := &image{data: new(data), known: p.image.known, lease: p.lease, page: p}
+	im := &image{data: new(data), segments: p.image.segments, lease: p.lease, page: p}
 	*im.data = *p.image.data
 	copy(im.data[from-start:], bytes[from-at:to-at])
 	c.setImage(p, im)
 }
 
 // spoil forgets what a page holds, and returns what was dirty of it.
-func (c *Cache) spoil(p *page) (lost []span) {
+func (c *Cache) invalidate(p *page) (lost []span) {
 	lost = p.dirty
-	p.spoilt, p.dirty = false, nil
+	p.invalid, p.dirty = false, nil
 	c.setImage(p, nil)
 	return lost
 }

@@ -29,7 +29,7 @@ func (c *Cache) Ask(a message.Addr, size uint64) *Question {
 	defer c.mu.Unlock()
 	q := &Question{company, first, last}
 	co := &c.companies[company]
-	co.questions = append(co.questions, q)
+	co.requests = append(co.requests, q)
 	return q
 }
 
@@ -39,8 +39,8 @@ func (c *Cache) Asked(q *Question) (pieces []Piece, ready bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ready = true
-	for _, h := range c.companies[q.company].over(q.first, q.last) {
-		pieces = append(pieces, c.collect(h, q.first, q.last)...)
+	for _, h := range c.companies[q.company].overlapping(q.first, q.last) {
+		pieces = append(pieces, c.flushRange(h, q.first, q.last)...)
 		ready = ready && h.unwritten(q.first, q.last) == 0
 	}
 	return pieces, ready
@@ -52,17 +52,17 @@ func (c *Cache) Answered(q *Question, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	co := &c.companies[q.company]
-	co.questions = slices.DeleteFunc(co.questions, func(x *Question) bool { return x == q })
+	co.requests = slices.DeleteFunc(co.requests, func(x *Question) bool { return x == q })
 	if !known {
-		for _, h := range co.over(q.first, q.last) {
-			h.doubtful = true
+		for _, h := range co.overlapping(q.first, q.last) {
+			h.maybeReplaced = true
 		}
 	}
 }
 
 // asked says whether a lease is asked for that may have one of the pages.
-func (co *company) asked(first, last uint64) bool {
-	return slices.ContainsFunc(co.questions, func(q *Question) bool { return q.first <= last && first <= q.last })
+func (co *company) requested(first, last uint64) bool {
+	return slices.ContainsFunc(co.requests, func(q *Question) bool { return q.first <= last && first <= q.last })
 }
 
 // Asking says whether a lease is asked for that may have one of the pages of a range.
@@ -73,5 +73,5 @@ func (c *Cache) Asking(a message.Addr, size uint64) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.companies[company].asked(first, last)
+	return c.companies[company].requested(first, last)
 }

@@ -33,7 +33,7 @@ func (c *Cache) Absorb(a message.Addr, txn message.Txn, bytes []byte, now Clock)
 	defer c.mu.Unlock()
 	co := &c.companies[company]
 	h := co.covering(first, last)
-	if h == nil || !h.absorbs() || h.doubtful || co.asked(first, last) || !h.knows(first, last, uint64(a), uint64(len(bytes)), txn) || now() >= h.until {
+	if h == nil || !h.absorbs() || h.maybeReplaced || co.requested(first, last) || !h.canOverwrite(first, last, uint64(a), uint64(len(bytes)), txn) || now() >= h.until {
 		return NotAbsorbed
 	}
 	if first != last { // so that nobody sees a part of it (readMany)
@@ -43,14 +43,14 @@ func (c *Cache) Absorb(a message.Addr, txn message.Txn, bytes []byte, now Clock)
 	}
 	for n := first; n <= last; n++ {
 		p := h.pages[n]
-		co.change(n)
+		co.markChanged(n)
 		c.overlay(p, uint64(a), bytes)
 		start := h.address(n)
 		p.dirty = p.dirty.add(span{max(uint64(a), start), min(uint64(a)+uint64(len(bytes)), start+message.PageSize)})
 		c.touch(p)
 	}
 	for n := first; n <= last; n++ {
-		c.settle(h.pages[n])
+		c.reconcile(h.pages[n])
 	}
 	if now() >= h.until {
 		return Late
@@ -59,7 +59,7 @@ func (c *Cache) Absorb(a message.Addr, txn message.Txn, bytes []byte, now Clock)
 }
 
 // knows says whether no write of the pages is under way and all of the bytes are there, of one block.
-func (h *held) knows(first, last, from, size uint64, txn message.Txn) bool {
+func (h *heldLease) canOverwrite(first, last, from, size uint64, txn message.Txn) bool {
 	to := from + size
 	var block message.Addr
 	for n := first; n <= last; n++ {
@@ -85,7 +85,7 @@ type Piece struct {
 	Address message.Addr
 	Txn     message.Txn
 	Data    []byte
-	lease   *held
+	lease   *heldLease
 }
 
 func (p *Piece) span() span {
@@ -100,8 +100,8 @@ func (c *Cache) Flush(a message.Addr, size uint64) (pieces []Piece) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, h := range c.companies[company].over(first, last) {
-		pieces = append(pieces, c.collect(h, first, last)...)
+	for _, h := range c.companies[company].overlapping(first, last) {
+		pieces = append(pieces, c.flushRange(h, first, last)...)
 	}
 	return pieces
 }
@@ -112,7 +112,7 @@ func (c *Cache) FlushAll() (pieces []Piece) {
 	defer c.mu.Unlock()
 	for i := range c.companies {
 		for _, h := range c.companies[i].leases {
-			pieces = append(pieces, c.collect(h, h.first, h.last)...)
+			pieces = append(pieces, c.flushRange(h, h.first, h.last)...)
 		}
 	}
 	return pieces
@@ -126,17 +126,17 @@ func (c *Cache) Unwritten(a message.Addr, size uint64) (n uint64) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, h := range c.companies[company].over(first, last) {
+	for _, h := range c.companies[company].overlapping(first, last) {
 		n += h.unwritten(first, last)
 	}
 	return n
 }
 
 // unwritten is how many bytes of the pages from first to last are dirty or on their way.
-func (h *held) unwritten(first, last uint64) (n uint64) {
+func (h *heldLease) unwritten(first, last uint64) (n uint64) {
 	for i, p := range h.dirty {
 		if first <= i && i <= last {
-			n += p.dirty.bytes() + p.flying.bytes()
+			n += p.dirty.bytes() + p.flushing.bytes()
 		}
 	}
 	return n
@@ -144,7 +144,7 @@ func (h *held) unwritten(first, last uint64) (n uint64) {
 
 // collect takes the dirty bytes of the pages from first to last and lets them fly (CACHE8). A page with a write under
 // way is left out: what is dirty of it must not come behind that write.
-func (c *Cache) collect(h *held, first, last uint64) (pieces []Piece) {
+func (c *Cache) flushRange(h *heldLease, first, last uint64) (pieces []Piece) {
 	if len(h.dirty) == 0 {
 		return nil
 	}
@@ -154,14 +154,14 @@ func (c *Cache) collect(h *held, first, last uint64) (pieces []Piece) {
 			chosen = append(chosen, p)
 		}
 	}
-	return c.launch(h, chosen)
+	return c.flushPages(h, chosen)
 }
 
 // launch makes pieces of the dirty bytes of pages, which are of one lease and sorted.
-func (c *Cache) launch(h *held, chosen []*page) (pieces []Piece) {
+func (c *Cache) flushPages(h *heldLease, chosen []*page) (pieces []Piece) {
 	var block message.Addr
 	for _, p := range chosen {
-		if len(p.dirty) == 0 || len(p.flying) > 0 {
+		if len(p.dirty) == 0 || len(p.flushing) > 0 {
 			continue
 		}
 		for _, x := range p.dirty {
@@ -178,14 +178,14 @@ func (c *Cache) launch(h *held, chosen []*page) (pieces []Piece) {
 				block = k.block
 			}
 		}
-		p.flying, p.dirty = p.dirty, nil
-		c.settle(p)
+		p.flushing, p.dirty = p.dirty, nil
+		c.reconcile(p)
 	}
 	return pieces
 }
 
 // at returns the part of the image that has the byte at an address; a dirty byte always has one.
-func (im *image) at(from uint64) *known { return im.find(from, from+1) }
+func (im *image) at(from uint64) *segment { return im.find(from, from+1) }
 
 // Flushed says what became of a piece, and returns what is lost for it. After Written, bytes that were not absorbed
 // again since are clean; after Refused they are dirty as before. Unknown is for who gives up to send it again: the
@@ -198,10 +198,10 @@ func (c *Cache) Flushed(x Piece, outcome Outcome) []Range {
 		return nil
 	}
 	if h.gone {
-		return c.ranges(h.without(x.span()))
+		return c.recordLost(h.excludeMoved(x.span()))
 	}
 	if outcome == Fenced || outcome == Unknown {
-		return c.ranges(append(c.drop(h), x.span()))
+		return c.recordLost(append(c.drop(h), x.span()))
 	}
 	var lost []span
 	co := &c.companies[h.lease.Company]
@@ -213,23 +213,23 @@ func (c *Cache) Flushed(x Piece, outcome Outcome) []Range {
 		}
 		start := h.address(n)
 		part := span{max(all.from, start), min(all.to, start+message.PageSize)}
-		p.flying = p.flying.remove(part)
-		co.change(n)
+		p.flushing = p.flushing.remove(part)
+		co.markChanged(n)
 		switch {
 		case outcome == Refused && p.image == nil: // a write of unknown outcome has spoilt it
 			lost = append(lost, part)
 		case outcome == Refused:
 			p.dirty = p.dirty.add(part)
 		}
-		c.settle(p)
+		c.reconcile(p)
 	}
-	c.leave(h)
-	c.room(0)
-	return c.ranges(lost)
+	c.dropIfClean(h)
+	c.makeRoom(0)
+	return c.recordLost(lost)
 }
 
 // without returns what is left of a span without the pages that went over to a newer lease, where they are dirty.
-func (h *held) without(x span) []span {
+func (h *heldLease) excludeMoved(x span) []span {
 	left := spans{x}
 	for n := range h.moved {
 		left = left.remove(span{h.address(n), h.address(n + 1)})
@@ -245,26 +245,26 @@ func (c *Cache) NextFlush(now time.Duration) (pieces []Piece) {
 	for i := range c.companies {
 		for _, h := range c.companies[i].leases {
 			if h.closing || now >= h.flushAt() {
-				pieces = append(pieces, c.collect(h, h.first, h.last)...)
+				pieces = append(pieces, c.flushRange(h, h.first, h.last)...)
 			}
 		}
 	}
-	return append(pieces, c.pressed()...)
+	return append(pieces, c.flushExcess()...)
 }
 
 // flushAt is when the dirty bytes of a lease should begin to be written back.
-func (h *held) flushAt() time.Duration {
+func (h *heldLease) flushAt() time.Duration {
 	return h.until - max(500*time.Millisecond, time.Duration(h.lease.LengthMS)*time.Millisecond/4)
 }
 
 // pressed lets dirty pages fly, least recently used first, until the rest is at most half of the budget.
-func (c *Cache) pressed() (pieces []Piece) {
+func (c *Cache) flushExcess() (pieces []Piece) {
 	var all []*page
 	var sum uint64
 	for i := range c.companies {
 		for _, h := range c.companies[i].leases {
 			for _, p := range h.dirty {
-				if p.image != nil && len(p.flying) == 0 && len(p.writes) == 0 {
+				if p.image != nil && len(p.flushing) == 0 && len(p.writes) == 0 {
 					all = append(all, p)
 					sum += p.image.cost() + nodeBytes
 				}
@@ -277,8 +277,8 @@ func (c *Cache) pressed() (pieces []Piece) {
 	slices.SortFunc(all, func(a, b *page) int {
 		return cmp.Or(cmp.Compare(a.used.Load(), b.used.Load()), cmp.Compare(a.lease.lease.Company, b.lease.lease.Company), cmp.Compare(a.number, b.number))
 	})
-	chosen := map[*held][]*page{}
-	var order []*held
+	chosen := map[*heldLease][]*page{}
+	var order []*heldLease
 	for _, p := range all {
 		if sum <= c.budget/2 {
 			break
@@ -291,7 +291,7 @@ func (c *Cache) pressed() (pieces []Piece) {
 	}
 	for _, h := range order {
 		slices.SortFunc(chosen[h], func(a, b *page) int { return cmp.Compare(a.number, b.number) })
-		pieces = append(pieces, c.launch(h, chosen[h])...)
+		pieces = append(pieces, c.flushPages(h, chosen[h])...)
 	}
 	return pieces
 }
