@@ -47,7 +47,7 @@ func (l Lease) weaker(old Lease) bool {
 }
 
 // possible says whether there can be such a lease, its token aside.
-func (l Lease) possible() bool {
+func (l Lease) valid() bool {
 	return l.Pages > 0 && l.First < MaxPage && l.Pages <= MaxPage-l.First && l.Length > 0 && l.Length <= message.MaxLease &&
 		l.Node < message.MaxNodes && (l.Exclusive || !l.WriteBack)
 }

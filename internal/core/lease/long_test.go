@@ -9,7 +9,7 @@ import (
 
 func TestLongEveryInterleaving(t *testing.T) {
 	all := 0
-	for _, s := range scenes {
+	for _, s := range scenarios {
 		seen := map[string]bool{}
 		if path := explore(newCluster(none, &s), seen); path != nil {
 			t.Fatalf("%s:\n%s", s.name, strings.Join(path, "\n"))

@@ -17,21 +17,21 @@ import (
 // those of holders are slow, those of leaders fast. Every order of events within the budgets is tried.
 
 // flaw is something that is built wrong on purpose, to show that the model finds it.
-type flaw int
+type bug int
 
 const (
-	none           flaw = iota
-	fenceSkipped        // LEASE2, LEASE3: a write is done whatever lease there is
-	olderToken          // LEASE2: a write under any token that was ever given is done
-	deposedExpires      // LEASE4: what an older leader decided is done
-	outlives            // LEASE11: the holder counts from when the answer came
-	oneLook             // LEASE12: the holder does not look again before it answers
-	hasty               // LEASE13: a new leader does not wait for what it found
-	unstretched         // LEASE13: the leader trusts its clock
-	forgetful           // LEASE15: the holder takes a lease that it was asked for before the answer came
-	careless            // LEASE16: the holder reads a page under its own write
-	shortened           // LEASE1: a shorter lease takes the place of a longer one as it is
-	weakened            // LEASE1: a shared lease takes the place of an exclusive one
+	none               bug = iota
+	fenceSkipped           // LEASE2, LEASE3: a write is done whatever lease there is
+	olderToken             // LEASE2: a write under any token that was ever given is done
+	deposedExpires         // LEASE4: what an older leader decided is done
+	countsFromReply        // LEASE11: the holder counts from when the answer came
+	noClockRecheck         // LEASE12: the holder does not look again before it answers
+	newLeaderSkipsWait     // LEASE13: a new leader does not wait for what it found
+	noDriftMargin          // LEASE13: the leader trusts its clock
+	forgetsRevoke          // LEASE15: the holder takes a lease that it was asked for before the answer came
+	readsDuringWrite       // LEASE16: the holder reads a page under its own write
+	shortened              // LEASE1: a shorter lease takes the place of a longer one as it is
+	weakened               // LEASE1: a shared lease takes the place of an exclusive one
 )
 
 const (
@@ -43,15 +43,15 @@ const (
 
 // scene is what there is to try: the leases that each holder asks for, one after the other, and how often each
 // other thing may happen.
-type scene struct {
-	name   string
-	wishes [holders][]Lease
+type scenario struct {
+	name     string
+	requests [holders][]Lease
 	budget
 }
 
 // budget is how often each thing may happen: reads, leases given back and writes of each holder, writes of the client,
 // changes of the leader, what the leader of before then does wrongly, and steps of time.
-type budget struct{ reads, releases, writes, client, changes, wild, time int }
+type budget struct{ reads, releases, writes, client, changes, staleExpiries, time int }
 
 var (
 	toRead      = Lease{Pages: 1, Length: long}
@@ -59,11 +59,11 @@ var (
 	toWriteBoth = Lease{Pages: 2, Length: short, Exclusive: true}
 )
 
-var scenes = []scene{
-	{"a reader and a client", [holders][]Lease{{toRead}}, budget{reads: 2, releases: 1, client: 2, changes: 1, wild: 1, time: 3}},
+var scenarios = []scenario{
+	{"a reader and a client", [holders][]Lease{{toRead}}, budget{reads: 2, releases: 1, client: 2, changes: 1, staleExpiries: 1, time: 3}},
 	{"a reader and a writer", [holders][]Lease{{toRead}, {toWriteBoth}}, budget{reads: 1, releases: 1, writes: 1, time: 3}},
 	{"two writers", [holders][]Lease{{toWrite}, {toWriteBoth}}, budget{reads: 1, writes: 1, time: 2}},
-	{"a writer and the next leader", [holders][]Lease{{toWrite}, {toRead}}, budget{reads: 1, writes: 1, changes: 1, wild: 1, time: 2}},
+	{"a writer and the next leader", [holders][]Lease{{toWrite}, {toRead}}, budget{reads: 1, writes: 1, changes: 1, staleExpiries: 1, time: 2}},
 	{"two upgrades", [holders][]Lease{{toRead, toWrite}, {toRead, toWrite}}, budget{time: 2}},
 	{"an upgrade that is shorter", [holders][]Lease{{toRead, toWriteBoth}}, budget{reads: 1, releases: 1, client: 1, time: 3}},
 	{"a downgrade", [holders][]Lease{{toWrite, toRead}, {toRead}}, budget{writes: 1, time: 1}},
@@ -72,17 +72,17 @@ var scenes = []scene{
 type kind uint8
 
 const (
-	asked    kind = iota // LEASE on its way to a leader
-	granted              // its answer
-	revoke               // REVOKE
-	released             // RELEASE
-	expired              // EXPIRE
-	put                  // WRITE on its way through the log
-	wrote                // its answer
+	requested kind = iota // LEASE on its way to a leader
+	granted               // its answer
+	revoke                // REVOKE
+	released              // RELEASE
+	expired               // EXPIRE
+	put                   // WRITE on its way through the log
+	wrote                 // its answer
 )
 
 // flight is a message under way.
-type flight struct {
+type packet struct {
 	kind   kind
 	holder int8 // -1: the client
 	leader int8
@@ -114,27 +114,27 @@ type leader struct {
 }
 
 type cluster struct {
-	flaw    flaw
-	now     int64 // real time
-	term    uint64
-	table   *Table
-	truth   [pages]int8
-	writer  [pages]int8 // who wrote that
-	version int8
-	holders [holders]holder
-	leaders []leader
-	flights []flight
-	scene   *scene
-	left    budget
-	wrong   string
+	bug       bug
+	now       int64 // real time
+	term      uint64
+	table     *Table
+	committed [pages]int8
+	writer    [pages]int8 // who wrote that
+	version   int8
+	holders   [holders]holder
+	leaders   []leader
+	inFlight  []packet
+	scenario  *scenario
+	left      budget
+	violation string
 }
 
 func slowClock(now int64) int64 { return now * 99 / 100 }
 
 func (c *cluster) fastClock() time.Duration { return time.Duration(c.now) * ms * 101 / 100 }
 
-func newCluster(f flaw, s *scene) *cluster {
-	c := &cluster{flaw: f, term: 1, table: New(), scene: s, left: s.budget, leaders: []leader{{1, NewWatch()}}}
+func newCluster(f bug, s *scenario) *cluster {
+	c := &cluster{bug: f, term: 1, table: New(), scenario: s, left: s.budget, leaders: []leader{{1, NewWatch()}}}
 	c.leaders[0].watch.Led(nil, 0)
 	for i := range c.holders {
 		c.holders[i] = holder{cached: [pages]int8{-1, -1}, writing: -1, left: s.budget}
@@ -144,14 +144,14 @@ func newCluster(f flaw, s *scene) *cluster {
 
 func (c *cluster) clone() *cluster {
 	d := *c
-	d.table, d.leaders, d.flights = c.table.Clone(), slices.Clone(c.leaders), slices.Clone(c.flights)
+	d.table, d.leaders, d.inFlight = c.table.Clone(), slices.Clone(c.leaders), slices.Clone(c.inFlight)
 	for i := range d.leaders {
-		d.leaders[i].watch = copied(d.leaders[i].watch)
+		d.leaders[i].watch = cloneWatch(d.leaders[i].watch)
 	}
 	return &d
 }
 
-func copied(w *Watch) *Watch {
+func cloneWatch(w *Watch) *Watch {
 	d := &Watch{leads: w.leads, leases: maps.Clone(w.leases)}
 	for token, x := range d.leases {
 		y := *x
@@ -161,8 +161,8 @@ func copied(w *Watch) *Watch {
 }
 
 func (c *cluster) fail(format string, args ...any) {
-	if c.wrong == "" {
-		c.wrong = fmt.Sprintf(format, args...)
+	if c.violation == "" {
+		c.violation = fmt.Sprintf(format, args...)
 	}
 }
 
@@ -212,8 +212,8 @@ func (c *cluster) key() string {
 		num(int64(l.First), int64(l.Pages), int64(l.Node), int64(l.Token), int64(l.Length))
 		yes(l.Exclusive)
 	}
-	num(int64(c.term), int64(c.table.Last()), int64(c.truth[0]), int64(c.truth[1]), int64(c.writer[0]), int64(c.version),
-		int64(c.left.client), int64(c.left.changes), int64(c.left.wild), int64(c.left.time))
+	num(int64(c.term), int64(c.table.Last()), int64(c.committed[0]), int64(c.committed[1]), int64(c.writer[0]), int64(c.version),
+		int64(c.left.client), int64(c.left.changes), int64(c.left.staleExpiries), int64(c.left.time))
 	for l := range c.table.All() {
 		lease(l)
 	}
@@ -236,19 +236,19 @@ func (c *cluster) key() string {
 		num(int64(l.term))
 		for _, token := range slices.Sorted(maps.Keys(l.watch.leases)) {
 			x := l.watch.leases[token]
-			num(int64(token), max(0, int64((x.since+wait(x.Length)-c.fastClock())/ms)))
-			yes(x.consent)
-			yes(c.fastClock()-x.asked < Again)
-			yes(c.fastClock()-x.ended < Again)
+			num(int64(token), max(0, int64((x.since+expiryDelay(x.Length)-c.fastClock())/ms)))
+			yes(x.released)
+			yes(c.fastClock()-x.revokedAt < Again)
+			yes(c.fastClock()-x.proposedAt < Again)
 		}
 		num(-1)
 	}
 	var lines []string
 	head := b
-	for _, f := range c.flights {
+	for _, f := range c.inFlight {
 		b = nil
 		num(int64(f.kind), int64(f.holder), int64(f.leader), int64(f.value), max(-20_000, f.sent-c.now))
-		if f.kind != asked && f.kind != granted {
+		if f.kind != requested && f.kind != granted {
 			b = nil
 			num(int64(f.kind), int64(f.holder), int64(f.leader), int64(f.value))
 		}
@@ -265,8 +265,8 @@ func explore(c *cluster, seen map[string]bool) []string {
 		d := c.clone()
 		m.do(d)
 		d.check()
-		if d.wrong != "" {
-			return []string{m.String(), d.wrong}
+		if d.violation != "" {
+			return []string{m.String(), d.violation}
 		}
 		key := d.key()
 		if seen[key] {
@@ -281,29 +281,29 @@ func explore(c *cluster, seen map[string]bool) []string {
 }
 
 // Each thing that is built wrong breaks a promise in some order of events.
-func TestFlawsAreFound(t *testing.T) {
+func TestModelFindsPlantedBugs(t *testing.T) {
 	slow.Long(t)
 	for _, x := range []struct {
 		name  string
-		flaw  flaw
+		flaw  bug
 		scene string
 	}{
 		{"the fence is skipped", fenceSkipped, "a reader and a client"},
 		{"an older token is accepted", olderToken, "a writer and the next leader"},
 		{"a deposed leader expires", deposedExpires, "a reader and a client"},
-		{"a lease outlives the clock of its holder", outlives, "a reader and a client"},
-		{"no second look at the clock", oneLook, "a reader and a client"},
-		{"a new leader does not wait", hasty, "a reader and a client"},
-		{"a leader trusts its clock", unstretched, "an upgrade that is shorter"},
-		{"a holder forgets what it was asked for", forgetful, "two upgrades"},
-		{"a page is read under a write", careless, "a writer and the next leader"},
+		{"a lease outlives the clock of its holder", countsFromReply, "a reader and a client"},
+		{"no second look at the clock", noClockRecheck, "a reader and a client"},
+		{"a new leader does not wait", newLeaderSkipsWait, "a reader and a client"},
+		{"a leader trusts its clock", noDriftMargin, "an upgrade that is shorter"},
+		{"a holder forgets a REVOKE", forgetsRevoke, "two upgrades"},
+		{"a page is read during a write", readsDuringWrite, "a writer and the next leader"},
 		{"a lease is made shorter", shortened, "an upgrade that is shorter"},
 		{"a lease is made weaker", weakened, "a downgrade"},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			i := slices.IndexFunc(scenes, func(s scene) bool { return s.name == x.scene })
+			i := slices.IndexFunc(scenarios, func(s scenario) bool { return s.name == x.scene })
 			seen := map[string]bool{}
-			path := explore(newCluster(x.flaw, &scenes[i]), seen)
+			path := explore(newCluster(x.flaw, &scenarios[i]), seen)
 			if path == nil {
 				t.Fatalf("not found in %d states", len(seen))
 			}

@@ -18,12 +18,12 @@ type move struct {
 
 func (m move) String() string { return fmt.Sprintf(m.name, m.args...) }
 
-func (c *cluster) fly(f flight) { c.flights = append(c.flights, f) }
+func (c *cluster) send(f packet) { c.inFlight = append(c.inFlight, f) }
 
 // land takes a message from those under way.
-func (c *cluster) land(f flight) {
-	if i := slices.Index(c.flights, f); i >= 0 {
-		c.flights = slices.Delete(c.flights, i, i+1)
+func (c *cluster) dequeue(f packet) {
+	if i := slices.Index(c.inFlight, f); i >= 0 {
+		c.inFlight = slices.Delete(c.inFlight, i, i+1)
 	}
 }
 
@@ -38,47 +38,47 @@ func (c *cluster) moves() (all []move) {
 			add(func(c *cluster) {
 				c.left.client--
 				c.version++
-				c.fly(flight{kind: put, holder: -1, value: c.version, lease: Lease{First: p}})
+				c.send(packet{kind: put, holder: -1, value: c.version, lease: Lease{First: p}})
 			}, "the client writes page %d", p)
 		}
 	}
 	for i := range c.leaders {
-		if len(copied(c.leaders[i].watch).Ripe(c.fastClock())) > 0 {
+		if len(cloneWatch(c.leaders[i].watch).Ripe(c.fastClock())) > 0 {
 			add(func(c *cluster) { c.expire(i) }, "leader %d looks at its clock", i)
 		}
 	}
 	if c.left.changes > 0 {
-		add((*cluster).change, "another leads")
+		add((*cluster).changeLeader, "another leads")
 	}
-	if c.left.wild > 0 && len(c.leaders) > 1 { // nothing is assumed of the clock of a leader that was deposed
+	if c.left.staleExpiries > 0 && len(c.leaders) > 1 { // nothing is assumed of the clock of a leader that was deposed
 		for l := range c.table.All() {
 			add(func(c *cluster) {
-				c.left.wild--
-				c.arrive(flight{kind: expired, lease: l})
+				c.left.staleExpiries--
+				c.arrive(packet{kind: expired, lease: l})
 			}, "the old leader expires %d", l.Token)
 		}
 	}
-	for k, f := range c.flights {
-		if slices.Index(c.flights, f) == k {
-			c.flightMoves(f, add)
+	for k, f := range c.inFlight {
+		if slices.Index(c.inFlight, f) == k {
+			c.packetMoves(f, add)
 		}
 	}
-	if c.left.time > 0 && c.nextMoment() > c.now {
-		add(func(c *cluster) { c.now, c.left.time = c.nextMoment(), c.left.time-1 }, "time goes on")
+	if c.left.time > 0 && c.nextDeadline() > c.now {
+		add(func(c *cluster) { c.now, c.left.time = c.nextDeadline(), c.left.time-1 }, "time goes on")
 	}
 	return all
 }
 
 func (c *cluster) holderMoves(i int, add func(func(*cluster), string, ...any)) {
 	h := &c.holders[i]
-	if wishes := c.scene.wishes[i]; !h.asking && h.asks < len(wishes) {
-		l := wishes[h.asks]
+	if requests := c.scenario.requests[i]; !h.asking && h.asks < len(requests) {
+		l := requests[h.asks]
 		l.Node, l.Session = message.NodeID(i), 1
 		add(func(c *cluster) {
 			h := &c.holders[i]
 			h.asking = true
 			h.asks++
-			c.fly(flight{kind: asked, holder: int8(i), lease: l, sent: c.now})
+			c.send(packet{kind: requested, holder: int8(i), lease: l, sent: c.now})
 		}, "holder %d asks for %+v", i, l)
 	}
 	if h.reading {
@@ -88,7 +88,7 @@ func (c *cluster) holderMoves(i int, add func(func(*cluster), string, ...any)) {
 		add(func(c *cluster) {
 			h := &c.holders[i]
 			h.left.releases--
-			c.fly(flight{kind: released, holder: int8(i), lease: h.lease})
+			c.send(packet{kind: released, holder: int8(i), lease: h.lease})
 			h.giveUp()
 		}, "holder %d releases", i)
 	}
@@ -96,14 +96,14 @@ func (c *cluster) holderMoves(i int, add func(func(*cluster), string, ...any)) {
 		return
 	}
 	for p := h.lease.First; p < 1; p++ { // the other page shows what leases on more pages do
-		if h.cached[p] < 0 && c.scene.reads > 0 && h.writing != int8(p) {
-			add(func(c *cluster) { c.holders[i].cached[p] = c.truth[p] }, "holder %d fills page %d", i, p)
+		if h.cached[p] < 0 && c.scenario.reads > 0 && h.writing != int8(p) {
+			add(func(c *cluster) { c.holders[i].cached[p] = c.committed[p] }, "holder %d fills page %d", i, p)
 		}
 		if h.cached[p] >= 0 && !h.reading && h.left.reads > 0 {
 			add(func(c *cluster) {
 				h := &c.holders[i]
 				h.left.reads--
-				h.reading, h.page, h.value, h.fresh, h.token = true, p, h.cached[p], c.truth[p], h.lease.Token
+				h.reading, h.page, h.value, h.fresh, h.token = true, p, h.cached[p], c.committed[p], h.lease.Token
 			}, "holder %d copies page %d", i, p)
 		}
 		if h.lease.Exclusive && h.writing < 0 && h.left.writes > 0 {
@@ -112,10 +112,10 @@ func (c *cluster) holderMoves(i int, add func(func(*cluster), string, ...any)) {
 				h.left.writes--
 				c.version++
 				h.writing = int8(p)
-				if c.flaw != careless {
+				if c.bug != readsDuringWrite {
 					h.cached[p] = -1 // LEASE16
 				}
-				c.fly(flight{kind: put, holder: int8(i), value: c.version, lease: Lease{First: p, Token: h.lease.Token}})
+				c.send(packet{kind: put, holder: int8(i), value: c.version, lease: Lease{First: p, Token: h.lease.Token}})
 			}, "holder %d writes page %d", i, p)
 		}
 	}
@@ -128,20 +128,20 @@ func (h *holder) giveUp() { h.has, h.cached = false, [pages]int8{-1, -1} }
 func (c *cluster) answer(i int) {
 	h := &c.holders[i]
 	h.reading = false
-	if c.flaw != oneLook && (!c.usable(h) || h.lease.Token != h.token) {
+	if c.bug != noClockRecheck && (!c.usable(h) || h.lease.Token != h.token) {
 		return
 	}
-	if h.value != h.fresh || h.fresh != c.truth[h.page] && c.writer[h.page] != int8(i) {
-		c.fail("holder %d shows version %d of page %d, %d has been written", i, h.value, h.page, c.truth[h.page])
+	if h.value != h.fresh || h.fresh != c.committed[h.page] && c.writer[h.page] != int8(i) {
+		c.fail("holder %d shows version %d of page %d, %d has been written", i, h.value, h.page, c.committed[h.page])
 	}
 }
 
-func (c *cluster) flightMoves(f flight, add func(func(*cluster), string, ...any)) {
+func (c *cluster) packetMoves(f packet, add func(func(*cluster), string, ...any)) {
 	switch f.kind {
-	case asked, put:
+	case requested, put:
 		for i := range c.leaders {
 			add(func(c *cluster) {
-				if f.kind == asked {
+				if f.kind == requested {
 					c.grant(f, i)
 				} else {
 					c.write(f, i)
@@ -151,28 +151,28 @@ func (c *cluster) flightMoves(f flight, add func(func(*cluster), string, ...any)
 		return
 	}
 	add(func(c *cluster) {
-		c.land(f)
+		c.dequeue(f)
 		c.arrive(f)
 	}, "arrives %+v", f)
 }
 
-func (c *cluster) arrive(f flight) {
+func (c *cluster) arrive(f packet) {
 	switch f.kind {
 	case granted:
-		c.taken(f)
+		c.acceptGrant(f)
 	case revoke:
 		h := &c.holders[f.holder]
 		if h.has && h.lease.Token <= f.lease.Token {
 			h.giveUp()
 		}
-		if c.flaw != forgetful {
+		if c.bug != forgetsRevoke {
 			h.floor = max(h.floor, f.lease.Token)
 		}
 		c.leaders[f.leader].watch.Consent(f.lease.Token)
 	case released:
 		c.end(f.lease.Token)
 	case expired:
-		if c.leaders[f.leader].term >= c.term || c.flaw == deposedExpires {
+		if c.leaders[f.leader].term >= c.term || c.bug == deposedExpires {
 			c.end(f.lease.Token)
 		}
 	case wrote:
@@ -193,13 +193,13 @@ func (c *cluster) ended(token uint64) {
 }
 
 // grant is LEASE in the log: what package company does.
-func (c *cluster) grant(f flight, i int) {
+func (c *cluster) grant(f packet, i int) {
 	if c.leaders[i].term < c.term {
 		return // LEASE4: fenced, and asked again elsewhere
 	}
-	if c.flaw == weakened && !f.lease.Exclusive || c.flaw == shortened {
+	if c.bug == weakened && !f.lease.Exclusive || c.bug == shortened {
 		for l := range c.table.Over(f.lease.First, f.lease.Pages) {
-			if l.Node == f.lease.Node && f.lease.Covers(l.First, l.Pages) && (c.flaw == weakened || f.lease.Exclusive || !l.Exclusive) {
+			if l.Node == f.lease.Node && f.lease.Covers(l.First, l.Pages) && (c.bug == weakened || f.lease.Exclusive || !l.Exclusive) {
 				c.end(l.Token)
 			}
 		}
@@ -214,20 +214,20 @@ func (c *cluster) grant(f flight, i int) {
 		if out.Lease.Token <= last {
 			c.fail("token %d comes after %d", out.Lease.Token, last)
 		}
-		c.land(f)
+		c.dequeue(f)
 		watched := out.Lease
-		if c.flaw == unstretched {
+		if c.bug == noDriftMargin {
 			watched.Length = watched.Length * 100 / 101
 		}
 		for _, l := range c.leaders {
 			l.watch.Seen(watched, c.fastClock())
 		}
 		f.kind, f.lease = granted, out.Lease
-		c.fly(f)
+		c.send(f)
 	case message.Leased:
 		c.revoke(out.Against, i)
 	default:
-		c.land(f)
+		c.dequeue(f)
 		c.holders[f.holder].asking = false
 	}
 }
@@ -238,19 +238,19 @@ func (c *cluster) revoke(against []Lease, i int) {
 		tokens = append(tokens, l.Token)
 	}
 	for _, l := range c.leaders[i].watch.Ask(tokens, c.fastClock()) {
-		c.fly(flight{kind: revoke, holder: int8(l.Node), leader: int8(i), lease: l})
+		c.send(packet{kind: revoke, holder: int8(l.Node), leader: int8(i), lease: l})
 	}
 }
 
 // taken is the answer of a LEASE at its holder: LEASE11, LEASE15.
-func (c *cluster) taken(f flight) {
+func (c *cluster) acceptGrant(f packet) {
 	h := &c.holders[f.holder]
 	h.asking = false
 	if f.lease.Token <= h.floor {
 		return
 	}
 	from := f.sent
-	if c.flaw == outlives {
+	if c.bug == countsFromReply {
 		from = c.now
 	}
 	h.giveUp()
@@ -258,20 +258,20 @@ func (c *cluster) taken(f flight) {
 }
 
 // write is WRITE in the log: what package company does.
-func (c *cluster) write(f flight, i int) {
+func (c *cluster) write(f packet, i int) {
 	p := f.lease.First
-	if f.holder < 0 && c.flaw != fenceSkipped {
+	if f.holder < 0 && c.bug != fenceSkipped {
 		if against := slices.Collect(c.table.Over(p, 1)); len(against) > 0 {
 			c.revoke(against, i)
 			return
 		}
 	}
-	c.land(f)
-	if f.holder < 0 || c.table.Writes(f.lease.Token, p, 1) || c.flaw == fenceSkipped || c.flaw == olderToken && f.lease.Token <= c.table.Last() {
-		c.truth[p], c.writer[p] = f.value, f.holder
+	c.dequeue(f)
+	if f.holder < 0 || c.table.Writes(f.lease.Token, p, 1) || c.bug == fenceSkipped || c.bug == olderToken && f.lease.Token <= c.table.Last() {
+		c.committed[p], c.writer[p] = f.value, f.holder
 	}
 	if f.holder >= 0 {
-		c.fly(flight{kind: wrote, holder: f.holder})
+		c.send(packet{kind: wrote, holder: f.holder})
 	}
 }
 
@@ -279,17 +279,17 @@ func (c *cluster) write(f flight, i int) {
 func (c *cluster) expire(i int) {
 	w := c.leaders[i].watch
 	for _, token := range w.Ripe(c.fastClock()) {
-		c.arrive(flight{kind: expired, leader: int8(i), lease: Lease{Token: token}})
+		c.arrive(packet{kind: expired, leader: int8(i), lease: Lease{Token: token}})
 	}
 }
 
 // change is the TERM entry of the next leader, which has read the state from a snapshot.
-func (c *cluster) change() {
+func (c *cluster) changeLeader() {
 	c.left.changes--
 	c.term++
 	l := leader{c.term, NewWatch()}
 	l.watch.Led(slices.Collect(c.table.All()), c.fastClock())
-	if c.flaw == hasty {
+	if c.bug == newLeaderSkipsWait {
 		for _, x := range l.watch.leases {
 			x.since = never
 		}
@@ -298,7 +298,7 @@ func (c *cluster) change() {
 }
 
 // nextMoment is when next a lease ends for its holder or its leader.
-func (c *cluster) nextMoment() int64 {
+func (c *cluster) nextDeadline() int64 {
 	next := int64(1 << 60)
 	at := func(t int64) {
 		if t > c.now {
@@ -310,14 +310,14 @@ func (c *cluster) nextMoment() int64 {
 			at((h.until*100 + 98) / 99)
 		}
 	}
-	for _, f := range c.flights {
-		if f.kind == asked || f.kind == granted {
+	for _, f := range c.inFlight {
+		if f.kind == requested || f.kind == granted {
 			at(f.sent + int64(f.lease.Length) - 20)
 		}
 	}
 	for _, l := range c.leaders {
 		for _, x := range l.watch.leases {
-			at((int64((x.since+wait(x.Length))/ms)*100 + 100) / 101)
+			at((int64((x.since+expiryDelay(x.Length))/ms)*100 + 100) / 101)
 		}
 	}
 	if next == 1<<60 {

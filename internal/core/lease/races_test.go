@@ -9,55 +9,55 @@ import (
 // script plays one order of events of the model's cluster (model_test.go), with leader 0 until next is called.
 type script struct {
 	*cluster
-	t  *testing.T
-	by int // the leader
+	t       *testing.T
+	current int // the leader
 }
 
 func newScript(t *testing.T) *script {
-	return &script{newCluster(none, &scene{}), t, 0}
+	return &script{newCluster(none, &scenario{}), t, 0}
 }
 
 // sends is a LEASE that is on its way.
-func (s *script) sends(i int, l Lease) flight {
+func (s *script) request(i int, l Lease) packet {
 	l.Node, l.Session = message.NodeID(i), 1
-	f := flight{kind: asked, holder: int8(i), lease: l, sent: s.now}
-	s.fly(f)
+	f := packet{kind: requested, holder: int8(i), lease: l, sent: s.now}
+	s.send(f)
 	return f
 }
 
 // logs has the log do a LEASE, and returns its answer if it was granted.
-func (s *script) logs(f flight) (answer flight, ok bool) {
+func (s *script) apply(f packet) (answer packet, ok bool) {
 	before := s.table.Last()
-	s.grant(f, s.by)
-	s.holds()
+	s.grant(f, s.current)
+	s.verify()
 	if s.table.Last() == before {
-		return flight{}, false
+		return packet{}, false
 	}
-	return s.flights[len(s.flights)-1], true
+	return s.inFlight[len(s.inFlight)-1], true
 }
 
 // comes has a message under way arrive.
-func (s *script) comes(f flight) {
+func (s *script) deliver(f packet) {
 	s.t.Helper()
-	s.land(f)
+	s.dequeue(f)
 	s.arrive(f)
-	s.holds()
+	s.verify()
 }
 
 // has gives a holder a lease at once.
-func (s *script) has(i int, l Lease) Lease {
+func (s *script) acquire(i int, l Lease) Lease {
 	s.t.Helper()
-	answer, ok := s.logs(s.sends(i, l))
+	answer, ok := s.apply(s.request(i, l))
 	if !ok {
 		s.t.Fatalf("holder %d does not get %+v", i, l)
 	}
-	s.comes(answer)
+	s.deliver(answer)
 	return answer.lease
 }
 
 // revokes are the REVOKEs under way.
-func (s *script) revokes() (all []flight) {
-	for _, f := range s.flights {
+func (s *script) revokes() (all []packet) {
+	for _, f := range s.inFlight {
 		if f.kind == revoke {
 			all = append(all, f)
 		}
@@ -66,61 +66,61 @@ func (s *script) revokes() (all []flight) {
 }
 
 // holds checks the promises of the model.
-func (s *script) holds() {
+func (s *script) verify() {
 	s.t.Helper()
-	if s.check(); s.wrong != "" {
-		s.t.Fatal(s.wrong)
+	if s.check(); s.violation != "" {
+		s.t.Fatal(s.violation)
 	}
 }
 
-func (s *script) later(milliseconds int64) {
+func (s *script) advance(milliseconds int64) {
 	s.now += milliseconds
-	s.holds()
+	s.verify()
 }
 
 // looks has the leader expire what is over, and says how many leases are left.
-func (s *script) looks() int {
+func (s *script) expireDue() int {
 	s.t.Helper()
-	s.expire(s.by)
-	s.holds()
+	s.expire(s.current)
+	s.verify()
 	return s.table.Len()
 }
 
 // next is a new leader, which found the state in a snapshot.
-func (s *script) next() {
-	s.change()
-	s.by = len(s.leaders) - 1
+func (s *script) newLeader() {
+	s.changeLeader()
+	s.current = len(s.leaders) - 1
 }
 
 // writes has the log do a WRITE under a token and says whether it was done.
-func (s *script) writes(i int, token uint64) bool {
+func (s *script) tryWrite(i int, token uint64) bool {
 	s.version++
-	f := flight{kind: put, holder: int8(i), value: s.version, lease: Lease{Token: token}}
-	s.fly(f)
-	s.write(f, s.by)
-	s.holds()
-	return s.truth[0] == f.value
+	f := packet{kind: put, holder: int8(i), value: s.version, lease: Lease{Token: token}}
+	s.send(f)
+	s.write(f, s.current)
+	s.verify()
+	return s.committed[0] == f.value
 }
 
 // each tries a race with no leader lost, and with one lost before each of its steps.
-func each(t *testing.T, steps int, race func(s *script, lose func(step int))) {
+func withLeaderChanges(t *testing.T, steps int, race func(s *script, lose func(step int))) {
 	for lost := range steps + 1 {
 		s := newScript(t)
 		race(s, func(step int) {
 			if step == lost-1 {
-				s.next()
-				s.holds()
+				s.newLeader()
+				s.verify()
 			}
 		})
 	}
 }
 
 // ends brings a lease to its end whatever was lost: its leader waits for it.
-func (s *script) ends(token uint64) {
+func (s *script) awaitExpiry(token uint64) {
 	s.t.Helper()
 	for range 3 {
-		s.later(long)
-		s.looks()
+		s.advance(long)
+		s.expireDue()
 	}
 	if _, ok := s.table.Get(token); ok {
 		s.t.Fatalf("the lease with token %d never ends", token)
@@ -128,27 +128,27 @@ func (s *script) ends(token uint64) {
 }
 
 // The holder gives back what it is being asked for.
-func TestRevokeCrossesRelease(t *testing.T) {
-	each(t, 4, func(s *script, lose func(int)) {
-		old := s.has(0, toRead)
-		want := s.sends(1, toWrite)
+func TestRevokeRacesWithRelease(t *testing.T) {
+	withLeaderChanges(t, 4, func(s *script, lose func(int)) {
+		old := s.acquire(0, toRead)
+		want := s.request(1, toWrite)
 		lose(0)
-		s.logs(want)
+		s.apply(want)
 		lose(1)
 		s.holders[0].giveUp()
-		s.fly(flight{kind: released, lease: old})
-		release := s.flights[len(s.flights)-1]
+		s.send(packet{kind: released, lease: old})
+		release := s.inFlight[len(s.inFlight)-1]
 		for _, f := range s.revokes() {
-			s.comes(f)
+			s.deliver(f)
 		}
 		lose(2)
-		s.comes(release)
+		s.deliver(release)
 		lose(3)
-		if _, ok := s.logs(want); !ok {
-			t.Error("what was given back is not free")
+		if _, ok := s.apply(want); !ok {
+			t.Error("the released pages are not free")
 		}
-		s.comes(release) // again
-		if s.looks() != 1 {
+		s.deliver(release) // again
+		if s.expireDue() != 1 {
 			t.Error("a late RELEASE ended another lease")
 		}
 	})
@@ -156,82 +156,82 @@ func TestRevokeCrossesRelease(t *testing.T) {
 
 // LEASE15: who is asked for a lease that it does not know of does not take it when the answer comes.
 func TestRevokeComesBeforeTheGrant(t *testing.T) {
-	each(t, 2, func(s *script, lose func(int)) {
-		answer, _ := s.logs(s.sends(0, toRead))
-		want := s.sends(1, toWrite)
+	withLeaderChanges(t, 2, func(s *script, lose func(int)) {
+		answer, _ := s.apply(s.request(0, toRead))
+		want := s.request(1, toWrite)
 		lose(0)
-		s.logs(want)
+		s.apply(want)
 		for _, f := range s.revokes() {
-			s.comes(f)
+			s.deliver(f)
 		}
 		lose(1)
-		s.looks()
-		s.comes(answer)
+		s.expireDue()
+		s.deliver(answer)
 		if s.holders[0].has {
 			t.Error("the holder took a lease that it had agreed to give up")
 		}
-		s.ends(answer.lease.Token)
-		if _, ok := s.logs(want); !ok {
-			t.Error("the next one does not get it")
+		s.awaitExpiry(answer.lease.Token)
+		if _, ok := s.apply(want); !ok {
+			t.Error("the next request is not granted")
 		}
 	})
 }
 
 // LEASE2: what a holder writes back too late is refused, also when it has a newer lease, or nobody else has one.
 func TestFlushAfterExpiry(t *testing.T) {
-	each(t, 2, func(s *script, lose func(int)) {
-		old := s.has(0, toWrite)
-		if !s.writes(0, old.Token) {
+	withLeaderChanges(t, 2, func(s *script, lose func(int)) {
+		old := s.acquire(0, toWrite)
+		if !s.tryWrite(0, old.Token) {
 			t.Error("the holder cannot write")
 		}
 		lose(0)
-		s.ends(old.Token)
-		if s.writes(0, old.Token) {
+		s.awaitExpiry(old.Token)
+		if s.tryWrite(0, old.Token) {
 			t.Error("a write under a lease that has ended was done")
 		}
 		lose(1)
-		now := s.has(1, toWrite)
-		if s.writes(0, old.Token) || !s.writes(1, now.Token) {
-			t.Error("the older token goes, or the newer does not")
+		now := s.acquire(1, toWrite)
+		if s.tryWrite(0, old.Token) || !s.tryWrite(1, now.Token) {
+			t.Error("the older token is accepted, or the newer one is rejected")
 		}
-		s.ends(now.Token)
-		again := s.has(0, toWrite)
-		if s.writes(0, old.Token) || !s.writes(0, again.Token) {
-			t.Error("the older token goes, or the newer does not")
+		s.awaitExpiry(now.Token)
+		again := s.acquire(0, toWrite)
+		if s.tryWrite(0, old.Token) || !s.tryWrite(0, again.Token) {
+			t.Error("the older token is accepted, or the newer one is rejected")
 		}
 	})
 }
 
 // Two holders of shared leases want to write: one has to give up first, then each gets its turn.
 func TestTwoUpgrades(t *testing.T) {
-	each(t, 3, func(s *script, lose func(int)) {
-		s.has(0, toRead)
-		s.has(1, toRead)
-		a, b := s.sends(0, toWrite), s.sends(1, toWrite)
-		s.logs(a)
-		s.logs(b)
+	withLeaderChanges(t, 3, func(s *script, lose func(int)) {
+		s.acquire(0, toRead)
+		s.acquire(1, toRead)
+		a, b := s.request(0, toWrite), s.request(1, toWrite)
+		s.apply(a)
+		s.apply(b)
 		lose(0)
 		for _, f := range s.revokes() { // to both
-			s.comes(f)
+			s.deliver(f)
 		}
 		lose(1)
-		s.looks()
+		s.expireDue()
 		for token := range uint64(2) {
 			if _, ok := s.table.Get(token + 1); ok {
-				s.ends(token + 1) // the consent went to the leader before
+				s.awaitExpiry(token + 1) // the consent went to the leader before
 			}
 		}
-		answer, ok := s.logs(a)
+		answer, ok := s.apply(a)
 		if !ok {
 			t.Fatal("nobody gets it")
 		}
-		s.comes(answer)
-		if _, ok := s.logs(b); ok {
+		s.deliver(answer)
+		if _, ok := s.apply(b); ok {
 			t.Fatal("both got it")
 		}
 		lose(2)
-		s.ends(answer.lease.Token)
-		if _, ok := s.logs(b); !ok {
+		s.awaitExpiry(answer.lease.Token)
+		if _, ok := s.apply(b); !ok {
 			t.Error("the second never gets its turn")
 		}
 	})
@@ -239,44 +239,44 @@ func TestTwoUpgrades(t *testing.T) {
 
 // LEASE12: the holder stands still between its look at the clock and its answer, for longer than its lease.
 func TestPausedBeforeTheAnswer(t *testing.T) {
-	each(t, 1, func(s *script, lose func(int)) {
-		old := s.has(0, toRead)
+	withLeaderChanges(t, 1, func(s *script, lose func(int)) {
+		old := s.acquire(0, toRead)
 		h := &s.holders[0]
-		h.cached[0], h.reading, h.token = s.truth[0], true, old.Token
+		h.cached[0], h.reading, h.token = s.committed[0], true, old.Token
 		lose(0)
-		s.ends(old.Token)
-		now := s.has(1, toWrite)
-		if !s.writes(1, now.Token) {
+		s.awaitExpiry(old.Token)
+		now := s.acquire(1, toWrite)
+		if !s.tryWrite(1, now.Token) {
 			t.Error("the new holder cannot write")
 		}
 		s.answer(0) // fails if it shows what it copied
-		s.holds()
+		s.verify()
 	})
 }
 
 // A page is thrown out while its lease is being asked for: what is filled again belongs to no lease.
 func TestEvictedUnderRevoke(t *testing.T) {
-	each(t, 2, func(s *script, lose func(int)) {
-		old := s.has(0, toRead)
-		want := s.sends(1, toWrite)
-		s.logs(want)
+	withLeaderChanges(t, 2, func(s *script, lose func(int)) {
+		old := s.acquire(0, toRead)
+		want := s.request(1, toWrite)
+		s.apply(want)
 		h := &s.holders[0]
-		h.cached[0] = s.truth[0]
+		h.cached[0] = s.committed[0]
 		lose(0)
 		h.cached[0] = -1 // evicted; a fill is asked, and comes back after REVOKE
 		for _, f := range s.revokes() {
-			s.comes(f)
+			s.deliver(f)
 		}
 		if s.usable(h) || h.cached[0] != -1 {
-			t.Error("a holder that was asked goes on")
+			t.Error("the holder uses a revoked lease")
 		}
 		lose(1)
-		s.looks()
+		s.expireDue()
 		if _, stands := s.table.Get(old.Token); stands {
-			s.ends(old.Token)
+			s.awaitExpiry(old.Token)
 		}
-		if _, ok := s.logs(want); !ok {
-			t.Error("the next one does not get it")
+		if _, ok := s.apply(want); !ok {
+			t.Error("the next request is not granted")
 		}
 	})
 }
@@ -285,22 +285,22 @@ func TestEvictedUnderRevoke(t *testing.T) {
 // waited long enough; and what that one still decides is refused (LEASE4).
 func TestNewLeaderWaits(t *testing.T) {
 	s := newScript(t)
-	old := s.has(0, toRead)
-	s.later(long - 100)
-	s.next()
-	want := s.sends(1, toWrite)
-	s.later(100)
-	s.arrive(flight{kind: expired, leader: 0, lease: old})
+	old := s.acquire(0, toRead)
+	s.advance(long - 100)
+	s.newLeader()
+	want := s.request(1, toWrite)
+	s.advance(100)
+	s.arrive(packet{kind: expired, leader: 0, lease: old})
 	s.grant(want, 0)
-	if s.looks() != 1 || s.table.Last() != old.Token {
-		t.Error("the leader before goes on, or the new one does not wait")
+	if s.expireDue() != 1 || s.table.Last() != old.Token {
+		t.Error("the deposed leader's decision took effect, or the new one does not wait")
 	}
-	s.later(long - 200)
-	if s.looks() != 1 {
+	s.advance(long - 200)
+	if s.expireDue() != 1 {
 		t.Error("the new leader does not wait for long enough")
 	}
-	s.later(100)
-	if s.looks() != 0 {
+	s.advance(100)
+	if s.expireDue() != 0 {
 		t.Error("the new leader waits for too long")
 	}
 }
@@ -320,6 +320,6 @@ func TestNewerSession(t *testing.T) {
 	}
 	l.Session = 3
 	if out := s.table.Grant(0, l); out.Code != message.Fenced {
-		t.Errorf("the dead process asks: %+v", out)
+		t.Errorf("request from the older session: %+v", out)
 	}
 }

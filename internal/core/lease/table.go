@@ -57,7 +57,7 @@ const MaxShown = 256
 
 // Grant gives want a token, or says what stands against it. The index is that of the entry that asks.
 func (t *Table) Grant(index uint64, want Lease) Outcome {
-	if !want.possible() {
+	if !want.valid() {
 		return Outcome{Code: message.InvalidArgument}
 	}
 	var out Outcome
@@ -139,7 +139,7 @@ func (t *Table) Writes(token, first, pages uint64) bool {
 
 // Over lists the leases that touch the pages, by first page and token. The table must not change meanwhile.
 func (t *Table) Over(first, pages uint64) iter.Seq[Lease] {
-	return func(yield func(Lease) bool) { t.pages.over(first, first+pages, yield) }
+	return func(yield func(Lease) bool) { t.pages.overlapping(first, first+pages, yield) }
 }
 
 // From lists the leases by first page and token, from the given place on. The table must not change meanwhile.
@@ -167,11 +167,11 @@ func Restore(last uint64, leases []Lease) (*Table, error) {
 	t := New()
 	t.last = last
 	for _, l := range leases {
-		if !l.possible() || t.Len() >= MaxLeases {
-			return nil, defect("lease %d is invalid, or there are too many leases", l.Token)
+		if !l.valid() || t.Len() >= MaxLeases {
+			return nil, internalError("lease %d is invalid, or there are too many leases", l.Token)
 		}
 		if _, ok := t.Get(l.Token); ok {
-			return nil, defect("LEASE21: duplicate token %d", l.Token)
+			return nil, internalError("LEASE21: duplicate token %d", l.Token)
 		}
 		t.insert(l)
 	}

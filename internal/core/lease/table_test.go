@@ -97,7 +97,7 @@ func TestTableAgainstList(t *testing.T) {
 				}
 				for _, l := range out.Against {
 					if code == message.Leased && (l.Node == want.Node || !l.Touches(want.First, want.Pages)) {
-						t.Fatalf("%+v does not stand against %+v", l, want)
+						t.Fatalf("%+v does not conflict with %+v", l, want)
 					}
 				}
 				if (code == message.Leased) != (code != message.InvalidArgument && code != message.Fenced && len(out.Against) > 0) {
@@ -151,7 +151,7 @@ func TestTableAgainstList(t *testing.T) {
 func TestGrantRefuses(t *testing.T) {
 	good := Lease{Pages: 1, Node: 1, Session: 1, Length: 1}
 	for name, change := range map[string]func(*Lease){
-		"no page": func(l *Lease) { l.Pages = 0 }, "behind the window": func(l *Lease) { l.First = MaxPage }, "over its end": func(l *Lease) { l.First, l.Pages = 1, MaxPage },
+		"no page": func(l *Lease) { l.Pages = 0 }, "beyond the window": func(l *Lease) { l.First = MaxPage }, "over its end": func(l *Lease) { l.First, l.Pages = 1, MaxPage },
 		"a sum that overflows": func(l *Lease) { l.First, l.Pages = 1, 1<<64-1 }, "no time": func(l *Lease) { l.Length = 0 }, "too long": func(l *Lease) { l.Length = message.MaxLease + 1 },
 		"a client": func(l *Lease) { l.Node = message.NoNode }, "write-back to read": func(l *Lease) { l.WriteBack = true },
 	} {
@@ -223,8 +223,8 @@ func TestRestoreRefuses(t *testing.T) {
 		return []Lease{a, b}
 	}
 	for name, leases := range map[string][]Lease{
-		"two exclusive ones": other(func(*Lease) {}), "one shared": other(func(l *Lease) { l.Exclusive = false }), "behind it": other(func(l *Lease) { l.First = 2 }),
-		"twice its token": other(func(l *Lease) { l.First, l.Token = 9, 1 }), "a token to come": other(func(l *Lease) { l.First, l.Token = 9, 3 }),
+		"two exclusive ones": other(func(*Lease) {}), "one shared": other(func(l *Lease) { l.Exclusive = false }), "partial overlap": other(func(l *Lease) { l.First = 2 }),
+		"duplicate token": other(func(l *Lease) { l.First, l.Token = 9, 1 }), "future token": other(func(l *Lease) { l.First, l.Token = 9, 3 }),
 		"two sessions": other(func(l *Lease) { l.First, l.Node, l.Session = 9, 1, 2 }), "token 0": other(func(l *Lease) { l.First, l.Token = 9, 0 }),
 	} {
 		if _, err := Restore(2, leases); err == nil {

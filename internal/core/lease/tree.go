@@ -21,7 +21,7 @@ func (t *tree) update() *tree {
 }
 
 // weight scatters tokens (the finisher of SplitMix64).
-func weight(token uint64) uint64 {
+func priority(token uint64) uint64 {
 	token = (token ^ token>>30) * 0xbf58476d1ce4e5b9
 	token = (token ^ token>>27) * 0x94d049bb133111eb
 	return token ^ token>>31
@@ -51,7 +51,7 @@ func join(low, high *tree) *tree {
 	case high == nil:
 		return low
 	}
-	if weight(low.Token) > weight(high.Token) {
+	if priority(low.Token) > priority(high.Token) {
 		n := *low
 		n.right = join(low.right, high)
 		return n.update()
@@ -81,11 +81,11 @@ func (t *tree) remove(l Lease) *tree {
 }
 
 // over calls f with those that touch the pages from first to end, in order, until it says no.
-func (t *tree) over(first, end uint64, f func(Lease) bool) bool {
+func (t *tree) overlapping(first, end uint64, f func(Lease) bool) bool {
 	if t == nil || t.end <= first {
 		return true
 	}
-	if !t.left.over(first, end, f) {
+	if !t.left.overlapping(first, end, f) {
 		return false
 	}
 	if t.First >= end {
@@ -94,7 +94,7 @@ func (t *tree) over(first, end uint64, f func(Lease) bool) bool {
 	if t.End() > first && !f(t.Lease) {
 		return false
 	}
-	return t.right.over(first, end, f)
+	return t.right.overlapping(first, end, f)
 }
 
 // from calls f with those that do not come before l, in order, until it says no.

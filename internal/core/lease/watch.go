@@ -10,7 +10,7 @@ import (
 const Again = 200 * time.Millisecond
 
 // wait is how long a lease is waited for: LEASE13.
-func wait(length uint64) time.Duration {
+func expiryDelay(length uint64) time.Duration {
 	return time.Duration(length) * time.Millisecond * 101 / 100
 }
 
@@ -26,11 +26,11 @@ type Watch struct {
 
 type watched struct {
 	Lease
-	since   time.Duration // counts from here
-	applied bool          // the grant was applied here; otherwise it was found in a snapshot
-	asked   time.Duration // when its holder was last sent REVOKE
-	consent bool          // its holder does not use it any more
-	ended   time.Duration // when EXPIRE was last proposed
+	since      time.Duration // counts from here
+	applied    bool          // the grant was applied here; otherwise it was found in a snapshot
+	revokedAt  time.Duration // when its holder was last sent REVOKE
+	released   bool          // its holder does not use it any more
+	proposedAt time.Duration // when EXPIRE was last proposed
 }
 
 // NewWatch makes the watch of an owner that does not lead.
@@ -38,7 +38,7 @@ func NewWatch() *Watch { return &Watch{leases: map[uint64]*watched{}} }
 
 // Seen hears of a grant that was applied here now.
 func (w *Watch) Seen(l Lease, now time.Duration) {
-	w.leases[l.Token] = &watched{Lease: l, since: now, applied: true, asked: never, ended: never}
+	w.leases[l.Token] = &watched{Lease: l, since: now, applied: true, revokedAt: never, proposedAt: never}
 }
 
 // Found hears that the whole state was replaced by one with these leases. Those that are not known count from now.
@@ -46,7 +46,7 @@ func (w *Watch) Found(leases []Lease, now time.Duration) {
 	next := make(map[uint64]*watched, len(leases))
 	for _, l := range leases {
 		if next[l.Token] = w.leases[l.Token]; next[l.Token] == nil {
-			next[l.Token] = &watched{Lease: l, since: now, asked: never, ended: never}
+			next[l.Token] = &watched{Lease: l, since: now, revokedAt: never, proposedAt: never}
 		}
 	}
 	w.leases = next
@@ -68,7 +68,7 @@ func (w *Watch) Led(leases []Lease, now time.Duration) {
 func (w *Watch) Lost() {
 	w.leads = false
 	for _, x := range w.leases {
-		x.asked, x.consent, x.ended = never, false, never
+		x.revokedAt, x.released, x.proposedAt = never, false, never
 	}
 }
 
@@ -88,8 +88,8 @@ func (w *Watch) Ask(tokens []uint64, now time.Duration) (send []Lease) {
 		return nil
 	}
 	for _, token := range tokens {
-		if x := w.leases[token]; x != nil && !x.over(now) && now-x.asked >= Again {
-			x.asked = now
+		if x := w.leases[token]; x != nil && !x.expirable(now) && now-x.revokedAt >= Again {
+			x.revokedAt = now
 			send = append(send, x.Lease)
 		}
 	}
@@ -99,12 +99,14 @@ func (w *Watch) Ask(tokens []uint64, now time.Duration) (send []Lease) {
 // Consent hears that the holder of a lease does not use it any more, and never will again (LEASE15).
 func (w *Watch) Consent(token uint64) {
 	if x := w.leases[token]; x != nil && w.leads {
-		x.consent = true
+		x.released = true
 	}
 }
 
 // over says whether the lease may be expired: LEASE13, LEASE14.
-func (x *watched) over(now time.Duration) bool { return x.consent || now-x.since >= wait(x.Length) }
+func (x *watched) expirable(now time.Duration) bool {
+	return x.released || now-x.since >= expiryDelay(x.Length)
+}
 
 // Ripe lists the tokens for which EXPIRE is to be proposed now, by token.
 func (w *Watch) Ripe(now time.Duration) (tokens []uint64) {
@@ -112,8 +114,8 @@ func (w *Watch) Ripe(now time.Duration) (tokens []uint64) {
 		return nil
 	}
 	for token, x := range w.leases {
-		if x.over(now) && now-x.ended >= Again {
-			x.ended = now
+		if x.expirable(now) && now-x.proposedAt >= Again {
+			x.proposedAt = now
 			tokens = append(tokens, token)
 		}
 	}
@@ -128,11 +130,11 @@ func (w *Watch) Next(now time.Duration) (time.Duration, bool) {
 	}
 	next := time.Duration(math.MaxInt64)
 	for _, x := range w.leases {
-		at := x.since + wait(x.Length)
-		if x.consent {
+		at := x.since + expiryDelay(x.Length)
+		if x.released {
 			at = now
 		}
-		next = min(next, max(at, x.ended+Again))
+		next = min(next, max(at, x.proposedAt+Again))
 	}
 	return max(0, next-now), true
 }
@@ -140,8 +142,8 @@ func (w *Watch) Next(now time.Duration) (time.Duration, bool) {
 // Left is how many milliseconds the lease has at most before this owner would expire it; 0 for one not known.
 func (w *Watch) Left(token uint64, now time.Duration) uint64 {
 	x := w.leases[token]
-	if x == nil || x.over(now) {
+	if x == nil || x.expirable(now) {
 		return 0
 	}
-	return uint64((x.since + wait(x.Length) - now).Milliseconds())
+	return uint64((x.since + expiryDelay(x.Length) - now).Milliseconds())
 }

@@ -13,12 +13,12 @@ func shared(token, length uint64) Lease {
 }
 
 // LEASE13: length and 1 % of it, from the applying of the grant here, or of the own TERM entry for what was found.
-func TestWatchWaits(t *testing.T) {
+func TestWatchExpiryTimes(t *testing.T) {
 	w := NewWatch()
 	w.Seen(shared(1, 1000), 100*ms)
 	w.Found([]Lease{shared(1, 1000), shared(2, 1000)}, 150*ms)
 	if got := w.Ripe(time.Hour); got != nil || w.Ask([]uint64{1}, 0) != nil {
-		t.Errorf("one that does not lead expires %v", got)
+		t.Errorf("a follower expires %v", got)
 	}
 	w.Led([]Lease{shared(1, 1000), shared(2, 1000), shared(3, 2000)}, 500*ms)
 	for _, c := range []struct {
@@ -30,7 +30,7 @@ func TestWatchWaits(t *testing.T) {
 		{1510 * ms, []uint64{1, 2}, Again}, {2520 * ms, []uint64{1, 2, 3}, Again},
 	} {
 		if got := w.Ripe(c.at); !slices.Equal(got, c.ripe) {
-			t.Errorf("at %s ripe are %v; want %v", c.at, got, c.ripe)
+			t.Errorf("at %s Ripe returned %v; want %v", c.at, got, c.ripe)
 		}
 		if next, ok := w.Next(c.at); !ok || next != c.next {
 			t.Errorf("at %s the next is in %s; want %s", c.at, next, c.next)
@@ -42,12 +42,12 @@ func TestWatchWaits(t *testing.T) {
 	w.Ended(1)
 	w.Lost()
 	if _, ok := w.Next(0); ok || w.Ripe(time.Hour) != nil || w.Leads() {
-		t.Error("one that was deposed expires")
+		t.Error("a deposed leader expires leases")
 	}
 }
 
 // LEASE14, and REVOKE is not sent in every moment.
-func TestWatchAsks(t *testing.T) {
+func TestWatchRevokes(t *testing.T) {
 	w := NewWatch()
 	w.Led(nil, 0)
 	for token := range uint64(3) {
@@ -60,7 +60,7 @@ func TestWatchAsks(t *testing.T) {
 			got = append(got, l.Token)
 		}
 		if !slices.Equal(got, want) {
-			t.Errorf("at %s asked are %v; want %v", now, got, want)
+			t.Errorf("at %s Ask returned %v; want %v", now, got, want)
 		}
 	}
 	ask(0, 3, 1, 2)
@@ -68,7 +68,7 @@ func TestWatchAsks(t *testing.T) {
 	w.Consent(1)
 	w.Consent(8)
 	if got := w.Ripe(10 * ms); !slices.Equal(got, []uint64{1}) {
-		t.Errorf("ripe are %v", got)
+		t.Errorf("Ripe returned %v", got)
 	}
 	if next, ok := w.Next(10 * ms); !ok || next != Again {
 		t.Errorf("the next is in %s", next)
@@ -80,7 +80,7 @@ func TestWatchAsks(t *testing.T) {
 	w.Consent(3)
 	w.Led([]Lease{shared(2, 1000), shared(3, 1000)}, 300*ms)
 	if got := w.Ripe(310 * ms); got != nil {
-		t.Errorf("ripe are %v", got)
+		t.Errorf("Ripe returned %v", got)
 	}
 	ask(310*ms, 3, 2)
 	ask(1010 * ms)
@@ -106,19 +106,19 @@ func TestQueue(t *testing.T) {
 	late := enter(1, 1, false, false) // does not overtake the writer
 	aside := enter(4, 1, true, true)
 	if got := q.Leave(reader); got != nil {
-		t.Errorf("after one reader go %v", got)
+		t.Errorf("after one reader left, Leave unblocked %v", got)
 	}
 	if got := q.Leave(another); !slices.Equal(got, []uint64{writer}) {
-		t.Errorf("after both readers go %v", got)
+		t.Errorf("after both readers left, Leave unblocked %v", got)
 	}
 	if got := q.Leave(writer); !slices.Equal(got, []uint64{second}) {
-		t.Errorf("after the writer go %v", got)
+		t.Errorf("after the writer left, Leave unblocked %v", got)
 	}
 	if q.Leave(writer) != nil || q.Turn(writer) || q.Leave(aside) != nil {
-		t.Error("who has left is still there")
+		t.Error("a request that left is still queued")
 	}
 	if got := q.Leave(second); !slices.Equal(got, []uint64{late}) || q.Len() != 1 {
-		t.Errorf("after the second writer go %v", got)
+		t.Errorf("after the second writer left, Leave unblocked %v", got)
 	}
 	for range MaxWaiting - 1 {
 		q.Enter(9, 1, false)
