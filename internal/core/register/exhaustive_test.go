@@ -30,30 +30,30 @@ import (
 //
 // An interleaving is right if the tags are an order that explains it: what begins after something ended has
 // no smaller tag, a write a larger one, and no two writes share one.
-type walk struct {
+type explorer struct {
 	planted variants
 	seen    map[string]struct{}
 	path    []string
 }
 
 const (
-	actors  = 4 // 0 and 1 write, 2 and 3 read
-	walkers = 3 // replicas
+	numOps      = 4 // 0 and 1 write, 2 and 3 read
+	numReplicas = 3 // replicas
 )
 
 // spot is a state. Its parts are shared between spots and replaced, never changed.
-type spot struct {
-	replicas [walkers]*Memory
-	ops      [actors]*Operation
-	pending  [actors][]Request
-	begun    [actors]bool
-	floor    [actors]message.Tag // largest that had ended when it began
+type searchState struct {
+	replicas [numReplicas]*Memory
+	ops      [numOps]*Operation
+	pending  [numOps][]Request
+	begun    [numOps]bool
+	floor    [numOps]message.Tag // largest that had ended when it began
 	ended    message.Tag         // largest that has
 }
 
-func (w *walk) begin() spot {
-	var s spot
-	config := message.Registers{Epoch: 1, Members: cast("ABC")}
+func (w *explorer) begin() searchState {
+	var s searchState
+	config := message.Registers{Epoch: 1, Members: membersOf("ABC")}
 	for i := range s.replicas {
 		s.replicas[i] = NewMemory(config.Members[i], config)
 		s.replicas[i].planted = w.planted
@@ -70,7 +70,7 @@ func (w *walk) begin() spot {
 }
 
 // step delivers the k-th pending request of an operation.
-func (s spot) step(i, k int) spot {
+func (s searchState) step(i, k int) searchState {
 	q := s.pending[i][k]
 	if !s.begun[i] {
 		s.begun[i], s.floor[i] = true, s.ended
@@ -82,7 +82,7 @@ func (s spot) step(i, k int) spot {
 	replies := append(m.Step(q), m.Sync()...)
 
 	o := *s.ops[i]
-	o.got = slices.Clone(o.got)
+	o.replies = slices.Clone(o.replies)
 	s.ops[i] = &o
 	s.pending[i] = slices.Delete(slices.Clone(s.pending[i]), k, k+1)
 	was := o.done
@@ -102,7 +102,7 @@ func (s spot) step(i, k int) spot {
 }
 
 // wrong says what is wrong with a spot.
-func (s *spot) wrong(i int) error {
+func (s *searchState) check(i int) error {
 	o := s.ops[i]
 	if c := o.tag.Compare(s.floor[i]); o.done && (c < 0 || i < 2 && c == 0) {
 		return fmt.Errorf("operation %d ended with %s, after another had ended with %s", i, o.tag, s.floor[i])
@@ -116,10 +116,10 @@ func (s *spot) wrong(i int) error {
 	return nil
 }
 
-func mark(t message.Tag) byte { return byte(t.TS)<<3 | t.Writer[1] }
+func tagByte(t message.Tag) byte { return byte(t.TS)<<3 | t.Writer[1] }
 
 // key is the same for spots from which the same can happen.
-func (s *spot) key() string {
+func (s *searchState) key() string {
 	var b [64]byte
 	n := 0
 	add := func(x byte) { b[n] = x; n++ }
@@ -132,33 +132,33 @@ func (s *spot) key() string {
 			state |= 2
 		}
 		add(state)
-		add(mark(o.tag))
-		add(mark(s.floor[i]))
+		add(tagByte(o.tag))
+		add(tagByte(s.floor[i]))
 	}
-	add(mark(s.ended))
-	var columns [walkers][1 + 2*actors]byte
+	add(tagByte(s.ended))
+	var columns [numReplicas][1 + 2*numOps]byte
 	for r, m := range s.replicas {
-		columns[r][0] = mark(m.disk[message.RegisterID{}].Tag)
+		columns[r][0] = tagByte(m.disk[message.RegisterID{}].Tag)
 	}
 	for i, o := range s.ops {
 		for _, q := range s.pending[i] {
 			columns[q.To.Node][1+2*i] |= 1
 		}
-		for _, g := range o.got {
+		for _, g := range o.replies {
 			if !o.done {
 				columns[g.From.Node][1+2*i] |= 2
-				columns[g.From.Node][2+2*i] = mark(g.Tag)
+				columns[g.From.Node][2+2*i] = tagByte(g.Tag)
 			}
 		}
 	}
-	slices.SortFunc(columns[:], func(x, y [1 + 2*actors]byte) int { return slices.Compare(x[:], y[:]) })
+	slices.SortFunc(columns[:], func(x, y [1 + 2*numOps]byte) int { return slices.Compare(x[:], y[:]) })
 	for _, c := range columns {
 		n += copy(b[n:], c[:])
 	}
 	return string(b[:n])
 }
 
-func (w *walk) from(s spot) error {
+func (w *explorer) explore(s searchState) error {
 	k := s.key()
 	if _, have := w.seen[k]; have {
 		return nil
@@ -168,10 +168,10 @@ func (w *walk) from(s spot) error {
 		for j, q := range s.pending[i] {
 			w.path = append(w.path, fmt.Sprintf("operation %d: %v", i, q))
 			next := s.step(i, j)
-			if err := next.wrong(i); err != nil {
+			if err := next.check(i); err != nil {
 				return err
 			}
-			if err := w.from(next); err != nil {
+			if err := w.explore(next); err != nil {
 				return err
 			}
 			w.path = w.path[:len(w.path)-1]
@@ -182,20 +182,20 @@ func (w *walk) from(s spot) error {
 
 func TestEveryInterleaving(t *testing.T) {
 	slow.Long(t)
-	w := &walk{seen: map[string]struct{}{}}
-	if err := w.from(w.begin()); err != nil {
+	w := &explorer{seen: map[string]struct{}{}}
+	if err := w.explore(w.begin()); err != nil {
 		t.Errorf("%v\n%q", err, w.path)
 	}
 	t.Logf("%d states", len(w.seen))
 }
 
 // The walk finds what is wrong.
-func TestEveryInterleavingFindsShortcuts(t *testing.T) {
+func TestEveryInterleavingFindsVariants(t *testing.T) {
 	slow.Long(t)
 	for _, v := range []variant{noWriteBack, writeBackToOne, writeToOne, noWriter, newTagOnRead, overwrite} {
-		w := &walk{planted: 1 << v, seen: map[string]struct{}{}}
-		if err := w.from(w.begin()); err == nil {
-			t.Errorf("%s got through %d states", v, len(w.seen))
+		w := &explorer{planted: 1 << v, seen: map[string]struct{}{}}
+		if err := w.explore(w.begin()); err == nil {
+			t.Errorf("%s was not detected in %d states", v, len(w.seen))
 		} else {
 			t.Logf("%s, after %d states: %v", v, len(w.seen), err)
 		}

@@ -20,7 +20,7 @@ func Meets(n int) int { return n - Quorum(n) + 1 }
 
 // Members are the replicas of all groups, each once, in the order of the groups. The result is not to be changed.
 func (g Groups) Members() []message.Member {
-	if len(g) == 1 && !repeats(g[0]) {
+	if len(g) == 1 && !hasDuplicates(g[0]) {
 		return g[0]
 	}
 	var all []message.Member
@@ -36,8 +36,8 @@ func (g Groups) Members() []message.Member {
 
 // own are the groups without repetitions: a member that is named twice is still one replica. Groups are never
 // changed, so what has no repetitions is not copied.
-func (g Groups) own() Groups {
-	if !slices.ContainsFunc(g, repeats) {
+func (g Groups) deduplicated() Groups {
+	if !slices.ContainsFunc(g, hasDuplicates) {
 		return g
 	}
 	c := make(Groups, len(g))
@@ -52,7 +52,7 @@ func (g Groups) own() Groups {
 	return c
 }
 
-func repeats(group []message.Member) bool {
+func hasDuplicates(group []message.Member) bool {
 	for i, m := range group {
 		if slices.Contains(group[:i], m) {
 			return true

@@ -45,13 +45,13 @@ func linearizable(events []event) error {
 	}
 	for _, ops := range byRegister {
 		if got := history.CheckCell(ops, 20*time.Second); got != history.Legal {
-			return fmt.Errorf("the history is not linearizable: %s\n%s", got, tell(events))
+			return fmt.Errorf("the history is not linearizable: %s\n%s", got, formatHistory(events))
 		}
 	}
 	return nil
 }
 
-func tell(events []event) string {
+func formatHistory(events []event) string {
 	var b strings.Builder
 	for _, e := range events {
 		fmt.Fprintln(&b, e)
@@ -80,7 +80,7 @@ func groupsOf(c message.Registers) Groups {
 }
 
 // The judge itself passes what is right and fails what is wrong, unknown outcomes too.
-func TestJudge(t *testing.T) {
+func TestLinearizabilityChecker(t *testing.T) {
 	w := func(v uint64, call, ret int64) event {
 		return event{client: "w", write: true, value: v, call: call, ret: ret}
 	}

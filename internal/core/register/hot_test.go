@@ -9,7 +9,7 @@ import (
 
 // hot is a whole operation on three replicas that keep what they are told, without what carries and stores it.
 func hot(tb testing.TB) []allocs.Operation {
-	config := message.Registers{Epoch: 1, Members: cast("ABC")}
+	config := message.Registers{Epoch: 1, Members: membersOf("ABC")}
 	var all []*Replica
 	for _, m := range config.Members {
 		all = append(all, &Replica{Self: m, Config: config})

@@ -19,8 +19,8 @@ type Lists struct{ all []list }
 
 type list struct {
 	Part
-	rows []Entry
-	over bool // no page follows
+	rows      []Entry
+	exhausted bool // no page follows
 }
 
 // Part is a page that is needed next: what a member has from a register on.
@@ -41,7 +41,7 @@ func NewLists(members ...message.Member) *Lists {
 // Want are the pages without which Next cannot go on.
 func (l *Lists) Want() (parts []Part) {
 	for i := range l.all {
-		if x := &l.all[i]; len(x.rows) == 0 && !x.over {
+		if x := &l.all[i]; len(x.rows) == 0 && !x.exhausted {
 			parts = append(parts, x.Part)
 		}
 	}
@@ -60,7 +60,7 @@ func (l *Lists) Add(m message.Member, rows []Entry, more bool) {
 	if more = more && len(rows) > 0; more {
 		x.From, more = After(rows[len(rows)-1].Register)
 	}
-	x.over = !more
+	x.exhausted = !more
 }
 
 // Next is the first register that was not returned yet, with the tag that each member has of it; nil tags after the last.

@@ -9,7 +9,7 @@ import (
 )
 
 // Each shortcut is found by chance, too.
-func TestLongShortcutsFailTheSimulation(t *testing.T) {
+func TestLongVariantsFailTheSimulation(t *testing.T) {
 	for v := range variantEnd {
 		t.Run(v.String(), func(t *testing.T) {
 			for seed := range uint64(20_000) {

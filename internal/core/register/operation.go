@@ -49,16 +49,16 @@ type Operation struct {
 	writer  message.ClientID
 	op      uint64
 
-	kind     Kind     // of the phase that runs, zero before Start
-	got      []Reply  // what counts in it, one a replica (REGISTER5)
-	room     [3]Reply // where got begins: few registers have more replicas than three
-	everyone bool     // is asked for the value, whatever its size
-	tag      message.Tag
-	value    []byte
-	chosen   bool // tag is that of the write, for ever (REGISTER3)
-	rounds   int
-	done     bool
-	err      error
+	kind       Kind     // of the phase that runs, zero before Start
+	replies    []Reply  // what counts in it, one a replica (REGISTER5)
+	replyBuf   [3]Reply // where got begins: few registers have more replicas than three
+	needValues bool     // is asked for the value, whatever its size
+	tag        message.Tag
+	value      []byte
+	chosen     bool // tag is that of the write, for ever (REGISTER3)
+	rounds     int
+	done       bool
+	err        error
 
 	planted   variants
 	suspected []message.Member // by the variant quorumOfAlive only
@@ -85,9 +85,9 @@ func NewWriteWithTag(c Call, tag message.Tag, value []byte) *Operation {
 }
 
 func newOperation(c Call, p purpose) *Operation {
-	c.Groups = c.Groups.own()
+	c.Groups = c.Groups.deduplicated()
 	o := &Operation{call: c, purpose: p, planted: planted}
-	o.got = o.room[:0]
+	o.replies = o.replyBuf[:0]
 	return o
 }
 
@@ -97,7 +97,7 @@ func (o *Operation) Start() []Request {
 	if o.kind != 0 || o.done {
 		return o.Resend()
 	}
-	return o.first()
+	return o.beginFirst()
 }
 
 // Step takes a reply and returns what to send next. It drops replies that are late, foreign, repeated or of
@@ -107,8 +107,8 @@ func (o *Operation) Step(r Reply) []Request {
 	if !o.expects(r) {
 		return nil
 	}
-	o.got = append(o.got, r)
-	if o.missing(o.kind, every) > 0 {
+	o.replies = append(o.replies, r)
+	if o.missing(o.kind, anyReply) > 0 {
 		return nil
 	}
 	return o.next()
@@ -135,14 +135,14 @@ func (o *Operation) Restart(epoch uint64, groups Groups) []Request {
 	if o.purpose == copying {
 		return o.fail(message.Stale, "%s was not copied: the membership change of epoch %d has ended, and the epoch is now %d", o.call.Register, o.call.Epoch, epoch)
 	}
-	o.call.Epoch, o.call.Groups, o.suspected = epoch, groups.own(), nil
+	o.call.Epoch, o.call.Groups, o.suspected = epoch, groups.deduplicated(), nil
 	switch {
 	case o.kind == 0:
 		return nil
 	case o.chosen:
 		return o.begin(Put)
 	}
-	return o.first()
+	return o.beginFirst()
 }
 
 // Missing is how many more replies the running phase takes at least: a driver need not call Step before it has so many.
@@ -150,7 +150,7 @@ func (o *Operation) Missing() int {
 	if o.kind == 0 || o.done {
 		return 0
 	}
-	return o.missing(o.kind, every)
+	return o.missing(o.kind, anyReply)
 }
 
 // Done says whether Result is final.
@@ -180,15 +180,15 @@ func (o *Operation) Waiting() []message.Member {
 		return nil
 	}
 	var silent []message.Member
-	for _, m := range o.asked() {
-		if !o.heard(m) {
+	for _, m := range o.targets() {
+		if !o.replied(m) {
 			silent = append(silent, m)
 		}
 	}
 	return silent
 }
 
-func (o *Operation) first() []Request {
+func (o *Operation) beginFirst() []Request {
 	if o.call.Groups.empty() || o.purpose == copying && len(o.call.Groups) != 2 {
 		return o.fail(message.Unavailable, "%s has no replicas in epoch %d; wait for nodes to join", o.call.Register, o.call.Epoch)
 	}
@@ -202,11 +202,11 @@ func (o *Operation) first() []Request {
 }
 
 // begin starts a phase under a name of its own.
-func (o *Operation) begin(k Kind) []Request { return o.beginWith(k, o.got[:0]) }
+func (o *Operation) begin(k Kind) []Request { return o.beginWith(k, o.replies[:0]) }
 
 // beginWith starts one in which some have been heard of.
 func (o *Operation) beginWith(k Kind, got []Reply) []Request {
-	o.kind, o.got = k, got
+	o.kind, o.replies = k, got
 	o.call.ID.Phase++
 	o.rounds++
 	return o.requests()
@@ -219,14 +219,14 @@ func (o *Operation) next() []Request {
 		o.done = true
 		return nil
 	case o.purpose == writing:
-		return o.choose()
+		return o.chooseTag()
 	}
-	return o.settle()
+	return o.writeBack()
 }
 
 // choose gives a write its tag, once and for ever: larger than all that a quorum has, and so larger than
 // that of every write that was completed before this one began (REGISTER2).
-func (o *Operation) choose() []Request {
+func (o *Operation) chooseTag() []Request {
 	newest := o.newest()
 	if newest.Tag.TS == math.MaxUint64 {
 		return o.fail(message.Unsupported, "%s has reached the maximum timestamp, %d, and cannot be written again; use another register", o.call.Register, newest.Tag.TS)
@@ -239,34 +239,34 @@ func (o *Operation) choose() []Request {
 // settle makes sure that the newest of what was read is on a quorum before it is returned (REGISTER4): those that
 // showed it have it on disk and count, the others are sent it. Where those that showed it are a quorum the
 // read is over in one round.
-func (o *Operation) settle() []Request {
+func (o *Operation) writeBack() []Request {
 	newest := o.newest()
 	has := func(r *Reply) bool { return r.Tag == newest.Tag }
 	// That nothing was written need not be put anywhere.
-	there := newest.Tag.IsZero() || o.missing(Put, has) == 0
-	needed := !newest.Tag.IsZero() && !(there && o.purpose == copying)
+	stored := newest.Tag.IsZero() || o.missing(Put, has) == 0
+	needed := !newest.Tag.IsZero() && !(stored && o.purpose == copying)
 	if needed && !newest.HasValue {
-		o.everyone = true
+		o.needValues = true
 		return o.begin(Get)
 	}
 	o.tag, o.value = newest.Tag, nil
 	if needed {
 		o.value = newest.Value
 	}
-	if out, planted := o.wrongSettle(); planted {
+	if out, planted := o.wrongWriteBack(); planted {
 		return out
 	}
-	if there {
+	if stored {
 		o.done = true
 		return nil
 	}
-	return o.beginWith(Put, slices.DeleteFunc(o.got, func(r Reply) bool { return r.Tag != newest.Tag }))
+	return o.beginWith(Put, slices.DeleteFunc(o.replies, func(r Reply) bool { return r.Tag != newest.Tag }))
 }
 
 // newest is the reply with the largest tag, with its value if any reply has it.
 func (o *Operation) newest() Reply {
-	best := o.got[0]
-	for _, r := range o.got[1:] {
+	best := o.replies[0]
+	for _, r := range o.replies[1:] {
 		if c := r.Tag.Compare(best.Tag); c > 0 || c == 0 && r.HasValue && !best.HasValue {
 			best = r
 		}

@@ -11,12 +11,12 @@ import (
 )
 
 var (
-	abc   = cast("ABC")
+	abc   = membersOf("ABC")
 	wcall = Call{ID: OpID{Client: clientID(7), Seq: 1}, Epoch: 1, Groups: Groups{abc}}
 )
 
 // tagged is an answer to a request.
-func tagged(q Request, ts uint64, value string) Reply {
+func replyTo(q Request, ts uint64, value string) Reply {
 	r := Reply{From: q.To, ID: q.ID, Epoch: q.Epoch, Register: q.Register, Size: uint64(len(value))}
 	if ts > 0 {
 		r.Tag = message.Tag{TS: ts, Writer: clientID(1), Op: 1}
@@ -27,7 +27,7 @@ func tagged(q Request, ts uint64, value string) Reply {
 	return r
 }
 
-func kinds(t *testing.T, out []Request, kind Kind, to string) {
+func expectRequests(t *testing.T, out []Request, kind Kind, to string) {
 	t.Helper()
 	got := ""
 	for _, q := range out {
@@ -45,25 +45,25 @@ func kinds(t *testing.T, out []Request, kind Kind, to string) {
 func TestWrite(t *testing.T) {
 	o := NewWrite(wcall, clientID(7), 5, []byte("v"))
 	get := o.Start()
-	kinds(t, get, GetTag, "ABC")
-	kinds(t, o.Step(tagged(get[0], 3, "")), 0, "")
+	expectRequests(t, get, GetTag, "ABC")
+	expectRequests(t, o.Step(replyTo(get[0], 3, "")), 0, "")
 	if o.Chosen() {
 		t.Error("chose its tag by one answer")
 	}
-	put := o.Step(tagged(get[2], 2, ""))
-	kinds(t, put, Put, "ABC")
+	put := o.Step(replyTo(get[2], 2, ""))
+	expectRequests(t, put, Put, "ABC")
 	want := message.Tag{TS: 4, Writer: clientID(7), Op: 5}
 	if !o.Chosen() || o.Done() || put[0].Tag != want || string(put[0].Value) != "v" || put[0].ID == get[0].ID {
 		t.Errorf("puts %+v; want %s under an id of its own", put[0], want)
 	}
-	o.Step(tagged(get[1], 9, "")) // late
-	o.Step(tagged(put[1], 0, ""))
-	o.Step(tagged(put[1], 0, "")) // again
-	kinds(t, o.Resend(), Put, "AC")
+	o.Step(replyTo(get[1], 9, "")) // late
+	o.Step(replyTo(put[1], 0, ""))
+	o.Step(replyTo(put[1], 0, "")) // again
+	expectRequests(t, o.Resend(), Put, "AC")
 	if o.Done() {
 		t.Error("done after one acknowledgement")
 	}
-	o.Step(tagged(put[0], 0, ""))
+	o.Step(replyTo(put[0], 0, ""))
 	if r := o.Result(); !o.Done() || r.Tag != want || r.Rounds != 2 || r.Err != nil {
 		t.Errorf("result %+v", r)
 	}
@@ -89,15 +89,15 @@ func TestReads(t *testing.T) {
 		{"unanimous", Call{}, []uint64{4, 4}, "x", true, 0, "", 1},
 		{"behind", Call{}, []uint64{4, 3}, "x", false, Put, "BC", 2},
 		{"behind, newest last", Call{}, []uint64{0, 3}, "x", false, Put, "AC", 2},
-		{"all of two hear", Call{WriteAll: true}, []uint64{4, 4}, "x", false, 0, "", 1},
+		{"write-all after two replies", Call{WriteAll: true}, []uint64{4, 4}, "x", false, 0, "", 1},
 		{"all agree", Call{WriteAll: true}, []uint64{4, 4, 4}, "x", true, 0, "", 1},
 		{"all but one agree", Call{WriteAll: true}, []uint64{4, 3, 4}, "x", false, Put, "B", 2},
 		{"small values come from all", Call{Values: abc[:1], Inline: 1}, []uint64{3, 4}, "x", false, Put, "AC", 2},
-		{"a large value of whom was asked", Call{Values: abc[:1], Inline: 1}, []uint64{4, 4}, large, true, 0, "", 1},
-		{"a large value of another", Call{Values: abc[:1], Inline: 1}, []uint64{3, 4}, large, false, Get, "ABC", 2},
-		{"old replicas are not enough", Call{Groups: Groups{abc, cast("BCD")}}, []uint64{4, 4}, "x", false, 0, "", 1},
-		{"old and new", Call{Groups: Groups{abc, cast("BCD")}}, []uint64{4, 4, 4}, "x", true, 0, "", 1},
-		{"a quorum of each, and one behind", Call{Groups: Groups{cast("AB"), cast("ABC")}}, []uint64{4, 4}, "x", true, 0, "", 1},
+		{"a large value from the designated replica", Call{Values: abc[:1], Inline: 1}, []uint64{4, 4}, large, true, 0, "", 1},
+		{"a large value on another replica", Call{Values: abc[:1], Inline: 1}, []uint64{3, 4}, large, false, Get, "ABC", 2},
+		{"old replicas are not enough", Call{Groups: Groups{abc, membersOf("BCD")}}, []uint64{4, 4}, "x", false, 0, "", 1},
+		{"old and new", Call{Groups: Groups{abc, membersOf("BCD")}}, []uint64{4, 4, 4}, "x", true, 0, "", 1},
+		{"a quorum of each, and one behind", Call{Groups: Groups{membersOf("AB"), membersOf("ABC")}}, []uint64{4, 4}, "x", true, 0, "", 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			c.call.ID, c.call.Epoch = wcall.ID, 1
@@ -108,9 +108,9 @@ func TestReads(t *testing.T) {
 			get := o.Start()
 			var out []Request
 			for i, ts := range c.heard {
-				out = o.Step(tagged(get[i], ts, c.value))
+				out = o.Step(replyTo(get[i], ts, c.value))
 			}
-			kinds(t, out, c.kind, c.to)
+			expectRequests(t, out, c.kind, c.to)
 			r := o.Result()
 			if o.Done() != c.done || r.Rounds != c.rounds || o.Chosen() {
 				t.Errorf("done %v in %d rounds, chosen %v; want %v in %d", o.Done(), r.Rounds, o.Chosen(), c.done, c.rounds)
@@ -131,7 +131,7 @@ func TestReads(t *testing.T) {
 }
 
 // Replies that must not count.
-func TestStepDrops(t *testing.T) {
+func TestStepIgnoresInvalidReplies(t *testing.T) {
 	for name, spoil := range map[string]func(r *Reply){
 		"another phase":     func(r *Reply) { r.ID.Phase++ },
 		"another operation": func(r *Reply) { r.ID.Seq++ },
@@ -139,15 +139,15 @@ func TestStepDrops(t *testing.T) {
 		"another epoch":     func(r *Reply) { r.Epoch++ },
 		"another register":  func(r *Reply) { r.Register.Address++ },
 		"another space":     func(r *Reply) { r.Register.Space++ },
-		"a stranger":        func(r *Reply) { r.From.Node = 9 },
+		"a non-member":      func(r *Reply) { r.From.Node = 9 },
 		"an incarnation":    func(r *Reply) { r.From.Incarnation = 1 },
 		"a refusal":         func(r *Reply) { r.Behind = true },
-		"itself again":      func(r *Reply) { r.From = abc[0] },
+		"a duplicate":       func(r *Reply) { r.From = abc[0] },
 	} {
 		o := NewRead(wcall)
 		get := o.Start()
-		o.Step(tagged(get[0], 1, "x"))
-		r := tagged(get[1], 1, "x")
+		o.Step(replyTo(get[0], 1, "x"))
+		r := replyTo(get[1], 1, "x")
 		spoil(&r)
 		if o.Step(r); o.Done() {
 			t.Errorf("%s counts", name)
@@ -160,31 +160,31 @@ func TestStepDrops(t *testing.T) {
 
 // A newer configuration: a write keeps its tag, a read starts over, a copy is over.
 func TestRestart(t *testing.T) {
-	next := Groups{cast("BCD")}
+	next := Groups{membersOf("BCD")}
 	w := NewWrite(wcall, clientID(7), 5, []byte("v"))
 	get := w.Start()
-	kinds(t, w.Restart(1, next), 0, "")
-	kinds(t, w.Restart(2, next), GetTag, "BCD")
-	if w.Step(tagged(get[1], 1, "")); w.Result().Rounds != 2 {
+	expectRequests(t, w.Restart(1, next), 0, "")
+	expectRequests(t, w.Restart(2, next), GetTag, "BCD")
+	if w.Step(replyTo(get[1], 1, "")); w.Result().Rounds != 2 {
 		t.Error("an answer of the old epoch counts")
 	}
 	for _, q := range w.Resend()[:2] {
-		w.Step(tagged(q, 1, ""))
+		w.Step(replyTo(q, 1, ""))
 	}
 	tag := w.Result().Tag
 	put := w.Restart(4, Groups{abc})
-	kinds(t, put, Put, "ABC")
+	expectRequests(t, put, Put, "ABC")
 	if put[0].Tag != tag || put[0].Epoch != 4 || w.Epoch() != 4 {
 		t.Errorf("puts %+v after a restart; want %s in epoch 4", put[0], tag)
 	}
 
 	r := NewRead(wcall)
 	get = r.Start()
-	r.Step(tagged(get[0], 2, "x"))
-	kinds(t, r.Step(tagged(get[1], 1, "y")), Put, "BC")
-	kinds(t, r.Restart(2, next), Get, "BCD")
+	r.Step(replyTo(get[0], 2, "x"))
+	expectRequests(t, r.Step(replyTo(get[1], 1, "y")), Put, "BC")
+	expectRequests(t, r.Restart(2, next), Get, "BCD")
 
-	c := NewCopy(Call{ID: wcall.ID, Epoch: 2, Groups: Groups{abc, cast("BCD")}})
+	c := NewCopy(Call{ID: wcall.ID, Epoch: 2, Groups: Groups{abc, membersOf("BCD")}})
 	c.Start()
 	c.Restart(3, next)
 	if !c.Done() || message.CodeOf(c.Result().Err) != message.Stale {
@@ -194,7 +194,7 @@ func TestRestart(t *testing.T) {
 	if o := NewRead(wcall); o.Restart(2, next) != nil {
 		t.Error("a restart before the start sends something")
 	} else {
-		kinds(t, o.Start(), Get, "BCD")
+		expectRequests(t, o.Start(), Get, "BCD")
 	}
 }
 
@@ -215,14 +215,14 @@ func TestCopies(t *testing.T) {
 		{"none stays", "ABC", "DEF", []uint64{3, 3}, false, "DEF"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			o := NewCopy(Call{ID: wcall.ID, Epoch: 2, Groups: Groups{cast(c.old), cast(c.next)}})
+			o := NewCopy(Call{ID: wcall.ID, Epoch: 2, Groups: Groups{membersOf(c.old), membersOf(c.next)}})
 			get := o.Start()
-			kinds(t, get, Get, c.old)
+			expectRequests(t, get, Get, c.old)
 			var out []Request
 			for i, ts := range c.heard {
-				out = o.Step(tagged(get[i], ts, "x"))
+				out = o.Step(replyTo(get[i], ts, "x"))
 			}
-			kinds(t, out, Put, c.to)
+			expectRequests(t, out, Put, c.to)
 			if o.Done() != c.done {
 				t.Errorf("done %v; want %v", o.Done(), c.done)
 			}
@@ -237,8 +237,8 @@ func TestCopies(t *testing.T) {
 func TestRefusals(t *testing.T) {
 	o := NewWrite(wcall, clientID(7), 5, []byte("v"))
 	get := o.Start()
-	o.Step(tagged(get[0], math.MaxUint64, ""))
-	o.Step(tagged(get[1], 1, ""))
+	o.Step(replyTo(get[0], math.MaxUint64, ""))
+	o.Step(replyTo(get[1], 1, ""))
 	if r := o.Result(); !o.Done() || o.Chosen() || message.CodeOf(r.Err) != message.Unsupported {
 		t.Errorf("after the last timestamp: %+v", r)
 	}
@@ -254,9 +254,9 @@ func TestRefusals(t *testing.T) {
 // was acknowledged by a quorum of each group.
 func TestAnyReplies(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		groups := Groups{cast(rapid.SampledFrom([]string{"A", "AB", "ABC", "ABCD", "AAB"}).Draw(t, "old"))}
+		groups := Groups{membersOf(rapid.SampledFrom([]string{"A", "AB", "ABC", "ABCD", "AAB"}).Draw(t, "old"))}
 		if rapid.Bool().Draw(t, "joint") {
-			groups = append(groups, cast("BCE"))
+			groups = append(groups, membersOf("BCE"))
 		}
 		c := Call{ID: OpID{Client: clientID(1)}, Epoch: 1, Groups: groups, WriteAll: rapid.Bool().Draw(t, "all"), Values: abc[:1]}
 		var o *Operation
@@ -280,7 +280,7 @@ func TestAnyReplies(t *testing.T) {
 				sent = append(sent, o.Restart(epoch, groups)...)
 			case len(sent) > 0:
 				q := rapid.SampledFrom(sent).Draw(t, "request")
-				r := tagged(q, rapid.Uint64Range(0, 3).Draw(t, "ts"), rapid.SampledFrom([]string{"", "x"}).Draw(t, "value"))
+				r := replyTo(q, rapid.Uint64Range(0, 3).Draw(t, "ts"), rapid.SampledFrom([]string{"", "x"}).Draw(t, "value"))
 				if k == 2 {
 					r.HasValue, r.Value = !r.HasValue, nil
 				}

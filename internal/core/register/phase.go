@@ -16,16 +16,16 @@ func (o *Operation) expects(r Reply) bool {
 	if r.ID != o.call.ID && !o.wrongID(r.ID) {
 		return false
 	}
-	if !slices.Contains(o.asked(), r.From) || o.heard(r.From) && !o.planted.has(countDuplicates) {
+	if !slices.Contains(o.targets(), r.From) || o.replied(r.From) && !o.planted.has(countDuplicates) {
 		return false
 	}
 	// Whoever was asked for the value and has a tag has to send it. Otherwise the read would ask for ever.
-	return !(o.kind == Get && o.everyone && !r.Tag.IsZero() && !r.HasValue)
+	return !(o.kind == Get && o.needValues && !r.Tag.IsZero() && !r.HasValue)
 }
 
-func (o *Operation) heard(m message.Member) bool {
-	for i := range o.got {
-		if o.got[i].From == m {
+func (o *Operation) replied(m message.Member) bool {
+	for i := range o.replies {
+		if o.replies[i].From == m {
 			return true
 		}
 	}
@@ -33,7 +33,7 @@ func (o *Operation) heard(m message.Member) bool {
 }
 
 // asked are the replicas that the running phase is about.
-func (o *Operation) asked() []message.Member {
+func (o *Operation) targets() []message.Member {
 	if o.purpose != copying {
 		return o.call.Groups.Members()
 	}
@@ -48,8 +48,8 @@ func (o *Operation) missing(k Kind, counts func(*Reply) bool) int {
 	most := 0
 	for i, group := range o.call.Groups {
 		need := o.need(k, i)
-		for j := range o.got {
-			if r := &o.got[j]; slices.Contains(group, r.From) && counts(r) {
+		for j := range o.replies {
+			if r := &o.replies[j]; slices.Contains(group, r.From) && counts(r) {
 				need--
 			}
 		}
@@ -59,7 +59,7 @@ func (o *Operation) missing(k Kind, counts func(*Reply) bool) int {
 }
 
 // every has every reply count.
-func every(*Reply) bool { return true }
+func anyReply(*Reply) bool { return true }
 
 // need is how many of a group's replicas a phase needs.
 func (o *Operation) need(k Kind, group int) int {
@@ -93,16 +93,16 @@ func needOfCopy(k Kind, group, n int) int {
 
 // requests are those of the running phase to whom it has not heard of.
 func (o *Operation) requests() []Request {
-	asked := o.asked()
+	asked := o.targets()
 	out := make([]Request, 0, len(asked))
 	for _, m := range asked {
-		if o.heard(m) {
+		if o.replied(m) {
 			continue
 		}
 		q := Request{Kind: o.kind, To: m, Register: o.call.Register, Epoch: o.call.Epoch, ID: o.call.ID}
 		switch o.kind {
 		case Get:
-			q.Most = o.most(m)
+			q.Most = o.valueLimit(m)
 		case Put:
 			q.Tag, q.Value = o.tag, o.value
 		}
@@ -112,8 +112,8 @@ func (o *Operation) requests() []Request {
 }
 
 // most is how large a value a replica may send.
-func (o *Operation) most(m message.Member) uint64 {
-	if o.everyone || o.call.Values == nil || slices.Contains(o.call.Values, m) {
+func (o *Operation) valueLimit(m message.Member) uint64 {
+	if o.needValues || o.call.Values == nil || slices.Contains(o.call.Values, m) {
 		return math.MaxUint64
 	}
 	return o.call.Inline

@@ -11,7 +11,7 @@ import (
 )
 
 func TestJudgeRequests(t *testing.T) {
-	r := &Replica{Self: abc[1], Config: message.Registers{Epoch: 4, Members: abc, Next: cast("ABD")}}
+	r := &Replica{Self: abc[1], Config: message.Registers{Epoch: 4, Members: abc, Next: membersOf("ABD")}}
 	for _, c := range []struct {
 		name string
 		q    Request
@@ -37,9 +37,9 @@ func TestJudgeRequests(t *testing.T) {
 			}
 		}
 	}
-	stranger := &Replica{Self: cast("F")[0], Config: r.Config}
+	stranger := &Replica{Self: membersOf("F")[0], Config: r.Config}
 	if got := stranger.Judge(Request{Kind: Get, To: stranger.Self, Epoch: 4}); got != Refuse {
-		t.Errorf("one that is no member: %s", got)
+		t.Errorf("a non-member: %s", got)
 	}
 	if got := (&Replica{}).Judge(Request{Kind: Get}); got != Refuse {
 		t.Errorf("one that knows no configuration: %s", got)
@@ -47,7 +47,7 @@ func TestJudgeRequests(t *testing.T) {
 }
 
 // REGISTER7: what was judged in one epoch is not answered in the next.
-func TestAnswersAreJudgedAgain(t *testing.T) {
+func TestEpochIsRecheckedBeforeReply(t *testing.T) {
 	r := &Replica{Self: abc[0], Config: message.Registers{Epoch: 1, Members: abc}}
 	put, get := Request{Kind: Put, To: abc[0], Epoch: 1}, Request{Kind: Get, To: abc[0], Epoch: 1, Most: 1}
 	if r.Judge(put) != Store || r.Judge(get) != Show || r.Acknowledged(put).Behind || r.Shown(get, message.Tag{}, 0, nil).Behind {
@@ -60,11 +60,11 @@ func TestAnswersAreJudgedAgain(t *testing.T) {
 		t.Errorf("acknowledges in epoch 2 what came in epoch 1: %+v", a)
 	}
 	if a := r.Shown(get, message.Tag{TS: 1}, 1, []byte("x")); !a.Behind || a.HasValue {
-		t.Errorf("shows in epoch 2 to whom asked in epoch 1: %+v", a)
+		t.Errorf("answers in epoch 2 a request of epoch 1: %+v", a)
 	}
 }
 
-func TestShownLeavesOut(t *testing.T) {
+func TestShownOmitsLargeValues(t *testing.T) {
 	r := &Replica{Self: abc[0], Config: message.Registers{Epoch: 1, Members: abc}}
 	for _, c := range []struct {
 		kind Kind
@@ -135,7 +135,7 @@ func TestMemoryIsBounded(t *testing.T) {
 }
 
 // REGISTER1, by counting: two quorums meet, and so do a quorum and as many as Meets; with fewer they need not.
-func TestQuorumsMeet(t *testing.T) {
+func TestQuorumsIntersect(t *testing.T) {
 	for n := 1; n <= 9; n++ {
 		if 2*Quorum(n) <= n || Quorum(n)+Meets(n) <= n || Quorum(n)+Meets(n)-1 > n {
 			t.Errorf("n = %d: quorum %d, meets %d", n, Quorum(n), Meets(n))
@@ -151,7 +151,7 @@ func TestFenced(t *testing.T) {
 		{"ABC", "", false}, {"ABC", "A", false}, {"ABC", "AB", true}, {"ABC", "ADE", false}, {"AB", "B", true}, {"ABCD", "AD", true},
 		{"ABCDE", "AB", false}, {"ABC", "AAA", false}, {"AAB", "A", true}, {"", "", false},
 	} {
-		if got := Fenced(cast(c.old), cast(c.taken)); got != c.want {
+		if got := Fenced(membersOf(c.old), membersOf(c.taken)); got != c.want {
 			t.Errorf("old %q, taken %q: %v; want %v", c.old, c.taken, got, c.want)
 		}
 	}

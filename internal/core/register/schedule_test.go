@@ -12,20 +12,20 @@ type schedule struct {
 	name    string
 	members string
 	breaks  []variant
-	play    func(s *stage)
+	play    func(s *script)
 	ends    string
 }
 
 func schedules() []schedule {
 	return []schedule{
-		{"CE1 new-old inversion", "ABC", []variant{noWriteBack}, func(s *stage) {
+		{"CE1 new-old inversion", "ABC", []variant{noWriteBack}, func(s *script) {
 			w := s.write(1, 1)
 			w.round("AB")
 			w.round("A")
 			s.read(2).rounds("AB")
 			s.read(3).rounds("BC")
 		}, "nyy"},
-		{"CE2 detector shrinks the write", "ABC", []variant{quorumOfAlive}, func(s *stage) {
+		{"CE2 detector shrinks the write", "ABC", []variant{quorumOfAlive}, func(s *script) {
 			w := s.write(1, 1)
 			w.round("A")
 			w.resend() // B and C are paused
@@ -33,7 +33,7 @@ func schedules() []schedule {
 			w.resend()
 			s.read(2).rounds("BC")
 		}, "ny"},
-		{"CE3 split brain", "ABC", []variant{quorumOfAlive}, func(s *stage) {
+		{"CE3 split brain", "ABC", []variant{quorumOfAlive}, func(s *script) {
 			w := s.write(1, 1)
 			w.round("A")
 			w.resend()
@@ -44,7 +44,7 @@ func schedules() []schedule {
 			r.round("A")
 			r.resend()
 		}, "nyn"},
-		{"CE4 late suspicion", "ABCDE", []variant{quorumOfAlive}, func(s *stage) {
+		{"CE4 late suspicion", "ABCDE", []variant{quorumOfAlive}, func(s *script) {
 			w := s.write(1, 1)
 			w.resend() // all are suspected: the new list
 			w.round("AB")
@@ -53,13 +53,13 @@ func schedules() []schedule {
 			w.resend()
 			s.read(2).rounds("CDE") // the old list
 		}, "ny"},
-		{"CE5 flapping", "ABC", []variant{quorumOfAlive}, func(s *stage) {
+		{"CE5 flapping", "ABC", []variant{quorumOfAlive}, func(s *script) {
 			s.write(1, 1).rounds("AB") // C missed it
 			r := s.read(2)
 			r.round("C") // and is the first alive again
 			r.resend()
 		}, "yn"},
-		{"CE6 forgetful replica", "ABC", []variant{forgetAndServe}, func(s *stage) {
+		{"CE6 forgetful replica", "ABC", []variant{forgetAndServe}, func(s *script) {
 			w := s.write(1, 1)
 			w.rounds("AC")
 			s.lose('C')
@@ -67,7 +67,7 @@ func schedules() []schedule {
 			r.rounds("BC")
 			r.rounds("AB")
 		}, "yy"},
-		{"CE7 acknowledgement from before the loss", "ABC", []variant{recoverAndServe, forgetAndServe}, func(s *stage) {
+		{"CE7 acknowledgement from before the loss", "ABC", []variant{recoverAndServe, forgetAndServe}, func(s *script) {
 			w := s.write(1, 1)
 			w.round("AB")
 			w.round("C")
@@ -77,8 +77,8 @@ func schedules() []schedule {
 			r.round("AC")
 			r.rounds("AB")
 		}, "yy"},
-		{"CE8 pipelined twins", "ABC", []variant{noOpNumber}, func(s *stage) { twins(s, 1, 1) }, "yyyyy"},
-		{"CE9 zombie retry", "ABC", []variant{newTagOnRetry}, func(s *stage) {
+		{"CE8 pipelined twins", "ABC", []variant{noOpNumber}, func(s *script) { concurrentWrites(s, 1, 1) }, "yyyyy"},
+		{"CE9 zombie retry", "ABC", []variant{newTagOnRetry}, func(s *script) {
 			w := s.write(1, 1)
 			w.round("AB")
 			w.round("A")
@@ -89,27 +89,27 @@ func schedules() []schedule {
 			w.rounds("AB")
 			s.read(3).rounds("AB")
 		}, "yyyyy"},
-		{"CE10 stale phase", "ABC", []variant{countStale}, func(s *stage) {
+		{"CE10 stale phase", "ABC", []variant{countStale}, func(s *script) {
 			w := s.write(1, 1)
-			late := w.ask("C") // its tag comes late
+			late := w.request("C") // its tag comes late
 			w.round("AB")
 			w.round("A")
-			w.give(late)
+			w.deliver(late)
 			s.read(2).rounds("BC")
 		}, "ny"},
-		{"CE11 duplicate", "ABC", []variant{countDuplicates}, func(s *stage) {
+		{"CE11 duplicate", "ABC", []variant{countDuplicates}, func(s *script) {
 			w := s.write(1, 1)
 			w.round("AB")
-			ack := w.ask("A")
-			w.give(ack)
-			w.give(ack)
+			ack := w.request("A")
+			w.deliver(ack)
+			w.deliver(ack)
 			s.read(2).rounds("BC")
 		}, "ny"},
-		{"CE12 even n", "ABCD", []variant{halfQuorum}, func(s *stage) {
+		{"CE12 even n", "ABCD", []variant{halfQuorum}, func(s *script) {
 			s.write(1, 1).rounds("AB")
 			s.read(2).rounds("CD")
 		}, "nn"},
-		{"CE13 change without a fence", "ABC", []variant{noFence}, func(s *stage) {
+		{"CE13 change without a fence", "ABC", []variant{noFence}, func(s *script) {
 			w := s.write(1, 1)
 			w.round("AB")
 			s.change("BCD")
@@ -120,46 +120,46 @@ func schedules() []schedule {
 			w.rounds("BCD")
 			s.read(2).rounds("CD")
 		}, "yyy"},
-		{"CE14 fence passes a disk that is slow", "ABC", []variant{lateAnswer, noFence}, func(s *stage) {
+		{"CE14 fence passes a disk that is slow", "ABC", []variant{lateAnswer, noFence}, func(s *script) {
 			w := s.write(1, 1)
 			w.round("AB")
-			s.disks = false
+			s.autoSync = false
 			w.round("AB") // received in epoch 1, on no disk
 			s.change("BCD")
 			copying := s.call(99)
-			a := &act{s: s, name: "the copy", o: NewCopy(copying)}
+			a := &scriptOp{s: s, name: "the copy", o: NewCopy(copying)}
 			a.o.planted = s.planted
 			a.pending = a.o.Start()
-			a.give(a.ask("BC"))
+			a.deliver(a.request("BC"))
 			s.config.Epoch, s.config.Members, s.config.Next = 3, s.config.Next, nil
 			s.adopt()
 			s.sync("AB")
-			s.disks = true
+			s.autoSync = true
 			s.read(2).rounds("CD")
 			w.rounds("BCD")
 			s.read(2).rounds("CD")
 		}, "yyy"},
-		{"CE15 the new replicas alone", "ABC", []variant{newOnly}, func(s *stage) {
+		{"CE15 the new replicas alone", "ABC", []variant{newOnly}, func(s *script) {
 			s.write(1, 1).rounds("AB")
 			s.change("DEF")
 			r := s.read(2)
 			r.round("DE")
 			r.rounds("BCDE")
 		}, "yy"},
-		{"CE16 copy of one", "ABC", []variant{copyFromOne}, func(s *stage) {
+		{"CE16 copy of one", "ABC", []variant{copyFromOne}, func(s *script) {
 			s.write(1, 1).rounds("AB")
 			s.change("BCD")
 			s.finish("CB", "CD")
 			s.read(2).rounds("CD")
 		}, "yy"},
-		{"CE17 two of five agree", "ABCDE", []variant{twoAgree, noWriteBack}, func(s *stage) {
+		{"CE17 two of five agree", "ABCDE", []variant{twoAgree, noWriteBack}, func(s *script) {
 			w := s.write(1, 1)
 			w.round("ABC")
 			w.round("AB")
 			s.read(2).rounds("ABC")
 			s.read(3).rounds("CDE")
 		}, "nyy"},
-		{"CE18 write-back to one", "ABC", []variant{writeBackToOne, noWriteBack}, func(s *stage) {
+		{"CE18 write-back to one", "ABC", []variant{writeBackToOne, noWriteBack}, func(s *script) {
 			w := s.write(1, 1)
 			w.round("AB")
 			w.round("A")
@@ -168,14 +168,14 @@ func schedules() []schedule {
 			r.round("A")
 			s.read(3).rounds("BC")
 		}, "nny"},
-		{"CE19 write to one", "ABC", []variant{writeToOne}, func(s *stage) {
+		{"CE19 write to one", "ABC", []variant{writeToOne}, func(s *script) {
 			w := s.write(1, 1)
 			w.round("AB")
 			w.round("A")
 			s.read(2).rounds("BC")
 		}, "ny"},
-		{"CE20 twins of two writers", "ABC", []variant{noWriter}, func(s *stage) { twins(s, 1, 2) }, "yyyyy"},
-		{"CE21 old value, new tag", "ABC", []variant{newTagOnRead}, func(s *stage) {
+		{"CE20 twins of two writers", "ABC", []variant{noWriter}, func(s *script) { concurrentWrites(s, 1, 2) }, "yyyyy"},
+		{"CE21 old value, new tag", "ABC", []variant{newTagOnRead}, func(s *script) {
 			w := s.write(1, 1)
 			w.round("AB")
 			w.round("AC")
@@ -185,7 +185,7 @@ func schedules() []schedule {
 			r.rounds("ABC")
 			s.read(4).rounds("AB")
 		}, "yyyy"},
-		{"CE22 last arrival wins", "ABC", []variant{overwrite}, func(s *stage) {
+		{"CE22 last arrival wins", "ABC", []variant{overwrite}, func(s *script) {
 			w := s.write(1, 1)
 			w.round("AB")
 			w.round("AC")
@@ -193,19 +193,19 @@ func schedules() []schedule {
 			w.round("B") // a packet that was late
 			s.read(3).rounds("BC")
 		}, "yyy"},
-		{"CE23 acknowledged before durable", "ABC", []variant{acknowledgeEarly}, func(s *stage) {
+		{"CE23 acknowledged before durable", "ABC", []variant{acknowledgeEarly}, func(s *script) {
 			w := s.write(1, 1)
 			w.round("AB")
-			s.disks = false
+			s.autoSync = false
 			w.round("AB")
 			s.replicas['A'].Crash()
 			s.replicas['B'].Crash()
 			s.read(2).rounds("AB")
 		}, "ny"},
-		{"CE24 shown before durable", "ABC", []variant{showEarly}, func(s *stage) {
+		{"CE24 shown before durable", "ABC", []variant{showEarly}, func(s *script) {
 			w := s.write(1, 1)
 			w.round("AB")
-			s.disks = false
+			s.autoSync = false
 			w.round("AB")
 			s.read(2).rounds("AB")
 			s.replicas['A'].Crash()
@@ -216,7 +216,7 @@ func schedules() []schedule {
 }
 
 // twins are two writes that read the same tags. Whatever arrives where first, all read one of them.
-func twins(s *stage, a, b int) {
+func concurrentWrites(s *script, a, b int) {
 	v, w := s.write(a, 1), s.write(b, 2)
 	v.round("AB")
 	w.round("AB")
@@ -230,8 +230,8 @@ func twins(s *stage, a, b int) {
 }
 
 // run plays a schedule and says how it came out, and who ended.
-func (c schedule) run(t testing.TB, planted variants) (s *stage, ends string, verdict error) {
-	s = newStage(t, planted, c.members)
+func (c schedule) run(t testing.TB, planted variants) (s *script, ends string, verdict error) {
+	s = newScript(t, planted, c.members)
 	c.play(s)
 	for _, a := range s.ops {
 		if a.o.Done() {
@@ -249,21 +249,21 @@ func TestSchedules(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s, ends, err := c.run(t, 0)
 			if err != nil || ends != c.ends {
-				t.Errorf("got %v, ends %s; want a linearizable history, ends %s\n%s", err, ends, c.ends, strings.Join(s.story, "\n"))
+				t.Errorf("got %v, ends %s; want a linearizable history, ends %s\n%s", err, ends, c.ends, strings.Join(s.log, "\n"))
 			}
 		})
 	}
 }
 
 // Each shortcut fails on the schedules that are named after it, so the schedules prove something.
-func TestShortcutsFailTheirSchedules(t *testing.T) {
+func TestVariantsFailTheirSchedules(t *testing.T) {
 	found := map[variant]bool{}
 	for _, c := range schedules() {
 		for _, v := range c.breaks {
 			found[v] = true
 			t.Run(v.String()+"/"+c.name, func(t *testing.T) {
 				if s, _, err := c.run(t, 1<<v); err == nil {
-					t.Errorf("%s got through\n%s", v, strings.Join(s.story, "\n"))
+					t.Errorf("%s was not detected\n%s", v, strings.Join(s.log, "\n"))
 				}
 			})
 		}

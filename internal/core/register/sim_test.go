@@ -14,15 +14,15 @@ import (
 )
 
 var (
-	seedFlag  = flag.Uint64("seed", 0, "tell the story of the simulation with this seed")
+	seedFlag  = flag.Uint64("seed", 0, "print the log of the simulation with this seed")
 	histories = flag.Uint64("histories", 500, "how many seeds to simulate")
 )
 
 // simulate plays one seed to its end: faults, then calm, in which everything must come to an end, then a last
 // read of each register.
-func simulate(seed uint64, planted variants, telling bool) (*world, error) {
-	w := &world{seed: seed, planted: planted, dice: rand.New(rand.NewPCG(seed, 1)), telling: telling}
-	w.cast()
+func simulate(seed uint64, planted variants, logging bool) (*simulation, error) {
+	w := &simulation{seed: seed, planted: planted, rng: rand.New(rand.NewPCG(seed, 1)), logging: logging}
+	w.chooseSwarm()
 	for i := range w.swarm.replicas + 2 {
 		w.join(i)
 	}
@@ -34,19 +34,19 @@ func simulate(seed uint64, planted variants, telling bool) (*world, error) {
 		n.mem.Adopt(w.config)
 	}
 	w.mover = &mover{w: w, id: message.ClientID{255}}
-	w.mover.forget()
-	w.say("%+v", w.swarm)
+	w.mover.reset()
+	w.logf("%+v", w.swarm)
 	for i := range w.swarm.clients {
-		w.in(w.dice.Int64N(30), w.hire(i+1, w.swarm.ops).work)
+		w.after(w.rng.Int64N(30), w.addClient(i+1, w.swarm.ops).work)
 	}
-	w.in(w.dice.Int64N(100), w.fault)
-	w.in(w.dice.Int64N(100), w.mover.tick)
-	w.in(1500, w.heal)
+	w.after(w.rng.Int64N(100), w.fault)
+	w.after(w.rng.Int64N(100), w.mover.tick)
+	w.after(1500, w.heal)
 	if err := w.run(w.idle); err != nil {
 		return w, err
 	}
 	for id := range uint64(w.swarm.registers) {
-		c := w.hire(9+int(id), 0)
+		c := w.addClient(9+int(id), 0)
 		c.start(message.RegisterID{Address: id}, false)
 		if err := w.run(func() bool { return len(c.running) == 0 }); err != nil {
 			return w, err
@@ -55,24 +55,24 @@ func simulate(seed uint64, planted variants, telling bool) (*world, error) {
 	return w, linearizable(w.history)
 }
 
-var errStuck = errors.New("not everything came to an end")
+var errStuck = errors.New("the simulation did not finish")
 
 // run lets things happen until it is over.
-func (w *world) run(over func() bool) error {
+func (w *simulation) run(over func() bool) error {
 	for range 200_000 {
 		if over() {
 			return nil
 		}
-		h := heap.Pop(&w.queue).(happening)
+		h := heap.Pop(&w.queue).(timer)
 		w.now = h.at
 		h.do()
 	}
 	return errStuck
 }
 
-func (w *world) heal() {
-	w.say("calm")
-	w.calm = true
+func (w *simulation) heal() {
+	w.logf("calm")
+	w.healed = true
 	for _, n := range w.nodes {
 		n.down = false
 		if n.frozen {
@@ -81,8 +81,8 @@ func (w *world) heal() {
 	}
 }
 
-func (w *world) idle() bool {
-	if !w.calm || w.config.Next != nil || w.survivors(w.config.Members) < len(w.config.Members) {
+func (w *simulation) idle() bool {
+	if !w.healed || w.config.Next != nil || w.survivors(w.config.Members) < len(w.config.Members) {
 		return false
 	}
 	for _, c := range w.clients {
@@ -93,16 +93,16 @@ func (w *world) idle() bool {
 	return true
 }
 
-func story(seed uint64, planted variants) string {
+func replayLog(seed uint64, planted variants) string {
 	w, err := simulate(seed, planted, true)
-	return fmt.Sprintf("%s\nhistory:\n%s%v", strings.Join(w.story, "\n"), tell(w.history), err)
+	return fmt.Sprintf("%s\nhistory:\n%s%v", strings.Join(w.log, "\n"), formatHistory(w.history), err)
 }
 
 // Every history of the right protocol is linearizable, and everything ends once the faults do.
 func TestSimulation(t *testing.T) {
 	slow.Skip(t)
 	if *seedFlag != 0 {
-		t.Log(story(*seedFlag, 0))
+		t.Log(replayLog(*seedFlag, 0))
 	}
 	simulateSeeds(t, *histories)
 }
@@ -113,7 +113,7 @@ func simulateSeeds(t *testing.T, count uint64) {
 	for seed := range count {
 		w, err := simulate(seed, 0, false)
 		if err != nil {
-			t.Fatalf("seed %d: %v; again with -seed %d\n%s", seed, err, seed, story(seed, 0))
+			t.Fatalf("seed %d: %v; again with -seed %d\n%s", seed, err, seed, replayLog(seed, 0))
 		}
 		hash ^= w.hash
 		ops += len(w.history)
@@ -126,7 +126,7 @@ func TestSimulationReplays(t *testing.T) {
 	for seed := range uint64(20) {
 		a, _ := simulate(seed, 0, false)
 		b, _ := simulate(seed, 0, true)
-		if a.hash != b.hash || tell(a.history) != tell(b.history) {
+		if a.hash != b.hash || formatHistory(a.history) != formatHistory(b.history) {
 			t.Errorf("seed %d: traces %016x and %016x", seed, a.hash, b.hash)
 		}
 	}

@@ -99,9 +99,9 @@ func (o *Operation) wrongTag(t message.Tag) message.Tag {
 }
 
 // wrongSettle ends a read otherwise.
-func (o *Operation) wrongSettle() ([]Request, bool) {
+func (o *Operation) wrongWriteBack() ([]Request, bool) {
 	agree := 0
-	for _, r := range o.got {
+	for _, r := range o.replies {
 		if r.Tag == o.tag {
 			agree++
 		}
@@ -111,9 +111,9 @@ func (o *Operation) wrongSettle() ([]Request, bool) {
 		o.planted.has(twoAgree) && o.purpose == reading && agree >= 2:
 		o.done = true
 		return nil, true
-	case o.planted.has(writeBackToOne) && o.purpose == reading && agree < len(o.got):
+	case o.planted.has(writeBackToOne) && o.purpose == reading && agree < len(o.replies):
 		return o.begin(Put), true
-	case o.planted.has(newTagOnRead) && o.purpose == reading && agree < len(o.got):
+	case o.planted.has(newTagOnRead) && o.purpose == reading && agree < len(o.replies):
 		o.tag = message.Tag{TS: o.tag.TS + 1, Writer: o.call.ID.Client, Op: o.call.ID.Seq}
 		return o.begin(Put), true
 	}
@@ -125,10 +125,10 @@ func (o *Operation) wrongResend() ([]Request, bool) {
 	switch {
 	case o.planted.has(newTagOnRetry) && o.purpose == writing && o.kind == Put:
 		o.chosen = false
-		return o.first(), true
+		return o.beginFirst(), true
 	case o.planted.has(quorumOfAlive):
 		o.suspected = o.Waiting()
-		if len(o.got) > 0 && o.missing(o.kind, every) == 0 {
+		if len(o.replies) > 0 && o.missing(o.kind, anyReply) == 0 {
 			return o.next(), true
 		}
 	}

@@ -10,30 +10,30 @@ import (
 )
 
 // stage plays a schedule by hand: replicas A, B, C, …, operations, and who hears what when.
-type stage struct {
+type script struct {
 	t        testing.TB
 	planted  variants
 	config   message.Registers
 	replicas map[byte]*Memory
-	disks    bool // that work: otherwise nothing reaches them before sync
-	ops      []*act
+	autoSync bool // that work: otherwise nothing reaches them before sync
+	ops      []*scriptOp
 	clock    int64
 	seq      uint64
-	story    []string
+	log      []string
 }
 
 // act is an operation on the stage.
-type act struct {
-	s       *stage
+type scriptOp struct {
+	s       *script
 	name    string
 	o       *Operation
 	event   event
 	pending []Request // not delivered yet
 }
 
-func newStage(t testing.TB, planted variants, members string) *stage {
-	s := &stage{t: t, planted: planted, disks: true, replicas: map[byte]*Memory{}}
-	s.config = message.Registers{Epoch: 1, Members: cast(members)}
+func newScript(t testing.TB, planted variants, members string) *script {
+	s := &script{t: t, planted: planted, autoSync: true, replicas: map[byte]*Memory{}}
+	s.config = message.Registers{Epoch: 1, Members: membersOf(members)}
 	for i := range len(members) {
 		s.join(members[i])
 	}
@@ -41,7 +41,7 @@ func newStage(t testing.TB, planted variants, members string) *stage {
 }
 
 // cast makes members of letters.
-func cast(letters string) []message.Member {
+func membersOf(letters string) []message.Member {
 	var out []message.Member
 	for i := range len(letters) {
 		out = append(out, message.Member{Node: message.NodeID(letters[i] - 'A')})
@@ -51,59 +51,59 @@ func cast(letters string) []message.Member {
 
 func letter(m message.Member) byte { return 'A' + byte(m.Node) }
 
-func (s *stage) join(c byte) {
-	m := NewMemory(cast(string(c))[0], s.config)
+func (s *script) join(c byte) {
+	m := NewMemory(membersOf(string(c))[0], s.config)
 	m.planted = s.planted
 	s.replicas[c] = m
 }
 
-func (s *stage) say(format string, args ...any) {
-	s.story = append(s.story, fmt.Sprintf(format, args...))
+func (s *script) logf(format string, args ...any) {
+	s.log = append(s.log, fmt.Sprintf(format, args...))
 }
 
 // client makes an id whose order is that of the numbers.
 func clientID(n int) message.ClientID { return message.ClientID{byte(n >> 8), byte(n)} }
 
-func (s *stage) call(client int) Call {
+func (s *script) call(client int) Call {
 	s.seq++
 	return Call{ID: OpID{Client: clientID(client), Seq: s.seq}, Epoch: s.config.Epoch, Groups: groupsOf(s.config)}
 }
 
-func (s *stage) start(name string, o *Operation, e event) *act {
+func (s *script) start(name string, o *Operation, e event) *scriptOp {
 	o.planted = s.planted
 	s.clock++
 	e.client, e.call = name, s.clock
-	a := &act{s: s, name: name, o: o, event: e}
+	a := &scriptOp{s: s, name: name, o: o, event: e}
 	s.ops = append(s.ops, a)
 	a.pending = o.Start()
-	s.say("%s starts", a.name)
+	s.logf("%s starts", a.name)
 	return a
 }
 
 // write starts a write of a value, read a read. Ids of clients order their tags.
-func (s *stage) write(client int, value uint64) *act {
+func (s *script) write(client int, value uint64) *scriptOp {
 	c := s.call(client)
 	return s.start(fmt.Sprintf("client %d, writing %d", client, value), NewWrite(c, c.ID.Client, c.ID.Seq, encodeValue(value, 0)), event{write: true, value: value})
 }
 
-func (s *stage) read(client int) *act {
+func (s *script) read(client int) *scriptOp {
 	return s.start(fmt.Sprintf("client %d, reading", client), NewRead(s.call(client)), event{})
 }
 
 // ask delivers what is pending for these replicas and keeps back what they answer.
-func (a *act) ask(letters string) []Reply {
+func (a *scriptOp) request(letters string) []Reply {
 	var out []Reply
 	for i := range len(letters) {
 		c := letters[i]
 		mine := func(q Request) bool { return letter(q.To) == c }
 		for _, q := range a.pending {
 			if mine(q) {
-				a.s.say("%s: %s", a.name, q)
+				a.s.logf("%s: %s", a.name, q)
 				out = append(out, a.s.replicas[c].Step(q)...)
 			}
 		}
 		a.pending = slices.DeleteFunc(a.pending, mine)
-		if a.s.disks {
+		if a.s.autoSync {
 			out = append(out, a.s.replicas[c].Sync()...)
 		}
 	}
@@ -111,9 +111,9 @@ func (a *act) ask(letters string) []Reply {
 }
 
 // give delivers answers to the operation, as a driver does.
-func (a *act) give(answers []Reply) {
+func (a *scriptOp) deliver(answers []Reply) {
 	for _, r := range answers {
-		a.s.say("%s: %s", a.name, r)
+		a.s.logf("%s: %s", a.name, r)
 		if r.Behind && r.Config != nil {
 			a.pending = append(a.pending, a.o.Restart(r.Config.Epoch, groupsOf(*r.Config))...)
 		} else {
@@ -124,23 +124,23 @@ func (a *act) give(answers []Reply) {
 }
 
 // round is one round trip to these replicas, of what is pending for them when it begins.
-func (a *act) round(letters string) { a.give(a.ask(letters)) }
+func (a *scriptOp) round(letters string) { a.deliver(a.request(letters)) }
 
 // rounds is as many as they take.
-func (a *act) rounds(letters string) {
+func (a *scriptOp) rounds(letters string) {
 	for range 4 {
 		a.round(letters)
 	}
 }
 
 // resend is the driver's timer.
-func (a *act) resend() {
+func (a *scriptOp) resend() {
 	a.pending = a.o.Resend()
-	a.s.say("%s tries again", a.name)
+	a.s.logf("%s tries again", a.name)
 	a.end()
 }
 
-func (a *act) end() {
+func (a *scriptOp) end() {
 	if !a.o.Done() || a.event.ret != 0 {
 		return
 	}
@@ -149,16 +149,16 @@ func (a *act) end() {
 	if !a.event.write {
 		a.event.value = decodeValue(a.o.Result().Value)
 	}
-	a.s.say("%s ends with %d under %s", a.name, a.event.value, a.o.Result().Tag)
+	a.s.logf("%s ends with %d under %s", a.name, a.event.value, a.o.Result().Tag)
 }
 
 // sync gives the replicas' disks time; the answers go to the operation that they name.
-func (s *stage) sync(letters string) {
+func (s *script) sync(letters string) {
 	for i := range len(letters) {
 		for _, r := range s.replicas[letters[i]].Sync() {
 			for _, a := range s.ops {
 				if a.o.call.ID.Client == r.ID.Client && a.o.call.ID.Seq == r.ID.Seq {
-					a.give([]Reply{r})
+					a.deliver([]Reply{r})
 				}
 			}
 		}
@@ -166,10 +166,10 @@ func (s *stage) sync(letters string) {
 }
 
 // lose takes a replica's disk. A variant reads everything from the others.
-func (s *stage) lose(c byte) {
+func (s *script) lose(c byte) {
 	m := s.replicas[c]
 	m.Lose()
-	s.say("%c loses its disk", c)
+	s.logf("%c loses its disk", c)
 	if s.planted.has(recoverAndServe) {
 		for other, from := range s.replicas {
 			if rows, _ := from.List(message.RegisterID{}, 100); other != c {
@@ -183,41 +183,41 @@ func (s *stage) lose(c byte) {
 
 // change begins a change of members, which all replicas learn; a copy of register 0 reads from these; then the
 // change is done, and these learn it.
-func (s *stage) change(next string) {
+func (s *script) change(next string) {
 	s.config.Epoch++
-	s.config.Next = cast(next)
+	s.config.Next = membersOf(next)
 	for i := range len(next) {
 		if s.replicas[next[i]] == nil {
 			s.join(next[i])
 		}
 	}
 	s.adopt()
-	s.say("members change to %s in epoch %d", next, s.config.Epoch)
+	s.logf("members change to %s in epoch %d", next, s.config.Epoch)
 }
 
-func (s *stage) finish(from, to string) {
+func (s *script) finish(from, to string) {
 	s.seq++
-	a := &act{s: s, name: "the copy", o: NewCopy(s.call(99))}
+	a := &scriptOp{s: s, name: "the copy", o: NewCopy(s.call(99))}
 	a.o.planted = s.planted
 	a.pending = a.o.Start()
 	a.round(from)
 	a.round(to)
 	if !a.o.Done() {
-		s.t.Fatalf("the copy is not done\n%s", strings.Join(s.story, "\n"))
+		s.t.Fatalf("the copy is not done\n%s", strings.Join(s.log, "\n"))
 	}
 	s.config = message.Registers{Epoch: s.config.Epoch + 1, Members: s.config.Next}
 	s.adopt()
-	s.say("epoch %d has begun", s.config.Epoch)
+	s.logf("epoch %d has begun", s.config.Epoch)
 }
 
-func (s *stage) adopt() {
+func (s *script) adopt() {
 	for _, m := range s.replicas {
 		m.Adopt(s.config)
 	}
 }
 
 // history is what happened. A read that did not end is no part of it.
-func (s *stage) history() []event {
+func (s *script) history() []event {
 	var h []event
 	for _, a := range s.ops {
 		if a.event.write || a.event.ret != 0 {
