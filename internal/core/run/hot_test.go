@@ -24,7 +24,7 @@ func hot(tb testing.TB) []allocs.Operation {
 				if a.Kind == Run {
 					number++
 					if !s.Gave(a, &Given{Company: 1, Number: number, End: 32, Pieces: pieces}, false, now) {
-						tb.Fatal("a run was not taken in")
+						tb.Fatal("Gave rejected a run")
 					}
 					continue
 				}

@@ -8,7 +8,7 @@ import (
 )
 
 // A company that began from a snapshot knows none of the runs that were set aside before: nothing of them is handed out any more.
-func TestOutgrow(t *testing.T) {
+func TestOutgrowDropsOlderRuns(t *testing.T) {
 	w := &world{t: t, c: company.New(company.Config{ID: 1, Base: message.CompanyID(1).Base(), Limit: message.CompanyID(1).Limit(), Capacity: 1 << 20}),
 		stock: New(16), session: 1, file: map[uint64]uint64{}, owned: map[message.Addr]bool{}}
 	ask := func() {
@@ -16,15 +16,15 @@ func TestOutgrow(t *testing.T) {
 		w.stock.Take(32, w.now)
 		w.now += Burst / 2
 		w.stock.Take(32, w.now)
-		for w.due(); len(w.flying) > 0; w.due() {
+		for w.due(); len(w.inFlight) > 0; w.due() {
 			w.arrive(0, false)
-			w.now += again
+			w.now += retryDelay
 		}
 	}
 	ask()
 	out, ok, _ := w.stock.Take(32, w.now)
 	if !ok {
-		t.Fatal("nothing was set aside")
+		t.Fatal("no run was reserved")
 	}
 	w.stock.Outgrow(2, out.Number+1)
 	w.stock.Outgrow(1, out.Number)
@@ -40,6 +40,6 @@ func TestOutgrow(t *testing.T) {
 	}
 	ask()
 	if _, ok, _ := w.stock.Take(32, w.now); !ok {
-		t.Error("no new run is asked for")
+		t.Error("no new run was requested")
 	}
 }

@@ -13,11 +13,11 @@ const (
 	MaxRuns    = message.MaxRuns // that a node has at once; beyond them it allocates the usual way
 	maxClasses = 32              // sizes that are remembered; beyond them the one asked for least lately is forgotten
 
-	Burst     = 200 * time.Millisecond // a size that is asked for again within it is worth a run; without it blocks are closed
-	tellAfter = 50 * time.Millisecond  // for which a hand-out is not told
-	keepFor   = 30 * time.Second       // for which a run that nobody uses is kept
-	again     = 100 * time.Millisecond // after which what failed is asked again
-	fullFor   = 5 * time.Second        // for which no run is asked for after there was no room
+	Burst         = 200 * time.Millisecond // a size that is asked for again within it is worth a run; without it blocks are closed
+	claimInterval = 50 * time.Millisecond  // for which a hand-out is not told
+	idleTimeout   = 30 * time.Second       // for which a run that nobody uses is kept
+	retryDelay    = 100 * time.Millisecond // after which what failed is asked again
+	fullBackoff   = 5 * time.Second        // for which no run is asked for after there was no room
 )
 
 // Kind is what an Ask asks.
@@ -60,88 +60,90 @@ type Out struct {
 }
 
 // aside is a run.
-type aside struct {
-	company message.CompanyID
-	number  uint64
-	blocks  []message.Addr
-	n       int // handed out
-	told    int // of those the company knows
-	end     int // those below may be handed out
-	far     int // those below may be open in the company: an answer may have been lost
-	claims  uint64
-	slot    int
-	asked   bool          // a message about it is under way
-	since   time.Duration // when the first was handed out that is not told
-	retry   time.Duration // before it nothing is asked
-	close   bool          // all that is open is to be told or closed, now
-	closed  time.Duration // when it was last
-	over    bool          // nothing of it is handed out any more
+type reservation struct {
+	company        message.CompanyID
+	number         uint64
+	blocks         []message.Addr
+	handed         int // handed out
+	claimed        int // of those the company knows
+	end            int // those below may be handed out
+	maxEnd         int // those below may be open in the company: an answer may have been lost
+	claims         uint64
+	slot           int
+	inFlight       bool          // a message about it is under way
+	unclaimedSince time.Duration // when the first was handed out that is not told
+	retryAt        time.Duration // before it nothing is asked
+	mustClose      bool          // all that is open is to be told or closed, now
+	closedAt       time.Duration // when it was last
+	settling       bool          // nothing of it is handed out any more
 }
 
-func (r *aside) left() int { return len(r.blocks) - r.n }
+func (r *reservation) left() int { return len(r.blocks) - r.handed }
 
 // class is the runs of one size, in the order in which they are used up.
-type class struct {
-	size  uint64
-	runs  []*aside
-	last  time.Duration // when one was asked for
-	ever  bool          // one was
-	burst bool          // the last two were asked for shortly after each other
-	asked bool          // a Run is under way
-	close bool          // what it brings is to be closed at once
-	retry time.Duration
+type sizeClass struct {
+	size      uint64
+	runs      []*reservation
+	lastTake  time.Duration // when one was asked for
+	used      bool          // one was
+	burst     bool          // the last two were asked for shortly after each other
+	inFlight  bool          // a Run is under way
+	mustClose bool          // what it brings is to be closed at once
+	retryAt   time.Duration
 }
 
 // Stock is what a node has aside.
 type Stock struct {
-	blocks  int // a run
-	classes map[uint64]*class
-	slots   [MaxRuns]bool
-	told    time.Duration // when Tell was called last: what nobody has asked for since is not asked for
-	ended   bool
-	rows    []Row // when it did
+	runLength int // a run
+	classes   map[uint64]*sizeClass
+	slots     [MaxRuns]bool
+	lastTell  time.Duration // when Tell was called last: what nobody has asked for since is not asked for
+	ended     bool
+	rows      []Row // when it did
 }
 
 // New makes a stock that asks for so many blocks at once.
-func New(blocks int) *Stock { return &Stock{blocks: blocks, classes: map[uint64]*class{}, told: -1} }
+func New(blocks int) *Stock {
+	return &Stock{runLength: blocks, classes: map[uint64]*sizeClass{}, lastTell: -1}
+}
 
 // Take hands a block of a size out, if one is open. kick says that something may be due before the time that Due said.
 func (s *Stock) Take(size uint64, now time.Duration) (out Out, ok, kick bool) {
-	if s.ended || s.blocks == 0 || size == 0 || size > message.MaxRunSize {
+	if s.ended || s.runLength == 0 || size == 0 || size > message.MaxRunSize {
 		return Out{}, false, false
 	}
 	c := s.class(size, now)
 	if c == nil {
 		return Out{}, false, false
 	}
-	c.burst = c.ever && now-c.last < Burst
-	c.last, c.ever = now, true
+	c.burst = c.used && now-c.lastTake < Burst
+	c.lastTake, c.used = now, true
 	for _, r := range c.runs {
-		if r.over || r.n >= r.end {
+		if r.settling || r.handed >= r.end {
 			continue
 		}
-		if r.n == r.told {
-			r.since, kick = now, true
+		if r.handed == r.claimed {
+			r.unclaimedSince, kick = now, true
 		}
-		a := r.blocks[r.n]
-		r.n++
-		if left := r.end - r.n; left == message.MaxOpen/2 || left == 0 || r.left() == s.blocks/4 {
+		a := r.blocks[r.handed]
+		r.handed++
+		if left := r.end - r.handed; left == message.MaxOpen/2 || left == 0 || r.left() == s.runLength/4 {
 			kick = true
 		}
-		return Out{Company: r.company, Address: a, Number: r.number, Handed: uint64(r.n), Slot: r.slot}, true, kick
+		return Out{Company: r.company, Address: a, Number: r.number, Handed: uint64(r.handed), Slot: r.slot}, true, kick
 	}
 	return Out{}, false, c.burst
 }
 
 // class finds a size's, and makes room for a new one.
-func (s *Stock) class(size uint64, now time.Duration) *class {
+func (s *Stock) class(size uint64, now time.Duration) *sizeClass {
 	if c := s.classes[size]; c != nil {
 		return c
 	}
 	if len(s.classes) >= maxClasses {
-		var oldest *class
+		var oldest *sizeClass
 		for _, c := range s.classes {
-			if len(c.runs) == 0 && !c.asked && (oldest == nil || c.last < oldest.last || c.last == oldest.last && c.size < oldest.size) {
+			if len(c.runs) == 0 && !c.inFlight && (oldest == nil || c.lastTake < oldest.lastTake || c.lastTake == oldest.lastTake && c.size < oldest.size) {
 				oldest = c
 			}
 		}
@@ -150,14 +152,14 @@ func (s *Stock) class(size uint64, now time.Duration) *class {
 		}
 		delete(s.classes, oldest.size)
 	}
-	c := &class{size: size, last: now}
+	c := &sizeClass{size: size, lastTake: now}
 	s.classes[size] = c
 	return c
 }
 
 // sorted are the classes in an order that does not depend on a map's.
-func (s *Stock) sorted() []*class {
-	all := make([]*class, 0, len(s.classes))
+func (s *Stock) sorted() []*sizeClass {
+	all := make([]*sizeClass, 0, len(s.classes))
 	for _, c := range s.classes {
 		all = append(all, c)
 	}
@@ -167,76 +169,76 @@ func (s *Stock) sorted() []*class {
 
 // Due is what is to be asked now, and how long nothing else will be, if nothing happens.
 func (s *Stock) Due(now time.Duration) (asks []Ask, wait time.Duration) {
-	wait = keepFor
-	until := func(t time.Duration) { wait = min(wait, max(t-now, time.Millisecond)) }
+	wait = idleTimeout
+	wakeAt := func(t time.Duration) { wait = min(wait, max(t-now, time.Millisecond)) }
 	if s.ended {
 		return nil, wait
 	}
 	for _, c := range s.sorted() {
-		busy := c.ever && now-c.last < Burst
+		busy := c.used && now-c.lastTake < Burst
 		left, first := 0, true
 		for _, r := range c.runs {
-			if r.over {
+			if r.settling {
 				continue
 			}
 			left += r.left()
-			if r.asked {
+			if r.inFlight {
 				first = first && r.left() == 0
 				continue
 			}
-			if now < r.retry {
-				until(r.retry)
-			} else if a, ok := s.dueOf(c, r, busy, first, now, until); ok {
-				r.asked = true
+			if now < r.retryAt {
+				wakeAt(r.retryAt)
+			} else if a, ok := s.dueForRun(c, r, busy, first, now, wakeAt); ok {
+				r.inFlight = true
 				asks = append(asks, a)
 			}
 			first = first && r.left() == 0
 		}
 		if busy {
-			until(c.last + Burst)
+			wakeAt(c.lastTake + Burst)
 		}
-		if !busy || !c.burst || c.asked || c.last <= s.told || left > s.blocks/4 || s.slot() < 0 {
+		if !busy || !c.burst || c.inFlight || c.lastTake <= s.lastTell || left > s.runLength/4 || s.freeSlot() < 0 {
 			continue
 		}
-		if now < c.retry {
-			until(c.retry)
+		if now < c.retryAt {
+			wakeAt(c.retryAt)
 			continue
 		}
-		c.asked = true
-		s.slots[s.slot()] = true // kept for it
-		asks = append(asks, Ask{Kind: Run, Size: c.size, Count: uint64(s.blocks)})
+		c.inFlight = true
+		s.slots[s.freeSlot()] = true // kept for it
+		asks = append(asks, Ask{Kind: Run, Size: c.size, Count: uint64(s.runLength)})
 	}
 	return asks, wait
 }
 
 // dueOf is what is to be asked about a run.
-func (s *Stock) dueOf(c *class, r *aside, busy, first bool, now time.Duration, until func(time.Duration)) (Ask, bool) {
+func (s *Stock) dueForRun(c *sizeClass, r *reservation, busy, first bool, now time.Duration, wakeAt func(time.Duration)) (Ask, bool) {
 	claim := func(end int) (Ask, bool) {
-		r.far = max(r.far, end)
+		r.maxEnd = max(r.maxEnd, end)
 		r.claims++
-		return Ask{Kind: Claim, Company: r.company, Number: r.number, Handed: uint64(r.n), End: uint64(end), Order: r.claims}, true
+		return Ask{Kind: Claim, Company: r.company, Number: r.number, Handed: uint64(r.handed), End: uint64(end), Order: r.claims}, true
 	}
 	switch {
-	case r.close || !busy && r.far > r.n:
-		r.end, r.closed = r.n, now // RUN1: from now on nothing of it is handed out
-		return claim(r.n)
-	case busy && c.burst && c.last > max(r.closed, s.told) && first && r.end-r.n <= message.MaxOpen/2 && r.end < len(r.blocks):
-		return claim(min(r.n+message.MaxOpen, len(r.blocks)))
-	case r.n > r.told && (r.left() == 0 || now-r.since >= tellAfter):
-		return claim(max(r.end, r.n))
-	case r.n > r.told:
-		until(r.since + tellAfter)
-	case !busy && now-c.last >= keepFor:
-		r.over = true
-		return Ask{Kind: Settle, Company: r.company, Number: r.number, Handed: uint64(r.n)}, true
+	case r.mustClose || !busy && r.maxEnd > r.handed:
+		r.end, r.closedAt = r.handed, now // RUN1: from now on nothing of it is handed out
+		return claim(r.handed)
+	case busy && c.burst && c.lastTake > max(r.closedAt, s.lastTell) && first && r.end-r.handed <= message.MaxOpen/2 && r.end < len(r.blocks):
+		return claim(min(r.handed+message.MaxOpen, len(r.blocks)))
+	case r.handed > r.claimed && (r.left() == 0 || now-r.unclaimedSince >= claimInterval):
+		return claim(max(r.end, r.handed))
+	case r.handed > r.claimed:
+		wakeAt(r.unclaimedSince + claimInterval)
+	case !busy && now-c.lastTake >= idleTimeout:
+		r.settling = true
+		return Ask{Kind: Settle, Company: r.company, Number: r.number, Handed: uint64(r.handed)}, true
 	}
 	return Ask{}, false
 }
 
-func (s *Stock) slot() int { return slices.Index(s.slots[:], false) }
+func (s *Stock) freeSlot() int { return slices.Index(s.slots[:], false) }
 
 // find is the run that an Ask is about, nil if it is over.
-func (s *Stock) find(company message.CompanyID, number uint64) (*class, *aside) {
+func (s *Stock) find(company message.CompanyID, number uint64) (*sizeClass, *reservation) {
 	for _, c := range s.classes {
 		for _, r := range c.runs {
 			if r.company == company && r.number == number {
@@ -248,8 +250,8 @@ func (s *Stock) find(company message.CompanyID, number uint64) (*class, *aside) 
 }
 
 // drop forgets a run that is over.
-func (s *Stock) drop(c *class, r *aside) {
-	c.runs = slices.DeleteFunc(c.runs, func(x *aside) bool { return x == r })
+func (s *Stock) drop(c *sizeClass, r *reservation) {
+	c.runs = slices.DeleteFunc(c.runs, func(x *reservation) bool { return x == r })
 	s.slots[r.slot] = false
 }
 
@@ -268,38 +270,38 @@ func (s *Stock) Outgrow(company message.CompanyID, first uint64) {
 // means that the run is not wanted any more.
 func (s *Stock) Gave(a Ask, g *Given, full bool, now time.Duration) bool {
 	c := s.classes[a.Size]
-	if c == nil || !c.asked {
+	if c == nil || !c.inFlight {
 		return false
 	}
-	c.asked = false
-	slot := s.reserved()
+	c.inFlight = false
+	slot := s.pendingSlot()
 	if g == nil {
-		c.close = false
+		c.mustClose = false
 		s.slots[slot] = false
-		if c.retry = now + again; full {
-			c.retry = now + fullFor
+		if c.retryAt = now + retryDelay; full {
+			c.retryAt = now + fullBackoff
 		}
 		return true
 	}
 	f := message.Addr(block.Footprint(a.Size))
-	r := &aside{company: g.Company, number: g.Number, slot: slot, close: c.close, closed: -1}
-	c.close = false
+	r := &reservation{company: g.Company, number: g.Number, slot: slot, mustClose: c.mustClose, closedAt: -1}
+	c.mustClose = false
 	for _, p := range g.Pieces {
 		for at := p.Address; at+f <= p.Address+message.Addr(p.Size); at += f {
 			r.blocks = append(r.blocks, at)
 		}
 	}
 	r.end = min(int(min(g.End, message.MaxRun)), len(r.blocks))
-	r.far = r.end
-	if len(r.blocks) <= s.blocks/2 { // there is not much room; more would not be more
-		c.retry = now + fullFor
+	r.maxEnd = r.end
+	if len(r.blocks) <= s.runLength/2 { // there is not much room; more would not be more
+		c.retryAt = now + fullBackoff
 	}
 	c.runs = append(c.runs, r)
 	return true
 }
 
 // reserved is a slot that is kept for a run under way.
-func (s *Stock) reserved() int {
+func (s *Stock) pendingSlot() int {
 	used := [MaxRuns]bool{}
 	for _, c := range s.classes {
 		for _, r := range c.runs {
@@ -329,40 +331,40 @@ func (s *Stock) Done(a Ask, o Outcome, end uint64, now time.Duration) {
 	if r == nil {
 		return
 	}
-	r.asked = false
+	r.inFlight = false
 	switch {
 	case o == Fenced || o == Did && a.Kind == Settle:
 		s.drop(c, r)
 	case o == Unknown:
-		r.retry = now + again
+		r.retryAt = now + retryDelay
 	default:
-		s.claimed(c, r, a, end, now)
+		s.applyClaim(c, r, a, end, now)
 	}
 }
 
 // claimed takes in what a company has open after a Claim. A Claim that opened nothing closed all: since it was asked
 // nothing was handed out. Another one opened no less than could be handed out when it was asked.
-func (s *Stock) claimed(c *class, r *aside, a Ask, end uint64, now time.Duration) {
-	r.told, r.since = max(r.told, int(a.Handed)), now
-	r.far = int(min(end, uint64(len(r.blocks))))
+func (s *Stock) applyClaim(c *sizeClass, r *reservation, a Ask, end uint64, now time.Duration) {
+	r.claimed, r.unclaimedSince = max(r.claimed, int(a.Handed)), now
+	r.maxEnd = int(min(end, uint64(len(r.blocks))))
 	if a.Handed == a.End {
-		r.end, r.close = r.n, false
+		r.end, r.mustClose = r.handed, false
 	} else {
-		r.end = max(r.n, r.far)
+		r.end = max(r.handed, r.maxEnd)
 	}
-	if r.told == len(r.blocks) {
+	if r.claimed == len(r.blocks) {
 		s.drop(c, r)
 	}
 }
 
 // Tell has everything told that was handed out, and everything closed, as soon as Due is asked: see Telling.
 func (s *Stock) Tell(now time.Duration) {
-	s.told = now
+	s.lastTell = now
 	for _, c := range s.classes {
-		c.close = c.asked
+		c.mustClose = c.inFlight
 		for _, r := range c.runs {
-			if !r.over && (r.n > r.told || r.far > r.n) {
-				r.close = true
+			if !r.settling && (r.handed > r.claimed || r.maxEnd > r.handed) {
+				r.mustClose = true
 			}
 		}
 	}
@@ -370,19 +372,19 @@ func (s *Stock) Tell(now time.Duration) {
 
 // TellOf is Tell for the run of one block.
 func (s *Stock) TellOf(a message.Addr) {
-	if r := s.of(a); r != nil {
-		r.close = true
+	if r := s.unclaimedRunOf(a); r != nil {
+		r.mustClose = true
 	}
 }
 
 // Telling says whether something is not told yet that Tell has asked for.
 func (s *Stock) Telling() bool {
 	for _, c := range s.classes {
-		if c.close {
+		if c.mustClose {
 			return true
 		}
 		for _, r := range c.runs {
-			if r.close {
+			if r.mustClose {
 				return true
 			}
 		}
@@ -391,10 +393,10 @@ func (s *Stock) Telling() bool {
 }
 
 // of finds the run of which a block was handed out that the company may not know of.
-func (s *Stock) of(a message.Addr) *aside {
+func (s *Stock) unclaimedRunOf(a message.Addr) *reservation {
 	for _, c := range s.classes {
 		for _, r := range c.runs {
-			if i, ok := slices.BinarySearch(r.blocks, a); ok && i >= r.told && i < r.n {
+			if i, ok := slices.BinarySearch(r.blocks, a); ok && i >= r.claimed && i < r.handed {
 				return r
 			}
 		}
@@ -404,11 +406,11 @@ func (s *Stock) of(a message.Addr) *aside {
 
 // Handed says of which run a block is that was handed out and may not be known to be, and how many of it are.
 func (s *Stock) Handed(a message.Addr) (number, handed uint64, ok bool) {
-	r := s.of(a)
+	r := s.unclaimedRunOf(a)
 	if r == nil {
 		return 0, 0, false
 	}
-	return r.number, uint64(r.n), true
+	return r.number, uint64(r.handed), true
 }
 
 // Row is how much of a run is handed out.
@@ -426,10 +428,10 @@ func (s *Stock) End() []Row {
 	}
 	for _, c := range s.sorted() {
 		for _, r := range c.runs {
-			s.rows = append(s.rows, Row{r.company, r.number, uint64(r.n)})
+			s.rows = append(s.rows, Row{r.company, r.number, uint64(r.handed)})
 		}
 	}
-	s.ended, s.classes = true, map[uint64]*class{}
+	s.ended, s.classes = true, map[uint64]*sizeClass{}
 	return s.rows
 }
 

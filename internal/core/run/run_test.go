@@ -19,15 +19,15 @@ type world struct {
 		Fatalf(string, ...any)
 		Fatal(...any)
 	}
-	c       *company.Company
-	index   uint64
-	stock   *Stock
-	session uint64
-	now     time.Duration
-	flying  []Ask
-	late    []*message.Message    // that the node has given up, and that may still come
-	file    map[uint64]uint64     // run, handed out: what outlives the process
-	owned   map[message.Addr]bool // handed out, and not freed
+	c        *company.Company
+	index    uint64
+	stock    *Stock
+	session  uint64
+	now      time.Duration
+	inFlight []Ask
+	late     []*message.Message    // that the node has given up, and that may still come
+	file     map[uint64]uint64     // run, handed out: what outlives the process
+	owned    map[message.Addr]bool // handed out, and not freed
 }
 
 func (w *world) do(m *message.Message) company.Result {
@@ -42,15 +42,15 @@ func (w *world) do(m *message.Message) company.Result {
 func (w *world) due() {
 	asks, wait := w.stock.Due(w.now)
 	if wait <= 0 {
-		w.t.Fatalf("Due is to be asked again after %v", wait)
+		w.t.Fatalf("Due returned a wait of %v", wait)
 	}
-	w.flying = append(w.flying, asks...)
+	w.inFlight = append(w.inFlight, asks...)
 }
 
 // arrive has a message come to the company, and its answer to the node unless it is lost.
 func (w *world) arrive(i int, lost bool) {
-	a := w.flying[i]
-	w.flying = slices.Delete(w.flying, i, i+1)
+	a := w.inFlight[i]
+	w.inFlight = slices.Delete(w.inFlight, i, i+1)
 	m := message.New(map[Kind]message.Op{Run: message.RUN, Claim: message.CLAIM, Settle: message.SETTLE}[a.Kind])
 	m.Final, m.Value = 1, w.session
 	if a.Kind == Run {
@@ -58,7 +58,7 @@ func (w *world) arrive(i int, lost bool) {
 	} else {
 		m.Token, m.Size, m.Length, m.Index = a.Number, a.Handed, a.End, a.Order
 	}
-	if lost && a.Kind == Claim && len(w.flying)%2 == 0 {
+	if lost && a.Kind == Claim && len(w.inFlight)%2 == 0 {
 		w.late = append(w.late, m)
 		w.stock.Done(a, Unknown, 0, w.now)
 		return
@@ -125,11 +125,11 @@ func (w *world) restart(arrives bool) {
 	for number, n := range w.file {
 		m.Blocks = append(m.Blocks, message.Block{Address: message.Addr(number), Size: n})
 	}
-	late := w.flying
-	w.flying = nil
+	late := w.inFlight
+	w.inFlight = nil
 	if arrives {
 		for _, a := range late { // sent before, and comes now
-			w.flying = []Ask{a}
+			w.inFlight = []Ask{a}
 			w.arrive(0, true)
 		}
 	}
@@ -142,7 +142,7 @@ func (w *world) restart(arrives bool) {
 	var used uint64
 	for _, x := range w.c.Extents(0, 1<<20) {
 		if !w.owned[x.Address] {
-			w.t.Fatalf("RUN5: %s is %s and nobody's", x.Address, x.State)
+			w.t.Fatalf("RUN5: %s is %s but was not handed out", x.Address, x.State)
 		}
 		used += x.Size
 	}
@@ -151,7 +151,7 @@ func (w *world) restart(arrives bool) {
 	}
 }
 
-func (w *world) listed() {
+func (w *world) checkListed() {
 	var table []message.Allocation
 	if err := json.Unmarshal(w.c.Read(message.New(message.TABLE)).Data, &table); err != nil {
 		w.t.Fatal(err)
@@ -177,8 +177,8 @@ func TestAgainstCompany(t *testing.T) {
 				}
 			},
 			"arrive": func(r *rapid.T) {
-				for range len(w.flying) {
-					w.arrive(rapid.IntRange(0, len(w.flying)-1).Draw(r, "which"), rapid.IntRange(0, 9).Draw(r, "lost") == 0)
+				for range len(w.inFlight) {
+					w.arrive(rapid.IntRange(0, len(w.inFlight)-1).Draw(r, "which"), rapid.IntRange(0, 9).Draw(r, "lost") == 0)
 				}
 			},
 			"time": func(r *rapid.T) {
@@ -189,14 +189,14 @@ func TestAgainstCompany(t *testing.T) {
 				w.stock.Tell(w.now)
 				for w.stock.Telling() {
 					w.due()
-					for len(w.flying) > 0 {
+					for len(w.inFlight) > 0 {
 						w.arrive(0, false)
 					}
-					w.now += again
+					w.now += retryDelay
 				}
 				for _, x := range w.c.Runs() {
 					if _, mine := w.stock.find(1, x.Number); mine != nil && x.Open > 0 {
-						t.Fatalf("RUN3: run %d has %d blocks open after all was told", x.Number, x.Open)
+						t.Fatalf("RUN3: run %d has %d blocks open after Tell completed", x.Number, x.Open)
 					}
 				}
 			},
@@ -217,7 +217,7 @@ func TestAgainstCompany(t *testing.T) {
 				w.late = nil
 			},
 			"restart": func(r *rapid.T) { w.restart(rapid.Bool().Draw(r, "late")) },
-			"":        func(*rapid.T) { w.listed() },
+			"":        func(*rapid.T) { w.checkListed() },
 		})
 	})
 }
@@ -227,7 +227,7 @@ func TestLateClaim(t *testing.T) {
 	w := &world{t: t, c: company.New(company.Config{ID: 1, Capacity: 1 << 20}), stock: New(64), session: 1, file: map[uint64]uint64{}, owned: map[message.Addr]bool{}}
 	all := func(lost bool) {
 		w.due()
-		for len(w.flying) > 0 {
+		for len(w.inFlight) > 0 {
 			w.arrive(0, lost)
 		}
 	}
@@ -237,9 +237,9 @@ func TestLateClaim(t *testing.T) {
 	w.take(16)
 	w.now += Burst
 	if all(true); len(w.late) != 1 {
-		t.Fatal("nothing was given up")
+		t.Fatal("no CLAIM was abandoned")
 	}
-	w.now += again
+	w.now += retryDelay
 	all(false)
 	for range 10 { // the first finds nothing open
 		w.now += time.Millisecond
@@ -250,7 +250,7 @@ func TestLateClaim(t *testing.T) {
 		t.Fatal("nothing was opened again")
 	}
 	w.do(w.late[0])
-	w.listed()
+	w.checkListed()
 	w.restart(false)
 }
 
@@ -266,9 +266,9 @@ func TestTellOpensNothing(t *testing.T) {
 	for _, size := range []uint64{16, 16, 100, 100} {
 		w.take(size)
 	}
-	for w.stock.Tell(w.now); w.stock.Telling(); w.now += again {
+	for w.stock.Tell(w.now); w.stock.Telling(); w.now += retryDelay {
 		w.due()
-		for len(w.flying) > 0 {
+		for len(w.inFlight) > 0 {
 			w.arrive(0, false)
 		}
 	}
@@ -280,15 +280,15 @@ func TestTellOpensNothing(t *testing.T) {
 }
 
 // Most of a burst needs nobody: one message for many blocks.
-func TestMostNeedNoMessage(t *testing.T) {
+func TestBurstNeedsFewMessages(t *testing.T) {
 	w := &world{t: t, c: company.New(company.Config{ID: 1, Capacity: 1 << 20}), stock: New(64), session: 1, file: map[uint64]uint64{}, owned: map[message.Addr]bool{}}
 	messages := 0
 	for range 1000 {
 		w.take(100)
 		w.now += time.Millisecond
 		w.due()
-		messages += len(w.flying)
-		for len(w.flying) > 0 {
+		messages += len(w.inFlight)
+		for len(w.inFlight) > 0 {
 			w.arrive(0, false)
 		}
 	}
@@ -329,13 +329,13 @@ func TestIdle(t *testing.T) {
 		t.Fatal("RUN1: a block was handed out that is about to be closed")
 	}
 	s.Done(asks[0], Did, 1, now)
-	now += keepFor
+	now += idleTimeout
 	asks, _ = s.Due(now)
 	if len(asks) != 1 || asks[0].Kind != Settle || asks[0].Handed != 1 {
 		t.Fatalf("%+v", asks)
 	}
 	s.Done(asks[0], Did, 0, now)
-	if s.Stats() != (Stats{}) || s.slot() != 0 {
+	if s.Stats() != (Stats{}) || s.freeSlot() != 0 {
 		t.Fatalf("%+v", s)
 	}
 }
@@ -360,7 +360,7 @@ func TestEnd(t *testing.T) {
 			t.Fatal("RUN4: a block was handed out after the end")
 		}
 		if s.Gave(Ask{Size: 16}, &Given{Company: 1, Number: 6}, false, 6) {
-			t.Fatal("a run was taken in after the end")
+			t.Fatal("Gave accepted a run after End")
 		}
 	}
 }
