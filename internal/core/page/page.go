@@ -35,60 +35,60 @@ func (c *chunk) owns(i uint64) bool { return c.own[i/64]&(1<<(i%64)) != 0 }
 
 // Store is the bytes of a window by offset. Its zero value is all zeros, and has its pages in Go's memory. It must not be copied.
 type Store struct {
-	book   *book // nil: the collector looks after the pages
-	self   *byte // tells stores apart; nil: it had no snapshot yet
-	gen    uint64
-	shared bool // a snapshot has top
-	top    []*chunk
-	count  uint64 // pages that exist
-	left   uint64 // pages that were copied or dropped while a snapshot might have them, ever
-	marked
+	tracker *tracker // nil: the collector looks after the pages
+	id      *byte    // tells stores apart; nil: it had no snapshot yet
+	gen     uint64
+	shared  bool // a snapshot has top
+	top     []*chunk
+	count   uint64 // pages that exist
+	retired uint64 // pages that were copied or dropped while a snapshot might have them, ever
+	changeTracker
 }
 
 // Snapshot is a store's bytes at one moment.
 type Snapshot struct {
-	top  []*chunk
-	at   Moment
-	loan *loan // nil: the collector looks after the pages
+	top []*chunk
+	at  Moment
+	pin *pin // nil: the collector looks after the pages
 }
 
 // Snapshot keeps the bytes as they are now. It changes the store's bookkeeping, so it must not run
 // beside reads of the store.
 func (s *Store) Snapshot() *Snapshot {
-	at, loan := s.endGeneration()
-	return &Snapshot{s.top, at, loan}
+	at, pinned := s.endGeneration()
+	return &Snapshot{s.top, at, pinned}
 }
 
-func (s *Store) endGeneration() (Moment, *loan) {
+func (s *Store) endGeneration() (Moment, *pin) {
 	s.gen++
 	s.shared = true
-	if s.self == nil {
-		s.self = new(byte)
+	if s.id == nil {
+		s.id = new(byte)
 	}
-	return Moment{s.self, s.gen}, s.book.lend(s.gen)
+	return Moment{s.id, s.gen}, s.tracker.addSnapshot(s.gen)
 }
 
 // End says that nobody reads the snapshot any more, so that pages of an arena go back that nothing else has. Those of a snapshot
 // that is not ended stay until the collector finds that nobody has it.
 func (s *Snapshot) End() {
 	s.top = nil
-	if s.loan != nil {
-		s.loan.book.ended(s.loan.gen)
+	if s.pin != nil {
+		s.pin.tracker.endSnapshot(s.pin.gen)
 	}
 }
 
 // lender is the book of an arena whose pages the snapshot has; nil: there is none.
-func (s *Snapshot) lender() *book {
-	if s.loan == nil {
+func (s *Snapshot) tracker() *tracker {
+	if s.pin == nil {
 		return nil
 	}
-	return s.loan.book
+	return s.pin.tracker
 }
 
 // Moment tells snapshots of one store apart, and says what has changed between two of them.
 type Moment struct {
-	of  *byte  // self of the store
-	gen uint64 // what changes in the store from then on is of this generation, or a later one
+	store *byte  // self of the store
+	gen   uint64 // what changes in the store from then on is of this generation, or a later one
 }
 
 // Moment is when the snapshot was taken.
@@ -97,7 +97,7 @@ func (s *Snapshot) Moment() Moment { return s.at }
 // Since counts the pages that exist among n pages from page i on. Both numbers must be multiples of 32. If same is true and the count
 // is what it was at an earlier moment, the range has not changed since.
 func (s *Snapshot) Since(then Moment, i, n uint64) (count uint64, same bool) {
-	same = s.at.of == then.of && then.gen <= s.at.gen
+	same = s.at.store == then.store && then.gen <= s.at.gen
 	for end := min(i+n, uint64(len(s.top))*chunkPages); i < end; {
 		c, in := s.top[i/chunkPages], i%chunkPages
 		step := min(end-i, chunkPages-in)
@@ -120,7 +120,7 @@ func (s *Snapshot) Since(then Moment, i, n uint64) (count uint64, same bool) {
 func (s *Snapshot) Pages(i, n uint64) iter.Seq2[uint64, []byte] {
 	return func(yield func(uint64, []byte) bool) {
 		defer runtime.KeepAlive(s)
-		s.lender().ahead(s.top, i, n)
+		s.tracker().prefetch(s.top, i, n)
 		for k := i; k < i+n; k++ {
 			if p := find(s.top, k); p != nil && !yield(k, p[:]) {
 				return
@@ -134,7 +134,7 @@ func (s *Store) Resident() uint64 { return s.count * size }
 
 // Left is how many bytes of pages the store has ever left to snapshots: it copied or dropped them while there might be
 // one that has them. What this grew by since a snapshot was taken is what only that snapshot, or an older one, still has.
-func (s *Store) Left() uint64 { return s.left * size }
+func (s *Store) Left() uint64 { return s.retired * size }
 
 // find returns page i, nil where it does not exist.
 func find(top []*chunk, i uint64) *data {
@@ -145,14 +145,14 @@ func find(top []*chunk, i uint64) *data {
 }
 
 // all lists the pages in order. of has them: as long as somebody can reach it, they do not go back to an arena.
-func all(of any, b *book, top []*chunk) iter.Seq2[uint64, []byte] {
+func all(source any, b *tracker, top []*chunk) iter.Seq2[uint64, []byte] {
 	return func(yield func(uint64, []byte) bool) {
-		defer runtime.KeepAlive(of)
+		defer runtime.KeepAlive(source)
 		for k, c := range top {
 			if c == nil {
 				continue
 			}
-			b.ahead(top, uint64(k)*chunkPages, chunkPages)
+			b.prefetch(top, uint64(k)*chunkPages, chunkPages)
 			for i, p := range c.pages {
 				if p != nil && !yield((uint64(k)*chunkPages+uint64(i))*size, p[:]) {
 					return
@@ -163,26 +163,26 @@ func all(of any, b *book, top []*chunk) iter.Seq2[uint64, []byte] {
 }
 
 // All lists the existing pages with their offsets, in order. The bytes must not be changed.
-func (s *Snapshot) All() iter.Seq2[uint64, []byte] { return all(s, s.lender(), s.top) }
+func (s *Snapshot) All() iter.Seq2[uint64, []byte] { return all(s, s.tracker(), s.top) }
 
 // All lists the existing pages with their offsets, in order. The bytes must not be changed.
-func (s *Store) All() iter.Seq2[uint64, []byte] { return all(s, s.book, s.top) }
+func (s *Store) All() iter.Seq2[uint64, []byte] { return all(s, s.tracker, s.top) }
 
 // ReadAt fills p. What was never written is zero.
 func (s *Store) ReadAt(off uint64, p []byte) {
-	readAt(s.book, s.top, off, p)
+	readAt(s.tracker, s.top, off, p)
 	runtime.KeepAlive(s)
 }
 
 // ReadAt fills p with the bytes as they were.
 func (s *Snapshot) ReadAt(off uint64, p []byte) {
-	readAt(s.lender(), s.top, off, p)
+	readAt(s.tracker(), s.top, off, p)
 	runtime.KeepAlive(s)
 }
 
-func readAt(b *book, top []*chunk, off uint64, p []byte) {
+func readAt(b *tracker, top []*chunk, off uint64, p []byte) {
 	if b != nil {
-		b.ahead(top, off/size, uint64(len(p))/size)
+		b.prefetch(top, off/size, uint64(len(p))/size)
 	}
 	for len(p) > 0 {
 		at := off % size
@@ -285,8 +285,8 @@ func (s *Store) extend(k uint64) {
 	for uint64(len(s.top)) <= k {
 		s.top = append(s.top, nil)
 	}
-	if s.book != nil {
-		s.book.moved(s.top)
+	if s.tracker != nil {
+		s.tracker.setTop(s.top)
 	}
 }
 
@@ -294,22 +294,22 @@ func (s *Store) extend(k uint64) {
 // slice, for to take one of a pointer reads from it, to see that it is not nil; reading first from new memory that is then
 // written costs two page faults.
 func (s *Store) mutable(i uint64, all bool) []byte {
-	s.mark(i)
+	s.markChanged(i)
 	c, in := s.chunk(i), i%chunkPages
 	old := c.pages[in]
 	if c.owns(in) && old != nil {
 		return old[:]
 	}
-	if old != nil && s.book != nil && s.book.alone() {
+	if old != nil && s.tracker != nil && s.tracker.noSnapshots() {
 		c.own[in/64] |= 1 << (in % 64)
 		return old[:]
 	}
-	page := s.fresh(old, all)
+	page := s.newPage(old, all)
 	if old == nil {
 		c.count++
 		s.count++
 	} else {
-		s.leave(old, false)
+		s.retire(old, false)
 	}
 	c.pages[in] = (*data)(page)
 	c.own[in/64] |= 1 << (in % 64)
@@ -317,11 +317,11 @@ func (s *Store) mutable(i uint64, all bool) []byte {
 }
 
 // fresh is a new page with what an old one has, or with zeros; with anything if all of it is going to be written.
-func (s *Store) fresh(old *data, all bool) []byte {
+func (s *Store) newPage(old *data, all bool) []byte {
 	var page []byte
-	if s.book == nil {
+	if s.tracker == nil {
 		page = new(data)[:]
-	} else if page = s.book.arena.Take(); old == nil && !all {
+	} else if page = s.tracker.arena.Take(); old == nil && !all {
 		clear(page)
 	}
 	if old != nil && !all {
@@ -331,19 +331,19 @@ func (s *Store) fresh(old *data, all bool) []byte {
 }
 
 // leave gives up a page that the store had.
-func (s *Store) leave(p *data, own bool) {
+func (s *Store) retire(p *data, own bool) {
 	if !own {
-		s.left++
+		s.retired++
 	}
-	if s.book != nil {
-		s.book.drop(p, s.gen, own)
+	if s.tracker != nil {
+		s.tracker.drop(p, s.gen, own)
 	}
 }
 
 func (s *Store) drop(i uint64) {
-	s.mark(i)
+	s.markChanged(i)
 	c, in := s.chunk(i), i%chunkPages
-	s.leave(c.pages[in], c.owns(in))
+	s.retire(c.pages[in], c.owns(in))
 	c.pages[in] = nil
 	c.count--
 	s.count--

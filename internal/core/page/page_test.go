@@ -98,8 +98,8 @@ func againstFlat(t *testing.T, begin func() (s *Store, settled func())) {
 				if l.Resident() != s.Resident() {
 					t.Fatalf("%d bytes resident, %d after loading", s.Resident(), l.Resident())
 				}
-				if s.book != nil {
-					s.book.leave() // as the collector does
+				if s.tracker != nil {
+					s.tracker.releaseStore() // as the collector does
 				}
 				for _, k := range snaps {
 					end(t, k)
@@ -167,7 +167,7 @@ func TestSparse(t *testing.T) {
 }
 
 // Run with -race: readers of snapshots beside the writer of the store (PAGE2).
-func TestReadersBesideWriter(t *testing.T) {
+func TestSnapshotReadsDuringWrites(t *testing.T) {
 	var s Store
 	var wg sync.WaitGroup
 	for round := range 20 {
@@ -236,7 +236,7 @@ func TestLeftToSnapshots(t *testing.T) {
 		{"a snapshot", func() { s.Snapshot() }, 0},
 		{"the first write to a page", func() { put(0, 3) }, 1},
 		{"the second", func() { put(0, 4) }, 1},
-		{"a page of which nothing is left", func() { s.Zero(size, size) }, 2},
+		{"a page that becomes all zeros", func() { s.Zero(size, size) }, 2},
 		{"one that only the store had", func() { put(9, 1); s.Zero(9*size, size) }, 2},
 		{"one that the store had copied", func() { s.Zero(0, size) }, 2},
 		{"another snapshot", func() { s.Snapshot(); put(2, 5) }, 3},

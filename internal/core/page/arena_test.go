@@ -12,67 +12,67 @@ import (
 )
 
 // strict is an arena that spoils what comes back, and notices pages that come back twice or were never its own.
-type strict struct {
-	mu    sync.Mutex
-	taken map[*[size]byte]bool
-	free  []*[size]byte
-	wrong string
+type strictArena struct {
+	mu        sync.Mutex
+	taken     map[*[size]byte]bool
+	free      []*[size]byte
+	violation string
 }
 
-func newStrict() *strict { return &strict{taken: map[*[size]byte]bool{}} }
+func newStrictArena() *strictArena { return &strictArena{taken: map[*[size]byte]bool{}} }
 
-func (a *strict) Take() []byte {
+func (a *strictArena) Take() []byte {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	p := new([size]byte)
 	if n := len(a.free); n > 0 {
 		p, a.free = a.free[n-1], a.free[:n-1]
 	} else {
-		spoil(p)
+		poison(p)
 	}
 	a.taken[p] = true
 	return p[:]
 }
 
-func (a *strict) Give(p *[size]byte) {
+func (a *strictArena) Give(p *[size]byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !a.taken[p] {
-		a.wrong = "a page came back that was not out"
+		a.violation = "Give of a page that is not allocated"
 		return
 	}
 	delete(a.taken, p)
-	spoil(p)
+	poison(p)
 	a.free = append(a.free, p)
 }
 
-func (a *strict) Ahead(first *[size]byte, n int) {
+func (a *strictArena) Ahead(first *[size]byte, n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !a.taken[first] || n < 1 {
-		a.wrong = "a page is to be read that is not out"
+		a.violation = "Ahead of a page that is not allocated"
 	}
 }
 
-func (a *strict) out() uint64 {
+func (a *strictArena) allocated() uint64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return uint64(len(a.taken)) * size
 }
 
-var spoilt = bytes.Repeat([]byte{0xdd}, size)
+var poisoned = bytes.Repeat([]byte{0xdd}, size)
 
-func spoil(p *[size]byte) { copy(p[:], spoilt) }
+func poison(p *[size]byte) { copy(p[:], poisoned) }
 
 // With an arena the bytes are the same, and once all snapshots have ended it has out what the store needs.
 func TestArenaAgainstFlat(t *testing.T) {
 	slow.Sequential(t)
 	againstFlat(t, func() (*Store, func()) {
-		a := newStrict()
+		a := newStrictArena()
 		s := New(a)
 		return s, func() {
-			if a.wrong != "" || a.out() != s.Resident() {
-				t.Fatalf("%d bytes of pages are out, %d are needed %s", a.out(), s.Resident(), a.wrong)
+			if a.violation != "" || a.allocated() != s.Resident() {
+				t.Fatalf("%d bytes of pages are allocated, %d are needed %s", a.allocated(), s.Resident(), a.violation)
 			}
 		}
 	})
@@ -80,7 +80,7 @@ func TestArenaAgainstFlat(t *testing.T) {
 
 // A page stays out as long as a snapshot has it, and no longer.
 func TestSnapshotsEnd(t *testing.T) {
-	a := newStrict()
+	a := newStrictArena()
 	s := New(a)
 	put := func(i uint64, b byte) {
 		if err := s.WriteAt(i*size, []byte{b}); err != nil {
@@ -102,11 +102,11 @@ func TestSnapshotsEnd(t *testing.T) {
 		{"the end of the first", func() { first.End() }, 4},
 		{"its end again", func() { first.End() }, 4},
 		{"the end of the second", func() { second.End() }, 2},
-		{"a write behind a snapshot that has ended", func() { s.Snapshot().End(); put(1, 4) }, 2},
-		{"a page that goes", func() { s.Zero(0, size) }, 1},
+		{"a write after a snapshot that has ended", func() { s.Snapshot().End(); put(1, 4) }, 2},
+		{"a dropped page", func() { s.Zero(0, size) }, 1},
 	} {
-		if step.do(); a.out() != step.want*size || a.wrong != "" {
-			t.Errorf("after %s %d pages are out, want %d %s", step.name, a.out()/size, step.want, a.wrong)
+		if step.do(); a.allocated() != step.want*size || a.violation != "" {
+			t.Errorf("after %s %d pages are allocated, want %d %s", step.name, a.allocated()/size, step.want, a.violation)
 		}
 	}
 	for range first.All() {
@@ -115,8 +115,8 @@ func TestSnapshotsEnd(t *testing.T) {
 }
 
 // What is forgotten costs room until the collector finds it, and nothing else.
-func TestForgotten(t *testing.T) {
-	a := newStrict()
+func TestCollectorReturnsUnreachablePages(t *testing.T) {
+	a := newStrictArena()
 	kept := func() *Snapshot {
 		s := New(a)
 		for i := range uint64(600) {
@@ -128,9 +128,9 @@ func TestForgotten(t *testing.T) {
 	}()
 	await := func(pages uint64) {
 		t.Helper()
-		for end := time.Now().Add(time.Minute); a.out() != pages*size; time.Sleep(time.Millisecond) {
+		for end := time.Now().Add(time.Minute); a.allocated() != pages*size; time.Sleep(time.Millisecond) {
 			if runtime.GC(); time.Now().After(end) {
-				t.Fatalf("%d pages are out, want %d", a.out()/size, pages)
+				t.Fatalf("%d pages are allocated, want %d", a.allocated()/size, pages)
 			}
 		}
 	}
@@ -142,14 +142,14 @@ func TestForgotten(t *testing.T) {
 	}
 	kept.End()
 	await(0)
-	if a.wrong != "" {
-		t.Error(a.wrong)
+	if a.violation != "" {
+		t.Error(a.violation)
 	}
 }
 
 // Run with -race: snapshots are read and end beside the writer of the store.
-func TestEndsBesideWriter(t *testing.T) {
-	a := newStrict()
+func TestSnapshotsEndDuringWrites(t *testing.T) {
+	a := newStrictArena()
 	s := New(a)
 	var wg sync.WaitGroup
 	for round := range 50 {
@@ -167,19 +167,19 @@ func TestEndsBesideWriter(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if a.out() != s.Resident() || a.wrong != "" {
-		t.Errorf("%d bytes are out, %d are needed %s", a.out(), s.Resident(), a.wrong)
+	if a.allocated() != s.Resident() || a.violation != "" {
+		t.Errorf("%d bytes are allocated, %d are needed %s", a.allocated(), s.Resident(), a.violation)
 	}
 }
 
 // stack is the least that an arena can be.
-type stack struct{ free []*[size]byte }
+type stackArena struct{ free []*[size]byte }
 
-func (a *stack) Ahead(*[size]byte, int) {}
+func (a *stackArena) Ahead(*[size]byte, int) {}
 
-func (a *stack) Give(p *[size]byte) { a.free = append(a.free, p) }
+func (a *stackArena) Give(p *[size]byte) { a.free = append(a.free, p) }
 
-func (a *stack) Take() []byte {
+func (a *stackArena) Take() []byte {
 	if n := len(a.free); n > 0 {
 		p := a.free[n-1]
 		a.free = a.free[:n-1]
@@ -189,7 +189,7 @@ func (a *stack) Take() []byte {
 }
 
 func TestAllocationsInArena(t *testing.T) {
-	s := New(new(stack))
+	s := New(new(stackArena))
 	whole := bytes.Repeat([]byte{1}, size)
 	allocs.Test(t,
 		allocs.Operation{Name: "write a page", Do: func() { _ = s.WriteAt(size, whole) }},

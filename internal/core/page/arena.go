@@ -21,17 +21,17 @@ type Arena interface {
 }
 
 // fewAhead is how many pages are read at least for the arena to hear of it before.
-const fewAhead = 4
+const minPrefetch = 4
 
 // ahead tells the arena that pages are about to be read: those from page i on, n at most.
-func (b *book) ahead(top []*chunk, i, n uint64) {
-	if b == nil || n < fewAhead {
+func (b *tracker) prefetch(top []*chunk, i, n uint64) {
+	if b == nil || n < minPrefetch {
 		return
 	}
 	var first *data
 	count := 0
-	tell := func() {
-		if count >= fewAhead {
+	flush := func() {
+		if count >= minPrefetch {
 			b.arena.Ahead((*[size]byte)(first), count)
 		}
 		count = 0
@@ -42,12 +42,12 @@ func (b *book) ahead(top []*chunk, i, n uint64) {
 			continue
 		}
 		if count == 0 || uintptr(unsafe.Pointer(p)) != uintptr(unsafe.Pointer(first))+uintptr(count)*size {
-			tell()
+			flush()
 			first = p
 		}
 		count++
 	}
-	tell()
+	flush()
 }
 
 // New makes a store with its pages in an arena; nil is Go's memory.
@@ -55,8 +55,8 @@ func New(a Arena) *Store {
 	if a == nil {
 		return new(Store)
 	}
-	s := &Store{book: &book{arena: a}}
-	runtime.AddCleanup(s, (*book).leave, s.book)
+	s := &Store{tracker: &tracker{arena: a}}
+	runtime.AddCleanup(s, (*tracker).releaseStore, s.tracker)
 	return s
 }
 
@@ -65,82 +65,82 @@ func New(a Arena) *Store {
 //
 // A page that was left in generation g is in snapshots of that generation and of earlier ones. It goes back when all that have
 // not ended are later.
-type book struct {
+type tracker struct {
 	arena Arena
 
-	mu     sync.Mutex // guards what follows
-	living []uint64   // the generations of the snapshots that have not ended, in order
-	left   []leftover // in the order of their generations
-	top    []*chunk   // the store's, as it is now
-	over   bool       // nobody has the store any more
+	mu        sync.Mutex    // guards what follows
+	snapshots []uint64      // the generations of the snapshots that have not ended, in order
+	retired   []retiredPage // in the order of their generations
+	top       []*chunk      // the store's, as it is now
+	storeGone bool          // nobody has the store any more
 }
 
-type leftover struct {
+type retiredPage struct {
 	gen  uint64
 	page *data
 }
 
 // loan is that a snapshot has pages. It ends at the latest when nobody has the snapshot any more.
-type loan struct {
-	book *book
-	gen  uint64
+type pin struct {
+	tracker *tracker
+	gen     uint64
 }
 
 // lend notes a snapshot. Without an arena there is nothing to note.
-func (b *book) lend(gen uint64) *loan {
+func (b *tracker) addSnapshot(gen uint64) *pin {
 	if b == nil {
 		return nil
 	}
-	l := &loan{b, gen}
+	l := &pin{b, gen}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.living = append(b.living, gen)
-	runtime.AddCleanup(l, b.ended, gen)
+	b.snapshots = append(b.snapshots, gen)
+	runtime.AddCleanup(l, b.endSnapshot, gen)
 	return l
 }
 
 // ended gives back what only that snapshot had. Asked again it does nothing.
-func (b *book) ended(gen uint64) {
+func (b *tracker) endSnapshot(gen uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for i, g := range b.living {
+	for i, g := range b.snapshots {
 		if g == gen {
-			b.living = append(b.living[:i], b.living[i+1:]...)
-			b.settle()
+			b.snapshots = append(b.snapshots[:i], b.snapshots[i+1:]...)
+			b.reclaim()
 			return
 		}
 	}
 }
 
 // leave notes that nobody has the store any more.
-func (b *book) leave() {
+func (b *tracker) releaseStore() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.over = true
-	b.settle()
+	b.storeGone = true
+	b.reclaim()
 }
 
 // moved notes where the store's pages are to be found from now on.
-func (b *book) moved(top []*chunk) {
+func (b *tracker) setTop(top []*chunk) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.top = top
 }
 
 // alone says whether no snapshot is left: then all pages that the store has are its own.
-func (b *book) alone() bool {
+func (b *tracker) noSnapshots() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return len(b.living) == 0
+	return len(b.snapshots) == 0
 }
 
 // drop takes a page that the store has no more. Snapshots may have it, unless it is the store's own.
-func (b *book) drop(p *data, gen uint64, own bool) {
+func (b *tracker) drop(p *data, gen uint64, own bool) {
 	if !own {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		if len(b.living) > 0 {
-			b.left = append(b.left, leftover{gen, p})
+		if len(b.snapshots) > 0 {
+			b.retired = append(b.retired, retiredPage{gen, p})
 			return
 		}
 	}
@@ -148,19 +148,19 @@ func (b *book) drop(p *data, gen uint64, own bool) {
 }
 
 // settle gives back what nobody has. b.mu is held.
-func (b *book) settle() {
+func (b *tracker) reclaim() {
 	oldest := uint64(math.MaxUint64)
-	if len(b.living) > 0 {
-		oldest = b.living[0]
+	if len(b.snapshots) > 0 {
+		oldest = b.snapshots[0]
 	}
 	n := 0
-	for ; n < len(b.left) && b.left[n].gen < oldest; n++ {
-		b.arena.Give((*[size]byte)(b.left[n].page))
+	for ; n < len(b.retired) && b.retired[n].gen < oldest; n++ {
+		b.arena.Give((*[size]byte)(b.retired[n].page))
 	}
-	if b.left = b.left[n:]; len(b.left) == 0 {
-		b.left = nil
+	if b.retired = b.retired[n:]; len(b.retired) == 0 {
+		b.retired = nil
 	}
-	if !b.over || len(b.living) > 0 {
+	if !b.storeGone || len(b.snapshots) > 0 {
 		return
 	}
 	for _, c := range b.top {

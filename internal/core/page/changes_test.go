@@ -13,7 +13,7 @@ func TestChanged(t *testing.T) {
 	}
 	write(3, 7, "a")
 	if got := s.Changed(7, 1, 5); got != 5 {
-		t.Errorf("nothing is known of before the first question, at 5, and it says %d", got)
+		t.Errorf("the first call, at 5, returned %d; want 5", got)
 	}
 	write(6, 7, "a")
 	write(7, 9, "b")
@@ -23,6 +23,6 @@ func TestChanged(t *testing.T) {
 	s.Now(9)
 	s.Zero(9*size, size)
 	if got := s.Changed(9, 1, 9); got != 9 {
-		t.Errorf("a page went at 9, and it says %d", got)
+		t.Errorf("a page was dropped at 9, but Changed returned %d", got)
 	}
 }
