@@ -77,9 +77,9 @@ type Fault struct {
 func (f Fault) String() string {
 	switch f.Kind {
 	case Partition:
-		return "partition " + groupWords(f.Groups, "|")
+		return "partition " + formatGroups(f.Groups, "|")
 	case OneWay:
-		return "partition " + groupWords(f.Groups, ">")
+		return "partition " + formatGroups(f.Groups, ">")
 	case Slow:
 		return fmt.Sprintf("slow %s %s %s", f.Node, f.Other, f.By)
 	case Drop:
@@ -101,7 +101,7 @@ func (f Fault) String() string {
 	return f.Kind.String()
 }
 
-func groupWords(groups [][]message.NodeID, between string) string {
+func formatGroups(groups [][]message.NodeID, sep string) string {
 	words := make([]string, len(groups))
 	for i, g := range groups {
 		ids := make([]string, len(g))
@@ -110,7 +110,7 @@ func groupWords(groups [][]message.NodeID, between string) string {
 		}
 		words[i] = strings.Join(ids, ",")
 	}
-	return strings.Join(words, between)
+	return strings.Join(words, sep)
 }
 
 func (f Fault) clone() Fault {
@@ -122,7 +122,7 @@ func (f Fault) clone() Fault {
 }
 
 // kept is a fault in JSON: the words say everything, the kind is there for readers.
-type kept struct {
+type faultJSON struct {
 	ID    uint64    `json:"id"`
 	Kind  string    `json:"kind"`
 	Fault string    `json:"fault"`
@@ -130,12 +130,12 @@ type kept struct {
 }
 
 func (f Fault) MarshalJSON() ([]byte, error) {
-	return json.Marshal(kept{f.ID, f.Kind.String(), f.String(), f.Until})
+	return json.Marshal(faultJSON{f.ID, f.Kind.String(), f.String(), f.Until})
 }
 
 // UnmarshalJSON takes what MarshalJSON made, and refuses what Parse would refuse.
 func (f *Fault) UnmarshalJSON(b []byte) error {
-	var k kept
+	var k faultJSON
 	if err := json.Unmarshal(b, &k); err != nil {
 		return err
 	}

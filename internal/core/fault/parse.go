@@ -13,11 +13,11 @@ import (
 
 // form is one way to write a fault.
 type form struct {
-	words   string // how it begins
+	prefix  string // how it begins
 	usage   string
 	example string
-	takes   int // words after the beginning
-	read    func(p *parser, words []string) Fault
+	args    int // words after the beginning
+	parse   func(p *parser, words []string) Fault
 }
 
 func forms() []form {
@@ -49,15 +49,15 @@ func Parse(words []string, nodes int) (Fault, error) {
 	}
 	p := &parser{nodes: nodes}
 	for _, f := range forms() {
-		begin := strings.Fields(f.words)
+		begin := strings.Fields(f.prefix)
 		if len(words) < len(begin) || !slices.Equal(words[:len(begin)], begin) {
 			continue
 		}
 		rest := words[len(begin):]
-		if len(rest) != f.takes {
-			return Fault{}, message.Errorf(message.InvalidArgument, "wrong number of arguments for %s: expected %d, got %d; usage: %s, for example %s", f.words, f.takes, len(rest), f.usage, f.example)
+		if len(rest) != f.args {
+			return Fault{}, message.Errorf(message.InvalidArgument, "wrong number of arguments for %s: expected %d, got %d; usage: %s, for example %s", f.prefix, f.args, len(rest), f.usage, f.example)
 		}
-		fault := f.read(p, rest)
+		fault := f.parse(p, rest)
 		if p.err != nil {
 			return Fault{}, p.err
 		}
@@ -175,15 +175,15 @@ func (p *parser) lie(w []string) Fault {
 
 func (p *parser) partition(w []string) Fault {
 	f := Fault{Kind: Partition}
-	between := "|"
+	sep := "|"
 	if strings.Contains(w[0], ">") {
-		f.Kind, between = OneWay, ">"
+		f.Kind, sep = OneWay, ">"
 		if strings.Contains(w[0], "|") || strings.Count(w[0], ">") > 1 {
 			p.fail(message.InvalidArgument, "invalid partition %s: use either A>B (one direction) or A|B (both directions) in one command", message.Quote(w[0]))
 		}
 	}
 	seen := map[message.NodeID]bool{}
-	for _, words := range strings.Split(w[0], between) {
+	for _, words := range strings.Split(w[0], sep) {
 		var group []message.NodeID
 		for _, word := range strings.Split(words, ",") {
 			if word == "" {

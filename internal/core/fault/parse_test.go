@@ -148,7 +148,7 @@ func anyFault(t *rapid.T, nodes int) Fault {
 }
 
 // FAULT1
-func TestStringIsWhatParseReads(t *testing.T) {
+func TestStringParseRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := rapid.IntRange(2, 9).Draw(t, "nodes")
 		f := anyFault(t, nodes)
@@ -180,7 +180,7 @@ func FuzzParse(f *testing.F) {
 }
 
 // Every kind has its word and its form.
-func TestEveryKindIsWritten(t *testing.T) {
+func TestEveryKindHasASyntax(t *testing.T) {
 	made := map[Kind]bool{}
 	for _, form := range forms() {
 		for _, example := range strings.Split(form.example, " or ") {

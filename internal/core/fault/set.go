@@ -84,7 +84,7 @@ func (c Choice) matches(f Fault) bool {
 }
 
 // chosen are the words after heal. Both directions of partition go by one word, for one command makes both.
-var chosen = []struct {
+var healChoices = []struct {
 	words string
 	kinds []Kind
 }{
@@ -105,7 +105,7 @@ func ParseChoice(words []string) (Choice, error) {
 		return Choice{}, nil
 	}
 	var known []string
-	for _, c := range chosen {
+	for _, c := range healChoices {
 		if c.words == joined {
 			return Choice{Kinds: slices.Clone(c.kinds)}, nil
 		}
@@ -119,18 +119,18 @@ func ParseChoice(words []string) (Choice, error) {
 }
 
 // keptSet is a Set in JSON.
-type keptSet struct {
+type setJSON struct {
 	Last   uint64  `json:"last"`
 	Faults []Fault `json:"faults"`
 }
 
 func (s Set) MarshalJSON() ([]byte, error) {
-	return json.Marshal(keptSet{s.last, s.List()})
+	return json.Marshal(setJSON{s.last, s.List()})
 }
 
 // UnmarshalJSON takes what MarshalJSON made. What an older file could not have held is refused.
 func (s *Set) UnmarshalJSON(b []byte) error {
-	var k keptSet
+	var k setJSON
 	if err := json.Unmarshal(b, &k); err != nil {
 		return fmt.Errorf("read the saved faults: %w", err)
 	}

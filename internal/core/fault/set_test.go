@@ -97,7 +97,7 @@ func TestExpire(t *testing.T) {
 	}
 }
 
-func TestBound(t *testing.T) {
+func TestMaxFaults(t *testing.T) {
 	var s Set
 	f := Fault{Kind: DiskFull}
 	for range MaxFaults {
@@ -253,7 +253,7 @@ func TestJSON(t *testing.T) {
 }
 
 // Nobody who holds a fault can change the Set by it.
-func TestSetKeepsItsOwn(t *testing.T) {
+func TestSetCopiesFaults(t *testing.T) {
 	f := Fault{Kind: Partition, Groups: [][]message.NodeID{{0}, {1}}}
 	var s Set
 	got, err := s.Add(f)

@@ -40,9 +40,9 @@ func (s Set) For(node message.NodeID, nodes int) View {
 	for _, f := range faults {
 		switch f.Kind {
 		case Partition, OneWay:
-			v.part(f, node, nodes)
+			v.addPartition(f, node, nodes)
 		case Slow, Drop:
-			v.trouble(f, node, nodes)
+			v.addLinkFault(f, node, nodes)
 		case DropReplies:
 			if f.Node == node {
 				v.DropReplies = 1 - (1-v.DropReplies)*(1-f.Loss/100)
@@ -74,7 +74,7 @@ func (s Set) For(node message.NodeID, nodes int) View {
 }
 
 // part cuts the links over which the node may not send.
-func (v *View) part(f Fault, node message.NodeID, nodes int) {
+func (v *View) addPartition(f Fault, node message.NodeID, nodes int) {
 	own := slices.IndexFunc(f.Groups, func(g []message.NodeID) bool { return slices.Contains(g, node) })
 	if own < 0 || f.Kind == OneWay && own > 0 {
 		return
@@ -91,7 +91,7 @@ func (v *View) part(f Fault, node message.NodeID, nodes int) {
 }
 
 // trouble delays or loses what goes to the other end, if the node is an end.
-func (v *View) trouble(f Fault, node message.NodeID, nodes int) {
+func (v *View) addLinkFault(f Fault, node message.NodeID, nodes int) {
 	other := f.Other
 	if other == node {
 		other = f.Node
