@@ -15,8 +15,8 @@ func mallocWithAcks(size uint64, a message.Acks) *message.Message {
 	return m
 }
 
-// What was chosen for an allocation is in its snapshots and images, and a company for which nothing was chosen is saved as
-// programs read it that know no choice.
+// An allocation's acks setting survives Raft snapshots and heap snapshots. A company without custom acks is saved in a version that
+// older binaries can read.
 func TestAcksSurviveSnapshots(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	plain := d.do(malloc(100)).Address
@@ -50,7 +50,7 @@ func TestAcksSurviveSnapshots(t *testing.T) {
 	}
 }
 
-// An allocation over several companies has its choice in each of them.
+// An allocation that spans companies has its acks setting in each of them.
 func TestAcksOfSpanningAllocations(t *testing.T) {
 	home, other := &driver{Company: newTest(1)}, &driver{Company: newTest(2)}
 	txn := message.Txn{Client: message.ClientID{1}, Seq: 1}

@@ -10,32 +10,32 @@ import (
 	"dmalloc/message"
 )
 
-// Result is the answer to one message of an entry. Its Blocks are shared with the state.
+// Result is the outcome of one message of an entry. Its Blocks are shared with the state.
 type Result struct {
 	Code    message.Code
 	Text    string
 	Address message.Addr
 	Size    uint64
 	Value   uint64
-	Index   uint64 // of the entry in which it was done first
+	Index   uint64 // the entry that first applied the request
 	Txn     message.Txn
 	Blocks  []message.Block
-	Token   uint64          // of a lease
-	Length  uint64          // of a lease, milliseconds
-	Leases  []message.Lease // that stand in the way; never kept
-	Acks    message.Acks    // that were chosen for the allocation that was changed
-	Leaf    uint64          // the number of its leaf, and one more; 0: it has none
-	Data    []byte          // the report of an edit; never kept
+	Token   uint64          // a lease's token
+	Length  uint64          // a lease's duration in milliseconds
+	Leases  []message.Lease // the conflicting leases; never stored
+	Acks    message.Acks    // the acks setting of the allocation that was changed
+	Leaf    uint64          // the number of the receipt's leaf plus one; 0 if there is none
+	Data    []byte          // the report of an edit; never stored
 }
 
-// Answer makes the message that carries the result back.
+// Answer returns the reply to m that carries the result.
 func (r *Result) Answer(m *message.Message) *message.Message {
 	a := new(message.Message)
 	r.AnswerTo(a, m)
 	return a
 }
 
-// AnswerTo writes the answer to m into a. A refusal gets its display wording here.
+// AnswerTo writes the reply to m into a. A refusal gets its display wording here.
 func (r *Result) AnswerTo(a, m *message.Message) {
 	if m.AnswerTo(a, r.Code, r.Text); r.Code != message.Done {
 		a.Text = refusal.Reword(r.Code, r.Text)
@@ -48,34 +48,34 @@ func (r *Result) AnswerTo(a, m *message.Message) {
 	}
 }
 
-// refuse makes a refusal. Unless its code passes, the text is stored for deduplication, so it is replicated state and must never
-// change. Package refusal rewords it for display.
+// refuse returns a refusal. Unless its code is transient, the text is stored for deduplication, so it is replicated state and must
+// never change. Package refusal rewords it for display.
 func refuse(code message.Code, format string, args ...any) Result {
 	return Result{Code: code, Text: fmt.Sprintf(format, args...)}
 }
 
-// Applied is what an entry did.
+// Applied describes the effects of one entry.
 type Applied struct {
-	Results []Result          // Results[i] answers message i of the batch
-	Changed []message.Addr    // where records begin that came, went or changed; one may be there twice
-	Log     []message.LogLine // operations that took effect, for people
-	Leases  []LeaseEvent      // in the order of what happened
-	Term    uint64            // where a new leader began: its term
-	Leader  message.NodeID    // and its node
+	Results []Result          // Results[i] is for message i of the batch
+	Changed []message.Addr    // start addresses of added, removed or changed records; may have duplicates
+	Log     []message.LogLine // operations that took effect, for display
+	Leases  []LeaseEvent      // in order of occurrence
+	Term    uint64            // the term of a new leader, if the entry records one
+	Leader  message.NodeID    // that leader's node
 	Held    bool              // a hold began or ended
 	Mapped  bool              // a mapping began, changed or ended
-	Cuts    []Moment          // what was kept of held companies
-	Leaves  []ReceiptLeaf     // that the company's tree got, in order
-	Index   uint64            // of the entry
-	Unasked bool              // said by the caller: nobody reads the results here, so they may lack what only an answer needs
-	Keys    []KeyChange       // in the order of what happened
+	Cuts    []Moment          // snapshots that were captured under a hold
+	Leaves  []ReceiptLeaf     // leaves appended to the receipt tree, in order
+	Index   uint64            // the entry's index
+	Unasked bool              // set by the caller: no client waits here, so results may omit what only a reply needs
+	Keys    []KeyChange       // in order of occurrence
 }
 
 // entry is the Raft entry that is being applied.
 type entry struct {
 	index   uint64
 	node    message.NodeID
-	message int // of the batch, that is being done
+	message int // index in the batch of the message that is being applied
 	// format selects the rules for this entry: 6 or newer, or 0 for those of older clusters. Just after an upgrade, a new
 	// leader that has not heard of it yet can still log entries with 0.
 	format int
@@ -83,9 +83,9 @@ type entry struct {
 	*Applied
 }
 
-// operation is a company's part of an operation; message.Spec has the rest. It has a check, and either apply or read.
+// operation is a company's implementation of an operation; message.Spec has the rest. It has a check, and either apply or read.
 type operation struct {
-	check func(Config, *message.Message) *Result // refuses what is wrong in every state: see Config.arguments
+	check func(Config, *message.Message) *Result // rejects what is invalid in every state: see Config.checkArguments
 	apply func(*Company, *entry, *message.Message) Result
 	read  func(*Company, *message.Message) *message.Message
 }
@@ -136,40 +136,39 @@ var operations = [math.MaxUint8 + 1]operation{
 	message.REFRESH:  {check: Config.checkItems, read: (*Company).refresh},
 }
 
-// log notes that m took effect.
+// log adds a log line for m, which took effect.
 func (c *Company) log(e *entry, m *message.Message, a message.Addr, size uint64) {
 	e.Log = append(e.Log, message.LogLine{Company: c.cfg.ID, Index: e.index, Actor: e.node, Operation: m.Op.Spec().LogText, Address: a, Size: size})
 }
 
-// did notes that m changed the record that begins or began at a.
+// logChange is log for an m that also added, changed or removed the record at a.
 func (c *Company) logChange(e *entry, m *message.Message, a message.Addr, size uint64) {
 	e.Changed = append(e.Changed, a)
 	c.log(e, m, a, size)
 }
 
-// mostKept is how many of each the slices of an Applied that is used again have room for.
+// maxReusedCap is the largest slice capacity that a reused Applied keeps.
 const maxReusedCap = 1024
 
-// reset makes room for the results of n messages, in the memory of the entry before.
+// reset prepares a for the results of n messages, reusing the memory from the previous entry.
 func (a *Applied) reset(n int) {
 	if max(cap(a.Results), cap(a.Changed), cap(a.Log), cap(a.Keys)) > maxReusedCap {
 		*a = Applied{Unasked: a.Unasked}
 	}
 	*a = Applied{Results: slices.Grow(a.Results[:0], n)[:n], Changed: a.Changed[:0], Log: a.Log[:0], Leases: a.Leases[:0], Keys: a.Keys[:0], Unasked: a.Unasked}
 	if cap(a.Log) == 0 {
-		a.Log = make([]message.LogLine, 0, n) // most messages have a line
+		a.Log = make([]message.LogLine, 0, n) // most messages add a line
 	}
 }
 
-// Apply does one Raft entry.
+// Apply applies one Raft entry.
 func (c *Company) Apply(index uint64, b *message.Batch) Applied {
 	var a Applied
 	c.ApplyTo(&a, index, b)
 	return a
 }
 
-// ApplyTo does one Raft entry and says in a what it did. It uses the memory that a has from the entry before, and keeps nothing
-// of a or of the messages.
+// ApplyTo applies one Raft entry and reports its effects in a, whose memory it reuses. It retains neither a nor the messages.
 func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 	if plantedShort {
 		c.keepBefore()
@@ -192,8 +191,8 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 	}
 }
 
-// once does m unless it is done already (COMPANY6), and says in r what came of it. Messages of nobody are done as often as they
-// come. r is where the result stays: it is too large to be handed on from one to the next.
+// once applies m unless it is a duplicate (COMPANY6). Messages without a client ID are not deduplicated. The result is written
+// directly to r because it is too large to copy from call to call.
 func (c *Company) once(e *entry, m *message.Message, r *Result) {
 	if m.Client == (message.ClientID{}) {
 		c.execute(e, m, r)
@@ -227,7 +226,7 @@ func (c *Company) once(e *entry, m *message.Message, r *Result) {
 	}
 }
 
-// passes says whether nothing was done yet, and the same request asked again may find a better moment (LEASE5).
+// isTransient reports whether a refusal changed nothing, so that the same request may succeed later and is not stored (LEASE5).
 func isTransient(code message.Code) bool {
 	return code == message.Retry || code == message.Leased || code == message.Fenced || code == message.Busy
 }
@@ -248,7 +247,7 @@ func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 	}
 }
 
-// term keeps the greatest term and who leads in it.
+// term applies TERM, which records the highest term and its leader.
 func (c *Company) term(e *entry, m *message.Message) Result {
 	if m.Term > c.leader.term {
 		c.leader = leaderInfo{m.Term, m.Final, e.index}

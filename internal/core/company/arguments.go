@@ -6,9 +6,9 @@ import (
 	"dmalloc/message"
 )
 
-// Precheck refuses a message that its company would refuse in every state, before it costs an entry. nil means that the
-// message may go on. It knows no state on purpose: an earlier attempt of the same request may be on its way through the
-// log, and its client would take a refusal for the outcome of both.
+// Precheck refuses a message that its company would refuse in every state, before it costs an entry. nil means that the message may
+// proceed. It knows no state on purpose: an earlier attempt of the same request may be on its way through the log, and its client
+// would take a refusal for the outcome of both.
 func Precheck(m *message.Message) *message.Message {
 	if wrong := (Config{ID: m.Company}).WithDefaults().checkArguments(m); wrong != nil {
 		return wrong.Answer(m)
@@ -16,8 +16,8 @@ func Precheck(m *message.Message) *message.Message {
 	return nil
 }
 
-// arguments runs the check in the operation's row, which finds what is wrong with a message whatever the company holds.
-// Precheck calls it, and so does each owner when it applies an entry: all of them must refuse the same.
+// checkArguments runs the operation's stateless check. Precheck calls it, and so does each owner when it applies an entry, so all of
+// them must refuse the same messages.
 func (f Config) checkArguments(m *message.Message) *Result {
 	if check := operations[m.Op].check; check != nil {
 		return check(f, m)
@@ -25,7 +25,7 @@ func (f Config) checkArguments(m *message.Message) *Result {
 	return nil
 }
 
-// unchecked is the check of an operation that accepts any arguments, or judges them itself.
+// unchecked is the check of an operation that accepts any arguments, or validates them itself.
 func (Config) unchecked(*message.Message) *Result { return nil }
 
 func (Config) checkMalloc(m *message.Message) *Result {
@@ -97,7 +97,7 @@ func wrong(format string, args ...any) *Result {
 	return &r
 }
 
-// allocatable refuses an allocation that fits into no window, or is to be acknowledged in a way that there is not.
+// checkAllocation refuses an allocation that is larger than a window or has an invalid acks setting.
 func checkAllocation(m *message.Message) *Result {
 	if m.Length > math.MaxUint8 || !message.Acks(m.Length).Valid() {
 		return wrong("an allocation whose changes are acknowledged in way %d; %d is the majority, %d all owners, 0 what the cluster is set to", m.Length, message.AcksMajority, message.AcksAll)
@@ -108,7 +108,7 @@ func checkAllocation(m *message.Message) *Result {
 	return nil
 }
 
-// inside says whether the company can allocate an address.
+// contains reports whether a is an allocatable address of the company.
 func (f Config) contains(a message.Addr) bool { return a >= f.firstAddr() && a < f.Limit }
 
 func (f Config) checkAddress(m *message.Message) *Result {
@@ -119,7 +119,7 @@ func (f Config) checkAddress(m *message.Message) *Result {
 	return &r
 }
 
-// leasable judges what a LEASE says of its holder and its length.
+// checkLease validates the holder, duration, mode and address of a LEASE.
 func (f Config) checkLease(m *message.Message) *Result {
 	switch {
 	case m.Final >= message.MaxNodes || m.Value == 0:
@@ -155,8 +155,7 @@ func (f Config) checkTxnStep(m *message.Message) *Result {
 	return nil
 }
 
-// committable judges the block list of a COMMIT: whole pages in every block but the last, one block a
-// company, no sum that overflows.
+// checkCommit validates the blocks of a COMMIT: whole pages in all but the last, one block per company, and no overflow.
 func (f Config) checkCommit(m *message.Message) *Result {
 	if n := len(m.Blocks); n == 0 || n >= message.MaxBlocks {
 		return wrong("transaction %s names %d blocks besides the home's; 1 to %d are possible", m.Txn, n, message.MaxBlocks-1)

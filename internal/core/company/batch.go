@@ -54,7 +54,7 @@ func (c *Company) batch(e *entry, m *message.Message) (r Result) {
 		default:
 			one = c.element(e, &single, &x)
 		}
-		if e.Log = e.Log[:lines]; one.Code != message.Done { // one line stands for the whole batch
+		if e.Log = e.Log[:lines]; one.Code != message.Done { // one log line covers the whole batch
 			continue
 		}
 		if total += one.Size; len(r.Blocks) == 0 {
@@ -91,7 +91,7 @@ func (c *Company) element(e *entry, m *message.Message, x *message.Element) Resu
 	case m.Op == message.WRITE && c.cfg.checkWrite(m) == nil:
 		return c.write(e, m)
 	case m.Op == message.FREE && c.cfg.contains(m.Address):
-		// Other companies, a node's run or the directory take part in freeing the others.
+		// Spanning, preallocated and named allocations are skipped: freeing them involves other companies, a run or the directory.
 		if r, ok := c.recordContaining(m.Address); ok && !r.home && r.mark == noMark && c.Tag(m.Address) == 0 {
 			return c.free(e, m)
 		}
@@ -99,7 +99,7 @@ func (c *Company) element(e *entry, m *message.Message, x *message.Element) Resu
 	return skipped
 }
 
-// putter applies the puts of one batch. They cannot change a marker, so it checks that of a table only once.
+// putter applies the puts of one batch. They cannot change a table's marker, so it checks the marker only once.
 type putter struct {
 	table []byte
 	open  bool // the table accepts changes
@@ -135,7 +135,7 @@ func (p *putter) put(c *Company, e *entry, x *message.Element) Result {
 	return Result{Length: c.tables.newest, Size: uint64(len(x.Data))}
 }
 
-// gather serves a GATHER where no key has a deadline.
+// gather serves a GATHER without regard to deadlines.
 func (c *Company) gather(m *message.Message) *message.Message {
 	return c.gatherWith(m, func(single *message.Message) *message.Message {
 		if single.Op == message.GET {
@@ -175,7 +175,7 @@ func (c *Company) gatherWith(m *message.Message, read func(*message.Message) *me
 			if reply.Value > 0 {
 				break
 			}
-			g.Served = false // it fits only into a reply of its own
+			g.Served = false // the element fits only into a reply of its own
 		}
 		reply.Data = message.AppendGathered(reply.Data, &g)
 	}

@@ -27,7 +27,7 @@ func batchOf(kind message.Op, elements []message.Element) *message.Message {
 	return m
 }
 
-// singleOf returns the request that an element stands for.
+// singleOf returns the single request that is equivalent to an element.
 func singleOf(kind message.Op, x *message.Element) *message.Message {
 	m := message.New(kind)
 	switch m.Address, m.Size = x.Address, x.Size; kind {

@@ -9,8 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// benchmarkMallocFree keeps so many allocations of 1 to 300 bytes, each done through Apply with a client's
-// number, and replaces one at a time.
+// benchmarkMallocFree keeps live allocations of 1 to 300 bytes and replaces one at a time, through Apply with deduplication.
 func benchmarkMallocFree(b *testing.B, live int) {
 	d := &driver{Company: New(Config{ID: 1, Capacity: 1 << 36})}
 	random := rand.New(rand.NewPCG(1, 2))

@@ -24,7 +24,7 @@ const (
 
 // usage is what one entry has used so far.
 type usage struct {
-	index   uint64 // of the entry
+	index   uint64 // the entry's index
 	work    uint64 // the same on all replicas, because it decides results
 	reports int    // bytes of reports that were kept, and of documents that were read to rebuild one
 }
@@ -38,7 +38,7 @@ func (c *Company) usage() *usage {
 	return u
 }
 
-// charge adds the work of a request to its entry, or refuses the request: BUDGET1.
+// chargeWork adds the work of a request to its entry, or refuses the request: BUDGET1.
 func (c *Company) chargeWork(e *entry, items []message.Item) *Result {
 	if e.format < 6 {
 		return nil
@@ -48,7 +48,7 @@ func (c *Company) chargeWork(e *entry, items []message.Item) *Result {
 	return refused
 }
 
-// affordable returns the work of a request, or a refusal if the request or its entry would exceed the budget.
+// checkBudget returns the work of a request, or a refusal if the request or its entry would exceed the budget.
 func (c *Company) checkBudget(items []message.Item) (uint64, *Result) {
 	work := c.workOf(items)
 	if limit := baseRequestWork + 2*(c.used+keyWork*uint64(c.tables.keys.Len())); work > limit {

@@ -10,18 +10,18 @@ import (
 
 // This file decides what a request may do with bytes that a prepared transaction has locked: CHANGE2.
 
-// pledged refuses to touch bytes that another transaction has pledged: to change them, or to rely on what it will change.
+// checkByteLocks refuses to change bytes that another prepared transaction has locked, or to rely on bytes that it will change.
 func (c *Company) checkByteLocks(m *message.Message, off, n uint64, change bool) (refused *Result) {
 	if c.pageLocks.Len() == 0 {
 		return nil
 	}
 	first, pages := pagesOf(off, n)
 	ordered.AscendRange(c.pageLocks, pageLock{page: first}, pageLock{page: first + pages}, func(l pageLock) bool {
-		seen := l.page > first && c.pageLocks.Has(pageLock{l.page - 1, l.owner}) // compare with a pledge once, not for each of its pages
+		seen := l.page > first && c.pageLocks.Has(pageLock{l.page - 1, l.owner}) // check each transaction once, not per page
 		if l.owner.txn != m.Txn && !seen && l.owner.conflicts(off, n, change) {
 			code := message.Retry
 			if isTxnOp(m.Op) {
-				code = message.Conflict // two that wait for each other would deadlock
+				code = message.Conflict // two transactions that wait for each other would deadlock
 			}
 			r := refuse(code, "%s at %s wait for transaction %s, which company %s decides; try again", message.SizeText(n), c.cfg.Base+message.Addr(off), l.owner.txn, l.owner.home)
 			r.Txn, r.Value = l.owner.txn, uint64(l.owner.home)
@@ -32,8 +32,8 @@ func (c *Company) checkByteLocks(m *message.Message, off, n uint64, change bool)
 	return refused
 }
 
-// doubt makes the answer to a read one that is true only as long as some transactions have not committed: those that will change
-// what was read.
+// appendByteDoubts appends the prepared transactions that will change the bytes of the reply a, and sets its status to Retry. The
+// bytes are valid only if none of those transactions has committed.
 func (c *Company) appendByteDoubts(a *message.Message, off uint64) {
 	var last *preparedTxn
 	first, pages := pagesOf(off, a.Size)
@@ -55,13 +55,13 @@ func (c *Company) appendByteDoubts(a *message.Message, off uint64) {
 	}
 }
 
-// byteRange is a range of the window that a pledge checks or changes.
+// byteRange is a range of the window that a prepared transaction checks or changes.
 type byteRange struct {
 	off, n  uint64
 	changes bool
 }
 
-// touches says whether a pledge is about some of n bytes: at all if they are to change, else as what it will change.
+// conflicts reports whether p locks any of n bytes at off. A change conflicts with every lock, a read only with p's changes.
 func (p *preparedTxn) conflicts(off, n uint64, change bool) bool {
 	return slices.ContainsFunc(p.ranges, func(s byteRange) bool { return (change || s.changes) && s.off < off+n && off < s.off+s.n })
 }

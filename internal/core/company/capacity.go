@@ -5,19 +5,18 @@ import (
 	"dmalloc/message"
 )
 
-// The budget counts pages, not bytes: what exists of a company is whole pages, and 256 allocations of 16 bytes may lie
-// in one or in 256. It is looked at when addresses are taken. A write never finds that there is no room: whatever it
-// may touch was counted when it was allocated.
+// The capacity is enforced in pages as well as bytes, because memory exists in whole pages: 256 allocations of 16 bytes may occupy
+// one page or 256. It is checked when addresses are allocated, so a write never runs out of space.
 
 const pageMask = message.PageSize - 1
 
-// pagesHeld is how many bytes the pages have that something backed here is in. No other page can exist (COMPANY3).
+// pagesHeld returns the bytes of all pages that overlap an extent backed here. No other page can exist (COMPANY3).
 func (c *Company) pagesHeld() uint64 { return c.cfg.windowSize() - c.space.Whole() - c.unbacked }
 
-// pageBudget is the capacity in whole pages. A capacity that is no multiple of a page may end within one.
+// pageBudget returns the capacity, rounded up to whole pages.
 func (c *Company) pageBudget() uint64 { return (c.cfg.Capacity + pageMask) &^ pageMask }
 
-// remaining is what is left of a limit, which may be exceeded.
+// remaining returns limit - used, or 0 if used exceeds the limit.
 func remaining(limit, used uint64) uint64 { return limit - min(limit, used) }
 
 // pagesLeft is how many bytes of pages may still come into use, if keys are ignored.
@@ -43,7 +42,7 @@ func (c *Company) fits(e *entry, size uint64) bool {
 	return !c.overCapacity(e.format) && c.space.Opens(block.Footprint(size)) <= c.leftByKeys(e.format)/message.PageSize
 }
 
-// room is the largest size that a MALLOC would get now; whatever is smaller would get its place, too.
+// largestAllocation returns the largest size for which a MALLOC would succeed now. Every smaller size would succeed, too.
 func (c *Company) largestAllocation(format int) uint64 {
 	if c.overCapacity(format) {
 		return 0
@@ -68,8 +67,7 @@ func (c *Company) Sized(to uint64, format int) uint64 {
 	return max(min(to, c.cfg.windowSize()), least)
 }
 
-// capacity sets how many bytes may be backed here. What is allocated stays: below the pages that it is in, it does not
-// go. The answer's Value is what it is now.
+// capacity applies CAPACITY. Allocations stay, so the capacity never drops below their pages. Value is the new capacity.
 func (c *Company) capacity(e *entry, m *message.Message) Result {
 	to := c.Sized(m.Value, e.format)
 	if to != c.cfg.Capacity {

@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// One small allocation in each page holds them all: the budget counts pages, so that what exists stays within it.
+// One small allocation per page keeps every page in use. The capacity counts pages, so resident memory stays within it.
 func TestSmallAllocationsHoldPages(t *testing.T) {
 	const pages, small = 16, 64
 	d := &driver{Company: New(Config{ID: 1, Capacity: pages * message.PageSize})}
@@ -48,7 +48,7 @@ func TestSmallAllocationsHoldPages(t *testing.T) {
 	}
 }
 
-// A home takes addresses for all of its allocation, and pages for its first block.
+// A home takes addresses for its whole allocation, but pages only for its first block.
 func TestHomesHoldTheirFirstBlock(t *testing.T) {
 	d := &driver{Company: New(Config{ID: 1, Capacity: 4 * message.PageSize})}
 	r := d.do(msg(message.COMMIT, func(m *message.Message) {

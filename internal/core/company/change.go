@@ -13,19 +13,21 @@ import (
 	"dmalloc/message"
 )
 
-// What follows is section 17 of package message: transactions.
+// This file implements transactions (section 17 of package message). Within one company, a transaction is a single CHANGE. Across
+// companies it uses two-phase commit: PLEDGE prepares each participant, CHANGE at the home (the coordinator) is the commit point,
+// FULFIL commits or ABORT aborts each participant, and FINISH lets the home forget its decision.
 //
-//	CHANGE1  A transaction's checks hold, and its changes are made, in one entry, or nothing is done.
-//	CHANGE2  What is pledged stays as it was checked until the transaction is over here: it is not written, freed or leased, and
-//	    nobody reads what it will change without asking the home.
-//	CHANGE3  A transaction that was decided at its home stays decided until FINISH; one that is over is never pledged again.
+//	CHANGE1  A transaction's checks pass and its changes are applied in one entry, or it has no effect.
+//	CHANGE2  Data locked by a prepared transaction stays as it was checked until the transaction ends here: it is not written,
+//	    freed or leased, and a reader of data that the transaction will change must ask the home for the outcome.
+//	CHANGE3  The home keeps its commit decision until FINISH. A transaction that has ended is never prepared again.
 
 const (
-	maxPrepared = 1 << 12  // of a company, and as many decisions
-	mostPledged = 16 << 20 // bytes of an allocation: each of its pages is locked
+	maxPrepared = 1 << 12  // limit on a company's prepared transactions, and on its decisions
+	mostPledged = 16 << 20 // largest block that a prepared transaction allocates or frees, since each page is locked
 )
 
-// change is CHANGE. Length is the version of the key that it set last; those that it set before have the versions just below.
+// change applies CHANGE. Length is the version of the last key that it set; the earlier keys have the versions just below.
 func (c *Company) change(e *entry, m *message.Message) Result {
 	if !m.Txn.IsZero() {
 		if _, decided := c.decided.Get(&decision{txn: m.Txn}); decided {
@@ -34,7 +36,7 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 		if c.ended.has(m.Txn) || c.fromOtherGeneration(e, m) {
 			return txnEnded(m)
 		}
-		// The locks of a pledge do not hold against its own transaction, which could remove a value that it is to overwrite.
+		// A transaction's locks do not block its own CHANGE, which could remove a value that the prepared part is to overwrite.
 		if p, is := c.prepared.Get(&preparedTxn{txn: m.Txn}); is && slices.Contains(p.places, inPlace) {
 			return *wrong("transaction %s is prepared in company %s and cannot be decided there; its home is company %s", m.Txn, c.cfg.ID, p.home)
 		}
@@ -42,8 +44,8 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 			return refuse(message.Busy, "company %s has reached its limit of %d committed transactions that other companies have not applied yet; nothing was changed; try again", c.cfg.ID, maxPrepared)
 		}
 	}
-	var few [2]message.Item                            // a put has a check and a change
-	items, _ := message.ParseItemsInto(few[:], m.Data) // they are good: see changeable
+	var few [2]message.Item                            // enough for a put: a check and a change
+	items, _ := message.ParseItemsInto(few[:], m.Data) // checkItems has validated them
 	if c.staleRecord(e, m, items) {
 		return txnEnded(m)
 	}
@@ -82,23 +84,24 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 	return done
 }
 
-// begunBefore says that the company has begun anew since the transaction began, whose index is one of that time. What the other
-// companies had pledged or reserved for it may be gone.
+// fromOtherGeneration reports whether the company was restored or recovered after the transaction began, at m.Index. If so, what the
+// other companies had prepared or reserved for it may be gone.
 func (c *Company) fromOtherGeneration(e *entry, m *message.Message) bool {
 	return e.index>>message.IndexBits != m.Index>>message.IndexBits
 }
 
-// decision is a transaction over several companies that has committed here, its home, and that not all others have done.
+// decision records that a transaction committed here, at its home, until all other participants have committed it.
 type decision struct {
 	txn    message.Txn
 	others []message.CompanyID
-	clock  uint64 // the company's, when it was decided
+	clock  uint64 // the company's clock at the commit
 }
 
 func decisionLess(a, b *decision) bool { return a.txn.Less(b.txn) }
 
-// look is LOOK: the checks of a transaction that changes nothing, or what became of one whose home is here: Value is 0 if it is
-// not decided, 1 if it has committed, and 2 if it is over. Then it was given up, or nothing is pledged for it any more. Without either it lists the transactions that have a pledge here.
+// look serves LOOK. With a transaction whose home is here, Value is 0 if it is undecided, 1 if it has committed, and 2 if it has
+// ended (it was aborted, or is no longer prepared anywhere). With only items, look validates a read-only transaction. With neither,
+// it lists the transactions that are prepared here.
 func (c *Company) look(m *message.Message) *message.Message {
 	if m.Txn.IsZero() && len(m.Data) == 0 {
 		a := (&Result{Index: c.index}).Answer(m)
@@ -128,8 +131,8 @@ func (c *Company) look(m *message.Message) *message.Message {
 	return (&Result{Index: c.lastChange(items)}).Answer(m)
 }
 
-// lastChange is the entry that last changed what is checked, or a later one. Whoever gets the same answer twice knows that it was
-// like that all the time in between.
+// lastChange returns the index of the last entry that changed the checked data, or a later one. A client that gets the same index
+// twice knows that the data did not change in between.
 func (c *Company) lastChange(items []message.Item) (index uint64) {
 	for i := range items {
 		x := &items[i]
@@ -137,16 +140,16 @@ func (c *Company) lastChange(items []message.Item) (index uint64) {
 		case x.Length() > 0:
 			first, pages := pagesOf(c.off(x.Address), x.Length())
 			index = max(index, c.pages.Changed(first, pages, c.index))
-		case x.Kind == message.CheckKeys || x.Value == 0: // one may have come and gone; else its version tells
+		case x.Kind == message.CheckKeys || x.Value == 0: // a key may have been added and removed; otherwise its version shows changes
 			index = max(index, c.tables.dropped.Last(x, c.index))
 		}
 	}
 	return index
 }
 
-// judge refuses what cannot be done now as a whole: CHANGE1.
+// validateItems refuses a transaction unless all of its items can be applied now: CHANGE1.
 func (c *Company) validateItems(m *message.Message, items []message.Item) *Result {
-	var blocks []message.Item // that the transaction allocates or frees
+	var blocks []message.Item // the allocations and frees so far
 	for i := range items {
 		x := &items[i]
 		at := slices.IndexFunc(blocks, func(b message.Item) bool { return x.Length() > 0 && overlap(&b, x) })
@@ -165,12 +168,12 @@ func (c *Company) validateItems(m *message.Message, items []message.Item) *Resul
 	return nil
 }
 
-// touch says whether two items have bytes in common.
+// overlap reports whether two items have bytes in common.
 func overlap(a, b *message.Item) bool {
 	return a.Address < b.Address+message.Addr(b.Length()) && b.Address < a.Address+message.Addr(a.Length())
 }
 
-// within says whether an item changes bytes of a block that the transaction itself allocates before.
+// writesNewBlock reports whether x writes inside a block that b, an earlier item of the transaction, allocates.
 func writesNewBlock(b, x *message.Item) bool {
 	return b.Kind == message.TakeBlock && (x.Kind == message.SetBytes || x.Kind == message.AddWord) &&
 		b.Address <= x.Address && uint64(x.Address-b.Address)+x.Length() <= b.Size
@@ -202,7 +205,7 @@ func (c *Company) validateItem(m *message.Message, i int, x *message.Item) *Resu
 	return &r
 }
 
-// asked is the message that would be about an item alone.
+// itemRequest returns the request that would access only the bytes of x.
 func (c *Company) itemRequest(m *message.Message, x *message.Item) *message.Message {
 	at := message.Message{Op: m.Op, Address: x.Address, Size: x.Length(), Txn: m.Txn}
 	if !x.Of.IsZero() {
@@ -211,7 +214,7 @@ func (c *Company) itemRequest(m *message.Message, x *message.Item) *message.Mess
 	return &at
 }
 
-// holds says whether bytes are as a check has them.
+// bytesMatch reports whether the bytes at off pass the CheckBytes item x.
 func (c *Company) bytesMatch(off uint64, x *message.Item) bool {
 	if x.Size <= message.MaxPlain {
 		var is [message.MaxPlain]byte
@@ -228,7 +231,7 @@ func (c *Company) bytesMatch(off uint64, x *message.Item) bool {
 	return bytes.Equal(h.Sum(nil), x.Data)
 }
 
-// perform makes the changes of a transaction, all of which were judged, and says how many owners must have them.
+// applyItems applies the changes of a validated transaction, and returns the strongest acks setting among them.
 func (c *Company) applyItems(e *entry, m *message.Message, items []message.Item, places []message.Addr) (acks message.Acks) {
 	if len(items) > maxReusedCap/4 { // appending one by one would allocate five times as much
 		e.Keys, e.Log = slices.Grow(e.Keys, len(items)), slices.Grow(e.Log, len(items))
@@ -264,14 +267,14 @@ func (c *Company) applyItems(e *entry, m *message.Message, items []message.Item,
 			p = word[:]
 		}
 		if err := c.pages.WriteAt(off, p); err != nil {
-			c.noteDefect("CHANGE2: %v", err) // locate let it pass
+			c.noteDefect("CHANGE2: %v", err) // locate has checked the range
 		}
 		c.log(e, m, x.Address, x.Length())
 	}
 	return acks
 }
 
-// stronger is whichever of two choices has more owners have a change, whatever the cluster is set to.
+// strongerAcks returns the setting that requires at least as many owners as the other, whatever the cluster's default is.
 func strongerAcks(a, b message.Acks) message.Acks {
 	if a == message.AcksAll || b == message.AcksMajority {
 		return a
@@ -279,8 +282,8 @@ func strongerAcks(a, b message.Acks) message.Acks {
 	return b
 }
 
-// judgeBlock judges what allocates or frees. An allocation of a transaction is reserved before, by a transaction of its own whose home
-// is here, so that it comes back if nothing becomes of it.
+// validateBlock validates a TakeBlock or FreeBlock. A block to allocate was reserved earlier, under a separate transaction whose home
+// is here, so that it is reclaimed if this one never commits.
 func (c *Company) validateBlock(m *message.Message, x *message.Item) *Result {
 	r, ok := c.recordContaining(x.Address)
 	there := ok && c.addr(r.at) == x.Address && r.size == x.Size
@@ -292,7 +295,7 @@ func (c *Company) validateBlock(m *message.Message, x *message.Item) *Result {
 		refused := c.nothingAt(m.Op, x.Address)
 		return &refused
 	}
-	// Another transaction may have allocated it, and not be at its end here: that goes first.
+	// The transaction that allocated the block may still be prepared here. It must end first.
 	if refused := c.checkFreeable(&message.Message{Op: m.Op, Txn: m.Txn}, c.off(x.Address), block.Footprint(x.Size)); refused != nil {
 		return refused
 	}
@@ -307,7 +310,7 @@ func (c *Company) validateBlock(m *message.Message, x *message.Item) *Result {
 	return nil
 }
 
-// changeBlock makes the change of a TakeBlock or a FreeBlock.
+// changeBlock applies a TakeBlock or a FreeBlock.
 func (c *Company) changeBlock(e *entry, m *message.Message, x *message.Item) message.Acks {
 	r, _ := c.recordAt(c.at(x.Address))
 	if x.Kind == message.FreeBlock {
@@ -325,19 +328,19 @@ func (c *Company) changeBlock(e *entry, m *message.Message, x *message.Item) mes
 	return r.acks
 }
 
-// pledge is what a transaction has checked here and will change if its home commits it. It is never changed: snapshots share it.
+// preparedTxn is a transaction that is checked here and awaits its home's decision. It is immutable, because snapshots share it.
 type preparedTxn struct {
 	txn    message.Txn
 	home   message.CompanyID
-	data   []byte         // its items
-	places []message.Addr // where the values of its keys will lie, or inPlace
+	data   []byte         // its encoded items
+	places []message.Addr // the addresses reserved for its values, or inPlace
 	ranges []byteRange    // the bytes that its items check or change; set by lock
 	time   uint64         // when it was prepared, if an item has a TTL that counts from then; otherwise 0
 }
 
 func preparedLess(a, b *preparedTxn) bool { return a.txn.Less(b.txn) }
 
-// lock is that a pledge is about bytes of a page.
+// pageLock records that a prepared transaction checks or changes bytes in a page.
 type pageLock struct {
 	page  uint64
 	owner *preparedTxn
@@ -350,7 +353,7 @@ func pageLockLess(a, b pageLock) bool {
 	return b.owner != nil && (a.owner == nil || a.owner.txn.Less(b.owner.txn))
 }
 
-// promise is PLEDGE.
+// prepare applies PLEDGE: it validates the items, reserves space for their values, and takes their locks.
 func (c *Company) prepare(e *entry, m *message.Message) Result {
 	if c.ended.has(m.Txn) {
 		return txnEnded(m)
@@ -387,7 +390,7 @@ func (c *Company) prepare(e *entry, m *message.Message) Result {
 	return Result{Txn: m.Txn, Value: 1, Length: uint64(c.acksOf(items))}
 }
 
-// acksOf is how many owners must have what a transaction will change.
+// acksOf returns the strongest acks setting among the allocations that items change.
 func (c *Company) acksOf(items []message.Item) (acks message.Acks) {
 	for i := range items {
 		if x := &items[i]; x.Changes() && x.Length() > 0 {
@@ -399,7 +402,7 @@ func (c *Company) acksOf(items []message.Item) (acks message.Acks) {
 	return acks
 }
 
-// lock notes which pages a pledge is about.
+// lock takes the page and key locks of a prepared transaction.
 func (c *Company) lock(p *preparedTxn, items []message.Item) {
 	for i := range items {
 		if items[i].Length() == 0 {
@@ -414,7 +417,7 @@ func (c *Company) lock(p *preparedTxn, items []message.Item) {
 	}
 }
 
-// fulfil is FULFIL. What was fulfilled before, or never pledged, has ended. From format 6 on, Length is as in change.
+// commitPrepared applies FULFIL. Repeating it for an ended transaction succeeds. From format 6 on, Length is as in change.
 func (c *Company) commitPrepared(e *entry, m *message.Message) Result {
 	p, is := c.prepared.Get(&preparedTxn{txn: m.Txn})
 	if !is {
@@ -440,7 +443,7 @@ func (c *Company) commitPrepared(e *entry, m *message.Message) Result {
 	return done
 }
 
-// unlock lets go of what a pledge is about.
+// unlock removes a prepared transaction and releases its locks.
 func (c *Company) unlock(p *preparedTxn, items []message.Item) {
 	c.prepared.Delete(p)
 	for i := range items {
@@ -459,7 +462,7 @@ func isTxnOp(op message.Op) bool {
 	return op == message.CHANGE || op == message.PLEDGE || op == message.LOOK
 }
 
-// renounce gives the pledge of a transaction up, if there is one.
+// abortPrepared aborts txn if it is prepared here.
 func (c *Company) abortPrepared(txn message.Txn) {
 	if p, is := c.prepared.Get(&preparedTxn{txn: txn}); is {
 		items, err := message.ParseItems(p.data)
@@ -471,7 +474,7 @@ func (c *Company) abortPrepared(txn message.Txn) {
 	}
 }
 
-// changeable judges what a message about a transaction says, whatever the company holds.
+// checkItems is the stateless check of a request that carries transaction items.
 func (f Config) checkItems(m *message.Message) *Result {
 	var few [2]message.Item
 	items, err := message.ParseItemsInto(few[:], m.Data)

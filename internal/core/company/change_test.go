@@ -22,7 +22,7 @@ func changeOf(all ...message.Item) *message.Message {
 	return msg(message.CHANGE, func(m *message.Message) { m.Data = items(all...) })
 }
 
-// CHANGE1: all checks hold and all changes are made, or nothing is.
+// CHANGE1: all checks pass and all changes are applied, or nothing changes.
 func TestChangeIsAtomic(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	a, b := d.do(malloc(100)).Address, d.do(malloc(9000)).Address
@@ -63,7 +63,7 @@ func TestChangeIsAtomic(t *testing.T) {
 	}
 }
 
-// A transaction allocates what it has reserved before, writes there, and frees; or nothing of it.
+// A transaction atomically allocates a block that it has reserved, writes to it, and frees another.
 func TestChangeAllocates(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	old := d.do(malloc(100)).Address
@@ -94,7 +94,7 @@ func TestChangeAllocates(t *testing.T) {
 		t.Error(r)
 	}
 	b := reserve(2)
-	if r := d.do(txnOp(message.OUTCOME, b.Of)); r.Code != message.Done || r.Value != 0 { // its client was silent for too long
+	if r := d.do(txnOp(message.OUTCOME, b.Of)); r.Code != message.Done || r.Value != 0 { // as if its client had timed out
 		t.Error(r)
 	}
 	if r := d.do(changeOf(b)); r.Code == message.Done {
@@ -105,7 +105,7 @@ func TestChangeAllocates(t *testing.T) {
 	}
 }
 
-// CHANGE2: what is pledged is neither changed, freed nor leased, and who reads it hears of the home.
+// CHANGE2: locked bytes cannot be changed, freed or leased, and a reader is referred to the transaction's home.
 func TestPreparedTransactionLocksBytes(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	a := d.do(malloc(100)).Address
@@ -158,16 +158,16 @@ func TestPreparedTransactionLocksBytes(t *testing.T) {
 	}
 }
 
-// bank is accounts in several companies, between which clients move money. Clients die at any point, and requests come twice.
+// bank has accounts in several companies, between which clients move money. Clients can die at any point.
 type bank struct {
 	t        *rapid.T
 	shards   []*driver
-	accounts []message.Addr // one a company
+	accounts []message.Addr // one per company
 	running  []*transfer
 	seq      uint64
 }
 
-// transfer is a client's transaction: a step each time it is its turn.
+// transfer is one client's transaction, which advances one step at a time.
 type transfer struct {
 	txn      message.Txn
 	from, to int
@@ -183,8 +183,8 @@ func (b *bank) do(i int, m *message.Message) Result {
 	return r
 }
 
-// read reads an account, and asks the home of a transaction in the way whether it has committed. ok is false where it has, for
-// then the account has to hear of it first.
+// read reads an account, and asks the home of each in-doubt transaction whether it has committed. If one has, read completes it and
+// returns false, and the caller must read again.
 func (b *bank) read(i int) (n uint64, ok bool) {
 	r := b.shards[i].Read(read(b.accounts[i], 8))
 	doubts, err := message.ParseDoubts(r.Data[8:])
@@ -205,7 +205,7 @@ func txnOp(op message.Op, txn message.Txn) *message.Message {
 	return msg(op, func(m *message.Message) { m.Txn = txn })
 }
 
-// settle brings a transaction to its end, as its home says.
+// settle commits or aborts a transaction everywhere, as its home decides.
 func (b *bank) settle(home int, txn message.Txn) {
 	committed := b.do(home, txnOp(message.OUTCOME, txn)).Value == 1
 	op := message.ABORT
@@ -234,7 +234,7 @@ func (b *bank) total() (sum uint64) {
 	return sum
 }
 
-// next takes a transfer's next step, and says whether it goes on. The home is the company of the account that pays.
+// next takes a transfer's next step, and reports whether there are more. The home is the company of the paying account.
 func (b *bank) next(x *transfer) bool {
 	word := func(n uint64) []byte { return binary.LittleEndian.AppendUint64(nil, n) }
 	x.step++
@@ -263,7 +263,7 @@ func (b *bank) next(x *transfer) bool {
 	return false
 }
 
-// Money moves between companies, and none is made or lost, whatever clients do and wherever they die.
+// Transfers between companies preserve the total, however clients interleave and whenever they die.
 func TestTransfersPreserveTheTotal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := &bank{t: t}
@@ -309,7 +309,7 @@ func TestTransfersPreserveTheTotal(t *testing.T) {
 	})
 }
 
-// CHANGE2: a page on which something is pledged is leased to nobody, whichever of its bytes the lease is asked for.
+// CHANGE2: a page with locked bytes cannot be leased, even if the lease asks for other bytes of it.
 func TestLockedPageIsNotLeased(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	a := d.do(malloc(100)).Address
@@ -325,8 +325,8 @@ func TestLockedPageIsNotLeased(t *testing.T) {
 	}
 }
 
-// Somebody has read the old bytes while a transaction stood that had committed. Its home does not say "not committed" once it has
-// forgotten the transaction.
+// A client may have read the old bytes while a committed transaction was still prepared. So after FINISH, the home must not report
+// the transaction as uncommitted.
 func TestFinishedIsNotUncommitted(t *testing.T) {
 	home := &driver{Company: newTest(1)}
 	a := home.do(malloc(8)).Address
@@ -344,7 +344,7 @@ func TestFinishedIsNotUncommitted(t *testing.T) {
 	}
 }
 
-// Two answers to LOOK with the same index say that nothing that is checked has changed between them, even for a moment.
+// If two replies to LOOK have the same index, the checked data did not change in between, even briefly.
 func TestLookIndexDetectsInterveningChanges(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	a, other := d.do(malloc(message.PageSize)).Address, d.do(malloc(message.PageSize)).Address
@@ -376,8 +376,8 @@ func TestLookIndexDetectsInterveningChanges(t *testing.T) {
 	}
 }
 
-// What a transaction allocates may exist, though this company has not heard of the commit: whoever has its address waits. And what
-// was reserved and has come back is a conflict, so that the transaction begins anew.
+// A block that a prepared transaction allocates may already exist, since the home may have committed, so requests for it must wait.
+// Allocating a released reservation is a conflict, which restarts the transaction.
 func TestPreparedAllocation(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	of, txn := message.Txn{Client: message.ClientID{5}, Seq: 1}, message.Txn{Client: message.ClientID{5}, Seq: 2}
@@ -416,8 +416,8 @@ func TestPreparedAllocation(t *testing.T) {
 	}
 }
 
-// What a transaction frees is not touched behind that, and nothing is freed or allocated twice: the company would notice only when it
-// is too late.
+// A transaction cannot access a block after freeing it, or free it twice. Validation must catch that, because by the time the items
+// are applied it is too late.
 func TestTransactionCannotUseWhatItFreed(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	a := d.do(malloc(100)).Address

@@ -9,7 +9,7 @@ import (
 
 func sumsOf(c *Company, level uint64) message.Sums { return c.Snapshot().Tree().Sums(1, level) }
 
-// Equal states have equal sums, also when one of them was kept and loaded; what differs shows in its place.
+// Equal states have equal checksums, also after saving and loading. The tree locates a difference.
 func TestChecksumsLocateDifferences(t *testing.T) {
 	build := func(value byte, at message.Addr) *Company {
 		c := New(Config{ID: 1, Capacity: 64 << 20})

@@ -8,39 +8,37 @@ import (
 )
 
 const (
-	// MaxWindow is how many requests of a client may be under way. Beyond it they are refused with Busy.
+	// MaxWindow is how many requests a client may have outstanding. Further ones are refused with Busy.
 	MaxWindow = 1 << 16
-	// MaxClients is how many clients are remembered. Beyond it the longest unused is forgotten.
+	// MaxClients is how many clients are remembered. Beyond it, the least recently used one is evicted.
 	MaxClients = 1 << 16
-	// MaxAnswers is how many answers are kept for all clients together. Beyond it the longest unused
-	// client is forgotten.
+	// MaxAnswers limits the stored replies of all clients together. Beyond it, the least recently used client is evicted.
 	MaxAnswers = 1 << 20
 )
 
-// client is one whose requests have been done.
+// client is the deduplication state of one client.
 type client struct {
 	id       message.ClientID
-	lastSeen uint64 // the company's clock when it was last heard
+	lastSeen uint64 // the company's clock at its last request
 	w        *replyWindow
 
 	since   evicted.Horizon // when this entry was made; later evictions have not affected the client
-	attempt message.Attempt // that stored the answers
+	attempt message.Attempt // the attempt that stored the replies
 }
 
-// window is what a client was answered. Those of an older generation belong to a snapshot, too, and are
-// copied before they change.
+// replyWindow holds a client's stored replies. It is copied on write: one with an older gen is shared with a snapshot.
 type replyWindow struct {
 	gen     uint64
 	low     uint64
 	replies replyList
 }
 
-// clients is whom the company remembers.
+// clients is the deduplication table.
 type clients struct {
 	gen        uint64
 	byID       map[message.ClientID]*list.Element // of *client
-	lru        *list.List                         // the longest unused first
-	replyCount int                                // of all
+	lru        *list.List                         // least recently used first
+	replyCount int                                // over all clients
 
 	format7 bool // an entry of format 7 was applied, so evictions are recorded
 	evicted evicted.Set
@@ -50,7 +48,7 @@ func newClients() clients {
 	return clients{byID: map[message.ClientID]*list.Element{}, lru: list.New()}
 }
 
-// open returns the client's window, to be changed, and notes that it was heard.
+// touch marks a client as most recently used, adding it if necessary, and returns its window for writing.
 func (s *clients) touch(id message.ClientID, clock uint64) *replyWindow {
 	e, ok := s.byID[id]
 	if !ok {
@@ -69,7 +67,7 @@ func (s *clients) touch(id message.ClientID, clock uint64) *replyWindow {
 	return c.w
 }
 
-// raise drops the answers that the client has.
+// advanceLow drops the replies below low, which the client has acknowledged.
 func (s *clients) advanceLow(w *replyWindow, low uint64) {
 	if low <= w.low {
 		return
@@ -78,14 +76,14 @@ func (s *clients) advanceLow(w *replyWindow, low uint64) {
 	w.low = low
 }
 
-// note records an attempt that may store an answer under the client that was opened last.
+// noteAttempt records an attempt that may store a reply for the client that was touched last.
 func (s *clients) noteAttempt(a message.Attempt) {
 	if c := s.lru.Back().Value.(*client); s.format7 {
 		c.attempt = evicted.Join(c.attempt, a)
 	}
 }
 
-// keep remembers an answer of the client that was opened last.
+// store stores a reply for the client that was touched last.
 func (s *clients) store(w *replyWindow, a storedReply) {
 	before := w.replies.len()
 	w.replies.put(a)
@@ -95,7 +93,7 @@ func (s *clients) store(w *replyWindow, a storedReply) {
 	}
 }
 
-// forgot reports whether a request that has no stored answer may have had one.
+// mayHaveEvicted reports whether a request that has no stored reply may have had one.
 func (s *clients) mayHaveEvicted(m *message.Message, clock uint64) bool {
 	if m.Attempt == (message.Attempt{}) {
 		return false
@@ -116,7 +114,7 @@ func (s *clients) evict(e *list.Element, clock uint64) {
 	delete(s.byID, c.id)
 }
 
-// expire forgets those not heard for too long.
+// expire evicts the clients that have been idle for longer than retention.
 func (s *clients) expire(clock uint64) {
 	for e := s.lru.Front(); e != nil && clock-e.Value.(*client).lastSeen > retention; e = s.lru.Front() {
 		s.evict(e, clock)
@@ -124,8 +122,7 @@ func (s *clients) expire(clock uint64) {
 	s.evicted.Expire(clock)
 }
 
-// snapshot lists the clients, the longest unused first. It costs a few words for each; the windows are
-// shared until they change.
+// snapshot lists the clients, least recently used first. It copies a few words per client, and shares the windows.
 func (s *clients) snapshot() []client {
 	s.gen++
 	return s.list()

@@ -14,10 +14,10 @@ func corrupt(format string, args ...any) error {
 	return message.Errorf(message.Corrupt, "invalid Raft snapshot of a company: "+format, args...)
 }
 
-// writer encodes a snapshot into frames, or into an image's stream. The first error stays.
+// writer encodes a snapshot into frames, or into the chunk stream of a heap snapshot. It keeps the first error.
 type writer struct {
 	out     io.Writer
-	stream  *image.Stream // out, if it is one
+	stream  *image.Stream // the same as out, for a heap snapshot; otherwise nil
 	scratch []byte
 	err     error
 	// keys, if it is set, is called in place of writing the rows of the keys.
@@ -34,7 +34,7 @@ func writeFrames(out io.Writer, write func(*writer)) (int64, error) {
 	return frames.End()
 }
 
-// mark says that an element of the state ends here.
+// mark ends an element of the state. The stream prefers to cut chunks at such boundaries.
 func (w *writer) mark() {
 	if w.stream != nil {
 		w.stream.Mark()
@@ -65,7 +65,7 @@ func (w *writer) txn(t message.Txn) {
 	w.num(t.Seq)
 }
 
-// reader decodes from frames. The first error stays, and everything after it reads as zero.
+// reader decodes from frames. It keeps the first error, after which all reads return zero.
 type reader struct {
 	in  *frame.Reader
 	err error
@@ -102,7 +102,7 @@ func (r *reader) check(err error) {
 	}
 }
 
-// num reads a varint of minimal length that is at most most.
+// num reads a minimally encoded varint that must not exceed limit.
 func (r *reader) num(limit uint64, name string) uint64 {
 	var v uint64
 	for i := 0; ; i++ {

@@ -9,21 +9,21 @@ import (
 )
 
 const (
-	retention  = uint64(message.ClientExpiry / 1e6) // milliseconds of the company's clock
-	maxElapsed = 60_000                             // milliseconds that one batch moves the clock at most
+	retention  = uint64(message.ClientExpiry / 1e6) // how long clients and ended transactions are remembered, in ms of the clock
+	maxElapsed = 60_000                             // the most that one entry advances the clock, in ms
 )
 
-// Config says which company it is. All owners of a company have the same one, but for the arena.
+// Config identifies a company. All of its owners have the same Config, except for Arena.
 type Config struct {
 	ID       message.CompanyID
 	Base     message.Addr // a multiple of the page size; 0 means the window of ID
 	Limit    message.Addr // 0 means the end of the window of ID
-	Capacity uint64       // bytes that may be backed here, until CAPACITY says otherwise; at most what the window addresses
-	Arena    page.Arena   // where this owner has the pages; nil: in Go's memory
-	Cluster  string       // its id, which receipts name
+	Capacity uint64       // bytes that may be backed here, until CAPACITY changes it; at most the size of the window
+	Arena    page.Arena   // where this owner stores the pages; nil means the Go heap
+	Cluster  string       // the cluster's ID, which appears in receipts
 }
 
-// WithDefaults fills in the window, and trims it to whole pages and to what a company can address.
+// WithDefaults fills in the window, and trims it to whole pages and to the largest size that a company can address.
 func (f Config) WithDefaults() Config {
 	const mask = message.PageSize - 1
 	if f.Base == 0 {
@@ -34,7 +34,7 @@ func (f Config) WithDefaults() Config {
 		f.Limit = f.ID.Limit()
 	}
 	f.Limit &^= mask
-	if f.Limit <= f.Base { // no room for anything
+	if f.Limit <= f.Base { // an empty window
 		f.Limit = f.Base
 	} else if f.Limit-f.Base > message.WindowSize {
 		f.Limit = f.Base + message.WindowSize
@@ -43,7 +43,7 @@ func (f Config) WithDefaults() Config {
 	return f
 }
 
-// window is how many bytes can be allocated: the first page never is.
+// windowSize returns the number of allocatable bytes. The first page is never allocated.
 func (f Config) windowSize() uint64 {
 	size := uint64(f.Limit - f.Base)
 	return size - min(size, message.PageSize)
@@ -51,11 +51,11 @@ func (f Config) windowSize() uint64 {
 
 func (f Config) firstAddr() message.Addr { return f.Limit - message.Addr(f.windowSize()) }
 
-// Company is one shard's whole state.
+// Company is the complete state of one shard.
 type Company struct {
 	cfg   Config
-	index uint64 // of the last entry
-	clock uint64 // milliseconds that the batches said have passed
+	index uint64 // the last applied entry
+	clock uint64 // logical clock in milliseconds: the sum of the elapsed times in the entries
 
 	space      *block.Space
 	records    ordered.Tree[record]   // by address
@@ -63,10 +63,10 @@ type Company struct {
 	linksByTxn ordered.Tree[*txnLink]
 	pages      *page.Store
 	leases     *lease.Table
-	maps       ordered.Tree[*message.Mapping] // by address; never changed, only replaced
+	maps       ordered.Tree[*message.Mapping] // by address; the values are immutable
 	runs       ordered.Tree[*run]             // by node and number
 	settled    ordered.Tree[settledSession]   // by node
-	lastRun    uint64                         // the greatest number that a run got
+	lastRun    uint64                         // the highest run number issued
 	clients    clients
 	ended      endedTxns
 	leader     leaderInfo
@@ -74,17 +74,17 @@ type Company struct {
 	tags       tags
 	tables     tables
 	live       liveLog
-	prepared   ordered.Tree[*preparedTxn] // by transaction
-	pageLocks  ordered.Tree[pageLock]     // what they are about, by page
-	decided    ordered.Tree[*decision]    // by transaction
-	receipts   receiptTree                // of what has a receipt
-	customAcks bool                       // for some allocation it was chosen how many owners must have its changes
+	prepared   ordered.Tree[*preparedTxn] // prepared here and not yet committed or aborted
+	pageLocks  ordered.Tree[pageLock]     // the pages that those transactions check or change
+	decided    ordered.Tree[*decision]    // committed here, at their home, and not yet finished
+	receipts   receiptTree                // Merkle tree of the changes that have a receipt
+	customAcks bool                       // some allocation has had its own acks setting
 
-	used     uint64 // bytes asked for that are backed here
-	charged  uint64 // their footprints
-	unbacked uint64 // bytes of the window behind the first blocks of homes: taken, and backed elsewhere
+	used     uint64 // requested bytes that are backed here
+	charged  uint64 // the sum of their footprints
+	unbacked uint64 // addresses after the first blocks of homes, which other companies back
 	count    uint64 // allocations whose home is here
-	defect   error  // the first broken invariant that an operation met; Verify tells
+	defect   error  // the first invariant violation that an operation met; Verify reports it
 }
 
 type leaderInfo struct {
@@ -93,7 +93,7 @@ type leaderInfo struct {
 	index uint64
 }
 
-// New makes an empty company.
+// New returns an empty company.
 func New(cfg Config) *Company {
 	cfg = cfg.WithDefaults()
 	return &Company{
@@ -118,42 +118,42 @@ func New(cfg Config) *Company {
 	}
 }
 
-// Status sums a company up.
+// Status summarizes a company.
 type Status struct {
-	Used     uint64 // bytes asked for that are backed here, stretches, and the cost of keys beyond the free pages of stretches
+	Used     uint64 // requested bytes backed here, value arenas, and the cost of keys beyond the arenas' free pages
 	Capacity uint64
-	Room     uint64 // the largest size that a MALLOC would get now
+	Room     uint64 // the largest MALLOC that would succeed now
 	Count    uint64 // allocations whose home is here
-	Resident uint64 // bytes of pages that exist
-	Held     uint64 // bytes of pages that something backed here is in, and that may exist, up to the capacity
-	Index    uint64 // of the last entry applied
-	Leases   uint64 // that stand
+	Resident uint64 // bytes of the pages that exist
+	Held     uint64 // bytes of the pages that overlap an extent backed here and so may exist, capped at the capacity
+	Index    uint64 // the last applied entry
+	Leases   uint64 // active leases
 }
 
 // Status is StatusIn for the latest format.
 func (c *Company) Status() Status { return c.StatusIn(keyCostsFormat) }
 
-// StatusIn sums the company up. Only Room depends on the cluster's format.
+// StatusIn summarizes the company. Only Room depends on the cluster's format.
 func (c *Company) StatusIn(format int) Status {
 	return Status{Used: c.used + remaining(c.tables.keyBytes, c.tables.space.Whole()), Capacity: c.cfg.Capacity, Room: c.largestAllocation(format), Count: c.count,
 		Resident: c.pages.Resident(), Held: min(c.pagesHeld(), c.pageBudget()), Index: c.index, Leases: uint64(c.leases.Len())}
 }
 
-// Lead is who led in the greatest term that an entry has told of, and that entry's index.
+// Lead returns the highest term that a TERM entry has recorded, its leader, and the index of that entry.
 func (c *Company) Lead() (term uint64, node message.NodeID, index uint64) {
 	return c.leader.term, c.leader.node, c.leader.index
 }
 
-// Extent is a record for people and for the page table.
+// Extent describes a record, for display and for the page table.
 type Extent struct {
 	Address     message.Addr
 	Size        uint64
 	State       message.State
-	Home        message.Addr // first address of the allocation; 0 for what is only reserved, or set aside
+	Home        message.Addr // first address of the allocation; 0 if the extent is only reserved or preallocated
 	HomeCompany message.CompanyID
-	Txn         message.Txn     // zero for what does not span companies
-	Blocks      []message.Block // of a home: all of them
-	Acks        message.Acks    // that were chosen for it
+	Txn         message.Txn     // zero unless the allocation spans companies
+	Blocks      []message.Block // all blocks of the allocation, at its home
+	Acks        message.Acks    // the allocation's acks setting
 }
 
 func (c *Company) extent(r record) Extent {
@@ -173,7 +173,7 @@ func (c *Company) extent(r record) Extent {
 	return x
 }
 
-// Extent is the record that starts at a.
+// Extent returns the record that starts at a.
 func (c *Company) Extent(a message.Addr) (Extent, bool) {
 	r, ok := c.recordContaining(a)
 	if !ok || c.addr(r.at) != a {
@@ -182,7 +182,7 @@ func (c *Company) Extent(a message.Addr) (Extent, bool) {
 	return c.extent(r), true
 }
 
-// Extents lists at most n records that start at from or behind it, by address.
+// Extents lists at most n records that start at or after from, in address order.
 func (c *Company) Extents(from message.Addr, n int) []Extent {
 	var all []Extent
 	c.ascend(from, func(r record) bool {
@@ -195,20 +195,20 @@ func (c *Company) Extents(from message.Addr, n int) []Extent {
 	return all
 }
 
-// Pending is a transaction that is not at its end here: a reservation that nobody confirmed, or an
-// allocation whose parts are being given back.
+// Pending is a transaction that is unfinished here: an unconfirmed reservation, an allocation whose parts are being freed, a prepared
+// transaction, or one that committed here and waits for FINISH.
 type Pending struct {
 	Txn         message.Txn
-	State       message.State // Reserved or Freeing
-	Address     message.Addr  // of the extent here
+	State       message.State // Reserved (also if prepared), Freeing, or Allocated (if committed)
+	Address     message.Addr  // the extent in this company
 	HomeCompany message.CompanyID
 	Home        message.Addr    // 0 for a reservation, which does not know it yet
-	Blocks      []message.Block // of one being freed: all, the home block first
-	// Others are the companies that have pledged their part of a transaction which was decided here.
+	Blocks      []message.Block // if Freeing: all blocks, the home block first
+	// Others are the participants that have prepared a transaction that committed here.
 	Others []message.CompanyID
 }
 
-// PendingKey tells pending transactions apart; one that was reserved and then freed is two.
+// PendingKey identifies a Pending. Reserving and later freeing under the same transaction have different keys.
 type PendingKey struct {
 	Txn   message.Txn
 	State message.State
@@ -216,7 +216,7 @@ type PendingKey struct {
 
 func (p Pending) Key() PendingKey { return PendingKey{p.Txn, p.State} }
 
-// Pending lists what is not at its end, by transaction. The owner that leads drives it there.
+// Pending lists the unfinished transactions, each kind in order of ID. The leader drives them to completion.
 func (c *Company) Pending() []Pending {
 	var all []Pending
 	ordered.Ascend(c.linksByTxn, func(t *txnLink) bool {

@@ -15,7 +15,7 @@ func newTest(id message.CompanyID) *Company {
 	return New(Config{ID: id, Capacity: testCapacity})
 }
 
-// driver feeds a company entries with growing indexes.
+// driver applies entries with increasing indexes to a company.
 type driver struct {
 	*Company
 	next uint64
@@ -88,7 +88,7 @@ func TestConfigs(t *testing.T) {
 	}
 }
 
-// Room is what it says: that much is given, a byte more is not.
+// An allocation of Room bytes succeeds, and one of a byte more fails.
 func TestRoomIsExact(t *testing.T) {
 	d := &driver{Company: New(Config{ID: 1, Capacity: 10*message.PageSize + 100})}
 	for _, size := range []uint64{1, 5000, 17, 4096} {
@@ -176,7 +176,7 @@ func TestManyClients(t *testing.T) {
 	}
 }
 
-// Long block lists do not fit into one answer: it says where to go on.
+// Allocations with long block lists do not fit into one reply, so the reply says where to continue.
 func TestTableIsPaginated(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	const many, others = 250, 63
@@ -207,7 +207,7 @@ func TestTableIsPaginated(t *testing.T) {
 	}
 }
 
-// A snapshot, written late, tells the moment at which it was taken.
+// A snapshot that is written during later changes has the state from when it was taken.
 func TestSnapshotIsOneMoment(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	m := malloc(5000)
@@ -259,7 +259,7 @@ func TestLoadRejectsCorruptSnapshots(t *testing.T) {
 	try("another version", reframe(version), cfg)
 }
 
-// The capacity follows what the log says, but never below what is allocated; a snapshot keeps it.
+// CAPACITY sets the capacity, but never below what is allocated. A snapshot preserves it.
 func TestCapacity(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	set := func(to uint64) uint64 {

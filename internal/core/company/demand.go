@@ -5,8 +5,8 @@ import (
 	"dmalloc/message"
 )
 
-// valueSlack is how many times its footprint a value may take. One that fits into no stretch opens a new one, so stretches may stay
-// half empty, and values of a page or more are aligned.
+// valueSlack bounds the space that a value takes, as a multiple of its footprint. A value that fits into no arena opens a new one, so
+// arenas may stay half empty, and values of a page or more are aligned.
 const valueSlack = 3
 
 // Demand is what a key with a value of this size adds to the argument of SpaceForValues. It allows for the longest key.
@@ -14,7 +14,7 @@ func Demand(size int) uint64 {
 	return block.Footprint(uint64(size)) + (keyOverhead+message.MaxKey+valueSlack-1)/valueSlack
 }
 
-// SpaceForValues is an upper bound of the room that storing keys and values takes, whose demands add up to n.
+// SpaceForValues returns an upper bound on the space needed to store keys and values whose demands add up to n.
 func SpaceForValues(n uint64) uint64 {
 	if n == 0 {
 		return 0
@@ -22,7 +22,7 @@ func SpaceForValues(n uint64) uint64 {
 	return valueSlack*n + 2*arenaSize
 }
 
-// SpaceFor is an upper bound of how much a request lowers its company's room. The request has passed Precheck.
+// SpaceFor returns an upper bound on how much a request reduces Status.Room. The request must have passed Precheck.
 func SpaceFor(m *message.Message) uint64 {
 	switch m.Op {
 	case message.MALLOC, message.RESERVE:

@@ -7,21 +7,21 @@ import (
 	"dmalloc/message"
 )
 
-// An EditKey merges an edit into a document, which is the value of a key. All owners merge in the log's order, so they agree, and what is
-// set is placed like any other value.
+// An EditKey merges an edit into a document, which is the value of a key. All owners merge in log order, so they get the same result,
+// which is stored like any other value.
 //
-//	EDIT1  An edit is done once, however often and by whomever it is sent: the document remembers it, and the client's answer is kept, too.
-//	EDIT2  An edit that is refused changes nothing, and costs no room.
+//	EDIT1  An edit is applied once, whoever resends it: the document records its ID, and the client's reply is stored, too.
+//	EDIT2  A refused edit changes nothing and takes no space.
 
-// mostScratch is how many bytes are used again for what is read and merged. There may be many companies.
+// maxScratch is the largest read or merge buffer that is kept for reuse. It is small because there may be many companies.
 const maxScratch = 128 << 10
 
-// editOf is the place of the EditKey among the items of a CHANGE, -1 if there is none.
+// editIndex returns the index of the EditKey among the items of a CHANGE, or -1.
 func editIndex(items []message.Item) int {
 	return slices.IndexFunc(items, func(x message.Item) bool { return x.Kind == message.EditKey })
 }
 
-// editable refuses an EditKey that is not the one change of its CHANGE.
+// checkEdit refuses an EditKey that is not the only change of a single-company CHANGE.
 func checkEdit(m *message.Message, items []message.Item) *Result {
 	at := editIndex(items)
 	if at < 0 {
@@ -35,7 +35,7 @@ func checkEdit(m *message.Message, items []message.Item) *Result {
 	return nil
 }
 
-// edit is a CHANGE with an EditKey.
+// edit applies a CHANGE that has an EditKey.
 func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Result {
 	x := &items[editIndex(items)]
 	if refused := c.checkKeyLocks(m, x); refused != nil {
@@ -45,8 +45,8 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 		return *refused
 	}
 	version, stored := c.valueOf(x.Key)
-	// A keyed client never confirms a reply, and may ask for it again much later, so its answer keeps the hash. For other clients,
-	// followers save the time of computing it.
+	// A client with an idempotency key never acknowledges a reply, and may ask for it again much later, so its stored reply keeps the
+	// hash. For other clients, followers save the time of computing it.
 	keepHash := e.format >= 6 && m.Low == 1
 	next, report, err := document.MergeTo(c.tables.mergeBuf, stored, version, x.Data, e.Unasked && !keepHash)
 	done := func(version uint64) Result {
@@ -56,7 +56,7 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 		}
 		return r
 	}
-	if err == nil && next == nil { // EDIT1. What is checked was so before the edit was done
+	if err == nil && next == nil { // a duplicate (EDIT1), whose checks passed when it was first applied
 		return done(version)
 	}
 	c.tables.mergeBuf = next
@@ -87,7 +87,7 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	return done(c.tables.newest)
 }
 
-// valueOf is what a key has, and its version; 0 if it is not there. The bytes are good until it is asked again.
+// valueOf returns a key's version, or 0 if it is absent, and its value. The value is valid until the next call.
 func (c *Company) valueOf(key []byte) (version uint64, value []byte) {
 	k, found := c.tables.keys.Find(key)
 	if !found {
@@ -98,7 +98,7 @@ func (c *Company) valueOf(key []byte) (version uint64, value []byte) {
 	return k.Version, c.tables.readBuf
 }
 
-// recall puts the report of an edit into the answer that was kept without it, if the document still has it.
+// restoreReport rebuilds the report of an edit, which a stored reply omits, if the document still remembers the edit.
 func (c *Company) restoreReport(m *message.Message, r *Result) {
 	if m.Op != message.CHANGE || r.Code != message.Done || !m.Txn.IsZero() {
 		return

@@ -20,7 +20,7 @@ func editing(key string, e *document.Edit, checks ...message.Item) *message.Mess
 	return changeOf(append(checks, message.Item{Kind: message.EditKey, Key: []byte(key), Value: 1, Data: document.AppendEdit(nil, e)})...)
 }
 
-// documentOf is the document that a key has, nil if there is none.
+// documentOf returns a key's document and version, or nil if it is absent.
 func documentOf(t fataler, c *Company, key string) (*document.Stored, uint64) {
 	t.Helper()
 	r := c.Read(msg(message.GET, func(m *message.Message) { m.Data = []byte(key) }))
@@ -34,12 +34,12 @@ func documentOf(t fataler, c *Company, key string) (*document.Stored, uint64) {
 	return s, r.Length
 }
 
-// Documents have what edits made of them, however often each edit came, and after each save and load: EDIT1, EDIT2.
+// EDIT1 and EDIT2: documents match a model, however often each edit is sent, and across snapshots.
 func TestEdits(t *testing.T) {
 	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
 		d, all, versions := &driver{Company: newTest(1)}, map[string][]string{}, map[string]uint64{}
-		var sent []*message.Message // edits that were done, to be sent again
+		var sent []*message.Message // applied edits, for resending
 		of := map[*message.Message]string{}
 		seq, n := uint64(0), 0
 		client := func(m *message.Message) *message.Message {
@@ -91,13 +91,13 @@ func TestEdits(t *testing.T) {
 				}
 				all[key], versions[key], of[m], sent = next, r.Length, key, append(sent, m)
 			},
-			"again": func(t *rapid.T) { // V37, D4: by the same client, or through another node
+			"again": func(t *rapid.T) { // V37, D4: resent by the same client, or through another node
 				if len(sent) == 0 {
 					t.Skip("nothing was sent")
 				}
 				m := *rapid.SampledFrom(sent[max(0, len(sent)-20):]).Draw(t, "edit")
 				if key := of[sent[slices.IndexFunc(sent, func(x *message.Message) bool { return x.Seq == m.Seq })]]; versions[key] == 0 {
-					return // it was dropped, and with it what it remembers
+					return // the document was deleted, with its record of edits
 				}
 				if rapid.Bool().Draw(t, "another client") {
 					m.Client[0], m.Seq = 2, seq
@@ -147,7 +147,7 @@ func TestEdits(t *testing.T) {
 	})
 }
 
-// An edit comes too late for a key that a transaction has pledged, and is the only change of its entry.
+// An edit conflicts with a prepared transaction on its key, and must be the only change of its request.
 func TestEditAndTransactions(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	taken := d.do(malloc(testCapacity - 100_000)).Address

@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// BenchmarkEdit changes one entry of a document, beside a small write and a value that is put into a table. Entries of the log have 16 messages.
+// BenchmarkEdit compares editing one entry of a document with a small write and a table put. Log entries have 16 messages.
 func BenchmarkEdit(b *testing.B) {
 	run := func(name string, entries int, next func(i int) *message.Message) {
 		b.Run(name, func(b *testing.B) {
@@ -50,7 +50,7 @@ func BenchmarkEdit(b *testing.B) {
 					b.Fatal(out.Results[0])
 				}
 			}
-			b.ReportMetric(float64(processor()-was)/float64(seq), "cpu-ns/message") // this machine may have other work
+			b.ReportMetric(float64(processor()-was)/float64(seq), "cpu-ns/message") // CPU time, because the machine may be busy
 		})
 	}
 	run("write", 1, func(i int) *message.Message { return write(0, []byte("sixteen bytes...")) })

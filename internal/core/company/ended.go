@@ -5,16 +5,15 @@ import (
 	"dmalloc/message"
 )
 
-// MaxEnded is how many ended transactions are remembered. Beyond it the one that ended first is forgotten.
+// MaxEnded is how many ended transactions are remembered. Beyond it, the oldest is forgotten.
 const MaxEnded = 1 << 18
 
-// end is a transaction that is over here: aborted, dropped or finished. Until it expires, whatever of it
-// comes late is refused (COMPANY5).
+// endedTxn is the tombstone of an aborted, dropped or finished transaction. Until it expires, late requests are refused (COMPANY5).
 type endedTxn struct {
 	txn   message.Txn
-	clock uint64 // the company's, when it ended
-	seq   uint64 // orders those of one moment
-	// version is that of the last key that its FULFIL has set here, from format 7 on. Anybody may send the first FULFIL.
+	clock uint64 // the company's clock when it ended
+	seq   uint64 // insertion order, because several can end at the same clock
+	// version is that of the last key that its FULFIL set here, from format 7 on. The first FULFIL may not be its client's.
 	version uint64
 }
 
@@ -33,7 +32,7 @@ func newEnded() endedTxns {
 
 func (s *endedTxns) has(txn message.Txn) bool { return s.byTxn.Has(endedTxn{txn: txn}) }
 
-// add says whether it was not known.
+// add records the end of txn, and reports whether it was not already recorded.
 func (s *endedTxns) add(txn message.Txn, clock uint64) bool {
 	if s.has(txn) {
 		return false

@@ -71,7 +71,7 @@ func (c *Company) pinnedBy(key string) (p *preparedTxn) {
 	return p
 }
 
-// overdueIn lists up to limit overdue keys that an item is about. In a range, they do not count towards the item's size.
+// overdueIn lists up to limit overdue keys that an item refers to. In a range, they do not count toward the item's size.
 func (c *Company) overdueIn(x *message.Item, now uint64, limit int) (due []string) {
 	switch {
 	case x.Length() > 0:
@@ -96,8 +96,8 @@ func (c *Company) overdueIn(x *message.Item, now uint64, limit int) (due []strin
 	return due
 }
 
-// applyTime prepares the items of a CHANGE or PLEDGE for the time of their entry. It sets their deadlines, and removes the
-// overdue keys that they are about (EXPIRY2). Those stay removed even if the request is then refused.
+// applyTime prepares the items of a CHANGE or PLEDGE for the time of their entry. It sets their deadlines, and removes the overdue
+// keys that they refer to (EXPIRY2). Those stay removed even if the request is then refused.
 func (c *Company) applyTime(e *entry, m *message.Message, items []message.Item) *Result {
 	if e.now == 0 && hasTTL(items) {
 		r := refuse(message.Retry, "the leader of company %s does not support expiring keys yet; nothing was changed; try again", c.cfg.ID)
@@ -107,7 +107,7 @@ func (c *Company) applyTime(e *entry, m *message.Message, items []message.Item) 
 	if !c.anyOverdue(e.now) {
 		return nil
 	}
-	// Finding overdue keys walks the ranges, so the budget must allow the request first. admit charges one that goes on.
+	// Finding overdue keys walks the ranges, so the budget must allow the request first. admit charges one that proceeds.
 	work, refused := c.checkBudget(items)
 	if refused == nil {
 		if refused = c.removeOverdue(e, items); refused != nil {
@@ -153,7 +153,7 @@ func (Config) checkReap(m *message.Message) *Result {
 	return nil
 }
 
-// reap is REAP. It judges each key alone (EXPIRY1, EXPIRY3). Value is the number of keys that it removed.
+// reap applies REAP. It checks each key separately (EXPIRY1, EXPIRY3). Value is the number of keys that it removed.
 func (c *Company) reap(e *entry, m *message.Message) (r Result) {
 	items, _ := message.ParseItems(m.Data) // checkReap has checked them
 	for i := range items {

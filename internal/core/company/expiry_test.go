@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// noon is a time of the leader's clock, in Unix milliseconds.
+// noon is a time on the leader's clock, in Unix milliseconds.
 const noon = 1_800_000_000_000
 
 func expiring(key string, ttl uint64) message.Item {

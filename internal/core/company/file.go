@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// withFiles is the first format in which a mapping can be a POSIX shared memory object (message.File). Such an object is
+// filesFormat is the first format in which a mapping can be a POSIX shared memory object (message.File). Such an object is
 // resized in place, so it is created with free addresses after it, and other allocations use those addresses last.
 const filesFormat = 6
 

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// filing is a company with an empty File, whose only member is node 1.
+// fileTest is a company with an empty File, whose only member is node 1.
 type fileTest struct {
 	mappingTest
 	requests uint64

@@ -8,10 +8,10 @@ import (
 	"dmalloc/message"
 )
 
-// Format 7 keeps more about past requests. A snapshot stores all of that in one section, which an image leaves out: released clients
-// read images, and a restore discards the history that the section describes.
+// Format 7 keeps more about past requests. A Raft snapshot stores all of that in one section, which a heap snapshot omits: released
+// clients read heap snapshots, and a restore discards the history that the section describes.
 
-// RetryWindows returns for how many milliseconds the company has kept replies, and recognized keys. ok is false before format 7.
+// RetryWindows returns for how many milliseconds the company has kept replies and idempotency keys. ok is false before format 7.
 func (c *Company) RetryWindows() (replies, keys uint64, ok bool) {
 	return c.clients.evicted.Replies.Window(c.clock), c.clients.evicted.Keys.Window(c.clock), c.clients.format7
 }

@@ -10,8 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// payload takes the frames apart; reframe puts altered bytes into frames with right sums, so that what is
-// behind the checksum is tried, too.
+// payload strips the framing. reframe gives altered bytes valid checksums, so that the decoder after the checksum is tested too.
 func payload(b []byte) (p []byte) {
 	for len(b) >= 8 {
 		n := int(binary.LittleEndian.Uint32(b))
@@ -36,7 +35,7 @@ func frames(p []byte) (b []byte) {
 	}
 }
 
-// unsummed drops the sums of the frames before the last, whose own is not yet there.
+// withoutChecksums removes the checksums from the frames in b. The last frame does not have its checksum yet.
 func withoutChecksums(b []byte) (p []byte) {
 	for len(b) > 0 {
 		n := 4 + int(binary.LittleEndian.Uint32(b))
@@ -91,7 +90,7 @@ func FuzzLoad(f *testing.F) {
 			t.Fatal(err)
 		}
 		again := save(t, c)
-		if p[len(magic)] == beforeLeases { // is saved as what it has become
+		if p[len(magic)] == beforeLeases { // version 1 is saved in a newer version
 			next, err := Load(bytes.NewReader(again), cfg)
 			if err != nil || next.String() != c.String() {
 				t.Fatalf("one of version %d is not loaded again: %v", beforeLeases, err)

@@ -10,23 +10,22 @@ import (
 	"dmalloc/message"
 )
 
-// Image is the root chunk of a company's image.
+// Image is the root chunk of a company in a heap snapshot.
 type Image = image.Company
 
 // ParseImage decodes an Image.
 func ParseImage(p image.Piece) (Image, error) { return image.ParseCompany(p) }
 
-// Drawn is what the last image of a company had: the next one need not read what has not changed since. Its zero value
-// is that there was none.
+// Drawn caches the chunks of the previous Draw, so that the next one reads only what has changed. The zero value is empty.
 type Drawn struct {
 	keys  keytree.Written
 	pages image.WrittenPages
 }
 
-// Draw writes the snapshot as an image, and gives its name. It leaves out what is of one log, or of the processes that
-// were there: the index, who led, leases; blocks that a node may have handed out from a run are allocated, and the others
-// free. So owners that were at the same place draw the same, and a company that begins anew can begin with it. It may run
-// beside the company's Apply.
+// Draw writes the company's part of a heap snapshot as a chunk tree, and returns the root. It omits what is specific to one log or to
+// running processes, such as the index, the leader and leases. Preallocated blocks that a node may have handed out become allocated,
+// and the others free. So owners at the same index write the same tree, and a restored company can start from it. Draw may run
+// concurrently with Apply.
 func (s *Snapshot) Draw(sink image.Sink, drawn *Drawn) (image.Name, Image, error) {
 	plain, im := s.forHeapSnapshot(), Image{Company: s.cfg.ID}
 	ordered.Ascend(plain.records, func(r record) bool {
@@ -47,7 +46,7 @@ func (s *Snapshot) Draw(sink image.Sink, drawn *Drawn) (image.Name, Image, error
 	return name, im, err
 }
 
-// drawState writes everything but the pages as a stream. From format 6 on, the keys are a subtree of their own: see Image.Keys.
+// writeStateChunks writes everything but the pages as a stream. From format 6 on, the keys are a subtree: see Image.Keys.
 func (s *Snapshot) writeStateChunks(sink image.Sink, drawn *Drawn, im *Image) error {
 	stream := image.NewStream(sink)
 	w := &writer{out: stream, stream: stream}
@@ -69,7 +68,7 @@ func (s *Snapshot) writeStateChunks(sink image.Sink, drawn *Drawn, im *Image) er
 	return w.err
 }
 
-// plain is the snapshot without what an image leaves out.
+// forHeapSnapshot returns a copy of s without the state that a heap snapshot omits.
 func (s *Snapshot) forHeapSnapshot() *Snapshot {
 	p := *s
 	p.index, p.leader, p.leases, p.hold = 0, leaderInfo{node: message.NoNode}, lease.New(), hold{}

@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// redrawn is the company with which one that was drawn begins anew.
+// restoreCompany loads a company from a heap snapshot.
 func restoreCompany(t *testing.T, s *image.Shelf, name image.Name, memory bool) *Company {
 	t.Helper()
 	pieces, err := s.Get([]image.Name{name})
@@ -31,8 +31,8 @@ func restoreCompany(t *testing.T, s *image.Shelf, name image.Name, memory bool) 
 	return c
 }
 
-// An image has all allocations and bytes, and who draws what came of it gets the same name. What has changed since the last
-// one decides what is new in the next.
+// A heap snapshot has all allocations and bytes, and the restored company writes the same root. The next snapshot adds chunks only
+// for what has changed.
 func TestHeapSnapshotRoundTrip(t *testing.T) {
 	d := &driver{Company: New(Config{ID: 1, Capacity: 1 << 30})}
 	s, random, drawn := image.NewShelf(), rand.New(rand.NewPCG(3, 4)), new(Drawn)
@@ -97,7 +97,7 @@ func TestHeapSnapshotRoundTrip(t *testing.T) {
 	}
 }
 
-// What a node may have handed out from a run is allocated in an image, and the rest is free.
+// In a heap snapshot, the blocks of a run that a node may have handed out are allocated, and the rest are free.
 func TestHeapSnapshotResolvesRuns(t *testing.T) {
 	d, s := &driver{Company: newTest(1)}, image.NewShelf()
 	r := d.do(runOf(2, 7, 100, 200))

@@ -5,31 +5,30 @@ import (
 	"dmalloc/message"
 )
 
-// What follows is section 15 of package message: holds. While a company is held nothing in it changes, and all can be read. Who
-// holds all companies and then cuts each has them as they were at one instant.
+// This file implements holds (section 15 of package message). A hold freezes a company, which still serves reads. Holding all
+// companies and then cutting (capturing) each one yields a consistent snapshot of the heap.
 //
-//	HOLD1  A held company refuses with Busy what would change it, and names the hold in the answer's Token: nothing was done, and
-//	    the same request may be asked again. Leases end, leaders change, and the hold itself ends.
-//	HOLD2  No lease with write-back stands in a held company, and none is granted: what a holder has absorbed is in it.
-//	HOLD3  CUT is done only while the hold stands that it names, so between HOLD and CUT nothing has changed that anybody can see:
-//	    transactions that were decided before, or never will be, end.
-//	HOLD4  A hold ends with the CUT, with LETGO, or by the company's clock where it has an end.
-//	HOLD5  What is cut has no pledge, so its bytes and keys are what a reader would get.
+//	HOLD1  A held company refuses changes with Busy and the hold's Token. They have no effect and may be retried. Leases can still
+//	    end, the leader can change, and the hold itself can end.
+//	HOLD2  A held company has no write-back lease and grants none, so it has every write that a lease holder has accepted.
+//	HOLD3  CUT succeeds only under the hold that it names, so nothing visible changes between HOLD and CUT. Transactions can only
+//	    end: those that were decided earlier, and those that will never commit.
+//	HOLD4  A hold ends with CUT, with LETGO, or when the company's clock reaches its deadline, if it has one.
+//	HOLD5  A cut has no prepared transactions, so its bytes and keys are what a reader would get.
 
-// hold is that nothing may change.
+// hold is the state of a company's write freeze.
 type hold struct {
-	token uint64 // 0: there is none
-	until uint64 // of the company's clock; 0: it has no end
+	token uint64 // 0 if the company is not held
+	until uint64 // deadline on the company's clock; 0 if there is none
 }
 
-// Moment is a company as it was when a hold was cut.
+// Moment is the snapshot that a CUT captured, with the token of its hold.
 type Moment struct {
 	Token uint64
 	*Snapshot
 }
 
-// Held is the hold that stands, 0 if there is none, and for how many milliseconds of the company's clock at most; 0: until it
-// is let go.
+// Held returns the current hold's token, or 0, and the milliseconds of the company's clock left until its deadline, or 0 if none.
 func (c *Company) Held() (token, left uint64) {
 	if c.hold.until > 0 {
 		left = c.hold.until - c.clock
@@ -37,7 +36,7 @@ func (c *Company) Held() (token, left uint64) {
 	return c.hold.token, left
 }
 
-// still refuses what would change a held company: HOLD1.
+// still refuses a request that would change a held company: HOLD1.
 func (c *Company) still(m *message.Message) *Result {
 	if c.hold.token == 0 {
 		return nil
@@ -63,7 +62,7 @@ func (c *Company) still(m *message.Message) *Result {
 	return &r
 }
 
-// snap is SNAP. Length is how many transactions have to end before a CUT.
+// snap applies SNAP. Length is the number of prepared transactions, which must end before a CUT.
 func (c *Company) snap(e *entry, m *message.Message) Result {
 	is := c.hold.token != 0
 	switch {
@@ -98,8 +97,8 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 	return Result{Value: m.Value, Token: m.Token, Length: uint64(c.prepared.Len())}
 }
 
-// absorbed refuses a hold while somebody may have newer bytes than the company: HOLD2.
-// A hold without an end is for a restore, which frees every allocation (MAP3).
+// checkWriteBacks refuses a hold while a lease holder or a mapping may have newer bytes than the company: HOLD2. A hold without a
+// deadline is for a restore, which frees every allocation (MAP3).
 func (c *Company) checkWriteBacks(m *message.Message) *Result {
 	for _, x := range c.Mappings() {
 		if m.Length == 0 && x.Attended() {

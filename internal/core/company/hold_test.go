@@ -12,7 +12,7 @@ func snap(step, token, length uint64) *message.Message {
 	return msg(message.SNAP, func(m *message.Message) { m.Company, m.Value, m.Token, m.Length = 1, step, token, length })
 }
 
-// HOLD1 and HOLD3: nothing changes between the hold and its cut, and who was refused may ask again.
+// HOLD1 and HOLD3: nothing changes between the hold and its cut, and a refused request can be retried.
 func TestHoldBlocksChanges(t *testing.T) {
 	d, s := &driver{Company: newTest(1)}, image.NewShelf()
 	a := d.do(malloc(100)).Address
@@ -48,7 +48,7 @@ func TestHoldBlocksChanges(t *testing.T) {
 	}
 }
 
-// HOLD4: a hold ends by the clock, or with a word.
+// HOLD4: a hold ends at its deadline, or on request.
 func TestHoldEnds(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	d.do(snap(message.SnapHold, 7, 1000))
@@ -73,7 +73,7 @@ func TestHoldEnds(t *testing.T) {
 	}
 }
 
-// HOLD2: a company is not held while somebody has newer bytes than it, and nobody gets them meanwhile.
+// HOLD2: a company cannot be held while a write-back lease holder may have newer bytes.
 func TestHoldWaitsForWriteBack(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	a := d.do(malloc(100)).Address
@@ -93,7 +93,7 @@ func TestHoldWaitsForWriteBack(t *testing.T) {
 	}
 }
 
-// HOLD5: what is pledged has to end before a cut, and can while the company is held. Nothing else is pledged until then.
+// HOLD5: prepared transactions must end before a cut, and can end during the hold. No new ones are prepared meanwhile.
 func TestHoldWithPreparedTransactions(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	a := d.do(malloc(100)).Address

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// hot is what an owner does for each entry and for each read. Entries have 16 messages, of one client.
+// hotOperations returns an owner's work for each entry and each read. Entries have 16 messages from one client.
 func hotOperations(tb testing.TB) []allocs.Operation {
 	const many = 16
 	d := &driver{Company: New(Config{ID: 1, Capacity: 1 << 36})}
@@ -16,7 +16,7 @@ func hotOperations(tb testing.TB) []allocs.Operation {
 	seq := uint64(0)
 	batch := &message.Batch{Node: 1, Elapsed: 1}
 	var out Applied
-	// entry applies the messages as new ones.
+	// entry applies the messages with new sequence numbers.
 	entry := func(messages []*message.Message) {
 		for _, m := range messages {
 			seq++
@@ -67,7 +67,7 @@ func hotOperations(tb testing.TB) []allocs.Operation {
 	}
 }
 
-// What this package is asked again and again allocates no more than it did.
+// The hot paths stay within their allocation limits.
 func TestAllocations(t *testing.T) { allocs.Test(t, hotOperations(t)...) }
 
 func BenchmarkHot(b *testing.B) { allocs.Bench(b, hotOperations(b)...) }

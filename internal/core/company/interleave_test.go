@@ -8,10 +8,9 @@ import (
 	"dmalloc/message"
 )
 
-// The allocation of 8192 bytes over company 1, its home, and company 2, and its end, by a coordinator
-// that may go silent or give up at any point, over a network that may hold each message back for as long
-// as it likes and bring it twice. Meanwhile a node takes a lease on what there is, once in each company, and its
-// leader ends it. Every order of events is tried.
+// This file tries every order of events for allocating and freeing 8192 bytes that span company 1, the home, and company 2. The
+// coordinator may stop or abort at any point. The network may delay each message indefinitely, and deliver it twice. Meanwhile a node
+// takes one lease in each company, and the leader expires it.
 
 var spanTxn = message.Txn{Client: message.ClientID{7}, Seq: 1}
 
@@ -20,17 +19,17 @@ const (
 	events      = 7 + maxInFlight
 )
 
-// world is companies 1 and 2 and what is under way.
+// world is companies 1 and 2, the coordinator, and the messages in flight.
 type world struct {
 	d        [3]*driver
-	step     int                           // of the coordinator
+	step     int                           // the coordinator's position in its script
 	giveUp   bool                          // the coordinator aborts
-	inFlight [maxInFlight]*message.Message // what was sent: a second copy may come once, at any time
+	inFlight [maxInFlight]*message.Message // sent messages; a duplicate may arrive once, at any time
 	to       [maxInFlight]int
-	copies   [maxInFlight]int // 0 no message, 1 a copy is under way, 2 it came
+	copies   [maxInFlight]int // 0: no message; 1: a duplicate is in flight; 2: it has arrived
 	home     message.Addr
 	backing  message.Addr
-	leased   [3]bool // a node had a lease on what is in the company
+	leased   [3]bool // a node has had a lease in the company
 }
 
 func newWorld() *world {
@@ -72,7 +71,7 @@ func (w *world) request(op message.Op) *message.Message {
 	return txnMsg(op, nil)
 }
 
-// line is a message of the coordinator's and the company it goes to.
+// scriptStep is a message of the coordinator and its destination company.
 type scriptStep struct {
 	to int
 	op message.Op
@@ -83,7 +82,7 @@ var (
 	abandon         = []scriptStep{{1, message.OUTCOME}, {2, message.ABORT}}
 )
 
-// coordinate takes the coordinator's next step; false means that it has none.
+// coordinate takes the coordinator's next step, and returns false if there is none.
 func (w *world) coordinate() bool {
 	script := allocateAndFree
 	if w.giveUp {
@@ -99,7 +98,7 @@ func (w *world) coordinate() bool {
 	w.step++
 	switch {
 	case r.Code != message.Done || s.op == message.OUTCOME && r.Value == 1:
-		w.step = 99 // it knows no more than that it failed
+		w.step = 99 // the coordinator stops after a failure
 	case s.op == message.RESERVE:
 		w.backing = r.Address
 	case s.op == message.COMMIT:
@@ -108,7 +107,7 @@ func (w *world) coordinate() bool {
 	return true
 }
 
-// lose has the coordinator send its next message, which no one gets now, and give up.
+// lose delays the coordinator's next message, and makes the coordinator abort.
 func (w *world) lose() bool {
 	if w.giveUp || w.step > 1 {
 		return false
@@ -119,7 +118,7 @@ func (w *world) lose() bool {
 	return true
 }
 
-// settle has the owners end one pending transaction.
+// settle completes one pending transaction, as a leader would.
 func (w *world) settle(t *testing.T) bool {
 	id := 1
 	all := w.d[1].Pending()
@@ -156,7 +155,7 @@ func (w *world) settle(t *testing.T) bool {
 	return true
 }
 
-// act does event number n, and says whether there was such a thing to do.
+// act performs event n, and reports whether it was possible.
 func (w *world) act(t *testing.T, n int) bool {
 	switch n {
 	case 0:
@@ -165,13 +164,13 @@ func (w *world) act(t *testing.T, n int) bool {
 		return w.settle(t)
 	case 2:
 		return w.lose()
-	case 3: // half a settling: the owner asks the home, then dies
+	case 3: // half of a recovery: the leader asks the home, then dies
 		if len(w.d[2].Pending()) == 0 {
 			return false
 		}
 		w.d[1].do(w.request(message.OUTCOME))
 		return true
-	case 4: // half a release
+	case 4: // half of a free
 		for _, p := range w.d[1].Pending() {
 			if p.State == message.Freeing {
 				w.d[2].do(w.request(message.DROP))
@@ -187,12 +186,12 @@ func (w *world) act(t *testing.T, n int) bool {
 	if i >= len(w.inFlight) || w.copies[i] != 1 {
 		return false
 	}
-	w.copies[i] = 2 // came and is gone
+	w.copies[i] = 2 // delivered
 	w.d[w.to[i]].do(w.inFlight[i])
 	return true
 }
 
-// lease gives a node a lease on what there is in a company, if there was none.
+// lease gives a node a lease on a company's extent, at most once.
 func (w *world) lease(id int) bool {
 	all := w.d[id].Extents(0, 1)
 	if w.leased[id] || len(all) == 0 {
@@ -206,7 +205,7 @@ func (w *world) lease(id int) bool {
 	return w.leased[id]
 }
 
-// unlease ends it.
+// unlease expires a company's leases.
 func (w *world) unlease(id int) bool {
 	all := w.d[id].AllLeases()
 	for _, l := range all {
@@ -228,7 +227,7 @@ func (w *world) check(t *testing.T, path []int) {
 	}
 }
 
-// end has the owners finish, and asks for all of the allocation or nothing.
+// end completes all pending transactions, and checks that the allocation exists entirely or not at all.
 func (w *world) end(t *testing.T, path []int) {
 	for i := 0; w.settle(t); i++ {
 		if i > 10 {
@@ -286,7 +285,7 @@ func TestEveryInterleaving(t *testing.T) {
 	}
 }
 
-// states is what matters of the companies: not when it came to be.
+// states describes the companies without indexes and clocks, so that equivalent states compare equal.
 func (w *world) states() string {
 	var s string
 	for _, d := range w.d[1:] {

@@ -10,10 +10,10 @@ import (
 	"dmalloc/message"
 )
 
-// This file has the reads of keys.
+// This file implements reads of keys.
 
-// get is GET: the value of a key, its type, and its version. Where there is none that is 0, and in the type's place is the newest version of
-// all keys: those that it had are older, and those that it will have are newer.
+// get serves GET: a key's value, type and version. For an absent key the version is 0, and the type is replaced by the company's
+// newest version, which separates the key's past versions from its future ones.
 func (c *Company) get(m *message.Message) *message.Message {
 	if owner := c.redirectTarget(m.Data, m.Value); owner != 0 {
 		r := movedTo(slots.AppendRedirect(nil, 0, owner))
@@ -38,9 +38,9 @@ func (c *Company) get(m *message.Message) *message.Message {
 	return a
 }
 
-// scan is SCAN.
+// scan serves SCAN.
 func (c *Company) scan(m *message.Message) *message.Message {
-	items, _ := message.ParseItems(m.Data) // exactly one: see changeable
+	items, _ := message.ParseItems(m.Data) // exactly one: see checkItems
 	if a := c.redirectRead(m, items); a != nil {
 		return a
 	}
@@ -51,7 +51,7 @@ func (c *Company) scan(m *message.Message) *message.Message {
 	return a
 }
 
-// doubtKeys makes an answer one that is true only as long as transactions have not committed that will change the keys in it.
+// appendKeyDoubts is like appendByteDoubts for the keys in [from, before).
 func (c *Company) appendKeyDoubts(a *message.Message, from, before string) {
 	doubts := map[*preparedTxn]bool{}
 	note := func(l keyLock) bool {
@@ -68,7 +68,7 @@ func (c *Company) appendKeyDoubts(a *message.Message, from, before string) {
 	}
 }
 
-// Keys lists up to most keys, from one on and before another. Transactions that are not decided do not show.
+// Keys lists up to limit keys in [from, before). It does not show the changes of prepared transactions.
 func (c *Company) Keys(from, before string, limit int) (rows []message.Row) {
 	c.tables.keys.Range([]byte(from), []byte(before), func(key []byte, k keytree.Entry) bool {
 		rows = append(rows, k.Row(bytes.Clone(key)))

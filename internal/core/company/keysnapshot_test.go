@@ -50,8 +50,8 @@ func TestFormat5KeepsItsHashes(t *testing.T) {
 	}
 }
 
-// A replica that has taken every snapshot, one that has just loaded a Raft snapshot, and one that starts from the image all
-// compute the same root.
+// A replica that has taken every snapshot, one that has just loaded a Raft snapshot, and one that is restored from the heap snapshot
+// all compute the same root.
 func TestRootIsIndependentOfHistory(t *testing.T) {
 	d, random := newLarge(), rand.New(rand.NewPCG(6, 6))
 	store, drawn := image.NewShelf(), new(Drawn)

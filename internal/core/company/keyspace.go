@@ -12,15 +12,15 @@ import (
 // From format 6 on, keys count against the capacity, and a full company still accepts the changes that do not grow its data.
 // docs/design/memory.md explains the rules.
 //
-//	KEYS1  A change that grows the data is accepted only if the keys and the pages in use fit into the capacity afterwards.
+//	KEYS1  A change that grows the data is accepted only if the keys and the pages in use fit into the capacity afterward.
 //	KEYS2  Deleting a key, or replacing a value by one that is no larger, is never refused for lack of space.
 //	KEYS3  Other changes that do not grow the data may take pages beyond the capacity, up to the reserve.
 //	KEYS4  A step of a move that brings no keys, or brings them back, is accepted even beyond the reserve: see exemptMove.
 //
-// All figures derive from the keys, the stretches and the prepared transactions, so a replica that loads a snapshot has the same.
+// All figures derive from the keys, the arenas and the prepared transactions, so a replica that loads a snapshot has the same.
 
 const (
-	// withKeyCosts is the first format with these rules.
+	// keyCostsFormat is the first format with these rules.
 	keyCostsFormat = 6
 	// keyOverhead is what a key counts in addition to its bytes. It covers the key's entry and the free space in the index's nodes.
 	keyOverhead = 80
@@ -30,7 +30,7 @@ const (
 	reserveShare = 16
 )
 
-// inPlace is the place of a new value that overwrites the key's present one.
+// inPlace replaces the address of a new value that overwrites the key's current one.
 const inPlace message.Addr = 0
 
 // keyCost is what a key counts against the capacity. A table's marker is free, because dropping the table sets it, and that must
@@ -45,7 +45,7 @@ func keyCost[K string | []byte](key K) uint64 {
 // reserveSize is how far the pages may exceed the capacity: KEYS3.
 func (c *Company) reserveSize() uint64 { return max(c.cfg.Capacity/reserveShare, minReserve) }
 
-// inUse is the memory of the keys and of the pages that hold something. Free pages inside stretches are zero, so they take none.
+// inUse returns the memory of the keys and of the pages that hold data. Free pages inside arenas are zero, so they take none.
 func (c *Company) inUse() uint64 { return c.pagesHeld() - c.tables.space.Whole() + c.tables.keyBytes }
 
 // leftByKeys is how many more bytes of pages the keys allow. Without keys, the other checks of the capacity are the stricter ones.
@@ -135,7 +135,7 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 	return places, nil
 }
 
-// fitsReserve reports whether a new stretch stays within the capacity and the reserve together.
+// fitsReserve reports whether a new arena stays within the capacity and the reserve together.
 func (c *Company) fitsReserve(size uint64) bool {
 	return c.pagesHeld()+size <= c.pageBudget()+c.reserveSize()
 }
@@ -163,7 +163,7 @@ func contentSize(stored []byte) int {
 	return len((&document.Stored{Document: s.Document}).Append(nil))
 }
 
-// shrinkValue frees the end of a value that a smaller one has overwritten. If that leaves the end of its stretch unused, the stretch
+// shrinkValue frees the end of a value that a smaller one has overwritten. If that leaves the end of its arena unused, the arena
 // shrinks too, so that allocations can use the space.
 func (c *Company) shrinkValue(from, to block.Extent) {
 	c.freeValue(block.Extent{Addr: to.End(), Size: from.Size - to.Size})

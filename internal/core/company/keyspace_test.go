@@ -56,7 +56,7 @@ func (d *driver) addLongKeys(format, n int) (accepted int) {
 	return accepted
 }
 
-// reload replaces the company by what its snapshot loads, which must report the same. Load verifies the state.
+// reload replaces the company with one loaded from its snapshot, which must have the same status. Load verifies the state.
 func (d *driver) reload(t fataler) {
 	t.Helper()
 	loaded, err := Load(bytes.NewReader(saved(t, d.Snapshot())), Config{ID: 1})
@@ -94,7 +94,7 @@ func TestKeysCountAgainstTheCapacity(t *testing.T) {
 	}
 }
 
-// Used counts whole stretches, so it stays the same while values and keys grow within one. The drill's leak check relies on that.
+// Used counts whole arenas, so it stays the same while values and keys grow within one. The drill's leak check relies on that.
 func TestUsedCountsWholeArenas(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	for _, size := range []int{10, 5000, 20_000} {

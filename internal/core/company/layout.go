@@ -6,19 +6,19 @@ import (
 	"dmalloc/message"
 )
 
-// Layout is where the allocations lie at one moment.
+// Layout is a snapshot of the positions of the allocations.
 type Layout struct {
 	cfg     Config
-	left    uint64 // of the capacity
+	left    uint64 // unused capacity
 	records ordered.Tree[record]
 }
 
-// Layout keeps the records as they are now, at the cost of a few words. Like Snapshot, it needs the company for itself.
+// Layout captures the records in constant time. Like Snapshot, it needs exclusive access to the company.
 func (c *Company) Layout() *Layout {
 	return &Layout{c.cfg, min(c.bytesLeft(), c.leftByKeys(keyCostsFormat)), ordered.Clone(c.records)}
 }
 
-// Space sums the layout up. It walks all records, and may run beside the company's Apply.
+// Space summarizes the layout. It walks all records, and may run concurrently with Apply.
 func (l *Layout) Space() message.Layout {
 	span := message.PageSize + l.cfg.Capacity // the first page is never allocated
 	if last, ok := l.records.Max(); ok {

@@ -17,7 +17,7 @@ func TestLayoutOfEmptyCompany(t *testing.T) {
 	}
 }
 
-// What Space says is what counting each unit of memory would say.
+// Space agrees with a count of every unit of memory.
 func TestLayoutAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		const unit, units = message.Alignment, 1 << 14
@@ -76,7 +76,7 @@ func TestLayoutAgainstModel(t *testing.T) {
 	})
 }
 
-// The company stands still for Layout only.
+// Only Layout needs the company's lock; the walk does not.
 func BenchmarkLayout1e6(b *testing.B) {
 	c := New(Config{ID: 1, Capacity: 1 << 30})
 	for i := range uint32(1_000_000) {

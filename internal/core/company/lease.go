@@ -11,23 +11,22 @@ import (
 	"dmalloc/message"
 )
 
-// What follows is section 10 of package message: leases. The rules LEASE1 to LEASE7 are those of docs/design/leases.md;
-// package lease has the table.
+// This file implements leases (section 10 of package message; LEASE1 to LEASE7 in docs/design/leases.md) on package lease's table.
 
-// LeaseEvent is a lease that was granted or that ended.
+// LeaseEvent reports that a lease was granted or has ended.
 type LeaseEvent struct {
 	Lease   lease.Lease
 	Ended   bool
-	Message int // of the batch that did it
+	Message int // index in the batch of the message that caused it
 }
 
-// pagesOf is which pages the n bytes at off touch; n is not 0.
+// pagesOf returns the range of pages that n bytes at off touch. n must not be 0.
 func pagesOf(off, n uint64) (first, pages uint64) {
 	first = off / message.PageSize
 	return first, (off+n-1)/message.PageSize + 1 - first
 }
 
-// fence refuses what would change the n bytes at off, unless no lease forbids it: LEASE2, LEASE3.
+// checkWritable refuses a change of n bytes at off that a mapping, a prepared transaction or a lease forbids: LEASE2, LEASE3.
 func (c *Company) checkWritable(m *message.Message, off, n uint64) *Result {
 	if refused := c.checkLoans(m.Op, off, n, message.NotLent); refused != nil {
 		return refused
@@ -35,7 +34,7 @@ func (c *Company) checkWritable(m *message.Message, off, n uint64) *Result {
 	return c.checkLocksAndLeases(m, off, n)
 }
 
-// unleased is fence for bytes that no program has.
+// checkLocksAndLeases is checkWritable without the check of mappings.
 func (c *Company) checkLocksAndLeases(m *message.Message, off, n uint64) *Result {
 	if refused := c.checkByteLocks(m, off, n, true); refused != nil {
 		return refused
@@ -55,7 +54,7 @@ func (c *Company) checkLocksAndLeases(m *message.Message, off, n uint64) *Result
 	return c.checkLeases(m.Op, first, pages, func(lease.Lease) bool { return true })
 }
 
-// legible refuses to read bytes of which the holder of a lease may have newer ones, unless it asks itself: LEASE6.
+// checkReadable refuses a read if a mapping, or a lease holder other than the reader, may have newer bytes: LEASE6.
 func (c *Company) checkReadable(m *message.Message, off uint64) *Result {
 	if refused := c.checkLoans(m.Op, off, m.Size, message.LentToRead); refused != nil || c.leases.Len() == 0 {
 		return refused
@@ -64,8 +63,7 @@ func (c *Company) checkReadable(m *message.Message, off uint64) *Result {
 	return c.checkLeases(m.Op, first, pages, func(l lease.Lease) bool { return l.WriteBack && l.Token != m.Token })
 }
 
-// leased is the refusal that names the leases on the pages that forbid it; nil if there are none. Its address and
-// size are those of the pages.
+// checkLeases returns a refusal with the pages' range and the leases on them for which forbids is true, or nil if there are none.
 func (c *Company) checkLeases(op message.Op, first, pages uint64, forbids func(lease.Lease) bool) *Result {
 	var conflicts []lease.Lease
 	for l := range c.leases.Over(first, pages) {
@@ -108,7 +106,7 @@ func (c *Company) pageAddr(page uint64) message.Addr {
 	return c.cfg.Base + message.Addr(page*message.PageSize)
 }
 
-// deposed refuses what a leader decided whose term is over: LEASE4.
+// checkTerm refuses a request that the leader of an earlier term decided: LEASE4.
 func (c *Company) checkTerm(m *message.Message) *Result {
 	if m.Term >= c.leader.term {
 		return nil
@@ -118,8 +116,8 @@ func (c *Company) checkTerm(m *message.Message) *Result {
 	return &r
 }
 
-// grant gives node Final, in its session Value, a lease on all pages of Size bytes at Address, which must be of
-// one block; size 0 means the rest of the block. So every page holds something that lives.
+// grant applies LEASE. It gives node Final, in its session Value, a lease on the pages of Size bytes at Address. The bytes must be
+// within one block, so every leased page has live data. Size 0 means the rest of the block.
 func (c *Company) grant(e *entry, m *message.Message) Result {
 	if refused := c.checkTerm(m); refused != nil {
 		return *refused
@@ -184,8 +182,8 @@ func (c *Company) leaseRefusal(m *message.Message, want lease.Lease, out lease.O
 		l.Node, l.Token, c.pageText(l.First, l.Pages))
 }
 
-// release ends the lease with Token, at the wish of its holder, node Final where it is said; without a token all
-// of its sessions up to Value. What has ended already needs no more.
+// release applies RELEASE. It ends the lease Token, which must belong to node Final if that is set. Without a token, it ends all
+// leases of that node's sessions up to Value. Releasing a lease that has already ended succeeds.
 func (c *Company) release(e *entry, m *message.Message) Result {
 	if m.Token != 0 {
 		if l, ok := c.leases.Get(m.Token); ok && m.Final != message.NoNode && m.Final != l.Node {
@@ -200,7 +198,7 @@ func (c *Company) release(e *entry, m *message.Message) Result {
 	return Result{Value: uint64(len(all))}
 }
 
-// expire ends the lease with Token because its leader has waited for long enough: LEASE7.
+// expire applies EXPIRE. It ends the lease Token, which the leader has timed out: LEASE7.
 func (c *Company) expire(e *entry, m *message.Message) Result {
 	if refused := c.checkTerm(m); refused != nil {
 		return *refused
@@ -222,14 +220,13 @@ func (c *Company) leaseEnded(e *entry, m *message.Message, l lease.Lease) {
 	c.log(e, m, c.pageAddr(l.First), l.Pages*message.PageSize)
 }
 
-// Lease is the lease with that token, if it stands.
+// Lease returns the lease with the given token, if it is active.
 func (c *Company) Lease(token uint64) (message.Lease, bool) {
 	l, ok := c.leases.Get(token)
 	return c.leaseMessage(l), ok
 }
 
-// Leases lists at most n leases by address and token, from the one with that token at from on. How long they last
-// is for the leader to say.
+// Leases lists at most n leases by address and token, starting at (from, token). Only the leader knows their remaining time.
 func (c *Company) Leases(from message.Addr, token uint64, n int) (out []message.Lease) {
 	first := uint64(0)
 	if from > c.cfg.Base {
@@ -253,7 +250,7 @@ func (c *Company) Leases(from message.Addr, token uint64, n int) (out []message.
 	return out[:min(max(n, 0), len(out))]
 }
 
-// AllLeases lists them for the watch of a leader.
+// AllLeases lists all leases, so that the leader can time them.
 func (c *Company) AllLeases() []lease.Lease {
 	all := make([]lease.Lease, 0, c.leases.Len())
 	for l := range c.leases.All() {
@@ -262,7 +259,7 @@ func (c *Company) AllLeases() []lease.Lease {
 	return all
 }
 
-// leaseList answers LEASES. Where more follow, Value and Token of the answer are where to go on, and 0 otherwise.
+// leaseList serves LEASES. The reply's Value and Token are the address and token at which to continue, or 0 at the end.
 func (c *Company) leaseList(m *message.Message) *message.Message {
 	n := m.Value
 	if n == 0 || n > MaxTable {
@@ -285,7 +282,7 @@ func leasesJSON(all []message.Lease) []byte {
 		return []byte("[]")
 	}
 	data, err := json.Marshal(all)
-	if err != nil { // numbers and words always encode
+	if err != nil { // unreachable: numbers and strings always encode
 		return nil
 	}
 	return data

@@ -8,14 +8,14 @@ import (
 	"dmalloc/message"
 )
 
-// leaseOf asks for a lease on the rest of the block from a on.
+// leaseOf requests a lease from a to the end of its block.
 func leaseOf(node message.NodeID, a message.Addr, flags message.Flags) *message.Message {
 	return msg(message.LEASE, func(m *message.Message) {
 		m.Address, m.Final, m.Value, m.Flags, m.Length = a, node, 1, flags, 1000
 	})
 }
 
-// A snapshot of before there were leases is still read, and is kept as one of now.
+// A snapshot from before leases existed is still read, and is saved in a current version.
 func TestLoadsVersion1(t *testing.T) {
 	kept, err := os.ReadFile("testdata/version1.snapshot")
 	if err != nil {
@@ -36,7 +36,7 @@ func TestLoadsVersion1(t *testing.T) {
 	}
 }
 
-// Two owners with different leases have different sums.
+// Owners with different leases have different checksums.
 func TestChecksumCoversLeases(t *testing.T) {
 	sums := map[string]bool{}
 	for _, flags := range []message.Flags{0, message.Exclusive, message.Exclusive | message.WriteBack} {

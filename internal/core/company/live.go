@@ -8,36 +8,36 @@ import (
 	"dmalloc/message"
 )
 
-// What a leader has answered from its memory comes into the log with PAGEOUT: section 20 of package message.
+// The leader serves live documents from its memory, and later writes them back to the log with PAGEOUT (package message, section 20).
 //
-//	PAGEOUT1  A document that is written back gets the version that its readers were told, and replaces only the one that it was made of (V20).
-//	PAGEOUT2  Versions that a leader hands out are nobody else's, and those of a later leader are greater.
+//	PAGEOUT1  A written-back document gets the version that its readers saw, and replaces only the version that it was based on (V20).
+//	PAGEOUT2  The versions that a leader issues are reserved for it, and those of a later leader are greater.
 
-// MaxAhead is how many versions a leader can get at once.
+// MaxAhead is how many versions a leader can reserve at once.
 const MaxAhead = 1 << 20
 
-// What has become of a row.
+// The outcome of one row of a PAGEOUT.
 const (
-	PagedOut    = iota // the log has it
-	PageChanged        // the log has another version than the leader thinks, or a transaction needs the key as it is
-	PageNoRoom         // nothing was done
+	PagedOut    = iota // the document is in the log
+	PageChanged        // the stored version is not the one that the leader expects, or a transaction has locked the key
+	PageNoRoom         // the company is full; nothing was changed
 )
 
 // maxGaps is the number of leader changes for which a company remembers the versions that may have been lost.
 const maxGaps = 64
 
-// gap is the versions between Before and Version, both exclusive.
+// versionGap is the range of versions between Before and Version, both exclusive.
 type versionGap struct{ Before, Version uint64 }
 
 // liveLog tracks the versions that leaders may have acknowledged without writing them back, from format 7 on.
 type liveLog struct {
-	term uint64       // of the last PAGEOUT
-	open versionGap   // of that term
-	lost []versionGap // of earlier terms, oldest first; snapshots share the array
+	term uint64       // the term of the last PAGEOUT
+	open versionGap   // the gap of that term
+	lost []versionGap // gaps of earlier terms, oldest first; snapshots share the array
 }
 
-// note takes in a PAGEOUT that has reserved the versions after first, up to last. Its Token is a version up to which all changes are
-// in the log now, or 0.
+// notePageOut records a PAGEOUT that reserved the versions in (first, last]. If m.Token is not 0, all changes up to that version are
+// now in the log.
 func (l *liveLog) notePageOut(m *message.Message, first, last uint64) {
 	if m.Term != l.term {
 		if l.open.Before+1 < l.open.Version {
@@ -50,7 +50,7 @@ func (l *liveLog) notePageOut(m *message.Message, first, last uint64) {
 	}
 }
 
-// arrive takes in a document that has moved here. Its versions are another company's, and must not be taken for lost ones.
+// noteArrival records a document that has moved here. Another company issued its versions, so they must not count as lost.
 func (l *liveLog) noteArrival(version uint64) {
 	overlaps := func(x versionGap) bool { return x.Before < version }
 	if slices.ContainsFunc(l.lost, overlaps) {
@@ -67,12 +67,12 @@ func (c *Company) AppendGaps(rows []byte) []byte {
 	return rows
 }
 
-// pageOut is PAGEOUT.
+// pageOut applies PAGEOUT.
 func (c *Company) pageOut(e *entry, m *message.Message) Result {
 	if refused := c.checkTerm(m); refused != nil {
 		return *refused
 	}
-	rows, _ := message.ParseFeedRows(m.Data) // they are good: see arguments
+	rows, _ := message.ParseFeedRows(m.Data) // checkPageOut has validated them
 	outcomes, renewed := make([]byte, len(rows)), []byte(nil)
 	for i := range rows {
 		if x := &rows[i]; len(x.Key) == message.TableID {
@@ -99,14 +99,14 @@ func (c *Company) pageOut(e *entry, m *message.Message) Result {
 	return r
 }
 
-// writeBack puts a document into the log, or removes it: PAGEOUT1.
+// writeBack stores or removes the document of one row: PAGEOUT1.
 func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) byte {
 	if c.redirectTarget(r.Key, 0) != 0 {
 		return PageChanged
 	}
 	old, _ := c.tables.keys.Find(r.Key)
 	is := old.Version
-	if is == r.Version { // it was done before, though its leader does not know
+	if is == r.Version { // already written back, although the leader does not know it
 		return PagedOut
 	}
 	items := []message.Item{{Kind: message.SetKey, Key: r.Key, Value: 1, Data: r.Edit}}
@@ -126,7 +126,7 @@ func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) by
 	return PagedOut
 }
 
-// renewTable gives all keys of a table new versions, and adds a row for each to said, as long as there is room.
+// renewTable gives all keys of a table new versions. It appends a row for each to rows, up to half the size of a message.
 func (c *Company) renewTable(e *entry, id string, rows []byte) []byte {
 	var all []keyEntry
 	end := id + strings.Repeat("\xff", message.MaxKey)
@@ -147,14 +147,13 @@ func (c *Company) renewTable(e *entry, id string, rows []byte) []byte {
 	return rows
 }
 
-// Version is that of a key, 0 if it is not there. free says that the key belongs here, and that no transaction is under way that
-// needs or changes it.
+// Version returns a key's version, or 0 if it is absent. free is true if the key belongs here and no transaction has locked it.
 func (c *Company) Version(key []byte) (version uint64, free bool) {
 	k, _ := c.tables.keys.Find(key)
 	return k.Version, c.checkKeyLocks(&message.Message{}, &message.Item{Kind: message.DropKey, Key: key}) == nil && c.redirectTarget(key, 0) == 0
 }
 
-// Pledged gives the items that FULFIL of a transaction would do: none if it has ended. known is false if the company has not heard of it.
+// Pledged returns the items that FULFIL of txn would apply, or none if it has ended. known is false for an unknown transaction.
 func (c *Company) Pledged(txn message.Txn) (items []byte, known bool) {
 	if p, is := c.prepared.Get(&preparedTxn{txn: txn}); is {
 		return p.data, true

@@ -5,8 +5,8 @@ import (
 	"dmalloc/message"
 )
 
-// A leader answers changes of live documents from its memory. From format 6 on it logs those answers in the same PAGEOUT row as
-// the document, and they join the client table. So either a change and its answer both survive the leader, or neither does.
+// A leader answers changes of live documents from its memory. From format 6 on it logs those replies in the same PAGEOUT row as the
+// document, and they join the deduplication table. So either a change and its reply both survive the leader, or neither does.
 
 // LiveAnswer is the outcome of a request that changes a live document.
 type LiveAnswer struct {
@@ -50,7 +50,7 @@ func cutAnswers(row *message.FeedRow) ([]*message.Message, bool) {
 	return b.Messages, true
 }
 
-// keepAnswers adds answers that a leader gave from memory to the client table.
+// storeLiveAnswers adds the replies that a leader gave from memory to the deduplication table.
 func (c *Company) storeLiveAnswers(e *entry, answers []*message.Message) {
 	for _, a := range answers {
 		w := c.clients.touch(a.Client, c.clock)
@@ -62,7 +62,7 @@ func (c *Company) storeLiveAnswers(e *entry, answers []*message.Message) {
 	}
 }
 
-// Answered reports whether the client table knows a request or may have evicted it, so that applying it would change nothing.
+// Answered reports whether the deduplication table has or may have evicted a request, so that applying it would change nothing.
 func (c *Company) Answered(m *message.Message) bool {
 	known, ok := c.clients.byID[m.Client]
 	if forgot := c.clients.mayHaveEvicted(m, c.clock); forgot || !ok {
@@ -76,11 +76,11 @@ func (c *Company) Answered(m *message.Message) bool {
 // hashKept marks a Size that holds the hash of a document in its low 32 bits.
 const hashKept = 1 << 32
 
-// KeptHash returns the Size for the answer to an edit, from which RepeatedReport restores the hash that the edit first reported.
+// KeptHash returns the Size for the reply to an edit, from which RepeatedReport restores the hash that the edit first reported.
 func KeptHash(report []byte) uint64 { return hashKept | uint64(document.ReportHash(report)) }
 
-// RepeatedReport rebuilds the report of an edit from the Size of its kept answer and the document as it is now. The report lacks
-// what the edit met if the document has forgotten that. It is nil if no hash was kept either.
+// RepeatedReport rebuilds the report of an edit from the Size of its stored reply and the current document. If the document has
+// forgotten the edit, the report lacks its rows, and it is nil if no hash was stored either.
 func RepeatedReport(size uint64, stored []byte, version uint64, edit []byte) []byte {
 	if size&hashKept != 0 {
 		return document.RepeatedReport(stored, edit, uint32(size))

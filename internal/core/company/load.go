@@ -9,8 +9,8 @@ import (
 	"dmalloc/message"
 )
 
-// Load reads what a snapshot wrote. cfg must be the company's: an owner that was set up otherwise would
-// come to other answers than the others. What it returns satisfies Verify.
+// Load reads a snapshot that WriteTo wrote, and verifies its structure. cfg must match the snapshot, because an owner with a
+// different configuration would compute different results than the others.
 func Load(in io.Reader, cfg Config) (*Company, error) {
 	c := New(cfg)
 	r := &reader{in: frame.NewReader(in)}
@@ -89,7 +89,7 @@ func (c *Company) loadHead(r *reader) (version uint64) {
 			stored.ID, stored.Base, stored.Limit, stored.Capacity, c.cfg.ID, c.cfg.Base, c.cfg.Limit, c.cfg.windowSize())
 	}
 	if r.err == nil {
-		c.cfg.Capacity = stored.Capacity // which CAPACITY may have changed since the beginning
+		c.cfg.Capacity = stored.Capacity // CAPACITY may have changed the configured value
 	}
 	c.index = r.num(math.MaxUint64, "index")
 	c.clock = r.num(math.MaxUint64, "clock")
@@ -99,7 +99,7 @@ func (c *Company) loadHead(r *reader) (version uint64) {
 	return version
 }
 
-// cells is how many places in the window a record can start at.
+// maxRecords returns the number of addresses in the window at which a record can start.
 func (c *Company) maxRecords() uint64 { return uint64(c.cfg.Limit-c.cfg.Base) / message.Alignment }
 
 func (c *Company) loadLinks(r *reader) map[uint32]*txnLink {

@@ -9,25 +9,25 @@ import (
 	"dmalloc/message"
 )
 
-// Section 21 of package message: allocations that programs have mapped. Package grant has the steps.
+// This file implements allocations that programs have mapped (section 21 of package message). Package grant has the transitions.
 //
-//	MAP1  Nothing reads a unit that is lent to write, and nothing changes one that is lent at all, but its home.
-//	MAP2  A loan meets leases and pledges as a lease does.
+//	MAP1  Only the mapping's home may read a unit that is lent for writing, or change a unit that is lent at all.
+//	MAP2  A loan conflicts with leases and prepared transactions in the same way as a lease.
 //	MAP3  An allocation is not freed while a member of its mapping is present.
 
-// Closing is the Value of a refusal that needs the end of a mapping. Other refusals have the Loan that would do.
+// Closing is the Value of a refusal that lasts until a mapping is closed. Other refusals have the strongest acceptable Loan.
 const Closing = uint64(message.LentToWrite) + 1
 
 const (
-	maxStep    = 1 << 10   // bytes of a MapStep
-	maxMapping = 512 << 10 // and of a Mapping
+	maxStep    = 1 << 10   // bytes of an encoded MapStep
+	maxMapping = 512 << 10 // bytes of an encoded Mapping
 )
 
 func newMaps() ordered.Tree[*message.Mapping] {
 	return ordered.New(func(a, b *message.Mapping) bool { return a.Address < b.Address })
 }
 
-// Mapping is the one that has an address, nil if there is none. The caller may keep it, and must not change it.
+// Mapping returns the mapping that contains a, or nil. The caller may keep it, but must not change it.
 func (c *Company) Mapping(a message.Addr) (found *message.Mapping) {
 	if c.maps.Len() == 0 {
 		return nil
@@ -41,7 +41,7 @@ func (c *Company) Mapping(a message.Addr) (found *message.Mapping) {
 	return found
 }
 
-// Mappings lists them by address.
+// Mappings lists all mappings in address order.
 func (c *Company) Mappings() (all []*message.Mapping) {
 	ordered.Ascend(c.maps, func(x *message.Mapping) bool {
 		all = append(all, x)
@@ -50,7 +50,7 @@ func (c *Company) Mappings() (all []*message.Mapping) {
 	return all
 }
 
-// lent refuses an operation on n bytes at off if one of them is lent further than most: MAP1. The refusal has the bytes.
+// checkLoans refuses access to n bytes at off if any has a stronger loan than maxLoan: MAP1. The refusal has their range.
 func (c *Company) checkLoans(op message.Op, off, n uint64, maxLoan message.Loan) (refused *Result) {
 	if c.maps.Len() == 0 {
 		return nil
@@ -78,7 +78,7 @@ func (c *Company) asLease(x *message.Mapping) message.Lease {
 		Holder: x.Home, LengthMS: message.MapperLease, WriteBack: true, Mapped: true}
 }
 
-// freeable is fence for an allocation that is to go. Its lost pages do not matter then (MAP3).
+// checkFreeable is checkWritable for an allocation that is to be freed, whose lost pages do not matter (MAP3).
 func (c *Company) checkFreeable(m *message.Message, off, n uint64) *Result {
 	if x := c.Mapping(c.cfg.Base + message.Addr(off)); x != nil && x.Attended() {
 		return c.mappingConflict(m.Op, x, Closing)
@@ -86,7 +86,7 @@ func (c *Company) checkFreeable(m *message.Message, off, n uint64) *Result {
 	return c.checkLocksAndLeases(m, off, n)
 }
 
-// mapStep is MAP.
+// mapStep applies MAP.
 func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	var s message.MapStep
 	if m.Value < message.MapOpen || m.Value > message.MapChange || m.Value > message.MapExpire && e.format < filesFormat || m.Value != message.MapSave && (len(m.Data) > maxStep || json.Unmarshal(m.Data, &s) != nil) {
@@ -124,7 +124,7 @@ func mappingResult(x *message.Mapping) Result {
 	return Result{Address: x.Address, Size: x.Size, Token: x.Token, Length: x.Epoch, Value: uint64(x.Home)}
 }
 
-// mappingFor finds the mapping that a step is for. Some steps begin one.
+// mappingFor finds the mapping that a step refers to. MapOpen, MapJoin and MapUnlink create one if necessary.
 func (c *Company) mappingFor(e *entry, m *message.Message, s message.MapStep) (*message.Mapping, *Result) {
 	fail := func(r Result) (*message.Mapping, *Result) { return nil, &r }
 	x := c.Mapping(m.Address)
@@ -148,7 +148,7 @@ func (c *Company) mappingFor(e *entry, m *message.Message, s message.MapStep) (*
 	return grant.Open(c.addr(r.at), r.size, e.index, s.Member.Node), nil
 }
 
-// mayStep refuses a step that has to wait for something else in the company.
+// checkMapStep refuses a step that conflicts with the company's term, prepared transactions, leases or the mapping's users.
 func (c *Company) checkMapStep(m *message.Message, x *message.Mapping, s message.MapStep) *Result {
 	off := c.off(x.Address)
 	switch {
@@ -172,7 +172,7 @@ func (c *Company) checkMapStep(m *message.Message, x *message.Mapping, s message
 	return nil
 }
 
-// save writes pages that programs have written. It leaves out bytes behind the end of the allocation.
+// saveMapped stores pages that programs have written. It ignores bytes past the end of the allocation.
 func (c *Company) saveMapped(x *message.Mapping, m *message.Message) Result {
 	if m.Size >= x.Size {
 		return *wrong("the memory at %s has no byte %d", x.Address, m.Size)
@@ -185,13 +185,13 @@ func (c *Company) saveMapped(x *message.Mapping, m *message.Message) Result {
 		}
 	}
 	if err := c.pages.WriteAt(c.off(a), data); err != nil {
-		return refuse(message.Internal, "%v", err) // they lie in the allocation
+		return refuse(message.Internal, "%v", err) // the range is inside the allocation
 	}
 	r, _ := c.recordContaining(a)
 	return Result{Address: a, Size: uint64(len(data)), Acks: r.acks}
 }
 
-// endMapping ends a mapping without members, unless one may come back, or it has to remember lost pages or a File.
+// endMapping ends a mapping without members, unless one may return, or the mapping has to remember lost pages or a File.
 func (c *Company) endMapping(e *entry, x *message.Mapping) {
 	if len(x.Awaited) > 0 || (len(grant.Unsaved(x)) > 0 || x.File != nil) && x.Unlinked == "" {
 		return
@@ -199,11 +199,11 @@ func (c *Company) endMapping(e *entry, x *message.Mapping) {
 	if x.Unlinked == "" {
 		c.maps.Delete(x)
 	} else if c.hold.token == 0 {
-		c.free(e, &message.Message{Op: message.FREE, Address: x.Address}) // if a lease forbids it, maps goes on showing it
+		c.free(e, &message.Message{Op: message.FREE, Address: x.Address}) // if a lease prevents this, `maps` still lists the mapping
 	}
 }
 
-// readMaps answers MAPS.
+// readMaps serves MAPS.
 func (c *Company) readMaps(m *message.Message) *message.Message {
 	a := (&Result{Index: c.index}).Answer(m)
 	switch m.Value {

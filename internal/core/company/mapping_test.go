@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// lending is a company with one mapping of four pages, whose only member is node 1.
+// mappingTest is a company with one mapping of four pages, whose only member is node 1.
 type mappingTest struct {
 	*driver
 	t  *testing.T
@@ -42,7 +42,7 @@ func (l mappingTest) saving(text string) *message.Message {
 	return m
 }
 
-// want does a request, and goes on with a company that was loaded from a snapshot.
+// want applies a request, checks its code, and continues with a company loaded from a snapshot.
 func (l mappingTest) want(m *message.Message, code message.Code) {
 	l.t.Helper()
 	if !m.Op.Logged() {

@@ -8,8 +8,8 @@ import (
 	"dmalloc/message"
 )
 
-// noRoom is the refusal that sends a client to another company: it tells how much there is here. A user sees it only
-// where a company is asked directly; the client says where else there is room.
+// outOfMemory returns the refusal that sends a client to another company. Value is the largest size available here. Users see the
+// text only if they ask a company directly; otherwise the client reports where space is left.
 func (c *Company) outOfMemory(e *entry, size uint64) Result {
 	r := refuse(message.OutOfMemory, "an allocation of %s was asked for, company %s has room for %s; free something, or ask a company with more room",
 		message.SizeText(size), c.cfg.ID, message.SizeText(c.largestAllocation(e.format)))
@@ -44,8 +44,8 @@ func (c *Company) malloc(e *entry, m *message.Message) Result {
 	return Result{Address: a, Size: m.Size, Blocks: c.blocks(r), Acks: r.acks}
 }
 
-// free gives back an allocation. One that spans companies only stops to exist here: its addresses stay
-// taken until FINISH says that its parts elsewhere are given back, too.
+// free applies FREE. An allocation that spans companies becomes inaccessible, but its addresses stay in use until FINISH reports that
+// the other companies have freed their parts.
 func (c *Company) free(e *entry, m *message.Message) Result {
 	if m.Value != 0 {
 		c.claimFromFree(e, m)
@@ -88,7 +88,7 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 	return Result{Address: start, Size: r.size, Txn: t.txn, Blocks: t.blocks, Acks: r.acks}
 }
 
-// nothingAt is the refusal of an address that is in no allocation of a user. It names the one before it.
+// nothingAt returns the refusal for an address that is in no user allocation. It names the preceding allocation.
 func (c *Company) nothingAt(op message.Op, a message.Addr) Result {
 	if r, ok := c.recordContaining(a); ok && r.state == message.Reserved { // a transaction that allocates it may have committed at its home
 		if refused := c.checkByteLocks(&message.Message{Op: op}, c.off(a), 1, false); refused != nil {
@@ -108,8 +108,7 @@ func (c *Company) nothingAt(op message.Op, a message.Addr) Result {
 	return refuse(message.NotAllocated, "%s is in no allocation; %s", a, near)
 }
 
-// locate finds where n bytes at the address of m lie, as an offset in the pages, and what was chosen for their allocation. Or
-// it refuses.
+// locate returns the offset in the page store of n bytes at m.Address and their allocation's acks setting, or a refusal.
 func (c *Company) locate(m *message.Message, n uint64) (uint64, message.Acks, *Result) {
 	fail := func(r Result) (uint64, message.Acks, *Result) { return 0, 0, &r }
 	r, ok := c.recordContaining(m.Address)
@@ -150,13 +149,13 @@ func (c *Company) write(e *entry, m *message.Message) Result {
 		return *refused
 	}
 	if err := c.pages.WriteAt(off, m.Data); err != nil {
-		return refuse(message.Internal, "%v", err) // locate let it pass
+		return refuse(message.Internal, "%v", err) // locate has checked the range
 	}
 	c.log(e, m, m.Address, m.Size)
 	return Result{Address: m.Address, Size: m.Size, Acks: acks}
 }
 
-// cas compares the 8 bytes with Size and replaces them with Value.
+// cas applies CAS: it replaces the 8 bytes with Value if they equal Size.
 func (c *Company) cas(e *entry, m *message.Message) Result {
 	return c.exchange(e, m, func(old uint64) (uint64, bool) { return m.Value, old == m.Size })
 }
@@ -165,7 +164,7 @@ func (c *Company) add(e *entry, m *message.Message) Result {
 	return c.exchange(e, m, func(old uint64) (uint64, bool) { return old + m.Value, true })
 }
 
-// exchange replaces 8 bytes by what f makes of them, unless it says no.
+// exchange passes the 8 bytes at m.Address to f, and stores the result if f returns true.
 func (c *Company) exchange(e *entry, m *message.Message, f func(uint64) (uint64, bool)) Result {
 	off, acks, refused := c.locate(m, 8)
 	if refused != nil {
@@ -183,13 +182,13 @@ func (c *Company) exchange(e *entry, m *message.Message, f func(uint64) (uint64,
 	}
 	binary.LittleEndian.PutUint64(word[:], next)
 	if err := c.pages.WriteAt(off, word[:]); err != nil {
-		return refuse(message.Internal, "%v", err) // locate let it pass
+		return refuse(message.Internal, "%v", err) // locate has checked the range
 	}
 	c.log(e, m, m.Address, 8)
 	return Result{Address: m.Address, Value: old, Size: 1, Acks: acks}
 }
 
-// extentOf is what a record takes of the window.
+// extentOf returns the address range that a record occupies.
 func (c *Company) extentOf(r record) block.Extent {
 	return block.Extent{Addr: c.addr(r.at), Size: block.Footprint(r.size)}
 }

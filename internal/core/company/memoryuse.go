@@ -2,27 +2,27 @@ package company
 
 import "dmalloc/internal/core/ordered"
 
-// Memory is what a company takes of its owner's memory, in bytes.
+// Memory reports how much of its owner's memory a company uses, in bytes.
 type Memory struct {
-	Pages  uint64 // that exist
-	Left   uint64 // pages left to snapshots, ever: see page.Store.Left
-	Tables uint64 // about what else is kept: keys, allocations, free space, transactions, clients and their answers, leases
+	Pages  uint64 // resident pages
+	Left   uint64 // all pages ever handed over to snapshots: see page.Store.Left
+	Tables uint64 // an estimate of the rest: keys, allocations, free space, transactions, clients and their replies, leases
 }
 
-// What an item of each table takes, by the sizes of its types. Trees have room for twice as many as they must have.
+// Estimated bytes per item, from the sizes of the types. They allow for tree nodes that are half empty.
 const (
 	recordBytes = 24
-	freeBytes   = 64 // in three to four indexes
+	freeBytes   = 64 // in three or four indexes
 	linkBytes   = 160
 	blockBytes  = 56
 	clientBytes = 320
-	replyBytes  = 100 // of nearly all
+	replyBytes  = 100 // for nearly all replies
 	endedBytes  = 150
 	leaseBytes  = 160
-	runBytes    = 120 // and 4 a block
+	runBytes    = 120 // plus 4 per block
 )
 
-// Memory counts. It takes as long as there are transactions that span companies, and runs, and no longer.
+// Memory returns the company's memory use, in time proportional to the number of links and runs.
 func (c *Company) Memory() Memory {
 	m := Memory{Pages: c.pages.Resident(), Left: c.pages.Left()}
 	m.Tables = recordBytes*uint64(c.records.Len()) + freeBytes*uint64(c.space.Len()) + linkBytes*uint64(c.links.Len()) +

@@ -9,17 +9,17 @@ import (
 	"dmalloc/message"
 )
 
-// held is the model's side of leases: a list, looked through page by page.
+// leaseModel models the leases as a list, which it searches page by page.
 type leaseModel struct {
 	all   []message.Lease
 	last  uint64
 	term  uint64
-	index uint64 // of the entry that is being done
+	index uint64 // the entry that is being applied
 }
 
 func pageOf(a message.Addr) message.Addr { return a &^ (message.PageSize - 1) }
 
-// on lists the leases that have one of the pages of n bytes at a.
+// on lists the leases that overlap the pages of n bytes at a.
 func (h *leaseModel) on(a message.Addr, n uint64) (out []message.Lease) {
 	for _, l := range h.all {
 		for p := pageOf(a); p < a+message.Addr(n); p += message.PageSize {
@@ -32,7 +32,7 @@ func (h *leaseModel) on(a message.Addr, n uint64) (out []message.Lease) {
 	return out
 }
 
-// change is the code for changing n bytes at a under a token.
+// change returns the expected code for changing n bytes at a under a token.
 func (h *leaseModel) change(token uint64, a message.Addr, n uint64) message.Code {
 	if token == 0 {
 		if len(h.on(a, n)) > 0 {
@@ -48,7 +48,7 @@ func (h *leaseModel) change(token uint64, a message.Addr, n uint64) message.Code
 	return message.Fenced
 }
 
-// reading is the code for a READ of n bytes at a.
+// reading returns the expected code for a READ of n bytes at a.
 func (h *leaseModel) reading(token uint64, a message.Addr, n uint64) message.Code {
 	if slices.ContainsFunc(h.on(a, n), func(l message.Lease) bool { return l.WriteBack && l.Token != token }) {
 		return message.Leased
@@ -62,7 +62,7 @@ func (h *leaseModel) drop(gone func(message.Lease) bool) int {
 	return n - len(h.all)
 }
 
-// lease is what becomes of a LEASE of n bytes that are allocated.
+// lease applies a LEASE of n allocated bytes to the model, and returns the expected code.
 func (h *leaseModel) lease(t *rapid.T, q *message.Message, n uint64, got *Result) message.Code {
 	want := message.Lease{Company: 1, Address: pageOf(q.Address), Mode: "r", Holder: q.Final, Session: q.Value, LengthMS: q.Length, WriteBack: q.Flags&message.WriteBack != 0}
 	want.Size = uint64(pageOf(q.Address+message.Addr(n)+message.PageSize-1) - want.Address)
@@ -105,7 +105,7 @@ func (h *leaseModel) lease(t *rapid.T, q *message.Message, n uint64, got *Result
 	return message.Done
 }
 
-// expectLease does a LEASE, RELEASE, EXPIRE or TERM.
+// expectLease applies a LEASE, RELEASE, EXPIRE or TERM to the model.
 func (m *model) expectLease(t *rapid.T, q *message.Message, got *Result) message.Code {
 	h := &m.leases
 	switch q.Op {
@@ -147,12 +147,12 @@ func (m *model) expectLease(t *rapid.T, q *message.Message, got *Result) message
 	return message.Done
 }
 
-// freeing is the code for giving back the allocation p at start.
+// freeing returns the expected code for freeing the allocation p at start.
 func (m *model) freeing(q *message.Message, start message.Addr, p []byte) message.Code {
 	return m.leases.change(q.Token, start, block.Footprint(uint64(len(p))))
 }
 
-// drawToken is the token of a request: mostly one that stands, or none.
+// drawToken draws a request's token: usually that of an active lease, or none.
 func (m *model) drawToken(t *rapid.T) uint64 {
 	h := &m.leases
 	switch n := rapid.IntRange(0, 5).Draw(t, "whose token"); {
@@ -186,7 +186,7 @@ func (m *model) drawLease(t *rapid.T, q *message.Message) {
 	}
 }
 
-// compareLeases compares the lists, and what a READ may show.
+// compareLeases compares the lists of leases, and the codes of READs.
 func (m *model) compareLeases(t *rapid.T, c *Company) {
 	want := slices.Clone(m.leases.all)
 	slices.SortFunc(want, func(a, b message.Lease) int {
@@ -203,7 +203,7 @@ func (m *model) compareLeases(t *rapid.T, c *Company) {
 		q := read(a, uint64(len(p)))
 		q.Token = token
 		want := m.leases.reading(token, a, q.Size)
-		if isPageFill(q) { // for the holder of just these pages
+		if isPageFill(q) { // requires a lease on these pages
 			want = message.Fenced
 			for _, l := range m.leases.all {
 				if l.Token == token && l.Address <= a && a+message.Addr(q.Size) <= l.Address+message.Addr(l.Size) {

@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// model is a company of one node that forgets nothing: allocations as byte slices in a map.
+// model is a simple company that never evicts a reply, and keeps its allocations as byte slices in a map.
 type model struct {
 	live     map[message.Addr][]byte
 	high     message.Addr
@@ -23,17 +23,17 @@ type model struct {
 	low      map[byte]uint64
 	answers  map[byte]map[uint64]Result
 	leases   leaseModel
-	acks     map[message.Addr]message.Acks // of live allocations for which some were chosen
+	acks     map[message.Addr]message.Acks // of the live allocations with custom acks
 }
 
-// chosen compares the acks in an answer with those of the allocation that was changed.
+// checkAcks compares the acks setting in a result with that of the allocation that was changed.
 func (m *model) checkAcks(t *rapid.T, q *message.Message, got *Result, start message.Addr) {
 	if got.Acks != m.acks[start] {
 		t.Fatalf("%s: acks %q, want %q", q, got.Acks, m.acks[start])
 	}
 }
 
-// find is the allocation in which a lies.
+// find returns the allocation that contains a.
 func (m *model) find(a message.Addr) (message.Addr, []byte, bool) {
 	for start, p := range m.live {
 		if a >= start && a < start+message.Addr(len(p)) {
@@ -43,7 +43,7 @@ func (m *model) find(a message.Addr) (message.Addr, []byte, bool) {
 	return 0, nil, false
 }
 
-// padded says whether a lies in what rounding added to an allocation.
+// padded reports whether a is in the padding of an allocation.
 func (m *model) padded(a message.Addr) bool {
 	for start, p := range m.live {
 		if a >= start+message.Addr(len(p)) && a < start+message.Addr(block.Footprint(uint64(len(p)))) {
@@ -53,7 +53,7 @@ func (m *model) padded(a message.Addr) bool {
 	return false
 }
 
-// access is the code for n bytes at a.
+// access returns the expected code for accessing n bytes at a.
 func (m *model) access(a message.Addr, n uint64) message.Code {
 	start, p, ok := m.find(a)
 	if !ok {
@@ -65,7 +65,7 @@ func (m *model) access(a message.Addr, n uint64) message.Code {
 	return message.Done
 }
 
-// pages are the pages in use, with one more range.
+// pages returns the pages in use, plus those of one more range.
 func (m *model) pages(more message.Addr, size uint64) map[message.Addr]bool {
 	pages := map[message.Addr]bool{}
 	put := func(a message.Addr, size uint64) {
@@ -80,14 +80,14 @@ func (m *model) pages(more message.Addr, size uint64) map[message.Addr]bool {
 	return pages
 }
 
-// fits says whether a footprint is within the budget of pages: it needs none of its own, or there are some left.
+// fits reports whether a footprint is within the page budget: it fits into pages in use, or enough pages are left.
 func (m *model) fits(f uint64) bool {
 	pages := m.pages(0, 0)
 	left := (m.capacity+pageMask)/message.PageSize - min((m.capacity+pageMask)/message.PageSize, uint64(len(pages)))
 	if f >= message.PageSize {
 		return f/message.PageSize <= left
 	}
-	run := uint64(0) // of free cells in pages that are in use
+	run := uint64(0) // consecutive free bytes in pages that are in use
 	for a := message.HeapBase + message.Addr(message.PageSize); left == 0 && a < m.high+message.PageSize; a += message.Alignment {
 		_, _, taken := m.find(a)
 		if taken || m.padded(a) || !pages[a&^pageMask] {
@@ -99,8 +99,7 @@ func (m *model) fits(f uint64) bool {
 	return left > 0
 }
 
-// expect does q and says what must be answered. For an allocation the address is the company's choice,
-// which got tells.
+// expect applies q to the model and returns the expected code. It takes the address of a new allocation from got.
 func (m *model) expect(t *rapid.T, q *message.Message, got *Result) message.Code {
 	switch q.Op {
 	case message.MALLOC:
@@ -200,7 +199,7 @@ func (m *model) expect(t *rapid.T, q *message.Message, got *Result) message.Code
 	return message.Done
 }
 
-// once is expect for requests with numbers.
+// once is expect with deduplication.
 func (m *model) once(t *rapid.T, q *message.Message, got *Result) {
 	same := func(want message.Code) {
 		t.Helper()
@@ -242,7 +241,7 @@ func (m *model) sorted() []message.Addr {
 	return all
 }
 
-// draw makes a request, mostly about what lives.
+// draw draws a request, usually for a live allocation.
 func (m *model) draw(t *rapid.T, sent []*message.Message, next map[byte]uint64) *message.Message {
 	if len(sent) > 0 && rapid.IntRange(0, 4).Draw(t, "repeat") == 0 {
 		return rapid.SampledFrom(sent).Draw(t, "sent")
@@ -331,7 +330,7 @@ func TestAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		d := &driver{Company: New(cfg)}
 		m := &model{live: map[message.Addr][]byte{}, high: message.HeapBase + message.PageSize, capacity: capacity, low: map[byte]uint64{}, answers: map[byte]map[uint64]Result{}, acks: map[message.Addr]message.Acks{}}
-		var twin *driver // goes on from a snapshot
+		var twin *driver // continues from a snapshot
 		var sent []*message.Message
 		next := map[byte]uint64{}
 		t.Repeat(map[string]func(*rapid.T){

@@ -14,10 +14,10 @@ import (
 const (
 	// planScan is the number of keys, moving or not, after which a batch ends. All of them are locked while it moves.
 	planScan = 4096
-	// fetchKeys and fetchBytes limit the keys of one batch, so that they fit into a CHANGE beside the record.
+	// fetchKeys and fetchBytes limit the keys of one batch, so that they fit into a CHANGE along with the record.
 	fetchKeys  = message.MaxItems - 8
 	fetchBytes = message.MaxData - 32<<10
-	// itemOverhead is the most that a SetKey takes beside its key and value.
+	// itemOverhead is the most that a SetKey takes in addition to its key and value.
 	itemOverhead = 40
 	// maxRanges is the number of MoveKeys that one request may have.
 	maxRanges = 8
@@ -40,7 +40,7 @@ func splitMove(items []message.Item) (r *slots.Record, ranges []message.Item) {
 	return r, items[at:]
 }
 
-// movable refuses MoveKeys items unless they end the request, and follow the record that says which keys leave.
+// checkMove refuses MoveKeys items unless they end the request, and follow the record that says which keys leave.
 func checkMove(m *message.Message, items []message.Item) *Result {
 	if m.Op != message.OUTBOUND && !slices.ContainsFunc(items, isMove) {
 		return nil
@@ -62,8 +62,8 @@ func (Config) checkOutbound(m *message.Message) *Result {
 	return checkMove(m, items)
 }
 
-// stampMove returns the items that a pledge keeps. Each MoveKeys gets the company's newest version or index as its Value: see
-// absence.
+// stampMove returns the items to store in a prepared transaction. It sets the Value of each MoveKeys to the company's newest version
+// or index: see absentVersion.
 func (c *Company) stampMove(data []byte, items []message.Item) []byte {
 	if !isMove(items[len(items)-1]) {
 		return slices.Clone(data)
@@ -80,7 +80,7 @@ func (c *Company) stampMove(data []byte, items []message.Item) []byte {
 	return stamped
 }
 
-// absence returns the version and the index that a GET reports for an absent key. Watchers ignore later versions unless they exceed
+// absentVersion returns the version and the index that a GET reports for an absent key. Watchers ignore later versions unless they exceed
 // both. If the key is leaving, its next company knows only the numbers that were used here before the move read it (SLOTS3).
 func (c *Company) absentVersion(key []byte) (version, index uint64) {
 	version, index = c.tables.newest, c.index
@@ -100,17 +100,17 @@ func (c *Company) rangeLocks(from, before string, f func(keyLock) bool) {
 	}
 }
 
-// leaves reports whether a key belongs to another company under the record r.
+// belongsElsewhere reports whether a key belongs to another company under the record r.
 func (c *Company) belongsElsewhere(r *slots.Record, key []byte) bool {
 	return slots.Placed(key) && r.Owner(key) != c.cfg.ID
 }
 
 // moveOut performs a MoveKeys.
 func (c *Company) moveOut(e *entry, x *message.Item) {
-	r := c.placementOf(x.Key) // the item before has set it: see movable
+	r := c.placementOf(x.Key) // the preceding item has set it: see checkMove
 	var gone []message.Item
 	c.tables.keys.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
-		// A mover commits only when no key is locked. If it did not wait, a prepared transaction still needs the key's place.
+		// A mover commits only when no key is locked. If it did not wait, a prepared transaction still needs the key's space.
 		if c.belongsElsewhere(r, key) && !c.isLocked(string(key)) {
 			gone = append(gone, message.Item{Kind: message.DropKey, Key: slices.Clone(key), Version: k.Version})
 		}
@@ -129,7 +129,7 @@ func (c *Company) isLocked(key string) (locked bool) {
 	return locked
 }
 
-// outbound is OUTBOUND.
+// outbound serves OUTBOUND.
 func (c *Company) outbound(m *message.Message) *message.Message {
 	var r Result
 	if m.Txn.IsZero() {
@@ -216,8 +216,8 @@ func (c *Company) fetchBatch(m *message.Message) Result {
 	return out
 }
 
-// exemptMove reports whether items are a step of a move that a full company must accept: one that brings no keys, or that brings
-// them back. Otherwise keys could not leave a full company, and a move between two full ones could neither go on nor be cancelled.
+// exemptMove reports whether items are a step of a move that a full company must accept: one that brings no keys, or that brings them
+// back. Otherwise keys could not leave a full company, and a move between two full ones could neither finish nor be canceled.
 //
 // The reserve does not limit such a step (KEYS4), because writers may have refilled all the space that the move had freed. The excess
 // is at most what the target held. It cannot accumulate, since the company accepts no new data until it is within its capacity.

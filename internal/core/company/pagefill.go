@@ -2,15 +2,14 @@ package company
 
 import "dmalloc/message"
 
-// fills says whether a READ brings pages for the holder of a lease: it has the lease's token and asks for whole
-// pages. Its answer is what lies there, whoever it is of; blocks are those that live.
+// isPageFill reports whether a READ fills the cache of a lease holder: it has a lease token and asks for whole pages.
 func isPageFill(m *message.Message) bool {
 	return m.Token != 0 && m.Address%message.PageSize == 0 && m.Size%message.PageSize == 0
 }
 
-// fill answers it while that lease stands and covers the pages. The parts of allocations among the blocks, which have
-// something behind them, are of one transaction: that of the answer. Those of another one are left out, and so is
-// what finds no room.
+// fillPages serves such a READ if the lease is active and covers the pages. The reply has the bytes, whichever allocations they
+// belong to, and lists up to MaxBlocks live blocks. A part of a spanning allocation has Behind set, and is listed only if it belongs
+// to the reply's transaction, which is that of the first part.
 func (c *Company) fillPages(m *message.Message) *message.Message {
 	off := c.off(m.Address)
 	first, pages := pagesOf(off, m.Size)

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// A holder brings whole pages, and is told which extents of them live; nobody else may read so.
+// A lease holder reads whole pages, and learns which blocks in them are live. Nobody else may read that way.
 func TestPageFillRequiresALease(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	small := d.do(malloc(100)).Address
@@ -52,7 +52,7 @@ func TestPageFillRequiresALease(t *testing.T) {
 	}
 }
 
-// What is brought of a part of an allocation is of its transaction.
+// A page fill of a part of a spanning allocation reports the part's transaction.
 func TestPageFillOfAPart(t *testing.T) {
 	d := &driver{Company: newTest(2)}
 	txn := message.Txn{Client: message.ClientID{1}, Seq: 7}

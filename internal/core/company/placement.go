@@ -57,7 +57,7 @@ func (c *Company) loadPlacements() {
 	}
 }
 
-// copyValue returns a key's value. Unlike valueOf it may run beside other reads.
+// copyValue returns a copy of a key's value. Unlike valueOf, it may run concurrently with other reads.
 func (c *Company) copyValue(k keytree.Entry) []byte {
 	value := make([]byte, k.Size())
 	if len(value) > 0 {
@@ -66,7 +66,7 @@ func (c *Company) copyValue(k keytree.Entry) []byte {
 	return value
 }
 
-// elsewhere returns the company to ask for a key, or 0 if this is the one. route is the item's Route: a company that has no
+// redirectTarget returns the company to ask for a key, or 0 if this is the one. route is the item's Route: a company that has no
 // record, although a redirect led to it, has been restored or recovered, and sends the client back to the key's first company.
 func (c *Company) redirectTarget(key []byte, route uint64) message.CompanyID {
 	r := c.placementOf(key)

@@ -2,14 +2,14 @@
 
 package company
 
-// Planted bugs, to show that a drill or a test finds them.
+// Injected bugs, which show that a drill or a test detects them.
 var (
-	plantedTwice   bool // a request that is sent again is done again
-	plantedForget  bool // the answers that make a repetition harmless are not in snapshots
-	plantedDirty   bool // what is freed is not zeroed
-	plantedOverlap bool // of what is allocated the second half stays free
-	plantedShort   bool // a snapshot lacks what the last entry did
-	plantedRevive  bool // a COMMIT that comes late makes an allocation of a transaction that was aborted
+	plantedTwice   bool // a resent request is applied again
+	plantedForget  bool // snapshots omit the stored replies
+	plantedDirty   bool // freed memory is not zeroed
+	plantedOverlap bool // the second half of an allocation stays free
+	plantedShort   bool // a snapshot lacks the effects of the last entry
+	plantedRevive  bool // a late COMMIT allocates for an aborted transaction
 
 	plantedBlindExpiry bool // REAP removes a key without checking its version and deadline
 )
@@ -19,8 +19,7 @@ func plants() map[string]*bool {
 		"overlap": &plantedOverlap, "short-snapshot": &plantedShort, "revive-commit": &plantedRevive, "blind-expiry": &plantedBlindExpiry}
 }
 
-// Plant makes every company of this process wrong in the named way, and says whether the name is known. It is
-// called before anything runs.
+// Plant injects the named bug into every company of this process, and reports whether it is known. Call it before anything runs.
 func Plant(name string) bool {
 	bug := plants()[name]
 	if bug != nil {
@@ -29,17 +28,17 @@ func Plant(name string) bool {
 	return bug != nil
 }
 
-// Plants are the names that Plant knows.
+// Plants returns the names that Plant accepts.
 func Plants() []string {
 	return []string{"double-apply", "forget-answers", "freed-bytes", "overlap", "short-snapshot", "revive-commit", "blind-expiry"}
 }
 
-// before is what a company was when its last entry came; only a snapshot that lacks it asks for that.
+// before holds each company's state from before its last entry, for plantedShort.
 var before = map[*Company]*Snapshot{}
 
 func (c *Company) keepBefore() { before[c] = c.capture() }
 
-// short is a snapshot that says it has the last entry, and has not.
+// short returns a snapshot that has the index of the last entry, but not its effects.
 func (c *Company) short() *Snapshot {
 	s := before[c]
 	if s == nil {

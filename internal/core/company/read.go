@@ -6,10 +6,10 @@ import (
 	"dmalloc/message"
 )
 
-// MaxTable is how many allocations one TABLE lists.
+// MaxTable is the most allocations that one TABLE lists.
 const MaxTable = 1000
 
-// Read answers a request that changes nothing: one whose row in operations has a read function.
+// Read serves a read-only request: one whose row in operations has a read function.
 func (c *Company) Read(m *message.Message) *message.Message {
 	if wrong := c.cfg.checkArguments(m); wrong != nil {
 		return wrong.Answer(m)
@@ -42,7 +42,7 @@ func (c *Company) read(m *message.Message) *message.Message {
 	return a
 }
 
-// dump describes the allocation that holds an address.
+// dump serves DUMP, which describes the allocation that contains an address.
 func (c *Company) dump(m *message.Message) *message.Message {
 	r, ok := c.recordContaining(m.Address)
 	x := Result{Address: c.addr(r.at), Size: r.size, Blocks: c.blocks(r)}
@@ -60,7 +60,7 @@ func (c *Company) dump(m *message.Message) *message.Message {
 }
 
 // table lists the allocations whose home is here, starting at Address. It returns at most Value of them (0 and more than
-// MaxTable mean MaxTable), and fewer if they do not fit into a message. Value in the answer is the address at which the
+// MaxTable mean MaxTable), and fewer if they do not fit into a message. Value in the reply is the address at which the
 // list continues, or 0 at its end.
 func (c *Company) table(m *message.Message) *message.Message {
 	limit := m.Value

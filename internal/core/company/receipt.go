@@ -12,19 +12,19 @@ import (
 	"dmalloc/message"
 )
 
-// What follows is section 18 of package message: receipts.
+// This file implements receipts (section 18 of package message), which prove that a change is a leaf of the company's Merkle tree.
 //
-//	RECEIPT1  A change has a leaf if and only if it was asked for, and the change was made. A repeated request has the same one.
-//	RECEIPT2  The tree of a generation begins with the last root of the one before, if that had leaves.
+//	RECEIPT1  A change has a leaf if and only if it was applied and its request asked for a receipt. A retry gets the same leaf.
+//	RECEIPT2  A generation's tree begins with the last root of the previous generation's tree, if that had leaves.
 
-// ledger is what a company has of its leaves: the right edge. The rest is for its owners' disks.
+// receiptTree is the right edge of the Merkle tree. The owners store the rest on disk.
 type receiptTree struct {
 	cluster    string
 	generation uint64
 	edge       chain.Edge
 }
 
-// ReceiptLeaf is what a tree got: its text, and the hashes to keep with it.
+// ReceiptLeaf is a new leaf of the tree: its text, and the hashes to store with it.
 type ReceiptLeaf struct {
 	Generation uint64
 	Number     int64 // from 0
@@ -32,7 +32,7 @@ type ReceiptLeaf struct {
 	Hashes     []chain.Hash // numbered from chain.First(Number) on
 }
 
-// prove puts a change into the tree, and gives the number of its leaf, and one more.
+// addReceipt appends the leaf for a change, and returns the leaf's number plus one.
 func (c *Company) addReceipt(e *entry, m *message.Message, r *Result) uint64 {
 	now := chain.Origin{Cluster: c.cfg.Cluster, Company: c.cfg.ID, Generation: message.GenerationOf(e.index)}
 	if t := &c.receipts; t.cluster != now.Cluster || t.generation != now.Generation {
@@ -54,7 +54,6 @@ func (c *Company) addReceipt(e *entry, m *message.Message, r *Result) uint64 {
 	return uint64(c.receipts.edge.Size())
 }
 
-// grow adds a leaf.
 func (c *Company) appendLeaf(e *entry, text []byte) {
 	n := c.receipts.edge.Size()
 	e.Leaves = append(e.Leaves, ReceiptLeaf{c.receipts.generation, n, text, c.receipts.edge.Append(chain.HashOf(text))})
@@ -64,15 +63,15 @@ func (t *receiptTree) checkpoint(id message.CompanyID) chain.Checkpoint {
 	return t.edge.Checkpoint(chain.Origin{Cluster: t.cluster, Company: id, Generation: t.generation})
 }
 
-// Ledger is the tree of the company's leaves as it is now, and its edge.
+// Ledger returns the current checkpoint and the right edge of the receipt tree.
 func (c *Company) Ledger() (chain.Checkpoint, chain.Edge) {
 	return c.receipts.checkpoint(c.cfg.ID), c.receipts.edge
 }
 
-// MaxTree is how many bytes a ReceiptTree has at most.
+// MaxTree is the maximum length in bytes of a ReceiptTree.
 const MaxTree = message.MaxText + 2*chain.MaxEdge
 
-// ReceiptTree is the right edge of the company's tree as text, with its origin; "" if there are no leaves.
+// ReceiptTree encodes the origin and the right edge of the receipt tree as text. It returns "" if there are no leaves.
 func (s *Snapshot) ReceiptTree() string {
 	t := &s.receipts
 	if t.edge.Size() == 0 {
@@ -81,7 +80,7 @@ func (s *Snapshot) ReceiptTree() string {
 	return fmt.Sprintf("%s/%d/%s", t.cluster, t.generation, base64.StdEncoding.EncodeToString(t.edge.AppendBinary(nil)))
 }
 
-// Follow has the company go on from a tree, instead of that of the snapshot from which it has begun: RECEIPT2.
+// Follow replaces the receipt tree from the company's initial snapshot with one that ReceiptTree encoded: RECEIPT2.
 func (c *Company) Follow(tree string) error {
 	if tree == "" {
 		return nil

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// kept is what an owner's disk has of a tree.
+// receiptStore is the part of a receipt tree that an owner stores on disk.
 type receiptStore struct {
 	texts  [][]byte
 	hashes []chain.Hash
@@ -39,7 +39,7 @@ func withReceipt(m *message.Message, seq uint64) *message.Message {
 	return m
 }
 
-// RECEIPT1: what was done has one leaf, also when it is asked again, and after a snapshot; what was refused or not asked for has none.
+// RECEIPT1: an applied request has one leaf, also after a retry or a snapshot. One that is refused or wants no receipt has none.
 func TestReceipts(t *testing.T) {
 	cfg := Config{ID: 1, Capacity: testCapacity, Cluster: "0123456789abcdef"}
 	d, disk := &driver{Company: New(cfg)}, new(receiptStore)
@@ -86,7 +86,7 @@ func TestReceipts(t *testing.T) {
 	}
 }
 
-// RECEIPT2: a generation that follows names the tree before it, and one in another cluster begins anew.
+// RECEIPT2: a new generation's tree refers to the previous one, and a tree in another cluster starts empty.
 func TestReceiptsOfAnotherGeneration(t *testing.T) {
 	cfg := Config{ID: 1, Capacity: testCapacity, Cluster: "0123456789abcdef"}
 	d := &driver{Company: New(cfg)}

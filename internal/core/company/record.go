@@ -6,41 +6,40 @@ import (
 	"dmalloc/message"
 )
 
-// record is an extent that is not free. There may be millions, so it is 16 bytes; what only those of a
-// transaction have is in their tie.
+// record is an extent that is not free. There may be millions, so it has only 16 bytes; transaction fields are in its txnLink.
 type record struct {
 	at    uint32 // start, in units of Alignment from the window's base
 	state message.State
-	home  bool // of an allocation that spans companies
-	mark  mark // of a block of a run
+	home  bool // the home extent of an allocation that spans companies
+	mark  mark // the state of a preallocated or unconfirmed block
 	acks  message.Acks
-	size  uint64 // as it was asked for; of a home, of the whole allocation
+	size  uint64 // the requested size; for a home, that of the whole allocation
 }
 
-// tie binds an extent to its transaction. It is replaced, never changed: snapshots share it.
+// txnLink links an extent to its transaction. It is immutable, because snapshots share it.
 type txnLink struct {
 	txn     message.Txn
 	at      uint32
-	company message.CompanyID // the home's
+	company message.CompanyID // the home company
 	home    message.Addr      // first address of the allocation; 0 while the extent is only reserved
-	blocks  []message.Block   // of a home: all of them, its own first
+	blocks  []message.Block   // at the home: all blocks, its own first
 }
 
 func recordLess(a, b record) bool     { return a.at < b.at }
 func linkAddrLess(a, b *txnLink) bool { return a.at < b.at }
 func linkTxnLess(a, b *txnLink) bool  { return a.txn.Less(b.txn) }
 
-// tied says whether there is a tie to the record.
+// linked reports whether the record has a txnLink.
 func (r record) linked() bool {
 	return r.home || r.state == message.Reserved || r.state == message.Part
 }
 
-// homed says whether it is an allocation that users know.
+// isAllocation reports whether the record is an allocation that users see, with its home here.
 func (r record) isAllocation() bool {
 	return (r.state == message.Allocated || r.state == message.Freeing) && r.live()
 }
 
-// live says whether it is somebody's, as far as is known here: what is set aside is not.
+// live reports whether the extent may have an owner. Preallocated, dropped and unconfirmed blocks have none.
 func (r record) live() bool { return r.mark == noMark || r.mark == open }
 
 func (c *Company) addr(at uint32) message.Addr {
@@ -54,20 +53,19 @@ func (c *Company) off(a message.Addr) uint64 { return uint64(a - c.cfg.Base) }
 
 func (c *Company) recordAt(at uint32) (record, bool) { return c.records.Get(record{at: at}) }
 
-// tieAt returns the tie of a tied record (COMPANY4).
+// linkAt returns the link of a linked record (COMPANY4).
 func (c *Company) linkAt(at uint32) *txnLink {
 	if t, ok := c.links.Get(&txnLink{at: at}); ok {
 		return t
 	}
-	return &txnLink{at: at, blocks: make([]message.Block, 1)} // contradicts COMPANY4, which Verify tells
+	return &txnLink{at: at, blocks: make([]message.Block, 1)} // violates COMPANY4, which Verify reports
 }
 
 func (c *Company) linkOf(txn message.Txn) (*txnLink, bool) {
 	return c.linksByTxn.Get(&txnLink{txn: txn})
 }
 
-// holder is the record in whose footprint a lies. The end of a footprint may lie behind the last byte
-// that a user asked for.
+// recordContaining returns the record whose footprint contains a. A footprint may extend past the requested size.
 func (c *Company) recordContaining(a message.Addr) (found record, ok bool) {
 	if !c.cfg.contains(a) {
 		return record{}, false
@@ -79,7 +77,7 @@ func (c *Company) recordContaining(a message.Addr) (found record, ok bool) {
 	return found, ok
 }
 
-// ascend walks the records that start at from or behind it.
+// ascend walks the records that start at or after from.
 func (c *Company) ascend(from message.Addr, f func(record) bool) {
 	if from >= c.cfg.Limit {
 		return
@@ -94,7 +92,7 @@ func (c *Company) ascend(from message.Addr, f func(record) bool) {
 	ordered.AscendFrom(c.records, record{at: at}, f)
 }
 
-// backed is how many bytes of the record lie here.
+// backed returns how many bytes of the record are stored in this company.
 func (c *Company) backed(r record) uint64 {
 	if r.home {
 		return c.linkAt(r.at).blocks[0].Size
@@ -102,7 +100,7 @@ func (c *Company) backed(r record) uint64 {
 	return r.size
 }
 
-// blocks lists where the bytes of an allocation lie. The slice must not be changed.
+// blocks returns the blocks of an allocation. The caller must not change the slice.
 func (c *Company) blocks(r record) []message.Block {
 	if r.home {
 		return c.linkAt(r.at).blocks
@@ -110,14 +108,14 @@ func (c *Company) blocks(r record) []message.Block {
 	return []message.Block{singleBlock(c.cfg.ID, c.addr(r.at), r.size)}
 }
 
-// choose is how many owners must have each change of what m allocates.
+// requestedAcks returns the acks setting that m requests for its allocation, and notes if it is not the default.
 func (c *Company) requestedAcks(m *message.Message) message.Acks {
 	a := message.Acks(m.Length)
 	c.customAcks = c.customAcks || a != message.AcksAsSet
 	return a
 }
 
-// keep enters a record whose addresses are taken, with its tie where it has one.
+// insertRecord adds a record, whose addresses the caller has already taken, and its link unless t is nil.
 func (c *Company) insertRecord(r record, t *txnLink) {
 	if t != nil {
 		c.putLink(t)
@@ -132,13 +130,13 @@ func (c *Company) insertRecord(r record, t *txnLink) {
 	}
 }
 
-// bind enters a tie, in the place of the one before it.
+// putLink adds or replaces a link.
 func (c *Company) putLink(t *txnLink) {
 	c.links.ReplaceOrInsert(t)
 	c.linksByTxn.ReplaceOrInsert(t)
 }
 
-// remove zeroes what is backed here and makes the addresses free.
+// removeRecord deletes a record, zeroes the bytes that are backed here, and frees its addresses.
 func (c *Company) removeRecord(r record) {
 	if c.maps.Len() > 0 {
 		c.maps.Delete(&message.Mapping{Address: c.addr(r.at)})
@@ -165,7 +163,7 @@ func (c *Company) removeRecord(r record) {
 	}
 }
 
-// take finds addresses for a size that fits.
+// takeAddresses allocates addresses for size bytes. The caller has checked the capacity.
 func (c *Company) takeAddresses(size uint64) (message.Addr, bool) {
 	a, ok := c.space.TakeAvoiding(block.Footprint(size), c.followsFile)
 	if plantedOverlap && ok {

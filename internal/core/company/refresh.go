@@ -5,13 +5,13 @@ import (
 	"dmalloc/message"
 )
 
-// refreshRow is what a row takes beside its value, at most.
+// refreshRowOverhead is the maximum size of a row without its value.
 const refreshRowOverhead = 32
 
-// refresh is REFRESH: which keys have other versions than its items say, and their values, as many as fit. Value says how many items were
-// looked at, and Length is the newest version of all keys.
+// refresh serves REFRESH. It returns the keys whose versions differ from those in the items, with their values, for as many items as
+// fit. Value is the number of items examined, and Length is the company's newest version.
 func (c *Company) refresh(m *message.Message) *message.Message {
-	items, _ := message.ParseItems(m.Data) // see changeable
+	items, _ := message.ParseItems(m.Data) // checkItems has validated them
 	x := Result{Index: c.index, Length: c.tables.newest}
 	limit := int(min(m.Size, message.MaxData))
 	entries := make([]keytree.Entry, 0, len(items))
@@ -33,7 +33,7 @@ func (c *Company) refresh(m *message.Message) *message.Message {
 	for i, k := range entries {
 		row := message.RefreshRow{Item: uint64(i), Version: k.Version}
 		switch {
-		case c.checkKeyLocks(&message.Message{}, &items[i]) != nil: // nobody knows here whether that has committed
+		case c.checkKeyLocks(&message.Message{}, &items[i]) != nil: // only its home knows whether the transaction has committed
 			row.Alone = true
 		case c.redirectTarget(items[i].Key, uint64(items[i].Route)) != 0: // a GET gets the redirect
 			row.Alone = true

@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// refreshed asks for all keys that there are, and one that there is not, by versions of which some are right.
+// checkRefresh sends REFRESH for all keys and an absent one, with a mix of current and outdated versions, and checks the rows.
 func checkRefresh(t *rapid.T, d *driver, keys []string, is func(key string) (value string, version uint64), prepared bool) {
 	list := []message.Item{{Kind: message.CheckKey, Key: []byte("nowhere")}}
 	for i, key := range keys {

@@ -7,29 +7,29 @@ import (
 	"dmalloc/message"
 )
 
-// answers are those that are kept for a client, by number. Requests come nearly in the order of their numbers and are done
-// with in that order, so most are put behind the last and taken from the front, and what is free in front is used again.
+// replyList holds one client's stored replies, sorted by sequence number. Requests arrive and are acknowledged nearly in order, so
+// most replies are appended at the end and dropped from the front. The free space at the front is reused.
 //
-//	all: [ free … | the lowest … the highest ]
-//	               from
+//	buf: [ free … | the lowest … the highest ]
+//	               head
 type replyList struct {
 	buf  []storedReply
 	head int
 }
 
-// answer is a Result as it is kept: there may be a million, and nearly all are of writes, puts and small allocations, which have
-// no more than this.
+// storedReply is the compact form of a Result. There may be a million, and nearly all are for writes, puts and small allocations,
+// which need no replyExtra.
 type storedReply struct {
 	seq         uint64
 	code        message.Code
-	singleBlock bool // its one block, here, is all that it is about
+	singleBlock bool // Blocks is one block in this company, given by address and size
 	acks        message.Acks
 	address     message.Addr
 	size        uint64
 	value       uint64
 	index       uint64
-	length      uint64      // the version that a put has given its key
-	extra       *replyExtra // nil: all of it is zero
+	length      uint64      // for a put, the key's new version
+	extra       *replyExtra // nil if all of its fields are zero
 }
 
 type replyExtra struct {
@@ -50,7 +50,7 @@ func newStoredReply(here message.CompanyID, seq uint64, r *Result) storedReply {
 	return a
 }
 
-// wholly is the block of an allocation that lies in one company.
+// singleBlock returns the only block of an allocation that does not span companies.
 func singleBlock(here message.CompanyID, a message.Addr, size uint64) message.Block {
 	return message.Block{Address: a, Size: size, Company: here, Behind: a}
 }
@@ -70,12 +70,12 @@ func (a *storedReply) result(here message.CompanyID) Result {
 	return r
 }
 
-// kept lists them by number.
+// stored returns the replies in order of sequence number.
 func (s *replyList) stored() []storedReply { return s.buf[s.head:] }
 
 func (s *replyList) len() int { return len(s.buf) - s.head }
 
-// find says where in kept the answer to a request is, or would be.
+// find returns the index in stored where the reply to seq is or belongs, and whether it is there.
 func (s *replyList) find(seq uint64) (int, bool) {
 	kept := s.stored()
 	if n := len(kept); n == 0 || kept[n-1].seq < seq {
@@ -84,14 +84,14 @@ func (s *replyList) find(seq uint64) (int, bool) {
 	return slices.BinarySearchFunc(kept, seq, func(a storedReply, seq uint64) int { return cmp.Compare(a.seq, seq) })
 }
 
-// put keeps an answer, in the place of the one before to the same request.
+// put stores a reply, replacing any earlier reply to the same request.
 func (s *replyList) put(a storedReply) {
 	i, ok := s.find(a.seq)
 	if ok {
 		s.stored()[i] = a
 		return
 	}
-	if len(s.buf) == cap(s.buf) && s.head >= s.len() { // moved at most as often as put
+	if len(s.buf) == cap(s.buf) && s.head >= s.len() { // compacting only when half is free amortizes the copy
 		n := copy(s.buf, s.stored())
 		clear(s.buf[n:])
 		s.buf, s.head = s.buf[:n], 0
@@ -99,10 +99,10 @@ func (s *replyList) put(a storedReply) {
 	s.buf = slices.Insert(s.buf, s.head+i, a)
 }
 
-// mostFree is how much room a client without answers keeps.
+// maxIdleReplySlots is the largest buffer that a client without stored replies keeps.
 const maxIdleReplySlots = 1024
 
-// drop forgets the answers below low and says how many they were.
+// drop removes the replies below low, and returns their number.
 func (s *replyList) drop(low uint64) int {
 	kept := s.stored()
 	n := 0

@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// What is kept for a client is what a map would have, in whatever order requests come and are done with.
+// A replyList behaves like a map, in whatever order requests arrive and are acknowledged.
 func TestReplyListAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var got replyList
@@ -51,7 +51,7 @@ func TestReplyListAgainstModel(t *testing.T) {
 	})
 }
 
-// A client whose requests are answered one after the other needs no memory for that.
+// The buffer does not grow for a client that keeps acknowledging its replies.
 func TestReplyListReusesMemory(t *testing.T) {
 	var s replyList
 	for seq := range uint64(100_000) {
@@ -63,12 +63,11 @@ func TestReplyListReusesMemory(t *testing.T) {
 	}
 }
 
-// A snapshot has the answers of its moment, while requests are answered, done with and refused after it: their memory is used
-// again, but not what a snapshot has.
+// Later requests reuse the memory of acknowledged replies, but must not change the replies in an earlier snapshot.
 func TestSnapshotIsUnaffectedByLaterReplies(t *testing.T) {
 	d := &driver{Company: New(Config{ID: 1, Capacity: 1 << 20})}
 	seq := uint64(0)
-	step := func(done uint64) { // one that is done and one that is refused, and forgets all but so many
+	step := func(done uint64) { // one success and one refusal, which acknowledge all but the last done replies
 		for _, size := range []uint64{8, 2 << 20} {
 			seq++
 			m := malloc(size)

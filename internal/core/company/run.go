@@ -9,35 +9,36 @@ import (
 	"dmalloc/message"
 )
 
-// What follows is section 11 of package message: runs. The rules RUN1 to RUN8 are those of docs/design/preallocation.md.
+// This file implements runs (section 11 of package message): blocks that the company preallocates for a node, which hands them out
+// locally and reports that later. docs/design/preallocation.md has the rules RUN1 to RUN8.
 
-// mark is what a block of a run is. What is no block of one has none.
+// mark is the state of a block of a run. Ordinary records have noMark.
 type mark uint8
 
 const (
 	noMark       mark = iota
-	preallocated      // nobody's, and zero: its node may not hand it out yet
-	open              // its node may have handed it out: an allocation to everybody but FREE
-	dropped           // it was open and freed; its address waits for the run to pass it
+	preallocated      // zero and without an owner: the node may not hand it out yet
+	open              // the node may have handed it out, so every operation but FREE treats it as allocated
+	dropped           // freed while open; its address becomes free when it is claimed or the run ends
 	lastMark     = dropped
 	// unconfirmed is an allocation that waits for its name (TAG2). It belongs to no run, and snapshots store it with the tags.
 	unconfirmed = lastMark + 1
 )
 
-// silence is after how many milliseconds of the company's clock an open block can be freed without its node's word.
+// runSilenceTimeout is for how many milliseconds of the company's clock FREE of an open block waits for a report from its node.
 const runSilenceTimeout = 1000
 
-// run is what is set aside for a node. It is replaced, never changed: snapshots share it.
+// run is a set of blocks preallocated for a node. It is immutable, because snapshots share it.
 type run struct {
 	node       message.NodeID
 	number     uint64
 	session    uint64
-	size       uint64   // of each block
-	blocks     []uint32 // where they start, in the order in which they are handed out
-	next       int      // those below are claimed, and no part of the run any more
-	end        int      // those from next up to here are open
-	lastReport uint64   // the company's clock when the node told of the run last
-	lastClaim  uint64   // of the CLAIM that was done last
+	size       uint64   // the size of each block
+	blocks     []uint32 // their positions, in the order in which they are handed out
+	next       int      // blocks[:next] are claimed, and no longer part of the run
+	end        int      // blocks[next:end] are open
+	lastReport uint64   // the company's clock when the node last reported on the run
+	lastClaim  uint64   // the sequence number of the last applied CLAIM
 }
 
 func runLess(a, b *run) bool {
@@ -47,7 +48,7 @@ func runLess(a, b *run) bool {
 	return a.number < b.number
 }
 
-// settled is up to which session what was set aside for a node is settled.
+// settledSession is the latest session of a node whose runs have been settled.
 type settledSession struct {
 	node    message.NodeID
 	session uint64
@@ -80,7 +81,7 @@ func (c *Company) runsOf(node message.NodeID) (all []*run) {
 	return all
 }
 
-// runAt finds the run of which a block is a part.
+// runAt returns the run that contains the unclaimed block at a position, or nil.
 func (c *Company) runAt(at uint32) (found *run) {
 	ordered.Ascend(c.runs, func(x *run) bool {
 		if i, ok := slices.BinarySearch(x.blocks, at); ok && i >= x.next {
@@ -91,7 +92,7 @@ func (c *Company) runAt(at uint32) (found *run) {
 	return found
 }
 
-// remark changes what a block is.
+// setMark changes the mark of a record, and updates the allocation count.
 func (c *Company) setMark(e *entry, r record, to mark) {
 	was := r.isAllocation()
 	r.mark = to
@@ -105,7 +106,7 @@ func (c *Company) setMark(e *entry, r record, to mark) {
 	e.Changed = append(e.Changed, c.addr(r.at))
 }
 
-// runnable judges what a message about runs says.
+// checkRun validates the arguments of RUN, CLAIM and SETTLE.
 func (Config) checkRun(m *message.Message) *Result {
 	switch {
 	case m.Final >= message.MaxNodes || m.Value == 0:
@@ -118,12 +119,12 @@ func (Config) checkRun(m *message.Message) *Result {
 	return nil
 }
 
-// fencedRun refuses what a session asks that is settled, or has no such run: RUN4.
+// fencedRun returns the refusal for a session that is settled or does not have the run: RUN4.
 func (c *Company) fencedRun(m *message.Message) Result {
 	return refuse(message.Fenced, "%s from node %s in session %d arrived too late: company %s has already reclaimed its preallocated blocks; nothing was changed", m.Op, m.Final, m.Value, c.cfg.ID)
 }
 
-// setAside is RUN. The blocks are taken one by one where they fit best, so they fill the holes that others left.
+// preallocate applies RUN. It takes the blocks one at a time by best fit, so they fill existing holes.
 func (c *Company) preallocate(e *entry, m *message.Message) Result {
 	if m.Value <= c.settledTo(m.Final) {
 		return c.fencedRun(m)
@@ -144,7 +145,7 @@ func (c *Company) preallocate(e *entry, m *message.Message) Result {
 		x.blocks = append(x.blocks, r.at)
 	}
 	slices.Sort(x.blocks)
-	for n := len(x.blocks); n > 0 && len(c.runExtents(x)) > message.MaxBlocks; n-- { // what the answer cannot tell
+	for n := len(x.blocks); n > 0 && len(c.runExtents(x)) > message.MaxBlocks; n-- { // drop the blocks that do not fit into the reply
 		r, _ := c.recordAt(x.blocks[n-1])
 		c.removeRecord(r)
 		x.blocks = x.blocks[:n-1]
@@ -170,7 +171,7 @@ func (c *Company) preallocate(e *entry, m *message.Message) Result {
 	return a
 }
 
-// pieces are a run's blocks, those that follow each other together. A size is that of what they take.
+// runExtents returns a run's blocks, with adjacent ones merged. The sizes are footprints.
 func (c *Company) runExtents(x *run) (all []message.Block) {
 	f := block.Footprint(x.size)
 	for _, at := range x.blocks {
@@ -184,18 +185,18 @@ func (c *Company) runExtents(x *run) (all []message.Block) {
 	return all
 }
 
-// told is what its node is answered about a run.
+// runResult describes a run to its node.
 func (c *Company) runResult(x *run) Result {
 	return Result{Token: x.number, Size: uint64(len(x.blocks)), Value: uint64(x.next), Length: uint64(x.end)}
 }
 
-// claim is CLAIM: the blocks below Size are handed out, and those below Length may be, as far as RUN3 allows.
+// claim applies CLAIM: the node has handed out the blocks below Size, and asks to open those below Length, within RUN3's limit.
 func (c *Company) claim(e *entry, m *message.Message) Result {
 	x, ok := c.runOf(m.Final, m.Value, m.Token)
 	if !ok {
 		return c.fencedRun(m)
 	}
-	if m.Index <= x.lastClaim { // it was given up, and comes late: what it closes may have been opened since (RUN1)
+	if m.Index <= x.lastClaim { // an abandoned CLAIM that arrives late could close blocks that were opened since (RUN1)
 		return c.runResult(x)
 	}
 	if m.Size > uint64(x.end) {
@@ -210,7 +211,7 @@ func (c *Company) claim(e *entry, m *message.Message) Result {
 	return c.runResult(y)
 }
 
-// advance makes the blocks below n claimed, and has those from there to end open.
+// advanceRun marks the blocks below n as claimed, opens those in [n, end), and closes the rest.
 func (c *Company) advanceRun(e *entry, m *message.Message, x *run, n, end int) (*run, *Result) {
 	n = max(n, x.next)
 	end = min(max(end, n), n+message.MaxOpen, len(x.blocks))
@@ -238,13 +239,13 @@ func (c *Company) advanceRun(e *entry, m *message.Message, x *run, n, end int) (
 	return &y, nil
 }
 
-// mayClose refuses to close the open blocks from end on where a lease forbids to zero what somebody wrote there: RUN6.
+// checkClosable refuses to close the open blocks from end on if that would zero written bytes under a lease: RUN6.
 func (c *Company) checkClosable(m *message.Message, x *run, end int) *Result {
 	if c.leases.Len() == 0 {
 		return nil
 	}
 	q := *m
-	q.Token = 0 // that names a run
+	q.Token = 0 // here it is a run number, not a lease token
 	p := make([]byte, block.Footprint(x.size))
 	for i := max(end, x.next); i < x.end; i++ {
 		off := c.off(c.addr(x.blocks[i]))
@@ -258,7 +259,7 @@ func (c *Company) checkClosable(m *message.Message, x *run, end int) *Result {
 	return nil
 }
 
-// pass makes the blocks below n claimed; the addresses of those that were freed before are free now.
+// claimBlocks turns the blocks below n into ordinary allocations, and frees the addresses of those that were dropped.
 func (c *Company) claimBlocks(e *entry, m *message.Message, x *run, n int) {
 	var bytes uint64
 	for _, at := range x.blocks[x.next:max(n, x.next)] {
@@ -277,7 +278,7 @@ func (c *Company) claimBlocks(e *entry, m *message.Message, x *run, n int) {
 	}
 }
 
-// settle is SETTLE.
+// settle applies SETTLE.
 func (c *Company) settle(e *entry, m *message.Message) Result {
 	if m.Token != 0 {
 		x, ok := c.runOf(m.Final, m.Value, m.Token)
@@ -297,12 +298,12 @@ func (c *Company) settle(e *entry, m *message.Message) Result {
 	allocated := func(x *run) int {
 		n, ok := reported[x.number]
 		switch {
-		case m.Length != 1 || x.session < m.Value: // of earlier sessions nobody knows: RUN5
+		case m.Length != 1 || x.session < m.Value: // without a counter, assume that all open blocks were handed out: RUN5
 			return x.end
 		case ok:
 			return min(max(int(min(n, message.MaxRun)), x.next), x.end)
 		}
-		return x.next // its node never heard of it
+		return x.next // the node never learned of the run
 	}
 	all := slices.DeleteFunc(c.runsOf(m.Final), func(x *run) bool { return x.session > m.Value })
 	for _, x := range all {
@@ -320,7 +321,7 @@ func (c *Company) settle(e *entry, m *message.Message) Result {
 	return Result{Value: freed}
 }
 
-// end ends a run of which n blocks are handed out, and says how many bytes come back.
+// endRun ends a run of which n blocks were handed out, and returns the number of bytes freed.
 func (c *Company) endRun(e *entry, m *message.Message, x *run, n int) (freed uint64) {
 	c.claimBlocks(e, m, x, n)
 	for _, at := range x.blocks[max(n, x.next):] {
@@ -336,14 +337,14 @@ func (c *Company) endRun(e *entry, m *message.Message, x *run, n int) (freed uin
 	return freed
 }
 
-// hinted takes in what a FREE says of the run of its block: RUN7.
+// claimFromFree applies the CLAIM that a FREE from the run's node carries: RUN7.
 func (c *Company) claimFromFree(e *entry, m *message.Message) {
 	if x, ok := c.runOf(m.Final, m.Value, m.Length); ok && m.Size <= uint64(x.end) {
-		_, _ = c.advanceRun(e, m, x, int(m.Size), x.end) // closes nothing, so nothing forbids it
+		_, _ = c.advanceRun(e, m, x, int(m.Size), x.end) // closes no blocks, so it cannot be refused
 	}
 }
 
-// freeOpen frees a block that its node may not have handed out: RUN7.
+// freeOpen frees an open block, which its node may not have handed out: RUN7.
 func (c *Company) freeOpen(e *entry, m *message.Message, r record) Result {
 	a := c.addr(r.at)
 	if x := c.runAt(r.at); x != nil && c.clock-x.lastReport <= runSilenceTimeout {
@@ -355,17 +356,17 @@ func (c *Company) freeOpen(e *entry, m *message.Message, r record) Result {
 	return Result{Address: a, Size: r.size}
 }
 
-// Run describes a run, so that a leader can settle those of processes that are gone.
+// Run describes a run, so that a leader can settle the runs of processes that have died.
 type Run struct {
 	Node    message.NodeID
 	Session uint64
 	Number  uint64
-	Size    uint64 // of a block
-	Blocks  int    // that are not claimed
-	Open    int    // of those
+	Size    uint64 // the size of each block
+	Blocks  int    // unclaimed blocks
+	Open    int    // how many of those are open
 }
 
-// Runs lists them by node and number.
+// Runs lists all runs by node and number.
 func (c *Company) Runs() (all []Run) {
 	ordered.Ascend(c.runs, func(x *run) bool {
 		all = append(all, Run{x.node, x.session, x.number, x.size, len(x.blocks) - x.next, x.end - x.next})
@@ -374,7 +375,7 @@ func (c *Company) Runs() (all []Run) {
 	return all
 }
 
-// verifyRuns checks that runs and the marks of their blocks say the same.
+// verifyRuns checks that the runs agree with the marks of their blocks.
 func (c *Company) verifyRuns() (err error) {
 	marked, listed := 0, 0
 	ordered.Ascend(c.records, func(r record) bool {

@@ -23,7 +23,7 @@ func claimOf(node message.NodeID, session, number, n, end uint64) *message.Messa
 	})
 }
 
-// listed are the addresses that TABLE shows.
+// listed returns the addresses that TABLE shows.
 func listed(t *testing.T, c *Company) (all []message.Addr) {
 	t.Helper()
 	var table []message.Allocation
@@ -36,7 +36,7 @@ func listed(t *testing.T, c *Company) (all []message.Addr) {
 	return all
 }
 
-// RUN8: a run leaves room for others, and a node has a bounded number of them.
+// RUN8: a run leaves space for others, and a node has a bounded number of runs.
 func TestRunsAreBounded(t *testing.T) {
 	d := &driver{Company: New(Config{ID: 1, Capacity: 64 << 10})}
 	if r := d.do(runOf(1, 1, 512, 1024)); r.Code != message.Done || r.Size*512 > 16<<10 || r.Size == 0 {
@@ -63,7 +63,7 @@ func TestRunsAreBounded(t *testing.T) {
 	}
 }
 
-// A run takes the holes that others left, and says where.
+// A run fills the holes that frees have left, and reports their addresses.
 func TestRunFillsHoles(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	var all []message.Addr
@@ -87,30 +87,30 @@ func TestRunFillsHoles(t *testing.T) {
 	}
 }
 
-// What follows are two nodes with a run of three blocks each, whose users allocate, write and free at the node itself
-// and elsewhere, while the nodes' messages take their time and the nodes die and start again. Every order of events is tried.
+// The next tests model two nodes, each with a run of three blocks. Users allocate, write and free, at the node and elsewhere, while
+// the nodes' messages are delayed and the nodes crash and restart. The tests explore the orders of these events.
 
 const runBlocks = 3
 
-// stocked is a node, and what of it outlives its process.
+// runNode is a node with a run. Its file survives a crash.
 type runNode struct {
 	id      message.NodeID
 	alive   bool
 	session uint64
-	number  uint64 // of its run, 0 if it has none
+	number  uint64 // its run, or 0
 	blocks  []message.Addr
-	n, end  int // handed out, and may be
+	n, end  int // blocks[:n] are handed out, and blocks[n:end] are open
 	file    struct {
 		number uint64
 		n      int
 	}
-	inFlight *message.Message // a CLAIM on its way
+	inFlight *message.Message // a CLAIM that has not arrived yet
 	runs     int
 	deaths   int
 	claims   uint64
 }
 
-// claim has a CLAIM leave.
+// claim sends a CLAIM.
 func (s *runNode) claim(end int) {
 	s.claims++
 	s.inFlight = claimOf(s.id, s.session, s.number, uint64(s.n), uint64(end))
@@ -121,7 +121,7 @@ type runWorld struct {
 	d      *driver
 	nodes  [2]*runNode
 	owned  map[message.Addr]message.NodeID // handed out by a node, and not freed
-	kept   map[message.Addr]bool           // may stay, though nobody has it
+	kept   map[message.Addr]bool           // may stay allocated without an owner
 	frees  int
 	wrote  bool
 	broken string
@@ -141,9 +141,9 @@ func (w *runWorld) fail(format string, args ...any) {
 	}
 }
 
-// runEvents are what can happen to a node, and what its users do.
+// runEvents are the actions of a node and its users. Each reports whether it was possible.
 var runEvents = []func(w *runWorld, s *runNode) bool{
-	func(w *runWorld, s *runNode) bool { // it asks for a run
+	func(w *runWorld, s *runNode) bool { // the node requests a run
 		if !s.alive || s.number != 0 || s.runs > 0 {
 			return false
 		}
@@ -160,7 +160,7 @@ var runEvents = []func(w *runWorld, s *runNode) bool{
 		}
 		return true
 	},
-	func(w *runWorld, s *runNode) bool { // it asks for a run, and dies before the answer
+	func(w *runWorld, s *runNode) bool { // it requests a run, and dies before the reply
 		if !s.alive || s.number != 0 || s.runs > 0 {
 			return false
 		}
@@ -168,7 +168,7 @@ var runEvents = []func(w *runWorld, s *runNode) bool{
 		s.runs, s.alive = 1, false
 		return true
 	},
-	func(w *runWorld, s *runNode) bool { // it hands a block out
+	func(w *runWorld, s *runNode) bool { // it hands out a block
 		if !s.alive || s.number == 0 || s.n >= s.end {
 			return false
 		}
@@ -199,7 +199,7 @@ var runEvents = []func(w *runWorld, s *runNode) bool{
 		s.claim(s.n)
 		return true
 	},
-	func(w *runWorld, s *runNode) bool { // the CLAIM comes, perhaps after its node's death
+	func(w *runWorld, s *runNode) bool { // the CLAIM arrives, perhaps after its node has died
 		if s.inFlight == nil {
 			return false
 		}
@@ -222,21 +222,21 @@ var runEvents = []func(w *runWorld, s *runNode) bool{
 		s.alive, s.deaths = false, 1
 		return true
 	},
-	func(w *runWorld, s *runNode) bool { // it starts again with its file
+	func(w *runWorld, s *runNode) bool { // it restarts with its file
 		if s.alive {
 			return false
 		}
 		w.restart(s, true)
 		return true
 	},
-	func(w *runWorld, s *runNode) bool { // it starts again without
+	func(w *runWorld, s *runNode) bool { // it restarts without its file
 		if s.alive {
 			return false
 		}
 		w.restart(s, false)
 		return true
 	},
-	func(w *runWorld, s *runNode) bool { // somebody frees at the node what it handed out last
+	func(w *runWorld, s *runNode) bool { // a user frees the node's latest block at that node
 		if !s.alive || s.number == 0 || s.n == 0 || w.owned[s.blocks[s.n-1]] != s.id || w.frees > 1 {
 			return false
 		}
@@ -246,7 +246,7 @@ var runEvents = []func(w *runWorld, s *runNode) bool{
 		w.freed(a, w.d.do(q))
 		return true
 	},
-	func(w *runWorld, s *runNode) bool { // somebody frees it elsewhere: now, or when the node was silent for long
+	func(w *runWorld, s *runNode) bool { // a user frees the first block elsewhere, after the node's timeout if necessary
 		if s.n == 0 || len(s.blocks) == 0 || w.owned[s.blocks[0]] != s.id || w.frees > 1 {
 			return false
 		}
@@ -258,7 +258,7 @@ var runEvents = []func(w *runWorld, s *runNode) bool{
 		w.freed(a, r)
 		return true
 	},
-	func(w *runWorld, s *runNode) bool { // somebody writes to it
+	func(w *runWorld, s *runNode) bool { // a user writes to the latest block
 		if s.n == 0 || w.owned[s.blocks[s.n-1]] != s.id || w.wrote {
 			return false
 		}
@@ -281,7 +281,7 @@ func (w *runWorld) freed(a message.Addr, r Result) {
 	}
 }
 
-// restart settles what the process before left. Where the file is lost, what is open stays.
+// restart settles the runs of the previous process. If the file is lost, the open blocks stay allocated.
 func (w *runWorld) restart(s *runNode, file bool) {
 	q := msg(message.SETTLE, func(m *message.Message) { m.Final, m.Value = s.id, s.session })
 	if file {
@@ -328,7 +328,7 @@ func (w *runWorld) check(t *testing.T, path []int) {
 	}
 }
 
-// finish has both nodes end as they may, and looks at what is left: what was handed out, and at most what may have been.
+// finish settles both nodes, and checks that only the blocks that were or may have been handed out remain.
 func (w *runWorld) finish(t *testing.T, path []int) {
 	for _, s := range w.nodes {
 		w.restart(s, true)
@@ -360,10 +360,10 @@ func (w *runWorld) act(n int) bool {
 	return runEvents[n%len(runEvents)](w, w.nodes[n/len(runEvents)])
 }
 
-// RUN1, RUN4, RUN5, RUN7: no block is handed out twice, none that was comes back, and all others do.
+// RUN1, RUN4, RUN5, RUN7: no block is handed out twice, no block that was handed out is reclaimed, and all others are.
 func TestEveryInterleavingOfRuns(t *testing.T) {
 	slow.Long(t)
-	const limit = 3_000 // states, the nearest first; behind them chance decides
+	const limit = 3_000 // states, breadth first; TestLongInterleavingsOfRuns samples deeper ones
 	replay := func(path []int) *runWorld {
 		w := newRunWorld()
 		for _, n := range path {
@@ -403,14 +403,14 @@ func TestLongInterleavingsOfRuns(t *testing.T) {
 				w.check(t, path)
 			}
 			for _, s := range w.nodes {
-				s.runs = 0 // there may be another
+				s.runs = 0 // allow another run
 			}
 		}
 		w.finish(t, path)
 	})
 }
 
-// drawRun makes a request about what is there, mostly.
+// drawRun draws a request, usually for an existing run or extent.
 func drawRun(t *rapid.T, c *Company) *message.Message {
 	m := message.New(rapid.SampledFrom([]message.Op{message.RUN, message.RUN, message.CLAIM, message.CLAIM, message.CLAIM, message.SETTLE, message.FREE, message.FREE,
 		message.MALLOC, message.WRITE, message.LEASE, message.RELEASE, message.CAPACITY}).Draw(t, "op"))
@@ -455,7 +455,7 @@ func drawRun(t *rapid.T, c *Company) *message.Message {
 	return m
 }
 
-// Whatever is asked: the invariants hold, what is listed is what is counted, and a snapshot goes on as its company does.
+// For any requests, the invariants hold, and a company loaded from a snapshot behaves like the original.
 func TestRunsInSnapshots(t *testing.T) {
 	slow.Skip(t)
 	cfg := Config{ID: 1, Capacity: 64 << 10}

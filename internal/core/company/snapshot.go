@@ -15,16 +15,16 @@ import (
 const (
 	magic           = "dmalloc company\n"
 	snapshotVersion = 8
-	beforeFormat7   = 7 // the version of a company that has applied no entry of format 7
-	beforeFormat6   = 6 // the version of a company that has none of the state that format 6 added
-	beforeMaps      = 5 // the version of a company in which nothing is mapped
-	beforeChanges   = 4 // the version of a company without tables and receipts, in which no transaction over several companies is under way
-	beforeHolds     = 3 // the version of a company that is not held, and for no allocation of which acks were chosen
-	beforeRuns      = 2 // the version of a company that never had a run
-	beforeLeases    = 1 // the version that has none, and is still read
+	beforeFormat7   = 7 // the company has applied no entry of format 7
+	beforeFormat6   = 6 // and has none of the state that format 6 added
+	beforeMaps      = 5 // and has no mappings
+	beforeChanges   = 4 // and has no tables, receipts, prepared transactions or decisions
+	beforeHolds     = 3 // and is not held, and has never had custom acks
+	beforeRuns      = 2 // and has never had a run
+	beforeLeases    = 1 // the version without leases, which is read but no longer written
 )
 
-// Snapshot is a company at one moment.
+// Snapshot is the state of a company at one instant.
 type Snapshot struct {
 	cfg        Config
 	index      uint64
@@ -44,7 +44,7 @@ type Snapshot struct {
 	tags       tags
 	customAcks bool
 	keys       *keytree.Tree
-	newest     uint64 // version of a key
+	newest     uint64 // the newest version of any key
 	expires    bool   // a key has a deadline, or a prepared transaction will set one
 	prepared   ordered.Tree[*preparedTxn]
 	decided    ordered.Tree[*decision]
@@ -52,12 +52,12 @@ type Snapshot struct {
 	pages      *page.Snapshot
 	evicted    *evicted.Set // nil before format 7
 	live       liveLog
-	// oneStream selects the image layout of format 5, which replicas that run its release also compute.
+	// oneStream selects the heap snapshot layout of format 5, which replicas that run its release also compute.
 	oneStream bool
 }
 
-// Snapshot keeps the company as it is now. It costs a few words for each client and nothing for
-// allocations and bytes, but changes the company's bookkeeping: nothing may run beside it.
+// Snapshot captures the current state. It copies a few words per client, and shares allocations and bytes copy-on-write. That changes
+// the company's bookkeeping, so it needs exclusive access.
 func (c *Company) Snapshot() *Snapshot {
 	if plantedShort {
 		return c.short()
@@ -76,33 +76,31 @@ func (c *Company) capture() *Snapshot {
 	return s
 }
 
-// End says that nobody reads the snapshot any more. Without it an owner with an arena has the pages until the collector comes
-// by.
+// End releases the snapshot. Without it, an owner with a page arena keeps the snapshot's pages until garbage collection.
 func (s *Snapshot) End() { s.pages.End() }
 
-// Anew makes the snapshot one with which a log begins: no entry of that log is in it. Who led stays, for the terms
-// that follow are greater.
+// Anew resets the snapshot's indexes so that it can start a new log. It keeps the leader, because later terms are greater.
 func (s *Snapshot) Anew() *Snapshot {
 	s.index, s.leader.index = 0, 0
 	return s
 }
 
-// WriteTo writes the snapshot as Load reads it; equal states give equal bytes. It may run beside the
-// company's Apply.
+// WriteTo writes the snapshot in the format that Load reads. Equal states give equal bytes. It may run concurrently with Apply.
 //
-//	magic, version; id, base, limit, capacity; index, clock; term, node+1, index of the lead; high-water mark
-//	ties by address, records by address, clients by last use, ended transactions by age: a count, then each
+//	magic, version; id, base, limit, capacity; index, clock; the leader's term, node+1 and index; high-water mark
+//	links by address, records by address, clients by last use, ended transactions by age: a count, then each
 //	the last token; leases by address and token: a count, then each
-//	from version 3 on: the last number of a run; runs by node and number, settled sessions by node: a count, then each
-//	from version 4 on: the hold, and until when it lasts; 1 if acks were ever chosen. Answers have those of their allocations,
-//	and so have the records with some
-//	from version 5 on: version of the newest key; keys; pledges, and transactions that were decided here, by transaction: a count, then each;
-//	    the tree's cluster, generation and edge. Answers have their leaf
+//	from version 3 on: the last run number; runs by node and number, settled sessions by node: a count, then each
+//	from version 4 on: the hold's token and deadline; the custom acks flag. Replies have the acks setting of their allocation, and
+//	    so do records with custom acks
+//	from version 5 on: the newest key version; keys; prepared transactions and decisions, by transaction: a count, then each; the
+//	    receipt tree's cluster, generation and edge. Replies have their leaf
 //	from version 6 on: mappings by address: a count, then each as JSON
-//	from version 7 on: the last tag; tags by address, and pending names by request: a count, then each
-//	    a key's deadline is stored above the low 21 bits of its value's size; a pledge with a TTL ends with its time
-//	from version 8 on: horizon, key and attempt of each client; the evicted replies; the version of each ended transaction; the gaps
-//	pages by offset: distance from the one before, at least 1, length without trailing zeros, bytes; then 0
+//	from version 7 on: the last tag; tags by address, and pending names by request: a count, then each. A key's deadline is stored
+//	    above the low 21 bits of its value's size; a prepared transaction with a TTL ends with its time
+//	from version 8 on: horizon, key and attempt of each client; the evicted replies; the version of each ended transaction; the
+//	    gaps
+//	pages by offset: distance from the previous one (at least 1), length without trailing zeros, bytes; then 0
 func (s *Snapshot) WriteTo(out io.Writer) (int64, error) {
 	return writeFrames(out, func(w *writer) {
 		s.writeState(w)
@@ -113,12 +111,12 @@ func (s *Snapshot) WriteTo(out io.Writer) (int64, error) {
 // Tree holds the checksums of a snapshot.
 type Tree = sums.Tree
 
-// Tree computes the snapshot's checksums. It reads every byte and may run beside the company's Apply.
+// Tree computes the snapshot's checksums. It reads every byte and may run concurrently with Apply.
 func (s *Snapshot) Tree() *Tree {
 	return sums.New(s.index, func(hash io.Writer) { _, _ = writeFrames(hash, s.writeState) }, s.pages.All()) // a hash does not fail
 }
 
-// writeState writes all but the pages.
+// writeState writes everything but the pages.
 func (s *Snapshot) writeState(w *writer) {
 	defer w.mark()
 	w.bytes([]byte(magic))
@@ -164,7 +162,7 @@ func boolToUint(b bool) uint64 {
 	return 0
 }
 
-// version is the least that can tell the state: what never had a run is read by programs that know none.
+// version returns the lowest snapshot version that can represent the state, so that older binaries can read it.
 func (s *Snapshot) version() uint64 {
 	switch {
 	case s.evicted != nil:
@@ -229,7 +227,7 @@ func (s *Snapshot) writeRuns(w *writer) {
 }
 
 const (
-	exclusiveBit = 1 << iota // in a lease's number of its mode
+	exclusiveBit = 1 << iota // bits of a lease's encoded mode
 	writeBackBit
 )
 
@@ -265,9 +263,9 @@ func writeBlocks(w *writer, blocks []message.Block) {
 }
 
 const (
-	homeBit   = 0x80 // in a record's byte of state
-	acksBit   = 0x40 // its acks follow in a byte of their own
-	markShift = 4    // where its mark is in it
+	homeBit   = 0x80 // a flag in a record's state byte
+	acksBit   = 0x40 // a byte with the acks setting follows
+	markShift = 4    // the position of the mark
 )
 
 func (s *Snapshot) writeRecords(w *writer) {

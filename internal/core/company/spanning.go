@@ -5,8 +5,9 @@ import (
 	"dmalloc/message"
 )
 
-// What follows is section 5 of package message: allocations over several companies. Each operation may
-// come again, late, or for a transaction that is over, and then finds out by the tie and by COMPANY5.
+// This file implements allocations that span companies (section 5 of package message), by two-phase commit. RESERVE prepares a part
+// in each other company, COMMIT at the home decides, and CONFIRM or ABORT completes the parts. Each operation may arrive twice, late,
+// or after its transaction has ended, and detects that from the transaction's link and COMPANY5.
 
 func txnEnded(m *message.Message) Result {
 	return refuse(message.Aborted, "transaction %s is over here: it was aborted, or what it allocated was freed; nothing was done, begin a new one", m.Txn)
@@ -38,8 +39,7 @@ func (c *Company) reserve(e *entry, m *message.Message) Result {
 	return Result{Address: a, Size: m.Size, Txn: m.Txn, Acks: r.acks}
 }
 
-// commit makes the allocation exist: its addresses are taken here, its home, but only its first block is
-// charged here.
+// commit applies COMMIT, which creates the allocation at its home. It takes all addresses here, but charges only the first block.
 func (c *Company) commit(e *entry, m *message.Message) Result {
 	if c.ended.has(m.Txn) && !plantedRevive {
 		return txnEnded(m)
@@ -89,7 +89,7 @@ func (c *Company) commitResult(r record) Result {
 	return Result{Address: t.home, Size: r.size, Txn: t.txn, Blocks: t.blocks, Acks: r.acks}
 }
 
-// confirm makes a reservation a part.
+// confirm applies CONFIRM, which turns a reservation into a part.
 func (c *Company) confirm(e *entry, m *message.Message) Result {
 	t, ok := c.linkOf(m.Txn)
 	if !ok {
@@ -111,7 +111,7 @@ func (c *Company) confirm(e *entry, m *message.Message) Result {
 	return Result{Address: a, Size: r.size, Txn: m.Txn}
 }
 
-// abort gives a reservation back and lets none follow.
+// abort applies ABORT. It releases the reservation or the prepared transaction, and prevents any later one.
 func (c *Company) abort(e *entry, m *message.Message) Result {
 	t, ok := c.linkOf(m.Txn)
 	if !ok {
@@ -129,14 +129,14 @@ func (c *Company) abort(e *entry, m *message.Message) Result {
 	return c.freeTxnExtent(e, m, r)
 }
 
-// over records the end of a transaction that has nothing here.
+// recordEnd records the end of a transaction that has no extent here.
 func (c *Company) recordEnd(e *entry, m *message.Message) {
 	if c.ended.add(m.Txn, c.clock) {
 		c.log(e, m, 0, 0)
 	}
 }
 
-// giveBack frees what a transaction has here, and ends it.
+// freeTxnExtent frees a transaction's extent, and ends the transaction.
 func (c *Company) freeTxnExtent(e *entry, m *message.Message, r record) Result {
 	a := c.addr(r.at)
 	if refused := c.checkWritable(m, c.off(a), block.Footprint(c.backed(r))); refused != nil {
@@ -148,8 +148,8 @@ func (c *Company) freeTxnExtent(e *entry, m *message.Message, r record) Result {
 	return Result{Address: a, Size: r.size, Txn: m.Txn}
 }
 
-// outcome says at the home what became of a transaction: Value 1 means committed. What is not committed
-// by now is aborted by the question, so that the answer stays true.
+// outcome applies OUTCOME at a transaction's home. Value is 1 if it has committed. Otherwise the query aborts it, so that the reply
+// stays true.
 func (c *Company) outcome(e *entry, m *message.Message) Result {
 	t, ok := c.linkOf(m.Txn)
 	if !ok {
@@ -163,7 +163,7 @@ func (c *Company) outcome(e *entry, m *message.Message) Result {
 		return Result{Txn: m.Txn}
 	}
 	r, _ := c.recordAt(t.at)
-	if !r.home && t.company == c.cfg.ID { // for a transaction that would have taken it by now
+	if !r.home && t.company == c.cfg.ID { // a reservation that no TakeBlock has used in time
 		return c.freeTxnExtent(e, m, r)
 	}
 	if !r.home {
@@ -177,7 +177,7 @@ func (c *Company) outcome(e *entry, m *message.Message) Result {
 	return x
 }
 
-// drop gives back the part of an allocation that was freed at its home.
+// drop applies DROP, which frees this company's part of an allocation that was freed at its home.
 func (c *Company) drop(e *entry, m *message.Message) Result {
 	t, ok := c.linkOf(m.Txn)
 	if !ok {
@@ -191,7 +191,7 @@ func (c *Company) drop(e *entry, m *message.Message) Result {
 	return c.freeTxnExtent(e, m, r)
 }
 
-// finish frees the addresses of an allocation whose parts are all given back.
+// finish applies FINISH. It frees the addresses of an allocation whose parts are all freed, or forgets a commit decision.
 func (c *Company) finish(e *entry, m *message.Message) Result {
 	t, ok := c.linkOf(m.Txn)
 	if !ok {

@@ -15,9 +15,9 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "overwrite the golden files with the current output")
 
-// A story is commands, each followed by a line of dashes and what came of it. A command is an operation
-// and key=value words; besides those there are print, pending, reload and precheck before an operation.
-// Commands are for company 1 unless they say in=2.
+// A story is a golden file of commands, each followed by a line of dashes and its output. A command is an operation with key=value
+// arguments, optionally preceded by precheck, or one of print, pending and reload. It goes to company 1 unless it has an argument
+// such as in=2.
 func TestStories(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.story")
 	if err != nil || len(files) == 0 {

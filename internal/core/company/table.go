@@ -12,27 +12,28 @@ import (
 	"dmalloc/message"
 )
 
-// Tables are keys with values, in the order of their bytes. A key begins with the id of its table, which says nothing here.
+// A company keeps the keys of all tables in one index, in byte order. A key begins with its table's ID, which is opaque here. Values
+// are stored in arenas: extents of the window whose size is a multiple of arenaSize. (They are unrelated to Config.Arena.)
 //
-//	TABLE1  A value lies in a stretch of the window that has nothing but values, so no lease and no allocation of a user is near it.
-//	TABLE2  What is free in a stretch is zero, and a stretch of which all is free goes back.
-//	TABLE3  Two values never share a version, and that of a key grows, also when the company begins anew: see tables.newest and Renew.
+//	TABLE1  Every value is in an arena that holds only values, so it shares no page with a lease or a user's allocation.
+//	TABLE2  Free bytes in an arena are zero, and an arena that is entirely free is released.
+//	TABLE3  No two values share a version, and a key's version grows even across a restore or recovery (tables.newest, Renew).
 
 const arenaSize = 64 << 10
 
-// cell is a key that has been copied out of the index, with its entry.
+// keyEntry is a key that has been copied out of the index, with its entry.
 type keyEntry struct {
 	key string
 	keytree.Entry
 }
 
-// keyLock is that a pledge is about a key, or about all from one on and before another.
+// keyLock is a prepared transaction's lock on one key, or on the range [from, before).
 type keyLock struct {
 	from, before string // before is empty for a single key
 	changes      bool
 	owner        *preparedTxn
 	readsNothing bool   // the range only excludes writers, for a listing
-	newest       uint64 // of a range that moves: the company's newest version or index when it was locked
+	newest       uint64 // for a range that moves: the company's newest version or index when it was locked
 }
 
 func keyLockLess(a, b keyLock) bool {
@@ -45,18 +46,18 @@ func keyLockLess(a, b keyLock) bool {
 	return b.owner != nil && (a.owner == nil || a.owner.txn.Less(b.owner.txn))
 }
 
-// tables are a company's keys and where their values lie.
+// tables holds a company's keys, their locks, and the space for their values.
 type tables struct {
 	keys     *keytree.Tree
-	newest   uint64                // version of all that were ever set. The next has the index of its entry, or one more if that is taken
-	space    *block.Space          // what is free in the stretches
-	locks    ordered.Tree[keyLock] // of single keys
-	ranges   ordered.Tree[keyLock] // of several; there are few
+	newest   uint64                // the highest version issued; the next is max(newest+1, the entry's index)
+	space    *block.Space          // the free space in the arenas
+	locks    ordered.Tree[keyLock] // locks on single keys
+	ranges   ordered.Tree[keyLock] // locks on ranges; there are few
 	dropped  keytree.DropLog
-	readBuf  []byte         // memory of valueOf
-	mergeBuf []byte         // and of what an edit makes of it
-	places   []message.Addr // memory of placeValues
-	usage    usage          // of the entry that is being applied
+	readBuf  []byte         // reused by valueOf
+	mergeBuf []byte         // reused by edit
+	places   []message.Addr // reused by placeValues
+	usage    usage          // work done by the entry that is being applied
 
 	placements map[string]*slots.Record // by table ID; nil until a table has moved
 
@@ -67,15 +68,15 @@ type tables struct {
 func newTables(cfg Config) tables {
 	t := tables{keys: keytree.New(), space: block.New(cfg.firstAddr(), cfg.Limit), locks: ordered.New(keyLockLess), ranges: ordered.New(keyLockLess)}
 	if n := cfg.windowSize(); n > 0 {
-		_ = t.space.TakeAt(block.Extent{Addr: cfg.firstAddr(), Size: n &^ (message.Alignment - 1)}) // no stretch yet
+		_ = t.space.TakeAt(block.Extent{Addr: cfg.firstAddr(), Size: n &^ (message.Alignment - 1)}) // there are no arenas yet
 	}
 	return t
 }
 
-// wholeStretches rounds a size up to a multiple of stretchSize.
+// roundToArena rounds a size up to a multiple of arenaSize.
 func roundToArena(n uint64) uint64 { return (n + arenaSize - 1) / arenaSize * arenaSize }
 
-// shelve finds room for a value of n bytes. fits says whether it may open a new stretch of some size.
+// allocValue allocates space for a value of n bytes. fits reports whether it may open a new arena of a given size.
 func (c *Company) allocValue(n uint64, fits func(size uint64) bool) (message.Addr, bool) {
 	f := block.Footprint(n)
 	if a, ok := c.tables.space.Take(f); ok {
@@ -96,7 +97,7 @@ func (c *Company) allocValue(n uint64, fits func(size uint64) bool) (message.Add
 	return c.tables.space.Take(f)
 }
 
-// unshelve gives the room of a value back, and stretches of which all is free: TABLE2.
+// freeValue frees the space of a value, and releases the arenas that become empty: TABLE2.
 func (c *Company) freeValue(x block.Extent) {
 	c.pages.Zero(c.off(x.Addr), x.Size)
 	if err := c.tables.space.Give(x); err != nil {
@@ -104,7 +105,7 @@ func (c *Company) freeValue(x block.Extent) {
 		return
 	}
 	free, _ := c.tables.space.Contains(x.Addr)
-	if free.Size < arenaSize { // no stretch is smaller
+	if free.Size < arenaSize { // no arena is smaller
 		return
 	}
 	var empty []record
@@ -128,7 +129,7 @@ func (c *Company) freeValue(x block.Extent) {
 	}
 }
 
-// needsPlace reports whether an item stores bytes in a stretch.
+// needsPlace reports whether an item stores bytes in an arena.
 func needsPlace(x *message.Item) bool { return x.Kind == message.SetKey && len(x.Data) > 0 }
 
 // placeValues finds space for all values that items set. Otherwise it takes none, and returns the item that failed. overwrite, which
@@ -155,7 +156,7 @@ func (c *Company) placeValues(items []message.Item, fits func(size uint64) bool,
 	return places, nil
 }
 
-// placeNow is place for changes that are made at once. A value that is changed alone stays where it is, if it takes as much room as before.
+// placeNow is place for changes that are applied at once. If the only change keeps its value's footprint, it keeps the address.
 func (c *Company) placeNow(e *entry, items []message.Item, exempt func() bool) (places []message.Addr, refused *Result) {
 	var one *message.Item
 	for i := range items {
@@ -176,7 +177,7 @@ func (c *Company) placeNow(e *entry, items []message.Item, exempt func() bool) (
 	return c.place(e, items, exempt)
 }
 
-// unplace gives back what place found.
+// unplace frees the space that place reserved.
 func (c *Company) unplace(items []message.Item, places []message.Addr) {
 	for i := range items {
 		if x := &items[i]; needsPlace(x) && len(places) > 0 {
@@ -188,7 +189,7 @@ func (c *Company) unplace(items []message.Item, places []message.Addr) {
 	}
 }
 
-// judgeKey judges an item that is about keys.
+// judgeKey validates an item that refers to keys.
 func (c *Company) judgeKey(m *message.Message, i int, x *message.Item) *Result {
 	if refused := c.checkKeyLocks(m, x); refused != nil {
 		return refused
@@ -241,12 +242,12 @@ func (c *Company) resolveExisting(e *entry, items []message.Item) {
 	}
 }
 
-// KeyChange is what became of a key. Between two changes of a key its version stays as it is.
+// KeyChange describes one change of a key. The key's version stays the same until its next KeyChange.
 type KeyChange struct {
 	Key     string
-	Version uint64 // 0: the key is gone
-	Before  uint64 // its version until then; 0: it was not there
-	Edit    []byte // that made the value of the one before, if an EditKey did. It is the entry's: copy it to keep it
+	Version uint64 // 0 if the key was removed
+	Before  uint64 // the previous version; 0 if the key was absent
+	Edit    []byte // the edit, if an EditKey made the change. It belongs to the entry: copy it to keep it
 	Cause   message.Cause
 
 	// The remaining fields describe a key that was set.
@@ -255,7 +256,7 @@ type KeyChange struct {
 	Value    []byte // nil after an edit. Like Edit, it belongs to the entry
 }
 
-// setKey makes the change of an item that is about keys. The value's place was found before.
+// setKey applies an item that changes keys. at is the address that place reserved for the value.
 func (c *Company) setKey(e *entry, x *message.Item, at message.Addr) {
 	switch {
 	case x.Kind == message.ExtendKey:
@@ -277,7 +278,7 @@ func (c *Company) setKey(e *entry, x *message.Item, at message.Addr) {
 	c.setKeyAs(e, x, at, c.tables.newest)
 }
 
-// setKeyAs is setKey with the version that the key gets. Nothing else has it.
+// setKeyAs sets or removes a key. A key that is set gets the given version, which no other value may have.
 func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version uint64) {
 	var k, old keytree.Entry
 	var found bool
@@ -323,7 +324,7 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 	}
 }
 
-// locksOf are the locks on keys that an item of a pledge needs.
+// locksOf returns the key lock that an item of p needs, and whether it covers a range.
 func locksOf(p *preparedTxn, x *message.Item) (l keyLock, several bool) {
 	return keyLock{string(x.Key), string(x.Last), x.Changes(), p, x.Size == 0 && !x.Changes(), x.Value}, x.Kind == message.CheckKeys || isMove(*x)
 }
@@ -352,7 +353,7 @@ func (c *Company) unlockKey(p *preparedTxn, x *message.Item) {
 
 func (c *Company) anyKeyLocked() bool { return c.tables.locks.Len()+c.tables.ranges.Len() > 0 }
 
-// pledgedKeys refuses to rely on keys that another transaction will change, or to change what another one relies on.
+// checkKeyLocks refuses to rely on keys that another prepared transaction will change, or to change keys that it has locked.
 func (c *Company) checkKeyLocks(m *message.Message, x *message.Item) (refused *Result) {
 	if !c.anyKeyLocked() {
 		return nil
@@ -375,16 +376,16 @@ func (c *Company) checkKeyLocks(m *message.Message, x *message.Item) (refused *R
 	return refused
 }
 
-// waitsFor refuses a request that a prepared transaction's lock on a key is in the way of.
+// keyConflict returns the refusal for a request that conflicts with a key lock of p.
 func keyConflict(p *preparedTxn) *Result {
 	r := refuse(message.Conflict, "a key waits for transaction %s, which company %s decides; nothing was done, try again", p.txn, p.home)
 	r.Txn, r.Value = p.txn, uint64(p.home)
 	return &r
 }
 
-// Renew gives all keys new versions, behind one that is greater than any before. The heap was restored from a snapshot, or the company was
-// recovered, so a key may have an older value again. Versions still grow for watchers, and no reader takes the value for one that it has read.
-// For the same reason the pages of mappings are lost.
+// Renew gives all keys new versions, greater than after and than any earlier version. It is called after a restore or a recovery,
+// when a key may have an older value again. Watchers still see versions grow, and no reader mistakes the value for one that it has
+// read. For the same reason, the pages of mappings are marked as lost.
 func (c *Company) Renew(after uint64) {
 	c.orphanMaps(after)
 	if c.tables.newest != 0 { // otherwise no key was ever set, and the snapshot keeps the format without tables

@@ -14,21 +14,20 @@ import (
 	"dmalloc/message"
 )
 
-// values is what tables should have: the value and the version of each key.
+// values is the expected value and version of each key.
 type values map[string]struct {
 	value   string
 	version uint64
 }
 
-// Tables have what was put into them, in every company that was saved and loaded, whatever transactions are under way: TABLE1 to
-// TABLE3, which Verify checks.
+// Tables match a model, across snapshots and with prepared transactions. Verify checks TABLE1 to TABLE3.
 func TestTables(t *testing.T) {
 	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
 		d, all := &driver{Company: newTest(1)}, values{}
 		seq, prepared, newest := uint64(0), map[uint64][]message.Item{}, uint64(0)
 		keys := rapid.Custom(func(t *rapid.T) []byte { return []byte(fmt.Sprintf("k%d", rapid.IntRange(0, 12).Draw(t, "key"))) })
-		notified := map[string]uint64{} // the versions, as a watcher hears of them
+		notified := map[string]uint64{} // the versions that a watcher has seen
 		do := func(m *message.Message) Result {
 			a := d.apply(1, m)
 			r := a.Results[0]
@@ -163,8 +162,7 @@ func TestTables(t *testing.T) {
 	})
 }
 
-// TABLE3: a company that begins anew from a snapshot of the heap gives its keys versions that nobody has seen. One that never had a key is saved as
-// if there were none.
+// TABLE3: a company restored from a heap snapshot gives its keys new versions. Without keys, its snapshot does not change.
 func TestRenewGivesKeysNewVersions(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	before := saved(t, d.Snapshot())

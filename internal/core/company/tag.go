@@ -14,9 +14,9 @@ import (
 //
 //	TAG1  A tag identifies one use of a name. It is never reused, and it ends in the log entry that frees the allocation.
 //	TAG2  An allocation that was requested with a name is invisible until TAG confirms it. Snapshots of the heap omit it.
-//	TAG3  The entry that confirms or rejects a pending tag also stores the answer to the original request.
+//	TAG3  The entry that confirms or rejects a pending tag also stores the reply to the original request.
 
-// withTags is the first format in which MALLOC and COMMIT carry a name.
+// tagsFormat is the first format in which MALLOC and COMMIT carry a name.
 const tagsFormat = 6
 
 // tags holds the names of a company.
@@ -77,10 +77,10 @@ func (c *Company) EndedNames() message.NameReport {
 	return r
 }
 
-// named reports whether a MALLOC or COMMIT asks for a name. Older formats ignore the data of these operations.
+// hasName reports whether a MALLOC or COMMIT asks for a name. Older formats ignore the data of these operations.
 func hasName(e *entry, m *message.Message) bool { return len(m.Data) > 0 && e.format >= tagsFormat }
 
-// admitNamed returns the answer to a request that must not get a tag: it is invalid, or it has one already.
+// admitNamed returns the result of a request that must not get a tag, because it is invalid, has one already, or must wait.
 func (c *Company) admitNamed(m *message.Message) *Result {
 	if m.Client == (message.ClientID{}) || message.CheckName(string(m.Data)) != nil {
 		return wrong("%s has an invalid name or no client ID; a named allocation needs both", m.Op)
@@ -112,7 +112,7 @@ func (c *Company) beginTag(e *entry, m *message.Message, at uint32, why nametag.
 	return c.awaitName(at)
 }
 
-// awaitName is the provisional answer to a named request. Retry is never stored, so the final answer can take its place.
+// awaitName is the provisional reply to a named request. Retry is never stored, so the final reply can take its place.
 func (c *Company) awaitName(at uint32) Result {
 	x, _ := c.tags.At(at)
 	r := refuse(message.Retry, "the allocation is waiting for the directory to confirm the name %s; try again", x.Name)
@@ -211,7 +211,7 @@ func (c *Company) decideNamed(e *entry, m *message.Message) {
 	}
 }
 
-// confirmNamed makes a pending allocation visible, and returns the answer to the request that made it.
+// confirmNamed makes a pending allocation visible, and returns the reply to the request that made it.
 func (c *Company) confirmNamed(e *entry, p nametag.Pending, r record) Result {
 	c.setMark(e, r, noMark)
 	request := message.Message{Op: message.MALLOC, Client: p.Request.Client, Seq: p.Request.Seq, Size: r.size, Data: []byte(p.Name)}
@@ -226,7 +226,7 @@ func (c *Company) confirmNamed(e *entry, p nametag.Pending, r record) Result {
 	return answer
 }
 
-// readTags answers TAGS.
+// readTags serves TAGS.
 func (c *Company) readTags(m *message.Message) *message.Message {
 	asked, err := message.ParseNames(m.Data)
 	if err != nil || len(asked) > message.MaxNameBatch || m.Value > message.TagsNames {
@@ -282,7 +282,7 @@ func (c *Company) Frees(m *message.Message) (addresses []message.Addr, possible 
 		}
 	case message.CHANGE, message.PLEDGE:
 		if addresses = message.FreedBy(m.Data); len(addresses) > 0 && c.cfg.checkArguments(m) == nil {
-			items, _ := message.ParseItems(m.Data) // arguments has checked them
+			items, _ := message.ParseItems(m.Data) // checkArguments has validated them
 			refused := c.validateItems(m, items)
 			return addresses, !c.ended.has(m.Txn) && (refused == nil || isTransient(refused.Code))
 		}

@@ -92,7 +92,7 @@ func TestNamingAnExistingAllocation(t *testing.T) {
 	d.must(message.Stale, restored)
 	d.must(message.Done, tagStep(message.TagEnd, a, x.Token))
 	d.must(message.NotAllocated, tagStep(message.TagEnd, a, x.Token))
-	d.must(message.Done, tagOf(a, 3)) // a repetition does not bring the name back
+	d.must(message.Done, tagOf(a, 3)) // a retry does not bring the name back
 	d.state(x, message.TagEnded)
 
 	freed := d.must(message.Retry, tagOf(a, 5))

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// Verify checks every invariant of the package comment, in time that grows with the state.
+// Verify checks every invariant of the package comment. Its running time grows with the size of the state.
 func (c *Company) Verify() error {
 	if err := c.verifyStructure(); err != nil {
 		return err
@@ -87,7 +87,7 @@ func (c *Company) verifyRecords() (err error) {
 	return err
 }
 
-// verifyTies checks COMPANY4 and COMPANY5.
+// verifyLinks checks COMPANY4 and COMPANY5.
 func (c *Company) verifyLinks() (err error) {
 	linked := 0
 	ordered.Ascend(c.records, func(r record) bool {
@@ -117,7 +117,7 @@ func (c *Company) verifyLinks() (err error) {
 	return err
 }
 
-// verifyHome checks that a home's blocks could have come by COMMIT.
+// verifyHome checks that a valid COMMIT could have produced a home's blocks.
 func (c *Company) verifyHome(r record, t *txnLink) error {
 	a := c.addr(r.at)
 	m := message.Message{Op: message.COMMIT, Txn: t.txn, Size: r.size, Value: t.blocks[0].Size, Blocks: t.blocks[1:]}
@@ -189,7 +189,7 @@ func (c *Company) verifyClients() error {
 	return nil
 }
 
-// verifyLeases checks the table, and that it stays inside the window.
+// verifyLeases checks the lease table, and that all leases are inside the window.
 func (c *Company) verifyLeases() error {
 	for l := range c.leases.All() {
 		if l.End() > uint64(c.cfg.Limit-c.cfg.Base)/message.PageSize {
@@ -199,7 +199,7 @@ func (c *Company) verifyLeases() error {
 	return c.leases.Check()
 }
 
-// String tells the whole state, of the bytes only a checksum. Equal states give equal strings.
+// String describes the state, with only a checksum for the bytes. Equal states give equal strings.
 func (c *Company) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "company %s from %s to %s: used %d, charged %d of %d, room %d, allocations %d\n", c.cfg.ID, c.cfg.Base, c.cfg.Limit,

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Snapshots of released versions are read whole: version 2 has leases, version 3 has runs, version 7 has tags.
+// Snapshots of released versions load completely: version 2 has leases, version 3 has runs, and version 7 has tags.
 func TestLoadsReleasedVersions(t *testing.T) {
 	for _, name := range []string{"version2", "version3", "version7"} {
 		kept, err := os.ReadFile("testdata/" + name + ".snapshot")
