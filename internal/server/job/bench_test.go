@@ -29,7 +29,7 @@ func goModule(t testing.TB, name string) []byte {
 func spin(n int32) asm {
 	body := cat(con32(n), []byte{0x21, 0}, loop,
 		[]byte{0x20, 1, 0x20, 0, 0x6a, 0x21, 1}, // sum += i
-		[]byte{0x20, 0}, con32(1), []byte{0x6b, 0x22, 0, 0x0d, 0}, end, answer(0, 1))
+		[]byte{0x20, 0}, con32(1), []byte{0x6b, 0x22, 0, 0x0d, 0}, end, callResult(0, 1))
 	return asm{bodies: [][]byte{body}, locals: [][]byte{cat(u(1), u(2), []byte{0x7f})}, data: "1"}
 }
 
@@ -45,7 +45,7 @@ func BenchmarkJob(b *testing.B) {
 			args   string
 		}{{"empty", empty, ""}, {"loop1M", spin(1 << 20).bytes(), ""}, {"go", lines, "{}"}} {
 			run := func(b *testing.B, r *Runner) {
-				if _, _, err := r.Run(b.Context(), request("x", m.args), bring(m.module), newStore(nil)); err != nil {
+				if _, _, err := r.Run(b.Context(), request("x", m.args), moduleOf(m.module), newStore(nil)); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -92,7 +92,7 @@ func BenchmarkCompiledMemory(b *testing.B) {
 	for b.Loop() {
 		r := New(Config{})
 		before := rss()
-		if _, _, err := r.Run(b.Context(), request("x", "{}"), bring(lines), newStore(nil)); err != nil {
+		if _, _, err := r.Run(b.Context(), request("x", "{}"), moduleOf(lines), newStore(nil)); err != nil {
 			b.Fatal(err)
 		}
 		b.ReportMetric(float64(rss()-before)/float64(len(lines)), "bytes/byte")

@@ -42,7 +42,7 @@ func TestBuiltins(t *testing.T) {
 		addresses []message.JobAddress
 		want      string // the answer
 		code      message.Code
-		says      string
+		wantText  string
 	}{
 		{"sum", "", []message.JobAddress{reg(1), reg(2)}, `{"sum":42,"numbers":2}`, 0, ""},
 		{"sum", "null", []message.JobAddress{reg(3)}, `{"sum":4.75,"numbers":3}`, 0, ""},
@@ -80,8 +80,8 @@ func TestBuiltins(t *testing.T) {
 	} {
 		t.Run(c.job+" "+c.args, func(t *testing.T) {
 			result, _, err := newRunner(t, Config{}).Run(t.Context(), request(c.job, c.args, c.addresses...), nil, s)
-			if c.says != "" {
-				failed(t, err, c.code, c.says)
+			if c.wantText != "" {
+				wantError(t, err, c.code, c.wantText)
 			} else if err != nil || string(result) != c.want {
 				t.Errorf("%s, %v instead of\n%s", result, err, c.want)
 			}
@@ -96,12 +96,12 @@ func TestBuiltinsHaveHelp(t *testing.T) {
 		}
 	}
 	if Builtin("") || Builtin("average") {
-		t.Error("a built-in that is none")
+		t.Error("an unknown name counts as a built-in")
 	}
 }
 
 // However data is cut into pieces, built-ins say what a simple program says of the whole.
-func TestBuiltinsAgainstWhole(t *testing.T) {
+func TestBuiltinsIgnoreChunkBoundaries(t *testing.T) {
 	runner := newRunner(t, Config{})
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.StringMatching(`([a-c0-9 \n\r\t]{0,40}\n?){0,3}`).Draw(t, "text")
@@ -125,13 +125,13 @@ func TestBuiltinsAgainstWhole(t *testing.T) {
 				t.Fatalf("%s read %d bytes of %d", name, read.Sum(), len(s.cells[a]))
 			}
 		}
-		var counted amounts
+		var counted textCounts
 		run(&counted, "count", "", reg(1))
 		lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
 		if text == "" {
 			lines = nil
 		}
-		if simple := (amounts{uint64(len(text)), uint64(len(lines)), uint64(len(strings.Fields(text)))}); counted != simple {
+		if simple := (textCounts{uint64(len(text)), uint64(len(lines)), uint64(len(strings.Fields(text)))}); counted != simple {
 			t.Fatalf("count: %v instead of %v", counted, simple)
 		}
 		var matches struct{ Total int }

@@ -21,10 +21,10 @@ const (
 // cache keeps modules compiled, by the hash of their bytes. Beyond its bounds the one that was used
 // least recently goes; one that is in use stays until its jobs end.
 type cache struct {
-	config   wazero.RuntimeConfig
-	limit    uint64        // bytes of memory of a job
-	most     int           // modules that wait to be compiled, or are
-	compiler chan struct{} // held by the one that compiles: it takes a whole core
+	config       wazero.RuntimeConfig
+	limit        uint64        // bytes of memory of a job
+	maxCompiling int           // modules that wait to be compiled, or are
+	compiler     chan struct{} // held by the one that compiles: it takes a whole core
 
 	mu        sync.Mutex
 	entries   map[string]*entry
@@ -36,15 +36,15 @@ type cache struct {
 
 // entry is a module that is compiled, or will be when ready is closed. Then c or err is set.
 type entry struct {
-	ready chan struct{}
-	c     *compiled
-	err   error
-	refs  int    // those that use it or wait for it
-	used  uint64 // when it was last asked for, by the cache's clock
+	ready    chan struct{}
+	c        *compiled
+	err      error
+	refs     int    // those that use it or wait for it
+	lastUsed uint64 // when it was last asked for, by the cache's clock
 }
 
-func newCache(config wazero.RuntimeConfig, limit uint64, most int) *cache {
-	return &cache{config: config, limit: limit, most: most, compiler: make(chan struct{}, 1), entries: make(map[string]*entry)}
+func newCache(config wazero.RuntimeConfig, limit uint64, maxCompiling int) *cache {
+	return &cache{config: config, limit: limit, maxCompiling: maxCompiling, compiler: make(chan struct{}, 1), entries: make(map[string]*entry)}
 }
 
 // get is the module, compiled, until release is called. It waits for a compilation, which goes on if ctx
@@ -79,9 +79,9 @@ func (c *cache) entry(hash string, module []byte) (*entry, error) {
 	e := c.entries[hash]
 	if e == nil {
 		if c.closed {
-			return nil, closing()
+			return nil, stoppingError()
 		}
-		if c.compiling >= c.most {
+		if c.compiling >= c.maxCompiling {
 			return nil, message.Errorf(message.Busy, "%d modules are already being compiled; try again, or use another node", c.compiling)
 		}
 		if sum := sha256.Sum256(module); hex.EncodeToString(sum[:]) != hash {
@@ -93,7 +93,7 @@ func (c *cache) entry(hash string, module []byte) (*entry, error) {
 		c.done.Go(func() { c.compile(e, hash, module) })
 	}
 	e.refs++
-	e.used = c.clock
+	e.lastUsed = c.clock
 	return e, nil
 }
 
@@ -110,18 +110,18 @@ func (c *cache) compile(e *entry, hash string, module []byte) {
 		delete(c.entries, hash)
 	}
 	close(e.ready)
-	c.shrink()
+	c.evict()
 }
 
 func (c *cache) release(e *entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e.refs--
-	c.shrink()
+	c.evict()
 }
 
 // shrink closes what is over the bounds and in nobody's use. The mutex is held.
-func (c *cache) shrink() {
+func (c *cache) evict() {
 	for {
 		count, bytes, oldest := 0, 0, ""
 		for hash, e := range c.entries {
@@ -130,7 +130,7 @@ func (c *cache) shrink() {
 			}
 			count++
 			bytes += e.c.cost
-			if e.refs == 0 && (oldest == "" || e.used < c.entries[oldest].used) {
+			if e.refs == 0 && (oldest == "" || e.lastUsed < c.entries[oldest].lastUsed) {
 				oldest = hash
 			}
 		}
@@ -150,5 +150,5 @@ func (c *cache) close() {
 	c.done.Wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.shrink()
+	c.evict()
 }

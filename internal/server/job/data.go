@@ -33,7 +33,7 @@ func (b Bytes) Sum() (n uint64) {
 }
 
 const (
-	pieceSize = 256 << 10       // bytes that a built-in reads at a time
+	chunkSize = 256 << 10       // bytes that a built-in reads at a time
 	readSize  = message.MaxData // bytes that a module reads at a time: one linearizable read
 )
 
@@ -42,14 +42,14 @@ type task struct {
 	request message.JobRequest
 	data    Data
 	read    Bytes
-	stopped func(cause error) // ends the job's context
+	cancel  func(cause error) // ends the job's context
 	outage  error             // why the data was unavailable when the job's time ended, if it was
 }
 
 // size is what Data says, with the address in the error.
 func (t *task) size(ctx context.Context, i int) (uint64, error) {
 	n, err := t.data.Size(ctx, t.request.Addresses[i])
-	return n, t.outcome(ctx, i, err)
+	return n, t.finishCall(ctx, i, err)
 }
 
 // readAt reads and counts. At the end of the data it returns 0 and no error.
@@ -60,7 +60,7 @@ func (t *task) readAt(ctx context.Context, i int, p []byte, offset uint64) (int,
 	if errors.Is(err, io.EOF) {
 		err = nil
 	}
-	return n, t.outcome(ctx, i, err)
+	return n, t.finishCall(ctx, i, err)
 }
 
 // writeAt hands a copy on, for Data may keep what it gets longer than the job's memory exists.
@@ -69,12 +69,12 @@ func (t *task) writeAt(ctx context.Context, i int, p []byte, offset uint64) erro
 	if !a.Heap && offset != 0 {
 		return message.Errorf(message.OutOfBounds, "cannot write at offset %d: register %s can only be written as a whole, from offset 0", offset, a)
 	}
-	return t.outcome(ctx, i, t.data.WriteAt(ctx, append([]byte(nil), p...), a, offset))
+	return t.finishCall(ctx, i, t.data.WriteAt(ctx, append([]byte(nil), p...), a, offset))
 }
 
 // outcome is name for the result of a call of Data, and notes an outage that has used up the job's time.
-func (t *task) outcome(ctx context.Context, i int, err error) error {
-	err = t.name(i, err)
+func (t *task) finishCall(ctx context.Context, i int, err error) error {
+	err = t.annotate(i, err)
 	if code := message.CodeOf(err); ctx.Err() != nil && (code == message.Unavailable || code == message.Leased) {
 		t.outage = err
 	}
@@ -82,7 +82,7 @@ func (t *task) outcome(ctx context.Context, i int, err error) error {
 }
 
 // name says in an error which address it is about.
-func (t *task) name(i int, err error) error {
+func (t *task) annotate(i int, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -95,7 +95,7 @@ func (t *task) name(i int, err error) error {
 }
 
 // pieces reads the whole of address i in order and hands it on; p is valid until use returns.
-func (t *task) pieces(ctx context.Context, i int, buf []byte, use func(p []byte) error) error {
+func (t *task) readChunks(ctx context.Context, i int, buf []byte, use func(p []byte) error) error {
 	size, err := t.size(ctx, i)
 	if err != nil {
 		return err
@@ -112,7 +112,7 @@ func (t *task) pieces(ctx context.Context, i int, buf []byte, use func(p []byte)
 			return nil // it became shorter meanwhile
 		}
 		if err := use(buf[:n]); err != nil {
-			return t.name(i, err)
+			return t.annotate(i, err)
 		}
 		offset += uint64(n)
 	}

@@ -56,7 +56,7 @@
 //
 // # How a module is run
 //
-//	scan.go, body.go   judges its shape and writes pauses into its code (JOB2, JOB5)
+//	rewrite.go, instrument.go   judges its shape and writes pauses into its code (JOB2, JOB5)
 //	engine.go          has wazero judge the rest and compile it, instantiates it, says why it failed
 //	host.go            the functions above
 //	memory.go          its memory, and where its pauses come
@@ -75,7 +75,7 @@
 // # What is not promised
 //
 // A module's stack of calls is not a part of its memory: the engine lets it grow to about 100 MB, in Go's
-// heap, before it reports an overflow. Compiling cannot be stopped. The bounds in scan.go keep it short, one module is
+// heap, before it reports an overflow. Compiling cannot be stopped. The bounds in rewrite.go keep it short, one module is
 // compiled at a time, and a job's time does not include it. A user who may put modules can keep a node busy.
 //
 // Next: package message, which has the request and its answer; package dispatch, which serves them.

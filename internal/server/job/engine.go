@@ -19,31 +19,31 @@ import (
 // compiled is a module that can be instantiated, any number of times at once. It has an engine of its
 // own, so that closing it gives back all that it ever cost.
 type compiled struct {
-	runtime wazero.Runtime
-	module  wazero.CompiledModule
-	entry   []string // functions to call, in order
-	memory  bool     // it has one
-	cost    int      // bytes that it is counted with in the cache
+	runtime   wazero.Runtime
+	module    wazero.CompiledModule
+	entry     []string // functions to call, in order
+	hasMemory bool     // it has one
+	cost      int      // bytes that it is counted with in the cache
 }
 
 // compile judges a module and makes machine code of it. It cannot be stopped, so it takes no context;
-// the bounds in scan.go keep it short.
+// the bounds in rewrite.go keep it short.
 func compile(module []byte, config wazero.RuntimeConfig, limit uint64) (_ *compiled, err error) {
 	ready, err := prepare(module, limit)
 	if err != nil {
 		return nil, err
 	}
 	ctx := context.Background()
-	c := &compiled{memory: ready.memory, cost: len(ready.code) * costFactor}
+	c := &compiled{hasMemory: ready.hasMemory, cost: len(ready.code) * costFactor}
 	defer func() {
 		if r := recover(); r != nil { // an engine's defect must not end the node
-			err = refuse("the WebAssembly runtime panicked: %v", r)
+			err = invalidModule("the WebAssembly runtime panicked: %v", r)
 		}
 		if err != nil && c.runtime != nil {
 			c.close()
 		}
 	}()
-	if ready.costly {
+	if ready.interpret {
 		config = wazero.NewRuntimeConfigInterpreter()
 	}
 	c.runtime = wazero.NewRuntimeWithConfig(ctx, config.WithDebugInfoEnabled(false))
@@ -54,7 +54,7 @@ func compile(module []byte, config wazero.RuntimeConfig, limit uint64) (_ *compi
 		return nil, &message.Error{Code: message.Internal, Text: "WASI", Err: err}
 	}
 	if c.module, err = c.runtime.CompileModule(ctx, ready.code); err != nil {
-		return nil, refuse("%s", cut(err.Error(), 1024))
+		return nil, invalidModule("%s", truncate(err.Error(), 1024))
 	}
 	if err := c.checkImports(); err != nil {
 		return nil, err
@@ -69,8 +69,8 @@ func (c *compiled) close() { _ = c.runtime.Close(context.Background()) }
 
 // checkImports compares what the module wants with what there is.
 func (c *compiled) checkImports() error {
-	if len(c.module.ImportedFunctions()) > 0 && !c.memory {
-		return refuse("it imports functions but defines no memory, which they require")
+	if len(c.module.ImportedFunctions()) > 0 && !c.hasMemory {
+		return invalidModule("it imports functions but defines no memory, which they require")
 	}
 	for _, f := range c.module.ImportedFunctions() {
 		module, name, _ := f.Import()
@@ -78,12 +78,12 @@ func (c *compiled) checkImports() error {
 		if m := c.runtime.Module(module); m != nil {
 			have = m.ExportedFunctionDefinitions()
 		}
-		there, ok := have[name]
+		provided, ok := have[name]
 		if !ok {
-			return refuse("it imports the unknown function %s.%s; only functions of %s and %s are available", message.Quote(module), message.Quote(name), hostModule, wasi_snapshot_preview1.ModuleName)
+			return invalidModule("it imports the unknown function %s.%s; only functions of %s and %s are available", message.Quote(module), message.Quote(name), hostModule, wasi_snapshot_preview1.ModuleName)
 		}
-		if want, is := signature(f), signature(there); want != is {
-			return refuse("it imports %s.%s with the signature %s, but the actual signature is %s", module, name, want, is)
+		if want, is := signature(f), signature(provided); want != is {
+			return invalidModule("it imports %s.%s with the signature %s, but the actual signature is %s", module, name, want, is)
 		}
 	}
 	return nil
@@ -111,11 +111,11 @@ func (c *compiled) findEntry() error {
 	case exports["_start"] != nil:
 		c.entry = []string{"_start"}
 	default:
-		return refuse("it must export a function named run or _start")
+		return invalidModule("it must export a function named run or _start")
 	}
 	for _, name := range c.entry {
 		if f := exports[name]; len(f.ParamTypes())+len(f.ResultTypes()) > 0 {
-			return refuse("function %s has the signature %s, but must have no parameters and no results", name, signature(f))
+			return invalidModule("function %s has the signature %s, but must have no parameters and no results", name, signature(f))
 		}
 	}
 	return nil
@@ -125,14 +125,14 @@ func (c *compiled) findEntry() error {
 func (c *compiled) run(ctx context.Context, t *task, limit uint64) (result []byte, err error) {
 	mem := &memory{ctx: ctx, limit: limit}
 	defer mem.release()
-	state := &call{task: t}
-	out, complaints := &stdout{stopped: t.stopped}, &tail{}
+	state := &callState{task: t}
+	out, stderr := &stdout{cancel: t.cancel}, &tailBuffer{}
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("the WebAssembly runtime panicked: %v", r)
 		}
 		if err != nil {
-			err = failure(ctx, err, state, mem, complaints)
+			err = explainFailure(ctx, err, state, mem, stderr)
 		}
 	}()
 	ctx = experimental.WithMemoryAllocator(context.WithValue(ctx, callKey{}, state), mem)
@@ -143,7 +143,7 @@ func (c *compiled) run(ctx context.Context, t *task, limit uint64) (result []byt
 		args = []byte("{}") // programs decode JSON before anything else, and nothing is none
 	}
 	config := wazero.NewModuleConfig().WithName("").WithStartFunctions().WithArgs(t.request.Job).
-		WithStdin(bytes.NewReader(args)).WithStdout(out).WithStderr(complaints)
+		WithStdin(bytes.NewReader(args)).WithStdout(out).WithStderr(stderr)
 	m, err := c.runtime.InstantiateModule(ctx, c.module, config)
 	if err == nil {
 		defer func() { _ = m.Close(context.Background()) }()
@@ -161,45 +161,45 @@ func (c *compiled) run(ctx context.Context, t *task, limit uint64) (result []byt
 	if err != nil {
 		return nil, err
 	}
-	if state.answered {
+	if state.hasResult {
 		return state.result, nil
 	}
 	return out.Bytes(), nil
 }
 
 // failure says why a module failed, as far as it can be known.
-func failure(ctx context.Context, err error, state *call, mem *memory, complaints *tail) error {
+func explainFailure(ctx context.Context, err error, state *callState, mem *memory, stderr *tailBuffer) error {
 	cause := context.Cause(ctx)
 	var exit *sys.ExitError
 	var text string
 	switch {
-	case errors.Is(err, errTooMuch):
-		return tooMuch()
+	case errors.Is(err, errResultTooLarge):
+		return resultTooLarge()
 	case cause != nil:
 		return cause
 	case errors.As(err, &exit):
 		text = fmt.Sprintf("exited with status %d", exit.ExitCode())
 	default:
-		text = trap(err)
+		text = trapText(err)
 	}
 	if mem.denied {
 		text += fmt.Sprintf("\nthe job tried to exceed its memory limit of %s", message.SizeText(mem.limit))
 	}
-	if state.last != nil {
-		text += "\nlast failed host call: " + cut(state.last.Error(), 512)
+	if state.lastErr != nil {
+		text += "\nlast failed host call: " + truncate(state.lastErr.Error(), 512)
 	}
-	text = cut(text, message.MaxText/2)
-	if said := complaints.String(message.MaxText - len(text) - 256); said != "" {
-		text += "\nstandard error: " + said
+	text = truncate(text, message.MaxText/2)
+	if output := stderr.String(message.MaxText - len(text) - 256); output != "" {
+		text += "\nstandard error: " + output
 	}
 	return message.Errorf(message.JobFailed, "%s", text)
 }
 
 // trap is the engine's error without its own words and without the stack of Go.
-func trap(err error) string {
+func trapText(err error) string {
 	s, _, _ := strings.Cut(err.Error(), "\n\nGo runtime stack trace:")
 	s = strings.TrimPrefix(s, "wasm error: ")
 	s = strings.ReplaceAll(s, " (recovered by wazero)", "")
 	s = strings.ReplaceAll(s, "wasm stack trace:", "in:")
-	return "WebAssembly trap: " + cut(s, 1024)
+	return "WebAssembly trap: " + truncate(s, 1024)
 }

@@ -89,7 +89,7 @@ func request(name, args string, addresses ...message.JobAddress) message.JobRequ
 }
 
 // bring is the Module that a node would fetch.
-func bring(module []byte) Module {
+func moduleOf(module []byte) Module {
 	return func(context.Context) (string, []byte, error) {
 		sum := sha256.Sum256(module)
 		return hex.EncodeToString(sum[:]), module, nil
@@ -103,7 +103,7 @@ func newRunner(t testing.TB, c Config) *Runner {
 }
 
 // failed checks an error's class and that its text has each word.
-func failed(t *testing.T, err error, code message.Code, words ...string) {
+func wantError(t *testing.T, err error, code message.Code, words ...string) {
 	t.Helper()
 	if message.CodeOf(err) != code || err == nil {
 		t.Fatalf("code %v instead of %v: %v", message.CodeOf(err), code, err)

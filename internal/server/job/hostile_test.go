@@ -15,25 +15,25 @@ var fill = cat(con32(0), con32(1), con32(1024*wasmPage-1), []byte{0xfc, 11, 0})
 
 // Each of these fails alone, with a reason, and soon after its time.
 func hostile() []struct {
-	name   string
-	module asm
-	code   message.Code
-	says   string
+	name     string
+	module   asm
+	code     message.Code
+	wantText string
 } {
 	grow := cat(con32(1), []byte{0x40, 0})
 	return []struct {
-		name   string
-		module asm
-		code   message.Code
-		says   string
+		name     string
+		module   asm
+		code     message.Code
+		wantText string
 	}{
 		{"trap", asm{bodies: [][]byte{unreachable}}, message.JobFailed, "unreachable"},
 		{"division by zero", asm{bodies: [][]byte{cat(con32(1), con32(0), []byte{0x6d}, drop)}}, message.JobFailed, "divide by zero"},
 		{"outside of memory", asm{bodies: [][]byte{cat(con32(-1), []byte{0x28, 2, 0}, drop)}}, message.JobFailed, "out of bounds"},
-		{"endless loop", asm{bodies: [][]byte{cat(loop, again, end)}}, message.JobFailed, "time limit"},
+		{"endless loop", asm{bodies: [][]byte{cat(loop, continueLoop, end)}}, message.JobFailed, "time limit"},
 		{"endless calls without a loop", asm{bodies: calls(40)}, message.JobFailed, "time limit"},
 		{"endless fills without a loop", asm{pages: 1024, bodies: fills(20, 4)}, message.JobFailed, "time limit"},
-		{"start function that loops", asm{bodies: [][]byte{nil, cat(loop, again, end)}, start: own + 1}, message.JobFailed, "time limit"},
+		{"start function that loops", asm{bodies: [][]byte{nil, cat(loop, continueLoop, end)}, start: firstOwnFunc + 1}, message.JobFailed, "time limit"},
 		{"endless memory.grow", asm{bodies: [][]byte{cat(loop, grow, con32(-1), []byte{0x47, 0x0d, 0}, end, unreachable)}}, message.JobFailed, "memory limit of 64 MiB"},
 		{"endless table.grow", asm{tables: vec([]byte{0x70, 0, 0}), bodies: [][]byte{
 			cat(loop, []byte{0xd0, 0x70}, con32(100_000), []byte{0xfc, 15, 0}, con32(-1), []byte{0x47, 0x0d, 0}, end, unreachable)}}, message.JobFailed, "unreachable"},
@@ -41,17 +41,17 @@ func hostile() []struct {
 		{"read of a huge length", asm{bodies: [][]byte{cat(con32(0), con64(0), con32(0), con32(-1), callf(fRead), drop)}}, message.JobFailed, "4294967295 bytes"},
 		{"write from outside of memory", asm{bodies: [][]byte{cat(con32(0), con64(0), con32(-8), con32(100), callf(fWrite), drop)}}, message.JobFailed, "outside"},
 		{"arguments to outside of memory", asm{bodies: [][]byte{cat(con32(65535), callf(fArgsRead), drop)}}, message.JobFailed, "args_read"},
-		{"result from outside of memory", asm{bodies: [][]byte{answer(65530, 100)}}, message.JobFailed, "result"},
-		{"too large a result", asm{pages: 16, bodies: [][]byte{answer(0, message.MaxJobResult+1)}}, message.JobFailed, "512 KiB"},
-		{"too large a result in JSON", asm{pages: 16, bodies: [][]byte{answer(0, message.MaxJobResult/2)}}, message.JobFailed, "512 KiB"},
-		{"result of a negative length", asm{bodies: [][]byte{answer(0, -1)}}, message.JobFailed, "512 KiB"},
+		{"result from outside of memory", asm{bodies: [][]byte{callResult(65530, 100)}}, message.JobFailed, "result"},
+		{"too large a result", asm{pages: 16, bodies: [][]byte{callResult(0, message.MaxJobResult+1)}}, message.JobFailed, "512 KiB"},
+		{"too large a result in JSON", asm{pages: 16, bodies: [][]byte{callResult(0, message.MaxJobResult/2)}}, message.JobFailed, "512 KiB"},
+		{"result of a negative length", asm{bodies: [][]byte{callResult(0, -1)}}, message.JobFailed, "512 KiB"},
 	}
 }
 
 // calls is a row of functions of which each calls the next one twice: 2^n calls.
 func calls(n int) (bodies [][]byte) {
 	for i := range n {
-		bodies = append(bodies, cat(callf(own+i+1), callf(own+i+1)))
+		bodies = append(bodies, cat(callf(firstOwnFunc+i+1), callf(firstOwnFunc+i+1)))
 	}
 	return append(bodies, nil)
 }
@@ -71,51 +71,51 @@ func TestHostile(t *testing.T) {
 	for _, c := range hostile() {
 		t.Run(c.name, func(t *testing.T) {
 			r := r
-			if c.says == "time limit" {
+			if c.wantText == "time limit" {
 				r = short
 			}
-			_, _, err := r.Run(t.Context(), request("bad", "{}", reg(1)), bring(c.module.bytes()), newStore(map[message.JobAddress]string{reg(1): "x"}))
-			failed(t, err, c.code, "job bad: ", c.says)
+			_, _, err := r.Run(t.Context(), request("bad", "{}", reg(1)), moduleOf(c.module.bytes()), newStore(map[message.JobAddress]string{reg(1): "x"}))
+			wantError(t, err, c.code, "job bad: ", c.wantText)
 			if r.Running() != 0 {
 				t.Errorf("%d jobs run", r.Running())
 			}
 		})
 	}
 	// A good one still runs, and nothing of the others does.
-	good := asm{bodies: [][]byte{answer(0, 2)}, data: "42"}.bytes()
-	if result, _, err := r.Run(t.Context(), request("good", ""), bring(good), nil); err != nil || string(result) != "42" {
+	good := asm{bodies: [][]byte{callResult(0, 2)}, data: "42"}.bytes()
+	if result, _, err := r.Run(t.Context(), request("good", ""), moduleOf(good), nil); err != nil || string(result) != "42" {
 		t.Errorf("%s, %v", result, err)
 	}
-	settle(t, before)
+	awaitGoroutines(t, before)
 }
 
 // Recursion without end reaches the stack's end before the job's.
 func TestRecursion(t *testing.T) {
 	r := newRunner(t, Config{Time: MaxTime})
-	_, _, err := r.Run(t.Context(), request("bad", ""), bring(asm{bodies: [][]byte{callf(own)}}.bytes()), nil)
-	failed(t, err, message.JobFailed, "stack overflow")
+	_, _, err := r.Run(t.Context(), request("bad", ""), moduleOf(asm{bodies: [][]byte{callf(firstOwnFunc)}}.bytes()), nil)
+	wantError(t, err, message.JobFailed, "stack overflow")
 }
 
 // A table keeps its own maximum.
 func TestTableMaximum(t *testing.T) {
-	grow := cat([]byte{0xd0, 0x70}, con32(6), []byte{0xfc, 15, 0}, con32(-1), []byte{0x46, 0x04, 0x40}, answer(0, 1), end)
+	grow := cat([]byte{0xd0, 0x70}, con32(6), []byte{0xfc, 15, 0}, con32(-1), []byte{0x46, 0x04, 0x40}, callResult(0, 1), end)
 	m := asm{tables: vec([]byte{0x70, 1, 0, 5}), bodies: [][]byte{grow}, data: "1"}.bytes()
-	if result, _, err := newRunner(t, Config{}).Run(t.Context(), request("x", ""), bring(m), nil); err != nil || string(result) != "1" {
+	if result, _, err := newRunner(t, Config{}).Run(t.Context(), request("x", ""), moduleOf(m), nil); err != nil || string(result) != "1" {
 		t.Errorf("%s, %v", result, err)
 	}
 }
 
 // What would keep the compiler busy for minutes is interpreted. Functions with as many branches as
 // those of real programs are compiled.
-func TestCostly(t *testing.T) {
+func TestCostlyModuleIsInterpreted(t *testing.T) {
 	branch := cat(con32(0), []byte{0x04, 0x40, 0x01}, end)
 	for n, costly := range map[int]bool{1000: false, 100_000: true} {
 		m := asm{bodies: [][]byte{[]byte(strings.Repeat(string(branch), n))}}.bytes()
 		ready, err := prepare(m, DefaultMemory)
-		if err != nil || ready.costly != costly {
+		if err != nil || ready.interpret != costly {
 			t.Fatalf("%d branches: %v", n, err)
 		}
-		if _, _, err := newRunner(t, Config{}).Run(t.Context(), request("x", ""), bring(m), nil); err != nil {
+		if _, _, err := newRunner(t, Config{}).Run(t.Context(), request("x", ""), moduleOf(m), nil); err != nil {
 			t.Errorf("%d branches: %v", n, err)
 		}
 	}
@@ -123,7 +123,7 @@ func TestCostly(t *testing.T) {
 
 // settle waits until no more goroutines are there than before: those of the engine that watch a context
 // end by themselves.
-func settle(t *testing.T, before int) {
+func awaitGoroutines(t *testing.T, before int) {
 	t.Helper()
 	deadline := time.Now().Add(20 * time.Second)
 	for runtime.NumGoroutine() > before {
@@ -136,17 +136,17 @@ func settle(t *testing.T, before int) {
 }
 
 // The asker's own end of patience is told apart from the job's time.
-func TestAskerGivesUp(t *testing.T) {
+func TestCallerTimeoutAndCancel(t *testing.T) {
 	r := newRunner(t, Config{})
-	module := bring(asm{bodies: [][]byte{cat(loop, again, end)}}.bytes())
+	module := moduleOf(asm{bodies: [][]byte{cat(loop, continueLoop, end)}}.bytes())
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	_, _, err := r.Run(ctx, request("bad", ""), module, nil)
-	failed(t, err, message.Timeout)
+	wantError(t, err, message.Timeout)
 	ctx, cancel = context.WithCancel(t.Context())
 	time.AfterFunc(50*time.Millisecond, cancel)
 	_, _, err = r.Run(ctx, request("bad", ""), module, nil)
-	failed(t, err, message.Canceled)
+	wantError(t, err, message.Canceled)
 }
 
 func TestCheck(t *testing.T) {
@@ -156,15 +156,15 @@ func TestCheck(t *testing.T) {
 	}
 	long := func(n int) []byte { return []byte(strings.Repeat("\x01", n)) }
 	for _, c := range []struct {
-		name   string
-		module []byte
-		says   string // empty if it is good
+		name     string
+		module   []byte
+		wantText string // empty if it is good
 	}{
 		{"good", asm{bodies: nop}.bytes(), ""},
 		{"good, with _start", asm{entry: "_start", bodies: nop}.bytes(), ""},
-		{"good, with a large maximum", asm{bodies: nop, most: 65536}.bytes(), ""},
-		{"good, names that are none", asm{bodies: nop, custom: section(0, cat(str("name"), []byte{1, 255, 255}))}.bytes(), ""},
-		{"good, names", asm{bodies: nop, custom: section(0, cat(str("name"), section(1, vec(cat(u(own), str("mine"))))))}.bytes(), ""},
+		{"good, with a large maximum", asm{bodies: nop, maxPages: 65536}.bytes(), ""},
+		{"good, malformed names", asm{bodies: nop, custom: section(0, cat(str("name"), []byte{1, 255, 255}))}.bytes(), ""},
+		{"good, names", asm{bodies: nop, custom: section(0, cat(str("name"), section(1, vec(cat(u(firstOwnFunc), str("mine"))))))}.bytes(), ""},
 		{"empty", nil, "not a WebAssembly module"},
 		{"text", []byte("#!/bin/sh\n"), "not a WebAssembly module"},
 		{"too large", make([]byte, message.MaxJobModule+1), "the limit is 16777216"},
@@ -173,10 +173,10 @@ func TestCheck(t *testing.T) {
 		{"unknown module", asm{bodies: nop, imports: imp("env", "abort", 0, 0)}.bytes(), `"env"."abort"`},
 		{"unknown function", asm{bodies: nop, imports: imp("dmalloc", "format", 0, 0)}.bytes(), `"format"`},
 		{"another signature", asm{bodies: nop, imports: imp("dmalloc", "kind", 0, 0)}.bytes(), "(i32) -> (i32)"},
-		{"a memory", asm{nothing: true, bodies: nop, imports: imp("env", "memory", 2, 0, 1)}.bytes(), "not a function"},
-		{"no memory", asm{nothing: true, bodies: nop}.bytes(), "defines no memory"},
+		{"a memory", asm{noMemory: true, bodies: nop, imports: imp("env", "memory", 2, 0, 1)}.bytes(), "not a function"},
+		{"no memory", asm{noMemory: true, bodies: nop}.bytes(), "defines no memory"},
 		{"too much memory", asm{bodies: nop, pages: 1025}.bytes(), "64 MiB"},
-		{"too much memory of all", asm{bodies: nop, pages: 1 << 31}.bytes(), "64 MiB"},
+		{"far too much memory", asm{bodies: nop, pages: 1 << 31}.bytes(), "64 MiB"},
 		{"too large tables", asm{bodies: nop, tables: vec([]byte{0x70, 0, 0x80, 0x80, 0x41})}.bytes(), "1048576"},
 		{"too many locals", asm{bodies: nop, locals: [][]byte{cat(u(1), u(50_000), []byte{0x7f})}}.bytes(), "locals"},
 		{"a global that it does not have", asm{bodies: [][]byte{cat(con32(1<<30), []byte{0x24, 0})}}.bytes(), "global"},
@@ -192,10 +192,10 @@ func TestCheck(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			err := Check(c.module)
-			if c.says != "" {
-				failed(t, err, message.InvalidArgument, c.says)
-				_, _, err := newRunner(t, Config{}).Run(t.Context(), request("x", ""), bring(c.module), nil)
-				failed(t, err, message.InvalidArgument, c.says)
+			if c.wantText != "" {
+				wantError(t, err, message.InvalidArgument, c.wantText)
+				_, _, err := newRunner(t, Config{}).Run(t.Context(), request("x", ""), moduleOf(c.module), nil)
+				wantError(t, err, message.InvalidArgument, c.wantText)
 			} else if err != nil {
 				t.Error(err)
 			}
@@ -205,10 +205,10 @@ func TestCheck(t *testing.T) {
 
 // A module's name of its functions is in the trace of a trap.
 func TestTraceHasNames(t *testing.T) {
-	names := section(0, cat(str("name"), section(1, vec(cat(u(own+1), str("divide"))))))
-	m := asm{bodies: [][]byte{callf(own + 1), unreachable}, custom: names}.bytes()
-	_, _, err := newRunner(t, Config{}).Run(t.Context(), request("x", ""), bring(m), nil)
-	failed(t, err, message.JobFailed, "divide")
+	names := section(0, cat(str("name"), section(1, vec(cat(u(firstOwnFunc+1), str("divide"))))))
+	m := asm{bodies: [][]byte{callf(firstOwnFunc + 1), unreachable}, custom: names}.bytes()
+	_, _, err := newRunner(t, Config{}).Run(t.Context(), request("x", ""), moduleOf(m), nil)
+	wantError(t, err, message.JobFailed, "divide")
 }
 
 func FuzzCheck(f *testing.F) {

@@ -14,7 +14,7 @@ const wasmPage = 64 << 10 // bytes: the unit in which a module asks for memory
 // copies nothing, outside of Go's heap, so that it is back with the system as soon as the job ends and
 // not when the collector comes. One goroutine at a time uses it.
 //
-// It is also where a module's pauses come (see body.go), and so where a job is stopped.
+// It is also where a module's pauses come (see instrument.go), and so where a job is stopped.
 type memory struct {
 	ctx    context.Context
 	limit  uint64
@@ -24,8 +24,8 @@ type memory struct {
 }
 
 // Allocate is called at most once a job: modules have one memory.
-func (m *memory) Allocate(_, most uint64) experimental.LinearMemory {
-	if n := min(m.limit, most); n > 0 && m.mapped == nil {
+func (m *memory) Allocate(_, limit uint64) experimental.LinearMemory {
+	if n := min(m.limit, limit); n > 0 && m.mapped == nil {
 		b, err := syscall.Mmap(-1, 0, int(n), syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
 		if err != nil {
 			panic(fmt.Errorf("allocate %d bytes of memory for the job: %w", n, err))
@@ -42,7 +42,7 @@ func (m *memory) Reallocate(size uint64) []byte {
 		panic(context.Cause(m.ctx))
 	}
 	if size > uint64(len(m.mapped)) {
-		m.denied = m.denied || size != m.size+tick*wasmPage
+		m.denied = m.denied || size != m.size+yieldPages*wasmPage
 		return nil
 	}
 	m.size = size

@@ -56,8 +56,8 @@ func (p *parser) u32() uint32 {
 }
 
 // skipLEB passes a number of at most most bytes, whatever its sign.
-func (p *parser) skipLEB(most int) {
-	for range most {
+func (p *parser) skipLEB(limit int) {
+	for range limit {
 		if p.byte() < 0x80 {
 			return
 		}
@@ -67,7 +67,7 @@ func (p *parser) skipLEB(most int) {
 
 // count reads the length of a vector whose elements have at least size bytes each, and refuses what the
 // rest cannot hold or what is over most: nobody may allocate by an announced length alone.
-func (p *parser) count(what string, size, most int) int {
+func (p *parser) count(what string, size, limit int) int {
 	n := p.u32()
 	switch {
 	case p.err != nil:
@@ -75,16 +75,16 @@ func (p *parser) count(what string, size, most int) int {
 	case uint64(n)*uint64(size) > uint64(p.left()):
 		p.fail("%d %s are declared, but only %d bytes remain", n, what, p.left())
 		return 0
-	case uint64(n) > uint64(most):
-		p.fail("it has %d %s, but the limit is %d", n, what, most)
+	case uint64(n) > uint64(limit):
+		p.fail("it has %d %s, but the limit is %d", n, what, limit)
 		return 0
 	}
 	return int(n)
 }
 
 // name reads a string of at most most bytes.
-func (p *parser) name(most int) string {
-	return string(p.take(uint32(p.count("name bytes", 1, most))))
+func (p *parser) name(limit int) string {
+	return string(p.take(uint32(p.count("name bytes", 1, limit))))
 }
 
 // appendU32 writes what u32 reads.

@@ -98,7 +98,7 @@ func (r *Runner) Close() {
 	r.modules.close()
 }
 
-func closing() error {
+func stoppingError() error {
 	return message.Errorf(message.Unavailable, "the node is stopping; use another node")
 }
 
@@ -110,20 +110,20 @@ func (r *Runner) Run(ctx context.Context, q message.JobRequest, module Module, d
 		return nil, read, err
 	}
 	if err := r.enter(ctx); err != nil {
-		return nil, read, told(q.Job, err)
+		return nil, read, callerError(q.Job, err)
 	}
 	defer r.leave()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(r.ctx, func() { cancel(closing()) })()
-	t := &task{request: q, data: data, read: read, stopped: cancel}
+	defer context.AfterFunc(r.ctx, func() { cancel(stoppingError()) })()
+	t := &task{request: q, data: data, read: read, cancel: cancel}
 	start := time.Now()
 	out, err := r.do(ctx, t, module)
 	if err == nil {
 		result, err = asResult(out)
 	}
 	r.config.Log.Debug("job ended", "job", q.Job, "addresses", len(q.Addresses), "read", read.Sum(), "took", time.Since(start), "error", err)
-	return result, read, told(q.Job, err)
+	return result, read, callerError(q.Job, err)
 }
 
 // do finds the code and runs it. The time of a job does not count what its module's coming and
@@ -160,7 +160,7 @@ func (r *Runner) enter(ctx context.Context) error {
 	r.mu.Lock()
 	if r.closed {
 		r.mu.Unlock()
-		return closing()
+		return stoppingError()
 	}
 	select {
 	case r.slots <- struct{}{}:
@@ -189,7 +189,7 @@ func (r *Runner) enter(ctx context.Context) error {
 		return context.Cause(ctx)
 	case <-r.ctx.Done():
 		r.jobs.Done()
-		return closing()
+		return stoppingError()
 	}
 }
 
@@ -212,11 +212,11 @@ func checkRequest(q message.JobRequest) error {
 }
 
 // told is an error as the asker sees it: with the job's name and a class.
-func told(job string, err error) error {
+func callerError(job string, err error) error {
 	if err == nil {
 		return nil
 	}
-	op, code, text := "job "+cut(job, message.MaxJobName), message.JobFailed, err.Error()
+	op, code, text := "job "+truncate(job, message.MaxJobName), message.JobFailed, err.Error()
 	var e *message.Error
 	switch {
 	case errors.As(err, &e):
@@ -226,7 +226,7 @@ func told(job string, err error) error {
 	case errors.Is(err, context.Canceled):
 		code, text = message.Canceled, "canceled by the caller"
 	}
-	return &message.Error{Op: op, Code: code, Text: cut(text, message.MaxText-len(op)-8), Err: nil}
+	return &message.Error{Op: op, Code: code, Text: truncate(text, message.MaxText-len(op)-8), Err: nil}
 }
 
 // Check judges a module when it is put: whether it can be parsed and compiled, has a function to start

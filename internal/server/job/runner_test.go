@@ -54,7 +54,7 @@ func TestQueue(t *testing.T) {
 			t.Errorf("%d run instead of 2", n)
 		}
 		_, _, err := r.Run(t.Context(), request("sum", "", reg(1)), nil, g)
-		failed(t, err, message.Busy, "the job queue is full (2 running, 3 waiting)")
+		wantError(t, err, message.Busy, "the job queue is full (2 running, 3 waiting)")
 		close(g.open)
 		for range 5 {
 			if err := <-results; err != nil {
@@ -68,7 +68,7 @@ func TestQueue(t *testing.T) {
 }
 
 // Whoever gives up while waiting leaves the queue.
-func TestQueueLeft(t *testing.T) {
+func TestCanceledJobLeavesQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := New(Config{Jobs: 1, Queue: 1})
 		defer r.Close()
@@ -94,12 +94,12 @@ func TestQueueLeft(t *testing.T) {
 }
 
 // The time of a built-in is bounded as a module's is.
-func TestTime(t *testing.T) {
+func TestBuiltinTimeLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := New(Config{})
 		defer r.Close()
 		_, _, err := r.Run(t.Context(), request("sum", "", reg(1)), nil, newGate())
-		failed(t, err, message.JobFailed, "time limit of 5s")
+		wantError(t, err, message.JobFailed, "time limit of 5s")
 	})
 }
 
@@ -107,7 +107,7 @@ func TestTime(t *testing.T) {
 func TestClose(t *testing.T) {
 	before := runtime.NumGoroutine()
 	r := New(Config{Jobs: 2, Time: MaxTime})
-	endless := bring(asm{bodies: [][]byte{cat(loop, again, end)}}.bytes())
+	endless := moduleOf(asm{bodies: [][]byte{cat(loop, continueLoop, end)}}.bytes())
 	var done sync.WaitGroup
 	for i := range 4 {
 		done.Go(func() {
@@ -128,32 +128,32 @@ func TestClose(t *testing.T) {
 	done.Wait()
 	r.Close()
 	_, _, err := r.Run(context.Background(), request("sum", ""), nil, nil)
-	failed(t, err, message.Unavailable, "stopping")
-	settle(t, before)
+	wantError(t, err, message.Unavailable, "stopping")
+	awaitGoroutines(t, before)
 }
 
 func TestRequestsRefused(t *testing.T) {
 	r := newRunner(t, Config{})
 	_, _, err := r.Run(t.Context(), request("sum", "", make([]message.JobAddress, message.MaxJobAddresses+1)...), nil, nil)
-	failed(t, err, message.InvalidArgument, "1025")
+	wantError(t, err, message.InvalidArgument, "1025")
 	_, _, err = r.Run(t.Context(), request("sum", `"`+strings.Repeat("x", message.MaxJobArgs)+`"`), nil, nil)
-	failed(t, err, message.InvalidArgument, "64 KiB")
+	wantError(t, err, message.InvalidArgument, "64 KiB")
 	wrong := func(context.Context) (string, []byte, error) { return "0000", asm{bodies: [][]byte{nil}}.bytes(), nil }
 	_, _, err = r.Run(t.Context(), request("x", ""), wrong, nil)
-	failed(t, err, message.Corrupt, "0000")
+	wantError(t, err, message.Corrupt, "0000")
 	none := func(context.Context) (string, []byte, error) {
 		return "", nil, message.Errorf(message.NoSuchJob, "no module x; put it first")
 	}
 	_, _, err = r.Run(t.Context(), request("x", ""), none, nil)
-	failed(t, err, message.NoSuchJob, "put it first")
+	wantError(t, err, message.NoSuchJob, "put it first")
 }
 
 // Refusals of data keep their class through a built-in.
-func TestDataFails(t *testing.T) {
+func TestDataErrorKeepsItsCode(t *testing.T) {
 	s := newStore(nil)
 	s.fail = message.Errorf(message.Unavailable, "no majority")
 	_, _, err := newRunner(t, Config{}).Run(t.Context(), request("count", "", reg(1)), nil, s)
-	failed(t, err, message.Unavailable, "register 1: no majority")
+	wantError(t, err, message.Unavailable, "register 1: no majority")
 }
 
 // stalled is Data that answers only when its caller's time is over.
@@ -171,16 +171,16 @@ func (s stalled) Size(ctx context.Context, _ message.JobAddress) (uint64, error)
 func TestTimeLimitNamesUnavailableData(t *testing.T) {
 	r := newRunner(t, Config{Time: 50 * time.Millisecond})
 	_, _, err := r.Run(t.Context(), request("count", "", reg(1)), nil, stalled{err: message.Errorf(message.Unavailable, "no majority")})
-	failed(t, err, message.Unavailable, "register 1: no majority")
+	wantError(t, err, message.Unavailable, "register 1: no majority")
 	_, _, err = r.Run(t.Context(), request("count", "", reg(1)), nil, stalled{err: message.Errorf(message.Timeout, "timed out")})
-	failed(t, err, message.JobFailed, "time limit of 50ms")
+	wantError(t, err, message.JobFailed, "time limit of 50ms")
 }
 
 // What a module left in its memory and globals, the next run of it does not see.
-func TestRunsAreAlone(t *testing.T) {
+func TestRunsAreIsolated(t *testing.T) {
 	// Answers the byte at 0, after adding 1 to it.
-	code := cat(con32(0), con32(0), []byte{0x2d, 0, 0}, con32(1), []byte{0x6a, 0x3a, 0, 0}, answer(0, 1))
-	module := bring(asm{bodies: [][]byte{code}, data: "4"}.bytes())
+	code := cat(con32(0), con32(0), []byte{0x2d, 0, 0}, con32(1), []byte{0x6a, 0x3a, 0, 0}, callResult(0, 1))
+	module := moduleOf(asm{bodies: [][]byte{code}, data: "4"}.bytes())
 	r := newRunner(t, Config{})
 	var done sync.WaitGroup
 	for range 8 {
@@ -196,17 +196,17 @@ func TestRunsAreAlone(t *testing.T) {
 }
 
 // The memory of a hundred jobs of 64 MiB is not there when they have ended, well or badly.
-func TestMemoryGoes(t *testing.T) {
+func TestMemoryIsReleased(t *testing.T) {
 	size := func() (pages int) {
 		b, err := os.ReadFile("/proc/self/statm")
 		if err != nil {
-			t.Skip("the size of a process is not told here")
+			t.Skip("this system does not report the size of a process")
 		}
 		fmt.Sscan(string(b), &pages)
 		return pages * os.Getpagesize()
 	}
 	r := newRunner(t, Config{})
-	good, bad := bring(asm{pages: 1024, bodies: [][]byte{fill}}.bytes()), bring(asm{pages: 1024, bodies: [][]byte{unreachable}}.bytes())
+	good, bad := moduleOf(asm{pages: 1024, bodies: [][]byte{fill}}.bytes()), moduleOf(asm{pages: 1024, bodies: [][]byte{unreachable}}.bytes())
 	before := size()
 	for i := range 100 {
 		module := good
@@ -226,7 +226,7 @@ func TestMemoryGoes(t *testing.T) {
 func TestCache(t *testing.T) {
 	r := newRunner(t, Config{})
 	module := func(i int) Module {
-		return bring(asm{bodies: [][]byte{answer(0, 2)}, data: fmt.Sprint(10 + i)}.bytes())
+		return moduleOf(asm{bodies: [][]byte{callResult(0, 2)}, data: fmt.Sprint(10 + i)}.bytes())
 	}
 	run := func(i int) {
 		if result, _, err := r.Run(t.Context(), request("x", ""), module(i), nil); err != nil || string(result) != fmt.Sprint(10+i) {
@@ -248,13 +248,13 @@ func TestCache(t *testing.T) {
 		t.Errorf("%d are kept", n)
 	}
 	if has(1) || !has(0) || !has(2) || !has(maxCached) {
-		t.Error("the wrong one went")
+		t.Error("the wrong module was evicted")
 	}
 	run(1)
 }
 
 // A program in Go reaches its data, answers by standard output, and can write.
-func TestProgram(t *testing.T) {
+func TestGoProgram(t *testing.T) {
 	slow.Long(t)
 	slow.Sequential(t)
 	module := goModule(t, "lines")
@@ -264,7 +264,7 @@ func TestProgram(t *testing.T) {
 	big := strings.Repeat("12345\n", 50_000)
 	s := newStore(map[message.JobAddress]string{reg(1): "a\nbb\ncc", heap(4096): big, reg(3): ""})
 	r := newRunner(t, Config{Time: MaxTime})
-	result, read, err := r.Run(t.Context(), request("lines", `{"least":2,"store":true}`, reg(1), heap(4096), reg(3)), bring(module), s)
+	result, read, err := r.Run(t.Context(), request("lines", `{"least":2,"store":true}`, reg(1), heap(4096), reg(3)), moduleOf(module), s)
 	var lengths map[string]int
 	if err != nil || json.Unmarshal(result, &lengths) != nil || len(lengths) != 2 || lengths["2"] != 2 || lengths["5"] != 50_000 {
 		t.Fatalf("%s, %v", result, err)
@@ -275,11 +275,11 @@ func TestProgram(t *testing.T) {
 	if read[0] != 7 || read[1] != uint64(len(big)) || read[2] != 0 {
 		t.Errorf("it read %v", read)
 	}
-	if result, _, err = r.Run(t.Context(), request("lines", "", reg(1)), bring(module), s); err != nil || string(result)[0] != '{' {
+	if result, _, err = r.Run(t.Context(), request("lines", "", reg(1)), moduleOf(module), s); err != nil || string(result)[0] != '{' {
 		t.Errorf("without arguments: %s, %v", result, err)
 	}
-	_, _, err = r.Run(t.Context(), request("lines", `[]`, reg(1)), bring(module), s)
-	failed(t, err, message.JobFailed, "exited with status 2", "standard error: arguments: json")
+	_, _, err = r.Run(t.Context(), request("lines", `[]`, reg(1)), moduleOf(module), s)
+	wantError(t, err, message.JobFailed, "exited with status 2", "standard error: arguments: json")
 }
 
 // WASI without any language's library: exit codes, standard output, and what it says of errors.
@@ -297,28 +297,28 @@ func TestWASI(t *testing.T) {
 	r := newRunner(t, Config{})
 	large := cat(con32(4), con32(message.MaxJobResult+1), []byte{0x36, 2, 0}, print(1)) // of the same vector
 	for _, c := range []struct {
-		name string
-		code []byte
-		want string
-		says []string
+		name     string
+		code     []byte
+		want     string
+		wantText []string
 	}{
-		{"too large, and an end", large, "", []string{"512 KiB"}},
+		{"too large, then a normal exit", large, "", []string{"512 KiB"}},
 		{"text", print(1), `"hello"`, nil},
 		{"nothing", nil, `null`, nil},
 		{"exit with 0", cat(print(1), exit(0), unreachable), `"hello"`, nil},
 		{"exit with 3", cat(print(2), exit(3)), "", []string{"exited with status 3", "standard error: hello"}},
-		{"without end", cat(loop, print(1), again, end), "", []string{"512 KiB"}},
-		{"complaints without end", cat(loop, print(2), con32(1), []byte{0x0d, 0}, end), "", []string{"time limit"}},
+		{"endless standard output", cat(loop, print(1), continueLoop, end), "", []string{"512 KiB"}},
+		{"endless standard error", cat(loop, print(2), con32(1), []byte{0x0d, 0}, end), "", []string{"time limit"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m := asm{entry: "_start", bodies: [][]byte{c.code}, imports: imports, types: types, data: data, pages: 16}.bytes()
 			runner := r
-			if c.name == "complaints without end" {
+			if c.name == "endless standard error" {
 				runner = newRunner(t, Config{Time: 1e8})
 			}
-			result, _, err := runner.Run(t.Context(), request("x", ""), bring(m), nil)
-			if c.says != nil {
-				failed(t, err, message.JobFailed, c.says...)
+			result, _, err := runner.Run(t.Context(), request("x", ""), moduleOf(m), nil)
+			if c.wantText != nil {
+				wantError(t, err, message.JobFailed, c.wantText...)
 			} else if err != nil || string(result) != c.want {
 				t.Errorf("%s, %v", result, err)
 			}

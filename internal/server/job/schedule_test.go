@@ -65,7 +65,7 @@ func TestPlaceIsSorted(t *testing.T) {
 		for i := 1; i < len(got); i++ {
 			a, b := got[i-1], got[i]
 			if cmp.Or(cmp.Compare(count(b), count(a)), cmp.Compare(loads[a], loads[b]), cmp.Compare(a, b)) >= 0 {
-				t.Fatalf("%d stands before %d in %v", a, b, got)
+				t.Fatalf("%d comes before %d in %v", a, b, got)
 			}
 		}
 		for n := range message.NodeID(9) {

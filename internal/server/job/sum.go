@@ -13,19 +13,19 @@ import (
 )
 
 const (
-	maxNumber  = 64 // bytes of a number in text
-	fraction   = 18 // digits after the point that are kept exactly
-	exactUntil = 15 // digits that every reader of JSON numbers keeps: a longer sum is a string
+	maxNumber      = 64 // bytes of a number in text
+	fractionDigits = 18 // digits after the point that are kept exactly
+	maxExactDigits = 15 // digits that every reader of JSON numbers keeps: a longer sum is a string
 )
 
 // total adds numbers. Whole numbers and decimal fractions are added exactly, whatever their size.
-type total struct {
-	exact   big.Int // in units of 10^-fraction
-	float   float64 // of f64
-	lost    float64 // what the float's roundings lost (Neumaier)
-	floats  bool
-	numbers uint64
-	one     big.Int // scratch
+type accumulator struct {
+	exact        big.Int // in units of 10^-fraction
+	float        float64 // of f64
+	compensation float64 // what the float's roundings lost (Neumaier)
+	floats       bool
+	numbers      uint64
+	scratch      big.Int // scratch
 }
 
 // sum adds up what is at the addresses.
@@ -41,7 +41,7 @@ func sum(ctx context.Context, t *task) (any, error) {
 	default:
 		return nil, message.Errorf(message.InvalidArgument, "unknown number format %s; set \"as\" to text, u64, i64 or f64", message.Quote(args.As))
 	}
-	all, buf := &total{floats: args.As == "f64"}, make([]byte, pieceSize)
+	all, buf := &accumulator{floats: args.As == "f64"}, make([]byte, chunkSize)
 	for i, a := range t.request.Addresses {
 		as := args.As
 		if as == "" {
@@ -52,14 +52,14 @@ func sum(ctx context.Context, t *task) (any, error) {
 		}
 		var err error
 		if as == "text" {
-			w := words{use: all.addText}
-			if err = t.pieces(ctx, i, buf, w.write); err == nil {
-				err = t.name(i, w.end())
+			w := wordSplitter{emit: all.addText}
+			if err = t.readChunks(ctx, i, buf, w.write); err == nil {
+				err = t.annotate(i, w.end())
 			}
 		} else {
-			c := chunks{use: func(b []byte) { all.addWord(as, binary.LittleEndian.Uint64(b)) }}
-			if err = t.pieces(ctx, i, buf, c.write); err == nil {
-				err = t.name(i, c.end())
+			c := uint64Splitter{emit: func(b []byte) { all.addWord(as, binary.LittleEndian.Uint64(b)) }}
+			if err = t.readChunks(ctx, i, buf, c.write); err == nil {
+				err = t.annotate(i, c.end())
 			}
 		}
 		if err != nil {
@@ -72,56 +72,56 @@ func sum(ctx context.Context, t *task) (any, error) {
 	}{all.json(), all.numbers}, nil
 }
 
-func (t *total) addWord(as string, w uint64) {
+func (t *accumulator) addWord(as string, w uint64) {
 	t.numbers++
 	switch as {
 	case "f64":
 		t.addFloat(math.Float64frombits(w))
 		return
 	case "i64":
-		t.one.SetInt64(int64(w))
+		t.scratch.SetInt64(int64(w))
 	default:
-		t.one.SetUint64(w)
+		t.scratch.SetUint64(w)
 	}
-	t.exact.Add(&t.exact, t.one.Mul(&t.one, unit))
+	t.exact.Add(&t.exact, t.scratch.Mul(&t.scratch, unit))
 }
 
-var unit = new(big.Int).Exp(big.NewInt(10), big.NewInt(fraction), nil)
+var unit = new(big.Int).Exp(big.NewInt(10), big.NewInt(fractionDigits), nil)
 
-func (t *total) addFloat(f float64) {
+func (t *accumulator) addFloat(f float64) {
 	s := t.float + f
 	if math.Abs(t.float) >= math.Abs(f) {
-		t.lost += t.float - s + f
+		t.compensation += t.float - s + f
 	} else {
-		t.lost += f - s + t.float
+		t.compensation += f - s + t.float
 	}
 	t.float = s
 }
 
 // addText adds a decimal number such as -12 or 0.25.
-func (t *total) addText(word []byte) error {
+func (t *accumulator) addText(word []byte) error {
 	whole, part, _ := strings.Cut(string(word), ".")
 	digits := strings.TrimLeft(whole, "+-")
-	ok := len(whole)-len(digits) <= 1 && digits+part != "" && len(part) <= fraction && strings.Trim(digits+part, "0123456789") == ""
+	ok := len(whole)-len(digits) <= 1 && digits+part != "" && len(part) <= fractionDigits && strings.Trim(digits+part, "0123456789") == ""
 	if ok {
-		_, ok = t.one.SetString(digits+part+strings.Repeat("0", fraction-len(part)), 10)
+		_, ok = t.scratch.SetString(digits+part+strings.Repeat("0", fractionDigits-len(part)), 10)
 	}
 	if !ok {
-		return message.Errorf(message.InvalidArgument, "%s is not a decimal number with at most %d digits after the point", message.Quote(string(word)), fraction)
+		return message.Errorf(message.InvalidArgument, "%s is not a decimal number with at most %d digits after the point", message.Quote(string(word)), fractionDigits)
 	}
 	if strings.HasPrefix(whole, "-") {
-		t.one.Neg(&t.one)
+		t.scratch.Neg(&t.scratch)
 	}
-	t.exact.Add(&t.exact, &t.one)
+	t.exact.Add(&t.exact, &t.scratch)
 	t.numbers++
 	return nil
 }
 
 // json is the sum as a number where every reader keeps it exactly, else as a string.
-func (t *total) json() json.RawMessage {
+func (t *accumulator) json() json.RawMessage {
 	if t.floats {
-		f := t.float + t.lost
-		if math.IsNaN(t.lost) || math.IsInf(t.float, 0) {
+		f := t.float + t.compensation
+		if math.IsNaN(t.compensation) || math.IsInf(t.float, 0) {
 			f = t.float // infinities leave no roundings to repair
 		}
 		if math.IsNaN(f) || math.IsInf(f, 0) {
@@ -131,79 +131,79 @@ func (t *total) json() json.RawMessage {
 		return b
 	}
 	digits := new(big.Int).Abs(&t.exact).String()
-	if n := fraction + 1 - len(digits); n > 0 {
+	if n := fractionDigits + 1 - len(digits); n > 0 {
 		digits = strings.Repeat("0", n) + digits
 	}
-	point := len(digits) - fraction
+	point := len(digits) - fractionDigits
 	s := strings.TrimSuffix(strings.TrimRight(digits[:point]+"."+digits[point:], "0"), ".")
 	significant := len(strings.TrimLeft(strings.Replace(s, ".", "", 1), "0"))
 	if t.exact.Sign() < 0 {
 		s = "-" + s
 	}
-	if significant > exactUntil {
+	if significant > maxExactDigits {
 		s = strconv.Quote(s)
 	}
 	return json.RawMessage(s)
 }
 
 // words cuts pieces at white space.
-type words struct {
-	use  func(word []byte) error
-	held []byte
+type wordSplitter struct {
+	emit    func(word []byte) error
+	partial []byte
 }
 
-func (w *words) write(p []byte) error {
+func (w *wordSplitter) write(p []byte) error {
 	for _, c := range p {
-		if space(c) {
+		if isSpace(c) {
 			if err := w.end(); err != nil {
 				return err
 			}
 			continue
 		}
-		if len(w.held) == maxNumber {
-			return message.Errorf(message.InvalidArgument, "%s… is not a number: it is longer than %d characters", message.Quote(string(w.held)), maxNumber)
+		if len(w.partial) == maxNumber {
+			return message.Errorf(message.InvalidArgument, "%s… is not a number: it is longer than %d characters", message.Quote(string(w.partial)), maxNumber)
 		}
-		w.held = append(w.held, c)
+		w.partial = append(w.partial, c)
 	}
 	return nil
 }
 
 // end hands on the word that is open, if one is.
-func (w *words) end() error {
-	if len(w.held) == 0 {
+func (w *wordSplitter) end() error {
+	if len(w.partial) == 0 {
 		return nil
 	}
-	word := w.held
-	w.held = w.held[:0]
-	return w.use(word)
+	word := w.partial
+	w.partial = w.partial[:0]
+	return w.emit(word)
 }
 
 // chunks cuts pieces into words of 8 bytes.
-type chunks struct {
-	use  func(b []byte)
-	held []byte
+type uint64Splitter struct {
+	emit    func(b []byte)
+	partial []byte
 }
 
-func (c *chunks) write(p []byte) error {
-	if len(c.held) > 0 {
-		n := min(8-len(c.held), len(p))
-		c.held, p = append(c.held, p[:n]...), p[n:]
-		if len(c.held) < 8 {
+func (c *uint64Splitter) write(p []byte) error {
+	if len(c.partial) > 0 {
+		n := min(8-len(c.partial), len(p))
+		c.partial, p = append(c.partial, p[:n]...), p[n:]
+		if len(c.partial) < 8 {
 			return nil
 		}
-		c.use(c.held)
-		c.held = c.held[:0]
+		c.emit(c.partial)
+		c.partial = c.partial[:0]
 	}
 	for ; len(p) >= 8; p = p[8:] {
-		c.use(p)
+		c.emit(p)
 	}
-	c.held = append(c.held, p...)
+	c.partial = append(c.partial, p...)
 	return nil
 }
 
-func (c *chunks) end() error {
-	if len(c.held) > 0 {
-		return message.Errorf(message.InvalidArgument, "the size is not a multiple of 8 bytes, the size of one number (%d bytes are left over)", len(c.held))
+func (c *uint64Splitter) end() error {
+	if len(c.partial) > 0 {
+		return message.Errorf(message.InvalidArgument, "the size is not a multiple of 8 bytes, the size of one number (%d bytes are left over)", len(c.partial))
 	}
 	return nil
 }

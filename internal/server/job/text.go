@@ -14,7 +14,7 @@ import (
 )
 
 // amounts is what count says of an address or of all.
-type amounts struct {
+type textCounts struct {
 	Bytes uint64 `json:"bytes"`
 	Lines uint64 `json:"lines"` // a last line without an end counts
 	Words uint64 `json:"words"` // parts between white space
@@ -22,7 +22,7 @@ type amounts struct {
 
 type countedAddress struct {
 	Address message.JobAddress `json:"address"`
-	amounts
+	textCounts
 }
 
 func count(ctx context.Context, t *task) (any, error) {
@@ -30,20 +30,20 @@ func count(ctx context.Context, t *task) (any, error) {
 		return nil, err
 	}
 	var answer struct {
-		amounts
+		textCounts
 		Addresses []countedAddress `json:"addresses"`
 	}
 	answer.Addresses = make([]countedAddress, len(t.request.Addresses))
-	buf := make([]byte, pieceSize)
+	buf := make([]byte, chunkSize)
 	for i, a := range t.request.Addresses {
-		n, last, inWord := amounts{}, byte('\n'), false
-		err := t.pieces(ctx, i, buf, func(p []byte) error {
+		n, last, inWord := textCounts{}, byte('\n'), false
+		err := t.readChunks(ctx, i, buf, func(p []byte) error {
 			n.Bytes += uint64(len(p))
 			for _, c := range p {
 				if c == '\n' {
 					n.Lines++
 				}
-				if space(c) {
+				if isSpace(c) {
 					inWord = false
 				} else if !inWord {
 					inWord = true
@@ -67,7 +67,7 @@ func count(ctx context.Context, t *task) (any, error) {
 	return answer, nil
 }
 
-func space(c byte) bool { return c == ' ' || c >= '\t' && c <= '\r' }
+func isSpace(c byte) bool { return c == ' ' || c >= '\t' && c <= '\r' }
 
 const (
 	maxPattern     = 1000     // bytes of a pattern
@@ -86,7 +86,7 @@ type match struct {
 }
 
 // found is the answer of grep: the first matches, and how many there are.
-type found struct {
+type grepResult struct {
 	Matches []json.RawMessage `json:"matches"`
 	Total   uint64            `json:"total"`
 	More    bool              `json:"more"` // there are more than matches has
@@ -102,27 +102,27 @@ func grep(ctx context.Context, t *task) (any, error) {
 	if err := t.arguments(&args); err != nil {
 		return nil, err
 	}
-	re, err := pattern(args.Pattern)
+	re, err := compilePattern(args.Pattern)
 	if err != nil {
 		return nil, err
 	}
-	answer := &found{Matches: []json.RawMessage{}, max: defaultMatches}
+	answer := &grepResult{Matches: []json.RawMessage{}, max: defaultMatches}
 	if args.Max != nil {
 		if answer.max = *args.Max; answer.max < 1 || answer.max > maxMatches {
 			return nil, message.Errorf(message.InvalidArgument, "max is %d, but must be between 1 and %d", answer.max, maxMatches)
 		}
 	}
-	buf := make([]byte, pieceSize)
+	buf := make([]byte, chunkSize)
 	for i, a := range t.request.Addresses {
 		number := uint64(0)
-		l := lines{use: func(line []byte) error {
+		l := lineSplitter{emit: func(line []byte) error {
 			number++
 			if re.Match(line) {
-				answer.add(match{a, number, strings.ToValidUTF8(cut(string(line), maxShown), "\uFFFD")})
+				answer.add(match{a, number, strings.ToValidUTF8(truncate(string(line), maxShown), "\uFFFD")})
 			}
 			return ctx.Err()
 		}}
-		if err := t.pieces(ctx, i, buf, l.write); err != nil {
+		if err := t.readChunks(ctx, i, buf, l.write); err != nil {
 			return nil, err
 		}
 		if err := l.end(); err != nil {
@@ -132,7 +132,7 @@ func grep(ctx context.Context, t *task) (any, error) {
 	return answer, nil
 }
 
-func pattern(s string) (*regexp.Regexp, error) {
+func compilePattern(s string) (*regexp.Regexp, error) {
 	if s == "" {
 		return nil, message.Errorf(message.InvalidArgument, `grep requires a pattern: {"pattern":"RE2"}`)
 	}
@@ -154,7 +154,7 @@ func pattern(s string) (*regexp.Regexp, error) {
 	return re, nil
 }
 
-func (f *found) add(m match) {
+func (f *grepResult) add(m match) {
 	f.Total++
 	b, _ := json.Marshal(m) // an address, a number and a string always encode
 	if len(f.Matches) >= f.max || f.bytes+len(b)+1 > maxMatchBytes {
@@ -166,20 +166,20 @@ func (f *found) add(m match) {
 }
 
 // lines cuts pieces into lines. Of a long line it hands on the first maxLine bytes.
-type lines struct {
-	use  func(line []byte) error
-	held []byte // the beginning of a line whose end has not come yet
-	open bool
+type lineSplitter struct {
+	emit    func(line []byte) error
+	partial []byte // the beginning of a line whose end has not come yet
+	open    bool
 }
 
-func (l *lines) write(p []byte) error {
+func (l *lineSplitter) write(p []byte) error {
 	for len(p) > 0 {
 		end := bytes.IndexByte(p, '\n')
 		part := p
 		if end >= 0 {
 			part = p[:end]
 		}
-		l.held = append(l.held, part[:min(len(part), maxLine-len(l.held))]...)
+		l.partial = append(l.partial, part[:min(len(part), maxLine-len(l.partial))]...)
 		l.open = true
 		if end < 0 {
 			return nil
@@ -193,13 +193,13 @@ func (l *lines) write(p []byte) error {
 }
 
 // end hands on the line that is open, if one is.
-func (l *lines) end() error {
+func (l *lineSplitter) end() error {
 	if !l.open {
 		return nil
 	}
-	line := bytes.TrimSuffix(l.held, []byte("\r"))
-	l.held, l.open = l.held[:0], false
-	return l.use(line)
+	line := bytes.TrimSuffix(l.partial, []byte("\r"))
+	l.partial, l.open = l.partial[:0], false
+	return l.emit(line)
 }
 
 type hashedAddress struct {
@@ -218,10 +218,10 @@ func sum256(ctx context.Context, t *task) (any, error) {
 		Addresses []hashedAddress `json:"addresses"`
 	}
 	answer.Addresses = make([]hashedAddress, len(t.request.Addresses))
-	all, buf := sha256.New(), make([]byte, pieceSize)
+	all, buf := sha256.New(), make([]byte, chunkSize)
 	for i, a := range t.request.Addresses {
 		one, n := sha256.New(), uint64(0)
-		err := t.pieces(ctx, i, buf, func(p []byte) error {
+		err := t.readChunks(ctx, i, buf, func(p []byte) error {
 			one.Write(p) // a hash never fails
 			all.Write(p)
 			n += uint64(len(p))

@@ -28,11 +28,11 @@ func store32(at int32, value []byte) []byte { return cat(con32(at), value, []byt
 func store64(at int32, value []byte) []byte { return cat(con32(at), value, []byte{0x37, 3, 0}) }
 
 var (
-	loop        = []byte{0x03, 0x40}
-	end         = []byte{0x0b}
-	drop        = []byte{0x1a}
-	unreachable = []byte{0x00}
-	again       = []byte{0x0c, 0}
+	loop         = []byte{0x03, 0x40}
+	end          = []byte{0x0b}
+	drop         = []byte{0x1a}
+	unreachable  = []byte{0x00}
+	continueLoop = []byte{0x0c, 0}
 )
 
 func typ(params, results []byte) []byte { return cat([]byte{0x60}, vec1(params), vec1(results)) }
@@ -49,23 +49,23 @@ const (
 	fArgsSize
 	fArgsRead
 	fResult
-	own // the first function of the module itself
+	firstOwnFunc // the first function of the module itself
 )
 
 // asm is a module to assemble. Its functions take and return nothing; the first is exported as entry.
 type asm struct {
-	entry   string // "run" if empty
-	bodies  [][]byte
-	locals  [][]byte // of each body
-	pages   uint32   // of memory, 1 if 0
-	most    uint32   // of memory, none if 0
-	data    string   // at address 0
-	start   int      // function that runs at instantiation, none if 0
-	imports [][]byte // instead of all functions of dmalloc
-	types   [][]byte // theirs, from 1 on
-	tables  []byte
-	nothing bool // no memory
-	custom  []byte
+	entry    string // "run" if empty
+	bodies   [][]byte
+	locals   [][]byte // of each body
+	pages    uint32   // of memory, 1 if 0
+	maxPages uint32   // of memory, none if 0
+	data     string   // at address 0
+	start    int      // function that runs at instantiation, none if 0
+	imports  [][]byte // instead of all functions of dmalloc
+	types    [][]byte // theirs, from 1 on
+	tables   []byte
+	noMemory bool // no memory
+	custom   []byte
 }
 
 func (a asm) bytes() []byte {
@@ -78,7 +78,7 @@ func (a asm) bytes() []byte {
 	types := append([][]byte{typ(nil, nil)}, a.types...)
 	imports := a.imports
 	if imports == nil {
-		for _, f := range functions() {
+		for _, f := range hostFunctions() {
 			imports = append(imports, cat(str("dmalloc"), str(f.name), []byte{0}, u(uint32(len(types)))))
 			types = append(types, typ(f.params, f.results))
 		}
@@ -98,10 +98,10 @@ func (a asm) bytes() []byte {
 		m = cat(m, section(4, a.tables))
 	}
 	exports := [][]byte{cat(str(a.entry), []byte{0}, u(uint32(len(imports))))}
-	if !a.nothing {
+	if !a.noMemory {
 		limits := cat([]byte{0}, u(a.pages))
-		if a.most > 0 {
-			limits = cat([]byte{1}, u(a.pages), u(a.most))
+		if a.maxPages > 0 {
+			limits = cat([]byte{1}, u(a.pages), u(a.maxPages))
 		}
 		m = cat(m, section(5, vec(limits)))
 		exports = append(exports, cat(str("memory"), []byte{2}, u(0)))
@@ -118,4 +118,4 @@ func (a asm) bytes() []byte {
 }
 
 // answer is a call of result with the n bytes at an address.
-func answer(at, n int32) []byte { return cat(con32(at), con32(n), callf(fResult)) }
+func callResult(at, n int32) []byte { return cat(con32(at), con32(n), callf(fResult)) }

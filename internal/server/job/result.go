@@ -21,12 +21,12 @@ func asResult(b []byte) (json.RawMessage, error) {
 		b, _ = json.Marshal(strings.ToValidUTF8(string(b), "\uFFFD")) // a string always encodes
 	}
 	if len(b) > message.MaxJobResult {
-		return nil, tooMuch()
+		return nil, resultTooLarge()
 	}
 	return append(json.RawMessage(nil), b...), nil
 }
 
-func tooMuch() error {
+func resultTooLarge() error {
 	return message.Errorf(message.JobFailed, "the result is larger than the limit of %s; make the job write large results to registers or to the heap",
 		message.SizeText(message.MaxJobResult))
 }
@@ -34,22 +34,22 @@ func tooMuch() error {
 // stdout keeps what a module prints, and ends the job if that is too much.
 type stdout struct {
 	bytes.Buffer
-	stopped func(error)
+	cancel func(error)
 }
 
 func (w *stdout) Write(p []byte) (int, error) {
 	if w.Len()+len(p) > message.MaxJobResult {
-		err := tooMuch()
-		w.stopped(err)
+		err := resultTooLarge()
+		w.cancel(err)
 		return 0, err
 	}
 	return w.Buffer.Write(p)
 }
 
 // tail keeps the last bytes of what is written to it.
-type tail struct{ b []byte }
+type tailBuffer struct{ b []byte }
 
-func (t *tail) Write(p []byte) (int, error) {
+func (t *tailBuffer) Write(p []byte) (int, error) {
 	t.b = append(t.b, p[max(0, len(p)-maxStderr):]...)
 	if over := len(t.b) - maxStderr; over > 0 {
 		t.b = append(t.b[:0], t.b[over:]...)
@@ -58,8 +58,8 @@ func (t *tail) Write(p []byte) (int, error) {
 }
 
 // String is what is kept, at most most bytes of it, without half a character at its start.
-func (t *tail) String(most int) string {
-	b := t.b[max(0, len(t.b)-most):]
+func (t *tailBuffer) String(limit int) string {
+	b := t.b[max(0, len(t.b)-limit):]
 	for len(b) > 0 && !utf8.RuneStart(b[0]) {
 		b = b[1:]
 	}
@@ -67,12 +67,12 @@ func (t *tail) String(most int) string {
 }
 
 // cut shortens a text to most bytes and says so.
-func cut(s string, most int) string {
-	if len(s) <= most {
+func truncate(s string, limit int) string {
+	if len(s) <= limit {
 		return s
 	}
-	for most > 0 && !utf8.RuneStart(s[most]) {
-		most--
+	for limit > 0 && !utf8.RuneStart(s[limit]) {
+		limit--
 	}
-	return s[:most] + "…"
+	return s[:limit] + "…"
 }

@@ -16,33 +16,33 @@ package job
 // at each turn of each loop, 28 ns instead of 1 where it was measured, and looks at loops alone: with
 // f() { g(); g() }, g() { h(); h() }, … 40 deep, a module would run for a day.
 const (
-	tank = 20_000 // fuel between two pauses: some hundred microseconds
-	tick = 40_000 // pages that a pause asks for: more than a job ever has, with them fewer than 65536
+	fuelPerYield = 20_000 // fuel between two pauses: some hundred microseconds
+	yieldPages   = 40_000 // pages that a pause asks for: more than a job ever has, with them fewer than 65536
 )
 
 // weigh is the fuel that a part of a function takes, of which nobody knows which parts run: a unit for
 // each 32 bytes of its code, which take about 10 ns.
-func weigh(body []byte) int64 { return 1 + int64(len(body))/32 }
+func fuelCost(body []byte) int64 { return 1 + int64(len(body))/32 }
 
 // check is the code of a check; stack and locals are after it what they were before.
-func (s *scan) check(weight int64) []byte {
+func (s *rewriter) fuelCheck(weight int64) []byte {
 	g := appendU32(nil, s.fuel)
 	c := append([]byte{0x23}, g...)                  // global.get fuel
 	c = appendS64(append(c, 0x41), weight)           // i32.const weight
 	c = append(append(c, 0x6b, 0x24), g...)          // i32.sub, global.set fuel
 	c = append(append(c, 0x23), g...)                // global.get fuel
 	c = append(c, 0x41, 0, 0x48, 0x04, 0x40)         // i32.const 0, i32.lt_s, if
-	return append(append(c, s.pauseCall()...), 0x0b) // end
+	return append(append(c, s.yieldCall()...), 0x0b) // end
 }
 
-func (s *scan) pauseCall() []byte { return appendU32([]byte{0x10}, s.pause) }
+func (s *rewriter) yieldCall() []byte { return appendU32([]byte{0x10}, s.yield) }
 
 // pauseBody is the function pause, as the code section has it.
-func (s *scan) pauseBody() []byte {
-	b := appendS64([]byte{0, 0x41}, tank)  // no locals, i32.const tank
-	b = appendU32(append(b, 0x24), s.fuel) // global.set fuel
-	b = appendS64(append(b, 0x41), tick)   // i32.const tick
-	b = append(b, 0x40, 0, 0x1a, 0x0b)     // memory.grow, drop, end
+func (s *rewriter) yieldBody() []byte {
+	b := appendS64([]byte{0, 0x41}, fuelPerYield) // no locals, i32.const tank
+	b = appendU32(append(b, 0x24), s.fuel)        // global.set fuel
+	b = appendS64(append(b, 0x41), yieldPages)    // i32.const tick
+	b = append(b, 0x40, 0, 0x1a, 0x0b)            // memory.grow, drop, end
 	return append(appendU32(nil, uint32(len(b))), b...)
 }
 
@@ -51,7 +51,7 @@ func (s *scan) pauseBody() []byte {
 const smallLeaf = 128
 
 // function copies a function of the code section, with its checks.
-func (s *scan) function(out []byte, body []byte) []byte {
+func (s *rewriter) instrument(out []byte, body []byte) []byte {
 	p := &parser{b: body}
 	locals := uint64(0)
 	for range p.count("groups of locals", 2, maxLocals) {
@@ -65,38 +65,38 @@ func (s *scan) function(out []byte, body []byte) []byte {
 		p.fail("the functions have more than %d locals in total", maxAllLocals)
 	}
 	head := p.at
-	cuts, calls, blocks := instructions(p, s.fuel)
-	s.effort += blocks * blocks
+	insertions, calls, blocks := scanInstructions(p, s.fuel)
+	s.compileCost += blocks * blocks
 	if p.err != nil {
 		s.p.fail("function %d: %v", s.bodies, p.err)
 		return out
 	}
-	if !calls && len(cuts) == 0 && len(body) <= smallLeaf {
+	if !calls && len(insertions) == 0 && len(body) <= smallLeaf {
 		return append(appendU32(out, uint32(len(body))), body...)
 	}
-	check, pause := s.check(weigh(body)), s.pauseCall()
+	check, yield := s.fuelCheck(fuelCost(body)), s.yieldCall()
 	size := len(body) + len(check)
-	for _, c := range cuts {
-		size += len(c.code(check, pause))
+	for _, c := range insertions {
+		size += len(c.code(check, yield))
 	}
 	out = appendU32(out, uint32(size))
 	out = append(append(out, body[:head]...), check...)
-	for _, c := range cuts {
-		out = append(append(out, body[head:c.at]...), c.code(check, pause)...)
+	for _, c := range insertions {
+		out = append(append(out, body[head:c.at]...), c.code(check, yield)...)
 		head = c.at
 	}
 	return append(out, body[head:]...)
 }
 
 // place is a place in a body where code is put in: a pause before a bulk instruction, or a check.
-type place struct {
+type insertion struct {
 	at   int
 	bulk bool
 }
 
-func (c place) code(check, pause []byte) []byte {
+func (c insertion) code(check, yield []byte) []byte {
 	if c.bulk {
-		return pause
+		return yield
 	}
 	return check
 }
@@ -104,12 +104,12 @@ func (c place) code(check, pause []byte) []byte {
 // instructions reads a function's code to its end: where checks belong, whether it calls, and about how
 // many pieces without branches it consists of. It may set no global from fuel on: it has none there, and a
 // module that filled its own tank would never pause.
-func instructions(p *parser, fuel uint32) (cuts []place, calls bool, blocks uint64) {
+func scanInstructions(p *parser, fuel uint32) (insertions []insertion, calls bool, blocks uint64) {
 	depth := 1
 	for depth > 0 && p.err == nil {
 		at := p.at
 		op := p.byte()
-		blocks += branches(op)
+		blocks += basicBlocks(op)
 		switch op {
 		case 0x02, 0x03, 0x04: // block, loop, if
 			if depth++; depth > maxDepth {
@@ -124,23 +124,23 @@ func instructions(p *parser, fuel uint32) (cuts []place, calls bool, blocks uint
 				p.fail("global.set refers to an undefined global")
 			}
 		case 0xfc:
-			if bulk(p.b[p.at:]) {
-				cuts = append(cuts, place{at, true})
+			if isBulk(p.b[p.at:]) {
+				insertions = append(insertions, insertion{at, true})
 			}
 		}
-		immediates(p, op)
+		skipImmediates(p, op)
 		if op == 0x03 {
-			cuts = append(cuts, place{p.at, false})
+			insertions = append(insertions, insertion{p.at, false})
 		}
 	}
 	if p.left() > 0 {
 		p.fail("%d unexpected bytes after the end of the code", p.left())
 	}
-	return cuts, calls, blocks
+	return insertions, calls, blocks
 }
 
 // branches is how many pieces an instruction adds, as the compiler's time has it.
-func branches(op byte) uint64 {
+func basicBlocks(op byte) uint64 {
 	switch op {
 	case 0x02: // block
 		return 1
@@ -153,14 +153,14 @@ func branches(op byte) uint64 {
 }
 
 // bulk says whether what follows 0xfc works on as many bytes or elements as its operands say.
-func bulk(b []byte) bool {
+func isBulk(b []byte) bool {
 	q := parser{b: b}
 	sub := q.u32()
 	return sub >= 8 && sub != 9 && sub != 13 && sub != 16
 }
 
 // immediates passes what follows an opcode. What is not known is refused: a check could be lost in it.
-func immediates(p *parser, op byte) {
+func skipImmediates(p *parser, op byte) {
 	switch {
 	case op == 0x00, op == 0x01, op == 0x05, op == 0x0b, op == 0x0f, op == 0x1a, op == 0x1b, op == 0xd1:
 	case op >= 0x02 && op <= 0x04: // type of a block
@@ -192,15 +192,15 @@ func immediates(p *parser, op byte) {
 		p.take(8)
 	case op >= 0x45 && op <= 0xc4: // arithmetic
 	case op == 0xfc:
-		bulkImmediates(p)
+		skipBulkImmediates(p)
 	case op == 0xfd:
-		vectorImmediates(p)
+		skipVectorImmediates(p)
 	default:
 		p.fail("unsupported instruction %#02x", op)
 	}
 }
 
-func bulkImmediates(p *parser) {
+func skipBulkImmediates(p *parser) {
 	switch sub := p.u32(); sub {
 	case 0, 1, 2, 3, 4, 5, 6, 7: // conversions that saturate
 	case 8, 10, 12, 14: // memory.init, memory.copy, table.init, table.copy
@@ -213,7 +213,7 @@ func bulkImmediates(p *parser) {
 	}
 }
 
-func vectorImmediates(p *parser) {
+func skipVectorImmediates(p *parser) {
 	switch sub := p.u32(); {
 	case sub <= 11, sub == 92, sub == 93: // loads and stores
 		p.u32()
