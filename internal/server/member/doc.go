@@ -28,7 +28,7 @@
 //	    has named (SetNodes) are sent to, listened to or believed in.
 //	MEMBER3  Nothing that a peer sends reaches memberlist before the guard has read all of it: no length is
 //	    believed, no message is taken that memberlist does not send, and what would make it panic is refused.
-//	MEMBER4  Receive and Carrier.Send never wait. Every queue and table has its bound (bounds.go). What does not fit is
+//	MEMBER4  Receive and Carrier.Send never wait. Every queue and table has its bound (limits.go). What does not fit is
 //	    dropped, as a network would drop it, and counted.
 //	MEMBER5  A node that comes back is found without help: every node keeps trying to join the nodes that it does
 //	    not believe alive, one at a time, and a node that notices that it slept asks others what it missed.

@@ -10,11 +10,11 @@ const (
 	wireVersion = 1
 
 	kindPacket   = 1
-	kindQuestion = 2
-	kindAnswer   = 3
+	kindRequest  = 2
+	kindResponse = 3
 
-	headSize = 6
-	partHead = headSize + 12
+	headerSize     = 6
+	partHeaderSize = headerSize + 12
 )
 
 // frame is a carried packet, read.
@@ -25,15 +25,15 @@ type frame struct {
 	payload     []byte
 }
 
-func clusterSum(name string) uint32 { return crc32.ChecksumIEEE([]byte(name)) }
+func clusterChecksum(name string) uint32 { return crc32.ChecksumIEEE([]byte(name)) }
 
-func appendHead(b []byte, kind byte, cluster uint32) []byte {
+func appendHeader(b []byte, kind byte, cluster uint32) []byte {
 	return binary.LittleEndian.AppendUint32(append(b, wireVersion, kind), cluster)
 }
 
 // packetFrame is a packet as it is carried.
 func packetFrame(cluster uint32, packet []byte) []byte {
-	return append(appendHead(make([]byte, 0, headSize+len(packet)), kindPacket, cluster), packet...)
+	return append(appendHeader(make([]byte, 0, headerSize+len(packet)), kindPacket, cluster), packet...)
 }
 
 // streamFrames are a stream's message as it is carried.
@@ -42,7 +42,7 @@ func streamFrames(cluster uint32, kind byte, stream uint64, m []byte) [][]byte {
 	all := make([][]byte, parts)
 	for i := range all {
 		part := m[i*partSize : min(len(m), (i+1)*partSize)]
-		b := appendHead(make([]byte, 0, partHead+len(part)), kind, cluster)
+		b := appendHeader(make([]byte, 0, partHeaderSize+len(part)), kind, cluster)
 		b = binary.LittleEndian.AppendUint64(b, stream)
 		b = binary.LittleEndian.AppendUint16(b, uint16(i))
 		b = binary.LittleEndian.AppendUint16(b, uint16(parts))
@@ -53,24 +53,24 @@ func streamFrames(cluster uint32, kind byte, stream uint64, m []byte) [][]byte {
 
 // readFrame reads what the two above write. All parts but the last are full, so places need no offsets.
 func readFrame(cluster uint32, b []byte) (f frame, ok bool) {
-	if len(b) < headSize || b[0] != wireVersion || binary.LittleEndian.Uint32(b[2:]) != cluster {
+	if len(b) < headerSize || b[0] != wireVersion || binary.LittleEndian.Uint32(b[2:]) != cluster {
 		return f, false
 	}
-	f.kind, f.payload = b[1], b[headSize:]
+	f.kind, f.payload = b[1], b[headerSize:]
 	switch f.kind {
 	case kindPacket:
 		return f, true
-	case kindQuestion, kindAnswer:
+	case kindRequest, kindResponse:
 	default:
 		return f, false
 	}
-	if len(b) < partHead {
+	if len(b) < partHeaderSize {
 		return f, false
 	}
-	f.stream = binary.LittleEndian.Uint64(b[headSize:])
-	f.part = int(binary.LittleEndian.Uint16(b[headSize+8:]))
-	f.parts = int(binary.LittleEndian.Uint16(b[headSize+10:]))
-	f.payload = b[partHead:]
+	f.stream = binary.LittleEndian.Uint64(b[headerSize:])
+	f.part = int(binary.LittleEndian.Uint16(b[headerSize+8:]))
+	f.parts = int(binary.LittleEndian.Uint16(b[headerSize+10:]))
+	f.payload = b[partHeaderSize:]
 	last := f.part == f.parts-1
 	return f, f.parts <= maxParts && f.part < f.parts && len(f.payload) <= partSize && (last || len(f.payload) == partSize)
 }

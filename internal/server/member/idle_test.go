@@ -11,7 +11,7 @@ import (
 func BenchmarkIdle(b *testing.B) {
 	const count, watched = 20, 10 * time.Second
 	before := heap()
-	w := newWorld(b, count, func(c *Config) { c.ProbeInterval, c.ProbeTimeout = 0, 0 })
+	w := newTestCluster(b, count, func(c *Config) { c.ProbeInterval, c.ProbeTimeout = 0, 0 })
 	w.await("all alive", w.all(Alive, ids(0, count), ids(0, count)...))
 	time.Sleep(watched) // until the news of the start are no longer gossiped
 	for b.Loop() {
@@ -26,7 +26,7 @@ func BenchmarkIdle(b *testing.B) {
 	}
 }
 
-func (w *world) traffic() (sent, bytes int, cpu time.Duration) {
+func (w *testCluster) traffic() (sent, bytes int, cpu time.Duration) {
 	var u syscall.Rusage
 	syscall.Getrusage(syscall.RUSAGE_SELF, &u)
 	w.mu.Lock()

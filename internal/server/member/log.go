@@ -12,36 +12,36 @@ import (
 type logWriter struct {
 	log *slog.Logger
 
-	mu     sync.Mutex // guards what follows
-	second time.Time
-	lines  int // since second
-	unsaid int
+	mu          sync.Mutex // guards what follows
+	windowStart time.Time
+	lines       int // since second
+	suppressed  int
 }
 
 func (w *logWriter) Write(line []byte) (int, error) {
 	if w.log.Enabled(context.Background(), slog.LevelDebug) {
-		if unsaid, ok := w.admit(time.Now()); ok {
+		if suppressed, ok := w.admit(time.Now()); ok {
 			text := strings.TrimSpace(string(line))
 			if _, rest, found := strings.Cut(text, "memberlist: "); found {
 				text = rest
 			}
-			w.log.Debug("gossip", "says", text, "unsaid", unsaid)
+			w.log.Debug("gossip", "says", text, "unsaid", suppressed)
 		}
 	}
 	return len(line), nil
 }
 
 // admit says whether a line is logged, and how many were not before it.
-func (w *logWriter) admit(now time.Time) (unsaid int, ok bool) {
+func (w *logWriter) admit(now time.Time) (suppressed int, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if now.Sub(w.second) >= time.Second {
-		w.second, w.lines = now, 0
+	if now.Sub(w.windowStart) >= time.Second {
+		w.windowStart, w.lines = now, 0
 	}
 	if w.lines++; w.lines > maxLogLines {
-		w.unsaid++
+		w.suppressed++
 		return 0, false
 	}
-	unsaid, w.unsaid = w.unsaid, 0
-	return unsaid, true
+	suppressed, w.suppressed = w.suppressed, 0
+	return suppressed, true
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // speaks is the version of memberlist's protocol that all nodes speak.
-const speaks = memberlist.ProtocolVersion2Compatible
+const protocolVersion = memberlist.ProtocolVersion2Compatible
 
 // Carrier sends a packet to a node: one way, best effort, never waiting. The packet is the carrier's from
 // then on. An error means that it was not sent; nil promises nothing. What arrives goes to Receive.
@@ -48,7 +48,7 @@ type Config struct {
 func (c Config) WithDefaults() (Config, error) {
 	if c.ProbeInterval == 0 {
 		c.ProbeInterval = defaultProbeInterval
-		if len(c.Nodes) >= manyNodes {
+		if len(c.Nodes) >= largeClusterSize {
 			c.ProbeInterval *= 2
 		}
 	}
@@ -86,13 +86,13 @@ type Members struct {
 	table atomic.Pointer[table]
 	known atomic.Pointer[map[message.NodeID]bool]
 
-	look    chan struct{} // one token: something may have changed, look now
-	rejoin  chan struct{} // one token: the returner shall start anew
-	told    atomic.Uint32 // the load that the others were last told
-	slept   atomic.Bool   // the returner shall ask others what was missed
-	closing sync.Once
-	done    chan struct{}
-	running sync.WaitGroup // run, watcher, returner
+	refreshNow     chan struct{} // one token: something may have changed, look now
+	rejoin         chan struct{} // one token: the returner shall start anew
+	advertisedLoad atomic.Uint32 // the load that the others were last told
+	stalled        atomic.Bool   // the returner shall ask others what was missed
+	closing        sync.Once
+	done           chan struct{}
+	running        sync.WaitGroup // run, watcher, returner
 }
 
 // New starts to probe and to be probed. Close ends it.
@@ -101,27 +101,27 @@ func New(cfg Config) (*Members, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Members{cfg: cfg, logs: &logWriter{log: cfg.Log}, look: make(chan struct{}, 1), rejoin: make(chan struct{}, 1), done: make(chan struct{})}
-	m.know(cfg.Nodes)
+	m := &Members{cfg: cfg, logs: &logWriter{log: cfg.Log}, refreshNow: make(chan struct{}, 1), rejoin: make(chan struct{}, 1), done: make(chan struct{})}
+	m.setKnown(cfg.Nodes)
 	first, _ := newTable(nil).next(m.ids(), cfg.Self, nil, time.Now())
 	m.table.Store(first)
-	m.network = newNetwork(cfg.Self, cfg.Cluster, cfg.Carrier, m.knows)
-	m.network.news = m.poke
-	m.network.rush.Store(int64(coalesce.Now() + cfg.Rush))
+	m.network = newNetwork(cfg.Self, cfg.Cluster, cfg.Carrier, m.isKnown)
+	m.network.onGossip = m.requestRefresh
+	m.network.quietUntil.Store(int64(coalesce.Now() + cfg.Rush))
 	m.running.Go(m.run)
 	return m, nil
 }
 
 // run begins on the grid, for memberlist's tickers count from their start. Packets wait for it.
 func (m *Members) run() {
-	m.pause(coalesce.Until(coalesce.Beat))
+	m.sleep(coalesce.Until(coalesce.Beat))
 	var err error
-	if m.list, err = memberlist.Create(m.settings()); err != nil {
+	if m.list, err = memberlist.Create(m.memberlistConfig()); err != nil {
 		m.cfg.Log.Error("cannot start the failure detector", "error", err)
 		return
 	}
 	m.running.Go(m.watch)
-	m.running.Go(m.bringBack)
+	m.running.Go(m.rejoinLoop)
 	<-m.done
 	m.list.Shutdown() // fails only if the network's Shutdown does, which never does
 }
@@ -132,13 +132,13 @@ func (m *Members) Receive(from message.NodeID, packet []byte) { m.network.receiv
 
 // SetNodes says which nodes the directory has. One that is gone is forgotten; a new one is Unknown until it is heard of.
 func (m *Members) SetNodes(nodes []message.NodeID) {
-	m.know(nodes)
-	m.poke()
-	token(m.rejoin)
+	m.setKnown(nodes)
+	m.requestRefresh()
+	signal(m.rejoin)
 }
 
 // know publishes the nodes of the directory. Ids beyond what a made-up address can hold stay Unknown.
-func (m *Members) know(nodes []message.NodeID) {
+func (m *Members) setKnown(nodes []message.NodeID) {
 	known := make(map[message.NodeID]bool, len(nodes)+1)
 	known[m.cfg.Self] = true
 	for _, id := range nodes {
@@ -149,7 +149,7 @@ func (m *Members) know(nodes []message.NodeID) {
 	m.known.Store(&known)
 }
 
-func (m *Members) knows(id message.NodeID) bool { return (*m.known.Load())[id] }
+func (m *Members) isKnown(id message.NodeID) bool { return (*m.known.Load())[id] }
 
 // ids are the known nodes in order.
 func (m *Members) ids() []message.NodeID {
@@ -187,8 +187,8 @@ func (m *Members) Close() {
 }
 
 // poke has the watcher look now.
-func (m *Members) poke() { token(m.look) }
+func (m *Members) requestRefresh() { signal(m.refreshNow) }
 
-func token(c chan<- struct{}) {
+func signal(c chan<- struct{}) {
 	wait.Signal(c)
 }

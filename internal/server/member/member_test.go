@@ -12,11 +12,11 @@ import (
 )
 
 // A node that is killed is suspected, then dead; started anew, it is alive to all, and they to it.
-func TestDeadAndBack(t *testing.T) {
+func TestKilledNodeRejoins(t *testing.T) {
 	for _, count := range []int{2, 3, 10} {
 		t.Run(fmt.Sprint(count, " nodes"), func(t *testing.T) {
-			virtually(t, func(t *testing.T) {
-				w := newWorld(t, count)
+			inVirtualTime(t, func(t *testing.T) {
+				w := newTestCluster(t, count)
 				everyone, last := ids(0, count), message.NodeID(count-1)
 				w.await("all alive", w.all(Alive, everyone, everyone...))
 				w.kill(last)
@@ -36,9 +36,9 @@ func TestDeadAndBack(t *testing.T) {
 }
 
 // A node whose packets are held, as a frozen process's are, is found; once released, all is well again on both sides (MEMBER5).
-func TestFrozen(t *testing.T) {
-	virtually(t, func(t *testing.T) {
-		w := newWorld(t, 5)
+func TestFrozenNodeRecovers(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		w := newTestCluster(t, 5)
 		everyone, rest := ids(0, 5), ids(0, 4)
 		w.await("all alive", w.all(Alive, everyone, everyone...))
 		w.freeze(4)
@@ -51,8 +51,8 @@ func TestFrozen(t *testing.T) {
 
 // Both halves of a cluster believe the other dead, and find each other when the cut heals.
 func TestPartition(t *testing.T) {
-	virtually(t, func(t *testing.T) {
-		w := newWorld(t, 6)
+	inVirtualTime(t, func(t *testing.T) {
+		w := newTestCluster(t, 6)
 		everyone, left, right := ids(0, 6), ids(0, 3), ids(3, 6)
 		w.await("all alive", w.all(Alive, everyone, everyone...))
 		var between [][2]message.NodeID
@@ -70,32 +70,32 @@ func TestPartition(t *testing.T) {
 }
 
 // A node that slept asks others for their tables, for only there it learns that it was given up (MEMBER5).
-func TestAskAround(t *testing.T) {
-	virtually(t, func(t *testing.T) {
-		w := newWorld(t, 5)
+func TestResyncContactsPeers(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		w := newTestCluster(t, 5)
 		w.await("all alive", w.all(Alive, ids(0, 5), ids(0, 5)...))
 		asked := func() int {
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			return w.questions[0]
+			return w.requests[0]
 		}
 		before := asked()
-		w.node(0).m.askAround()
-		if got := asked() - before; got < sleeperAsks {
-			t.Errorf("it asked %d others, not %d", got, sleeperAsks)
+		w.node(0).m.resync()
+		if got := asked() - before; got < resyncPeers {
+			t.Errorf("it asked %d others, not %d", got, resyncPeers)
 		}
 	})
 }
 
 // Flapping: whatever was believed meanwhile, the end is the truth.
 func TestFlapping(t *testing.T) {
-	virtually(t, func(t *testing.T) {
-		w := newWorld(t, 4)
+	inVirtualTime(t, func(t *testing.T) {
+		w := newTestCluster(t, 4)
 		everyone := ids(0, 4)
 		w.await("all alive", w.all(Alive, everyone, everyone...))
 		for range 3 {
 			w.freeze(3)
-			w.await("somebody doubts", func() bool {
+			w.await("some node suspects it", func() bool {
 				return w.node(0).m.State(3) != Alive || w.node(1).m.State(3) != Alive || w.node(2).m.State(3) != Alive
 			})
 			w.thaw(3)
@@ -106,23 +106,23 @@ func TestFlapping(t *testing.T) {
 
 // A link that is cut one way, or slow, accuses nobody: others are asked to probe. Rounds of probes are counted
 // instead of seconds: when each has been probed several times, nobody must have doubted anybody for good.
-func TestBadLinkAccusesNobody(t *testing.T) {
-	links := map[string]func(*world){
-		"cut one way": func(w *world) { w.setCut(true, [2]message.NodeID{0, 1}) },
-		"cut":         func(w *world) { w.setCut(true, [2]message.NodeID{0, 1}, [2]message.NodeID{1, 0}) },
-		"slow": func(w *world) {
+func TestBadLinkCausesNoSuspicion(t *testing.T) {
+	links := map[string]func(*testCluster){
+		"cut one way": func(w *testCluster) { w.setCut(true, [2]message.NodeID{0, 1}) },
+		"cut":         func(w *testCluster) { w.setCut(true, [2]message.NodeID{0, 1}, [2]message.NodeID{1, 0}) },
+		"slow": func(w *testCluster) {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			w.delay[[2]message.NodeID{0, 1}] = time.Second
 		},
 	}
-	for name, break_ := range links {
+	for name, breakLink := range links {
 		t.Run(name, func(t *testing.T) {
-			virtually(t, func(t *testing.T) {
-				w := newWorld(t, 5, func(c *Config) { c.ProbeInterval, c.ProbeTimeout = time.Second, 300*time.Millisecond })
+			inVirtualTime(t, func(t *testing.T) {
+				w := newTestCluster(t, 5, func(c *Config) { c.ProbeInterval, c.ProbeTimeout = time.Second, 300*time.Millisecond })
 				everyone := ids(0, 5)
 				w.await("all alive", w.all(Alive, everyone, everyone...))
-				break_(w)
+				breakLink(w)
 				w.mu.Lock()
 				from := w.sent
 				w.mu.Unlock()
@@ -134,7 +134,7 @@ func TestBadLinkAccusesNobody(t *testing.T) {
 				for _, id := range everyone {
 					for _, of := range everyone {
 						if saw := w.node(id).saw(of); slices.Contains(saw, Dead) || slices.Contains(saw, Suspect) {
-							t.Errorf("node %d believed of %d: %v", id, of, saw)
+							t.Errorf("node %d saw these states of node %d: %v", id, of, saw)
 						}
 					}
 				}
@@ -144,9 +144,9 @@ func TestBadLinkAccusesNobody(t *testing.T) {
 }
 
 // With a fifth of all packets lost nobody stays dead, and the dead are found.
-func TestLoss(t *testing.T) {
-	virtually(t, func(t *testing.T) {
-		w := newWorld(t, 6)
+func TestPacketLoss(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		w := newTestCluster(t, 6)
 		w.mu.Lock()
 		w.loss = 0.2
 		w.mu.Unlock()
@@ -159,9 +159,9 @@ func TestLoss(t *testing.T) {
 }
 
 func TestSetNodes(t *testing.T) {
-	virtually(t, func(t *testing.T) {
-		w := newWorld(t, 3)
-		w.strangers = true
+	inVirtualTime(t, func(t *testing.T) {
+		w := newTestCluster(t, 3)
+		w.expectRefusals = true
 		w.await("all alive", w.all(Alive, ids(0, 3), ids(0, 3)...))
 		w.node(0).m.SetNodes(ids(0, 2))
 		w.await("removed node forgotten", func() bool { return len(w.node(0).m.View()) == 2 })
@@ -179,14 +179,14 @@ func TestSetNodes(t *testing.T) {
 			}
 		}
 		if s := w.node(1).m.State(99); s != Unknown {
-			t.Errorf("a node of no directory is %v", s)
+			t.Errorf("a node outside the directory is %v", s)
 		}
 	})
 }
 
 func TestLoad(t *testing.T) {
-	virtually(t, func(t *testing.T) {
-		w := newWorld(t, 3)
+	inVirtualTime(t, func(t *testing.T) {
+		w := newTestCluster(t, 3)
 		load := func(of message.NodeID) func() bool {
 			want := w.node(of).m.cfg.Load()
 			return func() bool {
@@ -209,9 +209,9 @@ func TestLoad(t *testing.T) {
 }
 
 // Since is when the state began: it stays while the state does.
-func TestSince(t *testing.T) {
-	virtually(t, func(t *testing.T) {
-		w := newWorld(t, 3)
+func TestSinceChangesOnlyWithState(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		w := newTestCluster(t, 3)
 		w.await("all alive", w.all(Alive, ids(0, 3), ids(0, 3)...))
 		before := w.node(0).m.View()[1].Since
 		w.kill(2)
@@ -225,9 +225,9 @@ func TestSince(t *testing.T) {
 	})
 }
 
-func TestCloseLeavesNothing(t *testing.T) {
+func TestCloseLeaksNoGoroutines(t *testing.T) {
 	before := runtime.NumGoroutine()
-	w := newWorld(t, 4)
+	w := newTestCluster(t, 4)
 	w.await("all alive", w.all(Alive, ids(0, 4), ids(0, 4)...))
 	w.setCut(true, [2]message.NodeID{0, 1}, [2]message.NodeID{2, 1}) // so that exchanges are under way
 	in := w.node(0)
@@ -235,7 +235,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 	in.m.Close()
 	in.m.Receive(1, packetFrame(in.m.network.cluster, []byte{typePing}))
 	if s := in.m.State(0); s != Alive {
-		t.Errorf("what a closed detector last believed of itself is %v", s)
+		t.Errorf("a closed detector reports itself as %v", s)
 	}
 	awaitNoGoroutines(t, before)
 }
@@ -243,19 +243,19 @@ func TestCloseLeavesNothing(t *testing.T) {
 // Close breaks off an exchange with a node that does not answer.
 func TestCloseWhileJoining(t *testing.T) {
 	before := runtime.NumGoroutine()
-	w := newWorld(t, 1)
+	w := newTestCluster(t, 1)
 	w.freeze(1)
 	w.node(0).m.SetNodes(ids(0, 2))
-	w.await("a question was sent", func() bool { w.mu.Lock(); defer w.mu.Unlock(); return len(w.held) > 0 })
+	w.await("a request was sent", func() bool { w.mu.Lock(); defer w.mu.Unlock(); return len(w.held) > 0 })
 	w.close()
 	awaitNoGoroutines(t, before)
 }
 
 // In the rush of a start nodes join nobody until they have started, and suspect nobody.
-func TestRush(t *testing.T) {
-	virtually(t, func(t *testing.T) {
+func TestQuietStartupPeriod(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
 		started := make(chan struct{})
-		w := newWorld(t, 2, func(c *Config) { c.Started, c.Rush = started, time.Hour })
+		w := newTestCluster(t, 2, func(c *Config) { c.Started, c.Rush = started, time.Hour })
 		time.Sleep(5 * coalesce.Beat) // only so long does a wrong one have for being found out
 		for id := range message.NodeID(2) {
 			if sent := w.node(id).m.network.counts.sent.Load(); sent > 0 {
@@ -267,11 +267,11 @@ func TestRush(t *testing.T) {
 		w.setCut(true, [2]message.NodeID{0, 1})
 		time.Sleep(10 * coalesce.Beat) // likewise
 		if !w.all(Alive, ids(0, 2), 0, 1)() {
-			t.Errorf("in the rush: %s", w.beliefs())
+			t.Errorf("during the startup period: %s", w.views())
 		}
 		w.setCut(false, [2]message.NodeID{0, 1})
-		w.node(1).m.network.rush.Store(0)
-		w.await("the end of the other's rush", func() bool { return w.node(0).m.network.rush.Load() == 0 })
+		w.node(1).m.network.quietUntil.Store(0)
+		w.await("the end of the other node's startup period", func() bool { return w.node(0).m.network.quietUntil.Load() == 0 })
 		w.kill(1)
 		w.await("its death", w.all(Dead, ids(1, 2), 0))
 	})
@@ -280,10 +280,10 @@ func TestRush(t *testing.T) {
 func TestConfig(t *testing.T) {
 	fits := Config{Self: 1, Carrier: carrier{}}
 	for name, edit := range map[string]func(*Config){
-		"no carrier":            func(c *Config) { c.Carrier = nil },
-		"node id too large":     func(c *Config) { c.Self = maxID + 1 },
-		"timeout does not fit":  func(c *Config) { c.ProbeInterval, c.ProbeTimeout = time.Second, 501*time.Millisecond },
-		"timeout below nothing": func(c *Config) { c.ProbeTimeout = -1 },
+		"no carrier":           func(c *Config) { c.Carrier = nil },
+		"node id too large":    func(c *Config) { c.Self = maxID + 1 },
+		"timeout does not fit": func(c *Config) { c.ProbeInterval, c.ProbeTimeout = time.Second, 501*time.Millisecond },
+		"negative timeout":     func(c *Config) { c.ProbeTimeout = -1 },
 	} {
 		c := fits
 		edit(&c)

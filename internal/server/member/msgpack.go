@@ -10,17 +10,17 @@ import (
 type fields struct {
 	node, from, addr, meta, vsn []byte
 	incarnation, state, nodes   uint64
-	user, port                  uint64
+	userStateLen, port          uint64
 }
 
 // agrees says whether an alive node is named and addressed as ours are, and speaks the version we speak.
 // memberlist would panic on a shorter version, and an incompatible one would end all exchanges.
-func (f *fields) agrees() bool {
+func (f *fields) validNode() bool {
 	id, ok := parseName(f.node)
 	if !ok || f.port != port || !bytes.Equal(f.addr, ip(id)) || len(f.vsn) != 6 {
 		return false
 	}
-	return f.vsn[0] > 0 && f.vsn[0] <= speaks && f.vsn[1] >= speaks && f.vsn[2] == speaks && bytes.Equal(f.vsn[3:], []byte{0, 0, 0})
+	return f.vsn[0] > 0 && f.vsn[0] <= protocolVersion && f.vsn[1] >= protocolVersion && f.vsn[2] == protocolVersion && bytes.Equal(f.vsn[3:], []byte{0, 0, 0})
 }
 
 // value is one of the MessagePack values that memberlist's messages are made of.
@@ -31,9 +31,9 @@ type value struct {
 }
 
 // limits of each field: what it is and how large, or how long.
-var limits = map[string]struct {
+var fieldLimits = map[string]struct {
 	kind byte
-	most uint64
+	max  uint64
 }{
 	"SeqNo": {'n', math.MaxUint32}, "Incarnation": {'n', maxIncarnation}, "Port": {'n', math.MaxUint16},
 	"SourcePort": {'n', math.MaxUint16}, "State": {'n', 3}, "Nodes": {'n', math.MaxUint16}, "UserStateLen": {'n', 0},
@@ -81,12 +81,12 @@ func index(want []string, key []byte) int {
 }
 
 func (f *fields) set(key string, v value) bool {
-	limit := limits[key]
+	limit := fieldLimits[key]
 	size := v.n
 	if v.kind == 's' {
 		size = uint64(len(v.s))
 	}
-	if v.kind != limit.kind || size > limit.most {
+	if v.kind != limit.kind || size > limit.max {
 		return false
 	}
 	switch key {
@@ -107,7 +107,7 @@ func (f *fields) set(key string, v value) bool {
 	case "Nodes":
 		f.nodes = v.n
 	case "UserStateLen":
-		f.user = v.n
+		f.userStateLen = v.n
 	case "Port":
 		f.port = v.n
 	}
@@ -124,31 +124,31 @@ func readValue(b []byte) (v value, rest []byte, ok bool) {
 	case c <= 0x7f:
 		return value{kind: 'n', n: uint64(c)}, b, true
 	case c >= 0xa0 && c <= 0xbf:
-		return take(b, uint64(c&0x1f))
+		return readBytes(b, uint64(c&0x1f))
 	case c == 0xc0:
 		return value{kind: 's'}, b, true
 	case c == 0xc2 || c == 0xc3:
 		return value{kind: 'b', n: uint64(c & 1)}, b, true
 	case c >= 0xcc && c <= 0xcf: // 1, 2, 4 or 8 bytes of a number
-		n, b, ok := number(b, 1<<(c-0xcc))
+		n, b, ok := readUint(b, 1<<(c-0xcc))
 		return value{kind: 'n', n: n}, b, ok
 	case c >= 0xd9 && c <= 0xdb: // as many of a length
-		n, b, ok := number(b, 1<<(c-0xd9))
+		n, b, ok := readUint(b, 1<<(c-0xd9))
 		if !ok {
 			return v, nil, false
 		}
-		return take(b, n)
+		return readBytes(b, n)
 	case c >= 0xc4 && c <= 0xc6:
-		n, b, ok := number(b, 1<<(c-0xc4))
+		n, b, ok := readUint(b, 1<<(c-0xc4))
 		if !ok {
 			return v, nil, false
 		}
-		return take(b, n)
+		return readBytes(b, n)
 	}
 	return v, nil, false
 }
 
-func number(b []byte, size int) (n uint64, rest []byte, ok bool) {
+func readUint(b []byte, size int) (n uint64, rest []byte, ok bool) {
 	if len(b) < size {
 		return 0, nil, false
 	}
@@ -157,7 +157,7 @@ func number(b []byte, size int) (n uint64, rest []byte, ok bool) {
 	return binary.BigEndian.Uint64(full[:]), b[size:], true
 }
 
-func take(b []byte, n uint64) (value, []byte, bool) {
+func readBytes(b []byte, n uint64) (value, []byte, bool) {
 	if n > uint64(len(b)) {
 		return value{}, nil, false
 	}

@@ -18,28 +18,28 @@ var errClosed = errors.New("the failure detector is closed")
 
 // network is memberlist's transport over a Carrier.
 type network struct {
-	self    message.NodeID
-	cluster uint32
-	carrier Carrier
-	known   func(message.NodeID) bool
-	news    func()       // hears that a packet with news comes or goes
-	rush    atomic.Int64 // until when, by package grid, no packet is sent
-	packets chan *memberlist.Packet
-	streams chan net.Conn
-	done    chan struct{}
-	counts  counts
+	self       message.NodeID
+	cluster    uint32
+	carrier    Carrier
+	known      func(message.NodeID) bool
+	onGossip   func()       // hears that a packet with news comes or goes
+	quietUntil atomic.Int64 // until when, by package grid, no packet is sent
+	packets    chan *memberlist.Packet
+	streams    chan net.Conn
+	done       chan struct{}
+	counts     counts
 
 	// Of all that is sent and received. An answer comes after its question, and memberlist relies on that for what it
 	// noted of the question without a lock; the way over other nodes shows it to nobody, this does.
-	passing atomic.Uint64
+	happensBefore atomic.Uint64
 
-	mu       sync.Mutex // guards what follows
-	closed   bool
-	dialed   map[uint64]*dialed   // questions of ours without an answer yet
-	arriving map[asker]*question  // questions of others, of which parts are missing
-	serving  map[*stream]struct{} // questions of others that memberlist is answering
-	second   time.Time            // when the count of indirect probes began
-	asked    int                  // indirect probes that others asked for since
+	mu          sync.Mutex // guards what follows
+	closed      bool
+	dialed      map[uint64]*dialed             // questions of ours without an answer yet
+	arriving    map[requestKey]*partialRequest // questions of others, of which parts are missing
+	serving     map[*stream]struct{}           // questions of others that memberlist is answering
+	windowStart time.Time                      // when the count of indirect probes began
+	indirects   int                            // indirect probes that others asked for since
 }
 
 type dialed struct {
@@ -47,12 +47,12 @@ type dialed struct {
 	assembly
 }
 
-type asker struct {
+type requestKey struct {
 	peer   message.NodeID
 	stream uint64
 }
 
-type question struct {
+type partialRequest struct {
 	since time.Time
 	assembly
 }
@@ -61,9 +61,9 @@ type question struct {
 type counts struct{ sent, unsent, received, dropped, refused atomic.Uint64 }
 
 func newNetwork(self message.NodeID, cluster string, carrier Carrier, known func(message.NodeID) bool) *network {
-	return &network{self: self, cluster: clusterSum(cluster), carrier: carrier, known: known, news: func() {},
+	return &network{self: self, cluster: clusterChecksum(cluster), carrier: carrier, known: known, onGossip: func() {},
 		packets: make(chan *memberlist.Packet, maxPackets), streams: make(chan net.Conn, maxStreams), done: make(chan struct{}),
-		dialed: map[uint64]*dialed{}, arriving: map[asker]*question{}, serving: map[*stream]struct{}{}}
+		dialed: map[uint64]*dialed{}, arriving: map[requestKey]*partialRequest{}, serving: map[*stream]struct{}{}}
 }
 
 // The methods that make it a memberlist.NodeAwareTransport.
@@ -81,22 +81,22 @@ func (n *network) WriteTo(b []byte, to string) (time.Time, error) {
 // WriteToAddress never fails: a packet that cannot be sent is a packet lost. memberlist would take an error
 // for a fault of its own, and end its probe without a verdict.
 func (n *network) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
-	if int64(coalesce.Now()) < n.rush.Load() {
-		return time.Now(), errRush
+	if int64(coalesce.Now()) < n.quietUntil.Load() {
+		return time.Now(), errStarting
 	}
 	if id, ok := parseAddress(to.Addr); ok {
-		n.carry(id, packetFrame(n.cluster, b))
+		n.send(id, packetFrame(n.cluster, b))
 	}
-	if hasNews(b) {
-		n.news()
+	if hasGossip(b) {
+		n.onGossip()
 	}
 	return time.Now(), nil
 }
 
 // errRush ends a probe without a verdict.
-var errRush = errors.New("the cluster is starting")
+var errStarting = errors.New("the cluster is starting")
 
-func (n *network) carry(to message.NodeID, frame []byte) {
+func (n *network) send(to message.NodeID, frame []byte) {
 	select {
 	case <-n.done:
 		return
@@ -105,7 +105,7 @@ func (n *network) carry(to message.NodeID, frame []byte) {
 	if to == n.self || !n.known(to) {
 		return // a node that was removed: the table of memberlist still has it for a while
 	}
-	n.passing.Add(1)
+	n.happensBefore.Add(1)
 	if err := n.carrier.Send(to, frame); err != nil {
 		n.counts.unsent.Add(1)
 		return
@@ -126,7 +126,7 @@ func (n *network) DialAddressTimeout(to memberlist.Address, _ time.Duration) (ne
 	// A random number, so that what is left of a stream of an earlier life of ours fits none.
 	id := rand.Uint64()
 	s := newStream(n.self, peer, func(m []byte) error {
-		n.carryStream(peer, kindQuestion, id, m)
+		n.sendStream(peer, kindRequest, id, m)
 		return nil
 	}, func() {
 		n.mu.Lock()
@@ -145,9 +145,9 @@ func (n *network) DialAddressTimeout(to memberlist.Address, _ time.Duration) (ne
 	return s, nil
 }
 
-func (n *network) carryStream(peer message.NodeID, kind byte, id uint64, m []byte) {
+func (n *network) sendStream(peer message.NodeID, kind byte, id uint64, m []byte) {
 	for _, f := range streamFrames(n.cluster, kind, id, m) {
-		n.carry(peer, f)
+		n.send(peer, f)
 	}
 }
 
@@ -182,7 +182,7 @@ func (n *network) receive(from message.NodeID, b []byte) {
 		return
 	default:
 	}
-	n.passing.Add(1)
+	n.happensBefore.Add(1)
 	n.counts.received.Add(1)
 	f, ok := readFrame(n.cluster, b)
 	if !ok || from == n.self || !n.known(from) {
@@ -191,31 +191,31 @@ func (n *network) receive(from message.NodeID, b []byte) {
 	}
 	switch f.kind {
 	case kindPacket:
-		n.packet(from, f.payload)
-	case kindQuestion:
-		n.question(from, f)
-	case kindAnswer:
-		n.answer(from, f)
+		n.receivePacket(from, f.payload)
+	case kindRequest:
+		n.receiveRequest(from, f)
+	case kindResponse:
+		n.receiveResponse(from, f)
 	}
 }
 
-func (n *network) packet(from message.NodeID, b []byte) {
+func (n *network) receivePacket(from message.NodeID, b []byte) {
 	now := time.Now()
 	indirects, ok := checkPacket(b)
 	if !ok {
 		n.counts.refused.Add(1)
 		return
 	}
-	if indirects > 0 && !n.allow(indirects, now) {
+	if indirects > 0 && !n.allowIndirects(indirects, now) {
 		n.counts.dropped.Add(1)
 		return
 	}
-	n.rush.Store(0)
+	n.quietUntil.Store(0)
 	// memberlist keeps pieces of a packet until it has digested them.
 	select {
 	case n.packets <- &memberlist.Packet{Buf: append([]byte(nil), b...), From: address(from), Timestamp: now}:
-		if hasNews(b) {
-			n.news()
+		if hasGossip(b) {
+			n.onGossip()
 		}
 	default:
 		n.counts.dropped.Add(1)
@@ -223,27 +223,27 @@ func (n *network) packet(from message.NodeID, b []byte) {
 }
 
 // allow bounds the indirect probes that are done for others.
-func (n *network) allow(indirects int, now time.Time) bool {
+func (n *network) allowIndirects(indirects int, now time.Time) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if now.Sub(n.second) >= time.Second {
-		n.second, n.asked = now, 0
+	if now.Sub(n.windowStart) >= time.Second {
+		n.windowStart, n.indirects = now, 0
 	}
-	n.asked += indirects
-	return n.asked <= maxIndirects
+	n.indirects += indirects
+	return n.indirects <= maxIndirects
 }
 
-func (n *network) question(from message.NodeID, f frame) {
+func (n *network) receiveRequest(from message.NodeID, f frame) {
 	m := n.assemble(from, f)
 	if m == nil {
 		return
 	}
-	if !checkQuestion(m) {
+	if !checkRequest(m) {
 		n.counts.refused.Add(1)
 		return
 	}
-	n.serve(from, m, func(answer []byte) error {
-		n.carryStream(from, kindAnswer, f.stream, answer)
+	n.serve(from, m, func(response []byte) error {
+		n.sendStream(from, kindResponse, f.stream, response)
 		return nil
 	})
 }
@@ -252,11 +252,11 @@ func (n *network) question(from message.NodeID, f frame) {
 func (n *network) assemble(from message.NodeID, f frame) []byte {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	key, now := asker{from, f.stream}, time.Now()
+	key, now := requestKey{from, f.stream}, time.Now()
 	q := n.arriving[key]
 	if q == nil {
 		for k, old := range n.arriving {
-			if now.Sub(old.since) > streamTime {
+			if now.Sub(old.since) > streamTimeout {
 				delete(n.arriving, k) // a part was lost, or its sender
 			}
 		}
@@ -264,7 +264,7 @@ func (n *network) assemble(from message.NodeID, f frame) []byte {
 			n.counts.dropped.Add(1)
 			return nil
 		}
-		q = &question{since: now}
+		q = &partialRequest{since: now}
 		n.arriving[key] = q
 	}
 	m := q.add(f)
@@ -275,14 +275,14 @@ func (n *network) assemble(from message.NodeID, f frame) []byte {
 }
 
 // serve has memberlist answer a question, and says whether it will.
-func (n *network) serve(peer message.NodeID, question []byte, send func([]byte) error) bool {
+func (n *network) serve(peer message.NodeID, request []byte, send func([]byte) error) bool {
 	var s *stream
 	s = newStream(n.self, peer, send, func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		delete(n.serving, s)
 	})
-	s.deliver(question)
+	s.deliver(request)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
@@ -300,7 +300,7 @@ func (n *network) serve(peer message.NodeID, question []byte, send func([]byte) 
 	return false
 }
 
-func (n *network) answer(from message.NodeID, f frame) {
+func (n *network) receiveResponse(from message.NodeID, f frame) {
 	n.mu.Lock()
 	d := n.dialed[f.stream]
 	if d == nil || d.stream.peer != from {
@@ -312,7 +312,7 @@ func (n *network) answer(from message.NodeID, f frame) {
 	if m == nil {
 		return
 	}
-	if !checkAnswer(m) {
+	if !checkResponse(m) {
 		n.counts.refused.Add(1)
 		return
 	}

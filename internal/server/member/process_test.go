@@ -18,10 +18,10 @@ import (
 	"dmalloc/message"
 )
 
-const childOf = "MEMBER_TEST_CHILD" // set in the process that is stopped
+const childEnv = "MEMBER_TEST_CHILD" // set in the process that is stopped
 
 func TestMain(m *testing.M) {
-	if os.Getenv(childOf) != "" {
+	if os.Getenv(childEnv) != "" {
 		child()
 		return
 	}
@@ -29,10 +29,10 @@ func TestMain(m *testing.M) {
 }
 
 // pipe carries packets as: node, length, bytes. What it cannot write at once waits, then is dropped.
-type pipe struct{ out chan letter }
+type pipe struct{ out chan envelope }
 
 func newPipe(w io.Writer) pipe {
-	p := pipe{make(chan letter, 1024)}
+	p := pipe{make(chan envelope, 1024)}
 	go func() {
 		for l := range p.out {
 			b := binary.LittleEndian.AppendUint32(nil, uint32(l.to))
@@ -45,7 +45,7 @@ func newPipe(w io.Writer) pipe {
 
 func (p pipe) Send(to message.NodeID, packet []byte) error {
 	select {
-	case p.out <- letter{to: to, packet: packet}:
+	case p.out <- envelope{to: to, packet: packet}:
 	default:
 	}
 	return nil
@@ -88,9 +88,9 @@ func child() {
 // A process that is stopped is found dead, and alive when it goes on; it itself believes the others alive (MEMBER5).
 func TestStoppedProcess(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 3, func(c *Config) { c.Nodes = ids(0, 4) })
+	w := newTestCluster(t, 3, func(c *Config) { c.Nodes = ids(0, 4) })
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), childOf+"=1")
+	cmd.Env = append(os.Environ(), childEnv+"=1")
 	cmd.SysProcAttr = platform.ChildAttr()
 	stdin, _ := cmd.StdinPipe()
 	stdout, _ := cmd.StdoutPipe()
@@ -99,50 +99,50 @@ func TestStoppedProcess(t *testing.T) {
 	}
 	in := newPipe(stdin)
 	var mu sync.Mutex
-	var believes []byte
+	var childView []byte
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		readPipe(stdout, func(to message.NodeID, b []byte) {
 			if to != message.NoNode {
-				w.send(letter{3, to, b})
+				w.send(envelope{3, to, b})
 				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			believes = b
+			childView = b
 		})
 	}()
 	defer func() {
-		w.setAway(3, nil)
+		w.setExternal(3, nil)
 		close(in.out)
 		cmd.Process.Kill()
 		<-ended
 		cmd.Wait()
 	}()
-	w.setAway(3, func(l letter) { in.Send(l.from, l.packet) }) // to the child, the node named is the sender
-	well := func() bool {
+	w.setExternal(3, func(l envelope) { in.Send(l.from, l.packet) }) // to the child, the node named is the sender
+	childSeesAllAlive := func() bool {
 		mu.Lock()
 		defer mu.Unlock()
-		return slices.Equal(believes, []byte{byte(Alive), byte(Alive), byte(Alive), byte(Alive)})
+		return slices.Equal(childView, []byte{byte(Alive), byte(Alive), byte(Alive), byte(Alive)})
 	}
 	all := w.all(Alive, ids(0, 4), ids(0, 3)...)
-	w.await("all alive", func() bool { return well() && all() })
+	w.await("all alive", func() bool { return childSeesAllAlive() && all() })
 	for range 2 {
 		cmd.Process.Signal(syscall.SIGSTOP)
 		w.await("stopped process dead", w.all(Dead, ids(3, 4), ids(0, 3)...))
 		mu.Lock()
-		believes = nil
+		childView = nil
 		mu.Unlock()
 		cmd.Process.Signal(syscall.SIGCONT)
 		from := time.Now()
-		w.await("all alive again", func() bool { return well() && all() })
+		w.await("all alive again", func() bool { return childSeesAllAlive() && all() })
 		t.Logf("alive to all %v after it went on", time.Since(from).Round(time.Millisecond))
 	}
 }
 
-func (w *world) setAway(id message.NodeID, send func(letter)) {
+func (w *testCluster) setExternal(id message.NodeID, send func(envelope)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.away[id] = send
+	w.external[id] = send
 }

@@ -14,24 +14,24 @@ import (
 type stream struct {
 	self, peer message.NodeID
 	send       func([]byte) error // carries the one message that is written
-	ended      func()             // forgets the stream; called once
+	onClose    func()             // forgets the stream; called once
 
-	mu      sync.Mutex    // guards what follows
-	changed chan struct{} // closed, and made anew, when something changes for a waiting Read
-	in      []byte
-	arrived bool
-	wrote   bool
-	closed  bool
-	readBy  time.Time
-	writeBy time.Time
+	mu            sync.Mutex    // guards what follows
+	changed       chan struct{} // closed, and made anew, when something changes for a waiting Read
+	in            []byte
+	arrived       bool
+	wrote         bool
+	closed        bool
+	readDeadline  time.Time
+	writeDeadline time.Time
 }
 
-func newStream(self, peer message.NodeID, send func([]byte) error, ended func()) *stream {
-	return &stream{self: self, peer: peer, send: send, ended: ended, changed: make(chan struct{})}
+func newStream(self, peer message.NodeID, send func([]byte) error, onClose func()) *stream {
+	return &stream{self: self, peer: peer, send: send, onClose: onClose, changed: make(chan struct{})}
 }
 
 // change wakes Read. The caller holds mu.
-func (s *stream) change() {
+func (s *stream) notify() {
 	close(s.changed)
 	s.changed = make(chan struct{})
 }
@@ -42,21 +42,21 @@ func (s *stream) deliver(m []byte) {
 	defer s.mu.Unlock()
 	if !s.arrived {
 		s.in, s.arrived = m, true
-		s.change()
+		s.notify()
 	}
 }
 
 // Read waits for the other side's message and ends with io.EOF behind it.
 func (s *stream) Read(p []byte) (int, error) {
 	for {
-		n, changed, by, err := s.tryRead(p)
+		n, changed, deadline, err := s.tryRead(p)
 		if changed == nil {
 			return n, err
 		}
 		var late <-chan time.Time
 		var timer *time.Timer
-		if !by.IsZero() {
-			timer = time.NewTimer(time.Until(by))
+		if !deadline.IsZero() {
+			timer = time.NewTimer(time.Until(deadline))
 			late = timer.C
 		}
 		select {
@@ -70,24 +70,24 @@ func (s *stream) Read(p []byte) (int, error) {
 }
 
 // tryRead reads what is there. If there is nothing yet it returns what to wait for.
-func (s *stream) tryRead(p []byte) (n int, changed <-chan struct{}, by time.Time, err error) {
+func (s *stream) tryRead(p []byte) (n int, changed <-chan struct{}, deadline time.Time, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case s.closed:
-		return 0, nil, by, net.ErrClosed
+		return 0, nil, deadline, net.ErrClosed
 	case len(p) == 0:
-		return 0, nil, by, nil
+		return 0, nil, deadline, nil
 	case s.arrived && len(s.in) == 0:
-		return 0, nil, by, io.EOF
+		return 0, nil, deadline, io.EOF
 	case s.arrived:
 		n = copy(p, s.in)
 		s.in = s.in[n:]
-		return n, nil, by, nil
-	case !s.readBy.IsZero() && !time.Now().Before(s.readBy):
-		return 0, nil, by, os.ErrDeadlineExceeded
+		return n, nil, deadline, nil
+	case !s.readDeadline.IsZero() && !time.Now().Before(s.readDeadline):
+		return 0, nil, deadline, os.ErrDeadlineExceeded
 	}
-	return 0, s.changed, s.readBy, nil
+	return 0, s.changed, s.readDeadline, nil
 }
 
 // Write carries the side's message. There is one: a second is refused.
@@ -97,7 +97,7 @@ func (s *stream) Write(p []byte) (int, error) {
 	case s.closed:
 		s.mu.Unlock()
 		return 0, net.ErrClosed
-	case !s.writeBy.IsZero() && !time.Now().Before(s.writeBy):
+	case !s.writeDeadline.IsZero() && !time.Now().Before(s.writeDeadline):
 		s.mu.Unlock()
 		return 0, os.ErrDeadlineExceeded
 	case s.wrote || len(p) > maxMessage:
@@ -118,11 +118,11 @@ func (s *stream) Close() error {
 	was := s.closed
 	s.closed = true
 	if !was {
-		s.change()
+		s.notify()
 	}
 	s.mu.Unlock()
 	if !was {
-		s.ended()
+		s.onClose()
 	}
 	return nil
 }
@@ -133,22 +133,22 @@ func (s *stream) RemoteAddr() net.Addr { return address(s.peer) }
 func (s *stream) SetDeadline(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.readBy, s.writeBy = t, t
-	s.change()
+	s.readDeadline, s.writeDeadline = t, t
+	s.notify()
 	return nil
 }
 
 func (s *stream) SetReadDeadline(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.readBy = t
-	s.change()
+	s.readDeadline = t
+	s.notify()
 	return nil
 }
 
 func (s *stream) SetWriteDeadline(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.writeBy = t
+	s.writeDeadline = t
 	return nil
 }

@@ -103,19 +103,19 @@ func TestStreamBounds(t *testing.T) {
 		c.Close()
 	}
 	if _, err := n.DialTimeout(hostport(9), time.Second); message.CodeOf(err) != message.NoSuchNode {
-		t.Errorf("dial of a stranger: %v", err)
+		t.Errorf("dial of an unknown node: %v", err)
 	}
 	for i := range maxStreams {
-		if !n.serve(1, ask, discard) {
-			t.Fatalf("question %d is not served", i)
+		if !n.serve(1, tableRequest, discard) {
+			t.Fatalf("request %d is not served", i)
 		}
 	}
-	if n.serve(1, ask, discard) {
-		t.Error("one question too many is served")
+	if n.serve(1, tableRequest, discard) {
+		t.Error("a request over the limit is served")
 	}
 	(<-n.streams).Close()
-	if !n.serve(1, ask, discard) {
-		t.Error("no question is served, and there is room")
+	if !n.serve(1, tableRequest, discard) {
+		t.Error("a request is refused although a slot is free")
 	}
 	c, err := n.DialTimeout(hostport(1), time.Second)
 	if err != nil {
@@ -146,11 +146,11 @@ func TestPacketBounds(t *testing.T) {
 	}
 	now := time.Now()
 	for range maxIndirects {
-		if !n.allow(1, now) {
+		if !n.allowIndirects(1, now) {
 			t.Fatal("an indirect probe within the bound is not done")
 		}
 	}
-	if n.allow(1, now) || !n.allow(1, now.Add(time.Second)) {
-		t.Error("the bound is not one of each second")
+	if n.allowIndirects(1, now) || !n.allowIndirects(1, now.Add(time.Second)) {
+		t.Error("the limit is not per second")
 	}
 }

@@ -9,50 +9,50 @@ import (
 )
 
 // ask is the question for memberlist's table: a message of type push-pull with the table of nobody.
-var ask = append([]byte{typePushPull}, "\x83\xa5Nodes\x00\xacUserStateLen\x00\xa4Join\xc2"...)
+var tableRequest = append([]byte{typePushPull}, "\x83\xa5Nodes\x00\xacUserStateLen\x00\xa4Join\xc2"...)
 
 // watch looks at memberlist's table whenever it may have changed. memberlist tells nobody of suspects, but it gossips of them.
 func (m *Members) watch() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	spread := spreader{at: time.Now()}
+	throttle := loadThrottle{last: time.Now()}
 	for last, ticks := time.Now(), 0; ; {
 		select {
 		case <-m.done:
 			return
-		case <-m.look:
-			m.seeNews()
+		case <-m.refreshNow:
+			m.refreshThrottled()
 			continue
 		case <-timer.C:
 		}
-		timer.Reset(coalesce.Until(lookInterval))
-		if ticks++; ticks%lookAnyway == 1 {
-			m.see()
+		timer.Reset(coalesce.Until(watchInterval))
+		if ticks++; ticks%forcedRefreshTicks == 1 {
+			m.refresh()
 		}
 		now := time.Now()
-		if now.Sub(last) > sleepAfter {
-			m.slept.Store(true)
-			token(m.rejoin)
+		if now.Sub(last) > stallThreshold {
+			m.stalled.Store(true)
+			signal(m.rejoin)
 		}
 		last = now
-		if spread.due(uint16(m.told.Load()), m.cfg.Load(), now) {
+		if throttle.due(uint16(m.advertisedLoad.Load()), m.cfg.Load(), now) {
 			// It waits for the news to be out; nobody here does.
 			m.list.UpdateNode(time.Millisecond)
-			m.poke()
+			m.requestRefresh()
 		}
 	}
 }
 
 // seeNews looks once memberlist has digested what came, and then lets further news gather: a look costs as much as there are
 // nodes, and when a cluster starts there is news of each.
-func (m *Members) seeNews() {
-	m.pause(newsTime)
+func (m *Members) refreshThrottled() {
+	m.sleep(gossipSettleTime)
 	begin := time.Now()
-	m.see()
-	m.pause(min(lookShare*time.Since(begin), m.cfg.ProbeInterval/2))
+	m.refresh()
+	m.sleep(min(refreshPauseFactor*time.Since(begin), m.cfg.ProbeInterval/2))
 }
 
-func (m *Members) pause(d time.Duration) {
+func (m *Members) sleep(d time.Duration) {
 	select {
 	case <-m.done:
 	case <-time.After(d):
@@ -60,7 +60,7 @@ func (m *Members) pause(d time.Duration) {
 }
 
 // see takes a look, publishes what is new and tells of changes.
-func (m *Members) see() {
+func (m *Members) refresh() {
 	seen, ok := m.entries()
 	if !ok {
 		return
@@ -79,14 +79,14 @@ func (m *Members) see() {
 // entries is memberlist's table, by a stream from this node to itself.
 func (m *Members) entries() (map[message.NodeID]entry, bool) {
 	got := make(chan []byte, 1)
-	if !m.network.serve(m.cfg.Self, ask, func(answer []byte) error { got <- answer; return nil }) {
+	if !m.network.serve(m.cfg.Self, tableRequest, func(response []byte) error { got <- response; return nil }) {
 		return nil, false
 	}
-	timeout := time.NewTimer(streamTime)
+	timeout := time.NewTimer(streamTimeout)
 	defer timeout.Stop()
 	select {
-	case answer := <-got:
-		list, ok := readState(answer)
+	case response := <-got:
+		list, ok := readState(response)
 		seen := make(map[message.NodeID]entry, len(list))
 		for _, e := range list {
 			seen[e.node] = e
@@ -99,19 +99,19 @@ func (m *Members) entries() (map[message.NodeID]entry, bool) {
 }
 
 // spreader decides when a load is told: each telling is gossip to everybody.
-type spreader struct{ at time.Time }
+type loadThrottle struct{ last time.Time }
 
-func (s *spreader) due(told, load uint16, now time.Time) bool {
-	if load == told {
+func (s *loadThrottle) due(advertised, load uint16, now time.Time) bool {
+	if load == advertised {
 		return false
 	}
-	wait := loadLater
-	if apart := max(load, told) - min(load, told); apart > told/4 {
-		wait = loadSoon
+	wait := smallLoadChangeDelay
+	if apart := max(load, advertised) - min(load, advertised); apart > advertised/4 {
+		wait = largeLoadChangeDelay
 	}
-	if now.Sub(s.at) < wait {
+	if now.Sub(s.last) < wait {
 		return false
 	}
-	s.at = now
+	s.last = now
 	return true
 }

@@ -51,24 +51,24 @@ func TestTableNext(t *testing.T) {
 	}
 }
 
-func TestSpreader(t *testing.T) {
+func TestLoadThrottle(t *testing.T) {
 	start := time.Unix(100, 0)
 	for _, c := range []struct {
-		told, load uint16
-		after      time.Duration
-		due        bool
+		advertised, load uint16
+		after            time.Duration
+		due              bool
 	}{
 		{5, 5, time.Hour, false},
-		{0, 1, loadSoon, true},
-		{0, 1, loadSoon - 1, false},
-		{100, 110, loadSoon, false},
-		{100, 110, loadLater, true},
-		{100, 126, loadSoon, true},
-		{65535, 0, loadSoon, true},
+		{0, 1, largeLoadChangeDelay, true},
+		{0, 1, largeLoadChangeDelay - 1, false},
+		{100, 110, largeLoadChangeDelay, false},
+		{100, 110, smallLoadChangeDelay, true},
+		{100, 126, largeLoadChangeDelay, true},
+		{65535, 0, largeLoadChangeDelay, true},
 	} {
-		s := spreader{at: start}
-		if got := s.due(c.told, c.load, start.Add(c.after)); got != c.due {
-			t.Errorf("told %d, now %d, after %v: %v", c.told, c.load, c.after, got)
+		s := loadThrottle{last: start}
+		if got := s.due(c.advertised, c.load, start.Add(c.after)); got != c.due {
+			t.Errorf("advertised %d, now %d, after %v: %v", c.advertised, c.load, c.after, got)
 		}
 	}
 }
@@ -83,8 +83,8 @@ func TestLogIsLimited(t *testing.T) {
 			logged++
 		}
 	}
-	if unsaid, ok := w.admit(now.Add(time.Second)); logged != maxLogLines || !ok || unsaid != 2*maxLogLines {
-		t.Errorf("%d lines were logged, then one that says %d were not", logged, unsaid)
+	if suppressed, ok := w.admit(now.Add(time.Second)); logged != maxLogLines || !ok || suppressed != 2*maxLogLines {
+		t.Errorf("%d lines were logged, then one that says %d were not", logged, suppressed)
 	}
 	fmt.Fprintf(w, "[INFO] memberlist: Suspect n1 has failed\n")
 	if got := out.String(); !strings.Contains(got, `level=DEBUG msg=gossip says="Suspect n1 has failed" unsaid=0`) {

@@ -14,39 +14,39 @@ import (
 	"dmalloc/message"
 )
 
-const patience = 60 * time.Second // for what must happen; nothing asserts how long it takes
+const awaitTimeout = 60 * time.Second // for what must happen; nothing asserts how long it takes
 
 // virtually runs a test in virtual time.
-func virtually(t *testing.T, test func(*testing.T)) {
+func inVirtualTime(t *testing.T, test func(*testing.T)) {
 	synctest.Test(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(patience) }) // memberlist's last probes end only at their timeouts
+		t.Cleanup(func() { time.Sleep(awaitTimeout) }) // memberlist's last probes end only at their timeouts
 		test(t)
 	})
 }
 
 // world is a network in memory, with faults.
-type world struct {
+type testCluster struct {
 	t  testing.TB
 	wg sync.WaitGroup
 
-	mu        sync.Mutex // guards what follows
-	nodes     map[message.NodeID]*inhabitant
-	cut       map[[2]message.NodeID]bool
-	delay     map[[2]message.NodeID]time.Duration
-	frozen    map[message.NodeID]bool
-	held      []letter
-	loss      float64
-	away      map[message.NodeID]func(letter) // where packets of nodes outside of the process go
-	strangers bool                            // some nodes do not have others in their directory, and refuse their packets
-	sent      int
-	bytes     int
-	questions map[message.NodeID]int // streams' packets, by who asked
+	mu             sync.Mutex // guards what follows
+	nodes          map[message.NodeID]*testNode
+	cut            map[[2]message.NodeID]bool
+	delay          map[[2]message.NodeID]time.Duration
+	frozen         map[message.NodeID]bool
+	held           []envelope
+	loss           float64
+	external       map[message.NodeID]func(envelope) // where packets of nodes outside of the process go
+	expectRefusals bool                              // some nodes do not have others in their directory, and refuse their packets
+	sent           int
+	bytes          int
+	requests       map[message.NodeID]int // streams' packets, by who asked
 }
 
-type inhabitant struct {
+type testNode struct {
 	id    message.NodeID
 	m     *Members
-	inbox chan letter
+	inbox chan envelope
 	done  chan struct{}
 
 	mu      sync.Mutex
@@ -54,14 +54,14 @@ type inhabitant struct {
 	history []Status
 }
 
-type letter struct {
+type envelope struct {
 	from, to message.NodeID
 	packet   []byte
 }
 
-func newWorld(t testing.TB, count int, edit ...func(*Config)) *world {
-	w := &world{t: t, nodes: map[message.NodeID]*inhabitant{}, cut: map[[2]message.NodeID]bool{},
-		delay: map[[2]message.NodeID]time.Duration{}, frozen: map[message.NodeID]bool{}, questions: map[message.NodeID]int{}, away: map[message.NodeID]func(letter){}}
+func newTestCluster(t testing.TB, count int, edit ...func(*Config)) *testCluster {
+	w := &testCluster{t: t, nodes: map[message.NodeID]*testNode{}, cut: map[[2]message.NodeID]bool{},
+		delay: map[[2]message.NodeID]time.Duration{}, frozen: map[message.NodeID]bool{}, requests: map[message.NodeID]int{}, external: map[message.NodeID]func(envelope){}}
 	for i := range count {
 		w.start(message.NodeID(i), count, edit...)
 	}
@@ -69,8 +69,8 @@ func newWorld(t testing.TB, count int, edit ...func(*Config)) *world {
 	return w
 }
 
-func (w *world) start(id message.NodeID, count int, edit ...func(*Config)) *inhabitant {
-	in := &inhabitant{id: id, inbox: make(chan letter, 4096), done: make(chan struct{})}
+func (w *testCluster) start(id message.NodeID, count int, edit ...func(*Config)) *testNode {
+	in := &testNode{id: id, inbox: make(chan envelope, 4096), done: make(chan struct{})}
 	cfg := Config{Self: id, Cluster: "0123456789abcdef", Carrier: carrier{w, id}, ProbeInterval: 200 * time.Millisecond, ProbeTimeout: 70 * time.Millisecond,
 		Load: func() uint16 { in.mu.Lock(); defer in.mu.Unlock(); return in.load },
 		Changed: func(s Status) {
@@ -106,7 +106,7 @@ func (w *world) start(id message.NodeID, count int, edit ...func(*Config)) *inha
 }
 
 // kill ends a node as SIGKILL would: nobody is told.
-func (w *world) kill(id message.NodeID) {
+func (w *testCluster) kill(id message.NodeID) {
 	w.mu.Lock()
 	in := w.nodes[id]
 	delete(w.nodes, id)
@@ -115,13 +115,13 @@ func (w *world) kill(id message.NodeID) {
 	close(in.done)
 }
 
-func (w *world) close() {
+func (w *testCluster) close() {
 	w.mu.Lock()
 	var ids []message.NodeID
 	for id, in := range w.nodes {
 		ids = append(ids, id)
-		if in.m.network.counts.refused.Load() > 0 && !w.strangers {
-			w.t.Errorf("node %d refused packets of its like: %+v", id, in.m.Counters())
+		if in.m.network.counts.refused.Load() > 0 && !w.expectRefusals {
+			w.t.Errorf("node %d refused packets from its peers: %+v", id, in.m.Counters())
 		}
 	}
 	w.mu.Unlock()
@@ -132,25 +132,25 @@ func (w *world) close() {
 }
 
 type carrier struct {
-	w  *world
+	w  *testCluster
 	id message.NodeID
 }
 
 func (c carrier) Send(to message.NodeID, packet []byte) error {
-	return c.w.send(letter{c.id, to, packet})
+	return c.w.send(envelope{c.id, to, packet})
 }
 
-func (w *world) send(l letter) error {
+func (w *testCluster) send(l envelope) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.sent++
-	if l.packet[1] == kindQuestion {
-		w.questions[l.from]++
+	if l.packet[1] == kindRequest {
+		w.requests[l.from]++
 	}
 	w.bytes += len(l.packet)
 	link := [2]message.NodeID{l.from, l.to}
-	if away := w.away[l.to]; away != nil {
-		away(l)
+	if external := w.external[l.to]; external != nil {
+		external(l)
 		return nil
 	}
 	switch in := w.nodes[l.to]; {
@@ -169,20 +169,20 @@ func (w *world) send(l letter) error {
 	return nil
 }
 
-func (in *inhabitant) put(l letter) {
+func (in *testNode) put(l envelope) {
 	select {
 	case in.inbox <- l:
 	default:
 	}
 }
 
-func (w *world) freeze(id message.NodeID) {
+func (w *testCluster) freeze(id message.NodeID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.frozen[id] = true
 }
 
-func (w *world) thaw(id message.NodeID) {
+func (w *testCluster) thaw(id message.NodeID) {
 	w.mu.Lock()
 	delete(w.frozen, id)
 	held := w.held
@@ -193,7 +193,7 @@ func (w *world) thaw(id message.NodeID) {
 	}
 }
 
-func (w *world) setCut(cut bool, links ...[2]message.NodeID) {
+func (w *testCluster) setCut(cut bool, links ...[2]message.NodeID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, l := range links {
@@ -202,16 +202,16 @@ func (w *world) setCut(cut bool, links ...[2]message.NodeID) {
 }
 
 // await waits until a condition holds, and shows what is believed if it never does.
-func (w *world) await(what string, ok func() bool) {
+func (w *testCluster) await(what string, ok func() bool) {
 	w.t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(awaitTimeout); !ok(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			w.t.Fatalf("%s: not within %v\n%s", what, patience, w.beliefs())
+			w.t.Fatalf("%s: not within %v\n%s", what, awaitTimeout, w.views())
 		}
 	}
 }
 
-func (w *world) beliefs() string {
+func (w *testCluster) views() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var b strings.Builder
@@ -226,7 +226,7 @@ func (w *world) beliefs() string {
 }
 
 // all says whether each of the watchers believes so of each of the watched.
-func (w *world) all(state State, watched []message.NodeID, watchers ...message.NodeID) func() bool {
+func (w *testCluster) all(state State, watched []message.NodeID, watchers ...message.NodeID) func() bool {
 	return func() bool {
 		for _, a := range watchers {
 			for _, b := range watched {
@@ -239,13 +239,13 @@ func (w *world) all(state State, watched []message.NodeID, watchers ...message.N
 	}
 }
 
-func (w *world) node(id message.NodeID) *inhabitant {
+func (w *testCluster) node(id message.NodeID) *testNode {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.nodes[id]
 }
 
-func (in *inhabitant) saw(of message.NodeID) (states []State) {
+func (in *testNode) saw(of message.NodeID) (states []State) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for _, s := range in.history {
@@ -266,7 +266,7 @@ func ids(from, to int) (list []message.NodeID) {
 // awaitNoGoroutines waits until what was started since is gone.
 func awaitNoGoroutines(t *testing.T, before int) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); runtime.NumGoroutine() > before; time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(awaitTimeout); runtime.NumGoroutine() > before; time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			buf := make([]byte, 1<<16)
 			t.Fatalf("%d goroutines, before there were %d\n%s", runtime.NumGoroutine(), before, buf[:runtime.Stack(buf, true)])

@@ -26,7 +26,7 @@ const (
 const maxIncarnation = 1 << 30
 
 // shape is a message's fields: all of these and no other, but for the optional.
-var shapes = map[byte]struct {
+var schemas = map[byte]struct {
 	fields   []string
 	optional int // how many at the end may be missing
 }{
@@ -79,7 +79,7 @@ func checkPacket(b []byte) (indirects int, ok bool) {
 }
 
 // hasNews says whether a packet tells of a node's state. A probe or its answer is a compound only if news rides on it.
-func hasNews(b []byte) bool {
+func hasGossip(b []byte) bool {
 	if len(b) > 5 && b[0] == typeCRC {
 		b = b[5:]
 	}
@@ -90,11 +90,11 @@ func checkMessage(b []byte) (indirects int, ok bool) {
 	if len(b) == 0 {
 		return 0, false
 	}
-	shape, known := shapes[b[0]]
+	schema, known := schemas[b[0]]
 	if !known {
 		return 0, false
 	}
-	f, rest, ok := readFields(b[1:], shape.fields, shape.optional)
+	f, rest, ok := readFields(b[1:], schema.fields, schema.optional)
 	if !ok || len(rest) > 0 {
 		return 0, false
 	}
@@ -105,7 +105,7 @@ func checkMessage(b []byte) (indirects int, ok bool) {
 		// A node that says so of itself has left. Ours never do: they come back.
 		ok = !bytes.Equal(f.node, f.from)
 	case typeAlive:
-		ok = f.agrees()
+		ok = f.validNode()
 	}
 	return indirects, ok
 }
@@ -124,13 +124,13 @@ func readState(b []byte) ([]entry, bool) {
 		return nil, false
 	}
 	head, rest, ok := readFields(b[1:], stateHeader, 0)
-	if !ok || head.user != 0 || head.nodes > message.MaxNodes {
+	if !ok || head.userStateLen != 0 || head.nodes > message.MaxNodes {
 		return nil, false
 	}
 	list := make([]entry, 0, head.nodes)
 	for range head.nodes {
 		var f fields
-		if f, rest, ok = readFields(rest, stateEntry, 0); !ok || !f.agrees() || f.state > 2 {
+		if f, rest, ok = readFields(rest, stateEntry, 0); !ok || !f.validNode() || f.state > 2 {
 			return nil, false
 		}
 		id, _ := parseName(f.node)
@@ -140,14 +140,14 @@ func readState(b []byte) ([]entry, bool) {
 }
 
 // checkQuestion and checkAnswer say whether a stream's message is one that memberlist sends (MEMBER3).
-func checkQuestion(b []byte) bool { _, ok := readState(b); return ok }
+func checkRequest(b []byte) bool { _, ok := readState(b); return ok }
 
-func checkAnswer(b []byte) bool {
+func checkResponse(b []byte) bool {
 	if len(b) > 0 && b[0] == typeError {
 		_, rest, ok := readFields(b[1:], errorFields, 0)
 		return ok && len(rest) == 0
 	}
-	return checkQuestion(b)
+	return checkRequest(b)
 }
 
 const metaVersion = 1

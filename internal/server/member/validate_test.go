@@ -66,7 +66,7 @@ func TestCheckPacket(t *testing.T) {
 		ok        bool
 	}{
 		{"ping", ping, 0, true},
-		{"ping without where from", pack(typePing, "SeqNo", 1, "Node", "n1"), 0, true},
+		{"ping without a source", pack(typePing, "SeqNo", 1, "Node", "n1"), 0, true},
 		{"indirect", indirect, 1, true},
 		{"ack", pack(typeAck, "SeqNo", 1, "Payload", nil), 0, true},
 		{"nack", pack(typeNack, "SeqNo", 1), 0, true},
@@ -78,14 +78,14 @@ func TestCheckPacket(t *testing.T) {
 
 		{"nothing", nil, 0, false},
 		{"a type alone", []byte{typePing}, 0, false},
-		{"more behind it", append(bytes.Clone(ping), 0), 0, false},
+		{"trailing bytes", append(bytes.Clone(ping), 0), 0, false},
 		{"a field is missing", pack(typeSuspect, "Incarnation", 1, "Node", "n1"), 0, false},
 		{"a field twice", pack(typePing, "SeqNo", 1, "SeqNo", 1), 0, false},
 		{"a field too many", pack(typeNack, "SeqNo", 1, "Node", "n1"), 0, false},
 		{"a field of another kind", pack(typeNack, "SeqNo", "1"), 0, false},
 		{"an unknown field", pack(typeNack, "Salary", 1), 0, false},
-		{"it says it left", pack(typeDead, "Incarnation", 1, "Node", "n1", "From", "n1"), 0, false},
-		{"incarnation beyond refuting", pack(typeSuspect, "Incarnation", maxIncarnation+1, "Node", "n1", "From", "n2"), 0, false},
+		{"a node that announces its own death", pack(typeDead, "Incarnation", 1, "Node", "n1", "From", "n1"), 0, false},
+		{"incarnation too large to refute", pack(typeSuspect, "Incarnation", maxIncarnation+1, "Node", "n1", "From", "n2"), 0, false},
 		{"alive under another address", alive("Addr", []byte{10, 0, 0, 8}), 0, false},
 		{"alive at another port", alive("Port", 80), 0, false},
 		{"alive with a short version", alive("Vsn", []byte{1, 5, 2}), 0, false},
@@ -97,7 +97,7 @@ func TestCheckPacket(t *testing.T) {
 		{"checksum in a checksum", append([]byte{typeCRC, 0, 0, 0, 0, typeCRC, 0, 0, 0, 0}, ping...), 0, false},
 		{"compressed", []byte{9, 0x82}, 0, false},
 		{"a user's message", []byte{8, 1, 2}, 0, false},
-		{"push-pull outside of a stream", ask, 0, false},
+		{"push-pull outside of a stream", tableRequest, 0, false},
 		{"labelled", []byte{244, 1, 'x', 0}, 0, false},
 		{"a length beyond the end", []byte{typeNack, 0x81, 0xdb, 0xff, 0xff, 0xff, 0xff}, 0, false},
 		{"too long", make([]byte, maxPacket+1), 0, false},
@@ -131,27 +131,27 @@ func TestReadState(t *testing.T) {
 	if want := []entry{{7, Suspect, 0x302, 4}}; !ok || !slices.Equal(got, want) {
 		t.Errorf("%+v, %v; want %+v", got, ok, want)
 	}
-	if _, ok := readState(ask); !ok {
-		t.Error("our own question is refused")
+	if _, ok := readState(tableRequest); !ok {
+		t.Error("our own table request is rejected")
 	}
-	if !checkAnswer(pack(typeError, "Error", "no")) {
-		t.Error("an error is not an answer")
+	if !checkResponse(pack(typeError, "Error", "no")) {
+		t.Error("an error response is rejected")
 	}
 	for what, b := range map[string][]byte{
-		"nothing":                  nil,
-		"fewer nodes than it says": state(head(2), stateNode()),
-		"more nodes than it says":  state(head(0), stateNode()),
-		"as many as never are":     state(head(60000)),
-		"a user's state":           state([]any{"Nodes", 0, "UserStateLen", 1, "Join", false}),
-		"a short version":          state(head(1), stateNode("Vsn", []byte{1})),
-		"a node that left":         state(head(1), stateNode("State", 3)),
-		"an address of another":    state(head(1), stateNode("Addr", []byte{10, 0, 0, 8})),
-		"a ping":                   pack(typePing, "SeqNo", 1, "Node", "n1"),
-		"an error as a question":   pack(typeError, "Error", "no"),
-		"a negative count":         {typePushPull, 0x83, 0xa5, 'N', 'o', 'd', 'e', 's', 0xff},
+		"nothing":                   nil,
+		"fewer nodes than declared": state(head(2), stateNode()),
+		"more nodes than declared":  state(head(0), stateNode()),
+		"too many nodes":            state(head(60000)),
+		"a user's state":            state([]any{"Nodes", 0, "UserStateLen", 1, "Join", false}),
+		"a short version":           state(head(1), stateNode("Vsn", []byte{1})),
+		"a node that left":          state(head(1), stateNode("State", 3)),
+		"another node's address":    state(head(1), stateNode("Addr", []byte{10, 0, 0, 8})),
+		"a ping":                    pack(typePing, "SeqNo", 1, "Node", "n1"),
+		"an error as a request":     pack(typeError, "Error", "no"),
+		"a negative count":          {typePushPull, 0x83, 0xa5, 'N', 'o', 'd', 'e', 's', 0xff},
 	} {
-		if checkQuestion(b) {
-			t.Errorf("%s is taken", what)
+		if checkRequest(b) {
+			t.Errorf("%s is accepted", what)
 		}
 	}
 }
@@ -180,35 +180,35 @@ func TestNames(t *testing.T) {
 
 // Whatever arrives, in whatever order: no panic, and the detector lives on (MEMBER3, MEMBER4).
 func FuzzReceive(f *testing.F) {
-	w := newWorld(f, 2, func(c *Config) { c.Nodes = ids(0, 3) })
-	w.strangers = true
+	w := newTestCluster(f, 2, func(c *Config) { c.Nodes = ids(0, 3) })
+	w.expectRefusals = true
 	sum := w.node(0).m.network.cluster
 	for _, b := range [][]byte{alive(), alive("Vsn", []byte{1, 5, 2}), compound(alive(), pack(typeSuspect, "Incarnation", 1, "Node", "n0", "From", "n2")),
 		pack(typePing, "SeqNo", 1, "Node", "n0"), pack(typeIndirect, "SeqNo", 1, "Target", []byte{10, 0, 0, 1}, "Port", port, "Node", "n1", "Nack", true)} {
 		f.Add(packetFrame(sum, b))
 	}
-	f.Add(streamFrames(sum, kindQuestion, 5, state([]any{"Nodes", 1, "UserStateLen", 0, "Join", true}, stateNode()))[0])
-	f.Add(streamFrames(sum, kindAnswer, 5, ask)[0])
+	f.Add(streamFrames(sum, kindRequest, 5, state([]any{"Nodes", 1, "UserStateLen", 0, "Join", true}, stateNode()))[0])
+	f.Add(streamFrames(sum, kindResponse, 5, tableRequest)[0])
 	f.Add([]byte{wireVersion, kindPacket})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m := w.node(0).m
 		m.Receive(2, b)
-		if len(b) > headSize { // past the head, where the fuzzer would seldom come by itself
-			m.Receive(2, packetFrame(sum, b[headSize:]))
-			for _, p := range streamFrames(sum, kindQuestion, 1, b[headSize:]) {
+		if len(b) > headerSize { // past the head, where the fuzzer would seldom come by itself
+			m.Receive(2, packetFrame(sum, b[headerSize:]))
+			for _, p := range streamFrames(sum, kindRequest, 1, b[headerSize:]) {
 				m.Receive(2, p)
 			}
 		}
 		if m.State(0) != Alive {
-			t.Fatal("it gave itself up")
+			t.Fatal("the node no longer considers itself alive")
 		}
 	})
 }
 
 // What the guard takes, memberlist takes as well: a forger within the guard's limits can annoy, not crash.
 func TestForgedWithinLimits(t *testing.T) {
-	virtually(t, func(t *testing.T) {
-		w := newWorld(t, 2, func(c *Config) { c.Nodes = ids(0, 9) })
+	inVirtualTime(t, func(t *testing.T) {
+		w := newTestCluster(t, 2, func(c *Config) { c.Nodes = ids(0, 9) })
 		m := w.node(0).m
 		var wg sync.WaitGroup
 		wg.Go(func() {
@@ -218,7 +218,7 @@ func TestForgedWithinLimits(t *testing.T) {
 					pack(typePing, "SeqNo", i, "Node", "", "SourceAddr", []byte{1}), pack(typeIndirect, "SeqNo", i, "Target", []byte{1, 2, 3}, "Port", 0, "Node", "", "Nack", true)} {
 					m.Receive(7, packetFrame(m.network.cluster, b))
 				}
-				m.Receive(7, streamFrames(m.network.cluster, kindQuestion, uint64(i), state([]any{"Nodes", 1, "UserStateLen", 0, "Join", true}, stateNode("Meta", nil)))[0])
+				m.Receive(7, streamFrames(m.network.cluster, kindRequest, uint64(i), state([]any{"Nodes", 1, "UserStateLen", 0, "Join", true}, stateNode("Meta", nil)))[0])
 			}
 		})
 		wg.Wait()
@@ -227,8 +227,8 @@ func TestForgedWithinLimits(t *testing.T) {
 }
 
 func TestReceiveRefuses(t *testing.T) {
-	w := newWorld(t, 1, func(c *Config) { c.Nodes = ids(0, 3) })
-	w.strangers = true
+	w := newTestCluster(t, 1, func(c *Config) { c.Nodes = ids(0, 3) })
+	w.expectRefusals = true
 	m := w.node(0).m
 	ping := pack(typePing, "SeqNo", 1, "Node", "n0")
 	for _, c := range []struct {
@@ -236,12 +236,12 @@ func TestReceiveRefuses(t *testing.T) {
 		from   message.NodeID
 		packet []byte
 	}{
-		{"a stranger", 77, packetFrame(m.network.cluster, ping)},
+		{"an unknown node", 77, packetFrame(m.network.cluster, ping)},
 		{"itself", 0, packetFrame(m.network.cluster, ping)},
-		{"another cluster", 1, packetFrame(clusterSum("another"), ping)},
+		{"another cluster", 1, packetFrame(clusterChecksum("another"), ping)},
 		{"another version", 1, append([]byte{9}, packetFrame(m.network.cluster, ping)[1:]...)},
-		{"another kind", 1, appendHead(nil, 9, m.network.cluster)},
-		{"a part beyond the last", 1, append(appendHead(nil, kindQuestion, m.network.cluster), make([]byte, 12)...)},
+		{"another kind", 1, appendHeader(nil, 9, m.network.cluster)},
+		{"a part beyond the last", 1, append(appendHeader(nil, kindRequest, m.network.cluster), make([]byte, 12)...)},
 		{"garbage", 1, []byte(strings.Repeat("x", 100))},
 	} {
 		before := m.network.counts.refused.Load()
@@ -253,28 +253,28 @@ func TestReceiveRefuses(t *testing.T) {
 }
 
 // Questions of which a part never comes do not fill the table for ever, and never more than it holds (MEMBER4).
-func TestIncompleteQuestions(t *testing.T) {
+func TestIncompleteRequestsExpire(t *testing.T) {
 	n := newNetwork(0, "c", carrier{}, func(message.NodeID) bool { return true })
-	parts := streamFrames(n.cluster, kindQuestion, 0, make([]byte, 2*partSize))
+	parts := streamFrames(n.cluster, kindRequest, 0, make([]byte, 2*partSize))
 	for i := range uint64(2 * maxStreams) {
 		f, ok := readFrame(n.cluster, parts[0])
 		if !ok {
-			t.Fatal(hex.EncodeToString(parts[0][:partHead]))
+			t.Fatal(hex.EncodeToString(parts[0][:partHeaderSize]))
 		}
 		f.stream = i
 		n.assemble(1, f)
 	}
 	if len(n.arriving) != maxStreams || n.counts.dropped.Load() != maxStreams {
-		t.Errorf("%d questions wait, %d were dropped", len(n.arriving), n.counts.dropped.Load())
+		t.Errorf("%d requests are pending, %d were dropped", len(n.arriving), n.counts.dropped.Load())
 	}
 	for _, q := range n.arriving {
-		q.since = q.since.Add(-streamTime - time.Second)
+		q.since = q.since.Add(-streamTimeout - time.Second)
 	}
 	f, _ := readFrame(n.cluster, parts[1])
 	f.stream = 1000
 	n.assemble(1, f)
 	if len(n.arriving) != 1 {
-		t.Errorf("%d questions wait; those that are late should have gone", len(n.arriving))
+		t.Errorf("%d requests are pending; the expired ones should have been removed", len(n.arriving))
 	}
 }
 
@@ -283,13 +283,13 @@ func TestAssembly(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := rapid.SliceOfN(rapid.Byte(), 0, 3).Draw(t, "end")
 		m = append(make([]byte, rapid.IntRange(0, maxParts-1).Draw(t, "full")*partSize), m...)
-		parts := streamFrames(3, kindAnswer, 9, m)
+		parts := streamFrames(3, kindResponse, 9, m)
 		order := rapid.Permutation(append(slices.Clone(parts), parts[0])).Draw(t, "order")
 		var a assembly
 		var got [][]byte
 		for _, p := range order {
 			f, ok := readFrame(3, p)
-			if !ok || f.stream != 9 || f.kind != kindAnswer {
+			if !ok || f.stream != 9 || f.kind != kindResponse {
 				t.Fatalf("%+v, %v", f, ok)
 			}
 			if whole := a.add(f); whole != nil || a.have == f.parts && got == nil {

@@ -9,7 +9,7 @@ import (
 
 // bringBack joins nodes that are not alive: at the start everybody, later those that died or are new (MEMBER5). It
 // goes round one at a time, so that a cluster of n finds a node that is back n times in an interval.
-func (m *Members) bringBack() {
+func (m *Members) rejoinLoop() {
 	select {
 	case <-m.cfg.Started:
 	case <-time.After(m.cfg.Rush):
@@ -26,11 +26,11 @@ func (m *Members) bringBack() {
 			timer.Stop()
 		case <-timer.C:
 		}
-		if m.slept.Swap(false) {
-			m.askAround()
+		if m.stalled.Swap(false) {
+			m.resync()
 		}
 		gone, alone := m.missing()
-		pause = returnInterval/2 + rand.N(returnInterval)
+		pause = rejoinInterval/2 + rand.N(rejoinInterval)
 		if alone {
 			pause = m.cfg.ProbeInterval
 		}
@@ -77,9 +77,9 @@ func (m *Members) exchange(id message.NodeID) bool {
 
 // askAround exchanges tables with nodes believed alive, after a sleep: they may have given this node up, and it
 // learns only by their tables that it has to refute.
-func (m *Members) askAround() {
+func (m *Members) resync() {
 	ids := m.ids()
-	left := sleeperAsks
+	left := resyncPeers
 	for _, i := range rand.Perm(len(ids)) {
 		if s := m.State(ids[i]); left > 0 && ids[i] != m.cfg.Self && (s == Alive || s == Suspect) {
 			left--
