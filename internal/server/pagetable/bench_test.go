@@ -34,7 +34,7 @@ func (n plainSource) Lease(uint64) (message.Lease, bool) { return message.Lease{
 func (n plainSource) Leases(message.Addr, uint64, int) []message.Lease { return nil }
 
 func BenchmarkChanged(b *testing.B) {
-	table := opened(b)
+	table := openTable(b)
 	table.Attach(1, plainSource(0))
 	if err := table.Flush(context.Background()); err != nil {
 		b.Fatal(err)
@@ -48,7 +48,7 @@ func BenchmarkChanged(b *testing.B) {
 }
 
 func BenchmarkFlush10kChanges(b *testing.B) {
-	table := opened(b)
+	table := openTable(b)
 	table.Attach(1, plainSource(0))
 	addrs := make([]message.Addr, 10000)
 	for i := range addrs {
@@ -63,7 +63,7 @@ func BenchmarkFlush10kChanges(b *testing.B) {
 }
 
 func BenchmarkRebuild100k(b *testing.B) {
-	table := opened(b)
+	table := openTable(b)
 	for b.Loop() {
 		table.Attach(1, plainSource(100_000))
 		if err := table.Flush(context.Background()); err != nil {
@@ -73,7 +73,7 @@ func BenchmarkRebuild100k(b *testing.B) {
 }
 
 func BenchmarkQueryClean(b *testing.B) {
-	table := opened(b)
+	table := openTable(b)
 	table.Attach(1, plainSource(1000))
 	for b.Loop() {
 		if _, err := table.Query(context.Background(), "SELECT count(*) FROM companies", 0); err != nil {

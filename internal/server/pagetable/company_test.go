@@ -13,31 +13,31 @@ import (
 )
 
 // real is a company as a node shows it.
-type real struct{ c *company.Company }
+type companySource struct{ c *company.Company }
 
-func row(x company.Extent) Extent {
+func toExtent(x company.Extent) Extent {
 	return Extent{Address: x.Address, Size: x.Size, State: x.State, Home: x.Home, HomeCompany: x.HomeCompany, Txn: x.Txn, Blocks: x.Blocks}
 }
 
-func (r real) Extent(a message.Addr) (Extent, bool) {
+func (r companySource) Extent(a message.Addr) (Extent, bool) {
 	x, ok := r.c.Extent(a)
-	return row(x), ok
+	return toExtent(x), ok
 }
 
-func (r real) Extents(from message.Addr, n int) (out []Extent) {
+func (r companySource) Extents(from message.Addr, n int) (out []Extent) {
 	for _, x := range r.c.Extents(from, n) {
-		out = append(out, row(x))
+		out = append(out, toExtent(x))
 	}
 	return out
 }
 
-func (r real) Lease(token uint64) (message.Lease, bool) { return r.c.Lease(token) }
+func (r companySource) Lease(token uint64) (message.Lease, bool) { return r.c.Lease(token) }
 
-func (r real) Leases(from message.Addr, token uint64, n int) []message.Lease {
+func (r companySource) Leases(from message.Addr, token uint64, n int) []message.Lease {
 	return r.c.Leases(from, token, n)
 }
 
-func (r real) Summary() Summary {
+func (r companySource) Summary() Summary {
 	s := r.c.Status()
 	return Summary{Used: s.Used, Capacity: s.Capacity, Leader: message.NoNode}
 }
@@ -91,9 +91,9 @@ func TestViewFollowsCompany(t *testing.T) {
 		}
 		defer table.Close()
 		c := company.New(company.Config{ID: 1, Capacity: 4 << 20})
-		seen, later := real{c}, newFake() // later holds what the company holds when it is compared
+		seen, later := companySource{c}, newFake() // later holds what the company holds when it is compared
 		table.Attach(1, seen)
-		m := &model{sources: map[message.CompanyID]*fake{1: later}, here: map[message.CompanyID]bool{1: true}}
+		m := &model{sources: map[message.CompanyID]*fakeSource{1: later}, here: map[message.CompanyID]bool{1: true}}
 		for index := uint64(1); index <= uint64(rapid.IntRange(1, 30).Draw(t, "entries")); index++ {
 			b := &message.Batch{Origin: 1, Number: index, Term: 1}
 			for range rapid.IntRange(1, 5).Draw(t, "messages") {
@@ -118,10 +118,10 @@ func TestViewFollowsCompany(t *testing.T) {
 			for _, l := range c.Leases(0, 0, 1000) {
 				leases = append(leases, fmt.Sprint(l.Address.String(), " ", l.Size, " ", l.Mode, " ", l.Token, " ", l.Holder, " ", l.Session, " ", l.LengthMS))
 			}
-			if got := ask(t, table, `SELECT address || ' ' || size || ' ' || mode || ' ' || token || ' ' || holder || ' ' || session || ' ' || length_ms FROM leases ORDER BY addr, token`); !slices.Equal(got, leases) {
+			if got := queryRows(t, table, `SELECT address || ' ' || size || ' ' || mode || ' ' || token || ' ' || holder || ' ' || session || ' ' || length_ms FROM leases ORDER BY addr, token`); !slices.Equal(got, leases) {
 				t.Fatalf("the leases are %v; want %v", got, leases)
 			}
-			rows := ask(t, table, `SELECT used FROM companies`)
+			rows := queryRows(t, table, `SELECT used FROM companies`)
 			if want := c.Status().Used; rows[0] != decimal(want) {
 				t.Fatalf("used is %s; want %d", rows[0], want)
 			}

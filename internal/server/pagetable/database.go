@@ -172,21 +172,21 @@ func (b *batch) rollback() {
 }
 
 // number makes a number SQLite's, whose integers have a sign. Nothing that is counted here comes near the end.
-func number(n uint64) int64 { return int64(min(n, math.MaxInt64)) }
+func sqlInt(n uint64) int64 { return int64(min(n, math.MaxInt64)) }
 
 func decimal(n uint64) string { return strconv.FormatUint(n, 10) }
 
-func text(a message.Addr) string { return fmt.Sprintf("0x%012x", uint64(a)) }
+func sqlAddress(a message.Addr) string { return fmt.Sprintf("0x%012x", uint64(a)) }
 
 // node is NULL for nobody.
-func node(n message.NodeID) any {
+func sqlNode(n message.NodeID) any {
 	if n == message.NoNode {
 		return nil
 	}
 	return int64(n)
 }
 
-func truth(b bool) int64 {
+func sqlBool(b bool) int64 {
 	if b {
 		return 1
 	}

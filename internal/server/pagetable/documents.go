@@ -16,7 +16,7 @@ type Document struct {
 }
 
 // listDocuments writes the tables watches and documents anew, if a query names them. They change too often to be kept up to date.
-func (t *Table) listDocuments(ctx context.Context, query string) error {
+func (t *Table) refreshDocuments(ctx context.Context, query string) error {
 	query = strings.ToLower(query)
 	watches := t.Watched != nil && strings.Contains(query, "watches")
 	documents := t.Documents != nil && strings.Contains(query, "documents")
@@ -29,7 +29,7 @@ func (t *Table) listDocuments(ctx context.Context, query string) error {
 		if watches {
 			b.exec(sqlClearWatches)
 			for _, w := range t.Watched() {
-				b.exec(sqlPutWatch, strings.ToValidUTF8(w.Name, "�"), int64(w.Company), int64(w.Watchers), number(w.Rev), truth(w.Fresh))
+				b.exec(sqlPutWatch, strings.ToValidUTF8(w.Name, "�"), int64(w.Company), int64(w.Watchers), sqlInt(w.Rev), sqlBool(w.Fresh))
 			}
 		}
 		if documents {
@@ -38,7 +38,7 @@ func (t *Table) listDocuments(ctx context.Context, query string) error {
 				if ctx.Err() != nil {
 					return t.interrupted(ctx)
 				}
-				b.exec(sqlPutDoc, strings.ToValidUTF8(d.Name, "�"), int64(d.Company), number(d.Rev), number(d.Size), truth(d.Dirty))
+				b.exec(sqlPutDoc, strings.ToValidUTF8(d.Name, "�"), int64(d.Company), sqlInt(d.Rev), sqlInt(d.Size), sqlBool(d.Dirty))
 			}
 		}
 		err = b.commit(ctx)

@@ -9,21 +9,21 @@ import (
 )
 
 // pageOf is how many records a rebuild reads under the owner's lock at once.
-const pageOf = 1000
+const recordsPerPage = 1000
 
 // work is what one flush takes from a company's notes.
-type work struct {
-	id      message.CompanyID
-	source  Source
-	here    bool
-	owned   bool
-	rebuild bool
-	dirty   map[message.Addr]struct{}
-	tokens  map[uint64]struct{}
-	lines   []line
-	flushed uint64 // seq of the newest of lines, or as before
-	oldest  uint64 // seq of the oldest line kept
-	dropped uint64
+type flushWork struct {
+	id           message.CompanyID
+	source       Source
+	attached     bool
+	everAttached bool
+	rebuild      bool
+	dirty        map[message.Addr]struct{}
+	tokens       map[uint64]struct{}
+	lines        []line
+	flushed      uint64 // seq of the newest of lines, or as before
+	oldest       uint64 // seq of the oldest line kept
+	dropped      uint64
 }
 
 // Flush brings SQLite up to what has been noted. Query does so by itself.
@@ -38,73 +38,73 @@ func (t *Table) Flush(ctx context.Context) error {
 
 // flush is Flush for one who has acquired the database.
 func (t *Table) flush(ctx context.Context) error {
-	all, d := t.take()
+	all, d := t.takePending()
 	next, err := t.write(ctx, all, d)
 	if err != nil {
-		t.giveBack(all)
+		t.restorePending(all)
 		if ctx.Err() != nil {
 			return t.interrupted(ctx)
 		}
 		return &message.Error{Op: "pagetable.Flush", Code: message.Internal, Text: "cannot refresh the page table", Err: err}
 	}
-	t.stored, t.listed = next, d
+	t.stored, t.storedDirectory = next, d
 	t.bytes.Store(t.db.size())
-	t.settle(all)
+	t.finishFlush(all)
 	return nil
 }
 
 // take takes the notes away, in the order of companies.
-func (t *Table) take() ([]work, *message.Directory) {
+func (t *Table) takePending() ([]flushWork, *message.Directory) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	all := make([]work, 0, len(t.companies))
+	all := make([]flushWork, 0, len(t.companies))
 	for id, c := range t.companies {
-		w := work{id: id, source: c.source, here: c.here, owned: c.owned, rebuild: c.rebuild, dirty: c.dirty, tokens: c.tokens,
+		w := flushWork{id: id, source: c.source, attached: c.attached, everAttached: c.everAttached, rebuild: c.rebuild, dirty: c.dirty, tokens: c.tokens,
 			lines: c.log.after(c.log.flushed, t.maxLog), flushed: c.log.last.seq, oldest: c.log.oldest(), dropped: c.log.dropped}
 		c.rebuild, c.dirty, c.tokens = false, nil, nil
 		all = append(all, w)
 	}
-	slices.SortFunc(all, func(a, b work) int { return cmp.Compare(a.id, b.id) })
+	slices.SortFunc(all, func(a, b flushWork) int { return cmp.Compare(a.id, b.id) })
 	return all, t.directory
 }
 
 // giveBack returns notes after a failure (PAGETABLE6).
-func (t *Table) giveBack(all []work) {
+func (t *Table) restorePending(all []flushWork) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, w := range all {
 		c := t.companies[w.id]
 		if w.rebuild {
-			c.again()
+			c.markRebuild()
 		}
 		for a := range w.dirty {
-			c.put(a, t.maxDirty)
+			c.markAddress(a, t.maxDirty)
 		}
 		for token := range w.tokens {
-			c.lease(token, t.maxDirty)
+			c.markLease(token, t.maxDirty)
 		}
 	}
 }
 
 // settle notes what SQLite has now, and lets go the Sources that were read for the last time.
-func (t *Table) settle(all []work) {
+func (t *Table) finishFlush(all []flushWork) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, w := range all {
 		c := t.companies[w.id]
 		c.log.flushed = w.flushed
-		if !w.here && !c.here && !c.rebuild { // else it came and went again meanwhile
+		if !w.attached && !c.attached && !c.rebuild { // else it came and went again meanwhile
 			c.source = nil
 		}
 	}
 }
 
 // write does one flush in one transaction, and returns the rows of companies as they are then.
-func (t *Table) write(ctx context.Context, all []work, d *message.Directory) (map[message.CompanyID]stored, error) {
-	next := map[message.CompanyID]stored{}
+func (t *Table) write(ctx context.Context, all []flushWork, d *message.Directory) (map[message.CompanyID]companyRow, error) {
+	next := map[message.CompanyID]companyRow{}
 	for i := range all {
-		if w := &all[i]; w.owned {
-			next[w.id] = t.row(w, d)
+		if w := &all[i]; w.everAttached {
+			next[w.id] = t.companyRow(w, d)
 		}
 	}
 	b, err := t.db.begin(ctx)
@@ -112,7 +112,7 @@ func (t *Table) write(ctx context.Context, all []work, d *message.Directory) (ma
 		return nil, err
 	}
 	defer b.rollback()
-	if d != nil && (d != t.listed || len(next) != len(t.stored)) {
+	if d != nil && (d != t.storedDirectory || len(next) != len(t.stored)) {
 		b.nodes(d)
 		b.owners(d, next)
 	}
@@ -136,8 +136,8 @@ func (t *Table) write(ctx context.Context, all []work, d *message.Directory) (ma
 }
 
 // row says what belongs into companies. Without a Source the numbers stay as they were.
-func (t *Table) row(w *work, d *message.Directory) stored {
-	s := stored{base: w.id.Base(), limit: w.id.Limit(), here: w.here, dropped: w.dropped, Summary: Summary{Leader: message.NoNode}}
+func (t *Table) companyRow(w *flushWork, d *message.Directory) companyRow {
+	s := companyRow{base: w.id.Base(), limit: w.id.Limit(), attached: w.attached, dropped: w.dropped, Summary: Summary{Leader: message.NoNode}}
 	if w.source != nil {
 		s.Summary = w.source.Summary()
 	} else if old, ok := t.stored[w.id]; ok {
@@ -153,11 +153,11 @@ func (t *Table) row(w *work, d *message.Directory) stored {
 }
 
 // rebuild writes every record of a company anew. Its owner goes on meanwhile; what changes is noted again (PAGETABLE3).
-func (b *batch) rebuild(ctx context.Context, w *work) {
+func (b *batch) rebuild(ctx context.Context, w *flushWork) {
 	b.exec(sqlClearExtents, int64(w.id))
 	b.exec(sqlClearSpans, int64(w.id))
 	for from := message.Addr(0); b.err == nil; {
-		page := w.source.Extents(from, pageOf)
+		page := w.source.Extents(from, recordsPerPage)
 		for i := range page {
 			if page[i].Address < from {
 				return // not in order: whoever answers so would be read for ever
@@ -167,7 +167,7 @@ func (b *batch) rebuild(ctx context.Context, w *work) {
 				return
 			}
 		}
-		if len(page) < pageOf {
+		if len(page) < recordsPerPage {
 			return
 		}
 		b.check(ctx)
@@ -175,24 +175,24 @@ func (b *batch) rebuild(ctx context.Context, w *work) {
 }
 
 // update looks again at the records that changed.
-func (b *batch) update(ctx context.Context, w *work) {
+func (b *batch) update(ctx context.Context, w *flushWork) {
 	addrs := make([]message.Addr, 0, len(w.dirty))
 	for a := range w.dirty {
 		addrs = append(addrs, a)
 	}
 	slices.Sort(addrs) // neighbours share SQLite's pages
 	for i, a := range addrs {
-		if i%pageOf == 0 {
+		if i%recordsPerPage == 0 {
 			b.check(ctx)
 		}
 		if b.err != nil {
 			return
 		}
-		b.exec(sqlDropSpans, int64(w.id), number(uint64(a)))
+		b.exec(sqlDropSpans, int64(w.id), sqlInt(uint64(a)))
 		if e, ok := w.source.Extent(a); ok && e.State != message.Free {
 			b.extent(w.id, &e)
 		} else {
-			b.exec(sqlDropExtent, int64(w.id), number(uint64(a)))
+			b.exec(sqlDropExtent, int64(w.id), sqlInt(uint64(a)))
 		}
 	}
 }
@@ -203,7 +203,7 @@ func (b *batch) extent(id message.CompanyID, e *Extent) {
 	}
 	var home, homeCompany, txn, acks any // NULL where there is none
 	if e.Home != 0 {
-		home = text(e.Home)
+		home = sqlAddress(e.Home)
 	}
 	if e.HomeCompany != 0 {
 		homeCompany = int64(e.HomeCompany)
@@ -214,42 +214,42 @@ func (b *batch) extent(id message.CompanyID, e *Extent) {
 	if e.Acks != message.AcksAsSet {
 		acks = e.Acks.String()
 	}
-	at := number(uint64(e.Address))
-	b.exec(sqlPutExtent, int64(id), at, number(e.Size), e.State.String(), home, homeCompany, txn, acks)
+	at := sqlInt(uint64(e.Address))
+	b.exec(sqlPutExtent, int64(id), at, sqlInt(e.Size), e.State.String(), home, homeCompany, txn, acks)
 	if len(e.Blocks) < 2 {
 		return
 	}
 	for n, k := range e.Blocks {
-		b.exec(sqlPutSpan, int64(id), at, int64(n), number(uint64(k.Address)), number(k.Size), int64(k.Company), number(uint64(k.Behind)))
+		b.exec(sqlPutSpan, int64(id), at, int64(n), sqlInt(uint64(k.Address)), sqlInt(k.Size), int64(k.Company), sqlInt(uint64(k.Behind)))
 	}
 }
 
-func (b *batch) log(w *work) {
+func (b *batch) log(w *flushWork) {
 	if len(w.lines) == 0 {
 		return
 	}
 	for i := range w.lines {
 		l := &w.lines[i]
-		b.exec(sqlPutLine, number(l.seq), int64(w.id), number(l.Index), int64(l.n), node(l.Actor), l.Operation, number(uint64(l.Address)), number(l.Size))
+		b.exec(sqlPutLine, sqlInt(l.seq), int64(w.id), sqlInt(l.Index), int64(l.n), sqlNode(l.Actor), l.Operation, sqlInt(uint64(l.Address)), sqlInt(l.Size))
 	}
-	b.exec(sqlTrimLog, int64(w.id), number(w.oldest))
+	b.exec(sqlTrimLog, int64(w.id), sqlInt(w.oldest))
 }
 
-func (b *batch) company(id message.CompanyID, s stored) {
-	b.exec(sqlPutCompany, int64(id), text(s.base), text(s.limit), number(s.Capacity), number(s.Used), node(s.Leader), number(s.Term),
-		number(s.Applied), number(s.epoch), truth(s.here), number(s.dropped))
+func (b *batch) company(id message.CompanyID, s companyRow) {
+	b.exec(sqlPutCompany, int64(id), sqlAddress(s.base), sqlAddress(s.limit), sqlInt(s.Capacity), sqlInt(s.Used), sqlNode(s.Leader), sqlInt(s.Term),
+		sqlInt(s.Applied), sqlInt(s.epoch), sqlBool(s.attached), sqlInt(s.dropped))
 }
 
 func (b *batch) nodes(d *message.Directory) {
 	b.exec(sqlClearNodes)
 	for i := range d.Nodes {
 		n := &d.Nodes[i]
-		b.exec(sqlPutNode, int64(n.ID), n.Host, n.Address, n.HTTP, number(n.Boot), number(n.Incarnation))
+		b.exec(sqlPutNode, int64(n.ID), n.Host, n.Address, n.HTTP, sqlInt(n.Boot), sqlInt(n.Incarnation))
 	}
 }
 
 // owners lists those of the companies that are or were here.
-func (b *batch) owners(d *message.Directory, here map[message.CompanyID]stored) {
+func (b *batch) owners(d *message.Directory, here map[message.CompanyID]companyRow) {
 	b.exec(sqlClearOwners)
 	for i := range d.Companies {
 		c := &d.Companies[i]
@@ -257,7 +257,7 @@ func (b *batch) owners(d *message.Directory, here map[message.CompanyID]stored) 
 			continue
 		}
 		for _, o := range c.Owners {
-			b.exec(sqlPutOwner, int64(c.ID), int64(o.Node), number(o.Replica), truth(o.Joining))
+			b.exec(sqlPutOwner, int64(c.ID), int64(o.Node), sqlInt(o.Replica), sqlBool(o.Joining))
 		}
 	}
 }

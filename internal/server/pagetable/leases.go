@@ -9,11 +9,11 @@ import (
 )
 
 // allLeases writes every lease of a company anew, as rebuild does with extents.
-func (b *batch) allLeases(ctx context.Context, w *work) {
+func (b *batch) allLeases(ctx context.Context, w *flushWork) {
 	b.exec(sqlClearLeases, int64(w.id))
 	from, token := message.Addr(0), uint64(0)
 	for b.err == nil {
-		page := w.source.Leases(from, token, pageOf)
+		page := w.source.Leases(from, token, recordsPerPage)
 		for i := range page {
 			l := &page[i]
 			if l.Address < from || l.Address == from && l.Token < token {
@@ -22,7 +22,7 @@ func (b *batch) allLeases(ctx context.Context, w *work) {
 			b.lease(w.id, l)
 			from, token = l.Address, l.Token+1
 		}
-		if len(page) < pageOf {
+		if len(page) < recordsPerPage {
 			return
 		}
 		b.check(ctx)
@@ -30,9 +30,9 @@ func (b *batch) allLeases(ctx context.Context, w *work) {
 }
 
 // changedLeases looks again at the leases that came or went.
-func (b *batch) changedLeases(ctx context.Context, w *work) {
+func (b *batch) changedLeases(ctx context.Context, w *flushWork) {
 	for i, token := range slices.Sorted(maps.Keys(w.tokens)) {
-		if i%pageOf == 0 {
+		if i%recordsPerPage == 0 {
 			b.check(ctx)
 		}
 		if b.err != nil {
@@ -41,11 +41,11 @@ func (b *batch) changedLeases(ctx context.Context, w *work) {
 		if l, ok := w.source.Lease(token); ok {
 			b.lease(w.id, &l)
 		} else {
-			b.exec(sqlDropLease, int64(w.id), number(token))
+			b.exec(sqlDropLease, int64(w.id), sqlInt(token))
 		}
 	}
 }
 
 func (b *batch) lease(id message.CompanyID, l *message.Lease) {
-	b.exec(sqlPutLease, int64(id), number(uint64(l.Address)), number(l.Size), l.Mode, number(l.Token), node(l.Holder), number(l.Session), number(l.LengthMS), truth(l.WriteBack))
+	b.exec(sqlPutLease, int64(id), sqlInt(uint64(l.Address)), sqlInt(l.Size), l.Mode, sqlInt(l.Token), sqlNode(l.Holder), sqlInt(l.Session), sqlInt(l.LengthMS), sqlBool(l.WriteBack))
 }

@@ -15,25 +15,25 @@ import (
 )
 
 // fake is a company that is only a map.
-type fake struct {
+type fakeSource struct {
 	mu      sync.Mutex
 	extents map[message.Addr]Extent
 	summary Summary
 	leases  []message.Lease
 }
 
-func newFake() *fake {
-	return &fake{extents: map[message.Addr]Extent{}, summary: Summary{Leader: message.NoNode, Capacity: 1 << 20}}
+func newFake() *fakeSource {
+	return &fakeSource{extents: map[message.Addr]Extent{}, summary: Summary{Leader: message.NoNode, Capacity: 1 << 20}}
 }
 
-func (f *fake) Extent(a message.Addr) (Extent, bool) {
+func (f *fakeSource) Extent(a message.Addr) (Extent, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	e, ok := f.extents[a]
 	return e, ok
 }
 
-func (f *fake) Extents(from message.Addr, n int) (out []Extent) {
+func (f *fakeSource) Extents(from message.Addr, n int) (out []Extent) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, a := range slices.Sorted(maps.Keys(f.extents)) {
@@ -44,13 +44,13 @@ func (f *fake) Extents(from message.Addr, n int) (out []Extent) {
 	return out
 }
 
-func (f *fake) Summary() Summary {
+func (f *fakeSource) Summary() Summary {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.summary
 }
 
-func (f *fake) Lease(token uint64) (message.Lease, bool) {
+func (f *fakeSource) Lease(token uint64) (message.Lease, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	i := slices.IndexFunc(f.leases, func(l message.Lease) bool { return l.Token == token })
@@ -60,7 +60,7 @@ func (f *fake) Lease(token uint64) (message.Lease, bool) {
 	return f.leases[i], true
 }
 
-func (f *fake) Leases(from message.Addr, token uint64, n int) (out []message.Lease) {
+func (f *fakeSource) Leases(from message.Addr, token uint64, n int) (out []message.Lease) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, l := range f.leases {
@@ -71,25 +71,25 @@ func (f *fake) Leases(from message.Addr, token uint64, n int) (out []message.Lea
 	return out
 }
 
-func (f *fake) put(e Extent) {
+func (f *fakeSource) put(e Extent) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.extents[e.Address] = e
 }
 
-func (f *fake) drop(a message.Addr) {
+func (f *fakeSource) drop(a message.Addr) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.extents, a)
 }
 
-func (f *fake) lead(n message.NodeID, term uint64) {
+func (f *fakeSource) lead(n message.NodeID, term uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.summary.Leader, f.summary.Term = n, term
 }
 
-func opened(t testing.TB) *Table {
+func openTable(t testing.TB) *Table {
 	t.Helper()
 	table, err := Open()
 	if err != nil {
@@ -104,7 +104,7 @@ func opened(t testing.TB) *Table {
 }
 
 // ask queries and prints each row.
-func ask(t interface {
+func queryRows(t interface {
 	Helper()
 	Fatalf(string, ...any)
 }, table *Table, query string) (out []string) {
@@ -143,7 +143,7 @@ func drawExtent(t *rapid.T, company message.CompanyID) Extent {
 
 // model says what each table must hold.
 type model struct {
-	sources map[message.CompanyID]*fake
+	sources map[message.CompanyID]*fakeSource
 	here    map[message.CompanyID]bool
 	lines   map[message.CompanyID][]string // all that ever were
 }
@@ -182,7 +182,7 @@ func (m *model) companies() (out []string) {
 		if s.Leader == message.NoNode {
 			leader = nil
 		}
-		out = append(out, fmt.Sprint(int64(id), truth(m.here[id]), leader, int64(s.Term)))
+		out = append(out, fmt.Sprint(int64(id), sqlBool(m.here[id]), leader, int64(s.Term)))
 	}
 	return out
 }
@@ -190,18 +190,18 @@ func (m *model) companies() (out []string) {
 // compare asks the table and says where it differs from the model (PAGETABLE2, PAGETABLE3).
 func (m *model) compare(t *rapid.T, table *Table) {
 	extents, spans := m.extents()
-	same(t, "extents", ask(t, table, `SELECT address, addr, size, company, state, home, home_company, txn FROM extents ORDER BY company, addr`), extents)
-	same(t, "spans", ask(t, table, `SELECT home, alloc, n, addr, size, company, behind FROM spans ORDER BY home, alloc, n`), spans)
-	same(t, "companies", ask(t, table, `SELECT id, here, leader, term FROM companies ORDER BY id`), m.companies())
+	same(t, "extents", queryRows(t, table, `SELECT address, addr, size, company, state, home, home_company, txn FROM extents ORDER BY company, addr`), extents)
+	same(t, "spans", queryRows(t, table, `SELECT home, alloc, n, addr, size, company, behind FROM spans ORDER BY home, alloc, n`), spans)
+	same(t, "companies", queryRows(t, table, `SELECT id, here, leader, term FROM companies ORDER BY id`), m.companies())
 	for id, all := range m.lines {
 		kept := all[max(0, len(all)-table.maxLog):]
-		same(t, "log", ask(t, table, fmt.Sprintf(`SELECT idx, n, line, address FROM log WHERE company = %d ORDER BY seq`, id)), kept)
+		same(t, "log", queryRows(t, table, fmt.Sprintf(`SELECT idx, n, line, address FROM log WHERE company = %d ORDER BY seq`, id)), kept)
 		if got := len(table.Log(id, false, 0)); got != len(kept) {
 			t.Fatalf("Log of company %d has %d lines; want %d", id, got, len(kept))
 		}
 	}
 	// Every allocation's blocks make up its size.
-	same(t, "blocks", ask(t, table, `SELECT a.address FROM allocations a WHERE a.size <> (SELECT sum(b.size) FROM blocks b WHERE b.allocation = a.address)
+	same(t, "blocks", queryRows(t, table, `SELECT a.address FROM allocations a WHERE a.size <> (SELECT sum(b.size) FROM blocks b WHERE b.allocation = a.address)
 		OR a.blocks <> (SELECT count(*) FROM blocks b WHERE b.allocation = a.address)`), nil)
 }
 
@@ -223,7 +223,7 @@ func TestViewEqualsState(t *testing.T) {
 		defer table.Close()
 		table.maxDirty = rapid.IntRange(1, 12).Draw(t, "dirty")
 		table.maxLog = rapid.IntRange(1, 8).Draw(t, "log")
-		m := &model{sources: map[message.CompanyID]*fake{}, here: map[message.CompanyID]bool{}, lines: map[message.CompanyID][]string{}}
+		m := &model{sources: map[message.CompanyID]*fakeSource{}, here: map[message.CompanyID]bool{}, lines: map[message.CompanyID][]string{}}
 		index := map[message.CompanyID]uint64{}
 		company := func() message.CompanyID { return message.CompanyID(rapid.IntRange(1, 3).Draw(t, "company")) }
 		t.Repeat(map[string]func(*rapid.T){

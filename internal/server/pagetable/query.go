@@ -26,7 +26,7 @@ func (t *Table) Query(ctx context.Context, query string, limit int) (message.Row
 	if limit <= 0 {
 		limit = defaultRows
 	}
-	query, err := single(query)
+	query, err := singleStatement(query)
 	if err != nil {
 		return message.Rows{}, err
 	}
@@ -38,7 +38,7 @@ func (t *Table) Query(ctx context.Context, query string, limit int) (message.Row
 	if err := t.flush(ctx); err != nil {
 		return message.Rows{}, err
 	}
-	if err := t.listDocuments(ctx, query); err != nil {
+	if err := t.refreshDocuments(ctx, query); err != nil {
 		return message.Rows{}, err
 	}
 	rows, err := t.db.query(ctx, query, limit)
@@ -46,7 +46,7 @@ func (t *Table) Query(ctx context.Context, query string, limit int) (message.Row
 		if ctx.Err() != nil {
 			return message.Rows{}, t.interrupted(ctx)
 		}
-		return message.Rows{}, refused(err, query)
+		return message.Rows{}, queryError(err, query)
 	}
 	return rows, nil
 }
@@ -54,22 +54,22 @@ func (t *Table) Query(ctx context.Context, query string, limit int) (message.Row
 // interrupted says why ctx, which acquire made, has ended.
 func (t *Table) interrupted(ctx context.Context) error {
 	if t.closing.Err() != nil {
-		return closed()
+		return closedError()
 	}
-	return ended(ctx)
+	return contextError(ctx)
 }
 
 // refused hands on SQLite's words, and names what it takes for letters.
-func refused(err error, query string) error {
-	words := err.Error()
+func queryError(err error, query string) error {
+	text := err.Error()
 	if forbidden(err) {
-		words += ": the page table is read-only, so only SELECT is allowed; use `m`, `f` and `w` to change the heap"
+		text += ": the page table is read-only, so only SELECT is allowed; use `m`, `f` and `w` to change the heap"
 	}
 	if i := strings.IndexAny(query, "“”„‘’‚«»\u00a0\u2007\u202f–—−"); i >= 0 {
 		r, _ := utf8.DecodeRuneInString(query[i:])
-		words += fmt.Sprintf("; the query contains %q, which only looks like SQL punctuation; retype it", r)
+		text += fmt.Sprintf("; the query contains %q, which only looks like SQL punctuation; retype it", r)
 	}
-	return message.Errorf(message.InvalidArgument, "invalid query: %s", strings.ToValidUTF8(words, "�"))
+	return message.Errorf(message.InvalidArgument, "invalid query: %s", strings.ToValidUTF8(text, "�"))
 }
 
 func (d *database) query(ctx context.Context, query string, limit int) (message.Rows, error) {
@@ -112,7 +112,7 @@ func scan(rows *sql.Rows, n int) ([]any, int, error) {
 	}
 	size := 0
 	for i := range row {
-		row[i] = plain(row[i])
+		row[i] = jsonValue(row[i])
 		size += 16
 		if s, ok := row[i].(string); ok {
 			size += len(s)
@@ -122,7 +122,7 @@ func scan(rows *sql.Rows, n int) ([]any, int, error) {
 }
 
 // plain makes a value one that JSON can carry without loss.
-func plain(v any) any {
+func jsonValue(v any) any {
 	const exact = 1 << 53 // integers up to here survive a reader that keeps numbers as floats
 	switch v := v.(type) {
 	case int64:

@@ -14,9 +14,9 @@ import (
 )
 
 func TestQueryRefuses(t *testing.T) {
-	table := opened(t)
+	table := openTable(t)
 	table.Attach(1, newFake())
-	for _, c := range []struct{ query, says string }{
+	for _, c := range []struct{ query, wantText string }{
 		{"INSERT INTO extents (company, addr, size, state) VALUES (1, 2, 3, 'x')", "read-only"},
 		{"DELETE FROM companies", "read-only"},
 		{"UPDATE companies SET used = 0", "read-only"},
@@ -58,17 +58,17 @@ func TestQueryRefuses(t *testing.T) {
 		{strings.Repeat("x", maxValue+1), "the limit is"},
 	} {
 		_, err := table.Query(context.Background(), c.query, 0)
-		if message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%.60q: %v; want invalid_argument with %q", c.query, err, c.says)
+		if message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), c.wantText) {
+			t.Errorf("%.60q: %v; want invalid_argument with %q", c.query, err, c.wantText)
 		}
 	}
-	if got := ask(t, table, "SELECT count(*) FROM sqlite_master WHERE name IN ('t', 'v', 'f')"); got[0] != "0" {
+	if got := queryRows(t, table, "SELECT count(*) FROM sqlite_master WHERE name IN ('t', 'v', 'f')"); got[0] != "0" {
 		t.Error("something was created")
 	}
 }
 
 func TestQueryAllows(t *testing.T) {
-	table := opened(t)
+	table := openTable(t)
 	for query, want := range map[string]string{
 		"SELECT 1 AS x;":                                    `{"columns":["x"],"rows":[[1]]}`,
 		"; SELECT ';' AS x; -- ;\n /* ; */ ;":               `{"columns":["x"],"rows":[[";"]]}`,
@@ -93,8 +93,8 @@ func TestQueryAllows(t *testing.T) {
 }
 
 // An address is found however it is written, and a number in a query stays a number.
-func TestQueryTakesAddressesAsTheyAreWritten(t *testing.T) {
-	table, f := opened(t), newFake()
+func TestQueryAcceptsAnyAddressNotation(t *testing.T) {
+	table, f := openTable(t), newFake()
 	f.put(Extent{Address: 0x500000001000, Size: 8, State: message.Allocated})
 	table.Attach(1, f)
 	table.SetDirectory(&message.Directory{Companies: []message.Company{{}, {ID: 1, Base: message.HeapBase, Limit: message.HeapBase + message.WindowSize}}})
@@ -103,24 +103,24 @@ func TestQueryTakesAddressesAsTheyAreWritten(t *testing.T) {
 		"address IN (0x500000001000)", "0x500000001000 = address", "address BETWEEN 0x500000000000 AND 0x500000002000", "address >= 0x500000001000", "address LIKE '0x5000%'",
 		"address > 5", "address < 'x'"} {
 		for _, from := range []string{"log", "extents", "allocations", "blocks"} {
-			if got := ask(t, table, "SELECT address FROM "+from+" WHERE "+where); !slices.Equal(got, []string{"0x500000001000"}) {
+			if got := queryRows(t, table, "SELECT address FROM "+from+" WHERE "+where); !slices.Equal(got, []string{"0x500000001000"}) {
 				t.Errorf("%s in %s finds %q", where, from, got)
 			}
 		}
 	}
 	for query, want := range map[string]string{"SELECT 0x10": "16", "SELECT '0x10'": "0x10", "SELECT '0x10' = 16": "0", "SELECT id FROM companies WHERE base = 0x500000000000": "1",
 		"SELECT count(*) FROM log WHERE address = 0x500000001001": "0", "SELECT count(*) FROM log WHERE address = 'x'": "0"} {
-		if got := ask(t, table, query); !slices.Equal(got, []string{want}) {
+		if got := queryRows(t, table, query); !slices.Equal(got, []string{want}) {
 			t.Errorf("%s: %q, want %s", query, got, want)
 		}
 	}
 }
 
-const count = "WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n %s) "
+const countingCTE = "WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n %s) "
 
 func TestQueryIsBounded(t *testing.T) {
-	table := opened(t)
-	forever := fmt.Sprintf(count, "") // rows without end, cut after some
+	table := openTable(t)
+	forever := fmt.Sprintf(countingCTE, "") // rows without end, cut after some
 	for _, c := range []struct {
 		query       string
 		limit, rows int
@@ -128,7 +128,7 @@ func TestQueryIsBounded(t *testing.T) {
 	}{
 		{forever + "SELECT i FROM n", 3, 3, true},
 		{forever + "SELECT i FROM n", 0, defaultRows, true},
-		{fmt.Sprintf(count, "WHERE i < 3") + "SELECT i FROM n", 3, 3, false},
+		{fmt.Sprintf(countingCTE, "WHERE i < 3") + "SELECT i FROM n", 3, 3, false},
 		{forever + "SELECT zeroblob(500000) FROM n", 0, 9, true}, // each is a million digits: cut by bytes
 	} {
 		rows, err := table.Query(context.Background(), c.query, c.limit)
@@ -140,8 +140,8 @@ func TestQueryIsBounded(t *testing.T) {
 
 // A query that would never end is interrupted, in the midst of one step, and the next one works.
 func TestQueryEndsWithItsContext(t *testing.T) {
-	table := opened(t)
-	endless := fmt.Sprintf(count, "") + "SELECT count(*) FROM n"
+	table := openTable(t)
+	endless := fmt.Sprintf(countingCTE, "") + "SELECT count(*) FROM n"
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 	defer cancel()
 	if _, err := table.Query(ctx, endless, 0); message.CodeOf(err) != message.Timeout {
@@ -150,9 +150,9 @@ func TestQueryEndsWithItsContext(t *testing.T) {
 	ctx, cancel = context.WithCancel(context.Background())
 	time.AfterFunc(5*time.Millisecond, cancel)
 	if _, err := table.Query(ctx, endless, 0); message.CodeOf(err) != message.Canceled {
-		t.Errorf("after it was given up: %v; want canceled", err)
+		t.Errorf("after cancellation: %v; want canceled", err)
 	}
-	if got := ask(t, table, "SELECT 1"); len(got) != 1 {
+	if got := queryRows(t, table, "SELECT 1"); len(got) != 1 {
 		t.Error("the next query does not work")
 	}
 }
@@ -164,7 +164,7 @@ func TestCloseEndsQueries(t *testing.T) {
 	}
 	result := make(chan error)
 	go func() {
-		_, err := table.Query(context.Background(), fmt.Sprintf(count, "")+"SELECT count(*) FROM n", 0)
+		_, err := table.Query(context.Background(), fmt.Sprintf(countingCTE, "")+"SELECT count(*) FROM n", 0)
 		result <- err
 	}()
 	for len(table.busy) == 0 {
@@ -191,29 +191,29 @@ func FuzzQuery(f *testing.F) {
 	for _, s := range []string{"SELECT 1", "SELECT ';'; ;", "a;b", "--;\n;", "/*;*/ 'a''b;'", "[;];", "\"\"\";\"", "`;", ";", "SELECT 1;--"} {
 		f.Add(s)
 	}
-	table := opened(f)
+	table := openTable(f)
 	f.Fuzz(func(t *testing.T, s string) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		rows, err := table.Query(ctx, s, 10)
 		if err == nil {
 			if _, err := json.Marshal(rows); err != nil {
-				t.Errorf("%q: the answer is no JSON: %v", s, err)
+				t.Errorf("%q: the result cannot be encoded as JSON: %v", s, err)
 			}
 		} else if c := message.CodeOf(err); c != message.InvalidArgument && c != message.Timeout {
 			t.Errorf("%q: %v", s, err)
 		}
-		if one, err := single(s); err == nil {
-			if again, err := single(one); err != nil || again != one {
-				t.Errorf("single(%q) = %q; of that it makes %q, %v", s, one, again, err)
+		if one, err := singleStatement(s); err == nil {
+			if again, err := singleStatement(one); err != nil || again != one {
+				t.Errorf("singleStatement(%q) = %q, and a second call returns %q, %v", s, one, again, err)
 			}
 		}
 	})
 }
 
-func TestPlain(t *testing.T) {
+func TestJSONValue(t *testing.T) {
 	for _, v := range []any{int64(math.MinInt64), math.NaN(), math.Inf(1), []byte(nil), "\xff", nil, 1.5} {
-		if _, err := json.Marshal(plain(v)); err != nil {
+		if _, err := json.Marshal(jsonValue(v)); err != nil {
 			t.Errorf("%v: %v", v, err)
 		}
 	}

@@ -6,7 +6,7 @@ import "github.com/mattn/go-sqlite3"
 
 // restrict makes a connection one that can only read what is in the database, in bounded pieces.
 func restrict(c *sqlite3.SQLiteConn) error {
-	for limit, most := range map[int]int{
+	for limit, value := range map[int]int{
 		sqlite3.SQLITE_LIMIT_LENGTH:              maxValue,
 		sqlite3.SQLITE_LIMIT_SQL_LENGTH:          maxValue,
 		sqlite3.SQLITE_LIMIT_COLUMN:              500,
@@ -15,7 +15,7 @@ func restrict(c *sqlite3.SQLiteConn) error {
 		sqlite3.SQLITE_LIMIT_ATTACHED:            0,
 		sqlite3.SQLITE_LIMIT_LIKE_PATTERN_LENGTH: 1000,
 	} {
-		c.SetLimit(limit, most)
+		c.SetLimit(limit, value)
 	}
 	c.RegisterAuthorizer(authorize)
 	return collate(c)

@@ -43,20 +43,20 @@ type Source interface {
 }
 
 // quiet is how long nothing must have changed before Run flushes.
-const quiet = 200 * time.Millisecond
+const flushDelay = 200 * time.Millisecond
 
 // Table is one node's view. Its methods may be called from any goroutine.
 type Table struct {
-	db       *database
-	busy     chan struct{} // holds a token while somebody uses db or the fields below it
-	stored   map[message.CompanyID]stored
-	listed   *message.Directory // that SQLite has
-	closing  context.Context
-	close    context.CancelFunc
-	kick     chan struct{} // tells Run that something changed
-	maxDirty int
-	maxLog   int
-	bytes    atomic.Uint64 // of the database, after the last flush
+	db              *database
+	busy            chan struct{} // holds a token while somebody uses db or the fields below it
+	stored          map[message.CompanyID]companyRow
+	storedDirectory *message.Directory // that SQLite has
+	closing         context.Context
+	close           context.CancelFunc
+	kick            chan struct{} // tells Run that something changed
+	maxDirty        int
+	maxLog          int
+	bytes           atomic.Uint64 // of the database, after the last flush
 
 	// Watched lists the documents that are watched through this node, and Documents those that it has. Each is called for queries that
 	// name its table; nil: there are none. Set them before anything else.
@@ -64,18 +64,18 @@ type Table struct {
 	Documents iter.Seq[Document]
 
 	mu        sync.Mutex
-	companies map[message.CompanyID]*notes
+	companies map[message.CompanyID]*pending
 	directory *message.Directory
 	seq       uint64 // of the last log line
 	changes   uint64 // counts calls that noted something
 }
 
 // stored is what SQLite holds of a company's row; comparing with it saves most statements.
-type stored struct {
+type companyRow struct {
 	Summary
 	base, limit message.Addr
 	epoch       uint64
-	here        bool
+	attached    bool
 	dropped     uint64
 }
 
@@ -85,8 +85,8 @@ func Open() (*Table, error) {
 	if err != nil {
 		return nil, &message.Error{Op: "pagetable.Open", Code: message.Internal, Text: "cannot start SQLite", Err: err}
 	}
-	t := &Table{db: db, busy: make(chan struct{}, 1), stored: map[message.CompanyID]stored{}, kick: make(chan struct{}, 1),
-		maxDirty: maxDirty, maxLog: maxLog, companies: map[message.CompanyID]*notes{}}
+	t := &Table{db: db, busy: make(chan struct{}, 1), stored: map[message.CompanyID]companyRow{}, kick: make(chan struct{}, 1),
+		maxDirty: maxDirty, maxLog: maxLog, companies: map[message.CompanyID]*pending{}}
 	t.closing, t.close = context.WithCancel(context.Background())
 	return t, nil
 }
@@ -113,25 +113,25 @@ func (t *Table) acquire(ctx context.Context) (context.Context, func(), error) {
 	select {
 	case t.busy <- struct{}{}:
 	case <-ctx.Done():
-		return nil, nil, ended(ctx)
+		return nil, nil, contextError(ctx)
 	case <-t.closing.Done():
-		return nil, nil, closed()
+		return nil, nil, closedError()
 	}
 	if t.closing.Err() != nil {
 		<-t.busy
-		return nil, nil, closed()
+		return nil, nil, closedError()
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(t.closing, cancel)
 	return ctx, func() { stop(); cancel(); <-t.busy }, nil
 }
 
-func closed() error {
+func closedError() error {
 	return message.Errorf(message.Unavailable, "the page table is closed because this node is stopping; use another node")
 }
 
 // ended classes the end of a context.
-func ended(ctx context.Context) error {
+func contextError(ctx context.Context) error {
 	if ctx.Err() == context.DeadlineExceeded {
 		return message.Errorf(message.Timeout, "the query timed out; narrow it, or use a longer timeout")
 	}
@@ -139,7 +139,7 @@ func ended(ctx context.Context) error {
 }
 
 // note runs f under the lock and wakes Run.
-func (t *Table) note(f func()) {
+func (t *Table) update(f func()) {
 	t.mu.Lock()
 	f()
 	t.changes++
@@ -148,13 +148,13 @@ func (t *Table) note(f func()) {
 }
 
 // of finds a company's notes, new ones if need be; nil for what cannot be a company.
-func (t *Table) of(id message.CompanyID) *notes {
+func (t *Table) pendingFor(id message.CompanyID) *pending {
 	if id > message.MaxCompany {
 		return nil
 	}
 	c := t.companies[id]
 	if c == nil {
-		c = &notes{}
+		c = &pending{}
 		t.companies[id] = c
 	}
 	return c
@@ -165,10 +165,10 @@ func (t *Table) Attach(company message.CompanyID, s Source) {
 	if s == nil {
 		return
 	}
-	t.note(func() {
-		if c := t.of(company); c != nil {
-			c.source, c.here, c.owned = s, true, true
-			c.again()
+	t.update(func() {
+		if c := t.pendingFor(company); c != nil {
+			c.source, c.attached, c.everAttached = s, true, true
+			c.markRebuild()
 		}
 	})
 }
@@ -176,9 +176,9 @@ func (t *Table) Attach(company message.CompanyID, s Source) {
 // Detach says that the company is no longer owned here. Its rows stay as they are now, under here = 0:
 // what is noted and not yet flushed is read from its Source one last time.
 func (t *Table) Detach(company message.CompanyID) {
-	t.note(func() {
-		if c := t.of(company); c != nil {
-			c.here = false
+	t.update(func() {
+		if c := t.pendingFor(company); c != nil {
+			c.attached = false
 		}
 	})
 }
@@ -188,12 +188,12 @@ func (t *Table) Changed(company message.CompanyID, addrs []message.Addr, log []m
 	if len(addrs) == 0 && len(log) == 0 {
 		return
 	}
-	t.note(func() {
-		c := t.of(company)
+	t.update(func() {
+		c := t.pendingFor(company)
 		if c == nil {
 			return
 		}
-		c.change(addrs, t.maxDirty)
+		c.markAddresses(addrs, t.maxDirty)
 		for i := range log {
 			t.seq++
 			c.log.add(company, &log[i], t.seq, t.maxLog)
@@ -206,10 +206,10 @@ func (t *Table) Leased(company message.CompanyID, tokens []uint64) {
 	if len(tokens) == 0 {
 		return
 	}
-	t.note(func() {
-		if c := t.of(company); c != nil && c.here {
+	t.update(func() {
+		if c := t.pendingFor(company); c != nil && c.attached {
 			for _, token := range tokens {
-				c.lease(token, t.maxDirty)
+				c.markLease(token, t.maxDirty)
 			}
 		}
 	})
@@ -218,7 +218,7 @@ func (t *Table) Leased(company message.CompanyID, tokens []uint64) {
 // SetDirectory says who is there and who owns what. The caller no longer changes d.
 func (t *Table) SetDirectory(d *message.Directory) {
 	if d != nil {
-		t.note(func() { t.directory = d })
+		t.update(func() { t.directory = d })
 	}
 }
 
@@ -248,7 +248,7 @@ func (t *Table) Log(company message.CompanyID, all bool, count int) []message.Lo
 // Run flushes whenever something changed and then nothing did for a moment, until ctx ends. Without
 // changes it sleeps. A flush that fails is tried again by the next change or query.
 func (t *Table) Run(ctx context.Context) {
-	timer := time.NewTimer(quiet)
+	timer := time.NewTimer(flushDelay)
 	defer timer.Stop()
 	for {
 		select {
@@ -258,8 +258,8 @@ func (t *Table) Run(ctx context.Context) {
 		case <-t.closing.Done():
 			return
 		}
-		for before, changed := t.count(), true; changed; {
-			timer.Reset(quiet)
+		for before, changed := t.changeCount(), true; changed; {
+			timer.Reset(flushDelay)
 			select {
 			case <-timer.C:
 			case <-ctx.Done():
@@ -267,7 +267,7 @@ func (t *Table) Run(ctx context.Context) {
 			case <-t.closing.Done():
 				return
 			}
-			now := t.count()
+			now := t.changeCount()
 			before, changed = now, now != before
 		}
 		select { // the flush will see what this stands for
@@ -278,7 +278,7 @@ func (t *Table) Run(ctx context.Context) {
 	}
 }
 
-func (t *Table) count() uint64 {
+func (t *Table) changeCount() uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.changes

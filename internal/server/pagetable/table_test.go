@@ -21,7 +21,7 @@ func lines(company message.CompanyID, from, n int) []message.LogLine {
 }
 
 func TestDirectory(t *testing.T) {
-	table := opened(t)
+	table := openTable(t)
 	table.SetDirectory(nil) // says nothing
 	d := &message.Directory{Epoch: 3,
 		Nodes: []message.Node{{ID: 0, Host: "a", Address: "a:1", HTTP: "a:2", Boot: 4}, {ID: 1, Host: "b"}},
@@ -30,7 +30,7 @@ func TestDirectory(t *testing.T) {
 	table.SetDirectory(d)
 	check := func(query string, want ...string) {
 		t.Helper()
-		if got := ask(t, table, query); !slices.Equal(got, want) {
+		if got := queryRows(t, table, query); !slices.Equal(got, want) {
 			t.Errorf("%s:\n got %q\nwant %q", query, got, want)
 		}
 	}
@@ -49,13 +49,13 @@ func TestDirectory(t *testing.T) {
 	check(`SELECT company || ' ' || replica FROM owners`, "1 7")
 }
 
-func TestWhatIsNoCompanyIsIgnored(t *testing.T) {
-	table := opened(t)
+func TestInvalidCompanyIsIgnored(t *testing.T) {
+	table := openTable(t)
 	table.Attach(1, nil)
 	table.Attach(message.MaxCompany+1, newFake())
 	table.Changed(message.MaxCompany+1, []message.Addr{1}, lines(1, 1, 1))
 	table.Detach(5)
-	if got := ask(t, table, "SELECT id FROM companies"); got != nil {
+	if got := queryRows(t, table, "SELECT id FROM companies"); got != nil {
 		t.Errorf("companies are %v", got)
 	}
 	if got := table.Log(0, true, 0); len(got) != 0 {
@@ -64,7 +64,7 @@ func TestWhatIsNoCompanyIsIgnored(t *testing.T) {
 }
 
 func TestLog(t *testing.T) {
-	table := opened(t)
+	table := openTable(t)
 	table.maxLog = 4
 	table.Changed(1, nil, lines(1, 1, 3))
 	table.Changed(0, nil, lines(0, 1, 1))
@@ -90,14 +90,14 @@ func TestLog(t *testing.T) {
 		}
 	}
 	table.Attach(1, newFake())
-	if got := ask(t, table, "SELECT log_dropped FROM companies"); got[0] != "2" {
+	if got := queryRows(t, table, "SELECT log_dropped FROM companies"); got[0] != "2" {
 		t.Errorf("%v lines were dropped; want 2", got)
 	}
 }
 
 // The applying goroutine goes on while others ask, and in the end all is seen (PAGETABLE2). Run with -race.
-func TestManyAtOnce(t *testing.T) {
-	table := opened(t)
+func TestConcurrentChangesAndQueries(t *testing.T) {
+	table := openTable(t)
 	table.maxDirty = 50
 	ctx, cancel := context.WithCancel(context.Background())
 	var readers, writers sync.WaitGroup
@@ -145,17 +145,17 @@ func TestManyAtOnce(t *testing.T) {
 }
 
 // A company that is gone is read once more and then never again; one that came back meanwhile is.
-func TestDetachedSourceIsLetGo(t *testing.T) {
-	table := opened(t)
+func TestDetachedSourceIsReleased(t *testing.T) {
+	table := openTable(t)
 	table.Attach(1, newFake())
 	table.Detach(1)
-	all, _ := table.take()
+	all, _ := table.takePending()
 	again := newFake()
 	table.Attach(1, again)
 	table.Detach(1)
-	table.settle(all)
+	table.finishFlush(all)
 	if table.companies[1].source != again {
-		t.Error("the second stay was forgotten with the first")
+		t.Error("the flush for the first Attach released the source of the second")
 	}
 	if err := table.Flush(context.Background()); err != nil {
 		t.Fatal(err)
@@ -166,8 +166,8 @@ func TestDetachedSourceIsLetGo(t *testing.T) {
 }
 
 // PAGETABLE1: whoever applies entries never waits for a query or for a flush.
-func TestNotingDoesNotWait(t *testing.T) {
-	table := opened(t)
+func TestRecordingChangesDoesNotBlock(t *testing.T) {
+	table := openTable(t)
 	table.busy <- struct{}{} // a query that lasts for ever
 	s := newFake()
 	s.mu.Lock() // and a company that cannot be read
@@ -198,17 +198,17 @@ func TestRunFlushesWhenQuiet(t *testing.T) {
 		}
 		for i := range 5 { // changes that keep coming are not flushed
 			table.Changed(1, nil, lines(1, i, 1))
-			time.Sleep(quiet - time.Millisecond)
+			time.Sleep(flushDelay - time.Millisecond)
 			if flushed() {
 				t.Fatal("flushed before it was quiet")
 			}
 		}
-		time.Sleep(quiet)
+		time.Sleep(flushDelay)
 		if !flushed() {
 			t.Error("not flushed after it was quiet")
 		}
 		table.Changed(1, nil, lines(1, 9, 1))
-		time.Sleep(quiet + time.Millisecond)
+		time.Sleep(flushDelay + time.Millisecond)
 		if !flushed() {
 			t.Error("not flushed a second time")
 		}

@@ -12,51 +12,51 @@ const (
 )
 
 // notes is what a company's next flush must look at. Guarded by Table.mu.
-type notes struct {
-	source  Source // nil once it is no longer owned and read for the last time
-	here    bool   // owned now
-	owned   bool   // owned now or once: has a row
-	rebuild bool   // everything may have changed
-	dirty   map[message.Addr]struct{}
-	tokens  map[uint64]struct{} // of leases
-	log     ring
+type pending struct {
+	source       Source // nil once it is no longer owned and read for the last time
+	attached     bool   // owned now
+	everAttached bool   // owned now or once: has a row
+	rebuild      bool   // everything may have changed
+	dirty        map[message.Addr]struct{}
+	tokens       map[uint64]struct{} // of leases
+	log          ring
 }
 
 // change notes addresses; most bounds the set.
-func (c *notes) change(addrs []message.Addr, most int) {
-	if !c.here || c.rebuild {
+func (c *pending) markAddresses(addrs []message.Addr, limit int) {
+	if !c.attached || c.rebuild {
 		return // Attach has asked for a rebuild, or nobody may read these any more
 	}
 	for _, a := range addrs {
-		c.put(a, most)
+		c.markAddress(a, limit)
 	}
 }
 
-func (c *notes) put(a message.Addr, most int) {
+func (c *pending) markAddress(a message.Addr, limit int) {
 	if c.rebuild {
 		return
 	}
 	if c.dirty == nil {
 		c.dirty = map[message.Addr]struct{}{}
 	}
-	if c.dirty[a] = struct{}{}; len(c.dirty) > most {
-		c.again()
+	if c.dirty[a] = struct{}{}; len(c.dirty) > limit {
+		c.markRebuild()
 	}
 }
 
 // again has the whole company looked at.
-func (c *notes) again() { c.rebuild, c.dirty, c.tokens = true, nil, nil }
+func (c *pending) markRebuild() { c.rebuild, c.dirty, c.tokens = true, nil, nil }
 
 // lease notes the token of a lease that came or went; most bounds the set.
-func (c *notes) lease(token uint64, most int) {
+func (c *pending) markLease(token uint64, limit int) {
 	if c.rebuild {
 		return
 	}
 	if c.tokens == nil {
 		c.tokens = map[uint64]struct{}{}
 	}
-	if c.tokens[token] = struct{}{}; len(c.tokens) > most {
-		c.again()
+	if c.tokens[token] = struct{}{}; len(c.tokens) > limit {
+		c.markRebuild()
 	}
 }
 
@@ -68,7 +68,7 @@ type line struct {
 }
 
 // place is where a line stands.
-type place struct {
+type linePosition struct {
 	seq   uint64
 	index uint64 // of its entry
 	n     int
@@ -79,19 +79,19 @@ type ring struct {
 	lines   []line // grows to the bound, then next is the oldest
 	next    int
 	dropped uint64
-	last    place  // of the newest, which says whether the next is of the same entry
-	flushed uint64 // seq up to which SQLite has them
+	last    linePosition // of the newest, which says whether the next is of the same entry
+	flushed uint64       // seq up to which SQLite has them
 }
 
 // add keeps a line of a company; most bounds how many there are. A line is copied once.
-func (r *ring) add(company message.CompanyID, l *message.LogLine, seq uint64, most int) {
+func (r *ring) add(company message.CompanyID, l *message.LogLine, seq uint64, limit int) {
 	n := 0
 	if r.last.seq != 0 && r.last.index == l.Index {
 		n = r.last.n + 1
 	}
-	r.last = place{seq, l.Index, n}
+	r.last = linePosition{seq, l.Index, n}
 	at := r.next
-	if len(r.lines) < most {
+	if len(r.lines) < limit {
 		at = len(r.lines)
 		r.lines = append(r.lines, line{})
 	} else {
