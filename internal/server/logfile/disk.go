@@ -69,13 +69,13 @@ func (d diskFile) pwritev(p, more []byte, at int64, sync bool) error {
 			return &os.PathError{Op: "write", Path: d.Name(), Err: err}
 		}
 		at += int64(n)
-		p, more = behindWritten(p, more, n)
+		p, more = remainingAfter(p, more, n)
 	}
 	return nil
 }
 
 // behindWritten is what is left to write once n bytes are.
-func behindWritten(p, more []byte, n int) (left, then []byte) {
+func remainingAfter(p, more []byte, n int) (left, then []byte) {
 	if n >= len(p) {
 		return more[n-len(p):], nil
 	}
@@ -101,10 +101,10 @@ func aligned(n int) []byte {
 }
 
 // roomOf is mostRoom bytes of room, of what it repeats; none: zeros.
-func roomOf(mark []byte) []byte {
-	room := aligned(mostRoom)
-	for n := 0; len(mark) > 0 && n < len(room); {
-		n += copy(room[n:], mark)
+func newFiller(pattern []byte) []byte {
+	filler := aligned(maxPrealloc)
+	for n := 0; len(pattern) > 0 && n < len(filler); {
+		n += copy(filler[n:], pattern)
 	}
-	return room
+	return filler
 }

@@ -27,14 +27,14 @@ func Wrap(inner vfs.FS, o Options) vfs.FS {
 	if o.Log == nil {
 		o.Log = func(string) bool { return false }
 	}
-	return &filesystem{FS: inner, o: o, room: sync.OnceValue(func() []byte { return roomOf(o.Room) })}
+	return &filesystem{FS: inner, o: o, filler: sync.OnceValue(func() []byte { return newFiller(o.Room) })}
 }
 
 type filesystem struct {
 	vfs.FS
-	o    Options
-	logs sync.Map // path -> *logFile that is open
-	room func() []byte
+	o      Options
+	logs   sync.Map // path -> *logFile that is open
+	filler func() []byte
 }
 
 // Create makes a log of a new file that is to be one.
@@ -48,9 +48,9 @@ func (f *filesystem) Create(path string) (vfs.File, error) {
 	}
 	real, ok := inner.(systemFile)
 	if !ok || !f.o.Log(path) {
-		return f.beside(path, inner, nil)
+		return f.wrapSibling(path, inner, nil)
 	}
-	l := newLogFile(diskFile{real}, f.room())
+	l := newLogFile(diskFile{real}, f.filler())
 	remove := func() {}
 	if j := f.o.Journal; j != nil {
 		name, err := filepath.Rel(filepath.Dir(j.path), path)
@@ -59,17 +59,17 @@ func (f *filesystem) Create(path string) (vfs.File, error) {
 		}
 		remove = j.add(l, name)
 	}
-	l.closed = func() { f.logs.CompareAndDelete(path, l); remove() }
+	l.onClose = func() { f.logs.CompareAndDelete(path, l); remove() }
 	f.logs.Store(path, l)
 	return l, nil
 }
 
 // beside is an open file that is no log. If it may lie beside one, its syncs begin with that one's.
-func (f *filesystem) beside(path string, inner vfs.File, err error) (vfs.File, error) {
+func (f *filesystem) wrapSibling(path string, inner vfs.File, err error) (vfs.File, error) {
 	if err != nil || f.o.Log(path) {
 		return inner, err
 	}
-	return &file{inner, f, path}, nil
+	return &siblingFile{inner, f, path}, nil
 }
 
 // syncLogs syncs the logs that a file may tell of. Dragonboat's log does not: it has the index say where in a log the
@@ -78,7 +78,7 @@ func (f *filesystem) syncLogs(path string) error {
 	var err error
 	f.logs.Range(func(name, log any) bool {
 		if filepath.Dir(name.(string)) == filepath.Dir(path) {
-			err = log.(*logFile).durable()
+			err = log.(*logFile).syncNow()
 		}
 		return err == nil
 	})
@@ -95,30 +95,30 @@ func (f *filesystem) Open(path string, opts ...vfs.OpenOption) (vfs.File, error)
 	if err == nil && limited {
 		inner = &logReader{File: inner, end: end}
 	}
-	return f.beside(path, inner, err)
+	return f.wrapSibling(path, inner, err)
 }
 
 // endOf says where a log ends that is being written.
 func (f *filesystem) endOf(path string) (end int64, limited bool, err error) {
 	if l, ok := f.logs.Load(path); ok {
-		return l.(*logFile).settle()
+		return l.(*logFile).syncForRead()
 	}
 	return 0, false, nil
 }
 
 func (f *filesystem) OpenDir(path string) (vfs.File, error) {
 	inner, err := f.FS.OpenDir(path)
-	return f.beside(path, inner, err)
+	return f.wrapSibling(path, inner, err)
 }
 
 func (f *filesystem) OpenForAppend(path string) (vfs.File, error) {
 	inner, err := f.FS.OpenForAppend(path)
-	return f.beside(path, inner, err)
+	return f.wrapSibling(path, inner, err)
 }
 
 func (f *filesystem) ReuseForWrite(from, to string) (vfs.File, error) {
 	inner, err := f.FS.ReuseForWrite(from, to)
-	return f.beside(to, inner, err)
+	return f.wrapSibling(to, inner, err)
 }
 
 // Stat tells the size of a log without the room.
@@ -129,19 +129,19 @@ func (f *filesystem) Stat(path string) (os.FileInfo, error) {
 	}
 	info, err := f.FS.Stat(path)
 	if err == nil && limited {
-		info = sized{info, end}
+		info = sizedInfo{info, end}
 	}
 	return info, err
 }
 
 // file is an open file that is no log.
-type file struct {
+type siblingFile struct {
 	vfs.File
 	fs   *filesystem
 	path string
 }
 
-func (f *file) Sync() error {
+func (f *siblingFile) Sync() error {
 	if err := f.fs.syncLogs(f.path); err != nil {
 		return err
 	}

@@ -23,23 +23,23 @@ import (
 // After a crash, Replay puts into the logs what only the journal has. When the journal is long, and when it is closed, the logs
 // are synced and it begins anew. So after a clean end it is empty.
 type Journal struct {
-	path  string
-	frame Framer
-	room  []byte
-	open  func(systemFile) logDisk
-	most  int64
+	path    string
+	frame   Framer
+	filler  []byte
+	open    func(systemFile) logDisk
+	maxSize int64
 
 	writes, shared, own atomic.Uint64 // as in Commits
 
 	logsMu sync.Mutex            // guards logs
 	logs   map[string][]*logFile // that are open, by the name of their directory
 
-	mu     sync.Mutex // guards what follows
-	file   *logFile
-	owing  map[*logFile]bool // logs of which it has something
-	record []byte
-	framed []byte
-	failed error
+	mu         sync.Mutex // guards what follows
+	file       *logFile
+	dependents map[*logFile]bool // logs of which it has something
+	record     []byte
+	framed     []byte
+	failed     error
 
 	recorded int64 // the length of file, as recordLength wrote it last
 }
@@ -55,21 +55,21 @@ type Commits struct {
 type Framer func(b []byte, at int64, record []byte) []byte
 
 const (
-	mostPiece    = 32 << 10 // bytes of one log in a record
-	mostGathered = 96 << 10 // bytes that a log keeps in memory because the journal has them
-	mostJournal  = 8 << 20  // bytes after which it begins anew
+	maxPiece       = 32 << 10 // bytes of one log in a record
+	maxBuffered    = 96 << 10 // bytes that a log keeps in memory because the journal has them
+	maxJournalSize = 8 << 20  // bytes after which it begins anew
 )
 
 // NewJournal makes an empty journal in place of the one at path, which must have been replayed. Its logs lie below the same
 // directory. room is as in Options.
-func NewJournal(path string, frame Framer, room []byte) (*Journal, error) {
-	j := &Journal{path: path, frame: frame, room: roomOf(room), open: func(f systemFile) logDisk { return diskFile{f} }, most: mostJournal,
-		logs: map[string][]*logFile{}, owing: map[*logFile]bool{}}
-	return j, j.begin()
+func NewJournal(path string, frame Framer, pattern []byte) (*Journal, error) {
+	j := &Journal{path: path, frame: frame, filler: newFiller(pattern), open: func(f systemFile) logDisk { return diskFile{f} }, maxSize: maxJournalSize,
+		logs: map[string][]*logFile{}, dependents: map[*logFile]bool{}}
+	return j, j.reset()
 }
 
 // begin puts an empty file in the journal's place. There is one at each moment, so one that is missing was lost.
-func (j *Journal) begin() error {
+func (j *Journal) reset() error {
 	f, err := powerfs.OpenFile(j.path+nextSuffix, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
@@ -84,8 +84,8 @@ func (j *Journal) begin() error {
 		return errors.Join(err, f.Close())
 	}
 	old := j.file
-	j.file = newLogFile(j.open(f), j.room)
-	j.file.unsynced, j.file.alwaysRoom, j.recorded = false, true, 0
+	j.file = newLogFile(j.open(f), j.filler)
+	j.file.unsynced, j.file.alwaysPreallocate, j.recorded = false, true, 0
 	if old != nil {
 		return old.Close()
 	}
@@ -109,7 +109,7 @@ func (j *Journal) add(f *logFile, name string) (remove func()) {
 }
 
 // in are the open logs in directories of these names. Without a name, or with one that has no log, they are all that there are.
-func (j *Journal) in(dirs []string) (logs []*logFile) {
+func (j *Journal) logsIn(dirs []string) (logs []*logFile) {
 	j.logsMu.Lock()
 	defer j.logsMu.Unlock()
 	if len(dirs) == 0 || slices.ContainsFunc(dirs, func(dir string) bool { return j.logs[dir] == nil }) {
@@ -124,22 +124,22 @@ func (j *Journal) in(dirs []string) (logs []*logFile) {
 // Commit makes durable what a Sync has asked of the logs in directories of these names, or of all logs. Commits that share no log
 // wait for each other only while both write the journal.
 func (j *Journal) Commit(dirs ...string) error {
-	own := slices.DeleteFunc(j.in(dirs), func(f *logFile) bool { return !f.wishes() })
+	own := slices.DeleteFunc(j.logsIn(dirs), func(f *logFile) bool { return !f.needsCommit() })
 	if len(own) < 2 {
 		j.own.Add(uint64(len(own)))
-		return allDurable(own)
+		return syncAll(own)
 	}
 	j.mu.Lock()
-	shared, own := j.gather(own)
+	shared, own := j.buildRecord(own)
 	j.own.Add(uint64(len(own)))
 	if len(shared) == 0 {
 		j.mu.Unlock()
-		return allDurable(own)
+		return syncAll(own)
 	}
 	var others sync.WaitGroup
-	var theirs error
+	var ownErr error
 	if len(own) > 0 {
-		others.Go(func() { theirs = allDurable(own) })
+		others.Go(func() { ownErr = syncAll(own) })
 	}
 	if j.failed == nil { // LOGFILE3
 		j.failed = j.write(shared)
@@ -147,21 +147,21 @@ func (j *Journal) Commit(dirs ...string) error {
 	err := j.failed
 	j.mu.Unlock()
 	others.Wait()
-	return errors.Join(err, theirs)
+	return errors.Join(err, ownErr)
 }
 
 // share is a log of which a record has all up to end.
-type share struct {
+type journaledLog struct {
 	*logFile
 	end int64
 }
 
 // gather makes a record of the logs that have little, if these are several. The others are to be synced by themselves.
-func (j *Journal) gather(logs []*logFile) (shared []share, own []*logFile) {
+func (j *Journal) buildRecord(logs []*logFile) (shared []journaledLog, own []*logFile) {
 	j.record = j.record[:0]
 	for _, f := range logs {
-		if end, ok := j.take(f); ok {
-			shared = append(shared, share{f, end})
+		if end, ok := j.addPiece(f); ok {
+			shared = append(shared, journaledLog{f, end})
 		} else {
 			own = append(own, f)
 		}
@@ -173,44 +173,44 @@ func (j *Journal) gather(logs []*logFile) (shared []share, own []*logFile) {
 }
 
 // write makes the record durable, and begins anew if the journal is long then.
-func (j *Journal) write(shared []share) error {
+func (j *Journal) write(shared []journaledLog) error {
 	j.writes.Add(1)
 	j.shared.Add(uint64(len(shared)))
 	j.framed = j.frame(j.framed[:0], j.file.end(), j.record)
 	if _, err := j.file.Write(j.framed); err != nil {
 		return err
 	}
-	if err := j.file.durable(); err != nil {
+	if err := j.file.syncNow(); err != nil {
 		return err
 	}
 	if err := j.recordLength(); err != nil {
 		return err
 	}
 	for _, s := range shared {
-		j.owing[s.logFile] = true
+		j.dependents[s.logFile] = true
 		s.mu.Lock()
-		s.journaled, s.wished = s.end, s.wished && s.wanted > s.end
+		s.journaled, s.syncRequested = s.end, s.syncRequested && s.requestedEnd > s.end
 		s.mu.Unlock()
 	}
-	if j.file.end() > j.most {
-		return j.empty()
+	if j.file.end() > j.maxSize {
+		return j.checkpoint()
 	}
 	return nil
 }
 
 // wishes says whether a Sync waits for a Commit.
-func (f *logFile) wishes() bool {
+func (f *logFile) needsCommit() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.wished
+	return f.syncRequested
 }
 
 // take adds to the record what is durable nowhere of a log, if that is little, and says where it ends.
-func (j *Journal) take(f *logFile) (end int64, ok bool) {
+func (j *Journal) addPiece(f *logFile) (end int64, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	from := max(f.journaled, f.written)
-	if f.plain || f.unsynced || f.failed != nil || len(f.buffer) > mostGathered || f.end()-from > mostPiece {
+	if f.plain || f.unsynced || f.failed != nil || len(f.buffer) > maxBuffered || f.end()-from > maxPiece {
 		return 0, false
 	}
 	j.record = Piece{f.name, from, f.buffer[from-f.base:]}.append(j.record)
@@ -218,31 +218,31 @@ func (j *Journal) take(f *logFile) (end int64, ok bool) {
 }
 
 // allDurable syncs logs side by side.
-func allDurable(logs []*logFile) error {
+func syncAll(logs []*logFile) error {
 	if len(logs) == 0 {
 		return nil
 	}
 	errs := make([]error, len(logs))
 	var others sync.WaitGroup
 	for i, f := range logs[1:] {
-		others.Go(func() { errs[i+1] = f.durable() })
+		others.Go(func() { errs[i+1] = f.syncNow() })
 	}
-	errs[0] = logs[0].durable()
+	errs[0] = logs[0].syncNow()
 	others.Wait()
 	return errors.Join(errs...)
 }
 
 // empty has the logs take over what the journal holds, and begins anew.
-func (j *Journal) empty() error {
+func (j *Journal) checkpoint() error {
 	var logs []*logFile
-	for f := range j.owing {
+	for f := range j.dependents {
 		logs = append(logs, f)
 	}
-	if err := allDurable(logs); err != nil {
+	if err := syncAll(logs); err != nil {
 		return err
 	}
-	clear(j.owing)
-	return j.begin()
+	clear(j.dependents)
+	return j.reset()
 }
 
 // Commits says how logs were made durable so far.
@@ -255,8 +255,8 @@ func (j *Journal) Close() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	err := j.failed
-	if err == nil && len(j.owing) > 0 {
-		err = j.empty()
+	if err == nil && len(j.dependents) > 0 {
+		err = j.checkpoint()
 	}
 	j.failed = os.ErrClosed
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 )
 
 // counted frames a record by its length, and records reads a file of such up to its room.
-func counted(b []byte, _ int64, record []byte) []byte {
+func lengthPrefixed(b []byte, _ int64, record []byte) []byte {
 	return append(binary.LittleEndian.AppendUint32(b, uint32(len(record))), record...)
 }
 
@@ -40,12 +40,12 @@ func check(t fataler, errs ...error) {
 }
 
 // journaled is a directory with a journal and logs.
-func journaled(t fataler, dir string, logs int) (*Journal, []vfs.File, []*watched) {
-	j, err := NewJournal(filepath.Join(dir, "journal"), counted, []byte(mark))
+func newJournalWithLogs(t fataler, dir string, logs int) (*Journal, []vfs.File, []*spyDisk) {
+	j, err := NewJournal(filepath.Join(dir, "journal"), lengthPrefixed, []byte(fillPattern))
 	check(t, err)
-	fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(mark), Journal: j})
+	fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(fillPattern), Journal: j})
 	var files []vfs.File
-	var disks []*watched
+	var disks []*spyDisk
 	for i := range logs {
 		f, w := createLog(t, fsys, filepath.Join(dir, fmt.Sprint(i, ".log")))
 		check(t, f.Sync())
@@ -72,10 +72,10 @@ func TestLogsShareAWrite(t *testing.T) {
 	}{
 		{[]int{100, 200, 300}, []int{0, 0, 0}, 1},
 		{[]int{100}, []int{1, 0, 0}, 0},
-		{[]int{100, mostPiece + 1}, []int{1, 1, 0}, 0},
-		{[]int{100, mostPiece + 1, 300}, []int{0, 1, 0}, 1},
+		{[]int{100, maxPiece + 1}, []int{1, 1, 0}, 0},
+		{[]int{100, maxPiece + 1, 300}, []int{0, 1, 0}, 1},
 	} {
-		j, files, disks := journaled(t, t.TempDir(), 3)
+		j, files, disks := newJournalWithLogs(t, t.TempDir(), 3)
 		appendAll(t, j, files, c.sizes...)
 		own := []int{disks[0].direct + disks[0].cached, disks[1].direct + disks[1].cached, disks[2].direct + disks[2].cached}
 		if got := j.Commits().Writes; got != c.journal || !reflect.DeepEqual(own, c.own) {
@@ -86,10 +86,10 @@ func TestLogsShareAWrite(t *testing.T) {
 }
 
 // A commit leaves the logs of other directories to those who wait for them. One that names a directory without logs leaves none.
-func TestACommitIsOfItsOwnLogs(t *testing.T) {
+func TestCommitCoversOnlyNamedDirectories(t *testing.T) {
 	dir := t.TempDir()
-	j, _, _ := journaled(t, dir, 0)
-	fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(mark), Journal: j})
+	j, _, _ := newJournalWithLogs(t, dir, 0)
+	fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(fillPattern), Journal: j})
 	var logs []*logFile
 	for _, name := range []string{"a", "b"} {
 		check(t, os.Mkdir(filepath.Join(dir, name), 0o700))
@@ -98,10 +98,10 @@ func TestACommitIsOfItsOwnLogs(t *testing.T) {
 		check(t, f.Sync())
 		logs = append(logs, f.(*logFile))
 	}
-	if check(t, j.Commit("a")); logs[0].wishes() || !logs[1].wishes() {
-		t.Error("the commit of a is not of a alone")
+	if check(t, j.Commit("a")); logs[0].needsCommit() || !logs[1].needsCommit() {
+		t.Error("the commit of a must cover a and only a")
 	}
-	if check(t, j.Commit("c")); logs[1].wishes() {
+	if check(t, j.Commit("c")); logs[1].needsCommit() {
 		t.Error("b is not durable")
 	}
 	check(t, j.Close())
@@ -117,47 +117,47 @@ func TestPowerFailureWithAJournal(t *testing.T) {
 		check(t, os.Mkdir(dir, 0o700))
 		defer os.RemoveAll(dir)
 		var journal *powerDisk
-		j := &Journal{path: filepath.Join(dir, "journal"), frame: counted, room: roomOf([]byte(mark)), most: 100 << 10, logs: map[string][]*logFile{}, owing: map[*logFile]bool{},
+		j := &Journal{path: filepath.Join(dir, "journal"), frame: lengthPrefixed, filler: newFiller([]byte(fillPattern)), maxSize: 100 << 10, logs: map[string][]*logFile{}, dependents: map[*logFile]bool{},
 			open: func(f systemFile) logDisk {
 				check(t, f.Close())
 				journal = &powerDisk{}
 				emptied++
 				return journal
 			}}
-		check(t, j.begin())
+		check(t, j.reset())
 		emptied--
 		const n = 3
 		var logs [n]*logFile
 		var disks [n]powerDisk
 		var want [n][]byte
-		var wished, committed [n]int
+		var requested, committed [n]int
 		for i := range logs {
-			logs[i] = newLogFile(&disks[i], j.room)
+			logs[i] = newLogFile(&disks[i], j.filler)
 			j.add(logs[i], fmt.Sprint(i, ".log"))
 		}
 		for range rapid.IntRange(1, 60).Draw(t, "rounds") {
 			for i, f := range logs {
-				size := rapid.SampledFrom([]int{0, 1, 70, 300, 1500, 4096, 9000, mostPiece, mostPiece + 1}).Draw(t, "bytes")
+				size := rapid.SampledFrom([]int{0, 1, 70, 300, 1500, 4096, 9000, maxPiece, maxPiece + 1}).Draw(t, "bytes")
 				p := bytes.Repeat([]byte{byte(len(want[i])%250 + 1)}, size)
 				_, err := f.Write(p)
 				check(t, err)
 				if want[i] = append(want[i], p...); size > 0 && rapid.IntRange(0, 4).Draw(t, "sync") < 4 {
 					check(t, f.Sync())
-					wished[i] = len(want[i])
+					requested[i] = len(want[i])
 				}
 			}
 			if rapid.IntRange(0, 4).Draw(t, "commit") < 4 {
 				check(t, j.Commit())
-				committed = wished
+				committed = requested
 			}
 		}
 		for i, f := range logs {
 			before := bytes.Clone(disks[i].synced)
 			if rapid.Bool().Draw(t, "in a sync of its own") {
-				check(t, f.durable())
+				check(t, f.syncNow())
 				disks[i].synced = before
 			}
-			check(t, os.WriteFile(filepath.Join(dir, f.name), disks[i].lose(t), 0o600))
+			check(t, os.WriteFile(filepath.Join(dir, f.name), disks[i].afterPowerFailure(t), 0o600))
 		}
 		into := Replay{Dir: dir, Log: isLog}
 		for _, record := range records(journal.synced) {
@@ -178,9 +178,9 @@ func TestPowerFailureWithAJournal(t *testing.T) {
 }
 
 // Several goroutines commit at once, and logs are closed while the journal has some of them. A clean end leaves all in the logs.
-func TestACleanEndLeavesAnEmptyJournal(t *testing.T) {
+func TestCloseLeavesAnEmptyJournal(t *testing.T) {
 	dir := t.TempDir()
-	j, files, _ := journaled(t, dir, 4)
+	j, files, _ := newJournalWithLogs(t, dir, 4)
 	var all sync.WaitGroup
 	for _, pair := range [][]vfs.File{files[:2], files[2:]} {
 		all.Go(func() {
@@ -204,11 +204,11 @@ func TestACleanEndLeavesAnEmptyJournal(t *testing.T) {
 }
 
 // LOGFILE3: after a failure nothing is committed any more, and the journal is left for the next start.
-func TestAJournalThatFailedStays(t *testing.T) {
+func TestFailedJournalIsKept(t *testing.T) {
 	dir := t.TempDir()
-	j, files, disks := journaled(t, dir, 2)
+	j, files, disks := newJournalWithLogs(t, dir, 2)
 	if files[0].(*logFile).cached {
-		t.Skip("this file system writes nothing around its cache")
+		t.Skip("this file system has no direct writes")
 	}
 	appendAll(t, j, files, 10, 10)
 	disks[0].refuse = func(int) error { return syscall.EIO }
@@ -224,7 +224,7 @@ func TestAJournalThatFailedStays(t *testing.T) {
 	}
 }
 
-func TestReplayRefusesWhatDoesNotFit(t *testing.T) {
+func TestReplayRejectsMismatchedPieces(t *testing.T) {
 	dir := t.TempDir()
 	check(t, os.WriteFile(filepath.Join(dir, "a.log"), []byte("abc"), 0o600), os.WriteFile(filepath.Join(dir, "other"), nil, 0o600))
 	for _, c := range []struct {

@@ -12,13 +12,13 @@ import (
 func TestTruncationIsFoundAfterEveryCommit(t *testing.T) {
 	for name, cached := range map[string]bool{"direct": false, "through the page cache": true} {
 		t.Run(name, func(t *testing.T) {
-			j, files, _ := journaled(t, t.TempDir(), 5)
+			j, files, _ := newJournalWithLogs(t, t.TempDir(), 5)
 			if cached {
-				check(t, j.file.throughCache())
+				check(t, j.file.switchToCached())
 			}
 			copied, lengths := filepath.Join(t.TempDir(), "journal"), map[int64]bool{}
 			for round := range 60 {
-				size := []int{10, 700, 5000, mostPiece}[round%4]
+				size := []int{10, 700, 5000, maxPiece}[round%4]
 				appendAll(t, j, files, size, size, size, size, size)
 				if j.recorded == 0 {
 					continue // the logs have synced themselves
@@ -49,7 +49,7 @@ func TestTruncationIsFoundAfterEveryCommit(t *testing.T) {
 
 // A journal that is left for the next start after a failure must not look truncated.
 func TestFailedJournalKeepsItsLength(t *testing.T) {
-	j, files, _ := journaled(t, t.TempDir(), 2)
+	j, files, _ := newJournalWithLogs(t, t.TempDir(), 2)
 	if files[0].(*logFile).cached {
 		t.Skip("this file system has no direct writes")
 	}

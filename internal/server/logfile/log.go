@@ -29,57 +29,57 @@ import (
 const (
 	sector = 4096 // what direct writes are aligned to, in the file and in memory; no disk asks for more
 
-	ownBuffer    = 2 * sector // bytes a log has for itself: it may stay gathered for long
-	middleBuffer = 128 << 10  // bytes that are lent to an append until it is synced
+	smallBuffer  = 2 * sector // bytes a log has for itself: it may stay gathered for long
+	mediumBuffer = 128 << 10  // bytes that are lent to an append until it is synced
 	largeBuffer  = 2 << 20    // bytes of one write at most
 
-	leastRoom = 16 << 10  // bytes that a log gets at first
-	mostRoom  = 1 << 20   // and at most, when it has as many
-	roomUpTo  = 128 << 10 // bytes of a write that brings more room
+	minPrealloc           = 16 << 10  // bytes that a log gets at first
+	maxPrealloc           = 1 << 20   // and at most, when it has as many
+	maxPreallocatingWrite = 128 << 10 // bytes of a write that brings more room
 
-	reserveFrom  = 1 << 20  // bytes from which on a log has more reserved: that spares writes the search for blocks
-	reserveShare = 4        // a log reserves a quarter of its length
-	mostReserve  = 16 << 20 // bytes at a time
+	reserveFrom    = 1 << 20  // bytes from which on a log has more reserved: that spares writes the search for blocks
+	reserveDivisor = 4        // a log reserves a quarter of its length
+	maxReserve     = 16 << 20 // bytes at a time
 )
 
 var (
-	middleBuffers = sync.Pool{New: func() any { b := aligned(middleBuffer); return &b }}
+	mediumBuffers = sync.Pool{New: func() any { b := aligned(mediumBuffer); return &b }}
 	largeBuffers  = sync.Pool{New: func() any { b := aligned(largeBuffer); return &b }}
 )
 
 // logFile is an open log. One goroutine appends; a sync, or a reader, may come beside it.
 type logFile struct {
-	disk   logDisk
-	room   []byte // what room looks like, mostRoom of it
-	closed func()
+	disk    logDisk
+	filler  []byte // what room looks like, mostRoom of it
+	onClose func()
 
 	journal *Journal // nil: none
 	name    string   // in the journal
 
 	// alwaysRoom makes every write that extends the file add room, so that the file's length seldom changes.
-	alwaysRoom bool
+	alwaysPreallocate bool
 
-	mu        sync.Mutex
-	base      int64  // where buffer belongs: the sector that written is in
-	buffer    []byte // what was appended from base on; its capacity is whole sectors, and it begins like one
-	own       []byte
-	lent      *[]byte // buffer, when it is not own
-	written   int64   // what was appended up to here is in the file; base+len(buffer) is the end of what was appended
-	filled    int64   // how long the file is with its room; 0: it has none
-	wished    bool    // a Sync waits for a Commit
-	wanted    int64   // of all up to here
-	journaled int64   // the journal has what is not written, up to here
-	reserved  int64   // up to here
-	unsynced  bool    // the file has something that no sync has seen
-	cached    bool    // by way of the page cache: the file system or the disk does not do otherwise
-	plain     bool    // it was used as a log is not, or closed, and is an ordinary file now
-	gone      bool    // closed
-	failed    error   // a write or sync failed, so something is missing in the file: nothing more is appended or synced (LOGFILE3)
+	mu            sync.Mutex
+	base          int64  // where buffer belongs: the sector that written is in
+	buffer        []byte // what was appended from base on; its capacity is whole sectors, and it begins like one
+	own           []byte
+	pooled        *[]byte // buffer, when it is not own
+	written       int64   // what was appended up to here is in the file; base+len(buffer) is the end of what was appended
+	preallocated  int64   // how long the file is with its room; 0: it has none
+	syncRequested bool    // a Sync waits for a Commit
+	requestedEnd  int64   // of all up to here
+	journaled     int64   // the journal has what is not written, up to here
+	reserved      int64   // up to here
+	unsynced      bool    // the file has something that no sync has seen
+	cached        bool    // by way of the page cache: the file system or the disk does not do otherwise
+	plain         bool    // it was used as a log is not, or closed, and is an ordinary file now
+	closed        bool    // closed
+	failed        error   // a write or sync failed, so something is missing in the file: nothing more is appended or synced (LOGFILE3)
 }
 
-func newLogFile(disk logDisk, room []byte) *logFile {
-	own := aligned(ownBuffer)
-	return &logFile{disk: disk, room: room, own: own, buffer: own[:0], closed: func() {},
+func newLogFile(disk logDisk, filler []byte) *logFile {
+	own := aligned(smallBuffer)
+	return &logFile{disk: disk, filler: filler, own: own, buffer: own[:0], onClose: func() {},
 		unsynced: true, // that there is a file
 		cached:   disk.SetDirect(true) != nil}
 }
@@ -97,8 +97,8 @@ func (f *logFile) Write(p []byte) (int, error) {
 		return 0, f.failed
 	}
 	for n := 0; n < len(p); {
-		if free := cap(f.buffer) - len(f.buffer); free < len(p)-n && !f.borrow(len(f.buffer)+len(p)-n) && free == 0 {
-			if err := f.put(false); err != nil {
+		if free := cap(f.buffer) - len(f.buffer); free < len(p)-n && !f.growBuffer(len(f.buffer)+len(p)-n) && free == 0 {
+			if err := f.flush(false); err != nil {
 				return n, err
 			}
 		}
@@ -110,48 +110,48 @@ func (f *logFile) Write(p []byte) (int, error) {
 }
 
 // borrow takes a larger buffer, of n bytes if there are such, and says whether it did.
-func (f *logFile) borrow(n int) bool {
+func (f *logFile) growBuffer(n int) bool {
 	from, pool := cap(f.buffer), &largeBuffers
-	if n <= middleBuffer {
-		pool = &middleBuffers
+	if n <= mediumBuffer {
+		pool = &mediumBuffers
 	}
-	if from == largeBuffer || from == middleBuffer && pool == &middleBuffers {
+	if from == largeBuffer || from == mediumBuffer && pool == &mediumBuffers {
 		return false
 	}
-	lent := pool.Get().(*[]byte)
-	f.buffer = append((*lent)[:0], f.buffer...)
-	f.giveBack()
-	f.lent = lent
+	pooled := pool.Get().(*[]byte)
+	f.buffer = append((*pooled)[:0], f.buffer...)
+	f.releaseBuffer()
+	f.pooled = pooled
 	return true
 }
 
 // giveBack ends the use of a lent buffer. Another log may write into it at once: what it had must have been copied.
-func (f *logFile) giveBack() {
-	if f.lent == nil {
+func (f *logFile) releaseBuffer() {
+	if f.pooled == nil {
 		return
 	}
-	if cap(*f.lent) == middleBuffer {
-		middleBuffers.Put(f.lent)
+	if cap(*f.pooled) == mediumBuffer {
+		mediumBuffers.Put(f.pooled)
 	} else {
-		largeBuffers.Put(f.lent)
+		largeBuffers.Put(f.pooled)
 	}
-	f.lent = nil
+	f.pooled = nil
 }
 
 // put writes what is gathered, and makes that durable if asked to.
-func (f *logFile) put(sync bool) error {
+func (f *logFile) flush(sync bool) error {
 	if f.failed != nil {
 		return f.failed
 	}
 	if f.end() > f.written {
 		if !f.cached {
-			f.failed = f.direct(sync)
+			f.failed = f.flushDirect(sync)
 		}
 		if f.cached && f.failed == nil { // direct may have found that it must be
 			_, f.failed = f.disk.WriteAt(f.buffer[f.written-f.base:], f.written)
 			f.unsynced = true
-			if f.failed == nil && f.alwaysRoom && f.end() > f.filled {
-				f.addCachedRoom()
+			if f.failed == nil && f.alwaysPreallocate && f.end() > f.preallocated {
+				f.preallocateCached()
 			}
 		}
 		if f.failed != nil {
@@ -163,23 +163,23 @@ func (f *logFile) put(sync bool) error {
 		f.failed = f.disk.Datasync()
 		f.unsynced = f.failed != nil
 	}
-	f.wished = f.wished && (!sync || f.failed != nil)
+	f.syncRequested = f.syncRequested && (!sync || f.failed != nil)
 	return f.failed
 }
 
 // direct writes the sectors of what is gathered around the page cache, and more room if it is used up.
-func (f *logFile) direct(sync bool) error {
+func (f *logFile) flushDirect(sync bool) error {
 	n := len(f.buffer)
 	whole := f.buffer[:(n+sector-1)/sector*sector]
-	copy(whole[n:], f.room[n%sector:])
+	copy(whole[n:], f.filler[n%sector:])
 	to := f.base + int64(len(whole))
 	if to > max(f.reserved, reserveFrom) {
-		f.reserved = to + min(to/reserveShare, mostReserve)
+		f.reserved = to + min(to/reserveDivisor, maxReserve)
 		f.disk.Reserve(f.base, f.reserved-f.base)
 	}
 	var more []byte
-	if to > f.filled && (len(whole) <= roomUpTo || f.alwaysRoom) {
-		more = f.room[:min(max(to, leastRoom), mostRoom)]
+	if to > f.preallocated && (len(whole) <= maxPreallocatingWrite || f.alwaysPreallocate) {
+		more = f.filler[:min(max(to, minPrealloc), maxPrealloc)]
 	}
 	err := f.disk.WriteDirect(whole, more, f.base, sync)
 	if len(more) > 0 && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)) { // what is appended may fit without
@@ -188,36 +188,36 @@ func (f *logFile) direct(sync bool) error {
 	}
 	switch {
 	case errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported): // not with this alignment, not in this system
-		return f.throughCache()
+		return f.switchToCached()
 	case err != nil:
 		return err
 	}
-	f.filled = max(f.filled, to+int64(len(more)))
+	f.preallocated = max(f.preallocated, to+int64(len(more)))
 	f.unsynced = f.unsynced || !sync
 	return nil
 }
 
 // addCachedRoom writes room after the log's end, through the page cache. A full disk is no failure: the append has fitted.
-func (f *logFile) addCachedRoom() {
+func (f *logFile) preallocateCached() {
 	end := f.end()
-	n, _ := f.disk.WriteAt(f.room[end%sector:min(max(end/sector*sector, leastRoom), mostRoom)], end)
-	f.filled = end + int64(n)
+	n, _ := f.disk.WriteAt(f.filler[end%sector:min(max(end/sector*sector, minPrealloc), maxPrealloc)], end)
+	f.preallocated = end + int64(n)
 }
 
 // length returns how long the file is, including its room.
 func (f *logFile) length() int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return max(f.filled, f.written)
+	return max(f.preallocated, f.written)
 }
 
 // throughCache leaves the rest of the log to the page cache, and takes the room out of the file.
-func (f *logFile) throughCache() error {
+func (f *logFile) switchToCached() error {
 	f.cached, f.unsynced = true, true
 	err := f.disk.SetDirect(false)
-	if err == nil && f.filled > 0 {
+	if err == nil && f.preallocated > 0 {
 		err = f.disk.Truncate(f.written)
-		f.filled = 0
+		f.preallocated = 0
 	}
 	return err
 }
@@ -228,7 +228,7 @@ func (f *logFile) keepTail() {
 	from := len(f.buffer) - len(f.buffer)%sector
 	f.buffer = append(f.own[:0], f.buffer[from:]...) // to the left, if it is the same memory
 	f.base += int64(from)
-	f.giveBack()
+	f.releaseBuffer()
 }
 
 // Sync makes durable what was appended before, or has the journal's next Commit do it. What is appended meanwhile waits.
@@ -239,35 +239,35 @@ func (f *logFile) Sync() error {
 		return f.disk.Sync()
 	}
 	if f.journal != nil && f.failed == nil {
-		f.wished, f.wanted = true, f.end()
+		f.syncRequested, f.requestedEnd = true, f.end()
 		return nil
 	}
-	return f.put(true)
+	return f.flush(true)
 }
 
 // settle writes what is gathered, before the file is read, and says where the log ends, if there may be room
 // behind it. It is synced as well: a power failure then finds only one unfinished write.
-func (f *logFile) settle() (end int64, limited bool, err error) {
+func (f *logFile) syncForRead() (end int64, limited bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.plain {
 		return 0, false, nil
 	}
-	err = f.put(true)
+	err = f.flush(true)
 	return f.end(), true, err
 }
 
 // otherwise makes an ordinary file of a log that is used as a log is not.
-func (f *logFile) otherwise() error {
+func (f *logFile) makePlain() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.plain {
 		return nil
 	}
-	if err := f.put(true); err != nil {
+	if err := f.flush(true); err != nil {
 		return err
 	}
-	err := f.throughCache()
+	err := f.switchToCached()
 	if err == nil {
 		_, err = f.disk.Seek(f.written, io.SeekStart)
 	}
@@ -281,59 +281,59 @@ func (f *logFile) Close() error {
 	defer f.mu.Unlock()
 	var err error
 	if !f.plain {
-		if err = f.put(f.journal != nil); err == nil && max(f.filled, f.reserved) > f.written { // the journal cannot sync it later
+		if err = f.flush(f.journal != nil); err == nil && max(f.preallocated, f.reserved) > f.written { // the journal cannot sync it later
 			err = f.disk.Truncate(f.written)
 		}
-		f.giveBack() // after a failure
+		f.releaseBuffer() // after a failure
 		f.plain = true
 	}
-	f.gone = true
-	f.closed() // a reader that opens it by name from here on finds no room
+	f.closed = true
+	f.onClose() // a reader that opens it by name from here on finds no room
 	return errors.Join(err, f.disk.Close())
 }
 
 // durable is Sync for a caller that does not know whether the log is still open.
-func (f *logFile) durable() error {
+func (f *logFile) syncNow() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
-	case f.gone:
+	case f.closed:
 		return nil
 	case f.plain:
 		return f.disk.Sync()
 	}
-	return f.put(true)
+	return f.flush(true)
 }
 
 // Stat tells the size without the room.
 func (f *logFile) Stat() (os.FileInfo, error) {
-	end, limited, err := f.settle()
+	end, limited, err := f.syncForRead()
 	if err != nil {
 		return nil, err
 	}
 	info, err := f.disk.Stat()
 	if err == nil && limited {
-		info = sized{info, end}
+		info = sizedInfo{info, end}
 	}
 	return info, err
 }
 
 func (f *logFile) ReadAt(p []byte, at int64) (int, error) {
-	if err := f.otherwise(); err != nil {
+	if err := f.makePlain(); err != nil {
 		return 0, err
 	}
 	return f.disk.ReadAt(p, at)
 }
 
 func (f *logFile) Read(p []byte) (int, error) {
-	if err := f.otherwise(); err != nil {
+	if err := f.makePlain(); err != nil {
 		return 0, err
 	}
 	return f.disk.Read(p)
 }
 
 func (f *logFile) WriteAt(p []byte, at int64) (int, error) {
-	if err := f.otherwise(); err != nil {
+	if err := f.makePlain(); err != nil {
 		return 0, err
 	}
 	return f.disk.WriteAt(p, at)
@@ -344,7 +344,7 @@ func (f *logFile) Seek(offset int64, whence int) (int64, error) {
 	if end, isLog := f.tell(); isLog && offset == 0 && whence == io.SeekCurrent {
 		return end, nil
 	}
-	if err := f.otherwise(); err != nil {
+	if err := f.makePlain(); err != nil {
 		return 0, err
 	}
 	return f.disk.Seek(offset, whence)

@@ -20,47 +20,47 @@ import (
 func isLog(path string) bool { return filepath.Ext(path) == ".log" }
 
 // mark is the room of these tests.
-const mark = "room for the log"
+const fillPattern = "room for the log"
 
 // watched is a disk that counts, and may refuse.
-type watched struct {
+type spyDisk struct {
 	diskFile
-	direct, cached, syncs, extended, room int
-	refuse                                func(more int) error // a direct write
+	direct, cached, syncs, extended, preallocated int
+	refuse                                        func(more int) error // a direct write
 }
 
-func (w *watched) WriteDirect(p, more []byte, at int64, sync bool) error {
+func (w *spyDisk) WriteDirect(p, more []byte, at int64, sync bool) error {
 	if w.refuse != nil {
 		if err := w.refuse(len(more)); err != nil {
 			return &os.PathError{Op: "write", Path: w.Name(), Err: err}
 		}
 	}
 	w.direct++
-	w.room += len(more)
+	w.preallocated += len(more)
 	if info, err := w.diskFile.Stat(); err == nil && info.Size() < at+int64(len(p)) {
 		w.extended++
 	}
 	return w.diskFile.WriteDirect(p, more, at, sync)
 }
 
-func (w *watched) WriteAt(p []byte, at int64) (int, error) {
+func (w *spyDisk) WriteAt(p []byte, at int64) (int, error) {
 	w.cached++
 	return w.diskFile.WriteAt(p, at)
 }
 
-func (w *watched) Datasync() error {
+func (w *spyDisk) Datasync() error {
 	w.syncs++
 	return w.diskFile.Datasync()
 }
 
 // createLog creates a log, and says how to watch it.
-func createLog(t interface{ Fatal(...any) }, fsys vfs.FS, path string) (vfs.File, *watched) {
+func createLog(t interface{ Fatal(...any) }, fsys vfs.FS, path string) (vfs.File, *spyDisk) {
 	f, err := fsys.Create(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	l := f.(*logFile)
-	w := &watched{diskFile: l.disk.(diskFile)}
+	w := &spyDisk{diskFile: l.disk.(diskFile)}
 	l.disk = w
 	return f, w
 }
@@ -69,7 +69,7 @@ const logBlock = 32 << 10 // Dragonboat's log writes a record as pieces that end
 
 // LOGFILE1: however a log is written, a reader by name, a reader by handle and its size tell the same as plain bytes would, and so
 // does the closed file.
-func TestLogIsWhatWasAppended(t *testing.T) {
+func TestReadersSeeExactlyTheAppendedBytes(t *testing.T) {
 	slow.Skip(t)
 	dir := t.TempDir()
 	some := make([]byte, 6<<20)
@@ -78,7 +78,7 @@ func TestLogIsWhatWasAppended(t *testing.T) {
 	}
 	direct, cached := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
-		fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(mark)})
+		fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(fillPattern)})
 		path := filepath.Join(dir, "a.log")
 		f, w := createLog(t, fsys, path)
 		defer func() { _ = os.Remove(path) }()
@@ -105,7 +105,7 @@ func TestLogIsWhatWasAppended(t *testing.T) {
 			case "small":
 				add(rapid.IntRange(0, 5000).Draw(t, "bytes"))
 			case "record": // as Dragonboat's log writes one: the rest of a block, blocks, and what is left
-				n := rapid.SampledFrom([]int{1, 40, sector, ownBuffer, logBlock - 1, logBlock, 3*logBlock + 5, middleBuffer, 20 * logBlock, largeBuffer + 9, 2*largeBuffer + 3*logBlock}).Draw(t, "bytes")
+				n := rapid.SampledFrom([]int{1, 40, sector, smallBuffer, logBlock - 1, logBlock, 3*logBlock + 5, mediumBuffer, 20 * logBlock, largeBuffer + 9, 2*largeBuffer + 3*logBlock}).Draw(t, "bytes")
 				for n > 0 {
 					part := min(n, logBlock-len(want)%logBlock)
 					add(part)
@@ -153,8 +153,8 @@ func TestLogIsWhatWasAppended(t *testing.T) {
 			t.Fatalf("the closed file has %d bytes, want %d, or others: %v", len(got), len(want), err)
 		}
 	})
-	if t.Logf("%d writes around the page cache, %d by way of it", direct, cached); cached == 0 {
-		t.Error("nothing went by way of the page cache")
+	if t.Logf("%d direct writes, %d through the page cache", direct, cached); cached == 0 {
+		t.Error("no write went through the page cache")
 	}
 }
 
@@ -172,9 +172,9 @@ func readAll(t *rapid.T, fsys vfs.FS, path string) []byte {
 }
 
 // What is written of a log that is open by name is bounded by its end, for who reads on or seeks, too.
-func TestReaderDoesNotSeeRoom(t *testing.T) {
+func TestReaderDoesNotSeePreallocatedSpace(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.log")
-	fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(mark)})
+	fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(fillPattern)})
 	f, _ := createLog(t, fsys, path)
 	defer f.Close()
 	if _, err := f.Write(make([]byte, 5000)); err != nil {
@@ -186,7 +186,7 @@ func TestReaderDoesNotSeeRoom(t *testing.T) {
 	}
 	defer r.Close()
 	if whole, err := os.ReadFile(path); err == nil && len(whole) == 5000 {
-		t.Skip("this file system writes through the page cache: there is no room")
+		t.Skip("this file system writes through the page cache, so nothing is preallocated")
 	}
 	if info, err := r.Stat(); err != nil || info.Size() != 5000 {
 		t.Errorf("size %d, %v", info.Size(), err)
@@ -200,8 +200,8 @@ func TestReaderDoesNotSeeRoom(t *testing.T) {
 	}{
 		{"across the end", func() (int, error) { return r.ReadAt(p, 4950) }, 50, io.EOF},
 		{"up to the end", func() (int, error) { return r.ReadAt(p, 4900) }, 100, nil},
-		{"behind the end", func() (int, error) { return r.ReadAt(p, 5000) }, 0, io.EOF},
-		{"seek behind", func() (int, error) { n, err := r.Seek(10, io.SeekEnd); return int(n), err }, 5010, nil},
+		{"past the end", func() (int, error) { return r.ReadAt(p, 5000) }, 0, io.EOF},
+		{"seek past the end", func() (int, error) { n, err := r.Seek(10, io.SeekEnd); return int(n), err }, 5010, nil},
 		{"read there", func() (int, error) { return r.Read(p) }, 0, io.EOF},
 		{"seek back", func() (int, error) { n, err := r.Seek(-60, io.SeekCurrent); return int(n), err }, 4950, nil},
 		{"read the rest", func() (int, error) { return r.Read(p) }, 50, nil},
@@ -220,7 +220,7 @@ func TestReaderDoesNotSeeRoom(t *testing.T) {
 func TestSmallSyncedAppends(t *testing.T) {
 	slow.Skip(t)
 	path := filepath.Join(t.TempDir(), "a.log")
-	f, w := createLog(t, Wrap(vfs.Default, Options{Log: isLog, Room: []byte(mark)}), path)
+	f, w := createLog(t, Wrap(vfs.Default, Options{Log: isLog, Room: []byte(fillPattern)}), path)
 	defer f.Close()
 	const n = 2000
 	for range n {
@@ -247,26 +247,26 @@ func TestSmallSyncedAppends(t *testing.T) {
 		t.Error("a sync of nothing reached the disk")
 	}
 	info, err := os.Stat(path)
-	if err != nil || info.Size() > 2*700*n+2*leastRoom || int64(w.room) > info.Size() {
-		t.Errorf("%d bytes take %d, of which %d were written as room: it is out of proportion (%v)", 700*n, info.Size(), w.room, err)
+	if err != nil || info.Size() > 2*700*n+2*minPrealloc || int64(w.preallocated) > info.Size() {
+		t.Errorf("%d bytes take %d, of which %d were preallocated, which is out of proportion (%v)", 700*n, info.Size(), w.preallocated, err)
 	}
 }
 
 // A large append brings no room, and one that brings some does without when the disk has none left for it.
-func TestRoomIsNotForced(t *testing.T) {
+func TestPreallocationIsOptional(t *testing.T) {
 	for name, c := range map[string]struct {
 		size int
 		err  error
 		want error
 	}{
-		"large":   {size: roomUpTo + 1},
+		"large":   {size: maxPreallocatingWrite + 1},
 		"full":    {size: 100, err: syscall.ENOSPC},
 		"quota":   {size: 100, err: syscall.EDQUOT},
 		"broken":  {size: 100, err: syscall.EIO, want: syscall.EIO},
 		"healthy": {size: 100},
 	} {
 		path := filepath.Join(t.TempDir(), "a.log")
-		f, w := createLog(t, Wrap(vfs.Default, Options{Log: isLog, Room: []byte(mark)}), path)
+		f, w := createLog(t, Wrap(vfs.Default, Options{Log: isLog, Room: []byte(fillPattern)}), path)
 		asked := 0
 		w.refuse = func(more int) error {
 			if asked += more; more > 0 {
@@ -285,8 +285,8 @@ func TestRoomIsNotForced(t *testing.T) {
 		if !isErr(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
-		if (asked > 0) != (c.size <= roomUpTo) {
-			t.Errorf("%s: %d bytes of room were asked for", name, asked)
+		if (asked > 0) != (c.size <= maxPreallocatingWrite) {
+			t.Errorf("%s: %d bytes of preallocation were requested", name, asked)
 		}
 		if err := f.Close(); !isErr(err, c.want) {
 			t.Errorf("%s: close: %v", name, err)
@@ -301,7 +301,7 @@ func TestRoomIsNotForced(t *testing.T) {
 func TestLogIsReadWhileItIsWritten(t *testing.T) {
 	slow.Skip(t)
 	path := filepath.Join(t.TempDir(), "a.log")
-	fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(mark)})
+	fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(fillPattern)})
 	f, _ := createLog(t, fsys, path)
 	const n, size = 600, 333
 	var tasks sync.WaitGroup
@@ -368,7 +368,7 @@ func TestLogIsReadWhileItIsWritten(t *testing.T) {
 }
 
 // Only logs are gathered. What could not be written fails the sync, and all that follows (LOGFILE3).
-func TestOnlyLogsAreGathered(t *testing.T) {
+func TestOnlyLogsAreBuffered(t *testing.T) {
 	dir := t.TempDir()
 	fsys := Wrap(vfs.Default, Options{Log: isLog})
 	for name, log := range map[string]bool{"a.log": true, "a.index": false} {
@@ -385,9 +385,9 @@ func TestOnlyLogsAreGathered(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := newLogFile(diskFile{readOnly}, roomOf(nil))
+	f := newLogFile(diskFile{readOnly}, newFiller(nil))
 	if _, err := f.Write(make([]byte, logBlock)); err != nil {
-		t.Errorf("what is gathered failed: %v", err)
+		t.Errorf("a buffered write failed: %v", err)
 	}
 	if err := f.Sync(); err == nil {
 		t.Error("a sync of what cannot be written succeeded")
@@ -400,22 +400,22 @@ func TestOnlyLogsAreGathered(t *testing.T) {
 
 // An index or a manifest is not on the disk before what it says of the log beside it. Dragonboat's log writes both when
 // it has not synced the last state.
-func TestLogIsSyncedBeforeWhatTellsOfIt(t *testing.T) {
+func TestLogIsSyncedBeforeItsIndex(t *testing.T) {
 	dir, other := t.TempDir(), t.TempDir()
 	fsys := Wrap(vfs.Default, Options{Log: isLog})
 	log, _ := createLog(t, fsys, filepath.Join(dir, "1.log"))
 	elsewhere, _ := createLog(t, fsys, filepath.Join(other, "1.log"))
-	beside, err := fsys.Create(filepath.Join(dir, "1.index.tmp"))
+	sibling, err := fsys.Create(filepath.Join(dir, "1.index.tmp"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _, _, _ = log.Close(), elsewhere.Close(), beside.Close() })
+	t.Cleanup(func() { _, _, _ = log.Close(), elsewhere.Close(), sibling.Close() })
 	for _, f := range []vfs.File{log, elsewhere} {
 		if _, err := f.Write(make([]byte, 100)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := beside.Sync(); err != nil {
+	if err := sibling.Sync(); err != nil {
 		t.Fatal(err)
 	}
 	if l := log.(*logFile); l.written != 100 || l.unsynced {
@@ -428,7 +428,7 @@ func TestLogIsSyncedBeforeWhatTellsOfIt(t *testing.T) {
 
 // LOGFILE3: what is gathered may be written, and fail, for somebody who opens the log. Who writes it must hear of that, too: the sync
 // would else vouch for bytes that are not there.
-func TestFailureOfLogStays(t *testing.T) {
+func TestLogFailureIsSticky(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.log")
 	fsys := Wrap(vfs.Default, Options{Log: isLog})
 	f, w := createLog(t, fsys, path)
@@ -441,16 +441,16 @@ func TestFailureOfLogStays(t *testing.T) {
 	defer readOnly.Close()
 	w.diskFile = diskFile{readOnly}
 	if _, err := f.Write(make([]byte, logBlock)); err != nil {
-		t.Fatalf("what is gathered failed: %v", err)
+		t.Fatalf("a buffered write failed: %v", err)
 	}
 	if _, err := fsys.Open(path); err == nil {
 		t.Error("a log is opened that cannot be written")
 	}
 	w.diskFile = good // as if there were room again
 	if _, err := f.Write(make([]byte, 100)); err == nil {
-		t.Error("something was written behind what is missing")
+		t.Error("a write succeeded after data was lost")
 	}
 	if err := f.Sync(); err == nil {
-		t.Error("a log is synced of which something is missing")
+		t.Error("a sync succeeded after data was lost")
 	}
 }

@@ -13,9 +13,9 @@ import (
 
 // Logs that are written beside each other share memory, but never while one of them has something in it.
 func TestLogsShareNoMemoryInUse(t *testing.T) {
-	fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(mark)})
+	fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(fillPattern)})
 	dir := t.TempDir()
-	const rounds, part = 60, middleBuffer - ownBuffer // two of them need a large buffer, after a middle one
+	const rounds, part = 60, mediumBuffer - smallBuffer // two of them need a large buffer, after a middle one
 	var all sync.WaitGroup
 	for i := range 8 {
 		path := filepath.Join(dir, fmt.Sprint(i, ".log"))
@@ -35,7 +35,7 @@ func TestLogsShareNoMemoryInUse(t *testing.T) {
 				foreign := len(l.buffer) - bytes.Count(l.buffer, p[:1])
 				l.mu.Unlock()
 				if foreign > 0 {
-					t.Errorf("%d gathered bytes of log %d are of another", foreign, i)
+					t.Errorf("%d buffered bytes of log %d belong to another log", foreign, i)
 				}
 				if err := f.Sync(); err != nil {
 					t.Error(err)
@@ -48,15 +48,15 @@ func TestLogsShareNoMemoryInUse(t *testing.T) {
 }
 
 // A write of which the system does only a part goes on behind that part.
-func TestBehindWritten(t *testing.T) {
+func TestRemainingAfter(t *testing.T) {
 	p, more := []byte("abc"), []byte("defg")
 	for n, want := range []string{"abc defg", "bc defg", "c defg", "defg ", "efg ", "fg ", "g ", " "} {
-		left, then := behindWritten(p, more, n)
+		left, then := remainingAfter(p, more, n)
 		if got := fmt.Sprintf("%s %s", left, then); got != want {
 			t.Errorf("%d bytes are written: left is %q, want %q", n, got, want)
 		}
 	}
-	if left, then := behindWritten(p, nil, 1); string(left) != "bc" || then != nil {
+	if left, then := remainingAfter(p, nil, 1); string(left) != "bc" || then != nil {
 		t.Errorf("left is %q, %q", left, then)
 	}
 }
@@ -75,12 +75,12 @@ func TestClosedLogIsForgotten(t *testing.T) {
 		return true
 	})
 	logs.Store(filepath.Join(dir, "1.log"), log)
-	beside, err := fsys.Create(filepath.Join(dir, "1.index"))
+	sibling, err := fsys.Create(filepath.Join(dir, "1.index"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer beside.Close()
-	if err := beside.Sync(); err != nil {
+	defer sibling.Close()
+	if err := sibling.Sync(); err != nil {
 		t.Error(err)
 	}
 }

@@ -67,30 +67,30 @@ func (d *powerDisk) Close() error { return nil }
 func (d *powerDisk) Stat() (os.FileInfo, error) { return nil, errors.ErrUnsupported }
 
 // lose is what the file has after the power was lost.
-func (d *powerDisk) lose(t *rapid.T) []byte {
-	image := bytes.Clone(d.synced)
+func (d *powerDisk) afterPowerFailure(t *rapid.T) []byte {
+	content := bytes.Clone(d.synced)
 	if rapid.Bool().Draw(t, "longer") {
-		image = bytes.Clone(d.now)
+		content = bytes.Clone(d.now)
 	}
-	for at := 0; at < min(len(image), len(d.synced)); at += diskSector {
+	for at := 0; at < min(len(content), len(d.synced)); at += diskSector {
 		from := d.synced
 		if bytes.Equal(from[at:at+diskSector], d.now[at:at+diskSector]) || rapid.Bool().Draw(t, "written") {
 			from = d.now
 		}
-		copy(image[at:at+diskSector], from[at:at+diskSector])
+		copy(content[at:at+diskSector], from[at:at+diskSector])
 	}
-	return image
+	return content
 }
 
 // LOGFILE2: whatever was synced is there after a power failure, and what follows is, sector by sector, as it was appended, or room, or
 // behind the end of the file.
 func TestPowerFailureInALog(t *testing.T) {
 	slow.Sequential(t)
-	room := roomOf([]byte(mark))
+	filler := newFiller([]byte(fillPattern))
 	lost := 0
 	rapid.Check(t, func(t *rapid.T) {
 		d := &powerDisk{}
-		f := newLogFile(d, room)
+		f := newLogFile(d, filler)
 		var want []byte
 		synced := 0
 		for range rapid.IntRange(1, 30).Draw(t, "steps") {
@@ -99,7 +99,7 @@ func TestPowerFailureInALog(t *testing.T) {
 			case 0:
 				n += largeBuffer
 			case 1, 2:
-				n += roomUpTo - sector
+				n += maxPreallocatingWrite - sector
 			case 3, 4, 5, 6, 7, 8, 9, 10:
 				n *= 100
 			}
@@ -123,16 +123,16 @@ func TestPowerFailureInALog(t *testing.T) {
 			}
 			d.synced = before
 		}
-		image := d.lose(t)
-		if len(image) < synced || !bytes.Equal(image[:synced], want[:synced]) {
-			t.Fatalf("%d bytes were synced, and are not what the file of %d begins with", synced, len(image))
+		content := d.afterPowerFailure(t)
+		if len(content) < synced || !bytes.Equal(content[:synced], want[:synced]) {
+			t.Fatalf("%d bytes were synced, and are not what the file of %d begins with", synced, len(content))
 		}
-		for at := synced; at < len(image); {
-			to := min(len(image), at-at%diskSector+diskSector)
-			asAppended := bytes.Equal(image[at:min(to, max(at, len(want)))], want[min(at, len(want)):min(to, len(want))]) &&
-				bytes.Equal(image[max(at, min(to, len(want))):to], roomAt(room, max(at, min(to, len(want))), to))
-			if !asAppended && !bytes.Equal(image[at:to], roomAt(room, at, to)) {
-				t.Fatalf("%d bytes were synced, %d appended, the file has %d, and something else at %d", synced, len(want), len(image), at)
+		for at := synced; at < len(content); {
+			to := min(len(content), at-at%diskSector+diskSector)
+			asAppended := bytes.Equal(content[at:min(to, max(at, len(want)))], want[min(at, len(want)):min(to, len(want))]) &&
+				bytes.Equal(content[max(at, min(to, len(want))):to], fillerAt(filler, max(at, min(to, len(want))), to))
+			if !asAppended && !bytes.Equal(content[at:to], fillerAt(filler, at, to)) {
+				t.Fatalf("%d bytes were synced, %d appended, the file has %d, and something else at %d", synced, len(want), len(content), at)
 			}
 			if !asAppended {
 				lost++
@@ -146,10 +146,10 @@ func TestPowerFailureInALog(t *testing.T) {
 }
 
 // roomAt is the room from one offset to another.
-func roomAt(room []byte, from, to int) []byte {
+func fillerAt(filler []byte, from, to int) []byte {
 	b := make([]byte, to-from)
 	for n := 0; n < len(b); {
-		n += copy(b[n:], room[(from+n)%sector:])
+		n += copy(b[n:], filler[(from+n)%sector:])
 	}
 	return b
 }

@@ -55,15 +55,15 @@ func (r *logReader) Seek(offset int64, whence int) (int64, error) {
 func (r *logReader) Stat() (os.FileInfo, error) {
 	info, err := r.File.Stat()
 	if err == nil {
-		info = sized{info, r.end}
+		info = sizedInfo{info, r.end}
 	}
 	return info, err
 }
 
 // sized is what is known of a file, with another size.
-type sized struct {
+type sizedInfo struct {
 	os.FileInfo
 	size int64
 }
 
-func (s sized) Size() int64 { return s.size }
+func (s sizedInfo) Size() int64 { return s.size }

@@ -93,9 +93,9 @@ func (r *Replay) Close() (err error) {
 
 func parsePieces(b []byte) (all []Piece, ok bool) {
 	ok = true
-	number := func(most uint64) uint64 {
+	number := func(limit uint64) uint64 {
 		x, n := binary.Uvarint(b)
-		if n <= 0 || x > most {
+		if n <= 0 || x > limit {
 			ok, b = false, nil
 			return 0
 		}
