@@ -18,18 +18,18 @@ import (
 )
 
 // told collects what Failed hears.
-type told struct {
+type failureLog struct {
 	mu  sync.Mutex
 	all []string
 }
 
-func (l *told) hear(op, path string, err error) {
+func (l *failureLog) record(op, path string, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.all = append(l.all, fmt.Sprintf("%s %s: %v", op, filepath.Base(path), errors.Is(err, syscall.ENOSPC)))
 }
 
-func (l *told) take() []string {
+func (l *failureLog) take() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := l.all
@@ -66,28 +66,28 @@ func read(t *testing.T, f vfs.FS, path string) string {
 func TestFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	var s Switch
-	var l told
-	f := Wrap(vfs.Default, Options{Disk: &s, Failed: l.hear})
+	var l failureLog
+	f := Wrap(vfs.Default, Options{Disk: &s, Failed: l.record})
 	a := write(t, f, filepath.Join(dir, "a"), "before")
-	takes := []struct {
-		name string
-		do   func() error
-		says string
+	needSpace := []struct {
+		name   string
+		do     func() error
+		report string
 	}{
-		{"create", func() error { return make1(f.Create(filepath.Join(dir, "b"))) }, "create b: true"},
-		{"write", func() error { return make2(a.Write([]byte(" after"))) }, "write a: true"},
-		{"overwrite", func() error { return make2(a.WriteAt([]byte("B"), 0)) }, "write a: true"},
+		{"create", func() error { return closeOpened(f.Create(filepath.Join(dir, "b"))) }, "create b: true"},
+		{"write", func() error { return errOfIO(a.Write([]byte(" after"))) }, "write a: true"},
+		{"overwrite", func() error { return errOfIO(a.WriteAt([]byte("B"), 0)) }, "write a: true"},
 		{"link", func() error { return f.Link(filepath.Join(dir, "a"), filepath.Join(dir, "c")) }, "link c: true"},
 		{"directory", func() error { return f.MkdirAll(filepath.Join(dir, "d", "e"), 0o700) }, "make e: true"},
-		{"reuse", func() error { return make1(f.ReuseForWrite(filepath.Join(dir, "b"), filepath.Join(dir, "g"))) }, "create g: true"},
+		{"reuse", func() error { return closeOpened(f.ReuseForWrite(filepath.Join(dir, "b"), filepath.Join(dir, "g"))) }, "create g: true"},
 	}
 	s.Set(true, 0)
-	for _, c := range takes {
+	for _, c := range needSpace {
 		if err := c.do(); !errors.Is(err, syscall.ENOSPC) || !errors.Is(err, ErrFull) {
 			t.Errorf("%s on a full disk: %v", c.name, err)
 		}
-		if got := l.take(); !reflect.DeepEqual(got, []string{c.says}) {
-			t.Errorf("%s told %q, want %q", c.name, got, c.says)
+		if got := l.take(); !reflect.DeepEqual(got, []string{c.report}) {
+			t.Errorf("%s reported %q, want %q", c.name, got, c.report)
 		}
 	}
 	if err := errors.Join(a.Sync(), f.MkdirAll(dir, 0o700), f.Rename(filepath.Join(dir, "a"), filepath.Join(dir, "h"))); err != nil {
@@ -100,12 +100,12 @@ func TestFullDisk(t *testing.T) {
 		t.Error(err)
 	}
 	if names, err := f.List(dir); err != nil || len(names) != 1 {
-		t.Errorf("a full disk made %q, %v", names, err)
+		t.Errorf("a full disk created %q, %v", names, err)
 	}
 	s.Set(false, 0)
-	for _, c := range takes {
+	for _, c := range needSpace {
 		if err := c.do(); err != nil {
-			t.Errorf("%s after there is room: %v", c.name, err)
+			t.Errorf("%s after the disk was healed: %v", c.name, err)
 		}
 	}
 	if err := errors.Join(a.Close(), f.Remove(filepath.Join(dir, "c")), f.RemoveAll(filepath.Join(dir, "d"))); err != nil {
@@ -115,18 +115,18 @@ func TestFullDisk(t *testing.T) {
 		t.Errorf("the file is %q", got)
 	}
 	if got := l.take(); got != nil {
-		t.Errorf("told of %q", got)
+		t.Errorf("unexpected reports: %q", got)
 	}
 }
 
-func make1(f vfs.File, err error) error {
+func closeOpened(f vfs.File, err error) error {
 	if err == nil {
 		err = f.Close()
 	}
 	return err
 }
 
-func make2(_ int, err error) error { return err }
+func errOfIO(_ int, err error) error { return err }
 
 // FAULTFS2: a sync takes as long as it is told to, or until the disk is fast again; nothing else waits.
 func TestSlowDisk(t *testing.T) {
@@ -148,7 +148,7 @@ func TestSlowDisk(t *testing.T) {
 		if d := took(a.Sync); d != time.Hour {
 			t.Errorf("a sync of a slow disk took %s", d)
 		}
-		if d := took(func() error { return make2(a.Write([]byte("y"))) }); d != 0 {
+		if d := took(func() error { return errOfIO(a.Write([]byte("y"))) }); d != 0 {
 			t.Errorf("a write to a slow disk took %s", d)
 		}
 		times := make(chan time.Duration, 3)
@@ -167,77 +167,77 @@ func TestSlowDisk(t *testing.T) {
 }
 
 // refusing is a disk on which nothing works, for a reason that is no full disk.
-type refusing struct{ vfs.FS }
+type failingFS struct{ vfs.FS }
 
-func (refusing) fail(path string) error {
+func (failingFS) fail(path string) error {
 	return &fs.PathError{Op: "open", Path: path, Err: syscall.EROFS}
 }
-func (r refusing) Create(path string) (vfs.File, error)                    { return nil, r.fail(path) }
-func (r refusing) OpenDir(path string) (vfs.File, error)                   { return nil, r.fail(path) }
-func (r refusing) OpenForAppend(path string) (vfs.File, error)             { return nil, r.fail(path) }
-func (r refusing) ReuseForWrite(_, path string) (vfs.File, error)          { return nil, r.fail(path) }
-func (r refusing) Open(path string, _ ...vfs.OpenOption) (vfs.File, error) { return nil, r.fail(path) }
-func (r refusing) Link(_, path string) error                               { return r.fail(path) }
-func (r refusing) Rename(_, path string) error                             { return r.fail(path) }
-func (r refusing) Remove(path string) error                                { return r.fail(path) }
-func (r refusing) RemoveAll(path string) error                             { return r.fail(path) }
-func (r refusing) MkdirAll(path string, _ os.FileMode) error               { return r.fail(path) }
-func (r refusing) List(path string) ([]string, error)                      { return nil, r.fail(path) }
-func (r refusing) Stat(path string) (os.FileInfo, error)                   { return nil, r.fail(path) }
+func (r failingFS) Create(path string) (vfs.File, error)                    { return nil, r.fail(path) }
+func (r failingFS) OpenDir(path string) (vfs.File, error)                   { return nil, r.fail(path) }
+func (r failingFS) OpenForAppend(path string) (vfs.File, error)             { return nil, r.fail(path) }
+func (r failingFS) ReuseForWrite(_, path string) (vfs.File, error)          { return nil, r.fail(path) }
+func (r failingFS) Open(path string, _ ...vfs.OpenOption) (vfs.File, error) { return nil, r.fail(path) }
+func (r failingFS) Link(_, path string) error                               { return r.fail(path) }
+func (r failingFS) Rename(_, path string) error                             { return r.fail(path) }
+func (r failingFS) Remove(path string) error                                { return r.fail(path) }
+func (r failingFS) RemoveAll(path string) error                             { return r.fail(path) }
+func (r failingFS) MkdirAll(path string, _ os.FileMode) error               { return r.fail(path) }
+func (r failingFS) List(path string) ([]string, error)                      { return nil, r.fail(path) }
+func (r failingFS) Stat(path string) (os.FileInfo, error)                   { return nil, r.fail(path) }
 
 // badFile is an open file of a disk that broke meanwhile.
-type badFile struct{ vfs.File }
+type failingFile struct{ vfs.File }
 
-func (badFile) Write([]byte) (int, error)          { return 0, syscall.EIO }
-func (badFile) WriteAt([]byte, int64) (int, error) { return 0, syscall.EIO }
-func (badFile) Read([]byte) (int, error)           { return 0, syscall.EIO }
-func (badFile) ReadAt([]byte, int64) (int, error)  { return 0, syscall.EIO }
-func (badFile) Sync() error                        { return syscall.EIO }
-func (badFile) Close() error                       { return syscall.EIO }
+func (failingFile) Write([]byte) (int, error)          { return 0, syscall.EIO }
+func (failingFile) WriteAt([]byte, int64) (int, error) { return 0, syscall.EIO }
+func (failingFile) Read([]byte) (int, error)           { return 0, syscall.EIO }
+func (failingFile) ReadAt([]byte, int64) (int, error)  { return 0, syscall.EIO }
+func (failingFile) Sync() error                        { return syscall.EIO }
+func (failingFile) Close() error                       { return syscall.EIO }
 
 // FAULTFS3: a real failure is told and passed on as it is; answers about files are not told.
-func TestFailuresAreTold(t *testing.T) {
-	var l told
-	f := Wrap(refusing{vfs.NewMem()}, Options{Failed: l.hear})
-	b := &file{badFile{}, f.(*filesystem), "b"}
+func TestFailuresAreReported(t *testing.T) {
+	var l failureLog
+	f := Wrap(failingFS{vfs.NewMem()}, Options{Failed: l.record})
+	b := &file{failingFile{}, f.(*filesystem), "b"}
 	for _, c := range []struct {
-		says string
-		want error
-		err  error
+		report string
+		want   error
+		err    error
 	}{
-		{"create a: false", syscall.EROFS, make1(f.Create("a"))},
-		{"open a: false", syscall.EROFS, make1(f.Open("a"))},
-		{"open a: false", syscall.EROFS, make1(f.OpenDir("a"))},
-		{"open a: false", syscall.EROFS, make1(f.OpenForAppend("a"))},
-		{"create a: false", syscall.EROFS, make1(f.ReuseForWrite("b", "a"))},
+		{"create a: false", syscall.EROFS, closeOpened(f.Create("a"))},
+		{"open a: false", syscall.EROFS, closeOpened(f.Open("a"))},
+		{"open a: false", syscall.EROFS, closeOpened(f.OpenDir("a"))},
+		{"open a: false", syscall.EROFS, closeOpened(f.OpenForAppend("a"))},
+		{"create a: false", syscall.EROFS, closeOpened(f.ReuseForWrite("b", "a"))},
 		{"link a: false", syscall.EROFS, f.Link("b", "a")},
 		{"rename a: false", syscall.EROFS, f.Rename("b", "a")},
 		{"remove a: false", syscall.EROFS, f.Remove("a")},
 		{"remove a: false", syscall.EROFS, f.RemoveAll("a")},
 		{"make a: false", syscall.EROFS, f.MkdirAll("a", 0o700)},
-		{"list a: false", syscall.EROFS, make3(f.List("a"))},
-		{"stat a: false", syscall.EROFS, make4(f.Stat("a"))},
-		{"write b: false", syscall.EIO, make2(b.Write(nil))},
-		{"write b: false", syscall.EIO, make2(b.WriteAt(nil, 0))},
-		{"read b: false", syscall.EIO, make2(b.Read(nil))},
-		{"read b: false", syscall.EIO, make2(b.ReadAt(nil, 0))},
+		{"list a: false", syscall.EROFS, errOfList(f.List("a"))},
+		{"stat a: false", syscall.EROFS, errOfStat(f.Stat("a"))},
+		{"write b: false", syscall.EIO, errOfIO(b.Write(nil))},
+		{"write b: false", syscall.EIO, errOfIO(b.WriteAt(nil, 0))},
+		{"read b: false", syscall.EIO, errOfIO(b.Read(nil))},
+		{"read b: false", syscall.EIO, errOfIO(b.ReadAt(nil, 0))},
 		{"sync b: false", syscall.EIO, b.Sync()},
 		{"close b: false", syscall.EIO, b.Close()},
 	} {
 		if !errors.Is(c.err, c.want) {
-			t.Errorf("%s: %v, want %v", c.says, c.err, c.want)
+			t.Errorf("%s: %v, want %v", c.report, c.err, c.want)
 		}
-		if len(l.all) == 0 || l.all[0] != c.says {
-			t.Fatalf("told %q, want %q next", l.all, c.says)
+		if len(l.all) == 0 || l.all[0] != c.report {
+			t.Fatalf("reported %q, want %q next", l.all, c.report)
 		}
 		l.all = l.all[1:]
 	}
 	if got := l.take(); len(got) != 0 {
-		t.Errorf("told too much: %q", got)
+		t.Errorf("unexpected reports: %q", got)
 	}
 
 	for _, inner := range []vfs.FS{vfs.Default, vfs.NewMem()} {
-		f := Wrap(inner, Options{Failed: l.hear})
+		f := Wrap(inner, Options{Failed: l.record})
 		dir := t.TempDir()
 		if err := f.MkdirAll(dir, 0o700); err != nil && inner == vfs.Default {
 			t.Fatal(err)
@@ -253,24 +253,24 @@ func TestFailuresAreTold(t *testing.T) {
 		l.take()
 		_, missing := f.Open(filepath.Join(dir, "none"))
 		_, gone := f.Stat(filepath.Join(dir, "none"))
-		there := f.Link(filepath.Join(dir, "a"), filepath.Join(dir, "a"))
+		exists := f.Link(filepath.Join(dir, "a"), filepath.Join(dir, "a"))
 		_, end := r.ReadAt(make([]byte, 9), 1)
-		for i, err := range []error{missing, gone, there, end, errors.Join(a.Close(), r.Close())} {
+		for i, err := range []error{missing, gone, exists, end, errors.Join(a.Close(), r.Close())} {
 			if (err == nil) != (i == 4) {
-				t.Errorf("answer %d is %v", i, err)
+				t.Errorf("result %d is %v", i, err)
 			}
 		}
 		if got := l.take(); got != nil {
-			t.Errorf("told of %q", got)
+			t.Errorf("unexpected reports: %q", got)
 		}
 	}
 }
 
-func make3(_ []string, err error) error    { return err }
-func make4(_ os.FileInfo, err error) error { return err }
+func errOfList(_ []string, err error) error    { return err }
+func errOfStat(_ os.FileInfo, err error) error { return err }
 
 // The Switch may be turned while the disk is in use.
-func TestSwitchIsSafe(t *testing.T) {
+func TestSwitchConcurrentUse(t *testing.T) {
 	var s Switch
 	f := Wrap(vfs.NewMem(), Options{Disk: &s})
 	var tasks sync.WaitGroup
@@ -288,7 +288,7 @@ func TestSwitchIsSafe(t *testing.T) {
 	}
 	tasks.Wait()
 	s.Set(false, 0)
-	if err := make1(f.Create("end")); err != nil {
+	if err := closeOpened(f.Create("end")); err != nil {
 		t.Error(err)
 	}
 	var none *Switch

@@ -35,7 +35,7 @@ type filesystem struct {
 }
 
 // told passes an error on after it was told.
-func (f *filesystem) told(op, path string, err error) error {
+func (f *filesystem) report(op, path string, err error) error {
 	if err != nil && isFailure(err) {
 		f.o.Failed(op, path, err)
 	}
@@ -49,83 +49,83 @@ func isFailure(err error) bool {
 }
 
 // hasRoom asks whether n more bytes have room.
-func (f *filesystem) hasRoom(op, path string, n int) error {
+func (f *filesystem) checkSpace(op, path string, n int) error {
 	if err := f.o.Disk.BeforeWrite(n); err != nil {
-		return f.told(op, path, &fs.PathError{Op: op, Path: path, Err: err})
+		return f.report(op, path, &fs.PathError{Op: op, Path: path, Err: err})
 	}
 	return nil
 }
 
-func (f *filesystem) opened(op, path string, inner vfs.File, err error) (vfs.File, error) {
+func (f *filesystem) wrapFile(op, path string, inner vfs.File, err error) (vfs.File, error) {
 	if err != nil {
-		return nil, f.told(op, path, err)
+		return nil, f.report(op, path, err)
 	}
 	return &file{inner, f, path}, nil
 }
 
 func (f *filesystem) Create(path string) (vfs.File, error) {
-	if err := f.hasRoom("create", path, 0); err != nil {
+	if err := f.checkSpace("create", path, 0); err != nil {
 		return nil, err
 	}
 	inner, err := f.FS.Create(path)
-	return f.opened("create", path, inner, err)
+	return f.wrapFile("create", path, inner, err)
 }
 
 func (f *filesystem) Open(path string, opts ...vfs.OpenOption) (vfs.File, error) {
 	inner, err := f.FS.Open(path, opts...)
-	return f.opened("open", path, inner, err)
+	return f.wrapFile("open", path, inner, err)
 }
 
 func (f *filesystem) OpenDir(path string) (vfs.File, error) {
 	inner, err := f.FS.OpenDir(path)
-	return f.opened("open", path, inner, err)
+	return f.wrapFile("open", path, inner, err)
 }
 
 func (f *filesystem) OpenForAppend(path string) (vfs.File, error) {
 	inner, err := f.FS.OpenForAppend(path)
-	return f.opened("open", path, inner, err)
+	return f.wrapFile("open", path, inner, err)
 }
 
 func (f *filesystem) ReuseForWrite(from, to string) (vfs.File, error) {
-	if err := f.hasRoom("create", to, 0); err != nil {
+	if err := f.checkSpace("create", to, 0); err != nil {
 		return nil, err
 	}
 	inner, err := f.FS.ReuseForWrite(from, to)
-	return f.opened("create", to, inner, err)
+	return f.wrapFile("create", to, inner, err)
 }
 
 func (f *filesystem) MkdirAll(dir string, mode os.FileMode) error {
 	if _, err := f.FS.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		if err := f.hasRoom("make", dir, 0); err != nil {
+		if err := f.checkSpace("make", dir, 0); err != nil {
 			return err
 		}
 	}
-	return f.told("make", dir, f.FS.MkdirAll(dir, mode))
+	return f.report("make", dir, f.FS.MkdirAll(dir, mode))
 }
 
 func (f *filesystem) Link(from, to string) error {
-	if err := f.hasRoom("link", to, 0); err != nil {
+	if err := f.checkSpace("link", to, 0); err != nil {
 		return err
 	}
-	return f.told("link", to, f.FS.Link(from, to))
+	return f.report("link", to, f.FS.Link(from, to))
 }
 
 func (f *filesystem) Rename(from, to string) error {
-	return f.told("rename", to, f.FS.Rename(from, to))
+	return f.report("rename", to, f.FS.Rename(from, to))
 }
-func (f *filesystem) Remove(path string) error { return f.told("remove", path, f.FS.Remove(path)) }
+func (f *filesystem) Remove(path string) error { return f.report("remove", path, f.FS.Remove(path)) }
 func (f *filesystem) RemoveAll(path string) error {
-	return f.told("remove", path, f.FS.RemoveAll(path))
+	return f.report("remove", path, f.FS.RemoveAll(path))
 }
 
 func (f *filesystem) List(dir string) ([]string, error) {
 	names, err := f.FS.List(dir)
-	return names, f.told("list", dir, err)
+	return names, f.report("list", dir, err)
 }
 
 func (f *filesystem) Stat(path string) (os.FileInfo, error) {
 	info, err := f.FS.Stat(path)
-	return info, f.told("stat", path, err)
+	return info, f.report("stat", path, err)
 }
 
 // file is an open file of a filesystem.
@@ -136,36 +136,36 @@ type file struct {
 }
 
 func (f *file) Write(p []byte) (int, error) {
-	if err := f.fs.hasRoom("write", f.path, len(p)); err != nil {
+	if err := f.fs.checkSpace("write", f.path, len(p)); err != nil {
 		return 0, err
 	}
 	n, err := f.File.Write(p)
-	return n, f.fs.told("write", f.path, err)
+	return n, f.fs.report("write", f.path, err)
 }
 
 func (f *file) WriteAt(p []byte, at int64) (int, error) {
-	if err := f.fs.hasRoom("write", f.path, len(p)); err != nil {
+	if err := f.fs.checkSpace("write", f.path, len(p)); err != nil {
 		return 0, err
 	}
 	n, err := f.File.WriteAt(p, at)
-	return n, f.fs.told("write", f.path, err)
+	return n, f.fs.report("write", f.path, err)
 }
 
 func (f *file) Sync() error {
 	if err := f.fs.o.Disk.BeforeSync(); err != nil {
-		return f.fs.told("sync", f.path, &fs.PathError{Op: "sync", Path: f.path, Err: err})
+		return f.fs.report("sync", f.path, &fs.PathError{Op: "sync", Path: f.path, Err: err})
 	}
-	return f.fs.told("sync", f.path, f.File.Sync())
+	return f.fs.report("sync", f.path, f.File.Sync())
 }
 
 func (f *file) Read(p []byte) (int, error) {
 	n, err := f.File.Read(p)
-	return n, f.fs.told("read", f.path, err)
+	return n, f.fs.report("read", f.path, err)
 }
 
 func (f *file) ReadAt(p []byte, at int64) (int, error) {
 	n, err := f.File.ReadAt(p, at)
-	return n, f.fs.told("read", f.path, err)
+	return n, f.fs.report("read", f.path, err)
 }
 
-func (f *file) Close() error { return f.fs.told("close", f.path, f.File.Close()) }
+func (f *file) Close() error { return f.fs.report("close", f.path, f.File.Close()) }

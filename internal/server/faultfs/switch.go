@@ -18,47 +18,47 @@ var ErrFull = fmt.Errorf("%w (injected fault; run `heal` to end it)", syscall.EN
 
 // Switch breaks and heals a disk at run time. The zero value is a healthy disk; any goroutine may use it.
 type Switch struct {
-	now atomic.Pointer[condition] // nil: healthy
+	current atomic.Pointer[faultState] // nil: healthy
 }
 
 var _ Disk = (*Switch)(nil)
 
 // condition is what is wrong with a disk. A new one replaces it and closes over.
-type condition struct {
-	full bool
-	slow time.Duration
-	over chan struct{}
+type faultState struct {
+	full      bool
+	syncDelay time.Duration
+	replaced  chan struct{}
 }
 
 // Set makes the disk full or not, and every sync longer by slow. What waits in a sync goes on at once.
 func (s *Switch) Set(full bool, slow time.Duration) {
-	var c *condition
+	var c *faultState
 	if full || slow > 0 {
-		c = &condition{full, slow, make(chan struct{})}
+		c = &faultState{full, slow, make(chan struct{})}
 	}
-	if old := s.now.Swap(c); old != nil {
-		close(old.over)
+	if old := s.current.Swap(c); old != nil {
+		close(old.replaced)
 	}
 }
 
 // State is what Set has set.
 func (s *Switch) State() (full bool, slow time.Duration) {
-	if c := s.condition(); c != nil {
-		return c.full, c.slow
+	if c := s.load(); c != nil {
+		return c.full, c.syncDelay
 	}
 	return false, 0
 }
 
-func (s *Switch) condition() *condition {
+func (s *Switch) load() *faultState {
 	if s == nil {
 		return nil
 	}
-	return s.now.Load()
+	return s.current.Load()
 }
 
 // BeforeWrite refuses with ErrFull while the disk is full (FAULTFS1).
 func (s *Switch) BeforeWrite(int) error {
-	if c := s.condition(); c != nil && c.full {
+	if c := s.load(); c != nil && c.full {
 		return ErrFull
 	}
 	return nil
@@ -66,12 +66,12 @@ func (s *Switch) BeforeWrite(int) error {
 
 // BeforeSync waits while the disk is slow (FAULTFS2). It does not fail.
 func (s *Switch) BeforeSync() error {
-	if c := s.condition(); c != nil && c.slow > 0 {
-		t := time.NewTimer(c.slow)
+	if c := s.load(); c != nil && c.syncDelay > 0 {
+		t := time.NewTimer(c.syncDelay)
 		defer t.Stop()
 		select {
 		case <-t.C:
-		case <-c.over:
+		case <-c.replaced:
 		}
 	}
 	return nil
