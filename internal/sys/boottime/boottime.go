@@ -11,7 +11,7 @@ const (
 	// Tolerance is how far Now may be from Exact.
 	Tolerance = 2 * time.Millisecond
 	// fresh is how long Now goes on from one Exact.
-	fresh = 100 * time.Millisecond
+	maxAnchorAge = 100 * time.Millisecond
 )
 
 // Exact is how long the machine has been up, suspended or not.
@@ -45,25 +45,25 @@ func (s Source) Exact() time.Duration {
 // Now is Exact to within Tolerance, as BOOTTIME1 and BOOTTIME2 say.
 func (c *Clock) Now() time.Duration {
 	if a := c.last.Load(); a != nil {
-		if boot, ok := a.after(time.Now()); ok {
+		if boot, ok := a.extrapolate(time.Now()); ok {
 			return boot
 		}
 	}
-	return c.start(time.Now, c.Source.Exact)
+	return c.reanchor(time.Now, c.Source.Exact)
 }
 
 // after is the moment t on the clock of the anchor, if that can still be told.
-func (a *anchor) after(t time.Time) (time.Duration, bool) {
+func (a *anchor) extrapolate(t time.Time) (time.Duration, bool) {
 	passed := t.Sub(a.mono)
 	slept := time.Duration(t.UnixNano()-a.wall) - passed
-	if passed < 0 || passed > fresh || slept > Tolerance/2 || slept < -Tolerance/2 {
+	if passed < 0 || passed > maxAnchorAge || slept > Tolerance/2 || slept < -Tolerance/2 {
 		return 0, false
 	}
 	return a.boot + passed, true
 }
 
 // start reads all clocks. Where that took long, for another was given the processor, it serves only once.
-func (c *Clock) start(now func() time.Time, exact func() time.Duration) time.Duration {
+func (c *Clock) reanchor(now func() time.Time, exact func() time.Duration) time.Duration {
 	before := now()
 	boot := exact()
 	if after := now(); after.Sub(before) <= Tolerance/2 {

@@ -21,7 +21,7 @@ func shifted(t time.Time, mono, wall time.Duration) (*anchor, time.Time) {
 	return &anchor{boot: time.Hour, wall: t.UnixNano() - int64(wall-mono), mono: t}, later
 }
 
-func TestAfter(t *testing.T) {
+func TestExtrapolate(t *testing.T) {
 	for _, x := range []struct {
 		name       string
 		mono, wall time.Duration
@@ -36,7 +36,7 @@ func TestAfter(t *testing.T) {
 		{"before", -1, -1, false},
 	} {
 		a, later := shifted(time.Now(), x.mono, x.wall)
-		got, ok := a.after(later)
+		got, ok := a.extrapolate(later)
 		if ok != x.ok || ok && got != time.Hour+x.mono {
 			t.Errorf("%s: %v, %v", x.name, got, ok)
 		}
@@ -44,11 +44,11 @@ func TestAfter(t *testing.T) {
 }
 
 // A start that was interrupted says the truth once and is not gone on from.
-func TestSlowStart(t *testing.T) {
+func TestSlowReadingIsNotCached(t *testing.T) {
 	var c Clock
 	at := time.Now()
 	slow := func() time.Time { at = at.Add(time.Second); return at }
-	if got := c.start(slow, func() time.Duration { return time.Hour }); got != time.Hour || c.last.Load() != nil {
+	if got := c.reanchor(slow, func() time.Duration { return time.Hour }); got != time.Hour || c.last.Load() != nil {
 		t.Errorf("%v, and an anchor %v", got, c.last.Load())
 	}
 }

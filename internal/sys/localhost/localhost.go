@@ -40,7 +40,7 @@ var names = sync.OnceValue(func() map[string]bool {
 	}
 	if f, err := os.Open("/etc/hosts"); err == nil {
 		defer f.Close()
-		for _, name := range leading(f, Address) {
+		for _, name := range localNames(f, Address) {
 			all[fold(name)] = true
 		}
 	}
@@ -51,7 +51,7 @@ func fold(name string) string { return strings.ToLower(strings.TrimSuffix(name, 
 
 // leading are the names in a file such as /etc/hosts whose addresses are ours. A name with another address, too, is
 // another machine's for whom the resolver gives that one: it is left out.
-func leading(r io.Reader, ours func(netip.Addr) bool) []string {
+func localNames(r io.Reader, isLocal func(netip.Addr) bool) []string {
 	var found []string
 	others := map[string]bool{}
 	known := map[netip.Addr]bool{}
@@ -68,7 +68,7 @@ func leading(r io.Reader, ours func(netip.Addr) bool) []string {
 		}
 		own, seen := known[a]
 		if !seen {
-			own = ours(a)
+			own = isLocal(a)
 			known[a] = own
 		}
 		for _, name := range words[1:] {

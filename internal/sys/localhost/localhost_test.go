@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestLeading(t *testing.T) {
+func TestLocalNames(t *testing.T) {
 	const hosts = `127.0.0.1	localhost
 127.0.1.1	alpha.example.com	alpha  # as Debian's installer writes it
 ::1		ip6-localhost
@@ -22,14 +22,14 @@ func TestLeading(t *testing.T) {
 nonsense	here
 127.0.0.1
 `
-	ours := func(a netip.Addr) bool { return a.IsLoopback() || a == netip.MustParseAddr("10.0.0.1") }
+	isLocal := func(a netip.Addr) bool { return a.IsLoopback() || a == netip.MustParseAddr("10.0.0.1") }
 	want := []string{"localhost", "alpha.example.com", "alpha", "ip6-localhost", "heap"}
-	if got := leading(strings.NewReader(hosts), ours); !slices.Equal(got, want) {
+	if got := localNames(strings.NewReader(hosts), isLocal); !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }
 
-func TestHere(t *testing.T) {
+func TestNameAndAddress(t *testing.T) {
 	own, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)

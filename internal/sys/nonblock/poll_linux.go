@@ -20,9 +20,9 @@ const (
 // Poller keeps a process awake for a short time when it expects an event, because waking an idle CPU takes about as long as a
 // round trip over loopback. All goroutines continue to run. The zero value does not poll until Run is called.
 type Poller struct {
-	mu          sync.Mutex // guards what follows
-	begin       chan struct{}
-	until, rest time.Time // until is zero while it is not polling
+	mu                  sync.Mutex // guards what follows
+	begin               chan struct{}
+	until, backoffUntil time.Time // until is zero while it is not polling
 }
 
 // Expect polls for the next PollTime. It returns false if the Poller is not running, or the CPUs are too busy for polling.
@@ -30,7 +30,7 @@ func (p *Poller) Expect() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	if p.begin == nil || now.Before(p.rest) {
+	if p.begin == nil || now.Before(p.backoffUntil) {
 		return false
 	}
 	if p.until.IsZero() {
@@ -76,7 +76,7 @@ func (p *Poller) yield() bool {
 	defer p.mu.Unlock()
 	now := time.Now()
 	if took := now.Sub(began); took > slowYield { // a sleeping process would have preempted the other one
-		p.until, p.rest = now, now.Add(min(backoff*took, time.Second))
+		p.until, p.backoffUntil = now, now.Add(min(backoff*took, time.Second))
 	}
 	if !now.Before(p.until) {
 		p.until = time.Time{}

@@ -15,8 +15,8 @@ const (
 
 	// Between two beats. The time since the last one counts as part of a gap, so a busy process beats often. An idle one saves
 	// the wake-ups, and has no requests that it could refuse for nothing.
-	every  = Longest / 8
-	seldom = Longest / 2
+	busyInterval = Longest / 8
+	idleInterval = Longest / 2
 )
 
 // Moment is a time by the clock of a Watch.
@@ -24,17 +24,17 @@ type Moment time.Duration
 
 // Watch knows when its process last stood still. A nil Watch knows of no gap. Any goroutine may use it.
 type Watch struct {
-	now  func() time.Duration
-	seen atomic.Int64 // the last moment at which the process is known to have run
-	over atomic.Int64 // when the last gap was over
-	long atomic.Int64 // how long it was
-	used atomic.Bool  // since the last beat
+	now         func() time.Duration
+	lastAlive   atomic.Int64 // the last moment at which the process is known to have run
+	stallEnd    atomic.Int64 // when the last gap was over
+	stallLength atomic.Int64 // how long it was
+	used        atomic.Bool  // since the last beat
 }
 
 // New makes a Watch that goes by a clock that never goes back, and goes on while the machine sleeps.
 func New(now func() time.Duration) *Watch {
 	w := &Watch{now: now}
-	w.seen.Store(int64(now()))
+	w.lastAlive.Store(int64(now()))
 	return w
 }
 
@@ -46,7 +46,7 @@ func (w *Watch) Now() Moment {
 	if !w.used.Load() {
 		w.used.Store(true)
 	}
-	return Moment(w.look())
+	return Moment(w.observe())
 }
 
 // Stood says whether the process has stood still since a moment.
@@ -54,43 +54,43 @@ func (w *Watch) Stood(since Moment) bool {
 	if w == nil {
 		return false
 	}
-	w.look()
-	return w.over.Load() > int64(since)
+	w.observe()
+	return w.stallEnd.Load() > int64(since)
 }
 
 // look is the present moment, and notices a gap before it.
-func (w *Watch) look() int64 {
+func (w *Watch) observe() int64 {
 	for {
-		seen := w.seen.Load() // before the clock is read: a process that is stopped in between has stood still
+		seen := w.lastAlive.Load() // before the clock is read: a process that is stopped in between has stood still
 		now := int64(w.now())
 		if now-seen <= int64(Longest) {
 			return now
 		}
-		w.long.Store(now - seen)
-		raise(&w.over, now)
-		w.seen.CompareAndSwap(seen, now) // after over: whoever sees this one sees the gap, too
+		w.stallLength.Store(now - seen)
+		storeMax(&w.stallEnd, now)
+		w.lastAlive.CompareAndSwap(seen, now) // after over: whoever sees this one sees the gap, too
 	}
 }
 
 // Run beats until ctx ends, and calls noticed after each gap, also one before Run: how long it was, and whether the machine
 // slept. Without Run all that is older than Longest counts as late.
-func (w *Watch) Run(ctx context.Context, noticed func(long time.Duration, slept bool)) {
-	beat := time.NewTimer(every)
+func (w *Watch) Run(ctx context.Context, onStall func(length time.Duration, slept bool)) {
+	beat := time.NewTimer(busyInterval)
 	defer beat.Stop()
-	last, awake := w.look(), time.Now() // of which the second stands still while the machine sleeps
-	for told := int64(0); ; {
-		now := w.look()
+	last, awake := w.observe(), time.Now() // of which the second stands still while the machine sleeps
+	for reported := int64(0); ; {
+		now := w.observe()
 		slept := time.Duration(now-last)-time.Since(awake) > Longest/2
 		last, awake = now, time.Now()
-		if over := w.over.Load(); over != told {
-			told = over
-			noticed(time.Duration(w.long.Load()), slept)
+		if end := w.stallEnd.Load(); end != reported {
+			reported = end
+			onStall(time.Duration(w.stallLength.Load()), slept)
 		}
-		raise(&w.seen, now)
+		storeMax(&w.lastAlive, now)
 		if w.used.Swap(false) {
-			beat.Reset(coalesce.Until(every))
+			beat.Reset(coalesce.Until(busyInterval))
 		} else {
-			beat.Reset(coalesce.Until(seldom))
+			beat.Reset(coalesce.Until(idleInterval))
 		}
 		select {
 		case <-beat.C:
@@ -101,7 +101,7 @@ func (w *Watch) Run(ctx context.Context, noticed func(long time.Duration, slept 
 }
 
 // raise makes a number at least so great.
-func raise(n *atomic.Int64, to int64) {
+func storeMax(n *atomic.Int64, to int64) {
 	for old := n.Load(); old < to && !n.CompareAndSwap(old, to); old = n.Load() {
 	}
 }

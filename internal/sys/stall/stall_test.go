@@ -10,47 +10,47 @@ import (
 )
 
 // hand is a clock that a test moves.
-type hand struct{ at atomic.Int64 }
+type manualClock struct{ at atomic.Int64 }
 
-func (h *hand) now() time.Duration { return time.Duration(h.at.Load()) }
-func (h *hand) goOn(d time.Duration) {
+func (h *manualClock) now() time.Duration { return time.Duration(h.at.Load()) }
+func (h *manualClock) advance(d time.Duration) {
 	h.at.Add(int64(d))
 }
 
-func TestStood(t *testing.T) {
-	var h hand
+func TestStallIsDetected(t *testing.T) {
+	var h manualClock
 	w := New(h.now)
 	old := w.Now()
-	h.goOn(Longest)
+	h.advance(Longest)
 	if w.Stood(old) {
-		t.Error("a moment of the longest length counts as a gap")
+		t.Error("a pause of exactly Longest counts as a stall")
 	}
-	h.goOn(1)
+	h.advance(1)
 	if first, again := w.Stood(old), w.Stood(old); !first || !again {
-		t.Error("a gap is not seen, or forgotten")
+		t.Error("a stall was missed or forgotten")
 	}
 	fresh := w.Now()
 	if w.Stood(fresh) {
-		t.Error("what comes after the gap is late")
+		t.Error("a request that arrived after the stall is stale")
 	}
-	h.goOn(Longest / 2)
+	h.advance(Longest / 2)
 	if w.Stood(fresh) || !w.Stood(old) {
-		t.Error("later: the old is not late, or the new is")
+		t.Error("later, the old request is not stale, or the new one is")
 	}
 }
 
 // Many goroutines go on at once after a gap. Whichever looks first, all see it (STALL1).
-func TestAllSeeAGap(t *testing.T) {
+func TestAllGoroutinesSeeAStall(t *testing.T) {
 	for range 200 {
-		var h hand
+		var h manualClock
 		w := New(h.now)
 		old := w.Now()
-		h.goOn(time.Second)
+		h.advance(time.Second)
 		var all sync.WaitGroup
 		for range 8 {
 			all.Go(func() {
 				if !w.Stood(old) {
-					t.Error("one has not seen it")
+					t.Error("a goroutine missed the stall")
 				}
 			})
 		}
@@ -58,19 +58,19 @@ func TestAllSeeAGap(t *testing.T) {
 	}
 }
 
-func TestRunTellsOfEachGapOnce(t *testing.T) {
+func TestRunReportsEachStallOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
 		var skipped atomic.Int64
 		w := New(func() time.Duration { return time.Since(begin) + time.Duration(skipped.Load()) })
 		ctx, cancel := context.WithCancel(t.Context())
-		var told []time.Duration
+		var reported []time.Duration
 		var run sync.WaitGroup
 		run.Go(func() {
 			w.Run(ctx, func(d time.Duration, slept bool) {
-				told = append(told, d)
+				reported = append(reported, d)
 				if !slept {
-					t.Error("the machine slept")
+					t.Error("the suspend was not reported")
 				}
 			})
 		})
@@ -79,54 +79,54 @@ func TestRunTellsOfEachGapOnce(t *testing.T) {
 			old := w.Now()
 			skipped.Add(int64(time.Minute))
 			if !w.Stood(old) { // before the next beat
-				t.Error("a gap is not seen")
+				t.Error("the stall was missed")
 			}
 			time.Sleep(time.Second)
 		}
 		cancel()
 		run.Wait()
-		if len(told) != 2 || told[0] < time.Minute || told[1] < time.Minute || told[1] > time.Minute+Longest {
-			t.Errorf("told of %v", told)
+		if len(reported) != 2 || reported[0] < time.Minute || reported[1] < time.Minute || reported[1] > time.Minute+Longest {
+			t.Errorf("reported %v", reported)
 		}
 	})
 }
 
 // A gap from before the first beat is told of, too: connections may be older.
-func TestRunTellsOfAnEarlierGap(t *testing.T) {
-	var h hand
+func TestRunReportsAnEarlierStall(t *testing.T) {
+	var h manualClock
 	w := New(h.now)
 	old := w.Now()
-	h.goOn(time.Second)
+	h.advance(time.Second)
 	if !w.Stood(old) {
-		t.Error("it is not seen")
+		t.Error("the stall was missed")
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	told := 0
-	w.Run(ctx, func(time.Duration, bool) { told++; cancel() })
-	if told != 1 {
-		t.Errorf("told %d times", told)
+	reported := 0
+	w.Run(ctx, func(time.Duration, bool) { reported++; cancel() })
+	if reported != 1 {
+		t.Errorf("reported %d times", reported)
 	}
 }
 
-func TestNoWatch(t *testing.T) {
+func TestNilWatch(t *testing.T) {
 	var w *Watch
 	if w.Stood(w.Now()) || w.Stood(-1) {
-		t.Error("no watch knows of a gap")
+		t.Error("a nil Watch reports a stall")
 	}
 }
 
 // A context ends when nobody waits any more, with all that were made of it, before the question is answered.
-func TestWaited(t *testing.T) {
-	waits := true
-	ctx, stop := For(t.Context(), func() bool { return waits })
+func TestContextIsCanceledWhenCallerGivesUp(t *testing.T) {
+	waiting := true
+	ctx, stop := For(t.Context(), func() bool { return waiting })
 	defer stop()
 	child, cancel := context.WithTimeout(ctx, time.Hour)
 	defer cancel()
 	if !Waited(child) || !Waited(t.Context()) {
-		t.Error("somebody waits")
+		t.Error("Waited is false although the caller is waiting")
 	}
-	waits = false
+	waiting = false
 	if Waited(child) || child.Err() == nil || ctx.Err() == nil {
-		t.Error("nobody waits")
+		t.Error("the context is still live although the caller has given up")
 	}
 }
