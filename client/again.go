@@ -10,24 +10,24 @@ import (
 	"dmalloc/message"
 )
 
-// doubt is a change of which nobody knows yet whether it happened, and that must not be done twice. It keeps its number, under
-// which it can be asked again.
+// inDoubtRequest is a change whose outcome is unknown and that must not be applied twice. It keeps its sequence number, so that the
+// company can deduplicate a retry.
 type inDoubtRequest struct {
 	company message.CompanyID
 	m       message.Message
-	since   time.Time // when m had its age
+	since   time.Time // when the age in m.Attempt was measured
 }
 
-// Repeated is the answer to a change that was asked again. Which fields count depends on Op.
+// Repeated is the result of a change that Again has retried. Op determines which fields are set.
 type Repeated struct {
 	Op         message.Op         // MALLOC, ADD or CAS
 	Allocation message.Allocation // of MALLOC
-	Value      uint64             // what the 8 bytes were before ADD or CAS
+	Value      uint64             // the value of the 8 bytes before ADD or CAS
 	Swapped    bool               // by CAS
 }
 
-// InDoubt is the number of the last Malloc, FetchAdd or CompareAndSwap that failed without it being known whether it happened;
-// 0 if there is none.
+// InDoubt returns the sequence number of the last Malloc, FetchAdd or CompareAndSwap that failed with an unknown outcome, or 0 if
+// there is none.
 func (h *Heap) InDoubt() uint64 {
 	if d := h.inDoubt.Load(); d != nil && h.seqs.Keeps(d.m.Seq) {
 		return d.m.Seq
@@ -35,8 +35,8 @@ func (h *Heap) InDoubt() uint64 {
 	return 0
 }
 
-// Again asks again for the change that InDoubt tells of. However often it is asked, it is done once. The client forgets it
-// after some hundred other changes. InvalidArgument means that there is none.
+// Again retries the change that InDoubt reports. The change is applied at most once, however often it is retried. The client
+// forgets it after a few hundred other changes. InvalidArgument means that no change is in doubt.
 func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return Repeated{}, err
@@ -57,7 +57,7 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 	a := got.m
 	r := Repeated{Op: m.Op, Value: a.Value, Swapped: a.Size == 1}
 	switch {
-	case a.Status == message.Elsewhere: // the bytes lie in another company, to which it was never sent
+	case a.Status == message.Elsewhere: // another company stores the bytes, and the request was never sent there
 		return r, message.Errorf(message.Unavailable, "the original request was not applied; run the command again")
 	case a.Status != message.Done:
 		return r, a.Err()
@@ -70,7 +70,7 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 	return r, nil
 }
 
-// goOn sends a message that has its number, and that may have been sent before.
+// resume sends a message that already has a sequence number. sent is whether an earlier attempt may have been applied.
 func (h *Heap) resume(ctx context.Context, company message.CompanyID, m *message.Message, sent bool) result {
 	x := proofs.Request(ctx, m)
 	r := h.request(company, m)
@@ -81,7 +81,7 @@ func (h *Heap) resume(ctx context.Context, company message.CompanyID, m *message
 	return end
 }
 
-// ended gives back the number of a message, unless it may have to be asked again.
+// releaseSeq releases the sequence number of m. If the outcome is unknown and Again can retry m, it keeps m as in doubt instead.
 func (h *Heap) releaseSeq(company message.CompanyID, m *message.Message, unknown bool) {
 	if !unknown || !m.Op.Spec().InDoubt || h.seqs.Pinned {
 		h.seqs.End(m.Seq)
@@ -91,7 +91,7 @@ func (h *Heap) releaseSeq(company message.CompanyID, m *message.Message, unknown
 	h.inDoubt.Store(&inDoubtRequest{company, *m, time.Now()})
 }
 
-// resolved forgets a change that has turned out to be done.
+// resolveInDoubt forgets an in-doubt request that is now known to have been applied.
 func (h *Heap) resolveInDoubt(seq uint64) {
 	if d := h.inDoubt.Load(); d != nil && d.m.Seq == seq && h.inDoubt.CompareAndSwap(d, nil) {
 		h.seqs.End(seq)

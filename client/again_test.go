@@ -10,10 +10,10 @@ import (
 	"dmalloc/message"
 )
 
-// A change of which nobody knows whether it happened is asked again under its own number, which no company forgets before.
+// A change with an unknown outcome is retried under its original sequence number, which the company must remember until then.
 func TestAgainAppliesOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		done := map[uint64]message.Addr{} // by the number of the request, as a company keeps answers
+		done := map[uint64]message.Addr{} // by sequence number, like a company's stored replies
 		lose := true
 		node := func(m *message.Message) *message.Message {
 			if !m.Op.Logged() {
@@ -51,7 +51,7 @@ func TestAgainAppliesOnce(t *testing.T) {
 			t.Fatalf("still without an answer: %v, in doubt: %d, not %d", err, h.InDoubt(), seq)
 		}
 		lose = false
-		if err := h.Free(t.Context(), message.HeapBase+message.PageSize); err != nil { // what comes between does not end it
+		if err := h.Free(t.Context(), message.HeapBase+message.PageSize); err != nil { // a request in between does not end the doubt
 			t.Fatal(err)
 		}
 		made := len(done)
@@ -70,7 +70,7 @@ func TestAgainAppliesOnce(t *testing.T) {
 		if got, err := h.Again(t.Context()); err != nil || got.Op != message.ADD || got.Value != 41 {
 			t.Errorf("%+v, %v", got, err)
 		}
-		// What is asked again too late is not asked at all: its company could not say whether it was done.
+		// A retry that comes too late is not sent, because the company has forgotten the outcome.
 		lose = true
 		if _, err := h.Malloc(short(), 100); err == nil {
 			t.Fatal("Malloc succeeded without a reply")

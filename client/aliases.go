@@ -10,11 +10,11 @@ import (
 	"dmalloc/internal/transport"
 )
 
-// The API names types of packages that other modules cannot import. These are their names here.
+// These aliases name the types that the API uses from internal packages, which other modules cannot import.
 type (
-	// Report is the answer of Heap.Status: a verdict, and the state of each part of the cluster.
+	// Report is the result of Heap.Status: a verdict, and the state of each part of the cluster.
 	Report = health.Report
-	// ReportState says how well something can be used.
+	// ReportState is the health of the cluster or of one of its parts.
 	ReportState = health.State
 	// ReportCluster is the part of a Report about the cluster's settings.
 	ReportCluster = health.Cluster
@@ -26,10 +26,10 @@ type (
 	ReportRegisters = health.Registers
 	// Liar is a replica of signed registers whose answers contradict its signatures.
 	Liar = health.Liar
-	// Clock says how far a node's clock is ahead of this client's.
+	// Clock is how far a node's clock is ahead of this client's.
 	Clock = health.Clock
 
-	// Picture is the answer of Heap.Picture: all that is drawn of a cluster. Its parts have names that begin with Picture, too.
+	// Picture is the result of Heap.Picture: everything needed to draw a cluster. The other Picture types are its parts.
 	Picture        = picture.State
 	PictureNode    = picture.Node
 	PictureCompany = picture.Company
@@ -38,17 +38,17 @@ type (
 	PictureLink    = picture.Link
 	PictureEvent   = picture.Event
 
-	// Past is the heap as a snapshot has it, and PastChange one difference between two snapshots.
+	// Past reads the heap as of a snapshot. PastChange is one difference between two snapshots.
 	Past       = past.Heap
 	PastChange = past.Change
-	// PastLoss is what cannot be read any more of a snapshot.
+	// PastLoss is a part of a snapshot that can no longer be read.
 	PastLoss = past.Loss
-	// Piece is a part of a snapshot, and PieceName its name: it follows from what is in it.
+	// Piece is a content-addressed chunk of a snapshot, and PieceName is its hash.
 	Piece     = image.Piece
 	PieceName = image.Name
 
-	// Document is what several people edit at once: a list of entries, with links to other documents. A DocumentEdit has the changes that
-	// one of them asks for, and a DocumentMet is a change that came upon something that its writer had not seen.
+	// Document is a collaboratively edited list of entries, with links to other documents. A DocumentEdit holds the changes that
+	// one writer requests. A DocumentMet is a change that ran into a concurrent change, which its writer had not seen.
 	Document       = document.Document
 	DocumentEntry  = document.Entry
 	DocumentChange = document.Change
@@ -57,7 +57,7 @@ type (
 
 	// Change is a planned change of the directory, for ForNodes.Carry.
 	Change = ring.Change
-	// Sink hears what becomes of the requests that a Carrier has sent.
+	// Sink receives the signs of life, replies and errors for the requests that a Carrier has sent.
 	Sink = transport.Sink
 	// TLS is what Options.TLS returns.
 	TLS = transport.TLS
@@ -73,26 +73,26 @@ const (
 	DocumentSetNext = document.SetNext
 )
 
-// DocumentHash is the hash of a document. Equal documents have equal ones.
+// DocumentHash returns the hash of a document. Equal documents have equal hashes.
 func DocumentHash(d *Document) string { return document.Hash(d) }
 
-// DocumentChanges are the changes that make a document of another one, with notes of what was there. Edit a document with its methods, and
-// put them into a DocumentEdit.
+// DocumentChanges returns the changes that turn from into to, annotated with the previous values. Edit a document with its methods,
+// and put the resulting changes into a DocumentEdit.
 func DocumentChanges(from, to *Document) []DocumentChange {
 	return document.Annotate(document.Diff(from, to), from)
 }
 
-// ReplayDocument makes changes in a document, as those who watch it do.
+// ReplayDocument applies changes to a document, as a watcher does.
 func ReplayDocument(d *Document, changes []DocumentChange) *Document {
 	return document.Replay(d, changes)
 }
 
-// ParseDocument reads a document as people and programs write it: JSON.
+// ParseDocument parses a document from JSON.
 func ParseDocument(text []byte) (*Document, error) { return document.Parse(text) }
 
 // The states of a Report and of its parts.
 const (
 	Healthy     = health.Healthy
-	Degraded    = health.Degraded    // it works, but survives fewer failures than it was made for
+	Degraded    = health.Degraded    // it works, but tolerates fewer failures than configured
 	Unavailable = health.Unavailable // it cannot be used now
 )

@@ -14,27 +14,27 @@ import (
 	"dmalloc/message"
 )
 
-// avoidFor is how long a company that had no majority is asked last.
+// avoidFor is how long allocations try a company last after it had no majority.
 const avoidFor = 3 * time.Second
 
-// Malloc allocates size bytes, all of them zero. The address in its result is what the other methods take.
+// Malloc allocates size bytes, all of them zero. The other methods take the address in its result.
 //
-// It asks the company with the most room first. If it does not fit in one company, or would nearly fill it, the allocation spans
-// several; it still has one range of addresses. InvalidArgument means that size is 0, and OutOfMemory that even all companies together have no
-// room; its text says how much is free, and where.
+// It tries the company with the most free space first. An allocation that fits in no company, or would nearly fill one, spans
+// several, but still has one contiguous address range. InvalidArgument means that size is 0. OutOfMemory means that all companies
+// together lack the space; its text reports how much is free, and where.
 func (h *Heap) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
 	return h.MallocWith(ctx, size, MallocOptions{})
 }
 
-// MallocOptions are what can be chosen for an allocation. The zero value chooses nothing.
+// MallocOptions are the options of an allocation. The zero value selects the defaults.
 type MallocOptions struct {
 	Name string // "": none
-	// Acks says how many owners of a company must have a change before it is acknowledged: the allocation itself, each write to
-	// it, and its end. By default that is as the cluster is set.
+	// Acks is how many owners of a company must have a change before it is acknowledged. It applies to the allocation itself, to
+	// each write to it and to its Free. The default is the cluster's setting.
 	Acks message.Acks
 }
 
-// MallocWith is Malloc, or MallocNamed, with choices that hold for as long as the allocation lives.
+// MallocWith is Malloc or MallocNamed with options, which apply for the lifetime of the allocation.
 func (h *Heap) MallocWith(ctx context.Context, size uint64, o MallocOptions) (message.Allocation, error) {
 	if scope.Active(ctx) {
 		return h.mallocScoped(ctx, size, o)
@@ -63,7 +63,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 			return a, err
 		}
 	}
-	// Only a definite refusal moves the request to another company. One that may have been done is repeated where it was.
+	// Only a definite refusal moves the request to another company. One that may have been applied is retried in the same company.
 	for try := 0; ; try++ {
 		tried := map[message.CompanyID]bool{}
 		for {
@@ -80,7 +80,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 			case message.OutOfMemory:
 				continue
 			case message.Unavailable, message.Timeout:
-				// A keyed request stays: repeated when the company leads again, it would be done twice.
+				// A keyed request must not move: a retry after the company has a leader again would allocate a second time.
 				if rpc.IsDefinite(err) && ctx.Err() == nil && !h.seqs.Pinned {
 					continue
 				}
@@ -90,8 +90,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 		if h.seqs.Pinned {
 			return message.Allocation{}, h.keyedTooLarge(size)
 		}
-		// What was believed said no. Ask how much room there is before the user is told so, or before
-		// the bytes are spread over several companies.
+		// By the client's estimates, no company has the space. Refresh them before failing or spreading the allocation.
 		if err := h.refreshFreeSpace(ctx); err != nil {
 			return message.Allocation{}, err
 		}
@@ -105,8 +104,8 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 	}
 }
 
-// keyedTooLarge refuses what no one company holds: over which companies it would be spread depends on
-// their room of the moment, so that a repetition could not find it again.
+// keyedTooLarge returns the error for a keyed allocation that fits in no single company. It cannot be spread: the choice of
+// companies would depend on their current free space, so a retry might not find the allocation again.
 func (h *Heap) keyedTooLarge(size uint64) error {
 	var sum uint64
 	for _, c := range h.directory().Companies[1:] {
@@ -130,7 +129,8 @@ func (h *Heap) keyedTooLarge(size uint64) error {
 		message.SizeText(size), message.SizeText(most.bytes), most.id, rpc.NodeList(most.nodes))
 }
 
-// roomiest picks the company believed to have most room, at least what size takes; ties go to the lowest id.
+// emptiestCompany returns the company with the most estimated free space, at least size bytes. Ties go to the lowest ID. Companies
+// that recently had no majority come last.
 func (h *Heap) emptiestCompany(size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -177,7 +177,7 @@ func (h *Heap) sendAllocation(ctx context.Context, c message.CompanyID, m *messa
 		return nil, rpc.Definite(got.err)
 	}
 	if got.err != nil && ctx.Err() == nil && message.CodeOf(got.err) != message.Canceled {
-		// The short time ended, the caller's has not: the same request, with its number, goes on.
+		// Only the shortened timeout has expired, so continue the same request under the same sequence number.
 		got = h.resume(ctx, c, m, got.sent)
 	}
 	h.releaseSeq(c, m, got.err != nil && got.sent)
@@ -216,7 +216,7 @@ func (h *Heap) setFreeSpace(c message.CompanyID, bytes uint64) {
 	h.freeSpace[c] = r
 }
 
-// took lowers what is believed of a company's room.
+// noteAllocated lowers the estimate of a company's free space.
 func (h *Heap) noteAllocated(c message.CompanyID, size uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -225,7 +225,7 @@ func (h *Heap) noteAllocated(c message.CompanyID, size uint64) {
 	h.freeSpace[c] = r
 }
 
-// survey asks the companies' leaders for their room.
+// refreshFreeSpace replaces the estimates of free space with the numbers that the companies' leaders report.
 func (h *Heap) refreshFreeSpace(ctx context.Context) error {
 	companies, err := h.Companies(ctx)
 	if err != nil {
@@ -251,7 +251,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	txn := message.Txn{Client: h.id, Seq: seq}
 	home := blocks[0].Company
 	generationStart := h.generationStart(home)
-	// The transaction outlives the caller's patience: what was begun is ended either way.
+	// abort has its own timeout, so a failed transaction is cleaned up even after ctx has ended.
 	for i := 1; i < len(blocks); i++ {
 		m := message.New(message.RESERVE)
 		m.Txn, m.Size, m.Value, m.Length = txn, blocks[i].Size, uint64(home), uint64(o.Acks)
@@ -271,7 +271,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	m.Blocks, m.Length, m.Index = blocks[1:], uint64(o.Acks), generationStart
 	o.setName(m, h.directory())
 	answer, err := h.do(ctx, home, m)
-	if err == nil && answer.Status == message.OutOfMemory && answer.Token == 0 { // with a tag, it is the name that was refused
+	if err == nil && answer.Status == message.OutOfMemory && answer.Token == 0 { // with a tag (in Token), it was the name that was refused
 		h.setFreeSpace(home, answer.Value)
 		again = true
 	}
@@ -279,16 +279,16 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 		err = answer.Err()
 	}
 	if err != nil {
-		again = again || message.CodeOf(err) == message.Aborted // the heap was restored meanwhile
+		again = again || message.CodeOf(err) == message.Aborted // the heap was restored in the meantime
 		if answer = h.abort(ctx, txn, home, blocks[1:]); answer == nil {
 			return a, again, err
 		}
-		// It was committed after all, only the answer was lost.
+		// The transaction did commit; only the reply was lost.
 		h.resolveInDoubt(m.Seq)
 	}
 	a = message.Allocation{Address: answer.Address, Size: size, State: message.Allocated, Blocks: answer.Blocks, Acks: o.Acks}
 	h.updateSpans(func(l *span.Lists) { l.Learn(slices.Clone(answer.Blocks), txn) })
-	// It exists now. A part whose CONFIRM is lost asks the home itself.
+	// The allocation now exists. A participant whose CONFIRM is lost asks the home company for the outcome.
 	wait.Each(a.Blocks[1:], func(b message.Block) error {
 		m := message.New(message.CONFIRM)
 		m.Txn, m.Address = txn, a.Address
@@ -303,9 +303,9 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	return a, false, err
 }
 
-// abort gives a transaction up: first at its home, so that a COMMIT still under way is refused, then at
-// the others. What it cannot reach ends by the owners' own asking.
-// If the transaction turns out to be committed, abort gives the home's answer, and nil otherwise.
+// abort aborts a transaction: first at its home company, so that a commit that is still in flight is refused, and then at the
+// participants. Those that it cannot reach ask the home later. If the transaction turns out to have committed, abort returns the
+// home's reply; otherwise it returns nil.
 func (h *Heap) abort(ctx context.Context, txn message.Txn, home message.CompanyID, others []message.Block) *message.Message {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 	defer cancel()
@@ -313,7 +313,7 @@ func (h *Heap) abort(ctx context.Context, txn message.Txn, home message.CompanyI
 	m.Txn = txn
 	answer, err := h.do(ctx, home, m)
 	if err != nil || answer.Status != message.Done {
-		return nil // not known: the owners will ask
+		return nil // the outcome is unknown; the participants will ask the home
 	}
 	if answer.Value == 1 {
 		return answer
@@ -327,11 +327,10 @@ func (h *Heap) abort(ctx context.Context, txn message.Txn, home message.CompanyI
 	return nil
 }
 
-// Free gives back the allocation that starts at a. When it returns without an error, all of its memory can be allocated
-// again.
+// Free frees the allocation that starts at a. When it returns nil, all of that memory can be allocated again.
 //
-// AlreadyFree means that a was freed before, NotAllocated that no allocation has ever started there, and InvalidArgument that
-// a lies inside an allocation; the text names its start.
+// AlreadyFree means that a was freed before, and NotAllocated that no allocation has ever started there. InvalidArgument means that
+// a is inside an allocation; the text gives its start.
 func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 	if scope.Active(ctx) {
 		return h.freeScoped(ctx, a)
@@ -341,7 +340,7 @@ func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 		return err
 	}
 	m := message.New(message.FREE)
-	m.Address, m.Epoch = a, h.directory().Epoch // which may have a name that the company's leader has not heard of
+	m.Address, m.Epoch = a, h.directory().Epoch // this directory may have a name that the company's leader does not know yet
 	if h.preallocates() {
 		h.prepareRunFree(ctx, m)
 	}
@@ -363,7 +362,7 @@ func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 	return nil
 }
 
-// gave raises what is believed of a company's room.
+// noteFreed raises the estimate of a company's free space.
 func (h *Heap) noteFreed(c message.CompanyID, size uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

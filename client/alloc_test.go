@@ -6,8 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// A MALLOC that has a key goes to the same companies in the same order whatever their capacities are: these change as
-// nodes come and go, and a repetition elsewhere would be another allocation.
+// A keyed MALLOC tries the companies in the same order, whatever their capacities. Those change as nodes come and go, and a retry
+// in another company would allocate a second time.
 func TestKeyedRequestsIgnoreCapacities(t *testing.T) {
 	d := threeNodes()
 	h, err := New(Config{Carrier: &scriptedCarrier{}, Directory: d})
@@ -15,7 +15,7 @@ func TestKeyedRequestsIgnoreCapacities(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range d.Companies {
-		d.Companies[i].Capacity = uint64(i) << 20 // the last has most room
+		d.Companies[i].Capacity = uint64(i) << 20 // the last has the most free space
 	}
 	k := h.Idempotent(message.ClientID{1})
 	tried := map[message.CompanyID]bool{}

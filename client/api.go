@@ -5,11 +5,11 @@ import (
 	"dmalloc/client/registers"
 )
 
-// Written says how a write was done.
+// Written is the result of a write.
 type Written struct {
-	Index uint64 // the log index of the write, or of the last of its pieces; 0 if nothing of it is in the log
-	// WriteBack says that some of the bytes are only on the node that holds the lease. They are lost if that node dies
-	// before it has written them back. Sync and Release make it do so.
+	Index uint64 // the log index of the write, or the highest of its pieces; 0 if none of it is in the log
+	// WriteBack reports that some of the bytes are only cached on the node that holds the lease. They are lost if that node dies
+	// before it writes them back. Sync and Release force the write-back.
 	WriteBack bool
 }
 
@@ -20,5 +20,5 @@ type (
 	RegisterPlace = registers.Placement
 )
 
-// Event is what SetTrace shows: one message of a call, or a remark.
+// Event is what SetTrace reports: one message of a call, or a note.
 type Event = rpc.Event

@@ -56,10 +56,10 @@ func TestAPI(t *testing.T) {
 	}
 }
 
-// byName writes a package as its name: where it lies is not what programs rely on.
+// byName qualifies a type by its package's name, because programs do not depend on the import path of an aliased type.
 func byName(p *types.Package) string { return p.Name() }
 
-// aliases replaces the name of each type that only stands for another one by that one's.
+// aliases returns a replacer that substitutes the name of its target for the name of each type alias.
 func aliases(packages []*types.Package) *strings.Replacer {
 	var pairs []string
 	for _, p := range packages {
@@ -80,7 +80,7 @@ func aliases(packages []*types.Package) *strings.Replacer {
 	return strings.NewReplacer(pairs...)
 }
 
-// exported lists what programs can name of a package.
+// exported lists the API of a package.
 func exported(p *types.Package) (all []string) {
 	add := func(format string, args ...any) {
 		all = append(all, strings.TrimSpace(p.Name()+": "+fmt.Sprintf(format, args...)))
@@ -92,7 +92,7 @@ func exported(p *types.Package) (all []string) {
 		switch x := p.Scope().Lookup(name).(type) {
 		case *types.Const:
 			value := ""
-			// What is of a type of its own crosses the wire. Others are limits, which may move.
+			// The values of constants with a named type are part of the protocol. The others are limits, which may change.
 			if n, ok := types.Unalias(x.Type()).(*types.Named); ok && strings.HasPrefix(n.Obj().Pkg().Path(), "dmalloc/") {
 				value = " = " + x.Val().String()
 			}
@@ -111,7 +111,7 @@ func exported(p *types.Package) (all []string) {
 						add("field %s.%s %s %s", name, f.Name(), typeText(f.Type()), u.Tag(i))
 					}
 				}
-			case *types.Interface: // a method more breaks the types that have it now
+			case *types.Interface: // adding a method breaks existing implementations
 				add("type %s interface of %d methods", name, u.NumMethods())
 				methods = types.NewMethodSet(x.Type())
 			default:
@@ -127,7 +127,7 @@ func exported(p *types.Package) (all []string) {
 	return all
 }
 
-// written is a type as the list has it: functions without the names of their parameters, which callers do not use.
+// typeText formats a type for api.txt. It omits parameter names, on which callers do not depend.
 func typeText(t types.Type) string {
 	f, ok := t.(*types.Signature)
 	if !ok {

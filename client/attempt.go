@@ -15,22 +15,22 @@ import (
 	"dmalloc/message"
 )
 
-// attempt is one copy of a request, on its way to a node. It stays under way when the request turns to another
-// node: an answer that comes late counts as any other, for the request has the same number in all its copies.
+// attempt is one transmission of a request to a node. It stays in flight when the request moves on to another node. All attempts
+// have the same sequence number, so a late reply is as good as any other.
 //
-//	sent ──▶ half of the patience without a sign: is the node there? (TEST)
-//	     ──▶ a sign of life: it works on it, so wait on; repeat what has probably been lost
-//	     ──▶ patience over without a sign: on to the next node, and listen to this one, too
+//	sent ──▶ silent for half of nodeTimeout: probe the node (TEST)
+//	     ──▶ a sign of life: keep waiting, and retransmit if the request or its reply was probably lost
+//	     ──▶ silent for all of nodeTimeout: try the next node, but still accept a reply from this one
 type attempt struct {
 	to       message.NodeID
 	at       time.Time
-	callback bool         // asked to say at once that it lives
-	alive    bool         // and did
-	lease    *leases.Held // it asks the holder of this lease, who need not lead
+	callback bool         // it asks the node for an immediate ALIVE
+	alive    bool         // the ALIVE has arrived
+	lease    *leases.Held // set if it goes to the holder of this lease, which need not be the leader
 	tag, id  uint64
 }
 
-// arrival is what came of the attempt with a tag: a sign of life, or its end.
+// attemptEvent is a sign of life, a reply or an error for the attempt with the given tag.
 type attemptEvent struct {
 	tag   uint64
 	at    time.Time
@@ -39,7 +39,7 @@ type attemptEvent struct {
 	err   error
 }
 
-// arrivals are a request's Sink, and all of it that others than its own goroutine touch.
+// eventQueue is a request's transport.Sink. It is the only part of a request that other goroutines use.
 type eventQueue chan attemptEvent
 
 func (c eventQueue) Alive(tag uint64) {
@@ -50,7 +50,7 @@ func (c eventQueue) Done(tag uint64, m *message.Message, err error) {
 	c.post(attemptEvent{tag: tag, at: coalesce.Time(), m: m, err: err})
 }
 
-// post never blocks: what finds no room is as good as lost, and asked for again.
+// post never blocks. If the queue is full it drops the event, and the request recovers as from a lost message.
 func (c eventQueue) post(a attemptEvent) {
 	select {
 	case c <- a:
@@ -59,12 +59,12 @@ func (c eventQueue) post(a attemptEvent) {
 }
 
 const (
-	maxAttemptsPerNode    = 4           // copies under way to one node; the oldest is given up for a newer one
-	maxQueuedEvents       = 8           // that wait to be looked at
-	maxRetransmitInterval = time.Second // between two copies to a node that gives no answer
+	maxAttemptsPerNode    = 4           // in flight; a further attempt replaces the oldest
+	maxQueuedEvents       = 8           // the capacity of an eventQueue
+	maxRetransmitInterval = time.Second // between two attempts at a node that does not reply
 )
 
-// send puts a copy of the request under way to a node.
+// send starts an attempt at a node.
 func (r *request) send(to message.NodeID, callback bool) *attempt {
 	h, m := r.h, r.m
 	t := &r.first
@@ -79,13 +79,13 @@ func (r *request) send(to message.NodeID, callback bool) *attempt {
 	r.started++
 	r.tag++
 	t.tag = r.tag
-	// The message is sent as it lies, and then is again as it was: the carrier keeps nothing of it.
+	// Modify the message in place and restore it afterwards. This is safe because the carrier does not retain it.
 	flags, source, target, final, first := m.Flags, m.Source, m.Target, m.Final, m.Attempt
 	m.Target, m.Attempt = to, r.attempt()
-	if m.Op != message.LEASE && m.Final == message.NoNode { // else it is whom the message is of: the holder of a lease, or of a run
+	if m.Op != message.LEASE && m.Final == message.NoNode { // otherwise Final names the holder of a lease or of a run
 		m.Final = to
 	}
-	// One that was heard a moment ago, and usually answers soon, need not prove that it lives.
+	// A node that was heard from just now, and that usually replies quickly, is not asked for an ALIVE.
 	if callback || t.at.Sub(h.cfg.Carrier.Heard(to)) > 50*time.Millisecond || h.latency.reply.Get(to).Mean() > h.cfg.Attempt/2 {
 		m.Flags |= message.NeedCallback
 		t.callback, r.askedAlive = true, true
@@ -103,7 +103,7 @@ func (r *request) send(to message.NodeID, callback bool) *attempt {
 	return t
 }
 
-// sender is the attempt of which something came; nil where none is under way with its tag.
+// attemptOf returns the attempt that an event belongs to, or nil if that attempt is no longer in flight.
 func (r *request) attemptOf(got attemptEvent) *attempt {
 	for _, t := range r.inFlight {
 		if t.tag == got.tag {
@@ -113,29 +113,28 @@ func (r *request) attemptOf(got attemptEvent) *attempt {
 	return nil
 }
 
-// forget gives up an attempt, of which nothing is known any more.
+// abandon stops listening for an attempt, whose outcome therefore stays unknown.
 func (r *request) abandon(t *attempt) {
 	r.sent = r.sent || r.m.Op.Logged()
 	r.h.cfg.Carrier.Forget(t.id)
 	r.drop(t)
 }
 
-// drop takes an attempt off those under way.
+// drop removes an attempt from inFlight.
 func (r *request) drop(t *attempt) {
 	if i := slices.Index(r.inFlight, t); i >= 0 {
 		r.inFlight = slices.Delete(r.inFlight, i, i+1)
 	}
 }
 
-// early says that a node has a copy already, and that it is too soon for another: the pause between copies doubles.
+// tooSoonToResend reports whether the last attempt in flight to a node is too recent for another. The interval doubles each time.
 func (r *request) tooSoonToResend(to message.NodeID) bool {
 	n, _, last := r.attemptsTo(to)
 	return n > 0 && time.Since(last.at) < min(r.h.nodeTimeout(to)<<n, maxRetransmitInterval)
 }
 
-// ask makes one attempt at one node, and waits for its answer for as long as the node lives. It returns the
-// answer if that ends the request, be it from this node or from one asked before; otherwise the node that the
-// answer names, or NoNode.
+// ask makes an attempt at one node, and waits for as long as the node shows signs of life. It returns a final reply, which may come
+// from a node that was asked earlier. Otherwise it returns the node that a redirect names, or NoNode.
 func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message, message.NodeID) {
 	if r.tooSoonToResend(to) || !r.wanted(ctx) {
 		return nil, message.NoNode
@@ -181,7 +180,7 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 				r.markSilent(to, rpc.ErrSilent)
 				return nil, message.NoNode
 			}
-		case <-ctx.Done(): // it was the caller's time that ended, not the node's life
+		case <-ctx.Done(): // the caller's deadline is no evidence against the node
 			a := r.drainEvents(ctx)
 			r.sent = r.sent || r.m.Op.Logged() && r.hasInFlight()
 			return a, message.NoNode
@@ -189,8 +188,8 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 	}
 }
 
-// wanted reports whether the caller still waits for the request. Asking costs an HTTP request a system call, which a read from a
-// company can save: it does no harm when it is late.
+// wanted reports whether the caller still waits for the request. For an HTTP request the exact check costs a system call. A read
+// from a company skips it, because a late read does no harm.
 func (r *request) wanted(ctx context.Context) bool {
 	if spec := r.m.Op.Spec(); spec.Target == message.ToCompany && !spec.Logged {
 		return ctx.Err() == nil
@@ -198,7 +197,7 @@ func (r *request) wanted(ctx context.Context) bool {
 	return stall.Waited(ctx)
 }
 
-// arrived takes in what has come already. It returns the answer that ends the request, if there is one.
+// drainEvents handles the queued events without waiting. It returns the final reply, if there is one.
 func (r *request) drainEvents(ctx context.Context) *message.Message {
 	for {
 		select {
@@ -212,7 +211,7 @@ func (r *request) drainEvents(ctx context.Context) *message.Message {
 	}
 }
 
-// lost says that an attempt, or its answer, has probably been lost on the way to or from a node that lives.
+// probablyLost reports whether the network has probably lost an attempt or its reply, given that the node is alive.
 func (r *request) probablyLost(t *attempt, waited time.Duration) bool {
 	if waited >= maxRetransmitInterval {
 		return true
@@ -220,8 +219,8 @@ func (r *request) probablyLost(t *attempt, waited time.Duration) bool {
 	return !t.alive && time.Since(t.at) >= r.h.latency.reply.Get(t.to).Timeout(r.h.nodeTimeout(t.to), rtt.Max)
 }
 
-// probe asks a node for a sign of life alone, for the request did not ask for one and may take long. Heard tells
-// that it came; when it came tells how long the way is.
+// probe sends TEST to a node whose attempt did not ask for an ALIVE and may take long. The reply updates Carrier.Heard and the
+// estimate of the round-trip time.
 func (r *request) probe(to message.NodeID) {
 	m := message.New(message.TEST)
 	m.Target, m.Final = to, to
@@ -234,8 +233,8 @@ func (r *request) probe(to message.NodeID) {
 	}), 0))
 }
 
-// take looks at what came of an attempt. It returns an answer that ends the request; otherwise the node that it names,
-// or NoNode. What comes of none, because that was given up or was another request's, says nothing.
+// handleEvent handles an event of the attempt of. It returns a final reply, or else the node that a redirect names, or NoNode. It
+// ignores an event without an attempt: that attempt was abandoned, or belonged to an earlier use of this request.
 func (r *request) handleEvent(ctx context.Context, of *attempt, got attemptEvent) (*message.Message, message.NodeID) {
 	if of == nil {
 		return nil, message.NoNode
@@ -247,7 +246,7 @@ func (r *request) handleEvent(ctx context.Context, of *attempt, got attemptEvent
 		r.drop(of)
 	}
 	if of.lease != r.lease {
-		return nil, message.NoNode // a holder's, from which the request has turned
+		return nil, message.NoNode // from a lease holder that the request has left
 	}
 	if got.alive {
 		if !of.alive {
@@ -269,30 +268,30 @@ func (r *request) handleEvent(ctx context.Context, of *attempt, got attemptEvent
 	switch {
 	case a != nil:
 		h.latency.reply.Add(to, took)
-		if took < h.latency.liveness.Get(to).Mean() { // the way cannot have taken longer
+		if took < h.latency.liveness.Get(to).Mean() { // the round trip cannot have taken longer
 			h.latency.liveness.Add(to, took)
 		}
-	case got.m.Status == message.NotLeader && !of.alive: // said at once
+	case got.m.Status == message.NotLeader && !of.alive: // a redirect is sent immediately
 		h.latency.liveness.Add(to, took)
 	}
 	return a, next
 }
 
-// failed notes why there is no answer.
+// noteFailure records the transport error that ended an attempt.
 func (r *request) noteFailure(t *attempt, err error) {
 	var link interface{ MaybeSent() bool }
 	if !errors.As(err, &link) || link.MaybeSent() {
 		r.sent = r.sent || r.m.Op.Logged()
 	}
 	r.lastErr = err
-	if message.CodeOf(err) == message.Busy { // our own side is full: it says nothing of the node
+	if message.CodeOf(err) == message.Busy { // this client's own queue is full; the node is not at fault
 		r.noteRefusal(message.Busy, err.Error())
 		return
 	}
 	r.markSilent(t.to, err)
 }
 
-// silence notes that a node gave no sign of life.
+// markSilent records that a node gave no sign of life.
 func (r *request) markSilent(n message.NodeID, err error) {
 	if r.silent == nil {
 		r.silent = map[message.NodeID]error{}
@@ -302,7 +301,7 @@ func (r *request) markSilent(n message.NodeID, err error) {
 	r.traceNote("node %s: %v", n, err)
 }
 
-// judge says what an answer means: it ends the request, or names the node to ask, or neither.
+// handleReply classifies a reply. It returns the reply if it is final, the node to ask if it is a redirect, or neither to retry.
 func (r *request) handleReply(ctx context.Context, of *attempt, a *message.Message) (*message.Message, message.NodeID) {
 	delete(r.silent, of.to)
 	if of.lease != nil {
@@ -321,7 +320,7 @@ func (r *request) handleReply(ctx context.Context, of *attempt, a *message.Messa
 		return nil, message.NoNode
 	case message.NotLeader:
 		r.noteRefusal(a.Status, a.Text)
-		if r.only != message.NoNode { // it will find the leader
+		if r.only != message.NoNode { // that node finds the leader itself
 			return nil, message.NoNode
 		}
 		if a.Final != message.NoNode && r.silent[a.Final] == nil {
@@ -342,7 +341,7 @@ func (r *request) handleReply(ctx context.Context, of *attempt, a *message.Messa
 		if _, write, ok := accessedBytes(r.m); !ok || !write || r.m.Token != 0 {
 			return a, message.NoNode
 		}
-		// Who was asked has done it under a lease of its own, which was over. Nothing was done.
+		// The node executed the write under a lease of its own, which had expired. Nothing was changed.
 		r.lastErr = a.Err()
 		r.noteRefusal(a.Status, a.Text)
 		return nil, message.NoNode
@@ -350,7 +349,8 @@ func (r *request) handleReply(ctx context.Context, of *attempt, a *message.Messa
 		if a.Status == message.Unsupported && a.Final == message.NoNode && (r.company != 0 || r.only != message.NoNode) {
 			return a, message.NoNode
 		}
-		// The log's word: what was planned for another directory never fits, and no owner knows what the cluster does not keep.
+		// A refusal with a log index is final: a change planned for another directory never becomes valid, and no other owner
+		// supports what the cluster's format lacks.
 		if a.Index != 0 && (a.Status == message.Stale || a.Status == message.Unsupported) {
 			return a, message.NoNode
 		}
@@ -361,19 +361,19 @@ func (r *request) handleReply(ctx context.Context, of *attempt, a *message.Messa
 		}
 		return nil, message.NoNode
 	}
-	if !r.near && r.only == message.NoNode { // an owner that reads need not lead, nor does a holder
+	if !r.near && r.only == message.NoNode { // a nearby owner or a lease holder need not be the leader
 		r.h.leaders.Learn(r.company, of.to, a.Term)
 	}
 	return a, message.NoNode
 }
 
-// pace is what a client has learned of the ways to the nodes.
+// latencies holds the client's estimates of the latency to each node.
 type latencies struct {
-	liveness rtt.Table // from a request to the first sign of life: the way there and back
-	reply    rtt.Table // from a request of a company to its answer: that, and what the leader does for it
+	liveness rtt.Table // from a request to the first sign of life: the network round trip
+	reply    rtt.Table // from a request to its reply: the round trip plus the leader's work
 }
 
-// patience is how long a node may give no sign of life.
+// nodeTimeout returns how long a node may be silent before the client tries another.
 func (h *Heap) nodeTimeout(n message.NodeID) time.Duration {
 	return h.latency.liveness.Get(n).Timeout(h.cfg.Attempt, rtt.Max)
 }

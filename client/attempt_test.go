@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// far is a Carrier to nodes whose answers come only when the test says so, as if the way were long.
+// manualCarrier is a Carrier that records its requests and lets the test decide when to reply, as on a very slow link.
 type manualCarrier struct {
 	mu   sync.Mutex
 	sent []sentCopy
@@ -57,7 +57,7 @@ func (f *manualCarrier) writes(to message.NodeID) (all []sentCopy) {
 	return all
 }
 
-// begin writes in the background and returns once a node has a copy of the write.
+// begin starts a write in the background, and returns once node to has received the given number of copies.
 func (f *manualCarrier) begin(t *testing.T, ctx context.Context, to message.NodeID, copies int) (end chan error) {
 	h, err := New(Config{Carrier: f, Directory: threeNodes(), Attempt: time.Millisecond})
 	if err != nil {
@@ -78,7 +78,7 @@ func (f *manualCarrier) begin(t *testing.T, ctx context.Context, to message.Node
 	return end
 }
 
-// An answer counts that comes when all the others have been asked since.
+// A reply is accepted even if the client has tried all other owners since.
 func TestLateReplyIsAccepted(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -101,7 +101,7 @@ func TestLateReplyIsAccepted(t *testing.T) {
 	}
 }
 
-// What is silent for long gets few copies, and never more of them at once than there is room for.
+// The attempts in flight to a silent node are bounded, and share one sequence number.
 func TestCopiesAreBounded(t *testing.T) {
 	ctx := manualDeadline{t.Context(), make(chan struct{})}
 	f := &manualCarrier{more: make(chan struct{}, 1)}
@@ -125,7 +125,7 @@ func TestCopiesAreBounded(t *testing.T) {
 	}
 }
 
-// untilTold is a context whose deadline passes when the test says so, however slow the machine is.
+// manualDeadline is a context whose deadline passes when the test decides, however slow the machine is.
 type manualDeadline struct {
 	context.Context
 	expired chan struct{}

@@ -9,25 +9,25 @@ import (
 	"dmalloc/message"
 )
 
-// afterwards is what transactions that have committed leave to be done while their clients go on: the other companies and the home
-// have to hear of it. Whoever reads there until then asks the home.
+// background runs the work that follows a call, mainly the second phase of two-phase commit: the participants and the coordinator
+// (the home company) must learn that the transaction is complete. Until a participant does, its readers ask the coordinator.
 type background struct {
-	ctx    context.Context //nolint:containedctx // it ends with the client
+	ctx    context.Context //nolint:containedctx // canceled when the client stops
 	cancel context.CancelFunc
 	slots  chan struct{}
 	tasks  sync.WaitGroup
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards unsent
 	unsent map[message.Txn]*unsentCommits
 }
 
-// unsent are requests for a transaction that have not gone out yet.
+// unsentCommits counts the participants of a transaction to which the commit message (FULFIL) has not been sent yet.
 type unsentCommits struct {
 	count   int
 	allSent chan struct{}
 }
 
-// mostAfterwards limits the transactions that are finished in the background. One more is finished before its commit returns.
+// maxBackgroundTasks limits the tasks that run in the background. Beyond it, a task runs in its caller's goroutine.
 const maxBackgroundTasks = 16
 
 func newBackground() *background {
@@ -50,8 +50,8 @@ func (b *background) run(f func(ctx context.Context)) {
 	}
 }
 
-// concludeSoon has the others do what they have pledged for a transaction, and returns when all have been told, not when they have
-// done it. What the client asks them next comes behind that, and so does not meet its own pledge.
+// concludeAsync runs Conclude in the background. It returns once the commit has been sent to every participant, without waiting for
+// replies. The client's next requests are thus sent after the commit, and do not run into its own prepared transaction.
 func (h *Heap) concludeAsync(home message.CompanyID, txn message.Txn, others []message.CompanyID) {
 	b, u := h.background, &unsentCommits{len(others), make(chan struct{})}
 	b.mu.Lock()
@@ -59,12 +59,12 @@ func (h *Heap) concludeAsync(home message.CompanyID, txn message.Txn, others []m
 	b.mu.Unlock()
 	b.run(func(ctx context.Context) {
 		_ = h.Conclude(ctx, home, txn, others)
-		b.markSent(txn, len(others)) // also those that could not be
+		b.markSent(txn, len(others)) // including those that could not be sent
 	})
 	<-u.allSent
 }
 
-// told notes that so many requests for a transaction have gone out.
+// markSent records that n commit messages of txn have been sent.
 func (b *background) markSent(txn message.Txn, n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -76,7 +76,7 @@ func (b *background) markSent(txn message.Txn, n int) {
 	}
 }
 
-// Rest ends what this client does by itself. Nothing is lost: the cluster goes on with it.
+// Rest stops the client's background work. No commit is lost, because the cluster completes unfinished transactions.
 func (f ForNodes) Rest() {
 	locks.Close(f.h.LockClient)
 	f.h.background.cancel()

@@ -6,8 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// What is believed of where bytes lie may be of an allocation that is no more. A request that was sent there is sent again as
-// one that never was.
+// A cached block list may belong to an allocation that was freed. A request that it misdirects is retried as a new one.
 func TestStaleBlockListAfterReallocation(t *testing.T) {
 	c := newCompanies(0, false)
 	owner, other := c.heap(t), c.heap(t)
@@ -35,7 +34,7 @@ func TestStaleBlockListAfterReallocation(t *testing.T) {
 	}
 }
 
-// What is known of the other allocations is known also when one of them is no more: also where they end.
+// Freeing one spanning allocation leaves the block lists of the others in the cache.
 func TestFreeKeepsOtherBlockLists(t *testing.T) {
 	h := newCompanies(0, false).heap(t)
 	var all []message.Allocation

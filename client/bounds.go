@@ -8,8 +8,8 @@ import (
 	"dmalloc/message"
 )
 
-// Fits says whether n bytes at address a lie within the allocation x. OutOfBounds means that they end past it, and
-// NotAllocated that x does not hold a. what names the operation in the text: "read" or "write".
+// Fits checks that the n bytes at address a are within the allocation x. OutOfBounds means that they extend past its end, and
+// NotAllocated that x does not contain a. what names the operation in the error text: "read" or "write".
 func Fits(x message.Allocation, what string, a message.Addr, n uint64) error {
 	if a < x.Address || uint64(a-x.Address) >= x.Size {
 		return message.Errorf(message.NotAllocated, "%s is outside the allocation of %s at %s; run `t` to list the allocations", a, message.SizeText(x.Size), x.Address)
@@ -21,7 +21,7 @@ func Fits(x message.Allocation, what string, a message.Addr, n uint64) error {
 	return nil
 }
 
-// fits refuses a transfer that leaves its allocation, which it looks up.
+// checkBounds looks up the allocation that contains a, and checks that a transfer of n bytes stays within it.
 func (h *Heap) checkBounds(ctx context.Context, what string, n int, a message.Addr) error {
 	x, err := h.Lookup(ctx, a)
 	if err == nil {
@@ -33,8 +33,8 @@ func (h *Heap) checkBounds(ctx context.Context, what string, n int, a message.Ad
 	return err
 }
 
-// fitsOn is fits for a call that may be one of many, as when a file is copied part by part: the allocation is looked up for
-// the first.
+// checkBoundsCached is checkBounds for a call that may be one of a series, as when a file is copied in parts. It looks up the
+// allocation only for the first call.
 func (h *Heap) checkBoundsCached(ctx context.Context, what string, n int, a message.Addr) error {
 	if h.transfers.continues(a, uint64(n), time.Now()) {
 		return nil
@@ -42,19 +42,19 @@ func (h *Heap) checkBoundsCached(ctx context.Context, what string, n int, a mess
 	return h.checkBounds(ctx, what, n, a)
 }
 
-// ongoing knows where the long transfers of this client have come to. A call that begins where another one has ended goes on
-// with its transfer, and the allocation that was looked up still counts. If somebody frees it meanwhile, the transfer writes
-// into freed memory, and another look would not prevent that.
+// recentTransfers remembers where the client's last large transfers ended. A call that starts where another ended continues that
+// transfer, and reuses its lookup. If another client frees the allocation in the meantime, the transfer writes into freed memory,
+// but a new lookup would not rule that out either.
 type recentTransfers struct {
 	mu  sync.Mutex
 	all [4]struct { // the oldest first
 		x   message.Allocation
-		end message.Addr // where it goes on
+		end message.Addr // where the next call is expected to start
 		at  time.Time    // when the last call began
 	}
 }
 
-// partMost is how long one part of a transfer takes at most, as a rule.
+// maxTransferGap is the longest time between the starts of two calls that count as one transfer.
 const maxTransferGap = 5 * time.Second
 
 func (r *recentTransfers) begin(x message.Allocation, end message.Addr) {
@@ -65,7 +65,7 @@ func (r *recentTransfers) begin(x message.Allocation, end message.Addr) {
 	last.x, last.end, last.at = x, end, time.Now()
 }
 
-// goesOn says whether n bytes at a are the next part of a transfer, and within its allocation.
+// continues reports whether the n bytes at a continue a transfer within its allocation. If so, it advances that transfer.
 func (r *recentTransfers) continues(a message.Addr, n uint64, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -78,7 +78,7 @@ func (r *recentTransfers) continues(a message.Addr, n uint64, now time.Time) boo
 	return false
 }
 
-// stop forgets the transfers: an answer did not fit to what was looked up.
+// reset forgets all transfers. It is called when one fails, because the lookups may be out of date.
 func (r *recentTransfers) reset() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// storage is a Carrier to one allocation, and counts the questions about it.
+// oneAllocation is a Carrier to a heap with a single allocation. It counts the lookups.
 type oneAllocation struct {
 	mu      sync.Mutex
 	x       message.Allocation
@@ -58,9 +58,9 @@ func TestTransferLooksUpAllocationOnce(t *testing.T) {
 	}
 	write(0, message.Done, 1) // another transfer
 	write(1, message.Done, 0)
-	write(6, message.Done, 0) // the first goes on
+	write(6, message.Done, 0) // continues the first
 	c.x.Size = 8*part - 1
-	write(7, message.OutOfBounds, 0) // what was looked up is no longer true, as its company says
+	write(7, message.OutOfBounds, 0) // the cached lookup is stale, so the company refuses
 	write(7, message.OutOfBounds, 1)
 	c.x.Size = 10 * part
 	write(7, message.Done, 1)

@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// A request without a reply is sent again after resendFirst, and then at doubling intervals up to rpc.MaxResendInterval.
+// A request without a reply is sent again after firstResendInterval, and then at doubling intervals up to rpc.MaxResendInterval.
 const firstResendInterval = 500 * time.Millisecond
 
 type callResult struct {
@@ -40,8 +40,8 @@ func (h *Heap) start(to message.NodeID, m *message.Message, done func(*message.M
 	return func() { h.cfg.Carrier.Forget(id) }
 }
 
-// call sends a request to one node, whoever leads, and returns rpc.ErrSilent if there is no reply within most. A link can
-// lose the request or the reply without any error, so call resends requests that are repeatable.
+// call sends a request to one node, leader or not, and returns rpc.ErrSilent if there is no reply within limit. A link can lose the
+// request or the reply without any error, so call resends requests that are repeatable.
 func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, limit time.Duration) (*message.Message, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err

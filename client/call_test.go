@@ -61,7 +61,7 @@ func TestCallNeverResendsPermissionToWrite(t *testing.T) {
 	})
 }
 
-// A piece on a node behind a short cut is not missing: `snap check` would report it as lost.
+// A short partition must not make a chunk look missing, or `snap check` would report it as lost.
 func TestPiecesAreFetchedAfterShortCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		piece := image.Piece{Kind: image.List, Body: []byte("piece")}

@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// Who trusts no clock asks for a majority's word with each read, of whatever length, and with nothing else.
+// With Config.Confirm, every read has the flag Confirm, and no other request has it.
 func TestConfirmFlagsOnlyReads(t *testing.T) {
 	for _, confirm := range []bool{false, true} {
 		reads := 0
@@ -24,7 +24,7 @@ func TestConfirmFlagsOnlyReads(t *testing.T) {
 		h, _ := open(t, map[message.NodeID]func(*message.Message) *message.Message{0: node, 1: node, 2: node})
 		h.cfg.Confirm = confirm
 		const at = message.HeapBase + message.PageSize
-		for range 2 { // the second time in a message that was used before
+		for range 2 { // the second round uses recycled messages
 			if err := h.ReadAt(t.Context(), make([]byte, 16), at); err != nil {
 				t.Fatal(err)
 			}

@@ -23,10 +23,10 @@ type Conn struct {
 	Control      *Control // reaches the launcher; nil for a Conn that Connect made
 	carrier      *connCarrier
 	options      Options
-	nodeStarting bool // the dialled node was still starting, so the addresses that it gave may be out of date
+	nodeStarting bool // the dialed node was still starting, so the addresses that it gave may be out of date
 }
 
-// Close releases the locks that were acquired with Lock, and ends the connections.
+// Close releases the locks that were acquired with Lock, and closes the connections.
 func (c *Conn) Close() error {
 	locks.Close(c.LockClient)
 	c.carrier.seeker.close()
@@ -105,10 +105,10 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 		}
 	}
 	if n := d.Node(home); n != nil {
-		n.Address = address // as it is reached from here, which may be by another name
+		n.Address = address // the address that works from here, which may differ from the directory's
 	}
 	port := ""
-	if o.Dial == nil && isLocalAddress(address) { // the launcher listens on loopback, for its own machine
+	if o.Dial == nil && isLocalAddress(address) { // the launcher listens only on loopback
 		port = s.Control
 	}
 	o.learned = t.Keys()
@@ -124,7 +124,8 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 	return c, nil
 }
 
-// here says whether an address is this machine's. It sends nothing: to connect a UDP socket only chooses the way.
+// isLocalAddress reports whether an address belongs to this machine. It sends nothing: connecting a UDP socket only selects a
+// route.
 func isLocalAddress(address string) bool {
 	c, err := net.Dial("udp", address)
 	if err != nil {
@@ -139,7 +140,7 @@ func isLocalAddress(address string) bool {
 // Connect makes a client for a program that already has the cluster's directory, as the launcher does. home is the node
 // that the user is on. states and faults ask the launcher; they may be nil.
 func Connect(d *message.Directory, home message.NodeID, states func(context.Context) ([]Node, error), faults func(context.Context) ([]Fault, error), o Options) (*Conn, error) {
-	cluster, _ := strconv.ParseUint(d.Settings.Cluster, 16, 64) // 0, if it is none: then this side is a client
+	cluster, _ := strconv.ParseUint(d.Settings.Cluster, 16, 64) // 0 if it is missing; this side then connects as an ordinary client
 	cfg := transport.Config{Self: message.NoNode, TLS: o.TLS(), Keys: o.keys(), Dial: o.Dial}
 	if o.Launcher {
 		cfg.Cluster = cluster
@@ -162,7 +163,7 @@ func connect(t *transport.Transport, d *message.Directory, home message.NodeID, 
 	return &Conn{Heap: h, Control: control, carrier: w, options: o}, nil
 }
 
-// SetPeers tells the client the present addresses of the nodes. Only the launcher needs it.
+// SetPeers gives the client the current addresses of the nodes. Only the launcher needs it.
 func (c *Conn) SetPeers(nodes []message.Node) {
 	d := c.directory().Clone()
 	for _, n := range nodes {
@@ -173,19 +174,19 @@ func (c *Conn) SetPeers(nodes []message.Node) {
 	c.setDirectory(d)
 }
 
-// wire is a transport as a client uses it. Where the network has a topology, the client is a guest of one
-// node: it speaks to that one only, and its requests go the way that the node's own would go.
+// connCarrier is the Carrier of a Conn. If the cluster has a topology, the client connects to only one node, the entry node, and
+// its requests take the same routes as that node's own.
 type connCarrier struct {
 	*transport.Transport
 	home       message.NodeID
-	entryMoves atomic.Int64 // moves on from home when the entry node does not answer
-	probedAt   atomic.Int64 // when the entry node was asked for a sign of life that has not come, in nanoseconds; 0: it was not
+	entryMoves atomic.Int64 // how often the client has moved to the next entry node, starting from home
+	probedAt   atomic.Int64 // when the entry node was last probed, in Unix nanoseconds; 0 if it was not
 	dir        atomic.Pointer[message.Directory]
 
 	seeker *seeker // nil unless Dial made the Conn
 }
 
-// SetDirectory takes addresses from a directory; with a topology, those of the entry node alone.
+// SetDirectory takes the nodes' addresses from a directory. With a topology it takes only that of the entry node.
 func (w *connCarrier) SetDirectory(d *message.Directory) {
 	w.dir.Store(d)
 	w.updatePeers()
@@ -201,13 +202,13 @@ func (w *connCarrier) updatePeers() {
 	w.SetPeers(map[message.NodeID]transport.Peer{n.ID: {Address: n.Address}})
 }
 
-// entryNode is the node through which this client speaks after so many moves.
+// entryNode returns the entry node after the given number of moves.
 func (w *connCarrier) entryNode(d *message.Directory, moves int64) message.Node {
 	around := d.From(w.home)
 	return around[int(moves)%len(around)]
 }
 
-// Ask sends, and in a topology moves to another entry node when this one is gone.
+// Ask sends a request. With a topology, it moves to the next entry node when the current one fails.
 func (w *connCarrier) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) (id uint64) {
 	d := w.dir.Load()
 	if len(d.Settings.Topology) > 0 {
@@ -219,12 +220,12 @@ func (w *connCarrier) Ask(to message.NodeID, m *message.Message, s transport.Sin
 }
 
 const (
-	entryProbeAfter   = 300 * time.Millisecond // without a sign of the entry node, after which it is asked for one
-	entryProbeTimeout = 400 * time.Millisecond // for that sign to come
+	entryProbeAfter   = 300 * time.Millisecond // of silence, before the entry node is probed
+	entryProbeTimeout = 400 * time.Millisecond // for the reply to that probe
 )
 
-// watch moves to another entry node when this one is silent. The connection to a frozen node does not break, so no
-// request would ever fail.
+// checkEntryNode probes a silent entry node, and moves to the next if the probe times out. Errors alone are not enough: the
+// connection to a frozen node stays open, so no request would ever fail.
 func (w *connCarrier) checkEntryNode(d *message.Directory) {
 	at, now := w.entryMoves.Load(), time.Now()
 	entry := w.entryNode(d, at).ID
@@ -241,7 +242,7 @@ func (w *connCarrier) checkEntryNode(d *message.Directory) {
 	}
 }
 
-// entered is a request that went by an entry node.
+// entrySink wraps the Sink of a request through an entry node. If the request fails and that node is silent, it moves to the next.
 type entrySink struct {
 	transport.Sink
 	w     *connCarrier

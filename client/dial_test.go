@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// told keeps under which tag, and with what, a request ended.
+// recordingSink records the tag and error with which a request ended.
 type recordingSink struct {
 	tag  uint64
 	err  error
@@ -25,7 +25,7 @@ func (s *recordingSink) Done(tag uint64, _ *message.Message, err error) {
 	close(s.done)
 }
 
-// In a topology a client speaks to one node only, and to the next one when that is gone. Whoever waits is told of it as ever.
+// With a topology, a client uses one entry node, and moves to the next when it fails. The caller still gets the error.
 func TestEntryNodeFailoverWhenDown(t *testing.T) {
 	for name, c := range map[string]struct {
 		topology []message.Edge
@@ -57,7 +57,7 @@ func TestEntryNodeFailoverWhenDown(t *testing.T) {
 	}
 }
 
-// A frozen node keeps its connections, and no request ever fails: the client leaves it all the same.
+// A frozen node keeps its connections open, so no request fails. The client must still move to the next entry node.
 func TestEntryNodeFailoverWhenFrozen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr, err := transport.New(transport.Config{Self: message.NoNode, Dial: func(ctx context.Context, _ string) (net.Conn, error) {

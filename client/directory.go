@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// decided is the directory as its company has it now: one consistent read of it.
+// readDirectory returns the current directory, with a linearizable read from its company.
 func (h *Heap) readDirectory(ctx context.Context) (*message.Directory, error) {
 	m := message.New(message.DIRECTORY)
 	m.Value = 1
@@ -22,7 +22,7 @@ func (h *Heap) readDirectory(ctx context.Context) (*message.Directory, error) {
 	return d, err
 }
 
-// Decided is the directory as a majority of its owners has it.
+// Decided returns the current directory, as committed by a majority of its owners.
 func (f ForNodes) Decided(ctx context.Context) (*message.Directory, error) {
 	return f.h.readDirectory(ctx)
 }

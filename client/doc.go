@@ -86,31 +86,31 @@
 //
 // # Time
 //
-// A call returns when it is done, when it is refused for good, or when its context ends. Until then it retries: nodes that
-// die, hang or lose their leadership cost time, not errors. So give each call a deadline; the shell gives it 5 s.
+// A call returns when it is done, when it is permanently refused, or when its context ends. Until then it retries, so a node that
+// dies, hangs or loses its leadership causes a delay, not an error. Give each call a deadline; the shell uses 5 s.
 //
-// Retries do no harm. Each Heap draws a random client id and numbers its requests, and the cluster does a request once,
-// however often it arrives. When a call fails and it is not known whether it happened, [Heap.Again] asks again for the same
-// request. For a request that must also survive the end of the program, see [Heap.Idempotent] and [Heap.IdempotentAttempt].
+// Retries are safe. Each Heap has a random client ID and numbers its requests, and the cluster applies a request once, however
+// often it arrives. When a call fails with an unknown outcome, [Heap.Again] retries the same request. For retries that must survive
+// a restart of the program, see [Heap.Idempotent] and [Heap.IdempotentAttempt].
 //
 // # Errors
 //
-// An error has a code, which message.CodeOf returns, and a text that says what was asked, what is true and what to do next.
+// An error has a code, which message.CodeOf returns, and a text that explains what failed, why, and what to do next.
 // Any call that needs the cluster can fail with these:
 //
 //	Unavailable  too few nodes answer: a company has no majority or no leader, or no node answers at all
 //	Timeout      ctx ended before the answer came, and nothing suggests that a leader or a majority is missing
-//	Leased       another node holds a lease that forbids the request, and did not give it back in time; nothing was done
+//	Leased       another node holds a lease that forbids the request, and did not release it in time; nothing was changed
 //	Canceled     the caller has canceled ctx
 //
-// After Unavailable, Timeout and Canceled the text says whether a change may have happened all the same. The comment of
-// each method names its other codes. Methods that only look at the cluster return the plain error of ctx when it ends.
+// After Unavailable, Timeout and Canceled the text says whether a change may still have been applied. The comment of
+// each method names its other codes. Methods that only inspect the cluster return the plain error of ctx when it ends.
 //
 // # What a read sees
 //
-// Reads and writes are linearizable if they have up to 1 MiB (message.MaxData) and lie within one company's part of the
-// allocation: a read sees every write that was acknowledged before the read began. Longer transfers are cut into pieces,
-// several of which are under way at once. Each piece is linearizable, the whole is not.
+// Reads and writes are linearizable if they have up to 1 MiB (message.MaxData) and stay within one company's part of the
+// allocation: a read sees every write that was acknowledged before the read began. Longer transfers are split into pieces,
+// several of which are in flight at once. Each piece is linearizable, but the whole is not.
 //
 // # Transactions and snapshots as contexts
 //
@@ -128,16 +128,16 @@
 //
 // # Leases
 //
-// A lease lets the user's node, its holder, keep copies of pages for a time. While the lease lasts, by this client's clock,
-// requests inside its pages go to the holder first. What the holder cannot do goes to the company's leader, under the same
-// number, so that it is done once:
+// A lease lets the user's node, its holder, cache pages for a limited time. While the lease lasts, by this client's clock,
+// requests inside its pages go to the holder first. A request that the holder cannot serve goes to the company's leader,
+// under the same sequence number, so that it is applied once:
 //
 //	LEASE RELEASE SYNC ──▶ holder ──Forward──▶ leader      never to another node
 //	READ WRITE CAS ADD FREE inside a lease ──▶ holder ─ ─▶ leader
 //
-// In a cluster with write-back the holder may keep a write to itself, and says so: [Written] has WriteBack. Such a write is
+// In a cluster with write-back the holder may only cache a write, and then sets WriteBack in [Written]. Such a write is
 // lost if the node dies before Sync or Release has written it back. A write of an Idempotent heap always goes to the log.
-// If the holder may have kept a write and does not answer, no other node can tell: the call fails with Timeout, and the
+// If the holder may have cached a write and does not answer, no other node can tell: the call fails with Timeout, and the
 // outcome is unknown.
 //
 // # Reading the source
@@ -151,6 +151,7 @@
 //	holder.go                    routing through the holder of a lease
 //	memory.go, alloc.go          reads, writes and atomic operations; allocation
 //	tx.go, txsteps.go            optimistic transactions and two-phase commit; their retries under an idempotency key
+//	session.go, transact.go      interactive transactions; transactions as lists
 //	keyed.go                     Idempotent, on top of internal/idempotency
 //	caller.go, feature_*.go      the adapter that the feature packages use, and their aliases
 //

@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// A program shares a text with all others that know the address.
+// A program shares text with every program that knows its address.
 func Example() {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
@@ -54,8 +54,8 @@ func ExampleDial() {
 	// Output: connected to node 0
 }
 
-// A cluster with certificates takes those that present one of the same authority. `dmalloc certs DIR` makes them, and so does
-// certs.Make.
+// A cluster with certificates accepts clients whose certificate is from the same authority. `dmalloc certs DIR` and certs.Make
+// create them.
 func ExampleDialWith() {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
@@ -132,7 +132,7 @@ func ExampleHeap_ReadAt() {
 	// Output: "ap\x00\x00"
 }
 
-// Many programs count with one counter, and each gets a number of its own.
+// Programs that share a counter each get a different number.
 func ExampleHeap_FetchAdd() {
 	ctx, c := connect() // see the example of Dial
 	defer c.Close()

@@ -11,17 +11,17 @@ import (
 	"dmalloc/message"
 )
 
-// ForNodes is what nodes, the launcher, the shell and benchmarks ask of a cluster. Programs that use the heap need none of it.
-// Each Heap has it embedded, so its methods can be called on the Heap.
+// ForNodes has the methods that nodes, the launcher, the shell and benchmarks need. Programs that use the heap need none of them.
+// Heap embeds it, so they can be called on a Heap.
 type ForNodes struct{ h *Heap }
 
-// Change has the directory log a change: op is BOOT, RETIRE, REPLACE or another operation on the directory, and v its
-// description, which is sent as JSON.
+// Change commits a change to the directory. op is BOOT, RETIRE, REPLACE or another directory operation, and v is its argument,
+// which is sent as JSON.
 func (f ForNodes) Change(ctx context.Context, op message.Op, v any) error {
 	return rpc.Change(ctx, caller(f), op, v)
 }
 
-// directly has the directory do a message.
+// changeDirectory sends m to the directory's company, and returns a refusal as an error.
 func (h *Heap) changeDirectory(ctx context.Context, m *message.Message) error {
 	if h.commitPoint.Matches(m) {
 		return h.commitPoint.Send(ctx, caller{h}, m)
@@ -30,7 +30,7 @@ func (h *Heap) changeDirectory(ctx context.Context, m *message.Message) error {
 	return err
 }
 
-// Carry has the directory log a change that package ring has planned.
+// Carry commits a change to the directory that package ring has planned.
 func (f ForNodes) Carry(ctx context.Context, c ring.Change) error {
 	switch c.Op {
 	case message.MOVE:
@@ -47,8 +47,8 @@ func (f ForNodes) Carry(ctx context.Context, c ring.Change) error {
 	return nil
 }
 
-// Admit adds a node to the directory and returns its id. The node is known by n.Key, which it has drawn at random: a
-// second call with the same key returns the same id.
+// Admit adds a node to the directory and returns its ID. n.Key, which the node has chosen at random, identifies it: a second call
+// with the same key returns the same ID.
 func (f ForNodes) Admit(ctx context.Context, n message.Node) (message.NodeID, error) {
 	m := message.New(message.ADMIT)
 	m.Data = message.JSON(n)
@@ -60,29 +60,29 @@ func (f ForNodes) Admit(ctx context.Context, n message.Node) (message.NodeID, er
 	return message.NodeID(a.Value), nil
 }
 
-// Dismiss makes a node leave: what it owns begins to move to other nodes.
+// Dismiss starts draining a node: its replicas begin to move to other nodes.
 func (f ForNodes) Dismiss(ctx context.Context, n message.NodeID) error {
 	return f.h.changeNode(ctx, message.DISMISS, n)
 }
 
-// Gone takes a dismissed node off the directory for good. It fails with Busy while the node still holds something.
+// Gone permanently removes a dismissed node from the directory. It fails with Busy while the node still holds data.
 func (f ForNodes) Gone(ctx context.Context, n message.NodeID) error {
 	return f.h.changeNode(ctx, message.GONE, n)
 }
 
-// ofNode has the directory do what concerns one node.
+// changeNode sends the directory an operation whose only argument is a node.
 func (h *Heap) changeNode(ctx context.Context, op message.Op, n message.NodeID) error {
 	m := message.New(op)
 	m.Value = uint64(n)
 	return h.changeDirectory(ctx, m)
 }
 
-// Knows says whether a node has a directory at least as new as d.
+// Knows reports whether a node has a directory at least as new as d.
 func (f ForNodes) Knows(ctx context.Context, n message.NodeID, d *message.Directory) bool {
 	return rpc.Knows(ctx, caller(f), n, d)
 }
 
-// RegistersMoved tells the directory that the registers have moved as the change of an epoch asked for.
+// RegistersMoved tells the directory that the registers have completed the membership change of an epoch.
 func (f ForNodes) RegistersMoved(ctx context.Context, epoch uint64) error {
 	m := message.New(message.REGDONE)
 	m.Value = epoch
@@ -90,13 +90,13 @@ func (f ForNodes) RegistersMoved(ctx context.Context, epoch uint64) error {
 	return err
 }
 
-// Ask sends one node a message about the node itself, such as STATUS, and waits for the answer until ctx ends.
-// Unavailable means that the node does not answer.
+// Ask sends a node a message about the node itself, such as STATUS, and waits for the reply until ctx ends. Unavailable means that
+// the node does not respond.
 func (f ForNodes) Ask(ctx context.Context, n message.NodeID, m *message.Message) (*message.Message, error) {
 	return rpc.AskNode(ctx, caller(f), n, m)
 }
 
-// Replica is what a node says of one of its replicas; the zero value if it does not answer.
+// Replica returns the status that a node reports for one of its replicas, or the zero value if it does not respond.
 func (f ForNodes) Replica(ctx context.Context, node message.NodeID, company message.CompanyID, replica uint64) (status message.ReplicaStatus) {
 	for _, r := range rpc.NodeStatus(ctx, caller(f), node).Replicas {
 		if r.Company == company && r.Replica == replica {
@@ -106,12 +106,12 @@ func (f ForNodes) Replica(ctx context.Context, node message.NodeID, company mess
 	return status
 }
 
-// Applied is the index of the last log entry that a replica has applied; 0 if its node does not say.
+// Applied returns the index of the last log entry that a replica has applied, or 0 if its node does not report it.
 func (f ForNodes) Applied(ctx context.Context, node message.NodeID, company message.CompanyID, replica uint64) uint64 {
 	return f.Replica(ctx, node, company, replica).Applied
 }
 
-// Member asks a company's leader whether a replica is a member, with or without a vote. The leader asks a majority first.
+// Member asks a company's leader whether a replica is a member, voting or not. The leader confirms with a majority first.
 func (f ForNodes) Member(ctx context.Context, company message.CompanyID, replica uint64) (is bool, err error) {
 	m := message.New(message.MEMBER)
 	m.Value = replica
@@ -122,9 +122,9 @@ func (f ForNodes) Member(ctx context.Context, company message.CompanyID, replica
 	return is, err
 }
 
-// Forward sends m to the leader of a company for the holder of a lease. m keeps its number if it has one, so that the
-// request of a client is done once whichever way it takes. Other holders are not asked, and a lease in the way is an
-// answer (Leased), not something to wait for.
+// Forward sends m to the leader of a company on behalf of a lease holder. m keeps its sequence number if it has one, so that a
+// client's request is applied once whichever route it takes. Forward does not go through other holders, and it returns a Leased
+// reply instead of waiting for the conflicting lease.
 func (f ForNodes) Forward(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
 	if m.Op.Logged() && m.Seq == 0 {
 		f.h.assignSeq(m)
@@ -136,11 +136,11 @@ func (f ForNodes) Forward(ctx context.Context, company message.CompanyID, m *mes
 	return r.run(ctx).answer()
 }
 
-// Settle ends a reservation whose client has gone silent. It asks the home company what became of the transaction, and
-// then confirms or aborts the reservation. Owners call it.
+// Settle resolves a reservation or prepared transaction whose client has gone silent. It asks the home company for the outcome, and
+// then commits or aborts in company. Owners call it.
 func (f ForNodes) Settle(ctx context.Context, company, home message.CompanyID, txn message.Txn) error {
 	m := message.New(message.OUTCOME)
-	m.Txn, m.Length = txn, uint64(message.AcksMajority) // it is the client's answer that waits for all owners
+	m.Txn, m.Length = txn, uint64(message.AcksMajority) // only the client's reply has to wait for all owners
 	answer, err := rpc.Ask(ctx, caller(f), home, m)
 	if err != nil {
 		return err
@@ -157,11 +157,12 @@ func (f ForNodes) Settle(ctx context.Context, company, home message.CompanyID, t
 	return err
 }
 
-// Conclude has the other companies do what they have pledged for a transaction that its home has decided, and then the home forget it.
+// Conclude runs the second phase of a transaction that its home company has committed. It sends the commit to the other companies,
+// and then lets the home forget the transaction.
 func (f ForNodes) Conclude(ctx context.Context, home message.CompanyID, txn message.Txn, others []message.CompanyID) error {
 	err := wait.Each(others, func(c message.CompanyID) error {
 		err := f.h.sendTxnOp(ctx, c, message.FULFIL, txn)
-		if message.CodeOf(err) == message.NotAllocated { // done, and long ago
+		if message.CodeOf(err) == message.NotAllocated { // committed long ago, and forgotten since
 			return nil
 		}
 		return err
@@ -172,7 +173,7 @@ func (f ForNodes) Conclude(ctx context.Context, home message.CompanyID, txn mess
 	return f.h.sendTxnOp(ctx, home, message.FINISH, txn)
 }
 
-// end has a company do an operation that says nothing but the transaction.
+// sendTxnOp sends a company an operation whose only argument is a transaction.
 func (h *Heap) sendTxnOp(ctx context.Context, c message.CompanyID, op message.Op, txn message.Txn) error {
 	m := message.New(op)
 	m.Txn = txn
@@ -180,8 +181,8 @@ func (h *Heap) sendTxnOp(ctx context.Context, c message.CompanyID, op message.Op
 	return err
 }
 
-// ReleaseParts gives back the parts of a freed allocation in other companies, and then its addresses in its home.
-// Free calls it, and so do owners where a Free has stopped half-way.
+// ReleaseParts frees the parts of a freed allocation in other companies, and then its address range in its home company. Free calls
+// it, and so do owners when a Free was interrupted.
 func (f ForNodes) ReleaseParts(ctx context.Context, home message.CompanyID, a message.Addr, txn message.Txn, parts []message.Block) error {
 	err := wait.Each(parts, func(b message.Block) error {
 		m := message.New(message.DROP)
@@ -198,16 +199,16 @@ func (f ForNodes) ReleaseParts(ctx context.Context, home message.CompanyID, a me
 	return err
 }
 
-// Roomiest is the company that is believed to have the most room, at least size bytes; false if none has as much.
+// Roomiest returns the company with the most estimated free space, or false if none has size bytes.
 func (f ForNodes) Roomiest(size uint64) (message.CompanyID, bool) {
 	return f.h.emptiestCompany(size, nil)
 }
 
-// Roomy corrects what is believed of a company's room.
+// Roomy sets the estimate of a company's free space.
 func (f ForNodes) Roomy(c message.CompanyID, bytes uint64) { f.h.setFreeSpace(c, bytes) }
 
-// Raise has the directory log that the cluster keeps the newest format that this program knows, and returns the format. The
-// launcher calls it when it has seen to the files; where there is a launcher, use Control.Upgrade.
+// Raise commits the upgrade of the cluster to the newest format that this program knows, and returns that format. The launcher
+// calls it after it has prepared the files. If there is a launcher, use Control.Upgrade.
 func (f ForNodes) Raise(ctx context.Context) (format int, err error) {
 	if err := f.CheckUpgrade(ctx); err != nil { // a leader with an older program would log UPGRADE without this check
 		return 0, err

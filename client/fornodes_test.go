@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// Ask says who does not answer, and hands on refusals.
+// Ask reports a silent node as Unavailable, and passes refusals on.
 func TestAsk(t *testing.T) {
 	status := func(m *message.Message) *message.Message {
 		a := m.Answer(message.Done, "")
@@ -30,8 +30,7 @@ func TestAsk(t *testing.T) {
 	}
 }
 
-// What the directory's log refuses as planned for another directory is told at once, and not asked again until the time
-// is over.
+// If the directory's log refuses a change as planned for another directory, the caller gets the error without retries.
 func TestStaleDirectoryChangeIsNotRetried(t *testing.T) {
 	h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: func(m *message.Message) *message.Message {
 		a := m.Answer(message.Stale, "DIRECTORY6")

@@ -11,16 +11,16 @@ import (
 	"dmalloc/message"
 )
 
-// space is how much one allocation could get within a company.
+// space is the free space that one allocation could get in a company.
 type space struct {
 	id         message.CompanyID
 	bytes      uint64
 	capacity   uint64
 	nodes      []message.NodeID
-	leaderless bool // it had no leader when it was asked last: what it has room for is not known
+	leaderless bool // it recently had no leader, so its free space is unknown
 }
 
-// spaces lists what is believed of every company, the roomiest first. The lock is held.
+// spaces returns the estimated free space of every company, largest first. The caller holds h.mu.
 func (h *Heap) spaces() []space {
 	var all []space
 	now := time.Now()
@@ -38,7 +38,7 @@ func sortSpaces(all []space) {
 	slices.SortStableFunc(all, func(a, b space) int { return cmp.Compare(b.bytes, a.bytes) })
 }
 
-// full refuses a size, and says where there is room and what would make some.
+// outOfMemoryError returns the error for an allocation that does not fit. It reports the free space and how to get more.
 func outOfMemoryError(size uint64, all []space) error {
 	var sum uint64
 	var largest space

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// Who asks for too much is told where there is room.
+// The OutOfMemory error reports where space is free.
 func TestOutOfMemoryReportsFreeSpace(t *testing.T) {
 	const page = message.PageSize
 	c := newCompanies(0, false)
@@ -34,7 +34,7 @@ func TestOutOfMemoryReportsFreeSpace(t *testing.T) {
 		t.Fatal(err)
 	}
 	refused(1, "cannot allocate 1 byte: every company is full; free memory with `f`, or add a node with `node add`")
-	other := c.heap(t) // believes that there is room until it asks
+	other := c.heap(t) // it assumes that there is space until it asks
 	h = other
 	refused(page, "every company is full")
 	for _, x := range c.all {

@@ -14,13 +14,13 @@ import (
 	"dmalloc/message"
 )
 
-// obstacle is an owner's reason for not doing a request. The zero value means that there is none.
+// refusalReason is why an owner did not serve a request. The zero value means that there was no refusal.
 type refusalReason struct {
 	code message.Code
 	text string
 }
 
-// decline notes a refusal after which the request is sent again. A redirect never hides the reason that the leader gave.
+// noteRefusal records a refusal after which the request is retried. A redirect never replaces the reason that the leader gave.
 func (r *request) noteRefusal(code message.Code, text string) {
 	if r.lastRefusal = code; code != message.NotLeader || r.declined.code == message.Done {
 		text, _, _ = strings.Cut(text, "; ") // the rest is the outcome of one attempt, and advice for the client
@@ -28,7 +28,7 @@ func (r *request) noteRefusal(code message.Code, text string) {
 	}
 }
 
-// endRound notes that all owners were asked and none took the request.
+// endRound records that all owners were asked and none served the request.
 func (r *request) endRound() {
 	if r.declined.code != message.Done {
 		r.blocked, r.declined = r.declined, refusalReason{}
@@ -57,7 +57,7 @@ func (r *request) giveUp(ctx context.Context) error {
 		outcome = "nothing was read"
 	case r.m.Op == message.RESERVE: // only a commit turns a reservation into an allocation
 		outcome = "nothing was allocated"
-	case !r.m.Op.Logged(): // others may be the beginning of a write
+	case !r.m.Op.Logged(): // no "nothing was read" here: a lookup may be the first step of a write
 	case r.sent:
 		outcome = "the outcome is unknown"
 	}
@@ -71,7 +71,7 @@ func (r *request) giveUp(ctx context.Context) error {
 			"restart the original nodes with their data directories, or connect again to use the new cluster", r.h.directory().Settings.Cluster, rpc.Nodes(slices.Sorted(slices.Values(r.candidates()))), outcome)
 	case r.leased && r.sent:
 		return message.Errorf(message.Timeout, "%s", leasedText(r.company, r.m, r.blockingLeases, outcome))
-	case r.leased: // which says that nothing was done
+	case r.leased: // this code promises that nothing was changed
 		return message.Errorf(message.Leased, "%s", leasedText(r.company, r.m, r.blockingLeases, outcome))
 	case r.only != message.NoNode:
 		return r.giveUpHolder(ctx, outcome)
@@ -102,7 +102,7 @@ func (r *request) giveUp(ctx context.Context) error {
 	return message.Errorf(message.Unavailable, "company %s %s; %s; %s", r.company, why, outcome, r.h.remedy(ctx, owners, "try again, or run `status`"))
 }
 
-// replaced reports whether another cluster answers in place of every node that could serve the request.
+// clusterReplaced reports whether another cluster answers in place of every node that could serve the request.
 func (r *request) clusterReplaced() bool {
 	possible := func(n message.NodeID) bool { return !errors.Is(r.silent[n], transport.ErrOtherCluster) }
 	return len(r.silent) > 0 && len(r.candidates()) > 0 && !slices.ContainsFunc(r.candidates(), possible)
@@ -126,7 +126,7 @@ func unreachableText(owners, silent []message.NodeID) string {
 	return fmt.Sprintf("%d of its %d owners are unreachable (%s)", min(len(silent), len(owners)), len(owners), rpc.Nodes(silent))
 }
 
-// after is text behind what separates it, if there is any text.
+// prefixed returns separator + text, or "" if text is empty.
 func prefixed(separator, text string) string {
 	if text == "" {
 		return ""

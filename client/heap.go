@@ -34,66 +34,64 @@ import (
 
 // Carrier sends requests to nodes. Programs get one from [Dial]; a node has one of its own.
 type Carrier interface {
-	// Ask sends m to a node and returns at once. s hears of each sign of life and then, once, of the answer or of why
-	// there is none, each time with the tag. When Ask returns, m is the caller's again; its Source and Target may have
-	// changed.
+	// Ask sends m to a node and returns immediately. s receives each sign of life, and then exactly one reply or error, all with
+	// the tag. When Ask returns, the caller may reuse m; its Source and Target may have changed.
 	Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) (id uint64)
-	// Forget gives up the request that Ask has returned the id of. s hears nothing of it afterwards, except for a call
-	// that has just begun.
+	// Forget abandons the request for which Ask returned id. s gets no further calls for it, except one that has already begun.
 	Forget(id uint64)
-	// Heard is when the node last gave a sign of life.
+	// Heard returns when the node last gave a sign of life.
 	Heard(to message.NodeID) time.Time
 	// SetDirectory tells the Carrier the addresses and the topology of the nodes.
 	SetDirectory(d *message.Directory)
 }
 
-// Config configures a Heap that New makes. Carrier and Directory are needed, the rest may be zero. Programs need no Config:
-// Dial makes one.
+// Config is the configuration for New. Carrier and Directory are required, and the rest may be zero. Programs need no Config,
+// because Dial makes one.
 type Config struct {
 	Carrier   Carrier
 	Home      message.NodeID     // the user's node: it answers SQL and Log, and holds the leases
-	Directory *message.Directory // as it is known at the start
-	// States says what became of the nodes' processes, as the launcher knows it; nil if there is no launcher.
+	Directory *message.Directory // the initial directory
+	// States returns the state of the nodes' processes, as the launcher knows it; nil if there is no launcher.
 	States func(ctx context.Context) ([]Node, error)
-	// Faults lists what the launcher breaks on purpose; nil if there is no launcher.
+	// Faults lists the faults that the launcher injects; nil if there is no launcher.
 	Faults func(ctx context.Context) ([]Fault, error)
-	// Chronicle says what was done to the cluster, like that of Control; nil if there is no launcher.
+	// Chronicle reads the launcher's event log, like the method of Control; nil if there is no launcher.
 	Chronicle func(ctx context.Context, after uint64, wait time.Duration) ([]Happening, error)
-	// HomeFirst asks the home node before a register's other replicas. Set it if the home node is this very process, or
-	// if the way to all others leads through it.
+	// HomeFirst asks the home node before a register's other replicas. Set it if the home node is this process, or if the routes to
+	// all other nodes lead through it.
 	HomeFirst bool
-	// Doubt says whether a node is believed to be dead or frozen. Such a node is asked last of a register's replicas.
-	// May be nil.
+	// Doubt reports whether a node is suspected to be dead or frozen. Such a node is asked last of a register's replicas. It may be
+	// nil.
 	Doubt func(node message.NodeID) bool
-	// Near sends reads to the home node first if it is an owner, even if another one leads.
+	// Near sends reads to the home node first if it is an owner, even if it is not the leader.
 	Near bool
-	// Confirm has a majority confirm the leader before each read. Otherwise the leader relies on a lease of its own, which
-	// is safe while the clocks of the machines run at nearly the same speed. Pages under a lease that a client has taken
-	// depend on the clocks either way.
+	// Confirm makes the leader confirm its leadership with a majority before each read. Otherwise it relies on its leader lease,
+	// which is safe while the machines' clocks run at nearly the same speed. Pages that a client has leased depend on the clocks
+	// either way.
 	Confirm bool
-	// Attempt is how long an owner may give no sign of life before the next one is asked as well; 0 means 120 ms. An owner
-	// that is known to be further away has longer.
+	// Attempt is how long an owner may be silent before the next one is asked as well; 0 means 120 ms. An owner with a long
+	// measured round-trip time gets longer.
 	Attempt time.Duration
 	// Hedge is how long a read or write of a register waits for the replicas that it asked first before it asks the others
 	// as well; 0 means 30 ms. While all answers are slow, it waits longer.
 	Hedge time.Duration
-	// Local reads the pages that this process keeps under leases; nil if it keeps none.
+	// Local reads the pages that this process caches under leases; nil if it caches none.
 	Local Local
-	// Runs hands out small blocks from this process; nil if the process is no node.
+	// Runs allocates preallocated small blocks in this process; nil if the process is not a node.
 	Runs Runs
-	// Pager hears which documents are watched; may be nil.
+	// Pager is told which documents are watched; may be nil.
 	Pager DocumentPager
-	// Window is how many pieces of one large transfer are under way at once; 0 means 8.
+	// Window is how many pieces of one large transfer are in flight at once; 0 means 8.
 	Window int
 	// Uptime is Options.Uptime.
 	Uptime func() time.Duration
 }
 
-// Local reads what this process keeps under leases, without a message.
+// Local reads the pages that this process caches under leases, without sending a message.
 type Local interface {
-	// Read fills p with the bytes at address a of a company. If txn is not zero, they must belong to that transaction's
-	// part of an allocation; otherwise to an allocation that begins in that company. False means that another node has to
-	// be asked; p may have changed all the same. Many goroutines call Read at once, and it must not wait.
+	// Read fills p with the bytes at address a of a company. If txn is not zero, they must belong to that transaction's part of an
+	// allocation; otherwise to an allocation that begins in that company. If Read returns false, the caller must ask another node,
+	// and p may have been modified. Read must be safe for concurrent use, and must not block.
 	Read(a message.Addr, txn message.Txn, p []byte) bool
 }
 
@@ -111,7 +109,7 @@ func (c Config) WithDefaults() Config {
 	return c
 }
 
-// Heap is a client of one heap. Many goroutines may use it at once. The package comment lists its methods by subject.
+// Heap is a client of one heap. It is safe for concurrent use. The package comment lists its methods by subject.
 type Heap struct {
 	ForNodes // for the cluster's own processes; programs do not need it
 
@@ -136,22 +134,22 @@ type Heap struct {
 
 	dir          atomic.Pointer[message.Directory] // changes under mu
 	trace        atomic.Pointer[func(Event)]
-	hasSpans     atomic.Bool                    // there are spans; changes under mu
-	inDoubt      atomic.Pointer[inDoubtRequest] // the last one
-	waitNotified atomic.Bool                    // a notice has said that a call waits, and none since has gone on
-	homeOverride atomic.Uint32                  // the node that answers for the user's, and one more; 0: that one does
+	hasSpans     atomic.Bool                    // spans is not empty; changes under mu
+	inDoubt      atomic.Pointer[inDoubtRequest] // the last request with an unknown outcome
+	waitNotified atomic.Bool                    // a request has sent a notice that it is waiting, and has not succeeded since
+	homeOverride atomic.Uint32                  // 1 + the node that stands in for cfg.Home; 0 if none does
 
 	keys    kv.Store      // the key-value layer below tables and documents
 	watches *keywatch.Hub // shared with derived Heaps
 
 	mu        sync.Mutex // guards what follows
 	freeSpace map[message.CompanyID]spaceEstimate
-	spans     span.Lists // of spanning allocations
+	spans     span.Lists // the cached block lists of allocations that span companies
 	notice    func(string)
 
 	seqs        sequence.Numbers
 	attempt     idempotency.Attempt      // of a keyed request and all its steps
-	steps       *txSteps                 // of the one transaction that it is for; nil: of any
+	steps       *txSteps                 // set if this Heap serves one attempt of commitOnce
 	key         *idempotency.Key         // of a Heap from Idempotent; nil otherwise
 	commitPoint *idempotency.CommitPoint // of the Heap that idempotency.Decide gives to a change; nil otherwise
 	parent      *Heap                    // the long-lived Heap that this one was derived from; nil if this is one
@@ -165,13 +163,13 @@ type Heap struct {
 	requests *sync.Pool
 }
 
-// room is what is believed of a company's free budget.
+// spaceEstimate is the client's estimate of a company's free space.
 type spaceEstimate struct {
 	bytes      uint64
-	avoidUntil time.Time // until then it is asked last: it had no majority
+	avoidUntil time.Time // it had no majority, so it is tried last until then
 }
 
-// New makes a Heap from a Config. It sends nothing.
+// New returns a Heap for a Config. It sends nothing.
 func New(cfg Config) (*Heap, error) {
 	h := &Heap{cfg: cfg.WithDefaults(), latency: &latencies{}, leaders: &rpc.LeaderCache{}, freeSpace: map[message.CompanyID]spaceEstimate{}, requests: newRequestPool()}
 	if _, err := rand.Read(h.id[:]); err != nil {
@@ -202,7 +200,7 @@ func (h *Heap) bind(from *Heap) {
 	h.bindAdmin(from)
 }
 
-// Home is the user's node: the one that Dial has connected to or, while that one does not answer, the next that does.
+// Home returns the user's node: the one that Dial connected to or, while that one is unreachable, the next reachable one.
 func (h *Heap) Home() message.NodeID {
 	if override := h.homeOverride.Load(); override != 0 {
 		return message.NodeID(override - 1)
@@ -210,7 +208,7 @@ func (h *Heap) Home() message.NodeID {
 	return h.cfg.Home
 }
 
-// house finds the node that answers for the user's, which is that one if it lives. A node's own client stays at home.
+// chooseHome makes Home the first live node, starting from cfg.Home. The client inside a node never changes its home.
 func (h *Heap) chooseHome(alive func(message.NodeID) bool) {
 	if h.cfg.Home == message.NoNode || h.cfg.Runs != nil {
 		return
@@ -227,7 +225,7 @@ func (h *Heap) chooseHome(alive func(message.NodeID) bool) {
 	}
 }
 
-// SetTrace calls f with each message of the calls that follow; nil ends it. Several goroutines may call f at once.
+// SetTrace makes later calls report each message to f; nil turns tracing off. Several goroutines may call f at once.
 func (h *Heap) SetTrace(f func(Event)) {
 	if f == nil {
 		h.trace.Store(nil)
@@ -236,8 +234,8 @@ func (h *Heap) SetTrace(f func(Event)) {
 	h.trace.Store(&f)
 }
 
-// SetNotice calls f with a line for people when a call has to wait for a node longer than an election lasts; nil ends it.
-// Calls that wait for the same reason say so once. Several goroutines may call f at once.
+// SetNotice makes the client call f with a line for the user when a call waits longer than an election takes; nil turns notices
+// off. Calls that wait at the same time produce one notice. Several goroutines may call f at once.
 func (h *Heap) SetNotice(f func(string)) {
 	h.waitNotified.Store(false)
 	h.mu.Lock()
@@ -261,7 +259,7 @@ func (h *Heap) notify(text string) {
 	}
 }
 
-// setDirectory takes in a directory that is newer than the one known.
+// setDirectory adopts d unless the client already has a newer directory.
 func (h *Heap) setDirectory(d *message.Directory) {
 	if d == nil {
 		return
@@ -284,14 +282,14 @@ func (h *Heap) setDirectory(d *message.Directory) {
 	}
 }
 
-// setRooms believes that what is not known is empty: an owner corrects that with its first refusal.
+// initFreeSpace assumes that each new company is empty. The company's first refusal corrects the estimate.
 func (h *Heap) initFreeSpace(d *message.Directory) {
 	for _, c := range d.Companies {
 		if _, ok := h.freeSpace[c.ID]; !ok && c.ID != 0 {
 			h.freeSpace[c.ID] = spaceEstimate{bytes: c.Capacity}
 			if h.seqs.Pinned {
-				// Where a repeated MALLOC goes must not depend on what this process remembers, nor on capacities, which
-				// change as nodes come and go: companies are asked in the order of their ids, and each keeps its answer.
+				// A retried MALLOC must reach the same company, whatever this process has cached and however capacities change as
+				// nodes come and go. With equal estimates, companies are tried in ID order, and each remembers its reply.
 				h.freeSpace[c.ID] = spaceEstimate{bytes: message.WindowSize}
 			}
 		}

@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// holder is the node that leases for this client: the user's, or the one that is connected.
+// holder returns the node that holds leases for this client: the user's node or, without one, the node last heard from.
 func (h *Heap) holder() message.NodeID {
 	if h.cfg.Home != message.NoNode {
 		return h.cfg.Home
@@ -27,8 +27,8 @@ func (h *Heap) holder() message.NodeID {
 	return best
 }
 
-// askHolder sends a message to the node that holds leases for this client, and to no other one, until it
-// answers or ctx ends. The answer may be a refusal.
+// askHolder sends a message only to the node that holds leases for this client, and retries until that node replies or ctx ends.
+// The reply may be a refusal.
 func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.CompanyID, m *message.Message) (*message.Message, error) {
 	if m.Op.Logged() {
 		h.assignSeq(m)
@@ -40,28 +40,27 @@ func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.C
 	return r.run(ctx).answer()
 }
 
-// byHolder asks the node that holds a lease over what the request touches. Nil without an error means that the leader
-// is to be asked, under the same number.
+// tryHolder sends the request to the holder of a lease that covers its bytes. If it returns nil, nil, the caller must send the
+// request to the leader, under the same sequence number.
 //
-//	LEASE RELEASE SYNC ──▶ holder only ──Forward──▶ leader     without a token and with nobody in final
+//	LEASE RELEASE SYNC ──▶ holder only ──Forward──▶ leader     sent with neither Token nor Final
 //	READ WRITE CAS ADD FREE inside a lease ──▶ holder ─ ─▶ leader
 //
-// A WRITE with the flag WriteBack may be absorbed by the holder, whose answer then has the flag, too. A READ has the flag
-// under such a lease: the holder shows what it has absorbed to nobody else.
+// The holder may absorb (cache without logging) a WRITE with the flag WriteBack, and then sets the flag in its reply. A READ under
+// such a lease has the flag too, because the holder shows absorbed writes only to reads that have it.
 func (r *request) tryHolder(ctx context.Context, l leases.Held) (*message.Message, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	// A write that the holder would absorb is known by its number to nobody else: asked again elsewhere it
-	// could be done twice, also when the lease is over, for it may have been written back before. So once the holder
-	// may have it, only its answer counts. A keyed one is asked again anywhere, and one with a
-	// receipt is to be proved, so both always go through the log.
+	// Only the holder knows the sequence number of an absorbed write. A retry at another node could apply it twice, even after the
+	// lease has expired, because the holder may have written it back. So once the holder may have the write, only its reply counts.
+	// A keyed write may be retried at any node, and a write with a receipt must be provable, so both go through the log.
 	absorb := l.WriteBack && r.m.Op == message.WRITE && !r.h.seqs.Pinned && r.m.Flags&message.Receipt == 0
 	if absorb {
 		value := r.m.Value
 		r.m.Flags, r.m.Value = r.m.Flags|message.WriteBack, l.Session
 		defer func() { r.m.Flags, r.m.Value = r.m.Flags&^message.WriteBack, value }()
-	} else if l.WriteBack && r.m.Op == message.READ { // who reads elsewhere is not shown what is only there
+	} else if l.WriteBack && r.m.Op == message.READ { // without the flag, the read would not see absorbed writes
 		r.m.Flags |= message.WriteBack
 		defer func() { r.m.Flags &^= message.WriteBack }()
 	}
@@ -71,7 +70,7 @@ func (r *request) tryHolder(ctx context.Context, l leases.Held) (*message.Messag
 		if a, _ := r.ask(ctx, l.Node); a != nil {
 			return a, nil
 		}
-		maybeCached := absorb && (r.sent || r.hasInFlight()) // and only its holder can tell
+		maybeCached := absorb && (r.sent || r.hasInFlight()) // only the holder can tell
 		if r.redirected || ctx.Err() != nil || message.CodeOf(r.lastErr) == message.Busy && !maybeCached {
 			return nil, nil
 		}
@@ -90,8 +89,8 @@ func (r *request) tryHolder(ctx context.Context, l leases.Held) (*message.Messag
 	}
 }
 
-// leave turns from the holder to the leader. What the holder says from now on does not count: it would not be
-// known any more what of it the leader has done, too.
+// leaveHolder redirects the request from the holder to the leader. It discards the holder's later replies, because the client could
+// no longer tell whether the leader has applied the request too.
 func (r *request) leaveHolder(l leases.Held) {
 	r.lease = nil
 	r.inFlight = slices.DeleteFunc(r.inFlight, func(t *attempt) bool {
@@ -103,9 +102,9 @@ func (r *request) leaveHolder(l leases.Held) {
 	delete(r.silent, l.Node)
 }
 
-// judgeHolder says what a holder's answer means: it ends the request, or sends it to the leader, or neither. A refusal
-// to absorb that names the session is the last word of the holder that may have: it knows the write by its number.
-// Any other speaks for one copy only, and one that was sent before may have been absorbed by an older session.
+// handleHolderReply returns a lease holder's reply if it is final. Otherwise the request is redirected to the leader or retried. A
+// refusal to absorb a write is conclusive if it names the lease's session, which knows the write by its sequence number. Any other
+// refusal covers only one attempt: an older session may have absorbed an earlier one.
 func (r *request) handleHolderReply(l leases.Held, a *message.Message) *message.Message {
 	redirect := func() {
 		if r.m.Flags&message.WriteBack == 0 || !r.sent && !r.hasInFlight() || a.Value == l.Session {
@@ -115,7 +114,7 @@ func (r *request) handleHolderReply(l leases.Held, a *message.Message) *message.
 		}
 	}
 	switch a.Status {
-	case message.NotLeader, message.Stale, message.Fenced: // it has no such lease, or not any more
+	case message.NotLeader, message.Stale, message.Fenced: // it does not hold this lease, or no longer does
 		r.h.leases.Remove(l)
 		if a.Status == message.NotLeader && a.Final != message.NoNode {
 			r.h.leaders.Learn(r.company, a.Final, a.Term)
@@ -131,7 +130,7 @@ func (r *request) handleHolderReply(l leases.Held, a *message.Message) *message.
 	return nil
 }
 
-// giveUpHolder is giveUp for what only one node could be asked.
+// giveUpHolder is giveUp for a request that only one node could serve.
 func (r *request) giveUpHolder(ctx context.Context, outcome string) error {
 	switch {
 	case len(r.silent) > 0:
@@ -147,7 +146,7 @@ func (r *request) giveUpHolder(ctx context.Context, outcome string) error {
 	return message.Errorf(message.Unavailable, "node %s refused the request: %s; %s; try again", r.only, why, outcome)
 }
 
-// leasedText is for who has waited for leases in vain: who holds them, and for how long at most.
+// leasedText is the error text for a request that timed out waiting for leases. It lists their holders and expiry times.
 func leasedText(company message.CompanyID, m *message.Message, all []message.Lease, outcome string) string {
 	what := fmt.Sprintf("company %s", company)
 	if m.Address != 0 {
@@ -175,8 +174,8 @@ func leasedText(company message.CompanyID, m *message.Message, all []message.Lea
 	return fmt.Sprintf("%s is leased and was not released in time: %s; %s; try again after the lease expires, or run `release` on the holder", what, strings.Join(words, ", "), outcome)
 }
 
-// touched is how many bytes at its address an operation needs, and whether it changes them. False are those
-// that no holder does.
+// accessedBytes returns how many bytes at m.Address an operation accesses, and whether it changes them. ok is false for operations
+// that a lease holder does not serve.
 func accessedBytes(m *message.Message) (n uint64, write, ok bool) {
 	switch m.Op {
 	case message.READ:

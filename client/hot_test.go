@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// instant is a Carrier whose nodes answer at once, so that what is measured is the client alone.
+// instantCarrier is a Carrier whose nodes reply immediately, so that only the client is measured.
 type instantCarrier struct{ index atomic.Uint64 }
 
 func (c *instantCarrier) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
@@ -34,8 +34,8 @@ func (c *instantCarrier) Forget(uint64) {}
 func (c *instantCarrier) Heard(message.NodeID) time.Time  { return time.Now() }
 func (c *instantCarrier) SetDirectory(*message.Directory) {}
 
-// hot is what programs call again and again. The answer is one allocation of each message, and a read's bytes another: all else is
-// used again.
+// hot returns the operations that programs call most often. Each message allocates its reply, and a read also its bytes. Everything
+// else is recycled.
 func hot(tb testing.TB) []allocs.Operation {
 	h, err := New(Config{Carrier: &instantCarrier{}, Directory: threeNodes()})
 	if err != nil {
@@ -65,7 +65,7 @@ func hot(tb testing.TB) []allocs.Operation {
 	}
 }
 
-// What a call allocates costs every user, twice: when it is made and when it is collected.
+// Every user pays for a call's allocations twice: when they are made and when they are collected.
 func TestAllocations(t *testing.T) { allocs.Test(t, hot(t)...) }
 
 func BenchmarkHot(b *testing.B) { allocs.Bench(b, hot(b)...) }

@@ -13,9 +13,9 @@ import (
 	"dmalloc/message"
 )
 
-// Idempotent returns a Heap for a single request that changes something. The cluster knows the request by id: repeated with
-// the same id, even by another process, it is done once and has the same outcome. Draw the id at random and keep it until
-// the request has succeeded. Malloc then takes one company only, and fails with OutOfMemory if no company has enough room.
+// Idempotent returns a Heap for a single request that changes something, with id as its idempotency key. If the request is repeated
+// with the same id, even by another process, it is applied once and has the same outcome. Choose the id at random and keep it until
+// the request has succeeded. Malloc then uses only one company, and fails with OutOfMemory if none has enough space.
 //
 // docs/reference/retries.md lists the changes that this covers, and how long the cluster remembers an id. Other changes are
 // applied each time they are called.
@@ -23,8 +23,8 @@ func (h *Heap) Idempotent(id message.ClientID) *Heap { return h.IdempotentAttemp
 
 // Attempt describes one attempt at a request with an idempotency key.
 type Attempt struct {
-	// Timed says that every attempt at the request sets Age. The cluster then never applies it twice, however late a retry comes and
-	// however busy the cluster is: a retry whose result may have been evicted fails with TooOld.
+	// Timed declares that every attempt at the request sets Age. The cluster then never applies it twice, however late a retry
+	// comes and however busy the cluster is: a retry whose result may have been evicted fails with TooOld.
 	Timed bool
 	// Age is the time since the first attempt began, and 0 in the first attempt.
 	Age time.Duration
@@ -107,7 +107,7 @@ func (f ForNodes) Pin(ctx context.Context, label string, lookUp func() ([]byte, 
 	return idempotency.Pin(ctx, caller(f), "caller: "+label, lookUp)
 }
 
-// CanRemember says whether a Heap from Idempotent deduplicates changes of the directory or, with register, register writes.
+// CanRemember checks that a Heap from Idempotent deduplicates changes of the directory or, with register, register writes.
 // Unsupported means that the cluster needs an upgrade for that, and InvalidArgument that its registers are signed.
 func (f ForNodes) CanRemember(ctx context.Context, register bool) error {
 	if err := scope.Refuse(ctx); err != nil {

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// Leaving the key out helps only if the companies together have room.
+// The advice to omit the key is given only if the companies together have enough space.
 func TestKeyedMallocAdvice(t *testing.T) {
 	h := newCompanies(0, false).heap(t)
 	for i, helps := range []bool{true, false} {

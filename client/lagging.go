@@ -9,10 +9,10 @@ import (
 	"dmalloc/message"
 )
 
-// Some changes are acknowledged only when every owner of their company has them (message.AcksAll). Here is what becomes of one
-// while an owner is away: the leader says that it is made, and who lacks it, and the request goes on asking.
+// Some changes are acknowledged only when every owner of their company has them (message.AcksAll). While an owner is down, the
+// leader replies that the change is committed and lists the lagging owners, and the client keeps retrying.
 
-// lacking takes in that a change is made, if that is what an answer says.
+// noteLagging records the lagging owners, if the reply lists any.
 func (r *request) noteLagging(a *message.Message) {
 	var nodes []message.NodeID
 	if a.Index != 0 && json.Unmarshal(a.Data, &nodes) == nil && len(nodes) > 0 {
@@ -20,10 +20,10 @@ func (r *request) noteLagging(a *message.Message) {
 	}
 }
 
-// fate says what has happened to a change that not every owner has.
+// committedText describes the state of a change that is committed but that some owners lack.
 func (r *request) committedText() string {
 	switch r.m.Op {
-	case message.RESERVE: // what it is for does not come to be
+	case message.RESERVE: // the allocation that it was for will not be made
 		return fmt.Sprintf("nothing was allocated: space in company %s was reserved", r.company)
 	case message.MALLOC, message.COMMIT:
 		return "the allocation is committed"
@@ -37,7 +37,7 @@ func (r *request) committedText() string {
 	return fmt.Sprintf("the change at %s is committed", r.m.Address)
 }
 
-// giveUpBehind is giveUp for a change that is made, but that some owners lack.
+// giveUpLagging is giveUp for a change that is committed but that some owners lack.
 func (r *request) giveUpLagging(ctx context.Context) error {
 	subject, otherwise := rpc.Nodes(r.lagging)+" has", fmt.Sprintf("if the node is down, run `revive %s`", r.lagging[0])
 	if len(r.lagging) > 1 {
@@ -47,7 +47,7 @@ func (r *request) giveUpLagging(ctx context.Context) error {
 		r.committedText(), subject, r.company, r.h.remedy(ctx, r.lagging, otherwise))}
 }
 
-// behind is the error of a change that is made, and that some owners lack.
+// laggingError is the error for a change that is committed but that some owners lack.
 type laggingError struct{ error }
 
 func (e laggingError) Unwrap() error { return e.error }

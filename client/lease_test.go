@@ -16,13 +16,12 @@ import (
 	"dmalloc/message"
 )
 
-// room3 is three nodes of which node 0 leads every company and node 2 is the user's. What each was asked is
-// written down as "node op seq".
+// leaseCluster is three scripted nodes: node 0 leads every company, and node 2 is the user's. It logs each request as "node op".
 type leaseCluster struct {
 	mu     sync.Mutex
 	asked  []string
 	seqs   map[message.Op][]uint64
-	flags  message.Flags // of the last one
+	flags  message.Flags // of the last request
 	leader func(m *message.Message) *message.Message
 	home   func(m *message.Message) *message.Message
 }
@@ -34,7 +33,7 @@ func (r *leaseCluster) record(n message.NodeID, m *message.Message) {
 	r.seqs[m.Op], r.flags = append(r.seqs[m.Op], m.Seq), m.Flags
 }
 
-// took gives what was asked since the last time.
+// takeLog returns the requests since its last call.
 func (r *leaseCluster) takeLog() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -51,7 +50,7 @@ func (r *leaseCluster) open(t *testing.T) *Heap {
 			if m.Op == message.DIRECTORY {
 				return m.Answer(message.Done, "")
 			}
-			if m.Op == message.TEST { // a question for a sign of life, of which none comes
+			if m.Op == message.TEST { // a liveness probe, which gets no reply
 				return nil
 			}
 			r.record(n, m)
@@ -81,7 +80,7 @@ func granting(m *message.Message, writeBack bool) *message.Message {
 	return a
 }
 
-// bytesOf answers what is read, written, swapped, added to or freed.
+// serveBytes answers a READ, WRITE, CAS, ADD or FREE with success.
 func serveBytes(m *message.Message) *message.Message {
 	a := serve(m)
 	if m.Op == message.READ {
@@ -148,8 +147,8 @@ func TestHolderFirst(t *testing.T) {
 	}
 }
 
-// What the holder cannot do goes to the leader under the same number, and a holder that has no such lease any
-// more is not asked again.
+// A request that the holder cannot serve goes to the leader under the same sequence number. A holder that no longer has the lease
+// is not asked again.
 func TestFallsBackToTheLeader(t *testing.T) {
 	for _, row := range []struct {
 		name   string
@@ -201,8 +200,8 @@ func TestFallsBackToTheLeader(t *testing.T) {
 	}
 }
 
-// A write that was only absorbed says so. Where that cannot be known, nobody else is asked, whatever the time; a keyed
-// write is never absorbed. A read says that it is meant for the holder.
+// The result of an absorbed write has WriteBack. If the holder may have absorbed a write, no other node is asked, even after the
+// lease expires. A keyed write is never absorbed. A read under the lease has the flag WriteBack.
 func TestWriteBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := withTimeout(t, 10*time.Second)
@@ -246,13 +245,13 @@ func TestWriteBack(t *testing.T) {
 		if got := r.takeLog(); got != "2 WRITE, 2 WRITE, 2 WRITE" {
 			t.Errorf("asked %s", got)
 		}
-		h.leases.Update(func(all []leases.Held) []leases.Held { // it is over, by this client's clock, while nobody answers
+		h.leases.Update(func(all []leases.Held) []leases.Held { // the lease expires, by this client's clock, while the holder is silent
 			all[0].Until, all[0].SkipUntil = time.Now().Add(30*time.Millisecond), time.Time{}
 			return all
 		})
 		lost = 1 << 30
 		if w, err := h.Write(ctx, []byte("x"), leasedPage); message.CodeOf(err) != message.Timeout {
-			t.Errorf("%+v %v", w, err) // it may be absorbed, written back, and written over by now
+			t.Errorf("%+v %v", w, err) // it may have been absorbed, written back and overwritten by now
 		}
 		if got := r.takeLog(); strings.Contains(got, "0 WRITE") {
 			t.Errorf("asked %s", got)
@@ -260,8 +259,8 @@ func TestWriteBack(t *testing.T) {
 	})
 }
 
-// A holder that has begun a new session refuses what was meant for the old one. Nobody is asked instead if that may
-// have absorbed an earlier copy; a refusal of the session itself is its last word.
+// A holder with a new session refuses writes for the old one. If the old session may have absorbed an earlier attempt, the write
+// does not go to the leader. A refusal by the same session is conclusive.
 func TestHolderOfAnotherSession(t *testing.T) {
 	refusal := func(code message.Code, session uint64) func(m *message.Message) *message.Message {
 		return func(m *message.Message) *message.Message {
@@ -317,8 +316,8 @@ func TestHolderOfAnotherSession(t *testing.T) {
 	}
 }
 
-// What a lease forbids is asked again under its number until the caller's time ends; then the error says who
-// holds it, and for how long at most.
+// A request that a lease blocks is retried under the same sequence number until the deadline. The error then names the holder and
+// the lease's remaining time.
 func TestWaitsForALease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		standing := []message.Lease{{Company: 1, Address: leasedPage, Size: message.PageSize, Mode: "w", Token: 17, Holder: 1, LeftMS: 1500}}
@@ -351,7 +350,7 @@ func TestWaitsForALease(t *testing.T) {
 			!strings.Contains(err.Error(), "nothing was changed") {
 			t.Errorf("%v", err)
 		}
-		// An attempt that nobody answered leaves it open, whatever was said before and after.
+		// An attempt without a reply makes the outcome unknown, whatever the other replies were.
 		r.leader = func(m *message.Message) *message.Message {
 			if n--; n == 0 {
 				return nil
@@ -373,7 +372,7 @@ func TestWaitsForALease(t *testing.T) {
 	})
 }
 
-// A lease that cannot be had now is asked for again, of the holder alone.
+// A lease that is not available yet is requested again, and only from the holder.
 func TestLeaseWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var codes []message.Code
@@ -387,7 +386,7 @@ func TestLeaseWaits(t *testing.T) {
 				return nil
 			}
 			a := m.Answer(c, "not now")
-			a.Final = 0 // it names the leader, who is not to be asked
+			a.Final = 0 // a redirect to the leader, which must not be followed
 			return a
 		}
 		r := &leaseCluster{leader: serveBytes, home: home}
@@ -467,7 +466,7 @@ func TestRelease(t *testing.T) {
 		t.Errorf("%+v %v", l, err)
 	}
 	given := r.home
-	for _, token := range []uint64{17, 0} { // it was given back; it had ended before
+	for _, token := range []uint64{17, 0} { // it was released; it had already expired
 		r.home = func(m *message.Message) *message.Message {
 			a := given(m)
 			a.Status, a.Token, a.Blocks = message.Fenced, token, []message.Block{{Address: leasedPage, Size: 5}}
@@ -539,7 +538,7 @@ func TestSync(t *testing.T) {
 	}
 }
 
-// Leases are merged by address, page by page, each once.
+// Leases merges the pages of a listing in address order, without duplicates.
 func TestLeases(t *testing.T) {
 	at := func(a message.Addr, token uint64) message.Lease {
 		return message.Lease{Company: 1, Address: a, Size: message.PageSize, Mode: "r", Token: token}
@@ -571,7 +570,7 @@ func TestLeases(t *testing.T) {
 	}
 }
 
-// What a holder passes on keeps its asker's number; its LEASE keeps its holder; and it waits for no lease.
+// A forwarded request keeps its client's sequence number, a forwarded LEASE keeps its holder, and neither waits for a lease.
 func TestForward(t *testing.T) {
 	ctx := withTimeout(t, 10*time.Second)
 	var got *message.Message
@@ -593,7 +592,7 @@ func TestForward(t *testing.T) {
 	}
 }
 
-// The part of an allocation that lies in another company is leased there.
+// A part of a spanning allocation is leased in the company that stores it.
 func TestLeaseOfAPart(t *testing.T) {
 	c := newCompanies(0, false)
 	a, err := c.heap(t).Malloc(t.Context(), spanSize)
@@ -602,10 +601,10 @@ func TestLeaseOfAPart(t *testing.T) {
 	}
 	b := a.Blocks[1]
 	ctx := withTimeout(t, 10*time.Second)
-	h := c.heap(t) // which knows nothing of the blocks
+	h := c.heap(t) // it has no cached block list
 	var got []*message.Message
 	h.cfg.Carrier = holderCarrier{c, func(m *message.Message) *message.Message {
-		if m.Op == message.LEASE { // its company says where the address is
+		if m.Op == message.LEASE { // the company redirects to where the address is stored
 			probe := *m
 			probe.Op, probe.Size, probe.Flags, probe.Seq = message.READ, 1, m.Flags&message.PartOf, 0
 			if refused := c.answer(&probe); refused.Status != message.Done {
@@ -641,7 +640,7 @@ func TestLeaseOfAPart(t *testing.T) {
 	}
 }
 
-// holding is companies whose node answers what holders are asked.
+// holderCarrier is companies with a node that also answers the requests to a lease holder.
 type holderCarrier struct {
 	*companies
 	answer func(m *message.Message) *message.Message

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// kept is a page that this process can read itself.
+// localPage is a Local with one cached page.
 type localPage struct {
 	from, to message.Addr
 	txn      message.Txn
@@ -23,7 +23,7 @@ func (k localPage) Read(a message.Addr, txn message.Txn, p []byte) bool {
 	return true
 }
 
-// What this process keeps is read without a message and without allocating; the rest is asked for as ever.
+// A locally cached page is read without a message and without allocating. Other reads go to the company.
 func TestLocal(t *testing.T) {
 	ctx := withTimeout(t, 10*time.Second)
 	r := &leaseCluster{leader: serveBytes, home: redirectTo(0)}
@@ -41,7 +41,7 @@ func TestLocal(t *testing.T) {
 	}
 }
 
-// The part of an allocation is read where it lies, in the name of its transaction.
+// A part of a spanning allocation is read locally by its backing address and its transaction.
 func TestLocalPart(t *testing.T) {
 	c := newCompanies(0, false)
 	h := c.heap(t)

@@ -8,9 +8,9 @@ import (
 	"dmalloc/message"
 )
 
-// window is the company in whose window an address lies. Nodes that come bring companies, of which this client may not
-// have heard: that it knows of none is no answer yet. So it asks all nodes first, of which those that own the company
-// know it.
+// companyOf returns the company whose window (address range) contains a. New nodes bring new companies, which this client may not
+// know yet. So before it reports an address as outside the heap, it asks all nodes for the newest directory. At least the company's
+// owners know it.
 func (h *Heap) companyOf(ctx context.Context, a message.Addr) (message.CompanyID, error) {
 	c, ok := a.Company()
 	if ok && h.directory().Company(c) == nil {
@@ -25,7 +25,7 @@ func (h *Heap) companyOf(ctx context.Context, a message.Addr) (message.CompanyID
 	return c, nil
 }
 
-// find is locate, but asks for companies that are not known.
+// find is like locate, but refreshes the directory if the address belongs to an unknown company.
 func (h *Heap) find(ctx context.Context, a message.Addr) (span.Place, error) {
 	p, err := h.locate(a)
 	if err == nil {

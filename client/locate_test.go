@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// A company that came after this client last saw the directory is no reason to say that nothing is there.
+// An address in a company that is newer than the client's directory is not reported as unallocated.
 func TestAccessFindsNewCompany(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := threeNodes()
@@ -55,8 +55,7 @@ func TestAccessFindsNewCompany(t *testing.T) {
 	})
 }
 
-// What lists all companies lists the new one, whether the directory's company answers or not; and what concerns one
-// address of it finds it.
+// Listings include a new company, whether or not the directory's company has a majority, and Sync finds an address in it.
 func TestListingsIncludeNewCompany(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := threeNodes()

@@ -12,9 +12,9 @@ import (
 	"dmalloc/message"
 )
 
-// locate finds where the bytes at an address lie, by the cached block lists of spanning allocations.
+// locate returns where the byte at an address is stored, using the cached block lists of spanning allocations.
 func (h *Heap) locate(a message.Addr) (span.Place, error) {
-	if h.hasSpans.Load() { // few have any, and who has none takes no lock
+	if h.hasSpans.Load() { // most clients have none, and skip the lock
 		h.mu.Lock()
 		p, ok := h.spans.Find(a)
 		h.mu.Unlock()
@@ -29,7 +29,7 @@ func (h *Heap) locate(a message.Addr) (span.Place, error) {
 	return span.Place{Company: c, Behind: a}, nil
 }
 
-// inSpans changes the cached block lists.
+// updateSpans calls f to change the cached block lists.
 func (h *Heap) updateSpans(f func(*span.Lists)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -37,10 +37,10 @@ func (h *Heap) updateSpans(f func(*span.Lists)) {
 	h.hasSpans.Store(h.spans.Len() > 0)
 }
 
-// forget forgets the cached block list that has an address.
+// forgetSpan drops the cached block list that contains an address.
 func (h *Heap) forgetSpan(a message.Addr) { h.updateSpans(func(l *span.Lists) { l.Forget(a) }) }
 
-// outside is the error for an address in no company's window.
+// outsideHeapError returns the error for an address that is in no company's window (address range).
 func (h *Heap) outsideHeapError(a message.Addr) error {
 	if a >= message.PrivateBase && a < message.PrivateBase+message.PrivateSize {
 		return message.Errorf(message.Forbidden, "%s is in the address range of programs' private heaps, which other clients cannot access; run `maps` to list them", a)
@@ -49,27 +49,26 @@ func (h *Heap) outsideHeapError(a message.Addr) error {
 	return message.Errorf(message.NotAllocated, "%s is outside the heap, which spans %s to %s", a, message.Addr(message.HeapBase), last.Limit()-1)
 }
 
-// messages are used again by access: neither a carrier nor a request keeps one that is over, whatever came of it.
+// messagePool recycles the messages of access. Neither a carrier nor a request retains a message after the request has ended.
 var messagePool = sync.Pool{New: func() any { return new(message.Message) }}
 
-// lend is message.New for access.
+// pooledMessage is message.New for a message that is passed to access.
 func pooledMessage(op message.Op) *message.Message {
 	m := messagePool.Get().(*message.Message)
 	*m = message.Message{Op: op, Source: message.NoNode, Target: message.NoNode, Final: message.NoNode}
 	return m
 }
 
-// access sends an operation on bytes, in a message that lend gave and that it takes back, to where they lie.
-// What the answer says of the place is learnt, and the operation sent again, a few times: an allocation can be freed
-// and its addresses given out anew.
+// access sends an operation on n bytes at a to the company that stores them, and returns m to messagePool. If the reply corrects
+// the location, access updates its cache and retries a few times: the allocation may have been freed and its addresses reused.
 func (h *Heap) access(ctx context.Context, a message.Addr, n uint64, m *message.Message) (*message.Message, error) {
 	answer, err := h.accessBy(ctx, a, n, m, h.do)
-	m.Data = nil // the caller's
+	m.Data = nil // it belongs to the caller
 	messagePool.Put(m)
 	return answer, err
 }
 
-// accessBy is access with a way of its own to send.
+// accessBy is access with a custom send function. It does not recycle m.
 func (h *Heap) accessBy(ctx context.Context, a message.Addr, n uint64, m *message.Message,
 	send func(context.Context, message.CompanyID, *message.Message) (*message.Message, error)) (*message.Message, error) {
 	for try := 0; ; try++ {
@@ -81,7 +80,7 @@ func (h *Heap) accessBy(ctx context.Context, a message.Addr, n uint64, m *messag
 			if try > 0 || !p.Last() {
 				return nil, errCrossesBlock
 			}
-			h.forgetSpan(a) // the allocation may have been freed, and the next one here be longer: its company knows
+			h.forgetSpan(a) // the allocation may have been replaced by a longer one, so let the company decide
 			continue
 		}
 		p.Address(m)
@@ -100,10 +99,10 @@ func (h *Heap) accessBy(ctx context.Context, a message.Addr, n uint64, m *messag
 	}
 }
 
-// errCrosses tells the caller of access to cut its piece at the end of the block.
+// errCrossesBlock tells the caller of access to split its piece at the end of the block.
 var errCrossesBlock = message.Errorf(message.Internal, "the range crosses the end of a block")
 
-// piece cuts the next piece of a transfer: at MaxData, and at the end of a block where that is known.
+// pieceSize returns the size of the next piece of a transfer: at most MaxData, and not past the end of a known block.
 func (h *Heap) pieceSize(a message.Addr, n int) int {
 	n = min(n, message.MaxData)
 	if p, err := h.locate(a); err == nil && p.Left > 0 && uint64(n) > p.Left {
@@ -112,8 +111,8 @@ func (h *Heap) pieceSize(a message.Addr, n int) int {
 	return n
 }
 
-// onePiece says that a transfer may be one message, as nearly all are: it is not long, and no cached block list says
-// where a block ends. That it does can still turn out.
+// onePiece reports whether a transfer can be tried as a single message, as nearly all can: it is short, and no cached block list
+// covers its address. It may still turn out to cross the end of a block.
 func (h *Heap) onePiece(n int, a message.Addr) bool {
 	if n > message.MaxData {
 		return false
@@ -152,7 +151,7 @@ func (h *Heap) transfer(ctx context.Context, p []byte, a message.Addr, do func(c
 					first, at = err, from
 				}
 				mu.Unlock()
-				cancel() // the other pieces need not go on
+				cancel() // stop the other pieces
 			}
 		})
 	}
@@ -166,9 +165,9 @@ func (h *Heap) transfer(ctx context.Context, p []byte, a message.Addr, do func(c
 	return first
 }
 
-// within refuses what leaves its spanning allocation: what lies behind its end may be another one, whose bytes must not be
-// touched. A cached block list may be of an allocation that is no more, so the company has the last word. Where none is
-// cached, the company refuses by itself.
+// checkSpanBounds refuses a transfer that extends past the end of its spanning allocation, because the following bytes may belong
+// to another allocation. The cached block list may be stale, so it asks the company before it refuses. Without a cached list, the
+// company checks the bounds itself.
 func (h *Heap) checkSpanBounds(ctx context.Context, n int, a message.Addr) error {
 	p, err := h.locate(a)
 	if err != nil || p.Left == 0 || Fits(p.Whole, "", a, uint64(n)) == nil {
@@ -178,7 +177,7 @@ func (h *Heap) checkSpanBounds(ctx context.Context, n int, a message.Addr) error
 	return h.checkBounds(ctx, "transfer", n, a)
 }
 
-// pieceOrHalves does a piece, or what it turns out to consist of.
+// transferPiece transfers one piece, and splits it further if it turns out to cross block boundaries.
 func (h *Heap) transferPiece(ctx context.Context, p []byte, a message.Addr, do func(ctx context.Context, p []byte, a message.Addr) error) error {
 	for len(p) > 0 {
 		if err := h.checkSpanBounds(ctx, len(p), a); err != nil {
@@ -199,8 +198,8 @@ func (h *Heap) transferPiece(ctx context.Context, p []byte, a message.Addr, do f
 
 // ReadAt reads len(p) bytes at address a into p. It reads all of them or fails; then p may hold some of them.
 //
-// NotAllocated means that no allocation holds a, OutOfBounds that the allocation ends before the last byte, and
-// InvalidArgument that p is empty.
+// NotAllocated means that no allocation contains a, OutOfBounds that the allocation ends before the last byte, and InvalidArgument
+// that p is empty.
 func (h *Heap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	if len(p) == 0 {
 		return message.Errorf(message.InvalidArgument, "cannot read 0 bytes at %s; the minimum size is 1 byte", a)
@@ -225,7 +224,7 @@ func (h *Heap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 }
 
 func (h *Heap) readPiece(ctx context.Context, p []byte, a message.Addr) error {
-	if h.cfg.Local != nil { // a part of an allocation that is known, or a page of many
+	if h.cfg.Local != nil { // a known part of a spanning allocation, or one piece of a longer read, may be cached
 		if at, err := h.locate(a); err == nil && (at.Left == 0 || uint64(len(p)) <= at.Left) {
 			if h.cfg.Local.Read(at.Behind, at.Txn, p) {
 				return nil
@@ -248,18 +247,18 @@ func (h *Heap) readPiece(ctx context.Context, p []byte, a message.Addr) error {
 	return nil
 }
 
-// WriteAt writes p at address a, and does not keep p. It returns the index of the write in its company's log; 0 if the node
-// that holds a lease has kept the write to itself (see [Written]).
+// WriteAt writes p at address a, and does not retain p. It returns the index of the write in its company's log, or 0 if the holder
+// of a lease has only cached the write (see [Written]).
 //
-// OutOfBounds means that the allocation ends before the last byte; then nothing is written. NotAllocated means that no
-// allocation holds a, and InvalidArgument that p is empty. A write of more than 1 MiB is done in pieces, and an error may leave
-// some of them written.
+// OutOfBounds means that the allocation ends before the last byte; then nothing is written. NotAllocated means that no allocation
+// contains a, and InvalidArgument that p is empty. A write of more than 1 MiB is split into pieces, and an error may leave some of
+// them written.
 func (h *Heap) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, error) {
 	w, err := h.Write(ctx, p, a)
 	return w.Index, err
 }
 
-// Write is WriteAt with a result that also says whether the bytes are in the log yet.
+// Write is like WriteAt, but its result also reports whether the bytes are in the log yet.
 func (h *Heap) Write(ctx context.Context, p []byte, a message.Addr) (Written, error) {
 	if len(p) == 0 {
 		return Written{}, message.Errorf(message.InvalidArgument, "cannot write 0 bytes at %s; the minimum size is 1 byte", a)
@@ -305,8 +304,8 @@ func (h *Heap) writePieces(ctx context.Context, p []byte, a message.Addr) (Writt
 	return w, err
 }
 
-// CompareAndSwap writes new to the 8 bytes at a if they are equal to old. The three are little-endian numbers, and a is a
-// multiple of 8. It returns what the bytes were before, and whether it has swapped them. Nobody sees a state in between.
+// CompareAndSwap atomically replaces the 8 bytes at a with new if they equal old. The bytes are a little-endian number, and a must
+// be a multiple of 8. It returns the previous value, and whether it has swapped.
 //
 // It fails like WriteAt. InvalidArgument means that a is not a multiple of 8.
 func (h *Heap) CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (current uint64, swapped bool, err error) {
@@ -325,8 +324,8 @@ func (h *Heap) CompareAndSwap(ctx context.Context, a message.Addr, old, new uint
 	return answer.Value, answer.Size == 1, nil
 }
 
-// FetchAdd adds delta to the 8 bytes at a, a little-endian number, and returns what it was before. a is a multiple of 8. The
-// sum wraps around, so that adding ^uint64(0) subtracts 1. It fails like CompareAndSwap.
+// FetchAdd atomically adds delta to the little-endian number in the 8 bytes at a, and returns the previous value. a must be a
+// multiple of 8. The sum wraps around, so adding ^uint64(0) subtracts 1. It fails like CompareAndSwap.
 func (h *Heap) FetchAdd(ctx context.Context, a message.Addr, delta uint64) (old uint64, err error) {
 	if scope.Active(ctx) {
 		old, _, err = h.updateScoped(ctx, a, func(is uint64) (uint64, bool) { return is + delta, true })
@@ -344,12 +343,13 @@ func (h *Heap) FetchAdd(ctx context.Context, a message.Addr, delta uint64) (old 
 	return answer.Value, nil
 }
 
-// wordCrosses is for a word at the end of an allocation: within one, blocks meet at pages.
+// wordOutOfBounds returns the error for a word that crosses the end of a block. Blocks meet at page boundaries, so that can only be
+// the end of the allocation.
 func wordOutOfBounds(a message.Addr) error {
 	return message.Errorf(message.OutOfBounds, "the 8 bytes at %s extend past the end of the allocation; run `who %s` to see its size", a, a)
 }
 
-// Lookup describes the allocation that holds a: its address and size, and the companies and nodes behind it. NotAllocated
+// Lookup describes the allocation that contains a: its address and size, and the companies and nodes that store it. NotAllocated
 // means that there is none.
 func (h *Heap) Lookup(ctx context.Context, a message.Addr) (message.Allocation, error) {
 	if p := snapshotOf(ctx); p != nil {
@@ -368,7 +368,7 @@ func (h *Heap) Lookup(ctx context.Context, a message.Addr) (message.Allocation, 
 	return message.Allocation{Address: answer.Address, Size: answer.Size, State: message.Allocated, Blocks: h.withNodes(answer.Blocks), Acks: message.Acks(answer.Length)}, nil
 }
 
-// withNodes fills in who owns each block.
+// withNodes fills in the owners of each block.
 func (h *Heap) withNodes(blocks []message.Block) []message.Block {
 	d := h.directory()
 	for i := range blocks {
@@ -379,7 +379,7 @@ func (h *Heap) withNodes(blocks []message.Block) []message.Block {
 	return blocks
 }
 
-// withBehind fills in what lies behind each block, as far as it is known here: lists do not carry it.
+// withBehind fills in each block's backing address (Block.Behind) from the cache, where it can. Listings do not include it.
 func (h *Heap) withBehind(blocks []message.Block) []message.Block {
 	if len(blocks) == 0 {
 		return blocks
@@ -396,9 +396,9 @@ func (h *Heap) withBehind(blocks []message.Block) []message.Block {
 	return blocks
 }
 
-// Table lists at most limit allocations, in the order of their addresses, beginning at address from. Fewer than limit
-// mean that there are no more. The leaders of the companies are asked one after another, so the list is no atomic view.
-// If one fails, the allocations listed so far come with its error.
+// Table lists at most limit allocations in address order, starting at from. A shorter result means that there are no more. The
+// companies' leaders are asked one after another, so the list is not an atomic view. If one fails, Table returns the allocations
+// listed so far with the error.
 func (h *Heap) Table(ctx context.Context, from message.Addr, limit int) ([]message.Allocation, error) {
 	if p := snapshotOf(ctx); p != nil {
 		return h.tableInSnapshot(p, from, limit)
@@ -434,8 +434,8 @@ func (h *Heap) Table(ctx context.Context, from message.Addr, limit int) ([]messa
 // tablePage is how many allocations a company lists at once.
 const tablePage = 1000
 
-// tablePage lists allocations of one company, beginning at an address, and says where the next page begins; 0 if this is the last
-// one. A page can be shorter than asked for and not the last.
+// tablePage lists allocations of one company, starting at from. It also returns where the next page starts, or 0 after the last
+// page. A page may be short without being the last.
 func (h *Heap) tablePage(ctx context.Context, id message.CompanyID, from message.Addr, most int) ([]message.Allocation, message.Addr, error) {
 	m := message.New(message.TABLE)
 	m.Address, m.Value = from, uint64(most)

@@ -11,11 +11,11 @@ import (
 	"dmalloc/internal/transport/auth"
 )
 
-// Options are how a client connects. The zero value is plain TCP, for nodes that have no certificates.
+// Options configure how a client connects. The zero value is plain TCP, for nodes that have no certificates.
 type Options struct {
 	Certs *certs.Config // the certificate of this side, and the authority that it trusts; nil: no TLS
-	// Launcher says that this side starts the nodes. Only the launcher sets it. With certificates it has no effect, because
-	// the launcher's certificate says the same.
+	// Launcher marks this side as the process that starts the nodes. Only the launcher sets it. With certificates it has no effect,
+	// because the launcher's certificate already identifies it.
 	Launcher bool
 	Confirm  bool // a majority confirms each read: Config.Confirm
 	// Chronicle is Config.Chronicle for Connect. Only the launcher sets it: DialWith asks the launcher by itself.
@@ -32,7 +32,7 @@ type Options struct {
 	learned []auth.Key // from a node of the same Unix user; see Conn.Options
 }
 
-// keys returns what answers the challenges of nodes.
+// keys returns the keys with which the client answers a node's authentication challenge.
 func (o Options) keys() []auth.Key {
 	if o.Token == "" || slices.Contains(o.learned, auth.KeyOf(o.Token)) {
 		return o.learned

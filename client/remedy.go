@@ -8,11 +8,11 @@ import (
 	"dmalloc/message"
 )
 
-// remedyTime is how long the launcher may take to say what it broke on purpose, for the text of an error.
+// remedyTimeout bounds the requests to the launcher that remedy makes for an error text.
 const remedyTimeout = 300 * time.Millisecond
 
-// remedy says what to do about nodes that do not do their work: to end the faults that were made there on purpose or, if there
-// are none, what otherwise helps. otherwise may name commands that need a launcher. ctx may be over.
+// remedy returns advice about nodes that are not working: to heal the faults that were injected there or, if there are none,
+// otherwise. otherwise may name commands that need a launcher. remedy works even after ctx has ended.
 func (h *Heap) remedy(ctx context.Context, nodes []message.NodeID, otherwise string) string {
 	if h.cfg.Faults == nil {
 		return otherwise

@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// An error names what was broken on purpose and ends it. Only a read says that nothing was read, and a command that waits says
-// so once, however many requests it makes.
+// An error names the injected faults and how to heal them. Only a read reports that nothing was read. A command that waits sends
+// one notice, however many requests it makes.
 func TestErrorSuggestsRemedy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leaderless := func(m *message.Message) *message.Message { return m.Answer(message.NotLeader, "") }
@@ -39,7 +39,7 @@ func TestErrorSuggestsRemedy(t *testing.T) {
 		for name, text := range map[string]string{
 			"read":   try(func(ctx context.Context) error { return h.ReadAt(ctx, make([]byte, 1), a) }),
 			"write":  try(func(ctx context.Context) error { _, err := h.WriteAt(ctx, []byte("x"), a); return err }),
-			"lookup": try(func(ctx context.Context) error { _, err := h.Lookup(ctx, a); return err }), // with which a long write begins
+			"lookup": try(func(ctx context.Context) error { _, err := h.Lookup(ctx, a); return err }), // the first step of a long write
 		} {
 			if !strings.HasSuffix(text, "; injected faults: partition 0|1|2 (end with `heal`)") || strings.Contains(text, "nothing was read") != (name == "read") {
 				t.Errorf("%s: %s", name, text)
@@ -50,7 +50,7 @@ func TestErrorSuggestsRemedy(t *testing.T) {
 			t.Errorf("said %q", said)
 		}
 		mu.Unlock()
-		faults = []Fault{{ID: 2, Kind: "slow", Fault: "slow 7 8 1s"}} // of others
+		faults = []Fault{{ID: 2, Kind: "slow", Fault: "slow 7 8 1s"}} // on other nodes
 		if text := try(func(ctx context.Context) error { return h.ReadAt(ctx, make([]byte, 1), a) }); !strings.HasSuffix(text, "; try again, or run `status`") {
 			t.Error(text)
 		}

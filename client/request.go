@@ -20,55 +20,56 @@ import (
 	"dmalloc/message"
 )
 
-// request is one message on its way to a company, through all its attempts.
+// request is the state of one message to a company, across all its attempts. It runs in rounds: each round tries the cached leader
+// and then the other owners, following redirects, and a backoff separates the rounds.
 //
-// It belongs to the goroutine that makes it, and needs no lock. Only the channel arrivals is shared: there the carrier
-// says what came of each copy, under the copy's tag.
+// A request belongs to the goroutine that created it, and needs no lock. Only the channel events is shared: the carrier posts the
+// result of each attempt there, with the attempt's tag.
 //
-// A request is used again for another message once every copy has ended and no node was asked for a sign of life: then the
-// carrier has nothing more to say. If it does say something, the tag is of no attempt of the next use, and is passed
-// over. So a read or write that the leader answers at once makes no garbage but the answer.
+// A request is reused if all its attempts have ended and none asked for an ALIVE, because the carrier then has nothing more to
+// post. If it posts anyway, the tag matches no attempt of the next use, and the event is ignored. A read or write that the leader
+// answers immediately therefore allocates only the reply.
 type request struct {
 	h       *Heap
 	company message.CompanyID
 	m       *message.Message
 	begin   time.Time
-	timed   bool               // its copies say how old it is
-	planned *message.Directory // by which its keys were encoded; nil unless it is fenced
+	timed   bool               // its attempts carry its age
+	planned *message.Directory // the directory with which its keys were encoded; nil unless it is fenced
 	trace   func(Event)
 
 	near           bool                     // the home node is asked first
-	only           message.NodeID           // the one node to ask, whoever leads; NoNode: the company's leader
-	forwards       bool                     // for a holder: no other one is asked, and Leased is an answer
-	silent         map[message.NodeID]error // why owners gave no sign of life, last time they were asked; nil while there are none
-	sent           bool                     // an attempt left and was not answered definitely: the outcome may be unknown
-	alive          bool                     // somebody works on it
-	notified       bool                     // that it waits
+	only           message.NodeID           // the only node to ask; NoNode means the company's leader
+	forwards       bool                     // sent for a lease holder: it goes to no other holder, and Leased is a final reply
+	silent         map[message.NodeID]error // the owners that did not respond when last asked, and why; nil if there are none
+	sent           bool                     // an attempt was sent and not definitely refused, so it may have been applied
+	alive          bool                     // a node has shown that it is working on the request
+	notified       bool                     // the user was told that the request is waiting
 	gaveUp         bool
 	lastErr        error
-	lastRefusal    message.Code     // of the last refusal that led elsewhere
-	declined       refusalReason    // the most telling refusal of this round
-	blocked        refusalReason    // the same of the last complete round, unless an owner has worked on the request since
-	leased         bool             // the last answer was that a lease forbids it
-	blockingLeases []message.Lease  // those that do
-	lagging        []message.NodeID // the change is made, and the owners there had not applied it when the leader said so last
-	endedTxns      []message.Txn    // transactions that were in the way of a read, and had ended at their homes
-	took           time.Duration    // of the last attempt
-	lease          *leases.Held     // whose holder is being asked; nil: the company
-	redirected     bool             // the holder sent it away
-	sessionChanged bool             // the holder has begun a new session, and an older one may have absorbed it
+	lastRefusal    message.Code     // the code of the last refusal that led to a retry
+	declined       refusalReason    // the most informative refusal of this round
+	blocked        refusalReason    // the same for the last complete round, unless an owner has worked on the request since
+	leased         bool             // the last reply was Leased
+	blockingLeases []message.Lease  // the leases that this reply listed
+	lagging        []message.NodeID // the change is committed, but these owners lacked it at the leader's last reply
+	endedTxns      []message.Txn    // prepared transactions that blocked a read, and had ended at their home companies
+	took           time.Duration    // the duration of the last attempt
+	lease          *leases.Held     // the lease whose holder is being asked; nil when the company is asked
+	redirected     bool             // the holder has refused, so the leader is asked
+	sessionChanged bool             // the holder has started a new session, and an older one may have absorbed the write
 
-	inFlight    []*attempt // that are under way, oldest first
+	inFlight    []*attempt // oldest first
 	inFlightBuf [2]*attempt
-	first       attempt // where the first one lies
-	fresh       bool    // nothing was sent, nor waited for, since begin
-	started     int     // attempts
-	ended       int     // of them
-	askedAlive  bool    // one was asked to say that it lives
+	first       attempt // storage for the first attempt
+	fresh       bool    // nothing was sent or waited for yet, so begin is still the current time
+	started     int     // the number of attempts started
+	ended       int     // the number of attempts that got a reply or an error
+	askedAlive  bool    // an attempt has asked for an ALIVE
 	probes      []uint64
 	events      eventQueue
-	tag         uint64      // of the last attempt; goes on when the request is used again
-	timer       *time.Timer // of what it waits for; nobody else waits for it, and so it need not be stopped
+	tag         uint64      // of the last attempt; keeps counting when the request is reused
+	timer       *time.Timer // only this request waits for it, so it need not be stopped
 }
 
 // newRequestPool returns the pool that a Heap shares with those derived from it. It is not global, because a channel or a timer
@@ -77,8 +78,8 @@ func newRequestPool() *sync.Pool {
 	return &sync.Pool{New: func() any { return &request{events: make(eventQueue, maxQueuedEvents)} }}
 }
 
-// do has the message done by the company's leader, whoever that is, until ctx ends. A logged message
-// gets its number here and keeps it through all attempts. The answer may still be a refusal.
+// do sends m to the company's leader, and retries until it has a final reply or ctx ends. A logged message gets its sequence number
+// here and keeps it in all attempts. The reply may be a refusal.
 func (h *Heap) do(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
 	if !m.Op.Logged() {
 		return h.doNumbered(ctx, company, m)
@@ -98,18 +99,18 @@ func (h *Heap) do(ctx context.Context, company message.CompanyID, m *message.Mes
 	return r.answer()
 }
 
-// number gives a logged message the name under which it is done once.
+// assignSeq gives a logged message the client ID and sequence number by which the company deduplicates it.
 func (h *Heap) assignSeq(m *message.Message) {
 	m.Client, m.Attempt = h.id, message.Attempt{}
 	m.Seq, m.Low = h.seqs.Begin()
 }
 
-// again is do for a message that has its number.
+// doNumbered is do for a message that already has a sequence number, or needs none.
 func (h *Heap) doNumbered(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
 	return h.run(ctx, company, m).answer()
 }
 
-// result is how a request ended, and whether it may have happened.
+// result is how a request ended. sent is whether it may have been applied.
 type result struct {
 	m        *message.Message
 	err      error
@@ -119,7 +120,7 @@ type result struct {
 
 func (r result) answer() (*message.Message, error) { return r.m, r.err }
 
-// run makes attempts until one ends the request or ctx ends.
+// run sends m until it has a final reply or ctx ends. If a lease covers its bytes, the holder is asked before the leader.
 func (h *Heap) run(ctx context.Context, company message.CompanyID, m *message.Message) (end result) {
 	if x := proofs.Request(ctx, m); x != nil {
 		defer func() { proofs.Collect(x, company, end.m) }()
@@ -143,7 +144,7 @@ func (h *Heap) run(ctx context.Context, company message.CompanyID, m *message.Me
 	return r.run(ctx)
 }
 
-// request begins one message's way to a company; close ends it.
+// request returns a request for m from the pool. The caller must close it.
 func (h *Heap) request(company message.CompanyID, m *message.Message) *request {
 	r := h.requests.Get().(*request)
 	r.h, r.company, r.m, r.begin, r.fresh, r.trace, r.only = h, company, m, time.Now(), true, h.tracer(), message.NoNode
@@ -172,7 +173,7 @@ func (r *request) run(ctx context.Context) result {
 			return result{m: r.m.Fail(err), outdated: true}
 		}
 		first, known := r.leader()
-		if known { // as it nearly always is, and does it: the list of all is not made then
+		if known { // the common case, which avoids building the list of candidates
 			if end, over := r.try(ctx, first); over {
 				return end
 			}
@@ -188,7 +189,7 @@ func (r *request) run(ctx context.Context) result {
 				return end
 			}
 			if r.leased {
-				break // it is the leader who says so: the others have nothing to add
+				break // that reply came from the leader, so the others need not be asked
 			}
 		}
 		r.endRound()
@@ -212,7 +213,7 @@ func (r *request) fence(ctx context.Context) (err error) {
 	return err
 }
 
-// attempt returns the Attempt for a copy that is sent now.
+// attempt returns the message.Attempt for a transmission that is sent now.
 func (r *request) attempt() message.Attempt {
 	if r.timed && (r.m.Attempt.Age != 0 || r.sent || r.hasInFlight()) {
 		return r.m.Attempt.After(time.Since(r.begin))
@@ -220,7 +221,7 @@ func (r *request) attempt() message.Attempt {
 	return r.m.Attempt
 }
 
-// try asks one node, and those that it names. It says whether that ended the request.
+// try asks one node and follows its redirects. It reports whether the request has ended.
 func (r *request) try(ctx context.Context, to message.NodeID) (result, bool) {
 	a, next := r.ask(ctx, to)
 	for hops := 0; a == nil && next != message.NoNode && next != to && hops < 3; hops++ {
@@ -236,7 +237,7 @@ func (r *request) try(ctx context.Context, to message.NodeID) (result, bool) {
 	return result{}, false
 }
 
-// leader is who is believed to lead, unless another one is to be asked first.
+// leader returns the cached leader, unless it is silent or another node must be asked first.
 func (r *request) leader() (message.NodeID, bool) {
 	if r.near || r.only != message.NoNode {
 		return message.NoNode, false
@@ -245,7 +246,7 @@ func (r *request) leader() (message.NodeID, bool) {
 	return l.Node, ok && r.silent[l.Node] == nil
 }
 
-// close forgets what is still under way, and keeps the request for another message if it may. Nobody uses it then.
+// close abandons the attempts in flight, and returns the request to the pool if that is safe. r must not be used afterwards.
 func (r *request) close() {
 	h := r.h
 	if r.notified && !r.gaveUp {
@@ -263,20 +264,20 @@ func (r *request) close() {
 	}
 }
 
-// alarm is a channel on which something comes after a time, instead of what was asked for before.
+// resetTimer restarts the request's only timer, and returns its channel.
 func (r *request) resetTimer(after time.Duration) <-chan time.Time {
 	if r.timer == nil {
 		r.timer = time.NewTimer(after)
 	} else {
-		r.timer.Reset(after) // what came and was not looked at does not come any more
+		r.timer.Reset(after) // this also discards an expiry that was not received
 	}
 	return r.timer.C
 }
 
-// open says that copies are under way of which nothing is known.
+// hasInFlight reports whether any attempt still awaits its reply.
 func (r *request) hasInFlight() bool { return len(r.inFlight) > 0 }
 
-// copies are how many are under way to a node, the first of them and the last.
+// attemptsTo returns the number of attempts in flight to a node, and the first and last of them.
 func (r *request) attemptsTo(to message.NodeID) (n int, first, last *attempt) {
 	for _, t := range r.inFlight {
 		if t.to != to {
@@ -290,7 +291,7 @@ func (r *request) attemptsTo(to message.NodeID) (n int, first, last *attempt) {
 	return n, first, last
 }
 
-// candidates lists the company's owners: the believed leader first, the silent ones last.
+// candidates lists the company's owners: the cached leader first, and the silent ones last.
 func (r *request) candidates() []message.NodeID {
 	if r.only != message.NoNode {
 		return []message.NodeID{r.only}
@@ -321,8 +322,8 @@ func (r *request) candidates() []message.NodeID {
 	return nodes
 }
 
-// rest is the backoff after a round in which no owner served the request. It reports the wait and refreshes the directory.
-// It returns a final reply that arrives meanwhile, and whether there is no time for another round.
+// backoff waits after a round in which no owner served the request. It notifies the user of a long wait, and sometimes refreshes
+// the directory. It returns a final reply that arrives meanwhile, and whether there is no time for another round.
 func (r *request) backoff(ctx context.Context, round int) (*message.Message, bool) {
 	notifyAfter := r.h.electionGrace()
 	if r.leased {
@@ -347,7 +348,7 @@ func (r *request) backoff(ctx context.Context, round int) (*message.Message, boo
 	pause := min(5<<min(round, 4), 50)
 	wait := time.Duration(pause+rand.IntN(pause)) * time.Millisecond
 	if end, ok := ctx.Deadline(); ok && r.leased && time.Until(end) < wait+2*r.took {
-		return nil, true // one more would be cut off, and then nobody knew that nothing was done
+		return nil, true // the deadline would interrupt another attempt, and make a definite refusal an unknown outcome
 	}
 	r.fresh = false
 	over := r.resetTimer(wait)
@@ -365,7 +366,7 @@ func (r *request) backoff(ctx context.Context, round int) (*message.Message, boo
 	}
 }
 
-// normal is how long a company may be without a leader when one has died: an election of three times the shortest length.
+// electionGrace returns how long a company may normally be leaderless after a failure: three minimum election timeouts.
 func (h *Heap) electionGrace() time.Duration {
 	s := h.directory().Settings
 	return max(time.Second, 3*time.Duration(s.Election*s.Tick)*time.Millisecond)
@@ -384,11 +385,11 @@ func (r *request) traceNote(format string, args ...any) {
 	}
 }
 
-// manyAsk is the number of nodes from which on they spread their questions for the directory over its owners.
+// largeClusterNodes is the cluster size from which nodes spread their directory requests over the directory's owners.
 const largeClusterNodes = 32
 
-// refresh asks for the directory: its owners first, who apply it, then everybody else. The home node comes
-// last: it may be this very process, which knows what this client knows.
+// refresh fetches the directory from the first node that responds. It asks the directory's owners first, and then the others. The
+// home node comes last, because it may be this process, which knows no more than this client.
 func (h *Heap) refresh(ctx context.Context) {
 	d := h.directory()
 	var order []message.NodeID
@@ -436,7 +437,7 @@ func (h *Heap) refresh(ctx context.Context) {
 	}
 }
 
-// startNode is the node that is asked first where any may answer.
+// startNode returns the node to ask first for a request that any node can serve.
 func (h *Heap) startNode() message.NodeID {
 	if h.cfg.Home == message.NoNode {
 		return 0

@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// script is a Carrier whose nodes are functions. A function that returns nil is silent.
+// scriptedCarrier is a Carrier whose nodes are functions. A node whose function returns nil is silent.
 type scriptedCarrier struct {
 	mu    sync.Mutex
 	nodes map[message.NodeID]func(m *message.Message) *message.Message
@@ -98,8 +98,7 @@ func open(t *testing.T, nodes map[message.NodeID]func(m *message.Message) *messa
 
 func silent(*message.Message) *message.Message { return nil }
 
-// A wrong or dead leader costs the client a redirect, never its user an error, and the number of the
-// request stays the same through all of it.
+// A wrong or dead leader causes a redirect, not an error, and the request keeps its sequence number.
 func TestFindsTheLeader(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes map[message.NodeID]func(m *message.Message) *message.Message
@@ -156,7 +155,7 @@ func TestWaitsOutAnElection(t *testing.T) {
 	}
 }
 
-// When nobody can serve, the error says what is known.
+// When no owner can serve a request, the error reports whether it may have been applied.
 func TestErrorReportsOutcome(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes map[message.NodeID]func(m *message.Message) *message.Message

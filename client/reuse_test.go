@@ -12,12 +12,12 @@ import (
 	"dmalloc/message"
 )
 
-// rude is a Carrier that keeps to nothing: it answers at once or late, twice, says after the answer that the node lives, and
-// answers what was given up. A read's answer says which address was read, so that one that is for another read is seen.
+// unrulyCarrier is a Carrier that breaks its contract: it replies late or twice, sends ALIVE after the reply, and replies to
+// abandoned requests. The reply to a read contains the address, which exposes a reply that reaches the wrong request.
 type unrulyCarrier struct {
 	mu      sync.Mutex
 	rng     *rand.Rand
-	delayed []func() // what is said much later
+	delayed []func() // events that are delivered much later
 	tasks   sync.WaitGroup
 }
 
@@ -31,7 +31,7 @@ func (c *unrulyCarrier) Ask(to message.NodeID, m *message.Message, s transport.S
 	switch c.rng.IntN(6) {
 	case 0:
 		done()
-	case 1: // the answer, and a second one, on goroutines of their own
+	case 1: // two replies, each on its own goroutine
 		later(done)
 		later(done)
 	case 2:
@@ -41,7 +41,7 @@ func (c *unrulyCarrier) Ask(to message.NodeID, m *message.Message, s transport.S
 	case 4: // one now, and one among the answers of other requests
 		later(done)
 		c.delayed = append(c.delayed, done, alive)
-	case 5: // none before it is given up
+	case 5: // no reply until the attempt is abandoned
 		c.delayed = append(c.delayed, done)
 	}
 	if len(c.delayed) > 32 {
@@ -57,7 +57,7 @@ func (c *unrulyCarrier) Forget(uint64)                   {}
 func (c *unrulyCarrier) Heard(message.NodeID) time.Time  { return time.Now() }
 func (c *unrulyCarrier) SetDirectory(*message.Directory) {}
 
-// Requests are used again: none ever gets what was for another one, whatever is said to it when it is over.
+// A reused request never accepts a reply to an earlier use, whatever the carrier posts after that use has ended.
 func TestReusedRequestIgnoresOldReplies(t *testing.T) {
 	c := &unrulyCarrier{rng: rand.New(rand.NewPCG(3, 4))}
 	h, err := New(Config{Carrier: c, Directory: threeNodes(), Attempt: time.Millisecond})
@@ -69,7 +69,7 @@ func TestReusedRequestIgnoresOldReplies(t *testing.T) {
 		all.Go(func() {
 			for i := range 500 {
 				limit := 30 * time.Second
-				if i%5 == 0 { // some are given up
+				if i%5 == 0 { // some time out
 					limit = time.Duration(i) * time.Microsecond
 				}
 				ctx, cancel := context.WithTimeout(t.Context(), limit)
@@ -90,11 +90,11 @@ func TestReusedRequestIgnoresOldReplies(t *testing.T) {
 	c.tasks.Wait()
 }
 
-// A request is used again only where all that was sent has ended, and nothing was asked to say that it lives.
+// A request is reused only if all its attempts have ended and none has asked for an ALIVE.
 func TestRequestReuseConditions(t *testing.T) {
 	const none = 0
 	for name, c := range map[string]struct {
-		asked bool // to say that it lives
+		asked bool // for an ALIVE
 		ends  int  // of two copies
 		again bool
 	}{
@@ -126,13 +126,12 @@ func TestRequestReuseConditions(t *testing.T) {
 	}
 }
 
-// heardNow is far with nodes that were just heard.
+// heardNow is a manualCarrier whose nodes were just heard from.
 type heardNow struct{ *manualCarrier }
 
 func (heardNow) Heard(message.NodeID) time.Time { return time.Now() }
 
-// A message is sent as it lies, and each copy of it names the node that it goes to, and asks for a sign of life only where it
-// should.
+// Each attempt names its own target, asks for an ALIVE only when it should, and leaves the caller's message unchanged.
 func TestCopiesNameTheirNodes(t *testing.T) {
 	f := &manualCarrier{more: make(chan struct{}, 1)}
 	h, err := New(Config{Carrier: heardNow{f}, Directory: threeNodes()})

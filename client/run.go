@@ -9,34 +9,35 @@ import (
 	"dmalloc/message"
 )
 
-// Runs hands out small blocks that this process, a node, has set aside. Many goroutines call it at once. Only Tell may wait.
+// Runs allocates small blocks from the runs (ranges of preallocated blocks) of the node in this process. The companies learn of
+// those allocations later. It must be safe for concurrent use, and only Tell may block.
 type Runs interface {
-	// Take hands out a block of size bytes, all zero; false if none is at hand.
+	// Take allocates a block of size bytes, all zero. It returns false if none is available.
 	Take(size uint64) (message.Allocation, bool)
-	// Handed finds the run of a block that the node has handed out, and how many blocks of that run it has handed out. False
-	// means that the block is of no run, or that its company knows of it already.
+	// Handed finds the run of a block that the node has allocated, and how many blocks of that run it has allocated. It returns
+	// false if the block is in no run, or if its company already knows of it.
 	Handed(a message.Addr) (session, number, handed uint64, ok bool)
-	// Tell lets the companies know what was handed out until now.
+	// Tell reports all allocations made so far to their companies.
 	Tell(ctx context.Context) error
 }
 
-// guest is what a client knows of the blocks that its node, another process, hands out to it.
+// preallocCache is the client's state for preallocated blocks that it gets from its node, if that is another process.
 type preallocCache struct {
 	mu        sync.Mutex
-	skipUntil time.Time                  // until then the node is not asked: it gave no sign of life
-	late      []message.Allocation       // that came too late for who asked: the next who asks gets them
-	recent    map[message.Addr]time.Time // handed out a moment ago: their company may not know
-	order     []message.Addr             // of recent, oldest first
+	skipUntil time.Time                  // the node did not respond, so it is not asked until then
+	late      []message.Allocation       // blocks that arrived after their Malloc stopped waiting; later calls get them
+	recent    map[message.Addr]time.Time // blocks allocated just now, which their company may not know of yet
+	order     []message.Addr             // the keys of recent, oldest first
 }
 
 const (
 	maxLateBlocks   = 64
 	maxRecentBlocks = 64
-	runReportDelay  = 100 * time.Millisecond // after which a company knows what was handed out
+	runReportDelay  = 100 * time.Millisecond // after this time, a company knows of an allocated block
 	skipNodeFor     = time.Second
 )
 
-// stray takes a block out that came too late for another one.
+// takeLate removes and returns a late block of the given size.
 func (c *preallocCache) takeLate(size uint64) (message.Allocation, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -49,7 +50,7 @@ func (c *preallocCache) takeLate(size uint64) (message.Allocation, bool) {
 	return message.Allocation{}, false
 }
 
-// late keeps a block that nobody waits for any more.
+// addLate keeps a block whose Malloc has stopped waiting.
 func (c *preallocCache) addLate(a message.Allocation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -72,21 +73,21 @@ func (c *preallocCache) addRecent(a message.Addr) {
 	c.order = append(c.order, a)
 }
 
-// isQuiet says whether the node is not to be asked now.
+// shouldSkipNode reports whether skipNode was called recently.
 func (c *preallocCache) shouldSkipNode() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return time.Now().Before(c.skipUntil)
 }
 
-// hush has it not be asked for a while.
+// skipNode stops the requests to the node for a while.
 func (c *preallocCache) skipNode() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.skipUntil = time.Now().Add(skipNodeFor)
 }
 
-// isNew says whether a block was handed out a moment ago.
+// isRecent reports whether a block is so new that its company may not know of it.
 func (c *preallocCache) isRecent(a message.Addr) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -94,11 +95,11 @@ func (c *preallocCache) isRecent(a message.Addr) bool {
 	return ok && time.Since(at) < runReportDelay
 }
 
-// runs says whether the user's node hands out blocks by itself.
+// preallocates reports whether nodes allocate small blocks themselves, from runs.
 func (h *Heap) preallocates() bool { return h.directory().Settings.Runs > 0 }
 
-// takeAside has the user's node hand out a block, if it can at once. A keyed request goes through the log, which
-// remembers its answer.
+// takePreallocated gets a preallocated block from the user's node, if one is available immediately. A keyed request must go through
+// the log instead, so that its reply is remembered.
 func (h *Heap) takePreallocated(ctx context.Context, size uint64) (message.Allocation, bool) {
 	if size > message.MaxRunSize || h.seqs.Pinned || !h.preallocates() {
 		return message.Allocation{}, false
@@ -119,7 +120,7 @@ func (h *Heap) takePreallocated(ctx context.Context, size uint64) (message.Alloc
 	return h.requestPreallocated(ctx, size)
 }
 
-// askAside asks the user's node once, and waits for as long as it takes to see whether it lives.
+// requestPreallocated sends a single TAKE to the user's node, and waits for at most nodeTimeout.
 func (h *Heap) requestPreallocated(ctx context.Context, size uint64) (message.Allocation, bool) {
 	if h.prealloc.shouldSkipNode() {
 		return message.Allocation{}, false
@@ -139,7 +140,7 @@ func (h *Heap) requestPreallocated(ctx context.Context, size uint64) (message.Al
 	event(m)
 	var (
 		mu        sync.Mutex
-		abandoned bool // nobody waits
+		abandoned bool // the caller has stopped waiting
 		answer    = make(chan *message.Message, 1)
 	)
 	h.start(h.cfg.Home, m, func(a *message.Message, err error) {
@@ -147,7 +148,7 @@ func (h *Heap) requestPreallocated(ctx context.Context, size uint64) (message.Al
 		defer mu.Unlock()
 		switch {
 		case !abandoned:
-			answer <- a // has room; nil for an error
+			answer <- a // never blocks; a is nil after an error
 		case err == nil && a.Status == message.Done:
 			h.prealloc.addLate(h.allocationFromTake(a))
 		}
@@ -162,7 +163,7 @@ func (h *Heap) requestPreallocated(ctx context.Context, size uint64) (message.Al
 	}
 	mu.Lock()
 	abandoned = true
-	if a == nil && len(answer) > 0 { // it came just now
+	if a == nil && len(answer) > 0 { // it has just arrived
 		a = <-answer
 	}
 	mu.Unlock()
@@ -178,13 +179,13 @@ func (h *Heap) requestPreallocated(ctx context.Context, size uint64) (message.Al
 	return h.allocationFromTake(a), true
 }
 
-// aside is the allocation in the answer to TAKE.
+// allocationFromTake returns the allocation in a reply to TAKE.
 func (h *Heap) allocationFromTake(a *message.Message) message.Allocation {
 	return message.Allocation{Address: a.Address, Size: a.Size, State: message.Allocated, Blocks: h.withNodes(a.Blocks)}
 }
 
-// ofRun puts into a FREE what its node knows of the block, or has the node tell it. Without it the FREE of a block
-// that was handed out a moment ago is refused for a moment.
+// prepareRunFree makes sure that the company knows of a preallocated block before it is freed. It adds the run's state to the FREE,
+// or has the node report the block. Otherwise the company would briefly refuse to free a block that was just allocated.
 func (h *Heap) prepareRunFree(ctx context.Context, m *message.Message) {
 	if h.cfg.Runs != nil {
 		if session, number, handed, ok := h.cfg.Runs.Handed(m.Address); ok {
@@ -197,18 +198,18 @@ func (h *Heap) prepareRunFree(ctx context.Context, m *message.Message) {
 	}
 }
 
-// told has the user's node tell what it has handed out, so that what is listed now is what there is.
+// reportRuns makes the user's node report its allocations to the companies, so that a following listing is exact.
 func (h *Heap) reportRuns(ctx context.Context) {
 	switch {
 	case !h.preallocates():
 	case h.cfg.Runs != nil:
-		_ = h.cfg.Runs.Tell(ctx) // without it the list has what may be handed out, too
+		_ = h.cfg.Runs.Tell(ctx) // if it fails, the listing also has blocks that may not be allocated
 	case h.cfg.Home != message.NoNode:
 		h.sendTell(ctx, 0)
 	}
 }
 
-// tell asks the node, if it gives signs of life; 0 means for all.
+// sendTell asks the node to report the block at a, or all blocks if a is 0. It skips a node that was recently silent.
 func (h *Heap) sendTell(ctx context.Context, a message.Addr) {
 	if h.prealloc.shouldSkipNode() {
 		return

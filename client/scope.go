@@ -121,14 +121,14 @@ func (h *Heap) freeScoped(ctx context.Context, a message.Addr) error {
 	return tx.free(scope.Without(ctx), a)
 }
 
-// lookupPast is Lookup in a snapshot. The nodes of each block are the current owners of its company, which store the snapshot.
+// lookupInSnapshot is Lookup in a snapshot. The nodes of each block are the current owners of its company, which store the snapshot.
 func (h *Heap) lookupInSnapshot(p *Past, a message.Addr) (message.Allocation, error) {
 	x, err := p.Find(a)
 	x.Blocks = h.withNodes(slices.Clone(x.Blocks))
 	return x, err
 }
 
-// tablePast is Table in a snapshot.
+// tableInSnapshot is Table in a snapshot.
 func (h *Heap) tableInSnapshot(p *Past, from message.Addr, limit int) (all []message.Allocation, err error) {
 	for x, err := range p.Table(from) {
 		if err != nil || len(all) >= limit {

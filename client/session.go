@@ -21,36 +21,36 @@ import (
 	"dmalloc/message"
 )
 
-// Session is a transaction that lives across calls, for people and for programs that wait for others in between: see Heap.Begin.
-// One goroutine uses it at a time.
+// Session is a transaction that lasts across calls, for interactive use and for programs that wait between its steps: see
+// Heap.Begin. Only one goroutine may use it at a time.
 //
-//	Begin ──▶ reads and changes ──▶ Commit ──▶ done, or Conflict: nothing was done
-//	                            └─▶ Abort      Timeout, Unavailable: Commit again, it is done once
+//	Begin ──▶ reads and changes ──▶ Commit ──▶ done, or Conflict: nothing was changed
+//	                            └─▶ Abort      Timeout, Unavailable: call Commit again; it is applied once
 type Session struct {
 	h           *Heap
-	id          message.ClientID // its commit is done once under this name
+	id          message.ClientID // the idempotency key of its commit
 	tx          *Tx
-	allocated   []message.Addr               // allocated for it: free again unless it commits
-	held        uint64                       // bytes of what it has read and will write
-	sent        map[message.CompanyID]uint64 // of them, what a company will get at least
+	allocated   []message.Addr               // its allocations, which are freed unless it commits
+	held        uint64                       // the bytes of its buffered reads and writes
+	sent        map[message.CompanyID]uint64 // a lower bound on the bytes that the commit sends to each company
 	inDoubt     bool                         // Commit was called, and its outcome is unknown
-	firstCommit time.Time                    // when it was called
+	firstCommit time.Time                    // when Commit was first called
 	ended       bool
 }
 
-// Committed says what a transaction has changed.
+// Committed describes what a transaction has changed.
 type Committed struct {
-	Changes   int                 // how many there were
-	Companies []message.CompanyID // where they are
+	Changes   int                 // the number of changes
+	Companies []message.CompanyID // the companies that they are in
 }
 
-// mostHeld bounds what a session keeps of what it has read and will write. What it writes has bounds by company, too.
+// mostHeld limits the reads and writes that a session buffers. Writes are also limited per company.
 const mostHeld = 64 << 20
 
-// Begin begins a transaction that lives until Commit or Abort. It locks nothing, so others can change what it has read: then Commit fails
-// with Conflict. If the program dies, nothing is done. Atomically is shorter, faster, and begins anew by itself.
+// Begin starts an optimistic transaction that lasts until Commit or Abort. It takes no locks: if others change what it has read,
+// Commit fails with Conflict. If the program dies, nothing is committed. Atomically is simpler and faster, and retries by itself.
 //
-// Unsupported means that the cluster keeps an older format, which has no transactions.
+// Unsupported means that the cluster uses an older format, which has no transactions.
 func (h *Heap) Begin(ctx context.Context) (*Session, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -63,8 +63,8 @@ func (h *Heap) Begin(ctx context.Context) (*Session, error) {
 	return s, nil
 }
 
-// Tx is the transaction as functions take it that work in one, such as those of tables, until ctx ends. Its Malloc reserves for two
-// seconds only: use that of the session.
+// Tx returns the session's transaction, for functions that take one, such as those of tables. It is valid until ctx ends. Its
+// Malloc reserves space for only two seconds, so use Session.Malloc instead.
 func (s *Session) Tx(ctx context.Context) (*Tx, error) {
 	if err := s.tx.usable(); err != nil {
 		return nil, err
@@ -79,7 +79,7 @@ func (s *Session) Tx(ctx context.Context) (*Tx, error) {
 	return s.tx, nil
 }
 
-// ReadAt reads len(p) bytes at a, up to 1 MiB, with what the transaction has changed there.
+// ReadAt reads len(p) bytes at a, up to 1 MiB. It sees the transaction's own changes.
 func (s *Session) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	tx, err := s.Tx(ctx)
 	if err == nil {
@@ -94,7 +94,7 @@ func (s *Session) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	return tx.ReadAt(p, a)
 }
 
-// WriteAt has p, up to 1 MiB, be at a when the transaction commits.
+// WriteAt writes p, up to 1 MiB, at a when the transaction commits.
 func (s *Session) WriteAt(ctx context.Context, p []byte, a message.Addr) error {
 	tx, err := s.Tx(ctx)
 	if err == nil {
@@ -109,7 +109,8 @@ func (s *Session) WriteAt(ctx context.Context, p []byte, a message.Addr) error {
 	return tx.WriteAt(p, a)
 }
 
-// Add adds delta to the 8 bytes at a, a multiple of 8, when the transaction commits. It reads nothing, so nobody is in its way.
+// Add adds delta to the 8 bytes at a, a multiple of 8, when the transaction commits. It reads nothing, so a concurrent change of
+// those bytes does not invalidate the transaction.
 func (s *Session) Add(ctx context.Context, a message.Addr, delta uint64) error {
 	tx, err := s.Tx(ctx)
 	if err == nil {
@@ -121,7 +122,7 @@ func (s *Session) Add(ctx context.Context, a message.Addr, delta uint64) error {
 	return tx.Add(a, delta)
 }
 
-// CompareAndSwap sets the 8 bytes at a to new if they are old. It returns what they are.
+// CompareAndSwap sets the 8 bytes at a to new if they equal old. It returns their value afterwards, and whether it has swapped.
 func (s *Session) CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (current uint64, swapped bool, err error) {
 	if a%8 != 0 {
 		return 0, false, message.Errorf(message.InvalidArgument, "%s is not a multiple of 8; `cas` requires an aligned address", a)
@@ -136,8 +137,8 @@ func (s *Session) CompareAndSwap(ctx context.Context, a message.Addr, old, new u
 	return new, true, s.WriteAt(ctx, binary.LittleEndian.AppendUint64(nil, new), a)
 }
 
-// Malloc allocates at once, for people take their time. Everybody sees the allocation. It is free again if the transaction does not
-// commit, unless the program dies first.
+// Malloc allocates immediately, because a reservation would expire in an interactive session. Other clients see the allocation. It
+// is freed if the transaction does not commit, unless the program dies first.
 func (s *Session) Malloc(ctx context.Context, size uint64, o MallocOptions) (message.Allocation, error) {
 	if _, err := s.Tx(ctx); err != nil {
 		return message.Allocation{}, err
@@ -161,7 +162,7 @@ func (s *Session) Free(ctx context.Context, a message.Addr) error {
 	return tx.Free(a)
 }
 
-// hold counts the bytes that the session keeps.
+// hold charges n bytes against mostHeld.
 func (s *Session) hold(n int) error {
 	if s.held+uint64(n) > mostHeld {
 		return message.Errorf(message.InvalidArgument, "the transaction already holds %s, and %s more would exceed its limit of %s of reads and writes; access large data outside transactions", message.SizeText(s.held), message.SizeText(uint64(n)), message.SizeText(mostHeld))
@@ -170,7 +171,7 @@ func (s *Session) hold(n int) error {
 	return nil
 }
 
-// changes refuses a change at once that could not be committed.
+// checkChange refuses a change immediately if it could not be committed.
 func (s *Session) checkChange(tx *Tx, what string, a message.Addr, n uint64) error {
 	if err := tx.checkNotFreed(a, n); err != nil {
 		return err
@@ -191,7 +192,7 @@ func (s *Session) checkChange(tx *Tx, what string, a message.Addr, n uint64) err
 	return nil
 }
 
-// unfreed refuses to touch what the transaction itself has freed.
+// checkNotFreed refuses access to memory that the transaction itself has freed.
 func (tx *Tx) checkNotFreed(a message.Addr, n uint64) error {
 	for _, x := range tx.items {
 		if x.Kind == message.FreeBlock && x.at < a+message.Addr(n) && a < x.at+message.Addr(x.Size) {
@@ -201,9 +202,9 @@ func (tx *Tx) checkNotFreed(a message.Addr, n uint64) error {
 	return nil
 }
 
-// Commit makes all changes at one instant, or none. Conflict means that others have changed what the transaction has read: nothing was
-// done, and it is over. After Timeout and Unavailable it may be that it is not known whether it happened: Commit can be called again,
-// and it is done once.
+// Commit applies all changes atomically. Conflict means that others have changed what the transaction has read: nothing was
+// changed, and the transaction has ended. After Timeout and Unavailable the outcome may be unknown. Commit can then be called
+// again, and the transaction is applied at most once.
 func (s *Session) Commit(ctx context.Context) (Committed, error) {
 	ctx, err := s.unscoped(ctx)
 	if err != nil {
@@ -246,10 +247,10 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 	return Committed{}, err
 }
 
-// Over says that the transaction has ended. It has not while the outcome of its Commit is unknown.
+// Over reports whether the transaction has ended. It is false while the outcome of Commit is unknown.
 func (s *Session) Over() bool { return s.ended }
 
-// Abort ends the transaction, and nothing of it is done. If the outcome of its Commit is unknown, it stays so.
+// Abort ends the transaction and discards its changes. If the outcome of Commit is unknown, it stays unknown.
 func (s *Session) Abort(ctx context.Context) error {
 	ctx, err := s.unscoped(ctx)
 	if err != nil || s.ended {
@@ -262,7 +263,7 @@ func (s *Session) Abort(ctx context.Context) error {
 	return s.freeAllocated(ctx)
 }
 
-// giveBack frees what was allocated for the transaction.
+// freeAllocated frees the session's allocations.
 func (s *Session) freeAllocated(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sessionCleanupTimeout)
 	defer cancel()
@@ -278,7 +279,7 @@ func (s *Session) freeAllocated(ctx context.Context) error {
 
 const sessionCleanupTimeout = 2 * time.Second
 
-// explain says what others have changed of what was read, where it still shows.
+// explain returns a Conflict error that describes how the data of the failed check x has changed, if that is still visible.
 func (tx *Tx) explain(x txItem, err error) error {
 	if name, token, ok := locks.Required(&x.Item); ok {
 		return locks.Lost(name, token)
@@ -298,7 +299,7 @@ func (tx *Tx) explain(x txItem, err error) error {
 	return message.Errorf(message.Conflict, "the range of %s contained %s when the transaction read it, but now contains %s; nothing was changed", what, was, is)
 }
 
-// readable is a short text in quotes, and "" for all else.
+// quoteIfText returns p in quotes if it is short printable text, and "" otherwise.
 func quoteIfText(p []byte) string {
 	if len(p) > message.MaxPlain || !utf8.Valid(p) || bytes.ContainsFunc(p, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return ""

@@ -14,16 +14,15 @@ import (
 	"dmalloc/message"
 )
 
-// companies is a Carrier over real companies, without Raft: each request is an entry of its own. It can
-// die: from the message of that number on, nothing is answered any more, as if the client's process had
-// been killed; before or after the message was done.
+// companies is a Carrier over real companies, without Raft: each request is one log entry. It can simulate the death of the client:
+// starting with logged message number dies, nothing is answered.
 type companies struct {
 	mu    sync.Mutex
 	all   map[message.CompanyID]*company.Company
 	index uint64
 	sent  int
 	dies  int  // 0: never
-	after bool // the message at which it dies is still done
+	after bool // the message at which the client dies is still applied
 }
 
 func newCompanies(dies int, after bool) *companies {
@@ -93,7 +92,7 @@ func (c *companies) heap(t *testing.T) *Heap {
 	return h
 }
 
-// settle does what the owners do for transactions that stand unfinished.
+// settle resolves unfinished transactions, as the owners would.
 func (c *companies) settle(ctx context.Context, t *testing.T, h *Heap) {
 	for range 5 {
 		for id := message.CompanyID(1); id <= 3; id++ {
@@ -114,8 +113,8 @@ func (c *companies) settle(ctx context.Context, t *testing.T, h *Heap) {
 
 const spanSize = 20*message.PageSize + 100 // over three companies of 8 pages
 
-// The coordinator of an allocation that spans companies may die at any of its messages, before or after
-// that was done: the owners end what it began, and either the whole allocation exists or nothing of it.
+// The client that coordinates a spanning allocation may die at any message, before or after it is applied. The owners then resolve
+// the transaction, and either the whole allocation exists or none of it.
 func TestCoordinatorDies(t *testing.T) {
 	for dies := 1; dies <= 9; dies++ {
 		for _, after := range []bool{false, true} {
@@ -170,7 +169,7 @@ func TestCoordinatorDies(t *testing.T) {
 	}
 }
 
-// A transfer that leaves a spanning allocation is refused as a whole, also when its parts are known.
+// A transfer past the end of a spanning allocation is refused as a whole, even if its block list is cached.
 func TestSpanningAllocationBounds(t *testing.T) {
 	c := newCompanies(0, false)
 	h := c.heap(t)
@@ -188,7 +187,7 @@ func TestSpanningAllocationBounds(t *testing.T) {
 		}
 	}
 	data := bytes.Repeat([]byte("dmalloc "), 100)
-	for _, b := range a.Blocks { // across each seam
+	for _, b := range a.Blocks { // across each block boundary
 		at := b.Address + message.Addr(b.Size) - 400
 		if b.Address+message.Addr(b.Size) == end {
 			at = end - 800
@@ -204,7 +203,7 @@ func TestSpanningAllocationBounds(t *testing.T) {
 	if x, err := h.Lookup(t.Context(), end-1); err != nil || x.Address != a.Address || x.Size != spanSize {
 		t.Errorf("%+v %v", x, err)
 	}
-	// Another client frees it; this one's block list is old then.
+	// Another client frees it, which makes this client's block list stale.
 	if err := c.heap(t).Free(t.Context(), a.Address); err != nil {
 		t.Fatal(err)
 	}

@@ -80,7 +80,7 @@ func divide(size uint64, spaces []space) []message.Block {
 	return levelBlocks(size, spaces)
 }
 
-// fewestKeeping is how many of the first spaces it takes to hold size and keep 1/fraction of each free; 0 if all are too few.
+// fewestKeeping returns how many of the first spaces it takes to hold size and keep 1/fraction of each free; 0 if all are too few.
 func fewestKeeping(size uint64, spaces []space, fraction uint64) int {
 	for n := 1; n <= len(spaces); n++ {
 		if keepsHeadroom(size, spaces[:n], fraction) {
@@ -100,8 +100,8 @@ func keepsHeadroom(size uint64, spaces []space, fraction uint64) bool {
 	return blocks != nil
 }
 
-// level takes size from the spaces, which are sorted with the largest first, so that those it uses keep equally much, to within
-// a page. Only the last block may end inside a page. It returns nil if size does not fit.
+// levelBlocks takes size from the spaces, which are sorted with the largest first, so that those it uses are left with equal free
+// space, to within a page. Only the last block may end inside a page. It returns nil if size does not fit.
 func levelBlocks(size uint64, spaces []space) []message.Block {
 	pages := func(i int) uint64 { return spaces[i].bytes / message.PageSize }
 	need := size/message.PageSize + min(size%message.PageSize, 1)

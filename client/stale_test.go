@@ -6,8 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// Two clients of one heap. What one remembers of an allocation that the other has freed hides nothing of the next one there,
-// wherever that begins and ends.
+// A client's cached block list for an allocation that another client has freed must not hide any part of the next allocation at
+// those addresses, wherever that begins and ends.
 func TestStaleBlockListAfterFreeByAnotherClient(t *testing.T) {
 	ctx := t.Context()
 	c := newCompanies(0, false)
@@ -30,7 +30,7 @@ func TestStaleBlockListAfterFreeByAnotherClient(t *testing.T) {
 	}
 	use := func(a message.Allocation) {
 		t.Helper()
-		last := (a.Address + message.Addr(a.Size) - 8) &^ 7 // first, while what is remembered is oldest
+		last := (a.Address + message.Addr(a.Size) - 8) &^ 7 // access it first, while the cache is stalest
 		if _, err := reader.FetchAdd(ctx, last, 1); err != nil {
 			t.Errorf("add to the last word of %d bytes: %v", a.Size, err)
 		}

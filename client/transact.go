@@ -21,14 +21,14 @@ import (
 	"dmalloc/message"
 )
 
-// Transaction is a transaction as a list, for those who cannot pass a function to Atomically.
+// Transaction is a transaction as lists of checks and changes, for callers that cannot pass a function to Atomically.
 type Transaction struct {
-	If []TxCheck  // all have to hold
-	Do []TxChange // then all are made at that instant, in this order
+	If []TxCheck  // all must hold
+	Do []TxChange // applied atomically with the checks, in this order
 }
 
-// TxCheck is a condition of a transaction: the bytes at Address are Data or, if there is a Table, its Key has the Version, and NoVersion
-// that it is not there. If there is a Lock, Token must hold it.
+// TxCheck is a condition of a transaction. If Lock is set, Token must hold that lock. If Table is set, Key must have Version, where
+// NoVersion means that it must not exist. Otherwise the bytes at Address must equal Data.
 type TxCheck struct {
 	Address    message.Addr
 	Data       []byte
@@ -38,11 +38,11 @@ type TxCheck struct {
 	Token      uint64
 }
 
-// TxChange is one change of a transaction. Which fields count depends on Kind.
+// TxChange is one change of a transaction. Kind determines which fields are used.
 type TxChange struct {
 	Kind    TxKind
 	Address message.Addr // of TxWrite, TxAdd and TxFree
-	Of      int          // not 0: Address counts from the beginning of what change number Of, from 1, has allocated
+	Of      int          // if not 0, Address is an offset into the allocation that change number Of (from 1) makes
 	Data    []byte       // of TxWrite; of TxPut the value, as JSON
 	Delta   uint64       // of TxAdd, to the 8 bytes at Address
 	Size    uint64       // of TxMalloc
@@ -68,23 +68,23 @@ const (
 type TxResult struct {
 	Address *message.Addr `json:"address,omitempty"`        // of memory
 	Key     string        `json:"key,omitempty"`            // of a table
-	Version uint64        `json:"version,omitempty,string"` // that the key has now; 0: it was removed, or somebody has changed it since
-	item    int           // that sets the key, from 1
+	Version uint64        `json:"version,omitempty,string"` // the key's new version; 0 if it was removed or has been changed since
+	item    int           // 1 + the index of the item that sets the key
 }
 
-// FailedCheck is the error of a transaction of which a check did not hold. Its code is Conflict.
+// FailedCheck is the error of a transaction in which a check failed. Its code is Conflict.
 type FailedCheck struct {
-	Check int // its place in If
+	Check int // its index in If
 	Err   error
 }
 
 func (f *FailedCheck) Error() string { return fmt.Sprintf("if[%d]: %v", f.Check, f.Err) }
 
-// Unwrap is for message.CodeOf.
+// Unwrap returns f.Err, so that message.CodeOf finds the code.
 func (f *FailedCheck) Unwrap() error { return f.Err }
 
-// Transact makes all changes of a transaction at one instant if all checks hold then, and none otherwise: the error is a *FailedCheck
-// with the first one that did not. A heap from Idempotent does it once, however often it is asked.
+// Transact applies all changes of a transaction atomically if all its checks hold. Otherwise it changes nothing, and returns a
+// *FailedCheck for the first check that failed. On a Heap from Idempotent, it commits at most once, however often it is repeated.
 func (h *Heap) Transact(ctx context.Context, t Transaction) (Committed, []TxResult, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return Committed{}, nil, err
@@ -99,14 +99,14 @@ func (h *Heap) Transact(ctx context.Context, t Transaction) (Committed, []TxResu
 	return out.Committed, out.Results, err
 }
 
-// transacted is the result of Transact.
+// transactResult is the result of Transact.
 type transactResult struct {
 	Committed
 	Results []TxResult
 }
 
 const (
-	// mostReplayed is how many attempts a repetition replays before it asks the directory for the result.
+	// maxReplayedAttempts is how many attempts a repetition replays before it asks the directory for the result.
 	maxReplayedAttempts = 4
 	// resultWait bounds the time spent on storing or fetching a result. A transaction does not depend on the directory.
 	resultWait = time.Second
@@ -166,13 +166,14 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 	return out, nil
 }
 
-// versions fills in the versions of the keys that were set. Each company reports that of its last key, and the others are just below.
-// Without that report, as in format 5, a key is read again. If it has been changed since, its version is unknown.
+// fillVersions fills in the versions of the keys that were set. Each company reports the version of its last key, and the earlier
+// keys have the preceding numbers. Without that report, as in format 5, the key is read back. If it has been changed since, its
+// version is unknown.
 func (tx *Tx) fillVersions(results []TxResult) {
 	tx.h.steps.mu.Lock()
 	newest := maps.Clone(tx.h.steps.lastVersion)
 	tx.h.steps.mu.Unlock()
-	reported := map[int]uint64{} // by the place of an item
+	reported := map[int]uint64{} // by index in tx.items
 	for i := len(tx.items) - 1; i >= 0; i-- {
 		if x := &tx.items[i]; x.Kind == message.SetKey && newest[x.company] > 0 {
 			reported[i] = newest[x.company]
@@ -194,7 +195,7 @@ func (tx *Tx) fillVersions(results []TxResult) {
 	}
 }
 
-// fill puts the items of a list into an empty transaction.
+// fill adds the checks and changes of t to an empty transaction.
 func (tx *Tx) fill(t Transaction) ([]TxResult, error) {
 	for i, c := range t.If {
 		if err := tx.check(c); err != nil {
@@ -219,7 +220,7 @@ func (tx *Tx) fill(t Transaction) ([]TxResult, error) {
 	return results, nil
 }
 
-// check adds a check, and reads nothing: what it finds must not depend on when a repetition comes.
+// check adds a check. It reads no data, because every repetition must build the same transaction.
 func (tx *Tx) check(c TxCheck) error {
 	if c.Lock != "" {
 		return tx.h.RequireLock(tx, c.Lock, c.Token)
@@ -244,7 +245,7 @@ func (tx *Tx) check(c TxCheck) error {
 	return nil
 }
 
-// change adds one change, which is about an address.
+// change adds one change. a is its resolved address.
 func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 	r.Address = &a
 	if n := map[TxKind]int{TxWrite: len(x.Data), TxAdd: 8, TxFree: 1}[x.Kind]; n > 0 {
@@ -262,7 +263,7 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 	case TxFree:
 		err = tx.Free(a)
 		if code := message.CodeOf(err); code == message.NotAllocated || code == message.AlreadyFree || code == message.InvalidArgument && tx.h.key != nil {
-			tx.add(message.Item{Kind: message.FreeBlock, Size: 1}, a) // by this very transaction, perhaps: its company knows
+			tx.add(message.Item{Kind: message.FreeBlock, Size: 1}, a) // an earlier repetition may have freed it, so let the company decide
 			err = nil
 		}
 	case TxPut:
@@ -273,7 +274,7 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 			row, err = tx.h.TablePutTTL(tx, x.Table, x.Key, x.Data, AnyVersion, x.TTL)
 		}
 		r = TxResult{Key: row.Key}
-		if last := len(tx.items); last > 0 && tx.items[last-1].Kind == message.SetKey { // else its content is there already
+		if last := len(tx.items); last > 0 && tx.items[last-1].Kind == message.SetKey { // otherwise the content is already stored
 			r.item, tx.h.steps.awaitParts = last, true
 		}
 		return r, err
@@ -285,7 +286,7 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 	return r, err
 }
 
-// removeKey removes a key of a table, whether it is there or not.
+// removeKey removes a key of a table, whether or not it exists.
 func (tx *Tx) removeKey(name, key string) error {
 	return tx.h.keys.WithTable(tx, name, func(s *kv.Schema) error {
 		b, err := s.KeyCodec.Parse(key)
@@ -300,7 +301,7 @@ func (tx *Tx) removeKey(name, key string) error {
 	})
 }
 
-// unlike says how a check failed.
+// checkFailure returns an error that describes how a check failed.
 func (tx *Tx) checkFailure(ctx context.Context, c TxCheck) error {
 	if c.Lock != "" {
 		return &message.Error{Code: message.Conflict, Text: "the lock is not held", Err: locks.Lost(c.Lock, c.Token)}
@@ -318,7 +319,7 @@ func (tx *Tx) checkFailure(ctx context.Context, c TxCheck) error {
 	}
 	now := make([]byte, len(c.Data))
 	what := fmt.Sprintf("%s at %s", message.SizeText(uint64(len(now))), c.Address)
-	if tx.h.ReadAt(ctx, now, c.Address) != nil || bytes.Equal(now, c.Data) { // it was so a moment ago
+	if tx.h.ReadAt(ctx, now, c.Address) != nil || bytes.Equal(now, c.Data) { // it did differ at the time of the commit
 		return message.Errorf(message.Conflict, "the range of %s did not contain the expected value; nothing was changed", what)
 	}
 	is, want := formatPair(now, c.Data)
@@ -328,7 +329,7 @@ func (tx *Tx) checkFailure(ctx context.Context, c TxCheck) error {
 	return message.Errorf(message.Conflict, "the range of %s contains %s, not %s; nothing was changed", what, is, want)
 }
 
-// shownBoth shows two values of one length in the same way: as texts, as numbers, or not at all.
+// formatPair formats two values of equal length in the same way: as text, as numbers, or as "" if neither is possible.
 func formatPair(a, b []byte) (string, string) {
 	first, second := quoteIfText(a), quoteIfText(b)
 	switch {

@@ -20,7 +20,8 @@ import (
 	"dmalloc/message"
 )
 
-// Tx is a transaction while its function runs: see Heap.Atomically. Only that function's goroutine may use it.
+// Tx is an optimistic transaction while its function runs: see Heap.Atomically. It records its reads and buffers its changes, and
+// the commit validates the reads. Only that function's goroutine may use it.
 //
 // A Tx is also a context. A method that receives it, or a context derived from it, takes part in the transaction or fails with
 // InvalidArgument. The package comment lists the methods that take part.
@@ -29,12 +30,12 @@ type Tx struct {
 	ctx   context.Context //nolint:containedctx // it lives for one call of Atomically
 	items []txItem
 
-	planned *message.Directory // by which its first key was encoded
+	planned *message.Directory // the directory with which its first key was encoded
 	ended   bool               // its function has returned
-	session *Session           // that it belongs to, if any
+	session *Session           // the session that it belongs to, if any
 }
 
-// txItem is what was read, or is to change, in the order in which that was asked for. Its address is one of the heap.
+// txItem is one check or change of a transaction. Items are kept in program order. at is a heap address, not a backing address.
 type txItem struct {
 	message.Item
 	at      message.Addr
@@ -44,15 +45,15 @@ type txItem struct {
 const (
 	txMinBackoff     = time.Millisecond
 	txMaxBackoff     = 100 * time.Millisecond
-	txRefreshBackoff = 8 * txMinBackoff // then the directory is asked for, too: a namespace may have become read-only
+	txRefreshBackoff = 8 * txMinBackoff // at this backoff, also refresh the directory: a namespace may have become read-only
 )
 
-// Atomically runs f, which reads and changes the heap through tx, and makes all its changes at one instant, or none: everything
-// that f has read is still so then. f may run several times, so it should do nothing else. An error of f ends the transaction
-// without a change, and is returned.
+// Atomically runs f, which reads and changes the heap through tx. It applies all of f's changes atomically, and only if everything
+// that f has read is still unchanged. f may run several times, so it should have no other side effects. If f returns an error,
+// Atomically changes nothing and returns that error.
 //
-// A transaction touches at most 4096 pieces and 1 MiB in each company. Conflict means that others changed what f had read, again and
-// again until ctx ended. Timeout and Unavailable say whether it may have happened.
+// A transaction has at most 4096 items and 1 MiB in each company. Conflict means that others kept changing what f had read until
+// ctx ended. The text of Timeout and Unavailable says whether the transaction may have committed.
 func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
@@ -65,12 +66,12 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 			tx.releaseReservations()
 			tx.items = slices.DeleteFunc(tx.items, func(x txItem) bool { return x.Changes() })
 		}
-		err := tx.commit() // what a failed one has read may never have been true at once; then the failure says nothing
+		err := tx.commit() // validate even if f failed: its error means nothing if its reads were inconsistent
 		if err != nil {
 			tx.releaseReservations()
 		}
 		code := message.CodeOf(err)
-		if code == message.Aborted || code == message.Conflict && backoff == txRefreshBackoff { // by others who waited for it, or because the heap has been restored
+		if code == message.Aborted || code == message.Conflict && backoff == txRefreshBackoff { // Aborted: by clients that it blocked, or by a restore
 			tx.h.refresh(ctx)
 		}
 		if err == nil || code != message.Conflict && code != message.Aborted {
@@ -88,7 +89,7 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 	}
 }
 
-// ReadAt reads len(p) bytes at a, with what this transaction has changed there.
+// ReadAt reads len(p) bytes at a. It sees the transaction's own changes.
 func (tx *Tx) ReadAt(p []byte, a message.Addr) error { return tx.readAt(tx.ctx, p, a) }
 
 func (tx *Tx) readAt(ctx context.Context, p []byte, a message.Addr) error {
@@ -106,7 +107,7 @@ func (tx *Tx) readAt(ctx context.Context, p []byte, a message.Addr) error {
 	}
 	b, changes := make([]byte, to-from), slices.Clone(tx.items)
 	if !slices.ContainsFunc(tx.items, func(x txItem) bool {
-		return x.Kind == message.TakeBlock && x.at <= from && uint64(to-x.at) <= x.Size // nobody else has it, and it is zero
+		return x.Kind == message.TakeBlock && x.at <= from && uint64(to-x.at) <= x.Size // this transaction allocated it, so it is private and zero
 	}) {
 		if err := tx.h.ReadAt(ctx, b, from); err != nil {
 			return err
@@ -124,7 +125,7 @@ func (tx *Tx) add(x message.Item, at message.Addr) {
 	tx.items = append(tx.items, txItem{Item: x, at: at})
 }
 
-// apply does a change to the bytes from an address on.
+// apply applies a buffered change to b, which holds the bytes that start at from.
 func (x *txItem) apply(b []byte, from message.Addr) {
 	end := from + message.Addr(len(b))
 	switch {
@@ -140,7 +141,7 @@ func (x *txItem) apply(b []byte, from message.Addr) {
 	}
 }
 
-// WriteAt has p be at a when the transaction commits.
+// WriteAt writes p at a when the transaction commits.
 func (tx *Tx) WriteAt(p []byte, a message.Addr) error {
 	if err := tx.usable(); err != nil {
 		return err
@@ -159,12 +160,13 @@ func (tx *Tx) Load(a message.Addr) (uint64, error) {
 	return binary.LittleEndian.Uint64(word[:]), err
 }
 
-// Store has the 8 bytes at a be n.
+// Store writes n to the 8 bytes at a when the transaction commits.
 func (tx *Tx) Store(a message.Addr, n uint64) error {
 	return tx.WriteAt(binary.LittleEndian.AppendUint64(nil, n), a)
 }
 
-// Add adds delta to the 8 bytes at a, a multiple of 8. It reads nothing, so it is in nobody's way.
+// Add adds delta to the 8 bytes at a, a multiple of 8. It reads nothing, so a concurrent change of those bytes does not invalidate
+// the transaction.
 func (tx *Tx) Add(a message.Addr, delta uint64) error {
 	if err := tx.usable(); err != nil {
 		return err
@@ -176,7 +178,7 @@ func (tx *Tx) Add(a message.Addr, delta uint64) error {
 	return nil
 }
 
-// parts are the items by company, as each has them.
+// parts groups the items by company and encodes them, with backing addresses.
 func (tx *Tx) parts() (map[message.CompanyID][]byte, error) {
 	all := map[message.CompanyID][]byte{}
 	for _, x := range tx.items {
@@ -236,7 +238,7 @@ func (tx *Tx) checkPlan() (err error) {
 	return err
 }
 
-// commit brings the transaction to the companies. Aborted means that it must be built again.
+// commit sends the transaction to the companies. Aborted means that it must be built again.
 func (tx *Tx) commit() error {
 	err := tx.checkPlan()
 	if err == nil {
@@ -269,7 +271,7 @@ func (tx *Tx) send() error {
 		if try++; message.CodeOf(err) != message.Elsewhere || try == 3 {
 			return err
 		}
-		for _, x := range tx.items { // where an allocation goes on in another company is learnt by reading its last byte
+		for _, x := range tx.items { // reading an item's last byte teaches the client where its allocation continues
 			if x.company != 0 {
 				continue
 			}
@@ -309,7 +311,7 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 	for _, c := range others {
 		m.Blocks = append(m.Blocks, message.Block{Company: c})
 	}
-	var everyOwner atomic.Bool // must have done it
+	var everyOwner atomic.Bool // every owner must apply the commit before it is acknowledged
 	everyOwner.Store(message.Acks(0).All(h.directory().Settings.Acks) || names.RemovedLate(h.directory(), all))
 	errs := make([]error, len(others))
 	_ = wait.Each(others, func(c message.CompanyID) error {
@@ -330,9 +332,9 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 		if h.abort(ctx, m.Txn, home, m.Blocks) == nil {
 			return err
 		}
-		h.resolveInDoubt(m.Seq) // it was committed after all, only the answer was lost
+		h.resolveInDoubt(m.Seq) // the transaction did commit; only the reply was lost
 	}
-	// It has happened. Whoever reads where that is not known yet asks the home.
+	// The transaction has committed. Until a participant learns that, its readers ask the home.
 	if everyOwner.Load() || h.steps != nil && h.steps.awaitParts || slices.ContainsFunc(others, func(c message.CompanyID) bool { return changesAllocations(all[c]) }) {
 		if err := h.Conclude(ctx, home, m.Txn, others); errors.As(err, new(laggingError)) {
 			return err
@@ -350,8 +352,8 @@ func changesAllocations(part []byte) bool {
 	return slices.ContainsFunc(items, func(x message.Item) bool { return x.Kind == message.TakeBlock || x.Kind == message.FreeBlock })
 }
 
-// part has a company do its part of a transaction. Where another one is in the way that has committed, and of which the company has
-// not heard yet, that is done first: it may be the client's own last one.
+// sendPart sends a company its part of a transaction. If a prepared transaction blocks it, and that one's home has already decided,
+// sendPart first commits or aborts it in this company and then retries. The blocker may be this client's previous transaction.
 func (h *Heap) sendPart(ctx context.Context, c message.CompanyID, m *message.Message) (*message.Message, error) {
 	for {
 		a, err := h.do(ctx, c, m)
@@ -381,11 +383,11 @@ func (h *Heap) sendPart(ctx context.Context, c message.CompanyID, m *message.Mes
 	}
 }
 
-// stillTries is how often it is looked whether nothing changes before a transaction that only reads is pledged like others.
+// maxValidationRounds limits the rounds of validateReadOnly. After that, a read-only transaction uses two-phase commit.
 const maxValidationRounds = 3
 
-// still says that all checks of a transaction hold at one instant, without an entry in any log: they hold when all companies are
-// asked, and when they are asked again nothing has changed since.
+// validateReadOnly reports whether all checks of a transaction hold at one instant, without writing to any log. They do if they
+// hold in two consecutive rounds over all companies, and nothing has changed between the rounds.
 func (h *Heap) validateReadOnly(ctx context.Context, companies []message.CompanyID, all map[message.CompanyID][]byte) (bool, error) {
 	before := make([]uint64, len(companies))
 	for try := range maxValidationRounds {
@@ -416,7 +418,8 @@ func (h *Heap) validateReadOnly(ctx context.Context, companies []message.Company
 	return false, nil
 }
 
-// era is an index of a company's as its log begins. By it a home knows that it has begun anew since a transaction began.
+// generationStart returns the first log index of a company's current generation. A transaction sends it to its home, which can then
+// tell whether it was restored or recovered after the transaction began.
 func (h *Heap) generationStart(home message.CompanyID) uint64 {
 	if c := h.directory().Company(home); c != nil {
 		return c.Generation<<message.IndexBits + 1
@@ -424,9 +427,10 @@ func (h *Heap) generationStart(home message.CompanyID) uint64 {
 	return 0
 }
 
-// certain makes an answer to a READ of one that waits for transactions: what was read is right unless one of them has committed.
-// Then that is done where it was read, and the answer is nil: read again. So it is where one is over: whatever is still pledged for
-// it after that has been given up.
+// resolveRead handles the reply to a read that overlaps prepared transactions, by asking their home companies. If all are
+// undecided, the bytes in the reply are correct, and it returns them. If one has committed, it commits it in this company and reads
+// again. A nil result makes the caller retry. That also happens once for a transaction that has ended at its home: if it is still
+// prepared in the next read, it was aborted.
 func (r *request) resolveRead(ctx context.Context, a *message.Message) *message.Message {
 	if uint64(len(a.Data)) < a.Size {
 		return nil
@@ -451,7 +455,7 @@ func (r *request) resolveRead(ctx context.Context, a *message.Message) *message.
 		}
 		switch reply.Value {
 		case 1:
-			if r.h.sendTxnOp(ctx, r.company, message.FULFIL, d.Txn) != nil { // its home does it
+			if r.h.sendTxnOp(ctx, r.company, message.FULFIL, d.Txn) != nil { // its home will complete it
 				return nil
 			}
 			m := *r.m
@@ -467,7 +471,7 @@ func (r *request) resolveRead(ctx context.Context, a *message.Message) *message.
 	return &final
 }
 
-// Malloc allocates size bytes, all zero, in one company. They are free again if the transaction does not commit.
+// Malloc allocates size bytes, all zero, in one company. They are freed if the transaction does not commit.
 func (tx *Tx) Malloc(size uint64) (message.Addr, error) { return tx.malloc(tx.ctx, size) }
 
 func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
@@ -521,7 +525,7 @@ func (tx *Tx) free(ctx context.Context, a message.Addr) error {
 	return nil
 }
 
-// giveBack gives back what was reserved by a transaction that does not commit. What it cannot reach comes back by itself.
+// releaseReservations releases the space reserved by a transaction that does not commit. Those that it cannot reach expire.
 func (tx *Tx) releaseReservations() {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(tx.ctx), rpc.CleanupTimeout)
 	defer cancel()

@@ -16,23 +16,24 @@ import (
 	"dmalloc/message"
 )
 
-// steps send the logged messages of one transaction that must be done once, whoever asks for it and however often. Those that decide
-// what becomes of it have numbers that follow from what they are, where they go, and how many such went there before, so that a
-// company answers a repetition as it answered the first. All others may be done as often as they come.
+// txSteps sends the logged messages of one attempt at a transaction that must commit at most once, even if several processes retry
+// it. The messages that determine the outcome (stepOps) get deterministic sequence numbers, computed from the operation and from
+// how many such messages the company was sent before. A company therefore answers a retry with its first reply. All other messages
+// are safe to repeat, and go through base.
 type txSteps struct {
 	base *Heap
 
-	mu          sync.Mutex // guards what follows: other companies are asked at once
+	mu          sync.Mutex // guards what follows, because companies are asked concurrently
 	sent        map[stepKey]uint64
-	lastVersion map[message.CompanyID]uint64      // version of the key that was set last there
-	blockers    map[message.CompanyID]message.Txn // prepared transactions that were in the way
+	lastVersion map[message.CompanyID]uint64      // the version of the last key that was set in each company
+	blockers    map[message.CompanyID]message.Txn // the prepared transactions that blocked this one
 	refusal     *message.Message                  // the final refusal of the lowest company that gave one
 	refusedBy   message.CompanyID
 	spanned     bool // an address turned out to be stored in another company
 
 	logged       map[message.CompanyID]uint64 // index of the log entry that holds the company's part
 	maybeDecided bool                         // the home may have applied a CHANGE
-	inOrder      bool                         // the messages are numbered among the client's others, which then fence a late copy
+	inOrder      bool                         // use base's sequence numbers, so that its later messages fence off a delayed attempt
 	awaitParts   bool                         // the commit waits for all companies, whose replies have the versions of keys
 }
 
@@ -41,7 +42,7 @@ type stepKey struct {
 	op      message.Op
 }
 
-// stepOps are the messages that decide. Their order counts: numbers come from it.
+// stepOps are the operations that determine a transaction's outcome. Do not reorder them: sequence numbers depend on the order.
 var stepOps = [...]message.Op{message.RESERVE, message.PLEDGE, message.CHANGE}
 
 func (s *txSteps) do(ctx context.Context, h *Heap, c message.CompanyID, m *message.Message) (*message.Message, error) {
@@ -67,7 +68,7 @@ func (s *txSteps) do(ctx context.Context, h *Heap, c message.CompanyID, m *messa
 	return r.answer()
 }
 
-// record notes how far a deciding message got.
+// record notes whether one of the stepOps may have been applied, and at which log index.
 func (s *txSteps) record(c message.CompanyID, op message.Op, r result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,7 +80,7 @@ func (s *txSteps) record(c message.CompanyID, op message.Op, r result) {
 	s.maybeDecided = s.maybeDecided || maybe && op == message.CHANGE
 }
 
-// hear takes in an answer.
+// noteReply records the key version, blocking transaction or final refusal in a reply.
 func (s *txSteps) noteReply(c message.CompanyID, op message.Op, a *message.Message) {
 	if a == nil || op == message.RESERVE {
 		return
@@ -102,18 +103,19 @@ func (s *txSteps) noteReply(c message.CompanyID, op message.Op, a *message.Messa
 	}
 }
 
-// look takes in the answer to checks that were not logged. s may be nil.
+// noteValidation is noteReply for checks that were validated without a log entry. s may be nil.
 func (s *txSteps) noteValidation(c message.CompanyID, a *message.Message) {
 	if s != nil {
 		s.noteReply(c, message.LOOK, a)
 	}
 }
 
-// once commits a transaction once, however often it is requested with the same id. build says what it checks and changes; it may
-// run several times. While only other transactions are in the way, it tries again.
+// commitOnce commits a transaction at most once, however often it is called with the same id. build adds the checks and changes,
+// and may run several times. commitOnce retries as long as only other transactions block this one.
 //
-// Each attempt has its own client id, and companies remember their refusals, so a repetition replays all attempts in order. To keep
-// them few, once waits for a blocking transaction with reads, which are not remembered. If ctx ends meanwhile, the error is a blocked.
+// Each attempt has its own client ID, and companies remember their refusals, so a repetition replays all attempts in order. To keep
+// them few, commitOnce polls a blocking transaction with reads, which are not remembered. If ctx ends meanwhile, it returns a
+// blockedError.
 func (h *Heap) commitOnce(ctx context.Context, id message.ClientID, attempt idempotency.Attempt, build func(tx *Tx) error) (*Tx, error) {
 	key := h.key
 	h = h.unkeyed() // for the messages that may be applied any number of times
@@ -148,14 +150,14 @@ func (h *Heap) commitOnce(ctx context.Context, id message.ClientID, attempt idem
 		for c, txn := range k.steps.blockers {
 			h.awaitTransaction(ctx, c, txn)
 		}
-		if ctx.Err() != nil || !wait.Sleep(ctx, rand.N(backoff)) { // two transactions that blocked each other must not meet again
+		if ctx.Err() != nil || !wait.Sleep(ctx, rand.N(backoff)) { // jitter keeps two transactions from blocking each other again
 			return tx, blockedError{err}
 		}
 	}
 }
 
-// blocked says that time ran out while other transactions were in the way. It is not an outcome: another attempt with the same
-// id may commit, or may have committed.
+// blockedError means that time ran out while other transactions blocked this one. It is not an outcome: another attempt with the
+// same id may commit, or may have committed.
 type blockedError struct{ error }
 
 func (b blockedError) Unwrap() error { return b.error }
@@ -176,13 +178,13 @@ func (h *Heap) awaitTransaction(ctx context.Context, c message.CompanyID, txn me
 	}
 }
 
-// unsure says that nobody knows whether a transaction has committed.
+// outcomeUnknown reports whether a transaction that failed with err may have committed.
 func outcomeUnknown(err error) bool {
 	code := message.CodeOf(err)
 	return (code == message.Timeout || code == message.Unavailable || code == message.Canceled) && !rpc.IsDefinite(err)
 }
 
-// culprit is the item whose check did not hold; -1: it is not known.
+// failedCheckIndex returns the index in tx.items of the check that failed, or -1 if it is unknown.
 func (tx *Tx) failedCheckIndex() int {
 	refusal, c := tx.h.steps.refusal, tx.h.steps.refusedBy
 	if refusal == nil || refusal.Status != message.Conflict {
@@ -206,11 +208,11 @@ func (tx *Tx) failedCheckIndex() int {
 	return -1
 }
 
-// changed lists the companies in which a transaction changed something.
+// changedCompanies lists the companies in which a transaction changed something.
 func (tx *Tx) changedCompanies() []message.CompanyID {
 	all, err := tx.parts()
 	if err != nil {
-		return nil // it has committed all the same
+		return nil // the transaction has still committed
 	}
 	companies := []message.CompanyID{}
 	for c, part := range all {
