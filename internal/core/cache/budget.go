@@ -6,8 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// ranking has the pages that may be evicted, the least recently used first. A page stands where its last use put it
-// when that was last looked at; uses only come later, so the first page whose place is right is the right one.
+// lruHeap is a min-heap of the evictable pages, ordered by last use. Readers update page.used without the lock, so a page's
+// heapKey may be out of date. Use times only increase, so a root whose key is current is the least recently used page.
 type lruHeap struct{ pages []*page }
 
 func (r *lruHeap) Len() int { return len(r.pages) }
@@ -51,7 +51,7 @@ func (r *lruHeap) remove(p *page) {
 	}
 }
 
-// least returns the page that was used least recently, nil where there is none. It stays where it is.
+// oldest returns the least recently used page without removing it, or nil if the heap is empty.
 func (r *lruHeap) oldest() *page {
 	for len(r.pages) > 0 {
 		p := r.pages[0]
@@ -65,7 +65,7 @@ func (r *lruHeap) oldest() *page {
 	return nil
 }
 
-// room evicts clean pages until so many more bytes fit, and says whether they do (CACHE6).
+// makeRoom evicts clean pages until more bytes fit within the budget, and reports whether they fit (CACHE6).
 func (c *Cache) makeRoom(more uint64) bool {
 	for c.bytes+more > c.budget {
 		p := c.clean.oldest()
@@ -79,8 +79,8 @@ func (c *Cache) makeRoom(more uint64) bool {
 	return true
 }
 
-// SetBudget says how many bytes may be kept from now on. Clean pages are given up at once; where that is not enough,
-// the pieces are to be written back, and Flushed gives their pages up.
+// SetBudget sets the size limit of the cache, and evicts clean pages immediately. If that is not enough, it returns pieces to
+// flush, and Flushed evicts their pages.
 func (c *Cache) SetBudget(bytes uint64) (pieces []Piece) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,20 +91,20 @@ func (c *Cache) SetBudget(bytes uint64) (pieces []Piece) {
 	return c.flushExcess()
 }
 
-// Stats is what a cache holds, and what it has done since it began.
+// Stats describes the contents of a cache, and its activity since it was created.
 type Stats struct {
-	Budget    uint64 // bytes that it may keep
-	Bytes     uint64 // that it keeps, with what it needs to know of them
+	Budget    uint64 // size limit in bytes
+	Bytes     uint64 // current size, including metadata
 	Pages     uint64
-	Dirty     uint64 // bytes that are not written back
+	Dirty     uint64 // bytes that have not been flushed
 	Leases    uint64
 	Hits      uint64
 	Misses    uint64
 	Evictions uint64
-	Lost      uint64 // bytes that were absorbed and could not be written back
+	Lost      uint64 // bytes that were absorbed but could not be flushed
 }
 
-// Stats counts.
+// Stats returns the current statistics.
 func (c *Cache) Stats() Stats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -124,7 +124,7 @@ func (c *Cache) Stats() Stats {
 	return s
 }
 
-// Check verifies what the package comment promises, as far as it can be seen between two calls.
+// Check verifies the invariants of the package comment that depend only on the current state.
 func (c *Cache) Check() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -9,93 +9,93 @@ import (
 )
 
 const (
-	// MaxLeases is how many leases of one company a node uses at once. A further one is not used: Granted says so.
+	// MaxLeases is the most leases that a node uses at once in one company. Granted rejects any more.
 	MaxLeases = 16384
-	// MaxWrites is how many writes are under way at once. A further one is told to wait.
+	// MaxWrites is the most writes in flight. Begin tells further ones to wait.
 	MaxWrites = 4096
-	// MaxPiece is the most bytes that one piece takes to the log.
+	// MaxPiece is the maximum size of a piece in bytes.
 	MaxPiece = 256 << 10
-	// marks is in how many places a company remembers when pages changed.
+	// changeSlots is the size of the hash table in which a company records when its pages last changed.
 	changeSlots = 256
-	// maxFloors is how many ranges remember a token of their own (CACHE7).
+	// maxFloors is the most page ranges that have their own token floor (CACHE7).
 	maxFloors = 512
 )
 
-// Cache is what a node holds under leases. Use New.
+// Cache holds a node's leases and the pages cached under them. Create one with New.
 type Cache struct {
 	tables     [message.MaxCompany + 1]table
-	useClock   atomic.Uint64 // moves on with each fill: what readers write to the pages that they use
+	useClock   atomic.Uint64 // logical clock for LRU order; each fill advances it
 	counts     [stripes]readCounter
-	leaseCount atomic.Int64 // leases
+	leaseCount atomic.Int64 // readable without mu
 
 	mu           sync.Mutex // guards everything below
 	companies    [message.MaxCompany + 1]company
 	budget       uint64
-	bytes        uint64 // of images and the tables' nodes
-	pages        uint64 // images
+	bytes        uint64 // size of the images and table nodes
+	pages        uint64 // number of images
 	clean        lruHeap
-	activeWrites int // writes
+	activeWrites int // between Begin and End
 	evictions    uint64
 	lost         uint64 // bytes
 }
 
-// company is the leases of one company.
+// company holds this node's leases in one company.
 type company struct {
-	leases  []*heldLease        // by their pages; no page is in two
-	floors  []floor             // by token
-	floor   uint64              // no token up to it is used for any page
-	version uint64              // counts the changes of pages (LEASE17)
-	changed [changeSlots]uint64 // by the number of a page: the version of its last change, or of another's there
+	leases  []*heldLease        // sorted by page; they do not overlap
+	floors  []floor             // sorted by token
+	floor   uint64              // tokens up to this one are forbidden for all pages
+	version uint64              // incremented on every change to a page (LEASE17)
+	changed [changeSlots]uint64 // indexed by page number modulo changeSlots: version of the last change
 
-	requests []*Question // LEASEs under way
+	requests []*Question // LEASE requests in flight
 }
 
-// floor is a token that must not be used any more for the pages from first to last, nor any before it (LEASE15).
+// floor forbids token, and all lower tokens, for pages first to last (LEASE15).
 type floor struct{ first, last, token uint64 }
 
-// held is a lease of this node.
+// heldLease is a lease that this node holds, with its cached pages.
 type heldLease struct {
 	lease         message.Lease
-	first, last   uint64        // its pages
-	until         time.Duration // when its use ends (LEASE11)
+	first, last   uint64        // page numbers, inclusive
+	until         time.Duration // when the holder must stop using it (LEASE11)
 	pages         map[uint64]*page
-	dirty         map[uint64]*page // those with dirty or flying bytes
-	closing       bool             // it is not used any more but to write back
-	gone          bool             // it is not used at all
-	maybeReplaced bool             // a LEASE was sent that may have taken its place
-	moved         map[uint64]bool  // pages that went over to the lease that took its place
+	dirty         map[uint64]*page // pages with bytes that are dirty or being flushed
+	closing       bool             // used only for flushing
+	gone          bool             // dropped; not used at all
+	maybeReplaced bool             // a LEASE with an unknown outcome may have replaced it
+	moved         map[uint64]bool  // pages inherited by the lease that replaced it
 }
 
 func (h *heldLease) exclusive() bool { return h.lease.Mode == "w" }
 
-// absorbs says whether writes may stay in the copy.
+// absorbs reports whether the lease allows writes to be buffered.
 func (h *heldLease) absorbs() bool { return h.exclusive() && h.lease.WriteBack }
 
-// page is what is kept of a page besides its image.
+// page is the mutable state of a cached page.
 type page struct {
 	number    uint64
-	used      atomic.Uint64 // stamp of the last use
+	used      atomic.Uint64 // useClock at the last use
 	lease     *heldLease
-	image     *image   // nil while there is none; readers see it where CACHE1 allows
-	writes    []*Write // under way
-	invalid   bool     // nobody knows what it holds when the writes are over
-	inDoubt   bool     // a write of it may still be done, for as long as the lease stands
-	dirty     spans    // not yet written back
-	flushing  spans    // on their way to the log
-	heapKey   uint64   // the stamp by which it stands in the ranking
-	heapIndex int      // its place there, -1 for none
+	image     *image   // nil if no bytes are cached; visible to readers as CACHE1 allows
+	writes    []*Write // in flight
+	invalid   bool     // the contents will be unknown once the writes have ended
+	inDoubt   bool     // a write may still be applied at any time until the lease ends
+	dirty     spans    // buffered, and not yet being flushed
+	flushing  spans    // being flushed
+	heapKey   uint64   // the value of used by which the LRU heap orders it
+	heapIndex int      // position in the LRU heap, or -1
 }
 
-// Range is bytes beside each other.
+// Range is a contiguous range of bytes.
 type Range struct {
 	Address message.Addr
 	Size    uint64
 }
 
-// New makes a cache that keeps up to so many bytes.
+// New returns a cache that holds up to budget bytes.
 func New(budget uint64) *Cache { return &Cache{budget: budget} }
 
-// find returns the place of the first lease that ends at or behind page n.
+// find returns the index of the first lease that ends at or after page n.
 func (co *company) find(n uint64) int {
 	low, high := 0, len(co.leases)
 	for low < high {
@@ -108,7 +108,7 @@ func (co *company) find(n uint64) int {
 	return low
 }
 
-// over returns the leases that have one of the pages.
+// overlapping returns the leases that cover any page from first to last.
 func (co *company) overlapping(first, last uint64) []*heldLease {
 	i := co.find(first)
 	j := i
@@ -118,7 +118,7 @@ func (co *company) overlapping(first, last uint64) []*heldLease {
 	return co.leases[i:j]
 }
 
-// covering returns the one usable lease that has all of the pages, nil where there is none.
+// covering returns the usable lease that covers all pages from first to last, or nil.
 func (co *company) covering(first, last uint64) *heldLease {
 	i := co.find(first)
 	if i == len(co.leases) {
@@ -130,15 +130,15 @@ func (co *company) covering(first, last uint64) *heldLease {
 	return nil
 }
 
-// change notes that a page changes. Pages share marks, so that what is to be remembered of pages that are not kept
-// is bounded; a fill that is dropped for a change of another page is asked for again.
+// markChanged records a change to page n. Pages share slots, which bounds the memory spent on pages that are not cached. A
+// collision only discards a fill, which is then requested again.
 func (co *company) markChanged(n uint64) {
 	co.version++
 	co.changed[n%changeSlots] = co.version
 }
 
-// forbid keeps a token from being used again (CACHE7). Where there are too many to remember, the smallest is
-// remembered for all pages: tokens grow, so what it then forbids too much is an answer that is long overdue.
+// forbid prevents token and lower tokens from being used again for pages first to last (CACHE7). If there are too many floors,
+// the lowest one is extended to all pages. Tokens increase, so the only additional grants that this rejects are long overdue.
 func (co *company) forbid(first, last, token uint64) {
 	if token <= co.floor {
 		return
@@ -163,7 +163,7 @@ func (co *company) forbid(first, last, token uint64) {
 	co.floors = kept
 }
 
-// forbidden says whether a token must not be used for one of the pages.
+// forbidden reports whether token is forbidden for any page from first to last.
 func (co *company) forbidden(first, last, token uint64) bool {
 	if token <= co.floor {
 		return true
@@ -176,7 +176,7 @@ func (co *company) forbidden(first, last, token uint64) bool {
 	return false
 }
 
-// entry returns what is kept of a page under a lease, made where there is nothing.
+// entry returns the state of page n, and creates it if necessary.
 func (h *heldLease) entry(n uint64) *page {
 	p := h.pages[n]
 	if p == nil {
@@ -186,7 +186,7 @@ func (h *heldLease) entry(n uint64) *page {
 	return p
 }
 
-// setImage changes what a page holds, and the sums. settle must follow.
+// setImage replaces the image of p and updates the size counters. The caller must then call reconcile.
 func (c *Cache) setImage(p *page, im *image) {
 	if p.image != nil {
 		c.bytes -= p.image.cost()
@@ -199,16 +199,16 @@ func (c *Cache) setImage(p *page, im *image) {
 	}
 }
 
-// hide takes a page from the readers.
+// hide makes p invisible to readers.
 func (c *Cache) hide(p *page) { c.publish(p, nil) }
 
 func (c *Cache) publish(p *page, im *image) {
 	grown := c.tables[p.lease.lease.Company].set(p.number, im)
-	c.bytes += uint64(grown * nodeBytes) // wraps round where it is negative, and back again
+	c.bytes += uint64(grown * nodeBytes) // unsigned wraparound makes a negative value subtract
 }
 
-// settle brings everything in line with a page that has changed: what readers see (CACHE1), whether it may be evicted
-// (CACHE6), whether its lease has dirty pages, and whether there is still anything to remember of it.
+// reconcile updates everything that derives from the state of p: its visibility to readers (CACHE1), whether it is evictable
+// (CACHE6), and its lease's set of dirty pages. It removes p from its lease if p has no state left.
 func (c *Cache) reconcile(p *page) {
 	h := p.lease
 	visible := p.image != nil && len(p.writes) == 0 && !h.closing && !h.gone
@@ -233,12 +233,12 @@ func (c *Cache) reconcile(p *page) {
 	}
 }
 
-// address is the first address of a page of the lease.
+// address returns the address of page n of the lease's company.
 func (h *heldLease) address(n uint64) uint64 {
 	return uint64(h.lease.Company.Base()) + n*message.PageSize
 }
 
-// ranges makes spans what callers see, and counts them as lost.
+// recordLost merges lost spans into Ranges for the caller, and adds them to the count of lost bytes.
 func (c *Cache) recordLost(all []span) (out []Range) {
 	for _, x := range join(all) {
 		out = append(out, Range{message.Addr(x.from), x.to - x.from})

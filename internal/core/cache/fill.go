@@ -7,25 +7,26 @@ import (
 	"dmalloc/message"
 )
 
-// Fill is the right to bring the pages of a range, for as long as nothing happens to them. Its token goes with
-// the READ: the holder itself may read what it holds.
+// Fill is a fetch of whole pages into the cache. It stays valid until the pages or their lease change. The READ must carry Token,
+// which lets a holder read the pages of its own lease.
 type Fill struct {
 	Token   uint64
-	Address message.Addr // whole pages
+	Address message.Addr // page-aligned, as is Size
 	Size    uint64
 	lease   *heldLease
 	version uint64
 }
 
-// Extent is a live block as its company names it: Txn is zero but for a part.
+// Extent is a live block, as reported by its company. Txn is zero unless the block is a part of an allocation that spans
+// companies.
 type Extent struct {
 	Address message.Addr
 	Size    uint64
 	Txn     message.Txn
 }
 
-// Want begins to bring the pages of a range. It fails where no one usable lease has all of them, and where a write
-// of one is under way. Only then is the READ to be sent, so that its answer is at least as new as the lease.
+// Want starts a fill of the pages of a range. It fails if no single usable lease covers them all, or if a write to one of them is
+// in flight. The caller must send the READ after Want returns, so that the reply is at least as new as the lease.
 func (c *Cache) Want(a message.Addr, size uint64) (Fill, bool) {
 	company, first, last, ok := bounds(a, size)
 	if !ok || last-first >= maxPages {
@@ -39,8 +40,8 @@ func (c *Cache) Want(a message.Addr, size uint64) (Fill, bool) {
 		return Fill{}, false
 	}
 	for n := first; n <= last; n++ {
-		// Of a page in doubt nothing can be known before its lease is over. One without an image of which bytes still
-		// fly was spoilt: what it holds is not known until they land.
+		// The contents of a page in doubt are unknown until its lease ends. A page that is being flushed but has no image was
+		// invalidated, and its contents are unknown until the flush completes.
 		if p := h.pages[n]; p != nil && (p.inDoubt || len(p.writes) > 0 || p.image == nil && len(p.flushing) > 0) {
 			return Fill{}, false
 		}
@@ -48,9 +49,11 @@ func (c *Cache) Want(a message.Addr, size uint64) (Fill, bool) {
 	return Fill{h.lease.Token, message.Addr(h.address(first)), (last - first + 1) * message.PageSize, h, co.version}, true
 }
 
-// Filled takes the bytes at an address, which the READ of f brought, and the blocks that were live then: what is in
-// none of them is not kept. It says whether all was kept. Under a lease that absorbs writes the node's copy can be
-// newer than the READ; so the answer to a client is what Read says after it, not what the READ brought.
+// Filled caches the bytes at a that the READ for f returned. live lists the blocks that were allocated at the time of the READ;
+// bytes outside them are discarded. Filled reports whether every page was cached.
+//
+// Under a write-back lease the cache can be newer than the READ. The caller must therefore answer its client with a subsequent
+// Read, not with the fetched bytes.
 func (c *Cache) Filled(f Fill, a message.Addr, bytes []byte, live []Extent) bool {
 	company, first, last, ok := bounds(a, uint64(len(bytes)))
 	if !ok || f.lease == nil || a < f.Address || uint64(a-f.Address)+uint64(len(bytes)) > f.Size {
@@ -89,7 +92,7 @@ func (c *Cache) fill(f Fill, n, at uint64, bytes []byte, live []Extent) bool {
 	}
 	more := im.cost()
 	if old != nil {
-		c.clean.remove(p) // not for itself
+		c.clean.remove(p) // makeRoom must not evict this page
 		more -= old.cost()
 	}
 	if !c.makeRoom(more + 2*nodeBytes) {
@@ -106,8 +109,8 @@ func (c *Cache) fill(f Fill, n, at uint64, bytes []byte, live []Extent) bool {
 	return true
 }
 
-// merged is an image with the bytes of x added where it has none. Nil means that what came contradicts what is
-// there, or itself.
+// merged returns a copy of old with the bytes of x added where old has none. It returns nil if the live blocks conflict with old
+// or overlap each other.
 func merged(old *image, x span, bytes []byte, live []Extent) *image {
 	im := &image{data: new(data)}
 	var have []segment

@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// A fill and a write cross: which of the two came first, the fill cannot tell (LEASE17).
+// A fill that races with a write is discarded, because it cannot tell which came first (LEASE17).
 func TestFillRacesWithWrite(t *testing.T) {
 	for _, x := range []struct {
 		name string
@@ -35,7 +35,7 @@ func TestFillRacesWithWrite(t *testing.T) {
 	}
 }
 
-// What was absorbed, written back and evicted while a fill was on its way is newer than the fill.
+// Bytes that were absorbed, flushed and evicted while a fill was in flight are newer than the fill.
 func TestFillRacesWithFlush(t *testing.T) {
 	for _, wantBefore := range []string{"absorb", "flush", "flushed"} {
 		r := newFixture(t)
@@ -61,7 +61,7 @@ func TestFillRacesWithFlush(t *testing.T) {
 	}
 }
 
-// A page is evicted while a fill of it is under way: nothing has changed, so the fill is good.
+// Evicting a page does not change it, so a fill in flight stays valid.
 func TestFillRacesWithEviction(t *testing.T) {
 	r := newFixture(t)
 	r.grant(5, "r", 0, 4)
@@ -74,7 +74,7 @@ func TestFillRacesWithEviction(t *testing.T) {
 	r.expectHit(0, 5, r.at(addr(0, 5), 11))
 }
 
-// A fill never replaces what was absorbed since: the leader does not know that yet.
+// A fill never overwrites dirty bytes, which the leader has not seen yet.
 func TestFillAroundDirtyBytes(t *testing.T) {
 	r := newFixture(t)
 	r.grant(5, "wb", 0, 1)
@@ -86,7 +86,7 @@ func TestFillAroundDirtyBytes(t *testing.T) {
 	r.equal("dirty", r.Stats().Dirty, uint64(4))
 }
 
-// Only bytes of one live allocation are answered together (CACHE3).
+// A read returns only bytes of a single live allocation (CACHE3).
 func TestExtents(t *testing.T) {
 	txn := message.Txn{Seq: 7}
 	r := newFixture(t)
@@ -117,7 +117,7 @@ func TestExtents(t *testing.T) {
 			t.Errorf("%+v is absorbed: %v", x, ok)
 		}
 	}
-	for _, x := range r.FlushAll() { // each is a WRITE that its company can do
+	for _, x := range r.FlushAll() { // each piece must be a valid WRITE
 		part := Extent{}
 		for _, e := range live {
 			if e.Address <= x.Address && uint64(x.Address-e.Address)+uint64(len(x.Data)) <= e.Size {
@@ -131,7 +131,7 @@ func TestExtents(t *testing.T) {
 	}
 }
 
-// Two allocations that meet where their pages do are two still.
+// Two allocations that meet at a page boundary remain separate.
 func TestBlocksMeetBetweenPages(t *testing.T) {
 	r := newFixture(t)
 	r.grant(5, "wb", 0, 3)
@@ -143,7 +143,7 @@ func TestBlocksMeetBetweenPages(t *testing.T) {
 	r.expectHit(1, ps-8, r.at(addr(1, ps-8), 16))
 }
 
-// A fill that contradicts what is there, or itself, is not kept; nothing panics.
+// A fill that conflicts with the cache or with itself is discarded without a panic.
 func TestContradictingFills(t *testing.T) {
 	r := newFixture(t)
 	r.grant(5, "w", 0, 2)
@@ -162,7 +162,7 @@ func TestContradictingFills(t *testing.T) {
 	}
 }
 
-// The least recently used page goes first, also where reads were the last use.
+// Pages are evicted in LRU order, and a read counts as a use.
 func TestEviction(t *testing.T) {
 	r := newFixture(t)
 	r.SetBudget(4*(ps+400) + 4*nodeBytes)

@@ -16,12 +16,12 @@ const (
 
 var none message.Txn
 
-// rig is a cache, a clock that the test moves, and the bytes at the leader.
+// fixture holds a cache, a manual clock, and the leader's copy of the bytes.
 type fixture struct {
 	*testing.T
 	*Cache
 	now    time.Duration
-	leader []byte // from base on
+	leader []byte // starts at base
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -41,12 +41,12 @@ func (r *fixture) clock() time.Duration { return r.now }
 
 func addr(page, off int) message.Addr { return base + message.Addr(page*ps+off) }
 
-// lease is one of 10 s on pages; mode is r, w, or wb for write-back.
+// lease returns a 10 s lease. mode is r, w, or wb for write-back.
 func lease(token uint64, mode string, page, pages int) message.Lease {
 	return message.Lease{Company: 1, Address: addr(page, 0), Size: uint64(pages * ps), Mode: mode[:1], Token: token, LengthMS: 10_000, WriteBack: mode == "wb"}
 }
 
-// about is what a message says of a lease; without a size it says no pages.
+// leaseRef returns a lease as a REVOKE or RELEASE identifies it. A size of 0 leaves the range unspecified.
 func leaseRef(token uint64, a message.Addr, size uint64) message.Lease {
 	return message.Lease{Company: 1, Token: token, Address: a, Size: size}
 }
@@ -107,7 +107,7 @@ func (r *fixture) absorb(page, off int, text string) {
 	}
 }
 
-// land writes a piece at the leader and says so.
+// completeFlush applies pieces at the leader, and reports them to the cache as written.
 func (r *fixture) completeFlush(pieces ...Piece) {
 	r.Helper()
 	for _, x := range pieces {

@@ -6,10 +6,10 @@ import (
 	"dmalloc/internal/testing/allocs"
 )
 
-// hot is what a holder answers from its own memory, and what it does when a write goes through the log.
+// hot returns the frequent operations of a holder: a cache hit, a write-through and a buffered write.
 func hot(tb testing.TB) []allocs.Operation {
 	c, p, i := filled(tb, 1024), make([]byte, 16), 0
-	next := func() int { i = (i + 7) % 50; return i } // few: what a page is told first is not what happens again and again
+	next := func() int { i = (i + 7) % 50; return i } // few pages, so that first-use allocations do not count
 	return []allocs.Operation{
 		{Name: "read 16 bytes", Most: 0, Do: func() {
 			if !c.Read(addr(next(), 64), none, p, stoppedClock) {
@@ -28,7 +28,7 @@ func hot(tb testing.TB) []allocs.Operation {
 	}
 }
 
-// What this package is asked again and again allocates no more than it did.
+// The hot paths stay within their allocation limits.
 func TestAllocations(t *testing.T) { allocs.Test(t, hot(t)...) }
 
 func BenchmarkHot(b *testing.B) { allocs.Bench(b, hot(b)...) }

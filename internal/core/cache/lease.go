@@ -8,18 +8,19 @@ import (
 	"dmalloc/message"
 )
 
-// Until is when the use of a lease ends whose LEASE was sent then: its length less 1 % and 20 ms (LEASE11).
+// Until returns the time at which the holder must stop using a lease that it requested at sent: after the lease's length, less 1%
+// and 20 ms (LEASE11).
 func Until(sent time.Duration, lengthMS uint64) time.Duration {
 	length := time.Duration(min(lengthMS, message.MaxLease)) * time.Millisecond
 	return sent + length - length/100 - 20*time.Millisecond
 }
 
-// Granted takes a lease into use that was asked for at sent, when the first attempt of its request went out, and
-// says whether it may be used. If not, it should be given back, unless the leader has already heard that.
+// Granted installs a granted lease, and reports whether it is usable. sent is the time of the first attempt of the request. The
+// caller should release an unusable lease, unless it has already told the leader.
 //
-// It takes the place of older leases of this node on its pages. Their pages stay, if they can be used still: the
-// new lease was granted while they stood, so nobody else wrote in between. So do dirty bytes if the new lease
-// absorbs writes; otherwise they are lost, and returned. Ask sees to it that there are none.
+// The lease replaces this node's older leases on its pages. It inherits their cached pages if they are still usable: they were in
+// force until the grant, so no other node can have written in between. It inherits dirty bytes only if it is a write-back lease.
+// Dirty bytes that are not inherited are lost, and are returned. Ask and Asked ensure that there are none.
 func (c *Cache) Granted(l message.Lease, sent, now time.Duration) (ok bool, lost []Range) {
 	company, first, last, valid := bounds(l.Address, l.Size)
 	if !valid || company != l.Company || l.Address%message.PageSize != 0 || l.Size%message.PageSize != 0 ||
@@ -32,7 +33,7 @@ func (c *Cache) Granted(l message.Lease, sent, now time.Duration) (ok bool, lost
 	old := slices.Clone(co.overlapping(first, last))
 	for _, o := range old {
 		if o.lease.Token == l.Token {
-			return !o.closing, nil // the same answer once more
+			return !o.closing, nil // a duplicate reply
 		}
 		if o.lease.Token > l.Token {
 			return false, nil
@@ -41,7 +42,7 @@ func (c *Cache) Granted(l message.Lease, sent, now time.Duration) (ok bool, lost
 	h := &heldLease{lease: l, first: first, last: last, until: Until(sent, l.LengthMS), pages: map[uint64]*page{}, dirty: map[uint64]*page{}, moved: map[uint64]bool{}}
 	usable := now < h.until && !co.forbidden(first, last, l.Token) && len(co.leases)-len(old) < MaxLeases
 	var gone []span
-	for _, o := range old { // whatever becomes of the new one, the leader knows nothing of them any more
+	for _, o := range old { // the leader has ended them, even if the new lease is unusable
 		if usable && now < o.until && !o.closing && first <= o.first && o.last <= last {
 			c.inherit(h, o)
 		}
@@ -58,8 +59,8 @@ func (c *Cache) Granted(l message.Lease, sent, now time.Duration) (ok bool, lost
 	return usable, c.recordLost(gone)
 }
 
-// inherit moves the pages of an old lease to the new one. What flies under the old token is dirty again: either it
-// is written already, or it is fenced, for the new lease has been granted.
+// inherit moves the pages of the old lease o to the new lease h. Bytes that are being flushed become dirty again: because the new
+// lease has been granted, their flush has either been applied already or will be fenced.
 func (c *Cache) inherit(h, o *heldLease) {
 	for _, n := range slices.Sorted(maps.Keys(o.pages)) {
 		p := o.pages[n]
@@ -82,7 +83,7 @@ func (c *Cache) inherit(h, o *heldLease) {
 	}
 }
 
-// drop ends a lease and returns what is lost with it. Of what flies its own answer will tell.
+// drop ends a lease immediately, and returns the dirty bytes that are lost. Flushed reports on bytes that are being flushed.
 func (c *Cache) drop(h *heldLease) (lost []span) {
 	if h.gone {
 		return nil
@@ -104,7 +105,7 @@ func (c *Cache) drop(h *heldLease) (lost []span) {
 	return lost
 }
 
-// end makes a lease closing, and gone where nothing is dirty. It returns what is to be written back for it.
+// beginClose marks a lease as closing, and returns the pieces to flush. It drops the lease if nothing is dirty.
 func (c *Cache) beginClose(h *heldLease) []Piece {
 	h.closing = true
 	for _, n := range slices.Sorted(maps.Keys(h.pages)) {
@@ -119,16 +120,16 @@ func (c *Cache) beginClose(h *heldLease) []Piece {
 	return pieces
 }
 
-// leave drops a closing lease as soon as nothing of it is dirty.
+// dropIfClean drops a closing lease that has no dirty pages left.
 func (c *Cache) dropIfClean(h *heldLease) {
 	if h.closing && !h.gone && len(h.dirty) == 0 {
 		c.drop(h)
 	}
 }
 
-// meant returns the leases that a message about l means: those that have one of its pages and whose tokens are not
-// above its own. They may be older, for l may have taken their place without its answer having come (LEASE15). Where l
-// does not say its pages, all of the company are meant.
+// affectedBy returns the leases that a message about l applies to: those that overlap l and whose token is not higher. Older
+// leases are included because l may have replaced them although its grant has not arrived yet (LEASE15). If l has no valid range,
+// it is taken to cover the whole company.
 func (c *Cache) affectedBy(l message.Lease) (co *company, first, last uint64, all []*heldLease) {
 	if l.Company == 0 || l.Company > message.MaxCompany {
 		return nil, 0, 0, nil
@@ -146,9 +147,9 @@ func (c *Cache) affectedBy(l message.Lease) (co *company, first, last uint64, al
 	return co, first, last, all
 }
 
-// Revoke stops the use of a lease for good, before its answer has come too (LEASE15): from now on nothing is read or
-// written under its token but the pieces, which are to be sent first. When Gone says so, REVOKE can be answered.
-// Of l the company, the token and the pages count.
+// Revoke permanently stops the use of a lease, even if its grant has not arrived yet (LEASE15). From then on, its token is used
+// only to flush dirty bytes. The caller must flush the returned pieces, and may reply to the REVOKE once Gone returns true. Only
+// the company, token and range of l matter.
 func (c *Cache) Revoke(l message.Lease) (pieces []Piece) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -163,10 +164,10 @@ func (c *Cache) Revoke(l message.Lease) (pieces []Piece) {
 	return pieces
 }
 
-// Release is Revoke of a lease that this node gives back. The pieces are to be sent before RELEASE is.
+// Release is Revoke for a lease that this node gives up voluntarily. The caller must flush the pieces before it sends RELEASE.
 func (c *Cache) Release(l message.Lease) []Piece { return c.Revoke(l) }
 
-// Gone says that a lease is not held, or not any more: nothing of it is dirty or under way to be written back.
+// Gone reports whether a lease is not held, or no longer held, so that none of its bytes are dirty or being flushed.
 func (c *Cache) Gone(l message.Lease) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -174,7 +175,7 @@ func (c *Cache) Gone(l message.Lease) bool {
 	return len(all) == 0
 }
 
-// Abandon ends a lease whatever is dirty, and returns what is lost.
+// Abandon ends a lease without flushing it, and returns the ranges that are lost.
 func (c *Cache) Abandon(l message.Lease) []Range {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -186,7 +187,7 @@ func (c *Cache) Abandon(l message.Lease) []Range {
 	return c.recordLost(lost)
 }
 
-// Drop ends all leases, as a process does that begins a new session, and returns what is lost.
+// Drop ends all leases without flushing them, as the start of a new session does, and returns the ranges that are lost.
 func (c *Cache) Drop() []Range {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -199,8 +200,9 @@ func (c *Cache) Drop() []Range {
 	return c.recordLost(lost)
 }
 
-// Outgrow ends all leases of a company with tokens up to one for good, also those whose answers have not come yet, and
-// returns what is lost. Their company has begun anew: it need not know them, nor what was written under them.
+// Outgrow permanently ends all leases of a company with tokens up to token, including those whose grants have not arrived yet,
+// and returns the ranges that are lost. It is called when the company has started a new generation, which may know neither these
+// leases nor the writes made under them.
 func (c *Cache) Outgrow(id message.CompanyID, token uint64) []Range {
 	if id > message.MaxCompany {
 		return nil
@@ -218,8 +220,8 @@ func (c *Cache) Outgrow(id message.CompanyID, token uint64) []Range {
 	return c.recordLost(lost)
 }
 
-// Expire stops the use of the leases whose time is over. What is dirty may be written back still: the pieces are
-// a last attempt, which their token decides.
+// Expire stops the use of expired leases. It returns their dirty bytes as pieces for a last attempt to flush them, which succeeds
+// if the company still accepts the token.
 func (c *Cache) Expire(now time.Duration) (pieces []Piece) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -233,7 +235,7 @@ func (c *Cache) Expire(now time.Duration) (pieces []Piece) {
 	return pieces
 }
 
-// Held lists the leases that can be used, by address, with the time that is left of them.
+// Held returns the usable leases with their remaining times, sorted by address.
 func (c *Cache) Held(now time.Duration) (all []message.Lease) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -248,10 +250,10 @@ func (c *Cache) Held(now time.Duration) (all []message.Lease) {
 	return all
 }
 
-// Any says whether there is a lease at all, without a lock: mostly there is none.
+// Any reports whether the node holds any lease. It takes no lock, because there usually is none.
 func (c *Cache) Any() bool { return c.leaseCount.Load() > 0 }
 
-// At finds the lease that can be used on the page of an address.
+// At returns the usable lease that covers address a.
 func (c *Cache) At(a message.Addr, now time.Duration) (message.Lease, bool) {
 	company, n, ok := locate(a)
 	if !ok || !c.Any() {

@@ -24,11 +24,11 @@ func TestUntil(t *testing.T) {
 	}
 }
 
-// Use is counted from when the LEASE was sent, and ends early (LEASE11).
+// The holder counts from when it sent the LEASE, and stops early (LEASE11).
 func TestUseEndsBeforeTheLease(t *testing.T) {
 	r := newFixture(t)
 	sent := r.now
-	r.now += 9 * second // the answer was slow
+	r.now += 9 * second // a slow reply
 	if ok, _ := r.Granted(lease(5, "r", 0, 1), sent, r.now); !ok {
 		t.Fatal("not granted")
 	}
@@ -42,8 +42,7 @@ func TestUseEndsBeforeTheLease(t *testing.T) {
 	}
 }
 
-// A holder that is stopped between copying and answering must notice when it goes on: the clock is read when the
-// bytes are there, not before (LEASE12).
+// A holder that is paused between copying and replying must notice the expiry, so it reads the clock after the copy (LEASE12).
 func TestPausedBetweenCheckAndAnswer(t *testing.T) {
 	for _, size := range []int{16, ps + 16} {
 		r := newFixture(t)
@@ -53,7 +52,7 @@ func TestPausedBetweenCheckAndAnswer(t *testing.T) {
 		calls := 0
 		ok := r.Read(base, none, p, func() time.Duration {
 			if calls++; calls == 1 && p[1] == r.leader[1] && p[size-1] == r.leader[size-1] {
-				return 10 * second // it slept here, with the bytes in its hands
+				return 10 * second // paused after the copy
 			}
 			return 0
 		})
@@ -90,9 +89,9 @@ func TestRefusedGrants(t *testing.T) {
 	}
 }
 
-// REVOKE can be faster than the answer that grants what it revokes (LEASE15).
+// A REVOKE can overtake the grant of its lease (LEASE15).
 func TestRevokeBeforeTheGrant(t *testing.T) {
-	for _, size := range []uint64{ps, 0} { // what REVOKE says of the range
+	for _, size := range []uint64{ps, 0} { // with and without a range in the REVOKE
 		r := newFixture(t)
 		if pieces := r.Revoke(leaseRef(5, addr(0, 0), size)); pieces != nil || !r.Gone(leaseRef(5, addr(0, 0), 0)) {
 			t.Fatal("revoking a lease that was never held does not complete at once")
@@ -106,7 +105,7 @@ func TestRevokeBeforeTheGrant(t *testing.T) {
 	}
 }
 
-// The lease that is revoked had replaced an older one of ours, and nobody here has heard of that yet.
+// The revoked lease replaced an older lease of this node, but its grant has not arrived yet.
 func TestRevokeOfUnseenReplacement(t *testing.T) {
 	for _, size := range []uint64{ps, 0} {
 		r := newFixture(t)
@@ -128,7 +127,7 @@ func TestRevokeOfUnseenReplacement(t *testing.T) {
 	}
 }
 
-// RELEASE and REVOKE meet on their way; and the grant's answer is repeated, for its request was.
+// A RELEASE races with a REVOKE, and a retried request then delivers the grant again.
 func TestRevokeRacesWithRelease(t *testing.T) {
 	r := newFixture(t)
 	r.grant(5, "r", 0, 1)
@@ -151,7 +150,7 @@ func TestGrantTwice(t *testing.T) {
 	r.equal("time left", r.Held(0)[0].LeftMS, uint64(9880))
 }
 
-// Answers of two LEASEs come in the wrong order.
+// The replies to two LEASEs arrive out of order.
 func TestOlderGrantComesLater(t *testing.T) {
 	r := newFixture(t)
 	r.grant(9, "w", 0, 2)
@@ -161,7 +160,7 @@ func TestOlderGrantComesLater(t *testing.T) {
 	r.equal("leases", r.Stats().Leases, uint64(1))
 }
 
-// Pages stay where a lease is asked for again while the old one stands, and only then.
+// A new lease inherits cached pages only if the old lease is still usable.
 func TestReplacedLease(t *testing.T) {
 	r := newFixture(t)
 	r.grant(5, "wb", 1, 1)
@@ -181,7 +180,7 @@ func TestReplacedLease(t *testing.T) {
 	r.now = 10 * second
 	ok, lost := r.Granted(lease(8, "wb", 0, 3), r.now, r.now)
 	r.expectMiss(1)
-	if !ok || lost != nil { // what flies tells itself
+	if !ok || lost != nil { // Flushed reports the loss of bytes in flight
 		t.Errorf("%v, lost %v", ok, lost)
 	}
 	if lost := r.Flushed(pieces[0], Fenced); !reflect.DeepEqual(lost, []Range{{addr(1, 0), 4}}) {
@@ -220,7 +219,7 @@ func TestDowngradeLosesDirtyBytes(t *testing.T) {
 	r.equal("lost", r.Stats().Lost, uint64(4))
 }
 
-// What is forgotten of tokens makes more forbidden, never less (CACHE7).
+// Merging floors may forbid more tokens, but never fewer (CACHE7).
 func TestManyRevoked(t *testing.T) {
 	r := newFixture(t)
 	for i := range 3 * maxFloors {
@@ -286,7 +285,7 @@ func TestInvalidArguments(t *testing.T) {
 	}
 }
 
-// At and Any say what is held, and nothing more once it is over.
+// At and Any report a lease only while it is held.
 func TestAt(t *testing.T) {
 	c := New(1 << 20)
 	l := message.Lease{Company: 1, Address: message.CompanyID(1).Base() + message.PageSize, Size: 2 * message.PageSize, Mode: "w", Token: 5, LengthMS: 1000}

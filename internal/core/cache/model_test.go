@@ -10,13 +10,13 @@ import (
 	"pgregory.net/rapid"
 )
 
-// world is a cache, and around it the simplest leader that keeps LEASE1 to LEASE6 and LEASE13: bytes, leases, and whatever is
-// on its way. Everything that is on its way arrives in any order, or twice where a retry makes it so.
+// model is a cache together with a minimal leader that follows LEASE1 to LEASE6 and LEASE13, and the messages between them.
+// Messages arrive in any order, and twice where a retry can cause that.
 type model struct {
 	*Cache
 	now       time.Duration // at the leader
-	drift     time.Duration // hundredths that the holder's clock is faster
-	next      uint64        // token, and number of everything
+	drift     time.Duration // percent by which the holder's clock is faster
+	next      uint64        // source of unique tokens and values
 	committed [modelPages * cellsPerPage]uint64
 	leases    []activeLease
 	grants    []grant
@@ -24,12 +24,12 @@ type model struct {
 	consents  []uint64
 	reads     []pendingRead
 	writes    []*pendingWrite
-	// absorbed is what a read has to show, owed what must be written or be told as lost.
+	// absorbed holds the buffered values that a read must return. owed holds those that must be flushed or reported as lost.
 	absorbed map[int]uint64
 	owed     map[int]uint64
 }
 
-// The world has few places: worldPages pages of cell places of 8 bytes.
+// The model's memory is modelPages pages, each with cellsPerPage cells of 8 bytes.
 const (
 	modelPages   = 4
 	cellsPerPage = 3
@@ -50,7 +50,7 @@ type pendingRead struct {
 	bytes []byte // nil before the leader has served it
 }
 
-// writing is a write or a piece, from when it is sent until its answer is there.
+// pendingWrite is a write or a piece that has been sent, but whose reply has not arrived.
 type pendingWrite struct {
 	w       *Write
 	piece   Piece
@@ -83,7 +83,7 @@ func decode(b []byte) (v uint64) {
 	return v
 }
 
-// stands returns the lease at the leader that has a place.
+// leaseAt returns the leader's lease that covers cell i, or nil.
 func (w *model) leaseAt(i int) *activeLease {
 	for j := range w.leases {
 		if l := &w.leases[j]; l.Address <= cellAddr(i) && cellAddr(i) < l.Address+message.Addr(l.Size) {
@@ -147,7 +147,7 @@ func (w *model) granted(t *rapid.T) {
 	}
 }
 
-// accept gives the cache a grant. Of pages that did not come over from an older lease, nothing is absorbed any more.
+// accept passes a grant to the cache, and forgets the buffered values of pages that the new lease did not inherit.
 func (w *model) accept(g grant) (bool, []Range) {
 	had := w.withToken(g.Token) != nil
 	ok, lost := w.Granted(g.Lease, g.sent, w.holderClock())
@@ -162,7 +162,7 @@ func (w *model) accept(g grant) (bool, []Range) {
 	return ok, lost
 }
 
-// bring fills pages at once.
+// fetch fills pages synchronously.
 func (w *model) fetch(a message.Addr, size uint64) {
 	if f, ok := w.Want(a, size); ok {
 		x := pendingRead{Fill: f}
@@ -191,8 +191,8 @@ func (w *model) forget(lost []Range) {
 	}
 }
 
-// flushed tells the cache of a piece. If its lease was gone before, what is lost is what the piece had, and not what
-// was absorbed there under a newer lease.
+// flushed reports the outcome of a piece to the cache. If the piece's lease was already gone, only the piece's own values are
+// lost, not those buffered in the same cells under a newer lease.
 func (w *model) flushed(x *pendingWrite, outcome Outcome) {
 	gone := x.piece.lease != nil && x.piece.lease.gone
 	lost := w.Flushed(x.piece, outcome)
@@ -212,7 +212,7 @@ func (w *model) flushed(x *pendingWrite, outcome Outcome) {
 
 func (w *model) send(pieces []Piece) {
 	for _, x := range pieces {
-		for i := range w.committed { // a place is a WRITE of its own here, for the rest of the piece is its old bytes
+		for i := range w.committed { // find the first cell of the piece
 			if x.Address <= cellAddr(i) && uint64(cellAddr(i)-x.Address) < uint64(len(x.Data)) {
 				w.writes = append(w.writes, &pendingWrite{piece: x, token: x.Token, cell: i, values: []uint64{decode(x.Data[cellAddr(i)-x.Address:])}})
 				if len(x.Data) != 8 {
@@ -227,7 +227,7 @@ func (w *model) send(pieces []Piece) {
 	}
 }
 
-// apply lets the leader decide over what was sent.
+// apply has the leader apply or fence a write.
 func (w *model) apply(x *pendingWrite) {
 	if x.applied {
 		return
@@ -257,7 +257,7 @@ func (w *model) answered(t *rapid.T, i int, x *pendingWrite) {
 	}
 	outcome := x.outcome
 	if rapid.IntRange(0, 5).Draw(t, "unknown") == 0 {
-		outcome = Unknown // what is not applied may be so later
+		outcome = Unknown // if it has not been applied, it still may be
 	} else if !x.applied {
 		t.Skip("not yet")
 	}
@@ -269,7 +269,7 @@ func (w *model) answered(t *rapid.T, i int, x *pendingWrite) {
 	if x.applied {
 		cut(&w.writes, i)
 	} else {
-		x.piece, x.w = Piece{}, &Write{} // nobody listens
+		x.piece, x.w = Piece{}, &Write{} // the cache no longer waits for the reply
 	}
 }
 
@@ -316,7 +316,7 @@ func (w *model) absorb(t *rapid.T) {
 	}
 }
 
-// read is the question: what is answered is what everybody would have to see.
+// read checks that every cache hit returns the current value.
 func (w *model) read(t *rapid.T) {
 	for i, want := range w.committed {
 		if v, ok := w.absorbed[i]; ok {
@@ -343,7 +343,7 @@ func (w *model) actions() map[string]func(*rapid.T) {
 	return map[string]func(*rapid.T){
 		"":    func(t *rapid.T) { w.checkInvariants(t) },
 		"ask": w.ask,
-		"take": func(t *rapid.T) { // the way it mostly goes, so that there is something to go wrong
+		"take": func(t *rapid.T) { // the normal sequence, so that the other actions have state to work on
 			w.ask(t)
 			if i := len(w.grants) - 1; i >= 0 {
 				g := cut(&w.grants, i)
@@ -367,7 +367,7 @@ func (w *model) actions() map[string]func(*rapid.T) {
 			i := pick(t, w.revokes, "revoke")
 			l := w.revokes[i]
 			w.send(w.Revoke(l))
-			if w.Gone(l) { // otherwise it is asked again
+			if w.Gone(l) { // otherwise the REVOKE is sent again
 				cut(&w.revokes, i)
 				w.consents = append(w.consents, l.Token)
 			}
@@ -426,12 +426,12 @@ func (w *model) actions() map[string]func(*rapid.T) {
 
 func (l activeLease) length() time.Duration { return time.Duration(l.LengthMS) * time.Millisecond }
 
-// settled is what holds after each step.
+// checkInvariants runs after every step.
 func (w *model) checkInvariants(t *rapid.T) {
 	if err := w.Check(); err != nil {
 		t.Fatal(err)
 	}
-	for i := range w.committed { // what the holder has stopped to use shows nothing
+	for i := range w.committed { // buffered values are not visible once the lease is unusable
 		n := uint64(i/cellsPerPage + 1)
 		if w.companies[1].covering(n, n) == nil {
 			delete(w.absorbed, i)
@@ -440,12 +440,12 @@ func (w *model) checkInvariants(t *rapid.T) {
 	w.read(t)
 }
 
-// Whatever happens, what is read is what is there, and no byte is lost that is not told of.
+// Under any sequence of events, reads return current values and every lost byte is reported.
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := &model{Cache: New(1 << 20), absorbed: map[int]uint64{}, owed: map[int]uint64{}, now: time.Hour,
 			drift: time.Duration(rapid.IntRange(-1, 1).Draw(t, "drift"))}
-		for range 5 { // longer than one: what goes wrong takes some messages that cross
+		for range 5 { // long sequences, because bugs need several messages to race
 			t.Repeat(w.actions())
 		}
 		w.forget(w.Drop())

@@ -9,13 +9,14 @@ import (
 	"testing"
 )
 
-// shared is bytes over three pages, of which every 8 hold the same number, and who says what everybody may know.
+// shared is the state of the concurrency test: a range that spans three pages and holds the same number in every 8-byte word, and
+// bounds on the number that a reader may see.
 type shared struct {
 	*Cache
-	log       sync.Mutex // the leader's order
+	log       sync.Mutex // serializes operations at the leader
 	committed [sharedSize]byte
-	begun     atomic.Uint64 // the greatest number that anybody has begun to write
-	known     atomic.Uint64 // the greatest that has been acknowledged, or answered to a reader
+	begun     atomic.Uint64 // highest number whose write has begun
+	known     atomic.Uint64 // highest number that was acknowledged or read
 	token     atomic.Uint64
 	answers   atomic.Uint64
 	done      atomic.Bool
@@ -31,7 +32,7 @@ func numbers(v uint64) []byte {
 	return b
 }
 
-// learn raises what is known.
+// learn raises known to v.
 func (s *shared) learn(v uint64) {
 	for {
 		old := s.known.Load()
@@ -41,7 +42,7 @@ func (s *shared) learn(v uint64) {
 	}
 }
 
-// reader reads one piece, or all, and finds one number in it, none that is older than what was known before.
+// reader reads part or all of the range, and checks that it holds a single number that is not stale.
 func (s *shared) reader(t *testing.T, seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	p := make([]byte, sharedSize)
@@ -71,7 +72,8 @@ func (s *shared) reader(t *testing.T, seed uint64) {
 	}
 }
 
-// writer is the only one, so that its numbers grow at the leader too. It writes through the log or into the copy.
+// writer writes increasing numbers, through the log or into the cache. There is only one writer, so they also increase at the
+// leader.
 func (s *shared) writer(back bool, rounds int) {
 	for i := range rounds {
 		v := s.begun.Add(1)
@@ -103,11 +105,11 @@ func (s *shared) writer(back bool, rounds int) {
 	}
 }
 
-// begunAtLeader writes without a lease, if none stands.
+// writeWithoutLease writes directly at the leader if there is no lease.
 func (s *shared) writeWithoutLease(v uint64) {
 	s.log.Lock()
 	defer s.log.Unlock()
-	if s.token.Load()%2 == 0 { // even: none
+	if s.token.Load()%2 == 0 { // even: no lease
 		copy(s.committed[:], numbers(v))
 		s.learn(v)
 	}
@@ -128,11 +130,11 @@ func (s *shared) completeFlush(pieces []Piece) {
 	}
 }
 
-// leases come, are filled, revoked, and come back.
+// revoker repeatedly grants a lease, fills its pages and revokes it.
 func (s *shared) revoker(mode string, seed uint64, rounds int) {
 	rng := rand.New(rand.NewPCG(seed, 2))
-	for i := 0; i < rounds || s.answers.Load() == 0; i++ { // no reader may have had its turn yet
-		token := s.token.Add(1) // odd: it stands
+	for i := 0; i < rounds || s.answers.Load() == 0; i++ { // continue until a reader has had a hit
+		token := s.token.Add(1) // odd: the lease is in force
 		s.Granted(lease(token, mode, 1, 3), 0, 0)
 		for range 1 + rng.IntN(20) {
 			if f, ok := s.Want(addr(1, 0), 3*ps); ok {
@@ -156,11 +158,11 @@ func (s *shared) revoker(mode string, seed uint64, rounds int) {
 		s.log.Lock()
 		s.token.Add(1)
 		s.log.Unlock()
-		runtime.Gosched() // now the writer may meet no lease
+		runtime.Gosched() // let the writer run without a lease
 	}
 }
 
-// Readers run beside writes, fills, evictions and revocations, and never see half of one, or an old one.
+// Reads that run concurrently with writes, fills, evictions and revocations never return torn or stale data.
 func TestConcurrentReadsAreAtomicAndFresh(t *testing.T) {
 	for _, mode := range []string{"r", "w", "wb"} {
 		s := &shared{Cache: New(1 << 20)}

@@ -7,10 +7,10 @@ import (
 	"dmalloc/message"
 )
 
-// maxPages is how many pages one read or write touches at most.
+// maxPages is the most pages that one read or write can touch.
 const maxPages = message.MaxData/message.PageSize + 1
 
-// window finds the company of an address and the number of its page there.
+// locate returns the company of an address, and its page number in that company's window.
 func locate(a message.Addr) (company message.CompanyID, number uint64, ok bool) {
 	company, ok = a.Company()
 	if !ok {
@@ -19,7 +19,7 @@ func locate(a message.Addr) (company message.CompanyID, number uint64, ok bool) 
 	return company, uint64(a-company.Base()) / message.PageSize, true
 }
 
-// bounds is window for size bytes, of which there must be one, within one window.
+// bounds is locate for a range of size bytes. The range must be non-empty and within one window.
 func bounds(a message.Addr, size uint64) (company message.CompanyID, first, last uint64, ok bool) {
 	company, first, ok = locate(a)
 	if !ok || size == 0 || size > uint64(company.Limit()-a) {
@@ -28,9 +28,9 @@ func bounds(a message.Addr, size uint64) (company message.CompanyID, first, last
 	return company, first, (uint64(a-company.Base()) + size - 1) / message.PageSize, true
 }
 
-// Read fills p with the bytes at address a and says whether it could. They are of the allocation that a lies in;
-// txn names the transaction where a is an address behind a part of it, and is zero otherwise. Without success p
-// may have been written to, and its bytes are worth nothing. It does not allocate and takes no lock.
+// Read fills p with the cached bytes at a, and reports whether it succeeded. All of the bytes must belong to one block. txn is
+// the block's transaction if a is a backing address (see message.PartOf), and zero otherwise. After a miss, the contents of p are
+// undefined. Read does not allocate and takes no lock.
 func (c *Cache) Read(a message.Addr, txn message.Txn, p []byte, now Clock) bool {
 	size := uint64(len(p))
 	company, first, last, ok := bounds(a, size)
@@ -83,7 +83,7 @@ func (c *Cache) readMany(company message.CompanyID, first, last uint64, a messag
 	return true
 }
 
-// collect copies the bytes at an address from the images of the pages from first on, and notes which images it saw.
+// copyPages copies the bytes at a into p from the pages starting at first, and records the images that it used in seen.
 func (t *table) copyPages(seen []*image, first uint64, a message.Addr, txn message.Txn, p []byte) bool {
 	var block message.Addr
 	from := uint64(a)
@@ -105,8 +105,8 @@ func (t *table) copyPages(seen []*image, first uint64, a message.Addr, txn messa
 	return true
 }
 
-// stillHas says whether images that were seen are all there now. One that was hidden comes back only if its page did
-// not change. So there was a moment, between the last that was seen and now, at which all were current.
+// unchanged reports whether all images in seen are still published. A hidden image is published again only if its page did not
+// change. A true result therefore means that all were current at one instant after the last of them was looked up.
 func (t *table) unchanged(seen []*image, first uint64) bool {
 	for i, im := range seen {
 		if t.get(first+uint64(i)) != im {
@@ -116,8 +116,8 @@ func (t *table) unchanged(seen []*image, first uint64) bool {
 	return true
 }
 
-// touch notes that a page was used. The stamp moves with fills, not with reads, so that mostly there is nothing to
-// write, and readers do not take the line from each other's caches.
+// touch records a use of p. Only fills advance useClock, so most reads store nothing here, and readers do not contend for the CPU
+// cache line.
 func (c *Cache) touch(p *page) {
 	if now := c.useClock.Load(); p.used.Load() != now {
 		p.used.Store(now)
@@ -126,13 +126,13 @@ func (c *Cache) touch(p *page) {
 
 const stripes = 64
 
-// count is what readers count, alone on its cache lines.
+// readCounter counts hits and misses. It is padded to avoid false sharing.
 type readCounter struct {
 	hits, misses atomic.Uint64
 	_            [128 - 16]byte
 }
 
-// stripe chooses a counter by where the buffer lies: readers beside each other have different buffers.
+// stripe chooses a counter by the address of the buffer, because concurrent readers have different buffers.
 func stripe(p []byte) uintptr {
 	at := uintptr(unsafe.Pointer(unsafe.SliceData(p)))
 	return (at>>6 ^ at>>12) % stripes

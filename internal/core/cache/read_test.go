@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A page that changes between the two looks of a read makes it miss, whatever changed it; one that was hidden for a
-// write that was not done does not.
+// A multi-page read misses if a page changes, for any reason, between its two lookups. It does not miss if the page was only
+// hidden for a write that was refused.
 func TestMultiPageReadValidation(t *testing.T) {
 	for _, x := range []struct {
 		name string
@@ -38,7 +38,7 @@ func TestMultiPageReadValidation(t *testing.T) {
 	}
 }
 
-// A write over several pages is seen whole or not at all, while nothing else happens.
+// Readers see a multi-page write completely or not at all.
 func TestTornReads(t *testing.T) {
 	r := newFixture(t)
 	r.grant(5, "wb", 0, 8)

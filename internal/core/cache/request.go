@@ -6,15 +6,16 @@ import (
 	"dmalloc/message"
 )
 
-// Question is a LEASE under way. The leader may have granted it already, and ended this node's older leases with it,
-// while nobody here knows: what was written back under those would be fenced.
+// Question is a LEASE request in flight. Before the reply arrives, the leader may already have granted it and so ended this
+// node's older leases. A flush under one of those would be fenced.
 type Question struct {
 	company     message.CompanyID
-	first, last uint64 // pages that the new lease may have
+	first, last uint64 // pages that the new lease may cover
 }
 
-// Ask begins a question for a lease on the pages of size bytes at an address, or, where size is 0, on those of a block
-// from there on, of which the leader knows the end. Until Answered nothing is absorbed there (CACHE9).
+// Ask registers a request for a lease on the pages that hold size bytes at a. A size of 0 means the block at a. Only the leader
+// knows where that ends, so the request then counts for all following pages. No write to these pages is absorbed until Answered
+// is called (CACHE9).
 func (c *Cache) Ask(a message.Addr, size uint64) *Question {
 	if size == 0 {
 		if company, ok := a.Company(); ok {
@@ -23,7 +24,7 @@ func (c *Cache) Ask(a message.Addr, size uint64) *Question {
 	}
 	company, first, last, ok := bounds(a, size)
 	if !ok {
-		return &Question{} // which the leader refuses
+		return &Question{} // the leader will reject the range
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -33,8 +34,8 @@ func (c *Cache) Ask(a message.Addr, size uint64) *Question {
 	return q
 }
 
-// Asked says whether the LEASE of a question may be sent: nothing is dirty there, or on its way. If not, the pieces are
-// to be written back; where there are none now, ask again when something has changed.
+// Asked reports whether the LEASE for q may be sent, which requires that none of its pages is dirty or being flushed. If not, the
+// caller must flush the returned pieces, if any, and call Asked again when the state has changed.
 func (c *Cache) Asked(q *Question) (pieces []Piece, ready bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -46,8 +47,8 @@ func (c *Cache) Asked(q *Question) (pieces []Piece, ready bool) {
 	return pieces, ready
 }
 
-// Answered ends a question. Where it is not known what became of it, the leases that are held there may be over, and
-// absorb nothing any more.
+// Answered ends a request. If its outcome is not known, the existing leases on its pages may have been replaced, so they stop
+// absorbing writes.
 func (c *Cache) Answered(q *Question, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -60,12 +61,12 @@ func (c *Cache) Answered(q *Question, known bool) {
 	}
 }
 
-// asked says whether a lease is asked for that may have one of the pages.
+// requested reports whether a lease request in flight may cover any page from first to last.
 func (co *company) requested(first, last uint64) bool {
 	return slices.ContainsFunc(co.requests, func(q *Question) bool { return q.first <= last && first <= q.last })
 }
 
-// Asking says whether a lease is asked for that may have one of the pages of a range.
+// Asking reports whether a lease request in flight may cover any page of the range.
 func (c *Cache) Asking(a message.Addr, size uint64) bool {
 	company, first, last, ok := bounds(a, size)
 	if !ok {

@@ -2,8 +2,8 @@ package cache
 
 import "testing"
 
-// CACHE9: a piece under way before a CAS would be fenced by the grant of the node's own next lease. So what is dirty is
-// written back before that is asked for, of leases whose time is over too, and nothing becomes dirty meanwhile.
+// CACHE9: the grant of the node's own next lease would fence a flush in flight, such as the one before a CAS. Dirty bytes are
+// therefore flushed before the request is sent, even under expired leases, and no new ones are buffered meanwhile.
 func TestNothingIsDirtyDuringLeaseRequest(t *testing.T) {
 	r := newFixture(t)
 	r.grant(5, "wb", 0, 2)
@@ -16,7 +16,7 @@ func TestNothingIsDirtyDuringLeaseRequest(t *testing.T) {
 	r.Expire(r.now)
 	q := r.Ask(addr(0, 0), 0)
 	pieces, ready := r.Asked(q)
-	if ready || len(pieces) != 1 || pieces[0].Token != 6 { // of a later page, which may be of the same block
+	if ready || len(pieces) != 1 || pieces[0].Token != 6 { // a later page, which may belong to the same block
 		t.Fatalf("ready %v, and %v to be written back", ready, pieces)
 	}
 	r.completeFlush(pieces...)
@@ -35,8 +35,8 @@ func TestNothingIsDirtyDuringLeaseRequest(t *testing.T) {
 	r.equal("asking", r.Asking(addr(1, 0), 1), false)
 }
 
-// CACHE9: a LEASE of which nobody heard may have been granted. What is held meanwhile absorbs no more; what is granted
-// later does, and so does what lies beside it.
+// CACHE9: a LEASE without a reply may have been granted. The existing leases on its pages stop absorbing writes. Later leases and
+// leases on other pages still absorb them.
 func TestLeaseRequestWithUnknownOutcome(t *testing.T) {
 	r := newFixture(t)
 	r.grant(5, "wb", 0, 2)
@@ -55,7 +55,7 @@ func TestLeaseRequestWithUnknownOutcome(t *testing.T) {
 	q = r.Ask(addr(0, 0), 2*ps)
 	pieces, _ := r.Asked(q)
 	r.completeFlush(pieces...)
-	r.Answered(q, true) // refused: what is held stays as it is
+	r.Answered(q, true) // rejected: the existing lease is unaffected
 	r.absorb(0, 0, "newer")
-	r.Answered(r.Ask(0, 0), true) // no place for a lease
+	r.Answered(r.Ask(0, 0), true) // invalid address
 }

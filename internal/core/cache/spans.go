@@ -5,13 +5,13 @@ import (
 	"slices"
 )
 
-// span is the addresses from from up to, and without, to.
+// span is the half-open address range [from, to).
 type span struct{ from, to uint64 }
 
-// spans are sorted, and no two touch.
+// spans is a sorted list of spans that neither overlap nor adjoin.
 type spans []span
 
-// add returns the spans with another one. The old ones are not changed.
+// add returns the union of s and x. It does not modify s.
 func (s spans) add(x span) spans {
 	out := make(spans, 0, len(s)+1)
 	i := 0
@@ -37,7 +37,7 @@ func (s spans) remove(x span) (out spans) {
 	return out
 }
 
-// bytes is how many addresses are in the spans.
+// bytes returns the total size of the spans.
 func (s spans) bytes() (n uint64) {
 	for _, x := range s {
 		n += x.to - x.from
@@ -45,7 +45,7 @@ func (s spans) bytes() (n uint64) {
 	return n
 }
 
-// sorted is what add keeps.
+// sorted reports whether s satisfies the invariant of its type.
 func (s spans) sorted() bool {
 	for i, x := range s {
 		if x.from >= x.to || i > 0 && s[i-1].to >= x.from {
@@ -55,7 +55,7 @@ func (s spans) sorted() bool {
 	return true
 }
 
-// join sorts spans and makes one of those that touch.
+// join sorts spans, and merges those that overlap or adjoin.
 func join(all []span) (out spans) {
 	slices.SortFunc(all, func(a, b span) int { return cmp.Compare(a.from, b.from) })
 	for _, x := range all {

@@ -7,34 +7,34 @@ import (
 	"dmalloc/message"
 )
 
-// fan is how many children a node of a table has: three levels of it are the pages of a window.
+// fanout is the number of children of a table node. Three levels cover all pages of a window.
 const fanout = 256
 
-// nodeBytes is what a node of the table below its root takes.
+// nodeBytes is the size of a branch or leaf.
 const nodeBytes = fanout * 8
 
 // data is the bytes of one page.
 type data [message.PageSize]byte
 
-// image is a page as readers see it. Nothing in it changes (CACHE2).
+// image is an immutable version of a page, as readers see it (CACHE2).
 type image struct {
 	data     *data
-	segments []segment // sorted, disjoint, of which no two could be one
+	segments []segment // sorted and disjoint; adjacent segments of one block are merged
 	lease    *heldLease
 	page     *page
 }
 
-// known says that the image has bytes of a live block, and that they may be answered.
+// segment is a range of an image that holds valid bytes of one live block. Reads are served only from segments.
 type segment struct {
 	from, to uint64 // addresses
 	block    message.Addr
 	txn      message.Txn
 }
 
-// find returns the part of the image that has all bytes from from to to, nil where there is none.
+// find returns the segment that contains all of [from, to), or nil.
 func (im *image) find(from, to uint64) *segment {
 	low, high := 0, len(im.segments)
-	for low < high { // the first that ends behind from
+	for low < high { // find the first segment that ends after from
 		if mid := (low + high) / 2; im.segments[mid].to <= from {
 			low = mid + 1
 		} else {
@@ -47,14 +47,14 @@ func (im *image) find(from, to uint64) *segment {
 	return &im.segments[low]
 }
 
-// cost is what the image counts against the budget, with what is kept of its page.
+// cost returns the bytes that the image and its page's metadata count against the budget.
 func (im *image) cost() uint64 {
-	const besides = 320 // image, page, and its places in maps and heaps
+	const besides = 320 // the image and page structs, and their map and heap entries
 	return message.PageSize + besides + 48*uint64(len(im.segments))
 }
 
-// table leads from the number of a page in its window to its image. Anybody reads it; it is written under the
-// cache's mutex, which also guards the counts.
+// table is a radix tree from page numbers in one window to images. Reads need no lock. Writes and the count fields are guarded by
+// Cache.mu.
 type table struct {
 	branches [fanout]atomic.Pointer[branch]
 }
@@ -81,8 +81,8 @@ func (t *table) get(n uint64) *image {
 	return l.images[n%fanout].Load()
 }
 
-// set puts an image, or nil, into its place, and returns by how many nodes the table has grown. A node without
-// children is let go, and never used again: a reader that is still in it finds nothing.
+// set stores im, which may be nil, as page n, and returns the change in the number of nodes. An empty node is unlinked and never
+// reused, so a reader that is still in it finds nothing.
 func (t *table) set(n uint64, im *image) (grown int) {
 	slot := &t.branches[n/fanout/fanout%fanout]
 	b := slot.Load()
@@ -128,5 +128,5 @@ func (t *table) set(n uint64, im *image) (grown int) {
 	return grown
 }
 
-// Clock reads the time that has passed since some start, on a clock that also counts while the machine sleeps.
+// Clock returns the time since an arbitrary start. It must keep counting while the machine is suspended.
 type Clock func() time.Duration

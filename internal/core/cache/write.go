@@ -6,29 +6,28 @@ import (
 	"dmalloc/message"
 )
 
-// Outcome is what became of a message that was to change bytes.
+// Outcome is the result of a write or flush that was sent to the log.
 type Outcome uint8
 
 const (
-	Written Outcome = iota // it is in the log
-	Refused                // nothing was changed, and nothing will be
-	Fenced                 // nothing was changed, for the lease is over
-	Unknown                // it may have been done, or may be done while the lease stands
+	Written Outcome = iota // applied
+	Refused                // not applied, and never will be
+	Fenced                 // not applied, because the lease has ended
+	Unknown                // may have been applied, or may be applied until the lease ends
 )
 
-// Write is a WRITE, CAS or ADD that goes through the log under a lease. Its pages are not read until End.
+// Write is a WRITE, CAS or ADD that goes through the log under a lease. Its pages are hidden from readers until End.
 type Write struct {
 	Token    uint64
 	lease    *heldLease
 	from, to uint64
 }
 
-// Begin begins a write of size bytes at an address through the log. First the pieces are to be written back, then
-// the message is to be sent, with the token, and End is to be called in any case. Where one of the pieces is not
-// written, the message must not be sent.
+// Begin starts a write-through of size bytes at a. The caller must first flush the returned pieces, then send the message with
+// w.Token, and always call End. It must not send the message unless every piece was written.
 //
-// Without success there is no lease to write under: the message goes without a token. With wait it must not go yet:
-// bytes of its pages are on their way to the log, or too many writes are; ask again when that has changed.
+// If wait is true, the pages have a flush pending or too many writes are in flight, and the caller must try again when that has
+// changed. Otherwise, a nil w means that there is no suitable lease, and the message is sent without a token.
 func (c *Cache) Begin(a message.Addr, size uint64, now time.Duration) (w *Write, pieces []Piece, wait bool) {
 	company, first, last, ok := bounds(a, size)
 	if !ok || last-first >= maxPages {
@@ -55,7 +54,7 @@ func (c *Cache) Begin(a message.Addr, size uint64, now time.Duration) (w *Write,
 	for n := first; n <= last; n++ {
 		p := h.entry(n)
 		for _, other := range p.writes {
-			// Which of the two comes first in the log, nobody here knows.
+			// The holder cannot tell in which order the log applies overlapping writes.
 			p.invalid = p.invalid || w.from < other.to && other.from < w.to
 		}
 		p.writes = append(p.writes, w)
@@ -65,15 +64,15 @@ func (c *Cache) Begin(a message.Addr, size uint64, now time.Duration) (w *Write,
 	return w, pieces, false
 }
 
-// End ends a write that was begun. After Written, bytes are what is there now: of a CAS or ADD the new value. It
-// returns what is lost where that shows that the lease is over. After Unknown the pages are not read for as long as
-// the lease stands, for the write may still come: ask for the lease anew to read them.
+// End completes a write that Begin started, and returns the dirty ranges that are lost, as when the write was fenced. If the
+// outcome is Written, bytes must be the new contents, which for CAS and ADD is the resulting value. After Unknown, the write may
+// still be applied, so its pages are not served for the rest of the lease. Requesting the lease again makes them usable.
 func (c *Cache) End(w *Write, outcome Outcome, bytes []byte) []Range {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	h := w.lease
 	if h == nil {
-		return nil // ended before
+		return nil // already ended
 	}
 	w.lease = nil
 	c.activeWrites--
@@ -90,7 +89,7 @@ func (c *Cache) End(w *Write, outcome Outcome, bytes []byte) []Range {
 	co := &c.companies[h.lease.Company]
 	base := uint64(h.lease.Company.Base())
 	for n := (w.from - base) / message.PageSize; n <= (w.to-1-base)/message.PageSize; n++ {
-		p := h.pages[n] // it stays while a write is under way
+		p := h.pages[n] // a page is not removed while a write is in flight
 		for i := range p.writes {
 			if p.writes[i] == w {
 				p.writes = append(p.writes[:i:i], p.writes[i+1:]...)
@@ -108,7 +107,7 @@ func (c *Cache) End(w *Write, outcome Outcome, bytes []byte) []Range {
 			lost = append(lost, c.invalidate(p)...)
 		}
 	}
-	// Only now, so that nobody sees a part of it (readMany).
+	// Publish the pages only after all are updated, so that readers cannot see a partial write; see readMany.
 	for n := (w.from - base) / message.PageSize; n <= (w.to-1-base)/message.PageSize; n++ {
 		if p := h.pages[n]; p != nil {
 			c.reconcile(p)
@@ -119,7 +118,7 @@ func (c *Cache) End(w *Write, outcome Outcome, bytes []byte) []Range {
 	return c.recordLost(lost)
 }
 
-// overlay gives a page a new image in which the bytes at an address are these, as far as they are in the page.
+// overlay replaces the image of p with a copy that includes the part of a write that falls within the page.
 func (c *Cache) overlay(p *page, at uint64, bytes []byte) {
 	if p.image == nil {
 		return
@@ -132,7 +131,7 @@ func (c *Cache) overlay(p *page, at uint64, bytes []byte) {
 	c.setImage(p, im)
 }
 
-// spoil forgets what a page holds, and returns what was dirty of it.
+// invalidate discards the contents of p, and returns the dirty spans that are lost.
 func (c *Cache) invalidate(p *page) (lost []span) {
 	lost = p.dirty
 	p.invalid, p.dirty = false, nil

@@ -8,18 +8,18 @@ import (
 	"dmalloc/message"
 )
 
-// A page with a write under way is not read: somebody may have seen the new bytes already (LEASE16).
+// A page with a write in flight is not served, because another client may already have seen the new bytes (LEASE16).
 func TestWriteThrough(t *testing.T) {
 	for _, x := range []struct {
 		outcome Outcome
 		bytes   string
-		after   string // what page 0 holds then, "" for not known
+		after   string // contents of page 0 afterward; "" if unknown
 	}{
 		{Written, "new!", "new!"},
 		{Refused, "", "old!"},
 		{Unknown, "", ""},
 		{Fenced, "", ""},
-		{Written, "", ""}, // nobody says what
+		{Written, "", ""}, // the new bytes are missing
 	} {
 		r := newFixture(t)
 		copy(r.leader, "old!")
@@ -35,28 +35,28 @@ func TestWriteThrough(t *testing.T) {
 		if lost := r.End(w, x.outcome, []byte(x.bytes)); lost != nil {
 			t.Errorf("%v is lost", lost)
 		}
-		r.End(w, Written, []byte("more")) // once is enough
+		r.End(w, Written, []byte("more")) // a second End has no effect
 		if x.after == "" {
 			r.expectMiss(0)
 		} else {
 			r.expectHit(0, 0, []byte(x.after))
 		}
 		_, wanted := r.Want(addr(0, 0), 8)
-		r.equal("wanted", wanted, x.bytes != "" || x.outcome == Refused) // what is unknown may still be done
+		r.equal("wanted", wanted, x.bytes != "" || x.outcome == Refused) // a write with an unknown outcome may still be applied
 		r.equal("gone", r.Gone(leaseRef(5, addr(0, 0), 0)), x.outcome == Fenced)
 		if x.outcome != Fenced {
-			r.grant(6, "w", 0, 2) // from now on it is fenced
+			r.grant(6, "w", 0, 2) // the new lease fences the old write
 			r.fill(0, 1)
 		}
 	}
 }
 
-// Two writes of the same bytes at once: nobody here knows which is the later one.
+// Concurrent writes to the same bytes invalidate the page, because the holder cannot tell their order.
 func TestConcurrentWrites(t *testing.T) {
 	r := newFixture(t)
 	r.grant(5, "w", 0, 2)
 	r.fill(0, 2)
-	a, b := r.begin(0, 0, 4), r.begin(0, 8, 4) // beside each other
+	a, b := r.begin(0, 0, 4), r.begin(0, 8, 4) // disjoint
 	r.End(b, Written, []byte("bbbb"))
 	r.expectMiss(0)
 	r.End(a, Written, []byte("aaaa"))
@@ -103,7 +103,7 @@ func TestTooManyWrites(t *testing.T) {
 	r.equal("pages", len(r.companies[1].leases[0].pages), 0)
 }
 
-// A write that was under way when its lease was revoked has no page to come back to.
+// A write that completes after its lease was revoked does not change the cache.
 func TestRevokeWhileWriting(t *testing.T) {
 	r := newFixture(t)
 	r.grant(5, "w", 0, 1)
@@ -133,7 +133,7 @@ func TestAbsorb(t *testing.T) {
 		t.Fatalf("%v", pieces)
 	}
 	r.equal("pieces during a flush (CACHE8)", len(r.Flush(addr(1, 0), ps)), 0)
-	r.absorb(1, ps-1, "n") // again, while the old byte flies
+	r.absorb(1, ps-1, "n") // overwrite a byte that is being flushed
 	r.equal("newer pieces during a flush (CACHE8)", len(r.Flush(addr(1, 0), ps)), 0)
 	r.completeFlush(pieces...)
 	r.expectHit(1, ps-2, []byte("oner"))
@@ -170,7 +170,7 @@ func TestAbsorbedLate(t *testing.T) {
 	r.equal("at the leader", string(r.leader[:4]), "late")
 }
 
-// CAS and ADD look at the bytes at the leader: the dirty ones must be there first.
+// CAS and ADD read the leader's copy, so dirty bytes must be flushed first.
 func TestBeginFlushesDirtyBytes(t *testing.T) {
 	r := newFixture(t)
 	r.grant(5, "wb", 0, 2)
@@ -188,7 +188,7 @@ func TestBeginFlushesDirtyBytes(t *testing.T) {
 	r.End(w, Written, []byte("87654321"))
 	r.expectHit(0, 0, []byte("87654321"))
 	r.equal("dirty", r.Stats().Dirty, uint64(9))
-	// One that could not be written back is dirty again, and does not fly past the write that is under way.
+	// A refused piece is dirty again, and is not flushed while the write is in flight.
 	r.absorb(0, 0, "abc")
 	w, pieces, _ = r.Begin(base, 8, r.now)
 	r.Flushed(pieces[0], Refused)
@@ -199,7 +199,7 @@ func TestBeginFlushesDirtyBytes(t *testing.T) {
 	r.expectHit(0, 0, []byte("abc54321"))
 }
 
-// The lease's time is over, and another has written: what comes back fenced is lost, and said.
+// A flush after expiry that is fenced is reported as lost.
 func TestFlushAfterExpiry(t *testing.T) {
 	r := newFixture(t)
 	r.grant(5, "wb", 0, 4)
@@ -249,7 +249,7 @@ func TestRevokeFlushesFirst(t *testing.T) {
 	r.grant(5, "wb", 0, 4)
 	r.fill(0, 4)
 	r.absorb(0, 0, "mine")
-	early := r.FlushAll() // somebody had begun already
+	early := r.FlushAll() // a flush is already in flight
 	r.absorb(1, 0, "mine")
 	pieces := r.Revoke(leaseRef(5, addr(0, 0), 4*ps))
 	r.equal("pieces", len(pieces), 1)
@@ -290,7 +290,7 @@ func TestNextFlush(t *testing.T) {
 	r.equal("end again", at, 9880*time.Millisecond)
 }
 
-// Clean pages go before dirty ones, which go only when they are written back (CACHE6).
+// Clean pages are evicted first, and dirty pages only after they are flushed (CACHE6).
 func TestDirtyPagesAreNotEvicted(t *testing.T) {
 	r := newFixture(t)
 	r.grant(5, "wb", 0, 32)
@@ -298,7 +298,7 @@ func TestDirtyPagesAreNotEvicted(t *testing.T) {
 		r.fill(i, 1)
 	}
 	for i := range 4 {
-		r.absorb(i, 0, "mine") // and they were used before the others
+		r.absorb(i, 0, "mine") // these are also the least recently used
 	}
 	for i := 4; i < 8; i++ {
 		r.expectHit(i, 0, r.at(addr(i, 0), 4))
@@ -323,7 +323,7 @@ func TestDirtyPagesAreNotEvicted(t *testing.T) {
 	r.equal("lost", r.Stats().Lost, uint64(0))
 }
 
-// Pages beside each other go in one piece, within bounds.
+// Adjacent dirty pages are flushed as one piece, up to MaxPiece.
 func TestPieces(t *testing.T) {
 	r := newFixture(t)
 	r.SetBudget(64 << 20)

@@ -9,21 +9,21 @@ import (
 	"dmalloc/message"
 )
 
-// Absorption is what became of a write that was to stay in the copy.
+// Absorption is the result of an attempt to buffer a write in the cache.
 type Absorption uint8
 
 const (
-	// NotAbsorbed: nothing was done; the write has to go through the log.
+	// NotAbsorbed means that nothing changed. The write must go through the log.
 	NotAbsorbed Absorption = iota
-	// Absorbed: it is in the copy, and may be acknowledged as that.
+	// Absorbed means that the write is in the cache, and may be acknowledged as buffered.
 	Absorbed
-	// Late: it is in the copy, but meanwhile the lease's time has ended. It may be acknowledged, as written through
-	// the log, once it has been flushed; if it is lost then, it was not done.
+	// Late means that the write is in the cache, but the lease expired meanwhile. Once it has been flushed, it may be
+	// acknowledged as a write through the log. If the flush loses it, it did not take effect.
 	Late
 )
 
-// Absorb writes bytes at an address into the copy, if an exclusive write-back lease allows it and the copy has the
-// bytes that they replace. txn is as in Read.
+// Absorb buffers a write of bytes at a. It requires an exclusive write-back lease, and the bytes that the write replaces must be
+// cached. txn is as in Read.
 func (c *Cache) Absorb(a message.Addr, txn message.Txn, bytes []byte, now Clock) Absorption {
 	company, first, last, ok := bounds(a, uint64(len(bytes)))
 	if !ok || last-first >= maxPages {
@@ -36,7 +36,7 @@ func (c *Cache) Absorb(a message.Addr, txn message.Txn, bytes []byte, now Clock)
 	if h == nil || !h.absorbs() || h.maybeReplaced || co.requested(first, last) || !h.canOverwrite(first, last, uint64(a), uint64(len(bytes)), txn) || now() >= h.until {
 		return NotAbsorbed
 	}
-	if first != last { // so that nobody sees a part of it (readMany)
+	if first != last { // readers must not see a partial write; see readMany
 		for n := first; n <= last; n++ {
 			c.hide(h.pages[n])
 		}
@@ -58,7 +58,8 @@ func (c *Cache) Absorb(a message.Addr, txn message.Txn, bytes []byte, now Clock)
 	return Absorbed
 }
 
-// knows says whether no write of the pages is under way and all of the bytes are there, of one block.
+// canOverwrite reports whether all size bytes at from are cached and belong to one block, and no write to their pages is in
+// flight.
 func (h *heldLease) canOverwrite(first, last, from, size uint64, txn message.Txn) bool {
 	to := from + size
 	var block message.Addr
@@ -77,8 +78,8 @@ func (h *heldLease) canOverwrite(first, last, from, size uint64, txn message.Txn
 	return true
 }
 
-// Piece is dirty bytes on their way to the log: a WRITE with the token, and with PartOf where Txn is not zero. It is
-// sent again, as the same request, until its outcome is known; Flushed is to be called in any case.
+// Piece is a range of dirty bytes to flush. The caller sends it as a WRITE with the token, and with the flag PartOf if Txn is not
+// zero. It retries the same request until the outcome is known, and must always call Flushed.
 type Piece struct {
 	Company message.CompanyID
 	Token   uint64
@@ -92,7 +93,8 @@ func (p *Piece) span() span {
 	return span{uint64(p.Address), uint64(p.Address) + uint64(len(p.Data))}
 }
 
-// Flush returns what is dirty in a range and neither on its way nor beside a write that is.
+// Flush starts flushing the dirty pages of a range, and returns the pieces to send. It skips pages that have a flush or a write
+// in flight.
 func (c *Cache) Flush(a message.Addr, size uint64) (pieces []Piece) {
 	company, first, last, ok := bounds(a, size)
 	if !ok {
@@ -106,7 +108,7 @@ func (c *Cache) Flush(a message.Addr, size uint64) (pieces []Piece) {
 	return pieces
 }
 
-// FlushAll is Flush of everything.
+// FlushAll is Flush for all pages.
 func (c *Cache) FlushAll() (pieces []Piece) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -118,7 +120,8 @@ func (c *Cache) FlushAll() (pieces []Piece) {
 	return pieces
 }
 
-// Unwritten is how many bytes of a range are dirty or on their way: 0 says that a sync of it is done.
+// Unwritten returns the number of bytes that are dirty or being flushed in the pages of a range. A sync of the range is complete
+// when it is 0.
 func (c *Cache) Unwritten(a message.Addr, size uint64) (n uint64) {
 	company, first, last, ok := bounds(a, size)
 	if !ok {
@@ -132,7 +135,7 @@ func (c *Cache) Unwritten(a message.Addr, size uint64) (n uint64) {
 	return n
 }
 
-// unwritten is how many bytes of the pages from first to last are dirty or on their way.
+// unwritten returns the number of bytes that are dirty or being flushed in pages first to last.
 func (h *heldLease) unwritten(first, last uint64) (n uint64) {
 	for i, p := range h.dirty {
 		if first <= i && i <= last {
@@ -142,8 +145,8 @@ func (h *heldLease) unwritten(first, last uint64) (n uint64) {
 	return n
 }
 
-// collect takes the dirty bytes of the pages from first to last and lets them fly (CACHE8). A page with a write under
-// way is left out: what is dirty of it must not come behind that write.
+// flushRange starts flushing the dirty pages from first to last (CACHE8). It skips pages with a write in flight, because their
+// dirty bytes are older than that write and must not reach the log after it.
 func (c *Cache) flushRange(h *heldLease, first, last uint64) (pieces []Piece) {
 	if len(h.dirty) == 0 {
 		return nil
@@ -157,7 +160,8 @@ func (c *Cache) flushRange(h *heldLease, first, last uint64) (pieces []Piece) {
 	return c.flushPages(h, chosen)
 }
 
-// launch makes pieces of the dirty bytes of pages, which are of one lease and sorted.
+// flushPages marks the dirty bytes of the chosen pages as being flushed, and returns them as pieces. The pages must belong to h
+// and be sorted by number.
 func (c *Cache) flushPages(h *heldLease, chosen []*page) (pieces []Piece) {
 	var block message.Addr
 	for _, p := range chosen {
@@ -184,12 +188,12 @@ func (c *Cache) flushPages(h *heldLease, chosen []*page) (pieces []Piece) {
 	return pieces
 }
 
-// at returns the part of the image that has the byte at an address; a dirty byte always has one.
+// at returns the segment that contains an address. Every dirty byte has one.
 func (im *image) at(from uint64) *segment { return im.find(from, from+1) }
 
-// Flushed says what became of a piece, and returns what is lost for it. After Written, bytes that were not absorbed
-// again since are clean; after Refused they are dirty as before. Unknown is for who gives up to send it again: the
-// lease ends, and should be given back.
+// Flushed records the outcome of a piece, and returns the ranges that are lost as a result. After Written, the bytes are clean
+// unless they have been overwritten since. After Refused, they are dirty again. The caller passes Unknown when it stops retrying;
+// this ends the lease, and the caller should release it.
 func (c *Cache) Flushed(x Piece, outcome Outcome) []Range {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -216,7 +220,7 @@ func (c *Cache) Flushed(x Piece, outcome Outcome) []Range {
 		p.flushing = p.flushing.remove(part)
 		co.markChanged(n)
 		switch {
-		case outcome == Refused && p.image == nil: // a write of unknown outcome has spoilt it
+		case outcome == Refused && p.image == nil: // a write with an unknown outcome invalidated the page
 			lost = append(lost, part)
 		case outcome == Refused:
 			p.dirty = p.dirty.add(part)
@@ -228,7 +232,7 @@ func (c *Cache) Flushed(x Piece, outcome Outcome) []Range {
 	return c.recordLost(lost)
 }
 
-// without returns what is left of a span without the pages that went over to a newer lease, where they are dirty.
+// excludeMoved returns x without the pages that a newer lease has inherited. Those are still dirty under that lease.
 func (h *heldLease) excludeMoved(x span) []span {
 	left := spans{x}
 	for n := range h.moved {
@@ -237,8 +241,9 @@ func (h *heldLease) excludeMoved(x span) []span {
 	return left
 }
 
-// NextFlush returns what should be written back now: of leases that are closing, or that end within a quarter of
-// their length or half a second, and, where more than half of the budget is dirty, what was used least recently.
+// NextFlush starts the flushes that are due, and returns their pieces. It flushes leases that are closing, or that expire within
+// a quarter of their length or half a second, whichever is longer. If dirty pages take more than half of the budget, it also
+// flushes the least recently used ones.
 func (c *Cache) NextFlush(now time.Duration) (pieces []Piece) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -252,12 +257,12 @@ func (c *Cache) NextFlush(now time.Duration) (pieces []Piece) {
 	return append(pieces, c.flushExcess()...)
 }
 
-// flushAt is when the dirty bytes of a lease should begin to be written back.
+// flushAt returns the time at which flushing should start, ahead of the lease's expiry.
 func (h *heldLease) flushAt() time.Duration {
 	return h.until - max(500*time.Millisecond, time.Duration(h.lease.LengthMS)*time.Millisecond/4)
 }
 
-// pressed lets dirty pages fly, least recently used first, until the rest is at most half of the budget.
+// flushExcess starts flushing dirty pages in LRU order, until the remaining ones take at most half of the budget.
 func (c *Cache) flushExcess() (pieces []Piece) {
 	var all []*page
 	var sum uint64
@@ -296,7 +301,7 @@ func (c *Cache) flushExcess() (pieces []Piece) {
 	return pieces
 }
 
-// Next is when Expire or NextFlush will have something to do next, as far as time brings it, and false for never.
+// Next returns the next time at which the passage of time gives Expire or NextFlush work to do, or false if it never will.
 func (c *Cache) Next() (at time.Duration, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
