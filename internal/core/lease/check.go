@@ -6,13 +6,13 @@ func internalError(format string, args ...any) error {
 	return message.Errorf(message.Internal, "leases: "+format, args...)
 }
 
-// Check verifies what doc.go promises of a table.
+// Check verifies the invariants in the package comment, and that the table's indexes agree.
 func (t *Table) Check() (err error) {
 	if t.byToken.Len() > MaxLeases {
 		return internalError("LEASE23: %d leases exist, but the limit is %d", t.byToken.Len(), MaxLeases)
 	}
 	n := 0
-	var reach, exclusive uint64 // where leases so far end, and exclusive ones
+	var reach, exclusive uint64 // highest End so far of all leases, and of exclusive ones
 	ends := map[message.NodeID]uint64{}
 	sessions := map[message.NodeID]uint64{}
 	for l := range t.All() {
@@ -42,7 +42,7 @@ func (t *Table) Check() (err error) {
 	return t.pages.check()
 }
 
-// check verifies the tree's order, weights and ends.
+// check verifies the search order, the heap order and the end fields of the tree.
 func (t *tree) check() error {
 	if t == nil {
 		return nil

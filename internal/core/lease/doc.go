@@ -1,35 +1,34 @@
-// Package lease decides which node may keep copies of which pages of a company, and when that right may be taken away.
-// docs/design/leases.md explains leases as a whole. Package cache is the holder's side, and packages lessor and holder
-// send the messages.
+// Package lease decides which nodes may cache which pages of a company, and when a lease may be ended. docs/design/leases.md
+// explains the whole design. Package cache is the holder's side, and packages lessor and holder send the messages.
 //
 //	            apply (every owner, no clock)                  the leader only (its clock, as an argument)
 //	LEASE ────▶ Table.Grant ──▶ granted ─────────────────────▶ Watch.Seen
-//	                        └─▶ against others ──────────────▶ Watch.Ask ──▶ REVOKE to the holders
-//	WRITE ────▶ Table.Writes, Table.Over                       Watch.Consent ◀── their answers
+//	                        └─▶ conflict ────────────────────▶ Watch.Ask ──▶ REVOKE to the holders
+//	WRITE ────▶ Table.Writes, Table.Over                       Watch.Consent ◀── their replies
 //	EXPIRE ───▶ Table.End ◀─────────────────────────────────── Watch.Ripe, Watch.Next
 //	                      ───────────────────────────────────▶ Watch.Ended
 //
-// Table is a part of a company's state. Equal entries make equal tables, and a table knows only durations, not times.
+// Table is part of a company's replicated state. It depends only on the log, and stores durations rather than times.
 //
-//	LEASE1   A page has two leases only if both are shared, and a node has at most one lease on a page. A new lease replaces
-//	     the old leases of its own node that lie inside it. It is never weaker than they are: not shorter, not shared where
-//	     one was exclusive, not without write-back where one had it. The reason is that the holder goes on using the old
-//	     lease until it hears of the new one.
-//	LEASE21  Tokens grow, and each names one lease for ever.
-//	LEASE22  A node has leases of one session only: a lease of a newer session ends those of older ones.
-//	LEASE23  There are at most MaxLeases. Beyond them Grant says Busy.
+//	LEASE1   A page has several leases only if all are shared, and at most one per node. A new lease replaces the old leases of
+//	     the same node that it covers. It is never weaker than they are: it is not shorter, it is exclusive if one of them was,
+//	     and it is write-back if one of them was. This is because the holder keeps using an old lease until it learns of the
+//	     new one.
+//	LEASE21  Tokens increase strictly, so each identifies one lease permanently.
+//	LEASE22  All leases of a node belong to one session. A request from a newer session ends the leases of older ones.
+//	LEASE23  A table holds at most MaxLeases leases. Beyond that, Grant returns Busy.
 //
-// Watch is the leader's view of time. It counts a lease from the moment at which this node applied it, which is later than the
-// moment from which its holder counts, and it counts for longer than the holder does: LEASE13. A new leader counts the leases
-// that it finds from its own TERM entry on. The rules allow clocks to go wrong by 1 % at most. They rely only on the clocks of
-// the holders and of the leader of the newest term: what an earlier leader decides is refused by its term (LEASE4).
+// Watch tracks expiry times for the leader. It times a lease from when this node applied the grant, which is after the holder
+// started its timer, and it waits longer than the holder does (LEASE13). A new leader times the leases that it found in a
+// snapshot from its own TERM entry. The rules tolerate clock drift of up to 1%. They rely only on the clocks of the holders and
+// of the leader of the highest term, because the decisions of an earlier leader are rejected by their term (LEASE4).
 //
-// Queue holds the requests that wait for a lease to end, and serves them in the order in which they came. That matters where
-// two of them cannot have their pages at once: the pages overlap, and one of the two would write. Then the second waits until
-// the first is done, and a shared lease does not overtake an exclusive one. The queue holds MaxWaiting; further requests get Busy.
+// Queue holds the requests that wait for a lease to end, and serves conflicting ones in FIFO order. Two requests conflict if
+// their pages overlap and at least one of them is exclusive. The later one then waits until the earlier one is done, so a shared
+// lease cannot overtake an exclusive one. The queue holds up to MaxWaiting requests; further ones fail with Busy.
 //
-// Check verifies LEASE1 and LEASE21 to LEASE23. model_test.go tries every order of events of a small cluster against the
-// table, the watch and a holder that keeps LEASE11 to LEASE16.
+// Check verifies LEASE1 and LEASE21 to LEASE23. model_test.go explores every order of events in a small cluster that consists of
+// the table, the watch and holders that follow LEASE11 to LEASE16.
 //
-// Next: package company, which applies the table, and package cache, the holder's side.
+// Next: package company, which applies log entries to the table, and package cache, the holder's side.
 package lease

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// hot is what a leader asks of a table of many leases, for each read and write.
+// hot returns the queries that a leader makes for every read and write, on a large table.
 func hot(testing.TB) []allocs.Operation {
 	const many = 4096
 	table := New()
@@ -31,7 +31,7 @@ func hot(testing.TB) []allocs.Operation {
 	}
 }
 
-// What this package is asked again and again allocates no more than it did.
+// The hot paths stay within their allocation limits.
 func TestAllocations(t *testing.T) { allocs.Test(t, hot(t)...) }
 
 func BenchmarkHot(b *testing.B) { allocs.Bench(b, hot(b)...) }

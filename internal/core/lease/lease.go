@@ -3,35 +3,35 @@ package lease
 import "dmalloc/message"
 
 const (
-	// MaxLeases is how many leases a company has at most.
+	// MaxLeases is the most leases that a company can have.
 	MaxLeases = 1 << 16
-	// MaxPage is the end of what a lease can cover: pages of a window.
+	// MaxPage is the number of pages in a window. Leases cover only pages below it.
 	MaxPage = message.WindowSize / message.PageSize
 )
 
-// Lease is the right of a node, in one session, to keep copies of pages. Pages are counted from the beginning of
-// the company's window.
+// Lease is the right of one session of a node to cache a range of pages. Page numbers are relative to the start of the company's
+// window.
 type Lease struct {
-	First     uint64 // page
+	First     uint64 // page number
 	Pages     uint64
 	Exclusive bool
-	WriteBack bool // an exclusive one whose holder may keep writes to itself
+	WriteBack bool // the holder may buffer writes; requires Exclusive
 	Node      message.NodeID
-	Session   uint64 // of the node: grows with each start of its process
+	Session   uint64 // increases each time the node's process starts
 	Token     uint64
 	Length    uint64 // milliseconds
 }
 
-// End is the first page behind it.
+// End returns the number of the first page after the lease.
 func (l Lease) End() uint64 { return l.First + l.Pages }
 
-// Touches says whether it has one of the pages.
+// Touches reports whether the lease covers any page of the range.
 func (l Lease) Touches(first, pages uint64) bool { return l.First < first+pages && first < l.End() }
 
-// Covers says whether it has all of the pages.
+// Covers reports whether the lease covers every page of the range.
 func (l Lease) Covers(first, pages uint64) bool { return l.First <= first && first+pages <= l.End() }
 
-// Message is the lease as people see it. How much of its time is left is for the leader to say.
+// Message converts the lease to its wire form. It leaves LeftMS zero, because only the leader knows the remaining time.
 func (l Lease) Message(company message.CompanyID, base message.Addr) message.Lease {
 	mode := "r"
 	if l.Exclusive {
@@ -41,12 +41,12 @@ func (l Lease) Message(company message.CompanyID, base message.Addr) message.Lea
 		Token: l.Token, Holder: l.Node, Session: l.Session, LengthMS: l.Length, WriteBack: l.WriteBack}
 }
 
-// weaker says whether l gives its holder less than old.
+// weaker reports whether l lacks a right that old has.
 func (l Lease) weaker(old Lease) bool {
 	return old.Exclusive && !l.Exclusive || old.WriteBack && !l.WriteBack
 }
 
-// possible says whether there can be such a lease, its token aside.
+// valid reports whether the fields of l, other than its token, are valid.
 func (l Lease) valid() bool {
 	return l.Pages > 0 && l.First < MaxPage && l.Pages <= MaxPage-l.First && l.Length > 0 && l.Length <= message.MaxLease &&
 		l.Node < message.MaxNodes && (l.Exclusive || !l.WriteBack)

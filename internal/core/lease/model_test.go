@@ -12,26 +12,26 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-// A small cluster: two holders, two pages, a client without a lease, one leader and the next. What they send is
-// brought late and in any order, holders stop between any two steps, and clocks go wrong by as much as they may:
-// those of holders are slow, those of leaders fast. Every order of events within the budgets is tried.
+// This file is a model checker for a small cluster: two holders, two pages, a client without a lease, a leader and its successor.
+// Messages are delayed and reordered, and holders pause between any two steps. Clocks drift by the allowed maximum: the holders'
+// run slow, and the leaders' run fast. The checker explores every order of events within a scenario's budget.
 
-// flaw is something that is built wrong on purpose, to show that the model finds it.
+// bug is a protocol violation that is planted to show that the model checker finds it.
 type bug int
 
 const (
 	none               bug = iota
-	fenceSkipped           // LEASE2, LEASE3: a write is done whatever lease there is
-	olderToken             // LEASE2: a write under any token that was ever given is done
-	deposedExpires         // LEASE4: what an older leader decided is done
-	countsFromReply        // LEASE11: the holder counts from when the answer came
-	noClockRecheck         // LEASE12: the holder does not look again before it answers
-	newLeaderSkipsWait     // LEASE13: a new leader does not wait for what it found
-	noDriftMargin          // LEASE13: the leader trusts its clock
-	forgetsRevoke          // LEASE15: the holder takes a lease that it was asked for before the answer came
-	readsDuringWrite       // LEASE16: the holder reads a page under its own write
-	shortened              // LEASE1: a shorter lease takes the place of a longer one as it is
-	weakened               // LEASE1: a shared lease takes the place of an exclusive one
+	fenceSkipped           // LEASE2, LEASE3: a write is applied regardless of leases
+	olderToken             // LEASE2: a write with any token ever issued is applied
+	deposedExpires         // LEASE4: an EXPIRE from a deposed leader is applied
+	countsFromReply        // LEASE11: the holder starts its timer when the reply arrives
+	noClockRecheck         // LEASE12: the holder does not check the clock again before it replies
+	newLeaderSkipsWait     // LEASE13: a new leader expires inherited leases immediately
+	noDriftMargin          // LEASE13: the leader does not allow for clock drift
+	forgetsRevoke          // LEASE15: the holder accepts a grant that arrives after its REVOKE
+	readsDuringWrite       // LEASE16: the holder serves a page while its own write is in flight
+	shortened              // LEASE1: a shorter lease replaces a longer one without being extended
+	weakened               // LEASE1: a shared lease replaces an exclusive one
 )
 
 const (
@@ -41,16 +41,15 @@ const (
 	short   = 5_000
 )
 
-// scene is what there is to try: the leases that each holder asks for, one after the other, and how often each
-// other thing may happen.
+// scenario bounds a search: it lists the leases that each holder requests, in order, and limits all other events.
 type scenario struct {
 	name     string
 	requests [holders][]Lease
 	budget
 }
 
-// budget is how often each thing may happen: reads, leases given back and writes of each holder, writes of the client,
-// changes of the leader, what the leader of before then does wrongly, and steps of time.
+// budget limits the number of events of each kind: reads, releases and writes per holder, writes by the client, leader changes,
+// expiries by the deposed leader, and clock steps.
 type budget struct{ reads, releases, writes, client, changes, staleExpiries, time int }
 
 var (
@@ -72,16 +71,16 @@ var scenarios = []scenario{
 type kind uint8
 
 const (
-	requested kind = iota // LEASE on its way to a leader
-	granted               // its answer
+	requested kind = iota // LEASE, sent to a leader
+	granted               // the reply
 	revoke                // REVOKE
 	released              // RELEASE
 	expired               // EXPIRE
-	put                   // WRITE on its way through the log
-	wrote                 // its answer
+	put                   // WRITE, sent to the log
+	wrote                 // the reply
 )
 
-// flight is a message under way.
+// packet is a message in flight.
 type packet struct {
 	kind   kind
 	holder int8 // -1: the client
@@ -95,16 +94,16 @@ type holder struct {
 	asking  bool
 	has     bool
 	lease   Lease
-	until   int64 // of its clock
+	until   int64 // on the holder's clock
 	floor   uint64
 	cached  [pages]int8 // -1: nothing
 	reading bool
 	page    uint64
 	value   int8
-	fresh   int8 // what was the newest when it was copied
+	fresh   int8 // the committed value at the time of the copy
 	token   uint64
 	writing int8 // page, -1: none
-	asks    int  // how many of its wishes it has said
+	asks    int  // number of requests sent
 	left    budget
 }
 
@@ -119,7 +118,7 @@ type cluster struct {
 	term      uint64
 	table     *Table
 	committed [pages]int8
-	writer    [pages]int8 // who wrote that
+	writer    [pages]int8 // the holder that wrote the committed value
 	version   int8
 	holders   [holders]holder
 	leaders   []leader
@@ -166,10 +165,10 @@ func (c *cluster) fail(format string, args ...any) {
 	}
 }
 
-// usable is what a holder believes at its next look at the clock: LEASE11.
+// usable reports whether a holder would consider its lease valid if it read its clock now (LEASE11).
 func (c *cluster) usable(h *holder) bool { return h.has && slowClock(c.now) < h.until }
 
-// check is what must hold at any moment, whatever anybody does next.
+// check verifies the safety properties that must hold in every state.
 func (c *cluster) check() {
 	if err := c.table.Check(); err != nil {
 		c.fail("%v", err)
@@ -193,7 +192,7 @@ func (c *cluster) check() {
 	}
 }
 
-// key tells states apart. Moments count from now; those that are over are alike.
+// key returns a fingerprint of the state. Times are relative to now, and all past deadlines are equal.
 func (c *cluster) key() string {
 	b := make([]byte, 0, 256)
 	num := func(values ...int64) {
@@ -259,7 +258,7 @@ func (c *cluster) key() string {
 	return string(head) + strings.Join(lines, "|")
 }
 
-// explore tries everything that can follow, and returns the way to the first thing that is wrong.
+// explore searches all states reachable from c, and returns the path to the first violation, or nil.
 func explore(c *cluster, seen map[string]bool) []string {
 	for _, m := range c.moves() {
 		d := c.clone()
@@ -280,7 +279,7 @@ func explore(c *cluster, seen map[string]bool) []string {
 	return nil
 }
 
-// Each thing that is built wrong breaks a promise in some order of events.
+// Every planted bug causes a violation in some order of events.
 func TestModelFindsPlantedBugs(t *testing.T) {
 	slow.Long(t)
 	for _, x := range []struct {

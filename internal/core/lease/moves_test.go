@@ -7,12 +7,12 @@ import (
 	"dmalloc/message"
 )
 
-// What can happen next in the model of model_test.go, and what it does.
+// This file defines the state transitions of the model in model_test.go.
 
-// move is one thing that can happen.
+// move is a state transition.
 type move struct {
 	do   func(c *cluster)
-	name string // a format
+	name string // format string
 	args []any
 }
 
@@ -20,14 +20,14 @@ func (m move) String() string { return fmt.Sprintf(m.name, m.args...) }
 
 func (c *cluster) send(f packet) { c.inFlight = append(c.inFlight, f) }
 
-// land takes a message from those under way.
+// dequeue removes a message from those in flight.
 func (c *cluster) dequeue(f packet) {
 	if i := slices.Index(c.inFlight, f); i >= 0 {
 		c.inFlight = slices.Delete(c.inFlight, i, i+1)
 	}
 }
 
-// moves lists what can happen now.
+// moves returns the transitions that are enabled.
 func (c *cluster) moves() (all []move) {
 	add := func(do func(c *cluster), name string, args ...any) { all = append(all, move{do, name, args}) }
 	for i := range c.holders {
@@ -50,7 +50,7 @@ func (c *cluster) moves() (all []move) {
 	if c.left.changes > 0 {
 		add((*cluster).changeLeader, "another leads")
 	}
-	if c.left.staleExpiries > 0 && len(c.leaders) > 1 { // nothing is assumed of the clock of a leader that was deposed
+	if c.left.staleExpiries > 0 && len(c.leaders) > 1 { // a deposed leader's clock may be arbitrarily wrong
 		for l := range c.table.All() {
 			add(func(c *cluster) {
 				c.left.staleExpiries--
@@ -95,7 +95,7 @@ func (c *cluster) holderMoves(i int, add func(func(*cluster), string, ...any)) {
 	if !c.usable(h) {
 		return
 	}
-	for p := h.lease.First; p < 1; p++ { // the other page shows what leases on more pages do
+	for p := h.lease.First; p < 1; p++ { // only page 0 is accessed; page 1 exists to test multi-page leases
 		if h.cached[p] < 0 && c.scenario.reads > 0 && h.writing != int8(p) {
 			add(func(c *cluster) { c.holders[i].cached[p] = c.committed[p] }, "holder %d fills page %d", i, p)
 		}
@@ -123,8 +123,8 @@ func (c *cluster) holderMoves(i int, add func(func(*cluster), string, ...any)) {
 
 func (h *holder) giveUp() { h.has, h.cached = false, [pages]int8{-1, -1} }
 
-// answer is LEASE12: the bytes that were copied are shown if the lease still is what it was. They must have been the
-// newest when they were copied, and nobody else may have written since.
+// answer completes a read. By LEASE12, the holder returns the copied bytes only if the same lease is still usable. They must have
+// been current when they were copied, and no other node may have written since.
 func (c *cluster) answer(i int) {
 	h := &c.holders[i]
 	h.reading = false
@@ -192,10 +192,10 @@ func (c *cluster) ended(token uint64) {
 	}
 }
 
-// grant is LEASE in the log: what package company does.
+// grant applies a LEASE, as package company does.
 func (c *cluster) grant(f packet, i int) {
 	if c.leaders[i].term < c.term {
-		return // LEASE4: fenced, and asked again elsewhere
+		return // LEASE4: fenced, and retried at another leader
 	}
 	if c.bug == weakened && !f.lease.Exclusive || c.bug == shortened {
 		for l := range c.table.Over(f.lease.First, f.lease.Pages) {
@@ -242,7 +242,7 @@ func (c *cluster) revoke(against []Lease, i int) {
 	}
 }
 
-// taken is the answer of a LEASE at its holder: LEASE11, LEASE15.
+// acceptGrant handles the reply to a LEASE at the holder (LEASE11, LEASE15).
 func (c *cluster) acceptGrant(f packet) {
 	h := &c.holders[f.holder]
 	h.asking = false
@@ -257,7 +257,7 @@ func (c *cluster) acceptGrant(f packet) {
 	h.has, h.lease, h.until = true, f.lease, slowClock(from)+int64(f.lease.Length)*99/100-20
 }
 
-// write is WRITE in the log: what package company does.
+// write applies a WRITE, as package company does.
 func (c *cluster) write(f packet, i int) {
 	p := f.lease.First
 	if f.holder < 0 && c.bug != fenceSkipped {
@@ -275,7 +275,7 @@ func (c *cluster) write(f packet, i int) {
 	}
 }
 
-// expire proposes what a leader's watch says is over.
+// expire proposes EXPIRE for the leases that are due according to leader i.
 func (c *cluster) expire(i int) {
 	w := c.leaders[i].watch
 	for _, token := range w.Ripe(c.fastClock()) {
@@ -283,7 +283,7 @@ func (c *cluster) expire(i int) {
 	}
 }
 
-// change is the TERM entry of the next leader, which has read the state from a snapshot.
+// changeLeader applies the TERM entry of a new leader that loaded its state from a snapshot.
 func (c *cluster) changeLeader() {
 	c.left.changes--
 	c.term++
@@ -297,7 +297,7 @@ func (c *cluster) changeLeader() {
 	c.leaders = append(c.leaders, l)
 }
 
-// nextMoment is when next a lease ends for its holder or its leader.
+// nextDeadline returns the next time at which a lease expires for a holder or a leader.
 func (c *cluster) nextDeadline() int64 {
 	next := int64(1 << 60)
 	at := func(t int64) {

@@ -2,11 +2,11 @@ package lease
 
 import "slices"
 
-// MaxWaiting is how many requests of a company may wait for leases to end.
+// MaxWaiting is the most requests that can wait for leases to end in one company.
 const MaxWaiting = 1024
 
-// Queue is the requests that wait for leases to end, in the order in which they came. Its leader has one for each
-// company; it begins anew with each tenure.
+// Queue holds the requests that wait for leases to end, in arrival order. A leader has one for each company, and starts with an
+// empty one in each term.
 type Queue struct {
 	next    uint64
 	waiting []waiter
@@ -18,13 +18,13 @@ type waiter struct {
 	exclusive    bool
 }
 
-// blocks says whether b, who came later, waits for a.
+// blocks reports whether b, which arrived later, must wait for a.
 func (a waiter) blocks(b waiter) bool {
 	return (a.exclusive || b.exclusive) && a.first < b.first+b.pages && b.first < a.first+a.pages
 }
 
-// Enter lines a request up, exclusive if it would write or wants to, and says whether it is its turn. False means
-// that the queue is full.
+// Enter appends a request to the queue. A request is exclusive if it writes or asks for an exclusive lease. turn reports whether
+// it may proceed now. ok is false if the queue is full.
 func (q *Queue) Enter(first, pages uint64, exclusive bool) (id uint64, turn, ok bool) {
 	if len(q.waiting) >= MaxWaiting {
 		return 0, false, false
@@ -34,22 +34,22 @@ func (q *Queue) Enter(first, pages uint64, exclusive bool) (id uint64, turn, ok 
 	return q.next, q.Turn(q.next), true
 }
 
-// Len is how many wait.
+// Len returns the number of queued requests.
 func (q *Queue) Len() int { return len(q.waiting) }
 
-// Free says whether a request that did not wait would overtake nobody.
+// Free reports whether a request may skip the queue, because it conflicts with no queued request.
 func (q *Queue) Free(first, pages uint64, exclusive bool) bool {
 	me := waiter{first: first, pages: pages, exclusive: exclusive}
 	return !slices.ContainsFunc(q.waiting, func(a waiter) bool { return a.blocks(me) })
 }
 
-// Turn says whether nobody who came before stands in the way of the request.
+// Turn reports whether a queued request may proceed, because it conflicts with no earlier one.
 func (q *Queue) Turn(id uint64) bool {
 	i := slices.IndexFunc(q.waiting, func(a waiter) bool { return a.id == id })
 	return i >= 0 && !slices.ContainsFunc(q.waiting[:i], func(a waiter) bool { return a.blocks(q.waiting[i]) })
 }
 
-// Leave takes a request out, because it was done or given up, and lists those whose turn it is through that.
+// Leave removes a completed or abandoned request, and returns the requests that may proceed as a result.
 func (q *Queue) Leave(id uint64) (turn []uint64) {
 	i := slices.IndexFunc(q.waiting, func(a waiter) bool { return a.id == id })
 	if i < 0 {

@@ -6,18 +6,18 @@ import (
 	"dmalloc/message"
 )
 
-// script plays one order of events of the model's cluster (model_test.go), with leader 0 until next is called.
+// script drives the cluster of model_test.go through one fixed order of events.
 type script struct {
 	*cluster
 	t       *testing.T
-	current int // the leader
+	current int // index of the leader
 }
 
 func newScript(t *testing.T) *script {
 	return &script{newCluster(none, &scenario{}), t, 0}
 }
 
-// sends is a LEASE that is on its way.
+// request sends a LEASE from holder i.
 func (s *script) request(i int, l Lease) packet {
 	l.Node, l.Session = message.NodeID(i), 1
 	f := packet{kind: requested, holder: int8(i), lease: l, sent: s.now}
@@ -25,7 +25,7 @@ func (s *script) request(i int, l Lease) packet {
 	return f
 }
 
-// logs has the log do a LEASE, and returns its answer if it was granted.
+// apply applies a LEASE, and returns its reply if it was granted.
 func (s *script) apply(f packet) (answer packet, ok bool) {
 	before := s.table.Last()
 	s.grant(f, s.current)
@@ -36,7 +36,7 @@ func (s *script) apply(f packet) (answer packet, ok bool) {
 	return s.inFlight[len(s.inFlight)-1], true
 }
 
-// comes has a message under way arrive.
+// deliver delivers a message in flight.
 func (s *script) deliver(f packet) {
 	s.t.Helper()
 	s.dequeue(f)
@@ -44,7 +44,7 @@ func (s *script) deliver(f packet) {
 	s.verify()
 }
 
-// has gives a holder a lease at once.
+// acquire requests, grants and delivers a lease in one step.
 func (s *script) acquire(i int, l Lease) Lease {
 	s.t.Helper()
 	answer, ok := s.apply(s.request(i, l))
@@ -55,7 +55,7 @@ func (s *script) acquire(i int, l Lease) Lease {
 	return answer.lease
 }
 
-// revokes are the REVOKEs under way.
+// revokes returns the REVOKEs in flight.
 func (s *script) revokes() (all []packet) {
 	for _, f := range s.inFlight {
 		if f.kind == revoke {
@@ -65,7 +65,7 @@ func (s *script) revokes() (all []packet) {
 	return all
 }
 
-// holds checks the promises of the model.
+// verify checks the model's safety properties.
 func (s *script) verify() {
 	s.t.Helper()
 	if s.check(); s.violation != "" {
@@ -78,7 +78,7 @@ func (s *script) advance(milliseconds int64) {
 	s.verify()
 }
 
-// looks has the leader expire what is over, and says how many leases are left.
+// expireDue has the leader expire the leases that are due, and returns the number that remain.
 func (s *script) expireDue() int {
 	s.t.Helper()
 	s.expire(s.current)
@@ -86,13 +86,13 @@ func (s *script) expireDue() int {
 	return s.table.Len()
 }
 
-// next is a new leader, which found the state in a snapshot.
+// newLeader switches to a new leader that loaded its state from a snapshot.
 func (s *script) newLeader() {
 	s.changeLeader()
 	s.current = len(s.leaders) - 1
 }
 
-// writes has the log do a WRITE under a token and says whether it was done.
+// tryWrite submits a WRITE with a token, and reports whether it was applied.
 func (s *script) tryWrite(i int, token uint64) bool {
 	s.version++
 	f := packet{kind: put, holder: int8(i), value: s.version, lease: Lease{Token: token}}
@@ -102,7 +102,7 @@ func (s *script) tryWrite(i int, token uint64) bool {
 	return s.committed[0] == f.value
 }
 
-// each tries a race with no leader lost, and with one lost before each of its steps.
+// withLeaderChanges runs a race once without a leader change, and once with a leader change before each step.
 func withLeaderChanges(t *testing.T, steps int, race func(s *script, lose func(step int))) {
 	for lost := range steps + 1 {
 		s := newScript(t)
@@ -115,7 +115,7 @@ func withLeaderChanges(t *testing.T, steps int, race func(s *script, lose func(s
 	}
 }
 
-// ends brings a lease to its end whatever was lost: its leader waits for it.
+// awaitExpiry advances the clock until the leader has expired a lease, even if messages were lost.
 func (s *script) awaitExpiry(token uint64) {
 	s.t.Helper()
 	for range 3 {
@@ -127,7 +127,7 @@ func (s *script) awaitExpiry(token uint64) {
 	}
 }
 
-// The holder gives back what it is being asked for.
+// The holder releases a lease while it is being revoked.
 func TestRevokeRacesWithRelease(t *testing.T) {
 	withLeaderChanges(t, 4, func(s *script, lose func(int)) {
 		old := s.acquire(0, toRead)
@@ -154,7 +154,7 @@ func TestRevokeRacesWithRelease(t *testing.T) {
 	})
 }
 
-// LEASE15: who is asked for a lease that it does not know of does not take it when the answer comes.
+// LEASE15: a holder that receives the REVOKE before the grant does not accept the grant.
 func TestRevokeComesBeforeTheGrant(t *testing.T) {
 	withLeaderChanges(t, 2, func(s *script, lose func(int)) {
 		answer, _ := s.apply(s.request(0, toRead))
@@ -177,7 +177,7 @@ func TestRevokeComesBeforeTheGrant(t *testing.T) {
 	})
 }
 
-// LEASE2: what a holder writes back too late is refused, also when it has a newer lease, or nobody else has one.
+// LEASE2: a late flush is rejected, even if the holder has a newer lease or no other node has one.
 func TestFlushAfterExpiry(t *testing.T) {
 	withLeaderChanges(t, 2, func(s *script, lose func(int)) {
 		old := s.acquire(0, toWrite)
@@ -202,7 +202,7 @@ func TestFlushAfterExpiry(t *testing.T) {
 	})
 }
 
-// Two holders of shared leases want to write: one has to give up first, then each gets its turn.
+// Two holders of shared leases both request exclusive ones. The shared leases must end first, and then each gets its turn.
 func TestTwoUpgrades(t *testing.T) {
 	withLeaderChanges(t, 3, func(s *script, lose func(int)) {
 		s.acquire(0, toRead)
@@ -218,7 +218,7 @@ func TestTwoUpgrades(t *testing.T) {
 		s.expireDue()
 		for token := range uint64(2) {
 			if _, ok := s.table.Get(token + 1); ok {
-				s.awaitExpiry(token + 1) // the consent went to the leader before
+				s.awaitExpiry(token + 1) // the reply to the REVOKE went to the previous leader
 			}
 		}
 		answer, ok := s.apply(a)
@@ -237,7 +237,7 @@ func TestTwoUpgrades(t *testing.T) {
 	})
 }
 
-// LEASE12: the holder stands still between its look at the clock and its answer, for longer than its lease.
+// LEASE12: the holder pauses for longer than its lease between checking the clock and replying.
 func TestPausedBeforeTheAnswer(t *testing.T) {
 	withLeaderChanges(t, 1, func(s *script, lose func(int)) {
 		old := s.acquire(0, toRead)
@@ -249,12 +249,12 @@ func TestPausedBeforeTheAnswer(t *testing.T) {
 		if !s.tryWrite(1, now.Token) {
 			t.Error("the new holder cannot write")
 		}
-		s.answer(0) // fails if it shows what it copied
+		s.answer(0) // fails if the holder returns the copied bytes
 		s.verify()
 	})
 }
 
-// A page is thrown out while its lease is being asked for: what is filled again belongs to no lease.
+// A page is evicted while its lease is being revoked. Fetching it again must not put it back in the cache.
 func TestEvictedUnderRevoke(t *testing.T) {
 	withLeaderChanges(t, 2, func(s *script, lose func(int)) {
 		old := s.acquire(0, toRead)
@@ -263,7 +263,7 @@ func TestEvictedUnderRevoke(t *testing.T) {
 		h := &s.holders[0]
 		h.cached[0] = s.committed[0]
 		lose(0)
-		h.cached[0] = -1 // evicted; a fill is asked, and comes back after REVOKE
+		h.cached[0] = -1 // evicted; the fill completes after the REVOKE
 		for _, f := range s.revokes() {
 			s.deliver(f)
 		}
@@ -281,8 +281,8 @@ func TestEvictedUnderRevoke(t *testing.T) {
 	})
 }
 
-// LEASE13: a leader that found a lease waits for its length from its own beginning, though the one before had nearly
-// waited long enough; and what that one still decides is refused (LEASE4).
+// LEASE13: a new leader waits the full length of an inherited lease, even if its predecessor had almost finished waiting. The
+// predecessor's later decisions are rejected (LEASE4).
 func TestNewLeaderWaits(t *testing.T) {
 	s := newScript(t)
 	old := s.acquire(0, toRead)
@@ -305,7 +305,7 @@ func TestNewLeaderWaits(t *testing.T) {
 	}
 }
 
-// A process that starts again ends what the one before had, at once.
+// A request from a restarted process immediately ends the leases of its previous session.
 func TestNewerSession(t *testing.T) {
 	s := newScript(t)
 	l := toWriteBoth

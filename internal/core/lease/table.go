@@ -8,9 +8,9 @@ import (
 	"dmalloc/message"
 )
 
-// Table is the leases of a company.
+// Table holds the leases of a company.
 type Table struct {
-	last    uint64 // token
+	last    uint64 // highest token issued
 	pages   *tree
 	byToken ordered.Tree[Lease]
 	byNode  ordered.Tree[Lease] // by node, session and token
@@ -28,34 +28,34 @@ func byNode(a, b Lease) bool {
 	return a.Token < b.Token
 }
 
-// New makes a table without leases.
+// New returns an empty table.
 func New() *Table {
 	return &Table{byToken: ordered.New(byToken), byNode: ordered.New(byNode)}
 }
 
-// Clone is a table of its own. It costs no more for many leases than for few.
+// Clone returns an independent copy of the table in constant time.
 func (t *Table) Clone() *Table {
 	return &Table{t.last, t.pages, ordered.Clone(t.byToken), ordered.Clone(t.byNode)}
 }
 
-// Len is how many leases there are.
+// Len returns the number of leases.
 func (t *Table) Len() int { return t.byToken.Len() }
 
-// Last is the greatest token ever given.
+// Last returns the highest token ever issued.
 func (t *Table) Last() uint64 { return t.last }
 
-// Outcome is what became of a LEASE.
+// Outcome is the result of a LEASE.
 type Outcome struct {
 	Code    message.Code // Done, Leased, Fenced, InvalidArgument or Busy
-	Lease   Lease        // the new one, if Done
-	Ended   []Lease      // by it, by token; those of older sessions also where it was refused
-	Against []Lease      // Leased: the leases in the way, at most MaxShown; Fenced: one of a newer session; InvalidArgument: its own in the way
+	Lease   Lease        // the new lease, if Code is Done
+	Ended   []Lease      // leases that the request ended; those of older sessions end even if it is rejected
+	Against []Lease      // Leased: up to MaxShown conflicts; Fenced: a newer session's lease; InvalidArgument: the node's own
 }
 
-// MaxShown is how many leases that stand in the way are named at once. When those have ended, the rest are.
+// MaxShown is the most conflicting leases that an Outcome lists. A retry reports the rest once those have ended.
 const MaxShown = 256
 
-// Grant gives want a token, or says what stands against it. The index is that of the entry that asks.
+// Grant grants want and assigns its token, or reports why it cannot. index is the log index of the request.
 func (t *Table) Grant(index uint64, want Lease) Outcome {
 	if !want.valid() {
 		return Outcome{Code: message.InvalidArgument}
@@ -104,7 +104,7 @@ func (t *Table) Grant(index uint64, want Lease) Outcome {
 	return out
 }
 
-// End ends the lease with that token, if it stands.
+// End ends the lease with the given token, if it exists, and returns it.
 func (t *Table) End(token uint64) (Lease, bool) {
 	l, ok := t.Get(token)
 	if ok {
@@ -113,7 +113,7 @@ func (t *Table) End(token uint64) (Lease, bool) {
 	return l, ok
 }
 
-// EndAll ends the leases of a node in sessions up to the given one, and tells which they were.
+// EndAll ends the leases of a node in all sessions up to and including session, and returns them.
 func (t *Table) EndAll(node message.NodeID, session uint64) (ended []Lease) {
 	ordered.AscendFrom(t.byNode, Lease{Node: node}, func(l Lease) bool {
 		if l.Node != node || l.Session > session {
@@ -128,26 +128,28 @@ func (t *Table) EndAll(node message.NodeID, session uint64) (ended []Lease) {
 	return ended
 }
 
-// Get is the lease with that token, if it stands.
+// Get returns the lease with the given token, if it exists.
 func (t *Table) Get(token uint64) (Lease, bool) { return t.byToken.Get(Lease{Token: token}) }
 
-// Writes says whether the lease with that token stands, is exclusive and covers the pages: LEASE2.
+// Writes reports whether token permits a write to the pages: its lease exists, is exclusive and covers them (LEASE2).
 func (t *Table) Writes(token, first, pages uint64) bool {
 	l, ok := t.Get(token)
 	return ok && l.Exclusive && l.Covers(first, pages)
 }
 
-// Over lists the leases that touch the pages, by first page and token. The table must not change meanwhile.
+// Over iterates over the leases that overlap the pages, ordered by first page and token. The table must not change during the
+// iteration.
 func (t *Table) Over(first, pages uint64) iter.Seq[Lease] {
 	return func(yield func(Lease) bool) { t.pages.overlapping(first, first+pages, yield) }
 }
 
-// From lists the leases by first page and token, from the given place on. The table must not change meanwhile.
+// From iterates over the leases in order of first page and token, starting at the given position. The table must not change
+// during the iteration.
 func (t *Table) From(first, token uint64) iter.Seq[Lease] {
 	return func(yield func(Lease) bool) { t.pages.from(Lease{First: first, Token: token}, yield) }
 }
 
-// All lists the leases by first page and token. The table must not change meanwhile.
+// All iterates over all leases in order of first page and token. The table must not change during the iteration.
 func (t *Table) All() iter.Seq[Lease] { return t.From(0, 0) }
 
 func (t *Table) insert(l Lease) {
@@ -162,7 +164,7 @@ func (t *Table) remove(l Lease) {
 	t.byNode.Delete(l)
 }
 
-// Restore makes the table that All and Last told of. What could not have been told is refused.
+// Restore rebuilds a table from the results of Last and All. It rejects input that no valid table could have produced.
 func Restore(last uint64, leases []Lease) (*Table, error) {
 	t := New()
 	t.last = last

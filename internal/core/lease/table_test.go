@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// naive is the table as a list.
+// naive is a reference implementation of Table as a list.
 type naive struct {
 	last   uint64
 	leases []Lease
@@ -76,7 +76,7 @@ func drawLease(t *rapid.T) Lease {
 	return l
 }
 
-// The table does what a list would, and a clone stays as it was.
+// The table behaves like the reference list, and changes to it do not affect a clone.
 func TestTableAgainstList(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		table, list, index := New(), &naive{}, uint64(0)
@@ -170,7 +170,7 @@ func TestGrantRefuses(t *testing.T) {
 	}
 }
 
-// MaxLeases is the bound, and what takes the place of another still goes.
+// A table holds at most MaxLeases leases, but a full one still accepts a lease that replaces another.
 func TestFullTable(t *testing.T) {
 	table := New()
 	for i := range uint64(MaxLeases) {
@@ -192,7 +192,7 @@ func TestFullTable(t *testing.T) {
 	}
 }
 
-// The tree knows where it ends, also where long leases lie over short ones.
+// The tree keeps its end fields correct, even when long leases overlap short ones.
 func TestTree(t *testing.T) {
 	var root *tree
 	lease := func(i uint64) Lease { return Lease{First: i * 37 % 101, Pages: 1 + i*53%97, Token: i + 1} }
@@ -213,7 +213,7 @@ func TestTree(t *testing.T) {
 	}
 }
 
-// What contradicts the rules is not restored.
+// Restore rejects leases that violate the invariants.
 func TestRestoreRefuses(t *testing.T) {
 	a := Lease{First: 1, Pages: 2, Exclusive: true, Node: 1, Session: 1, Token: 1, Length: 1}
 	other := func(change func(*Lease)) []Lease {

@@ -1,12 +1,12 @@
 package lease
 
-// tree is leases by first page and token: a treap whose nodes know the last page below them, so that those that
-// touch given pages are found without looking at the rest. Nodes never change, so a copy of the root is a copy of
-// the tree. What a treap takes from dice comes from the token here: equal tables are equal trees.
+// tree is an interval tree of leases, implemented as a treap ordered by first page and token. Each node records the highest end
+// in its subtree, so a search for overlapping leases skips the others. Nodes are immutable, so copying the root pointer copies
+// the tree. Priorities are hashes of the tokens instead of random numbers, so equal tables have identical trees.
 type tree struct {
 	Lease
 	left, right *tree
-	end         uint64 // the greatest End of it and of what is below
+	end         uint64 // highest End in this subtree
 }
 
 func (t *tree) update() *tree {
@@ -20,7 +20,7 @@ func (t *tree) update() *tree {
 	return t
 }
 
-// weight scatters tokens (the finisher of SplitMix64).
+// priority hashes a token with the SplitMix64 finalizer.
 func priority(token uint64) uint64 {
 	token = (token ^ token>>30) * 0xbf58476d1ce4e5b9
 	token = (token ^ token>>27) * 0x94d049bb133111eb
@@ -29,7 +29,7 @@ func priority(token uint64) uint64 {
 
 func before(a, b Lease) bool { return a.First < b.First || a.First == b.First && a.Token < b.Token }
 
-// split cuts into what comes before l and the rest.
+// split divides the tree into the leases before l and the rest.
 func (t *tree) split(l Lease) (low, high *tree) {
 	if t == nil {
 		return nil, nil
@@ -66,7 +66,7 @@ func (t *tree) insert(l Lease) *tree {
 	return join(join(low, (&tree{Lease: l}).update()), high)
 }
 
-// remove leaves out the lease with that first page and token, which must be there.
+// remove returns the tree without the lease that has l's first page and token. That lease must exist.
 func (t *tree) remove(l Lease) *tree {
 	if t.First == l.First && t.Token == l.Token {
 		return join(t.left, t.right)
@@ -80,7 +80,7 @@ func (t *tree) remove(l Lease) *tree {
 	return n.update()
 }
 
-// over calls f with those that touch the pages from first to end, in order, until it says no.
+// overlapping calls f, in order, for each lease that overlaps pages [first, end), until f returns false.
 func (t *tree) overlapping(first, end uint64, f func(Lease) bool) bool {
 	if t == nil || t.end <= first {
 		return true
@@ -97,7 +97,7 @@ func (t *tree) overlapping(first, end uint64, f func(Lease) bool) bool {
 	return t.right.overlapping(first, end, f)
 }
 
-// from calls f with those that do not come before l, in order, until it says no.
+// from calls f, in order, for each lease at or after l, until f returns false.
 func (t *tree) from(l Lease, f func(Lease) bool) bool {
 	if t == nil {
 		return true

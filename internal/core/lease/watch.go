@@ -6,19 +6,19 @@ import (
 	"time"
 )
 
-// Again is how long a REVOKE or an EXPIRE is given before it is sent once more.
+// Again is the retry interval for REVOKE and EXPIRE.
 const Again = 200 * time.Millisecond
 
-// wait is how long a lease is waited for: LEASE13.
+// expiryDelay returns how long the leader waits before it expires a lease of length milliseconds (LEASE13).
 func expiryDelay(length uint64) time.Duration {
 	return time.Duration(length) * time.Millisecond * 101 / 100
 }
 
-// never is a moment long before all others.
+// never is a time far in the past, for events that have not happened.
 const never = time.Duration(math.MinInt64 / 4)
 
-// Watch is what an owner knows of the time of leases. Every moment is an argument, from a clock of the owner that
-// never goes back. An owner that does not lead keeps it up to date, too, but asks nobody and expires nothing.
+// Watch holds an owner's timers for leases, and decides when to send REVOKE and when to propose EXPIRE. The caller passes all
+// times, from the owner's monotonic clock. A follower also keeps its Watch up to date, but revokes and expires nothing.
 type Watch struct {
 	leads  bool
 	leases map[uint64]*watched // by token
@@ -26,22 +26,22 @@ type Watch struct {
 
 type watched struct {
 	Lease
-	since      time.Duration // counts from here
-	applied    bool          // the grant was applied here; otherwise it was found in a snapshot
-	revokedAt  time.Duration // when its holder was last sent REVOKE
-	released   bool          // its holder does not use it any more
+	since      time.Duration // when the timer started
+	applied    bool          // this owner applied the grant, rather than finding it in a snapshot
+	revokedAt  time.Duration // when REVOKE was last sent
+	released   bool          // the holder has confirmed that it stopped using the lease
 	proposedAt time.Duration // when EXPIRE was last proposed
 }
 
-// NewWatch makes the watch of an owner that does not lead.
+// NewWatch returns an empty Watch for a follower.
 func NewWatch() *Watch { return &Watch{leases: map[uint64]*watched{}} }
 
-// Seen hears of a grant that was applied here now.
+// Seen starts the timer of a lease whose grant this owner has just applied.
 func (w *Watch) Seen(l Lease, now time.Duration) {
 	w.leases[l.Token] = &watched{Lease: l, since: now, applied: true, revokedAt: never, proposedAt: never}
 }
 
-// Found hears that the whole state was replaced by one with these leases. Those that are not known count from now.
+// Found records that a snapshot with these leases has replaced the state. The timers of new leases start now.
 func (w *Watch) Found(leases []Lease, now time.Duration) {
 	next := make(map[uint64]*watched, len(leases))
 	for _, l := range leases {
@@ -52,8 +52,8 @@ func (w *Watch) Found(leases []Lease, now time.Duration) {
 	w.leases = next
 }
 
-// Led hears that the TERM entry of this owner was applied, when the state had these leases. What was found and
-// not applied here counts from now (LEASE13).
+// Led records that this owner has applied its own TERM entry, at which point the state had these leases. The timers of leases
+// whose grants it did not apply restart now (LEASE13).
 func (w *Watch) Led(leases []Lease, now time.Duration) {
 	w.Found(leases, now)
 	w.leads = true
@@ -64,7 +64,7 @@ func (w *Watch) Led(leases []Lease, now time.Duration) {
 	}
 }
 
-// Lost hears that somebody else leads, or nobody.
+// Lost records that this owner is no longer the leader.
 func (w *Watch) Lost() {
 	w.leads = false
 	for _, x := range w.leases {
@@ -72,17 +72,17 @@ func (w *Watch) Lost() {
 	}
 }
 
-// Leads says whether this owner may ask and expire.
+// Leads reports whether this owner is the leader, and so may revoke and expire leases.
 func (w *Watch) Leads() bool { return w.leads }
 
-// Ended hears that a lease is over: its entry was applied.
+// Ended records that the entry that ends a lease has been applied.
 func (w *Watch) Ended(token uint64) { delete(w.leases, token) }
 
-// Knows says whether a lease stands, as far as entries were applied here.
+// Knows reports whether a lease exists, according to the entries that this owner has applied.
 func (w *Watch) Knows(token uint64) bool { return w.leases[token] != nil }
 
-// Ask says to whom of those who hold the leases REVOKE is to be sent now: not to who was asked a moment ago, has
-// given its consent, or is at its end.
+// Ask returns the leases among tokens for which the caller must send REVOKE now. It omits those for which one was sent within
+// Again, and those that can already be expired.
 func (w *Watch) Ask(tokens []uint64, now time.Duration) (send []Lease) {
 	if !w.leads {
 		return nil
@@ -96,19 +96,19 @@ func (w *Watch) Ask(tokens []uint64, now time.Duration) (send []Lease) {
 	return send
 }
 
-// Consent hears that the holder of a lease does not use it any more, and never will again (LEASE15).
+// Consent records that the holder of a lease has permanently stopped using it (LEASE15).
 func (w *Watch) Consent(token uint64) {
 	if x := w.leases[token]; x != nil && w.leads {
 		x.released = true
 	}
 }
 
-// over says whether the lease may be expired: LEASE13, LEASE14.
+// expirable reports whether the leader may expire the lease (LEASE13, LEASE14).
 func (x *watched) expirable(now time.Duration) bool {
 	return x.released || now-x.since >= expiryDelay(x.Length)
 }
 
-// Ripe lists the tokens for which EXPIRE is to be proposed now, by token.
+// Ripe returns the sorted tokens for which the caller must propose EXPIRE now.
 func (w *Watch) Ripe(now time.Duration) (tokens []uint64) {
 	if !w.leads {
 		return nil
@@ -123,7 +123,8 @@ func (w *Watch) Ripe(now time.Duration) (tokens []uint64) {
 	return tokens
 }
 
-// Next is how long from now Ripe has nothing more to say, unless somebody consents; false where there is no lease.
+// Next returns how long it will be until Ripe has a token to return, unless Consent is called first. It returns false if there
+// are no leases or this owner is not the leader.
 func (w *Watch) Next(now time.Duration) (time.Duration, bool) {
 	if !w.leads || len(w.leases) == 0 {
 		return 0, false
@@ -139,7 +140,7 @@ func (w *Watch) Next(now time.Duration) (time.Duration, bool) {
 	return max(0, next-now), true
 }
 
-// Left is how many milliseconds the lease has at most before this owner would expire it; 0 for one not known.
+// Left returns the most milliseconds that remain until this owner would expire a lease, or 0 if the lease is unknown.
 func (w *Watch) Left(token uint64, now time.Duration) uint64 {
 	x := w.leases[token]
 	if x == nil || x.expirable(now) {

@@ -12,7 +12,8 @@ func shared(token, length uint64) Lease {
 	return Lease{First: token, Pages: 1, Session: 1, Token: token, Length: length}
 }
 
-// LEASE13: length and 1 % of it, from the applying of the grant here, or of the own TERM entry for what was found.
+// LEASE13: the leader waits 101% of the length, from when it applied the grant, or from its TERM entry if it found the lease in a
+// snapshot.
 func TestWatchExpiryTimes(t *testing.T) {
 	w := NewWatch()
 	w.Seen(shared(1, 1000), 100*ms)
@@ -46,7 +47,7 @@ func TestWatchExpiryTimes(t *testing.T) {
 	}
 }
 
-// LEASE14, and REVOKE is not sent in every moment.
+// LEASE14: a holder's reply to REVOKE allows an early EXPIRE. REVOKE is repeated at most once per Again.
 func TestWatchRevokes(t *testing.T) {
 	w := NewWatch()
 	w.Led(nil, 0)
@@ -76,7 +77,7 @@ func TestWatchRevokes(t *testing.T) {
 	w.Ended(1)
 	ask(Again, 3, 2)
 	w.Consent(2)
-	w.Lost() // forgets what it was told
+	w.Lost() // forgets the holders' replies
 	w.Consent(3)
 	w.Led([]Lease{shared(2, 1000), shared(3, 1000)}, 300*ms)
 	if got := w.Ripe(310 * ms); got != nil {
