@@ -7,15 +7,14 @@ import (
 	"dmalloc/message"
 )
 
-// running is an operation under way, and its line in the history.
+// running is an operation in progress, with its history event.
 type running struct {
 	o     *Operation
 	event event
-	until int64 // when its client gives it up; never once the world is calm
+	until int64 // when the client abandons it, unless the faults have been healed
 }
 
-// client drives operations as the client room does: it sends, hears, sends again, learns configurations and
-// gives up.
+// client drives operations like the real client: it sends and retries requests, follows configuration changes, and times out.
 type client struct {
 	w           *simulation
 	name        string
@@ -34,7 +33,7 @@ func (w *simulation) addClient(i, ops int) *client {
 	return c
 }
 
-// restart is the death of a client and the birth of another: what it did is never heard of again.
+// restart replaces the client with a new process, which has a new ID and abandons all running operations.
 func (c *client) restart() {
 	c.w.logf("%s restarts", c.name)
 	for _, r := range slices.Clone(c.running) {
@@ -92,7 +91,7 @@ func (c *client) start(id message.RegisterID, write bool) {
 	w.after(30+w.rng.Int64N(100), func() { c.retry(r) })
 }
 
-// send sends, or holds some back until again.
+// send sends requests. With hedging, it holds some back until the next retry.
 func (c *client) send(r *running, out []Request) {
 	for _, q := range out {
 		if c.w.swarm.hedge && c.w.rng.IntN(4) == 0 {
@@ -113,8 +112,8 @@ func (c *client) retry(r *running) {
 		c.abandon(r)
 		return
 	}
-	// Those that it waits for may be gone with a change of which those that answered did not know yet. No
-	// replica would tell it then, so it asks the directory once in a while.
+	// The awaited replicas may have been removed by a change that the others did not know of when they replied. No replica would
+	// report that, so the client occasionally checks the directory.
 	if c.w.rng.IntN(4) == 0 {
 		conf := c.w.config.Clone()
 		c.w.transmit(func() { c.follow(conf) })
@@ -148,7 +147,7 @@ func (c *client) learn(r Reply) {
 	}
 }
 
-// follow takes a configuration and starts what runs in an older one anew.
+// follow adopts a newer configuration, and restarts the running operations in it.
 func (c *client) follow(conf message.Registers) {
 	if conf.Epoch <= c.config.Epoch {
 		return
@@ -174,7 +173,7 @@ func (c *client) finish(r *running) {
 	c.w.logf("%s ends %s with %d under %s", c.name, r.event.register, r.event.value, r.o.Result().Tag)
 }
 
-// leave gives an operation up. A write that has its tag stays open for ever, anything else did nothing.
+// abandon abandons an operation. A write that has chosen its tag stays open in the history; other operations had no effect.
 func (c *client) abandon(r *running) {
 	c.running = slices.DeleteFunc(c.running, func(x *running) bool { return x == r })
 	if r.event.write && r.o.Chosen() {
@@ -183,20 +182,20 @@ func (c *client) abandon(r *running) {
 	c.w.logf("%s gives up %s", c.name, r.event)
 }
 
-// moment is a time of its own for each call and return.
+// timestamp returns a unique, increasing time for a call or return in the history.
 func (w *simulation) timestamp() int64 {
 	w.seq++
 	return int64(w.seq)
 }
 
-// mover changes the members: fence, lists, copies, done.
+// mover performs membership changes: it fences the old replicas, lists their registers, copies them, and ends the change.
 type mover struct {
 	w      *simulation
 	id     message.ClientID
 	number uint64
 	fenced []message.Member
 	lists  map[message.Member][]Entry
-	copies []*Operation // nil until the lists are there
+	copies []*Operation // nil until the listings have arrived
 }
 
 func (m *mover) receive(r Reply) {
@@ -219,7 +218,7 @@ func (m *mover) send(out []Request) {
 	}
 }
 
-// tick is the mover's loop: it begins what is to be changed and asks again for what did not come.
+// tick runs periodically. It starts membership changes and retries unanswered requests.
 func (m *mover) tick() {
 	w := m.w
 	for _, member := range groupsOf(w.config).Members() {
@@ -236,7 +235,7 @@ func (m *mover) tick() {
 	w.after(20+w.rng.Int64N(60), m.tick)
 }
 
-// begin decides on a change of members: what lost its disk first.
+// begin may start a membership change. Replacing a member that lost its disk has priority.
 func (m *mover) begin() {
 	w := m.w
 	next := slices.Clone(w.config.Members)
@@ -267,7 +266,7 @@ func (m *mover) reset() {
 	m.fenced, m.copies, m.lists = nil, nil, map[message.Member][]Entry{}
 }
 
-// tell tells a node the configuration. One that is asked under it says that it has taken it, and then lists.
+// sendConfig sends the configuration to a node, which adopts it and replies with its epoch.
 func (m *mover) sendConfig(id message.NodeID) {
 	conf := m.w.config.Clone()
 	m.w.sendTo(id, func(n *node) {
@@ -331,7 +330,7 @@ func (m *mover) listed(x message.Member, epoch uint64, rows []Entry) {
 	m.finish()
 }
 
-// settle ends a change whose copies are made.
+// finish ends a membership change once all copies are done.
 func (m *mover) finish() {
 	w := m.w
 	if w.config.Next == nil || m.copies == nil || slices.ContainsFunc(m.copies, func(o *Operation) bool { return !o.Done() }) {

@@ -1,29 +1,30 @@
-// Package register keeps atomic registers without a leader: the protocol of Attiya, Bar-Noy and Dolev
-// (1990), for many writers (Lynch and Shvartsman, 1997), with members that change. Section 6 of package
-// message has the wire; docs/design/registers.md says which room plays which part.
+// Package register implements leaderless atomic registers with the ABD protocol (Attiya, Bar-Noy and Dolev, 1990), in its
+// multi-writer form (Lynch and Shvartsman, 1997), and with membership changes. Section 6 of package message specifies the wire
+// format, and docs/design/registers.md describes the role of each package.
 //
-//	write   GET TAG ── a quorum answers ──▶ largest + 1, own name ──▶ PUT ── a quorum has it ──▶ done
-//	read    GET ────── a quorum answers ──▶ largest ── not on a quorum ──▶ PUT the same ───────▶ done
+//	write   GET TAG ── a quorum replies ──▶ highest + 1, own ID ──▶ PUT ── a quorum has it ────▶ done
+//	read    GET ────── a quorum replies ──▶ highest ── not on a quorum ──▶ PUT (write-back) ───▶ done
 //	                                           └────── on a quorum: one round ─────────────────▶ done
-//	copy    GET ── of the old, as many as meet a quorum ──▶ largest ──▶ PUT on a quorum of the new ──▶ done
+//	copy    GET ── enough old replicas to intersect every quorum ──▶ highest ──▶ PUT to a new quorum ──▶ done
 //
-// A quorum is more than half of the replicas, dead ones counted too. While members change there are two
-// groups of replicas, the old and the new, and a quorum is one of each.
+// A quorum is a majority of all replicas, including failed ones. During a membership change there are two groups of replicas, the
+// old and the new, and an operation needs a majority of each. An epoch is the version number of a configuration.
 //
-// # What holds
+// # Invariants
 //
-//	REGISTER1  Any two quorums have a replica in common that still has what it acknowledged: quorums are counted of
-//	    all members, and a member that lost its disk is another member from then on.
-//	REGISTER2  A write's tag is larger than that of each write that was completed before it began.
-//	REGISTER3  One tag, one value: a write chooses its tag once, whatever is tried again, and what is stored under a
-//	    tag never changes. What a replica has never gets an older tag.
-//	REGISTER4  What a read returns is on a quorum before it is returned, under its own tag.
-//	REGISTER5  A reply counts once, in the phase and the epoch that it names.
-//	REGISTER6  A replica acknowledges and shows only what is on its disk.
-//	REGISTER7  A replica that has taken an epoch completes nothing of an older one, neither what comes later nor what
-//	    waits for its disk. So once Fenced, the old quorums are history: a copy reads all that they completed.
+//	REGISTER1  Any two quorums share a replica that still has what it acknowledged. Quorums are counted over all members, and a
+//	    member that loses its disk becomes a different member.
+//	REGISTER2  A write's tag is higher than the tag of every write that completed before it began.
+//	REGISTER3  A tag identifies one value. A write chooses its tag once, regardless of retries, and the value stored under a
+//	    tag never changes. A replica's tag for a register never decreases.
+//	REGISTER4  A read returns a value only after it is stored on a quorum, under its original tag.
+//	REGISTER5  A reply counts once, and only in the phase and epoch that it names.
+//	REGISTER6  A replica acknowledges and returns only what is on its disk.
+//	REGISTER7  A replica that has adopted an epoch completes no request of an older epoch, whether it arrives later or is
+//	    waiting for the disk. Once Fenced is true, the old quorums can complete nothing more, and a copy reads all that they
+//	    completed.
 //
-// # How a driver uses it
+// # Driving an operation
 //
 //	o := register.NewWrite(register.Call{…}, writer, op, value)
 //	send(o.Start())
@@ -38,25 +39,24 @@
 //		case <-resend:
 //			send(o.Resend()) // and, if the directory has a newer configuration, Restart
 //		case <-ctx.Done():
-//			// o.Chosen: the outcome is unknown. Otherwise nothing was or will be written.
+//			// If o.Chosen(), the outcome is unknown. Otherwise nothing was or will be written.
 //		}
 //	}
 //
-// A driver may wait for replicas that a later change has removed. No reply tells it, because replicas that have answered
-// are not asked again. So a driver that has waited for a while also looks at the directory.
+// A driver may be waiting for replicas that a later membership change has removed. No reply reveals this, because replicas that
+// have replied are not asked again. A driver that has waited for a while must therefore also check the directory.
 //
-// Replica is the other side: it judges what a node does with a request, and writes the answer. A change of members
-// needs Fenced, Lists and NewCopy.
+// Replica is the server side: it decides how a node handles a request, and builds the reply. A membership change uses Fenced,
+// Lists and NewCopy.
 //
-// # How it is proved
+// # Testing
 //
-// The tests play the schedules that break the usual shortcuts (CE1 to CE13 and more), walk through every
-// interleaving of two writers and two readers, and run seeded simulations with crashes, lost disks and changes of
-// members, whose histories a checker of linearizability judges. Each known shortcut is then taken on purpose
-// (variant.go), and must be found by its schedule and by the simulation. With the build tag planted, Plant does
-// the same to a whole node.
+// The tests replay counterexamples to common incorrect simplifications of the protocol (CE1 to CE24), and explore every
+// interleaving of two writers and two readers. They also run seeded simulations with crashes, lost disks and membership changes,
+// and check the histories for linearizability. Each known mistake is then planted (variant.go), and both its counterexample and
+// the simulation must detect it. With the build tag planted, Plant does the same for a whole node.
 //
-// The package sends nothing, keeps nothing and reads no clock. The driver decides which replica is asked first, what is
-// repeated and when to give up; no choice is unsafe. Compare-and-swap is impossible with such registers. Replicas are
-// trusted: one that lies breaks the protocol; package signed bears it. Next: package company, which keeps bytes with a leader.
+// The package does no I/O and reads no clock. The driver decides which replica to ask first, what to retry and when to give up;
+// none of these choices affects safety. Such registers cannot support compare-and-swap. Replicas are trusted, so a Byzantine
+// replica breaks the protocol; package signed tolerates one. Next: package company, which replicates bytes through a leader.
 package register

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// A tag that no replica of the register has is not looked at.
+// A tag from a node that is not a replica of the register is ignored.
 func TestTagOfNonMemberIsIgnored(t *testing.T) {
 	o := NewWrite(wcall, clientID(7), 5, nil)
 	get := o.Start()
@@ -21,8 +21,7 @@ func TestTagOfNonMemberIsIgnored(t *testing.T) {
 	}
 }
 
-// A replica that has a tag and sends no value, though it was asked for it, is as good as silent: the read
-// neither ends nor begins another phase for it.
+// A reply with a tag but without the required value is ignored: it neither completes the read nor starts another phase.
 func TestReplyWithoutRequestedValueIsIgnored(t *testing.T) {
 	c := wcall
 	c.Values = []message.Member{}
@@ -43,7 +42,7 @@ func TestReplyWithoutRequestedValueIsIgnored(t *testing.T) {
 	}
 }
 
-// Whoever has the value, it is found.
+// A read uses the value from whichever replica sent it.
 func TestValueFromAnyReplica(t *testing.T) {
 	c := wcall
 	c.Values = abc[1:2]
@@ -56,7 +55,7 @@ func TestValueFromAnyReplica(t *testing.T) {
 	}
 }
 
-// With WriteAll a write learns its tag from a quorum and ends when all have it.
+// With WriteAll, a write chooses its tag from a quorum, and completes when all replicas have stored it.
 func TestWriteAll(t *testing.T) {
 	c := wcall
 	c.WriteAll = true
@@ -76,7 +75,7 @@ func TestWriteAll(t *testing.T) {
 	}
 }
 
-// A member that is named twice is one replica, and the caller's slices stay the caller's.
+// A member that is listed twice is one replica, and the deduplicated groups and adopted configurations are copies.
 func TestDuplicateMembersAndAliasing(t *testing.T) {
 	groups := Groups{membersOf("AAAB")}
 	begin := func() *Operation { return NewRead(Call{ID: wcall.ID, Epoch: 1, Groups: groups}) }
@@ -107,7 +106,7 @@ func TestDuplicateMembersAndAliasing(t *testing.T) {
 	}
 }
 
-// Everything prints as a person would say it.
+// The String methods produce readable text.
 func TestStrings(t *testing.T) {
 	q := Request{Kind: Put, To: abc[1], Epoch: 3, ID: wcall.ID, Tag: message.Tag{TS: 4, Writer: clientID(1), Op: 2}}
 	for _, c := range []struct{ got, want string }{
@@ -125,7 +124,7 @@ func TestStrings(t *testing.T) {
 	}
 }
 
-// A member that is named twice in a group is one.
+// Members returns a member once, even if a group lists it twice.
 func TestMembersAreDeduplicated(t *testing.T) {
 	m := membersOf("AB")
 	if got := (Groups{{m[0], m[0], m[1]}}).Members(); !slices.Equal(got, m) {

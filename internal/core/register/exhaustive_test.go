@@ -10,26 +10,25 @@ import (
 	"dmalloc/message"
 )
 
-// Every interleaving of two writers and two readers over three replicas, one operation each, with the real
-// Operation and the real Memory.
+// explorer searches every interleaving of two writers and two readers, with one operation each, over three replicas. It uses the
+// real Operation and Replica.
 //
-// A step delivers one pending request to a replica, which stores it on its disk and answers; the operation
-// hears the answer at once. From each state all steps are tried, so a request may be arbitrarily late, or be
-// lost: then the states without it are a dead end, and were checked like all others. Cut, since nothing new
-// can come of it:
+// A step delivers one pending request to a replica, which syncs its disk and replies. The operation receives the reply
+// immediately. Every step is tried from every state, so a request can be arbitrarily late. Lost requests are covered too, because
+// the states in which they are still pending are checked like all others. The search omits cases that add no new behavior:
 //
-//   - Replies that are late. A late answer to a GET is a GET that came late, as the replica does not change.
-//     A late acknowledgement only lets its operation end later, which allows more histories, not fewer; whoever
-//     is alone in its client delays nobody by that.
-//   - A GET that comes when its phase is over, and repeated requests: the first has no effect, the second is
-//     stored where the tag is larger, which it is not the second time.
-//   - Operations that begin before their first request arrives: the later one begins, the more it has to respect.
-//   - Names of replicas: states that differ only in them are one.
+//   - Late replies. A late reply to a GET is equivalent to a late GET, because a GET does not change the replica. A late
+//     acknowledgment only makes its operation end later, which makes more histories legal, and delays no other operation,
+//     because each client has only one.
+//   - A GET that arrives after its phase has ended, which has no effect.
+//   - Duplicate requests. A value is stored only if its tag is higher, which it is not the second time.
+//   - Operations that begin before their first request arrives. A later start only adds constraints.
+//   - States that differ only in the names of the replicas.
 //
-// Not covered, but by the simulation: crashes, more than one operation a client, changes of members.
+// Crashes, several operations per client and membership changes are left to the simulation.
 //
-// An interleaving is right if the tags are an order that explains it: what begins after something ended has
-// no smaller tag, a write a larger one, and no two writes share one.
+// An interleaving is correct if the order of tags is a linearization: an operation that begins after another has ended does not
+// have a lower tag, a write has a strictly higher one, and no two writes share a tag.
 type explorer struct {
 	planted variants
 	seen    map[string]struct{}
@@ -41,14 +40,14 @@ const (
 	numReplicas = 3 // replicas
 )
 
-// spot is a state. Its parts are shared between spots and replaced, never changed.
+// searchState is a state of the search. States share their parts, so a part must be replaced rather than modified.
 type searchState struct {
 	replicas [numReplicas]*Memory
 	ops      [numOps]*Operation
 	pending  [numOps][]Request
 	begun    [numOps]bool
-	floor    [numOps]message.Tag // largest that had ended when it began
-	ended    message.Tag         // largest that has
+	floor    [numOps]message.Tag // value of ended when the operation began
+	ended    message.Tag         // highest tag of a completed operation
 }
 
 func (w *explorer) begin() searchState {
@@ -90,7 +89,7 @@ func (s searchState) step(i, k int) searchState {
 		before := o.call.ID
 		out := o.Step(r)
 		if o.call.ID != before || o.done && o.kind != Put {
-			s.pending[i] = out // what is left of a GET has no effect
+			s.pending[i] = out // the remaining GETs would have no effect
 		}
 	}
 	if o.done && !was {
@@ -101,7 +100,7 @@ func (s searchState) step(i, k int) searchState {
 	return s
 }
 
-// wrong says what is wrong with a spot.
+// check returns an error if operation i violates linearizability.
 func (s *searchState) check(i int) error {
 	o := s.ops[i]
 	if c := o.tag.Compare(s.floor[i]); o.done && (c < 0 || i < 2 && c == 0) {
@@ -118,7 +117,7 @@ func (s *searchState) check(i int) error {
 
 func tagByte(t message.Tag) byte { return byte(t.TS)<<3 | t.Writer[1] }
 
-// key is the same for spots from which the same can happen.
+// key returns a fingerprint that is equal for equivalent states.
 func (s *searchState) key() string {
 	var b [64]byte
 	n := 0
@@ -189,7 +188,7 @@ func TestEveryInterleaving(t *testing.T) {
 	t.Logf("%d states", len(w.seen))
 }
 
-// The walk finds what is wrong.
+// The search detects planted variants.
 func TestEveryInterleavingFindsVariants(t *testing.T) {
 	slow.Long(t)
 	for _, v := range []variant{noWriteBack, writeBackToOne, writeToOne, noWriter, newTagOnRead, overwrite} {

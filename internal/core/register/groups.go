@@ -6,19 +6,19 @@ import (
 	"dmalloc/message"
 )
 
-// Groups are the replicas of a register: one group or, while members change, the old one and the new one,
-// which may overlap. What needs a quorum needs one of each group.
+// Groups lists the replicas of a register. There is normally one group. During a membership change there are two, the old and the
+// new, which may overlap, and an operation needs a quorum of each.
 type Groups [][]message.Member
 
-// Quorum is how many of n replicas make one: any two quorums have a replica in common (REGISTER1). It is counted
-// of all members, dead or alive: nobody's belief about who is alive may shrink it.
+// Quorum returns the size of a majority of n replicas, so that any two quorums intersect (REGISTER1). n must count all members,
+// including failed ones: a failure detector must never shrink a quorum.
 func Quorum(n int) int { return n/2 + 1 }
 
-// Meets is how many of n replicas have one in common with each quorum: what a copy must read, and what a
-// fence must hold. Of two replicas that is one, of four two, otherwise it is a quorum.
+// Meets returns the fewest of n replicas that intersect every quorum. A copy must read from that many, and a fence must be in
+// place on that many. It equals Quorum(n) for odd n, and is one less for even n.
 func Meets(n int) int { return n - Quorum(n) + 1 }
 
-// Members are the replicas of all groups, each once, in the order of the groups. The result is not to be changed.
+// Members returns the distinct replicas of all groups, in group order. The caller must not modify the result.
 func (g Groups) Members() []message.Member {
 	if len(g) == 1 && !hasDuplicates(g[0]) {
 		return g[0]
@@ -34,8 +34,8 @@ func (g Groups) Members() []message.Member {
 	return all
 }
 
-// own are the groups without repetitions: a member that is named twice is still one replica. Groups are never
-// changed, so what has no repetitions is not copied.
+// deduplicated returns the groups without repeated members, so that a member listed twice counts as one replica. Groups are
+// immutable, so g is not copied if it has no duplicates.
 func (g Groups) deduplicated() Groups {
 	if !slices.ContainsFunc(g, hasDuplicates) {
 		return g
@@ -61,7 +61,7 @@ func hasDuplicates(group []message.Member) bool {
 	return false
 }
 
-// empty says whether no quorum can ever be had.
+// empty reports whether a quorum is impossible, because there are no groups or one of them is empty.
 func (g Groups) empty() bool {
 	for _, group := range g {
 		if len(group) == 0 {

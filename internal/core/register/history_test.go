@@ -12,13 +12,13 @@ import (
 	"dmalloc/message"
 )
 
-// event is one operation of a history: what it was, what came of it and when. A write whose outcome is
-// unknown never returns: it may take effect at any time after its call, or never.
+// event is one operation in a history. A write whose outcome is unknown never returns: it may take effect at any time after its
+// call, or never.
 type event struct {
 	client    string
 	register  message.RegisterID
 	write     bool
-	value     uint64 // unique for each write, 0 is what was never written
+	value     uint64 // unique to each write; 0 is the initial value
 	call, ret int64  // ret 0: never returned
 }
 
@@ -59,7 +59,7 @@ func formatHistory(events []event) string {
 	return b.String()
 }
 
-// Values are numbers of 8 bytes, and padding where they are to be large.
+// encodeValue encodes n in 8 bytes, followed by padding to make a large value.
 func encodeValue(n uint64, padding int) []byte {
 	return append(binary.LittleEndian.AppendUint64(nil, n), make([]byte, padding)...)
 }
@@ -71,7 +71,7 @@ func decodeValue(b []byte) uint64 {
 	return binary.LittleEndian.Uint64(b)
 }
 
-// groupsOf is the placement of the tests: every member keeps every register.
+// groupsOf returns the placement that the tests use: every member stores every register.
 func groupsOf(c message.Registers) Groups {
 	if c.Next == nil {
 		return Groups{c.Members}
@@ -79,7 +79,7 @@ func groupsOf(c message.Registers) Groups {
 	return Groups{c.Members, c.Next}
 }
 
-// The judge itself passes what is right and fails what is wrong, unknown outcomes too.
+// The checker accepts legal histories and rejects illegal ones, including those with unknown outcomes.
 func TestLinearizabilityChecker(t *testing.T) {
 	w := func(v uint64, call, ret int64) event {
 		return event{client: "w", write: true, value: v, call: call, ret: ret}

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// hot is a whole operation on three replicas that keep what they are told, without what carries and stores it.
+// hot returns complete operations on three replicas, without network or storage.
 func hot(tb testing.TB) []allocs.Operation {
 	config := message.Registers{Epoch: 1, Members: membersOf("ABC")}
 	var all []*Replica
@@ -50,7 +50,7 @@ func hot(tb testing.TB) []allocs.Operation {
 	}
 }
 
-// What this package is asked again and again allocates no more than it did.
+// The hot paths stay within their allocation limits.
 func TestAllocations(t *testing.T) { allocs.Test(t, hot(t)...) }
 
 func BenchmarkHot(b *testing.B) { allocs.Bench(b, hot(b)...) }

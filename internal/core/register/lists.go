@@ -6,30 +6,30 @@ import (
 	"dmalloc/message"
 )
 
-// Entry is a row of what a replica has.
+// Entry describes one register in the listing of a replica.
 type Entry struct {
 	Register message.RegisterID
 	Tag      message.Tag
 	Size     uint64
 }
 
-// Lists merges what several members have. Each list comes in pages, in the order of registers; the caller asks for those
-// that Want names, hands them to Add, and takes from Next what is known of all members.
+// Lists merges the register listings of several members. Each listing is sorted by register and arrives in pages. The caller
+// fetches the pages that Want returns, passes them to Add, and reads the merged result from Next.
 type Lists struct{ all []list }
 
 type list struct {
 	Part
 	rows      []Entry
-	exhausted bool // no page follows
+	exhausted bool // there are no more pages
 }
 
-// Part is a page that is needed next: what a member has from a register on.
+// Part identifies a page to fetch: the listing of Member, starting at register From.
 type Part struct {
 	Member message.Member
 	From   message.RegisterID
 }
 
-// NewLists begins the lists of these members.
+// NewLists starts a merge of the listings of members.
 func NewLists(members ...message.Member) *Lists {
 	l := &Lists{all: make([]list, len(members))}
 	for i, m := range members {
@@ -38,7 +38,7 @@ func NewLists(members ...message.Member) *Lists {
 	return l
 }
 
-// Want are the pages without which Next cannot go on.
+// Want returns the pages that must be added before Next can be called.
 func (l *Lists) Want() (parts []Part) {
 	for i := range l.all {
 		if x := &l.all[i]; len(x.rows) == 0 && !x.exhausted {
@@ -48,8 +48,7 @@ func (l *Lists) Want() (parts []Part) {
 	return parts
 }
 
-// Add takes a page that Want named. The list keeps the rows. Without more the page is the member's last, and so is one
-// without rows.
+// Add adds a page that Want returned, and retains rows. The page is the member's last if more is false or rows is empty.
 func (l *Lists) Add(m message.Member, rows []Entry, more bool) {
 	i := slices.IndexFunc(l.all, func(x list) bool { return x.Member == m })
 	if i < 0 {
@@ -63,8 +62,8 @@ func (l *Lists) Add(m message.Member, rows []Entry, more bool) {
 	x.exhausted = !more
 }
 
-// Next is the first register that was not returned yet, with the tag that each member has of it; nil tags after the last.
-// It is to be called when Want names nothing.
+// Next returns the next register, with its tag on each member that has it. After the last register, tags is nil. Call Next only
+// when Want returns nothing.
 func (l *Lists) Next() (id message.RegisterID, tags map[message.Member]message.Tag) {
 	found := false
 	for _, x := range l.all {
@@ -85,7 +84,7 @@ func (l *Lists) Next() (id message.RegisterID, tags map[message.Member]message.T
 	return id, tags
 }
 
-// After is the register that follows in the order of lists, if there is one.
+// After returns the register that follows r in listing order, if there is one.
 func After(r message.RegisterID) (next message.RegisterID, ok bool) {
 	r.Address++
 	if r.Address == 0 {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// Each shortcut is found by chance, too.
+// The random simulation also detects every variant.
 func TestLongVariantsFailTheSimulation(t *testing.T) {
 	for v := range variantEnd {
 		t.Run(v.String(), func(t *testing.T) {

@@ -6,19 +6,19 @@ import (
 	"dmalloc/message"
 )
 
-// MaxWaiting is how many puts a Memory holds that are not on its disk yet. It does not answer more.
+// MaxWaiting is the most unsynced puts that a Memory holds. It drops further ones without a reply.
 const MaxWaiting = 1024
 
-// Cell is what a replica has of a register.
+// Cell is a replica's copy of a register.
 type Cell struct {
 	Tag   message.Tag
 	Value []byte
 }
 
-// Memory is a replica in memory, with a disk that survives a crash and puts that wait for it and do not.
-// Tests have it in place of a node, whose judge is the same Replica.
+// Memory is an in-memory replica. Its simulated disk survives a crash, but puts that have not been synced do not. Tests use it in
+// place of a node, which is built on the same Replica.
 //
-//	Step ──▶ waiting ──Sync──▶ disk ──▶ acknowledged, shown
+//	Step ──▶ waiting ──Sync──▶ disk ──▶ acknowledged, readable
 //	            │                │
 //	          Crash            Lose
 type Memory struct {
@@ -27,7 +27,7 @@ type Memory struct {
 	waiting []Request
 }
 
-// NewMemory makes a replica with an empty disk that knows a configuration.
+// NewMemory returns a replica with an empty disk and configuration c.
 func NewMemory(self message.Member, c message.Registers) *Memory {
 	return &Memory{
 		Replica: Replica{Self: self, Config: c.Clone(), planted: planted},
@@ -35,7 +35,7 @@ func NewMemory(self message.Member, c message.Registers) *Memory {
 	}
 }
 
-// Step takes a request. It answers at once, unless the answer has to wait for Sync.
+// Step handles a request. It replies immediately, unless the reply must wait for Sync.
 func (m *Memory) Step(q Request) []Reply {
 	switch m.Judge(q) {
 	case Show:
@@ -54,7 +54,7 @@ func (m *Memory) Step(q Request) []Reply {
 	return []Reply{m.Refused(q)}
 }
 
-// shows is what a reader may see: what is on disk.
+// shows returns the cell that a read sees, which is the one on disk.
 func (m *Memory) shows(id message.RegisterID) Cell {
 	c := m.disk[id]
 	if m.wrong(showEarly) {
@@ -67,7 +67,7 @@ func (m *Memory) shows(id message.RegisterID) Cell {
 	return c
 }
 
-// Sync brings what waits to the disk and returns the acknowledgements.
+// Sync writes the waiting puts to disk, and returns their acknowledgments.
 func (m *Memory) Sync() []Reply {
 	var out []Reply
 	for _, q := range m.waiting {
@@ -87,13 +87,13 @@ func (m *Memory) keep(id message.RegisterID, c Cell) {
 	}
 }
 
-// Dirty says whether something waits for Sync.
+// Dirty reports whether any put is waiting for Sync.
 func (m *Memory) Dirty() bool { return len(m.waiting) > 0 }
 
-// Crash loses what waits, and nothing that was on disk. The configuration is on disk.
+// Crash discards the unsynced puts. The disk and the configuration survive.
 func (m *Memory) Crash() { m.waiting = nil }
 
-// Lose loses all. What comes back is another member, with a new incarnation, that knows no configuration.
+// Lose simulates the loss of the disk. The replica returns as a new member, with a new incarnation and no configuration.
 func (m *Memory) Lose() {
 	m.waiting = nil
 	m.disk = map[message.RegisterID]Cell{}
@@ -104,10 +104,10 @@ func (m *Memory) Lose() {
 	m.Config = message.Registers{}
 }
 
-// Cell is what is on disk of a register.
+// Cell returns the on-disk copy of a register.
 func (m *Memory) Cell(id message.RegisterID) Cell { return m.disk[id] }
 
-// List is what is on disk from a register on, at most so many rows, and whether there are more.
+// List returns up to most registers on disk, starting at from, and whether there are more.
 func (m *Memory) List(from message.RegisterID, most int) (rows []Entry, more bool) {
 	for id, c := range m.disk {
 		if !id.Less(from) {

@@ -6,13 +6,13 @@ import (
 	"dmalloc/message"
 )
 
-// Kind is what a request asks of a replica.
+// Kind is the type of a request.
 type Kind uint8
 
 const (
-	GetTag Kind = iota + 1 // the tag that it has: the first round of a write
-	Get                    // tag and value: the first round of a read
-	Put                    // to keep a value under a tag: the second round of both
+	GetTag Kind = iota + 1 // read the tag: the first round of a write
+	Get                    // read the tag and value: the first round of a read
+	Put                    // store a value under a tag: the second round of both
 )
 
 func (k Kind) String() string {
@@ -27,8 +27,8 @@ func (k Kind) String() string {
 	return fmt.Sprintf("kind %d", uint8(k))
 }
 
-// OpID names one phase of one operation of one client. A reply counts only in the phase that it names:
-// a late one of an earlier phase would be poison (REGISTER5).
+// OpID identifies one phase of one operation of one client. A reply counts only in the phase that it names, because counting a
+// late reply from an earlier phase would break atomicity (REGISTER5).
 type OpID struct {
 	Client message.ClientID
 	Seq    uint64
@@ -37,16 +37,16 @@ type OpID struct {
 
 func (id OpID) String() string { return fmt.Sprintf("%x/%d.%d", id.Client[:4], id.Seq, id.Phase) }
 
-// Request is what an operation has its driver send.
+// Request is a message that the driver must send to a replica.
 type Request struct {
 	Kind     Kind
 	To       message.Member
 	Register message.RegisterID
 	Epoch    uint64 // of the configuration by which To was chosen
 	ID       OpID
-	Tag      message.Tag // of a Put
-	Value    []byte      // of a Put; never changed by this package, nor by who gets it
-	Most     uint64      // of a Get: a larger value is left out of the reply
+	Tag      message.Tag // Put only
+	Value    []byte      // Put only; neither this package nor the recipient may modify it
+	Most     uint64      // Get only: a larger value is omitted from the reply
 }
 
 func (q Request) String() string {
@@ -57,18 +57,18 @@ func (q Request) String() string {
 	return s
 }
 
-// Reply is what a replica answered.
+// Reply is a replica's response to a Request.
 type Reply struct {
 	From     message.Member
 	ID       OpID
-	Epoch    uint64 // that the replica serves
+	Epoch    uint64 // the epoch that the replica serves
 	Register message.RegisterID
 	Tag      message.Tag
 	Size     uint64             // of the value
-	Value    []byte             // an Operation keeps and returns it, so it must not change any more
-	HasValue bool               // Value is there, and not left out for its size
-	Behind   bool               // it refused: asker and replica do not have the same epoch, or it is another member
-	Config   *message.Registers // of a replica that refused and knows a newer configuration
+	Value    []byte             // retained and returned by an Operation, so it must not be modified
+	HasValue bool               // Value is set, rather than omitted because of its size
+	Behind   bool               // rejected: the epochs differ, or the request was for another member
+	Config   *message.Registers // in a rejection, the replica's configuration if it is newer
 }
 
 func (r Reply) String() string {

@@ -9,12 +9,12 @@ import (
 	"dmalloc/message"
 )
 
-// world is a simulation: replicas, clients, a directory and a mover of registers, one thread, one heap of
-// what is to happen, one generator of dice. Its seed is all that a run depends on.
+// simulation is a deterministic, single-threaded simulation of replicas, clients, a directory and a mover, which performs
+// membership changes. It has one timer heap and one random number generator, so a run depends only on its seed.
 //
-//	client ── request ─▶ [delay, loss, twice] ─▶ replica ─▶ disk ─▶ reply ─▶ [the same] ─▶ client
-//	                                               ▲
-//	directory ─▶ mover ── configuration, list, copy┘
+//	client ── request ─▶ [delay, loss, duplication] ─▶ replica ─▶ disk ─▶ reply ─▶ [the same] ─▶ client
+//	                                                     ▲
+//	directory ─▶ mover ── configuration, list, copy ─────┘
 type simulation struct {
 	seed    uint64
 	planted variants
@@ -29,13 +29,14 @@ type simulation struct {
 	mover   *mover
 	history []event
 	values  uint64 // last value written
-	healed  bool   // no faults from here on
-	hash    uint64 // of all that was delivered
+	healed  bool   // all faults are healed, and no more are injected
+	hash    uint64 // of all delivered messages
 	logging bool
 	log     []string
 }
 
-// swarm is which faults a seed has, so that each gets histories in which others do not hide it.
+// swarm selects the faults and features of one run. Each seed enables a random subset (swarm testing), so that one fault does not
+// always mask another.
 type swarm struct {
 	replicas, clients, registers, ops                      int
 	drop, duplicate, tail, crash, power, pause, lose, move bool
@@ -51,7 +52,7 @@ func (w *simulation) chooseSwarm() {
 	}
 }
 
-// happening is one thing that is to happen.
+// timer is a scheduled action.
 type timer struct {
 	at  int64
 	seq uint64
@@ -72,7 +73,7 @@ func (q *timerHeap) Pop() any {
 	return last
 }
 
-// in has something happen after a time. Every happening has a moment of its own in the histories.
+// after schedules do to run after a delay. Timers with the same time run in the order of their creation.
 func (w *simulation) after(after int64, do func()) {
 	w.seq++
 	heap.Push(&w.queue, timer{w.now + after, w.seq, do})
@@ -91,7 +92,7 @@ func (w *simulation) mix(n ...uint64) {
 	}
 }
 
-// carry is the network.
+// transmit simulates the network: it runs do after a delay, and may drop or duplicate it.
 func (w *simulation) transmit(do func()) {
 	if w.swarm.drop && !w.healed && w.rng.IntN(12) == 0 {
 		return
@@ -109,13 +110,13 @@ func (w *simulation) delay() int64 {
 	return 1 + w.rng.Int64N(20)
 }
 
-// node is a replica with its power switch.
+// node is a replica that can crash or be paused.
 type node struct {
 	w       *simulation
 	mem     *Memory
 	down    bool
 	frozen  bool
-	held    []func() // what came while it was frozen
+	held    []func() // actions that arrived while it was frozen
 	boot    int
 	syncing bool
 }
@@ -127,7 +128,7 @@ func (w *simulation) join(id int) *node {
 	return n
 }
 
-// reach has something happen at a node, if it lives when it comes there.
+// sendTo runs do at a node after a network delay, unless the node is down by then.
 func (w *simulation) sendTo(id message.NodeID, do func(n *node)) {
 	n := w.nodes[id]
 	w.transmit(func() {
@@ -180,7 +181,7 @@ func (n *node) answer(replies []Reply) {
 	}
 }
 
-// stop is a crash: what waits for the disk is gone.
+// stop crashes the node, which loses its unsynced puts. If lost is true, it also loses its disk.
 func (n *node) stop(lost bool) {
 	n.mem.Crash()
 	n.boot++
@@ -194,7 +195,7 @@ func (n *node) stop(lost bool) {
 	}
 }
 
-// recover is what the variant of that name does: it reads from a quorum of the others.
+// recover implements the variant recoverAndServe: the node copies the registers from a quorum of the others.
 func (n *node) recover() {
 	if !n.mem.planted.has(recoverAndServe) {
 		return
@@ -219,7 +220,7 @@ func (n *node) thaw() {
 	}
 }
 
-// lives says whether a member still has its disk.
+// hasDisk reports whether a member still has its disk.
 func (w *simulation) hasDisk(m message.Member) bool { return w.nodes[m.Node].mem.Self == m }
 
 func (w *simulation) survivors(group []message.Member) (n int) {
@@ -231,7 +232,7 @@ func (w *simulation) survivors(group []message.Member) (n int) {
 	return n
 }
 
-// fault breaks something, and has it mended later.
+// fault injects a random fault, and schedules its repair.
 func (w *simulation) fault() {
 	if w.healed {
 		return
@@ -261,8 +262,8 @@ func (w *simulation) fault() {
 	w.after(10+w.rng.Int64N(200), w.fault)
 }
 
-// mayLose: no more disks than the promise allows. Of the old replicas as many must stay as meet every quorum,
-// of the new ones a quorum.
+// mayLose reports whether the protocol tolerates the loss of m's disk. Enough old replicas must remain to intersect every quorum,
+// and a quorum of the new ones.
 func (w *simulation) mayLose(m message.Member) bool {
 	left := func(group []message.Member) int {
 		if n := w.survivors(group); slices.Contains(group, m) {

@@ -7,32 +7,32 @@ import (
 	"dmalloc/message"
 )
 
-// Call is what an operation has to know. The zero values of its last three fields are good.
+// Call holds the parameters of an operation. WriteAll, Values and Inline are optional.
 type Call struct {
-	ID       OpID // client and number; the operation counts its own phases on from Phase
+	ID       OpID // client and sequence number; the operation increments Phase
 	Register message.RegisterID
 	Epoch    uint64
-	Groups   Groups // kept, so not to be changed any more
+	Groups   Groups // retained, so the caller must not modify it
 
-	// WriteAll makes the write quorum all replicas of each group (--acks all): the operation waits while
-	// one of them is away. A read that has it returns what is on all replicas.
+	// WriteAll makes the write quorum all replicas of each group (--acks all), so the operation waits while any of them is down.
+	// A read with WriteAll returns a value only once all replicas have it.
 	WriteAll bool
 
-	// Values are the replicas that a read asks for the value at first, nil for all of them. The others
-	// send it if it has at most Inline bytes.
+	// Values lists the replicas that a read first asks for the value; nil means all. The others send the value only if it has at
+	// most Inline bytes.
 	Values []message.Member
 	Inline uint64
 }
 
-// Result is what came of an operation. Before it is done only Tag and Rounds have a meaning.
+// Result is the outcome of an operation. Only Tag and Rounds are meaningful before the operation is done.
 type Result struct {
-	Tag    message.Tag // read or written; zero for a register that was never written
-	Value  []byte      // that was read or written; nil of a copy that found it where it should be
-	Rounds int         // phases that were begun
-	Err    error       // why it ended without; a write has then done nothing
+	Tag    message.Tag // the tag read or written; zero if the register was never written
+	Value  []byte      // the value read or written; nil for a copy that had nothing to store
+	Rounds int         // number of phases started
+	Err    error       // why the operation failed; a failed write has no effect
 }
 
-// purpose is what an operation is for.
+// purpose is the type of an operation.
 type purpose uint8
 
 const (
@@ -41,43 +41,44 @@ const (
 	copying
 )
 
-// Operation is one read, write or copy of one register, as a machine: it sends nothing itself and knows
-// no time. Start, Step, Resend and Restart return what is to be sent. One goroutine owns it.
+// Operation is the state machine for one read, write or copy of one register. It does no I/O and has no timers: Start, Step,
+// Resend and Restart return the requests to send. It is not safe for concurrent use.
 type Operation struct {
 	call    Call
 	purpose purpose
 	writer  message.ClientID
 	op      uint64
 
-	kind       Kind     // of the phase that runs, zero before Start
-	replies    []Reply  // what counts in it, one a replica (REGISTER5)
-	replyBuf   [3]Reply // where got begins: few registers have more replicas than three
-	needValues bool     // is asked for the value, whatever its size
+	kind       Kind     // of the current phase; zero before Start
+	replies    []Reply  // accepted in the current phase, one per replica (REGISTER5)
+	replyBuf   [3]Reply // initial storage for replies; few registers have more than three replicas
+	needValues bool     // ask every replica for the value, whatever its size
 	tag        message.Tag
 	value      []byte
-	chosen     bool // tag is that of the write, for ever (REGISTER3)
+	chosen     bool // tag is the write's final tag (REGISTER3)
 	rounds     int
 	done       bool
 	err        error
 
 	planted   variants
-	suspected []message.Member // by the variant quorumOfAlive only
+	suspected []message.Member // used only by the variant quorumOfAlive
 }
 
-// NewRead makes a read.
+// NewRead returns a read operation.
 func NewRead(c Call) *Operation { return newOperation(c, reading) }
 
-// NewWrite makes a write of value under a tag with this writer and op. No two writes have both in common
-// (REGISTER3): a writer is one live process, which counts its writes. To try again is to Resend or Restart this Operation, never to make another one,
-// which would take another tag and could bring the value back after it was overwritten.
+// NewWrite returns an operation that writes value under a tag that includes writer and op. That pair must be unique to this write
+// (REGISTER3): a writer is one running process, and op counts its writes. To retry, call Resend or Restart on the same Operation.
+// A new Operation would choose a new tag, and could restore the value after it had been overwritten.
 func NewWrite(c Call, writer message.ClientID, op uint64, value []byte) *Operation {
 	o := newOperation(c, writing)
 	o.writer, o.op, o.value = writer, op, value
 	return o
 }
 
-// NewWriteWithTag makes the second phase of a write whose tag was chosen before: above the tag of a read that began after the
-// write did (REGISTER2), and for this value only (REGISTER3). Any number of processes may run it, at any time.
+// NewWriteWithTag returns the second phase of a write whose tag is already chosen. The tag must be higher than that of a read
+// that began after the write did (REGISTER2), and must be used only for this value (REGISTER3). Any number of processes may run
+// the operation, at any time.
 func NewWriteWithTag(c Call, tag message.Tag, value []byte) *Operation {
 	o := NewWrite(c, tag.Writer, tag.Op, value)
 	o.tag, o.chosen = tag, true
@@ -91,8 +92,8 @@ func newOperation(c Call, p purpose) *Operation {
 	return o
 }
 
-// Start begins: requests to all replicas, once each also if they are in both groups. The driver may hold
-// some of them back, and send them when others are slow or fail.
+// Start starts the operation, and returns one request for each replica, even if it is in both groups. The driver may hold some
+// requests back, and send them only if other replicas are slow or fail.
 func (o *Operation) Start() []Request {
 	if o.kind != 0 || o.done {
 		return o.Resend()
@@ -100,9 +101,9 @@ func (o *Operation) Start() []Request {
 	return o.beginFirst()
 }
 
-// Step takes a reply and returns what to send next. It drops replies that are late, foreign, repeated or of
-// another epoch. A refusal does not count either: the driver learns from its Config that it has to Restart,
-// or, where there is none, that the replica must be told of the configuration.
+// Step processes a reply, and returns the requests to send next. It ignores replies that are late, duplicated, or meant for
+// another operation or epoch. It also ignores rejections, which the driver must handle: by calling Restart if the reply has a
+// Config, and otherwise by sending the configuration to the replica.
 func (o *Operation) Step(r Reply) []Request {
 	if !o.expects(r) {
 		return nil
@@ -114,7 +115,7 @@ func (o *Operation) Step(r Reply) []Request {
 	return o.next()
 }
 
-// Resend returns the requests of the running phase to those that have not answered, as they were.
+// Resend returns the current phase's requests, unchanged, for the replicas that have not replied.
 func (o *Operation) Resend() []Request {
 	if o.kind == 0 || o.done {
 		return nil
@@ -125,9 +126,9 @@ func (o *Operation) Resend() []Request {
 	return o.requests()
 }
 
-// Restart begins anew in a newer configuration. What was answered in the old one does not count. A write
-// that has its tag keeps it, since replicas may have it already, and goes on with putting it; everything
-// else starts over. A copy ends with Stale, as the change that it was for is over.
+// Restart restarts the operation in a newer configuration, and discards the replies from the old one. A write that has chosen its
+// tag keeps it, because replicas may already have stored it, and repeats only the Put phase. Other reads and writes start over. A
+// copy fails with Stale, because its membership change has ended.
 func (o *Operation) Restart(epoch uint64, groups Groups) []Request {
 	if o.done || epoch <= o.call.Epoch {
 		return nil
@@ -145,7 +146,8 @@ func (o *Operation) Restart(epoch uint64, groups Groups) []Request {
 	return o.beginFirst()
 }
 
-// Missing is how many more replies the running phase takes at least: a driver need not call Step before it has so many.
+// Missing returns the minimum number of further replies that the current phase needs. A driver may delay calling Step until it
+// has that many.
 func (o *Operation) Missing() int {
 	if o.kind == 0 || o.done {
 		return 0
@@ -153,28 +155,28 @@ func (o *Operation) Missing() int {
 	return o.missing(o.kind, anyReply)
 }
 
-// Done says whether Result is final.
+// Done reports whether Result is final.
 func (o *Operation) Done() bool { return o.done }
 
-// Chosen says whether a write has its tag. If it is then given up its outcome is unknown: it may take
-// effect at any later time, or never. A write that is given up before has done and will do nothing.
+// Chosen reports whether a write has chosen its tag. If the write is abandoned after that, its outcome is unknown: it may take
+// effect at any later time, or never. A write that is abandoned earlier never has an effect.
 func (o *Operation) Chosen() bool { return o.chosen }
 
-// Result is what came of it.
+// Result returns the outcome of the operation.
 func (o *Operation) Result() Result {
 	return Result{Tag: o.tag, Value: o.value, Rounds: o.rounds, Err: o.err}
 }
 
-// Epoch is that of the configuration in which the operation runs now.
+// Epoch returns the epoch in which the operation is running.
 func (o *Operation) Epoch() uint64 { return o.call.Epoch }
 
-// Register is the one that it is about.
+// Register returns the register that the operation accesses.
 func (o *Operation) Register() message.RegisterID { return o.call.Register }
 
-// Phase names the phase that runs: what its requests carry, and the replies that count.
+// Phase returns the ID and kind of the current phase. Its requests carry this ID, and only replies with this ID count.
 func (o *Operation) Phase() (OpID, Kind) { return o.call.ID, o.kind }
 
-// Waiting are the replicas that the running phase has not heard of, in the order of the groups.
+// Waiting returns the replicas that have not replied in the current phase, in group order.
 func (o *Operation) Waiting() []message.Member {
 	if o.kind == 0 || o.done {
 		return nil
@@ -201,10 +203,10 @@ func (o *Operation) beginFirst() []Request {
 	return o.begin(Get)
 }
 
-// begin starts a phase under a name of its own.
+// begin starts a phase with a new ID.
 func (o *Operation) begin(k Kind) []Request { return o.beginWith(k, o.replies[:0]) }
 
-// beginWith starts one in which some have been heard of.
+// beginWith starts a phase in which the replies in got already count.
 func (o *Operation) beginWith(k Kind, got []Reply) []Request {
 	o.kind, o.replies = k, got
 	o.call.ID.Phase++
@@ -212,7 +214,7 @@ func (o *Operation) beginWith(k Kind, got []Reply) []Request {
 	return o.requests()
 }
 
-// next leaves a phase that has enough replies.
+// next advances the operation once the current phase has enough replies.
 func (o *Operation) next() []Request {
 	switch {
 	case o.kind == Put:
@@ -224,8 +226,8 @@ func (o *Operation) next() []Request {
 	return o.writeBack()
 }
 
-// choose gives a write its tag, once and for ever: larger than all that a quorum has, and so larger than
-// that of every write that was completed before this one began (REGISTER2).
+// chooseTag gives a write its final tag. The tag is higher than every tag on a quorum, and therefore higher than that of every
+// write that completed before this one began (REGISTER2).
 func (o *Operation) chooseTag() []Request {
 	newest := o.newest()
 	if newest.Tag.TS == math.MaxUint64 {
@@ -236,13 +238,13 @@ func (o *Operation) chooseTag() []Request {
 	return o.begin(Put)
 }
 
-// settle makes sure that the newest of what was read is on a quorum before it is returned (REGISTER4): those that
-// showed it have it on disk and count, the others are sent it. Where those that showed it are a quorum the
-// read is over in one round.
+// writeBack ensures that the newest value read is on a quorum before it is returned (REGISTER4). Replicas that reported its tag
+// have it on disk and count toward the quorum; the others are sent a Put. If the former are already a quorum, the read completes
+// without another round.
 func (o *Operation) writeBack() []Request {
 	newest := o.newest()
 	has := func(r *Reply) bool { return r.Tag == newest.Tag }
-	// That nothing was written need not be put anywhere.
+	// A register that was never written needs no write-back.
 	stored := newest.Tag.IsZero() || o.missing(Put, has) == 0
 	needed := !newest.Tag.IsZero() && !(stored && o.purpose == copying)
 	if needed && !newest.HasValue {
@@ -263,7 +265,7 @@ func (o *Operation) writeBack() []Request {
 	return o.beginWith(Put, slices.DeleteFunc(o.replies, func(r Reply) bool { return r.Tag != newest.Tag }))
 }
 
-// newest is the reply with the largest tag, with its value if any reply has it.
+// newest returns the reply with the highest tag, preferring one that includes the value.
 func (o *Operation) newest() Reply {
 	best := o.replies[0]
 	for _, r := range o.replies[1:] {

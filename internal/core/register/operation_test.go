@@ -15,7 +15,7 @@ var (
 	wcall = Call{ID: OpID{Client: clientID(7), Seq: 1}, Epoch: 1, Groups: Groups{abc}}
 )
 
-// tagged is an answer to a request.
+// replyTo returns a reply to q with the given timestamp and value.
 func replyTo(q Request, ts uint64, value string) Reply {
 	r := Reply{From: q.To, ID: q.ID, Epoch: q.Epoch, Register: q.Register, Size: uint64(len(value))}
 	if ts > 0 {
@@ -72,7 +72,7 @@ func TestWrite(t *testing.T) {
 	}
 }
 
-// What a read does by what it hears, in the order A B C: tag and value of each, - is silent.
+// Each case gives the timestamps that replicas A, B and C reply with, in that order, and the read's expected reaction.
 func TestReads(t *testing.T) {
 	large := string(make([]byte, 100))
 	for _, c := range []struct {
@@ -81,8 +81,8 @@ func TestReads(t *testing.T) {
 		heard  []uint64
 		value  string
 		done   bool
-		kind   Kind   // of what is sent then
-		to     string // whom
+		kind   Kind   // of the requests sent next
+		to     string // their recipients
 		rounds int
 	}{
 		{"never written", Call{}, []uint64{0, 0}, "", true, 0, "", 1},
@@ -158,7 +158,7 @@ func TestStepIgnoresInvalidReplies(t *testing.T) {
 	}
 }
 
-// A newer configuration: a write keeps its tag, a read starts over, a copy is over.
+// After a restart in a newer configuration, a write keeps its tag, a read starts over, and a copy fails.
 func TestRestart(t *testing.T) {
 	next := Groups{membersOf("BCD")}
 	w := NewWrite(wcall, clientID(7), 5, []byte("v"))
@@ -198,7 +198,7 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-// Copies read as many of the old as meet every quorum and leave the rest alone.
+// A copy needs replies from only enough old replicas to intersect every quorum.
 func TestCopies(t *testing.T) {
 	for _, c := range []struct {
 		name, old, next string
@@ -233,7 +233,7 @@ func TestCopies(t *testing.T) {
 	}
 }
 
-// The last timestamp is not wrapped round, and a register without replicas is said to have none.
+// A write fails rather than wrap the timestamp around, and an operation without replicas fails with Unavailable.
 func TestRefusals(t *testing.T) {
 	o := NewWrite(wcall, clientID(7), 5, []byte("v"))
 	get := o.Start()
@@ -250,8 +250,8 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// Whatever arrives, an operation does not panic, sends to its replicas only, and what a finished write has
-// was acknowledged by a quorum of each group.
+// Under any replies, an operation does not panic and sends only to its replicas, and a completed write was acknowledged by a
+// quorum of each group.
 func TestAnyReplies(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		groups := Groups{membersOf(rapid.SampledFrom([]string{"A", "AB", "ABC", "ABCD", "AAB"}).Draw(t, "old"))}

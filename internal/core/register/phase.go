@@ -7,8 +7,8 @@ import (
 	"dmalloc/message"
 )
 
-// expects says whether a reply counts in the running phase: it is an answer, of a replica that was asked,
-// of this phase and this epoch, and the first of that replica (REGISTER5).
+// expects reports whether a reply counts in the current phase. It must not be a rejection, must match the phase and epoch, and
+// must be the first reply from a replica that was asked (REGISTER5).
 func (o *Operation) expects(r Reply) bool {
 	if o.kind == 0 || o.done || r.Behind || r.Register != o.call.Register || r.Epoch != o.call.Epoch {
 		return false
@@ -19,7 +19,7 @@ func (o *Operation) expects(r Reply) bool {
 	if !slices.Contains(o.targets(), r.From) || o.replied(r.From) && !o.planted.has(countDuplicates) {
 		return false
 	}
-	// Whoever was asked for the value and has a tag has to send it. Otherwise the read would ask for ever.
+	// A replica that has a tag must send the value if it was required to. Otherwise the read would repeat its Get forever.
 	return !(o.kind == Get && o.needValues && !r.Tag.IsZero() && !r.HasValue)
 }
 
@@ -32,7 +32,7 @@ func (o *Operation) replied(m message.Member) bool {
 	return false
 }
 
-// asked are the replicas that the running phase is about.
+// targets returns the replicas that take part in the current phase.
 func (o *Operation) targets() []message.Member {
 	if o.purpose != copying {
 		return o.call.Groups.Members()
@@ -43,7 +43,8 @@ func (o *Operation) targets() []message.Member {
 	return o.call.Groups[0]
 }
 
-// missing is how many more replies a phase needs at least, if those count that count says.
+// missing returns the minimum number of further replies that a phase of kind k needs, considering only the replies for which
+// counts returns true.
 func (o *Operation) missing(k Kind, counts func(*Reply) bool) int {
 	most := 0
 	for i, group := range o.call.Groups {
@@ -58,10 +59,10 @@ func (o *Operation) missing(k Kind, counts func(*Reply) bool) int {
 	return most
 }
 
-// every has every reply count.
+// anyReply is the filter for missing that accepts every reply.
 func anyReply(*Reply) bool { return true }
 
-// need is how many of a group's replicas a phase needs.
+// need returns the number of replies that a phase of kind k needs from a group.
 func (o *Operation) need(k Kind, group int) int {
 	n := len(o.call.Groups[group])
 	if o.planted != 0 {
@@ -73,14 +74,15 @@ func (o *Operation) need(k Kind, group int) int {
 	case o.purpose == copying:
 		return needOfCopy(k, group, n)
 	case o.call.WriteAll && k != GetTag:
-		// A read waits for all at once: it could not end before they answer, as what it returns has to be
-		// on all of them.
+		// A read waits for all replicas in its first phase. It could not finish sooner anyway, because its result must be on all
+		// of them.
 		return n
 	}
 	return Quorum(n)
 }
 
-// needOfCopy: from as many of the old as meet every quorum, to a quorum of the new.
+// needOfCopy is need for a copy, which reads from enough old replicas to intersect every quorum, and writes to a quorum of the
+// new ones.
 func needOfCopy(k Kind, group, n int) int {
 	switch {
 	case group == 0 && k == Get:
@@ -91,7 +93,7 @@ func needOfCopy(k Kind, group, n int) int {
 	return 0
 }
 
-// requests are those of the running phase to whom it has not heard of.
+// requests returns the current phase's requests for the replicas that have not replied.
 func (o *Operation) requests() []Request {
 	asked := o.targets()
 	out := make([]Request, 0, len(asked))
@@ -111,7 +113,7 @@ func (o *Operation) requests() []Request {
 	return out
 }
 
-// most is how large a value a replica may send.
+// valueLimit returns the size of the largest value that replica m may include in its reply.
 func (o *Operation) valueLimit(m message.Member) uint64 {
 	if o.needValues || o.call.Values == nil || slices.Contains(o.call.Values, m) {
 		return math.MaxUint64

@@ -8,8 +8,8 @@ import (
 	"dmalloc/message"
 )
 
-// Plant makes every Operation and Memory that is made from now on wrong in the named ways, to show that a
-// drill or a simulation finds it. No names take everything back. It is to be called before anything runs.
+// Plant injects the named bugs into every Operation and Memory created afterward, to show that a drill or a simulation detects
+// them. Calling it without names removes all bugs. It must be called before any operation runs.
 func Plant(names ...string) error {
 	planted = 0
 	for _, n := range names {
@@ -22,5 +22,5 @@ func Plant(names ...string) error {
 	return nil
 }
 
-// Plants are the names that Plant knows.
+// Plants returns the names that Plant accepts.
 func Plants() []string { return slices.Clone(variantNames[:]) }

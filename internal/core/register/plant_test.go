@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// What is planted is in all that is made afterwards, and is taken back.
+// Planted bugs apply to everything created afterward, and can be removed.
 func TestPlant(t *testing.T) {
 	for _, name := range Plants() {
 		if err := Plant(name); err != nil {

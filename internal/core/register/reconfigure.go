@@ -6,10 +6,10 @@ import (
 	"dmalloc/message"
 )
 
-// Fenced says whether so many old replicas of a shard have taken the new epoch that nothing completes in the
-// old one any more, and that together they have all that did: as many as meet every quorum. Only then may
-// the lists of those replicas be asked for, and only theirs: together they name every register that was
-// written (Lists).
+// Fenced reports whether enough of a shard's old replicas have adopted the new epoch to intersect every quorum. taken lists those
+// that have. If so, no operation can complete in the old epoch any more, and together these replicas have every write that did.
+// The caller may request listings only after that, and only from these replicas; the listings then include every register that
+// was written (see Lists).
 func Fenced(old []message.Member, taken []message.Member) bool {
 	n, count := 0, 0
 	for i, m := range old {
@@ -24,7 +24,8 @@ func Fenced(old []message.Member, taken []message.Member) bool {
 	return n > 0 && count >= Meets(n)
 }
 
-// NewCopy makes the copy of one register for a change of members: Groups are the old and the new replicas,
-// Epoch is that in which both are there. It reads the old ones, which answer in this epoch only if they
-// refuse the one before, and puts the newest, under its own tag, on a quorum of the new ones.
+// NewCopy returns an operation that copies one register during a membership change. c.Groups must be the old and the new
+// replicas, and c.Epoch the epoch of the joint configuration. The copy reads from the old replicas, which reply in this epoch
+// only once they reject the previous one. It then stores the newest value, under its original tag, on a quorum of the new
+// replicas.
 func NewCopy(c Call) *Operation { return newOperation(c, copying) }

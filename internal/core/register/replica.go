@@ -8,13 +8,13 @@ import (
 	"dmalloc/message"
 )
 
-// Verdict is what a replica has to do with a request.
+// Verdict tells a replica how to handle a request.
 type Verdict uint8
 
 const (
-	Refuse Verdict = iota // answer Refused
-	Show                  // answer Shown with what is on disk
-	Store                 // keep the value where its tag is larger, wait until that is on disk, answer Acknowledged
+	Refuse Verdict = iota // reply with Refused
+	Show                  // reply with Shown, passing what is on disk
+	Store                 // store the value if its tag is higher, wait until it is durable, and reply with Acknowledged
 )
 
 func (v Verdict) String() string {
@@ -24,18 +24,17 @@ func (v Verdict) String() string {
 	return [...]string{"refuse", "show", "store"}[v]
 }
 
-// Replica judges requests for one member. It has no data: they are on a disk, which others write. Shown and
-// Acknowledged judge once more, for the configuration may have changed while the disk was waited for: a
-// replica that has taken an epoch completes nothing of an older one (REGISTER7). Its methods and the changes of its
-// Config need one goroutine or one lock.
+// Replica decides how one member handles requests. It holds no data; the caller reads and writes the disk. Shown and Acknowledged
+// check the epoch again, because the configuration may have changed during the disk access, and a replica that has adopted an
+// epoch must not complete a request of an older one (REGISTER7). The caller must serialize method calls and changes to Config.
 type Replica struct {
 	Self   message.Member
-	Config message.Registers // whose epoch it serves; on disk before anything is answered under it
+	Config message.Registers // the configuration being served; must be durable before any reply under it
 
 	planted variants
 }
 
-// Judge says what to do with a request.
+// Judge decides how to handle a request.
 func (r *Replica) Judge(q Request) Verdict {
 	if q.To != r.Self || !r.serves(q.Epoch) {
 		return Refuse
@@ -56,8 +55,8 @@ func (r *Replica) serves(epoch uint64) bool {
 	return slices.Contains(r.Config.Members, r.Self) || slices.Contains(r.Config.Next, r.Self) || r.wrong(noFence)
 }
 
-// Adopt takes a configuration that is newer than its own. The caller keeps it on disk before it answers the
-// next request or says that it has it, so that an epoch that was refused stays refused (REGISTER7).
+// Adopt switches to c if it is newer than the current configuration. The caller must make it durable before it answers another
+// request or confirms the change, so that a rejected epoch stays rejected after a crash (REGISTER7).
 func (r *Replica) Adopt(c message.Registers) (changed bool) {
 	if c.Epoch <= r.Config.Epoch {
 		return false
@@ -66,9 +65,8 @@ func (r *Replica) Adopt(c message.Registers) (changed bool) {
 	return true
 }
 
-// Shown answers a request for the tag, or tag and value, with what is on disk. The size is that of the whole
-// value; the value is left out if the asker wants at most fewer bytes, and the caller need not read it from
-// disk then: see Wants.
+// Shown builds the reply to a GetTag or Get from the tag and value on disk. size is the size of the whole value. The reply
+// includes the value only if q.Wants(size), so otherwise the caller need not read it from disk.
 func (r *Replica) Shown(q Request, t message.Tag, size uint64, value []byte) Reply {
 	if r.late(q) {
 		return r.Refused(q)
@@ -81,7 +79,7 @@ func (r *Replica) Shown(q Request, t message.Tag, size uint64, value []byte) Rep
 	return a
 }
 
-// Acknowledged answers a Put whose value, or one under a larger tag, is on disk.
+// Acknowledged builds the reply to a Put, once its value or one with a higher tag is durable.
 func (r *Replica) Acknowledged(q Request) Reply {
 	if r.late(q) {
 		return r.Refused(q)
@@ -91,12 +89,12 @@ func (r *Replica) Acknowledged(q Request) Reply {
 	return a
 }
 
-// late says whether the replica serves the request's epoch no more.
+// late reports whether the replica no longer serves the request's epoch.
 func (r *Replica) late(q Request) bool {
 	return r.Judge(q) == Refuse && !r.wrong(lateAnswer)
 }
 
-// Refused answers a request that is not served, with the configuration if it is newer than the asker's.
+// Refused builds a rejection. It includes the replica's configuration if that is newer than the request's epoch.
 func (r *Replica) Refused(q Request) Reply {
 	a := r.reply(q)
 	a.Epoch, a.Behind = r.Config.Epoch, true
@@ -111,7 +109,7 @@ func (r *Replica) reply(q Request) Reply {
 	return Reply{From: r.Self, ID: q.ID, Epoch: q.Epoch, Register: q.Register}
 }
 
-// Wants says whether the asker wants a value of this size.
+// Wants reports whether the reply should include a value of this size.
 func (q Request) Wants(size uint64) bool {
 	return q.Kind == Get && (q.Most == math.MaxUint64 || size <= q.Most)
 }

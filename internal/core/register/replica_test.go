@@ -46,7 +46,7 @@ func TestJudgeRequests(t *testing.T) {
 	}
 }
 
-// REGISTER7: what was judged in one epoch is not answered in the next.
+// REGISTER7: a request that was accepted in one epoch is rejected if the epoch changes before the reply.
 func TestEpochIsRecheckedBeforeReply(t *testing.T) {
 	r := &Replica{Self: abc[0], Config: message.Registers{Epoch: 1, Members: abc}}
 	put, get := Request{Kind: Put, To: abc[0], Epoch: 1}, Request{Kind: Get, To: abc[0], Epoch: 1, Most: 1}
@@ -78,7 +78,7 @@ func TestShownOmitsLargeValues(t *testing.T) {
 	}
 }
 
-// Memory keeps what a map of the largest tags would, and of what was not synced nothing is seen or kept.
+// Memory behaves like a map of the highest tags. Unsynced puts are invisible, and do not survive a crash.
 func TestMemory(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := NewMemory(abc[0], message.Registers{Epoch: 1, Members: abc})
@@ -134,7 +134,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 }
 
-// REGISTER1, by counting: two quorums meet, and so do a quorum and as many as Meets; with fewer they need not.
+// REGISTER1: two quorums intersect, and Meets is the smallest number of replicas that intersect every quorum.
 func TestQuorumsIntersect(t *testing.T) {
 	for n := 1; n <= 9; n++ {
 		if 2*Quorum(n) <= n || Quorum(n)+Meets(n) <= n || Quorum(n)+Meets(n)-1 > n {
@@ -157,7 +157,7 @@ func TestFenced(t *testing.T) {
 	}
 }
 
-// Lists merge to what maps would have, whatever the sizes of their pages.
+// Lists produces the same merge for any page sizes.
 func TestLists(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := map[message.RegisterID]map[message.Member]message.Tag{}
@@ -201,7 +201,7 @@ func TestLists(t *testing.T) {
 	})
 }
 
-// A page without rows is the last, whatever it says, and one that nobody asked for changes nothing: lists end.
+// An empty page ends a listing even if more is set, and a page from an unknown member is ignored.
 func TestListsEnd(t *testing.T) {
 	l := NewLists(abc[0])
 	l.Add(abc[1], []Entry{{Tag: message.Tag{TS: 1}}}, false)

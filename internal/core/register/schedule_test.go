@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// schedule is a way in which a shortcut goes wrong. In a comment v0 is the first value and A, B, C are the
-// replicas. The right protocol plays the same script to a history that is linearizable, if need be by not
-// answering; ends says which operations end then, as letters y and n in the order of their starts.
+// schedule is a counterexample: a script that makes the variants in breaks violate linearizability. The replicas are named A, B,
+// C and so on. Under the same script, the correct protocol produces a linearizable history, if necessary by leaving operations
+// incomplete. ends has a y or n for each operation, in starting order, to say whether it then completes.
 type schedule struct {
 	name    string
 	members string
@@ -46,17 +46,17 @@ func schedules() []schedule {
 		}, "nyn"},
 		{"CE4 late suspicion", "ABCDE", []variant{quorumOfAlive}, func(s *script) {
 			w := s.write(1, 1)
-			w.resend() // all are suspected: the new list
+			w.resend() // the writer suspects all replicas
 			w.round("AB")
 			w.resend()
 			w.round("AB")
 			w.resend()
-			s.read(2).rounds("CDE") // the old list
+			s.read(2).rounds("CDE") // the reader suspects none
 		}, "ny"},
 		{"CE5 flapping", "ABC", []variant{quorumOfAlive}, func(s *script) {
 			s.write(1, 1).rounds("AB") // C missed it
 			r := s.read(2)
-			r.round("C") // and is the first alive again
+			r.round("C") // and is the first to be considered alive again
 			r.resend()
 		}, "yn"},
 		{"CE6 forgetful replica", "ABC", []variant{forgetAndServe}, func(s *script) {
@@ -91,7 +91,7 @@ func schedules() []schedule {
 		}, "yyyyy"},
 		{"CE10 stale phase", "ABC", []variant{countStale}, func(s *script) {
 			w := s.write(1, 1)
-			late := w.request("C") // its tag comes late
+			late := w.request("C") // C's reply is delayed
 			w.round("AB")
 			w.round("A")
 			w.deliver(late)
@@ -114,7 +114,7 @@ func schedules() []schedule {
 			w.round("AB")
 			s.change("BCD")
 			s.finish("BC", "CD")
-			w.round("AB") // a client that slept
+			w.round("AB") // the client missed the change
 			r := s.read(2)
 			r.rounds("CD")
 			w.rounds("BCD")
@@ -124,7 +124,7 @@ func schedules() []schedule {
 			w := s.write(1, 1)
 			w.round("AB")
 			s.autoSync = false
-			w.round("AB") // received in epoch 1, on no disk
+			w.round("AB") // received in epoch 1, but not synced
 			s.change("BCD")
 			copying := s.call(99)
 			a := &scriptOp{s: s, name: "the copy", o: NewCopy(copying)}
@@ -180,7 +180,7 @@ func schedules() []schedule {
 			w.round("AB")
 			w.round("AC")
 			r := s.read(3)
-			r.round("AB") // they differ
+			r.round("AB") // the replies differ
 			s.write(2, 2).rounds("ABC")
 			r.rounds("ABC")
 			s.read(4).rounds("AB")
@@ -190,7 +190,7 @@ func schedules() []schedule {
 			w.round("AB")
 			w.round("AC")
 			s.write(2, 2).rounds("AB")
-			w.round("B") // a packet that was late
+			w.round("B") // a delayed request
 			s.read(3).rounds("BC")
 		}, "yyy"},
 		{"CE23 acknowledged before durable", "ABC", []variant{acknowledgeEarly}, func(s *script) {
@@ -215,7 +215,8 @@ func schedules() []schedule {
 	}
 }
 
-// twins are two writes that read the same tags. Whatever arrives where first, all read one of them.
+// concurrentWrites runs two writes that read the same tags, and that reach the replicas in different orders. All later reads must
+// return the same one.
 func concurrentWrites(s *script, a, b int) {
 	v, w := s.write(a, 1), s.write(b, 2)
 	v.round("AB")
@@ -229,7 +230,7 @@ func concurrentWrites(s *script, a, b int) {
 	s.read(3).rounds("AC")
 }
 
-// run plays a schedule and says how it came out, and who ended.
+// run plays a schedule, and returns which operations completed and whether the history is linearizable.
 func (c schedule) run(t testing.TB, planted variants) (s *script, ends string, verdict error) {
 	s = newScript(t, planted, c.members)
 	c.play(s)
@@ -243,7 +244,7 @@ func (c schedule) run(t testing.TB, planted variants) (s *script, ends string, v
 	return s, ends, linearizable(s.history())
 }
 
-// The protocol survives each schedule.
+// The correct protocol passes every schedule.
 func TestSchedules(t *testing.T) {
 	for _, c := range schedules() {
 		t.Run(c.name, func(t *testing.T) {
@@ -255,7 +256,7 @@ func TestSchedules(t *testing.T) {
 	}
 }
 
-// Each shortcut fails on the schedules that are named after it, so the schedules prove something.
+// Every variant fails its schedules, which shows that they test something.
 func TestVariantsFailTheirSchedules(t *testing.T) {
 	found := map[variant]bool{}
 	for _, c := range schedules() {

@@ -9,20 +9,21 @@ import (
 	"dmalloc/message"
 )
 
-// stage plays a schedule by hand: replicas A, B, C, …, operations, and who hears what when.
+// script runs a schedule step by step. It holds the replicas A, B, C and so on, and the test decides when each message is
+// delivered.
 type script struct {
 	t        testing.TB
 	planted  variants
 	config   message.Registers
 	replicas map[byte]*Memory
-	autoSync bool // that work: otherwise nothing reaches them before sync
+	autoSync bool // sync after every request; otherwise only the sync method does
 	ops      []*scriptOp
 	clock    int64
 	seq      uint64
 	log      []string
 }
 
-// act is an operation on the stage.
+// scriptOp is an operation in a script.
 type scriptOp struct {
 	s       *script
 	name    string
@@ -40,7 +41,7 @@ func newScript(t testing.TB, planted variants, members string) *script {
 	return s
 }
 
-// cast makes members of letters.
+// membersOf returns the members named by letters.
 func membersOf(letters string) []message.Member {
 	var out []message.Member
 	for i := range len(letters) {
@@ -61,7 +62,7 @@ func (s *script) logf(format string, args ...any) {
 	s.log = append(s.log, fmt.Sprintf(format, args...))
 }
 
-// client makes an id whose order is that of the numbers.
+// clientID returns the ID of client n. IDs sort in the order of their numbers.
 func clientID(n int) message.ClientID { return message.ClientID{byte(n >> 8), byte(n)} }
 
 func (s *script) call(client int) Call {
@@ -80,7 +81,7 @@ func (s *script) start(name string, o *Operation, e event) *scriptOp {
 	return a
 }
 
-// write starts a write of a value, read a read. Ids of clients order their tags.
+// write starts a write of value. The client's number breaks ties between tags.
 func (s *script) write(client int, value uint64) *scriptOp {
 	c := s.call(client)
 	return s.start(fmt.Sprintf("client %d, writing %d", client, value), NewWrite(c, c.ID.Client, c.ID.Seq, encodeValue(value, 0)), event{write: true, value: value})
@@ -90,7 +91,7 @@ func (s *script) read(client int) *scriptOp {
 	return s.start(fmt.Sprintf("client %d, reading", client), NewRead(s.call(client)), event{})
 }
 
-// ask delivers what is pending for these replicas and keeps back what they answer.
+// request delivers the pending requests for the named replicas, and returns their replies without delivering them.
 func (a *scriptOp) request(letters string) []Reply {
 	var out []Reply
 	for i := range len(letters) {
@@ -110,7 +111,7 @@ func (a *scriptOp) request(letters string) []Reply {
 	return out
 }
 
-// give delivers answers to the operation, as a driver does.
+// deliver passes replies to the operation, as a driver does.
 func (a *scriptOp) deliver(answers []Reply) {
 	for _, r := range answers {
 		a.s.logf("%s: %s", a.name, r)
@@ -123,17 +124,17 @@ func (a *scriptOp) deliver(answers []Reply) {
 	}
 }
 
-// round is one round trip to these replicas, of what is pending for them when it begins.
+// round performs one round trip with the named replicas, for the requests that are pending when it begins.
 func (a *scriptOp) round(letters string) { a.deliver(a.request(letters)) }
 
-// rounds is as many as they take.
+// rounds performs enough round trips for the operation to finish, if it can with these replicas.
 func (a *scriptOp) rounds(letters string) {
 	for range 4 {
 		a.round(letters)
 	}
 }
 
-// resend is the driver's timer.
+// resend simulates the driver's retry timer.
 func (a *scriptOp) resend() {
 	a.pending = a.o.Resend()
 	a.s.logf("%s tries again", a.name)
@@ -152,7 +153,7 @@ func (a *scriptOp) end() {
 	a.s.logf("%s ends with %d under %s", a.name, a.event.value, a.o.Result().Tag)
 }
 
-// sync gives the replicas' disks time; the answers go to the operation that they name.
+// sync syncs the disks of the named replicas, and delivers the acknowledgments to their operations.
 func (s *script) sync(letters string) {
 	for i := range len(letters) {
 		for _, r := range s.replicas[letters[i]].Sync() {
@@ -165,7 +166,7 @@ func (s *script) sync(letters string) {
 	}
 }
 
-// lose takes a replica's disk. A variant reads everything from the others.
+// lose destroys a replica's disk. With the variant recoverAndServe, the replica then copies everything from the others.
 func (s *script) lose(c byte) {
 	m := s.replicas[c]
 	m.Lose()
@@ -181,8 +182,7 @@ func (s *script) lose(c byte) {
 	}
 }
 
-// change begins a change of members, which all replicas learn; a copy of register 0 reads from these; then the
-// change is done, and these learn it.
+// change starts a membership change, and tells all replicas. The caller completes it with finish, which copies register 0.
 func (s *script) change(next string) {
 	s.config.Epoch++
 	s.config.Next = membersOf(next)
@@ -216,7 +216,7 @@ func (s *script) adopt() {
 	}
 }
 
-// history is what happened. A read that did not end is no part of it.
+// history returns the events of all operations except incomplete reads.
 func (s *script) history() []event {
 	var h []event
 	for _, a := range s.ops {

@@ -18,8 +18,7 @@ var (
 	histories = flag.Uint64("histories", 500, "how many seeds to simulate")
 )
 
-// simulate plays one seed to its end: faults, then calm, in which everything must come to an end, then a last
-// read of each register.
+// simulate runs one seed. It injects faults, heals them and waits for all operations to finish, and finally reads every register.
 func simulate(seed uint64, planted variants, logging bool) (*simulation, error) {
 	w := &simulation{seed: seed, planted: planted, rng: rand.New(rand.NewPCG(seed, 1)), logging: logging}
 	w.chooseSwarm()
@@ -57,7 +56,7 @@ func simulate(seed uint64, planted variants, logging bool) (*simulation, error) 
 
 var errStuck = errors.New("the simulation did not finish")
 
-// run lets things happen until it is over.
+// run processes timers until over returns true.
 func (w *simulation) run(over func() bool) error {
 	for range 200_000 {
 		if over() {
@@ -98,7 +97,7 @@ func replayLog(seed uint64, planted variants) string {
 	return fmt.Sprintf("%s\nhistory:\n%s%v", strings.Join(w.log, "\n"), formatHistory(w.history), err)
 }
 
-// Every history of the right protocol is linearizable, and everything ends once the faults do.
+// Every history of the correct protocol is linearizable, and all operations finish once the faults stop.
 func TestSimulation(t *testing.T) {
 	slow.Skip(t)
 	if *seedFlag != 0 {
@@ -121,7 +120,7 @@ func simulateSeeds(t *testing.T, count uint64) {
 	t.Logf("%d histories, %d operations, trace %016x", count, ops, hash)
 }
 
-// A seed is all that a run depends on.
+// A run depends only on its seed.
 func TestSimulationReplays(t *testing.T) {
 	for seed := range uint64(20) {
 		a, _ := simulate(seed, 0, false)

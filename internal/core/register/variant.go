@@ -6,31 +6,30 @@ import (
 	"dmalloc/message"
 )
 
-// variant is a way to get the protocol wrong. Each was believed right by someone. The tests plant them one
-// by one, to show that they would be found, by the schedule that is named here and by chance; in the product
-// none is ever set.
+// variant is a plausible but incorrect variation of the protocol. The tests plant each one to show that both its counterexample
+// (CE) and the random simulation detect it. Production builds never set any.
 type variant uint8
 
 const (
-	noWriteBack      variant = iota // CE1: a read returns the newest of a quorum at once
-	writeBackToOne                  // CE18: a read's second round waits for one acknowledgement
-	writeToOne                      // CE19: a write waits for one acknowledgement
-	twoAgree                        // CE17: a read takes one round if two replies are equal, of five
+	noWriteBack      variant = iota // CE1: a read returns the newest value of a quorum without writing it back
+	writeBackToOne                  // CE18: a read's write-back waits for only one acknowledgment
+	writeToOne                      // CE19: a write waits for only one acknowledgment
+	twoAgree                        // CE17: a read skips the write-back if two of five replicas agree
 	halfQuorum                      // CE12: half of an even number is a quorum
-	quorumOfAlive                   // CE2 to CE5: a quorum is one of those that a detector believes alive
+	quorumOfAlive                   // CE2 to CE5: a quorum is a majority of the replicas that a failure detector considers alive
 	countDuplicates                 // CE11: the same reply counts twice
 	countStale                      // CE10: a reply of an earlier phase counts
-	noOpNumber                      // CE8: a tag is timestamp and writer
-	noWriter                        // CE20: a tag is a timestamp
-	newTagOnRetry                   // CE9: a write that is tried again takes a new tag
-	newTagOnRead                    // CE21: a read puts what it read under a tag of its own
-	newOnly                         // CE15: while members change, the new replicas are enough
-	copyFromOne                     // CE16: a copy reads one of the old replicas
-	noFence                         // CE13: a replica answers in whatever epoch it is asked
-	lateAnswer                      // CE14: a replica answers by the epoch in which the request came
-	overwrite                       // CE22: a replica keeps what came last
+	noOpNumber                      // CE8: a tag has only a timestamp and a writer
+	noWriter                        // CE20: a tag has only a timestamp
+	newTagOnRetry                   // CE9: a retried write chooses a new tag
+	newTagOnRead                    // CE21: a read writes back under a new tag
+	newOnly                         // CE15: during a membership change, a quorum of the new replicas suffices
+	copyFromOne                     // CE16: a copy reads only one old replica
+	noFence                         // CE13: a replica serves requests of any epoch
+	lateAnswer                      // CE14: a replica does not check the epoch again before it replies
+	overwrite                       // CE22: a replica keeps the last value to arrive, whatever its tag
 	acknowledgeEarly                // CE23: a replica acknowledges before the value is on its disk
-	showEarly                       // CE24: a replica shows what is not on its disk yet
+	showEarly                       // CE24: a replica returns a value that is not on its disk yet
 	forgetAndServe                  // CE6: a replica that lost its disk answers as the same member
 	recoverAndServe                 // CE7: the same, after it has read everything from a quorum of the others
 
@@ -47,15 +46,15 @@ var variantNames = [variantEnd]string{
 
 func (v variant) String() string { return variantNames[v] }
 
-// variants is a set of them.
+// variants is a bit set of variants.
 type variants uint32
 
 func (s variants) has(v variant) bool { return s&(1<<v) != 0 }
 
-// planted is what each new Operation gets. Only plant.go, behind the build tag planted, sets it.
+// planted holds the variants for new Operations. Only plant.go, under the build tag planted, sets it.
 var planted variants
 
-// wrongNeed is how many replies the variants need.
+// wrongNeed returns the result of need under the planted variants, and whether any of them applies.
 func (o *Operation) wrongNeed(k Kind, group, n int) (int, bool) {
 	last := len(o.call.Groups) - 1
 	switch {
@@ -82,12 +81,12 @@ func (o *Operation) wrongNeed(k Kind, group, n int) (int, bool) {
 	return 0, false
 }
 
-// wrongID says whether a reply of another phase counts.
+// wrongID reports whether a planted variant accepts a reply from another phase.
 func (o *Operation) wrongID(id OpID) bool {
 	return o.planted.has(countStale) && id.Client == o.call.ID.Client
 }
 
-// wrongTag is what the variants make of a tag.
+// wrongTag returns t as altered by the planted variants.
 func (o *Operation) wrongTag(t message.Tag) message.Tag {
 	if o.planted.has(noOpNumber) {
 		t.Op = 0
@@ -98,7 +97,7 @@ func (o *Operation) wrongTag(t message.Tag) message.Tag {
 	return t
 }
 
-// wrongSettle ends a read otherwise.
+// wrongWriteBack replaces the write-back of a read, and reports whether a planted variant applies.
 func (o *Operation) wrongWriteBack() ([]Request, bool) {
 	agree := 0
 	for _, r := range o.replies {
@@ -120,7 +119,7 @@ func (o *Operation) wrongWriteBack() ([]Request, bool) {
 	return nil, false
 }
 
-// wrongResend tries again otherwise.
+// wrongResend replaces Resend, and reports whether a planted variant applies.
 func (o *Operation) wrongResend() ([]Request, bool) {
 	switch {
 	case o.planted.has(newTagOnRetry) && o.purpose == writing && o.kind == Put:
