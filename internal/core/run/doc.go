@@ -1,17 +1,19 @@
-// Package run is a node's side of runs. A run is a set of small blocks that a company has set aside for the node. The node
-// hands them out without a log entry and tells the company later. docs/design/preallocation.md has the rules, RUN1 to RUN8; package
-// company is the other side.
+// Package run is a node's side of preallocation. A run is a set of small blocks of one size that a company has reserved for the
+// node. The node hands them out without a log entry, and reports them to the company later. It may hand out only blocks that the
+// company has opened, and so treats as allocated. docs/design/preallocation.md states the rules RUN1 to RUN8, and package company
+// is the other side.
 //
-//	Take ─▶ the next open block, in the order of addresses (RUN1)     nothing open: allocate the usual way
-//	Due  ─▶ Run     asks for blocks: a quarter of those set aside is left, and the size is in demand
-//	        Claim   says how many blocks are handed out, and asks to open more. It is due when half of the open ones are gone,
-//	                after 50 ms, or when nothing was handed out for a while; then it opens no more
-//	        Settle  gives back a run that was not used for long
-//	Done ◀─ the outcome of such a message
-//	End  ─▶ what was handed out of each run, by company; nothing is handed out afterwards
+//	Take ─▶ the next open block, in address order (RUN1)     if none is open, the caller allocates through the log
+//	Due  ─▶ Run     reserves blocks, when the size is in demand and at most a quarter of a run is left
+//	        Claim   reports how many blocks were handed out, and opens more. It is due when half of the open blocks are used,
+//	                or 50 ms after a block was handed out. When the size is idle, a Claim closes the open blocks instead
+//	        Settle  returns a run that has been unused for a long time
+//	Gave ◀─ the result of a Run
+//	Done ◀─ the result of a Claim or Settle
+//	End  ─▶ the number of blocks handed out from each run; no more are handed out afterward
 //
-// The package sends nothing, writes no file and has no clock. Its caller gives the time, and writes down what Take says before
-// it answers a user (RUN2). One goroutine at a time may use it.
+// The package does no I/O and reads no clock. The caller passes the time, and must record the result of Take in a file before it
+// replies to the client (RUN2). A Stock is not safe for concurrent use.
 //
-// Next: package holder, whose Allocator has the messages, the file and the lock.
+// Next: package holder, whose Allocator handles the messages, the file and the locking.
 package run

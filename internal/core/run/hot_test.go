@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// hot is handing out blocks, with all that asking for more of them takes.
+// hot returns the operations that hand out blocks, including the requests for more.
 func hot(tb testing.TB) []allocs.Operation {
 	const size, most = 64, 1024
 	s, now, number := New(most), time.Duration(0), uint64(0)
@@ -18,7 +18,7 @@ func hot(tb testing.TB) []allocs.Operation {
 			if _, ok, _ := s.Take(size, now); ok {
 				return
 			}
-			s.Take(size, now) // there is none aside: have it asked for
+			s.Take(size, now) // no block is open: trigger a request
 			asks, _ := s.Due(now)
 			for _, a := range asks {
 				if a.Kind == Run {
@@ -35,7 +35,7 @@ func hot(tb testing.TB) []allocs.Operation {
 	}
 }
 
-// What this package is asked again and again allocates no more than it did.
+// The hot paths stay within their allocation limits.
 func TestAllocations(t *testing.T) { allocs.Test(t, hot(t)...) }
 
 func BenchmarkHot(b *testing.B) { allocs.Bench(b, hot(b)...) }

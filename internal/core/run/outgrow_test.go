@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// A company that began from a snapshot knows none of the runs that were set aside before: nothing of them is handed out any more.
+// A company restored from a snapshot does not know its earlier runs, so the node must stop handing out their blocks.
 func TestOutgrowDropsOlderRuns(t *testing.T) {
 	w := &world{t: t, c: company.New(company.Config{ID: 1, Base: message.CompanyID(1).Base(), Limit: message.CompanyID(1).Limit(), Capacity: 1 << 20}),
 		stock: New(16), session: 1, file: map[uint64]uint64{}, owned: map[message.Addr]bool{}}

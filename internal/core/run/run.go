@@ -10,17 +10,17 @@ import (
 )
 
 const (
-	MaxRuns    = message.MaxRuns // that a node has at once; beyond them it allocates the usual way
-	maxClasses = 32              // sizes that are remembered; beyond them the one asked for least lately is forgotten
+	MaxRuns    = message.MaxRuns // runs per node; beyond that, it allocates through the log
+	maxClasses = 32              // sizes tracked; beyond that, the least recently used one without runs is dropped
 
-	Burst         = 200 * time.Millisecond // a size that is asked for again within it is worth a run; without it blocks are closed
-	claimInterval = 50 * time.Millisecond  // for which a hand-out is not told
-	idleTimeout   = 30 * time.Second       // for which a run that nobody uses is kept
-	retryDelay    = 100 * time.Millisecond // after which what failed is asked again
-	fullBackoff   = 5 * time.Second        // for which no run is asked for after there was no room
+	Burst         = 200 * time.Millisecond // two requests within it justify a run; this long without one closes the run
+	claimInterval = 50 * time.Millisecond  // longest delay before a block that was handed out is claimed
+	idleTimeout   = 30 * time.Second       // an unused run is returned after this time
+	retryDelay    = 100 * time.Millisecond // before a failed request is retried
+	fullBackoff   = 5 * time.Second        // pause in requesting runs when space is short
 )
 
-// Kind is what an Ask asks.
+// Kind is the type of an Ask.
 type Kind uint8
 
 const (
@@ -29,28 +29,29 @@ const (
 	Settle
 )
 
-// Ask is a message that is due. At most one of each run is under way, and one for a run of each size.
+// Ask is a request that the caller must send to a company. At most one Claim or Settle is in flight per run, and at most one Run
+// per size.
 type Ask struct {
 	Kind    Kind
-	Size    uint64            // Run: of a block
-	Count   uint64            // Run: of blocks
-	Company message.CompanyID // of the run; not of Run
-	Number  uint64            // its
-	Handed  uint64            // blocks that are handed out
-	End     uint64            // Claim: those below it shall be open
-	Order   uint64            // Claim: its number in the run; an older one that comes late does nothing
+	Size    uint64            // Run: block size
+	Count   uint64            // Run: number of blocks
+	Company message.CompanyID // Claim, Settle: the run's company
+	Number  uint64            // Claim, Settle: the run's number
+	Handed  uint64            // Claim, Settle: number of blocks handed out
+	End     uint64            // Claim: open the blocks below this index
+	Order   uint64            // Claim: sequence number within the run, so that a late Claim has no effect
 }
 
-// Given is a run that a company has set aside.
+// Given is a run that a company has reserved.
 type Given struct {
 	Company message.CompanyID
 	Number  uint64
-	End     uint64          // blocks below it are open
-	Pieces  []message.Block // where they lie
+	End     uint64          // the blocks below this index are open
+	Pieces  []message.Block // the address ranges that contain the blocks
 }
 
-// Out is a block that is handed out. Before anybody is told of it, it must be kept that Handed blocks of run Number
-// are, in Slot, which no other run has.
+// Out is a block that Take has handed out. Before the caller reveals the address, it must record in Slot of its file that Handed
+// blocks of run Number are handed out. Each run has its own slot.
 type Out struct {
 	Company message.CompanyID
 	Address message.Addr
@@ -59,55 +60,56 @@ type Out struct {
 	Slot    int
 }
 
-// aside is a run.
+// reservation is the node's state of one run. Its counters are indexes into blocks.
 type reservation struct {
 	company        message.CompanyID
 	number         uint64
 	blocks         []message.Addr
-	handed         int // handed out
-	claimed        int // of those the company knows
-	end            int // those below may be handed out
-	maxEnd         int // those below may be open in the company: an answer may have been lost
+	handed         int // blocks handed out
+	claimed        int // blocks that the company knows were handed out
+	end            int // blocks below it may be handed out
+	maxEnd         int // blocks below it may be open at the company; can exceed end if a reply was lost
 	claims         uint64
 	slot           int
-	inFlight       bool          // a message about it is under way
-	unclaimedSince time.Duration // when the first was handed out that is not told
-	retryAt        time.Duration // before it nothing is asked
-	mustClose      bool          // all that is open is to be told or closed, now
-	closedAt       time.Duration // when it was last
-	settling       bool          // nothing of it is handed out any more
+	inFlight       bool          // a Claim or Settle is in flight
+	unclaimedSince time.Duration // when the oldest unclaimed block was handed out
+	retryAt        time.Duration // no request is sent before this time
+	mustClose      bool          // claim the blocks handed out and close the rest, without delay
+	closedAt       time.Duration // when the run was last closed
+	settling       bool          // the run is being returned, and hands out no more blocks
 }
 
 func (r *reservation) left() int { return len(r.blocks) - r.handed }
 
-// class is the runs of one size, in the order in which they are used up.
+// sizeClass holds the runs of one block size, in the order in which they are used.
 type sizeClass struct {
 	size      uint64
 	runs      []*reservation
-	lastTake  time.Duration // when one was asked for
-	used      bool          // one was
-	burst     bool          // the last two were asked for shortly after each other
-	inFlight  bool          // a Run is under way
-	mustClose bool          // what it brings is to be closed at once
+	lastTake  time.Duration // when a block was last requested
+	used      bool          // a block has been requested
+	burst     bool          // the last two requests were less than Burst apart
+	inFlight  bool          // a Run is in flight
+	mustClose bool          // close that run as soon as it arrives
 	retryAt   time.Duration
 }
 
-// Stock is what a node has aside.
+// Stock holds the runs of a node.
 type Stock struct {
-	runLength int // a run
+	runLength int // blocks per run
 	classes   map[uint64]*sizeClass
 	slots     [MaxRuns]bool
-	lastTell  time.Duration // when Tell was called last: what nobody has asked for since is not asked for
+	lastTell  time.Duration // when Tell was last called; only sizes requested since then open or reserve blocks
 	ended     bool
-	rows      []Row // when it did
+	rows      []Row // the result of End
 }
 
-// New makes a stock that asks for so many blocks at once.
+// New returns a Stock that requests runs of the given number of blocks.
 func New(blocks int) *Stock {
 	return &Stock{runLength: blocks, classes: map[uint64]*sizeClass{}, lastTell: -1}
 }
 
-// Take hands a block of a size out, if one is open. kick says that something may be due before the time that Due said.
+// Take hands out an open block of the given size, if there is one. If kick is true, a request may have become due, and the caller
+// should call Due without waiting for its timer.
 func (s *Stock) Take(size uint64, now time.Duration) (out Out, ok, kick bool) {
 	if s.ended || s.runLength == 0 || size == 0 || size > message.MaxRunSize {
 		return Out{}, false, false
@@ -135,7 +137,8 @@ func (s *Stock) Take(size uint64, now time.Duration) (out Out, ok, kick bool) {
 	return Out{}, false, c.burst
 }
 
-// class finds a size's, and makes room for a new one.
+// class returns the class for size. If the class is new and the table is full, it evicts the least recently used class without
+// runs, or returns nil if there is none.
 func (s *Stock) class(size uint64, now time.Duration) *sizeClass {
 	if c := s.classes[size]; c != nil {
 		return c
@@ -157,7 +160,7 @@ func (s *Stock) class(size uint64, now time.Duration) *sizeClass {
 	return c
 }
 
-// sorted are the classes in an order that does not depend on a map's.
+// sorted returns the classes by size, so that results do not depend on map order.
 func (s *Stock) sorted() []*sizeClass {
 	all := make([]*sizeClass, 0, len(s.classes))
 	for _, c := range s.classes {
@@ -167,7 +170,7 @@ func (s *Stock) sorted() []*sizeClass {
 	return all
 }
 
-// Due is what is to be asked now, and how long nothing else will be, if nothing happens.
+// Due returns the requests to send now, and the time until another can become due without a new event.
 func (s *Stock) Due(now time.Duration) (asks []Ask, wait time.Duration) {
 	wait = idleTimeout
 	wakeAt := func(t time.Duration) { wait = min(wait, max(t-now, time.Millisecond)) }
@@ -205,13 +208,14 @@ func (s *Stock) Due(now time.Duration) (asks []Ask, wait time.Duration) {
 			continue
 		}
 		c.inFlight = true
-		s.slots[s.freeSlot()] = true // kept for it
+		s.slots[s.freeSlot()] = true // reserved for the requested run
 		asks = append(asks, Ask{Kind: Run, Size: c.size, Count: uint64(s.runLength)})
 	}
 	return asks, wait
 }
 
-// dueOf is what is to be asked about a run.
+// dueForRun returns the Claim or Settle that is due for r, if any. busy means that the size was requested within Burst, and first
+// that all earlier runs of the size are used up.
 func (s *Stock) dueForRun(c *sizeClass, r *reservation, busy, first bool, now time.Duration, wakeAt func(time.Duration)) (Ask, bool) {
 	claim := func(end int) (Ask, bool) {
 		r.maxEnd = max(r.maxEnd, end)
@@ -220,7 +224,7 @@ func (s *Stock) dueForRun(c *sizeClass, r *reservation, busy, first bool, now ti
 	}
 	switch {
 	case r.mustClose || !busy && r.maxEnd > r.handed:
-		r.end, r.closedAt = r.handed, now // RUN1: from now on nothing of it is handed out
+		r.end, r.closedAt = r.handed, now // RUN1: stop handing out the blocks that are being closed
 		return claim(r.handed)
 	case busy && c.burst && c.lastTake > max(r.closedAt, s.lastTell) && first && r.end-r.handed <= message.MaxOpen/2 && r.end < len(r.blocks):
 		return claim(min(r.handed+message.MaxOpen, len(r.blocks)))
@@ -237,7 +241,7 @@ func (s *Stock) dueForRun(c *sizeClass, r *reservation, busy, first bool, now ti
 
 func (s *Stock) freeSlot() int { return slices.Index(s.slots[:], false) }
 
-// find is the run that an Ask is about, nil if it is over.
+// find returns the run with the given company and number and its class, or nil if the run has been dropped.
 func (s *Stock) find(company message.CompanyID, number uint64) (*sizeClass, *reservation) {
 	for _, c := range s.classes {
 		for _, r := range c.runs {
@@ -249,13 +253,13 @@ func (s *Stock) find(company message.CompanyID, number uint64) (*sizeClass, *res
 	return nil, nil
 }
 
-// drop forgets a run that is over.
+// drop removes a run and frees its slot.
 func (s *Stock) drop(c *sizeClass, r *reservation) {
 	c.runs = slices.DeleteFunc(c.runs, func(x *reservation) bool { return x == r })
 	s.slots[r.slot] = false
 }
 
-// Outgrow forgets the runs of a company with numbers below first: the company has begun anew without them.
+// Outgrow drops the runs of a company with numbers below first, because the company has started a new generation without them.
 func (s *Stock) Outgrow(company message.CompanyID, first uint64) {
 	for _, c := range s.classes {
 		for _, r := range slices.Clone(c.runs) {
@@ -266,8 +270,8 @@ func (s *Stock) Outgrow(company message.CompanyID, first uint64) {
 	}
 }
 
-// Gave is the answer to a Run: nil if there is none, or a refusal. full says that there was no room anywhere. False
-// means that the run is not wanted any more.
+// Gave records the result of a Run request. g is nil if the request was rejected or got no reply, and full means that no company
+// had space. Gave returns false if the run is no longer wanted.
 func (s *Stock) Gave(a Ask, g *Given, full bool, now time.Duration) bool {
 	c := s.classes[a.Size]
 	if c == nil || !c.inFlight {
@@ -293,14 +297,14 @@ func (s *Stock) Gave(a Ask, g *Given, full bool, now time.Duration) bool {
 	}
 	r.end = min(int(min(g.End, message.MaxRun)), len(r.blocks))
 	r.maxEnd = r.end
-	if len(r.blocks) <= s.runLength/2 { // there is not much room; more would not be more
+	if len(r.blocks) <= s.runLength/2 { // space is short, so another request would not get more
 		c.retryAt = now + fullBackoff
 	}
 	c.runs = append(c.runs, r)
 	return true
 }
 
-// reserved is a slot that is kept for a run under way.
+// pendingSlot returns a slot that is reserved for a Run in flight.
 func (s *Stock) pendingSlot() int {
 	used := [MaxRuns]bool{}
 	for _, c := range s.classes {
@@ -313,19 +317,19 @@ func (s *Stock) pendingSlot() int {
 			return i
 		}
 	}
-	return 0 // there is one for each Run under way
+	return 0 // unreachable: every Run in flight has a slot
 }
 
-// What became of a Claim or a Settle.
+// Outcome is the result of a Claim or Settle.
 type Outcome uint8
 
 const (
 	Did     Outcome = iota
-	Unknown         // or refused for now: asked again
-	Fenced          // the company has no such run of this session any more
+	Unknown         // no reply, or a temporary rejection; the request is retried
+	Fenced          // the company no longer has this run for this session
 )
 
-// Done is the answer to a Claim, with how many blocks the company has open now, or to a Settle.
+// Done records the result of a Claim or Settle. For a Claim, end is the index below which the company now has blocks open.
 func (s *Stock) Done(a Ask, o Outcome, end uint64, now time.Duration) {
 	c, r := s.find(a.Company, a.Number)
 	if r == nil {
@@ -342,8 +346,8 @@ func (s *Stock) Done(a Ask, o Outcome, end uint64, now time.Duration) {
 	}
 }
 
-// claimed takes in what a company has open after a Claim. A Claim that opened nothing closed all: since it was asked
-// nothing was handed out. Another one opened no less than could be handed out when it was asked.
+// applyClaim records a successful Claim. A Claim that opened no blocks closed the run, and nothing has been handed out since it
+// was sent. Any other Claim kept open at least the blocks that could be handed out when it was sent.
 func (s *Stock) applyClaim(c *sizeClass, r *reservation, a Ask, end uint64, now time.Duration) {
 	r.claimed, r.unclaimedSince = max(r.claimed, int(a.Handed)), now
 	r.maxEnd = int(min(end, uint64(len(r.blocks))))
@@ -357,7 +361,7 @@ func (s *Stock) applyClaim(c *sizeClass, r *reservation, a Ask, end uint64, now 
 	}
 }
 
-// Tell has everything told that was handed out, and everything closed, as soon as Due is asked: see Telling.
+// Tell makes Due claim every block that was handed out, and close all runs. Telling reports whether that is still in progress.
 func (s *Stock) Tell(now time.Duration) {
 	s.lastTell = now
 	for _, c := range s.classes {
@@ -370,14 +374,14 @@ func (s *Stock) Tell(now time.Duration) {
 	}
 }
 
-// TellOf is Tell for the run of one block.
+// TellOf closes the run that contains block a, as Tell does, if a was handed out but not yet claimed.
 func (s *Stock) TellOf(a message.Addr) {
 	if r := s.unclaimedRunOf(a); r != nil {
 		r.mustClose = true
 	}
 }
 
-// Telling says whether something is not told yet that Tell has asked for.
+// Telling reports whether a run that Tell or TellOf marked has not been closed yet.
 func (s *Stock) Telling() bool {
 	for _, c := range s.classes {
 		if c.mustClose {
@@ -392,7 +396,7 @@ func (s *Stock) Telling() bool {
 	return false
 }
 
-// of finds the run of which a block was handed out that the company may not know of.
+// unclaimedRunOf returns the run that contains block a if a was handed out but not yet claimed, and nil otherwise.
 func (s *Stock) unclaimedRunOf(a message.Addr) *reservation {
 	for _, c := range s.classes {
 		for _, r := range c.runs {
@@ -404,7 +408,8 @@ func (s *Stock) unclaimedRunOf(a message.Addr) *reservation {
 	return nil
 }
 
-// Handed says of which run a block is that was handed out and may not be known to be, and how many of it are.
+// Handed reports whether block a was handed out but not yet claimed. If so, it returns the number of its run, and how many blocks
+// of that run are handed out.
 func (s *Stock) Handed(a message.Addr) (number, handed uint64, ok bool) {
 	r := s.unclaimedRunOf(a)
 	if r == nil {
@@ -413,15 +418,15 @@ func (s *Stock) Handed(a message.Addr) (number, handed uint64, ok bool) {
 	return r.number, uint64(r.handed), true
 }
 
-// Row is how much of a run is handed out.
+// Row is the number of blocks handed out from one run.
 type Row struct {
 	Company message.CompanyID
 	Number  uint64
 	Handed  uint64
 }
 
-// End says what was handed out of each run, and ends it all: there is nothing to be told any more, for who settles a
-// session tells it. It may be called again.
+// End shuts the Stock down, and returns the number of blocks handed out from each run. No further Claims are needed, because the
+// SETTLE of the session carries these numbers. Later calls return the same rows.
 func (s *Stock) End() []Row {
 	if s.ended {
 		return s.rows
@@ -435,9 +440,9 @@ func (s *Stock) End() []Row {
 	return s.rows
 }
 
-// Stats sums a stock up.
+// Stats summarizes a Stock.
 type Stats struct {
-	Runs, Left uint64 // blocks that are not handed out
+	Runs, Left uint64 // number of runs, and of their blocks not yet handed out
 }
 
 func (s *Stock) Stats() (x Stats) {

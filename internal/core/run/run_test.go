@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// world is a node's stock and a company, with a network between them that takes its time and loses answers.
+// world connects a node's Stock to a company through a network that delays messages and loses replies.
 type world struct {
 	t interface {
 		Helper()
@@ -25,8 +25,8 @@ type world struct {
 	session  uint64
 	now      time.Duration
 	inFlight []Ask
-	late     []*message.Message    // that the node has given up, and that may still come
-	file     map[uint64]uint64     // run, handed out: what outlives the process
+	late     []*message.Message    // abandoned by the node, but may still arrive
+	file     map[uint64]uint64     // blocks handed out, by run number; survives a restart
 	owned    map[message.Addr]bool // handed out, and not freed
 }
 
@@ -47,7 +47,7 @@ func (w *world) due() {
 	w.inFlight = append(w.inFlight, asks...)
 }
 
-// arrive has a message come to the company, and its answer to the node unless it is lost.
+// arrive delivers request i to the company, and the reply to the node unless lost is true.
 func (w *world) arrive(i int, lost bool) {
 	a := w.inFlight[i]
 	w.inFlight = slices.Delete(w.inFlight, i, i+1)
@@ -108,7 +108,7 @@ func (w *world) free(a message.Addr, atNode bool) {
 	m.Address = a
 	if number, n, ok := w.stock.Handed(a); ok {
 		if !atNode {
-			return // it would be asked again for a while
+			return // a FREE from another node would be retried for a while
 		}
 		m.Final, m.Value, m.Length, m.Size = 1, w.session, number, n
 	}
@@ -118,7 +118,7 @@ func (w *world) free(a message.Addr, atNode bool) {
 	delete(w.owned, a)
 }
 
-// restart ends the process, and starts another one that settles what the file says.
+// restart simulates a crash and a new process, which settles the old session from the file.
 func (w *world) restart(arrives bool) {
 	m := message.New(message.SETTLE)
 	m.Final, m.Value, m.Length = 1, w.session, 1
@@ -128,7 +128,7 @@ func (w *world) restart(arrives bool) {
 	late := w.inFlight
 	w.inFlight = nil
 	if arrives {
-		for _, a := range late { // sent before, and comes now
+		for _, a := range late { // sent before the crash, and delivered now
 			w.inFlight = []Ask{a}
 			w.arrive(0, true)
 		}
@@ -163,8 +163,8 @@ func (w *world) checkListed() {
 	}
 }
 
-// The node's side against a company: nothing is handed out twice, whatever is lost, late or killed, and what was not
-// handed out comes back.
+// Against a real company, no block is handed out twice and unused blocks are returned, despite lost and late messages and
+// crashes.
 func TestAgainstCompany(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := &world{t: t, c: company.New(company.Config{ID: 1, Capacity: 1 << 20}), stock: New(rapid.SampledFrom([]int{1, 3, 16, 64}).Draw(t, "blocks")), session: 1,
@@ -222,7 +222,7 @@ func TestAgainstCompany(t *testing.T) {
 	})
 }
 
-// A CLAIM that closes a run is given up, asked again, and comes when its blocks were opened anew and handed out.
+// A CLAIM that closes a run is abandoned and retried. The original arrives after the blocks were reopened and handed out.
 func TestLateClaim(t *testing.T) {
 	w := &world{t: t, c: company.New(company.Config{ID: 1, Capacity: 1 << 20}), stock: New(64), session: 1, file: map[uint64]uint64{}, owned: map[message.Addr]bool{}}
 	all := func(lost bool) {
@@ -254,7 +254,7 @@ func TestLateClaim(t *testing.T) {
 	w.restart(false)
 }
 
-// RUN3: what Tell closes stays closed until somebody asks for blocks again, however long another size takes to be told.
+// RUN3: a run that Tell closes stays closed until its size is requested again, however long other sizes take to close.
 func TestTellOpensNothing(t *testing.T) {
 	w := &world{t: t, c: company.New(company.Config{ID: 1, Capacity: 1 << 20}), stock: New(1), session: 1, file: map[uint64]uint64{}, owned: map[message.Addr]bool{}}
 	w.take(16)
@@ -279,7 +279,7 @@ func TestTellOpensNothing(t *testing.T) {
 	}
 }
 
-// Most of a burst needs nobody: one message for many blocks.
+// During a burst, one message covers many blocks.
 func TestBurstNeedsFewMessages(t *testing.T) {
 	w := &world{t: t, c: company.New(company.Config{ID: 1, Capacity: 1 << 20}), stock: New(64), session: 1, file: map[uint64]uint64{}, owned: map[message.Addr]bool{}}
 	messages := 0
@@ -298,7 +298,7 @@ func TestBurstNeedsFewMessages(t *testing.T) {
 	w.restart(false)
 }
 
-// A size that is asked for now and then gets no run, and what is idle is closed and comes back.
+// A size that is rarely requested gets no run. An idle run is closed, and later returned.
 func TestIdle(t *testing.T) {
 	s, now := New(64), time.Duration(0)
 	for range 10 {
@@ -340,7 +340,7 @@ func TestIdle(t *testing.T) {
 	}
 }
 
-// When all has ended there is nothing to wait for.
+// After End, nothing is handed out and no request is due.
 func TestEnd(t *testing.T) {
 	s := New(64)
 	s.Take(16, 0)
@@ -372,7 +372,7 @@ func BenchmarkTake(b *testing.B) {
 		if _, ok, _ := s.Take(64, now); ok {
 			continue
 		}
-		s.Take(64, now) // there is none aside: have it asked for
+		s.Take(64, now) // no block is open: trigger a request
 		asks, _ := s.Due(now)
 		for _, a := range asks {
 			if a.Kind == Run {
