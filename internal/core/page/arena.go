@@ -9,21 +9,21 @@ import (
 	"dmalloc/message"
 )
 
-// Arena is memory for pages that Go's collector does not look after, such as a mapped file. Several stores may share one,
-// so it takes calls from several goroutines.
+// Arena provides pages outside the garbage-collected heap, for example in a mapped file. Several stores may share one, so it must
+// be safe for concurrent use.
 type Arena interface {
-	// Take gives a page that nobody has. Anything may be in it, and taking it must not touch it.
+	// Take allocates a page with undefined contents. It must not access the page's memory.
 	Take() []byte
-	// Give takes a page back that nobody reads or writes any more.
+	// Give frees a page that is no longer read or written.
 	Give(*[message.PageSize]byte)
-	// Ahead says that n pages are about to be read. They lie one behind the other, and this is the first.
+	// Ahead is a hint that n contiguous pages, starting at first, are about to be read.
 	Ahead(first *[message.PageSize]byte, n int)
 }
 
-// fewAhead is how many pages are read at least for the arena to hear of it before.
+// minPrefetch is the fewest contiguous pages for which Arena.Ahead is called.
 const minPrefetch = 4
 
-// ahead tells the arena that pages are about to be read: those from page i on, n at most.
+// prefetch tells the arena that up to n pages, starting at page i, are about to be read.
 func (b *tracker) prefetch(top []*chunk, i, n uint64) {
 	if b == nil || n < minPrefetch {
 		return
@@ -50,7 +50,7 @@ func (b *tracker) prefetch(top []*chunk, i, n uint64) {
 	flush()
 }
 
-// New makes a store with its pages in an arena; nil is Go's memory.
+// New returns a store that allocates its pages in a, or on the Go heap if a is nil.
 func New(a Arena) *Store {
 	if a == nil {
 		return new(Store)
@@ -60,19 +60,19 @@ func New(a Arena) *Store {
 	return s
 }
 
-// book says which pages of an arena are still needed: a store's, and those that it has left to its snapshots. Snapshots end
-// beside the store's writes, and the collector tells when nobody has the store any more, so the book has a lock.
+// tracker decides when the pages of one store and its snapshots can be returned to the arena. It needs a lock, because snapshots
+// end concurrently with writes to the store, and a cleanup function reports when the store becomes unreachable.
 //
-// A page that was left in generation g is in snapshots of that generation and of earlier ones. It goes back when all that have
-// not ended are later.
+// A page that the store retired in generation g may be in snapshots of generation g or earlier. It is returned once all live
+// snapshots are newer than g.
 type tracker struct {
 	arena Arena
 
 	mu        sync.Mutex    // guards what follows
-	snapshots []uint64      // the generations of the snapshots that have not ended, in order
-	retired   []retiredPage // in the order of their generations
-	top       []*chunk      // the store's, as it is now
-	storeGone bool          // nobody has the store any more
+	snapshots []uint64      // generations of the live snapshots, ascending
+	retired   []retiredPage // pages that only snapshots may still reference, by generation
+	top       []*chunk      // the store's current top
+	storeGone bool          // the store is unreachable
 }
 
 type retiredPage struct {
@@ -80,13 +80,13 @@ type retiredPage struct {
 	page *data
 }
 
-// loan is that a snapshot has pages. It ends at the latest when nobody has the snapshot any more.
+// pin keeps a snapshot's pages allocated. It is released by Snapshot.End, or at the latest when it becomes unreachable.
 type pin struct {
 	tracker *tracker
 	gen     uint64
 }
 
-// lend notes a snapshot. Without an arena there is nothing to note.
+// addSnapshot registers a snapshot. It returns nil for a store without an arena.
 func (b *tracker) addSnapshot(gen uint64) *pin {
 	if b == nil {
 		return nil
@@ -99,7 +99,7 @@ func (b *tracker) addSnapshot(gen uint64) *pin {
 	return l
 }
 
-// ended gives back what only that snapshot had. Asked again it does nothing.
+// endSnapshot unregisters a snapshot, and returns the pages that are no longer needed to the arena. It is idempotent.
 func (b *tracker) endSnapshot(gen uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -112,7 +112,7 @@ func (b *tracker) endSnapshot(gen uint64) {
 	}
 }
 
-// leave notes that nobody has the store any more.
+// releaseStore records that the store has become unreachable.
 func (b *tracker) releaseStore() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -120,21 +120,21 @@ func (b *tracker) releaseStore() {
 	b.reclaim()
 }
 
-// moved notes where the store's pages are to be found from now on.
+// setTop records the store's new top, so that its pages can be freed once the store is unreachable.
 func (b *tracker) setTop(top []*chunk) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.top = top
 }
 
-// alone says whether no snapshot is left: then all pages that the store has are its own.
+// noSnapshots reports whether all snapshots have ended, in which case the store shares none of its pages.
 func (b *tracker) noSnapshots() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return len(b.snapshots) == 0
 }
 
-// drop takes a page that the store has no more. Snapshots may have it, unless it is the store's own.
+// drop disposes of a page that the store no longer uses. Unless own is true, snapshots may still reference it.
 func (b *tracker) drop(p *data, gen uint64, own bool) {
 	if !own {
 		b.mu.Lock()
@@ -147,7 +147,7 @@ func (b *tracker) drop(p *data, gen uint64, own bool) {
 	b.arena.Give((*[size]byte)(p))
 }
 
-// settle gives back what nobody has. b.mu is held.
+// reclaim returns the pages that are no longer needed to the arena. b.mu must be held.
 func (b *tracker) reclaim() {
 	oldest := uint64(math.MaxUint64)
 	if len(b.snapshots) > 0 {

@@ -11,7 +11,7 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-// strict is an arena that spoils what comes back, and notices pages that come back twice or were never its own.
+// strictArena poisons freed pages, and detects double frees and frees of foreign pages.
 type strictArena struct {
 	mu        sync.Mutex
 	taken     map[*[size]byte]bool
@@ -64,7 +64,7 @@ var poisoned = bytes.Repeat([]byte{0xdd}, size)
 
 func poison(p *[size]byte) { copy(p[:], poisoned) }
 
-// With an arena the bytes are the same, and once all snapshots have ended it has out what the store needs.
+// A store in an arena has the same contents, and once all snapshots have ended, only its own pages remain allocated.
 func TestArenaAgainstFlat(t *testing.T) {
 	slow.Sequential(t)
 	againstFlat(t, func() (*Store, func()) {
@@ -78,7 +78,7 @@ func TestArenaAgainstFlat(t *testing.T) {
 	})
 }
 
-// A page stays out as long as a snapshot has it, and no longer.
+// A page stays allocated exactly as long as the store or a snapshot references it.
 func TestSnapshotsEnd(t *testing.T) {
 	a := newStrictArena()
 	s := New(a)
@@ -91,7 +91,7 @@ func TestSnapshotsEnd(t *testing.T) {
 	for _, step := range []struct {
 		name string
 		do   func()
-		want uint64 // pages that are out
+		want uint64 // allocated pages
 	}{
 		{"two pages", func() { put(0, 1); put(1, 1) }, 2},
 		{"a snapshot", func() { first = s.Snapshot() }, 2},
@@ -114,7 +114,7 @@ func TestSnapshotsEnd(t *testing.T) {
 	}
 }
 
-// What is forgotten costs room until the collector finds it, and nothing else.
+// The pages of an unreachable store or snapshot are returned once the garbage collector finds it.
 func TestCollectorReturnsUnreachablePages(t *testing.T) {
 	a := newStrictArena()
 	kept := func() *Snapshot {
@@ -134,7 +134,7 @@ func TestCollectorReturnsUnreachablePages(t *testing.T) {
 			}
 		}
 	}
-	await(600) // the store is gone, and its snapshot is not
+	await(600) // the store is unreachable, but its last snapshot is not
 	for off, p := range kept.All() {
 		if want := byte(1); off > 0 && p[0] != want || off == 0 && p[0] != 2 {
 			t.Fatalf("the page at %d begins with %d", off, p[0])
@@ -147,7 +147,7 @@ func TestCollectorReturnsUnreachablePages(t *testing.T) {
 	}
 }
 
-// Run with -race: snapshots are read and end beside the writer of the store.
+// Snapshots are read and ended concurrently with writes to the store. Run with -race.
 func TestSnapshotsEndDuringWrites(t *testing.T) {
 	a := newStrictArena()
 	s := New(a)
@@ -172,7 +172,7 @@ func TestSnapshotsEndDuringWrites(t *testing.T) {
 	}
 }
 
-// stack is the least that an arena can be.
+// stackArena is a minimal arena: a free list.
 type stackArena struct{ free []*[size]byte }
 
 func (a *stackArena) Ahead(*[size]byte, int) {}

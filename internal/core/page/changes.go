@@ -4,19 +4,20 @@ import "sync/atomic"
 
 const changeSlots = 1 << 16
 
-// marks say when pages changed last. Several pages share a mark, so it may say that one has changed that has not, never the opposite.
+// changeTable records when pages last changed. Pages share slots, so it may report a change that did not happen, but never misses
+// one.
 type changeTable struct {
-	begin uint64 // nothing is known of before
+	begin uint64 // when tracking began; earlier changes are unknown
 	last  [changeSlots]uint64
 }
 
-// marked are the marks, if somebody has asked for them: keeping them costs a little with each write.
+// changeTracker creates a changeTable on the first call to Changed, because maintaining one adds a small cost to every write.
 type changeTracker struct {
 	now   uint64
 	table atomic.Pointer[changeTable]
 }
 
-// Now says what changes from here on happen at: a number that grows.
+// Now sets the logical time, such as a log index, that is recorded for subsequent changes. It must not decrease.
 func (m *changeTracker) Now(at uint64) { m.now = at }
 
 func (m *changeTracker) markChanged(page uint64) {
@@ -25,7 +26,8 @@ func (m *changeTracker) markChanged(page uint64) {
 	}
 }
 
-// Changed is when the n pages from the first on changed last, or a later moment, at most now. It may run beside other reads.
+// Changed returns an upper bound, at most now, on the time of the last change to the n pages starting at first. It may be called
+// concurrently with other reads.
 func (m *changeTracker) Changed(first, n, now uint64) uint64 {
 	x := m.table.Load()
 	if x == nil {

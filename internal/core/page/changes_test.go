@@ -2,7 +2,7 @@ package page
 
 import "testing"
 
-// What has changed is said to have changed, from the first question on.
+// Changed reports every change made after its first call.
 func TestChanged(t *testing.T) {
 	var s Store
 	write := func(at uint64, page uint64, p string) {

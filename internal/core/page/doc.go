@@ -1,24 +1,24 @@
-// Package page holds the bytes of a company: pages of 4096 bytes over one window, sparse and copy-on-write. It knows nothing
-// of allocations.
+// Package page stores the bytes of a company's address window in sparse, copy-on-write pages of 4096 bytes. It knows nothing
+// about allocations.
 //
 //	top:    [ chunk | - | chunk | … ]              a pointer for each 2 MiB of the window
 //	               \
-//	chunk:  [ page | page | - | … ]                512 pointers, and one bit each: is the page its own?
+//	chunk:  [ page | page | - | … ]                512 pointers, each with a bit that is set if no snapshot shares the page
 //	            \
 //	page:   4096 bytes, at least one of them not zero
 //
-// A snapshot shares everything with the store and costs O(1), because it only ends a generation. The next write to a chunk of
-// an older generation copies the chunk's pointers. The first write to a page that the chunk does not own copies the page. So
-// another goroutine can read a snapshot for as long as it likes while the store goes on.
+// Taking a snapshot costs O(1): it only starts a new generation, and shares all data with the store. The next write to a chunk of
+// an older generation copies the chunk's pointers, and the first write to a shared page copies the page. Another goroutine can
+// therefore read a snapshot for any length of time while the store changes.
 //
-// The pages are in Go's memory, or in an arena that the store was made with. Nobody collects those, so a snapshot has an end
-// (book.go): then the pages go back that nothing else has.
+// Pages are allocated on the Go heap, or in an Arena passed to New. The garbage collector does not manage an arena's pages, so
+// the package tracks them (arena.go): ending a snapshot returns the pages that nothing else references.
 //
-//	PAGE1  A page exists if and only if one of its bytes is not zero. So the pages of a store depend on its bytes, not on
-//	    the writes that made them.
-//	PAGE2  Nothing that a snapshot can reach is ever written.
-//	PAGE3  Resident is the size of the pages that exist, in bytes.
-//	PAGE4  A page goes back to its arena once, when neither the store nor a snapshot that has not ended can reach it.
+//	PAGE1  A page exists if and only if one of its bytes is not zero. The set of pages therefore depends only on the contents of
+//	    the store, not on the writes that produced them.
+//	PAGE2  Nothing that a snapshot can reach is ever modified.
+//	PAGE3  Resident is the total size of the existing pages, in bytes.
+//	PAGE4  A page is returned to its arena once, when neither the store nor a live snapshot can reach it.
 //
 // Next: package company.
 package page

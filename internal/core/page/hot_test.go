@@ -7,7 +7,7 @@ import (
 	"dmalloc/internal/testing/allocs"
 )
 
-// hot is reading and writing of pages that exist.
+// hot returns reads and writes of existing pages.
 func hot(tb testing.TB) []allocs.Operation {
 	var s Store
 	write := func(off uint64, p []byte) {
@@ -32,7 +32,7 @@ func hot(tb testing.TB) []allocs.Operation {
 	}
 }
 
-// What this package is asked again and again allocates no more than it did.
+// The hot paths stay within their allocation limits.
 func TestAllocations(t *testing.T) { allocs.Test(t, hot(t)...) }
 
 func BenchmarkHot(b *testing.B) { allocs.Bench(b, hot(b)...) }

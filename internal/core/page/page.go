@@ -13,7 +13,7 @@ const (
 	chunkPages = 512
 	groupPages = 32 // pages that share a record of their last change
 
-	// Max is how many bytes a store addresses.
+	// Max is the size of a store's address range in bytes.
 	Max = message.WindowSize
 )
 
@@ -21,11 +21,11 @@ type data [size]byte
 
 var zeros data
 
-// chunk holds 512 pages. It may be changed only by a store of its generation.
+// chunk holds 512 pages. It may be modified only while the store is in generation gen.
 type chunk struct {
 	gen   uint64
 	count int                     // pages that exist
-	own   [chunkPages / 64]uint64 // a bit for each page made since gen began, which no snapshot knows
+	own   [chunkPages / 64]uint64 // bitmap of the pages that no snapshot shares
 	pages [chunkPages]*data
 	// changed has the generation in which each group of pages last changed, or in which the chunk was created.
 	changed [chunkPages / groupPages]uint64
@@ -33,27 +33,28 @@ type chunk struct {
 
 func (c *chunk) owns(i uint64) bool { return c.own[i/64]&(1<<(i%64)) != 0 }
 
-// Store is the bytes of a window by offset. Its zero value is all zeros, and has its pages in Go's memory. It must not be copied.
+// Store holds the bytes of a window, addressed by offset. The zero Store contains only zeros, and allocates pages on the Go heap.
+// A Store must not be copied.
 type Store struct {
-	tracker *tracker // nil: the collector looks after the pages
-	id      *byte    // tells stores apart; nil: it had no snapshot yet
+	tracker *tracker // nil without an arena
+	id      *byte    // unique to this store; nil until the first snapshot
 	gen     uint64
-	shared  bool // a snapshot has top
+	shared  bool // top is shared with a snapshot
 	top     []*chunk
 	count   uint64 // pages that exist
-	retired uint64 // pages that were copied or dropped while a snapshot might have them, ever
+	retired uint64 // total pages copied or dropped while a snapshot might share them
 	changeTracker
 }
 
-// Snapshot is a store's bytes at one moment.
+// Snapshot is an immutable view of a store at one point in time.
 type Snapshot struct {
 	top []*chunk
 	at  Moment
-	pin *pin // nil: the collector looks after the pages
+	pin *pin // nil without an arena
 }
 
-// Snapshot keeps the bytes as they are now. It changes the store's bookkeeping, so it must not run
-// beside reads of the store.
+// Snapshot returns a snapshot of the current contents. It modifies the store's metadata, so it must not run concurrently with
+// reads of the store.
 func (s *Store) Snapshot() *Snapshot {
 	at, pinned := s.endGeneration()
 	return &Snapshot{s.top, at, pinned}
@@ -68,8 +69,8 @@ func (s *Store) endGeneration() (Moment, *pin) {
 	return Moment{s.id, s.gen}, s.tracker.addSnapshot(s.gen)
 }
 
-// End says that nobody reads the snapshot any more, so that pages of an arena go back that nothing else has. Those of a snapshot
-// that is not ended stay until the collector finds that nobody has it.
+// End releases the snapshot, which must not be read afterward, and returns the pages that are no longer needed to the arena. If
+// End is not called, they stay allocated until the snapshot is garbage collected.
 func (s *Snapshot) End() {
 	s.top = nil
 	if s.pin != nil {
@@ -77,7 +78,7 @@ func (s *Snapshot) End() {
 	}
 }
 
-// lender is the book of an arena whose pages the snapshot has; nil: there is none.
+// tracker returns the tracker of the snapshot's pages, or nil if the store has no arena.
 func (s *Snapshot) tracker() *tracker {
 	if s.pin == nil {
 		return nil
@@ -85,17 +86,17 @@ func (s *Snapshot) tracker() *tracker {
 	return s.pin.tracker
 }
 
-// Moment tells snapshots of one store apart, and says what has changed between two of them.
+// Moment identifies a snapshot of a store. Since uses it to find what has changed between two snapshots.
 type Moment struct {
-	store *byte  // self of the store
-	gen   uint64 // what changes in the store from then on is of this generation, or a later one
+	store *byte  // Store.id
+	gen   uint64 // changes after the snapshot have this generation or a later one
 }
 
-// Moment is when the snapshot was taken.
+// Moment returns the point at which the snapshot was taken.
 func (s *Snapshot) Moment() Moment { return s.at }
 
-// Since counts the pages that exist among n pages from page i on. Both numbers must be multiples of 32. If same is true and the count
-// is what it was at an earlier moment, the range has not changed since.
+// Since counts the existing pages among the n pages starting at page i. Both i and n must be multiples of 32. If same is true and
+// the count equals the count at moment then, the range has not changed since then.
 func (s *Snapshot) Since(then Moment, i, n uint64) (count uint64, same bool) {
 	same = s.at.store == then.store && then.gen <= s.at.gen
 	for end := min(i+n, uint64(len(s.top))*chunkPages); i < end; {
@@ -116,7 +117,8 @@ func (s *Snapshot) Since(then Moment, i, n uint64) (count uint64, same bool) {
 	return count, same
 }
 
-// Pages lists the existing pages among n pages from page i on, by number. The bytes must not be changed.
+// Pages iterates over the existing pages among the n pages starting at page i, with their numbers. The caller must not modify the
+// bytes.
 func (s *Snapshot) Pages(i, n uint64) iter.Seq2[uint64, []byte] {
 	return func(yield func(uint64, []byte) bool) {
 		defer runtime.KeepAlive(s)
@@ -129,14 +131,14 @@ func (s *Snapshot) Pages(i, n uint64) iter.Seq2[uint64, []byte] {
 	}
 }
 
-// Resident is how many bytes the existing pages take.
+// Resident returns the total size of the existing pages.
 func (s *Store) Resident() uint64 { return s.count * size }
 
-// Left is how many bytes of pages the store has ever left to snapshots: it copied or dropped them while there might be
-// one that has them. What this grew by since a snapshot was taken is what only that snapshot, or an older one, still has.
+// Left returns the total size of the pages that the store has ever copied or dropped while a snapshot might share them. Its
+// growth since a snapshot was taken is the memory that only that snapshot, or an older one, still holds.
 func (s *Store) Left() uint64 { return s.retired * size }
 
-// find returns page i, nil where it does not exist.
+// find returns page i, or nil if it does not exist.
 func find(top []*chunk, i uint64) *data {
 	if k := i / chunkPages; k < uint64(len(top)) && top[k] != nil {
 		return top[k].pages[i%chunkPages]
@@ -144,7 +146,8 @@ func find(top []*chunk, i uint64) *data {
 	return nil
 }
 
-// all lists the pages in order. of has them: as long as somebody can reach it, they do not go back to an arena.
+// all iterates over the pages in order. It keeps source, the Store or Snapshot that holds them, alive so that they are not
+// returned to the arena during the iteration.
 func all(source any, b *tracker, top []*chunk) iter.Seq2[uint64, []byte] {
 	return func(yield func(uint64, []byte) bool) {
 		defer runtime.KeepAlive(source)
@@ -162,19 +165,19 @@ func all(source any, b *tracker, top []*chunk) iter.Seq2[uint64, []byte] {
 	}
 }
 
-// All lists the existing pages with their offsets, in order. The bytes must not be changed.
+// All iterates over the existing pages in order, with their offsets. The caller must not modify the bytes.
 func (s *Snapshot) All() iter.Seq2[uint64, []byte] { return all(s, s.tracker(), s.top) }
 
-// All lists the existing pages with their offsets, in order. The bytes must not be changed.
+// All iterates over the existing pages in order, with their offsets. The caller must not modify the bytes.
 func (s *Store) All() iter.Seq2[uint64, []byte] { return all(s, s.tracker, s.top) }
 
-// ReadAt fills p. What was never written is zero.
+// ReadAt fills p with the bytes at off. Bytes that were never written are zero.
 func (s *Store) ReadAt(off uint64, p []byte) {
 	readAt(s.tracker, s.top, off, p)
 	runtime.KeepAlive(s)
 }
 
-// ReadAt fills p with the bytes as they were.
+// ReadAt fills p with the bytes that were at off when the snapshot was taken.
 func (s *Snapshot) ReadAt(off uint64, p []byte) {
 	readAt(s.tracker(), s.top, off, p)
 	runtime.KeepAlive(s)
@@ -196,7 +199,7 @@ func readAt(b *tracker, top []*chunk, off uint64, p []byte) {
 	}
 }
 
-// WriteAt writes p, all of it or, where it would leave the window, nothing.
+// WriteAt writes p at off. If p does not fit in the window, it writes nothing and returns an error.
 func (s *Store) WriteAt(off uint64, p []byte) error {
 	if off > Max || uint64(len(p)) > Max-off {
 		return message.Errorf(message.OutOfBounds, "%d bytes at offset %d do not fit in a window of %d bytes", len(p), off, uint64(Max))
@@ -219,9 +222,9 @@ func (s *Store) writePage(i, at uint64, p []byte) {
 	copy(s.mutable(i, len(p) == size)[at:], p)
 }
 
-// Zero makes n bytes zero. Pages of which nothing is left are dropped.
+// Zero clears n bytes at off, and drops the pages that become all zeros.
 func (s *Store) Zero(off, n uint64) {
-	end := uint64(len(s.top)) * chunkPages * size // there is nothing behind it
+	end := uint64(len(s.top)) * chunkPages * size // no pages exist beyond this offset
 	if off >= end {
 		return
 	}
@@ -239,13 +242,13 @@ func (s *Store) Zero(off, n uint64) {
 	}
 }
 
-// zeroPage keeps PAGE1: a page of which nothing is left is dropped.
+// zeroPage clears n bytes of page i, and drops the page if it becomes all zeros (PAGE1).
 func (s *Store) zeroPage(i, at, n uint64) {
 	page := find(s.top, i)
 	if page == nil || n < size && isZero(page[at:at+n]) {
 		return
 	}
-	if isZero(page[at+n:]) && isZero(page[:at]) { // of a whole page nothing is read: it may have to come from a disk
+	if isZero(page[at+n:]) && isZero(page[:at]) { // does not read a page that is cleared entirely, which might need disk I/O
 		s.drop(i)
 		return
 	}
@@ -256,7 +259,7 @@ func isZero(p []byte) bool {
 	return len(p) == 0 || p[0] == 0 && bytes.Equal(p, zeros[:len(p)])
 }
 
-// chunk returns the chunk of page i in the store's own generation, so that the page can be changed.
+// chunk returns the chunk of page i for modification. It creates the chunk, or copies it if it is from an older generation.
 func (s *Store) chunk(i uint64) *chunk {
 	k := i / chunkPages
 	if s.shared || uint64(len(s.top)) <= k {
@@ -276,7 +279,7 @@ func (s *Store) chunk(i uint64) *chunk {
 	return c
 }
 
-// extend makes room for chunk k in a list that no snapshot has.
+// extend copies top if a snapshot shares it, and grows it to include chunk k.
 func (s *Store) extend(k uint64) {
 	if s.shared {
 		s.top = append([]*chunk(nil), s.top...)
@@ -290,9 +293,9 @@ func (s *Store) extend(k uint64) {
 	}
 }
 
-// mutable returns page i to write to, made or copied where need be (PAGE2); all of it is going to be written, or not. It is a
-// slice, for to take one of a pointer reads from it, to see that it is not nil; reading first from new memory that is then
-// written costs two page faults.
+// mutable returns page i for writing, and creates or copies it if necessary (PAGE2). all means that the caller will overwrite the
+// whole page. The result is a slice because slicing an array pointer reads from it as a nil check, and reading new memory before
+// writing it costs two page faults instead of one.
 func (s *Store) mutable(i uint64, all bool) []byte {
 	s.markChanged(i)
 	c, in := s.chunk(i), i%chunkPages
@@ -316,7 +319,7 @@ func (s *Store) mutable(i uint64, all bool) []byte {
 	return page
 }
 
-// fresh is a new page with what an old one has, or with zeros; with anything if all of it is going to be written.
+// newPage allocates a page that holds a copy of old, or zeros if old is nil. If all is true, its contents are undefined.
 func (s *Store) newPage(old *data, all bool) []byte {
 	var page []byte
 	if s.tracker == nil {
@@ -330,7 +333,7 @@ func (s *Store) newPage(old *data, all bool) []byte {
 	return page
 }
 
-// leave gives up a page that the store had.
+// retire disposes of a page that the store no longer uses. own means that no snapshot shares it.
 func (s *Store) retire(p *data, own bool) {
 	if !own {
 		s.retired++
@@ -352,7 +355,7 @@ func (s *Store) drop(i uint64) {
 	}
 }
 
-// Check verifies PAGE1 and PAGE3, for tests and for states that were loaded.
+// Check verifies PAGE1 and PAGE3. It is used in tests and after a state is loaded.
 func (s *Store) Check() error {
 	var count uint64
 	for off, p := range s.All() {

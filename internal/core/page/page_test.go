@@ -13,10 +13,10 @@ import (
 	"dmalloc/message"
 )
 
-// flat is the model: all bytes of a small window that ends in the third chunk.
+// flat is the size of the reference model, a byte slice for a small window that ends in the third chunk.
 const flat = 2*chunkPages*size + 3*size
 
-// drawRange prefers the neighbourhood of page and chunk borders.
+// drawRange draws a range, favoring offsets near page and chunk boundaries.
 func drawRange(t *rapid.T) (off, n uint64) {
 	border := rapid.SampledFrom([]uint64{0, size, 3 * size, chunkPages * size, 2 * chunkPages * size, flat}).Draw(t, "border")
 	off = min(border+rapid.Uint64Range(0, 2*size).Draw(t, "behind"), flat)
@@ -30,7 +30,8 @@ func TestAgainstFlat(t *testing.T) {
 	againstFlat(t, func() (*Store, func()) { return new(Store), func() {} })
 }
 
-// againstFlat compares stores with flat memory. Each comes with what is to be called where no snapshot of it is left.
+// againstFlat compares stores with a flat byte slice. begin returns a new store, and a check to run whenever the store has no
+// live snapshots.
 func againstFlat(t *testing.T, begin func() (s *Store, settled func())) {
 	type kept struct {
 		s *Snapshot
@@ -166,7 +167,7 @@ func TestSparse(t *testing.T) {
 	}
 }
 
-// Run with -race: readers of snapshots beside the writer of the store (PAGE2).
+// Snapshots are read concurrently with writes to the store (PAGE2). Run with -race.
 func TestSnapshotReadsDuringWrites(t *testing.T) {
 	var s Store
 	var wg sync.WaitGroup
@@ -216,7 +217,7 @@ func BenchmarkSnapshotAndWrite(b *testing.B) {
 	}
 }
 
-// What the store leaves to a snapshot is what the snapshot has and the store has not.
+// Left counts the pages that a snapshot references but the store no longer does.
 func TestLeftToSnapshots(t *testing.T) {
 	var s Store
 	put := func(i uint64, b byte) {
