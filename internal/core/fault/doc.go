@@ -1,25 +1,25 @@
-// Package fault knows what is being broken on purpose: the faults that last until they are healed, and
-// what they add up to for each node. It breaks nothing itself: transport does links, faultfs disks.
+// Package fault describes injected faults that last until they are healed, and computes their combined effect on each node. It
+// does not inject them: package transport does that for links, and package faultfs for disks.
 //
 //	"slow 0 1 50ms" ─ Parse ─▶ Fault ─ Add ─▶ Set ─ For(node) ─▶ View ─▶ links, disk and clock of that node
 //	                             ▲              │
-//	                             └── String ────┴── JSON, to be kept: faults outlive the nodes that they trouble
+//	                             └── String ────┴── saved as JSON, because faults outlive the nodes that they affect
 //
-//	partition 0,1|2,3   no frame passes between the groups; a node that is in none keeps all its links
-//	partition 0>1       nothing that 0 sends reaches 1; what 1 sends arrives
-//	slow 0 1 50ms       each frame between the two is 50 ms longer under way, in each direction
-//	drop 0 1 10%        one frame in ten between the two is lost, in each direction
-//	drop replies 2 30%  node 2 makes the changes that clients ask for, but does not send three in ten of its replies
-//	disk full 2         nothing more can be written to the disk of node 2
+//	partition 0,1|2,3   no frame passes between the groups; a node in no group keeps all of its links
+//	partition 0>1       frames from 0 to 1 are lost; frames from 1 to 0 arrive
+//	slow 0 1 50ms       frames between the two nodes are delayed by 50 ms in each direction
+//	drop 0 1 10%        10% of the frames between the two nodes are lost in each direction
+//	drop replies 2 30%  node 2 applies the changes that clients request, but drops 30% of its replies
+//	disk full 2         writes to the disk of node 2 fail
 //	disk slow 2 100ms   each sync of the disk of node 2 takes 100 ms longer
-//	clock 2 +2s         the clock of node 2 is two seconds fast
-//	lie 2 old           node 2 shows old values of its registers; or other ones, none (silent), or each in turn (split)
+//	clock 2 +2s         the clock of node 2 is two seconds ahead
+//	lie 2 old           node 2 returns old register values; or forged ones (other), none (silent), or a mix (split)
 //
-//	FAULT1  Parse reads what String prints, and gets the same fault.
-//	FAULT2  Faults compose, in any order to the same View: a cut wins, delays and clocks add up to their limits,
-//	    losses a and b make 1-(1-a)(1-b), and of several lies silent wins, then split, then other.
-//	FAULT3  A View tells what a node does to the frames that it sends. A cut in both directions is in the Views of both.
-//	FAULT4  An id is given once: what was healed does not come back under its number.
+//	FAULT1  Parsing the result of String yields the same fault.
+//	FAULT2  Faults combine into the same View in any order. A cut takes precedence, delays and clock offsets add up to their
+//	    limits, and loss rates a and b give 1-(1-a)(1-b). Among lies, silent takes precedence, then split, then other.
+//	FAULT3  A View describes only the frames that its node sends. A cut in both directions appears in the Views of both nodes.
+//	FAULT4  IDs are never reused, even after a fault is healed.
 //
-// What happens once (kill, pause, corrupt) is no Fault of this package. Next: package faultfs.
+// One-time events (kill, pause, corrupt) are not Faults. Next: package faultfs.
 package fault

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// Kind is what a fault does.
+// Kind is the type of a fault.
 type Kind uint8
 
 const (
@@ -38,42 +38,42 @@ func (k Kind) String() string {
 	return fmt.Sprintf("kind_%d", uint8(k))
 }
 
-// Lie is how a node lies in its registers. The zero Lie is the truth.
+// Lie is a Byzantine behavior of a node's register replica. The zero Lie means that the node is honest.
 type Lie uint8
 
 const (
-	Old    Lie = iota + 1 // it acknowledges writes, and shows what it had before
-	Other                 // it shows a value that nobody has written, under a greater tag
-	Split                 // it shows readers such a value, an old one and the true one in turns
-	Silent                // it answers nothing
+	Old    Lie = iota + 1 // acknowledges writes, but returns the previous value
+	Other                 // returns a forged value with a higher tag
+	Split                 // returns a forged value, an old value and the true value in turn
+	Silent                // does not reply
 )
 
 var lies = [...]string{Old: "old", Other: "other", Split: "split", Silent: "silent"}
 
 func (l Lie) String() string { return lies[l] }
 
-// Lies lists the words for the ways to lie.
+// Lies returns the names of the lie modes.
 func Lies() []string { return slices.Clone(lies[1:]) }
 
 const (
-	MaxDelay = time.Minute    // of a frame or a sync, also by several faults together
-	MaxClock = 24 * time.Hour // that a clock is wrong by, also by several faults together
+	MaxDelay = time.Minute    // limit on the delay of a frame or sync, for one fault or several combined
+	MaxClock = 24 * time.Hour // limit on a clock offset, for one fault or several combined
 )
 
-// Fault is one thing that is wrong until it is healed. Which fields count depends on the kind.
+// Fault is an injected fault that lasts until it is healed. Kind determines which fields apply.
 type Fault struct {
-	ID     uint64 // within its Set; 0 outside
+	ID     uint64 // assigned by Set.Add; 0 before that
 	Kind   Kind
 	Groups [][]message.NodeID // Partition: two or more, disjoint. OneWay: the first cannot reach the second
-	Node   message.NodeID     // whose disk or clock it is, or who lies or drops replies; one end of Slow and Drop
+	Node   message.NodeID     // the affected node; for Slow and Drop, one end of the link
 	Other  message.NodeID     // the other end of Slow and Drop
 	By     time.Duration      // Slow, DiskSlow, Clock
 	Loss   float64            // Drop, DropReplies: percent, above 0
 	Lie    Lie                // Lying
-	Until  time.Time          // when it heals by itself; zero: never
+	Until  time.Time          // when the fault expires; zero means never
 }
 
-// String is the fault as Parse reads it.
+// String formats the fault in the syntax that Parse accepts.
 func (f Fault) String() string {
 	switch f.Kind {
 	case Partition:
@@ -121,7 +121,7 @@ func (f Fault) clone() Fault {
 	return f
 }
 
-// kept is a fault in JSON: the words say everything, the kind is there for readers.
+// faultJSON is the JSON form of a Fault. The text in Fault is authoritative; Kind is only informational.
 type faultJSON struct {
 	ID    uint64    `json:"id"`
 	Kind  string    `json:"kind"`
@@ -133,7 +133,7 @@ func (f Fault) MarshalJSON() ([]byte, error) {
 	return json.Marshal(faultJSON{f.ID, f.Kind.String(), f.String(), f.Until})
 }
 
-// UnmarshalJSON takes what MarshalJSON made, and refuses what Parse would refuse.
+// UnmarshalJSON decodes the output of MarshalJSON. It rejects any fault that Parse would reject.
 func (f *Fault) UnmarshalJSON(b []byte) error {
 	var k faultJSON
 	if err := json.Unmarshal(b, &k); err != nil {

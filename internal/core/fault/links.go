@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// CheckLinks refuses a fault on links that the topology does not have. No edges means that all nodes are linked.
+// CheckLinks returns an error for a link fault that affects no link of the topology. An empty edges means a full mesh.
 func (f Fault) CheckLinks(edges []message.Edge) error {
 	if len(edges) == 0 {
 		return nil

@@ -11,12 +11,12 @@ import (
 	"dmalloc/message"
 )
 
-// form is one way to write a fault.
+// form is the syntax of one fault command.
 type form struct {
-	prefix  string // how it begins
+	prefix  string // the keywords that start the command
 	usage   string
 	example string
-	args    int // words after the beginning
+	args    int // number of words after the prefix
 	parse   func(p *parser, words []string) Fault
 }
 
@@ -24,7 +24,7 @@ func forms() []form {
 	return []form{
 		{"partition", "partition A,B|C,D", "partition 0,1|2,3,4 or partition 0>1", 1, (*parser).partition},
 		{"slow", "slow A B DURATION", "slow 0 1 50ms", 3, (*parser).slow},
-		{"drop replies", "drop replies NODE PERCENT", "drop replies 2 30%", 2, (*parser).dropReplies}, // before drop, which begins alike
+		{"drop replies", "drop replies NODE PERCENT", "drop replies 2 30%", 2, (*parser).dropReplies}, // must precede its prefix, "drop"
 		{"drop", "drop A B PERCENT", "drop 0 1 10%", 3, (*parser).drop},
 		{"disk full", "disk full NODE", "disk full 2", 1, (*parser).diskFull},
 		{"disk slow", "disk slow NODE DURATION", "disk slow 2 100ms", 2, (*parser).diskSlow},
@@ -33,7 +33,7 @@ func forms() []form {
 	}
 }
 
-// Usages lists how faults are written, for help and completion.
+// Usages returns the syntax of each fault command, for help and completion.
 func Usages() []string {
 	var all []string
 	for _, f := range forms() {
@@ -42,7 +42,7 @@ func Usages() []string {
 	return all
 }
 
-// Parse reads a fault from the words of a command, in a cluster with that many nodes. Errors are one line.
+// Parse parses the words of a fault command for a cluster with the given number of nodes. Error messages are a single line.
 func Parse(words []string, nodes int) (Fault, error) {
 	if len(words) == 0 {
 		return Fault{}, message.Errorf(message.InvalidArgument, "no fault specified: expected one of %s", strings.Join(Usages(), "; "))
@@ -73,7 +73,7 @@ func Parse(words []string, nodes int) (Fault, error) {
 	return Fault{}, message.Errorf(message.InvalidArgument, "unknown fault %s: expected one of %s", message.Quote(words[0]), strings.Join(Usages(), "; "))
 }
 
-// parser keeps the first thing that is wrong.
+// parser parses the arguments of a command, and records the first error.
 type parser struct {
 	nodes int
 	err   error
@@ -131,7 +131,7 @@ func (p *parser) dropReplies(w []string) Fault {
 	return Fault{Kind: DropReplies, Node: p.node(w[0]), Loss: p.loss(w[1], "replies")}
 }
 
-// loss reads the percentage of something that is lost.
+// loss parses a loss rate in percent. of names what is lost, for error messages.
 func (p *parser) loss(word, of string) float64 {
 	number, ok := strings.CutSuffix(word, "%")
 	loss, err := strconv.ParseFloat(number, 64)

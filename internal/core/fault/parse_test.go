@@ -39,7 +39,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// Each refusal is one line that names what is wrong and what to do.
+// Each error is one line that says what is wrong and what to do.
 func TestParseRefuses(t *testing.T) {
 	for _, bad := range []struct {
 		words string
@@ -179,7 +179,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// Every kind has its word and its form.
+// Every kind has a name and a command syntax.
 func TestEveryKindHasASyntax(t *testing.T) {
 	made := map[Kind]bool{}
 	for _, form := range forms() {

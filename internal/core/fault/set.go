@@ -10,16 +10,16 @@ import (
 	"dmalloc/message"
 )
 
-// MaxFaults bounds a Set. Beyond it Add says Busy.
+// MaxFaults is the most faults in a Set. Beyond that, Add fails with Busy.
 const MaxFaults = 256
 
-// Set holds the faults of a cluster in the order of their beginning. The zero value has none.
+// Set holds the active faults of a cluster, in the order in which they were added. The zero Set is empty.
 type Set struct {
-	last   uint64 // id given last; never smaller than any in faults
+	last   uint64 // the last ID assigned; at least as high as every ID in faults
 	faults []Fault
 }
 
-// Add begins a fault and returns it with its id.
+// Add adds a fault, and returns it with its ID set.
 func (s *Set) Add(f Fault) (Fault, error) {
 	if len(s.faults) >= MaxFaults {
 		return Fault{}, message.Errorf(message.Busy, "the limit of %d active faults has been reached; run `heal` before adding %s", MaxFaults, f)
@@ -31,7 +31,7 @@ func (s *Set) Add(f Fault) (Fault, error) {
 	return f.clone(), nil
 }
 
-// List is a copy of the faults in the order of their beginning.
+// List returns a copy of the faults, oldest first.
 func (s Set) List() []Fault {
 	all := make([]Fault, len(s.faults))
 	for i, f := range s.faults {
@@ -40,17 +40,17 @@ func (s Set) List() []Fault {
 	return all
 }
 
-// Heal ends the faults that are chosen and returns them.
+// Heal removes the faults that match c, and returns them.
 func (s *Set) Heal(c Choice) []Fault {
 	return s.end(c.matches)
 }
 
-// Expire ends the faults whose time is over and returns them.
+// Expire removes the faults that have expired by now, and returns them.
 func (s *Set) Expire(now time.Time) []Fault {
 	return s.end(func(f Fault) bool { return !f.Until.IsZero() && !f.Until.After(now) })
 }
 
-// Next is when Expire has something to do, and false if no fault ends by itself.
+// Next returns the earliest expiry time, or false if no fault has one.
 func (s Set) Next() (first time.Time, ok bool) {
 	for _, f := range s.faults {
 		if !f.Until.IsZero() && (!ok || f.Until.Before(first)) {
@@ -73,17 +73,17 @@ func (s *Set) end(match func(Fault) bool) (ended []Fault) {
 	return ended
 }
 
-// Choice is what to heal. The zero value is everything.
+// Choice selects faults to heal. The zero Choice selects all.
 type Choice struct {
-	ID    uint64 // this one; 0: any
-	Kinds []Kind // of these kinds; none: any
+	ID    uint64 // 0 matches any ID
+	Kinds []Kind // empty matches any kind
 }
 
 func (c Choice) matches(f Fault) bool {
 	return (c.ID == 0 || f.ID == c.ID) && (len(c.Kinds) == 0 || slices.Contains(c.Kinds, f.Kind))
 }
 
-// chosen are the words after heal. Both directions of partition go by one word, for one command makes both.
+// healChoices maps the arguments of `heal` to kinds. "partition" includes OneWay, because the same command creates both.
 var healChoices = []struct {
 	words string
 	kinds []Kind
@@ -98,7 +98,7 @@ var healChoices = []struct {
 	{"lie", []Kind{Lying}},
 }
 
-// ParseChoice reads what to heal: nothing for everything, the number of a fault, or a kind.
+// ParseChoice parses the arguments of `heal`: a fault's ID, a kind, or nothing to select all faults.
 func ParseChoice(words []string) (Choice, error) {
 	joined := strings.Join(words, " ")
 	if joined == "" {
@@ -118,7 +118,7 @@ func ParseChoice(words []string) (Choice, error) {
 		"cannot heal %s: expected a fault number from `faults`, one of %s, or no argument to heal all faults", message.Quote(joined), strings.Join(known, ", "))
 }
 
-// keptSet is a Set in JSON.
+// setJSON is the JSON form of a Set.
 type setJSON struct {
 	Last   uint64  `json:"last"`
 	Faults []Fault `json:"faults"`
@@ -128,7 +128,7 @@ func (s Set) MarshalJSON() ([]byte, error) {
 	return json.Marshal(setJSON{s.last, s.List()})
 }
 
-// UnmarshalJSON takes what MarshalJSON made. What an older file could not have held is refused.
+// UnmarshalJSON decodes the output of MarshalJSON. It rejects input that no valid Set could have produced.
 func (s *Set) UnmarshalJSON(b []byte) error {
 	var k setJSON
 	if err := json.Unmarshal(b, &k); err != nil {

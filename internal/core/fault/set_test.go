@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// set makes a Set of commands.
+// set builds a Set from fault commands.
 func set(t *testing.T, commands ...string) *Set {
 	t.Helper()
 	s := new(Set)
@@ -161,7 +161,7 @@ func TestFor(t *testing.T) {
 	}
 }
 
-// FAULT2, FAULT3: the Views are what each fault says by itself, whatever the order, also after a turn through JSON.
+// FAULT2, FAULT3: a View combines the effects of the individual faults, in any order and after a JSON round trip.
 func TestFaultsCompose(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		const nodes = 5
@@ -212,7 +212,7 @@ func TestFaultsCompose(t *testing.T) {
 	})
 }
 
-// cuts says whether a fault alone keeps the one node's frames from the other.
+// cuts reports whether f alone blocks the frames that node from sends to node to.
 func cuts(f Fault, from, to message.NodeID) bool {
 	in := map[message.NodeID]int{}
 	for i, g := range f.Groups {
@@ -252,7 +252,7 @@ func TestJSON(t *testing.T) {
 	}
 }
 
-// Nobody who holds a fault can change the Set by it.
+// Modifying a Fault that was passed to or returned by a Set does not change the Set.
 func TestSetCopiesFaults(t *testing.T) {
 	f := Fault{Kind: Partition, Groups: [][]message.NodeID{{0}, {1}}}
 	var s Set

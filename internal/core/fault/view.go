@@ -8,33 +8,33 @@ import (
 	"dmalloc/message"
 )
 
-// Link is what a node does to the frames that it sends to another. The zero value is a healthy link.
+// Link describes the faults that a node applies to the frames it sends to one peer. The zero Link is healthy.
 type Link struct {
 	Cut   bool          `json:"cut,omitempty"`
 	Delay time.Duration `json:"delay,omitempty"`
-	Drop  float64       `json:"drop,omitempty"` // share lost, 0 to 1
+	Drop  float64       `json:"drop,omitempty"` // fraction lost, 0 to 1
 }
 
-// View is what the faults are to one node. The launcher sends it to the node as JSON.
+// View is the combined effect of all faults on one node. The launcher sends it to the node as JSON.
 type View struct {
-	Links    map[message.NodeID]Link `json:"links,omitempty"` // by the node at the other end; a healthy link is not there
+	Links    map[message.NodeID]Link `json:"links,omitempty"` // by peer; healthy links are omitted
 	DiskFull bool                    `json:"disk_full,omitempty"`
 	DiskSlow time.Duration           `json:"disk_slow,omitempty"` // added to each sync
-	Clock    time.Duration           `json:"clock,omitempty"`     // added to what the clock says
+	Clock    time.Duration           `json:"clock,omitempty"`     // added to the clock's time
 	Lie      Lie                     `json:"lie,omitempty"`
-	// DropReplies is the share, 0 to 1, of the replies to clients' changes that the node does not send.
+	// DropReplies is the fraction, from 0 to 1, of its replies to clients' changes that the node drops.
 	DropReplies float64 `json:"drop_replies,omitempty"`
 }
 
-// Healthy says that nothing is wrong.
+// Healthy reports whether no fault affects the node.
 func (v View) Healthy() bool {
 	return len(v.Links) == 0 && !v.DiskFull && v.DiskSlow == 0 && v.Clock == 0 && v.Lie == 0 && v.DropReplies == 0
 }
 
-// For adds up the faults for a node in a cluster with that many nodes (FAULT2, FAULT3).
+// For combines the faults that affect node, in a cluster with the given number of nodes (FAULT2, FAULT3).
 func (s Set) For(node message.NodeID, nodes int) View {
 	v := View{Links: map[message.NodeID]Link{}}
-	// Products of fractions depend on their order in the last bit, hence the fixed one.
+	// Floating-point products depend on the order of their factors, so sort the faults by loss rate.
 	faults := slices.Clone(s.faults)
 	slices.SortFunc(faults, func(a, b Fault) int { return cmp.Compare(a.Loss, b.Loss) })
 	for _, f := range faults {
@@ -63,7 +63,7 @@ func (s Set) For(node message.NodeID, nodes int) View {
 			}
 		}
 	}
-	// Limits come last, so that the order of faults does not matter. MaxFaults of the largest do not overflow.
+	// Apply the limits last, so that the order of faults does not matter. Even MaxFaults maximal values cannot overflow.
 	v.DiskSlow = min(v.DiskSlow, MaxDelay)
 	v.Clock = max(-MaxClock, min(v.Clock, MaxClock))
 	for n, l := range v.Links {
@@ -73,7 +73,7 @@ func (s Set) For(node message.NodeID, nodes int) View {
 	return v
 }
 
-// part cuts the links over which the node may not send.
+// addPartition cuts the links on which partition f prevents node from sending.
 func (v *View) addPartition(f Fault, node message.NodeID, nodes int) {
 	own := slices.IndexFunc(f.Groups, func(g []message.NodeID) bool { return slices.Contains(g, node) })
 	if own < 0 || f.Kind == OneWay && own > 0 {
@@ -90,7 +90,7 @@ func (v *View) addPartition(f Fault, node message.NodeID, nodes int) {
 	}
 }
 
-// trouble delays or loses what goes to the other end, if the node is an end.
+// addLinkFault adds the delay or loss of f to the node's link, if node is one of its ends.
 func (v *View) addLinkFault(f Fault, node message.NodeID, nodes int) {
 	other := f.Other
 	if other == node {
