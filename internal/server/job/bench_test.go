@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// goModule compiles a program of testdata, once a test.
+// goModule builds a program in testdata for WebAssembly.
 func goModule(t testing.TB, name string) []byte {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), name+".wasm")
@@ -25,7 +25,7 @@ func goModule(t testing.TB, name string) []byte {
 	return b
 }
 
-// spin adds up n numbers in a loop of some instructions.
+// spin returns a module that adds n numbers in a short loop.
 func spin(n int32) asm {
 	body := cat(con32(n), []byte{0x21, 0}, loop,
 		[]byte{0x20, 1, 0x20, 0, 0x6a, 0x21, 1}, // sum += i
@@ -33,7 +33,7 @@ func spin(n int32) asm {
 	return asm{bodies: [][]byte{body}, locals: [][]byte{cat(u(1), u(2), []byte{0x7f})}, data: "1"}
 }
 
-// What a job costs by itself: with its module compiled before and not, by both ways to run modules.
+// BenchmarkJob measures the overhead of a job, with a cold and a warm module cache, for the compiler and the interpreter.
 func BenchmarkJob(b *testing.B) {
 	lines := goModule(b, "lines")
 	empty := asm{bodies: [][]byte{nil}}.bytes()
@@ -75,7 +75,7 @@ func BenchmarkJob(b *testing.B) {
 	})
 }
 
-// What a compiled module takes of memory, for costFactor.
+// BenchmarkCompiledMemory measures the memory of a compiled module, which is the basis of costFactor.
 func BenchmarkCompiledMemory(b *testing.B) {
 	lines := goModule(b, "lines")
 	rss := func() int {

@@ -9,10 +9,10 @@ import (
 	"dmalloc/message"
 )
 
-// builtin is a job that every node knows. It touches data by its task alone, as a module does.
+// builtin is a job that is compiled into every node. Like a module, it accesses data only through its task.
 type builtin struct {
 	name, help string
-	run        func(ctx context.Context, t *task) (any, error) // the answer is encoded as JSON
+	run        func(ctx context.Context, t *task) (any, error) // the result is encoded as JSON
 }
 
 func builtins() []builtin {
@@ -24,10 +24,10 @@ func builtins() []builtin {
 	}
 }
 
-// Builtin says whether every node knows a job of this name.
+// Builtin reports whether name is a built-in job.
 func Builtin(name string) bool { return Help(name) != "" }
 
-// Builtins names the jobs that every node knows, in order.
+// Builtins returns the names of the built-in jobs, sorted.
 func Builtins() []string {
 	var names []string
 	for _, b := range builtins() {
@@ -36,7 +36,7 @@ func Builtins() []string {
 	return names
 }
 
-// Help is one line about a built-in, empty for what is none.
+// Help returns a one-line description of a built-in job, or "" for any other name.
 func Help(name string) string {
 	for _, b := range builtins() {
 		if b.name == name {
@@ -64,8 +64,7 @@ func runBuiltin(ctx context.Context, t *task) ([]byte, error) {
 	return nil, message.Errorf(message.NoSuchJob, "unknown built-in job; use one of %s", fmt.Sprint(Builtins()))
 }
 
-// arguments reads a built-in's arguments into v. What it does not know is refused, for it would be
-// silently ignored.
+// arguments decodes a built-in's arguments into v. It rejects unknown fields, which would otherwise be ignored silently.
 func (t *task) arguments(v any) error {
 	if len(t.request.Args) == 0 || string(t.request.Args) == "null" {
 		return nil

@@ -40,7 +40,7 @@ func TestBuiltins(t *testing.T) {
 	for _, c := range []struct {
 		job, args string
 		addresses []message.JobAddress
-		want      string // the answer
+		want      string // the result
 		code      message.Code
 		wantText  string
 	}{
@@ -100,7 +100,7 @@ func TestBuiltinsHaveHelp(t *testing.T) {
 	}
 }
 
-// However data is cut into pieces, built-ins say what a simple program says of the whole.
+// However the data is split into chunks, the built-ins agree with a simple computation over the whole input.
 func TestBuiltinsIgnoreChunkBoundaries(t *testing.T) {
 	runner := newRunner(t, Config{})
 	rapid.Check(t, func(t *rapid.T) {
@@ -158,7 +158,7 @@ func TestBuiltinsIgnoreChunkBoundaries(t *testing.T) {
 	})
 }
 
-// grep's answer stays within what a result may have, and says that there is more.
+// grep's result stays within the size limit, and reports that there are more matches.
 func TestGrepBounded(t *testing.T) {
 	long := strings.Repeat(strings.Repeat("\x01", 2000)+"\n", 3000)
 	s := newStore(map[message.JobAddress]string{reg(1): long, reg(2): strings.Repeat("x", 3*maxLine) + "y\nz"})

@@ -13,42 +13,41 @@ import (
 )
 
 const (
-	maxCached      = 16        // modules kept compiled
-	maxCachedBytes = 256 << 20 // of memory that they are thought to take
-	costFactor     = 16        // bytes of memory that a byte of a module is thought to take; measured with programs in Go
+	maxCached      = 16        // compiled modules
+	maxCachedBytes = 256 << 20 // estimated memory of all compiled modules
+	costFactor     = 16        // estimated bytes of memory per byte of a module; measured with Go programs
 )
 
-// cache keeps modules compiled, by the hash of their bytes. Beyond its bounds the one that was used
-// least recently goes; one that is in use stays until its jobs end.
+// cache is an LRU cache of compiled modules, keyed by their SHA-256. It never evicts a module that is in use.
 type cache struct {
 	config       wazero.RuntimeConfig
-	limit        uint64        // bytes of memory of a job
-	maxCompiling int           // modules that wait to be compiled, or are
-	compiler     chan struct{} // held by the one that compiles: it takes a whole core
+	limit        uint64        // a job's memory limit, in bytes
+	maxCompiling int           // limit on queued and running compilations
+	compiler     chan struct{} // semaphore for one compilation at a time, because each uses a whole core
 
 	mu        sync.Mutex
 	entries   map[string]*entry
-	clock     uint64 // grows with each use
+	clock     uint64 // incremented on each lookup
 	compiling int
 	closed    bool
-	done      sync.WaitGroup // of those that compile
+	done      sync.WaitGroup // the compiling goroutines
 }
 
-// entry is a module that is compiled, or will be when ready is closed. Then c or err is set.
+// entry is a cached module. Either c or err is set before ready is closed.
 type entry struct {
 	ready    chan struct{}
 	c        *compiled
 	err      error
-	refs     int    // those that use it or wait for it
-	lastUsed uint64 // when it was last asked for, by the cache's clock
+	refs     int    // jobs that use the module or wait for it
+	lastUsed uint64 // cache.clock at the last lookup
 }
 
 func newCache(config wazero.RuntimeConfig, limit uint64, maxCompiling int) *cache {
 	return &cache{config: config, limit: limit, maxCompiling: maxCompiling, compiler: make(chan struct{}, 1), entries: make(map[string]*entry)}
 }
 
-// get is the module, compiled, until release is called. It waits for a compilation, which goes on if ctx
-// ends: it cannot be stopped, and whoever asks next will need it.
+// get returns the compiled module, which stays valid until release is called. It waits for the compilation if necessary. The
+// compilation continues if ctx ends, because it cannot be canceled and the next request will need it.
 func (c *cache) get(ctx context.Context, hash string, module []byte) (m *compiled, release func(), err error) {
 	e, err := c.entry(hash, module)
 	if err != nil {
@@ -71,7 +70,7 @@ func (c *cache) get(ctx context.Context, hash string, module []byte) (m *compile
 	return e.c, release, nil
 }
 
-// entry finds or begins it, and takes a reference.
+// entry returns the module's entry with a reference taken. It starts the compilation if the module is not cached.
 func (c *cache) entry(hash string, module []byte) (*entry, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -120,7 +119,7 @@ func (c *cache) release(e *entry) {
 	c.evict()
 }
 
-// shrink closes what is over the bounds and in nobody's use. The mutex is held.
+// evict closes unused modules until the cache is within its limits, or all of them if it is closed. c.mu is held.
 func (c *cache) evict() {
 	for {
 		count, bytes, oldest := 0, 0, ""
@@ -142,7 +141,7 @@ func (c *cache) evict() {
 	}
 }
 
-// close waits for compilations and closes every module. No job may run any more.
+// close waits for compilations and closes every module. All jobs must have ended.
 func (c *cache) close() {
 	c.mu.Lock()
 	c.closed = true

@@ -8,23 +8,23 @@ import (
 	"dmalloc/message"
 )
 
-// Data is what a job may touch. The node implements it with its client. Its methods are called from one
-// goroutine at a time for one job, and must return soon after ctx ends.
+// Data gives a job access to registers and the heap. Package dispatch implements it with the node's client. A job calls its
+// methods from one goroutine at a time. They must return soon after ctx is done.
 type Data interface {
-	// Size is how many bytes there are: the value's length, or the allocation's from the address on.
-	// NotWritten and NotAllocated say that there is nothing.
+	// Size returns the length of a register's value, or the bytes from a heap address to the end of its allocation. If there is
+	// no data, the error is NotWritten or NotAllocated.
 	Size(ctx context.Context, a message.JobAddress) (size uint64, err error)
-	// ReadAt fills p from offset on and says how much it got: less than len(p) only at the end of what
-	// there is, with io.EOF or without. It does not keep p.
+	// ReadAt reads into p from an offset. It returns fewer than len(p) bytes only at the end of the data, with or without io.EOF.
+	// It must not retain p.
 	ReadAt(ctx context.Context, p []byte, a message.JobAddress, offset uint64) (int, error)
-	// WriteAt replaces a register's value, with an offset of 0, or bytes within a heap block. It may keep p.
+	// WriteAt replaces a register's value (offset must be 0), or overwrites bytes within a heap block. It may retain p.
 	WriteAt(ctx context.Context, p []byte, a message.JobAddress, offset uint64) error
 }
 
-// Bytes counts the bytes that a job read, by the position of the address in its request.
+// Bytes counts the bytes that a job read from each address, in the order of the request.
 type Bytes []uint64
 
-// Sum is all of them.
+// Sum returns the total over all addresses.
 func (b Bytes) Sum() (n uint64) {
 	for _, read := range b {
 		n += read
@@ -37,22 +37,22 @@ const (
 	readSize  = message.MaxData // bytes that a module reads at a time: one linearizable read
 )
 
-// task is one job that runs: the only way by which its code reaches data, and where it is counted.
+// task is a running job. All data access goes through it, and it counts the bytes read.
 type task struct {
 	request message.JobRequest
 	data    Data
 	read    Bytes
-	cancel  func(cause error) // ends the job's context
-	outage  error             // why the data was unavailable when the job's time ended, if it was
+	cancel  func(cause error) // cancels the job's context
+	outage  error             // set if the job ran out of time while its data was unavailable
 }
 
-// size is what Data says, with the address in the error.
+// size returns the size of the data at address i.
 func (t *task) size(ctx context.Context, i int) (uint64, error) {
 	n, err := t.data.Size(ctx, t.request.Addresses[i])
 	return n, t.finishCall(ctx, i, err)
 }
 
-// readAt reads and counts. At the end of the data it returns 0 and no error.
+// readAt reads from address i and counts the bytes. At the end of the data, it returns 0 and no error.
 func (t *task) readAt(ctx context.Context, i int, p []byte, offset uint64) (int, error) {
 	n, err := t.data.ReadAt(ctx, p, t.request.Addresses[i], offset)
 	n = max(0, min(n, len(p)))
@@ -63,7 +63,7 @@ func (t *task) readAt(ctx context.Context, i int, p []byte, offset uint64) (int,
 	return n, t.finishCall(ctx, i, err)
 }
 
-// writeAt hands a copy on, for Data may keep what it gets longer than the job's memory exists.
+// writeAt writes a copy of p to address i, because Data may retain it after the job's memory has been unmapped.
 func (t *task) writeAt(ctx context.Context, i int, p []byte, offset uint64) error {
 	a := t.request.Addresses[i]
 	if !a.Heap && offset != 0 {
@@ -72,7 +72,7 @@ func (t *task) writeAt(ctx context.Context, i int, p []byte, offset uint64) erro
 	return t.finishCall(ctx, i, t.data.WriteAt(ctx, append([]byte(nil), p...), a, offset))
 }
 
-// outcome is name for the result of a call of Data, and notes an outage that has used up the job's time.
+// finishCall annotates the error of a Data call, and records it if an outage has used up the job's time.
 func (t *task) finishCall(ctx context.Context, i int, err error) error {
 	err = t.annotate(i, err)
 	if code := message.CodeOf(err); ctx.Err() != nil && (code == message.Unavailable || code == message.Leased) {
@@ -81,7 +81,7 @@ func (t *task) finishCall(ctx context.Context, i int, err error) error {
 	return err
 }
 
-// name says in an error which address it is about.
+// annotate adds address i to an error's text.
 func (t *task) annotate(i int, err error) error {
 	if err == nil {
 		return nil
@@ -94,7 +94,7 @@ func (t *task) annotate(i int, err error) error {
 	return &message.Error{Code: message.CodeOf(err), Text: kind + " " + a.String(), Err: err}
 }
 
-// pieces reads the whole of address i in order and hands it on; p is valid until use returns.
+// readChunks reads all data at address i in order, and calls use for each chunk. p is valid until use returns.
 func (t *task) readChunks(ctx context.Context, i int, buf []byte, use func(p []byte) error) error {
 	size, err := t.size(ctx, i)
 	if err != nil {
@@ -109,7 +109,7 @@ func (t *task) readChunks(ctx context.Context, i int, buf []byte, use func(p []b
 			return err
 		}
 		if n == 0 {
-			return nil // it became shorter meanwhile
+			return nil // the data has shrunk since the call of size
 		}
 		if err := use(buf[:n]); err != nil {
 			return t.annotate(i, err)

@@ -16,18 +16,18 @@ import (
 	"github.com/tetratelabs/wazero/sys"
 )
 
-// compiled is a module that can be instantiated, any number of times at once. It has an engine of its
-// own, so that closing it gives back all that it ever cost.
+// compiled is a module that can have any number of concurrent instances. It has its own wazero runtime, so that closing it frees
+// everything that it allocated.
 type compiled struct {
 	runtime   wazero.Runtime
 	module    wazero.CompiledModule
 	entry     []string // functions to call, in order
-	hasMemory bool     // it has one
-	cost      int      // bytes that it is counted with in the cache
+	hasMemory bool     // the module defines a memory
+	cost      int      // estimated bytes of memory, for the cache's limit
 }
 
-// compile judges a module and makes machine code of it. It cannot be stopped, so it takes no context;
-// the bounds in rewrite.go keep it short.
+// compile validates and compiles a module. It takes no context, because compilation cannot be canceled. The limits in rewrite.go
+// keep it short.
 func compile(module []byte, config wazero.RuntimeConfig, limit uint64) (_ *compiled, err error) {
 	ready, err := prepare(module, limit)
 	if err != nil {
@@ -36,7 +36,7 @@ func compile(module []byte, config wazero.RuntimeConfig, limit uint64) (_ *compi
 	ctx := context.Background()
 	c := &compiled{hasMemory: ready.hasMemory, cost: len(ready.code) * costFactor}
 	defer func() {
-		if r := recover(); r != nil { // an engine's defect must not end the node
+		if r := recover(); r != nil { // a bug in the engine must not crash the node
 			err = invalidModule("the WebAssembly runtime panicked: %v", r)
 		}
 		if err != nil && c.runtime != nil {
@@ -67,7 +67,7 @@ func compile(module []byte, config wazero.RuntimeConfig, limit uint64) (_ *compi
 
 func (c *compiled) close() { _ = c.runtime.Close(context.Background()) }
 
-// checkImports compares what the module wants with what there is.
+// checkImports verifies that every imported function exists and has the expected signature.
 func (c *compiled) checkImports() error {
 	if len(c.module.ImportedFunctions()) > 0 && !c.hasMemory {
 		return invalidModule("it imports functions but defines no memory, which they require")
@@ -100,7 +100,7 @@ func signature(f api.FunctionDefinition) string {
 	return words(f.ParamTypes()) + " -> " + words(f.ResultTypes())
 }
 
-// findEntry decides how the module is started: run, after _initialize if there is one, or _start.
+// findEntry chooses the entry points: run, preceded by _initialize if that exists, or else _start.
 func (c *compiled) findEntry() error {
 	exports := c.module.ExportedFunctions()
 	switch {
@@ -121,7 +121,7 @@ func (c *compiled) findEntry() error {
 	return nil
 }
 
-// run instantiates the module for one task, calls it, and leaves nothing of it behind.
+// run instantiates the module for one task, calls its entry points, and frees the instance.
 func (c *compiled) run(ctx context.Context, t *task, limit uint64) (result []byte, err error) {
 	mem := &memory{ctx: ctx, limit: limit}
 	defer mem.release()
@@ -136,11 +136,11 @@ func (c *compiled) run(ctx context.Context, t *task, limit uint64) (result []byt
 		}
 	}()
 	ctx = experimental.WithMemoryAllocator(context.WithValue(ctx, callKey{}, state), mem)
-	// No files, environment, sockets, and neither real time nor real dice: the engine's own clock and
-	// random numbers are the same in each run.
+	// The module gets no files, environment or sockets. The engine's default clock and random numbers are fake, and the same in
+	// every run (JOB1).
 	args := t.request.Args
 	if len(args) == 0 {
-		args = []byte("{}") // programs decode JSON before anything else, and nothing is none
+		args = []byte("{}") // programs start by decoding their input, and empty input is not valid JSON
 	}
 	config := wazero.NewModuleConfig().WithName("").WithStartFunctions().WithArgs(t.request.Job).
 		WithStdin(bytes.NewReader(args)).WithStdout(out).WithStderr(stderr)
@@ -156,7 +156,7 @@ func (c *compiled) run(ctx context.Context, t *task, limit uint64) (result []byt
 		err = nil
 	}
 	if err == nil {
-		err = context.Cause(ctx) // it was told to stop, and ended by itself before it noticed
+		err = context.Cause(ctx) // the job may have been canceled, and have finished before it noticed
 	}
 	if err != nil {
 		return nil, err
@@ -167,7 +167,7 @@ func (c *compiled) run(ctx context.Context, t *task, limit uint64) (result []byt
 	return out.Bytes(), nil
 }
 
-// failure says why a module failed, as far as it can be known.
+// explainFailure converts the engine's error into the job's error, with whatever is known about the cause.
 func explainFailure(ctx context.Context, err error, state *callState, mem *memory, stderr *tailBuffer) error {
 	cause := context.Cause(ctx)
 	var exit *sys.ExitError
@@ -195,7 +195,7 @@ func explainFailure(ctx context.Context, err error, state *callState, mem *memor
 	return message.Errorf(message.JobFailed, "%s", text)
 }
 
-// trap is the engine's error without its own words and without the stack of Go.
+// trapText formats a trap without wazero's boilerplate and without the Go stack trace.
 func trapText(err error) string {
 	s, _, _ := strings.Cut(err.Error(), "\n\nGo runtime stack trace:")
 	s = strings.TrimPrefix(s, "wasm error: ")

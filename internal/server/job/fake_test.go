@@ -15,12 +15,12 @@ import (
 	"dmalloc/message"
 )
 
-// store is Data in memory. It answers from a copy of what it has, and can be made to fail.
+// store is an in-memory Data that can be made to fail.
 type store struct {
 	mu    sync.Mutex
 	cells map[message.JobAddress][]byte
 	fail  error
-	step  int // most bytes that one ReadAt answers, all if 0
+	step  int // maximum bytes per ReadAt; 0 means no limit
 }
 
 func newStore(cells map[message.JobAddress]string) *store {
@@ -74,7 +74,7 @@ func (s *store) WriteAt(_ context.Context, p []byte, a message.JobAddress, offse
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !a.Heap {
-		s.cells[a] = p // it may keep it
+		s.cells[a] = p // Data may retain p
 		return nil
 	}
 	if offset+uint64(len(p)) > uint64(len(s.cells[a])) {
@@ -88,7 +88,7 @@ func request(name, args string, addresses ...message.JobAddress) message.JobRequ
 	return message.JobRequest{Job: name, Args: json.RawMessage(args), Addresses: addresses}
 }
 
-// bring is the Module that a node would fetch.
+// moduleOf returns a Module that yields the given bytes.
 func moduleOf(module []byte) Module {
 	return func(context.Context) (string, []byte, error) {
 		sum := sha256.Sum256(module)
@@ -102,7 +102,7 @@ func newRunner(t testing.TB, c Config) *Runner {
 	return r
 }
 
-// failed checks an error's class and that its text has each word.
+// wantError checks an error's code, and that its text contains each of the words.
 func wantError(t *testing.T, err error, code message.Code, words ...string) {
 	t.Helper()
 	if message.CodeOf(err) != code || err == nil {

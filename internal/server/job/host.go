@@ -11,22 +11,22 @@ import (
 	"github.com/tetratelabs/wazero/api"
 )
 
-// hostModule is the name of the module that modules import to reach their data.
+// hostModule is the import name of the host functions, through which modules access their data.
 const hostModule = "dmalloc"
 
-// call is a running module's side of its task. It travels in the context that the engine hands to the
-// functions below, since one set of them serves all instances.
+// callState is the state of the host functions for one running module. All instances share the same functions, so the state is
+// passed in the context.
 type callState struct {
 	*task
-	buf       []byte // of reads, Go's own: Data never sees the module's memory
-	result    []byte // what result was last given
+	buf       []byte // read buffer on Go's heap, so that Data never sees the module's memory
+	result    []byte // the argument of the last call of result
 	hasResult bool
-	lastErr   error // the last refusal that a function returned as a number
+	lastErr   error // the last error that a host function returned as a code
 }
 
 type callKey struct{}
 
-// function is one that modules can import. Arguments and result are in stack, as the engine has it.
+// hostFunction is a function that modules can import. Following wazero's convention, stack holds its arguments and its result.
 type hostFunction struct {
 	name    string
 	params  []api.ValueType
@@ -39,7 +39,7 @@ const (
 	i64 = api.ValueTypeI64
 )
 
-// functions is what module dmalloc has. What is not here cannot be done.
+// hostFunctions returns all functions of module dmalloc.
 func hostFunctions() []hostFunction {
 	return []hostFunction{
 		{"addresses", nil, []api.ValueType{i32}, func(c *callState, _ context.Context, _ api.Memory, stack []uint64) {
@@ -58,7 +58,7 @@ func hostFunctions() []hostFunction {
 	}
 }
 
-// buildHost puts the functions into a runtime.
+// buildHost registers the host functions with a runtime.
 func buildHost(ctx context.Context, r wazero.Runtime) error {
 	b := r.NewHostModuleBuilder(hostModule)
 	for _, f := range hostFunctions() {
@@ -71,13 +71,13 @@ func buildHost(ctx context.Context, r wazero.Runtime) error {
 	return err
 }
 
-// refused is the number that a function returns for an error: its code, negative.
+// errorCode records err, and returns the value that reports it to the module: the negated error code.
 func (c *callState) errorCode(err error) uint64 {
 	c.lastErr = err
 	return api.EncodeI64(-int64(message.CodeOf(err)))
 }
 
-// position is the first argument: which of the addresses is meant.
+// addressIndex returns the first argument, which is an index into the job's addresses.
 func (c *callState) addressIndex(stack []uint64) (int, error) {
 	i := api.DecodeU32(stack[0])
 	if uint64(i) >= uint64(len(c.request.Addresses)) {
@@ -86,7 +86,7 @@ func (c *callState) addressIndex(stack []uint64) (int, error) {
 	return int(i), nil
 }
 
-// checkOffset refuses what is negative to a module, so that no sum of offset and length overflows.
+// checkOffset rejects offsets that are negative as an i64, so that adding a length cannot overflow.
 func checkOffset(offset uint64) error {
 	if int64(offset) < 0 {
 		return message.Errorf(message.OutOfBounds, "offset %d is negative", int64(offset))
@@ -94,8 +94,8 @@ func checkOffset(offset uint64) error {
 	return nil
 }
 
-// view is a piece of the module's own memory. A module that names what it does not have is defect: it
-// ends as it would if it had read there itself.
+// guestSlice returns a range of the module's memory. If the range is out of bounds, it panics, which ends the module just as an
+// out-of-bounds load would.
 func guestSlice(mem api.Memory, what string, ptr, n uint64) []byte {
 	p, n32 := uint32(ptr), uint32(n)
 	if n32 == 0 {
@@ -191,7 +191,7 @@ func (c *callState) argsRead(_ context.Context, mem api.Memory, stack []uint64) 
 	stack[0] = uint64(copy(guestSlice(mem, "args_read", stack[0], uint64(len(args))), args))
 }
 
-// setResult keeps a copy; if a module calls it again, the last one counts.
+// setResult copies the module's result. If the module calls it several times, the last call wins.
 func (c *callState) setResult(_ context.Context, mem api.Memory, stack []uint64) {
 	if uint32(stack[1]) > message.MaxJobResult {
 		panic(errResultTooLarge)

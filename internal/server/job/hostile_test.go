@@ -10,10 +10,10 @@ import (
 	"dmalloc/message"
 )
 
-// fill is a bulk instruction over all of 1024 pages.
+// fill is a memory.fill of 1024 pages.
 var fill = cat(con32(0), con32(1), con32(1024*wasmPage-1), []byte{0xfc, 11, 0})
 
-// Each of these fails alone, with a reason, and soon after its time.
+// hostile returns modules that must fail with a clear reason, in time, and without affecting other jobs.
 func hostile() []struct {
 	name     string
 	module   asm
@@ -48,7 +48,7 @@ func hostile() []struct {
 	}
 }
 
-// calls is a row of functions of which each calls the next one twice: 2^n calls.
+// calls returns a chain of functions in which each calls the next one twice, for 2^n calls.
 func calls(n int) (bodies [][]byte) {
 	for i := range n {
 		bodies = append(bodies, cat(callf(firstOwnFunc+i+1), callf(firstOwnFunc+i+1)))
@@ -56,7 +56,7 @@ func calls(n int) (bodies [][]byte) {
 	return append(bodies, nil)
 }
 
-// fills is as many functions, of which the last has a row of bulk instructions.
+// fills is like calls, but the last function executes row bulk instructions.
 func fills(depth, row int) [][]byte {
 	bodies := calls(depth)
 	for range row {
@@ -81,7 +81,7 @@ func TestHostile(t *testing.T) {
 			}
 		})
 	}
-	// A good one still runs, and nothing of the others does.
+	// A valid module still runs, and the others have left no goroutines behind.
 	good := asm{bodies: [][]byte{callResult(0, 2)}, data: "42"}.bytes()
 	if result, _, err := r.Run(t.Context(), request("good", ""), moduleOf(good), nil); err != nil || string(result) != "42" {
 		t.Errorf("%s, %v", result, err)
@@ -89,7 +89,7 @@ func TestHostile(t *testing.T) {
 	awaitGoroutines(t, before)
 }
 
-// Recursion without end reaches the stack's end before the job's.
+// Infinite recursion overflows the stack before it reaches the time limit.
 func TestRecursion(t *testing.T) {
 	r := newRunner(t, Config{Time: MaxTime})
 	_, _, err := r.Run(t.Context(), request("bad", ""), moduleOf(asm{bodies: [][]byte{callf(firstOwnFunc)}}.bytes()), nil)
@@ -105,8 +105,7 @@ func TestTableMaximum(t *testing.T) {
 	}
 }
 
-// What would keep the compiler busy for minutes is interpreted. Functions with as many branches as
-// those of real programs are compiled.
+// A module that would take minutes to compile is interpreted. One with a realistic number of branches is compiled.
 func TestCostlyModuleIsInterpreted(t *testing.T) {
 	branch := cat(con32(0), []byte{0x04, 0x40, 0x01}, end)
 	for n, costly := range map[int]bool{1000: false, 100_000: true} {
@@ -121,8 +120,8 @@ func TestCostlyModuleIsInterpreted(t *testing.T) {
 	}
 }
 
-// settle waits until no more goroutines are there than before: those of the engine that watch a context
-// end by themselves.
+// awaitGoroutines waits until the number of goroutines has dropped back to before. The goroutines that watch a context exit
+// asynchronously.
 func awaitGoroutines(t *testing.T, before int) {
 	t.Helper()
 	deadline := time.Now().Add(20 * time.Second)
@@ -135,7 +134,7 @@ func awaitGoroutines(t *testing.T, before int) {
 	}
 }
 
-// The asker's own end of patience is told apart from the job's time.
+// The caller's timeout and cancellation have other error codes than the job's time limit.
 func TestCallerTimeoutAndCancel(t *testing.T) {
 	r := newRunner(t, Config{})
 	module := moduleOf(asm{bodies: [][]byte{cat(loop, continueLoop, end)}}.bytes())
@@ -158,7 +157,7 @@ func TestCheck(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		module   []byte
-		wantText string // empty if it is good
+		wantText string // empty if the module is valid
 	}{
 		{"good", asm{bodies: nop}.bytes(), ""},
 		{"good, with _start", asm{entry: "_start", bodies: nop}.bytes(), ""},
@@ -203,7 +202,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// A module's name of its functions is in the trace of a trap.
+// The stack trace of a trap shows the module's function names.
 func TestTraceHasNames(t *testing.T) {
 	names := section(0, cat(str("name"), section(1, vec(cat(u(firstOwnFunc+1), str("divide"))))))
 	m := asm{bodies: [][]byte{callf(firstOwnFunc + 1), unreachable}, custom: names}.bytes()

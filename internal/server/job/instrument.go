@@ -1,30 +1,31 @@
 package job
 
-// The engine cannot stop a module by itself where it matters, and while a module runs without a pause Go's
-// garbage collector, and with it the whole node, waits for it. So each module gets its pauses written into
-// its code, at the head of each loop and each function:
+// The engine cannot preempt a module reliably. While a module runs without yielding, Go's garbage collector waits for it, and so
+// does the whole node. We therefore add fuel metering to the module's code, at the start of each function and each loop:
 //
-//	fuel -= weight of the function; if fuel < 0 { pause() }
+//	fuel -= cost of the function; if fuel < 0 { yield() }
 //
-// and a pause before each instruction that works on as many bytes as it is told. Fuel is a global and pause
-// a function, both behind the module's own, so that no number in it changes:
+// We also add an unconditional yield before each bulk instruction, whose cost depends on its operands. fuel is a global and yield
+// is a function. Both are appended after the module's own, so that no existing index changes:
 //
-//	pause() { fuel = tank; memory.grow(tick) }
+//	yield() { fuel = fuelPerYield; memory.grow(yieldPages) }
 //
-// memory.grow is the one way to Go that needs no import: it asks memory.Reallocate, which stops the job
-// if its context has ended. The engine can do a similar thing (WithCloseOnContextDone), but leaves for Go
-// at each turn of each loop, 28 ns instead of 1 where it was measured, and looks at loops alone: with
-// f() { g(); g() }, g() { h(); h() }, … 40 deep, a module would run for a day.
+// memory.grow is the only way to call into Go without an import. It calls memory.Reallocate, which stops the job if its context
+// is done.
+//
+// The engine has a similar feature, WithCloseOnContextDone, but that calls into Go on every loop iteration (measured: 28 ns
+// instead of 1 ns), and checks only loops. A module with f() { g(); g() }, g() { h(); h() }, and so on, 40 levels deep, would run
+// for a day.
 const (
-	fuelPerYield = 20_000 // fuel between two pauses: some hundred microseconds
-	yieldPages   = 40_000 // pages that a pause asks for: more than a job ever has, with them fewer than 65536
+	fuelPerYield = 20_000 // a few hundred microseconds of work
+	yieldPages   = 40_000 // more than any job's limit, but below 65536 when added to the job's current pages
 )
 
-// weigh is the fuel that a part of a function takes, of which nobody knows which parts run: a unit for
-// each 32 bytes of its code, which take about 10 ns.
+// fuelCost returns the fuel that each check in a function consumes. We cannot know which parts of the body will run, so it
+// charges for all of it: one unit per 32 bytes of code, which take about 10 ns.
 func fuelCost(body []byte) int64 { return 1 + int64(len(body))/32 }
 
-// check is the code of a check; stack and locals are after it what they were before.
+// fuelCheck returns the code of a fuel check. The code leaves the stack and the locals unchanged.
 func (s *rewriter) fuelCheck(weight int64) []byte {
 	g := appendU32(nil, s.fuel)
 	c := append([]byte{0x23}, g...)                  // global.get fuel
@@ -37,20 +38,20 @@ func (s *rewriter) fuelCheck(weight int64) []byte {
 
 func (s *rewriter) yieldCall() []byte { return appendU32([]byte{0x10}, s.yield) }
 
-// pauseBody is the function pause, as the code section has it.
+// yieldBody returns the code section's entry for the yield function.
 func (s *rewriter) yieldBody() []byte {
-	b := appendS64([]byte{0, 0x41}, fuelPerYield) // no locals, i32.const tank
+	b := appendS64([]byte{0, 0x41}, fuelPerYield) // no locals, i32.const fuelPerYield
 	b = appendU32(append(b, 0x24), s.fuel)        // global.set fuel
-	b = appendS64(append(b, 0x41), yieldPages)    // i32.const tick
+	b = appendS64(append(b, 0x41), yieldPages)    // i32.const yieldPages
 	b = append(b, 0x40, 0, 0x1a, 0x0b)            // memory.grow, drop, end
 	return append(appendU32(nil, uint32(len(b))), b...)
 }
 
-// smallLeaf is how long a body may be, in bytes, to go without a check if it calls nothing and has neither
-// loops nor bulk instructions: its caller is checked, and it ends by itself.
+// smallLeaf is the size in bytes up to which a function without calls, loops or bulk instructions needs no fuel check. Such a
+// function returns quickly, and its caller has a check.
 const smallLeaf = 128
 
-// function copies a function of the code section, with its checks.
+// instrument appends a function body to out, with fuel checks and yields inserted.
 func (s *rewriter) instrument(out []byte, body []byte) []byte {
 	p := &parser{b: body}
 	locals := uint64(0)
@@ -88,7 +89,7 @@ func (s *rewriter) instrument(out []byte, body []byte) []byte {
 	return append(out, body[head:]...)
 }
 
-// place is a place in a body where code is put in: a pause before a bulk instruction, or a check.
+// insertion is an offset in a function body that needs a yield (before a bulk instruction) or a fuel check (at a loop).
 type insertion struct {
 	at   int
 	bulk bool
@@ -101,9 +102,9 @@ func (c insertion) code(check, yield []byte) []byte {
 	return check
 }
 
-// instructions reads a function's code to its end: where checks belong, whether it calls, and about how
-// many pieces without branches it consists of. It may set no global from fuel on: it has none there, and a
-// module that filled its own tank would never pause.
+// scanInstructions parses a function's code. It returns the insertion points, whether the function makes calls, and an estimate
+// of its basic blocks. It rejects global.set with an index of fuel or higher: the module defines no such global, and could
+// otherwise refill its fuel and never yield.
 func scanInstructions(p *parser, fuel uint32) (insertions []insertion, calls bool, blocks uint64) {
 	depth := 1
 	for depth > 0 && p.err == nil {
@@ -139,7 +140,7 @@ func scanInstructions(p *parser, fuel uint32) (insertions []insertion, calls boo
 	return insertions, calls, blocks
 }
 
-// branches is how many pieces an instruction adds, as the compiler's time has it.
+// basicBlocks estimates how many basic blocks an instruction adds, for predicting the compile time.
 func basicBlocks(op byte) uint64 {
 	switch op {
 	case 0x02: // block
@@ -152,18 +153,18 @@ func basicBlocks(op byte) uint64 {
 	return 0
 }
 
-// bulk says whether what follows 0xfc works on as many bytes or elements as its operands say.
+// isBulk reports whether b, the code after a 0xfc prefix, is an instruction whose cost depends on its operands.
 func isBulk(b []byte) bool {
 	q := parser{b: b}
 	sub := q.u32()
 	return sub >= 8 && sub != 9 && sub != 13 && sub != 16
 }
 
-// immediates passes what follows an opcode. What is not known is refused: a check could be lost in it.
+// skipImmediates skips the immediate operands of an opcode. It rejects unknown opcodes, because misparsing could hide a loop.
 func skipImmediates(p *parser, op byte) {
 	switch {
 	case op == 0x00, op == 0x01, op == 0x05, op == 0x0b, op == 0x0f, op == 0x1a, op == 0x1b, op == 0xd1:
-	case op >= 0x02 && op <= 0x04: // type of a block
+	case op >= 0x02 && op <= 0x04: // block type
 		p.skipLEB(5)
 	case op == 0x0c, op == 0x0d, op == 0x10, op >= 0x20 && op <= 0x26, op == 0xd2: // an index
 		p.u32()
@@ -175,7 +176,7 @@ func skipImmediates(p *parser, op byte) {
 	case op == 0x11: // call_indirect
 		p.u32()
 		p.u32()
-	case op == 0x1c: // select of a type
+	case op == 0x1c: // typed select
 		p.take(uint32(p.count("types", 1, 1)))
 	case op >= 0x28 && op <= 0x3e: // loads and stores
 		p.u32()
@@ -202,7 +203,7 @@ func skipImmediates(p *parser, op byte) {
 
 func skipBulkImmediates(p *parser) {
 	switch sub := p.u32(); sub {
-	case 0, 1, 2, 3, 4, 5, 6, 7: // conversions that saturate
+	case 0, 1, 2, 3, 4, 5, 6, 7: // saturating conversions
 	case 8, 10, 12, 14: // memory.init, memory.copy, table.init, table.copy
 		p.u32()
 		p.u32()
@@ -218,11 +219,11 @@ func skipVectorImmediates(p *parser) {
 	case sub <= 11, sub == 92, sub == 93: // loads and stores
 		p.u32()
 		p.u32()
-	case sub == 12, sub == 13: // a constant, a shuffle
+	case sub == 12, sub == 13: // v128.const, i8x16.shuffle
 		p.take(16)
-	case sub >= 21 && sub <= 34: // a lane
+	case sub >= 21 && sub <= 34: // extract or replace a SIMD lane
 		p.byte()
-	case sub >= 84 && sub <= 91: // a load or store of a lane
+	case sub >= 84 && sub <= 91: // load or store a SIMD lane
 		p.u32()
 		p.u32()
 		p.byte()

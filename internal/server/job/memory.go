@@ -8,22 +8,22 @@ import (
 	"github.com/tetratelabs/wazero/experimental"
 )
 
-const wasmPage = 64 << 10 // bytes: the unit in which a module asks for memory
+const wasmPage = 64 << 10 // bytes per page of WebAssembly memory
 
-// memory gives one job its linear memory: address space of the whole limit at once, so that growing
-// copies nothing, outside of Go's heap, so that it is back with the system as soon as the job ends and
-// not when the collector comes. One goroutine at a time uses it.
+// memory is the linear memory of one job. It maps address space for the whole limit at once, so growing never copies. The mapping
+// is outside Go's heap, so it is freed when the job ends, without waiting for the garbage collector. It is not safe for
+// concurrent use.
 //
-// It is also where a module's pauses come (see instrument.go), and so where a job is stopped.
+// A module yields by calling memory.grow (see instrument.go), so Reallocate is also where a job is stopped.
 type memory struct {
 	ctx    context.Context
 	limit  uint64
 	mapped []byte
-	size   uint64 // that it has now
-	denied bool   // it wanted more than the limit
+	size   uint64 // current size in bytes
+	denied bool   // the module tried to exceed the limit
 }
 
-// Allocate is called at most once a job: modules have one memory.
+// Allocate is called at most once per job, because a module has only one memory.
 func (m *memory) Allocate(_, limit uint64) experimental.LinearMemory {
 	if n := min(m.limit, limit); n > 0 && m.mapped == nil {
 		b, err := syscall.Mmap(-1, 0, int(n), syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
@@ -35,8 +35,8 @@ func (m *memory) Allocate(_, limit uint64) experimental.LinearMemory {
 	return m
 }
 
-// Reallocate is the memory at another size, nil if that is over the limit. It panics if the job shall
-// end; the engine makes that the module's error.
+// Reallocate resizes the memory, and returns nil if size exceeds the limit, as it does for every yield. It panics if the job has
+// been canceled, and the engine turns the panic into the module's error.
 func (m *memory) Reallocate(size uint64) []byte {
 	if m.ctx.Err() != nil {
 		panic(context.Cause(m.ctx))
@@ -49,13 +49,13 @@ func (m *memory) Reallocate(size uint64) []byte {
 	return m.mapped[:size:size]
 }
 
-// Free is the engine's word that it is done. The job itself unmaps: see release.
+// Free is called by the engine when it no longer needs the memory. It does nothing, because the job calls release.
 func (m *memory) Free() {}
 
-// release gives it back. Nothing of the module may run any more.
+// release unmaps the memory. The module must have stopped running.
 func (m *memory) release() {
 	if m.mapped != nil {
-		_ = syscall.Munmap(m.mapped) // fails only for what was never mapped
+		_ = syscall.Munmap(m.mapped) // fails only for an invalid mapping
 		m.mapped = nil
 	}
 }

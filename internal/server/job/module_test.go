@@ -7,14 +7,14 @@ import (
 	"dmalloc/message"
 )
 
-// The functions of module dmalloc, one after the other, as a module sees them.
+// Calls each function of module dmalloc from a module, and checks its return value.
 func TestHostFunctions(t *testing.T) {
 	s := newStore(map[message.JobAddress]string{reg(7): "seven", heap(4096): "0123456789"})
 	at := func(f int, args ...[]byte) []byte { return cat(cat(args...), callf(f)) }
 	for _, c := range []struct {
 		name  string
 		code  []byte // leaves a number on the stack
-		long  bool   // of 64 bits
+		long  bool   // the number is an i64
 		want  int64
 		check func() bool
 	}{

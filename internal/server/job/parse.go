@@ -2,8 +2,8 @@ package job
 
 import "fmt"
 
-// parser reads the binary format of WebAssembly. After the first error it reads zeros and stays at the
-// end, so that callers may look at err once, after a loop whose length they have bounded.
+// parser reads WebAssembly's binary format. After the first error, it stays at the end of the input and returns zeros. Callers
+// can therefore check err once, after a loop of bounded length.
 type parser struct {
 	b   []byte
 	at  int
@@ -28,7 +28,7 @@ func (p *parser) byte() byte {
 	return p.b[p.at-1]
 }
 
-// take is the next n bytes, shared with the module.
+// take returns the next n bytes without copying them.
 func (p *parser) take(n uint32) []byte {
 	if uint64(n) > uint64(p.left()) {
 		p.fail("%d bytes are declared, but only %d remain", n, p.left())
@@ -55,7 +55,7 @@ func (p *parser) u32() uint32 {
 	return 0
 }
 
-// skipLEB passes a number of at most most bytes, whatever its sign.
+// skipLEB skips a signed or unsigned LEB128 number of at most limit bytes.
 func (p *parser) skipLEB(limit int) {
 	for range limit {
 		if p.byte() < 0x80 {
@@ -65,8 +65,8 @@ func (p *parser) skipLEB(limit int) {
 	p.fail("a number is too long")
 }
 
-// count reads the length of a vector whose elements have at least size bytes each, and refuses what the
-// rest cannot hold or what is over most: nobody may allocate by an announced length alone.
+// count reads the length of a vector whose elements take at least size bytes each. It fails if the length exceeds limit or cannot
+// fit into the remaining input, so the result is safe to allocate by (JOB5).
 func (p *parser) count(what string, size, limit int) int {
 	n := p.u32()
 	switch {
@@ -82,12 +82,12 @@ func (p *parser) count(what string, size, limit int) int {
 	return int(n)
 }
 
-// name reads a string of at most most bytes.
+// name reads a string of at most limit bytes.
 func (p *parser) name(limit int) string {
 	return string(p.take(uint32(p.count("name bytes", 1, limit))))
 }
 
-// appendU32 writes what u32 reads.
+// appendU32 appends an unsigned LEB128 number.
 func appendU32(b []byte, v uint32) []byte {
 	for ; v >= 0x80; v >>= 7 {
 		b = append(b, byte(v)|0x80)
@@ -95,7 +95,7 @@ func appendU32(b []byte, v uint32) []byte {
 	return append(b, byte(v))
 }
 
-// appendS64 writes a signed number, as constants have it.
+// appendS64 appends a signed LEB128 number, which is the encoding of constants.
 func appendS64(b []byte, v int64) []byte {
 	for v < -0x40 || v >= 0x40 {
 		b = append(b, byte(v)|0x80)

@@ -9,9 +9,9 @@ import (
 	"dmalloc/message"
 )
 
-const maxStderr = 4 << 10 // bytes of a module's complaints that are kept: the last
+const maxStderr = 4 << 10 // only this much of the end of a module's standard error is kept
 
-// asResult is JSON as it is, and any other text as a JSON string. Nothing is null.
+// asResult converts a job's output to JSON. Valid JSON is kept, other text becomes a JSON string, and empty output becomes null.
 func asResult(b []byte) (json.RawMessage, error) {
 	b = bytes.TrimSpace(b)
 	if len(b) == 0 {
@@ -31,7 +31,7 @@ func resultTooLarge() error {
 		message.SizeText(message.MaxJobResult))
 }
 
-// stdout keeps what a module prints, and ends the job if that is too much.
+// stdout collects a module's standard output, and cancels the job if it exceeds message.MaxJobResult.
 type stdout struct {
 	bytes.Buffer
 	cancel func(error)
@@ -46,7 +46,7 @@ func (w *stdout) Write(p []byte) (int, error) {
 	return w.Buffer.Write(p)
 }
 
-// tail keeps the last bytes of what is written to it.
+// tailBuffer keeps the last maxStderr bytes written to it.
 type tailBuffer struct{ b []byte }
 
 func (t *tailBuffer) Write(p []byte) (int, error) {
@@ -57,7 +57,7 @@ func (t *tailBuffer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// String is what is kept, at most most bytes of it, without half a character at its start.
+// String returns at most the last limit bytes, starting at a character boundary.
 func (t *tailBuffer) String(limit int) string {
 	b := t.b[max(0, len(t.b)-limit):]
 	for len(b) > 0 && !utf8.RuneStart(b[0]) {
@@ -66,7 +66,7 @@ func (t *tailBuffer) String(limit int) string {
 	return strings.TrimSpace(strings.ToValidUTF8(string(b), "\uFFFD"))
 }
 
-// cut shortens a text to most bytes and says so.
+// truncate cuts s to at most limit bytes, and appends an ellipsis if it removed anything.
 func truncate(s string, limit int) string {
 	if len(s) <= limit {
 		return s

@@ -7,52 +7,51 @@ import (
 	"dmalloc/message"
 )
 
-// What a module may have. The engine allocates by what a module announces and compiles all of it before
-// anything can stop it, so whatever makes that expensive has its bound here.
+// Limits on a module. The engine allocates according to the sizes that a module declares, and compilation cannot be canceled, so
+// everything that makes either expensive is bounded here.
 const (
 	maxTypes       = 16 << 10
 	maxImports     = 1 << 10
 	maxFunctions   = 100_000
 	maxTables      = 16
-	maxElements    = 1 << 20 // of all tables together, and of all segments
+	maxElements    = 1 << 20 // in all tables together, and in all segments together
 	maxGlobals     = 64 << 10
 	maxExports     = 64 << 10
-	maxSegments    = 128 << 10 // Go's linker makes up to 100,000
+	maxSegments    = 128 << 10 // Go's linker emits up to 100,000
 	maxParams      = 1000
-	maxLocals      = 20_000      // of a function
-	maxAllLocals   = 2_000_000   // of all functions
-	maxBody        = 1 << 20     // bytes of a function
-	maxDepth       = 10_000      // blocks within blocks
-	maxCompileCost = 500_000_000 // of the compiler, some 6 s; cmd/vet, 14 MB, has 150,000,000
-	maxNames       = 1 << 20     // bytes of names that are kept for traces
+	maxLocals      = 20_000      // per function
+	maxAllLocals   = 2_000_000   // in all functions together
+	maxBody        = 1 << 20     // bytes per function
+	maxDepth       = 10_000      // nested blocks
+	maxCompileCost = 500_000_000 // about 6 s of compilation; cmd/vet (14 MB) costs 150,000,000
+	maxNames       = 1 << 20     // bytes of function names kept for stack traces
 )
 
-// scan reads a module as it came and writes the one that is compiled: with pauses (see instrument.go), tables
-// that cannot grow without end, and no custom section but the names of functions.
+// rewriter parses an untrusted module and writes the version that the engine compiles. That version has fuel checks (see
+// instrument.go), a maximum size for every table, and no custom sections except the function names.
 type rewriter struct {
-	p               parser // of the section that is read
+	p               parser // for the current section
 	out             []byte
-	memoryLimit     uint64 // bytes that a job may have
+	memoryLimit     uint64 // bytes
 	locals          uint64
-	compileCost     uint64 // sum of the squares of functions' pieces: what the time of the compiler grows with
+	compileCost     uint64 // sum of each function's basic blocks, squared; compile time grows with it
 	bodies          int
-	segmentElements int // elements of segments
+	segmentElements int // elements in all element segments
 	names           []byte
-	memories        int // that it has
+	memories        int // defined by the module
 	types, imported int
-	functions       int    // of its own
-	fuel, yield     uint32 // numbers of what instrument.go adds
+	functions       int    // defined by the module, not imported
+	fuel, yield     uint32 // indexes of the added global and function
 }
 
-// prepared is a module as it is given to the engine.
+// prepared is a rewritten module, ready for the engine.
 type prepared struct {
 	code      []byte
-	hasMemory bool // it has one
-	interpret bool // the compiler would take too long: the interpreter runs it
+	hasMemory bool // the original module defines a memory
+	interpret bool // compiling would take too long, so the interpreter runs it
 }
 
-// prepare judges a module's shape and returns what is to be compiled. Types, and whether the parts fit
-// each other, are the engine's to judge.
+// prepare checks a module's structure and limits, and rewrites it. Type checking and cross-references are left to the engine.
 func prepare(module []byte, memory uint64) (*prepared, error) {
 	if len(module) > message.MaxJobModule {
 		return nil, invalidModule("it is %d bytes, but the limit is %d", len(module), message.MaxJobModule)
@@ -93,8 +92,8 @@ func invalidModule(format string, args ...any) error {
 	return message.Errorf(message.InvalidArgument, "invalid module: "+format, args...)
 }
 
-// sectionPlace is a section's place in the order that the format demands; 12, the number of data
-// segments, stands before the code. 0 is none.
+// sectionOrder returns a section's rank in the order that the format requires, in which the data count section (12) precedes the
+// code section (10). It returns 0 for a custom section, and -1 for an unknown one.
 func sectionOrder(id byte) int {
 	return bytes.IndexByte([]byte{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 12, 10, 11}, id)
 }
@@ -105,7 +104,7 @@ func (s *rewriter) emit(id byte, content []byte) {
 	}
 }
 
-// missing writes the sections that the added code needs and the module does not have.
+// addMissingSections emits a memory section (5) and a global section (6) if the module skips them. The inserted code needs both.
 func (s *rewriter) addMissingSections(last, next int) {
 	if last < 5 && next > 5 {
 		s.emit(5, []byte{1, 0, 0})
@@ -115,13 +114,13 @@ func (s *rewriter) addMissingSections(last, next int) {
 	}
 }
 
-// section reads one section and writes it as it shall be.
+// section parses one section and emits its rewritten form.
 func (s *rewriter) section(id byte, content []byte) error {
 	s.p = parser{b: content}
 	switch id {
 	case 0:
 		s.customSection()
-		return nil // whatever is wrong with it: nothing needs it but a reader of traces
+		return nil // ignore errors, because custom sections only improve stack traces
 	case 1:
 		content = s.typeSection()
 	case 2:
@@ -156,7 +155,7 @@ func (s *rewriter) section(id byte, content []byte) error {
 	return s.p.err
 }
 
-// more is a vector that the parser has just read, from behind its count on, with one item more.
+// extendVector returns the vector of n items that was just parsed, with one item appended. Its first item is at offset from.
 func (s *rewriter) extendVector(n, from int, item ...byte) []byte {
 	return append(append(appendU32(make([]byte, 0, len(s.p.b)+len(item)+8), uint32(n+1)), s.p.b[from:s.p.at]...), item...)
 }
@@ -195,7 +194,7 @@ func (s *rewriter) functionSection() []byte {
 	return s.extendVector(s.functions, from, appendU32(nil, uint32(s.types))...)
 }
 
-// tableSection is written anew: a table gets a maximum, for an element costs the node 8 bytes.
+// tableSection rewrites the section to give every table a maximum size, because each element costs the node 8 bytes.
 func (s *rewriter) tableSection() []byte {
 	n := s.p.count("tables", 3, maxTables)
 	out := appendU32(nil, uint32(n))
@@ -218,8 +217,8 @@ func (s *rewriter) tableSection() []byte {
 	return out
 }
 
-// memorySection is written anew, without the maximum: a job's limit is below what pauses ask for, and a
-// module's own maximum could be above it or keep pauses from being heard.
+// memorySection rewrites the section without the memory's maximum. The engine would reject a yield's memory.grow against that
+// maximum without calling Reallocate, which enforces the job's limit anyway.
 func (s *rewriter) memorySection() []byte {
 	if s.memories = s.p.count("memories", 2, 1); s.memories == 0 {
 		return []byte{1, 0, 0}
@@ -248,14 +247,14 @@ func (s *rewriter) globalSection() []byte {
 	return s.addFuel(n, s.p.b[from:s.p.at])
 }
 
-// addFuel is the section of n globals and the fuel, which is empty: the first check pauses.
+// addFuel returns a global section with the n given globals and the fuel global. Fuel starts at 0, so the first check yields.
 func (s *rewriter) addFuel(n int, globals []byte) []byte {
 	s.fuel = uint32(n)
 	b := append(appendU32(nil, uint32(n+1)), globals...)
 	return append(b, 0x7f, 1, 0x41, 0, 0x0b)
 }
 
-// constant passes a constant expression: one instruction and its end.
+// skipConstExpr skips a constant expression, which must be one instruction followed by end.
 func (s *rewriter) skipConstExpr() {
 	op := s.p.byte()
 	switch op {
@@ -269,7 +268,7 @@ func (s *rewriter) skipConstExpr() {
 	}
 }
 
-// elements passes the segments of tables. The lowest three bits of each say what it is made of.
+// elementSection checks the element segments, which initialize tables. The low three bits of a segment's flags give its layout.
 func (s *rewriter) elementSection() {
 	for range s.p.count("segments", 2, maxSegments) {
 		flags := s.p.u32()
@@ -278,13 +277,13 @@ func (s *rewriter) elementSection() {
 		}
 		active, explicit, expressions := flags&1 == 0, flags&2 != 0, flags&4 != 0
 		if active && explicit {
-			s.p.u32() // which table
+			s.p.u32() // table index
 		}
 		if active {
 			s.skipConstExpr()
 		}
 		if !active || explicit {
-			s.p.byte() // type of its elements
+			s.p.byte() // element type
 		}
 		n := s.p.count("elements", 1, maxElements)
 		if s.segmentElements += n; s.segmentElements > maxElements {
@@ -329,7 +328,7 @@ func (s *rewriter) dataSection() {
 	}
 }
 
-// custom keeps the names of functions, which traces show. Names that do not parse are dropped.
+// customSection keeps the function names from the "name" section, for stack traces. It drops them if they are malformed.
 func (s *rewriter) customSection() {
 	if s.p.name(message.MaxText) != "name" || s.names != nil {
 		return

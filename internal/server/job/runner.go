@@ -23,18 +23,18 @@ const (
 	MaxTime       = 30 * time.Second
 )
 
-// Config says what jobs may take of a node.
+// Config limits the resources that jobs may use on a node.
 type Config struct {
-	Jobs   int           // that run at once; 0 means DefaultJobs
-	Queue  int           // that wait for their turn, beyond it Run says Busy; 0 means DefaultQueue
+	Jobs   int           // concurrent jobs; 0 means DefaultJobs
+	Queue  int           // waiting jobs, beyond which Run returns Busy; 0 means DefaultQueue
 	Memory uint64        // bytes of a module's linear memory; 0 means DefaultMemory, at most MaxMemory
-	Time   time.Duration // from its start to its end; 0 means DefaultTime, at most MaxTime
-	Log    *slog.Logger  // nil is silent
+	Time   time.Duration // run time of a job; 0 means DefaultTime, at most MaxTime
+	Log    *slog.Logger  // nil discards the log
 
-	interpret bool // for measuring
+	interpret bool // always use the interpreter; for benchmarks
 }
 
-// WithDefaults is a copy, filled in and within the bounds.
+// WithDefaults returns a copy with defaults filled in and the values capped at their maximums.
 func (c Config) WithDefaults() Config {
 	if c.Jobs <= 0 {
 		c.Jobs = DefaultJobs
@@ -56,27 +56,27 @@ func (c Config) WithDefaults() Config {
 	return c
 }
 
-// Module brings a module's bytes and the SHA-256 of them, in hexadecimal.
+// Module fetches a module, and returns its SHA-256 in hexadecimal and its bytes.
 type Module = func(ctx context.Context) (sha256 string, bytes []byte, err error)
 
-// Runner runs jobs of one node. All its methods may be called at any time from any goroutine.
+// Runner runs the jobs of one node. It is safe for concurrent use.
 type Runner struct {
 	config  Config
-	slots   chan struct{} // one in it for each job that runs
+	slots   chan struct{} // semaphore with one element per running job
 	modules *cache
-	ctx     context.Context // ends when the Runner closes
+	ctx     context.Context // canceled by Close
 	stop    context.CancelFunc
 
 	mu      sync.Mutex
 	waiting int
 	closed  bool
-	jobs    sync.WaitGroup // in Run
+	jobs    sync.WaitGroup // running and waiting jobs
 }
 
-// New makes a Runner. It costs nothing until the first module comes.
+// New returns a Runner. It creates no engine until the first module runs.
 func New(c Config) *Runner {
 	c = c.WithDefaults()
-	engine := wazero.NewRuntimeConfig() // the compiler, where it knows the machine
+	engine := wazero.NewRuntimeConfig() // the compiler, if it supports this machine
 	if c.interpret {
 		engine = wazero.NewRuntimeConfigInterpreter()
 	}
@@ -85,10 +85,10 @@ func New(c Config) *Runner {
 	return r
 }
 
-// Running is how many jobs run now.
+// Running returns the number of running jobs.
 func (r *Runner) Running() int { return len(r.slots) }
 
-// Close ends what runs, waits for it, and frees what modules took.
+// Close cancels all jobs, waits for them, and frees the compiled modules.
 func (r *Runner) Close() {
 	r.mu.Lock()
 	r.closed = true
@@ -102,8 +102,8 @@ func stoppingError() error {
 	return message.Errorf(message.Unavailable, "the node is stopping; use another node")
 }
 
-// Run does a job, waiting for its turn first, and returns its result in JSON and how many bytes it read
-// of each address, also when it failed. A nil module asks for the built-in of the request's name.
+// Run waits for a free slot, runs a job, and returns its result as JSON. It also returns the bytes read from each address, even
+// if the job fails. If module is nil, it runs the built-in that the request names.
 func (r *Runner) Run(ctx context.Context, q message.JobRequest, module Module, data Data) (result json.RawMessage, read Bytes, err error) {
 	read = make(Bytes, len(q.Addresses))
 	if err := checkRequest(q); err != nil {
@@ -126,8 +126,8 @@ func (r *Runner) Run(ctx context.Context, q message.JobRequest, module Module, d
 	return result, read, callerError(q.Job, err)
 }
 
-// do finds the code and runs it. The time of a job does not count what its module's coming and
-// compilation take: they are the node's affair, and the caller's context bounds the wait for them.
+// do finds the job's code and runs it. Fetching and compiling a module are the node's overhead, so they do not count toward the
+// job's time limit. Only the caller's context bounds them.
 func (r *Runner) do(ctx context.Context, t *task, module Module) ([]byte, error) {
 	run := func(ctx context.Context) ([]byte, error) { return runBuiltin(ctx, t) }
 	if module != nil {
@@ -147,12 +147,12 @@ func (r *Runner) do(ctx context.Context, t *task, module Module) ([]byte, error)
 	defer cancel()
 	out, err := run(ctx)
 	if cause := context.Cause(ctx); err != nil && cause != nil {
-		return nil, cmp.Or(t.outage, cause) // whatever the job says, this is why
+		return nil, cmp.Or(t.outage, cause) // the real cause, whatever error the job returned
 	}
 	return out, err
 }
 
-// enter waits for a place among those that run.
+// enter acquires a slot, and waits in the queue if none is free.
 func (r *Runner) enter(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -198,7 +198,7 @@ func (r *Runner) leave() {
 	r.jobs.Done()
 }
 
-// checkRequest judges a request before it takes a place.
+// checkRequest validates a request before it takes a slot.
 func checkRequest(q message.JobRequest) error {
 	switch {
 	case len(q.Addresses) > message.MaxJobAddresses:
@@ -211,7 +211,7 @@ func checkRequest(q message.JobRequest) error {
 	return nil
 }
 
-// told is an error as the asker sees it: with the job's name and a class.
+// callerError prepares an error for the caller: it adds the job's name and an error code, and limits the length.
 func callerError(job string, err error) error {
 	if err == nil {
 		return nil
@@ -229,10 +229,10 @@ func callerError(job string, err error) error {
 	return &message.Error{Op: op, Code: code, Text: truncate(text, message.MaxText-len(op)-8), Err: nil}
 }
 
-// Check judges a module when it is put: whether it can be parsed and compiled, has a function to start
-// with, imports only what exists, and begins with no more memory than a job has by default.
+// Check validates a module when it is added. The module must parse and compile, export an entry point, import only existing
+// functions, and start with at most DefaultMemory of memory.
 func Check(module []byte) error {
-	// The interpreter judges by the same rules, in a fraction of the compiler's time and memory.
+	// The interpreter validates by the same rules as the compiler, in a fraction of the time and memory.
 	c, err := compile(module, wazero.NewRuntimeConfigInterpreter(), DefaultMemory)
 	if err != nil {
 		return err

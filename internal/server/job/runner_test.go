@@ -16,7 +16,7 @@ import (
 	"dmalloc/message"
 )
 
-// gate is Data whose Size waits until it is opened.
+// gate is a Data whose Size blocks until open is closed.
 type gate struct {
 	*store
 	entered chan struct{}
@@ -67,7 +67,6 @@ func TestQueue(t *testing.T) {
 	})
 }
 
-// Whoever gives up while waiting leaves the queue.
 func TestCanceledJobLeavesQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := New(Config{Jobs: 1, Queue: 1})
@@ -93,7 +92,7 @@ func TestCanceledJobLeavesQueue(t *testing.T) {
 	})
 }
 
-// The time of a built-in is bounded as a module's is.
+// The time limit applies to built-ins as it does to modules.
 func TestBuiltinTimeLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := New(Config{})
@@ -103,7 +102,7 @@ func TestBuiltinTimeLimit(t *testing.T) {
 	})
 }
 
-// Close ends what runs and what waits, and waits for both.
+// Close cancels running and queued jobs, and waits for both.
 func TestClose(t *testing.T) {
 	before := runtime.NumGoroutine()
 	r := New(Config{Jobs: 2, Time: MaxTime})
@@ -148,7 +147,6 @@ func TestRequestsRefused(t *testing.T) {
 	wantError(t, err, message.NoSuchJob, "put it first")
 }
 
-// Refusals of data keep their class through a built-in.
 func TestDataErrorKeepsItsCode(t *testing.T) {
 	s := newStore(nil)
 	s.fail = message.Errorf(message.Unavailable, "no majority")
@@ -156,7 +154,7 @@ func TestDataErrorKeepsItsCode(t *testing.T) {
 	wantError(t, err, message.Unavailable, "register 1: no majority")
 }
 
-// stalled is Data that answers only when its caller's time is over.
+// stalled is a Data whose Size returns only when the context is done.
 type stalled struct {
 	Data
 	err error
@@ -176,9 +174,9 @@ func TestTimeLimitNamesUnavailableData(t *testing.T) {
 	wantError(t, err, message.JobFailed, "time limit of 50ms")
 }
 
-// What a module left in its memory and globals, the next run of it does not see.
+// A run does not see the state that another run of the same module left behind.
 func TestRunsAreIsolated(t *testing.T) {
-	// Answers the byte at 0, after adding 1 to it.
+	// The module increments the byte at address 0 and returns it.
 	code := cat(con32(0), con32(0), []byte{0x2d, 0, 0}, con32(1), []byte{0x6a, 0x3a, 0, 0}, callResult(0, 1))
 	module := moduleOf(asm{bodies: [][]byte{code}, data: "4"}.bytes())
 	r := newRunner(t, Config{})
@@ -195,7 +193,7 @@ func TestRunsAreIsolated(t *testing.T) {
 	done.Wait()
 }
 
-// The memory of a hundred jobs of 64 MiB is not there when they have ended, well or badly.
+// A hundred jobs of 64 MiB each leave no memory behind, whether they succeed or fail.
 func TestMemoryIsReleased(t *testing.T) {
 	size := func() (pages int) {
 		b, err := os.ReadFile("/proc/self/statm")
@@ -222,7 +220,7 @@ func TestMemoryIsReleased(t *testing.T) {
 	}
 }
 
-// More modules than the cache keeps: the one that was used least recently goes, all still run.
+// When the cache overflows, it evicts the least recently used module, which can still run afterward.
 func TestCache(t *testing.T) {
 	r := newRunner(t, Config{})
 	module := func(i int) Module {
@@ -253,7 +251,7 @@ func TestCache(t *testing.T) {
 	run(1)
 }
 
-// A program in Go reaches its data, answers by standard output, and can write.
+// A Go program can read and write its data, and return a result on standard output.
 func TestGoProgram(t *testing.T) {
 	slow.Long(t)
 	slow.Sequential(t)
@@ -282,20 +280,20 @@ func TestGoProgram(t *testing.T) {
 	wantError(t, err, message.JobFailed, "exited with status 2", "standard error: arguments: json")
 }
 
-// WASI without any language's library: exit codes, standard output, and what it says of errors.
+// Tests WASI's exit codes, standard output and standard error, without a language runtime.
 func TestWASI(t *testing.T) {
 	wasi := func(name string, typ int) []byte {
 		return cat(str("wasi_snapshot_preview1"), str(name), []byte{0}, u(uint32(typ)))
 	}
 	imports := [][]byte{wasi("fd_write", 1), wasi("proc_exit", 2)}
 	types := [][]byte{typ([]byte{i32, i32, i32, i32}, []byte{i32}), typ([]byte{i32}, nil)}
-	print := func(fd int32) []byte { // the vector at 0 says: 5 bytes from 8
+	print := func(fd int32) []byte { // the iovec at address 0 describes 5 bytes at address 8
 		return cat(con32(fd), con32(0), con32(1), con32(100), callf(0), drop)
 	}
 	exit := func(code int32) []byte { return cat(con32(code), callf(1)) }
 	data := "\x08\x00\x00\x00\x05\x00\x00\x00hello"
 	r := newRunner(t, Config{})
-	large := cat(con32(4), con32(message.MaxJobResult+1), []byte{0x36, 2, 0}, print(1)) // of the same vector
+	large := cat(con32(4), con32(message.MaxJobResult+1), []byte{0x36, 2, 0}, print(1)) // changes the length in that iovec
 	for _, c := range []struct {
 		name     string
 		code     []byte

@@ -7,10 +7,9 @@ import (
 	"dmalloc/message"
 )
 
-// Place orders the nodes that may run a job: those that hold the most of its addresses first, then the
-// least loaded, then the lowest id. Holders has, for each address, the nodes that hold it; nodes lists
-// everybody, so that a job without addresses, or one whose holders are all dead, still has somewhere to
-// run. A node that usable refuses is left out; the answer is empty if it refuses all.
+// Place ranks the nodes that may run a job: by the number of its addresses that they hold, then by lowest load, then by lowest
+// ID. holders lists the nodes that hold each address. nodes lists all nodes, so that a job can still run if it has no addresses
+// or all its holders are dead. Nodes for which usable returns false are omitted, so the result may be empty.
 func Place(holders [][]message.NodeID, nodes []message.NodeID, load func(message.NodeID) int, usable func(message.NodeID) bool) []message.NodeID {
 	type candidate struct {
 		id         message.NodeID
@@ -43,8 +42,7 @@ func Place(holders [][]message.NodeID, nodes []message.NodeID, load func(message
 	return order
 }
 
-// Holds counts for each node how many of the addresses it holds. A node that is listed twice for one
-// address holds it once.
+// Holds counts how many of the addresses each node holds. A node that is listed twice for one address counts once.
 func Holds(holders [][]message.NodeID) map[message.NodeID]int {
 	held := make(map[message.NodeID]int)
 	for _, h := range holders {

@@ -41,8 +41,7 @@ func TestPlace(t *testing.T) {
 	}
 }
 
-// No usable node is better than its predecessor, none is missing or there twice, and the order of the
-// arguments does not matter.
+// The result is sorted, contains each usable node exactly once, and does not depend on the order of the arguments.
 func TestPlaceIsSorted(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		node := rapid.Map(rapid.IntRange(0, 8), func(i int) message.NodeID { return message.NodeID(i) })

@@ -14,21 +14,21 @@ import (
 
 const (
 	maxNumber      = 64 // bytes of a number in text
-	fractionDigits = 18 // digits after the point that are kept exactly
-	maxExactDigits = 15 // digits that every reader of JSON numbers keeps: a longer sum is a string
+	fractionDigits = 18 // decimal places that are kept exactly
+	maxExactDigits = 15 // digits that any JSON parser preserves; a longer sum is returned as a string
 )
 
-// total adds numbers. Whole numbers and decimal fractions are added exactly, whatever their size.
+// accumulator adds numbers. Integers and decimal fractions are added exactly, with arbitrary precision.
 type accumulator struct {
-	exact        big.Int // in units of 10^-fraction
-	float        float64 // of f64
-	compensation float64 // what the float's roundings lost (Neumaier)
+	exact        big.Int // in units of 10^-fractionDigits
+	float        float64 // the sum of f64 values
+	compensation float64 // accumulated rounding error of float (Neumaier summation)
 	floats       bool
 	numbers      uint64
-	scratch      big.Int // scratch
+	scratch      big.Int
 }
 
-// sum adds up what is at the addresses.
+// sum is the built-in job that adds the numbers stored at the addresses.
 func sum(ctx context.Context, t *task) (any, error) {
 	args := struct {
 		As string `json:"as"`
@@ -117,12 +117,12 @@ func (t *accumulator) addText(word []byte) error {
 	return nil
 }
 
-// json is the sum as a number where every reader keeps it exactly, else as a string.
+// json returns the sum as a JSON number if any parser can represent it exactly, and otherwise as a string.
 func (t *accumulator) json() json.RawMessage {
 	if t.floats {
 		f := t.float + t.compensation
 		if math.IsNaN(t.compensation) || math.IsInf(t.float, 0) {
-			f = t.float // infinities leave no roundings to repair
+			f = t.float // compensation is meaningless once the sum is infinite
 		}
 		if math.IsNaN(f) || math.IsInf(f, 0) {
 			return json.RawMessage(strconv.Quote(strconv.FormatFloat(f, 'g', -1, 64)))
@@ -146,7 +146,7 @@ func (t *accumulator) json() json.RawMessage {
 	return json.RawMessage(s)
 }
 
-// words cuts pieces at white space.
+// wordSplitter splits a sequence of chunks into words at white space.
 type wordSplitter struct {
 	emit    func(word []byte) error
 	partial []byte
@@ -168,7 +168,7 @@ func (w *wordSplitter) write(p []byte) error {
 	return nil
 }
 
-// end hands on the word that is open, if one is.
+// end emits the pending word, if there is one.
 func (w *wordSplitter) end() error {
 	if len(w.partial) == 0 {
 		return nil
@@ -178,7 +178,7 @@ func (w *wordSplitter) end() error {
 	return w.emit(word)
 }
 
-// chunks cuts pieces into words of 8 bytes.
+// uint64Splitter splits a sequence of chunks into 8-byte words.
 type uint64Splitter struct {
 	emit    func(b []byte)
 	partial []byte

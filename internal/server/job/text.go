@@ -13,11 +13,11 @@ import (
 	"dmalloc/message"
 )
 
-// amounts is what count says of an address or of all.
+// textCounts is the result of count, for one address or in total.
 type textCounts struct {
 	Bytes uint64 `json:"bytes"`
-	Lines uint64 `json:"lines"` // a last line without an end counts
-	Words uint64 `json:"words"` // parts between white space
+	Lines uint64 `json:"lines"` // includes a last line without a newline
+	Words uint64 `json:"words"` // separated by white space
 }
 
 type countedAddress struct {
@@ -71,9 +71,9 @@ func isSpace(c byte) bool { return c == ' ' || c >= '\t' && c <= '\r' }
 
 const (
 	maxPattern     = 1000     // bytes of a pattern
-	maxProgram     = 2000     // instructions that it becomes: each is a step a byte in the worst case
-	maxLine        = 64 << 10 // bytes of a line that are looked at
-	maxShown       = 512      // bytes of a line that are answered
+	maxProgram     = 2000     // instructions of the compiled pattern; each may run for every input byte
+	maxLine        = 64 << 10 // bytes of a line that are searched
+	maxShown       = 512      // bytes of a matching line that are returned
 	defaultMatches = 100
 	maxMatches     = 10_000
 	maxMatchBytes  = message.MaxJobResult - 4<<10 // of all matches in JSON
@@ -85,11 +85,11 @@ type match struct {
 	Text    string             `json:"text"`
 }
 
-// found is the answer of grep: the first matches, and how many there are.
+// grepResult holds the first matches, and the total number.
 type grepResult struct {
 	Matches []json.RawMessage `json:"matches"`
 	Total   uint64            `json:"total"`
-	More    bool              `json:"more"` // there are more than matches has
+	More    bool              `json:"more"` // Matches is incomplete
 	max     int
 	bytes   int
 }
@@ -165,10 +165,10 @@ func (f *grepResult) add(m match) {
 	f.Matches = append(f.Matches, b)
 }
 
-// lines cuts pieces into lines. Of a long line it hands on the first maxLine bytes.
+// lineSplitter splits a sequence of chunks into lines. It truncates each line to maxLine bytes.
 type lineSplitter struct {
 	emit    func(line []byte) error
-	partial []byte // the beginning of a line whose end has not come yet
+	partial []byte // the start of an unfinished line
 	open    bool
 }
 
@@ -192,7 +192,7 @@ func (l *lineSplitter) write(p []byte) error {
 	return nil
 }
 
-// end hands on the line that is open, if one is.
+// end emits the pending line, if there is one.
 func (l *lineSplitter) end() error {
 	if !l.open {
 		return nil
@@ -214,7 +214,7 @@ func sum256(ctx context.Context, t *task) (any, error) {
 	}
 	var answer struct {
 		Bytes     uint64          `json:"bytes"`
-		SHA256    string          `json:"sha256"` // of all, one after the other
+		SHA256    string          `json:"sha256"` // of the concatenation
 		Addresses []hashedAddress `json:"addresses"`
 	}
 	answer.Addresses = make([]hashedAddress, len(t.request.Addresses))

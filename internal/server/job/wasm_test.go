@@ -1,6 +1,6 @@
 package job
 
-// A tiny assembler: what the tests need to write modules, well-formed and not.
+// This file is a minimal WebAssembly assembler, for building valid and invalid modules in tests.
 
 func u(v uint32) []byte { return appendU32(nil, v) }
 
@@ -23,7 +23,7 @@ func con32(v int32) []byte { return appendS64([]byte{0x41}, int64(v)) }
 func con64(v int64) []byte { return appendS64([]byte{0x42}, v) }
 func callf(i int) []byte   { return cat([]byte{0x10}, u(uint32(i))) }
 
-// store32 stores the number on top of the stack at an address.
+// store32 returns code that evaluates value and stores the i32 at an address.
 func store32(at int32, value []byte) []byte { return cat(con32(at), value, []byte{0x36, 2, 0}) }
 func store64(at int32, value []byte) []byte { return cat(con32(at), value, []byte{0x37, 3, 0}) }
 
@@ -38,7 +38,7 @@ var (
 func typ(params, results []byte) []byte { return cat([]byte{0x60}, vec1(params), vec1(results)) }
 func vec1(b []byte) []byte              { return cat(u(uint32(len(b))), b) }
 
-// Imports of every module that asm makes, by index.
+// The indexes of the functions that asm imports by default.
 const (
 	fAddresses = iota
 	fKind
@@ -49,7 +49,7 @@ const (
 	fArgsSize
 	fArgsRead
 	fResult
-	firstOwnFunc // the first function of the module itself
+	firstOwnFunc
 )
 
 // asm is a module to assemble. Its functions take and return nothing; the first is exported as entry.
@@ -57,14 +57,14 @@ type asm struct {
 	entry    string // "run" if empty
 	bodies   [][]byte
 	locals   [][]byte // of each body
-	pages    uint32   // of memory, 1 if 0
-	maxPages uint32   // of memory, none if 0
+	pages    uint32   // initial memory; 0 means 1
+	maxPages uint32   // 0 means no maximum
 	data     string   // at address 0
-	start    int      // function that runs at instantiation, none if 0
-	imports  [][]byte // instead of all functions of dmalloc
-	types    [][]byte // theirs, from 1 on
+	start    int      // function that runs at instantiation; 0 means none
+	imports  [][]byte // replaces the default imports
+	types    [][]byte // types of those imports, from index 1
 	tables   []byte
-	noMemory bool // no memory
+	noMemory bool
 	custom   []byte
 }
 
@@ -117,5 +117,5 @@ func (a asm) bytes() []byte {
 	return cat(m, a.custom)
 }
 
-// answer is a call of result with the n bytes at an address.
+// callResult returns code that calls result with the n bytes at an address.
 func callResult(at, n int32) []byte { return cat(con32(at), con32(n), callf(fResult)) }

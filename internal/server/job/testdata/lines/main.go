@@ -1,9 +1,9 @@
-// Command lines is a job in Go that knows nothing but its addresses: it tells how long the lines of its
-// data are. It shows how a program reaches data: by the functions of module dmalloc.
+// Command lines is an example of a job in Go. It counts the lines of its data by length, and reads the data through the functions
+// of module dmalloc.
 //
 //	GOOS=wasip1 GOARCH=wasm go build -o lines.wasm ./internal/server/job/testdata/lines
 //
-// Its arguments come on standard input, its answer goes to standard output, both in JSON.
+// It reads its arguments from standard input and writes its result to standard output, both as JSON.
 package main
 
 import (
@@ -27,8 +27,8 @@ func write(i int32, offset int64, p unsafe.Pointer, n int32) int32
 
 func main() {
 	args := struct {
-		Least int  `json:"least"` // lines that are shorter do not count
-		Store bool `json:"store"` // write the answer to the last address, a register
+		Least int  `json:"least"` // shorter lines are not counted
+		Store bool `json:"store"` // also write the result to the last address, a register
 	}{}
 	if err := json.NewDecoder(os.Stdin).Decode(&args); err != nil {
 		fmt.Fprintln(os.Stderr, "arguments:", err)
@@ -59,7 +59,7 @@ func main() {
 	os.Stdout.Write(answer)
 }
 
-// lines are the lengths of an address's lines.
+// lines returns the length of each line at address i.
 func lines(i int32) (lengths []int) {
 	buf, length := make([]byte, 64<<10), 0
 	for offset := int64(0); offset < size(i); {
