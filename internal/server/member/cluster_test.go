@@ -14,9 +14,9 @@ import (
 	"dmalloc/message"
 )
 
-const awaitTimeout = 60 * time.Second // for what must happen; nothing asserts how long it takes
+const awaitTimeout = 60 * time.Second // generous, because no test asserts how long something takes
 
-// virtually runs a test in virtual time.
+// inVirtualTime runs a test under testing/synctest.
 func inVirtualTime(t *testing.T, test func(*testing.T)) {
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(awaitTimeout) }) // memberlist's last probes end only at their timeouts
@@ -24,7 +24,7 @@ func inVirtualTime(t *testing.T, test func(*testing.T)) {
 	})
 }
 
-// world is a network in memory, with faults.
+// testCluster is a set of detectors on an in-memory network with fault injection.
 type testCluster struct {
 	t  testing.TB
 	wg sync.WaitGroup
@@ -36,11 +36,11 @@ type testCluster struct {
 	frozen         map[message.NodeID]bool
 	held           []envelope
 	loss           float64
-	external       map[message.NodeID]func(envelope) // where packets of nodes outside of the process go
-	expectRefusals bool                              // some nodes do not have others in their directory, and refuse their packets
+	external       map[message.NodeID]func(envelope) // delivers packets to nodes in other processes
+	expectRefusals bool                              // the test makes nodes refuse packets, for example from unknown nodes
 	sent           int
 	bytes          int
-	requests       map[message.NodeID]int // streams' packets, by who asked
+	requests       map[message.NodeID]int // request frames, by sender
 }
 
 type testNode struct {
@@ -105,7 +105,7 @@ func (w *testCluster) start(id message.NodeID, count int, edit ...func(*Config))
 	return in
 }
 
-// kill ends a node as SIGKILL would: nobody is told.
+// kill stops a node without notifying the others, as SIGKILL would.
 func (w *testCluster) kill(id message.NodeID) {
 	w.mu.Lock()
 	in := w.nodes[id]
@@ -155,7 +155,7 @@ func (w *testCluster) send(l envelope) error {
 	}
 	switch in := w.nodes[l.to]; {
 	case w.cut[link]:
-		return nil // as a firewall does
+		return nil // dropped silently, as by a firewall
 	case w.frozen[l.from] || w.frozen[l.to]:
 		w.held = append(w.held, l)
 	case in == nil:
@@ -201,7 +201,7 @@ func (w *testCluster) setCut(cut bool, links ...[2]message.NodeID) {
 	}
 }
 
-// await waits until a condition holds, and shows what is believed if it never does.
+// await waits until a condition holds. On timeout, it fails the test and prints every node's view.
 func (w *testCluster) await(what string, ok func() bool) {
 	w.t.Helper()
 	for deadline := time.Now().Add(awaitTimeout); !ok(); time.Sleep(10 * time.Millisecond) {
@@ -225,7 +225,7 @@ func (w *testCluster) views() string {
 	return b.String()
 }
 
-// all says whether each of the watchers believes so of each of the watched.
+// all returns a condition that holds when every watcher sees every watched node in the given state.
 func (w *testCluster) all(state State, watched []message.NodeID, watchers ...message.NodeID) func() bool {
 	return func() bool {
 		for _, a := range watchers {
@@ -263,7 +263,7 @@ func ids(from, to int) (list []message.NodeID) {
 	return list
 }
 
-// awaitNoGoroutines waits until what was started since is gone.
+// awaitNoGoroutines waits until the number of goroutines has dropped back to before.
 func awaitNoGoroutines(t *testing.T, before int) {
 	t.Helper()
 	for deadline := time.Now().Add(awaitTimeout); runtime.NumGoroutine() > before; time.Sleep(20 * time.Millisecond) {

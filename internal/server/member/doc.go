@@ -1,71 +1,74 @@
-// Package member detects failures: it says which nodes are alive, suspected or dead, and since when. It is SWIM (Das,
-// Gupta and Motivala, 2002) as hashicorp/memberlist has it. Its packets go over a Carrier of ours instead of sockets, so
-// faults that are injected into links reach the failure detector, too.
+// Package member is the failure detector: it reports which nodes are alive, suspect or dead, and since when. It uses the SWIM
+// protocol (Das, Gupta and Motivala, 2002) as implemented by hashicorp/memberlist. Packets travel over a Carrier instead of
+// sockets, so faults injected into links also affect the failure detector.
 //
 //	SetNodes ──▶ known ─────────────────┐            State, View ◀── table (a copy, swapped when it changes)
-//	(directory)    │ not alive          │ whom to believe               ▲                │
+//	(directory)    │ not alive          │ accepted nodes                ▲                │
 //	               ▼                    ▼                               │                ▼
-//	            returner ── Join ─▶ memberlist ── its own table ──▶ watcher (looks)    Changed
+//	           rejoinLoop ─ Join ─▶ memberlist ── its own table ──▶ watcher           Changed
 //	                                 │  ▲  ▲
-//	                        packets  │  │  │ streams: one question, one answer
+//	                        packets  │  │  │ streams: one request, one response
 //	                                 ▼  │  │
-//	                 Carrier.Send ◀─ network ◀─ guard ◀─ Receive
+//	                 Carrier.Send ◀─ network ◀─ validation ◀─ Receive
 //
-// Each interval a node probes one other, in a shuffled order. If no answer comes in time, it asks others to probe it (an
-// indirect probe), so a slow or cut link between two nodes accuses neither. If that fails too, the node is suspect. The
-// suspicion is gossiped, and the node may refute it with a larger incarnation. If it does not, it is dead.
+// In each interval, a node probes one other node, in shuffled order. If the probe times out, it asks other nodes to probe the
+// target (an indirect probe), so a slow or cut link between two nodes makes neither of them suspect. If that also fails, the
+// target becomes suspect. The suspicion is gossiped, and the target can refute it with a higher incarnation number. Otherwise it
+// is declared dead.
 //
-//	        no answer, directly or through others         not refuted in time
+//	        direct and indirect probes time out           not refuted in time
 //	alive ───────────────────────────────────▶ suspect ─────────────────────▶ dead
 //	  ▲◀──────────── refuted ──────────────────────┘                             │
-//	  └────────────── joined again, by whoever reaches it first ◀────────────────┘
+//	  └────────────── rejoined by the first node to contact it  ◀────────────────┘
 //
-// # What always holds
+// # Invariants
 //
-//	MEMBER1  Belief only chooses which node is asked first. No correctness depends on it: a verdict of dead removes
-//	    no node from a quorum, and a node that is called alive may be gone.
-//	MEMBER2  Names and addresses are functions of the node id ("n7", 10.0.0.7), and only nodes that the directory
-//	    has named (SetNodes) are sent to, listened to or believed in.
-//	MEMBER3  Nothing that a peer sends reaches memberlist before the guard has read all of it: no length is
-//	    believed, no message is taken that memberlist does not send, and what would make it panic is refused.
-//	MEMBER4  Receive and Carrier.Send never wait. Every queue and table has its bound (limits.go). What does not fit is
-//	    dropped, as a network would drop it, and counted.
-//	MEMBER5  A node that comes back is found without help: every node keeps trying to join the nodes that it does
-//	    not believe alive, one at a time, and a node that notices that it slept asks others what it missed.
-//	MEMBER6  A state's Since is when this node saw it begin, by its own clock; clocks of nodes are never compared.
+//	MEMBER1  The detector only influences which node is tried first. Correctness never depends on it: a dead node still counts
+//	    toward every quorum, and a node reported alive may be gone.
+//	MEMBER2  Names and addresses are derived from the node ID ("n7", 10.0.0.7). A node sends to, receives from and tracks only
+//	    the nodes in the directory (SetNodes).
+//	MEMBER3  Input from a peer is validated completely (validate.go) before memberlist sees it. Lengths are not trusted.
+//	    Messages that memberlist would not send, or that would make it panic, are rejected.
+//	MEMBER4  Receive and Carrier.Send never block. Every queue and table is bounded (limits.go). Excess packets are dropped, as
+//	    a network would drop them, and counted.
+//	MEMBER5  A node that returns is found automatically. Every node keeps trying to join the nodes that it does not consider
+//	    alive, one at a time, and a node that detects its own stall resynchronizes with its peers.
+//	MEMBER6  Status.Since is the local time at which this node observed the state change. Clocks of different nodes are never
+//	    compared.
 //
-// # Wire
+// # Wire format
 //
 //	byte  version, 1
-//	byte  kind: packet, question, answer
-//	u32   checksum of the cluster's name, little endian like what follows
-//	…     packet: the packet
-//	      question, answer: u64 stream, u16 part, u16 parts, then this part of the message
+//	byte  kind: packet, request, response
+//	u32   checksum of the cluster's name; all integers are little-endian
+//	…     packet: memberlist's packet
+//	      request, response: u64 stream, u16 part, u16 parts, then this part of the message
 //
-// memberlist exchanges its whole table by a stream on which each side writes once. A stream here is exactly
-// that: a question and its answer, cut into parts. Parts may arrive in any order; a lost one is not repeated,
-// so the exchange fails at its deadline, and the next one is due soon anyhow. Compression, encryption and pings
-// by stream are off: TLS is the carrier's affair, and a second ping along the same link says nothing new.
+// memberlist exchanges its whole table over a stream on which each side writes once. This package implements only that case: one
+// request and one response, each split into parts. Parts may arrive in any order. A lost part is not retransmitted; the exchange
+// times out, and the next one follows soon. Compression, encryption and pings over streams are disabled, because the Carrier is
+// responsible for TLS, and a second ping over the same link adds no information.
 //
 // # Goroutines
 //
-//	run       starts memberlist on the grid, and ends it. Waited for by Close
-//	watcher   looks at memberlist's table, calls Changed, spreads the load. Stopped and waited for by Close
-//	returner  joins nodes that are not alive; waits in an exchange, which Close breaks off. Waited for by Close
-//	memberlist's own: three that end at once, and its prober, whose last probe may outlive Close by one scaled
-//	probe interval; it sends nothing by then.
+//	run         starts memberlist at a multiple of coalesce.Beat, and shuts it down
+//	watch       the watcher: reads memberlist's table, calls Changed, and advertises the load
+//	rejoinLoop  joins nodes that are not alive; Close aborts an exchange in progress
 //
-// Three oddities of memberlist shaped this package:
-//   - Members never sets Node.State. So the watcher asks for the table by a stream to itself, which shows suspects.
-//   - A send that fails with any error but a socket's ends a probe without a verdict. So the network reports one only
-//     while the cluster starts.
-//   - memberlist forgets a dead node after a while. So the table remembers it.
+// Close stops these and waits for them. Three of memberlist's own goroutines exit immediately. Its last probe may outlive Close
+// by one scaled probe interval, but sends nothing.
+//
+// The package works around three properties of memberlist:
+//   - Members never sets Node.State. To see suspects, the watcher requests the table over a stream to its own node.
+//   - A send that fails with anything but a socket error aborts the probe without suspecting the target. The network therefore
+//     returns an error only while the cluster starts.
+//   - memberlist forgets a dead node after a while, so this package's table remembers it.
 //
 // # Cost
 //
-// An idle node of twenty sends 4 packets a second of 60 bytes, takes a thousandth of a core and 0.2 MiB
-// (BenchmarkIdle, default intervals). A frozen node of 3 or of 20 is suspect after 1 to 2 s and dead to all
-// after 3 to 5; when it goes on, it is alive to all in less than a second.
+// In an idle cluster of twenty, a node sends 4 packets of 60 bytes per second, and uses 0.1% of a core and 0.2 MiB
+// (BenchmarkIdle, default intervals). With 3 or 20 nodes, a frozen node is suspect after 1 to 2 s, and dead on all nodes after 3
+// to 5 s. When it resumes, all nodes see it alive in less than a second.
 //
-// It decides nothing about companies or registers, and never votes. Next: package node, which asks it.
+// The detector makes no decisions about companies or registers, and never votes. Next: package node, which uses it.
 package member

@@ -5,7 +5,7 @@ import (
 	"hash/crc32"
 )
 
-// What a carried packet begins with; doc.go has the format.
+// The header of a frame. The package comment describes the format.
 const (
 	wireVersion = 1
 
@@ -17,7 +17,7 @@ const (
 	partHeaderSize = headerSize + 12
 )
 
-// frame is a carried packet, read.
+// frame is a parsed unit of what the Carrier transports: a memberlist packet, or one part of a stream message.
 type frame struct {
 	kind        byte
 	stream      uint64
@@ -31,12 +31,12 @@ func appendHeader(b []byte, kind byte, cluster uint32) []byte {
 	return binary.LittleEndian.AppendUint32(append(b, wireVersion, kind), cluster)
 }
 
-// packetFrame is a packet as it is carried.
+// packetFrame encodes a memberlist packet as a frame.
 func packetFrame(cluster uint32, packet []byte) []byte {
 	return append(appendHeader(make([]byte, 0, headerSize+len(packet)), kindPacket, cluster), packet...)
 }
 
-// streamFrames are a stream's message as it is carried.
+// streamFrames splits a stream message into frames.
 func streamFrames(cluster uint32, kind byte, stream uint64, m []byte) [][]byte {
 	parts := max(1, (len(m)+partSize-1)/partSize)
 	all := make([][]byte, parts)
@@ -51,7 +51,7 @@ func streamFrames(cluster uint32, kind byte, stream uint64, m []byte) [][]byte {
 	return all
 }
 
-// readFrame reads what the two above write. All parts but the last are full, so places need no offsets.
+// readFrame parses the output of packetFrame or streamFrames. All parts but the last are full, so a part needs no offset.
 func readFrame(cluster uint32, b []byte) (f frame, ok bool) {
 	if len(b) < headerSize || b[0] != wireVersion || binary.LittleEndian.Uint32(b[2:]) != cluster {
 		return f, false
@@ -75,13 +75,13 @@ func readFrame(cluster uint32, b []byte) (f frame, ok bool) {
 	return f, f.parts <= maxParts && f.part < f.parts && len(f.payload) <= partSize && (last || len(f.payload) == partSize)
 }
 
-// assembly puts the parts of a message together, in whatever order they arrive.
+// assembly reassembles a message from parts that arrive in any order.
 type assembly struct {
 	parts [][]byte
 	have  int
 }
 
-// add takes a part, and returns the message when it was the last that was missing. Parts that disagree or repeat are ignored.
+// add stores a part, and returns the message if it is now complete. It ignores duplicates, and parts with a different count.
 func (a *assembly) add(f frame) []byte {
 	if a.parts == nil {
 		a.parts = make([][]byte, f.parts)
@@ -89,7 +89,7 @@ func (a *assembly) add(f frame) []byte {
 	if len(a.parts) != f.parts || a.parts[f.part] != nil {
 		return nil
 	}
-	a.parts[f.part] = append([]byte{}, f.payload...) // never nil: an empty part has arrived, too
+	a.parts[f.part] = append([]byte{}, f.payload...) // never nil, because nil marks a missing part
 	if a.have++; a.have < f.parts {
 		return nil
 	}

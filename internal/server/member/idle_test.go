@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// BenchmarkIdle is what twenty nodes that have nothing to say cost, with the default intervals, each second.
+// BenchmarkIdle measures the cost per node and second of an idle cluster of twenty, with the default intervals.
 func BenchmarkIdle(b *testing.B) {
 	const count, watched = 20, 10 * time.Second
 	before := heap()
 	w := newTestCluster(b, count, func(c *Config) { c.ProbeInterval, c.ProbeTimeout = 0, 0 })
 	w.await("all alive", w.all(Alive, ids(0, count), ids(0, count)...))
-	time.Sleep(watched) // until the news of the start are no longer gossiped
+	time.Sleep(watched) // let the gossip about the startup die down
 	for b.Loop() {
 		sent, bytes, cpu := w.traffic()
 		time.Sleep(watched)

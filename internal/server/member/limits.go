@@ -6,29 +6,29 @@ const (
 	defaultProbeInterval = 500 * time.Millisecond
 	largeClusterSize     = 32
 
-	watchInterval      = time.Second            // between two looks at the load
-	forcedRefreshTicks = 10                     // intervals after which memberlist's table is read without a sign of news
-	refreshPauseFactor = 20                     // reading that table takes at most this part of the time
-	gossipSettleTime   = 10 * time.Millisecond  // that memberlist has to digest news
-	rejoinInterval     = 2 * time.Second        // between two attempts to join nodes that are not alive
-	stallThreshold     = 2 * time.Second        // a watcher that was not scheduled for so long asks what it missed
-	resyncPeers        = 3                      // how many others it asks
-	streamTimeout      = 2 * time.Second        // for a question and its answer
-	pushPullInterval   = 15 * time.Second       // between a node's exchanges with one that is alive
-	gossipInterval     = 200 * time.Millisecond // news that found no probe to ride on waits this long at most
-	gossipToDead       = 30 * time.Second       // for so long the dead hear of their death and can refute
+	watchInterval      = time.Second            // between the watcher's checks of the load and the clock
+	forcedRefreshTicks = 10                     // after this many watchIntervals, the table is refreshed even without gossip
+	refreshPauseFactor = 20                     // after a refresh, the watcher sleeps this many times as long as it took
+	gossipSettleTime   = 10 * time.Millisecond  // time for memberlist to process gossip before a refresh
+	rejoinInterval     = 2 * time.Second        // nominal time between attempts to join nodes that are not alive
+	stallThreshold     = 2 * time.Second        // a watcher that has not run for this long triggers a resync
+	resyncPeers        = 3                      // nodes that a resync contacts
+	streamTimeout      = 2 * time.Second        // for a request and its response
+	pushPullInterval   = 15 * time.Second       // between a node's table exchanges with a live peer
+	gossipInterval     = 200 * time.Millisecond // longest wait for gossip that cannot piggyback on a probe
+	gossipToDead       = 30 * time.Second       // how long dead nodes still get gossip, so that they can refute their death
 
-	largeLoadChangeDelay = time.Second     // a load that changed much is spread after so long
-	smallLoadChangeDelay = 5 * time.Second // one that changed at all after so long
+	largeLoadChangeDelay = time.Second     // minimum time since the last advertisement, if the load has changed much
+	smallLoadChangeDelay = 5 * time.Second // the same for any other change
 
-	maxPackets       = 256       // arrived packets that wait for memberlist; further ones are dropped
-	maxStreams       = 16        // of each: questions of ours, questions arriving, questions being answered
-	partSize         = 16 << 10  // bytes of a stream's message in one packet
-	maxMessage       = 128 << 10 // bytes of a stream's message: the table of 1024 nodes has about 90 KiB
+	maxPackets       = 256       // received packets queued for memberlist; further ones are dropped
+	maxStreams       = 16        // each: outgoing requests, partly received requests, requests being served
+	partSize         = 16 << 10  // bytes of a stream message per packet
+	maxMessage       = 128 << 10 // bytes of a stream message; the table of 1024 nodes takes about 90 KiB
 	maxParts         = maxMessage / partSize
-	gossipPacketSize = 8 << 10  // bytes of news in one packet: enough for a hundred nodes that start at once
-	maxPacket        = 64 << 10 // bytes of a packet
-	maxIndirects     = 256      // indirect probes a second done for others; each costs memberlist a goroutine
-	maxLogLines      = 20       // lines of memberlist a second that are logged
-	maxHandoff       = 256      // memberlist's queue of news not yet digested
+	gossipPacketSize = 8 << 10  // bytes of gossip per packet; enough for a hundred nodes that start at once
+	maxPacket        = 64 << 10 // bytes
+	maxIndirects     = 256      // indirect probes per second on behalf of others; each costs memberlist a goroutine
+	maxLogLines      = 20       // memberlist log lines per second
+	maxHandoff       = 256      // length of memberlist's queue of unprocessed gossip
 )

@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// logWriter takes memberlist's lines and logs some of them: a cluster in trouble has more to say than anybody reads.
+// logWriter passes memberlist's log lines to slog. It limits their rate, because a cluster with failures produces a flood.
 type logWriter struct {
 	log *slog.Logger
 
 	mu          sync.Mutex // guards what follows
 	windowStart time.Time
-	lines       int // since second
+	lines       int // since windowStart
 	suppressed  int
 }
 
@@ -31,7 +31,7 @@ func (w *logWriter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// admit says whether a line is logged, and how many were not before it.
+// admit reports whether to log a line, and how many lines were suppressed before it.
 func (w *logWriter) admit(now time.Time) (suppressed int, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

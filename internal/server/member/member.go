@@ -14,37 +14,37 @@ import (
 	"dmalloc/message"
 )
 
-// speaks is the version of memberlist's protocol that all nodes speak.
+// protocolVersion is the version of memberlist's protocol that all nodes use.
 const protocolVersion = memberlist.ProtocolVersion2Compatible
 
-// Carrier sends a packet to a node: one way, best effort, never waiting. The packet is the carrier's from
-// then on. An error means that it was not sent; nil promises nothing. What arrives goes to Receive.
+// Carrier is the transport for gossip. Send is one-way and best effort, must not block, and takes ownership of the packet. An
+// error means that the packet was not sent; nil does not guarantee delivery. The receiving node passes it to Receive.
 type Carrier interface {
 	Send(to message.NodeID, packet []byte) error
 }
 
-// Config is what a failure detector is made with.
+// Config configures a failure detector.
 type Config struct {
 	Self    message.NodeID
 	Cluster string // packets of other clusters are refused
 	Carrier Carrier
-	Nodes   []message.NodeID // of the directory; self is among them, said or not
-	Log     *slog.Logger     // nil is silence. memberlist's words go to it at level debug, so many a second
+	Nodes   []message.NodeID // the directory's nodes; Self is always included
+	Log     *slog.Logger     // gets memberlist's log at debug level, rate-limited; nil discards it
 
-	ProbeInterval time.Duration // between two probes by a node; 0 means 500 ms, and a second from 32 nodes on
-	ProbeTimeout  time.Duration // until others are asked to probe; 0 means two fifths of that
+	ProbeInterval time.Duration // between two probes by a node; 0 means 500 ms, or 1 s with 32 or more nodes
+	ProbeTimeout  time.Duration // before indirect probes start; 0 means two fifths of ProbeInterval
 
-	// Many nodes that start together on one machine answer late, and gossip about each of them would keep them busy. So a node
-	// neither probes nor gossips for the time of Rush, or until another one does. Meanwhile it learns of the others by exchanging
-	// tables, from when Started is closed.
+	// Rush is the length of a quiet period at startup. Many nodes that start together on one machine respond slowly, and the
+	// resulting gossip would add to their load. So a node neither probes nor gossips until Rush has passed or it receives a
+	// packet from a node that does. Once Started is closed, it discovers the others by exchanging tables.
 	Rush    time.Duration
 	Started <-chan struct{}
 
-	Load    func() uint16 // jobs running here, told to the others; nil means always 0
-	Changed func(Status)  // told of each change of a state, one at a time and in order; must not call Close
+	Load    func() uint16 // returns the number of running jobs, which is gossiped; nil means always 0
+	Changed func(Status)  // called for each state change, serially and in order; must not call Close
 }
 
-// WithDefaults is the config filled in and judged.
+// WithDefaults returns the configuration with defaults filled in, or an error if it is invalid.
 func (c Config) WithDefaults() (Config, error) {
 	if c.ProbeInterval == 0 {
 		c.ProbeInterval = defaultProbeInterval
@@ -70,13 +70,13 @@ func (c Config) WithDefaults() (Config, error) {
 	case c.Self > maxID:
 		return c, message.Errorf(message.InvalidArgument, "node %d cannot take part in gossip: the highest node id is %d", c.Self, maxID)
 	case c.ProbeTimeout < 0 || c.ProbeInterval < 2*c.ProbeTimeout:
-		// An answer through others takes a second timeout, and the verdict is due at the interval's end.
+		// An indirect probe takes a second timeout, and must finish within the interval.
 		return c, message.Errorf(message.InvalidArgument, "the probe timeout %v is more than half of the probe interval %v; increase the interval", c.ProbeTimeout, c.ProbeInterval)
 	}
 	return c, nil
 }
 
-// Members is this node's belief about all nodes of the directory.
+// Members is a node's failure detector. It tracks the state of every node in the directory.
 type Members struct {
 	cfg     Config
 	network *network
@@ -86,16 +86,16 @@ type Members struct {
 	table atomic.Pointer[table]
 	known atomic.Pointer[map[message.NodeID]bool]
 
-	refreshNow     chan struct{} // one token: something may have changed, look now
-	rejoin         chan struct{} // one token: the returner shall start anew
-	advertisedLoad atomic.Uint32 // the load that the others were last told
-	stalled        atomic.Bool   // the returner shall ask others what was missed
+	refreshNow     chan struct{} // wakes the watcher, because a state may have changed
+	rejoin         chan struct{} // wakes rejoinLoop
+	advertisedLoad atomic.Uint32 // the load that was last gossiped
+	stalled        atomic.Bool   // tells rejoinLoop to resync
 	closing        sync.Once
 	done           chan struct{}
-	running        sync.WaitGroup // run, watcher, returner
+	running        sync.WaitGroup // run, watch and rejoinLoop
 }
 
-// New starts to probe and to be probed. Close ends it.
+// New starts a failure detector. Close stops it.
 func New(cfg Config) (*Members, error) {
 	cfg, err := cfg.WithDefaults()
 	if err != nil {
@@ -112,7 +112,8 @@ func New(cfg Config) (*Members, error) {
 	return m, nil
 }
 
-// run begins on the grid, for memberlist's tickers count from their start. Packets wait for it.
+// run starts memberlist at a multiple of coalesce.Beat, which aligns its tickers with the machine's other timers. Packets are
+// queued until then.
 func (m *Members) run() {
 	m.sleep(coalesce.Until(coalesce.Beat))
 	var err error
@@ -123,21 +124,22 @@ func (m *Members) run() {
 	m.running.Go(m.watch)
 	m.running.Go(m.rejoinLoop)
 	<-m.done
-	m.list.Shutdown() // fails only if the network's Shutdown does, which never does
+	m.list.Shutdown() // only the network's Shutdown could fail, and it never does
 }
 
-// Receive takes a packet that the carrier brought from a node. It never waits, and keeps nothing of the
-// packet. What is malformed, of a stranger or too much is dropped and counted.
+// Receive handles a packet from another node. It never blocks and does not retain the packet. It drops and counts packets that
+// are malformed, come from an unknown node or exceed a limit.
 func (m *Members) Receive(from message.NodeID, packet []byte) { m.network.receive(from, packet) }
 
-// SetNodes says which nodes the directory has. One that is gone is forgotten; a new one is Unknown until it is heard of.
+// SetNodes replaces the set of nodes in the directory. Removed nodes are forgotten. A new node is Unknown until gossip reports
+// it.
 func (m *Members) SetNodes(nodes []message.NodeID) {
 	m.setKnown(nodes)
 	m.requestRefresh()
 	signal(m.rejoin)
 }
 
-// know publishes the nodes of the directory. Ids beyond what a made-up address can hold stay Unknown.
+// setKnown publishes the directory's nodes. It omits IDs that do not fit into a synthetic address, so those stay Unknown.
 func (m *Members) setKnown(nodes []message.NodeID) {
 	known := make(map[message.NodeID]bool, len(nodes)+1)
 	known[m.cfg.Self] = true
@@ -151,7 +153,7 @@ func (m *Members) setKnown(nodes []message.NodeID) {
 
 func (m *Members) isKnown(id message.NodeID) bool { return (*m.known.Load())[id] }
 
-// ids are the known nodes in order.
+// ids returns the known nodes, sorted.
 func (m *Members) ids() []message.NodeID {
 	known := *m.known.Load()
 	ids := make([]message.NodeID, 0, len(known))
@@ -162,31 +164,31 @@ func (m *Members) ids() []message.NodeID {
 	return ids
 }
 
-// View is what is believed of each node of the directory, by node; self is always alive.
+// View returns the status of every node in the directory, sorted by ID. This node is always alive.
 func (m *Members) View() []Status { return slices.Clone(m.table.Load().sorted) }
 
-// State is what is believed of one node. It takes no lock and allocates nothing.
+// State returns the state of one node. It takes no lock and does not allocate.
 func (m *Members) State(id message.NodeID) State { return m.table.Load().byNode[id].State }
 
-// Counters are what became of packets since the start.
+// Counters returns the packet statistics since the start.
 func (m *Members) Counters() []message.Counter {
 	c := &m.network.counts
 	return []message.Counter{
 		{Name: "gossip_packets_sent", Value: c.sent.Load()},
-		{Name: "gossip_packets_unsent", Value: c.unsent.Load()}, // the carrier did not take them
+		{Name: "gossip_packets_unsent", Value: c.unsent.Load()}, // the Carrier returned an error
 		{Name: "gossip_packets_received", Value: c.received.Load()},
-		{Name: "gossip_packets_dropped", Value: c.dropped.Load()}, // received, without room for them
+		{Name: "gossip_packets_dropped", Value: c.dropped.Load()}, // received, but over a limit
 		{Name: "gossip_packets_refused", Value: c.refused.Load()}, // malformed, or from a node that the directory does not have
 	}
 }
 
-// Close ends probing. The others are not told: to them the node is gone, as any that ends is.
+// Close stops the detector. It does not notify the other nodes, which see this one fail.
 func (m *Members) Close() {
 	m.closing.Do(func() { close(m.done) })
 	m.running.Wait()
 }
 
-// poke has the watcher look now.
+// requestRefresh asks the watcher to read memberlist's table.
 func (m *Members) requestRefresh() { signal(m.refreshNow) }
 
 func signal(c chan<- struct{}) {

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// A node that is killed is suspected, then dead; started anew, it is alive to all, and they to it.
+// A killed node becomes suspect and then dead. After a restart, it and the others see each other alive.
 func TestKilledNodeRejoins(t *testing.T) {
 	for _, count := range []int{2, 3, 10} {
 		t.Run(fmt.Sprint(count, " nodes"), func(t *testing.T) {
@@ -35,7 +35,7 @@ func TestKilledNodeRejoins(t *testing.T) {
 	}
 }
 
-// A node whose packets are held, as a frozen process's are, is found; once released, all is well again on both sides (MEMBER5).
+// A node whose packets are held back, as for a frozen process, is declared dead. Both sides recover afterward (MEMBER5).
 func TestFrozenNodeRecovers(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		w := newTestCluster(t, 5)
@@ -49,7 +49,7 @@ func TestFrozenNodeRecovers(t *testing.T) {
 	})
 }
 
-// Both halves of a cluster believe the other dead, and find each other when the cut heals.
+// The halves of a partitioned cluster declare each other dead, and merge when the partition heals.
 func TestPartition(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		w := newTestCluster(t, 6)
@@ -69,7 +69,7 @@ func TestPartition(t *testing.T) {
 	})
 }
 
-// A node that slept asks others for their tables, for only there it learns that it was given up (MEMBER5).
+// After a stall, a node fetches its peers' tables to learn whether they have declared it dead (MEMBER5).
 func TestResyncContactsPeers(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		w := newTestCluster(t, 5)
@@ -87,7 +87,7 @@ func TestResyncContactsPeers(t *testing.T) {
 	})
 }
 
-// Flapping: whatever was believed meanwhile, the end is the truth.
+// The states converge after each of several short freezes.
 func TestFlapping(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		w := newTestCluster(t, 4)
@@ -104,8 +104,8 @@ func TestFlapping(t *testing.T) {
 	})
 }
 
-// A link that is cut one way, or slow, accuses nobody: others are asked to probe. Rounds of probes are counted
-// instead of seconds: when each has been probed several times, nobody must have doubted anybody for good.
+// Indirect probes prevent suspicion when one link is cut or slow. The test counts packets instead of seconds, to be sure that
+// each node has been probed several times.
 func TestBadLinkCausesNoSuspicion(t *testing.T) {
 	links := map[string]func(*testCluster){
 		"cut one way": func(w *testCluster) { w.setCut(true, [2]message.NodeID{0, 1}) },
@@ -129,7 +129,7 @@ func TestBadLinkCausesNoSuspicion(t *testing.T) {
 				w.await("enough probes", func() bool {
 					w.mu.Lock()
 					defer w.mu.Unlock()
-					return w.sent > from+5*2*10 // five nodes, ping and answer, ten rounds
+					return w.sent > from+5*2*10 // five nodes, ping and ack, ten rounds
 				})
 				for _, id := range everyone {
 					for _, of := range everyone {
@@ -143,7 +143,7 @@ func TestBadLinkCausesNoSuspicion(t *testing.T) {
 	}
 }
 
-// With a fifth of all packets lost nobody stays dead, and the dead are found.
+// With 20% packet loss, no live node stays dead, and a killed node is still detected.
 func TestPacketLoss(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		w := newTestCluster(t, 6)
@@ -208,7 +208,6 @@ func TestLoad(t *testing.T) {
 	})
 }
 
-// Since is when the state began: it stays while the state does.
 func TestSinceChangesOnlyWithState(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		w := newTestCluster(t, 3)
@@ -229,7 +228,7 @@ func TestCloseLeaksNoGoroutines(t *testing.T) {
 	before := runtime.NumGoroutine()
 	w := newTestCluster(t, 4)
 	w.await("all alive", w.all(Alive, ids(0, 4), ids(0, 4)...))
-	w.setCut(true, [2]message.NodeID{0, 1}, [2]message.NodeID{2, 1}) // so that exchanges are under way
+	w.setCut(true, [2]message.NodeID{0, 1}, [2]message.NodeID{2, 1}) // so that exchanges are in progress
 	in := w.node(0)
 	w.close()
 	in.m.Close()
@@ -240,7 +239,7 @@ func TestCloseLeaksNoGoroutines(t *testing.T) {
 	awaitNoGoroutines(t, before)
 }
 
-// Close breaks off an exchange with a node that does not answer.
+// Close aborts an exchange with a node that does not respond.
 func TestCloseWhileJoining(t *testing.T) {
 	before := runtime.NumGoroutine()
 	w := newTestCluster(t, 1)
@@ -251,12 +250,12 @@ func TestCloseWhileJoining(t *testing.T) {
 	awaitNoGoroutines(t, before)
 }
 
-// In the rush of a start nodes join nobody until they have started, and suspect nobody.
+// During Config.Rush, nodes suspect no one, and join others only once Started is closed.
 func TestQuietStartupPeriod(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		started := make(chan struct{})
 		w := newTestCluster(t, 2, func(c *Config) { c.Started, c.Rush = started, time.Hour })
-		time.Sleep(5 * coalesce.Beat) // only so long does a wrong one have for being found out
+		time.Sleep(5 * coalesce.Beat) // give a faulty node time to send something
 		for id := range message.NodeID(2) {
 			if sent := w.node(id).m.network.counts.sent.Load(); sent > 0 {
 				t.Errorf("node %s has sent %d packets", id, sent)
@@ -265,7 +264,7 @@ func TestQuietStartupPeriod(t *testing.T) {
 		close(started)
 		w.await("both are alive", w.all(Alive, ids(0, 2), 0, 1))
 		w.setCut(true, [2]message.NodeID{0, 1})
-		time.Sleep(10 * coalesce.Beat) // likewise
+		time.Sleep(10 * coalesce.Beat) // and time to suspect the other
 		if !w.all(Alive, ids(0, 2), 0, 1)() {
 			t.Errorf("during the startup period: %s", w.views())
 		}

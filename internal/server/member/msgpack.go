@@ -6,15 +6,15 @@ import (
 	"math"
 )
 
-// fields are what the guard looks at in a message; the rest it only measures.
+// fields holds the values that validation inspects. For a message's other fields, it checks only type and size.
 type fields struct {
 	node, from, addr, meta, vsn []byte
 	incarnation, state, nodes   uint64
 	userStateLen, port          uint64
 }
 
-// agrees says whether an alive node is named and addressed as ours are, and speaks the version we speak.
-// memberlist would panic on a shorter version, and an incompatible one would end all exchanges.
+// validNode reports whether a node record has one of our names, the matching address and our protocol version. memberlist would
+// panic on a short version field, and an incompatible version would make all exchanges fail.
 func (f *fields) validNode() bool {
 	id, ok := parseName(f.node)
 	if !ok || f.port != port || !bytes.Equal(f.addr, ip(id)) || len(f.vsn) != 6 {
@@ -23,14 +23,14 @@ func (f *fields) validNode() bool {
 	return f.vsn[0] > 0 && f.vsn[0] <= protocolVersion && f.vsn[1] >= protocolVersion && f.vsn[2] == protocolVersion && bytes.Equal(f.vsn[3:], []byte{0, 0, 0})
 }
 
-// value is one of the MessagePack values that memberlist's messages are made of.
+// value is a MessagePack scalar of a type that occurs in memberlist's messages.
 type value struct {
 	kind byte // 'n' number, 's' bytes, 'b' true or false
 	n    uint64
 	s    []byte
 }
 
-// limits of each field: what it is and how large, or how long.
+// fieldLimits gives each field's type, and its maximum value or length.
 var fieldLimits = map[string]struct {
 	kind byte
 	max  uint64
@@ -42,7 +42,7 @@ var fieldLimits = map[string]struct {
 	"Nack": {'b', 1}, "Join": {'b', 1},
 }
 
-// readFields reads a map with exactly the wanted keys, each once, of which the last few may be missing.
+// readFields parses a map that has each of the wanted keys once, and no others. The last optional keys of want may be missing.
 func readFields(b []byte, want []string, optional int) (f fields, rest []byte, ok bool) {
 	if len(b) == 0 || b[0] < 0x80 || b[0] > 0x8f {
 		return f, nil, false
@@ -52,7 +52,7 @@ func readFields(b []byte, want []string, optional int) (f fields, rest []byte, o
 		return f, nil, false
 	}
 	b = b[1:]
-	found := uint(0) // a bit for each of want
+	found := uint(0) // one bit per key in want
 	for range count {
 		var key, v value
 		if key, b, ok = readValue(b); !ok || key.kind != 's' {
@@ -114,7 +114,7 @@ func (f *fields) set(key string, v value) bool {
 	return true
 }
 
-// readValue reads a value that is not made of others. Nil counts as no bytes.
+// readValue parses a scalar. It treats nil as an empty byte string.
 func readValue(b []byte) (v value, rest []byte, ok bool) {
 	if len(b) == 0 {
 		return v, nil, false
@@ -129,10 +129,10 @@ func readValue(b []byte) (v value, rest []byte, ok bool) {
 		return value{kind: 's'}, b, true
 	case c == 0xc2 || c == 0xc3:
 		return value{kind: 'b', n: uint64(c & 1)}, b, true
-	case c >= 0xcc && c <= 0xcf: // 1, 2, 4 or 8 bytes of a number
+	case c >= 0xcc && c <= 0xcf: // unsigned integer of 1, 2, 4 or 8 bytes
 		n, b, ok := readUint(b, 1<<(c-0xcc))
 		return value{kind: 'n', n: n}, b, ok
-	case c >= 0xd9 && c <= 0xdb: // as many of a length
+	case c >= 0xd9 && c <= 0xdb: // string with a length of 1, 2 or 4 bytes
 		n, b, ok := readUint(b, 1<<(c-0xd9))
 		if !ok {
 			return v, nil, false

@@ -8,8 +8,8 @@ import (
 	"dmalloc/message"
 )
 
-// Addresses are made up: memberlist wants an IP and a port for each name. Node ids fill the last three bytes
-// of 10.0.0.0/8, which memberlist takes for private.
+// memberlist needs an IP address and a port for each node, so we make up synthetic ones. The node ID fills the last three bytes
+// of 10.0.0.0/8, which memberlist treats as private.
 const (
 	port  = 7946
 	maxID = 1<<24 - 1
@@ -23,7 +23,7 @@ func hostport(id message.NodeID) string {
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte(ip(id))), port).String()
 }
 
-// parseName reads what name writes, and nothing else.
+// parseName is the inverse of name. It rejects any other spelling.
 func parseName(s []byte) (message.NodeID, bool) {
 	if len(s) < 2 || len(s) > 9 || s[0] != 'n' || s[1] == '0' && len(s) > 2 {
 		return 0, false
@@ -38,7 +38,7 @@ func parseName(s []byte) (message.NodeID, bool) {
 	return message.NodeID(n), n <= maxID
 }
 
-// parseAddress reads what hostport writes.
+// parseAddress is the inverse of hostport.
 func parseAddress(s string) (message.NodeID, bool) {
 	a, err := netip.ParseAddrPort(s)
 	if err != nil || a.Port() != port || !a.Addr().Is4() {
@@ -48,7 +48,7 @@ func parseAddress(s string) (message.NodeID, bool) {
 	return message.NodeID(b[1])<<16 | message.NodeID(b[2])<<8 | message.NodeID(b[3]), b[0] == 10
 }
 
-// address is a node as memberlist's logs show it.
+// address is a node's synthetic net.Addr, which appears in memberlist's log.
 type address message.NodeID
 
 func (address) Network() string  { return "gossip" }

@@ -22,24 +22,24 @@ type network struct {
 	cluster    uint32
 	carrier    Carrier
 	known      func(message.NodeID) bool
-	onGossip   func()       // hears that a packet with news comes or goes
-	quietUntil atomic.Int64 // until when, by package grid, no packet is sent
+	onGossip   func()       // called when a packet with gossip is sent or received
+	quietUntil atomic.Int64 // end of Config.Rush, by coalesce.Now; only streams are sent before it
 	packets    chan *memberlist.Packet
 	streams    chan net.Conn
 	done       chan struct{}
 	counts     counts
 
-	// Of all that is sent and received. An answer comes after its question, and memberlist relies on that for what it
-	// noted of the question without a lock; the way over other nodes shows it to nobody, this does.
+	// happensBefore is incremented on every send and receive. memberlist reads a request's state without a lock when the response
+	// arrives. The round trip through another node orders the two, but only this atomic makes that order visible to Go.
 	happensBefore atomic.Uint64
 
 	mu          sync.Mutex // guards what follows
 	closed      bool
-	dialed      map[uint64]*dialed             // questions of ours without an answer yet
-	arriving    map[requestKey]*partialRequest // questions of others, of which parts are missing
-	serving     map[*stream]struct{}           // questions of others that memberlist is answering
-	windowStart time.Time                      // when the count of indirect probes began
-	indirects   int                            // indirect probes that others asked for since
+	dialed      map[uint64]*dialed             // our requests that await a response
+	arriving    map[requestKey]*partialRequest // incoming requests with parts still missing
+	serving     map[*stream]struct{}           // incoming requests that memberlist is serving
+	windowStart time.Time                      // start of the one-second window for indirects
+	indirects   int                            // indirect probes requested since windowStart
 }
 
 type dialed struct {
@@ -57,7 +57,7 @@ type partialRequest struct {
 	assembly
 }
 
-// counts are what became of packets.
+// counts holds the statistics that Members.Counters reports.
 type counts struct{ sent, unsent, received, dropped, refused atomic.Uint64 }
 
 func newNetwork(self message.NodeID, cluster string, carrier Carrier, known func(message.NodeID) bool) *network {
@@ -66,7 +66,7 @@ func newNetwork(self message.NodeID, cluster string, carrier Carrier, known func
 		dialed: map[uint64]*dialed{}, arriving: map[requestKey]*partialRequest{}, serving: map[*stream]struct{}{}}
 }
 
-// The methods that make it a memberlist.NodeAwareTransport.
+// The following methods implement memberlist.NodeAwareTransport.
 
 func (n *network) FinalAdvertiseAddr(string, int) (net.IP, int, error) { return ip(n.self), port, nil }
 
@@ -78,8 +78,8 @@ func (n *network) WriteTo(b []byte, to string) (time.Time, error) {
 	return n.WriteToAddress(b, memberlist.Address{Addr: to})
 }
 
-// WriteToAddress never fails: a packet that cannot be sent is a packet lost. memberlist would take an error
-// for a fault of its own, and end its probe without a verdict.
+// WriteToAddress fails only during the quiet period at startup. Otherwise it treats a packet that it cannot send as lost, because
+// memberlist would take an error for a local fault and abort the probe without suspecting the target.
 func (n *network) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
 	if int64(coalesce.Now()) < n.quietUntil.Load() {
 		return time.Now(), errStarting
@@ -93,7 +93,7 @@ func (n *network) WriteToAddress(b []byte, to memberlist.Address) (time.Time, er
 	return time.Now(), nil
 }
 
-// errRush ends a probe without a verdict.
+// errStarting makes memberlist abort a probe without suspecting the target.
 var errStarting = errors.New("the cluster is starting")
 
 func (n *network) send(to message.NodeID, frame []byte) {
@@ -103,7 +103,7 @@ func (n *network) send(to message.NodeID, frame []byte) {
 	default:
 	}
 	if to == n.self || !n.known(to) {
-		return // a node that was removed: the table of memberlist still has it for a while
+		return // a removed node stays in memberlist's table for a while
 	}
 	n.happensBefore.Add(1)
 	if err := n.carrier.Send(to, frame); err != nil {
@@ -117,13 +117,13 @@ func (n *network) DialTimeout(to string, timeout time.Duration) (net.Conn, error
 	return n.DialAddressTimeout(memberlist.Address{Addr: to}, timeout)
 }
 
-// DialAddressTimeout opens a stream. Nothing is sent yet: the question opens it on the other side.
+// DialAddressTimeout opens a stream without sending anything. The peer creates its end when the request arrives.
 func (n *network) DialAddressTimeout(to memberlist.Address, _ time.Duration) (net.Conn, error) {
 	peer, ok := parseAddress(to.Addr)
 	if !ok || !n.known(peer) {
 		return nil, message.Errorf(message.NoSuchNode, "%s is not the address of any node in the directory", message.Quote(to.Addr))
 	}
-	// A random number, so that what is left of a stream of an earlier life of ours fits none.
+	// The ID is random, so that late packets for a stream from before a restart match no new stream.
 	id := rand.Uint64()
 	s := newStream(n.self, peer, func(m []byte) error {
 		n.sendStream(peer, kindRequest, id, m)
@@ -151,7 +151,7 @@ func (n *network) sendStream(peer message.NodeID, kind byte, id uint64, m []byte
 	}
 }
 
-// Shutdown ends all streams, and with them whatever in memberlist waits for one.
+// Shutdown closes all streams, which unblocks memberlist's goroutines that wait on them.
 func (n *network) Shutdown() error {
 	n.mu.Lock()
 	if n.closed {
@@ -175,7 +175,7 @@ func (n *network) Shutdown() error {
 	return nil
 }
 
-// receive takes what the carrier brought. It keeps nothing of b.
+// receive handles a frame from the Carrier. It does not retain b.
 func (n *network) receive(from message.NodeID, b []byte) {
 	select {
 	case <-n.done:
@@ -211,7 +211,7 @@ func (n *network) receivePacket(from message.NodeID, b []byte) {
 		return
 	}
 	n.quietUntil.Store(0)
-	// memberlist keeps pieces of a packet until it has digested them.
+	// memberlist retains slices of a packet until it has processed them, so it gets a copy.
 	select {
 	case n.packets <- &memberlist.Packet{Buf: append([]byte(nil), b...), From: address(from), Timestamp: now}:
 		if hasGossip(b) {
@@ -222,7 +222,7 @@ func (n *network) receivePacket(from message.NodeID, b []byte) {
 	}
 }
 
-// allow bounds the indirect probes that are done for others.
+// allowIndirects limits the rate of indirect probes on behalf of other nodes.
 func (n *network) allowIndirects(indirects int, now time.Time) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -248,7 +248,7 @@ func (n *network) receiveRequest(from message.NodeID, f frame) {
 	})
 }
 
-// assemble adds a part of a question, and returns the question when it is complete.
+// assemble adds a part of a request, and returns the request if it is now complete.
 func (n *network) assemble(from message.NodeID, f frame) []byte {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -257,7 +257,7 @@ func (n *network) assemble(from message.NodeID, f frame) []byte {
 	if q == nil {
 		for k, old := range n.arriving {
 			if now.Sub(old.since) > streamTimeout {
-				delete(n.arriving, k) // a part was lost, or its sender
+				delete(n.arriving, k) // a part was lost, or the sender died
 			}
 		}
 		if len(n.arriving) >= maxStreams {
@@ -274,7 +274,7 @@ func (n *network) assemble(from message.NodeID, f frame) []byte {
 	return m
 }
 
-// serve has memberlist answer a question, and says whether it will.
+// serve passes a request to memberlist, and reports whether it was accepted.
 func (n *network) serve(peer message.NodeID, request []byte, send func([]byte) error) bool {
 	var s *stream
 	s = newStream(n.self, peer, send, func() {
@@ -305,7 +305,7 @@ func (n *network) receiveResponse(from message.NodeID, f frame) {
 	d := n.dialed[f.stream]
 	if d == nil || d.stream.peer != from {
 		n.mu.Unlock()
-		return // late: whoever asked has given up
+		return // the request has already timed out
 	}
 	m := d.add(f)
 	n.mu.Unlock()

@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// pipe carries packets as: node, length, bytes. What it cannot write at once waits, then is dropped.
+// pipe is a Carrier that writes packets as node, length and bytes. It drops packets when its queue is full.
 type pipe struct{ out chan envelope }
 
 func newPipe(w io.Writer) pipe {
@@ -65,7 +65,7 @@ func readPipe(r io.Reader, take func(message.NodeID, []byte)) {
 	}
 }
 
-// child is node 3. It tells what it believes in packets to nobody: a state for each node.
+// child runs node 3. It reports its view, one state per node, in packets addressed to NoNode.
 func child() {
 	out := newPipe(os.Stdout)
 	m, err := New(Config{Self: 3, Cluster: "0123456789abcdef", Carrier: out, Nodes: ids(0, 4), ProbeInterval: 200 * time.Millisecond})
@@ -85,7 +85,7 @@ func child() {
 	m.Close()
 }
 
-// A process that is stopped is found dead, and alive when it goes on; it itself believes the others alive (MEMBER5).
+// A process is declared dead after SIGSTOP. After SIGCONT, it and the others see each other alive (MEMBER5).
 func TestStoppedProcess(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t, 3, func(c *Config) { c.Nodes = ids(0, 4) })
@@ -120,7 +120,7 @@ func TestStoppedProcess(t *testing.T) {
 		<-ended
 		cmd.Wait()
 	}()
-	w.setExternal(3, func(l envelope) { in.Send(l.from, l.packet) }) // to the child, the node named is the sender
+	w.setExternal(3, func(l envelope) { in.Send(l.from, l.packet) }) // toward the child, the node field names the sender
 	childSeesAllAlive := func() bool {
 		mu.Lock()
 		defer mu.Unlock()

@@ -7,15 +7,15 @@ import (
 	"dmalloc/message"
 )
 
-// bringBack joins nodes that are not alive: at the start everybody, later those that died or are new (MEMBER5). It
-// goes round one at a time, so that a cluster of n finds a node that is back n times in an interval.
+// rejoinLoop joins the nodes that are not alive: all of them at startup, and later those that have died or are new (MEMBER5). It
+// tries one node per interval, round-robin. All nodes do so, so a cluster of n makes about n attempts per interval.
 func (m *Members) rejoinLoop() {
 	select {
 	case <-m.cfg.Started:
 	case <-time.After(m.cfg.Rush):
 	case <-m.done:
 	}
-	at := rand.IntN(len(m.ids())) // a cluster that starts at once shall not ask the same node
+	at := rand.IntN(len(m.ids())) // nodes that start together should not all contact the same one
 	for pause := time.Duration(0); ; {
 		timer := time.NewTimer(pause)
 		select {
@@ -41,7 +41,7 @@ func (m *Members) rejoinLoop() {
 	}
 }
 
-// missing are the nodes that are not alive, and whether no other is.
+// missing returns the nodes that are dead or unknown, and whether that includes all other nodes.
 func (m *Members) missing() (gone []message.NodeID, alone bool) {
 	alone = true
 	for _, id := range m.ids() {
@@ -56,8 +56,8 @@ func (m *Members) missing() (gone []message.NodeID, alone bool) {
 	return gone, alone
 }
 
-// join exchanges tables with a node. When each believes the other dead, the first exchange has both refute
-// and the second tells so, because memberlist answers before it takes in what it is told.
+// join exchanges tables with a node. If each side considers the other dead, two exchanges are needed, because memberlist responds
+// before it merges the request: the first makes both sides refute, and the second delivers the refutations.
 func (m *Members) join(id message.NodeID) {
 	for range 2 {
 		if !m.exchange(id) {
@@ -75,8 +75,8 @@ func (m *Members) exchange(id message.NodeID) bool {
 	return err == nil && n > 0
 }
 
-// askAround exchanges tables with nodes believed alive, after a sleep: they may have given this node up, and it
-// learns only by their tables that it has to refute.
+// resync exchanges tables with a few live nodes after this process has stalled. They may have declared it dead, and only their
+// tables tell it that it must refute that.
 func (m *Members) resync() {
 	ids := m.ids()
 	left := resyncPeers

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// settings make a memberlist that suits up to some hundred processes on one machine or in one room.
+// memberlistConfig tunes memberlist for up to a few hundred processes on one machine or a local network.
 func (m *Members) memberlistConfig() *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
 	c.Name = name(m.cfg.Self)
@@ -17,13 +17,13 @@ func (m *Members) memberlistConfig() *memberlist.Config {
 	c.ProtocolVersion = protocolVersion
 	c.ProbeInterval, c.ProbeTimeout = m.cfg.ProbeInterval, m.cfg.ProbeTimeout
 	c.IndirectChecks = 3
-	// A suspect has 4·log10(n) intervals to refute, at least 4; three times that while fewer than two others confirm it.
+	// A suspect has 4·log10(n) intervals to refute, and at least 4. It has up to three times that until two others confirm.
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = 4, 3
-	// A node that gets no answers at all slows its probes down to a third: it may be the one that is cut off.
+	// A node whose probes all fail slows down to a third of its probe rate, because it may be the one that is cut off.
 	c.AwarenessMaxMultiplier = 3
 	c.GossipInterval, c.GossipNodes, c.GossipToTheDeadTime = gossipInterval, 3, gossipToDead
 	c.PushPullInterval, c.TCPTimeout = pushPullInterval, streamTimeout
-	if len(m.cfg.Nodes) >= 100 { // news is passed on this often for each digit of the number of nodes: 8 times below, and 9 from here on
+	if len(m.cfg.Nodes) >= 100 { // retransmissions per digit of the cluster size: 4·2 = 8 below 100 nodes, then 3·3 = 9
 		c.RetransmitMult = 3
 	}
 	c.UDPBufferSize = gossipPacketSize
@@ -36,7 +36,7 @@ func (m *Members) memberlistConfig() *memberlist.Config {
 	return c
 }
 
-// meta tells the others this node's load.
+// loadDelegate gossips this node's load as its memberlist metadata.
 type loadDelegate struct{ m *Members }
 
 func (d loadDelegate) NodeMeta(int) []byte {
@@ -50,14 +50,14 @@ func (loadDelegate) GetBroadcasts(int, int) [][]byte { return nil }
 func (loadDelegate) LocalState(bool) []byte          { return nil }
 func (loadDelegate) MergeRemoteState([]byte, bool)   {}
 
-// events only wake the watcher: memberlist holds its lock while it tells them.
+// eventDelegate only wakes the watcher, because memberlist holds its lock during the callbacks.
 type eventDelegate struct{ m *Members }
 
 func (e eventDelegate) NotifyJoin(*memberlist.Node)   { e.m.requestRefresh() }
 func (e eventDelegate) NotifyLeave(*memberlist.Node)  { e.m.requestRefresh() }
 func (e eventDelegate) NotifyUpdate(*memberlist.Node) { e.m.requestRefresh() }
 
-// bouncer keeps nodes out of memberlist's table that the directory does not have (MEMBER2).
+// aliveFilter keeps nodes that are not in the directory out of memberlist's table (MEMBER2).
 type aliveFilter struct{ m *Members }
 
 func (b aliveFilter) NotifyAlive(n *memberlist.Node) error {

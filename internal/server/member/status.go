@@ -9,13 +9,13 @@ import (
 	"dmalloc/message"
 )
 
-// State is what this node believes of another.
+// State is the liveness of a node, as this node sees it.
 type State uint8
 
 const (
 	Unknown State = iota // not in the directory, or never heard of
 	Alive
-	Suspect // does not answer, and may yet refute
+	Suspect // does not respond, but may still refute the suspicion
 	Dead
 )
 
@@ -28,16 +28,16 @@ func (s State) String() string {
 	return fmt.Sprintf("state_%d", uint8(s))
 }
 
-// Status is what this node believes of another, and since when.
+// Status is what this node knows about another node.
 type Status struct {
 	Node        message.NodeID
 	State       State
-	Since       time.Time // when this node saw the state begin
-	Load        uint16    // jobs running there, as it last said; up to some seconds old
-	Incarnation uint32    // how often it started or refuted, as far as this node heard
+	Since       time.Time // when this node observed the change to State
+	Load        uint16    // running jobs, as last gossiped; may be a few seconds old
+	Incarnation uint32    // the last known incarnation number, which rises when the node starts or refutes
 }
 
-// table is a copy of all beliefs, never changed once it is published.
+// table holds the status of every node. It is immutable once published.
 type table struct {
 	byNode map[message.NodeID]Status
 	sorted []Status // by node
@@ -52,8 +52,8 @@ func newTable(byNode map[message.NodeID]Status) *table {
 	return t
 }
 
-// next is the table after a look: what memberlist's table says of each known node. It returns those whose state
-// changed. An entry that memberlist has dropped is one that was dead for long.
+// next returns the table that results from merging memberlist's entries for the known nodes, and the nodes whose state changed.
+// memberlist drops only nodes that have been dead for a while, so a node that disappears from seen is dead.
 func (t *table) next(known []message.NodeID, self message.NodeID, seen map[message.NodeID]entry, now time.Time) (*table, []Status) {
 	byNode := make(map[message.NodeID]Status, len(known))
 	var changed []Status

@@ -10,14 +10,14 @@ import (
 	"dmalloc/message"
 )
 
-// stream is one side of a question and its answer: a net.Conn on which each side writes one message.
+// stream is one end of a request-response exchange: a net.Conn on which each side writes one message.
 type stream struct {
 	self, peer message.NodeID
-	send       func([]byte) error // carries the one message that is written
-	onClose    func()             // forgets the stream; called once
+	send       func([]byte) error // transmits this side's message
+	onClose    func()             // unregisters the stream; called once
 
 	mu            sync.Mutex    // guards what follows
-	changed       chan struct{} // closed, and made anew, when something changes for a waiting Read
+	changed       chan struct{} // closed and replaced to wake a blocked Read
 	in            []byte
 	arrived       bool
 	wrote         bool
@@ -30,13 +30,13 @@ func newStream(self, peer message.NodeID, send func([]byte) error, onClose func(
 	return &stream{self: self, peer: peer, send: send, onClose: onClose, changed: make(chan struct{})}
 }
 
-// change wakes Read. The caller holds mu.
+// notify wakes Read. s.mu is held.
 func (s *stream) notify() {
 	close(s.changed)
 	s.changed = make(chan struct{})
 }
 
-// deliver hands over the other side's message, which is the stream's from here on.
+// deliver makes the peer's message available to Read. It takes ownership of m.
 func (s *stream) deliver(m []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -46,7 +46,7 @@ func (s *stream) deliver(m []byte) {
 	}
 }
 
-// Read waits for the other side's message and ends with io.EOF behind it.
+// Read waits for the peer's message, and returns io.EOF after its last byte.
 func (s *stream) Read(p []byte) (int, error) {
 	for {
 		n, changed, deadline, err := s.tryRead(p)
@@ -69,7 +69,7 @@ func (s *stream) Read(p []byte) (int, error) {
 	}
 }
 
-// tryRead reads what is there. If there is nothing yet it returns what to wait for.
+// tryRead reads without blocking. If the message has not arrived yet, it returns the channel and the deadline to wait for.
 func (s *stream) tryRead(p []byte) (n int, changed <-chan struct{}, deadline time.Time, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,7 +90,7 @@ func (s *stream) tryRead(p []byte) (n int, changed <-chan struct{}, deadline tim
 	return 0, s.changed, s.readDeadline, nil
 }
 
-// Write carries the side's message. There is one: a second is refused.
+// Write sends this side's message. A second Write fails.
 func (s *stream) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	switch {
@@ -112,7 +112,7 @@ func (s *stream) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Close forgets the stream. The other side is not told: it has its deadline.
+// Close unregisters the stream. It does not notify the peer, which relies on its deadline.
 func (s *stream) Close() error {
 	s.mu.Lock()
 	was := s.closed

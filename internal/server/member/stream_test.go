@@ -14,7 +14,7 @@ import (
 
 func discard([]byte) error { return nil }
 
-// memberlist sets deadlines before it reads, while it reads, and closes from elsewhere.
+// memberlist sets deadlines both before and during a Read, and closes streams from other goroutines.
 func TestStreamDeadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStream(0, 1, discard, func() {})
@@ -69,7 +69,7 @@ func TestStreamMessages(t *testing.T) {
 	}
 }
 
-// A table of as many nodes as there can be fits a stream.
+// The table of the largest possible cluster fits into a stream message.
 func TestLargestTable(t *testing.T) {
 	list := make([][]byte, message.MaxNodes)
 	for i := range list {
@@ -85,7 +85,7 @@ func TestLargestTable(t *testing.T) {
 	}
 }
 
-// Questions and dials have their bounds (MEMBER4), and closing gives the places back.
+// Incoming and outgoing streams are bounded (MEMBER4), and closing one frees its slot.
 func TestStreamBounds(t *testing.T) {
 	n := newNetwork(0, "c", carrier{}, func(id message.NodeID) bool { return id < 5 })
 	var open []net.Conn
@@ -134,7 +134,7 @@ func TestStreamBounds(t *testing.T) {
 	}
 }
 
-// Packets beyond what memberlist has room for are dropped, and so are more indirect probes than are done in a second.
+// Packets are dropped when memberlist's queue is full, and indirect probes are rate-limited.
 func TestPacketBounds(t *testing.T) {
 	n := newNetwork(0, "c", carrier{}, func(message.NodeID) bool { return true })
 	ack := packetFrame(n.cluster, pack(typeAck, "SeqNo", 1, "Payload", nil))

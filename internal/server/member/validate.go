@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// memberlist's message types, as far as it sends them here.
+// The message types of memberlist that occur in our configuration.
 const (
 	typePing     = 0
 	typeIndirect = 1
@@ -22,13 +22,13 @@ const (
 	typeError    = 13
 )
 
-// maxIncarnation is the largest that is believed: refuting must be able to go further without an overflow.
+// maxIncarnation is the largest accepted incarnation number. A node must be able to refute with a higher one without overflow.
 const maxIncarnation = 1 << 30
 
-// shape is a message's fields: all of these and no other, but for the optional.
+// schemas lists the fields of each message type. No other field is accepted.
 var schemas = map[byte]struct {
 	fields   []string
-	optional int // how many at the end may be missing
+	optional int // number of trailing fields that may be missing
 }{
 	typePing:     {[]string{"SeqNo", "Node", "SourceAddr", "SourcePort", "SourceNode"}, 3},
 	typeIndirect: {[]string{"SeqNo", "Target", "Port", "Node", "Nack", "SourceAddr", "SourcePort", "SourceNode"}, 3},
@@ -45,13 +45,13 @@ var (
 	errorFields = []string{"Error"}
 )
 
-// checkPacket says whether a packet is one that memberlist sends, and how many indirect probes it asks for (MEMBER3).
+// checkPacket reports whether memberlist could have sent the packet, and how many indirect probes it requests (MEMBER3).
 func checkPacket(b []byte) (indirects int, ok bool) {
 	if len(b) > maxPacket {
 		return 0, false
 	}
 	if len(b) > 5 && b[0] == typeCRC {
-		b = b[5:] // memberlist compares the sum
+		b = b[5:] // memberlist verifies the checksum
 	}
 	if len(b) == 0 || b[0] != typeCompound {
 		return checkMessage(b)
@@ -78,7 +78,7 @@ func checkPacket(b []byte) (indirects int, ok bool) {
 	return indirects, len(rest) == 0
 }
 
-// hasNews says whether a packet tells of a node's state. A probe or its answer is a compound only if news rides on it.
+// hasGossip reports whether a packet carries a node's state. A probe or ack is compound only if gossip piggybacks on it.
 func hasGossip(b []byte) bool {
 	if len(b) > 5 && b[0] == typeCRC {
 		b = b[5:]
@@ -102,7 +102,7 @@ func checkMessage(b []byte) (indirects int, ok bool) {
 	case typeIndirect:
 		indirects = 1
 	case typeDead:
-		// A node that says so of itself has left. Ours never do: they come back.
+		// A node that announces its own death has left the cluster for good. Our nodes never do that.
 		ok = !bytes.Equal(f.node, f.from)
 	case typeAlive:
 		ok = f.validNode()
@@ -118,7 +118,7 @@ type entry struct {
 	incarnation uint32
 }
 
-// readState reads the table of memberlist as a stream carries it.
+// readState parses memberlist's table from a push-pull message.
 func readState(b []byte) ([]entry, bool) {
 	if len(b) == 0 || b[0] != typePushPull {
 		return nil, false
@@ -139,7 +139,7 @@ func readState(b []byte) ([]entry, bool) {
 	return list, len(rest) == 0
 }
 
-// checkQuestion and checkAnswer say whether a stream's message is one that memberlist sends (MEMBER3).
+// checkRequest and checkResponse report whether memberlist could have sent a stream message (MEMBER3).
 func checkRequest(b []byte) bool { _, ok := readState(b); return ok }
 
 func checkResponse(b []byte) bool {

@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// pack writes what the guard reads: a type and a map of pairs.
+// pack encodes a memberlist message: a type byte and a MessagePack map of the given keys and values.
 func pack(kind byte, pairs ...any) []byte {
 	b := []byte{kind, 0x80 | byte(len(pairs)/2)}
 	for _, p := range pairs {
@@ -112,7 +112,7 @@ func TestCheckPacket(t *testing.T) {
 func state(header []any, nodes ...[]byte) []byte {
 	b := pack(typePushPull, header...)
 	for _, n := range nodes {
-		b = append(b, n[1:]...) // pack's type is not wanted here
+		b = append(b, n[1:]...) // table entries have no type byte
 	}
 	return b
 }
@@ -178,7 +178,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// Whatever arrives, in whatever order: no panic, and the detector lives on (MEMBER3, MEMBER4).
+// No input, in any order, makes the detector panic or stop working (MEMBER3, MEMBER4).
 func FuzzReceive(f *testing.F) {
 	w := newTestCluster(f, 2, func(c *Config) { c.Nodes = ids(0, 3) })
 	w.expectRefusals = true
@@ -193,7 +193,7 @@ func FuzzReceive(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m := w.node(0).m
 		m.Receive(2, b)
-		if len(b) > headerSize { // past the head, where the fuzzer would seldom come by itself
+		if len(b) > headerSize { // add a valid header, which the fuzzer would seldom find
 			m.Receive(2, packetFrame(sum, b[headerSize:]))
 			for _, p := range streamFrames(sum, kindRequest, 1, b[headerSize:]) {
 				m.Receive(2, p)
@@ -205,7 +205,7 @@ func FuzzReceive(f *testing.F) {
 	})
 }
 
-// What the guard takes, memberlist takes as well: a forger within the guard's limits can annoy, not crash.
+// memberlist survives whatever passes validation. Forged messages can disturb it, but not crash it.
 func TestForgedWithinLimits(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		w := newTestCluster(t, 2, func(c *Config) { c.Nodes = ids(0, 9) })
@@ -252,7 +252,7 @@ func TestReceiveRefuses(t *testing.T) {
 	}
 }
 
-// Questions of which a part never comes do not fill the table for ever, and never more than it holds (MEMBER4).
+// Incomplete requests are bounded in number, and expire (MEMBER4).
 func TestIncompleteRequestsExpire(t *testing.T) {
 	n := newNetwork(0, "c", carrier{}, func(message.NodeID) bool { return true })
 	parts := streamFrames(n.cluster, kindRequest, 0, make([]byte, 2*partSize))
@@ -278,7 +278,7 @@ func TestIncompleteRequestsExpire(t *testing.T) {
 	}
 }
 
-// Parts in any order, repeated or foreign, give the message once.
+// Reordered and duplicated parts yield the message exactly once.
 func TestAssembly(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := rapid.SliceOfN(rapid.Byte(), 0, 3).Draw(t, "end")

@@ -8,10 +8,11 @@ import (
 	"dmalloc/message"
 )
 
-// ask is the question for memberlist's table: a message of type push-pull with the table of nobody.
+// tableRequest is a push-pull message with an empty table. memberlist responds to it with its own table.
 var tableRequest = append([]byte{typePushPull}, "\x83\xa5Nodes\x00\xacUserStateLen\x00\xa4Join\xc2"...)
 
-// watch looks at memberlist's table whenever it may have changed. memberlist tells nobody of suspects, but it gossips of them.
+// watch reads memberlist's table whenever it may have changed. memberlist has no callback for suspicions, so any gossip triggers
+// a refresh.
 func (m *Members) watch() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -36,15 +37,15 @@ func (m *Members) watch() {
 		}
 		last = now
 		if throttle.due(uint16(m.advertisedLoad.Load()), m.cfg.Load(), now) {
-			// It waits for the news to be out; nobody here does.
+			// UpdateNode waits for the broadcast to go out. The short timeout avoids that wait.
 			m.list.UpdateNode(time.Millisecond)
 			m.requestRefresh()
 		}
 	}
 }
 
-// seeNews looks once memberlist has digested what came, and then lets further news gather: a look costs as much as there are
-// nodes, and when a cluster starts there is news of each.
+// refreshThrottled gives memberlist time to process the gossip, refreshes the table, and then sleeps so that further changes are
+// batched. A refresh takes time linear in the number of nodes, and at startup there is gossip about each of them.
 func (m *Members) refreshThrottled() {
 	m.sleep(gossipSettleTime)
 	begin := time.Now()
@@ -59,7 +60,7 @@ func (m *Members) sleep(d time.Duration) {
 	}
 }
 
-// see takes a look, publishes what is new and tells of changes.
+// refresh reads memberlist's table, publishes the result and calls Config.Changed for each state change.
 func (m *Members) refresh() {
 	seen, ok := m.entries()
 	if !ok {
@@ -76,7 +77,7 @@ func (m *Members) refresh() {
 	}
 }
 
-// entries is memberlist's table, by a stream from this node to itself.
+// entries fetches memberlist's table over a stream from this node to itself.
 func (m *Members) entries() (map[message.NodeID]entry, bool) {
 	got := make(chan []byte, 1)
 	if !m.network.serve(m.cfg.Self, tableRequest, func(response []byte) error { got <- response; return nil }) {
@@ -98,7 +99,7 @@ func (m *Members) entries() (map[message.NodeID]entry, bool) {
 	return nil, false
 }
 
-// spreader decides when a load is told: each telling is gossip to everybody.
+// loadThrottle limits how often the load is advertised, because each update is gossiped to all nodes.
 type loadThrottle struct{ last time.Time }
 
 func (s *loadThrottle) due(advertised, load uint16, now time.Time) bool {
