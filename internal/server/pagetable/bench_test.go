@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// plainSource has n plain allocations of a page, without a lock or a map in the way.
+// plainSource is a Source of n one-page allocations, without the overhead of a lock or a map.
 type plainSource int
 
 func (n plainSource) at(a message.Addr) Extent {

@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// real is a company as a node shows it.
+// companySource adapts a real company to Source, as a node does.
 type companySource struct{ c *company.Company }
 
 func toExtent(x company.Extent) Extent {
@@ -81,7 +81,7 @@ func drawRequest(t *rapid.T, c *company.Company) *message.Message {
 	return m
 }
 
-// What company says has changed is enough to keep the view equal to it, record by record.
+// The changes that a company reports are enough to keep every record of the view up to date.
 func TestViewFollowsCompany(t *testing.T) {
 	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
@@ -91,7 +91,7 @@ func TestViewFollowsCompany(t *testing.T) {
 		}
 		defer table.Close()
 		c := company.New(company.Config{ID: 1, Capacity: 4 << 20})
-		seen, later := companySource{c}, newFake() // later holds what the company holds when it is compared
+		seen, later := companySource{c}, newFake() // later gets a copy of the company's extents for each comparison
 		table.Attach(1, seen)
 		m := &model{sources: map[message.CompanyID]*fakeSource{1: later}, here: map[message.CompanyID]bool{1: true}}
 		for index := uint64(1); index <= uint64(rapid.IntRange(1, 30).Draw(t, "entries")); index++ {

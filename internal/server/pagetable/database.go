@@ -18,21 +18,21 @@ import (
 	"dmalloc/message"
 )
 
-// heapLimit bounds SQLite's memory in this process, so that a query that sorts the world fails instead of
-// the node. About 40 bytes an extent of it are the view.
+// heapLimit bounds SQLite's memory in this process, so that a huge sort fails instead of crashing the node. The view itself takes
+// about 40 bytes per extent.
 const heapLimit = 512 << 20
 
-// database is SQLite with one connection that writes and one that cannot (PAGETABLE5). Both see one database in
-// memory, which lives in SQLite's memdb file system: `:memory:` would be another one on each connection.
+// database is an in-memory SQLite database with one writing connection and one read-only connection (PAGETABLE5). It uses
+// SQLite's memdb VFS, because `:memory:` would give each connection a separate database.
 type database struct {
 	writes, reads *sql.DB
 	writer        *sql.Conn
-	stmts         map[string]*sql.Stmt // of the writer, prepared when first needed
+	stmts         map[string]*sql.Stmt // the writer's statements, prepared on first use
 }
 
-var databases atomic.Uint64 // names them: those of one process share names
+var databases atomic.Uint64 // makes database names unique, because a process has one namespace for them
 
-// connector opens connections of a kind.
+// connector is a driver.Connector for a driver with its own connect hook.
 type connector struct {
 	driver *sqlite3.SQLiteDriver
 	dsn    string
@@ -63,12 +63,11 @@ func openDatabase() (d *database, err error) {
 	return d, d.reads.Ping()
 }
 
-// collate teaches a connection the collation of the schema's addresses.
+// collate registers the collation that the schema uses for addresses.
 func collate(c *sqlite3.SQLiteConn) error { return c.RegisterCollation("address", compareAddresses) }
 
-// compareAddresses orders text by the number that it stands for, and puts what stands for none behind it. SQLite turns a
-// number into text before it compares it with a column of text, so that address = 0x500000001000 finds the same rows as
-// address = '0x500000001000'.
+// compareAddresses orders strings by their numeric value, and puts non-numeric strings last. SQLite converts a number to text
+// before comparing it with a text column, so address = 0x500000001000 finds the same rows as address = '0x500000001000'.
 func compareAddresses(a, b string) int {
 	m, notA := message.ParseNumber(a)
 	n, notB := message.ParseNumber(b)
@@ -83,7 +82,7 @@ func compareAddresses(a, b string) int {
 	return strings.Compare(a, b)
 }
 
-// open makes a pool of exactly one connection, which stays.
+// open returns a pool of exactly one connection, which never expires.
 func open(dsn string, hook func(*sqlite3.SQLiteConn) error) *sql.DB {
 	db := sql.OpenDB(connector{&sqlite3.SQLiteDriver{ConnectHook: hook}, dsn})
 	db.SetMaxOpenConns(1)
@@ -93,7 +92,7 @@ func open(dsn string, hook func(*sqlite3.SQLiteConn) error) *sql.DB {
 	return db
 }
 
-// Close ends both connections; the database goes with the last one.
+// Close closes both connections, which frees the database.
 func (d *database) Close() error {
 	errs := []error{d.reads.Close()}
 	for _, s := range d.stmts {
@@ -105,7 +104,7 @@ func (d *database) Close() error {
 	return errors.Join(append(errs, d.writes.Close())...)
 }
 
-// size is how many bytes the database takes, 0 if it does not say. What a query takes besides is gone when it ends.
+// size returns the size of the database in bytes, or 0 on error. It excludes the temporary memory of queries.
 func (d *database) size() uint64 {
 	var pages, each int64
 	row := func(pragma string, n *int64) error {
@@ -117,8 +116,8 @@ func (d *database) size() uint64 {
 	return uint64(pages * each)
 }
 
-// batch is a transaction that remembers the first error, so that whoever writes rows need not look.
-// Statements run without the caller's context, which would cost a goroutine each; check looks at it.
+// batch is a transaction that keeps its first error, so that callers need not check each statement. Statements run without the
+// caller's context, which would cost a goroutine each; check polls the context instead.
 type batch struct {
 	d    *database
 	done bool
@@ -164,21 +163,21 @@ func (b *batch) commit(ctx context.Context) error {
 	return b.err
 }
 
-// rollback does nothing after a commit. SQLite may have rolled back by itself, so its error says nothing.
+// rollback does nothing after a commit. It ignores errors, because SQLite may already have rolled back.
 func (b *batch) rollback() {
 	if !b.done {
 		_, _ = b.d.writer.ExecContext(context.Background(), "ROLLBACK")
 	}
 }
 
-// number makes a number SQLite's, whose integers have a sign. Nothing that is counted here comes near the end.
+// sqlInt converts n to SQLite's signed integer type. It saturates, but no value here comes close to the limit.
 func sqlInt(n uint64) int64 { return int64(min(n, math.MaxInt64)) }
 
 func decimal(n uint64) string { return strconv.FormatUint(n, 10) }
 
 func sqlAddress(a message.Addr) string { return fmt.Sprintf("0x%012x", uint64(a)) }
 
-// node is NULL for nobody.
+// sqlNode converts a node ID to an SQL value. NoNode becomes NULL.
 func sqlNode(n message.NodeID) any {
 	if n == message.NoNode {
 		return nil

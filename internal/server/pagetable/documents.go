@@ -7,15 +7,16 @@ import (
 	"dmalloc/message"
 )
 
-// Document is one that a company of this node has.
+// Document describes a document in one of this node's companies.
 type Document struct {
 	Name      string // NAMESPACE/ID
 	Company   message.CompanyID
 	Rev, Size uint64
-	Dirty     bool // it is live, and the log lacks this version
+	Dirty     bool // a live document whose current revision is not yet in the log
 }
 
-// listDocuments writes the tables watches and documents anew, if a query names them. They change too often to be kept up to date.
+// refreshDocuments rewrites the tables watches and documents if the query mentions them. They change too often to be maintained
+// incrementally.
 func (t *Table) refreshDocuments(ctx context.Context, query string) error {
 	query = strings.ToLower(query)
 	watches := t.Watched != nil && strings.Contains(query, "watches")

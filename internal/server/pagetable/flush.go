@@ -8,10 +8,10 @@ import (
 	"dmalloc/message"
 )
 
-// pageOf is how many records a rebuild reads under the owner's lock at once.
+// recordsPerPage is how many records a rebuild reads each time that it takes the owner's lock.
 const recordsPerPage = 1000
 
-// work is what one flush takes from a company's notes.
+// flushWork holds the pending changes of one company that a flush has taken.
 type flushWork struct {
 	id           message.CompanyID
 	source       Source
@@ -21,12 +21,12 @@ type flushWork struct {
 	dirty        map[message.Addr]struct{}
 	tokens       map[uint64]struct{}
 	lines        []line
-	flushed      uint64 // seq of the newest of lines, or as before
+	flushed      uint64 // seq of the company's newest line
 	oldest       uint64 // seq of the oldest line kept
 	dropped      uint64
 }
 
-// Flush brings SQLite up to what has been noted. Query does so by itself.
+// Flush writes the pending changes to SQLite. Query calls it implicitly.
 func (t *Table) Flush(ctx context.Context) error {
 	ctx, release, err := t.acquire(ctx)
 	if err != nil {
@@ -36,7 +36,7 @@ func (t *Table) Flush(ctx context.Context) error {
 	return t.flush(ctx)
 }
 
-// flush is Flush for one who has acquired the database.
+// flush is Flush for a caller that has acquired the database.
 func (t *Table) flush(ctx context.Context) error {
 	all, d := t.takePending()
 	next, err := t.write(ctx, all, d)
@@ -53,7 +53,7 @@ func (t *Table) flush(ctx context.Context) error {
 	return nil
 }
 
-// take takes the notes away, in the order of companies.
+// takePending removes the pending changes and returns them, sorted by company, with the current directory.
 func (t *Table) takePending() ([]flushWork, *message.Directory) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -68,7 +68,7 @@ func (t *Table) takePending() ([]flushWork, *message.Directory) {
 	return all, t.directory
 }
 
-// giveBack returns notes after a failure (PAGETABLE6).
+// restorePending puts changes back after a failed flush (PAGETABLE6).
 func (t *Table) restorePending(all []flushWork) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -86,20 +86,20 @@ func (t *Table) restorePending(all []flushWork) {
 	}
 }
 
-// settle notes what SQLite has now, and lets go the Sources that were read for the last time.
+// finishFlush records which log lines SQLite now has, and releases the Sources of detached companies.
 func (t *Table) finishFlush(all []flushWork) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, w := range all {
 		c := t.companies[w.id]
 		c.log.flushed = w.flushed
-		if !w.attached && !c.attached && !c.rebuild { // else it came and went again meanwhile
+		if !w.attached && !c.attached && !c.rebuild { // otherwise it may have been attached again during the flush
 			c.source = nil
 		}
 	}
 }
 
-// write does one flush in one transaction, and returns the rows of companies as they are then.
+// write runs a flush in one transaction, and returns the new rows of the table companies.
 func (t *Table) write(ctx context.Context, all []flushWork, d *message.Directory) (map[message.CompanyID]companyRow, error) {
 	next := map[message.CompanyID]companyRow{}
 	for i := range all {
@@ -135,7 +135,7 @@ func (t *Table) write(ctx context.Context, all []flushWork, d *message.Directory
 	return next, b.commit(ctx)
 }
 
-// row says what belongs into companies. Without a Source the numbers stay as they were.
+// companyRow computes a company's row in the table companies. Without a Source, it keeps the last Summary.
 func (t *Table) companyRow(w *flushWork, d *message.Directory) companyRow {
 	s := companyRow{base: w.id.Base(), limit: w.id.Limit(), attached: w.attached, dropped: w.dropped, Summary: Summary{Leader: message.NoNode}}
 	if w.source != nil {
@@ -152,7 +152,7 @@ func (t *Table) companyRow(w *flushWork, d *message.Directory) companyRow {
 	return s
 }
 
-// rebuild writes every record of a company anew. Its owner goes on meanwhile; what changes is noted again (PAGETABLE3).
+// rebuild rewrites all extents of a company. The owner keeps running, and marks what it changes as dirty again (PAGETABLE3).
 func (b *batch) rebuild(ctx context.Context, w *flushWork) {
 	b.exec(sqlClearExtents, int64(w.id))
 	b.exec(sqlClearSpans, int64(w.id))
@@ -160,7 +160,7 @@ func (b *batch) rebuild(ctx context.Context, w *flushWork) {
 		page := w.source.Extents(from, recordsPerPage)
 		for i := range page {
 			if page[i].Address < from {
-				return // not in order: whoever answers so would be read for ever
+				return // a Source that is out of order could make this loop run forever
 			}
 			b.extent(w.id, &page[i])
 			if from = page[i].Address + 1; from == 0 {
@@ -174,13 +174,13 @@ func (b *batch) rebuild(ctx context.Context, w *flushWork) {
 	}
 }
 
-// update looks again at the records that changed.
+// update rewrites the dirty extents.
 func (b *batch) update(ctx context.Context, w *flushWork) {
 	addrs := make([]message.Addr, 0, len(w.dirty))
 	for a := range w.dirty {
 		addrs = append(addrs, a)
 	}
-	slices.Sort(addrs) // neighbours share SQLite's pages
+	slices.Sort(addrs) // adjacent rows share SQLite pages
 	for i, a := range addrs {
 		if i%recordsPerPage == 0 {
 			b.check(ctx)
@@ -201,7 +201,7 @@ func (b *batch) extent(id message.CompanyID, e *Extent) {
 	if e.State == message.Free {
 		return
 	}
-	var home, homeCompany, txn, acks any // NULL where there is none
+	var home, homeCompany, txn, acks any // nil is stored as NULL
 	if e.Home != 0 {
 		home = sqlAddress(e.Home)
 	}
@@ -248,7 +248,7 @@ func (b *batch) nodes(d *message.Directory) {
 	}
 }
 
-// owners lists those of the companies that are or were here.
+// owners rewrites the table owners, for the companies that this node owns or has owned.
 func (b *batch) owners(d *message.Directory, here map[message.CompanyID]companyRow) {
 	b.exec(sqlClearOwners)
 	for i := range d.Companies {

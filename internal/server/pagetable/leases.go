@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// allLeases writes every lease of a company anew, as rebuild does with extents.
+// allLeases rewrites all leases of a company, as rebuild does for extents.
 func (b *batch) allLeases(ctx context.Context, w *flushWork) {
 	b.exec(sqlClearLeases, int64(w.id))
 	from, token := message.Addr(0), uint64(0)
@@ -17,7 +17,7 @@ func (b *batch) allLeases(ctx context.Context, w *flushWork) {
 		for i := range page {
 			l := &page[i]
 			if l.Address < from || l.Address == from && l.Token < token {
-				return // not in order: whoever answers so would be read for ever
+				return // a Source that is out of order could make this loop run forever
 			}
 			b.lease(w.id, l)
 			from, token = l.Address, l.Token+1
@@ -29,7 +29,7 @@ func (b *batch) allLeases(ctx context.Context, w *flushWork) {
 	}
 }
 
-// changedLeases looks again at the leases that came or went.
+// changedLeases updates the leases that were granted or have ended.
 func (b *batch) changedLeases(ctx context.Context, w *flushWork) {
 	for i, token := range slices.Sorted(maps.Keys(w.tokens)) {
 		if i%recordsPerPage == 0 {

@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// fake is a company that is only a map.
+// fakeSource is a Source backed by a map.
 type fakeSource struct {
 	mu      sync.Mutex
 	extents map[message.Addr]Extent
@@ -103,7 +103,7 @@ func openTable(t testing.TB) *Table {
 	return table
 }
 
-// ask queries and prints each row.
+// queryRows runs a query and returns each row as a string.
 func queryRows(t interface {
 	Helper()
 	Fatalf(string, ...any)
@@ -145,7 +145,7 @@ func drawExtent(t *rapid.T, company message.CompanyID) Extent {
 type model struct {
 	sources map[message.CompanyID]*fakeSource
 	here    map[message.CompanyID]bool
-	lines   map[message.CompanyID][]string // all that ever were
+	lines   map[message.CompanyID][]string // every line ever logged
 }
 
 func (m *model) extents() (extents, spans []string) {
@@ -187,7 +187,7 @@ func (m *model) companies() (out []string) {
 	return out
 }
 
-// compare asks the table and says where it differs from the model (PAGETABLE2, PAGETABLE3).
+// compare fails the test if the table differs from the model (PAGETABLE2, PAGETABLE3).
 func (m *model) compare(t *rapid.T, table *Table) {
 	extents, spans := m.extents()
 	same(t, "extents", queryRows(t, table, `SELECT address, addr, size, company, state, home, home_company, txn FROM extents ORDER BY company, addr`), extents)
@@ -212,7 +212,8 @@ func same(t *rapid.T, what string, got, want []string) {
 	}
 }
 
-// After any history a query shows the state of now (PAGETABLE2, PAGETABLE3), whatever overflowed, came, went or failed.
+// A query shows the current state after any sequence of changes, overflows, attaches, detaches and failed flushes (PAGETABLE2,
+// PAGETABLE3).
 func TestViewEqualsState(t *testing.T) {
 	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
@@ -274,7 +275,7 @@ func TestViewEqualsState(t *testing.T) {
 				if err := table.Flush(ctx); message.CodeOf(err) != message.Canceled && err != nil {
 					t.Fatalf("flush with an ended context: %v", err)
 				}
-				b := table.db // a statement that fails in the midst of a flush
+				b := table.db // make a statement fail in the middle of a flush
 				if _, err := b.writer.ExecContext(context.Background(), `ALTER TABLE log RENAME TO gone`); err != nil {
 					t.Fatal(err)
 				}

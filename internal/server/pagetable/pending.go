@@ -7,25 +7,25 @@ import (
 )
 
 const (
-	maxDirty = 65536 // addresses noted a company; beyond them the company is rebuilt from its Source
-	maxLog   = 10000 // lines kept a company; older ones are dropped and counted
+	maxDirty = 65536 // dirty addresses per company; with more, the company is rebuilt from its Source
+	maxLog   = 10000 // log lines per company; older ones are dropped and counted
 )
 
-// notes is what a company's next flush must look at. Guarded by Table.mu.
+// pending holds the changes of one company that the next flush must write. Table.mu guards it.
 type pending struct {
-	source       Source // nil once it is no longer owned and read for the last time
-	attached     bool   // owned now
-	everAttached bool   // owned now or once: has a row
-	rebuild      bool   // everything may have changed
+	source       Source // nil after the first flush that follows Detach
+	attached     bool   // this node is an owner now
+	everAttached bool   // it is or was an owner, so the company has a row
+	rebuild      bool   // any record may have changed
 	dirty        map[message.Addr]struct{}
-	tokens       map[uint64]struct{} // of leases
+	tokens       map[uint64]struct{} // dirty leases
 	log          ring
 }
 
-// change notes addresses; most bounds the set.
+// markAddresses marks addresses as dirty. If the set exceeds limit, it schedules a rebuild instead.
 func (c *pending) markAddresses(addrs []message.Addr, limit int) {
 	if !c.attached || c.rebuild {
-		return // Attach has asked for a rebuild, or nobody may read these any more
+		return // a rebuild is pending, or the company is not attached
 	}
 	for _, a := range addrs {
 		c.markAddress(a, limit)
@@ -44,10 +44,10 @@ func (c *pending) markAddress(a message.Addr, limit int) {
 	}
 }
 
-// again has the whole company looked at.
+// markRebuild schedules a rebuild of the whole company.
 func (c *pending) markRebuild() { c.rebuild, c.dirty, c.tokens = true, nil, nil }
 
-// lease notes the token of a lease that came or went; most bounds the set.
+// markLease marks a lease as dirty. If the set exceeds limit, it schedules a rebuild instead.
 func (c *pending) markLease(token uint64, limit int) {
 	if c.rebuild {
 		return
@@ -60,30 +60,30 @@ func (c *pending) markLease(token uint64, limit int) {
 	}
 }
 
-// line is a LogLine with its place.
+// line is a LogLine with its position.
 type line struct {
 	message.LogLine
-	seq uint64 // over all companies of this node, from 1
-	n   int    // how-manieth line of its entry
+	seq uint64 // counts the lines of all companies on this node, from 1
+	n   int    // position within its Raft entry, from 0
 }
 
-// place is where a line stands.
+// linePosition identifies a line.
 type linePosition struct {
 	seq   uint64
-	index uint64 // of its entry
+	index uint64 // Raft index of its entry
 	n     int
 }
 
-// ring keeps the last lines of a company.
+// ring is a ring buffer of a company's latest log lines.
 type ring struct {
-	lines   []line // grows to the bound, then next is the oldest
+	lines   []line // grows to the limit; from then on, lines[next] is the oldest
 	next    int
 	dropped uint64
-	last    linePosition // of the newest, which says whether the next is of the same entry
-	flushed uint64       // seq up to which SQLite has them
+	last    linePosition // of the newest line; used to number the lines of one entry
+	flushed uint64       // seq of the newest line in SQLite
 }
 
-// add keeps a line of a company; most bounds how many there are. A line is copied once.
+// add copies a line into the ring, and overwrites the oldest one if the ring holds limit lines.
 func (r *ring) add(company message.CompanyID, l *message.LogLine, seq uint64, limit int) {
 	n := 0
 	if r.last.seq != 0 && r.last.index == l.Index {
@@ -105,7 +105,7 @@ func (r *ring) add(company message.CompanyID, l *message.LogLine, seq uint64, li
 	x.Company = company
 }
 
-// after lists the lines with a seq over s, oldest first, at most count of them and then the newest.
+// after returns the newest count lines whose seq is greater than s, oldest first.
 func (r *ring) after(s uint64, count int) []line {
 	count = min(count, len(r.lines))
 	if r.last.seq <= s || count <= 0 {
@@ -122,7 +122,7 @@ func (r *ring) after(s uint64, count int) []line {
 	return out
 }
 
-// oldest is the seq of the oldest line kept, 0 if there is none.
+// oldest returns the seq of the oldest line, or 0 if the ring is empty.
 func (r *ring) oldest() uint64 {
 	if len(r.lines) == 0 {
 		return 0

@@ -14,14 +14,13 @@ import (
 )
 
 const (
-	defaultRows = 10000   // of an answer, unless the caller says otherwise
-	maxBytes    = 8 << 20 // of an answer, roughly; beyond both the answer is cut and says More
+	defaultRows = 10000   // rows in a result, unless the caller sets a limit
+	maxBytes    = 8 << 20 // approximate size of a result; at either limit, it is truncated and More is set
 	maxValue    = 1 << 20 // bytes of one value, or of one query
 )
 
-// Query answers one statement that reads, from what is noted up to now. limit bounds the rows; 0 means 10000.
-// Integers come as int64, or as text where a JSON number would lose digits; blobs as x'…' and infinities
-// as text.
+// Query flushes the pending changes and runs one read-only statement. It returns at most limit rows; 0 means 10000. Integers are
+// returned as int64, or as text if a JSON number would lose digits. Blobs are returned as x'…', and infinities as text.
 func (t *Table) Query(ctx context.Context, query string, limit int) (message.Rows, error) {
 	if limit <= 0 {
 		limit = defaultRows
@@ -51,7 +50,7 @@ func (t *Table) Query(ctx context.Context, query string, limit int) (message.Row
 	return rows, nil
 }
 
-// interrupted says why ctx, which acquire made, has ended.
+// interrupted returns the error for a context from acquire that is done.
 func (t *Table) interrupted(ctx context.Context) error {
 	if t.closing.Err() != nil {
 		return closedError()
@@ -59,7 +58,7 @@ func (t *Table) interrupted(ctx context.Context) error {
 	return contextError(ctx)
 }
 
-// refused hands on SQLite's words, and names what it takes for letters.
+// queryError wraps SQLite's error. It adds hints for writes, and for typographic punctuation, which SQLite parses as letters.
 func queryError(err error, query string) error {
 	text := err.Error()
 	if forbidden(err) {
@@ -121,9 +120,9 @@ func scan(rows *sql.Rows, n int) ([]any, int, error) {
 	return row, size, nil
 }
 
-// plain makes a value one that JSON can carry without loss.
+// jsonValue converts an SQL value to one that JSON can represent.
 func jsonValue(v any) any {
-	const exact = 1 << 53 // integers up to here survive a reader that keeps numbers as floats
+	const exact = 1 << 53 // larger integers lose digits in parsers that use float64
 	switch v := v.(type) {
 	case int64:
 		if v > exact || v < -exact {

@@ -92,7 +92,7 @@ func TestQueryAllows(t *testing.T) {
 	}
 }
 
-// An address is found however it is written, and a number in a query stays a number.
+// An address matches in any notation, and other numbers in a query keep their meaning.
 func TestQueryAcceptsAnyAddressNotation(t *testing.T) {
 	table, f := openTable(t), newFake()
 	f.put(Extent{Address: 0x500000001000, Size: 8, State: message.Allocated})
@@ -120,7 +120,7 @@ const countingCTE = "WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 F
 
 func TestQueryIsBounded(t *testing.T) {
 	table := openTable(t)
-	forever := fmt.Sprintf(countingCTE, "") // rows without end, cut after some
+	forever := fmt.Sprintf(countingCTE, "") // produces rows endlessly
 	for _, c := range []struct {
 		query       string
 		limit, rows int
@@ -129,7 +129,7 @@ func TestQueryIsBounded(t *testing.T) {
 		{forever + "SELECT i FROM n", 3, 3, true},
 		{forever + "SELECT i FROM n", 0, defaultRows, true},
 		{fmt.Sprintf(countingCTE, "WHERE i < 3") + "SELECT i FROM n", 3, 3, false},
-		{forever + "SELECT zeroblob(500000) FROM n", 0, 9, true}, // each is a million digits: cut by bytes
+		{forever + "SELECT zeroblob(500000) FROM n", 0, 9, true}, // a million digits per row, so the byte limit applies
 	} {
 		rows, err := table.Query(context.Background(), c.query, c.limit)
 		if err != nil || len(rows.Rows) != c.rows || rows.More != c.more {
@@ -138,7 +138,7 @@ func TestQueryIsBounded(t *testing.T) {
 	}
 }
 
-// A query that would never end is interrupted, in the midst of one step, and the next one works.
+// An endless query is interrupted even within one SQLite step, and the next query works.
 func TestQueryEndsWithItsContext(t *testing.T) {
 	table := openTable(t)
 	endless := fmt.Sprintf(countingCTE, "") + "SELECT count(*) FROM n"
@@ -179,14 +179,14 @@ func TestCloseEndsQueries(t *testing.T) {
 	if _, err := table.Query(context.Background(), "SELECT 1", 0); message.CodeOf(err) != message.Unavailable {
 		t.Errorf("a query after Close: %v; want unavailable", err)
 	}
-	table.Changed(1, []message.Addr{1}, nil) // and nothing breaks
+	table.Changed(1, []message.Addr{1}, nil) // harmless after Close
 	table.Run(context.Background())
 	if err := table.Close(); err != nil {
 		t.Errorf("a second Close: %v", err)
 	}
 }
 
-// Whatever is asked: the answer is JSON or a refusal, and what single cuts out is one statement again.
+// Every query returns valid JSON or an expected error, and singleStatement is idempotent.
 func FuzzQuery(f *testing.F) {
 	for _, s := range []string{"SELECT 1", "SELECT ';'; ;", "a;b", "--;\n;", "/*;*/ 'a''b;'", "[;];", "\"\"\";\"", "`;", ";", "SELECT 1;--"} {
 		f.Add(s)

@@ -4,7 +4,7 @@ package pagetable
 
 import "github.com/mattn/go-sqlite3"
 
-// restrict makes a connection one that can only read what is in the database, in bounded pieces.
+// restrict makes a connection read-only, and limits the size of its statements and values.
 func restrict(c *sqlite3.SQLiteConn) error {
 	for limit, value := range map[int]int{
 		sqlite3.SQLITE_LIMIT_LENGTH:              maxValue,
@@ -24,8 +24,8 @@ func restrict(c *sqlite3.SQLiteConn) error {
 // recursive is SQLITE_RECURSIVE, which the driver does not name.
 const recursive = 33
 
-// authorize is asked for each thing that a statement would do. What is not known to read is refused; so are
-// transactions, which would hold back every flush, and ATTACH, which opens files.
+// authorize is SQLite's authorizer callback. It denies every action that is not known to be a read. That includes transactions,
+// which would block all flushes, and ATTACH, which opens files.
 func authorize(action int, name, arg, _ string) int {
 	switch action {
 	case sqlite3.SQLITE_SELECT, sqlite3.SQLITE_READ, recursive:

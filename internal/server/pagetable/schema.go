@@ -1,8 +1,7 @@
 package pagetable
 
-// Addresses are kept once, as numbers; their text is computed when somebody looks, and compares as the number that it stands
-// for (see compareAddresses). Nothing is declared as
-// a boolean or a date, because the driver would turn such columns into other types.
+// Most addresses are stored only as numbers. Their text form is a generated column, which compares numerically (see
+// compareAddresses). No column is declared as a boolean or a date, because the driver would convert it to another Go type.
 const schema = `
 CREATE TABLE companies (
 	id          INTEGER PRIMARY KEY,

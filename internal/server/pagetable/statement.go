@@ -6,8 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// single cuts out the statement, and refuses what is not exactly one. The driver would run each of several
-// and answer only the last, even if that is a comment, and would take a zero byte for the end.
+// singleStatement extracts the statement from a query, and fails unless there is exactly one. The driver would run all statements
+// and return only the last result, even if the last one is a comment. It would also stop at a NUL byte.
 func singleStatement(query string) (string, error) {
 	if len(query) > maxValue {
 		return "", message.Errorf(message.InvalidArgument, "the query is %d bytes long, but the limit is %d", len(query), maxValue)
@@ -40,7 +40,7 @@ func singleStatement(query string) (string, error) {
 	return query[begin:end], nil
 }
 
-// blank is the length of the white space or comment that s begins with.
+// spaceLen returns the length of the white space character or comment at the start of s, or 0.
 func spaceLen(s string) int {
 	switch {
 	case strings.IndexByte(" \t\n\r\f", s[0]) >= 0:
@@ -53,8 +53,8 @@ func spaceLen(s string) int {
 	return 0
 }
 
-// word is the length of the quoted thing or single byte that s begins with. A doubled quote ends one quoted
-// thing and begins the next, which comes to the same.
+// tokenLen returns the length of the quoted string or identifier at the start of s, or else 1. An escaped (doubled) quote parses
+// as two adjacent strings, which has the same effect.
 func tokenLen(s string) int {
 	switch s[0] {
 	case '\'', '"', '`':
@@ -65,7 +65,7 @@ func tokenLen(s string) int {
 	return 1
 }
 
-// to is the length of s up to and with end, looked for from a place on; all of s where there is none.
+// lenThrough returns the offset just after the first occurrence of end in s[from:], or len(s) if there is none.
 func lenThrough(s string, from int, end string) int {
 	if i := strings.Index(s[from:], end); i >= 0 {
 		return from + i + len(end)

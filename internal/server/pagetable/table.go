@@ -13,53 +13,53 @@ import (
 	"dmalloc/message"
 )
 
-// Extent is a record of a company: an allocation, or something reserved in its window.
+// Extent is a record of a company: an allocation, or a reserved range in its address window.
 type Extent struct {
 	Address     message.Addr
 	Size        uint64
 	State       message.State
-	Home        message.Addr      // first address of the allocation that this is a block of; 0 where it is not known
-	HomeCompany message.CompanyID // that the allocation begins in
+	Home        message.Addr      // start of the allocation that this block belongs to; 0 if unknown
+	HomeCompany message.CompanyID // the company in which that allocation starts
 	Txn         message.Txn
-	Blocks      []message.Block // of an allocation over several companies
-	Acks        message.Acks    // that were chosen for it
+	Blocks      []message.Block // set if the allocation spans several companies
+	Acks        message.Acks    // the allocation's acknowledgment setting
 }
 
-// Summary is what a company says of itself.
+// Summary is the status of a company's local replica.
 type Summary struct {
 	Used, Capacity uint64
 	Leader         message.NodeID // NoNode while there is none
 	Term, Applied  uint64
 }
 
-// Source is an owner's company, read under the owner's lock. Its methods are called during a flush, never
-// from Changed or Attach, and once more at the first flush after Detach.
+// Source reads a company's local replica under the owner's lock. Only flushes call its methods, never Changed or Attach. The
+// first flush after Detach is the last one to do so.
 type Source interface {
 	Extent(a message.Addr) (Extent, bool)      // the record that starts at a
 	Extents(from message.Addr, n int) []Extent // at most n records that start at from or later, by address
 	Summary() Summary
-	Lease(token uint64) (message.Lease, bool)                      // if it stands
-	Leases(from message.Addr, token uint64, n int) []message.Lease // at most n by address and token, from that place on
+	Lease(token uint64) (message.Lease, bool)                      // false if the lease has ended
+	Leases(from message.Addr, token uint64, n int) []message.Lease // at most n, by address and token, from that pair on
 }
 
-// quiet is how long nothing must have changed before Run flushes.
+// flushDelay is how long Run waits without changes before it flushes.
 const flushDelay = 200 * time.Millisecond
 
-// Table is one node's view. Its methods may be called from any goroutine.
+// Table is one node's view. It is safe for concurrent use.
 type Table struct {
 	db              *database
-	busy            chan struct{} // holds a token while somebody uses db or the fields below it
+	busy            chan struct{} // semaphore that guards db, stored and storedDirectory
 	stored          map[message.CompanyID]companyRow
-	storedDirectory *message.Directory // that SQLite has
+	storedDirectory *message.Directory // the directory that SQLite has
 	closing         context.Context
 	close           context.CancelFunc
 	kick            chan struct{} // tells Run that something changed
 	maxDirty        int
 	maxLog          int
-	bytes           atomic.Uint64 // of the database, after the last flush
+	bytes           atomic.Uint64 // size of the database after the last flush
 
-	// Watched lists the documents that are watched through this node, and Documents those that it has. Each is called for queries that
-	// name its table; nil: there are none. Set them before anything else.
+	// Watched lists the documents that are watched through this node, and Documents lists those that it stores. Each is called
+	// for queries that mention its table, and may be nil. Set them before calling any method.
 	Watched   func() []message.Watched
 	Documents iter.Seq[Document]
 
@@ -67,10 +67,10 @@ type Table struct {
 	companies map[message.CompanyID]*pending
 	directory *message.Directory
 	seq       uint64 // of the last log line
-	changes   uint64 // counts calls that noted something
+	changes   uint64 // counts calls of update
 }
 
-// stored is what SQLite holds of a company's row; comparing with it saves most statements.
+// companyRow is a row of the table companies. A flush compares it with the stored row, and usually skips the write.
 type companyRow struct {
 	Summary
 	base, limit message.Addr
@@ -79,7 +79,7 @@ type companyRow struct {
 	dropped     uint64
 }
 
-// Open makes an empty table.
+// Open returns an empty Table.
 func Open() (*Table, error) {
 	db, err := openDatabase()
 	if err != nil {
@@ -91,8 +91,8 @@ func Open() (*Table, error) {
 	return t, nil
 }
 
-// Close ends what is under way, waits for it and lets the table go. Later queries are refused; notes are
-// taken and forgotten.
+// Close cancels a running query or flush, waits for it, and frees the database. Later queries fail. Later changes are accepted,
+// but never flushed.
 func (t *Table) Close() error {
 	t.close()
 	t.busy <- struct{}{}
@@ -105,10 +105,10 @@ func (t *Table) Close() error {
 	return err
 }
 
-// Bytes is about how much memory the table takes: the database as the last flush left it.
+// Bytes estimates the table's memory as the size of the database after the last flush.
 func (t *Table) Bytes() uint64 { return t.bytes.Load() }
 
-// acquire waits for the right to use SQLite. The context it returns ends with ctx or with Close.
+// acquire waits for exclusive use of SQLite. The returned context is canceled with ctx or by Close.
 func (t *Table) acquire(ctx context.Context) (context.Context, func(), error) {
 	select {
 	case t.busy <- struct{}{}:
@@ -130,7 +130,7 @@ func closedError() error {
 	return message.Errorf(message.Unavailable, "the page table is closed because this node is stopping; use another node")
 }
 
-// ended classes the end of a context.
+// contextError converts the error of a context that is done to Timeout or Canceled.
 func contextError(ctx context.Context) error {
 	if ctx.Err() == context.DeadlineExceeded {
 		return message.Errorf(message.Timeout, "the query timed out; narrow it, or use a longer timeout")
@@ -138,7 +138,7 @@ func contextError(ctx context.Context) error {
 	return message.Errorf(message.Canceled, "the query was canceled")
 }
 
-// note runs f under the lock and wakes Run.
+// update runs f with t.mu held, and wakes Run.
 func (t *Table) update(f func()) {
 	t.mu.Lock()
 	f()
@@ -147,7 +147,7 @@ func (t *Table) update(f func()) {
 	wait.Signal(t.kick)
 }
 
-// of finds a company's notes, new ones if need be; nil for what cannot be a company.
+// pendingFor returns a company's pending changes, and creates the entry if needed. It returns nil for an invalid ID.
 func (t *Table) pendingFor(id message.CompanyID) *pending {
 	if id > message.MaxCompany {
 		return nil
@@ -160,7 +160,7 @@ func (t *Table) pendingFor(id message.CompanyID) *pending {
 	return c
 }
 
-// Attach says that the company is owned here now: its rows are made anew from s at the next flush.
+// Attach records that this node now owns the company. The next flush rebuilds its rows from s.
 func (t *Table) Attach(company message.CompanyID, s Source) {
 	if s == nil {
 		return
@@ -173,8 +173,8 @@ func (t *Table) Attach(company message.CompanyID, s Source) {
 	})
 }
 
-// Detach says that the company is no longer owned here. Its rows stay as they are now, under here = 0:
-// what is noted and not yet flushed is read from its Source one last time.
+// Detach records that this node no longer owns the company. Its rows remain, with here = 0. The next flush reads the pending
+// changes from its Source one last time.
 func (t *Table) Detach(company message.CompanyID) {
 	t.update(func() {
 		if c := t.pendingFor(company); c != nil {
@@ -183,7 +183,7 @@ func (t *Table) Detach(company message.CompanyID) {
 	})
 }
 
-// Changed notes the addresses whose records an entry changed, and its lines for the log. It keeps neither slice.
+// Changed records the addresses that a Raft entry changed, and the entry's log lines. It retains neither slice.
 func (t *Table) Changed(company message.CompanyID, addrs []message.Addr, log []message.LogLine) {
 	if len(addrs) == 0 && len(log) == 0 {
 		return
@@ -201,7 +201,7 @@ func (t *Table) Changed(company message.CompanyID, addrs []message.Addr, log []m
 	})
 }
 
-// Leased notes the tokens of leases that came or went. It does not keep the slice.
+// Leased records the tokens of leases that were granted or have ended. It does not retain the slice.
 func (t *Table) Leased(company message.CompanyID, tokens []uint64) {
 	if len(tokens) == 0 {
 		return
@@ -215,15 +215,15 @@ func (t *Table) Leased(company message.CompanyID, tokens []uint64) {
 	})
 }
 
-// SetDirectory says who is there and who owns what. The caller no longer changes d.
+// SetDirectory sets the directory, which lists the nodes and each company's owners. The caller must not modify d afterward.
 func (t *Table) SetDirectory(d *message.Directory) {
 	if d != nil {
 		t.update(func() { t.directory = d })
 	}
 }
 
-// Log lists the last count lines of a company, or of all in the order in which this node learnt of them;
-// oldest first. A count below 1 means as many as are kept.
+// Log returns the last count lines of one company, or of all companies, in the order in which this node saw them. A count below 1
+// returns all retained lines.
 func (t *Table) Log(company message.CompanyID, all bool, count int) []message.LogLine {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -245,8 +245,8 @@ func (t *Table) Log(company message.CompanyID, all bool, count int) []message.Lo
 	return out
 }
 
-// Run flushes whenever something changed and then nothing did for a moment, until ctx ends. Without
-// changes it sleeps. A flush that fails is tried again by the next change or query.
+// Run flushes in the background, once changes have stopped for flushDelay, until ctx is done or the Table is closed. It does not
+// wake up without changes. A failed flush is retried after the next change or by the next query.
 func (t *Table) Run(ctx context.Context) {
 	timer := time.NewTimer(flushDelay)
 	defer timer.Stop()
@@ -270,7 +270,7 @@ func (t *Table) Run(ctx context.Context) {
 			now := t.changeCount()
 			before, changed = now, now != before
 		}
-		select { // the flush will see what this stands for
+		select { // this flush covers any pending signal
 		case <-t.kick:
 		default:
 		}

@@ -22,7 +22,7 @@ func lines(company message.CompanyID, from, n int) []message.LogLine {
 
 func TestDirectory(t *testing.T) {
 	table := openTable(t)
-	table.SetDirectory(nil) // says nothing
+	table.SetDirectory(nil) // ignored
 	d := &message.Directory{Epoch: 3,
 		Nodes: []message.Node{{ID: 0, Host: "a", Address: "a:1", HTTP: "a:2", Boot: 4}, {ID: 1, Host: "b"}},
 		Companies: []message.Company{{ID: 0}, {ID: 1, Base: 0x10, Limit: 0x20, Owners: []message.Owner{{Node: 1, Replica: 7}, {Node: 0, Replica: 8, Joining: true}}},
@@ -37,7 +37,7 @@ func TestDirectory(t *testing.T) {
 	check(`SELECT id || host || address || http || boot FROM nodes ORDER BY id`, "0aa:1a:24", "1b0")
 	check(`SELECT * FROM companies`)
 	check(`SELECT * FROM owners`)
-	table.Attach(1, newFake()) // now its rows belong here
+	table.Attach(1, newFake()) // the company now gets rows
 	check(`SELECT base || ' ' || "limit" || ' ' || capacity || ' ' || epoch || ' ' || here FROM companies`, "0x000000000010 0x000000000020 1048576 3 1")
 	check(`SELECT company || ' ' || node || ' ' || replica || ' ' || joining FROM owners ORDER BY replica`, "1 1 7 0", "1 0 8 1")
 	d = d.Clone()
@@ -95,7 +95,7 @@ func TestLog(t *testing.T) {
 	}
 }
 
-// The applying goroutine goes on while others ask, and in the end all is seen (PAGETABLE2). Run with -race.
+// Changes continue during queries, and all of them become visible (PAGETABLE2). Run with -race.
 func TestConcurrentChangesAndQueries(t *testing.T) {
 	table := openTable(t)
 	table.maxDirty = 50
@@ -125,7 +125,7 @@ func TestConcurrentChangesAndQueries(t *testing.T) {
 					s.put(Extent{Address: a, Size: uint64(i), State: message.Allocated})
 				}
 				table.Changed(id, []message.Addr{a}, lines(id, i, 1))
-				if i%1000 == 0 { // its own change is seen at once
+				if i%1000 == 0 { // a writer sees its own change immediately
 					rows, err := table.Query(ctx, fmt.Sprintf("SELECT idx FROM log WHERE company = %s ORDER BY seq DESC LIMIT 1", id), 0)
 					if err != nil || len(rows.Rows) != 1 || rows.Rows[0][0] != int64(i) {
 						t.Errorf("after change %d: %v, %v", i, rows.Rows, err)
@@ -144,7 +144,7 @@ func TestConcurrentChangesAndQueries(t *testing.T) {
 	readers.Wait()
 }
 
-// A company that is gone is read once more and then never again; one that came back meanwhile is.
+// A detached Source is released after one more flush, unless the company was attached again during that flush.
 func TestDetachedSourceIsReleased(t *testing.T) {
 	table := openTable(t)
 	table.Attach(1, newFake())
@@ -165,12 +165,12 @@ func TestDetachedSourceIsReleased(t *testing.T) {
 	}
 }
 
-// PAGETABLE1: whoever applies entries never waits for a query or for a flush.
+// PAGETABLE1: the apply goroutine never waits for a query or a flush.
 func TestRecordingChangesDoesNotBlock(t *testing.T) {
 	table := openTable(t)
-	table.busy <- struct{}{} // a query that lasts for ever
+	table.busy <- struct{}{} // simulates a query that never ends
 	s := newFake()
-	s.mu.Lock() // and a company that cannot be read
+	s.mu.Lock() // and a Source that blocks
 	table.Attach(1, s)
 	table.Changed(1, []message.Addr{1}, lines(1, 1, 1))
 	table.SetDirectory(&message.Directory{})
@@ -196,7 +196,7 @@ func TestRunFlushesWhenQuiet(t *testing.T) {
 			defer table.mu.Unlock()
 			return table.companies[1].log.flushed == table.seq
 		}
-		for i := range 5 { // changes that keep coming are not flushed
+		for i := range 5 { // no flush while changes keep coming
 			table.Changed(1, nil, lines(1, i, 1))
 			time.Sleep(flushDelay - time.Millisecond)
 			if flushed() {
