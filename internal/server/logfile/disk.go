@@ -13,18 +13,18 @@ import (
 	"dmalloc/internal/sys/platform"
 )
 
-// logDisk is what a log asks of its file beyond what files do.
+// logDisk is a file with the additional operations that a log needs.
 type logDisk interface {
 	vfs.File
 	Truncate(size int64) error
 	// SetDirect turns O_DIRECT on or off.
 	SetDirect(on bool) error
-	// WriteDirect writes p and then more at a multiple of sector; both are whole sectors in memory that begins like one. If
-	// sync is set they are durable when it returns, and so is what is needed to find them.
+	// WriteDirect writes p followed by more. The offset, both lengths and both memory addresses must be multiples of sector. With
+	// sync, the data and the metadata needed to read it are durable when it returns.
 	WriteDirect(p, more []byte, at int64, sync bool) error
-	// Reserve asks for n bytes of the disk from an offset on, without making the file longer. It may do nothing.
+	// Reserve allocates n bytes of disk space at an offset, without changing the file's size. It may do nothing.
 	Reserve(at, n int64)
-	// Datasync makes durable what was written before, and what is needed to find it.
+	// Datasync makes earlier writes durable, with the metadata needed to read them.
 	Datasync() error
 }
 
@@ -74,7 +74,7 @@ func (d diskFile) pwritev(p, more []byte, at int64, sync bool) error {
 	return nil
 }
 
-// behindWritten is what is left to write once n bytes are.
+// remainingAfter returns what is left of p and more after a partial write of n bytes.
 func remainingAfter(p, more []byte, n int) (left, then []byte) {
 	if n >= len(p) {
 		return more[n-len(p):], nil
@@ -93,14 +93,14 @@ func (d diskFile) fdatasync() error {
 	return nil
 }
 
-// aligned is memory that begins at a multiple of sector.
+// aligned allocates n bytes at an address that is a multiple of sector.
 func aligned(n int) []byte {
 	b := make([]byte, n+sector)
 	skip := int(-uintptr(unsafe.Pointer(&b[0])) & (sector - 1))
 	return b[skip : skip+n : skip+n]
 }
 
-// roomOf is mostRoom bytes of room, of what it repeats; none: zeros.
+// newFiller returns maxPrealloc aligned bytes that repeat the pattern, or zeros if the pattern is empty.
 func newFiller(pattern []byte) []byte {
 	filler := aligned(maxPrealloc)
 	for n := 0; len(pattern) > 0 && n < len(filler); {

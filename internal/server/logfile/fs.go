@@ -9,20 +9,20 @@ import (
 	"github.com/lni/vfs"
 )
 
-// Options says which files are logs. The zero value knows none.
+// Options configures Wrap. With the zero value, no file is a log.
 type Options struct {
-	// Log says which new files are logs. What is appended to them goes around the page cache where the system can do it.
-	// Before another file of a log's directory is synced, the log is: such a file says where in the log something is, or
-	// that it is nowhere else any more.
+	// Log reports whether a new file is a log. Logs are written with direct I/O where the system supports it. Before any other
+	// file in a log's directory is synced, the log is synced. That file may be an index that points into the log, or a manifest
+	// that makes the log the only copy of some data.
 	Log func(path string) bool
-	// Journal makes the logs durable; a log's Sync is then complete only with its next Commit. nil: each log does by itself.
+	// Journal, if not nil, makes the logs durable: a log's Sync then completes only with its next Commit.
 	Journal *Journal
-	// Room is repeated, from the beginning of a log, wherever the log's file has room for what comes; a power of two of
-	// bytes, at most 512. A program that reads the file itself must know it for room. nil: zeros.
+	// Room is the fill pattern of a log's preallocated space, aligned to the start of the file. Its length must be a power of
+	// two, at most 512. A program that reads the file directly must recognize it. nil means zeros.
 	Room []byte
 }
 
-// Wrap makes a file system that knows logs of one that does not.
+// Wrap returns a file system that treats the files selected by o.Log as logs.
 func Wrap(inner vfs.FS, o Options) vfs.FS {
 	if o.Log == nil {
 		o.Log = func(string) bool { return false }
@@ -33,11 +33,11 @@ func Wrap(inner vfs.FS, o Options) vfs.FS {
 type filesystem struct {
 	vfs.FS
 	o      Options
-	logs   sync.Map // path -> *logFile that is open
+	logs   sync.Map // open logs: path -> *logFile
 	filler func() []byte
 }
 
-// Create makes a log of a new file that is to be one.
+// Create creates a file, as a log if Options.Log selects it.
 func (f *filesystem) Create(path string) (vfs.File, error) {
 	inner, err := f.FS.Create(path)
 	if err != nil {
@@ -64,7 +64,7 @@ func (f *filesystem) Create(path string) (vfs.File, error) {
 	return l, nil
 }
 
-// beside is an open file that is no log. If it may lie beside one, its syncs begin with that one's.
+// wrapSibling wraps a file that is not a log, so that its Sync first syncs the logs in the same directory.
 func (f *filesystem) wrapSibling(path string, inner vfs.File, err error) (vfs.File, error) {
 	if err != nil || f.o.Log(path) {
 		return inner, err
@@ -72,8 +72,8 @@ func (f *filesystem) wrapSibling(path string, inner vfs.File, err error) (vfs.Fi
 	return &siblingFile{inner, f, path}, nil
 }
 
-// syncLogs syncs the logs that a file may tell of. Dragonboat's log does not: it has the index say where in a log the
-// latest state is, and closes that log, when the state was written and not synced.
+// syncLogs syncs the logs in the directory of path, to which that file may refer. Dragonboat's log does not do so itself: it
+// records the position of the latest state in its index and closes the log, although that state has not been synced.
 func (f *filesystem) syncLogs(path string) error {
 	var err error
 	f.logs.Range(func(name, log any) bool {
@@ -85,7 +85,7 @@ func (f *filesystem) syncLogs(path string) error {
 	return err
 }
 
-// Open finds in a file all that was written to it, also what a log has not passed on yet.
+// Open opens a file for reading. For a log that is being written, the reader also sees the data that was still buffered.
 func (f *filesystem) Open(path string, opts ...vfs.OpenOption) (vfs.File, error) {
 	end, limited, err := f.endOf(path)
 	if err != nil {
@@ -98,7 +98,7 @@ func (f *filesystem) Open(path string, opts ...vfs.OpenOption) (vfs.File, error)
 	return f.wrapSibling(path, inner, err)
 }
 
-// endOf says where a log ends that is being written.
+// endOf flushes the log at path and returns its logical end. limited is false if no such log is being written.
 func (f *filesystem) endOf(path string) (end int64, limited bool, err error) {
 	if l, ok := f.logs.Load(path); ok {
 		return l.(*logFile).syncForRead()
@@ -121,7 +121,7 @@ func (f *filesystem) ReuseForWrite(from, to string) (vfs.File, error) {
 	return f.wrapSibling(to, inner, err)
 }
 
-// Stat tells the size of a log without the room.
+// Stat reports the size of a log without its preallocated space.
 func (f *filesystem) Stat(path string) (os.FileInfo, error) {
 	end, limited, err := f.endOf(path)
 	if err != nil {
@@ -134,7 +134,7 @@ func (f *filesystem) Stat(path string) (os.FileInfo, error) {
 	return info, err
 }
 
-// file is an open file that is no log.
+// siblingFile is an open file that is not a log, but may share a directory with logs.
 type siblingFile struct {
 	vfs.File
 	fs   *filesystem

@@ -13,15 +13,15 @@ import (
 	"dmalloc/internal/server/powerfs"
 )
 
-// Journal makes what was appended to several logs durable with one write. The Sync of such a log only notes the wish, and Commit
-// fulfils it:
+// Journal implements group commit across logs: it makes the appends to several logs durable with one write. A log's Sync only
+// records a request, and Commit carries it out:
 //
-//	log A  ▇▇▇▇▇▇┊aa ─┐                          aa and b stay gathered in their logs, and are written there
-//	log B  ▇▇▇┊b ─────┼─▶ journal  ▇▇▇▇┊A aa B b   with the next sync of their own
-//	log C  ▇┊cccccccc ─▶ its own sync: long appends are not written twice, nor is one that comes alone
+//	log A  ▇▇▇▇▇▇┊aa ─┐                          aa and b stay buffered in their logs, and are written there
+//	log B  ▇▇▇┊b ─────┼─▶ journal  ▇▇▇▇┊A aa B b   when those logs next sync themselves
+//	log C  ▇┊cccccccc ─▶ syncs itself: a long append, or the only one of a commit, is not written twice
 //
-// After a crash, Replay puts into the logs what only the journal has. When the journal is long, and when it is closed, the logs
-// are synced and it begins anew. So after a clean end it is empty.
+// After a crash, Replay copies the journal's data into the logs. When the journal grows too large, and when it is closed, a
+// checkpoint syncs the logs and starts an empty journal. So the journal is empty after a clean shutdown.
 type Journal struct {
 	path    string
 	frame   Framer
@@ -32,43 +32,43 @@ type Journal struct {
 	writes, shared, own atomic.Uint64 // as in Commits
 
 	logsMu sync.Mutex            // guards logs
-	logs   map[string][]*logFile // that are open, by the name of their directory
+	logs   map[string][]*logFile // open logs, by the base name of their directory
 
 	mu         sync.Mutex // guards what follows
 	file       *logFile
-	dependents map[*logFile]bool // logs of which it has something
+	dependents map[*logFile]bool // logs that have data in the journal
 	record     []byte
 	framed     []byte
 	failed     error
 
-	recorded int64 // the length of file, as recordLength wrote it last
+	recorded int64 // the length of file that recordLength last wrote
 }
 
 // Commits counts how logs were made durable.
 type Commits struct {
-	Writes uint64 // to the journal
-	Shared uint64 // syncs that these stood for
-	Own    uint64 // syncs of one log
+	Writes uint64 // writes to the journal
+	Shared uint64 // log syncs that those writes replaced
+	Own    uint64 // syncs that logs did themselves
 }
 
-// A Framer appends a record to b as it has to stand at an offset of a file, so that a reader can tell a torn end from damage.
+// A Framer appends a record to b, framed for the given file offset, so that a reader can tell a torn tail from corruption.
 type Framer func(b []byte, at int64, record []byte) []byte
 
 const (
 	maxPiece       = 32 << 10 // bytes of one log in a record
-	maxBuffered    = 96 << 10 // bytes that a log keeps in memory because the journal has them
-	maxJournalSize = 8 << 20  // bytes after which it begins anew
+	maxBuffered    = 96 << 10 // bytes that a log may buffer and still use the journal
+	maxJournalSize = 8 << 20  // bytes that trigger a checkpoint
 )
 
-// NewJournal makes an empty journal in place of the one at path, which must have been replayed. Its logs lie below the same
-// directory. room is as in Options.
+// NewJournal replaces the journal at path, which must have been replayed, with an empty one. Its logs must be under the journal's
+// directory. pattern is the same as Options.Room.
 func NewJournal(path string, frame Framer, pattern []byte) (*Journal, error) {
 	j := &Journal{path: path, frame: frame, filler: newFiller(pattern), open: func(f systemFile) logDisk { return diskFile{f} }, maxSize: maxJournalSize,
 		logs: map[string][]*logFile{}, dependents: map[*logFile]bool{}}
 	return j, j.reset()
 }
 
-// begin puts an empty file in the journal's place. There is one at each moment, so one that is missing was lost.
+// reset atomically replaces the journal with an empty file. A journal therefore always exists, and a missing one has been lost.
 func (j *Journal) reset() error {
 	f, err := powerfs.OpenFile(j.path+nextSuffix, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
@@ -92,7 +92,7 @@ func (j *Journal) reset() error {
 	return nil
 }
 
-// add has the journal look after a log, until the function that it returns is called.
+// add registers a log with the journal, and returns a function that unregisters it.
 func (j *Journal) add(f *logFile, name string) (remove func()) {
 	f.journal, f.name = j, name
 	dir := filepath.Base(filepath.Dir(name))
@@ -108,7 +108,8 @@ func (j *Journal) add(f *logFile, name string) (remove func()) {
 	}
 }
 
-// in are the open logs in directories of these names. Without a name, or with one that has no log, they are all that there are.
+// logsIn returns the open logs in the directories with the given base names. It returns all open logs if dirs is empty, or if one
+// of the names has no log.
 func (j *Journal) logsIn(dirs []string) (logs []*logFile) {
 	j.logsMu.Lock()
 	defer j.logsMu.Unlock()
@@ -121,8 +122,8 @@ func (j *Journal) logsIn(dirs []string) (logs []*logFile) {
 	return logs
 }
 
-// Commit makes durable what a Sync has asked of the logs in directories of these names, or of all logs. Commits that share no log
-// wait for each other only while both write the journal.
+// Commit completes the pending Syncs of the logs in the directories with the given base names, or of all logs. Commits of
+// disjoint logs block each other only while both write to the journal.
 func (j *Journal) Commit(dirs ...string) error {
 	own := slices.DeleteFunc(j.logsIn(dirs), func(f *logFile) bool { return !f.needsCommit() })
 	if len(own) < 2 {
@@ -150,13 +151,14 @@ func (j *Journal) Commit(dirs ...string) error {
 	return errors.Join(err, ownErr)
 }
 
-// share is a log of which a record has all up to end.
+// journaledLog is a log whose appends up to end are covered by the current record.
 type journaledLog struct {
 	*logFile
 	end int64
 }
 
-// gather makes a record of the logs that have little, if these are several. The others are to be synced by themselves.
+// buildRecord puts the logs with little pending data into one record, if there are at least two. It returns those logs, and the
+// logs that must sync themselves.
 func (j *Journal) buildRecord(logs []*logFile) (shared []journaledLog, own []*logFile) {
 	j.record = j.record[:0]
 	for _, f := range logs {
@@ -172,7 +174,7 @@ func (j *Journal) buildRecord(logs []*logFile) (shared []journaledLog, own []*lo
 	return shared, own
 }
 
-// write makes the record durable, and begins anew if the journal is long then.
+// write makes the current record durable, and runs a checkpoint if the journal has grown too large.
 func (j *Journal) write(shared []journaledLog) error {
 	j.writes.Add(1)
 	j.shared.Add(uint64(len(shared)))
@@ -198,14 +200,15 @@ func (j *Journal) write(shared []journaledLog) error {
 	return nil
 }
 
-// wishes says whether a Sync waits for a Commit.
+// needsCommit reports whether a Sync is waiting for a Commit.
 func (f *logFile) needsCommit() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.syncRequested
 }
 
-// take adds to the record what is durable nowhere of a log, if that is little, and says where it ends.
+// addPiece adds the log's data that is not yet durable to the record, and returns the log's end. It returns false if the log must
+// sync itself, for example because there is too much data.
 func (j *Journal) addPiece(f *logFile) (end int64, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -217,7 +220,7 @@ func (j *Journal) addPiece(f *logFile) (end int64, ok bool) {
 	return f.end(), true
 }
 
-// allDurable syncs logs side by side.
+// syncAll syncs logs in parallel.
 func syncAll(logs []*logFile) error {
 	if len(logs) == 0 {
 		return nil
@@ -232,7 +235,7 @@ func syncAll(logs []*logFile) error {
 	return errors.Join(errs...)
 }
 
-// empty has the logs take over what the journal holds, and begins anew.
+// checkpoint syncs the logs that have data in the journal, and then starts an empty journal.
 func (j *Journal) checkpoint() error {
 	var logs []*logFile
 	for f := range j.dependents {
@@ -245,12 +248,12 @@ func (j *Journal) checkpoint() error {
 	return j.reset()
 }
 
-// Commits says how logs were made durable so far.
+// Commits returns the statistics so far.
 func (j *Journal) Commits() Commits {
 	return Commits{j.writes.Load(), j.shared.Load(), j.own.Load()}
 }
 
-// Close leaves an empty journal, unless something has failed: then it may be needed.
+// Close leaves an empty journal. After a failure it keeps the journal's contents, which the next start may need.
 func (j *Journal) Close() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -260,14 +263,14 @@ func (j *Journal) Close() error {
 	}
 	j.failed = os.ErrClosed
 	if err != nil {
-		return errors.Join(err, j.file.disk.Close()) // with its room, which the recorded length includes
+		return errors.Join(err, j.file.disk.Close()) // keeps the preallocated space, which the recorded length includes
 	}
 	return j.file.Close()
 }
 
-// Piece is what a record of the journal has of one log. A record is any number of them:
+// Piece is one log's data in a journal record. A record is a sequence of pieces:
 //
-//	uvarint length, name   of the log, from the journal's directory
+//	uvarint length, name   the log's path, relative to the journal's directory
 //	uvarint offset
 //	uvarint length, bytes
 type Piece struct {

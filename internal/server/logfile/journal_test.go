@@ -18,7 +18,7 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-// counted frames a record by its length, and records reads a file of such up to its room.
+// lengthPrefixed is a simple Framer. records parses its output, up to the preallocated space.
 func lengthPrefixed(b []byte, _ int64, record []byte) []byte {
 	return append(binary.LittleEndian.AppendUint32(b, uint32(len(record))), record...)
 }
@@ -39,7 +39,7 @@ func check(t fataler, errs ...error) {
 	}
 }
 
-// journaled is a directory with a journal and logs.
+// newJournalWithLogs creates a journal and the given number of logs in dir.
 func newJournalWithLogs(t fataler, dir string, logs int) (*Journal, []vfs.File, []*spyDisk) {
 	j, err := NewJournal(filepath.Join(dir, "journal"), lengthPrefixed, []byte(fillPattern))
 	check(t, err)
@@ -63,7 +63,7 @@ func appendAll(t fataler, j *Journal, files []vfs.File, sizes ...int) {
 	check(t, j.Commit())
 }
 
-// LOGFILE4: short appends share one write. One that is alone, or long, is written once.
+// LOGFILE4: short appends share one write. A single or long append bypasses the journal.
 func TestLogsShareAWrite(t *testing.T) {
 	for _, c := range []struct {
 		sizes   []int
@@ -85,7 +85,7 @@ func TestLogsShareAWrite(t *testing.T) {
 	}
 }
 
-// A commit leaves the logs of other directories to those who wait for them. One that names a directory without logs leaves none.
+// A commit skips the logs of other directories. If it names a directory without logs, it commits all logs.
 func TestCommitCoversOnlyNamedDirectories(t *testing.T) {
 	dir := t.TempDir()
 	j, _, _ := newJournalWithLogs(t, dir, 0)
@@ -177,7 +177,7 @@ func TestPowerFailureWithAJournal(t *testing.T) {
 	}
 }
 
-// Several goroutines commit at once, and logs are closed while the journal has some of them. A clean end leaves all in the logs.
+// Several goroutines commit at once, and close logs that have data in the journal. After Close, all data is in the logs.
 func TestCloseLeavesAnEmptyJournal(t *testing.T) {
 	dir := t.TempDir()
 	j, files, _ := newJournalWithLogs(t, dir, 4)

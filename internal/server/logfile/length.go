@@ -12,13 +12,13 @@ import (
 	"dmalloc/internal/server/powerfs"
 )
 
-// Nothing inside a truncated journal shows that it was longer: an empty one is what a clean stop leaves. So its length is
-// recorded in a second file before anything in the added part is acknowledged (LOGFILE5). The journal grows in steps of
-// preallocated room, which makes this about 14 extra syncs for each 8 MiB.
+// A truncated journal looks valid, because even an empty one is what a clean shutdown leaves. So its length is recorded in a
+// second file before any data in the added part is acknowledged (LOGFILE5). The journal grows in steps of preallocated space, so
+// this costs about 14 extra syncs per 8 MiB.
 //
-// That second file is the one that will become the next journal. Beginning a journal empties it and renames it over the
-// old journal, so a length never outlives the journal that it describes. Programs that record no length begin journals
-// the same way, so this also holds across a downgrade.
+// The second file is the one that will become the next journal. reset truncates it and renames it over the old journal, so a
+// length never outlives the journal that it describes. Versions that record no length start journals the same way, so this also
+// holds across a downgrade.
 //
 //	8 bytes  length of the journal, little-endian
 //	4 bytes  CRC-32 (IEEE) of the length

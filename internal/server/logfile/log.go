@@ -10,34 +10,33 @@ import (
 	"github.com/lni/vfs"
 )
 
-// A log is only appended to, synced every few appends, and hardly ever read. What a sync costs is what it has to write
-// besides the bytes: the file's new size and that blocks which were only reserved are used now, through the file system's
-// journal. So while appends are small, they go to sectors that are part of the file and were written before, with
-// room (Options.Room). Such a sync is one write around the page cache that is durable when it returns:
+// Most of the cost of a log's sync is metadata: the file system must journal the file's new size, and that reserved blocks are
+// now in use. To avoid that, small appends overwrite preallocated sectors, which are already part of the file and hold a fill
+// pattern (Options.Room). A sync is then a single direct write that is durable when it returns:
 //
-//	offset   …  written ┊ gathered  ┊ room …        ┊ reserved, not in the file
+//	offset   …  written ┊ buffered  ┊ preallocated  ┊ reserved, not in the file
 //	            ────────┊▇▇▇▇▇▇▇▇▇▇▇┊▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒┊
-//	              └──────────┴─────────┘ whole sectors, written with the next sync: the written bytes in the first
-//	                                     sector are written again as they are, what is left of the last is room
+//	              └──────────┴─────────┘ whole sectors, written by the next sync: the first repeats the bytes that
+//	                                     were already written, and the last is padded with the fill pattern
 //
-// When the room is used up, the write that ends behind it brings more, in proportion to the log's length: a log that
-// stays short costs little. Large appends bring no room, for they would be written twice.
+// A write that passes the end of the preallocated space adds more, in proportion to the log's length, so a short log stays cheap.
+// Large appends do not preallocate, because that would double the bytes written.
 //
-// A program that reads the file itself, after a kill or a power failure, finds room behind the log's end. After a power
-// failure in the middle of a sync it may also find sectors of room within what that sync was to write. All else is as it
-// was appended. A program that reads through the file system does not see the room, and Close takes it out of the file.
+// After a kill or a power failure, a program that reads the file directly finds the fill pattern after the log's end. If the
+// power failed during a sync, it may also find the pattern in sectors that this sync should have written. Everything else is as
+// it was appended. Readers that use the wrapped file system never see preallocated space, and Close truncates it.
 const (
-	sector = 4096 // what direct writes are aligned to, in the file and in memory; no disk asks for more
+	sector = 4096 // alignment of direct writes, in the file and in memory; no disk needs more
 
-	smallBuffer  = 2 * sector // bytes a log has for itself: it may stay gathered for long
-	mediumBuffer = 128 << 10  // bytes that are lent to an append until it is synced
-	largeBuffer  = 2 << 20    // bytes of one write at most
+	smallBuffer  = 2 * sector // each log's own buffer, in which data may stay for a long time
+	mediumBuffer = 128 << 10  // pooled buffer, held until the next flush
+	largeBuffer  = 2 << 20    // pooled buffer, and the most data that one flush writes
 
-	minPrealloc           = 16 << 10  // bytes that a log gets at first
-	maxPrealloc           = 1 << 20   // and at most, when it has as many
-	maxPreallocatingWrite = 128 << 10 // bytes of a write that brings more room
+	minPrealloc           = 16 << 10  // bytes of the first preallocation
+	maxPrealloc           = 1 << 20   // bytes of the largest preallocation
+	maxPreallocatingWrite = 128 << 10 // larger writes do not preallocate
 
-	reserveFrom    = 1 << 20  // bytes from which on a log has more reserved: that spares writes the search for blocks
+	reserveFrom    = 1 << 20  // longer logs reserve disk space ahead, so that writes need not allocate blocks
 	reserveDivisor = 4        // a log reserves a quarter of its length
 	maxReserve     = 16 << 20 // bytes at a time
 )
@@ -47,46 +46,46 @@ var (
 	largeBuffers  = sync.Pool{New: func() any { b := aligned(largeBuffer); return &b }}
 )
 
-// logFile is an open log. One goroutine appends; a sync, or a reader, may come beside it.
+// logFile is an open log. One goroutine appends, while others may sync or read it.
 type logFile struct {
 	disk    logDisk
-	filler  []byte // what room looks like, mostRoom of it
+	filler  []byte // maxPrealloc bytes of the fill pattern
 	onClose func()
 
-	journal *Journal // nil: none
-	name    string   // in the journal
+	journal *Journal // may be nil
+	name    string   // the log's name in journal records
 
-	// alwaysRoom makes every write that extends the file add room, so that the file's length seldom changes.
+	// alwaysPreallocate makes every write that extends the file preallocate, so that the file's length seldom changes.
 	alwaysPreallocate bool
 
 	mu            sync.Mutex
-	base          int64  // where buffer belongs: the sector that written is in
-	buffer        []byte // what was appended from base on; its capacity is whole sectors, and it begins like one
+	base          int64  // file offset of buffer: written, rounded down to a sector
+	buffer        []byte // the log's data from base on; aligned, with a capacity of whole sectors
 	own           []byte
-	pooled        *[]byte // buffer, when it is not own
-	written       int64   // what was appended up to here is in the file; base+len(buffer) is the end of what was appended
-	preallocated  int64   // how long the file is with its room; 0: it has none
-	syncRequested bool    // a Sync waits for a Commit
-	requestedEnd  int64   // of all up to here
-	journaled     int64   // the journal has what is not written, up to here
-	reserved      int64   // up to here
-	unsynced      bool    // the file has something that no sync has seen
-	cached        bool    // by way of the page cache: the file system or the disk does not do otherwise
-	plain         bool    // it was used as a log is not, or closed, and is an ordinary file now
-	closed        bool    // closed
-	failed        error   // a write or sync failed, so something is missing in the file: nothing more is appended or synced (LOGFILE3)
+	pooled        *[]byte // backs buffer, unless own does
+	written       int64   // end of the data that is in the file; the log ends at base+len(buffer)
+	preallocated  int64   // length of the file including preallocated space; 0 if there is none
+	syncRequested bool    // a Sync is waiting for a Commit
+	requestedEnd  int64   // the log's end at that Sync
+	journaled     int64   // the journal has the data from written up to here
+	reserved      int64   // end of the reserved disk space
+	unsynced      bool    // the file has changes that are not durable yet
+	cached        bool    // writes use the page cache, because direct I/O is not available
+	plain         bool    // now an ordinary file, after Close or an operation that logs do not support
+	closed        bool
+	failed        error // the first failed write or sync; all later ones return it (LOGFILE3)
 }
 
 func newLogFile(disk logDisk, filler []byte) *logFile {
 	own := aligned(smallBuffer)
 	return &logFile{disk: disk, filler: filler, own: own, buffer: own[:0], onClose: func() {},
-		unsynced: true, // that there is a file
+		unsynced: true, // the file's creation is not durable yet
 		cached:   disk.SetDirect(true) != nil}
 }
 
 func (f *logFile) end() int64 { return f.base + int64(len(f.buffer)) }
 
-// Write gathers what is appended, until a sync or until it is too much.
+// Write appends p to the buffer. The data reaches the file at the next sync, or when the largest buffer is full.
 func (f *logFile) Write(p []byte) (int, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -109,7 +108,7 @@ func (f *logFile) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// borrow takes a larger buffer, of n bytes if there are such, and says whether it did.
+// growBuffer switches to a larger pooled buffer, of at least n bytes if possible. It reports whether the buffer grew.
 func (f *logFile) growBuffer(n int) bool {
 	from, pool := cap(f.buffer), &largeBuffers
 	if n <= mediumBuffer {
@@ -125,7 +124,7 @@ func (f *logFile) growBuffer(n int) bool {
 	return true
 }
 
-// giveBack ends the use of a lent buffer. Another log may write into it at once: what it had must have been copied.
+// releaseBuffer returns the pooled buffer, if any. Another log may reuse it immediately, so its data must have been copied.
 func (f *logFile) releaseBuffer() {
 	if f.pooled == nil {
 		return
@@ -138,7 +137,7 @@ func (f *logFile) releaseBuffer() {
 	f.pooled = nil
 }
 
-// put writes what is gathered, and makes that durable if asked to.
+// flush writes the buffered data to the file. With sync, it also makes the file durable. f.mu is held.
 func (f *logFile) flush(sync bool) error {
 	if f.failed != nil {
 		return f.failed
@@ -147,7 +146,7 @@ func (f *logFile) flush(sync bool) error {
 		if !f.cached {
 			f.failed = f.flushDirect(sync)
 		}
-		if f.cached && f.failed == nil { // direct may have found that it must be
+		if f.cached && f.failed == nil { // flushDirect may have fallen back to the page cache
 			_, f.failed = f.disk.WriteAt(f.buffer[f.written-f.base:], f.written)
 			f.unsynced = true
 			if f.failed == nil && f.alwaysPreallocate && f.end() > f.preallocated {
@@ -167,7 +166,7 @@ func (f *logFile) flush(sync bool) error {
 	return f.failed
 }
 
-// direct writes the sectors of what is gathered around the page cache, and more room if it is used up.
+// flushDirect writes the buffer as whole sectors with direct I/O, and preallocates more space if none is left.
 func (f *logFile) flushDirect(sync bool) error {
 	n := len(f.buffer)
 	whole := f.buffer[:(n+sector-1)/sector*sector]
@@ -182,12 +181,12 @@ func (f *logFile) flushDirect(sync bool) error {
 		more = f.filler[:min(max(to, minPrealloc), maxPrealloc)]
 	}
 	err := f.disk.WriteDirect(whole, more, f.base, sync)
-	if len(more) > 0 && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)) { // what is appended may fit without
+	if len(more) > 0 && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)) { // the data alone may still fit
 		more = nil
 		err = f.disk.WriteDirect(whole, nil, f.base, sync)
 	}
 	switch {
-	case errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported): // not with this alignment, not in this system
+	case errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported): // unsupported alignment or system
 		return f.switchToCached()
 	case err != nil:
 		return err
@@ -197,21 +196,22 @@ func (f *logFile) flushDirect(sync bool) error {
 	return nil
 }
 
-// addCachedRoom writes room after the log's end, through the page cache. A full disk is no failure: the append has fitted.
+// preallocateCached writes the fill pattern after the log's end, through the page cache. It ignores errors such as a full disk,
+// because the append itself has succeeded.
 func (f *logFile) preallocateCached() {
 	end := f.end()
 	n, _ := f.disk.WriteAt(f.filler[end%sector:min(max(end/sector*sector, minPrealloc), maxPrealloc)], end)
 	f.preallocated = end + int64(n)
 }
 
-// length returns how long the file is, including its room.
+// length returns the file's length, including preallocated space.
 func (f *logFile) length() int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return max(f.preallocated, f.written)
 }
 
-// throughCache leaves the rest of the log to the page cache, and takes the room out of the file.
+// switchToCached turns direct I/O off for good, and truncates the preallocated space.
 func (f *logFile) switchToCached() error {
 	f.cached, f.unsynced = true, true
 	err := f.disk.SetDirect(false)
@@ -222,16 +222,17 @@ func (f *logFile) switchToCached() error {
 	return err
 }
 
-// keepTail leaves in the buffer what the next write of the last sector begins with.
+// keepTail drops the flushed data from the buffer, except for the last partial sector, which the next flush writes again.
 func (f *logFile) keepTail() {
 	f.written = f.end()
 	from := len(f.buffer) - len(f.buffer)%sector
-	f.buffer = append(f.own[:0], f.buffer[from:]...) // to the left, if it is the same memory
+	f.buffer = append(f.own[:0], f.buffer[from:]...) // the two may overlap
 	f.base += int64(from)
 	f.releaseBuffer()
 }
 
-// Sync makes durable what was appended before, or has the journal's next Commit do it. What is appended meanwhile waits.
+// Sync makes earlier appends durable, and blocks concurrent appends while it does. With a journal, it only requests that the next
+// Commit do so.
 func (f *logFile) Sync() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -245,8 +246,8 @@ func (f *logFile) Sync() error {
 	return f.flush(true)
 }
 
-// settle writes what is gathered, before the file is read, and says where the log ends, if there may be room
-// behind it. It is synced as well: a power failure then finds only one unfinished write.
+// syncForRead flushes the buffer before the file is read, and returns the log's end. limited is true if preallocated space may
+// follow. It also syncs, so that a power failure can interrupt at most one write.
 func (f *logFile) syncForRead() (end int64, limited bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -257,7 +258,7 @@ func (f *logFile) syncForRead() (end int64, limited bool, err error) {
 	return f.end(), true, err
 }
 
-// otherwise makes an ordinary file of a log that is used as a log is not.
+// makePlain turns the log into an ordinary file, before an operation that logs do not support.
 func (f *logFile) makePlain() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -275,24 +276,25 @@ func (f *logFile) makePlain() error {
 	return err
 }
 
-// Close takes the room out of the file. That need not be durable: a reader that finds room knows what it is.
+// Close flushes the log and truncates its preallocated space. The truncation need not be durable, because readers recognize the
+// fill pattern.
 func (f *logFile) Close() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var err error
 	if !f.plain {
-		if err = f.flush(f.journal != nil); err == nil && max(f.preallocated, f.reserved) > f.written { // the journal cannot sync it later
+		if err = f.flush(f.journal != nil); err == nil && max(f.preallocated, f.reserved) > f.written { // the journal cannot sync a closed log
 			err = f.disk.Truncate(f.written)
 		}
-		f.releaseBuffer() // after a failure
+		f.releaseBuffer() // still held after a failure
 		f.plain = true
 	}
 	f.closed = true
-	f.onClose() // a reader that opens it by name from here on finds no room
+	f.onClose() // from now on, Open treats it as an ordinary file
 	return errors.Join(err, f.disk.Close())
 }
 
-// durable is Sync for a caller that does not know whether the log is still open.
+// syncNow makes the log durable without the journal. It does nothing if the log has been closed.
 func (f *logFile) syncNow() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -305,7 +307,7 @@ func (f *logFile) syncNow() error {
 	return f.flush(true)
 }
 
-// Stat tells the size without the room.
+// Stat reports the size without the preallocated space.
 func (f *logFile) Stat() (os.FileInfo, error) {
 	end, limited, err := f.syncForRead()
 	if err != nil {
@@ -339,7 +341,8 @@ func (f *logFile) WriteAt(p []byte, at int64) (int, error) {
 	return f.disk.WriteAt(p, at)
 }
 
-// Seek tells where the log ends, which its writer asks once. A seek to another place makes an ordinary file of it.
+// Seek(0, io.SeekCurrent) returns the log's end, which Dragonboat asks for once. Any other seek turns the log into an ordinary
+// file.
 func (f *logFile) Seek(offset int64, whence int) (int64, error) {
 	if end, isLog := f.tell(); isLog && offset == 0 && whence == io.SeekCurrent {
 		return end, nil

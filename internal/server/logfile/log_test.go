@@ -19,14 +19,14 @@ import (
 
 func isLog(path string) bool { return filepath.Ext(path) == ".log" }
 
-// mark is the room of these tests.
+// fillPattern is Options.Room in these tests.
 const fillPattern = "room for the log"
 
-// watched is a disk that counts, and may refuse.
+// spyDisk is a logDisk that counts operations, and can fail direct writes.
 type spyDisk struct {
 	diskFile
 	direct, cached, syncs, extended, preallocated int
-	refuse                                        func(more int) error // a direct write
+	refuse                                        func(more int) error // returns the error for a direct write
 }
 
 func (w *spyDisk) WriteDirect(p, more []byte, at int64, sync bool) error {
@@ -53,7 +53,7 @@ func (w *spyDisk) Datasync() error {
 	return w.diskFile.Datasync()
 }
 
-// createLog creates a log, and says how to watch it.
+// createLog creates a log on a spyDisk.
 func createLog(t interface{ Fatal(...any) }, fsys vfs.FS, path string) (vfs.File, *spyDisk) {
 	f, err := fsys.Create(path)
 	if err != nil {
@@ -65,10 +65,9 @@ func createLog(t interface{ Fatal(...any) }, fsys vfs.FS, path string) (vfs.File
 	return f, w
 }
 
-const logBlock = 32 << 10 // Dragonboat's log writes a record as pieces that end at multiples of this, and the rest
+const logBlock = 32 << 10 // Dragonboat's log splits its records at multiples of this offset
 
-// LOGFILE1: however a log is written, a reader by name, a reader by handle and its size tell the same as plain bytes would, and so
-// does the closed file.
+// LOGFILE1: however a log is written, reads by name, reads by handle, its size and the closed file all match the appended bytes.
 func TestReadersSeeExactlyTheAppendedBytes(t *testing.T) {
 	slow.Skip(t)
 	dir := t.TempDir()
@@ -104,14 +103,14 @@ func TestReadersSeeExactlyTheAppendedBytes(t *testing.T) {
 			switch rapid.SampledFrom([]string{"record", "record", "record", "small", "small", "large", "sync", "sync", "open", "size", "at", "seek"}).Draw(t, "step") {
 			case "small":
 				add(rapid.IntRange(0, 5000).Draw(t, "bytes"))
-			case "record": // as Dragonboat's log writes one: the rest of a block, blocks, and what is left
+			case "record": // as Dragonboat writes one: the rest of a block, whole blocks, and the remainder
 				n := rapid.SampledFrom([]int{1, 40, sector, smallBuffer, logBlock - 1, logBlock, 3*logBlock + 5, mediumBuffer, 20 * logBlock, largeBuffer + 9, 2*largeBuffer + 3*logBlock}).Draw(t, "bytes")
 				for n > 0 {
 					part := min(n, logBlock-len(want)%logBlock)
 					add(part)
 					n -= part
 				}
-			case "large": // or another program, in one piece
+			case "large": // in one write, as another program might
 				add(rapid.IntRange(0, 5<<20).Draw(t, "bytes"))
 			case "sync":
 				if err := f.Sync(); err != nil {
@@ -128,7 +127,7 @@ func TestReadersSeeExactlyTheAppendedBytes(t *testing.T) {
 					}
 				}
 			case "at":
-				if n := len(want); n > 0 && rapid.Bool().Draw(t, "really") { // it is no log any more then
+				if n := len(want); n > 0 && rapid.Bool().Draw(t, "really") { // this turns the log into an ordinary file
 					b := []byte{0}
 					if _, err := f.WriteAt([]byte{7}, int64(n-1)); err != nil {
 						t.Fatal(err)
@@ -171,7 +170,7 @@ func readAll(t *rapid.T, fsys vfs.FS, path string) []byte {
 	return b.Bytes()
 }
 
-// What is written of a log that is open by name is bounded by its end, for who reads on or seeks, too.
+// A reader of an open log stops at the log's end, also after a seek.
 func TestReaderDoesNotSeePreallocatedSpace(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.log")
 	fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(fillPattern)})
@@ -215,8 +214,7 @@ func TestReaderDoesNotSeePreallocatedSpace(t *testing.T) {
 	}
 }
 
-// What is asked of the disk for small synced appends is one write each, which leaves the file as long as it is; and
-// seldom one that makes it longer.
+// Each small synced append costs one disk write, which seldom changes the file's length.
 func TestSmallSyncedAppends(t *testing.T) {
 	slow.Skip(t)
 	path := filepath.Join(t.TempDir(), "a.log")
@@ -252,7 +250,7 @@ func TestSmallSyncedAppends(t *testing.T) {
 	}
 }
 
-// A large append brings no room, and one that brings some does without when the disk has none left for it.
+// A large append does not preallocate. A small one succeeds without preallocation if the disk is too full for it.
 func TestPreallocationIsOptional(t *testing.T) {
 	for name, c := range map[string]struct {
 		size int
@@ -297,7 +295,7 @@ func TestPreallocationIsOptional(t *testing.T) {
 	}
 }
 
-// Who syncs, opens and asks for the size while another appends sees all that was appended before, and never room.
+// Sync, Open and Stat can run during appends. Readers see the appended data, and never the fill pattern.
 func TestLogIsReadWhileItIsWritten(t *testing.T) {
 	slow.Skip(t)
 	path := filepath.Join(t.TempDir(), "a.log")
@@ -367,7 +365,7 @@ func TestLogIsReadWhileItIsWritten(t *testing.T) {
 	}
 }
 
-// Only logs are gathered. What could not be written fails the sync, and all that follows (LOGFILE3).
+// A buffered write that cannot be flushed fails the sync and all later operations (LOGFILE3).
 func TestOnlyLogsAreBuffered(t *testing.T) {
 	dir := t.TempDir()
 	fsys := Wrap(vfs.Default, Options{Log: isLog})
@@ -398,8 +396,8 @@ func TestOnlyLogsAreBuffered(t *testing.T) {
 	_ = f.Close()
 }
 
-// An index or a manifest is not on the disk before what it says of the log beside it. Dragonboat's log writes both when
-// it has not synced the last state.
+// An index or manifest must not become durable before the log data that it refers to. Dragonboat's log writes both without
+// syncing the last state first.
 func TestLogIsSyncedBeforeItsIndex(t *testing.T) {
 	dir, other := t.TempDir(), t.TempDir()
 	fsys := Wrap(vfs.Default, Options{Log: isLog})
@@ -426,8 +424,8 @@ func TestLogIsSyncedBeforeItsIndex(t *testing.T) {
 	}
 }
 
-// LOGFILE3: what is gathered may be written, and fail, for somebody who opens the log. Who writes it must hear of that, too: the sync
-// would else vouch for bytes that are not there.
+// LOGFILE3: a flush on behalf of a reader can fail. The writer must get that error too, or its sync would claim that lost data is
+// durable.
 func TestLogFailureIsSticky(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.log")
 	fsys := Wrap(vfs.Default, Options{Log: isLog})
@@ -446,7 +444,7 @@ func TestLogFailureIsSticky(t *testing.T) {
 	if _, err := fsys.Open(path); err == nil {
 		t.Error("a log is opened that cannot be written")
 	}
-	w.diskFile = good // as if there were room again
+	w.diskFile = good // as if the disk had free space again
 	if _, err := f.Write(make([]byte, 100)); err == nil {
 		t.Error("a write succeeded after data was lost")
 	}

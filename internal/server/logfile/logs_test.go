@@ -11,11 +11,11 @@ import (
 	"github.com/lni/vfs"
 )
 
-// Logs that are written beside each other share memory, but never while one of them has something in it.
+// Concurrent logs share pooled buffers, but never while a buffer holds data.
 func TestLogsShareNoMemoryInUse(t *testing.T) {
 	fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(fillPattern)})
 	dir := t.TempDir()
-	const rounds, part = 60, mediumBuffer - smallBuffer // two of them need a large buffer, after a middle one
+	const rounds, part = 60, mediumBuffer - smallBuffer // the first part needs a medium buffer, and the second a large one
 	var all sync.WaitGroup
 	for i := range 8 {
 		path := filepath.Join(dir, fmt.Sprint(i, ".log"))
@@ -47,7 +47,7 @@ func TestLogsShareNoMemoryInUse(t *testing.T) {
 	all.Wait()
 }
 
-// A write of which the system does only a part goes on behind that part.
+// A partial write continues after the bytes that were written.
 func TestRemainingAfter(t *testing.T) {
 	p, more := []byte("abc"), []byte("defg")
 	for n, want := range []string{"abc defg", "bc defg", "c defg", "defg ", "efg ", "fg ", "g ", " "} {
@@ -61,7 +61,7 @@ func TestRemainingAfter(t *testing.T) {
 	}
 }
 
-// A log that is closed is forgotten, and who comes upon it just then, to sync it before what tells of it, is not told of a failure.
+// A closed log is unregistered. A sibling file's Sync that races with the Close does not fail.
 func TestClosedLogIsForgotten(t *testing.T) {
 	dir := t.TempDir()
 	fsys := Wrap(vfs.Default, Options{Log: isLog})
@@ -85,7 +85,7 @@ func TestClosedLogIsForgotten(t *testing.T) {
 	}
 }
 
-// A log takes of the disk in proportion to what it holds, and gives back what it has not used.
+// A log's disk usage is proportional to its data, and Close frees the unused space.
 func TestReserve(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.log")
 	f, _ := createLog(t, Wrap(vfs.Default, Options{Log: isLog}), path)

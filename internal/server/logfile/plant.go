@@ -20,7 +20,8 @@ func Plant(name string) bool {
 // Plants are the names that Plant knows.
 func Plants() []string { return []string{"unsynced-log"} }
 
-// unsyncedLog skips all syncs but the first few. Those keep the company's founding, without which its node would refuse to start.
+// unsyncedLog skips all syncs but the first few. Those persist the company's bootstrap, without which its node would refuse to
+// start.
 type unsyncedLog struct {
 	vfs.File
 	syncs atomic.Int64

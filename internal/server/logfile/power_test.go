@@ -12,20 +12,20 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-// isErr says whether an error is the wanted one, or none if none is.
+// isErr reports whether err matches want, which may be nil.
 func isErr(err, want error) bool {
 	return want == nil && err == nil || want != nil && errors.Is(err, want)
 }
 
-// powerDisk is a file in memory that may lose its power. The disk has written any of the sectors that no sync was for; a file is
-// longer only when what is behind its end before was written.
+// powerDisk is an in-memory file that simulates power failures. Any subset of the unsynced sectors may survive. The file grows
+// only if the data after its old end was written.
 type powerDisk struct {
 	vfs.File
 	now, synced []byte
 	writes      int
 }
 
-const diskSector = 512 // what a disk writes as a whole or not at all
+const diskSector = 512 // the unit that a disk writes atomically
 
 func (d *powerDisk) SetDirect(bool) error { return nil }
 
@@ -40,7 +40,7 @@ func (d *powerDisk) WriteDirect(p, more []byte, at int64, sync bool) error {
 		at += int64(copy(d.now[at:], part))
 	}
 	d.writes++
-	if sync { // a disk that can write one thing for certain does not sync others with it
+	if sync { // a synchronous write makes only its own range durable
 		from, to := int(at)-len(p)-len(more), int(at)
 		if to > len(d.synced) {
 			d.synced = append(d.synced, make([]byte, to-len(d.synced))...)
@@ -66,7 +66,7 @@ func (d *powerDisk) Close() error { return nil }
 
 func (d *powerDisk) Stat() (os.FileInfo, error) { return nil, errors.ErrUnsupported }
 
-// lose is what the file has after the power was lost.
+// afterPowerFailure returns a possible content of the file after a power failure.
 func (d *powerDisk) afterPowerFailure(t *rapid.T) []byte {
 	content := bytes.Clone(d.synced)
 	if rapid.Bool().Draw(t, "longer") {
@@ -82,8 +82,8 @@ func (d *powerDisk) afterPowerFailure(t *rapid.T) []byte {
 	return content
 }
 
-// LOGFILE2: whatever was synced is there after a power failure, and what follows is, sector by sector, as it was appended, or room, or
-// behind the end of the file.
+// LOGFILE2: synced data survives a power failure. Each later sector holds the appended data or the fill pattern, or is beyond the
+// end of the file.
 func TestPowerFailureInALog(t *testing.T) {
 	slow.Sequential(t)
 	filler := newFiller([]byte(fillPattern))
@@ -115,7 +115,7 @@ func TestPowerFailureInALog(t *testing.T) {
 				synced = len(want)
 			}
 		}
-		// The last write may be under way: what it is to write is on the disk as far as the disk likes.
+		// The power may fail during the last sync, which leaves any subset of its sectors written.
 		before := bytes.Clone(d.synced)
 		if rapid.Bool().Draw(t, "in a sync") {
 			if err := f.Sync(); err != nil {
@@ -145,7 +145,7 @@ func TestPowerFailureInALog(t *testing.T) {
 	}
 }
 
-// roomAt is the room from one offset to another.
+// fillerAt returns the fill pattern for a range of the file.
 func fillerAt(filler []byte, from, to int) []byte {
 	b := make([]byte, to-from)
 	for n := 0; n < len(b); {

@@ -7,8 +7,8 @@ import (
 	"github.com/lni/vfs"
 )
 
-// logReader reads a log that is open for appending, up to where it ended when the reader was opened. Behind that there may
-// be room.
+// logReader reads a log that is open for appending. It stops where the log ended when the reader was opened, because preallocated
+// space may follow.
 type logReader struct {
 	vfs.File
 	at, end int64
@@ -18,7 +18,7 @@ func (r *logReader) Read(p []byte) (int, error) {
 	n, err := r.ReadAt(p, r.at)
 	r.at += int64(n)
 	if n > 0 {
-		err = nil // it is met again
+		err = nil // the next Read returns it
 	}
 	return n, err
 }
@@ -60,7 +60,7 @@ func (r *logReader) Stat() (os.FileInfo, error) {
 	return info, err
 }
 
-// sized is what is known of a file, with another size.
+// sizedInfo is an os.FileInfo with a different size.
 type sizedInfo struct {
 	os.FileInfo
 	size int64

@@ -12,16 +12,15 @@ import (
 	"dmalloc/internal/server/powerfs"
 )
 
-// ErrUnfit says that a journal and its logs do not belong together.
+// ErrUnfit means that a journal does not match its logs.
 var ErrUnfit = errors.New("the journal does not match the logs")
 
-// Replay puts the records of a journal back into its logs. It may be cut short and done again: it writes the bytes that
-// belong there.
+// Replay copies the records of a journal back into its logs. It is idempotent, so an interrupted replay can be repeated.
 type Replay struct {
-	Dir string                 // of the journal
+	Dir string                 // the journal's directory
 	Log func(path string) bool // as in Options
 
-	files map[string]*replayed // nil: the log was deleted since
+	files map[string]*replayed // a nil value means that the log has been deleted
 }
 
 type replayed struct {
@@ -53,7 +52,7 @@ func (r *Replay) Record(record []byte) error {
 	return nil
 }
 
-// file opens a log. One that is missing and should not be is found by those who check the logs.
+// file opens a log, and returns nil if it does not exist. Detecting a wrongly missing log is left to the check of the logs.
 func (r *Replay) file(name string) (*replayed, error) {
 	if f, known := r.files[name]; known {
 		return f, nil
@@ -81,7 +80,7 @@ func (r *Replay) file(name string) (*replayed, error) {
 	return r.files[name], nil
 }
 
-// Close makes durable what was replayed.
+// Close syncs and closes the replayed logs.
 func (r *Replay) Close() (err error) {
 	for _, f := range r.files {
 		if f != nil {
