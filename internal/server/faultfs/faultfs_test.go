@@ -17,7 +17,7 @@ import (
 	"github.com/lni/vfs"
 )
 
-// told collects what Failed hears.
+// failureLog records the calls of Options.Failed.
 type failureLog struct {
 	mu  sync.Mutex
 	all []string
@@ -62,7 +62,7 @@ func read(t *testing.T, f vfs.FS, path string) string {
 	return string(b)
 }
 
-// FAULTFS1: each way to take room fails with ENOSPC and is told; everything else works, and all of it after Set.
+// FAULTFS1: every operation that needs space fails with ENOSPC and is reported. The others work, and all work after healing.
 func TestFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	var s Switch
@@ -128,7 +128,7 @@ func closeOpened(f vfs.File, err error) error {
 
 func errOfIO(_ int, err error) error { return err }
 
-// FAULTFS2: a sync takes as long as it is told to, or until the disk is fast again; nothing else waits.
+// FAULTFS2: a sync waits for the configured delay, or until the delay is cleared. No other operation waits.
 func TestSlowDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Switch
@@ -166,7 +166,7 @@ func TestSlowDisk(t *testing.T) {
 	})
 }
 
-// refusing is a disk on which nothing works, for a reason that is no full disk.
+// failingFS fails every operation with an error other than ENOSPC.
 type failingFS struct{ vfs.FS }
 
 func (failingFS) fail(path string) error {
@@ -185,7 +185,7 @@ func (r failingFS) MkdirAll(path string, _ os.FileMode) error               { re
 func (r failingFS) List(path string) ([]string, error)                      { return nil, r.fail(path) }
 func (r failingFS) Stat(path string) (os.FileInfo, error)                   { return nil, r.fail(path) }
 
-// badFile is an open file of a disk that broke meanwhile.
+// failingFile is a file whose disk failed after it was opened.
 type failingFile struct{ vfs.File }
 
 func (failingFile) Write([]byte) (int, error)          { return 0, syscall.EIO }
@@ -195,7 +195,7 @@ func (failingFile) ReadAt([]byte, int64) (int, error)  { return 0, syscall.EIO }
 func (failingFile) Sync() error                        { return syscall.EIO }
 func (failingFile) Close() error                       { return syscall.EIO }
 
-// FAULTFS3: a real failure is told and passed on as it is; answers about files are not told.
+// FAULTFS3: a real failure is reported and returned unchanged. Errors such as "not found" are not reported.
 func TestFailuresAreReported(t *testing.T) {
 	var l failureLog
 	f := Wrap(failingFS{vfs.NewMem()}, Options{Failed: l.record})
@@ -269,7 +269,7 @@ func TestFailuresAreReported(t *testing.T) {
 func errOfList(_ []string, err error) error    { return err }
 func errOfStat(_ os.FileInfo, err error) error { return err }
 
-// The Switch may be turned while the disk is in use.
+// Set may be called while the disk is in use.
 func TestSwitchConcurrentUse(t *testing.T) {
 	var s Switch
 	f := Wrap(vfs.NewMem(), Options{Disk: &s})

@@ -9,14 +9,15 @@ import (
 	"github.com/lni/vfs"
 )
 
-// Options says what Wrap adds to a file system.
+// Options configures Wrap.
 type Options struct {
-	Disk Disk // nil: healthy
-	// Failed hears of each failure, from the goroutine that met it, before the caller does (FAULTFS3); nil: nobody hears.
+	Disk Disk // nil means a healthy disk
+	// Failed, if not nil, is called for each failure, on the goroutine of the failed call and before that call returns
+	// (FAULTFS3).
 	Failed func(op, path string, err error)
 }
 
-// Wrap makes a file system that may fail of one that does not.
+// Wrap returns a file system that injects the faults of o.Disk into inner, and reports failures to o.Failed.
 func Wrap(inner vfs.FS, o Options) vfs.FS {
 	if o.Disk == nil {
 		o.Disk = (*Switch)(nil)
@@ -27,14 +28,14 @@ func Wrap(inner vfs.FS, o Options) vfs.FS {
 	return &filesystem{inner, o}
 }
 
-// filesystem passes on what only reads names: PathBase, PathDir, PathJoin, GetDiskUsage, and Lock, whose
-// failure is another process.
+// filesystem does not intercept PathBase, PathDir, PathJoin and GetDiskUsage, which change nothing. Nor does it intercept Lock,
+// whose failure indicates another process and not a bad disk.
 type filesystem struct {
 	vfs.FS
 	o Options
 }
 
-// told passes an error on after it was told.
+// report passes err to Options.Failed if it is a failure, and returns it.
 func (f *filesystem) report(op, path string, err error) error {
 	if err != nil && isFailure(err) {
 		f.o.Failed(op, path, err)
@@ -42,13 +43,13 @@ func (f *filesystem) report(op, path string, err error) error {
 	return err
 }
 
-// isFailure tells a broken disk from an answer about files (FAULTFS3).
+// isFailure distinguishes disk failures from the errors that a healthy disk also returns (FAULTFS3).
 func isFailure(err error) bool {
 	return !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, os.ErrClosed) &&
 		!errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist)
 }
 
-// hasRoom asks whether n more bytes have room.
+// checkSpace reports and returns an error if the Disk refuses a write of n bytes.
 func (f *filesystem) checkSpace(op, path string, n int) error {
 	if err := f.o.Disk.BeforeWrite(n); err != nil {
 		return f.report(op, path, &fs.PathError{Op: op, Path: path, Err: err})
@@ -128,7 +129,7 @@ func (f *filesystem) Stat(path string) (os.FileInfo, error) {
 	return info, f.report("stat", path, err)
 }
 
-// file is an open file of a filesystem.
+// file is a file that was opened through a filesystem.
 type file struct {
 	vfs.File
 	fs   *filesystem

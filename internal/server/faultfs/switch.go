@@ -7,30 +7,30 @@ import (
 	"time"
 )
 
-// Disk is asked before a disk is used. *Switch is one, and a nil *Switch is a healthy one.
+// Disk is consulted before each write and sync, and may fail or delay it. *Switch implements it; a nil *Switch is healthy.
 type Disk interface {
-	BeforeWrite(n int) error // n bytes are to be written, or 0: a file or directory is to be made
-	BeforeSync() error       // what was written is to be made durable; may wait
+	BeforeWrite(n int) error // n is the size of the write, or 0 for the creation of a file or directory
+	BeforeSync() error       // may block
 }
 
-// ErrFull is what a disk says that is full by command.
+// ErrFull is the error of an injected full disk.
 var ErrFull = fmt.Errorf("%w (injected fault; run `heal` to end it)", syscall.ENOSPC)
 
-// Switch breaks and heals a disk at run time. The zero value is a healthy disk; any goroutine may use it.
+// Switch injects and clears disk faults at run time. The zero value is a healthy disk. It is safe for concurrent use.
 type Switch struct {
-	current atomic.Pointer[faultState] // nil: healthy
+	current atomic.Pointer[faultState] // nil while the disk is healthy
 }
 
 var _ Disk = (*Switch)(nil)
 
-// condition is what is wrong with a disk. A new one replaces it and closes over.
+// faultState is an immutable set of active faults. Set closes replaced when it installs another one.
 type faultState struct {
 	full      bool
 	syncDelay time.Duration
 	replaced  chan struct{}
 }
 
-// Set makes the disk full or not, and every sync longer by slow. What waits in a sync goes on at once.
+// Set makes the disk full or not, and delays every sync by slow. Syncs that are being delayed continue immediately.
 func (s *Switch) Set(full bool, slow time.Duration) {
 	var c *faultState
 	if full || slow > 0 {
@@ -41,7 +41,7 @@ func (s *Switch) Set(full bool, slow time.Duration) {
 	}
 }
 
-// State is what Set has set.
+// State returns the arguments of the last Set.
 func (s *Switch) State() (full bool, slow time.Duration) {
 	if c := s.load(); c != nil {
 		return c.full, c.syncDelay
@@ -56,7 +56,7 @@ func (s *Switch) load() *faultState {
 	return s.current.Load()
 }
 
-// BeforeWrite refuses with ErrFull while the disk is full (FAULTFS1).
+// BeforeWrite returns ErrFull while the disk is full (FAULTFS1).
 func (s *Switch) BeforeWrite(int) error {
 	if c := s.load(); c != nil && c.full {
 		return ErrFull
