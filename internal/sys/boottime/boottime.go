@@ -8,30 +8,30 @@ import (
 )
 
 const (
-	// Tolerance is how far Now may be from Exact.
+	// Tolerance is the maximum difference between Now and Exact.
 	Tolerance = 2 * time.Millisecond
-	// fresh is how long Now goes on from one Exact.
+	// maxAnchorAge is how long Now extrapolates from one reading of Exact.
 	maxAnchorAge = 100 * time.Millisecond
 )
 
-// Exact is how long the machine has been up, suspended or not.
+// Exact returns the machine's uptime, including the time for which it was suspended.
 func Exact() time.Duration { return platform.Uptime() }
 
-// anchor is one moment on all three clocks.
+// anchor holds simultaneous readings of the boot, wall and monotonic clocks.
 type anchor struct {
 	boot time.Duration
 	wall int64     // nanoseconds
 	mono time.Time // only its monotonic reading is used
 }
 
-// Clock is a quick reader of the clock. Its zero value is ready, and any goroutine may use it.
+// Clock reads the uptime, usually without a system call. The zero value is ready to use. It is safe for concurrent use.
 type Clock struct {
 	Source Source
 
 	last atomic.Pointer[anchor]
 }
 
-// Source replaces the machine's uptime, as a test in virtual time must. nil means the machine's.
+// Source replaces the machine's uptime, which tests in virtual time need. A nil Source reads the real uptime.
 type Source func() time.Duration
 
 // Exact reads the source.
@@ -42,7 +42,7 @@ func (s Source) Exact() time.Duration {
 	return s()
 }
 
-// Now is Exact to within Tolerance, as BOOTTIME1 and BOOTTIME2 say.
+// Now returns Exact to within Tolerance (BOOTTIME1, BOOTTIME2).
 func (c *Clock) Now() time.Duration {
 	if a := c.last.Load(); a != nil {
 		if boot, ok := a.extrapolate(time.Now()); ok {
@@ -52,7 +52,7 @@ func (c *Clock) Now() time.Duration {
 	return c.reanchor(time.Now, c.Source.Exact)
 }
 
-// after is the moment t on the clock of the anchor, if that can still be told.
+// extrapolate returns the uptime at t. It returns false if the anchor is too old, or the machine may have been suspended.
 func (a *anchor) extrapolate(t time.Time) (time.Duration, bool) {
 	passed := t.Sub(a.mono)
 	slept := time.Duration(t.UnixNano()-a.wall) - passed
@@ -62,7 +62,8 @@ func (a *anchor) extrapolate(t time.Time) (time.Duration, bool) {
 	return a.boot + passed, true
 }
 
-// start reads all clocks. Where that took long, for another was given the processor, it serves only once.
+// reanchor reads all clocks and returns the uptime. It keeps the readings as the new anchor, unless they are too far apart
+// because the thread was preempted.
 func (c *Clock) reanchor(now func() time.Time, exact func() time.Duration) time.Duration {
 	before := now()
 	boot := exact()

@@ -15,7 +15,8 @@ func TestNowIsExact(t *testing.T) {
 	}
 }
 
-// shifted is t later on the monotonic clock by mono and on the other one by wall: what a suspend of wall-mono makes.
+// shifted returns an anchor and a time that is later by mono on the monotonic clock and by wall on the wall clock. That simulates
+// a suspend of wall-mono.
 func shifted(t time.Time, mono, wall time.Duration) (*anchor, time.Time) {
 	later := t.Add(mono)
 	return &anchor{boot: time.Hour, wall: t.UnixNano() - int64(wall-mono), mono: t}, later
@@ -43,7 +44,7 @@ func TestExtrapolate(t *testing.T) {
 	}
 }
 
-// A start that was interrupted says the truth once and is not gone on from.
+// A reading that was interrupted is returned, but does not become the anchor.
 func TestSlowReadingIsNotCached(t *testing.T) {
 	var c Clock
 	at := time.Now()

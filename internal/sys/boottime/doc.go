@@ -1,25 +1,26 @@
-// Package boottime reads CLOCK_BOOTTIME, which unlike Go's monotonic time goes on while the machine is suspended:
-// a lease that ended while its holder slept has ended. Package cache takes its times from here.
+// Package boottime reads CLOCK_BOOTTIME. Unlike Go's monotonic clock, it keeps running while the machine is suspended, so a lease
+// expires even if its holder is asleep. Package cache uses it.
 //
 //	Exact   one system call
-//	Now     time.Now, checked against the last Exact: some tens of nanoseconds
+//	Now     time.Now, checked against the last Exact: tens of nanoseconds
 //
 // # Why Now is safe
 //
-// Go reads CLOCK_REALTIME and CLOCK_MONOTONIC together, both without a system call. The two advance alike: the clock's
-// discipline slews both. Only two things part them: a suspend, which the monotonic one does not count but the kernel
-// adds to CLOCK_REALTIME and CLOCK_BOOTTIME, in the same amount; and somebody who sets the time of day. So while the
-// difference of the two is what it was when Exact was last called, nothing was slept since then, and Exact of then
-// plus the monotonic time since is Exact of now. Where the difference has moved by more than Tolerance, or a tenth of
-// a second has passed, Now calls Exact and starts anew.
+// time.Now reads both CLOCK_REALTIME and CLOCK_MONOTONIC without a system call. They advance at the same rate, because clock
+// slewing applies to both. Only two events change their difference. One is a suspend, whose length the kernel adds to
+// CLOCK_REALTIME and CLOCK_BOOTTIME but not to CLOCK_MONOTONIC. The other is setting the time of day. So if the difference is
+// unchanged since the last call of Exact, the machine has not been suspended, and that reading plus the elapsed monotonic time is
+// the current value. If the difference has changed by more than half of Tolerance, or 100 ms have passed, Now calls Exact again.
 //
-//	BOOTTIME1  Now is never more than Tolerance behind Exact, unless within a tenth of a second of running time the machine
-//	    slept and somebody set the time of day back by the same amount, to within Tolerance.
-//	BOOTTIME2  Now is ahead of Exact by at most as long as the call took that it starts from, and that is at most half of Tolerance.
-//	BOOTTIME3  Exact never goes backwards; Now does, by Tolerance at most.
+//	BOOTTIME1  Now is at most Tolerance behind Exact. The exception is a suspend together with setting the time of day back by
+//	    the same amount (to within Tolerance), both within 100 ms of running time.
+//	BOOTTIME2  Now is ahead of Exact by at most the duration of the call that it extrapolates from, which is at most half of
+//	    Tolerance.
+//	BOOTTIME3  Exact never goes backward. Now can, by at most Tolerance.
 //
-// The exception in BOOTTIME1 is why Now is not for deciding when a lease begins (use Exact: it is one call a lease), and why
-// it is an option at all: who does not accept it takes Exact everywhere. Rule LEASE11 leaves 20 ms, of which Tolerance is a
-// tenth. Neither clock counts what a hypervisor does not tell its guest: a virtual machine that was paused, or moved
-// with its memory, finds both as it left them unless the host corrects the guest's clocks.
+// Because of the exception in BOOTTIME1, use Exact for the start of a lease, which costs one call per lease. A caller that cannot
+// accept the exception at all can use Exact everywhere. Rule LEASE11 leaves a margin of 20 ms, and Tolerance is a tenth of that.
+//
+// Neither clock counts time that a hypervisor hides from its guest. After a virtual machine is paused or migrated, both continue
+// where they stopped, unless the host corrects the guest's clocks.
 package boottime

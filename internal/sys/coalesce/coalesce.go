@@ -2,7 +2,7 @@ package coalesce
 
 import "time"
 
-// Beat is the period of an idle node's most frequent timer. Those of its libraries have multiples of it.
+// Beat is the period of an idle node's most frequent timer. The timers of its libraries use multiples of it.
 const Beat = 100 * time.Millisecond
 
 // started anchors the monotonic clock. Under testing/synctest, time.Since compares wall times instead, so Now and Time follow the
@@ -12,11 +12,11 @@ var started = time.Now()
 // Time is time.Now for measuring intervals. It reads one clock instead of two.
 func Time() time.Time { return started.Add(time.Since(started)) }
 
-// Now is the time since 1970 as it was when the process started, and from then on by a clock that nobody sets.
+// Now returns the time since 1970. It reads the wall clock once at process start, and then advances monotonically.
 func Now() time.Duration { return time.Duration(started.UnixNano()) + time.Since(started) }
 
-// Until is how long it is until the next multiple of period.
+// Until returns the time until the next multiple of period.
 func Until(period time.Duration) time.Duration { return Next(Now(), period) }
 
-// Next is how long it is from a moment until the next multiple of period.
+// Next returns the time from now until the next multiple of period.
 func Next(now, period time.Duration) time.Duration { return period - (now%period+period)%period }

@@ -1,3 +1,3 @@
-// Package coalesce lets the timers of a machine's nodes fire together. Waking an idle process, or an idle processor, costs far more
-// than what it then does. So whatever is repeated waits for a multiple of its period, counted from the same moment in all processes.
+// Package coalesce aligns the timers of all nodes on a machine. Waking an idle process or CPU costs far more than the periodic
+// work that it then does. So periodic tasks run at multiples of their period, counted from the same epoch in all processes.
 package coalesce

@@ -1,6 +1,6 @@
-// Package localhost knows which names and addresses are this machine's by its own settings: the host name, the addresses of
-// its interfaces, and the lines of /etc/hosts that lead to one of them. It asks no name server, so nobody else can give
-// this machine another name. Listen opens a port, unless another program already serves it.
+// Package localhost identifies this machine's names and addresses from its local configuration: the host name, the addresses of
+// its interfaces, and the entries of /etc/hosts for those addresses. It never queries DNS, so no third party can add a name.
+// Listen opens a port, unless another program already serves it.
 //
-// Next: package cluster, which runs nodes here without an agent, and package web, which answers to these names.
+// Next: package cluster, which runs local nodes without a host agent, and package web, which accepts requests for these names.
 package localhost

@@ -10,13 +10,13 @@ import (
 	"sync"
 )
 
-// Address says whether an address leads to this machine: a loopback one, or one of an interface.
+// Address reports whether a is a loopback address, or belongs to one of this machine's interfaces.
 func Address(a netip.Addr) bool {
 	a = a.Unmap().WithZone("")
 	if a.IsLoopback() {
 		return true
 	}
-	all, _ := net.InterfaceAddrs() // without them only loopback is known to lead here
+	all, _ := net.InterfaceAddrs() // after an error, only loopback addresses count
 	for _, x := range all {
 		if n, ok := x.(*net.IPNet); ok {
 			if own, ok := netip.AddrFromSlice(n.IP); ok && own.Unmap() == a {
@@ -27,10 +27,10 @@ func Address(a netip.Addr) bool {
 	return false
 }
 
-// Name says whether a host name, in any case and with or without a final dot, is this machine's.
+// Name reports whether a host name refers to this machine. It ignores case and a trailing dot.
 func Name(name string) bool { return names()[fold(name)] }
 
-// names are read once: the file may be long, for some people list there what their machine is never to reach.
+// names is computed once, because /etc/hosts can be long when it serves as a blocklist.
 var names = sync.OnceValue(func() map[string]bool {
 	all := map[string]bool{"localhost": true}
 	if own, err := os.Hostname(); err == nil && own != "" {
@@ -49,8 +49,8 @@ var names = sync.OnceValue(func() map[string]bool {
 
 func fold(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }
 
-// leading are the names in a file such as /etc/hosts whose addresses are ours. A name with another address, too, is
-// another machine's for whom the resolver gives that one: it is left out.
+// localNames returns the names that a hosts file maps to local addresses. It omits a name that also has a nonlocal address,
+// because the resolver may return that one.
 func localNames(r io.Reader, isLocal func(netip.Addr) bool) []string {
 	var found []string
 	others := map[string]bool{}

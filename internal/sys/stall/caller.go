@@ -4,26 +4,26 @@ import "context"
 
 type callerKey struct{}
 
-// asker is who a request is done for.
+// caller is the remote client on whose behalf a context's work is done.
 type caller struct {
 	waiting func() bool
 	cancel  context.CancelFunc
 }
 
-// For returns a context for what is done for somebody else, who may give up without this process noticing at once, as while it
-// stands still. waits says whether they still wait.
+// For returns a context for work on behalf of a remote caller. The caller may give up without this process noticing immediately,
+// for example during a stall. waiting reports whether the caller is still waiting; Waited calls it.
 func For(ctx context.Context, waiting func() bool) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	return With(ctx, cancel, waiting), cancel
 }
 
-// With is For where the caller already has a function that cancels ctx.
+// With is like For, but uses an existing function that cancels ctx.
 func With(ctx context.Context, cancel context.CancelFunc, waiting func() bool) context.Context {
 	return context.WithValue(ctx, callerKey{}, caller{waiting, cancel})
 }
 
-// Waited says whether somebody still waits for what is done under ctx. If not, ctx has ended when it returns. Ask before each
-// message that may change something.
+// Waited reports whether the caller is still waiting for the work done under ctx. If it returns false, ctx is done. Call it
+// before sending any message that may change state.
 func Waited(ctx context.Context) bool {
 	if a, ok := ctx.Value(callerKey{}).(caller); ok && !a.waiting() {
 		a.cancel()

@@ -1,16 +1,17 @@
-// Package stall notices that this process has stood still: somebody stopped it, its machine slept, or it got no processor for
-// long. Requests that waited in it meanwhile are late: their clients may have given up, and others may have done newer things.
+// Package stall detects that this process has stalled: it was stopped, its machine was suspended, or it was starved of CPU.
+// Requests that were pending during a stall are stale. Their clients may have given up, and newer operations may have completed
+// since.
 //
-//	          beat   beat                           look
-//	process   ──|──────|─────  stands still  ─────────|──▶
+//	          tick   tick                          check
+//	process   ──|──────|───────  stalled  ────────────|──▶
 //	                   └──── longer than Longest ─────┘
-//	request            A ·······························▶ Stood(A): true    refuse it
-//	                                                    B ▶ Stood(B): false   do it
+//	request            A ·······························▶ Stood(A): true    reject it
+//	                                                    B ▶ Stood(B): false   serve it
 //
-//	STALL1  Whoever looks after a gap sees it, before and after the beat that follows: nothing depends on which goroutine goes
-//	    on first.
-//	STALL2  A process that runs, but slowly, may be taken for one that stood still. So a request that is refused for this reason
-//	    can be sent again, and then is new.
+//	STALL1  Every check after a stall detects it, whether it comes before or after the next tick of Run. The order in which
+//	    goroutines resume does not matter.
+//	STALL2  A process that is merely slow may be reported as stalled. So a request that is rejected as stale can be sent again,
+//	    and then counts as new.
 //
-// It goes by one clock of one machine, and compares no two. What is shorter than Longest is not noticed.
+// The package uses one local clock, and never compares clocks. It does not detect stalls shorter than Longest.
 package stall

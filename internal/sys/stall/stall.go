@@ -9,36 +9,36 @@ import (
 )
 
 const (
-	// Longest is how long a process may seem to stand still without having done so. It is shorter than the time in which
-	// others can elect another leader.
+	// Longest is the longest pause that does not count as a stall. It is shorter than the time that other nodes need to elect a
+	// new leader.
 	Longest = 200 * time.Millisecond
 
-	// Between two beats. The time since the last one counts as part of a gap, so a busy process beats often. An idle one saves
-	// the wake-ups, and has no requests that it could refuse for nothing.
+	// The intervals between the ticks of Run. The time since the last tick counts toward a pause, so a busy process ticks often.
+	// An idle process saves the wake-ups, because it has no requests that a false alarm could reject.
 	busyInterval = Longest / 8
 	idleInterval = Longest / 2
 )
 
-// Moment is a time by the clock of a Watch.
+// Moment is a reading of a Watch's clock.
 type Moment time.Duration
 
-// Watch knows when its process last stood still. A nil Watch knows of no gap. Any goroutine may use it.
+// Watch records the last stall of its process. A nil Watch never reports a stall. It is safe for concurrent use.
 type Watch struct {
 	now         func() time.Duration
-	lastAlive   atomic.Int64 // the last moment at which the process is known to have run
-	stallEnd    atomic.Int64 // when the last gap was over
-	stallLength atomic.Int64 // how long it was
-	used        atomic.Bool  // since the last beat
+	lastAlive   atomic.Int64 // the last time at which the process is known to have run
+	stallEnd    atomic.Int64 // when the last stall ended
+	stallLength atomic.Int64 // how long it lasted
+	used        atomic.Bool  // Now has been called since the last tick
 }
 
-// New makes a Watch that goes by a clock that never goes back, and goes on while the machine sleeps.
+// New returns a Watch. The clock must never go backward, and must keep running while the machine is suspended.
 func New(now func() time.Duration) *Watch {
 	w := &Watch{now: now}
 	w.lastAlive.Store(int64(now()))
 	return w
 }
 
-// Now is the present moment. A request that comes in now is new.
+// Now returns the current time. Record it when a request arrives, and pass it to Stood later.
 func (w *Watch) Now() Moment {
 	if w == nil {
 		return 0
@@ -49,7 +49,7 @@ func (w *Watch) Now() Moment {
 	return Moment(w.observe())
 }
 
-// Stood says whether the process has stood still since a moment.
+// Stood reports whether the process has stalled since the given time.
 func (w *Watch) Stood(since Moment) bool {
 	if w == nil {
 		return false
@@ -58,26 +58,26 @@ func (w *Watch) Stood(since Moment) bool {
 	return w.stallEnd.Load() > int64(since)
 }
 
-// look is the present moment, and notices a gap before it.
+// observe returns the current time, and records a stall if one has just ended.
 func (w *Watch) observe() int64 {
 	for {
-		seen := w.lastAlive.Load() // before the clock is read: a process that is stopped in between has stood still
+		seen := w.lastAlive.Load() // before reading the clock, so that a stall between the two is detected
 		now := int64(w.now())
 		if now-seen <= int64(Longest) {
 			return now
 		}
 		w.stallLength.Store(now - seen)
 		storeMax(&w.stallEnd, now)
-		w.lastAlive.CompareAndSwap(seen, now) // after over: whoever sees this one sees the gap, too
+		w.lastAlive.CompareAndSwap(seen, now) // after stallEnd, so that a goroutine that sees this also sees the stall
 	}
 }
 
-// Run beats until ctx ends, and calls noticed after each gap, also one before Run: how long it was, and whether the machine
-// slept. Without Run all that is older than Longest counts as late.
+// Run ticks until ctx is done. It calls onStall after each stall, including one from before Run, with the stall's length and
+// whether the machine was suspended. Without Run, any request older than Longest counts as stale.
 func (w *Watch) Run(ctx context.Context, onStall func(length time.Duration, slept bool)) {
 	beat := time.NewTimer(busyInterval)
 	defer beat.Stop()
-	last, awake := w.observe(), time.Now() // of which the second stands still while the machine sleeps
+	last, awake := w.observe(), time.Now() // awake uses Go's clock, which stops during a suspend
 	for reported := int64(0); ; {
 		now := w.observe()
 		slept := time.Duration(now-last)-time.Since(awake) > Longest/2
@@ -100,7 +100,7 @@ func (w *Watch) Run(ctx context.Context, onStall func(length time.Duration, slep
 	}
 }
 
-// raise makes a number at least so great.
+// storeMax atomically raises n to at least the given value.
 func storeMax(n *atomic.Int64, to int64) {
 	for old := n.Load(); old < to && !n.CompareAndSwap(old, to); old = n.Load() {
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// hand is a clock that a test moves.
+// manualClock is a clock that only the test advances.
 type manualClock struct{ at atomic.Int64 }
 
 func (h *manualClock) now() time.Duration { return time.Duration(h.at.Load()) }
@@ -39,7 +39,7 @@ func TestStallIsDetected(t *testing.T) {
 	}
 }
 
-// Many goroutines go on at once after a gap. Whichever looks first, all see it (STALL1).
+// Many goroutines resume at once after a stall. All of them detect it, whichever checks first (STALL1).
 func TestAllGoroutinesSeeAStall(t *testing.T) {
 	for range 200 {
 		var h manualClock
@@ -74,11 +74,11 @@ func TestRunReportsEachStallOnce(t *testing.T) {
 				}
 			})
 		})
-		time.Sleep(10 * time.Second) // runs all the time
+		time.Sleep(10 * time.Second) // no stall
 		for range 2 {
 			old := w.Now()
 			skipped.Add(int64(time.Minute))
-			if !w.Stood(old) { // before the next beat
+			if !w.Stood(old) { // before the next tick
 				t.Error("the stall was missed")
 			}
 			time.Sleep(time.Second)
@@ -91,7 +91,7 @@ func TestRunReportsEachStallOnce(t *testing.T) {
 	})
 }
 
-// A gap from before the first beat is told of, too: connections may be older.
+// A stall from before the first tick is reported too, because connections may be older than that.
 func TestRunReportsAnEarlierStall(t *testing.T) {
 	var h manualClock
 	w := New(h.now)
@@ -115,7 +115,7 @@ func TestNilWatch(t *testing.T) {
 	}
 }
 
-// A context ends when nobody waits any more, with all that were made of it, before the question is answered.
+// When the caller has given up, the context and its children are canceled before Waited returns.
 func TestContextIsCanceledWhenCallerGivesUp(t *testing.T) {
 	waiting := true
 	ctx, stop := For(t.Context(), func() bool { return waiting })

@@ -18,7 +18,7 @@ import (
 
 const monitorSlack = 2_000_000
 
-// The thread with the slack is the monitor: no other sleeps in nanosleep while a goroutine computes.
+// The thread with the slack must be the monitor, which is the only one that calls nanosleep while a goroutine computes.
 func TestTheMonitorHasTheSlack(t *testing.T) {
 	threads, err := os.ReadDir("/proc/self/task")
 	if err != nil {
@@ -57,7 +57,7 @@ func TestTheMonitorHasTheSlack(t *testing.T) {
 	}
 }
 
-// The monitor makes the threads that take over from goroutines in system calls.
+// The monitor creates the threads that take over from goroutines in system calls. They must not inherit its slack.
 func TestNoOtherThreadInheritsIt(t *testing.T) {
 	var all sync.WaitGroup
 	for range 8 * runtime.GOMAXPROCS(0) {

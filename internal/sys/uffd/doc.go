@@ -1,8 +1,8 @@
-// Package uffd is Linux's userfaultfd, as far as shared memory needs it: a program registers its mapping of a file, and another
-// process hears of its faults and answers them.
+// Package uffd wraps the parts of Linux's userfaultfd that mapped memory needs. A program registers its mapping of a file, and
+// another process receives the page faults and resolves them.
 //
-//	UFFD1  A registered mapping reaches a page of its file only after Allow, also if the file has the page.
-//	UFFD2  Allow wakes the threads that wait, also where the page was mapped already.
+//	UFFD1  A registered mapping can access a page of its file only after Allow, even if the page is present in the file.
+//	UFFD2  Allow wakes the waiting threads, even if the page was already mapped.
 //
-// What the kernel can do is tried, never guessed from its version.
+// The package probes for kernel features, and never infers them from the kernel's version.
 package uffd

@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Device makes a userfaultfd for whoever has it open.
+// Device lets any process that can open it create a userfaultfd.
 const Device = "/dev/userfaultfd"
 
-// The numbers of linux/userfaultfd.h.
+// Constants from linux/userfaultfd.h.
 const (
 	iocNew          = 0xaa00
 	iocAPI          = 0xc018aa3f
@@ -34,7 +34,7 @@ const (
 	pageSize       = 4096
 )
 
-// FD is a userfaultfd. It belongs to the memory of the process that made it.
+// FD is a userfaultfd. It handles faults in the address space of the process that created it.
 type FD int
 
 // ioctl never waits for I/O, so it bypasses the scheduler for the reason that package nonblock gives.
@@ -57,7 +57,8 @@ func OpenDevice() (int, error) {
 	return fd, nil
 }
 
-// New makes one. Where the system call is forbidden, it uses the descriptor that device gives, and closes that.
+// New creates a userfaultfd. If the system call is not permitted, it calls device for a descriptor of Device, which it closes
+// after use.
 func New(device func() (int, error)) (FD, error) {
 	if runtime.GOARCH != "amd64" || os.Getpagesize() != pageSize {
 		return -1, fmt.Errorf("page fault handling requires amd64 with 4096-byte pages, but this machine is %s with %d-byte pages", runtime.GOARCH, os.Getpagesize())
@@ -81,18 +82,18 @@ func New(device func() (int, error)) (FD, error) {
 	return FD(fd), nil
 }
 
-// Close closes it. With its last descriptor the registrations end.
+// Close closes the descriptor. Closing the last one removes the registrations.
 func (u FD) Close() { _ = unix.Close(int(u)) }
 
-// Register has all faults in a mapping reported (UFFD1).
+// Register requests reports of all faults in a range (UFFD1).
 func (u FD) Register(start, size uint64) error {
 	return u.ioctl(iocRegister, [4]uint64{start, size, allFaults})
 }
 
-// Wake has threads try again.
+// Wake makes the threads that wait on a range retry their accesses.
 func (u FD) Wake(start, size uint64) { _ = u.ioctl(iocWake, [4]uint64{start, size}) } // the process may be gone
 
-// Protect takes away the right to write. Pages that are not mapped any more need no protection.
+// Protect write-protects a range. It skips pages that are no longer mapped.
 func (u FD) Protect(start, size uint64) error {
 	err := u.ioctl(iocWriteProtect, [4]uint64{start, size, 1})
 	if err == unix.ENOENT && size > pageSize {
@@ -105,7 +106,7 @@ func (u FD) Protect(start, size uint64) error {
 	return err
 }
 
-// Allow maps the first of the pages, and as many of the others as is cheap (UFFD2).
+// Allow maps the first page of a range, and as many of the others as it can map cheaply (UFFD2).
 func (u FD) Allow(start, size uint64, write bool) {
 	mode := uint64(continueAsRead)
 	if write {
@@ -136,16 +137,16 @@ func (u FD) Copy(start uint64, data []byte) (int, error) {
 	return 0, errno
 }
 
-// Poison makes each access to a page a SIGBUS, until Allow.
+// Poison makes every access to a page raise SIGBUS, until Allow is called for it.
 func (u FD) Poison(start uint64) {
 	const dontWake = 2
-	_ = u.ioctl(iocWriteProtect, [4]uint64{start, pageSize, dontWake}) // a mark of protection would be in the way
+	_ = u.ioctl(iocWriteProtect, [4]uint64{start, pageSize, dontWake}) // a write-protection marker would prevent poisoning
 	if u.ioctl(iocPoison, [4]uint64{start, pageSize}) != nil {
 		u.Wake(start, pageSize)
 	}
 }
 
-// Fault is a thread that waits.
+// Fault is a page fault on which a thread is blocked.
 type Fault struct {
 	Address uint64
 	Thread  int
@@ -155,7 +156,7 @@ type Fault struct {
 // MessageSize is the size of each message that is read from a userfaultfd.
 const MessageSize = 32
 
-// ParseFault reads one; false if it tells of something else.
+// ParseFault decodes a message. It returns false if the message is not a page fault.
 func ParseFault(b []byte) (Fault, bool) {
 	return Fault{Address: binary.NativeEndian.Uint64(b[16:]), Thread: int(binary.NativeEndian.Uint32(b[24:])), Write: binary.NativeEndian.Uint64(b[8:])&1 != 0}, b[0] == eventFault
 }
