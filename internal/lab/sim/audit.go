@@ -9,15 +9,15 @@ import (
 )
 
 // hold enters an allocation that its user has, and checks that it lies where no other one does (SIM3).
-func (w *world) hold(h *holding) {
-	for _, x := range w.holdings {
-		if !x.gone && h.at < x.at+message.Addr(x.size) && x.at < h.at+message.Addr(h.size) {
+func (w *world) addAllocation(h *allocation) {
+	for _, x := range w.allocations {
+		if !x.freeRequested && h.at < x.at+message.Addr(x.size) && x.at < h.at+message.Addr(h.size) {
 			w.fail("SIM3", h.name, "%d bytes at %s of %s overlap %d bytes at %s of %s", h.size, h.at, h.name, x.size, x.at, x.name)
 		}
 	}
 	for _, b := range h.blocks {
-		for _, x := range w.holdings {
-			if x.gone {
+		for _, x := range w.allocations {
+			if x.freeRequested {
 				continue
 			}
 			for _, y := range x.blocks {
@@ -27,47 +27,47 @@ func (w *world) hold(h *holding) {
 			}
 		}
 	}
-	w.holdings = append(w.holdings, h)
+	w.allocations = append(w.allocations, h)
 }
 
 // audit reads everything once more, frees everything, and compares what is left with nothing.
 func (w *world) audit() {
-	c := w.hire("the auditor", 0)
+	c := w.newClient("the auditor", 0)
 	rest := func(what string) bool {
-		if w.run(w.idle) && w.run(w.settled) {
+		if w.run(w.clientsIdle) && w.run(w.clusterIdle) {
 			return true
 		}
-		w.stuck(what + " did not finish: " + w.restless())
+		w.stuck(what + " did not finish: " + w.pendingWork())
 		return false
 	}
 	if w.faults&Documents != 0 {
 		if !w.drain() { // edits that were given up may come yet
 			return
 		}
-		if w.sheet.healed = w.now; !rest("delivering the document to devices") {
+		if w.doc.healed = w.now; !rest("delivering the document to devices") {
 			return
 		}
-		w.sheet.judge()
+		w.doc.checkFinal()
 	}
 	final := map[*cell]uint64{}
 	for _, x := range w.shared {
-		c.cell(x, record{about: x.name, client: c.name, kind: reads}, patience/2)
+		c.cell(x, record{about: x.name, client: c.name, kind: opRead}, finishTimeout/2)
 		if !rest("the final read") {
 			return
 		}
 		final[x] = w.history[len(w.history)-1].out
 	}
-	for i := range registers {
-		c.register(registerAt(i), 0, patience/2)
+	for i := range numRegisters {
+		c.register(registerAt(i), 0, finishTimeout/2)
 		if !rest("the final read") {
 			return
 		}
 	}
-	w.sums(final)
+	w.checkCounters(final)
 	if w.faults&Bank != 0 {
-		d := &deal{c: c}
+		d := &bankTxn{c: c}
 		d.readAll()
-		if d.start(patience / 2); !rest("the final read of the accounts") {
+		if d.start(finishTimeout / 2); !rest("the final read of the accounts") {
 			return
 		}
 		if w.closeBank(c); !rest("closing the bank") {
@@ -78,38 +78,38 @@ func (w *world) audit() {
 		if !w.drain() {
 			return
 		}
-		if w.readDesk(c); !rest("the final read of the documents") {
+		if w.checkEdits(c); !rest("the final read of the documents") {
 			return
 		}
 	}
 	if w.faults&Documents != 0 {
-		if w.closeSheet(c); !rest("removing the document") {
+		if w.closeDoc(c); !rest("removing the document") {
 			return
 		}
 	}
-	w.forgotten()
-	for _, h := range w.holdings {
-		if !h.gone && !h.shared {
-			for which := range h.ends {
-				c.readEnd(h, which, patience/2)
+	w.checkCachedWrites()
+	for _, h := range w.allocations {
+		if !h.freeRequested && !h.shared {
+			for which := range h.edges {
+				c.readEdge(h, which, finishTimeout/2)
 				if !rest("the final read") {
 					return
 				}
 			}
 		}
 	}
-	w.sameState()
+	w.checkSameState()
 	w.freeAll(c, rest)
 }
 
 // stray is longer than anything that a client asked for and gave up may be under way.
-const stray = 4_000
+const drainTime = 4_000
 
 // drain lets what nobody waits for arrive: a MALLOC that was given up long ago takes effect when it is applied.
 func (w *world) drain() bool {
 	over := false
-	w.in(stray, func() { over = true })
-	return w.run(func() bool { return over }) && w.run(w.settled)
+	w.after(drainTime, func() { over = true })
+	return w.run(func() bool { return over }) && w.run(w.clusterIdle)
 }
 
 // freeAll frees what users hold and what they asked for and never heard of, and nothing else may be there (SIM5).
@@ -118,38 +118,38 @@ func (w *world) freeAll(c *client, rest func(string) bool) {
 		return
 	}
 	lost := slices.Clone(w.lostMallocs)
-	for _, x := range w.allocations() {
-		h := w.holderOf(x)
+	for _, x := range w.liveExtents() {
+		h := w.allocationAt(x)
 		if h == nil {
-			i := slices.IndexFunc(lost, func(l *holding) bool { return l.size == x.Size })
+			i := slices.IndexFunc(lost, func(l *allocation) bool { return l.size == x.Size })
 			if i < 0 {
 				w.fail("SIM5", w.companyName(x.HomeCompany), "%d bytes at %s are allocated, but no client holds them, and no unanswered malloc has that size", x.Size, x.Address)
 				return
 			}
 			lost = slices.Delete(lost, i, i+1)
-			h = &holding{name: "an orphaned allocation", size: x.Size, at: x.Address}
+			h = &allocation{name: "an orphaned allocation", size: x.Size, at: x.Address}
 		} else if h.size != x.Size {
 			w.fail("SIM5", h.name, "%s at %s has %d bytes, but %d were requested", h.name, h.at, x.Size, h.size)
 			return
 		}
-		c.free(h, patience/2, c.begin(nil))
+		c.free(h, finishTimeout/2, c.begin(nil))
 		if !rest("freeing all allocations") {
 			return
 		}
 	}
-	for _, h := range w.holdings {
-		if !h.gone {
+	for _, h := range w.allocations {
+		if !h.freeRequested {
 			w.fail("SIM5", h.name, "%s at %s is held by a client, but is not allocated", h.name, h.at)
 		}
 	}
-	w.nothing()
+	w.checkEmpty()
 }
 
 // allocations lists what is allocated, once all owners have come to rest.
-func (w *world) allocations() (all []company.Extent) {
+func (w *world) liveExtents() (all []company.Extent) {
 	for _, g := range w.groups[1:] {
 		for _, o := range g.owners {
-			if o.over() {
+			if o.defunct() {
 				continue
 			}
 			for _, x := range o.heap.Extents(0, 1<<20) {
@@ -164,10 +164,10 @@ func (w *world) allocations() (all []company.Extent) {
 }
 
 // holderOf finds the holding at an address: one that is held, or else one whose freeing nobody knows the end of.
-func (w *world) holderOf(x company.Extent) *holding {
-	var found *holding
-	for _, h := range w.holdings {
-		if h.at == x.Address && !h.freed && (!h.gone || found == nil && h.size == x.Size) {
+func (w *world) allocationAt(x company.Extent) *allocation {
+	var found *allocation
+	for _, h := range w.allocations {
+		if h.at == x.Address && !h.freed && (!h.freeRequested || found == nil && h.size == x.Size) {
 			found = h
 		}
 	}
@@ -175,11 +175,11 @@ func (w *world) holderOf(x company.Extent) *holding {
 }
 
 // sameState compares the owners of each company byte by byte, and checks what each promises of itself (SIM4).
-func (w *world) sameState() {
+func (w *world) checkSameState() {
 	for _, g := range w.groups {
 		var first []byte
 		for _, o := range g.owners {
-			if o.over() {
+			if o.defunct() {
 				continue
 			}
 			var b bytes.Buffer
@@ -205,11 +205,11 @@ func (w *world) sameState() {
 
 // nothing checks that all owners of heap companies are empty, sound and of one mind. It compares what they
 // tell of themselves, which costs less than snapshots do.
-func (w *world) nothing() {
+func (w *world) checkEmpty() {
 	for _, g := range w.groups[1:] {
 		first := ""
 		for _, o := range g.owners {
-			if o.over() {
+			if o.defunct() {
 				continue
 			}
 			if s := o.heap.Status(); s.Used != 0 || s.Count != 0 || len(o.heap.Extents(0, 1)) > 0 {

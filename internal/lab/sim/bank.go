@@ -15,7 +15,7 @@ import (
 //	        └─ bytes that wait for a transaction ─▶ LOOK at its home ─▶ right as they are, or FULFIL and read again
 type bank struct {
 	accounts []*account
-	deals    []ledger.Txn
+	history  []ledger.Txn
 	unknown  int // of them, of unknown outcome
 	begun    int
 	last     struct { // transfer
@@ -34,11 +34,11 @@ type account struct {
 }
 
 const (
-	firstBalance = 1000 // of each account
+	initialBalance = 1000 // of each account
 
 	// What a judge can judge in time.
-	mostDeals        = 60
-	mostUnknownDeals = 5
+	maxTxns        = 60
+	maxUnknownTxns = 5
 )
 
 // openBank makes the accounts, in calm and before others take the room.
@@ -53,17 +53,17 @@ func (w *world) openBank() bool {
 	for id := message.CompanyID(1); int(id) < len(w.plan.Companies); id++ {
 		m := message.New(message.MALLOC)
 		m.Size = 8
-		s.do(id, m, forEver, func(a *message.Message, _ bool) {
-			w.hold(&holding{name: "an account", size: 8, at: a.Address, blocks: a.Blocks, shared: true})
+		s.do(id, m, noTimeout, func(a *message.Message, _ bool) {
+			w.addAllocation(&allocation{name: "an account", size: 8, at: a.Address, blocks: a.Blocks, shared: true})
 			word := &account{number: len(w.bank.accounts), company: id, at: a.Address}
 			key := &account{number: word.number + 1, company: id, key: []byte{'k', byte(id)}}
 			w.bank.accounts = append(w.bank.accounts, word, key)
 			first := message.New(message.CHANGE)
 			for _, x := range w.bank.accounts[word.number:] {
-				change := x.set(0, firstBalance)
+				change := x.set(0, initialBalance)
 				first.Data = message.AppendItem(first.Data, &change)
 			}
-			s.do(id, first, forEver, func(a *message.Message, _ bool) {
+			s.do(id, first, noTimeout, func(a *message.Message, _ bool) {
 				if a.Status != message.Done {
 					w.fail("SIM9", aboutBank, "cannot open the accounts in company %s: %s", id, a.Text)
 				}
@@ -83,7 +83,7 @@ func (w *world) closeBank(c *client) {
 		m := message.New(message.CHANGE)
 		m.Data = message.AppendItem(nil, &message.Item{Kind: message.DropKey, Key: x.key})
 		end := c.begin(nil)
-		c.s.do(x.company, m, forEver, func(*message.Message, bool) { end() })
+		c.s.do(x.company, m, noTimeout, func(*message.Message, bool) { end() })
 	}
 }
 
@@ -124,12 +124,12 @@ func (b *bank) concerns(m *message.Message) bool {
 }
 
 // judgeBank looks for an order of all transactions that explains them and agrees with time (SIM15).
-func (w *world) judgeBank() {
+func (w *world) checkBank() {
 	b := w.bank
-	if len(b.deals) == 0 {
+	if len(b.history) == 0 {
 		return
 	}
-	if got := ledger.Check(b.deals, firstBalance, judgeTime); got != history.Legal {
-		w.fail("SIM15", aboutBank, "the %d transactions are not strictly serializable: %s", len(b.deals), got)
+	if got := ledger.Check(b.history, initialBalance, checkTimeout); got != history.Legal {
+		w.fail("SIM15", aboutBank, "the %d transactions are not strictly serializable: %s", len(b.history), got)
 	}
 }

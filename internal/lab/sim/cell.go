@@ -11,36 +11,36 @@ import (
 // cell is 8 bytes of an allocation that all clients use: a counter, which is only added to, or a word, which
 // is written and compared.
 type cell struct {
-	name    string
-	h       *holding
-	which   int // which end of it
-	counter bool
-	company message.CompanyID
-	at      message.Addr // as its company knows it
-	txn     message.Txn  // of a part
-	block   cache.Extent // that it lies in
-	near    message.NodeID
+	name      string
+	h         *allocation
+	which     int // which end of it
+	counter   bool
+	company   message.CompanyID
+	at        message.Addr // as its company knows it
+	txn       message.Txn  // of a part
+	block     cache.Extent // that it lies in
+	leaseNode message.NodeID
 
 	uses, unknown     int    // operations; of them, of unknown outcome
 	added, maybeAdded uint64 // acknowledged; of unknown outcome
 
 	committed uint64            // what the log has of a word
-	absorbed  []absorption      // what holders have newer
+	absorbed  []cachedWrite     // what holders have newer
 	ends      map[uint64]uint64 // what the log had when leases with write-back ended, by token
 }
 
 // share allocates what clients share, in calm: one allocation within a company, and one over several.
-func (w *world) share() bool {
-	c := w.hire("the setup client", 0)
-	sizes := []uint64{64, 128, w.largest() + message.PageSize}
+func (w *world) allocateShared() bool {
+	c := w.newClient("the setup client", 0)
+	sizes := []uint64{64, 128, w.maxCapacity() + message.PageSize}
 	for i, size := range sizes {
-		w.shareOne(c, i, size)
+		w.allocateSharedOne(c, i, size)
 		if !w.run(func() bool { return len(w.shared) > i }) {
 			return false
 		}
 	}
 	for i, x := range w.shared {
-		x.place()
+		x.locate()
 		x.name = fmt.Sprintf("word %d", i+1)
 		if x.counter {
 			x.name = fmt.Sprintf("counter %d", i+1)
@@ -50,14 +50,14 @@ func (w *world) share() bool {
 }
 
 // shareOne allocates one of them, as often as it takes: how much room a company has is heard late.
-func (w *world) shareOne(c *client, i int, size uint64) {
-	c.malloc(size, patience/2, func(h *holding) {
+func (w *world) allocateSharedOne(c *client, i int, size uint64) {
+	c.malloc(size, finishTimeout/2, func(h *allocation) {
 		if h == nil {
-			w.in(20, func() { w.shareOne(c, i, size) })
+			w.after(20, func() { w.allocateSharedOne(c, i, size) })
 			return
 		}
 		h.name, h.shared = fmt.Sprintf("shared allocation %d", i+1), true
-		w.hold(h)
+		w.addAllocation(h)
 		switch i {
 		case 0:
 			w.shared = append(w.shared, &cell{h: h, counter: true})
@@ -70,10 +70,10 @@ func (w *world) shareOne(c *client, i int, size uint64) {
 }
 
 // place fills in where the cell is.
-func (x *cell) place() {
+func (x *cell) locate() {
 	var m *message.Message
 	x.company, m = x.h.bytesAt(x.which, message.READ)
-	x.at, x.txn, x.near = m.Address, m.Txn, message.NoNode
+	x.at, x.txn, x.leaseNode = m.Address, m.Txn, message.NoNode
 	b := x.h.blocks[0]
 	x.block = cache.Extent{Address: x.h.at, Size: b.Size}
 	if m.Flags&message.PartOf != 0 {
@@ -83,7 +83,7 @@ func (x *cell) place() {
 }
 
 // largest is the capacity that no company exceeds.
-func (w *world) largest() (most uint64) {
+func (w *world) maxCapacity() (most uint64) {
 	for _, c := range w.plan.Companies[1:] {
 		most = max(most, c.Capacity)
 	}
@@ -102,17 +102,17 @@ func (c *client) useCell(x *cell) {
 		c.useOwn()
 		return
 	}
-	r := record{about: x.name, client: c.name, kind: reads}
-	switch d := w.dice.IntN(6); {
+	r := record{about: x.name, client: c.name, kind: opRead}
+	switch d := w.rng.IntN(6); {
 	case d < 2:
 	case x.counter:
-		r.kind, r.in = adds, 1+w.dice.Uint64N(99)
+		r.kind, r.in = opAdd, 1+w.rng.Uint64N(99)
 	case d < 5:
-		r.kind, r.in = writes, w.value()
+		r.kind, r.in = opWrite, w.newValue()
 	default:
-		r.kind, r.in, r.old = swaps, w.value(), x.recent(w)
+		r.kind, r.in, r.old = opSwap, w.newValue(), x.recent(w)
 	}
-	c.cell(x, r, c.patience())
+	c.cell(x, r, c.timeout())
 }
 
 // recent is a value that the word may have: what was written last, as far as anybody knows.
@@ -120,9 +120,9 @@ func (x *cell) recent(w *world) uint64 {
 	for i := len(w.history) - 1; i >= 0; i-- {
 		if r := &w.history[i]; r.about == x.name {
 			switch r.kind {
-			case writes, swaps:
+			case opWrite, opSwap:
 				return r.in
-			case reads:
+			case opRead:
 				return r.out
 			}
 		}
@@ -130,28 +130,28 @@ func (x *cell) recent(w *world) uint64 {
 	return 0
 }
 
-var cellOps = [...]message.Op{reads: message.READ, writes: message.WRITE, swaps: message.CAS, adds: message.ADD}
+var cellOps = [...]message.Op{opRead: message.READ, opWrite: message.WRITE, opSwap: message.CAS, opAdd: message.ADD}
 
 // cell does one operation on a cell and keeps it for the judge.
-func (c *client) cell(x *cell, r record, patience int64) {
+func (c *client) cell(x *cell, r record, timeout int64) {
 	w := c.w
 	company, m := x.h.bytesAt(x.which, cellOps[r.kind])
 	switch r.kind {
-	case writes:
+	case opWrite:
 		m.Data = binary.LittleEndian.AppendUint64(nil, r.in)
-	case swaps:
+	case opSwap:
 		m.Size, m.Value = r.old, r.in
-	case adds:
+	case opAdd:
 		m.Size, m.Value = 0, r.in
 	}
-	r.call = w.moment()
+	r.call = w.stamp()
 	x.uses++
 	open := func() {
-		if r.kind != reads {
+		if r.kind != opRead {
 			x.unknown++
-			w.keep(r)
+			w.addRecord(r)
 		}
-		if r.kind == adds {
+		if r.kind == opAdd {
 			x.maybeAdded += r.in
 		}
 	}
@@ -159,7 +159,7 @@ func (c *client) cell(x *cell, r record, patience int64) {
 	if w.cfg.Tell {
 		w.say(x.name, "%s begins: %s", c.name, r.what())
 	}
-	c.s.near(x, company, m, patience, func(a *message.Message, sent bool) {
+	c.s.doViaHolder(x, company, m, timeout, func(a *message.Message, sent bool) {
 		switch {
 		case a == nil && !sent:
 		case a == nil:
@@ -169,14 +169,14 @@ func (c *client) cell(x *cell, r record, patience int64) {
 		case a.Status != message.Done:
 			w.fail("SIM9", x.name, "%s tried to %s and got %s: %s", c.name, r.what(), a.Status, a.Text)
 		default:
-			r.ret, r.out, r.yes = w.moment(), a.Value, a.Size != 0
-			if r.kind == reads {
-				r.out = number(a.Data)
+			r.ret, r.out, r.yes = w.stamp(), a.Value, a.Size != 0
+			if r.kind == opRead {
+				r.out = decodeWord(a.Data)
 			}
-			if r.kind == adds {
+			if r.kind == opAdd {
 				x.added += r.in
 			}
-			w.keep(r)
+			w.addRecord(r)
 			if w.cfg.Tell {
 				w.say(x.name, "%s completes: %s", c.name, r)
 			}

@@ -12,23 +12,23 @@ import (
 // client is a user: one operation after the other, over the lives of several sessions. What it holds it
 // knows also after it died: allocations have no owner.
 type client struct {
-	w       *world
-	name    string
-	s       *session
-	rooms   []uint64 // believed, by company
-	left    int      // operations to begin
-	busy    bool
-	abandon func() // what becomes of the running operation if the client dies
-	held    []*holding
-	things  int
-	focus   int   // how many of the next operations are on that cell
-	leased  *cell // of which the client had a node take a lease
+	w          *world
+	name       string
+	s          *session
+	freeSpace  []uint64 // believed, by company
+	left       int      // operations to begin
+	busy       bool
+	abandon    func() // what becomes of the running operation if the client dies
+	held       []*allocation
+	allocCount int
+	focus      int   // how many of the next operations are on that cell
+	leased     *cell // of which the client had a node take a lease
 }
 
-func (w *world) hire(name string, ops int) *client {
-	c := &client{w: w, name: name, left: ops, s: w.newUser(name), rooms: make([]uint64, len(w.groups))}
-	for i := range min(len(c.rooms), len(w.plan.Companies)) - 1 {
-		c.rooms[i+1] = w.plan.Companies[i+1].Capacity
+func (w *world) newClient(name string, ops int) *client {
+	c := &client{w: w, name: name, left: ops, s: w.newUser(name), freeSpace: make([]uint64, len(w.groups))}
+	for i := range min(len(c.freeSpace), len(w.plan.Companies)) - 1 {
+		c.freeSpace[i+1] = w.plan.Companies[i+1].Capacity
 	}
 	w.clients = append(w.clients, c)
 	return c
@@ -43,7 +43,7 @@ func (w *world) newUser(name string) *session {
 // die ends the session, with whatever runs, and begins another one.
 func (c *client) die() {
 	c.s.close()
-	c.w.did(died)
+	c.w.count(statClientCrashed)
 	if c.busy && c.abandon != nil {
 		c.w.unknown++
 		c.abandon()
@@ -59,11 +59,11 @@ func (c *client) die() {
 
 func (c *client) workSoon() {
 	s := c.s
-	c.w.in(1+c.w.dice.Int64N(20), func() {
+	c.w.after(1+c.w.rng.Int64N(20), func() {
 		if c.s == s && !c.busy && c.left > 0 {
 			c.left--
-			if c.focus == 0 && c.w.has(Leases) && c.w.odds(3) {
-				c.lend()
+			if c.focus == 0 && c.w.has(Leases) && c.w.oneIn(3) {
+				c.useLease()
 				return
 			}
 			c.work()
@@ -87,14 +87,14 @@ func (c *client) begin(abandon func()) (end func()) {
 	}
 }
 
-func (c *client) patience() int64 {
-	if c.w.calm {
-		return patience / 2
+func (c *client) timeout() int64 {
+	if c.w.faultFree {
+		return finishTimeout / 2
 	}
 	if c.w.has(Impatient) {
-		return 30 + c.w.dice.Int64N(200)
+		return 30 + c.w.rng.Int64N(200)
 	}
-	return 400 + c.w.dice.Int64N(1200)
+	return 400 + c.w.rng.Int64N(1200)
 }
 
 // work begins one operation.
@@ -104,19 +104,19 @@ func (c *client) work() {
 		c.useCell(c.leased)
 		return
 	}
-	if b := c.w.bank; c.w.has(Bank) && b.begun < mostDeals && b.unknown < mostUnknownDeals && c.w.odds(3) {
+	if b := c.w.bank; c.w.has(Bank) && b.begun < maxTxns && b.unknown < maxUnknownTxns && c.w.oneIn(3) {
 		c.useBank()
 		return
 	}
-	if c.w.has(Edits) && c.w.odds(4) {
-		c.useDesk()
+	if c.w.has(Edits) && c.w.oneIn(4) {
+		c.useEdits()
 		return
 	}
-	switch d := c.w.dice.IntN(10); {
+	switch d := c.w.rng.IntN(10); {
 	case c.w.has(Wide) && d%2 == 0:
 		c.useOwn()
 	case d < 4 && len(c.w.shared) > 0:
-		c.useCell(c.w.shared[c.w.dice.IntN(len(c.w.shared))])
+		c.useCell(c.w.shared[c.w.rng.IntN(len(c.w.shared))])
 	case d < 7:
 		c.useOwn()
 	default:
@@ -126,35 +126,35 @@ func (c *client) work() {
 
 func (c *client) useRegister() {
 	w := c.w
-	id := registerAt(w.dice.IntN(registers))
+	id := registerAt(w.rng.IntN(numRegisters))
 	value := uint64(0)
-	if w.odds(2) {
-		value = w.value()
+	if w.oneIn(2) {
+		value = w.newValue()
 	}
-	c.register(id, value, c.patience())
+	c.register(id, value, c.timeout())
 }
 
 // register reads, or writes a value that is not 0.
-func (c *client) register(id message.RegisterID, value uint64, patience int64) {
+func (c *client) register(id message.RegisterID, value uint64, timeout int64) {
 	w := c.w
-	r := record{about: id.String(), client: c.name, kind: reads, call: w.moment()}
+	r := record{about: id.String(), client: c.name, kind: opRead, call: w.stamp()}
 	if value != 0 {
-		r.kind, r.in = writes, value
+		r.kind, r.in = opWrite, value
 	}
 	var run *quorumRun
 	lost := func() {
-		if run != nil && run.op.Chosen() && r.kind == writes {
-			w.keep(r)
+		if run != nil && run.op.Chosen() && r.kind == opWrite {
+			w.addRecord(r)
 		}
 	}
 	end := c.begin(lost)
 	if w.cfg.Tell {
 		w.say(r.about, "%s begins: %s", c.name, r.what())
 	}
-	run = c.s.runRegister(id, value, patience, func(out uint64, ok bool) {
+	run = c.s.runRegister(id, value, timeout, func(out uint64, ok bool) {
 		if ok {
-			r.ret, r.out = w.moment(), out
-			w.keep(r)
+			r.ret, r.out = w.stamp(), out
+			w.addRecord(r)
 			if w.cfg.Tell {
 				w.say(r.about, "%s completes: %s", c.name, r)
 			}
@@ -170,74 +170,74 @@ func (c *client) register(id message.RegisterID, value uint64, patience int64) {
 // useOwn allocates, writes, reads or frees something of the client's own.
 func (c *client) useOwn() {
 	w := c.w
-	if w.has(Wide) && w.odds(2) {
-		if h := w.held(); h != nil {
-			c.visit(h, w.dice.IntN(2))
+	if w.has(Wide) && w.oneIn(2) {
+		if h := w.randomAllocation(); h != nil {
+			c.visit(h, w.rng.IntN(2))
 			return
 		}
 	}
-	if len(c.held) == 0 || len(c.held) < 4 && w.odds(3) {
+	if len(c.held) == 0 || len(c.held) < 4 && w.oneIn(3) {
 		c.allocate(c.chooseSize())
 		return
 	}
-	h := c.held[w.dice.IntN(len(c.held))]
-	switch d := w.dice.IntN(5); {
-	case w.has(Wide) && w.odds(2):
-		c.giveBack(h)
+	h := c.held[w.rng.IntN(len(c.held))]
+	switch d := w.rng.IntN(5); {
+	case w.has(Wide) && w.oneIn(2):
+		c.freeOwn(h)
 	case d < 2:
-		c.writeEnd(h, w.dice.IntN(2))
+		c.writeEdge(h, w.rng.IntN(2))
 	case d < 4:
-		c.readEnd(h, w.dice.IntN(2), c.patience())
+		c.readEdge(h, w.rng.IntN(2), c.timeout())
 	default:
-		c.giveBack(h)
+		c.freeOwn(h)
 	}
 }
 
 func (c *client) chooseSize() uint64 {
 	w := c.w
-	switch d := w.dice.IntN(10); {
+	switch d := w.rng.IntN(10); {
 	case w.has(Wide) && d < 5:
 	case d < 5:
-		return 16 + w.dice.Uint64N(300)
+		return 16 + w.rng.Uint64N(300)
 	case d < 7:
-		return message.PageSize * (1 + w.dice.Uint64N(3))
+		return message.PageSize * (1 + w.rng.Uint64N(3))
 	}
 	// More than any company is believed to have, so that it has to span some.
-	return slices.Max(c.rooms)/message.PageSize*message.PageSize + message.PageSize*(1+w.dice.Uint64N(3)) - 40
+	return slices.Max(c.freeSpace)/message.PageSize*message.PageSize + message.PageSize*(1+w.rng.Uint64N(3)) - 40
 }
 
 func (c *client) allocate(size uint64) {
 	w := c.w
-	c.things++
-	name := fmt.Sprintf("%s's allocation %d", c.name, c.things)
+	c.allocCount++
+	name := fmt.Sprintf("%s's allocation %d", c.name, c.allocCount)
 	if w.cfg.Tell {
 		w.say(name, "%s requests %d bytes", c.name, size)
 	}
-	end := c.begin(func() { w.lostMallocs = append(w.lostMallocs, &holding{size: size}) })
-	c.malloc(size, c.patience(), func(h *holding) {
+	end := c.begin(func() { w.lostMallocs = append(w.lostMallocs, &allocation{size: size}) })
+	c.malloc(size, c.timeout(), func(h *allocation) {
 		if h != nil {
 			h.name = name
 			if w.cfg.Tell {
-				w.say(name, "%s receives %d bytes at %s: %s", c.name, size, h.at, tellBlocks(h.blocks))
+				w.say(name, "%s receives %d bytes at %s: %s", c.name, size, h.at, describeBlocks(h.blocks))
 			}
-			w.hold(h)
+			w.addAllocation(h)
 			c.held = append(c.held, h)
 		}
 		end()
 	})
 }
 
-func (c *client) giveBack(h *holding) {
+func (c *client) freeOwn(h *allocation) {
 	w := c.w
-	c.held = slices.DeleteFunc(c.held, func(x *holding) bool { return x == h })
+	c.held = slices.DeleteFunc(c.held, func(x *allocation) bool { return x == h })
 	w.say(h.name, "%s frees %s at %s", c.name, h.name, h.at)
 	end := c.begin(func() {})
-	c.free(h, c.patience(), end)
+	c.free(h, c.timeout(), end)
 }
 
 // bytesAt addresses 8 bytes of a holding, at its begin or its end, wherever they lie. No allocation here is
 // so small that the two would meet.
-func (h *holding) bytesAt(which int, op message.Op) (message.CompanyID, *message.Message) {
+func (h *allocation) bytesAt(which int, op message.Op) (message.CompanyID, *message.Message) {
 	m := message.New(op)
 	m.Size = 8
 	if which == 0 {
@@ -257,7 +257,7 @@ func (h *holding) bytesAt(which int, op message.Op) (message.CompanyID, *message
 }
 
 // addressOf is where a user finds the 8 bytes that bytesAt means.
-func (h *holding) addressOf(which int) message.Addr {
+func (h *allocation) addressOf(which int) message.Addr {
 	if which == 0 {
 		return h.at
 	}
@@ -266,7 +266,7 @@ func (h *holding) addressOf(which int) message.Addr {
 }
 
 // access reads or writes 8 bytes at an address. It asks the company that has them, as far as the client remembers.
-func (c *client) access(a message.Addr, make func() *message.Message, patience int64, try int, end func(*message.Message)) {
+func (c *client) access(a message.Addr, make func() *message.Message, timeout int64, try int, end func(*message.Message)) {
 	s := c.s
 	p, ok := s.spans.Find(a)
 	if !ok {
@@ -275,15 +275,15 @@ func (c *client) access(a message.Addr, make func() *message.Message, patience i
 	}
 	if ok && p.Left < 8 {
 		s.spans.Forget(a)
-		c.access(a, make, patience, try+1, end)
+		c.access(a, make, timeout, try+1, end)
 		return
 	}
 	m := make()
 	p.Address(m)
-	until := c.w.now + patience
-	s.do(p.Company, m, patience, func(answer *message.Message, _ bool) {
-		if answer != nil && c.heard(a, p, answer) && try < 4 {
-			c.w.did(astray)
+	until := c.w.now + timeout
+	s.do(p.Company, m, timeout, func(answer *message.Message, _ bool) {
+		if answer != nil && c.learnPlacement(a, p, answer) && try < 4 {
+			c.w.count(statRedirected)
 			c.access(a, make, until-c.w.now, try+1, end)
 			return
 		}
@@ -291,9 +291,9 @@ func (c *client) access(a message.Addr, make func() *message.Message, patience i
 	})
 }
 
-func (c *client) heard(a message.Addr, p span.Place, answer *message.Message) (again bool) {
+func (c *client) learnPlacement(a message.Addr, p span.Place, answer *message.Message) (again bool) {
 	lists := &c.s.spans
-	if c.w.cfg.planted == clings && answer.Status == message.Elsewhere {
+	if c.w.cfg.planted == staleBlockLists && answer.Status == message.Elsewhere {
 		had := *lists
 		again = lists.Heard(a, p, answer)
 		if had.Len() > 0 {
@@ -304,20 +304,20 @@ func (c *client) heard(a message.Addr, p span.Place, answer *message.Message) (a
 	return lists.Heard(a, p, answer)
 }
 
-func (c *client) writeEnd(h *holding, which int) {
+func (c *client) writeEdge(h *allocation, which int) {
 	w := c.w
-	value := w.value()
+	value := w.newValue()
 	write := func() *message.Message {
 		m := message.New(message.WRITE)
 		m.Size, m.Data = 8, binary.LittleEndian.AppendUint64(nil, value)
 		return m
 	}
-	e := &h.ends[which]
+	e := &h.edges[which]
 	e.tried = append(e.tried, value)
 	maybe := func() { e.maybe = append(e.maybe, value) }
 	end := c.begin(maybe)
-	w.say(h.name, "%s writes %d to the %s of %s", c.name, value, endName(which), h.name)
-	c.access(h.addressOf(which), write, c.patience(), 0, func(a *message.Message) {
+	w.say(h.name, "%s writes %d to the %s of %s", c.name, value, edgeName(which), h.name)
+	c.access(h.addressOf(which), write, c.timeout(), 0, func(a *message.Message) {
 		switch {
 		case a == nil:
 			w.unknown++
@@ -331,22 +331,22 @@ func (c *client) writeEnd(h *holding, which int) {
 	})
 }
 
-func endName(which int) string { return [...]string{"begin", "end"}[which] }
+func edgeName(which int) string { return [...]string{"begin", "end"}[which] }
 
 // readEnd compares with what was written, or with zero (SIM7).
-func (c *client) readEnd(h *holding, which int, patience int64) {
+func (c *client) readEdge(h *allocation, which int, timeout int64) {
 	w := c.w
-	e := &h.ends[which]
+	e := &h.edges[which]
 	end := c.begin(func() {})
-	c.access(h.addressOf(which), readWord, patience, 0, func(a *message.Message) {
+	c.access(h.addressOf(which), readWord, timeout, 0, func(a *message.Message) {
 		switch {
 		case a == nil:
 			w.unknown++
 		case a.Status != message.Done:
 			w.fail("SIM9", h.name, "%s read %s at %s and got %s: %s", c.name, h.name, h.at, a.Status, a.Text)
 		default:
-			if got := number(a.Data); got != e.value && !slices.Contains(e.maybe, got) && !slices.Contains(w.strays, got) {
-				w.fail("SIM7", h.name, "%s read %d from the %s of %s at %s, but the last acknowledged write was %d and the writes with unknown outcome were %v", c.name, got, endName(which),
+			if got := decodeWord(a.Data); got != e.value && !slices.Contains(e.maybe, got) && !slices.Contains(w.lateWrites, got) {
+				w.fail("SIM7", h.name, "%s read %d from the %s of %s at %s, but the last acknowledged write was %d and the writes with unknown outcome were %v", c.name, got, edgeName(which),
 					h.name, h.at, e.value, e.maybe)
 			}
 		}
@@ -361,34 +361,34 @@ func readWord() *message.Message {
 }
 
 // held is an allocation that some client holds now, nil if there is none.
-func (w *world) held() *holding {
-	var all []*holding
-	for _, h := range w.holdings {
-		if !h.gone && !h.shared {
+func (w *world) randomAllocation() *allocation {
+	var all []*allocation
+	for _, h := range w.allocations {
+		if !h.freeRequested && !h.shared {
 			all = append(all, h)
 		}
 	}
 	if len(all) == 0 {
 		return nil
 	}
-	return all[w.dice.IntN(len(all))]
+	return all[w.rng.IntN(len(all))]
 }
 
 // visit reads what another client may hold, and may free meanwhile.
-func (c *client) visit(h *holding, which int) {
+func (c *client) visit(h *allocation, which int) {
 	w := c.w
 	end := c.begin(func() {})
-	w.say(h.name, "%s reads the %s of %s", c.name, endName(which), h.name)
-	c.access(h.addressOf(which), readWord, c.patience(), 0, func(a *message.Message) {
+	w.say(h.name, "%s reads the %s of %s", c.name, edgeName(which), h.name)
+	c.access(h.addressOf(which), readWord, c.timeout(), 0, func(a *message.Message) {
 		switch {
 		case a == nil:
 			w.unknown++
-		case h.gone: // and others may have its addresses
+		case h.freeRequested: // and others may have its addresses
 		case a.Status != message.Done:
 			w.fail("SIM9", h.name, "%s read %s at %s, which another client holds, and got %s: %s", c.name, h.name, h.at, a.Status, a.Text)
 		default:
-			if got := number(a.Data); got != 0 && !slices.Contains(h.ends[which].tried, got) && !slices.Contains(w.strays, got) {
-				w.fail("SIM7", h.name, "%s read %d from the %s of %s at %s, but no client wrote that value there", c.name, got, endName(which), h.name, h.at)
+			if got := decodeWord(a.Data); got != 0 && !slices.Contains(h.edges[which].tried, got) && !slices.Contains(w.lateWrites, got) {
+				w.fail("SIM7", h.name, "%s read %d from the %s of %s at %s, but no client wrote that value there", c.name, got, edgeName(which), h.name, h.at)
 			}
 		}
 		end()

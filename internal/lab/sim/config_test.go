@@ -9,7 +9,7 @@ import (
 )
 
 // Faults read as they are written.
-func TestFaultsRead(t *testing.T) {
+func TestParseFaultsRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f := Faults(rapid.Uint32().Draw(t, "faults")) & allFaults
 		if got, err := ParseFaults(f.String()); err != nil || got != f {

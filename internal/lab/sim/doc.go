@@ -48,7 +48,7 @@
 //
 // An operation without an answer stays open for ever: it may take effect at any later time, or never. A judge
 // that does not come to a verdict counts as a failure. An absorbed write that is lost is followed by one of the log's
-// value, somewhere before both the end of its lease and the loss (absorbed.go): so what was read of it before is right,
+// value, somewhere before both the end of its lease and the loss (writeback.go): so what was read of it before is right,
 // and what is read of it later is not.
 //
 // # Leases, nodes that come and go
@@ -75,7 +75,7 @@
 // other dice each time; the story that is left has the lines about the allocation, word or register in
 // question and those about nodes.
 //
-// What happened is counted (deed.go), so that a test can see that histories have what they are there for.
+// What happened is counted (stats.go), so that a test can see that histories have what they are there for.
 // Bugs that are known to be made (plant.go) are planted into the model one by one by the tests, to show that
 // some seed finds each.
 //

@@ -13,13 +13,13 @@ import (
 //
 //	EditKey: + note ─▶ answered ─▶ EditKey: - note
 //	   └─ the same edit again, by another session, at any time
-type desk struct {
-	papers []*paper
-	edits  int
+type editWorkload struct {
+	docs  []*editedDoc
+	edits int
 }
 
 // paper is a document, and what is known of it.
-type paper struct {
+type editedDoc struct {
 	company message.CompanyID
 	key     []byte
 	edits   int    // that were begun
@@ -29,33 +29,33 @@ type paper struct {
 
 // note is an entry that somebody has put into a document.
 type note struct {
-	id         string
-	put, taken fate // never: that was not asked for
-	edit       []byte
+	id                string
+	inserted, removed outcome // never: that was not asked for
+	edit              []byte
 }
 
 // mostPerPaper is less than a document remembers, so that each edit can be repeated at any time.
-const mostPerPaper = document.Remembered - 4
+const maxEditsPerDoc = document.Remembered - 4
 
-func (w *world) openDesk() {
-	w.desk = &desk{}
+func (w *world) openEdits() {
+	w.edits = &editWorkload{}
 	if w.faults&Edits == 0 {
 		return
 	}
 	for id := message.CompanyID(1); int(id) < len(w.plan.Companies); id++ {
-		w.desk.papers = append(w.desk.papers, &paper{company: id, key: []byte{'d', byte(id)}})
+		w.edits.docs = append(w.edits.docs, &editedDoc{company: id, key: []byte{'d', byte(id)}})
 	}
 }
 
 // editing is a CHANGE that edits the document.
-func (p *paper) editing(edit []byte) *message.Message {
+func (p *editedDoc) editMessage(edit []byte) *message.Message {
 	m := message.New(message.CHANGE)
 	m.Data = message.AppendItem(nil, &message.Item{Kind: message.EditKey, Key: p.key, Data: edit})
 	return m
 }
 
 // concerns says whether a message is about a document.
-func (d *desk) concerns(m *message.Message) bool {
+func (d *editWorkload) concerns(m *message.Message) bool {
 	switch m.Op {
 	case message.GET:
 		return m.Data[0] == 'd'
@@ -67,92 +67,92 @@ func (d *desk) concerns(m *message.Message) bool {
 }
 
 // useDesk puts a note into a document, or takes one away.
-func (c *client) useDesk() {
+func (c *client) useEdits() {
 	w := c.w
-	p := w.desk.papers[w.dice.IntN(len(w.desk.papers))]
-	if p.edits++; p.edits > mostPerPaper {
+	p := w.edits.docs[w.rng.IntN(len(w.edits.docs))]
+	if p.edits++; p.edits > maxEditsPerDoc {
 		c.useOwn()
 		return
 	}
-	w.desk.edits++
-	e := &document.Edit{ID: fmt.Sprintf("g%d", w.desk.edits), Of: "d"}
+	w.edits.edits++
+	e := &document.Edit{ID: fmt.Sprintf("g%d", w.edits.edits), Of: "d"}
 	var n *note
-	if i := slices.IndexFunc(p.notes, func(n *note) bool { return n.put == done && n.taken == never }); i >= 0 && w.odds(2) {
+	if i := slices.IndexFunc(p.notes, func(n *note) bool { return n.inserted == applied && n.removed == notApplied }); i >= 0 && w.oneIn(2) {
 		n = p.notes[i]
-		n.taken = perhaps
+		n.removed = maybeApplied
 		e.Changes = []document.Change{{Kind: document.Remove, Entry: document.Entry{ID: n.id}}}
 	} else {
-		n = &note{id: fmt.Sprintf("n%d", w.desk.edits), put: perhaps}
+		n = &note{id: fmt.Sprintf("n%d", w.edits.edits), inserted: maybeApplied}
 		p.notes = append(p.notes, n)
 		e.Changes = []document.Change{{Kind: document.Insert, Entry: document.Entry{ID: n.id, Sig: "s"}}}
 	}
-	removes := n.taken == perhaps
+	removes := n.removed == maybeApplied
 	n.edit = document.AppendEdit(nil, e)
 	seen := p.version
 	end := c.begin(nil)
-	c.s.do(p.company, p.editing(n.edit), c.patience(), func(a *message.Message, _ bool) {
+	c.s.do(p.company, p.editMessage(n.edit), c.timeout(), func(a *message.Message, _ bool) {
 		if a == nil {
 			w.unknown++
 		} else if a.Status == message.Done {
 			if removes {
-				n.taken = done
+				n.removed = applied
 			} else {
-				n.put = done
+				n.inserted = applied
 			}
 			if a.Length <= seen {
-				w.fail("SIM16", aboutDesk, "edit %s created version %d, but a client had already seen version %d before the edit began", e.ID, a.Length, seen)
+				w.fail("SIM16", aboutEdits, "edit %s created version %d, but a client had already seen version %d before the edit began", e.ID, a.Length, seen)
 			}
 			p.version = max(p.version, a.Length)
-			w.did(edited)
+			w.count(statEdit)
 		}
 		end()
 	})
-	if w.odds(2) {
-		w.repeat(p, e)
+	if w.oneIn(2) {
+		w.resendEdit(p, e)
 	}
 }
 
 // repeat has somebody else send an edit once more, perhaps much later.
-func (w *world) repeat(p *paper, e *document.Edit) {
-	w.in(w.dice.Int64N(2_000), func() {
+func (w *world) resendEdit(p *editedDoc, e *document.Edit) {
+	w.after(w.rng.Int64N(2_000), func() {
 		again := *e
 		if w.cfg.planted == newEditOnRetry {
 			again.ID += "'"
 		}
-		w.newSession("somebody").do(p.company, p.editing(document.AppendEdit(nil, &again)), 1_000, func(a *message.Message, _ bool) {
+		w.newSession("somebody").do(p.company, p.editMessage(document.AppendEdit(nil, &again)), 1_000, func(a *message.Message, _ bool) {
 			if a == nil || a.Status != message.Done {
 				return
 			}
 			if report, err := document.ParseReport(a.Data, &again); err != nil {
-				w.fail("SIM16", aboutDesk, "cannot parse the reply to edit %s: %v", e.ID, err)
+				w.fail("SIM16", aboutEdits, "cannot parse the reply to edit %s: %v", e.ID, err)
 			} else if report.Repeated {
-				w.did(editedAgain)
+				w.count(statEditDeduplicated)
 			}
 		})
 	})
 }
 
 // readDesk compares the documents with what was acknowledged, and removes them (SIM16).
-func (w *world) readDesk(c *client) {
-	for _, p := range w.desk.papers {
+func (w *world) checkEdits(c *client) {
+	for _, p := range w.edits.docs {
 		m := message.New(message.GET)
 		m.Data = p.key
 		end := c.begin(nil)
-		c.s.do(p.company, m, forEver, func(a *message.Message, _ bool) {
-			w.judgePaper(p, a)
+		c.s.do(p.company, m, noTimeout, func(a *message.Message, _ bool) {
+			w.checkEditedDoc(p, a)
 			drop := message.New(message.CHANGE)
 			drop.Data = message.AppendItem(nil, &message.Item{Kind: message.DropKey, Key: p.key})
-			c.s.do(p.company, drop, forEver, func(*message.Message, bool) { end() })
+			c.s.do(p.company, drop, noTimeout, func(*message.Message, bool) { end() })
 		})
 	}
 }
 
-func (w *world) judgePaper(p *paper, a *message.Message) {
+func (w *world) checkEditedDoc(p *editedDoc, a *message.Message) {
 	there := map[string]bool{}
 	if a.Length > 0 {
 		s, err := document.ParseStored(a.Data[:a.Size])
 		if err != nil {
-			w.fail("SIM16", aboutDesk, "cannot read the document in company %s: %v", p.company, err)
+			w.fail("SIM16", aboutEdits, "cannot read the document in company %s: %v", p.company, err)
 			return
 		}
 		for _, e := range s.Entries {
@@ -161,14 +161,14 @@ func (w *world) judgePaper(p *paper, a *message.Message) {
 	}
 	for _, n := range p.notes {
 		switch is := there[n.id]; {
-		case is && n.taken == done:
-			w.fail("SIM16", aboutDesk, "note %s was removed, but reappeared in the document in company %s", n.id, p.company)
-		case !is && n.put == done && n.taken == never:
-			w.fail("SIM16", aboutDesk, "note %s was acknowledged, but is missing from the document in company %s", n.id, p.company)
+		case is && n.removed == applied:
+			w.fail("SIM16", aboutEdits, "note %s was removed, but reappeared in the document in company %s", n.id, p.company)
+		case !is && n.inserted == applied && n.removed == notApplied:
+			w.fail("SIM16", aboutEdits, "note %s was acknowledged, but is missing from the document in company %s", n.id, p.company)
 		}
 		delete(there, n.id)
 	}
 	if len(there) > 0 {
-		w.fail("SIM16", aboutDesk, "the document in company %s has %d notes that no client added", p.company, len(there))
+		w.fail("SIM16", aboutEdits, "the document in company %s has %d notes that no client added", p.company, len(there))
 	}
 }

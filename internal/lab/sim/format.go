@@ -28,9 +28,9 @@ func (w *world) chooseFormat() {
 func (o *owner) format() int {
 	w := o.g.w
 	if w.now < w.upgradeAt+int64(o.n.id)*37%upgradeSpread {
-		w.did(proposedOld)
+		w.count(statOldFormat)
 		return 0
 	}
-	w.did(proposedLatest)
+	w.count(statLatestFormat)
 	return directory.Latest
 }

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	tickEvery    = 35 // of a group: heartbeat, election
-	snapshotLong = 12 // entries, at least, between two snapshots of an owner
-	aliasEvery   = 12 // entries after which the planted bug forgets the answers
+	tickEvery           = 35 // of a group: heartbeat, election
+	minSnapshotInterval = 12 // entries, at least, between two snapshots of an owner
+	aliasEvery          = 12 // entries after which the planted bug forgets the answers
 )
 
 // group stands for Raft: one log of a company that is right by construction, and around it all that Raft
@@ -23,29 +23,29 @@ const (
 //	                                                                                                  │
 //	every owner ◀── learns, each in its own time, how long the log is ────────────────────────────────┘
 type group struct {
-	w       *world
-	id      message.CompanyID
-	cfg     company.Config
-	owners  []*owner // also those that are over
-	entries []*message.Batch
-	term    uint64
-	leader  *owner          // in term; nil before the first
-	run     int             // of the leader's process: another one does not lead in the same term
-	sums    []uint64        // of the results of each entry, by whoever applied it first
-	begun   uint64          // the greatest term of which the log tells
-	token   uint64          // last one given
-	joining []ring.Step     // replicas without a vote
-	gone    []uint64        // replicas that were removed
-	over    map[uint64]bool // tokens of leases that have ended
-	newest  int64           // when that request began that began last of those that are done
-	waited  map[uint64]bool // entries that waited for a majority, and so may come after newer ones
+	w            *world
+	id           message.CompanyID
+	cfg          company.Config
+	owners       []*owner // also those that are over
+	entries      []*message.Batch
+	term         uint64
+	leader       *owner          // in term; nil before the first
+	leaderBoot   int             // of the leader's process: another one does not lead in the same term
+	resultHashes []uint64        // of the results of each entry, by whoever applied it first
+	loggedTerm   uint64          // the greatest term of which the log tells
+	token        uint64          // last one given
+	learners     []ring.Step     // replicas without a vote
+	gone         []uint64        // replicas that were removed
+	endedTokens  map[uint64]bool // tokens of leases that have ended
+	newest       int64           // when that request began that began last of those that are done
+	waited       map[uint64]bool // entries that waited for a majority, and so may come after newer ones
 
 	truth *directory.State // of the directory's group: all entries applied, at once
 }
 
 func newGroup(w *world, c *message.Company) *group {
 	g := &group{w: w, id: c.ID, cfg: company.Config{ID: c.ID, Base: c.Base, Limit: c.Limit, Capacity: c.Capacity}}
-	g.over, g.waited = map[uint64]bool{}, map[uint64]bool{}
+	g.endedTokens, g.waited = map[uint64]bool{}, map[uint64]bool{}
 	if g.id == 0 {
 		g.truth = directory.New(w.plan)
 	}
@@ -54,22 +54,22 @@ func newGroup(w *world, c *message.Company) *group {
 		o.voting = true
 		g.owners = append(g.owners, o)
 	}
-	w.in(int64(1+c.ID), g.tick)
+	w.after(int64(1+c.ID), g.tick)
 	return g
 }
 
 func (g *group) length() uint64 { return uint64(len(g.entries)) }
 
 // reaches says whether an owner takes part in what a majority decides now.
-func (o *owner) reaches() bool { return o.up() && !o.n.frozen && !o.n.cutOff }
+func (o *owner) connected() bool { return o.up() && !o.n.frozen && !o.n.cutOff }
 
 // majority says whether more than half of those who vote reach each other, the lost ones counted.
-func (g *group) majority() bool {
+func (g *group) hasQuorum() bool {
 	all, there := 0, 0
 	for _, o := range g.owners {
 		if o.voting {
 			all++
-			if o.reaches() {
+			if o.connected() {
 				there++
 			}
 		}
@@ -81,19 +81,19 @@ func (g *group) majority() bool {
 // log is.
 func (g *group) tick() {
 	w := g.w
-	w.in(tickEvery+w.dice.Int64N(10), g.tick)
-	if !g.majority() {
+	w.after(tickEvery+w.rng.Int64N(10), g.tick)
+	if !g.hasQuorum() {
 		return
 	}
-	if g.leader == nil || g.leader.boot != g.run || !g.leader.voting || !g.leader.reaches() || w.has(Elections) && w.odds(12) {
+	if g.leader == nil || g.leader.boot != g.leaderBoot || !g.leader.voting || !g.leader.connected() || w.has(Elections) && w.oneIn(12) {
 		g.elect()
 	}
 	for _, o := range g.owners {
 		if o.up() && o.follows() && o.applied < g.length() {
-			o.hears(g.length())
+			o.learnCommit(g.length())
 		}
 		if o.up() && o.follows() && o.term < g.term {
-			o.hearsLeader(g.leader, g.term)
+			o.learnLeader(g.leader, g.term)
 		}
 	}
 }
@@ -103,30 +103,30 @@ func (g *group) elect() {
 	w := g.w
 	var able []*owner
 	for _, o := range g.owners {
-		if o.voting && o.reaches() {
+		if o.voting && o.connected() {
 			able = append(able, o)
 		}
 	}
-	g.lead(able[w.dice.IntN(len(able))])
+	g.lead(able[w.rng.IntN(len(able))])
 }
 
 // lead has an owner lead in the next term.
 func (g *group) lead(o *owner) {
 	w := g.w
-	if !o.reaches() {
+	if !o.connected() {
 		return
 	}
 	g.leader = o
-	g.run = g.leader.boot
-	w.did(led)
+	g.leaderBoot = g.leader.boot
+	w.count(statElected)
 	g.term++
-	w.mix(1, uint64(w.now), uint64(g.id), g.term, uint64(g.leader.n.id))
+	w.trace(1, uint64(w.now), uint64(g.id), g.term, uint64(g.leader.n.id))
 	if w.cfg.Tell {
 		w.say(aboutLeaders, "node %s is elected leader of company %s in term %d", g.leader.n.id, g.id, g.term)
 	}
 	for _, o := range g.owners {
 		if o.up() && o.follows() {
-			o.hearsLeader(g.leader, g.term)
+			o.learnLeader(g.leader, g.term)
 		}
 	}
 }
@@ -136,32 +136,32 @@ func (g *group) arrive(o *owner, boot int, b *message.Batch, try int) {
 	w := g.w
 	alive := o.boot == boot && o.up()
 	switch {
-	case alive && o.n.cutOff, !alive && w.odds(2):
+	case alive && o.n.cutOff, !alive && w.oneIn(2):
 		g.lose(b, "it reached no other node")
-	case w.has(Proposals) && w.odds(14):
+	case w.has(Proposals) && w.oneIn(14):
 		g.lose(b, "Raft dropped it")
-	case !g.majority():
+	case !g.hasQuorum():
 		if try > 6 {
 			g.lose(b, "there was no majority")
 			return
 		}
-		w.in(20+w.dice.Int64N(20), func() { g.arrive(o, boot, b, try+1) })
+		w.after(20+w.rng.Int64N(20), func() { g.arrive(o, boot, b, try+1) })
 	case b.Term != g.term && !w.has(Deposed):
 		g.lose(b, "its proposer is no longer the leader")
-	case b.Term != g.term && w.odds(2):
+	case b.Term != g.term && w.oneIn(2):
 		g.lose(b, "its proposer is no longer the leader")
 	default:
 		if b.Term != g.term {
-			w.did(deposed)
+			w.count(statDeposedEntry)
 		}
 		g.append(b)
 		if try > 0 {
 			g.waited[g.length()] = true
 		}
-		if w.has(Proposals) && w.odds(14) {
-			w.in(1+w.dice.Int64N(300), func() {
-				if g.majority() {
-					w.did(doubled)
+		if w.has(Proposals) && w.oneIn(14) {
+			w.after(1+w.rng.Int64N(300), func() {
+				if g.hasQuorum() {
+					w.count(statEntryDuplicated)
 					g.append(b)
 				}
 			})
@@ -170,10 +170,10 @@ func (g *group) arrive(o *owner, boot int, b *message.Batch, try int) {
 }
 
 func (g *group) lose(b *message.Batch, why string) {
-	g.w.did(lost)
+	g.w.count(statEntryLost)
 	if g.w.cfg.Tell {
 		for _, m := range b.Messages {
-			g.w.say(g.about(m), "the entry proposed by node %s for %s is lost: %s", b.Node, tell(m), why)
+			g.w.say(g.about(m), "the entry proposed by node %s for %s is lost: %s", b.Node, describe(m), why)
 		}
 	}
 }
@@ -181,25 +181,25 @@ func (g *group) lose(b *message.Batch, why string) {
 func (g *group) append(b *message.Batch) {
 	w := g.w
 	g.entries = append(g.entries, b)
-	g.sums = append(g.sums, 0)
+	g.resultHashes = append(g.resultHashes, 0)
 	for _, m := range b.Messages {
 		if m.Op == message.TERM {
-			g.begun = max(g.begun, m.Term)
+			g.loggedTerm = max(g.loggedTerm, m.Term)
 		}
 	}
-	w.mix(2, uint64(w.now), uint64(g.id), b.Number, b.Term, uint64(len(b.Messages)))
+	w.trace(2, uint64(w.now), uint64(g.id), b.Number, b.Term, uint64(len(b.Messages)))
 	if w.cfg.Tell {
 		for _, m := range b.Messages {
-			w.say(g.about(m), "entry %d of company %s, by node %s in term %d: %s", g.length(), g.id, b.Node, b.Term, tell(m))
+			w.say(g.about(m), "entry %d of company %s, by node %s in term %d: %s", g.length(), g.id, b.Node, b.Term, describe(m))
 		}
 	}
 	if g.truth != nil {
 		g.truth.Apply(g.length(), b)
-		w.grown()
+		w.syncWithDirectory()
 	}
 	for _, o := range g.owners {
 		if o.up() && o.follows() {
-			o.hears(g.length())
+			o.learnCommit(g.length())
 		}
 	}
 }
@@ -218,7 +218,7 @@ func (g *group) deadVoters() (dead, all int) {
 }
 
 // seat is the owner on a node that is not over.
-func (g *group) seat(n message.NodeID) *owner {
+func (g *group) ownerOn(n message.NodeID) *owner {
 	var found *owner
 	for _, o := range g.owners {
 		if o.n.id == n && !o.lost && (found == nil || found.removed) {
@@ -229,7 +229,7 @@ func (g *group) seat(n message.NodeID) *owner {
 }
 
 // sameAnswers compares what an entry answered with what the owner answered that applied it first (SIM4).
-func (g *group) sameAnswers(o *owner, index uint64, b *message.Batch, a *company.Applied) {
+func (g *group) checkSameResults(o *owner, index uint64, b *message.Batch, a *company.Applied) {
 	sum := uint64(index + 1)
 	for i := range a.Results {
 		r := &a.Results[i]
@@ -240,10 +240,10 @@ func (g *group) sameAnswers(o *owner, index uint64, b *message.Batch, a *company
 		}
 		sum ^= sum >> 31
 	}
-	switch had := g.sums[index-1]; {
+	switch had := g.resultHashes[index-1]; {
 	case had == 0:
-		g.sums[index-1] = sum
-		g.first(index, b, a)
+		g.resultHashes[index-1] = sum
+		g.onFirstApply(index, b, a)
 	case had != sum:
 		g.w.fail("SIM4", "", "company %s: node %s computed a different result for entry %d than the first owner that applied it", g.id, o.n.id, index)
 	}
@@ -258,4 +258,4 @@ func (g *group) about(m *message.Message) string {
 }
 
 // keepers are all replicas of a register that any group names.
-func keepers(groups [][]message.Member) []message.Member { return register.Groups(groups).Members() }
+func allMembers(groups [][]message.Member) []message.Member { return register.Groups(groups).Members() }

@@ -17,40 +17,40 @@ import (
 //
 // What it cannot do it says at once, and the client goes to the leader with the same number.
 type holder struct {
-	n       *node
-	cache   *cache.Cache
-	session uint64
-	seen    []uint64                              // by company: the greatest index that an answer told of
-	running map[asked][]func(*message.Message)    // who else waits for the answer of a request under way
-	tried   map[asked]bool                        // requests that might be absorbed: whether they were
-	leaving []leaving                             // leases that go when what is dirty is written back
-	syncing []syncing                             // cells that are being written back for somebody
-	gave    map[message.CompanyID]map[uint64]bool // tokens given back: what they covered cannot be lost any more
-	ticked  time.Duration                         // when tick was last called
-	ticks   int
+	n         *node
+	cache     *cache.Cache
+	session   uint64
+	maxIndex  []uint64                               // by company: the greatest index that an answer told of
+	running   map[requestID][]func(*message.Message) // who else waits for the answer of a request under way
+	tried     map[requestID]bool                     // requests that might be absorbed: whether they were
+	releasing []pendingRelease                       // leases that go when what is dirty is written back
+	syncing   []pendingSync                          // cells that are being written back for somebody
+	released  map[message.CompanyID]map[uint64]bool  // tokens given back: what they covered cannot be lost any more
+	ticked    time.Duration                          // when tick was last called
+	ticks     int
 }
 
 // asked is the name of a request.
-type asked struct {
+type requestID struct {
 	client message.ClientID
 	seq    uint64
 }
 
-type leaving struct {
+type pendingRelease struct {
 	l    message.Lease
 	gone func()
 }
 
-type syncing struct {
+type pendingSync struct {
 	x     *cell
 	began int64 // moment
 }
 
 // leased is the lease's side of the node, made when it first asks for one.
-func (n *node) leased() *holder {
+func (n *node) leaseHolder() *holder {
 	if n.holder == nil {
-		n.holder = &holder{n: n, cache: cache.New(1 << 20), session: n.session(), running: map[asked][]func(*message.Message){},
-			tried: map[asked]bool{}, gave: map[message.CompanyID]map[uint64]bool{}}
+		n.holder = &holder{n: n, cache: cache.New(1 << 20), session: n.session(), running: map[requestID][]func(*message.Message){},
+			tried: map[requestID]bool{}, released: map[message.CompanyID]map[uint64]bool{}}
 	}
 	return n.holder
 }
@@ -61,30 +61,30 @@ func (n *node) session() uint64 { return n.incarnation<<32 | n.starts }
 // die is the end of the process: what was absorbed and not written back is lost.
 func (h *holder) die() {
 	for _, x := range h.n.w.shared {
-		h.loses(x)
+		h.recordLoss(x)
 	}
 }
 
 // clock is what the holder goes by: a planted bug has it stand still while the process does.
 func (h *holder) clock() time.Duration {
-	if h.n.w.cfg.planted == outlives {
-		return h.n.clock() - time.Duration(h.n.stood*pace)*time.Millisecond
+	if h.n.w.cfg.planted == leaseOutlivesClock {
+		return h.n.clock() - time.Duration(h.n.frozenFor*leaseClockRate)*time.Millisecond
 	}
 	return h.n.clock()
 }
 
-func (h *holder) heard(id message.CompanyID, a *message.Message) {
-	for len(h.seen) <= int(id) {
-		h.seen = append(h.seen, 0)
+func (h *holder) observeIndex(id message.CompanyID, a *message.Message) {
+	for len(h.maxIndex) <= int(id) {
+		h.maxIndex = append(h.maxIndex, 0)
 	}
 	if a != nil {
-		h.seen[id] = max(h.seen[id], a.Index)
+		h.maxIndex[id] = max(h.maxIndex[id], a.Index)
 	}
 }
 
 // take asks for a lease on the pages of a cell, or all of its block from there on.
-func (n *node) take(x *cell, exclusive, back, all bool, length uint64) {
-	h := n.leased()
+func (n *node) requestLease(x *cell, exclusive, back, all bool, length uint64) {
+	h := n.leaseHolder()
 	m := message.New(message.LEASE)
 	m.Address, m.Size, m.Txn, m.Final, m.Value, m.Length = x.at, 8, x.txn, n.id, h.session, length
 	if all {
@@ -102,7 +102,7 @@ func (n *node) take(x *cell, exclusive, back, all bool, length uint64) {
 		m.Flags |= message.WriteBack
 	}
 	q := h.cache.Ask(m.Address, m.Size)
-	h.settle(q, 0, func(ready bool) {
+	h.flushForLease(q, 0, func(ready bool) {
 		if ready && n.holder == h {
 			h.lease(x, m, mode, q)
 		} else {
@@ -112,7 +112,7 @@ func (n *node) take(x *cell, exclusive, back, all bool, length uint64) {
 }
 
 // settle writes back what is dirty where another lease is asked for (CACHE9).
-func (h *holder) settle(q *cache.Question, try int, then func(ready bool)) {
+func (h *holder) flushForLease(q *cache.Question, try int, then func(ready bool)) {
 	pieces, ready := h.cache.Asked(q)
 	if len(pieces) > 0 {
 		h.flush(pieces, func(bool) {})
@@ -122,7 +122,7 @@ func (h *holder) settle(q *cache.Question, try int, then func(ready bool)) {
 		then(ready)
 		return
 	}
-	h.n.later(10, func() { h.settle(q, try+1, then) })
+	h.n.later(10, func() { h.flushForLease(q, try+1, then) })
 }
 
 // lease sends the LEASE, and takes what is granted into use.
@@ -130,34 +130,34 @@ func (h *holder) lease(x *cell, m *message.Message, mode string, q *cache.Questi
 	n, w := h.n, h.n.w
 	back := m.Flags&message.WriteBack != 0
 	sent := h.clock()
-	n.self.do(x.company, m, attemptLong, func(a *message.Message, _ bool) {
+	n.self.do(x.company, m, backgroundTimeout, func(a *message.Message, _ bool) {
 		defer func() { h.cache.Answered(q, a != nil) }()
-		h.heard(x.company, a)
+		h.observeIndex(x.company, a)
 		if a == nil || a.Status != message.Done {
 			return
 		}
 		l := message.Lease{Company: x.company, Address: a.Address, Size: a.Size, Mode: mode, Token: a.Token, Holder: n.id, Session: h.session, LengthMS: a.Length, WriteBack: back}
-		if w.cfg.planted == outlives {
+		if w.cfg.planted == leaseOutlivesClock {
 			sent = h.clock()
 		}
 		ok, lost := h.cache.Granted(l, sent, h.clock())
-		h.tell(lost)
+		h.recordLosses(lost)
 		if !ok {
 			h.release(l)
 			return
 		}
-		w.did(granted)
-		w.mix(8, uint64(w.now), uint64(n.id), a.Token)
+		w.count(statLeaseUsed)
+		w.trace(8, uint64(w.now), uint64(n.id), a.Token)
 		if w.cfg.Tell {
-			w.say(w.pageOf(l), "node %s uses a lease (mode %s) in company %s with token %d, for %d ms", n.id, mode, x.company, a.Token, a.Length)
+			w.say(w.leaseSubject(l), "node %s uses a lease (mode %s) in company %s with token %d, for %d ms", n.id, mode, x.company, a.Token, a.Length)
 		}
 		h.relabel(l)
-		w.exclusive(n, l)
+		w.checkLeaseExclusion(n, l)
 	})
 }
 
 // exclusive checks that nobody else uses a lease that excludes the one that is now used (SIM10).
-func (w *world) exclusive(n *node, l message.Lease) {
+func (w *world) checkLeaseExclusion(n *node, l message.Lease) {
 	for _, o := range w.nodes {
 		if o == n || o.holder == nil {
 			continue
@@ -171,12 +171,12 @@ func (w *world) exclusive(n *node, l message.Lease) {
 }
 
 // ask is a request of a client on a cell that the node may have leases of.
-func (h *holder) ask(x *cell, m *message.Message, back bool, reply func(*message.Message)) {
+func (h *holder) handle(x *cell, m *message.Message, back bool, reply func(*message.Message)) {
 	if m.Op == message.READ {
 		h.read(x, m, reply)
 		return
 	}
-	key := asked{m.Client, m.Seq}
+	key := requestID{m.Client, m.Seq}
 	absorbed, again := h.tried[key]
 	if back && absorbed {
 		reply(h.absorbedAnswer(m))
@@ -200,24 +200,24 @@ func (h *holder) ask(x *cell, m *message.Message, back bool, reply func(*message
 		h.absorb(x, m, end)
 		return
 	}
-	h.through(x, m, end)
+	h.writeThrough(x, m, end)
 }
 
-func cannot(m *message.Message) *message.Message { return m.Answer(message.Unavailable, "") }
+func unavailable(m *message.Message) *message.Message { return m.Answer(message.Unavailable, "") }
 
 func (h *holder) read(x *cell, m *message.Message, reply func(*message.Message)) {
-	h.copyOf(m, func(a *message.Message) {
+	h.readCached(m, func(a *message.Message) {
 		if a != nil {
-			h.n.w.did(copied)
+			h.n.w.count(statCacheRead)
 			reply(a)
 			return
 		}
 		h.fill(x, func() {
-			h.copyOf(m, func(a *message.Message) {
+			h.readCached(m, func(a *message.Message) {
 				if a == nil {
-					a = cannot(m)
+					a = unavailable(m)
 				} else {
-					h.n.w.did(copied)
+					h.n.w.count(statCacheRead)
 				}
 				reply(a)
 			})
@@ -227,7 +227,7 @@ func (h *holder) read(x *cell, m *message.Message, reply func(*message.Message))
 
 // copyOf reads from the copy. The process may be stopped between copying the bytes and looking at the clock: then the
 // rest is done later.
-func (h *holder) copyOf(m *message.Message, end func(*message.Message)) {
+func (h *holder) readCached(m *message.Message, end func(*message.Message)) {
 	w, n := h.n.w, h.n
 	data := make([]byte, 8)
 	var txn message.Txn
@@ -243,11 +243,11 @@ func (h *holder) copyOf(m *message.Message, end func(*message.Message)) {
 		a.Address, a.Size, a.Data = m.Address, m.Size, data
 		end(a)
 	}
-	pause := w.has(Pause) && w.odds(3)
-	if pause && w.odds(2) {
-		n.freeze(1 + w.dice.Int64N(400)) // all of the process
+	pause := w.has(Pause) && w.oneIn(3)
+	if pause && w.oneIn(2) {
+		n.freeze(1 + w.rng.Int64N(400)) // all of the process
 	}
-	if w.cfg.planted == noLook {
+	if w.cfg.planted == noClockCheck {
 		finish(h.cache.Read(m.Address, txn, data, func() time.Duration { return h.ticked }))
 		return
 	}
@@ -255,7 +255,7 @@ func (h *holder) copyOf(m *message.Message, end func(*message.Message)) {
 		finish(h.cache.Read(m.Address, txn, data, h.clock))
 		return
 	}
-	w.did(stopped)
+	w.count(statReadPaused)
 	ok := false
 	next, stop := iter.Pull(func(yield func(bool) bool) {
 		ok = h.cache.Read(m.Address, txn, data, func() time.Duration {
@@ -265,7 +265,7 @@ func (h *holder) copyOf(m *message.Message, end func(*message.Message)) {
 	})
 	w.paused = append(w.paused, stop)
 	next()
-	n.later(1+w.dice.Int64N(3), func() {
+	n.later(1+w.rng.Int64N(3), func() {
 		next()
 		finish(ok)
 	})
@@ -286,7 +286,7 @@ func (h *holder) fill(x *cell, end func()) {
 		q.Flags |= message.PartOf
 	}
 	h.n.self.do(x.company, q, 150, func(a *message.Message, _ bool) {
-		h.heard(x.company, a)
+		h.observeIndex(x.company, a)
 		if a != nil && a.Status == message.Done {
 			h.cache.Filled(f, a.Address, a.Data, []cache.Extent{x.block})
 		}
@@ -295,42 +295,42 @@ func (h *holder) fill(x *cell, end func()) {
 }
 
 // gives is REVOKE: when the lease is not used any more, and never will be, gone is called (LEASE15).
-func (n *node) gives(l message.Lease, gone func()) {
+func (n *node) onRevoke(l message.Lease, gone func()) {
 	if n.holder == nil {
-		n.leased() // remembers the token
+		n.leaseHolder() // remembers the token
 	}
-	n.holder.give(l, gone)
+	n.holder.relinquish(l, gone)
 }
 
-func (h *holder) give(l message.Lease, gone func()) {
+func (h *holder) relinquish(l message.Lease, gone func()) {
 	if h.n.w.cfg.planted == revokeDrops {
 		h.cache.Abandon(l) // and says nothing
 	}
 	pieces := h.cache.Revoke(l)
 	if h.n.w.cfg.planted == flushAfterRevoke {
-		h.given(l)
+		h.recordReleased(l)
 		gone()
 	} else {
-		h.leaving = append(h.leaving, leaving{l, gone})
+		h.releasing = append(h.releasing, pendingRelease{l, gone})
 	}
 	h.flush(pieces, func(bool) {})
-	h.leave()
+	h.finishPending()
 }
 
 // leave lets go what is not dirty any more.
-func (h *holder) leave() {
-	kept := h.leaving[:0]
-	var out []leaving
-	for _, x := range h.leaving {
+func (h *holder) finishPending() {
+	kept := h.releasing[:0]
+	var out []pendingRelease
+	for _, x := range h.releasing {
 		if h.cache.Gone(x.l) {
 			out = append(out, x)
 		} else {
 			kept = append(kept, x)
 		}
 	}
-	h.leaving = kept
+	h.releasing = kept
 	for _, x := range out {
-		h.given(x.l)
+		h.recordReleased(x.l)
 		x.gone()
 	}
 	for i := 0; i < len(h.syncing); i++ {
@@ -343,32 +343,32 @@ func (h *holder) leave() {
 }
 
 // given remembers what was given back while it stood.
-func (h *holder) given(l message.Lease) {
-	if h.n.w.groups[l.Company].over[l.Token] {
+func (h *holder) recordReleased(l message.Lease) {
+	if h.n.w.groups[l.Company].endedTokens[l.Token] {
 		return
 	}
-	if h.gave[l.Company] == nil {
-		h.gave[l.Company] = map[uint64]bool{}
+	if h.released[l.Company] == nil {
+		h.released[l.Company] = map[uint64]bool{}
 	}
-	h.gave[l.Company][l.Token] = true
+	h.released[l.Company][l.Token] = true
 }
 
 // sync writes back what is absorbed of a cell, for a client that wants to be sure of it.
 func (h *holder) sync(x *cell) {
-	s := syncing{x, h.n.w.moment()}
+	s := pendingSync{x, h.n.w.stamp()}
 	if h.n.w.cfg.planted == eagerSync {
 		h.synced(s)
 		return
 	}
 	h.syncing = append(h.syncing, s)
 	h.flush(h.cache.Flush(x.at, 8), func(bool) {})
-	h.leave()
+	h.finishPending()
 }
 
 // synced is the answer to a sync: what was absorbed before it is in the log, or its loss is said (SIM11).
-func (h *holder) synced(s syncing) {
+func (h *holder) synced(s pendingSync) {
 	w := h.n.w
-	w.did(synced)
+	w.count(statSynced)
 	for _, a := range s.x.absorbed {
 		if a.by == h && !a.lost && a.since < s.began {
 			w.fail("SIM11", s.x.name, "node %s acknowledged a sync without writing back its cached value %d", h.n.id, a.value)
@@ -378,10 +378,10 @@ func (h *holder) synced(s syncing) {
 
 // release gives a lease back unasked.
 func (h *holder) release(l message.Lease) {
-	h.give(l, func() {
+	h.relinquish(l, func() {
 		q := message.New(message.RELEASE)
 		q.Token, q.Final, q.Address, q.Size = l.Token, h.n.id, l.Address, l.Size
-		h.n.self.do(l.Company, q, attemptLong, func(*message.Message, bool) {})
+		h.n.self.do(l.Company, q, backgroundTimeout, func(*message.Message, bool) {})
 	})
 }
 
@@ -397,7 +397,7 @@ func (h *holder) tick() {
 	now := h.clock()
 	h.ticked = now
 	h.flush(slices.Concat(h.cache.Expire(now), h.cache.NextFlush(now)), func(bool) {})
-	h.leave()
+	h.finishPending()
 	if h.ticks++; h.ticks%16 == 0 { // it costs more than all else here
 		if err := h.cache.Check(); err != nil {
 			h.n.w.fail("SIM10", "", "node %s: %v", h.n.id, err)

@@ -15,9 +15,9 @@ func (h *holder) absorb(x *cell, m *message.Message, end func(*message.Message))
 		if what == cache.NotAbsorbed {
 			return false
 		}
-		h.tried[asked{m.Client, m.Seq}] = true
-		h.n.w.did(absorbed)
-		h.absorbs(x, number(m.Data), token)
+		h.tried[requestID{m.Client, m.Seq}] = true
+		h.n.w.count(statWriteCached)
+		h.recordCachedWrite(x, decodeWord(m.Data), token)
 		if what == cache.Absorbed {
 			end(h.absorbedAnswer(m))
 			return true
@@ -34,7 +34,7 @@ func (h *holder) absorb(x *cell, m *message.Message, end func(*message.Message))
 	}
 	h.fill(x, func() {
 		if !try() {
-			h.through(x, m, end)
+			h.writeThrough(x, m, end)
 		}
 	})
 }
@@ -46,34 +46,34 @@ func (h *holder) absorbedAnswer(m *message.Message) *message.Message {
 }
 
 // through has a write done by the log under the lease's token, and then changes the copy.
-func (h *holder) through(x *cell, m *message.Message, end func(*message.Message)) {
+func (h *holder) writeThrough(x *cell, m *message.Message, end func(*message.Message)) {
 	h.begin(m, 0, func(u *cache.Write, pieces []cache.Piece) {
 		if u == nil {
-			end(cannot(m))
+			end(unavailable(m))
 			return
 		}
 		h.flush(pieces, func(all bool) {
 			if !all {
-				h.tell(h.cache.End(u, cache.Refused, nil))
-				h.leave()
-				end(cannot(m))
+				h.recordLosses(h.cache.End(u, cache.Refused, nil))
+				h.finishPending()
+				end(unavailable(m))
 				return
 			}
-			h.heard(x.company, nil)
-			before := h.seen[x.company]
+			h.observeIndex(x.company, nil)
+			before := h.maxIndex[x.company]
 			q := *m
 			q.Token = u.Token
 			if h.n.w.cfg.planted == readUnderWrite {
 				h.cache.End(u, cache.Refused, nil)
 			}
 			h.n.self.forward(x.company, &q, 300, func(a *message.Message, sent bool) {
-				h.heard(x.company, a)
+				h.observeIndex(x.company, a)
 				h.end(u, m, a, sent, before)
 				switch {
 				case a == nil && sent:
 					end(m.Answer(message.Retry, ""))
 				case a == nil || a.Status == message.Fenced:
-					end(cannot(m))
+					end(unavailable(m))
 				default:
 					end(a)
 				}
@@ -107,19 +107,19 @@ func (h *holder) end(u *cache.Write, m, a *message.Message, sent bool, before ui
 	case a.Status != message.Done || a.Index <= before:
 		outcome = cache.Refused // an answer that was kept: what the copy holds may be newer
 	default:
-		bytes = left(m, a)
+		bytes = resultBytes(m, a)
 	}
 	if h.n.w.cfg.planted == readUnderWrite {
 		if u, _, _ = h.cache.Begin(m.Address, 8, h.clock()); u == nil {
 			return
 		}
 	}
-	h.tell(h.cache.End(u, outcome, bytes))
-	h.leave()
+	h.recordLosses(h.cache.End(u, outcome, bytes))
+	h.finishPending()
 }
 
 // left is what an operation that was done has left at its address.
-func left(m, a *message.Message) []byte {
+func resultBytes(m, a *message.Message) []byte {
 	switch {
 	case m.Op == message.WRITE:
 		return m.Data
@@ -144,13 +144,13 @@ func (h *holder) flush(pieces []cache.Piece, end func(all bool)) {
 		if !p.Txn.IsZero() {
 			q.Flags |= message.PartOf
 		}
-		h.n.self.do(p.Company, q, attemptLong, func(a *message.Message, sent bool) {
-			h.heard(p.Company, a)
+		h.n.self.do(p.Company, q, backgroundTimeout, func(a *message.Message, sent bool) {
+			h.observeIndex(p.Company, a)
 			outcome := cache.Written
 			if h.n.w.cfg.planted == unfencedFlush && a != nil && a.Status == message.Fenced {
 				again := *q
 				again.Token, again.Seq = 0, 0
-				h.n.self.do(p.Company, &again, attemptLong, func(*message.Message, bool) {})
+				h.n.self.do(p.Company, &again, backgroundTimeout, func(*message.Message, bool) {})
 			}
 			switch {
 			case a == nil && !sent:
@@ -161,10 +161,10 @@ func (h *holder) flush(pieces []cache.Piece, end func(all bool)) {
 				outcome = cache.Fenced
 			}
 			if outcome == cache.Written {
-				h.n.w.did(flushed)
+				h.n.w.count(statWrittenBack)
 			}
-			h.tell(h.cache.Flushed(p, outcome))
-			h.leave()
+			h.recordLosses(h.cache.Flushed(p, outcome))
+			h.finishPending()
 			all = all && outcome == cache.Written
 			if open--; open == 0 {
 				end(all)

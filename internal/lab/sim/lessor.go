@@ -10,11 +10,11 @@ import (
 
 // pace is how much faster than the simulation's time the clocks go that leases live by, so that many leases live
 // and die in a history.
-const pace = 4
+const leaseClockRate = 4
 
 // clock is the node's CLOCK_BOOTTIME: it goes on while the process does not, and is wrong by as much as is allowed.
 func (n *node) clock() time.Duration {
-	return time.Duration(n.w.now*pace*(10_000+n.drift)) * (time.Millisecond / 10_000)
+	return time.Duration(n.w.now*leaseClockRate*(10_000+n.drift)) * (time.Millisecond / 10_000)
 }
 
 // driftOf is by how many hundredths of a percent a node's clock goes wrong.
@@ -26,7 +26,7 @@ func (w *world) driftOf(id message.NodeID) int64 {
 }
 
 // watches feeds the watch with what an entry did: what package lessor does around lease.Watch.
-func (o *owner) watches(a *company.Applied) {
+func (o *owner) updateLeaseWatch(a *company.Applied) {
 	if len(a.Leases) == 0 && a.Term == 0 {
 		return
 	}
@@ -43,15 +43,15 @@ func (o *owner) watches(a *company.Applied) {
 		if a.Leader == o.n.id {
 			all := o.heap.AllLeases()
 			o.watch.Led(all, now)
-			o.hasten(all)
+			o.expireEarly(all)
 		}
 	}
-	o.alarm()
+	o.scheduleExpiry()
 }
 
 // hasten is a planted bug: who comes to lead believes that the time of what it found is over.
-func (o *owner) hasten(all []lease.Lease) {
-	if o.g.w.cfg.planted == hastyLeader && o.mine {
+func (o *owner) expireEarly(all []lease.Lease) {
+	if o.g.w.cfg.planted == hastyLeader && o.leading {
 		for _, l := range all {
 			o.expire(l.Token)
 		}
@@ -59,25 +59,25 @@ func (o *owner) hasten(all []lease.Lease) {
 }
 
 // alarm looks at the leases again when the next one is over.
-func (o *owner) alarm() {
+func (o *owner) scheduleExpiry() {
 	next, ok := o.watch.Next(o.n.clock())
 	if !ok {
 		return
 	}
-	at := o.g.w.now + 1 + int64(next/(time.Millisecond*pace))
+	at := o.g.w.now + 1 + int64(next/(time.Millisecond*leaseClockRate))
 	if o.alarmAt > o.g.w.now && o.alarmAt <= at {
 		return
 	}
 	o.alarmAt = at
 	o.later(at-o.g.w.now, func() {
-		o.ripen()
-		o.alarm()
+		o.expireDue()
+		o.scheduleExpiry()
 	})
 }
 
 // ripen has the log end what is over.
-func (o *owner) ripen() {
-	if !o.mine || o.heap == nil {
+func (o *owner) expireDue() {
+	if !o.leading || o.heap == nil {
 		return
 	}
 	for _, token := range o.watch.Ripe(o.n.clock()) {
@@ -86,7 +86,7 @@ func (o *owner) ripen() {
 }
 
 func (o *owner) expire(token uint64) {
-	o.handle(waiting{expiry(o.g.id, o.term, token), func(*message.Message) {}})
+	o.handle(request{expiry(o.g.id, o.term, token), func(*message.Message) {}})
 }
 
 func expiry(id message.CompanyID, term, token uint64) *message.Message {
@@ -96,8 +96,8 @@ func expiry(id message.CompanyID, term, token uint64) *message.Message {
 }
 
 // contend asks the holders of leases that stand in somebody's way to give them back.
-func (o *owner) contend(tokens []uint64) {
-	if !o.mine || len(tokens) == 0 {
+func (o *owner) revokeBlocking(tokens []uint64) {
+	if !o.leading || len(tokens) == 0 {
 		return
 	}
 	for _, l := range o.watch.Ask(tokens, o.n.clock()) {
@@ -106,7 +106,7 @@ func (o *owner) contend(tokens []uint64) {
 }
 
 // inTheWay are the leases for which a READ was refused.
-func (o *owner) inTheWay(m *message.Message) (tokens []uint64) {
+func (o *owner) blockingLeases(m *message.Message) (tokens []uint64) {
 	page := uint64(m.Address-o.g.id.Base()) / message.PageSize
 	for _, l := range o.heap.AllLeases() {
 		if l.WriteBack && l.Touches(page, 1) {
@@ -118,17 +118,17 @@ func (o *owner) inTheWay(m *message.Message) (tokens []uint64) {
 
 func (o *owner) revoke(l lease.Lease) {
 	w := o.g.w
-	w.did(revoked)
+	w.count(statLeaseRevoked)
 	shown := l.Message(o.g.id, o.g.id.Base())
 	if w.cfg.Tell {
-		w.say(w.pageOf(shown), "node %s, the leader of company %s, revokes the lease of node %s with token %d", o.n.id, o.g.id, l.Node, l.Token)
+		w.say(w.leaseSubject(shown), "node %s, the leader of company %s, revokes the lease of node %s with token %d", o.n.id, o.g.id, l.Node, l.Token)
 	}
-	w.reach(l.Node, func(n *node) {
-		n.gives(shown, func() {
-			w.reach(o.n.id, func(*node) {
+	w.sendTo(l.Node, func(n *node) {
+		n.onRevoke(shown, func() {
+			w.sendTo(o.n.id, func(*node) {
 				if o.up() {
 					o.watch.Consent(l.Token)
-					o.ripen()
+					o.expireDue()
 				}
 			})
 		})
@@ -137,7 +137,7 @@ func (o *owner) revoke(l lease.Lease) {
 
 // strays are what a leader that was deposed has decided by a clock that went wrong, and which reaches the log late:
 // that all leases are over. Its term is all that tells them from what is right (LEASE4).
-func (o *owner) strays(term uint64) {
+func (o *owner) proposeStaleExpiries(term uint64) {
 	w, g := o.g.w, o.g
 	if o.heap == nil || !w.has(Deposed) || !w.has(Leases) {
 		return
@@ -149,9 +149,9 @@ func (o *owner) strays(term uint64) {
 	if len(b.Messages) == 0 {
 		return
 	}
-	w.in(1+w.dice.Int64N(150), func() {
-		if g.begun > term && g.majority() && !w.calm {
-			w.did(strayed)
+	w.after(1+w.rng.Int64N(150), func() {
+		if g.loggedTerm > term && g.hasQuorum() && !w.faultFree {
+			w.count(statStaleExpiry)
 			g.append(b)
 		}
 	})

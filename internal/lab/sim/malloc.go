@@ -9,7 +9,7 @@ import (
 
 // mallocing is an allocation on its way: package client's Malloc. Only a definite refusal moves it to another
 // company.
-type mallocing struct {
+type mallocCall struct {
 	c       *client
 	s       *session
 	size    uint64
@@ -17,8 +17,8 @@ type mallocing struct {
 	try     int
 	until   int64
 	unknown bool // something was asked whose outcome nobody knows
-	again   bool // the picture of the room was wrong, so a new try makes sense
-	end     func(a *holding)
+	retry   bool // the picture of the room was wrong, so a new try makes sense
+	end     func(a *allocation)
 
 	// Of one that spans companies.
 	txn    message.Txn
@@ -26,20 +26,20 @@ type mallocing struct {
 }
 
 // holding is an allocation as its user knows it.
-type holding struct {
-	name   string // in the story
-	size   uint64
-	at     message.Addr
-	blocks []message.Block
-	txn    message.Txn
-	shared bool // its bytes are cells
-	gone   bool // its user asked that it be freed
-	freed  bool // and was told that it is
-	ends   [2]ends
+type allocation struct {
+	name          string // in the story
+	size          uint64
+	at            message.Addr
+	blocks        []message.Block
+	txn           message.Txn
+	shared        bool // its bytes are cells
+	freeRequested bool // its user asked that it be freed
+	freed         bool // and was told that it is
+	edges         [2]edgeWord
 }
 
 // ends is what its user wrote to the first and the last 8 bytes.
-type ends struct {
+type edgeWord struct {
 	value   uint64
 	tried   []uint64 // all that it wrote
 	maybe   []uint64 // of it, with an unknown outcome
@@ -47,47 +47,47 @@ type ends struct {
 }
 
 // malloc allocates; end gets nil where there is nothing, or nobody knows.
-func (c *client) malloc(size uint64, patience int64, end func(*holding)) *mallocing {
-	m := &mallocing{c: c, s: c.s, size: size, until: c.w.now + patience, end: end}
+func (c *client) malloc(size uint64, timeout int64, end func(*allocation)) *mallocCall {
+	m := &mallocCall{c: c, s: c.s, size: size, until: c.w.now + timeout, end: end}
 	m.next()
 	return m
 }
 
-func (m *mallocing) patience() int64 { return m.until - m.c.w.now }
+func (m *mallocCall) timeout() int64 { return m.until - m.c.w.now }
 
-func (m *mallocing) finish(h *holding) {
+func (m *mallocCall) finish(h *allocation) {
 	if h == nil && m.unknown {
-		m.c.w.lostMallocs = append(m.c.w.lostMallocs, &holding{size: m.size})
+		m.c.w.lostMallocs = append(m.c.w.lostMallocs, &allocation{size: m.size})
 	}
 	m.end(h)
 }
 
 // next asks the company with the most room that was not asked yet.
-func (m *mallocing) next() {
+func (m *mallocCall) next() {
 	if m.s.closed {
 		return
 	}
-	to, ok := m.c.roomiest(m.size, m.tried)
+	to, ok := m.c.mostFree(m.size, m.tried)
 	if !ok {
-		m.survey()
+		m.refreshFreeSpace()
 		return
 	}
 	m.tried = append(m.tried, to)
 	q := message.New(message.MALLOC)
 	q.Size = m.size
-	m.s.do(to, q, m.patience(), func(a *message.Message, sent bool) {
+	m.s.do(to, q, m.timeout(), func(a *message.Message, sent bool) {
 		switch {
-		case a == nil && !sent && m.patience() > 0:
+		case a == nil && !sent && m.timeout() > 0:
 			m.next()
 		case a == nil:
 			m.unknown = m.unknown || sent
 			m.finish(nil)
 		case a.Status == message.OutOfMemory:
-			m.c.rooms[to] = a.Value
+			m.c.freeSpace[to] = a.Value
 			m.next()
 		case a.Status == message.Done:
-			m.c.took(to, m.size)
-			m.finish(&holding{size: m.size, at: a.Address, blocks: a.Blocks})
+			m.c.debit(to, m.size)
+			m.finish(&allocation{size: m.size, at: a.Address, blocks: a.Blocks})
 		default:
 			m.c.w.fail("SIM9", m.c.w.companyName(to), "a MALLOC of %d bytes in company %s failed with %s: %s", m.size, to, a.Status, a.Text)
 		}
@@ -95,23 +95,23 @@ func (m *mallocing) next() {
 }
 
 // survey asks how much room there is, before the bytes are spread over several companies.
-func (m *mallocing) survey() {
-	m.c.w.in(m.c.w.delay(), func() {
+func (m *mallocCall) refreshFreeSpace() {
+	m.c.w.after(m.c.w.delay(), func() {
 		if m.s.closed {
 			return
 		}
 		for id := 1; id < len(m.c.w.groups); id++ {
 			owners := m.c.w.groups[id].owners
-			for len(m.c.rooms) <= id {
-				m.c.rooms = append(m.c.rooms, 0)
+			for len(m.c.freeSpace) <= id {
+				m.c.freeSpace = append(m.c.freeSpace, 0)
 			}
-			if o := owners[m.c.w.dice.IntN(len(owners))]; o.up() && !o.n.frozen && o.heap != nil {
-				m.c.rooms[id] = o.heap.Status().Room
+			if o := owners[m.c.w.rng.IntN(len(owners))]; o.up() && !o.n.frozen && o.heap != nil {
+				m.c.freeSpace[id] = o.heap.Status().Room
 			}
 		}
 		m.tried = nil
 		m.try++
-		if _, ok := m.c.roomiest(m.size, nil); ok && m.try < 3 {
+		if _, ok := m.c.mostFree(m.size, nil); ok && m.try < 3 {
 			m.next()
 			return
 		}
@@ -120,7 +120,7 @@ func (m *mallocing) survey() {
 }
 
 // span runs RESERVE, COMMIT and CONFIRM.
-func (m *mallocing) span() {
+func (m *mallocCall) span() {
 	m.blocks = m.c.spread(m.size)
 	if len(m.blocks) < 2 {
 		m.finish(nil) // there is not so much, or the picture of the room was wrong
@@ -131,7 +131,7 @@ func (m *mallocing) span() {
 	m.reserve(1)
 }
 
-func (m *mallocing) reserve(i int) {
+func (m *mallocCall) reserve(i int) {
 	if i == len(m.blocks) {
 		m.commit()
 		return
@@ -139,11 +139,11 @@ func (m *mallocing) reserve(i int) {
 	b := &m.blocks[i]
 	q := message.New(message.RESERVE)
 	q.Txn, q.Size, q.Value = m.txn, b.Size, uint64(m.blocks[0].Company)
-	m.s.do(b.Company, q, m.patience(), func(a *message.Message, _ bool) {
+	m.s.do(b.Company, q, m.timeout(), func(a *message.Message, _ bool) {
 		if a == nil || a.Status != message.Done {
 			if a != nil && a.Status == message.OutOfMemory {
-				m.c.rooms[b.Company] = a.Value
-				m.again = true
+				m.c.freeSpace[b.Company] = a.Value
+				m.retry = true
 			}
 			m.abort()
 			return
@@ -153,17 +153,17 @@ func (m *mallocing) reserve(i int) {
 	})
 }
 
-func (m *mallocing) commit() {
+func (m *mallocCall) commit() {
 	home := m.blocks[0]
 	q := message.New(message.COMMIT)
 	q.Txn, q.Size, q.Value, q.Blocks = m.txn, m.size, home.Size, m.blocks[1:]
-	m.s.do(home.Company, q, m.patience(), func(a *message.Message, _ bool) {
+	m.s.do(home.Company, q, m.timeout(), func(a *message.Message, _ bool) {
 		switch {
 		case a != nil && a.Status == message.Done:
 			m.confirm(a)
 		case a != nil && a.Status == message.OutOfMemory:
-			m.c.rooms[home.Company] = a.Value
-			m.again = true
+			m.c.freeSpace[home.Company] = a.Value
+			m.retry = true
 			m.abort()
 		case a != nil && a.Status != message.Aborted: // an owner may have ended what took so long
 			m.c.w.fail("SIM9", m.c.w.companyName(home.Company), "the COMMIT of %s failed with %s: %s", m.txn, a.Status, a.Text)
@@ -174,7 +174,7 @@ func (m *mallocing) commit() {
 }
 
 // abort gives the transaction up, first at its home. It may turn out to be committed.
-func (m *mallocing) abort() {
+func (m *mallocCall) abort() {
 	q := message.New(message.OUTCOME)
 	q.Txn = m.txn
 	m.s.do(m.blocks[0].Company, q, 400, func(a *message.Message, _ bool) {
@@ -185,7 +185,7 @@ func (m *mallocing) abort() {
 			m.confirm(a)
 			return
 		default:
-			m.c.w.did(undone)
+			m.c.w.count(statSpanAborted)
 			for _, b := range m.blocks[1:] {
 				q := message.New(message.ABORT)
 				q.Txn = m.txn
@@ -193,9 +193,9 @@ func (m *mallocing) abort() {
 			}
 		}
 		m.s.finished(m.txn.Seq)
-		if m.again && !m.unknown && m.try < 5 {
-			m.again = false
-			m.survey()
+		if m.retry && !m.unknown && m.try < 5 {
+			m.retry = false
+			m.refreshFreeSpace()
 			return
 		}
 		m.finish(nil)
@@ -203,18 +203,18 @@ func (m *mallocing) abort() {
 }
 
 // confirm makes the reservations parts. A CONFIRM that is lost is the owners' to repeat.
-func (m *mallocing) confirm(a *message.Message) {
-	m.c.w.did(spanned)
-	h := &holding{size: m.size, at: a.Address, blocks: a.Blocks, txn: m.txn}
+func (m *mallocCall) confirm(a *message.Message) {
+	m.c.w.count(statSpanCommitted)
+	h := &allocation{size: m.size, at: a.Address, blocks: a.Blocks, txn: m.txn}
 	m.s.spans.Learn(a.Blocks, m.txn)
 	left := len(h.blocks) - 1
 	for _, b := range h.blocks {
-		m.c.took(b.Company, b.Size)
+		m.c.debit(b.Company, b.Size)
 	}
 	for _, b := range h.blocks[1:] {
 		q := message.New(message.CONFIRM)
 		q.Txn, q.Address = m.txn, h.at
-		m.s.do(b.Company, q, max(m.patience(), 100), func(*message.Message, bool) {
+		m.s.do(b.Company, q, max(m.timeout(), 100), func(*message.Message, bool) {
 			if left--; left == 0 {
 				m.s.finished(m.txn.Seq)
 				m.finish(h)
@@ -224,30 +224,30 @@ func (m *mallocing) confirm(a *message.Message) {
 }
 
 // roomiest picks the company believed to have most room.
-func (c *client) roomiest(size uint64, except []message.CompanyID) (best message.CompanyID, found bool) {
-	for id := message.CompanyID(1); int(id) < len(c.rooms); id++ {
-		if c.rooms[id] >= size && !slices.Contains(except, id) && (!found || c.rooms[id] > c.rooms[best]) {
+func (c *client) mostFree(size uint64, except []message.CompanyID) (best message.CompanyID, found bool) {
+	for id := message.CompanyID(1); int(id) < len(c.freeSpace); id++ {
+		if c.freeSpace[id] >= size && !slices.Contains(except, id) && (!found || c.freeSpace[id] > c.freeSpace[best]) {
 			best, found = id, true
 		}
 	}
 	return best, found
 }
 
-func (c *client) took(id message.CompanyID, size uint64) {
-	c.rooms[id] -= min(c.rooms[id], block.Footprint(size))
+func (c *client) debit(id message.CompanyID, size uint64) {
+	c.freeSpace[id] -= min(c.freeSpace[id], block.Footprint(size))
 }
 
 // spread divides a size over the companies: whole pages, the roomiest first, as few as possible.
 func (c *client) spread(size uint64) (blocks []message.Block) {
-	order := make([]message.CompanyID, 0, len(c.rooms))
-	for id := 1; id < len(c.rooms); id++ {
+	order := make([]message.CompanyID, 0, len(c.freeSpace))
+	for id := 1; id < len(c.freeSpace); id++ {
 		order = append(order, message.CompanyID(id))
 	}
 	slices.SortStableFunc(order, func(a, b message.CompanyID) int {
-		return int(c.rooms[b]/message.PageSize) - int(c.rooms[a]/message.PageSize)
+		return int(c.freeSpace[b]/message.PageSize) - int(c.freeSpace[a]/message.PageSize)
 	})
 	for _, id := range order {
-		if n := min(size, c.rooms[id]/message.PageSize*message.PageSize); n > 0 {
+		if n := min(size, c.freeSpace[id]/message.PageSize*message.PageSize); n > 0 {
 			blocks = append(blocks, message.Block{Size: n, Company: id})
 			size -= n
 		}
@@ -259,16 +259,16 @@ func (c *client) spread(size uint64) (blocks []message.Block) {
 }
 
 // free gives an allocation back, all of it where nothing goes wrong.
-func (c *client) free(h *holding, patience int64, end func()) {
+func (c *client) free(h *allocation, timeout int64, end func()) {
 	s := c.s
-	h.gone = true
-	for i := range h.ends {
-		c.w.strays = append(c.w.strays, h.ends[i].maybe...)
+	h.freeRequested = true
+	for i := range h.edges {
+		c.w.lateWrites = append(c.w.lateWrites, h.edges[i].maybe...)
 	}
 	home, _ := h.at.Company()
 	q := message.New(message.FREE)
 	q.Address = h.at
-	s.do(home, q, patience, func(a *message.Message, _ bool) {
+	s.do(home, q, timeout, func(a *message.Message, _ bool) {
 		if a != nil && a.Status != message.Done {
 			c.w.fail("SIM9", h.name, "%s freed %s at %s and got %s: %s", c.name, h.name, h.at, a.Status, a.Text)
 		}
@@ -281,6 +281,6 @@ func (c *client) free(h *holding, patience int64, end func()) {
 			end()
 			return
 		}
-		s.release(home, h.at, a.Txn, a.Blocks[1:], patience, func(bool) { end() })
+		s.release(home, h.at, a.Txn, a.Blocks[1:], timeout, func(bool) { end() })
 	})
 }

@@ -11,14 +11,14 @@ const listPage = 2 // registers in a page
 
 // mover changes the registers' members: fence, list, copy, done. It runs on a node whose directory leads;
 // two at once do no harm.
-type mover struct {
-	n      *node
-	config message.Registers
-	taken  []message.Member
-	rows   map[message.Member][]register.Entry
-	listed []message.Member      // whose rows are there
-	copies []*register.Operation // nil until the lists are there
-	done   bool
+type registerMover struct {
+	n       *node
+	config  message.Registers
+	adopted []message.Member
+	rows    map[message.Member][]register.Entry
+	listed  []message.Member      // whose rows are there
+	copies  []*register.Operation // nil until the lists are there
+	done    bool
 }
 
 // moveRegisters takes the next step of a change, if there is one.
@@ -29,68 +29,68 @@ func (n *node) moveRegisters() {
 		return
 	}
 	if n.mover == nil || n.mover.config.Epoch != c.Epoch {
-		n.mover = &mover{n: n, config: c, rows: map[message.Member][]register.Entry{}}
+		n.mover = &registerMover{n: n, config: c, rows: map[message.Member][]register.Entry{}}
 	}
 	n.mover.step()
 }
 
-func (m *mover) step() {
+func (m *registerMover) step() {
 	w := m.n.w
 	for _, x := range (register.Groups{m.config.Members, m.config.Next}).Members() {
-		w.reach(x.Node, func(n *node) {
-			n.keeper.adopt(m.config)
-			self, epoch := n.keeper.judge.Self, n.keeper.judge.Config.Epoch
-			m.n.hears(func() { m.took(self, epoch) })
+		w.sendTo(x.Node, func(n *node) {
+			n.registers.adopt(m.config)
+			self, epoch := n.registers.replica.Self, n.registers.replica.Config.Epoch
+			m.n.deliver(func() { m.onAdopted(self, epoch) })
 		})
 	}
 	for _, o := range m.copies {
 		m.send(o.Resend())
 	}
-	m.settle()
+	m.finishIfCopied()
 }
 
 // hears brings an answer to a node.
-func (n *node) hears(do func()) { n.w.reach(n.id, func(*node) { do() }) }
+func (n *node) deliver(do func()) { n.w.sendTo(n.id, func(*node) { do() }) }
 
-func (m *mover) current() bool { return m.n.mover == m && !m.done }
+func (m *registerMover) current() bool { return m.n.mover == m && !m.done }
 
-func (m *mover) took(x message.Member, epoch uint64) {
+func (m *registerMover) onAdopted(x message.Member, epoch uint64) {
 	if !m.current() || epoch != m.config.Epoch || m.copies != nil {
 		return
 	}
-	if !slices.Contains(m.taken, x) {
-		m.taken = append(m.taken, x)
+	if !slices.Contains(m.adopted, x) {
+		m.adopted = append(m.adopted, x)
 	}
-	if !m.fenced(m.taken) {
+	if !m.fenced(m.adopted) {
 		return
 	}
-	for _, x := range m.taken {
+	for _, x := range m.adopted {
 		if slices.Contains(m.listed, x) {
 			continue
 		}
-		m.n.w.reach(x.Node, func(n *node) {
-			if n.keeper.judge.Self == x {
-				rows := n.keeper.list()
-				m.n.hears(func() { m.list(x, rows) })
+		m.n.w.sendTo(x.Node, func(n *node) {
+			if n.registers.replica.Self == x {
+				rows := n.registers.list()
+				m.n.deliver(func() { m.list(x, rows) })
 			}
 		})
 	}
 }
 
 // fenced says whether these are enough of the old replicas of each register that moves.
-func (m *mover) fenced(some []message.Member) bool {
+func (m *registerMover) fenced(some []message.Member) bool {
 	if m.n.w.cfg.planted == skipFence {
 		return true
 	}
-	for i := range registers {
-		if g := m.n.w.where(m.config, registerAt(i)); len(g) == 2 && !register.Fenced(g[0], some) {
+	for i := range numRegisters {
+		if g := m.n.w.replicasOf(m.config, registerAt(i)); len(g) == 2 && !register.Fenced(g[0], some) {
 			return false
 		}
 	}
 	return true
 }
 
-func (m *mover) list(x message.Member, rows []register.Entry) {
+func (m *registerMover) list(x message.Member, rows []register.Entry) {
 	if !m.current() || m.copies != nil || slices.Contains(m.listed, x) {
 		return
 	}
@@ -101,8 +101,8 @@ func (m *mover) list(x message.Member, rows []register.Entry) {
 	}
 	w := m.n.w
 	m.copies = []*register.Operation{}
-	for i, r := range m.named() {
-		if g := w.where(m.config, r); len(g) == 2 {
+	for i, r := range m.listedRegisters() {
+		if g := w.replicasOf(m.config, r); len(g) == 2 {
 			id := register.OpID{Client: m.n.self.id, Seq: 1<<32 + m.config.Epoch<<8 + uint64(i)}
 			m.copies = append(m.copies, register.NewCopy(register.Call{ID: id, Register: r, Epoch: m.config.Epoch, Groups: g}))
 		}
@@ -113,11 +113,11 @@ func (m *mover) list(x message.Member, rows []register.Entry) {
 	for _, o := range m.copies {
 		m.send(o.Start())
 	}
-	m.settle()
+	m.finishIfCopied()
 }
 
 // named are the registers that the lists name. They come in pages, as a node's do.
-func (m *mover) named() (all []message.RegisterID) {
+func (m *registerMover) listedRegisters() (all []message.RegisterID) {
 	lists := register.NewLists(m.listed...)
 	for {
 		for _, p := range lists.Want() {
@@ -133,21 +133,21 @@ func (m *mover) named() (all []message.RegisterID) {
 	}
 }
 
-func (m *mover) send(out []register.Request) {
+func (m *registerMover) send(out []register.Request) {
 	for _, q := range out {
-		m.n.w.askKeeper(q, func(a register.Reply) {
+		m.n.w.askRegisterReplica(q, func(a register.Reply) {
 			for _, o := range m.copies {
 				if m.current() && !a.Behind {
 					m.send(o.Step(a))
 				}
 			}
-			m.settle()
+			m.finishIfCopied()
 		})
 	}
 }
 
 // settle ends a change whose copies are made.
-func (m *mover) settle() {
+func (m *registerMover) finishIfCopied() {
 	if !m.current() || m.copies == nil || slices.ContainsFunc(m.copies, func(o *register.Operation) bool { return !o.Done() }) {
 		return
 	}
@@ -157,9 +157,9 @@ func (m *mover) settle() {
 	}
 	done := message.New(message.REGDONE)
 	done.Value = m.config.Epoch
-	m.n.self.do(0, done, attemptLong, func(a *message.Message, _ bool) {
+	m.n.self.do(0, done, backgroundTimeout, func(a *message.Message, _ bool) {
 		if a != nil && a.Status == message.Done {
-			m.n.w.did(moved)
+			m.n.w.count(statRegistersMoved)
 		}
 		if m.n.mover == m {
 			m.n.mover = nil

@@ -27,48 +27,48 @@ type owner struct {
 	snapshot      *company.Snapshot
 	dirSnapshot   *directory.Snapshot
 	snapshotIndex uint64
-	cutAt         uint64 // its log begins behind this entry: who needs earlier ones loads a snapshot
+	compactedTo   uint64 // its log begins behind this entry: who needs earlier ones loads a snapshot
 
 	// In memory.
-	boot    int
-	heap    *company.Company // nil while the node is down, and in the directory's group
-	dir     *directory.State
-	applied uint64
-	known   uint64 // how long the log is, as this owner knows
-	term    uint64 // that it knows of
-	leader  *owner
-	mine    bool // it believes to lead
-	queue   []waiting
-	flying  []*flight
-	busy    bool   // the next batch is on its way to the log
-	origin  uint64 // of this run's batches: no other run has it
-	number  uint64
-	last    int64 // when the last batch was made
-	readers []reader
-	seen    []seen // transactions that are not at their end
-	watch   *lease.Watch
-	alarmAt int64 // when leases are looked at next
-	drawing company.Drawn
-	news    []message.FeedRow // what has become of the document
-	newsOf  uint64            // the entry behind which all news is there
+	boot        int
+	heap        *company.Company // nil while the node is down, and in the directory's group
+	dir         *directory.State
+	applied     uint64
+	known       uint64 // how long the log is, as this owner knows
+	term        uint64 // that it knows of
+	leader      *owner
+	leading     bool // it believes to lead
+	queue       []request
+	inFlight    []*proposal
+	busy        bool   // the next batch is on its way to the log
+	origin      uint64 // of this run's batches: no other run has it
+	number      uint64
+	last        int64 // when the last batch was made
+	readers     []pendingRead
+	pendingTxns []pendingTxn // transactions that are not at their end
+	watch       *lease.Watch
+	alarmAt     int64 // when leases are looked at next
+	treeCache   company.Drawn
+	feed        []message.FeedRow // what has become of the document
+	feedStart   uint64            // the entry behind which all news is there
 }
 
 // waiting is a message and where its answer goes.
-type waiting struct {
+type request struct {
 	m     *message.Message
 	reply func(*message.Message)
 }
 
 // flight is a batch that was proposed, and whose answers are owed.
-type flight struct {
+type proposal struct {
 	batch *message.Batch
-	owed  []waiting
+	owed  []request
 }
 
 // reader waits until the owner has applied so much.
-type reader struct {
+type pendingRead struct {
 	index uint64
-	waiting
+	request
 }
 
 func newOwner(g *group, n *node, replica uint64) *owner {
@@ -84,27 +84,27 @@ func (o *owner) up() bool { return o.n.up && !o.lost }
 func (o *owner) start() {
 	o.stop()
 	o.applied, o.known, o.term = o.snapshotIndex, 0, 0
-	o.g.w.origins++
-	o.origin = o.g.w.origins
+	o.g.w.lastOrigin++
+	o.origin = o.g.w.lastOrigin
 	if o.boot > 2 {
-		o.g.w.did(restarted)
+		o.g.w.count(statOwnerRestarted)
 	}
 	o.watch, o.alarmAt = lease.NewWatch(), 0
-	o.drawing = company.Drawn{}
+	o.treeCache = company.Drawn{}
 	o.load(o.snapshot, o.dirSnapshot)
 }
 
 // stop loses what is in memory.
 func (o *owner) stop() {
 	o.boot++
-	o.heap, o.dir, o.leader, o.mine, o.busy = nil, nil, nil, false, false
-	o.queue, o.flying, o.readers, o.seen = nil, nil, nil, nil
+	o.heap, o.dir, o.leader, o.leading, o.busy = nil, nil, nil, false, false
+	o.queue, o.inFlight, o.readers, o.pendingTxns = nil, nil, nil, nil
 }
 
 // load makes the state of a snapshot, or that of the beginning.
 func (o *owner) load(s *company.Snapshot, d *directory.Snapshot) {
 	var err error
-	o.news, o.newsOf = nil, o.applied
+	o.feed, o.feedStart = nil, o.applied
 	switch {
 	case o.g.id == 0 && d == nil:
 		o.dir = directory.New(o.g.w.plan)
@@ -133,8 +133,8 @@ func (o *owner) load(s *company.Snapshot, d *directory.Snapshot) {
 // later does something after a time if the owner has not stopped meanwhile; a frozen one does it when it thaws.
 func (o *owner) later(after int64, do func()) {
 	boot := o.boot
-	o.g.w.in(after, func() {
-		o.n.awake(func() {
+	o.g.w.after(after, func() {
+		o.n.whenRunning(func() {
 			if o.boot == boot && o.up() {
 				do()
 			}
@@ -143,14 +143,14 @@ func (o *owner) later(after int64, do func()) {
 }
 
 // hears of how long the log is, in its own time.
-func (o *owner) hears(length uint64) {
+func (o *owner) learnCommit(length uint64) {
 	w := o.g.w
 	if o.n.cutOff {
 		return
 	}
-	after := 1 + w.dice.Int64N(6)
+	after := 1 + w.rng.Int64N(6)
 	if w.has(Lag) && (uint64(o.n.id)+uint64(o.g.id)+uint64(w.now)/400)%3 == 0 {
-		after += w.dice.Int64N(250)
+		after += w.rng.Int64N(250)
 	}
 	o.later(after, func() {
 		if !o.n.cutOff {
@@ -160,11 +160,11 @@ func (o *owner) hears(length uint64) {
 	})
 }
 
-func (o *owner) hearsLeader(leader *owner, term uint64) {
+func (o *owner) learnLeader(leader *owner, term uint64) {
 	if o.n.cutOff {
 		return
 	}
-	o.later(1+o.g.w.dice.Int64N(12), func() {
+	o.later(1+o.g.w.rng.Int64N(12), func() {
 		if term > o.term && !o.n.cutOff {
 			o.setLeader(leader, term)
 		}
@@ -174,33 +174,33 @@ func (o *owner) hearsLeader(leader *owner, term uint64) {
 // setLeader takes in who leads. Who leads begins the term with an entry that says so; who led owes answers
 // that it cannot give any more (OWNER3).
 func (o *owner) setLeader(leader *owner, term uint64) {
-	if o.mine {
-		o.strays(o.term)
+	if o.leading {
+		o.proposeStaleExpiries(o.term)
 	}
-	o.term, o.leader, o.mine = term, leader, leader == o
-	flying, queue := o.flying, o.queue
-	o.flying, o.queue = nil, nil
+	o.term, o.leader, o.leading = term, leader, leader == o
+	flying, queue := o.inFlight, o.queue
+	o.inFlight, o.queue = nil, nil
 	for _, f := range flying {
-		unknown(f.owed)
+		replyUnknown(f.owed)
 	}
 	for _, q := range queue {
 		q.reply(o.notLeader(q.m))
 	}
-	if o.mine {
+	if o.leading {
 		o.last = o.g.w.now
-		o.begin(term)
+		o.proposeTerm(term)
 	}
 }
 
 // begin has the log tell of the term, again where that was lost: leases wait for it.
-func (o *owner) begin(term uint64) {
+func (o *owner) proposeTerm(term uint64) {
 	m := message.New(message.TERM)
 	m.Term, m.Final, m.Company = term, o.n.id, o.g.id
-	o.queue = append(o.queue, waiting{m, func(a *message.Message) {
+	o.queue = append(o.queue, request{m, func(a *message.Message) {
 		if a.Status != message.Done && o.g.w.cfg.planted != termOnce {
 			o.later(10, func() {
-				if o.mine && o.term == term {
-					o.begin(term)
+				if o.leading && o.term == term {
+					o.proposeTerm(term)
 				}
 			})
 		}
@@ -208,7 +208,7 @@ func (o *owner) begin(term uint64) {
 	o.propose()
 }
 
-func unknown(owed []waiting) {
+func replyUnknown(owed []request) {
 	for _, q := range owed {
 		q.reply(q.m.Answer(message.Retry, ""))
 	}
@@ -224,14 +224,14 @@ func (o *owner) notLeader(m *message.Message) *message.Message {
 }
 
 // handle is a request that came to the owner.
-func (o *owner) handle(q waiting) {
+func (o *owner) handle(q request) {
 	w := o.g.w
 	switch {
 	case !q.m.Op.Logged():
 		o.read(q)
-	case !o.mine:
+	case !o.leading:
 		q.reply(o.notLeader(q.m))
-	case w.has(Proposals) && w.odds(30):
+	case w.has(Proposals) && w.oneIn(30):
 		q.reply(q.m.Answer(message.Busy, "")) // a queue is full: nothing was done
 	default:
 		if w.cfg.planted == acknowledgeEarly && q.m.Op == message.WRITE {
@@ -259,9 +259,9 @@ func (o *owner) propose() {
 		return
 	}
 	o.busy = true
-	o.later(1+o.g.w.dice.Int64N(3), func() {
+	o.later(1+o.g.w.rng.Int64N(3), func() {
 		o.busy = false
-		if !o.mine || len(o.queue) == 0 {
+		if !o.leading || len(o.queue) == 0 {
 			return
 		}
 		o.number++
@@ -271,24 +271,24 @@ func (o *owner) propose() {
 			b.Messages[i] = q.m
 		}
 		o.last = o.g.w.now
-		f := &flight{b, o.queue}
+		f := &proposal{b, o.queue}
 		o.queue = nil
-		o.flying = append(o.flying, f)
+		o.inFlight = append(o.inFlight, f)
 		boot := o.boot
-		o.g.w.in(1+o.g.w.dice.Int64N(4), func() { o.g.arrive(o, boot, b, 0) })
+		o.g.w.after(1+o.g.w.rng.Int64N(4), func() { o.g.arrive(o, boot, b, 0) })
 		o.later(entryTimeout, func() {
-			if o.land(b) != nil {
-				unknown(f.owed)
+			if o.takeProposal(b) != nil {
+				replyUnknown(f.owed)
 			}
 		})
 	})
 }
 
 // land takes back a batch that is owed answers.
-func (o *owner) land(b *message.Batch) *flight {
-	for i, f := range o.flying {
+func (o *owner) takeProposal(b *message.Batch) *proposal {
+	for i, f := range o.inFlight {
 		if f.batch.Number == b.Number && f.batch.Origin == b.Origin {
-			o.flying = append(o.flying[:i:i], o.flying[i+1:]...)
+			o.inFlight = append(o.inFlight[:i:i], o.inFlight[i+1:]...)
 			return f
 		}
 	}
@@ -298,37 +298,37 @@ func (o *owner) land(b *message.Batch) *flight {
 // catchUp applies what is known to be in the log.
 func (o *owner) catchUp() {
 	g := o.g
-	if from := g.leader; from != nil && from != o && from.cutAt > o.applied && o.applied < o.known {
-		if !from.reaches() {
+	if from := g.leader; from != nil && from != o && from.compactedTo > o.applied && o.applied < o.known {
+		if !from.connected() {
 			return // the next heartbeat tries again
 		}
-		o.fetch(from)
+		o.installSnapshot(from)
 	}
 	for o.applied < o.known && g.w.failure == nil {
 		o.apply(o.applied+1, g.entries[o.applied])
 	}
-	o.serve()
-	if g.w.has(Snapshots) && o.applied > o.snapshotIndex+snapshotLong && g.w.odds(8) {
-		o.keep()
+	o.serveReads()
+	if g.w.has(Snapshots) && o.applied > o.snapshotIndex+minSnapshotInterval && g.w.oneIn(8) {
+		o.takeSnapshot()
 	}
 }
 
 // keep takes a snapshot, and may cut the log behind it.
-func (o *owner) keep() {
+func (o *owner) takeSnapshot() {
 	if o.dir != nil {
 		o.dirSnapshot = o.dir.Snapshot()
 	} else {
 		o.snapshot = o.heap.Snapshot()
 	}
 	o.snapshotIndex = o.applied
-	if o.g.w.odds(2) {
-		o.cutAt = o.applied
+	if o.g.w.oneIn(2) {
+		o.compactedTo = o.applied
 	}
 }
 
 // fetch loads a snapshot of the leader, whose log does not go back far enough.
-func (o *owner) fetch(from *owner) {
-	o.g.w.did(shipped)
+func (o *owner) installSnapshot(from *owner) {
+	o.g.w.count(statSnapshotInstalled)
 	if o.g.w.cfg.Tell {
 		o.g.w.say(aboutLeaders, "node %s installs the Raft snapshot from node %s for company %s at entry %d", o.n.id, from.n.id, o.g.id, from.applied)
 	}
@@ -348,32 +348,32 @@ func (o *owner) apply(index uint64, b *message.Batch) {
 		a = o.dir.Apply(index, b)
 		o.n.learn(o.dir.Current())
 	} else {
-		b = o.wrongly(index, b)
+		b = o.applyPlantedBug(index, b)
 		a = o.heap.Apply(index, b)
 	}
 	o.applied = index
 	if len(a.Cuts) > 0 {
-		o.drawn(a.Cuts)
+		o.buildTrees(a.Cuts)
 	}
-	o.g.sameAnswers(o, index, b, &a)
-	o.notes(&a)
+	o.g.checkSameResults(o, index, b, &a)
+	o.recordFeed(&a)
 	if o.heap != nil {
-		o.watches(&a)
+		o.updateLeaseWatch(&a)
 	}
-	if len(o.flying) == 0 || b.Node != o.n.id {
+	if len(o.inFlight) == 0 || b.Node != o.n.id {
 		return
 	}
-	if f := o.land(b); f != nil {
+	if f := o.takeProposal(b); f != nil {
 		for i, q := range f.owed {
 			if a.Results[i].Index != index {
-				o.g.w.did(repeated)
+				o.g.w.count(statDeduplicated)
 			}
 			if a.Results[i].Code == message.Leased {
 				var tokens []uint64
 				for _, l := range a.Results[i].Leases {
 					tokens = append(tokens, l.Token)
 				}
-				o.contend(tokens)
+				o.revokeBlocking(tokens)
 			}
 			r := a.Results[i].Answer(q.m)
 			r.Term = o.term
@@ -383,7 +383,7 @@ func (o *owner) apply(index uint64, b *message.Batch) {
 }
 
 // wrongly is what planted bugs make of an entry.
-func (o *owner) wrongly(index uint64, b *message.Batch) *message.Batch {
+func (o *owner) applyPlantedBug(index uint64, b *message.Batch) *message.Batch {
 	planted := o.g.w.cfg.planted
 	switch planted {
 	case forgetAnswers, forgetChange, applyDeposedTwice, deposedExpires, olderToken, editForgotten:
@@ -409,7 +409,7 @@ func (o *owner) wrongly(index uint64, b *message.Batch) *message.Batch {
 			n.Client[14] = alias
 		case planted == editForgotten && m.Op == message.CHANGE:
 			n.Client[14] = alias
-			n.Data = renamed(m.Data, index)
+			n.Data = withUniqueEditID(m.Data, index)
 		case planted == deposedExpires && m.Op == message.EXPIRE:
 			n.Term = max(m.Term, term)
 		case planted == olderToken && m.Token != 0 && m.Op == message.WRITE:

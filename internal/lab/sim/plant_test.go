@@ -8,54 +8,54 @@ import (
 
 // hunt is where a planted bug is looked for: with these classes of faults and no others, or, where none are named,
 // with those that each seed chooses. seeds is how many are tried: five times as many as it takes, or more.
-type hunt struct {
+type bugSearch struct {
 	faults Faults
 	seeds  uint64
 }
 
-var hunts = map[bug]hunt{
-	noWriteBack:      {Loss | Tail | SlowSync | Death, 600},
-	termOnce:         {Leases | Proposals | Elections, 300},
-	skipFence:        {Members | Loss | Tail | Crash, 300},
-	removedCounts:    {Join | Leave | Replace | Crash | Near | Cut, 600},
-	deposedExpires:   {Leases | Deposed | Elections | Loss | Lag, 600},
-	olderToken:       {Leases | Back | Pause | Twice, 600},
-	outlives:         {Leases | Pause | Drift, 600},
-	hastyLeader:      {Leases | Deposed | Elections | Loss | Lag, 300},
-	noLook:           {Leases | Pause, 600},
-	flushAfterRevoke: {Leases | Back | Tail | Loss | Pause, 300},
-	readUnderWrite:   {Leases | Tail, 1000},
-	eagerSync:        {Leases | Back, 600},
-	unfencedFlush:    {Leases | Back | Pause | Twice, 1000},
-	revokeDrops:      {Leases | Back, 300},
-	clings:           {Wide, 300},
-	doneLate:         {Pause | Impatient, 300},
-	cutEarly:         {Snaps | Loss | Tail, 300},
-	cutLate:          {Snaps | Loss | Tail | Elections, 600},
-	indexDrawn:       {Snaps, 100},
-	checksLeftOut:    {Bank, 300},
-	believesOwner:    {Bank | Loss | Tail | Death, 300},
-	believesOver:     {Bank | Loss | Twice | Tail, 1000},
-	abortDecided:     {Bank | Loss | Tail | Death, 600},
-	looksOnce:        {Bank | Loss, 1200},
-	forgetChange:     {Bank | Loss | Tail, 300},
-	newEditOnRetry:   {Edits, 300},
-	tooOldRefused:    {Leases | Loss | Tail | Twice, 1700},
-	editForgotten:    {Documents | Loss | Tail, 300},
-	editRenamed:      {Documents | Loss | Tail, 300},
-	editEarly:        {Documents, 300},
-	metUntold:        {Documents | Loss | Tail, 300},
-	anyIndex:         {Documents | Loss | Tail | Lag, 300},
-	syncedLate:       {Documents, 300},
-	guessTrusted:     {Documents, 300},
+var bugSearches = map[bug]bugSearch{
+	noWriteBack:          {Loss | Tail | SlowSync | Death, 600},
+	termOnce:             {Leases | Proposals | Elections, 300},
+	skipFence:            {Members | Loss | Tail | Crash, 300},
+	removedCounts:        {Join | Leave | Replace | Crash | Near | Cut, 600},
+	deposedExpires:       {Leases | Deposed | Elections | Loss | Lag, 600},
+	olderToken:           {Leases | Back | Pause | Twice, 600},
+	leaseOutlivesClock:   {Leases | Pause | Drift, 600},
+	hastyLeader:          {Leases | Deposed | Elections | Loss | Lag, 300},
+	noClockCheck:         {Leases | Pause, 600},
+	flushAfterRevoke:     {Leases | Back | Tail | Loss | Pause, 300},
+	readUnderWrite:       {Leases | Tail, 1000},
+	eagerSync:            {Leases | Back, 600},
+	unfencedFlush:        {Leases | Back | Pause | Twice, 1000},
+	revokeDrops:          {Leases | Back, 300},
+	staleBlockLists:      {Wide, 300},
+	doneLate:             {Pause | Impatient, 300},
+	cutEarly:             {Snaps | Loss | Tail, 300},
+	cutLate:              {Snaps | Loss | Tail | Elections, 600},
+	indexInSnapshot:      {Snaps, 100},
+	checksLeftOut:        {Bank, 300},
+	homeNotAsked:         {Bank | Loss | Tail | Death, 300},
+	noRereadAfterFinish:  {Bank | Loss | Twice | Tail, 1000},
+	abortDecided:         {Bank | Loss | Tail | Death, 600},
+	validatesOnce:        {Bank | Loss, 1200},
+	forgetChange:         {Bank | Loss | Tail, 300},
+	newEditOnRetry:       {Edits, 300},
+	tooOldRefused:        {Leases | Loss | Tail | Twice, 1700},
+	editForgotten:        {Documents | Loss | Tail, 300},
+	editRenamed:          {Documents | Loss | Tail, 300},
+	editEarly:            {Documents, 300},
+	conflictsNotReported: {Documents | Loss | Tail, 300},
+	staleWatchRead:       {Documents | Loss | Tail | Lag, 300},
+	syncedLate:           {Documents, 300},
+	guessTrusted:         {Documents, 300},
 }
 
 // breaks says which invariant finds a bug, where one of them was planted for it.
-var breaks = map[bug]string{tooOldRefused: "SIM2", editForgotten: "SIM17", editRenamed: "SIM17", editEarly: "SIM18", metUntold: "SIM18", anyIndex: "SIM19", guessTrusted: "SIM20"}
+var expectedInvariant = map[bug]string{tooOldRefused: "SIM2", editForgotten: "SIM17", editRenamed: "SIM17", editEarly: "SIM18", conflictsNotReported: "SIM18", staleWatchRead: "SIM19", guessTrusted: "SIM20"}
 
 // find looks for a history that a planted bug breaks, and that without it is sound.
-func find(b bug) (Result, bool) {
-	h, ok := hunts[b]
+func findBug(b bug) (Result, bool) {
+	h, ok := bugSearches[b]
 	if !ok {
 		h.seeds = 600
 	}
@@ -77,11 +77,11 @@ func TestPlantedBugsAreFound(t *testing.T) {
 	slow.Long(t)
 	for b := noBug + 1; b < bugEnd; b++ {
 		t.Run(b.String(), func(t *testing.T) {
-			r, ok := find(b)
+			r, ok := findBug(b)
 			if !ok {
 				t.Fatal("no seed finds it")
 			}
-			if want := breaks[b]; want != "" && r.Check != want {
+			if want := expectedInvariant[b]; want != "" && r.Check != want {
 				t.Errorf("it breaks %s, not %s", r.Check, want)
 			}
 			t.Logf("seed %d: %s", r.Config.Seed, r.Err.Text)

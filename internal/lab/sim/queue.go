@@ -2,20 +2,20 @@ package sim
 
 // happening is one thing that is to happen. Those of one moment happen in the order in which they were
 // entered.
-type happening struct {
+type event struct {
 	at  int64
 	seq uint64
 	do  func()
 }
 
-func (h *happening) before(o *happening) bool {
+func (h *event) before(o *event) bool {
 	return h.at < o.at || h.at == o.at && h.seq < o.seq
 }
 
 // queue is a heap of four children a place: flatter than one of two, and so faster.
-type queue []happening
+type eventQueue []event
 
-func (q *queue) push(h happening) {
+func (q *eventQueue) push(h event) {
 	a := append(*q, h)
 	i := len(a) - 1
 	for i > 0 {
@@ -30,12 +30,12 @@ func (q *queue) push(h happening) {
 	*q = a
 }
 
-func (q *queue) pop() happening {
+func (q *eventQueue) pop() event {
 	a := *q
 	top := a[0]
 	n := len(a) - 1
 	last := a[n]
-	a[n] = happening{}
+	a[n] = event{}
 	a = a[:n]
 	*q = a
 	if n == 0 {

@@ -10,11 +10,11 @@ import (
 // What comes out of the queue comes in the order of time and number, whatever came in between.
 func TestQueueOrders(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var q queue
-		var model []happening
+		var q eventQueue
+		var model []event
 		for seq := range uint64(rapid.IntRange(1, 60).Draw(t, "steps")) {
 			if len(model) > 0 && rapid.Bool().Draw(t, "pop") {
-				slices.SortFunc(model, func(a, b happening) int {
+				slices.SortFunc(model, func(a, b event) int {
 					if a.before(&b) {
 						return -1
 					}
@@ -26,7 +26,7 @@ func TestQueueOrders(t *testing.T) {
 				model = model[1:]
 				continue
 			}
-			h := happening{at: rapid.Int64Range(0, 9).Draw(t, "at"), seq: seq}
+			h := event{at: rapid.Int64Range(0, 9).Draw(t, "at"), seq: seq}
 			q.push(h)
 			model = append(model, h)
 		}

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-func number(value []byte) uint64 {
+func decodeWord(value []byte) uint64 {
 	if len(value) < 8 {
 		return 0
 	}
@@ -17,19 +17,19 @@ func number(value []byte) uint64 {
 
 // quorumRun drives one operation on a register, as package client does.
 type quorumRun struct {
-	s     *session
-	op    *register.Operation
-	write bool
-	until int64
-	over  bool
-	end   func(value uint64, ok bool) // ok is false when the client gave up
+	s        *session
+	op       *register.Operation
+	write    bool
+	until    int64
+	finished bool
+	end      func(value uint64, ok bool) // ok is false when the client gave up
 }
 
 // runRegister reads a register, or writes it if there is a value.
-func (s *session) runRegister(id message.RegisterID, value uint64, patience int64, end func(uint64, bool)) *quorumRun {
+func (s *session) runRegister(id message.RegisterID, value uint64, timeout int64, end func(uint64, bool)) *quorumRun {
 	s.writes++
-	call := register.Call{ID: register.OpID{Client: s.id, Seq: s.writes}, Register: id, Epoch: s.config.Epoch, Groups: s.w.where(s.config, id)}
-	r := &quorumRun{s: s, until: s.w.now + patience, end: end, write: value != 0}
+	call := register.Call{ID: register.OpID{Client: s.id, Seq: s.writes}, Register: id, Epoch: s.config.Epoch, Groups: s.w.replicasOf(s.config, id)}
+	r := &quorumRun{s: s, until: s.w.now + timeout, end: end, write: value != 0}
 	if r.write {
 		r.op = register.NewWrite(call, s.id, s.writes, binary.LittleEndian.AppendUint64(nil, value))
 	} else {
@@ -45,13 +45,13 @@ func (s *session) runRegister(id message.RegisterID, value uint64, patience int6
 func (r *quorumRun) send(out []register.Request) {
 	w := r.s.w
 	for _, q := range out {
-		if len(out) > 2 && !w.calm && w.odds(6) {
+		if len(out) > 2 && !w.faultFree && w.oneIn(6) {
 			continue
 		}
-		w.askKeeper(q, r.hear)
+		w.askRegisterReplica(q, r.onReply)
 	}
 	if _, kind := r.op.Phase(); w.cfg.planted == noWriteBack && !r.write && kind == register.Put && len(out) > 0 && !r.op.Done() {
-		r.finish(number(out[0].Value), true)
+		r.finish(decodeWord(out[0].Value), true)
 		return
 	}
 	if r.op.Done() {
@@ -59,43 +59,43 @@ func (r *quorumRun) send(out []register.Request) {
 		if x.Err != nil {
 			w.fail("SIM9", r.op.Register().String(), "an operation on %s failed: %v", r.op.Register(), x.Err)
 		}
-		r.finish(number(x.Value), true)
+		r.finish(decodeWord(x.Value), true)
 	}
 }
 
 // askKeeper sends a request and brings back what is answered.
-func (w *world) askKeeper(q register.Request, hear func(register.Reply)) {
-	w.reach(q.To.Node, func(n *node) {
-		n.keeper.ask(q, func(a register.Reply) { w.carry(func() { hear(a) }) })
+func (w *world) askRegisterReplica(q register.Request, hear func(register.Reply)) {
+	w.sendTo(q.To.Node, func(n *node) {
+		n.registers.handle(q, func(a register.Reply) { w.transmit(func() { hear(a) }) })
 	})
 }
 
 func (r *quorumRun) finish(value uint64, ok bool) {
-	if r.over {
+	if r.finished {
 		return
 	}
-	r.over = true
+	r.finished = true
 	r.s.runs = slices.DeleteFunc(r.s.runs, func(x *quorumRun) bool { return x == r })
-	r.s.w.mix(6, uint64(r.s.w.now), value)
+	r.s.w.trace(6, uint64(r.s.w.now), value)
 	r.end(value, ok)
 }
 
-func (r *quorumRun) hear(a register.Reply) {
+func (r *quorumRun) onReply(a register.Reply) {
 	w := r.s.w
 	switch {
-	case r.over || r.s.closed:
+	case r.finished || r.s.closed:
 	case !a.Behind:
 		_, before := r.op.Phase()
 		out := r.op.Step(a)
 		if _, now := r.op.Phase(); !r.write && before == register.Get && now == register.Put {
-			w.did(wrote)
+			w.count(statReadWroteBack)
 		}
 		r.send(out)
 	case a.Config != nil:
 		r.s.follow(*a.Config)
 	case a.Epoch < r.s.config.Epoch:
 		c := r.s.config
-		w.reach(a.From.Node, func(n *node) { n.keeper.adopt(c) })
+		w.sendTo(a.From.Node, func(n *node) { n.registers.adopt(c) })
 	}
 }
 
@@ -106,8 +106,8 @@ func (s *session) follow(c message.Registers) {
 	}
 	s.config = c
 	for _, r := range slices.Clone(s.runs) {
-		if !r.over {
-			r.send(r.op.Restart(c.Epoch, s.w.where(c, r.op.Register())))
+		if !r.finished {
+			r.send(r.op.Restart(c.Epoch, s.w.replicasOf(c, r.op.Register())))
 		}
 	}
 }
@@ -116,19 +116,19 @@ func (s *session) follow(c message.Registers) {
 // tell a client that those it waits for are members no more.
 func (r *quorumRun) resendLater() {
 	w := r.s.w
-	w.in(30+w.dice.Int64N(60), func() {
-		if r.over || r.s.closed {
+	w.after(30+w.rng.Int64N(60), func() {
+		if r.finished || r.s.closed {
 			return
 		}
 		if w.now > r.until {
 			r.finish(0, false)
 			return
 		}
-		if w.odds(3) {
-			n := w.nodes[w.dice.IntN(len(w.nodes))]
-			w.reach(n.id, func(n *node) {
+		if w.oneIn(3) {
+			n := w.nodes[w.rng.IntN(len(w.nodes))]
+			w.sendTo(n.id, func(n *node) {
 				c := n.dir.Registers
-				w.carry(func() { r.s.follow(c) })
+				w.transmit(func() { r.s.follow(c) })
 			})
 		}
 		r.send(r.op.Resend())
@@ -136,7 +136,7 @@ func (r *quorumRun) resendLater() {
 	})
 }
 
-const registers = 2 // that clients use
+const numRegisters = 2 // that clients use
 
 func registerAt(i int) message.RegisterID {
 	return message.RegisterID{Space: message.UserSpace, Address: uint64(i)}

@@ -4,9 +4,9 @@ import "dmalloc/message"
 
 // read is a ReadIndex: the leader of a majority says how long the log is, and the owner reads when it has
 // applied so much. Any owner may ask; those that do not lead do it only for clients that read near.
-func (o *owner) read(q waiting) {
+func (o *owner) read(q request) {
 	w := o.g.w
-	if !o.mine && !w.has(Near) && w.cfg.planted != staleRead {
+	if !o.leading && !w.has(Near) && w.cfg.planted != staleRead {
 		q.reply(o.notLeader(q.m))
 		return
 	}
@@ -18,23 +18,23 @@ func (o *owner) read(q waiting) {
 		q.reply(o.answer(q.m))
 		return
 	}
-	o.later(1+w.dice.Int64N(4), func() {
-		if o.removed || o.n.cutOff || !o.g.majority() || o.g.leader == nil || !o.g.leader.reaches() {
+	o.later(1+w.rng.Int64N(4), func() {
+		if o.removed || o.n.cutOff || !o.g.hasQuorum() || o.g.leader == nil || !o.g.leader.connected() {
 			o.later(entryTimeout, func() { q.reply(q.m.Answer(message.Retry, "")) })
 			return
 		}
 		length := o.g.length()
-		o.later(1+w.dice.Int64N(4), func() {
-			o.readers = append(o.readers, reader{length, q})
-			o.serve()
+		o.later(1+w.rng.Int64N(4), func() {
+			o.readers = append(o.readers, pendingRead{length, q})
+			o.serveReads()
 		})
 	})
 }
 
 // serve answers the readers whose time has come.
-func (o *owner) serve() {
+func (o *owner) serveReads() {
 	kept := o.readers[:0]
-	ready := []reader(nil)
+	ready := []pendingRead(nil)
 	for _, r := range o.readers {
 		if r.index <= o.applied {
 			ready = append(ready, r)
@@ -55,7 +55,7 @@ func (o *owner) answer(m *message.Message) *message.Message {
 	} else {
 		a = o.heap.Read(m)
 		if a.Status == message.Leased {
-			o.contend(o.inTheWay(m))
+			o.revokeBlocking(o.blockingLeases(m))
 		}
 	}
 	a.Term = o.term

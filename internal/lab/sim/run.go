@@ -21,15 +21,15 @@ func Run(c Config) Result {
 
 func play(c Config) Result {
 	w := newWorld(c)
-	w.act()
+	w.simulate()
 	for _, stop := range w.paused {
 		stop()
 	}
 	if w.failure == nil {
-		w.judge()
-		w.judgeBank()
+		w.checkLinearizable()
+		w.checkBank()
 	}
-	r := Result{Config: c, Operations: w.ops, Unknown: w.unknown, Events: w.events, Hash: w.hash, Deeds: w.deeds}
+	r := Result{Config: c, Operations: w.ops, Unknown: w.unknown, Events: w.events, Hash: w.hash, Deeds: w.stats}
 	if f := w.failure; f != nil {
 		r.Check, r.Err = f.check, message.Errorf(message.Internal, "%s: %s; rerun with the same seed and options to reproduce it", f.check, f.text)
 	}
@@ -40,38 +40,38 @@ func play(c Config) Result {
 }
 
 // act plays everything but the judge.
-func (w *world) act() {
-	if !w.openBank() || !w.openSheet() || !w.share() || !w.until(max(calmUntil, w.now)) {
+func (w *world) simulate() {
+	if !w.openBank() || !w.openDoc() || !w.allocateShared() || !w.runUntil(max(faultsStartAt, w.now)) {
 		w.stuck("the shared allocations were not created")
 		return
 	}
 	if w.faults&Snaps != 0 {
-		w.open()
+		w.startSnapshots()
 	}
-	w.calm = false
+	w.faultFree = false
 	for i := range w.cfg.Clients {
-		w.hire(fmt.Sprintf("client %d", i+1), w.cfg.Ops).workSoon()
+		w.newClient(fmt.Sprintf("client %d", i+1), w.cfg.Ops).workSoon()
 	}
-	w.sheet.edit()
-	w.in(w.dice.Int64N(100), w.trouble)
-	if !w.until(troubleUntil) {
+	w.doc.startDevices()
+	w.after(w.rng.Int64N(100), w.injectFault)
+	if !w.runUntil(faultsEndAt) {
 		w.stuck("simulated time stopped advancing")
 		return
 	}
 	w.heal()
-	if !w.run(w.idle) {
+	if !w.run(w.clientsIdle) {
 		w.stuck("the clients did not finish")
 		return
 	}
-	if !w.run(w.settled) {
-		w.stuck("the cluster did not become idle: " + w.restless())
+	if !w.run(w.clusterIdle) {
+		w.stuck("the cluster did not become idle: " + w.pendingWork())
 		return
 	}
 	w.audit()
 }
 
-func (w *world) idle() bool {
-	if w.album != nil && w.album.busy > 0 {
+func (w *world) clientsIdle() bool {
+	if w.snapshots != nil && w.snapshots.busy > 0 {
 		return false
 	}
 	for _, c := range w.clients {
@@ -79,14 +79,14 @@ func (w *world) idle() bool {
 			return false
 		}
 	}
-	return w.sheet.settled()
+	return w.doc.settled()
 }
 
 // stuck is SIM8, unless something else was wrong before.
 func (w *world) stuck(what string) { w.fail("SIM8", "", "%s", what) }
 
 // restless says what is still under way.
-func (w *world) restless() string {
+func (w *world) pendingWork() string {
 	d := w.directory()
 	if len(d.Registers.Next) > 0 {
 		return fmt.Sprintf("the register replicas are changing from %v to %v in epoch %d", d.Registers.Members, d.Registers.Next, d.Registers.Epoch)
@@ -98,7 +98,7 @@ func (w *world) restless() string {
 			}
 		}
 		for _, o := range g.owners {
-			if o.over() {
+			if o.defunct() {
 				continue
 			}
 			if o.applied < g.length() {
@@ -109,7 +109,7 @@ func (w *world) restless() string {
 			}
 		}
 	}
-	if c := w.next(d, 0); c.Op != message.NONE {
+	if c := w.nextChange(d, 0); c.Op != message.NONE {
 		return fmt.Sprintf("the directory has a pending %s: %v", c.Op, c)
 	}
 	return "events are still pending"

@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	attemptTime = 40      // until the next owner is asked
-	attemptLong = 700     // for what is tried again by somebody else
-	forEver     = 1 << 40 // for what has to be done
+	attemptTimeout    = 40      // until the next owner is asked
+	backgroundTimeout = 700     // for what is tried again by somebody else
+	noTimeout         = 1 << 40 // for what has to be done
 )
 
 // session is one instance of a client: what package client does between a caller and the companies.
@@ -18,7 +18,7 @@ type session struct {
 	w       *world
 	name    string
 	id      message.ClientID
-	number  uint64
+	lastSeq uint64
 	open    []uint64 // numbers that may still be asked again
 	leaders []message.NodeID
 	closed  bool
@@ -31,7 +31,7 @@ type session struct {
 }
 
 func (w *world) newSession(name string) *session {
-	s := &session{w: w, name: name, id: w.name(), leaders: make([]message.NodeID, len(w.plan.Companies)),
+	s := &session{w: w, name: name, id: w.newClientID(), leaders: make([]message.NodeID, len(w.plan.Companies)),
 		config: w.plan.Registers, dir: w.plan}
 	for i := range s.leaders {
 		s.leaders[i] = message.NoNode
@@ -47,9 +47,9 @@ func (s *session) close() {
 
 // begin gives a request its number; low is the least that may still be asked again.
 func (s *session) begin() (seq, low uint64) {
-	s.number++
-	s.open = append(s.open, s.number)
-	return s.number, slices.Min(s.open)
+	s.lastSeq++
+	s.open = append(s.open, s.lastSeq)
+	return s.lastSeq, slices.Min(s.open)
 }
 
 // finished ends a number.
@@ -60,31 +60,31 @@ func (s *session) finished(seq uint64) {
 // call is a request on its way through all its attempts. It ends once: with an answer, or with none when
 // the client gave up; sent says whether it may have happened then.
 type call struct {
-	s       *session
-	company message.CompanyID
-	m       *message.Message
-	until   int64
-	turn    int
-	try     int
-	sent    bool
-	over    bool
-	ended   []message.Txn // transactions that were in the way of a reading, and were over at their homes
-	foreign bool          // its number is of another session
-	x       *cell         // that it is about, where a holder may help
-	via     *holder       // who is asked before the company
-	back    bool          // the holder may absorb it
-	end     func(a *message.Message, sent bool)
+	s        *session
+	company  message.CompanyID
+	m        *message.Message
+	until    int64
+	turn     int
+	try      int
+	sent     bool
+	finished bool
+	ended    []message.Txn // transactions that were in the way of a reading, and were over at their homes
+	foreign  bool          // its number is of another session
+	x        *cell         // that it is about, where a holder may help
+	via      *holder       // who is asked before the company
+	mayCache bool          // the holder may absorb it
+	end      func(a *message.Message, sent bool)
 }
 
 // do has a message done, or gives it up after a time. A logged one keeps its number through all attempts.
-func (s *session) do(company message.CompanyID, m *message.Message, patience int64, end func(a *message.Message, sent bool)) *call {
-	c := s.prepare(company, m, patience, end)
+func (s *session) do(company message.CompanyID, m *message.Message, timeout int64, end func(a *message.Message, sent bool)) *call {
+	c := s.newCall(company, m, timeout, end)
 	c.attempt(s.leader(company))
 	return c
 }
 
 // prepare makes the call of a message.
-func (s *session) prepare(company message.CompanyID, m *message.Message, patience int64, end func(a *message.Message, sent bool)) *call {
+func (s *session) newCall(company message.CompanyID, m *message.Message, timeout int64, end func(a *message.Message, sent bool)) *call {
 	m.Company = company
 	if m.Op.Logged() {
 		m.Client = s.id
@@ -93,16 +93,16 @@ func (s *session) prepare(company message.CompanyID, m *message.Message, patienc
 	if s.user {
 		s.w.late.begins(m, s.w.now)
 	}
-	return &call{s: s, company: company, m: m, until: s.w.now + patience, turn: s.w.dice.IntN(8), end: end}
+	return &call{s: s, company: company, m: m, until: s.w.now + timeout, turn: s.w.rng.IntN(8), end: end}
 }
 
 // finish ends the call. The client is done with the number; what still comes of it is refused or answered
 // from memory.
 func (c *call) finish(a *message.Message) {
-	if c.over || c.s.closed {
+	if c.finished || c.s.closed {
 		return
 	}
-	c.over = true
+	c.finished = true
 	if !c.foreign {
 		c.s.finished(c.m.Seq)
 	}
@@ -128,7 +128,7 @@ func (c *call) target(hint message.NodeID) message.NodeID {
 
 func (c *call) attempt(hint message.NodeID) {
 	w := c.s.w
-	if c.over || c.s.closed {
+	if c.finished || c.s.closed {
 		return
 	}
 	if w.now > c.until {
@@ -137,8 +137,8 @@ func (c *call) attempt(hint message.NodeID) {
 	}
 	if w.cfg.planted == newNumberOnRetry && !c.foreign && c.try > 0 && c.m.Op.Logged() {
 		n := *c.m
-		c.s.number++
-		n.Seq = c.s.number
+		c.s.lastSeq++
+		n.Seq = c.s.lastSeq
 		c.m = &n
 	}
 	c.try++
@@ -147,29 +147,29 @@ func (c *call) attempt(hint message.NodeID) {
 		return
 	}
 	try, to, m := c.try, c.target(hint), c.m
-	w.mix(3, uint64(w.now), uint64(to), uint64(m.Op), m.Seq, uint64(c.company))
+	w.trace(3, uint64(w.now), uint64(to), uint64(m.Op), m.Seq, uint64(c.company))
 	if w.cfg.Tell {
-		w.say(w.subject(c.company, m), "%s sends to node %s: %s%s", c.s.name, to, tell(m), again(try))
+		w.say(w.subject(c.company, m), "%s sends to node %s: %s%s", c.s.name, to, describe(m), attemptSuffix(try))
 	}
 	reply := func(a *message.Message) {
-		w.carry(func() { c.hear(to, try, a) })
+		w.transmit(func() { c.onReply(to, try, a) })
 	}
-	twice := w.ask(to, m, reply, func(n *node) {
-		o := w.groups[c.company].seat(n.id)
+	twice := w.sendRequest(to, m, reply, func(n *node) {
+		o := w.groups[c.company].ownerOn(n.id)
 		if o == nil || !o.up() {
 			reply(m.Answer(message.Stale, ""))
 			return
 		}
-		o.handle(waiting{m, reply})
+		o.handle(request{m, reply})
 	})
 	// The network of real nodes brings nothing twice, so there a refusal says that nothing was done. Here the
 	// other copy may still be on its way.
 	c.sent = c.sent || twice && m.Op.Logged()
-	w.in(attemptTime*int64(1+min(try/3, 4)), func() {
-		if c.try == try && !c.over {
+	w.after(attemptTimeout*int64(1+min(try/3, 4)), func() {
+		if c.try == try && !c.finished {
 			c.sent = c.sent || m.Op.Logged()
 			c.s.leaders[c.company] = message.NoNode
-			c.s.ask()
+			c.s.refreshDirectory()
 			c.attempt(message.NoNode)
 		}
 	})
@@ -177,9 +177,9 @@ func (c *call) attempt(hint message.NodeID) {
 
 // hear judges an answer: it ends the call, or says where or when to go on. A refusal of an earlier attempt
 // says nothing of the one that is under way.
-func (c *call) hear(from message.NodeID, try int, a *message.Message) {
+func (c *call) onReply(from message.NodeID, try int, a *message.Message) {
 	w := c.s.w
-	if c.over || c.s.closed {
+	if c.finished || c.s.closed {
 		return
 	}
 	elsewhere := a.Status == message.Leased || a.Status == message.Unavailable || a.Status == message.NotLeader || a.Status == message.Retry || a.Status == message.Busy || a.Status == message.Stale
@@ -190,10 +190,10 @@ func (c *call) hear(from message.NodeID, try int, a *message.Message) {
 		return
 	}
 	if elsewhere && w.cfg.Tell {
-		w.say(w.subject(c.company, c.m), "%s receives a reply to %s from node %s: %s", c.s.name, tell(c.m), from, a.Status)
+		w.say(w.subject(c.company, c.m), "%s receives a reply to %s from node %s: %s", c.s.name, describe(c.m), from, a.Status)
 	}
 	if !elsewhere {
-		c.hears(from, a)
+		c.accept(from, a)
 		return
 	}
 	switch a.Status {
@@ -205,7 +205,7 @@ func (c *call) hear(from message.NodeID, try int, a *message.Message) {
 		}
 	case message.Retry:
 		if len(a.Data) > 0 {
-			c.doubt(from, a)
+			c.resolveRead(from, a)
 			return
 		}
 		c.via = nil
@@ -221,20 +221,20 @@ func (c *call) hear(from message.NodeID, try int, a *message.Message) {
 	case message.Busy, message.Stale:
 		// A company that is held for a snapshot does not keep that as an answer, either.
 		c.sent = c.sent || a.Token != 0 && c.m.Op.Logged()
-		c.s.ask()
+		c.s.refreshDirectory()
 		c.later(10, message.NoNode)
 	}
 }
 
 // hears ends the call.
-func (c *call) hears(from message.NodeID, a *message.Message) {
+func (c *call) accept(from message.NodeID, a *message.Message) {
 	w := c.s.w
 	if c.via == nil {
 		c.s.leaders[c.company] = from
 	}
-	w.mix(4, uint64(w.now), uint64(a.Status), uint64(a.Address), a.Value)
+	w.trace(4, uint64(w.now), uint64(a.Status), uint64(a.Address), a.Value)
 	if w.cfg.Tell {
-		w.say(w.subject(c.company, c.m), "%s receives a reply to %s: %s", c.s.name, tell(c.m), tellAnswer(a))
+		w.say(w.subject(c.company, c.m), "%s receives a reply to %s: %s", c.s.name, describe(c.m), describeReply(a))
 	}
 	c.finish(a)
 }
@@ -242,7 +242,7 @@ func (c *call) hears(from message.NodeID, a *message.Message) {
 // later makes the next attempt after a pause.
 func (c *call) later(pause int64, hint message.NodeID) {
 	try := c.try
-	c.s.w.in(pause+c.s.w.dice.Int64N(pause+1), func() {
+	c.s.w.after(pause+c.s.w.rng.Int64N(pause+1), func() {
 		if c.try == try {
 			c.attempt(hint)
 		}
@@ -250,14 +250,14 @@ func (c *call) later(pause int64, hint message.NodeID) {
 }
 
 // ask asks any node for the directory: owners may have moved.
-func (s *session) ask() {
+func (s *session) refreshDirectory() {
 	w := s.w
-	if !w.growing() {
+	if !w.dynamicMembership() {
 		return
 	}
-	w.reach(w.anyNode(), func(n *node) {
+	w.sendTo(w.anyNode(), func(n *node) {
 		d := n.dir
-		w.carry(func() {
+		w.transmit(func() {
 			if d.Epoch > s.dir.Epoch {
 				s.dir = d
 			}

@@ -12,7 +12,7 @@ import (
 // failing is a history that a planted bug breaks.
 func failing(t *testing.T, b bug) Config {
 	t.Helper()
-	r, ok := find(b)
+	r, ok := findBug(b)
 	if !ok {
 		t.Fatalf("no seed finds %s", b)
 	}
@@ -34,7 +34,7 @@ func TestShrink(t *testing.T) {
 				t.Errorf("%d operations and %d lines became %d and %d", large.Operations, len(large.Story), small.Operations, len(small.Story))
 			}
 			if again := Run(small.Config); again.Hash != small.Hash || again.Check != small.Check {
-				t.Errorf("played again it is another history:\n%s\n%s", small, again)
+				t.Errorf("the replay produced a different history:\n%s\n%s", small, again)
 			}
 			t.Logf("%d operations became %d, %d lines %d: %s", large.Operations, small.Operations, len(large.Story), len(small.Story), small.Config)
 			for _, l := range small.Story[max(0, len(small.Story)-12):] {
@@ -45,7 +45,7 @@ func TestShrink(t *testing.T) {
 }
 
 // A story numbers its lines, has those about the failure and none about other registers, and says at the end what does not hold.
-func TestStory(t *testing.T) {
+func TestStoryShowsOnlyRelevantLines(t *testing.T) {
 	r := Run(failing(t, noWriteBack))
 	last := r.Story[len(r.Story)-1]
 	if !strings.HasPrefix(last, r.Check+" violated: ") || !strings.Contains(last, r.Err.Text[4:20]) {
@@ -63,7 +63,7 @@ func TestStory(t *testing.T) {
 		}
 	}
 	if !found {
-		t.Errorf("nothing of %s is told:\n%s", about, strings.Join(r.Story, "\n"))
+		t.Errorf("the story has no operation on %s:\n%s", about, strings.Join(r.Story, "\n"))
 	}
 }
 
@@ -81,14 +81,14 @@ func TestNothingToShrink(t *testing.T) {
 func TestWithoutFaults(t *testing.T) {
 	for seed := range uint64(20) {
 		r := Run(Config{Seed: seed, Without: allFaults, Clients: 2, Ops: 20})
-		if r.Failed() || r.Unknown != 0 || r.Deeds[lost]+r.Deeds[doubled]+r.Deeds[restarted]+r.Deeds[died]+r.Deeds[replaced] != 0 {
+		if r.Failed() || r.Unknown != 0 || r.Deeds[statEntryLost]+r.Deeds[statEntryDuplicated]+r.Deeds[statOwnerRestarted]+r.Deeds[statClientCrashed]+r.Deeds[statReplicaReplaced] != 0 {
 			t.Errorf("%s, %s", r, r.Deeds)
 		}
 	}
 }
 
 // Many adds up, reports, stops at a failure and at the context's end.
-func TestMany(t *testing.T) {
+func TestManyTotalsAndStops(t *testing.T) {
 	slow.Long(t)
 	ctx := context.Background()
 	reports := 0
@@ -98,7 +98,7 @@ func TestMany(t *testing.T) {
 	}
 	three, err := Many(ctx, 100, 300, 3, nil)
 	if err != nil || three != one {
-		t.Errorf("by three: %+v, %v; by one: %+v", three, err, one)
+		t.Errorf("three workers: %+v, %v; one worker: %+v", three, err, one)
 	}
 	broken, err := many(ctx, Config{planted: forgetAnswers}, 0, 600, 2, nil)
 	if err != nil || broken.Failed == nil || len(broken.Failed.Story) == 0 || broken.Histories == 600 {
@@ -107,6 +107,6 @@ func TestMany(t *testing.T) {
 	ended, cancel := context.WithCancel(ctx)
 	cancel()
 	if none, err := Many(ended, 0, 600, 2, nil); err == nil || none.Histories != 0 {
-		t.Errorf("without time: %+v, %v", none, err)
+		t.Errorf("with a canceled context: %+v, %v", none, err)
 	}
 }

@@ -15,8 +15,8 @@ import (
 var (
 	histories = flag.Uint64("sim.n", 500, "how many histories to play")
 	fromSeed  = flag.Uint64("sim.from", 0, "the first seed")
-	oneSeed   = flag.Int64("sim.seed", -1, "tell the story of this seed; the flags that follow are for it")
-	salt      = flag.Uint64("sim.salt", 0, "other dice")
+	oneSeed   = flag.Int64("sim.seed", -1, "print the event log of this seed; the flags below apply to it")
+	salt      = flag.Uint64("sim.salt", 0, "salt for the random generator")
 	clients   = flag.Int("sim.clients", 0, "how many clients")
 	ops       = flag.Int("sim.ops", 0, "how many operations each")
 	without   = flag.String("sim.without", "", "classes of faults to leave out")
@@ -55,7 +55,7 @@ func TestHistories(t *testing.T) {
 	t.Log(total.Deeds)
 	for d, n := range total.Deeds {
 		if n == 0 && total.Histories >= 500 {
-			t.Errorf("no history had this: %s", deedNames[d])
+			t.Errorf("no history had this: %s", statNames[d])
 		}
 	}
 }

@@ -10,13 +10,13 @@ import (
 // What lines of the story are about, besides words, counters, registers, allocations and companies.
 const (
 	aboutBank      = "the bank"
-	aboutDesk      = "documents"
+	aboutEdits     = "documents"
 	aboutRegisters = "registers" // all of them
 	aboutLeaders   = "leaders"   // and logs, which registers do without
 	aboutStarts    = "starts"    // of nodes, as the directory hears of them
 )
 
-func again(try int) string {
+func attemptSuffix(try int) string {
 	if try == 1 {
 		return ""
 	}
@@ -24,7 +24,7 @@ func again(try int) string {
 }
 
 // tell says what a message asks for.
-func tell(m *message.Message) string {
+func describe(m *message.Message) string {
 	what := m.Op.String()
 	if m.Address != 0 {
 		what += " at " + m.Address.String()
@@ -35,7 +35,7 @@ func tell(m *message.Message) string {
 	case message.CAS:
 		what += fmt.Sprintf(" from %d to %d", m.Size, m.Value)
 	case message.WRITE:
-		what += fmt.Sprintf(" of %d", number(m.Data))
+		what += fmt.Sprintf(" of %d", decodeWord(m.Data))
 	case message.MALLOC, message.RESERVE, message.COMMIT:
 		what += fmt.Sprintf(" of %d bytes", m.Size)
 	case message.TERM:
@@ -50,7 +50,7 @@ func tell(m *message.Message) string {
 	return what
 }
 
-func tellAnswer(a *message.Message) string {
+func describeReply(a *message.Message) string {
 	if a.Status != message.Done {
 		return a.Status.String()
 	}
@@ -59,7 +59,7 @@ func tellAnswer(a *message.Message) string {
 		s += fmt.Sprintf(", %d", a.Value)
 	}
 	if len(a.Data) > 0 {
-		s += fmt.Sprintf(", %d", number(a.Data))
+		s += fmt.Sprintf(", %d", decodeWord(a.Data))
 	}
 	if a.Index != 0 {
 		s += fmt.Sprintf(", entry %d", a.Index)
@@ -67,7 +67,7 @@ func tellAnswer(a *message.Message) string {
 	return s
 }
 
-func tellBlocks(blocks []message.Block) string {
+func describeBlocks(blocks []message.Block) string {
 	var parts []string
 	for _, b := range blocks {
 		parts = append(parts, fmt.Sprintf("%d bytes in company %s at %s", b.Size, b.Company, b.Behind))
@@ -88,18 +88,18 @@ func (w *world) subject(id message.CompanyID, m *message.Message) string {
 		}
 		return ""
 	}
-	if w.desk.concerns(m) {
-		return aboutDesk
+	if w.edits.concerns(m) {
+		return aboutEdits
 	}
-	if w.sheet.concerns(id, m) {
+	if w.doc.concerns(id, m) {
 		return aboutDocument
 	}
 	if w.bank.concerns(m) {
 		return aboutBank
 	}
 	if m.Address != 0 || !m.Txn.IsZero() {
-		for i := len(w.holdings) - 1; i >= 0; i-- {
-			h := w.holdings[i]
+		for i := len(w.allocations) - 1; i >= 0; i-- {
+			h := w.allocations[i]
 			if !m.Txn.IsZero() && h.txn == m.Txn {
 				return w.cellAt(h, m)
 			}
@@ -113,7 +113,7 @@ func (w *world) subject(id message.CompanyID, m *message.Message) string {
 	return w.companyName(id)
 }
 
-func (w *world) cellAt(h *holding, m *message.Message) string {
+func (w *world) cellAt(h *allocation, m *message.Message) string {
 	for _, x := range w.shared {
 		if x.h == h {
 			if _, at := h.bytesAt(x.which, m.Op); at.Address == m.Address {
@@ -134,7 +134,7 @@ func (w *world) story() []string {
 		about = w.failure.about
 	}
 	var out []string
-	for _, l := range w.tale {
+	for _, l := range w.storyLines {
 		switch {
 		case about == "", l.about == "", l.about == about:
 		case strings.HasPrefix(about, "register "):

@@ -11,64 +11,64 @@ import (
 
 // Times of the simulation are milliseconds of nobody's clock.
 const (
-	calmUntil    = 120     // the shared allocations are made before the faults begin
-	troubleUntil = 2600    // and this is when they end
-	patience     = 60_000  // for everything to come to an end after that
-	maxEvents    = 400_000 // of one history
+	faultsStartAt = 120     // the shared allocations are made before the faults begin
+	faultsEndAt   = 2600    // and this is when they end
+	finishTimeout = 60_000  // for everything to come to an end after that
+	maxEvents     = 400_000 // of one history
 )
 
 // world is a whole cluster and its users: one goroutine, one queue of what is to happen, one generator of
 // dice.
 type world struct {
-	cfg    Config
-	faults Faults
-	dice   *rand.Rand
-	now    int64
-	seq    uint64
-	queue  queue
-	events int
-	hash   uint64
-	calm   bool // no faults, now
+	cfg       Config
+	faults    Faults
+	rng       *rand.Rand
+	now       int64
+	seq       uint64
+	queue     eventQueue
+	events    int
+	hash      uint64
+	faultFree bool // no faults, now
 
-	plan    *message.Directory // that the cluster begins with
-	nodes   []*node
-	groups  []*group // by company; the first is the directory's
-	clients []*client
-	admin   *session // of the person who changes members and replaces disks
-	places  map[place][][]message.Member
-	shared  []*cell // 8 bytes that all clients use
-	numbers uint64  // last value written: each is written once
-	keys    uint64  // last key of a node that joins
-	names   uint64  // last client id given
-	origins uint64  // last origin of batches given
+	plan         *message.Directory // that the cluster begins with
+	nodes        []*node
+	groups       []*group // by company; the first is the directory's
+	clients      []*client
+	admin        *session // of the person who changes members and replaces disks
+	placements   map[placementKey][][]message.Member
+	shared       []*cell // 8 bytes that all clients use
+	lastValue    uint64  // last value written: each is written once
+	lastNodeKey  uint64  // last key of a node that joins
+	lastClientID uint64  // last client id given
+	lastOrigin   uint64  // last origin of batches given
 
 	upgradeAt int64 // when the first node begins to propose in the latest format
 
 	ops, unknown int
-	deeds        Deeds
-	late         lateness
+	stats        Deeds
+	late         lateTracker
 	history      []record
-	holdings     []*holding // allocations as their users know them
-	lostMallocs  []*holding // asked for, outcome unknown
+	allocations  []*allocation // allocations as their users know them
+	lostMallocs  []*allocation // asked for, outcome unknown
 	// strays were written to allocations that are freed, by clients that never heard of the end: a late one
 	// may still be done, to whatever has the address by then.
-	strays     []uint64
-	dismissing bool               // a node; one at a time, so that enough stay
-	nextOf     *message.Directory // what next has answered last
-	nextDead   uint64
-	nextIs     ring.Change
-	paused     []func() // reads that were stopped half-way
-	album      *album   // where snapshots are taken
-	bank       *bank
-	desk       *desk
-	sheet      *sheet
-	failure    *failure // the first
-	tale       []line
-	buffer     bytes.Buffer // of snapshots on their way from disk to memory
+	lateWrites   []uint64
+	removingNode bool               // a node; one at a time, so that enough stay
+	nextOf       *message.Directory // what next has answered last
+	nextDead     uint64
+	nextIs       ring.Change
+	paused       []func()          // reads that were stopped half-way
+	snapshots    *snapshotWorkload // where snapshots are taken
+	bank         *bank
+	edits        *editWorkload
+	doc          *sharedDoc
+	failure      *failure // the first
+	storyLines   []storyLine
+	buffer       bytes.Buffer // of snapshots on their way from disk to memory
 }
 
 // place is where a register lies in one epoch.
-type place struct {
+type placementKey struct {
 	epoch uint64
 	id    message.RegisterID
 }
@@ -79,30 +79,30 @@ type failure struct {
 }
 
 // line is one line of the story.
-type line struct {
+type storyLine struct {
 	at    int64
 	about string // what it concerns; "" concerns everything
 	text  string
 }
 
 func newWorld(c Config) *world {
-	w := &world{cfg: c, dice: rand.New(rand.NewPCG(c.Seed, c.Salt)), calm: true, hash: 0xcbf29ce484222325,
-		places: map[place][][]message.Member{}}
-	w.sheet = &sheet{w: w, done: map[string]*deedOf{}, sigs: map[string]bool{}}
+	w := &world{cfg: c, rng: rand.New(rand.NewPCG(c.Seed, c.Salt)), faultFree: true, hash: 0xcbf29ce484222325,
+		placements: map[placementKey][][]message.Member{}}
+	w.doc = &sharedDoc{w: w, edits: map[string]*appliedEdit{}, sigs: map[string]bool{}}
 	w.chooseFormat()
-	w.cast()
+	w.chooseScenario()
 	return w
 }
 
 // cast has the seed choose who plays. Its dice do not depend on the salt.
-func (w *world) cast() {
+func (w *world) chooseScenario() {
 	d := rand.New(rand.NewPCG(w.cfg.Seed, 0xca57))
 	w.faults = Faults(d.Uint32())
 	if w.faults>>31 == 0 { // documents cost more than others
 		w.faults &^= Documents
 	}
 	w.faults = (w.faults&allFaults | w.cfg.with) &^ w.cfg.Without
-	w.late = newLateness(w.faults)
+	w.late = newLateTracker(w.faults)
 	nodes, companies := 3+d.IntN(3), 2+d.IntN(2)
 	if w.faults&Wide != 0 {
 		companies++ // one is full of what all share
@@ -119,13 +119,13 @@ func (w *world) cast() {
 		settings.Memory *= 6 // values of keys take a stretch in each company
 	}
 	w.plan = ring.Plan(settings, nil)
-	w.found()
+	w.createCluster()
 	w.say("", "%d nodes, %d companies of %d owners, registers on %d; faults: %s", nodes, companies, len(w.plan.Companies[1].Owners),
 		settings.RegisterReplicas, w.faults)
 }
 
 // found makes the nodes and the companies of the plan.
-func (w *world) found() {
+func (w *world) createCluster() {
 	for i := range w.plan.Nodes {
 		w.nodes = append(w.nodes, newNode(w, message.NodeID(i)))
 	}
@@ -136,50 +136,50 @@ func (w *world) found() {
 		n.start()
 	}
 	w.admin = w.newSession("the admin")
-	w.openDesk()
+	w.openEdits()
 }
 
 // has says whether a class of faults is on, now.
-func (w *world) has(f Faults) bool { return !w.calm && w.faults&f != 0 }
+func (w *world) has(f Faults) bool { return !w.faultFree && w.faults&f != 0 }
 
 // odds is true once in n times.
-func (w *world) odds(n int) bool { return w.dice.IntN(n) == 0 }
+func (w *world) oneIn(n int) bool { return w.rng.IntN(n) == 0 }
 
 // in has something happen after a time.
-func (w *world) in(after int64, do func()) {
+func (w *world) after(after int64, do func()) {
 	w.seq++
-	w.queue.push(happening{w.now + after, w.seq, do})
+	w.queue.push(event{w.now + after, w.seq, do})
 }
 
 // moment is a time of its own for each call and return: what ends before something begins has the smaller one.
-func (w *world) moment() int64 {
+func (w *world) stamp() int64 {
 	w.seq++
 	return int64(w.seq)
 }
 
 // carry is the network: it may lose what it is given, keep it long, or bring it twice, which it says.
-func (w *world) carry(do func()) (twice bool) {
-	if w.has(Loss) && w.odds(16) {
+func (w *world) transmit(do func()) (twice bool) {
+	if w.has(Loss) && w.oneIn(16) {
 		return false
 	}
-	w.in(w.delay(), do)
-	if w.has(Twice) && w.odds(10) {
-		w.in(w.delay(), do)
+	w.after(w.delay(), do)
+	if w.has(Twice) && w.oneIn(10) {
+		w.after(w.delay(), do)
 		return true
 	}
 	return false
 }
 
 func (w *world) delay() int64 {
-	if w.has(Tail) && w.odds(12) {
-		return 1 + w.dice.Int64N(400)
+	if w.has(Tail) && w.oneIn(12) {
+		return 1 + w.rng.Int64N(400)
 	}
-	return 1 + w.dice.Int64N(8)
+	return 1 + w.rng.Int64N(8)
 }
 
 // run lets things happen until it is over.
 func (w *world) run(over func() bool) bool {
-	deadline := w.now + patience
+	deadline := w.now + finishTimeout
 	for !over() {
 		if len(w.queue) == 0 || w.now > deadline || w.events > maxEvents {
 			return false
@@ -196,14 +196,14 @@ func (w *world) run(over func() bool) bool {
 }
 
 // until lets things happen up to a time.
-func (w *world) until(t int64) bool {
+func (w *world) runUntil(t int64) bool {
 	reached := false
-	w.in(t-w.now, func() { reached = true })
+	w.after(t-w.now, func() { reached = true })
 	return w.run(func() bool { return reached })
 }
 
 // mix takes part of what happens into the trace.
-func (w *world) mix(n ...uint64) {
+func (w *world) trace(n ...uint64) {
 	h := w.hash
 	for _, x := range n {
 		h = (h ^ x) * 0x100000001b3
@@ -215,7 +215,7 @@ func (w *world) mix(n ...uint64) {
 // say writes a line of the story. Callers on the hot path ask for Tell first.
 func (w *world) say(about, format string, args ...any) {
 	if w.cfg.Tell {
-		w.tale = append(w.tale, line{w.now, about, fmt.Sprintf(format, args...)})
+		w.storyLines = append(w.storyLines, storyLine{w.now, about, fmt.Sprintf(format, args...)})
 	}
 }
 
@@ -230,24 +230,24 @@ func (w *world) fail(check, about, format string, args ...any) {
 func (w *world) directory() *message.Directory { return w.groups[0].truth.Current() }
 
 // where are the replicas of a register.
-func (w *world) where(c message.Registers, id message.RegisterID) [][]message.Member {
-	key := place{c.Epoch, id}
-	g, ok := w.places[key]
+func (w *world) replicasOf(c message.Registers, id message.RegisterID) [][]message.Member {
+	key := placementKey{c.Epoch, id}
+	g, ok := w.placements[key]
 	if !ok {
 		g = ring.Groups(c, ring.Shard(id))
-		w.places[key] = g
+		w.placements[key] = g
 	}
 	return g
 }
 
 // name gives a client id that was never given before.
-func (w *world) name() (id message.ClientID) {
-	w.names++
-	id[0], id[1], id[15] = byte(w.names>>8), byte(w.names), 1
+func (w *world) newClientID() (id message.ClientID) {
+	w.lastClientID++
+	id[0], id[1], id[15] = byte(w.lastClientID>>8), byte(w.lastClientID), 1
 	return id
 }
 
-func (w *world) value() uint64 {
-	w.numbers++
-	return w.numbers
+func (w *world) newValue() uint64 {
+	w.lastValue++
+	return w.lastValue
 }

@@ -7,43 +7,43 @@ import (
 )
 
 // doubt is an answer to a reading that waits for transactions: what package client does in certain.
-func (c *call) doubt(from message.NodeID, a *message.Message) {
+func (c *call) resolveRead(from message.NodeID, a *message.Message) {
 	doubts, err := message.ParseDoubts(a.Data[a.Size:])
 	if err != nil {
 		c.s.w.fail("SIM9", aboutBank, "%v", err)
 	}
 	c.try++ // nothing else is asked meanwhile
-	c.ask(from, a, doubts)
+	c.askHomes(from, a, doubts)
 }
 
 // ask asks the homes of the transactions. If none has committed, what was read is right; if one has, that is done first.
-func (c *call) ask(from message.NodeID, a *message.Message, doubts []message.Doubt) {
+func (c *call) askHomes(from message.NodeID, a *message.Message, doubts []message.Doubt) {
 	w := c.s.w
 	for len(doubts) > 0 && slices.Contains(c.ended, doubts[0].Txn) {
 		doubts = doubts[1:]
 	}
-	if len(doubts) == 0 || w.cfg.planted == believesOwner {
+	if len(doubts) == 0 || w.cfg.planted == homeNotAsked {
 		sure := *a
 		sure.Status, sure.Data = message.Done, a.Data[:a.Size]
-		c.hears(from, &sure)
+		c.accept(from, &sure)
 		return
 	}
-	w.did(doubted)
+	w.count(statInDoubtRead)
 	m := message.New(message.LOOK)
 	m.Txn = doubts[0].Txn
 	again := func() { c.attempt(from) }
 	c.s.do(doubts[0].Home, m, max(c.until-w.now, 1), func(said *message.Message, _ bool) {
 		switch {
-		case c.over:
+		case c.finished:
 		case said == nil:
 			again()
 		case said.Value == 1:
-			c.s.tellAll(message.FULFIL, m.Txn, []message.CompanyID{c.company}, max(c.until-w.now, 1), func(bool) { again() })
-		case said.Value == 2 && w.cfg.planted != believesOver:
+			c.s.sendAll(message.FULFIL, m.Txn, []message.CompanyID{c.company}, max(c.until-w.now, 1), func(bool) { again() })
+		case said.Value == 2 && w.cfg.planted != noRereadAfterFinish:
 			c.ended = append(c.ended, m.Txn)
 			again()
 		default:
-			c.ask(from, a, doubts[1:])
+			c.askHomes(from, a, doubts[1:])
 		}
 	})
 }

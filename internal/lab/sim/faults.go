@@ -8,27 +8,27 @@ import (
 )
 
 // trouble breaks something, has it mended later, and comes again.
-func (w *world) trouble() {
-	if w.calm {
+func (w *world) injectFault() {
+	if w.faultFree {
 		return
 	}
-	w.in(10+w.dice.Int64N(160), w.trouble)
-	n := w.nodes[w.dice.IntN(len(w.nodes))]
-	long := 20 + w.dice.Int64N(400)
-	if w.faults&Replace != 0 && w.odds(4) {
+	w.after(10+w.rng.Int64N(160), w.injectFault)
+	n := w.nodes[w.rng.IntN(len(w.nodes))]
+	long := 20 + w.rng.Int64N(400)
+	if w.faults&Replace != 0 && w.oneIn(4) {
 		long += 900
 	}
-	switch w.dice.IntN(10) {
+	switch w.rng.IntN(10) {
 	case 0:
 		if w.has(Crash) && n.up {
 			n.crash(long)
 		}
 	case 1:
-		if w.has(Power) && w.odds(3) {
+		if w.has(Power) && w.oneIn(3) {
 			w.say("", "the power fails")
 			for _, n := range w.nodes {
 				if n.up {
-					n.crash(long + w.dice.Int64N(50))
+					n.crash(long + w.rng.Int64N(50))
 				}
 			}
 		}
@@ -41,13 +41,13 @@ func (w *world) trouble() {
 			n.isolate(long)
 		}
 	case 4:
-		if w.has(Disk) && n.up && w.mayLose(n) {
+		if w.has(Disk) && n.up && w.mayLoseDisk(n) {
 			w.say("", "node %s loses its disk", n.id)
-			n.lose()
+			n.loseDisk()
 		}
 	case 5:
 		if w.has(Members) {
-			w.change()
+			w.changeRegisterMembers()
 		}
 	case 8:
 		if w.has(Join) && len(w.nodes) < 8 {
@@ -55,22 +55,22 @@ func (w *world) trouble() {
 		}
 	case 9:
 		if w.has(Leave) {
-			w.dismiss(n)
+			w.removeNode(n)
 		}
 	default:
-		if w.has(Death) && w.odds(2) {
-			w.clients[w.dice.IntN(len(w.clients))].die()
+		if w.has(Death) && w.oneIn(2) {
+			w.clients[w.rng.IntN(len(w.clients))].die()
 		}
 	}
 }
 
 func (n *node) crash(long int64) {
 	w := n.w
-	w.mix(7, uint64(w.now), uint64(n.id))
+	w.trace(7, uint64(w.now), uint64(n.id))
 	w.say("", "node %s crashes", n.id)
 	n.stop()
 	run := n.run
-	w.in(long, func() {
+	w.after(long, func() {
 		if n.run == run {
 			n.revive()
 		}
@@ -78,7 +78,7 @@ func (n *node) crash(long int64) {
 }
 
 func (n *node) revive() {
-	if !n.up && !n.retiring && !n.coming && !n.gone() {
+	if !n.up && !n.retiring && !n.admitted && !n.gone() {
 		n.w.say("", "node %s restarts", n.id)
 		n.start()
 	}
@@ -88,7 +88,7 @@ func (n *node) freeze(long int64) {
 	n.w.say("", "node %s pauses", n.id)
 	n.frozen, n.frozenAt = true, n.w.now
 	run := n.run
-	n.w.in(long, func() {
+	n.w.after(long, func() {
 		if n.run == run {
 			n.thaw()
 		}
@@ -102,13 +102,13 @@ func (n *node) thaw() {
 	}
 	n.w.say("", "node %s resumes", n.id)
 	n.frozen = false
-	n.stood += n.w.now - n.frozenAt
-	if n.w.now-n.frozenAt > gapLeast {
-		n.gaps++
+	n.frozenFor += n.w.now - n.frozenAt
+	if n.w.now-n.frozenAt > minStall {
+		n.stalls++
 	}
-	held := n.held
-	n.held = nil
-	n.w.dice.Shuffle(len(held), func(i, j int) { held[i], held[j] = held[j], held[i] })
+	held := n.deferred
+	n.deferred = nil
+	n.w.rng.Shuffle(len(held), func(i, j int) { held[i], held[j] = held[j], held[i] })
 	for _, do := range held {
 		do()
 	}
@@ -117,7 +117,7 @@ func (n *node) thaw() {
 func (n *node) isolate(long int64) {
 	n.w.say("", "node %s is partitioned from the others", n.id)
 	n.cutOff = true
-	n.w.in(long, n.rejoin)
+	n.w.after(long, n.rejoin)
 }
 
 func (n *node) rejoin() {
@@ -130,7 +130,7 @@ func (n *node) rejoin() {
 // heal ends all trouble.
 func (w *world) heal() {
 	w.say("", "all faults are healed")
-	w.calm, w.sheet.healed = true, w.now
+	w.faultFree, w.doc.healed = true, w.now
 	for _, n := range w.nodes {
 		n.rejoin()
 		n.thaw()
@@ -140,7 +140,7 @@ func (w *world) heal() {
 
 // mayLose says whether the promises hold without this disk: a majority of each company's voters stays, of a
 // register's old replicas as many as meet every quorum, of its new ones a quorum.
-func (w *world) mayLose(n *node) bool {
+func (w *world) mayLoseDisk(n *node) bool {
 	for _, o := range n.owners {
 		if o.lost {
 			continue
@@ -158,14 +158,14 @@ func (w *world) mayLose(n *node) bool {
 		return false
 	}
 	c := w.directory().Registers
-	for i := range registers {
-		groups := w.where(c, registerAt(i))
+	for i := range numRegisters {
+		groups := w.replicasOf(c, registerAt(i))
 		for k, g := range groups {
 			need := register.Meets(len(g))
 			if k > 0 {
 				need = register.Quorum(len(g))
 			}
-			if w.left(g, n) < need {
+			if w.survivors(g, n) < need {
 				return false
 			}
 		}
@@ -174,7 +174,7 @@ func (w *world) mayLose(n *node) bool {
 }
 
 // left is how many of a group would still have their disks without a node's.
-func (w *world) left(group []message.Member, without *node) (count int) {
+func (w *world) survivors(group []message.Member, without *node) (count int) {
 	for _, x := range group {
 		if n := w.nodes[x.Node]; n != without && n.incarnation == x.Incarnation {
 			count++
@@ -184,7 +184,7 @@ func (w *world) left(group []message.Member, without *node) (count int) {
 }
 
 // settled says whether nothing is under way that the cluster does by itself.
-func (w *world) settled() bool {
+func (w *world) clusterIdle() bool {
 	d := w.directory()
 	if len(d.Registers.Next) > 0 {
 		return false
@@ -194,18 +194,18 @@ func (w *world) settled() bool {
 			return false
 		}
 		for _, o := range g.owners {
-			if o.over() {
+			if o.defunct() {
 				continue
 			}
-			if !o.up() || o.applied < g.length() || len(o.queue)+len(o.flying) > 0 || o.heap != nil && len(o.heap.Pending()) > 0 {
+			if !o.up() || o.applied < g.length() || len(o.queue)+len(o.inFlight) > 0 || o.heap != nil && len(o.heap.Pending()) > 0 {
 				return false
 			}
 		}
 	}
-	return !slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.gone() && (n.retiring || !n.up) }) && w.complete()
+	return !slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.gone() && (n.retiring || !n.up) }) && w.directoryConverged()
 }
 
 // complete says whether the directory is as it should be.
-func (w *world) complete() bool {
-	return !w.growing() || w.next(w.directory(), 0).Op == message.NONE
+func (w *world) directoryConverged() bool {
+	return !w.dynamicMembership() || w.nextChange(w.directory(), 0).Op == message.NONE
 }

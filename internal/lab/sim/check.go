@@ -11,14 +11,14 @@ import (
 )
 
 // kind is what an operation does to 8 bytes.
-type kind uint8
+type opKind uint8
 
 const (
-	reads kind = iota
-	writes
-	swaps // if the word is old
-	adds
-	reverts // the word has again what the log has, because its newer value is lost with a holder
+	opRead opKind = iota
+	opWrite
+	opSwap // if the word is old
+	opAdd
+	opRevert // the word has again what the log has, because its newer value is lost with a holder
 )
 
 // record is one operation of the history: what was asked, what came of it and when. One of unknown outcome
@@ -26,7 +26,7 @@ const (
 type record struct {
 	about     string // the word, counter or register
 	client    string
-	kind      kind
+	kind      opKind
 	old, in   uint64
 	out       uint64 // what was read; of swaps and adds, what was there before
 	yes       bool   // swaps: it was done
@@ -35,13 +35,13 @@ type record struct {
 
 func (r record) what() string {
 	switch r.kind {
-	case writes:
+	case opWrite:
 		return fmt.Sprintf("write %d to %s", r.in, r.about)
-	case swaps:
+	case opSwap:
 		return fmt.Sprintf("replace %d with %d in %s", r.old, r.in, r.about)
-	case adds:
+	case opAdd:
 		return fmt.Sprintf("add %d to %s", r.in, r.about)
-	case reverts:
+	case opRevert:
 		return fmt.Sprintf("revert to %d in %s", r.in, r.about)
 	}
 	return "read " + r.about
@@ -51,33 +51,33 @@ func (r record) String() string {
 	switch {
 	case r.ret == 0:
 		return r.what() + " (outcome unknown)"
-	case r.kind == writes, r.kind == reverts:
+	case r.kind == opWrite, r.kind == opRevert:
 		return r.what() + ", done"
-	case r.kind == swaps && !r.yes:
+	case r.kind == opSwap && !r.yes:
 		return fmt.Sprintf("%s, which held %d", r.what(), r.out)
-	case r.kind == swaps:
+	case r.kind == opSwap:
 		return r.what() + ", done"
 	}
 	return fmt.Sprintf("%s, which held %d", r.what(), r.out)
 }
 
-func (w *world) keep(r record) { w.history = append(w.history, r) }
+func (w *world) addRecord(r record) { w.history = append(w.history, r) }
 
-var actions = [...]history.Action{reads: history.Read, writes: history.Write, swaps: history.Swap, adds: history.Add, reverts: history.Write}
+var actions = [...]history.Action{opRead: history.Read, opWrite: history.Write, opSwap: history.Swap, opAdd: history.Add, opRevert: history.Write}
 
 func (r *record) op() history.Op {
-	return history.Op{Do: actions[r.kind], Old: r.old, Arg: r.in, Got: r.out, Swapped: r.yes, Call: r.call, Return: returned(r.ret), Unknown: r.ret == 0}
+	return history.Op{Do: actions[r.kind], Old: r.old, Arg: r.in, Got: r.out, Swapped: r.yes, Call: r.call, Return: returnStamp(r.ret), Unknown: r.ret == 0}
 }
 
 // returned converts the simulator's time of a return, which is 0 if there was none, to a stamp.
-func returned(ret int64) int64 { return cmp.Or(ret, history.Forever) }
+func returnStamp(ret int64) int64 { return cmp.Or(ret, history.Forever) }
 
 // judgeTime is how long one history may be judged. Longer means that nobody knows, which is a failure.
-const judgeTime = 20 * time.Second
+const checkTimeout = 20 * time.Second
 
 // judge checks that each word, counter and register behaved as if one operation had been done after the
 // other (SIM1, SIM2). One thread does it, so that a history costs what it costs wherever it is played.
-func (w *world) judge() {
+func (w *world) checkLinearizable() {
 	parts := map[string][]*record{}
 	for i := range w.history {
 		r := &w.history[i]
@@ -89,7 +89,7 @@ func (w *world) judge() {
 		for _, r := range parts[name] {
 			ops = append(ops, r.op())
 		}
-		if got := history.CheckCell(ops, judgeTime); got != history.Legal {
+		if got := history.CheckCell(ops, checkTimeout); got != history.Legal {
 			check := "SIM2"
 			if name[0] == 'r' {
 				check = "SIM1"
@@ -100,7 +100,7 @@ func (w *world) judge() {
 }
 
 // sums checks the counters (SIM6): what was acknowledged is there once, and what is there was asked for.
-func (w *world) sums(final map[*cell]uint64) {
+func (w *world) checkCounters(final map[*cell]uint64) {
 	for _, x := range w.shared {
 		if !x.counter {
 			continue

@@ -9,23 +9,23 @@ import (
 )
 
 // notes keeps what an entry has made of the document, for those who ask: internal/server/documents/feed.go.
-func (o *owner) notes(a *company.Applied) {
-	if o.heap == nil || o.g.w.faults&Documents == 0 || o.g.id != o.g.w.sheet.company {
+func (o *owner) recordFeed(a *company.Applied) {
+	if o.heap == nil || o.g.w.faults&Documents == 0 || o.g.id != o.g.w.doc.company {
 		return
 	}
 	for _, k := range a.Keys {
 		if k.Key == documentID {
-			o.news = append(o.news, message.FeedRow{Key: []byte(k.Key), Index: o.applied, Version: k.Version, Before: k.Before, Edit: k.Edit})
+			o.feed = append(o.feed, message.FeedRow{Key: []byte(k.Key), Index: o.applied, Version: k.Version, Before: k.Before, Edit: k.Edit})
 		}
 	}
 }
 
 // newsSince are the changes behind an entry, and up to which one they are told. lost says that nobody knows.
-func (o *owner) newsSince(cursor uint64) (rows []message.FeedRow, next uint64, lost bool) {
-	if cursor == 0 || cursor < o.newsOf {
+func (o *owner) feedSince(cursor uint64) (rows []message.FeedRow, next uint64, lost bool) {
+	if cursor == 0 || cursor < o.feedStart {
 		return nil, o.applied, cursor != 0
 	}
-	for _, r := range o.news {
+	for _, r := range o.feed {
 		if r.Index > cursor {
 			rows = append(rows, r)
 		}
@@ -34,7 +34,7 @@ func (o *owner) newsSince(cursor uint64) (rows []message.FeedRow, next uint64, l
 }
 
 // editIn finds the edit of a CHANGE.
-func editIn(data []byte) (items []message.Item, at int) {
+func findEdit(data []byte) (items []message.Item, at int) {
 	items, _ = message.ParseItems(data)
 	for i := range items {
 		if items[i].Kind == message.EditKey {
@@ -45,8 +45,8 @@ func editIn(data []byte) (items []message.Item, at int) {
 }
 
 // renamed is a CHANGE whose edit has another id in each entry: a planted bug.
-func renamed(data []byte, index uint64) []byte {
-	items, at := editIn(data)
+func withUniqueEditID(data []byte, index uint64) []byte {
+	items, at := findEdit(data)
 	if at < 0 {
 		return data
 	}
@@ -64,11 +64,11 @@ func renamed(data []byte, index uint64) []byte {
 }
 
 // acknowledgeEdit answers an edit by what this owner has: a planted bug.
-func (o *owner) acknowledgeEdit(q *waiting) {
+func (o *owner) acknowledgeEdit(q *request) {
 	if q.m.Op != message.CHANGE || o.heap == nil {
 		return
 	}
-	items, at := editIn(q.m.Data)
+	items, at := findEdit(q.m.Data)
 	if at < 0 {
 		return
 	}

@@ -13,14 +13,14 @@ import (
 // word is greater than the one before it, nor smaller by more than 1; and somebody who takes snapshots meanwhile.
 //
 //	hold all ─▶ all stand still ─▶ cut all, twice ─▶ each owner draws what it has ─▶ SIM14
-type album struct {
+type snapshotWorkload struct {
 	w        *world
 	counter  *session
 	taker    *session
 	words    []message.Addr // each in a company of its own
 	busy     int            // counter and taker, while they do something
-	shelf    *image.Shelf
-	images   map[cut]image.Name // that the first owner drew
+	chunks   *image.Shelf
+	trees    map[cut]image.Name // that the first owner drew
 	memories map[cut]image.Name // and in it the company's bytes, whichever entry has cut it
 	attempts uint64
 }
@@ -33,30 +33,30 @@ type cut struct {
 }
 
 const (
-	holdLong = 150 // for which a company is held at most
-	snapTime = 600 // for one step of a snapshot
+	maxHoldTime     = 150 // for which a company is held at most
+	snapStepTimeout = 600 // for one step of a snapshot
 )
 
 // open allocates the words, in calm, and has both begin.
-func (w *world) open() {
-	w.album = &album{w: w, shelf: image.NewShelf(), images: map[cut]image.Name{}, memories: map[cut]image.Name{}, counter: w.newSession("the counter"), taker: w.newSession("the snapshot client")}
-	w.album.allocate(1)
+func (w *world) startSnapshots() {
+	w.snapshots = &snapshotWorkload{w: w, chunks: image.NewShelf(), trees: map[cut]image.Name{}, memories: map[cut]image.Name{}, counter: w.newSession("the counter"), taker: w.newSession("the snapshot client")}
+	w.snapshots.allocate(1)
 }
 
-func (a *album) allocate(id int) {
+func (a *snapshotWorkload) allocate(id int) {
 	if id == len(a.w.plan.Companies) {
 		a.count(0)
-		a.pause()
+		a.scheduleTake()
 		return
 	}
 	m := message.New(message.MALLOC)
 	m.Size = 8
 	a.busy++
-	a.counter.do(message.CompanyID(id), m, forEver, func(r *message.Message, _ bool) {
+	a.counter.do(message.CompanyID(id), m, noTimeout, func(r *message.Message, _ bool) {
 		a.busy--
 		if r.Status == message.Done { // one that is full has no word
-			h := &holding{name: "a word of the counter", size: 8, at: r.Address, blocks: r.Blocks, shared: true}
-			a.w.hold(h)
+			h := &allocation{name: "a word of the counter", size: 8, at: r.Address, blocks: r.Blocks, shared: true}
+			a.w.addAllocation(h)
 			a.words = append(a.words, r.Address)
 		}
 		a.allocate(id + 1)
@@ -64,15 +64,15 @@ func (a *album) allocate(id int) {
 }
 
 // count adds 1 to a word, and then to the next.
-func (a *album) count(i int) {
-	if len(a.words) < 2 || a.w.now > troubleUntil && i == 0 {
+func (a *snapshotWorkload) count(i int) {
+	if len(a.words) < 2 || a.w.now > faultsEndAt && i == 0 {
 		return
 	}
 	id, _ := a.words[i].Company()
 	m := message.New(message.ADD)
 	m.Address, m.Value = a.words[i], 1
 	a.busy++
-	a.counter.do(id, m, forEver, func(r *message.Message, _ bool) {
+	a.counter.do(id, m, noTimeout, func(r *message.Message, _ bool) {
 		a.busy--
 		if r.Status != message.Done {
 			a.w.fail("SIM9", "", "the counter's add at %s failed with %s: %s", a.words[i], r.Status, r.Text)
@@ -82,26 +82,26 @@ func (a *album) count(i int) {
 	})
 }
 
-func (a *album) pause() {
-	a.w.in(50+a.w.dice.Int64N(200), func() {
-		if a.w.now < troubleUntil {
+func (a *snapshotWorkload) scheduleTake() {
+	a.w.after(50+a.w.rng.Int64N(200), func() {
+		if a.w.now < faultsEndAt {
 			a.take()
 		}
 	})
 }
 
 // take is what Heap.Snap does. A step that fails in one company makes the attempt void.
-func (a *album) take() {
+func (a *snapshotWorkload) take() {
 	a.attempts++
 	token := a.attempts
 	a.busy++
 	done := func(ok bool) {
 		a.busy--
 		if ok {
-			a.w.did(snapped)
-			a.judge(token)
+			a.w.count(statSnapshotTaken)
+			a.check(token)
 		}
-		a.pause()
+		a.scheduleTake()
 	}
 	if a.w.cfg.planted == cutEarly { // who is held is cut, whatever the others do
 		left, good := len(a.words), true
@@ -133,7 +133,7 @@ func (a *album) take() {
 }
 
 // all has all companies take a step.
-func (a *album) all(token, step uint64, end func(ok bool)) {
+func (a *snapshotWorkload) all(token, step uint64, end func(ok bool)) {
 	left, good := len(a.words), true
 	if left == 0 {
 		end(false)
@@ -149,14 +149,14 @@ func (a *album) all(token, step uint64, end func(ok bool)) {
 	}
 }
 
-func (a *album) step(at message.Addr, token, step uint64, end func(ok bool)) {
+func (a *snapshotWorkload) step(at message.Addr, token, step uint64, end func(ok bool)) {
 	id, _ := at.Company()
 	m := message.New(message.SNAP)
 	m.Token, m.Value = token, step
 	if step == message.SnapHold {
-		m.Length = holdLong
+		m.Length = maxHoldTime
 	}
-	a.taker.do(id, m, snapTime, func(r *message.Message, _ bool) {
+	a.taker.do(id, m, snapStepTimeout, func(r *message.Message, _ bool) {
 		if r != nil && r.Status == message.Stale && a.w.cfg.planted == cutLate && step != message.SnapLetGo {
 			a.step(at, token, message.SnapHold, func(bool) { a.step(at, token, step, end) })
 			return
@@ -166,10 +166,10 @@ func (a *album) step(at message.Addr, token, step uint64, end func(ok bool)) {
 }
 
 // drawn is what an owner does with what an entry has cut. All owners draw the same, and so does who cuts again during one hold.
-func (o *owner) drawn(all []company.Moment) {
-	a := o.g.w.album
+func (o *owner) buildTrees(all []company.Moment) {
+	a := o.g.w.snapshots
 	for _, m := range all {
-		name, im, err := m.Draw(a.shelf, &o.drawing)
+		name, im, err := m.Draw(a.chunks, &o.treeCache)
 		m.End()
 		if err != nil {
 			o.g.w.fail("SIM14", "", "node %s cannot build the chunk tree of company %s: %v", o.n.id, o.g.id, err)
@@ -179,21 +179,21 @@ func (o *owner) drawn(all []company.Moment) {
 		if im.Memory != nil {
 			memory = *im.Memory
 		}
-		if o.g.w.cfg.planted == indexDrawn {
+		if o.g.w.cfg.planted == indexInSnapshot {
 			binary.LittleEndian.PutUint64(memory[:], o.applied)
 		}
 		c := cut{o.g.id, m.Token, o.applied}
-		if !same(a.images, c, name) {
+		if !matchesFirst(a.trees, c, name) {
 			o.g.w.fail("SIM14", "", "node %s built a different chunk tree for company %s at entry %d than the first node that built one", o.n.id, o.g.id, o.applied)
 		}
-		if c.index = 0; !same(a.memories, c, memory) {
+		if c.index = 0; !matchesFirst(a.memories, c, memory) {
 			o.g.w.fail("SIM14", "", "company %s was held for snapshot %d, but node %s captured different bytes at entry %d than an earlier capture", o.g.id, m.Token, o.n.id, o.applied)
 		}
 	}
 }
 
 // same notes the first name, and says whether the others are the same.
-func same(all map[cut]image.Name, c cut, name image.Name) bool {
+func matchesFirst(all map[cut]image.Name, c cut, name image.Name) bool {
 	had, is := all[c]
 	if !is {
 		all[c], had = name, name
@@ -202,7 +202,7 @@ func same(all map[cut]image.Name, c cut, name image.Name) bool {
 }
 
 // judge reads the words of a snapshot.
-func (a *album) judge(token uint64) {
+func (a *snapshotWorkload) check(token uint64) {
 	var all []uint64
 	for _, at := range a.words {
 		id, _ := at.Company()
@@ -223,11 +223,11 @@ func (a *album) judge(token uint64) {
 	}
 }
 
-func (a *album) read(memory image.Name, off uint64) (uint64, error) {
+func (a *snapshotWorkload) read(memory image.Name, off uint64) (uint64, error) {
 	if memory == (image.Name{}) { // all bytes are zero
 		return 0, nil
 	}
-	page, err := image.PageAt(a.shelf, memory, off/message.PageSize)
+	page, err := image.PageAt(a.chunks, memory, off/message.PageSize)
 	var word [8]byte
 	if at := off % message.PageSize; uint64(len(page)) > at {
 		copy(word[:], page[at:])

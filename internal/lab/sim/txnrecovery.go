@@ -5,63 +5,63 @@ import (
 	"dmalloc/message"
 )
 
-const settleAfter = 180 // how long a transaction stands before an owner ends it
+const recoverAfter = 180 // how long a transaction stands before an owner ends it
 
 // seen is a transaction that was not at its end at some time.
-type seen struct {
+type pendingTxn struct {
 	key  company.PendingKey
 	at   int64
 	busy bool
 }
 
 // settle ends the transactions of a company led here that have stood for long: what node/watch.go does.
-func (o *owner) settle() {
+func (o *owner) recoverTxns() {
 	w := o.g.w
 	all := o.heap.Pending()
-	var next []seen
+	var next []pendingTxn
 	for i := range all {
-		s := seen{key: all[i].Key(), at: w.now}
-		for _, had := range o.seen {
+		s := pendingTxn{key: all[i].Key(), at: w.now}
+		for _, had := range o.pendingTxns {
 			if had.key == s.key {
 				s = had
 			}
 		}
-		if w.now-s.at >= settleAfter && !s.busy {
+		if w.now-s.at >= recoverAfter && !s.busy {
 			s.busy = true
-			o.end(&all[i])
+			o.recoverTxn(&all[i])
 		}
 		next = append(next, s)
 	}
-	o.seen = next
+	o.pendingTxns = next
 }
 
 // again says that an attempt to end a transaction is over, so that another one may follow.
-func (o *owner) again(key company.PendingKey) {
-	for i := range o.seen {
-		if o.seen[i].key == key {
-			o.seen[i].busy = false
+func (o *owner) allowRetry(key company.PendingKey) {
+	for i := range o.pendingTxns {
+		if o.pendingTxns[i].key == key {
+			o.pendingTxns[i].busy = false
 		}
 	}
 }
 
-func (o *owner) end(p *company.Pending) {
+func (o *owner) recoverTxn(p *company.Pending) {
 	key, self := p.Key(), o.n.self
 	if p.State == message.Freeing {
-		self.release(o.g.id, p.Address, p.Txn, p.Blocks[1:], attemptLong, func(bool) { o.again(key) })
+		self.release(o.g.id, p.Address, p.Txn, p.Blocks[1:], backgroundTimeout, func(bool) { o.allowRetry(key) })
 		return
 	}
 	if len(p.Others) > 0 {
-		self.conclude(o.g.id, p.Txn, p.Others, attemptLong, func(bool) {
-			o.g.w.did(concluded)
-			o.again(key)
+		self.completeCommit(o.g.id, p.Txn, p.Others, backgroundTimeout, func(bool) {
+			o.g.w.count(statTxnCompleted)
+			o.allowRetry(key)
 		})
 		return
 	}
 	m := message.New(message.OUTCOME)
 	m.Txn = p.Txn
-	self.do(p.HomeCompany, m, attemptLong, func(a *message.Message, _ bool) {
+	self.do(p.HomeCompany, m, backgroundTimeout, func(a *message.Message, _ bool) {
 		if a == nil || a.Status != message.Done {
-			o.again(key)
+			o.allowRetry(key)
 			return
 		}
 		end := message.New(message.ABORT)
@@ -72,31 +72,31 @@ func (o *owner) end(p *company.Pending) {
 			}
 		}
 		end.Txn = p.Txn
-		self.do(o.g.id, end, attemptLong, func(*message.Message, bool) {
-			o.g.w.did(settled)
-			o.again(key)
+		self.do(o.g.id, end, backgroundTimeout, func(*message.Message, bool) {
+			o.g.w.count(statTxnRecovered)
+			o.allowRetry(key)
 		})
 	})
 }
 
 // conclude has the other companies do what they have pledged for a transaction that has committed, and then its home forget it.
-func (s *session) conclude(home message.CompanyID, txn message.Txn, others []message.CompanyID, patience int64, end func(ok bool)) {
-	s.tellAll(message.FULFIL, txn, others, patience, func(ok bool) {
+func (s *session) completeCommit(home message.CompanyID, txn message.Txn, others []message.CompanyID, timeout int64, end func(ok bool)) {
+	s.sendAll(message.FULFIL, txn, others, timeout, func(ok bool) {
 		if !ok {
 			end(false)
 			return
 		}
-		s.tellAll(message.FINISH, txn, []message.CompanyID{home}, patience, end)
+		s.sendAll(message.FINISH, txn, []message.CompanyID{home}, timeout, end)
 	})
 }
 
 // tellAll has companies do an operation that says nothing but the transaction.
-func (s *session) tellAll(op message.Op, txn message.Txn, to []message.CompanyID, patience int64, end func(ok bool)) {
+func (s *session) sendAll(op message.Op, txn message.Txn, to []message.CompanyID, timeout int64, end func(ok bool)) {
 	left, good := len(to), true
 	for _, c := range to {
 		m := message.New(op)
 		m.Txn = txn
-		s.do(c, m, patience, func(a *message.Message, _ bool) {
+		s.do(c, m, timeout, func(a *message.Message, _ bool) {
 			good = good && a != nil && a.Status == message.Done
 			if left--; left == 0 {
 				end(good)
@@ -106,12 +106,12 @@ func (s *session) tellAll(op message.Op, txn message.Txn, to []message.CompanyID
 }
 
 // release gives back the parts of a freed allocation and then its addresses.
-func (s *session) release(home message.CompanyID, a message.Addr, txn message.Txn, parts []message.Block, patience int64, end func(ok bool)) {
+func (s *session) release(home message.CompanyID, a message.Addr, txn message.Txn, parts []message.Block, timeout int64, end func(ok bool)) {
 	left, good := len(parts), true
 	for _, b := range parts {
 		m := message.New(message.DROP)
 		m.Txn = txn
-		s.do(b.Company, m, patience, func(r *message.Message, _ bool) {
+		s.do(b.Company, m, timeout, func(r *message.Message, _ bool) {
 			left--
 			good = good && r != nil && r.Status == message.Done
 			if left > 0 {
@@ -123,7 +123,7 @@ func (s *session) release(home message.CompanyID, a message.Addr, txn message.Tx
 			}
 			m := message.New(message.FINISH)
 			m.Txn, m.Address = txn, a
-			s.do(home, m, patience, func(r *message.Message, _ bool) { end(r != nil && r.Status == message.Done) })
+			s.do(home, m, timeout, func(r *message.Message, _ bool) { end(r != nil && r.Status == message.Done) })
 		})
 	}
 }

@@ -16,10 +16,10 @@ const (
 )
 
 // growing says whether nodes come, go, or are replaced in this history.
-func (w *world) growing() bool { return w.faults&(Join|Leave|Replace) != 0 }
+func (w *world) dynamicMembership() bool { return w.faults&(Join|Leave|Replace) != 0 }
 
 // silent is for how long a node has given no sign of life.
-func (n *node) silent() int64 {
+func (n *node) silentFor() int64 {
 	if n.up {
 		return 0
 	}
@@ -27,12 +27,12 @@ func (n *node) silent() int64 {
 }
 
 // grown makes the nodes and companies that are new in the directory.
-func (w *world) grown() {
+func (w *world) syncWithDirectory() {
 	d := w.directory()
 	for len(w.nodes) < len(d.Nodes) {
 		n := newNode(w, message.NodeID(len(w.nodes)))
-		n.dir, n.downAt, n.coming = d, w.now, true
-		n.keeper = newKeeper(n, message.Member{Node: n.id}, message.Registers{})
+		n.dir, n.downAt, n.admitted = d, w.now, true
+		n.registers = newRegisterReplica(n, message.Member{Node: n.id}, message.Registers{})
 		w.nodes = append(w.nodes, n)
 	}
 	for i := len(w.groups); i < len(d.Companies); i++ {
@@ -44,7 +44,7 @@ func (w *world) grown() {
 		}
 		g := newGroup(w, &c)
 		w.groups = append(w.groups, g)
-		w.did(founded)
+		w.count(statCompanyCreated)
 		for k, o := range g.owners {
 			if o.n.incarnation != c.Founders[k].Incarnation { // its disk is lost, and whoever planned this did not know yet
 				o.lost = true
@@ -57,10 +57,10 @@ func (w *world) grown() {
 
 // join takes another node in.
 func (w *world) join() {
-	w.keys++
+	w.lastNodeKey++
 	m := message.New(message.ADMIT)
-	m.Data = message.JSON(message.Node{Key: w.keys, Address: "there"})
-	w.admin.do(0, m, forEver, func(a *message.Message, _ bool) {
+	m.Data = message.JSON(message.Node{Key: w.lastNodeKey, Address: "there"})
+	w.admin.do(0, m, noTimeout, func(a *message.Message, _ bool) {
 		if a.Status == message.NoSuchNode {
 			return // it was dismissed, and has left, before anybody heard that it had been admitted
 		}
@@ -69,17 +69,17 @@ func (w *world) join() {
 			return
 		}
 		n := w.nodes[a.Value]
-		w.in(1+w.dice.Int64N(60), func() {
-			n.coming = false
+		w.after(1+w.rng.Int64N(60), func() {
+			n.admitted = false
 			n.revive()
-			w.did(joined)
+			w.count(statNodeJoined)
 		})
 	})
 }
 
 // dismiss has a node leave, if enough stay.
-func (w *world) dismiss(n *node) {
-	if w.dismissing {
+func (w *world) removeNode(n *node) {
+	if w.removingNode {
 		return
 	}
 	stay := 0
@@ -92,11 +92,11 @@ func (w *world) dismiss(n *node) {
 		return
 	}
 	w.say("", "the admin removes node %s", n.id)
-	w.dismissing = true
+	w.removingNode = true
 	m := message.New(message.DISMISS)
 	m.Value = uint64(n.id)
-	w.admin.do(0, m, forEver, func(a *message.Message, _ bool) {
-		w.dismissing = false
+	w.admin.do(0, m, noTimeout, func(a *message.Message, _ bool) {
+		w.removingNode = false
 		if a.Status != message.Done {
 			w.fail("SIM9", "", "the directory rejected the removal of node %s: %s", n.id, a.Text)
 		}
@@ -107,9 +107,9 @@ func (w *world) dismiss(n *node) {
 func (n *node) gone() bool { return n.w.directory().Nodes[n.id].Gone }
 
 // leaves ends a process that the directory needs no more.
-func (n *node) leaves() {
+func (n *node) exit() {
 	if n.up {
-		n.w.did(departed)
+		n.w.count(statNodeLeft)
 		n.w.say("", "node %s leaves permanently", n.id)
 		n.stop()
 		for _, o := range n.owners {
@@ -119,18 +119,18 @@ func (n *node) leaves() {
 }
 
 // plans has the directory's leader propose the next change.
-func (n *node) plans(o *owner) {
+func (n *node) proposeChange(o *owner) {
 	w := n.w
-	if !w.growing() || n.planning {
+	if !w.dynamicMembership() || n.planning {
 		return
 	}
 	dead := uint64(0)
 	for _, x := range w.nodes {
-		if w.faults&Replace != 0 && x.silent() >= replaceAfter {
+		if w.faults&Replace != 0 && x.silentFor() >= replaceAfter {
 			dead |= 1 << x.id
 		}
 	}
-	c := w.next(o.dir.Current(), dead)
+	c := w.nextChange(o.dir.Current(), dead)
 	m := message.New(c.Op)
 	switch c.Op {
 	case message.NONE:
@@ -148,16 +148,16 @@ func (n *node) plans(o *owner) {
 		w.say("", "node %s, which leads the directory, plans %s %s%d", n.id, c.Op, m.Data, m.Value)
 	}
 	n.planning = true
-	n.self.do(0, m, attemptLong, func(a *message.Message, _ bool) {
+	n.self.do(0, m, backgroundTimeout, func(a *message.Message, _ bool) {
 		n.planning = false
 		if a != nil && a.Status == message.Done && c.Op == message.MOVE {
-			w.did(migrated)
+			w.count(statMoveStarted)
 		}
 	})
 }
 
 // next is ring.Next, of which the last answer is remembered: it is asked far more often than the directory changes.
-func (w *world) next(d *message.Directory, dead uint64) ring.Change {
+func (w *world) nextChange(d *message.Directory, dead uint64) ring.Change {
 	if w.nextOf != d || w.nextDead != dead {
 		w.nextOf, w.nextDead = d, dead
 		w.nextIs = ring.Next(d, func(id message.NodeID) bool { return dead&(1<<id) != 0 })
@@ -166,14 +166,14 @@ func (w *world) next(d *message.Directory, dead uint64) ring.Change {
 }
 
 // sizes brings a company's capacity to what the directory says.
-func (o *owner) sizes() {
+func (o *owner) updateCapacity() {
 	c := o.n.dir.Company(o.g.id)
-	if !o.g.w.growing() || c == nil || o.heap.Sized(c.Capacity, directory.Latest) == o.heap.Status().Capacity {
+	if !o.g.w.dynamicMembership() || c == nil || o.heap.Sized(c.Capacity, directory.Latest) == o.heap.Status().Capacity {
 		return
 	}
 	m := message.New(message.CAPACITY)
 	m.Company, m.Value = o.g.id, c.Capacity
-	o.handle(waiting{m, func(*message.Message) {}})
+	o.handle(request{m, func(*message.Message) {}})
 }
 
 // members is what Raft has of a group.
@@ -184,7 +184,7 @@ func (g *group) members() ring.Members {
 			m.Voting[o.replica], m.Lost[o.replica] = o.n.id, o.lost
 		}
 	}
-	for _, s := range g.joining {
+	for _, s := range g.learners {
 		m.Joining[s.Replica] = s.Node
 	}
 	for _, r := range g.gone {
@@ -204,30 +204,30 @@ func (g *group) replica(id uint64) *owner {
 
 // mend brings a company that is led here nearer to what the directory wants, by ring.NextStep. Each change of members is
 // an entry of Raft's, which the group stands for: it is there at once, if there is a majority.
-func (o *owner) mend() {
+func (o *owner) reconcileMembers() {
 	g, w := o.g, o.g.w
 	c := o.n.dir.Company(g.id)
 	if c == nil || !c.Changing() {
 		return
 	}
 	for _, x := range c.Owners {
-		if s := w.nodes[x.Node].silent(); s >= suspectAfter && s < deadAfter {
+		if s := w.nodes[x.Node].silentFor(); s >= suspectAfter && s < deadAfter {
 			return
 		}
 	}
-	for g.leader == o && g.majority() && o.mine {
+	for g.leader == o && g.hasQuorum() && o.leading {
 		s := ring.NextStep(c, g.members(), o.replica, func(replica uint64) bool {
 			x := g.replica(replica)
 			return x != nil && x.up() && x.applied >= o.applied
-		}, func(id message.NodeID) bool { return w.nodes[id].silent() >= deadAfter })
+		}, func(id message.NodeID) bool { return w.nodes[id].silentFor() >= deadAfter })
 		if w.cfg.Tell && s.Kind != ring.Wait && s.Kind != ring.Settled {
 			w.say("", "node %s, which leads company %s: step %d of replica %d on node %s", o.n.id, g.id, s.Kind, s.Replica, s.Node)
 		}
 		switch s.Kind {
 		case ring.Join:
-			g.joining = append(g.joining, s)
+			g.learners = append(g.learners, s)
 		case ring.Promote:
-			g.unjoin(s.Replica)
+			g.dropLearner(s.Replica)
 			g.replica(s.Replica).voting = true
 		case ring.Remove:
 			g.remove(s.Replica)
@@ -240,10 +240,10 @@ func (o *owner) mend() {
 			if s.Kind == ring.Forget {
 				move.Node = message.NoNode
 			} else {
-				w.did(replaced)
+				w.count(statReplicaReplaced)
 			}
 			m.Data = message.JSON(move)
-			o.n.self.do(0, m, attemptLong, func(*message.Message, bool) {})
+			o.n.self.do(0, m, backgroundTimeout, func(*message.Message, bool) {})
 			return
 		default:
 			return
@@ -251,18 +251,18 @@ func (o *owner) mend() {
 	}
 }
 
-func (g *group) unjoin(replica uint64) {
-	g.joining = slices.DeleteFunc(g.joining, func(s ring.Step) bool { return s.Replica == replica })
+func (g *group) dropLearner(replica uint64) {
+	g.learners = slices.DeleteFunc(g.learners, func(s ring.Step) bool { return s.Replica == replica })
 }
 
 // remove takes a replica out of Raft for ever. It is not told.
 func (g *group) remove(replica uint64) {
-	g.unjoin(replica)
+	g.dropLearner(replica)
 	g.gone = append(g.gone, replica)
 	if o := g.replica(replica); o != nil {
 		o.voting, o.removed = false, true
 		if !o.lost {
-			g.w.did(removed)
+			g.w.count(statOwnerRemoved)
 		}
 	}
 	live := 0
@@ -282,12 +282,12 @@ func (g *group) remove(replica uint64) {
 
 // follows says whether Raft sends the log to an owner.
 func (o *owner) follows() bool {
-	return o.voting || slices.ContainsFunc(o.g.joining, func(s ring.Step) bool { return s.Replica == o.replica })
+	return o.voting || slices.ContainsFunc(o.g.learners, func(s ring.Step) bool { return s.Replica == o.replica })
 }
 
 // takeSeats starts the replicas that the directory gives this incarnation, and ends those that it does not list any
 // more.
-func (n *node) takeSeats() {
+func (n *node) applyAssignments() {
 	me := n.dir.Node(n.id)
 	if me.Incarnation != n.incarnation {
 		return
@@ -304,7 +304,7 @@ func (n *node) takeSeats() {
 	}
 	for i := range n.dir.Companies {
 		for _, seat := range n.dir.Companies[i].Owners {
-			if seat.Node != n.id || !seat.Joining || i >= len(n.w.groups) || n.w.groups[i].seat(n.id) != nil || n.w.groups[i].replica(seat.Replica) != nil {
+			if seat.Node != n.id || !seat.Joining || i >= len(n.w.groups) || n.w.groups[i].ownerOn(n.id) != nil || n.w.groups[i].replica(seat.Replica) != nil {
 				continue
 			}
 			o := newOwner(n.w.groups[i], n, seat.Replica)
@@ -318,6 +318,6 @@ func (n *node) takeSeats() {
 
 // over says whether an owner is none any more: its disk is lost, it was removed, or nobody counts it and the
 // directory has forgotten it, which its node may not know yet.
-func (o *owner) over() bool {
+func (o *owner) defunct() bool {
 	return o.lost || o.removed || !o.follows() && o.g.w.directory().Company(o.g.id).Owner(o.replica) == nil
 }

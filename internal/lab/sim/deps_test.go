@@ -15,7 +15,7 @@ func TestNeedsNoDragonboat(t *testing.T) {
 	}
 	for _, imported := range strings.Fields(string(all)) {
 		if strings.HasPrefix(imported, "github.com/lni/") || strings.HasPrefix(imported, "dmalloc/internal/server/") {
-			t.Errorf("sim depends on %s; what it needs of that belongs into internal/core", imported)
+			t.Errorf("sim depends on %s; move what it needs to internal/core", imported)
 		}
 	}
 }

@@ -1,0 +1,98 @@
+package sim
+
+import "dmalloc/message"
+
+// lend has a node take a lease on a cell, or give one back, or sync the cell, and goes on with that cell.
+func (c *client) useLease() {
+	w := c.w
+	x := w.shared[w.rng.IntN(len(w.shared))]
+	id := message.NodeID(w.rng.IntN(len(w.nodes)))
+	if x.leaseNode != message.NoNode && !w.oneIn(4) {
+		id = x.leaseNode
+	}
+	end := c.begin(nil)
+	w.after(20+w.rng.Int64N(40), end)
+	if w.oneIn(12) {
+		w.sendTo(id, func(n *node) {
+			if n.holder != nil {
+				n.holder.releaseAll()
+			}
+		})
+		return
+	}
+	if w.oneIn(8) {
+		w.sendTo(id, func(n *node) {
+			if n.holder != nil {
+				n.holder.sync(x)
+			}
+		})
+		return
+	}
+	exclusive := w.oneIn(2)
+	back := exclusive && w.has(Back) && !w.oneIn(4)
+	all, length := w.oneIn(6), uint64(200+w.rng.Int64N(3000))
+	if w.cfg.Tell {
+		w.say(x.name, "%s has node %s request a lease (exclusive: %t, write-back: %t) for %d ms", c.name, id, exclusive, back, length)
+	}
+	x.leaseNode, c.focus, c.leased = id, 6, x
+	w.sendTo(id, func(n *node) {
+		if !w.faultFree {
+			n.requestLease(x, exclusive, back, all, length)
+		}
+	})
+}
+
+// near is do for a cell: the node that has a lease of it, as far as the client knows, is asked first.
+func (s *session) doViaHolder(x *cell, company message.CompanyID, m *message.Message, timeout int64, end func(*message.Message, bool)) {
+	w := s.w
+	c := s.newCall(company, m, timeout, end)
+	if w.has(Leases) && x.leaseNode != message.NoNode && !w.oneIn(9) {
+		id := x.leaseNode
+		if w.oneIn(8) {
+			id = message.NodeID(w.rng.IntN(len(w.nodes)))
+		}
+		c.x, c.via = x, w.nodes[id].holder
+		c.mayCache = m.Op == message.WRITE && w.has(Back) && !w.oneIn(4)
+	}
+	c.attempt(s.leader(company))
+}
+
+// forward has a message of another client done under its number.
+func (s *session) forward(company message.CompanyID, m *message.Message, timeout int64, end func(*message.Message, bool)) {
+	c := &call{s: s, company: company, m: m, until: s.w.now + timeout, turn: s.w.rng.IntN(8), foreign: true, end: end}
+	c.attempt(s.leader(company))
+}
+
+// askHolder is an attempt at a holder. A write that it may have absorbed is asked of it alone: elsewhere it could be
+// done a second time.
+func (c *call) askHolder() {
+	w, h := c.s.w, c.via
+	to, x, m, try, back := h.n.id, c.x, c.m, c.try, c.mayCache
+	if w.cfg.Tell {
+		w.say(x.name, "%s sends to lease holder %s: %s%s", c.s.name, to, describe(m), attemptSuffix(try))
+	}
+	reply := func(a *message.Message) { w.transmit(func() { c.onReply(to, try, a) }) }
+	w.sendTo(to, func(n *node) {
+		if n.holder == h { // in the session in which the lease was
+			h.handle(x, m, back, reply)
+		}
+	})
+	c.sent = c.sent || m.Op.Logged()
+	w.after(attemptTimeout, func() {
+		if c.try != try || c.finished {
+			return
+		}
+		if !back {
+			c.via = nil
+		}
+		c.attempt(message.NoNode)
+	})
+}
+
+// leader is who is believed to lead a company.
+func (s *session) leader(id message.CompanyID) message.NodeID {
+	for len(s.leaders) <= int(id) {
+		s.leaders = append(s.leaders, message.NoNode)
+	}
+	return s.leaders[id]
+}

@@ -1,0 +1,155 @@
+package sim
+
+import (
+	"slices"
+
+	"dmalloc/internal/core/register"
+	"dmalloc/message"
+)
+
+// kept is what a keeper has of a register.
+type storedRegister struct {
+	id    message.RegisterID
+	tag   message.Tag
+	value []byte
+}
+
+// keeper is a node's part of the registers: package quorum around register.Replica.
+//
+//	on disk      judge's configuration, kept registers
+//	in memory    puts that wait for the next sync, and are acknowledged after it
+type registerReplica struct {
+	n       *node
+	replica register.Replica
+	disk    []storedRegister // by register
+	pending []pendingPut
+	syncing bool
+}
+
+// put is a value that is not on disk yet.
+type pendingPut struct {
+	q     register.Request
+	reply func(register.Reply)
+}
+
+func newRegisterReplica(n *node, self message.Member, c message.Registers) *registerReplica {
+	return &registerReplica{n: n, replica: register.Replica{Self: self, Config: c.Clone()}}
+}
+
+// stop loses what is not on disk.
+func (k *registerReplica) stop() { k.pending, k.syncing = nil, false }
+
+// forget loses the disk and keeps the name, which only a planted bug does.
+func (k *registerReplica) forget() { k.disk = nil }
+
+// adopt takes a newer configuration. Registers that are not the keeper's any more are thrown away after a
+// while, once members have changed.
+func (k *registerReplica) adopt(c message.Registers) {
+	if !k.replica.Adopt(c) {
+		return
+	}
+	w := k.n.w
+	if w.cfg.Tell {
+		w.say(aboutRegisters, "register replica %s adopts epoch %d", k.replica.Self, c.Epoch)
+	}
+	if len(c.Next) == 0 {
+		k.n.later(100+w.rng.Int64N(200), k.sweep)
+	}
+}
+
+func (k *registerReplica) sweep() {
+	c := k.replica.Config
+	if len(c.Next) > 0 {
+		return
+	}
+	k.disk = slices.DeleteFunc(k.disk, func(x storedRegister) bool {
+		return !slices.Contains(allMembers(k.n.w.replicasOf(c, x.id)), k.replica.Self)
+	})
+}
+
+func (k *registerReplica) find(id message.RegisterID) (int, bool) {
+	return slices.BinarySearchFunc(k.disk, id, func(x storedRegister, id message.RegisterID) int {
+		switch {
+		case x.id.Less(id):
+			return -1
+		case id.Less(x.id):
+			return 1
+		}
+		return 0
+	})
+}
+
+func (k *registerReplica) get(id message.RegisterID) storedRegister {
+	if i, ok := k.find(id); ok {
+		return k.disk[i]
+	}
+	return storedRegister{id: id}
+}
+
+// ask is a request that came.
+func (k *registerReplica) handle(q register.Request, reply func(register.Reply)) {
+	w := k.n.w
+	w.trace(5, uint64(w.now), uint64(q.To.Node), uint64(q.Kind), q.ID.Seq, q.ID.Phase, q.Tag.TS)
+	judge := k.replicaFor(q)
+	switch judge.Judge(q) {
+	case register.Show:
+		x := k.get(q.Register)
+		reply(judge.Shown(q, x.tag, uint64(len(x.value)), x.value))
+	case register.Store:
+		k.pending = append(k.pending, pendingPut{q, reply})
+		k.syncSoon()
+	default:
+		reply(judge.Refused(q))
+	}
+}
+
+// judgeOf is the replica's judge, or that of a planted bug.
+func (k *registerReplica) replicaFor(q register.Request) *register.Replica {
+	if k.n.w.cfg.planted == noFence {
+		return &register.Replica{Self: k.replica.Self, Config: message.Registers{Epoch: q.Epoch, Members: []message.Member{k.replica.Self}}}
+	}
+	return &k.replica
+}
+
+func (k *registerReplica) syncSoon() {
+	if k.syncing {
+		return
+	}
+	k.syncing = true
+	w := k.n.w
+	long := int64(6)
+	if w.has(SlowSync) {
+		long = 150
+	}
+	k.n.later(1+w.rng.Int64N(long), k.sync)
+}
+
+// sync brings what waits to the disk and then says so.
+func (k *registerReplica) sync() {
+	pending := k.pending
+	k.pending, k.syncing = nil, false
+	for _, p := range pending {
+		i, ok := k.find(p.q.Register)
+		x := storedRegister{p.q.Register, p.q.Tag, p.q.Value}
+		switch {
+		case !ok:
+			k.disk = slices.Insert(k.disk, i, x)
+		case x.tag.Compare(k.disk[i].tag) > 0:
+			k.disk[i] = x
+		}
+		if w := k.n.w; w.cfg.Tell {
+			x = k.get(x.id)
+			w.say(x.id.String(), "register replica %s received tag %s and has value %d with tag %s on disk", k.replica.Self, p.q.Tag, decodeWord(x.value), x.tag)
+		}
+		p.reply(k.replicaFor(p.q).Acknowledged(p.q))
+	}
+}
+
+// list is what is on disk.
+func (k *registerReplica) list() []register.Entry {
+	var rows []register.Entry
+	for _, x := range k.disk {
+		rows = append(rows, register.Entry{Register: x.id, Tag: x.tag, Size: uint64(len(x.value))})
+	}
+	return rows
+}

@@ -1,0 +1,112 @@
+package sim
+
+import (
+	"slices"
+
+	"dmalloc/message"
+)
+
+// lot is what a transaction allocates and frees beside moving money: Tx.Malloc and Tx.Free.
+type txnAllocs struct {
+	size        uint64      // to allocate; 0: nothing
+	allocated   *allocation // what was reserved for that
+	reservation message.Txn // the reservation
+	freed       *allocation // to free
+}
+
+// fate is what became of a transaction.
+type outcome uint8
+
+const (
+	notApplied outcome = iota
+	maybeApplied
+	applied
+)
+
+// chooseLot has some transactions allocate, and free what their client holds.
+func (d *bankTxn) chooseAllocs() {
+	c := d.c
+	if c.w.oneIn(4) {
+		d.allocs.size = 16 + c.w.rng.Uint64N(300)
+	}
+	if len(c.held) == 0 || !c.w.oneIn(3) {
+		return
+	}
+	i := c.w.rng.IntN(len(c.held))
+	if h := c.held[i]; len(h.blocks) == 1 {
+		c.held = slices.Delete(c.held, i, i+1)
+		d.allocs.freed, h.freeRequested = h, true
+	}
+}
+
+// reserve takes what is to be allocated, in the company that is believed to have most room, and then commits.
+func (d *bankTxn) reserve() {
+	to, ok := d.c.mostFree(d.allocs.size, nil)
+	if d.allocs.size == 0 || !ok {
+		d.commit()
+		return
+	}
+	seq, _ := d.s.begin()
+	of := message.Txn{Client: d.s.id, Seq: seq}
+	m := message.New(message.RESERVE)
+	m.Txn, m.Size, m.Value = of, d.allocs.size, uint64(to)
+	d.s.do(to, m, d.timeout(), func(a *message.Message, _ bool) {
+		d.s.finished(seq)
+		if a != nil && a.Status == message.Done {
+			b := message.Block{Address: a.Address, Size: m.Size, Company: to, Behind: a.Address}
+			d.allocs.allocated, d.allocs.reservation = &allocation{name: "an allocation made by a transaction", size: m.Size, at: a.Address, blocks: []message.Block{b}}, of
+		}
+		d.commit()
+	})
+}
+
+// items are those of the lot in a company.
+func (l *txnAllocs) items() (all []message.Item, companies []message.CompanyID) {
+	if h := l.allocated; h != nil {
+		all = append(all, message.Item{Kind: message.TakeBlock, Of: l.reservation, Address: h.at, Size: h.size})
+		companies = append(companies, h.blocks[0].Company)
+	}
+	if h := l.freed; h != nil {
+		all = append(all, message.Item{Kind: message.FreeBlock, Address: h.at, Size: h.size})
+		companies = append(companies, h.blocks[0].Company)
+	}
+	return all, companies
+}
+
+// giveBack ends a reservation of which nothing came. What it does not reach, the owners end.
+func (d *bankTxn) abortReservation() {
+	if h := d.allocs.allocated; h != nil && !d.s.closed {
+		d.s.sendAll(message.ABORT, d.allocs.reservation, []message.CompanyID{h.blocks[0].Company}, 400, func(bool) {})
+	}
+	d.allocs.allocated = nil
+}
+
+// settleLot has the client hold what it has then.
+func (d *bankTxn) finishAllocs() {
+	w, l := d.c.w, &d.allocs
+	if h := l.freed; h != nil {
+		switch d.outcome {
+		case notApplied:
+			h.freeRequested = false
+			d.c.held = append(d.c.held, h)
+		default:
+			h.freed = d.outcome == applied
+			for i := range h.edges {
+				w.lateWrites = append(w.lateWrites, h.edges[i].maybe...)
+			}
+		}
+	}
+	if h := l.allocated; h != nil {
+		switch d.outcome {
+		case notApplied:
+			d.abortReservation()
+		case maybeApplied:
+			w.lostMallocs = append(w.lostMallocs, h)
+		case applied:
+			w.count(statTxnAllocated)
+			w.addAllocation(h)
+			d.c.held = append(d.c.held, h)
+		}
+	}
+	d.allocs = txnAllocs{}
+}
