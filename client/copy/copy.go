@@ -67,34 +67,34 @@ type Kept struct {
 
 // Copy is documents that are kept here. All methods may be called by several goroutines.
 type Copy struct {
-	up     Upstream
-	keeper Keeper
-	o      Options
-	ctx    context.Context
-	cancel context.CancelFunc
-	all    sync.WaitGroup
-	places chan struct{} // for edits that are sent at once
-	alarm  chan struct{} // wakes tell
-	hears  chan struct{} // has a token for each event that is being heard
+	up         Upstream
+	keeper     Keeper
+	o          Options
+	ctx        context.Context
+	cancel     context.CancelFunc
+	tasks      sync.WaitGroup
+	sendSlots  chan struct{} // for edits that are sent at once
+	wake       chan struct{} // wakes tell
+	eventSlots chan struct{} // has a token for each event that is being heard
 
-	turns [64]chan struct{} // locks, by a document's name: its steps happen one after another
+	docLocks [64]chan struct{} // locks, by a document's name: its steps happen one after another
 
 	renew chan struct{} // has the next stream begin, which has what is missing
 
-	mu      sync.Mutex               // guards what follows
-	docs    map[string]*offline.Copy // outlines, if they are in a file and have not been needed yet: see load
-	waiting int                      // of docs: those that are not as the cluster has them
-	spaces  map[string]bool
-	cluster string
-	stream  stream
-	inbox   map[string][]said // what the streams have told of documents, and was not heard yet
-	sending map[string]bool   // documents whose edits are under way
-	changed map[string]bool   // they show something new, and nobody was told
-	losing  map[string]bool   // they have losses that nobody was told of
-	due     []Event
-	moved   chan struct{} // closed by the next change
-	done    doneEdits
-	fallen  map[string]*fallen // documents of which the cluster has lost versions, until they have come anew
+	mu           sync.Mutex               // guards what follows
+	docs         map[string]*offline.Copy // outlines, if they are in a file and have not been needed yet: see load
+	unsettled    int                      // of docs: those that are not as the cluster has them
+	spaces       map[string]bool
+	cluster      string
+	stream       stream
+	inbox        map[string][]streamEvent // what the streams have told of documents, and was not heard yet
+	sending      map[string]bool          // documents whose edits are under way
+	changed      map[string]bool          // they show something new, and nobody was told
+	withLosses   map[string]bool          // they have losses that nobody was told of
+	events       []Event
+	stateChanged chan struct{} // closed by the next change
+	acked        ackedEdits
+	rollbacks    map[string]*rollback // documents of which the cluster has lost versions, until they have come anew
 }
 
 // Open opens a copy, or makes one. It needs no connection. Busy means that another process has the file, and Corrupt that it is damaged:
@@ -116,11 +116,11 @@ func OpenIn(ctx context.Context, k Keeper, has Kept, up Upstream, o Options) *Co
 	if o.Yield == 0 {
 		o.Yield = 24 * time.Hour
 	}
-	c := &Copy{up: up, keeper: k, o: o, docs: has.Documents, spaces: has.Spaces, cluster: has.Cluster, places: make(chan struct{}, 16),
-		alarm: make(chan struct{}, 1), hears: make(chan struct{}, 64), renew: make(chan struct{}, 1), inbox: map[string][]said{},
-		sending: map[string]bool{}, changed: map[string]bool{}, losing: map[string]bool{}, moved: make(chan struct{}), fallen: map[string]*fallen{}}
-	for i := range c.turns {
-		c.turns[i] = make(chan struct{}, 1)
+	c := &Copy{up: up, keeper: k, o: o, docs: has.Documents, spaces: has.Spaces, cluster: has.Cluster, sendSlots: make(chan struct{}, 16),
+		wake: make(chan struct{}, 1), eventSlots: make(chan struct{}, 64), renew: make(chan struct{}, 1), inbox: map[string][]streamEvent{},
+		sending: map[string]bool{}, changed: map[string]bool{}, withLosses: map[string]bool{}, stateChanged: make(chan struct{}), rollbacks: map[string]*rollback{}}
+	for i := range c.docLocks {
+		c.docLocks[i] = make(chan struct{}, 1)
 	}
 	c.ctx, c.cancel = context.WithCancel(ctx)
 	if scope.Active(ctx) {
@@ -128,14 +128,14 @@ func OpenIn(ctx context.Context, k Keeper, has Kept, up Upstream, o Options) *Co
 	}
 	for name, x := range c.docs {
 		if !x.Settled() {
-			c.waiting++
+			c.unsettled++
 		}
 		if len(x.Lost) > 0 {
-			c.losing[name] = true
+			c.withLosses[name] = true
 		}
 	}
-	c.all.Go(c.follow)
-	c.all.Go(c.tell)
+	c.tasks.Go(c.follow)
+	c.tasks.Go(c.deliverEvents)
 	return c
 }
 
@@ -144,7 +144,7 @@ func (c *Copy) Close() error {
 	c.mu.Lock()
 	c.cancel() // nobody begins anything from here on
 	c.mu.Unlock()
-	c.all.Wait()
+	c.tasks.Wait()
 	return c.keeper.Close()
 }
 
@@ -175,8 +175,8 @@ func (c *Copy) find(name string) *offline.Copy {
 
 // takeTurn locks a document's steps. A step may wait for the network, so the lock is a channel: under testing/synctest, waiting for a
 // mutex would stop the clock.
-func (c *Copy) takeTurn(name string) (unlock func()) {
-	turn := c.turns[crc32.ChecksumIEEE([]byte(name))%uint32(len(c.turns))]
+func (c *Copy) lockDocument(name string) (unlock func()) {
+	turn := c.docLocks[crc32.ChecksumIEEE([]byte(name))%uint32(len(c.docLocks))]
 	turn <- struct{}{}
 	return func() { <-turn }
 }
@@ -196,7 +196,7 @@ func Entry(v any) client.DocumentEntry {
 // Watch has the copy keep documents, whether they are there yet or not. NAMESPACE/ stands for all documents of a namespace.
 func (c *Copy) Watch(names ...string) error {
 	for _, name := range names {
-		if err := wrongName(name); err != nil {
+		if err := checkName(name); err != nil {
 			return err
 		}
 	}
@@ -219,7 +219,7 @@ func (c *Copy) watch(names []string) (more bool, err error) {
 }
 
 func (c *Copy) watchOne(name string) (more bool, err error) {
-	defer c.takeTurn(name)()
+	defer c.lockDocument(name)()
 	if c.watches(name) {
 		return false, nil
 	}
@@ -248,7 +248,7 @@ func (c *Copy) watchOne(name string) (more bool, err error) {
 }
 
 // wrongName judges the name of a document, or NAMESPACE/.
-func wrongName(name string) error {
+func checkName(name string) error {
 	if ns, whole := strings.CutSuffix(name, "/"); whole && message.IsName(ns) {
 		return nil
 	}
@@ -268,7 +268,7 @@ func (c *Copy) Forget(names ...string) error {
 }
 
 func (c *Copy) forget(name string) error {
-	defer c.takeTurn(name)()
+	defer c.lockDocument(name)()
 	if !c.watches(name) {
 		return nil
 	}
@@ -281,7 +281,7 @@ func (c *Copy) forget(name string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if x := c.docs[name]; x != nil && !x.Settled() {
-		c.waiting--
+		c.unsettled--
 	}
 	delete(c.docs, name)
 	delete(c.stream.names, name)
@@ -436,8 +436,8 @@ func (c *Copy) Sync(ctx context.Context) error {
 	wait.Signal(c.renew)
 	for {
 		c.mu.Lock()
-		moved, lost, waiting := c.moved, c.stream.lost, c.waiting
-		done := waiting == 0 && c.stream.whole >= next
+		moved, lost, waiting := c.stateChanged, c.stream.offlineErr, c.unsettled
+		done := waiting == 0 && c.stream.caughtUp >= next
 		c.mu.Unlock()
 		if done {
 			break
@@ -445,7 +445,7 @@ func (c *Copy) Sync(ctx context.Context) error {
 		select {
 		case <-moved:
 		case <-ctx.Done():
-			return unfinished(waiting, lost, ctx.Err())
+			return syncError(waiting, lost, ctx.Err())
 		case <-c.ctx.Done():
 			return cmp.Or[error](scope.Refuse(c.ctx), message.Errorf(message.Canceled, "the copy was closed"))
 		}
@@ -462,7 +462,7 @@ func (c *Copy) Sync(ctx context.Context) error {
 }
 
 // unfinished says what Sync has waited for.
-func unfinished(waiting int, lost, why error) error {
+func syncError(waiting int, lost, why error) error {
 	code := message.Timeout
 	if errors.Is(why, context.Canceled) {
 		code = message.Canceled

@@ -22,13 +22,13 @@ import (
 const list = "todo/groceries"
 
 // heard has the events of a copy.
-type heard struct {
+type eventLog struct {
 	mu  sync.Mutex // guards what follows
 	all []Event
 	c   chan struct{} // has a token after each event
 }
 
-func (h *heard) event(e Event) {
+func (h *eventLog) event(e Event) {
 	h.mu.Lock()
 	h.all = append(h.all, e)
 	h.mu.Unlock()
@@ -36,7 +36,7 @@ func (h *heard) event(e Event) {
 }
 
 // wait waits for an event, and takes all up to it.
-func (h *heard) wait(t *testing.T, kind Kind, name string) Event {
+func (h *eventLog) wait(t *testing.T, kind Kind, name string) Event {
 	t.Helper()
 	late := time.After(20 * time.Second)
 	for {
@@ -57,7 +57,7 @@ func (h *heard) wait(t *testing.T, kind Kind, name string) Event {
 	}
 }
 
-func (h *heard) kinds() (all []string) {
+func (h *eventLog) kinds() (all []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, e := range h.all {
@@ -68,9 +68,9 @@ func (h *heard) kinds() (all []string) {
 	return all
 }
 
-func openAt(t *testing.T, path string, up Upstream, o Options) (*Copy, *heard) {
+func openAt(t *testing.T, path string, up Upstream, o Options) (*Copy, *eventLog) {
 	t.Helper()
-	h := &heard{c: make(chan struct{}, 1)}
+	h := &eventLog{c: make(chan struct{}, 1)}
 	o.Event = h.event
 	c, err := Open(t.Context(), path, up, o)
 	if err != nil {
@@ -80,7 +80,7 @@ func openAt(t *testing.T, path string, up Upstream, o Options) (*Copy, *heard) {
 	return c, h
 }
 
-func open(t *testing.T, up Upstream) (*Copy, *heard) {
+func open(t *testing.T, up Upstream) (*Copy, *eventLog) {
 	return openAt(t, filepath.Join(t.TempDir(), "copy"), up, Options{})
 }
 
@@ -93,7 +93,7 @@ func add(t *testing.T, c *Copy, name, text string) {
 	}
 }
 
-func sync1(t *testing.T, c *Copy) {
+func mustSync(t *testing.T, c *Copy) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -127,7 +127,7 @@ func TestEdits(t *testing.T) {
 	if err := b.Watch(list); err != nil {
 		t.Fatal(err)
 	}
-	sync1(t, b)
+	mustSync(t, b)
 	if got := shows(t, b, list); got != "missing" {
 		t.Errorf("before there is a document: %s", got)
 	}
@@ -139,14 +139,14 @@ func TestEdits(t *testing.T) {
 	add(t, b, list, "bread")
 	heardA.wait(t, Changed, list)
 	for _, c := range []*Copy{a, b} {
-		sync1(t, c)
+		mustSync(t, c)
 		if got := shows(t, c, list); got != "milk bread" || len(c.Pending()) != 0 {
 			t.Errorf("in the end: %s, %v", got, c.Pending())
 		}
 	}
 	heardB.wait(t, Saved, list)
 	if got := heardB.kinds(); len(got) != 0 {
-		t.Errorf("a right guess is told: %v", got)
+		t.Errorf("a correctly predicted edit caused events: %v", got)
 	}
 }
 
@@ -156,7 +156,7 @@ func TestOffline(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "copy")
 	c, heard := openAt(t, path, h, Options{})
 	add(t, c, list, "milk")
-	sync1(t, c)
+	mustSync(t, c)
 	h.set(true)
 	heard.wait(t, Offline, "")
 	add(t, c, list, "bread")
@@ -179,19 +179,19 @@ func TestOffline(t *testing.T) {
 	if got := fmt.Sprint(shows(t, c, list), c.Names()); got != "milk bread[todo/groceries todo/new]" {
 		t.Errorf("after a crash: %s", got)
 	}
-	sync1(t, c)
+	mustSync(t, c)
 	if got := ids(h.read(t, list)) + ", " + ids(h.read(t, "todo/new")); got != "milk bread, one" {
 		t.Errorf("the cluster has %s", got)
 	}
-	if err := c.Edit(list, nil2); err != nil {
+	if err := c.Edit(list, returnNil); err != nil {
 		t.Error(err)
 	}
 }
 
-func nil2(*client.Document) *client.Document { return nil }
+func returnNil(*client.Document) *client.Document { return nil }
 
 // A device that was away for long replaces nothing, and is told. One that was not replaces, and is told. COPY3, COPY4
-func TestMet(t *testing.T) {
+func TestConcurrentEditsAreReported(t *testing.T) {
 	for _, yield := range []time.Duration{time.Nanosecond, time.Hour} {
 		h := newHub()
 		mine := &line{hub: h}
@@ -199,9 +199,9 @@ func TestMet(t *testing.T) {
 		c, heard := openAt(t, path, mine, Options{Yield: yield})
 		other, _ := open(t, h)
 		add(t, c, list, "milk")
-		sync1(t, c)
+		mustSync(t, c)
 		other.Watch(list)
-		sync1(t, other)
+		mustSync(t, other)
 		mine.set(true)
 		heard.wait(t, Offline, "")
 		for who, c := range map[string]*Copy{"mine": c, "theirs": other} {
@@ -211,35 +211,35 @@ func TestMet(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		sync1(t, other)
+		mustSync(t, other)
 		time.Sleep(2 * time.Millisecond) // Yield looks at a clock of milliseconds
 		mine.set(false)
 		e := heard.wait(t, Lost, list)
-		sync1(t, c)
+		mustSync(t, c)
 		want := "mine"
 		if yield < time.Hour {
 			want = "theirs"
 		}
 		d := h.read(t, list)
 		if got := string(d.Entries[0].Body); len(e.Loss.Met) != 1 || !strings.Contains(string(e.Loss.Met[0].Entry.Body), "theirs") || !strings.Contains(got, want) {
-			t.Errorf("after %s: %s, told %+v", yield, got, e)
+			t.Errorf("after %s: %s, event %+v", yield, got, e)
 		}
 	}
 }
 
 // What others have removed is kept while there are edits of it, and Put brings it back.
-func TestGone(t *testing.T) {
+func TestEditsOfDeletedDocumentAreKept(t *testing.T) {
 	h := newHub()
 	c, heard := open(t, h)
 	add(t, c, list, "milk")
-	sync1(t, c)
+	mustSync(t, c)
 	h.set(true)
 	heard.wait(t, Offline, "")
 	add(t, c, list, "bread")
 	h.drop(list)
 	h.set(false)
 	if e := heard.wait(t, Lost, list); e.Loss.Gone == nil || ids(e.Loss.Gone) != "milk bread" {
-		t.Errorf("told: %+v", e)
+		t.Errorf("event: %+v", e)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -256,7 +256,7 @@ func TestGone(t *testing.T) {
 	if err := c.Put(list, d); err != nil {
 		t.Fatal(err)
 	}
-	if sync1(t, c); ids(h.read(t, list)) != "milk bread" {
+	if mustSync(t, c); ids(h.read(t, list)) != "milk bread" {
 		t.Errorf("put back: %s", ids(h.read(t, list)))
 	}
 }
@@ -269,10 +269,10 @@ func TestDrop(t *testing.T) {
 	other, _ := open(t, h)
 	for _, name := range []string{"todo/1", "todo/2"} {
 		add(t, c, name, "milk")
-		sync1(t, c)
+		mustSync(t, c)
 		other.Watch(name)
 	}
-	sync1(t, other)
+	mustSync(t, other)
 	up.set(true)
 	heard.wait(t, Offline, "")
 	for _, name := range []string{"todo/1", "todo/2"} {
@@ -281,13 +281,13 @@ func TestDrop(t *testing.T) {
 		}
 	}
 	add(t, other, "todo/2", "bread")
-	sync1(t, other)
+	mustSync(t, other)
 	up.set(false)
 	if e := heard.wait(t, Lost, "todo/2"); e.Loss.Stays == nil {
-		t.Errorf("told %+v", e)
+		t.Errorf("event %+v", e)
 	}
-	sync1(t, c)
-	sync1(t, other)
+	mustSync(t, c)
+	mustSync(t, other)
 	for _, c := range []*Copy{c, other} {
 		if got := shows(t, c, "todo/1") + ", " + shows(t, c, "todo/2"); got != "missing, milk bread" {
 			t.Errorf("in the end: %s", got)
@@ -304,7 +304,7 @@ func TestRefusals(t *testing.T) {
 	}
 	add(t, c, "todo/readonly", "x")
 	if e := heard.wait(t, Refused, "todo/readonly"); message.CodeOf(e.Err) != message.Forbidden {
-		t.Errorf("told: %v", e)
+		t.Errorf("event: %v", e)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -320,7 +320,7 @@ func TestRefusals(t *testing.T) {
 	if err := c.Forget("todo/readonly"); err != nil || len(c.Names()) != 0 {
 		t.Errorf("forgotten: %v, %v", err, c.Names())
 	}
-	sync1(t, c)
+	mustSync(t, c)
 	for _, name := range []string{"todo", "todo/a/b", "todo/.", "todo/..", "todo/\xff", "/x", "a b/c", "todo/" + strings.Repeat("x", 129)} {
 		if err := c.Watch(name); message.CodeOf(err) != message.InvalidArgument {
 			t.Errorf("Watch %.20q: %v", name, err)
@@ -336,10 +336,10 @@ func TestRefusals(t *testing.T) {
 		},
 	} {
 		if err := c.Edit("todo/x", f); message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), want) {
-			t.Errorf("an edit that cannot be: %v", err)
+			t.Errorf("an invalid edit: %v", err)
 		}
 	}
-	if err := c.Edit("todo/", nil2); message.CodeOf(err) != message.InvalidArgument {
+	if err := c.Edit("todo/", returnNil); message.CodeOf(err) != message.InvalidArgument {
 		t.Errorf("an edit of a namespace: %v", err)
 	}
 }
@@ -359,12 +359,12 @@ func TestNamespace(t *testing.T) {
 		t.Fatal(err)
 	}
 	add(t, a, "other/1", "x")
-	sync1(t, a)
+	mustSync(t, a)
 	b, _ := open(t, h)
 	if err := b.Watch("todo/"); err != nil {
 		t.Fatal(err)
 	}
-	sync1(t, b)
+	mustSync(t, b)
 	if got := fmt.Sprint(b.Names()); got != "[todo/0 todo/1 todo/2 todo/keyed]" || shows(t, b, "todo/2") != "x" || shows(t, b, "todo/keyed") != "a b" {
 		t.Errorf("%s", got)
 	}
@@ -377,15 +377,15 @@ func TestSyncAgain(t *testing.T) {
 	for i := range 3 {
 		add(t, a, "todo/"+strconv.Itoa(i), "x")
 	}
-	sync1(t, a)
+	mustSync(t, a)
 	b, _ := open(t, h)
 	if err := b.Watch("todo/"); err != nil {
 		t.Fatal(err)
 	}
-	sync1(t, b)
+	mustSync(t, b)
 	add(t, a, "todo/0", "y") // which only the stream can tell: then it has begun
-	sync1(t, a)
-	sync1(t, b)
+	mustSync(t, a)
+	mustSync(t, b)
 	told := func() int {
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -393,23 +393,23 @@ func TestSyncAgain(t *testing.T) {
 	}
 	before := told()
 	for range 3 {
-		sync1(t, b)
+		mustSync(t, b)
 	}
 	if n := told() - before; n != 0 {
 		t.Errorf("%d events have told what was known", n)
 	}
 	for i := range 20 {
 		add(t, a, "todo/1", strconv.Itoa(i))
-		sync1(t, a)
-		sync1(t, b)
+		mustSync(t, a)
+		mustSync(t, b)
 		if got, want := shows(t, b, "todo/1"), shows(t, a, "todo/1"); got != want {
 			t.Fatalf("after a sync it shows %s, and not %s", got, want)
 		}
 	}
 	h.drop("todo/2")
 	add(t, a, "todo/new", "x")
-	sync1(t, a)
-	sync1(t, b)
+	mustSync(t, a)
+	mustSync(t, b)
 	if shows(t, b, "todo/2") != "missing" || shows(t, b, "todo/new") != "x" {
 		t.Errorf("todo/2 shows %s, todo/new %s", shows(t, b, "todo/2"), shows(t, b, "todo/new"))
 	}
@@ -435,17 +435,17 @@ func TestSyncOpened(t *testing.T) {
 	h, path := withheld{newHub(), make(chan struct{})}, filepath.Join(t.TempDir(), "copy")
 	a, _ := open(t, h.hub)
 	add(t, a, list, "milk")
-	sync1(t, a)
+	mustSync(t, a)
 	for _, up := range []Upstream{h.hub, h} {
 		b, _ := openAt(t, path, up, Options{})
 		if err := b.Watch("todo/"); err != nil {
 			t.Fatal(err)
 		}
-		sync1(t, b)
+		mustSync(t, b)
 		b.Close()
 	}
 	add(t, a, list, "tea")
-	sync1(t, a)
+	mustSync(t, a)
 	b, _ := openAt(t, path, h, Options{})
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
@@ -453,7 +453,7 @@ func TestSyncOpened(t *testing.T) {
 		t.Errorf("a sync that lacks an edit: %v", err)
 	}
 	close(h.may)
-	sync1(t, b)
+	mustSync(t, b)
 	if got, want := shows(t, b, list), shows(t, a, list); got != want {
 		t.Errorf("it shows %s, and not %s", got, want)
 	}
@@ -464,7 +464,7 @@ func TestOtherCluster(t *testing.T) {
 	h := newHub()
 	c, heard := open(t, h)
 	add(t, c, list, "milk")
-	sync1(t, c)
+	mustSync(t, c)
 	h.set(true)
 	heard.wait(t, Offline, "")
 	h.mu.Lock()
@@ -472,16 +472,16 @@ func TestOtherCluster(t *testing.T) {
 	h.mu.Unlock()
 	h.set(false)
 	if e := heard.wait(t, Lost, list); e.Loss.Gone == nil || shows(t, c, list) != "missing" {
-		t.Errorf("told: %+v", e)
+		t.Errorf("event: %+v", e)
 	}
 }
 
 // Copies edit while connections and answers get lost, and programs crash. In the end all are equal, and every entry is there once. COPY2, DOC10
-func TestMany(t *testing.T) {
+func TestCopiesConvergeUnderFaults(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			h := newHub()
-			h.dice = rand.New(rand.NewPCG(seed, 1))
+			h.rng = rand.New(rand.NewPCG(seed, 1))
 			paths, copies := make([]string, 3), make([]*Copy, 3)
 			for i := range copies {
 				paths[i] = filepath.Join(t.TempDir(), "copy")
@@ -500,11 +500,11 @@ func TestMany(t *testing.T) {
 				c.Watch("todo/0", "todo/1", "todo/2")
 			}
 			h.mu.Lock()
-			h.dice = nil
+			h.rng = nil
 			h.mu.Unlock()
 			for range 2 {
 				for _, c := range copies {
-					sync1(t, c)
+					mustSync(t, c)
 				}
 			}
 			count := map[string]int{}

@@ -33,11 +33,11 @@ import (
 //
 // What is damaged behind the last sync is the end of a write that nobody was told of, and is cut off.
 const (
-	version1 = "dmalloc copy 1\n"
-	headSize = 12
-	mark     = "\xc0\xd0\xc5\x01"
-	most     = 64 << 20 // bytes of a record
-	spare    = 4 << 20  // bytes of the file that may be out of date, beside as many as are not
+	version1        = "dmalloc copy 1\n"
+	headerSize      = 12
+	recordMagic     = "\xc0\xd0\xc5\x01"
+	maxRecordSize   = 64 << 20 // bytes of a record
+	compactionSlack = 4 << 20  // bytes of the file that may be out of date, beside as many as are not
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -49,17 +49,17 @@ type file struct {
 
 	syncing sync.Mutex // one syncs, and those who wait for the same are done then
 
-	mu      sync.Mutex // guards what follows
-	docs    map[string]*entry
-	spaces  map[string]bool // namespaces that are watched whole
-	cluster string
-	used    int   // bytes that all documents need
-	rest    int64 // no use in making the file anew before it has so many bytes
-	f       *os.File
-	size    int64
-	synced  int64
-	broken  error // a sync has failed: nobody knows what is on the disk
-	closed  bool
+	mu             sync.Mutex // guards what follows
+	docs           map[string]*entry
+	spaces         map[string]bool // namespaces that are watched whole
+	cluster        string
+	used           int   // bytes that all documents need
+	nextCompaction int64 // no use in making the file anew before it has so many bytes
+	f              *os.File
+	size           int64
+	synced         int64
+	broken         error // a sync has failed: nobody knows what is on the disk
+	closed         bool
 }
 
 // openFile opens a file or makes one, and reads what is there.
@@ -125,7 +125,7 @@ func (j *file) replayAll(repair bool) error {
 	j.size, j.used, j.cluster = int64(len(version1)), 0, ""
 	r := bufio.NewReaderSize(io.NewSectionReader(j.f, j.size, 1<<62), 1<<20)
 	for {
-		payload, err := read(r)
+		payload, err := readRecord(r)
 		if err == io.EOF {
 			break
 		}
@@ -136,9 +136,9 @@ func (j *file) replayAll(repair bool) error {
 			return err
 		}
 		if err != nil {
-			return j.damaged(repair)
+			return j.handleDamage(repair)
 		}
-		j.size += headSize + int64(len(payload))
+		j.size += headerSize + int64(len(payload))
 	}
 	return j.adopt()
 }
@@ -146,15 +146,15 @@ func (j *file) replayAll(repair bool) error {
 var errDamaged = message.Errorf(message.Corrupt, "corrupt record")
 
 // read reads the next record. io.EOF is the end between two.
-func read(r io.Reader) ([]byte, error) {
-	var head [headSize]byte
+func readRecord(r io.Reader) ([]byte, error) {
+	var head [headerSize]byte
 	if _, err := io.ReadFull(r, head[:]); err == io.ErrUnexpectedEOF {
 		return nil, errDamaged
 	} else if err != nil {
 		return nil, err
 	}
 	size := binary.LittleEndian.Uint32(head[4:])
-	if string(head[:4]) != mark || size > most {
+	if string(head[:4]) != recordMagic || size > maxRecordSize {
 		return nil, errDamaged
 	}
 	payload := make([]byte, size)
@@ -168,7 +168,7 @@ func read(r io.Reader) ([]byte, error) {
 
 // verify checks a record against its head.
 func verify(head, payload []byte) error {
-	if string(head[:4]) != mark || len(payload) < 9 || binary.LittleEndian.Uint32(head[4:]) != uint32(len(payload)) ||
+	if string(head[:4]) != recordMagic || len(payload) < 9 || binary.LittleEndian.Uint32(head[4:]) != uint32(len(payload)) ||
 		binary.LittleEndian.Uint32(head[8:]) != crc32.Checksum(payload, castagnoli) {
 		return errDamaged
 	}
@@ -242,26 +242,26 @@ func (j *file) remove(name string) {
 }
 
 // damaged decides what is behind j.size, where a record cannot be read.
-func (j *file) damaged(repair bool) error {
+func (j *file) handleDamage(repair bool) error {
 	rest, err := io.ReadAll(io.NewSectionReader(j.f, j.size, 1<<62))
 	if err != nil {
 		return err
 	}
 	good, lost := [][]byte{}, int64(0) // the records that can be read, and up to where something was there
 	for at := 1; at < len(rest); {
-		next := bytes.Index(rest[at:], []byte(mark))
+		next := bytes.Index(rest[at:], []byte(recordMagic))
 		if next < 0 {
 			break
 		}
 		at += next
-		payload, err := read(bytes.NewReader(rest[at:]))
+		payload, err := readRecord(bytes.NewReader(rest[at:]))
 		if err != nil {
 			at++
 			continue
 		}
 		good = append(good, payload)
 		lost = max(lost, int64(binary.LittleEndian.Uint64(payload)))
-		at += headSize + len(payload)
+		at += headerSize + len(payload)
 	}
 	if lost <= j.size { // it was never synced
 		if err := j.f.Truncate(j.size); err != nil {
@@ -289,13 +289,13 @@ func (j *file) damaged(repair bool) error {
 // encode puts a record behind others.
 func encode(b []byte, synced int64, name string, rest func(b []byte) []byte) []byte {
 	from := len(b)
-	b = append(append(b, mark...), make([]byte, headSize-len(mark))...)
+	b = append(append(b, recordMagic...), make([]byte, headerSize-len(recordMagic))...)
 	b = binary.LittleEndian.AppendUint64(b, uint64(synced))
 	b = append(append(b, byte(len(name))), name...)
 	if rest != nil {
 		b = rest(b)
 	}
-	payload := b[from+headSize:]
+	payload := b[from+headerSize:]
 	binary.LittleEndian.PutUint32(b[from+4:], uint32(len(payload)))
 	binary.LittleEndian.PutUint32(b[from+8:], crc32.Checksum(payload, castagnoli))
 	return b
@@ -320,9 +320,9 @@ func (j *file) append(name string, rest func(b []byte) []byte) (end int64, err e
 // Do keeps a step of a document.
 func (j *file) Do(name string, x *offline.Copy, s *offline.Step, lasting bool) (*offline.Copy, error) {
 	x = x.Do(s)
-	end, wasteful, err := j.keep(name, x, s)
+	end, wasteful, err := j.appendStep(name, x, s)
 	if err == nil && wasteful {
-		j.tidy()
+		j.compact()
 	}
 	if err == nil && lasting {
 		err = j.sync(end)
@@ -330,7 +330,7 @@ func (j *file) Do(name string, x *offline.Copy, s *offline.Step, lasting bool) (
 	return x, err
 }
 
-func (j *file) keep(name string, x *offline.Copy, s *offline.Step) (end int64, wasteful bool, err error) {
+func (j *file) appendStep(name string, x *offline.Copy, s *offline.Step) (end int64, wasteful bool, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	from := j.size
@@ -338,7 +338,7 @@ func (j *file) keep(name string, x *offline.Copy, s *offline.Step) (end int64, w
 		return 0, false, err
 	}
 	j.record(name, x, s, int(end-from))
-	return end, j.wasteful(), nil
+	return end, j.needsCompaction(), nil
 }
 
 func (j *file) Forget(name string) error {
@@ -354,7 +354,7 @@ func (j *file) Forget(name string) error {
 func (j *file) Follow(ns string) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	_, err := j.append(ns+"/", aSpace)
+	_, err := j.append(ns+"/", appendNamespaceMarker)
 	if err == nil {
 		j.spaces[ns] = true
 	}
@@ -365,7 +365,7 @@ func (j *file) Belong(cluster string) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.cluster = cluster
-	_, err := j.append("", j.whose)
+	_, err := j.append("", j.appendCluster)
 	return err
 }
 
@@ -391,16 +391,18 @@ func (j *file) sync(end int64) error {
 }
 
 // wasteful says whether most of the file is out of date.
-func (j *file) wasteful() bool { return j.size > max(2*int64(j.used)+spare, j.rest) }
+func (j *file) needsCompaction() bool {
+	return j.size > max(2*int64(j.used)+compactionSlack, j.nextCompaction)
+}
 
 // tidy makes the file anew if most of it is out of date. If that does not work, the old one goes on.
-func (j *file) tidy() {
+func (j *file) compact() {
 	j.syncing.Lock()
 	defer j.syncing.Unlock()
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.broken == nil && j.wasteful() && j.rewrite() != nil {
-		j.rest = 2 * j.size
+	if j.broken == nil && j.needsCompaction() && j.rewrite() != nil {
+		j.nextCompaction = 2 * j.size
 	}
 }
 
@@ -425,7 +427,7 @@ func (j *file) rewrite() (err error) {
 		size += int64(len(b))
 	}
 	for ns := range j.spaces {
-		write(ns+"/", aSpace)
+		write(ns+"/", appendNamespaceMarker)
 	}
 	for name, e := range j.docs {
 		x, err := j.complete(name, e) // the old file is about to go
@@ -436,7 +438,7 @@ func (j *file) rewrite() (err error) {
 		j.use(e, len(b))
 		e.replays = !offline.AtRest(x)
 	}
-	write("", j.whose) // last, so that it tells when something before it is damaged
+	write("", j.appendCluster) // last, so that it tells when something before it is damaged
 	if err = w.Flush(); err != nil {
 		return err
 	}
@@ -458,9 +460,9 @@ func (j *file) rewrite() (err error) {
 }
 
 // aSpace is the rest of a record of a namespace, and whose that of one without a name.
-func aSpace(b []byte) []byte { return append(b, 1) }
+func appendNamespaceMarker(b []byte) []byte { return append(b, 1) }
 
-func (j *file) whose(b []byte) []byte { return append(b, j.cluster...) }
+func (j *file) appendCluster(b []byte) []byte { return append(b, j.cluster...) }
 
 // Close ends with a record that tells when something before it is damaged.
 func (j *file) Close() error {
@@ -469,7 +471,7 @@ func (j *file) Close() error {
 	j.mu.Unlock()
 	err := j.sync(1 << 62)
 	j.mu.Lock()
-	end, failed := j.append("", j.whose)
+	end, failed := j.append("", j.appendCluster)
 	j.mu.Unlock()
 	if failed == nil {
 		err = errors.Join(err, j.sync(end))

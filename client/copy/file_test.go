@@ -75,7 +75,7 @@ func TestTornFile(t *testing.T) {
 // Damage before what was synced is named, and never read as something else. COPY5
 func TestDamagedFile(t *testing.T) {
 	b := written(t)
-	last := bytes.LastIndex(b, []byte(mark))
+	last := bytes.LastIndex(b, []byte(recordMagic))
 	mended := 0
 	for at := len(version1); at < last; at += 13 {
 		bad := bytes.Clone(b)
@@ -89,7 +89,7 @@ func TestDamagedFile(t *testing.T) {
 		}
 		c, path, err := reopened(t, bad, Options{Mend: true})
 		if err != nil {
-			t.Fatalf("byte %d of %d is mended: %v", at, len(b), err)
+			t.Fatalf("byte %d of %d with Mend: %v", at, len(b), err)
 		}
 		if d, err := c.Document(list); err == nil {
 			mended = max(mended, len(d.Entries))
@@ -99,11 +99,11 @@ func TestDamagedFile(t *testing.T) {
 		}
 		c.Close()
 		if _, err := Open(t.Context(), path, newHub(), Options{}); err != nil {
-			t.Fatalf("after it was mended: %v", err)
+			t.Fatalf("after the repair: %v", err)
 		}
 	}
 	if mended < 4 {
-		t.Errorf("a mended file has %d entries at most, and one of 5 was damaged", mended)
+		t.Errorf("a repaired file has %d entries at most, and one of 5 was damaged", mended)
 	}
 }
 
@@ -125,7 +125,7 @@ func TestOtherFiles(t *testing.T) {
 }
 
 // A file does not grow for ever, and is the same after it was made anew.
-func TestTidyFile(t *testing.T) {
+func TestCompaction(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "copy")
 	c, _ := openAt(t, path, newHub(), Options{Lazy: true})
 	text := strings.Repeat("x", 200<<10)
@@ -147,10 +147,10 @@ func TestTidyFile(t *testing.T) {
 		largest = max(largest, s.Size())
 	}
 	add(t, c, list, "last")
-	sync1(t, c)
+	mustSync(t, c)
 	want := shows(t, c, list)
 	c.Close()
-	if largest > 3*spare {
+	if largest > 3*compactionSlack {
 		t.Errorf("the file had %d bytes", largest)
 	}
 	if c, _ = openAt(t, path, newHub(), Options{}); shows(t, c, list) != want {

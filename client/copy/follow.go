@@ -15,29 +15,29 @@ import (
 )
 
 const (
-	firstPause = 100 * time.Millisecond // between two tries; it doubles
-	lastPause  = 15 * time.Second
-	answerMost = 10 * time.Second // for an answer
-	roundMost  = time.Second      // that a stream has to come round once before the next one takes its place
-	listEvery  = 30 * time.Second // that a namespace is looked at for new documents
-	listed     = 1000             // documents at once
+	minBackoff     = 100 * time.Millisecond // between two tries; it doubles
+	maxBackoff     = 15 * time.Second
+	requestTimeout = 10 * time.Second // for an answer
+	catchUpTimeout = time.Second      // that a stream has to come round once before the next one takes its place
+	listInterval   = 30 * time.Second // that a namespace is looked at for new documents
+	listPageSize   = 1000             // documents at once
 )
 
 // stream is the connection that tells of all documents.
 type stream struct {
-	number int             // of it: they count from 1
-	whole  int             // the last one that has told of every document
-	names  map[string]bool // the documents that it tells of
-	waits  map[string]bool // those of which it has not told yet
-	round  chan struct{}   // closed when there are none
-	state  Kind            // Online or Offline, as was told
-	lost   error           // why the cluster cannot be reached
-	up     bool            // it has begun
-	end    context.CancelCauseFunc
+	number     int             // of it: they count from 1
+	caughtUp   int             // the last one that has told of every document
+	names      map[string]bool // the documents that it tells of
+	pending    map[string]bool // those of which it has not told yet
+	caughtUpCh chan struct{}   // closed when there are none
+	state      Kind            // Online or Offline, as was told
+	offlineErr error           // why the cluster cannot be reached
+	up         bool            // it has begun
+	cancel     context.CancelCauseFunc
 }
 
 // said is an event of a stream.
-type said struct {
+type streamEvent struct {
 	stream int
 	client.DocumentEvent
 }
@@ -56,37 +56,37 @@ func (c *Copy) pause(d time.Duration, early <-chan struct{}) bool {
 
 // follow keeps a stream open.
 func (c *Copy) follow() {
-	for wait := firstPause; c.ctx.Err() == nil; {
+	for wait := minBackoff; c.ctx.Err() == nil; {
 		began := time.Now()
 		err := c.connect()
 		if err == nil { // the next one is wanted
 			continue
 		}
-		c.reach(err)
-		if time.Since(began) > lastPause {
-			wait = firstPause
+		c.setConnectivity(err)
+		if time.Since(began) > maxBackoff {
+			wait = minBackoff
 		}
 		if !c.pause(wait, c.renew) {
 			return
 		}
-		wait = min(2*wait, lastPause)
+		wait = min(2*wait, maxBackoff)
 	}
 }
 
 // reach notes whether the cluster can be reached: err is nil, or says why not.
-func (c *Copy) reach(err error) {
+func (c *Copy) setConnectivity(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	kind := Online
 	if err != nil {
 		kind = Offline
 	}
-	if c.stream.lost = err; kind == c.stream.state || c.ctx.Err() != nil {
+	if c.stream.offlineErr = err; kind == c.stream.state || c.ctx.Err() != nil {
 		return
 	}
 	c.stream.state = kind
-	c.due = append(c.due, Event{Kind: kind, Err: err})
-	c.move()
+	c.events = append(c.events, Event{Kind: kind, Err: err})
+	c.broadcast()
 }
 
 // connect opens a stream and hears it until it fails, or until another one is wanted: nil.
@@ -103,15 +103,15 @@ func (c *Copy) connect() error {
 	}
 	c.mu.Lock()
 	c.stream.number++
-	c.stream.end = cancel
+	c.stream.cancel = cancel
 	c.mu.Unlock()
 	l, _, err := c.list(ctx)
 	if err != nil {
 		return err
 	}
-	seen := c.begin(l)
-	c.all.Go(func() {
-		list := time.NewTicker(listEvery)
+	seen := c.beginStream(l)
+	c.tasks.Go(func() {
+		list := time.NewTicker(listInterval)
 		defer list.Stop()
 		for {
 			select {
@@ -133,21 +133,21 @@ func (c *Copy) connect() error {
 			}
 			break
 		}
-		late := time.NewTimer(roundMost)
+		late := time.NewTimer(catchUpTimeout)
 		defer late.Stop()
 		select {
-		case <-c.round():
+		case <-c.caughtUpSignal():
 		case <-late.C:
 		case <-ctx.Done():
 		}
 		cancel(errRenewed)
 	})
-	c.reach(nil)
+	c.setConnectivity(nil)
 	c.sendAll()
-	defer c.end()
+	defer c.endStream()
 	if len(seen) == 0 {
 		<-ctx.Done()
-	} else if err = c.up.WatchDocuments(ctx, seen, c.hear); err == nil {
+	} else if err = c.up.WatchDocuments(ctx, seen, c.receive); err == nil {
 		err = message.Errorf(message.Unavailable, "the stream ended")
 	}
 	switch cause := context.Cause(ctx); cause {
@@ -164,17 +164,17 @@ var errRenewed = errors.New("the stream was replaced by a new one")
 
 // identify finds out which cluster this is.
 func (c *Copy) identify(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, answerMost)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	d, err := c.up.Directory(ctx)
 	if err != nil {
 		return err
 	}
-	return c.belong(d.Settings.Cluster)
+	return c.setCluster(d.Settings.Cluster)
 }
 
 // belong notes which cluster the copy is of. If it was another one, nothing is known of the documents.
-func (c *Copy) belong(cluster string) error {
+func (c *Copy) setCluster(cluster string) error {
 	c.mu.Lock()
 	old := c.cluster
 	c.mu.Unlock()
@@ -196,11 +196,11 @@ func (c *Copy) belong(cluster string) error {
 
 // begin begins a stream of all documents, and returns what is known of them. Sync does not wait for those with which the listing
 // agrees. The others come first, so that the stream reports them first.
-func (c *Copy) begin(l listing) []client.Seen {
+func (c *Copy) beginStream(l listing) []client.Seen {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	seen := make([]client.Seen, 0, len(c.docs))
-	c.stream.waits, c.stream.round, c.stream.up = map[string]bool{}, make(chan struct{}), true
+	c.stream.pending, c.stream.caughtUpCh, c.stream.up = map[string]bool{}, make(chan struct{}), true
 	c.stream.names = make(map[string]bool, len(c.docs))
 	for name, x := range c.docs {
 		s := client.Seen{Name: name}
@@ -210,80 +210,80 @@ func (c *Copy) begin(l listing) []client.Seen {
 		seen = append(seen, s)
 		c.stream.names[name] = true
 		if !l.agrees(name, x) {
-			first, last := len(c.stream.waits), len(seen)-1
+			first, last := len(c.stream.pending), len(seen)-1
 			seen[first], seen[last] = seen[last], seen[first]
-			c.stream.waits[name] = true
+			c.stream.pending[name] = true
 		}
 	}
-	c.rounded()
+	c.checkCaughtUp()
 	return seen
 }
 
-func (c *Copy) end() {
+func (c *Copy) endStream() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stream.up = false
 }
 
-func (c *Copy) round() chan struct{} {
+func (c *Copy) caughtUpSignal() chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.stream.round
+	return c.stream.caughtUpCh
 }
 
 // rounded notes when the stream has told of every document. c.mu is held.
-func (c *Copy) rounded() {
-	if len(c.stream.waits) == 0 && c.stream.whole < c.stream.number {
-		c.stream.whole = c.stream.number
-		close(c.stream.round)
-		c.move()
+func (c *Copy) checkCaughtUp() {
+	if len(c.stream.pending) == 0 && c.stream.caughtUp < c.stream.number {
+		c.stream.caughtUp = c.stream.number
+		close(c.stream.caughtUpCh)
+		c.broadcast()
 	}
 }
 
 // hear takes an event of the stream. Those of one document are heard one after another, and those of several at once.
-func (c *Copy) hear(e client.DocumentEvent) error {
+func (c *Copy) receive(e client.DocumentEvent) error {
 	if e.Kind == "state" {
 		if e.Fresh {
-			c.reach(nil)
+			c.setConnectivity(nil)
 		} else {
-			c.reach(message.Errorf(message.Unavailable, "no majority of owners has responded for %s", time.Duration(e.SinceMS)*time.Millisecond))
+			c.setConnectivity(message.Errorf(message.Unavailable, "no majority of owners has responded for %s", time.Duration(e.SinceMS)*time.Millisecond))
 		}
 		return nil
 	}
-	if e.Kind == "current" && c.confirms(e) {
+	if e.Kind == "current" && c.skipIfCurrent(e) {
 		return nil
 	}
 	select {
-	case c.hears <- struct{}{}:
+	case c.eventSlots <- struct{}{}:
 	case <-c.ctx.Done():
 		return c.ctx.Err()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	waiting, busy := c.inbox[e.Name]
-	c.inbox[e.Name] = append(waiting, said{c.stream.number, e})
+	c.inbox[e.Name] = append(waiting, streamEvent{c.stream.number, e})
 	if !busy {
-		c.all.Go(func() { c.hearAll(e.Name) })
+		c.tasks.Go(func() { c.drainInbox(e.Name) })
 	}
 	return nil
 }
 
 // confirms takes an event that says no more than that a document at rest is current, and reports whether e is one. A stream begins with
 // such an event for each unchanged document, whose content then stays in the file.
-func (c *Copy) confirms(e client.DocumentEvent) bool {
+func (c *Copy) skipIfCurrent(e client.DocumentEvent) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	x := c.docs[e.Name]
 	if _, busy := c.inbox[e.Name]; busy || x == nil || !x.Asked || x.Rev != e.Rev || !offline.AtRest(x) {
 		return false
 	}
-	delete(c.stream.waits, e.Name)
-	c.rounded()
+	delete(c.stream.pending, e.Name)
+	c.checkCaughtUp()
 	return true
 }
 
 // hearAll hears what was told of a document.
-func (c *Copy) hearAll(name string) {
+func (c *Copy) drainInbox(name string) {
 	for {
 		c.mu.Lock()
 		waiting := c.inbox[name]
@@ -294,12 +294,12 @@ func (c *Copy) hearAll(name string) {
 		}
 		c.inbox[name] = waiting[1:]
 		c.mu.Unlock()
-		c.hearOne(waiting[0])
-		<-c.hears
+		c.applyEvent(waiting[0])
+		<-c.eventSlots
 	}
 }
 
-func (c *Copy) hearOne(e said) {
+func (c *Copy) applyEvent(e streamEvent) {
 	s := &offline.Step{Kind: offline.Heard, Rev: e.Rev, From: e.From, Hash: e.Hash, Edits: e.Edits, Changes: e.Changes, Document: e.Document}
 	switch e.Kind {
 	case "gone":
@@ -312,8 +312,8 @@ func (c *Copy) hearOne(e said) {
 			if x.Rev >= e.Rev { // an earlier stream has reported the same loss, and the copy has recovered from it
 				return nil, nil
 			}
-			c.fall(e.Name, x, e.From, e.Rev)
-		} else if e.Document != nil && !e.Fresh && c.fell(e.Name) { // it may have what is lost
+			c.noteRollback(e.Name, x, e.From, e.Rev)
+		} else if e.Document != nil && !e.Fresh && c.hasRollback(e.Name) { // it may have what is lost
 			return nil, nil
 		}
 		if s.Kind == offline.Heard && s.Rev == x.Rev && x.Asked && !x.Stale && x.Sent == nil && !x.Gone || s.Kind == offline.Removed && x.Asked && !x.There() {
@@ -329,10 +329,10 @@ func (c *Copy) hearOne(e said) {
 	}
 	c.mu.Lock()
 	if err != nil {
-		c.stream.end(err) // the next one tells it again
+		c.stream.cancel(err) // the next one tells it again
 	} else if e.stream == c.stream.number && (e.Fresh || e.Kind != "document") {
-		delete(c.stream.waits, e.Name)
-		c.rounded()
+		delete(c.stream.pending, e.Name)
+		c.checkCaughtUp()
 	}
 	c.mu.Unlock()
 	c.send(e.Name)
@@ -361,10 +361,10 @@ func (c *Copy) send(name string) {
 		return
 	}
 	c.sending[name] = true
-	c.all.Go(func() {
+	c.tasks.Go(func() {
 		select {
-		case c.places <- struct{}{}:
-			defer func() { <-c.places }()
+		case c.sendSlots <- struct{}{}:
+			defer func() { <-c.sendSlots }()
 		case <-c.ctx.Done():
 			return
 		}
@@ -381,7 +381,7 @@ func (c *Copy) send(name string) {
 // sendOne sends a document's edits, one set after another, until there are none or there is no stream. An
 // error is one of the file.
 func (c *Copy) sendOne(name string) error {
-	for wait := firstPause; c.ctx.Err() == nil; {
+	for wait := minBackoff; c.ctx.Err() == nil; {
 		err := c.step(name, true, func(x *offline.Copy) (*offline.Step, error) {
 			if !x.Ready() || x.Sent != nil {
 				return nil, nil
@@ -394,13 +394,13 @@ func (c *Copy) sendOne(name string) error {
 		if err != nil || x == nil || !x.Ready() || x.Sent == nil || !up {
 			return err
 		}
-		s, err := c.edit(name, x)
+		s, err := c.sendEdit(name, x)
 		if err != nil {
 			c.pause(wait, nil)
-			wait = min(2*wait, lastPause)
+			wait = min(2*wait, maxBackoff)
 			continue
 		}
-		wait = firstPause
+		wait = minBackoff
 		if err := c.step(name, false, func(*offline.Copy) (*offline.Step, error) { return s, nil }); err != nil {
 			return err
 		}
@@ -409,33 +409,33 @@ func (c *Copy) sendOne(name string) error {
 }
 
 // edit asks for what is under way, and returns what has become of it. An error says that it is to be asked for again.
-func (c *Copy) edit(name string, x *offline.Copy) (*offline.Step, error) {
-	ctx, cancel := context.WithTimeout(c.ctx, answerMost)
+func (c *Copy) sendEdit(name string, x *offline.Copy) (*offline.Step, error) {
+	ctx, cancel := context.WithTimeout(c.ctx, requestTimeout)
 	defer cancel()
 	if x.Sent.Removal {
 		if err := c.up.DropDocument(ctx, name, x.Sent.Rev); err != nil && message.CodeOf(err) != message.Missing {
-			return refusal(x, err)
+			return refusalStep(x, err)
 		}
 		return &offline.Step{Kind: offline.Answered, ID: x.Sent.ID}, nil
 	}
 	if x.Document.Keyed && x.Sent.Rev == 0 { // an edit would make one whose entries have an order
 		empty := &client.Document{ID: x.Document.ID, Keyed: true}
 		if _, err := c.up.PutDocument(ctx, name, empty, client.NoVersion); err != nil && message.CodeOf(err) != message.Conflict {
-			return refusal(x, err)
+			return refusalStep(x, err)
 		}
 	}
 	e, err := c.up.EditDocument(ctx, name, x.Sent.Edit(now()-c.o.Yield.Milliseconds()), client.AnyVersion)
 	if err != nil {
-		return refusal(x, err)
+		return refusalStep(x, err)
 	}
 	c.mu.Lock()
-	c.done.add(name, x.Sent, e.Rev)
+	c.acked.add(name, x.Sent, e.Rev)
 	c.mu.Unlock()
 	return &offline.Step{Kind: offline.Answered, ID: x.Sent.ID, Rev: e.Rev, Hash: e.Hash, Met: e.Met, Dropped: e.Dropped}, nil
 }
 
 // refusal is the step that an error is, unless another node, or the same one later, may say something else.
-func refusal(x *offline.Copy, err error) (*offline.Step, error) {
+func refusalStep(x *offline.Copy, err error) (*offline.Step, error) {
 	var said *message.Error
 	status := message.CodeOf(err).HTTPStatus()
 	if x.Sent.Removal && status == http.StatusPreconditionFailed {

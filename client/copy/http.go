@@ -21,10 +21,10 @@ import (
 )
 
 const (
-	silence  = 25 * time.Second // after which a stream is dead: it says something every 10 s
-	mostLine = 8 << 20          // bytes of an event
-	mostText = 1 << 20          // bytes of another answer that is no document's
-	cutOff   = 30 * time.Second // after which a node is tried again that did not reach the others
+	streamIdleTimeout   = 25 * time.Second // after which a stream is dead: it says something every 10 s
+	maxEventSize        = 8 << 20          // bytes of an event
+	maxErrorSize        = 1 << 20          // bytes of another answer that is no document's
+	isolatedNodeBackoff = 30 * time.Second // after which a node is tried again that did not reach the others
 )
 
 // Web is a cluster as its nodes offer it over HTTP, or another service that speaks the same.
@@ -34,9 +34,9 @@ type Web struct {
 
 	token string
 
-	mu    sync.Mutex // guards what follows
-	nodes []string   // the one that answers first
-	left  map[string]time.Time
+	mu     sync.Mutex // guards what follows
+	nodes  []string   // the one that answers first
+	leftAt map[string]time.Time
 }
 
 // HTTP is an upstream at the addresses of one node or several, such as http://127.0.0.1:8000. token may be empty.
@@ -67,23 +67,23 @@ func (w *Web) skip(node string) {
 }
 
 // leave has the next request go to another node if there is one: this one does not reach the others. It says false if it has done so lately.
-func (w *Web) leave(node string) bool {
+func (w *Web) leaveIsolated(node string) bool {
 	w.mu.Lock()
-	if len(w.nodes) < 2 || time.Since(w.left[node]) < cutOff {
+	if len(w.nodes) < 2 || time.Since(w.leftAt[node]) < isolatedNodeBackoff {
 		w.mu.Unlock()
 		return false
 	}
-	if w.left == nil {
-		w.left = map[string]time.Time{}
+	if w.leftAt == nil {
+		w.leftAt = map[string]time.Time{}
 	}
-	w.left[node] = time.Now()
+	w.leftAt[node] = time.Now()
 	w.mu.Unlock()
 	w.skip(node)
 	return true
 }
 
 // ask sends a request to a node, and returns the answer if it is one that says yes. Its body has to be closed.
-func (w *Web) ask(ctx context.Context, method, path string, head http.Header, body []byte) (*http.Response, error) {
+func (w *Web) request(ctx context.Context, method, path string, head http.Header, body []byte) (*http.Response, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
@@ -116,7 +116,7 @@ func (w *Web) ask(ctx context.Context, method, path string, head http.Header, bo
 	var said struct {
 		Error struct{ Code, Message string }
 	}
-	text, _ := io.ReadAll(io.LimitReader(a.Body, mostText))
+	text, _ := io.ReadAll(io.LimitReader(a.Body, maxErrorSize))
 	code, known := message.Code(0), false
 	if json.Unmarshal(text, &said) == nil {
 		code, known = message.ParseCode(said.Error.Code)
@@ -133,12 +133,12 @@ func (w *Web) ask(ctx context.Context, method, path string, head http.Header, bo
 
 // get reads an answer that is JSON.
 func (w *Web) get(ctx context.Context, method, path string, head http.Header, body []byte, answer any) error {
-	a, err := w.ask(ctx, method, path, head, body)
+	a, err := w.request(ctx, method, path, head, body)
 	if err != nil {
 		return err
 	}
 	defer a.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(a.Body, mostLine))
+	text, err := io.ReadAll(io.LimitReader(a.Body, maxEventSize))
 	if err != nil {
 		return err
 	}
@@ -195,7 +195,7 @@ func (w *Web) PutDocument(ctx context.Context, name string, d *client.Document, 
 func (w *Web) DropDocument(ctx context.Context, name string, when uint64) error {
 	head := http.Header{}
 	if when != client.AnyVersion {
-		a, err := w.ask(ctx, http.MethodGet, pathOf(name), nil, nil)
+		a, err := w.request(ctx, http.MethodGet, pathOf(name), nil, nil)
 		if err != nil {
 			return err
 		}
@@ -205,7 +205,7 @@ func (w *Web) DropDocument(ctx context.Context, name string, when uint64) error 
 		}
 		head.Set("If-Match", a.Header.Get("ETag"))
 	}
-	a, err := w.ask(ctx, http.MethodDelete, pathOf(name), head, nil)
+	a, err := w.request(ctx, http.MethodDelete, pathOf(name), head, nil)
 	if err != nil {
 		return err
 	}
@@ -233,7 +233,7 @@ func pagePath(ns, from string, most int) string {
 // SameDocuments is Heap.SameDocuments for up to 1000 documents. It compares the ETag of a page, so the result is false unless before
 // is the ID of the next document, or empty if there is none. It is always false if the node is too old to send that ETag.
 func (w *Web) SameDocuments(ctx context.Context, ns, from, before string, rows []client.DocumentRow) (bool, error) {
-	a, err := w.ask(ctx, http.MethodHead, pagePath(ns, from, max(len(rows), 1)), nil, nil)
+	a, err := w.request(ctx, http.MethodHead, pagePath(ns, from, max(len(rows), 1)), nil, nil)
 	if err != nil {
 		return false, err
 	}
@@ -255,32 +255,32 @@ func (w *Web) WatchDocuments(ctx context.Context, seen []client.Seen, f func(cli
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	quiet := time.AfterFunc(silence, func() { cancel(errSilent) })
+	quiet := time.AfterFunc(streamIdleTimeout, func() { cancel(errSilent) })
 	defer quiet.Stop()
 	node, err := w.node()
 	if err != nil {
 		return err
 	}
-	a, err := w.ask(ctx, http.MethodPost, "/v1/watch", nil, ask)
+	a, err := w.request(ctx, http.MethodPost, "/v1/watch", nil, ask)
 	if err != nil {
-		return because(ctx, err)
+		return silenceOr(ctx, err)
 	}
 	defer a.Body.Close()
-	if err := events(a.Body, func() { quiet.Reset(silence) }, func(e client.DocumentEvent) error {
-		if e.Kind == client.DocumentState && !e.Fresh && w.leave(node) {
+	if err := readEvents(a.Body, func() { quiet.Reset(streamIdleTimeout) }, func(e client.DocumentEvent) error {
+		if e.Kind == client.DocumentState && !e.Fresh && w.leaveIsolated(node) {
 			return message.Errorf(message.Unavailable, "node %s cannot reach the other nodes", node)
 		}
 		return f(e)
 	}); err != nil {
-		return because(ctx, err)
+		return silenceOr(ctx, err)
 	}
 	return message.Errorf(message.Unavailable, "the node closed the stream")
 }
 
-var errSilent = message.Errorf(message.Unavailable, "the node has sent nothing for %s", silence)
+var errSilent = message.Errorf(message.Unavailable, "the node has sent nothing for %s", streamIdleTimeout)
 
 // because is the reason why a request was broken off, if it was that.
-func because(ctx context.Context, err error) error {
+func silenceOr(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause == errSilent {
 		return errSilent
 	}
@@ -288,7 +288,7 @@ func because(ctx context.Context, err error) error {
 }
 
 // events reads a stream of events until its end. alive is called whenever something comes.
-func events(r io.Reader, alive func(), f func(client.DocumentEvent) error) error {
+func readEvents(r io.Reader, alive func(), f func(client.DocumentEvent) error) error {
 	lines := lineReader{r: bufio.NewReaderSize(r, 64<<10)}
 	kind, data := "", []byte(nil)
 	for first := true; ; first = false {
@@ -307,7 +307,7 @@ func events(r io.Reader, alive func(), f func(client.DocumentEvent) error) error
 		switch {
 		case len(line) == 0:
 			if kind != "" && len(data) > 0 {
-				e, err := event(kind, data)
+				e, err := parseEvent(kind, data)
 				if err == nil {
 					err = f(e)
 				}
@@ -324,8 +324,8 @@ func events(r io.Reader, alive func(), f func(client.DocumentEvent) error) error
 			} else { // it goes on
 				data = append(append(data, '\n'), value...)
 			}
-			if len(data) > mostLine {
-				return message.Errorf(message.Unavailable, "an event in the stream exceeds %d bytes", mostLine)
+			if len(data) > maxEventSize {
+				return message.Errorf(message.Unavailable, "an event in the stream exceeds %d bytes", maxEventSize)
 			}
 		}
 	}
@@ -353,8 +353,8 @@ func (l *lineReader) next() (line []byte, err error) {
 		if end >= 0 {
 			l.afterCR, part = part[end] == '\r', part[:end]
 		}
-		if line = append(line, part...); len(line) > mostLine {
-			return nil, message.Errorf(message.Unavailable, "a line in the stream exceeds %d bytes", mostLine)
+		if line = append(line, part...); len(line) > maxEventSize {
+			return nil, message.Errorf(message.Unavailable, "a line in the stream exceeds %d bytes", maxEventSize)
 		}
 		if end >= 0 {
 			_, _ = l.r.Discard(end + 1)
@@ -383,7 +383,7 @@ func (d *parsedDocument) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-func event(kind string, data []byte) (client.DocumentEvent, error) {
+func parseEvent(kind string, data []byte) (client.DocumentEvent, error) {
 	var x struct {
 		Name, Hash string
 		Rev, From  uint64 `json:",string"`

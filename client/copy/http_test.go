@@ -15,8 +15,8 @@ import (
 )
 
 // heardFrom is what a stream tells, in words.
-func heardFrom(r io.Reader) (all []string, err error) {
-	err = events(r, func() {}, func(e client.DocumentEvent) error {
+func describeStream(r io.Reader) (all []string, err error) {
+	err = readEvents(r, func() {}, func(e client.DocumentEvent) error {
 		text := fmt.Sprintf("%s %q %d from %d %s %q fresh %t since %d", e.Kind, e.Name, e.Rev, e.From, e.Hash, e.Edits, e.Fresh, e.SinceMS)
 		if e.Document != nil {
 			text += " " + string(e.Document.AppendJSON(nil, false))
@@ -46,17 +46,17 @@ data: "since_ms":812}
 `
 
 func TestEvents(t *testing.T) {
-	want, err := heardFrom(strings.NewReader(story))
+	want, err := describeStream(strings.NewReader(story))
 	if err != nil || len(want) != 4 || !strings.Contains(want[0], `"milk"`) || !strings.Contains(want[1], "from 7") || !strings.HasPrefix(want[3], "state") || !strings.Contains(want[3], "since 812") {
 		t.Fatalf("%q: %v", want, err)
 	}
 	for _, same := range []string{"\ufeff" + story, strings.ReplaceAll(story, "\n", "\r\n"), strings.ReplaceAll(story, "\n", "\r"), strings.ReplaceAll(story, ": ", ":"), story + "event: gone\ndata: {"} {
-		if got, err := heardFrom(strings.NewReader(same)); err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
+		if got, err := describeStream(strings.NewReader(same)); err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
 			t.Errorf("%.40q: %q, %v", same, got, err)
 		}
 	}
-	for _, wrong := range []string{"event: gone\ndata: {\n\n", "event: gone\ndata: {\"rev\":7}\n\n", "data:" + strings.Repeat("x", mostLine), strings.Repeat("data:"+strings.Repeat("x", mostLine/8)+"\n", 9)} {
-		if got, err := heardFrom(strings.NewReader(wrong)); err == nil || len(got) > 0 {
+	for _, wrong := range []string{"event: gone\ndata: {\n\n", "event: gone\ndata: {\"rev\":7}\n\n", "data:" + strings.Repeat("x", maxEventSize), strings.Repeat("data:"+strings.Repeat("x", maxEventSize/8)+"\n", 9)} {
+		if got, err := describeStream(strings.NewReader(wrong)); err == nil || len(got) > 0 {
 			t.Errorf("%.40q is read as %q", wrong, got)
 		}
 	}
@@ -68,7 +68,7 @@ func TestEventsPastTheLimits(t *testing.T) {
 		`{"document":{"entries":[{}` + strings.Repeat(",{}", document.MaxEntries) + `]}}`,
 		`{"changes":[["-","x"]` + strings.Repeat(`,["-","x"]`, document.MaxChangeList) + `]}`,
 	} {
-		if _, err := heardFrom(strings.NewReader("event: document\ndata: " + data + "\n\n")); err == nil || !strings.Contains(err.Error(), "exceeds the limit") {
+		if _, err := describeStream(strings.NewReader("event: document\ndata: " + data + "\n\n")); err == nil || !strings.Contains(err.Error(), "exceeds the limit") {
 			t.Errorf("%.40s: %v", data, err)
 		}
 	}
@@ -77,7 +77,7 @@ func TestEventsPastTheLimits(t *testing.T) {
 // Characters that end a line elsewhere are data in an event stream.
 func TestEventsKeepUnicodeLineSeparators(t *testing.T) {
 	const text = "a\u2028b\u2029c\u0085d\ufeffe\u00a0😀"
-	got, err := heardFrom(iotest.OneByteReader(strings.NewReader(strings.Replace(story, "milk", text, 1))))
+	got, err := describeStream(iotest.OneByteReader(strings.NewReader(strings.Replace(story, "milk", text, 1))))
 	if err != nil || len(got) != 4 || !strings.Contains(got[0], `"`+text+`"`) {
 		t.Errorf("%q, %v", got, err)
 	}
@@ -102,7 +102,7 @@ func TestCutOffNode(t *testing.T) {
 		}
 	}
 	if fmt.Sprint(asked) != "[a b a a]" || told != 2 {
-		t.Errorf("asked %v, told %d times", asked, told)
+		t.Errorf("asked %v, got %d events", asked, told)
 	}
 }
 
@@ -112,9 +112,9 @@ func FuzzEvents(f *testing.F) {
 	f.Add([]byte("\ufeffevent:gone\r\ndata\r\ndata: null\r\n\r\n\n"))
 	f.Add([]byte("event: changes\ndata: {\"changes\":[[\">\",-1,\"\"]],\"from\":\"18446744073709551616\"}\n\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		want, err := heardFrom(bytes.NewReader(b))
+		want, err := describeStream(bytes.NewReader(b))
 		same := func(how string, r io.Reader) {
-			if got, err2 := heardFrom(r); fmt.Sprint(got) != fmt.Sprint(want) || (err == nil) != (err2 == nil) {
+			if got, err2 := describeStream(r); fmt.Sprint(got) != fmt.Sprint(want) || (err == nil) != (err2 == nil) {
 				t.Fatalf("%s it is %q, %v, and not %q, %v", how, got, err2, want, err)
 			}
 		}

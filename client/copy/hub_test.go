@@ -17,17 +17,17 @@ import (
 
 // hub is a cluster in memory, which merges edits as a company does.
 type hub struct {
-	mu      sync.Mutex // guards what follows
-	cluster string
-	docs    map[string]held
-	version uint64
-	changed chan struct{} // closed by the next change
-	down    bool
-	dice    *rand.Rand           // loses answers and streams, if there are any
-	edits   int                  // that came
-	events  int                  // that streams began with
-	falls   int                  // how often it has lost what it had acknowledged
-	lost    map[string][2]uint64 // between which versions that was, the last time
+	mu        sync.Mutex // guards what follows
+	cluster   string
+	docs      map[string]held
+	version   uint64
+	changed   chan struct{} // closed by the next change
+	down      bool
+	rng       *rand.Rand           // loses answers and streams, if there are any
+	edits     int                  // that came
+	events    int                  // that streams began with
+	rollbacks int                  // how often it has lost what it had acknowledged
+	lost      map[string][2]uint64 // between which versions that was, the last time
 }
 
 type held struct {
@@ -54,7 +54,7 @@ func (h *hub) set(down bool) {
 }
 
 // fails throws the dice. h.mu is held.
-func (h *hub) fails() bool { return h.down || h.dice != nil && h.dice.IntN(5) == 0 }
+func (h *hub) fails() bool { return h.down || h.rng != nil && h.rng.IntN(5) == 0 }
 
 func (h *hub) Directory(ctx context.Context) (*message.Directory, error) {
 	h.mu.Lock()
@@ -172,8 +172,8 @@ func (h *hub) WatchDocuments(ctx context.Context, seen []client.Seen, f func(cli
 			return errCut
 		}
 		var events []client.DocumentEvent
-		fell := !first && falls != h.falls
-		falls = h.falls
+		fell := !first && falls != h.rollbacks
+		falls = h.rollbacks
 		for _, s := range seen {
 			x := h.docs[s.Name]
 			// Like a node, the hub also tells a new stream if the version that it starts from is lost.

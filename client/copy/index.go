@@ -41,7 +41,7 @@ func (j *file) index() error {
 		} else if err != nil {
 			return err
 		}
-		here := extent{j.size, headSize + len(payload), sum}
+		here := extent{j.size, headerSize + len(payload), sum}
 		j.size += int64(here.size)
 		name, step, err := split(payload)
 		if err != nil {
@@ -90,7 +90,7 @@ func (j *file) catchUp(name string, e *entry, records []extent) error {
 		return err
 	}
 	for _, x := range records {
-		payload, err := read(io.NewSectionReader(j.f, x.at, int64(x.size)))
+		payload, err := readRecord(io.NewSectionReader(j.f, x.at, int64(x.size)))
 		if err == nil {
 			err = j.replay(payload)
 		}
@@ -103,14 +103,14 @@ func (j *file) catchUp(name string, e *entry, records []extent) error {
 
 // peek is read without copying, unless the record exceeds the buffer. The payload is valid until r is used again.
 func peek(r *bufio.Reader) (payload []byte, sum uint32, err error) {
-	if head, err := r.Peek(headSize); err == nil {
+	if head, err := r.Peek(headerSize); err == nil {
 		sum = binary.LittleEndian.Uint32(head[8:])
-		if record, err := r.Peek(headSize + int(min(binary.LittleEndian.Uint32(head[4:]), scanBuffer))); err == nil {
+		if record, err := r.Peek(headerSize + int(min(binary.LittleEndian.Uint32(head[4:]), scanBuffer))); err == nil {
 			_, _ = r.Discard(len(record)) // it is buffered
-			return record[headSize:], sum, verify(record[:headSize], record[headSize:])
+			return record[headerSize:], sum, verify(record[:headerSize], record[headerSize:])
 		}
 	}
-	payload, err = read(r)
+	payload, err = readRecord(r)
 	return payload, sum, err
 }
 
@@ -162,10 +162,10 @@ func (j *file) reread(name string, x extent) ([]byte, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	if err := verify(record[:headSize], record[headSize:]); err != nil {
+	if err := verify(record[:headerSize], record[headerSize:]); err != nil {
 		return nil, err
 	}
-	has, step, err := split(record[headSize:])
+	has, step, err := split(record[headerSize:])
 	if err == nil && (string(has) != name || binary.LittleEndian.Uint32(record[8:]) != x.sum) {
 		err = errDamaged
 	}

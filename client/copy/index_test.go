@@ -45,7 +45,7 @@ func closedCopy(t *testing.T, h *hub, n int) string {
 	if err := c.Watch("todo/"); err != nil {
 		t.Fatal(err)
 	}
-	sync1(t, c)
+	mustSync(t, c)
 	c.Close()
 	return path
 }
@@ -56,12 +56,12 @@ func TestOnlyChangedDocumentsAreDecoded(t *testing.T) {
 	putText(t, h, "todo/3", "second")
 	c, _ := openAt(t, path, h, Options{})
 	add(t, c, "todo/4", "mine")
-	if sync1(t, c); decoded(c) != 2 {
+	if mustSync(t, c); decoded(c) != 2 {
 		t.Errorf("%d documents were decoded for 2 changes", decoded(c))
 	}
 	c.Close()
 	c, _ = openAt(t, path, h, Options{})
-	if sync1(t, c); decoded(c) != 0 {
+	if mustSync(t, c); decoded(c) != 0 {
 		t.Errorf("%d documents were decoded without a change", decoded(c))
 	}
 	if got := shows(t, c, "todo/3") + ", " + shows(t, c, "todo/4"); got != "second, first mine" {
@@ -102,7 +102,7 @@ func TestDamagedOutline(t *testing.T) {
 		t.Errorf("opening: %v", err)
 	}
 	c, _ = openAt(t, path, h, Options{Mend: true})
-	if sync1(t, c); shows(t, c, "todo/0") != "first" {
+	if mustSync(t, c); shows(t, c, "todo/0") != "first" {
 		t.Errorf("after the repair it shows %s", shows(t, c, "todo/0"))
 	}
 }

@@ -77,13 +77,13 @@ func (c *Copy) compare(ctx context.Context, ns string) []span {
 		return []span{{}}
 	}
 	var spans []span
-	for rows := range slices.Chunk(known, listed) {
+	for rows := range slices.Chunk(known, listPageSize) {
 		spans = append(spans, span{rows: rows})
 		if i := len(spans) - 1; i > 0 {
 			spans[i-1].before, spans[i].from = rows[0].ID, rows[0].ID
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerMost)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	var all sync.WaitGroup // of Most/listed goroutines
 	for i := range spans {
@@ -117,8 +117,8 @@ func (c *Copy) known(ns string) []client.DocumentRow {
 // listSpan adds the versions of a span's documents to revs, watches those that are new, and says whether there are any.
 func (c *Copy) listSpan(ctx context.Context, ns string, s *span, revs map[string]uint64) (more bool, err error) {
 	for from := s.from; ; {
-		brief, cancel := context.WithTimeout(ctx, answerMost)
-		rows, next, err := c.up.Documents(brief, ns, from, listed)
+		brief, cancel := context.WithTimeout(ctx, requestTimeout)
+		rows, next, err := c.up.Documents(brief, ns, from, listPageSize)
 		cancel()
 		if message.CodeOf(err) == message.Missing { // it may be made later
 			return more, nil

@@ -31,7 +31,7 @@ func (h *comparing) SameDocuments(ctx context.Context, ns, from, before string, 
 
 func TestOnlyChangedSpansAreListed(t *testing.T) {
 	h := &comparing{hub: newHub()}
-	path := closedCopy(t, h.hub, 3*listed)
+	path := closedCopy(t, h.hub, 3*listPageSize)
 	for _, test := range []struct {
 		name, want string
 		change     func(name string)
@@ -47,11 +47,11 @@ func TestOnlyChangedSpansAreListed(t *testing.T) {
 		test.change(test.name)
 		h.rows.Store(0)
 		c, _ := openAt(t, path, h, Options{})
-		if sync1(t, c); shows(t, c, test.name) != test.want {
+		if mustSync(t, c); shows(t, c, test.name) != test.want {
 			t.Errorf("%s shows %s, want %s", test.name, shows(t, c, test.name), test.want)
 		}
 		c.Close()
-		if n := h.rows.Load(); n > 2*test.pages*listed { // Open and Sync may each cause a listing
+		if n := h.rows.Load(); n > 2*test.pages*listPageSize { // Open and Sync may each cause a listing
 			t.Errorf("%d rows were listed for %s", n, test.name)
 		}
 	}
@@ -64,7 +64,7 @@ func TestSyncAfterADeletion(t *testing.T) {
 	h.drop("todo/1")
 	for i, up := range []Upstream{h, withheld{h, nil}} {
 		c, _ := openAt(t, path, up, Options{})
-		sync1(t, c)
+		mustSync(t, c)
 		if got := fmt.Sprint(shows(t, c, "todo/0"), " ", shows(t, c, "todo/1")); got != "first missing" {
 			t.Errorf("sync %d: %s", i, got)
 		}

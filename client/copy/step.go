@@ -44,7 +44,7 @@ func (c *Copy) do(name string, lasting bool, f func(x *offline.Copy) (*offline.S
 }
 
 func (c *Copy) step(name string, lasting bool, f func(x *offline.Copy) (*offline.Step, error)) error {
-	defer c.takeTurn(name)()
+	defer c.lockDocument(name)()
 	x, err := c.load(name)
 	if x == nil {
 		return err
@@ -75,53 +75,53 @@ func (c *Copy) put(name string, x *offline.Copy, own bool) {
 	old := c.docs[name]
 	c.docs[name] = x
 	if old != nil && !old.Settled() {
-		c.waiting--
+		c.unsettled--
 	}
 	if !x.Settled() {
-		c.waiting++
+		c.unsettled++
 	}
 	if old != nil {
 		if !own && (old.There() != x.There() || old.Shown() != x.Shown() && !document.Equal(old.Shown(), x.Shown())) {
 			c.changed[name] = true
 		}
 		if !own && old.Unsent() > 0 && x.Unsent() == 0 {
-			c.due = append(c.due, Event{Kind: Saved, Name: name})
+			c.events = append(c.events, Event{Kind: Saved, Name: name})
 		}
 		if old.Refused == nil && x.Refused != nil {
-			c.due = append(c.due, Event{Kind: Refused, Name: name, Err: x.Refused})
+			c.events = append(c.events, Event{Kind: Refused, Name: name, Err: x.Refused})
 		}
 	}
 	if len(x.Lost) > 0 {
-		c.losing[name] = true
+		c.withLosses[name] = true
 	}
-	c.move()
+	c.broadcast()
 }
 
 // move wakes those who wait for something. c.mu is held.
-func (c *Copy) move() {
-	close(c.moved)
-	c.moved = make(chan struct{})
-	wait.Signal(c.alarm)
+func (c *Copy) broadcast() {
+	close(c.stateChanged)
+	c.stateChanged = make(chan struct{})
+	wait.Signal(c.wake)
 }
 
 // tell tells the program what has become of the copy.
-func (c *Copy) tell() {
+func (c *Copy) deliverEvents() {
 	for {
 		c.mu.Lock()
-		due, changed, losing := c.due, c.changed, c.losing
-		c.due, c.changed, c.losing = nil, map[string]bool{}, map[string]bool{}
+		due, changed, losing := c.events, c.changed, c.withLosses
+		c.events, c.changed, c.withLosses = nil, map[string]bool{}, map[string]bool{}
 		c.mu.Unlock()
 		for name := range changed {
 			c.event(Event{Kind: Changed, Name: name})
 		}
 		for name := range losing {
-			c.lose(name)
+			c.reportLosses(name)
 		}
 		for _, e := range due {
 			c.event(e)
 		}
 		select {
-		case <-c.alarm:
+		case <-c.wake:
 		case <-c.ctx.Done():
 			return
 		}
@@ -135,7 +135,7 @@ func (c *Copy) event(e Event) {
 }
 
 // lose tells of a document's losses, and forgets each when the program knows it.
-func (c *Copy) lose(name string) {
+func (c *Copy) reportLosses(name string) {
 	x := c.find(name)
 	if x == nil {
 		return

@@ -20,7 +20,7 @@ func (h *hub) log() map[string]held {
 }
 
 // fall loses every change since the documents were logged, as the crash of a leader does.
-func (h *hub) fall(logged map[string]held) {
+func (h *hub) rollBack(logged map[string]held) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.version += 100
@@ -29,7 +29,7 @@ func (h *hub) fall(logged map[string]held) {
 		h.lost[key] = [2]uint64{x.version, h.version}
 		h.docs[key] = held{h.version, x.stored}
 	}
-	h.falls++
+	h.rollbacks++
 	h.move()
 }
 
@@ -45,14 +45,14 @@ func setSig(t *testing.T, c *Copy, name, id, sig string) {
 
 // A leader of live documents dies, and with it the edits of the last second, though they were acknowledged. The copy makes them again, unless
 // others have changed the same entries since: then it tells. COPY6
-func TestFellBack(t *testing.T) {
+func TestLostEditsAreReapplied(t *testing.T) {
 	const name = "cursors/ann"
 	h := newHub()
 	a, heard := open(t, h)
 	for _, id := range []string{"at", "page", "zoom"} {
 		setSig(t, a, name, id, id+"1")
 	}
-	sync1(t, a)
+	mustSync(t, a)
 	logged := h.log()
 	setSig(t, a, name, "at", "at2") // what is lost
 	setSig(t, a, name, "new", "new1")
@@ -60,7 +60,7 @@ func TestFellBack(t *testing.T) {
 	if err := a.Edit(name, func(d *client.Document) *client.Document { return d.Delete("zoom") }); err != nil {
 		t.Fatal(err)
 	}
-	sync1(t, a)
+	mustSync(t, a)
 	// Another client's edit is part of the surviving state, so that the copy cannot reapply its own edits first.
 	edit := client.DocumentEdit{ID: "b", Of: "ann", Changes: []client.DocumentChange{{Kind: client.DocumentModify, Entry: client.DocumentEntry{ID: "page", Sig: "others"}}}}
 	surviving, _, err := document.Merge(logged[name].stored, logged[name].version, document.AppendEdit(nil, &edit))
@@ -68,11 +68,11 @@ func TestFellBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	logged[name] = held{logged[name].version, surviving}
-	h.fall(logged)
+	h.rollBack(logged)
 	if e := heard.wait(t, Lost, name); len(e.Loss.Met) != 1 || e.Loss.Met[0].Change.Entry.Sig != "page2" || e.Loss.Met[0].Entry.Sig != "others" || !e.Loss.Met[0].Refused {
-		t.Errorf("told: %+v", e.Loss)
+		t.Errorf("event: %+v", e.Loss)
 	}
-	sync1(t, a)
+	mustSync(t, a)
 	var got string
 	for _, e := range h.read(t, name).Entries {
 		got += e.Sig + " "
@@ -87,46 +87,46 @@ func TestFellBack(t *testing.T) {
 		sig := fmt.Sprint("at-", disconnect)
 		logged = h.log()
 		setSig(t, a, name, "at", sig)
-		sync1(t, a)
+		mustSync(t, a)
 		if disconnect {
 			h.set(true)
 			heard.wait(t, Offline, "")
 		}
-		h.fall(logged)
+		h.rollBack(logged)
 		h.set(false)
-		for deadline := time.Now().Add(20 * time.Second); h.read(t, name).Entries[0].Sig != sig; sync1(t, a) {
+		for deadline := time.Now().Add(20 * time.Second); h.read(t, name).Entries[0].Sig != sig; mustSync(t, a) {
 			if time.Now().After(deadline) {
 				t.Fatalf("the lost edit %s was not repeated", sig)
 			}
 		}
 		if kinds := heard.kinds(); slices.Contains(kinds, string(Lost)) {
-			t.Errorf("told: %v", kinds)
+			t.Errorf("event: %v", kinds)
 		}
 	}
 }
 
 // Two successive streams can report the same loss. The second report must not undo the edit that the copy has reapplied,
 // because the next edit would then conflict with it.
-func TestFellBackReportedTwice(t *testing.T) { synctest.Test(t, testFellBackReportedTwice) }
+func TestRollbackReportedTwice(t *testing.T) { synctest.Test(t, testRollbackReportedTwice) }
 
-func testFellBackReportedTwice(t *testing.T) {
+func testRollbackReportedTwice(t *testing.T) {
 	const name = "cursors/ann"
 	h := newHub()
 	a, heard := open(t, h)
 	report := func(events ...client.DocumentEvent) {
 		synctest.Wait() // events must not overtake those that the last stream has queued
 		for _, e := range events {
-			a.hearOne(said{DocumentEvent: e})
+			a.applyEvent(streamEvent{DocumentEvent: e})
 		}
 	}
 	setSig(t, a, name, "at", "logged")
-	sync1(t, a)
+	mustSync(t, a)
 	logged, surviving := h.log(), h.read(t, name)
 	setSig(t, a, name, "at", "lost")
-	sync1(t, a)
+	mustSync(t, a)
 	h.set(true)
 	heard.wait(t, Offline, "")
-	h.fall(logged)
+	h.rollBack(logged)
 	lost := h.lost[name]
 	fell := client.DocumentEvent{Name: name, Kind: "fell_back", From: lost[0], Rev: lost[1]}
 	survivor := client.DocumentEvent{Name: name, Kind: "document", Rev: lost[1], Document: surviving, Fresh: true}
@@ -137,7 +137,7 @@ func testFellBackReportedTwice(t *testing.T) {
 		t.Error("the second report holds back the reapplied edit")
 	}
 	h.set(false)
-	sync1(t, a)
+	mustSync(t, a)
 	h.set(true)
 	heard.wait(t, Offline, "")
 
@@ -147,7 +147,7 @@ func testFellBackReportedTwice(t *testing.T) {
 	}
 	setSig(t, a, name, "at", "next")
 	h.set(false)
-	sync1(t, a)
+	mustSync(t, a)
 	if got := h.read(t, name).Entries[0].Sig; got != "next" {
 		t.Errorf("after the next edit, the cluster has %s", got)
 	}
