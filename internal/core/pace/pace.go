@@ -24,8 +24,8 @@ func (t Times) Lull() time.Duration { return 2 * t.Look() }
 func (t Times) grace() time.Duration { return (t.Lull() - time.Duration(t.Heartbeat)*t.Tick) / 2 }
 
 const (
-	askEvery  = 4  // lulls, of which one asks for an answer
-	heavyCalm = 12 // election timeouts. Raft lifts a limit on proposals, and gives back memory, only after ten
+	askEvery      = 4  // lulls, of which one asks for an answer
+	heavyCooldown = 12 // election timeouts. Raft lifts a limit on proposals, and gives back memory, only after ten
 )
 
 // Beat is what a heartbeat or a lull says.
@@ -41,20 +41,20 @@ type Follower struct {
 
 // Replica is the pace of one replica. Moments are those of a clock that stands still with its process.
 type Replica struct {
-	times   Times
-	ticks   uint64 // given so far
-	calm    int    // ticks until it may rest
-	waiting int    // requests
-	resting bool
-	at      time.Duration // when the last lull was heard
+	times        Times
+	ticks        uint64 // given so far
+	cooldown     int    // ticks until it may rest
+	waiting      int    // requests
+	idle         bool
+	lastIdleBeat time.Duration // when the last lull was heard
 
-	last   Beat
-	silent int           // ticks since the leader was heard
-	hurry  time.Duration // from when on the leader counts as gone; 0: it does not
+	last         Beat
+	sinceLeader  int           // ticks since the leader was heard
+	leaderGoneAt time.Duration // from when on the leader counts as gone; 0: it does not
 
 	leads     bool // as the last Step was told
 	followers []Follower
-	lulls     int // since it began to rest
+	idleBeats int // since it began to rest
 }
 
 // New makes the pace of a replica that is awake.
@@ -65,14 +65,14 @@ func New(t Times) *Replica {
 }
 
 // Resting says whether the replica gets no ticks.
-func (r *Replica) Resting() bool { return r.resting }
+func (r *Replica) Resting() bool { return r.idle }
 
 // Ticks is how many ticks it was given.
 func (r *Replica) Ticks() uint64 { return r.ticks }
 
 // Work keeps the replica awake. It returns the ticks that a follower has missed; they are given before anything else.
 func (r *Replica) Work(now time.Duration) (ticks int) {
-	r.calm = max(r.calm, 2*r.times.Election+r.times.Heartbeat) // PACE3
+	r.cooldown = max(r.cooldown, 2*r.times.Election+r.times.Heartbeat) // PACE3
 	return r.wake(now)
 }
 
@@ -86,32 +86,32 @@ func (r *Replica) Begin(now time.Duration) (ticks int) {
 func (r *Replica) End(heavy bool) {
 	r.waiting--
 	if heavy {
-		r.calm = heavyCalm * r.times.Election
+		r.cooldown = heavyCooldown * r.times.Election
 	}
 }
 
 func (r *Replica) wake(now time.Duration) (ticks int) {
-	was := r.resting
-	if r.resting = false; !was || r.leads {
+	was := r.idle
+	if r.idle = false; !was || r.leads {
 		return 0
 	}
-	return r.upTo(int((now - r.at - r.times.grace()) / r.times.Tick))
+	return r.catchUp(int((now - r.lastIdleBeat - r.times.grace()) / r.times.Tick))
 }
 
 // upTo gives the ticks that make a silence so long. They never complete the election timeout: two followers that did so at
 // one instant would split the vote.
-func (r *Replica) upTo(silence int) int {
-	return r.give(max(0, min(silence, r.times.Election-1)-r.silent))
+func (r *Replica) catchUp(silence int) int {
+	return r.give(max(0, min(silence, r.times.Election-1)-r.sinceLeader))
 }
 
 func (r *Replica) give(ticks int) int {
 	r.ticks += uint64(ticks)
-	r.silent += ticks
+	r.sinceLeader += ticks
 	return ticks
 }
 
 // Heard takes in that Raft gets entries or a snapshot from a leader.
-func (r *Replica) Heard() { r.resting, r.silent, r.hurry = false, 0, 0 }
+func (r *Replica) Heard() { r.idle, r.sinceLeader, r.leaderGoneAt = false, 0, 0 }
 
 // Heartbeat takes in that Raft gets a heartbeat.
 func (r *Replica) Heartbeat(b Beat) {
@@ -123,21 +123,21 @@ func (r *Replica) Heartbeat(b Beat) {
 // place, which starts the election timeout anew.
 func (r *Replica) Lulled(now time.Duration, b Beat, follows bool) (beat, object bool) {
 	object = !follows || b != r.last
-	beat = object || !r.resting
+	beat = object || !r.idle
 	r.Heard()
-	r.at, r.resting = now, !object && r.waiting == 0
+	r.lastIdleBeat, r.idle = now, !object && r.waiting == 0
 	return beat, object
 }
 
 // Orphaned takes in that the connection to the leader has ended. The follower is bound to it for wait more.
 func (r *Replica) Orphaned(now, wait time.Duration) (ticks int) {
-	r.hurry = now + max(wait, 1)
+	r.leaderGoneAt = now + max(wait, 1)
 	return r.Work(now)
 }
 
 // Sent takes in a heartbeat that leaves.
 func (r *Replica) Sent(to uint64, b Beat) {
-	if r.resting {
+	if r.idle {
 		return // it was on its way, and says nothing new
 	}
 	f := r.follower(to)
@@ -182,30 +182,30 @@ func (t Times) Between(from, to time.Duration) Passed {
 
 // Step moves the time on.
 func (r *Replica) Step(now time.Duration, passed Passed, leads bool) (d Due) {
-	if r.resting && (leads != r.leads || !leads && now-r.at > r.times.Lull()+r.times.Look()/2) {
+	if r.idle && (leads != r.leads || !leads && now-r.lastIdleBeat > r.times.Lull()+r.times.Look()/2) {
 		d.Ticks = r.Work(now)
 	}
 	r.leads = leads
 	switch {
-	case r.resting && leads && passed.Lull:
-		return r.lull(now)
-	case r.resting || !passed.Tick:
+	case r.idle && leads && passed.Lull:
+		return r.idleBeat(now)
+	case r.idle || !passed.Tick:
 		return d
-	case leads && r.calm == 0 && r.waiting == 0:
-		return r.rest(now)
+	case leads && r.cooldown == 0 && r.waiting == 0:
+		return r.becomeIdle(now)
 	}
-	if r.hurry != 0 && now >= r.hurry && !leads {
-		r.hurry = 0
-		d.Ticks += r.upTo(r.times.Election)
+	if r.leaderGoneAt != 0 && now >= r.leaderGoneAt && !leads {
+		r.leaderGoneAt = 0
+		d.Ticks += r.catchUp(r.times.Election)
 	}
-	r.calm = max(0, r.calm-1)
+	r.cooldown = max(0, r.cooldown-1)
 	d.Ticks += r.give(1)
 	return d
 }
 
 // rest begins a leader's rest. Its followers are those that it has sent heartbeats lately. Each of these carried as much of
 // the commit index as its follower has, so the greatest is the whole.
-func (r *Replica) rest(now time.Duration) Due {
+func (r *Replica) becomeIdle(now time.Duration) Due {
 	r.followers = slices.DeleteFunc(r.followers, func(f Follower) bool { return r.ticks-f.sent > uint64(r.times.Election) })
 	var commit uint64
 	for _, f := range r.followers {
@@ -214,12 +214,12 @@ func (r *Replica) rest(now time.Duration) Due {
 	for i := range r.followers {
 		r.followers[i].Beat.Commit = commit
 	}
-	r.resting, r.lulls = true, 0
-	return r.lull(now)
+	r.idle, r.idleBeats = true, 0
+	return r.idleBeat(now)
 }
 
-func (r *Replica) lull(now time.Duration) Due {
-	if r.lulls++; r.lulls%askEvery != 0 {
+func (r *Replica) idleBeat(now time.Duration) Due {
+	if r.idleBeats++; r.idleBeats%askEvery != 0 {
 		return Due{Lull: r.followers}
 	}
 	answers := 0
@@ -229,7 +229,7 @@ func (r *Replica) lull(now time.Duration) Due {
 		}
 		r.followers[i].answered = false
 	}
-	if r.lulls > askEvery && 2*answers < len(r.followers) {
+	if r.idleBeats > askEvery && 2*answers < len(r.followers) {
 		r.Work(now)
 	}
 	return Due{Lull: r.followers, Ask: true}

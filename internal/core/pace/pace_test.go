@@ -48,7 +48,7 @@ func leader(t *testing.T, commits ...uint64) (*driven, Due) {
 }
 
 // PACE3: Raft checks a majority once in an election timeout, for the time since the last check. Two make one whole round.
-func TestALeaderRestsAfterAWholeCheck(t *testing.T) {
+func TestLeaderIdlesAfterAFullQuorumCheck(t *testing.T) {
 	d, due := leader(t, 40, 38)
 	if d.given < 2*usual.Election || d.given > 3*usual.Election {
 		t.Errorf("it rests after %d ticks", d.given)
@@ -58,7 +58,7 @@ func TestALeaderRestsAfterAWholeCheck(t *testing.T) {
 	}
 }
 
-func TestARestingLeaderOnlyLulls(t *testing.T) {
+func TestIdleLeaderSendsOnlyIdleHeartbeats(t *testing.T) {
 	for _, c := range []struct {
 		followers, answering int
 		rests                bool
@@ -83,7 +83,7 @@ func TestARestingLeaderOnlyLulls(t *testing.T) {
 	}
 }
 
-func TestAFormerFollowerGetsNoLulls(t *testing.T) {
+func TestFormerFollowerGetsNoIdleHeartbeats(t *testing.T) {
 	d := &driven{Replica: New(usual), leads: true}
 	d.Sent(9, Beat{1, 7, 3})
 	for {
@@ -125,7 +125,7 @@ func TestRequestsKeepAReplicaAwake(t *testing.T) {
 }
 
 // PACE1.
-func TestAFollowerRestsOnlyWithAllOfTheLog(t *testing.T) {
+func TestFollowerIdlesOnlyWithTheWholeLog(t *testing.T) {
 	heard := Beat{1, 7, 5}
 	for _, c := range []struct {
 		lull           Beat
@@ -143,7 +143,7 @@ func TestAFollowerRestsOnlyWithAllOfTheLog(t *testing.T) {
 }
 
 // resting is a follower that has had its last lull at a moment.
-func resting(at time.Duration) *driven {
+func idleFollower(at time.Duration) *driven {
 	d, b := &driven{Replica: New(usual), now: at}, Beat{1, 7, 5}
 	d.Heartbeat(b)
 	d.Lulled(at, b, true)
@@ -151,17 +151,17 @@ func resting(at time.Duration) *driven {
 }
 
 // stands is when a follower has got the ticks of a timeout.
-func (d *driven) stands(timeout int) time.Duration {
+func (d *driven) timeToElection(timeout int) time.Duration {
 	for d.given < timeout {
 		d.step()
 	}
 	return d.now
 }
 
-func TestLullsThatComeInTimeGiveNoTicks(t *testing.T) {
+func TestTimelyIdleHeartbeatsGiveNoTicks(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		sent := time.Duration(rapid.Int64Range(0, int64(time.Second)).Draw(t, "first"))
-		d := resting(sent)
+		d := idleFollower(sent)
 		for range 20 {
 			sent += usual.Lull()
 			comes := sent + time.Duration(rapid.Int64Range(0, int64(usual.Look()/2)).Draw(t, "late"))
@@ -177,16 +177,16 @@ func TestLullsThatComeInTimeGiveNoTicks(t *testing.T) {
 }
 
 // PACE2: over all phases of the follower's timer and all of Raft's random timeouts.
-func TestASilentLeaderIsMissedAsSoonAsEver(t *testing.T) {
+func TestIdlingDoesNotDelayElections(t *testing.T) {
 	var rested, awake, n time.Duration
 	for at := time.Second; at < 2*time.Second; at += 7 * time.Millisecond {
 		for timeout := usual.Election; timeout < 2*usual.Election; timeout++ {
-			silence := resting(at).stands(timeout) - at
+			silence := idleFollower(at).timeToElection(timeout) - at
 			if silence < time.Duration(usual.Election-1)*usual.Tick {
 				t.Fatalf("with a timeout of %d ticks it stands after %v", timeout, silence)
 			}
 			rested += silence - usual.Lull()/2
-			awake += (&driven{Replica: New(usual), now: at}).stands(timeout) - at - time.Duration(usual.Heartbeat)*usual.Tick/2
+			awake += (&driven{Replica: New(usual), now: at}).timeToElection(timeout) - at - time.Duration(usual.Heartbeat)*usual.Tick/2
 			n++
 		}
 	}
@@ -196,18 +196,18 @@ func TestASilentLeaderIsMissedAsSoonAsEver(t *testing.T) {
 }
 
 // PACE5.
-func TestAnOrphanWaitsOnlyWhileItIsBound(t *testing.T) {
+func TestDisconnectedFollowerWaitsOnlyWhileBound(t *testing.T) {
 	for _, wait := range []time.Duration{0, 180 * time.Millisecond} {
-		d := resting(time.Second)
+		d := idleFollower(time.Second)
 		d.given += d.Orphaned(d.now, wait)
-		if took := d.stands(usual.Election) - time.Second; took < wait || took > wait+usual.Tick {
+		if took := d.timeToElection(usual.Election) - time.Second; took < wait || took > wait+usual.Tick {
 			t.Errorf("bound for %v, it stands after %v", wait, took)
 		}
 	}
-	d := resting(time.Second)
+	d := idleFollower(time.Second)
 	d.Orphaned(d.now, 100*time.Millisecond)
 	d.Heard()
-	if took := d.stands(usual.Election) - time.Second; took < time.Duration(usual.Election-1)*usual.Tick {
+	if took := d.timeToElection(usual.Election) - time.Second; took < time.Duration(usual.Election-1)*usual.Tick {
 		t.Errorf("its leader has dialled again, and it stands after %v", took)
 	}
 }
