@@ -61,7 +61,7 @@ func ParseCompany(p Piece) (c Company, err error) {
 
 // KeyTree returns the root of the tree of keys. Keys must not be 0.
 func (c Company) KeyTree(src Source) (Name, error) {
-	p, err := one(src, c.State)
+	p, err := getOne(src, c.State)
 	if err != nil {
 		return Name{}, err
 	}

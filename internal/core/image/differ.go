@@ -3,7 +3,7 @@ package image
 // Differ calls f with the number of each page that differs between two trees, in order, until f says no. Either may be
 // missing. Trees with the same name are not looked into, so it takes as long as they differ.
 func Differ(src Source, a, b *Name, f func(page uint64) bool) error {
-	d := differ{src: src, f: f, made: map[Name]*tree{}}
+	d := differ{src: src, f: f, synthetic: map[Name]*tree{}}
 	ta, err := d.tree(a)
 	if err != nil {
 		return err
@@ -19,7 +19,7 @@ func Differ(src Source, a, b *Name, f func(page uint64) bool) error {
 		}
 		up, name := &tree{height: (*low).height + 1}, (*low).name()
 		up.put(0, name)
-		d.made[name], *low = *low, up
+		d.synthetic[name], *low = *low, up
 	}
 	_, err = d.trees(ta, tb, 0)
 	return err
@@ -30,18 +30,18 @@ type differ struct {
 	f   func(uint64) bool
 	// made are the trees below those that the source does not have: a lower root was put in the place that it has in a
 	// higher one.
-	made map[Name]*tree
+	synthetic map[Name]*tree
 }
 
 func (d *differ) tree(n *Name) (*tree, error) {
 	if n == nil {
 		return nil, nil
 	}
-	p, err := one(d.src, *n)
+	p, err := getOne(d.src, *n)
 	if err != nil {
 		return nil, err
 	}
-	return below(p, -1)
+	return asTree(p, -1)
 }
 
 // trees compares two trees of one height that begin at a page. One may be nil.
@@ -56,10 +56,10 @@ func (d *differ) trees(a, b *tree, first uint64) (more bool, err error) {
 		b = &tree{height: a.height}
 	}
 	for i := range width {
-		if a.has(i) == b.has(i) && a.at[i] == b.at[i] {
+		if a.has(i) == b.has(i) && a.slots[i] == b.slots[i] {
 			continue
 		}
-		at := first + uint64(i)*reach(a.height)
+		at := first + uint64(i)*pagesPerSlot(a.height)
 		if a.height == 0 {
 			if !d.f(at) {
 				return false, nil
@@ -85,12 +85,12 @@ func (d *differ) child(t *tree, i int) (*tree, error) {
 	if !t.has(i) {
 		return nil, nil
 	}
-	if x := d.made[t.at[i]]; x != nil {
+	if x := d.synthetic[t.slots[i]]; x != nil {
 		return x, nil
 	}
-	p, err := one(d.src, t.at[i])
+	p, err := getOne(d.src, t.slots[i])
 	if err != nil {
 		return nil, err
 	}
-	return below(p, t.height-1)
+	return asTree(p, t.height-1)
 }

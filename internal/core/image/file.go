@@ -18,7 +18,7 @@ import (
 //
 // Numbers are little endian. All frames but the last two have frameBytes, so equal snapshots make equal files.
 const (
-	fileBegin   = "dmalloc snapshot\n"
+	fileMagic   = "dmalloc snapshot\n"
 	fileVersion = 1
 	frameBytes  = 64 << 10
 )
@@ -31,7 +31,7 @@ type FileWriter struct {
 	w     io.Writer
 	frame []byte // the frame so far, behind 4 bytes for its length
 	sum   uint32
-	there Names
+	seen  Names
 	since Names
 	bytes uint64
 	err   error // the first one stays
@@ -40,8 +40,8 @@ type FileWriter struct {
 // NewFileWriter begins a file. If since is not nil, the file lacks what has these names, which are all that base needs: the file
 // is of use only to those who have base.
 func NewFileWriter(w io.Writer, base Name, since Names) *FileWriter {
-	f := &FileWriter{w: w, frame: make([]byte, 4, 4+frameBytes+4), there: Names{}, since: since}
-	head := append([]byte(fileBegin), fileVersion)
+	f := &FileWriter{w: w, frame: make([]byte, 4, 4+frameBytes+4), seen: Names{}, since: since}
+	head := append([]byte(fileMagic), fileVersion)
 	f.sum = crc32.Update(0, castagnoli, head)
 	f.write(head)
 	if since == nil {
@@ -80,7 +80,7 @@ func (f *FileWriter) flush() {
 
 // Have says whether a piece is in the file, or left out on purpose.
 func (f *FileWriter) Have(n Name) (bool, error) {
-	_, is := f.there[n]
+	_, is := f.seen[n]
 	if !is {
 		_, is = f.since[n]
 	}
@@ -95,7 +95,7 @@ func (f *FileWriter) Put(n Name, p Piece) error {
 	if len(p.Body) > MaxBody {
 		return message.Errorf(message.InvalidArgument, "a chunk is %d bytes, but the limit is %d", len(p.Body), MaxBody)
 	}
-	f.there[n] = struct{}{}
+	f.seen[n] = struct{}{}
 	var head [1 + binary.MaxVarintLen64]byte
 	f.add(binary.AppendUvarint(append(head[:0], byte(p.Kind)), uint64(len(p.Body))))
 	f.add(p.Body)
@@ -103,7 +103,7 @@ func (f *FileWriter) Put(n Name, p Piece) error {
 }
 
 // Pieces is how many are in the file.
-func (f *FileWriter) Pieces() int { return len(f.there) }
+func (f *FileWriter) Pieces() int { return len(f.seen) }
 
 // Bytes is how long the file is so far.
 func (f *FileWriter) Bytes() uint64 { return f.bytes }
@@ -121,7 +121,7 @@ func (f *FileWriter) End() error {
 // of streams.
 func AllNames(src Source, root Name) (Names, error) {
 	all := Names{}
-	p, err := one(src, root)
+	p, err := getOne(src, root)
 	if err == nil {
 		err = all.add(src, root, p, 0)
 	}
@@ -129,8 +129,8 @@ func AllNames(src Source, root Name) (Names, error) {
 }
 
 func (all Names) add(src Source, n Name, p Piece, depth int) error {
-	if depth > deepest {
-		return corrupt("chunks are nested more than %d levels deep", deepest)
+	if depth > maxDepth {
+		return corrupt("chunks are nested more than %d levels deep", maxDepth)
 	}
 	all[n] = struct{}{}
 	names, err := p.Names()

@@ -10,7 +10,7 @@ import (
 )
 
 // packed are the beginnings of what people's tools make of a snapshot's file, and what undoes it.
-var packed = []struct{ begin, is, undo string }{
+var wrappers = []struct{ begin, is, undo string }{
 	{"\x1f\x8b", "compressed with gzip", "gzip -dc FILE"},
 	{"\x28\xb5\x2f\xfd", "compressed with zstd", "zstd -dc FILE"},
 	{"\xfd7zXZ\x00", "compressed with xz", "xz -dc FILE"},
@@ -23,35 +23,35 @@ var packed = []struct{ begin, is, undo string }{
 }
 
 const (
-	shownBytes = 40
-	toldBytes  = 200
+	maxQuotedPrefix   = 40
+	maxQuotedResponse = 200
 )
 
 // alien says what begins like this, which is no snapshot's file.
-func alien(b []byte) error {
+func notASnapshot(b []byte) error {
 	if len(b) == 0 {
 		return corrupt("the file is empty; the program that was to write it failed or has not started yet")
 	}
-	for _, p := range packed {
+	for _, p := range wrappers {
 		if bytes.HasPrefix(b, []byte(p.begin)) {
 			return message.Errorf(message.InvalidArgument, "the file is %s; unpack it first with `%s > heap.snap`, and use that file", p.is, p.undo)
 		}
 	}
-	if len(b) < len(fileBegin)+1 && bytes.HasPrefix([]byte(fileBegin), b) {
+	if len(b) < len(fileMagic)+1 && bytes.HasPrefix([]byte(fileMagic), b) {
 		return corrupt("the snapshot file is truncated: it is only %s long; copy or save it again", message.SizeText(uint64(len(b))))
 	}
 	if plain, err := text.Decode(b); err == nil || len(plain) > 0 {
-		if lines := bytes.ReplaceAll(plain, []byte("\r\n"), []byte("\n")); bytes.HasPrefix(lines, []byte(strings.TrimSpace(fileBegin))) {
-			return asText()
+		if lines := bytes.ReplaceAll(plain, []byte("\r\n"), []byte("\n")); bytes.HasPrefix(lines, []byte(strings.TrimSpace(fileMagic))) {
+			return textModeError()
 		}
 	}
 	if b[0] == '{' && bytes.Contains(b, []byte(`"error"`)) {
-		return message.Errorf(message.InvalidArgument, "not a snapshot file: it contains an HTTP error response: %s", message.Quote(strings.TrimSpace(string(b[:min(len(b), toldBytes)]))))
+		return message.Errorf(message.InvalidArgument, "not a snapshot file: it contains an HTTP error response: %s", message.Quote(strings.TrimSpace(string(b[:min(len(b), maxQuotedResponse)]))))
 	}
-	return message.Errorf(message.InvalidArgument, "not a snapshot file: it starts with %s; use `snap save` to create one", message.Quote(string(b[:min(len(b), shownBytes)])))
+	return message.Errorf(message.InvalidArgument, "not a snapshot file: it starts with %s; use `snap save` to create one", message.Quote(string(b[:min(len(b), maxQuotedPrefix)])))
 }
 
-func asText() error {
+func textModeError() error {
 	return corrupt("the snapshot file was altered by a text editor or a text-mode transfer; copy the original again in binary mode")
 }
 
@@ -60,7 +60,7 @@ func (f *FileReader) damaged(frame []byte) error {
 	// An editor replaces all bytes that are not UTF-8 by this character, and there are many of them in a snapshot.
 	for cut := range utf8.UTFMax { // the frame may end within a character
 		if cut < len(frame) && utf8.Valid(frame[:len(frame)-cut]) && bytes.Contains(frame, []byte(string(utf8.RuneError))) {
-			return asText()
+			return textModeError()
 		}
 	}
 	return corrupt("the snapshot file is corrupt: checksum mismatch near byte %d (the data before it is intact); use another copy", f.read)

@@ -20,7 +20,7 @@ type FileReader struct {
 	short bool   // a frame was not full, so only the end may follow
 	ended bool
 	body  []byte // of the last piece
-	there Names
+	seen  Names
 	base  *Name
 	last  Name
 	err   error // the first one stays
@@ -28,16 +28,16 @@ type FileReader struct {
 
 // NewFileReader reads the beginning of a file. An error says what the file is instead.
 func NewFileReader(r io.Reader) (*FileReader, error) {
-	f := &FileReader{r: r, buf: make([]byte, 4+frameBytes+4), there: Names{}}
-	n, err := io.ReadFull(r, f.buf[:len(fileBegin)+1])
+	f := &FileReader{r: r, buf: make([]byte, 4+frameBytes+4), seen: Names{}}
+	n, err := io.ReadFull(r, f.buf[:len(fileMagic)+1])
 	f.read = uint64(n)
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil, unreadable(err)
 	}
 	head := f.buf[:n]
-	if n < len(fileBegin)+1 || string(head[:n-1]) != fileBegin {
+	if n < len(fileMagic)+1 || string(head[:n-1]) != fileMagic {
 		rest, _ := io.ReadFull(r, f.buf[n:n+256]) // what it is shows a little later
-		return nil, alien(f.buf[:n+rest])
+		return nil, notASnapshot(f.buf[:n+rest])
 	}
 	if v := head[n-1]; v != fileVersion {
 		return nil, message.Errorf(message.Unsupported, "the snapshot file has format version %d, but this dmalloc reads version %d; use a newer version of dmalloc", v, fileVersion)
@@ -66,7 +66,7 @@ func unreadable(err error) error {
 func (f *FileReader) Base() *Name { return f.base }
 
 // Pieces is how many have been read.
-func (f *FileReader) Pieces() int { return len(f.there) }
+func (f *FileReader) Pieces() int { return len(f.seen) }
 
 // Bytes is how many bytes of the file have been read.
 func (f *FileReader) Bytes() uint64 { return f.read }
@@ -154,7 +154,7 @@ func (f *FileReader) Next() (Name, Piece, error) {
 	p := Piece{kind, f.body[:size]}
 	f.bytes(p.Body)
 	if f.err == nil {
-		f.err = f.note(p)
+		f.err = f.checkOrder(p)
 	}
 	return f.last, p, f.err
 }
@@ -179,29 +179,29 @@ func (f *FileReader) size() int {
 }
 
 // note checks a piece's place: behind those that it names, and there once.
-func (f *FileReader) note(p Piece) error {
+func (f *FileReader) checkOrder(p Piece) error {
 	names, err := p.Names()
 	if err != nil {
 		return err
 	}
 	n := p.Name()
-	if _, is := f.there[n]; is {
+	if _, is := f.seen[n]; is {
 		return corrupt("chunk %s appears twice in the snapshot file", n)
 	}
 	if f.base == nil {
 		for _, below := range names {
-			if _, is := f.there[below]; !is {
+			if _, is := f.seen[below]; !is {
 				return corrupt("chunk %s in the snapshot file refers to chunk %s, which does not precede it", n, below)
 			}
 		}
 	}
-	f.there[n], f.last = struct{}{}, n
+	f.seen[n], f.last = struct{}{}, n
 	return nil
 }
 
 // end sees to it that nothing follows.
 func (f *FileReader) end() error {
-	if len(f.there) == 0 {
+	if len(f.seen) == 0 {
 		return corrupt("the snapshot file contains no snapshot")
 	}
 	n, err := io.ReadFull(f.r, f.buf[:1])

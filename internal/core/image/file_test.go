@@ -135,7 +135,7 @@ func TestFileCauses(t *testing.T) {
 	flipped := bytes.Clone(good)
 	flipped[len(flipped)/2] ^= 1
 	newer := bytes.Clone(good)
-	newer[len(fileBegin)] = 9
+	newer[len(fileMagic)] = 9
 	var zipped bytes.Buffer
 	z := gzip.NewWriter(&zipped)
 	_, _ = z.Write(good)
@@ -156,7 +156,7 @@ func TestFileCauses(t *testing.T) {
 		{"an editor", "altered by a text editor", message.Corrupt, asEdited(good)},
 		{"an editor with a mark", "altered by a text editor", message.Corrupt, append([]byte("\xef\xbb\xbf"), asEdited(good)...)},
 		{"an editor on Windows", "altered by a text editor", message.Corrupt, bytes.ReplaceAll(asEdited(good), []byte("\n"), []byte("\r\n"))},
-		{"UTF-16", "altered by a text editor", message.Corrupt, []byte("\xff\xfe" + strings.Join(strings.Split(fileBegin, ""), "\x00") + "\x00")},
+		{"UTF-16", "altered by a text editor", message.Corrupt, []byte("\xff\xfe" + strings.Join(strings.Split(fileMagic, ""), "\x00") + "\x00")},
 		{"a refusal", "an HTTP error response", message.InvalidArgument, []byte(`{"error":{"code":"missing","message":"no snapshot"}}`)},
 		{"something else", "it starts with", message.InvalidArgument, []byte("graph net { 0 -- 1 }")},
 		{"a newer version", "use a newer version of dmalloc", message.Unsupported, newer},
@@ -182,7 +182,7 @@ func FuzzFile(f *testing.F) {
 	}
 	good := save(f, s, root, Name{}, nil)
 	f.Add(good, false)
-	f.Add(good[len(fileBegin)+1+4+1:len(good)-12], true)
+	f.Add(good[len(fileMagic)+1+4+1:len(good)-12], true)
 	f.Add(asEdited(good), false)
 	f.Fuzz(func(t *testing.T, b []byte, framed bool) {
 		if framed {

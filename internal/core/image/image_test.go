@@ -103,7 +103,7 @@ func stream(t tester, s Sink, elements [][]byte) Name {
 
 func TestStream(t *testing.T) {
 	dice := rand.New(rand.NewPCG(1, 2))
-	for _, row := range []struct{ elements, size int }{{0, 0}, {1, 1}, {1, 3 * longest}, {100, 7}, {20_000, 9}, {300, 5000}, {3, longest}, {200_000, 12}} {
+	for _, row := range []struct{ elements, size int }{{0, 0}, {1, 1}, {1, 3 * maxChunk}, {100, 7}, {20_000, 9}, {300, 5000}, {3, maxChunk}, {200_000, 12}} {
 		s := NewShelf()
 		var all [][]byte
 		for range row.elements {
@@ -125,7 +125,7 @@ func TestStream(t *testing.T) {
 			continue
 		}
 		before := s.Len()
-		if before < row.elements*row.size/longest || before > row.elements/10 {
+		if before < row.elements*row.size/maxChunk || before > row.elements/10 {
 			t.Errorf("%d elements of %d bytes are %d pieces", row.elements, row.size, before)
 		}
 		stream(t, s, slices.Insert(all, row.elements/3, []byte("another one")))

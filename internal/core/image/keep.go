@@ -28,7 +28,7 @@ type Asker interface {
 }
 
 // one is a single piece of a source.
-func one(src Source, n Name) (Piece, error) {
+func getOne(src Source, n Name) (Piece, error) {
 	got, err := src.Get([]Name{n})
 	if err != nil {
 		return Piece{}, err
@@ -45,32 +45,32 @@ func Keep(dst Sink, src Source, root Name) error {
 	if is, err := dst.Have(root); is || err != nil {
 		return err
 	}
-	p, err := one(src, root)
+	p, err := getOne(src, root)
 	if err != nil {
 		return err
 	}
-	k := keeper{dst, src}
-	first, err := k.ask(p, 0)
+	k := copier{dst, src}
+	first, err := k.startFetch(p, 0)
 	if err != nil {
 		return err
 	}
-	defer first.take()
-	return k.keep(root, p, first, 0)
+	defer first.wait()
+	return k.copyChunk(root, p, first, 0)
 }
 
 const (
-	deepest = 64 // more pieces above each other than an image has
-	ahead   = 4  // questions of a height: each may be answered with 32 pages
+	maxDepth    = 64 // more pieces above each other than an image has
+	maxPrefetch = 4  // questions of a height: each may be answered with 32 pages
 )
 
 // keeper is what Keep is about.
-type keeper struct {
+type copier struct {
 	dst Sink
 	src Source
 }
 
 // asked are up to 32 pieces that a piece names, without those that were there.
-type asked struct {
+type fetch struct {
 	names  []Name
 	answer func() ([]Piece, error) // nil: it was taken, or nothing was asked
 	got    []Piece
@@ -78,7 +78,7 @@ type asked struct {
 }
 
 // take waits for the answer.
-func (a *asked) take() {
+func (a *fetch) wait() {
 	if a.answer != nil {
 		a.got, a.err = a.answer()
 		a.answer = nil
@@ -86,12 +86,12 @@ func (a *asked) take() {
 }
 
 // ask begins to fetch the pieces that p names from one on.
-func (k *keeper) ask(p Piece, from int) (*asked, error) {
+func (k *copier) startFetch(p Piece, from int) (*fetch, error) {
 	names, err := p.Names()
 	if err != nil {
 		return nil, err
 	}
-	a := &asked{}
+	a := &fetch{}
 	for _, n := range names[min(from, len(names)):min(from+width, len(names))] {
 		is, err := k.dst.Have(n)
 		if err != nil {
@@ -113,9 +113,9 @@ func (k *keeper) ask(p Piece, from int) (*asked, error) {
 }
 
 // keep puts a piece behind all that it names, of which the first were asked for.
-func (k *keeper) keep(name Name, p Piece, below *asked, depth int) error {
-	if depth > deepest {
-		return corrupt("chunks are nested more than %d levels deep", deepest)
+func (k *copier) copyChunk(name Name, p Piece, below *fetch, depth int) error {
+	if depth > maxDepth {
+		return corrupt("chunks are nested more than %d levels deep", maxDepth)
 	}
 	names, err := p.Names()
 	if err != nil {
@@ -123,15 +123,15 @@ func (k *keeper) keep(name Name, p Piece, below *asked, depth int) error {
 	}
 	for from := 0; from < len(names); from += width {
 		if from > 0 {
-			if below, err = k.ask(p, from); err != nil {
+			if below, err = k.startFetch(p, from); err != nil {
 				return err
 			}
 		}
-		below.take()
+		below.wait()
 		if below.err != nil {
 			return below.err
 		}
-		if err := k.all(below, depth+1); err != nil {
+		if err := k.copyChunks(below, depth+1); err != nil {
 			return err
 		}
 	}
@@ -139,22 +139,22 @@ func (k *keeper) keep(name Name, p Piece, below *asked, depth int) error {
 }
 
 // all keeps pieces in their order. Meanwhile it fetches the pieces that the next ones name.
-func (k *keeper) all(pieces *asked, depth int) error {
-	var next []*asked
+func (k *copier) copyChunks(pieces *fetch, depth int) error {
+	var next []*fetch
 	defer func() {
 		for _, a := range next {
-			a.take()
+			a.wait()
 		}
 	}()
 	for i, p := range pieces.got {
-		for j := i + len(next); j < len(pieces.got) && len(next) < ahead; j++ {
-			a, err := k.ask(pieces.got[j], 0)
+		for j := i + len(next); j < len(pieces.got) && len(next) < maxPrefetch; j++ {
+			a, err := k.startFetch(pieces.got[j], 0)
 			if err != nil {
 				return err
 			}
 			next = append(next, a)
 		}
-		if err := k.keep(pieces.names[i], p, next[0], depth); err != nil {
+		if err := k.copyChunk(pieces.names[i], p, next[0], depth); err != nil {
 			return err
 		}
 		next = next[1:]

@@ -4,8 +4,8 @@ import "dmalloc/message"
 
 // Lost finds the pages below a tree that a source cannot give, as stretches in order. Of a tree that is lost these are all pages
 // that it may have had. Errors of another kind than Missing and Corrupt end it.
-func Lost(src Source, root Name, stretch func(first, end uint64)) error {
-	return lost(src, root, MaxHeight-1, 0, stretch)
+func Lost(src Source, root Name, report func(first, end uint64)) error {
+	return lost(src, root, MaxHeight-1, 0, report)
 }
 
 // isLost says whether an error is about the pieces, and not about the way to them.
@@ -15,22 +15,22 @@ func isLost(err error) bool {
 }
 
 // lost looks below one name, whose tree has at most a height.
-func lost(src Source, n Name, height int, first uint64, stretch func(first, end uint64)) error {
-	p, err := one(src, n)
+func lost(src Source, n Name, height int, first uint64, report func(first, end uint64)) error {
+	p, err := getOne(src, n)
 	if err == nil {
 		var t *tree
-		if t, err = below(p, -1); err == nil {
-			return lostIn(src, t, first, stretch)
+		if t, err = asTree(p, -1); err == nil {
+			return lostIn(src, t, first, report)
 		}
 	}
 	if !isLost(err) {
 		return err
 	}
-	stretch(first, first+reach(height+1))
+	report(first, first+pagesPerSlot(height+1))
 	return nil
 }
 
-func lostIn(src Source, t *tree, first uint64, stretch func(first, end uint64)) error {
+func lostIn(src Source, t *tree, first uint64, report func(first, end uint64)) error {
 	if t.height == 0 {
 		_, err := src.Get(t.names())
 		if err == nil || !isLost(err) {
@@ -41,15 +41,15 @@ func lostIn(src Source, t *tree, first uint64, stretch func(first, end uint64)) 
 		if !t.has(i) {
 			continue
 		}
-		at := first + uint64(i)*reach(t.height)
+		at := first + uint64(i)*pagesPerSlot(t.height)
 		if t.height > 0 {
-			if err := lost(src, t.at[i], t.height-1, at, stretch); err != nil {
+			if err := lost(src, t.slots[i], t.height-1, at, report); err != nil {
 				return err
 			}
 			continue
 		}
-		if _, err := one(src, t.at[i]); isLost(err) {
-			stretch(at, at+1)
+		if _, err := getOne(src, t.slots[i]); isLost(err) {
+			report(at, at+1)
 		} else if err != nil {
 			return err
 		}

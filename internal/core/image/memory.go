@@ -8,7 +8,7 @@ import (
 
 // Memory writes the pages of a window as a tree. They come in order.
 type Memory struct {
-	made func(height int, first uint64, name Name) // if set, it is called with each tree and its first page
+	onTree func(height int, first uint64, name Name) // if set, it is called with each tree and its first page
 
 	sink  Sink
 	open  [MaxHeight]tree
@@ -27,7 +27,7 @@ func NewMemory(sink Sink) *Memory {
 }
 
 // reach is how many pages a place in a tree of a height stands for.
-func reach(height int) uint64 { return 1 << (5 * height) }
+func pagesPerSlot(height int) uint64 { return 1 << (5 * height) }
 
 // Page adds page i. Its bytes must stay as they are until End returns.
 func (m *Memory) Page(i uint64, p []byte) error {
@@ -51,13 +51,13 @@ func (m *Memory) reuse(height int, first uint64, name Name) (bool, error) {
 	if !is || err != nil {
 		return false, err
 	}
-	return true, m.place(height+1, first/reach(height+1), name)
+	return true, m.place(height+1, first/pagesPerSlot(height+1), name)
 }
 
 // place puts a name at place i of the trees of a height, counted through the whole window.
 func (m *Memory) place(height int, i uint64, name Name) error {
-	first := i * reach(height)
-	if first < m.next || first >= reach(MaxHeight) {
+	first := i * pagesPerSlot(height)
+	if first < m.next || first >= pagesPerSlot(MaxHeight) {
 		return message.Errorf(message.Internal, "page %d is out of order (expected page %d or later), or outside every address window", first, m.next)
 	}
 	if m.any {
@@ -65,7 +65,7 @@ func (m *Memory) place(height int, i uint64, name Name) error {
 			return err
 		}
 	}
-	m.any, m.last, m.next = true, first, first+reach(height)
+	m.any, m.last, m.next = true, first, first+pagesPerSlot(height)
 	m.open[height].put(int(i%width), name)
 	return nil
 }
@@ -73,7 +73,7 @@ func (m *Memory) place(height int, i uint64, name Name) error {
 // close ends the trees that do not reach page i.
 func (m *Memory) close(i uint64) error {
 	for h := range MaxHeight - 1 {
-		if m.last/reach(h+1) == i/reach(h+1) {
+		if m.last/pagesPerSlot(h+1) == i/pagesPerSlot(h+1) {
 			return nil
 		}
 		if err := m.end(h); err != nil {
@@ -92,7 +92,7 @@ func (m *Memory) end(h int) error {
 	if err != nil {
 		return err
 	}
-	m.open[h+1].put(int(m.last/reach(h+1)%width), name)
+	m.open[h+1].put(int(m.last/pagesPerSlot(h+1)%width), name)
 	return nil
 }
 
@@ -101,8 +101,8 @@ func (m *Memory) write(h int) (Name, error) {
 	t := m.open[h]
 	name := t.name()
 	m.open[h] = tree{height: h}
-	if m.made != nil {
-		m.made(h, m.last&^(reach(h+1)-1), name)
+	if m.onTree != nil {
+		m.onTree(h, m.last&^(pagesPerSlot(h+1)-1), name)
 	}
 	if is, err := m.sink.Have(name); is || err != nil {
 		return name, err
@@ -112,7 +112,7 @@ func (m *Memory) write(h int) (Name, error) {
 			if !t.has(i) {
 				continue
 			}
-			if err := m.sink.Put(t.at[i], Piece{Bytes, m.pages[i]}); err != nil {
+			if err := m.sink.Put(t.slots[i], Piece{Bytes, m.pages[i]}); err != nil {
 				return name, err
 			}
 		}
@@ -126,11 +126,11 @@ func (m *Memory) End() (root Name, any bool, err error) {
 		return root, false, nil
 	}
 	top := 0
-	for m.last >= reach(top+1) {
+	for m.last >= pagesPerSlot(top+1) {
 		top++
 	}
 	if top == 0 && m.open[0].used == 0 { // a part that was taken is all there is
-		return m.open[1].at[0], true, nil
+		return m.open[1].slots[0], true, nil
 	}
 	for h := range top {
 		if err := m.end(h); err != nil {
@@ -144,7 +144,7 @@ func (m *Memory) End() (root Name, any bool, err error) {
 // Pages lists the pages below a tree in order, without the zeros at their ends. It stops after an error.
 func Pages(src Source, root Name) iter.Seq2[Page, error] {
 	return func(yield func(Page, error) bool) {
-		p, err := one(src, root)
+		p, err := getOne(src, root)
 		if err != nil {
 			yield(Page{}, err)
 			return
@@ -161,7 +161,7 @@ type Page struct {
 }
 
 // below is the tree in a piece, which must be of a height, or of any where that is -1.
-func below(p Piece, height int) (*tree, error) {
+func asTree(p Piece, height int) (*tree, error) {
 	if p.Kind != Tree {
 		return nil, corrupt("expected a tree chunk, but found kind %d", p.Kind)
 	}
@@ -173,7 +173,7 @@ func below(p Piece, height int) (*tree, error) {
 }
 
 func pages(src Source, p Piece, height int, first uint64, yield func(Page, error) bool) bool {
-	t, err := below(p, height)
+	t, err := asTree(p, height)
 	if err != nil {
 		return yield(Page{}, err)
 	}
@@ -187,7 +187,7 @@ func pages(src Source, p Piece, height int, first uint64, yield func(Page, error
 		if !t.has(i) {
 			continue
 		}
-		at := first + uint64(i)*reach(t.height)
+		at := first + uint64(i)*pagesPerSlot(t.height)
 		if t.height > 0 {
 			if !pages(src, got[k], t.height-1, at, yield) {
 				return false
@@ -209,7 +209,7 @@ func isPage(p Piece) bool {
 func (t *tree) names() (all []Name) {
 	for i := range width {
 		if t.has(i) {
-			all = append(all, t.at[i])
+			all = append(all, t.slots[i])
 		}
 	}
 	return all
@@ -218,7 +218,7 @@ func (t *tree) names() (all []Name) {
 // PageAt is one page below a tree, without the zeros at its end: nothing where there is none.
 func PageAt(src Source, root Name, i uint64) ([]byte, error) {
 	for height, at := -1, root; ; {
-		p, err := one(src, at)
+		p, err := getOne(src, at)
 		if err != nil {
 			return nil, err
 		}
@@ -228,17 +228,17 @@ func PageAt(src Source, root Name, i uint64) ([]byte, error) {
 			}
 			return p.Body, nil
 		}
-		t, err := below(p, height-1)
+		t, err := asTree(p, height-1)
 		if err != nil {
 			return nil, err
 		}
-		if i >= reach(t.height+1) && at == root {
+		if i >= pagesPerSlot(t.height+1) && at == root {
 			return nil, nil
 		}
-		place := int(i / reach(t.height) % width)
+		place := int(i / pagesPerSlot(t.height) % width)
 		if !t.has(place) {
 			return nil, nil
 		}
-		at, height = t.at[place], t.height
+		at, height = t.slots[place], t.height
 	}
 }

@@ -23,8 +23,8 @@ func WritePages(sink Sink, s *page.Snapshot, written *WrittenPages) (root *Name,
 		written.trees = map[position]writtenTree{}
 	}
 	m := NewMemory(sink)
-	m.made = func(height int, first uint64, name Name) {
-		pages, _ := s.Since(s.Moment(), first, reach(height+1))
+	m.onTree = func(height int, first uint64, name Name) {
+		pages, _ := s.Since(s.Moment(), first, pagesPerSlot(height+1))
 		written.trees[position{height, first}] = writtenTree{name, pages, s.Moment()}
 	}
 	if err := written.add(m, s, position{MaxHeight - 1, 0}); err != nil {
@@ -34,14 +34,14 @@ func WritePages(sink Sink, s *page.Snapshot, written *WrittenPages) (root *Name,
 	if err != nil || !any {
 		return nil, 0, err
 	}
-	count, _ = s.Since(s.Moment(), 0, reach(MaxHeight))
+	count, _ = s.Since(s.Moment(), 0, pagesPerSlot(MaxHeight))
 	return &name, count, nil
 }
 
 // add passes the pages of one subtree to m.
 func (w *WrittenPages) add(m *Memory, s *page.Snapshot, at position) error {
 	old := w.trees[at]
-	count, same := s.Since(old.at, at.first, reach(at.height+1))
+	count, same := s.Since(old.at, at.first, pagesPerSlot(at.height+1))
 	if count == 0 {
 		delete(w.trees, at)
 		return nil
@@ -61,7 +61,7 @@ func (w *WrittenPages) add(m *Memory, s *page.Snapshot, at position) error {
 		return nil
 	}
 	for i := range uint64(width) {
-		if err := w.add(m, s, position{at.height - 1, at.first + i*reach(at.height)}); err != nil {
+		if err := w.add(m, s, position{at.height - 1, at.first + i*pagesPerSlot(at.height)}); err != nil {
 			return err
 		}
 	}

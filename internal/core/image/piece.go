@@ -91,19 +91,19 @@ func corrupt(format string, args ...any) error {
 type tree struct {
 	height int
 	used   uint32
-	at     [width]Name
+	slots  [width]Name
 }
 
 func (t *tree) has(i int) bool { return t.used&(1<<i) != 0 }
 
-func (t *tree) put(i int, n Name) { t.at[i], t.used = n, t.used|1<<i }
+func (t *tree) put(i int, n Name) { t.slots[i], t.used = n, t.used|1<<i }
 
 func (t *tree) piece() Piece {
 	body := make([]byte, 0, 5+bits.OnesCount32(t.used)*len(Name{}))
 	body = binary.LittleEndian.AppendUint32(append(body, byte(t.height)), t.used)
 	for i := range width {
 		if t.has(i) {
-			body = append(body, t.at[i][:]...)
+			body = append(body, t.slots[i][:]...)
 		}
 	}
 	return Piece{Tree, body}
@@ -120,7 +120,7 @@ func parseTree(body []byte) (*tree, error) {
 	}
 	for i := range width {
 		if t.has(i) {
-			rest = rest[copy(t.at[i][:], rest):]
+			rest = rest[copy(t.slots[i][:], rest):]
 		}
 	}
 	return t, nil
@@ -128,7 +128,7 @@ func parseTree(body []byte) (*tree, error) {
 
 // name sums a tree up in pairs. An empty place is 32 zeros.
 func (t *tree) name() Name {
-	sums := t.at
+	sums := t.slots
 	var pair [1 + 2*sha256.Size]byte
 	for n := width; n > 1; n /= 2 {
 		for i := range n / 2 {

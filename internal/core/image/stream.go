@@ -16,11 +16,11 @@ type Stream struct {
 }
 
 const (
-	longest   = 64 << 10 // bytes of a stretch
-	shortest  = 512
-	cutBits   = 1<<7 - 1 // an element in so many ends a stretch
-	listBits  = 1<<5 - 1 // a name in so many ends a list
-	mostNames = 1024     // in a list
+	maxChunk     = 64 << 10 // bytes of a stretch
+	minChunk     = 512
+	cutMask      = 1<<7 - 1 // an element in so many ends a stretch
+	listMask     = 1<<5 - 1 // a name in so many ends a list
+	maxListNames = 1024     // in a list
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -33,8 +33,8 @@ func (s *Stream) Write(p []byte) (int, error) {
 		return 0, s.err
 	}
 	s.buf = append(s.buf, p...)
-	for len(s.buf) >= 2*longest { // an element without an end
-		s.cut(longest)
+	for len(s.buf) >= 2*maxChunk { // an element without an end
+		s.cut(maxChunk)
 	}
 	return len(p), s.err
 }
@@ -44,7 +44,7 @@ func (s *Stream) Mark() {
 	n := len(s.buf)
 	sum := crc32.Checksum(s.buf[s.element:], castagnoli)
 	s.element = n
-	if n >= longest || n >= shortest && sum&cutBits == 0 {
+	if n >= maxChunk || n >= minChunk && sum&cutMask == 0 {
 		s.cut(n)
 	}
 }
@@ -52,7 +52,7 @@ func (s *Stream) Mark() {
 // cut writes the first n bytes as stretches.
 func (s *Stream) cut(n int) {
 	for n > 0 && s.err == nil {
-		k := min(n, longest)
+		k := min(n, maxChunk)
 		s.put(0, Piece{Bytes, s.buf[:k]})
 		s.buf = s.buf[:copy(s.buf, s.buf[k:])]
 		s.element, n = max(s.element-k, 0), n-k
@@ -69,7 +69,7 @@ func (s *Stream) put(level int, p Piece) {
 		s.lists = append(s.lists, nil)
 	}
 	s.lists[level] = append(s.lists[level], name)
-	if n := len(s.lists[level]); n >= mostNames || n > 1 && int(name[len(name)-1])&listBits == 0 {
+	if n := len(s.lists[level]); n >= maxListNames || n > 1 && int(name[len(name)-1])&listMask == 0 {
 		s.close(level)
 	}
 }
@@ -100,7 +100,7 @@ func (s *Stream) End() (Name, error) {
 
 // Read hands the bytes of a stream to f, in order.
 func Read(src Source, stream Name, f func([]byte) error) error {
-	p, err := one(src, stream)
+	p, err := getOne(src, stream)
 	if err != nil {
 		return err
 	}
@@ -111,8 +111,8 @@ func read(src Source, p Piece, f func([]byte) error, depth int) error {
 	if p.Kind == Bytes {
 		return f(p.Body)
 	}
-	if depth > deepest {
-		return corrupt("list chunks are nested more than %d levels deep", deepest)
+	if depth > maxDepth {
+		return corrupt("list chunks are nested more than %d levels deep", maxDepth)
 	}
 	l, err := ParseList(p)
 	if err != nil {
