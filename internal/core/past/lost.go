@@ -53,7 +53,7 @@ func (h *Heap) Lost() (l Loss, err error) {
 			if err != nil {
 				return l, err
 			}
-			if slices.ContainsFunc(x.Blocks, func(k message.Block) bool { return hit(gone[k.Company], k) }) {
+			if slices.ContainsFunc(x.Blocks, func(k message.Block) bool { return overlaps(gone[k.Company], k) }) {
 				l.Allocations = append(l.Allocations, x)
 			}
 		}
@@ -62,7 +62,7 @@ func (h *Heap) Lost() (l Loss, err error) {
 }
 
 // hit says whether a block touches one of these stretches of pages.
-func hit(gone [][2]uint64, k message.Block) bool {
+func overlaps(gone [][2]uint64, k message.Block) bool {
 	off := uint64(k.Behind - k.Company.Base())
 	first, end := off/message.PageSize, (off+k.Size-1)/message.PageSize+1
 	return slices.ContainsFunc(gone, func(s [2]uint64) bool { return s[0] < end && first < s[1] })

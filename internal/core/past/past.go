@@ -15,7 +15,7 @@ import (
 type Heap struct {
 	ID     image.Name
 	Record message.SnapshotRecord
-	src    *near
+	src    *chunkCache
 	images []image.Name
 	parts  map[message.CompanyID]*part // that have been looked into
 }
@@ -33,7 +33,7 @@ func Open(src image.Source, id image.Name) (*Heap, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Heap{ID: id, src: newNear(src), parts: map[message.CompanyID]*part{}}
+	h := &Heap{ID: id, src: newChunkCache(src), parts: map[message.CompanyID]*part{}}
 	if h.Record, h.images, err = Parse(got[0]); err != nil {
 		return nil, err
 	}
@@ -130,7 +130,7 @@ func (h *Heap) ReadAt(b []byte, a message.Addr) error {
 }
 
 // read fills b with the memory of a company from an offset on.
-func (p *part) read(src *near, b []byte, off uint64) error {
+func (p *part) read(src *chunkCache, b []byte, off uint64) error {
 	clear(b)
 	if p.Memory == nil {
 		return nil

@@ -199,7 +199,7 @@ func (m moment) checkDiff(t *rapid.T, to moment) {
 }
 
 // Every snapshot has what was there when it was taken, whatever came after, and the differences between any two are found.
-func TestPast(t *testing.T) {
+func TestSnapshotsMatchTheModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := newHeap(t)
 		all := []moment{h.snap()}

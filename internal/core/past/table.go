@@ -26,11 +26,11 @@ func (h *Heap) eachKey(id message.CompanyID, from, before []byte, f func(key []b
 		return err
 	}
 	if p.keys == nil {
-		root, err := p.KeyTree(h.src.far)
+		root, err := p.KeyTree(h.src.remote)
 		if err != nil {
 			return err
 		}
-		p.keys = keytree.Open(h.src.far, root)
+		p.keys = keytree.Open(h.src.remote, root)
 	}
 	return p.keys.Range(from, before, f)
 }
