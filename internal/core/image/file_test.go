@@ -97,7 +97,7 @@ func TestFile(t *testing.T) {
 		}
 		names, err := AllNames(s, old)
 		if err != nil || len(names) != there.Len() {
-			t.Fatalf("%d names, %d pieces: %v", len(names), there.Len(), err)
+			t.Fatalf("%d names, %d chunks: %v", len(names), there.Len(), err)
 		}
 		rest := save(t, s, root, old, names)
 		if len(rest) > len(whole)/2 {

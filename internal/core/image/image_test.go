@@ -126,11 +126,11 @@ func TestStream(t *testing.T) {
 		}
 		before := s.Len()
 		if before < row.elements*row.size/maxChunk || before > row.elements/10 {
-			t.Errorf("%d elements of %d bytes are %d pieces", row.elements, row.size, before)
+			t.Errorf("%d elements of %d bytes are %d chunks", row.elements, row.size, before)
 		}
 		stream(t, s, slices.Insert(all, row.elements/3, []byte("another one")))
 		if added := s.Len() - before; added > 8 { // IMAGE3: the stretch, the one behind it, and the lists above them
-			t.Errorf("one more element among %d made %d pieces new", row.elements, added)
+			t.Errorf("one more element among %d made %d chunks new", row.elements, added)
 		}
 	}
 }
@@ -147,12 +147,12 @@ func TestKeep(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !maps.EqualFunc(from.pieces, to.pieces, func(a, b Piece) bool { return a.Kind == b.Kind && bytes.Equal(a.Body, b.Body) }) {
-		t.Errorf("%d pieces of %d arrived", to.Len(), from.Len())
+		t.Errorf("%d chunks of %d arrived", to.Len(), from.Len())
 	}
 	pages[0] = []byte{7}
 	root, before := write(t, from, pages), to.Len()
 	if err := Keep(to, from, *root); err != nil || to.Len()-before != 4 { // the page and three trees
-		t.Errorf("%d more pieces, %v", to.Len()-before, err)
+		t.Errorf("%d more chunks, %v", to.Len()-before, err)
 	}
 }
 
@@ -182,7 +182,7 @@ func FuzzPiece(f *testing.F) {
 			again = x.Piece()
 		}
 		if !bytes.Equal(again.Body, body) {
-			t.Fatalf("IMAGE2: a piece with %d names has two encodings", len(names))
+			t.Fatalf("IMAGE2: a chunk with %d names has two encodings", len(names))
 		}
 	})
 }

@@ -43,7 +43,7 @@ func leader(t *testing.T, commits ...uint64) (*driven, Due) {
 			d.Sent(uint64(i+2), Beat{1, 7, commit})
 		}
 	}
-	t.Fatal("the leader does not rest")
+	t.Fatal("the leader does not go idle")
 	return nil, Due{}
 }
 
@@ -51,10 +51,10 @@ func leader(t *testing.T, commits ...uint64) (*driven, Due) {
 func TestLeaderIdlesAfterAFullQuorumCheck(t *testing.T) {
 	d, due := leader(t, 40, 38)
 	if d.given < 2*usual.Election || d.given > 3*usual.Election {
-		t.Errorf("it rests after %d ticks", d.given)
+		t.Errorf("it goes idle after %d ticks", d.given)
 	}
 	if len(due.Lull) != 2 || due.Lull[0].Beat != (Beat{1, 7, 40}) || due.Lull[1].Beat != (Beat{1, 7, 40}) {
-		t.Errorf("its first lulls are %+v", due.Lull)
+		t.Errorf("its first idle heartbeats are %+v", due.Lull)
 	}
 }
 
@@ -71,14 +71,14 @@ func TestIdleLeaderSendsOnlyIdleHeartbeats(t *testing.T) {
 				last = d.now
 			}
 			if d.now-last >= usual.Lull() {
-				t.Fatalf("%+v: no lull from %v to %v", c, last, d.now)
+				t.Fatalf("%+v: no idle heartbeat from %v to %v", c, last, d.now)
 			}
 			for i := 0; due.Ask && i < c.answering; i++ {
 				d.Answered(due.Lull[i].Replica)
 			}
 		}
 		if d.Resting() != c.rests || d.given != given || !c.rests && d.now-begin > 2*askEvery*usual.Lull() {
-			t.Errorf("%+v: after %v it rests: %v, with %d ticks", c, d.now-begin, d.Resting(), d.given-given)
+			t.Errorf("%+v: after %v it is idle: %v, with %d ticks", c, d.now-begin, d.Resting(), d.given-given)
 		}
 	}
 }
@@ -90,7 +90,7 @@ func TestFormerFollowerGetsNoIdleHeartbeats(t *testing.T) {
 		d.Sent(2, Beat{1, 7, 5})
 		if due := d.step(); d.Resting() {
 			if len(due.Lull) != 1 || due.Lull[0].Replica != 2 {
-				t.Errorf("lulls go to %+v", due.Lull)
+				t.Errorf("idle heartbeats go to %+v", due.Lull)
 			}
 			return
 		}
@@ -103,24 +103,24 @@ func TestRequestsKeepAReplicaAwake(t *testing.T) {
 	d.Begin(d.now)
 	for d.now < time.Minute {
 		if d.step(); d.Resting() {
-			t.Fatal("a leader rests while a request waits")
+			t.Fatal("a leader is idle with a pending request")
 		}
 	}
 	d.End(true)
 	for given := d.given; !d.Resting(); d.step() {
 		if d.given-given > 20*usual.Election {
-			t.Fatal("it never rests again")
+			t.Fatal("it never goes idle again")
 		}
 	}
 	if d.now < time.Minute+11*time.Duration(usual.Election)*usual.Tick {
-		t.Errorf("after heavy work it rests at %v", d.now)
+		t.Errorf("after heavy work it goes idle at %v", d.now)
 	}
 
 	f, b := New(usual), Beat{1, 7, 5}
 	f.Heartbeat(b)
 	f.Begin(0)
 	if beat, object := f.Lulled(0, b, true); !beat || object || f.Resting() {
-		t.Errorf("a follower with a request: beat %v, object %v, resting %v", beat, object, f.Resting())
+		t.Errorf("a follower with a request: beat %v, object %v, idle %v", beat, object, f.Resting())
 	}
 }
 
@@ -134,10 +134,10 @@ func TestFollowerIdlesOnlyWithTheWholeLog(t *testing.T) {
 		r := New(usual)
 		r.Heartbeat(heard)
 		if beat, object := r.Lulled(0, c.lull, c.follows); !beat || object == c.rests || r.Resting() != c.rests {
-			t.Errorf("%+v: beat %v, object %v, resting %v", c, beat, object, r.Resting())
+			t.Errorf("%+v: beat %v, object %v, idle %v", c, beat, object, r.Resting())
 		}
 		if beat, _ := r.Lulled(usual.Lull(), c.lull, c.follows); beat == c.rests {
-			t.Errorf("%+v: the second lull is a heartbeat: %v", c, beat)
+			t.Errorf("%+v: the second idle heartbeat reaches Raft: %v", c, beat)
 		}
 	}
 }
@@ -183,7 +183,7 @@ func TestIdlingDoesNotDelayElections(t *testing.T) {
 		for timeout := usual.Election; timeout < 2*usual.Election; timeout++ {
 			silence := idleFollower(at).timeToElection(timeout) - at
 			if silence < time.Duration(usual.Election-1)*usual.Tick {
-				t.Fatalf("with a timeout of %d ticks it stands after %v", timeout, silence)
+				t.Fatalf("with a timeout of %d ticks it campaigns after %v", timeout, silence)
 			}
 			rested += silence - usual.Lull()/2
 			awake += (&driven{Replica: New(usual), now: at}).timeToElection(timeout) - at - time.Duration(usual.Heartbeat)*usual.Tick/2
@@ -191,7 +191,7 @@ func TestIdlingDoesNotDelayElections(t *testing.T) {
 		}
 	}
 	if rested/n > awake/n+usual.Tick/3 {
-		t.Errorf("it stands %v after its leader's death; awake it would after %v", rested/n, awake/n)
+		t.Errorf("it campaigns %v after its leader's death; awake it would after %v", rested/n, awake/n)
 	}
 }
 
@@ -201,13 +201,13 @@ func TestDisconnectedFollowerWaitsOnlyWhileBound(t *testing.T) {
 		d := idleFollower(time.Second)
 		d.given += d.Orphaned(d.now, wait)
 		if took := d.timeToElection(usual.Election) - time.Second; took < wait || took > wait+usual.Tick {
-			t.Errorf("bound for %v, it stands after %v", wait, took)
+			t.Errorf("bound for %v, it campaigns after %v", wait, took)
 		}
 	}
 	d := idleFollower(time.Second)
 	d.Orphaned(d.now, 100*time.Millisecond)
 	d.Heard()
 	if took := d.timeToElection(usual.Election) - time.Second; took < time.Duration(usual.Election-1)*usual.Tick {
-		t.Errorf("its leader has dialled again, and it stands after %v", took)
+		t.Errorf("its leader has reconnected, and it campaigns after %v", took)
 	}
 }

@@ -105,7 +105,7 @@ func TestDiffOfManyKeysReadsLittle(t *testing.T) {
 	second := o.snap()
 	want := []Change{{Kind: "table_changed", Name: "t", Changed: 1}, {Kind: "key_changed", Name: "t", Key: "77"}}
 	if got := o.diff(first, second); !slices.Equal(got, want) || o.pieces > 20 {
-		t.Errorf("one changed key took %d pieces: %+v", o.pieces, got)
+		t.Errorf("one changed key took %d chunks: %+v", o.pieces, got)
 	}
 
 	o.put(dice.Perm(keys), 2)
@@ -116,7 +116,7 @@ func TestDiffOfManyKeysReadsLittle(t *testing.T) {
 	}
 	pages := int(second.parts[1].Pages + third.parts[1].Pages)
 	if o.pieces > pages*5/4 || o.gets > pages/5 {
-		t.Errorf("comparing %d pages took %d pieces in %d requests", pages, o.pieces, o.gets)
+		t.Errorf("comparing %d pages took %d chunks in %d requests", pages, o.pieces, o.gets)
 	}
 	t.Logf("%d pages, %d pieces, %d requests", pages, o.pieces, o.gets)
 	for range second.Diff(third) {

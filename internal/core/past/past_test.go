@@ -282,7 +282,7 @@ func TestVerifyReadsAll(t *testing.T) {
 				_, err = old.Verify()
 			}
 			if message.CodeOf(err) != message.Missing {
-				t.Fatalf("%s of %d pieces is missing, and Verify says: %v", n, len(kept.names), err)
+				t.Fatalf("%s of %d chunks is missing, and Verify says: %v", n, len(kept.names), err)
 			}
 		}
 	})
