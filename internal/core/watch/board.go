@@ -16,107 +16,107 @@ const (
 	WindowMost  = 1024
 	WindowBytes = 4 << 20
 
-	mostEarlier  = 8         // states of a document that are kept for watchers that are a little late
-	earlierBytes = 256 << 10 // that those take, except for the last one
-	mostLate     = 64        // changes that are kept while a document is read
+	maxHistory         = 8         // states of a document that are kept for watchers that are a little late
+	maxHistoryBytes    = 256 << 10 // that those take, except for the last one
+	maxBufferedChanges = 64        // changes that are kept while a document is read
 )
 
 // Board has the copies of documents that are watched, and those who watch them.
 type Board struct {
 	Limit int // bytes of copies; 0 means DefaultLimit
 
-	feeds  map[message.CompanyID]*feed
-	copies map[string]*Copy // by key
-	bytes  int
-	idle   *list.List // of copies that nobody watches, the oldest first
-	calm   *list.List // of copies whose watchers all know what they are
-	busy   *list.List // of the others
-	woken  []*Watcher
-	asks   bool // there is something new among reads or checks
+	feeds       map[message.CompanyID]*feed
+	copies      map[string]*Copy // by key
+	bytes       int
+	unwatched   *list.List // of copies that nobody watches, the oldest first
+	delivered   *list.List // of copies whose watchers all know what they are
+	undelivered *list.List // of the others
+	woken       []*Watcher
+	hasRequests bool // there is something new among reads or checks
 }
 
 // feed is what is known of the changes in a company.
 type feed struct {
-	cursor  uint64 // 0: it has not begun
-	copies  []*Copy
-	watched int     // items
-	reads   []*Copy // that somebody needs
-	checks  []*Copy // of which it is not sure whether they are up to date
-	silent  bool    // its owners cannot be reached
-	since   int64   // in milliseconds of the caller's clock
-	renewed map[string]renewal
-	gaps    []renewal // versions that earlier leaders may have lost
+	cursor      uint64 // 0: it has not begun
+	copies      []*Copy
+	watched     int     // items
+	reads       []*Copy // that somebody needs
+	checks      []*Copy // of which it is not sure whether they are up to date
+	unreachable bool    // its owners cannot be reached
+	since       int64   // in milliseconds of the caller's clock
+	renewed     map[string]lostRange
+	gaps        []lostRange // versions that earlier leaders may have lost
 }
 
 // renewal is that a leader has given a document another version: all between the two are lost.
-type renewal struct{ before, after uint64 }
+type lostRange struct{ before, after uint64 }
 
-func (r renewal) lost(rev uint64) bool { return r.before < rev && rev < r.after }
+func (r lostRange) contains(rev uint64) bool { return r.before < rev && rev < r.after }
 
 // Copy is a document as it is known here.
 type Copy struct {
 	Company message.CompanyID
 	Key     string
 
-	state    *State // nil: nothing is known
-	earlier  []*State
-	at       uint64 // entry up to which the state is known, with all that it did
-	part     uint64 // entry of which the state has a change
-	need     uint64 // entry up to which it has to be known, to be up to date
-	behind   bool   // it has changed since
-	wanted   bool   // it is among reads
-	doubted  bool   // it is among checks
-	asked    bool   // it is being read
-	asks     uint64 // questions about it so far
-	sure     uint64 // the last one of them that has an answer
-	after    uint64 // the greatest of items: who came last relies on nothing that was said before
-	supplied uint64 // the first question that was asked after a custom pager had supplied the document
-	source   source
-	late     []message.FeedRow
-	items    []*item
-	acked    uint64        // version that an edit through the caller has made. Its writer may know of it before it is told here
-	waiting  int           // of items
-	place    int           // in the feed's copies
-	in       *list.List    // where it counts
-	element  *list.Element // nil: it takes nothing
-	accounts int           // bytes
+	state         *State // nil: nothing is known
+	history       []*State
+	knownIndex    uint64 // entry up to which the state is known, with all that it did
+	partialIndex  uint64 // entry of which the state has a change
+	requiredIndex uint64 // entry up to which it has to be known, to be up to date
+	stale         bool   // it has changed since
+	readQueued    bool   // it is among reads
+	checkQueued   bool   // it is among checks
+	reading       bool   // it is being read
+	requests      uint64 // questions about it so far
+	answered      uint64 // the last one of them that has an answer
+	minRequest    uint64 // the greatest of items: who came last relies on nothing that was said before
+	pagerRequest  uint64 // the first question that was asked after a custom pager had supplied the document
+	source        source
+	buffered      []message.FeedRow
+	items         []*item
+	acked         uint64        // version that an edit through the caller has made. Its writer may know of it before it is told here
+	waiting       int           // of items
+	pos           int           // in the feed's copies
+	lru           *list.List    // where it counts
+	element       *list.Element // nil: it takes nothing
+	charged       int           // bytes
 }
 
 // item is a document of one watcher.
 type item struct {
-	w     *Watcher
-	c     *Copy
-	name  string
-	place int    // in the copy's items
-	rev   uint64 // that the watcher has, as it was told or as it has said
-	same  uint64 // a later one that shows the same
-	hash  string
-	knows bool   // the watcher has something
-	gone  bool   // it knows that the document is gone
-	fresh bool   // it was told that what it has is what there is
-	sync  bool   // it wants to hear nothing before that
-	after uint64 // nothing is sure before an answer to a later question than this one, and one more; 0: it is
+	w          *Watcher
+	c          *Copy
+	name       string
+	pos        int    // in the copy's items
+	rev        uint64 // that the watcher has, as it was told or as it has said
+	sameRev    uint64 // a later one that shows the same
+	hash       string
+	hasState   bool   // the watcher has something
+	gone       bool   // it knows that the document is gone
+	fresh      bool   // it was told that what it has is what there is
+	sync       bool   // it wants to hear nothing before that
+	minRequest uint64 // nothing is sure before an answer to a later question than this one, and one more; 0: it is
 
-	fell renewal // what it was told last is among what is lost; its zero value: it is not
-	told uint64  // the end of the last loss that it was told of
+	pendingLoss  lostRange // what it was told last is among what is lost; its zero value: it is not
+	reportedLoss uint64    // the end of the last loss that it was told of
 
-	queued, wants bool
-	uncached      bool // it was told that the document is not cached, and that the pager is unavailable
+	queued, reading bool
+	uncached        bool // it was told that the document is not cached, and that the pager is unavailable
 }
 
 // Watcher is somebody who watches documents.
 type Watcher struct {
 	Wake any // for the caller: how to wake it
 
-	items  []item
-	queue  []*item // of which there may be something to tell,
-	head   int     // from this one on
-	parked []*item // that wait until fewer are read
-	wants  int     // items that are being read
-	size   int     // of the greatest documents that were read lately
-	silent int     // items whose owners cannot be reached
-	said   bool    // it was told so
-	woken  bool    // it is awake, or among woken
+	items           []item
+	queue           []*item // of which there may be something to tell,
+	head            int     // from this one on
+	parked          []*item // that wait until fewer are read
+	reading         int     // items that are being read
+	size            int     // of the greatest documents that were read lately
+	unreachable     int     // items whose owners cannot be reached
+	toldUnreachable bool    // it was told so
+	woken           bool    // it is awake, or among woken
 }
 
 // Seen is a document that somebody wants to watch, with what is there already.
@@ -132,7 +132,7 @@ type Seen struct {
 func (b *Board) feed(id message.CompanyID) *feed {
 	if b.feeds == nil {
 		b.feeds, b.copies = map[message.CompanyID]*feed{}, map[string]*Copy{}
-		b.idle, b.calm, b.busy = list.New(), list.New(), list.New()
+		b.unwatched, b.delivered, b.undelivered = list.New(), list.New(), list.New()
 	}
 	f := b.feeds[id]
 	if f == nil {
@@ -146,7 +146,7 @@ func (b *Board) feed(id message.CompanyID) *feed {
 func (b *Board) Join(w *Watcher, seen []Seen) {
 	w.items = make([]item, len(seen))
 	for i, s := range seen {
-		w.items[i] = item{w: w, name: s.Name, rev: s.Rev, hash: s.Hash, knows: s.Rev != 0 || s.Hash != "", sync: s.Sync}
+		w.items[i] = item{w: w, name: s.Name, rev: s.Rev, hash: s.Hash, hasState: s.Rev != 0 || s.Hash != "", sync: s.Sync}
 		b.attach(&w.items[i], s.Company, s.Key)
 	}
 }
@@ -161,26 +161,26 @@ func (b *Board) attach(it *item, company message.CompanyID, key string) {
 		f = b.feeds[c.Company]
 	}
 	if c == nil {
-		c = &Copy{Company: company, Key: key, place: len(f.copies), need: f.cursor}
+		c = &Copy{Company: company, Key: key, pos: len(f.copies), requiredIndex: f.cursor}
 		b.copies[key], f.copies = c, append(f.copies, c)
 	}
 	if c.state == nil && it.rev != 0 {
 		c.state = &State{Rev: it.rev}
 	}
 	if now := f.loss(key, it.rev); now.after != 0 { // it was elsewhere when that was told
-		it.fell = now
+		it.pendingLoss = now
 	}
-	it.c, it.place = c, len(c.items)
+	it.c, it.pos = c, len(c.items)
 	c.items = append(c.items, it)
 	f.watched++
-	if f.silent {
-		it.w.silent++
+	if f.unreachable {
+		it.w.unreachable++
 	}
-	if it.sync || it.rev > c.at { // it has to be asked now: what was told before may be older than what the watcher knows
-		it.after = c.asks + 1
-		c.after = it.after
+	if it.sync || it.rev > c.knownIndex { // it has to be asked now: what was told before may be older than what the watcher knows
+		it.minRequest = c.requests + 1
+		c.minRequest = it.minRequest
 	}
-	b.doubt(c)
+	b.queueCheck(c)
 	b.queue(it)
 	b.account(c)
 }
@@ -206,19 +206,19 @@ func (b *Board) detach(it *item) {
 		c.waiting--
 		it.queued = false
 	}
-	if it.wants {
-		it.w.wants--
-		it.wants = false
+	if it.reading {
+		it.w.reading--
+		it.reading = false
 	}
 	last := len(c.items) - 1
-	c.items[it.place] = c.items[last]
-	c.items[it.place].place = it.place
+	c.items[it.pos] = c.items[last]
+	c.items[it.pos].pos = it.pos
 	c.items[last] = nil
 	c.items = c.items[:last]
-	if f.watched--; f.silent {
-		it.w.silent--
+	if f.watched--; f.unreachable {
+		it.w.unreachable--
 	}
-	b.settle(c)
+	b.dropHistory(c)
 	if last == 0 {
 		c.source = confirmed // the namespace may have another pager when the next watcher comes
 	}
@@ -241,8 +241,8 @@ func (b *Board) Rename(w *Watcher, where func(name string) (message.CompanyID, s
 			b.transfer(it.c, company)
 		case key != it.c.Key:
 			b.detach(it)
-			it.rev, it.same, it.hash, it.knows = 0, 0, "", it.gone // revs of the two say nothing of each other
-			it.after = 0                                           // it counts the questions about the old copy
+			it.rev, it.sameRev, it.hash, it.hasState = 0, 0, "", it.gone // revs of the two say nothing of each other
+			it.minRequest = 0                                            // it counts the questions about the old copy
 			b.attach(it, company, key)
 		}
 	}
@@ -252,23 +252,23 @@ func (b *Board) Rename(w *Watcher, where func(name string) (message.CompanyID, s
 func (b *Board) transfer(c *Copy, company message.CompanyID) {
 	from, to := b.feeds[c.Company], b.feed(company)
 	last := len(from.copies) - 1
-	from.copies[c.place] = from.copies[last]
-	from.copies[c.place].place = c.place
+	from.copies[c.pos] = from.copies[last]
+	from.copies[c.pos].pos = c.pos
 	from.copies[last] = nil
 	from.copies = from.copies[:last]
 	is := func(x *Copy) bool { return x == c }
 	from.reads, from.checks = slices.DeleteFunc(from.reads, is), slices.DeleteFunc(from.checks, is)
-	c.Company, c.place, to.copies = company, len(to.copies), append(to.copies, c)
+	c.Company, c.pos, to.copies = company, len(to.copies), append(to.copies, c)
 	from.watched, to.watched = from.watched-len(c.items), to.watched+len(c.items)
-	c.at, c.part, c.need, c.late = 0, 0, to.cursor, nil
-	c.behind, c.wanted, c.doubted, c.asked = false, false, false, false
-	b.doubt(c)
+	c.knownIndex, c.partialIndex, c.requiredIndex, c.buffered = 0, 0, to.cursor, nil
+	c.stale, c.readQueued, c.checkQueued, c.reading = false, false, false, false
+	b.queueCheck(c)
 	for _, it := range c.items {
-		if from.silent {
-			it.w.silent--
+		if from.unreachable {
+			it.w.unreachable--
 		}
-		if to.silent {
-			it.w.silent++
+		if to.unreachable {
+			it.w.unreachable++
 		}
 		b.release(it)
 		b.queue(it)
@@ -318,73 +318,73 @@ func (b *Board) Rows() (all []Row) {
 func (b *Board) forget(c *Copy) {
 	f := b.feeds[c.Company]
 	last := len(f.copies) - 1
-	f.copies[c.place] = f.copies[last]
-	f.copies[c.place].place = c.place
+	f.copies[c.pos] = f.copies[last]
+	f.copies[c.pos].pos = c.pos
 	f.copies[last] = nil
 	f.copies = f.copies[:last]
 	delete(b.copies, c.Key)
-	c.state, c.earlier, c.late = nil, nil, nil
+	c.state, c.history, c.buffered = nil, nil, nil
 	b.account(c)
 }
 
 // account counts what a copy takes, puts it where it belongs, and makes room: WATCH6.
 func (b *Board) account(c *Copy) {
-	b.weigh(c)
+	b.updateLRU(c)
 	limit := b.Limit
 	if limit == 0 {
 		limit = DefaultLimit
 	}
-	for _, l := range [...]*list.List{b.idle, b.calm, b.busy} {
+	for _, l := range [...]*list.List{b.unwatched, b.delivered, b.undelivered} {
 		for b.bytes > limit && l.Len() > 0 {
 			old := l.Front().Value.(*Copy)
-			if old == c && l == b.busy { // it has just come, and somebody waits for it
+			if old == c && l == b.undelivered { // it has just come, and somebody waits for it
 				break
 			}
 			if len(old.items) == 0 {
 				b.forget(old)
 				continue
 			}
-			old.state, old.earlier = &State{Rev: old.state.Rev, Gone: old.state.Gone, Hash: old.state.Hash}, nil
-			b.weigh(old)
+			old.state, old.history = &State{Rev: old.state.Rev, Gone: old.state.Gone, Hash: old.state.Hash}, nil
+			b.updateLRU(old)
 		}
 	}
 }
 
-func (b *Board) weigh(c *Copy) {
+func (b *Board) updateLRU(c *Copy) {
 	size := 0
 	if c.state != nil && c.state.Stored != nil {
 		size = c.state.size()
 	}
-	for _, s := range c.earlier {
+	for _, s := range c.history {
 		size += s.size()
 	}
-	in := b.calm
+	in := b.delivered
 	switch {
 	case len(c.items) == 0:
-		in = b.idle
+		in = b.unwatched
 	case c.waiting > 0:
-		in = b.busy
+		in = b.undelivered
 	}
-	b.bytes += size - c.accounts
-	c.accounts = size
-	if c.element != nil && (size == 0 || c.in != in) {
-		c.in.Remove(c.element)
+	b.bytes += size - c.charged
+	c.charged = size
+	if c.element != nil && (size == 0 || c.lru != in) {
+		c.lru.Remove(c.element)
 		c.element = nil
 	}
 	switch {
 	case c.element != nil:
 		in.MoveToBack(c.element)
 	case size > 0:
-		c.in, c.element = in, in.PushBack(c)
+		c.lru, c.element = in, in.PushBack(c)
 	}
 }
 
 // settle drops what is kept for watchers that are late, if none is.
-func (b *Board) settle(c *Copy) {
+func (b *Board) dropHistory(c *Copy) {
 	if c.waiting > 0 {
 		return
 	}
-	c.earlier = nil
+	c.history = nil
 	if c.state != nil {
 		c.state.Memo = nil
 	}

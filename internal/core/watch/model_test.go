@@ -339,7 +339,7 @@ func TestWatchersSeeTheLastState(t *testing.T) {
 						w.tell(w.watchers[w.dice.IntN(len(w.watchers))], w.dice.IntN(4))
 					}
 				}
-				if limit := w.b.Limit; limit > 1 && w.b.bytes > limit+(mostEarlier+1)*1500 {
+				if limit := w.b.Limit; limit > 1 && w.b.bytes > limit+(maxHistory+1)*1500 {
 					t.Fatalf("copies take %d bytes", w.b.bytes)
 				}
 			}

@@ -11,8 +11,8 @@ import (
 func (b *Board) placementChanged(f *feed, r *message.FeedRow) {
 	for _, c := range f.copies {
 		if strings.HasPrefix(c.Key, string(r.Key[:message.TableID])) {
-			c.need = max(c.need, r.Index)
-			b.doubt(c)
+			c.requiredIndex = max(c.requiredIndex, r.Index)
+			b.queueCheck(c)
 		}
 	}
 }

@@ -9,19 +9,19 @@ import (
 // A move is no removal, and a document that is created after its slot has moved is found in the new company.
 func TestMoved(t *testing.T) {
 	const table = "12345678"
-	b, w := play(), &Watcher{}
+	b, w := newBoard(), &Watcher{}
 	b.Join(w, []Seen{{Company: 1, Key: table + "\x01a", Name: "a"}, {Company: 1, Key: table + "\x01b", Name: "b"}})
-	told(b, w)
+	drainEvents(b, w)
 	reads := b.Reads(1, 9)
 	b.Got(reads[0], 12, must(t)(Read(7, stored(t, "a", "x"))))
 	b.Got(reads[1], 12, Missing(12, 7))
-	expect(t, "at first", told(b, w), "a whole 7, b gone 12")
+	expect(t, "at first", drainEvents(b, w), "a whole 7, b gone 12")
 
 	b.Heard(1, []message.FeedRow{{Key: []byte(table + "\x00\x01"), Index: 13, Version: 13}, {Key: []byte(table + "\x01a"), Index: 13, Before: 7, Cause: message.CauseMoved}}, 13)
 	for _, k := range b.Checks(1, 9) {
 		b.Checked(k, 13, false)
 	}
-	expect(t, "after the move", told(b, w), "")
+	expect(t, "after the move", drainEvents(b, w), "")
 	for _, c := range b.Reads(1, 9) {
 		b.Moved(c, 2)
 	}
@@ -34,7 +34,7 @@ func TestMoved(t *testing.T) {
 	for _, k := range b.Checks(2, 9) {
 		b.Checked(k, 5, k.Rev == 7)
 	}
-	expect(t, "in the new company", told(b, w), "")
+	expect(t, "in the new company", drainEvents(b, w), "")
 	b.Got(b.Reads(2, 9)[0], 5, must(t)(Read(20, stored(t, "b", "y"))))
-	expect(t, "after its creation", told(b, w), "b whole 20")
+	expect(t, "after its creation", drainEvents(b, w), "b whole 20")
 }

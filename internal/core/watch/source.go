@@ -12,7 +12,7 @@ const (
 // awaitsPager reports whether what the cluster has must be marked as not fresh for this watcher. Freshness is never taken back
 // from a watcher, so it gets all later events as usual.
 func (it *item) awaitsPager() bool {
-	return !it.fresh && (it.c.source != confirmed || it.c.supplied > it.c.sure)
+	return !it.fresh && (it.c.source != confirmed || it.c.pagerRequest > it.c.answered)
 }
 
 // AwaitPager makes the states of a watched document count as not fresh until PagerAnswered.
@@ -33,9 +33,9 @@ func (b *Board) PagerAnswered(key string, ok bool) {
 		return
 	}
 	if c.source = now; ok {
-		c.supplied = c.asks + 1
-		c.after = c.supplied
-		b.doubt(c)
+		c.pagerRequest = c.requests + 1
+		c.minRequest = c.pagerRequest
+		b.queueCheck(c)
 	}
 	for _, it := range c.items {
 		b.queue(it)
@@ -44,8 +44,8 @@ func (b *Board) PagerAnswered(key string, ok bool) {
 
 // tellUncached tells a watcher that has nothing to show that the document is not cached, if the pager cannot supply it either. A
 // watcher that has a copy keeps it, because the document may still exist.
-func (b *Board) tellUncached(it *item) (Event, bool) {
-	if c := it.c; c.source != unavailable || it.knows || it.sync || it.uncached || !b.fresh(c) {
+func (b *Board) uncachedEvent(it *item) (Event, bool) {
+	if c := it.c; c.source != unavailable || it.hasState || it.sync || it.uncached || !b.fresh(c) {
 		return Event{}, false
 	}
 	it.uncached = true

@@ -71,7 +71,7 @@ func (s *State) identifiedBy(hash string) bool {
 }
 
 // claimed says that nothing is known but a rev which a watcher came with. The document may never have had it.
-func (s *State) claimed() bool { return !s.Gone && s.Hash == "" }
+func (s *State) isUnverified() bool { return !s.Gone && s.Hash == "" }
 
 // stateOverhead is what a state takes beside its bytes.
 const stateOverhead = 256

@@ -8,7 +8,7 @@ import (
 
 // A leader has died, and the next one has renewed a live document: of version 20, which the log had, it has made 200. Whoever was told a version
 // between the two hears that it is lost, also if it comes only later; whoever knows of the next leader's does not. V20
-func TestFell(t *testing.T) {
+func TestLostVersionsAreReported(t *testing.T) {
 	rows := []message.FeedRow{{Key: []byte("k"), Before: 20, Version: 200}}
 	for _, x := range []struct {
 		rev  uint64
@@ -38,7 +38,7 @@ func TestFell(t *testing.T) {
 
 // An edit was acknowledged, and its leader has died before it was told. Whoever watches the document hears that it is lost, whether the answer came
 // before the next leader's first words or after them. V20
-func TestFellBeforeItWasTold(t *testing.T) {
+func TestLostAcknowledgedEditIsReported(t *testing.T) {
 	rows := []message.FeedRow{{Key: []byte("k"), Before: 20, Version: 200}}
 	for _, x := range []struct {
 		rev  uint64
@@ -64,22 +64,22 @@ func TestFellBeforeItWasTold(t *testing.T) {
 
 // V20: a watcher that knows of a document's removal from another node, and says so by the rev alone, is not told that the document is there as
 // it was before.
-func TestKnowsOfRemoval(t *testing.T) {
-	b := play()
+func TestRemovedDocumentDoesNotReappear(t *testing.T) {
+	b := newBoard()
 	here, knows, new := &Watcher{}, &Watcher{}, &Watcher{}
 	b.Join(here, []Seen{{Company: 1, Key: "k", Name: "a"}})
-	told(b, here)
+	drainEvents(b, here)
 	b.Got(b.Reads(1, 9)[0], 12, must(t)(Read(7, stored(t, "a", "x"))))
-	told(b, here)
+	drainEvents(b, here)
 	b.Begin(1, 20) // another owner is asked: what is known may be old
 	b.Join(knows, []Seen{{Company: 1, Key: "k", Name: "a", Rev: 15}})
 	b.Join(new, []Seen{{Company: 1, Key: "k", Name: "a"}})
-	expect(t, "who knows of the removal", told(b, knows), "")
-	expect(t, "who knows nothing", told(b, new), "a whole 7 perhaps old")
+	expect(t, "who knows of the removal", drainEvents(b, knows), "")
+	expect(t, "who knows nothing", drainEvents(b, new), "a whole 7 perhaps old")
 	for _, k := range b.Checks(1, 9) {
 		b.Checked(k, 20, false)
 	}
-	told(b, knows)
+	drainEvents(b, knows)
 	b.Got(b.Reads(1, 9)[0], 20, Missing(20, 15))
-	expect(t, "who knows of the removal, when it is sure", told(b, knows), "a gone 20")
+	expect(t, "who knows of the removal, when it is sure", drainEvents(b, knows), "a gone 20")
 }

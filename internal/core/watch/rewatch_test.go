@@ -7,7 +7,7 @@ import (
 )
 
 // A watcher leaves while a document is being read, and nobody hears the answer. The next watcher is told all the same.
-func TestWatchedAgain(t *testing.T) {
+func TestWatchAfterAbandonedRead(t *testing.T) {
 	var b Board
 	seen := []Seen{{Company: 1, Key: "k", Name: "n"}}
 	w := &Watcher{}
@@ -28,8 +28,8 @@ func TestWatchedAgain(t *testing.T) {
 	}
 	c := b.copies["k"]
 	b.Got(c, 6, s)
-	c.behind = true // it has changed since, and is read again
-	b.read(c)
+	c.stale = true // it has changed since, and is read again
+	b.queueRead(c)
 	if n := len(b.Reads(1, 9)); n != 1 {
 		t.Fatalf("%d reads again", n)
 	}

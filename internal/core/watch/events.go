@@ -36,7 +36,7 @@ func (b *Board) queue(it *item) {
 		it.w.queue = append(it.w.queue, it)
 		it.c.waiting++
 		if it.c.waiting == 1 && it.c.element != nil {
-			b.weigh(it.c)
+			b.updateLRU(it.c)
 		}
 	}
 	b.wake(it.w)
@@ -58,11 +58,11 @@ func (b *Board) Woken() []*Watcher {
 
 // Next is what a watcher is told next.
 func (b *Board) Next(w *Watcher) (Event, bool) {
-	if silent := w.silent > 0; silent != w.said {
-		w.said = silent
+	if silent := w.unreachable > 0; silent != w.toldUnreachable {
+		w.toldUnreachable = silent
 		e := Event{Kind: Reach, Fresh: !silent}
 		for i := range w.items {
-			if f := b.feeds[w.items[i].c.Company]; f.silent && (e.Since == 0 || f.since < e.Since) {
+			if f := b.feeds[w.items[i].c.Company]; f.unreachable && (e.Since == 0 || f.since < e.Since) {
 				e.Since = f.since
 			}
 		}
@@ -79,15 +79,15 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 		}
 		it.queued = false
 		it.c.waiting--
-		if fell := it.fell; fell.after != 0 {
-			it.fell, it.told = renewal{}, fell.after
+		if fell := it.pendingLoss; fell.after != 0 {
+			it.pendingLoss, it.reportedLoss = lostRange{}, fell.after
 			b.queue(it)
 			return Event{Kind: Fell, Name: it.name, Before: fell.before, After: fell.after}, true
 		}
-		e, ok := b.tell(it)
+		e, ok := b.eventFor(it)
 		if it.c.waiting == 0 {
-			b.settle(it.c)
-			b.weigh(it.c)
+			b.dropHistory(it.c)
+			b.updateLRU(it.c)
 		}
 		if ok {
 			e.Shared = it.c.waiting > 0
@@ -100,7 +100,7 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 
 // Sleep reports whether Next has nothing more for a watcher. If so, the watcher need not call Next until it is among Woken again.
 func (b *Board) Sleep(w *Watcher) bool {
-	if w.woken && ((w.silent > 0) != w.said || w.head < len(w.queue) || len(w.parked) > 0) {
+	if w.woken && ((w.unreachable > 0) != w.toldUnreachable || w.head < len(w.queue) || len(w.parked) > 0) {
 		return false
 	}
 	w.woken = false
@@ -108,62 +108,62 @@ func (b *Board) Sleep(w *Watcher) bool {
 }
 
 // tell is what there is to tell of a document, if anything.
-func (b *Board) tell(it *item) (Event, bool) {
+func (b *Board) eventFor(it *item) (Event, bool) {
 	c, s := it.c, it.c.state
-	fresh := b.fresh(c) && !c.unsure(it) && !it.awaitsPager()
-	if s == nil || c.behind {
-		b.want(it)
+	fresh := b.fresh(c) && !c.awaitsReply(it) && !it.awaitsPager()
+	if s == nil || c.stale {
+		b.requestRead(it)
 	}
-	b.doubt(c)
+	b.queueCheck(c)
 	if s != nil && s.Gone && it.awaitsPager() {
-		return b.tellUncached(it)
+		return b.uncachedEvent(it)
 	}
 	if s == nil || !fresh && (it.sync || s.Gone || s.Stored == nil) {
 		return Event{}, false
 	}
 	e := Event{Name: it.name, State: s, Hash: s.Hash, Fresh: fresh, Cached: it.awaitsPager(), Memo: s.Memo}
-	has := it.knows && !it.gone
+	has := it.hasState && !it.gone
 	switch {
-	case s.Gone && it.gone, has && !s.Gone && (it.rev == s.Rev || it.same == s.Rev) && (it.hash == "" || s.Hash == "" || it.hash == s.Hash), has && !s.Gone && it.rev == 0 && s.identifiedBy(it.hash):
-		return b.current(it, e)
+	case s.Gone && it.gone, has && !s.Gone && (it.rev == s.Rev || it.sameRev == s.Rev) && (it.hash == "" || s.Hash == "" || it.hash == s.Hash), has && !s.Gone && it.rev == 0 && s.identifiedBy(it.hash):
+		return b.currentEvent(it, e)
 	case s.Gone:
 		if e.Kind = Gone; it.rev > s.Rev { // it would take a lesser rev for old news
 			e.State, e.Memo = &State{Rev: it.rev, Gone: true}, nil
 		}
-		it.rev, it.same, it.knows, it.gone, it.fresh, it.sync = e.State.Rev, 0, true, true, true, false
+		it.rev, it.sameRev, it.hasState, it.gone, it.fresh, it.sync = e.State.Rev, 0, true, true, true, false
 		return e, true
 	case s.Stored == nil:
-		b.want(it)
+		b.requestRead(it)
 		return Event{}, false
-	case it.knows && !fresh && (it.rev == 0 || it.rev > s.Rev):
+	case it.hasState && !fresh && (it.rev == 0 || it.rev > s.Rev):
 		return Event{}, false // what the watcher has may be newer
 	}
 	e.Kind = Whole
 	if has {
-		for _, old := range c.earlier {
-			if old.Rev != it.rev && old.Rev != it.same {
+		for _, old := range c.history {
+			if old.Rev != it.rev && old.Rev != it.sameRev {
 				continue
 			}
 			if old.equal(s) {
-				it.same = s.Rev
-				return b.current(it, e)
+				it.sameRev = s.Rev
+				return b.currentEvent(it, e)
 			}
 			e.Kind, e.From, e.FromRev = Changes, old, it.rev
 		}
 	}
-	it.rev, it.same, it.hash, it.knows, it.gone = s.Rev, 0, s.Hash, true, false
+	it.rev, it.sameRev, it.hash, it.hasState, it.gone = s.Rev, 0, s.Hash, true, false
 	it.fresh, it.sync = it.fresh || fresh, false
 	return e, true
 }
 
 // current confirms the content that a watcher has: once at first, and again whenever the document has that content under a newer
 // rev. The watcher needs the last rev for conditional writes (WATCH1).
-func (b *Board) current(it *item, e Event) (Event, bool) {
+func (b *Board) currentEvent(it *item, e Event) (Event, bool) {
 	if newer := !e.State.Gone && e.State.Rev > it.rev; it.fresh && !newer || !e.Fresh {
 		return Event{}, false
 	}
 	it.fresh, it.sync = true, false
-	it.rev, it.same = e.State.Rev, 0
+	it.rev, it.sameRev = e.State.Rev, 0
 	if e.Kind = Current; e.Hash == "" {
 		e.Hash = it.hash
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // play is a Board with one company, whose feed has begun at entry 10.
-func play() *Board {
+func newBoard() *Board {
 	b := &Board{}
 	b.Begin(1, 10)
 	return b
@@ -31,7 +31,7 @@ func stored(t *testing.T, id string, sigs ...string) []byte {
 }
 
 // told is all that there is for a watcher, in words.
-func told(b *Board, w *Watcher) string {
+func drainEvents(b *Board, w *Watcher) string {
 	var all []string
 	for {
 		e, ok := b.Next(w)
@@ -58,31 +58,31 @@ func expect(t *testing.T, what, got, want string) {
 
 // V8, V11, V12, WATCH4 (D8): a document is read for its first watcher, and others have the copy at once. Nothing is asked when all have left.
 // Who comes back has the copy at once, marked as perhaps old, and hears what is true then. Who wants nothing old gets no copy before.
-func TestShared(t *testing.T) {
-	b := play()
+func TestWatchersShareOneCopy(t *testing.T) {
+	b := newBoard()
 	one, two, three, strict := &Watcher{}, &Watcher{}, &Watcher{}, &Watcher{}
 	b.Join(one, []Seen{{Company: 1, Key: "k", Name: "a"}})
-	expect(t, "nothing is known", told(b, one), "")
+	expect(t, "nothing is known", drainEvents(b, one), "")
 	reads := b.Reads(1, 9)
 	b.Join(two, []Seen{{Company: 1, Key: "k", Name: "a"}})
-	expect(t, "it is being read", told(b, two), "")
+	expect(t, "it is being read", drainEvents(b, two), "")
 	if len(reads) != 1 || len(b.Reads(1, 9)) != 0 || len(b.Checks(1, 9)) != 0 {
 		t.Fatal("one watcher is one read, and so are two")
 	}
 	b.Got(reads[0], 12, must(t)(Read(7, stored(t, "a", "x"))))
-	expect(t, "one", told(b, one), "a whole 7")
-	expect(t, "two", told(b, two), "a whole 7")
+	expect(t, "one", drainEvents(b, one), "a whole 7")
+	expect(t, "two", drainEvents(b, two), "a whole 7")
 	b.Join(three, []Seen{{Company: 1, Key: "k", Name: "a"}})
-	expect(t, "three", told(b, three), "a whole 7")
+	expect(t, "three", drainEvents(b, three), "a whole 7")
 	b.Join(strict, []Seen{{Company: 1, Key: "k", Name: "a", Sync: true}})
-	expect(t, "who wants it as it is now", told(b, strict), "")
+	expect(t, "who wants it as it is now", drainEvents(b, strict), "")
 	k := b.Checks(1, 9)
 	if len(k) != 1 || k[0].Rev != 7 {
 		t.Fatalf("%+v", k)
 	}
 	b.Checked(k[0], 12, true)
-	expect(t, "who wanted it as it is now", told(b, strict), "a whole 7")
-	expect(t, "the others", told(b, one)+told(b, two)+told(b, three), "")
+	expect(t, "who wanted it as it is now", drainEvents(b, strict), "a whole 7")
+	expect(t, "the others", drainEvents(b, one)+drainEvents(b, two)+drainEvents(b, three), "")
 
 	for i, w := range []*Watcher{one, two, three, strict} {
 		if n := b.Watched(1); n != 4-i {
@@ -97,47 +97,47 @@ func TestShared(t *testing.T) {
 	}
 	b.Begin(1, 50)
 	b.Join(one, []Seen{{Company: 1, Key: "k", Name: "a"}})
-	expect(t, "back again", told(b, one), "a whole 7 perhaps old")
+	expect(t, "back again", drainEvents(b, one), "a whole 7 perhaps old")
 	b.Checked(b.Checks(1, 9)[0], 50, true)
-	expect(t, "and sure", told(b, one), "a current 7")
+	expect(t, "and sure", drainEvents(b, one), "a current 7")
 }
 
 // V16, V18: content that a watcher has is not sent again. V13: a watcher that leaves takes all its documents along.
-func TestSilence(t *testing.T) {
-	b := play()
+func TestUnchangedContentIsNotResent(t *testing.T) {
+	b := newBoard()
 	w := &Watcher{}
 	b.Join(w, []Seen{{Company: 1, Key: "k", Name: "a"}, {Company: 1, Key: "l", Name: "b"}, {Company: 1, Key: "m", Name: "c", Rev: 5, Hash: "1"}})
-	told(b, w)
+	drainEvents(b, w)
 	for _, c := range b.Reads(1, 9) {
 		b.Got(c, 10, must(t)(Read(7, stored(t, c.Key, "x"))))
 	}
 	for _, k := range b.Checks(1, 9) {
 		b.Checked(k, 10, true)
 	}
-	expect(t, "the first time", told(b, w), "a whole 7, b whole 7, c current 5")
+	expect(t, "the first time", drainEvents(b, w), "a whole 7, b whole 7, c current 5")
 	set := func(index uint64, sig string) {
 		b.Heard(1, []message.FeedRow{{Key: []byte("k"), Index: index, Version: index, Before: 7}}, index)
-		told(b, w)
+		drainEvents(b, w)
 		b.Got(b.Reads(1, 9)[0], index, must(t)(Read(index, stored(t, "k", sig))))
 	}
 	set(20, "x")
-	expect(t, "the same again", told(b, w), "a current 20")
+	expect(t, "the same again", drainEvents(b, w), "a current 20")
 	set(21, "y")
-	expect(t, "something else", told(b, w), "a changes 21")
+	expect(t, "something else", drainEvents(b, w), "a changes 21")
 	b.Silent(1, true, 1000)
-	expect(t, "nobody answers", told(b, w), "reach perhaps old")
+	expect(t, "nobody answers", drainEvents(b, w), "reach perhaps old")
 	b.Silent(1, false, 0)
-	expect(t, "and again", told(b, w), "reach")
+	expect(t, "and again", drainEvents(b, w), "reach")
 	b.Leave(w)
-	if b.Watched(1) != 0 || len(b.Rows()) != 0 || b.idle.Len() != 2 {
-		t.Errorf("%d are watched, %d copies are kept", b.Watched(1), b.idle.Len())
+	if b.Watched(1) != 0 || len(b.Rows()) != 0 || b.unwatched.Len() != 2 {
+		t.Errorf("%d are watched, %d copies are kept", b.Watched(1), b.unwatched.Len())
 	}
 }
 
 // WATCH5: at most Window large documents are read at once for a watcher, and more if they are small.
 func TestWindow(t *testing.T) {
 	for _, size := range []int{1, WindowBytes / Window} {
-		b, w := play(), &Watcher{}
+		b, w := newBoard(), &Watcher{}
 		const all = 3 * WindowMost
 		seen := make([]Seen, all)
 		for i := range seen {
@@ -170,8 +170,8 @@ func TestWindow(t *testing.T) {
 }
 
 // WATCH5: a slow watcher has one event a document, however often it has changed. V10 is dropped: updates are never synchronous, so nobody waits for it.
-func TestSlow(t *testing.T) {
-	b := play()
+func TestSlowWatcherGetsOneEventPerDocument(t *testing.T) {
+	b := newBoard()
 	w := &Watcher{}
 	var seen []Seen
 	for i := range 100 {
@@ -179,7 +179,7 @@ func TestSlow(t *testing.T) {
 	}
 	b.Join(w, seen)
 	count := 0
-	for told(b, w); ; told(b, w) {
+	for drainEvents(b, w); ; drainEvents(b, w) {
 		reads := b.Reads(1, 1000)
 		if len(reads) == 0 {
 			break
@@ -202,24 +202,24 @@ func TestSlow(t *testing.T) {
 		}
 		b.Heard(1, []message.FeedRow{{Key: []byte("3"), Index: 20 + i, Version: 20 + i, Before: before, Edit: document.AppendEdit(nil, &e)}}, 20+i)
 	}
-	if c := b.copies["3"]; len(c.earlier) > mostEarlier || len(w.queue) != 1 {
-		t.Errorf("%d states and %d events wait", len(c.earlier), len(w.queue))
+	if c := b.copies["3"]; len(c.history) > maxHistory || len(w.queue) != 1 {
+		t.Errorf("%d states and %d events wait", len(c.history), len(w.queue))
 	}
-	expect(t, "fifty changes", told(b, w), "3 whole 69")
+	expect(t, "fifty changes", drainEvents(b, w), "3 whole 69")
 }
 
 // WATCH6: copies that nobody watches go first, the oldest before the others; then content that all watchers have.
-func TestRoom(t *testing.T) {
-	b := play()
+func TestEvictionOrder(t *testing.T) {
+	b := newBoard()
 	b.Limit = 2000
 	watch := func(key string) *Watcher {
 		w := &Watcher{}
 		b.Join(w, []Seen{{Company: 1, Key: key, Name: key}})
-		told(b, w)
+		drainEvents(b, w)
 		for _, c := range b.Reads(1, 9) {
 			b.Got(c, 10, must(t)(Read(7, stored(t, c.Key, strings.Repeat("x", 100)))))
 		}
-		if got := told(b, w); got != key+" whole 7" {
+		if got := drainEvents(b, w); got != key+" whole 7" {
 			t.Fatalf("%s: %q", key, got)
 		}
 		return w
@@ -245,16 +245,16 @@ func TestRoom(t *testing.T) {
 	}
 	e := document.AppendEdit(nil, &document.Edit{ID: "e", Of: "stay"})
 	b.Heard(1, []message.FeedRow{{Key: []byte("stay"), Index: 20, Version: 20, Before: 7, Edit: e}}, 20)
-	told(b, stay)
+	drainEvents(b, stay)
 	b.Got(b.Reads(1, 9)[0], 20, must(t)(Read(20, stored(t, "stay", "z"))))
-	expect(t, "what was given up is read again", told(b, stay), "stay whole 20")
+	expect(t, "what was given up is read again", drainEvents(b, stay), "stay whole 20")
 }
 
 // What a change costs grows with its watchers, and not with their square.
-func BenchmarkCrowd(b *testing.B) {
+func BenchmarkManyWatchers(b *testing.B) {
 	for _, n := range []int{100, 10_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			board := play()
+			board := newBoard()
 			all := make([]*Watcher, n)
 			for i := range all {
 				all[i] = &Watcher{}
@@ -286,26 +286,26 @@ func BenchmarkCrowd(b *testing.B) {
 // A watcher may resume with a rev that the document never had, such as one of another cluster. Others are not told that one: they would ignore
 // all that is less.
 func TestClaimedRevStaysWithItsWatcher(t *testing.T) {
-	b := play()
+	b := newBoard()
 	stray, other := &Watcher{}, &Watcher{}
 	b.Join(stray, []Seen{{Company: 1, Key: "k", Name: "a", Rev: 9000}})
 	b.Join(other, []Seen{{Company: 1, Key: "k", Name: "a", Rev: 7}})
 	b.Checked(b.Checks(1, 9)[0], 12, false)
-	expect(t, "before it is read", told(b, stray)+told(b, other), "")
+	expect(t, "before it is read", drainEvents(b, stray)+drainEvents(b, other), "")
 	b.Got(b.Reads(1, 9)[0], 12, Missing(12, 11))
-	expect(t, "the stray one", told(b, stray), "a gone 9000")
-	expect(t, "the other", told(b, other), "a gone 12")
+	expect(t, "the stray one", drainEvents(b, stray), "a gone 9000")
+	expect(t, "the other", drainEvents(b, other), "a gone 12")
 }
 
 // WATCH1: the leader has confirmed a watcher's version, and a replica that is catching up then reports older changes.
 func TestLaggingFeedAfterACheck(t *testing.T) {
-	b, w := play(), &Watcher{}
+	b, w := newBoard(), &Watcher{}
 	b.Join(w, []Seen{{Company: 1, Key: "k", Name: "a", Rev: 30}})
-	told(b, w)
+	drainEvents(b, w)
 	b.Checked(b.Checks(1, 9)[0], 35, true)
-	expect(t, "after the check", told(b, w), "a current 30")
+	expect(t, "after the check", drainEvents(b, w), "a current 30")
 	b.Heard(1, []message.FeedRow{{Key: []byte("k"), Index: 12, Before: 7}}, 12)
-	expect(t, "after an old removal", told(b, w), "")
+	expect(t, "after an old removal", drainEvents(b, w), "")
 	b.Heard(1, []message.FeedRow{{Key: []byte("k"), Index: 36, Before: 30}}, 36)
-	expect(t, "after a new one", told(b, w), "a gone 35")
+	expect(t, "after a new one", drainEvents(b, w), "a gone 35")
 }

@@ -13,9 +13,9 @@ func (b *Board) Begin(id message.CompanyID, cursor uint64) {
 	f := b.feed(id)
 	f.cursor, f.renewed, f.gaps = cursor, nil, nil
 	for _, c := range f.copies {
-		c.need = max(c.need, cursor)
-		c.late = nil
-		b.doubt(c)
+		c.requiredIndex = max(c.requiredIndex, cursor)
+		c.buffered = nil
+		b.queueCheck(c)
 		for _, it := range c.items {
 			b.queue(it)
 		}
@@ -27,12 +27,12 @@ func (b *Board) Begin(id message.CompanyID, cursor uint64) {
 func (b *Board) Renewed(id message.CompanyID, rows []message.FeedRow) {
 	f := b.feed(id)
 	if len(rows) > 0 {
-		f.renewed = make(map[string]renewal, len(rows))
+		f.renewed = make(map[string]lostRange, len(rows))
 	}
 	defer b.reportLosses(f)
 	for i := range rows {
 		r := &rows[i]
-		now := renewal{r.Before, r.Version}
+		now := lostRange{r.Before, r.Version}
 		if len(r.Key) == 0 {
 			f.gaps = append(f.gaps, now)
 			continue
@@ -45,34 +45,34 @@ func (b *Board) Renewed(id message.CompanyID, rows []message.FeedRow) {
 		if c == nil || c.Company != id || c.state == nil || c.state.Gone {
 			continue
 		}
-		if r.Version == 0 || c.state.Rev != r.Before || c.asked || c.behind {
+		if r.Version == 0 || c.state.Rev != r.Before || c.reading || c.stale {
 			continue // it has to be read
 		}
 		old, next := c.state.Rev, *c.state
 		next.Rev, next.Memo = r.Version, nil
-		c.at = max(c.at, f.cursor)
+		c.knownIndex = max(c.knownIndex, f.cursor)
 		for _, it := range c.items {
-			if it.rev == old || it.same == old {
-				it.same = next.Rev
+			if it.rev == old || it.sameRev == old {
+				it.sameRev = next.Rev
 			}
 		}
-		b.become(c, &next)
+		b.setState(c, &next)
 	}
 }
 
 // loss returns the lost versions of a document that include rev, or the zero value. The newest leader knows exactly which version of
 // each document was written back. For earlier leaders there are only the company's gaps.
-func (f *feed) loss(key string, rev uint64) renewal {
+func (f *feed) loss(key string, rev uint64) lostRange {
 	exact := f.renewed[key]
-	if exact.lost(rev) {
+	if exact.contains(rev) {
 		return exact
 	}
 	for _, gap := range f.gaps {
-		if gap.lost(rev) && !gap.lost(exact.before) {
+		if gap.contains(rev) && !gap.contains(exact.before) {
 			return gap
 		}
 	}
-	return renewal{}
+	return lostRange{}
 }
 
 // reportLosses tells each watcher once that a version is lost which it has seen or written.
@@ -86,8 +86,8 @@ func (b *Board) reportLosses(f *feed) {
 			c.acked = 0
 		}
 		for _, it := range c.items {
-			if now := cmp.Or(f.loss(c.Key, max(it.rev, it.same)), written); now.after != 0 && now.after > it.told && it.knows && !it.gone {
-				it.fell = now
+			if now := cmp.Or(f.loss(c.Key, max(it.rev, it.sameRev)), written); now.after != 0 && now.after > it.reportedLoss && it.hasState && !it.gone {
+				it.pendingLoss = now
 				b.queue(it)
 			}
 		}
@@ -104,7 +104,7 @@ func (b *Board) Acked(id message.CompanyID, key string, rev uint64) {
 	if now := b.feed(id).loss(key, rev); now.after != 0 {
 		c.acked = 0
 		for _, it := range c.items {
-			it.fell = now
+			it.pendingLoss = now
 			b.queue(it)
 		}
 	}
@@ -115,8 +115,8 @@ func (b *Board) End(id message.CompanyID) {
 	f := b.feed(id)
 	f.cursor, f.reads, f.checks = 0, nil, nil
 	for _, c := range f.copies {
-		c.wanted, c.doubted = false, false
-		c.asked, c.late = false, nil // nobody takes in an answer any more
+		c.readQueued, c.checkQueued = false, false
+		c.reading, c.buffered = false, nil // nobody takes in an answer any more
 	}
 }
 
@@ -126,7 +126,7 @@ func (b *Board) Heard(id message.CompanyID, rows []message.FeedRow, cursor uint6
 	f.cursor = cursor
 	for i := range rows {
 		if c := b.copies[string(rows[i].Key)]; c != nil && c.Company == id {
-			b.change(c, &rows[i])
+			b.applyChange(c, &rows[i])
 		} else if slots.IsRecord(rows[i].Key) {
 			b.placementChanged(f, &rows[i])
 		}
@@ -134,23 +134,23 @@ func (b *Board) Heard(id message.CompanyID, rows []message.FeedRow, cursor uint6
 }
 
 // change takes in a change of a document.
-func (b *Board) change(c *Copy, r *message.FeedRow) {
-	if r.Index <= c.at {
+func (b *Board) applyChange(c *Copy, r *message.FeedRow) {
+	if r.Index <= c.knownIndex {
 		return // the leader has supplied or confirmed a later state, and the feed's replica lags
 	}
 	if len(c.items) == 0 { // whoever watches it next has to read it
-		if c.need, c.behind = max(c.need, r.Index), true; r.Version == 0 {
+		if c.requiredIndex, c.stale = max(c.requiredIndex, r.Index), true; r.Version == 0 {
 			b.forget(c)
 		}
 		return
 	}
-	if c.asked { // the answer may have it or not
-		if len(c.late) < mostLate {
+	if c.reading { // the answer may have it or not
+		if len(c.buffered) < maxBufferedChanges {
 			late := *r
 			late.Edit = bytes.Clone(r.Edit)
-			c.late = append(c.late, late)
+			c.buffered = append(c.buffered, late)
 		}
-		c.need, c.behind = max(c.need, r.Index), true
+		c.requiredIndex, c.stale = max(c.requiredIndex, r.Index), true
 		return
 	}
 	var next *State
@@ -162,31 +162,31 @@ func (b *Board) change(c *Copy, r *message.FeedRow) {
 		next = c.state.merged(r)
 	}
 	if next == nil { // it has to be read
-		c.need, c.behind = max(c.need, r.Index), true
+		c.requiredIndex, c.stale = max(c.requiredIndex, r.Index), true
 		for _, it := range c.items {
 			b.queue(it)
 		}
 		return
 	}
-	c.part, c.at = r.Index, max(c.at, r.Index-1) // an entry may change a document several times
-	b.become(c, next)
+	c.partialIndex, c.knownIndex = r.Index, max(c.knownIndex, r.Index-1) // an entry may change a document several times
+	b.setState(c, next)
 }
 
 // become has a document be in another state.
-func (b *Board) become(c *Copy, next *State) {
+func (b *Board) setState(c *Copy, next *State) {
 	if old := c.state; old != nil && old.Stored != nil && len(c.items) > 0 {
 		old.Memo = nil
-		c.earlier = append(c.earlier, old)
+		c.history = append(c.history, old)
 		size := 0
-		for _, s := range c.earlier {
+		for _, s := range c.history {
 			size += s.size()
 		}
-		for len(c.earlier) > mostEarlier || len(c.earlier) > 1 && size > earlierBytes {
-			size -= c.earlier[0].size()
-			c.earlier = append(c.earlier[:0], c.earlier[1:]...)
+		for len(c.history) > maxHistory || len(c.history) > 1 && size > maxHistoryBytes {
+			size -= c.history[0].size()
+			c.history = append(c.history[:0], c.history[1:]...)
 		}
 	}
-	c.state, c.behind = next, c.at < c.need
+	c.state, c.stale = next, c.knownIndex < c.requiredIndex
 	for _, it := range c.items {
 		b.queue(it)
 	}
@@ -194,53 +194,53 @@ func (b *Board) become(c *Copy, next *State) {
 }
 
 // unsure says whether somebody has come since it was asked last, and does not rely on what was told before.
-func (c *Copy) unsure(it *item) bool { return it.after > c.sure }
+func (c *Copy) awaitsReply(it *item) bool { return it.minRequest > c.answered }
 
 // fresh says whether a document is known to be as its copy is.
 func (b *Board) fresh(c *Copy) bool {
-	return c.state != nil && b.feeds[c.Company].cursor != 0 && c.at >= c.need && !c.behind
+	return c.state != nil && b.feeds[c.Company].cursor != 0 && c.knownIndex >= c.requiredIndex && !c.stale
 }
 
 // doubt has it checked whether a copy is up to date, if somebody wants to know. If it is known not to be, it has to be read.
-func (b *Board) doubt(c *Copy) {
-	if f := b.feeds[c.Company]; !c.doubted && f.cursor != 0 && c.doubtful() {
-		c.doubted, b.asks = true, true
+func (b *Board) queueCheck(c *Copy) {
+	if f := b.feeds[c.Company]; !c.checkQueued && f.cursor != 0 && c.needsCheck() {
+		c.checkQueued, b.hasRequests = true, true
 		f.checks = append(f.checks, c)
 	}
 }
 
 // doubtful says whether it has to be checked if a copy is up to date.
-func (c *Copy) doubtful() bool {
-	return len(c.items) > 0 && c.state != nil && !c.behind && !c.asked && (c.at < c.need || c.after > c.sure)
+func (c *Copy) needsCheck() bool {
+	return len(c.items) > 0 && c.state != nil && !c.stale && !c.reading && (c.knownIndex < c.requiredIndex || c.minRequest > c.answered)
 }
 
 // want has a document read, for a watcher that needs more than is known of it.
-func (b *Board) want(it *item) {
+func (b *Board) requestRead(it *item) {
 	w, c := it.w, it.c
-	if it.wants {
-		b.read(c)
+	if it.reading {
+		b.queueRead(c)
 		return
 	}
-	if w.wants >= w.window() {
+	if w.reading >= w.window() {
 		w.parked = append(w.parked, it)
 		return
 	}
-	it.wants = true
-	w.wants++
-	b.read(c)
+	it.reading = true
+	w.reading++
+	b.queueRead(c)
 }
 
-func (b *Board) read(c *Copy) {
-	if f := b.feeds[c.Company]; !c.wanted && !c.asked && f.cursor != 0 {
-		c.wanted, b.asks = true, true
+func (b *Board) queueRead(c *Copy) {
+	if f := b.feeds[c.Company]; !c.readQueued && !c.reading && f.cursor != 0 {
+		c.readQueued, b.hasRequests = true, true
 		f.reads = append(f.reads, c)
 	}
 }
 
 // Asks says whether there is something new for Reads or Checks since the last call. It can come from any other one, also from Next.
 func (b *Board) Asks() bool {
-	asks := b.asks
-	b.asks = false
+	asks := b.hasRequests
+	b.hasRequests = false
 	return asks
 }
 
@@ -251,9 +251,9 @@ func (b *Board) Reads(id message.CompanyID, most int) (all []*Copy) {
 		c := f.reads[0]
 		f.reads[0] = nil
 		f.reads = f.reads[1:]
-		if c.wanted = false; len(c.items) > 0 && !c.asked {
-			c.asked = true
-			c.asks++
+		if c.readQueued = false; len(c.items) > 0 && !c.reading {
+			c.reading = true
+			c.requests++
 			all = append(all, c)
 		}
 	}
@@ -262,27 +262,27 @@ func (b *Board) Reads(id message.CompanyID, most int) (all []*Copy) {
 
 // Got takes in what was read of a document after entry index had been applied, and no later one.
 func (b *Board) Got(c *Copy, index uint64, s *State) {
-	c.asked, c.sure = false, c.asks // there is one at a time
+	c.reading, c.answered = false, c.requests // there is one at a time
 	if b.copies[c.Key] != c {
 		return // nobody watches it any more
 	}
-	late := c.late
-	c.late = nil
-	if index >= max(c.at, c.part) { // otherwise an owner has answered that knows less than another one has told
-		c.at = index
+	late := c.buffered
+	c.buffered = nil
+	if index >= max(c.knownIndex, c.partialIndex) { // otherwise an owner has answered that knows less than another one has told
+		c.knownIndex = index
 		old := c.state
-		if s.Gone && old != nil && !old.claimed() {
+		if s.Gone && old != nil && !old.isUnverified() {
 			s.Rev = max(s.Rev, old.Rev)
 		}
 		if old == nil || old.Gone != s.Gone || old.Rev != s.Rev || old.Stored == nil && !s.Gone {
-			b.become(c, s)
+			b.setState(c, s)
 		}
 	}
 	for i := range late {
-		b.change(c, &late[i])
+		b.applyChange(c, &late[i])
 	}
-	if c.at >= c.need {
-		c.behind = false
+	if c.knownIndex >= c.requiredIndex {
+		c.stale = false
 	}
 	if len(c.items) == 0 && s.Gone {
 		b.forget(c)
@@ -295,17 +295,17 @@ func (b *Board) Got(c *Copy, index uint64, s *State) {
 
 // Failed takes in that a document could not be read. It is among the next Reads again.
 func (b *Board) Failed(c *Copy) {
-	c.asked, c.late = false, nil // the next answer has what has come meanwhile
+	c.reading, c.buffered = false, nil // the next answer has what has come meanwhile
 	if b.copies[c.Key] == c && len(c.items) > 0 {
-		b.read(c)
+		b.queueRead(c)
 	}
 }
 
 // release notes that a document was read that the watcher needs.
 func (b *Board) release(it *item) {
-	if it.wants {
-		it.wants = false
-		it.w.wants--
+	if it.reading {
+		it.reading = false
+		it.w.reading--
 		it.w.size = max(it.c.state.size(), it.w.size-it.w.size/8)
 	}
 }
@@ -320,7 +320,7 @@ func (w *Watcher) window() int {
 
 // unpark looks at documents that have waited until the others were read and taken, and says whether there are any.
 func (b *Board) unpark(w *Watcher) bool {
-	n := min(w.window()-w.wants, len(w.parked))
+	n := min(w.window()-w.reading, len(w.parked))
 	if n <= 0 {
 		return false
 	}
@@ -335,9 +335,9 @@ func (b *Board) unpark(w *Watcher) bool {
 
 // A Check asks whether a document still has a rev; 0: is not there.
 type Check struct {
-	Copy *Copy
-	Rev  uint64
-	ask  uint64
+	Copy    *Copy
+	Rev     uint64
+	request uint64
 }
 
 // Checks lists at most so many documents that may have changed. The caller asks, and reports each outcome to Checked.
@@ -347,13 +347,13 @@ func (b *Board) Checks(id message.CompanyID, most int) (all []Check) {
 		c := f.checks[0]
 		f.checks[0] = nil
 		f.checks = f.checks[1:]
-		if c.doubted = false; c.doubtful() {
+		if c.checkQueued = false; c.needsCheck() {
 			rev := c.state.Rev
 			if c.state.Gone {
 				rev = 0
 			}
-			c.asks++
-			all = append(all, Check{c, rev, c.asks})
+			c.requests++
+			all = append(all, Check{c, rev, c.requests})
 		}
 	}
 	return all
@@ -362,7 +362,7 @@ func (b *Board) Checks(id message.CompanyID, most int) (all []Check) {
 // Unchecked takes in that there is no answer. The document is among the next Checks again.
 func (b *Board) Unchecked(k Check) {
 	if b.copies[k.Copy.Key] == k.Copy {
-		b.doubt(k.Copy)
+		b.queueCheck(k.Copy)
 	}
 }
 
@@ -379,11 +379,11 @@ func (b *Board) Checked(k Check, index uint64, holds bool) {
 	switch {
 	case is != k.Rev: // it has changed meanwhile
 	case holds:
-		c.at, c.sure = max(c.at, index), max(c.sure, k.ask)
+		c.knownIndex, c.answered = max(c.knownIndex, index), max(c.answered, k.request)
 	default:
-		c.behind, c.need = true, max(c.need, index)
+		c.stale, c.requiredIndex = true, max(c.requiredIndex, index)
 	}
-	b.doubt(c)
+	b.queueCheck(c)
 	for _, it := range c.items {
 		b.queue(it)
 	}
@@ -392,16 +392,16 @@ func (b *Board) Checked(k Check, index uint64, holds bool) {
 // Silent takes in whether the owners of a company can be reached, and since when not.
 func (b *Board) Silent(id message.CompanyID, silent bool, since int64) {
 	f := b.feed(id)
-	if f.silent == silent {
+	if f.unreachable == silent {
 		return
 	}
-	f.silent, f.since = silent, since
+	f.unreachable, f.since = silent, since
 	for _, c := range f.copies {
 		for _, it := range c.items {
 			if silent {
-				it.w.silent++
+				it.w.unreachable++
 			} else {
-				it.w.silent--
+				it.w.unreachable--
 			}
 			b.wake(it.w)
 		}
