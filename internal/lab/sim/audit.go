@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// hold enters an allocation that its user has, and checks that it lies where no other one does (SIM3).
+// addAllocation records an allocation that a client has received, and checks that it overlaps no other (SIM3).
 func (w *world) addAllocation(h *allocation) {
 	for _, x := range w.allocations {
 		if !x.freeRequested && h.at < x.at+message.Addr(x.size) && x.at < h.at+message.Addr(h.size) {
@@ -30,7 +30,7 @@ func (w *world) addAllocation(h *allocation) {
 	w.allocations = append(w.allocations, h)
 }
 
-// audit reads everything once more, frees everything, and compares what is left with nothing.
+// audit reads everything once more, frees everything, and checks that nothing is left.
 func (w *world) audit() {
 	c := w.newClient("the auditor", 0)
 	rest := func(what string) bool {
@@ -41,7 +41,7 @@ func (w *world) audit() {
 		return false
 	}
 	if w.faults&Documents != 0 {
-		if !w.drain() { // edits that were given up may come yet
+		if !w.drain() { // abandoned edits may still arrive
 			return
 		}
 		if w.doc.healed = w.now; !rest("delivering the document to devices") {
@@ -102,17 +102,17 @@ func (w *world) audit() {
 	w.freeAll(c, rest)
 }
 
-// stray is longer than anything that a client asked for and gave up may be under way.
+// drainTime is longer than an abandoned request can stay in flight.
 const drainTime = 4_000
 
-// drain lets what nobody waits for arrive: a MALLOC that was given up long ago takes effect when it is applied.
+// drain lets abandoned requests arrive. A MALLOC takes effect when it is applied, even if its client gave up long before.
 func (w *world) drain() bool {
 	over := false
 	w.after(drainTime, func() { over = true })
 	return w.run(func() bool { return over }) && w.run(w.clusterIdle)
 }
 
-// freeAll frees what users hold and what they asked for and never heard of, and nothing else may be there (SIM5).
+// freeAll frees the allocations that clients hold and those of unanswered mallocs. No others may exist (SIM5).
 func (w *world) freeAll(c *client, rest func(string) bool) {
 	if !w.drain() {
 		return
@@ -145,7 +145,7 @@ func (w *world) freeAll(c *client, rest func(string) bool) {
 	w.checkEmpty()
 }
 
-// allocations lists what is allocated, once all owners have come to rest.
+// liveExtents lists the allocations in all companies. The cluster must be idle.
 func (w *world) liveExtents() (all []company.Extent) {
 	for _, g := range w.groups[1:] {
 		for _, o := range g.owners {
@@ -163,7 +163,7 @@ func (w *world) liveExtents() (all []company.Extent) {
 	return all
 }
 
-// holderOf finds the holding at an address: one that is held, or else one whose freeing nobody knows the end of.
+// allocationAt returns the client's record of an extent: one that is still held, or else one whose free has an unknown outcome.
 func (w *world) allocationAt(x company.Extent) *allocation {
 	var found *allocation
 	for _, h := range w.allocations {
@@ -174,7 +174,7 @@ func (w *world) allocationAt(x company.Extent) *allocation {
 	return found
 }
 
-// sameState compares the owners of each company byte by byte, and checks what each promises of itself (SIM4).
+// checkSameState compares the owners of each company byte by byte, and checks each owner's own invariants (SIM4).
 func (w *world) checkSameState() {
 	for _, g := range w.groups {
 		var first []byte
@@ -203,8 +203,8 @@ func (w *world) checkSameState() {
 	}
 }
 
-// nothing checks that all owners of heap companies are empty, sound and of one mind. It compares what they
-// tell of themselves, which costs less than snapshots do.
+// checkEmpty checks that all owners of the heap's companies are empty, consistent and equal. It compares their status reports,
+// which is cheaper than comparing snapshots.
 func (w *world) checkEmpty() {
 	for _, g := range w.groups[1:] {
 		first := ""

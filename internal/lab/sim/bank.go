@@ -9,23 +9,24 @@ import (
 	"dmalloc/message"
 )
 
-// bank is accounts in all companies, in each a word and a key, between which clients move money in transactions.
+// bank is the transaction workload. Each company has two accounts, a word and a key, and clients transfer money between them.
+// Transactions over several companies use two-phase commit, with one participant, the home, as the commit point.
 //
-//	deal: read ─▶ PLEDGE to the others ─▶ CHANGE at the home ─▶ FULFIL at the others ─▶ FINISH
-//	        └─ bytes that wait for a transaction ─▶ LOOK at its home ─▶ right as they are, or FULFIL and read again
+//	bankTxn: read ─▶ PLEDGE (prepare) the others ─▶ CHANGE (decide) at the home ─▶ FULFIL (commit) the others ─▶ FINISH
+//	          └─ meets a prepared transaction ─▶ LOOK at its home ─▶ use the value, or FULFIL and read again
 type bank struct {
 	accounts []*account
 	history  []ledger.Txn
-	unknown  int // of them, of unknown outcome
+	unknown  int // transactions with an unknown outcome
 	begun    int
-	last     struct { // transfer
+	last     struct { // the last transfer
 		from, to int
 		n        uint64
 	}
-	txns map[message.Txn]bool // for the story
+	txns map[message.Txn]bool // the bank's transaction IDs, for the story
 }
 
-// account is a number: a word at an address, or the value of a key.
+// account is a balance, stored in a word at an address or in the value of a key.
 type account struct {
 	number  int
 	company message.CompanyID
@@ -36,12 +37,12 @@ type account struct {
 const (
 	initialBalance = 1000 // of each account
 
-	// What a judge can judge in time.
+	// Limits that keep the serializability check fast.
 	maxTxns        = 60
 	maxUnknownTxns = 5
 )
 
-// openBank makes the accounts, in calm and before others take the room.
+// openBank creates the accounts, before the faults start and before other allocations take the space.
 func (w *world) openBank() bool {
 	w.bank = &bank{txns: map[message.Txn]bool{}}
 	w.bank.last.to, w.bank.last.n = 1, 1
@@ -74,7 +75,7 @@ func (w *world) openBank() bool {
 	return w.run(func() bool { return open == 0 })
 }
 
-// close removes the keys. The words are freed with all else.
+// closeBank removes the keys. The words are freed with the other allocations.
 func (w *world) closeBank(c *client) {
 	for _, x := range w.bank.accounts {
 		if x.at != 0 {
@@ -87,7 +88,7 @@ func (w *world) closeBank(c *client) {
 	}
 }
 
-// set is the change that adds to an account that had some. A word is added to, whatever it has.
+// set returns the item that adds delta to an account whose balance was had. A word is incremented regardless of its value.
 func (x *account) set(had, delta uint64) message.Item {
 	if x.at != 0 {
 		return message.Item{Kind: message.AddWord, Address: x.at, Value: delta}
@@ -95,7 +96,7 @@ func (x *account) set(had, delta uint64) message.Item {
 	return message.Item{Kind: message.SetKey, Key: x.key, Data: binary.LittleEndian.AppendUint64(nil, had+delta)}
 }
 
-// check is that an account still has what was read.
+// check returns the item that verifies that an account is unchanged since it was read.
 func (x *account) check(had, version uint64) message.Item {
 	if x.at != 0 {
 		return message.Item{Kind: message.CheckBytes, Address: x.at, Size: 8, Data: binary.LittleEndian.AppendUint64(nil, had)}
@@ -114,7 +115,7 @@ func (x *account) read() *message.Message {
 	return m
 }
 
-// concerns says whether a message is about the bank.
+// concerns reports whether a message is about the bank.
 func (b *bank) concerns(m *message.Message) bool {
 	switch m.Op {
 	case message.CHANGE, message.PLEDGE, message.FULFIL, message.LOOK, message.GET:
@@ -123,7 +124,7 @@ func (b *bank) concerns(m *message.Message) bool {
 	return b.txns[m.Txn] || m.Op == message.READ && slices.ContainsFunc(b.accounts, func(x *account) bool { return x.at != 0 && x.at == m.Address })
 }
 
-// judgeBank looks for an order of all transactions that explains them and agrees with time (SIM15).
+// checkBank checks that the transactions are strictly serializable (SIM15).
 func (w *world) checkBank() {
 	b := w.bank
 	if len(b.history) == 0 {

@@ -8,28 +8,28 @@ import (
 	"dmalloc/message"
 )
 
-// cell is 8 bytes of an allocation that all clients use: a counter, which is only added to, or a word, which
-// is written and compared.
+// cell is 8 bytes of an allocation that all clients share. It is a counter, which clients read and add to, or a word, which they
+// read, write and compare-and-swap.
 type cell struct {
 	name      string
 	h         *allocation
-	which     int // which end of it
+	which     int // 0 for the allocation's first 8 bytes, 1 for its last
 	counter   bool
 	company   message.CompanyID
-	at        message.Addr // as its company knows it
-	txn       message.Txn  // of a part
-	block     cache.Extent // that it lies in
+	at        message.Addr // the address within its company
+	txn       message.Txn  // set if it is in a part of a spanning allocation
+	block     cache.Extent // the block that contains it
 	leaseNode message.NodeID
 
-	uses, unknown     int    // operations; of them, of unknown outcome
-	added, maybeAdded uint64 // acknowledged; of unknown outcome
+	uses, unknown     int    // operations, and those with an unknown outcome
+	added, maybeAdded uint64 // sums of the acknowledged adds, and of those with an unknown outcome
 
-	committed uint64            // what the log has of a word
-	absorbed  []cachedWrite     // what holders have newer
-	ends      map[uint64]uint64 // what the log had when leases with write-back ended, by token
+	committed uint64            // a word's value in the log
+	absorbed  []cachedWrite     // newer values in holders' caches
+	ends      map[uint64]uint64 // the log's value when each write-back lease ended, by token
 }
 
-// share allocates what clients share, in calm: one allocation within a company, and one over several.
+// allocateShared allocates the shared cells before the faults start: two small allocations, and one that spans companies.
 func (w *world) allocateShared() bool {
 	c := w.newClient("the setup client", 0)
 	sizes := []uint64{64, 128, w.maxCapacity() + message.PageSize}
@@ -49,7 +49,7 @@ func (w *world) allocateShared() bool {
 	return true
 }
 
-// shareOne allocates one of them, as often as it takes: how much room a company has is heard late.
+// allocateSharedOne allocates shared allocation i. It retries, because the client's view of free space may be stale.
 func (w *world) allocateSharedOne(c *client, i int, size uint64) {
 	c.malloc(size, finishTimeout/2, func(h *allocation) {
 		if h == nil {
@@ -69,7 +69,7 @@ func (w *world) allocateSharedOne(c *client, i int, size uint64) {
 	})
 }
 
-// place fills in where the cell is.
+// locate computes the cell's company, address and block.
 func (x *cell) locate() {
 	var m *message.Message
 	x.company, m = x.h.bytesAt(x.which, message.READ)
@@ -82,7 +82,7 @@ func (x *cell) locate() {
 	}
 }
 
-// largest is the capacity that no company exceeds.
+// maxCapacity returns the largest capacity of any company.
 func (w *world) maxCapacity() (most uint64) {
 	for _, c := range w.plan.Companies[1:] {
 		most = max(most, c.Capacity)
@@ -90,7 +90,7 @@ func (w *world) maxCapacity() (most uint64) {
 	return most
 }
 
-// What a judge can judge in time: each operation of unknown outcome may double the work.
+// Limits per cell that keep the linearizability check fast. Each operation with an unknown outcome may double its work.
 const (
 	maxUses    = 40
 	maxUnknown = 6
@@ -115,7 +115,7 @@ func (c *client) useCell(x *cell) {
 	c.cell(x, r, c.timeout())
 }
 
-// recent is a value that the word may have: what was written last, as far as anybody knows.
+// recent returns a likely value of the word: the last one written or read in the history.
 func (x *cell) recent(w *world) uint64 {
 	for i := len(w.history) - 1; i >= 0; i-- {
 		if r := &w.history[i]; r.about == x.name {
@@ -132,7 +132,7 @@ func (x *cell) recent(w *world) uint64 {
 
 var cellOps = [...]message.Op{opRead: message.READ, opWrite: message.WRITE, opSwap: message.CAS, opAdd: message.ADD}
 
-// cell does one operation on a cell and keeps it for the judge.
+// cell performs one operation on a cell and records it in the history.
 func (c *client) cell(x *cell, r record, timeout int64) {
 	w := c.w
 	company, m := x.h.bytesAt(x.which, cellOps[r.kind])

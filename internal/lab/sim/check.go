@@ -10,26 +10,26 @@ import (
 	"dmalloc/internal/lab/history"
 )
 
-// kind is what an operation does to 8 bytes.
+// opKind is the kind of an operation on a word, counter or register.
 type opKind uint8
 
 const (
 	opRead opKind = iota
 	opWrite
-	opSwap // if the word is old
+	opSwap // compare-and-swap
 	opAdd
-	opRevert // the word has again what the log has, because its newer value is lost with a holder
+	opRevert // the word reverts to its value in the log, because a cached write was lost
 )
 
-// record is one operation of the history: what was asked, what came of it and when. One of unknown outcome
-// never returns: it may take effect at any time after its call, or never.
+// record is one operation in the history, with its arguments, result and times. An operation with an unknown outcome never returns:
+// it may take effect at any time after its call, or not at all.
 type record struct {
 	about     string // the word, counter or register
 	client    string
 	kind      opKind
 	old, in   uint64
-	out       uint64 // what was read; of swaps and adds, what was there before
-	yes       bool   // swaps: it was done
+	out       uint64 // the value read; for swaps and adds, the previous value
+	yes       bool   // the swap succeeded
 	call, ret int64  // ret 0: never returned
 }
 
@@ -69,14 +69,14 @@ func (r *record) op() history.Op {
 	return history.Op{Do: actions[r.kind], Old: r.old, Arg: r.in, Got: r.out, Swapped: r.yes, Call: r.call, Return: returnStamp(r.ret), Unknown: r.ret == 0}
 }
 
-// returned converts the simulator's time of a return, which is 0 if there was none, to a stamp.
+// returnStamp converts a return time, which is 0 if the operation never returned, to a stamp for package history.
 func returnStamp(ret int64) int64 { return cmp.Or(ret, history.Forever) }
 
-// judgeTime is how long one history may be judged. Longer means that nobody knows, which is a failure.
+// checkTimeout limits each check of a history. A check that times out counts as a failure.
 const checkTimeout = 20 * time.Second
 
-// judge checks that each word, counter and register behaved as if one operation had been done after the
-// other (SIM1, SIM2). One thread does it, so that a history costs what it costs wherever it is played.
+// checkLinearizable checks each word, counter and register (SIM1, SIM2). It uses one thread, so that a history has the same cost on
+// any machine.
 func (w *world) checkLinearizable() {
 	parts := map[string][]*record{}
 	for i := range w.history {
@@ -99,7 +99,7 @@ func (w *world) checkLinearizable() {
 	}
 }
 
-// sums checks the counters (SIM6): what was acknowledged is there once, and what is there was asked for.
+// checkCounters checks that each counter includes every acknowledged add, and nothing that was not requested (SIM6).
 func (w *world) checkCounters(final map[*cell]uint64) {
 	for _, x := range w.shared {
 		if !x.counter {

@@ -2,7 +2,7 @@ package sim
 
 import "testing"
 
-// The judges themselves pass what is right and fail what is wrong, unknown outcomes too.
+// The check accepts legal histories and rejects illegal ones, including those with unknown outcomes.
 func TestLinearizabilityCheck(t *testing.T) {
 	const never = 0
 	w := func(v uint64, call, ret int64) record { return record{kind: opWrite, in: v, call: call, ret: ret} }
@@ -44,7 +44,7 @@ func TestLinearizabilityCheck(t *testing.T) {
 	}
 }
 
-// A counter may lack nothing that was acknowledged and have nothing that was not asked for.
+// A counter must include every acknowledged add, and nothing that was not requested.
 func TestCounterBounds(t *testing.T) {
 	for _, c := range []struct {
 		got, added, maybe uint64

@@ -9,20 +9,20 @@ import (
 	"dmalloc/message"
 )
 
-// client is a user: one operation after the other, over the lives of several sessions. What it holds it
-// knows also after it died: allocations have no owner.
+// client is a simulated user. It performs one operation at a time, and starts a new session after each crash. It remembers its
+// allocations across crashes, because allocations do not belong to a session.
 type client struct {
 	w          *world
 	name       string
 	s          *session
-	freeSpace  []uint64 // believed, by company
-	left       int      // operations to begin
+	freeSpace  []uint64 // estimated, by company
+	left       int      // operations still to start
 	busy       bool
-	abandon    func() // what becomes of the running operation if the client dies
+	abandon    func() // records the running operation's outcome if the client crashes
 	held       []*allocation
 	allocCount int
-	focus      int   // how many of the next operations are on that cell
-	leased     *cell // of which the client had a node take a lease
+	focus      int   // how many of the next operations use the leased cell
+	leased     *cell // the cell that the client last had a node lease
 }
 
 func (w *world) newClient(name string, ops int) *client {
@@ -40,7 +40,7 @@ func (w *world) newUser(name string) *session {
 	return s
 }
 
-// die ends the session, with whatever runs, and begins another one.
+// die crashes the client: it abandons the running operation and starts a new session.
 func (c *client) die() {
 	c.s.close()
 	c.w.count(statClientCrashed)
@@ -71,7 +71,7 @@ func (c *client) workSoon() {
 	})
 }
 
-// begin marks the client as busy, and returns what ends the operation.
+// begin marks the client as busy, and returns the function that ends the operation.
 func (c *client) begin(abandon func()) (end func()) {
 	s := c.s
 	c.w.ops++
@@ -97,7 +97,7 @@ func (c *client) timeout() int64 {
 	return 400 + c.w.rng.Int64N(1200)
 }
 
-// work begins one operation.
+// work starts one random operation.
 func (c *client) work() {
 	if c.focus > 0 && c.w.has(Leases) {
 		c.focus--
@@ -134,7 +134,7 @@ func (c *client) useRegister() {
 	c.register(id, value, c.timeout())
 }
 
-// register reads, or writes a value that is not 0.
+// register writes value to a register, or reads the register if value is 0.
 func (c *client) register(id message.RegisterID, value uint64, timeout int64) {
 	w := c.w
 	r := record{about: id.String(), client: c.name, kind: opRead, call: w.stamp()}
@@ -167,7 +167,7 @@ func (c *client) register(id message.RegisterID, value uint64, timeout int64) {
 	})
 }
 
-// useOwn allocates, writes, reads or frees something of the client's own.
+// useOwn allocates, writes, reads or frees one of the client's own allocations.
 func (c *client) useOwn() {
 	w := c.w
 	if w.has(Wide) && w.oneIn(2) {
@@ -202,7 +202,7 @@ func (c *client) chooseSize() uint64 {
 	case d < 7:
 		return message.PageSize * (1 + w.rng.Uint64N(3))
 	}
-	// More than any company is believed to have, so that it has to span some.
+	// Exceed every company's estimated free space, so that the allocation must span companies.
 	return slices.Max(c.freeSpace)/message.PageSize*message.PageSize + message.PageSize*(1+w.rng.Uint64N(3)) - 40
 }
 
@@ -235,8 +235,8 @@ func (c *client) freeOwn(h *allocation) {
 	c.free(h, c.timeout(), end)
 }
 
-// bytesAt addresses 8 bytes of a holding, at its begin or its end, wherever they lie. No allocation here is
-// so small that the two would meet.
+// bytesAt returns the company and a request for the first (which is 0) or last 8 bytes of an allocation. No allocation is so small
+// that the two overlap.
 func (h *allocation) bytesAt(which int, op message.Op) (message.CompanyID, *message.Message) {
 	m := message.New(op)
 	m.Size = 8
@@ -256,7 +256,7 @@ func (h *allocation) bytesAt(which int, op message.Op) (message.CompanyID, *mess
 	return last.Company, m
 }
 
-// addressOf is where a user finds the 8 bytes that bytesAt means.
+// addressOf returns the user-visible address of the bytes that bytesAt selects.
 func (h *allocation) addressOf(which int) message.Addr {
 	if which == 0 {
 		return h.at
@@ -265,7 +265,7 @@ func (h *allocation) addressOf(which int) message.Addr {
 	return h.at + message.Addr(h.size-last.Size+(last.Size-8)&^7)
 }
 
-// access reads or writes 8 bytes at an address. It asks the company that has them, as far as the client remembers.
+// access reads or writes 8 bytes at an address. It routes the request by the client's cached block lists, and follows redirects.
 func (c *client) access(a message.Addr, make func() *message.Message, timeout int64, try int, end func(*message.Message)) {
 	s := c.s
 	p, ok := s.spans.Find(a)
@@ -333,7 +333,7 @@ func (c *client) writeEdge(h *allocation, which int) {
 
 func edgeName(which int) string { return [...]string{"begin", "end"}[which] }
 
-// readEnd compares with what was written, or with zero (SIM7).
+// readEdge checks that an edge word holds what the client wrote, or zero (SIM7).
 func (c *client) readEdge(h *allocation, which int, timeout int64) {
 	w := c.w
 	e := &h.edges[which]
@@ -360,7 +360,7 @@ func readWord() *message.Message {
 	return m
 }
 
-// held is an allocation that some client holds now, nil if there is none.
+// randomAllocation returns an unshared allocation that some client holds, or nil.
 func (w *world) randomAllocation() *allocation {
 	var all []*allocation
 	for _, h := range w.allocations {
@@ -374,7 +374,7 @@ func (w *world) randomAllocation() *allocation {
 	return all[w.rng.IntN(len(all))]
 }
 
-// visit reads what another client may hold, and may free meanwhile.
+// visit reads an allocation that another client may hold, and may free concurrently.
 func (c *client) visit(h *allocation, which int) {
 	w := c.w
 	end := c.begin(func() {})
@@ -383,7 +383,7 @@ func (c *client) visit(h *allocation, which int) {
 		switch {
 		case a == nil:
 			w.unknown++
-		case h.freeRequested: // and others may have its addresses
+		case h.freeRequested: // its addresses may have been reallocated
 		case a.Status != message.Done:
 			w.fail("SIM9", h.name, "%s read %s at %s, which another client holds, and got %s: %s", c.name, h.name, h.at, a.Status, a.Text)
 		default:

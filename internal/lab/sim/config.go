@@ -8,20 +8,20 @@ import (
 	"dmalloc/message"
 )
 
-// Config says which history is played. Equal configs play equal histories, to the last message.
+// Config selects a history. Equal configs produce identical histories, down to the last message.
 type Config struct {
 	Seed uint64
-	Salt uint64 // other dice for the same cast: shrinking needs them, since leaving something out shifts all that follows
+	Salt uint64 // varies the random choices within the seed's scenario; Shrink needs it, because omitting anything shifts all later choices
 
-	// Zero means that the seed chooses.
+	// For Clients and Ops, zero means that the seed chooses.
 	Clients int
-	Ops     int // of each client
+	Ops     int // per client
 
-	Without Faults // classes that are switched off, whatever the seed says
-	Tell    bool   // keep the story also of a history that passes; a story costs time, the history stays the same
+	Without Faults // fault classes that are off regardless of the seed
+	Tell    bool   // keep the story (event log) even if the history passes; it costs time but does not change the history
 
 	planted bug
-	with    Faults // classes that are on, whatever the seed says: planted bugs are looked for where they show
+	with    Faults // fault classes that are on regardless of the seed, to expose a planted bug
 }
 
 func (c Config) String() string {
@@ -41,40 +41,40 @@ func (c Config) String() string {
 	return s
 }
 
-// Faults is a set of classes of faults. Each seed has its own set, so that each class gets histories in
-// which the others do not hide it.
+// Faults is a set of fault classes and workloads. Each seed enables a different set (swarm testing), so that every class gets
+// histories in which the others do not mask it.
 type Faults uint32
 
 const (
 	Loss      Faults = 1 << iota // messages are lost
-	Twice                        // messages come twice
-	Tail                         // some messages take very long
-	Crash                        // a node stops, and comes back with what is on its disk
-	Power                        // all nodes stop at once
-	Pause                        // a node freezes, and goes on as if nothing had been
-	Cut                          // a node's owners do not reach those of other nodes; clients still reach them
-	Disk                         // a node loses its disk and comes back as another incarnation
-	Elections                    // leaders change for no reason
-	Deposed                      // what a deposed leader proposed reaches the log after all
-	Proposals                    // proposals are lost, or come twice
-	Lag                          // an owner applies much later than the others
-	Snapshots                    // owners take snapshots and the log is cut behind them
-	Members                      // the registers' members change
-	Death                        // clients die half-way
-	Impatient                    // clients give up soon
-	Near                         // clients read at any owner
-	SlowSync                     // disks of registers take long
+	Twice                        // messages are duplicated
+	Tail                         // some messages are delayed for a long time
+	Crash                        // a node crashes and restarts from its disk
+	Power                        // all nodes crash at once
+	Pause                        // a node freezes and later resumes
+	Cut                          // a node's owners are partitioned from other nodes, but clients still reach them
+	Disk                         // a node loses its disk and returns as a new incarnation
+	Elections                    // leaders change spontaneously
+	Deposed                      // a deposed leader's proposals still reach the log
+	Proposals                    // proposals are lost or duplicated
+	Lag                          // an owner applies entries much later than the others
+	Snapshots                    // owners take Raft snapshots and compact the log
+	Members                      // the registers' membership changes
+	Death                        // clients crash during operations
+	Impatient                    // clients use short timeouts
+	Near                         // clients read from followers too
+	SlowSync                     // register replicas sync slowly
 	Join                         // nodes join
-	Leave                        // nodes are dismissed, and leave
-	Replace                      // others take the places of nodes that are dead for long
-	Leases                       // nodes take leases, and clients go through them
-	Back                         // leases to write may be such that their holder keeps writes to itself
-	Drift                        // clocks go wrong by up to 1 %
-	Wide                         // clients often allocate more than a company has, free it soon, and read what others hold
-	Snaps                        // somebody takes snapshots
-	Bank                         // clients move money between accounts in all companies
+	Leave                        // nodes are removed
+	Replace                      // nodes that stay dead are replaced
+	Leases                       // nodes take leases, and clients send requests through them
+	Back                         // exclusive leases may use write-back caching
+	Drift                        // clocks drift by up to 1%
+	Wide                         // clients often allocate across companies, free soon, and read each other's allocations
+	Snaps                        // a client takes snapshots of the heap
+	Bank                         // clients transfer money between accounts in all companies
 	Edits                        // clients edit documents
-	Documents                    // devices edit a document, which are often offline
+	Documents                    // devices that are often offline edit a shared document
 
 	faultsEnd
 )
@@ -98,7 +98,7 @@ func (f Faults) String() string {
 	return strings.Join(words, " ")
 }
 
-// ParseFaults reads what String writes: names of classes, with blanks or commas between them.
+// ParseFaults parses class names separated by spaces or commas. It accepts the output of String.
 func ParseFaults(s string) (Faults, error) {
 	var f Faults
 	if s == Faults(0).String() {
@@ -114,20 +114,20 @@ func ParseFaults(s string) (Faults, error) {
 	return f, nil
 }
 
-// Result is what became of a history.
+// Result is the outcome of one history.
 type Result struct {
 	Config     Config
-	Operations int // that clients began
-	Unknown    int // of them, ended without an answer
-	Events     int // things that happened
+	Operations int // started by clients
+	Unknown    int // operations that ended without a reply
+	Events     int // simulation events executed
 	Hash       uint64
 	Deeds      Deeds
-	Check      string // the invariant that does not hold, "SIM1" to "SIM20", or "" for a history that passes
+	Check      string // the violated invariant, "SIM1" to "SIM20", or "" if the history passes
 	Err        *message.Error
-	Story      []string // of a history that fails, or that was to be told: what concerns the failure, in order
+	Story      []string // the event log, if the history failed or Config.Tell is set; for a failure, only the relevant lines
 }
 
-// Failed says whether an invariant did not hold.
+// Failed reports whether an invariant was violated.
 func (r Result) Failed() bool { return r.Err != nil }
 
 func (r Result) String() string {

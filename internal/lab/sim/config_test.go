@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// Faults read as they are written.
+// ParseFaults is the inverse of Faults.String.
 func TestParseFaultsRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f := Faults(rapid.Uint32().Draw(t, "faults")) & allFaults

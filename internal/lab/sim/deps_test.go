@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// A history needs the core alone: a package that brought Dragonboat with it would bring its goroutines, files and
-// clocks, too.
+// The simulator must depend only on the core. Dragonboat would bring its own goroutines, files and clocks.
 func TestNeedsNoDragonboat(t *testing.T) {
 	all, err := exec.Command("go", "list", "-deps", ".").Output()
 	if err != nil {

@@ -8,30 +8,30 @@ import (
 	"dmalloc/message"
 )
 
-// device edits its copy of the document, also while nothing connects it with the cluster.
+// device edits a local copy of the shared document, even while it is offline, and synchronizes it with the cluster.
 type device struct {
 	doc      *sharedDoc
 	name     string
 	interval int64
 	s        *session
 	copy     localCopy
-	saved    localCopy // is in its file: it goes on with that after it has died
+	saved    localCopy // the copy on disk, which survives a crash
 	reported map[string]map[string]bool
 
 	online    bool
 	sending   bool
-	unackedID string // the edit that has no answer yet
+	unackedID string // the ID of the edit sent last, to recognize a retry
 
 	board   watch.Board
 	watcher watch.Watcher
 	cursor  uint64
-	pollSeq int // the last one about news
+	pollSeq int // identifies the current feed poll; replies to others are ignored
 	from    message.NodeID
-	rev     uint64 // that the watcher was told last
-	hash    string // and its hash
+	rev     uint64 // the last revision that the watcher received
+	hash    string // that revision's hash
 }
 
-// begin is a life of the device.
+// start starts or restarts the device from its saved copy.
 func (v *device) start() {
 	v.s = v.doc.w.newUser(v.name)
 	v.copy, v.sending, v.board = v.saved, false, watch.Board{}
@@ -47,7 +47,7 @@ func (v *device) die() {
 	v.start()
 }
 
-// in has the device do something after a time if it has not died meanwhile.
+// after runs do after a delay, unless the device crashes or the workload stops first.
 func (v *device) after(after int64, do func()) {
 	s := v.s
 	v.doc.w.after(after, func() {
@@ -59,7 +59,7 @@ func (v *device) after(after int64, do func()) {
 
 func (v *device) scheduleStep() { v.after(1+v.doc.w.rng.Int64N(v.interval*2), v.step) }
 
-// act is one moment of a device: it is edited, it is switched off, or what was edited is sent.
+// step edits the copy, and then crashes, goes offline or sends the pending changes. After the faults it only sends.
 func (v *device) step() {
 	w := v.doc.w
 	if w.faultFree || w.now >= faultsEndAt {
@@ -77,7 +77,7 @@ func (v *device) step() {
 		w.say(aboutDocument, "%s goes offline", v.name)
 		v.disconnect()
 		long := 50 + w.rng.Int64N(500)
-		if v.sending && v.doc.away == nil && w.oneIn(2) { // so long that the document forgets the edit
+		if v.sending && v.doc.away == nil && w.oneIn(2) { // stay offline so long that the document forgets the edit
 			v.doc.away, long = v, faultsEndAt-w.now
 			if w.oneIn(3) {
 				for range 4 {
@@ -92,7 +92,7 @@ func (v *device) step() {
 	v.scheduleStep()
 }
 
-// rests is how much longer the device waits when it believes that there is nothing to do.
+// idleDelay returns the additional delay between steps when the device has nothing to send.
 func (v *device) idleDelay() int64 {
 	if v.doc.w.faultFree && v.copy.settled() {
 		return 150
@@ -100,7 +100,7 @@ func (v *device) idleDelay() int64 {
 	return 0
 }
 
-// change edits what the device shows.
+// change makes a random edit to the local copy.
 func (v *device) change() {
 	w := v.doc.w
 	next := v.copy.shown().Copy()
@@ -134,7 +134,7 @@ func (v *device) change() {
 	}
 }
 
-// send asks the cluster for what was changed. Without an answer it is repeated under its id, by whatever session there is then.
+// send sends the pending edit. Without a reply it is sent again later with the same ID, possibly by a new session.
 func (v *device) send() {
 	if !v.online || v.sending {
 		return
@@ -158,13 +158,13 @@ func (v *device) send() {
 	v.s.do(v.doc.company, m, 40+w.rng.Int64N(editTimeout), func(a *message.Message, _ bool) {
 		v.sending = false
 		switch {
-		case a == nil || !v.online: // it does not hear the answer
+		case a == nil || !v.online: // the reply does not arrive
 			w.unknown++
 			return
 		case a.Status != message.Done:
 			w.fail("SIM9", aboutDocument, "edit %s of %s failed with %s: %s", e.ID, v.name, a.Status, a.Text)
 			return
-		case len(a.Data) == 0: // the company remembers the request, and the document has forgotten the edit
+		case len(a.Data) == 0: // the company remembers the request, but the document has forgotten the edit
 			v.recoverReply(id, e.ID)
 			return
 		}
@@ -177,7 +177,7 @@ func (v *device) send() {
 	})
 }
 
-// changeOf is how an edit is asked for.
+// editMessage returns the CHANGE request for an edit.
 func editMessage(e *document.Edit) *message.Message {
 	m := message.New(message.CHANGE)
 	m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKey, Key: goneKey})
@@ -185,7 +185,7 @@ func editMessage(e *document.Edit) *message.Message {
 	return m
 }
 
-// answered takes in what has become of an edit, which the cluster knows under the id as.
+// answered handles the reply to edit id. The cluster knows the edit under the ID as, which differs only with a planted bug.
 func (v *device) answered(id, as string, rev uint64, r *document.Report) {
 	w := v.doc.w
 	if r.Repeated {
@@ -208,7 +208,7 @@ func (v *device) answered(id, as string, rev uint64, r *document.Report) {
 	}
 }
 
-// recall takes the document as it is for the answer to an edit of which nobody knows any more what it has met.
+// recoverReply substitutes the current document for the reply to an edit whose conflict report is no longer available.
 func (v *device) recoverReply(id, as string) {
 	m := message.New(message.GET)
 	m.Data = documentKey
@@ -227,7 +227,7 @@ func (v *device) recoverReply(id, as string) {
 	})
 }
 
-// connect has the device watch the document, from what it has on.
+// connect brings the device online and watches the document from the copy's revision.
 func (v *device) connect() {
 	if v.online {
 		return
@@ -243,7 +243,7 @@ func (v *device) connect() {
 	v.poll()
 }
 
-// leave cuts the device off.
+// disconnect takes the device offline.
 func (v *device) disconnect() {
 	if v.online {
 		v.online = false
@@ -253,7 +253,7 @@ func (v *device) disconnect() {
 	}
 }
 
-// ask asks an owner for news, and another one if it is silent.
+// poll requests the change feed from an owner, and tries another if there is no reply.
 func (v *device) poll() {
 	w := v.doc.w
 	known := v.s.dir.Company(v.doc.company)
@@ -297,7 +297,7 @@ func (v *device) poll() {
 	})
 }
 
-// drive does what package client does around a Board.
+// drive delivers the Board's events and runs its reads and checks, as package client does.
 func (v *device) drive() {
 	v.board.Woken()
 	for e, ok := v.board.Next(&v.watcher); ok; e, ok = v.board.Next(&v.watcher) {
@@ -313,7 +313,7 @@ func (v *device) drive() {
 	}
 }
 
-// read reads the document, for the Board or, without a copy of that, for the device's own.
+// read fetches the document for the Board or, if c is nil, for the device's own copy.
 func (v *device) read(c *watch.Copy) {
 	m := message.New(message.GET)
 	m.Data = documentKey
@@ -371,7 +371,7 @@ func (v *device) check(k watch.Check) {
 	})
 }
 
-// hears judges what the watcher is told, and gives it to the copy.
+// onEvent checks a watch event (SIM19) and passes it to the copy.
 func (v *device) onEvent(e *watch.Event) {
 	w, is := v.doc.w, v.doc.at(e.State.Rev)
 	switch {
@@ -392,13 +392,13 @@ func (v *device) onEvent(e *watch.Event) {
 	v.updateCopy(e)
 }
 
-// reads gives what was heard or read to the copy.
+// updateCopy passes a watch event or a full read to the copy.
 func (v *device) updateCopy(e *watch.Event) {
 	var s *document.Stored
 	if e.State.Stored != nil && e.Kind != watch.Current {
-		s, _ = document.ParseStored(e.State.Stored) // the Board has read it
+		s, _ = document.ParseStored(e.State.Stored) // the Board has already parsed it
 	}
-	if v.copy = v.copy.heard(e, s); v.copy.rev() == 0 && e.Kind != watch.Gone && v.online { // it has missed a change
+	if v.copy = v.copy.heard(e, s); v.copy.rev() == 0 && e.Kind != watch.Gone && v.online { // the copy has missed a change
 		v.disconnect()
 		v.connect()
 	}

@@ -1,88 +1,87 @@
-// Package sim plays whole histories of a cluster in one goroutine, under a seed. The pure core runs as it is; around
-// it is a model of everything that may go wrong. A seed that fails is played again and tells its story.
+// Package sim is a deterministic simulation of a whole cluster. It plays a history in one goroutine, driven by a seed. The pure
+// core runs unchanged, inside a model of everything that can go wrong. A seed that fails is replayed to produce its story, an
+// event log that is filtered down to the failure.
 //
 //	clients ── requests ──▶ network ──▶ owners ── batches ──▶ group ──▶ company.Apply, directory.Apply on each owner
-//	   │                  delay, loss,     │                 stands for Raft: an ordered log that is right by
-//	   │                  twice, cut       └─ ReadIndex      construction; leaders change, proposals are lost, come
-//	   │                                                     twice or late, owners lag, crash and load snapshots
+//	   │                  delay, loss,     │                 models Raft: an ordered log that is correct by construction;
+//	   │                  duplication,     └─ ReadIndex      leaders change, proposals are lost, duplicated or late,
+//	   │                  partitions                         owners lag, crash and load snapshots
 //	   ├── holders: cache.Cache ── WRITE with a token, READ to fill ──▶ owners ── REVOKE, EXPIRE: lease.Watch
-//	   ├── devices: offline.Copy, watch.Board ──▶ owners: edits of a document, and news of it
-//	   └── register.Operation ──▶ network ──▶ keepers: register.Replica, what is on disk, what is not yet
+//	   ├── devices: offline.Copy, watch.Board ──▶ owners: edits of a document, and its change feed
+//	   └── register.Operation ──▶ network ──▶ register replicas: register.Replica, synced and unsynced values
 //
-//	calm: allocations that all share ─▶ trouble ─▶ calm: everything ends, is read, freed and compared
+//	no faults: shared allocations ─▶ faults ─▶ no faults: everything finishes, and is read, freed and compared
 //
-// What is real here: company, directory, register, ring, lease, cache, span, document, offline, watch and message. What is a model: Raft, disks,
-// the network, and what the rooms client, owner, quorum and node do around the core, step by step as they do it. So a history judges the core and the protocols, not the code of those rooms; drills with real processes do that.
+// The real packages are company, directory, register, ring, lease, cache, span, document, offline, watch and message. Raft, disks
+// and the network are models, and so are the packages client, owner, quorum and node, which the simulator follows step by step.
+// A history therefore tests the core and the protocols, but not the code of those packages. Drills test that with real processes.
 //
-// # What a history must keep
+// # Invariants
 //
-//	SIM1  Each register behaves as if one operation had been done after the other.
-//	SIM2  So does each word and counter of the heap that clients share.
-//	SIM3  No two allocations that users hold have a byte in common.
-//	SIM4  Owners of a company answer each entry alike, and have the same bytes after the same entry. Each keeps
-//	    its own invariants.
-//	SIM5  Every allocation at the end is held by a user, or was asked for by a user who never got the answer. Everything
-//	    that a user holds is allocated. When all is freed, nothing is left.
-//	SIM6  A counter is at least the sum of what was acknowledged, at most the sum of what was asked for.
-//	SIM7  A user reads zeros, or what it wrote last, from its own allocation. It may also read a late write of a user who
-//	    died, to an earlier allocation at the same address: nothing holds such a write back.
-//	SIM8  Once the faults end, every operation ends.
-//	SIM9  No request is refused that cannot be refused. That holds for those, too, who know an address alone, and remember
-//	    what was there before.
-//	SIM10 No two holders use leases that exclude each other, each by its own clock; tokens grow; caches keep CACHE1 to CACHE8.
-//	SIM11 A write that was absorbed is lost only with its holder, or when its lease ends before it is written back; not
-//	    after its holder has given the lease back, or has said that it is synced. Otherwise it is in the log in the end.
-//	SIM12 Whatever is removed, most voters of a company have their disks.
-//	SIM13 What a user has given up is not done after something that began later, though a node was frozen meanwhile. It is
-//	    checked where nothing else makes a request late (late.go).
-//	SIM14 A snapshot is all companies at one instant: somebody who counts up in one after the other is found nowhere else than he
-//	    was. All owners draw the same image of a company, and the same bytes again while it is held.
-//	SIM15 All transactions over words and keys of all companies have one order that explains what they have read and agrees with
-//	    time. So money that moves between accounts is neither made nor lost, and there is no write skew.
-//	SIM16 An edit of a document is done once, however often and by whomever it is sent. One that was acknowledged is in the document.
-//	SIM17 So it is with those that devices have made offline, too. What was replaced or removed does not come back by them.
-//	SIM18 An acknowledged edit is in the document, except for the changes that its report names. Its writer is told of entries that it
-//	    replaced or removed unseen.
-//	SIM19 The revs of a document grow, in the log and at each watcher. What a watcher is told has been in the log, and the last state is told.
-//	SIM20 Once devices stop editing and are connected, their copies and the document are equal.
+//	SIM1  Each register is linearizable.
+//	SIM2  So is each word and counter of the heap that clients share.
+//	SIM3  No two allocations that clients hold overlap.
+//	SIM4  The owners of a company compute the same results for each entry, and have the same bytes after the same entry. Each
+//	    keeps its own invariants.
+//	SIM5  At the end, every allocation is held by a client or belongs to an unanswered malloc, and everything that a client
+//	    holds is allocated. After everything is freed, nothing is left.
+//	SIM6  A counter is at least the sum of the acknowledged adds, and at most the sum of the requested ones.
+//	SIM7  A client reads zeros, or its last write, from its own allocation. It may also read a crashed client's late write to an
+//	    earlier allocation at the same address, because nothing fences such a write.
+//	SIM8  Once the faults end, every operation finishes.
+//	SIM9  No valid request is refused. That includes requests from clients that know only an address and have a stale block
+//	    list for it.
+//	SIM10 No two holders use conflicting leases, each by its own clock. Tokens increase. Caches keep CACHE1 to CACHE8.
+//	SIM11 A cached write is lost only if its holder dies or its lease ends before the write-back, and never after the holder has
+//	    released the lease or acknowledged a sync. Otherwise it reaches the log eventually.
+//	SIM12 After any replica is removed, a majority of the company's voters still have their disks.
+//	SIM13 An abandoned request is not applied after one that began later, even if a node was frozen meanwhile. This is checked
+//	    only in histories where nothing else can delay a request (late.go).
+//	SIM14 A snapshot captures all companies at one instant: counters that are incremented in order have values that they really
+//	    had together. All owners build the same chunk tree of a company, and capture the same bytes again during one hold.
+//	SIM15 Transactions over the words and keys of all companies are strictly serializable. So transfers between accounts neither
+//	    create nor lose money, and there is no write skew.
+//	SIM16 A document edit is applied once, however often and by whomever it is sent. An acknowledged edit is in the document.
+//	SIM17 The same holds for edits that devices made offline. They do not restore entries that were replaced or removed.
+//	SIM18 An acknowledged edit is in the document, except for the changes that its report names. Its writer is told about entries
+//	    that it replaced or removed without having seen them.
+//	SIM19 A document's revisions increase, in the log and at each watcher. A watcher receives only states that were in the log,
+//	    and it receives the final one.
+//	SIM20 Once devices stop editing and are connected, their copies equal the document.
 //
-// An operation without an answer stays open for ever: it may take effect at any later time, or never. A judge
-// that does not come to a verdict counts as a failure. An absorbed write that is lost is followed by one of the log's
-// value, somewhere before both the end of its lease and the loss (writeback.go): so what was read of it before is right,
-// and what is read of it later is not.
+// An operation without a reply stays open forever: it may take effect at any later time, or never. A check that reaches no
+// verdict counts as a failure. A lost cached write is modeled as an additional write of the log's value, no later than when the
+// lease has ended and the loss is known (writeback.go). Reading the lost value is legal before that write and illegal after it.
 //
-// # Leases, nodes that come and go
+// # Leases and membership changes
 //
-// Clocks of nodes run at rates of their own within 1 %, and four times as fast as the history, so that many leases
-// live and die in one. A node reads them, sends, and is frozen between any two steps, also between copying bytes and
-// looking at the clock. Leaders that are deposed decide by clocks that have gone wrong (LEASE4). A node keeps what it
-// absorbs, and has tried, per process: a client that retries after the process has died never learns the outcome.
+// Each node's clock drifts by up to 1%, and runs four times as fast as simulated time, so that many leases start and end in one
+// history. A node may be frozen between any two steps, even between copying bytes and checking the clock. Deposed leaders expire
+// leases by clocks that are wrong (LEASE4). A node remembers the writes that it has cached or attempted only in memory, so a
+// client that retries after the process has died never learns the outcome.
 //
-// Nodes are admitted, dismissed and dead for long; the directory's leader proposes what ring.Next says, company by
-// company the leader takes the steps of ring.NextStep, by a directory that may be old. A change of Raft's members is
-// there at once, if most voters are: the group is one log, and its members a list beside it. A replica that was
-// removed is told nothing, answers as one, and ends when its node hears of it.
+// Nodes join, are removed, or stay dead for a long time. The directory's leader proposes the changes that ring.Next returns, and
+// each company's leader takes the steps of ring.NextStep, using a directory that may be stale. A Raft configuration change takes
+// effect immediately if there is a quorum: the group is one log, with a separate list of members. A removed replica is not
+// notified. It keeps answering, and stops when its node learns of the removal.
 //
-// # Swarm, seeds, stories
+// # Swarm testing, seeds and stories
 //
-// The seed chooses who plays and which classes of faults there are; each seed has another set, so that no
-// class hides another. One generator makes all dice, one heap orders all that happens by time and number, and
-// no order is a map's. The trace is hashed: equal configs have equal hashes.
+// The seed chooses the cluster, the clients and the fault classes. Each seed has a different set of classes, so that no class
+// masks another. One generator makes all random choices during a history, one queue orders all events by time and sequence
+// number, and nothing depends on map iteration order. The trace is hashed, and equal configs have equal hashes.
 //
 // The seed also chooses the format of log entries: the latest, format 5, or an upgrade during the history (format.go).
 //
-// Shrink leaves out faults, clients and operations while a history still breaks the same invariant, with
-// other dice each time; the story that is left has the lines about the allocation, word or register in
-// question and those about nodes.
+// Shrink omits faults, clients and operations for as long as some salt still violates the same invariant. The final story has
+// the lines about the allocation, word or register in question, and those about nodes.
 //
-// What happened is counted (stats.go), so that a test can see that histories have what they are there for.
-// Bugs that are known to be made (plant.go) are planted into the model one by one by the tests, to show that
-// some seed finds each.
+// Notable events are counted (stats.go), so that a test can verify that the histories cover them. The tests also plant known
+// bugs in the model one at a time (plant.go), to show that some seed detects each.
 //
-// # What it does not do
+// # Limits
 //
-// Votes and log repair are Raft's own and not simulated, nor are Raft's entries for changes of members, torn or
-// altered files, HTTP, `recover`, and time that goes wrong by more than it may. Those who meet a lease ask again
-// instead of standing in lease.Queue; pages are not evicted from caches; only the cells that clients share are read and
-// written through holders. Next: cmd/dmalloc, whose commands run it.
+// The simulator does not model Raft's voting, log repair or configuration entries, torn or altered files, HTTP, `recover`, or
+// clocks that drift more than allowed. A request that a lease blocks is retried instead of waiting in lease.Queue. Caches never
+// evict pages, and only the shared cells are read and written through holders. Next: cmd/dmalloc, whose commands run it.
 package sim

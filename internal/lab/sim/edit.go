@@ -8,33 +8,33 @@ import (
 	"dmalloc/message"
 )
 
-// desk has a document in each company, which clients edit. They put notes in, and take away what they have put there; they send some edits
-// again later, as somebody else does who was asked through another node.
+// editWorkload has one document per company. Clients insert notes and remove them. Some edits are sent again later by another
+// session, as happens when a request is retried through another node.
 //
 //	EditKey: + note ─▶ answered ─▶ EditKey: - note
-//	   └─ the same edit again, by another session, at any time
+//	         └─ the same edit again, by another session, at any time
 type editWorkload struct {
 	docs  []*editedDoc
 	edits int
 }
 
-// paper is a document, and what is known of it.
+// editedDoc is a document and the clients' knowledge of it.
 type editedDoc struct {
 	company message.CompanyID
 	key     []byte
-	edits   int    // that were begun
-	version uint64 // the greatest that an answer has had
+	edits   int    // edits started
+	version uint64 // the highest version in any reply
 	notes   []*note
 }
 
-// note is an entry that somebody has put into a document.
+// note is an entry that a client has inserted into a document.
 type note struct {
 	id                string
-	inserted, removed outcome // never: that was not asked for
+	inserted, removed outcome // notApplied means not requested
 	edit              []byte
 }
 
-// mostPerPaper is less than a document remembers, so that each edit can be repeated at any time.
+// maxEditsPerDoc is fewer edits than a document remembers, so that each can be resent at any time.
 const maxEditsPerDoc = document.Remembered - 4
 
 func (w *world) openEdits() {
@@ -47,14 +47,14 @@ func (w *world) openEdits() {
 	}
 }
 
-// editing is a CHANGE that edits the document.
+// editMessage returns a CHANGE that edits the document.
 func (p *editedDoc) editMessage(edit []byte) *message.Message {
 	m := message.New(message.CHANGE)
 	m.Data = message.AppendItem(nil, &message.Item{Kind: message.EditKey, Key: p.key, Data: edit})
 	return m
 }
 
-// concerns says whether a message is about a document.
+// concerns reports whether a message is about one of the documents.
 func (d *editWorkload) concerns(m *message.Message) bool {
 	switch m.Op {
 	case message.GET:
@@ -66,7 +66,7 @@ func (d *editWorkload) concerns(m *message.Message) bool {
 	return false
 }
 
-// useDesk puts a note into a document, or takes one away.
+// useEdits inserts a note into a document, or removes one.
 func (c *client) useEdits() {
 	w := c.w
 	p := w.edits.docs[w.rng.IntN(len(w.edits.docs))]
@@ -112,7 +112,7 @@ func (c *client) useEdits() {
 	}
 }
 
-// repeat has somebody else send an edit once more, perhaps much later.
+// resendEdit sends an edit again from a new session, possibly much later.
 func (w *world) resendEdit(p *editedDoc, e *document.Edit) {
 	w.after(w.rng.Int64N(2_000), func() {
 		again := *e
@@ -132,7 +132,7 @@ func (w *world) resendEdit(p *editedDoc, e *document.Edit) {
 	})
 }
 
-// readDesk compares the documents with what was acknowledged, and removes them (SIM16).
+// checkEdits compares the documents with the acknowledged edits (SIM16), and removes them.
 func (w *world) checkEdits(c *client) {
 	for _, p := range w.edits.docs {
 		m := message.New(message.GET)

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// trouble breaks something, has it mended later, and comes again.
+// injectFault injects a random fault, schedules its end, and reschedules itself.
 func (w *world) injectFault() {
 	if w.faultFree {
 		return
@@ -95,7 +95,7 @@ func (n *node) freeze(long int64) {
 	})
 }
 
-// thaw has all happen that came meanwhile, in any order: timers and messages race.
+// thaw resumes a frozen node. Its deferred events run in random order, because timers and messages race.
 func (n *node) thaw() {
 	if !n.frozen {
 		return
@@ -127,7 +127,7 @@ func (n *node) rejoin() {
 	}
 }
 
-// heal ends all trouble.
+// heal ends all faults.
 func (w *world) heal() {
 	w.say("", "all faults are healed")
 	w.faultFree, w.doc.healed = true, w.now
@@ -138,8 +138,8 @@ func (w *world) heal() {
 	}
 }
 
-// mayLose says whether the promises hold without this disk: a majority of each company's voters stays, of a
-// register's old replicas as many as meet every quorum, of its new ones a quorum.
+// mayLoseDisk reports whether the guarantees still hold without this node's disk. Each company must keep a majority of its voters.
+// Each register must keep enough old replicas to intersect every quorum, and a quorum of its new replicas.
 func (w *world) mayLoseDisk(n *node) bool {
 	for _, o := range n.owners {
 		if o.lost {
@@ -153,7 +153,7 @@ func (w *world) mayLoseDisk(n *node) bool {
 			return false
 		}
 	}
-	// A company may be founded before the directory knows of a lost disk: of its founders one may be missing.
+	// A company may be created before the directory knows of a lost disk, so it must tolerate one missing founder.
 	if n.gone() || w.faults&Join != 0 && (w.plan.Settings.Replicas < 3 || slices.ContainsFunc(w.nodes, func(x *node) bool { return x.retiring })) {
 		return false
 	}
@@ -173,7 +173,7 @@ func (w *world) mayLoseDisk(n *node) bool {
 	return true
 }
 
-// left is how many of a group would still have their disks without a node's.
+// survivors counts the members of a group that still have their disks, excluding the one on the given node.
 func (w *world) survivors(group []message.Member, without *node) (count int) {
 	for _, x := range group {
 		if n := w.nodes[x.Node]; n != without && n.incarnation == x.Incarnation {
@@ -183,7 +183,7 @@ func (w *world) survivors(group []message.Member, without *node) (count int) {
 	return count
 }
 
-// settled says whether nothing is under way that the cluster does by itself.
+// clusterIdle reports whether the cluster has no background work in progress.
 func (w *world) clusterIdle() bool {
 	d := w.directory()
 	if len(d.Registers.Next) > 0 {
@@ -205,7 +205,7 @@ func (w *world) clusterIdle() bool {
 	return !slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.gone() && (n.retiring || !n.up) }) && w.directoryConverged()
 }
 
-// complete says whether the directory is as it should be.
+// directoryConverged reports whether the directory needs no further change.
 func (w *world) directoryConverged() bool {
 	return !w.dynamicMembership() || w.nextChange(w.directory(), 0).Op == message.NONE
 }

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// notes keeps what an entry has made of the document, for those who ask: internal/server/documents/feed.go.
+// recordFeed appends an entry's changes of the document to the change feed, as in internal/server/documents/feed.go.
 func (o *owner) recordFeed(a *company.Applied) {
 	if o.heap == nil || o.g.w.faults&Documents == 0 || o.g.id != o.g.w.doc.company {
 		return
@@ -20,7 +20,7 @@ func (o *owner) recordFeed(a *company.Applied) {
 	}
 }
 
-// newsSince are the changes behind an entry, and up to which one they are told. lost says that nobody knows.
+// feedSince returns the changes after entry cursor, and the next cursor. lost means that the feed does not reach back that far.
 func (o *owner) feedSince(cursor uint64) (rows []message.FeedRow, next uint64, lost bool) {
 	if cursor == 0 || cursor < o.feedStart {
 		return nil, o.applied, cursor != 0
@@ -33,7 +33,7 @@ func (o *owner) feedSince(cursor uint64) (rows []message.FeedRow, next uint64, l
 	return rows, max(cursor, o.applied), false
 }
 
-// editIn finds the edit of a CHANGE.
+// findEdit parses a CHANGE and returns the index of its edit, or -1.
 func findEdit(data []byte) (items []message.Item, at int) {
 	items, _ = message.ParseItems(data)
 	for i := range items {
@@ -44,7 +44,7 @@ func findEdit(data []byte) (items []message.Item, at int) {
 	return items, -1
 }
 
-// renamed is a CHANGE whose edit has another id in each entry: a planted bug.
+// withUniqueEditID implements a planted bug: it gives the edit in a CHANGE a different ID in each entry.
 func withUniqueEditID(data []byte, index uint64) []byte {
 	items, at := findEdit(data)
 	if at < 0 {
@@ -63,7 +63,7 @@ func withUniqueEditID(data []byte, index uint64) []byte {
 	return b
 }
 
-// acknowledgeEdit answers an edit by what this owner has: a planted bug.
+// acknowledgeEdit implements a planted bug: it answers an edit from the owner's local state, before the log has it.
 func (o *owner) acknowledgeEdit(q *request) {
 	if q.m.Op != message.CHANGE || o.heap == nil {
 		return

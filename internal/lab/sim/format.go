@@ -6,11 +6,11 @@ import (
 	"dmalloc/internal/core/directory"
 )
 
-// upgradeSpread is how much later than the first node the others may hear of an upgrade.
+// upgradeSpread is how much later than the first node the others may learn of an upgrade.
 const upgradeSpread = 100
 
-// chooseFormat has half of all seeds run in the latest format, a quarter in format 5, and a quarter upgrade while they run. It
-// has its own dice, so that the rest of the cast does not depend on it.
+// chooseFormat has half of all seeds run in the latest format, a quarter in format 5, and a quarter upgrade while they run. It has
+// its own generator, so that the rest of the scenario does not depend on it.
 func (w *world) chooseFormat() {
 	d := rand.New(rand.NewPCG(w.cfg.Seed, 0xf06a))
 	switch d.IntN(4) {
@@ -23,8 +23,8 @@ func (w *world) chooseFormat() {
 	}
 }
 
-// format is the cluster format that an owner records in its entries; 0 stands for format 5. Nodes hear of an upgrade at different
-// times, so an entry of the old format can follow one of the new.
+// format returns the cluster format that an owner records in its entries; 0 means format 5. Nodes learn of an upgrade at different
+// times, so an entry in the old format can follow one in the new.
 func (o *owner) format() int {
 	w := o.g.w
 	if w.now < w.upgradeAt+int64(o.n.id)*37%upgradeSpread {

@@ -11,36 +11,36 @@ import (
 )
 
 const (
-	tickEvery           = 35 // of a group: heartbeat, election
-	minSnapshotInterval = 12 // entries, at least, between two snapshots of an owner
-	aliasEvery          = 12 // entries after which the planted bug forgets the answers
+	tickEvery           = 35 // interval of a group's heartbeats and elections
+	minSnapshotInterval = 12 // entries between two snapshots of an owner
+	aliasEvery          = 12 // entries after which a planted bug forgets the stored replies
 )
 
-// group stands for Raft: one log of a company that is right by construction, and around it all that Raft
-// allows to go wrong. What is appended is committed.
+// group models a company's Raft group as a single log that is correct by construction, plus every anomaly that Raft allows. An
+// entry is committed as soon as it is appended.
 //
-//	owner ── batch ──▶ arrive: is there a majority? does the proposer lead? is it lost? twice? ──▶ entries
-//	                                                                                                  │
-//	every owner ◀── learns, each in its own time, how long the log is ────────────────────────────────┘
+//	owner ── batch ──▶ arrive: is there a quorum? is the proposer the leader? lost? duplicated? ──▶ entries
+//	                                                                                                   │
+//	every owner ◀── learns the commit index, each after its own delay ─────────────────────────────────┘
 type group struct {
 	w            *world
 	id           message.CompanyID
 	cfg          company.Config
-	owners       []*owner // also those that are over
+	owners       []*owner // including defunct ones
 	entries      []*message.Batch
 	term         uint64
-	leader       *owner          // in term; nil before the first
-	leaderBoot   int             // of the leader's process: another one does not lead in the same term
-	resultHashes []uint64        // of the results of each entry, by whoever applied it first
-	loggedTerm   uint64          // the greatest term of which the log tells
-	token        uint64          // last one given
-	learners     []ring.Step     // replicas without a vote
-	gone         []uint64        // replicas that were removed
+	leader       *owner          // of the current term; nil before the first election
+	leaderBoot   int             // the leader's boot count; after a restart it cannot lead in the same term
+	resultHashes []uint64        // per entry, from the first owner that applied it
+	loggedTerm   uint64          // the highest term with a TERM entry in the log
+	token        uint64          // the last lease token issued
+	learners     []ring.Step     // non-voting replicas
+	gone         []uint64        // removed replicas
 	endedTokens  map[uint64]bool // tokens of leases that have ended
-	newest       int64           // when that request began that began last of those that are done
-	waited       map[uint64]bool // entries that waited for a majority, and so may come after newer ones
+	newest       int64           // the latest start time of any applied request
+	waited       map[uint64]bool // entries that waited for a quorum, and so may follow newer ones
 
-	truth *directory.State // of the directory's group: all entries applied, at once
+	truth *directory.State // directory group only: the state with every entry applied immediately
 }
 
 func newGroup(w *world, c *message.Company) *group {
@@ -60,10 +60,10 @@ func newGroup(w *world, c *message.Company) *group {
 
 func (g *group) length() uint64 { return uint64(len(g.entries)) }
 
-// reaches says whether an owner takes part in what a majority decides now.
+// connected reports whether an owner can take part in a quorum now.
 func (o *owner) connected() bool { return o.up() && !o.n.frozen && !o.n.cutOff }
 
-// majority says whether more than half of those who vote reach each other, the lost ones counted.
+// hasQuorum reports whether a majority of the voters is connected. Voters that lost their disks count toward the total.
 func (g *group) hasQuorum() bool {
 	all, there := 0, 0
 	for _, o := range g.owners {
@@ -77,8 +77,7 @@ func (g *group) hasQuorum() bool {
 	return there > all/2
 }
 
-// tick is Raft's life: it elects a leader where there is none, or for no reason, and tells all how long the
-// log is.
+// tick elects a leader if there is none, or spontaneously, and sends heartbeats with the commit index and the term.
 func (g *group) tick() {
 	w := g.w
 	w.after(tickEvery+w.rng.Int64N(10), g.tick)
@@ -98,7 +97,7 @@ func (g *group) tick() {
 	}
 }
 
-// elect makes any voter that reaches a majority the leader of the next term. Who led before finds out later.
+// elect makes a random connected voter the leader of the next term. The previous leader finds out later.
 func (g *group) elect() {
 	w := g.w
 	var able []*owner
@@ -110,7 +109,7 @@ func (g *group) elect() {
 	g.lead(able[w.rng.IntN(len(able))])
 }
 
-// lead has an owner lead in the next term.
+// lead makes an owner the leader of the next term.
 func (g *group) lead(o *owner) {
 	w := g.w
 	if !o.connected() {
@@ -131,7 +130,7 @@ func (g *group) lead(o *owner) {
 	}
 }
 
-// arrive is a batch on its way into the log. try counts how often it waited for a majority.
+// arrive appends a proposed batch to the log, or drops it. try counts how often it has waited for a quorum.
 func (g *group) arrive(o *owner, boot int, b *message.Batch, try int) {
 	w := g.w
 	alive := o.boot == boot && o.up()
@@ -204,7 +203,7 @@ func (g *group) append(b *message.Batch) {
 	}
 }
 
-// deadVoters is how many of those who vote will never vote again.
+// deadVoters returns the number of voters that have lost their disks, and the number of all voters.
 func (g *group) deadVoters() (dead, all int) {
 	for _, o := range g.owners {
 		if o.voting {
@@ -217,7 +216,7 @@ func (g *group) deadVoters() (dead, all int) {
 	return dead, all
 }
 
-// seat is the owner on a node that is not over.
+// ownerOn returns a node's owner that still has its data, preferring one that was not removed. It returns nil if there is none.
 func (g *group) ownerOn(n message.NodeID) *owner {
 	var found *owner
 	for _, o := range g.owners {
@@ -228,7 +227,7 @@ func (g *group) ownerOn(n message.NodeID) *owner {
 	return found
 }
 
-// sameAnswers compares what an entry answered with what the owner answered that applied it first (SIM4).
+// checkSameResults compares an entry's results with those of the first owner that applied it (SIM4).
 func (g *group) checkSameResults(o *owner, index uint64, b *message.Batch, a *company.Applied) {
 	sum := uint64(index + 1)
 	for i := range a.Results {
@@ -249,7 +248,7 @@ func (g *group) checkSameResults(o *owner, index uint64, b *message.Batch, a *co
 	}
 }
 
-// about names what the story of a message is about.
+// about returns the story subject of a message.
 func (g *group) about(m *message.Message) string {
 	if m.Op == message.TERM {
 		return aboutLeaders
@@ -257,5 +256,5 @@ func (g *group) about(m *message.Message) string {
 	return g.w.subject(g.id, m)
 }
 
-// keepers are all replicas of a register that any group names.
+// allMembers returns the register replicas that appear in any of the groups.
 func allMembers(groups [][]message.Member) []message.Member { return register.Groups(groups).Members() }

@@ -9,28 +9,29 @@ import (
 	"dmalloc/message"
 )
 
-// holder is a node's side of the leases that it has: what package holder does around package cache.
+// holder is a node's side of the leases that it holds. It models what package holder does around package cache.
 //
-//	client ──▶ read:  copy ─▶ clock ─▶ answer, or READ with the token ─▶ Filled ─▶ the same again
-//	       ──▶ write: Begin ─▶ pieces ─▶ WRITE with the token ─▶ End ─▶ answer, or Absorb ─▶ answer
-//	leader ──▶ gives: Revoke ─▶ pieces ─▶ Gone ─▶ answer
+//	client ──▶ read:  copy ─▶ clock ─▶ reply, or READ with the token ─▶ Filled ─▶ the same again
+//	       ──▶ write: Begin ─▶ pieces ─▶ WRITE with the token ─▶ End ─▶ reply, or Absorb ─▶ reply
+//	leader ──▶ onRevoke: Revoke ─▶ pieces ─▶ Gone ─▶ reply
 //
-// What it cannot do it says at once, and the client goes to the leader with the same number.
+// If it cannot serve a request, it says so immediately, and the client sends the request to the leader with the same sequence
+// number.
 type holder struct {
 	n         *node
 	cache     *cache.Cache
 	session   uint64
-	maxIndex  []uint64                               // by company: the greatest index that an answer told of
-	running   map[requestID][]func(*message.Message) // who else waits for the answer of a request under way
-	tried     map[requestID]bool                     // requests that might be absorbed: whether they were
-	releasing []pendingRelease                       // leases that go when what is dirty is written back
-	syncing   []pendingSync                          // cells that are being written back for somebody
-	released  map[message.CompanyID]map[uint64]bool  // tokens given back: what they covered cannot be lost any more
+	maxIndex  []uint64                               // by company: the highest log index in any reply
+	running   map[requestID][]func(*message.Message) // duplicates that wait for the reply to a running request
+	tried     map[requestID]bool                     // requests that could be cached, and whether they were
+	releasing []pendingRelease                       // leases to release once their dirty data is written back
+	syncing   []pendingSync                          // syncs that wait for a write-back
+	released  map[message.CompanyID]map[uint64]bool  // tokens of released leases, whose writes must not be lost any more
 	ticked    time.Duration                          // when tick was last called
 	ticks     int
 }
 
-// asked is the name of a request.
+// requestID identifies a request across its retries.
 type requestID struct {
 	client message.ClientID
 	seq    uint64
@@ -43,10 +44,10 @@ type pendingRelease struct {
 
 type pendingSync struct {
 	x     *cell
-	began int64 // moment
+	began int64 // stamp
 }
 
-// leased is the lease's side of the node, made when it first asks for one.
+// leaseHolder returns the node's holder, creating it on first use.
 func (n *node) leaseHolder() *holder {
 	if n.holder == nil {
 		n.holder = &holder{n: n, cache: cache.New(1 << 20), session: n.session(), running: map[requestID][]func(*message.Message){},
@@ -55,17 +56,17 @@ func (n *node) leaseHolder() *holder {
 	return n.holder
 }
 
-// session grows with every start of the node's process.
+// session returns a number that increases with every start of the node's process.
 func (n *node) session() uint64 { return n.incarnation<<32 | n.starts }
 
-// die is the end of the process: what was absorbed and not written back is lost.
+// die handles the end of the process: cached writes that were not written back are lost.
 func (h *holder) die() {
 	for _, x := range h.n.w.shared {
 		h.recordLoss(x)
 	}
 }
 
-// clock is what the holder goes by: a planted bug has it stand still while the process does.
+// clock returns the holder's time. With a planted bug, it stops while the process is frozen.
 func (h *holder) clock() time.Duration {
 	if h.n.w.cfg.planted == leaseOutlivesClock {
 		return h.n.clock() - time.Duration(h.n.frozenFor*leaseClockRate)*time.Millisecond
@@ -82,7 +83,7 @@ func (h *holder) observeIndex(id message.CompanyID, a *message.Message) {
 	}
 }
 
-// take asks for a lease on the pages of a cell, or all of its block from there on.
+// requestLease requests a lease on a cell's page or, if all is set, on the rest of its block.
 func (n *node) requestLease(x *cell, exclusive, back, all bool, length uint64) {
 	h := n.leaseHolder()
 	m := message.New(message.LEASE)
@@ -111,7 +112,7 @@ func (n *node) requestLease(x *cell, exclusive, back, all bool, length uint64) {
 	})
 }
 
-// settle writes back what is dirty where another lease is asked for (CACHE9).
+// flushForLease writes back the dirty data in the range of a new lease request (CACHE9).
 func (h *holder) flushForLease(q *cache.Question, try int, then func(ready bool)) {
 	pieces, ready := h.cache.Asked(q)
 	if len(pieces) > 0 {
@@ -125,7 +126,7 @@ func (h *holder) flushForLease(q *cache.Question, try int, then func(ready bool)
 	h.n.later(10, func() { h.flushForLease(q, try+1, then) })
 }
 
-// lease sends the LEASE, and takes what is granted into use.
+// lease sends the LEASE request, and starts using the lease if it is granted.
 func (h *holder) lease(x *cell, m *message.Message, mode string, q *cache.Question) {
 	n, w := h.n, h.n.w
 	back := m.Flags&message.WriteBack != 0
@@ -156,7 +157,7 @@ func (h *holder) lease(x *cell, m *message.Message, mode string, q *cache.Questi
 	})
 }
 
-// exclusive checks that nobody else uses a lease that excludes the one that is now used (SIM10).
+// checkLeaseExclusion checks that no other node uses a lease that conflicts with l (SIM10).
 func (w *world) checkLeaseExclusion(n *node, l message.Lease) {
 	for _, o := range w.nodes {
 		if o == n || o.holder == nil {
@@ -170,7 +171,7 @@ func (w *world) checkLeaseExclusion(n *node, l message.Lease) {
 	}
 }
 
-// ask is a request of a client on a cell that the node may have leases of.
+// handle serves a client's request for a cell that the node may hold a lease on.
 func (h *holder) handle(x *cell, m *message.Message, back bool, reply func(*message.Message)) {
 	if m.Op == message.READ {
 		h.read(x, m, reply)
@@ -225,8 +226,8 @@ func (h *holder) read(x *cell, m *message.Message, reply func(*message.Message))
 	})
 }
 
-// copyOf reads from the copy. The process may be stopped between copying the bytes and looking at the clock: then the
-// rest is done later.
+// readCached reads from the cache. The read may be paused between copying the bytes and checking the clock, and then finishes
+// later.
 func (h *holder) readCached(m *message.Message, end func(*message.Message)) {
 	w, n := h.n.w, h.n
 	data := make([]byte, 8)
@@ -245,7 +246,7 @@ func (h *holder) readCached(m *message.Message, end func(*message.Message)) {
 	}
 	pause := w.has(Pause) && w.oneIn(3)
 	if pause && w.oneIn(2) {
-		n.freeze(1 + w.rng.Int64N(400)) // all of the process
+		n.freeze(1 + w.rng.Int64N(400)) // the whole process
 	}
 	if w.cfg.planted == noClockCheck {
 		finish(h.cache.Read(m.Address, txn, data, func() time.Duration { return h.ticked }))
@@ -271,7 +272,7 @@ func (h *holder) readCached(m *message.Message, end func(*message.Message)) {
 	})
 }
 
-// fill brings the bytes of a cell's block that lie in its page.
+// fill loads the part of a cell's block that is in the cell's page.
 func (h *holder) fill(x *cell, end func()) {
 	f, ok := h.cache.Want(x.at, 8)
 	if !ok {
@@ -294,17 +295,17 @@ func (h *holder) fill(x *cell, end func()) {
 	})
 }
 
-// gives is REVOKE: when the lease is not used any more, and never will be, gone is called (LEASE15).
+// onRevoke handles REVOKE. It calls gone once the lease is no longer used and never will be (LEASE15).
 func (n *node) onRevoke(l message.Lease, gone func()) {
 	if n.holder == nil {
-		n.leaseHolder() // remembers the token
+		n.leaseHolder() // a holder is needed to remember the revoked token
 	}
 	n.holder.relinquish(l, gone)
 }
 
 func (h *holder) relinquish(l message.Lease, gone func()) {
 	if h.n.w.cfg.planted == revokeDrops {
-		h.cache.Abandon(l) // and says nothing
+		h.cache.Abandon(l) // without reporting the loss
 	}
 	pieces := h.cache.Revoke(l)
 	if h.n.w.cfg.planted == flushAfterRevoke {
@@ -317,7 +318,7 @@ func (h *holder) relinquish(l message.Lease, gone func()) {
 	h.finishPending()
 }
 
-// leave lets go what is not dirty any more.
+// finishPending completes the releases and syncs whose data is no longer dirty.
 func (h *holder) finishPending() {
 	kept := h.releasing[:0]
 	var out []pendingRelease
@@ -342,7 +343,7 @@ func (h *holder) finishPending() {
 	}
 }
 
-// given remembers what was given back while it stood.
+// recordReleased remembers a lease that was released before the log ended it.
 func (h *holder) recordReleased(l message.Lease) {
 	if h.n.w.groups[l.Company].endedTokens[l.Token] {
 		return
@@ -353,7 +354,7 @@ func (h *holder) recordReleased(l message.Lease) {
 	h.released[l.Company][l.Token] = true
 }
 
-// sync writes back what is absorbed of a cell, for a client that wants to be sure of it.
+// sync writes back a cell's cached writes at a client's request.
 func (h *holder) sync(x *cell) {
 	s := pendingSync{x, h.n.w.stamp()}
 	if h.n.w.cfg.planted == eagerSync {
@@ -365,7 +366,7 @@ func (h *holder) sync(x *cell) {
 	h.finishPending()
 }
 
-// synced is the answer to a sync: what was absorbed before it is in the log, or its loss is said (SIM11).
+// synced acknowledges a sync. Every write cached before it must be in the log or reported lost (SIM11).
 func (h *holder) synced(s pendingSync) {
 	w := h.n.w
 	w.count(statSynced)
@@ -376,7 +377,7 @@ func (h *holder) synced(s pendingSync) {
 	}
 }
 
-// release gives a lease back unasked.
+// release releases a lease voluntarily.
 func (h *holder) release(l message.Lease) {
 	h.relinquish(l, func() {
 		q := message.New(message.RELEASE)
@@ -385,20 +386,20 @@ func (h *holder) release(l message.Lease) {
 	})
 }
 
-// releaseAll gives back what is held.
+// releaseAll releases all of the node's leases.
 func (h *holder) releaseAll() {
 	for _, l := range h.cache.Held(h.clock()) {
 		h.release(l)
 	}
 }
 
-// tick ends what is over and writes back what should be.
+// tick expires leases and starts the write-backs that are due.
 func (h *holder) tick() {
 	now := h.clock()
 	h.ticked = now
 	h.flush(slices.Concat(h.cache.Expire(now), h.cache.NextFlush(now)), func(bool) {})
 	h.finishPending()
-	if h.ticks++; h.ticks%16 == 0 { // it costs more than all else here
+	if h.ticks++; h.ticks%16 == 0 { // the check is the most expensive part of a tick
 		if err := h.cache.Check(); err != nil {
 			h.n.w.fail("SIM10", "", "node %s: %v", h.n.id, err)
 		}

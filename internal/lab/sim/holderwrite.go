@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// absorb keeps a write in the copy, or has it go through the log.
+// absorb caches a write if possible, and otherwise writes it through to the log.
 func (h *holder) absorb(x *cell, m *message.Message, end func(*message.Message)) {
 	try := func() bool {
 		token := h.tokenOf(x)
@@ -25,7 +25,7 @@ func (h *holder) absorb(x *cell, m *message.Message, end func(*message.Message))
 		h.flush(h.cache.Flush(x.at, 8), func(all bool) {
 			if all {
 				end(h.absorbedAnswer(m))
-			} // nobody knows, otherwise
+			} // otherwise the outcome is unknown, so do not reply
 		})
 		return true
 	}
@@ -45,7 +45,7 @@ func (h *holder) absorbedAnswer(m *message.Message) *message.Message {
 	return a
 }
 
-// through has a write done by the log under the lease's token, and then changes the copy.
+// writeThrough sends a write to the log with the lease's token, and then updates the cache.
 func (h *holder) writeThrough(x *cell, m *message.Message, end func(*message.Message)) {
 	h.begin(m, 0, func(u *cache.Write, pieces []cache.Piece) {
 		if u == nil {
@@ -82,7 +82,7 @@ func (h *holder) writeThrough(x *cell, m *message.Message, end func(*message.Mes
 	})
 }
 
-// begin is cache.Begin, again where it has to wait.
+// begin calls cache.Begin, and retries while it has to wait.
 func (h *holder) begin(m *message.Message, try int, then func(*cache.Write, []cache.Piece)) {
 	u, pieces, wait := h.cache.Begin(m.Address, 8, h.clock())
 	if wait && try < 20 {
@@ -92,7 +92,7 @@ func (h *holder) begin(m *message.Message, try int, then func(*cache.Write, []ca
 	then(u, pieces)
 }
 
-// end tells the cache what became of a write.
+// end reports a write's outcome to the cache.
 func (h *holder) end(u *cache.Write, m, a *message.Message, sent bool, before uint64) {
 	outcome, bytes := cache.Written, []byte(nil)
 	switch {
@@ -105,7 +105,7 @@ func (h *holder) end(u *cache.Write, m, a *message.Message, sent bool, before ui
 	case a.Status == message.TooOld && h.n.w.cfg.planted != tooOldRefused:
 		outcome = cache.Unknown
 	case a.Status != message.Done || a.Index <= before:
-		outcome = cache.Refused // an answer that was kept: what the copy holds may be newer
+		outcome = cache.Refused // an error, or a stored reply to a duplicate: the cache may hold newer data
 	default:
 		bytes = resultBytes(m, a)
 	}
@@ -118,7 +118,7 @@ func (h *holder) end(u *cache.Write, m, a *message.Message, sent bool, before ui
 	h.finishPending()
 }
 
-// left is what an operation that was done has left at its address.
+// resultBytes returns the bytes that a successful operation left at its address.
 func resultBytes(m, a *message.Message) []byte {
 	switch {
 	case m.Op == message.WRITE:
@@ -131,7 +131,7 @@ func resultBytes(m, a *message.Message) []byte {
 	return binary.LittleEndian.AppendUint64(nil, a.Value)
 }
 
-// flush writes pieces back, and says whether all were.
+// flush writes pieces back, and tells end whether all succeeded.
 func (h *holder) flush(pieces []cache.Piece, end func(all bool)) {
 	open, all := len(pieces), true
 	if open == 0 {

@@ -6,17 +6,18 @@ import (
 	"dmalloc/message"
 )
 
-// doubt is an answer to a reading that waits for transactions: what package client does in certain.
+// resolveRead handles the reply to a read that met prepared transactions, as package client does.
 func (c *call) resolveRead(from message.NodeID, a *message.Message) {
 	doubts, err := message.ParseDoubts(a.Data[a.Size:])
 	if err != nil {
 		c.s.w.fail("SIM9", aboutBank, "%v", err)
 	}
-	c.try++ // nothing else is asked meanwhile
+	c.try++ // cancels the attempt's timeout, so that no retry runs meanwhile
 	c.askHomes(from, a, doubts)
 }
 
-// ask asks the homes of the transactions. If none has committed, what was read is right; if one has, that is done first.
+// askHomes asks each transaction's home for its outcome. If none has committed, the value read is correct. If one has, askHomes
+// commits its prepared part and reads again.
 func (c *call) askHomes(from message.NodeID, a *message.Message, doubts []message.Doubt) {
 	w := c.s.w
 	for len(doubts) > 0 && slices.Contains(c.ended, doubts[0].Txn) {

@@ -6,17 +6,17 @@ import (
 )
 
 const (
-	minStall  = 30 // for which a process stands still before it notices
-	lateSlack = 60 // what the ways to the log take, and a gap that is not noticed
+	minStall  = 30 // a process notices a stall that is longer than this
+	lateSlack = 60 // allows for the latency to the log, and for an unnoticed stall
 )
 
-// asking is a user's request: when it began, and when its user gave it up; 0 while that waits.
+// requestTimes holds when a user's request began and when the user abandoned it; gaveUp is 0 until then.
 type requestTimes struct{ began, gaveUp int64 }
 
-// lateness knows what users have given up, to see that it is not done over newer things (SIM13). It is nil in histories in
-// which messages may take long, deposed leaders bring their entries into the log, or requests go through holders: there a
-// request may be late although no process stood still. So it may where entries come twice and companies are held: the first may be
-// refused for the hold, and the second not.
+// lateTracker tracks abandoned requests, to check that none is applied after newer ones (SIM13). It is nil if a request can be late
+// without a stalled process: with long message delays, entries from deposed leaders, or requests through lease holders. The same
+// applies to duplicated entries combined with snapshots, because the first copy may be refused during a hold and the second
+// accepted.
 type lateTracker map[requestID]*requestTimes
 
 func newLateTracker(f Faults) lateTracker {
@@ -26,21 +26,22 @@ func newLateTracker(f Faults) lateTracker {
 	return lateTracker{}
 }
 
-// begins notes a request of a user.
+// begins records the start of a user's request.
 func (l lateTracker) begins(m *message.Message, now int64) {
 	if l != nil && m.Op.Logged() {
 		l[requestID{m.Client, m.Seq}] = &requestTimes{began: now}
 	}
 }
 
-// givenUp notes that its user does not wait any more.
+// givenUp records that the user has abandoned the request.
 func (l lateTracker) givenUp(m *message.Message, now int64) {
 	if x := l[requestID{m.Client, m.Seq}]; x != nil {
 		x.gaveUp = now
 	}
 }
 
-// inTime checks an entry when it is first applied: nothing in it was given up before something began that is done already.
+// checkNotLate checks an entry when it is first applied. None of its requests may have been abandoned before an already applied
+// request began.
 func (g *group) checkNotLate(index uint64, b *message.Batch, a *company.Applied) {
 	for i, m := range b.Messages {
 		x := g.w.late[requestID{m.Client, m.Seq}]
@@ -54,7 +55,8 @@ func (g *group) checkNotLate(index uint64, b *message.Batch, a *company.Applied)
 	}
 }
 
-// ask brings a request to a node. If the node stands still while the request waits there, it is refused: it may be late.
+// sendRequest delivers a request to a node. If the node stalls while a logged request waits there, it refuses the request, which
+// may have been abandoned.
 func (w *world) sendRequest(to message.NodeID, m *message.Message, reply func(*message.Message), do func(n *node)) (twice bool) {
 	n := w.nodes[to]
 	return w.transmit(func() {

@@ -2,7 +2,8 @@ package sim
 
 import "dmalloc/message"
 
-// lend has a node take a lease on a cell, or give one back, or sync the cell, and goes on with that cell.
+// useLease has a node take a lease on a cell, release its leases, or sync the cell. After a lease request, the client's next
+// operations use that cell.
 func (c *client) useLease() {
 	w := c.w
 	x := w.shared[w.rng.IntN(len(w.shared))]
@@ -42,7 +43,7 @@ func (c *client) useLease() {
 	})
 }
 
-// near is do for a cell: the node that has a lease of it, as far as the client knows, is asked first.
+// doViaHolder is like do for a cell, but usually asks the cell's presumed lease holder first.
 func (s *session) doViaHolder(x *cell, company message.CompanyID, m *message.Message, timeout int64, end func(*message.Message, bool)) {
 	w := s.w
 	c := s.newCall(company, m, timeout, end)
@@ -57,14 +58,14 @@ func (s *session) doViaHolder(x *cell, company message.CompanyID, m *message.Mes
 	c.attempt(s.leader(company))
 }
 
-// forward has a message of another client done under its number.
+// forward sends another client's request under that client's ID and sequence number.
 func (s *session) forward(company message.CompanyID, m *message.Message, timeout int64, end func(*message.Message, bool)) {
 	c := &call{s: s, company: company, m: m, until: s.w.now + timeout, turn: s.w.rng.IntN(8), foreign: true, end: end}
 	c.attempt(s.leader(company))
 }
 
-// askHolder is an attempt at a holder. A write that it may have absorbed is asked of it alone: elsewhere it could be
-// done a second time.
+// askHolder makes an attempt at a lease holder. A write that the holder may have cached is retried only there, because elsewhere it
+// could be applied a second time.
 func (c *call) askHolder() {
 	w, h := c.s.w, c.via
 	to, x, m, try, back := h.n.id, c.x, c.m, c.try, c.mayCache
@@ -73,7 +74,7 @@ func (c *call) askHolder() {
 	}
 	reply := func(a *message.Message) { w.transmit(func() { c.onReply(to, try, a) }) }
 	w.sendTo(to, func(n *node) {
-		if n.holder == h { // in the session in which the lease was
+		if n.holder == h { // the process has not restarted since
 			h.handle(x, m, back, reply)
 		}
 	})
@@ -89,7 +90,7 @@ func (c *call) askHolder() {
 	})
 }
 
-// leader is who is believed to lead a company.
+// leader returns the presumed leader of a company.
 func (s *session) leader(id message.CompanyID) message.NodeID {
 	for len(s.leaders) <= int(id) {
 		s.leaders = append(s.leaders, message.NoNode)

@@ -8,16 +8,15 @@ import (
 	"dmalloc/message"
 )
 
-// pace is how much faster than the simulation's time the clocks go that leases live by, so that many leases live
-// and die in a history.
+// leaseClockRate is how much faster than simulated time the lease clocks run, so that many leases start and end in one history.
 const leaseClockRate = 4
 
-// clock is the node's CLOCK_BOOTTIME: it goes on while the process does not, and is wrong by as much as is allowed.
+// clock returns the node's CLOCK_BOOTTIME. It keeps running while the process is frozen, and drifts within the allowed bound.
 func (n *node) clock() time.Duration {
 	return time.Duration(n.w.now*leaseClockRate*(10_000+n.drift)) * (time.Millisecond / 10_000)
 }
 
-// driftOf is by how many hundredths of a percent a node's clock goes wrong.
+// driftOf returns a node's clock drift in hundredths of a percent.
 func (w *world) driftOf(id message.NodeID) int64 {
 	if w.faults&Drift == 0 {
 		return 0
@@ -25,7 +24,7 @@ func (w *world) driftOf(id message.NodeID) int64 {
 	return int64((w.cfg.Seed*31+uint64(id)*77)%201) - 100
 }
 
-// watches feeds the watch with what an entry did: what package lessor does around lease.Watch.
+// updateLeaseWatch passes an entry's lease events to the watch, as package lessor does around lease.Watch.
 func (o *owner) updateLeaseWatch(a *company.Applied) {
 	if len(a.Leases) == 0 && a.Term == 0 {
 		return
@@ -49,7 +48,7 @@ func (o *owner) updateLeaseWatch(a *company.Applied) {
 	o.scheduleExpiry()
 }
 
-// hasten is a planted bug: who comes to lead believes that the time of what it found is over.
+// expireEarly implements a planted bug: a new leader treats the leases that it inherits as expired.
 func (o *owner) expireEarly(all []lease.Lease) {
 	if o.g.w.cfg.planted == hastyLeader && o.leading {
 		for _, l := range all {
@@ -58,7 +57,7 @@ func (o *owner) expireEarly(all []lease.Lease) {
 	}
 }
 
-// alarm looks at the leases again when the next one is over.
+// scheduleExpiry sets a timer for the next lease that expires.
 func (o *owner) scheduleExpiry() {
 	next, ok := o.watch.Next(o.n.clock())
 	if !ok {
@@ -75,7 +74,7 @@ func (o *owner) scheduleExpiry() {
 	})
 }
 
-// ripen has the log end what is over.
+// expireDue proposes EXPIRE for the leases that are over.
 func (o *owner) expireDue() {
 	if !o.leading || o.heap == nil {
 		return
@@ -95,7 +94,7 @@ func expiry(id message.CompanyID, term, token uint64) *message.Message {
 	return m
 }
 
-// contend asks the holders of leases that stand in somebody's way to give them back.
+// revokeBlocking asks the holders of leases that block a request to release them.
 func (o *owner) revokeBlocking(tokens []uint64) {
 	if !o.leading || len(tokens) == 0 {
 		return
@@ -105,7 +104,7 @@ func (o *owner) revokeBlocking(tokens []uint64) {
 	}
 }
 
-// inTheWay are the leases for which a READ was refused.
+// blockingLeases returns the leases that caused a READ to be refused.
 func (o *owner) blockingLeases(m *message.Message) (tokens []uint64) {
 	page := uint64(m.Address-o.g.id.Base()) / message.PageSize
 	for _, l := range o.heap.AllLeases() {
@@ -135,8 +134,8 @@ func (o *owner) revoke(l lease.Lease) {
 	})
 }
 
-// strays are what a leader that was deposed has decided by a clock that went wrong, and which reaches the log late:
-// that all leases are over. Its term is all that tells them from what is right (LEASE4).
+// proposeStaleExpiries models a deposed leader whose clock is wrong. It expires all leases, and the entry reaches the log late.
+// Only the term distinguishes these expiries from valid ones (LEASE4).
 func (o *owner) proposeStaleExpiries(term uint64) {
 	w, g := o.g.w, o.g
 	if o.heap == nil || !w.has(Deposed) || !w.has(Leases) {

@@ -9,15 +9,15 @@ import (
 	"dmalloc/internal/core/watch"
 )
 
-// draft is a copy of a document as a device has it. It is a value: what changes it returns another one.
+// localCopy is a device's copy of a document. It is immutable: a method that changes it returns a new copy.
 type localCopy interface {
 	shown() *document.Document
 	edit(next *document.Document) localCopy
-	// send is what the cluster is to be asked for: the same until it has answered; nil if there is nothing.
+	// send returns the edit to send, which stays the same until it is answered, or nil if there is none.
 	send() (localCopy, *document.Edit)
 	answered(id string, rev uint64, r *document.Report) localCopy
 	heard(e *watch.Event, s *document.Stored) localCopy
-	rev() uint64 // that it has; 0: none, or it cannot be relied on
+	rev() uint64 // 0 if it has no revision, or an unreliable one
 	settled() bool
 	needsFullRead() bool // it needs the whole document
 }
@@ -29,13 +29,13 @@ func newLocalCopy(w *world, seeded bool) localCopy {
 	return &offlineCopy{w, offline.New(documentID)}
 }
 
-// draw gives ids that nobody else has.
+// newID returns a unique ID with the given prefix.
 func (w *world) newID(kind string) string {
 	w.doc.ids++
 	return kind + strconv.Itoa(w.doc.ids)
 }
 
-// filed is a copy as package offline keeps it.
+// offlineCopy implements localCopy with package offline.
 type offlineCopy struct {
 	w *world
 	c *offline.Copy
@@ -88,15 +88,15 @@ func (p *offlineCopy) heard(e *watch.Event, s *document.Stored) localCopy {
 	return p.do(x)
 }
 
-// based is a copy as people keep it who use Commit, Rebase and MarkSynced: one set of changes is under way, and what was changed since
-// then stands on it.
+// rebasedCopy implements localCopy as an application would with Commit, Rebase and MarkSynced. One change set is in flight, and
+// later changes are based on it.
 type rebasedCopy struct {
 	w        *world
 	d        *document.Document
 	seen     uint64
 	sent     *document.Edit
-	included bool   // what was sent is in what was heard
-	ackedRev uint64 // the version that has it, once it is answered
+	included bool   // a received revision includes the sent edit
+	ackedRev uint64 // the version that includes the sent edit, once it is acknowledged
 }
 
 func (p *rebasedCopy) shown() *document.Document { return p.d }

@@ -7,8 +7,8 @@ import (
 	"dmalloc/message"
 )
 
-// mallocing is an allocation on its way: package client's Malloc. Only a definite refusal moves it to another
-// company.
+// mallocCall is an allocation in progress, modeled on package client's Malloc. It moves to another company only if it certainly had
+// no effect at the previous one.
 type mallocCall struct {
 	c       *client
 	s       *session
@@ -16,37 +16,37 @@ type mallocCall struct {
 	tried   []message.CompanyID
 	try     int
 	until   int64
-	unknown bool // something was asked whose outcome nobody knows
-	retry   bool // the picture of the room was wrong, so a new try makes sense
+	unknown bool // a request has an unknown outcome
+	retry   bool // the estimate of free space was wrong, so another try may succeed
 	end     func(a *allocation)
 
-	// Of one that spans companies.
+	// For an allocation that spans companies.
 	txn    message.Txn
 	blocks []message.Block
 }
 
-// holding is an allocation as its user knows it.
+// allocation is a client's record of an allocation.
 type allocation struct {
-	name          string // in the story
+	name          string // for the story
 	size          uint64
 	at            message.Addr
 	blocks        []message.Block
 	txn           message.Txn
-	shared        bool // its bytes are cells
-	freeRequested bool // its user asked that it be freed
-	freed         bool // and was told that it is
+	shared        bool // it holds cells, or is otherwise not one client's own
+	freeRequested bool // the client has asked to free it
+	freed         bool // the free was acknowledged
 	edges         [2]edgeWord
 }
 
-// ends is what its user wrote to the first and the last 8 bytes.
+// edgeWord is what a client wrote to the first or last 8 bytes of its allocation.
 type edgeWord struct {
 	value   uint64
-	tried   []uint64 // all that it wrote
-	maybe   []uint64 // of it, with an unknown outcome
+	tried   []uint64 // every value that it tried to write
+	maybe   []uint64 // those with an unknown outcome
 	written bool
 }
 
-// malloc allocates; end gets nil where there is nothing, or nobody knows.
+// malloc allocates size bytes. It passes nil to end if the allocation failed or its outcome is unknown.
 func (c *client) malloc(size uint64, timeout int64, end func(*allocation)) *mallocCall {
 	m := &mallocCall{c: c, s: c.s, size: size, until: c.w.now + timeout, end: end}
 	m.next()
@@ -62,7 +62,7 @@ func (m *mallocCall) finish(h *allocation) {
 	m.end(h)
 }
 
-// next asks the company with the most room that was not asked yet.
+// next tries the company with the most free space among those not tried yet.
 func (m *mallocCall) next() {
 	if m.s.closed {
 		return
@@ -94,7 +94,7 @@ func (m *mallocCall) next() {
 	})
 }
 
-// survey asks how much room there is, before the bytes are spread over several companies.
+// refreshFreeSpace updates the estimates of free space before the allocation is spread over several companies.
 func (m *mallocCall) refreshFreeSpace() {
 	m.c.w.after(m.c.w.delay(), func() {
 		if m.s.closed {
@@ -123,7 +123,7 @@ func (m *mallocCall) refreshFreeSpace() {
 func (m *mallocCall) span() {
 	m.blocks = m.c.spread(m.size)
 	if len(m.blocks) < 2 {
-		m.finish(nil) // there is not so much, or the picture of the room was wrong
+		m.finish(nil) // not enough space, or the estimates were wrong
 		return
 	}
 	seq, _ := m.s.begin()
@@ -165,7 +165,7 @@ func (m *mallocCall) commit() {
 			m.c.freeSpace[home.Company] = a.Value
 			m.retry = true
 			m.abort()
-		case a != nil && a.Status != message.Aborted: // an owner may have ended what took so long
+		case a != nil && a.Status != message.Aborted: // an owner may have aborted a slow transaction
 			m.c.w.fail("SIM9", m.c.w.companyName(home.Company), "the COMMIT of %s failed with %s: %s", m.txn, a.Status, a.Text)
 		default:
 			m.abort()
@@ -173,14 +173,14 @@ func (m *mallocCall) commit() {
 	})
 }
 
-// abort gives the transaction up, first at its home. It may turn out to be committed.
+// abort aborts the transaction, first at its home. It may turn out to have committed.
 func (m *mallocCall) abort() {
 	q := message.New(message.OUTCOME)
 	q.Txn = m.txn
 	m.s.do(m.blocks[0].Company, q, 400, func(a *message.Message, _ bool) {
 		switch {
 		case a == nil || a.Status != message.Done:
-			m.unknown = true // the owners will ask
+			m.unknown = true // the owners will resolve it
 		case a.Value == 1 && m.c.w.cfg.planted != abortCommitted:
 			m.confirm(a)
 			return
@@ -202,7 +202,7 @@ func (m *mallocCall) abort() {
 	})
 }
 
-// confirm makes the reservations parts. A CONFIRM that is lost is the owners' to repeat.
+// confirm turns the reservations into parts of the allocation. If a CONFIRM is lost, the owners repeat it.
 func (m *mallocCall) confirm(a *message.Message) {
 	m.c.w.count(statSpanCommitted)
 	h := &allocation{size: m.size, at: a.Address, blocks: a.Blocks, txn: m.txn}
@@ -223,7 +223,7 @@ func (m *mallocCall) confirm(a *message.Message) {
 	}
 }
 
-// roomiest picks the company believed to have most room.
+// mostFree returns the company with the most estimated free space, if size fits there.
 func (c *client) mostFree(size uint64, except []message.CompanyID) (best message.CompanyID, found bool) {
 	for id := message.CompanyID(1); int(id) < len(c.freeSpace); id++ {
 		if c.freeSpace[id] >= size && !slices.Contains(except, id) && (!found || c.freeSpace[id] > c.freeSpace[best]) {
@@ -237,7 +237,7 @@ func (c *client) debit(id message.CompanyID, size uint64) {
 	c.freeSpace[id] -= min(c.freeSpace[id], block.Footprint(size))
 }
 
-// spread divides a size over the companies: whole pages, the roomiest first, as few as possible.
+// spread divides size among as few companies as possible, in whole pages, starting with the one that has the most free space.
 func (c *client) spread(size uint64) (blocks []message.Block) {
 	order := make([]message.CompanyID, 0, len(c.freeSpace))
 	for id := 1; id < len(c.freeSpace); id++ {
@@ -258,7 +258,7 @@ func (c *client) spread(size uint64) (blocks []message.Block) {
 	return blocks
 }
 
-// free gives an allocation back, all of it where nothing goes wrong.
+// free frees an allocation, including its parts in other companies unless a request fails.
 func (c *client) free(h *allocation, timeout int64, end func()) {
 	s := c.s
 	h.freeRequested = true

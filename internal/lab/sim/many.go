@@ -5,20 +5,20 @@ import (
 	"sync"
 )
 
-// Totals are of many histories.
+// Totals sums up many histories.
 type Totals struct {
 	Histories  int
 	Operations int
 	Unknown    int
 	Events     int
 	Deeds      Deeds
-	Hash       uint64  // of all traces, in whatever order they were played
+	Hash       uint64  // combines all trace hashes, independent of their order
 	Failed     *Result // the failure with the smallest seed among those played, shrunk; nil if all pass
 }
 
-// Many plays n histories from a seed on, on so many goroutines, which it waits for. It ends at the first
-// failure, and at the context's end with its error. progress, if there is one, is told the totals so far,
-// now and then and one call at a time.
+// Many plays n histories with consecutive seeds, on the given number of goroutines, and waits for them. It stops at the first
+// failure, or when ctx ends, and then returns the context's error if there is one. If progress is not nil, it is called
+// periodically with the totals so far, never concurrently.
 func Many(ctx context.Context, from, n uint64, workers int, progress func(Totals)) (Totals, error) {
 	return many(ctx, Config{}, from, n, workers, progress)
 }
@@ -30,7 +30,7 @@ func many(ctx context.Context, base Config, from, n uint64, workers int, progres
 		mu    sync.Mutex
 		wg    sync.WaitGroup
 		total Totals
-		next  uint64 // how many were begun
+		next  uint64 // number of histories started
 	)
 	take := func() (uint64, bool) {
 		mu.Lock()

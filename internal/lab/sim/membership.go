@@ -10,15 +10,15 @@ import (
 )
 
 const (
-	suspectAfter = 30  // milliseconds without a sign of life: nothing is removed
-	deadAfter    = 60  // believed dead
-	replaceAfter = 300 // others take its place
+	suspectAfter = 30  // milliseconds of silence after which membership changes wait
+	deadAfter    = 60  // the node is considered dead
+	replaceAfter = 300 // its replicas are reassigned
 )
 
-// growing says whether nodes come, go, or are replaced in this history.
+// dynamicMembership reports whether nodes join, leave or are replaced in this history.
 func (w *world) dynamicMembership() bool { return w.faults&(Join|Leave|Replace) != 0 }
 
-// silent is for how long a node has given no sign of life.
+// silentFor returns how long a node has been down.
 func (n *node) silentFor() int64 {
 	if n.up {
 		return 0
@@ -26,7 +26,7 @@ func (n *node) silentFor() int64 {
 	return n.w.now - n.downAt
 }
 
-// grown makes the nodes and companies that are new in the directory.
+// syncWithDirectory creates the nodes and companies that are new in the directory.
 func (w *world) syncWithDirectory() {
 	d := w.directory()
 	for len(w.nodes) < len(d.Nodes) {
@@ -37,8 +37,8 @@ func (w *world) syncWithDirectory() {
 	}
 	for i := len(w.groups); i < len(d.Companies); i++ {
 		c := d.Companies[i]
-		c.Capacity = 0 // its own log sets it
-		c.Owners = nil // of those, some may have come in the same entry
+		c.Capacity = 0 // set by an entry in the company's own log
+		c.Owners = nil // start from the founders; other owners may have been added in the same entry
 		for _, f := range c.Founders {
 			c.Owners = append(c.Owners, message.Owner{Node: f.Node, Replica: f.Replica})
 		}
@@ -46,7 +46,7 @@ func (w *world) syncWithDirectory() {
 		w.groups = append(w.groups, g)
 		w.count(statCompanyCreated)
 		for k, o := range g.owners {
-			if o.n.incarnation != c.Founders[k].Incarnation { // its disk is lost, and whoever planned this did not know yet
+			if o.n.incarnation != c.Founders[k].Incarnation { // its disk was lost before the planner knew
 				o.lost = true
 			} else if o.n.up {
 				o.start()
@@ -55,14 +55,14 @@ func (w *world) syncWithDirectory() {
 	}
 }
 
-// join takes another node in.
+// join admits a new node.
 func (w *world) join() {
 	w.lastNodeKey++
 	m := message.New(message.ADMIT)
 	m.Data = message.JSON(message.Node{Key: w.lastNodeKey, Address: "there"})
 	w.admin.do(0, m, noTimeout, func(a *message.Message, _ bool) {
 		if a.Status == message.NoSuchNode {
-			return // it was dismissed, and has left, before anybody heard that it had been admitted
+			return // it was removed, and has left, before the admission was acknowledged
 		}
 		if a.Status != message.Done {
 			w.fail("SIM9", "", "the directory rejected a joining node: %s", a.Text)
@@ -77,7 +77,7 @@ func (w *world) join() {
 	})
 }
 
-// dismiss has a node leave, if enough stay.
+// removeNode asks the directory to remove a node, if enough nodes remain.
 func (w *world) removeNode(n *node) {
 	if w.removingNode {
 		return
@@ -103,10 +103,10 @@ func (w *world) removeNode(n *node) {
 	})
 }
 
-// gone says whether the directory has said that the node is gone for good.
+// gone reports whether the directory says that the node has left permanently.
 func (n *node) gone() bool { return n.w.directory().Nodes[n.id].Gone }
 
-// leaves ends a process that the directory needs no more.
+// exit stops a node that the directory no longer needs.
 func (n *node) exit() {
 	if n.up {
 		n.w.count(statNodeLeft)
@@ -118,7 +118,7 @@ func (n *node) exit() {
 	}
 }
 
-// plans has the directory's leader propose the next change.
+// proposeChange has the directory's leader propose the next change of the cluster's layout.
 func (n *node) proposeChange(o *owner) {
 	w := n.w
 	if !w.dynamicMembership() || n.planning {
@@ -156,7 +156,7 @@ func (n *node) proposeChange(o *owner) {
 	})
 }
 
-// next is ring.Next, of which the last answer is remembered: it is asked far more often than the directory changes.
+// nextChange is ring.Next with its last result cached, because it is called far more often than the directory changes.
 func (w *world) nextChange(d *message.Directory, dead uint64) ring.Change {
 	if w.nextOf != d || w.nextDead != dead {
 		w.nextOf, w.nextDead = d, dead
@@ -165,7 +165,7 @@ func (w *world) nextChange(d *message.Directory, dead uint64) ring.Change {
 	return w.nextIs
 }
 
-// sizes brings a company's capacity to what the directory says.
+// updateCapacity proposes the capacity that the directory gives the company, if it differs.
 func (o *owner) updateCapacity() {
 	c := o.n.dir.Company(o.g.id)
 	if !o.g.w.dynamicMembership() || c == nil || o.heap.Sized(c.Capacity, directory.Latest) == o.heap.Status().Capacity {
@@ -176,7 +176,7 @@ func (o *owner) updateCapacity() {
 	o.handle(request{m, func(*message.Message) {}})
 }
 
-// members is what Raft has of a group.
+// members returns the group's Raft configuration.
 func (g *group) members() ring.Members {
 	m := ring.Members{Voting: map[uint64]message.NodeID{}, Joining: map[uint64]message.NodeID{}, Gone: map[uint64]bool{}, Lost: map[uint64]bool{}}
 	for _, o := range g.owners {
@@ -202,8 +202,8 @@ func (g *group) replica(id uint64) *owner {
 	return nil
 }
 
-// mend brings a company that is led here nearer to what the directory wants, by ring.NextStep. Each change of members is
-// an entry of Raft's, which the group stands for: it is there at once, if there is a majority.
+// reconcileMembers moves the configuration of a company that o leads toward the directory's, using ring.NextStep. In Raft each
+// configuration change is a log entry. Here it takes effect immediately if there is a quorum.
 func (o *owner) reconcileMembers() {
 	g, w := o.g, o.g.w
 	c := o.n.dir.Company(g.id)
@@ -255,7 +255,7 @@ func (g *group) dropLearner(replica uint64) {
 	g.learners = slices.DeleteFunc(g.learners, func(s ring.Step) bool { return s.Replica == replica })
 }
 
-// remove takes a replica out of Raft for ever. It is not told.
+// remove removes a replica from the group permanently, without notifying it.
 func (g *group) remove(replica uint64) {
 	g.dropLearner(replica)
 	g.gone = append(g.gone, replica)
@@ -280,13 +280,12 @@ func (g *group) remove(replica uint64) {
 	}
 }
 
-// follows says whether Raft sends the log to an owner.
+// follows reports whether Raft replicates the log to the owner.
 func (o *owner) follows() bool {
 	return o.voting || slices.ContainsFunc(o.g.learners, func(s ring.Step) bool { return s.Replica == o.replica })
 }
 
-// takeSeats starts the replicas that the directory gives this incarnation, and ends those that it does not list any
-// more.
+// applyAssignments starts the replicas that the directory assigns to this incarnation, and stops those that it no longer lists.
 func (n *node) applyAssignments() {
 	me := n.dir.Node(n.id)
 	if me.Incarnation != n.incarnation {
@@ -308,7 +307,7 @@ func (n *node) applyAssignments() {
 				continue
 			}
 			o := newOwner(n.w.groups[i], n, seat.Replica)
-			o.removed = slices.Contains(o.g.gone, o.replica) // before it came: the attempt was given up
+			o.removed = slices.Contains(o.g.gone, o.replica) // the move was abandoned before the replica started
 			o.g.owners = append(o.g.owners, o)
 			o.start()
 			n.w.say("", "node %s joins company %d as replica %d", n.id, i, seat.Replica)
@@ -316,8 +315,8 @@ func (n *node) applyAssignments() {
 	}
 }
 
-// over says whether an owner is none any more: its disk is lost, it was removed, or nobody counts it and the
-// directory has forgotten it, which its node may not know yet.
+// defunct reports whether an owner is no longer a replica: it lost its disk, it was removed, or neither Raft nor the directory
+// lists it. Its node may not know yet.
 func (o *owner) defunct() bool {
 	return o.lost || o.removed || !o.follows() && o.g.w.directory().Company(o.g.id).Owner(o.replica) == nil
 }

@@ -7,21 +7,21 @@ import (
 	"dmalloc/message"
 )
 
-const listPage = 2 // registers in a page
+const listPage = 2 // registers per page of a listing
 
-// mover changes the registers' members: fence, list, copy, done. It runs on a node whose directory leads;
-// two at once do no harm.
+// registerMover carries out a change of the registers' membership: fence the old replicas, list their registers, copy them, and
+// report completion. It runs on the directory's leader. Two concurrent movers are harmless.
 type registerMover struct {
 	n       *node
 	config  message.Registers
 	adopted []message.Member
 	rows    map[message.Member][]register.Entry
-	listed  []message.Member      // whose rows are there
-	copies  []*register.Operation // nil until the lists are there
+	listed  []message.Member      // members whose listing has arrived
+	copies  []*register.Operation // nil until enough listings have arrived
 	done    bool
 }
 
-// moveRegisters takes the next step of a change, if there is one.
+// moveRegisters advances the membership change in progress, if there is one.
 func (n *node) moveRegisters() {
 	c := n.dir.Registers
 	if len(c.Next) == 0 {
@@ -49,7 +49,7 @@ func (m *registerMover) step() {
 	m.finishIfCopied()
 }
 
-// hears brings an answer to a node.
+// deliver sends a reply to the node over the network.
 func (n *node) deliver(do func()) { n.w.sendTo(n.id, func(*node) { do() }) }
 
 func (m *registerMover) current() bool { return m.n.mover == m && !m.done }
@@ -77,7 +77,7 @@ func (m *registerMover) onAdopted(x message.Member, epoch uint64) {
 	}
 }
 
-// fenced says whether these are enough of the old replicas of each register that moves.
+// fenced reports whether some includes enough of the old replicas of each register that moves.
 func (m *registerMover) fenced(some []message.Member) bool {
 	if m.n.w.cfg.planted == skipFence {
 		return true
@@ -116,7 +116,7 @@ func (m *registerMover) list(x message.Member, rows []register.Entry) {
 	m.finishIfCopied()
 }
 
-// named are the registers that the lists name. They come in pages, as a node's do.
+// listedRegisters merges the listings, page by page as a real node does, and returns the registers in them.
 func (m *registerMover) listedRegisters() (all []message.RegisterID) {
 	lists := register.NewLists(m.listed...)
 	for {
@@ -146,7 +146,7 @@ func (m *registerMover) send(out []register.Request) {
 	}
 }
 
-// settle ends a change whose copies are made.
+// finishIfCopied completes the membership change once all copies are done.
 func (m *registerMover) finishIfCopied() {
 	if !m.current() || m.copies == nil || slices.ContainsFunc(m.copies, func(o *register.Operation) bool { return !o.Done() }) {
 		return

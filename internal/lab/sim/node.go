@@ -6,8 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// node is a process with its disk: the owners of its companies, a keeper of registers, and what it does
-// unasked.
+// node is a process and its disk: its replicas of companies, its register replica, and its background work.
 type node struct {
 	w           *world
 	id          message.NodeID
@@ -16,21 +15,21 @@ type node struct {
 	up          bool
 	frozen      bool
 	cutOff      bool
-	deferred    []func() // what came while it was frozen
-	owners      []*owner // also those that are over
+	deferred    []func() // events that arrived while it was frozen
+	owners      []*owner // including defunct ones
 	registers   *registerReplica
-	holder      *holder            // of leases; nil before the first
+	holder      *holder            // nil before its first lease
 	drift       int64              // of its clock, in hundredths of a percent
-	dir         *message.Directory // as this node knows it
-	self        *session           // what it asks others in its own name
+	dir         *message.Directory // this node's view
+	self        *session           // for the node's own requests
 	mover       *registerMover
-	run         int // how often it started or stopped
+	run         int // incremented at each start and stop
 	downAt      int64
 	frozenAt    int64
-	frozenFor   int64 // for how long it was frozen
-	stalls      int   // how often it noticed that it was
-	admitted    bool  // it was admitted, and its process has not started yet
-	planning    bool  // a change that it has planned is on its way to the directory
+	frozenFor   int64 // total time spent frozen
+	stalls      int   // how many stalls it has noticed
+	admitted    bool  // it was admitted, but its process has not started yet
+	planning    bool  // a change that it proposed is on its way to the directory
 	retiring    bool  // its disk is lost, and the directory does not know its new incarnation yet
 }
 
@@ -40,7 +39,7 @@ func newNode(w *world, id message.NodeID) *node {
 	return n
 }
 
-// awake does something now, or when the node thaws.
+// whenRunning calls do now, or when the node thaws.
 func (n *node) whenRunning(do func()) {
 	if n.frozen {
 		n.deferred = append(n.deferred, do)
@@ -49,7 +48,7 @@ func (n *node) whenRunning(do func()) {
 	do()
 }
 
-// reach has something happen at a node if it lives when the message comes there.
+// sendTo sends a message that runs do at a node, if the node is up when it arrives.
 func (w *world) sendTo(id message.NodeID, do func(n *node)) (twice bool) {
 	n := w.nodes[id]
 	return w.transmit(func() {
@@ -64,7 +63,7 @@ func (w *world) sendTo(id message.NodeID, do func(n *node)) (twice bool) {
 	})
 }
 
-// later does something after a time unless the node stops before.
+// later runs do after a delay, unless the node stops first.
 func (n *node) later(after int64, do func()) {
 	run := n.run
 	n.w.after(after, func() {
@@ -76,7 +75,7 @@ func (n *node) later(after int64, do func()) {
 	})
 }
 
-// start begins a run of the process, from what is on its disk.
+// start starts the process from its disk.
 func (n *node) start() {
 	n.run++
 	n.starts++
@@ -93,7 +92,7 @@ func (n *node) start() {
 	n.later(10+n.w.rng.Int64N(40), n.tick)
 }
 
-// stop ends it: what is in memory is gone.
+// stop ends the process and discards its memory.
 func (n *node) stop() {
 	n.run++
 	n.up, n.frozen, n.deferred, n.downAt = false, false, nil, n.w.now
@@ -108,7 +107,7 @@ func (n *node) stop() {
 	}
 }
 
-// announce tells the directory of the start, until it has heard.
+// announce reports the start to the directory, and retries until it is answered.
 func (n *node) announce() {
 	m := message.New(message.BOOT)
 	m.Data = message.JSON(message.Node{ID: n.id, Address: "there", Boot: n.starts, Incarnation: n.incarnation})
@@ -121,7 +120,7 @@ func (n *node) announce() {
 	})
 }
 
-// learn takes in a newer directory.
+// learn adopts a newer directory.
 func (n *node) learn(d *message.Directory) {
 	if d.Epoch > n.dir.Epoch {
 		n.dir = d
@@ -134,8 +133,8 @@ func (n *node) learn(d *message.Directory) {
 	}
 }
 
-// tick is what a node does unasked: it asks for the directory, takes the seats that it gives, mends the
-// companies that it leads, and ends transactions whose coordinator went silent.
+// tick does a node's background work: it refreshes the directory and applies its replica assignments. For the companies that it
+// leads, it also reconciles the membership and finishes transactions whose coordinator has gone silent.
 func (n *node) tick() {
 	w := n.w
 	n.later(45+w.rng.Int64N(20), n.tick)
@@ -159,7 +158,7 @@ func (n *node) tick() {
 	}
 }
 
-// askDirectory asks one that owns the directory for what it has applied.
+// askDirectory fetches the directory from one of its owners or, with dynamic membership, sometimes from any node.
 func (n *node) askDirectory() {
 	if n.w.dynamicMembership() && n.w.oneIn(2) {
 		n.w.sendTo(n.w.anyNode(), func(x *node) {
@@ -178,7 +177,7 @@ func (n *node) askDirectory() {
 	})
 }
 
-// lose takes the node's disk away. It comes back as another incarnation when the directory knows.
+// loseDisk destroys the node's disk. The node restarts as a new incarnation once the directory has recorded that.
 func (n *node) loseDisk() {
 	w := n.w
 	n.stop()
@@ -214,7 +213,7 @@ func (n *node) loseDisk() {
 	})
 }
 
-// change asks the directory to keep the registers elsewhere.
+// changeRegisterMembers asks the directory to move the registers to a random set of nodes.
 func (w *world) changeRegisterMembers() {
 	var nodes []message.NodeID
 	for _, n := range w.nodes {
@@ -235,7 +234,7 @@ func (w *world) changeRegisterMembers() {
 	w.admin.do(0, m, backgroundTimeout, func(*message.Message, bool) {})
 }
 
-// anyNode is one that has not left.
+// anyNode returns a random node that has not left.
 func (w *world) anyNode() message.NodeID {
 	for {
 		if n := w.nodes[w.rng.IntN(len(w.nodes))]; !n.gone() {

@@ -9,63 +9,63 @@ import (
 	"dmalloc/message"
 )
 
-const entryTimeout = 90 // after which an owner says that it does not know what became of an entry
+const entryTimeout = 90 // after this, an owner reports a proposal's outcome as unknown
 
-// owner is a company's replica on a node: what package owner does around company.Apply.
+// owner is a company's replica on a node. It models what package owner does around company.Apply.
 //
-//	handle ─▶ queue ─▶ batch ─▶ group ─▶ apply ─▶ answer        (OWNER1: after it was applied here)
-//	   └────▶ ReadIndex: how long is the log now? ─▶ applied so far? ─▶ read ─▶ answer
+//	handle ─▶ queue ─▶ batch ─▶ group ─▶ apply ─▶ reply   (OWNER1: only after it was applied here)
+//	   └────▶ ReadIndex: get the commit index ─▶ wait until applied ─▶ read ─▶ reply
 type owner struct {
 	g       *group
 	n       *node
 	replica uint64
 	voting  bool
-	lost    bool // with its disk, for ever
-	removed bool // from its company, which it may not know
+	lost    bool // its data is gone permanently
+	removed bool // removed from its company, which it may not know
 
 	// On disk.
 	snapshot      *company.Snapshot
 	dirSnapshot   *directory.Snapshot
 	snapshotIndex uint64
-	compactedTo   uint64 // its log begins behind this entry: who needs earlier ones loads a snapshot
+	compactedTo   uint64 // its log starts after this entry; a follower that needs earlier ones gets a snapshot
 
 	// In memory.
 	boot        int
 	heap        *company.Company // nil while the node is down, and in the directory's group
 	dir         *directory.State
 	applied     uint64
-	known       uint64 // how long the log is, as this owner knows
-	term        uint64 // that it knows of
+	known       uint64 // the commit index, as far as this owner knows
+	term        uint64 // the latest term that it knows of
 	leader      *owner
-	leading     bool // it believes to lead
+	leading     bool // it believes that it is the leader
 	queue       []request
 	inFlight    []*proposal
-	busy        bool   // the next batch is on its way to the log
-	origin      uint64 // of this run's batches: no other run has it
+	busy        bool   // a batch is being collected
+	origin      uint64 // identifies this boot's batches uniquely
 	number      uint64
 	last        int64 // when the last batch was made
 	readers     []pendingRead
-	pendingTxns []pendingTxn // transactions that are not at their end
+	pendingTxns []pendingTxn // unfinished transactions
 	watch       *lease.Watch
-	alarmAt     int64 // when leases are looked at next
+	alarmAt     int64 // when the lease timer fires next
 	treeCache   company.Drawn
-	feed        []message.FeedRow // what has become of the document
-	feedStart   uint64            // the entry behind which all news is there
+	feed        []message.FeedRow // the shared document's change feed
+	feedStart   uint64            // the feed is complete after this entry
 }
 
-// waiting is a message and where its answer goes.
+// request is a message and the function that sends its reply.
 type request struct {
 	m     *message.Message
 	reply func(*message.Message)
 }
 
-// flight is a batch that was proposed, and whose answers are owed.
+// proposal is a proposed batch and the requests that await its results.
 type proposal struct {
 	batch *message.Batch
 	owed  []request
 }
 
-// reader waits until the owner has applied so much.
+// pendingRead is a read that waits until the owner has applied index.
 type pendingRead struct {
 	index uint64
 	request
@@ -77,10 +77,10 @@ func newOwner(g *group, n *node, replica uint64) *owner {
 	return o
 }
 
-// up says whether the owner runs.
+// up reports whether the owner is running.
 func (o *owner) up() bool { return o.n.up && !o.lost }
 
-// start loads what is on disk.
+// start starts the owner from its disk.
 func (o *owner) start() {
 	o.stop()
 	o.applied, o.known, o.term = o.snapshotIndex, 0, 0
@@ -94,14 +94,14 @@ func (o *owner) start() {
 	o.load(o.snapshot, o.dirSnapshot)
 }
 
-// stop loses what is in memory.
+// stop discards the owner's memory.
 func (o *owner) stop() {
 	o.boot++
 	o.heap, o.dir, o.leader, o.leading, o.busy = nil, nil, nil, false, false
 	o.queue, o.inFlight, o.readers, o.pendingTxns = nil, nil, nil, nil
 }
 
-// load makes the state of a snapshot, or that of the beginning.
+// load restores the state from a snapshot, or creates the initial state if there is none.
 func (o *owner) load(s *company.Snapshot, d *directory.Snapshot) {
 	var err error
 	o.feed, o.feedStart = nil, o.applied
@@ -130,7 +130,7 @@ func (o *owner) load(s *company.Snapshot, d *directory.Snapshot) {
 	}
 }
 
-// later does something after a time if the owner has not stopped meanwhile; a frozen one does it when it thaws.
+// later runs do after a delay, unless the owner stops first. A frozen owner runs it when it thaws.
 func (o *owner) later(after int64, do func()) {
 	boot := o.boot
 	o.g.w.after(after, func() {
@@ -142,7 +142,7 @@ func (o *owner) later(after int64, do func()) {
 	})
 }
 
-// hears of how long the log is, in its own time.
+// learnCommit delivers the commit index to the owner after a delay.
 func (o *owner) learnCommit(length uint64) {
 	w := o.g.w
 	if o.n.cutOff {
@@ -171,8 +171,8 @@ func (o *owner) learnLeader(leader *owner, term uint64) {
 	})
 }
 
-// setLeader takes in who leads. Who leads begins the term with an entry that says so; who led owes answers
-// that it cannot give any more (OWNER3).
+// setLeader handles a change of leader. A new leader starts its term with a TERM entry. A former leader reports its proposals in
+// flight as unknown (OWNER3).
 func (o *owner) setLeader(leader *owner, term uint64) {
 	if o.leading {
 		o.proposeStaleExpiries(o.term)
@@ -192,7 +192,7 @@ func (o *owner) setLeader(leader *owner, term uint64) {
 	}
 }
 
-// begin has the log tell of the term, again where that was lost: leases wait for it.
+// proposeTerm proposes the TERM entry, and retries if it is lost, because leases wait for it.
 func (o *owner) proposeTerm(term uint64) {
 	m := message.New(message.TERM)
 	m.Term, m.Final, m.Company = term, o.n.id, o.g.id
@@ -223,7 +223,7 @@ func (o *owner) notLeader(m *message.Message) *message.Message {
 	return a
 }
 
-// handle is a request that came to the owner.
+// handle serves a request.
 func (o *owner) handle(q request) {
 	w := o.g.w
 	switch {
@@ -232,7 +232,7 @@ func (o *owner) handle(q request) {
 	case !o.leading:
 		q.reply(o.notLeader(q.m))
 	case w.has(Proposals) && w.oneIn(30):
-		q.reply(q.m.Answer(message.Busy, "")) // a queue is full: nothing was done
+		q.reply(q.m.Answer(message.Busy, "")) // simulates a full queue: nothing was done
 	default:
 		if w.cfg.planted == acknowledgeEarly && q.m.Op == message.WRITE {
 			a := q.m.Answer(message.Done, "")
@@ -253,7 +253,7 @@ func (o *owner) handle(q request) {
 	}
 }
 
-// propose is group commit: all that wait while the lane is busy go together.
+// propose implements group commit: all requests that queue up while the proposal worker is busy form one batch.
 func (o *owner) propose() {
 	if o.busy {
 		return
@@ -284,7 +284,7 @@ func (o *owner) propose() {
 	})
 }
 
-// land takes back a batch that is owed answers.
+// takeProposal removes and returns the in-flight proposal of a batch, or nil if there is none.
 func (o *owner) takeProposal(b *message.Batch) *proposal {
 	for i, f := range o.inFlight {
 		if f.batch.Number == b.Number && f.batch.Origin == b.Origin {
@@ -295,7 +295,7 @@ func (o *owner) takeProposal(b *message.Batch) *proposal {
 	return nil
 }
 
-// catchUp applies what is known to be in the log.
+// catchUp applies the entries that the owner knows to be committed.
 func (o *owner) catchUp() {
 	g := o.g
 	if from := g.leader; from != nil && from != o && from.compactedTo > o.applied && o.applied < o.known {
@@ -313,7 +313,7 @@ func (o *owner) catchUp() {
 	}
 }
 
-// keep takes a snapshot, and may cut the log behind it.
+// takeSnapshot takes a Raft snapshot, and sometimes compacts the log.
 func (o *owner) takeSnapshot() {
 	if o.dir != nil {
 		o.dirSnapshot = o.dir.Snapshot()
@@ -326,7 +326,7 @@ func (o *owner) takeSnapshot() {
 	}
 }
 
-// fetch loads a snapshot of the leader, whose log does not go back far enough.
+// installSnapshot loads a snapshot from the leader, whose log does not reach back far enough.
 func (o *owner) installSnapshot(from *owner) {
 	o.g.w.count(statSnapshotInstalled)
 	if o.g.w.cfg.Tell {
@@ -382,7 +382,7 @@ func (o *owner) apply(index uint64, b *message.Batch) {
 	}
 }
 
-// wrongly is what planted bugs make of an entry.
+// applyPlantedBug returns the batch as the planted bug, if any, alters it.
 func (o *owner) applyPlantedBug(index uint64, b *message.Batch) *message.Batch {
 	planted := o.g.w.cfg.planted
 	switch planted {
@@ -420,7 +420,7 @@ func (o *owner) applyPlantedBug(index uint64, b *message.Batch) *message.Batch {
 	return &c
 }
 
-// newerToken is the token of the lease that stands where a message is to write.
+// newerToken returns the token of the current exclusive lease on the page that m writes, or 0.
 func (o *owner) newerToken(m *message.Message) uint64 {
 	page := uint64(m.Address-o.g.id.Base()) / message.PageSize
 	for _, l := range o.heap.AllLeases() {

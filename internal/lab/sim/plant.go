@@ -1,53 +1,53 @@
 package sim
 
-// bug is a way to get the cluster wrong. The tests plant them one by one into the simulation's model of the
-// rooms around the core, to show that the checks find them; nothing else sets one.
+// bug is a known way to get the protocols wrong. The tests plant one at a time in the model around the core, to show that the
+// checks detect it. Only tests set one.
 type bug uint8
 
 const (
 	noBug                bug = iota
 	acknowledgeEarly         // an owner acknowledges a write before the log has it
-	staleRead                // an owner reads without asking how far the log is
-	forgetAnswers            // the answers that make a retry harmless are not in snapshots
-	newNumberOnRetry         // a client that tries again takes a new number
-	abortCommitted           // whoever ends a transaction aborts also one that was committed
-	applyDeposedTwice        // a deposed leader's entry is applied whether or not its requests were done before
-	noWriteBack              // a read of a register returns the newest of a quorum at once
-	noFence                  // a replica of registers answers in whatever epoch it is asked
-	sameMember               // a replica that lost its disk answers as the same member
-	termOnce                 // a leader whose first entry was lost does not repeat it
-	skipFence                // a change of the registers' members does not wait until enough old replicas know of it
-	removedCounts            // an owner that was removed still counts: with it alone there is a majority
-	deposedExpires           // LEASE4: what a deposed leader decides about leases is done
-	olderToken               // LEASE2: a write under a lease that is over is done
-	leaseOutlivesClock       // LEASE11: a holder counts from when the answer came, on a clock that stands still while it is frozen
-	hastyLeader              // LEASE13: a new leader does not wait for what it found
-	noClockCheck             // LEASE12: a holder does not look at the clock when it answers: it has a timer for that
-	flushAfterRevoke         // LEASE15: a holder gives back before it has written back
-	readUnderWrite           // LEASE16: a page with a write under way is read
-	eagerSync                // a sync is answered before what is dirty was written back
-	unfencedFlush            // what is written back too late is sent again without the token that fences it
-	revokeDrops              // LEASE15: a holder gives back, and forgets what it had absorbed
-	staleBlockLists          // SPAN1: a client that is told where bytes lie goes on believing the lists that it has
-	doneLate                 // a node that was frozen does what has waited meanwhile
-	cutEarly                 // a company is cut for a snapshot before all of them are held
-	cutLate                  // HOLD3: a cut counts though the hold had ended
-	indexInSnapshot          // the entry's index is in an image
-	checksLeftOut            // CHANGE1: the home of a transaction is not told what its client has read there
-	homeNotAsked             // CHANGE2: a reader takes what the owner has, and does not ask the home of the transaction that changes it
-	noRereadAfterFinish      // CHANGE2: a reader that hears that a transaction is over takes what was there before it
-	abortDecided             // CHANGE3: whoever ends a transaction over several companies aborts also one that has committed
-	validatesOnce            // who reads several companies does not look whether anything has changed meanwhile
-	forgetChange             // the answer that makes a repeated transaction harmless is not kept
-	newEditOnRetry           // EDIT1: who sends an edit again gives it a new id
-	tooOldRefused            // LEASE16: a holder takes it for undone that the company does not know any more whether a write was done
+	staleRead                // an owner reads without a ReadIndex
+	forgetAnswers            // the stored replies that deduplicate retries are lost
+	newNumberOnRetry         // a client retries with a new sequence number
+	abortCommitted           // recovery aborts a transaction that has committed
+	applyDeposedTwice        // a deposed leader's entry is applied without deduplication
+	noWriteBack              // a register read returns a quorum's newest value without writing it back
+	noFence                  // a register replica answers requests of any epoch
+	sameMember               // a register replica that lost its disk returns as the same member
+	termOnce                 // a leader does not retry a lost TERM entry
+	skipFence                // a change of the registers' membership does not wait until enough old replicas are fenced
+	removedCounts            // a removed owner serves reads without a quorum
+	deposedExpires           // LEASE4: a deposed leader's lease expiries are applied
+	olderToken               // LEASE2: a write under a lease that has ended is applied
+	leaseOutlivesClock       // LEASE11: a holder counts from the reply, on a clock that stops while it is frozen
+	hastyLeader              // LEASE13: a new leader does not wait out the leases that it inherits
+	noClockCheck             // LEASE12: a holder relies on a timer, and does not check the clock before it replies
+	flushAfterRevoke         // LEASE15: a holder releases a lease before it has written back
+	readUnderWrite           // LEASE16: a page is read while a write to it is in flight
+	eagerSync                // a sync is acknowledged before the write-back
+	unfencedFlush            // a fenced write-back is sent again without its token
+	revokeDrops              // LEASE15: a holder releases a lease and drops its cached writes
+	staleBlockLists          // SPAN1: a client keeps its old block lists after a redirect
+	doneLate                 // a node executes requests that waited while it was frozen
+	cutEarly                 // a company is cut for a snapshot before all are held
+	cutLate                  // HOLD3: a cut is accepted although the hold had expired
+	indexInSnapshot          // a snapshot's contents depend on the entry's index
+	checksLeftOut            // CHANGE1: a transaction's home does not validate what the client read there
+	homeNotAsked             // CHANGE2: a reader ignores a prepared transaction instead of asking its home
+	noRereadAfterFinish      // CHANGE2: a reader that learns that a transaction has finished keeps the value from before it
+	abortDecided             // CHANGE3: recovery aborts a multi-company transaction that has committed
+	validatesOnce            // a read of several companies skips the second validation round
+	forgetChange             // the stored reply that deduplicates a transaction is lost
+	newEditOnRetry           // EDIT1: an edit is resent with a new ID
+	tooOldRefused            // LEASE16: a holder treats TooOld as a refusal, although the write may have been applied
 	editForgotten            // DOCUMENT4: a document does not remember its edits
-	editRenamed              // a device that repeats an edit draws a new id for it
+	editRenamed              // a device retries an edit with a new ID
 	editEarly                // an owner acknowledges an edit before the log has it
-	conflictsNotReported     // DOCUMENT5: who repeats an edit is not told what it has replaced
-	staleWatchRead           // a watcher does not look how much an owner had applied that has answered
-	syncedLate               // a copy is rebased before what was sent is marked synced
-	guessTrusted             // a copy takes what it shows for what the cluster has, once its edit is in there
+	conflictsNotReported     // DOCUMENT5: the reply to a repeated edit omits the entries that it replaced
+	staleWatchRead           // a watcher ignores how far the owner that answered had applied the log
+	syncedLate               // a copy is rebased before its sent edit is marked synced
+	guessTrusted             // once its edit is included, a copy assumes that it equals the cluster's document
 
 	bugEnd
 )

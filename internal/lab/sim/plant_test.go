@@ -6,8 +6,8 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-// hunt is where a planted bug is looked for: with these classes of faults and no others, or, where none are named,
-// with those that each seed chooses. seeds is how many are tried: five times as many as it takes, or more.
+// bugSearch says how to look for a planted bug. Only the given fault classes are enabled or, if there are none, those that each
+// seed chooses. seeds is the number of seeds to try, at least five times as many as it takes.
 type bugSearch struct {
 	faults Faults
 	seeds  uint64
@@ -50,10 +50,10 @@ var bugSearches = map[bug]bugSearch{
 	guessTrusted:         {Documents, 300},
 }
 
-// breaks says which invariant finds a bug, where one of them was planted for it.
+// expectedInvariant names the invariant that must detect a bug, for the bugs that were planted to test one.
 var expectedInvariant = map[bug]string{tooOldRefused: "SIM2", editForgotten: "SIM17", editRenamed: "SIM17", editEarly: "SIM18", conflictsNotReported: "SIM18", staleWatchRead: "SIM19", guessTrusted: "SIM20"}
 
-// find looks for a history that a planted bug breaks, and that without it is sound.
+// findBug looks for a history that fails with the planted bug and passes without it.
 func findBug(b bug) (Result, bool) {
 	h, ok := bugSearches[b]
 	if !ok {
@@ -72,7 +72,7 @@ func findBug(b bug) (Result, bool) {
 	return Result{}, false
 }
 
-// Each bug that is planted in what stands around the core is found by some seed.
+// Some seed detects each planted bug.
 func TestPlantedBugsAreFound(t *testing.T) {
 	slow.Long(t)
 	for b := noBug + 1; b < bugEnd; b++ {

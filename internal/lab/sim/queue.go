@@ -1,7 +1,6 @@
 package sim
 
-// happening is one thing that is to happen. Those of one moment happen in the order in which they were
-// entered.
+// event is a scheduled action. Events with the same time run in the order in which they were scheduled.
 type event struct {
 	at  int64
 	seq uint64
@@ -12,7 +11,7 @@ func (h *event) before(o *event) bool {
 	return h.at < o.at || h.at == o.at && h.seq < o.seq
 }
 
-// queue is a heap of four children a place: flatter than one of two, and so faster.
+// eventQueue is a 4-ary min-heap, which is shallower and therefore faster than a binary one.
 type eventQueue []event
 
 func (q *eventQueue) push(h event) {

@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// What comes out of the queue comes in the order of time and number, whatever came in between.
+// Events are popped in order of time and sequence number, for any interleaving of pushes and pops.
 func TestQueueOrders(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var q eventQueue

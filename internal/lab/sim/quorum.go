@@ -25,7 +25,7 @@ type quorumRun struct {
 	end      func(value uint64, ok bool) // ok is false when the client gave up
 }
 
-// runRegister reads a register, or writes it if there is a value.
+// runRegister writes value to a register, or reads the register if value is 0.
 func (s *session) runRegister(id message.RegisterID, value uint64, timeout int64, end func(uint64, bool)) *quorumRun {
 	s.writes++
 	call := register.Call{ID: register.OpID{Client: s.id, Seq: s.writes}, Register: id, Epoch: s.config.Epoch, Groups: s.w.replicasOf(s.config, id)}
@@ -41,7 +41,7 @@ func (s *session) runRegister(id message.RegisterID, value uint64, timeout int64
 	return r
 }
 
-// send sends, or holds some requests back until they are sent again.
+// send sends requests to the replicas. During faults it withholds some until the next resend.
 func (r *quorumRun) send(out []register.Request) {
 	w := r.s.w
 	for _, q := range out {
@@ -63,7 +63,7 @@ func (r *quorumRun) send(out []register.Request) {
 	}
 }
 
-// askKeeper sends a request and brings back what is answered.
+// askRegisterReplica sends a request and delivers the reply to hear.
 func (w *world) askRegisterReplica(q register.Request, hear func(register.Reply)) {
 	w.sendTo(q.To.Node, func(n *node) {
 		n.registers.handle(q, func(a register.Reply) { w.transmit(func() { hear(a) }) })
@@ -99,7 +99,7 @@ func (r *quorumRun) onReply(a register.Reply) {
 	}
 }
 
-// follow takes a configuration, and starts anew what runs in an older one.
+// follow adopts a newer configuration, and restarts the running operations in it.
 func (s *session) follow(c message.Registers) {
 	if c.Epoch <= s.config.Epoch {
 		return
@@ -112,8 +112,8 @@ func (s *session) follow(c message.Registers) {
 	}
 }
 
-// resendLater asks again those that have not answered, and the directory now and then: nobody else would
-// tell a client that those it waits for are members no more.
+// resendLater periodically resends to the replicas that have not answered. It sometimes also fetches the directory, because nothing
+// else would tell the client that those replicas are no longer members.
 func (r *quorumRun) resendLater() {
 	w := r.s.w
 	w.after(30+w.rng.Int64N(60), func() {
@@ -136,7 +136,7 @@ func (r *quorumRun) resendLater() {
 	})
 }
 
-const numRegisters = 2 // that clients use
+const numRegisters = 2 // registers that clients use
 
 func registerAt(i int) message.RegisterID {
 	return message.RegisterID{Space: message.UserSpace, Address: uint64(i)}

@@ -2,8 +2,8 @@ package sim
 
 import "dmalloc/message"
 
-// read is a ReadIndex: the leader of a majority says how long the log is, and the owner reads when it has
-// applied so much. Any owner may ask; those that do not lead do it only for clients that read near.
+// read models ReadIndex: a leader with a quorum supplies the commit index, and the owner reads once it has applied that far.
+// Followers serve reads only with the class Near.
 func (o *owner) read(q request) {
 	w := o.g.w
 	if !o.leading && !w.has(Near) && w.cfg.planted != staleRead {
@@ -31,7 +31,7 @@ func (o *owner) read(q request) {
 	})
 }
 
-// serve answers the readers whose time has come.
+// serveReads answers the reads whose index has been applied.
 func (o *owner) serveReads() {
 	kept := o.readers[:0]
 	ready := []pendingRead(nil)

@@ -7,26 +7,26 @@ import (
 	"dmalloc/message"
 )
 
-// kept is what a keeper has of a register.
+// storedRegister is a replica's copy of one register.
 type storedRegister struct {
 	id    message.RegisterID
 	tag   message.Tag
 	value []byte
 }
 
-// keeper is a node's part of the registers: package quorum around register.Replica.
+// registerReplica is a node's share of the registers. It models what package quorum does around register.Replica.
 //
-//	on disk      judge's configuration, kept registers
-//	in memory    puts that wait for the next sync, and are acknowledged after it
+//	on disk    the replica's configuration, and the stored registers
+//	in memory  puts that wait for the next sync, and are acknowledged after it
 type registerReplica struct {
 	n       *node
 	replica register.Replica
-	disk    []storedRegister // by register
+	disk    []storedRegister // sorted by register ID
 	pending []pendingPut
 	syncing bool
 }
 
-// put is a value that is not on disk yet.
+// pendingPut is a value that is not on disk yet.
 type pendingPut struct {
 	q     register.Request
 	reply func(register.Reply)
@@ -36,14 +36,14 @@ func newRegisterReplica(n *node, self message.Member, c message.Registers) *regi
 	return &registerReplica{n: n, replica: register.Replica{Self: self, Config: c.Clone()}}
 }
 
-// stop loses what is not on disk.
+// stop discards what is not on disk.
 func (k *registerReplica) stop() { k.pending, k.syncing = nil, false }
 
-// forget loses the disk and keeps the name, which only a planted bug does.
+// forget loses the disk but keeps the member's identity. Only a planted bug does that.
 func (k *registerReplica) forget() { k.disk = nil }
 
-// adopt takes a newer configuration. Registers that are not the keeper's any more are thrown away after a
-// while, once members have changed.
+// adopt installs a newer configuration. Some time after a membership change completes, the replica deletes the registers that it no
+// longer stores.
 func (k *registerReplica) adopt(c message.Registers) {
 	if !k.replica.Adopt(c) {
 		return
@@ -86,7 +86,7 @@ func (k *registerReplica) get(id message.RegisterID) storedRegister {
 	return storedRegister{id: id}
 }
 
-// ask is a request that came.
+// handle serves a request.
 func (k *registerReplica) handle(q register.Request, reply func(register.Reply)) {
 	w := k.n.w
 	w.trace(5, uint64(w.now), uint64(q.To.Node), uint64(q.Kind), q.ID.Seq, q.ID.Phase, q.Tag.TS)
@@ -103,7 +103,7 @@ func (k *registerReplica) handle(q register.Request, reply func(register.Reply))
 	}
 }
 
-// judgeOf is the replica's judge, or that of a planted bug.
+// replicaFor returns the replica that validates q. With the planted bug noFence, it accepts any epoch.
 func (k *registerReplica) replicaFor(q register.Request) *register.Replica {
 	if k.n.w.cfg.planted == noFence {
 		return &register.Replica{Self: k.replica.Self, Config: message.Registers{Epoch: q.Epoch, Members: []message.Member{k.replica.Self}}}
@@ -124,7 +124,7 @@ func (k *registerReplica) syncSoon() {
 	k.n.later(1+w.rng.Int64N(long), k.sync)
 }
 
-// sync brings what waits to the disk and then says so.
+// sync writes the pending puts to disk and then acknowledges them.
 func (k *registerReplica) sync() {
 	pending := k.pending
 	k.pending, k.syncing = nil, false
@@ -145,7 +145,7 @@ func (k *registerReplica) sync() {
 	}
 }
 
-// list is what is on disk.
+// list returns the registers on disk.
 func (k *registerReplica) list() []register.Entry {
 	var rows []register.Entry
 	for _, x := range k.disk {

@@ -6,8 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// Run plays one history: a calm beginning, trouble, and calm, in which everything must come to an end and is
-// then judged. A history that fails is played again for its story.
+// Run plays one history: a fault-free setup, a phase with faults, and a fault-free phase in which all operations must finish. Then
+// it checks the history. A history that fails is replayed to record its story.
 func Run(c Config) Result {
 	r := play(c)
 	if r.Failed() && !c.Tell {
@@ -39,7 +39,7 @@ func play(c Config) Result {
 	return r
 }
 
-// act plays everything but the judge.
+// simulate runs all phases of a history, but not the checks of the recorded operations.
 func (w *world) simulate() {
 	if !w.openBank() || !w.openDoc() || !w.allocateShared() || !w.runUntil(max(faultsStartAt, w.now)) {
 		w.stuck("the shared allocations were not created")
@@ -82,10 +82,10 @@ func (w *world) clientsIdle() bool {
 	return w.doc.settled()
 }
 
-// stuck is SIM8, unless something else was wrong before.
+// stuck reports a violation of SIM8, unless another failure came first.
 func (w *world) stuck(what string) { w.fail("SIM8", "", "%s", what) }
 
-// restless says what is still under way.
+// pendingWork describes why the cluster is not idle.
 func (w *world) pendingWork() string {
 	d := w.directory()
 	if len(d.Registers.Next) > 0 {

@@ -8,26 +8,26 @@ import (
 )
 
 const (
-	attemptTimeout    = 40      // until the next owner is asked
-	backgroundTimeout = 700     // for what is tried again by somebody else
-	noTimeout         = 1 << 40 // for what has to be done
+	attemptTimeout    = 40      // before the next owner is tried
+	backgroundTimeout = 700     // for requests that something else retries later
+	noTimeout         = 1 << 40 // for requests that must succeed
 )
 
-// session is one instance of a client: what package client does between a caller and the companies.
+// session is one instance of a client. It models what package client does between a caller and the companies.
 type session struct {
 	w       *world
 	name    string
 	id      message.ClientID
 	lastSeq uint64
-	open    []uint64 // numbers that may still be asked again
+	open    []uint64 // sequence numbers that may still be retried
 	leaders []message.NodeID
 	closed  bool
-	config  message.Registers // of the registers, as the client knows it
+	config  message.Registers // the client's view of the registers' configuration
 	runs    []*quorumRun
 	writes  uint64
-	dir     *message.Directory // as it knows it
-	user    bool               // it is a user's, and not a node's
-	spans   span.Lists         // of allocations over several companies, as it remembers them
+	dir     *message.Directory // the client's view
+	user    bool               // it belongs to a user, not to a node
+	spans   span.Lists         // cached block lists of allocations that span companies
 }
 
 func (w *world) newSession(name string) *session {
@@ -39,26 +39,26 @@ func (w *world) newSession(name string) *session {
 	return s
 }
 
-// close is the client's death: nobody hears of what it asked.
+// close crashes the session. Its pending calls never complete.
 func (s *session) close() {
 	s.closed = true
 	s.runs = nil
 }
 
-// begin gives a request its number; low is the least that may still be asked again.
+// begin returns a new sequence number, and the lowest one that may still be retried.
 func (s *session) begin() (seq, low uint64) {
 	s.lastSeq++
 	s.open = append(s.open, s.lastSeq)
 	return s.lastSeq, slices.Min(s.open)
 }
 
-// finished ends a number.
+// finished records that a sequence number will not be retried.
 func (s *session) finished(seq uint64) {
 	s.open = slices.DeleteFunc(s.open, func(x uint64) bool { return x == seq })
 }
 
-// call is a request on its way through all its attempts. It ends once: with an answer, or with none when
-// the client gave up; sent says whether it may have happened then.
+// call is a request with all its attempts. It calls end at most once, with the reply or with nil after a timeout. In that case,
+// sent reports whether the request may have taken effect.
 type call struct {
 	s        *session
 	company  message.CompanyID
@@ -68,22 +68,22 @@ type call struct {
 	try      int
 	sent     bool
 	finished bool
-	ended    []message.Txn // transactions that were in the way of a reading, and were over at their homes
-	foreign  bool          // its number is of another session
-	x        *cell         // that it is about, where a holder may help
-	via      *holder       // who is asked before the company
-	mayCache bool          // the holder may absorb it
+	ended    []message.Txn // prepared transactions that a read met, and that had finished at their homes
+	foreign  bool          // its sequence number belongs to another session
+	x        *cell         // the cell, if a lease holder may serve the request
+	via      *holder       // the holder to ask before the company
+	mayCache bool          // the holder may cache the write
 	end      func(a *message.Message, sent bool)
 }
 
-// do has a message done, or gives it up after a time. A logged one keeps its number through all attempts.
+// do sends a request and retries until the timeout. A logged request keeps its sequence number in all attempts.
 func (s *session) do(company message.CompanyID, m *message.Message, timeout int64, end func(a *message.Message, sent bool)) *call {
 	c := s.newCall(company, m, timeout, end)
 	c.attempt(s.leader(company))
 	return c
 }
 
-// prepare makes the call of a message.
+// newCall creates the call for a request.
 func (s *session) newCall(company message.CompanyID, m *message.Message, timeout int64, end func(a *message.Message, sent bool)) *call {
 	m.Company = company
 	if m.Op.Logged() {
@@ -96,8 +96,7 @@ func (s *session) newCall(company message.CompanyID, m *message.Message, timeout
 	return &call{s: s, company: company, m: m, until: s.w.now + timeout, turn: s.w.rng.IntN(8), end: end}
 }
 
-// finish ends the call. The client is done with the number; what still comes of it is refused or answered
-// from memory.
+// finish ends the call and retires its sequence number. Copies that arrive later are refused or get the stored reply.
 func (c *call) finish(a *message.Message) {
 	if c.finished || c.s.closed {
 		return
@@ -112,7 +111,7 @@ func (c *call) finish(a *message.Message) {
 	c.end(a, c.sent || a != nil)
 }
 
-// target is the believed leader, or else the owners in turn.
+// target returns the presumed leader, or else the owners in rotation.
 func (c *call) target(hint message.NodeID) message.NodeID {
 	if hint != message.NoNode {
 		return hint
@@ -162,8 +161,8 @@ func (c *call) attempt(hint message.NodeID) {
 		}
 		o.handle(request{m, reply})
 	})
-	// The network of real nodes brings nothing twice, so there a refusal says that nothing was done. Here the
-	// other copy may still be on its way.
+	// The real network never duplicates a request, so there a refusal proves that nothing was done. Here the other copy may still
+	// be in flight.
 	c.sent = c.sent || twice && m.Op.Logged()
 	w.after(attemptTimeout*int64(1+min(try/3, 4)), func() {
 		if c.try == try && !c.finished {
@@ -175,15 +174,15 @@ func (c *call) attempt(hint message.NodeID) {
 	})
 }
 
-// hear judges an answer: it ends the call, or says where or when to go on. A refusal of an earlier attempt
-// says nothing of the one that is under way.
+// onReply ends the call, or decides where and when to retry. It ignores the refusal of an earlier attempt, which says nothing about
+// the current one.
 func (c *call) onReply(from message.NodeID, try int, a *message.Message) {
 	w := c.s.w
 	if c.finished || c.s.closed {
 		return
 	}
 	elsewhere := a.Status == message.Leased || a.Status == message.Unavailable || a.Status == message.NotLeader || a.Status == message.Retry || a.Status == message.Busy || a.Status == message.Stale
-	if c.m.Op == message.SNAP && a.Status == message.Stale && a.Index != 0 { // the company says it
+	if c.m.Op == message.SNAP && a.Status == message.Stale && a.Index != 0 { // Stale from the state machine is final
 		elsewhere = false
 	}
 	if elsewhere && try != c.try {
@@ -212,21 +211,21 @@ func (c *call) onReply(from message.NodeID, try int, a *message.Message) {
 		c.sent = c.sent || c.m.Op.Logged()
 		c.later(10, message.NoNode)
 	case message.Leased:
-		// It is not kept as an answer, so a second copy of the entry may still find a better moment.
+		// This refusal is not stored, so a duplicate of the entry may still succeed later.
 		c.sent = c.sent || c.m.Op.Logged()
 		c.later(10, from)
-	case message.Unavailable: // the holder cannot help
+	case message.Unavailable: // the holder cannot serve it, or the node stalled
 		c.via = nil
 		c.attempt(message.NoNode)
 	case message.Busy, message.Stale:
-		// A company that is held for a snapshot does not keep that as an answer, either.
+		// A company that is held for a snapshot does not store its refusal either.
 		c.sent = c.sent || a.Token != 0 && c.m.Op.Logged()
 		c.s.refreshDirectory()
 		c.later(10, message.NoNode)
 	}
 }
 
-// hears ends the call.
+// accept ends the call with a final reply.
 func (c *call) accept(from message.NodeID, a *message.Message) {
 	w := c.s.w
 	if c.via == nil {
@@ -249,7 +248,7 @@ func (c *call) later(pause int64, hint message.NodeID) {
 	})
 }
 
-// ask asks any node for the directory: owners may have moved.
+// refreshDirectory asks a random node for the directory, because owners may have moved.
 func (s *session) refreshDirectory() {
 	w := s.w
 	if !w.dynamicMembership() {

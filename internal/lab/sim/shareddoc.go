@@ -10,24 +10,24 @@ import (
 	"dmalloc/message"
 )
 
-// sheet is a document that several devices edit, each with a copy of its own, and what the log has made of it.
+// sharedDoc is a document that several devices edit, each in its own copy. It records every version that the log produces.
 //
-//	device: copy ─▶ EditKey ─▶ owners: company.Apply ─▶ news ─▶ watch.Board ─▶ copy
-//	                                     └─▶ editions, which judge all the others
+//	device: copy ─▶ EditKey ─▶ owners: company.Apply ─▶ change feed ─▶ watch.Board ─▶ copy
+//	                                         └─▶ versions, against which everything else is checked
 type sharedDoc struct {
 	w        *world
 	company  message.CompanyID
 	devices  []*device
 	ids      int
 	versions []docVersion
-	edits    map[string]*appliedEdit // by the id of the edit
-	sigs     map[string]bool         // that entries had: whether they have them still
-	away     *device                 // is offline for almost all of the history
-	stopped  bool                    // nobody edits or watches any more
+	edits    map[string]*appliedEdit // by edit ID
+	sigs     map[string]bool         // every entry that ever existed, and whether it still does
+	away     *device                 // the device that stays offline until the faults end
+	stopped  bool                    // the devices no longer edit or watch
 	healed   int64                   // when the faults ended
 }
 
-// edition is the document as one entry of the log has left it.
+// docVersion is the document after one log entry.
 type docVersion struct {
 	version uint64
 	stored  []byte
@@ -35,27 +35,27 @@ type docVersion struct {
 	*document.Stored
 }
 
-// deedOf is what an edit has done.
+// appliedEdit records the effect of an edit.
 type appliedEdit struct {
 	version uint64
-	unseen  []string // what it has replaced or removed without its writer having seen it
+	unseen  []string // entries that it replaced or removed although its writer had not seen them
 }
 
 const (
 	aboutDocument = "the document"
 	documentID    = "sheet"
-	maxEntries    = 12      // entries, from which on devices rather remove some
-	notifyTimeout = 5_000   // the faults, at the latest, everybody has been told what the document is
-	editTimeout   = 400     // for an edit, before it is sent again
-	reserveKey    = "shelf" // a key whose value keeps the room in which the document grows
+	maxEntries    = 12      // devices insert no entries beyond this many
+	notifyTimeout = 5_000   // after the faults end, for every device to learn the final state
+	editTimeout   = 400     // before an edit is sent again
+	reserveKey    = "shelf" // a key whose value reserves the space that the document grows into
 )
 
 var (
 	documentKey = []byte(documentID)
-	goneKey     = []byte("gone") // would be there if the namespace were being removed
+	goneKey     = []byte("gone") // would exist if the namespace were being removed
 )
 
-// openSheet takes the room of the document while there is some, and chooses who edits it.
+// openDoc chooses the document's company, and reserves space there before other allocations take it.
 func (w *world) openDoc() bool {
 	d := w.doc
 	if w.faults&Documents == 0 {
@@ -73,7 +73,7 @@ func (w *world) openDoc() bool {
 	return w.run(func() bool { return open })
 }
 
-// edit has the devices begin.
+// startDevices creates and starts the devices.
 func (d *sharedDoc) startDevices() {
 	w := d.w
 	if w.faults&Documents == 0 {
@@ -90,7 +90,7 @@ func (d *sharedDoc) startDevices() {
 	}
 }
 
-// rush is a program that edits without pause.
+// editRapidly models a program that makes a number of edits without pause.
 func (d *sharedDoc) editRapidly(s *session, times int) {
 	if times == 0 || d.w.faultFree {
 		return
@@ -100,7 +100,7 @@ func (d *sharedDoc) editRapidly(s *session, times int) {
 	s.do(d.company, m, editTimeout, func(*message.Message, bool) { d.editRapidly(s, times-1) })
 }
 
-// settled says whether all devices have sent what they have changed, and were told what has become of the document.
+// settled reports whether all devices have sent their changes and learned the document's latest version.
 func (d *sharedDoc) settled() bool {
 	if d.w.faults&Documents == 0 || d.stopped {
 		return true
@@ -124,7 +124,7 @@ func (d *sharedDoc) last() *docVersion {
 	return &d.versions[len(d.versions)-1]
 }
 
-// judge compares all copies at the end (SIM20), and what was told of edits (SIM18).
+// checkFinal checks that all copies equal the document (SIM20), and that devices learned what their edits replaced (SIM18).
 func (d *sharedDoc) checkFinal() {
 	if d.stopped = true; len(d.versions) == 0 {
 		return
@@ -143,7 +143,7 @@ func (d *sharedDoc) checkFinal() {
 	}
 }
 
-// text is what a document shows.
+// docText formats a document's visible content.
 func docText(d *document.Document) string {
 	b := append(append(append(append(make([]byte, 0, 200), d.Head...), '<', '>'), d.Next...), ':')
 	for i := range d.Entries {
@@ -153,7 +153,7 @@ func docText(d *document.Document) string {
 	return string(b)
 }
 
-// closeSheet removes the document.
+// closeDoc removes the document.
 func (w *world) closeDoc(c *client) {
 	m := message.New(message.CHANGE)
 	for _, key := range [][]byte{documentKey, []byte(reserveKey)} {
@@ -163,7 +163,7 @@ func (w *world) closeDoc(c *client) {
 	c.s.do(w.doc.company, m, noTimeout, func(*message.Message, bool) { end() })
 }
 
-// hears notes what an entry has made of the document.
+// onApply checks and records an entry's changes to the document.
 func (d *sharedDoc) onApply(a *company.Applied) {
 	for _, k := range a.Keys {
 		if k.Key == documentID && k.Edit != nil && !d.stopped {
@@ -172,7 +172,7 @@ func (d *sharedDoc) onApply(a *company.Applied) {
 	}
 }
 
-// becomes judges an edit by the document before it and after it.
+// checkEdit checks an edit against the document before and after it, and records the new version.
 func (d *sharedDoc) checkEdit(k *company.KeyChange) {
 	w, was := d.w, d.last()
 	if k.Version <= was.version || k.Before != was.version {
@@ -223,7 +223,8 @@ func (d *sharedDoc) checkEdit(k *company.KeyChange) {
 
 func entryName(e *document.Entry) string { return e.ID + ":" + e.Sig }
 
-// replaced judges what has become of an entry of before: if it is not there any more, the edit's writer had seen it, or is told.
+// checkReplaced checks an entry of the previous version. If it is gone, the edit's writer must have seen it, or the report must
+// name it.
 func (d *sharedDoc) checkReplaced(e *document.Edit, r *document.Report, edit *appliedEdit, x *document.Entry, s *document.Stored) {
 	name := entryName(x)
 	if i := s.Index(x.ID); i >= 0 && s.Entries[i].Sig == x.Sig {
@@ -240,7 +241,7 @@ func (d *sharedDoc) checkReplaced(e *document.Edit, r *document.Report, edit *ap
 	edit.unseen = append(edit.unseen, name)
 }
 
-// kept judges whether the edit is in the document, but for what its report says.
+// checkPresent checks that the edit's changes are in the document, except those that its report names.
 func (d *sharedDoc) checkPresent(e *document.Edit, r *document.Report, s *document.Stored) {
 	for i := range e.Changes {
 		c := &e.Changes[i]
@@ -257,7 +258,7 @@ func (d *sharedDoc) checkPresent(e *document.Edit, r *document.Report, s *docume
 	}
 }
 
-// at is the document at a version, nil if it never had that.
+// at returns the given version of the document, or nil if it never existed.
 func (d *sharedDoc) at(version uint64) *docVersion {
 	for i := len(d.versions) - 1; i >= 0; i-- {
 		if d.versions[i].version == version {
@@ -267,7 +268,7 @@ func (d *sharedDoc) at(version uint64) *docVersion {
 	return nil
 }
 
-// concerns says whether a message is about the document.
+// concerns reports whether a message is about the document.
 func (d *sharedDoc) concerns(id message.CompanyID, m *message.Message) bool {
 	if d.company != id {
 		return false

@@ -3,13 +3,13 @@ package sim
 import "context"
 
 const (
-	shrinkSalts = 24  // dice tried for each smaller config
-	shrinkRuns  = 600 // histories played at most
+	shrinkSalts = 24  // salts tried for each smaller config
+	shrinkRuns  = 600 // maximum number of histories played
 )
 
-// Shrink looks for a smaller history that breaks the same invariant: fewer faults, clients, operations. What
-// is left out shifts all dice that follow, so each smaller config is tried with some salts. It returns the
-// smallest that it found, with its story; a config that does not fail is returned as it is.
+// Shrink looks for a history with fewer faults, clients and operations that violates the same invariant. Omitting anything shifts
+// all later random choices, so it tries each smaller config with several salts. It returns the smallest failure that it found, with
+// its story. For a config that does not fail, it returns that config's result.
 func Shrink(ctx context.Context, c Config) Result {
 	s := &shrinker{ctx: ctx}
 	best := Run(c)
@@ -17,7 +17,7 @@ func Shrink(ctx context.Context, c Config) Result {
 		return best
 	}
 	s.check = best.Check
-	w := newWorld(c) // says what the seed chose
+	w := newWorld(c) // to learn what the seed chose
 	c.Clients, c.Ops = w.cfg.Clients, w.cfg.Ops
 	for smaller := true; smaller; {
 		smaller = false
@@ -49,7 +49,7 @@ type shrinker struct {
 	found *Result
 }
 
-// try replaces c by the smaller config if that fails in the same way with some dice.
+// try replaces c with the smaller config if that violates the same invariant with some salt.
 func (s *shrinker) try(c *Config, next Config) bool {
 	for salt := range uint64(shrinkSalts) {
 		if s.runs++; s.runs > shrinkRuns || s.ctx.Err() != nil {

@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// failing is a history that a planted bug breaks.
+// failing returns a config that fails because of a planted bug.
 func failing(t *testing.T, b bug) Config {
 	t.Helper()
 	r, ok := findBug(b)
@@ -19,7 +19,7 @@ func failing(t *testing.T, b bug) Config {
 	return r.Config
 }
 
-// What is left after shrinking breaks the same invariant with less, again and again, and tells how.
+// A shrunk history violates the same invariant, is no larger, and is reproducible.
 func TestShrink(t *testing.T) {
 	slow.Long(t)
 	for _, b := range []bug{forgetAnswers, noWriteBack, acknowledgeEarly} {
@@ -44,7 +44,7 @@ func TestShrink(t *testing.T) {
 	}
 }
 
-// A story numbers its lines, has those about the failure and none about other registers, and says at the end what does not hold.
+// A story has the lines about the failing register and none about others, and ends with the violation.
 func TestStoryShowsOnlyRelevantLines(t *testing.T) {
 	r := Run(failing(t, noWriteBack))
 	last := r.Story[len(r.Story)-1]
@@ -67,7 +67,7 @@ func TestStoryShowsOnlyRelevantLines(t *testing.T) {
 	}
 }
 
-// A history that passes is not shrunk, and has a story only for those who ask.
+// A passing history is not shrunk, and has a story only with Config.Tell.
 func TestNothingToShrink(t *testing.T) {
 	if r := Shrink(context.Background(), Config{Seed: 1}); r.Failed() || len(r.Story) > 0 {
 		t.Errorf("got %s", r)
@@ -77,7 +77,7 @@ func TestNothingToShrink(t *testing.T) {
 	}
 }
 
-// Switched off is switched off.
+// With all fault classes off, no fault occurs.
 func TestWithoutFaults(t *testing.T) {
 	for seed := range uint64(20) {
 		r := Run(Config{Seed: seed, Without: allFaults, Clients: 2, Ops: 20})
@@ -87,7 +87,7 @@ func TestWithoutFaults(t *testing.T) {
 	}
 }
 
-// Many adds up, reports, stops at a failure and at the context's end.
+// Many sums up results, reports progress, and stops at a failure or when its context ends.
 func TestManyTotalsAndStops(t *testing.T) {
 	slow.Long(t)
 	ctx := context.Background()

@@ -22,7 +22,7 @@ var (
 	without   = flag.String("sim.without", "", "classes of faults to leave out")
 )
 
-// Histories make much garbage and keep nothing: collecting it less often makes them half as fast again.
+// Histories produce much garbage and retain nothing, so collecting less often makes them about 50% faster.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(800)
 	os.Exit(m.Run())
@@ -60,7 +60,7 @@ func TestHistories(t *testing.T) {
 	}
 }
 
-// Histories pass, and a seed is all that a history depends on.
+// Histories pass, and depend only on their seed.
 func TestSameSeedSameHistory(t *testing.T) {
 	slow.Skip(t)
 	for seed := range uint64(50) {

@@ -9,35 +9,35 @@ import (
 	"dmalloc/message"
 )
 
-// album is what histories with snapshots have more: somebody who counts up in one company after the other, so that at no instant a
-// word is greater than the one before it, nor smaller by more than 1; and somebody who takes snapshots meanwhile.
+// snapshotWorkload has one client take snapshots while another increments a word in each company in turn. At any instant, no word
+// is greater than the one before it or more than 1 below the first, and the same must hold in each snapshot.
 //
-//	hold all ─▶ all stand still ─▶ cut all, twice ─▶ each owner draws what it has ─▶ SIM14
+//	hold all ─▶ all are frozen ─▶ cut all, twice ─▶ each owner builds its chunk tree ─▶ SIM14
 type snapshotWorkload struct {
 	w        *world
 	counter  *session
 	taker    *session
-	words    []message.Addr // each in a company of its own
-	busy     int            // counter and taker, while they do something
+	words    []message.Addr // one per company
+	busy     int            // operations in progress by counter and taker
 	chunks   *image.Shelf
-	trees    map[cut]image.Name // that the first owner drew
-	memories map[cut]image.Name // and in it the company's bytes, whichever entry has cut it
+	trees    map[cut]image.Name // the chunk tree that the first owner built
+	memories map[cut]image.Name // the subtree of the company's memory, regardless of which entry cut it
 	attempts uint64
 }
 
-// cut is the part of a company in a snapshot.
+// cut identifies one company's part of a snapshot.
 type cut struct {
 	company message.CompanyID
 	token   uint64
-	index   uint64 // of the entry
+	index   uint64 // of the log entry
 }
 
 const (
-	maxHoldTime     = 150 // for which a company is held at most
+	maxHoldTime     = 150 // the longest that a company is held
 	snapStepTimeout = 600 // for one step of a snapshot
 )
 
-// open allocates the words, in calm, and has both begin.
+// startSnapshots allocates the words and then starts both clients.
 func (w *world) startSnapshots() {
 	w.snapshots = &snapshotWorkload{w: w, chunks: image.NewShelf(), trees: map[cut]image.Name{}, memories: map[cut]image.Name{}, counter: w.newSession("the counter"), taker: w.newSession("the snapshot client")}
 	w.snapshots.allocate(1)
@@ -54,7 +54,7 @@ func (a *snapshotWorkload) allocate(id int) {
 	a.busy++
 	a.counter.do(message.CompanyID(id), m, noTimeout, func(r *message.Message, _ bool) {
 		a.busy--
-		if r.Status == message.Done { // one that is full has no word
+		if r.Status == message.Done { // a full company gets no word
 			h := &allocation{name: "a word of the counter", size: 8, at: r.Address, blocks: r.Blocks, shared: true}
 			a.w.addAllocation(h)
 			a.words = append(a.words, r.Address)
@@ -90,7 +90,7 @@ func (a *snapshotWorkload) scheduleTake() {
 	})
 }
 
-// take is what Heap.Snap does. A step that fails in one company makes the attempt void.
+// take follows the steps of Heap.Snap. If a step fails in any company, the attempt fails.
 func (a *snapshotWorkload) take() {
 	a.attempts++
 	token := a.attempts
@@ -103,7 +103,7 @@ func (a *snapshotWorkload) take() {
 		}
 		a.scheduleTake()
 	}
-	if a.w.cfg.planted == cutEarly { // who is held is cut, whatever the others do
+	if a.w.cfg.planted == cutEarly { // cut each company as soon as it is held, without waiting for the others
 		left, good := len(a.words), true
 		for _, at := range a.words {
 			a.step(at, token, message.SnapHold, func(ok bool) {
@@ -132,7 +132,7 @@ func (a *snapshotWorkload) take() {
 	})
 }
 
-// all has all companies take a step.
+// all runs a step in all companies.
 func (a *snapshotWorkload) all(token, step uint64, end func(ok bool)) {
 	left, good := len(a.words), true
 	if left == 0 {
@@ -165,7 +165,8 @@ func (a *snapshotWorkload) step(at message.Addr, token, step uint64, end func(ok
 	})
 }
 
-// drawn is what an owner does with what an entry has cut. All owners draw the same, and so does who cuts again during one hold.
+// buildTrees builds the chunk trees for an entry's cuts. All owners must build the same tree, and a second cut during one hold must
+// capture the same memory.
 func (o *owner) buildTrees(all []company.Moment) {
 	a := o.g.w.snapshots
 	for _, m := range all {
@@ -192,7 +193,7 @@ func (o *owner) buildTrees(all []company.Moment) {
 	}
 }
 
-// same notes the first name, and says whether the others are the same.
+// matchesFirst records the first name for a cut, and reports whether name equals it.
 func matchesFirst(all map[cut]image.Name, c cut, name image.Name) bool {
 	had, is := all[c]
 	if !is {
@@ -201,7 +202,7 @@ func matchesFirst(all map[cut]image.Name, c cut, name image.Name) bool {
 	return had == name
 }
 
-// judge reads the words of a snapshot.
+// check verifies that the words in a snapshot are consistent with a single instant (SIM14).
 func (a *snapshotWorkload) check(token uint64) {
 	var all []uint64
 	for _, at := range a.words {

@@ -5,59 +5,59 @@ import (
 	"strings"
 )
 
-// deed is something that a history is there for. A simulation in which it never happens proves nothing of it.
+// stat identifies a kind of event that histories are meant to cover. A simulation in which it never occurs proves nothing about it.
 type stat uint8
 
 const (
 	statElected                stat = iota // a leader was elected
-	statDeposedEntry                       // an entry of a deposed leader came into the log
-	statEntryLost                          // an entry did not come into the log
-	statEntryDuplicated                    // an entry came into the log twice
-	statDeduplicated                       // a request was done before, and answered from memory
-	statSnapshotInstalled                  // an owner took a leader's snapshot
-	statOwnerRestarted                     // an owner came back from what is on its disk
-	statSpanCommitted                      // an allocation over several companies was committed
-	statSpanAborted                        // one was aborted
-	statTxnRecovered                       // an owner ended a transaction whose coordinator went silent
-	statRegistersMoved                     // the registers' members changed
+	statDeposedEntry                       // a deposed leader's entry reached the log
+	statEntryLost                          // an entry did not reach the log
+	statEntryDuplicated                    // an entry reached the log twice
+	statDeduplicated                       // a retried request got its stored reply
+	statSnapshotInstalled                  // an owner installed the leader's Raft snapshot
+	statOwnerRestarted                     // an owner restarted from its disk
+	statSpanCommitted                      // an allocation across several companies committed
+	statSpanAborted                        // such an allocation was aborted
+	statTxnRecovered                       // an owner finished a transaction whose coordinator had gone silent
+	statRegistersMoved                     // the registers' membership changed
 	statReplicaReplaced                    // a lost replica of a company was replaced
-	statClientCrashed                      // a client died
-	statReadWroteBack                      // a read of a register had to write back
+	statClientCrashed                      // a client or device crashed
+	statReadWroteBack                      // a register read had to write back
 	statNodeJoined                         // a node joined
-	statNodeLeft                           // a node left for good
-	statMoveStarted                        // a move of a company's owner began
-	statOwnerRemoved                       // an owner that has its disk was removed
-	statCompanyCreated                     // a company was founded
-	statLeaseUsed                          // a lease was taken into use
+	statNodeLeft                           // a node left permanently
+	statMoveStarted                        // a move of a company's owner started
+	statOwnerRemoved                       // an owner that still had its disk was removed
+	statCompanyCreated                     // a company was created
+	statLeaseUsed                          // a holder started using a lease
 	statLeaseEnded                         // a lease ended
-	statLeaseRevoked                       // a holder was asked to give a lease back
-	statStaleExpiry                        // what a deposed leader had decided about leases came into the log
-	statCacheRead                          // a read was answered from a copy
-	statReadPaused                         // a holder was stopped between copying bytes and looking at the clock
-	statWriteCached                        // a write stayed in the copy
-	statWrittenBack                        // what was absorbed was written back
-	statCachedWriteLost                    // it was lost
-	statSynced                             // a holder said that a cell is written back
-	statLateRefused                        // a node refused what had waited while it was frozen
-	statRedirected                         // a client was told that bytes lie elsewhere than it believed
-	statSnapshotTaken                      // a snapshot was taken
-	statTxnSingle                          // a transaction in one company was done
-	statTxnMulti                           // one over several companies has committed
-	statTxnReadOnly                        // one that only reads found that nothing had changed
-	statTxnAllocated                       // one has allocated
-	statTxnConflict                        // one was in the way of another
-	statInDoubtRead                        // a reader had to ask the home of a transaction
-	statTxnCompleted                       // an owner brought a transaction to its end that had committed
-	statEdit                               // an edit was done
-	statEditDeduplicated                   // one was sent again by somebody else, and the document remembered it
-	statDeviceEdit                         // an edit of a device was done
-	statDeviceEditDeduplicated             // one was asked for that was done before
-	statEditReapplied                      // one was done again, because the document had forgotten it
-	statReplacedUnseen                     // one has replaced what its writer had not seen
-	statDeviceNotified                     // a device was told what the document is
+	statLeaseRevoked                       // a holder was asked to release a lease
+	statStaleExpiry                        // a deposed leader's lease expiries reached the log
+	statCacheRead                          // a read was served from a holder's cache
+	statReadPaused                         // a holder was paused between copying the bytes and checking the clock
+	statWriteCached                        // a holder cached a write
+	statWrittenBack                        // a cached write was written back
+	statCachedWriteLost                    // a cached write was lost
+	statSynced                             // a holder acknowledged a sync
+	statLateRefused                        // a node refused a request that had waited while it was frozen
+	statRedirected                         // a client was redirected because its block list was stale
+	statSnapshotTaken                      // a snapshot of the heap was taken
+	statTxnSingle                          // a transaction in one company committed
+	statTxnMulti                           // a transaction across several companies committed
+	statTxnReadOnly                        // a read-only transaction passed validation
+	statTxnAllocated                       // a transaction allocated memory
+	statTxnConflict                        // a transaction conflicted with another
+	statInDoubtRead                        // a reader had to ask the home of a prepared transaction
+	statTxnCompleted                       // an owner completed a committed transaction
+	statEdit                               // a client's edit was applied
+	statEditDeduplicated                   // another client resent an edit, and the document remembered it
+	statDeviceEdit                         // a device's edit was applied
+	statDeviceEditDeduplicated             // a device resent an edit that had been applied
+	statEditReapplied                      // an edit was applied again, because the document had forgotten it
+	statReplacedUnseen                     // an edit replaced an entry that its writer had not seen
+	statDeviceNotified                     // a device was notified of the document's state
 	statTxnCheckOnly                       // a transaction committed that checked one key and changed another
 	statOldFormat                          // an entry was proposed in format 5
-	statLatestFormat                       // one was proposed in the latest format
+	statLatestFormat                       // an entry was proposed in the latest format
 
 	numStats
 )
@@ -73,7 +73,7 @@ var statNames = [numStats]string{"leaders elected", "entries of deposed leaders"
 	"edits of devices", "edits that devices repeated", "edits repeated when they were forgotten", "entries replaced unseen", "news of the document",
 	"transactions that only checked a key", "entries in format 5", "entries in the latest format"}
 
-// Deeds is how often each kind of thing happened that histories are there for.
+// Deeds counts how often each kind of event occurred, to show what the histories covered.
 type Deeds [numStats]int
 
 func (d Deeds) String() string {

@@ -7,13 +7,14 @@ import (
 	"dmalloc/message"
 )
 
-// What lines of the story are about, besides words, counters, registers, allocations and companies.
+// Subjects of story lines, in addition to individual words, counters, registers, allocations and companies. A story is the event
+// log of a history, filtered by the subject of its failure.
 const (
 	aboutBank      = "the bank"
 	aboutEdits     = "documents"
-	aboutRegisters = "registers" // all of them
-	aboutLeaders   = "leaders"   // and logs, which registers do without
-	aboutStarts    = "starts"    // of nodes, as the directory hears of them
+	aboutRegisters = "registers" // all registers
+	aboutLeaders   = "leaders"   // leaders and logs, which do not affect registers
+	aboutStarts    = "starts"    // node starts, as reported to the directory
 )
 
 func attemptSuffix(try int) string {
@@ -23,7 +24,7 @@ func attemptSuffix(try int) string {
 	return fmt.Sprintf(", attempt %d", try)
 }
 
-// tell says what a message asks for.
+// describe formats a request for the story.
 func describe(m *message.Message) string {
 	what := m.Op.String()
 	if m.Address != 0 {
@@ -77,7 +78,7 @@ func describeBlocks(blocks []message.Block) string {
 
 func (w *world) companyName(id message.CompanyID) string { return "company " + id.String() }
 
-// subject names what a message is about: the shared cell or the holding at its address, or else its company.
+// subject returns the story subject of a message: its workload, the cell or allocation at its address, or else its company.
 func (w *world) subject(id message.CompanyID, m *message.Message) string {
 	if id == 0 {
 		switch m.Op {
@@ -124,10 +125,10 @@ func (w *world) cellAt(h *allocation, m *message.Message) string {
 	return h.name
 }
 
-// maxStory is how many lines a story has at most; what is left out is in its middle.
+// maxStory limits the lines of a story. The middle of a longer one is omitted.
 const maxStory = 400
 
-// story numbers the lines that concern the failure, and all of them where it concerns everything.
+// story returns the numbered lines that are relevant to the failure, or all lines if it has no particular subject.
 func (w *world) story() []string {
 	about := ""
 	if w.failure != nil {

@@ -7,26 +7,26 @@ import (
 	"dmalloc/message"
 )
 
-// deal is a client's transaction, step by step as Heap.Atomically takes them. The client may die between any two.
+// bankTxn is a client's optimistic transaction. It follows the steps of Heap.Atomically, and the client may crash between any two.
 type bankTxn struct {
 	c                *client
 	s                *session
 	ops              []accountOp
-	singleRead       bool // it reads one account, and commits nothing
-	checksOnly       bool // it only checks one key while it changes another
+	singleRead       bool // it reads one account and commits nothing
+	checksOnly       bool // it changes one key and only checks another
 	until            int64
-	call             int64 // moment
-	mayHaveCommitted bool  // its home may have committed
+	call             int64 // stamp
+	mayHaveCommitted bool  // the deciding request was sent to the home
 	end              func()
 	outcome          outcome
 	allocs           txnAllocs
 
 	txn   message.Txn
-	parts map[message.CompanyID][]byte // items
-	order []message.CompanyID          // the home comes first
+	parts map[message.CompanyID][]byte // encoded items, by company
+	order []message.CompanyID          // participants; the home is first
 }
 
-// act is what a transaction does with one account.
+// accountOp is what a transaction does with one account.
 type accountOp struct {
 	x            *account
 	reads        bool
@@ -34,7 +34,7 @@ type accountOp struct {
 	saw, version uint64
 }
 
-// useBank moves money, reads one account or all of them, or changes one key depending on another.
+// useBank transfers money, reads one or all accounts, or changes one key depending on another.
 func (c *client) useBank() {
 	b := c.w.bank
 	b.begun++
@@ -44,7 +44,7 @@ func (c *client) useBank() {
 		to++
 	}
 	n := 1 + c.w.rng.Uint64N(50)
-	if c.w.oneIn(4) { // the last transfer is taken back, so that words have again what they had
+	if c.w.oneIn(4) { // reverse the last transfer, so that words return to earlier values (ABA)
 		from, to, n = b.last.to, b.last.from, b.last.n
 	}
 	switch c.w.rng.IntN(7) {
@@ -96,7 +96,7 @@ func (d *bankTxn) start(timeout int64) {
 
 func (d *bankTxn) timeout() int64 { return max(d.until-d.c.w.now, 1) }
 
-// lost is the end of a transaction whose client does not hear of it.
+// recordUnknown records a transaction whose client never learns the outcome, if it may have committed.
 func (d *bankTxn) recordUnknown() {
 	if d.mayHaveCommitted {
 		d.c.w.bank.unknown++
@@ -104,7 +104,7 @@ func (d *bankTxn) recordUnknown() {
 	}
 }
 
-// keep notes it for the judge.
+// record adds the transaction to the bank's history. A ret of 0 means that the outcome is unknown.
 func (d *bankTxn) record(ret int64) {
 	r := ledger.Txn{Call: d.call, Return: returnStamp(ret)}
 	if d.outcome = applied; ret == 0 {
@@ -126,7 +126,7 @@ func (d *bankTxn) begin() {
 	d.read(0)
 }
 
-// again begins anew: nothing was done, for others were in the way.
+// retry restarts the transaction after a conflict, in which nothing was applied.
 func (d *bankTxn) retry() {
 	d.c.w.count(statTxnConflict)
 	d.abortReservation()
@@ -142,7 +142,7 @@ func (d *bankTxn) retry() {
 	})
 }
 
-// read reads the accounts from one on, and then commits.
+// read reads the accounts from ops[i] on, and then commits.
 func (d *bankTxn) read(i int) {
 	for i < len(d.ops) && !d.ops[i].reads {
 		i++
@@ -174,12 +174,12 @@ func (d *bankTxn) onRead(i int, r *message.Message) {
 	d.read(i + 1)
 }
 
-// tell has companies do an operation that says nothing but the transaction.
+// sendAll sends an operation whose only argument is the transaction ID to each of the companies.
 func (d *bankTxn) sendAll(op message.Op, txn message.Txn, to []message.CompanyID, end func(ok bool)) {
 	d.s.sendAll(op, txn, to, max(d.timeout(), 100), end)
 }
 
-// divide makes the list of checks and changes of each company.
+// partition groups the checks and changes by company, and reports whether there are any changes.
 func (d *bankTxn) partition() (changes bool) {
 	d.parts, d.order = map[message.CompanyID][]byte{}, nil
 	for _, a := range d.ops {
@@ -244,8 +244,8 @@ func (d *bankTxn) commit() {
 
 const maxValidationRounds = 3
 
-// still looks at all companies, and again, until nothing has changed in between: then what was read was true at one instant. Where
-// others change it all the time, it is pledged like any transaction.
+// validateReads commits a read-only transaction. It validates at all companies repeatedly until two rounds return the same indexes,
+// which proves that the reads held at one instant. Under constant contention it falls back to two-phase commit.
 func (d *bankTxn) validateReads(try int, before []uint64) {
 	if try == maxValidationRounds {
 		d.twoPhaseCommit()
@@ -284,7 +284,7 @@ func (d *bankTxn) validateReads(try int, before []uint64) {
 	}
 }
 
-// several has several companies do their parts at one instant.
+// twoPhaseCommit commits atomically across several companies.
 func (d *bankTxn) twoPhaseCommit() {
 	seq, _ := d.s.begin()
 	d.txn = message.Txn{Client: d.s.id, Seq: seq}
@@ -292,15 +292,15 @@ func (d *bankTxn) twoPhaseCommit() {
 	d.prepare()
 }
 
-// refused begins anew after a conflict, and finds fault with any other refusal.
+// refused retries after a conflict or abort. Any other refusal violates SIM9.
 func (d *bankTxn) refused(id message.CompanyID, a *message.Message) {
-	if a.Status != message.Conflict && a.Status != message.Aborted { // an owner may have ended what took so long
+	if a.Status != message.Conflict && a.Status != message.Aborted { // an owner may have aborted a slow transaction
 		d.c.w.fail("SIM9", aboutBank, "the transaction of %s in company %s failed with %s: %s", d.c.name, id, a.Status, a.Text)
 	}
 	d.retry()
 }
 
-// pledge has all but the home check and keep their parts.
+// prepare asks every participant except the home to validate and hold its part.
 func (d *bankTxn) prepare() {
 	others := d.order[1:]
 	left := len(others)
@@ -333,7 +333,7 @@ func (d *bankTxn) prepare() {
 	}
 }
 
-// decide is the moment at which it happens, or does not.
+// decide sends the home its part. Applying that entry is the commit point.
 func (d *bankTxn) decide() {
 	m := message.New(message.CHANGE)
 	m.Txn, m.Data, m.Index = d.txn, d.parts[d.order[0]], 1
@@ -367,7 +367,7 @@ func (d *bankTxn) decide() {
 	})
 }
 
-// unchecked is what a client sends that leaves the checks out.
+// withoutChecks removes the checks from encoded items, for a planted bug.
 func withoutChecks(data []byte) (rest []byte) {
 	items, _ := message.ParseItems(data) // they were just encoded
 	for i := range items {
@@ -381,7 +381,8 @@ func withoutChecks(data []byte) (rest []byte) {
 	return rest
 }
 
-// committed ends it for its client, which has the others do what they have pledged while it goes on. If that fails, the owners do it.
+// committed completes the transaction for the client, and commits the prepared parts in the background. If that fails, the owners
+// commit them.
 func (d *bankTxn) committed() {
 	d.record(d.c.w.stamp())
 	d.mayHaveCommitted = false
@@ -394,7 +395,7 @@ func (d *bankTxn) committed() {
 	d.end()
 }
 
-// abort gives it up, first at its home. It may turn out to have committed.
+// abort aborts the transaction, first at its home. It may turn out to have committed.
 func (d *bankTxn) abort(end func(committed bool)) {
 	m := message.New(message.OUTCOME)
 	m.Txn = d.txn

@@ -6,15 +6,15 @@ import (
 	"dmalloc/message"
 )
 
-// lot is what a transaction allocates and frees beside moving money: Tx.Malloc and Tx.Free.
+// txnAllocs is what a transaction allocates and frees in addition to its transfer, as with Tx.Malloc and Tx.Free.
 type txnAllocs struct {
-	size        uint64      // to allocate; 0: nothing
-	allocated   *allocation // what was reserved for that
-	reservation message.Txn // the reservation
-	freed       *allocation // to free
+	size        uint64      // bytes to allocate; 0 means none
+	allocated   *allocation // the block reserved for that
+	reservation message.Txn // the reservation's ID
+	freed       *allocation // the allocation to free
 }
 
-// fate is what became of a transaction.
+// outcome is what a client knows about a transaction or an edit.
 type outcome uint8
 
 const (
@@ -23,7 +23,7 @@ const (
 	applied
 )
 
-// chooseLot has some transactions allocate, and free what their client holds.
+// chooseAllocs makes some transactions allocate, and some free one of the client's allocations.
 func (d *bankTxn) chooseAllocs() {
 	c := d.c
 	if c.w.oneIn(4) {
@@ -39,7 +39,7 @@ func (d *bankTxn) chooseAllocs() {
 	}
 }
 
-// reserve takes what is to be allocated, in the company that is believed to have most room, and then commits.
+// reserve reserves the block, if any, in the company with the most estimated free space, and then commits.
 func (d *bankTxn) reserve() {
 	to, ok := d.c.mostFree(d.allocs.size, nil)
 	if d.allocs.size == 0 || !ok {
@@ -60,7 +60,7 @@ func (d *bankTxn) reserve() {
 	})
 }
 
-// items are those of the lot in a company.
+// items returns the transaction items for the allocation and the free, and the company of each.
 func (l *txnAllocs) items() (all []message.Item, companies []message.CompanyID) {
 	if h := l.allocated; h != nil {
 		all = append(all, message.Item{Kind: message.TakeBlock, Of: l.reservation, Address: h.at, Size: h.size})
@@ -73,7 +73,7 @@ func (l *txnAllocs) items() (all []message.Item, companies []message.CompanyID) 
 	return all, companies
 }
 
-// giveBack ends a reservation of which nothing came. What it does not reach, the owners end.
+// abortReservation cancels an unused reservation. If the request is lost, the owners cancel it later.
 func (d *bankTxn) abortReservation() {
 	if h := d.allocs.allocated; h != nil && !d.s.closed {
 		d.s.sendAll(message.ABORT, d.allocs.reservation, []message.CompanyID{h.blocks[0].Company}, 400, func(bool) {})
@@ -81,7 +81,7 @@ func (d *bankTxn) abortReservation() {
 	d.allocs.allocated = nil
 }
 
-// settleLot has the client hold what it has then.
+// finishAllocs updates the client's allocations according to the transaction's outcome.
 func (d *bankTxn) finishAllocs() {
 	w, l := d.c.w, &d.allocs
 	if h := l.freed; h != nil {

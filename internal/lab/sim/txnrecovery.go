@@ -5,16 +5,16 @@ import (
 	"dmalloc/message"
 )
 
-const recoverAfter = 180 // how long a transaction stands before an owner ends it
+const recoverAfter = 180 // how long a transaction may stay unfinished before the leader recovers it
 
-// seen is a transaction that was not at its end at some time.
+// pendingTxn is an unfinished transaction and the time when the leader first saw it.
 type pendingTxn struct {
 	key  company.PendingKey
 	at   int64
 	busy bool
 }
 
-// settle ends the transactions of a company led here that have stood for long: what node/watch.go does.
+// recoverTxns finishes the transactions that have been pending for too long in a company that o leads, as node/watch.go does.
 func (o *owner) recoverTxns() {
 	w := o.g.w
 	all := o.heap.Pending()
@@ -35,7 +35,7 @@ func (o *owner) recoverTxns() {
 	o.pendingTxns = next
 }
 
-// again says that an attempt to end a transaction is over, so that another one may follow.
+// allowRetry records that an attempt to recover a transaction has ended, so that another may start.
 func (o *owner) allowRetry(key company.PendingKey) {
 	for i := range o.pendingTxns {
 		if o.pendingTxns[i].key == key {
@@ -67,7 +67,7 @@ func (o *owner) recoverTxn(p *company.Pending) {
 		end := message.New(message.ABORT)
 		if planted := o.g.w.cfg.planted; a.Value == 1 && planted != abortCommitted && (planted != abortDecided || a.Address != 0) {
 			end = message.New(message.CONFIRM)
-			if end.Address = a.Address; end.Address == 0 { // it allocates nothing
+			if end.Address = a.Address; end.Address == 0 { // not an allocation
 				end.Op = message.FULFIL
 			}
 		}
@@ -79,7 +79,7 @@ func (o *owner) recoverTxn(p *company.Pending) {
 	})
 }
 
-// conclude has the other companies do what they have pledged for a transaction that has committed, and then its home forget it.
+// completeCommit commits the prepared parts of a committed transaction, and then tells its home to forget it.
 func (s *session) completeCommit(home message.CompanyID, txn message.Txn, others []message.CompanyID, timeout int64, end func(ok bool)) {
 	s.sendAll(message.FULFIL, txn, others, timeout, func(ok bool) {
 		if !ok {
@@ -90,7 +90,7 @@ func (s *session) completeCommit(home message.CompanyID, txn message.Txn, others
 	})
 }
 
-// tellAll has companies do an operation that says nothing but the transaction.
+// sendAll sends an operation whose only argument is the transaction ID to each of the companies.
 func (s *session) sendAll(op message.Op, txn message.Txn, to []message.CompanyID, timeout int64, end func(ok bool)) {
 	left, good := len(to), true
 	for _, c := range to {
@@ -105,7 +105,7 @@ func (s *session) sendAll(op message.Op, txn message.Txn, to []message.CompanyID
 	}
 }
 
-// release gives back the parts of a freed allocation and then its addresses.
+// release frees the parts of a freed allocation, and then its address range at the home.
 func (s *session) release(home message.CompanyID, a message.Addr, txn message.Txn, parts []message.Block, timeout int64, end func(ok bool)) {
 	left, good := len(parts), true
 	for _, b := range parts {

@@ -9,16 +9,16 @@ import (
 	"dmalloc/message"
 )
 
-// Times of the simulation are milliseconds of nobody's clock.
+// Times are in simulated milliseconds.
 const (
-	faultsStartAt = 120     // the shared allocations are made before the faults begin
-	faultsEndAt   = 2600    // and this is when they end
-	finishTimeout = 60_000  // for everything to come to an end after that
-	maxEvents     = 400_000 // of one history
+	faultsStartAt = 120     // the shared allocations are made before this
+	faultsEndAt   = 2600    // all faults are healed at this time
+	finishTimeout = 60_000  // for each phase to finish
+	maxEvents     = 400_000 // per history
 )
 
-// world is a whole cluster and its users: one goroutine, one queue of what is to happen, one generator of
-// dice.
+// world is a whole cluster and its clients, run as a discrete-event simulation on one goroutine with one event queue and one random
+// generator. Changing the order of random draws or of scheduled events changes every seed's history.
 type world struct {
 	cfg       Config
 	faults    Faults
@@ -28,19 +28,19 @@ type world struct {
 	queue     eventQueue
 	events    int
 	hash      uint64
-	faultFree bool // no faults, now
+	faultFree bool // no faults are injected now
 
-	plan         *message.Directory // that the cluster begins with
+	plan         *message.Directory // the initial directory
 	nodes        []*node
 	groups       []*group // by company; the first is the directory's
 	clients      []*client
-	admin        *session // of the person who changes members and replaces disks
+	admin        *session // the operator, who changes membership and replaces disks
 	placements   map[placementKey][][]message.Member
-	shared       []*cell // 8 bytes that all clients use
-	lastValue    uint64  // last value written: each is written once
-	lastNodeKey  uint64  // last key of a node that joins
-	lastClientID uint64  // last client id given
-	lastOrigin   uint64  // last origin of batches given
+	shared       []*cell // the cells that all clients use
+	lastValue    uint64  // each value is written only once
+	lastNodeKey  uint64  // of a joining node
+	lastClientID uint64  // client IDs are never reused
+	lastOrigin   uint64  // see owner.origin
 
 	upgradeAt int64 // when the first node begins to propose in the latest format
 
@@ -48,40 +48,40 @@ type world struct {
 	stats        Deeds
 	late         lateTracker
 	history      []record
-	allocations  []*allocation // allocations as their users know them
-	lostMallocs  []*allocation // asked for, outcome unknown
-	// strays were written to allocations that are freed, by clients that never heard of the end: a late one
-	// may still be done, to whatever has the address by then.
+	allocations  []*allocation // the clients' records, including freed allocations
+	lostMallocs  []*allocation // mallocs with an unknown outcome
+	// lateWrites holds the values of unanswered writes to allocations that were then freed. Such a write may still be applied, to
+	// whichever allocation has the address by then.
 	lateWrites   []uint64
-	removingNode bool               // a node; one at a time, so that enough stay
-	nextOf       *message.Directory // what next has answered last
+	removingNode bool               // one node is removed at a time, so that enough remain
+	nextOf       *message.Directory // the cache of nextChange
 	nextDead     uint64
 	nextIs       ring.Change
-	paused       []func()          // reads that were stopped half-way
-	snapshots    *snapshotWorkload // where snapshots are taken
+	paused       []func()          // stop functions of the coroutines of paused reads
+	snapshots    *snapshotWorkload // nil without the class Snaps
 	bank         *bank
 	edits        *editWorkload
 	doc          *sharedDoc
-	failure      *failure // the first
+	failure      *failure // the first failure
 	storyLines   []storyLine
-	buffer       bytes.Buffer // of snapshots on their way from disk to memory
+	buffer       bytes.Buffer // reused to encode and load Raft snapshots
 }
 
-// place is where a register lies in one epoch.
+// placementKey identifies a register's replica placement in one epoch.
 type placementKey struct {
 	epoch uint64
 	id    message.RegisterID
 }
 
-// failure is an invariant that does not hold.
+// failure is a violated invariant.
 type failure struct {
 	check, about, text string
 }
 
-// line is one line of the story.
+// storyLine is one line of the story.
 type storyLine struct {
 	at    int64
-	about string // what it concerns; "" concerns everything
+	about string // its subject; "" is relevant to everything
 	text  string
 }
 
@@ -94,18 +94,18 @@ func newWorld(c Config) *world {
 	return w
 }
 
-// cast has the seed choose who plays. Its dice do not depend on the salt.
+// chooseScenario derives the fault classes, cluster size and clients from the seed. Its generator does not depend on the salt.
 func (w *world) chooseScenario() {
 	d := rand.New(rand.NewPCG(w.cfg.Seed, 0xca57))
 	w.faults = Faults(d.Uint32())
-	if w.faults>>31 == 0 { // documents cost more than others
+	if w.faults>>31 == 0 { // enabled less often, because it is expensive
 		w.faults &^= Documents
 	}
 	w.faults = (w.faults&allFaults | w.cfg.with) &^ w.cfg.Without
 	w.late = newLateTracker(w.faults)
 	nodes, companies := 3+d.IntN(3), 2+d.IntN(2)
 	if w.faults&Wide != 0 {
-		companies++ // one is full of what all share
+		companies++ // the shared allocations fill one
 	}
 	settings := message.Settings{Nodes: nodes, Replicas: []int{2, 3, 3, 3, 5}[d.IntN(5)], Companies: companies,
 		RegisterReplicas: []int{2, 3, 3, 3, 4, 5}[d.IntN(6)], Memory: uint64(24+d.IntN(24)) * message.PageSize}
@@ -116,7 +116,7 @@ func (w *world) chooseScenario() {
 		w.cfg.Ops = 150 / w.cfg.Clients
 	}
 	if w.faults&(Bank|Edits|Documents) != 0 {
-		settings.Memory *= 6 // values of keys take a stretch in each company
+		settings.Memory *= 6 // key values reserve space in each company
 	}
 	w.plan = ring.Plan(settings, nil)
 	w.createCluster()
@@ -124,7 +124,7 @@ func (w *world) chooseScenario() {
 		settings.RegisterReplicas, w.faults)
 }
 
-// found makes the nodes and the companies of the plan.
+// createCluster creates and starts the initial nodes and companies.
 func (w *world) createCluster() {
 	for i := range w.plan.Nodes {
 		w.nodes = append(w.nodes, newNode(w, message.NodeID(i)))
@@ -139,25 +139,25 @@ func (w *world) createCluster() {
 	w.openEdits()
 }
 
-// has says whether a class of faults is on, now.
+// has reports whether a fault class is active now.
 func (w *world) has(f Faults) bool { return !w.faultFree && w.faults&f != 0 }
 
-// odds is true once in n times.
+// oneIn returns true with probability 1/n.
 func (w *world) oneIn(n int) bool { return w.rng.IntN(n) == 0 }
 
-// in has something happen after a time.
+// after schedules do to run after a delay.
 func (w *world) after(after int64, do func()) {
 	w.seq++
 	w.queue.push(event{w.now + after, w.seq, do})
 }
 
-// moment is a time of its own for each call and return: what ends before something begins has the smaller one.
+// stamp returns a unique, increasing logical time, which orders calls and returns.
 func (w *world) stamp() int64 {
 	w.seq++
 	return int64(w.seq)
 }
 
-// carry is the network: it may lose what it is given, keep it long, or bring it twice, which it says.
+// transmit is the network. It may drop, delay or duplicate a message, and reports whether it duplicated it.
 func (w *world) transmit(do func()) (twice bool) {
 	if w.has(Loss) && w.oneIn(16) {
 		return false
@@ -177,7 +177,7 @@ func (w *world) delay() int64 {
 	return 1 + w.rng.Int64N(8)
 }
 
-// run lets things happen until it is over.
+// run executes events until over returns true. It returns false after a failure, or if it runs out of time or events.
 func (w *world) run(over func() bool) bool {
 	deadline := w.now + finishTimeout
 	for !over() {
@@ -195,14 +195,14 @@ func (w *world) run(over func() bool) bool {
 	return true
 }
 
-// until lets things happen up to a time.
+// runUntil executes events up to time t.
 func (w *world) runUntil(t int64) bool {
 	reached := false
 	w.after(t-w.now, func() { reached = true })
 	return w.run(func() bool { return reached })
 }
 
-// mix takes part of what happens into the trace.
+// trace mixes values into the trace hash.
 func (w *world) trace(n ...uint64) {
 	h := w.hash
 	for _, x := range n {
@@ -212,24 +212,24 @@ func (w *world) trace(n ...uint64) {
 	w.hash = h
 }
 
-// say writes a line of the story. Callers on the hot path ask for Tell first.
+// say appends a line to the story. Callers on the hot path check Config.Tell first.
 func (w *world) say(about, format string, args ...any) {
 	if w.cfg.Tell {
 		w.storyLines = append(w.storyLines, storyLine{w.now, about, fmt.Sprintf(format, args...)})
 	}
 }
 
-// fail notes the first invariant that does not hold.
+// fail records the first violated invariant.
 func (w *world) fail(check, about, format string, args ...any) {
 	if w.failure == nil {
 		w.failure = &failure{check, about, fmt.Sprintf(format, args...)}
 	}
 }
 
-// directory is what the directory's log says by now, whoever has applied it.
+// directory returns the directory with all committed entries applied, regardless of which owners have applied them.
 func (w *world) directory() *message.Directory { return w.groups[0].truth.Current() }
 
-// where are the replicas of a register.
+// replicasOf returns a register's replica groups: the current one and, during a membership change, the next.
 func (w *world) replicasOf(c message.Registers, id message.RegisterID) [][]message.Member {
 	key := placementKey{c.Epoch, id}
 	g, ok := w.placements[key]
@@ -240,7 +240,7 @@ func (w *world) replicasOf(c message.Registers, id message.RegisterID) [][]messa
 	return g
 }
 
-// name gives a client id that was never given before.
+// newClientID returns an unused client ID.
 func (w *world) newClientID() (id message.ClientID) {
 	w.lastClientID++
 	id[0], id[1], id[15] = byte(w.lastClientID>>8), byte(w.lastClientID), 1

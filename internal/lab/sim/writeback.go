@@ -9,21 +9,21 @@ import (
 	"dmalloc/message"
 )
 
-// absorption is a write that a holder keeps to itself so far.
+// cachedWrite is a write that a lease holder has absorbed: it is in the holder's cache but not yet in the log.
 //
-// When its holder dies, or its lease ends before it is written back, it is lost: the word has again what the log has.
-// For the judge that is one more write, of the log's value at the end of the lease: it happens after the write that
-// is lost, for a holder reads what it absorbed; and before both the end is in the log and the holder has noticed,
-// for nobody else reads before the end, and the holder does not read after it.
+// If the holder dies, or the lease ends before the write-back, the write is lost and the word reverts to its value in the log. The
+// linearizability check models this as one more write, of the log's value at the end of the lease. That write starts after the lost
+// one, because a holder reads its own cached writes. It returns once the end of the lease is in the log and the holder has noticed
+// the loss, because no other node reads before the former, and the holder does not read after the latter.
 type cachedWrite struct {
 	by    *holder
 	value uint64
-	token uint64 // of the lease that it is kept under
-	since int64  // moment
+	token uint64 // of the lease that covers it
+	since int64  // stamp
 	lost  bool
 }
 
-// tokenOf is the token of the lease that the node uses for a cell.
+// tokenOf returns the token of the node's lease on a cell, or 0.
 func (h *holder) tokenOf(x *cell) uint64 {
 	for _, l := range h.cache.Held(h.clock()) {
 		if l.Company == x.company && l.Address <= x.at && x.at < l.Address+message.Addr(l.Size) {
@@ -41,8 +41,8 @@ func (h *holder) recordCachedWrite(x *cell, value, token uint64) {
 	}
 }
 
-// relabel notes what the lease has taken over from older ones. Of what was on its way under those and not taken over,
-// its own answer tells.
+// relabel moves the cached writes that a new lease has taken over to its token. A write-back that was in flight under an older
+// lease keeps its token, and its own reply decides its outcome.
 func (h *holder) relabel(l message.Lease) {
 	for _, x := range h.n.w.shared {
 		if l.Company != x.company || x.at < l.Address || x.at >= l.Address+message.Addr(l.Size) || h.cache.Unwritten(x.at, 8) == 0 {
@@ -56,7 +56,7 @@ func (h *holder) relabel(l message.Lease) {
 	}
 }
 
-// tell hears of what the cache says is lost.
+// recordLosses records the ranges that the cache reports as lost.
 func (h *holder) recordLosses(lost []cache.Range) {
 	for _, r := range lost {
 		for _, x := range h.n.w.shared {
@@ -67,7 +67,8 @@ func (h *holder) recordLosses(lost []cache.Range) {
 	}
 }
 
-// loses marks what the holder has absorbed of a cell as lost. What it has given back it had written back before (SIM11).
+// recordLoss marks the holder's cached writes to a cell as lost. None may belong to a lease that the holder has released, because
+// it must write back first (SIM11).
 func (h *holder) recordLoss(x *cell) {
 	w := h.n.w
 	for i := range x.absorbed {
@@ -87,7 +88,7 @@ func (h *holder) recordLoss(x *cell) {
 	w.revert(x)
 }
 
-// revert tells the judge of losses whose leases are over.
+// revert adds an opRevert to the history for each lost write whose lease has ended.
 func (w *world) revert(x *cell) {
 	for i := 0; i < len(x.absorbed); i++ {
 		a := x.absorbed[i]
@@ -95,7 +96,7 @@ func (w *world) revert(x *cell) {
 		if !a.lost || !over {
 			continue
 		}
-		first := a.since // of all that are lost with it
+		first := a.since // the earliest of the writes lost under this lease
 		x.absorbed = slices.DeleteFunc(x.absorbed, func(b cachedWrite) bool {
 			same := b.lost && b.by == a.by && b.token == a.token
 			if same {
@@ -108,7 +109,7 @@ func (w *world) revert(x *cell) {
 	}
 }
 
-// first hears of an entry when the first owner applies it.
+// onFirstApply runs the checks that need to see each entry once, when the first owner applies it.
 func (g *group) onFirstApply(index uint64, b *message.Batch, a *company.Applied) {
 	w := g.w
 	if w.late != nil {
@@ -122,7 +123,7 @@ func (g *group) onFirstApply(index uint64, b *message.Batch, a *company.Applied)
 	}
 	events := a.Leases
 	for i, m := range b.Messages {
-		for ; len(events) > 0 && events[0].Message == i; events = events[1:] { // what the log had then counts
+		for ; len(events) > 0 && events[0].Message == i; events = events[1:] { // keep the order: a lease's end records the log's value at that point
 			g.onLeaseEvent(events[0])
 		}
 		r := &a.Results[i]
@@ -151,7 +152,7 @@ func (g *group) onLeaseEvent(e company.LeaseEvent) {
 	}
 }
 
-// commits hears that the log has a value, and with it all that was absorbed before.
+// onCommit records that a value is in the log. That also resolves the earlier cached writes of the same holder.
 func (g *group) onCommit(m *message.Message, value uint64) {
 	for _, x := range g.w.shared {
 		if x.counter || x.company != g.id || x.at != m.Address {
@@ -168,7 +169,7 @@ func (g *group) onCommit(m *message.Message, value uint64) {
 	}
 }
 
-// ended hears that a lease is over.
+// onLeaseEnded records that the log has ended a lease.
 func (g *group) onLeaseEnded(l lease.Lease) {
 	w := g.w
 	w.count(statLeaseEnded)
@@ -188,7 +189,7 @@ func (g *group) onLeaseEnded(l lease.Lease) {
 	}
 }
 
-// forgotten checks at the end that all that was absorbed is written, or said to be lost (SIM11).
+// checkCachedWrites checks at the end that every cached write was written back or reported lost (SIM11).
 func (w *world) checkCachedWrites() {
 	for _, x := range w.shared {
 		for _, a := range x.absorbed {
@@ -197,7 +198,7 @@ func (w *world) checkCachedWrites() {
 	}
 }
 
-// pageOf names what a lease is about: the one cell that lies on its pages, if it is one.
+// leaseSubject returns the story subject for a lease: the cell on its pages if there is exactly one.
 func (w *world) leaseSubject(l message.Lease) (about string) {
 	for _, x := range w.shared {
 		if x.company == l.Company && l.Address <= x.at && x.at < l.Address+message.Addr(l.Size) {
