@@ -8,125 +8,126 @@ import (
 )
 
 const (
-	// DefaultLimit is how many bytes the copies of a Board take.
+	// DefaultLimit is the default memory limit for a Board's copies, in bytes.
 	DefaultLimit = 64 << 20
-	// Window is how many documents are read at once for one watcher, or were read and it has not taken them yet. If they are small, it is
-	// as many as have WindowBytes, but no more than WindowMost.
+	// Window limits the documents per watcher that are being read, or were read but not yet delivered. For small documents the
+	// limit is as many as fit in WindowBytes, up to WindowMost.
 	Window      = 16
 	WindowMost  = 1024
 	WindowBytes = 4 << 20
 
-	maxHistory         = 8         // states of a document that are kept for watchers that are a little late
-	maxHistoryBytes    = 256 << 10 // that those take, except for the last one
-	maxBufferedChanges = 64        // changes that are kept while a document is read
+	maxHistory         = 8         // earlier states kept per document for watchers that lag slightly
+	maxHistoryBytes    = 256 << 10 // limit on their size, unless there is only one
+	maxBufferedChanges = 64        // changes buffered while a document is being read
 )
 
-// Board has the copies of documents that are watched, and those who watch them.
+// Board holds the cached copies of watched documents, and their watchers.
 type Board struct {
-	Limit int // bytes of copies; 0 means DefaultLimit
+	Limit int // memory limit for copies, in bytes; 0 means DefaultLimit
 
 	feeds       map[message.CompanyID]*feed
 	copies      map[string]*Copy // by key
 	bytes       int
-	unwatched   *list.List // of copies that nobody watches, the oldest first
-	delivered   *list.List // of copies whose watchers all know what they are
-	undelivered *list.List // of the others
+	unwatched   *list.List // LRU list of copies without watchers, oldest first
+	delivered   *list.List // LRU list of copies whose watchers are all up to date
+	undelivered *list.List // LRU list of the other copies
 	woken       []*Watcher
-	hasRequests bool // there is something new among reads or checks
+	hasRequests bool // a read or check was queued since the last call of Asks
 }
 
-// feed is what is known of the changes in a company.
+// feed is the state of one company's change feed.
 type feed struct {
-	cursor      uint64 // 0: it has not begun
+	cursor      uint64 // 0 if the feed has not started
 	copies      []*Copy
-	watched     int     // items
-	reads       []*Copy // that somebody needs
-	checks      []*Copy // of which it is not sure whether they are up to date
-	unreachable bool    // its owners cannot be reached
-	since       int64   // in milliseconds of the caller's clock
+	watched     int     // number of items
+	reads       []*Copy // copies to read
+	checks      []*Copy // copies to revalidate
+	unreachable bool    // the company's owners cannot be reached
+	since       int64   // since when, in milliseconds on the caller's clock
 	renewed     map[string]lostRange
 	gaps        []lostRange // versions that earlier leaders may have lost
 }
 
-// renewal is that a leader has given a document another version: all between the two are lost.
+// lostRange records that a new leader changed a document's version from before to after. The versions in between are lost.
 type lostRange struct{ before, after uint64 }
 
 func (r lostRange) contains(rev uint64) bool { return r.before < rev && rev < r.after }
 
-// Copy is a document as it is known here.
+// Copy is the locally cached state of a document. Its reads and checks are numbered, so that a watcher can wait for the reply to
+// a request that was sent after it joined.
 type Copy struct {
 	Company message.CompanyID
 	Key     string
 
-	state         *State // nil: nothing is known
+	state         *State // nil if nothing is known
 	history       []*State
-	knownIndex    uint64 // entry up to which the state is known, with all that it did
-	partialIndex  uint64 // entry of which the state has a change
-	requiredIndex uint64 // entry up to which it has to be known, to be up to date
-	stale         bool   // it has changed since
-	readQueued    bool   // it is among reads
-	checkQueued   bool   // it is among checks
-	reading       bool   // it is being read
-	requests      uint64 // questions about it so far
-	answered      uint64 // the last one of them that has an answer
-	minRequest    uint64 // the greatest of items: who came last relies on nothing that was said before
-	pagerRequest  uint64 // the first question that was asked after a custom pager had supplied the document
+	knownIndex    uint64 // state includes all log entries up to this one
+	partialIndex  uint64 // state includes at least one change of this entry
+	requiredIndex uint64 // state is up to date once knownIndex reaches this entry
+	stale         bool   // the document is known to have changed
+	readQueued    bool   // it is in feed.reads
+	checkQueued   bool   // it is in feed.checks
+	reading       bool   // a read is in flight
+	requests      uint64 // number of the last read or check that was sent
+	answered      uint64 // number of the last one that was answered
+	minRequest    uint64 // the highest minRequest of any item, or pagerRequest
+	pagerRequest  uint64 // the first request sent after a custom pager supplied the document
 	source        source
 	buffered      []message.FeedRow
 	items         []*item
-	acked         uint64        // version that an edit through the caller has made. Its writer may know of it before it is told here
-	waiting       int           // of items
-	pos           int           // in the feed's copies
-	lru           *list.List    // where it counts
-	element       *list.Element // nil: it takes nothing
-	charged       int           // bytes
+	acked         uint64        // version produced by the caller's own edit, which the writer may learn before the feed reports it
+	waiting       int           // number of queued items
+	pos           int           // index in feed.copies
+	lru           *list.List    // the list that holds element
+	element       *list.Element // nil if the copy uses no memory
+	charged       int           // its share of Board.bytes
 }
 
-// item is a document of one watcher.
+// item is one watcher's subscription to one document.
 type item struct {
 	w          *Watcher
 	c          *Copy
 	name       string
-	pos        int    // in the copy's items
-	rev        uint64 // that the watcher has, as it was told or as it has said
-	sameRev    uint64 // a later one that shows the same
+	pos        int    // index in Copy.items
+	rev        uint64 // the watcher's rev, as delivered or as it claimed
+	sameRev    uint64 // a later rev with the same content
 	hash       string
-	hasState   bool   // the watcher has something
-	gone       bool   // it knows that the document is gone
-	fresh      bool   // it was told that what it has is what there is
-	sync       bool   // it wants to hear nothing before that
-	minRequest uint64 // nothing is sure before an answer to a later question than this one, and one more; 0: it is
+	hasState   bool   // the watcher has some state of the document
+	gone       bool   // the watcher knows that the document does not exist
+	fresh      bool   // the watcher was told that its state is current
+	sync       bool   // the watcher wants no event before a fresh one
+	minRequest uint64 // no state is fresh until this request or a later one is answered; 0 for no constraint
 
-	pendingLoss  lostRange // what it was told last is among what is lost; its zero value: it is not
-	reportedLoss uint64    // the end of the last loss that it was told of
+	pendingLoss  lostRange // a loss to report, which includes the watcher's last version; zero if none
+	reportedLoss uint64    // the end of the last loss that was reported
 
 	queued, reading bool
 	uncached        bool // it was told that the document is not cached, and that the pager is unavailable
 }
 
-// Watcher is somebody who watches documents.
+// Watcher is a subscriber to a set of documents.
 type Watcher struct {
-	Wake any // for the caller: how to wake it
+	Wake any // for the caller's use, to wake the watcher
 
 	items           []item
-	queue           []*item // of which there may be something to tell,
-	head            int     // from this one on
-	parked          []*item // that wait until fewer are read
-	reading         int     // items that are being read
-	size            int     // of the greatest documents that were read lately
-	unreachable     int     // items whose owners cannot be reached
-	toldUnreachable bool    // it was told so
-	woken           bool    // it is awake, or among woken
+	queue           []*item // items that may have an event
+	head            int     // index of the first unprocessed item in queue
+	parked          []*item // items that wait for a place in the read window
+	reading         int     // number of items that are being read
+	size            int     // decaying maximum of the sizes of the documents that were read
+	unreachable     int     // number of items whose owners cannot be reached
+	toldUnreachable bool    // the last Reach event reported unreachable owners
+	woken           bool    // it is running, or is in Board.woken
 }
 
-// Seen is a document that somebody wants to watch, with what is there already.
+// Seen names a document to watch, and the state that the watcher already has.
 type Seen struct {
 	Company message.CompanyID
 	Key     string
-	Name    string // as the watcher calls it
-	Rev     uint64 // 0: it has none, or does not know which
-	Hash    string // "": it has none
-	Sync    bool   // tell nothing that may be old
+	Name    string // the watcher's name for it
+	Rev     uint64 // 0 if the watcher has no copy or does not know its rev
+	Hash    string // "" if the watcher has no copy
+	Sync    bool   // deliver no state that may be stale
 }
 
 func (b *Board) feed(id message.CompanyID) *feed {
@@ -142,7 +143,7 @@ func (b *Board) feed(id message.CompanyID) *feed {
 	return f
 }
 
-// Join has w watch documents, each once. It is called once for a watcher.
+// Join subscribes w to a list of distinct documents. It must be called only once per watcher.
 func (b *Board) Join(w *Watcher, seen []Seen) {
 	w.items = make([]item, len(seen))
 	for i, s := range seen {
@@ -167,7 +168,7 @@ func (b *Board) attach(it *item, company message.CompanyID, key string) {
 	if c.state == nil && it.rev != 0 {
 		c.state = &State{Rev: it.rev}
 	}
-	if now := f.loss(key, it.rev); now.after != 0 { // it was elsewhere when that was told
+	if now := f.loss(key, it.rev); now.after != 0 { // the watcher was not connected here when the loss was reported
 		it.pendingLoss = now
 	}
 	it.c, it.pos = c, len(c.items)
@@ -176,7 +177,7 @@ func (b *Board) attach(it *item, company message.CompanyID, key string) {
 	if f.unreachable {
 		it.w.unreachable++
 	}
-	if it.sync || it.rev > c.knownIndex { // it has to be asked now: what was told before may be older than what the watcher knows
+	if it.sync || it.rev > c.knownIndex { // the cached state may be older than what the watcher knows, so it needs a new request
 		it.minRequest = c.requests + 1
 		c.minRequest = it.minRequest
 	}
@@ -185,7 +186,7 @@ func (b *Board) attach(it *item, company message.CompanyID, key string) {
 	b.account(c)
 }
 
-// Leave ends all that w watches.
+// Leave ends all of w's subscriptions.
 func (b *Board) Leave(w *Watcher) {
 	for i := range w.items {
 		b.detach(&w.items[i])
@@ -229,8 +230,8 @@ func (b *Board) detach(it *item) {
 	b.account(c)
 }
 
-// Rename has what w watches under old keys watched under new ones: a namespace was made anew. where says so of a name; an empty key
-// changes nothing.
+// Rename moves w's subscriptions to new keys after a namespace was re-created. where returns the new location for a name, or an
+// empty key if it is unchanged.
 func (b *Board) Rename(w *Watcher, where func(name string) (message.CompanyID, string)) {
 	for i := range w.items {
 		it := &w.items[i]
@@ -241,14 +242,14 @@ func (b *Board) Rename(w *Watcher, where func(name string) (message.CompanyID, s
 			b.transfer(it.c, company)
 		case key != it.c.Key:
 			b.detach(it)
-			it.rev, it.sameRev, it.hash, it.hasState = 0, 0, "", it.gone // revs of the two say nothing of each other
-			it.minRequest = 0                                            // it counts the questions about the old copy
+			it.rev, it.sameRev, it.hash, it.hasState = 0, 0, "", it.gone // revs of the two documents are unrelated
+			it.minRequest = 0                                            // it counts requests for the old copy
 			b.attach(it, company, key)
 		}
 	}
 }
 
-// transfer has the changes of a document be told by another feed, whose indexes say nothing of those of the first. Revs go on growing.
+// transfer moves a copy to another company's feed. The log indexes of the two companies are unrelated, but revs keep increasing.
 func (b *Board) transfer(c *Copy, company message.CompanyID) {
 	from, to := b.feeds[c.Company], b.feed(company)
 	last := len(from.copies) - 1
@@ -275,7 +276,7 @@ func (b *Board) transfer(c *Copy, company message.CompanyID) {
 	}
 }
 
-// Companies are those with documents that are watched.
+// Companies returns the companies that have watched documents.
 func (b *Board) Companies() (all []message.CompanyID) {
 	for id, f := range b.feeds {
 		if f.watched > 0 {
@@ -286,16 +287,16 @@ func (b *Board) Companies() (all []message.CompanyID) {
 	return all
 }
 
-// Watched says how many documents of a company are watched, each as often as there are watchers.
+// Watched returns the number of subscriptions to a company's documents.
 func (b *Board) Watched(id message.CompanyID) int { return b.feed(id).watched }
 
-// Row says who watches a document.
+// Row describes a watched document.
 type Row struct {
 	Company  message.CompanyID
 	Key      string
 	Name     string
 	Watchers int
-	Rev      uint64 // that is known; 0: none, or it is gone
+	Rev      uint64 // 0 if it is unknown or the document does not exist
 	Fresh    bool
 }
 
@@ -327,7 +328,7 @@ func (b *Board) forget(c *Copy) {
 	b.account(c)
 }
 
-// account counts what a copy takes, puts it where it belongs, and makes room: WATCH6.
+// account updates the memory usage of c, and evicts copies while the total exceeds the limit (WATCH6).
 func (b *Board) account(c *Copy) {
 	b.updateLRU(c)
 	limit := b.Limit
@@ -337,7 +338,7 @@ func (b *Board) account(c *Copy) {
 	for _, l := range [...]*list.List{b.unwatched, b.delivered, b.undelivered} {
 		for b.bytes > limit && l.Len() > 0 {
 			old := l.Front().Value.(*Copy)
-			if old == c && l == b.undelivered { // it has just come, and somebody waits for it
+			if old == c && l == b.undelivered { // it has just arrived, and a watcher is waiting for it
 				break
 			}
 			if len(old.items) == 0 {
@@ -379,7 +380,7 @@ func (b *Board) updateLRU(c *Copy) {
 	}
 }
 
-// settle drops what is kept for watchers that are late, if none is.
+// dropHistory frees the earlier states and the memo of c, unless a watcher may still need them.
 func (b *Board) dropHistory(c *Copy) {
 	if c.waiting > 0 {
 		return
@@ -390,7 +391,7 @@ func (b *Board) dropHistory(c *Copy) {
 	}
 }
 
-// Keep has a state remember what was made of it, for those who will be told of it, too.
+// Keep caches memo, a value derived from the event's state, for the other watchers that will get the same state.
 func (b *Board) Keep(e *Event, memo any) {
 	if e.Shared {
 		e.State.Memo = memo

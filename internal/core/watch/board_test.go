@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// play is a Board with one company, whose feed has begun at entry 10.
+// newBoard returns a Board with one company, whose feed starts at entry 10.
 func newBoard() *Board {
 	b := &Board{}
 	b.Begin(1, 10)
@@ -30,7 +30,7 @@ func stored(t *testing.T, id string, sigs ...string) []byte {
 	return b
 }
 
-// told is all that there is for a watcher, in words.
+// drainEvents returns all pending events of a watcher as text.
 func drainEvents(b *Board, w *Watcher) string {
 	var all []string
 	for {
@@ -56,8 +56,9 @@ func expect(t *testing.T, what, got, want string) {
 	}
 }
 
-// V8, V11, V12, WATCH4 (D8): a document is read for its first watcher, and others have the copy at once. Nothing is asked when all have left.
-// Who comes back has the copy at once, marked as perhaps old, and hears what is true then. Who wants nothing old gets no copy before.
+// WATCH4 (V8, V11, V12, D8): a document is read for its first watcher, and later ones get the copy immediately. No requests are
+// sent after all have left. A returning watcher gets the copy marked as possibly stale, and then the current state. A Sync
+// watcher gets only the latter.
 func TestWatchersShareOneCopy(t *testing.T) {
 	b := newBoard()
 	one, two, three, strict := &Watcher{}, &Watcher{}, &Watcher{}, &Watcher{}
@@ -89,7 +90,7 @@ func TestWatchersShareOneCopy(t *testing.T) {
 			t.Errorf("%d watch, and there are %d", n, 4-i)
 		}
 		b.Leave(w)
-		b.Leave(w) // again: nothing
+		b.Leave(w) // a second Leave does nothing
 	}
 	b.End(1)
 	if len(b.Rows()) != 0 {
@@ -102,7 +103,7 @@ func TestWatchersShareOneCopy(t *testing.T) {
 	expect(t, "and sure", drainEvents(b, one), "a current 7")
 }
 
-// V16, V18: content that a watcher has is not sent again. V13: a watcher that leaves takes all its documents along.
+// V16, V18: content that a watcher has is not sent again. V13: leaving ends all of a watcher's subscriptions.
 func TestUnchangedContentIsNotResent(t *testing.T) {
 	b := newBoard()
 	w := &Watcher{}
@@ -169,7 +170,8 @@ func TestWindow(t *testing.T) {
 	}
 }
 
-// WATCH5: a slow watcher has one event a document, however often it has changed. V10 is dropped: updates are never synchronous, so nobody waits for it.
+// WATCH5: a slow watcher has one event per document, however often it changed. V10 does not apply, because updates never wait for
+// watchers.
 func TestSlowWatcherGetsOneEventPerDocument(t *testing.T) {
 	b := newBoard()
 	w := &Watcher{}
@@ -208,7 +210,7 @@ func TestSlowWatcherGetsOneEventPerDocument(t *testing.T) {
 	expect(t, "fifty changes", drainEvents(b, w), "3 whole 69")
 }
 
-// WATCH6: copies that nobody watches go first, the oldest before the others; then content that all watchers have.
+// WATCH6: unwatched copies are evicted first, oldest first, and then content that all of its watchers already have.
 func TestEvictionOrder(t *testing.T) {
 	b := newBoard()
 	b.Limit = 2000
@@ -250,7 +252,7 @@ func TestEvictionOrder(t *testing.T) {
 	expect(t, "what was given up is read again", drainEvents(b, stay), "stay whole 20")
 }
 
-// What a change costs grows with its watchers, and not with their square.
+// The cost of a change is linear in the number of watchers.
 func BenchmarkManyWatchers(b *testing.B) {
 	for _, n := range []int{100, 10_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
@@ -283,8 +285,8 @@ func BenchmarkManyWatchers(b *testing.B) {
 	}
 }
 
-// A watcher may resume with a rev that the document never had, such as one of another cluster. Others are not told that one: they would ignore
-// all that is less.
+// A watcher may resume with a rev that the document never had, such as one from another cluster. Other watchers must not get that
+// rev, because they would then ignore all lower ones.
 func TestClaimedRevStaysWithItsWatcher(t *testing.T) {
 	b := newBoard()
 	stray, other := &Watcher{}, &Watcher{}

@@ -1,16 +1,17 @@
-// Package watch decides what those who watch documents are told, and what has to be asked for them. It sends nothing: package client
-// asks the owners of companies, and hands in what they answer.
+// Package watch is the state machine of a client's watches on documents. It decides which events each watcher gets, and which
+// requests are needed to produce them. It does no I/O: package client sends the requests to the companies' owners and passes in
+// the replies.
 //
-//	FEED ───────▶ Begin, Heard ─┐             ┌─▶ Next: what a watcher is told
-//	GET, REFRESH ▶ Got, Checked ┴─▶ copies ───┴─▶ Reads, Checks: what is to be asked
+//	FEED ───────▶ Begin, Heard ─┐             ┌─▶ Next: a watcher's events
+//	GET, REFRESH ▶ Got, Checked ┴─▶ copies ───┴─▶ Reads, Checks: requests to send
 //
-//	WATCH1  The revs that a watcher is told of a document grow. States may be skipped, but never the last one.
-//	WATCH2  What is told is a state that the company had: an edit is told whole or not at all, and nothing is taken back.
-//	WATCH3  A document is read after the feed of its company has begun, so nothing is missed between the two.
-//	WATCH4  All watchers of a document share one copy and its reads. When the last one has left, nothing is asked any more.
-//	WATCH5  A watcher that is slow has one waiting event a document, the newest, and holds nobody up.
-//	WATCH6  Copies take no more than Limit bytes. Those that nobody watches go first, the oldest before the others.
+//	WATCH1  A watcher sees increasing revs of a document. It may skip states, but never the last one.
+//	WATCH2  Every event shows a state that the company had: an edit appears entirely or not at all, and is never retracted.
+//	WATCH3  A document is read after its company's change feed has started, so no change is missed in between.
+//	WATCH4  All watchers of a document share one copy and its reads. No more requests are sent once the last one has left.
+//	WATCH5  A slow watcher has one pending event per document, the newest, and delays no other watcher.
+//	WATCH6  Copies use at most Limit bytes. Unwatched copies are evicted first, oldest first.
 //	WATCH7  With a custom pager, a watcher's first fresh state was read or revalidated after the pager had supplied the document.
 //
-// A Board belongs to whoever has its lock. Next: documentwatch.go of package client, which drives it.
+// A Board is not safe for concurrent use. Next: documentwatch.go of package client, which drives it.
 package watch

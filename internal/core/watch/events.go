@@ -1,35 +1,35 @@
 package watch
 
-// Kind is what an Event tells.
+// Kind is the type of an Event.
 type Kind uint8
 
 const (
-	Whole   Kind = iota + 1 // the document is State
-	Changes                 // it is State, and the watcher has From
-	Current                 // it is what the watcher has
-	Gone                    // it is not there
-	Fell                    // versions are lost, among them what the watcher was told last; what is there instead follows, if it shows something else
-	Reach                   // whether the owners of all documents can be reached: Fresh, and else Since
+	Whole   Kind = iota + 1 // State is the whole document
+	Changes                 // the document changed from From, which the watcher has, to State
+	Current                 // the watcher's content is up to date
+	Gone                    // the document does not exist
+	Fell                    // versions were lost, including the watcher's last; the actual state follows if its content differs
+	Reach                   // Fresh says whether the owners of all documents are reachable; if not, Since says since when
 )
 
-// Event is what a watcher is told.
+// Event is a notification for a watcher.
 type Event struct {
 	Kind    Kind
 	Name    string
 	State   *State
 	Hash    string
 	From    *State
-	FromRev uint64 // under which the watcher knows From
-	Fresh   bool   // it is sure that nothing has changed since
+	FromRev uint64 // the rev under which the watcher knows From
+	Fresh   bool   // the state is known to be current
 	Cached  bool   // it is not Fresh, because a custom pager has not confirmed it
 	Since   int64
-	Before  uint64 // and After: versions between the two are lost, if it fell
+	Before  uint64 // for Fell: the versions between Before and After are lost
 	After   uint64
 	Memo    any  // of State
-	Shared  bool // others will be told of the same state
+	Shared  bool // other watchers will get the same state
 }
 
-// queue has a watcher look at one of its documents.
+// queue marks an item as possibly having an event, and wakes its watcher.
 func (b *Board) queue(it *item) {
 	if !it.queued {
 		it.queued = true
@@ -49,14 +49,14 @@ func (b *Board) wake(w *Watcher) {
 	}
 }
 
-// Woken are the watchers for which there may be something, since the last call. Each is to call Next until that has nothing.
+// Woken returns the watchers that may have got events since the last call. Each must call Next until it returns false.
 func (b *Board) Woken() []*Watcher {
 	all := b.woken
 	b.woken = nil
 	return all
 }
 
-// Next is what a watcher is told next.
+// Next returns the next event for w, if there is one.
 func (b *Board) Next(w *Watcher) (Event, bool) {
 	if silent := w.unreachable > 0; silent != w.toldUnreachable {
 		w.toldUnreachable = silent
@@ -71,7 +71,7 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 	for w.head < len(w.queue) || b.unpark(w) {
 		it := w.queue[w.head]
 		w.queue[w.head] = nil
-		if w.head++; 2*w.head >= len(w.queue) { // half of it is empty
+		if w.head++; 2*w.head >= len(w.queue) { // compact once half of the queue is consumed
 			w.queue, w.head = append(w.queue[:0], w.queue[w.head:]...), 0
 		}
 		if !it.queued {
@@ -107,7 +107,7 @@ func (b *Board) Sleep(w *Watcher) bool {
 	return true
 }
 
-// tell is what there is to tell of a document, if anything.
+// eventFor returns the event for an item, if it has one.
 func (b *Board) eventFor(it *item) (Event, bool) {
 	c, s := it.c, it.c.state
 	fresh := b.fresh(c) && !c.awaitsReply(it) && !it.awaitsPager()
@@ -127,7 +127,7 @@ func (b *Board) eventFor(it *item) (Event, bool) {
 	case s.Gone && it.gone, has && !s.Gone && (it.rev == s.Rev || it.sameRev == s.Rev) && (it.hash == "" || s.Hash == "" || it.hash == s.Hash), has && !s.Gone && it.rev == 0 && s.identifiedBy(it.hash):
 		return b.currentEvent(it, e)
 	case s.Gone:
-		if e.Kind = Gone; it.rev > s.Rev { // it would take a lesser rev for old news
+		if e.Kind = Gone; it.rev > s.Rev { // the watcher would ignore a lower rev as stale
 			e.State, e.Memo = &State{Rev: it.rev, Gone: true}, nil
 		}
 		it.rev, it.sameRev, it.hasState, it.gone, it.fresh, it.sync = e.State.Rev, 0, true, true, true, false
@@ -136,7 +136,7 @@ func (b *Board) eventFor(it *item) (Event, bool) {
 		b.requestRead(it)
 		return Event{}, false
 	case it.hasState && !fresh && (it.rev == 0 || it.rev > s.Rev):
-		return Event{}, false // what the watcher has may be newer
+		return Event{}, false // the watcher's state may be newer
 	}
 	e.Kind = Whole
 	if has {
@@ -156,7 +156,7 @@ func (b *Board) eventFor(it *item) (Event, bool) {
 	return e, true
 }
 
-// current confirms the content that a watcher has: once at first, and again whenever the document has that content under a newer
+// currentEvent confirms the content that a watcher has: once at first, and again whenever the document has that content under a newer
 // rev. The watcher needs the last rev for conditional writes (WATCH1).
 func (b *Board) currentEvent(it *item, e Event) (Event, bool) {
 	if newer := !e.State.Gone && e.State.Rev > it.rev; it.fresh && !newer || !e.Fresh {

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// Begin takes in where the feed of a company begins: all copies have to be known up to there.
+// Begin records that a company's feed starts at cursor. Every copy must be validated up to that index.
 func (b *Board) Begin(id message.CompanyID, cursor uint64) {
 	f := b.feed(id)
 	f.cursor, f.renewed, f.gaps = cursor, nil, nil
@@ -22,8 +22,8 @@ func (b *Board) Begin(id message.CompanyID, cursor uint64) {
 	}
 }
 
-// Renewed takes in, after Begin, which versions documents have now that another leader answers what is live, and which they had in the log. One
-// that is known under a later version has fallen back: what its watchers were told last is lost.
+// Renewed is called after Begin when a new leader serves the live documents. Each row gives a document's version in the log and
+// its new version. A copy with a version between the two has been rolled back: its watchers saw a state that is lost.
 func (b *Board) Renewed(id message.CompanyID, rows []message.FeedRow) {
 	f := b.feed(id)
 	if len(rows) > 0 {
@@ -37,7 +37,7 @@ func (b *Board) Renewed(id message.CompanyID, rows []message.FeedRow) {
 			f.gaps = append(f.gaps, now)
 			continue
 		}
-		if r.Version == 0 { // it has got another one since
+		if r.Version == 0 { // its version has changed again since
 			now.after = f.cursor
 		}
 		f.renewed[string(r.Key)] = now
@@ -94,7 +94,8 @@ func (b *Board) reportLosses(f *feed) {
 	}
 }
 
-// Acked takes in that an edit has made a version of a document which is live. If it is lost, those who watch the document hear of that, too.
+// Acked records that an edit of a live document was acknowledged with rev. If that version is lost, the document's watchers are
+// notified.
 func (b *Board) Acked(id message.CompanyID, key string, rev uint64) {
 	c := b.copies[key]
 	if c == nil || c.Company != id {
@@ -110,17 +111,17 @@ func (b *Board) Acked(id message.CompanyID, key string, rev uint64) {
 	}
 }
 
-// End has the feed of a company not be asked any more. What is known of its documents may be old from now on.
+// End stops a company's feed. From now on its copies may be stale.
 func (b *Board) End(id message.CompanyID) {
 	f := b.feed(id)
 	f.cursor, f.reads, f.checks = 0, nil, nil
 	for _, c := range f.copies {
 		c.readQueued, c.checkQueued = false, false
-		c.reading, c.buffered = false, nil // nobody takes in an answer any more
+		c.reading, c.buffered = false, nil // the reply will not be delivered
 	}
 }
 
-// Heard takes in an answer to FEED: changes, in the order of the log, and the next cursor.
+// Heard processes a reply to FEED: the changes in log order, and the next cursor.
 func (b *Board) Heard(id message.CompanyID, rows []message.FeedRow, cursor uint64) {
 	f := b.feed(id)
 	f.cursor = cursor
@@ -133,18 +134,18 @@ func (b *Board) Heard(id message.CompanyID, rows []message.FeedRow, cursor uint6
 	}
 }
 
-// change takes in a change of a document.
+// applyChange applies a change from the feed to c.
 func (b *Board) applyChange(c *Copy, r *message.FeedRow) {
 	if r.Index <= c.knownIndex {
 		return // the leader has supplied or confirmed a later state, and the feed's replica lags
 	}
-	if len(c.items) == 0 { // whoever watches it next has to read it
+	if len(c.items) == 0 { // the next watcher will have to read it
 		if c.requiredIndex, c.stale = max(c.requiredIndex, r.Index), true; r.Version == 0 {
 			b.forget(c)
 		}
 		return
 	}
-	if c.reading { // the answer may have it or not
+	if c.reading { // the reply may or may not include this change
 		if len(c.buffered) < maxBufferedChanges {
 			late := *r
 			late.Edit = bytes.Clone(r.Edit)
@@ -155,9 +156,9 @@ func (b *Board) applyChange(c *Copy, r *message.FeedRow) {
 	}
 	var next *State
 	switch {
-	case r.Cause == message.CauseMoved: // the read will tell where it is
+	case r.Cause == message.CauseMoved: // a read will find its new company
 	case r.Version == 0:
-		next = &State{Rev: max(r.Before, r.Index-1), Gone: true} // the same entry may make it again
+		next = &State{Rev: max(r.Before, r.Index-1), Gone: true} // the same entry may re-create it
 	case r.Edit != nil:
 		next = c.state.merged(r)
 	}
@@ -172,7 +173,7 @@ func (b *Board) applyChange(c *Copy, r *message.FeedRow) {
 	b.setState(c, next)
 }
 
-// become has a document be in another state.
+// setState replaces the state of c, and queues its watchers.
 func (b *Board) setState(c *Copy, next *State) {
 	if old := c.state; old != nil && old.Stored != nil && len(c.items) > 0 {
 		old.Memo = nil
@@ -193,15 +194,15 @@ func (b *Board) setState(c *Copy, next *State) {
 	b.account(c)
 }
 
-// unsure says whether somebody has come since it was asked last, and does not rely on what was told before.
+// awaitsReply reports whether it still needs the reply to a request that was sent after its watcher joined.
 func (c *Copy) awaitsReply(it *item) bool { return it.minRequest > c.answered }
 
-// fresh says whether a document is known to be as its copy is.
+// fresh reports whether c is known to be up to date.
 func (b *Board) fresh(c *Copy) bool {
 	return c.state != nil && b.feeds[c.Company].cursor != 0 && c.knownIndex >= c.requiredIndex && !c.stale
 }
 
-// doubt has it checked whether a copy is up to date, if somebody wants to know. If it is known not to be, it has to be read.
+// queueCheck schedules a revalidation of c if it needs one. A copy that is known to be stale needs a read instead.
 func (b *Board) queueCheck(c *Copy) {
 	if f := b.feeds[c.Company]; !c.checkQueued && f.cursor != 0 && c.needsCheck() {
 		c.checkQueued, b.hasRequests = true, true
@@ -209,12 +210,12 @@ func (b *Board) queueCheck(c *Copy) {
 	}
 }
 
-// doubtful says whether it has to be checked if a copy is up to date.
+// needsCheck reports whether c is watched and must be revalidated.
 func (c *Copy) needsCheck() bool {
 	return len(c.items) > 0 && c.state != nil && !c.stale && !c.reading && (c.knownIndex < c.requiredIndex || c.minRequest > c.answered)
 }
 
-// want has a document read, for a watcher that needs more than is known of it.
+// requestRead schedules a read for an item, or parks the item if its watcher's read window is full.
 func (b *Board) requestRead(it *item) {
 	w, c := it.w, it.c
 	if it.reading {
@@ -237,14 +238,14 @@ func (b *Board) queueRead(c *Copy) {
 	}
 }
 
-// Asks says whether there is something new for Reads or Checks since the last call. It can come from any other one, also from Next.
+// Asks reports whether Reads or Checks has new work since the last call. Any other method, including Next, can create such work.
 func (b *Board) Asks() bool {
 	asks := b.hasRequests
 	b.hasRequests = false
 	return asks
 }
 
-// Reads lists at most so many documents that have to be read now. The caller reports each outcome to Got or Failed.
+// Reads returns up to most documents to read now. The caller reports each outcome to Got or Failed.
 func (b *Board) Reads(id message.CompanyID, most int) (all []*Copy) {
 	f := b.feed(id)
 	for len(f.reads) > 0 && len(all) < most {
@@ -260,15 +261,15 @@ func (b *Board) Reads(id message.CompanyID, most int) (all []*Copy) {
 	return all
 }
 
-// Got takes in what was read of a document after entry index had been applied, and no later one.
+// Got processes the result of a read that reflects the log exactly up to index.
 func (b *Board) Got(c *Copy, index uint64, s *State) {
-	c.reading, c.answered = false, c.requests // there is one at a time
+	c.reading, c.answered = false, c.requests // only one read is in flight at a time
 	if b.copies[c.Key] != c {
 		return // nobody watches it any more
 	}
 	late := c.buffered
 	c.buffered = nil
-	if index >= max(c.knownIndex, c.partialIndex) { // otherwise an owner has answered that knows less than another one has told
+	if index >= max(c.knownIndex, c.partialIndex) { // otherwise the replying owner lags behind what another one has reported
 		c.knownIndex = index
 		old := c.state
 		if s.Gone && old != nil && !old.isUnverified() {
@@ -293,15 +294,15 @@ func (b *Board) Got(c *Copy, index uint64, s *State) {
 	}
 }
 
-// Failed takes in that a document could not be read. It is among the next Reads again.
+// Failed records that a read failed, and schedules it again.
 func (b *Board) Failed(c *Copy) {
-	c.reading, c.buffered = false, nil // the next answer has what has come meanwhile
+	c.reading, c.buffered = false, nil // the next reply will include the buffered changes
 	if b.copies[c.Key] == c && len(c.items) > 0 {
 		b.queueRead(c)
 	}
 }
 
-// release notes that a document was read that the watcher needs.
+// release frees an item's place in its watcher's read window.
 func (b *Board) release(it *item) {
 	if it.reading {
 		it.reading = false
@@ -310,7 +311,7 @@ func (b *Board) release(it *item) {
 	}
 }
 
-// window is how many documents are read at once for a watcher.
+// window returns the limit on concurrent reads for w.
 func (w *Watcher) window() int {
 	if w.size == 0 {
 		return Window
@@ -318,7 +319,7 @@ func (w *Watcher) window() int {
 	return min(max(WindowBytes/w.size, Window), WindowMost)
 }
 
-// unpark looks at documents that have waited until the others were read and taken, and says whether there are any.
+// unpark queues as many parked items as fit in the read window, and reports whether there were any.
 func (b *Board) unpark(w *Watcher) bool {
 	n := min(w.window()-w.reading, len(w.parked))
 	if n <= 0 {
@@ -333,14 +334,14 @@ func (b *Board) unpark(w *Watcher) bool {
 	return true
 }
 
-// A Check asks whether a document still has a rev; 0: is not there.
+// A Check asks whether a document still has Rev or, if Rev is 0, still does not exist.
 type Check struct {
 	Copy    *Copy
 	Rev     uint64
 	request uint64
 }
 
-// Checks lists at most so many documents that may have changed. The caller asks, and reports each outcome to Checked.
+// Checks returns up to most documents to revalidate. The caller sends the requests and reports each outcome to Checked.
 func (b *Board) Checks(id message.CompanyID, most int) (all []Check) {
 	f := b.feed(id)
 	for len(f.checks) > 0 && len(all) < most {
@@ -359,14 +360,14 @@ func (b *Board) Checks(id message.CompanyID, most int) (all []Check) {
 	return all
 }
 
-// Unchecked takes in that there is no answer. The document is among the next Checks again.
+// Unchecked records that a check got no reply, and schedules it again.
 func (b *Board) Unchecked(k Check) {
 	if b.copies[k.Copy.Key] == k.Copy {
 		b.queueCheck(k.Copy)
 	}
 }
 
-// Checked takes in whether a document was as it is known here, after entry index had been applied.
+// Checked processes the reply to a check. holds reports whether the document was unchanged as of log entry index.
 func (b *Board) Checked(k Check, index uint64, holds bool) {
 	c := k.Copy
 	if b.copies[c.Key] != c || c.state == nil {
@@ -389,7 +390,7 @@ func (b *Board) Checked(k Check, index uint64, holds bool) {
 	}
 }
 
-// Silent takes in whether the owners of a company can be reached, and since when not.
+// Silent records whether a company's owners are unreachable, and since when.
 func (b *Board) Silent(id message.CompanyID, silent bool, since int64) {
 	f := b.feed(id)
 	if f.unreachable == silent {

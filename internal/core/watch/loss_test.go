@@ -6,8 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// A leader has died, and the next one has renewed a live document: of version 20, which the log had, it has made 200. Whoever was told a version
-// between the two hears that it is lost, also if it comes only later; whoever knows of the next leader's does not. V20
+// After a failover, the new leader renumbers a live document from the logged version 20 to 200. A watcher with a version in
+// between is told that it is lost, even if it joins later. A watcher with the new leader's version is not (V20).
 func TestLostVersionsAreReported(t *testing.T) {
 	rows := []message.FeedRow{{Key: []byte("k"), Before: 20, Version: 200}}
 	for _, x := range []struct {
@@ -36,8 +36,8 @@ func TestLostVersionsAreReported(t *testing.T) {
 	}
 }
 
-// An edit was acknowledged, and its leader has died before it was told. Whoever watches the document hears that it is lost, whether the answer came
-// before the next leader's first words or after them. V20
+// A leader acknowledges an edit and dies before the feed reports it. Watchers learn of the loss whether the acknowledgment
+// arrives before or after the new leader's first reply (V20).
 func TestLostAcknowledgedEditIsReported(t *testing.T) {
 	rows := []message.FeedRow{{Key: []byte("k"), Before: 20, Version: 200}}
 	for _, x := range []struct {
@@ -62,8 +62,8 @@ func TestLostAcknowledgedEditIsReported(t *testing.T) {
 	}
 }
 
-// V20: a watcher that knows of a document's removal from another node, and says so by the rev alone, is not told that the document is there as
-// it was before.
+// V20: a watcher that learned of a removal from another node, and resumes with only that rev, does not get the older cached
+// document.
 func TestRemovedDocumentDoesNotReappear(t *testing.T) {
 	b := newBoard()
 	here, knows, new := &Watcher{}, &Watcher{}, &Watcher{}
@@ -71,7 +71,7 @@ func TestRemovedDocumentDoesNotReappear(t *testing.T) {
 	drainEvents(b, here)
 	b.Got(b.Reads(1, 9)[0], 12, must(t)(Read(7, stored(t, "a", "x"))))
 	drainEvents(b, here)
-	b.Begin(1, 20) // another owner is asked: what is known may be old
+	b.Begin(1, 20) // the feed moves to another owner, so the copies may be stale
 	b.Join(knows, []Seen{{Company: 1, Key: "k", Name: "a", Rev: 15}})
 	b.Join(new, []Seen{{Company: 1, Key: "k", Name: "a"}})
 	expect(t, "who knows of the removal", drainEvents(b, knows), "")

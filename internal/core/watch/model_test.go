@@ -12,14 +12,14 @@ import (
 	"dmalloc/message"
 )
 
-// value is what a company has for a key at one moment.
+// value is a company's value for a key at one point in its log.
 type value struct {
 	version uint64
 	stored  []byte
 }
 
-// world is a company with its owners, clients that edit its documents, and watchers of a Board that hear of them by answers that are
-// late, lost, or of owners that lag behind.
+// world models a company, clients that edit its documents, and the watchers of a Board. Replies may be late, lost, or from
+// lagging owners.
 type world struct {
 	t       *testing.T
 	dice    *rand.Rand
@@ -27,11 +27,11 @@ type world struct {
 	index   uint64                       // of the last entry
 	newest  uint64                       // version
 	moments map[uint64]map[string]value  // after each entry
-	newests map[uint64]uint64            // versions, the same
-	rows    []message.FeedRow            // all that was ever changed
+	newests map[uint64]uint64            // the newest version after each entry
+	rows    []message.FeedRow            // all changes
 	was     map[string]map[uint64]string // the hash of each version of each key
-	acked   uint64                       // entry that a read has at least
-	lost    uint64                       // entry up to which no owner knows what has changed
+	acked   uint64                       // every read reflects at least this entry
+	lost    uint64                       // no owner still has the changes up to this entry
 
 	b        *Board
 	cursor   uint64
@@ -53,10 +53,10 @@ func must(t *testing.T) func(*State, error) *State {
 type flight struct {
 	copy  *Copy
 	check Check
-	least uint64 // entry that the answer has at least
+	least uint64 // the reply reflects at least this entry
 }
 
-// viewer is a watcher, and what it makes of what it is told.
+// viewer is a watcher with the state that it builds from its events.
 type viewer struct {
 	Watcher
 	names []string
@@ -76,7 +76,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		w.keys, w.was[k] = append(w.keys, k), map[uint64]string{}
 	}
 	w.b = &Board{Limit: []int{0, 1, 2000}[w.dice.IntN(3)]}
-	w.entry() // an index of 0 is none
+	w.entry() // index 0 is invalid
 	return w
 }
 
@@ -145,7 +145,7 @@ func (w *world) entry() {
 	w.moments[w.index], w.newests[w.index] = now, w.newest
 }
 
-// heard asks an owner that has applied everything up to an entry.
+// heard polls the feed of an owner that has applied the log up to the given entry.
 func (w *world) heard(applied uint64) {
 	if w.cursor == 0 {
 		w.cursor = applied
@@ -167,7 +167,7 @@ func (w *world) heard(applied uint64) {
 	w.b.Heard(1, rows, w.cursor)
 }
 
-// ask sends what the Board wants to know.
+// ask sends the Board's pending requests.
 func (w *world) ask() {
 	for _, c := range w.b.Reads(1, 1+w.dice.IntN(3)) {
 		w.reads = append(w.reads, flight{copy: c, least: w.acked})
@@ -177,7 +177,7 @@ func (w *world) ask() {
 	}
 }
 
-// answer has one of the questions under way be answered, by the state at some entry that is late enough.
+// answer replies to one request in flight, from the state at any sufficiently recent entry.
 func (w *world) answer() {
 	at := func(f flight) uint64 { return f.least + w.dice.Uint64N(w.index-f.least+1) }
 	if n := len(w.reads); n > 0 {
@@ -204,7 +204,7 @@ func (w *world) answer() {
 	}
 }
 
-// join has somebody watch a few documents, who may have some of them already.
+// join adds a watcher of a few documents, some of which it may already have.
 func (w *world) join() {
 	v := &viewer{has: map[string]*view{}}
 	var seen []Seen
@@ -222,7 +222,7 @@ func (w *world) join() {
 	w.watchers = append(w.watchers, v)
 }
 
-// tell has a watcher take what there is, and judges it: WATCH1, WATCH2.
+// tell delivers a watcher's events and checks WATCH1 and WATCH2.
 func (w *world) tell(v *viewer, most int) {
 	for asleep := false; most > 0 && !asleep; most-- {
 		e, ok := w.b.Next(&v.Watcher)
@@ -270,7 +270,7 @@ func (w *world) tell(v *viewer, most int) {
 	}
 }
 
-// quiet has everything come that is under way, and compares what watchers have with what there is.
+// quiet delivers everything in flight, and compares the watchers' states with the company's.
 func (w *world) quiet() {
 	w.acked = w.index
 	for range 1000 {
@@ -295,8 +295,8 @@ func (w *world) quiet() {
 	}
 }
 
-// WATCH1 to WATCH3 and WATCH6 (D5 to D7, V9, V16 to V18, V20): whatever comes late, is lost or lags behind, each watcher is told revs that grow, of states
-// that the document had, and at last what it is.
+// WATCH1 to WATCH3 and WATCH6 (D5 to D7, V9, V16 to V18, V20): despite delays, losses and lagging owners, each watcher sees
+// increasing revs of states that the document had, ending with the current one.
 func TestWatchersSeeTheLastState(t *testing.T) {
 	all := map[Kind]int{}
 	for seed := range uint64(500) {
@@ -325,7 +325,7 @@ func TestWatchersSeeTheLastState(t *testing.T) {
 					if w.dice.IntN(6) > 0 {
 						break
 					}
-					for _, v := range w.watchers { // then the client asks nothing more, and what is under way is lost
+					for _, v := range w.watchers { // the client then stops sending requests, and those in flight are lost
 						w.b.Leave(&v.Watcher)
 					}
 					w.b.End(1)

@@ -6,8 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// placementChanged has the copies of a namespace checked again. A document that does not exist has no change of its own when its
-// slot moves, but it would be created in the other company.
+// placementChanged revalidates the copies of a namespace. The feed reports no change for a nonexistent document when its slot
+// moves, but the document would now be created in the other company.
 func (b *Board) placementChanged(f *feed, r *message.FeedRow) {
 	for _, c := range f.copies {
 		if strings.HasPrefix(c.Key, string(r.Key[:message.TableID])) {
@@ -17,8 +17,8 @@ func (b *Board) placementChanged(f *feed, r *message.FeedRow) {
 	}
 }
 
-// Moved takes the outcome of a read that was redirected: another company has the document now. Its watchers notice nothing,
-// because it keeps its version.
+// Moved processes a read that was redirected to another company. The watchers get no event, because the document keeps its
+// version.
 func (b *Board) Moved(c *Copy, to message.CompanyID) {
 	if b.copies[c.Key] != c || to == c.Company {
 		b.Failed(c)

@@ -6,7 +6,7 @@ import (
 	"dmalloc/internal/core/document"
 )
 
-// A watcher leaves while a document is being read, and nobody hears the answer. The next watcher is told all the same.
+// A watcher leaves during a read, whose reply is dropped. The next watcher still gets the document.
 func TestWatchAfterAbandonedRead(t *testing.T) {
 	var b Board
 	seen := []Seen{{Company: 1, Key: "k", Name: "n"}}

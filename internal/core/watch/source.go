@@ -42,7 +42,7 @@ func (b *Board) PagerAnswered(key string, ok bool) {
 	}
 }
 
-// tellUncached tells a watcher that has nothing to show that the document is not cached, if the pager cannot supply it either. A
+// uncachedEvent tells a watcher that has nothing to show that the document is not cached, if the pager cannot supply it either. A
 // watcher that has a copy keeps it, because the document may still exist.
 func (b *Board) uncachedEvent(it *item) (Event, bool) {
 	if c := it.c; c.source != unavailable || it.hasState || it.sync || it.uncached || !b.fresh(c) {

@@ -5,20 +5,21 @@ import (
 	"dmalloc/message"
 )
 
-// State is a document at one moment. It never changes.
+// State is an immutable version of a document.
 type State struct {
-	Rev    uint64 // of a document that is gone: not less than those that it had, and less than those that it will have
+	Rev    uint64 // for a removed document: at least every earlier rev, and less than every future one
 	Gone   bool
-	Hash   string // "": only the rev is known
-	Stored []byte // as a company has it; nil: it is gone, or only the rev is known
-	// Memo is for whoever shows the state: what is made of it once for all watchers. It is dropped when all have been told.
+	Hash   string // "" if only the rev is known
+	Stored []byte // the company's encoding; nil if the document is gone or only the rev is known
+	// Memo caches a value that the caller derives from the state once for all watchers. It is dropped when all of them have the
+	// state.
 	Memo any
 }
 
-// Missing is the state of a document that was read after entry index, and is not there. newest is that of all versions in its company.
+// Missing returns the state of a document that did not exist as of log entry index. newest is the highest version in its company.
 func Missing(index, newest uint64) *State { return &State{Rev: max(index, newest), Gone: true} }
 
-// Read is the state of a document that was read.
+// Read returns the state of a document that was read.
 func Read(version uint64, stored []byte) (*State, error) {
 	d, err := document.ParseStored(stored)
 	if err != nil {
@@ -27,7 +28,7 @@ func Read(version uint64, stored []byte) (*State, error) {
 	return &State{Rev: version, Hash: document.Hash(&d.Document), Stored: stored}, nil
 }
 
-// merged is the state after an edit, nil if that cannot be told from here.
+// merged returns the state after the edit in r, or nil if it cannot be computed from s.
 func (s *State) merged(r *message.FeedRow) *State {
 	var was []byte
 	if r.Before != 0 {
@@ -51,7 +52,7 @@ func (s *State) merged(r *message.FeedRow) *State {
 	return &State{Rev: r.Version, Hash: did.Hash, Stored: next}
 }
 
-// equal says whether two states show the same document. Hashes alone could be equal by chance.
+// equal reports whether two states have the same content. It does not rely on the hashes, which could collide.
 func (s *State) equal(other *State) bool {
 	if s.Hash != other.Hash || s.Stored == nil || other.Stored == nil {
 		return false
@@ -70,10 +71,10 @@ func (s *State) identifiedBy(hash string) bool {
 	return err == nil && document.HashCovers(&d.Document)
 }
 
-// claimed says that nothing is known but a rev which a watcher came with. The document may never have had it.
+// isUnverified reports whether s is only a rev that a watcher claimed. The document may never have had it.
 func (s *State) isUnverified() bool { return !s.Gone && s.Hash == "" }
 
-// stateOverhead is what a state takes beside its bytes.
+// stateOverhead is the memory of a state in addition to its content.
 const stateOverhead = 256
 
 func (s *State) size() int {
