@@ -1,22 +1,22 @@
-// Package pace decides when Raft's clock ticks for a replica. A company without work rests: its replicas get no ticks, so Raft
-// sends nothing, and the leader tells its followers in a few bytes that it is still there. That is a lull.
+// Package pace schedules the Raft ticks of a replica, so that a company without work can go idle (quiesce). Idle replicas get no
+// ticks, so Raft sends nothing. The leader instead sends its followers a small idle heartbeat, which the API calls a lull.
 //
 //	           no work for two election timeouts
-//	leader    awake ───────────────────────────▶ resting: lulls, of which some ask for an answer
-//	            ▲◀── work, an objection, or too few answers ──┘
+//	leader    awake ───────────────────────────▶ idle: sends idle heartbeats, some of which request a reply
+//	            ▲◀── work, an objection, or too few replies ──┘
 //
-//	           a lull that repeats the last heartbeat
-//	follower  awake ───────────────────────────▶ resting
-//	            ▲◀── anything else, or no lull: it gets the ticks that it has missed ──┘
+//	           an idle heartbeat that matches the last Raft heartbeat
+//	follower  awake ───────────────────────────▶ idle
+//	            ▲◀── any other message, or silence: it gets the ticks that it missed ──┘
 //
-//	PACE1  A follower rests only on a lull that repeats the leader, term and commit index of the last heartbeat that it got. To
-//	    every other lull it objects, so one that lags keeps its leader awake.
-//	PACE2  A follower whose leader falls silent stands for election as soon, on average, as one that never rests.
-//	PACE3  A leader rests only after Raft has checked its majority, and wakes when a majority does not answer.
-//	PACE4  A replica does not rest while a request waits for it: Raft's timeouts are counted in ticks.
-//	PACE5  A follower whose connection to its leader has ended waits only for the random part of the election timeout.
+//	PACE1  A follower goes idle only on an idle heartbeat with the leader, term and commit index of its last Raft heartbeat.
+//	    It objects to any other, so a lagging follower keeps its leader awake.
+//	PACE2  When a leader falls silent, an idle follower starts an election as soon, on average, as one that is awake.
+//	PACE3  A leader goes idle only after Raft has checked its quorum, and wakes when a majority does not reply.
+//	PACE4  A replica does not go idle while it has a pending request, because Raft counts timeouts in ticks.
+//	PACE5  A follower that has lost its connection to the leader waits only for the random part of the election timeout.
 //
-// Safety depends on none of this: Raft is safe whatever its clocks do, and leases have a clock of their own.
+// Safety does not depend on this package: Raft is safe with any clock behavior, and leases use a separate clock.
 //
-// Next: package owner, which gives the ticks and carries the lulls.
+// Next: package owner, which delivers the ticks and sends the idle heartbeats.
 package pace

@@ -5,30 +5,31 @@ import (
 	"time"
 )
 
-// Times are those of Raft.
+// Times holds Raft's timing parameters.
 type Times struct {
 	Tick                time.Duration
 	Election, Heartbeat int // ticks
-	// Phase shifts the ticks of a node. Followers that tick at the same instants split the vote whenever they draw the same timeout.
+	// Phase offsets the ticks of a node. Followers that tick at the same instants split the vote whenever they draw the same
+	// timeout.
 	Phase time.Duration
 }
 
-// Look is how often resting replicas need a Step. Those that are awake need one each Tick.
+// Look returns how often an idle replica needs a Step. One that is awake needs a Step every Tick.
 func (t Times) Look() time.Duration { return time.Duration(t.Election) * t.Tick / 3 }
 
-// Lull is the time between two lulls.
+// Lull returns the interval between idle heartbeats.
 func (t Times) Lull() time.Duration { return 2 * t.Look() }
 
-// grace is the silence that a resting follower does not count. A leader dies later after its last lull than after its last
-// heartbeat, by so much on average (PACE2).
+// grace returns the silence for which an idle follower gets no ticks. It is how much longer, on average, a leader lives after its
+// last idle heartbeat than after its last Raft heartbeat (PACE2).
 func (t Times) grace() time.Duration { return (t.Lull() - time.Duration(t.Heartbeat)*t.Tick) / 2 }
 
 const (
-	askEvery      = 4  // lulls, of which one asks for an answer
-	heavyCooldown = 12 // election timeouts. Raft lifts a limit on proposals, and gives back memory, only after ten
+	askEvery      = 4  // one in this many idle heartbeats requests a reply
+	heavyCooldown = 12 // in election timeouts; Raft needs ten to lift its proposal rate limit and release memory
 )
 
-// Beat is what a heartbeat or a lull says.
+// Beat is the content of a Raft heartbeat or an idle heartbeat.
 type Beat struct{ Leader, Term, Commit uint64 }
 
 // Follower is a replica to which a leader sends heartbeats.
@@ -39,50 +40,51 @@ type Follower struct {
 	answered bool
 }
 
-// Replica is the pace of one replica. Moments are those of a clock that stands still with its process.
+// Replica is the tick schedule of one replica. All times come from a clock that stops while the process is suspended.
 type Replica struct {
 	times        Times
-	ticks        uint64 // given so far
-	cooldown     int    // ticks until it may rest
-	waiting      int    // requests
+	ticks        uint64 // total ticks delivered
+	cooldown     int    // ticks until it may go idle
+	waiting      int    // pending requests
 	idle         bool
-	lastIdleBeat time.Duration // when the last lull was heard
+	lastIdleBeat time.Duration // when the last idle heartbeat arrived
 
 	last         Beat
-	sinceLeader  int           // ticks since the leader was heard
-	leaderGoneAt time.Duration // from when on the leader counts as gone; 0: it does not
+	sinceLeader  int           // ticks since the last message from the leader
+	leaderGoneAt time.Duration // when the leader starts to count as gone; 0 for never
 
-	leads     bool // as the last Step was told
+	leads     bool // as passed to the last Step
 	followers []Follower
-	idleBeats int // since it began to rest
+	idleBeats int // sent since the leader went idle
 }
 
-// New makes the pace of a replica that is awake.
+// New returns the schedule of a replica that is awake.
 func New(t Times) *Replica {
 	r := &Replica{times: t}
 	r.Work(0)
 	return r
 }
 
-// Resting says whether the replica gets no ticks.
+// Resting reports whether the replica is idle.
 func (r *Replica) Resting() bool { return r.idle }
 
-// Ticks is how many ticks it was given.
+// Ticks returns the total number of ticks delivered.
 func (r *Replica) Ticks() uint64 { return r.ticks }
 
-// Work keeps the replica awake. It returns the ticks that a follower has missed; they are given before anything else.
+// Work wakes the replica and keeps it awake. It returns the ticks that a follower has missed, which the caller must deliver
+// first.
 func (r *Replica) Work(now time.Duration) (ticks int) {
 	r.cooldown = max(r.cooldown, 2*r.times.Election+r.times.Heartbeat) // PACE3
 	return r.wake(now)
 }
 
-// Begin is Work for a request, which lasts until End.
+// Begin is like Work, and keeps the replica awake until the request ends with End.
 func (r *Replica) Begin(now time.Duration) (ticks int) {
 	r.waiting++
 	return r.Work(now)
 }
 
-// End ends a request. A heavy one may have made Raft limit proposals.
+// End ends a request. heavy means that it may have triggered Raft's proposal rate limit.
 func (r *Replica) End(heavy bool) {
 	r.waiting--
 	if heavy {
@@ -98,8 +100,8 @@ func (r *Replica) wake(now time.Duration) (ticks int) {
 	return r.catchUp(int((now - r.lastIdleBeat - r.times.grace()) / r.times.Tick))
 }
 
-// upTo gives the ticks that make a silence so long. They never complete the election timeout: two followers that did so at
-// one instant would split the vote.
+// catchUp returns the ticks that bring sinceLeader up to silence. They never complete the election timeout, because two followers
+// that did so at the same instant would split the vote.
 func (r *Replica) catchUp(silence int) int {
 	return r.give(max(0, min(silence, r.times.Election-1)-r.sinceLeader))
 }
@@ -110,17 +112,17 @@ func (r *Replica) give(ticks int) int {
 	return ticks
 }
 
-// Heard takes in that Raft gets entries or a snapshot from a leader.
+// Heard records that Raft received entries or a snapshot from a leader.
 func (r *Replica) Heard() { r.idle, r.sinceLeader, r.leaderGoneAt = false, 0, 0 }
 
-// Heartbeat takes in that Raft gets a heartbeat.
+// Heartbeat records that Raft received a heartbeat.
 func (r *Replica) Heartbeat(b Beat) {
 	r.Heard()
 	r.last = b
 }
 
-// Lulled takes in a lull. follows says whether Raft has that leader in that term. With beat, Raft is to get a heartbeat in its
-// place, which starts the election timeout anew.
+// Lulled processes an idle heartbeat. follows says whether Raft has the same leader and term. If beat is true, the caller must
+// pass Raft a regular heartbeat, which resets the election timeout. If object is true, it must send the leader an objection.
 func (r *Replica) Lulled(now time.Duration, b Beat, follows bool) (beat, object bool) {
 	object = !follows || b != r.last
 	beat = object || !r.idle
@@ -129,16 +131,16 @@ func (r *Replica) Lulled(now time.Duration, b Beat, follows bool) (beat, object 
 	return beat, object
 }
 
-// Orphaned takes in that the connection to the leader has ended. The follower is bound to it for wait more.
+// Orphaned records that the connection to the leader has closed. The follower remains bound to that leader for wait.
 func (r *Replica) Orphaned(now, wait time.Duration) (ticks int) {
 	r.leaderGoneAt = now + max(wait, 1)
 	return r.Work(now)
 }
 
-// Sent takes in a heartbeat that leaves.
+// Sent records an outgoing Raft heartbeat.
 func (r *Replica) Sent(to uint64, b Beat) {
 	if r.idle {
-		return // it was on its way, and says nothing new
+		return // it was already in flight, and carries nothing new
 	}
 	f := r.follower(to)
 	if f == nil {
@@ -148,7 +150,7 @@ func (r *Replica) Sent(to uint64, b Beat) {
 	f.Beat, f.sent = b, r.ticks
 }
 
-// Answered takes in a follower's answer to a lull.
+// Answered records a follower's reply to an idle heartbeat.
 func (r *Replica) Answered(from uint64) {
 	if f := r.follower(from); f != nil {
 		f.answered = true
@@ -164,23 +166,23 @@ func (r *Replica) follower(id uint64) *Follower {
 	return nil
 }
 
-// Due is what a Step wants done.
+// Due lists the actions that the caller of Step must take.
 type Due struct {
 	Ticks int
-	Lull  []Follower // valid until the next call
-	Ask   bool       // they are to answer
+	Lull  []Follower // recipients of an idle heartbeat; valid until the next call
+	Ask   bool       // they must reply
 }
 
-// Passed says which periods have ended since the last Step. They are the same for all replicas of a node, whose messages therefore
-// travel together.
+// Passed says which periods have ended since the last Step. All replicas of a node share the periods, so their messages can be
+// batched.
 type Passed struct{ Tick, Lull bool }
 
-// Between is what passes from one moment to a later one.
+// Between returns the periods that end between two times.
 func (t Times) Between(from, to time.Duration) Passed {
 	return Passed{Tick: (from+t.Phase)/t.Tick != (to+t.Phase)/t.Tick, Lull: from/t.Lull() != to/t.Lull()}
 }
 
-// Step moves the time on.
+// Step advances the time to now.
 func (r *Replica) Step(now time.Duration, passed Passed, leads bool) (d Due) {
 	if r.idle && (leads != r.leads || !leads && now-r.lastIdleBeat > r.times.Lull()+r.times.Look()/2) {
 		d.Ticks = r.Work(now)
@@ -203,8 +205,8 @@ func (r *Replica) Step(now time.Duration, passed Passed, leads bool) (d Due) {
 	return d
 }
 
-// rest begins a leader's rest. Its followers are those that it has sent heartbeats lately. Each of these carried as much of
-// the commit index as its follower has, so the greatest is the whole.
+// becomeIdle makes a leader idle. Its followers are the replicas to which it recently sent heartbeats. Each heartbeat carried the
+// commit index capped at that follower's log, so the maximum is the leader's commit index.
 func (r *Replica) becomeIdle(now time.Duration) Due {
 	r.followers = slices.DeleteFunc(r.followers, func(f Follower) bool { return r.ticks-f.sent > uint64(r.times.Election) })
 	var commit uint64

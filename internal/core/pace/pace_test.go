@@ -9,7 +9,7 @@ import (
 
 var usual = Times{Tick: 30 * time.Millisecond, Election: 10, Heartbeat: 2}
 
-// driven is a replica with the timer that its node would have.
+// driven is a replica with a simulated node timer.
 type driven struct {
 	*Replica
 	leads bool
@@ -17,7 +17,7 @@ type driven struct {
 	given int // ticks
 }
 
-// step goes on to the timer's next moment.
+// step advances to the timer's next expiry.
 func (d *driven) step() Due {
 	period := usual.Tick
 	if d.Resting() {
@@ -30,7 +30,7 @@ func (d *driven) step() Due {
 	return due
 }
 
-// leader is one that has just begun to rest, with followers that have so much of its log.
+// leader returns a leader that has just gone idle, with followers at the given commit indexes.
 func leader(t *testing.T, commits ...uint64) (*driven, Due) {
 	t.Helper()
 	d := &driven{Replica: New(usual), leads: true}
@@ -47,7 +47,8 @@ func leader(t *testing.T, commits ...uint64) (*driven, Due) {
 	return nil, Due{}
 }
 
-// PACE3: Raft checks a majority once in an election timeout, for the time since the last check. Two make one whole round.
+// PACE3: Raft checks the quorum once per election timeout, for the period since the last check. Two timeouts contain one full
+// period.
 func TestLeaderIdlesAfterAFullQuorumCheck(t *testing.T) {
 	d, due := leader(t, 40, 38)
 	if d.given < 2*usual.Election || d.given > 3*usual.Election {
@@ -142,7 +143,7 @@ func TestFollowerIdlesOnlyWithTheWholeLog(t *testing.T) {
 	}
 }
 
-// resting is a follower that has had its last lull at a moment.
+// idleFollower returns a follower whose last idle heartbeat arrived at the given time.
 func idleFollower(at time.Duration) *driven {
 	d, b := &driven{Replica: New(usual), now: at}, Beat{1, 7, 5}
 	d.Heartbeat(b)
@@ -150,7 +151,7 @@ func idleFollower(at time.Duration) *driven {
 	return d
 }
 
-// stands is when a follower has got the ticks of a timeout.
+// timeToElection returns when the follower has received timeout ticks.
 func (d *driven) timeToElection(timeout int) time.Duration {
 	for d.given < timeout {
 		d.step()
