@@ -14,8 +14,8 @@ const companyVersion = 1
 // Company is the root chunk of a company's image. It names the company's state and, if any byte is not zero, its memory.
 type Company struct {
 	Company     message.CompanyID `json:"company"`
-	Allocations uint64            `json:"allocations"` // whose home is here
-	Size        uint64            `json:"size"`        // bytes that they were asked for
+	Allocations uint64            `json:"allocations"` // number of allocations whose home is this company
+	Size        uint64            `json:"size"`        // their total requested size
 	Pages       uint64            `json:"pages"`
 	// Keys, if it is not 0, is the number of keys, and says that State is a list of three parts: what precedes the keys, their
 	// tree (package keytree), and what follows them. State is a stream either way, so older programs can ignore this field.

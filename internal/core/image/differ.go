@@ -1,7 +1,7 @@
 package image
 
-// Differ calls f with the number of each page that differs between two trees, in order, until f says no. Either may be
-// missing. Trees with the same name are not looked into, so it takes as long as they differ.
+// Differ calls f with the number of each page that differs between two trees, in order, until f returns false. Either root may be
+// nil. It skips subtrees with equal names, so its cost is proportional to the difference.
 func Differ(src Source, a, b *Name, f func(page uint64) bool) error {
 	d := differ{src: src, f: f, synthetic: map[Name]*tree{}}
 	ta, err := d.tree(a)
@@ -12,7 +12,7 @@ func Differ(src Source, a, b *Name, f func(page uint64) bool) error {
 	if err != nil {
 		return err
 	}
-	for ta != nil && tb != nil && ta.height != tb.height { // the lower one is the first place of a higher one
+	for ta != nil && tb != nil && ta.height != tb.height { // raise the lower tree by making it the first child of a new root
 		low := &ta
 		if tb.height < ta.height {
 			low = &tb
@@ -28,8 +28,7 @@ func Differ(src Source, a, b *Name, f func(page uint64) bool) error {
 type differ struct {
 	src Source
 	f   func(uint64) bool
-	// made are the trees below those that the source does not have: a lower root was put in the place that it has in a
-	// higher one.
+	// synthetic holds the trees that Differ passed while it raised the lower root. The source may not have them.
 	synthetic map[Name]*tree
 }
 
@@ -44,7 +43,7 @@ func (d *differ) tree(n *Name) (*tree, error) {
 	return asTree(p, -1)
 }
 
-// trees compares two trees of one height that begin at a page. One may be nil.
+// trees compares two trees of equal height that start at page first. Either may be nil.
 func (d *differ) trees(a, b *tree, first uint64) (more bool, err error) {
 	if a == nil {
 		a, b = b, a

@@ -1,21 +1,22 @@
-// Package image splits a state into a tree of content-addressed chunks (pieces), and reassembles it. Equal bytes have the
-// same name wherever they appear, so data that two images share is stored, sent and compared once.
+// Package image stores a state as a tree of content-addressed chunks, and reassembles it. The API calls a chunk a piece, its hash
+// its name, and a chunk tree an image. Equal bytes have the same name wherever they appear, so data that two snapshots share is
+// stored, sent and compared once.
 //
-//	Bytes  a page without the zeros at its end, or a stretch of a stream
-//	Tree   up to 32 pieces by place: 32 pages, 32 trees of those, and so on
-//	List   a text, and pieces one after the other: a stream in stretches, or a record with what it speaks of
+//	Bytes  a page without its trailing zeros, or a segment of a stream
+//	Tree   up to 32 children by position: 32 pages, 32 trees of pages, and so on
+//	List   a text and a sequence of children: the segments of a stream, or a record and the chunks that it describes
 //
 //	snapshot (List) ─▶ company (List) ─┬─▶ its state  (Lists of Bytes; package keytree writes those of the keys)
 //	                                   └─▶ its memory (Trees of Bytes)
 //
-// Keep and the other functions that follow names do not read texts, so a store of pieces needs to know nothing else of them.
+// Keep and the other functions that follow references do not parse the texts, so a chunk store does not need to understand them.
 //
-//	IMAGE1  A piece's name is the SHA-256 of its kind and its body. Of a tree it is the root of a binary tree over the
-//	    names in it, so that five sums a level prove what a page held.
-//	IMAGE2  A piece has one encoding, so two nodes that write the same state get the same names.
-//	IMAGE3  A stream is cut where its elements end and their sum says so, not by length. An element that comes in or goes
-//	    changes the stretch that it is in, and seldom the next.
-//	IMAGE4  Pieces are put before those that name them.
+//	IMAGE1  A chunk's name is the SHA-256 of its kind and body. For a Tree it is the root of a binary Merkle tree over the
+//	    children's names, so five hashes per level prove the content of a page.
+//	IMAGE2  A chunk has one encoding, so two nodes that write the same state get the same names.
+//	IMAGE3  Chunking is content-defined: a stream is cut at the end of an element, depending on its checksum. Inserting or
+//	    removing an element changes its own chunk, and rarely the next.
+//	IMAGE4  A chunk is stored before any chunk that refers to it.
 //
-// It is pure. Next: package company, which writes its state as an image.
+// It is pure. Next: package company, which writes its state as a chunk tree.
 package image

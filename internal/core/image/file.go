@@ -8,15 +8,15 @@ import (
 	"dmalloc/message"
 )
 
-// A file has a snapshot, or any other piece, with all that it needs:
+// A file holds a snapshot, or any other chunk, with all chunks that it depends on:
 //
 //	"dmalloc snapshot\n", version 1 (a byte)
-//	frames: a length of 4 bytes, as many bytes, and 4 bytes CRC-32C over everything up to there
-//	    what is in them: 0, or 1 and the name of the piece whose pieces are left out;
-//	    then all pieces as AppendPiece has them, each once and behind those that it names, so the root is the last
-//	a frame of length 0, whose sum covers the whole
+//	frames: a 4-byte length, that many bytes, and a 4-byte CRC-32C that also covers the header and earlier frames
+//	    their content: 0, or 1 and the name of the base whose chunks are omitted;
+//	    then each chunk once, as AppendPiece encodes it and after the chunks that it refers to, so the root is last
+//	a frame of length 0, whose checksum covers the whole file
 //
-// Numbers are little endian. All frames but the last two have frameBytes, so equal snapshots make equal files.
+// Numbers are little-endian. All frames but the last two hold frameBytes, so equal snapshots produce equal files.
 const (
 	fileMagic   = "dmalloc snapshot\n"
 	fileVersion = 1
@@ -26,19 +26,19 @@ const (
 // Names is a set of names.
 type Names map[Name]struct{}
 
-// FileWriter writes pieces into a file. It is a Sink: Keep fills it. It needs 32 bytes for each piece.
+// FileWriter writes chunks to a file. It is a Sink, which Keep can fill. It uses 32 bytes of memory per chunk.
 type FileWriter struct {
 	w     io.Writer
-	frame []byte // the frame so far, behind 4 bytes for its length
+	frame []byte // the current frame, after 4 bytes for its length
 	sum   uint32
 	seen  Names
 	since Names
 	bytes uint64
-	err   error // the first one stays
+	err   error // the first error
 }
 
-// NewFileWriter begins a file. If since is not nil, the file lacks what has these names, which are all that base needs: the file
-// is of use only to those who have base.
+// NewFileWriter starts a file. If since is not nil, it must be the names of all chunks of base. The file then omits them, and is
+// an incremental backup that can be used only with base.
 func NewFileWriter(w io.Writer, base Name, since Names) *FileWriter {
 	f := &FileWriter{w: w, frame: make([]byte, 4, 4+frameBytes+4), seen: Names{}, since: since}
 	head := append([]byte(fileMagic), fileVersion)
@@ -60,7 +60,7 @@ func (f *FileWriter) write(b []byte) {
 	}
 }
 
-// add puts bytes into frames.
+// add appends b to the current frame, and flushes full frames.
 func (f *FileWriter) add(b []byte) {
 	for len(b) > 0 {
 		n := min(len(b), 4+frameBytes-len(f.frame))
@@ -78,7 +78,7 @@ func (f *FileWriter) flush() {
 	f.frame = f.frame[:4]
 }
 
-// Have says whether a piece is in the file, or left out on purpose.
+// Have reports whether a chunk is in the file or in its base.
 func (f *FileWriter) Have(n Name) (bool, error) {
 	_, is := f.seen[n]
 	if !is {
@@ -87,7 +87,7 @@ func (f *FileWriter) Have(n Name) (bool, error) {
 	return is, f.err
 }
 
-// Put adds a piece.
+// Put adds a chunk.
 func (f *FileWriter) Put(n Name, p Piece) error {
 	if is, err := f.Have(n); is || err != nil {
 		return err
@@ -102,13 +102,13 @@ func (f *FileWriter) Put(n Name, p Piece) error {
 	return f.err
 }
 
-// Pieces is how many are in the file.
+// Pieces returns the number of chunks in the file.
 func (f *FileWriter) Pieces() int { return len(f.seen) }
 
-// Bytes is how long the file is so far.
+// Bytes returns the number of bytes written so far.
 func (f *FileWriter) Bytes() uint64 { return f.bytes }
 
-// End writes the end, without which readers refuse the file.
+// End writes the final frames, without which readers reject the file.
 func (f *FileWriter) End() error {
 	if len(f.frame) > 4 {
 		f.flush()
@@ -117,8 +117,7 @@ func (f *FileWriter) End() error {
 	return f.err
 }
 
-// AllNames finds the names of all pieces that a piece needs, and its own. It reads only pieces that name others, and stretches
-// of streams.
+// AllNames returns the names of root and of all chunks that it depends on. It does not fetch pages.
 func AllNames(src Source, root Name) (Names, error) {
 	all := Names{}
 	p, err := getOne(src, root)
@@ -137,7 +136,7 @@ func (all Names) add(src Source, n Name, p Piece, depth int) error {
 	if err != nil {
 		return err
 	}
-	if p.Kind == Tree && p.Body[0] == 0 { // pages, which name nothing
+	if p.Kind == Tree && p.Body[0] == 0 { // the children are pages, which have no references
 		for _, n := range names {
 			all[n] = struct{}{}
 		}

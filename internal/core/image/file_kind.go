@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// packed are the beginnings of what people's tools make of a snapshot's file, and what undoes it.
+// wrappers lists the magic numbers of formats in which users may have wrapped a snapshot file, and the command that unwraps each.
 var wrappers = []struct{ begin, is, undo string }{
 	{"\x1f\x8b", "compressed with gzip", "gzip -dc FILE"},
 	{"\x28\xb5\x2f\xfd", "compressed with zstd", "zstd -dc FILE"},
@@ -27,7 +27,7 @@ const (
 	maxQuotedResponse = 200
 )
 
-// alien says what begins like this, which is no snapshot's file.
+// notASnapshot returns an error that identifies a file that starts with b and is not a snapshot file.
 func notASnapshot(b []byte) error {
 	if len(b) == 0 {
 		return corrupt("the file is empty; the program that was to write it failed or has not started yet")
@@ -55,9 +55,9 @@ func textModeError() error {
 	return corrupt("the snapshot file was altered by a text editor or a text-mode transfer; copy the original again in binary mode")
 }
 
-// damaged says why the sum of a frame, or its length, is wrong.
+// damaged returns the error for a frame with a wrong checksum or length.
 func (f *FileReader) damaged(frame []byte) error {
-	// An editor replaces all bytes that are not UTF-8 by this character, and there are many of them in a snapshot.
+	// A text editor replaces invalid UTF-8, which is common in a snapshot, with U+FFFD.
 	for cut := range utf8.UTFMax { // the frame may end within a character
 		if cut < len(frame) && utf8.Valid(frame[:len(frame)-cut]) && bytes.Contains(frame, []byte(string(utf8.RuneError))) {
 			return textModeError()

@@ -9,12 +9,12 @@ import (
 	"dmalloc/message"
 )
 
-// FileReader reads what a FileWriter wrote, and nothing else: what it gives has passed its sum, and is whole as far as it has
-// come. It needs 32 bytes for each piece.
+// FileReader reads the output of a FileWriter, and rejects any other input. Every chunk that it returns has passed the checksum,
+// and follows the chunks that it depends on. It uses 32 bytes of memory per chunk.
 type FileReader struct {
 	r     io.Reader
-	buf   []byte // of a frame, with its length and its sum
-	frame []byte // what is left of it
+	buf   []byte // the current frame, with its length and checksum
+	frame []byte // its unread content
 	sum   uint32
 	read  uint64 // bytes of the file
 	short bool   // a frame was not full, so only the end may follow
@@ -23,10 +23,10 @@ type FileReader struct {
 	seen  Names
 	base  *Name
 	last  Name
-	err   error // the first one stays
+	err   error // the first error
 }
 
-// NewFileReader reads the beginning of a file. An error says what the file is instead.
+// NewFileReader reads the file's header. If r is not a snapshot file, the error says what it seems to be.
 func NewFileReader(r io.Reader) (*FileReader, error) {
 	f := &FileReader{r: r, buf: make([]byte, 4+frameBytes+4), seen: Names{}}
 	n, err := io.ReadFull(r, f.buf[:len(fileMagic)+1])
@@ -36,7 +36,7 @@ func NewFileReader(r io.Reader) (*FileReader, error) {
 	}
 	head := f.buf[:n]
 	if n < len(fileMagic)+1 || string(head[:n-1]) != fileMagic {
-		rest, _ := io.ReadFull(r, f.buf[n:n+256]) // what it is shows a little later
+		rest, _ := io.ReadFull(r, f.buf[n:n+256]) // more bytes help to identify the format
 		return nil, notASnapshot(f.buf[:n+rest])
 	}
 	if v := head[n-1]; v != fileVersion {
@@ -62,16 +62,16 @@ func unreadable(err error) error {
 	return message.Errorf(message.InvalidArgument, "cannot read the snapshot file: %v", err)
 }
 
-// Base is the piece whose pieces the file lacks, nil if it lacks none.
+// Base returns the root whose chunks an incremental file omits, or nil for a full file.
 func (f *FileReader) Base() *Name { return f.base }
 
-// Pieces is how many have been read.
+// Pieces returns the number of chunks read.
 func (f *FileReader) Pieces() int { return len(f.seen) }
 
-// Bytes is how many bytes of the file have been read.
+// Bytes returns the number of bytes read.
 func (f *FileReader) Bytes() uint64 { return f.read }
 
-// Root is the last piece that was read. After io.EOF it is what the file is for.
+// Root returns the name of the last chunk read. After io.EOF, that is the file's root.
 func (f *FileReader) Root() Name { return f.last }
 
 // next reads a frame.
@@ -85,7 +85,7 @@ func (f *FileReader) next() {
 	}
 	n := binary.LittleEndian.Uint32(f.buf)
 	if n > frameBytes || f.short && n > 0 {
-		more, _ := io.ReadFull(f.r, f.buf[4:]) // which may tell why
+		more, _ := io.ReadFull(f.r, f.buf[4:]) // for the diagnosis
 		f.err = f.damaged(f.buf[:4+more])
 		return
 	}
@@ -115,7 +115,7 @@ func (f *FileReader) fill(p []byte) bool {
 	return false
 }
 
-// bytes fills p with what is in the frames.
+// bytes fills p from the content of the frames.
 func (f *FileReader) bytes(p []byte) {
 	for len(p) > 0 && f.err == nil {
 		if len(f.frame) == 0 {
@@ -135,7 +135,7 @@ func (f *FileReader) byte() byte {
 	return b[0]
 }
 
-// Next gives the next piece, whose body is good until the next call. io.EOF means that the file was whole.
+// Next returns the next chunk, whose body is valid until the next call. It returns io.EOF at the end of a complete file.
 func (f *FileReader) Next() (Name, Piece, error) {
 	if f.err == nil && len(f.frame) == 0 {
 		f.next()
@@ -159,7 +159,7 @@ func (f *FileReader) Next() (Name, Piece, error) {
 	return f.last, p, f.err
 }
 
-// size reads the length of a piece.
+// size reads the length of a chunk.
 func (f *FileReader) size() int {
 	size, shift := uint64(0), 0
 	for {
@@ -178,7 +178,7 @@ func (f *FileReader) size() int {
 	return int(min(size, MaxBody))
 }
 
-// note checks a piece's place: behind those that it names, and there once.
+// checkOrder verifies that a chunk appears only once, and after the chunks that it refers to.
 func (f *FileReader) checkOrder(p Piece) error {
 	names, err := p.Names()
 	if err != nil {
@@ -199,7 +199,7 @@ func (f *FileReader) checkOrder(p Piece) error {
 	return nil
 }
 
-// end sees to it that nothing follows.
+// end verifies that no data follows the final frame.
 func (f *FileReader) end() error {
 	if len(f.seen) == 0 {
 		return corrupt("the snapshot file contains no snapshot")

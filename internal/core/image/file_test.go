@@ -16,7 +16,7 @@ import (
 	"dmalloc/message"
 )
 
-// bundle is a list over the memories that some pages make, and over a stream.
+// bundle stores a list of one memory tree per set of pages, and a stream.
 func bundle(t tester, s *Shelf, pages ...map[uint64][]byte) Name {
 	t.Helper()
 	var l ListPiece
@@ -57,7 +57,7 @@ func save(t tester, s *Shelf, root Name, base Name, since Names) []byte {
 	return b.Bytes()
 }
 
-// load reads a file into a shelf, which refuses pieces in a wrong order and under wrong names.
+// load reads a file into a Shelf, which rejects chunks that are out of order or have the wrong name.
 func load(r io.Reader, into *Shelf) (Name, error) {
 	f, err := NewFileReader(r)
 	if err != nil {
@@ -77,7 +77,7 @@ func load(r io.Reader, into *Shelf) (Name, error) {
 	}
 }
 
-// What was saved is loaded again, each piece once, and what another file has need not be in it.
+// A file round-trips with each chunk once, and an incremental file omits the chunks of its base.
 func TestFile(t *testing.T) {
 	slow.Skip(t)
 	number := rapid.Uint64Range(0, 300)
@@ -126,7 +126,7 @@ func sample(t tester) []byte {
 	return save(t, s, bundle(t, s, pages), Name{}, nil)
 }
 
-// asEdited is what an editor makes of bytes that it takes for text.
+// asEdited returns b as a text editor would save it.
 func asEdited(b []byte) []byte { return []byte(strings.ToValidUTF8(string(b), "\uFFFD")) }
 
 // A file that cannot be used gets a message that names the cause.
@@ -172,8 +172,7 @@ func TestFileCauses(t *testing.T) {
 	}
 }
 
-// Whatever stands in frames with right sums, and whatever the bytes of the file are, it is read to its end or refused. What is taken
-// is whole.
+// Any input, with or without valid frame checksums, is either rejected or yields a complete chunk tree.
 func FuzzFile(f *testing.F) {
 	s := NewShelf()
 	root, err := Put(s, ListPiece{Text: []byte("a record"), Names: []Name{*write(f, s, map[uint64][]byte{1: {1}, 40: {2}})}}.Piece())

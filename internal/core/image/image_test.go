@@ -36,7 +36,7 @@ func write(t tester, s Sink, pages map[uint64][]byte) *Name {
 	return &root
 }
 
-// What was written is read again, whole, by page and as what differs from another state.
+// Written pages can be read back in full, one at a time, and as a difference from another state.
 func TestMemory(t *testing.T) {
 	number := rapid.OneOf(rapid.Uint64Range(0, 70), rapid.Uint64Range(1000, 1100), rapid.Uint64Range(0, message.WindowSize/message.PageSize-1))
 	state := rapid.MapOfN(number, rapid.SliceOfN(rapid.ByteRange(0, 2), 0, 5), 0, 60)
@@ -129,13 +129,13 @@ func TestStream(t *testing.T) {
 			t.Errorf("%d elements of %d bytes are %d chunks", row.elements, row.size, before)
 		}
 		stream(t, s, slices.Insert(all, row.elements/3, []byte("another one")))
-		if added := s.Len() - before; added > 8 { // IMAGE3: the stretch, the one behind it, and the lists above them
+		if added := s.Len() - before; added > 8 { // IMAGE3: the chunk, the next one, and their parent lists
 			t.Errorf("one more element among %d made %d chunks new", row.elements, added)
 		}
 	}
 }
 
-// Everything that a piece needs goes along, and nothing twice.
+// Keep copies every dependency exactly once.
 func TestKeep(t *testing.T) {
 	from, to := NewShelf(), NewShelf()
 	pages := map[uint64][]byte{}

@@ -2,32 +2,32 @@ package image
 
 import "dmalloc/message"
 
-// Sink takes pieces. A piece that it has already costs little.
+// Sink stores chunks. Putting a chunk that it already has is cheap.
 type Sink interface {
-	Put(Name, Piece) error // the piece's own name
-	// Have says whether a piece is there with all that it needs, which then stays.
+	Put(Name, Piece) error // the Name must be the chunk's hash
+	// Have reports whether the sink has a chunk and all of its dependencies. If so, the sink must retain them.
 	Have(Name) (bool, error)
 }
 
-// Put names a piece and keeps it.
+// Put hashes a chunk and stores it.
 func Put(sink Sink, p Piece) (Name, error) {
 	n := p.Name()
 	return n, sink.Put(n, p)
 }
 
-// Source gives pieces, in the order of the names. Each piece has the name that it was asked for by.
+// Source returns chunks in the order of the requested names. Each chunk matches its name.
 type Source interface {
 	Get(names []Name) ([]Piece, error)
 }
 
-// Asker is a Source that can be asked for more before it has answered.
+// Asker is a Source that supports concurrent requests.
 type Asker interface {
 	Source
-	// Ask returns at once. The answer has to be taken, once.
+	// Ask starts a request without blocking. The caller must call answer exactly once.
 	Ask(names []Name) (answer func() ([]Piece, error))
 }
 
-// one is a single piece of a source.
+// getOne fetches a single chunk.
 func getOne(src Source, n Name) (Piece, error) {
 	got, err := src.Get([]Name{n})
 	if err != nil {
@@ -39,8 +39,8 @@ func getOne(src Source, n Name) (Piece, error) {
 	return got[0], nil
 }
 
-// Keep puts everything that a piece of src needs into dst, and the piece itself last. It skips
-// pieces that dst has. An Asker has several questions at a time, and none when Keep returns.
+// Keep copies root and its dependencies from src to dst, root last. It skips chunks that dst has. If src is an Asker, Keep
+// pipelines its requests, and leaves none in flight when it returns.
 func Keep(dst Sink, src Source, root Name) error {
 	if is, err := dst.Have(root); is || err != nil {
 		return err
@@ -59,25 +59,25 @@ func Keep(dst Sink, src Source, root Name) error {
 }
 
 const (
-	maxDepth    = 64 // more pieces above each other than an image has
-	maxPrefetch = 4  // questions of a height: each may be answered with 32 pages
+	maxDepth    = 64 // deeper than any valid chunk tree
+	maxPrefetch = 4  // requests in flight per level, each for up to 32 pages
 )
 
-// keeper is what Keep is about.
+// copier holds the arguments of Keep.
 type copier struct {
 	dst Sink
 	src Source
 }
 
-// asked are up to 32 pieces that a piece names, without those that were there.
+// fetch is a request for up to 32 children of a chunk, excluding those that the destination has.
 type fetch struct {
 	names  []Name
-	answer func() ([]Piece, error) // nil: it was taken, or nothing was asked
+	answer func() ([]Piece, error) // nil if the reply was received or no request was needed
 	got    []Piece
 	err    error
 }
 
-// take waits for the answer.
+// wait waits for the reply.
 func (a *fetch) wait() {
 	if a.answer != nil {
 		a.got, a.err = a.answer()
@@ -85,7 +85,7 @@ func (a *fetch) wait() {
 	}
 }
 
-// ask begins to fetch the pieces that p names from one on.
+// startFetch requests up to 32 children of p, starting at index from.
 func (k *copier) startFetch(p Piece, from int) (*fetch, error) {
 	names, err := p.Names()
 	if err != nil {
@@ -112,7 +112,7 @@ func (k *copier) startFetch(p Piece, from int) (*fetch, error) {
 	return a, nil
 }
 
-// keep puts a piece behind all that it names, of which the first were asked for.
+// copyChunk stores p after all of its children. below is the request for the first of them.
 func (k *copier) copyChunk(name Name, p Piece, below *fetch, depth int) error {
 	if depth > maxDepth {
 		return corrupt("chunks are nested more than %d levels deep", maxDepth)
@@ -138,7 +138,7 @@ func (k *copier) copyChunk(name Name, p Piece, below *fetch, depth int) error {
 	return k.dst.Put(name, p)
 }
 
-// all keeps pieces in their order. Meanwhile it fetches the pieces that the next ones name.
+// copyChunks copies the fetched chunks in order, and prefetches the children of the next ones.
 func (k *copier) copyChunks(pieces *fetch, depth int) error {
 	var next []*fetch
 	defer func() {

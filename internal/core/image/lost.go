@@ -2,19 +2,19 @@ package image
 
 import "dmalloc/message"
 
-// Lost finds the pages below a tree that a source cannot give, as stretches in order. Of a tree that is lost these are all pages
-// that it may have had. Errors of another kind than Missing and Corrupt end it.
+// Lost reports, in order, the ranges of pages under root that src cannot supply. For a lost tree chunk, it reports all pages that
+// the tree could have covered. It stops at any error other than Missing and Corrupt.
 func Lost(src Source, root Name, report func(first, end uint64)) error {
 	return lost(src, root, MaxHeight-1, 0, report)
 }
 
-// isLost says whether an error is about the pieces, and not about the way to them.
+// isLost reports whether err means that a chunk is lost, as opposed to unreachable.
 func isLost(err error) bool {
 	c := message.CodeOf(err)
 	return c == message.Missing || c == message.Corrupt
 }
 
-// lost looks below one name, whose tree has at most a height.
+// lost checks the subtree n, whose height is at most height.
 func lost(src Source, n Name, height int, first uint64, report func(first, end uint64)) error {
 	p, err := getOne(src, n)
 	if err == nil {

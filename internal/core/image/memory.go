@@ -6,15 +6,15 @@ import (
 	"dmalloc/message"
 )
 
-// Memory writes the pages of a window as a tree. They come in order.
+// Memory writes the pages of a company's address window as a tree. Pages must be added in ascending order.
 type Memory struct {
 	onTree func(height int, first uint64, name Name) // if set, it is called with each tree and its first page
 
 	sink  Sink
 	open  [MaxHeight]tree
-	pages [width][]byte // of the lowest open tree, which are not put yet
+	pages [width][]byte // pages of the lowest open tree, not yet stored
 	next  uint64        // the first page that may follow
-	last  uint64        // the greatest that came
+	last  uint64        // the first page of the last addition
 	any   bool
 }
 
@@ -26,10 +26,10 @@ func NewMemory(sink Sink) *Memory {
 	return m
 }
 
-// reach is how many pages a place in a tree of a height stands for.
+// pagesPerSlot returns the number of pages that one child of a tree of the given height covers.
 func pagesPerSlot(height int) uint64 { return 1 << (5 * height) }
 
-// Page adds page i. Its bytes must stay as they are until End returns.
+// Page adds page i. The caller must not modify p until End returns.
 func (m *Memory) Page(i uint64, p []byte) error {
 	n := len(p)
 	for n > 0 && p[n-1] == 0 {
@@ -54,7 +54,7 @@ func (m *Memory) reuse(height int, first uint64, name Name) (bool, error) {
 	return true, m.place(height+1, first/pagesPerSlot(height+1), name)
 }
 
-// place puts a name at place i of the trees of a height, counted through the whole window.
+// place sets slot i among all trees of the given height in the window.
 func (m *Memory) place(height int, i uint64, name Name) error {
 	first := i * pagesPerSlot(height)
 	if first < m.next || first >= pagesPerSlot(MaxHeight) {
@@ -70,7 +70,7 @@ func (m *Memory) place(height int, i uint64, name Name) error {
 	return nil
 }
 
-// close ends the trees that do not reach page i.
+// close finishes the open trees that do not cover page i.
 func (m *Memory) close(i uint64) error {
 	for h := range MaxHeight - 1 {
 		if m.last/pagesPerSlot(h+1) == i/pagesPerSlot(h+1) {
@@ -83,7 +83,7 @@ func (m *Memory) close(i uint64) error {
 	return nil
 }
 
-// end writes the open tree of a height and puts it in its place above.
+// end writes the open tree of height h, and adds it to its parent.
 func (m *Memory) end(h int) error {
 	if m.open[h].used == 0 {
 		return nil
@@ -96,7 +96,7 @@ func (m *Memory) end(h int) error {
 	return nil
 }
 
-// write puts the open tree of a height, and before it its pages, unless it is there.
+// write stores the open tree of height h, after its pages, unless the sink already has it.
 func (m *Memory) write(h int) (Name, error) {
 	t := m.open[h]
 	name := t.name()
@@ -120,7 +120,8 @@ func (m *Memory) write(h int) (Name, error) {
 	return name, m.sink.Put(name, t.piece())
 }
 
-// End writes what is open. Its tree is as high as the last page needs; without any page there is none.
+// End writes the open trees and returns the root, which is just high enough for the last page. any is false if there are no
+// pages.
 func (m *Memory) End() (root Name, any bool, err error) {
 	if !m.any {
 		return root, false, nil
@@ -129,7 +130,7 @@ func (m *Memory) End() (root Name, any bool, err error) {
 	for m.last >= pagesPerSlot(top+1) {
 		top++
 	}
-	if top == 0 && m.open[0].used == 0 { // a part that was taken is all there is
+	if top == 0 && m.open[0].used == 0 { // the only content is a reused tree
 		return m.open[1].slots[0], true, nil
 	}
 	for h := range top {
@@ -141,7 +142,7 @@ func (m *Memory) End() (root Name, any bool, err error) {
 	return root, true, err
 }
 
-// Pages lists the pages below a tree in order, without the zeros at their ends. It stops after an error.
+// Pages iterates over the pages under root in order, without their trailing zeros. It stops after an error.
 func Pages(src Source, root Name) iter.Seq2[Page, error] {
 	return func(yield func(Page, error) bool) {
 		p, err := getOne(src, root)
@@ -160,7 +161,7 @@ type Page struct {
 	Bytes  []byte
 }
 
-// below is the tree in a piece, which must be of a height, or of any where that is -1.
+// asTree parses p as a tree of the given height, or of any height if that is -1.
 func asTree(p Piece, height int) (*tree, error) {
 	if p.Kind != Tree {
 		return nil, corrupt("expected a tree chunk, but found kind %d", p.Kind)
@@ -215,7 +216,7 @@ func (t *tree) names() (all []Name) {
 	return all
 }
 
-// PageAt is one page below a tree, without the zeros at its end: nothing where there is none.
+// PageAt returns page i under root without its trailing zeros, or nil if the page is absent.
 func PageAt(src Source, root Name, i uint64) ([]byte, error) {
 	for height, at := -1, root; ; {
 		p, err := getOne(src, at)

@@ -9,15 +9,15 @@ import (
 	"dmalloc/message"
 )
 
-// Name is the name of a piece: 32 bytes that follow from what is in it.
+// Name is the hash that identifies a chunk.
 type Name [sha256.Size]byte
 
 func (n Name) String() string { return hex.EncodeToString(n[:]) }
 
-// MarshalText makes a name 64 hexadecimal digits.
+// MarshalText encodes a name as 64 hexadecimal digits.
 func (n Name) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, n[:]), nil }
 
-// UnmarshalText reads them.
+// UnmarshalText is the inverse of MarshalText.
 func (n *Name) UnmarshalText(text []byte) error {
 	if len(text) != 2*len(n) {
 		return message.Errorf(message.InvalidArgument, "invalid chunk hash %s: expected 64 hexadecimal digits", message.Quote(string(text)))
@@ -28,7 +28,7 @@ func (n *Name) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Kind says what a piece is. Its numbers are part of names and of kept files.
+// Kind is the type of a chunk. Its values are hashed and stored, so they must not change.
 type Kind uint8
 
 const (
@@ -38,20 +38,20 @@ const (
 )
 
 const (
-	width = 32 // places in a tree
-	// MaxHeight is how many trees stand above each other at most: 32^5 pages are more than a window has.
+	width = 32 // slots in a tree
+	// MaxHeight limits the levels of a tree. 32^5 pages are more than an address window holds.
 	MaxHeight = 5
-	// MaxBody is how many bytes a piece has at most.
+	// MaxBody limits the size of a chunk, in bytes.
 	MaxBody = 128 << 10
 )
 
-// Piece is what has a name.
+// Piece is a chunk.
 type Piece struct {
 	Kind Kind
 	Body []byte
 }
 
-// Name is the piece's name, IMAGE1.
+// Name returns the chunk's hash (IMAGE1).
 func (p Piece) Name() Name {
 	if p.Kind == Tree {
 		if t, err := parseTree(p.Body); err == nil {
@@ -64,7 +64,7 @@ func (p Piece) Name() Name {
 	return Name(h.Sum(nil))
 }
 
-// Names are those of the pieces that a piece needs, in its order. One may be there twice.
+// Names returns the names of the chunk's children, in order and possibly with duplicates.
 func (p Piece) Names() ([]Name, error) {
 	switch p.Kind {
 	case Bytes:
@@ -86,8 +86,7 @@ func corrupt(format string, args ...any) error {
 	return message.Errorf(message.Corrupt, format, args...)
 }
 
-// tree is a piece with a place for each of 32 others. height is how many trees stand below it: places of one of height 0
-// are pages.
+// tree is a decoded Tree chunk with 32 slots. height is the number of tree levels under it; at height 0, the children are pages.
 type tree struct {
 	height int
 	used   uint32
@@ -126,7 +125,7 @@ func parseTree(body []byte) (*tree, error) {
 	return t, nil
 }
 
-// name sums a tree up in pairs. An empty place is 32 zeros.
+// name returns the Merkle root of the slots. An empty slot counts as 32 zero bytes.
 func (t *tree) name() Name {
 	sums := t.slots
 	var pair [1 + 2*sha256.Size]byte
@@ -140,13 +139,13 @@ func (t *tree) name() Name {
 	return sha256.Sum256(append([]byte{byte(Tree), byte(t.height)}, sums[0][:]...))
 }
 
-// ListPiece is a text and the names of pieces.
+// ListPiece is a decoded List chunk.
 type ListPiece struct {
 	Text  []byte
 	Names []Name
 }
 
-// Piece encodes a list: how many names, the names, the text.
+// Piece encodes a list as the number of names, the names, and the text.
 func (l ListPiece) Piece() Piece {
 	body := make([]byte, 0, binary.MaxVarintLen64+len(l.Names)*len(Name{})+len(l.Text))
 	body = binary.AppendUvarint(body, uint64(len(l.Names)))
@@ -156,7 +155,7 @@ func (l ListPiece) Piece() Piece {
 	return Piece{List, append(body, l.Text...)}
 }
 
-// ParseList reads what ListPiece.Piece made.
+// ParseList is the inverse of ListPiece.Piece.
 func ParseList(p Piece) (l ListPiece, err error) {
 	if p.Kind != List {
 		return l, corrupt("expected a list chunk, but found kind %d", p.Kind)

@@ -6,17 +6,17 @@ import (
 	"dmalloc/message"
 )
 
-// Shelf keeps pieces in memory, as a Sink and a Source: for tests and the simulation.
+// Shelf is an in-memory Sink and Source, for tests and the simulation.
 type Shelf struct {
 	pieces map[Name]Piece
 }
 
 func NewShelf() *Shelf { return &Shelf{pieces: map[Name]Piece{}} }
 
-// Len is how many pieces there are.
+// Len returns the number of chunks.
 func (s *Shelf) Len() int { return len(s.pieces) }
 
-// Put refuses a piece under another name, and one that names what is not there.
+// Put stores a chunk. It fails if n is not the chunk's hash, or if a child is missing.
 func (s *Shelf) Put(n Name, p Piece) error {
 	below, err := p.Names()
 	if err != nil {

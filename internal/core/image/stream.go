@@ -6,20 +6,20 @@ import (
 	"dmalloc/message"
 )
 
-// Stream writes bytes as stretches. Who writes says where an element ends: only there a stretch may end (IMAGE3).
+// Stream splits a byte stream into chunks. The writer marks the end of each element, and chunks normally end only there (IMAGE3).
 type Stream struct {
 	sink    Sink
 	buf     []byte
-	element int      // where in buf the element begins that is being written
-	lists   [][]Name // what has been written and is in no list yet, by how many lists stand below it
+	element int      // offset in buf of the current element
+	lists   [][]Name // by level, the names that are not yet in a stored list
 	err     error
 }
 
 const (
-	maxChunk     = 64 << 10 // bytes of a stretch
+	maxChunk     = 64 << 10 // bytes
 	minChunk     = 512
-	cutMask      = 1<<7 - 1 // an element in so many ends a stretch
-	listMask     = 1<<5 - 1 // a name in so many ends a list
+	cutMask      = 1<<7 - 1 // one in 128 elements ends a chunk
+	listMask     = 1<<5 - 1 // one in 32 names ends a list
 	maxListNames = 1024     // in a list
 )
 
@@ -27,19 +27,19 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func NewStream(sink Sink) *Stream { return &Stream{sink: sink} }
 
-// Write adds to the element.
+// Write appends to the current element.
 func (s *Stream) Write(p []byte) (int, error) {
 	if s.err != nil {
 		return 0, s.err
 	}
 	s.buf = append(s.buf, p...)
-	for len(s.buf) >= 2*maxChunk { // an element without an end
+	for len(s.buf) >= 2*maxChunk { // split an oversized element
 		s.cut(maxChunk)
 	}
 	return len(p), s.err
 }
 
-// Mark says that an element ends here.
+// Mark ends the current element.
 func (s *Stream) Mark() {
 	n := len(s.buf)
 	sum := crc32.Checksum(s.buf[s.element:], castagnoli)
@@ -49,7 +49,7 @@ func (s *Stream) Mark() {
 	}
 }
 
-// cut writes the first n bytes as stretches.
+// cut writes the first n buffered bytes as chunks.
 func (s *Stream) cut(n int) {
 	for n > 0 && s.err == nil {
 		k := min(n, maxChunk)
@@ -59,7 +59,7 @@ func (s *Stream) cut(n int) {
 	}
 }
 
-// put keeps a piece and puts its name at the end of the list of a level.
+// put stores a chunk and appends its name to the open list of the given level.
 func (s *Stream) put(level int, p Piece) {
 	var name Name
 	if name, s.err = Put(s.sink, p); s.err != nil {
@@ -80,7 +80,7 @@ func (s *Stream) close(level int) {
 	s.put(level+1, ListPiece{Names: names}.Piece())
 }
 
-// End writes the rest and gives the name of the whole. A stream without a byte is an empty list.
+// End flushes the stream and returns its root. An empty stream is an empty list.
 func (s *Stream) End() (Name, error) {
 	s.cut(len(s.buf))
 	for level := 0; level < len(s.lists) && s.err == nil; level++ {
@@ -98,7 +98,7 @@ func (s *Stream) End() (Name, error) {
 	return Put(s.sink, ListPiece{}.Piece())
 }
 
-// Read hands the bytes of a stream to f, in order.
+// Read passes the bytes of a stream to f, in order.
 func Read(src Source, stream Name, f func([]byte) error) error {
 	p, err := getOne(src, stream)
 	if err != nil {

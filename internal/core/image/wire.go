@@ -2,17 +2,17 @@ package image
 
 import "encoding/binary"
 
-// AppendPiece encodes a piece so that others may follow it: its kind, its length, its body.
+// AppendPiece appends the self-delimiting encoding of a chunk: its kind, length and body.
 func AppendPiece(b []byte, p Piece) []byte {
 	b = append(b, byte(p.Kind))
 	b = binary.AppendUvarint(b, uint64(len(p.Body)))
 	return append(b, p.Body...)
 }
 
-// Encoded is how many bytes AppendPiece adds at most.
+// Encoded returns an upper bound on the bytes that AppendPiece appends.
 func Encoded(p Piece) int { return 1 + binary.MaxVarintLen64 + len(p.Body) }
 
-// ParsePieces reads what AppendPiece wrote, nothing less and nothing else. The bodies are parts of b.
+// ParsePieces decodes a sequence of complete chunks from AppendPiece. The bodies alias b.
 func ParsePieces(b []byte) (all []Piece, err error) {
 	for len(b) > 0 {
 		n, k := binary.Uvarint(b[1:])
@@ -25,7 +25,7 @@ func ParsePieces(b []byte) (all []Piece, err error) {
 	return all, nil
 }
 
-// ParseNames reads names that stand one behind the other.
+// ParseNames decodes concatenated names.
 func ParseNames(b []byte) ([]Name, error) {
 	if len(b)%len(Name{}) != 0 {
 		return nil, corrupt("invalid list of chunk hashes: %d bytes is not a multiple of %d", len(b), len(Name{}))
