@@ -6,16 +6,16 @@ import (
 	"dmalloc/internal/core/image"
 )
 
-// nearMost is how many pieces stay near: most are pages of 4 KiB.
+// maxCachedChunks limits the cache. Most chunks are pages of 4 KiB.
 const maxCachedChunks = 512
 
-// near is a source that is far away, with what it gave last at hand. Who reads a page needs the trees above it, and who reads
-// on needs the pages behind it: those come with it.
+// chunkCache caches recent chunks of a remote source, because every page read needs the trees above the page. It also reads
+// ahead, for reads that span several pages.
 type chunkCache struct {
 	remote image.Source
 	chunks map[image.Name]image.Piece
-	parent map[image.Name]image.Name // the tree that a piece was named by
-	ahead  int                       // pieces that will be asked for next, if the reader goes on as it says
+	parent map[image.Name]image.Name // the tree that refers to a chunk
+	ahead  int                       // the number of pages that the current read still needs
 }
 
 func newChunkCache(far image.Source) *chunkCache {
@@ -28,7 +28,7 @@ func (n *chunkCache) clear() {
 	n.chunks, n.parent = map[image.Name]image.Piece{}, map[image.Name]image.Name{}
 }
 
-// Get looks only for single pieces: who asks for several reads all there is, once.
+// Get caches only requests for a single chunk. A request for several comes from a scan, which reads each chunk once.
 func (n *chunkCache) Get(names []image.Name) ([]image.Piece, error) {
 	if len(names) != 1 {
 		return n.remote.Get(names)
@@ -38,7 +38,7 @@ func (n *chunkCache) Get(names []image.Name) ([]image.Piece, error) {
 	}
 	more := n.withReadahead(names[0])
 	got, err := n.remote.Get(more)
-	if err != nil && len(more) > 1 { // one that nobody has asked for may be missing
+	if err != nil && len(more) > 1 { // a prefetched chunk may be the missing one
 		more = names
 		got, err = n.remote.Get(more)
 	}
@@ -64,7 +64,7 @@ func (n *chunkCache) Get(names []image.Name) ([]image.Piece, error) {
 	return got[:1], nil
 }
 
-// behind is a piece with those that stand behind it in its tree, as many as will be asked for.
+// withReadahead returns name and its following siblings, up to n.ahead chunks in all.
 func (n *chunkCache) withReadahead(name image.Name) []image.Name {
 	tree, ok := n.chunks[n.parent[name]]
 	if !ok || n.ahead < 2 {

@@ -26,8 +26,8 @@ type Change struct {
 	Kind    string       `json:"kind"`
 	Address message.Addr `json:"address"`
 	Size    uint64       `json:"size"`
-	Pages   uint64       `json:"pages,omitempty"`  // that it touches
-	Differ  uint64       `json:"differ,omitempty"` // of them
+	Pages   uint64       `json:"pages,omitempty"`  // pages that the allocation touches
+	Differ  uint64       `json:"differ,omitempty"` // how many of them differ
 	Name    string       `json:"name,omitempty"`
 	Key     string       `json:"key,omitempty"`
 	// Added, Removed and Changed count the keys of a table, or the documents of a namespace.
@@ -83,7 +83,7 @@ func (h *Heap) Diff(to *Heap) iter.Seq2[Change, error] {
 
 type differ struct {
 	from, to *Heap
-	pages    map[message.CompanyID][]uint64 // that differ, in order
+	pages    map[message.CompanyID][]uint64 // the pages that differ, in order
 }
 
 // join walks two sorted sequences together and calls f once for each distinct element, with nil for a side that lacks it.
@@ -174,7 +174,7 @@ func (d *differ) names(yield func(Change) error) error {
 	return nil
 }
 
-// changed compares the bytes of what both have at one address; its kind is empty if they are the same.
+// changed compares two allocations at the same address. The Kind of the result is empty if they are equal.
 func (d *differ) changed(a, b message.Allocation) (c Change, err error) {
 	compare := d.inPlace
 	if !slices.EqualFunc(a.Blocks, b.Blocks, func(x, y message.Block) bool {
@@ -195,8 +195,8 @@ func (d *differ) changed(a, b message.Allocation) (c Change, err error) {
 	return c, err
 }
 
-// inPlace compares bytes that lie in the same place in both. Only of a page that the allocation shares with others it has to
-// look at them.
+// inPlace compares an allocation that has the same blocks in both snapshots. It reads only the differing pages that the
+// allocation does not cover entirely.
 func (d *differ) inPlace(_, b message.Allocation) (c Change, err error) {
 	for _, k := range b.Blocks {
 		all, err := d.differing(k.Company)
@@ -224,7 +224,7 @@ func (d *differ) inPlace(_, b message.Allocation) (c Change, err error) {
 	return c, nil
 }
 
-// bytes says whether up to a page of a company's memory differs.
+// bytes reports whether a range of at most one page of a company's memory differs.
 func (d *differ) bytes(id message.CompanyID, off, n uint64) (bool, error) {
 	var both [2][message.PageSize]byte
 	for i, h := range []*Heap{d.from, d.to} {
@@ -242,7 +242,7 @@ func (d *differ) bytes(id message.CompanyID, off, n uint64) (bool, error) {
 	return both[0] != both[1], nil
 }
 
-// byPages compares what lies elsewhere, or has another size: it was freed in between, and allocated anew.
+// byPages compares allocations with different blocks or sizes, which means that the address was freed and allocated again.
 func (d *differ) byPages(a, b message.Allocation) (c Change, err error) {
 	var both [2][message.PageSize]byte
 	for off := uint64(0); off < b.Size; off += message.PageSize {
@@ -264,7 +264,7 @@ func (d *differ) byPages(a, b message.Allocation) (c Change, err error) {
 	return c, nil
 }
 
-// differing are the pages of a company that are not the same in both.
+// differing returns the pages of a company that differ between the snapshots.
 func (d *differ) differing(id message.CompanyID) ([]uint64, error) {
 	if all, known := d.pages[id]; known {
 		return all, nil

@@ -9,20 +9,20 @@ import (
 	"dmalloc/message"
 )
 
-// File is what a snapshot's file has.
+// File describes the content of a snapshot file.
 type File struct {
 	ID     image.Name
 	Record message.SnapshotRecord
-	Base   *image.Name // the snapshot whose pieces the file lacks; nil: none
+	Base   *image.Name // the base of an incremental file, or nil
 	Images []image.Name
-	// Parts are the images of companies that are in the file. Those that Base has too are not.
+	// Parts holds the root chunks of the companies in the file. It omits those that are also in Base.
 	Parts  map[image.Name]company.Image
 	Pieces int
 	Bytes  uint64
 }
 
-// ReadFile reads a file to its end and hands each piece to take, whose body is good until that returns. Pieces come behind those
-// that they name. begun, if it is not nil, hears first whether the file lacks what another snapshot has.
+// ReadFile reads a whole file and passes each chunk to take, children before parents. The body is valid only during the call. If
+// begun is not nil, ReadFile first calls it with the file's base, which is nil for a full file.
 func ReadFile(r io.Reader, begun func(base *image.Name) error, take func(image.Name, image.Piece) error) (f File, err error) {
 	in, err := image.NewFileReader(r)
 	if err != nil {
@@ -34,7 +34,7 @@ func ReadFile(r io.Reader, begun func(base *image.Name) error, take func(image.N
 			return f, err
 		}
 	}
-	var last image.Piece // kept only if it may be the snapshot's own
+	var last image.Piece // set only if it may be the manifest
 	for {
 		n, p, err := in.Next()
 		if errors.Is(err, io.EOF) {
@@ -45,7 +45,7 @@ func ReadFile(r io.Reader, begun func(base *image.Name) error, take func(image.N
 		}
 		last = image.Piece{}
 		if p.Kind == image.List {
-			if im, err := company.ParseImage(p); err == nil && im.Company != 0 { // a snapshot's own piece names none
+			if im, err := company.ParseImage(p); err == nil && im.Company != 0 { // the manifest names no company
 				f.Parts[n] = im
 			} else {
 				last = image.Piece{Kind: p.Kind, Body: append([]byte(nil), p.Body...)}
@@ -71,7 +71,7 @@ func ReadFile(r io.Reader, begun func(base *image.Name) error, take func(image.N
 	return f, nil
 }
 
-// Sum adds up what is allocated in the companies that are in the file.
+// Sum totals the allocations of the companies in the file.
 func (f File) Sum() (allocations, size uint64, companies int) {
 	for _, n := range f.Images {
 		if im, is := f.Parts[n]; is {

@@ -7,14 +7,14 @@ import (
 	"dmalloc/message"
 )
 
-// Loss is what cannot be read any more of a snapshot.
+// Loss describes the unreadable parts of a snapshot.
 type Loss struct {
-	Companies   []message.CompanyID  `json:"companies,omitempty"`   // of which not even the list of allocations is left
-	Allocations []message.Allocation `json:"allocations,omitempty"` // that have lost bytes
+	Companies   []message.CompanyID  `json:"companies,omitempty"`   // companies that have lost even their allocation table
+	Allocations []message.Allocation `json:"allocations,omitempty"` // allocations that have lost data
 	Registers   bool                 `json:"registers,omitempty"`   // some of the registers are lost
 }
 
-// Lost names what is hit by pieces that the source does not have, or has damaged. It reads everything.
+// Lost reads the whole snapshot, and reports what is affected by missing or damaged chunks.
 func (h *Heap) Lost() (l Loss, err error) {
 	for _, err := range h.Registers() {
 		c := message.CodeOf(err)
@@ -22,7 +22,7 @@ func (h *Heap) Lost() (l Loss, err error) {
 			return l, err
 		}
 	}
-	gone := map[message.CompanyID][][2]uint64{} // pages, from and to
+	gone := map[message.CompanyID][][2]uint64{} // half-open page ranges
 	all := [][2]uint64{{0, ^uint64(0)}}
 	for _, id := range h.Record.Companies {
 		_, err := h.state(id)
@@ -61,7 +61,7 @@ func (h *Heap) Lost() (l Loss, err error) {
 	return l, nil
 }
 
-// hit says whether a block touches one of these stretches of pages.
+// overlaps reports whether a block touches one of the page ranges.
 func overlaps(gone [][2]uint64, k message.Block) bool {
 	off := uint64(k.Behind - k.Company.Base())
 	first, end := off/message.PageSize, (off+k.Size-1)/message.PageSize+1

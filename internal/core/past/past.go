@@ -17,7 +17,7 @@ type Heap struct {
 	Record message.SnapshotRecord
 	src    *chunkCache
 	images []image.Name
-	parts  map[message.CompanyID]*part // that have been looked into
+	parts  map[message.CompanyID]*part // loaded on demand
 }
 
 // part is a company. Its memory is read page by page.
@@ -27,7 +27,7 @@ type part struct {
 	keys  *keytree.Stored  // nil until it is needed
 }
 
-// Open begins to read a snapshot.
+// Open reads the manifest of a snapshot.
 func Open(src image.Source, id image.Name) (*Heap, error) {
 	got, err := src.Get([]image.Name{id})
 	if err != nil {
@@ -103,7 +103,7 @@ func (h *Heap) Find(a message.Addr) (message.Allocation, error) {
 	return message.Allocation{Address: x.Address, Size: x.Size, State: message.Allocated, Blocks: x.Blocks}, x.Err()
 }
 
-// ReadAt fills b with what was at an address (PAST1).
+// ReadAt fills b with the data at address a (PAST1).
 func (h *Heap) ReadAt(b []byte, a message.Addr) error {
 	x, err := h.Find(a)
 	if err != nil {
@@ -190,7 +190,7 @@ func (h *Heap) tableOf(id message.CompanyID, from message.Addr) iter.Seq2[messag
 	}
 }
 
-// Need is how much room a company of the snapshot takes where it is restored.
+// Need returns the capacity that a company of the snapshot needs when it is restored.
 func (h *Heap) Need(id message.CompanyID) (uint64, error) {
 	state, err := h.state(id)
 	if err != nil {
@@ -199,7 +199,7 @@ func (h *Heap) Need(id message.CompanyID) (uint64, error) {
 	return state.Status().Held, nil
 }
 
-// Verify reads every piece: what has its name is what was kept, so it looks for those that are missing, and for what they say.
+// Verify reads every chunk. The source has already checked the hashes, so Verify looks for missing chunks and invalid content.
 func (h *Heap) Verify() (bytes uint64, err error) {
 	for _, id := range h.Record.Companies {
 		if _, err := h.state(id); err != nil {

@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// heap is two companies, and what is in them as a map has it.
+// heap is two companies, and a map that models their content.
 type heap struct {
 	t     *rapid.T
 	at    [3]*company.Company
@@ -93,7 +93,7 @@ func (h *heap) write(a message.Addr, off int, p []byte) {
 	}
 }
 
-// moment is a snapshot, and what it has to have.
+// moment is a snapshot with its expected content.
 type moment struct {
 	*Heap
 	all map[message.Addr][]byte
@@ -124,7 +124,7 @@ func (h *heap) snap() moment {
 	return m
 }
 
-// check reads all of a snapshot, and what lies beyond it (PAST1).
+// check reads the whole snapshot, and addresses outside its allocations (PAST1).
 func (m moment) check(t *rapid.T) {
 	var listed []message.Addr
 	for x, err := range m.Table(0) {
@@ -161,7 +161,7 @@ func (m moment) check(t *rapid.T) {
 	}
 }
 
-// differs says what Diff has to say of an allocation, "" if it is the same in both.
+// differs returns the expected Kind of an allocation's Change, or "" if it is unchanged.
 func (m moment) differs(to moment, a message.Addr) string {
 	before, was := m.all[a]
 	after, is := to.all[a]
@@ -198,7 +198,7 @@ func (m moment) checkDiff(t *rapid.T, to moment) {
 	}
 }
 
-// Every snapshot has what was there when it was taken, whatever came after, and the differences between any two are found.
+// Every snapshot keeps its content despite later changes, and Diff finds the differences between any two.
 func TestSnapshotsMatchTheModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := newHeap(t)
@@ -234,7 +234,7 @@ func TestSnapshotsMatchTheModel(t *testing.T) {
 	})
 }
 
-// lacking is a source that has lost a piece.
+// lacking is a source that has lost a chunk.
 type lacking struct {
 	image.Source
 	lost image.Name
@@ -247,7 +247,7 @@ func (l lacking) Get(names []image.Name) ([]image.Piece, error) {
 	return l.Source.Get(names)
 }
 
-// recording notes every piece that is asked for.
+// recording records the chunks that are requested.
 type recording struct {
 	image.Source
 	names map[image.Name]bool
@@ -260,7 +260,7 @@ func (r recording) Get(names []image.Name) ([]image.Piece, error) {
 	return r.Source.Get(names)
 }
 
-// Verify finds every piece that is missing.
+// Verify detects any missing chunk.
 func TestVerifyReadsAll(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := newHeap(t)
@@ -312,7 +312,7 @@ func TestParseRefuses(t *testing.T) {
 	}
 }
 
-// counting counts the questions.
+// counting counts requests.
 type counting struct {
 	image.Source
 	asked int
@@ -323,7 +323,7 @@ func (c *counting) Get(names []image.Name) ([]image.Piece, error) {
 	return c.Source.Get(names)
 }
 
-// A long read asks for many pages at once, and one that follows it for no tree again.
+// A long read fetches many pages at once, and the next read does not fetch the trees again.
 func TestReadsAhead(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := newHeap(t)

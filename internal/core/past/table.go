@@ -49,7 +49,7 @@ func (h *Heap) readValue(id message.CompanyID, at message.Addr, value []byte) er
 	return h.parts[id].read(h.src, value, uint64(at-id.Base()))
 }
 
-// Get finds the value that a key of a company had, its type, and its version: 0 if the key was not there.
+// Get returns the value, type and version of a key in a company. The version is 0 if the key did not exist.
 func (h *Heap) Get(id message.CompanyID, key []byte) (value []byte, kind, version uint64, err error) {
 	m := message.New(message.GET)
 	m.Company, m.Data = id, key
