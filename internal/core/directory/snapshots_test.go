@@ -14,7 +14,7 @@ func withSnapshotFormat(nodes int) *State {
 	return s
 }
 
-// ask has one change done and gives its code and words.
+// ask applies one change, and returns the code and text of the reply.
 func ask(s *State, op message.Op, data any, set func(*message.Message)) (message.Code, string) {
 	m := message.New(op)
 	if text, ok := data.(string); ok {
