@@ -6,9 +6,9 @@ import (
 
 // answerApplied says when this node's owner of a company has applied an entry. Its leader asks.
 func answerApplied(n *Node, m *message.Message, reply func(*message.Message)) {
-	r := n.host.Replica(m.Company)
+	r := n.owners.Replica(m.Company)
 	if r == nil {
-		n.elsewhere(m, reply)
+		n.redirect(m, reply)
 		return
 	}
 	r.Applied(m, reply)

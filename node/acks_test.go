@@ -21,8 +21,8 @@ import (
 
 func acksAll(s *message.Settings) { s.Acks = "all" }
 
-// has says whether this node's owner of a company has these bytes now.
-func has(n *node.Node, id message.CompanyID, a message.Addr, want []byte) (ok bool) {
+// replicaHolds says whether this node's owner of a company has these bytes now.
+func replicaHolds(n *node.Node, id message.CompanyID, a message.Addr, want []byte) (ok bool) {
 	r := n.Owners().Replica(id)
 	if r == nil {
 		return false
@@ -75,7 +75,7 @@ func TestAcksAll(t *testing.T) {
 							return
 						}
 						for _, n := range h.Nodes {
-							if !has(n, id, x.Address, p) {
+							if !replicaHolds(n, id, x.Address, p) {
 								t.Errorf("node %s does not have %q, which was acknowledged", n.Config().ID, p)
 								return
 							}
@@ -88,9 +88,9 @@ func TestAcksAll(t *testing.T) {
 	}
 }
 
-// behind has a change wait for a node that is away: the first request says so in its time, and the same one, asked again, ends
+// expectBlockedUntilBack has a change wait for a node that is away: the first request says so in its time, and the same one, asked again, ends
 // when back has done its work.
-func behind(t *testing.T, heap *client.Heap, away message.NodeID, ask func(ctx context.Context, h *client.Heap) error, leave, back func()) {
+func expectBlockedUntilBack(t *testing.T, heap *client.Heap, away message.NodeID, ask func(ctx context.Context, h *client.Heap) error, leave, back func()) {
 	t.Helper()
 	leave()
 	id := message.ClientID{7, byte(away)}
@@ -98,7 +98,7 @@ func behind(t *testing.T, heap *client.Heap, away message.NodeID, ask func(ctx c
 	defer cancel()
 	err := ask(short, heap.Idempotent(id))
 	if message.CodeOf(err) != message.Timeout || !strings.Contains(err.Error(), "restart the nodes that are down") || !strings.Contains(err.Error(), "is committed, but") && !strings.Contains(err.Error(), "has been freed, but") {
-		t.Fatalf("while node %s is away: %v", away, err)
+		t.Fatalf("while node %s is down: %v", away, err)
 	}
 	long, cancel := context.WithTimeout(context.Background(), 60*time.Second)
 	defer cancel()
@@ -106,7 +106,7 @@ func behind(t *testing.T, heap *client.Heap, away message.NodeID, ask func(ctx c
 	go func() { done <- ask(long, heap.Idempotent(id)) }()
 	select {
 	case err := <-done:
-		t.Fatalf("asked again it did not wait: %v", err)
+		t.Fatalf("the repeated request did not wait: %v", err)
 	case <-time.After(time.Second):
 	}
 	back()
@@ -126,16 +126,16 @@ func TestAcksWait(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		behind(t, heap, 2, func(ctx context.Context, h *client.Heap) error {
+		expectBlockedUntilBack(t, heap, 2, func(ctx context.Context, h *client.Heap) error {
 			was, err := h.FetchAdd(ctx, x.Address, 5)
 			if err == nil && was != 0 {
-				t.Errorf("it was done twice: the word was %d", was)
+				t.Errorf("the addition was applied twice: the old value was %d", was)
 			}
 			return err
 		}, func() { h.Stop(2) }, func() {
 			var p [8]byte
 			if err := heap.ReadAt(ctx, p[:], x.Address); err != nil || p[0] != 5 {
-				t.Errorf("a read meanwhile: %v, %v", p, err)
+				t.Errorf("read while the write waits: %v, %v", p, err)
 			}
 			h.Start(2)
 		})
@@ -143,7 +143,7 @@ func TestAcksWait(t *testing.T) {
 }
 
 // An owner whose place another one has taken is not waited for (ACKS2).
-func TestAcksOfReplaced(t *testing.T) {
+func TestAcksSkipReplacedOwner(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 4, testcluster.ReplaceAfter(1500*time.Millisecond), acksAll)
 		ctx, cancel := context.WithTimeout(context.Background(), 90*time.Second)

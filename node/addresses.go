@@ -20,41 +20,41 @@ func (n *Node) SetPeers(peers []message.Node, dead []message.NodeID) {
 	if len(peers) == 0 {
 		return
 	}
-	n.told.Store(&peers)
-	n.readdress()
+	n.launcherPeers.Store(&peers)
+	n.refreshAddresses()
 }
 
-// readdress applies changed addresses to the current directory and to the transport.
-func (n *Node) readdress() {
+// refreshAddresses applies changed addresses to the current directory and to the transport.
+func (n *Node) refreshAddresses() {
 	for {
 		old := n.directory.Load()
 		d := old.Clone()
-		n.address(d)
+		n.overrideAddresses(d)
 		if n.directory.CompareAndSwap(old, d) {
 			break
 		}
 	}
-	n.spreadNews(true)
+	n.updatePeers(true)
 }
 
-// overrides returns the addresses that take precedence over those in d. A later element wins.
-func (n *Node) overrides(d *message.Directory) (all []message.Node) {
-	if found := n.found.Load(); found != nil {
+// addressOverrides returns the addresses that take precedence over those in d. A later element wins.
+func (n *Node) addressOverrides(d *message.Directory) (all []message.Node) {
+	if found := n.discoveredPeers.Load(); found != nil {
 		for _, p := range *found {
 			if have := d.Node(p.ID); have == nil || discovery.Compare(p, *have) >= 0 {
 				all = append(all, p)
 			}
 		}
 	}
-	if told := n.told.Load(); told != nil {
-		all = append(all, *told...)
+	if fromLauncher := n.launcherPeers.Load(); fromLauncher != nil {
+		all = append(all, *fromLauncher...)
 	}
 	return all
 }
 
-// address puts the overrides into a directory.
-func (n *Node) address(d *message.Directory) {
-	for _, p := range n.overrides(d) {
+// overrideAddresses puts the overrides into a directory.
+func (n *Node) overrideAddresses(d *message.Directory) {
+	for _, p := range n.addressOverrides(d) {
 		if have := d.Node(p.ID); have != nil && p.Address != "" && p.Incarnation >= have.Incarnation {
 			have.Address, have.HTTP = p.Address, p.HTTP
 		}
@@ -78,10 +78,10 @@ func (n *Node) newDiscovery() *discovery.Service {
 		Peers:  n.cfg.Discovery,
 		Record: founding.Record{Settings: n.cfg.Settings, Hosts: n.cfg.Hosts, Founders: n.cfg.Founders},
 		Prober: discovery.Prober{TLS: client.Options{Certs: n.cfg.Certs}.TLS(), Guard: n.cfg.Guard},
-		Self:   n.self(), Admitted: n.admitted, Away: n.away, Learn: n.learn,
+		Self:   n.self(), Admitted: n.startRecorded, Away: n.notAlive, Learn: n.adoptDirectory,
 		Apply: func(found []message.Node) {
-			n.found.Store(&found)
-			n.readdress()
+			n.discoveredPeers.Store(&found)
+			n.refreshAddresses()
 		},
 	})
 }

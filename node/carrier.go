@@ -30,8 +30,8 @@ func (h host) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag u
 // Forget drops a request to another node. A request to this node cannot be dropped: it is done at once, or soon.
 func (h host) Forget(id uint64) { h.n.transport.Forget(id) }
 
-// start is Ask with a function for the answer.
-func (h host) start(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func()) {
+// send is Ask with a function for the answer.
+func (h host) send(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func()) {
 	id := h.Ask(to, m, transport.Funcs(nil, done), 0)
 	return func() { h.Forget(id) }
 }
@@ -45,4 +45,4 @@ func (h host) Heard(to message.NodeID) time.Time {
 }
 
 // SetDirectory has the node take in a directory that its client has fetched, unless it is older than its own.
-func (h host) SetDirectory(d *message.Directory) { h.n.learn(d) }
+func (h host) SetDirectory(d *message.Directory) { h.n.adoptDirectory(d) }

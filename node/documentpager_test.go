@@ -20,10 +20,10 @@ import (
 
 // recorder is a client.DocumentPager that notes every call: V41.
 type recorder struct {
-	t     testing.TB
-	mu    sync.Mutex // guards what follows
-	calls []string
-	news  chan struct{} // closed by the next call
+	t      testing.TB
+	mu     sync.Mutex // guards what follows
+	calls  []string
+	called chan struct{} // closed by the next call
 }
 
 func (r *recorder) Watch(name string, s client.Seen) {
@@ -35,41 +35,41 @@ func (r *recorder) note(call string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.calls = append(r.calls, call)
-	close(r.news)
-	r.news = make(chan struct{})
+	close(r.called)
+	r.called = make(chan struct{})
 }
 
-// hears waits for so many calls, and wants them to be these, in any order, since the last time.
-func (r *recorder) hears(ctx context.Context, what string, want ...string) {
+// expect waits for so many calls, and wants them to be these, in any order, since the last time.
+func (r *recorder) expect(ctx context.Context, what string, want ...string) {
 	r.t.Helper()
 	for {
 		r.mu.Lock()
-		calls, news := r.calls, r.news
+		calls, called := r.calls, r.called
 		if len(calls) >= len(want) {
 			r.calls = nil
 		}
 		r.mu.Unlock()
 		if len(calls) >= len(want) {
 			if slices.Sort(calls); !slices.Equal(calls, want) {
-				r.t.Errorf("%s: the pager hears %q, not %q", what, calls, want)
+				r.t.Errorf("%s: the pager received %q, want %q", what, calls, want)
 			}
 			return
 		}
 		select {
-		case <-news:
+		case <-called:
 		case <-ctx.Done():
-			r.t.Fatalf("%s: the pager hears only %q of %q", what, calls, want)
+			r.t.Fatalf("%s: the pager received only %q of %q", what, calls, want)
 		}
 	}
 }
 
 // D8, V12, V13, V39, V40: a pager hears of the first watcher of a document and when the last one has left, whether that one says so or dies.
-func TestPagerHearsOfWatchers(t *testing.T) {
+func TestPagerIsNotifiedOfWatchers(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 1)
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
-		n, r := h.Any(), &recorder{t: t, news: make(chan struct{})}
+		n, r := h.Any(), &recorder{t: t, called: make(chan struct{})}
 		testcluster.Must[message.Table](t)(n.Heap().MakeNamespace(ctx, "todo", message.Pager{}))
 		heap := testcluster.Must[*client.Heap](t)(client.New(client.Config{Carrier: n.Carrier(), Home: n.Config().ID, HomeFirst: true, Directory: n.CachedDirectory(), Pager: r}))
 		l := h.Listen()
@@ -110,27 +110,27 @@ func TestPagerHearsOfWatchers(t *testing.T) {
 				select {
 				case <-time.After(time.Millisecond):
 				case <-ctx.Done():
-					t.Fatalf("%d watch todo/a, not %d", is, want)
+					t.Fatalf("todo/a has %d watchers, want %d", is, want)
 				}
 			}
 		}
 
 		first := watch(`[["todo/a","7","3"],"todo/b","todo/a","todo/c"]`)
-		r.hears(ctx, "three documents, one of them twice", "watch todo/a 7 3", "watch todo/b  0", "watch todo/c  0")
+		r.expect(ctx, "three documents, one of them twice", "watch todo/a 7 3", "watch todo/b  0", "watch todo/c  0")
 		second := watch(`["todo/a"]`)
 		watchers(2)
 		second()
 		watchers(1)
 		third := watch(`["todo/a","todo/d"]`)
-		r.hears(ctx, "others come and go", "watch todo/d  0")
+		r.expect(ctx, "others come and go", "watch todo/d  0")
 		first()
-		r.hears(ctx, "who watched three is dead", "unwatch todo/b", "unwatch todo/c")
+		r.expect(ctx, "the watcher of three documents disconnects", "unwatch todo/b", "unwatch todo/c")
 		third()
-		r.hears(ctx, "the last one is dead", "unwatch todo/a", "unwatch todo/d")
+		r.expect(ctx, "the last watcher disconnects", "unwatch todo/a", "unwatch todo/d")
 		last := watch(`["todo/a"]`)
-		r.hears(ctx, "somebody comes back", "watch todo/a  0")
+		r.expect(ctx, "a new watcher connects", "watch todo/a  0")
 		last()
-		r.hears(ctx, "and leaves", "unwatch todo/a")
+		r.expect(ctx, "and leaves", "unwatch todo/a")
 		if all := heap.Watched(); len(all) != 0 {
 			t.Errorf("all have left, and %+v are watched", all)
 		}

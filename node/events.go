@@ -8,9 +8,9 @@ import (
 
 // eventView returns the state whose changes go to the log.
 func (n *Node) eventView() events.View {
-	admitted := n.admitted() // first, so that the directory below is at least as new
+	admitted := n.startRecorded() // first, so that the directory below is at least as new
 	v := events.View{Now: time.Now(), Directory: n.directory.Load(), Admitted: admitted, Members: n.members.View()}
-	for _, r := range n.host.Replicas() {
+	for _, r := range n.owners.Replicas() {
 		v.Replicas = append(v.Replicas, r.Status())
 	}
 	v.DiskFree, v.DiskTotal = diskSpace(n.cfg.Dir)

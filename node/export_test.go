@@ -20,19 +20,19 @@ import (
 // The cluster tests are in package node_test, because package testcluster imports node. This file gives them the
 // internals that they inspect or tamper with.
 
-// Seat is an entry in the identity file: a replica that is assigned to this node.
-type Seat = kept
+// ReplicaRecord is an entry in the identity file: a replica that is assigned to this node.
+type ReplicaRecord = replicaRecord
 
 const IdentityFile = identityFile
 
-var ClusterNumber = clusterNumber
+var ParseClusterID = parseClusterID
 
 func WebHeap(h *client.Heap) web.Heap { return webHeap{h} }
 
 // Parts of a node.
 
 func (n *Node) Config() Config                  { return n.cfg }
-func (n *Node) Owners() *owner.Host             { return n.host }
+func (n *Node) Owners() *owner.Host             { return n.owners }
 func (n *Node) Transport() *transport.Transport { return n.transport }
 func (n *Node) Stats() *stats.Stats             { return n.stats }
 func (n *Node) Jobs() *job.Runner               { return n.jobs }
@@ -47,33 +47,35 @@ func (n *Node) Cancel() { n.cancel() }
 
 // The directory.
 
-func (n *Node) CachedDirectory() *message.Directory                  { return n.directory.Load() }
-func (n *Node) SetCachedDirectory(d *message.Directory)              { n.directory.Store(d) }
-func (n *Node) May(m *message.Message, reply service.Reply) bool     { return n.may(m, reply) }
+func (n *Node) CachedDirectory() *message.Directory     { return n.directory.Load() }
+func (n *Node) SetCachedDirectory(d *message.Directory) { n.directory.Store(d) }
+func (n *Node) CheckFormat(m *message.Message, reply service.Reply) bool {
+	return n.checkFormat(m, reply)
+}
 func (n *Node) RegisterNodes(id message.RegisterID) []message.NodeID { return n.registerNodes(id) }
-func (n *Node) Thin() []web.Thin                                     { return n.thin() }
+func (n *Node) UnderReplicated() []web.Thin                          { return n.underReplicated() }
 
-// Replica assignments. SeatMu guards Identity, FindSeat, MarkDropped, ForgetFailedStarts and CanBegin.
+// Replica assignments. AssignMu guards Identity, FindRecord, MarkDropped, ForgetFailedStarts and CheckSeed.
 
-func (n *Node) SeatMu() *sync.Mutex { return &n.seatMu }
-func (n *Node) Identity() *identity { return n.identity }
-func (n *Node) FindSeat(id message.CompanyID, replica uint64) *Seat {
+func (n *Node) AssignMu() *sync.Mutex { return &n.assignMu }
+func (n *Node) Identity() *identity   { return n.identity }
+func (n *Node) FindRecord(id message.CompanyID, replica uint64) *ReplicaRecord {
 	return n.identity.find(id, replica)
 }
-func (n *Node) MarkDropped(id message.CompanyID, replica uint64)   { n.identity.dropped(id, replica) }
-func (n *Node) ForgetFailedStarts()                                { clear(n.failed) }
-func (n *Node) CanBegin(id message.CompanyID, replica uint64) bool { return n.canBegin(id, replica) }
-func (n *Node) TakeSeats()                                         { n.takeSeats() }
-func (n *Node) AskingForMembership() bool                          { return n.asking.Load() }
+func (n *Node) MarkDropped(id message.CompanyID, replica uint64)    { n.identity.markDropped(id, replica) }
+func (n *Node) ForgetFailedStarts()                                 { clear(n.failedStarts) }
+func (n *Node) CheckSeed(id message.CompanyID, replica uint64) bool { return n.checkSeed(id, replica) }
+func (n *Node) ReconcileAssignments()                               { n.reconcileAssignments() }
+func (n *Node) CheckingMembership() bool                            { return n.checkingMembership.Load() }
 
 // Leadership.
 
-func (n *Node) IsMaster() bool                     { return n.chosen(n.directory.Load()) }
-func (n *Node) GaveAway(id message.CompanyID) bool { return n.master.gave(id, false, 0) }
-func (n *Node) Unled(id message.CompanyID)         { n.unled(id) }
+func (n *Node) IsMaster() bool                       { return n.isMaster(n.directory.Load()) }
+func (n *Node) HasYielded(id message.CompanyID) bool { return n.master.hasYielded(id, false, 0) }
+func (n *Node) ForgetLeader(id message.CompanyID)    { n.forgetLeader(id) }
 
-func (n *Node) ReadyToTake(ctx context.Context, c *message.Company, leader message.NodeID) bool {
-	return n.readyToTake(ctx, c, leader)
+func (n *Node) ReadyToTakeOver(ctx context.Context, c *message.Company, leader message.NodeID) bool {
+	return n.readyToTakeOver(ctx, c, leader)
 }
 
 func (n *Node) Leadership(ctx context.Context, d *message.Directory) ([]ring.Led, bool) {

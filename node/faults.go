@@ -28,7 +28,7 @@ func (n *Node) SetFaults(v fault.View) {
 	}
 	n.disk.Set(v.DiskFull, v.DiskSlow)
 	n.replyLoss.Store(math.Float64bits(v.DropReplies))
-	n.clock.Store(int64(v.Clock))
+	n.clockSkew.Store(int64(v.Clock))
 	if n.keeper != nil {
 		n.keeper.Lie(v.Lie)
 	}
@@ -37,16 +37,16 @@ func (n *Node) SetFaults(v fault.View) {
 // now is the node's clock, which a fault can put wrong. What other nodes may come to see goes by it: how far a leader
 // moves its companies' clocks, when an election was, how old an unfinished transaction is. Waiting does not: like
 // Raft's ticks it counts the time that passes, and that has no hands to move.
-func (n *Node) now() time.Time { return time.Now().Add(time.Duration(n.clock.Load())) }
+func (n *Node) now() time.Time { return time.Now().Add(time.Duration(n.clockSkew.Load())) }
 
 // dropsReply draws whether the fault `drop replies` takes the reply to a change.
 func (n *Node) dropsReply() bool {
-	share := n.replyLoss.Load()
-	return share != 0 && rand.Float64() < math.Float64frombits(share)
+	probability := n.replyLoss.Load()
+	return probability != 0 && rand.Float64() < math.Float64frombits(probability)
 }
 
-// lossy returns reply, or a function that drops the final reply if the fault hits this request. The request is done all the same.
-func (n *Node) lossy(m *message.Message, reply func(*message.Message)) func(*message.Message) {
+// withReplyLoss returns reply, or a function that drops the final reply if the fault hits this request. The request is done all the same.
+func (n *Node) withReplyLoss(m *message.Message, reply func(*message.Message)) func(*message.Message) {
 	if !n.dropsReply() || m.Source != message.NoNode || !m.Op.Logged() && m.Op != message.REGPUT && m.Op != message.REGSTORE {
 		return reply
 	}

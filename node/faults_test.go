@@ -28,7 +28,7 @@ func TestSetFaults(t *testing.T) {
 		t.Errorf("the links are %+v and %+v", a, b)
 	}
 	begin := time.Now()
-	n.led(1, 1, 0) // what this node will tell others of the election
+	n.onLeaderChange(1, 1, 0) // what this node will tell others of the election
 	all := n.election.History()
 	if len(all) != 1 || all[0].FromMS < begin.Add(time.Hour).UnixMilli() {
 		t.Errorf("with a clock an hour fast: %+v, and it is %v", all, begin)

@@ -6,5 +6,5 @@ import (
 
 // newDocuments needs n.lessor and n.gap.
 func (n *Node) newDocuments() *documents.Service {
-	return documents.New(host{n}, documents.Config{Lessor: n.lessor, Stalls: n.gap, Current: n.current, Pagers: n.cfg.Pagers, Dial: n.cfg.Dial})
+	return documents.New(host{n}, documents.Config{Lessor: n.lessor, Stalls: n.stalls, Current: n.inCurrentGeneration, Pagers: n.cfg.Pagers, Dial: n.cfg.Dial})
 }

@@ -12,17 +12,17 @@ import (
 // openLeasing builds the services for leases and preallocated blocks.
 func (n *Node) openLeasing() {
 	s := &n.cfg.Settings
-	n.lessor = lessor.New(host{n}, lessor.Config{Started: n.started, Stall: n.gap, Send: host{n}.start})
-	n.holder = holder.New(host{n}, holder.Config{Session: n.session(), Budget: s.Cache, WriteBack: s.WriteBack, Stall: n.gap, Uptime: n.cfg.Uptime, Validate: n.sensible})
-	n.runs = holder.NewAllocator(host{n}, holder.AllocatorConfig{Session: n.session(), Blocks: s.Runs, Started: n.started, Admitted: n.admitted})
+	n.lessor = lessor.New(host{n}, lessor.Config{Started: n.started, Stall: n.stalls, Send: host{n}.send})
+	n.holder = holder.New(host{n}, holder.Config{Session: n.session(), Budget: s.Cache, WriteBack: s.WriteBack, Stall: n.stalls, Uptime: n.cfg.Uptime, Validate: n.precheck})
+	n.runs = holder.NewAllocator(host{n}, holder.AllocatorConfig{Session: n.session(), Blocks: s.Runs, Started: n.started, Admitted: n.startRecorded})
 }
 
 // session identifies this process of the node. It grows with every start.
 func (n *Node) session() uint64 { return n.cfg.Incarnation<<32 | n.identity.Boot&(1<<32-1) }
 
-// askMapd answers MAPD with what this node's mapd says.
-func askMapd(n *Node, m *message.Message, reply func(*message.Message)) {
-	n.query(m, reply, queryTime, func(ctx context.Context) (any, error) {
+// answerMapd answers MAPD with what this node's mapd says.
+func answerMapd(n *Node, m *message.Message, reply func(*message.Message)) {
+	n.query(m, reply, queryTimeout, func(ctx context.Context) (any, error) {
 		return ctlsock.Report(ctx, ctlsock.Path(n.cfg.Settings.Cluster, n.cfg.ID), m.Value == 1, m.Address)
 	})
 }

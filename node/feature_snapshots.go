@@ -5,14 +5,14 @@ import (
 	"dmalloc/message"
 )
 
-// logRoom is the number of bytes of a disk that snapshots and spilled pages leave free for the log.
-const logRoom = 1 << 30
+// logReserve is the number of bytes of a disk that snapshots and spilled pages leave free for the log.
+const logReserve = 1 << 30
 
 func (n *Node) newSnapshots() *snapshots.Service {
 	return snapshots.New(host{n}, snapshots.Config{
-		Reserve: logRoom, FreeSpace: n.freeSpace,
-		Open: n.open.Load, Admitted: n.admitted, Started: n.started, Now: n.now, RefreshDirectory: n.askDirectory, FreshDirectory: n.freshDirectory,
-		Seeds: n.snapshotSeeds, SeedReady: n.hurry,
+		Reserve: logReserve, FreeSpace: n.freeSpace,
+		Open: n.open.Load, Admitted: n.startRecorded, Started: n.started, Now: n.now, RefreshDirectory: n.refreshDirectory, FreshDirectory: n.freshDirectory,
+		Seeds: n.snapshotSeeds, SeedReady: n.wakeReconciler,
 	})
 }
 
@@ -28,8 +28,8 @@ func (n *Node) freeSpace() uint64 {
 // snapshotSeeds returns the local replicas that need a seed. It builds both lists under one lock, so a replica that is
 // starting appears in one of them and its seed is not collected.
 func (n *Node) snapshotSeeds(d *message.Directory) (seeds snapshots.Seeds) {
-	n.seatMu.Lock()
-	defer n.seatMu.Unlock()
+	n.assignMu.Lock()
+	defer n.assignMu.Unlock()
 	for _, c := range d.Companies {
 		f := n.founder(&c)
 		if f != nil && c.Image != "" && c.Owner(f.Replica) != nil && f.Replica > n.identity.Dropped[c.ID] && n.identity.find(c.ID, f.Replica) == nil {

@@ -8,11 +8,11 @@ import (
 	"dmalloc/message"
 )
 
-// logsMore is the format from which on the logs of companies have more than older programs know.
-const logsMore = 5
+// acksAndReceiptsFormat is the format from which on the logs of companies have more than older programs know.
+const acksAndReceiptsFormat = 5
 
-// formatTime is how long a node waits for the directory before it refuses a request because of the format.
-const formatTime = time.Second
+// formatCheckTimeout is how long a node waits for the directory before it refuses a request because of the format.
+const formatCheckTimeout = time.Second
 
 // formatFor returns the oldest format whose programs can all decode and apply m, and what older formats lack. It
 // returns 0 if every format has it, and for the directory's operations up to format 5, which it checks when it applies them.
@@ -30,23 +30,23 @@ func formatFor(m *message.Message) (format int, lacks string) {
 		return spec.Format, spec.Lacks
 	}
 	if m.Length != 0 && (m.Op == message.MALLOC || m.Op == message.RESERVE || m.Op == message.COMMIT) {
-		return logsMore, "per-allocation acks"
+		return acksAndReceiptsFormat, "per-allocation acks"
 	}
 	if m.Flags&message.Receipt != 0 {
-		return logsMore, "receipts"
+		return acksAndReceiptsFormat, "receipts"
 	}
 	return 0, ""
 }
 
-// may refuses a request that older programs could not apply, as long as the cluster's format admits those programs.
-func (n *Node) may(m *message.Message, reply func(*message.Message)) bool {
+// checkFormat refuses a request that older programs could not apply, as long as the cluster's format admits those programs.
+func (n *Node) checkFormat(m *message.Message, reply func(*message.Message)) bool {
 	needed, lacks := formatFor(m)
 	if needed == 0 || n.directory.Load().Format() >= needed {
 		return true
 	}
-	n.slot(m, reply, formatTime, func(ctx context.Context) (*message.Message, error) {
+	n.runSlow(m, reply, formatCheckTimeout, func(ctx context.Context) (*message.Message, error) {
 		if d, err := n.heap.Decided(ctx); err == nil { // the cached directory may be from before an upgrade
-			n.learn(d)
+			n.adoptDirectory(d)
 		}
 		f := n.directory.Load().Format()
 		if f >= needed {

@@ -45,7 +45,7 @@ func TestNoRefusalFromStaleFormat(t *testing.T) {
 		}
 		n.SetCachedDirectory(before)
 		refusal := make(chan *message.Message, 1)
-		if !n.May(message.New(message.SNAP), func(a *message.Message) { refusal <- a }) {
+		if !n.CheckFormat(message.New(message.SNAP), func(a *message.Message) { refusal <- a }) {
 			if a := <-refusal; a.Status == message.Unsupported {
 				t.Error(a.Text)
 			}

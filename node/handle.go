@@ -53,43 +53,43 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 	n.route(m, answer)
 }
 
-// logged is for what changes a heap company.
-func logged(n *Node, m *message.Message, reply func(*message.Message)) {
+// serveLogged is for what changes a heap company.
+func serveLogged(n *Node, m *message.Message, reply func(*message.Message)) {
 	if r := (host{n}).Admit(m, reply); r != nil {
 		n.documents.Propose(r, m, reply)
 	}
 }
 
-// sensible refuses what no company could do, before it costs an entry or reaches a copy.
-func (n *Node) sensible(m *message.Message, reply func(*message.Message)) bool {
-	wrong := company.Precheck(m)
-	if wrong == nil {
+// precheck refuses what no company could do, before it costs an entry or reaches a copy.
+func (n *Node) precheck(m *message.Message, reply func(*message.Message)) bool {
+	refusal := company.Precheck(m)
+	if refusal == nil {
 		return true
 	}
 	n.stats.Refused.Add(1)
-	reply(wrong)
+	reply(refusal)
 	return false
 }
 
-func directoryLogged(n *Node, m *message.Message, reply func(*message.Message)) {
+func serveDirectoryLogged(n *Node, m *message.Message, reply func(*message.Message)) {
 	m.Company = 0
-	if r := n.host.Replica(0); r != nil {
-		if n.may(m, reply) {
+	if r := n.owners.Replica(0); r != nil {
+		if n.checkFormat(m, reply) {
 			r.Do(m, reply)
 		}
 		return
 	}
-	n.elsewhere(m, reply)
+	n.redirect(m, reply)
 }
 
-func read(n *Node, m *message.Message, reply func(*message.Message)) {
-	if r := n.mine(m, reply); r != nil {
+func serveRead(n *Node, m *message.Message, reply func(*message.Message)) {
+	if r := n.servingReplica(m, reply); r != nil {
 		n.lessor.Do(r, m, reply)
 	}
 }
 
-// elsewhere answers for a company that this node does not own.
-func (n *Node) elsewhere(m *message.Message, reply func(*message.Message)) {
+// redirect answers for a company that this node does not own.
+func (n *Node) redirect(m *message.Message, reply func(*message.Message)) {
 	d := n.directory.Load()
 	c := d.Company(m.Company)
 	a := m.Answer(message.Stale, "")
@@ -102,7 +102,7 @@ func (n *Node) elsewhere(m *message.Message, reply func(*message.Message)) {
 	reply(a)
 }
 
-func test(n *Node, m *message.Message, reply func(*message.Message)) {
+func answerTest(n *Node, m *message.Message, reply func(*message.Message)) {
 	a := m.Answer(message.Done, "")
 	a.Data, a.Value = m.Data, m.Value
 	if m.Size == 1 && n.documents.ShuttingDown() {
@@ -115,30 +115,30 @@ func test(n *Node, m *message.Message, reply func(*message.Message)) {
 func answerDirectory(n *Node, m *message.Message, reply func(*message.Message)) {
 	if m.Value == 1 {
 		m.Company = 0
-		if r := n.host.Replica(0); r != nil {
+		if r := n.owners.Replica(0); r != nil {
 			r.Read(m, func(a *message.Message) {
 				if a.Status == message.Done { // the log has neither addresses nor what processes are set to
-					n.readDirectory()
+					n.loadLocalDirectory()
 					d := n.directory.Load()
-					a.Epoch, a.Data = d.Epoch, n.encode(d)
+					a.Epoch, a.Data = d.Epoch, n.encodeDirectory(d)
 				}
 				reply(a)
 			})
 			return
 		}
-		n.elsewhere(m, reply)
+		n.redirect(m, reply)
 		return
 	}
 	d := n.directory.Load()
 	a := m.Answer(message.Done, "")
 	a.Epoch = d.Epoch
-	if m.Epoch > d.Epoch && n.learning.CompareAndSwap(false, true) { // who asks knows a newer one
-		if !n.spawn(func() { defer n.learning.Store(false); n.askDirectory() }) {
-			n.learning.Store(false)
+	if m.Epoch > d.Epoch && n.refreshing.CompareAndSwap(false, true) { // who asks knows a newer one
+		if !n.spawn(func() { defer n.refreshing.Store(false); n.refreshDirectory() }) {
+			n.refreshing.Store(false)
 		}
 	}
 	if m.Epoch != d.Epoch || m.Epoch == 0 {
-		a.Data = n.encode(d)
+		a.Data = n.encodeDirectory(d)
 	}
 	reply(a)
 }
@@ -152,10 +152,10 @@ func (n *Node) Status() message.NodeStatus {
 	if n.cfg.HTTP != nil {
 		s.HTTP = n.cfg.HTTP.Addr().String()
 	}
-	s.CaughtUp, s.Stopping, s.Cache = n.missing() == nil && !n.starting.Load(), n.stopping.Load(), n.holder.Status()
+	s.CaughtUp, s.Stopping, s.Cache = n.checkLeaders() == nil && !n.starting.Load(), n.stopping.Load(), n.holder.Status()
 	s.TimeMS = time.Now().UnixMilli()
 	s.DiskFree, s.DiskTotal = diskSpace(n.cfg.Dir)
-	s.Detector, s.Jobs = n.beliefs(), n.jobs.Running()
+	s.Detector, s.Jobs = n.detectorView(), n.jobs.Running()
 	for _, other := range n.directory.Load().Nodes {
 		if d := n.transport.Delay(other.ID); d > 0 {
 			s.Delays = append(s.Delays, message.Delay{Node: other.ID, US: d.Microseconds()})
@@ -165,7 +165,7 @@ func (n *Node) Status() message.NodeStatus {
 		s.Certificates = &message.CertificateStatus{ExpiresMS: c.Expires().UnixMilli(), AuthorityExpiresMS: c.AuthorityExpires().UnixMilli()}
 	}
 	s.Backup = n.snapshots.Backup()
-	s.Replicas, s.OldClient = n.host.Status(), n.transport.ServesOldClient()
+	s.Replicas, s.OldClient = n.owners.Status(), n.transport.ServesOldClient()
 	for i := range s.Replicas {
 		if x := &s.Replicas[i]; x.Leader == nil {
 			x.Lacking = n.fence.Lacking(x.Company)
@@ -196,18 +196,18 @@ func answerElections(n *Node, m *message.Message, reply func(*message.Message)) 
 	reply(a)
 }
 
-func whoIsLeader(n *Node, m *message.Message, reply func(*message.Message)) {
+func answerWhoIsLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 	n.electMu.Lock()
 	a := n.election.Answer(m)
 	n.electMu.Unlock()
 	reply(a)
 }
 
-// moveLeader hands the company's leadership, which must be here, to another node's replica.
-func moveLeader(n *Node, m *message.Message, reply func(*message.Message)) {
-	r := n.host.Replica(m.Company)
+// answerLeader hands the company's leadership, which must be here, to another node's replica.
+func answerLeader(n *Node, m *message.Message, reply func(*message.Message)) {
+	r := n.owners.Replica(m.Company)
 	if r == nil {
-		n.elsewhere(m, reply)
+		n.redirect(m, reply)
 		return
 	}
 	leader, term, known := r.Leader()
@@ -222,7 +222,7 @@ func moveLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 	}
 	to := message.NodeID(m.Value)
 	if to == n.cfg.ID {
-		n.query(m, reply, memberTime, func(ctx context.Context) (any, error) { // it may have been frozen, and not have heard of a successor
+		n.query(m, reply, memberTimeout, func(ctx context.Context) (any, error) { // it may have been frozen, and not have heard of a successor
 			if err := r.CatchUp(ctx); err != nil {
 				return nil, message.Errorf(message.Unavailable, "node %s could not confirm its leadership of company %s with a majority; try again", to, m.Company)
 			}
@@ -240,10 +240,10 @@ func moveLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 	}
 	for _, o := range c.Owners {
 		if o.Node == to && !o.Joining {
-			if n.chosen(n.directory.Load()) {
-				n.master.give(m.Company, term)
+			if n.isMaster(n.directory.Load()) {
+				n.master.yield(m.Company, term)
 			}
-			n.handOver(r, o) // the client checks the outcome, and asks again
+			n.transferLeadership(r, o) // the client checks the outcome, and asks again
 			reply(m.Answer(message.Done, ""))
 			return
 		}
@@ -251,24 +251,24 @@ func moveLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 	reply(m.Answer(message.InvalidArgument, fmt.Sprintf("node %s is not an owner of company %s; its owners are nodes %v", to, m.Company, c.OwnerNodes())))
 }
 
-const queryTime = service.QueryTimeout
+const queryTimeout = service.QueryTimeout
 
 // query is slot for what answers with JSON.
-func (n *Node) query(m *message.Message, reply func(*message.Message), limit time.Duration, f func(ctx context.Context) (any, error)) {
-	service.Query(host{n}, m, reply, limit, f)
+func (n *Node) query(m *message.Message, reply func(*message.Message), timeout time.Duration, f func(ctx context.Context) (any, error)) {
+	service.Query(host{n}, m, reply, timeout, f)
 }
 
-// slot runs f in a goroutine of its own, if there is a slot: SQLite and disks may take their time.
-func (n *Node) slot(m *message.Message, reply func(*message.Message), limit time.Duration, f func(ctx context.Context) (*message.Message, error)) {
+// runSlow runs f in a goroutine of its own, if there is a slot: SQLite and disks may take their time.
+func (n *Node) runSlow(m *message.Message, reply func(*message.Message), timeout time.Duration, f func(ctx context.Context) (*message.Message, error)) {
 	select {
-	case n.queries <- struct{}{}:
+	case n.querySlots <- struct{}{}:
 	default:
-		reply(m.Answer(message.Busy, fmt.Sprintf("node %s is already running the maximum of %d queries; try again", n.cfg.ID, queries)))
+		reply(m.Answer(message.Busy, fmt.Sprintf("node %s is already running the maximum of %d queries; try again", n.cfg.ID, maxQueries)))
 		return
 	}
 	started := n.spawn(func() {
-		defer func() { <-n.queries }()
-		ctx, cancel := context.WithTimeout(n.ctx, limit)
+		defer func() { <-n.querySlots }()
+		ctx, cancel := context.WithTimeout(n.ctx, timeout)
 		defer cancel()
 		a, err := f(ctx)
 		if err != nil {
@@ -277,18 +277,18 @@ func (n *Node) slot(m *message.Message, reply func(*message.Message), limit time
 		reply(a)
 	})
 	if !started {
-		<-n.queries
+		<-n.querySlots
 		reply(m.Answer(message.Unavailable, "the node is shutting down; nothing was changed"))
 	}
 }
 
 func answerSQL(n *Node, m *message.Message, reply func(*message.Message)) {
 	text := string(m.Data)
-	n.query(m, reply, queryTime, func(ctx context.Context) (any, error) { return n.table.Query(ctx, text, 0) })
+	n.query(m, reply, queryTimeout, func(ctx context.Context) (any, error) { return n.table.Query(ctx, text, 0) })
 }
 
 func answerLog(n *Node, m *message.Message, reply func(*message.Message)) {
-	n.query(m, reply, queryTime, func(context.Context) (any, error) {
+	n.query(m, reply, queryTimeout, func(context.Context) (any, error) {
 		return n.table.Log(m.Company, m.Size == 1, int(min(m.Value, 10_000))), nil
 	})
 }

@@ -25,27 +25,27 @@ func (h host) Heap() *client.Heap            { return h.n.heap }
 func (h host) Go(f func()) bool              { return h.n.spawn(f) }
 
 func (h host) Replica(id message.CompanyID) *owner.Replica {
-	if h.n.host == nil {
+	if h.n.owners == nil {
 		return nil
 	}
-	return h.n.host.Replica(id)
+	return h.n.owners.Replica(id)
 }
 
 func (h host) Replicas() []*owner.Replica {
-	if h.n.host == nil {
+	if h.n.owners == nil {
 		return nil
 	}
-	return h.n.host.Replicas()
+	return h.n.owners.Replicas()
 }
 
-func (h host) Redirect(m *message.Message, reply service.Reply) { h.n.elsewhere(m, reply) }
+func (h host) Redirect(m *message.Message, reply service.Reply) { h.n.redirect(m, reply) }
 
 func (h host) Route(m *message.Message, reply service.Reply) *owner.Replica {
-	return h.n.mine(m, reply)
+	return h.n.servingReplica(m, reply)
 }
 
 func (h host) Admit(m *message.Message, reply service.Reply) *owner.Replica {
-	if r := h.n.mine(m, reply); r != nil && h.n.sensible(m, reply) && h.n.may(m, reply) {
+	if r := h.n.servingReplica(m, reply); r != nil && h.n.precheck(m, reply) && h.n.checkFormat(m, reply) {
 		return r
 	}
 	return nil
@@ -54,9 +54,9 @@ func (h host) Admit(m *message.Message, reply service.Reply) *owner.Replica {
 func (h host) Submit(m *message.Message, reply service.Reply) { h.n.route(m, reply) }
 
 func (h host) RejectLate(m *message.Message, since stall.Moment) *message.Message {
-	return h.n.tooLate(m, since)
+	return h.n.rejectLate(m, since)
 }
 
 func (h host) Slow(m *message.Message, reply service.Reply, timeout time.Duration, f func(context.Context) (*message.Message, error)) {
-	h.n.slot(m, reply, timeout, f)
+	h.n.runSlow(m, reply, timeout, f)
 }

@@ -28,7 +28,7 @@ func (n *Node) openWeb() (err error) {
 		names = append(slices.Clone(names), secure.Certificates[0].Leaf.DNSNames...)
 	}
 	n.web, err = web.New(web.Config{
-		Heap: webHeap{n.heap}, Control: n.control, Graph: n.heap.Graph, Ready: n.unready, Thin: n.thin, Metrics: n.writeMetrics,
+		Heap: webHeap{n.heap}, Control: n.control, Graph: n.heap.Graph, Ready: n.unready, Thin: n.underReplicated, Metrics: n.writeMetrics,
 		Listener: n.cfg.HTTP, Debug: n.cfg.Debug, Node: n.cfg.ID, Names: names, TLS: secure, Tokens: n.cfg.Tokens, Origins: n.cfg.Origins,
 		PublicURLs: n.cfg.PublicURLs, DropReply: n.dropsReply,
 		Report: func(err error, stack []byte) {
@@ -72,8 +72,8 @@ func (w webHeap) WatchKeys(ctx context.Context, table string, o client.WatchOpti
 // counters are the numbers that other rooms keep, for STATS.
 func (n *Node) counters() []message.Counter {
 	out := []message.Counter{{Name: "raft_batches_refused", Value: n.inbox.Refused.Load()}, {Name: "malformed_requests", Value: n.stats.Refused.Load()}}
-	out = append(out, n.host.Traffic()...)
-	out = append(out, n.host.Syncs()...)
+	out = append(out, n.owners.Traffic()...)
+	out = append(out, n.owners.Syncs()...)
 	out = append(out, n.services.Counters()...)
 	out = append(out, n.keeper.Counters()...)
 	out = append(out, n.members.Counters()...)
@@ -100,7 +100,7 @@ func (n *Node) writeMetrics(w io.Writer) {
 		fmt.Fprintf(w, "dmalloc_register_reads_one_round_ratio %g\n", float64(one)/float64(one+two))
 	}
 	fmt.Fprintf(w, "dmalloc_jobs_running %d\n", n.jobs.Running())
-	fmt.Fprintf(w, "dmalloc_replicas_resting %d\n", n.host.Resting())
+	fmt.Fprintf(w, "dmalloc_replicas_resting %d\n", n.owners.Resting())
 	s := n.Status()
 	for _, b := range s.Detector {
 		for _, state := range []string{"alive", "suspect", "dead"} {
@@ -121,8 +121,8 @@ func (n *Node) writeMetrics(w io.Writer) {
 	if all := n.directory.Load().Snapshots; len(all) > 0 {
 		fmt.Fprintf(w, "dmalloc_snapshots %d\ndmalloc_snapshot_newest_seconds %d\n", len(all), all[len(all)-1].TakenMS/1000)
 	}
-	n.writeMoves(w)
-	writeMemory(w, *s.MemoryUse)
+	n.writePlacementMetrics(w)
+	writeMemoryMetrics(w, *s.MemoryUse)
 	if s.DiskTotal > 0 {
 		fmt.Fprintf(w, "dmalloc_disk_free_bytes %d\ndmalloc_disk_size_bytes %d\n", s.DiskFree, s.DiskTotal)
 	}
@@ -141,7 +141,7 @@ func (n *Node) writeMetrics(w io.Writer) {
 			fmt.Fprintf(w, "dmalloc_company_%s{company=\"%s\"} %d\n", name, r.Company, v)
 		}
 	}
-	for _, r := range n.host.Replicas() {
+	for _, r := range n.owners.Replicas() {
 		var replies, keys uint64
 		known := false
 		if r.View(func(m owner.Machine) { replies, keys, known = m.RetryWindows() }); known {
@@ -152,7 +152,7 @@ func (n *Node) writeMetrics(w io.Writer) {
 	metrics.WriteProcessMetrics(w)
 }
 
-func clusterNumber(hex string) uint64 {
+func parseClusterID(hex string) uint64 {
 	n, _ := strconv.ParseUint(hex, 16, 64) // Open has judged it
 	return n
 }

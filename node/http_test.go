@@ -20,12 +20,12 @@ func TestCounters(t *testing.T) {
 			seen[c.Name] = true
 		}
 		if !seen["gossip_packets_sent"] || !seen["leases_granted"] {
-			t.Errorf("some rooms are missing: %v", seen)
+			t.Errorf("the counters of some packages are missing: %v", seen)
 		}
 		var metrics strings.Builder
 		n.WriteMetrics(&metrics)
 		if !strings.Contains(metrics.String(), "dmalloc_gossip_packets_sent_total ") {
-			t.Error("the metrics do not have them")
+			t.Error("the metrics lack the gossip counter")
 		}
 	})
 }

@@ -21,12 +21,12 @@ import (
 // that it speaks of happens, so that a crash leaves it true.
 type identity struct {
 	// Version is the format that the cluster keeps, as far as this node has heard: programs that do not know it refuse the files.
-	Version     int            `json:"version"`
-	Cluster     string         `json:"cluster"`
-	Node        message.NodeID `json:"node"`
-	Incarnation uint64         `json:"incarnation"`
-	Boot        uint64         `json:"boot"` // how many times the node has started here
-	Replicas    []kept         `json:"replicas"`
+	Version     int             `json:"version"`
+	Cluster     string          `json:"cluster"`
+	Node        message.NodeID  `json:"node"`
+	Incarnation uint64          `json:"incarnation"`
+	Boot        uint64          `json:"boot"` // how many times the node has started here
+	Replicas    []replicaRecord `json:"replicas"`
 	// Dropped is the greatest replica of each company that was deleted here. Nothing at or below it starts again: going by
 	// a directory of before it would begin anew, or vote, without its memory.
 	Dropped   map[message.CompanyID]uint64 `json:"dropped,omitempty"`
@@ -66,8 +66,8 @@ func decodeIdentity(b []byte) (id identity, err error) {
 	return id, nil
 }
 
-// kept is a replica of which this directory has, or is about to get, the log.
-type kept struct {
+// replicaRecord is a replica of which this directory has, or is about to get, the log.
+type replicaRecord struct {
 	Company message.CompanyID `json:"company"`
 	Replica uint64            `json:"replica"`
 	Started bool              `json:"started"` // its log exists: without it the replica has lost its memory
@@ -84,11 +84,11 @@ type kept struct {
 const identityFile = "identity.json"
 
 // openIdentity reads the identity in dir, or makes one with these seats for an empty dir, and counts this start.
-func openIdentity(dir string, cfg Config, seats []kept) (*identity, error) {
+func openIdentity(dir string, cfg Config, replicas []replicaRecord) (*identity, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, message.Errorf(message.InvalidArgument, "node %s cannot use the data directory %s: %v; choose a writable directory", cfg.ID, dir, err)
 	}
-	id := &identity{Version: cfg.Settings.Version, Cluster: cfg.Settings.Cluster, Node: cfg.ID, Incarnation: cfg.Incarnation, Replicas: seats}
+	id := &identity{Version: cfg.Settings.Version, Cluster: cfg.Settings.Cluster, Node: cfg.ID, Incarnation: cfg.Incarnation, Replicas: replicas}
 	b, err := os.ReadFile(filepath.Join(dir, identityFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -154,7 +154,7 @@ func (id *identity) matches(dir string, want *identity) error {
 }
 
 // find is the row of a company's replica, nil if there is none.
-func (id *identity) find(c message.CompanyID, replica uint64) *kept {
+func (id *identity) find(c message.CompanyID, replica uint64) *replicaRecord {
 	for i := range id.Replicas {
 		if k := &id.Replicas[i]; k.Company == c && k.Replica == replica {
 			return k
@@ -165,11 +165,11 @@ func (id *identity) find(c message.CompanyID, replica uint64) *kept {
 
 // forget drops the row of a company's replica.
 func (id *identity) forget(c message.CompanyID, replica uint64) {
-	id.Replicas = slices.DeleteFunc(id.Replicas, func(k kept) bool { return k.Company == c && k.Replica == replica })
+	id.Replicas = slices.DeleteFunc(id.Replicas, func(k replicaRecord) bool { return k.Company == c && k.Replica == replica })
 }
 
-// dropped drops the row of a replica whose files are deleted, for good.
-func (id *identity) dropped(c message.CompanyID, replica uint64) {
+// markDropped drops the row of a replica whose files are deleted, for good.
+func (id *identity) markDropped(c message.CompanyID, replica uint64) {
 	id.forget(c, replica)
 	if id.Dropped == nil {
 		id.Dropped = map[message.CompanyID]uint64{}
@@ -189,14 +189,14 @@ func (id *identity) save(dir string) error {
 	return nil
 }
 
-// journalFrom is the first version of a cluster whose logs share a journal. Programs that open older ones know none.
-const journalFrom = 5
+// journalFormat is the first version of a cluster whose logs share a journal. Programs that open older ones know none.
+const journalFormat = 5
 
 func (id *identity) journal() owner.Journal {
 	switch {
 	case id.Journal:
 		return owner.KeptJournal
-	case id.Version >= journalFrom:
+	case id.Version >= journalFormat:
 		return owner.NewJournal
 	}
 	return owner.NoJournal

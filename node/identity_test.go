@@ -55,14 +55,14 @@ func TestIdentity(t *testing.T) {
 }
 
 // What was deleted is remembered, also by the next start, and of each company the greatest.
-func TestIdentityRemembersWhatWasDropped(t *testing.T) {
+func TestIdentityRemembersDroppedReplicas(t *testing.T) {
 	dir := t.TempDir()
-	id, err := openIdentity(dir, config(2, "ab", 0), []kept{{Company: 6, Replica: 1}, {Company: 6, Replica: 4}, {Company: 7, Replica: 2}})
+	id, err := openIdentity(dir, config(2, "ab", 0), []replicaRecord{{Company: 6, Replica: 1}, {Company: 6, Replica: 4}, {Company: 7, Replica: 2}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	id.dropped(6, 4)
-	id.dropped(6, 1)
+	id.markDropped(6, 4)
+	id.markDropped(6, 1)
 	if err := id.save(dir); err != nil {
 		t.Fatal(err)
 	}

@@ -22,11 +22,11 @@ func TestJobOutlivesItsNode(t *testing.T) {
 		name                   string
 		passed, writes, killed bool
 	}{
-		{"where it was asked", false, false, true},
-		{"elsewhere", true, false, true},
-		{"stopped where it was asked", false, false, false},
-		{"writes where it was asked", false, true, true},
-		{"writes elsewhere", true, true, true},
+		{"on the entry node", false, false, true},
+		{"forwarded", true, false, true},
+		{"stopped on the entry node", false, false, false},
+		{"writes on the entry node", false, true, true},
+		{"writes after being forwarded", true, true, true},
 	} {
 		testcluster.Subtest(t, c.name, func(t *testing.T) {
 			h := testcluster.New(t, 5, testcluster.ReplaceAfter(time.Minute))

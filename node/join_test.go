@@ -22,9 +22,9 @@ func raftTraffic(h *testcluster.Cluster, name string) (sum uint64) {
 }
 
 // A node that comes is sent what the replicas that it gets hold, and not again what others have written over.
-func TestWhoJoinsIsSentTheState(t *testing.T) {
+func TestJoiningReplicaReceivesSnapshot(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		const nodes, again, size = 3, 12, message.MaxData
+		const nodes, overwrites, size = 3, 12, message.MaxData
 		h := testcluster.New(t, nodes, func(s *message.Settings) { s.Election = 100 }) // a leader that is new has a long log
 		ctx, heap := context.Background(), h.Heap()
 		d, err := heap.Directory(ctx)
@@ -48,7 +48,7 @@ func TestWhoJoinsIsSentTheState(t *testing.T) {
 			if at < 0 || written[d.Companies[at].ID] {
 				continue
 			}
-			for range again {
+			for range overwrites {
 				if _, err := heap.WriteAt(ctx, data, a.Address); err != nil {
 					t.Fatal(err)
 				}
@@ -57,7 +57,7 @@ func TestWhoJoinsIsSentTheState(t *testing.T) {
 		}
 		log, snapshots := raftTraffic(h, "raft_log_bytes_out"), raftTraffic(h, "raft_snapshot_bytes_out")
 		h.Join(7)
-		d = h.WaitDirectory("balance", func(d *message.Directory) bool { return len(d.Companies) == nodes+2 && calm(d, nobody) })
+		d = h.WaitDirectory("balance", func(d *message.Directory) bool { return len(d.Companies) == nodes+2 && placementStable(d, noneDead) })
 		log, snapshots = raftTraffic(h, "raft_log_bytes_out")-log, raftTraffic(h, "raft_snapshot_bytes_out")-snapshots
 		moved := uint64(0)
 		for _, c := range d.Companies {
@@ -66,8 +66,8 @@ func TestWhoJoinsIsSentTheState(t *testing.T) {
 			}
 		}
 		t.Logf("%d replicas moved, %d bytes of snapshots and %d of entries were sent", moved, snapshots, log)
-		if moved == 0 || snapshots < moved*size || log > moved*again*size/2 {
-			t.Errorf("that hold %d bytes, and in whose logs are %d", moved*size, moved*again*size)
+		if moved == 0 || snapshots < moved*size || log > moved*overwrites*size/2 {
+			t.Errorf("the moved replicas hold %d bytes of state and %d bytes of log; want only the state to be sent", moved*size, moved*overwrites*size)
 		}
 	})
 }

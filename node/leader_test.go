@@ -10,7 +10,7 @@ import (
 )
 
 // A company may be led here before this node's directory has it.
-func TestLeadOfACompanyThatIsNotKnownYet(t *testing.T) {
+func TestLeaderRequestForUnknownCompany(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 1, testcluster.ReplaceAfter(time.Minute))
 		n := h.Any()
@@ -28,7 +28,7 @@ func TestLeadOfACompanyThatIsNotKnownYet(t *testing.T) {
 }
 
 // A leader that the others no longer reach does not say that it leads: they may have another one.
-func TestLeadOfALeaderThatIsCutOff(t *testing.T) {
+func TestPartitionedLeaderDoesNotConfirmLeadership(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3, func(s *message.Settings) { s.Election = 100 }) // it believes in itself for 2 s
 		n := h.Nodes[0]
@@ -37,7 +37,7 @@ func TestLeadOfALeaderThatIsCutOff(t *testing.T) {
 		}
 		n.SetFaults(fault.View{Links: map[message.NodeID]fault.Link{1: {Cut: true}, 2: {Cut: true}}})
 		if !n.Owners().Replica(1).Leads() {
-			t.Fatal("it knows already, and this shows nothing")
+			t.Fatal("the leader has already stepped down, so the test proves nothing")
 		}
 		m := message.New(message.LEADER)
 		m.Company, m.Value = 1, 0
@@ -62,7 +62,7 @@ func TestWhoIsLeader(t *testing.T) {
 		if a := ask(); a.Op != message.LEADEROK || a.Final != n.Config().ID || a.Term == 0 {
 			t.Errorf("while it leads: %s in term %d", a, a.Term)
 		}
-		n.Unled(1)
+		n.ForgetLeader(1)
 		if a := ask(); a.Op != message.LEADERAGAIN || a.Final != message.NoNode {
 			t.Errorf("without a replica: %s", a)
 		}

@@ -9,7 +9,7 @@ import (
 )
 
 // A master leads what it owns, leaves what a user gives to others, and has all again when it was away.
-func TestMasterLeadsAgain(t *testing.T) {
+func TestMasterRegainsLeadership(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
 		n := h.Nodes[0]
@@ -34,14 +34,14 @@ func TestMasterLeadsAgain(t *testing.T) {
 
 		master := h.Nodes[2]
 		give := func(c message.CompanyID) { // again where an election was faster
-			h.Wait("the gift", func() bool {
-				return n.Heap().Lead(t.Context(), c, 2) == nil && n.Heap().Lead(t.Context(), c, 0) == nil && master.GaveAway(c)
+			h.Wait("the user's transfer", func() bool {
+				return n.Heap().Lead(t.Context(), c, 2) == nil && n.Heap().Lead(t.Context(), c, 0) == nil && master.HasYielded(c)
 			})
 		}
 		give(1)
 		give(2)
-		h.Wait("company 2 given back", func() bool { return n.Heap().Lead(t.Context(), 2, 2) == nil && !master.GaveAway(2) })
-		if !master.GaveAway(1) {
+		h.Wait("company 2 given back", func() bool { return n.Heap().Lead(t.Context(), 2, 2) == nil && !master.HasYielded(2) })
+		if !master.HasYielded(1) {
 			t.Error("the master asks for a company that a user has given to another node")
 		}
 
@@ -55,6 +55,6 @@ func TestMasterLeadsAgain(t *testing.T) {
 		if err := n.Heap().LeadFreely(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		h.Wait("the news that it is none", func() bool { return !h.Nodes[2].IsMaster() })
+		h.Wait("node 2 to learn that it is no longer the master", func() bool { return !h.Nodes[2].IsMaster() })
 	})
 }

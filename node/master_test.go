@@ -7,9 +7,9 @@ import (
 )
 
 // Who loses a leadership at once does not ask for it each time.
-func TestMasterAsksLessOften(t *testing.T) {
+func TestMasterTakeoverBackoff(t *testing.T) {
 	now := time.Unix(1000, 0)
-	var x take
+	var x takeoverBackoff
 	asked := 0
 	for range 60 * 2 {
 		next, yes := x.next(now)
@@ -33,20 +33,20 @@ func TestTransferStopsTheMastersRequest(t *testing.T) {
 	defer cancel()
 	other, cancelOther := context.WithCancel(t.Context())
 	defer cancelOther()
-	if !m.ask(1, cancel) || !m.ask(2, cancelOther) {
+	if !m.beginRequest(1, cancel) || !m.beginRequest(2, cancelOther) {
 		t.Fatal("a request was refused before any transfer")
 	}
-	m.give(1, 7)
+	m.yield(1, 7)
 	if pending.Err() == nil {
 		t.Error("the transfer did not cancel the pending request")
 	}
 	if other.Err() != nil {
 		t.Error("the transfer cancelled the request for another company")
 	}
-	if m.ask(1, cancel) {
+	if m.beginRequest(1, cancel) {
 		t.Error("a request was allowed after the transfer")
 	}
-	if m.gave(1, true, 8) || !m.ask(1, cancel) {
+	if m.hasYielded(1, true, 8) || !m.beginRequest(1, cancel) {
 		t.Error("requests are still refused after the master has led again")
 	}
 }

@@ -16,14 +16,14 @@ func (h host) Send(to message.NodeID, packet []byte) error {
 }
 
 const (
-	rushFrom  = 32 // nodes
-	rushANode = 150 * time.Millisecond
+	startupGraceMinNodes = 32 // nodes
+	startupGracePerNode  = 150 * time.Millisecond
 )
 
-// rush is how long after its start a node bears with others that answer late: a large cluster may be starting on a few processors.
-func (n *Node) rush() time.Duration {
-	if nodes := n.cfg.Settings.Nodes; nodes >= rushFrom {
-		return time.Duration(nodes) * rushANode
+// startupGrace is how long after its start a node bears with others that answer late: a large cluster may be starting on a few processors.
+func (n *Node) startupGrace() time.Duration {
+	if nodes := n.cfg.Settings.Nodes; nodes >= startupGraceMinNodes {
+		return time.Duration(nodes) * startupGracePerNode
 	}
 	return 0
 }
@@ -35,7 +35,7 @@ func (n *Node) openMembers(d *message.Directory) (err error) {
 		nodes[i] = d.Nodes[i].ID
 	}
 	n.members, err = member.New(member.Config{Self: n.cfg.ID, Cluster: n.cfg.Settings.Cluster, Carrier: host{n}, Nodes: nodes, Log: n.cfg.Log,
-		Changed: func(member.Status) { n.statusWatch.Notify() }, Started: n.announced, Rush: n.rush(),
+		Changed: func(member.Status) { n.statusWatch.Notify() }, Started: n.announced, Rush: n.startupGrace(),
 		Load: func() uint16 { return uint16(n.jobs.Running()) }})
 	if err != nil {
 		return fmt.Errorf("start the failure detector: %w", err)
@@ -43,19 +43,19 @@ func (n *Node) openMembers(d *message.Directory) (err error) {
 	return nil
 }
 
-func gossip(n *Node, m *message.Message, reply func(*message.Message)) {
+func answerGossip(n *Node, m *message.Message, reply func(*message.Message)) {
 	reply(m.Answer(message.Done, ""))
 	n.members.Receive(m.Source, m.Data)
 }
 
-// doubt says whether a node is believed dead or frozen. Only whom to ask first may depend on it.
-func (n *Node) doubt(id message.NodeID) bool {
+// suspectOrDead says whether a node is believed dead or frozen. Only whom to ask first may depend on it.
+func (n *Node) suspectOrDead(id message.NodeID) bool {
 	s := n.members.State(id)
 	return s == member.Suspect || s == member.Dead
 }
 
-// beliefs are what the failure detector says, for STATUS.
-func (n *Node) beliefs() []message.Belief {
+// detectorView are what the failure detector says, for STATUS.
+func (n *Node) detectorView() []message.Belief {
 	now := time.Now()
 	var all []message.Belief
 	for _, s := range n.members.View() {

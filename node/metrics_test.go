@@ -68,7 +68,7 @@ func TestMetricsAreInFamilies(t *testing.T) {
 				own = []string{family, family + "_sum", family + "_count"}
 			}
 			if kind == "" || !slices.Contains(own, name) {
-				t.Errorf("%s stands in the family %s, a %s", sample, family, kind)
+				t.Errorf("%s is listed in the family %s, a %s", sample, family, kind)
 			}
 			if kind == "gauge" && strings.HasSuffix(family, "_total") || kind == "counter" && !strings.HasSuffix(family, "_total") {
 				t.Errorf("%s is a %s", family, kind)
@@ -100,7 +100,7 @@ type dashboard struct {
 }
 
 // Grafana can import the board, and every metric that it names is one that a node serves.
-func TestGrafanaBoard(t *testing.T) {
+func TestGrafanaDashboard(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		file, err := os.ReadFile("../docs/grafana.json")
 		if err != nil {
@@ -119,19 +119,19 @@ func TestGrafanaBoard(t *testing.T) {
 			}
 		}
 		if board.Title == "" || board.SchemaVersion == 0 || source == "" {
-			t.Errorf("the board has the title %q, schema version %d and the data source %q", board.Title, board.SchemaVersion, source)
+			t.Errorf("the dashboard has the title %q, schema version %d and the data source %q", board.Title, board.SchemaVersion, source)
 		}
 		ids := map[int]bool{}
 		for _, p := range board.Panels {
 			if p.ID == 0 || ids[p.ID] || p.Title == "" {
-				t.Errorf("the panel %q has the id %d, which must be its own", p.Title, p.ID)
+				t.Errorf("the panel %q has the id %d; want a title and a unique id", p.Title, p.ID)
 			}
 			ids[p.ID] = true
 			if p.Type == "row" {
 				continue
 			}
 			if p.Datasource.UID != source || len(p.Targets) == 0 {
-				t.Errorf("the panel %q asks %q %d questions; want %q", p.Title, p.Datasource.UID, len(p.Targets), source)
+				t.Errorf("the panel %q has the data source %q and %d queries; want %q and at least one", p.Title, p.Datasource.UID, len(p.Targets), source)
 			}
 			for _, q := range p.Targets {
 				queries = append(queries, q.Expr)
@@ -149,7 +149,7 @@ func TestGrafanaBoard(t *testing.T) {
 		}
 		for name := range named {
 			if !strings.Contains(served, "\n"+name+" ") && !strings.Contains(served, "\n"+name+"{") {
-				t.Errorf("the board names %s, and a node does not serve it", name)
+				t.Errorf("the dashboard uses %s, which a node does not serve", name)
 			}
 		}
 	})

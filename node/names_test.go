@@ -10,7 +10,7 @@ import (
 )
 
 // A name goes with its allocation, also if the company's leader has not heard of the name yet.
-func TestNameGoesWithItsAllocation(t *testing.T) {
+func TestFreeRemovesName(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

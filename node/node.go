@@ -97,25 +97,25 @@ type Config struct {
 
 // Node is one running node.
 type Node struct {
-	cfg       Config
-	lock      *flock.Flock
-	identity  *identity
-	transport *transport.Transport
-	host      *owner.Host
-	inbox     owner.Inbox
-	table     *pagetable.Table
-	heap      *client.Heap
-	web       *web.Server
-	memory    memory
-	spill     *spill.File // has the companies' pages; nil: memory has
-	stats     *stats.Stats
-	started   time.Time
-	queries   chan struct{} // slots of SQL and LOG
-	control   *client.Control
-	keeper    *quorum.Keeper
-	members   *member.Members
-	gap       *stall.Watch
-	near      *client.Heap // prefers this node's own replicas, for jobs
+	cfg        Config
+	lock       *flock.Flock
+	identity   *identity
+	transport  *transport.Transport
+	owners     *owner.Host
+	inbox      owner.Inbox
+	table      *pagetable.Table
+	heap       *client.Heap
+	web        *web.Server
+	memory     memoryTuner
+	spill      *spill.File // has the companies' pages; nil: memory has
+	stats      *stats.Stats
+	started    time.Time
+	querySlots chan struct{} // slots of SQL and LOG
+	control    *client.Control
+	keeper     *quorum.Keeper
+	members    *member.Members
+	stalls     *stall.Watch
+	nearHeap   *client.Heap // prefers this node's own replicas, for jobs
 
 	// services has the handlers and hooks of all features. The fields below it are those that the node also calls by name.
 	services    service.Set
@@ -130,48 +130,48 @@ type Node struct {
 	jobs        *job.Runner
 	statusWatch *statuswatch.Server
 
-	directory atomic.Pointer[message.Directory]
-	learnt    atomic.Pointer[message.Directory] // what directory was made of
-	encoded   atomic.Pointer[encoded]
-	told      atomic.Pointer[[]message.Node] // where the launcher says that nodes are
-	found     atomic.Pointer[[]message.Node] // where package discovery has found them
+	directory       atomic.Pointer[message.Directory]
+	directorySource atomic.Pointer[message.Directory] // what directory was made of
+	directoryJSON   atomic.Pointer[encodedDirectory]
+	launcherPeers   atomic.Pointer[[]message.Node] // where the launcher says that nodes are
+	discoveredPeers atomic.Pointer[[]message.Node] // where package discovery has found them
 
 	electMu  sync.Mutex
 	election *election.History
 
-	unheard  unheard
-	inflight inflight // repeatable requests that are not answered yet
+	unannounced unannouncedGenerations
+	inflight    inflight // repeatable requests that are not answered yet
 
-	seatMu  sync.Mutex           // one change of what this node owns at a time
-	free    map[seatID]bool      // replicas here that their companies do not count
-	failed  map[seatID]time.Time // when a replica could not be started
-	sealing map[seatID]bool      // a task has a snapshot taken of a replica that began with a seed
+	assignMu     sync.Mutex               // one change of what this node owns at a time
+	removable    map[replicaKey]bool      // replicas here that their companies do not count
+	failedStarts map[replicaKey]time.Time // when a replica could not be started
+	sealing      map[replicaKey]bool      // a task has a snapshot taken of a replica that began with a seed
 
-	disk  faultfs.Switch // under the log and the registers
-	clock atomic.Int64   // nanoseconds that this node's clock is wrong by
+	disk      faultfs.Switch // under the log and the registers
+	clockSkew atomic.Int64   // nanoseconds that this node's clock is wrong by
 
 	replyLoss atomic.Uint64 // the share of replies that the fault `drop replies` takes, as the bits of a float64
 
-	open      atomic.Bool   // the owners are there: requests can be answered
-	starting  atomic.Bool   // a node without a launcher has not caught up yet: see Rejoin
-	stopping  atomic.Bool   // Drain has begun
-	openJobs  atomic.Int64  // requests for jobs that are not answered yet
-	moving    atomic.Bool   // a task moves registers
-	planning  atomic.Bool   // a task plans for the directory
-	changes   changes       // only that task uses it
-	asking    atomic.Bool   // a task asks who may be deleted
-	learning  atomic.Bool   // a task asks for the directory, of which somebody has a newer one
-	announced chan struct{} // closed when the directory knows of this start
-	left      chan struct{} // closed when the directory says that this node has left
-	leaving   sync.Once
+	open               atomic.Bool       // the owners are there: requests can be answered
+	starting           atomic.Bool       // a node without a launcher has not caught up yet: see Rejoin
+	stopping           atomic.Bool       // Drain has begun
+	openJobs           atomic.Int64      // requests for jobs that are not answered yet
+	movingRegisters    atomic.Bool       // a task moves registers
+	planning           atomic.Bool       // a task plans for the directory
+	membershipChanges  membershipChanges // only that task uses it
+	checkingMembership atomic.Bool       // a task asks who may be deleted
+	refreshing         atomic.Bool       // a task asks for the directory, of which somebody has a newer one
+	announced          chan struct{}     // closed when the directory knows of this start
+	left               chan struct{}     // closed when the directory says that this node has left
+	leftOnce           sync.Once
 
-	news   chan struct{} // there is something for watch to do; has room for one
-	newsMu sync.Mutex    // one at a time tells transport and failure detector who is where
-	peers  map[message.NodeID]transport.Peer
-	ids    []message.NodeID
-	master master                     // whether this node leads by a user's wish
-	even   even                       // only watch uses it, but for its flags
-	prefer map[message.CompanyID]bool // led here; whoever is the first owner shall lead. Only watch uses it
+	wake             chan struct{} // there is something for watch to do; has room for one
+	peersMu          sync.Mutex    // one at a time tells transport and failure detector who is where
+	peers            map[message.NodeID]transport.Peer
+	nodeIDs          []message.NodeID
+	master           master                     // whether this node leads by a user's wish
+	balancer         leaderBalancer             // only watch uses it, but for its flags
+	preferredPending map[message.CompanyID]bool // led here; whoever is the first owner shall lead. Only watch uses it
 
 	taskMu sync.Mutex // guards closed against a task that starts
 	closed bool
@@ -182,15 +182,15 @@ type Node struct {
 	tasks   sync.WaitGroup
 }
 
-const queries = 8 // SQL and LOG requests under way; beyond them Busy
+const maxQueries = 8 // SQL and LOG requests under way; beyond them Busy
 
 // Start opens the node's files and begins to serve. It returns before the node has caught up: see Ready.
 func Start(cfg Config) (_ *Node, err error) {
 	if message.AcksAsSet.All(cfg.Settings.Acks) {
 		cfg.Settings.Runs = 0 // what a node hands out by itself, no owner has acknowledged
 	}
-	n := &Node{cfg: cfg, stats: stats.New(), started: time.Now(), queries: make(chan struct{}, queries),
-		election: election.New(), failure: make(chan error, 1), left: make(chan struct{}), announced: make(chan struct{}), prefer: map[message.CompanyID]bool{}, free: map[seatID]bool{}, failed: map[seatID]time.Time{}, sealing: map[seatID]bool{}, changes: changes{}, news: make(chan struct{}, 1)}
+	n := &Node{cfg: cfg, stats: stats.New(), started: time.Now(), querySlots: make(chan struct{}, maxQueries),
+		election: election.New(), failure: make(chan error, 1), left: make(chan struct{}), announced: make(chan struct{}), preferredPending: map[message.CompanyID]bool{}, removable: map[replicaKey]bool{}, failedStarts: map[replicaKey]time.Time{}, sealing: map[replicaKey]bool{}, membershipChanges: membershipChanges{}, wake: make(chan struct{}, 1)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.starting.Store(cfg.Discovery != nil)
 	defer func() {
@@ -216,7 +216,7 @@ func Start(cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	if cfg.Found != nil {
-		n.learn(cfg.Found)
+		n.adoptDirectory(cfg.Found)
 	}
 	n.SetPeers(cfg.Peers, nil)
 	n.SetFaults(cfg.Faults)
@@ -227,15 +227,15 @@ func Start(cfg Config) (_ *Node, err error) {
 	n.table.Watched = func() []message.Watched { return n.heap.Watched() }
 	n.table.Documents = n.documents.List
 	n.memory.cached = n.holder
-	c := client.Config{Carrier: host{n}, Home: cfg.ID, HomeFirst: true, Directory: n.directory.Load(), States: n.control.States, Faults: n.control.Faults, Chronicle: n.control.Chronicle, Doubt: n.doubt, Local: n.holder, Runs: n.runs, Uptime: cfg.Uptime}
+	c := client.Config{Carrier: host{n}, Home: cfg.ID, HomeFirst: true, Directory: n.directory.Load(), States: n.control.States, Faults: n.control.Faults, Chronicle: n.control.Chronicle, Doubt: n.suspectOrDead, Local: n.holder, Runs: n.runs, Uptime: cfg.Uptime}
 	if n.heap, err = client.New(c); err != nil {
 		return nil, err
 	}
 	c.Near = true
-	if n.near, err = client.New(c); err != nil {
+	if n.nearHeap, err = client.New(c); err != nil {
 		return nil, err
 	}
-	n.near.SignAs(n.heap)
+	n.nearHeap.SignAs(n.heap)
 	if err := n.openRegisters(); err != nil {
 		return nil, err
 	}
@@ -247,8 +247,8 @@ func Start(cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.tasks.Go(func() { n.table.Run(n.ctx) })
-	n.tasks.Go(n.announce)
-	n.tasks.Go(n.watch)
+	n.tasks.Go(n.announceStart)
+	n.tasks.Go(n.reconcileLoop)
 	n.services.Start(n.tasks.Go)
 	return n, nil
 }
@@ -265,17 +265,17 @@ func (n *Node) openFiles() error {
 	if !got {
 		return message.Errorf(message.InvalidArgument, "the data directory %s is in use by another process; stop that process first", n.cfg.Dir)
 	}
-	var seats []kept
+	var replicas []replicaRecord
 	if !n.cfg.Join {
 		for _, c := range ring.Plan(n.cfg.Settings, n.cfg.Hosts).Companies {
 			for _, o := range c.Owners {
 				if o.Node == n.cfg.ID {
-					seats = append(seats, kept{Company: c.ID, Replica: o.Replica})
+					replicas = append(replicas, replicaRecord{Company: c.ID, Replica: o.Replica})
 				}
 			}
 		}
 	}
-	n.identity, err = openIdentity(n.cfg.Dir, n.cfg, seats)
+	n.identity, err = openIdentity(n.cfg.Dir, n.cfg, replicas)
 	return err
 }
 
@@ -283,12 +283,12 @@ func (n *Node) openFiles() error {
 func (n *Node) openOwners(initial *message.Directory) (err error) {
 	owner.LogTo(n.cfg.Log)
 	stored := n.identity.Version // after a restart, the directory does not show an upgrade until its log is replayed
-	n.host, err = owner.Open(owner.Config{
+	n.owners, err = owner.Open(owner.Config{
 		Node: n.cfg.ID, Incarnation: n.cfg.Incarnation, Settings: n.cfg.Settings, Dir: n.cfg.Dir,
-		Carrier: n.transport, Inbox: &n.inbox, Observer: host{n}, Led: n.led, Voted: n.statusWatch.RecordVote,
+		Carrier: n.transport, Inbox: &n.inbox, Observer: host{n}, Led: n.onLeaderChange, Voted: n.statusWatch.RecordVote,
 		Entry: func(wait, commit time.Duration) { n.stats.Queue.Add(wait); n.stats.Commit.Add(commit) },
-		Index: n.stats.ReadIndex.Add, Disk: &n.disk, Failed: n.fail, Now: n.now, Uptime: n.cfg.Uptime, Leaving: n.identity.leaving(),
-		Together: n.transport.Together, Gap: n.gap, Ask: host{n}.start, Keep: n.receipts.Sync, Journal: n.identity.journal(), OnGrid: n.cfg.OnGrid, Rush: n.rush(),
+		Index: n.stats.ReadIndex.Add, Disk: &n.disk, Failed: n.fail, Now: n.now, Uptime: n.cfg.Uptime, Leaving: n.identity.beingDeleted(),
+		Together: n.transport.Together, Gap: n.stalls, Ask: host{n}.send, Keep: n.receipts.Sync, Journal: n.identity.journal(), OnGrid: n.cfg.OnGrid, Rush: n.startupGrace(),
 		Format: func() int { return max(stored, n.directory.Load().Format()) },
 	})
 	if err != nil {
@@ -301,10 +301,10 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 		}
 	}
 	for _, c := range initial.Companies {
-		n.host.Know(c.ID, c.Owners)
+		n.owners.Know(c.ID, c.Owners)
 	}
 	for _, k := range n.identity.Replicas {
-		if k.Started && !k.Removed && !n.host.Keeps(k.Company, k.Generation, k.Replica) {
+		if k.Started && !k.Removed && !n.owners.Keeps(k.Company, k.Generation, k.Replica) {
 			return message.Errorf(message.Corrupt, "node %s has lost the Raft log of company %s; run `revive %s --wipe`", n.cfg.ID, k.Company, n.cfg.ID)
 		}
 	}
@@ -313,29 +313,29 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 			continue // takeSeats deletes it
 		}
 		c := initial.Company(k.Company)
-		have := n.host.Keeps(k.Company, k.Generation, k.Replica)
-		if !have && !k.Joined && (c == nil || k.Generation > 0) {
+		hasLog := n.owners.Keeps(k.Company, k.Generation, k.Replica)
+		if !hasLog && !k.Joined && (c == nil || k.Generation > 0) {
 			n.identity.forget(k.Company, k.Replica) // it was about to found a company; the directory says with whom
 			continue
 		}
-		seat := owner.Seat{Company: k.Company, Generation: k.Generation, Replica: k.Replica, Voting: !k.Joined, Join: k.Joined && !k.Started, Seeded: k.Seeded}
+		assignment := owner.Seat{Company: k.Company, Generation: k.Generation, Replica: k.Replica, Voting: !k.Joined, Join: k.Joined && !k.Started, Seeded: k.Seeded}
 		if k.Seeded {
-			n.snapshots.AttachSeed(&seat)
+			n.snapshots.AttachSeed(&assignment)
 		}
-		if !have && !k.Joined {
+		if !hasLog && !k.Joined {
 			for _, o := range c.Owners {
-				seat.Founders = append(seat.Founders, message.Founder{Node: o.Node, Replica: o.Replica})
+				assignment.Founders = append(assignment.Founders, message.Founder{Node: o.Node, Replica: o.Replica})
 			}
 		}
-		if err := n.seat(seat); err != nil {
+		if err := n.startReplica(assignment); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// seat starts a replica and keeps that it has.
-func (n *Node) seat(s owner.Seat) error {
+// startReplica starts a replica and keeps that it has.
+func (n *Node) startReplica(s owner.Seat) error {
 	initial := ring.Plan(n.cfg.Settings, n.cfg.Hosts)
 	var state owner.Machine
 	if s.Company == 0 {
@@ -352,29 +352,29 @@ func (n *Node) seat(s owner.Seat) error {
 		state = owner.NewHeap(cfg)
 	}
 	if n.identity.find(s.Company, s.Replica) == nil {
-		n.identity.Replicas = append(n.identity.Replicas, kept{Company: s.Company, Generation: s.Generation, Replica: s.Replica, Joined: s.Join, Seeded: s.Seeded})
+		n.identity.Replicas = append(n.identity.Replicas, replicaRecord{Company: s.Company, Generation: s.Generation, Replica: s.Replica, Joined: s.Join, Seeded: s.Seeded})
 		if err := n.identity.save(n.cfg.Dir); err != nil {
 			n.identity.forget(s.Company, s.Replica) // what is not kept must not start
 			return err
 		}
 	}
 	if s.Seeded || s.Generation > 0 && len(s.Founders) > 0 {
-		n.unheard.begin(s.Company, s.Replica)
+		n.unannounced.begin(s.Company, s.Replica)
 	}
 	n.documents.ResetFeed(s.Company) // that of a replica which was here before
-	r, err := n.host.Start(s, state)
+	r, err := n.owners.Start(s, state)
 	if err != nil {
 		return err
 	}
 	if s.Company != 0 {
-		n.table.Attach(s.Company, source{r})
+		n.table.Attach(s.Company, pageTableSource{r})
 		n.receipts.Adopt(r) // from a seed
 	}
-	return n.begun(s.Company, s.Replica)
+	return n.markStarted(s.Company, s.Replica)
 }
 
-// begun keeps that a replica has a log, without which it does not start again.
-func (n *Node) begun(id message.CompanyID, replica uint64) error {
+// markStarted keeps that a replica has a log, without which it does not start again.
+func (n *Node) markStarted(id message.CompanyID, replica uint64) error {
 	k := n.identity.find(id, replica)
 	if k.Started {
 		return nil
@@ -411,14 +411,14 @@ func (n *Node) fail(err error) {
 	}
 }
 
-// releaseTime is how long a node that ends tries to give its leases back.
-const releaseTime = time.Second
+// releaseTimeout is how long a node that ends tries to give its leases back.
+const releaseTimeout = time.Second
 
 // Close stops everything and waits for it.
 func (n *Node) Close() {
 	if n.open.Load() {
 		n.documents.BeginShutdown()
-		ctx, cancel := context.WithTimeout(n.ctx, releaseTime)
+		ctx, cancel := context.WithTimeout(n.ctx, releaseTimeout)
 		var last sync.WaitGroup
 		last.Go(func() { n.documents.Shutdown(n.ctx) }) // first of all: the other owners may be about to go
 		last.Go(func() { n.runs.EndSession(ctx) })
@@ -439,7 +439,7 @@ func (n *Node) Close() {
 		cancel()
 	}
 	n.tasks.Wait()
-	for _, h := range []*client.Heap{n.heap, n.near} {
+	for _, h := range []*client.Heap{n.heap, n.nearHeap} {
 		if h != nil {
 			h.Rest()
 		}
@@ -450,8 +450,8 @@ func (n *Node) Close() {
 	if n.members != nil {
 		n.members.Close()
 	}
-	if n.host != nil {
-		n.host.Close()
+	if n.owners != nil {
+		n.owners.Close()
 	}
 	if n.keeper != nil {
 		_ = n.keeper.Close()

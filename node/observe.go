@@ -15,7 +15,7 @@ import (
 // Applied and Restored make host an owner.Observer. They run on the goroutines that apply entries, and must not block.
 func (h host) Applied(id message.CompanyID, a *company.Applied) {
 	if id == 0 {
-		h.n.readDirectory()
+		h.n.loadLocalDirectory()
 	}
 	h.n.services.Applied(id, a)
 	h.n.table.Changed(id, a.Changed, a.Log)
@@ -30,40 +30,40 @@ func (h host) Applied(id message.CompanyID, a *company.Applied) {
 
 func (h host) Restored(id message.CompanyID) {
 	if id == 0 {
-		h.n.readDirectory()
+		h.n.loadLocalDirectory()
 		return
 	}
 	h.n.services.Restored(id)
-	if r := h.n.host.Replica(id); r != nil {
-		h.n.table.Attach(id, source{r})
+	if r := h.n.owners.Replica(id); r != nil {
+		h.n.table.Attach(id, pageTableSource{r})
 	}
 }
 
-// readDirectory takes in the directory from this node's own replica of company 0.
-func (n *Node) readDirectory() {
-	if n.host == nil {
+// loadLocalDirectory takes in the directory from this node's own replica of company 0.
+func (n *Node) loadLocalDirectory() {
+	if n.owners == nil {
 		return
 	}
-	r := n.host.Replica(0)
+	r := n.owners.Replica(0)
 	if r == nil {
 		return
 	}
 	r.View(func(m owner.Machine) {
 		if d, ok := m.(*owner.Directory); ok {
-			n.learn(d.Current())
+			n.adoptDirectory(d.Current())
 		}
 	})
 }
 
-// learn takes in a directory that is newer than the one known.
-func (n *Node) learn(d *message.Directory) {
+// adoptDirectory takes in a directory that is newer than the one known.
+func (n *Node) adoptDirectory(d *message.Directory) {
 	for {
 		old := n.directory.Load()
 		if old != nil && d.Epoch < old.Epoch {
 			return
 		}
-		if n.learnt.Load() == d && old.Epoch == d.Epoch { // the same again, as at each look of a node at rest
-			n.outgrow(old)
+		if n.directorySource.Load() == d && old.Epoch == d.Epoch { // the same again, as at each look of a node at rest
+			n.dropOldGenerations(old)
 			n.keeper.Learn(old.Registers) // it may not have been able to keep them
 			return
 		}
@@ -74,9 +74,9 @@ func (n *Node) learn(d *message.Directory) {
 				next.Nodes[i].Address, next.Nodes[i].HTTP = old.Nodes[i].Address, old.Nodes[i].HTTP
 			}
 		}
-		n.address(next)
-		n.configure(next)
-		n.outgrow(next) // before anybody hears that this node has the directory
+		n.overrideAddresses(next)
+		n.overrideSettings(next)
+		n.dropOldGenerations(next) // before anybody hears that this node has the directory
 		if n.directory.CompareAndSwap(old, next) {
 			if n.table != nil {
 				n.table.SetDirectory(next)
@@ -85,21 +85,21 @@ func (n *Node) learn(d *message.Directory) {
 				n.keeper.LearnKeys(next)
 				n.keeper.Learn(next.Registers)
 			}
-			n.spreadNews(false)
+			n.updatePeers(false)
 			if complete {
-				n.learnt.Store(d)
+				n.directorySource.Store(d)
 			}
 			if old == nil || old.Epoch != next.Epoch {
 				n.services.Learn(next)
-				n.hurry()
+				n.wakeReconciler()
 			}
 			return
 		}
 	}
 }
 
-// outgrow ends what this node holds of companies that have begun anew.
-func (n *Node) outgrow(d *message.Directory) {
+// dropOldGenerations ends what this node holds of companies that have begun anew.
+func (n *Node) dropOldGenerations(d *message.Directory) {
 	if n.holder != nil {
 		n.holder.DropStale(d)
 	}
@@ -108,38 +108,38 @@ func (n *Node) outgrow(d *message.Directory) {
 	}
 }
 
-// encoded is a directory with its JSON.
-type encoded struct {
-	of   *message.Directory
-	json []byte
+// encodedDirectory is a directory with its JSON.
+type encodedDirectory struct {
+	directory *message.Directory
+	json      []byte
 }
 
-// encode encodes each directory once: when it changes, all nodes ask for it. Nobody may change the result.
-func (n *Node) encode(d *message.Directory) []byte {
-	e := n.encoded.Load()
-	if e == nil || e.of != d {
-		e = &encoded{d, message.JSON(d)}
-		n.encoded.Store(e)
+// encodeDirectory encodes each directory once: when it changes, all nodes ask for it. Nobody may change the result.
+func (n *Node) encodeDirectory(d *message.Directory) []byte {
+	e := n.directoryJSON.Load()
+	if e == nil || e.directory != d {
+		e = &encodedDirectory{d, message.JSON(d)}
+		n.directoryJSON.Store(e)
 	}
 	return e.json
 }
 
-// configure puts into a directory the settings that may change from one start to the next. Its log does not have
+// overrideSettings puts into a directory the settings that may change from one start to the next. Its log does not have
 // them: they are those of the processes.
-func (n *Node) configure(d *message.Directory) {
+func (n *Node) overrideSettings(d *message.Directory) {
 	s := &n.cfg.Settings
 	d.Settings.ReplaceAfter, d.Settings.Cache, d.Settings.WriteBack, d.Settings.Runs, d.Settings.Acks = s.ReplaceAfter, s.Cache, s.WriteBack, s.Runs, s.Acks
 }
 
-// led hears of a change of leadership. Who led before has led until others heard of it last, not until they hear of its
+// onLeaderChange hears of a change of leadership. Who led before has led until others heard of it last, not until they hear of its
 // successor.
-func (n *Node) led(id message.CompanyID, term uint64, leader message.NodeID) {
+func (n *Node) onLeaderChange(id message.CompanyID, term uint64, leader message.NodeID) {
 	defer n.statusWatch.Notify()
 	now := n.now()
 	n.electMu.Lock()
 	defer n.electMu.Unlock()
 	if old, _, ok := n.election.WhoIs(id); ok && old != leader {
-		if since := n.lastContact(id, old); !since.IsZero() && time.Since(since) > n.restless() {
+		if since := n.lastContact(id, old); !since.IsZero() && time.Since(since) > n.maxLeaderSilence() {
 			n.election.Silent(id, old, now.Add(-time.Since(since)).UnixMilli())
 		}
 	}
@@ -168,14 +168,14 @@ func (n *Node) lastContact(id message.CompanyID, leader message.NodeID) time.Tim
 	return others[(len(others)+1)/2-1] // with this node they are a majority
 }
 
-// restless is for how long nothing may come from a leader that lives: half of the time after which others stand for
+// maxLeaderSilence is for how long nothing may come from a leader that lives: half of the time after which others stand for
 // election.
-func (n *Node) restless() time.Duration {
+func (n *Node) maxLeaderSilence() time.Duration {
 	return time.Duration(n.cfg.Settings.Election*n.cfg.Settings.Tick) * time.Millisecond / 2
 }
 
-// unled notes that this node hears of a company's elections no more: its replica is deleted.
-func (n *Node) unled(id message.CompanyID) {
+// forgetLeader notes that this node hears of a company's elections no more: its replica is deleted.
+func (n *Node) forgetLeader(id message.CompanyID) {
 	n.electMu.Lock()
 	defer n.electMu.Unlock()
 	if _, term, ok := n.election.WhoIs(id); ok {
@@ -183,29 +183,29 @@ func (n *Node) unled(id message.CompanyID) {
 	}
 }
 
-// source shows an owner's company to the page table.
-type source struct{ r *owner.Replica }
+// pageTableSource shows an owner's company to the page table.
+type pageTableSource struct{ r *owner.Replica }
 
-func (s source) Extent(a message.Addr) (e pagetable.Extent, ok bool) {
+func (s pageTableSource) Extent(a message.Addr) (e pagetable.Extent, ok bool) {
 	s.view(func(c *company.Company) {
 		var x company.Extent
 		if x, ok = c.Extent(a); ok {
-			e = row(x)
+			e = extentRow(x)
 		}
 	})
 	return e, ok
 }
 
-func (s source) Extents(from message.Addr, n int) (out []pagetable.Extent) {
+func (s pageTableSource) Extents(from message.Addr, n int) (out []pagetable.Extent) {
 	s.view(func(c *company.Company) {
 		for _, x := range c.Extents(from, n) {
-			out = append(out, row(x))
+			out = append(out, extentRow(x))
 		}
 	})
 	return out
 }
 
-func (s source) Summary() pagetable.Summary {
+func (s pageTableSource) Summary() pagetable.Summary {
 	st := s.r.Status()
 	out := pagetable.Summary{Used: st.Used, Capacity: st.Capacity, Leader: message.NoNode, Term: st.Term, Applied: st.Applied}
 	if st.Leader != nil {
@@ -214,18 +214,18 @@ func (s source) Summary() pagetable.Summary {
 	return out
 }
 
-func (s source) Lease(token uint64) (l message.Lease, ok bool) {
+func (s pageTableSource) Lease(token uint64) (l message.Lease, ok bool) {
 	s.view(func(c *company.Company) { l, ok = c.Lease(token) })
 	return l, ok
 }
 
-func (s source) Leases(from message.Addr, token uint64, n int) (out []message.Lease) {
+func (s pageTableSource) Leases(from message.Addr, token uint64, n int) (out []message.Lease) {
 	s.view(func(c *company.Company) { out = c.Leases(from, token, n) })
 	return out
 }
 
-func (s source) view(f func(c *company.Company)) { service.View(s.r, f) }
+func (s pageTableSource) view(f func(c *company.Company)) { service.View(s.r, f) }
 
-func row(x company.Extent) pagetable.Extent {
+func extentRow(x company.Extent) pagetable.Extent {
 	return pagetable.Extent{Address: x.Address, Size: x.Size, State: x.State, Home: x.Home, HomeCompany: x.HomeCompany, Txn: x.Txn, Blocks: x.Blocks, Acks: x.Acks}
 }

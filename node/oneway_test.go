@@ -67,9 +67,9 @@ func TestUnreachableMasterIsNotReady(t *testing.T) {
 		h := testcluster.New(t, 3)
 		master := h.Nodes[0]
 		c := master.CachedDirectory().Company(1)
-		h.Wait("a master that is ready", func() bool { return master.ReadyToTake(t.Context(), c, 1) })
+		h.Wait("a master that is ready", func() bool { return master.ReadyToTakeOver(t.Context(), c, 1) })
 		h.Nodes[1].SetFaults(fault.View{Links: map[message.NodeID]fault.Link{0: {Cut: true}}})
-		if master.ReadyToTake(t.Context(), c, 1) {
+		if master.ReadyToTakeOver(t.Context(), c, 1) {
 			t.Error("the master would take a company from a leader that cannot reach it")
 		}
 	})

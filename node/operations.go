@@ -13,26 +13,26 @@ func (n *Node) coreService() service.Service {
 	handlers := map[message.Op]service.Handler{}
 	for op, h := range map[message.Op]func(*Node, *message.Message, service.Reply){
 		// Registers.
-		message.REGTAG:    registers,
-		message.REGGET:    registers,
-		message.REGPUT:    registers,
-		message.REGCONF:   registers,
-		message.REGLIST:   registers,
-		message.REGDIGEST: registers,
-		message.REGSHOW:   registers,
-		message.REGPERMIT: registers,
-		message.REGSTORE:  registers,
-		message.REGLIARS:  registers,
+		message.REGTAG:    answerRegister,
+		message.REGGET:    answerRegister,
+		message.REGPUT:    answerRegister,
+		message.REGCONF:   answerRegister,
+		message.REGLIST:   answerRegister,
+		message.REGDIGEST: answerRegister,
+		message.REGSHOW:   answerRegister,
+		message.REGPERMIT: answerRegister,
+		message.REGSTORE:  answerRegister,
+		message.REGLIARS:  answerRegister,
 
 		// Status and diagnostics.
-		message.NONE:        test,
-		message.TEST:        test,
+		message.NONE:        answerTest,
+		message.TEST:        answerTest,
 		message.DIRECTORY:   answerDirectory,
 		message.FORMAT:      answerFormat,
 		message.STATUS:      answerStatus,
 		message.STATS:       answerStats,
 		message.ELECTIONS:   answerElections,
-		message.WHOISLEADER: whoIsLeader,
+		message.WHOISLEADER: answerWhoIsLeader,
 		message.SQL:         answerSQL,
 		message.LOG:         answerLog,
 		message.VERIFY:      answerVerify,
@@ -40,16 +40,16 @@ func (n *Node) coreService() service.Service {
 		message.GOROUTINES:  answerGoroutines,
 		message.METRICS:     answerMetrics,
 		message.JOURNAL:     answerJournal,
-		message.MAPD:        askMapd,
+		message.MAPD:        answerMapd,
 
 		// Membership, leadership and upgrades.
-		message.GOSSIP:  gossip,
+		message.GOSSIP:  answerGossip,
 		message.MEMBER:  answerMember,
 		message.APPLIED: answerApplied,
-		message.LEADER:  moveLeader,
+		message.LEADER:  answerLeader,
 		message.UPGRADE: upgradeFormat,
-		message.ADMIT:   admitProgram,
-		message.BOOT:    admitProgram,
+		message.ADMIT:   checkJoinerFormat,
+		message.BOOT:    checkJoinerFormat,
 	} {
 		handlers[op] = func(m *message.Message, reply service.Reply) { h(n, m, reply) }
 	}
@@ -62,11 +62,11 @@ func (n *Node) coreService() service.Service {
 func (n *Node) route(m *message.Message, reply service.Reply) {
 	switch spec := m.Op.Spec(); {
 	case spec.Target == message.ToCompany && spec.Logged:
-		logged(n, m, reply)
+		serveLogged(n, m, reply)
 	case spec.Target == message.ToCompany:
-		read(n, m, reply)
+		serveRead(n, m, reply)
 	case spec.Target == message.ToDirectory:
-		directoryLogged(n, m, reply)
+		serveDirectoryLogged(n, m, reply)
 	default:
 		reply(m.Answer(message.Unsupported, fmt.Sprintf("node %s does not support %s", n.cfg.ID, m.Op)))
 	}

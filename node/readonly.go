@@ -10,8 +10,8 @@ import (
 	"dmalloc/message"
 )
 
-// writeBackTime is how long a node looks for the replica that holds a value which a read-only client wants written back.
-const writeBackTime = time.Second
+// writeBackTimeout is how long a node looks for the replica that holds a value which a read-only client wants written back.
+const writeBackTimeout = time.Second
 
 // handleReadOnly is Handle for a client with the role read-only. The transport has refused what needs another role. What
 // remains includes the steps of reads that could change data if the client forged them: see message.Message.Needs.
@@ -20,7 +20,7 @@ func (n *Node) handleReadOnly(m *message.Message, reply func(*message.Message)) 
 	case !n.open.Load():
 		n.Handle(m, reply) // which refuses it
 	case m.Op == message.REGPUT:
-		n.slot(m, reply, writeBackTime, func(ctx context.Context) (*message.Message, error) { return n.writeBack(ctx, m) })
+		n.runSlow(m, reply, writeBackTimeout, func(ctx context.Context) (*message.Message, error) { return n.writeBack(ctx, m) })
 	case m.Op.Logged():
 		n.confine(m, reply)
 	default:
@@ -65,10 +65,10 @@ func (n *Node) writeBack(ctx context.Context, m *message.Message) (*message.Mess
 	replicas := n.registerNodes(m.Register())
 	replies := make(chan *message.Message, len(replicas))
 	for _, id := range replicas {
-		look := message.New(message.REGGET)
-		look.SetRegister(m.Register())
-		look.Target, look.Final = id, id
-		defer host{n}.start(id, look, func(a *message.Message, _ error) { replies <- a })()
+		get := message.New(message.REGGET)
+		get.SetRegister(m.Register())
+		get.Target, get.Final = id, id
+		defer host{n}.send(id, get, func(a *message.Message, _ error) { replies <- a })()
 	}
 	for range replicas {
 		select {

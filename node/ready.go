@@ -10,28 +10,28 @@ import (
 	"dmalloc/message"
 )
 
-// leaderless is how long a company may have no leader before a starting node stops waiting for it: its
+// leaderlessTimeout is how long a company may have no leader before a starting node stops waiting for it: its
 // majority may be dead, and this node may be the first of several to come back.
-const leaderless = 3 * time.Second
+const leaderlessTimeout = 3 * time.Second
 
 // Ready waits until this node has caught up in each of its companies, as far as they have a majority.
 func (n *Node) Ready(ctx context.Context) error {
-	for n.late() && !n.admitted() || n.cfg.Join && (!n.late() || n.cfg.Incarnation > 0) && n.joining() { // its seats are to be given, and then to vote
+	for n.addedLater() && !n.startRecorded() || n.cfg.Join && (!n.addedLater() || n.cfg.Incarnation > 0) && n.joining() { // its seats are to be given, and then to vote
 		select {
-		case <-time.After(watchBusy):
+		case <-time.After(busyInterval):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
-	for _, r := range n.host.Replicas() {
+	for _, r := range n.owners.Replicas() {
 		for {
-			short, cancel := context.WithTimeout(ctx, leaderless)
+			short, cancel := context.WithTimeout(ctx, leaderlessTimeout)
 			err := r.CatchUp(short)
 			cancel()
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			if err == nil || n.host.Replica(r.ID) != r { // or it was replaced while it was away
+			if err == nil || n.owners.Replica(r.ID) != r { // or it was replaced while it was away
 				break
 			}
 			if _, _, known := r.Leader(); !known {
@@ -39,11 +39,11 @@ func (n *Node) Ready(ctx context.Context) error {
 			}
 		}
 	}
-	short, cancel := context.WithTimeout(ctx, leaderless)
+	short, cancel := context.WithTimeout(ctx, leaderlessTimeout)
 	defer cancel()
-	n.awaitSight(short) // the directory may have no majority
-	if n.identity.Boot == 1 && !n.cfg.Join && !n.late() {
-		n.balance(ctx)
+	n.awaitStartRecorded(short) // the directory may have no majority
+	if n.identity.Boot == 1 && !n.cfg.Join && !n.addedLater() {
+		n.balanceInitialLeaders(ctx)
 	}
 	return nil
 }
@@ -52,13 +52,13 @@ func (n *Node) Ready(ctx context.Context) error {
 // is reachable for clients that had found it down. Unlike Ready, it waits for companies without a majority. A node without
 // a launcher is not ready until Rejoin has returned nil.
 func (n *Node) Rejoin(ctx context.Context) error {
-	if n.awaitSight(ctx); n.identity.Boot > 1 || n.cfg.Incarnation > 0 {
+	if n.awaitStartRecorded(ctx); n.identity.Boot > 1 || n.cfg.Incarnation > 0 {
 		wait.Sleep(ctx, transport.RedialWithin-time.Since(n.started))
 	}
-	for _, r := range n.host.Replicas() {
+	for _, r := range n.owners.Replicas() {
 		// A replica that was replaced while the node was down never catches up, but is deleted.
-		for ctx.Err() == nil && n.host.Replica(r.ID) == r && r.CatchUp(ctx) != nil {
-			wait.Sleep(ctx, watchBusy)
+		for ctx.Err() == nil && n.owners.Replica(r.ID) == r && r.CatchUp(ctx) != nil {
+			wait.Sleep(ctx, busyInterval)
 		}
 	}
 	if ctx.Err() != nil {
@@ -73,7 +73,7 @@ func (n *Node) unready() error {
 	if n.stopping.Load() {
 		return message.Errorf(message.Unavailable, "the node is shutting down")
 	}
-	err := n.missing()
+	err := n.checkLeaders()
 	if err == nil && n.starting.Load() {
 		return message.Errorf(message.Unavailable, "the node is catching up with the cluster")
 	}
@@ -103,29 +103,29 @@ func (n *Node) joining() bool {
 }
 
 const (
-	balanceTime = 500 * time.Millisecond // that a start spends on spreading leadership
-	balanceStep = 25 * time.Millisecond
+	initialBalanceTimeout  = 500 * time.Millisecond // that a start spends on spreading leadership
+	initialBalanceInterval = 25 * time.Millisecond
 )
 
-// balance hands the companies that fell to this node to their preferred owners, the first in the
+// balanceInitialLeaders hands the companies that fell to this node to their preferred owners, the first in the
 // directory: elections fall as they may, and leading costs work. It is done once, when the cluster is
 // new; later `lead`, deaths, and owners that come and go move leadership.
-func (n *Node) balance(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, balanceTime)
+func (n *Node) balanceInitialLeaders(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, initialBalanceTimeout)
 	defer cancel()
 	for {
 		mine := 0
 		var transfers sync.WaitGroup
-		for _, r := range n.host.Replicas() {
+		for _, r := range n.owners.Replicas() {
 			c := n.directory.Load().Company(r.ID)
-			if first := c.Owners[0]; r.Leads() && !mastered(n.directory.Load(), c) && first.Node != n.cfg.ID && !first.Joining {
+			if first := c.Owners[0]; r.Leads() && !ownedByMaster(n.directory.Load(), c) && first.Node != n.cfg.ID && !first.Joining {
 				mine++
 				transfers.Go(func() { _ = r.HandOver(ctx, first, n.documents.Hold) }) // a refusal is asked again
 			}
 		}
 		transfers.Wait()
 		select {
-		case <-time.After(balanceStep):
+		case <-time.After(initialBalanceInterval):
 		case <-ctx.Done():
 			return
 		}
@@ -135,10 +135,10 @@ func (n *Node) balance(ctx context.Context) {
 	}
 }
 
-// missing names the companies here that have no leader, nil if none.
-func (n *Node) missing() error {
+// checkLeaders names the companies here that have no leader, nil if none.
+func (n *Node) checkLeaders() error {
 	var ids []string
-	for _, r := range n.host.Replicas() {
+	for _, r := range n.owners.Replicas() {
 		if _, _, known := r.Leader(); !known {
 			ids = append(ids, r.ID.String())
 		}

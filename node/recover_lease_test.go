@@ -21,20 +21,20 @@ func TestFounderWaitsForHolders(t *testing.T) {
 		r := &owner.Replica{ID: c, Generation: 1, Replica: 99}
 		refused := func() (is bool) {
 			m := message.New(message.READ)
-			return n.RefusesUnannounced(r, m, func(a *message.Message) { is = a.Status == message.NotLeader }) && is
+			return n.RejectUnannounced(r, m, func(a *message.Message) { is = a.Status == message.NotLeader }) && is
 		}
 		if refused() {
-			t.Error("nothing began here, and it refuses")
+			t.Error("the node rejects requests although no generation began on it")
 		}
 		n.BeginGeneration(c, 99)
 		if !refused() {
-			t.Error("nobody has heard, and it answers")
+			t.Error("the node serves requests before the generation is announced")
 		}
 		for refused() && ctx.Err() == nil {
 			n.AnnounceGeneration(r)
 		}
 		if refused() {
-			t.Error("all have heard, and it refuses")
+			t.Error("the node rejects requests after the generation was announced")
 		}
 	})
 }

@@ -12,8 +12,8 @@ import (
 	"dmalloc/node"
 )
 
-// written is the answer of a node to a write, asked of it alone.
-func written(n *node.Node, a message.Addr, text string) message.Code {
+// writeTo is the answer of a node to a write, asked of it alone.
+func writeTo(n *node.Node, a message.Addr, text string) message.Code {
 	m := message.New(message.WRITE)
 	m.Company, m.Address, m.Size, m.Data = 1, a, uint64(len(text)), []byte(text)
 	done := make(chan message.Code, 1)
@@ -24,7 +24,7 @@ func written(n *node.Node, a message.Addr, text string) message.Code {
 // A company begins anew from one of its three owners, keeps that through a start, and gets others. The two that it
 // has lost come back where no directory can be asked: they are a majority of what the company was, elect a leader,
 // and serve nobody.
-func TestACompanyBeginsAnew(t *testing.T) {
+func TestRecoveryStartsNewGeneration(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 5)
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
@@ -47,7 +47,7 @@ func TestACompanyBeginsAnew(t *testing.T) {
 		h.Stop(1)
 		h.Stop(2)
 		if r, err := heap.Recover(ctx, 1, false); message.CodeOf(err) != message.InvalidArgument || len(r.Missing) != 2 {
-			t.Fatalf("without a yes: %+v, %v", r, err)
+			t.Fatalf("without confirmation: %+v, %v", r, err)
 		}
 		if _, err := heap.Recover(ctx, 0, true); message.CodeOf(err) != message.Unsupported {
 			t.Fatalf("the directory: %v", err)
@@ -71,14 +71,14 @@ func TestACompanyBeginsAnew(t *testing.T) {
 		leads := func(n *node.Node) bool { r := n.Owners().Replica(1); return r != nil && r.Generation == 0 && r.Leads() }
 		for !leads(h.Nodes[1]) && !leads(h.Nodes[2]) {
 			if time.Now().After(deadline) {
-				t.Fatal("those who were lost elect nobody, and this shows nothing")
+				t.Fatal("the old owners elected no leader, so the test proves nothing")
 			}
 			time.Sleep(5 * time.Millisecond)
 		}
 		for range 20 {
 			for _, n := range h.Nodes {
-				if code := written(n, a, "wrong"); code != message.NotLeader {
-					t.Fatalf("node %s answers %v for a company that has begun anew elsewhere", n.Config().ID, code)
+				if code := writeTo(n, a, "wrong"); code != message.NotLeader {
+					t.Fatalf("node %s answers %v for a company that has a newer generation", n.Config().ID, code)
 				}
 			}
 			time.Sleep(5 * time.Millisecond)
@@ -92,14 +92,14 @@ func TestACompanyBeginsAnew(t *testing.T) {
 			h.Ready(n)
 		}
 		h.WaitDirectory("three owners", func(d *message.Directory) bool {
-			return calm(d, nobody) && len(d.Companies[1].Owners) == 3 && d.Companies[1].Generation == 1
+			return placementStable(d, noneDead) && len(d.Companies[1].Owners) == 3 && d.Companies[1].Generation == 1
 		})
 		expectText(ctx, h, a, "again")
 		for time.Now().Before(deadline.Add(30*time.Second)) && !onlyNewGeneration(h) {
 			time.Sleep(20 * time.Millisecond)
 		}
 		if !onlyNewGeneration(h) {
-			t.Error("somebody still has a replica of the earlier generation")
+			t.Error("a node still has a replica of the old generation")
 		}
 		if seeds, _ := filepath.Glob(filepath.Join(filepath.Dir(h.Dir(0)), "*", "seed-*")); len(seeds) > 0 {
 			t.Errorf("left over: %v", seeds)
@@ -129,23 +129,23 @@ func onlyNewGeneration(h *testcluster.Cluster) bool {
 }
 
 // A founder that has lost its seed does not begin with nothing.
-func TestNoSeedNoCompany(t *testing.T) {
+func TestFounderNeedsSeed(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
 		n := h.Nodes[0]
-		n.SeatMu().Lock()
-		defer n.SeatMu().Unlock()
-		if n.CanBegin(1, 9) {
-			t.Error("there is another replica of the company")
+		n.AssignMu().Lock()
+		defer n.AssignMu().Unlock()
+		if n.CheckSeed(1, 9) {
+			t.Error("another replica of the company was accepted as a seed")
 		}
-		if n.CanBegin(message.MaxCompany, 9) {
-			t.Error("there is no seed")
+		if n.CheckSeed(message.MaxCompany, 9) {
+			t.Error("a missing seed was accepted")
 		}
 		if err := os.WriteFile(filepath.Join(n.Config().Dir, "seed-64-9"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if !n.CanBegin(message.MaxCompany, 9) {
-			t.Error("there is a seed")
+		if !n.CheckSeed(message.MaxCompany, 9) {
+			t.Error("an existing seed was not found")
 		}
 	})
 }

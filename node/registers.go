@@ -28,7 +28,7 @@ func (n *Node) askOnce(ctx context.Context, to message.NodeID, m *message.Messag
 	}
 	m.Target, m.Final = to, to
 	done := make(chan outcome, 1)
-	cancel := host{n}.start(to, m, func(m *message.Message, err error) { done <- outcome{m, err} })
+	cancel := host{n}.send(to, m, func(m *message.Message, err error) { done <- outcome{m, err} })
 	defer cancel()
 	select {
 	case o := <-done:
@@ -47,8 +47,8 @@ func (n *Node) openRegisters() (err error) {
 	n.keeper, err = quorum.Open(quorum.Config{
 		Self:    message.Member{Node: n.cfg.ID, Incarnation: n.cfg.Incarnation},
 		Cluster: n.cfg.Settings.Cluster, Dir: filepath.Join(n.cfg.Dir, "registers"), Known: n.identity.Registers,
-		Registers: n.directory.Load().Registers, Ask: askFunc(n.askOnce), Refresh: n.askDirectoryNow, Log: n.cfg.Log, Disk: &n.disk, Synced: n.stats.RegisterSync.Add,
-		Together: n.transport.Together, Gap: n.gap, Signing: signing,
+		Registers: n.directory.Load().Registers, Ask: askFunc(n.askOnce), Refresh: n.refreshDirectoryContext, Log: n.cfg.Log, Disk: &n.disk, Synced: n.stats.RegisterSync.Add,
+		Together: n.transport.Together, Gap: n.stalls, Signing: signing,
 	})
 	if err != nil {
 		return err
@@ -70,21 +70,23 @@ func (n *Node) openRegisters() (err error) {
 	return nil
 }
 
-func registers(n *Node, m *message.Message, reply func(*message.Message)) { n.keeper.Handle(m, reply) }
+func answerRegister(n *Node, m *message.Message, reply func(*message.Message)) {
+	n.keeper.Handle(m, reply)
+}
 
-// moveAgain is how long after a failure registers are moved again.
-const moveAgain = 300 * time.Millisecond
+// registerMoveRetryDelay is how long after a failure registers are moved again.
+const registerMoveRetryDelay = 300 * time.Millisecond
 
 // moveRegisters does what a change of the registers' members needs, if this node leads the directory and
 // nobody is at it here.
 func (n *Node) moveRegisters() {
-	r := n.host.Replica(0)
+	r := n.owners.Replica(0)
 	config := n.directory.Load().Registers
-	if r == nil || !r.Leads() || len(config.Next) == 0 || !n.moving.CompareAndSwap(false, true) {
+	if r == nil || !r.Leads() || len(config.Next) == 0 || !n.movingRegisters.CompareAndSwap(false, true) {
 		return
 	}
 	started := n.spawn(func() {
-		defer n.moving.Store(false)
+		defer n.movingRegisters.Store(false)
 		ctx, cancel := context.WithTimeout(n.ctx, 10*time.Minute)
 		defer cancel()
 		err := n.keeper.Move(ctx, config)
@@ -94,13 +96,13 @@ func (n *Node) moveRegisters() {
 		if err != nil && n.ctx.Err() == nil {
 			n.cfg.Log.Warn("failed to move registers", "epoch", config.Epoch, "error", err)
 			select {
-			case <-time.After(moveAgain):
+			case <-time.After(registerMoveRetryDelay):
 			case <-n.ctx.Done():
 			}
 		}
 	})
 	if !started {
-		n.moving.Store(false)
+		n.movingRegisters.Store(false)
 	}
 }
 

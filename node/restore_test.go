@@ -83,11 +83,11 @@ func TestRestore(t *testing.T) {
 			t.Errorf("%+v %v", x, err)
 		}
 		if next := testcluster.Must[message.Allocation](t)(heap.Malloc(ctx, 100)); next.Address == young.Address || next.Address == old.Address {
-			t.Errorf("%s is given out twice", next.Address)
+			t.Errorf("%s was allocated twice", next.Address)
 		}
 
 		// What it began with is in the log's own snapshot before long, also with those who don't lead, and all start again with it.
-		h.Wait("nothing to be in a seed only", func() bool {
+		h.Wait("all seeds to be covered by Raft snapshots", func() bool {
 			for _, n := range h.Nodes {
 				if !n.SeedsSettled() {
 					return false

@@ -61,8 +61,8 @@ func (n *Node) forbidden(from transport.Role, m *message.Message) string {
 		n.cfg.ID, m.Op, s, from)
 }
 
-// take is Handle for what came over the network.
-func (n *Node) take(from transport.Role, m *message.Message, reply func(*message.Message)) {
+// handleRemote is Handle for what came over the network.
+func (n *Node) handleRemote(from transport.Role, m *message.Message, reply func(*message.Message)) {
 	if m.Op.Valid() && m.Op.Spec().From != message.FromNobody { // Handle refuses the others as unsupported
 		if why := n.forbidden(from, m); why != "" {
 			n.stats.Refused.Add(1)

@@ -12,7 +12,7 @@ import (
 )
 
 // What changes the directory behind users' backs is refused from a client, also through another node.
-func TestClientsCannotPlan(t *testing.T) {
+func TestClientsCannotChangePlacement(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3, testcluster.ReplaceAfter(time.Minute))
 		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)

@@ -34,7 +34,7 @@ func TestEveryOperationIsServed(t *testing.T) {
 		default:
 			for _, from := range []transport.Role{transport.RoleClient, transport.RoleNode} {
 				var got message.Code
-				n.take(from, message.New(op), func(a *message.Message) { got = a.Status })
+				n.handleRemote(from, message.New(op), func(a *message.Message) { got = a.Status })
 				if got != message.Unsupported {
 					t.Errorf("%s is not a request, but %s got %s", op, from, got)
 				}

@@ -23,7 +23,7 @@ func (n *Node) openServices() (err error) {
 	if n.receipts, err = receipts.Open(host{n}, n.cfg.Settings.Cluster, n.fail); err != nil {
 		return err
 	}
-	n.gap = stall.New((&boottime.Clock{Source: n.cfg.Uptime}).Now) // after the last slow step, which would count as a stall
+	n.stalls = stall.New((&boottime.Clock{Source: n.cfg.Uptime}).Now) // after the last slow step, which would count as a stall
 
 	n.openLeasing()
 	n.documents, n.snapshots = n.newDocuments(), n.newSnapshots()
@@ -31,11 +31,11 @@ func (n *Node) openServices() (err error) {
 	n.names = naming.New(host{n}, n.freshDirectory)
 	n.jobs = job.New(job.Config{Log: n.cfg.Log})
 	jobs := dispatch.New(host{n}, dispatch.Config{
-		Runner: n.jobs, Near: func() *client.Heap { return n.near }, Loads: n.loads, Suspected: n.doubt,
+		Runner: n.jobs, Near: func() *client.Heap { return n.nearHeap }, Loads: n.loads, Suspected: n.suspectOrDead,
 		RegisterNodes: n.registerNodes, AskOnce: n.askOnce, Uptime: n.cfg.Uptime,
 	})
-	n.statusWatch = statuswatch.New(host{n}, statuswatch.Config{Stats: n.stats, Status: n.Status, ReportVotes: func(on bool) { n.host.LookAtVotes(on) }})
-	orders, faults, err := n.newControlPlane()
+	n.statusWatch = statuswatch.New(host{n}, statuswatch.Config{Stats: n.stats, Status: n.Status, ReportVotes: func(on bool) { n.owners.LookAtVotes(on) }})
+	commands, faults, err := n.newControlPlane()
 	if err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func (n *Node) openServices() (err error) {
 		pagers.New(host{n}),
 		n.statusWatch.Service(),
 		n.newDiscovery().Service(),
-		orders,
+		commands,
 		faults,
 		n.coreService(),
 	)

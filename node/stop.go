@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	resignTime   = 3 * time.Second // for transferring all leaderships
-	requestsTime = 5 * time.Second // for the requests in progress
-	hopelessTime = time.Second     // without a leader, after which those requests are not expected to finish
-	answerTime   = time.Second     // for another node to report its status, or to take over one company
-	drainPoll    = 10 * time.Millisecond
+	resignTimeout          = 3 * time.Second // for transferring all leaderships
+	drainRequestsTimeout   = 5 * time.Second // for the requests in progress
+	drainLeaderlessTimeout = time.Second     // without a leader, after which those requests are not expected to finish
+	peerTimeout            = time.Second     // for another node to report its status, or to take over one company
+	drainPoll              = 10 * time.Millisecond
 )
 
 // Drain prepares a planned stop; the caller calls Close afterward. The node reports that it is not ready, releases its
@@ -31,7 +31,7 @@ func (n *Node) Drain(ctx context.Context) error {
 	var leases sync.WaitGroup
 	defer leases.Wait()
 	leases.Go(func() { // first, because the other nodes may be about to stop too
-		ctx, cancel := context.WithTimeout(ctx, releaseTime)
+		ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
 		defer cancel()
 		n.holder.ReleaseAll(ctx)
 	})
@@ -44,14 +44,14 @@ func (n *Node) Drain(ctx context.Context) error {
 
 // resign transfers the leadership of every company that this node leads and that has other owners.
 func (n *Node) resign(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, resignTime)
+	ctx, cancel := context.WithTimeout(ctx, resignTimeout)
 	defer cancel()
 	for {
 		d := n.directory.Load()
 		var led []*owner.Replica
 		var ids []message.CompanyID
 		var others []message.NodeID
-		for _, r := range n.host.Replicas() {
+		for _, r := range n.owners.Replicas() {
 			if owners := n.otherVoters(d.Company(r.ID)); r.Leads() && len(owners) > 0 {
 				led, ids = append(led, r), append(ids, r.ID)
 				for _, o := range owners {
@@ -75,7 +75,7 @@ func (n *Node) resign(ctx context.Context) error {
 			if found {
 				peers[to.Node].leads++
 				transfers.Go(func() {
-					ctx, cancel := context.WithTimeout(ctx, answerTime)
+					ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 					defer cancel()
 					_ = r.HandOver(ctx, to, n.documents.Hold) // the next round tries again
 				})
@@ -111,17 +111,17 @@ func (n *Node) candidates(ctx context.Context, d *message.Directory, nodes []mes
 	var mu sync.Mutex
 	var asked sync.WaitGroup
 	all := map[message.NodeID]*candidate{}
-	master, mastered := d.MasterNow()
+	master, hasMaster := d.MasterNow()
 	for _, id := range nodes {
 		asked.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, answerTime)
+			ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 			defer cancel()
-			c := &candidate{master: mastered && id == master}
+			c := &candidate{master: hasMaster && id == master}
 			a, err := n.askOnce(ctx, id, message.New(message.STATUS))
 			if err == nil && a.Status == message.Done {
 				err = json.Unmarshal(a.Data, &c.NodeStatus)
 			}
-			if slow := errors.Is(err, context.DeadlineExceeded) && !n.down(id); err != nil && !slow || c.Stopping {
+			if slow := errors.Is(err, context.DeadlineExceeded) && !n.dead(id); err != nil && !slow || c.Stopping {
 				return
 			}
 			for _, r := range c.Replicas {
@@ -169,14 +169,14 @@ func lastIf(b bool) int {
 
 // finishRequests waits for HTTP requests, queries and jobs. Clients resend all other requests to another node.
 func (n *Node) finishRequests(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, requestsTime)
+	ctx, cancel := context.WithTimeout(ctx, drainRequestsTimeout)
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	defer cancel()
 	watcher.Go(func() {
 		defer cancel()
-		for served := time.Now(); ctx.Err() == nil && time.Since(served) < hopelessTime; wait.Sleep(ctx, drainPoll) {
-			if n.missing() == nil {
+		for served := time.Now(); ctx.Err() == nil && time.Since(served) < drainLeaderlessTimeout; wait.Sleep(ctx, drainPoll) {
+			if n.checkLeaders() == nil {
 				served = time.Now()
 			}
 		}
@@ -184,7 +184,7 @@ func (n *Node) finishRequests(ctx context.Context) error {
 	if n.web != nil && n.web.Drain(ctx) != nil {
 		return errors.New("some HTTP requests did not finish in time")
 	}
-	for len(n.queries) > 0 || n.openJobs.Load() > 0 || n.jobs.Running() > 0 {
+	for len(n.querySlots) > 0 || n.openJobs.Load() > 0 || n.jobs.Running() > 0 {
 		if wait.Sleep(ctx, drainPoll); ctx.Err() != nil {
 			return errors.New("some jobs or queries did not finish in time")
 		}

@@ -15,17 +15,17 @@ import (
 )
 
 const (
-	watchEvery   = 500 * time.Millisecond
-	watchBusy    = 50 * time.Millisecond // while a change of membership is under way
-	tidyEvery    = 6                     // ticks
-	lookEvery    = 6                     // ticks after which a company that does not change is looked at
-	directoryTTL = 4                     // ticks after which the directory is asked for again
-	settleAfter  = 2 * time.Second       // how long a transaction may stand unfinished before its owner asks
-	settleTime   = time.Second           // for all of a company at one tick: others wait behind them
+	reconcileInterval     = 500 * time.Millisecond
+	busyInterval          = 50 * time.Millisecond // while a change of membership is under way
+	idleGCTicks           = 6                     // ticks
+	membershipAuditTicks  = 6                     // ticks after which a company that does not change is looked at
+	directoryRefreshTicks = 4                     // ticks after which the directory is asked for again
+	resolveAfter          = 2 * time.Second       // how long a transaction may stand unfinished before its owner asks
+	resolveTimeout        = time.Second           // for all of a company at one tick: others wait behind them
 )
 
-// announce tells the directory that the node has started, and ends the node when its files are too old.
-func (n *Node) announce() {
+// announceStart tells the directory that the node has started, and ends the node when its files are too old.
+func (n *Node) announceStart() {
 	me := n.self()
 	me.Signs = n.receipts.Key().Public()
 	if err := n.checkRecord(); err != nil {
@@ -38,7 +38,7 @@ func (n *Node) announce() {
 		cancel()
 		switch message.CodeOf(err) {
 		case message.Done:
-			n.seeStart()
+			n.refreshUntilStartRecorded()
 			close(n.announced)
 			_ = n.heap.ListKey(n.ctx) // or its first write of a signed register does, which then needs the directory's leader
 			return
@@ -46,7 +46,7 @@ func (n *Node) announce() {
 			n.fail(err)
 			return
 		case message.NoSuchNode:
-			n.askDirectory() // which may say that it has left
+			n.refreshDirectory() // which may say that it has left
 		}
 		select {
 		case <-time.After(200 * time.Millisecond):
@@ -69,87 +69,87 @@ func (n *Node) checkRecord() error {
 	return nil
 }
 
-// seeStart has this node see a directory that knows of its start: until then it does not act for its companies.
-func (n *Node) seeStart() {
-	for !n.admitted() && n.ctx.Err() == nil {
-		n.askDirectory()
-		ctx, cancel := context.WithTimeout(n.ctx, watchBusy)
-		n.awaitSight(ctx)
+// refreshUntilStartRecorded has this node see a directory that knows of its start: until then it does not act for its companies.
+func (n *Node) refreshUntilStartRecorded() {
+	for !n.startRecorded() && n.ctx.Err() == nil {
+		n.refreshDirectory()
+		ctx, cancel := context.WithTimeout(n.ctx, busyInterval)
+		n.awaitStartRecorded(ctx)
 		cancel()
 	}
 }
 
-// watch does what no request asks for: it keeps the directory fresh, takes the seats that the directory
+// reconcileLoop does what no request asks for: it keeps the directory fresh, takes the seats that the directory
 // gives this node, and for the companies led here mends membership and ends transactions whose
 // coordinator went silent.
-func (n *Node) watch() {
-	timer := time.NewTimer(watchEvery)
+func (n *Node) reconcileLoop() {
+	timer := time.NewTimer(reconcileInterval)
 	defer timer.Stop()
 	pending := map[message.CompanyID]map[company.PendingKey]time.Time{}
-	stranded := map[message.CompanyID]map[session]time.Time{}
-	tidy, recorder := newTidy(), events.NewRecorder(n.cfg.Log)
-	n.stayWithin()
+	orphaned := map[message.CompanyID]map[nodeSession]time.Time{}
+	idleGC, recorder := newIdleCollector(), events.NewRecorder(n.cfg.Log)
+	n.adjustMemory()
 	for tick := 1; ; tick++ {
 		select {
 		case <-n.ctx.Done():
 			return
 		case <-timer.C:
-		case <-n.news:
+		case <-n.wake:
 		}
-		n.readDirectory()
-		if n.outOfDate() && (tick%directoryTTL == 1 || n.unsettled()) {
-			n.askDirectory()
+		n.loadLocalDirectory()
+		if n.directoryMayBeStale() && (tick%directoryRefreshTicks == 1 || n.changeInProgress()) {
+			n.refreshDirectory()
 		}
 		recorder.Observe(n.eventView())
-		n.stayWithin()
-		if tick%tidyEvery == 0 && n.cfg.Collect != nil { // otherwise the process is not the node's own
-			tidy.look()
+		n.adjustMemory()
+		if tick%idleGCTicks == 0 && n.cfg.Collect != nil { // otherwise the process is not the node's own
+			idleGC.collectIfIdle()
 		}
-		n.takeSeats()
+		n.reconcileAssignments()
 		n.moveRegisters()
-		n.planNext()
-		n.evenLeaders()
-		n.takeLead()
+		n.planPlacement()
+		n.balanceLeaders()
+		n.claimLeadership()
 		n.services.Tick()
-		if timer.Reset(coalesce.Until(watchEvery)); n.unsettled() {
-			timer.Reset(watchBusy)
+		if timer.Reset(coalesce.Until(reconcileInterval)); n.changeInProgress() {
+			timer.Reset(busyInterval)
 		}
-		for _, r := range n.host.Replicas() {
-			sealed := n.sealed(r)
-			if n.current(r) {
-				n.cry(r) // also where another one leads: this one may have to soon, when that is dead
+		for _, r := range n.owners.Replicas() {
+			sealed := n.ensureSealed(r)
+			if n.inCurrentGeneration(r) {
+				n.announceGeneration(r) // also where another one leads: this one may have to soon, when that is dead
 			}
 			if !r.Leads() {
 				delete(pending, r.ID)
-				delete(stranded, r.ID)
-				delete(n.prefer, r.ID)
+				delete(orphaned, r.ID)
+				delete(n.preferredPending, r.ID)
 				continue
 			}
-			if !n.current(r) {
+			if !n.inCurrentGeneration(r) {
 				continue
 			}
 			n.lessor.EndAbandonedHold(r)
 			if sealed {
-				n.mend(r, tick%lookEvery == 0)
+				n.reconcileMembership(r, tick%membershipAuditTicks == 0)
 			}
-			n.prefers(r)
-			n.size(r)
+			n.transferToPreferred(r)
+			n.reconcileCapacity(r)
 			if r.ID != 0 {
-				pending[r.ID] = n.settle(r, pending[r.ID])
-				stranded[r.ID] = n.settleStranded(r, stranded[r.ID])
+				pending[r.ID] = n.resolveTransactions(r, pending[r.ID])
+				orphaned[r.ID] = n.settleOrphanedRuns(r, orphaned[r.ID])
 				n.names.Sweep(r)
 			}
 		}
 	}
 }
 
-// hurry has watch look around now.
-func (n *Node) hurry() {
-	wait.Signal(n.news)
+// wakeReconciler has watch look around now.
+func (n *Node) wakeReconciler() {
+	wait.Signal(n.wake)
 }
 
-// unsettled says whether the directory shows a change under way.
-func (n *Node) unsettled() bool {
+// changeInProgress says whether the directory shows a change under way.
+func (n *Node) changeInProgress() bool {
 	for _, c := range n.directory.Load().Companies {
 		if c.Changing() {
 			return true
@@ -158,49 +158,49 @@ func (n *Node) unsettled() bool {
 	if len(n.directory.Load().Registers.Next) > 0 {
 		return true
 	}
-	return n.cfg.Join && !n.late() && len(n.host.Replicas()) == 0
+	return n.cfg.Join && !n.addedLater() && len(n.owners.Replicas()) == 0
 }
 
-func (n *Node) askDirectory() {
+func (n *Node) refreshDirectory() {
 	ctx, cancel := context.WithTimeout(n.ctx, time.Second)
 	defer cancel()
-	n.askDirectoryNow(ctx)
+	n.refreshDirectoryContext(ctx)
 }
 
-func (n *Node) askDirectoryNow(ctx context.Context) {
+func (n *Node) refreshDirectoryContext(ctx context.Context) {
 	if d, err := n.heap.Directory(ctx); err == nil {
-		n.learn(d)
+		n.adoptDirectory(d)
 	}
 }
 
 // freshDirectory fetches the current directory. If that fails, it returns the cached one with the error.
 func (n *Node) freshDirectory(ctx context.Context) (*message.Directory, error) {
-	if r := n.host.Replica(0); r != nil && r.Leads() && r.CatchUp(ctx) == nil { // saves encoding and decoding the directory
-		n.readDirectory()
+	if r := n.owners.Replica(0); r != nil && r.Leads() && r.CatchUp(ctx) == nil { // saves encoding and decoding the directory
+		n.loadLocalDirectory()
 		return n.directory.Load(), nil
 	}
 	d, err := n.heap.Decided(ctx)
 	if err == nil {
-		n.learn(d)
+		n.adoptDirectory(d)
 	}
 	return n.directory.Load(), err
 }
 
-// mend takes the next step towards the owners that the directory wants for a company led here. Also where no change is
+// reconcileMembership takes the next step towards the owners that the directory wants for a company led here. Also where no change is
 // under way Raft may count one that the directory does not list, or whose disk is lost: look has it look for those.
-func (n *Node) mend(r *owner.Replica, look bool) {
+func (n *Node) reconcileMembership(r *owner.Replica, audit bool) {
 	d := n.directory.Load()
 	c := d.Company(r.ID)
-	if c == nil || !c.Changing() && !look || n.unsure(c) {
+	if c == nil || !c.Changing() && !audit || n.hasSuspectOwner(c) {
 		return
 	}
-	if members, known := r.KnownMembers(d); known && !c.Changing() && ring.NextStep(c, members, r.Replica, func(uint64) bool { return false }, n.down).Kind == ring.Settled {
+	if members, known := r.KnownMembers(d); known && !c.Changing() && ring.NextStep(c, members, r.Replica, func(uint64) bool { return false }, n.dead).Kind == ring.Settled {
 		return // to ask would wake the company
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, 3*time.Second)
 	defer cancel()
 	for ctx.Err() == nil {
-		members, order, err := r.Members(ctx, d)
+		members, configChangeID, err := r.Members(ctx, d)
 		if err != nil {
 			return
 		}
@@ -212,30 +212,30 @@ func (n *Node) mend(r *owner.Replica, look bool) {
 				}
 			}
 			return false
-		}, n.down)
+		}, n.dead)
 		switch step.Kind {
 		case ring.Settled, ring.Wait:
 			return
 		case ring.Record, ring.Forget:
-			n.record(ctx, r, step, members)
+			n.recordMembership(ctx, r, step, members)
 			return
 		}
-		if step.Kind == ring.Join && !r.Shorten() || step.Kind == ring.Handover && !n.mayLead(ctx, r.ID, step, applied, order) {
+		if step.Kind == ring.Join && !r.Shorten() || step.Kind == ring.Handover && !n.canTransferTo(ctx, r.ID, step, applied, configChangeID) {
 			return // at one of the next ticks
 		}
 		if step.Kind == ring.Handover { // the next leader goes on
-			n.handOver(r, message.Owner{Node: step.Node, Replica: step.Replica})
+			n.transferLeadership(r, message.Owner{Node: step.Node, Replica: step.Replica})
 			return
 		}
-		if err := r.Take(ctx, step, d.Node(step.Node).Incarnation, order); err != nil {
+		if err := r.Take(ctx, step, d.Node(step.Node).Incarnation, configChangeID); err != nil {
 			n.cfg.Log.Warn("failed to reconcile a company's membership", "company", r.ID, "step", step, "error", err)
 			return
 		}
 	}
 }
 
-// settle ends the transactions of a company that have stood unfinished since before settleAfter.
-func (n *Node) settle(r *owner.Replica, seen map[company.PendingKey]time.Time) map[company.PendingKey]time.Time {
+// resolveTransactions ends the transactions of a company that have stood unfinished since before settleAfter.
+func (n *Node) resolveTransactions(r *owner.Replica, seen map[company.PendingKey]time.Time) map[company.PendingKey]time.Time {
 	var all []company.Pending
 	r.View(func(m owner.Machine) {
 		if h, ok := m.(*owner.Heap); ok {
@@ -247,7 +247,7 @@ func (n *Node) settle(r *owner.Replica, seen map[company.PendingKey]time.Time) m
 	}
 	now := n.now()
 	next := map[company.PendingKey]time.Time{}
-	ctx, cancel := context.WithTimeout(n.ctx, settleTime)
+	ctx, cancel := context.WithTimeout(n.ctx, resolveTimeout)
 	defer cancel()
 	for _, p := range all {
 		first, ok := seen[p.Key()]
@@ -255,7 +255,7 @@ func (n *Node) settle(r *owner.Replica, seen map[company.PendingKey]time.Time) m
 			first = now
 		}
 		next[p.Key()] = first
-		if now.Sub(first) < settleAfter || ctx.Err() != nil {
+		if now.Sub(first) < resolveAfter || ctx.Err() != nil {
 			continue
 		}
 		var err error

@@ -6,8 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// mostRunning bounds the table of running requests. Beyond it, each copy of a request is executed.
-const mostRunning = 4096
+// maxInflight bounds the table of running requests. Beyond it, each copy of a request is executed.
+const maxInflight = 4096
 
 // inflight holds the repeatable requests that this node has not answered yet. A client resends such a request until it
 // gets a reply, and copies of a slow one must not each take a query slot or read the disk again.
@@ -31,7 +31,7 @@ func (r *inflight) handle(m *message.Message, reply func(*message.Message), do f
 	id := requestID{m.Client, m.Seq, m.Op}
 	r.mu.Lock()
 	_, isCopy := r.copies[id]
-	full := len(r.copies) >= mostRunning
+	full := len(r.copies) >= maxInflight
 	switch {
 	case isCopy:
 		r.copies[id] = reply

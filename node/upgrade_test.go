@@ -58,7 +58,7 @@ func admitReleased(h *testcluster.Cluster) *message.Message {
 func startReleased(h *testcluster.Cluster, id uint64, signs string) *released {
 	l := h.Listen()
 	r := &released{h: h, me: message.Node{ID: message.NodeID(id), Address: l.Addr().String(), Signs: signs}}
-	r.Transport = newTransport(h, transport.Config{Self: r.me.ID, Cluster: node.ClusterNumber(h.Settings.Cluster), Listener: l,
+	r.Transport = newTransport(h, transport.Config{Self: r.me.ID, Cluster: node.ParseClusterID(h.Settings.Cluster), Listener: l,
 		Handle: func(_ context.Context, _ transport.Peer, m *message.Message, reply func(*message.Message)) {
 			reply(m.Answer(message.InvalidArgument, "unknown operation"))
 		}})

@@ -15,7 +15,7 @@ import (
 )
 
 // A leader has led until it was heard of last: what followers hear of an election comes when it is over.
-func TestDeadLeaderLedUntilItsLastSign(t *testing.T) {
+func TestDeadLeaderTenureEndsAtLastContact(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -37,7 +37,7 @@ func TestDeadLeaderLedUntilItsLastSign(t *testing.T) {
 		tr.SetPeers(map[message.NodeID]transport.Peer{1 - id: {Address: listener.Addr().String()}})
 	}
 	n := &Node{cfg: Config{Log: slog.New(slog.DiscardHandler), ID: 1}, transport: here, election: election.New(), statusWatch: statuswatch.New(nil, statuswatch.Config{})}
-	n.led(1, 2, 0)
+	n.onLeaderChange(1, 2, 0)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if _, err := leader.Call(ctx, 1, message.New(message.TEST), nil); err != nil {
@@ -47,9 +47,9 @@ func TestDeadLeaderLedUntilItsLastSign(t *testing.T) {
 	for time.Since(heard) < 5*time.Millisecond {
 		runtime.Gosched()
 	}
-	n.led(1, 3, 2)
+	n.onLeaderChange(1, 3, 2)
 	all := n.election.History()
 	if len(all) != 2 || all[0].ToMS > heard.UnixMilli()+1 || all[1].GapMS < 3 {
-		t.Errorf("the leader was heard of last at %d: %+v", heard.UnixMilli(), all)
+		t.Errorf("the last contact with the leader was at %d: %+v", heard.UnixMilli(), all)
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"dmalloc/node"
 )
 
-// calm says that nothing changes, and nothing is to be changed.
-func calm(d *message.Directory, dead func(message.NodeID) bool) bool {
+// placementStable says that nothing changes, and nothing is to be changed.
+func placementStable(d *message.Directory, dead func(message.NodeID) bool) bool {
 	for i := range d.Companies {
 		if d.Companies[i].Changing() {
 			return false
@@ -27,7 +27,7 @@ func calm(d *message.Directory, dead func(message.NodeID) bool) bool {
 	return len(d.Registers.Next) == 0 && ring.Next(d, dead).Op == message.NONE
 }
 
-func owns(d *message.Directory, id message.NodeID) (n int) {
+func countAssignments(d *message.Directory, id message.NodeID) (n int) {
 	for _, c := range d.Companies {
 		for _, o := range c.Owners {
 			if o.Node == id {
@@ -78,7 +78,7 @@ func startLoad(h *testcluster.Cluster, heap *client.Heap) *load {
 				ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 				old, err := heap.FetchAdd(ctx, l.cells[i], 1)
 				if err == nil && old != l.counts[i] {
-					err = fmt.Errorf("cell %d holds %d, and was counted up %d times", i, old, l.counts[i])
+					err = fmt.Errorf("cell %d holds %d after %d increments", i, old, l.counts[i])
 				}
 				l.counts[i]++
 				if err == nil && w == 0 {
@@ -122,17 +122,17 @@ func (l *load) check(t *testing.T) {
 	}
 }
 
-func nobody(message.NodeID) bool { return false }
+func noneDead(message.NodeID) bool { return false }
 
 // A sixth node comes while clients work, gets its share, and leaves again; nobody sees an error.
-func TestANodeComesAndGoes(t *testing.T) {
+func TestNodeJoinsAndLeaves(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 5)
 		l := startLoad(h, h.Heap())
 		begin := time.Now()
 		n := h.Join(7)
 		before := n.Status().Address
-		d := h.WaitDirectory("balance", func(d *message.Directory) bool { return len(d.Companies) == 7 && calm(d, nobody) })
+		d := h.WaitDirectory("balance", func(d *message.Directory) bool { return len(d.Companies) == 7 && placementStable(d, noneDead) })
 		t.Logf("balanced after %v", time.Since(begin))
 		for id := range message.NodeID(6) {
 			held := 0
@@ -153,8 +153,8 @@ func TestANodeComesAndGoes(t *testing.T) {
 		waitServing(h, 6, d)
 		h.Stop(5) // it is one that may start again, elsewhere
 		h.Ready(h.Start(5))
-		if now := h.Nodes[5].Status().Address; now == before || h.WaitDirectory("its new place", func(d *message.Directory) bool { return d.Nodes[5].Address == now }) == nil {
-			t.Fatal("node 5 is where it was")
+		if now := h.Nodes[5].Status().Address; now == before || h.WaitDirectory("the new address of node 5", func(d *message.Directory) bool { return d.Nodes[5].Address == now }) == nil {
+			t.Fatal("the address of node 5 did not change")
 		}
 		waitServing(h, 6, d)
 		begin = time.Now()
@@ -162,7 +162,7 @@ func TestANodeComesAndGoes(t *testing.T) {
 		if err := h.Heap().Dismiss(ctx, 1); err != nil {
 			t.Fatal(err)
 		}
-		d = h.WaitDirectory("leaving", func(d *message.Directory) bool { return d.Nodes[1].Gone && calm(d, nobody) })
+		d = h.WaitDirectory("leaving", func(d *message.Directory) bool { return d.Nodes[1].Gone && placementStable(d, noneDead) })
 		t.Logf("gone after %v", time.Since(begin))
 		select {
 		case <-h.Nodes[1].Left():
@@ -189,7 +189,7 @@ func TestANodeComesAndGoes(t *testing.T) {
 			h.Ready(n)
 		}
 		t.Logf("all ready after %v", time.Since(begin))
-		h.WaitDirectory("the directory of before", func(now *message.Directory) bool { return now.Nodes[1].Gone && calm(now, nobody) })
+		h.WaitDirectory("the directory from before the restart", func(now *message.Directory) bool { return now.Nodes[1].Gone && placementStable(now, noneDead) })
 		waitServing(h, 6, d)
 		l.heap = h.Heap()
 		l.check(t)
@@ -219,14 +219,14 @@ func waitReplicas(h *testcluster.Cluster, id message.NodeID, want int) {
 	deadline := time.Now().Add(20 * time.Second)
 	for {
 		n := h.Nodes[id]
-		n.SeatMu().Lock()
+		n.AssignMu().Lock()
 		kept := len(n.Identity().Replicas)
-		n.SeatMu().Unlock()
+		n.AssignMu().Unlock()
 		if len(n.Owners().Replicas()) == want && kept == want && len(n.Owners().Kept()) == want {
 			return
 		}
 		if time.Now().After(deadline) {
-			h.T.Fatalf("node %s runs %d replicas, knows %d, and keeps %v; want %d", id, len(n.Owners().Replicas()), kept, n.Owners().Kept(), want)
+			h.T.Fatalf("node %s runs %d replicas, has records of %d, and logs of %v; want %d", id, len(n.Owners().Replicas()), kept, n.Owners().Kept(), want)
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
@@ -252,16 +252,16 @@ func verifyReplicas(h *testcluster.Cluster, d *message.Directory) {
 
 // The directory lies on all four nodes, and there is no fifth for the one that stays dead: it is given up, for of three
 // two will do. Until then, and no longer, the others say that something is missing; so they do when it is back.
-func TestTheDirectoryGivesUpADeadOwner(t *testing.T) {
+func TestDirectoryDropsDeadOwner(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 4, testcluster.ReplaceAfter(time.Second))
 		n := h.Nodes[0]
-		if thin := n.Thin(); len(thin) > 0 {
-			t.Errorf("all are there, and missing are %v", thin)
+		if thin := n.UnderReplicated(); len(thin) > 0 {
+			t.Errorf("all nodes are up, but these companies are under-replicated: %v", thin)
 		}
 		h.Stop(2)
 		d := h.WaitDirectory("replacement", func(d *message.Directory) bool {
-			return owns(d, 2) == 0 && calm(d, func(n message.NodeID) bool { return n == 2 })
+			return countAssignments(d, 2) == 0 && placementStable(d, func(n message.NodeID) bool { return n == 2 })
 		})
 		if all := d.Companies[0].OwnerNodes(); len(all) != 3 {
 			t.Errorf("the directory is on %v", all)
@@ -271,17 +271,19 @@ func TestTheDirectoryGivesUpADeadOwner(t *testing.T) {
 		if _, err := n.Heap().Malloc(t.Context(), 64); err != nil {
 			t.Error(err)
 		}
-		h.Wait("news of a missing owner", func() bool { return missingOwners(h, n, 0) > 0 })
+		h.Wait("a report of a missing owner", func() bool { return missingOwners(h, n, 0) > 0 })
 		for _, id := range []message.NodeID{2, 3} {
 			h.Ready(h.Start(id))
 		}
-		h.WaitDirectory("an owner on each node", func(d *message.Directory) bool { return len(d.Companies[0].Owners) == 4 && calm(d, nobody) })
-		h.Wait("news that none is missing", func() bool { return missingOwners(h, n, 0) == 0 })
+		h.WaitDirectory("an owner on each node", func(d *message.Directory) bool {
+			return len(d.Companies[0].Owners) == 4 && placementStable(d, noneDead)
+		})
+		h.Wait("a report that no owner is missing", func() bool { return missingOwners(h, n, 0) == 0 })
 	})
 }
 
 // When owners have come and gone leadership is spread, also that of companies that nothing has happened to.
-func TestLeadershipIsSpreadAfterAChange(t *testing.T) {
+func TestLeadershipIsBalancedAfterReplacement(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 4, testcluster.ReplaceAfter(time.Second))
 		n := h.Nodes[0]
@@ -296,7 +298,7 @@ func TestLeadershipIsSpreadAfterAChange(t *testing.T) {
 		}
 		h.Stop(2)
 		d := h.WaitDirectory("replacement", func(d *message.Directory) bool {
-			return owns(d, 2) == 0 && calm(d, func(n message.NodeID) bool { return n == 2 })
+			return countAssignments(d, 2) == 0 && placementStable(d, func(n message.NodeID) bool { return n == 2 })
 		})
 		h.Wait("even leadership", func() bool {
 			all, ok := n.Leadership(ctx, d)
@@ -308,7 +310,7 @@ func TestLeadershipIsSpreadAfterAChange(t *testing.T) {
 
 // missingOwners is how many owners a company lacks, as a node knows.
 func missingOwners(h *testcluster.Cluster, n *node.Node, id message.CompanyID) int {
-	for _, x := range n.Thin() {
+	for _, x := range n.UnderReplicated() {
 		if x.Company == id {
 			return x.Missing
 		}
@@ -317,14 +319,14 @@ func missingOwners(h *testcluster.Cluster, n *node.Node, id message.CompanyID) i
 }
 
 // A node that stays dead is replaced everywhere. When it is back it holds nothing of before, and gets work again.
-func TestADeadNodeIsReplaced(t *testing.T) {
+func TestDeadNodeIsReplaced(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 6, testcluster.ReplaceAfter(time.Second)) // the directory is on 0 to 4, so that there is one for it, too
 		l := startLoad(h, h.Nodes[0].Heap())
 		h.Stop(2)
 		begin := time.Now()
-		is := func(n message.NodeID) bool { return n == 2 }
-		d := h.WaitDirectory("replacement", func(d *message.Directory) bool { return owns(d, 2) == 0 && calm(d, is) })
+		isDead := func(n message.NodeID) bool { return n == 2 }
+		d := h.WaitDirectory("replacement", func(d *message.Directory) bool { return countAssignments(d, 2) == 0 && placementStable(d, isDead) })
 		t.Logf("replaced after %v", time.Since(begin))
 		for _, c := range d.Companies[1:] {
 			if len(c.Owners) != 3 {
@@ -336,13 +338,13 @@ func TestADeadNodeIsReplaced(t *testing.T) {
 		n := h.Start(2)
 		h.Ready(n)
 		t.Logf("back after %v", time.Since(begin))
-		d = h.WaitDirectory("balance", func(d *message.Directory) bool { return owns(d, 2) > 2 && calm(d, nobody) })
+		d = h.WaitDirectory("balance", func(d *message.Directory) bool { return countAssignments(d, 2) > 2 && placementStable(d, noneDead) })
 		t.Logf("balanced after %v", time.Since(begin))
-		want := owns(d, 2) - 1
+		want := countAssignments(d, 2) - 1
 		waitReplicas(h, 2, want)
 		for _, r := range n.Owners().Replicas() {
 			if r.Replica < old.Company(r.ID).Next {
-				t.Errorf("company %s: replica %d is one of before", r.ID, r.Replica)
+				t.Errorf("company %s: replica %d predates the replacement", r.ID, r.Replica)
 			}
 		}
 		h.Stop(2) // and its files are those of a node that may start again

@@ -27,8 +27,8 @@ func heapReplica(h *testcluster.Cluster, id message.NodeID) (*node.Node, *owner.
 	return nil, nil
 }
 
-// without is a directory that does not list a replica, and that a node takes for newer than its own.
-func without(d *message.Directory, id message.CompanyID, replica uint64) *message.Directory {
+// withoutReplica is a directory that does not list a replica, and that a node takes for newer than its own.
+func withoutReplica(d *message.Directory, id message.CompanyID, replica uint64) *message.Directory {
 	d = d.Clone()
 	d.Epoch += 1000
 	c := d.Company(id)
@@ -44,36 +44,36 @@ func without(d *message.Directory, id message.CompanyID, replica uint64) *messag
 }
 
 // Whatever a directory says, a replica that its company counts is not deleted.
-func TestAMemberIsNotDeleted(t *testing.T) {
+func TestRaftMemberIsNotDeleted(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
 		n, r := heapReplica(h, 1)
-		n.SetCachedDirectory(without(n.CachedDirectory(), r.ID, r.Replica))
+		n.SetCachedDirectory(withoutReplica(n.CachedDirectory(), r.ID, r.Replica))
 		for range 3 {
-			n.TakeSeats()
-			for n.AskingForMembership() {
+			n.ReconcileAssignments()
+			for n.CheckingMembership() {
 				time.Sleep(time.Millisecond)
 			}
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
 		if is, err := h.Nodes[0].Heap().Member(ctx, r.ID, r.Replica); err != nil || !is {
-			t.Errorf("a voter is a member: %v, %v", is, err)
+			t.Errorf("Member of a voter = %v, %v; want true", is, err)
 		}
 		if is, err := h.Nodes[0].Heap().Member(ctx, r.ID, 99); err != nil || is {
-			t.Errorf("nobody is a member: %v, %v", is, err)
+			t.Errorf("Member of an unknown replica = %v, %v; want false", is, err)
 		}
-		n.SeatMu().Lock()
-		defer n.SeatMu().Unlock()
-		if k := n.FindSeat(r.ID, r.Replica); k == nil || k.Removed || n.Owners().Replica(r.ID) != r {
-			t.Fatalf("company %s counts replica %d, and its node has %+v", r.ID, r.Replica, k)
+		n.AssignMu().Lock()
+		defer n.AssignMu().Unlock()
+		if k := n.FindRecord(r.ID, r.Replica); k == nil || k.Removed || n.Owners().Replica(r.ID) != r {
+			t.Fatalf("in company %s, replica %d is a member, but its record is %+v", r.ID, r.Replica, k)
 		}
 	})
 }
 
 // A founder that has left its company does not found it again, nor does one that joined join again, whatever directory
 // of before its node finds when it comes back.
-func TestWhatWasDroppedNeverStarts(t *testing.T) {
+func TestDroppedReplicaNeverStarts(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
 		n := h.Nodes[1]
@@ -88,15 +88,15 @@ func TestWhatWasDroppedNeverStarts(t *testing.T) {
 			}
 			d.Companies = append(d.Companies, c)
 		}
-		n.SeatMu().Lock()
+		n.AssignMu().Lock()
 		n.MarkDropped(next, 5)
 		n.MarkDropped(next+1, 3)
-		n.SeatMu().Unlock()
+		n.AssignMu().Unlock()
 		n.SetCachedDirectory(d)
-		n.TakeSeats()
+		n.ReconcileAssignments()
 		for i := range message.CompanyID(2) {
 			if r := n.Owners().Replica(next + i); r != nil {
-				t.Errorf("company %s: replica %d was deleted and starts", next+i, r.Replica)
+				t.Errorf("company %s: replica %d started although it was deleted", next+i, r.Replica)
 			}
 		}
 		d = d.Clone() // later ones do start
@@ -111,7 +111,7 @@ func TestWhatWasDroppedNeverStarts(t *testing.T) {
 }
 
 // A replica that could not be started is tried again, and nothing starts that is not kept.
-func TestAFailedStartIsTriedAgain(t *testing.T) {
+func TestFailedStartIsRetried(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
 		n := h.Nodes[1]
@@ -120,48 +120,48 @@ func TestAFailedStartIsTriedAgain(t *testing.T) {
 		id := message.CompanyID(len(d.Companies))
 		d.Companies = append(d.Companies, message.Company{ID: id, Base: id.Base(), Limit: id.Limit(), Next: 9, Owners: []message.Owner{{Node: 1, Replica: 3, Joining: true}}})
 		block := filepath.Join(n.Config().Dir, node.IdentityFile+".tmp")
-		take := func() (running bool, row *node.Seat) {
-			n.SeatMu().Lock()
+		reconcile := func() (running bool, record *node.ReplicaRecord) {
+			n.AssignMu().Lock()
 			n.ForgetFailedStarts()
-			n.SeatMu().Unlock()
-			n.TakeSeats()
-			n.SeatMu().Lock()
-			defer n.SeatMu().Unlock()
-			if k := n.FindSeat(id, 3); k != nil {
+			n.AssignMu().Unlock()
+			n.ReconcileAssignments()
+			n.AssignMu().Lock()
+			defer n.AssignMu().Unlock()
+			if k := n.FindRecord(id, 3); k != nil {
 				copied := *k
-				row = &copied
+				record = &copied
 			}
-			return n.Owners().Replica(id) != nil, row
+			return n.Owners().Replica(id) != nil, record
 		}
-		n.SeatMu().Lock()
+		n.AssignMu().Lock()
 		if err := os.Mkdir(block, 0o700); err != nil {
 			t.Fatal(err)
 		}
 		n.SetCachedDirectory(d)
-		n.SeatMu().Unlock()
-		if running, row := take(); running || row != nil {
-			t.Fatalf("it cannot be kept, and it starts: %v, %+v", running, row)
+		n.AssignMu().Unlock()
+		if running, record := reconcile(); running || record != nil {
+			t.Fatalf("the replica started although its record could not be saved: %v, %+v", running, record)
 		}
-		n.SeatMu().Lock()
+		n.AssignMu().Lock()
 		if err := os.Remove(block); err != nil {
 			t.Fatal(err)
 		}
-		n.Identity().Replicas = append(n.Identity().Replicas, node.Seat{Company: id, Replica: 3, Joined: true}) // its start failed
-		n.SeatMu().Unlock()
-		if running, row := take(); !running || row == nil || !row.Started {
-			t.Fatalf("it is not tried again: %v, %+v", running, row)
+		n.Identity().Replicas = append(n.Identity().Replicas, node.ReplicaRecord{Company: id, Replica: 3, Joined: true}) // its start failed
+		n.AssignMu().Unlock()
+		if running, record := reconcile(); !running || record == nil || !record.Started {
+			t.Fatalf("the start was not retried: %v, %+v", running, record)
 		}
-		n.SeatMu().Lock()
-		n.FindSeat(id, 3).Started = false // that could not be kept
-		n.SeatMu().Unlock()
-		if _, row := take(); !row.Started {
-			t.Fatalf("that it has a log is not kept: %+v", row)
+		n.AssignMu().Lock()
+		n.FindRecord(id, 3).Started = false // that could not be kept
+		n.AssignMu().Unlock()
+		if _, record := reconcile(); !record.Started {
+			t.Fatalf("the replica is not recorded as started: %+v", record)
 		}
 	})
 }
 
 // A replica that Raft took in too late, when the directory had given it up already, is removed although nothing changes.
-func TestLeftoversAreRemoved(t *testing.T) {
+func TestUnlistedRaftMemberIsRemoved(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 4)
 		n := h.Any()
@@ -169,7 +169,7 @@ func TestLeftoversAreRemoved(t *testing.T) {
 		defer cancel()
 		const id = message.CompanyID(1)
 		for {
-			d := h.WaitDirectory("rest", func(d *message.Directory) bool { return calm(d, nobody) })
+			d := h.WaitDirectory("stable placement", func(d *message.Directory) bool { return placementStable(d, noneDead) })
 			c := d.Company(id)
 			var spare message.NodeID
 			for owners := c.OwnerNodes(); slices.Contains(owners, spare); spare++ {

@@ -10,7 +10,7 @@ import (
 // waitIdle waits until all replicas of some nodes do.
 func waitIdle(h *testcluster.Cluster, nodes ...message.NodeID) {
 	h.T.Helper()
-	h.Wait("rest", func() bool {
+	h.Wait("idle replicas", func() bool {
 		for _, id := range nodes {
 			if host := h.Nodes[id].Owners(); host.Resting() < len(host.Replicas()) {
 				return false
@@ -23,7 +23,7 @@ func waitIdle(h *testcluster.Cluster, nodes ...message.NodeID) {
 // idleLeader waits until all rest, and says who leads company 1, and who does not.
 func idleLeader(h *testcluster.Cluster) (leader message.NodeID, others []message.NodeID) {
 	h.T.Helper()
-	h.Wait("a leader at rest", func() bool {
+	h.Wait("an idle leader", func() bool {
 		waitIdle(h, 0, 1, 2)
 		others = nil
 		for id, n := range h.Nodes {
@@ -40,7 +40,7 @@ func idleLeader(h *testcluster.Cluster) (leader message.NodeID, others []message
 
 func oneCompany(s *message.Settings) { s.Companies = 1 }
 
-func TestCompaniesRestAndWake(t *testing.T) {
+func TestCompaniesGoIdleAndWake(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
 		for range 2 {
@@ -54,13 +54,13 @@ func TestCompaniesRestAndWake(t *testing.T) {
 }
 
 // Nobody asks the company anything, so only the pace can notice (PACE2, PACE3, PACE5).
-func TestARestingLeaderIsReplaced(t *testing.T) {
+func TestIdleLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
-	for _, how := range []string{"ends", "is cut off"} {
+	for _, how := range []string{"stops", "is cut off"} {
 		testcluster.Subtest(t, how, func(t *testing.T) {
 			h := testcluster.New(t, 3, oneCompany)
 			leader, others := idleLeader(h)
-			if how == "ends" {
+			if how == "stops" {
 				h.Stop(leader)
 			} else {
 				h.Isolate(leader, true)
@@ -75,21 +75,21 @@ func TestARestingLeaderIsReplaced(t *testing.T) {
 }
 
 // A company rests without a follower that it cannot reach. When that is back it gets what it lacks, unasked (PACE1).
-func TestAFollowerCatchesUpWithARestingLeader(t *testing.T) {
+func TestFollowerCatchesUpWithIdleLeader(t *testing.T) {
 	t.Parallel()
-	for _, how := range []string{"ends", "is cut off"} {
+	for _, how := range []string{"stops", "is cut off"} {
 		testcluster.Subtest(t, how, func(t *testing.T) {
 			h := testcluster.New(t, 3, oneCompany)
 			leader, others := idleLeader(h)
 			away := others[0]
-			if how == "ends" {
+			if how == "stops" {
 				h.Stop(away)
 			} else {
 				h.Isolate(away, true)
 			}
 			testcluster.Must[message.Allocation](t)(h.Nodes[leader].Heap().Malloc(t.Context(), 5))
 			waitIdle(h, leader, others[1])
-			if how == "ends" {
+			if how == "stops" {
 				h.Start(away)
 			} else {
 				h.Isolate(away, false)

@@ -10,7 +10,7 @@ import (
 )
 
 // What no company could do is refused before it costs an entry, and before a copy under a lease takes it.
-func TestSenselessWritesGoNowhere(t *testing.T) {
+func TestInvalidWritesAreRejectedEarly(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 1, func(s *message.Settings) { s.WriteBack = true })
 		n := h.Any()

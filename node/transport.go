@@ -13,19 +13,19 @@ import (
 func (n *Node) openTransport() (err error) {
 	stored := n.identity.Version // the directory shows an upgrade only after its log is replayed
 	n.transport, err = transport.New(transport.Config{
-		Self: n.cfg.ID, Cluster: clusterNumber(n.cfg.Settings.Cluster), Incarnation: n.cfg.Incarnation, Listener: n.cfg.Listener,
+		Self: n.cfg.ID, Cluster: parseClusterID(n.cfg.Settings.Cluster), Incarnation: n.cfg.Incarnation, Listener: n.cfg.Listener,
 		Handle: func(_ context.Context, from transport.Peer, m *message.Message, reply func(*message.Message)) {
-			if a := n.tooLate(m, from.Since); a != nil {
+			if a := n.rejectLate(m, from.Since); a != nil {
 				reply(a)
 				return
 			}
 			n.fence.AddKey(from, m)
-			n.take(from.Role, m, n.fence.ForClient(from.Release, m, n.lossy(m, reply)))
+			n.handleRemote(from.Role, m, n.fence.ForClient(from.Release, m, n.withReplyLoss(m, reply)))
 		},
 		Raft:   n.inbox.Batch,
 		HungUp: n.inbox.HungUp,
 		Chunk:  n.inbox.Chunk,
-		Gap:    n.gap,
+		Gap:    n.stalls,
 		Format: func() int { return max(stored, n.directory.Load().Format()) },
 		TLS:    client.Options{Certs: n.cfg.Certs}.TLS(),
 		Guard:  n.cfg.Guard,
@@ -34,7 +34,7 @@ func (n *Node) openTransport() (err error) {
 	if err != nil {
 		return err
 	}
-	n.tasks.Go(func() { n.gap.Run(n.ctx, n.stood) }) // at once: without beats all is late
-	n.transport.SetTopology(n.links(n.directory.Load()))
+	n.tasks.Go(func() { n.stalls.Run(n.ctx, n.onStall) }) // at once: without beats all is late
+	n.transport.SetTopology(n.topology(n.directory.Load()))
 	return nil
 }

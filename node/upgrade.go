@@ -18,15 +18,15 @@ import (
 // Every member must run a program that supports the cluster's format. These checks run before the log, not when an entry
 // is applied, because released programs apply the same log and must reach the same state.
 
-// surveyTime is how long members get to say which formats they support.
-const surveyTime = 2 * time.Second
+// surveyTimeout is how long members get to say which formats they support.
+const surveyTimeout = 2 * time.Second
 
-// admitProgram handles ADMIT and BOOT. It refuses a node whose program does not support the cluster's format.
-func admitProgram(n *Node, m *message.Message, reply func(*message.Message)) {
+// checkJoinerFormat handles ADMIT and BOOT. It refuses a node whose program does not support the cluster's format.
+func checkJoinerFormat(n *Node, m *message.Message, reply func(*message.Message)) {
 	d := n.directory.Load()
 	supported := directory.Announced(m)
 	if supported >= d.Format() {
-		directoryLogged(n, m, reply)
+		serveDirectoryLogged(n, m, reply)
 		return
 	}
 	code := message.InvalidArgument
@@ -40,19 +40,19 @@ func admitProgram(n *Node, m *message.Message, reply func(*message.Message)) {
 // dismissNewcomer removes the sender of a refused BOOT if it has never started. It was admitted because its ADMIT did not
 // show how old its program is, and would otherwise stay a dead member.
 func (n *Node) dismissNewcomer(d *message.Directory, boot *message.Message) {
-	var said message.Node
-	if json.Unmarshal(boot.Data, &said) != nil || !neverStarted(d.Node(said.ID)) {
+	var sender message.Node
+	if json.Unmarshal(boot.Data, &sender) != nil || !neverStarted(d.Node(sender.ID)) {
 		return
 	}
 	n.spawn(func() {
-		ctx, cancel := context.WithTimeout(n.ctx, planTime)
+		ctx, cancel := context.WithTimeout(n.ctx, planTimeout)
 		defer cancel()
 		current, err := n.heap.Decided(ctx) // d may be older than the node's first start
-		if err == nil && neverStarted(current.Node(said.ID)) {
-			err = n.heap.Dismiss(ctx, said.ID)
+		if err == nil && neverStarted(current.Node(sender.ID)) {
+			err = n.heap.Dismiss(ctx, sender.ID)
 		}
 		if err != nil && n.ctx.Err() == nil {
-			n.cfg.Log.Warn("failed to remove a node whose version is too old", "node", said.ID, "error", err)
+			n.cfg.Log.Warn("failed to remove a node whose version is too old", "node", sender.ID, "error", err)
 		}
 	})
 }
@@ -75,14 +75,14 @@ func answerFormat(n *Node, m *message.Message, reply func(*message.Message)) {
 
 // upgradeFormat handles UPGRADE.
 func upgradeFormat(n *Node, m *message.Message, reply func(*message.Message)) {
-	n.checkUpgrade(m, reply, func() { directoryLogged(n, m, reply) })
+	n.checkUpgrade(m, reply, func() { serveDirectoryLogged(n, m, reply) })
 }
 
 // checkUpgrade calls allowed if all members support the format in m.Value. Otherwise it replies with a refusal.
 func (n *Node) checkUpgrade(m *message.Message, reply func(*message.Message), allowed func()) {
-	r := n.host.Replica(0)
+	r := n.owners.Replica(0)
 	if m.Company = 0; r == nil {
-		n.elsewhere(m, reply)
+		n.redirect(m, reply)
 		return
 	}
 	decide := func(a *message.Message) {
@@ -99,12 +99,12 @@ func (n *Node) checkUpgrade(m *message.Message, reply func(*message.Message), al
 			reply(a)
 			return
 		}
-		n.slot(m, decide, surveyTime, func(ctx context.Context) (*message.Message, error) { return n.survey(ctx, r, m), nil })
+		n.runSlow(m, decide, surveyTimeout, func(ctx context.Context) (*message.Message, error) { return n.surveyFormats(ctx, r, m), nil })
 	})
 }
 
-// survey asks all members for their formats, and returns the verdict on an upgrade to m.Value.
-func (n *Node) survey(ctx context.Context, r *owner.Replica, m *message.Message) *message.Message {
+// surveyFormats asks all members for their formats, and returns the verdict on an upgrade to m.Value.
+func (n *Node) surveyFormats(ctx context.Context, r *owner.Replica, m *message.Message) *message.Message {
 	var (
 		d        *message.Directory
 		programs directory.Programs
@@ -122,21 +122,21 @@ func (n *Node) survey(ctx context.Context, r *owner.Replica, m *message.Message)
 		return m.Answer(message.Done, "")
 	}
 	members := d.Present()
-	objections := make([]string, len(members))
+	blockers := make([]string, len(members))
 	var wg sync.WaitGroup
 	for i, x := range members {
 		if !neverStarted(&x) { // BOOT checks those
-			wg.Go(func() { objections[i] = n.objection(ctx, x.ID, programs[x.ID], int(m.Value)) })
+			wg.Go(func() { blockers[i] = n.upgradeBlocker(ctx, x.ID, programs[x.ID], int(m.Value)) })
 		}
 	}
 	wg.Wait()
-	objections = slices.DeleteFunc(objections, func(s string) bool { return s == "" })
-	if len(objections) == 0 {
+	blockers = slices.DeleteFunc(blockers, func(s string) bool { return s == "" })
+	if len(blockers) == 0 {
 		return m.Answer(message.Done, "")
 	}
-	const mostNamed = 3
-	text := strings.Join(objections[:min(len(objections), mostNamed)], "; ")
-	if more := len(objections) - mostNamed; more > 0 {
+	const maxListed = 3
+	text := strings.Join(blockers[:min(len(blockers), maxListed)], "; ")
+	if more := len(blockers) - maxListed; more > 0 {
 		text += fmt.Sprintf(" (and %d more nodes)", more)
 	}
 	a := m.Answer(message.Unsupported, fmt.Sprintf("cannot upgrade to format %d: %s; nothing was changed; restart each of these nodes with the new version, or remove it with `node remove`", m.Value, text))
@@ -144,9 +144,9 @@ func (n *Node) survey(ctx context.Context, r *owner.Replica, m *message.Message)
 	return a
 }
 
-// objection says why a member prevents an upgrade to a format, or returns "". announced is the format from the member's
+// upgradeBlocker says why a member prevents an upgrade to a format, or returns "". announced is the format from the member's
 // last BOOT, or 0 if that is not known.
-func (n *Node) objection(ctx context.Context, id message.NodeID, announced, format int) string {
+func (n *Node) upgradeBlocker(ctx context.Context, id message.NodeID, announced, format int) string {
 	var supported int
 	switch a, _ := n.heap.Ask(ctx, id, message.New(message.FORMAT)); {
 	case a != nil && a.Status == message.Done:

@@ -14,14 +14,14 @@ import (
 // and no quorum.
 
 func answerGoroutines(n *Node, m *message.Message, reply func(*message.Message)) {
-	n.text(m, reply, func() []byte {
+	n.replyText(m, reply, func() []byte {
 		stacks := make([]byte, message.MaxData)
 		return stacks[:runtime.Stack(stacks, true)] // what does not fit is cut off
 	})
 }
 
 func answerMetrics(n *Node, m *message.Message, reply func(*message.Message)) {
-	n.text(m, reply, func() []byte {
+	n.replyText(m, reply, func() []byte {
 		var b bytes.Buffer
 		n.writeMetrics(&b)
 		return web.Families(b.Bytes())
@@ -29,7 +29,7 @@ func answerMetrics(n *Node, m *message.Message, reply func(*message.Message)) {
 }
 
 func answerJournal(n *Node, m *message.Message, reply func(*message.Message)) {
-	n.text(m, reply, func() []byte {
+	n.replyText(m, reply, func() []byte {
 		if n.cfg.Journal == nil {
 			return nil
 		}
@@ -37,8 +37,8 @@ func answerJournal(n *Node, m *message.Message, reply func(*message.Message)) {
 	})
 }
 
-// text replies with what f makes, in a slot of the queries.
-func (n *Node) text(m *message.Message, reply func(*message.Message), f func() []byte) {
+// replyText replies with what f makes, in a slot of the queries.
+func (n *Node) replyText(m *message.Message, reply func(*message.Message), f func() []byte) {
 	answer := func(a *message.Message) {
 		if a.Status == message.Done {
 			b := f()
@@ -46,7 +46,7 @@ func (n *Node) text(m *message.Message, reply func(*message.Message), f func() [
 		}
 		reply(a)
 	}
-	n.query(m, answer, queryTime, func(context.Context) (any, error) { return nil, nil })
+	n.query(m, answer, queryTimeout, func(context.Context) (any, error) { return nil, nil })
 }
 
 // diskSpace is what is free, and all, of the file system that holds a directory; 0 where it is not known.
