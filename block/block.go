@@ -143,12 +143,12 @@ func (s *Space) Take(footprint uint64) (message.Addr, bool) {
 
 // TakeWithHeadroom takes one page from the largest free extent, so that the allocation can later grow in place. It skips an
 // eighth of the extent, but no more than most bytes, which leaves space for the allocation before it to grow as well.
-func (s *Space) TakeWithHeadroom(most uint64) (message.Addr, bool) {
+func (s *Space) TakeWithHeadroom(maxSkip uint64) (message.Addr, bool) {
 	e := fromSizeKey(s.byPages.max())
 	if e.Size == 0 {
 		return 0, false
 	}
-	a := e.Addr + message.Addr(min(most, e.Size/8)&^(message.PageSize-1))
+	a := e.Addr + message.Addr(min(maxSkip, e.Size/8)&^(message.PageSize-1))
 	return a, s.TakeAt(Extent{a, message.PageSize}) == nil
 }
 
@@ -186,8 +186,8 @@ func bestFit(bySize *set, size uint64) (Extent, bool) {
 	return fromSizeKey(next), next != pair{}
 }
 
-// neighbours returns the last free extent that begins at or before a, and the next one. Their sizes are 0 if there is none.
-func (s *Space) neighbours(a message.Addr) (before, after Extent) {
+// neighbors returns the last free extent that begins at or before a, and the next one. Their sizes are 0 if there is none.
+func (s *Space) neighbors(a message.Addr) (before, after Extent) {
 	p, q := s.byAddr.around(pair{uint64(a), math.MaxUint64})
 	return fromAddrKey(p), fromAddrKey(q)
 }
@@ -200,8 +200,8 @@ func (s *Space) carve(outer, x Extent) {
 	s.high = max(s.high, x.End())
 }
 
-// proper refuses what cannot be an extent of this window.
-func (s *Space) proper(x Extent) error {
+// validate refuses what cannot be an extent of this window.
+func (s *Space) validate(x Extent) error {
 	const mask = message.Alignment - 1
 	if x.Size == 0 || uint64(x.Addr)&mask != 0 || x.Size&mask != 0 {
 		return message.Errorf(message.InvalidArgument, "extent %s is empty or not aligned to %d bytes", x, message.Alignment)
@@ -214,7 +214,7 @@ func (s *Space) proper(x Extent) error {
 
 // TakeAt takes exactly x: what is loaded or replayed has its place already.
 func (s *Space) TakeAt(x Extent) error {
-	if err := s.proper(x); err != nil {
+	if err := s.validate(x); err != nil {
 		return err
 	}
 	outer, ok := s.Contains(x.Addr)
@@ -231,7 +231,7 @@ func (s *Space) TakeAll(all []Extent) error {
 	for len(all) > 0 {
 		var run Extent
 		for run.Addr = all[0].Addr; len(all) > 0 && all[0].Addr == run.End(); all = all[1:] {
-			if err := s.proper(all[0]); err != nil {
+			if err := s.validate(all[0]); err != nil {
 				return err
 			}
 			run.Size += all[0].Size
@@ -245,10 +245,10 @@ func (s *Space) TakeAll(all []Extent) error {
 
 // Give makes x free again and merges it with its neighbours. Nothing of it may be free already.
 func (s *Space) Give(x Extent) error {
-	if err := s.proper(x); err != nil {
+	if err := s.validate(x); err != nil {
 		return err
 	}
-	before, after := s.neighbours(x.Addr)
+	before, after := s.neighbors(x.Addr)
 	if x.Addr < before.End() {
 		return message.Errorf(message.AlreadyFree, "cannot free extent %s: it overlaps the free extent %s", x, before)
 	}
@@ -275,7 +275,7 @@ func (s *Space) Len() int { return s.byAddr.len }
 
 // Contains finds the free extent that holds a.
 func (s *Space) Contains(a message.Addr) (Extent, bool) {
-	if e, _ := s.neighbours(a); a < e.End() {
+	if e, _ := s.neighbors(a); a < e.End() {
 		return e, true
 	}
 	return Extent{}, false

@@ -71,8 +71,8 @@ func (m *model) whole() (n uint64) {
 	return n
 }
 
-// between lists the runs of free cells in pages that are in use.
-func (m *model) between() (all []Extent) {
+// edges lists the runs of free cells in pages that are in use.
+func (m *model) edges() (all []Extent) {
 	for _, e := range m.extents() {
 		run := Extent{}
 		for a := e.Addr; a < e.End(); a += message.Alignment {
@@ -97,7 +97,7 @@ func (m *model) between() (all []Extent) {
 // in pages that are in use before any other.
 func (m *model) take(footprint uint64) (message.Addr, bool) {
 	if footprint < message.PageSize {
-		if a, ok := m.best(m.between(), footprint); ok {
+		if a, ok := m.best(m.edges(), footprint); ok {
 			return a, ok
 		}
 	}
@@ -122,7 +122,7 @@ func (m *model) best(places []Extent, footprint uint64) (message.Addr, bool) {
 	return best.Addr, best.Size > 0
 }
 
-func TestAgainstCells(t *testing.T) {
+func TestSpaceAgainstModel(t *testing.T) {
 	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
 		s, m := New(testBase, testLimit), new(model)
@@ -150,7 +150,7 @@ func TestAgainstCells(t *testing.T) {
 					x := Extent{got, f}
 					m.set(x, true)
 					if now := m.whole(); now != s.Whole() || whole-now != opens*message.PageSize || f < message.PageSize && (opens == 0) != (f <= between) {
-						t.Fatalf("Take(%d) left %d of %d bytes in whole pages, %d are counted; it was to open %d, and %d was free between others", f, now, whole, s.Whole(), opens, between)
+						t.Fatalf("Take(%d) left %d of %d bytes in free pages; Whole is %d, Opens was %d, and Between was %d", f, now, whole, s.Whole(), opens, between)
 					}
 					taken, high = append(taken, x), max(high, x.End())
 				}
@@ -207,7 +207,7 @@ func TestAgainstCells(t *testing.T) {
 	})
 }
 
-func TestRefusals(t *testing.T) {
+func TestInvalidExtentsAreRejected(t *testing.T) {
 	s := New(testBase, testLimit)
 	for _, x := range []Extent{{testBase, 0}, {testBase + 1, 16}, {testBase, 15}, {testBase - 16, 16}, {testLimit, 16}, {testBase, testLimit - testBase + 16},
 		{testBase + 16, math.MaxUint64 &^ 15}, {0, 16}} {

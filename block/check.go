@@ -4,28 +4,28 @@ import "dmalloc/message"
 
 // Check verifies BLOCK1 to BLOCK3 and BLOCK6 in O(n log n), for tests and for states that were loaded.
 func (s *Space) Check() error {
-	broken := func(format string, args ...any) error {
+	violation := func(format string, args ...any) error {
 		return message.Errorf(message.Internal, "block: "+format, args...)
 	}
 	var sum, whole uint64
 	var withPages, edges int
-	end, some := s.base, false
+	end, seen := s.base, false
 	for e := range s.All() {
-		if err := s.proper(e); err != nil {
-			return broken("BLOCK1: %v", err)
+		if err := s.validate(e); err != nil {
+			return violation("BLOCK1: %v", err)
 		}
-		if some && e.Addr <= end || e.Addr < end {
-			return broken("BLOCK1: extent %s touches or overlaps the previous extent, which ends at %s", e, end)
+		if seen && e.Addr <= end || e.Addr < end {
+			return violation("BLOCK1: extent %s touches or overlaps the previous extent, which ends at %s", e, end)
 		}
-		end, some = e.End(), true
+		end, seen = e.End(), true
 		if e.pages().Size > 0 && !s.bySize.has(e.sizeKey()) {
-			return broken("BLOCK2: extent %s is missing from the size index", e)
+			return violation("BLOCK2: extent %s is missing from the size index", e)
 		}
 		if p := e.pages(); p.Size > 0 {
 			withPages++
 			whole += p.Size
 			if !s.byPages.has(p.sizeKey()) {
-				return broken("BLOCK2: the pages %s of extent %s are missing from the page index", p, e)
+				return violation("BLOCK2: the pages %s of extent %s are missing from the page index", p, e)
 			}
 		}
 		for _, x := range e.edges() {
@@ -33,22 +33,22 @@ func (s *Space) Check() error {
 				continue
 			}
 			if edges++; !s.byEdges.has(x.sizeKey()) {
-				return broken("BLOCK2: the edge %s of extent %s is missing from the edge index", x, e)
+				return violation("BLOCK2: the edge %s of extent %s is missing from the edge index", x, e)
 			}
 		}
 		sum += e.Size
 	}
 	if s.byEdges.len != edges || whole != s.whole {
-		return broken("BLOCK6: found %d edges, but %d are indexed; found %d bytes in whole pages, but the counter is %d", edges, s.byEdges.len, whole, s.whole)
+		return violation("BLOCK6: found %d edges, but %d are indexed; found %d bytes in whole pages, but the counter is %d", edges, s.byEdges.len, whole, s.whole)
 	}
 	if s.bySize.len != withPages || s.byPages.len != withPages {
-		return broken("BLOCK2: %d extents contain whole pages, but %d are in the size index and %d in the page index", withPages, s.bySize.len, s.byPages.len)
+		return violation("BLOCK2: %d extents contain whole pages, but %d are in the size index and %d in the page index", withPages, s.bySize.len, s.byPages.len)
 	}
 	if sum != s.free {
-		return broken("BLOCK3: the free extents total %d bytes, but the counter is %d", sum, s.free)
+		return violation("BLOCK3: the free extents total %d bytes, but the counter is %d", sum, s.free)
 	}
 	if s.high < s.base || s.high > s.limit {
-		return broken("BLOCK4: the high-water mark %s is outside the address range", s.high)
+		return violation("BLOCK4: the high-water mark %s is outside the address range", s.high)
 	}
 	return nil
 }

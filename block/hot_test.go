@@ -39,8 +39,8 @@ func hot(tb testing.TB) []allocs.Operation {
 			take(i)
 			i = (i + 2) % len(taken)
 		}},
-		{Name: "what room it opens", Most: 0, Do: func() { s.Opens(4096) }},
-		{Name: "is it free", Most: 0, Do: func() { s.Contains(taken[i].Addr) }},
+		{Name: "Opens", Most: 0, Do: func() { s.Opens(4096) }},
+		{Name: "Contains", Most: 0, Do: func() { s.Contains(taken[i].Addr) }},
 	}
 }
 

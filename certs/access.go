@@ -18,14 +18,14 @@ import (
 func MakeClient(dir string, access message.Access) (string, error) {
 	now := time.Now()
 	if _, err := message.ParseAccess(access.String()); err != nil {
-		return "", doing("certs.MakeClient", err)
+		return "", withOp("certs.MakeClient", err)
 	}
 	a, err := readAuthority(dir, now)
 	if err == nil {
 		err = a.issueClient(dir, access, now)
 	}
 	if err != nil {
-		return "", doing("certs.MakeClient", err)
+		return "", withOp("certs.MakeClient", err)
 	}
 	return clientDir(dir, access), nil
 }
@@ -66,19 +66,19 @@ func (a *authority) issueClient(dir string, access message.Access, now time.Time
 		return err
 	}
 	if err := os.MkdirAll(sub, 0o700); err != nil {
-		return unwritten(sub, err)
+		return writeError(sub, err)
 	}
-	if err := a.issue(sub, Client, access, names{}, now); err != nil {
+	if err := a.issue(sub, Client, access, hostNames{}, now); err != nil {
 		return err
 	}
-	if err := write(filepath.Join(sub, authorityCertificate), trusted, 0o644); err != nil { // last (CERTS1)
+	if err := writeFile(filepath.Join(sub, authorityCertificate), trusted, 0o644); err != nil { // last (CERTS1)
 		return err
 	}
-	return keep(sub)
+	return syncDir(sub)
 }
 
-// issued lists the accesses for which MakeClient has written a subdirectory.
-func issued(dir string) (all []message.Access) {
+// issuedAccesses lists the accesses for which MakeClient has written a subdirectory.
+func issuedAccesses(dir string) (all []message.Access) {
 	for access := message.ReadOnly; access <= message.Admin; access++ {
 		if exists(filepath.Join(clientDir(dir, access), Client.certificate())) {
 			all = append(all, access)

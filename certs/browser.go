@@ -19,11 +19,11 @@ const browserFile = "browser.p12"
 // which is random and kept nowhere.
 func Browser(dir string) (path, password string, err error) {
 	path, password, err = browserAt(dir, time.Now())
-	return path, password, doing("certs.Browser", err)
+	return path, password, withOp("certs.Browser", err)
 }
 
 func browserAt(dir string, now time.Time) (path, password string, err error) {
-	m, err := read(dir, Client, now)
+	m, err := loadMaterial(dir, Client, now)
 	if err != nil {
 		return "", "", err
 	}
@@ -41,8 +41,8 @@ func browserAt(dir string, now time.Time) (path, password string, err error) {
 		return "", "", &message.Error{Code: message.Internal, Text: "cannot encode the certificate as PKCS #12", Err: err}
 	}
 	path = filepath.Join(dir, browserFile)
-	if err := write(path, b, 0o600); err != nil {
+	if err := writeFile(path, b, 0o600); err != nil {
 		return "", "", err
 	}
-	return path, password, keep(dir)
+	return path, password, syncDir(dir)
 }

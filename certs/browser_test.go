@@ -11,7 +11,7 @@ import (
 
 // What other programs read of the file is the client's certificate with its key, and the authority.
 func TestBrowser(t *testing.T) {
-	dir := made(t, 1)
+	dir := makeTestCerts(t, 1)
 	path, password, err := browserAt(dir, monday)
 	if err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func TestBrowserNeedsCertificates(t *testing.T) {
 	if _, _, err := Browser(t.TempDir()); message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), "create the certificates") {
 		t.Errorf("an empty directory: %v", err)
 	}
-	if _, _, err := browserAt(made(t, 1), monday.AddDate(2, 0, 0)); message.CodeOf(err) != message.Forbidden {
+	if _, _, err := browserAt(makeTestCerts(t, 1), monday.AddDate(2, 0, 0)); message.CodeOf(err) != message.Forbidden {
 		t.Errorf("an expired certificate: %v", err)
 	}
 }

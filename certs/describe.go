@@ -17,7 +17,7 @@ import (
 // good and for which hosts, or why it cannot be used.
 func Describe(dir string) ([]string, error) {
 	lines, err := describeAt(dir, time.Now())
-	return lines, doing("certs.Describe", err)
+	return lines, withOp("certs.Describe", err)
 }
 
 func describeAt(dir string, now time.Time) ([]string, error) {
@@ -32,7 +32,7 @@ func describeAt(dir string, now time.Time) ([]string, error) {
 	for _, a := range authorities {
 		pool.AddCert(a)
 		pool.AddCert(limitedIssuer(a))
-		remark := span(a, now)
+		remark := describeValidity(a, now)
 		if exists(filepath.Join(dir, authorityKey)) {
 			remark += "; ca.key is also in this directory (nodes do not need it)"
 		}
@@ -43,7 +43,7 @@ func describeAt(dir string, now time.Time) ([]string, error) {
 			fmt.Fprintf(w, "%s\t%s\t%s\n", r.certificate(), holderIn(dir, r), describeRole(dir, r, pool, now))
 		}
 	}
-	for _, access := range issued(dir) {
+	for _, access := range issuedAccesses(dir) {
 		sub := clientDir(dir, access)
 		fmt.Fprintf(w, "%s\t%s\t%s\n", filepath.Join(access.String(), Client.certificate()), holderIn(sub, Client), describeRole(sub, Client, pool, now))
 	}
@@ -69,12 +69,12 @@ func describeRole(dir string, r Role, pool *x509.CertPool, now time.Time) string
 		return "UNUSABLE: " + err.Error()
 	}
 	if _, err := os.Stat(filepath.Join(dir, r.key())); err != nil {
-		if err := fits(path, r, list, pool, now); err != nil {
+		if err := verifyCertificate(path, r, list, pool, now); err != nil {
 			return "UNUSABLE: " + err.Error()
 		}
-		return span(list[0], now) + "; its key is not in this directory"
+		return describeValidity(list[0], now) + "; its key is not in this directory"
 	}
-	if _, err := read(dir, r, now); err != nil {
+	if _, err := loadMaterial(dir, r, now); err != nil {
 		return "UNUSABLE: " + err.Error()
 	}
 	c := list[0]
@@ -83,16 +83,16 @@ func describeRole(dir string, r Role, pool *x509.CertPool, now time.Time) string
 		hosts = append(hosts, ip.String())
 	}
 	if len(hosts) == 0 {
-		return span(c, now)
+		return describeValidity(c, now)
 	}
-	return span(c, now) + "; for " + strings.Join(hosts, ", ")
+	return describeValidity(c, now) + "; for " + strings.Join(hosts, ", ")
 }
 
-// span says until when a certificate is good.
-func span(c *x509.Certificate, now time.Time) string {
+// describeValidity says until when a certificate is good.
+func describeValidity(c *x509.Certificate, now time.Time) string {
 	left := int(c.NotAfter.Sub(now).Hours() / 24)
 	if now.After(c.NotAfter) {
-		return fmt.Sprintf("EXPIRED on %s", day(c.NotAfter))
+		return fmt.Sprintf("EXPIRED on %s", formatDate(c.NotAfter))
 	}
-	return fmt.Sprintf("valid until %s (%d days)", day(c.NotAfter), left)
+	return fmt.Sprintf("valid until %s (%d days)", formatDate(c.NotAfter), left)
 }

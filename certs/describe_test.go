@@ -10,7 +10,7 @@ import (
 )
 
 func TestDescribe(t *testing.T) {
-	dir := made(t, 3, "heap.example")
+	dir := makeTestCerts(t, 3, "heap.example")
 	if err := os.Chmod(filepath.Join(dir, "node-1.key"), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -43,5 +43,5 @@ func TestDescribe(t *testing.T) {
 		t.Errorf("%v %v", lines, err)
 	}
 	_, err = Describe(t.TempDir())
-	says(t, err, message.InvalidArgument, "ca.crt is missing", "certs.Describe")
+	expectError(t, err, message.InvalidArgument, "ca.crt is missing", "certs.Describe")
 }

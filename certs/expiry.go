@@ -33,7 +33,7 @@ type Expiry struct {
 func Expiries(dir string) ([]Expiry, error) {
 	authorities, _, err := readCertificates(filepath.Join(dir, authorityCertificate))
 	if err != nil {
-		return nil, doing("certs.Expiries", err)
+		return nil, withOp("certs.Expiries", err)
 	}
 	all := []Expiry{{File: authorityCertificate, Authority: true}}
 	for _, r := range roles(int(message.MaxNodes)) {
@@ -43,7 +43,7 @@ func Expiries(dir string) ([]Expiry, error) {
 		}
 		chain, _, err := readCertificates(path)
 		if err != nil {
-			return nil, doing("certs.Expiries", err)
+			return nil, withOp("certs.Expiries", err)
 		}
 		all = append(all, Expiry{File: r.certificate(), At: chain[0].NotAfter})
 		if end := authorityEnd(chain, authorities); !end.IsZero() && (all[0].At.IsZero() || end.Before(all[0].At)) {

@@ -21,11 +21,11 @@ const (
 	certificateType = "CERTIFICATE"
 	keyType         = "PRIVATE KEY"
 
-	maxFile = 1 << 20 // bytes of a file that is read: room for a thousand authorities
+	maxFileSize = 1 << 20 // bytes of a file that is read: room for a thousand authorities
 )
 
-// fault is an error about a file: which, what is wrong with it, what to do.
-func fault(c message.Code, path, format string, args ...any) *message.Error {
+// fileError is an error about a file: which, what is wrong with it, what to do.
+func fileError(c message.Code, path, format string, args ...any) *message.Error {
 	e := message.Errorf(c, format, args...)
 	e.Text = path + " " + e.Text
 	return e
@@ -36,23 +36,23 @@ func readFile(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, fault(message.InvalidArgument, path, "is missing; create the certificates with `dmalloc certs DIR`, or copy this file from the directory where they were created")
+		return nil, fileError(message.InvalidArgument, path, "is missing; create the certificates with `dmalloc certs DIR`, or copy this file from the directory where they were created")
 	case err != nil:
 		return nil, &message.Error{Code: message.Unavailable, Text: "cannot read the certificates", Err: err}
 	case !info.Mode().IsRegular():
-		return nil, fault(message.InvalidArgument, path, "is not a regular file; specify the directory that contains the certificates")
+		return nil, fileError(message.InvalidArgument, path, "is not a regular file; specify the directory that contains the certificates")
 	}
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, &message.Error{Code: message.Forbidden, Text: "cannot read the certificates (run dmalloc as the user who owns them)", Err: err}
 	}
 	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxFile+1))
+	b, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
 	if err != nil {
 		return nil, &message.Error{Code: message.Unavailable, Text: "cannot read " + path, Err: err}
 	}
-	if len(b) > maxFile {
-		return nil, fault(message.Corrupt, path, "is larger than %d bytes, which is too large for a certificate; copy it again", maxFile)
+	if len(b) > maxFileSize {
+		return nil, fileError(message.Corrupt, path, "is larger than %d bytes, which is too large for a certificate; copy it again", maxFileSize)
 	}
 	return b, nil
 }
@@ -75,12 +75,12 @@ func parseCertificates(path string, text []byte) (list []*x509.Certificate, err 
 		}
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, fault(message.Corrupt, path, "contains a corrupt certificate (%v); copy it again", err)
+			return nil, fileError(message.Corrupt, path, "contains a corrupt certificate (%v); copy it again", err)
 		}
 		list = append(list, c)
 	}
 	if len(list) == 0 {
-		return nil, fault(message.Corrupt, path, "contains no certificate; copy it again")
+		return nil, fileError(message.Corrupt, path, "contains no certificate; copy it again")
 	}
 	return list, nil
 }
@@ -89,7 +89,7 @@ func parseCertificates(path string, text []byte) (list []*x509.Certificate, err 
 func readKeyText(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err == nil && !secretfile.Private(info) {
-		return nil, fault(message.Forbidden, path, "is a private key that other users can read (mode %04o); run chmod 600 %s, and replace the key if it may have been exposed", info.Mode().Perm(), path)
+		return nil, fileError(message.Forbidden, path, "is a private key that other users can read (mode %04o); run chmod 600 %s, and replace the key if it may have been exposed", info.Mode().Perm(), path)
 	}
 	return readFile(path)
 }
@@ -102,12 +102,12 @@ func readKey(path string) (crypto.Signer, error) {
 	}
 	block, _ := pem.Decode(text)
 	if block == nil || block.Type != keyType {
-		return nil, fault(message.Corrupt, path, "contains no private key; copy it again")
+		return nil, fileError(message.Corrupt, path, "contains no private key; copy it again")
 	}
 	any, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	key, ok := any.(crypto.Signer)
 	if err != nil || !ok {
-		return nil, fault(message.Corrupt, path, "contains a corrupt key; copy it again")
+		return nil, fileError(message.Corrupt, path, "contains a corrupt key; copy it again")
 	}
 	return key, nil
 }
@@ -117,16 +117,16 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// write puts a file in its place, whole or not at all (CERTS2).
-func write(path string, data []byte, mode os.FileMode) (err error) {
+// writeFile puts a file in its place, whole or not at all (CERTS2).
+func writeFile(path string, data []byte, mode os.FileMode) (err error) {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*") // readable by nobody else
 	if err != nil {
-		return unwritten(path, err)
+		return writeError(path, err)
 	}
 	defer func() {
 		if err != nil {
 			_ = os.Remove(f.Name())
-			err = unwritten(path, err)
+			err = writeError(path, err)
 		}
 	}()
 	_, err = f.Write(data)
@@ -137,19 +137,19 @@ func write(path string, data []byte, mode os.FileMode) (err error) {
 	return os.Rename(f.Name(), path)
 }
 
-func unwritten(path string, err error) error {
+func writeError(path string, err error) error {
 	return &message.Error{Code: message.Unavailable, Text: "cannot write " + path, Err: err}
 }
 
-// keep makes what was renamed in a directory last.
-func keep(dir string) error {
+// syncDir makes what was renamed in a directory last.
+func syncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
-		return unwritten(dir, err)
+		return writeError(dir, err)
 	}
 	defer d.Close()
 	if err := d.Sync(); err != nil {
-		return unwritten(dir, err)
+		return writeError(dir, err)
 	}
 	return nil
 }

@@ -13,25 +13,25 @@ import (
 // maxHosts keeps a certificate well below what a handshake takes.
 const maxHosts = 1000
 
-// names are where nodes are reached.
-type names struct {
+// hostNames are where nodes are reached.
+type hostNames struct {
 	dns []string
 	ips []net.IP
 }
 
 // parseHosts sorts hosts into names and addresses, without repetitions, this machine's own first.
-func parseHosts(hosts []string) (names, error) {
+func parseHosts(hosts []string) (hostNames, error) {
 	if len(hosts) > maxHosts {
-		return names{}, message.Errorf(message.InvalidArgument, "%d hosts were specified, but a certificate can list at most %d", len(hosts), maxHosts)
+		return hostNames{}, message.Errorf(message.InvalidArgument, "%d hosts were specified, but a certificate can list at most %d", len(hosts), maxHosts)
 	}
-	var n names
+	var n hostNames
 	for _, h := range append([]string{"localhost", "127.0.0.1", "::1"}, hosts...) {
 		if ip, err := netip.ParseAddr(h); err == nil && ip.Zone() == "" {
-			n.address(net.IP(ip.Unmap().AsSlice()))
+			n.addIP(net.IP(ip.Unmap().AsSlice()))
 			continue
 		}
-		if !isName(h) {
-			return names{}, message.Errorf(message.InvalidArgument, "invalid host %q: expected a host name or IP address, without a port, brackets or a zone", h)
+		if !isHostName(h) {
+			return hostNames{}, message.Errorf(message.InvalidArgument, "invalid host %q: expected a host name or IP address, without a port, brackets or a zone", h)
 		}
 		if h = strings.ToLower(h); !slices.Contains(n.dns, h) {
 			n.dns = append(n.dns, h)
@@ -40,14 +40,14 @@ func parseHosts(hosts []string) (names, error) {
 	return n, nil
 }
 
-func (n *names) address(ip net.IP) {
+func (n *hostNames) addIP(ip net.IP) {
 	if !slices.ContainsFunc(n.ips, ip.Equal) {
 		n.ips = append(n.ips, ip)
 	}
 }
 
-// isName says whether a text is the name of one host.
-func isName(s string) bool {
+// isHostName says whether a text is the name of one host.
+func isHostName(s string) bool {
 	if len(s) == 0 || len(s) > 253 {
 		return false
 	}
@@ -64,8 +64,8 @@ func isName(s string) bool {
 	return true
 }
 
-// namesOf are those in a role's present certificate, or in node 0's where it has none; as a last resort those given.
-func namesOf(dir string, r Role, otherwise names) (names, error) {
+// existingHostNames are those in a role's present certificate, or in node 0's where it has none; as a last resort those given.
+func existingHostNames(dir string, r Role, fallback hostNames) (hostNames, error) {
 	for _, from := range []Role{r, Node(0)} {
 		path := filepath.Join(dir, from.certificate())
 		if !from.serves() || !exists(path) {
@@ -73,9 +73,9 @@ func namesOf(dir string, r Role, otherwise names) (names, error) {
 		}
 		list, _, err := readCertificates(path)
 		if err != nil {
-			return names{}, err
+			return hostNames{}, err
 		}
-		return names{dns: list[0].DNSNames, ips: list[0].IPAddresses}, nil
+		return hostNames{dns: list[0].DNSNames, ips: list[0].IPAddresses}, nil
 	}
-	return otherwise, nil
+	return fallback, nil
 }

@@ -19,8 +19,8 @@ type Config struct {
 	now  func() time.Time // judges what is loaded
 
 	mu      sync.Mutex // guards what follows
-	have    *material  // in use; it always fits (CERTS3)
-	seen    stamp      // the files at the last attempt to load them
+	loaded  *material  // in use; it always fits (CERTS3)
+	seen    fileStamps // the files at the last attempt to load them
 	problem error      // of that attempt
 }
 
@@ -34,8 +34,8 @@ type material struct {
 	authorityEnd time.Time
 }
 
-// stamp tells whether files have changed since.
-type stamp [3]os.FileInfo
+// fileStamps tells whether files have changed since.
+type fileStamps [3]os.FileInfo
 
 // Load reads the certificate and the key of a role, and the authority, from a directory. It refuses files that do not fit
 // together, are expired or can be read by others.
@@ -43,14 +43,14 @@ func Load(dir string, role Role) (*Config, error) { return loadAt(dir, role, tim
 
 func loadAt(dir string, role Role, now func() time.Time) (*Config, error) {
 	if err := role.check(); err != nil {
-		return nil, doing("certs.Load", err)
+		return nil, withOp("certs.Load", err)
 	}
-	c := &Config{dir: dir, role: role, now: now, seen: look(dir, role)}
-	m, err := read(dir, role, now())
+	c := &Config{dir: dir, role: role, now: now, seen: statFiles(dir, role)}
+	m, err := loadMaterial(dir, role, now())
 	if err != nil {
-		return nil, doing("certs.Load", err)
+		return nil, withOp("certs.Load", err)
 	}
-	c.have = m
+	c.loaded = m
 	return c, nil
 }
 
@@ -70,7 +70,7 @@ func (c *Config) Server() *tls.Config {
 // authority stays that of the call.
 func (c *Config) Client() *tls.Config {
 	m := c.current()
-	t := base()
+	t := baseTLSConfig()
 	t.RootCAs = m.pool
 	t.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &c.current().cert, nil }
 	return t
@@ -85,7 +85,7 @@ func (c *Config) Problem() error {
 	if c.problem != nil {
 		return c.problem
 	}
-	return doing("certs.Load", timely(filepath.Join(c.dir, c.role.certificate()), m.cert.Leaf, c.now()))
+	return withOp("certs.Load", checkValidity(filepath.Join(c.dir, c.role.certificate()), m.cert.Leaf, c.now()))
 }
 
 // Expires is when the certificate in use expires.
@@ -96,26 +96,26 @@ func (c *Config) Expires() time.Time { return c.current().cert.Leaf.NotAfter }
 func (c *Config) current() *material {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	seen := look(c.dir, c.role) // before they are read: a change in between is seen the next time
+	seen := statFiles(c.dir, c.role) // before they are read: a change in between is seen the next time
 	if seen.same(c.seen) {
-		return c.have
+		return c.loaded
 	}
 	c.seen = seen
-	m, err := read(c.dir, c.role, c.now())
-	if c.problem = doing("certs.Load", err); err == nil {
-		c.have = m
+	m, err := loadMaterial(c.dir, c.role, c.now())
+	if c.problem = withOp("certs.Load", err); err == nil {
+		c.loaded = m
 	}
-	return c.have
+	return c.loaded
 }
 
-func look(dir string, r Role) (s stamp) {
+func statFiles(dir string, r Role) (s fileStamps) {
 	for i, name := range []string{authorityCertificate, r.certificate(), r.key()} {
 		s[i], _ = os.Stat(filepath.Join(dir, name)) // nil if it cannot be seen, which reading will explain
 	}
 	return s
 }
 
-func (s stamp) same(other stamp) bool {
+func (s fileStamps) same(other fileStamps) bool {
 	for i, a := range s {
 		b := other[i]
 		if a == nil || b == nil {
@@ -131,14 +131,14 @@ func (s stamp) same(other stamp) bool {
 	return true
 }
 
-// base is what both sides have in common. Connections are kept, so resuming sessions would save nothing, and
+// baseTLSConfig is what both sides have in common. Connections are kept, so resuming sessions would save nothing, and
 // records are full from the first on, for nobody can use half a frame.
-func base() *tls.Config {
+func baseTLSConfig() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true}
 }
 
-// read loads what a role needs and refuses what does not fit (CERTS3).
-func read(dir string, r Role, now time.Time) (*material, error) {
+// loadMaterial loads what a role needs and refuses what does not fit (CERTS3).
+func loadMaterial(dir string, r Role, now time.Time) (*material, error) {
 	at := func(name string) string { return filepath.Join(dir, name) }
 	authorities, _, err := readCertificates(at(authorityCertificate))
 	if err != nil {
@@ -154,7 +154,7 @@ func read(dir string, r Role, now time.Time) (*material, error) {
 	}
 	m := &material{pool: x509.NewCertPool(), clients: x509.NewCertPool()}
 	if m.cert, err = tls.X509KeyPair(text, secret); err != nil {
-		return nil, fault(message.Corrupt, at(r.key()), "does not match %s (%v); copy both files from the directory where they were created", r.certificate(), err)
+		return nil, fileError(message.Corrupt, at(r.key()), "does not match %s (%v); copy both files from the directory where they were created", r.certificate(), err)
 	}
 	m.cert.Leaf = list[0]
 	for _, a := range authorities {
@@ -163,28 +163,28 @@ func read(dir string, r Role, now time.Time) (*material, error) {
 		m.clients.AddCert(limitedIssuer(a))
 	}
 	if m.authorityEnd = authorityEnd(list, authorities); !m.authorityEnd.IsZero() && now.After(m.authorityEnd) {
-		return nil, fault(message.Forbidden, at(authorityCertificate), "expired on %s; create a new certificate authority with `dmalloc certs NEWDIR`", day(m.authorityEnd))
+		return nil, fileError(message.Forbidden, at(authorityCertificate), "expired on %s; create a new certificate authority with `dmalloc certs NEWDIR`", formatDate(m.authorityEnd))
 	}
-	if err := fits(at(r.certificate()), r, list, m.clients, now); err != nil {
+	if err := verifyCertificate(at(r.certificate()), r, list, m.clients, now); err != nil {
 		return nil, err
 	}
-	m.server = base()
+	m.server = baseTLSConfig()
 	m.server.Certificates = []tls.Certificate{m.cert}
 	m.server.ClientAuth, m.server.ClientCAs = tls.RequireAndVerifyClientCert, m.clients
 	return m, nil
 }
 
-// fits judges a certificate: whose, when, and signed by whom.
-func fits(path string, r Role, list []*x509.Certificate, pool *x509.CertPool, now time.Time) error {
+// verifyCertificate judges a certificate: whose, when, and signed by whom.
+func verifyCertificate(path string, r Role, list []*x509.Certificate, pool *x509.CertPool, now time.Time) error {
 	leaf := list[0]
-	whose, err := RoleOf(leaf)
+	actual, err := RoleOf(leaf)
 	if err != nil {
-		return fault(message.Forbidden, path, "cannot be used: %v", err)
+		return fileError(message.Forbidden, path, "cannot be used: %v", err)
 	}
-	if whose != r {
-		return fault(message.Forbidden, path, "is the certificate of %s, not of %s; copy the correct file", whose, r)
+	if actual != r {
+		return fileError(message.Forbidden, path, "is the certificate of %s, not of %s; copy the correct file", actual, r)
 	}
-	if err := timely(path, leaf, now); err != nil {
+	if err := checkValidity(path, leaf, now); err != nil {
 		return err
 	}
 	o := x509.VerifyOptions{Roots: pool, Intermediates: x509.NewCertPool(), CurrentTime: now}
@@ -198,21 +198,21 @@ func fits(path string, r Role, list []*x509.Certificate, pool *x509.CertPool, no
 	for _, use := range uses {
 		o.KeyUsages = []x509.ExtKeyUsage{use}
 		if _, err := leaf.Verify(o); err != nil {
-			return fault(message.Forbidden, path, "is not signed for this purpose by the %s in the same directory (%v); copy both files from the directory where they were created", authorityCertificate, err)
+			return fileError(message.Forbidden, path, "is not signed for this purpose by the %s in the same directory (%v); copy both files from the directory where they were created", authorityCertificate, err)
 		}
 	}
 	return nil
 }
 
-// timely says that a certificate is valid now.
-func timely(path string, c *x509.Certificate, now time.Time) error {
+// checkValidity says that a certificate is valid now.
+func checkValidity(path string, c *x509.Certificate, now time.Time) error {
 	if now.After(c.NotAfter) {
-		return fault(message.Forbidden, path, "expired on %s; renew the certificates with `dmalloc certs DIR --renew`", day(c.NotAfter))
+		return fileError(message.Forbidden, path, "expired on %s; renew the certificates with `dmalloc certs DIR --renew`", formatDate(c.NotAfter))
 	}
 	if now.Before(c.NotBefore) {
-		return fault(message.Forbidden, path, "is not valid until %s, but this machine's clock shows %s; check the clock", c.NotBefore.UTC().Format(time.DateTime), now.UTC().Format(time.DateTime))
+		return fileError(message.Forbidden, path, "is not valid until %s, but this machine's clock shows %s; check the clock", c.NotBefore.UTC().Format(time.DateTime), now.UTC().Format(time.DateTime))
 	}
 	return nil
 }
 
-func day(t time.Time) string { return t.UTC().Format(time.DateOnly) }
+func formatDate(t time.Time) string { return t.UTC().Format(time.DateOnly) }

@@ -18,12 +18,12 @@ import (
 )
 
 func TestLoadRefusals(t *testing.T) {
-	other := made(t, 2)
+	other := makeTestCerts(t, 2)
 	for _, c := range []struct {
-		name  string
-		spoil func(t *testing.T, dir string) error
-		code  message.Code
-		says  []string
+		name   string
+		damage func(t *testing.T, dir string) error
+		code   message.Code
+		want   []string
 	}{
 		{"no authority", remove("ca.crt"), message.InvalidArgument, []string{"ca.crt is missing"}},
 		{"no certificate", remove("node-0.crt"), message.InvalidArgument, []string{"node-0.crt is missing", "`dmalloc certs DIR`, or copy"}},
@@ -33,23 +33,23 @@ func TestLoadRefusals(t *testing.T) {
 		{"an empty certificate", fill("node-0.crt", ""), message.Corrupt, []string{"node-0.crt contains no certificate"}},
 		{"a damaged certificate", fill("node-0.crt", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"), message.Corrupt, []string{"node-0.crt contains a corrupt"}},
 		{"a damaged authority", fill("ca.crt", "junk"), message.Corrupt, []string{"ca.crt contains no"}},
-		{"a huge file", fill("ca.crt", strings.Repeat("x", maxFile+1)), message.Corrupt, []string{"ca.crt is larger than"}},
+		{"a huge file", fill("ca.crt", strings.Repeat("x", maxFileSize+1)), message.Corrupt, []string{"ca.crt is larger than"}},
 		{"an empty key", fill("node-0.key", ""), message.Corrupt, []string{"node-0.key does not match node-0.crt"}},
-		{"another key", take(other, "node-0.key", "node-0.key"), message.Corrupt, []string{"node-0.key does not match node-0.crt"}},
-		{"another authority", take(other, "ca.crt", "ca.crt"), message.Forbidden, []string{"node-0.crt is not signed for this purpose by the ca.crt"}},
+		{"another key", copyFrom(other, "node-0.key", "node-0.key"), message.Corrupt, []string{"node-0.key does not match node-0.crt"}},
+		{"another authority", copyFrom(other, "ca.crt", "ca.crt"), message.Forbidden, []string{"node-0.crt is not signed for this purpose by the ca.crt"}},
 		{"a directory", func(_ *testing.T, dir string) error {
 			_ = os.Remove(filepath.Join(dir, "node-0.crt"))
 			return os.Mkdir(filepath.Join(dir, "node-0.crt"), 0o700)
 		}, message.InvalidArgument, []string{"node-0.crt is not a regular file"}},
 		{"node 1's", func(t *testing.T, dir string) error {
-			_ = take(dir, "node-1.key", "node-0.key")(t, dir)
-			return take(dir, "node-1.crt", "node-0.crt")(t, dir)
+			_ = copyFrom(dir, "node-1.key", "node-0.key")(t, dir)
+			return copyFrom(dir, "node-1.crt", "node-0.crt")(t, dir)
 		}, message.Forbidden, []string{"node-0.crt is the certificate of node 1, not of node 0"}},
 		{"the authority's own", func(t *testing.T, dir string) error {
-			_ = take(dir, "ca.key", "node-0.key")(t, dir)
-			return take(dir, "ca.crt", "node-0.crt")(t, dir)
+			_ = copyFrom(dir, "ca.key", "node-0.key")(t, dir)
+			return copyFrom(dir, "ca.crt", "node-0.crt")(t, dir)
 		}, message.Forbidden, []string{"node-0.crt cannot be used", "has 0 URIs"}},
-		{"one that may not listen", func(t *testing.T, dir string) error {
+		{"no server usage", func(t *testing.T, dir string) error {
 			a, err := readAuthority(dir, monday)
 			if err != nil {
 				return err
@@ -60,26 +60,26 @@ func TestLoadRefusals(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			return write(filepath.Join(dir, "node-0.crt"), encodeCertificate(der), 0o644)
+			return writeFile(filepath.Join(dir, "node-0.crt"), encodeCertificate(der), 0o644)
 		}, message.Forbidden, []string{"node-0.crt is not signed for this purpose by the ca.crt in the same directory", "incompatible key usage"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			dir := made(t, 2)
-			if err := c.spoil(t, dir); err != nil {
+			dir := makeTestCerts(t, 2)
+			if err := c.damage(t, dir); err != nil {
 				t.Fatal(err)
 			}
 			_, err := loadAt(dir, Node(0), clock(monday))
-			says(t, err, c.code, append(c.says, "certs.Load: "+dir)...)
+			expectError(t, err, c.code, append(c.want, "certs.Load: "+dir)...)
 		})
 	}
-	dir := made(t, 1)
+	dir := makeTestCerts(t, 1)
 	_, err := loadAt(dir, Node(0), clock(monday.AddDate(1, 0, 1)))
-	says(t, err, message.Forbidden, "node-0.crt expired on 2031-07-01; renew")
+	expectError(t, err, message.Forbidden, "node-0.crt expired on 2031-07-01; renew")
 	_, err = loadAt(dir, Node(0), clock(monday.AddDate(0, 0, -1)))
-	says(t, err, message.Forbidden, "not valid until 2030-07-01", "clock shows 2030-06-30", "check the clock")
+	expectError(t, err, message.Forbidden, "not valid until 2030-07-01", "clock shows 2030-06-30", "check the clock")
 	for _, r := range []Role{"", "node-", "node-01", "node-x", "node-4294967296", "../node-0", "ca", Node(message.NoNode), Node(message.MaxNodes)} {
 		_, err = Load(dir, r)
-		says(t, err, message.InvalidArgument, "invalid role")
+		expectError(t, err, message.InvalidArgument, "invalid role")
 	}
 }
 
@@ -93,20 +93,20 @@ func fill(name, text string) func(*testing.T, string) error {
 	}
 }
 
-// take puts a file from another directory in place of one, as renewing does.
-func take(from, name, as string) func(*testing.T, string) error {
+// copyFrom puts a file from another directory in place of one, as renewing does.
+func copyFrom(from, name, as string) func(*testing.T, string) error {
 	return func(_ *testing.T, dir string) error {
 		b, err := os.ReadFile(filepath.Join(from, name))
 		if err != nil {
 			return err
 		}
-		return write(filepath.Join(dir, as), b, 0o600)
+		return writeFile(filepath.Join(dir, as), b, 0o600)
 	}
 }
 
 // CERTS4: what fits is taken at the next handshake, what does not changes nothing.
 func TestReload(t *testing.T) {
-	dir, other := made(t, 1), made(t, 1)
+	dir, other := makeTestCerts(t, 1), makeTestCerts(t, 1)
 	now := monday
 	c, err := loadAt(dir, Node(0), func() time.Time { return now })
 	if err != nil {
@@ -139,7 +139,7 @@ func TestReload(t *testing.T) {
 	}
 	// Another authority, file by file: nothing changes until all is there.
 	for i, name := range []string{"ca.crt", "node-0.key", "node-0.crt"} {
-		if err := take(other, name, name)(t, dir); err != nil {
+		if err := copyFrom(other, name, name)(t, dir); err != nil {
 			t.Fatal(err)
 		}
 		if got := serial(); (got != second) != (i == 2) {
@@ -153,20 +153,20 @@ func TestReload(t *testing.T) {
 		t.Fatal(err)
 	}
 	third := serial()
-	says(t, c.Problem(), message.InvalidArgument, "certs.Load: "+dir, "node-0.crt is missing")
-	if err := take(other, "node-0.crt", "node-0.crt")(t, dir); err != nil || serial() != third || c.Problem() != nil {
+	expectError(t, c.Problem(), message.InvalidArgument, "certs.Load: "+dir, "node-0.crt is missing")
+	if err := copyFrom(other, "node-0.crt", "node-0.crt")(t, dir); err != nil || serial() != third || c.Problem() != nil {
 		t.Fatal(err, c.Problem())
 	}
 	if err := os.Chmod(filepath.Join(dir, "node-0.key"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	says(t, c.Problem(), message.Forbidden, "other users can read")
+	expectError(t, c.Problem(), message.Forbidden, "other users can read")
 	_ = os.Chmod(filepath.Join(dir, "node-0.key"), 0o600)
 	now = monday.AddDate(3, 0, 0)
-	says(t, c.Problem(), message.Forbidden, "expired on")
+	expectError(t, c.Problem(), message.Forbidden, "expired on")
 }
 
-func TestReloadAmongMany(t *testing.T) {
+func TestConcurrentReload(t *testing.T) {
 	dir := t.TempDir()
 	if err := Make(dir, nil, 1); err != nil {
 		t.Fatal(err)
@@ -179,7 +179,7 @@ func TestReloadAmongMany(t *testing.T) {
 	for range 4 {
 		all.Go(func() {
 			for range 50 {
-				shake(t, c.Server(), c.Client())
+				handshake(t, c.Server(), c.Client())
 			}
 		})
 	}
@@ -191,8 +191,8 @@ func TestReloadAmongMany(t *testing.T) {
 	all.Wait()
 }
 
-// shake is a handshake between two configurations, and a byte each way.
-func shake(t testing.TB, server, client *tls.Config) {
+// handshake is a handshake between two configurations, and a byte each way.
+func handshake(t testing.TB, server, client *tls.Config) {
 	a, b := net.Pipe()
 	defer a.Close()
 	defer b.Close()
@@ -216,7 +216,7 @@ func shake(t testing.TB, server, client *tls.Config) {
 }
 
 // Both configurations are as strict as they say, also for what never asks Server's hook.
-func TestStrict(t *testing.T) {
+func TestTLSConfigsAreStrict(t *testing.T) {
 	dir := t.TempDir()
 	if err := Make(dir, nil, 1); err != nil {
 		t.Fatal(err)
@@ -237,12 +237,12 @@ func TestStrict(t *testing.T) {
 	if d := c.Client(); d.MinVersion != tls.VersionTLS13 || d.RootCAs == nil || d.InsecureSkipVerify {
 		t.Errorf("%+v", d)
 	}
-	shake(t, c.Server(), c.Client())
+	handshake(t, c.Server(), c.Client())
 }
 
 // Files that other tools made are good, too: an elliptic key in its old form, an authority of several certificates.
 func TestSeveralAuthorities(t *testing.T) {
-	dir, other := made(t, 1), made(t, 1)
+	dir, other := makeTestCerts(t, 1), makeTestCerts(t, 1)
 	a, err := os.ReadFile(filepath.Join(dir, "ca.crt"))
 	if err != nil {
 		t.Fatal(err)
@@ -286,7 +286,7 @@ func FuzzCertificates(f *testing.F) {
 		}
 		for _, c := range list {
 			_, _ = RoleOf(c)
-			_ = fits("x.crt", Client, list, x509.NewCertPool(), monday)
+			_ = verifyCertificate("x.crt", Client, list, x509.NewCertPool(), monday)
 		}
 	})
 }

@@ -22,7 +22,7 @@ import (
 const (
 	authorityYears = 10
 	roleYears      = 1
-	skew           = time.Hour // certificates begin earlier by it, for hosts whose clocks are behind
+	clockSkew      = time.Hour // certificates begin earlier by it, for hosts whose clocks are behind
 )
 
 // Make writes a new authority, and certificates for nodes 0 to nodes-1, for the launcher and for clients, into a directory. It
@@ -34,11 +34,11 @@ func Make(dir string, hosts []string, nodes int) error {
 
 // MakeAt is Make at the time now.
 func MakeAt(dir string, hosts []string, nodes int, now time.Time) error {
-	return doing("certs.Make", makeAll(dir, hosts, nodes, now))
+	return withOp("certs.Make", makeAll(dir, hosts, nodes, now))
 }
 
-// doing says in an error what was being done.
-func doing(op string, err error) error {
+// withOp says in an error what was being done.
+func withOp(op string, err error) error {
 	var e *message.Error
 	if err == nil || !errors.As(err, &e) {
 		return err
@@ -57,16 +57,16 @@ func makeAll(dir string, hosts []string, nodes int, now time.Time) (err error) {
 		return message.Errorf(message.InvalidArgument, "cannot create certificates for %d nodes: a cluster has 1 to %d", nodes, message.MaxNodes)
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return unwritten(dir, err)
+		return writeError(dir, err)
 	}
 	all := roles(nodes)
-	if have := occupied(dir, all); have != "" {
-		return fault(message.InvalidArgument, filepath.Join(dir, have), "already exists and will not be overwritten; choose an empty directory, or use --renew")
+	if have := firstExisting(dir, all); have != "" {
+		return fileError(message.InvalidArgument, filepath.Join(dir, have), "already exists and will not be overwritten; choose an empty directory, or use --renew")
 	}
 	// Of two who make at once, one creates the key's file; the other has lost.
 	claim, err := os.OpenFile(filepath.Join(dir, authorityKey), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
-		return unwritten(filepath.Join(dir, authorityKey), err)
+		return writeError(filepath.Join(dir, authorityKey), err)
 	}
 	_ = claim.Close() // nothing was written to it
 	written := []string{authorityKey}
@@ -91,10 +91,10 @@ func makeAll(dir string, hosts []string, nodes int, now time.Time) (err error) {
 		}
 	}
 	written = append(written, authorityCertificate)
-	if err := write(filepath.Join(dir, authorityCertificate), encodeCertificate(a.cert.Raw), 0o644); err != nil { // last (CERTS1)
+	if err := writeFile(filepath.Join(dir, authorityCertificate), encodeCertificate(a.cert.Raw), 0o644); err != nil { // last (CERTS1)
 		return err
 	}
-	return keep(dir)
+	return syncDir(dir)
 }
 
 // Renew makes new certificates for the keys in a directory, good for another year. It needs the authority's key there. It also
@@ -106,7 +106,7 @@ func Renew(dir string, hosts []string, nodes int) error {
 
 // RenewAt is Renew at the time now.
 func RenewAt(dir string, hosts []string, nodes int, now time.Time) error {
-	return doing("certs.Renew", renewAll(dir, hosts, nodes, now))
+	return withOp("certs.Renew", renewAll(dir, hosts, nodes, now))
 }
 
 func renewAll(dir string, hosts []string, nodes int, now time.Time) error {
@@ -130,7 +130,7 @@ func renewAll(dir string, hosts []string, nodes int, now time.Time) error {
 	for _, r := range all {
 		named := names
 		if len(hosts) == 0 {
-			if named, err = namesOf(dir, r, names); err != nil {
+			if named, err = existingHostNames(dir, r, names); err != nil {
 				return err
 			}
 		}
@@ -138,12 +138,12 @@ func renewAll(dir string, hosts []string, nodes int, now time.Time) error {
 			return err
 		}
 	}
-	for _, access := range issued(dir) {
+	for _, access := range issuedAccesses(dir) {
 		if err := a.issueClient(dir, access, now); err != nil {
 			return err
 		}
 	}
-	return keep(dir)
+	return syncDir(dir)
 }
 
 // roles are all that a heap of n nodes has.
@@ -155,8 +155,8 @@ func roles(n int) []Role {
 	return all
 }
 
-// occupied is the first file that Make would have to overwrite.
-func occupied(dir string, all []Role) string {
+// firstExisting is the first file that Make would have to overwrite.
+func firstExisting(dir string, all []Role) string {
 	names := []string{authorityKey, authorityCertificate}
 	for _, r := range all {
 		names = append(names, r.certificate(), r.key())
@@ -184,7 +184,7 @@ func newAuthority(now time.Time) (*authority, error) {
 	}
 	c := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: "dmalloc authority " + hex.EncodeToString(id[:])},
-		NotBefore: now.Add(-skew), NotAfter: now.AddDate(authorityYears, 0, 0),
+		NotBefore: now.Add(-clockSkew), NotAfter: now.AddDate(authorityYears, 0, 0),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
@@ -213,16 +213,16 @@ func readAuthority(dir string, now time.Time) (*authority, error) {
 	public, ok := key.Public().(*ecdsa.PublicKey)
 	i := slices.IndexFunc(list, func(c *x509.Certificate) bool { return ok && public.Equal(c.PublicKey) })
 	if i < 0 {
-		return nil, fault(message.InvalidArgument, path, "is not the key of %s; copy both files from the directory where they were created", authorityCertificate)
+		return nil, fileError(message.InvalidArgument, path, "is not the key of %s; copy both files from the directory where they were created", authorityCertificate)
 	}
 	if end := list[i].NotAfter; now.After(end) {
-		return nil, fault(message.Forbidden, filepath.Join(dir, authorityCertificate), "expired on %s; create a new certificate authority with `dmalloc certs NEWDIR`", day(end))
+		return nil, fileError(message.Forbidden, filepath.Join(dir, authorityCertificate), "expired on %s; create a new certificate authority with `dmalloc certs NEWDIR`", formatDate(end))
 	}
 	return &authority{cert: list[i], key: key}, nil
 }
 
 // issue writes a role's certificate, and its key if there is none.
-func (a *authority) issue(dir string, r Role, access message.Access, n names, now time.Time) error {
+func (a *authority) issue(dir string, r Role, access message.Access, n hostNames, now time.Time) error {
 	path := filepath.Join(dir, r.key())
 	var key crypto.Signer
 	var err error
@@ -248,7 +248,7 @@ func (a *authority) issue(dir string, r Role, access message.Access, n names, no
 	}
 	c := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: "dmalloc " + name},
-		NotBefore: now.Add(-skew), NotAfter: end,
+		NotBefore: now.Add(-clockSkew), NotAfter: end,
 		URIs:                  []*url.URL{uri},
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
@@ -262,7 +262,7 @@ func (a *authority) issue(dir string, r Role, access message.Access, n names, no
 	if err != nil {
 		return err
 	}
-	return write(filepath.Join(dir, r.certificate()), encodeCertificate(der), 0o644)
+	return writeFile(filepath.Join(dir, r.certificate()), encodeCertificate(der), 0o644)
 }
 
 func (a *authority) sign(c *x509.Certificate, public crypto.PublicKey) ([]byte, error) {
@@ -286,7 +286,7 @@ func writeKey(path string, key crypto.Signer) error {
 	if err != nil {
 		return &message.Error{Code: message.Internal, Text: "cannot encode a key", Err: err}
 	}
-	return write(path, pem.EncodeToMemory(&pem.Block{Type: keyType, Bytes: der}), 0o600)
+	return writeFile(path, pem.EncodeToMemory(&pem.Block{Type: keyType, Bytes: der}), 0o600)
 }
 
 func encodeCertificate(der []byte) []byte {

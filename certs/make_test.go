@@ -18,8 +18,8 @@ var monday = time.Date(2030, time.July, 1, 12, 0, 0, 0, time.UTC)
 
 func clock(at time.Time) func() time.Time { return func() time.Time { return at } }
 
-// made is a directory with certificates of so many nodes, made on monday.
-func made(t testing.TB, nodes int, hosts ...string) string {
+// makeTestCerts is a directory with certificates of so many nodes, made on monday.
+func makeTestCerts(t testing.TB, nodes int, hosts ...string) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "certs")
 	if err := MakeAt(dir, hosts, nodes, monday); err != nil {
@@ -28,7 +28,7 @@ func made(t testing.TB, nodes int, hosts ...string) string {
 	return dir
 }
 
-func listed(t testing.TB, dir string) (list []string) {
+func listDir(t testing.TB, dir string) (list []string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -49,8 +49,8 @@ func leaf(t testing.TB, dir string, r Role) *x509.Certificate {
 	return list[0]
 }
 
-// says expects an error of a class, with these words.
-func says(t testing.TB, err error, code message.Code, words ...string) {
+// expectError expects an error of a class, with these words.
+func expectError(t testing.TB, err error, code message.Code, words ...string) {
 	t.Helper()
 	if message.CodeOf(err) != code {
 		t.Errorf("%v: class %v, want %v", err, message.CodeOf(err), code)
@@ -63,9 +63,9 @@ func says(t testing.TB, err error, code message.Code, words ...string) {
 }
 
 func TestMake(t *testing.T) {
-	dir := made(t, 2, "Heap.example", "10.1.2.3", "heap.example", "::ffff:10.1.2.3", "fd00::1")
+	dir := makeTestCerts(t, 2, "Heap.example", "10.1.2.3", "heap.example", "::ffff:10.1.2.3", "fd00::1")
 	want := []string{"ca.crt", "ca.key", "client.crt", "client.key", "launcher.crt", "launcher.key", "node-0.crt", "node-0.key", "node-1.crt", "node-1.key"}
-	if got := listed(t, dir); !reflect.DeepEqual(got, want) {
+	if got := listDir(t, dir); !reflect.DeepEqual(got, want) {
 		t.Fatalf("%v", got)
 	}
 	for _, name := range want {
@@ -118,20 +118,20 @@ func TestMakeOverwritesNothing(t *testing.T) {
 		if err := os.WriteFile(path, []byte("mine"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		says(t, MakeAt(dir, nil, 2, monday), message.InvalidArgument, path+" already exists", "will not be overwritten")
-		if got := listed(t, dir); len(got) != 1 {
+		expectError(t, MakeAt(dir, nil, 2, monday), message.InvalidArgument, path+" already exists", "will not be overwritten")
+		if got := listDir(t, dir); len(got) != 1 {
 			t.Errorf("%v is left", got)
 		}
 		if b, _ := os.ReadFile(path); string(b) != "mine" {
 			t.Errorf("%s is %q now", name, b)
 		}
 	}
-	dir := made(t, 1)
-	says(t, Make(dir, nil, 1), message.InvalidArgument, "already exists")
+	dir := makeTestCerts(t, 1)
+	expectError(t, Make(dir, nil, 1), message.InvalidArgument, "already exists")
 }
 
 // Of many who make at once in one directory, one succeeds and its files are whole (CERTS1).
-func TestMakeAtOnce(t *testing.T) {
+func TestConcurrentMake(t *testing.T) {
 	dir := t.TempDir()
 	var all sync.WaitGroup
 	results := make(chan error, 8)
@@ -176,7 +176,7 @@ func TestMakeFails(t *testing.T) {
 	} {
 		dir := filepath.Join(t.TempDir(), "new")
 		err := MakeAt(dir, c.hosts, c.nodes, monday)
-		says(t, err, message.InvalidArgument, c.says, "certs.Make")
+		expectError(t, err, message.InvalidArgument, c.says, "certs.Make")
 		if exists(dir) {
 			t.Errorf("%s: the directory is there", c.name)
 		}
@@ -185,11 +185,11 @@ func TestMakeFails(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	says(t, MakeAt(file, nil, 1, monday), message.Unavailable, file)
+	expectError(t, MakeAt(file, nil, 1, monday), message.Unavailable, file)
 }
 
 func TestRenew(t *testing.T) {
-	dir := made(t, 2, "heap.example")
+	dir := makeTestCerts(t, 2, "heap.example")
 	key, err := os.ReadFile(filepath.Join(dir, "node-1.key"))
 	if err != nil {
 		t.Fatal(err)
@@ -225,16 +225,16 @@ func TestRenew(t *testing.T) {
 	if got := leaf(t, dir, Client).NotAfter; !got.Equal(monday.AddDate(10, 0, 0)) {
 		t.Errorf("until %v", got)
 	}
-	says(t, RenewAt(dir, nil, 0, monday.AddDate(10, 0, 1)), message.Forbidden, "ca.crt expired on", "certs.Renew")
-	says(t, RenewAt(dir, nil, -1, monday), message.InvalidArgument, "-1 nodes")
-	if err := take(made(t, 1), "ca.key", "ca.key")(t, dir); err != nil {
+	expectError(t, RenewAt(dir, nil, 0, monday.AddDate(10, 0, 1)), message.Forbidden, "ca.crt expired on", "certs.Renew")
+	expectError(t, RenewAt(dir, nil, -1, monday), message.InvalidArgument, "-1 nodes")
+	if err := copyFrom(makeTestCerts(t, 1), "ca.key", "ca.key")(t, dir); err != nil {
 		t.Fatal(err)
 	}
-	says(t, RenewAt(dir, nil, 0, monday), message.InvalidArgument, "ca.key is not the key of ca.crt")
+	expectError(t, RenewAt(dir, nil, 0, monday), message.InvalidArgument, "ca.key is not the key of ca.crt")
 	if err := os.Remove(filepath.Join(dir, "ca.key")); err != nil {
 		t.Fatal(err)
 	}
-	says(t, RenewAt(dir, nil, 0, monday), message.InvalidArgument, "ca.key is missing")
+	expectError(t, RenewAt(dir, nil, 0, monday), message.InvalidArgument, "ca.key is missing")
 }
 
 func FuzzHosts(f *testing.F) {
@@ -243,7 +243,7 @@ func FuzzHosts(f *testing.F) {
 	f.Fuzz(func(t *testing.T, a, b string) {
 		n, err := parseHosts([]string{a, b})
 		if err != nil {
-			says(t, err, message.InvalidArgument)
+			expectError(t, err, message.InvalidArgument)
 			return
 		}
 		again := append([]string(nil), n.dns...)

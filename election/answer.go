@@ -9,7 +9,7 @@ func (h *History) Answer(m *message.Message) *message.Message {
 	a.Op = message.LEADERAGAIN
 	leader, term, ok := h.WhoIs(m.Company)
 	if a.Term = term; ok {
-		a.Op, a.Final, a.Value = message.LEADEROK, leader, uint64(h.companies[m.Company].present().GapMS)
+		a.Op, a.Final, a.Value = message.LEADEROK, leader, uint64(h.companies[m.Company].current().GapMS)
 	}
 	return a
 }

@@ -14,19 +14,19 @@ const maxTenures = 256
 
 // History is what one node saw of elections.
 type History struct {
-	companies map[message.CompanyID]*watch
+	companies map[message.CompanyID]*companyHistory
 }
 
-// watch is the history of one company.
-type watch struct {
-	term    uint64 // greatest seen; at least the last tenure's
-	last    int64  // time of the last event
-	vacant  int64  // since when nobody leads; 0 while somebody does or nothing is known
-	tenures []message.Tenure
+// companyHistory is the history of one company.
+type companyHistory struct {
+	term            uint64 // greatest seen; at least the last tenure's
+	last            int64  // time of the last event
+	leaderlessSince int64  // since when nobody leads; 0 while somebody does or nothing is known
+	tenures         []message.Tenure
 }
 
 // New makes an empty history.
-func New() *History { return &History{companies: map[message.CompanyID]*watch{}} }
+func New() *History { return &History{companies: map[message.CompanyID]*companyHistory{}} }
 
 // Observe takes in that in this term the company is led by leader, or by nobody (NoNode), as seen at this
 // time in Unix milliseconds. It says whether that was news.
@@ -36,24 +36,24 @@ func (h *History) Observe(company message.CompanyID, term uint64, leader message
 	}
 	w := h.companies[company]
 	if w == nil {
-		w = &watch{}
+		w = &companyHistory{}
 		h.companies[company] = w
 	}
 	if term < w.term { // ELECTION1
 		return false
 	}
 	at = max(at, w.last, 1) // ELECTION4
-	var news bool
+	var changed bool
 	if leader == message.NoNode {
-		news = w.nobody(at)
+		changed = w.observeNoLeader(at)
 	} else {
-		news = w.led(company, term, leader, at)
+		changed = w.observeLeader(company, term, leader, at)
 	}
-	if news || term > w.term {
+	if changed || term > w.term {
 		w.last = at
 	}
 	w.term = term
-	return news
+	return changed
 }
 
 // Silent takes in that a node has given no sign of life since a time: what it led, it led until then. Call it before
@@ -63,43 +63,43 @@ func (h *History) Silent(company message.CompanyID, node message.NodeID, since i
 	return ok && leader == node && h.Observe(company, term, message.NoNode, since)
 }
 
-// present is the tenure that lasts, nil while nobody leads.
-func (w *watch) present() *message.Tenure {
+// current is the tenure that lasts, nil while nobody leads.
+func (w *companyHistory) current() *message.Tenure {
 	if n := len(w.tenures); n > 0 && w.tenures[n-1].ToMS == 0 {
 		return &w.tenures[n-1]
 	}
 	return nil
 }
 
-func (w *watch) nobody(at int64) bool {
-	if t := w.present(); t != nil {
-		t.ToMS, w.vacant = at, at
+func (w *companyHistory) observeNoLeader(at int64) bool {
+	if t := w.current(); t != nil {
+		t.ToMS, w.leaderlessSince = at, at
 		return true
 	}
-	if w.vacant == 0 {
-		w.vacant = at
+	if w.leaderlessSince == 0 {
+		w.leaderlessSince = at
 		return true
 	}
 	return false
 }
 
-func (w *watch) led(company message.CompanyID, term uint64, leader message.NodeID, at int64) bool {
+func (w *companyHistory) observeLeader(company message.CompanyID, term uint64, leader message.NodeID, at int64) bool {
 	if n := len(w.tenures); n > 0 && w.tenures[n-1].Term == term {
 		t := &w.tenures[n-1]
 		if t.Leader != leader || t.ToMS == 0 {
 			return false // ELECTION2, or nothing new
 		}
-		t.ToMS, w.vacant = 0, 0
+		t.ToMS, w.leaderlessSince = 0, 0
 		return true
 	}
-	if t := w.present(); t != nil {
-		t.ToMS, w.vacant = at, at
+	if t := w.current(); t != nil {
+		t.ToMS, w.leaderlessSince = at, at
 	}
 	next := message.Tenure{Company: company, Term: term, Leader: leader, FromMS: at}
-	if w.vacant != 0 {
-		next.GapMS = at - w.vacant
+	if w.leaderlessSince != 0 {
+		next.GapMS = at - w.leaderlessSince
 	}
-	w.vacant = 0
+	w.leaderlessSince = 0
 	if len(w.tenures) >= maxTenures { // ELECTION5
 		w.tenures = slices.Delete(w.tenures, 0, 1)
 	}
@@ -110,7 +110,7 @@ func (w *watch) led(company message.CompanyID, term uint64, leader message.NodeI
 // WhoIs says who leads a company as far as this node knows.
 func (h *History) WhoIs(company message.CompanyID) (leader message.NodeID, term uint64, ok bool) {
 	if w := h.companies[company]; w != nil {
-		if t := w.present(); t != nil {
+		if t := w.current(); t != nil {
 			return t.Leader, t.Term, true
 		}
 		return message.NoNode, w.term, false
@@ -140,18 +140,18 @@ func (h *History) String() string {
 	for _, id := range slices.Sorted(maps.Keys(h.companies)) {
 		w := h.companies[id]
 		fmt.Fprintf(&b, "company %s: term %d", id, w.term)
-		if w.present() == nil {
-			fmt.Fprintf(&b, ", no leader since %d", w.vacant)
+		if w.current() == nil {
+			fmt.Fprintf(&b, ", no leader since %d", w.leaderlessSince)
 		}
 		b.WriteByte('\n')
 		for _, t := range w.tenures {
-			b.WriteString("  " + line(t) + "\n")
+			b.WriteString("  " + formatTenure(t) + "\n")
 		}
 	}
 	return b.String()
 }
 
-func line(t message.Tenure) string {
+func formatTenure(t message.Tenure) string {
 	s := fmt.Sprintf("term %d node %s from %d", t.Term, t.Leader, t.FromMS)
 	if t.ToMS != 0 {
 		s += fmt.Sprintf(" to %d", t.ToMS)
@@ -166,42 +166,42 @@ func line(t message.Tenure) string {
 func (h *History) Check() error {
 	for _, id := range slices.Sorted(maps.Keys(h.companies)) {
 		w := h.companies[id]
-		if err := check(id, w.tenures); err != nil {
+		if err := checkTenures(id, w.tenures); err != nil {
 			return err
 		}
 		if n := len(w.tenures); n > 0 && w.tenures[n-1].Term > w.term {
-			return broken("ELECTION1", id, "term %d is lower than the term of the last leader", w.term)
+			return violation("ELECTION1", id, "term %d is lower than the term of the last leader", w.term)
 		}
-		if w.present() != nil && w.vacant != 0 {
-			return broken("ELECTION3", id, "the company has a leader, but is recorded as leaderless since %d", w.vacant)
+		if w.current() != nil && w.leaderlessSince != 0 {
+			return violation("ELECTION3", id, "the company has a leader, but is recorded as leaderless since %d", w.leaderlessSince)
 		}
 	}
 	return nil
 }
 
-// check looks at the tenures of one company.
-func check(id message.CompanyID, tenures []message.Tenure) error {
+// checkTenures looks at the tenures of one company.
+func checkTenures(id message.CompanyID, tenures []message.Tenure) error {
 	if len(tenures) > maxTenures {
-		return broken("ELECTION5", id, "%d tenures", len(tenures))
+		return violation("ELECTION5", id, "%d tenures", len(tenures))
 	}
 	for i, t := range tenures {
 		switch {
 		case t.Company != id || t.Leader == message.NoNode || t.Term == 0:
-			return broken("ELECTION2", id, "%s", line(t))
+			return violation("ELECTION2", id, "%s", formatTenure(t))
 		case t.FromMS < 1 || t.GapMS < 0 || t.ToMS != 0 && t.ToMS < t.FromMS:
-			return broken("ELECTION4", id, "%s", line(t))
+			return violation("ELECTION4", id, "%s", formatTenure(t))
 		}
 		if i == 0 {
 			continue
 		}
 		before := tenures[i-1]
 		if before.Term >= t.Term || before.ToMS == 0 || before.ToMS > t.FromMS || t.GapMS != t.FromMS-before.ToMS {
-			return broken("ELECTION3", id, "%s, then %s", line(before), line(t))
+			return violation("ELECTION3", id, "%s, then %s", formatTenure(before), formatTenure(t))
 		}
 	}
 	return nil
 }
 
-func broken(promise string, id message.CompanyID, format string, args ...any) error {
-	return &message.Error{Op: "election.Check", Code: message.Internal, Text: fmt.Sprintf("invariant %s violated in company %s: ", promise, id) + fmt.Sprintf(format, args...)}
+func violation(invariant string, id message.CompanyID, format string, args ...any) error {
+	return &message.Error{Op: "election.Check", Code: message.Internal, Text: fmt.Sprintf("invariant %s violated in company %s: ", invariant, id) + fmt.Sprintf(format, args...)}
 }

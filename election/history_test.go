@@ -29,7 +29,7 @@ func drawEvents(t *rapid.T) []event {
 	}), 0, 60).Draw(t, "events")
 }
 
-func played(events []event) *History {
+func replay(events []event) *History {
 	h := New()
 	for _, e := range events {
 		h.Observe(e.company, e.term, e.leader, e.at)
@@ -84,7 +84,7 @@ func TestHistoryAgainstModel(t *testing.T) {
 // Nobody leads for what is not a tenure: tenures and gaps fill the time from the first to the last.
 func TestTenuresAndGapsFillTheTime(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		h := played(drawEvents(t))
+		h := replay(drawEvents(t))
 		for id := range h.companies {
 			all := h.History(id)
 			if len(all) == 0 {
@@ -118,7 +118,7 @@ func TestHistoryIsBounded(t *testing.T) {
 	}
 }
 
-func drawHistory(t *rapid.T) []message.Tenure { return played(drawEvents(t)).History() }
+func drawHistory(t *rapid.T) []message.Tenure { return replay(drawEvents(t)).History() }
 
 func wellFormed(t *rapid.T, all []message.Tenure) {
 	t.Helper()
@@ -132,7 +132,7 @@ func wellFormed(t *rapid.T, all []message.Tenure) {
 				own = append(own, x)
 			}
 		}
-		if err := check(id, own); err != nil {
+		if err := checkTenures(id, own); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -157,7 +157,7 @@ func TestMerge(t *testing.T) {
 }
 
 // What arrives from others may be anything.
-func TestMergeOfNonsense(t *testing.T) {
+func TestMergeOfInvalidInput(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nonsense := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) message.Tenure {
 			return message.Tenure{
@@ -174,7 +174,7 @@ func TestMergeOfNonsense(t *testing.T) {
 	})
 }
 
-func TestMergeStories(t *testing.T) {
+func TestMergeExamples(t *testing.T) {
 	type T = message.Tenure
 	for name, c := range map[string]struct {
 		in   [][]T
@@ -182,18 +182,18 @@ func TestMergeStories(t *testing.T) {
 	}{
 		"nothing":                               {nil, "[]"},
 		"the last one ends when all saw it end": {[][]T{{{Term: 1, FromMS: 10, ToMS: 50}}, {{Term: 1, FromMS: 12, ToMS: 60}}}, "[term 1 node 0 from 10 to 60]"},
-		"it lasts if one says so":               {[][]T{{{Term: 1, FromMS: 10, ToMS: 50}}, {{Term: 1, FromMS: 12}}}, "[term 1 node 0 from 10]"},
-		"a dead node's last word": {[][]T{{{Term: 1, FromMS: 10}}, {{Term: 1, FromMS: 12, ToMS: 50}, {Term: 2, Leader: 1, FromMS: 70, GapMS: 20}}},
+		"open if one node has it open":          {[][]T{{{Term: 1, FromMS: 10, ToMS: 50}}, {{Term: 1, FromMS: 12}}}, "[term 1 node 0 from 10]"},
+		"a dead node still has the tenure open": {[][]T{{{Term: 1, FromMS: 10}}, {{Term: 1, FromMS: 12, ToMS: 50}, {Term: 2, Leader: 1, FromMS: 70, GapMS: 20}}},
 			"[term 1 node 0 from 10 to 50 term 2 node 1 from 70 after a gap of 20]"},
-		"one that was away": {[][]T{{{Term: 1, FromMS: 10, ToMS: 90}, {Term: 3, Leader: 2, FromMS: 90}}, {{Term: 2, Leader: 1, FromMS: 40, ToMS: 60}}},
+		"a node that missed a term": {[][]T{{{Term: 1, FromMS: 10, ToMS: 90}, {Term: 3, Leader: 2, FromMS: 90}}, {{Term: 2, Leader: 1, FromMS: 40, ToMS: 60}}},
 			"[term 1 node 0 from 10 to 40 term 2 node 1 from 40 to 60 term 3 node 2 from 90 after a gap of 30]"},
-		"a leader that was frozen, and hears of the next one when it wakes": {[][]T{{{Term: 1, FromMS: 10, ToMS: 900}, {Term: 2, Leader: 1, FromMS: 900}}, {{Term: 1, FromMS: 11, ToMS: 50}, {Term: 2, Leader: 1, FromMS: 500, GapMS: 450}}, {{Term: 1, FromMS: 11, ToMS: 45}, {Term: 2, Leader: 1, FromMS: 502, GapMS: 457}}},
+		"a frozen leader that learns of its successor late": {[][]T{{{Term: 1, FromMS: 10, ToMS: 900}, {Term: 2, Leader: 1, FromMS: 900}}, {{Term: 1, FromMS: 11, ToMS: 50}, {Term: 2, Leader: 1, FromMS: 500, GapMS: 450}}, {{Term: 1, FromMS: 11, ToMS: 45}, {Term: 2, Leader: 1, FromMS: 502, GapMS: 457}}},
 			"[term 1 node 0 from 10 to 50 term 2 node 1 from 500 after a gap of 450]"},
 		"two leaders of a term": {[][]T{{{Term: 1, Leader: 4, FromMS: 10}}, {{Term: 1, Leader: 3, FromMS: 11}}, {{Term: 1, Leader: 4, FromMS: 12}}}, "[term 1 node 4 from 10]"},
 	} {
 		var got []string
 		for _, x := range Merge(c.in...) {
-			got = append(got, line(x))
+			got = append(got, formatTenure(x))
 		}
 		if fmt.Sprint(got) != c.want {
 			t.Errorf("%s: %v; want %s", name, got, c.want)

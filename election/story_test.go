@@ -107,7 +107,7 @@ func list(all []message.Tenure) string {
 	}
 	var b strings.Builder
 	for _, t := range all {
-		fmt.Fprintf(&b, "company %s: %s\n", t.Company, line(t))
+		fmt.Fprintf(&b, "company %s: %s\n", t.Company, formatTenure(t))
 	}
 	return b.String()
 }
