@@ -4,7 +4,7 @@ import (
 	"dmalloc/message"
 )
 
-// answerApplied says when this node's owner of a company has applied an entry. Its leader asks.
+// answerApplied handles APPLIED, with which a company's leader asks this node's replica to reply once it has applied an entry.
 func answerApplied(n *Node, m *message.Message, reply func(*message.Message)) {
 	r := n.owners.Replica(m.Company)
 	if r == nil {

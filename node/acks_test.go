@@ -21,7 +21,7 @@ import (
 
 func acksAll(s *message.Settings) { s.Acks = "all" }
 
-// replicaHolds says whether this node's owner of a company has these bytes now.
+// replicaHolds reports whether the node's replica of a company currently holds these bytes at a.
 func replicaHolds(n *node.Node, id message.CompanyID, a message.Addr, want []byte) (ok bool) {
 	r := n.Owners().Replica(id)
 	if r == nil {
@@ -35,7 +35,7 @@ func replicaHolds(n *node.Node, id message.CompanyID, a message.Addr, want []byt
 	return ok
 }
 
-// delayLinks makes the way to and from a node longer than the others, so that a majority is faster than all.
+// delayLinks delays the links to and from one node, so that a majority replies sooner than all owners do.
 func delayLinks(h *testcluster.Cluster, id message.NodeID, by time.Duration) {
 	for i, n := range h.Nodes {
 		v := fault.View{Links: map[message.NodeID]fault.Link{}}
@@ -48,8 +48,8 @@ func delayLinks(h *testcluster.Cluster, id message.NodeID, by time.Duration) {
 	}
 }
 
-// What is acknowledged is on every owner at that moment (ACKS1), whoever writes how much beside it, and also where only the
-// allocation asks for it.
+// An acknowledged write is already applied on every owner (ACKS1). That holds under concurrent writes, and also if only the
+// allocation requests it.
 func TestAcksAll(t *testing.T) {
 	t.Parallel()
 	for _, setting := range []string{"all", "majority"} {
@@ -88,8 +88,8 @@ func TestAcksAll(t *testing.T) {
 	}
 }
 
-// expectBlockedUntilBack has a change wait for a node that is away: the first request says so in its time, and the same one, asked again, ends
-// when back has done its work.
+// expectBlockedUntilBack checks that a write waits for a node that leave takes down. The first attempt must time out with an
+// explanation. A retry of the same request must block until back has restored the node.
 func expectBlockedUntilBack(t *testing.T, heap *client.Heap, away message.NodeID, ask func(ctx context.Context, h *client.Heap) error, leave, back func()) {
 	t.Helper()
 	leave()
@@ -115,7 +115,7 @@ func expectBlockedUntilBack(t *testing.T, heap *client.Heap, away message.NodeID
 	}
 }
 
-// A change waits for an owner that is stopped, or cut off, and reads go on meanwhile (ACKS3).
+// A write waits for an owner that is down, while reads continue (ACKS3).
 func TestAcksWait(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3, acksAll)
@@ -142,7 +142,7 @@ func TestAcksWait(t *testing.T) {
 	})
 }
 
-// An owner whose place another one has taken is not waited for (ACKS2).
+// A write does not wait for an owner that has been replaced (ACKS2).
 func TestAcksSkipReplacedOwner(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 4, testcluster.ReplaceAfter(1500*time.Millisecond), acksAll)

@@ -7,8 +7,8 @@ import (
 	"dmalloc/message"
 )
 
-// The log may still have the addresses of an earlier start. What the launcher says is newer, but for a node
-// that has lost its disk since.
+// The log may have the addresses of an earlier start. The launcher's addresses override them, unless the node has a newer
+// incarnation.
 func TestLauncherAddressesOverrideLog(t *testing.T) {
 	n := &Node{statusWatch: statuswatch.New(nil, statuswatch.Config{})}
 	d := &message.Directory{Nodes: []message.Node{{ID: 0, Address: "old:0"}, {ID: 1, Address: "old:1", Incarnation: 2}, {ID: 2, Address: "old:2"}}}

@@ -24,7 +24,7 @@ func (n *Node) SetPeers(peers []message.Node, dead []message.NodeID) {
 	n.refreshAddresses()
 }
 
-// refreshAddresses applies changed addresses to the current directory and to the transport.
+// refreshAddresses applies changed addresses to the cached directory and to the transport.
 func (n *Node) refreshAddresses() {
 	for {
 		old := n.directory.Load()
@@ -52,7 +52,7 @@ func (n *Node) addressOverrides(d *message.Directory) (all []message.Node) {
 	return all
 }
 
-// overrideAddresses puts the overrides into a directory.
+// overrideAddresses applies the address overrides to d, except those of an older incarnation.
 func (n *Node) overrideAddresses(d *message.Directory) {
 	for _, p := range n.addressOverrides(d) {
 		if have := d.Node(p.ID); have != nil && p.Address != "" && p.Incarnation >= have.Incarnation {
@@ -61,7 +61,7 @@ func (n *Node) overrideAddresses(d *message.Directory) {
 	}
 }
 
-// self describes this start of the node.
+// self returns this node's directory entry for the current start.
 func (n *Node) self() message.Node {
 	me := message.Node{ID: n.cfg.ID, Host: n.cfg.Host, Address: n.cfg.Listener.Addr().String(), Boot: n.identity.Boot, Incarnation: n.cfg.Incarnation}
 	if me.Host == "" && int(n.cfg.ID) < len(n.cfg.Hosts) {

@@ -9,23 +9,23 @@ import (
 	"dmalloc/message"
 )
 
-// dropTimeout is how long deleting a replica may take before it is tried again at the next tick.
+// dropTimeout limits one attempt to delete a replica. The next tick tries again.
 const dropTimeout = 3 * time.Second
 
-// startRetryDelay is how long a replica that could not be started waits for the next attempt.
+// startRetryDelay is the delay before a replica that failed to start is tried again.
 const startRetryDelay = time.Second
 
-// memberTimeout is how long a company is asked whether it counts a replica.
+// memberTimeout limits a query about a company's membership or leadership.
 const memberTimeout = 2 * time.Second
 
-// replicaKey names a replica.
+// replicaKey identifies a replica.
 type replicaKey struct {
 	company message.CompanyID
 	replica uint64
 }
 
-// reconcileAssignments starts the replicas that the directory gives this incarnation of this node, and ends those that it does
-// not list any more.
+// reconcileAssignments starts the replicas that the directory assigns to this incarnation of the node, and deletes those that it
+// no longer lists.
 func (n *Node) reconcileAssignments() {
 	n.assignMu.Lock()
 	defer n.assignMu.Unlock()
@@ -53,7 +53,7 @@ func (n *Node) reconcileAssignments() {
 	}
 }
 
-// saveFormat keeps that the cluster has a newer format, so that an older program refuses the files.
+// saveFormat records a newer data format in the identity file, so that older programs refuse the files.
 func (n *Node) saveFormat(format int) {
 	if format <= n.identity.Version {
 		return
@@ -61,13 +61,13 @@ func (n *Node) saveFormat(format int) {
 	old := n.identity.Version
 	n.identity.Version = format
 	if err := n.identity.save(n.cfg.Dir); err != nil {
-		n.identity.Version = old // and again at the next look
+		n.identity.Version = old // retry at the next tick
 		n.cfg.Log.Warn("failed to save the cluster's new data format", "format", format, "error", err)
 	}
 }
 
-// startAssigned starts a replica, unless one of its company runs here. One that could not be started, or of which it could
-// not be kept that it was, is tried again after a while: its company waits for it.
+// startAssigned starts an assigned replica, unless a replica of the same company is already running here. If it fails to start the
+// replica or to record the start, the caller retries later, because the company is waiting for the replica.
 func (n *Node) startAssigned(c *message.Company, o message.Owner) error {
 	record := n.identity.find(c.ID, o.Replica)
 	if r := n.owners.Replica(c.ID); r != nil {
@@ -77,7 +77,7 @@ func (n *Node) startAssigned(c *message.Company, o message.Owner) error {
 		return nil
 	}
 	if slices.ContainsFunc(n.identity.Replicas, func(k replicaRecord) bool { return k.Company == c.ID && k.Replica != o.Replica }) {
-		return nil // that one is to be deleted first: Dragonboat ends the process where two of a group meet
+		return nil // delete the old replica first: Dragonboat exits if one process has two replicas of a group
 	}
 	assignment := owner.Seat{Company: c.ID, Generation: c.Generation, Replica: o.Replica}
 	founder := n.founder(c)
@@ -104,15 +104,15 @@ func (n *Node) startAssigned(c *message.Company, o message.Owner) error {
 	return nil
 }
 
-// dropUnassigned ends replicas that this node has, the directory does not list, and their companies do not count: they were
-// removed, also while this node was away.
+// dropUnassigned deletes the local replicas that have been removed, possibly while this node was down. A replica counts as removed
+// if the directory no longer lists it and its company confirms that it is not a member.
 func (n *Node) dropUnassigned(d *message.Directory) {
 	var unconfirmed []replicaKey
 	for _, k := range slices.Clone(n.identity.Replicas) {
 		if !k.Removed && !unlisted(d, k) {
 			continue
 		}
-		// Nobody leads what a company was before it began anew, so nobody is asked then.
+		// An old generation has no leader that could confirm the removal.
 		c := d.Company(k.Company)
 		oldGeneration := c != nil && k.Generation < c.Generation
 		if s := (replicaKey{k.Company, k.Replica}); !k.Removed && !oldGeneration && !n.removable[s] {
@@ -129,16 +129,16 @@ func (n *Node) dropUnassigned(d *message.Directory) {
 	n.checkMembership(unconfirmed)
 }
 
-// unlisted says whether the directory had a replica and does not list it any more. Ids are given once, so it never comes
-// back. One that the directory does not know yet is left alone: then it is the directory here that is old.
+// unlisted reports whether the directory once listed a replica and no longer does. Replica IDs are never reused, so that is final.
+// It returns false for an ID that d has not assigned yet, because that only shows that d is stale.
 func unlisted(d *message.Directory, k replicaRecord) bool {
 	c := d.Company(k.Company)
 	return c != nil && k.Replica < c.Next && c.Owner(k.Replica) == nil
 }
 
-// checkMembership asks the companies of these replicas whether they count them. To delete one that has a vote could cost the
-// company its majority or what it acknowledged, so the directory's word alone is not enough. A company without a
-// leader does not answer, and what it may need is kept.
+// checkMembership asks the companies in the background whether these replicas are still members, and marks the others as
+// removable. The directory alone is not trusted, because deleting a voter could cost a company its majority or acknowledged
+// writes. A company without a leader does not answer, so the replicas that it may need are kept.
 func (n *Node) checkMembership(replicas []replicaKey) {
 	if len(replicas) == 0 || !n.checkingMembership.CompareAndSwap(false, true) {
 		return
@@ -161,7 +161,7 @@ func (n *Node) checkMembership(replicas []replicaKey) {
 	}
 }
 
-// answerMember says whether the company counts a replica, as a majority has it.
+// answerMember handles MEMBER. It reports whether a replica is in the company's committed membership.
 func answerMember(n *Node, m *message.Message, reply func(*message.Message)) {
 	r := n.owners.Replica(m.Company)
 	if r == nil {
@@ -175,7 +175,7 @@ func answerMember(n *Node, m *message.Message, reply func(*message.Message)) {
 	n.query(m, reply, memberTimeout, func(ctx context.Context) (any, error) { return r.Counts(ctx, m.Value) })
 }
 
-// dropReplica ends a replica and deletes its files. That it does is kept first, so that a start goes on with it.
+// dropReplica stops a replica and deletes its files. It records the removal first, so that a restart completes it.
 func (n *Node) dropReplica(k replicaRecord) error {
 	if record := n.identity.find(k.Company, k.Replica); !record.Removed {
 		record.Removed = true
@@ -200,7 +200,7 @@ func (n *Node) dropReplica(k replicaRecord) error {
 	return n.identity.save(n.cfg.Dir)
 }
 
-// beingDeleted are the replicas whose deletion has begun.
+// beingDeleted returns the replicas whose deletion has begun.
 func (id *identity) beingDeleted() (all []owner.Seat) {
 	for _, k := range id.Replicas {
 		if k.Removed {
@@ -210,14 +210,14 @@ func (id *identity) beingDeleted() (all []owner.Seat) {
 	return all
 }
 
-// addedLater says whether this node came after the cluster was made.
+// addedLater reports whether this node was added after the cluster was created.
 func (n *Node) addedLater() bool { return int64(n.cfg.ID) >= int64(n.cfg.Settings.Nodes) }
 
-// startRecorded says whether a node that came later is known to be there as it is now.
+// startRecorded reports whether the cached directory records this node's current incarnation and start.
 func (n *Node) startRecorded() bool {
 	me := n.directory.Load().Node(n.cfg.ID)
 	return me != nil && me.Boot == n.identity.Boot && me.Incarnation == n.cfg.Incarnation
 }
 
-// Left is closed when this node has left the cluster for good: it holds nothing, and its process may end.
+// Left returns a channel that is closed when this node has left the cluster permanently. It then holds no data and may exit.
 func (n *Node) Left() <-chan struct{} { return n.left }

@@ -15,7 +15,7 @@ import (
 	"dmalloc/node"
 )
 
-// heapReplica gives a node, a company that it votes in, and its replica of it.
+// heapReplica returns a node and one of its replicas of a heap company.
 func heapReplica(h *testcluster.Cluster, id message.NodeID) (*node.Node, *owner.Replica) {
 	n := h.Nodes[id]
 	for _, r := range n.Owners().Replicas() {
@@ -27,7 +27,7 @@ func heapReplica(h *testcluster.Cluster, id message.NodeID) (*node.Node, *owner.
 	return nil, nil
 }
 
-// withoutReplica is a directory that does not list a replica, and that a node takes for newer than its own.
+// withoutReplica returns a copy of d that omits a replica, with an epoch high enough for a node to prefer it.
 func withoutReplica(d *message.Directory, id message.CompanyID, replica uint64) *message.Directory {
 	d = d.Clone()
 	d.Epoch += 1000
@@ -43,7 +43,7 @@ func withoutReplica(d *message.Directory, id message.CompanyID, replica uint64) 
 	return d
 }
 
-// Whatever a directory says, a replica that its company counts is not deleted.
+// A replica that is still a Raft member is not deleted, whatever the directory says.
 func TestRaftMemberIsNotDeleted(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
@@ -71,8 +71,7 @@ func TestRaftMemberIsNotDeleted(t *testing.T) {
 	})
 }
 
-// A founder that has left its company does not found it again, nor does one that joined join again, whatever directory
-// of before its node finds when it comes back.
+// A deleted replica never starts again, as a founder or by joining, even if its node sees a stale directory that lists it.
 func TestDroppedReplicaNeverStarts(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
@@ -99,18 +98,18 @@ func TestDroppedReplicaNeverStarts(t *testing.T) {
 				t.Errorf("company %s: replica %d started although it was deleted", next+i, r.Replica)
 			}
 		}
-		d = d.Clone() // later ones do start
+		d = d.Clone() // replicas with higher IDs do start
 		d.Epoch++
 		d.Companies[next].Owners[0].Replica, d.Companies[next].Founders[0].Replica = 6, 6
 		d.Companies[next+1].Owners[0].Replica = 4
 		n.SetCachedDirectory(d)
-		h.Wait("new replicas start", func() bool { // the node's own look at the directory: founders are its alone
+		h.Wait("new replicas start", func() bool { // only the reconcile loop may start founders
 			return n.Owners().Replica(next) != nil && n.Owners().Replica(next+1) != nil
 		})
 	})
 }
 
-// A replica that could not be started is tried again, and nothing starts that is not kept.
+// A replica that failed to start is retried, and no replica starts unless it is recorded in the identity file.
 func TestFailedStartIsRetried(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
@@ -152,7 +151,7 @@ func TestFailedStartIsRetried(t *testing.T) {
 			t.Fatalf("the start was not retried: %v, %+v", running, record)
 		}
 		n.AssignMu().Lock()
-		n.FindRecord(id, 3).Started = false // that could not be kept
+		n.FindRecord(id, 3).Started = false // as if saving the flag had failed
 		n.AssignMu().Unlock()
 		if _, record := reconcile(); !record.Started {
 			t.Fatalf("the replica is not recorded as started: %+v", record)
@@ -160,7 +159,7 @@ func TestFailedStartIsRetried(t *testing.T) {
 	})
 }
 
-// A replica that Raft took in too late, when the directory had given it up already, is removed although nothing changes.
+// A replica that Raft added after the directory had abandoned the move is removed, although no change is in progress.
 func TestUnlistedRaftMemberIsRemoved(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 4)
@@ -174,7 +173,7 @@ func TestUnlistedRaftMemberIsRemoved(t *testing.T) {
 			var spare message.NodeID
 			for owners := c.OwnerNodes(); slices.Contains(owners, spare); spare++ {
 			}
-			// Whoever leads it looks at it only now and then: mostly the attempt is given up before Raft hears of it.
+			// The leader checks only periodically, so the move is usually abandoned before Raft sees it.
 			err := n.Heap().Change(ctx, message.MOVE, message.Move{Company: id, Node: spare, From: c.Owners[2].Replica, Epoch: d.Epoch})
 			if err == nil {
 				err = n.Heap().Change(ctx, message.MOVE, message.Move{Company: id, Node: message.NoNode, From: c.Next, Epoch: d.Epoch + 1})

@@ -13,14 +13,15 @@ import (
 
 const (
 	balanceAfterTicks = 6               // quiet ticks before leadership is balanced, so that preferred owners can take over first
-	balanceTimeout    = 5 * time.Second // for one hand-over
-	transferTimeout   = 2 * time.Second // for one attempt at it
-	balanceRetryDelay = time.Second     // after one that failed
+	balanceTimeout    = 5 * time.Second // for one leadership transfer by the balancer
+	transferTimeout   = 2 * time.Second // for one attempt at a transfer
+	balanceRetryDelay = time.Second     // after a failed transfer
 	restartAge        = time.Minute     // how long a restart triggers balancing, even if the directory's leader changes
 )
 
-// leaderBalancer is what the directory's leader knows of how leadership is spread. It is spread anew when owners have come or
-// gone, or a node without a launcher has restarted, and only then: otherwise the results of `lead` and elections are kept.
+// leaderBalancer is the state with which the directory's leader spreads leadership evenly over the nodes. It rebalances only after
+// owners have been added or removed, or after a node without a launcher has restarted. At other times, the results of `lead` and
+// of elections are left alone.
 type leaderBalancer struct {
 	nodes, companies int                       // counts at the previous tick; 0 for a new leader
 	quietTicks       int                       // ticks since a change was last in progress
@@ -30,8 +31,8 @@ type leaderBalancer struct {
 	running          atomic.Bool
 }
 
-// balanceLeaders has one company handed over, if this node leads the directory, owners have changed, and nothing moves any
-// more. ring.Lead decides; one hand-over ends before the next is thought of.
+// balanceLeaders starts one leadership transfer, chosen by ring.Lead, if this node leads the directory, a rebalance is due, and no
+// membership change is in progress. Transfers run one at a time.
 func (n *Node) balanceLeaders() {
 	b := &n.balancer
 	r, d := n.owners.Replica(0), n.directory.Load()
@@ -62,7 +63,7 @@ func (n *Node) balanceLeaders() {
 		defer cancel()
 		all, ok := n.leadership(ctx, d)
 		if !ok {
-			return // somebody is being elected: later
+			return // an election is in progress; retry at a later tick
 		}
 		c, to, ok := ring.Lead(all)
 		if !ok {
@@ -107,8 +108,8 @@ func (n *Node) transferLeadership(r *owner.Replica, to message.Owner) {
 	})
 }
 
-// leadership says who leads which company of the heap, and who may; false where one has no leader. The companies of a master are
-// left to it.
+// leadership returns the current and the eligible leaders of each heap company. It omits the companies that the master owns. ok is
+// false if a company has no leader, or if the leaders cannot be determined.
 func (n *Node) leadership(ctx context.Context, d *message.Directory) (all []ring.Led, ok bool) {
 	companies, err := n.heap.Companies(ctx)
 	if err != nil {
@@ -133,8 +134,8 @@ func (n *Node) leadership(ctx context.Context, d *message.Directory) (all []ring
 	return all, true
 }
 
-// caughtUp says whether a node's replica of a company has applied what the others have: a hand-over to one that lags
-// would leave the company without a leader for as long.
+// caughtUp reports whether a node's replica of a company is within maxLag entries of the others. A transfer to a lagging replica
+// would leave the company without a leader until that replica has caught up.
 func (n *Node) caughtUp(ctx context.Context, c *message.Company, node message.NodeID) bool {
 	var own, highest uint64
 	for _, o := range c.Owners {
@@ -148,16 +149,17 @@ func (n *Node) caughtUp(ctx context.Context, c *message.Company, node message.No
 	return own+maxLag >= highest
 }
 
-// canTransferTo says whether the next leader has applied what the present one has, and the change of members that gave it its vote. A
-// replica that does not know of its vote ignores the hand-over, and the company takes no requests until the leader gives up
-// waiting.
+// canTransferTo reports whether the target of a transfer has caught up with the leader, and has applied the membership change that
+// made it a voter. A replica that does not know that it is a voter ignores the transfer, and the company then accepts no requests
+// until the transfer times out.
 func (n *Node) canTransferTo(ctx context.Context, company message.CompanyID, s ring.Step, applied, configChangeID uint64) bool {
 	return readyToLead(n.heap.Replica(ctx, s.Node, company, s.Replica), applied, configChangeID)
 }
 
 func readyToLead(target message.ReplicaStatus, applied, configChangeID uint64) bool {
-	return target.Replica != 0 && target.Applied+maxLag >= applied && (target.Members >= configChangeID || target.Members == 0) // 0: a version that does not say
+	return target.Replica != 0 && target.Applied+maxLag >= applied && (target.Members >= configChangeID || target.Members == 0) // 0: an older version that does not report it
 }
 
-// maxLag is how many entries a replica may be behind others that were asked at another moment, under load.
+// maxLag is the number of entries by which a replica may trail the others and still count as caught up. Replicas are queried at
+// different moments, so under load their indexes always differ.
 const maxLag = 1000

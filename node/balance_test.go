@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// Who is to lead has applied what there is, and knows of its vote.
+// The target of a leadership transfer must have caught up, and must know that it is a voter.
 func TestReadyToLead(t *testing.T) {
 	const applied, configChangeID = 5000, 40
 	for _, row := range []struct {

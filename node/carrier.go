@@ -16,7 +16,7 @@ func (h host) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag u
 	}
 	own := *m
 	own.Source, own.Target = to, to
-	own.Data = append([]byte(nil), m.Data...) // the caller may take its bytes back before they are proposed
+	own.Data = append([]byte(nil), m.Data...) // the caller may reuse its buffer before the entry is proposed
 	h.n.Handle(&own, func(a *message.Message) {
 		if a.Op == message.ALIVE {
 			s.Alive(tag)
@@ -27,16 +27,17 @@ func (h host) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag u
 	return 0
 }
 
-// Forget drops a request to another node. A request to this node cannot be dropped: it is done at once, or soon.
+// Forget cancels a request to another node. A request to this node cannot be canceled, but it completes promptly.
 func (h host) Forget(id uint64) { h.n.transport.Forget(id) }
 
-// send is Ask with a function for the answer.
+// send is like Ask, but passes the reply to a callback.
 func (h host) send(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func()) {
 	id := h.Ask(to, m, transport.Funcs(nil, done), 0)
 	return func() { h.Forget(id) }
 }
 
-// Heard counts only replies. A node behind a one-way cut keeps sending, but will never answer.
+// Heard returns the time of a node's last reply. Other traffic does not count, because a node behind a one-way partition keeps
+// sending but never answers.
 func (h host) Heard(to message.NodeID) time.Time {
 	if to == h.n.cfg.ID {
 		return time.Now()
@@ -44,5 +45,5 @@ func (h host) Heard(to message.NodeID) time.Time {
 	return h.n.transport.Replied(to)
 }
 
-// SetDirectory has the node take in a directory that its client has fetched, unless it is older than its own.
+// SetDirectory adopts a directory that the node's client has fetched, unless the cached one is newer.
 func (h host) SetDirectory(d *message.Directory) { h.n.adoptDirectory(d) }

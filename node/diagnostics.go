@@ -10,13 +10,12 @@ import (
 	"dmalloc/message"
 )
 
-// GOROUTINES, METRICS and JOURNAL are texts for a person who looks into what went wrong. They need no company
-// and no quorum.
+// GOROUTINES, METRICS and JOURNAL return text for a person who is diagnosing a problem. They need no company and no quorum.
 
 func answerGoroutines(n *Node, m *message.Message, reply func(*message.Message)) {
 	n.replyText(m, reply, func() []byte {
 		stacks := make([]byte, message.MaxData)
-		return stacks[:runtime.Stack(stacks, true)] // what does not fit is cut off
+		return stacks[:runtime.Stack(stacks, true)] // truncated to the buffer
 	})
 }
 
@@ -37,7 +36,7 @@ func answerJournal(n *Node, m *message.Message, reply func(*message.Message)) {
 	})
 }
 
-// replyText replies with what f makes, in a slot of the queries.
+// replyText runs f in a query slot, and replies with its result, truncated to message.MaxData.
 func (n *Node) replyText(m *message.Message, reply func(*message.Message), f func() []byte) {
 	answer := func(a *message.Message) {
 		if a.Status == message.Done {
@@ -49,7 +48,7 @@ func (n *Node) replyText(m *message.Message, reply func(*message.Message), f fun
 	n.query(m, answer, queryTimeout, func(context.Context) (any, error) { return nil, nil })
 }
 
-// diskSpace is what is free, and all, of the file system that holds a directory; 0 where it is not known.
+// diskSpace returns the free and the total bytes of the file system that holds dir, or zeros if they are unknown.
 func diskSpace(dir string) (free, total uint64) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {

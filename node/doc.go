@@ -2,15 +2,18 @@
 // requests, and reconciles its replicas with the directory. Each feature is a service in a package of its own under
 // internal/server, and reaches the node only through service.Host.
 //
-//	transport ──▶ take ──▶ Handle ──┬─▶ a service's handler ──▶ Host.Submit ─┐
+// A company is a shard of the heap, replicated by one Raft group, and its owners are its replicas. Company 0 holds the
+// directory, the cluster's metadata, which assigns replicas to nodes. A node's incarnation increases when it loses its disk.
+//
+//	handleRemote ────────▶ Handle ──┬─▶ a service's handler ──▶ Host.Submit ─┐
 //	                         ▲      └─▶ route, by message.Spec ◀─────────────┘
 //	web, jobs ──▶ own client ┘            ├─▶ documents ──▶ lessor ──▶ replica   a logged operation
 //	                                      ├─▶ lessor ──▶ replica                 a read
-//	                                      ├─▶ the directory's replica
-//	                                      └─▶ the launcher
+//	                                      └─▶ the directory's replica
 //
 // A plain logged operation or a plain read needs no edit in this package: its message.Spec says where it goes and who may
 // send it. Any other operation needs a handler in a service. A new service needs an entry in services.go.
+// The handlers of package controlplane forward requests for the launcher.
 //
 //	NODE1  A node serves no company whose files were altered. It checks the files before it opens them, and it tells the
 //	    directory how many times it has started. If the directory has seen more starts, the files are an old copy, and
@@ -21,15 +24,15 @@
 //
 // # Files
 //
-//	start and stop      node.go, wire.go, identity.go, ready.go, stop.go
+//	start and stop      node.go, transport.go, identity.go, ready.go, stop.go
 //	services            services.go (the list), host.go and carrier.go (the adapter), feature_*.go (constructor arguments)
-//	dispatch            handle.go, operations.go; the checks in senders.go, format.go, late.go and repeats.go
-//	applied entries     observe.go, which also takes in new directories
-//	reconcile loop      watch.go; seats.go (replica assignments), grow.go (rebalancing), recover*.go, stranded.go
-//	upgrades            programs.go
-//	leader placement    even.go, master.go
+//	dispatch            handle.go, operations.go; the checks in senders.go, format.go, stall.go and inflight.go
+//	applied entries     observe.go, which also adopts new directories
+//	reconcile loop      watch.go; assignments.go (local replicas), placement.go (rebalancing), recover*.go, orphaned_runs.go
+//	upgrades            upgrade.go
+//	leader placement    balance.go, master.go
 //	failure detector    members.go
-//	diagnostics         http.go (metrics), report.go, verify.go
+//	diagnostics         http.go (metrics), diagnostics.go, verify.go
 //
 // # Start and stop
 //
@@ -39,25 +42,25 @@
 //
 // Drain (stop.go) is optional. It transfers the node's leaderships and waits for requests, so that clients see no error.
 //
-// Close first flushes live documents and gives back leases and runs, while the node can still reach the others. Then it
+// Close first flushes live documents and releases leases and preallocated blocks, while it can still reach the other nodes. Then it
 // cancels the context, waits for all goroutines, and closes the replicas, the services and the transport, in that order.
 //
 // # Goroutines
 //
 // Close ends all of them and waits. Each service's package lists its own.
 //
-//	goroutine           started by   waits for                  bound
-//	page table flusher  Start        changes, then quiet        dirty set of package pagetable
-//	announce            Start        the directory's company    1
-//	watch               Start        a tick of half a second    1; runs Tick hooks, repairs replica sets, resolves transactions
-//	even                watch        one leader transfer        1, on the directory's leader
-//	handOver            LEADER       the successor              1 for each company; further ones end at once
-//	Service.Run         Start        see the service            1 for each service that has one
-//	Host.Go             a service    see the service            set by the service
-//	Host.Slow, queries  Handle       SQLite, the disk           queries; beyond them Busy
-//	HTTP                Start        requests                   package web
-//	proposal workers    owner        entries                    package owner
-//	connections         transport    the network                package transport
+//	goroutine           started by     waits for                bound
+//	page table flusher  Start          changes, then a pause    dirty set of package pagetable
+//	announceStart       Start          the directory's company  1
+//	reconcileLoop       Start          a tick of half a second  1; runs Tick hooks, repairs replica sets, resolves transactions
+//	balanceLeaders      reconcileLoop  one leader transfer      1, on the directory's leader
+//	transferLeadership  LEADER         the successor            1 for each company; further ones end at once
+//	Service.Run         Start          see the service          1 for each service that has one
+//	Host.Go             a service      see the service          set by the service
+//	Host.Slow, queries  Handle         SQLite, the disk         maxQueries; further requests get Busy
+//	HTTP                Start          requests                 package web
+//	proposal workers    owner          entries                  package owner
+//	connections         transport      the network              package transport
 //
 // # Injected faults
 //

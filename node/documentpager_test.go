@@ -18,10 +18,10 @@ import (
 	"dmalloc/node"
 )
 
-// recorder is a client.DocumentPager that notes every call: V41.
+// recorder is a client.DocumentPager that records every call (V41).
 type recorder struct {
 	t      testing.TB
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	calls  []string
 	called chan struct{} // closed by the next call
 }
@@ -39,7 +39,7 @@ func (r *recorder) note(call string) {
 	r.called = make(chan struct{})
 }
 
-// expect waits for so many calls, and wants them to be these, in any order, since the last time.
+// expect waits for len(want) new calls, and checks that they match want in any order.
 func (r *recorder) expect(ctx context.Context, what string, want ...string) {
 	r.t.Helper()
 	for {
@@ -63,7 +63,8 @@ func (r *recorder) expect(ctx context.Context, what string, want ...string) {
 	}
 }
 
-// D8, V12, V13, V39, V40: a pager hears of the first watcher of a document and when the last one has left, whether that one says so or dies.
+// D8, V12, V13, V39, V40: a pager is notified when a document gets its first watcher and when it loses its last one, whether that
+// watcher unsubscribes or dies.
 func TestPagerIsNotifiedOfWatchers(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 1)

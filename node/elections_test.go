@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// A leader has led until it was heard of last: what followers hear of an election comes when it is over.
+// A dead leader's tenure ends at the last contact with it. Followers learn of an election only after it is over.
 func TestDeadLeaderTenureEndsAtLastContact(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"dmalloc/internal/server/events"
 )
 
-// eventView returns the state whose changes go to the log.
+// eventView returns the state whose changes are recorded in the event log.
 func (n *Node) eventView() events.View {
 	admitted := n.startRecorded() // first, so that the directory below is at least as new
 	v := events.View{Now: time.Now(), Directory: n.directory.Load(), Admitted: admitted, Members: n.members.View()}

@@ -42,7 +42,7 @@ func (n *Node) Session() uint64                 { return n.session() }
 func (n *Node) Counters() []message.Counter     { return n.counters() }
 func (n *Node) WriteMetrics(w io.Writer)        { n.writeMetrics(w) }
 
-// Cancel does what Close does first to the node's goroutines.
+// Cancel cancels the node's context, as Close does before it waits for the goroutines.
 func (n *Node) Cancel() { n.cancel() }
 
 // The directory.

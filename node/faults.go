@@ -10,14 +10,14 @@ import (
 	"dmalloc/message"
 )
 
-// SetFaults makes this node behave as the faults are now: those of its links, its disk and its clock that the view
-// does not have are over. Links are those to neighbours; of a client, only replies can be lost.
+// SetFaults replaces the injected faults of this node's links, disk and clock. Faults that v does not contain are cleared. Link
+// faults apply only between nodes; the only fault that affects a client's connection is the loss of replies.
 func (n *Node) SetFaults(v fault.View) {
 	ids := n.cfg.Settings.Nodes
 	if d := n.directory.Load(); d != nil {
 		ids = max(ids, len(d.Nodes))
 	}
-	for id := range v.Links { // of a node that comes, the directory may not tell yet
+	for id := range v.Links { // a joining node may not be in the directory yet
 		ids = max(ids, int(id)+1)
 	}
 	for i := range ids {
@@ -34,18 +34,19 @@ func (n *Node) SetFaults(v fault.View) {
 	}
 }
 
-// now is the node's clock, which a fault can put wrong. What other nodes may come to see goes by it: how far a leader
-// moves its companies' clocks, when an election was, how old an unfinished transaction is. Waiting does not: like
-// Raft's ticks it counts the time that passes, and that has no hands to move.
+// now returns the node's clock, including any injected skew. It is used for times that other nodes can observe: how far a leader
+// advances its companies' clocks, the time of an election, and the age of an unfinished transaction. Timeouts do not use it. Like
+// Raft's ticks, they measure elapsed time, which setting a clock does not affect.
 func (n *Node) now() time.Time { return time.Now().Add(time.Duration(n.clockSkew.Load())) }
 
-// dropsReply draws whether the fault `drop replies` takes the reply to a change.
+// dropsReply decides at random whether the injected fault `drop replies` discards the reply to a write.
 func (n *Node) dropsReply() bool {
 	probability := n.replyLoss.Load()
 	return probability != 0 && rand.Float64() < math.Float64frombits(probability)
 }
 
-// withReplyLoss returns reply, or a function that drops the final reply if the fault hits this request. The request is done all the same.
+// withReplyLoss returns reply, or a function that drops the final reply if the fault hits this request. The request is executed
+// either way.
 func (n *Node) withReplyLoss(m *message.Message, reply func(*message.Message)) func(*message.Message) {
 	if !n.dropsReply() || m.Source != message.NoNode || !m.Op.Logged() && m.Op != message.REGPUT && m.Op != message.REGSTORE {
 		return reply

@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// A view takes the place of the one before: what it does not have is over.
+// SetFaults replaces the previous faults, and clears those that the new view lacks.
 func TestSetFaults(t *testing.T) {
 	link, err := transport.New(transport.Config{Self: 1})
 	if err != nil {
@@ -28,7 +28,7 @@ func TestSetFaults(t *testing.T) {
 		t.Errorf("the links are %+v and %+v", a, b)
 	}
 	begin := time.Now()
-	n.onLeaderChange(1, 1, 0) // what this node will tell others of the election
+	n.onLeaderChange(1, 1, 0) // records an election at the skewed time
 	all := n.election.History()
 	if len(all) != 1 || all[0].FromMS < begin.Add(time.Hour).UnixMilli() {
 		t.Errorf("with a clock an hour fast: %+v, and it is %v", all, begin)

@@ -20,7 +20,7 @@ func (n *Node) openLeasing() {
 // session identifies this process of the node. It grows with every start.
 func (n *Node) session() uint64 { return n.cfg.Incarnation<<32 | n.identity.Boot&(1<<32-1) }
 
-// answerMapd answers MAPD with what this node's mapd says.
+// answerMapd handles MAPD by relaying the report of this node's mapd.
 func answerMapd(n *Node, m *message.Message, reply func(*message.Message)) {
 	n.query(m, reply, queryTimeout, func(ctx context.Context) (any, error) {
 		return ctlsock.Report(ctx, ctlsock.Path(n.cfg.Settings.Cluster, n.cfg.ID), m.Value == 1, m.Address)

@@ -5,7 +5,7 @@ import (
 	"dmalloc/message"
 )
 
-// logReserve is the number of bytes of a disk that snapshots and spilled pages leave free for the log.
+// logReserve is the number of bytes of a disk that snapshots and spilled pages leave free for the Raft log.
 const logReserve = 1 << 30
 
 func (n *Node) newSnapshots() *snapshots.Service {

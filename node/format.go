@@ -8,10 +8,10 @@ import (
 	"dmalloc/message"
 )
 
-// acksAndReceiptsFormat is the format from which on the logs of companies have more than older programs know.
+// acksAndReceiptsFormat is the first format whose log entries may request per-allocation acks or receipts.
 const acksAndReceiptsFormat = 5
 
-// formatCheckTimeout is how long a node waits for the directory before it refuses a request because of the format.
+// formatCheckTimeout is how long a node waits for the current directory before it refuses a request because of the format.
 const formatCheckTimeout = time.Second
 
 // formatFor returns the oldest format whose programs can all decode and apply m, and what older formats lack. It
@@ -38,7 +38,8 @@ func formatFor(m *message.Message) (format int, lacks string) {
 	return 0, ""
 }
 
-// checkFormat refuses a request that older programs could not apply, as long as the cluster's format admits those programs.
+// checkFormat reports whether the cluster's data format supports m. If not, it refuses the request, because the cluster may still
+// contain older programs that could not apply it.
 func (n *Node) checkFormat(m *message.Message, reply func(*message.Message)) bool {
 	needed, lacks := formatFor(m)
 	if needed == 0 || n.directory.Load().Format() >= needed {

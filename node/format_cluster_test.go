@@ -34,7 +34,7 @@ func TestOldFormatLogsNoSnapshot(t *testing.T) {
 	})
 }
 
-// A node that does not own the directory hears of an upgrade late. It must not refuse what the new format allows.
+// A node that does not own the directory learns of an upgrade late. It must not refuse what the new format allows.
 func TestNoRefusalFromStaleFormat(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 1, testcluster.Format(4))

@@ -9,7 +9,7 @@ import (
 // An older program cannot apply a newer operation, so the format of a released operation must never change. Package message
 // checks that every later operation declares one.
 func TestEveryLoggedOperationHasAFormat(t *testing.T) {
-	const byDirectory = -1 // the directory refuses it, when it applies it, unless the format has it
+	const byDirectory = -1 // the directory checks the format when it applies the operation
 	decided := map[message.Op]int{}
 	for format, ops := range map[int][]message.Op{
 		0: {message.MALLOC, message.FREE, message.WRITE, message.RESERVE, message.COMMIT, message.CONFIRM, message.ABORT, message.OUTCOME,

@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// Handle does a request of this node's own client, or one from the transport that take has let in.
+// Handle serves a request from this node's own client, or one from the network that handleRemote has authorized.
 func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 	begin := time.Since(n.started) // reads one clock; Now would read two
 	answer := func(a *message.Message) {
@@ -24,7 +24,7 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 		reply(a)
 	}
 	defer func() {
-		if r := recover(); r != nil { // a defect of ours must cost one request, not the node
+		if r := recover(); r != nil { // a bug must fail one request, not the node
 			n.cfg.Log.Error("request failed", "message", m.String(), "panic", r, "stack", string(debug.Stack()))
 			answer(m.Answer(message.Internal, fmt.Sprintf("internal error on node %s while handling %s; see the node's log for details", n.cfg.ID, m.Op)))
 		}
@@ -35,7 +35,7 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 		alive.Source = n.cfg.ID
 		reply(alive)
 	}
-	if !n.open.Load() && m.Op != message.GOROUTINES && m.Op != message.JOURNAL { // those say why it takes so long
+	if !n.open.Load() && m.Op != message.GOROUTINES && m.Op != message.JOURNAL { // these two help to diagnose a slow start
 		answer(m.Answer(message.Unavailable, fmt.Sprintf("node %s is still opening its files; nothing was changed", n.cfg.ID)))
 		return
 	}
@@ -53,14 +53,15 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 	n.route(m, answer)
 }
 
-// serveLogged is for what changes a heap company.
+// serveLogged serves an operation that goes through the Raft log of a heap company.
 func serveLogged(n *Node, m *message.Message, reply func(*message.Message)) {
 	if r := (host{n}).Admit(m, reply); r != nil {
 		n.documents.Propose(r, m, reply)
 	}
 }
 
-// precheck refuses what no company could do, before it costs an entry or reaches a copy.
+// precheck refuses a request that is invalid in every state, before it costs a log entry or reaches a leased copy. It reports
+// whether the request may proceed.
 func (n *Node) precheck(m *message.Message, reply func(*message.Message)) bool {
 	refusal := company.Precheck(m)
 	if refusal == nil {
@@ -88,7 +89,7 @@ func serveRead(n *Node, m *message.Message, reply func(*message.Message)) {
 	}
 }
 
-// redirect answers for a company that this node does not own.
+// redirect replies Stale to a request for a company that this node does not own, so that the client refreshes its directory.
 func (n *Node) redirect(m *message.Message, reply func(*message.Message)) {
 	d := n.directory.Load()
 	c := d.Company(m.Company)
@@ -111,13 +112,13 @@ func answerTest(n *Node, m *message.Message, reply func(*message.Message)) {
 	reply(a)
 }
 
-// answerDirectory answers with the directory as this node knows it, or, with value 1, as a majority has it.
+// answerDirectory handles DIRECTORY. It replies with the cached directory, or performs a linearizable read if m.Value is 1.
 func answerDirectory(n *Node, m *message.Message, reply func(*message.Message)) {
 	if m.Value == 1 {
 		m.Company = 0
 		if r := n.owners.Replica(0); r != nil {
 			r.Read(m, func(a *message.Message) {
-				if a.Status == message.Done { // the log has neither addresses nor what processes are set to
+				if a.Status == message.Done { // the replica's state lacks the current addresses and the per-process settings
 					n.loadLocalDirectory()
 					d := n.directory.Load()
 					a.Epoch, a.Data = d.Epoch, n.encodeDirectory(d)
@@ -132,7 +133,7 @@ func answerDirectory(n *Node, m *message.Message, reply func(*message.Message)) 
 	d := n.directory.Load()
 	a := m.Answer(message.Done, "")
 	a.Epoch = d.Epoch
-	if m.Epoch > d.Epoch && n.refreshing.CompareAndSwap(false, true) { // who asks knows a newer one
+	if m.Epoch > d.Epoch && n.refreshing.CompareAndSwap(false, true) { // the caller knows a newer directory
 		if !n.spawn(func() { defer n.refreshing.Store(false); n.refreshDirectory() }) {
 			n.refreshing.Store(false)
 		}
@@ -143,7 +144,7 @@ func answerDirectory(n *Node, m *message.Message, reply func(*message.Message)) 
 	reply(a)
 }
 
-// Status is what this node knows of itself.
+// Status returns this node's own status.
 func (n *Node) Status() message.NodeStatus {
 	s := message.NodeStatus{ID: n.cfg.ID, Pid: os.Getpid(), Address: n.cfg.Listener.Addr().String(), Version: n.cfg.Version,
 		Boot: n.identity.Boot, Incarnation: n.cfg.Incarnation, UptimeMS: time.Since(n.started).Milliseconds(), Control: n.cfg.Control}
@@ -203,7 +204,7 @@ func answerWhoIsLeader(n *Node, m *message.Message, reply func(*message.Message)
 	reply(a)
 }
 
-// answerLeader hands the company's leadership, which must be here, to another node's replica.
+// answerLeader handles LEADER. It transfers the leadership of a company that this node leads to the node in m.Value.
 func answerLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 	r := n.owners.Replica(m.Company)
 	if r == nil {
@@ -222,7 +223,7 @@ func answerLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 	}
 	to := message.NodeID(m.Value)
 	if to == n.cfg.ID {
-		n.query(m, reply, memberTimeout, func(ctx context.Context) (any, error) { // it may have been frozen, and not have heard of a successor
+		n.query(m, reply, memberTimeout, func(ctx context.Context) (any, error) { // it may have been paused and have missed an election
 			if err := r.CatchUp(ctx); err != nil {
 				return nil, message.Errorf(message.Unavailable, "node %s could not confirm its leadership of company %s with a majority; try again", to, m.Company)
 			}
@@ -234,7 +235,7 @@ func answerLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 		return
 	}
 	c := n.directory.Load().Company(m.Company)
-	if c == nil { // founded, and led, before this node's directory has it
+	if c == nil { // a new company can elect a leader before it appears in the cached directory
 		reply(m.Answer(message.Unavailable, fmt.Sprintf("node %s does not have the list of owners of company %s yet; try again", n.cfg.ID, m.Company)))
 		return
 	}
@@ -253,12 +254,12 @@ func answerLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 
 const queryTimeout = service.QueryTimeout
 
-// query is slot for what answers with JSON.
+// query is like runSlow, but encodes the result of f as JSON.
 func (n *Node) query(m *message.Message, reply func(*message.Message), timeout time.Duration, f func(ctx context.Context) (any, error)) {
 	service.Query(host{n}, m, reply, timeout, f)
 }
 
-// runSlow runs f in a goroutine of its own, if there is a slot: SQLite and disks may take their time.
+// runSlow runs f in a new goroutine, for work that may block on SQLite or the disk. It replies Busy if all query slots are in use.
 func (n *Node) runSlow(m *message.Message, reply func(*message.Message), timeout time.Duration, f func(ctx context.Context) (*message.Message, error)) {
 	select {
 	case n.querySlots <- struct{}{}:

@@ -23,7 +23,7 @@ func (n *Node) openWeb() (err error) {
 	}
 	names, secure := n.cfg.Hosts, (*tls.Config)(nil)
 	if n.cfg.Certs != nil {
-		// The names in the certificate are those under which this node goes.
+		// The node also answers to the names in its certificate.
 		secure = n.cfg.Certs.Server()
 		names = append(slices.Clone(names), secure.Certificates[0].Leaf.DNSNames...)
 	}
@@ -55,7 +55,7 @@ func (w webHeap) Idempotent(id message.ClientID, a client.Attempt) web.Heap {
 
 func (w webHeap) Watch(ctx context.Context, seen []client.Seen) (web.DocumentWatch, error) {
 	d, err := w.Heap.OpenDocuments(ctx, seen)
-	if err != nil { // a nil *DocumentWatch is something in an interface
+	if err != nil { // a nil *DocumentWatch would make a non-nil interface
 		return nil, err
 	}
 	return d, nil
@@ -69,7 +69,7 @@ func (w webHeap) WatchKeys(ctx context.Context, table string, o client.WatchOpti
 	return t, nil
 }
 
-// counters are the numbers that other rooms keep, for STATS.
+// counters collects the counters of other packages, for STATS.
 func (n *Node) counters() []message.Counter {
 	out := []message.Counter{{Name: "raft_batches_refused", Value: n.inbox.Refused.Load()}, {Name: "malformed_requests", Value: n.stats.Refused.Load()}}
 	out = append(out, n.owners.Traffic()...)
@@ -80,12 +80,13 @@ func (n *Node) counters() []message.Counter {
 	return append(out, n.transport.Stats()...)
 }
 
-// writeMetrics puts out this node's samples in the Prometheus text format, in no order. web.Families adds the rest.
+// writeMetrics writes this node's samples in the Prometheus text format, unordered. web.Families groups them and adds help and
+// types.
 func (n *Node) writeMetrics(w io.Writer) {
 	n.stats.WritePrometheus(w)
 	for _, c := range n.counters() {
 		fmt.Fprintf(w, "dmalloc_%s_total %d\n", c.Name, c.Value)
-		if c.Name == "transport_connections_open" { // a gauge; the name above is one that dashboards have
+		if c.Name == "transport_connections_open" { // really a gauge; the _total name above is kept for existing dashboards
 			fmt.Fprintf(w, "dmalloc_%s %d\n", c.Name, c.Value)
 		}
 	}
@@ -112,7 +113,7 @@ func (n *Node) writeMetrics(w io.Writer) {
 		}
 	}
 	if n.cfg.Certs != nil {
-		usable := 1 // 0: expired, or replaced by files that do not fit
+		usable := 1 // 0: expired, or replaced by invalid files
 		if n.cfg.Certs.Problem() != nil {
 			usable = 0
 		}
@@ -153,6 +154,6 @@ func (n *Node) writeMetrics(w io.Writer) {
 }
 
 func parseClusterID(hex string) uint64 {
-	n, _ := strconv.ParseUint(hex, 16, 64) // Open has judged it
+	n, _ := strconv.ParseUint(hex, 16, 64) // owner.Open rejects an invalid ID
 	return n
 }

@@ -8,7 +8,7 @@ import (
 	"dmalloc/internal/testing/testcluster"
 )
 
-// STATS and /metrics show the counters of every room, each name once.
+// STATS and /metrics include the counters of every package, each name once.
 func TestCounters(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		n := testcluster.New(t, 1, testcluster.ReplaceAfter(time.Minute)).Any()

@@ -17,28 +17,28 @@ import (
 	"dmalloc/message"
 )
 
-// identity is what a node's directory says of itself, in identity.json. It is written before anything
-// that it speaks of happens, so that a crash leaves it true.
+// identity is the content of identity.json, which says whose files a data directory holds and which replicas are in it. Each
+// change is saved before the action that it describes, so the file is still correct after a crash.
 type identity struct {
-	// Version is the format that the cluster keeps, as far as this node has heard: programs that do not know it refuse the files.
+	// Version is the cluster's data format, as last seen by this node. Programs that do not support it refuse the files.
 	Version     int             `json:"version"`
 	Cluster     string          `json:"cluster"`
 	Node        message.NodeID  `json:"node"`
 	Incarnation uint64          `json:"incarnation"`
-	Boot        uint64          `json:"boot"` // how many times the node has started here
+	Boot        uint64          `json:"boot"` // the number of starts from this data directory
 	Replicas    []replicaRecord `json:"replicas"`
-	// Dropped is the greatest replica of each company that was deleted here. Nothing at or below it starts again: going by
-	// a directory of before it would begin anew, or vote, without its memory.
+	// Dropped is the highest replica ID of each company that was deleted here. No replica at or below it is started again.
+	// Otherwise a stale directory could make it found its company again, or vote, without its log.
 	Dropped   map[message.CompanyID]uint64 `json:"dropped,omitempty"`
-	Registers bool                         `json:"registers"`         // their files are there: without them this incarnation has lost its memory
-	Journal   bool                         `json:"journal,omitempty"` // the logs have one, and may lack what it holds
-	// Sum is the CRC-32C of the file without this field; empty in files of programs that kept none.
+	Registers bool                         `json:"registers"`         // the register files exist; if they are missing, this incarnation has lost data
+	Journal   bool                         `json:"journal,omitempty"` // the logs share a journal, which may hold entries that they lack
+	// Sum is the CRC-32C of the file without this field. It is empty in files written by older programs.
 	Sum string `json:"sum,omitempty"`
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// encode is the file of an identity, with its sum.
+// encode returns the content of the identity file, including its checksum.
 func (id identity) encode() ([]byte, error) {
 	id.Sum = ""
 	b, err := json.MarshalIndent(id, "", "  ")
@@ -50,10 +50,10 @@ func (id identity) encode() ([]byte, error) {
 	return append(b, '\n'), err
 }
 
-// decodeIdentity reads what encode wrote and refuses what was altered since.
+// decodeIdentity parses an identity file and verifies its checksum.
 func decodeIdentity(b []byte) (id identity, err error) {
 	d := json.NewDecoder(bytes.NewReader(b))
-	d.DisallowUnknownFields() // the name of a field may be what was altered
+	d.DisallowUnknownFields() // the corruption may be in a field name, such as "sum"
 	if err := d.Decode(&id); err != nil {
 		return id, err
 	}
@@ -66,24 +66,25 @@ func decodeIdentity(b []byte) (id identity, err error) {
 	return id, nil
 }
 
-// replicaRecord is a replica of which this directory has, or is about to get, the log.
+// replicaRecord describes a replica whose log is in the data directory, or is about to be created there.
 type replicaRecord struct {
 	Company message.CompanyID `json:"company"`
 	Replica uint64            `json:"replica"`
-	Started bool              `json:"started"` // its log exists: without it the replica has lost its memory
-	// It was added later and is no founder. It starts as non-voting for ever: Dragonboat makes a voter of
-	// it when its log says so, and panics when a voter's log says that it was added without a vote.
+	Started bool              `json:"started"` // its log exists; if the log is missing, the replica has lost data
+	// Joined means that the replica was added to an existing company. It is always started as a learner (non-voting). Dragonboat
+	// promotes it when it replays the promotion, but panics if a replica started as a voter finds in its log that it was added as
+	// a learner.
 	Joined     bool   `json:"joined"`
 	Generation uint64 `json:"generation,omitempty"` // of the company
-	// Its log begins with what is in its seed, and no snapshot holds that yet.
+	// Seeded means that the replica's initial state is in a seed, and no Raft snapshot contains that state yet.
 	Seeded bool `json:"seeded,omitempty"`
-	// The company has removed it, and its log is about to be deleted.
+	// Removed means that the company has removed the replica, and its log is about to be deleted.
 	Removed bool `json:"removed,omitempty"`
 }
 
 const identityFile = "identity.json"
 
-// openIdentity reads the identity in dir, or makes one with these seats for an empty dir, and counts this start.
+// openIdentity reads the identity in dir, or creates one with the given replicas if dir is empty. It increments Boot and saves it.
 func openIdentity(dir string, cfg Config, replicas []replicaRecord) (*identity, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, message.Errorf(message.InvalidArgument, "node %s cannot use the data directory %s: %v; choose a writable directory", cfg.ID, dir, err)
@@ -111,12 +112,12 @@ func openIdentity(dir string, cfg Config, replicas []replicaRecord) (*identity, 
 	return id, id.save(dir)
 }
 
-// Stored says whose files a data directory holds.
+// Stored identifies the node whose files a data directory holds.
 type Stored struct {
 	ID          message.NodeID
 	Incarnation uint64
 	Boot        uint64 // the number of starts so far
-	Format      int    // of the cluster, as far as the node has heard
+	Format      int    // the cluster's data format, as last seen by the node
 }
 
 // ReadStored reads the identity in a data directory. It returns nil if dir has no node's files.
@@ -138,7 +139,7 @@ func ReadStored(dir string) (*Stored, error) {
 	return &Stored{found.Node, found.Incarnation, found.Boot, found.Version}, nil
 }
 
-// matches refuses the files of another cluster, node, version or incarnation.
+// matches returns an error if the files belong to another cluster, node, format or incarnation.
 func (id *identity) matches(dir string, want *identity) error {
 	switch {
 	case id.Version < want.Version || id.Version > directory.Latest:
@@ -153,7 +154,7 @@ func (id *identity) matches(dir string, want *identity) error {
 	return nil
 }
 
-// find is the row of a company's replica, nil if there is none.
+// find returns the record of a company's replica, or nil.
 func (id *identity) find(c message.CompanyID, replica uint64) *replicaRecord {
 	for i := range id.Replicas {
 		if k := &id.Replicas[i]; k.Company == c && k.Replica == replica {
@@ -163,12 +164,12 @@ func (id *identity) find(c message.CompanyID, replica uint64) *replicaRecord {
 	return nil
 }
 
-// forget drops the row of a company's replica.
+// forget removes the record of a company's replica.
 func (id *identity) forget(c message.CompanyID, replica uint64) {
 	id.Replicas = slices.DeleteFunc(id.Replicas, func(k replicaRecord) bool { return k.Company == c && k.Replica == replica })
 }
 
-// markDropped drops the row of a replica whose files are deleted, for good.
+// markDropped removes the record of a deleted replica, and prevents that replica from ever starting again.
 func (id *identity) markDropped(c message.CompanyID, replica uint64) {
 	id.forget(c, replica)
 	if id.Dropped == nil {
@@ -177,7 +178,7 @@ func (id *identity) markDropped(c message.CompanyID, replica uint64) {
 	id.Dropped[c] = max(id.Dropped[c], replica)
 }
 
-// save replaces the file at once and durably.
+// save replaces the identity file atomically and durably.
 func (id *identity) save(dir string) error {
 	b, err := id.encode()
 	if err != nil {
@@ -189,7 +190,7 @@ func (id *identity) save(dir string) error {
 	return nil
 }
 
-// journalFormat is the first version of a cluster whose logs share a journal. Programs that open older ones know none.
+// journalFormat is the first format in which a node's logs share a journal. Programs for older formats cannot read one.
 const journalFormat = 5
 
 func (id *identity) journal() owner.Journal {

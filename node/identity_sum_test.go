@@ -8,8 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// Whichever bit of an identity is altered, the node does not start on it: it might believe to be another version,
-// or not to have had a log.
+// A node refuses an identity file with any bit flipped. Otherwise it might assume another format, or that it never had a log.
 func TestCorruptIdentityIsRejected(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{ID: 1, Settings: message.Settings{Version: 2, Cluster: "00000000000000aa"}}

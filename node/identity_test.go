@@ -13,7 +13,7 @@ func config(id message.NodeID, cluster string, incarnation uint64) Config {
 	return Config{ID: id, Incarnation: incarnation, Settings: message.Settings{Cluster: cluster, Version: 1}}
 }
 
-// NODE1: a directory is used by the node that made it, and by no other.
+// NODE1: only the node that created a data directory can use it.
 func TestIdentity(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "node")
 	for want := uint64(1); want < 4; want++ {
@@ -54,7 +54,7 @@ func TestIdentity(t *testing.T) {
 	}
 }
 
-// What was deleted is remembered, also by the next start, and of each company the greatest.
+// The highest deleted replica ID of each company survives a restart.
 func TestIdentityRemembersDroppedReplicas(t *testing.T) {
 	dir := t.TempDir()
 	id, err := openIdentity(dir, config(2, "ab", 0), []replicaRecord{{Company: 6, Replica: 1}, {Company: 6, Replica: 4}, {Company: 7, Replica: 2}})

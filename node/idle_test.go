@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// waitIdle waits until all replicas of some nodes do.
+// waitIdle waits until all replicas on the given nodes are idle.
 func waitIdle(h *testcluster.Cluster, nodes ...message.NodeID) {
 	h.T.Helper()
 	h.Wait("idle replicas", func() bool {
@@ -20,7 +20,7 @@ func waitIdle(h *testcluster.Cluster, nodes ...message.NodeID) {
 	})
 }
 
-// idleLeader waits until all rest, and says who leads company 1, and who does not.
+// idleLeader waits until all replicas are idle, and returns the leader and the followers of company 1.
 func idleLeader(h *testcluster.Cluster) (leader message.NodeID, others []message.NodeID) {
 	h.T.Helper()
 	h.Wait("an idle leader", func() bool {
@@ -53,7 +53,7 @@ func TestCompaniesGoIdleAndWake(t *testing.T) {
 	})
 }
 
-// Nobody asks the company anything, so only the pace can notice (PACE2, PACE3, PACE5).
+// The company gets no requests, so only tick scheduling can detect the failure (PACE2, PACE3, PACE5).
 func TestIdleLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"stops", "is cut off"} {
@@ -74,7 +74,7 @@ func TestIdleLeaderIsReplaced(t *testing.T) {
 	}
 }
 
-// A company rests without a follower that it cannot reach. When that is back it gets what it lacks, unasked (PACE1).
+// A company goes idle even if a follower is unreachable. When the follower returns, it catches up without any request (PACE1).
 func TestFollowerCatchesUpWithIdleLeader(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"stops", "is cut off"} {

@@ -14,8 +14,8 @@ import (
 	"dmalloc/node"
 )
 
-// A job whose node goes away is run again, if it has written nothing. It does not matter whether that is the node that the
-// client has asked, or the one that it has passed the job on to.
+// A job whose node fails is run again, if it has written nothing. That holds both for the node that the client contacted and for a
+// node to which the job was forwarded.
 func TestJobOutlivesItsNode(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -38,7 +38,7 @@ func TestJobOutlivesItsNode(t *testing.T) {
 			h.Wait("the module", func() bool {
 				return !slices.ContainsFunc(slices.Collect(maps.Values(h.Nodes)), func(n *node.Node) bool { return len(n.CachedDirectory().Jobs) == 0 })
 			})
-			// The client asks node 0 first. It keeps both registers, and is the only one that does, or it keeps none.
+			// The client contacts node 0 first. Either node 0 is the only one that stores both registers, or it stores neither.
 			first, second := pickRegisters(h, !c.passed)
 			outside := h.Dial(0)
 			var x message.JobResult
@@ -64,13 +64,13 @@ func TestJobOutlivesItsNode(t *testing.T) {
 				})
 			}
 			n := h.Nodes[at]
-			if c.killed { // the others see it as they see a SIGKILL
+			if c.killed { // to the other nodes, this looks like SIGKILL
 				_ = n.Transport().Close()
-			} else { // as Close begins
+			} else { // like the beginning of Close
 				n.Cancel()
 			}
 			delete(h.Nodes, at)
-			if _, err := h.Heap().WriteRegister(ctx, second, nil); err != nil { // before a job's time is over
+			if _, err := h.Heap().WriteRegister(ctx, second, nil); err != nil { // before the job times out
 				t.Fatal(err)
 			}
 			n.Close()
@@ -85,7 +85,7 @@ func TestJobOutlivesItsNode(t *testing.T) {
 	}
 }
 
-// pickRegisters are two of which node 0 keeps both and every other node one at most, or of which it keeps none.
+// pickRegisters returns two registers. If kept is set, node 0 is the only node that stores both. Otherwise it stores neither.
 func pickRegisters(h *testcluster.Cluster, kept bool) (first, second uint64) {
 	keepers := func(a uint64) []message.NodeID { return h.Nodes[0].RegisterNodes(message.RegisterID{Address: a}) }
 	for slices.Contains(keepers(first), 0) != kept {

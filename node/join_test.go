@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// raftTraffic sums up one of the counters of what Raft had the nodes send.
+// raftTraffic sums a Raft traffic counter over all nodes.
 func raftTraffic(h *testcluster.Cluster, name string) (sum uint64) {
 	for _, n := range h.Nodes {
 		for _, c := range n.Owners().Traffic() {
@@ -21,11 +21,11 @@ func raftTraffic(h *testcluster.Cluster, name string) (sum uint64) {
 	return sum
 }
 
-// A node that comes is sent what the replicas that it gets hold, and not again what others have written over.
+// A joining node receives the current state of its replicas, not the log with all the overwritten data.
 func TestJoiningReplicaReceivesSnapshot(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		const nodes, overwrites, size = 3, 12, message.MaxData
-		h := testcluster.New(t, nodes, func(s *message.Settings) { s.Election = 100 }) // a leader that is new has a long log
+		h := testcluster.New(t, nodes, func(s *message.Settings) { s.Election = 100 }) // avoids elections, because a new leader has a long log
 		ctx, heap := context.Background(), h.Heap()
 		d, err := heap.Directory(ctx)
 		if err != nil {

@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// SetLauncher says how this node reaches the launcher that started it; nil if none did. Its own orders then go through
+// SetLauncher sets the connection to the launcher that started this node. If w is nil, the node's own control requests go through
 // other nodes. Call it once, after Start.
 func (n *Node) SetLauncher(w client.Way) {
 	if w != nil {

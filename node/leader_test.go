@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// A company may be led here before this node's directory has it.
+// A node may lead a company that its cached directory does not contain yet.
 func TestLeaderRequestForUnknownCompany(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 1, testcluster.ReplaceAfter(time.Minute))
@@ -27,10 +27,10 @@ func TestLeaderRequestForUnknownCompany(t *testing.T) {
 	})
 }
 
-// A leader that the others no longer reach does not say that it leads: they may have another one.
+// A partitioned leader must not confirm its leadership, because the others may have elected a new one.
 func TestPartitionedLeaderDoesNotConfirmLeadership(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		h := testcluster.New(t, 3, func(s *message.Settings) { s.Election = 100 }) // it believes in itself for 2 s
+		h := testcluster.New(t, 3, func(s *message.Settings) { s.Election = 100 }) // the leader steps down only after 2 s
 		n := h.Nodes[0]
 		if err := n.Heap().Lead(t.Context(), 1, 0); err != nil {
 			t.Fatal(err)
@@ -49,7 +49,7 @@ func TestPartitionedLeaderDoesNotConfirmLeadership(t *testing.T) {
 	})
 }
 
-// A node names the leader that it has heard of, and none of a company whose replica here is deleted.
+// A node reports the leader that it has observed, and none after its replica of the company is deleted.
 func TestWhoIsLeader(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		n := testcluster.New(t, 1, testcluster.ReplaceAfter(time.Minute)).Any()

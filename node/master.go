@@ -14,31 +14,32 @@ import (
 
 const (
 	takeoverTimeout        = 5 * time.Second // for one company
-	minTakeoverBackoff     = time.Second     // after a leadership that was lost at once; twice as long each further time
+	minTakeoverBackoff     = time.Second     // after a leadership that was lost quickly; doubles with each further attempt
 	maxTakeoverBackoff     = 30 * time.Second
 	maxConcurrentTakeovers = 4
 )
 
-// master is what a node does that a user has chosen to lead all companies that it owns. It asks for them itself: nobody else
-// knows as soon that it is back and has caught up.
+// master is the state of the master: the node that a user has chosen to lead all companies that it owns. The master requests the
+// transfers itself, because it is the first to know that it has restarted and caught up.
 type master struct {
 	running  atomic.Bool
-	backoffs map[message.CompanyID]takeoverBackoff // only watch uses it
+	backoffs map[message.CompanyID]takeoverBackoff // used only by reconcileLoop
 
 	mu      sync.Mutex
-	yielded map[message.CompanyID]uint64 // companies that a user has had this node give away, and the term in which it led them
-	// asking cancels the latest request for each company. A request repeats until it sees this node lead, so it could undo a gift.
+	yielded map[message.CompanyID]uint64 // companies that a user has transferred away, with the term in which this node led them
+	// requests cancels the latest takeover request for each company. A request is repeated until this node leads, so it could undo
+	// a user's transfer.
 	requests map[message.CompanyID]context.CancelFunc
 }
 
-// takeoverBackoff is when this node last asked for a company, and how long it waits before it does so again.
+// takeoverBackoff holds the time of the last takeover request for a company, and the delay before the next one.
 type takeoverBackoff struct {
 	at   time.Time
 	wait time.Duration
 }
 
-// next says whether it is time to ask for a company, and notes that. Who cannot keep a leadership for long, because its links
-// are bad, must not take it from others each second.
+// next reports whether another request is due, and returns the updated backoff. A master that keeps losing the leadership because
+// of bad links must not take it from the others every second.
 func (t takeoverBackoff) next(now time.Time) (takeoverBackoff, bool) {
 	since := now.Sub(t.at)
 	switch {
@@ -50,7 +51,8 @@ func (t takeoverBackoff) next(now time.Time) (takeoverBackoff, bool) {
 	return takeoverBackoff{now, min(2*t.wait, maxTakeoverBackoff)}, true
 }
 
-// yield notes that a user wants another node to lead a company that this one leads: that holds until this node starts again.
+// yield records that a user has transferred a company's leadership away from this node, and cancels any takeover request. The
+// master then leaves the company alone until it restarts or leads the company again.
 func (m *master) yield(company message.CompanyID, term uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -63,7 +65,7 @@ func (m *master) yield(company message.CompanyID, term uint64) {
 	}
 }
 
-// beginRequest registers a request for a company. It returns false if a user has given the company away.
+// beginRequest registers a takeover request for a company. It returns false if a user has transferred the company away.
 func (m *master) beginRequest(company message.CompanyID, cancel context.CancelFunc) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -75,7 +77,8 @@ func (m *master) beginRequest(company message.CompanyID, cancel context.CancelFu
 	return !yielded
 }
 
-// hasYielded says whether a user has given a company to others. Who leads it in a later term has got it back.
+// hasYielded reports whether a user has transferred a company away. It clears that record if this node leads again in a later
+// term.
 func (m *master) hasYielded(company message.CompanyID, leads bool, term uint64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -87,7 +90,7 @@ func (m *master) hasYielded(company message.CompanyID, leads bool, term uint64) 
 	return yielded
 }
 
-// claimLeadership asks for the companies that this node is to lead, if it is the master, and others lead.
+// claimLeadership runs on the master. It requests the leadership of each company in which this node votes and another node leads.
 func (n *Node) claimLeadership() {
 	d := n.directory.Load()
 	if !n.isMaster(d) || !n.startRecorded() || n.stopping.Load() {
@@ -113,7 +116,7 @@ func (n *Node) claimLeadership() {
 	if len(due) == 0 || !n.master.running.CompareAndSwap(false, true) {
 		return
 	}
-	if !n.spawn(func() { // ends with the last company, each of which has takeTime
+	if !n.spawn(func() { // bounded, because each company is limited to takeoverTimeout
 		defer n.master.running.Store(false)
 		n.takeOverAll(d, due)
 	}) {
@@ -131,7 +134,7 @@ func (n *Node) takeOverAll(d *message.Directory, due []*owner.Replica) {
 			ctx, cancel := context.WithTimeout(n.ctx, takeoverTimeout)
 			defer cancel()
 			if leader, _, known := r.Leader(); !known || !n.master.beginRequest(r.ID, cancel) || !n.readyToTakeOver(ctx, d.Company(r.ID), leader) {
-				return // at one of the next ticks
+				return // retry at a later tick
 			}
 			if err := n.heap.Lead(ctx, r.ID, n.cfg.ID); err != nil && !errors.Is(ctx.Err(), context.Canceled) {
 				n.cfg.Log.Warn("failed to take over leadership as the master", "company", r.ID, "error", err)
@@ -141,25 +144,25 @@ func (n *Node) takeOverAll(d *message.Directory, due []*owner.Replica) {
 	all.Wait()
 }
 
-// readyToTakeOver reports whether this node has caught up and gets replies from the company's leader. During a one-way cut
+// readyToTakeOver reports whether this node has caught up and gets replies from the company's leader. During a one-way partition,
 // the leader would receive the request for a transfer, and then accept no writes until the transfer timed out.
 func (n *Node) readyToTakeOver(ctx context.Context, c *message.Company, leader message.NodeID) bool {
 	at := slices.IndexFunc(c.Owners, func(o message.Owner) bool { return o.Node == leader })
 	return at >= 0 && n.caughtUp(ctx, c, n.cfg.ID) && n.heap.Applied(ctx, leader, c.ID, c.Owners[at].Replica) > 0
 }
 
-// isMaster says whether this node is the master.
+// isMaster reports whether this node is the master.
 func (n *Node) isMaster(d *message.Directory) bool {
 	id, ok := d.MasterNow()
 	return ok && id == n.cfg.ID
 }
 
-// isStableVoter says whether a replica of a node votes in a company whose owners do not change.
+// isStableVoter reports whether a node's replica is an owner of c, and no membership change of c is in progress.
 func isStableVoter(c *message.Company, node message.NodeID, replica uint64) bool {
 	return c != nil && !c.Changing() && slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == node && o.Replica == replica })
 }
 
-// ownedByMaster says whether a company is one that the master leads whenever it is there.
+// ownedByMaster reports whether the master is an owner of c, and therefore leads it whenever it is up.
 func ownedByMaster(d *message.Directory, c *message.Company) bool {
 	id, ok := d.MasterNow()
 	return ok && slices.Contains(c.OwnerNodes(), id)

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// A master leads what it owns, leaves what a user gives to others, and has all again when it was away.
+// A master leads all companies that it owns, respects a user's transfers, and regains all companies after a restart.
 func TestMasterRegainsLeadership(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
@@ -33,7 +33,7 @@ func TestMasterRegainsLeadership(t *testing.T) {
 		h.Wait("the master's lead", func() bool { return len(leads(2)) == all })
 
 		master := h.Nodes[2]
-		give := func(c message.CompanyID) { // again where an election was faster
+		give := func(c message.CompanyID) { // retries if an election interferes
 			h.Wait("the user's transfer", func() bool {
 				return n.Heap().Lead(t.Context(), c, 2) == nil && n.Heap().Lead(t.Context(), c, 0) == nil && master.HasYielded(c)
 			})

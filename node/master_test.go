@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Who loses a leadership at once does not ask for it each time.
+// A master that keeps losing the leadership backs off.
 func TestMasterTakeoverBackoff(t *testing.T) {
 	now := time.Unix(1000, 0)
 	var x takeoverBackoff

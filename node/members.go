@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// Send carries a packet of the failure detector.
+// Send sends a packet of the failure detector.
 func (h host) Send(to message.NodeID, packet []byte) error {
 	m := message.New(message.GOSSIP)
 	m.Target, m.Final, m.Data = to, to, packet
@@ -16,11 +16,12 @@ func (h host) Send(to message.NodeID, packet []byte) error {
 }
 
 const (
-	startupGraceMinNodes = 32 // nodes
+	startupGraceMinNodes = 32
 	startupGracePerNode  = 150 * time.Millisecond
 )
 
-// startupGrace is how long after its start a node bears with others that answer late: a large cluster may be starting on a few processors.
+// startupGrace returns how long after its start a node tolerates slow replies from others. All nodes of a large cluster may be
+// starting at once on a few processors.
 func (n *Node) startupGrace() time.Duration {
 	if nodes := n.cfg.Settings.Nodes; nodes >= startupGraceMinNodes {
 		return time.Duration(nodes) * startupGracePerNode
@@ -48,13 +49,13 @@ func answerGossip(n *Node, m *message.Message, reply func(*message.Message)) {
 	n.members.Receive(m.Source, m.Data)
 }
 
-// suspectOrDead says whether a node is believed dead or frozen. Only whom to ask first may depend on it.
+// suspectOrDead reports whether a node seems dead or paused. It may be used only to choose which node to ask first.
 func (n *Node) suspectOrDead(id message.NodeID) bool {
 	s := n.members.State(id)
 	return s == member.Suspect || s == member.Dead
 }
 
-// detectorView are what the failure detector says, for STATUS.
+// detectorView returns the failure detector's state for each other node, for STATUS.
 func (n *Node) detectorView() []message.Belief {
 	now := time.Now()
 	var all []message.Belief

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// openSpill makes the file for the pages of this node's companies, where they are not to be in memory.
+// openSpill creates the spill file, if one is configured. It holds the pages of this node's companies in place of memory.
 func (n *Node) openSpill() (err error) {
 	dir := n.cfg.Spill
 	if dir == "" {
@@ -29,7 +29,7 @@ func (n *Node) openSpill() (err error) {
 	return err
 }
 
-// arena is where a company of this node has its pages; nil: in Go's memory.
+// arena returns the storage for a company's pages. nil means the Go heap.
 func (n *Node) arena() page.Arena {
 	if n.spill == nil {
 		return nil
@@ -37,24 +37,24 @@ func (n *Node) arena() page.Arena {
 	return n.spill.Arena()
 }
 
-// Cached is the cache of copies under leases as the accounts see it.
+// Cached is the cache of leased copies, as seen by the node's memory accounting.
 type Cached interface {
-	Held() uint64           // bytes that it keeps
-	SetBudget(bytes uint64) // that it may keep from now on; must not wait
+	Held() uint64           // the bytes in the cache
+	SetBudget(bytes uint64) // sets the size limit; must not block
 }
 
-// budgetStep is by how much the cache's budget must change to be set anew.
+// budgetStep is the smallest change of the cache's budget, or of the collector's limit, that is applied.
 const budgetStep = 1 << 20
 
-// memoryTuner is what a node compares its use of memory with. Only watch changes it.
+// memoryTuner holds the limits that were last given to the cache and the garbage collector. Only reconcileLoop changes it.
 type memoryTuner struct {
-	cached    Cached // nil: there is none
-	budget    uint64 // of the cache, as it was set last
-	gcLimit   uint64 // the collector's limit, as it was told last
-	gcPercent int    // and by how many percent the heap may grow
+	cached    Cached // nil if there is no cache
+	budget    uint64 // the cache's budget
+	gcLimit   uint64 // the collector's memory limit
+	gcPercent int    // the percentage by which the Go heap may grow between collections
 }
 
-// memoryUse counts what this node holds.
+// memoryUse returns this node's memory use by purpose.
 func (n *Node) memoryUse() message.MemoryUse {
 	u := message.MemoryUse{Tables: n.table.Bytes(), Registers: n.keeper.Memory()}
 	for _, r := range n.owners.Replicas() {
@@ -65,26 +65,26 @@ func (n *Node) memoryUse() message.MemoryUse {
 		u.Cache = n.memory.cached.Held()
 	}
 	resident, mapped := platform.Resident()
-	if n.spill != nil { // the system takes its pages away as it needs to
+	if n.spill != nil { // mapped pages do not count, because the kernel evicts them as needed
 		_, u.Spill = n.spill.Use()
 		resident -= mapped - min(mapped, offHeap)
 	}
 	return u.WithLimits(n.memoryLimits()).WithResident(resident)
 }
 
-// memoryLimits are what this node gives to the heap and to the cache.
+// memoryLimits returns this node's memory limits for the heap and for the cache.
 func (n *Node) memoryLimits() (heap, cache uint64) {
 	return n.directory.Load().Memory(n.cfg.ID), cmp.Or(n.cfg.Settings.Cache, message.DefaultCache)
 }
 
-// offHeap is what the collector does not see: the program and the libraries.
+// offHeap estimates the memory that the collector does not manage: the executable and its libraries.
 const offHeap = 24 << 20
 
 func (n *Node) adjustMemory() { n.memory.adjust(n.memoryUse(), offHeap+n.table.Bytes(), n.cfg.Collect) }
 
-// adjust tells the collector and the cache how much they may take, where that has changed. The collector works harder
-// near its limit rather than the process growing; what is outside of its heap is not its, so its limit is that much
-// lower.
+// adjust passes new limits to the collector and the cache, if they have changed enough. Near its limit, the collector runs more
+// often instead of letting the process grow. It does not count the bytes outside the Go heap, so they are subtracted from its
+// limit.
 func (m *memoryTuner) adjust(u message.MemoryUse, outside uint64, collect func(limit uint64, growth int)) {
 	limit, growth := u.Limit-min(u.Limit, outside), gcPercentFor(u)
 	if collect != nil && (differsByStep(limit, m.gcLimit) || growth != m.gcPercent) {
@@ -98,13 +98,13 @@ func (m *memoryTuner) adjust(u message.MemoryUse, outside uint64, collect func(l
 }
 
 const (
-	garbageAllowance = 64 << 20 // bytes of garbage beside the pages; about as much heap has a node that holds none
+	garbageAllowance = 64 << 20 // bytes of garbage allowed regardless of the pages; about the Go heap of a node without pages
 	gcPercentStep    = 5        // percent
 )
 
-// gcPercentFor is by how many percent the heap may grow before it is collected. A collector that goes by percent takes the
-// work for proportional to what is kept; but pages and copies have no pointers, and are hardly any. What garbage may
-// grow to should not grow with them: it is memory that the system has to find, and to clear, page by page.
+// gcPercentFor returns the percentage by which the Go heap may grow between collections (GOGC). GOGC assumes that a collection
+// costs in proportion to the live heap, but pages and cached copies contain no pointers and cost almost nothing. The allowance for
+// garbage should therefore not grow with them, because the kernel has to allocate and zero every page of it.
 func gcPercentFor(u message.MemoryUse) int {
 	pointerFree := u.InMemory() + u.Cache
 	scanned := u.Tables + garbageAllowance
@@ -114,7 +114,7 @@ func gcPercentFor(u message.MemoryUse) int {
 
 func differsByStep(a, b uint64) bool { return max(a, b)-min(a, b) >= budgetStep }
 
-// writeMemoryMetrics puts the same out in the Prometheus text format.
+// writeMemoryMetrics writes u in the Prometheus text format.
 func writeMemoryMetrics(w io.Writer, u message.MemoryUse) {
 	for _, p := range u.Parts() {
 		fmt.Fprintf(w, "dmalloc_memory_bytes{part=%q} %d\n", p.Name, p.Bytes)

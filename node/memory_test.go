@@ -14,7 +14,7 @@ type cached struct{ held, budget uint64 }
 func (c *cached) Held() uint64       { return c.held }
 func (c *cached) SetBudget(n uint64) { c.budget = n; c.held = min(c.held, n) }
 
-// The cache gives way to what cannot be given up, and the collector to what it does not see.
+// The cache's budget shrinks as memory that cannot be evicted grows. The collector's limit excludes memory outside the Go heap.
 func TestMemoryTunerAdjustsLimits(t *testing.T) {
 	const mib = 1 << 20
 	c := &cached{held: 64 * mib}
@@ -38,7 +38,7 @@ func TestMemoryTunerAdjustsLimits(t *testing.T) {
 		limits = nil
 		u := message.MemoryUse{Pages: step.pages, Cache: c.held}.WithLimits(64*mib, 64*mib)
 		m.adjust(u, step.outside, func(n uint64, _ int) {
-			if n != last { // else it is told of the growth
+			if n != last { // otherwise only the percentage has changed
 				limits, last = append(limits, n), n
 			}
 		})
@@ -49,10 +49,10 @@ func TestMemoryTunerAdjustsLimits(t *testing.T) {
 			t.Errorf("%s: the cache may keep %d, want %d", step.name, c.budget, step.budget)
 		}
 	}
-	(&memoryTuner{}).adjust(message.MemoryUse{}, 1, nil) // nobody to tell
+	(&memoryTuner{}).adjust(message.MemoryUse{}, 1, nil) // no collector and no cache
 }
 
-// Pages do not let garbage grow, tables do: it is them that the collector has to go through.
+// The allowance for garbage grows with the tables, which the collector must scan, but not with the pages.
 func TestGCPercent(t *testing.T) {
 	const mib = 1 << 20
 	for _, c := range []struct {

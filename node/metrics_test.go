@@ -15,9 +15,9 @@ import (
 	"dmalloc/node"
 )
 
-// scrape is what Prometheus gets of a node that has done something.
+// scrape returns the Prometheus metrics of a node that has served some requests.
 func scrape(t *testing.T) string {
-	n := testcluster.New(t, 2, testcluster.ReplaceAfter(time.Minute)).Any() // one that has another to watch
+	n := testcluster.New(t, 2, testcluster.ReplaceAfter(time.Minute)).Any() // two nodes, so that the failure detector has a peer
 	if _, err := n.Heap().Malloc(t.Context(), 100); err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func scrape(t *testing.T) string {
 	return w.Body.String()
 }
 
-// Each family stands once, with a type and a help that somebody wrote, and its samples stand together, each once.
+// Each metric family appears once, with a type and an explicit help text. Its samples are contiguous and unique.
 func TestMetricsAreInFamilies(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		families, samples, family, kind := map[string]bool{}, map[string]bool{}, "", ""
@@ -80,7 +80,7 @@ func TestMetricsAreInFamilies(t *testing.T) {
 	})
 }
 
-// A dashboard is what Grafana needs of one to import it.
+// dashboard has the fields that Grafana needs to import a dashboard.
 type dashboard struct {
 	Title         string
 	SchemaVersion int
@@ -99,7 +99,7 @@ type dashboard struct {
 	}
 }
 
-// Grafana can import the board, and every metric that it names is one that a node serves.
+// Grafana can import the dashboard, and a node serves every metric that it uses.
 func TestGrafanaDashboard(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		file, err := os.ReadFile("../docs/grafana.json")

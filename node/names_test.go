@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// A name goes with its allocation, also if the company's leader has not heard of the name yet.
+// Freeing an allocation removes its name, even if the company's leader has not learned of the name yet.
 func TestFreeRemovesName(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)

@@ -47,21 +47,21 @@ import (
 	"dmalloc/message"
 )
 
-// Config is what a node needs.
+// Config configures a node.
 type Config struct {
 	ID          message.NodeID
 	Settings    message.Settings
-	Hosts       []string // of the nodes that the cluster was made with, by id
-	Host        string   // this node's own, if it came later or may have moved
-	Dir         string   // the node's own, kept between its starts
+	Hosts       []string // the hosts of the cluster's initial nodes, by ID
+	Host        string   // this node's host, if it was added later or may have moved
+	Dir         string   // the data directory, which persists across restarts
 	Listener    net.Listener
 	HTTP        net.Listener
 	Incarnation uint64
-	Join        bool // the node came later or lost its disk: take up the replicas that the directory gives this incarnation
-	// Found is the directory of the cluster that a node joins by itself. Nobody tells it where the others are: it goes
-	// by the directory alone. nil: the launcher tells.
+	Join        bool // the node was added later or lost its disk: start the replicas that the directory assigns to this incarnation
+	// Found is the directory of the cluster that a node joins by itself. It is then the node's only source of addresses. If it is
+	// nil, the launcher supplies them.
 	Found *message.Directory
-	// Discovery has the node find the others itself. If it is nil, addresses come from the launcher or the directory.
+	// Discovery makes the node find the others itself. If it is nil, addresses come from the launcher or the directory.
 	Discovery *discovery.Peers
 	Founders  []founding.Founder // of a cluster that was created without a launcher
 	Drills    bool               // a node without a launcher accepts injected faults
@@ -71,20 +71,20 @@ type Config struct {
 
 	Control string // where the launcher listens; empty if there is none
 	Peers   []message.Node
-	Faults  fault.View // what is wrong on purpose from the start
+	Faults  fault.View // the faults to inject from the start
 	Log     *slog.Logger
-	Journal func() []byte // the last lines of Log, for JOURNAL; nil if nobody keeps them
-	OnGrid  bool          // the start may take 100 ms longer, for fewer wake-ups at rest
-	Debug   bool          // profiles over HTTP
-	// Collect tells the garbage collector how many bytes it should stay within, and by how many percent the heap may grow; nil: nothing does.
+	Journal func() []byte // returns the last lines of Log, for JOURNAL; may be nil
+	OnGrid  bool          // align timers, so that an idle node wakes less often; may delay the start by 100 ms
+	Debug   bool          // serve profiles over HTTP
+	// Collect sets the garbage collector's memory limit in bytes, and the percentage by which the Go heap may grow. It may be nil.
 	Collect func(limit uint64, growth int)
-	// Spill is a directory for the pages of the heap, so that they need not fit into memory; empty: they are in memory.
+	// Spill is a directory for the heap's pages, so that they need not fit into memory. If it is empty, they stay in memory.
 	Spill   string
-	Certs   *certs.Config       // for everything that listens or dials; nil: no TLS
-	Tokens  [][]byte            // what HTTP requests must show one of, as web.ReadTokens has it; empty: they need none
-	Guard   *auth.Guard         // who may use Listener if there are no certificates; nil: anybody
+	Certs   *certs.Config       // for all listeners and connections; nil disables TLS
+	Tokens  [][]byte            // from web.ReadTokens; if there are any, an HTTP request must present one
+	Guard   *auth.Guard         // authenticates connections to Listener if there are no certificates; nil accepts all
 	Origins []string            // sites whose pages may use documents
-	Pagers  []message.PagerHost // that namespaces with the pager remote may call
+	Pagers  []message.PagerHost // the hosts that namespaces with a remote pager may call
 	Version string
 
 	PublicURLs []string // addresses at which a reverse proxy serves the cluster
@@ -107,10 +107,10 @@ type Node struct {
 	heap       *client.Heap
 	web        *web.Server
 	memory     memoryTuner
-	spill      *spill.File // has the companies' pages; nil: memory has
+	spill      *spill.File // holds the companies' pages; nil if they are in memory
 	stats      *stats.Stats
 	started    time.Time
-	querySlots chan struct{} // slots of SQL and LOG
+	querySlots chan struct{} // semaphore for runSlow
 	control    *client.Control
 	keeper     *quorum.Keeper
 	members    *member.Members
@@ -131,10 +131,10 @@ type Node struct {
 	statusWatch *statuswatch.Server
 
 	directory       atomic.Pointer[message.Directory]
-	directorySource atomic.Pointer[message.Directory] // what directory was made of
+	directorySource atomic.Pointer[message.Directory] // the value from which directory was derived
 	directoryJSON   atomic.Pointer[encodedDirectory]
-	launcherPeers   atomic.Pointer[[]message.Node] // where the launcher says that nodes are
-	discoveredPeers atomic.Pointer[[]message.Node] // where package discovery has found them
+	launcherPeers   atomic.Pointer[[]message.Node] // addresses from the launcher
+	discoveredPeers atomic.Pointer[[]message.Node] // addresses from package discovery
 
 	electMu  sync.Mutex
 	election *election.History
@@ -142,52 +142,52 @@ type Node struct {
 	unannounced unannouncedGenerations
 	inflight    inflight // repeatable requests that are not answered yet
 
-	assignMu     sync.Mutex               // one change of what this node owns at a time
-	removable    map[replicaKey]bool      // replicas here that their companies do not count
-	failedStarts map[replicaKey]time.Time // when a replica could not be started
-	sealing      map[replicaKey]bool      // a task has a snapshot taken of a replica that began with a seed
+	assignMu     sync.Mutex               // serializes changes to this node's replica assignments
+	removable    map[replicaKey]bool      // local replicas that their companies have confirmed to be non-members
+	failedStarts map[replicaKey]time.Time // when a replica last failed to start
+	sealing      map[replicaKey]bool      // seeded replicas whose first Raft snapshot is being taken
 
-	disk      faultfs.Switch // under the log and the registers
-	clockSkew atomic.Int64   // nanoseconds that this node's clock is wrong by
+	disk      faultfs.Switch // injects disk faults under the log and the registers
+	clockSkew atomic.Int64   // injected skew, in nanoseconds
 
-	replyLoss atomic.Uint64 // the share of replies that the fault `drop replies` takes, as the bits of a float64
+	replyLoss atomic.Uint64 // the probability of the injected fault `drop replies`, as the bits of a float64
 
-	open               atomic.Bool       // the owners are there: requests can be answered
+	open               atomic.Bool       // the replicas are open, so requests can be served
 	starting           atomic.Bool       // a node without a launcher has not caught up yet: see Rejoin
 	stopping           atomic.Bool       // Drain has begun
 	openJobs           atomic.Int64      // requests for jobs that are not answered yet
-	movingRegisters    atomic.Bool       // a task moves registers
-	planning           atomic.Bool       // a task plans for the directory
-	membershipChanges  membershipChanges // only that task uses it
-	checkingMembership atomic.Bool       // a task asks who may be deleted
-	refreshing         atomic.Bool       // a task asks for the directory, of which somebody has a newer one
-	announced          chan struct{}     // closed when the directory knows of this start
+	movingRegisters    atomic.Bool       // the task of moveRegisters is running
+	planning           atomic.Bool       // the task of planPlacement is running
+	membershipChanges  membershipChanges // used only by that task
+	checkingMembership atomic.Bool       // the task of checkMembership is running
+	refreshing         atomic.Bool       // a task is fetching the directory, because a caller had a newer one
+	announced          chan struct{}     // closed when the directory has recorded this start
 	left               chan struct{}     // closed when the directory says that this node has left
 	leftOnce           sync.Once
 
-	wake             chan struct{} // there is something for watch to do; has room for one
-	peersMu          sync.Mutex    // one at a time tells transport and failure detector who is where
+	wake             chan struct{} // wakes reconcileLoop; capacity 1
+	peersMu          sync.Mutex    // serializes updatePeers, and guards peers and nodeIDs
 	peers            map[message.NodeID]transport.Peer
 	nodeIDs          []message.NodeID
-	master           master                     // whether this node leads by a user's wish
-	balancer         leaderBalancer             // only watch uses it, but for its flags
-	preferredPending map[message.CompanyID]bool // led here; whoever is the first owner shall lead. Only watch uses it
+	master           master                     // used if a user has made this node the master
+	balancer         leaderBalancer             // used only by reconcileLoop, except for its atomic flags
+	preferredPending map[message.CompanyID]bool // companies to transfer to their preferred owner; used only by reconcileLoop
 
-	taskMu sync.Mutex // guards closed against a task that starts
+	taskMu sync.Mutex // guards closed, so that no task starts after Close has begun waiting
 	closed bool
 
-	failure chan error // one: why the node must end
+	failure chan error // the first fatal error; capacity 1
 	ctx     context.Context
 	cancel  context.CancelFunc
 	tasks   sync.WaitGroup
 }
 
-const maxQueries = 8 // SQL and LOG requests under way; beyond them Busy
+const maxQueries = 8 // concurrent slow requests, such as SQL and LOG; further ones get Busy
 
 // Start opens the node's files and begins to serve. It returns before the node has caught up: see Ready.
 func Start(cfg Config) (_ *Node, err error) {
 	if message.AcksAsSet.All(cfg.Settings.Acks) {
-		cfg.Settings.Runs = 0 // what a node hands out by itself, no owner has acknowledged
+		cfg.Settings.Runs = 0 // no owner acknowledges an allocation from preallocated blocks
 	}
 	n := &Node{cfg: cfg, stats: stats.New(), started: time.Now(), querySlots: make(chan struct{}, maxQueries),
 		election: election.New(), failure: make(chan error, 1), left: make(chan struct{}), announced: make(chan struct{}), preferredPending: map[message.CompanyID]bool{}, removable: map[replicaKey]bool{}, failedStarts: map[replicaKey]time.Time{}, sealing: map[replicaKey]bool{}, membershipChanges: membershipChanges{}, wake: make(chan struct{}, 1)}
@@ -279,7 +279,7 @@ func (n *Node) openFiles() error {
 	return err
 }
 
-// openOwners opens the log and starts the replicas that it holds, or those of a new node.
+// openOwners opens the Raft log and starts the replicas in it. On a new node, it starts the initial replicas.
 func (n *Node) openOwners(initial *message.Directory) (err error) {
 	owner.LogTo(n.cfg.Log)
 	stored := n.identity.Version // after a restart, the directory does not show an upgrade until its log is replayed
@@ -294,7 +294,7 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 	if err != nil {
 		return err
 	}
-	if n.identity.journal() == owner.NewJournal { // before anything is in it
+	if n.identity.journal() == owner.NewJournal { // record the journal before anything is written to it
 		n.identity.Journal = true
 		if err := n.identity.save(n.cfg.Dir); err != nil {
 			return err
@@ -310,12 +310,12 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 	}
 	for _, k := range slices.Clone(n.identity.Replicas) {
 		if k.Removed {
-			continue // takeSeats deletes it
+			continue // reconcileAssignments deletes it
 		}
 		c := initial.Company(k.Company)
 		hasLog := n.owners.Keeps(k.Company, k.Generation, k.Replica)
 		if !hasLog && !k.Joined && (c == nil || k.Generation > 0) {
-			n.identity.forget(k.Company, k.Replica) // it was about to found a company; the directory says with whom
+			n.identity.forget(k.Company, k.Replica) // it was about to found a company; only the directory has the other founders
 			continue
 		}
 		assignment := owner.Seat{Company: k.Company, Generation: k.Generation, Replica: k.Replica, Voting: !k.Joined, Join: k.Joined && !k.Started, Seeded: k.Seeded}
@@ -334,17 +334,17 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 	return nil
 }
 
-// startReplica starts a replica and keeps that it has.
+// startReplica starts a replica. It records the replica in the identity file first, and marks it as started afterward.
 func (n *Node) startReplica(s owner.Seat) error {
 	initial := ring.Plan(n.cfg.Settings, n.cfg.Hosts)
 	var state owner.Machine
 	if s.Company == 0 {
-		// What may change from start to start is no part of the state that the log makes.
+		// Settings that may change between starts must not be part of the replicated state.
 		initial.Settings.ReplaceAfter, initial.Settings.Cache, initial.Settings.WriteBack, initial.Settings.Runs = 0, 0, false, 0
 		initial.Settings.Acks = message.AcksMajority.String()
 		state = owner.NewDirectory(initial)
 	} else {
-		cfg := company.Config{ID: s.Company} // founded later: its log gives it its capacity
+		cfg := company.Config{ID: s.Company} // a company that was founded later gets its capacity from its log
 		if c := initial.Company(s.Company); c != nil {
 			cfg = company.Config{ID: c.ID, Base: c.Base, Limit: c.Limit, Capacity: c.Capacity}
 		}
@@ -354,14 +354,14 @@ func (n *Node) startReplica(s owner.Seat) error {
 	if n.identity.find(s.Company, s.Replica) == nil {
 		n.identity.Replicas = append(n.identity.Replicas, replicaRecord{Company: s.Company, Generation: s.Generation, Replica: s.Replica, Joined: s.Join, Seeded: s.Seeded})
 		if err := n.identity.save(n.cfg.Dir); err != nil {
-			n.identity.forget(s.Company, s.Replica) // what is not kept must not start
+			n.identity.forget(s.Company, s.Replica) // an unrecorded replica must not start
 			return err
 		}
 	}
 	if s.Seeded || s.Generation > 0 && len(s.Founders) > 0 {
 		n.unannounced.begin(s.Company, s.Replica)
 	}
-	n.documents.ResetFeed(s.Company) // that of a replica which was here before
+	n.documents.ResetFeed(s.Company) // the feed may belong to an earlier replica on this node
 	r, err := n.owners.Start(s, state)
 	if err != nil {
 		return err
@@ -373,7 +373,7 @@ func (n *Node) startReplica(s owner.Seat) error {
 	return n.markStarted(s.Company, s.Replica)
 }
 
-// markStarted keeps that a replica has a log, without which it does not start again.
+// markStarted records that a replica has a log. From then on, the node refuses to start if that log is missing.
 func (n *Node) markStarted(id message.CompanyID, replica uint64) error {
 	k := n.identity.find(id, replica)
 	if k.Started {
@@ -382,12 +382,12 @@ func (n *Node) markStarted(id message.CompanyID, replica uint64) error {
 	k.Started = true
 	err := n.identity.save(n.cfg.Dir)
 	if err != nil {
-		k.Started = false // to be kept at the next tick
+		k.Started = false // retry at the next tick
 	}
 	return err
 }
 
-// spawn starts a task that Close waits for; false once Close has begun.
+// spawn starts a goroutine that Close waits for. It returns false once Close has begun.
 func (n *Node) spawn(f func()) bool {
 	n.taskMu.Lock()
 	defer n.taskMu.Unlock()
@@ -398,10 +398,10 @@ func (n *Node) spawn(f func()) bool {
 	return true
 }
 
-// Heap is how the process that a node is in uses the heap: what is held under leases it reads without a message.
+// Heap returns the client for code in the node's own process. It reads leased blocks without sending a message.
 func (n *Node) Heap() *client.Heap { return n.heap }
 
-// Failed gives the reason for which the node must end, when there is one.
+// Failed returns a channel that receives the error for which the node must stop.
 func (n *Node) Failed() <-chan error { return n.failure }
 
 func (n *Node) fail(err error) {
@@ -411,16 +411,16 @@ func (n *Node) fail(err error) {
 	}
 }
 
-// releaseTimeout is how long a node that ends tries to give its leases back.
+// releaseTimeout is how long a stopping node tries to release its leases.
 const releaseTimeout = time.Second
 
-// Close stops everything and waits for it.
+// Close stops the node and waits for all its goroutines.
 func (n *Node) Close() {
 	if n.open.Load() {
 		n.documents.BeginShutdown()
 		ctx, cancel := context.WithTimeout(n.ctx, releaseTimeout)
 		var last sync.WaitGroup
-		last.Go(func() { n.documents.Shutdown(n.ctx) }) // first of all: the other owners may be about to go
+		last.Go(func() { n.documents.Shutdown(n.ctx) }) // first, because the other owners may be about to stop too
 		last.Go(func() { n.runs.EndSession(ctx) })
 		n.holder.ReleaseAll(ctx)
 		last.Wait()

@@ -39,7 +39,7 @@ func (h host) Restored(id message.CompanyID) {
 	}
 }
 
-// loadLocalDirectory takes in the directory from this node's own replica of company 0.
+// loadLocalDirectory adopts the directory from this node's own replica of company 0, if it has one.
 func (n *Node) loadLocalDirectory() {
 	if n.owners == nil {
 		return
@@ -55,16 +55,17 @@ func (n *Node) loadLocalDirectory() {
 	})
 }
 
-// adoptDirectory takes in a directory that is newer than the one known.
+// adoptDirectory makes d the cached directory, unless d is older. It applies the local overrides to a copy, and notifies the
+// components that depend on the directory.
 func (n *Node) adoptDirectory(d *message.Directory) {
 	for {
 		old := n.directory.Load()
 		if old != nil && d.Epoch < old.Epoch {
 			return
 		}
-		if n.directorySource.Load() == d && old.Epoch == d.Epoch { // the same again, as at each look of a node at rest
+		if n.directorySource.Load() == d && old.Epoch == d.Epoch { // unchanged, as at every tick of an idle node
 			n.dropOldGenerations(old)
-			n.keeper.Learn(old.Registers) // it may not have been able to keep them
+			n.keeper.Learn(old.Registers) // an earlier attempt to save them may have failed
 			return
 		}
 		complete := n.open.Load()
@@ -76,7 +77,7 @@ func (n *Node) adoptDirectory(d *message.Directory) {
 		}
 		n.overrideAddresses(next)
 		n.overrideSettings(next)
-		n.dropOldGenerations(next) // before anybody hears that this node has the directory
+		n.dropOldGenerations(next) // before any other node can learn that this one has the directory
 		if n.directory.CompareAndSwap(old, next) {
 			if n.table != nil {
 				n.table.SetDirectory(next)
@@ -98,7 +99,7 @@ func (n *Node) adoptDirectory(d *message.Directory) {
 	}
 }
 
-// dropOldGenerations ends what this node holds of companies that have begun anew.
+// dropOldGenerations drops this node's leases and preallocated blocks in companies that have started a new generation.
 func (n *Node) dropOldGenerations(d *message.Directory) {
 	if n.holder != nil {
 		n.holder.DropStale(d)
@@ -108,13 +109,14 @@ func (n *Node) dropOldGenerations(d *message.Directory) {
 	}
 }
 
-// encodedDirectory is a directory with its JSON.
+// encodedDirectory caches the JSON encoding of a directory.
 type encodedDirectory struct {
 	directory *message.Directory
 	json      []byte
 }
 
-// encodeDirectory encodes each directory once: when it changes, all nodes ask for it. Nobody may change the result.
+// encodeDirectory returns d as JSON. It caches the result, because all nodes fetch the directory when it changes. The caller must
+// not modify the result.
 func (n *Node) encodeDirectory(d *message.Directory) []byte {
 	e := n.directoryJSON.Load()
 	if e == nil || e.directory != d {
@@ -124,15 +126,15 @@ func (n *Node) encodeDirectory(d *message.Directory) []byte {
 	return e.json
 }
 
-// overrideSettings puts into a directory the settings that may change from one start to the next. Its log does not have
-// them: they are those of the processes.
+// overrideSettings copies into d the settings that may change between starts. They belong to the process, and are not in the
+// directory's log.
 func (n *Node) overrideSettings(d *message.Directory) {
 	s := &n.cfg.Settings
 	d.Settings.ReplaceAfter, d.Settings.Cache, d.Settings.WriteBack, d.Settings.Runs, d.Settings.Acks = s.ReplaceAfter, s.Cache, s.WriteBack, s.Runs, s.Acks
 }
 
-// onLeaderChange hears of a change of leadership. Who led before has led until others heard of it last, not until they hear of its
-// successor.
+// onLeaderChange records a change of leadership in the election history. If the old leader has been silent, its tenure ends at the
+// last contact with it, not when its successor becomes known.
 func (n *Node) onLeaderChange(id message.CompanyID, term uint64, leader message.NodeID) {
 	defer n.statusWatch.Notify()
 	now := n.now()
@@ -148,7 +150,8 @@ func (n *Node) onLeaderChange(id message.CompanyID, term uint64, leader message.
 	}
 }
 
-// lastContact is when a company's leader was heard of last; of this node itself, when it last heard of a majority.
+// lastContact returns when this node last heard from a company's leader. If the leader is this node, it returns when it last heard
+// from a majority.
 func (n *Node) lastContact(id message.CompanyID, leader message.NodeID) time.Time {
 	if leader != n.cfg.ID {
 		return n.transport.Heard(leader)
@@ -165,16 +168,15 @@ func (n *Node) lastContact(id message.CompanyID, leader message.NodeID) time.Tim
 		return time.Time{}
 	}
 	slices.SortFunc(others, func(a, b time.Time) int { return b.Compare(a) })
-	return others[(len(others)+1)/2-1] // with this node they are a majority
+	return others[(len(others)+1)/2-1] // together with this node, these form a majority
 }
 
-// maxLeaderSilence is for how long nothing may come from a leader that lives: half of the time after which others stand for
-// election.
+// maxLeaderSilence returns how long a live leader may be silent: half of the election timeout.
 func (n *Node) maxLeaderSilence() time.Duration {
 	return time.Duration(n.cfg.Settings.Election*n.cfg.Settings.Tick) * time.Millisecond / 2
 }
 
-// forgetLeader notes that this node hears of a company's elections no more: its replica is deleted.
+// forgetLeader records that a company's leader is unknown, because the local replica was deleted and sees no more elections.
 func (n *Node) forgetLeader(id message.CompanyID) {
 	n.electMu.Lock()
 	defer n.electMu.Unlock()
@@ -183,7 +185,7 @@ func (n *Node) forgetLeader(id message.CompanyID) {
 	}
 }
 
-// pageTableSource shows an owner's company to the page table.
+// pageTableSource gives the page table access to a replica's state.
 type pageTableSource struct{ r *owner.Replica }
 
 func (s pageTableSource) Extent(a message.Addr) (e pagetable.Extent, ok bool) {

@@ -43,7 +43,7 @@ func TestMajorityWorksDuringOneWayCut(t *testing.T) {
 		var traffic sync.WaitGroup
 		defer traffic.Wait()
 		defer cancel()
-		traffic.Go(func() { // stands for the retries of clients at node 0
+		traffic.Go(func() { // simulates the retries of clients at node 0
 			for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
 				_ = h.Nodes[0].Transport().Tell(1, message.New(message.TEST))
 			}

@@ -7,17 +7,19 @@ import (
 	"dmalloc/message"
 )
 
-// nodeSession is a process of a node for which something is set aside.
+// nodeSession identifies a process of a node, for which a company may have preallocated blocks (runs).
 type nodeSession struct {
 	node    message.NodeID
 	session uint64
 }
 
-// orphanedRunGrace is how long the process that follows has to settle what it knows exactly.
+// orphanedRunGrace is how long a node's next process has to settle its predecessor's runs itself. Only it knows exactly which
+// blocks were allocated.
 const orphanedRunGrace = 5 * time.Second
 
-// settleOrphanedRuns has a company that this node leads take back what was set aside for processes that are no more, and
-// whose successors have not said what was handed out: what may have been stays (RUN5).
+// settleOrphanedRuns makes a company that this node leads reclaim the runs of processes that have exited, if their successors have
+// not settled them. Blocks that may have been allocated stay allocated (RUN5). seen holds when each such process was first
+// noticed, and the result replaces it at the next tick.
 func (n *Node) settleOrphanedRuns(r *owner.Replica, seen map[nodeSession]time.Time) map[nodeSession]time.Time {
 	found := map[nodeSession]bool{}
 	r.View(func(m owner.Machine) {
@@ -41,12 +43,12 @@ func (n *Node) settleOrphanedRuns(r *owner.Replica, seen map[nodeSession]time.Ti
 		}
 		m := message.New(message.SETTLE)
 		m.Company, m.Final, m.Value, m.Source = r.ID, s.node, s.session, n.cfg.ID
-		n.lessor.Do(r, m, func(*message.Message) {}) // what it did not do is asked again at the next tick
+		n.lessor.Do(r, m, func(*message.Message) {}) // a failure is retried at the next tick
 	}
 	return next
 }
 
-// sessionEnded says whether a process is no more, as the directory knows.
+// sessionEnded reports whether the directory shows that a process has exited: its node has left or restarted.
 func sessionEnded(d *message.Directory, s nodeSession) bool {
 	n := d.Node(s.node)
 	return n != nil && (n.Gone || s.session < n.Incarnation<<32|n.Boot&(1<<32-1))

@@ -17,11 +17,12 @@ import (
 	"dmalloc/message"
 )
 
-// planTimeout is how long one round of planning may take.
+// planTimeout limits one round of placement planning.
 const planTimeout = 5 * time.Second
 
-// planPlacement has the directory's leader propose the next changes: where nodes come, go, and stay dead for long. What it
-// says of the dead is its own view; when it is cut off itself it can change nothing, for it has no majority.
+// planPlacement runs on the directory's leader. In the background, it proposes the next changes to the placement of replicas, in
+// response to nodes that join, leave or stay dead. It relies on this node's own view of which nodes are dead. That is safe: if
+// this node is the one that is partitioned, it has no majority and cannot commit a change.
 func (n *Node) planPlacement() {
 	r := n.owners.Replica(0)
 	if r == nil || !r.Leads() || !n.planning.CompareAndSwap(false, true) {
@@ -54,19 +55,19 @@ func (n *Node) planPlacement() {
 	}
 }
 
-// stuckAfter is how long a change of a company's owners may last before others need not wait for it. Who catches up for
-// longer costs the network that much more.
+// stuckAfter is how long a company's membership change may last before other changes stop waiting for it. If the replica is merely
+// slow to catch up, the cost is the network traffic of concurrent moves.
 const stuckAfter = time.Minute
 
-// membershipChanges are those of companies' owners that are under way, and since when the planner has seen them.
+// membershipChanges tracks the membership changes in progress, by company.
 type membershipChanges map[message.CompanyID]membershipChange
 
 type membershipChange struct {
-	replica uint64 // who joins or leaves
+	replica uint64 // the replica that is joining or leaving
 	since   time.Time
 }
 
-// stuck says of which companies the same change lasts for too long.
+// stuck updates s from d, and returns a function that reports whether a company's current change has lasted for stuckAfter.
 func (s membershipChanges) stuck(d *message.Directory, now time.Time) func(message.CompanyID) bool {
 	for i := range d.Companies {
 		c := &d.Companies[i]
@@ -83,7 +84,7 @@ func (s membershipChanges) stuck(d *message.Directory, now time.Time) func(messa
 	}
 }
 
-// directoryOf is the directory as this node's replica of it has it.
+// directoryOf returns the current state of a local replica of the directory.
 func directoryOf(r *owner.Replica) (d *message.Directory) {
 	r.View(func(m owner.Machine) {
 		if s, ok := m.(*owner.Directory); ok {
@@ -93,10 +94,10 @@ func directoryOf(r *owner.Replica) (d *message.Directory) {
 	return d
 }
 
-// lostNodes are the nodes that have been dead for so long that others take their places: the failure detector says so, and
-// nothing was heard of them by any way.
+// lostNodes returns the nodes that have been dead long enough to be replaced. For that whole time, the failure detector must have
+// considered them dead or unknown, and the transport must have received nothing from them.
 func (n *Node) lostNodes() map[message.NodeID]bool {
-	ms, enabled := n.cfg.Settings.Patience() // what may change from start to start is not in the log
+	ms, enabled := n.cfg.Settings.Patience() // from the process, because settings that may change between starts are not in the log
 	if !enabled {
 		return nil
 	}
@@ -109,7 +110,7 @@ func (n *Node) lostNodes() map[message.NodeID]bool {
 	return lost
 }
 
-// notAlive says whether a node is not known to be there now.
+// notAlive reports whether the failure detector has another node in any state other than alive.
 func (n *Node) notAlive(id message.NodeID) bool {
 	return id != n.cfg.ID && n.members.State(id) != member.Alive
 }
@@ -120,14 +121,15 @@ func (n *Node) deadOrUnknown(id message.NodeID) bool {
 	return id != n.cfg.ID && (s == member.Dead || s == member.Unknown)
 }
 
-// dead says whether a node is believed dead, and unsure whether that is open for an owner: then nothing is removed.
+// dead reports whether the failure detector considers a node dead.
 func (n *Node) dead(id message.NodeID) bool { return n.members.State(id) == member.Dead }
 
+// hasSuspectOwner reports whether the failure detector is undecided about one of a company's owners. No replica is removed then.
 func (n *Node) hasSuspectOwner(c *message.Company) bool {
 	return slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return n.members.State(o.Node) == member.Suspect })
 }
 
-// recordMembership tells the directory what has become of a replica, and who votes now.
+// recordMembership reports the outcome for a replica, and the company's current voters, to the directory.
 func (n *Node) recordMembership(ctx context.Context, r *owner.Replica, s ring.Step, members ring.Members) {
 	move := message.Move{Company: r.ID, Node: s.Node, Replica: s.Replica, Voters: slices.Sorted(maps.Keys(members.Voting))}
 	if s.Kind == ring.Forget {
@@ -143,8 +145,9 @@ func (n *Node) recordMembership(ctx context.Context, r *owner.Replica, s ring.St
 	n.refreshDirectory()
 }
 
-// transferToPreferred hands a company that was founded or has moved to its first owner: otherwise who came last leads nothing. It
-// is done once, so that `lead` and elections have the last word.
+// transferToPreferred transfers the leadership of a new or moved company to its preferred owner, the first in the directory.
+// Otherwise the node that joined last would lead nothing. It does so only once, so that it does not undo `lead` or later
+// elections.
 func (n *Node) transferToPreferred(r *owner.Replica) {
 	c := n.directory.Load().Company(r.ID)
 	if !n.preferredPending[r.ID] || c == nil || c.Changing() || n.changeInProgress() {
@@ -152,7 +155,7 @@ func (n *Node) transferToPreferred(r *owner.Replica) {
 	}
 	first := c.Owners[0]
 	switch {
-	case ownedByMaster(n.directory.Load(), c): // the master takes it by itself
+	case ownedByMaster(n.directory.Load(), c): // the master claims the leadership itself
 		delete(n.preferredPending, r.ID)
 	case first.Node == n.cfg.ID || n.members.State(first.Node) != member.Alive:
 		delete(n.preferredPending, r.ID)
@@ -167,8 +170,8 @@ func (n *Node) transferToPreferred(r *owner.Replica) {
 	}
 }
 
-// reconcileCapacity brings the capacity of a company that is led here to what the directory says. What is allocated stays, so that
-// it may have to wait.
+// reconcileCapacity proposes the capacity that the directory specifies for a company that this node leads. Existing allocations
+// are kept, so a reduction may have to wait.
 func (n *Node) reconcileCapacity(r *owner.Replica) {
 	c := n.directory.Load().Company(r.ID)
 	if r.ID == 0 || c == nil || !r.Charge(c.Capacity) {
@@ -176,11 +179,11 @@ func (n *Node) reconcileCapacity(r *owner.Replica) {
 	}
 	m := message.New(message.CAPACITY)
 	m.Company, m.Value = r.ID, c.Capacity
-	r.Do(m, func(*message.Message) {}) // asked again at the next tick if it fails
+	r.Do(m, func(*message.Message) {}) // a failure is retried at the next tick
 }
 
-// awaitsCapacity reports whether a company is so new that size has not given it a capacity. Clients already find it in the
-// directory, and it would refuse their keys as if it were full.
+// awaitsCapacity reports whether a company is so new that reconcileCapacity has not given it a capacity. Clients already find it
+// in the directory, and it would refuse their keys as if it were full.
 func (n *Node) awaitsCapacity(r *owner.Replica) bool {
 	if r.Sized() {
 		return false
@@ -189,8 +192,8 @@ func (n *Node) awaitsCapacity(r *owner.Replica) bool {
 	return c != nil && c.Capacity > 0
 }
 
-// writePlacementMetrics puts out what concerns owners that come and go: how many companies lack owners that live, and of those that
-// are led here, how many each.
+// writePlacementMetrics writes the number of planned moves, the number of under-replicated companies, and the number of missing
+// owners of each company that this node leads.
 func (n *Node) writePlacementMetrics(w io.Writer) {
 	fmt.Fprintf(w, "dmalloc_moves_total %d\n", n.stats.MovesPlanned.Load())
 	fmt.Fprintf(w, "dmalloc_companies_under_replicated %d\n", len(n.underReplicated()))
@@ -203,11 +206,12 @@ func (n *Node) writePlacementMetrics(w io.Writer) {
 	}
 }
 
-// notDead says whether a node is not believed dead. The failure detector has been patient when it says so.
+// notDead reports whether a node is this one or is not considered dead. It needs no grace period, because the failure detector has
+// already waited before it declares a node dead.
 func (n *Node) notDead(id message.NodeID) bool { return id == n.cfg.ID || !n.dead(id) }
 
-// underReplicated lists the companies, the directory too, that have fewer live owners than they should, as far as this node knows.
-// They serve as long as they have a majority.
+// underReplicated lists the companies, including the directory, that have too few live owners in this node's view. They keep
+// serving as long as they have a majority.
 func (n *Node) underReplicated() (all []web.Thin) {
 	d := n.directory.Load()
 	for i := range d.Companies {
@@ -219,9 +223,9 @@ func (n *Node) underReplicated() (all []web.Thin) {
 	return all
 }
 
-// directoryMayBeStale says whether this node cannot trust its own copy of the directory: it has none, or one without a leader,
-// because it is cut off, or because it was replaced while it was away. One that is being replaced is not told of it
-// by Raft, which stops to talk to it.
+// directoryMayBeStale reports whether this node must fetch the directory from others instead of trusting its own replica. That is
+// so if it has no replica, or if its replica has no leader because the node is partitioned or was replaced while it was down. It
+// is also so while the directory's membership changes, because Raft stops sending to a removed replica without notifying it.
 func (n *Node) directoryMayBeStale() bool {
 	r := n.owners.Replica(0)
 	if r == nil || n.directory.Load().Companies[0].Changing() {
@@ -231,8 +235,8 @@ func (n *Node) directoryMayBeStale() bool {
 	return !known
 }
 
-// topology are how many nodes there are and which direct links they have. A node that its directory does not have yet
-// has one to everybody: it could not ask otherwise.
+// topology returns the number of nodes and the direct links between them. If this node is not in d yet, it gets a link to every
+// node, because it could not fetch a newer directory otherwise.
 func (n *Node) topology(d *message.Directory) (int, []message.Edge) {
 	if int64(n.cfg.ID) >= int64(len(d.Nodes)) {
 		d = d.Clone()
@@ -243,8 +247,8 @@ func (n *Node) topology(d *message.Directory) (int, []message.Edge) {
 	return len(d.Nodes), d.Links()
 }
 
-// updatePeers tells the transport and the failure detector who is where, if that has changed. News of the launcher is
-// news also where nothing has changed: who could not be reached is tried again at once.
+// updatePeers passes changes of the node list and of addresses to the transport and the failure detector. With force, it sets the
+// addresses even if they are unchanged, so that a report from the launcher makes the transport redial unreachable nodes at once.
 func (n *Node) updatePeers(force bool) {
 	if n.transport == nil {
 		return
@@ -259,7 +263,7 @@ func (n *Node) updatePeers(force bool) {
 		}
 	}
 	for _, x := range d.Nodes {
-		put(x) // also one that is gone: it may ask whether it is
+		put(x) // including a removed node, which may still ask whether it was removed
 		if !x.Gone {
 			ids = append(ids, x.ID)
 		} else if x.ID == n.cfg.ID {

@@ -17,7 +17,7 @@ import (
 	"dmalloc/node"
 )
 
-// placementStable says that nothing changes, and nothing is to be changed.
+// placementStable reports whether no membership change is in progress and the planner has none to propose.
 func placementStable(d *message.Directory, dead func(message.NodeID) bool) bool {
 	for i := range d.Companies {
 		if d.Companies[i].Changing() {
@@ -43,7 +43,7 @@ func countAssignments(d *message.Directory, id message.NodeID) (n int) {
 	return n
 }
 
-// load counts up memory and a register until it is ended; an error of a client fails the test.
+// load increments memory cells and writes a register until it is stopped. Any client error fails the test.
 type load struct {
 	stop    chan struct{}
 	once    sync.Once
@@ -124,7 +124,7 @@ func (l *load) check(t *testing.T) {
 
 func noneDead(message.NodeID) bool { return false }
 
-// A sixth node comes while clients work, gets its share, and leaves again; nobody sees an error.
+// A sixth node joins under load and gets its share of replicas. Then another node leaves. No client sees an error.
 func TestNodeJoinsAndLeaves(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 5)
@@ -151,7 +151,7 @@ func TestNodeJoinsAndLeaves(t *testing.T) {
 			t.Errorf("registers on %v", d.Registers.Members)
 		}
 		waitServing(h, 6, d)
-		h.Stop(5) // it is one that may start again, elsewhere
+		h.Stop(5) // an added node can restart, on another address
 		h.Ready(h.Start(5))
 		if now := h.Nodes[5].Status().Address; now == before || h.WaitDirectory("the new address of node 5", func(d *message.Directory) bool { return d.Nodes[5].Address == now }) == nil {
 			t.Fatal("the address of node 5 did not change")
@@ -174,7 +174,7 @@ func TestNodeJoinsAndLeaves(t *testing.T) {
 		l.end(t)
 		verifyReplicas(h, d)
 
-		// All start again, with the settings of the beginning: what was founded and moved is there.
+		// Restart all nodes with the original settings. The new and the moved replicas must survive.
 		for id := range message.NodeID(6) {
 			if h.Nodes[id] != nil {
 				h.Stop(id)
@@ -197,7 +197,7 @@ func TestNodeJoinsAndLeaves(t *testing.T) {
 	})
 }
 
-// waitServing waits until a company serves on all its owners with the capacity that the directory says.
+// waitServing waits until a company has a leader, all its owners, and its capacity.
 func waitServing(h *testcluster.Cluster, id message.CompanyID, d *message.Directory) {
 	h.T.Helper()
 	deadline := time.Now().Add(20 * time.Second)
@@ -213,7 +213,7 @@ func waitServing(h *testcluster.Cluster, id message.CompanyID, d *message.Direct
 	}
 }
 
-// waitReplicas waits until a node runs so many replicas, and keeps no other.
+// waitReplicas waits until a node runs exactly want replicas, and has no records or logs of others.
 func waitReplicas(h *testcluster.Cluster, id message.NodeID, want int) {
 	h.T.Helper()
 	deadline := time.Now().Add(20 * time.Second)
@@ -232,7 +232,7 @@ func waitReplicas(h *testcluster.Cluster, id message.NodeID, want int) {
 	}
 }
 
-// verifyReplicas compares what the owners hold.
+// verifyReplicas checks that the replicas of each company are identical.
 func verifyReplicas(h *testcluster.Cluster, d *message.Directory) {
 	h.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
@@ -250,8 +250,8 @@ func verifyReplicas(h *testcluster.Cluster, d *message.Directory) {
 	}
 }
 
-// The directory lies on all four nodes, and there is no fifth for the one that stays dead: it is given up, for of three
-// two will do. Until then, and no longer, the others say that something is missing; so they do when it is back.
+// The directory has a replica on all four nodes, so there is no spare for one that stays dead. That replica is removed, which
+// lowers the majority to two of three. The nodes report missing owners while one is down, and stop when all are back.
 func TestDirectoryDropsDeadOwner(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 4, testcluster.ReplaceAfter(time.Second))
@@ -266,7 +266,7 @@ func TestDirectoryDropsDeadOwner(t *testing.T) {
 		if all := d.Companies[0].OwnerNodes(); len(all) != 3 {
 			t.Errorf("the directory is on %v", all)
 		}
-		h.Stop(3) // of three two will do
+		h.Stop(3) // two of three are a majority
 		h.WaitDirectory("a directory that answers", func(d *message.Directory) bool { return true })
 		if _, err := n.Heap().Malloc(t.Context(), 64); err != nil {
 			t.Error(err)
@@ -282,14 +282,14 @@ func TestDirectoryDropsDeadOwner(t *testing.T) {
 	})
 }
 
-// When owners have come and gone leadership is spread, also that of companies that nothing has happened to.
+// After a membership change, leadership is rebalanced across all companies, including those that did not change.
 func TestLeadershipIsBalancedAfterReplacement(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 4, testcluster.ReplaceAfter(time.Second))
 		n := h.Nodes[0]
 		ctx, cancel := context.WithTimeout(t.Context(), 120*time.Second)
 		defer cancel()
-		for _, c := range n.CachedDirectory().Companies[1:] { // all that it can
+		for _, c := range n.CachedDirectory().Companies[1:] { // node 0 leads all that it owns
 			if slices.Contains(c.OwnerNodes(), 0) {
 				if err := n.Heap().Lead(ctx, c.ID, 0); err != nil {
 					t.Fatal(err)
@@ -308,7 +308,7 @@ func TestLeadershipIsBalancedAfterReplacement(t *testing.T) {
 	})
 }
 
-// missingOwners is how many owners a company lacks, as a node knows.
+// missingOwners returns the number of owners that a company lacks, in n's view.
 func missingOwners(h *testcluster.Cluster, n *node.Node, id message.CompanyID) int {
 	for _, x := range n.UnderReplicated() {
 		if x.Company == id {
@@ -318,10 +318,10 @@ func missingOwners(h *testcluster.Cluster, n *node.Node, id message.CompanyID) i
 	return 0
 }
 
-// A node that stays dead is replaced everywhere. When it is back it holds nothing of before, and gets work again.
+// A node that stays dead is replaced in all its companies. When it returns, it deletes its old replicas and is assigned new ones.
 func TestDeadNodeIsReplaced(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		h := testcluster.New(t, 6, testcluster.ReplaceAfter(time.Second)) // the directory is on 0 to 4, so that there is one for it, too
+		h := testcluster.New(t, 6, testcluster.ReplaceAfter(time.Second)) // the directory is on nodes 0 to 4, so it has a spare too
 		l := startLoad(h, h.Nodes[0].Heap())
 		h.Stop(2)
 		begin := time.Now()
@@ -347,7 +347,7 @@ func TestDeadNodeIsReplaced(t *testing.T) {
 				t.Errorf("company %s: replica %d predates the replacement", r.ID, r.Replica)
 			}
 		}
-		h.Stop(2) // and its files are those of a node that may start again
+		h.Stop(2) // the node must be able to restart from its files
 		n = h.Start(2)
 		h.Ready(n)
 		waitReplicas(h, 2, want)

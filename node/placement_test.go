@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// A change that lasts is stuck; one that makes way for another, or ends, is not.
+// A membership change is stuck once it has lasted for stuckAfter. One that is superseded or finishes is not.
 func TestStuckChanges(t *testing.T) {
 	d := &message.Directory{Companies: []message.Company{{ID: 0}, {ID: 1, Owners: []message.Owner{{Replica: 1}, {Replica: 2, Joining: true}}}}}
 	s, now := membershipChanges{}, time.Unix(1000, 0)

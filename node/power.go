@@ -8,7 +8,7 @@ import (
 	"dmalloc/internal/server/powerfs"
 )
 
-// powerGrace is how long a node goes on writing while no sync returns, so that a power failure finds writes under way.
+// powerGrace is how long a node keeps writing while its syncs block, so that a simulated power failure interrupts some writes.
 const powerGrace = 20 * time.Millisecond
 
 // WatchPower prepares the directory of a node for a simulated power failure; call it before Start. The function that it returns

@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// What no company could do is refused before it costs an entry, and before a copy under a lease takes it.
+// An invalid request is refused before it costs a log entry, and before it is applied to a leased copy.
 func TestInvalidWritesAreRejectedEarly(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 1, func(s *message.Settings) { s.WriteBack = true })

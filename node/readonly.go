@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// writeBackTimeout is how long a node looks for the replica that holds a value which a read-only client wants written back.
+// writeBackTimeout limits the search for a replica that has the value which a read-only client wants written back.
 const writeBackTimeout = time.Second
 
 // handleReadOnly is Handle for a client with the role read-only. The transport has refused what needs another role. What
@@ -34,7 +34,7 @@ func (n *Node) handleReadOnly(m *message.Message, reply func(*message.Message)) 
 func (n *Node) confine(m *message.Message, reply func(*message.Message)) {
 	d := n.directory.Load()
 	unknown := func(b message.Block) bool { return d.Company(b.Company) == nil }
-	if m.Op == message.PLEDGE && m.Value >= uint64(len(d.Companies)) || slices.ContainsFunc(m.Blocks, unknown) { // nobody could end it
+	if m.Op == message.PLEDGE && m.Value >= uint64(len(d.Companies)) || slices.ContainsFunc(m.Blocks, unknown) { // such a transaction could never be resolved
 		reply(m.Answer(message.Unavailable, fmt.Sprintf("node %s does not know a company of the transaction; nothing was changed", n.cfg.ID)))
 		return
 	}

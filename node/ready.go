@@ -10,13 +10,13 @@ import (
 	"dmalloc/message"
 )
 
-// leaderlessTimeout is how long a company may have no leader before a starting node stops waiting for it: its
-// majority may be dead, and this node may be the first of several to come back.
+// leaderlessTimeout is how long a starting node waits for a company without a leader. The company's majority may be down, and this
+// node may be the first of several to restart.
 const leaderlessTimeout = 3 * time.Second
 
-// Ready waits until this node has caught up in each of its companies, as far as they have a majority.
+// Ready waits until this node has caught up in each of its companies that has a majority.
 func (n *Node) Ready(ctx context.Context) error {
-	for n.addedLater() && !n.startRecorded() || n.cfg.Join && (!n.addedLater() || n.cfg.Incarnation > 0) && n.joining() { // its seats are to be given, and then to vote
+	for n.addedLater() && !n.startRecorded() || n.cfg.Join && (!n.addedLater() || n.cfg.Incarnation > 0) && n.joining() { // wait until its replicas are assigned and promoted
 		select {
 		case <-time.After(busyInterval):
 		case <-ctx.Done():
@@ -31,7 +31,7 @@ func (n *Node) Ready(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			if err == nil || n.owners.Replica(r.ID) != r { // or it was replaced while it was away
+			if err == nil || n.owners.Replica(r.ID) != r { // the replica may have been replaced while the node was down
 				break
 			}
 			if _, _, known := r.Leader(); !known {
@@ -80,8 +80,7 @@ func (n *Node) unready() error {
 	return err
 }
 
-// joining says whether a node that lost its disk is not yet what it was: a voting owner, and a replica of
-// its registers.
+// joining reports whether a node that lost its disk has yet to become a voter in all its companies and a replica of its registers.
 func (n *Node) joining() bool {
 	d := n.directory.Load()
 	if me := d.Node(n.cfg.ID); me == nil || me.Incarnation != n.cfg.Incarnation {
@@ -103,13 +102,13 @@ func (n *Node) joining() bool {
 }
 
 const (
-	initialBalanceTimeout  = 500 * time.Millisecond // that a start spends on spreading leadership
+	initialBalanceTimeout  = 500 * time.Millisecond // the time that a first start may spend on balancing leadership
 	initialBalanceInterval = 25 * time.Millisecond
 )
 
-// balanceInitialLeaders hands the companies that fell to this node to their preferred owners, the first in the
-// directory: elections fall as they may, and leading costs work. It is done once, when the cluster is
-// new; later `lead`, deaths, and owners that come and go move leadership.
+// balanceInitialLeaders transfers the companies that this node leads to their preferred owners, the first ones in the directory.
+// Elections have random winners, and leaders do more work than followers. It runs only once, in a new cluster. Afterward, `lead`,
+// failures and membership changes move the leadership.
 func (n *Node) balanceInitialLeaders(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, initialBalanceTimeout)
 	defer cancel()
@@ -120,7 +119,7 @@ func (n *Node) balanceInitialLeaders(ctx context.Context) {
 			c := n.directory.Load().Company(r.ID)
 			if first := c.Owners[0]; r.Leads() && !ownedByMaster(n.directory.Load(), c) && first.Node != n.cfg.ID && !first.Joining {
 				mine++
-				transfers.Go(func() { _ = r.HandOver(ctx, first, n.documents.Hold) }) // a refusal is asked again
+				transfers.Go(func() { _ = r.HandOver(ctx, first, n.documents.Hold) }) // the next round retries a failure
 			}
 		}
 		transfers.Wait()
@@ -135,7 +134,7 @@ func (n *Node) balanceInitialLeaders(ctx context.Context) {
 	}
 }
 
-// checkLeaders names the companies here that have no leader, nil if none.
+// checkLeaders returns an error that lists the local replicas' companies without a known leader, or nil if there are none.
 func (n *Node) checkLeaders() error {
 	var ids []string
 	for _, r := range n.owners.Replicas() {

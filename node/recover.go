@@ -10,7 +10,8 @@ import (
 	"dmalloc/message"
 )
 
-// founder is this node among those with whom a company began, nil if it is none of them.
+// founder returns this node's entry among the founders of c, or nil. The founders are the initial members of the company's current
+// generation. Recovering or restoring a company starts a new generation: a new Raft group, whose initial state is in a seed.
 func (n *Node) founder(c *message.Company) *message.Founder {
 	i := slices.IndexFunc(c.Founders, func(f message.Founder) bool {
 		return f.Node == n.cfg.ID && f.Incarnation == n.cfg.Incarnation
@@ -21,8 +22,8 @@ func (n *Node) founder(c *message.Company) *message.Founder {
 	return &c.Founders[i]
 }
 
-// saveSeedIfNeeded says whether a replica that is to be deleted may be: where the company begins anew from it, what it holds is
-// kept first. One whose deletion has begun was kept before.
+// saveSeedIfNeeded reports whether a replica may be deleted now. If the company's new generation starts from that replica, it
+// first saves the replica's state as a seed. If the deletion has already begun, the seed was saved earlier.
 func (n *Node) saveSeedIfNeeded(c *message.Company, k replicaRecord) bool {
 	if c == nil || k.Removed {
 		return true
@@ -39,8 +40,7 @@ func (n *Node) saveSeedIfNeeded(c *message.Company, k replicaRecord) bool {
 	return true
 }
 
-// checkSeed says whether the founder of a later generation may start: what the replica held that it takes the place
-// of is kept. Without that it would begin with nothing.
+// checkSeed reports whether the seed for the founder of a new generation exists. Without it, the company would start empty.
 func (n *Node) checkSeed(id message.CompanyID, replica uint64) bool {
 	if !n.owners.HasSeed(id, replica) {
 		n.cfg.Log.Error("cannot restart company in a new generation: its initial state is not on this node", "company", id, "replica", replica)
@@ -49,10 +49,11 @@ func (n *Node) checkSeed(id message.CompanyID, replica uint64) bool {
 	return true
 }
 
-// sealTimeout is how long writing all that a company holds may take before it is tried again.
+// sealTimeout limits one attempt to write a company's whole state to a Raft snapshot.
 const sealTimeout = 10 * time.Minute
 
-// ensureSealed says whether others may join a company from a replica here: nothing of it is in a seed only. It sees to that.
+// ensureSealed reports whether r is independent of its seed, so that other replicas may join from it. If not, it starts taking the
+// Raft snapshot that replaces the seed.
 func (n *Node) ensureSealed(r *owner.Replica) bool {
 	s := replicaKey{r.ID, r.Replica}
 	n.assignMu.Lock()
@@ -83,7 +84,8 @@ func (n *Node) ensureSealed(r *owner.Replica) bool {
 	return false
 }
 
-// releaseSeed deletes a seed that a snapshot holds. That it is not needed is kept first: a start would miss it.
+// releaseSeed deletes a seed once a Raft snapshot contains it. It updates the identity file first, because a restart would
+// otherwise look for the seed.
 func (n *Node) releaseSeed(r *owner.Replica) error {
 	n.assignMu.Lock()
 	defer n.assignMu.Unlock()
@@ -99,7 +101,7 @@ func (n *Node) releaseSeed(r *owner.Replica) error {
 	return n.removeSeed(r.ID, r.Replica)
 }
 
-// removeSeed deletes what a replica here began with, wherever that is.
+// removeSeed deletes a replica's seed, whether it is a file or a pinned snapshot of the heap.
 func (n *Node) removeSeed(id message.CompanyID, replica uint64) error {
 	if err := n.snapshots.UnpinSeed(id, replica); err != nil {
 		return err
@@ -107,11 +109,11 @@ func (n *Node) removeSeed(id message.CompanyID, replica uint64) error {
 	return n.owners.RemoveSeed(id, replica)
 }
 
-// inCurrentGeneration says whether a replica here may act for its company. While this node was down, the company may have begun anew without
-// it. Two or three such nodes that come back together are a majority of the old company: they would elect a leader and serve
-// what has gone on elsewhere. So a replica acts only when its node has seen a directory that knows of this very start, because
-// that directory has every decision from before the start. The directory's own replicas always may: they answer that question,
-// and no company 0 begins anew.
+// inCurrentGeneration reports whether a local replica may act for its company. While this node was down, the company may have
+// started a new generation without it. Several such nodes that restart together form a majority of the old generation: they would
+// elect a leader and serve stale data. A replica therefore acts only after its node has seen a directory that records the current
+// start, because that directory contains every decision from before the start. Replicas of the directory may always act: they are
+// needed to answer this question, and company 0 never starts a new generation.
 func (n *Node) inCurrentGeneration(r *owner.Replica) bool {
 	if r.ID == 0 {
 		return true
@@ -120,8 +122,7 @@ func (n *Node) inCurrentGeneration(r *owner.Replica) bool {
 	return n.startRecorded() && c != nil && c.Generation <= r.Generation
 }
 
-// servingReplica is this node's replica of a company that a request may be given to; nil where there is none, or where the
-// refusal was sent.
+// servingReplica returns the local replica that may serve m. If there is none, it takes over replying to m and returns nil.
 func (n *Node) servingReplica(m *message.Message, reply func(*message.Message)) *owner.Replica {
 	r := n.owners.Replica(m.Company)
 	if r == nil || m.Company == 0 {
@@ -145,7 +146,7 @@ func (n *Node) servingReplica(m *message.Message, reply func(*message.Message)) 
 	return r
 }
 
-// awaitStartRecorded waits until this node has seen a directory that knows of its start.
+// awaitStartRecorded waits until the cached directory records this start of the node, or until ctx is done.
 func (n *Node) awaitStartRecorded(ctx context.Context) {
 	for !n.startRecorded() {
 		select {

@@ -12,22 +12,22 @@ import (
 	"dmalloc/message"
 )
 
-// Leases, and what was written under them, may be among what a company loses that begins anew. It does not know those,
-// and their holders go on reading their copies. So holders give all leases up when they hear of a new generation, and
-// its founder does nothing before every node has heard of it that can: those whose process has ended, or that the failure
-// detector has for dead, are not waited for, and no lease lasts for longer than unheardOf.
+// A company that starts a new generation may lose leases, and the writes made under them. The new generation does not know those
+// leases, so their holders would keep reading stale copies. Holders therefore drop their leases in a company when they learn of
+// its new generation, and a founder serves nothing until every node has learned of it. The founder does not wait for nodes whose
+// process has exited or that the failure detector considers dead. It waits for at most maxAnnounceWait, which no lease outlasts.
 
-// maxAnnounceWait is how long a founder waits at most: a lease's longest time, and what clocks may go wrong by.
+// maxAnnounceWait is the longest lease duration, plus a margin for clock drift.
 const maxAnnounceWait = message.MaxLease * time.Millisecond * 102 / 100
 
-// announceTimeout is how long one tick spends on that.
+// announceTimeout is how long one tick spends on announcing a generation.
 const announceTimeout = time.Second
 
-// unknownNodeGrace is after how long a node that the failure detector has not heard of since this one started counts as dead.
+// unknownNodeGrace is how long a founder waits for a node that the failure detector has not heard from since this node started.
 const unknownNodeGrace = 3 * time.Second
 
-// presumedDead says whether a node need not be waited for: whoever started its process says that it has ended, or the failure
-// detector that it is dead.
+// presumedDead reports whether a founder need not wait for a node, because the launcher reports that its process has exited, or
+// the failure detector considers it dead or has never heard from it.
 func (n *Node) presumedDead(id message.NodeID, since time.Time) bool {
 	switch n.members.State(id) {
 	case member.Dead:
@@ -38,7 +38,7 @@ func (n *Node) presumedDead(id message.NodeID, since time.Time) bool {
 	return n.transport.Down(id)
 }
 
-// unannouncedGenerations are the generations that began here and of which not everybody has heard, by company.
+// unannouncedGenerations holds the local founders of generations that not every node knows yet, with their start times.
 type unannouncedGenerations struct {
 	mu    sync.Mutex // guards since
 	since map[replicaKey]time.Time
@@ -66,7 +66,7 @@ func (u *unannouncedGenerations) startedAt(r *owner.Replica) (since time.Time, o
 	return since, ok
 }
 
-// announceGeneration asks all nodes that live whether they have heard of a generation that began here.
+// announceGeneration asks all live nodes whether they know the generation that r has founded. Once they all do, r may serve.
 func (n *Node) announceGeneration(r *owner.Replica) {
 	since, ok := n.unannounced.startedAt(r)
 	if !ok {
@@ -91,14 +91,14 @@ func (n *Node) announceGeneration(r *owner.Replica) {
 			return
 		}
 		select {
-		case <-time.After(busyInterval): // who was asked has begun to ask for the directory
+		case <-time.After(busyInterval): // being asked has made those nodes fetch the directory
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// rejectUnannounced refuses what is asked of a generation of which not everybody has heard.
+// rejectUnannounced refuses m and returns true if not every node knows r's generation yet.
 func (n *Node) rejectUnannounced(r *owner.Replica, m *message.Message, reply func(*message.Message)) bool {
 	if r.Generation == 0 {
 		return false

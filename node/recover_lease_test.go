@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// The founder of a new generation refuses all requests until every node has heard of that generation.
+// The founder of a new generation refuses all requests until every node knows that generation.
 func TestFounderWaitsForHolders(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)

@@ -12,7 +12,7 @@ import (
 	"dmalloc/node"
 )
 
-// writeTo is the answer of a node to a write, asked of it alone.
+// writeTo sends a write to one node, without retries or redirects, and returns the status.
 func writeTo(n *node.Node, a message.Addr, text string) message.Code {
 	m := message.New(message.WRITE)
 	m.Company, m.Address, m.Size, m.Data = 1, a, uint64(len(text)), []byte(text)
@@ -21,9 +21,9 @@ func writeTo(n *node.Node, a message.Addr, text string) message.Code {
 	return <-done
 }
 
-// A company begins anew from one of its three owners, keeps that through a start, and gets others. The two that it
-// has lost come back where no directory can be asked: they are a majority of what the company was, elect a leader,
-// and serve nobody.
+// A company is recovered from one of its three owners. The new generation survives a restart and gains new owners. The two lost
+// owners return while the directory is unavailable. They are a majority of the old generation and elect a leader, but they must
+// not serve any request.
 func TestRecoveryStartsNewGeneration(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 5)
@@ -118,7 +118,7 @@ func expectText(ctx context.Context, h *testcluster.Cluster, a message.Addr, wan
 	}
 }
 
-// onlyNewGeneration says whether all replicas of company 1 that run are of its second generation.
+// onlyNewGeneration reports whether all running replicas of company 1 belong to generation 1.
 func onlyNewGeneration(h *testcluster.Cluster) bool {
 	for _, n := range h.Nodes {
 		if r := n.Owners().Replica(1); r != nil && r.Generation != 1 {
@@ -128,7 +128,7 @@ func onlyNewGeneration(h *testcluster.Cluster) bool {
 	return true
 }
 
-// A founder that has lost its seed does not begin with nothing.
+// A founder that has lost its seed must not start with an empty state.
 func TestFounderNeedsSeed(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)

@@ -38,7 +38,7 @@ func (n *Node) askOnce(ctx context.Context, to message.NodeID, m *message.Messag
 	}
 }
 
-// openRegisters opens this node's registers, whose files must be there if they ever were.
+// openRegisters opens this node's registers. If their files were ever created, they must still exist.
 func (n *Node) openRegisters() (err error) {
 	var signing *quorum.Signing
 	if n.cfg.Settings.Signed {
@@ -74,11 +74,11 @@ func answerRegister(n *Node, m *message.Message, reply func(*message.Message)) {
 	n.keeper.Handle(m, reply)
 }
 
-// registerMoveRetryDelay is how long after a failure registers are moved again.
+// registerMoveRetryDelay is the delay after a failed attempt to move registers.
 const registerMoveRetryDelay = 300 * time.Millisecond
 
-// moveRegisters does what a change of the registers' members needs, if this node leads the directory and
-// nobody is at it here.
+// moveRegisters runs on the directory's leader. If the registers' membership is changing, it migrates them in the background,
+// unless a migration is already running.
 func (n *Node) moveRegisters() {
 	r := n.owners.Replica(0)
 	config := n.directory.Load().Registers
@@ -106,7 +106,7 @@ func (n *Node) moveRegisters() {
 	}
 }
 
-// registerNodes are the nodes that keep a register now, its replicas to come last.
+// registerNodes returns the nodes that store a register. During a membership change, its future replicas come last.
 func (n *Node) registerNodes(id message.RegisterID) (nodes []message.NodeID) {
 	for _, g := range ring.Groups(n.keeper.Registers(), ring.Shard(id)) {
 		for _, m := range g {

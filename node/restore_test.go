@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// Q4: a restore brings back the whole heap, and what it undoes is in the snapshot that it made, while others write.
+// Q4: a restore under concurrent writes brings back the whole heap, and every write that it undoes is in its undo snapshot.
 func TestRestore(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
@@ -32,7 +32,7 @@ func TestRestore(t *testing.T) {
 		}
 		young := testcluster.Must[message.Allocation](t)(heap.Malloc(ctx, 100))
 
-		// Somebody counts on, and knows how far the counter was when it fell back.
+		// Keep incrementing a counter, and record the value that it had when the restore reset it.
 		var counted, undone atomic.Uint64
 		busy, stop := context.WithCancel(ctx)
 		var wg sync.WaitGroup
@@ -72,7 +72,7 @@ func TestRestore(t *testing.T) {
 			t.Errorf("Q4: the restore undid a count of %d, and the snapshot that undoes it has %d", undone.Load(), n)
 		}
 
-		// And back.
+		// Undo the restore.
 		if _, err := heap.Restore(ctx, r.Undo.ID); err != nil {
 			t.Fatal(err)
 		}
@@ -86,7 +86,7 @@ func TestRestore(t *testing.T) {
 			t.Errorf("%s was allocated twice", next.Address)
 		}
 
-		// What it began with is in the log's own snapshot before long, also with those who don't lead, and all start again with it.
+		// Every replica, including the followers, soon replaces its seed with a Raft snapshot, from which it can restart.
 		h.Wait("all seeds to be covered by Raft snapshots", func() bool {
 			for _, n := range h.Nodes {
 				if !n.SeedsSettled() {

@@ -26,18 +26,17 @@ func allows(s message.Sender, r transport.Role, certificates bool) bool {
 // sendersOf returns who may send m. Some operations are stricter than their Spec for certain values of their fields.
 func sendersOf(m *message.Message) message.Sender {
 	switch {
-	case m.Op == message.REGCHANGE && m.Value != 0, byHolder(m): // as planned, or as the holder of a lease or of a run
+	case m.Op == message.REGCHANGE && m.Value != 0, byHolder(m): // a planned change, or a request by the holder of a lease or run
 		return message.FromNodes
 	case m.Op == message.MAP && m.Value == message.MapExpire:
 		return message.FromNodes
 	case m.Op == message.MAP && m.Value >= message.MapJoin:
-		return message.FromJoinersOrNodes // a mapd shows the certificate of its node
+		return message.FromJoinersOrNodes // a mapd presents its node's certificate
 	}
 	return m.Op.Spec().From
 }
 
-// byHolder says whether a message is what the holder of a lease or of a run asks of the company's leader, in its own
-// name.
+// byHolder reports whether m is a request that the holder of a lease or run sends to the company's leader on its own behalf.
 func byHolder(m *message.Message) bool {
 	switch m.Op {
 	case message.RUN, message.CLAIM, message.SETTLE:
@@ -48,7 +47,7 @@ func byHolder(m *message.Message) bool {
 	return m.Op == message.LEASE && m.Value != 0 || m.Op == message.RELEASE && (m.Token != 0 || m.Value != 0)
 }
 
-// forbidden says why a message is not taken from whom it comes, empty if it is.
+// forbidden returns the reason why a peer in the given role may not send m, or "" if it may.
 func (n *Node) forbidden(from transport.Role, m *message.Message) string {
 	s := sendersOf(m)
 	if allows(s, from, n.cfg.Certs != nil) {
@@ -61,7 +60,7 @@ func (n *Node) forbidden(from transport.Role, m *message.Message) string {
 		n.cfg.ID, m.Op, s, from)
 }
 
-// handleRemote is Handle for what came over the network.
+// handleRemote serves a request from the network. It authorizes the sender and deduplicates the request before it calls Handle.
 func (n *Node) handleRemote(from transport.Role, m *message.Message, reply func(*message.Message)) {
 	if m.Op.Valid() && m.Op.Spec().From != message.FromNobody { // Handle refuses the others as unsupported
 		if why := n.forbidden(from, m); why != "" {

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// What changes the directory behind users' backs is refused from a client, also through another node.
+// Clients may not send the cluster's internal directory operations, either directly or through another node.
 func TestClientsCannotChangePlacement(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3, testcluster.ReplaceAfter(time.Minute))
@@ -45,7 +45,7 @@ func TestClientsCannotChangePlacement(t *testing.T) {
 				}
 				c.SetPeers(map[message.NodeID]transport.Peer{entry: {Address: h.Nodes[entry].Status().Address}})
 				var a *message.Message
-				h.Wait("an answer", func() bool { // a node that has stalled turns requests away without looking at them
+				h.Wait("an answer", func() bool { // after a stall, a node rejects requests without inspecting them
 					again := *m
 					if a, err = c.Call(ctx, 0, &again, nil); err != nil {
 						return message.CodeOf(err) != message.Unavailable
@@ -58,7 +58,8 @@ func TestClientsCannotChangePlacement(t *testing.T) {
 				_ = c.Close()
 			}
 		}
-		// Who starts the nodes may, where it says so; users may join, and choose where registers are kept.
+		// A peer that identifies itself as the launcher may dismiss nodes. Users may add nodes and choose where registers are
+		// stored.
 		for _, launcher := range []bool{false, true} {
 			c, err := client.Connect(before, 0, nil, nil, client.Options{Launcher: launcher, Dial: h.Clients.Dial})
 			if err != nil {

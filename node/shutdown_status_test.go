@@ -19,7 +19,7 @@ func TestStatusDuringShutdown(t *testing.T) {
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			for ; !stopped.Load(); time.Sleep(10 * time.Millisecond) {
-				for range 1000 { // the clock stands still meanwhile, so these calls overlap the steps of the shutdown
+				for range 1000 { // virtual time does not advance here, so these calls overlap the steps of the shutdown
 					owners.Status()
 					runtime.Gosched()
 				}

@@ -8,8 +8,8 @@ import (
 	"dmalloc/message"
 )
 
-// rejectLate answers a request that may have waited here while this process stood still; nil if there is none to refuse. Nothing
-// was done, and whoever still waits sends it again.
+// rejectLate returns a refusal if m must not run late and may have been queued while this process was stalled. Otherwise it
+// returns nil. A refused request has no effect, and a client that is still waiting resends it.
 func (n *Node) rejectLate(m *message.Message, since stall.Moment) *message.Message {
 	if !m.Op.Spec().NotLate || !n.stalls.Stood(since) {
 		return nil
@@ -22,7 +22,7 @@ func (n *Node) rejectLate(m *message.Message, since stall.Moment) *message.Messa
 	return a
 }
 
-// onStall hears that this process stood still for a time.
+// onStall is called after the process has been stalled.
 func (n *Node) onStall(duration time.Duration, slept bool) {
 	n.cfg.Log.Warn("process stalled (paused, host suspended, or starved of CPU); rejecting requests that arrived earlier", "for", duration.Round(time.Millisecond))
 	n.transport.AfterGap(slept)

@@ -8,8 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// openTransport begins to listen. Requests that come before the owners are open are
-// answered Unavailable: nothing was done.
+// openTransport starts listening. Requests that arrive before the replicas are open get Unavailable and have no effect.
 func (n *Node) openTransport() (err error) {
 	stored := n.identity.Version // the directory shows an upgrade only after its log is replayed
 	n.transport, err = transport.New(transport.Config{
@@ -34,7 +33,7 @@ func (n *Node) openTransport() (err error) {
 	if err != nil {
 		return err
 	}
-	n.tasks.Go(func() { n.stalls.Run(n.ctx, n.onStall) }) // at once: without beats all is late
+	n.tasks.Go(func() { n.stalls.Run(n.ctx, n.onStall) }) // start now: without the stall detector's heartbeats, every request counts as late
 	n.transport.SetTopology(n.topology(n.directory.Load()))
 	return nil
 }

@@ -13,7 +13,7 @@ import (
 	"dmalloc/node"
 )
 
-// released stands for a node with a released program: it announces no format and does not know FORMAT.
+// released simulates a node that runs a released program: it announces no format and does not know FORMAT.
 type released struct {
 	*transport.Transport
 	h  *testcluster.Cluster

@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	checksumTimeout = 30 * time.Second // that summing up may take: all bytes are read
-	maxChecksumWait = 2 * time.Second  // that it may wait for an entry, at most
+	checksumTimeout = 30 * time.Second // for computing checksums, which reads all data
+	maxChecksumWait = 2 * time.Second  // for the requested entry to be applied
 )
 
-// spaceTimeout is how long it may take to look at a company's addresses.
+// spaceTimeout limits the scan of a company's address space.
 const spaceTimeout = 2 * time.Second
 
-// answerSpace says how full a company's addresses are.
+// answerSpace handles SPACE. It reports how full a company's address space is.
 func answerSpace(n *Node, m *message.Message, reply func(*message.Message)) {
 	r := n.owners.Replica(m.Company)
 	if r == nil {
@@ -25,7 +25,7 @@ func answerSpace(n *Node, m *message.Message, reply func(*message.Message)) {
 	n.query(m, reply, spaceTimeout, func(context.Context) (any, error) { return r.Space() })
 }
 
-// answerVerify sums up what this node's owner of a company holds.
+// answerVerify handles VERIFY. It replies with checksums of the local replica's state.
 func answerVerify(n *Node, m *message.Message, reply func(*message.Message)) {
 	r := n.owners.Replica(m.Company)
 	if r == nil {

@@ -16,15 +16,15 @@ import (
 
 const (
 	reconcileInterval     = 500 * time.Millisecond
-	busyInterval          = 50 * time.Millisecond // while a change of membership is under way
-	idleGCTicks           = 6                     // ticks
-	membershipAuditTicks  = 6                     // ticks after which a company that does not change is looked at
-	directoryRefreshTicks = 4                     // ticks after which the directory is asked for again
-	resolveAfter          = 2 * time.Second       // how long a transaction may stand unfinished before its owner asks
-	resolveTimeout        = time.Second           // for all of a company at one tick: others wait behind them
+	busyInterval          = 50 * time.Millisecond // while a membership change is in progress
+	idleGCTicks           = 6                     // ticks between checks for idle garbage
+	membershipAuditTicks  = 6                     // ticks between membership checks of a company that is not changing
+	directoryRefreshTicks = 4                     // ticks between fetches of a directory that may be stale
+	resolveAfter          = 2 * time.Second       // how long a transaction may stay unfinished before the leader resolves it
+	resolveTimeout        = time.Second           // for all transactions of one company in one tick, because other companies wait
 )
 
-// announceStart tells the directory that the node has started, and ends the node when its files are too old.
+// announceStart records this start of the node in the directory. It fails the node if its files are an old copy (NODE1).
 func (n *Node) announceStart() {
 	me := n.self()
 	me.Signs = n.receipts.Key().Public()
@@ -40,13 +40,13 @@ func (n *Node) announceStart() {
 		case message.Done:
 			n.refreshUntilStartRecorded()
 			close(n.announced)
-			_ = n.heap.ListKey(n.ctx) // or its first write of a signed register does, which then needs the directory's leader
+			_ = n.heap.ListKey(n.ctx) // otherwise the first write of a signed register does this, and needs the directory's leader
 			return
 		case message.Corrupt:
 			n.fail(err)
 			return
 		case message.NoSuchNode:
-			n.refreshDirectory() // which may say that it has left
+			n.refreshDirectory() // it may show that this node has been removed
 		}
 		select {
 		case <-time.After(200 * time.Millisecond):
@@ -69,7 +69,8 @@ func (n *Node) checkRecord() error {
 	return nil
 }
 
-// refreshUntilStartRecorded has this node see a directory that knows of its start: until then it does not act for its companies.
+// refreshUntilStartRecorded fetches the directory until it records this start. Until then, the node does not act for its
+// companies.
 func (n *Node) refreshUntilStartRecorded() {
 	for !n.startRecorded() && n.ctx.Err() == nil {
 		n.refreshDirectory()
@@ -79,9 +80,9 @@ func (n *Node) refreshUntilStartRecorded() {
 	}
 }
 
-// reconcileLoop does what no request asks for: it keeps the directory fresh, takes the seats that the directory
-// gives this node, and for the companies led here mends membership and ends transactions whose
-// coordinator went silent.
+// reconcileLoop does the node's periodic work. It keeps the cached directory fresh, and starts and deletes replicas to match it.
+// For the companies that this node leads, it reconciles the Raft membership, and resolves transactions whose coordinator has gone
+// silent.
 func (n *Node) reconcileLoop() {
 	timer := time.NewTimer(reconcileInterval)
 	defer timer.Stop()
@@ -102,7 +103,7 @@ func (n *Node) reconcileLoop() {
 		}
 		recorder.Observe(n.eventView())
 		n.adjustMemory()
-		if tick%idleGCTicks == 0 && n.cfg.Collect != nil { // otherwise the process is not the node's own
+		if tick%idleGCTicks == 0 && n.cfg.Collect != nil { // without Collect, the node shares its process with other code
 			idleGC.collectIfIdle()
 		}
 		n.reconcileAssignments()
@@ -117,7 +118,7 @@ func (n *Node) reconcileLoop() {
 		for _, r := range n.owners.Replicas() {
 			sealed := n.ensureSealed(r)
 			if n.inCurrentGeneration(r) {
-				n.announceGeneration(r) // also where another one leads: this one may have to soon, when that is dead
+				n.announceGeneration(r) // on followers too, because they may have to take over soon
 			}
 			if !r.Leads() {
 				delete(pending, r.ID)
@@ -143,12 +144,12 @@ func (n *Node) reconcileLoop() {
 	}
 }
 
-// wakeReconciler has watch look around now.
+// wakeReconciler makes reconcileLoop run without waiting for its next tick.
 func (n *Node) wakeReconciler() {
 	wait.Signal(n.wake)
 }
 
-// changeInProgress says whether the directory shows a change under way.
+// changeInProgress reports whether the directory shows a membership change, or this node is rejoining and has no replicas yet.
 func (n *Node) changeInProgress() bool {
 	for _, c := range n.directory.Load().Companies {
 		if c.Changing() {
@@ -186,8 +187,9 @@ func (n *Node) freshDirectory(ctx context.Context) (*message.Directory, error) {
 	return n.directory.Load(), err
 }
 
-// reconcileMembership takes the next step towards the owners that the directory wants for a company led here. Also where no change is
-// under way Raft may count one that the directory does not list, or whose disk is lost: look has it look for those.
+// reconcileMembership moves the Raft membership of a company that this node leads toward the owners in the directory. Even when no
+// change is in progress, Raft may have a member that the directory does not list, or whose disk was lost. If audit is set, it
+// checks for those as well.
 func (n *Node) reconcileMembership(r *owner.Replica, audit bool) {
 	d := n.directory.Load()
 	c := d.Company(r.ID)
@@ -195,7 +197,7 @@ func (n *Node) reconcileMembership(r *owner.Replica, audit bool) {
 		return
 	}
 	if members, known := r.KnownMembers(d); known && !c.Changing() && ring.NextStep(c, members, r.Replica, func(uint64) bool { return false }, n.dead).Kind == ring.Settled {
-		return // to ask would wake the company
+		return // reading the membership would wake an idle company
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, 3*time.Second)
 	defer cancel()
@@ -221,9 +223,9 @@ func (n *Node) reconcileMembership(r *owner.Replica, audit bool) {
 			return
 		}
 		if step.Kind == ring.Join && !r.Shorten() || step.Kind == ring.Handover && !n.canTransferTo(ctx, r.ID, step, applied, configChangeID) {
-			return // at one of the next ticks
+			return // retry at a later tick
 		}
-		if step.Kind == ring.Handover { // the next leader goes on
+		if step.Kind == ring.Handover { // the new leader continues the change
 			n.transferLeadership(r, message.Owner{Node: step.Node, Replica: step.Replica})
 			return
 		}
@@ -234,7 +236,8 @@ func (n *Node) reconcileMembership(r *owner.Replica, audit bool) {
 	}
 }
 
-// resolveTransactions ends the transactions of a company that have stood unfinished since before settleAfter.
+// resolveTransactions completes or aborts the transactions of a company that have been unfinished for resolveAfter. seen holds
+// when each was first noticed, and the result replaces it at the next tick.
 func (n *Node) resolveTransactions(r *owner.Replica, seen map[company.PendingKey]time.Time) map[company.PendingKey]time.Time {
 	var all []company.Pending
 	r.View(func(m owner.Machine) {
