@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// Footprint is the space that size bytes take: whole units of 16 bytes below a page, whole pages from a
-// page on. What would not fit in 64 bits is MaxUint64, which no window can give.
+// Footprint returns the space that an allocation of size bytes occupies. Sizes below a page are rounded up to 16 bytes, and others
+// to whole pages. On overflow it returns MaxUint64, which no window can satisfy.
 func Footprint(size uint64) uint64 {
 	unit := uint64(message.Alignment)
 	if size >= message.PageSize {
@@ -30,12 +30,12 @@ type Extent struct {
 	Size uint64
 }
 
-// End is the first address after the extent.
+// End returns the first address after the extent.
 func (e Extent) End() message.Addr { return e.Addr + message.Addr(e.Size) }
 
 func (e Extent) String() string { return fmt.Sprintf("%s+%d", e.Addr, e.Size) }
 
-// pages is the part of the extent that consists of whole pages; its size is 0 where there is none.
+// pages returns the whole pages inside the extent, or an empty extent if there are none.
 func (e Extent) pages() Extent {
 	const mask = message.PageSize - 1
 	from, to := (e.Addr+mask)&^mask, e.End()&^mask
@@ -45,8 +45,8 @@ func (e Extent) pages() Extent {
 	return Extent{from, uint64(to - from)}
 }
 
-// edges are the parts of the extent that lie in pages with something else in them: before its whole pages and behind
-// them, or all of it where it has none. Their sizes are 0 where there are none.
+// edges returns the parts of the extent before and after its whole pages. If it has no whole pages, the first edge is the entire
+// extent. A missing edge has size 0.
 func (e Extent) edges() [2]Extent {
 	p := e.pages()
 	if p.Size == 0 {
@@ -55,16 +55,16 @@ func (e Extent) edges() [2]Extent {
 	return [2]Extent{{e.Addr, uint64(p.Addr - e.Addr)}, {p.End(), uint64(e.End() - p.End())}}
 }
 
-// Space is the free space of a window.
+// Space is a best-fit allocator for a window, the address range of one company. It tracks only the free extents.
 type Space struct {
 	base, limit message.Addr
 	high        message.Addr
 	free        uint64
-	whole       uint64 // bytes of the pages of which all is free
-	byAddr      set    // of Extent.addrKey; the other sets have Extent.sizeKey
-	bySize      set    // only the extents that have whole pages; the others are their own edges
-	byPages     set    // Extent.pages of those that have some, not the extents themselves
-	byEdges     set    // Extent.edges of all
+	whole       uint64 // bytes in entirely free pages
+	byAddr      set    // keyed by Extent.addrKey; the other sets use Extent.sizeKey
+	bySize      set    // only the extents that contain whole pages; the others appear in byEdges
+	byPages     set    // Extent.pages of each extent that contains whole pages
+	byEdges     set    // Extent.edges of every extent
 }
 
 func (e Extent) addrKey() pair { return pair{uint64(e.Addr), e.Size} }
@@ -73,7 +73,7 @@ func (e Extent) sizeKey() pair { return pair{e.Size, uint64(e.Addr)} }
 func fromAddrKey(p pair) Extent { return Extent{message.Addr(p.first), p.second} }
 func fromSizeKey(p pair) Extent { return Extent{message.Addr(p.second), p.first} }
 
-// New makes a window of which all is free. Its ends are rounded inwards to 16 bytes.
+// New returns an entirely free Space. It rounds base up and limit down to multiples of 16 bytes.
 func New(base, limit message.Addr) *Space {
 	const mask = message.Alignment - 1
 	if base > math.MaxUint64-mask {
@@ -118,8 +118,8 @@ func (s *Space) remove(e Extent) {
 	s.free -= e.Size
 }
 
-// Take takes the best fit for a footprint, which is what Footprint returned: for less than a page, in pages that are
-// in use, as long as there is a fit. false means that no free extent is large enough, or that it is no footprint.
+// Take allocates the best fit for footprint, which must be a result of Footprint. For less than a page, it prefers pages that are
+// partly in use. It returns false if no free extent is large enough, or if footprint is invalid.
 func (s *Space) Take(footprint uint64) (message.Addr, bool) {
 	if footprint == 0 || Footprint(footprint) != footprint {
 		return 0, false
@@ -141,8 +141,8 @@ func (s *Space) Take(footprint uint64) (message.Addr, bool) {
 	return best.Addr, true
 }
 
-// TakeWithHeadroom takes one page from the largest free extent, so that the allocation can later grow in place. It skips an
-// eighth of the extent, but no more than most bytes, which leaves space for the allocation before it to grow as well.
+// TakeWithHeadroom takes one page from the largest free extent, so that the allocation can later grow in place. It skips an eighth
+// of the extent, but at most maxSkip bytes, which leaves space for the preceding allocation to grow as well.
 func (s *Space) TakeWithHeadroom(maxSkip uint64) (message.Addr, bool) {
 	e := fromSizeKey(s.byPages.max())
 	if e.Size == 0 {
@@ -186,13 +186,13 @@ func bestFit(bySize *set, size uint64) (Extent, bool) {
 	return fromSizeKey(next), next != pair{}
 }
 
-// neighbors returns the last free extent that begins at or before a, and the next one. Their sizes are 0 if there is none.
+// neighbors returns the last free extent that begins at or before a, and the next one. A missing extent has size 0.
 func (s *Space) neighbors(a message.Addr) (before, after Extent) {
 	p, q := s.byAddr.around(pair{uint64(a), math.MaxUint64})
 	return fromAddrKey(p), fromAddrKey(q)
 }
 
-// carve takes x out of the free extent outer.
+// carve removes x from the free extent outer.
 func (s *Space) carve(outer, x Extent) {
 	s.remove(outer)
 	s.insert(Extent{outer.Addr, uint64(x.Addr - outer.Addr)})
@@ -200,7 +200,7 @@ func (s *Space) carve(outer, x Extent) {
 	s.high = max(s.high, x.End())
 }
 
-// validate refuses what cannot be an extent of this window.
+// validate returns an error if x is empty, misaligned or outside the window.
 func (s *Space) validate(x Extent) error {
 	const mask = message.Alignment - 1
 	if x.Size == 0 || uint64(x.Addr)&mask != 0 || x.Size&mask != 0 {
@@ -212,7 +212,7 @@ func (s *Space) validate(x Extent) error {
 	return nil
 }
 
-// TakeAt takes exactly x: what is loaded or replayed has its place already.
+// TakeAt allocates exactly x. It is for loading or replaying allocations whose addresses are already fixed.
 func (s *Space) TakeAt(x Extent) error {
 	if err := s.validate(x); err != nil {
 		return err
@@ -243,7 +243,7 @@ func (s *Space) TakeAll(all []Extent) error {
 	return nil
 }
 
-// Give makes x free again and merges it with its neighbours. Nothing of it may be free already.
+// Give frees x and merges it with adjacent free extents. It fails if any part of x is already free.
 func (s *Space) Give(x Extent) error {
 	if err := s.validate(x); err != nil {
 		return err
@@ -267,13 +267,13 @@ func (s *Space) Give(x Extent) error {
 	return nil
 }
 
-// Free is how many bytes are free.
+// Free returns the number of free bytes.
 func (s *Space) Free() uint64 { return s.free }
 
-// Len is how many free extents there are.
+// Len returns the number of free extents.
 func (s *Space) Len() int { return s.byAddr.len }
 
-// Contains finds the free extent that holds a.
+// Contains returns the free extent that contains a, if there is one.
 func (s *Space) Contains(a message.Addr) (Extent, bool) {
 	if e, _ := s.neighbors(a); a < e.End() {
 		return e, true
@@ -281,7 +281,7 @@ func (s *Space) Contains(a message.Addr) (Extent, bool) {
 	return Extent{}, false
 }
 
-// Largest is the largest footprint that Take would grant now.
+// Largest returns the largest footprint that Take can currently allocate.
 func (s *Space) Largest() uint64 {
 	if e := fromSizeKey(s.byPages.max()); e.Size > 0 {
 		return e.Size
@@ -289,11 +289,11 @@ func (s *Space) Largest() uint64 {
 	return s.Between()
 }
 
-// Whole is how many bytes are in pages of which all is free. The others of the window are in use (BLOCK6).
+// Whole returns the number of bytes in entirely free pages. All other pages of the window count as in use (BLOCK6).
 func (s *Space) Whole() uint64 { return s.whole }
 
-// Opens is how many of the pages of which all is free Take would break into for a footprint that it grants: none for
-// what fits between others, and one for anything else below a page.
+// Opens returns the number of entirely free pages that a successful Take(footprint) would use. For less than a page, that is 0 if
+// it fits into a partly used page, and 1 otherwise.
 func (s *Space) Opens(footprint uint64) uint64 {
 	if footprint >= message.PageSize {
 		return footprint / message.PageSize
@@ -304,16 +304,16 @@ func (s *Space) Opens(footprint uint64) uint64 {
 	return 1
 }
 
-// Between is the largest footprint below a page that Take would grant without a page of which all is free.
+// Between returns the largest footprint below a page that Take can allocate without using an entirely free page.
 func (s *Space) Between() uint64 {
 	e := fromSizeKey(s.byEdges.max())
 	return min(e.Size, message.PageSize-message.Alignment)
 }
 
-// High is the end of the highest extent that was ever taken, the base if none was.
+// High returns the high-water mark: the end of the highest extent that was ever taken, or the base if none was.
 func (s *Space) High() message.Addr { return s.high }
 
-// Raise lifts the high-water mark to where it was when a snapshot was taken.
+// Raise increases the high-water mark, to restore its value from a snapshot.
 func (s *Space) Raise(high message.Addr) error {
 	if high < s.high || high > s.limit {
 		return message.Errorf(message.InvalidArgument, "high-water mark %s is not between %s and %s", high, s.high, s.limit)
@@ -322,7 +322,7 @@ func (s *Space) Raise(high message.Addr) error {
 	return nil
 }
 
-// All lists the free extents by address.
+// All iterates over the free extents in address order.
 func (s *Space) All() iter.Seq[Extent] {
 	return func(yield func(Extent) bool) {
 		for _, segment := range s.byAddr.segments {
@@ -335,7 +335,7 @@ func (s *Space) All() iter.Seq[Extent] {
 	}
 }
 
-// String lists the free extents, one a line.
+// String lists the free extents, one per line.
 func (s *Space) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "window %s to %s, free %d, high %s\n", s.base, s.limit, s.free, s.high)

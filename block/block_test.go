@@ -22,7 +22,7 @@ func TestFootprint(t *testing.T) {
 
 const testBase, testLimit = 0x10000, 0x10000 + 16*message.PageSize
 
-// model is a map of 16-byte cells: true is taken.
+// model is a bitmap of 16-byte cells, in which true means taken.
 type model [(testLimit - testBase) / message.Alignment]bool
 
 func (m *model) extents() (all []Extent) {
@@ -46,7 +46,7 @@ func (m *model) set(x Extent, taken bool) {
 	}
 }
 
-// all says whether every cell of x is what is asked for.
+// all reports whether every cell of x has the given state.
 func (m *model) all(x Extent, taken bool) bool {
 	for a := x.Addr; a < x.End(); a += message.Alignment {
 		if m[(a-testBase)/message.Alignment] != taken {
@@ -56,12 +56,12 @@ func (m *model) all(x Extent, taken bool) bool {
 	return true
 }
 
-// inUse says whether a cell of a's page is taken.
+// inUse reports whether any cell in the page of a is taken.
 func (m *model) inUse(a message.Addr) bool {
 	return !m.all(Extent{a &^ (message.PageSize - 1), message.PageSize}, false)
 }
 
-// whole is how many bytes are in pages of which all is free.
+// whole returns the number of bytes in entirely free pages.
 func (m *model) whole() (n uint64) {
 	for a := message.Addr(testBase); a < testLimit; a += message.PageSize {
 		if !m.inUse(a) {
@@ -93,8 +93,8 @@ func (m *model) edges() (all []Extent) {
 	return all
 }
 
-// take is best fit by trying every start: the least that the place offers, then the least address; for less than a page
-// in pages that are in use before any other.
+// take finds the best fit by brute force: the smallest usable space, then the lowest address. For less than a page, it
+// prefers pages that are in use.
 func (m *model) take(footprint uint64) (message.Addr, bool) {
 	if footprint < message.PageSize {
 		if a, ok := m.best(m.edges(), footprint); ok {
@@ -245,7 +245,7 @@ func TestBestFitCountsWholePages(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// Left are two pages, then 12256 bytes with one whole page in them, 16 bytes, and the last page.
+	// Free are two pages, then 12256 bytes that contain one whole page, 16 bytes, and the last page.
 	for _, step := range []struct {
 		pages uint64
 		want  message.Addr

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// hot is the search for room, in a space with a thousand gaps.
+// hot returns the frequent operations, on a space with a thousand free extents.
 func hot(tb testing.TB) []allocs.Operation {
 	s := New(message.CompanyID(1).Base(), message.CompanyID(1).Limit())
 	random := rand.New(rand.NewPCG(1, 2))
@@ -44,7 +44,7 @@ func hot(tb testing.TB) []allocs.Operation {
 	}
 }
 
-// What this package is asked again and again allocates no more than it did.
+// The frequent operations must stay within their allocation limits.
 func TestAllocations(t *testing.T) { allocs.Test(t, hot(t)...) }
 
 func BenchmarkHot(b *testing.B) { allocs.Bench(b, hot(b)...) }

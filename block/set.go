@@ -11,7 +11,7 @@ func (p pair) less(q pair) bool {
 
 const (
 	maxSegment = 128 // pairs; a segment of this length is split
-	minSegment = 16  // a shorter segment is merged with a neighbour
+	minSegment = 16  // a shorter segment is merged with a neighbor
 )
 
 // set is an ordered set of pairs: a sorted list in segments, like a B+tree of two levels. Taking or giving an extent updates up to

@@ -77,7 +77,7 @@ func (a *authority) issueClient(dir string, access message.Access, now time.Time
 	return syncDir(sub)
 }
 
-// issuedAccesses lists the accesses for which MakeClient has written a subdirectory.
+// issuedAccesses lists the access levels for which MakeClient has written a subdirectory.
 func issuedAccesses(dir string) (all []message.Access) {
 	for access := message.ReadOnly; access <= message.Admin; access++ {
 		if exists(filepath.Join(clientDir(dir, access), Client.certificate())) {

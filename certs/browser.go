@@ -11,12 +11,12 @@ import (
 	"dmalloc/message"
 )
 
-// browserFile is what Browser writes.
+// browserFile is the file that Browser writes.
 const browserFile = "browser.p12"
 
-// Browser writes the certificate and the key of a client, and the authority, into browser.p12 of the directory that Make
-// filled: browsers import keys only in this form, PKCS #12. The file replaces an older one. It is encrypted with the password,
-// which is random and kept nowhere.
+// Browser writes the client's certificate and key, and the CA certificate, to browser.p12 in a directory created by Make. Browsers
+// import keys only in this format, PKCS #12. An existing file is replaced. The file is encrypted with the returned password, which
+// is random and is not stored.
 func Browser(dir string) (path, password string, err error) {
 	path, password, err = browserAt(dir, time.Now())
 	return path, password, withOp("certs.Browser", err)
@@ -31,7 +31,7 @@ func browserAt(dir string, now time.Time) (path, password string, err error) {
 	if err != nil {
 		return "", "", err
 	}
-	var random [16]byte // the format slows guessing down only a little, so there must be nothing to guess
+	var random [16]byte // PKCS #12 barely slows down guessing, so the password must be unguessable
 	if _, err := rand.Read(random[:]); err != nil {
 		return "", "", &message.Error{Code: message.Internal, Text: "cannot generate random bytes", Err: err}
 	}

@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// What other programs read of the file is the client's certificate with its key, and the authority.
+// Other programs can read the client's certificate, its key and the CA certificate from the file.
 func TestBrowser(t *testing.T) {
 	dir := makeTestCerts(t, 1)
 	path, password, err := browserAt(dir, monday)

@@ -13,8 +13,8 @@ import (
 	"dmalloc/message"
 )
 
-// Describe lists the certificates in a directory for people. Each line has the file, whose certificate it is, until when it is
-// good and for which hosts, or why it cannot be used.
+// Describe returns one human-readable line for each certificate in a directory. A line has the file name and the holder, followed
+// by the expiry date and the hosts, or by the reason why the certificate is unusable.
 func Describe(dir string) ([]string, error) {
 	lines, err := describeAt(dir, time.Now())
 	return lines, withOp("certs.Describe", err)
@@ -61,7 +61,7 @@ func holderIn(dir string, r Role) string {
 	return r.String()
 }
 
-// describeRole is the remark about a role's certificate.
+// describeRole returns the last column of Describe for a role's certificate.
 func describeRole(dir string, r Role, pool *x509.CertPool, now time.Time) string {
 	path := filepath.Join(dir, r.certificate())
 	list, _, err := readCertificates(path)
@@ -88,7 +88,7 @@ func describeRole(dir string, r Role, pool *x509.CertPool, now time.Time) string
 	return describeValidity(c, now) + "; for " + strings.Join(hosts, ", ")
 }
 
-// describeValidity says until when a certificate is good.
+// describeValidity formats a certificate's expiry date.
 func describeValidity(c *x509.Certificate, now time.Time) string {
 	left := int(c.NotAfter.Sub(now).Hours() / 24)
 	if now.After(c.NotAfter) {

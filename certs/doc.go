@@ -1,14 +1,14 @@
-// Package certs makes and loads the certificates of a heap, with which nodes, shells and HTTP clients know each other.
+// Package certs creates and loads the certificates with which a cluster's nodes, shells and HTTP clients authenticate each other.
 //
-// Make writes a private authority and a certificate for each role into a directory. Load reads what one process needs for
-// its role, and gives it settings for mutual TLS:
+// Make writes a private certificate authority (CA) and a certificate for each role to a directory. Load reads the files that
+// one process needs for its role, and returns its settings for mutual TLS:
 //
 //	err := certs.Make(dir, []string{"alpha", "10.0.0.2"}, 3) // once, for nodes 0 to 2
 //	c, err := certs.Load(dir, certs.Node(0))                 // in each process
 //	listener = tls.NewListener(listener, c.Server())
 //
 //	Make ──▶ ca.key   signs the others: keep it off the hosts
-//	         ca.crt   what everybody trusts ─────────────────────────────┐
+//	         ca.crt   the trusted root ──────────────────────────────────┐
 //	         node-0.crt, node-0.key   dmalloc://clusterless/node/0       │
 //	         node-1.crt, node-1.key   dmalloc://clusterless/node/1       ├──▶ Load(dir, role) ──▶ Config
 //	         launcher.crt, .key       dmalloc://clusterless/launcher     │      Server() for listeners
@@ -17,45 +17,47 @@
 //	              ├── Renew signs the same keys again                package transport, package web
 //	              └── Browser packs client.crt and client.key into browser.p12, which browsers import
 //
-// A host needs ca.crt and the two files of each role that runs there. Certificates last a year, and the authority ten. Renew
-// makes new certificates for the same keys; running processes take them up at their next connections.
+// A host needs ca.crt and the two files of each role that runs there. Certificates are valid for one year, and the CA for ten.
+// Renew issues new certificates for the same keys, and running processes use them for their next connections.
 //
 // MakeClient writes a subdirectory for clients with the access read-only, read-write or admin. Load reads it with the role Client,
 // and AccessOf tells a listener what such a certificate permits. A listener that uses Server must check that itself.
 //
-// The URI in a certificate says whose it is. It names no cluster, because certificates are made before the cluster draws its
-// number: what ties them to one heap is the authority. Certificates of nodes and of the launcher also name hosts, as browsers and
-// curl expect, and serve both ends of a connection. A client's certificate serves only the end that connects.
+// The URI in a certificate identifies its role. It names no cluster, because certificates are created before the cluster chooses
+// its ID; only the CA ties them to one cluster. The certificates of nodes and of the launcher also list hosts, as browsers and
+// curl expect, and are valid for both ends of a connection. A client's certificate is valid only for the end that connects.
 //
-// Errors are of type *message.Error. InvalidArgument means that a file is missing or is in the way, or that an argument is wrong;
-// Forbidden that a certificate is expired or another role's, that others can read a key, or that this user cannot read a file;
-// Corrupt that a file is damaged; and Unavailable that reading or writing fails. The text names the file and what to do.
+// Errors are of type *message.Error, and their text names the file and the remedy. InvalidArgument means that a file is missing
+// or already exists, or that an argument is wrong. Forbidden means that a certificate has expired or belongs to another role,
+// that other users can read a key, or that this user cannot read a file. Corrupt means that a file is damaged, and Unavailable
+// that reading or writing failed.
 //
-// # What always holds
+// # Invariants
 //
-//	CERTS1  Make overwrites nothing. It writes ca.crt last, and nothing loads without that file: so if Make was
-//	    interrupted, no half of an authority comes into use.
-//	CERTS2  A file appears whole or not at all, and others can never read a key, not even for a moment.
-//	CERTS3  A Config holds a certificate, its key and its authority, all of the role that was asked for. Load refuses files
-//	    that do not fit, and names the file and what to do.
-//	CERTS4  A Config takes changed files at the next connection. While they do not fit, it keeps those that it has, and
-//	    Problem says why.
-//	CERTS5  A certificate has one URI, and its holder has that role and no other: Whose never guesses.
-//	CERTS6  A certificate with limited access names an issuer that only programs which know such certificates trust. Older
+//	CERTS1  Make never overwrites a file. It writes ca.crt last, and nothing loads without that file, so the output of an
+//	    interrupted Make is never used.
+//	CERTS2  Files are written atomically, and a key is never readable by other users, not even briefly.
+//	CERTS3  A Config holds a matching certificate, key and CA for the requested role. Load rejects files that do not match,
+//	    with an error that names the file and the remedy.
+//	CERTS4  A Config reloads changed files at the next connection. While they are invalid, it keeps the previous ones, and
+//	    Problem reports the reason.
+//	CERTS5  A certificate has exactly one URI, which determines its holder's only role. Whose never guesses.
+//	CERTS6  A certificate with limited access names an issuer that only programs which support such certificates trust. Older
 //	    programs refuse it in the handshake, on every port.
 //
-// # What it protects, and what not
+// # Threat model
 //
-//	Strangers on the network can neither read, change nor forge what nodes and clients say, nor join: TLS 1.3, both sides verified.
-//	A node's key lets its holder be that node and no other, and also a client, which may ask to join. What a node passes on for
-//	others is as true as that node.
-//	The launcher's key lets its holder change the directory: give up disks and let nodes go.
-//	A client's key lets its holder do to the heap whatever its access permits, but not be a node, listen as one, or say which nodes
-//	own a company.
-//	The authority's key lets its holder be anybody. Certificates cannot be revoked: after a theft make a new authority, or wait until
-//	the year is over.
-//	Not protected are bytes on disks, who talks to whom and how much, a host against its own root, and the network against
-//	floods, which are bounded but not prevented.
+//   - An outsider on the network cannot read, modify or forge traffic, or join the cluster. Connections use TLS 1.3, and both
+//     sides are verified.
+//   - A node's key lets its holder act as that node and no other, and also as a client, which may ask to join. Messages that a
+//     node relays for others are only as trustworthy as that node.
+//   - The launcher's key lets its holder change the directory: declare disks lost and remove nodes.
+//   - A client's key lets its holder do whatever its access permits on the heap. It cannot act or listen as a node, or decide
+//     which nodes own a company.
+//   - The CA's key lets its holder impersonate anyone. Certificates cannot be revoked: if a key is stolen, create a new CA, or
+//     wait until its certificate expires.
+//   - TLS does not protect data on disk, hide who talks to whom and how much, or protect a host from its own root user. The
+//     effect of floods is limited, but they are not prevented.
 //
 // The package neither listens nor connects, and starts no goroutine. Next: package transport.
 package certs

@@ -11,7 +11,7 @@ import (
 	"dmalloc/certs"
 )
 
-// Make writes the certificates of a whole heap. Each process then loads those of its role.
+// Make writes the certificates for a whole cluster. Each process then loads those of its role.
 func Example() {
 	dir, err := os.MkdirTemp("", "certs-")
 	if err != nil {
@@ -33,7 +33,7 @@ func Example() {
 	// loaded those of node 2
 }
 
-// An HTTP client shows its certificate, and knows the node by the node's own.
+// An HTTP client presents its certificate, and verifies the node's.
 func ExampleConfig_Client() {
 	dir, err := os.MkdirTemp("", "certs-")
 	if err != nil {

@@ -22,9 +22,9 @@ func authorityEnd(chain, authorities []*x509.Certificate) (end time.Time) {
 	return end
 }
 
-// Expiry is when the certificate in a file expires.
+// Expiry is the expiry time of the certificate in a file.
 type Expiry struct {
-	File      string // its name in the directory
+	File      string // the file name, relative to the directory
 	Authority bool
 	At        time.Time
 }

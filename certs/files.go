@@ -21,17 +21,17 @@ const (
 	certificateType = "CERTIFICATE"
 	keyType         = "PRIVATE KEY"
 
-	maxFileSize = 1 << 20 // bytes of a file that is read: room for a thousand authorities
+	maxFileSize = 1 << 20 // the largest file that is read, in bytes; enough for a thousand CA certificates
 )
 
-// fileError is an error about a file: which, what is wrong with it, what to do.
+// fileError returns an error whose text begins with path. The rest should say what is wrong and what to do.
 func fileError(c message.Code, path, format string, args ...any) *message.Error {
 	e := message.Errorf(c, format, args...)
 	e.Text = path + " " + e.Text
 	return e
 }
 
-// readFile reads a file that must be there, of bounded length. A pipe would never end.
+// readFile reads a required file of at most maxFileSize bytes. It accepts only regular files, because a pipe could block forever.
 func readFile(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	switch {
@@ -67,7 +67,7 @@ func readCertificates(path string) (list []*x509.Certificate, text []byte, err e
 	return list, text, err
 }
 
-// parseCertificates reads the certificates in PEM text; whatever else stands there is passed over.
+// parseCertificates parses the certificates in PEM text, and ignores everything else in it.
 func parseCertificates(path string, text []byte) (list []*x509.Certificate, err error) {
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != certificateType {
@@ -117,9 +117,9 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// writeFile puts a file in its place, whole or not at all (CERTS2).
+// writeFile creates or replaces a file atomically (CERTS2).
 func writeFile(path string, data []byte, mode os.FileMode) (err error) {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*") // readable by nobody else
+	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*") // created with mode 0600
 	if err != nil {
 		return writeError(path, err)
 	}
@@ -141,7 +141,7 @@ func writeError(path string, err error) error {
 	return &message.Error{Code: message.Unavailable, Text: "cannot write " + path, Err: err}
 }
 
-// syncDir makes what was renamed in a directory last.
+// syncDir makes the renames in a directory durable.
 func syncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {

@@ -10,11 +10,11 @@ import (
 	"dmalloc/message"
 )
 
-// NodesIn lists the nodes whose certificate and key are in a directory, in the order of their ids. It does not open the
-// files, which may be damaged or expired.
+// NodesIn returns the nodes whose certificate and key are in a directory, sorted by ID. It does not open the files, which may be
+// corrupt or expired.
 func NodesIn(dir string) []message.NodeID {
 	var nodes []message.NodeID
-	entries, _ := os.ReadDir(dir) // what cannot be read holds none, and Load says why
+	entries, _ := os.ReadDir(dir) // an unreadable directory counts as empty; Load reports the error
 	for _, e := range entries {
 		name, _ := strings.CutSuffix(e.Name(), ".crt")
 		id, ok := Role(name).node()

@@ -10,16 +10,16 @@ import (
 	"dmalloc/message"
 )
 
-// maxHosts keeps a certificate well below what a handshake takes.
+// maxHosts keeps a certificate well below the size limit of a TLS handshake.
 const maxHosts = 1000
 
-// hostNames are where nodes are reached.
+// hostNames holds a certificate's subject alternative names: the DNS names and IP addresses of the nodes.
 type hostNames struct {
 	dns []string
 	ips []net.IP
 }
 
-// parseHosts sorts hosts into names and addresses, without repetitions, this machine's own first.
+// parseHosts splits hosts into DNS names and IP addresses, and removes duplicates. The loopback names always come first.
 func parseHosts(hosts []string) (hostNames, error) {
 	if len(hosts) > maxHosts {
 		return hostNames{}, message.Errorf(message.InvalidArgument, "%d hosts were specified, but a certificate can list at most %d", len(hosts), maxHosts)
@@ -46,7 +46,7 @@ func (n *hostNames) addIP(ip net.IP) {
 	}
 }
 
-// isHostName says whether a text is the name of one host.
+// isHostName reports whether s is a valid host name without wildcards.
 func isHostName(s string) bool {
 	if len(s) == 0 || len(s) > 253 {
 		return false
@@ -64,7 +64,8 @@ func isHostName(s string) bool {
 	return true
 }
 
-// existingHostNames are those in a role's present certificate, or in node 0's where it has none; as a last resort those given.
+// existingHostNames returns the host names in a role's current certificate. If the role has no server certificate, it returns
+// those in node 0's, or else fallback.
 func existingHostNames(dir string, r Role, fallback hostNames) (hostNames, error) {
 	for _, from := range []Role{r, Node(0)} {
 		path := filepath.Join(dir, from.certificate())

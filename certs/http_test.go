@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// The same configurations serve HTTP: with a client's certificate one is let in, without one not.
+// The same configurations work for HTTP: a request succeeds with a client certificate, and fails without one.
 func TestHTTP(t *testing.T) {
 	dir := t.TempDir()
 	if err := Make(dir, nil, 1); err != nil {

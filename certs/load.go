@@ -11,34 +11,34 @@ import (
 	"dmalloc/message"
 )
 
-// Config is what a process needs for mutual TLS in its role. It takes up new files at the next connection (CERTS4). Many
-// goroutines may use it at once.
+// Config provides the mutual TLS settings for one role. It reloads changed files at the next connection (CERTS4). It is safe for
+// concurrent use.
 type Config struct {
 	dir  string
 	role Role
-	now  func() time.Time // judges what is loaded
+	now  func() time.Time // the clock for validating certificates
 
-	mu      sync.Mutex // guards what follows
-	loaded  *material  // in use; it always fits (CERTS3)
+	mu      sync.Mutex // guards the fields below
+	loaded  *material  // in use; it has always passed validation (CERTS3)
 	seen    fileStamps // the files at the last attempt to load them
-	problem error      // of that attempt
+	problem error      // the error of that attempt
 }
 
-// material is what the files of a role hold. It never changes.
+// material is the parsed content of a role's files. It is immutable.
 type material struct {
 	cert    tls.Certificate
-	pool    *x509.CertPool // the issuers of listeners
-	clients *x509.CertPool // and those of peers that connect, which may have limited access
+	pool    *x509.CertPool // the trusted issuers of server certificates
+	clients *x509.CertPool // the trusted issuers of client certificates, including those with limited access
 	server  *tls.Config
 
 	authorityEnd time.Time
 }
 
-// fileStamps tells whether files have changed since.
+// fileStamps holds the metadata of a role's three files, to detect changes.
 type fileStamps [3]os.FileInfo
 
-// Load reads the certificate and the key of a role, and the authority, from a directory. It refuses files that do not fit
-// together, are expired or can be read by others.
+// Load reads a role's certificate and key, and the CA certificate, from a directory. It fails if the files do not match, if a
+// certificate has expired, or if other users can read the key.
 func Load(dir string, role Role) (*Config, error) { return loadAt(dir, role, time.Now) }
 
 func loadAt(dir string, role Role, now func() time.Time) (*Config, error) {
@@ -54,20 +54,19 @@ func loadAt(dir string, role Role, now func() time.Time) (*Config, error) {
 	return c, nil
 }
 
-// Role is the role that was loaded.
+// Role returns the role that was loaded.
 func (c *Config) Role() Role { return c.role }
 
-// Server returns the settings for a listener, which demands a certificate of everybody. One call is enough: each handshake
-// takes the files as they are then.
+// Server returns the settings for a listener, which requires a certificate from every peer. One call is enough, because each
+// handshake uses the current files.
 func (c *Config) Server() *tls.Config {
 	s := c.current().server.Clone()
 	s.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return c.current().server, nil }
 	return s
 }
 
-// Client returns the settings for a connection that this side makes. The caller fills in ServerName, if the package that
-// dials does not. Call Client for each connection: each handshake takes the certificate as it is in the files then, but the
-// authority stays that of the call.
+// Client returns the settings for an outgoing connection. The caller must set ServerName, unless the dialer does. Call Client for
+// each connection: each handshake uses the current certificate, but the trusted CAs are fixed at the time of the call.
 func (c *Config) Client() *tls.Config {
 	m := c.current()
 	t := baseTLSConfig()
@@ -76,8 +75,7 @@ func (c *Config) Client() *tls.Config {
 	return t
 }
 
-// Problem says why the files are not used as they are now, or that the certificate in use has expired. It is nil if all is
-// well.
+// Problem returns an error if the current files could not be loaded, or if the certificate in use has expired.
 func (c *Config) Problem() error {
 	m := c.current()
 	c.mu.Lock()
@@ -88,15 +86,15 @@ func (c *Config) Problem() error {
 	return withOp("certs.Load", checkValidity(filepath.Join(c.dir, c.role.certificate()), m.cert.Leaf, c.now()))
 }
 
-// Expires is when the certificate in use expires.
+// Expires returns when the certificate in use expires.
 func (c *Config) Expires() time.Time { return c.current().cert.Leaf.NotAfter }
 
-// current is what is in use, after a look at the files. Of a pair that is being replaced the first file may
-// have come and the second not: the old pair stays until they fit, and the look at the next connection sees it.
+// current reloads the files if they have changed, and returns the material in use. While a certificate and its key are being
+// replaced, only one of them may be new. The old pair stays in use until a later call finds files that match.
 func (c *Config) current() *material {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	seen := statFiles(c.dir, c.role) // before they are read: a change in between is seen the next time
+	seen := statFiles(c.dir, c.role) // before reading them, so that the next call notices a concurrent change
 	if seen.same(c.seen) {
 		return c.loaded
 	}
@@ -110,7 +108,7 @@ func (c *Config) current() *material {
 
 func statFiles(dir string, r Role) (s fileStamps) {
 	for i, name := range []string{authorityCertificate, r.certificate(), r.key()} {
-		s[i], _ = os.Stat(filepath.Join(dir, name)) // nil if it cannot be seen, which reading will explain
+		s[i], _ = os.Stat(filepath.Join(dir, name)) // nil on error, which reading the file will report
 	}
 	return s
 }
@@ -131,13 +129,13 @@ func (s fileStamps) same(other fileStamps) bool {
 	return true
 }
 
-// baseTLSConfig is what both sides have in common. Connections are kept, so resuming sessions would save nothing, and
-// records are full from the first on, for nobody can use half a frame.
+// baseTLSConfig returns the settings that clients and servers share. Connections are long-lived, so session resumption would save
+// nothing. Records have their full size from the start, because a partial frame is of no use to the receiver.
 func baseTLSConfig() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true}
 }
 
-// loadMaterial loads what a role needs and refuses what does not fit (CERTS3).
+// loadMaterial reads and validates a role's files (CERTS3).
 func loadMaterial(dir string, r Role, now time.Time) (*material, error) {
 	at := func(name string) string { return filepath.Join(dir, name) }
 	authorities, _, err := readCertificates(at(authorityCertificate))
@@ -174,7 +172,7 @@ func loadMaterial(dir string, r Role, now time.Time) (*material, error) {
 	return m, nil
 }
 
-// verifyCertificate judges a certificate: whose, when, and signed by whom.
+// verifyCertificate checks a certificate's role, validity period and signature chain.
 func verifyCertificate(path string, r Role, list []*x509.Certificate, pool *x509.CertPool, now time.Time) error {
 	leaf := list[0]
 	actual, err := RoleOf(leaf)
@@ -204,7 +202,7 @@ func verifyCertificate(path string, r Role, list []*x509.Certificate, pool *x509
 	return nil
 }
 
-// checkValidity says that a certificate is valid now.
+// checkValidity returns an error if now is outside a certificate's validity period.
 func checkValidity(path string, c *x509.Certificate, now time.Time) error {
 	if now.After(c.NotAfter) {
 		return fileError(message.Forbidden, path, "expired on %s; renew the certificates with `dmalloc certs DIR --renew`", formatDate(c.NotAfter))

@@ -93,7 +93,7 @@ func fill(name, text string) func(*testing.T, string) error {
 	}
 }
 
-// copyFrom puts a file from another directory in place of one, as renewing does.
+// copyFrom replaces a file with one from another directory, as a renewal does.
 func copyFrom(from, name, as string) func(*testing.T, string) error {
 	return func(_ *testing.T, dir string) error {
 		b, err := os.ReadFile(filepath.Join(from, name))
@@ -104,7 +104,7 @@ func copyFrom(from, name, as string) func(*testing.T, string) error {
 	}
 }
 
-// CERTS4: what fits is taken at the next handshake, what does not changes nothing.
+// CERTS4: valid files take effect at the next handshake, and invalid ones change nothing.
 func TestReload(t *testing.T) {
 	dir, other := makeTestCerts(t, 1), makeTestCerts(t, 1)
 	now := monday
@@ -137,7 +137,7 @@ func TestReload(t *testing.T) {
 	if second == first || !c.Expires().Equal(now.AddDate(1, 0, 0)) {
 		t.Fatal("not reloaded")
 	}
-	// Another authority, file by file: nothing changes until all is there.
+	// Switch to another authority file by file. Nothing changes until all files are replaced.
 	for i, name := range []string{"ca.crt", "node-0.key", "node-0.crt"} {
 		if err := copyFrom(other, name, name)(t, dir); err != nil {
 			t.Fatal(err)
@@ -191,7 +191,7 @@ func TestConcurrentReload(t *testing.T) {
 	all.Wait()
 }
 
-// handshake is a handshake between two configurations, and a byte each way.
+// handshake connects two configurations, and sends a byte in each direction.
 func handshake(t testing.TB, server, client *tls.Config) {
 	a, b := net.Pipe()
 	defer a.Close()
@@ -215,7 +215,7 @@ func handshake(t testing.TB, server, client *tls.Config) {
 	}
 }
 
-// Both configurations are as strict as they say, also for what never asks Server's hook.
+// Both configurations are strict, even for callers that never use Server's GetConfigForClient hook.
 func TestTLSConfigsAreStrict(t *testing.T) {
 	dir := t.TempDir()
 	if err := Make(dir, nil, 1); err != nil {
@@ -240,7 +240,7 @@ func TestTLSConfigsAreStrict(t *testing.T) {
 	handshake(t, c.Server(), c.Client())
 }
 
-// Files that other tools made are good, too: an elliptic key in its old form, an authority of several certificates.
+// ca.crt may contain a comment and the certificates of several authorities.
 func TestSeveralAuthorities(t *testing.T) {
 	dir, other := makeTestCerts(t, 1), makeTestCerts(t, 1)
 	a, err := os.ReadFile(filepath.Join(dir, "ca.crt"))

@@ -22,22 +22,22 @@ import (
 const (
 	authorityYears = 10
 	roleYears      = 1
-	clockSkew      = time.Hour // certificates begin earlier by it, for hosts whose clocks are behind
+	clockSkew      = time.Hour // certificates are backdated by this much, for hosts whose clocks are slow
 )
 
-// Make writes a new authority, and certificates for nodes 0 to nodes-1, for the launcher and for clients, into a directory. It
-// makes the directory if there is none, and overwrites nothing. hosts are the names and addresses at which nodes are
-// reached; localhost, 127.0.0.1 and ::1 are always among them.
+// Make writes a new certificate authority to a directory, along with certificates for nodes 0 to nodes-1, the launcher and
+// clients. It creates the directory if necessary, and never overwrites a file. hosts lists the names and addresses at which the
+// nodes are reached. localhost, 127.0.0.1 and ::1 are always included.
 func Make(dir string, hosts []string, nodes int) error {
 	return MakeAt(dir, hosts, nodes, time.Now())
 }
 
-// MakeAt is Make at the time now.
+// MakeAt is like Make, but uses now as the current time.
 func MakeAt(dir string, hosts []string, nodes int, now time.Time) error {
 	return withOp("certs.Make", makeAll(dir, hosts, nodes, now))
 }
 
-// withOp says in an error what was being done.
+// withOp returns a copy of a *message.Error with its Op set. It returns other errors unchanged.
 func withOp(op string, err error) error {
 	var e *message.Error
 	if err == nil || !errors.As(err, &e) {
@@ -63,7 +63,7 @@ func makeAll(dir string, hosts []string, nodes int, now time.Time) (err error) {
 	if have := firstExisting(dir, all); have != "" {
 		return fileError(message.InvalidArgument, filepath.Join(dir, have), "already exists and will not be overwritten; choose an empty directory, or use --renew")
 	}
-	// Of two who make at once, one creates the key's file; the other has lost.
+	// Creating the key file exclusively lets only one of several concurrent calls proceed.
 	claim, err := os.OpenFile(filepath.Join(dir, authorityKey), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return writeError(filepath.Join(dir, authorityKey), err)
@@ -97,14 +97,15 @@ func makeAll(dir string, hosts []string, nodes int, now time.Time) (err error) {
 	return syncDir(dir)
 }
 
-// Renew makes new certificates for the keys in a directory, good for another year. It needs the authority's key there. It also
-// makes what is missing for nodes 0 to nodes-1. Without hosts each certificate keeps its own, and 0 nodes means those that are
-// there. It also renews what MakeClient has written. Running processes take the new certificates at their next connections.
+// Renew issues new certificates, valid for another year, for the keys in a directory, including those that MakeClient wrote. The
+// directory must contain the authority's key. Renew also creates any missing files for nodes 0 to nodes-1; if nodes is 0, it adds
+// no nodes. If hosts is empty, each certificate keeps its hosts. Running processes use the new certificates for their next
+// connections.
 func Renew(dir string, hosts []string, nodes int) error {
 	return RenewAt(dir, hosts, nodes, time.Now())
 }
 
-// RenewAt is Renew at the time now.
+// RenewAt is like Renew, but uses now as the current time.
 func RenewAt(dir string, hosts []string, nodes int, now time.Time) error {
 	return withOp("certs.Renew", renewAll(dir, hosts, nodes, now))
 }
@@ -146,7 +147,7 @@ func renewAll(dir string, hosts []string, nodes int, now time.Time) error {
 	return syncDir(dir)
 }
 
-// roles are all that a heap of n nodes has.
+// roles returns all roles in a cluster of n nodes.
 func roles(n int) []Role {
 	all := []Role{Launcher, Client}
 	for i := range n {
@@ -155,7 +156,7 @@ func roles(n int) []Role {
 	return all
 }
 
-// firstExisting is the first file that Make would have to overwrite.
+// firstExisting returns the first file that Make would have to overwrite, or "".
 func firstExisting(dir string, all []Role) string {
 	names := []string{authorityKey, authorityCertificate}
 	for _, r := range all {
@@ -167,7 +168,7 @@ func firstExisting(dir string, all []Role) string {
 	return ""
 }
 
-// authority signs.
+// authority is a certificate authority with its signing key.
 type authority struct {
 	cert *x509.Certificate
 	key  crypto.Signer
@@ -178,7 +179,7 @@ func newAuthority(now time.Time) (*authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	var id [4]byte // tells two authorities apart, for people and where one follows another
+	var id [4]byte // distinguishes authorities, for people and while one replaces another
 	if _, err := rand.Read(id[:]); err != nil {
 		return nil, &message.Error{Code: message.Internal, Text: "cannot generate random bytes", Err: err}
 	}
@@ -199,7 +200,7 @@ func newAuthority(now time.Time) (*authority, error) {
 	return a, nil
 }
 
-// readAuthority reads one that Make wrote. Of several certificates the one that fits the key counts.
+// readAuthority reads an authority that Make wrote. If ca.crt holds several certificates, it uses the one that matches ca.key.
 func readAuthority(dir string, now time.Time) (*authority, error) {
 	path := filepath.Join(dir, authorityKey)
 	key, err := readKey(path)

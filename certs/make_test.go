@@ -13,12 +13,12 @@ import (
 	"dmalloc/message"
 )
 
-// monday is when the certificates of most tests are made.
+// monday is the creation time of the certificates in most tests.
 var monday = time.Date(2030, time.July, 1, 12, 0, 0, 0, time.UTC)
 
 func clock(at time.Time) func() time.Time { return func() time.Time { return at } }
 
-// makeTestCerts is a directory with certificates of so many nodes, made on monday.
+// makeTestCerts returns a directory with certificates for the given number of nodes, created at monday.
 func makeTestCerts(t testing.TB, nodes int, hosts ...string) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "certs")
@@ -49,7 +49,7 @@ func leaf(t testing.TB, dir string, r Role) *x509.Certificate {
 	return list[0]
 }
 
-// expectError expects an error of a class, with these words.
+// expectError checks that err has the given code and contains all the words.
 func expectError(t testing.TB, err error, code message.Code, words ...string) {
 	t.Helper()
 	if message.CodeOf(err) != code {
@@ -130,7 +130,7 @@ func TestMakeOverwritesNothing(t *testing.T) {
 	expectError(t, Make(dir, nil, 1), message.InvalidArgument, "already exists")
 }
 
-// Of many who make at once in one directory, one succeeds and its files are whole (CERTS1).
+// Of several concurrent calls for one directory, exactly one succeeds, and its files are complete (CERTS1).
 func TestConcurrentMake(t *testing.T) {
 	dir := t.TempDir()
 	var all sync.WaitGroup
@@ -155,7 +155,7 @@ func TestConcurrentMake(t *testing.T) {
 	}
 }
 
-// What cannot be finished leaves nothing behind.
+// A failed Make leaves no files behind.
 func TestMakeFails(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -218,7 +218,7 @@ func TestRenew(t *testing.T) {
 	if got := leaf(t, dir, Node(2)).DNSNames; !reflect.DeepEqual(got, []string{"localhost", "new.example"}) {
 		t.Errorf("node 2, which exists, is for %v", got)
 	}
-	// Nothing outlives its authority.
+	// No certificate outlives its authority.
 	if err := RenewAt(dir, nil, 0, monday.AddDate(9, 6, 0)); err != nil {
 		t.Fatal(err)
 	}

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// Role is what a process is in a heap: a node, the launcher or a client. Its files are called ROLE.crt and ROLE.key.
+// Role is the identity of a process in a cluster: a node, the launcher or a client. Its files are named ROLE.crt and ROLE.key.
 type Role string
 
 const (
@@ -21,10 +21,10 @@ const (
 	uriPrefix  = "dmalloc://clusterless/"
 )
 
-// Node is the role of the node with an id.
+// Node returns the role of node n.
 func Node(n message.NodeID) Role { return Role(nodePrefix + n.String()) }
 
-// node is the id in a node's role.
+// node returns the node ID, if r is a node's role.
 func (r Role) node() (message.NodeID, bool) {
 	digits, ok := strings.CutPrefix(string(r), nodePrefix)
 	if !ok {
@@ -42,10 +42,10 @@ func (r Role) valid() bool {
 	return node || r == Client || r == Launcher
 }
 
-// serves says whether the role listens.
+// serves reports whether the role accepts connections.
 func (r Role) serves() bool { return r != Client }
 
-// String is the role in words, such as "node 3".
+// String returns the role in readable form, such as "node 3".
 func (r Role) String() string {
 	if n, ok := r.node(); ok {
 		return "node " + n.String()
@@ -56,7 +56,7 @@ func (r Role) String() string {
 func (r Role) certificate() string { return string(r) + ".crt" }
 func (r Role) key() string         { return string(r) + ".key" }
 
-// uri stands in the role's certificate.
+// uri returns the URI that identifies the role in its certificate.
 func (r Role) uri() string {
 	if n, ok := r.node(); ok {
 		return uriPrefix + "node/" + n.String()
@@ -64,8 +64,8 @@ func (r Role) uri() string {
 	return uriPrefix + string(r)
 }
 
-// RoleOf returns the role that a certificate is for. It does not check who signed it. Forbidden means that the certificate is for
-// no role of a heap (CERTS5). A client with limited access is a Client too: see AccessOf.
+// RoleOf returns the role of a certificate. It does not verify the signature. The error is Forbidden if the certificate has no
+// dmalloc role (CERTS5). A client with limited access is a Client too: see AccessOf.
 func RoleOf(c *x509.Certificate) (Role, error) {
 	if len(c.URIs) != 1 {
 		return "", message.Errorf(message.Forbidden, "the certificate of %q has %d URIs, but needs exactly one that identifies its role, such as %s",
@@ -79,7 +79,7 @@ func RoleOf(c *x509.Certificate) (Role, error) {
 	if digits, node := strings.CutPrefix(rest, "node/"); ok && node {
 		rest = nodePrefix + digits
 	}
-	// Writing it again keeps other spellings of the same role out.
+	// Comparing with the canonical URI rejects other spellings of the same role.
 	if r := Role(rest); ok && r.valid() && r.uri() == text {
 		return r, nil
 	}
@@ -87,8 +87,8 @@ func RoleOf(c *x509.Certificate) (Role, error) {
 		c.Subject.CommonName, text, Node(0).uri())
 }
 
-// Whose returns the node that a certificate is for, and NoNode for a client's or the launcher's. Nodes use it for those that
-// connect to them.
+// Whose returns the node that a certificate belongs to, or NoNode for a client or the launcher. Nodes use it to identify the peers
+// that connect to them.
 func Whose(c *x509.Certificate) (message.NodeID, error) {
 	r, err := RoleOf(c)
 	if err != nil {
@@ -100,14 +100,14 @@ func Whose(c *x509.Certificate) (message.NodeID, error) {
 	return message.NoNode, nil
 }
 
-// Launches says whether a certificate is the launcher's.
+// Launches reports whether a certificate is the launcher's.
 func Launches(c *x509.Certificate) bool {
 	r, err := RoleOf(c)
 	return err == nil && r == Launcher
 }
 
-// WhoseAtLauncher is Whose for connections to the launcher: there the launcher has the id given, and everybody else is a
-// client.
+// WhoseAtLauncher returns the counterpart of Whose for connections to the launcher. It maps the launcher's certificate to the
+// given ID, and treats every other role as a client.
 func WhoseAtLauncher(launcher message.NodeID) func(*x509.Certificate) (message.NodeID, error) {
 	return func(c *x509.Certificate) (message.NodeID, error) {
 		r, err := RoleOf(c)

@@ -2,8 +2,8 @@ package election
 
 import "dmalloc/message"
 
-// Answer answers WHOISLEADER: with LEADER_OK, the leader in Final, its Term, and in Value for how many milliseconds nobody led
-// before, or with LEADER_AGAIN while nobody is known to lead.
+// Answer replies to WHOISLEADER. If a leader is known, the reply is LEADER_OK, with the leader in Final, its term in Term, and the
+// length of the preceding leaderless gap in Value, in milliseconds. Otherwise it is LEADER_AGAIN.
 func (h *History) Answer(m *message.Message) *message.Message {
 	a := m.Answer(message.Done, "")
 	a.Op = message.LEADERAGAIN

@@ -1,23 +1,24 @@
-// Package election remembers which node led each company, from when to when, and for how long nobody did. It answers
-// WHOISLEADER from that. Raft holds the elections; this package only watches what one node hears of them.
+// Package election records the leadership history of each company (a shard, replicated by one Raft group): which node led it
+// in which period, and how long it had no leader. A tenure is one leader's period in one term. The package answers
+// WHOISLEADER from this history. It takes no part in Raft's elections, and only records what one node observes of them.
 //
 //	Observe(company, term, leader or nobody, at)
 //
 //	         leader            nobody            leader of a later term
 //	nobody ──────────▶ tenure ────────▶ gap ───────────▶ next tenure
-//	                     └──────── leader of a later term ──┘  (a gap of nothing)
+//	                     └──────── leader of a later term ──┘  (no gap)
 //
-//	ELECTION1  Terms never go back: news of a term below the greatest seen is ignored.
-//	ELECTION2  A term has at most one leader: the first that was seen. Raft promises it, so news of another one is wrong.
-//	    If the same leader returns after a gap, it has led all along: its tenure goes on.
-//	ELECTION3  The tenures of a company are in the order of terms and do not overlap. Only the last may be open.
-//	ELECTION4  Time never goes back: an event that claims to be older than the last one gets the time of the last one.
-//	ELECTION5  At most maxTenures of a company are kept, and MaxCompany + 1 companies. The oldest tenures go first.
-//	ELECTION6  Merging one history gives that history. The order of what is merged does not matter.
+//	ELECTION1  Terms never decrease: an observation of a term below the highest seen is ignored.
+//	ELECTION2  A term has at most one leader: the first one observed. Raft guarantees this, so a report of another is wrong.
+//	    If the same leader is observed again after a gap, it has led all along, and its tenure continues.
+//	ELECTION3  The tenures of a company are ordered by term and do not overlap. Only the last may be open.
+//	ELECTION4  Time never decreases: an event with an earlier time than the last one gets the time of the last one.
+//	ELECTION5  A history holds at most MaxCompany + 1 companies, with maxTenures tenures each. The oldest are dropped first.
+//	ELECTION6  Merging a single history returns it unchanged. The order of the merged histories does not matter.
 //
-// A History has no clock: the caller gives the time, in Unix milliseconds. It is never below 1, so that 0 can mean "it
-// lasts". A History has no lock either: one goroutine at a time may use it. Nodes hear of an election at different moments
-// and by different clocks, so merged times are sightings, not truth.
+// A History has no clock: the caller passes the time in Unix milliseconds. Times below 1 are raised to 1, so that an end time
+// of 0 can mark an open tenure. A History is not safe for concurrent use. Nodes learn of an election at different moments and
+// have different clocks, so merged times are approximate.
 //
-// Next: package dotgen, which draws it.
+// Next: package dotgen, which draws the history.
 package election

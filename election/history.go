@@ -9,30 +9,30 @@ import (
 	"dmalloc/message"
 )
 
-// maxTenures is how many tenures of a company are kept.
+// maxTenures is the number of tenures that are kept for each company.
 const maxTenures = 256
 
-// History is what one node saw of elections.
+// History records the elections that one node has observed.
 type History struct {
 	companies map[message.CompanyID]*companyHistory
 }
 
 // companyHistory is the history of one company.
 type companyHistory struct {
-	term            uint64 // greatest seen; at least the last tenure's
+	term            uint64 // the highest term seen; at least that of the last tenure
 	last            int64  // time of the last event
-	leaderlessSince int64  // since when nobody leads; 0 while somebody does or nothing is known
+	leaderlessSince int64  // 0 while there is a leader, or while nothing is known
 	tenures         []message.Tenure
 }
 
-// New makes an empty history.
+// New returns an empty history.
 func New() *History { return &History{companies: map[message.CompanyID]*companyHistory{}} }
 
-// Observe takes in that in this term the company is led by leader, or by nobody (NoNode), as seen at this
-// time in Unix milliseconds. It says whether that was news.
+// Observe records a company's leader in a term, as seen at the given time in Unix milliseconds. leader is NoNode if there is none.
+// It reports whether the observation changed who leads.
 func (h *History) Observe(company message.CompanyID, term uint64, leader message.NodeID, at int64) bool {
 	if company > message.MaxCompany || term == 0 && leader != message.NoNode {
-		return false // no term 0 has a leader
+		return false // term 0 never has a leader
 	}
 	w := h.companies[company]
 	if w == nil {
@@ -56,14 +56,14 @@ func (h *History) Observe(company message.CompanyID, term uint64, leader message
 	return changed
 }
 
-// Silent takes in that a node has given no sign of life since a time: what it led, it led until then. Call it before
-// Observe, which hears of the end of a dead leader only when its successor is elected.
+// Silent records that a node has not been heard from since the given time. If the node leads the company, its tenure ends at that
+// time. Call it before Observe, which learns of a leader's failure only when a successor is elected.
 func (h *History) Silent(company message.CompanyID, node message.NodeID, since int64) bool {
 	leader, term, ok := h.WhoIs(company)
 	return ok && leader == node && h.Observe(company, term, message.NoNode, since)
 }
 
-// current is the tenure that lasts, nil while nobody leads.
+// current returns the open tenure, or nil if there is no leader.
 func (w *companyHistory) current() *message.Tenure {
 	if n := len(w.tenures); n > 0 && w.tenures[n-1].ToMS == 0 {
 		return &w.tenures[n-1]
@@ -107,7 +107,8 @@ func (w *companyHistory) observeLeader(company message.CompanyID, term uint64, l
 	return true
 }
 
-// WhoIs says who leads a company as far as this node knows.
+// WhoIs returns the last observed leader of a company and its term. If there is no leader, ok is false and term is the highest
+// seen.
 func (h *History) WhoIs(company message.CompanyID) (leader message.NodeID, term uint64, ok bool) {
 	if w := h.companies[company]; w != nil {
 		if t := w.current(); t != nil {
@@ -118,7 +119,7 @@ func (h *History) WhoIs(company message.CompanyID) (leader message.NodeID, term 
 	return message.NoNode, 0, false
 }
 
-// History lists the tenures of the companies named, of all if none is; by company and term.
+// History returns the tenures of the given companies, or of all if none are given, sorted by company and term.
 func (h *History) History(companies ...message.CompanyID) []message.Tenure {
 	if len(companies) == 0 {
 		companies = slices.Collect(maps.Keys(h.companies))
@@ -134,7 +135,7 @@ func (h *History) History(companies ...message.CompanyID) []message.Tenure {
 	return out
 }
 
-// String prints a line a tenure.
+// String lists the tenures, one per line.
 func (h *History) String() string {
 	var b strings.Builder
 	for _, id := range slices.Sorted(maps.Keys(h.companies)) {
@@ -162,7 +163,7 @@ func formatTenure(t message.Tenure) string {
 	return s
 }
 
-// Check says which promise the history breaks; nil is what it always returns.
+// Check returns an error if the history violates an invariant, which indicates a bug.
 func (h *History) Check() error {
 	for _, id := range slices.Sorted(maps.Keys(h.companies)) {
 		w := h.companies[id]
@@ -179,7 +180,7 @@ func (h *History) Check() error {
 	return nil
 }
 
-// checkTenures looks at the tenures of one company.
+// checkTenures verifies the tenures of one company.
 func checkTenures(id message.CompanyID, tenures []message.Tenure) error {
 	if len(tenures) > maxTenures {
 		return violation("ELECTION5", id, "%d tenures", len(tenures))

@@ -37,7 +37,7 @@ func replay(events []event) *History {
 	return h
 }
 
-// A simpler telling: each company is a term, a leader, and the time since when nobody leads.
+// The model keeps only a term, a leader and the start of the leaderless period for each company.
 func TestHistoryAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		events := drawEvents(t)
@@ -81,7 +81,7 @@ func TestHistoryAgainstModel(t *testing.T) {
 	})
 }
 
-// Nobody leads for what is not a tenure: tenures and gaps fill the time from the first to the last.
+// Tenures and gaps together cover the time from the first tenure to the last.
 func TestTenuresAndGapsFillTheTime(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := replay(drawEvents(t))
@@ -138,7 +138,7 @@ func wellFormed(t *rapid.T, all []message.Tenure) {
 	}
 }
 
-// ELECTION6: one history stays what it is, twice the same says nothing new, and no order counts.
+// ELECTION6: merging a single history returns it unchanged, and neither duplicates nor the order affect the result.
 func TestMerge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		all := rapid.SliceOfN(rapid.Custom(drawHistory), 1, 5).Draw(t, "histories")
@@ -156,7 +156,7 @@ func TestMerge(t *testing.T) {
 	})
 }
 
-// What arrives from others may be anything.
+// Histories from other nodes may contain arbitrary values.
 func TestMergeOfInvalidInput(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nonsense := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) message.Tenure {

@@ -7,13 +7,15 @@ import (
 	"dmalloc/message"
 )
 
-// Merge makes one history of what several nodes saw, by company and term.
+// Merge combines the histories of several nodes into one, sorted by company and term.
 //
-// A tenure begins with its first sighting, and it ended when the node that saw its successor first believes so: that is
-// nearly always the successor. A leader that was frozen or cut off believes to have led until it heard of the next one, and
-// does not count. Where that node saw nothing of the tenure, its last sighting ends it, but no later than the next one
-// began; the last tenure lasts if anybody says so. Of two leaders of one term, which Raft excludes, the one whom more nodes
-// name is taken, and of equals the lesser. Tenures that contradict the others are left out.
+// A tenure begins at its earliest observation. Its end is taken from the node that first observed the next tenure, which is nearly
+// always the successor itself. The old leader's own view is unreliable: if it was paused or partitioned, it believes that it led
+// until it learned of its successor. If that node did not observe the tenure, the latest observed end is used. A tenure never ends
+// after the next one begins, and the last tenure is open if any node has it open.
+//
+// If the histories name two leaders for one term, which Raft rules out, the one that more nodes report wins, and the lower ID
+// breaks a tie. Tenures that contradict the others are omitted.
 func Merge(histories ...[]message.Tenure) []message.Tenure {
 	var all []observation
 	for observer, h := range histories {
@@ -36,13 +38,13 @@ func Merge(histories ...[]message.Tenure) []message.Tenure {
 	return out
 }
 
-// observation is a tenure as the history with this number has it.
+// observation is a tenure as it appears in one history. observer is the index of that history.
 type observation struct {
 	message.Tenure
 	observer int
 }
 
-// prefixLen is how many come before the first that is other.
+// prefixLen returns the number of elements before the first one that satisfies stop.
 func prefixLen(all []observation, stop func(observation) bool) int {
 	if i := slices.IndexFunc(all, stop); i >= 0 {
 		return i
@@ -50,11 +52,11 @@ func prefixLen(all []observation, stop func(observation) bool) int {
 	return len(all)
 }
 
-// mergeCompany merges the sightings of one company, which come by term and leader.
+// mergeCompany merges the observations of one company, which must be sorted by term and leader.
 func mergeCompany(all []observation) []message.Tenure {
 	var out []message.Tenure
-	var last []observation // of the tenure before
-	open := false          // the last one
+	var last []observation // the observations of the previous tenure
+	open := false          // whether the latest tenure is open
 	for len(all) > 0 {
 		term := all[0].Term
 		n := prefixLen(all, func(t observation) bool { return t.Term != term })
@@ -66,7 +68,7 @@ func mergeCompany(all []observation) []message.Tenure {
 			if end, ok := observedEnd(last, seen, t.FromMS); ok {
 				before.ToMS = max(end, before.FromMS)
 			}
-			t.FromMS = max(t.FromMS, before.FromMS) // clocks differ, terms do not
+			t.FromMS = max(t.FromMS, before.FromMS) // clocks may disagree, but the order of terms is certain
 			if before.ToMS == 0 || before.ToMS > t.FromMS {
 				before.ToMS = t.FromMS
 			}
@@ -83,7 +85,8 @@ func mergeCompany(all []observation) []message.Tenure {
 	return out[max(0, len(out)-maxTenures):]
 }
 
-// observedEnd is when a tenure ended for those who saw the next one begin first; false if none of them saw both.
+// observedEnd returns the end of a tenure according to the nodes that observed the next tenure first, at the time first. ok is
+// false if none of them observed both.
 func observedEnd(tenure, next []observation, first int64) (end int64, ok bool) {
 	for _, n := range next {
 		if n.FromMS != first {
@@ -98,7 +101,7 @@ func observedEnd(tenure, next []observation, first int64) (end int64, ok bool) {
 	return end, ok
 }
 
-// mostReportedLeader are the sightings of a term, which come by leader, of the leader whom most of them name.
+// mostReportedLeader returns the observations of the leader that most nodes report for a term. all must be sorted by leader.
 func mostReportedLeader(all []observation) []observation {
 	best := all[:0]
 	for rest := all; len(rest) > 0; {
@@ -112,8 +115,8 @@ func mostReportedLeader(all []observation) []observation {
 	return best
 }
 
-// mergeTerm merges the sightings of one leader's term. It ends with the last end that was seen, 0 if none was; lasts says
-// that somebody saw none.
+// mergeTerm merges the observations of one tenure. The result has the latest observed end, or 0 if there is none. open reports
+// whether some node has observed no end.
 func mergeTerm(all []observation) (m message.Tenure, open bool) {
 	m = all[0].Tenure
 	for _, t := range all {
@@ -123,7 +126,7 @@ func mergeTerm(all []observation) (m message.Tenure, open bool) {
 	return m, open
 }
 
-// sanitize mends a tenure that no History would have written: it came from elsewhere.
+// sanitize repairs invalid times in a tenure. A History never produces them, but the input comes from other nodes.
 func sanitize(t message.Tenure) message.Tenure {
 	t.FromMS, t.GapMS = max(t.FromMS, 1), max(t.GapMS, 0)
 	if t.ToMS != 0 {

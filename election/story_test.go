@@ -14,7 +14,7 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write what the stories print into testdata")
 
-// A story is paragraphs: comments and one command, a line of dashes, and what it prints.
+// A story is a golden file of paragraphs. Each has comments and one command, a line of dashes, and the expected output.
 func TestStories(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
