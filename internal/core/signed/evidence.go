@@ -25,19 +25,19 @@ type Evidence struct {
 }
 
 // after is a nonce that nobody can know before a statement is signed.
-func after(s *Statement, salt Nonce) Nonce {
+func nonceAfter(s *Statement, salt Nonce) Nonce {
 	return sha256.Sum256(append(append([]byte("after"), s.Sig[:]...), salt[:]...))
 }
 
 // falsehood says what is wrong with a record that a replica has shown; "" if nothing can be proved.
-func (t *Trust) falsehood(s *Statement, c *Certificate, value Digest) string {
+func (t *Trust) whyForged(s *Statement, c *Certificate, value Digest) string {
 	switch {
 	case c.Tag != s.Tag:
 		return "the certificate is for a different tag"
 	case c.Digest != value && t.Without != CheckValues:
 		return "the bytes differ from those that the writer signed"
 	}
-	return t.forged(s.Register, c)
+	return t.checkSignatures(s.Register, c)
 }
 
 // Proves says in words what the holder of the key Answer.By has done. An error means that the evidence proves nothing.
@@ -48,7 +48,7 @@ func (e *Evidence) Proves(verify Verifier) (string, error) {
 // Convicts is Proves for evidence against a member of this cluster.
 func (t *Trust) Convicts(e *Evidence) (string, error) {
 	if m, known := t.members[e.Answer.By]; !known || m != e.Member || e.Cluster != t.Cluster {
-		return "", void("the key does not belong to member %s of this cluster", e.Member)
+		return "", invalidEvidence("the key does not belong to member %s of this cluster", e.Member)
 	}
 	return e.proves(t)
 }
@@ -56,25 +56,25 @@ func (t *Trust) Convicts(e *Evidence) (string, error) {
 func (e *Evidence) proves(t *Trust) (string, error) {
 	a, b := &e.Answer, &e.Earlier
 	if a.Claim != Shown || !t.signed(*a) {
-		return "", void("the reply is not signed by the accused node")
+		return "", invalidEvidence("the reply is not signed by the accused node")
 	}
 	if *b == (Statement{}) {
-		why := t.falsehood(a, &e.Certificate, e.Value)
+		why := t.whyForged(a, &e.Certificate, e.Value)
 		switch {
 		case a.Tag.IsZero() || e.Certificate.seal(e.Value) != a.Seal:
-			return "", void("the record is not the one that the accused node signed")
+			return "", invalidEvidence("the record is not the one that the accused node signed")
 		case why == "":
-			return "", void("the record is valid")
+			return "", invalidEvidence("the record is valid")
 		}
 		return fmt.Sprintf("it returned a forged value of %s: %s", a.Register, why), nil
 	}
 	switch {
 	case b.Claim != Stored || b.By != a.By || !t.signed(*b):
-		return "", void("the earlier reply is not signed by the accused node")
+		return "", invalidEvidence("the earlier reply is not signed by the accused node")
 	case b.Register != a.Register || b.Epoch != a.Epoch || a.Tag.Compare(b.Tag) >= 0:
-		return "", void("the two replies do not contradict each other")
-	case after(b, e.Salt) != a.Nonce && t.Without != ChainNonces:
-		return "", void("the order of the two replies cannot be established")
+		return "", invalidEvidence("the two replies do not contradict each other")
+	case nonceAfter(b, e.Salt) != a.Nonce && t.Without != ChainNonces:
+		return "", invalidEvidence("the order of the two replies cannot be established")
 	}
 	shown := "tag " + a.Tag.String()
 	if a.Tag.IsZero() {
@@ -83,7 +83,7 @@ func (e *Evidence) proves(t *Trust) (string, error) {
 	return fmt.Sprintf("it acknowledged tag %s of %s, and later returned %s", b.Tag, a.Register, shown), nil
 }
 
-func void(format string, args ...any) error {
+func invalidEvidence(format string, args ...any) error {
 	return message.Errorf(message.Corrupt, "invalid evidence: "+format, args...)
 }
 

@@ -10,12 +10,12 @@ import (
 )
 
 // inline is the size up to which a write has the present value sent along with its tag. It needs one only to put it on a quorum.
-const inline = 16 << 10
+const maxInlineValue = 16 << 10
 
-type aim uint8
+type opKind uint8
 
 const (
-	reading aim = iota
+	reading opKind = iota
 	writing
 	copying
 	auditing
@@ -25,14 +25,14 @@ const (
 // to Step. It may send again at any time. One goroutine owns it.
 type Operation struct {
 	t       *Trust
-	aim     aim
+	kind    opKind
 	id      message.RegisterID
 	salt    Nonce // nonces are made of it, so replicas cannot guess them
 	groups  register.Groups
 	suspect message.Member // of an audit
 
-	asked   Request
-	got     []Reply // that count in this round
+	request Request
+	replies []Reply // that count in this round
 	earlier Statement
 	rounds  int
 	done    bool
@@ -47,25 +47,25 @@ type Operation struct {
 
 // NewRead begins a read. salt is random.
 func NewRead(t *Trust, id message.RegisterID, salt Nonce) *Operation {
-	return (&Operation{t: t, aim: reading, id: id, salt: salt}).begin()
+	return (&Operation{t: t, kind: reading, id: id, salt: salt}).begin()
 }
 
 // NewWrite begins a write. A key has one write of a register under way at a time. One that is given up after it is Chosen has to be
 // finished before the next: replicas permit no other (SIGNED6).
 func NewWrite(t *Trust, id message.RegisterID, salt Nonce, key Key, value []byte) *Operation {
-	o := &Operation{t: t, aim: writing, id: id, salt: salt, key: key}
+	o := &Operation{t: t, kind: writing, id: id, salt: salt, key: key}
 	o.own.Value, o.own.Digest = value, sha256.Sum256(value)
 	return o.begin()
 }
 
 // NewCopy begins to bring a register from its old replicas to its new ones, in the epoch that has both.
 func NewCopy(t *Trust, id message.RegisterID, salt Nonce) *Operation {
-	return (&Operation{t: t, aim: copying, id: id, salt: salt}).begin()
+	return (&Operation{t: t, kind: copying, id: id, salt: salt}).begin()
 }
 
 // NewAudit has one replica sign that it has a record, and then asks it what it has. To the replica it looks like any other write and read.
 func NewAudit(t *Trust, id message.RegisterID, salt Nonce, suspect message.Member, r Record) *Operation {
-	return (&Operation{t: t, aim: auditing, id: id, salt: salt, suspect: suspect, found: r}).begin()
+	return (&Operation{t: t, kind: auditing, id: id, salt: salt, suspect: suspect, found: r}).begin()
 }
 
 // begin starts, or starts again in another epoch.
@@ -74,10 +74,10 @@ func (o *Operation) begin() *Operation {
 	switch {
 	case o.certified:
 		o.store(o.own, nil)
-	case o.aim == auditing:
+	case o.kind == auditing:
 		o.store(o.found, nil)
-	case o.aim == writing:
-		o.show(inline)
+	case o.kind == writing:
+		o.show(maxInlineValue)
 	default:
 		o.show(message.MaxSigned)
 	}
@@ -94,7 +94,7 @@ func (o *Operation) Follow(t *Trust) (anew bool) {
 	if o.t = t; t.Registers.Epoch == before {
 		return false
 	}
-	if o.aim == copying || o.aim == auditing {
+	if o.kind == copying || o.kind == auditing {
 		o.done, o.err = true, message.Errorf(message.Stale, "register epoch %d has ended; the epoch is now %d", before, t.Registers.Epoch)
 	} else {
 		o.begin()
@@ -103,15 +103,15 @@ func (o *Operation) Follow(t *Trust) (anew bool) {
 }
 
 // Request is what the running round asks. It is not to be changed.
-func (o *Operation) Request() *Request { return &o.asked }
+func (o *Operation) Request() *Request { return &o.request }
 
 // Waiting are the replicas of the running round of which no answer has counted.
 func (o *Operation) Waiting() (silent []message.Member) {
 	if o.done {
 		return nil
 	}
-	for _, m := range o.needed().Members() {
-		if !slices.ContainsFunc(o.got, func(a Reply) bool { return o.t.members[a.By] == m }) {
+	for _, m := range o.quorumGroups().Members() {
+		if !slices.ContainsFunc(o.replies, func(a Reply) bool { return o.t.members[a.By] == m }) {
 			silent = append(silent, m)
 		}
 	}
@@ -137,41 +137,41 @@ func (o *Operation) Evidence() (all []Evidence) {
 }
 
 // needed are the groups of which the running round needs a quorum.
-func (o *Operation) needed() register.Groups {
+func (o *Operation) quorumGroups() register.Groups {
 	switch {
-	case o.aim == auditing:
+	case o.kind == auditing:
 		return register.Groups{{o.suspect}}
-	case o.asked.Op == message.REGPERMIT, o.aim == copying && o.asked.Op == message.REGSHOW:
+	case o.request.Op == message.REGPERMIT, o.kind == copying && o.request.Op == message.REGSHOW:
 		return o.groups[:1]
-	case o.aim == copying:
+	case o.kind == copying:
 		return o.groups[len(o.groups)-1:]
 	}
 	return o.groups
 }
 
-func (o *Operation) enough(got []Reply) bool {
+func (o *Operation) hasQuorum(got []Reply) bool {
 	keys := make([]message.PublicKey, len(got))
 	for i := range got {
 		keys[i] = got[i].By
 	}
-	if o.t.Without == CopyFromQuorum && o.aim == copying && o.asked.Op == message.REGSHOW {
+	if o.t.Without == CopyFromQuorum && o.kind == copying && o.request.Op == message.REGSHOW {
 		return len(keys) > Liars(len(o.groups[0]))
 	}
-	return o.t.short(o.needed(), keys) == 0
+	return o.t.missingVotes(o.quorumGroups(), keys) == 0
 }
 
 // round begins one, in which some answers count already.
-func (o *Operation) round(q Request, got []Reply) {
+func (o *Operation) startRound(q Request, got []Reply) {
 	o.rounds++
 	o.salt = sha256.Sum256(o.salt[:])
-	q.Register, q.Epoch, q.Nonce = o.id, o.t.Registers.Epoch, after(&o.earlier, o.salt)
-	o.asked, o.got = q, got
+	q.Register, q.Epoch, q.Nonce = o.id, o.t.Registers.Epoch, nonceAfter(&o.earlier, o.salt)
+	o.request, o.replies = q, got
 }
 
-func (o *Operation) show(most uint64) { o.round(Request{Op: message.REGSHOW, Most: most}, nil) }
+func (o *Operation) show(most uint64) { o.startRound(Request{Op: message.REGSHOW, Most: most}, nil) }
 
 func (o *Operation) store(r Record, has []Reply) {
-	o.round(Request{Op: message.REGSTORE, Record: r}, has)
+	o.startRound(Request{Op: message.REGSTORE, Record: r}, has)
 }
 
 // Step takes an answer, and says whether the round has ended.
@@ -179,32 +179,32 @@ func (o *Operation) Step(a Reply) (ended bool) {
 	if o.done {
 		return false
 	}
-	if !o.counts(&a) {
+	if !o.isValidReply(&a) {
 		return o.done // an audit may have what it was for
 	}
-	if o.got = append(o.got, a); !o.enough(o.got) {
+	if o.replies = append(o.replies, a); !o.hasQuorum(o.replies) {
 		return false
 	}
 	switch {
-	case o.aim == auditing:
-		o.audited()
-	case o.asked.Op == message.REGSHOW:
-		o.settle()
-	case o.asked.Op == message.REGPERMIT:
-		for i := range o.got {
-			o.own.Permits = append(o.own.Permits, Mark{o.got[i].By, o.got[i].Sig})
+	case o.kind == auditing:
+		o.auditStep()
+	case o.request.Op == message.REGSHOW:
+		o.writeBack()
+	case o.request.Op == message.REGPERMIT:
+		for i := range o.replies {
+			o.own.Permits = append(o.own.Permits, Mark{o.replies[i].By, o.replies[i].Sig})
 		}
 		o.certified = true
 		o.store(o.own, nil)
 	default:
-		o.settled(o.asked.Record, o.got)
+		o.afterQuorum(o.request.Record, o.replies)
 	}
 	return true
 }
 
 // counts is SIGNED2.
-func (o *Operation) counts(a *Reply) bool {
-	q, want := &o.asked, Statement{}
+func (o *Operation) isValidReply(a *Reply) bool {
+	q, want := &o.request, Statement{}
 	switch q.Op {
 	case message.REGSHOW:
 		want = Statement{Claim: Shown, Register: o.id, Epoch: q.Epoch, Tag: a.Tag, Seal: a.Seal, Nonce: q.Nonce}
@@ -219,18 +219,18 @@ func (o *Operation) counts(a *Reply) bool {
 	}
 	from, known := o.t.members[a.By]
 	switch {
-	case a.Statement != want || !known || !slices.Contains(o.needed().Members(), from):
+	case a.Statement != want || !known || !slices.Contains(o.quorumGroups().Members(), from):
 		return false
-	case slices.ContainsFunc(o.got, func(b Reply) bool { return b.By == a.By }) && o.t.Without != CountOnce:
+	case slices.ContainsFunc(o.replies, func(b Reply) bool { return b.By == a.By }) && o.t.Without != CountOnce:
 		return false
 	case !o.t.signed(a.Statement) && o.t.Without != CheckAnswers:
 		return false
 	}
-	return q.Op != message.REGSHOW || a.Tag.IsZero() || o.believes(from, a)
+	return q.Op != message.REGSHOW || a.Tag.IsZero() || o.verifyShown(from, a)
 }
 
 // believes is SIGNED3 for what a replica shows. A false answer with its signature becomes evidence.
-func (o *Operation) believes(from message.Member, a *Reply) bool {
+func (o *Operation) verifyShown(from message.Member, a *Reply) bool {
 	c, value := &a.Record.Certificate, a.Record.Digest
 	if a.Whole {
 		value = sha256.Sum256(a.Record.Value)
@@ -238,36 +238,36 @@ func (o *Operation) believes(from message.Member, a *Reply) bool {
 	if c.seal(value) != a.Seal {
 		return false // changed on its way, for all that anybody can tell
 	}
-	if o.t.falsehood(&a.Statement, c, value) != "" {
+	if o.t.whyForged(&a.Statement, c, value) != "" {
 		o.proofs = append(slices.DeleteFunc(o.proofs, func(e Evidence) bool { return e.Member == from }),
 			Evidence{Cluster: o.t.Cluster, Member: from, Answer: a.Statement, Certificate: *c, Value: value})
-		o.done = o.aim == auditing
+		o.done = o.kind == auditing
 		return false
 	}
-	if !a.Whole && o.asked.Most == message.MaxSigned || a.Whole && len(a.Record.Value) > message.MaxSigned {
+	if !a.Whole && o.request.Most == message.MaxSigned || a.Whole && len(a.Record.Value) > message.MaxSigned {
 		return false
 	}
 	return o.t.certified(o.id, c)
 }
 
 // settle makes sure that the newest of what was shown is on a quorum: SIGNED4.
-func (o *Operation) settle() {
-	newest := &o.got[0]
-	for i := range o.got {
-		if c := o.got[i].Tag.Compare(newest.Tag); c > 0 || c == 0 && !newest.Whole {
-			newest = &o.got[i]
+func (o *Operation) writeBack() {
+	newest := &o.replies[0]
+	for i := range o.replies {
+		if c := o.replies[i].Tag.Compare(newest.Tag); c > 0 || c == 0 && !newest.Whole {
+			newest = &o.replies[i]
 		}
 	}
 	r, whole := newest.Record, newest.Whole
-	has := slices.DeleteFunc(o.got, func(a Reply) bool { return a.Tag != r.Tag })
+	has := slices.DeleteFunc(o.replies, func(a Reply) bool { return a.Tag != r.Tag })
 	switch {
 	case r.Tag.IsZero():
-		o.settled(r, nil)
-	case o.aim != copying && o.enough(has), o.aim == reading && o.t.Without == WriteBack:
-		o.settled(r, has)
+		o.afterQuorum(r, nil)
+	case o.kind != copying && o.hasQuorum(has), o.kind == reading && o.t.Without == WriteBack:
+		o.afterQuorum(r, has)
 	case !whole:
 		o.show(message.MaxSigned)
-	case o.aim == copying:
+	case o.kind == copying:
 		o.store(r, nil)
 	default:
 		o.store(r, has)
@@ -275,8 +275,8 @@ func (o *Operation) settle() {
 }
 
 // settled goes on from a record that a quorum has, as these answers say.
-func (o *Operation) settled(r Record, proof []Reply) {
-	if o.aim != writing || o.certified {
+func (o *Operation) afterQuorum(r Record, proof []Reply) {
+	if o.kind != writing || o.certified {
 		o.found, o.done = r, true
 		return
 	}
@@ -293,15 +293,15 @@ func (o *Operation) settled(r Record, proof []Reply) {
 	for i := range proof {
 		q.Base = append(q.Base, proof[i].Statement)
 	}
-	o.round(q, nil)
+	o.startRound(q, nil)
 }
 
 // audited goes on after one of the two answers of an audit.
-func (o *Operation) audited() {
-	a := o.got[0].Statement
+func (o *Operation) auditStep() {
+	a := o.replies[0].Statement
 	if a.Claim == Stored {
 		o.earlier = a
-		o.show(inline)
+		o.show(maxInlineValue)
 		return
 	}
 	if o.done = true; a.Tag.Compare(o.earlier.Tag) < 0 {

@@ -20,7 +20,7 @@ type Promise struct {
 }
 
 // mostOpen bounds Open. Each write that ends leaves only those that are newer than its base.
-const mostOpen = 4096
+const maxOpen = 4096
 
 // Promise says what is remembered after a request for a permit that Judge has passed. The permit may be given when the disk has that.
 // had is not changed.
@@ -48,8 +48,8 @@ func (r Replica) Promise(q *Request, had Promises) (Promises, error) {
 		}
 	case own != nil && own.Tag.Compare(next.Floor) > 0 && r.Without != OneAtATime:
 		return had, message.Errorf(message.Forbidden, "write to %s rejected: the writer must first finish its write with timestamp %d", q.Register, own.Tag.TS)
-	case len(next.Open) >= mostOpen:
-		return had, message.Errorf(message.Busy, "%d writers have unfinished writes to %s; nothing was changed; try again", mostOpen, q.Register)
+	case len(next.Open) >= maxOpen:
+		return had, message.Errorf(message.Busy, "%d writers have unfinished writes to %s; nothing was changed; try again", maxOpen, q.Register)
 	}
 	next.Open = append(next.Open, asked)
 	return next, nil

@@ -37,7 +37,7 @@ func (c *Certificate) append(b []byte) []byte {
 func (r *reader) certificate() Certificate {
 	c := Certificate{Tag: r.tag(), Digest: r.digest(), Writer: Mark{r.key(), r.signature()}}
 	n := int(r.take(1)[0])
-	if n > mostPermits {
+	if n > maxPermits {
 		r.rest, r.short = nil, true
 		return c
 	}
@@ -53,8 +53,8 @@ func (c *Certificate) seal(value Digest) Digest {
 	if c.Tag.IsZero() {
 		return Digest{}
 	}
-	var room [1024]byte
-	return sha256.Sum256(append(c.append(room[:0]), value[:]...))
+	var buf [1024]byte
+	return sha256.Sum256(append(c.append(buf[:0]), value[:]...))
 }
 
 // Record is a value with its certificate: what a replica keeps of a register. The zero Record is that of one that was never written.

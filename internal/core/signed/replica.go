@@ -47,7 +47,7 @@ func (r Replica) Judge(q *Request) error {
 			keys = append(keys, s.By)
 		}
 	}
-	if r.short(groups, keys) > 0 {
+	if r.missingVotes(groups, keys) > 0 {
 		return message.Errorf(message.Missing, "write to %s rejected: no quorum has acknowledged its base tag %s", q.Register, base)
 	}
 	return nil

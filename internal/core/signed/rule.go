@@ -72,7 +72,7 @@ func (t *Trust) Stamp() uint64 {
 // anyEpoch is how certificates are judged that name no epoch.
 func (t *Trust) anyEpoch(id message.RegisterID, keys []message.PublicKey) bool {
 	for epoch := uint64(1); epoch <= t.Registers.Epoch; epoch++ {
-		if t.short(register.Groups{t.certifiers(id, epoch)}, keys) == 0 {
+		if t.missingVotes(register.Groups{t.certifiers(id, epoch)}, keys) == 0 {
 			return true
 		}
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // bed is a register with its replicas, which sign with Ed25519 and talk in bytes. Package liars has the schedules.
-type bed struct {
+type fixture struct {
 	t        testing.TB
 	trust    *Trust
 	writer   PrivateKey
@@ -29,8 +29,8 @@ var seven = message.RegisterID{Address: 7}
 
 func keyOf(n byte) PrivateKey { return NewKey(bytes.Repeat([]byte{n}, 32)) }
 
-func newBed(t testing.TB, n int) *bed {
-	b := &bed{t: t, writer: keyOf(100), records: make([]Record, n), promises: make([]Promises, n)}
+func newFixture(t testing.TB, n int) *fixture {
+	b := &fixture{t: t, writer: keyOf(100), records: make([]Record, n), promises: make([]Promises, n)}
 	d := ring.Plan(message.Settings{Cluster: "00000000000000ab", Nodes: n, RegisterReplicas: n, Signed: true}, nil)
 	d.Writers = []message.Writer{{Key: b.writer.Public()}}
 	for i := range d.Signers {
@@ -43,13 +43,13 @@ func newBed(t testing.TB, n int) *bed {
 	return b
 }
 
-func (b *bed) salt() Nonce {
+func (b *fixture) salt() Nonce {
 	b.nonces++
 	return Nonce{b.nonces}
 }
 
 // answer is that of an honest replica.
-func (b *bed) answer(node message.NodeID, q *Request) (a Reply, err error) {
+func (b *fixture) answer(node message.NodeID, q *Request) (a Reply, err error) {
 	r := b.replicas[node]
 	if err := r.Judge(q); err != nil {
 		return a, err
@@ -71,7 +71,7 @@ func (b *bed) answer(node message.NodeID, q *Request) (a Reply, err error) {
 }
 
 // run has the replicas answer in the order of their nodes, until the operation ends. lie may change what one says.
-func (b *bed) run(o *Operation, lie func(node message.NodeID, q *Request, a *Reply)) Record {
+func (b *fixture) run(o *Operation, lie func(node message.NodeID, q *Request, a *Reply)) Record {
 	b.t.Helper()
 	for !o.Done() {
 		m, before := o.Request().Message(), o.Rounds()
@@ -109,14 +109,14 @@ func (b *bed) run(o *Operation, lie func(node message.NodeID, q *Request, a *Rep
 	return r
 }
 
-func (b *bed) write(value []byte) Record {
+func (b *fixture) write(value []byte) Record {
 	b.t.Helper()
 	return b.run(NewWrite(b.trust, seven, b.salt(), b.writer, value), nil)
 }
 
 // SIGNED1, and the sizes that the wire relies on.
 func TestQuorums(t *testing.T) {
-	for n, want := range map[int][2]int{FewestReplicas: {1, 3}, MostReplicas: {2, mostPermits}} {
+	for n, want := range map[int][2]int{FewestReplicas: {1, 3}, MostReplicas: {2, maxPermits}} {
 		f, q := Liars(n), Quorum(n)
 		if f != want[0] || q != want[1] || 2*q-n < f+1 || q > n-f {
 			t.Errorf("%d replicas bear %d liars with quorums of %d", n, f, q)
@@ -125,14 +125,14 @@ func TestQuorums(t *testing.T) {
 }
 
 func TestRounds(t *testing.T) {
-	b := newBed(t, 4)
+	b := newFixture(t, 4)
 	rounds := func(what string, o *Operation, want int, value string) {
 		t.Helper()
 		if r := b.run(o, nil); o.Rounds() != want || string(r.Value) != value {
 			t.Errorf("%s: %q in %d rounds, want %q in %d", what, r.Value, o.Rounds(), value, want)
 		}
 	}
-	large := strings.Repeat("x", inline+1)
+	large := strings.Repeat("x", maxInlineValue+1)
 	rounds("a read of nothing", NewRead(b.trust, seven, b.salt()), 1, "")
 	rounds("the first write", NewWrite(b.trust, seven, b.salt(), b.writer, []byte("a")), 3, "a")
 	rounds("a read", NewRead(b.trust, seven, b.salt()), 1, "a")
@@ -145,7 +145,7 @@ func TestRounds(t *testing.T) {
 }
 
 func TestTheLargestValueFitsIntoAMessage(t *testing.T) {
-	b := newBed(t, MostReplicas)
+	b := newFixture(t, MostReplicas)
 	value := bytes.Repeat([]byte{1}, message.MaxSigned)
 	kept := b.write(value)
 	if got := b.run(NewRead(b.trust, seven, b.salt()), nil); !bytes.Equal(got.Value, value) || len(kept.Append(nil)) != len(value)+Overhead(MostReplicas) {
@@ -155,7 +155,7 @@ func TestTheLargestValueFitsIntoAMessage(t *testing.T) {
 
 // SIGNED3: each bit of a record is covered.
 func TestARecordCannotBeChanged(t *testing.T) {
-	b := newBed(t, 4)
+	b := newFixture(t, 4)
 	r := b.write([]byte("value"))
 	if err := b.trust.Check(message.RegisterID{Address: 8}, &r); err == nil {
 		t.Error("it passes for another register")
@@ -171,7 +171,7 @@ func TestARecordCannotBeChanged(t *testing.T) {
 }
 
 // evidence has one piece of each kind against node 0.
-func (b *bed) evidence() []Evidence {
+func (b *fixture) evidence() []Evidence {
 	r := b.write([]byte("true"))
 	audit := NewAudit(b.trust, seven, b.salt(), b.replicas[0].Self, r)
 	b.run(audit, func(_ message.NodeID, q *Request, a *Reply) {
@@ -193,7 +193,7 @@ func (b *bed) evidence() []Evidence {
 
 // SIGNED9: evidence says what was done, survives its file, and proves nothing once a byte of it is changed.
 func TestEvidence(t *testing.T) {
-	b := newBed(t, 4)
+	b := newFixture(t, 4)
 	all := b.evidence()
 	for i, want := range []string{"and later returned no value", "the bytes differ from those"} {
 		var e Evidence
@@ -265,7 +265,7 @@ func TestPromises(t *testing.T) {
 
 // Parsed bytes are written again as they were, and a replica or an operation judges them without a panic.
 func FuzzWire(f *testing.F) {
-	b := newBed(f, 4)
+	b := newFixture(f, 4)
 	b.write([]byte("first"))
 	b.evidence()
 	for _, m := range b.sent {
@@ -304,7 +304,7 @@ func FuzzWire(f *testing.F) {
 }
 
 func FuzzEvidence(f *testing.F) {
-	for _, e := range newBed(f, 4).evidence() {
+	for _, e := range newFixture(f, 4).evidence() {
 		f.Add(message.JSON(e))
 	}
 	f.Fuzz(func(t *testing.T, file []byte) {

@@ -73,12 +73,12 @@ const (
 )
 
 // purpose keeps these signatures apart from all else that a key signs.
-const purpose = "dmalloc signed register 1\n"
+const signingDomain = "dmalloc signed register 1\n"
 
 // digest is what is signed: the statement without its signature, and in which cluster it is made.
 func (s *Statement) digest(cluster string) Digest {
-	var room [2 * statementSize]byte
-	b := append(append(room[:0], purpose...), cluster...)
+	var buf [2 * statementSize]byte
+	b := append(append(buf[:0], signingDomain...), cluster...)
 	b = s.append(b)
 	return sha256.Sum256(b[:len(b)-len(s.Sig)])
 }

@@ -13,7 +13,7 @@ import (
 const (
 	FewestReplicas = 4
 	MostReplicas   = 7
-	mostPermits    = 5 // Quorum(MostReplicas)
+	maxPermits     = 5 // Quorum(MostReplicas)
 )
 
 // Liars is how many of n replicas may lie or be dead: f.
@@ -102,7 +102,7 @@ func (t *Trust) quorum(group []message.Member) int {
 }
 
 // short is how many more it takes at least until these keys are a quorum of each group.
-func (t *Trust) short(groups register.Groups, keys []message.PublicKey) (most int) {
+func (t *Trust) missingVotes(groups register.Groups, keys []message.PublicKey) (most int) {
 	for _, group := range groups {
 		need := t.quorum(group)
 		for i, key := range keys {
@@ -127,7 +127,7 @@ func (t *Trust) certifiers(id message.RegisterID, epoch uint64) []message.Member
 }
 
 // forged says what is wrong with a certificate whoever the members are; "" if nothing is.
-func (t *Trust) forged(id message.RegisterID, c *Certificate) string {
+func (t *Trust) checkSignatures(id message.RegisterID, c *Certificate) string {
 	switch {
 	case t.Without == CheckCertificates:
 		return ""
@@ -160,12 +160,12 @@ func (t *Trust) certified(id message.RegisterID, c *Certificate) bool {
 		return t.anyEpoch(id, keys)
 	}
 	group := t.certifiers(id, c.Tag.Op)
-	return c.Tag.Op <= t.Registers.Epoch && len(keys) == t.quorum(group) && t.short(register.Groups{group}, keys) == 0
+	return c.Tag.Op <= t.Registers.Epoch && len(keys) == t.quorum(group) && t.missingVotes(register.Groups{group}, keys) == 0
 }
 
 // Check is nil for a record that may be believed and stored: SIGNED3. Missing means that a newer directory may know its signers.
 func (t *Trust) Check(id message.RegisterID, r *Record) error {
-	why := t.forged(id, &r.Certificate)
+	why := t.checkSignatures(id, &r.Certificate)
 	if why == "" && r.Digest != sha256.Sum256(r.Value) && t.Without != CheckValues {
 		why = "its bytes differ from those that were signed"
 	}

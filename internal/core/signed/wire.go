@@ -18,7 +18,7 @@ type Request struct {
 }
 
 // mostBase is how many statements a base needs at most: the old and the new replicas may have none in common.
-const mostBase = 2 * MostReplicas
+const maxBase = 2 * MostReplicas
 
 // Message is the request on the wire.
 func (q *Request) Message() *message.Message {
@@ -44,7 +44,7 @@ func ParseRequest(m *message.Message) (Request, error) {
 	switch m.Op {
 	case message.REGPERMIT:
 		q.Write = r.statement()
-		for len(r.rest) > 0 && len(q.Base) < mostBase {
+		for len(r.rest) > 0 && len(q.Base) < maxBase {
 			q.Base = append(q.Base, r.statement())
 		}
 	case message.REGSTORE:
