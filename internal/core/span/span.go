@@ -38,7 +38,7 @@ type list struct {
 func (l *list) end() message.Addr { return l.whole.Address + message.Addr(l.whole.Size) }
 
 // most is how many lists are kept; beyond it all are forgotten.
-const most = 4096
+const maxLists = 4096
 
 // Lists are the block lists that a client knows. The zero value knows none.
 type Lists struct {
@@ -49,7 +49,7 @@ type Lists struct {
 func (l *Lists) Len() int { return len(l.all) }
 
 // meet finds the lists that have addresses from from up to, and without, to: those from i up to, and without, j.
-func (l *Lists) meet(from, to message.Addr) (i, j int) {
+func (l *Lists) overlapping(from, to message.Addr) (i, j int) {
 	i = sort.Search(len(l.all), func(i int) bool { return l.all[i].end() > from })
 	j = sort.Search(len(l.all), func(i int) bool { return l.all[i].whole.Address >= to })
 	return i, j
@@ -57,7 +57,7 @@ func (l *Lists) meet(from, to message.Addr) (i, j int) {
 
 // Find says where an address lies, if a list has it.
 func (l *Lists) Find(a message.Addr) (Place, bool) {
-	i, j := l.meet(a, a+1)
+	i, j := l.overlapping(a, a+1)
 	if i >= j {
 		return Place{}, false
 	}
@@ -87,8 +87,8 @@ func (l *Lists) Learn(blocks []message.Block, txn message.Txn) {
 		}
 		end += message.Addr(b.Size)
 	}
-	i, j := l.meet(first, end)
-	if len(l.all)-(j-i) >= most {
+	i, j := l.overlapping(first, end)
+	if len(l.all)-(j-i) >= maxLists {
 		l.all, i, j = nil, 0, 0
 	}
 	l.all = slices.Replace(l.all, i, j, list{message.Allocation{Address: first, Size: uint64(end - first), Blocks: blocks}, txn})
@@ -96,7 +96,7 @@ func (l *Lists) Learn(blocks []message.Block, txn message.Txn) {
 
 // Forget forgets the list that has an address.
 func (l *Lists) Forget(a message.Addr) {
-	i, j := l.meet(a, a+1)
+	i, j := l.overlapping(a, a+1)
 	if i < j {
 		l.all = slices.Delete(l.all, i, j)
 	}

@@ -31,7 +31,7 @@ func blocks(from uint64, pages ...uint64) (all []message.Block) {
 }
 
 // What somebody else has allocated over a freed allocation is found, wherever the old one began.
-func TestNewListsTakeThePlaceOfOldOnes(t *testing.T) {
+func TestNewListsReplaceOverlappingOnes(t *testing.T) {
 	var l Lists
 	l.Learn(blocks(4, 2, 2), txn(1))
 	l.Learn(blocks(9, 2, 2), txn(2))
@@ -92,7 +92,7 @@ func TestListsAgainstPages(t *testing.T) {
 }
 
 // What is no list of blocks is not kept, and ends no other.
-func TestNoList(t *testing.T) {
+func TestInvalidListIsIgnored(t *testing.T) {
 	var l Lists
 	l.Learn(blocks(0, 2, 2), txn(1))
 	gap, huge, empty := blocks(0, 2, 2), blocks(0, 2, 2), blocks(0, 2, 0)
@@ -108,12 +108,12 @@ func TestNoList(t *testing.T) {
 }
 
 // There is a bound, and the last list is always kept.
-func TestMostLists(t *testing.T) {
+func TestListsAreBounded(t *testing.T) {
 	var l Lists
-	for i := range uint64(most + 1) {
+	for i := range uint64(maxLists + 1) {
 		l.Learn(blocks(4*i, 1, 1), txn(i+1))
 	}
-	if _, ok := l.Find(home + 4*most*page); !ok || l.Len() > most {
+	if _, ok := l.Find(home + 4*maxLists*page); !ok || l.Len() > maxLists {
 		t.Errorf("%d lists", l.Len())
 	}
 }
