@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	mostText = 256 << 10 // bytes of the changes that are sent at once, if it is more than one
-	early    = 1         // a version before all that documents have
+	maxBatchBytes = 256 << 10 // bytes of the changes that are sent at once, if it is more than one
+	oldestRev     = 1         // a version before all that documents have
 )
 
 // Copy is a document as somebody has it who is not always connected. It is a value: Do returns a new one.
@@ -53,7 +53,7 @@ type Loss struct {
 }
 
 // New is a copy of which nothing is known yet.
-func New(id string) *Copy { return (&Copy{Document: document.New(id)}).end() }
+func New(id string) *Copy { return (&Copy{Document: document.New(id)}).normalize() }
 
 // Shown is the document with everything that was done to it here.
 func (c *Copy) Shown() *document.Document { return c.shown }
@@ -91,7 +91,7 @@ func (c *Copy) Settled() bool {
 func (s *Sent) Edit(old int64) *document.Edit {
 	e := &document.Edit{ID: s.ID, Rev: s.Rev, Changes: s.Changes}
 	if s.Rev != 0 && s.Since < old {
-		e.Rev = early
+		e.Rev = oldestRev
 	}
 	return e
 }
@@ -102,7 +102,7 @@ func Changes(shown, next *document.Document) []document.Change {
 }
 
 // end finishes a step.
-func (c *Copy) end() *Copy {
+func (c *Copy) normalize() *Copy {
 	if s := c.Sent; s != nil && s.At > c.Rev && !s.Removal && document.Hash(c.Document) == s.Hash { // an edit that changed nothing causes no event
 		if c.Seen == c.Rev {
 			c.Seen = s.At
@@ -135,25 +135,25 @@ func (c *Copy) edit(changes []document.Change, when int64) {
 	if !c.add(changes, when) {
 		return
 	}
-	if c.end(); document.Hash(c.shown) != document.Hash(document.Replay(was, changes)) { // what was changed is there by others, or others stand beside it
+	if c.normalize(); document.Hash(c.shown) != document.Hash(document.Replay(was, changes)) { // what was changed is there by others, or others stand beside it
 		c.Next = slices.Concat(before, changes)
 	}
 }
 
 // add adds changes to those that wait. An entry that is changed again and again is one change, which remembers what its writer saw first.
 // One that is removed before anybody has seen it was never there. add says whether it has saved changes in this way.
-func (c *Copy) add(changes []document.Change, when int64) (saved bool) {
+func (c *Copy) add(changes []document.Change, when int64) (coalesced bool) {
 	if len(c.Next) == 0 {
 		c.Since = when
 	}
 	c.Next = slices.Clone(c.Next)
 	for _, x := range changes {
 		if last := len(c.Next) - 1; x.Kind == document.Move && last >= 0 && c.Next[last].Kind == document.Move && c.Next[last].Entry.ID == x.Entry.ID {
-			c.Next[last], saved = x, true
+			c.Next[last], coalesced = x, true
 			continue
 		}
 		i := len(c.Next) - 1
-		for i >= 0 && !same(&c.Next[i], &x) {
+		for i >= 0 && !sameTarget(&c.Next[i], &x) {
 			i--
 		}
 		if i < 0 {
@@ -161,7 +161,7 @@ func (c *Copy) add(changes []document.Change, when int64) (saved bool) {
 			continue
 		}
 		switch was := &c.Next[i]; {
-		case x.Kind == document.Remove && was.Kind == document.Insert && !c.named(x.Entry.ID):
+		case x.Kind == document.Remove && was.Kind == document.Insert && !c.isAnchor(x.Entry.ID):
 			c.Next = slices.DeleteFunc(c.Next, func(y document.Change) bool { return y.Kind == document.Move && y.Entry.ID == x.Entry.ID })
 			c.Next = slices.DeleteFunc(c.Next, func(y document.Change) bool { return y.Kind == document.Insert && y.Entry.ID == x.Entry.ID })
 		case x.Kind == document.Modify && (was.Kind == document.Modify || was.Kind == document.Insert):
@@ -172,18 +172,18 @@ func (c *Copy) add(changes []document.Change, when int64) (saved bool) {
 			c.Next = append(c.Next, x)
 			continue
 		}
-		saved = true
+		coalesced = true
 	}
-	return saved
+	return coalesced
 }
 
 // named says whether a change that waits names an entry as the one before its own.
-func (c *Copy) named(id string) bool {
+func (c *Copy) isAnchor(id string) bool {
 	return slices.ContainsFunc(c.Next, func(x document.Change) bool { return x.After != nil && *x.After == id })
 }
 
 // same says whether two changes are about the same thing.
-func same(a, b *document.Change) bool {
+func sameTarget(a, b *document.Change) bool {
 	switch a.Kind {
 	case document.Move:
 		return false
@@ -194,12 +194,12 @@ func same(a, b *document.Change) bool {
 }
 
 // take puts the next changes under way.
-func (c *Copy) take(id string) {
+func (c *Copy) startSend(id string) {
 	switch {
 	case c.Sent != nil || c.Gone:
 		return
 	case c.Drop && c.Rev != c.Seen:
-		c.stay()
+		c.cancelRemoval()
 		return
 	case c.Drop && c.Rev != 0:
 		c.Sent, c.Drop = &Sent{ID: id, Rev: c.Rev, Removal: true}, false
@@ -212,7 +212,7 @@ func (c *Copy) take(id string) {
 	n := 0
 	for size := 0; n < len(c.Next) && n < document.MaxChanges; n++ {
 		size += len(c.Next[n].Entry.Body) + 2*document.MaxID
-		if n > 0 && size > mostText {
+		if n > 0 && size > maxBatchBytes {
 			break
 		}
 	}
@@ -221,7 +221,7 @@ func (c *Copy) take(id string) {
 }
 
 // stay has a document stay that was to be removed, for others have changed it.
-func (c *Copy) stay() {
+func (c *Copy) cancelRemoval() {
 	c.Drop = false
 	c.Lost = append(slices.Clip(c.Lost), Loss{Stays: c.Document})
 }
@@ -283,10 +283,10 @@ func (c *Copy) refuse(s *Step) {
 	case c.Sent == nil || c.Sent.ID != s.ID:
 	case c.Sent.Removal && s.Code == message.Conflict:
 		c.Sent = nil
-		c.stay()
+		c.cancelRemoval()
 		c.Stale = true
 	case s.Code == message.Missing && c.Sent.Rev != 0: // it was removed, and may be there again by now
-		c.unsend()
+		c.requeue()
 		c.Stale = true
 	default:
 		c.Refused = message.Errorf(s.Code, "%s", s.Text)
@@ -294,7 +294,7 @@ func (c *Copy) refuse(s *Step) {
 }
 
 // hear takes what the cluster has become. What is older than the copy says nothing.
-func (c *Copy) hear(s *Step) {
+func (c *Copy) applyRemote(s *Step) {
 	if s.Rev < c.Rev || s.Rev <= c.Floor {
 		return
 	}
@@ -328,7 +328,7 @@ func (c *Copy) hear(s *Step) {
 }
 
 // remove takes that the document was removed, or was not there at the version rev; 0: nobody knows when.
-func (c *Copy) remove(rev uint64) {
+func (c *Copy) removedRemotely(rev uint64) {
 	answered := c.Sent != nil && c.Sent.At != 0
 	switch {
 	case rev != 0 && (rev < c.Rev || answered && rev < c.Sent.At):
@@ -341,7 +341,7 @@ func (c *Copy) remove(rev uint64) {
 		c.forget(rev)
 		return
 	}
-	if c.unsend(); len(c.shown.Entries)+len(c.Next) > 0 {
+	if c.requeue(); len(c.shown.Entries)+len(c.Next) > 0 {
 		c.Lost = append(slices.Clip(c.Lost), Loss{Gone: c.shown})
 	}
 	c.Asked, c.Stale = true, false
@@ -353,7 +353,7 @@ func (c *Copy) remove(rev uint64) {
 }
 
 // unsend has what was sent and not answered wait again.
-func (c *Copy) unsend() {
+func (c *Copy) requeue() {
 	if s := c.Sent; s != nil && s.At == 0 && !s.In && !s.Removal && !c.Drop {
 		c.Next = slices.Concat(s.Changes, c.Next)
 		c.Since = s.Since
@@ -367,7 +367,7 @@ func (c *Copy) put(s *Step) {
 		c.Document, c.Rev, c.Gone = document.New(c.Document.ID), 0, false
 		c.Document.Keyed = s.Document.Keyed
 		c.Sent, c.Next = nil, nil
-		c.end()
+		c.normalize()
 	}
 	c.edit(Changes(c.shown, s.Document), s.When)
 }

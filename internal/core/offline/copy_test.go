@@ -47,7 +47,7 @@ func TestOldEditsReplaceNothing(t *testing.T) {
 }
 
 // The document is removed while edits wait: they are kept and shown until the owner puts the document back, or gives them up. OFFLINE5
-func TestRemovedMeanwhile(t *testing.T) {
+func TestRemoteRemovalKeepsUnsentEdits(t *testing.T) {
 	for _, sent := range []bool{false, true} {
 		all, x := begin(t)
 		x = x.edited(x.Shown().InsertID(entry("c", "c1")))
@@ -77,7 +77,7 @@ func TestRemovedMeanwhile(t *testing.T) {
 }
 
 // The owner removes the document. If others have changed it since, it stays, and the owner is told.
-func TestDropped(t *testing.T) {
+func TestLocalRemoval(t *testing.T) {
 	for _, changed := range []bool{false, true} {
 		all, x := begin(t)
 		x = x.edited(x.Shown().Delete("a")).Do(&Step{Kind: Taken, ID: "1"}).Do(&Step{Kind: Dropped})
@@ -120,7 +120,7 @@ func TestAnotherCluster(t *testing.T) {
 }
 
 // What nobody has seen is not sent, and an entry that was changed often is one change.
-func TestFewChanges(t *testing.T) {
+func TestPendingChangesAreCoalesced(t *testing.T) {
 	_, x := begin(t)
 	for i := range 50 {
 		x = x.edited(x.Shown().Edit(entry("a", strconv.Itoa(i))))
@@ -155,7 +155,7 @@ func TestStrip(t *testing.T) {
 	x = x.edited(x.Shown().Edit(entry("a", "a2"))).Do(&Step{Kind: Taken, ID: "1"}).edited(x.Shown().Edit(entry("a", "a2")).InsertID(entry("c", "c1")))
 	small := x.Strip(x.Shown())
 	again, err := ParseCopy(small.Append(nil))
-	if err != nil || len(small.Append(nil)) >= len(x.Append(nil)) || small.Whole() || string(again.Sent.Changes[0].Entry.Body) == left {
+	if err != nil || len(small.Append(nil)) >= len(x.Append(nil)) || small.Whole() || string(again.Sent.Changes[0].Entry.Body) == strippedBody {
 		t.Errorf("%v, %d bytes: %s", err, len(small.Append(nil)), fingerprint(small))
 	}
 	if full := again.Fill(x.Shown()); !full.Whole() || fingerprint(full) != fingerprint(x) {

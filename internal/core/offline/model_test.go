@@ -326,7 +326,7 @@ func play(t *testing.T, seed uint64, removals bool) {
 	}
 }
 
-func TestCopies(t *testing.T) {
+func TestCopiesConverge(t *testing.T) {
 	for seed := range uint64(300) {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) { play(t, seed, seed%2 == 1) })
 	}

@@ -75,5 +75,5 @@ func Complete(c *Copy, step []byte) (*Copy, error) {
 	if whole.Document == nil {
 		return nil, message.Errorf(message.Corrupt, "a record in the copy file does not contain the expected document")
 	}
-	return whole.end(), nil
+	return whole.normalize(), nil
 }

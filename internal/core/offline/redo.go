@@ -5,10 +5,10 @@ import "dmalloc/internal/core/document"
 // Redo is what a document has to become when its cluster has lost edits that it had acknowledged: a leader of a live document has died. lost
 // are their changes, with notes of what was there, the oldest first; was is the document with them, and is the one that is there instead.
 // What others have changed since stays, and is told in the Loss.
-func Redo(lost []document.Change, was, is *document.Document) (*document.Document, Loss) {
+func Redo(lost []document.Change, was, current *document.Document) (*document.Document, Loss) {
 	first := map[string]*document.Change{}
 	var ids []string
-	next, loss := is, Loss{}
+	next, loss := current, Loss{}
 	for i := range lost {
 		c := &lost[i]
 		switch c.Kind {
@@ -55,7 +55,7 @@ func Redo(lost []document.Change, was, is *document.Document) (*document.Documen
 		}
 	}
 	for i := range lost {
-		if c := &lost[i]; c.Kind == document.Move && !is.Keyed && next.Index(c.Entry.ID) >= 0 && was.Index(c.Entry.ID) >= 0 {
+		if c := &lost[i]; c.Kind == document.Move && !current.Keyed && next.Index(c.Entry.ID) >= 0 && was.Index(c.Entry.ID) >= 0 {
 			next = next.Move(c.Entry.ID, min(was.Index(c.Entry.ID), len(next.Entries)-1))
 		}
 	}

@@ -56,18 +56,18 @@ func (c *Copy) Do(s *Step) *Copy {
 		x.Refused = nil
 		x.put(s)
 	case Taken:
-		x.take(s.ID)
+		x.startSend(s.ID)
 	case Answered:
 		x.answered(s)
 	case Refused:
 		x.refuse(s)
 	case Heard:
-		x.hear(s)
+		x.applyRemote(s)
 	case Removed:
-		x.remove(s.Rev)
+		x.removedRemotely(s.Rev)
 	case Strange:
-		x.unsend()
-		x.Rev, x.Stale, x.Asked, x.Floor = min(x.Rev, early), true, false, 0
+		x.requeue()
+		x.Rev, x.Stale, x.Asked, x.Floor = min(x.Rev, oldestRev), true, false, 0
 	case Discarded:
 		x.Refused = nil
 		x.discard()
@@ -81,7 +81,7 @@ func (c *Copy) Do(s *Step) *Copy {
 		x.Refused = nil
 		x.drop()
 	}
-	return x.end()
+	return x.normalize()
 }
 
 // Append encodes a step: the numbers, the texts behind their lengths, then the changes, documents and reports, each behind its length.
@@ -198,7 +198,7 @@ func (p *parser) copy() *Copy {
 		p.failed = true
 		return nil
 	}
-	return c.end()
+	return c.normalize()
 }
 
 func appendText(b []byte, s string) []byte {

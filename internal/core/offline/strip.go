@@ -8,21 +8,21 @@ import (
 )
 
 // left stands for the body of an entry that was left out. It is no JSON, so no body is like it.
-const left = "{?}"
+const strippedBody = "{?}"
 
 // Strip leaves out the bodies of entries that d has, too: a copy takes little room where d is kept beside it. Edits that are sent stay whole.
 func (c *Copy) Strip(d *document.Document) *Copy {
-	return c.bodies(d, func(e, is *document.Entry) {
-		if is != nil && len(e.Body) > len(left) {
-			e.Body = json.RawMessage(left)
+	return c.mapEntries(d, func(e, is *document.Entry) {
+		if is != nil && len(e.Body) > len(strippedBody) {
+			e.Body = json.RawMessage(strippedBody)
 		}
 	})
 }
 
 // Fill puts back the bodies that Strip has left out. d may have changed since; Whole says whether what is shown has all its bodies.
 func (c *Copy) Fill(d *document.Document) *Copy {
-	return c.bodies(d, func(e, is *document.Entry) {
-		if string(e.Body) == left && is != nil {
+	return c.mapEntries(d, func(e, is *document.Entry) {
+		if string(e.Body) == strippedBody && is != nil {
 			e.Body = is.Body
 		}
 	})
@@ -30,11 +30,11 @@ func (c *Copy) Fill(d *document.Document) *Copy {
 
 // Whole says whether no body is left out of what is shown.
 func (c *Copy) Whole() bool {
-	return !slices.ContainsFunc(c.shown.Entries, func(e document.Entry) bool { return string(e.Body) == left })
+	return !slices.ContainsFunc(c.shown.Entries, func(e document.Entry) bool { return string(e.Body) == strippedBody })
 }
 
 // bodies has f change entries. is is the same one in d, nil if that has none or another one.
-func (c *Copy) bodies(d *document.Document, f func(e, is *document.Entry)) *Copy {
+func (c *Copy) mapEntries(d *document.Document, f func(e, is *document.Entry)) *Copy {
 	type key struct{ id, sig string }
 	all := make(map[key]*document.Entry, len(d.Entries))
 	for i := range d.Entries {
@@ -49,5 +49,5 @@ func (c *Copy) bodies(d *document.Document, f func(e, is *document.Entry)) *Copy
 	for i := range x.Next {
 		f(&x.Next[i].Entry, all[key{x.Next[i].Entry.ID, x.Next[i].Entry.Sig}])
 	}
-	return x.end()
+	return x.normalize()
 }
