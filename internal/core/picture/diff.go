@@ -19,9 +19,9 @@ var keyed = []string{"nodes", "companies", "events"}
 // merge patch (RFC 7386), but for the lists whose elements have an id: those change element by element. Without any change it
 // is {}.
 func Diff(before, after State) ([]byte, error) {
-	before.Nodes, after.Nodes = unequal(before.Nodes, after.Nodes, func(n Node) uint64 { return uint64(n.ID) })
-	before.Companies, after.Companies = unequal(before.Companies, after.Companies, func(c Company) uint64 { return uint64(c.ID) })
-	before.Events, after.Events = unequal(before.Events, after.Events, func(e Event) uint64 { return e.ID })
+	before.Nodes, after.Nodes = changedElements(before.Nodes, after.Nodes, func(n Node) uint64 { return uint64(n.ID) })
+	before.Companies, after.Companies = changedElements(before.Companies, after.Companies, func(c Company) uint64 { return uint64(c.ID) })
+	before.Events, after.Events = changedElements(before.Events, after.Events, func(e Event) uint64 { return e.ID })
 	a, err := tree(before)
 	if err != nil {
 		return nil, err
@@ -35,7 +35,7 @@ func Diff(before, after State) ([]byte, error) {
 
 // unequal leaves out the elements that both lists have. Most do not change from one second to the next, and to encode them all
 // would take most of the time.
-func unequal[T any](before, after []T, id func(T) uint64) (b, a []T) {
+func changedElements[T any](before, after []T, id func(T) uint64) (b, a []T) {
 	was := make(map[uint64]T, len(before))
 	for _, x := range before {
 		was[id(x)] = x

@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	mostEvents = 200 // that a story keeps; the oldest are forgotten
+	maxEvents = 200 // that a story keeps; the oldest are forgotten
 
 	// Milliseconds that something must last to be told. During each election, something is unavailable; and an answer may be late.
-	settled = 1000
-	missed  = 3000
-	rarely  = 5000 // between two states: what is new in the second one is told at once
+	verdictDebounceMS     = 1000
+	unreachableDebounceMS = 3000
+	slowPollMS            = 5000 // between two states: what is new in the second one is told at once
 )
 
 // Story tells what happened, from all who saw something of it: the launcher's chronicle, the nodes' elections, and the states one
@@ -26,21 +26,21 @@ const (
 //	EVENT2  The order in which witnesses are heard does not matter, and states may come rarely.
 //	EVENT3  Events are in the order of their times, and so are their ids. The same event has the same id on every node.
 type Story struct {
-	upMS    int64   // when the launcher had all nodes running; what was before is not told
-	events  []Event // by id
-	goneMS  int64   // events up to then are forgotten
-	led     map[tenure]bool
-	changed map[message.NodeID]change // what the chronicle last said of the node's process
-	silent  map[message.NodeID]bool   // it was told that the node does not answer
-	vacant  map[message.CompanyID]int64
-	terms   map[message.CompanyID]uint64 // the greatest of which the elections told
-	before  *State
-	verdict judgement // the one that was told last
-	next    judgement // another one, which has to last
+	upMS            int64   // when the launcher had all nodes running; what was before is not told
+	events          []Event // by id
+	evictedMS       int64   // events up to then are forgotten
+	seenLeaders     map[leaderTerm]bool
+	changed         map[message.NodeID]change // what the chronicle last said of the node's process
+	silent          map[message.NodeID]bool   // it was told that the node does not answer
+	leaderlessSince map[message.CompanyID]int64
+	terms           map[message.CompanyID]uint64 // the greatest of which the elections told
+	previous        *State
+	verdict         verdictChange // the one that was told last
+	next            verdictChange // another one, which has to last
 }
 
 // tenure names a leadership.
-type tenure struct {
+type leaderTerm struct {
 	company message.CompanyID
 	term    uint64
 }
@@ -52,7 +52,7 @@ type change struct {
 }
 
 // judgement is what is told of a verdict: how well the cluster works, and which companies cannot be used.
-type judgement struct {
+type verdictChange struct {
 	state health.State
 	down  string
 	atMS  int64
@@ -61,29 +61,29 @@ type judgement struct {
 
 // Tell takes in the next state, and what the launcher and the elections have to say, and puts into the state what happened: its
 // Events, and since when its nodes are as they are, and its companies without a leader.
-func (y *Story) Tell(s *State, chronicle []message.Happening, elections []message.Tenure) {
-	for _, h := range chronicle {
+func (y *Story) Tell(s *State, eventLog []message.Happening, elections []message.Tenure) {
+	for _, h := range eventLog {
 		if h.What == message.ClusterUp { // how it came up is no news
 			y.upMS = max(y.upMS, h.AtMS)
 			y.events = slices.DeleteFunc(y.events, func(e Event) bool { return e.AtMS < y.upMS })
 		}
 	}
-	y.hear(chronicle)
-	y.elected(elections)
-	y.judged(s)
+	y.addLauncherEvents(eventLog)
+	y.addElections(elections)
+	y.addVerdict(s)
 	for i := range s.Nodes {
-		y.answers(s, &s.Nodes[i])
+		y.addReachability(s, &s.Nodes[i])
 	}
-	if y.before != nil {
-		y.moved(y.before, s)
+	if y.previous != nil {
+		y.addOwnerChanges(y.previous, s)
 	}
-	s.Events = some(slices.Clone(y.events))
+	s.Events = nonNil(slices.Clone(y.events))
 	for i := range s.Companies {
 		if c := &s.Companies[i]; c.LostMS == 0 && c.Leader == nil {
-			c.LostMS = y.vacant[c.ID]
+			c.LostMS = y.leaderlessSince[c.ID]
 		}
 	}
-	y.before = s.slim()
+	y.previous = s.slim()
 }
 
 // Behind says whether a state has leaders of which the elections have not told yet.
@@ -104,7 +104,7 @@ func (s *State) slim() *State {
 }
 
 // hear takes in the chronicle.
-func (y *Story) hear(all []message.Happening) {
+func (y *Story) addLauncherEvents(all []message.Happening) {
 	for _, h := range all {
 		node := message.NoNode
 		if h.Node != nil {
@@ -158,45 +158,45 @@ func (y *Story) hear(all []message.Happening) {
 }
 
 // elected takes in the tenures of all companies, as election.Merge has them. How a company got its first leader is no news.
-func (y *Story) elected(all []message.Tenure) {
-	if y.led == nil {
-		y.led, y.terms, y.vacant = map[tenure]bool{}, map[message.CompanyID]uint64{}, map[message.CompanyID]int64{}
+func (y *Story) addElections(all []message.Tenure) {
+	if y.seenLeaders == nil {
+		y.seenLeaders, y.terms, y.leaderlessSince = map[leaderTerm]bool{}, map[message.CompanyID]uint64{}, map[message.CompanyID]int64{}
 	}
 	for i, t := range all {
 		y.terms[t.Company] = max(y.terms[t.Company], t.Term)
 		if t.Term == y.terms[t.Company] {
-			y.vacant[t.Company] = t.ToMS
+			y.leaderlessSince[t.Company] = t.ToMS
 		}
-		name := tenure{t.Company, t.Term}
-		if i == 0 || all[i-1].Company != t.Company || y.led[name] {
+		name := leaderTerm{t.Company, t.Term}
+		if i == 0 || all[i-1].Company != t.Company || y.seenLeaders[name] {
 			continue
 		}
-		y.led[name] = true
+		y.seenLeaders[name] = true
 		text := fmt.Sprintf("%s: node %s elected leader in term %s", t.Company.Name(), t.Leader, message.TermText(t.Term))
 		if t.GapMS >= 10 {
 			text += fmt.Sprintf(", after %.2f s without a leader", float64(t.GapMS)/1000)
 		}
 		y.add(Event{AtMS: t.FromMS, Kind: "leader", Text: text})
 	}
-	if len(y.led) > 2*len(all)+mostEvents && len(all) > 0 { // the elections have forgotten the others
-		clear(y.led)
+	if len(y.seenLeaders) > 2*len(all)+maxEvents && len(all) > 0 { // the elections have forgotten the others
+		clear(y.seenLeaders)
 		for _, t := range all {
-			y.led[tenure{t.Company, t.Term}] = true
+			y.seenLeaders[leaderTerm{t.Company, t.Term}] = true
 		}
 	}
 }
 
 // judged tells a change of the judgement once it has lasted, or if nobody looked in the meantime.
-func (y *Story) judged(s *State) {
-	now := judgement{state: s.State, atMS: s.AtMS, text: s.Verdict}
+func (y *Story) addVerdict(s *State) {
+	now := verdictChange{state: s.State, atMS: s.AtMS, text: s.Verdict}
 	for _, c := range s.Companies {
 		if c.State == health.Unavailable {
 			now.down += c.ID.String() + ","
 		}
 	}
-	same := func(a, b judgement) bool { return a.state == b.state && a.down == b.down }
+	same := func(a, b verdictChange) bool { return a.state == b.state && a.down == b.down }
 	switch {
-	case y.before == nil: // what was before is not known
+	case y.previous == nil: // what was before is not known
 		y.verdict, y.next = now, now
 		return
 	case same(now, y.verdict):
@@ -206,21 +206,21 @@ func (y *Story) judged(s *State) {
 		y.next = now
 	}
 	y.next.text = now.text // the newest words
-	if s.AtMS-y.next.atMS >= settled || s.AtMS-y.before.AtMS >= rarely {
+	if s.AtMS-y.next.atMS >= verdictDebounceMS || s.AtMS-y.previous.AtMS >= slowPollMS {
 		y.verdict = y.next
 		y.add(Event{AtMS: y.next.atMS, Kind: "verdict", Text: y.next.text})
 	}
 }
 
 // answers finds since when a node is as it is, and tells if it is silent though its process runs, or if nobody knows why.
-func (y *Story) answers(s *State, n *Node) {
+func (y *Story) addReachability(s *State, n *Node) {
 	was, known, rare := Node{}, false, false
-	if y.before != nil {
+	if y.previous != nil {
 		var i int
-		if i, known = slices.BinarySearchFunc(y.before.Nodes, n.ID, func(b Node, id message.NodeID) int { return cmp.Compare(b.ID, id) }); known {
-			was = y.before.Nodes[i]
+		if i, known = slices.BinarySearchFunc(y.previous.Nodes, n.ID, func(b Node, id message.NodeID) int { return cmp.Compare(b.ID, id) }); known {
+			was = y.previous.Nodes[i]
 		}
-		rare = s.AtMS-y.before.AtMS >= rarely
+		rare = s.AtMS-y.previous.AtMS >= slowPollMS
 	}
 	switch c := y.changed[n.ID]; {
 	case n.SinceMS != 0:
@@ -233,7 +233,7 @@ func (y *Story) answers(s *State, n *Node) {
 	}
 	quiet := n.State == "silent" || n.State == "unknown"
 	switch {
-	case quiet && !y.silent[n.ID] && n.SinceMS != 0 && (rare || s.AtMS-n.SinceMS >= missed):
+	case quiet && !y.silent[n.ID] && n.SinceMS != 0 && (rare || s.AtMS-n.SinceMS >= unreachableDebounceMS):
 		if y.silent == nil {
 			y.silent = map[message.NodeID]bool{}
 		}
@@ -248,7 +248,7 @@ func (y *Story) answers(s *State, n *Node) {
 }
 
 // moved tells which nodes have taken the places of others.
-func (y *Story) moved(before, now *State) {
+func (y *Story) addOwnerChanges(before, now *State) {
 	voters := func(c Company) (all []message.NodeID) {
 		for _, o := range c.Owners {
 			if o.Mark != Joins {
@@ -294,26 +294,26 @@ func nodes(all []message.NodeID) string {
 }
 
 // idsEach is how many ids a millisecond has. With them, an id stays exact in JavaScript for two more centuries.
-const idsEach = 1 << 10
+const idsPerMS = 1 << 10
 
 // add puts an event into its place. Its id is made of its time and its text. If two events want one id, the text that sorts
 // first has it, and the other takes the next: so the order in which they come does not matter. For the same reason
 // the events of one millisecond are forgotten together.
 func (y *Story) add(e Event) {
-	if e.AtMS <= y.goneMS || e.AtMS < y.upMS {
+	if e.AtMS <= y.evictedMS || e.AtMS < y.upMS {
 		return
 	}
 	hash := uint64(14695981039346656037) // FNV-1a
 	for _, b := range []byte(e.Text) {
 		hash = (hash ^ uint64(b)) * 1099511628211
 	}
-	e.ID = uint64(e.AtMS)*idsEach + (hash>>32)%idsEach
+	e.ID = uint64(e.AtMS)*idsPerMS + (hash>>32)%idsPerMS
 	for {
 		i, taken := slices.BinarySearchFunc(y.events, e.ID, func(x Event, id uint64) int { return cmp.Compare(x.ID, id) })
 		if !taken {
-			if y.events = slices.Insert(y.events, i, e); len(y.events) > mostEvents {
-				y.goneMS = y.events[0].AtMS
-				y.events = slices.DeleteFunc(y.events, func(x Event) bool { return x.AtMS == y.goneMS })
+			if y.events = slices.Insert(y.events, i, e); len(y.events) > maxEvents {
+				y.evictedMS = y.events[0].AtMS
+				y.events = slices.DeleteFunc(y.events, func(x Event) bool { return x.AtMS == y.evictedMS })
 			}
 			return
 		}
@@ -325,6 +325,6 @@ func (y *Story) add(e Event) {
 		if order < 0 {
 			*there, e = e, *there
 		}
-		e.ID = e.ID/idsEach*idsEach + (e.ID+1)%idsEach
+		e.ID = e.ID/idsPerMS*idsPerMS + (e.ID+1)%idsPerMS
 	}
 }

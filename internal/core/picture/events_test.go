@@ -86,7 +86,7 @@ func TestStory(t *testing.T) {
 }
 
 // What lasts for a moment only is no news, unless nobody looked in between.
-func TestStorySettles(t *testing.T) {
+func TestBriefChangesAreDebounced(t *testing.T) {
 	for name, c := range map[string]struct {
 		states []*State
 		want   string
@@ -128,11 +128,11 @@ func TestOwnersMove(t *testing.T) {
 }
 
 // EVENT1, EVENT2, EVENT3: the same history gives the same events, however often, in which order and in which parts it is told.
-func TestStoryHasNoOrder(t *testing.T) {
+func TestEventsDoNotDependOnInputOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		second := rapid.Map(rapid.IntRange(1, 12), func(i int) float64 { return float64(i) / 1000 }) // many at the same time
 		var chronicle []message.Happening
-		for i := range rapid.IntRange(0, 2*mostEvents).Draw(t, "happenings") {
+		for i := range rapid.IntRange(0, 2*maxEvents).Draw(t, "happenings") {
 			what := rapid.SampledFrom([]message.Deed{message.NodeKilled, message.NodeDied, message.NodeIsBack, message.FaultBegan, "news"}).Draw(t, "what")
 			chronicle = append(chronicle, happened(uint64(i+1), second.Draw(t, "at"), what, i%5, rapid.SampledFrom([]string{"", "a", "b", "c"}).Draw(t, "text")))
 		}
@@ -155,7 +155,7 @@ func TestStoryHasNoOrder(t *testing.T) {
 		if !reflect.DeepEqual(got.Events, want.Events) {
 			t.Fatalf("%s\nwant %s", lines(got.Events), lines(want.Events))
 		}
-		if len(got.Events) > mostEvents || strings.Contains(lines(got.Events), "OUT OF ORDER") {
+		if len(got.Events) > maxEvents || strings.Contains(lines(got.Events), "OUT OF ORDER") {
 			t.Fatal(lines(got.Events))
 		}
 	})

@@ -33,8 +33,8 @@ type Work struct {
 // Make draws the state of a view.
 func Make(v View) State {
 	r := v.Report
-	s := State{AtMS: v.AtMS, Cluster: r.Cluster.ID, Verdict: r.Verdict, State: r.State, Revive: some(r.Revive), Warnings: some(r.Warnings),
-		Control: v.Control, Nodes: []Node{}, Companies: []Company{}, Links: []Link{}, Faults: some(r.Faults), Events: some(v.Events)}
+	s := State{AtMS: v.AtMS, Cluster: r.Cluster.ID, Verdict: r.Verdict, State: r.State, Revive: nonNil(r.Revive), Warnings: nonNil(r.Warnings),
+		Control: v.Control, Nodes: []Node{}, Companies: []Company{}, Links: []Link{}, Faults: nonNil(r.Faults), Events: nonNil(v.Events)}
 	if v.Directory == nil {
 		return s
 	}
@@ -52,7 +52,7 @@ func Make(v View) State {
 func (v View) node(n health.Node) Node {
 	d := v.Directory.Node(n.ID)
 	x := Node{ID: n.ID, State: n.State, Detector: n.Detector, CatchingUp: n.CatchingUp, Leads: []message.CompanyID{}, Owns: []message.CompanyID{},
-		Memory: rough(n.Memory), MemoryLimit: n.MemoryLimit, DiskFree: rough(n.DiskFree), Ops: v.Work[n.ID].Ops, P99US: v.Work[n.ID].P99US, KillCosts: n.KillCosts}
+		Memory: roundBytes(n.Memory), MemoryLimit: n.MemoryLimit, DiskFree: roundBytes(n.DiskFree), Ops: v.Work[n.ID].Ops, P99US: v.Work[n.ID].P99US, KillCosts: n.KillCosts}
 	if m := v.Report.Cluster.Master; m != nil {
 		x.Master = *m == n.ID
 	}
@@ -167,7 +167,7 @@ func (v View) links() (mesh bool, links []Link) {
 }
 
 // some is a list that JSON shows as [] if it is empty.
-func some[T any](list []T) []T {
+func nonNil[T any](list []T) []T {
 	if list == nil {
 		return []T{}
 	}

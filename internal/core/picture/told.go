@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	raceLasts  = 5000 // milliseconds that votes are shown after the last one was heard of
-	countsOver = 900  // milliseconds over which a company's changes are counted
+	showVotesMS  = 5000 // milliseconds that votes are shown after the last one was heard of
+	rateWindowMS = 900  // milliseconds over which a company's changes are counted
 )
 
 // Told is what nodes and launcher have told, and when. It makes the state of a moment from it. It has no lock, and reads no clock:
@@ -19,42 +19,42 @@ const (
 type Told struct {
 	// Fresh is for how many milliseconds a node counts as alive after it has said something (PICTURE3).
 	Fresh     int64
-	nodes     map[message.NodeID]*words
+	nodes     map[message.NodeID]*nodeReport
 	processes map[message.NodeID]string
 	control   bool
 	faults    []health.Fault
-	races     map[message.CompanyID]*race
-	states    map[message.NodeID]since
+	ballots   map[message.CompanyID]*ballot
+	states    map[message.NodeID]stateSince
 	lost      map[message.CompanyID]int64
 	known     bool // a state was made before
 	memory    health.Memory
 }
 
 // words are what a node has said last.
-type words struct {
-	said    message.NodeStatus
+type nodeReport struct {
+	status  message.NodeStatus
 	clock   health.Clock
 	at      int64
 	work    []message.Work
-	changes map[message.CompanyID]counted
+	changes map[message.CompanyID]changeRate
 }
 
 // counted are the changes of a replica.
-type counted struct {
-	up    uint64 // to the moment at
-	at    int64
-	every uint64 // second
+type changeRate struct {
+	total     uint64 // to the moment at
+	at        int64
+	perSecond uint64 // second
 }
 
 // race is an election as its votes tell.
-type race struct {
+type ballot struct {
 	Votes
-	trial bool
-	at    int64 // when something was heard of it last
+	preVote bool
+	at      int64 // when something was heard of it last
 }
 
 // since is a node's state, and when it came into it; 0: not known.
-type since struct {
+type stateSince struct {
 	state string
 	at    int64
 }
@@ -62,17 +62,17 @@ type since struct {
 // Hear takes in what a node has said.
 func (t *Told) Hear(now int64, p message.Pulse, clock health.Clock) {
 	if t.nodes == nil {
-		t.nodes, t.races = map[message.NodeID]*words{}, map[message.CompanyID]*race{}
+		t.nodes, t.ballots = map[message.NodeID]*nodeReport{}, map[message.CompanyID]*ballot{}
 	}
-	w := &words{p.NodeStatus, clock, now, p.Work, map[message.CompanyID]counted{}}
+	w := &nodeReport{p.NodeStatus, clock, now, p.Work, map[message.CompanyID]changeRate{}}
 	before := t.nodes[p.ID]
 	for _, r := range p.Replicas {
-		c := counted{up: r.Changes, at: now}
+		c := changeRate{total: r.Changes, at: now}
 		if before != nil {
-			if old, ok := before.changes[r.Company]; ok && old.up <= r.Changes {
+			if old, ok := before.changes[r.Company]; ok && old.total <= r.Changes {
 				c = old
-				if took := now - old.at; took >= countsOver {
-					c = counted{r.Changes, now, uint64(1000*int64(r.Changes-old.up)+took-1) / uint64(took)}
+				if took := now - old.at; took >= rateWindowMS {
+					c = changeRate{r.Changes, now, uint64(1000*int64(r.Changes-old.total)+took-1) / uint64(took)}
 				}
 			}
 		}
@@ -100,15 +100,15 @@ func (t *Told) Launched(control bool, processes map[message.NodeID]string, fault
 
 // vote takes in a vote. All nodes that had a part in it tell of it, in any order.
 func (t *Told) vote(now int64, v message.Vote) {
-	r := t.races[v.Company]
+	r := t.ballots[v.Company]
 	switch {
-	case r == nil || v.Term > r.Term || v.Term == r.Term && r.trial && !v.Trial:
-		r = &race{Votes: Votes{Term: v.Term, Asks: v.For, Yes: []message.NodeID{}, No: []message.NodeID{}}, trial: v.Trial}
-		t.races[v.Company] = r
-	case v.Term == r.Term && v.Trial == r.trial && v.For != r.Asks && v.For == v.By && now-r.at > 0:
+	case r == nil || v.Term > r.Term || v.Term == r.Term && r.preVote && !v.Trial:
+		r = &ballot{Votes: Votes{Term: v.Term, Asks: v.For, Yes: []message.NodeID{}, No: []message.NodeID{}}, preVote: v.Trial}
+		t.ballots[v.Company] = r
+	case v.Term == r.Term && v.Trial == r.preVote && v.For != r.Asks && v.For == v.By && now-r.at > 0:
 		r.Votes = Votes{Term: v.Term, Asks: v.For, Yes: []message.NodeID{}, No: []message.NodeID{}} // two ask at once: the later one is shown
 	}
-	if v.For != r.Asks || v.Trial != r.trial {
+	if v.For != r.Asks || v.Trial != r.preVote {
 		return
 	}
 	r.at = now
@@ -137,7 +137,7 @@ func (t *Told) State(now int64, d *message.Directory) State {
 		if now-w.at > t.Fresh {
 			continue
 		}
-		v.Said[id], v.Clocks[id] = w.said, w.clock
+		v.Said[id], v.Clocks[id] = w.status, w.clock
 		for _, k := range w.work {
 			x := v.Work[id]
 			switch k.Kind {
@@ -152,30 +152,30 @@ func (t *Told) State(now int64, d *message.Directory) State {
 	v.Report = health.Judge(v.View)
 	for _, c := range v.Report.Companies {
 		if c.Leader != nil {
-			v.Changes[c.ID] = t.nodes[*c.Leader].changes[c.ID].every
-			delete(t.races, c.ID)
-		} else if r := t.races[c.ID]; r != nil && now-r.at <= raceLasts {
+			v.Changes[c.ID] = t.nodes[*c.Leader].changes[c.ID].perSecond
+			delete(t.ballots, c.ID)
+		} else if r := t.ballots[c.ID]; r != nil && now-r.at <= showVotesMS {
 			votes := r.Votes
 			votes.Needs = len(c.Owners)/2 + 1
 			v.Votes[c.ID] = votes
 		}
 	}
 	s := Make(v)
-	t.date(now, &s, v)
+	t.setSince(now, &s, v)
 	return s
 }
 
 // date says since when nodes are as they are, and companies without a leader. Of what was so before the first state, the nodes
 // tell: their processes began at some time, and others have missed them, or a leader, for a while.
-func (t *Told) date(now int64, s *State, v View) {
-	states, lost := map[message.NodeID]since{}, map[message.CompanyID]int64{}
+func (t *Told) setSince(now int64, s *State, v View) {
+	states, lost := map[message.NodeID]stateSince{}, map[message.CompanyID]int64{}
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
 		x, ok := t.states[n.ID]
 		if !ok || x.state != n.State {
-			x = since{n.State, now}
+			x = stateSince{n.State, now}
 			if !ok {
-				x.at = v.began(*n)
+				x.at = v.stateStart(*n)
 			}
 		}
 		states[n.ID] = x
@@ -189,7 +189,7 @@ func (t *Told) date(now int64, s *State, v View) {
 		at, ok := t.lost[c.ID]
 		if !ok {
 			if at = now; !t.known {
-				at = v.vacant(c.ID)
+				at = v.leaderlessSince(c.ID)
 			}
 		}
 		lost[c.ID] = at
@@ -199,7 +199,7 @@ func (t *Told) date(now int64, s *State, v View) {
 }
 
 // began is when a node came into its state, as others know; 0 if nobody does.
-func (v View) began(n Node) int64 {
+func (v View) stateStart(n Node) int64 {
 	if said, ok := v.Said[n.ID]; ok && n.State == "alive" {
 		return v.AtMS - said.UptimeMS
 	}
@@ -218,7 +218,7 @@ func (v View) began(n Node) int64 {
 }
 
 // vacant is since when the owners of a company that serve have known of no leader.
-func (v View) vacant(c message.CompanyID) int64 {
+func (v View) leaderlessSince(c message.CompanyID) int64 {
 	shortest := int64(-1)
 	for _, said := range v.Said {
 		for _, r := range said.Replicas {
@@ -231,7 +231,7 @@ func (v View) vacant(c message.CompanyID) int64 {
 }
 
 // rough keeps the seven leading bits of a number of bytes: what changes by less than 1 % is not worth a message to each viewer.
-func rough(bytes uint64) uint64 {
+func roundBytes(bytes uint64) uint64 {
 	step := uint64(1)
 	for bytes/step >= 128 {
 		step *= 2

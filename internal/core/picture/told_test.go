@@ -87,7 +87,7 @@ func TestTold(t *testing.T) {
 }
 
 // A viewer that comes late learns from the others since when a node is dead and a company without a leader.
-func TestToldLate(t *testing.T) {
+func TestLateViewerLearnsStartTimes(t *testing.T) {
 	v := cluster()
 	delete(v.Said, 1)
 	delete(v.Said, 2)
@@ -125,16 +125,16 @@ func TestVotesInAnyOrder(t *testing.T) {
 		for i, x := range rapid.Permutation(heard).Draw(t, "order") {
 			told.Hear(int64(1000+i), message.Pulse{Votes: []message.Vote{x}}, health.Clock{})
 		}
-		if got := told.races[1].Votes; !reflect.DeepEqual(got, want) {
+		if got := told.ballots[1].Votes; !reflect.DeepEqual(got, want) {
 			t.Fatalf("%+v, want %+v", got, want)
 		}
 	})
 }
 
-func TestRough(t *testing.T) {
+func TestRoundBytes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.Uint64().Draw(t, "bytes")
-		if got := rough(n); got > n || n-got > n/64 || n < 128 && got != n {
+		if got := roundBytes(n); got > n || n-got > n/64 || n < 128 && got != n {
 			t.Fatalf("%d becomes %d", n, got)
 		}
 	})
