@@ -22,7 +22,7 @@ func Fold(text string, width int) string {
 		}
 		b.WriteString(indent)
 		used := len(indent)
-		for i, piece := range pieces(bare[len(indent):]) {
+		for i, piece := range breakableWords(bare[len(indent):]) {
 			gap := piece[:len(piece)-len(strings.TrimLeft(piece, " "))]
 			if w := Width(piece); i > 0 && used+w > width {
 				b.WriteString(next)
@@ -38,7 +38,7 @@ func Fold(text string, width int) string {
 }
 
 // pieces cuts a line before the blanks where it may be broken.
-func pieces(line string) (out []string) {
+func breakableWords(line string) (out []string) {
 	from := 0
 	for i := 0; i < len(line); i++ {
 		switch c := line[i]; {

@@ -55,9 +55,9 @@ const (
 	// MostText is how much of a paste is kept. A longer paste is cut just above this length, so that it is refused as a line.
 	MostText = 16 << 20
 
-	slow  = 500 * time.Millisecond // between the bytes of one key, on a bad connection
-	quick = 20 * time.Millisecond  // between the parts of something that a program sends
-	most  = 32                     // bytes of a key's sequence
+	keyTimeout   = 500 * time.Millisecond // between the bytes of one key, on a bad connection
+	burstTimeout = 20 * time.Millisecond  // between the parts of something that a program sends
+	maxSequence  = 32                     // bytes of a key's sequence
 )
 
 // Keys reads what a terminal sends. Feed it, take Events until there is none, and Flush if nothing came for Patience.
@@ -84,13 +84,13 @@ func (k *Keys) Waiting() bool { return len(k.buf) > 0 }
 func (k *Keys) Patience() time.Duration {
 	switch {
 	case k.dropping:
-		return slow
+		return keyTimeout
 	case k.pasting || len(k.buf) == 0:
 		return 0 // a paste ends with its mark, however long it takes
 	case k.buf[0] == tab:
-		return quick
+		return burstTimeout
 	}
-	return slow
+	return keyTimeout
 }
 
 // Flush says that nothing more came: what is held back is taken for what it is.
@@ -121,7 +121,7 @@ func (k *Keys) Next() (Event, bool) {
 		c := k.buf[0]
 		switch {
 		case c == escape:
-			e, n := sequence(k.buf)
+			e, n := parseEscape(k.buf)
 			if n == 0 && k.flushed {
 				n = len(k.buf) // a key that was cut short, or Escape itself
 			}
@@ -202,7 +202,7 @@ func (k *Keys) pasted() (Event, bool) {
 	if end >= 0 {
 		part = k.buf[:end]
 	} else {
-		part = part[:len(part)-begun(part)]
+		part = part[:len(part)-partialPasteEnd(part)]
 	}
 	stop := bytes.IndexByte(part, interrupt)
 	if stop >= 0 && !k.dropping {
@@ -229,7 +229,7 @@ func (k *Keys) pasted() (Event, bool) {
 }
 
 // begun is how many bytes at the end of p may be the beginning of the mark that ends a paste.
-func begun(p []byte) int {
+func partialPasteEnd(p []byte) int {
 	for n := min(len(p), len(pasteEnds)-1); n > 0; n-- {
 		if bytes.HasPrefix([]byte(pasteEnds), p[len(p)-n:]) {
 			return n
@@ -239,19 +239,19 @@ func begun(p []byte) int {
 }
 
 // sequence reads the key at the front of p, which begins with ESC, and says how long it is; 0 if its end is missing.
-func sequence(p []byte) (Event, int) {
+func parseEscape(p []byte) (Event, int) {
 	if len(p) < 2 {
 		return Event{}, 0
 	}
 	switch p[1] {
 	case '[', 'O':
-		params, final, n := control(p)
+		params, final, n := parseControlSequence(p)
 		if n == 0 {
 			return Event{}, 0
 		}
-		return Event{Key: named(p[1], params, final)}, n
+		return Event{Key: keyForSequence(p[1], params, final)}, n
 	case escape: // Alt and a key that sends a sequence, in rxvt and others
-		if e, n := sequence(p[1:]); n > 0 {
+		if e, n := parseEscape(p[1:]); n > 0 {
 			return Event{Key: byWord(e.Key)}, n + 1
 		}
 		return Event{}, 0
@@ -275,14 +275,14 @@ func sequence(p []byte) (Event, int) {
 }
 
 // control takes a control sequence apart: ESC [ or ESC O, numbers, and the character that ends it.
-func control(p []byte) (params string, final byte, n int) {
+func parseControlSequence(p []byte) (params string, final byte, n int) {
 	i := 2
 	if i < len(p) && p[1] == '[' && p[i] == '[' { // the function keys of the Linux console
 		i++
 	}
 	for ; i < len(p); i++ {
 		switch c := p[i]; {
-		case c >= '0' && c <= '?' && i < most:
+		case c >= '0' && c <= '?' && i < maxSequence:
 		case c < ' ' || c > '~': // no part of a sequence: this one was broken off
 			return "", 0, i
 		default:
@@ -293,7 +293,7 @@ func control(p []byte) (params string, final byte, n int) {
 }
 
 // named is the key that a control sequence stands for. Digits behind a ';' say which of Shift, Alt and Ctrl were held.
-func named(kind byte, params string, final byte) Key {
+func keyForSequence(kind byte, params string, final byte) Key {
 	if strings.HasPrefix(params, "[") {
 		return Unknown
 	}
@@ -322,9 +322,9 @@ func named(kind byte, params string, final byte) Key {
 			held = "5"
 		}
 	case '~', '$':
-		key = numbered(number)
+		key = keyForNumber(number)
 	case '^', '@':
-		key, held = numbered(number), "5"
+		key, held = keyForNumber(number), "5"
 	}
 	if held != "" && held != "2" {
 		return byWord(key)
@@ -332,7 +332,7 @@ func named(kind byte, params string, final byte) Key {
 	return key
 }
 
-func numbered(number string) Key {
+func keyForNumber(number string) Key {
 	switch number {
 	case "1", "7":
 		return Home

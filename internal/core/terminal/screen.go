@@ -24,9 +24,9 @@ type Screen struct {
 }
 
 const (
-	usualWidth  = 80
-	usualHeight = 24
-	invalid     = 0xdc00 // a surrogate, which no text has
+	defaultWidth  = 80
+	defaultHeight = 24
+	invalid       = 0xdc00 // a surrogate, which no text has
 )
 
 // Byte is the rune that stands for a byte that is no part of UTF-8.
@@ -74,7 +74,7 @@ func (s *Screen) Leave(l Line, end string) []byte {
 
 // Erase removes the drawing, and leaves the cursor where it began.
 func (s *Screen) Erase() []byte {
-	up := rise(s.row)
+	up := cursorUp(s.row)
 	s.row = 0
 	return []byte("\r" + up + "\x1b[J")
 }
@@ -82,10 +82,10 @@ func (s *Screen) Erase() []byte {
 // Resize takes note of another size. Terminals break the rows that they show anew, so the cursor is elsewhere.
 func (s *Screen) Resize(width, height int, l Line) {
 	s.Width, s.Height = width, height
-	s.row = min(s.arrange(l, true).at, s.tallest(l)-1)
+	s.row = min(s.arrange(l, true).at, s.maxRows(l)-1)
 }
 
-func rise(rows int) string {
+func cursorUp(rows int) string {
 	if rows <= 0 {
 		return ""
 	}
@@ -94,16 +94,16 @@ func rise(rows int) string {
 
 func (s *Screen) width() int {
 	if s.Width <= 0 {
-		return usualWidth
+		return defaultWidth
 	}
 	return s.Width
 }
 
 // tallest is how many rows of text a drawing may have.
-func (s *Screen) tallest(l Line) int {
+func (s *Screen) maxRows(l Line) int {
 	height := s.Height
 	if height <= 0 {
-		height = usualHeight
+		height = defaultHeight
 	}
 	if l.Below != "" {
 		height--
@@ -160,7 +160,7 @@ func (s *Screen) draw(l Line, cursor bool) []byte {
 	}
 	b := s.Erase()
 	rows := s.arrange(l, cursor)
-	room := s.tallest(l)
+	room := s.maxRows(l)
 	first := max(0, min(rows.at-room/2, len(rows.from)-room))
 	last := min(first+room, len(rows.from)) - 1
 	for r := first; r <= last; r++ {
@@ -191,7 +191,7 @@ func (s *Screen) draw(l Line, cursor bool) []byte {
 		}
 		return b
 	}
-	b = append(b, "\r"+rise(under)...)
+	b = append(b, "\r"+cursorUp(under)...)
 	return s.printRow(b, l, rows.at, rows.from[rows.at], l.Pos, false)
 }
 
@@ -214,7 +214,7 @@ func (s *Screen) printRow(b []byte, l Line, r, from, to int, more bool) []byte {
 		col += w
 		i = end
 	}
-	if more && to < len(l.Text) && col < width && !whole(l.Text[to]) {
+	if more && to < len(l.Text) && col < width && !isPrintable(l.Text[to]) {
 		b = append(b, strings.Repeat(" ", width-col)...) // a terminal would break ^A or \x80 in two
 	}
 	return b

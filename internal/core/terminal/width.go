@@ -23,10 +23,10 @@ func joins(before, r rune) bool {
 	case !unicode.IsPrint(before):
 		return false
 	}
-	return r == joiner || r >= 0x1f3fb && r <= 0x1f3ff || mark(r) // those in the middle are colours of skin
+	return r == joiner || r >= 0x1f3fb && r <= 0x1f3ff || isCombining(r) // those in the middle are colours of skin
 }
 
-func mark(r rune) bool { return r >= 0x300 && unicode.In(r, unicode.Mn, unicode.Me) }
+func isCombining(r rune) bool { return r >= 0x300 && unicode.In(r, unicode.Mn, unicode.Me) }
 
 // After is where the character that begins at i ends: a rune, with those that join it.
 func After(text []rune, i int) int {
@@ -48,7 +48,7 @@ func Inside(text []rune, i int) bool {
 }
 
 // whole says whether a character that begins with r is shown as it is, so that the terminal knows its width.
-func whole(r rune) bool { return unicode.IsPrint(r) && !mark(r) }
+func isPrintable(r rune) bool { return unicode.IsPrint(r) && !isCombining(r) }
 
 // measure is where the character at i ends, and how many columns it takes at a column of its row.
 func measure(text []rune, i, col, width int) (end, columns int) {
@@ -61,8 +61,8 @@ func measure(text []rune, i, col, width int) (end, columns int) {
 		return i + 1, max(1, min(tabStops-col%tabStops, width-col))
 	case r >= ' ' && r < 0x7f:
 		return end, 1
-	case !whole(r):
-		return i + 1, len(spelt(r))
+	case !isPrintable(r):
+		return i + 1, len(escaped(r))
 	}
 	for _, r := range text[i:end] {
 		if w := runewidth.RuneWidth(r); w > 0 {
@@ -77,14 +77,14 @@ func show(b []byte, character []rune, columns int) []byte {
 	switch r := character[0]; {
 	case r == '\t':
 		return append(b, strings.Repeat(" ", columns)...)
-	case !whole(r):
-		return append(b, spelt(r)...)
+	case !isPrintable(r):
+		return append(b, escaped(r)...)
 	}
 	return append(b, string(character)...)
 }
 
 // spelt is how a rune is shown that is not to reach the terminal.
-func spelt(r rune) string {
+func escaped(r rune) string {
 	switch {
 	case r < ' ':
 		return "^" + string(r+'@')
