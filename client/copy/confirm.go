@@ -9,8 +9,9 @@ import (
 	"dmalloc/internal/core/offline"
 )
 
-// confirm finds out whether the copy has all documents as they are now, by a list of their versions. Then the stream goes on, and counts as
-// a new one, which would tell of each document. It is able to if the stream has told of all, and all are in namespaces that are watched.
+// confirm checks, by listing versions, whether all documents of the copy are current. If so (same), the open stream counts as a new
+// one that has caught up, and need not be replaced. The check is only attempted if the stream has caught up and covers all
+// documents, and all of them are in watched namespaces.
 func (c *Copy) confirm(ctx context.Context) (attempted, same bool) {
 	if !c.beginConfirm() {
 		return false, false
@@ -19,7 +20,7 @@ func (c *Copy) confirm(ctx context.Context) (attempted, same bool) {
 	defer cancel()
 	timeout := time.NewTimer(catchUpTimeout)
 	defer timeout.Stop()
-	if !c.waitUntil(ctx, timeout, func() bool { return c.unsettled == 0 }) { // what is sent now has a version that the list does not have
+	if !c.waitUntil(ctx, timeout, func() bool { return c.unsettled == 0 }) { // an edit that is being sent gets a version that the listing lacks
 		return true, false
 	}
 	l, more, err := c.list(ctx)
@@ -33,7 +34,7 @@ func (c *Copy) confirm(ctx context.Context) (attempted, same bool) {
 	}
 	c.mu.Unlock()
 	timeout.Reset(catchUpTimeout)
-	if !c.waitUntil(ctx, timeout, func() bool { // the stream is about to tell of those that have changed
+	if !c.waitUntil(ctx, timeout, func() bool { // the stream is about to report those that have changed
 		remaining = slices.DeleteFunc(remaining, func(name string) bool { return c.docs[name] == nil || isUpToDate(c.docs[name], l.revs[name]) })
 		return len(remaining) == 0
 	}) {
@@ -46,7 +47,7 @@ func (c *Copy) confirm(ctx context.Context) (attempted, same bool) {
 	return true, true
 }
 
-// begins has the stream count as a new one, which waits for the list of all documents: "".
+// beginConfirm gives the open stream a new number, and makes it wait for the listing, which has the name "" in pending.
 func (c *Copy) beginConfirm() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -63,7 +64,7 @@ func (c *Copy) beginConfirm() bool {
 	return true
 }
 
-// until waits until something is so, and says whether it is. is is called with c.mu held.
+// waitUntil waits until cond is true, or returns false on timeout. It calls cond with c.mu held.
 func (c *Copy) waitUntil(ctx context.Context, timeout *time.Timer, cond func() bool) bool {
 	for {
 		c.mu.Lock()
@@ -82,7 +83,7 @@ func (c *Copy) waitUntil(ctx context.Context, timeout *time.Timer, cond func() b
 	}
 }
 
-// has says whether a copy is not older than a version that the cluster has listed. 0: it was not in the list.
+// isUpToDate reports whether x is at least as new as the listed version rev. 0 means that the document was not listed.
 func isUpToDate(x *offline.Copy, rev uint64) bool {
 	return x.Asked && !x.Stale && (x.Rev >= rev && rev != 0 || rev == 0 && (x.Rev == 0 || x.Gone))
 }

@@ -20,9 +20,9 @@ import (
 	"dmalloc/message"
 )
 
-// Upstream is where documents come from, and where edits go. *client.Heap is one, and so is what HTTP returns.
+// Upstream is the source of documents and the destination of edits. *client.Heap and *Web implement it.
 type Upstream interface {
-	// Directory says which cluster this is, in Settings.Cluster.
+	// Directory identifies the cluster, in Settings.Cluster.
 	Directory(ctx context.Context) (*message.Directory, error)
 	Documents(ctx context.Context, ns, from string, most int) (rows []client.DocumentRow, next string, err error)
 	WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error
@@ -31,41 +31,41 @@ type Upstream interface {
 	DropDocument(ctx context.Context, name string, when uint64) error
 }
 
-// Options of a copy. The zero value is good.
+// Options configure a copy. The zero value is valid.
 type Options struct {
-	// Event hears what becomes of the copy. It is called by one goroutine at a time, and may call the copy's methods, except for Close.
+	// Event receives the copy's events. It is called by one goroutine at a time, and may call the copy's methods, except Close.
 	Event func(Event)
-	// Yield: edits that waited longer than this replace and remove nothing that others have changed since. 0 means a day.
+	// Yield is the age beyond which unsent edits no longer replace or remove entries that others have changed. 0 means one day.
 	Yield time.Duration
-	// Lazy has Edit return before the file is synced. A crash of the machine may cost the last edits then; one of the program does not.
+	// Lazy makes Edit return before the file is synced. A machine crash may then lose the last edits, but a program crash does not.
 	Lazy bool
-	// Mend opens a damaged file without what is damaged in it. The file as it was stays beside it, with .damaged behind its name.
+	// Mend opens a corrupt file, and skips the corrupt records. The original file is kept with the suffix .damaged.
 	Mend bool
 }
 
-// Keeper is where a copy keeps its documents. Open has it be a file; nodes keep those of a namespace in their cluster. Several goroutines call
-// its methods, but only one at a time for the same document.
+// Keeper is the storage of a copy. Open uses a file, and nodes store the copy of a namespace in their cluster. Its methods are
+// called concurrently, but by only one goroutine at a time for each document.
 type Keeper interface {
-	// Do has a step happen to a document, and returns the document afterwards, with what else has become of it where it is kept. If the step is
-	// to last, no crash takes it back when Do has returned.
+	// Do applies a step to a document and stores it. It returns the resulting document, including any other changes that were made
+	// to it in the storage. If lasting is set, the step must be durable when Do returns.
 	Do(name string, x *offline.Copy, s *offline.Step, lasting bool) (*offline.Copy, error)
-	// Forget ends that a document is kept, or that a namespace, NAMESPACE/, is watched.
+	// Forget removes a document, or stops watching a namespace if name is NAMESPACE/.
 	Forget(name string) error
-	// Follow has a namespace be watched whole.
+	// Follow records that a whole namespace is watched.
 	Follow(ns string) error
-	// Belong notes whose documents these are.
+	// Belong records the cluster that the documents belong to.
 	Belong(cluster string) error
 	Close() error
 }
 
-// Kept is what a Keeper has when a copy is opened.
+// Kept is the content of a Keeper when a copy is opened.
 type Kept struct {
 	Documents map[string]*offline.Copy
-	Spaces    map[string]bool // namespaces that are watched whole
-	Cluster   string          // whose documents these are
+	Spaces    map[string]bool // namespaces that are watched as a whole
+	Cluster   string          // the cluster that the documents belong to
 }
 
-// Copy is documents that are kept here. All methods may be called by several goroutines.
+// Copy is a local replica of a set of documents. It is safe for concurrent use.
 type Copy struct {
 	up         Upstream
 	keeper     Keeper
@@ -73,32 +73,32 @@ type Copy struct {
 	ctx        context.Context
 	cancel     context.CancelFunc
 	tasks      sync.WaitGroup
-	sendSlots  chan struct{} // for edits that are sent at once
-	wake       chan struct{} // wakes tell
-	eventSlots chan struct{} // has a token for each event that is being heard
+	sendSlots  chan struct{} // a semaphore for the documents whose edits are being sent
+	wake       chan struct{} // wakes deliverEvents
+	eventSlots chan struct{} // a semaphore for the stream events that are queued or being applied
 
-	docLocks [64]chan struct{} // locks, by a document's name: its steps happen one after another
+	docLocks [64]chan struct{} // striped by name; they serialize each document's steps
 
-	renew chan struct{} // has the next stream begin, which has what is missing
+	renew chan struct{} // requests a new stream, which covers new and stale documents
 
 	mu           sync.Mutex               // guards what follows
 	docs         map[string]*offline.Copy // outlines, if they are in a file and have not been needed yet: see load
-	unsettled    int                      // of docs: those that are not as the cluster has them
+	unsettled    int                      // the number of docs that are not in sync with the cluster
 	spaces       map[string]bool
 	cluster      string
 	stream       stream
-	inbox        map[string][]streamEvent // what the streams have told of documents, and was not heard yet
-	sending      map[string]bool          // documents whose edits are under way
-	changed      map[string]bool          // they show something new, and nobody was told
-	withLosses   map[string]bool          // they have losses that nobody was told of
+	inbox        map[string][]streamEvent // stream events that have not been applied yet, by document
+	sending      map[string]bool          // documents whose edits are being sent
+	changed      map[string]bool          // documents with a pending Changed event
+	withLosses   map[string]bool          // documents with pending Lost events
 	events       []Event
 	stateChanged chan struct{} // closed by the next change
 	acked        ackedEdits
-	rollbacks    map[string]*rollback // documents of which the cluster has lost versions, until they have come anew
+	rollbacks    map[string]*rollback // documents whose versions the cluster has lost, until they are received again
 }
 
-// Open opens a copy, or makes one. It needs no connection. Busy means that another process has the file, and Corrupt that it is damaged:
-// see Options.Mend. ctx ends the work behind the scenes, as Close does.
+// Open opens or creates a copy. It needs no connection. Busy means that another process has the file open, and Corrupt that it is
+// damaged: see Options.Mend. When ctx ends, background work stops, as with Close.
 func Open(ctx context.Context, path string, up Upstream, o Options) (*Copy, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -142,7 +142,7 @@ func OpenIn(ctx context.Context, k Keeper, has Kept, up Upstream, o Options) *Co
 // Close stops syncing and releases the file. Edits that are not sent yet are sent after the next Open.
 func (c *Copy) Close() error {
 	c.mu.Lock()
-	c.cancel() // nobody begins anything from here on
+	c.cancel() // no new task starts after this
 	c.mu.Unlock()
 	c.tasks.Wait()
 	return c.keeper.Close()
@@ -166,34 +166,34 @@ func (c *Copy) load(name string) (*offline.Copy, error) {
 	return x, nil
 }
 
-// find is a document as it is kept, nil if it is not. It may be an outline.
+// find returns a document, or nil if the copy does not have it. The result may be an outline.
 func (c *Copy) find(name string) *offline.Copy {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.docs[name]
 }
 
-// takeTurn locks a document's steps. A step may wait for the network, so the lock is a channel: under testing/synctest, waiting for a
-// mutex would stop the clock.
+// lockDocument serializes a document's steps. A step may wait for the network, so the lock is a channel: under testing/synctest,
+// waiting for a mutex would stop the clock.
 func (c *Copy) lockDocument(name string) (unlock func()) {
 	turn := c.docLocks[crc32.ChecksumIEEE([]byte(name))%uint32(len(c.docLocks))]
 	turn <- struct{}{}
 	return func() { <-turn }
 }
 
-// Most is how many documents a copy keeps at most.
+// Most is the maximum number of documents in a copy.
 const Most = 10_000
 
-// Entry is a new entry of a document, with an id and a sig of its own. Members of v become its members, as in JSON.
+// Entry returns a new document entry with a random ID and signature. v is marshaled as JSON, and its members become the entry's.
 func Entry(v any) client.DocumentEntry {
 	body, err := json.Marshal(v)
 	if err != nil {
-		body = []byte(err.Error()) // Edit says that this is no JSON object
+		body = []byte(err.Error()) // Edit will reject this, because it is not a JSON object
 	}
 	return client.DocumentEntry{ID: client.NewDocumentID(), Sig: client.NewDocumentID(), Body: body}
 }
 
-// Watch has the copy keep documents, whether they are there yet or not. NAMESPACE/ stands for all documents of a namespace.
+// Watch adds documents to the copy, whether or not they exist yet. NAMESPACE/ stands for all documents of a namespace.
 func (c *Copy) Watch(names ...string) error {
 	for _, name := range names {
 		if err := checkName(name); err != nil {
@@ -207,7 +207,7 @@ func (c *Copy) Watch(names ...string) error {
 	return err
 }
 
-// watch says whether there is something new among the names.
+// watch adds the names, and reports whether any of them is new.
 func (c *Copy) watch(names []string) (more bool, err error) {
 	for _, name := range names {
 		some, err := c.watchOne(name)
@@ -247,7 +247,7 @@ func (c *Copy) watchOne(name string) (more bool, err error) {
 	return true, nil
 }
 
-// wrongName judges the name of a document, or NAMESPACE/.
+// checkName checks that name is a valid document name or NAMESPACE/.
 func checkName(name string) error {
 	if ns, whole := strings.CutSuffix(name, "/"); whole && message.IsName(ns) {
 		return nil
@@ -256,7 +256,7 @@ func checkName(name string) error {
 	return err
 }
 
-// Forget has the copy keep documents no longer. It fails if one has edits that are not saved; Discard gives them up.
+// Forget removes documents from the copy. It fails if one has unsaved edits, which Discard drops.
 func (c *Copy) Forget(names ...string) error {
 	defer wait.Signal(c.renew)
 	for _, name := range names {
@@ -289,14 +289,14 @@ func (c *Copy) forget(name string) error {
 	return nil
 }
 
-// watches says whether the copy keeps a document, or follows a namespace.
+// watches reports whether the copy has a document, or watches a namespace.
 func (c *Copy) watches(name string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.docs[name] != nil || c.spaces[strings.TrimSuffix(name, "/")] && strings.HasSuffix(name, "/")
 }
 
-// Names lists the documents that the copy keeps.
+// Names lists the documents in the copy.
 func (c *Copy) Names() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -308,8 +308,8 @@ func (c *Copy) Names() []string {
 	return all
 }
 
-// Document is a document with everything that was done to it here. Missing means that there is none, or that it has not come yet: Sync
-// waits for it.
+// Document returns a document with all local edits applied. Missing means that it does not exist, or that it has not been received
+// yet; Sync waits for it.
 func (c *Copy) Document(name string) (*client.Document, error) {
 	x, err := c.load(name)
 	switch {
@@ -325,19 +325,19 @@ func (c *Copy) Document(name string) (*client.Document, error) {
 	return x.Shown(), nil
 }
 
-// Edit changes a document: f gets it as Document returns it, or empty if there is none, and returns what shall be there. f changes nothing
-// in place, and calls no methods of the copy. Entries without an id or a sig get one, and so do those whose body is another one. When Edit returns,
-// the change is shown and kept, and it is on its way.
+// Edit changes a document. f receives it as Document returns it, or empty if it does not exist, and returns the new content. f must
+// not modify its argument or call methods of the copy. Entries without an ID or a signature get one, and an entry whose body has
+// changed gets a new signature. When Edit returns, the change is visible and stored locally. It is sent in the background.
 func (c *Copy) Edit(name string, f func(d *client.Document) *client.Document) error {
 	return c.change(name, offline.Edited, f)
 }
 
-// Put replaces a document by d. If others have removed it, this brings it back.
+// Put replaces a document with d. If others have deleted the document, Put creates it again.
 func (c *Copy) Put(name string, d *client.Document) error {
 	return c.change(name, offline.Put, func(*client.Document) *client.Document { return d })
 }
 
-// Drop removes a document, unless others have changed it since this copy has heard of it: then it stays, and an Event tells.
+// Drop deletes a document. If others have changed it since this copy last received it, it stays, and an Event reports that.
 func (c *Copy) Drop(name string) error {
 	return c.do(name, !c.o.Lazy, func(x *offline.Copy) (*offline.Step, error) {
 		if !x.There() {
@@ -387,20 +387,20 @@ func (c *Copy) change(name string, kind offline.Kind, f func(d *client.Document)
 	})
 }
 
-// Discard gives up the edits of a document that are not saved.
+// Discard drops the unsaved edits of a document.
 func (c *Copy) Discard(name string) error {
 	return c.do(name, !c.o.Lazy, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.Discarded}, nil })
 }
 
-// Pending is a document with edits that no majority has yet, as far as the copy knows.
+// Pending is a document with edits that, as far as the copy knows, no majority has saved yet.
 type Pending struct {
 	Name    string
 	Changes int
-	Gone    bool  // others have removed the document: Put brings it back, and Discard gives the edits up
-	Err     error // why the cluster does not take them; Sync asks again
+	Gone    bool  // others have deleted the document: Put creates it again, and Discard drops the edits
+	Err     error // why the cluster has refused the edits; Sync retries them
 }
 
-// Pending lists the documents with edits that are not saved by a majority, in the order of their names.
+// Pending lists the documents with edits that no majority has saved, sorted by name.
 func (c *Copy) Pending() (all []Pending) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -417,8 +417,9 @@ func (c *Copy) Pending() (all []Pending) {
 	return all
 }
 
-// Sync waits until a majority has all edits, and the copy all documents as they were when it was called or later. Edits that were refused are
-// sent again. If ctx ends before, the error says what is missing; edits are kept and sent all the same.
+// Sync waits until a majority has saved all edits, and every document of the copy is at least as new as it was in the cluster when
+// Sync was called. It retries edits that were refused. If ctx ends first, the error reports what is missing; the edits are still
+// kept and sent.
 func (c *Copy) Sync(ctx context.Context) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
@@ -461,7 +462,7 @@ func (c *Copy) Sync(ctx context.Context) error {
 	return nil
 }
 
-// unfinished says what Sync has waited for.
+// syncError returns the error of a Sync whose context has ended.
 func syncError(waiting int, lost, why error) error {
 	code := message.Timeout
 	if errors.Is(why, context.Canceled) {

@@ -21,7 +21,7 @@ import (
 
 const list = "todo/groceries"
 
-// heard has the events of a copy.
+// eventLog records the events of a copy.
 type eventLog struct {
 	mu  sync.Mutex // guards what follows
 	all []Event
@@ -35,7 +35,7 @@ func (h *eventLog) event(e Event) {
 	wait.Signal(h.c)
 }
 
-// wait waits for an event, and takes all up to it.
+// wait waits for an event, and consumes all events up to it.
 func (h *eventLog) wait(t *testing.T, kind Kind, name string) Event {
 	t.Helper()
 	late := time.After(20 * time.Second)
@@ -119,7 +119,7 @@ func ids(d *client.Document) string {
 	return strings.Join(all, " ")
 }
 
-// Two copies edit a list. Each is told what the other has done, and nothing of its own edits. V16, V18
+// Two copies edit a list. Each gets events for the other's edits, and none for its own. V16, V18
 func TestEdits(t *testing.T) {
 	h := newHub()
 	a, heardA := open(t, h)
@@ -150,7 +150,7 @@ func TestEdits(t *testing.T) {
 	}
 }
 
-// Edits without a connection are there after a crash, and arrive once. COPY1
+// Offline edits survive a crash, and are applied once. COPY1
 func TestOffline(t *testing.T) {
 	h := newHub()
 	path := filepath.Join(t.TempDir(), "copy")
@@ -190,7 +190,7 @@ func TestOffline(t *testing.T) {
 
 func returnNil(*client.Document) *client.Document { return nil }
 
-// A device that was away for long replaces nothing, and is told. One that was not replaces, and is told. COPY3, COPY4
+// A device that was offline for long replaces nothing, and one that was not replaces entries. Both get an event. COPY3, COPY4
 func TestConcurrentEditsAreReported(t *testing.T) {
 	for _, yield := range []time.Duration{time.Nanosecond, time.Hour} {
 		h := newHub()
@@ -227,7 +227,7 @@ func TestConcurrentEditsAreReported(t *testing.T) {
 	}
 }
 
-// What others have removed is kept while there are edits of it, and Put brings it back.
+// A document that others have deleted is kept while it has unsaved edits, and Put creates it again.
 func TestEditsOfDeletedDocumentAreKept(t *testing.T) {
 	h := newHub()
 	c, heard := open(t, h)
@@ -261,7 +261,7 @@ func TestEditsOfDeletedDocumentAreKept(t *testing.T) {
 	}
 }
 
-// A document is removed, also without a connection, unless others have changed it since.
+// Drop deletes a document, even offline, unless others have changed it since.
 func TestDrop(t *testing.T) {
 	h := newHub()
 	up := &line{hub: h}
@@ -344,7 +344,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// A namespace is watched whole, and documents whose entries have no order are made here, too.
+// A copy can watch a whole namespace, and can create keyed (unordered) documents.
 func TestNamespace(t *testing.T) {
 	h := newHub()
 	a, _ := open(t, h)
@@ -370,7 +370,7 @@ func TestNamespace(t *testing.T) {
 	}
 }
 
-// A sync with nothing new has nothing told again, and one after a change of others waits for that.
+// A Sync without changes transfers no documents again. A Sync after a change by others waits for that change.
 func TestSyncAgain(t *testing.T) {
 	h := newHub()
 	a, _ := open(t, h)
@@ -383,7 +383,7 @@ func TestSyncAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustSync(t, b)
-	add(t, a, "todo/0", "y") // which only the stream can tell: then it has begun
+	add(t, a, "todo/0", "y") // only the stream can report this, which proves that it has started
 	mustSync(t, a)
 	mustSync(t, b)
 	told := func() int {
@@ -415,7 +415,7 @@ func TestSyncAgain(t *testing.T) {
 	}
 }
 
-// withheld is a hub whose streams tell nothing until they may.
+// withheld is a hub whose streams report nothing until the test allows it.
 type withheld struct {
 	*hub
 	may chan struct{}
@@ -459,7 +459,7 @@ func TestSyncOpened(t *testing.T) {
 	}
 }
 
-// Another cluster is at the address: what was there is told, and unsent edits are kept.
+// If another cluster takes over the address, the old content is reported, and unsent edits are kept.
 func TestOtherCluster(t *testing.T) {
 	h := newHub()
 	c, heard := open(t, h)
@@ -476,7 +476,8 @@ func TestOtherCluster(t *testing.T) {
 	}
 }
 
-// Copies edit while connections and answers get lost, and programs crash. In the end all are equal, and every entry is there once. COPY2, DOC10
+// Copies edit while connections and replies are lost and programs crash. In the end all are equal, and have every entry once.
+// COPY2, DOC10
 func TestCopiesConvergeUnderFaults(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {

@@ -1,5 +1,5 @@
-// Package copy keeps documents where no cluster may answer: on a laptop, in a kiosk, on a ship. A program reads and edits its copy at once,
-// and the copy syncs when it can.
+// Package copy keeps an offline-first replica of documents, for devices that cannot always reach a cluster. A program reads and
+// edits its copy without waiting, and the copy syncs when it can.
 //
 //	c, err := copy.Open(ctx, "shop.copy", heap, copy.Options{Event: show}) // or copy.HTTP(urls, token) in the place of heap
 //	c.Watch("todo/groceries")                                               // "todo/" watches all of the namespace
@@ -9,18 +9,19 @@
 //	})
 //	err = c.Sync(ctx)                                                       // returns when a majority has all edits
 //
-//	Edit ──▶ the file, synced ──▶ what Document returns          Event: what others have changed, and what edits have cost
+//	Edit ──▶ the file, synced ──▶ what Document returns          Event: changes by others, and conflicts of local edits
 //	              │    ▲
-//	              ▼    └─────────── documents as they are now ◀──┐
-//	         one set of edits at a time, again until answered ───┴─▶ any node
+//	              ▼    └─────────── current documents ◀──────────┐
+//	         one set of edits at a time, retried until answered ─┴─▶ any node
 //
-//	COPY1  What Edit has returned for survives a crash, and arrives once.
+//	COPY1  Once Edit has returned, the edit survives a crash and is applied once.
 //	COPY2  Copies that stop editing and are connected become equal.
-//	COPY3  What edits have replaced, or have not done, is told with the entries as they were. It is told again after a crash.
-//	COPY4  A device that was away for long replaces and removes nothing that others have changed since.
+//	COPY3  Entries that edits have replaced, and edits that were skipped, are reported with the old entries, again after a crash.
+//	COPY4  A device that was offline for long replaces and removes nothing that others have changed since.
 //	COPY5  Only one process can open the file. Open reports damage and never takes damaged records for edits.
-//	COPY6  Edits of a live document that were acknowledged and lost with its leader are made again, if the copy has stayed open since. Where
-//	    others have changed the same entries meanwhile, theirs stay, and an Event tells.
+//	COPY6  Acknowledged edits of a live document that were lost with its leader are reapplied, if the copy has stayed open since.
+//	    If others have changed the same entries meanwhile, their changes win, and an Event reports it.
 //
-// The decisions are those of internal/core/offline, which browsers share. Next: Heap.WatchDocuments and Heap.EditDocument of package client.
+// The sync logic is in internal/core/offline, and the browser client has the same. See also Heap.WatchDocuments and
+// Heap.EditDocument of package client.
 package copy

@@ -16,7 +16,7 @@ import (
 	"dmalloc/client/copy"
 )
 
-// A shop keeps its list in a file, and goes on when the line is down.
+// A shop keeps its list in a file, and keeps working while it is offline.
 func Example() {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()

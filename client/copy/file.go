@@ -19,50 +19,50 @@ import (
 	"dmalloc/message"
 )
 
-// A file has a line that says its version, and then records, of which each stands behind
+// The file is an append-only log. It starts with a version line, which is followed by records. Each record has a header
 //
-//	mark    4 bytes, by which the next record is found behind damage
-//	length  4 bytes, little endian: of what follows the head
-//	sum     4 bytes: CRC-32C of that
+//	magic   4 bytes, by which the next record is found after corruption
+//	length  4 bytes, little endian: of the payload
+//	sum     4 bytes: CRC-32C of the payload
 //
-// and is
+// and a payload
 //
-//	synced  8 bytes: up to where the file was synced when the record was written
+//	synced  8 bytes: the offset up to which the file was synced when the record was written
 //	name    a byte with its length, and a document's name, NAMESPACE/, or nothing
-//	rest    a step of the document (internal/core/offline). Nothing: it is not kept any more. Without a name: whose documents these are
+//	rest    a step of the document (internal/core/offline); if empty, the name is forgotten; without a name, the cluster's ID
 //
-// What is damaged behind the last sync is the end of a write that nobody was told of, and is cut off.
+// Corruption after the last synced offset is a torn write that was never acknowledged, and is truncated.
 const (
 	version1        = "dmalloc copy 1\n"
 	headerSize      = 12
 	recordMagic     = "\xc0\xd0\xc5\x01"
-	maxRecordSize   = 64 << 20 // bytes of a record
-	compactionSlack = 4 << 20  // bytes of the file that may be out of date, beside as many as are not
+	maxRecordSize   = 64 << 20 // in bytes
+	compactionSlack = 4 << 20  // obsolete bytes that are tolerated, in addition to as many as are live
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// file keeps steps.
+// file is the Keeper that stores steps in a log file.
 type file struct {
 	path string
 	lock *flock.Flock
 
-	syncing sync.Mutex // one syncs, and those who wait for the same are done then
+	syncing sync.Mutex // group commit: one caller syncs for all that are waiting
 
 	mu             sync.Mutex // guards what follows
 	docs           map[string]*entry
-	spaces         map[string]bool // namespaces that are watched whole
+	spaces         map[string]bool // namespaces that are watched as a whole
 	cluster        string
-	used           int   // bytes that all documents need
-	nextCompaction int64 // no use in making the file anew before it has so many bytes
+	used           int   // the live bytes of all documents
+	nextCompaction int64 // after a failed compaction, the file size at which to try again
 	f              *os.File
 	size           int64
 	synced         int64
-	broken         error // a sync has failed: nobody knows what is on the disk
+	broken         error // a sync has failed, so the content on disk is unknown
 	closed         bool
 }
 
-// openFile opens a file or makes one, and reads what is there.
+// openFile opens or creates a file, and reads it.
 func openFile(path string, repair bool) (*file, error) {
 	j := &file{path: path, lock: flock.New(path + ".lock"), docs: map[string]*entry{}, spaces: map[string]bool{}}
 	if ok, err := j.lock.TryLock(); err != nil {
@@ -80,7 +80,7 @@ func openFile(path string, repair bool) (*file, error) {
 	return j, nil
 }
 
-// kept is what the file has, for the copy to own. Documents may be outlines: see load.
+// kept returns the file's content, which the caller then owns. Documents may be outlines: see load.
 func (j *file) kept() Kept {
 	has := Kept{Documents: make(map[string]*offline.Copy, len(j.docs)), Spaces: maps.Clone(j.spaces), Cluster: j.cluster}
 	for name, e := range j.docs {
@@ -97,7 +97,7 @@ func (j *file) open(repair bool) (err error) {
 	switch n, err := io.ReadFull(j.f, head); {
 	case err != nil && err != io.EOF && err != io.ErrUnexpectedEOF:
 		return err
-	case strings.HasPrefix(version1, string(head[:n])): // or it was being made
+	case strings.HasPrefix(version1, string(head[:n])): // a partial version line means that its creation was interrupted
 		if n < len(head) {
 			return j.rewrite()
 		}
@@ -112,7 +112,7 @@ func (j *file) open(repair bool) (err error) {
 	return j.adopt()
 }
 
-// adopt syncs what was read, which may be in the cache of a system that has not written it yet.
+// adopt syncs what was read, because it may only be in the page cache.
 func (j *file) adopt() error {
 	j.synced = j.size
 	return j.f.Sync()
@@ -145,7 +145,7 @@ func (j *file) replayAll(repair bool) error {
 
 var errDamaged = message.Errorf(message.Corrupt, "corrupt record")
 
-// read reads the next record. io.EOF is the end between two.
+// readRecord reads the next record. It returns io.EOF only at a record boundary.
 func readRecord(r io.Reader) ([]byte, error) {
 	var head [headerSize]byte
 	if _, err := io.ReadFull(r, head[:]); err == io.ErrUnexpectedEOF {
@@ -166,7 +166,7 @@ func readRecord(r io.Reader) ([]byte, error) {
 	return payload, verify(head[:], payload)
 }
 
-// verify checks a record against its head.
+// verify checks a record's payload against its header.
 func verify(head, payload []byte) error {
 	if string(head[:4]) != recordMagic || len(payload) < 9 || binary.LittleEndian.Uint32(head[4:]) != uint32(len(payload)) ||
 		binary.LittleEndian.Uint32(head[8:]) != crc32.Checksum(payload, castagnoli) {
@@ -184,7 +184,7 @@ func split(payload []byte) (name, rest []byte, err error) {
 	return payload[9:n], payload[n:], nil
 }
 
-// replay does what a record says. If it is a step, its document must not be an outline.
+// replay applies a record. If it is a step, its document must not be an outline.
 func (j *file) replay(payload []byte) error {
 	text, rest, err := split(payload)
 	if err != nil {
@@ -215,7 +215,7 @@ func (j *file) replay(payload []byte) error {
 
 func newDocument(name string) *offline.Copy { return offline.New(name[strings.Index(name, "/")+1:]) }
 
-// record notes that the file has a step of size bytes, which has made x of a document.
+// record notes that the file has a step of size bytes, whose result is the document x.
 func (j *file) record(name string, x *offline.Copy, s *offline.Step, size int) {
 	e := j.docs[name]
 	if e == nil {
@@ -229,7 +229,7 @@ func (j *file) record(name string, x *offline.Copy, s *offline.Step, size int) {
 	}
 }
 
-// use notes how much of the file a document needs.
+// use sets the number of live bytes of a document.
 func (j *file) use(e *entry, size int) { j.used, e.needed = j.used+size-e.needed, size }
 
 // remove forgets a document, or NAMESPACE/.
@@ -241,13 +241,13 @@ func (j *file) remove(name string) {
 	delete(j.spaces, strings.TrimSuffix(name, "/"))
 }
 
-// damaged decides what is behind j.size, where a record cannot be read.
+// handleDamage handles an unreadable record at j.size. It truncates a torn write, and otherwise fails or, with repair, skips it.
 func (j *file) handleDamage(repair bool) error {
 	rest, err := io.ReadAll(io.NewSectionReader(j.f, j.size, 1<<62))
 	if err != nil {
 		return err
 	}
-	good, lost := [][]byte{}, int64(0) // the records that can be read, and up to where something was there
+	good, lost := [][]byte{}, int64(0) // the later readable records, and the highest synced offset in them
 	for at := 1; at < len(rest); {
 		next := bytes.Index(rest[at:], []byte(recordMagic))
 		if next < 0 {
@@ -286,7 +286,7 @@ func (j *file) handleDamage(repair bool) error {
 	return j.rewrite()
 }
 
-// encode puts a record behind others.
+// encode appends a record to b.
 func encode(b []byte, synced int64, name string, rest func(b []byte) []byte) []byte {
 	from := len(b)
 	b = append(append(b, recordMagic...), make([]byte, headerSize-len(recordMagic))...)
@@ -301,7 +301,7 @@ func encode(b []byte, synced int64, name string, rest func(b []byte) []byte) []b
 	return b
 }
 
-// append writes a record, and says up to where the file has to be synced for it to last. j.mu is held.
+// append writes a record, and returns the offset up to which the file must be synced to make it durable. j.mu is held.
 func (j *file) append(name string, rest func(b []byte) []byte) (end int64, err error) {
 	if j.broken != nil {
 		return 0, j.broken
@@ -317,7 +317,7 @@ func (j *file) append(name string, rest func(b []byte) []byte) (end int64, err e
 	return j.size, nil
 }
 
-// Do keeps a step of a document.
+// Do applies a step to a document, and appends it to the file.
 func (j *file) Do(name string, x *offline.Copy, s *offline.Step, lasting bool) (*offline.Copy, error) {
 	x = x.Do(s)
 	end, wasteful, err := j.appendStep(name, x, s)
@@ -369,7 +369,7 @@ func (j *file) Belong(cluster string) error {
 	return err
 }
 
-// sync returns when the file is on the disk up to end.
+// sync makes the file durable up to the offset end.
 func (j *file) sync(end int64) error {
 	j.syncing.Lock()
 	defer j.syncing.Unlock()
@@ -390,12 +390,12 @@ func (j *file) sync(end int64) error {
 	return nil
 }
 
-// wasteful says whether most of the file is out of date.
+// needsCompaction reports whether most of the file is obsolete.
 func (j *file) needsCompaction() bool {
 	return j.size > max(2*int64(j.used)+compactionSlack, j.nextCompaction)
 }
 
-// tidy makes the file anew if most of it is out of date. If that does not work, the old one goes on.
+// compact rewrites the file if most of it is obsolete. If that fails, the old file stays in use.
 func (j *file) compact() {
 	j.syncing.Lock()
 	defer j.syncing.Unlock()
@@ -406,7 +406,7 @@ func (j *file) compact() {
 	}
 }
 
-// rewrite makes the file anew, with nothing in it that is out of date. Both locks are held.
+// rewrite replaces the file with one that has no obsolete records. Both locks are held.
 func (j *file) rewrite() (err error) {
 	f, err := os.CreateTemp(filepath.Dir(j.path), filepath.Base(j.path)+".new")
 	if err != nil {
@@ -422,7 +422,7 @@ func (j *file) rewrite() (err error) {
 	w.WriteString(version1) // Flush returns its error
 	var b []byte
 	write := func(name string, rest func(b []byte) []byte) {
-		b = encode(b[:0], size, name, rest) // all before it will be synced before the file has its name
+		b = encode(b[:0], size, name, rest) // everything before it is synced before the rename
 		w.Write(b)
 		size += int64(len(b))
 	}
@@ -430,7 +430,7 @@ func (j *file) rewrite() (err error) {
 		write(ns+"/", appendNamespaceMarker)
 	}
 	for name, e := range j.docs {
-		x, err := j.complete(name, e) // the old file is about to go
+		x, err := j.complete(name, e) // load it before the old file is replaced
 		if err != nil {
 			return err
 		}
@@ -438,7 +438,7 @@ func (j *file) rewrite() (err error) {
 		j.use(e, len(b))
 		e.replays = !offline.AtRest(x)
 	}
-	write("", j.appendCluster) // last, so that it tells when something before it is damaged
+	write("", j.appendCluster) // last, so that corruption before it is not taken for a torn write
 	if err = w.Flush(); err != nil {
 		return err
 	}
@@ -449,7 +449,7 @@ func (j *file) rewrite() (err error) {
 		return err
 	}
 	if d, err := os.Open(filepath.Dir(j.path)); err == nil {
-		_ = d.Sync() // some systems cannot, and then the name lasts without it
+		_ = d.Sync() // some systems do not support this, and do not need it
 		d.Close()
 	}
 	if j.f != nil {
@@ -459,12 +459,12 @@ func (j *file) rewrite() (err error) {
 	return nil
 }
 
-// aSpace is the rest of a record of a namespace, and whose that of one without a name.
+// appendNamespaceMarker encodes the rest of a namespace's record, and appendCluster that of a record without a name.
 func appendNamespaceMarker(b []byte) []byte { return append(b, 1) }
 
 func (j *file) appendCluster(b []byte) []byte { return append(b, j.cluster...) }
 
-// Close ends with a record that tells when something before it is damaged.
+// Close appends a final record, so that corruption before it is not taken for a torn write.
 func (j *file) Close() error {
 	j.mu.Lock()
 	j.checkpoint()

@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// written is a file of a copy that was closed, with an edit a record.
+// written returns the file of a closed copy, with one edit per record.
 func written(t *testing.T) []byte {
 	path := filepath.Join(t.TempDir(), "copy")
 	h := newHub()
@@ -42,7 +42,7 @@ func reopened(t *testing.T, b []byte, o Options) (c *Copy, path string, err erro
 	return c, path, err
 }
 
-// A file that was cut off while it was written has what was there before. COPY5
+// A file with a torn write opens with everything before that write. COPY5
 func TestTornFile(t *testing.T) {
 	b := written(t)
 	most := 0
@@ -72,7 +72,7 @@ func TestTornFile(t *testing.T) {
 	}
 }
 
-// Damage before what was synced is named, and never read as something else. COPY5
+// Corruption of synced data is reported, and never misread. COPY5
 func TestDamagedFile(t *testing.T) {
 	b := written(t)
 	last := bytes.LastIndex(b, []byte(recordMagic))
@@ -124,7 +124,7 @@ func TestOtherFiles(t *testing.T) {
 	}
 }
 
-// A file does not grow for ever, and is the same after it was made anew.
+// Compaction bounds the size of a file, and preserves its content.
 func TestCompaction(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "copy")
 	c, _ := openAt(t, path, newHub(), Options{Lazy: true})

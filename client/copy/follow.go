@@ -15,34 +15,34 @@ import (
 )
 
 const (
-	minBackoff     = 100 * time.Millisecond // between two tries; it doubles
+	minBackoff     = 100 * time.Millisecond // between two attempts; it doubles
 	maxBackoff     = 15 * time.Second
-	requestTimeout = 10 * time.Second // for an answer
-	catchUpTimeout = time.Second      // that a stream has to come round once before the next one takes its place
-	listInterval   = 30 * time.Second // that a namespace is looked at for new documents
-	listPageSize   = 1000             // documents at once
+	requestTimeout = 10 * time.Second // for one request upstream
+	catchUpTimeout = time.Second      // for a stream to catch up before it is replaced
+	listInterval   = 30 * time.Second // between listings that look for new documents
+	listPageSize   = 1000             // in documents
 )
 
-// stream is the connection that tells of all documents.
+// stream is the state of the watch that reports all documents. It has caught up when it has reported each of them once.
 type stream struct {
-	number     int             // of it: they count from 1
-	caughtUp   int             // the last one that has told of every document
-	names      map[string]bool // the documents that it tells of
-	pending    map[string]bool // those of which it has not told yet
-	caughtUpCh chan struct{}   // closed when there are none
-	state      Kind            // Online or Offline, as was told
+	number     int             // streams are numbered from 1
+	caughtUp   int             // the number of the last stream that has caught up
+	names      map[string]bool // the documents that it watches
+	pending    map[string]bool // those that it has not reported yet
+	caughtUpCh chan struct{}   // closed when pending is empty
+	state      Kind            // Online or Offline, as last reported
 	offlineErr error           // why the cluster cannot be reached
-	up         bool            // it has begun
+	up         bool            // it has started and not ended
 	cancel     context.CancelCauseFunc
 }
 
-// said is an event of a stream.
+// streamEvent is an event, with the number of the stream that delivered it.
 type streamEvent struct {
 	stream int
 	client.DocumentEvent
 }
 
-// pause waits, with jitter or until early, and says whether there is still something to do.
+// pause waits for up to d, with jitter, or until early receives. It returns false if the copy is closed.
 func (c *Copy) pause(d time.Duration, early <-chan struct{}) bool {
 	t := time.NewTimer(d/2 + rand.N(d/2+1))
 	defer t.Stop()
@@ -54,12 +54,12 @@ func (c *Copy) pause(d time.Duration, early <-chan struct{}) bool {
 	return c.ctx.Err() == nil
 }
 
-// follow keeps a stream open.
+// follow keeps a stream open, and reconnects with exponential backoff.
 func (c *Copy) follow() {
 	for wait := minBackoff; c.ctx.Err() == nil; {
 		began := time.Now()
 		err := c.connect()
-		if err == nil { // the next one is wanted
+		if err == nil { // a new stream was requested
 			continue
 		}
 		c.setConnectivity(err)
@@ -73,7 +73,7 @@ func (c *Copy) follow() {
 	}
 }
 
-// reach notes whether the cluster can be reached: err is nil, or says why not.
+// setConnectivity records whether the cluster is reachable, and queues an event if that has changed. err is nil if it is.
 func (c *Copy) setConnectivity(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -89,7 +89,7 @@ func (c *Copy) setConnectivity(err error) {
 	c.broadcast()
 }
 
-// connect opens a stream and hears it until it fails, or until another one is wanted: nil.
+// connect opens a stream and receives from it until it fails. It returns nil if a new stream was requested.
 func (c *Copy) connect() error {
 	ctx, cancel := context.WithCancelCause(c.ctx)
 	defer cancel(nil)
@@ -98,7 +98,7 @@ func (c *Copy) connect() error {
 	}
 	// The stream gets its number as late as possible, so that it also serves a Sync that follows Open at once.
 	select {
-	case <-c.renew: // this one will do
+	case <-c.renew: // this stream satisfies the request
 	default:
 	}
 	c.mu.Lock()
@@ -116,7 +116,7 @@ func (c *Copy) connect() error {
 		for {
 			select {
 			case <-list.C:
-				if _, more, _ := c.list(ctx); more { // an error means nothing: it is asked for again
+				if _, more, _ := c.list(ctx); more { // after an error, the next tick tries again
 					wait.Signal(c.renew)
 				}
 				continue
@@ -162,7 +162,7 @@ func (c *Copy) connect() error {
 
 var errRenewed = errors.New("the stream was replaced by a new one")
 
-// identify finds out which cluster this is.
+// identify asks the upstream for its cluster's ID, and records it.
 func (c *Copy) identify(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -173,7 +173,7 @@ func (c *Copy) identify(ctx context.Context) error {
 	return c.setCluster(d.Settings.Cluster)
 }
 
-// belong notes which cluster the copy is of. If it was another one, nothing is known of the documents.
+// setCluster records the copy's cluster. If that has changed, all documents become stale.
 func (c *Copy) setCluster(cluster string) error {
 	c.mu.Lock()
 	old := c.cluster
@@ -194,8 +194,8 @@ func (c *Copy) setCluster(cluster string) error {
 	return c.keeper.Belong(cluster)
 }
 
-// begin begins a stream of all documents, and returns what is known of them. Sync does not wait for those with which the listing
-// agrees. The others come first, so that the stream reports them first.
+// beginStream starts a stream of all documents, and returns their known versions. Sync does not wait for those with which the
+// listing agrees. The others come first, so that the stream reports them first.
 func (c *Copy) beginStream(l listing) []client.Seen {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -231,7 +231,7 @@ func (c *Copy) caughtUpSignal() chan struct{} {
 	return c.stream.caughtUpCh
 }
 
-// rounded notes when the stream has told of every document. c.mu is held.
+// checkCaughtUp marks the stream as caught up once it has reported every document. c.mu is held.
 func (c *Copy) checkCaughtUp() {
 	if len(c.stream.pending) == 0 && c.stream.caughtUp < c.stream.number {
 		c.stream.caughtUp = c.stream.number
@@ -240,7 +240,7 @@ func (c *Copy) checkCaughtUp() {
 	}
 }
 
-// hear takes an event of the stream. Those of one document are heard one after another, and those of several at once.
+// receive queues an event of the stream. Each document's events are applied in order, and different documents concurrently.
 func (c *Copy) receive(e client.DocumentEvent) error {
 	if e.Kind == "state" {
 		if e.Fresh {
@@ -268,8 +268,8 @@ func (c *Copy) receive(e client.DocumentEvent) error {
 	return nil
 }
 
-// confirms takes an event that says no more than that a document at rest is current, and reports whether e is one. A stream begins with
-// such an event for each unchanged document, whose content then stays in the file.
+// skipIfCurrent handles an event that only confirms that an idle document is current, and reports whether e is one. A stream begins
+// with such an event for each unchanged document, whose content then need not be loaded from the file.
 func (c *Copy) skipIfCurrent(e client.DocumentEvent) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -282,7 +282,7 @@ func (c *Copy) skipIfCurrent(e client.DocumentEvent) bool {
 	return true
 }
 
-// hearAll hears what was told of a document.
+// drainInbox applies the queued events of a document.
 func (c *Copy) drainInbox(name string) {
 	for {
 		c.mu.Lock()
@@ -313,11 +313,11 @@ func (c *Copy) applyEvent(e streamEvent) {
 				return nil, nil
 			}
 			c.noteRollback(e.Name, x, e.From, e.Rev)
-		} else if e.Document != nil && !e.Fresh && c.hasRollback(e.Name) { // it may have what is lost
+		} else if e.Document != nil && !e.Fresh && c.hasRollback(e.Name) { // it may still contain the lost versions
 			return nil, nil
 		}
 		if s.Kind == offline.Heard && s.Rev == x.Rev && x.Asked && !x.Stale && x.Sent == nil && !x.Gone || s.Kind == offline.Removed && x.Asked && !x.There() {
-			return nil, nil // it is known
+			return nil, nil // nothing new
 		}
 		return s, nil
 	})
@@ -329,7 +329,7 @@ func (c *Copy) applyEvent(e streamEvent) {
 	}
 	c.mu.Lock()
 	if err != nil {
-		c.stream.cancel(err) // the next one tells it again
+		c.stream.cancel(err) // the next stream reports it again
 	} else if e.stream == c.stream.number && (e.Fresh || e.Kind != "document") {
 		delete(c.stream.pending, e.Name)
 		c.checkCaughtUp()
@@ -338,7 +338,7 @@ func (c *Copy) applyEvent(e streamEvent) {
 	c.send(e.Name)
 }
 
-// sendAll sends what waits.
+// sendAll starts sending the edits of every document that has any.
 func (c *Copy) sendAll() {
 	c.mu.Lock()
 	var names []string
@@ -353,7 +353,7 @@ func (c *Copy) sendAll() {
 	}
 }
 
-// send has the edits of a document be sent, unless they are being sent.
+// send starts sending the edits of a document, unless they are being sent already.
 func (c *Copy) send(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -373,13 +373,13 @@ func (c *Copy) send(name string) {
 		delete(c.sending, name)
 		c.mu.Unlock()
 		if err == nil {
-			c.send(name) // what has come at the last moment
+			c.send(name) // edits that were made just now
 		}
 	})
 }
 
-// sendOne sends a document's edits, one set after another, until there are none or there is no stream. An
-// error is one of the file.
+// sendOne sends a document's edits, one set after another, until none is left or the stream is down. It returns only errors of the
+// Keeper.
 func (c *Copy) sendOne(name string) error {
 	for wait := minBackoff; c.ctx.Err() == nil; {
 		err := c.step(name, true, func(x *offline.Copy) (*offline.Step, error) {
@@ -408,7 +408,7 @@ func (c *Copy) sendOne(name string) error {
 	return nil
 }
 
-// edit asks for what is under way, and returns what has become of it. An error says that it is to be asked for again.
+// sendEdit sends the set of edits in x.Sent, and returns the step for the result. An error means that it must be retried.
 func (c *Copy) sendEdit(name string, x *offline.Copy) (*offline.Step, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, requestTimeout)
 	defer cancel()
@@ -418,7 +418,7 @@ func (c *Copy) sendEdit(name string, x *offline.Copy) (*offline.Step, error) {
 		}
 		return &offline.Step{Kind: offline.Answered, ID: x.Sent.ID}, nil
 	}
-	if x.Document.Keyed && x.Sent.Rev == 0 { // an edit would make one whose entries have an order
+	if x.Document.Keyed && x.Sent.Rev == 0 { // an edit would create an ordered document
 		empty := &client.Document{ID: x.Document.ID, Keyed: true}
 		if _, err := c.up.PutDocument(ctx, name, empty, client.NoVersion); err != nil && message.CodeOf(err) != message.Conflict {
 			return refusalStep(x, err)
@@ -434,7 +434,7 @@ func (c *Copy) sendEdit(name string, x *offline.Copy) (*offline.Step, error) {
 	return &offline.Step{Kind: offline.Answered, ID: x.Sent.ID, Rev: e.Rev, Hash: e.Hash, Met: e.Met, Dropped: e.Dropped}, nil
 }
 
-// refusal is the step that an error is, unless another node, or the same one later, may say something else.
+// refusalStep returns the step for a permanent refusal. It returns err itself if a retry may have another result.
 func refusalStep(x *offline.Copy, err error) (*offline.Step, error) {
 	var said *message.Error
 	status := message.CodeOf(err).HTTPStatus()

@@ -21,25 +21,26 @@ import (
 )
 
 const (
-	streamIdleTimeout   = 25 * time.Second // after which a stream is dead: it says something every 10 s
-	maxEventSize        = 8 << 20          // bytes of an event
-	maxErrorSize        = 1 << 20          // bytes of another answer that is no document's
-	isolatedNodeBackoff = 30 * time.Second // after which a node is tried again that did not reach the others
+	streamIdleTimeout   = 25 * time.Second // a live stream sends something every 10 s
+	maxEventSize        = 8 << 20          // in bytes; also limits a JSON response
+	maxErrorSize        = 1 << 20          // in bytes, of an error response
+	isolatedNodeBackoff = 30 * time.Second // before the same isolated node is left again
 )
 
-// Web is a cluster as its nodes offer it over HTTP, or another service that speaks the same.
+// Web is an Upstream that uses the HTTP API of a cluster's nodes, or of a compatible service.
 type Web struct {
-	// Client makes the requests. Set it before the first one, for certificates or a proxy. It must not follow redirects, and that of HTTP does not.
+	// Client sends the requests. Set it before the first one, to use certificates or a proxy. It must not follow redirects, and the
+	// one that HTTP sets does not.
 	Client *http.Client
 
 	token string
 
 	mu     sync.Mutex // guards what follows
-	nodes  []string   // the one that answers first
+	nodes  []string   // the first one is in use
 	leftAt map[string]time.Time
 }
 
-// HTTP is an upstream at the addresses of one node or several, such as http://127.0.0.1:8000. token may be empty.
+// HTTP returns an Upstream for the URLs of one or more nodes, such as http://127.0.0.1:8000. token may be empty.
 func HTTP(nodes []string, token string) *Web {
 	w := &Web{token: token, Client: &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
 	for _, node := range nodes {
@@ -57,7 +58,7 @@ func (w *Web) node() (string, error) {
 	return w.nodes[0], nil
 }
 
-// skip has the next request go to another node.
+// skip makes the next request go to another node.
 func (w *Web) skip(node string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -66,7 +67,8 @@ func (w *Web) skip(node string) {
 	}
 }
 
-// leave has the next request go to another node if there is one: this one does not reach the others. It says false if it has done so lately.
+// leaveIsolated switches away from a node that cannot reach the others. It returns false if there is no other node, or if it has
+// left this one recently.
 func (w *Web) leaveIsolated(node string) bool {
 	w.mu.Lock()
 	if len(w.nodes) < 2 || time.Since(w.leftAt[node]) < isolatedNodeBackoff {
@@ -82,7 +84,7 @@ func (w *Web) leaveIsolated(node string) bool {
 	return true
 }
 
-// ask sends a request to a node, and returns the answer if it is one that says yes. Its body has to be closed.
+// request sends a request to the current node, and returns the response if its status is 2xx. The caller must close the body.
 func (w *Web) request(ctx context.Context, method, path string, head http.Header, body []byte) (*http.Response, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -131,7 +133,7 @@ func (w *Web) request(ctx context.Context, method, path string, head http.Header
 	return nil, message.Errorf(code, "%s", said.Error.Message)
 }
 
-// get reads an answer that is JSON.
+// get sends a request and decodes its JSON response.
 func (w *Web) get(ctx context.Context, method, path string, head http.Header, body []byte, answer any) error {
 	a, err := w.request(ctx, method, path, head, body)
 	if err != nil {
@@ -148,7 +150,7 @@ func (w *Web) get(ctx context.Context, method, path string, head http.Header, bo
 	return nil
 }
 
-// Directory has no more than the cluster's name.
+// Directory returns a directory in which only Settings.Cluster is set.
 func (w *Web) Directory(ctx context.Context) (*message.Directory, error) {
 	var a struct {
 		Cluster string
@@ -279,7 +281,7 @@ func (w *Web) WatchDocuments(ctx context.Context, seen []client.Seen, f func(cli
 
 var errSilent = message.Errorf(message.Unavailable, "the node has sent nothing for %s", streamIdleTimeout)
 
-// because is the reason why a request was broken off, if it was that.
+// silenceOr returns errSilent if the idle timeout has canceled ctx, and err otherwise.
 func silenceOr(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause == errSilent {
 		return errSilent
@@ -287,7 +289,7 @@ func silenceOr(ctx context.Context, err error) error {
 	return err
 }
 
-// events reads a stream of events until its end. alive is called whenever something comes.
+// readEvents reads server-sent events until the stream ends. It calls alive for every line.
 func readEvents(r io.Reader, alive func(), f func(client.DocumentEvent) error) error {
 	lines := lineReader{r: bufio.NewReaderSize(r, 64<<10)}
 	kind, data := "", []byte(nil)
@@ -321,7 +323,7 @@ func readEvents(r io.Reader, alive func(), f func(client.DocumentEvent) error) e
 		case string(field) == "data":
 			if data == nil {
 				data = value
-			} else { // it goes on
+			} else { // a continuation line
 				data = append(append(data, '\n'), value...)
 			}
 			if len(data) > maxEventSize {

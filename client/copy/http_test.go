@@ -14,7 +14,7 @@ import (
 	"dmalloc/internal/core/document"
 )
 
-// heardFrom is what a stream tells, in words.
+// describeStream returns the events of a stream as text.
 func describeStream(r io.Reader) (all []string, err error) {
 	err = readEvents(r, func() {}, func(e client.DocumentEvent) error {
 		text := fmt.Sprintf("%s %q %d from %d %s %q fresh %t since %d", e.Kind, e.Name, e.Rev, e.From, e.Hash, e.Edits, e.Fresh, e.SinceMS)
@@ -83,7 +83,7 @@ func TestEventsKeepUnicodeLineSeparators(t *testing.T) {
 	}
 }
 
-// A node that does not reach the others is left for the next one, and not at once again when that one is cut off, too.
+// The client leaves an isolated node for the next one, but does not switch back immediately if that one is isolated too.
 func TestCutOffNode(t *testing.T) {
 	var asked []string
 	var nodes []string
@@ -106,7 +106,7 @@ func TestCutOffNode(t *testing.T) {
 	}
 }
 
-// However a stream is cut into pieces, and its lines end, it tells the same.
+// A stream yields the same events however it is split into reads, and whatever its line endings are.
 func FuzzEvents(f *testing.F) {
 	f.Add([]byte(story))
 	f.Add([]byte("\ufeffevent:gone\r\ndata\r\ndata: null\r\n\r\n\n"))

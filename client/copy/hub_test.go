@@ -23,11 +23,11 @@ type hub struct {
 	version   uint64
 	changed   chan struct{} // closed by the next change
 	down      bool
-	rng       *rand.Rand           // loses answers and streams, if there are any
-	edits     int                  // that came
-	events    int                  // that streams began with
-	rollbacks int                  // how often it has lost what it had acknowledged
-	lost      map[string][2]uint64 // between which versions that was, the last time
+	rng       *rand.Rand           // if set, it drops replies and streams at random
+	edits     int                  // the number of edits received
+	events    int                  // the number of events that streams began with
+	rollbacks int                  // how often it has lost acknowledged edits
+	lost      map[string][2]uint64 // the versions between which the last rollback lost edits
 }
 
 type held struct {
@@ -53,7 +53,7 @@ func (h *hub) set(down bool) {
 	h.move()
 }
 
-// fails throws the dice. h.mu is held.
+// fails decides at random whether to inject a failure. h.mu is held.
 func (h *hub) fails() bool { return h.down || h.rng != nil && h.rng.IntN(5) == 0 }
 
 func (h *hub) Directory(ctx context.Context) (*message.Directory, error) {

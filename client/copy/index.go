@@ -10,8 +10,8 @@ import (
 	"dmalloc/message"
 )
 
-// Opening an intact file verifies the checksum of every record, but decodes only the documents that have something to send or to
-// tell. Of the others it keeps an outline (see package offline) and the place of the record that has their content.
+// Opening an intact file verifies the checksum of every record, but decodes only the documents that have edits to send or losses to
+// report. For the others it keeps an outline (see package offline) and the position of the record that has their content.
 
 const scanBuffer = 256 << 10 // small enough to stay in the processor's cache between reading and verifying
 
@@ -23,7 +23,7 @@ type entry struct {
 	replays bool          // the next Open would have to replay records of this document
 }
 
-// extent is the place of a record, including its head. Its size is 0 if there is no record.
+// extent is the position of a record, including its header. Its size is 0 if there is no record.
 type extent struct {
 	at   int64
 	size int
@@ -101,7 +101,7 @@ func (j *file) catchUp(name string, e *entry, records []extent) error {
 	return nil
 }
 
-// peek is read without copying, unless the record exceeds the buffer. The payload is valid until r is used again.
+// peek is readRecord without copying, unless the record exceeds the buffer. The payload is valid until r is used again.
 func peek(r *bufio.Reader) (payload []byte, sum uint32, err error) {
 	if head, err := r.Peek(headerSize); err == nil {
 		sum = binary.LittleEndian.Uint32(head[8:])

@@ -40,8 +40,8 @@ func (l listing) agrees(name string, x *offline.Copy) bool {
 	return x.Rev == l.revs[name] && (x.Rev != 0 || l.spaces[ns])
 }
 
-// list lists the namespaces that are watched, watches their new documents, and says whether there are any. It transfers only the
-// spans in which the cluster differs from the copy.
+// list lists the watched namespaces, watches their new documents, and reports whether there are any. It transfers only the spans in
+// which the cluster differs from the copy.
 func (c *Copy) list(ctx context.Context) (l listing, more bool, err error) {
 	c.mu.Lock()
 	l = listing{maps.Clone(c.spaces), make(map[string]uint64, len(c.docs))}
@@ -85,7 +85,7 @@ func (c *Copy) compare(ctx context.Context, ns string) []span {
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	var all sync.WaitGroup // of Most/listed goroutines
+	var all sync.WaitGroup // at most Most/listPageSize goroutines
 	for i := range spans {
 		s := &spans[i]
 		all.Go(func() {
@@ -99,7 +99,7 @@ func (c *Copy) compare(ctx context.Context, ns string) []span {
 	return spans
 }
 
-// known returns the listing of a namespace as the copy has last heard of it.
+// known returns the listing of a namespace according to the copy.
 func (c *Copy) known(ns string) []client.DocumentRow {
 	prefix := ns + "/"
 	c.mu.Lock()
@@ -114,13 +114,13 @@ func (c *Copy) known(ns string) []client.DocumentRow {
 	return rows
 }
 
-// listSpan adds the versions of a span's documents to revs, watches those that are new, and says whether there are any.
+// listSpan adds the versions of a span's documents to revs, watches those that are new, and reports whether there are any.
 func (c *Copy) listSpan(ctx context.Context, ns string, s *span, revs map[string]uint64) (more bool, err error) {
 	for from := s.from; ; {
 		brief, cancel := context.WithTimeout(ctx, requestTimeout)
 		rows, next, err := c.up.Documents(brief, ns, from, listPageSize)
 		cancel()
-		if message.CodeOf(err) == message.Missing { // it may be made later
+		if message.CodeOf(err) == message.Missing { // the namespace may be created later
 			return more, nil
 		} else if err != nil {
 			return more, err

@@ -9,12 +9,13 @@ import (
 )
 
 const (
-	ackedRetention = 2 * time.Minute // for which edits are remembered that the cluster has acknowledged: it tells for a minute what was lost
+	ackedRetention = 2 * time.Minute // the cluster reports lost versions for one minute
 	maxAckedEdits  = 4096            // edits
-	maxAckedBytes  = 16 << 20        // of all
+	maxAckedBytes  = 16 << 20        // of all remembered edits
 )
 
-// doneEdits are those that the cluster has acknowledged lately, the oldest first. Leaders of live documents that die lose some of them.
+// ackedEdits are the edits that the cluster has acknowledged recently, oldest first. When the leader of a live document dies, some
+// of them may be lost, and the copy reapplies those (COPY6).
 type ackedEdits struct {
 	all   []ackedEdit
 	bytes int
@@ -23,7 +24,7 @@ type ackedEdits struct {
 type ackedEdit struct {
 	name string
 	sent *offline.Sent
-	rev  uint64 // the version that it made
+	rev  uint64 // the version that it created
 	when time.Time
 	size int
 }
@@ -41,15 +42,15 @@ func (d *ackedEdits) add(name string, s *offline.Sent, rev uint64) {
 	}
 }
 
-// fallen is a document of which the cluster has lost versions.
+// rollback records that the cluster has lost versions of a document.
 type rollback struct {
-	was       *document.Document // with the edits that may be lost
+	was       *document.Document // the document before the rollback, with the edits that may be lost
 	from, rev uint64             // the versions between them are lost
 }
 
 func (f *rollback) lost(e *ackedEdit) bool { return f.from < e.rev && e.rev < f.rev }
 
-// fall notes that the cluster has lost versions of a document, which shows them yet.
+// noteRollback records that the cluster has lost versions of a document, if they include edits of this copy. x still shows them.
 func (c *Copy) noteRollback(name string, x *offline.Copy, from, rev uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -62,14 +63,14 @@ func (c *Copy) noteRollback(name string, x *offline.Copy, from, rev uint64) {
 	}
 }
 
-// fell says whether it has to be found out yet what the cluster has lost of a document.
+// hasRollback reports whether a document has a rollback that redo has not handled yet.
 func (c *Copy) hasRollback(name string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.rollbacks[name] != nil
 }
 
-// redo has edits be made again that the cluster has lost. edits are the ids of those that the document has, now that it has come anew.
+// redo reapplies the edits that the cluster has lost. edits are the IDs of those that survive in the document just received.
 func (c *Copy) redo(name string, edits []string) error {
 	c.mu.Lock()
 	f, x := c.rollbacks[name], c.docs[name]
@@ -79,7 +80,7 @@ func (c *Copy) redo(name string, edits []string) error {
 	}
 	delete(c.rollbacks, name)
 	var lost []document.Change
-	c.acked.all = slices.DeleteFunc(c.acked.all, func(e ackedEdit) bool { // what is made again is another edit
+	c.acked.all = slices.DeleteFunc(c.acked.all, func(e ackedEdit) bool { // a reapplied edit gets a new ID
 		is := e.name == name && f.lost(&e) && !slices.Contains(edits, e.sent.ID)
 		if is {
 			lost = append(lost, e.sent.Changes...)

@@ -12,14 +12,14 @@ import (
 	"dmalloc/internal/core/document"
 )
 
-// log returns the documents as they are now, for a later call of fall.
+// log returns the current documents, for a later call of rollBack.
 func (h *hub) log() map[string]held {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return maps.Clone(h.docs)
 }
 
-// fall loses every change since the documents were logged, as the crash of a leader does.
+// rollBack loses every change since the documents were logged, as the crash of a leader does.
 func (h *hub) rollBack(logged map[string]held) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -43,8 +43,8 @@ func setSig(t *testing.T, c *Copy, name, id, sig string) {
 	}
 }
 
-// A leader of live documents dies, and with it the edits of the last second, though they were acknowledged. The copy makes them again, unless
-// others have changed the same entries since: then it tells. COPY6
+// The leader of a live document dies and loses the acknowledged edits of the last second. The copy reapplies them, unless others
+// have changed the same entries since; then it reports a loss. COPY6
 func TestLostEditsAreReapplied(t *testing.T) {
 	const name = "cursors/ann"
 	h := newHub()
@@ -54,7 +54,7 @@ func TestLostEditsAreReapplied(t *testing.T) {
 	}
 	mustSync(t, a)
 	logged := h.log()
-	setSig(t, a, name, "at", "at2") // what is lost
+	setSig(t, a, name, "at", "at2") // this edit will be lost
 	setSig(t, a, name, "new", "new1")
 	setSig(t, a, name, "page", "page2")
 	if err := a.Edit(name, func(d *client.Document) *client.Document { return d.Delete("zoom") }); err != nil {
@@ -81,8 +81,8 @@ func TestLostEditsAreReapplied(t *testing.T) {
 		t.Errorf("the cluster has %s, and the copy shows %s", got, shows(t, a, name))
 	}
 
-	// The next one dies, too. What was made again is not lost a second time.
-	// The copy learns of it from the stream that is open, or from the next one.
+	// The next leader dies too. The reapplied edit is not lost a second time. The copy learns of the rollback from the open stream,
+	// or from the next one.
 	for _, disconnect := range []bool{false, true} {
 		sig := fmt.Sprint("at-", disconnect)
 		logged = h.log()

@@ -7,19 +7,19 @@ import (
 	"dmalloc/internal/sys/wait"
 )
 
-// Kind says what an Event is about.
+// Kind is the type of an Event.
 type Kind string
 
 const (
 	Changed Kind = "changed" // others have changed what Document returns
 	Saved   Kind = "saved"   // a majority has all edits of the document
-	Lost    Kind = "lost"    // edits have cost something: see Loss
-	Refused Kind = "refused" // the cluster does not take the edits of the document, as Err says. Sync sends them again, Discard gives them up
+	Lost    Kind = "lost"    // edits have conflicted with those of others: see Loss
+	Refused Kind = "refused" // the cluster has refused the document's edits with Err; Sync retries them, and Discard drops them
 	Online  Kind = "online"  // the cluster can be reached
-	Offline Kind = "offline" // it cannot, as Err says. Everything else goes on
+	Offline Kind = "offline" // it cannot, because of Err; the copy keeps working locally
 )
 
-// Event tells what becomes of a copy.
+// Event reports a change in the state of a copy.
 type Event struct {
 	Kind Kind
 	Name string // of the document; empty if the event is about the connection
@@ -27,16 +27,16 @@ type Event struct {
 	Err  error
 }
 
-// Held and Step are what a Keeper works with: a document as it is kept, and what happens to it.
+// Held and Step are the types that a Keeper works with: the stored state of a document, and one transition of that state.
 type (
 	Held = offline.Copy
 	Step = offline.Step
 )
 
-// Loss is what edits have cost somebody, with the entries as they were, so that a program can offer to bring them back.
+// Loss lists what conflicting edits have overwritten or skipped, with the old entries, so that a program can offer to restore them.
 type Loss = offline.Loss
 
-// do has a step happen to a document, and sends what there is to be sent then. f decides which; nil: none.
+// do applies the step that f returns, if any, to a document, and then starts sending the document's edits.
 func (c *Copy) do(name string, lasting bool, f func(x *offline.Copy) (*offline.Step, error)) error {
 	err := c.step(name, lasting, f)
 	c.send(name)
@@ -60,7 +60,7 @@ func (c *Copy) step(name string, lasting bool, f func(x *offline.Copy) (*offline
 	return nil
 }
 
-// Look has the copy see what has become of a document where it is kept, if that changes without the copy.
+// Look reloads a document from a Keeper whose content can change independently of the copy.
 func (c *Copy) Look(name string) error {
 	if err := c.Watch(name); err != nil {
 		return err
@@ -68,7 +68,7 @@ func (c *Copy) Look(name string) error {
 	return c.do(name, false, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.Told}, nil })
 }
 
-// put has a document be as it is kept. own says that the program has changed it.
+// put installs the new state of a document, and queues the resulting events. own means that the program made the change.
 func (c *Copy) put(name string, x *offline.Copy, own bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -97,14 +97,14 @@ func (c *Copy) put(name string, x *offline.Copy, own bool) {
 	c.broadcast()
 }
 
-// move wakes those who wait for something. c.mu is held.
+// broadcast wakes all goroutines that wait for a change of state. c.mu is held.
 func (c *Copy) broadcast() {
 	close(c.stateChanged)
 	c.stateChanged = make(chan struct{})
 	wait.Signal(c.wake)
 }
 
-// tell tells the program what has become of the copy.
+// deliverEvents passes the queued events to Options.Event until the copy is closed.
 func (c *Copy) deliverEvents() {
 	for {
 		c.mu.Lock()
@@ -134,7 +134,7 @@ func (c *Copy) event(e Event) {
 	}
 }
 
-// lose tells of a document's losses, and forgets each when the program knows it.
+// reportLosses reports a document's losses, and removes each one only after the program has seen it.
 func (c *Copy) reportLosses(name string) {
 	x := c.find(name)
 	if x == nil {
@@ -145,7 +145,7 @@ func (c *Copy) reportLosses(name string) {
 			return
 		}
 		if c.step(name, false, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.Told, Rev: 1}, nil }) != nil {
-			return // it is told again when the copy is opened again
+			return // it is reported again after the next Open
 		}
 	}
 }
