@@ -18,26 +18,26 @@ type Ptr[T any] struct{ address message.Addr }
 // At is the T at an offset of a memory.
 func At[T any](r *Region, offset uint64) (Ptr[T], error) {
 	t := reflect.TypeFor[T]()
-	if bad := pointing(t); bad != nil {
+	if bad := findPointer(t); bad != nil {
 		return Ptr[T]{}, message.Errorf(message.InvalidArgument, "%v cannot be stored in shared memory, because %v contains a process-local pointer; use numbers, arrays and mem.Ptr", t, bad)
 	}
 	if offset%uint64(t.Align()) != 0 {
 		return Ptr[T]{}, message.Errorf(message.InvalidArgument, "%v is not aligned at offset %d; use a multiple of %d", t, offset, t.Align())
 	}
-	if err := r.inside(offset, uint64(t.Size())); err != nil {
+	if err := r.checkBounds(offset, uint64(t.Size())); err != nil {
 		return Ptr[T]{}, err
 	}
 	return Ptr[T]{r.address + message.Addr(offset)}, nil
 }
 
-// pointing finds a part of a type that has a pointer: MEM4.
-func pointing(t reflect.Type) reflect.Type {
+// findPointer finds a part of a type that has a pointer: MEM4.
+func findPointer(t reflect.Type) reflect.Type {
 	switch k := t.Kind(); {
 	case k == reflect.Array:
-		return pointing(t.Elem())
+		return findPointer(t.Elem())
 	case k == reflect.Struct:
 		for i := range t.NumField() {
-			if bad := pointing(t.Field(i).Type); bad != nil {
+			if bad := findPointer(t.Field(i).Type); bad != nil {
 				return bad
 			}
 		}

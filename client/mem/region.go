@@ -38,8 +38,8 @@ type Region struct {
 	explicit     error
 	opens        int // regions guards it
 
-	turn chan struct{} // has room for one: MEM2
-	held chan hold     // likewise
+	acquireSlot chan struct{} // has room for one: MEM2
+	held        chan hold     // likewise
 }
 
 // hold is bytes that were copied in.
@@ -83,7 +83,7 @@ func Open(ctx context.Context, name string, size uint64) (*Region, error) {
 		return nil, fmt.Errorf("open shared memory %s: %w", message.Quote(name), err)
 	}
 	r := &Region{socket: socket, address: message.Addr(a.Args[0]), token: a.Args[1], claim: a.Args[3], file: a.FDs[0], opens: 1,
-		turn: make(chan struct{}, 1), held: make(chan hold, 1)}
+		acquireSlot: make(chan struct{}, 1), held: make(chan hold, 1)}
 	regions.Lock()
 	defer regions.Unlock()
 	if has := regionAt(r.address); has != nil && has.token == r.token {
@@ -145,7 +145,7 @@ func (r *Region) call(ctx context.Context, q ctlsock.Letter) error {
 	return err
 }
 
-func (r *Region) inside(offset, size uint64) error {
+func (r *Region) checkBounds(offset, size uint64) error {
 	if n := uint64(len(r.bytes)); size == 0 || offset >= n || size > n-offset {
 		return message.Errorf(message.OutOfBounds, "cannot access %d bytes at offset %d: the region at %s has %d bytes", size, offset, r.address, n)
 	}
@@ -161,7 +161,7 @@ func (r *Region) Acquire(ctx context.Context, offset, size uint64, mode Mode) er
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
-	if err := r.inside(offset, size); err != nil {
+	if err := r.checkBounds(offset, size); err != nil {
 		return err
 	}
 	if mode &= Write; r.explicit != nil {
@@ -175,7 +175,7 @@ func (r *Region) Acquire(ctx context.Context, offset, size uint64, mode Mode) er
 
 func (r *Region) copyIn(ctx context.Context, h hold) error {
 	select {
-	case r.turn <- struct{}{}:
+	case r.acquireSlot <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -186,7 +186,7 @@ func (r *Region) copyIn(ctx context.Context, h hold) error {
 		}
 	}
 	if err != nil {
-		<-r.turn
+		<-r.acquireSlot
 		return err
 	}
 	if copy(r.bytes[h.offset:], a.Data); h.mode == Read {
@@ -211,7 +211,7 @@ func (r *Region) Release(ctx context.Context) error {
 	default:
 		return message.Errorf(message.InvalidArgument, "no part of the region at %s has been acquired", r.address)
 	}
-	defer func() { _ = h.conn.Close(); <-r.turn }()
+	defer func() { _ = h.conn.Close(); <-r.acquireSlot }()
 	q, pages := ctlsock.Letter{Op: ctlsock.Put}, r.pages(h.offset, h.size)
 	if h.mode == Write {
 		q.Data = r.bytes[h.offset:][:h.size]

@@ -5,13 +5,13 @@ import "sync"
 // Numbers issues request numbers and knows the lowest that is not finished: companies may forget the
 // answers of all below it.
 type Numbers struct {
-	Pinned  bool // low stays 1: all answers are kept, for another process may ask again
-	mu      sync.Mutex
-	next    uint64
-	low     uint64
-	pending map[uint64]struct{}
-	kept    uint64 // one of pending: the request is over, but may be asked again; 0: none
-	asked   uint64 // calls of Position since the last number was given out
+	Pinned    bool // low stays 1: all answers are kept, for another process may ask again
+	mu        sync.Mutex
+	next      uint64
+	low       uint64
+	pending   map[uint64]struct{}
+	kept      uint64 // one of pending: the request is over, but may be asked again; 0: none
+	positions uint64 // calls of Position since the last number was given out
 }
 
 // KeepsFor is how many requests later the number of one that may be asked again is given back: a company answers nothing that
@@ -27,7 +27,7 @@ func (s *Numbers) Begin() (seq, low uint64) {
 	defer s.mu.Unlock()
 	seq = s.next
 	s.next++
-	s.asked = 0
+	s.positions = 0
 	s.pending[seq] = struct{}{}
 	if s.kept != 0 && seq-s.kept > KeepsFor {
 		s.finish(s.kept)
@@ -50,8 +50,8 @@ func (s *Numbers) Issued() uint64 {
 func (s *Numbers) Position() (issued, nth uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.asked++
-	return s.next - 1, s.asked
+	s.positions++
+	return s.next - 1, s.positions
 }
 
 // End finishes a request.
