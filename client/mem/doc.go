@@ -9,9 +9,9 @@
 //
 // A node of the cluster must run on the same machine, as the same user. `dmalloc run --node N` chooses among several.
 //
-//	MEM1  Where Region.Explicit is nil, Acquire and Release are optional. Acquire is faster than a touch, because a goroutine that
-//	      waits in a fault keeps its processor, and holds up the garbage collector.
-//	MEM2  Otherwise bytes can be touched only between the two, for one second at most, and a Region has one Acquire at a time.
-//	MEM3  A lost page is the error message.Lost of Acquire, and a SIGBUS for a touch: see runtime/debug.SetPanicOnFault.
-//	MEM4  The garbage collector does not look into shared memory, so At refuses types with pointers. A Ptr can be stored there.
+//	MEM1  If Region.Explicit returns nil, Acquire and Release are optional. Acquire is faster than a page fault, because a goroutine
+//	      that waits in a fault keeps its processor, and delays the garbage collector.
+//	MEM2  Otherwise bytes are accessible only between the two, for at most one second, and a Region has one Acquire at a time.
+//	MEM3  A lost page makes Acquire fail with message.Lost, and an access raise SIGBUS: see runtime/debug.SetPanicOnFault.
+//	MEM4  The garbage collector does not scan shared memory, so At refuses types with pointers. A Ptr can be stored there.
 package mem

@@ -15,7 +15,7 @@ import (
 // Its zero value is nil.
 type Ptr[T any] struct{ address message.Addr }
 
-// At is the T at an offset of a memory.
+// At returns a pointer to the T at an offset of a region.
 func At[T any](r *Region, offset uint64) (Ptr[T], error) {
 	t := reflect.TypeFor[T]()
 	if bad := findPointer(t); bad != nil {
@@ -30,7 +30,7 @@ func At[T any](r *Region, offset uint64) (Ptr[T], error) {
 	return Ptr[T]{r.address + message.Addr(offset)}, nil
 }
 
-// findPointer finds a part of a type that has a pointer: MEM4.
+// findPointer returns a part of t that contains a pointer, or nil if there is none (MEM4).
 func findPointer(t reflect.Type) reflect.Type {
 	switch k := t.Kind(); {
 	case k == reflect.Array:
@@ -47,10 +47,10 @@ func findPointer(t reflect.Type) reflect.Type {
 	return nil
 }
 
-// Address is where the T lies, in this process and in the cluster's heap.
+// Address returns the address of the T, which is the same in this process and in the cluster's heap.
 func (p Ptr[T]) Address() message.Addr { return p.address }
 
-// Get is the T itself.
+// Get returns p as a Go pointer.
 func (p Ptr[T]) Get() *T { return (*T)(pointer(p.address)) }
 
 func (p Ptr[T]) in(ctx context.Context, f func(r *Region, offset, size uint64) error) error {

@@ -19,7 +19,7 @@ import (
 	"dmalloc/message"
 )
 
-// Mode is what pages are acquired for.
+// Mode is the kind of access for which pages are acquired.
 type Mode uint64
 
 const (
@@ -27,22 +27,22 @@ const (
 	Write Mode = ctlsock.Write
 )
 
-// Region is a shared memory in this process. Its methods may be called from many goroutines at once.
+// Region is shared memory that is mapped into this process. It is safe for concurrent use.
 type Region struct {
 	socket       string
 	address      message.Addr
 	token, claim uint64
 	bytes        []byte
 	file         int
-	faults       uffd.FD // stays open: without any descriptor of it, missing pages would read as zeros
+	faults       uffd.FD // stays open: once its last descriptor is closed, missing pages would read as zeros
 	explicit     error
-	opens        int // regions guards it
+	opens        int // guarded by regions
 
-	acquireSlot chan struct{} // has room for one: MEM2
-	held        chan hold     // likewise
+	acquireSlot chan struct{} // allows one Acquire at a time (MEM2)
+	held        chan hold     // passes that Acquire's range to Release
 }
 
-// hold is bytes that were copied in.
+// hold is a range that an explicit Acquire has copied into this process.
 type hold struct {
 	conn         *ctlsock.Conn
 	offset, size uint64
@@ -61,8 +61,8 @@ func regionAt(a message.Addr) *Region {
 	return nil
 }
 
-// Open maps the memory with a name, or the allocation at an address such as "0x500000001000". With a size other than 0 it
-// makes a memory that is not there, full of zeros. Each Open needs its Close.
+// Open maps the shared memory with a name, or the allocation at an address such as "0x500000001000". If size is not 0 and the
+// memory does not exist, Open creates it, filled with zeros. Each Open needs its own Close.
 func Open(ctx context.Context, name string, size uint64) (*Region, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func Open(ctx context.Context, name string, size uint64) (*Region, error) {
 	return r, nil
 }
 
-// pointer is an address of shared memory, which the garbage collector neither moves nor frees.
+// pointer converts an address of shared memory, which the garbage collector neither moves nor frees.
 func pointer(a message.Addr) unsafe.Pointer { return *(*unsafe.Pointer)(unsafe.Pointer(&a)) }
 
 func (r *Region) detach() {
@@ -124,13 +124,13 @@ func (r *Region) Close() error {
 	return nil
 }
 
-// Address is where the memory lies, in this process and in the cluster's heap.
+// Address returns the region's address, which is the same in this process and in the cluster's heap.
 func (r *Region) Address() message.Addr { return r.address }
 
-// Bytes is the memory itself.
+// Bytes returns the mapped memory.
 func (r *Region) Bytes() []byte { return r.bytes }
 
-// Explicit says why the memory needs Acquire and Release on this machine; nil if it does not.
+// Explicit returns the reason why the region needs Acquire and Release on this machine, or nil if it does not.
 func (r *Region) Explicit() error { return r.explicit }
 
 func (r *Region) letter(op uint32, offset, size, value uint64) ctlsock.Letter {
@@ -156,7 +156,7 @@ func (r *Region) pages(offset, size uint64) []byte {
 	return r.bytes[offset&^(message.PageSize-1) : offset+size]
 }
 
-// Acquire brings the pages of size bytes at an offset to this node. It is no lock: others may take them at any time.
+// Acquire fetches the pages of size bytes at an offset to this node. It is not a lock: other nodes may take them at any time.
 func (r *Region) Acquire(ctx context.Context, offset, size uint64, mode Mode) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
@@ -197,7 +197,7 @@ func (r *Region) copyIn(ctx context.Context, h hold) error {
 	return nil
 }
 
-// Release ends an Acquire. Fenced means that it has lasted too long, and nothing was stored (MEM2).
+// Release ends an Acquire. Fenced means that the pages were held for too long, and nothing was stored (MEM2).
 func (r *Region) Release(ctx context.Context) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
@@ -223,27 +223,28 @@ func (r *Region) Release(ctx context.Context) error {
 	return errors.Join(err, unix.Mprotect(pages, unix.PROT_NONE), unix.Madvise(pages, unix.MADV_DONTNEED))
 }
 
-// Sync returns when a majority has size bytes at an offset on disk.
+// Sync waits until a majority has the size bytes at an offset on disk.
 func (r *Region) Sync(ctx context.Context, offset, size uint64) error {
 	return r.call(ctx, r.letter(ctlsock.Sync, offset, size, 0))
 }
 
-// Fence returns nil if nobody has taken over what this machine holds. Ask before you tell the outside world of what you have written.
+// Fence returns nil if no other node has taken over the pages that this machine holds. Call it before you make your writes known
+// outside the cluster.
 func (r *Region) Fence(ctx context.Context) error {
 	return r.call(ctx, r.letter(ctlsock.Fence, 0, 1, 0))
 }
 
-// Accept lets lost pages go on with the older bytes that are left of them.
+// Accept makes lost pages accessible again, with the older content that remains of them.
 func (r *Region) Accept(ctx context.Context) error {
 	return r.call(ctx, r.letter(ctlsock.Accept, 0, 1, 0))
 }
 
-// Wait sleeps if the 4 bytes at an offset have a value, until Wake on any node. Like a futex it may return early.
+// Wait blocks if the 4 bytes at an offset equal value, until Wake is called on any node. Like a futex, it may return early.
 func (r *Region) Wait(ctx context.Context, offset uint64, value uint32) error {
 	return r.call(ctx, r.letter(ctlsock.Wait, offset, 4, uint64(value)))
 }
 
-// Wake wakes up to n sleepers at an offset on each node.
+// Wake wakes up to n waiters at an offset on each node.
 func (r *Region) Wake(ctx context.Context, offset uint64, n int) error {
 	return r.call(ctx, r.letter(ctlsock.Wake, offset, 4, uint64(n)))
 }

@@ -39,7 +39,7 @@ type replicaSet struct {
 	rng    *rand.Rand
 	wait   sync.WaitGroup
 	asked  map[message.NodeID]int // requests of reads and writes
-	last   message.Registers      // what a directory would say
+	last   message.Registers      // the membership according to the directory
 }
 
 func newReplicaSet(t *testing.T, n, replicas int) *replicaSet {
@@ -104,7 +104,7 @@ func (k *replicaSet) start(to message.NodeID, m *message.Message, done func(*mes
 	k.wait.Go(func() { keeper.Handle(&c, func(a *message.Message) { done(a, nil) }) })
 }
 
-// refresh tells one node what the directory says.
+// refresh gives one node the directory's membership.
 func (k *replicaSet) refresh(id message.NodeID) {
 	k.mu.Lock()
 	keeper, last := k.nodes[id], k.last
@@ -114,7 +114,7 @@ func (k *replicaSet) refresh(id message.NodeID) {
 	}
 }
 
-// decide changes what the directory says.
+// decide changes the directory's membership.
 func (k *replicaSet) decide(c message.Registers) {
 	k.mu.Lock()
 	k.last = c.Clone()
@@ -188,7 +188,7 @@ func TestRegisterReadAndWrite(t *testing.T) {
 	}
 }
 
-// A look at one node says what that node has, and that a node which is no replica has nothing.
+// RegisterAt returns the value of one node, and nothing for a node that is not a replica.
 func TestRegisterAt(t *testing.T) {
 	k := newReplicaSet(t, 3, 2)
 	h := k.client()
@@ -211,7 +211,7 @@ func TestRegisterAt(t *testing.T) {
 	}
 }
 
-// A minority that is away or frozen costs nothing but time; without a majority the refusal says what is known.
+// A minority that is down or frozen only causes a delay. Without a majority, the error reports what is known of the outcome.
 func TestRegisterWithoutReplicas(t *testing.T) {
 	slow.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -278,7 +278,7 @@ func TestRegisterDeadlineBlamesOnlyWithEvidence(t *testing.T) {
 	})
 }
 
-// Only as many replicas as a quorum are asked, as long as they answer.
+// Only a quorum of the replicas is asked, as long as they answer.
 func TestRegisterSparesReplicas(t *testing.T) {
 	k := newReplicaSet(t, 5, 5)
 	h := k.clientWithHedge(time.Hour)
@@ -375,7 +375,7 @@ func TestRegistersLinearizable(t *testing.T) {
 		k.set(what, true, id)
 		time.Sleep(40 * time.Millisecond)
 		k.set(what, false, id)
-		// The members change: one leaves, or all are there again.
+		// The membership changes: one node leaves, or all are members again.
 		config.Epoch++
 		config.Next = k.dir.Registers.Members
 		if len(config.Members) == 5 {
@@ -394,7 +394,7 @@ func TestRegistersLinearizable(t *testing.T) {
 		config.Epoch++
 		config.Members, config.Next = config.Next, nil
 		k.decide(config)
-		k.refresh(0) // the others hear of it when clients are ahead of them
+		k.refresh(0) // the others learn it from clients that have the newer membership
 	}
 	w.stop.Store(true)
 	w.wg.Wait()
@@ -404,7 +404,7 @@ func TestRegistersLinearizable(t *testing.T) {
 	t.Logf("%d operations", len(w.history))
 }
 
-// A replica that says nothing costs one hedge, and is then asked last.
+// A silent replica costs one hedge delay, and is then asked last.
 func TestFrozenReplicaCostsOneHedge(t *testing.T) {
 	k := newReplicaSet(t, 3, 3)
 	h := k.clientWithHedge(time.Millisecond)
@@ -422,7 +422,7 @@ func TestFrozenReplicaCostsOneHedge(t *testing.T) {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if n := k.asked[1]; n > 20 { // of 40 if its turn always came; a few more than one, where the test was stopped for seconds
+	if n := k.asked[1]; n > 20 { // 40 without the ranking; a few more than 1 if the test was stalled for seconds
 		t.Errorf("the frozen node was asked %d times in 60 reads", n)
 	}
 }

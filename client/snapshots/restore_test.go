@@ -15,8 +15,8 @@ import (
 	"dmalloc/message"
 )
 
-// A restore waits for owners that may still fetch their part, and for nobody else: a dead owner, or a node that owns nothing of a
-// company, never gets it.
+// A restore waits only for owners that may still fetch their part. A dead owner, or a node that is not an owner of the company,
+// never fetches it.
 func TestChooseFounders(t *testing.T) {
 	d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 5, Replicas: 3, Companies: 1, Memory: 1 << 30}, make([]string, 5))
 	owners, all := d.Company(1).OwnerNodes(), []message.NodeID{0, 1, 2, 3, 4}

@@ -2,20 +2,19 @@ package sequence
 
 import "sync"
 
-// Numbers issues request numbers and knows the lowest that is not finished: companies may forget the
-// answers of all below it.
+// Numbers issues a client's sequence numbers, and tracks the lowest unfinished one. Companies may forget the replies below it.
 type Numbers struct {
-	Pinned    bool // low stays 1: all answers are kept, for another process may ask again
+	Pinned    bool // low stays 1, so that all replies are kept: another process may retry the requests
 	mu        sync.Mutex
 	next      uint64
 	low       uint64
 	pending   map[uint64]struct{}
-	kept      uint64 // one of pending: the request is over, but may be asked again; 0: none
-	positions uint64 // calls of Position since the last number was given out
+	kept      uint64 // the pending number of a request that has ended but may be retried; 0 if none
+	positions uint64 // calls of Position since the last number was issued
 }
 
-// KeepsFor is how many requests later the number of one that may be asked again is given back: a company answers nothing that
-// is too far ahead of the oldest.
+// KeepsFor is after how many further requests a kept number is released. A company refuses requests that are too far ahead of the
+// oldest unfinished one.
 const KeepsFor = 512
 
 // Reset prepares s for its first request.
@@ -38,7 +37,7 @@ func (s *Numbers) Begin() (seq, low uint64) {
 	return seq, s.low
 }
 
-// Issued counts the numbers given out so far.
+// Issued returns how many numbers have been issued.
 func (s *Numbers) Issued() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -61,7 +60,7 @@ func (s *Numbers) End(seq uint64) {
 	s.finish(seq)
 }
 
-// Keep keeps the number of a request that is over, and gives back the one kept before.
+// Keep leaves the number of a failed request pending, so that it can be retried. It releases the number that was kept before.
 func (s *Numbers) Keep(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
