@@ -119,7 +119,7 @@ func TestQuorums(t *testing.T) {
 	for n, want := range map[int][2]int{FewestReplicas: {1, 3}, MostReplicas: {2, maxPermits}} {
 		f, q := Liars(n), Quorum(n)
 		if f != want[0] || q != want[1] || 2*q-n < f+1 || q > n-f {
-			t.Errorf("%d replicas bear %d liars with quorums of %d", n, f, q)
+			t.Errorf("%d replicas tolerate %d faulty ones with quorums of %d", n, f, q)
 		}
 	}
 }

@@ -165,7 +165,7 @@ func TestWindow(t *testing.T) {
 			}
 		}
 		if want := map[bool]int{true: 4, false: all / Window}[size == 1]; count != all || rounds != want {
-			t.Errorf("%d of %d documents of %d bytes were told, in %d rounds instead of %d", count, all, size, rounds, want)
+			t.Errorf("%d of %d documents of %d bytes were delivered, in %d rounds instead of %d", count, all, size, rounds, want)
 		}
 	}
 }
@@ -277,7 +277,7 @@ func BenchmarkManyWatchers(b *testing.B) {
 					}
 				}
 				if told != n {
-					b.Fatalf("%d are told", told)
+					b.Fatalf("%d were delivered", told)
 				}
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(n), "ns/watcher")

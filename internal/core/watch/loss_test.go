@@ -27,10 +27,10 @@ func TestLostVersionsAreReported(t *testing.T) {
 			}
 			e, ok := b.Next(w)
 			if got := ok && e.Kind == Fell; got != x.fell {
-				t.Errorf("version %d, late %v: told %+v", x.rev, late, e)
+				t.Errorf("version %d, late %v: got %+v", x.rev, late, e)
 			}
 			if e, ok := b.Next(w); ok && e.Kind == Fell {
-				t.Errorf("version %d is told to be lost twice", x.rev)
+				t.Errorf("version %d is reported as lost twice", x.rev)
 			}
 		}
 	}
@@ -56,7 +56,7 @@ func TestLostAcknowledgedEditIsReported(t *testing.T) {
 				b.Acked(1, "k", x.rev)
 			}
 			if e, ok := b.Next(w); (ok && e.Kind == Fell) != x.fell {
-				t.Errorf("version %d, late %v: told %+v", x.rev, late, e)
+				t.Errorf("version %d, late %v: got %+v", x.rev, late, e)
 			}
 		}
 	}

@@ -235,7 +235,7 @@ func (w *world) tell(v *viewer, most int) {
 		switch e.Kind {
 		case Current:
 			if x.gone != s.Gone || !x.gone && x.doc != nil && (document.Hash(x.doc) != e.Hash || w.was[e.Name][s.Rev] != e.Hash) {
-				w.t.Fatalf("%s is told to be current at %d, and is %+v", e.Name, s.Rev, x)
+				w.t.Fatalf("%s is reported as current at %d, and is %+v", e.Name, s.Rev, x)
 			}
 			x.rev = max(x.rev, s.Rev)
 		case Gone:
@@ -357,7 +357,7 @@ func TestWatchersSeeTheLastState(t *testing.T) {
 	}
 	for _, k := range []Kind{Whole, Changes, Current, Gone} {
 		if all[k] < 100 {
-			t.Errorf("events of kind %d were told %d times: the test does not try them", k, all[k])
+			t.Errorf("events of kind %d occurred %d times: the test does not cover them", k, all[k])
 		}
 	}
 	t.Log(all)
