@@ -1,30 +1,30 @@
-// Package signed keeps atomic registers of which up to f of 3f+1 replicas lie, and any number of clients. The protocol is BFT-BC
-// (Liskov and Rodrigues, 2006), in the form in which a write begins from a value that a quorum has. Section 22 of package message has
-// the wire; docs/design/signed.md says who plays which part.
+// Package signed implements Byzantine fault-tolerant atomic registers. They tolerate f faulty replicas out of 3f+1, and any
+// number of faulty clients. The protocol is BFT-BC (Liskov and Rodrigues, 2006), in the variant in which a write starts from a
+// value that a quorum has. Section 22 of package message defines the wire format, and docs/design/signed.md describes the roles.
 //
-//	read    SHOW ── a quorum answers ──▶ the newest ── not on a quorum ──▶ STORE the same ──▶ done
-//	write   as a read; its answers are the base ──▶ PERMIT base + 1 ── a quorum signs: a certificate ──▶ STORE ──▶ done
+//	read    SHOW ── a quorum replies ──▶ the newest ── if not on a quorum ──▶ STORE it (write-back) ──▶ done
+//	write   read first; the replies are the base ──▶ PERMIT base + 1 ── a quorum signs a certificate ──▶ STORE ──▶ done
 //	copy    SHOW at the old replicas ──▶ STORE at the new ones
-//	audit   STORE at one replica ──▶ SHOW, with a nonce made of its answer ──▶ evidence, if it goes back
+//	audit   STORE at one replica ──▶ SHOW, with a nonce derived from its reply ──▶ evidence, if it shows an older tag
 //
-// All that anybody signs is a Statement.
+// Every signature covers a Statement.
 //
-// # What holds
+// # Invariants
 //
-//	SIGNED1  Two quorums have f+1 replicas in common, and so one that tells the truth.
-//	SIGNED2  An answer counts only with its replica's signature over the asker's nonce, once, in the epoch of the operation. It is
-//	    checked before it is counted.
-//	SIGNED3  A value is believed, and stored, only with a certificate: its writer and a quorum have signed register, tag and digest.
-//	SIGNED4  What a read returns is on a quorum before it is returned.
-//	SIGNED5  A timestamp is permitted only up to one above a tag that a quorum has, so nobody can use up the numbers.
-//	SIGNED6  A replica permits a writer one value at a time for a register: the next one only when that value, or a newer one, is on
-//	    a quorum. So a tag has one value, and a writer has at most one write in reserve.
-//	SIGNED7  Only a key that the directory lists, and has not shut out, gets permits.
-//	SIGNED8  A tag names the epoch of its permits. Members of a later epoch, who lack the promises, cannot certify it again.
-//	SIGNED9  Evidence exists only against a replica that has lied, and is checked with nothing but its key.
+//	SIGNED1  Any two quorums share f+1 replicas, and therefore a correct one.
+//	SIGNED2  A reply counts only once, only in the operation's epoch, and only with its replica's signature over the caller's
+//	    nonce. It is verified before it is counted.
+//	SIGNED3  A value is accepted or stored only with a certificate: its writer and a quorum have signed register, tag and digest.
+//	SIGNED4  A read returns a value only after it is on a quorum.
+//	SIGNED5  A timestamp is permitted only up to one above a tag that a quorum has, so no client can exhaust the timestamps.
+//	SIGNED6  A replica permits each writer one value at a time per register, and the next only once that value or a newer one is
+//	    on a quorum. So a tag has one value, and a writer has at most one lurking write (certified but not stored).
+//	SIGNED7  Only a key that the directory lists and has not banned gets permits.
+//	SIGNED8  A tag includes the epoch of its permits, so members of a later epoch, which lack the promises, cannot recertify it.
+//	SIGNED9  Evidence exists only against a replica that has lied, and can be verified with that replica's key alone.
 //
-// Package liars of the lab plays histories in which replicas and clients lie, and shows that each Rule is needed.
+// The lab's package liars runs histories with faulty replicas and clients, and shows that each Rule is necessary.
 //
-// The package sends nothing, keeps nothing, and draws no nonce. It believes the directory: who the members are, and their keys. Next:
-// package register, which is the same without signatures, and explains changes of members.
+// The package does no I/O, stores nothing and generates no randomness. It trusts the directory for the members and their keys.
+// Next: package register, which is the same protocol without signatures and explains reconfiguration.
 package signed

@@ -10,26 +10,26 @@ import (
 	"dmalloc/message"
 )
 
-// Evidence shows that a replica has lied: SIGNED9. It holds no value of a register, only digests. There are two kinds: the replica has
-// gone back behind what it had signed, or it has vouched for a record that is false.
+// Evidence proves that a replica has lied (SIGNED9). It contains only digests, never a register's value. There are two kinds: the
+// replica returned an older tag than one it had acknowledged, or it signed a forged record.
 type Evidence struct {
 	Cluster string
-	Member  message.Member // whose key Answer.By is said to be
-	Answer  Statement      // Shown
+	Member  message.Member // the alleged owner of the key Answer.By
+	Answer  Statement      // a Shown statement
 
-	Earlier Statement // Stored, with a greater tag; zero in the second kind
-	Salt    Nonce     // the answer's nonce is made of it and of Earlier, so the answer was given later
+	Earlier Statement // a Stored statement with a greater tag; zero for a forged record
+	Salt    Nonce     // Answer's nonce is derived from Salt and Earlier, which proves that Answer came later
 
-	Certificate Certificate // that the answer has the seal of,
-	Value       Digest      // with this
+	Certificate Certificate // for a forged record: the certificate that Answer's seal covers
+	Value       Digest      // for a forged record: the value digest that the seal covers
 }
 
-// after is a nonce that nobody can know before a statement is signed.
+// nonceAfter returns a nonce that cannot be known before s has been signed.
 func nonceAfter(s *Statement, salt Nonce) Nonce {
 	return sha256.Sum256(append(append([]byte("after"), s.Sig[:]...), salt[:]...))
 }
 
-// falsehood says what is wrong with a record that a replica has shown; "" if nothing can be proved.
+// whyForged returns what is provably wrong with a record that a replica returned, or "".
 func (t *Trust) whyForged(s *Statement, c *Certificate, value Digest) string {
 	switch {
 	case c.Tag != s.Tag:
@@ -40,12 +40,12 @@ func (t *Trust) whyForged(s *Statement, c *Certificate, value Digest) string {
 	return t.checkSignatures(s.Register, c)
 }
 
-// Proves says in words what the holder of the key Answer.By has done. An error means that the evidence proves nothing.
+// Proves describes the misbehavior of the holder of the key Answer.By. It returns an error if the evidence is invalid.
 func (e *Evidence) Proves(verify Verifier) (string, error) {
 	return e.proves(&Trust{Cluster: e.Cluster, Verify: verify})
 }
 
-// Convicts is Proves for evidence against a member of this cluster.
+// Convicts is like Proves, but also checks that the key belongs to the accused member of this cluster.
 func (t *Trust) Convicts(e *Evidence) (string, error) {
 	if m, known := t.members[e.Answer.By]; !known || m != e.Member || e.Cluster != t.Cluster {
 		return "", invalidEvidence("the key does not belong to member %s of this cluster", e.Member)
@@ -87,25 +87,25 @@ func invalidEvidence(format string, args ...any) error {
 	return message.Errorf(message.Corrupt, "invalid evidence: "+format, args...)
 }
 
-// evidenceKind is in every file of evidence, with the version of its format.
+// evidenceKind identifies an evidence file and its format version.
 const evidenceKind = "dmalloc evidence 1"
 
-// evidenceJSON is evidence in a file, and in REGLIARS.
+// evidenceJSON is the encoding of Evidence in files and in REGLIARS.
 type evidenceJSON struct {
 	Kind    string `json:"kind"`
 	Cluster string `json:"cluster"`
 	message.Member
 	Answer  []byte `json:"answer"`
-	Earlier []byte `json:"earlier,omitempty"` // with the salt behind it
+	Earlier []byte `json:"earlier,omitempty"` // followed by the salt
 	Record  []byte `json:"record,omitempty"`  // the certificate, and the digest of the value
 }
 
-// IsEvidence says whether a file that begins so is meant to be evidence.
+// IsEvidence reports whether a file that starts with begin claims to be evidence.
 func IsEvidence(begin []byte) bool {
 	return bytes.HasPrefix(bytes.TrimSpace(begin), []byte("{")) && bytes.Contains(begin, []byte(`"dmalloc evidence `))
 }
 
-// MarshalJSON writes the evidence.
+// MarshalJSON implements json.Marshaler.
 func (e Evidence) MarshalJSON() ([]byte, error) {
 	j := evidenceJSON{Kind: evidenceKind, Cluster: e.Cluster, Member: e.Member, Answer: e.Answer.append(nil)}
 	if e.Earlier == (Statement{}) {
@@ -116,7 +116,7 @@ func (e Evidence) MarshalJSON() ([]byte, error) {
 	return json.Marshal(j)
 }
 
-// UnmarshalJSON reads what MarshalJSON wrote.
+// UnmarshalJSON implements json.Unmarshaler.
 func (e *Evidence) UnmarshalJSON(b []byte) error {
 	var j evidenceJSON
 	if err := text.UnmarshalJSON(b, &j); err != nil {

@@ -9,7 +9,8 @@ import (
 	"dmalloc/message"
 )
 
-// inline is the size up to which a write has the present value sent along with its tag. It needs one only to put it on a quorum.
+// maxInlineValue is the largest current value that a write fetches together with its tag. A write needs the value only for a
+// write-back.
 const maxInlineValue = 16 << 10
 
 type opKind uint8
@@ -21,18 +22,18 @@ const (
 	auditing
 )
 
-// Operation is one read, write, copy or audit, as a machine. Its driver sends Request to all that are Waiting, and gives their answers
-// to Step. It may send again at any time. One goroutine owns it.
+// Operation is the state machine of one read, write, copy or audit. The caller sends Request to every member in Waiting, and
+// passes the replies to Step. It may resend at any time. An Operation is not safe for concurrent use.
 type Operation struct {
 	t       *Trust
 	kind    opKind
 	id      message.RegisterID
-	salt    Nonce // nonces are made of it, so replicas cannot guess them
+	salt    Nonce // the secret source of nonces, so that replicas cannot predict them
 	groups  register.Groups
-	suspect message.Member // of an audit
+	suspect message.Member // the audited replica
 
 	request Request
-	replies []Reply // that count in this round
+	replies []Reply // the valid replies of this round
 	earlier Statement
 	rounds  int
 	done    bool
@@ -41,34 +42,35 @@ type Operation struct {
 	proofs  []Evidence
 
 	key       Key
-	own       Record // of a write. It has its timestamp for ever once that is not 0
+	own       Record // the record being written; its timestamp never changes once it is set
 	certified bool   // own has its permits
 }
 
-// NewRead begins a read. salt is random.
+// NewRead starts a read. salt must be random.
 func NewRead(t *Trust, id message.RegisterID, salt Nonce) *Operation {
 	return (&Operation{t: t, kind: reading, id: id, salt: salt}).begin()
 }
 
-// NewWrite begins a write. A key has one write of a register under way at a time. One that is given up after it is Chosen has to be
-// finished before the next: replicas permit no other (SIGNED6).
+// NewWrite starts a write. A key may have only one write per register in progress. If a write is abandoned after Chosen, it must
+// be completed before the next one, because replicas permit no other (SIGNED6).
 func NewWrite(t *Trust, id message.RegisterID, salt Nonce, key Key, value []byte) *Operation {
 	o := &Operation{t: t, kind: writing, id: id, salt: salt, key: key}
 	o.own.Value, o.own.Digest = value, sha256.Sum256(value)
 	return o.begin()
 }
 
-// NewCopy begins to bring a register from its old replicas to its new ones, in the epoch that has both.
+// NewCopy starts copying a register from its old replicas to its new ones, in the epoch that has both.
 func NewCopy(t *Trust, id message.RegisterID, salt Nonce) *Operation {
 	return (&Operation{t: t, kind: copying, id: id, salt: salt}).begin()
 }
 
-// NewAudit has one replica sign that it has a record, and then asks it what it has. To the replica it looks like any other write and read.
+// NewAudit starts an audit, which makes one replica acknowledge a record and then reads the register from it. The replica cannot
+// distinguish this from an ordinary write and read.
 func NewAudit(t *Trust, id message.RegisterID, salt Nonce, suspect message.Member, r Record) *Operation {
 	return (&Operation{t: t, kind: auditing, id: id, salt: salt, suspect: suspect, found: r}).begin()
 }
 
-// begin starts, or starts again in another epoch.
+// begin starts the operation, or restarts it in a new epoch.
 func (o *Operation) begin() *Operation {
 	o.groups = o.t.Groups(o.id)
 	switch {
@@ -84,8 +86,8 @@ func (o *Operation) begin() *Operation {
 	return o
 }
 
-// Follow goes on with a newer directory, and says whether a round has begun. Answers of an older epoch do not count. A copy
-// and an audit end there with Stale.
+// Follow switches to a newer directory, and reports whether the register epoch has changed. If so, earlier replies no longer
+// count: a read or write starts a new round, and a copy or audit fails with Stale.
 func (o *Operation) Follow(t *Trust) (anew bool) {
 	if o.done || t.Directory <= o.t.Directory {
 		return false
@@ -102,10 +104,10 @@ func (o *Operation) Follow(t *Trust) (anew bool) {
 	return true
 }
 
-// Request is what the running round asks. It is not to be changed.
+// Request returns the request of the current round. The caller must not modify it.
 func (o *Operation) Request() *Request { return &o.request }
 
-// Waiting are the replicas of the running round of which no answer has counted.
+// Waiting returns the replicas of the current round that have not sent a valid reply.
 func (o *Operation) Waiting() (silent []message.Member) {
 	if o.done {
 		return nil
@@ -118,25 +120,25 @@ func (o *Operation) Waiting() (silent []message.Member) {
 	return silent
 }
 
-// Done says whether the operation has ended.
+// Done reports whether the operation has finished.
 func (o *Operation) Done() bool { return o.done }
 
-// Chosen says whether a write has asked for permits. If it is given up then, it may take effect later.
+// Chosen reports whether a write has requested permits. From then on it may take effect even if it is abandoned.
 func (o *Operation) Chosen() bool { return o.own.Tag.TS != 0 }
 
-// Rounds is how many rounds were begun.
+// Rounds returns the number of rounds started.
 func (o *Operation) Rounds() int { return o.rounds }
 
-// Result is what was read, written or copied, when the operation is Done.
+// Result returns the record that was read, written or copied. It is valid once the operation is Done.
 func (o *Operation) Result() (Record, error) { return o.found, o.err }
 
-// Evidence takes out what was proved of liars so far.
+// Evidence returns and clears the evidence collected so far.
 func (o *Operation) Evidence() (all []Evidence) {
 	all, o.proofs = o.proofs, nil
 	return all
 }
 
-// needed are the groups of which the running round needs a quorum.
+// quorumGroups returns the groups from each of which the current round needs a quorum.
 func (o *Operation) quorumGroups() register.Groups {
 	switch {
 	case o.kind == auditing:
@@ -160,7 +162,7 @@ func (o *Operation) hasQuorum(got []Reply) bool {
 	return o.t.missingVotes(o.quorumGroups(), keys) == 0
 }
 
-// round begins one, in which some answers count already.
+// startRound starts a round in which the replies in got already count.
 func (o *Operation) startRound(q Request, got []Reply) {
 	o.rounds++
 	o.salt = sha256.Sum256(o.salt[:])
@@ -174,13 +176,13 @@ func (o *Operation) store(r Record, has []Reply) {
 	o.startRound(Request{Op: message.REGSTORE, Record: r}, has)
 }
 
-// Step takes an answer, and says whether the round has ended.
+// Step processes a reply, and reports whether the round has ended.
 func (o *Operation) Step(a Reply) (ended bool) {
 	if o.done {
 		return false
 	}
 	if !o.isValidReply(&a) {
-		return o.done // an audit may have what it was for
+		return o.done // an invalid reply can finish an audit
 	}
 	if o.replies = append(o.replies, a); !o.hasQuorum(o.replies) {
 		return false
@@ -202,7 +204,7 @@ func (o *Operation) Step(a Reply) (ended bool) {
 	return true
 }
 
-// counts is SIGNED2.
+// isValidReply reports whether a reply counts toward the quorum (SIGNED2).
 func (o *Operation) isValidReply(a *Reply) bool {
 	q, want := &o.request, Statement{}
 	switch q.Op {
@@ -229,14 +231,14 @@ func (o *Operation) isValidReply(a *Reply) bool {
 	return q.Op != message.REGSHOW || a.Tag.IsZero() || o.verifyShown(from, a)
 }
 
-// believes is SIGNED3 for what a replica shows. A false answer with its signature becomes evidence.
+// verifyShown verifies the record in a reply (SIGNED3). A forged record that the replica has signed becomes evidence.
 func (o *Operation) verifyShown(from message.Member, a *Reply) bool {
 	c, value := &a.Record.Certificate, a.Record.Digest
 	if a.Whole {
 		value = sha256.Sum256(a.Record.Value)
 	}
 	if c.seal(value) != a.Seal {
-		return false // changed on its way, for all that anybody can tell
+		return false // it may have been altered in transit, so it proves nothing
 	}
 	if o.t.whyForged(&a.Statement, c, value) != "" {
 		o.proofs = append(slices.DeleteFunc(o.proofs, func(e Evidence) bool { return e.Member == from }),
@@ -250,7 +252,7 @@ func (o *Operation) verifyShown(from message.Member, a *Reply) bool {
 	return o.t.certified(o.id, c)
 }
 
-// settle makes sure that the newest of what was shown is on a quorum: SIGNED4.
+// writeBack ensures that the newest record among the replies is on a quorum (SIGNED4).
 func (o *Operation) writeBack() {
 	newest := &o.replies[0]
 	for i := range o.replies {
@@ -274,7 +276,7 @@ func (o *Operation) writeBack() {
 	}
 }
 
-// settled goes on from a record that a quorum has, as these answers say.
+// afterQuorum continues the operation once r is on a quorum, as the replies in proof attest.
 func (o *Operation) afterQuorum(r Record, proof []Reply) {
 	if o.kind != writing || o.certified {
 		o.found, o.done = r, true
@@ -296,7 +298,7 @@ func (o *Operation) afterQuorum(r Record, proof []Reply) {
 	o.startRound(q, nil)
 }
 
-// audited goes on after one of the two answers of an audit.
+// auditStep continues an audit after either of its two replies.
 func (o *Operation) auditStep() {
 	a := o.replies[0].Statement
 	if a.Claim == Stored {

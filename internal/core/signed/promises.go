@@ -6,11 +6,11 @@ import (
 	"dmalloc/message"
 )
 
-// Promises is what a replica remembers of its permits for one register: SIGNED6. Its tags have no Op: a write that is begun again in
-// a later epoch is the same write.
+// Promises is a replica's record of the permits that it has issued for one register (SIGNED6). Its tags have no Op, because a
+// write that restarts in a later epoch is still the same write.
 type Promises struct {
-	Floor message.Tag // the greatest that is known to be on a quorum. No read that begins now returns less
-	Open  []Promise   // at most one of each writer, and none below Floor
+	Floor message.Tag // the greatest tag known to be on a quorum; no read that starts now returns a lower one
+	Open  []Promise   // at most one per writer, and none below Floor
 }
 
 // Promise is the one value that a writer may write next.
@@ -19,11 +19,11 @@ type Promise struct {
 	Digest Digest
 }
 
-// mostOpen bounds Open. Each write that ends leaves only those that are newer than its base.
+// maxOpen bounds Open. A completed write leaves only the promises that are not older than its base.
 const maxOpen = 4096
 
-// Promise says what is remembered after a request for a permit that Judge has passed. The permit may be given when the disk has that.
-// had is not changed.
+// Promise returns the promises after a permit request that Judge has accepted. The caller must make them durable before it issues
+// the permit. Promise does not modify had.
 func (r Replica) Promise(q *Request, had Promises) (Promises, error) {
 	asked, base := Promise{q.Write.Tag, q.Write.Seal}, q.base()
 	asked.Tag.Op, base.Op = 0, 0
@@ -40,7 +40,7 @@ func (r Replica) Promise(q *Request, had Promises) (Promises, error) {
 		}
 	}
 	switch above := asked.Tag.Compare(next.Floor); {
-	case above < 0, own != nil && *own == asked: // a slow writer, whose value nobody will read; or a repetition
+	case above < 0, own != nil && *own == asked: // a slow writer whose value can never be read, or a duplicate
 		return had, nil
 	case above == 0 || own != nil && own.Tag == asked.Tag:
 		if r.Without != OneValue {
@@ -55,10 +55,10 @@ func (r Replica) Promise(q *Request, had Promises) (Promises, error) {
 	return next, nil
 }
 
-// Equal says whether both remember the same.
+// Equal reports whether p and o are equal.
 func (p Promises) Equal(o Promises) bool { return p.Floor == o.Floor && slices.Equal(p.Open, o.Open) }
 
-// Append adds the bytes that are kept to b.
+// Append appends the stored encoding of p to b.
 func (p Promises) Append(b []byte) []byte {
 	b = appendTag(b, p.Floor)
 	for _, x := range p.Open {
@@ -67,7 +67,7 @@ func (p Promises) Append(b []byte) []byte {
 	return b
 }
 
-// ParsePromises reads what Append wrote. No bytes are no promises.
+// ParsePromises is the inverse of Append. Empty input means no promises.
 func ParsePromises(b []byte) (p Promises, err error) {
 	if len(b) == 0 {
 		return p, nil

@@ -12,7 +12,8 @@ type Mark struct {
 	Sig Signature
 }
 
-// Certificate shows that a value has its tag rightly: SIGNED3. The Op of the tag is the epoch in which it was made.
+// Certificate proves that a value was legitimately written with a tag (SIGNED3). The tag's Op is the epoch in which the
+// certificate was issued.
 type Certificate struct {
 	Tag     message.Tag
 	Digest  Digest // of the value
@@ -20,7 +21,7 @@ type Certificate struct {
 	Permits []Mark
 }
 
-// statement is one of those that the certificate has the signatures of.
+// statement reconstructs the statement that m signed.
 func (c *Certificate) statement(id message.RegisterID, claim Claim, m Mark) Statement {
 	return Statement{By: m.By, Claim: claim, Register: id, Epoch: c.Tag.Op, Tag: c.Tag, Seal: c.Digest, Sig: m.Sig}
 }
@@ -47,8 +48,8 @@ func (r *reader) certificate() Certificate {
 	return c
 }
 
-// seal is what a replica signs of a record that it shows: the certificate, and the digest of the value that it sends. It is zero for a
-// register that was never written.
+// seal returns the digest that a replica signs when it returns a record. It covers the certificate and the digest of the value
+// sent, and is zero for a register that was never written.
 func (c *Certificate) seal(value Digest) Digest {
 	if c.Tag.IsZero() {
 		return Digest{}
@@ -57,7 +58,7 @@ func (c *Certificate) seal(value Digest) Digest {
 	return sha256.Sum256(append(c.append(buf[:0]), value[:]...))
 }
 
-// Record is a value with its certificate: what a replica keeps of a register. The zero Record is that of one that was never written.
+// Record is a value with its certificate, as a replica stores it. The zero Record belongs to a register that was never written.
 type Record struct {
 	Certificate
 	Value []byte
@@ -66,7 +67,7 @@ type Record struct {
 // Append adds the record's bytes to b.
 func (r *Record) Append(b []byte) []byte { return append(r.Certificate.append(b), r.Value...) }
 
-// ParseRecord reads what Append wrote. The value is a part of b.
+// ParseRecord is the inverse of Append. The value aliases b.
 func ParseRecord(b []byte) (Record, error) {
 	r := reader{rest: b}
 	x := Record{Certificate: r.certificate(), Value: r.rest}
@@ -76,7 +77,7 @@ func ParseRecord(b []byte) (Record, error) {
 	return x, nil
 }
 
-// Overhead is how many bytes of a record are not its value, in a cluster with so many replicas of a register.
+// Overhead returns the size of an encoded record without its value, for the given number of replicas.
 func Overhead(replicas int) int {
 	return len((&Certificate{Permits: make([]Mark, Quorum(replicas))}).append(nil))
 }

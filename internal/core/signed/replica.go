@@ -7,14 +7,15 @@ import (
 	"dmalloc/message"
 )
 
-// Replica judges the requests to one member, and signs its answers. It has no data: the caller reads and writes the disk.
+// Replica validates the requests to one member, and signs its replies. It holds no data; the caller does the disk I/O.
 type Replica struct {
 	*Trust
 	Self message.Member
 	Key  Key
 }
 
-// Judge is nil for a request that is to be done. Stale and Missing mean that the replica's directory or the asker's is out of date.
+// Judge returns nil if the request should be executed. Stale and Missing mean that the replica's directory or the caller's is out
+// of date.
 func (r Replica) Judge(q *Request) error {
 	groups := r.Groups(q.Register)
 	if (q.Epoch != r.Registers.Epoch || !slices.Contains(groups.Members(), r.Self)) && r.Without != Fence {
@@ -53,7 +54,7 @@ func (r Replica) Judge(q *Request) error {
 	return nil
 }
 
-// base is the tag that a request for a permit says to be on a quorum.
+// base returns the tag that a permit request claims to be on a quorum.
 func (q *Request) base() message.Tag {
 	if len(q.Base) == 0 {
 		return message.Tag{}
@@ -61,10 +62,10 @@ func (q *Request) base() message.Tag {
 	return q.Base[0].Tag
 }
 
-// Shown answers REGSHOW with what the disk has.
+// Shown returns the reply to REGSHOW for the stored record have.
 func (r Replica) Shown(q *Request, have Record) Reply { return r.shown(q, have, have.Digest) }
 
-// ShownAsItIs is Shown for a liar, whose value need not have the digest that its certificate names.
+// ShownAsItIs is Shown for a faulty replica, whose value need not match the digest in its certificate.
 func (r Replica) ShownAsItIs(q *Request, have Record) Reply {
 	return r.shown(q, have, sha256.Sum256(have.Value))
 }
@@ -78,12 +79,12 @@ func (r Replica) shown(q *Request, have Record, value Digest) Reply {
 	return a
 }
 
-// Stored answers REGSTORE, when the disk has the record or one with a greater tag.
+// Stored returns the reply to REGSTORE. The record, or one with a greater tag, must be durable.
 func (r Replica) Stored(q *Request) Reply {
 	return Reply{Statement: r.Sign(r.Key, Statement{Claim: Stored, Register: q.Register, Epoch: q.Epoch, Tag: q.Record.Tag, Nonce: q.Nonce})}
 }
 
-// Permitted answers REGPERMIT, when the disk has what Promise has returned.
+// Permitted returns the reply to REGPERMIT. The result of Promise must be durable.
 func (r Replica) Permitted(q *Request) Reply {
 	s := q.Write
 	s.Claim = Permitted

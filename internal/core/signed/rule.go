@@ -7,30 +7,31 @@ import (
 	"dmalloc/message"
 )
 
-// Rule is one that a simulation can leave out, to show that it notices. The zero Rule is none.
+// Rule is a safety rule that a simulation can disable, to show that it detects the resulting violation. The zero Rule disables
+// nothing.
 type Rule uint8
 
 const (
 	LargeQuorums      Rule = iota + 1 // SIGNED1: a majority is not enough
-	CheckAnswers                      // SIGNED2: an answer has its replica's signature
-	CheckNonces                       // SIGNED2: and is an answer to this request
+	CheckAnswers                      // SIGNED2: a reply has its replica's signature
+	CheckNonces                       // SIGNED2: a reply belongs to this request
 	CountOnce                         // SIGNED2, SIGNED3: a replica counts once
-	Fence                             // SIGNED2: a replica answers in its own epoch alone
+	Fence                             // SIGNED2: a replica replies only in its own epoch
 	CheckCertificates                 // SIGNED3: a tag has a certificate
 	CheckValues                       // SIGNED3: a value has the digest that was signed
 	CheckWriters                      // SIGNED3: the writer has signed
 	NameRegister                      // SIGNED3: a certificate is for one register
-	CheckStores                       // SIGNED3: a replica looks at what it stores
+	CheckStores                       // SIGNED3: a replica verifies what it stores
 	WriteBack                         // SIGNED4
 	BoundTimestamps                   // SIGNED5
 	CheckBases                        // SIGNED5, SIGNED6: the base is on a quorum
 	OneValue                          // SIGNED6: one digest for a tag
-	OneAtATime                        // SIGNED6: no second tag while the first is in reserve
+	OneAtATime                        // SIGNED6: no second tag while the first is outstanding
 	KeepPromises                      // SIGNED6: promises outlive a restart
 	ShutOut                           // SIGNED7
 	NameEpoch                         // SIGNED8
 	CopyFromQuorum                    // a copy reads a quorum of the old replicas
-	ChainNonces                       // SIGNED9: only a later answer can go back
+	ChainNonces                       // SIGNED9: evidence proves the order of its two replies
 
 	ruleEnd
 )
@@ -45,7 +46,7 @@ var ruleNames = [ruleEnd]string{
 
 func (r Rule) String() string { return ruleNames[r] }
 
-// Rules lists them all.
+// Rules returns all rules.
 func Rules() (all []Rule) {
 	for r := Rule(1); r < ruleEnd; r++ {
 		all = append(all, r)
@@ -61,7 +62,7 @@ func ParseRule(name string) (Rule, error) {
 	return 0, message.Errorf(message.InvalidArgument, "unknown signed register rule %s: expected one of %v", message.Quote(name), Rules())
 }
 
-// Stamp is the Op of a tag that is permitted now: SIGNED8.
+// Stamp returns the Op of a tag that is permitted in the current epoch (SIGNED8).
 func (t *Trust) Stamp() uint64 {
 	if t.Without == NameEpoch {
 		return 1
@@ -69,7 +70,7 @@ func (t *Trust) Stamp() uint64 {
 	return t.Registers.Epoch
 }
 
-// anyEpoch is how certificates are judged that name no epoch.
+// anyEpoch reports whether keys were a quorum in any epoch. It replaces the usual check when NameEpoch is disabled.
 func (t *Trust) anyEpoch(id message.RegisterID, keys []message.PublicKey) bool {
 	for epoch := uint64(1); epoch <= t.Registers.Epoch; epoch++ {
 		if t.missingVotes(register.Groups{t.certifiers(id, epoch)}, keys) == 0 {

@@ -12,7 +12,8 @@ import (
 	"dmalloc/message"
 )
 
-// bed is a register with its replicas, which sign with Ed25519 and talk in bytes. Package liars has the schedules.
+// fixture is a register whose replicas use real Ed25519 signatures and the wire encoding. Package liars tests adversarial
+// schedules.
 type fixture struct {
 	t        testing.TB
 	trust    *Trust
@@ -48,7 +49,7 @@ func (b *fixture) salt() Nonce {
 	return Nonce{b.nonces}
 }
 
-// answer is that of an honest replica.
+// answer returns the reply of a correct replica.
 func (b *fixture) answer(node message.NodeID, q *Request) (a Reply, err error) {
 	r := b.replicas[node]
 	if err := r.Judge(q); err != nil {
@@ -70,7 +71,7 @@ func (b *fixture) answer(node message.NodeID, q *Request) (a Reply, err error) {
 	return r.Permitted(q), err
 }
 
-// run has the replicas answer in the order of their nodes, until the operation ends. lie may change what one says.
+// run delivers replies in node order until the operation ends. lie may alter each reply.
 func (b *fixture) run(o *Operation, lie func(node message.NodeID, q *Request, a *Reply)) Record {
 	b.t.Helper()
 	for !o.Done() {
@@ -170,7 +171,7 @@ func TestARecordCannotBeChanged(t *testing.T) {
 	}
 }
 
-// evidence has one piece of each kind against node 0.
+// evidence returns evidence of each kind against node 0.
 func (b *fixture) evidence() []Evidence {
 	r := b.write([]byte("true"))
 	audit := NewAudit(b.trust, seven, b.salt(), b.replicas[0].Self, r)
@@ -191,7 +192,7 @@ func (b *fixture) evidence() []Evidence {
 	return append(audit.Evidence(), read.Evidence()...)
 }
 
-// SIGNED9: evidence says what was done, survives its file, and proves nothing once a byte of it is changed.
+// SIGNED9: evidence describes the misbehavior, round-trips through its file, and is invalid after any byte changes.
 func TestEvidence(t *testing.T) {
 	b := newFixture(t, 4)
 	all := b.evidence()
@@ -231,7 +232,7 @@ func TestEvidence(t *testing.T) {
 	}
 }
 
-// SIGNED6, as a story of two writers.
+// SIGNED6, with two writers.
 func TestPromises(t *testing.T) {
 	ann, bob := message.ClientID{1}, message.ClientID{2}
 	r, had := Replica{Trust: &Trust{}}, Promises{}
@@ -244,13 +245,13 @@ func TestPromises(t *testing.T) {
 		open   int
 	}{
 		{bob, 1, 'a', message.Tag{}, message.Done, 1},
-		{bob, 1, 'a', message.Tag{}, message.Done, 1},      // a repetition
+		{bob, 1, 'a', message.Tag{}, message.Done, 1},      // a duplicate
 		{bob, 1, 'b', message.Tag{}, message.Forbidden, 1}, // another value
 		{ann, 1, 'c', message.Tag{}, message.Done, 2},
-		{bob, 2, 'd', message.Tag{TS: 1, Writer: ann}, message.Forbidden, 2},   // his first could still appear
-		{bob, 2, 'd', message.Tag{TS: 1, Writer: bob, Op: 1}, message.Done, 1}, // it has, and hers is behind it
+		{bob, 2, 'd', message.Tag{TS: 1, Writer: ann}, message.Forbidden, 2},   // bob's first write could still appear
+		{bob, 2, 'd', message.Tag{TS: 1, Writer: bob, Op: 1}, message.Done, 1}, // it has appeared, and ann's is older
 		{bob, 1, 'b', message.Tag{}, message.Forbidden, 1},                     // that tag is being read
-		{ann, 1, 'e', message.Tag{}, message.Done, 1},                          // this one never again
+		{ann, 1, 'e', message.Tag{}, message.Done, 1},                          // this tag can never be read
 		{ann, 3, 'f', message.Tag{TS: 2, Writer: bob}, message.Done, 2},
 		{bob, 4, 'g', message.Tag{TS: 3, Writer: ann, Op: 9}, message.Done, 2},
 		{message.ClientID{3}, 4, 'h', message.Tag{TS: 3, Writer: ann}, message.Done, 3},
@@ -263,7 +264,7 @@ func TestPromises(t *testing.T) {
 	}
 }
 
-// Parsed bytes are written again as they were, and a replica or an operation judges them without a panic.
+// Parsed input round-trips, and neither a replica nor an operation panics on it.
 func FuzzWire(f *testing.F) {
 	b := newFixture(f, 4)
 	b.write([]byte("first"))
@@ -275,7 +276,7 @@ func FuzzWire(f *testing.F) {
 		f.Add(uint8(0), a)
 	}
 	f.Add(uint8(0), b.promises[0].Append(nil))
-	b.trust.Verify = func(_ message.PublicKey, _ Digest, s Signature) bool { return s[0]%8 != 0 } // so that what lies behind it is reached
+	b.trust.Verify = func(_ message.PublicKey, _ Digest, s Signature) bool { return s[0]%8 != 0 } // accept most signatures, to reach the code after the check
 	f.Fuzz(func(t *testing.T, op uint8, data []byte) {
 		m := message.New(message.REGSHOW + message.Op(op%3))
 		m.SetRegister(seven)

@@ -9,35 +9,35 @@ import (
 )
 
 type (
-	// Digest is a SHA-256.
+	// Digest is a SHA-256 hash.
 	Digest [sha256.Size]byte
-	// Nonce is drawn by whoever asks, so that an answer of earlier cannot be passed off as a new one.
+	// Nonce is chosen by the caller of a request, so that an old reply cannot be replayed.
 	Nonce [32]byte
-	// Signature is one of Ed25519.
+	// Signature is an Ed25519 signature.
 	Signature [ed25519.SignatureSize]byte
 )
 
-// Key signs.
+// Key is a signing key.
 type Key interface {
 	Public() message.PublicKey
 	Sign(Digest) Signature
 }
 
-// Verifier says whether a key has signed a digest.
+// Verifier reports whether a signature of a digest is valid for a key.
 type Verifier func(message.PublicKey, Digest, Signature) bool
 
-// Verify is the Verifier of Ed25519.
+// Verify is the Ed25519 Verifier.
 func Verify(key message.PublicKey, d Digest, s Signature) bool {
 	return ed25519.Verify(key[:], d[:], s[:])
 }
 
-// PrivateKey is a Key of Ed25519.
+// PrivateKey is an Ed25519 Key.
 type PrivateKey ed25519.PrivateKey
 
-// NewKey makes a key of ed25519.SeedSize random bytes.
+// NewKey derives a key from ed25519.SeedSize random bytes.
 func NewKey(seed []byte) PrivateKey { return PrivateKey(ed25519.NewKeyFromSeed(seed)) }
 
-// Public is the key for those who check.
+// Public returns the public key.
 func (k PrivateKey) Public() message.PublicKey { return message.PublicKey(k[ed25519.SeedSize:]) }
 
 // Sign signs a digest.
@@ -45,17 +45,17 @@ func (k PrivateKey) Sign(d Digest) Signature {
 	return Signature(ed25519.Sign(ed25519.PrivateKey(k), d[:]))
 }
 
-// Claim is what a statement says.
+// Claim is the type of a Statement.
 type Claim uint8
 
 const (
 	Written   Claim = iota + 1 // by a writer: this tag has the value with the digest Seal
 	Permitted                  // by a replica: the same, and the tag may be used
-	Shown                      // by a replica: my disk has this tag; Seal is that of the record which goes with the answer
-	Stored                     // by a replica: my disk has this tag or a greater one
+	Shown                      // by a replica: it stores this tag, and Seal covers the record in the reply
+	Stored                     // by a replica: it stores this tag or a greater one
 )
 
-// Statement is a claim about a register, with the signature of whoever makes it.
+// Statement is a signed claim about a register.
 type Statement struct {
 	By       message.PublicKey
 	Claim    Claim
@@ -72,10 +72,10 @@ const (
 	statementSize = len(message.PublicKey{}) + 1 + 9 + 8 + tagSize + len(Digest{}) + len(Nonce{}) + len(Signature{})
 )
 
-// purpose keeps these signatures apart from all else that a key signs.
+// signingDomain separates these signatures from everything else that a key signs.
 const signingDomain = "dmalloc signed register 1\n"
 
-// digest is what is signed: the statement without its signature, and in which cluster it is made.
+// digest returns the hash to sign, which covers the cluster ID and the statement without its signature.
 func (s *Statement) digest(cluster string) Digest {
 	var buf [2 * statementSize]byte
 	b := append(append(buf[:0], signingDomain...), cluster...)
@@ -96,7 +96,7 @@ func appendTag(b []byte, t message.Tag) []byte {
 	return binary.LittleEndian.AppendUint64(b, t.Op)
 }
 
-// reader takes fields of fixed sizes from bytes. Behind their end it gives zeros, and is short from then on.
+// reader decodes fixed-size fields. Past the end of the input it returns zeros and sets short.
 type reader struct {
 	rest  []byte
 	short bool

@@ -9,33 +9,33 @@ import (
 	"dmalloc/message"
 )
 
-// A register has FewestReplicas, which bear one liar, or MostReplicas, which bear two.
+// A register has FewestReplicas, which tolerate one faulty replica, or MostReplicas, which tolerate two.
 const (
 	FewestReplicas = 4
 	MostReplicas   = 7
 	maxPermits     = 5 // Quorum(MostReplicas)
 )
 
-// Liars is how many of n replicas may lie or be dead: f.
+// Liars returns f, the number of Byzantine or dead replicas that n replicas tolerate.
 func Liars(n int) int { return (n - 1) / 3 }
 
-// Quorum is ceil((n+f+1)/2): SIGNED1.
+// Quorum returns ceil((n+f+1)/2) (SIGNED1).
 func Quorum(n int) int { return (n + Liars(n) + 2) / 2 }
 
-// Trust is all that is taken from a directory. It does not change once it is in use.
+// Trust holds the members and keys from one version of the directory. It must not be modified once it is in use.
 type Trust struct {
 	Cluster   string
-	Directory uint64 // its epoch
+	Directory uint64 // the directory's epoch
 	Registers message.Registers
 	Verify    Verifier
 	Without   Rule // only simulations set it
 
 	signers []message.Signer
 	members map[message.PublicKey]message.Member
-	writers map[message.PublicKey]bool // whether each is shut out
+	writers map[message.PublicKey]bool // true if the writer is banned
 }
 
-// NewTrust reads a directory.
+// NewTrust returns the Trust for a directory.
 func NewTrust(d *message.Directory, verify Verifier) *Trust {
 	t := &Trust{Cluster: d.Settings.Cluster, Directory: d.Epoch, Registers: d.Registers, Verify: verify, signers: d.Signers,
 		members: make(map[message.PublicKey]message.Member, len(d.Signers)), writers: make(map[message.PublicKey]bool, len(d.Writers))}
@@ -50,23 +50,23 @@ func NewTrust(d *message.Directory, verify Verifier) *Trust {
 	return t
 }
 
-// Groups are the replicas of a register.
+// Groups returns the replicas of a register.
 func (t *Trust) Groups(id message.RegisterID) register.Groups {
 	return ring.Groups(t.Registers, ring.Shard(id))
 }
 
-// Member is whose key this is.
+// Member returns the member that owns a key.
 func (t *Trust) Member(key message.PublicKey) (m message.Member, known bool) {
 	m, known = t.members[key]
 	return m, known
 }
 
-// Knows says whether a member's key is known.
+// Knows reports whether a member's key is known.
 func (t *Trust) Knows(m message.Member) bool {
 	return slices.ContainsFunc(t.signers, func(s message.Signer) bool { return s.Member == m && s.Key != message.PublicKey{} })
 }
 
-// MayWrite is nil for a key that gets permits: SIGNED7. Missing means that it is not listed.
+// MayWrite returns nil if a key may get permits (SIGNED7). The error is Missing if the key is not listed.
 func (t *Trust) MayWrite(key message.PublicKey) error {
 	switch shut, listed := t.writers[key]; {
 	case !listed:
@@ -77,7 +77,7 @@ func (t *Trust) MayWrite(key message.PublicKey) error {
 	return nil
 }
 
-// Sign makes a statement that of a key.
+// Sign returns s signed with key.
 func (t *Trust) Sign(key Key, s Statement) Statement {
 	s.By = key.Public()
 	s.Sig = key.Sign(t.digest(s))
@@ -93,7 +93,7 @@ func (t *Trust) digest(s Statement) Digest {
 
 func (t *Trust) signed(s Statement) bool { return t.Verify(s.By, t.digest(s), s.Sig) }
 
-// quorum is how many of a group make one.
+// quorum returns the quorum size of a group.
 func (t *Trust) quorum(group []message.Member) int {
 	if t.Without == LargeQuorums {
 		return register.Quorum(len(group))
@@ -101,7 +101,7 @@ func (t *Trust) quorum(group []message.Member) int {
 	return Quorum(len(group))
 }
 
-// short is how many more it takes at least until these keys are a quorum of each group.
+// missingVotes returns the largest number of keys that any group still lacks for a quorum.
 func (t *Trust) missingVotes(groups register.Groups, keys []message.PublicKey) (most int) {
 	for _, group := range groups {
 		need := t.quorum(group)
@@ -115,7 +115,7 @@ func (t *Trust) missingVotes(groups register.Groups, keys []message.PublicKey) (
 	return most
 }
 
-// certifiers are the replicas that gave permits for a register in an epoch.
+// certifiers returns the replicas that could issue permits for a register in an epoch.
 func (t *Trust) certifiers(id message.RegisterID, epoch uint64) []message.Member {
 	var members []message.Member
 	for i := range t.signers {
@@ -126,7 +126,7 @@ func (t *Trust) certifiers(id message.RegisterID, epoch uint64) []message.Member
 	return ring.Replicas(ring.Shard(id), members, t.Registers.Replicas)
 }
 
-// forged says what is wrong with a certificate whoever the members are; "" if nothing is.
+// checkSignatures returns what is wrong with a certificate regardless of the membership, or "".
 func (t *Trust) checkSignatures(id message.RegisterID, c *Certificate) string {
 	switch {
 	case t.Without == CheckCertificates:
@@ -146,8 +146,8 @@ func (t *Trust) checkSignatures(id message.RegisterID, c *Certificate) string {
 
 func (t *Trust) written(s Statement) bool { return t.Without == CheckWriters || t.signed(s) }
 
-// certified says whether the permits of a certificate that is not forged are those of a quorum, and no more. Keys that this directory
-// does not have yet count for nothing.
+// certified reports whether the permits of a certificate with valid signatures come from exactly a quorum. Keys that this
+// directory does not know yet do not count.
 func (t *Trust) certified(id message.RegisterID, c *Certificate) bool {
 	if t.Without == CheckCertificates {
 		return true
@@ -163,7 +163,7 @@ func (t *Trust) certified(id message.RegisterID, c *Certificate) bool {
 	return c.Tag.Op <= t.Registers.Epoch && len(keys) == t.quorum(group) && t.missingVotes(register.Groups{group}, keys) == 0
 }
 
-// Check is nil for a record that may be believed and stored: SIGNED3. Missing means that a newer directory may know its signers.
+// Check returns nil if a record may be accepted and stored (SIGNED3). Missing means that a newer directory may know its signers.
 func (t *Trust) Check(id message.RegisterID, r *Record) error {
 	why := t.checkSignatures(id, &r.Certificate)
 	if why == "" && r.Digest != sha256.Sum256(r.Value) && t.Without != CheckValues {
@@ -180,7 +180,7 @@ func (t *Trust) Check(id message.RegisterID, r *Record) error {
 	return nil
 }
 
-// TooLong is the refusal of a value that leaves no room for its signatures.
+// TooLong returns the error for a value that leaves no space for its signatures.
 func TooLong(id message.RegisterID, size int) error {
 	return message.Errorf(message.InvalidArgument, "the value for %s is %d bytes, but the limit for a signed register is %s", id, size, message.SizeText(message.MaxSigned))
 }

@@ -4,7 +4,7 @@ import (
 	"dmalloc/message"
 )
 
-// Request is what an operation asks of replicas.
+// Request is an operation's request to the replicas.
 type Request struct {
 	Op       message.Op // REGSHOW, REGPERMIT or REGSTORE
 	Register message.RegisterID
@@ -12,15 +12,15 @@ type Request struct {
 	Nonce    Nonce
 
 	Most   uint64      // REGSHOW: a larger value is left out of the answer
-	Write  Statement   // REGPERMIT: the writer's
-	Base   []Statement // REGPERMIT: that a quorum has one tag; none for a register that was never written
+	Write  Statement   // REGPERMIT: the writer's statement
+	Base   []Statement // REGPERMIT: proof that a quorum has one tag; empty for a register that was never written
 	Record Record      // REGSTORE
 }
 
-// mostBase is how many statements a base needs at most: the old and the new replicas may have none in common.
+// maxBase bounds the statements of a base. The old and the new replicas may be disjoint.
 const maxBase = 2 * MostReplicas
 
-// Message is the request on the wire.
+// Message encodes the request.
 func (q *Request) Message() *message.Message {
 	m := message.New(q.Op)
 	m.SetRegister(q.Register)
@@ -37,7 +37,7 @@ func (q *Request) Message() *message.Message {
 	return m
 }
 
-// ParseRequest reads what Message wrote. The value of a record is a part of the message.
+// ParseRequest is the inverse of Message. The record's value aliases m.Data.
 func ParseRequest(m *message.Message) (Request, error) {
 	r := reader{rest: m.Data}
 	q := Request{Op: m.Op, Register: m.Register(), Epoch: m.Term, Most: m.Size, Nonce: r.nonce()}
@@ -56,14 +56,14 @@ func ParseRequest(m *message.Message) (Request, error) {
 	return q, nil
 }
 
-// Reply is a replica's answer.
+// Reply is a replica's reply.
 type Reply struct {
 	Statement
-	Record Record // that is shown
-	Whole  bool   // it has its value
+	Record Record // for REGSHOW
+	Whole  bool   // Record includes its value
 }
 
-// Append adds the data of the answer to b.
+// Append appends the encoded reply to b.
 func (a *Reply) Append(b []byte) []byte {
 	b = a.Statement.append(b)
 	if a.Claim != Shown || a.Tag.IsZero() {
@@ -75,7 +75,7 @@ func (a *Reply) Append(b []byte) []byte {
 	return append(append(b, 1), a.Record.Value...)
 }
 
-// ParseReply reads what Append wrote. The value of the record is a part of b.
+// ParseReply is the inverse of Append. The record's value aliases b.
 func ParseReply(b []byte) (Reply, error) {
 	r := reader{rest: b}
 	a := Reply{Statement: r.statement()}
