@@ -1,13 +1,13 @@
-// Package span remembers where the bytes of allocations lie that span companies: the block lists that a client has been
-// told. Section 5 of package message has the messages.
+// Package span is a client's cache of the block lists of allocations that span several companies. Section 5 of package message
+// defines the messages.
 //
-//	Find ──▶ Place: company, address there ──▶ the request goes there ──▶ answer ──▶ Heard: learn, or forget; ask again?
+//	Find ──▶ Place: company and address there ──▶ request ──▶ reply ──▶ Heard: learn or forget a list; retry?
 //
-//	SPAN1  No two lists have an address in common: a new one takes the place of all that it meets.
-//	SPAN2  What is remembered refuses nothing. An answer that does not fit to it counts, and it is forgotten.
+//	SPAN1  Cached lists do not overlap: a new list replaces all that it overlaps.
+//	SPAN2  The cache never causes a refusal. If a reply contradicts a list, the reply wins and the list is dropped.
 //
-// A list may be old, because somebody else has freed the allocation and its addresses were given out again. It is harmless
-// then: a part is asked for under the transaction that made it, and its company knows whether that is still so.
+// A list may be stale, because another client freed the allocation and its addresses were reused. That is harmless: a request for
+// a part names the transaction that created it, and the company checks that.
 //
-// The package sends nothing and has no lock. Next: package client, which asks; package sim plays it.
+// The package does no I/O and has no lock. Next: package client, which sends the requests; package sim simulates it.
 package span

@@ -7,22 +7,22 @@ import (
 	"dmalloc/message"
 )
 
-// Place is where the bytes at one address of a user lie.
+// Place is the location of the data at a user-visible address.
 type Place struct {
 	Company message.CompanyID
 	Behind  message.Addr
-	Left    uint64             // bytes to the end of the block; 0 where no list says it
-	Whole   message.Allocation // that the block belongs to, where a list says it
-	Txn     message.Txn        // of a part in another company than the first
+	Left    uint64             // bytes to the end of the block; 0 if no list covers the address
+	Whole   message.Allocation // the block's allocation, if a list covers the address
+	Txn     message.Txn        // set for every block but the first
 }
 
-// Last says whether the block is the last one of its allocation.
+// Last reports whether the block is the last one of its allocation.
 func (p Place) Last() bool {
 	n := len(p.Whole.Blocks)
 	return n > 0 && p.Whole.Blocks[n-1].Company == p.Company
 }
 
-// Address puts the place into a message.
+// Address directs m to this place.
 func (p Place) Address(m *message.Message) {
 	m.Address, m.Txn = p.Behind, p.Txn
 	if m.Flags &^= message.PartOf; !p.Txn.IsZero() {
@@ -37,25 +37,25 @@ type list struct {
 
 func (l *list) end() message.Addr { return l.whole.Address + message.Addr(l.whole.Size) }
 
-// most is how many lists are kept; beyond it all are forgotten.
+// maxLists bounds the cache, which is cleared when it is full.
 const maxLists = 4096
 
-// Lists are the block lists that a client knows. The zero value knows none.
+// Lists is a cache of block lists. The zero value is empty.
 type Lists struct {
 	all []list // by address (SPAN1)
 }
 
-// Len is how many lists there are.
+// Len returns the number of cached lists.
 func (l *Lists) Len() int { return len(l.all) }
 
-// meet finds the lists that have addresses from from up to, and without, to: those from i up to, and without, j.
+// overlapping returns the index range [i, j) of the lists that overlap the addresses [from, to).
 func (l *Lists) overlapping(from, to message.Addr) (i, j int) {
 	i = sort.Search(len(l.all), func(i int) bool { return l.all[i].end() > from })
 	j = sort.Search(len(l.all), func(i int) bool { return l.all[i].whole.Address >= to })
 	return i, j
 }
 
-// Find says where an address lies, if a list has it.
+// Find returns the place of an address, if a cached list covers it.
 func (l *Lists) Find(a message.Addr) (Place, bool) {
 	i, j := l.overlapping(a, a+1)
 	if i >= j {
@@ -74,7 +74,7 @@ func (l *Lists) Find(a message.Addr) (Place, bool) {
 	return Place{}, false
 }
 
-// Learn remembers the blocks of an allocation. Blocks that do not follow one another are no list.
+// Learn caches the blocks of an allocation. It ignores a list whose blocks are not contiguous.
 func (l *Lists) Learn(blocks []message.Block, txn message.Txn) {
 	if len(blocks) == 0 || txn.IsZero() {
 		return
@@ -94,7 +94,7 @@ func (l *Lists) Learn(blocks []message.Block, txn message.Txn) {
 	l.all = slices.Replace(l.all, i, j, list{message.Allocation{Address: first, Size: uint64(end - first), Blocks: blocks}, txn})
 }
 
-// Forget forgets the list that has an address.
+// Forget drops the list that covers an address.
 func (l *Lists) Forget(a message.Addr) {
 	i, j := l.overlapping(a, a+1)
 	if i < j {
@@ -102,16 +102,16 @@ func (l *Lists) Forget(a message.Addr) {
 	}
 }
 
-// Heard takes in what was answered to a request for the bytes at a, which was sent to p. It says whether to find the
-// address again, and ask there: then nothing was done.
+// Heard processes the reply to a request for address a that was sent to p. If it returns true, the request had no effect, and the
+// caller must look up the address again and retry.
 func (l *Lists) Heard(a message.Addr, p Place, answer *message.Message) (again bool) {
 	switch {
 	case answer.Status == message.Elsewhere:
-		l.Forget(a) // what led there was wrong, whatever the answer says instead
+		l.Forget(a) // the cached list was wrong, even if the reply has no valid one
 		l.Learn(answer.Blocks, answer.Txn)
 		return true
 	case answer.Status == message.NotAllocated && p.Left > 0:
-		l.Forget(a) // it was freed since; who has the address now is for its home to tell
+		l.Forget(a) // it was freed; only its home company knows the address's current use
 		return true
 	}
 	return false

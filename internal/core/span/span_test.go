@@ -15,7 +15,7 @@ const (
 
 func txn(n uint64) message.Txn { return message.Txn{Client: message.ClientID{1}, Seq: n} }
 
-// blocks are those of an allocation that begins at a page: in company 1, and from there on in those that follow.
+// blocks returns the blocks of an allocation that starts at a page in company 1 and continues in the following companies.
 func blocks(from uint64, pages ...uint64) (all []message.Block) {
 	a := message.Addr(home + from*page)
 	for i, n := range pages {
@@ -30,12 +30,12 @@ func blocks(from uint64, pages ...uint64) (all []message.Block) {
 	return all
 }
 
-// What somebody else has allocated over a freed allocation is found, wherever the old one began.
+// A new allocation over a freed one is found, wherever the old one started.
 func TestNewListsReplaceOverlappingOnes(t *testing.T) {
 	var l Lists
 	l.Learn(blocks(4, 2, 2), txn(1))
 	l.Learn(blocks(9, 2, 2), txn(2))
-	l.Learn(blocks(0, 2, 10), txn(3)) // over both, beginning before them
+	l.Learn(blocks(0, 2, 10), txn(3)) // overlaps both, and starts before them
 	if l.Len() != 1 {
 		t.Errorf("%d lists", l.Len())
 	}
@@ -50,7 +50,7 @@ func TestNewListsReplaceOverlappingOnes(t *testing.T) {
 	}
 }
 
-// Any lists, learnt and forgotten in any order: what is found is what was learnt last there (SPAN1).
+// After any sequence of Learn and Forget, Find returns the list that was learned last for the address (SPAN1).
 func TestListsAgainstPages(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var l Lists
@@ -91,7 +91,7 @@ func TestListsAgainstPages(t *testing.T) {
 	})
 }
 
-// What is no list of blocks is not kept, and ends no other.
+// An invalid list is not cached, and replaces no other.
 func TestInvalidListIsIgnored(t *testing.T) {
 	var l Lists
 	l.Learn(blocks(0, 2, 2), txn(1))
@@ -107,7 +107,7 @@ func TestInvalidListIsIgnored(t *testing.T) {
 	}
 }
 
-// There is a bound, and the last list is always kept.
+// The cache is bounded, and always keeps the newest list.
 func TestListsAreBounded(t *testing.T) {
 	var l Lists
 	for i := range uint64(maxLists + 1) {
