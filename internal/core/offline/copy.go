@@ -8,60 +8,60 @@ import (
 )
 
 const (
-	maxBatchBytes = 256 << 10 // bytes of the changes that are sent at once, if it is more than one
-	oldestRev     = 1         // a version before all that documents have
+	maxBatchBytes = 256 << 10 // limit on a batch with more than one change
+	oldestRev     = 1         // a version older than that of any document
 )
 
-// Copy is a document as somebody has it who is not always connected. It is a value: Do returns a new one.
+// Copy is a local copy of a document with its pending edits. It is immutable: Do returns a new one.
 type Copy struct {
-	Document *document.Document // as the cluster has it; empty where there is none
-	Rev      uint64             // its version; 0: it is not there, as far as is known
-	Asked    bool               // the cluster has said what there is
-	Stale    bool               // a change was missed: the whole document is needed
-	Gone     bool               // the document was removed, and edits were not sent. Document is as it was
+	Document *document.Document // the cluster's version; empty if it has none
+	Rev      uint64             // its version; 0 if it is not known to exist
+	Asked    bool               // the cluster has reported its state
+	Stale    bool               // a change was missed, so the whole document must be fetched
+	Gone     bool               // the document was removed while edits were unsent; Document is its last state
 	Sent     *Sent
-	Next     []document.Change // made after those of Sent
-	Since    int64             // when the first of Next was made, in milliseconds
-	Refused  *message.Error    // why the cluster does not take what is sent
-	Lost     []Loss            // what the owner has not been told yet
-	Drop     bool              // the owner has removed the document after what is in Sent, and Next begins a new one
-	Seen     uint64            // the version that the owner has removed
-	Floor    uint64            // versions up to this one are removed for sure
+	Next     []document.Change // unsent changes, made after those of Sent
+	Since    int64             // when the first change in Next was made, in milliseconds
+	Refused  *message.Error    // why the cluster rejected Sent
+	Lost     []Loss            // conflicts not yet reported to the user
+	Drop     bool              // the user removed the document after Sent, and Next starts a new one
+	Seen     uint64            // the version that the user removed
+	Floor    uint64            // versions up to this one are known to be removed
 
 	shown *document.Document
 	hash  string // of the document, in an outline
 }
 
-// Sent is a set of changes that is under way.
+// Sent is a batch of changes in flight.
 type Sent struct {
 	ID      string
-	Rev     uint64 // on which they were made
+	Rev     uint64 // the version on which the changes are based
 	Since   int64  // when the first of them was made
 	Changes []document.Change
-	At      uint64 // the version that has them, once they are answered
-	Hash    string // and what it showed
-	In      bool   // Document has them
-	Removal bool   // they are that the document goes, if it is at Rev
+	At      uint64 // the version that includes them, once they are acknowledged
+	Hash    string // the hash of that version
+	In      bool   // Copy.Document includes them
+	Removal bool   // the batch removes the document if it is still at Rev
 }
 
-// Loss is what edits have cost somebody, with the entries as they were.
+// Loss describes conflicts, with the previous content of the affected entries.
 type Loss struct {
-	Met     []document.Met     `json:"met,omitempty"`     // others had changed them since. If Refused, they stay, and otherwise they are replaced or removed
+	Met     []document.Met     `json:"met,omitempty"`     // entries that others had changed; they were kept if Refused is set, and otherwise replaced or removed
 	Dropped []document.Change  `json:"dropped,omitempty"` // had no effect, because the entry was removed
-	Gone    *document.Document `json:"gone,omitempty"`    // was removed by others
-	Stays   *document.Document `json:"stays,omitempty"`   // is not removed, because others have changed it
+	Gone    *document.Document `json:"gone,omitempty"`    // the document, which others removed
+	Stays   *document.Document `json:"stays,omitempty"`   // the document, which was not removed because others had changed it
 }
 
-// New is a copy of which nothing is known yet.
+// New returns a copy that knows nothing about its document yet.
 func New(id string) *Copy { return (&Copy{Document: document.New(id)}).normalize() }
 
-// Shown is the document with everything that was done to it here.
+// Shown returns the document with all local edits applied.
 func (c *Copy) Shown() *document.Document { return c.shown }
 
-// There says whether there is a document to be shown.
+// There reports whether there is a document to show.
 func (c *Copy) There() bool { return len(c.Next) > 0 || !c.removing() && (c.Rev != 0 || c.Sent != nil) }
 
-// removing says whether the owner has removed the document, and the cluster may not know.
+// removing reports whether the user has removed the document and the cluster has not confirmed that.
 func (c *Copy) removing() bool { return c.Drop || c.Sent != nil && c.Sent.Removal }
 
 // Unsent counts the changes that the cluster may not have.
@@ -76,18 +76,18 @@ func (c *Copy) Unsent() int {
 	return n
 }
 
-// Ready says whether there is something to be sent.
+// Ready reports whether there is something to send.
 func (c *Copy) Ready() bool {
 	return !c.Gone && !c.Stale && c.Refused == nil && (c.Sent == nil && (len(c.Next) > 0 || c.Drop) || c.Sent != nil && c.Sent.At == 0)
 }
 
-// Settled says whether the cluster and this copy agree, or never will without the owner.
+// Settled reports whether the copy is in sync with the cluster, or cannot proceed without the user.
 func (c *Copy) Settled() bool {
 	return c.Asked && !c.Stale && c.Sent == nil && len(c.Next) == 0 && !c.Drop || c.Gone || c.Refused != nil
 }
 
-// Edit is what is under way, as the cluster is asked for it. Changes that were made before old replace nothing that others have changed
-// since: they say that they were made on an early version.
+// Edit returns the request for the batch. If its first change was made before the time old, the request claims a very old base
+// version, so that it replaces nothing that others have changed since.
 func (s *Sent) Edit(old int64) *document.Edit {
 	e := &document.Edit{ID: s.ID, Rev: s.Rev, Changes: s.Changes}
 	if s.Rev != 0 && s.Since < old {
@@ -96,12 +96,12 @@ func (s *Sent) Edit(old int64) *document.Edit {
 	return e
 }
 
-// Changes are those that make one document of another, with notes of what their writer saw.
+// Changes returns the changes from shown to next, annotated with the content that the writer saw.
 func Changes(shown, next *document.Document) []document.Change {
 	return document.Annotate(document.Diff(shown, next), shown)
 }
 
-// end finishes a step.
+// normalize finishes a step: it retires an acknowledged batch and recomputes the visible document.
 func (c *Copy) normalize() *Copy {
 	if s := c.Sent; s != nil && s.At > c.Rev && !s.Removal && document.Hash(c.Document) == s.Hash { // an edit that changed nothing causes no event
 		if c.Seen == c.Rev {
@@ -113,7 +113,7 @@ func (c *Copy) normalize() *Copy {
 		c.Sent = nil
 	}
 	if len(c.Next) == 0 {
-		c.Next = nil // so that its memory goes
+		c.Next = nil // release the backing array
 	}
 	if len(c.Lost) == 0 {
 		c.Lost = nil
@@ -129,19 +129,19 @@ func (c *Copy) normalize() *Copy {
 	return c
 }
 
-// edit adds changes that were made on what is shown.
+// edit adds changes that were made to the visible document.
 func (c *Copy) edit(changes []document.Change, when int64) {
 	before, was := c.Next, c.shown
 	if !c.add(changes, when) {
 		return
 	}
-	if c.normalize(); document.Hash(c.shown) != document.Hash(document.Replay(was, changes)) { // what was changed is there by others, or others stand beside it
+	if c.normalize(); document.Hash(c.shown) != document.Hash(document.Replay(was, changes)) { // coalescing gave another result because of others' changes, so keep the changes separate
 		c.Next = slices.Concat(before, changes)
 	}
 }
 
-// add adds changes to those that wait. An entry that is changed again and again is one change, which remembers what its writer saw first.
-// One that is removed before anybody has seen it was never there. add says whether it has saved changes in this way.
+// add appends changes to Next, and reports whether it coalesced any. Repeated changes of an entry become one, which retains the
+// content that the writer saw first. An unsent insertion and its removal cancel out.
 func (c *Copy) add(changes []document.Change, when int64) (coalesced bool) {
 	if len(c.Next) == 0 {
 		c.Since = when
@@ -177,12 +177,12 @@ func (c *Copy) add(changes []document.Change, when int64) (coalesced bool) {
 	return coalesced
 }
 
-// named says whether a change that waits names an entry as the one before its own.
+// isAnchor reports whether a change in Next places its entry after the entry id.
 func (c *Copy) isAnchor(id string) bool {
 	return slices.ContainsFunc(c.Next, func(x document.Change) bool { return x.After != nil && *x.After == id })
 }
 
-// same says whether two changes are about the same thing.
+// sameTarget reports whether two changes affect the same entry or link.
 func sameTarget(a, b *document.Change) bool {
 	switch a.Kind {
 	case document.Move:
@@ -193,7 +193,7 @@ func sameTarget(a, b *document.Change) bool {
 	return a.Entry.ID == b.Entry.ID && b.Kind != document.SetHead && b.Kind != document.SetNext
 }
 
-// take puts the next changes under way.
+// startSend moves the next batch from Next to Sent.
 func (c *Copy) startSend(id string) {
 	switch {
 	case c.Sent != nil || c.Gone:
@@ -220,13 +220,13 @@ func (c *Copy) startSend(id string) {
 	c.Next = c.Next[n:]
 }
 
-// stay has a document stay that was to be removed, for others have changed it.
+// cancelRemoval keeps a document that the user removed, because others have changed it.
 func (c *Copy) cancelRemoval() {
 	c.Drop = false
 	c.Lost = append(slices.Clip(c.Lost), Loss{Stays: c.Document})
 }
 
-// drop removes the document, and the edits that wait to be sent.
+// drop removes the document and discards the unsent edits.
 func (c *Copy) drop() {
 	c.Next = nil
 	if c.Gone {
@@ -236,27 +236,27 @@ func (c *Copy) drop() {
 	}
 }
 
-// forget has no document any more, and none that is as old as a version.
+// forget clears the document, and makes the copy ignore versions up to rev.
 func (c *Copy) forget(rev uint64) {
 	c.Document = &document.Document{ID: c.Document.ID, Keyed: c.Document.Keyed}
 	c.Rev, c.Gone, c.Floor = 0, false, max(c.Floor, rev)
 }
 
-// answered takes the answer to what was sent.
+// answered processes the acknowledgment of Sent.
 func (c *Copy) answered(s *Step) {
 	if c.Sent == nil || c.Sent.ID != s.ID {
 		return
 	}
 	if c.Sent.Removal {
 		rev := c.Sent.Rev
-		if c.Sent = nil; c.Rev <= rev { // nobody has made it anew
+		if c.Sent = nil; c.Rev <= rev { // the document was not re-created
 			c.forget(rev)
 		}
 		return
 	}
 	loss := Loss{Met: s.Met}
 	for _, x := range s.Dropped {
-		if x.Kind == document.Modify || x.Kind == document.Insert { // others wanted the rest, too
+		if x.Kind == document.Modify || x.Kind == document.Insert { // the other changes agree with the removal
 			loss.Dropped = append(loss.Dropped, x)
 		}
 	}
@@ -277,7 +277,7 @@ func (c *Copy) answered(s *Step) {
 	}
 }
 
-// refuse takes the answer that what was sent cannot be done.
+// refuse processes the rejection of Sent.
 func (c *Copy) refuse(s *Step) {
 	switch {
 	case c.Sent == nil || c.Sent.ID != s.ID:
@@ -285,7 +285,7 @@ func (c *Copy) refuse(s *Step) {
 		c.Sent = nil
 		c.cancelRemoval()
 		c.Stale = true
-	case s.Code == message.Missing && c.Sent.Rev != 0: // it was removed, and may be there again by now
+	case s.Code == message.Missing && c.Sent.Rev != 0: // it was removed, and may have been re-created
 		c.requeue()
 		c.Stale = true
 	default:
@@ -293,7 +293,7 @@ func (c *Copy) refuse(s *Step) {
 	}
 }
 
-// hear takes what the cluster has become. What is older than the copy says nothing.
+// applyRemote processes a new state of the document from the cluster. It ignores states older than the copy.
 func (c *Copy) applyRemote(s *Step) {
 	if s.Rev < c.Rev || s.Rev <= c.Floor {
 		return
@@ -312,7 +312,7 @@ func (c *Copy) applyRemote(s *Step) {
 			return
 		}
 	}
-	if c.Gone { // somebody has made it anew
+	if c.Gone { // the document was re-created
 		c.Gone = false
 	}
 	was, rev := c.Document, c.Rev
@@ -327,7 +327,7 @@ func (c *Copy) applyRemote(s *Step) {
 	}
 }
 
-// remove takes that the document was removed, or was not there at the version rev; 0: nobody knows when.
+// removedRemotely records that the document did not exist at version rev, or at an unknown version if rev is 0.
 func (c *Copy) removedRemotely(rev uint64) {
 	answered := c.Sent != nil && c.Sent.At != 0
 	switch {
@@ -352,7 +352,7 @@ func (c *Copy) removedRemotely(rev uint64) {
 	c.forget(rev)
 }
 
-// unsend has what was sent and not answered wait again.
+// requeue moves an unacknowledged batch back to Next.
 func (c *Copy) requeue() {
 	if s := c.Sent; s != nil && s.At == 0 && !s.In && !s.Removal && !c.Drop {
 		c.Next = slices.Concat(s.Changes, c.Next)
@@ -361,7 +361,7 @@ func (c *Copy) requeue() {
 	c.Sent, c.Drop = nil, false
 }
 
-// put replaces the document. One that was removed is made anew.
+// put replaces the document, re-creating it if it was removed.
 func (c *Copy) put(s *Step) {
 	if c.Gone || !c.There() && !c.removing() {
 		c.Document, c.Rev, c.Gone = document.New(c.Document.ID), 0, false
@@ -372,7 +372,7 @@ func (c *Copy) put(s *Step) {
 	c.edit(Changes(c.shown, s.Document), s.When)
 }
 
-// discard gives up what the cluster does not have.
+// discard drops the edits that the cluster has not acknowledged.
 func (c *Copy) discard() {
 	if c.Sent != nil && c.Sent.At == 0 {
 		c.Sent = nil

@@ -15,7 +15,7 @@ func entry(id, sig string) document.Entry {
 	return document.Entry{ID: id, Sig: sig, Body: json.RawMessage(`{"text":"` + sig + `"}`)}
 }
 
-// begin is a cluster with a document, and a copy of it.
+// begin returns a cluster with a document, and a copy of it.
 func begin(t *testing.T) (*cluster, *Copy) {
 	c := &cluster{t: t, version: 10, came: map[string]int{}, met: map[string][]document.Met{}}
 	c.edit(&document.Edit{ID: "0", Changes: []document.Change{{Kind: document.Insert, Entry: entry("a", "a1")}, {Kind: document.Insert, Index: 1, Entry: entry("b", "b1")}}})
@@ -26,7 +26,7 @@ func (c *Copy) edited(d *document.Document) *Copy {
 	return c.Do(&Step{Kind: Edited, Changes: Changes(c.Shown(), d), When: 100})
 }
 
-// A device comes back after a month: what others have changed since stays as it is, and it is told. OFFLINE4
+// OFFLINE4: a device reconnects after a month. Its edits do not replace what others changed, and the user is told.
 func TestOldEditsReplaceNothing(t *testing.T) {
 	for _, c := range []struct {
 		old  int64
@@ -46,7 +46,7 @@ func TestOldEditsReplaceNothing(t *testing.T) {
 	}
 }
 
-// The document is removed while edits wait: they are kept and shown until the owner puts the document back, or gives them up. OFFLINE5
+// OFFLINE5: if the document is removed, unsent edits stay visible until the user re-creates the document or discards them.
 func TestRemoteRemovalKeepsUnsentEdits(t *testing.T) {
 	for _, sent := range []bool{false, true} {
 		all, x := begin(t)
@@ -76,7 +76,7 @@ func TestRemoteRemovalKeepsUnsentEdits(t *testing.T) {
 	}
 }
 
-// The owner removes the document. If others have changed it since, it stays, and the owner is told.
+// The user removes the document. If others have changed it since, it is kept and the user is told.
 func TestLocalRemoval(t *testing.T) {
 	for _, changed := range []bool{false, true} {
 		all, x := begin(t)
@@ -102,7 +102,7 @@ func TestLocalRemoval(t *testing.T) {
 	}
 }
 
-// Another cluster answers at the address: its versions mean something else, and the edits are for it, too.
+// A different cluster answers at the same address. Its versions are unrelated, and it still gets the edits.
 func TestAnotherCluster(t *testing.T) {
 	_, x := begin(t)
 	x = x.edited(x.Shown().Edit(entry("a", "a2"))).Do(&Step{Kind: Strange})
@@ -119,7 +119,7 @@ func TestAnotherCluster(t *testing.T) {
 	}
 }
 
-// What nobody has seen is not sent, and an entry that was changed often is one change.
+// An insertion that is removed before it is sent is dropped, and repeated changes of an entry become one.
 func TestPendingChangesAreCoalesced(t *testing.T) {
 	_, x := begin(t)
 	for i := range 50 {
@@ -133,7 +133,7 @@ func TestPendingChangesAreCoalesced(t *testing.T) {
 	}
 }
 
-// A refused edit waits until it is asked for again, or given up.
+// A rejected edit waits until it is retried or discarded.
 func TestRefused(t *testing.T) {
 	_, x := begin(t)
 	x = x.edited(x.Shown().Delete("a")).Do(&Step{Kind: Taken, ID: "1"})
@@ -149,7 +149,7 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// A copy that is kept beside the document is small, and whole again with it. What nobody has any more is known to be missing.
+// A stripped copy is small, and Fill restores it. Whole detects bodies that cannot be restored.
 func TestStrip(t *testing.T) {
 	_, x := begin(t)
 	x = x.edited(x.Shown().Edit(entry("a", "a2"))).Do(&Step{Kind: Taken, ID: "1"}).edited(x.Shown().Edit(entry("a", "a2")).InsertID(entry("c", "c1")))
@@ -208,7 +208,7 @@ func TestSteps(t *testing.T) {
 	}
 }
 
-// A step that can be read can be done, and written again.
+// Any step that parses can be applied and encoded again.
 func FuzzStep(f *testing.F) {
 	for _, s := range steps() {
 		f.Add(s.Append(nil))
@@ -236,7 +236,7 @@ func FuzzStep(f *testing.F) {
 	})
 }
 
-// An edit that changes nothing gets a version, and no event says so.
+// An edit that changes nothing gets a version but causes no event.
 func TestNoEffect(t *testing.T) {
 	d := document.New("d").InsertAt(0, document.Entry{ID: "a", Sig: "1"})
 	c := New("d").Do(&Step{Kind: Heard, Rev: 5, Document: d})

@@ -1,19 +1,19 @@
-// Package offline decides what a copy of a document does that is not always connected: what it sends, what an answer or an event
-// changes, and what its owner has to be told.
+// Package offline is the state machine of a local copy of a document that can be edited while disconnected. It decides what the
+// copy sends, how replies and events change it, and which conflicts the user must be told about.
 //
-//	Edited ──▶ Next ──Taken──▶ Sent ──Answered, Heard──▶ Document        what is shown: Document, then Sent, then Next
+//	Edited ──▶ Next ──Taken──▶ Sent ──Answered, Heard──▶ Document        the user sees Document + Sent + Next
 //
-// One set of changes is under way at a time. It is repeated as it is until it is answered, for the cluster knows it by its id and does it
-// once. So a copy may be taken up after a crash, or by another process, at any moment.
+// One batch of changes is in flight at a time. It is retried unchanged until it is answered, and the cluster deduplicates it by
+// its ID. A copy can therefore be resumed at any point, after a crash or by another process.
 //
-//	OFFLINE1  Copies that stop editing and are connected become equal.
-//	OFFLINE2  No edit is lost or done twice, whatever becomes of requests and answers. The writer of an edit is told which entries it
-//	    has overwritten, and gets them as they were.
-//	OFFLINE3  What is shown changes only if others have changed something: a right guess is silent.
-//	OFFLINE4  Edits that waited long replace and remove nothing that others have changed since.
-//	OFFLINE5  If the document is removed elsewhere, what was not sent is kept until its owner decides.
-//	OFFLINE6  A copy is what its steps have made of it. Equal steps make equal copies in every version of this program.
+//	OFFLINE1  Connected copies converge once editing stops.
+//	OFFLINE2  No edit is lost or applied twice, whatever happens to requests and replies. The writer of an edit learns which
+//	    entries it overwrote, and gets their previous content.
+//	OFFLINE3  The visible document changes only if others changed it: a correct optimistic update causes no event.
+//	OFFLINE4  Edits that have waited a long time do not replace or remove anything that others changed in the meantime.
+//	OFFLINE5  If the document is removed elsewhere, unsent edits are kept until the user decides.
+//	OFFLINE6  A copy is a function of its steps. Equal steps produce equal copies in every version of this program.
 //
-// Browsers have the same in internal/server/web/client/copy.js. Next: package client/copy keeps the steps in a file, and talks with the
-// cluster.
+// internal/server/web/client/copy.js implements the same for browsers. Next: package client/copy, which logs the steps to a file
+// and talks to the cluster.
 package offline

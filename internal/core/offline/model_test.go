@@ -14,15 +14,15 @@ import (
 	"dmalloc/message"
 )
 
-// cluster is what copies talk with, in one goroutine: a document, merged as a company does it.
+// cluster models the server side: one document, merged as a company would.
 type cluster struct {
 	t       *testing.T
-	stored  []byte // nil: there is none
+	stored  []byte // nil if the document does not exist
 	version uint64
-	last    *document.Edit // which has made the version of the one before; nil: something else has
+	last    *document.Edit // the edit that produced the current version; nil if it was not an edit
 	before  uint64
 	came    map[string]int            // how often an entry was inserted
-	met     map[string][]document.Met // what was said of each edit when it was done
+	met     map[string][]document.Met // the conflicts reported for each edit
 	removed map[string]bool           // entries that a copy wanted to remove
 }
 
@@ -34,7 +34,7 @@ func (c *cluster) document() *document.Document {
 	return &s.Document
 }
 
-// edit does a request, and returns the step that the answer is.
+// edit applies a request, and returns the reply as a step.
 func (c *cluster) edit(e *document.Edit) *Step {
 	before := document.New("d")
 	if c.stored != nil {
@@ -67,7 +67,7 @@ func (c *cluster) edit(e *document.Edit) *Step {
 	return &Step{Kind: Answered, ID: e.ID, Rev: c.version, Hash: r.Hash, Met: r.Met, Dropped: r.Dropped}
 }
 
-// remove does a removal, and returns the step that the answer is.
+// remove applies a removal, and returns the reply as a step.
 func (c *cluster) remove(s *Sent) *Step {
 	switch {
 	case c.stored == nil:
@@ -80,7 +80,7 @@ func (c *cluster) remove(s *Sent) *Step {
 	return &Step{Kind: Answered, ID: s.ID}
 }
 
-// event is what a stream says to one who has a version.
+// event returns the watch event for a client that has the given version.
 func (c *cluster) event(has uint64, whole bool) *Step {
 	if c.stored == nil {
 		return &Step{Kind: Removed, Rev: c.version}
@@ -97,11 +97,11 @@ func (c *cluster) event(has uint64, whole bool) *Step {
 	return x
 }
 
-// device has a copy, and what is kept of it.
+// device has a copy and its persistent log.
 type device struct {
 	copy, kept *Copy
-	events     []*Step // of its stream, in their order
-	seen       uint64  // what the stream believes that it has
+	events     []*Step // pending watch events, in order
+	seen       uint64  // the version that the stream believes the device has
 	told       map[string]bool
 	life       int
 	removals   bool // the document may be removed and made anew
@@ -121,7 +121,7 @@ func (d *device) do(s *Step) {
 	if !d.removals && s.Kind == Answered && len(s.Met) == 0 && len(s.Dropped) == 0 && document.Hash(d.copy.Shown()) != was {
 		panic("an answer has changed what is shown") // OFFLINE3
 	}
-	if s.Kind != Heard && s.Kind != Removed && s.Kind != Answered { // which are kept, but not synced
+	if s.Kind != Heard && s.Kind != Removed && s.Kind != Answered { // those are logged but not synced
 		d.kept = d.copy
 	}
 }
@@ -156,13 +156,13 @@ func fingerprint(v any) string {
 }
 
 type packet struct {
-	to     int // the device that has sent it, or that is answered
+	to     int // the device that sent it or receives the reply
 	life   int
 	ask    *Sent
 	answer *Step
 }
 
-// play has three devices edit a document while requests, answers and connections get lost.
+// play makes three devices edit a document while requests, replies and connections are lost.
 func play(t *testing.T, seed uint64, removals bool) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	c := &cluster{t: t, version: 10, came: map[string]int{}, met: map[string][]document.Met{}, removed: map[string]bool{}}
@@ -308,7 +308,7 @@ func play(t *testing.T, seed uint64, removals bool) {
 			t.Errorf("copy %d has %s, the cluster %s", i, fingerprint(d.copy.Shown()), fingerprint(want))
 		}
 	}
-	if removals { // what went with the document was told as that
+	if removals { // entries lost with the document were reported as such
 		return
 	}
 	for id, met := range c.met {

@@ -2,9 +2,9 @@ package offline
 
 import "dmalloc/internal/core/document"
 
-// Redo is what a document has to become when its cluster has lost edits that it had acknowledged: a leader of a live document has died. lost
-// are their changes, with notes of what was there, the oldest first; was is the document with them, and is the one that is there instead.
-// What others have changed since stays, and is told in the Loss.
+// Redo reapplies acknowledged edits that the cluster lost when the leader of a live document died. lost holds their annotated
+// changes, oldest first. was is the document with those changes, and current is what the cluster has now. Entries that others
+// have changed since are kept, and reported in the Loss.
 func Redo(lost []document.Change, was, current *document.Document) (*document.Document, Loss) {
 	first := map[string]*document.Change{}
 	var ids []string

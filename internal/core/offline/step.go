@@ -8,27 +8,28 @@ import (
 	"dmalloc/message"
 )
 
-// Kind is what happens in a step. The numbers are in files and never change their meaning.
+// Kind is the type of a Step. The values are stored in files and must not change. Each comment ends with the fields that the step
+// uses.
 type Kind uint8
 
 const (
-	Edited    Kind = iota + 1 // Changes were made on what is shown; When
-	Put                       // Document takes the place of what is shown; When
-	Taken                     // the next changes are sent as ID
-	Answered                  // what was sent as ID is done: Rev, Hash, Met, Dropped
-	Refused                   // what was sent as ID is not done, and will not be: Code, Text
-	Heard                     // the cluster has this: Rev, Edits, and Document, or Changes with From and Hash, or neither: it is what the copy has
-	Removed                   // the cluster does not have the document, which it knows of Rev
-	Strange                   // the cluster is another one, or has forgotten what it had: versions say nothing any more
-	Discarded                 // the owner gives up what was not sent
-	Told                      // the owner knows of the first Rev of what was lost
-	Kept                      // the copy is Whole
-	Again                     // what was refused is sent again
-	Dropped                   // the owner removes the document
+	Edited    Kind = iota + 1 // the user changed the visible document: Changes, When
+	Put                       // the user replaced the visible document: Document, When
+	Taken                     // the next batch is sent: ID
+	Answered                  // the batch was applied: ID, Rev, Hash, Met, Dropped
+	Refused                   // the batch was rejected: ID, Code, Text
+	Heard                     // the cluster's state: Rev, Edits, and either Document, or Changes with From and Hash, or neither if unchanged
+	Removed                   // the cluster does not have the document as of a version: Rev
+	Strange                   // the cluster is a different one or has lost its state, so versions are not comparable
+	Discarded                 // the user discards the unsent edits
+	Told                      // the user has seen this many entries of Lost: Rev
+	Kept                      // a checkpoint replaces the copy: Whole
+	Again                     // the rejected batch is retried
+	Dropped                   // the user removes the document
 	kindEnd
 )
 
-// Step is something that happens to a copy.
+// Step is an input of a copy's state machine.
 type Step struct {
 	Kind      Kind
 	Code      message.Code
@@ -84,7 +85,7 @@ func (c *Copy) Do(s *Step) *Copy {
 	return x.normalize()
 }
 
-// Append encodes a step: the numbers, the texts behind their lengths, then the changes, documents and reports, each behind its length.
+// Append encodes a step: its numbers, and then its texts, changes, document and report, each with a length prefix.
 func (s *Step) Append(b []byte) []byte {
 	b = append(b, byte(s.Kind), byte(s.Code))
 	for _, v := range [...]uint64{uint64(s.When), s.Rev, s.From} {
@@ -209,7 +210,7 @@ func appendPart(b []byte, part []byte) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(part))), part...)
 }
 
-// appendChanges encodes any number of changes as edits, which have document.MaxChanges at most.
+// appendChanges encodes changes as a sequence of edits of at most document.MaxChanges each.
 func appendChanges(b []byte, changes []document.Change) []byte {
 	for len(changes) > 0 {
 		n := min(len(changes), document.MaxChanges)
@@ -234,7 +235,7 @@ func appendJSON(b []byte, v any, empty bool) []byte {
 	return appendPart(b, text)
 }
 
-// parser takes fields off bytes. What cannot be makes it fail, and then all that it gives is empty.
+// parser decodes fields. After an error it sets failed and returns zero values.
 type parser struct {
 	b      []byte
 	failed bool
@@ -260,7 +261,7 @@ func (p *parser) num() uint64 {
 	return v
 }
 
-// count takes the number of things that follow, each of which has a byte at least.
+// count decodes the length of a list whose elements take at least one byte each.
 func (p *parser) count() int {
 	v := p.num()
 	if v > uint64(len(p.b)) {

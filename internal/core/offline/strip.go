@@ -7,10 +7,10 @@ import (
 	"dmalloc/internal/core/document"
 )
 
-// left stands for the body of an entry that was left out. It is no JSON, so no body is like it.
+// strippedBody replaces an omitted entry body. It is not valid JSON, so it cannot be mistaken for a real one.
 const strippedBody = "{?}"
 
-// Strip leaves out the bodies of entries that d has, too: a copy takes little room where d is kept beside it. Edits that are sent stay whole.
+// Strip omits the entry bodies that d also has, so that a copy stored next to d is small. It leaves Sent intact.
 func (c *Copy) Strip(d *document.Document) *Copy {
 	return c.mapEntries(d, func(e, is *document.Entry) {
 		if is != nil && len(e.Body) > len(strippedBody) {
@@ -19,7 +19,7 @@ func (c *Copy) Strip(d *document.Document) *Copy {
 	})
 }
 
-// Fill puts back the bodies that Strip has left out. d may have changed since; Whole says whether what is shown has all its bodies.
+// Fill restores the bodies that Strip omitted. d may have changed since, so the caller should check Whole.
 func (c *Copy) Fill(d *document.Document) *Copy {
 	return c.mapEntries(d, func(e, is *document.Entry) {
 		if string(e.Body) == strippedBody && is != nil {
@@ -28,12 +28,12 @@ func (c *Copy) Fill(d *document.Document) *Copy {
 	})
 }
 
-// Whole says whether no body is left out of what is shown.
+// Whole reports whether the visible document has all of its bodies.
 func (c *Copy) Whole() bool {
 	return !slices.ContainsFunc(c.shown.Entries, func(e document.Entry) bool { return string(e.Body) == strippedBody })
 }
 
-// bodies has f change entries. is is the same one in d, nil if that has none or another one.
+// mapEntries returns a copy in which f has edited each entry. is points to the identical entry in d, or is nil.
 func (c *Copy) mapEntries(d *document.Document, f func(e, is *document.Entry)) *Copy {
 	type key struct{ id, sig string }
 	all := make(map[key]*document.Entry, len(d.Entries))
