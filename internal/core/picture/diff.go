@@ -11,13 +11,12 @@ import (
 	"dmalloc/message"
 )
 
-// keyed are the lists of a State that change element by element. In a change they are an object: the id of an element, and what
-// is new of it; null for one that is gone. All other lists are sent whole.
+// keyed names the lists of a State that are diffed per element. A diff encodes such a list as an object that maps an element's ID
+// to its changes, or to null if it was removed. Other lists are sent in full.
 var keyed = []string{"nodes", "companies", "events"}
 
-// Diff is the change that makes the new state of the old one, as JSON: what is new, null where something is gone. It is a JSON
-// merge patch (RFC 7386), but for the lists whose elements have an id: those change element by element. Without any change it
-// is {}.
+// Diff returns the changes from before to after as a JSON merge patch (RFC 7386), except that the lists in keyed are patched per
+// element. It returns {} if nothing has changed.
 func Diff(before, after State) ([]byte, error) {
 	before.Nodes, after.Nodes = changedElements(before.Nodes, after.Nodes, func(n Node) uint64 { return uint64(n.ID) })
 	before.Companies, after.Companies = changedElements(before.Companies, after.Companies, func(c Company) uint64 { return uint64(c.ID) })
@@ -33,8 +32,8 @@ func Diff(before, after State) ([]byte, error) {
 	return json.Marshal(difference(a, b, keyed))
 }
 
-// unequal leaves out the elements that both lists have. Most do not change from one second to the next, and to encode them all
-// would take most of the time.
+// changedElements drops the elements that are equal in both lists. Most do not change from one second to the next, and encoding
+// them would dominate the cost of Diff.
 func changedElements[T any](before, after []T, id func(T) uint64) (b, a []T) {
 	was := make(map[uint64]T, len(before))
 	for _, x := range before {
@@ -57,7 +56,7 @@ func changedElements[T any](before, after []T, id func(T) uint64) (b, a []T) {
 	return b, a
 }
 
-// Apply makes the next state.
+// Apply returns s with the result of Diff applied.
 func Apply(s State, change []byte) (State, error) {
 	t, err := tree(s)
 	if err != nil {
@@ -170,7 +169,7 @@ func apply(t, change map[string]any, lists []string) error {
 	return nil
 }
 
-// ordered turns an object back into a list in the order of ids.
+// ordered is the inverse of byID. It sorts the elements by ID.
 func ordered(all map[string]any) ([]any, error) {
 	ids := make([]uint64, 0, len(all))
 	for key := range all {

@@ -1,14 +1,14 @@
-// Package picture is what people see of a cluster: one State that the web page, the full-screen view `top` and the drawings in
-// DOT all draw, so that they never disagree.
+// Package picture builds the cluster overview for user interfaces. The web page, the full-screen view `top` and the DOT drawings
+// all render the same State, so they never disagree.
 //
-//	what nodes, launcher and failure detectors say ──▶ Make ──▶ State ──▶ Diff ──▶ viewers, who Apply it to the State they have
+//	reports from nodes, launcher and failure detectors ──▶ Make ──▶ State ──▶ Diff ──▶ viewers, which Apply it to their State
 //
-//	PICTURE1  The changes from one state to the next, applied to the first, give the second.
-//	PICTURE2  Equal views give equal states, and equal states equal bytes: every list has an order.
-//	PICTURE3  A node is shown as alive only if it answered a moment ago; the state says how old each part is.
-//	PICTURE4  Nothing here judges the cluster: verdict, warnings and the cost of a kill are those of package health.
+//	PICTURE1  Applying the diff of two states to the first gives the second.
+//	PICTURE2  Equal views give equal states, and equal states give equal bytes, because every list is ordered.
+//	PICTURE3  A node is shown as alive only if it replied recently. The state says how old each part is.
+//	PICTURE4  This package does not evaluate the cluster: the verdict, warnings and kill costs come from package health.
 //
-// Times are Unix milliseconds by the clock of whoever makes the state. Words are those of the shell.
+// Times are Unix milliseconds on the clock of the process that builds the state. Texts use the shell's terms.
 //
-// Next: package client, which gathers what a picture is made of.
+// Next: package client, which gathers the input.
 package picture

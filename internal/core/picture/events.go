@@ -11,47 +11,48 @@ import (
 )
 
 const (
-	maxEvents = 200 // that a story keeps; the oldest are forgotten
+	maxEvents = 200 // the oldest events are evicted beyond this
 
-	// Milliseconds that something must last to be told. During each election, something is unavailable; and an answer may be late.
+	// How long a condition must last to become an event. Every election makes something briefly unavailable, and a reply may be
+	// late.
 	verdictDebounceMS     = 1000
 	unreachableDebounceMS = 3000
-	slowPollMS            = 5000 // between two states: what is new in the second one is told at once
+	slowPollMS            = 5000 // if two states are this far apart, changes are reported without debouncing
 )
 
-// Story tells what happened, from all who saw something of it: the launcher's chronicle, the nodes' elections, and the states one
-// after the other. The zero Story is ready. It has no lock.
+// Story builds the cluster's event timeline from the launcher's event log, the nodes' election records, and successive states.
+// The zero value is ready to use. It is not safe for concurrent use.
 //
-//	EVENT1  What happened is told once, however many saw it and however often they say so.
-//	EVENT2  The order in which witnesses are heard does not matter, and states may come rarely.
-//	EVENT3  Events are in the order of their times, and so are their ids. The same event has the same id on every node.
+//	EVENT1  Each event appears once, however many sources report it and however often.
+//	EVENT2  The order of the reports does not matter, and states may arrive infrequently.
+//	EVENT3  Events and their IDs are ordered by time. An event has the same ID on every node.
 type Story struct {
-	upMS            int64   // when the launcher had all nodes running; what was before is not told
+	upMS            int64   // when the launcher had started all nodes; earlier events are omitted
 	events          []Event // by id
-	evictedMS       int64   // events up to then are forgotten
+	evictedMS       int64   // events up to this time have been evicted
 	seenLeaders     map[leaderTerm]bool
-	changed         map[message.NodeID]change // what the chronicle last said of the node's process
-	silent          map[message.NodeID]bool   // it was told that the node does not answer
+	changed         map[message.NodeID]change // the latest state of each node's process in the event log
+	silent          map[message.NodeID]bool   // nodes that were reported as unreachable
 	leaderlessSince map[message.CompanyID]int64
-	terms           map[message.CompanyID]uint64 // the greatest of which the elections told
+	terms           map[message.CompanyID]uint64 // the highest term in the election records
 	previous        *State
-	verdict         verdictChange // the one that was told last
-	next            verdictChange // another one, which has to last
+	verdict         verdictChange // the last one reported
+	next            verdictChange // the candidate that is being debounced
 }
 
-// tenure names a leadership.
+// leaderTerm identifies one leadership of a company.
 type leaderTerm struct {
 	company message.CompanyID
 	term    uint64
 }
 
-// change is the state into which a node came.
+// change is a node's transition to a state.
 type change struct {
 	state string
 	atMS  int64
 }
 
-// judgement is what is told of a verdict: how well the cluster works, and which companies cannot be used.
+// verdictChange is a health verdict. Two count as equal if they have the same state and the same unavailable companies.
 type verdictChange struct {
 	state health.State
 	down  string
@@ -59,11 +60,11 @@ type verdictChange struct {
 	text  string
 }
 
-// Tell takes in the next state, and what the launcher and the elections have to say, and puts into the state what happened: its
-// Events, and since when its nodes are as they are, and its companies without a leader.
+// Tell adds the next state, the launcher's event log and the election records to the timeline. It then fills in s.Events, the
+// time of each node's last state change, and the time at which each leaderless company lost its leader.
 func (y *Story) Tell(s *State, eventLog []message.Happening, elections []message.Tenure) {
 	for _, h := range eventLog {
-		if h.What == message.ClusterUp { // how it came up is no news
+		if h.What == message.ClusterUp { // omit the events of the startup
 			y.upMS = max(y.upMS, h.AtMS)
 			y.events = slices.DeleteFunc(y.events, func(e Event) bool { return e.AtMS < y.upMS })
 		}
@@ -86,12 +87,12 @@ func (y *Story) Tell(s *State, eventLog []message.Happening, elections []message
 	y.previous = s.slim()
 }
 
-// Behind says whether a state has leaders of which the elections have not told yet.
+// Behind reports whether s has leaders that are missing from the election records so far.
 func (y *Story) Behind(s *State) bool {
 	return slices.ContainsFunc(s.Companies, func(c Company) bool { return c.Leader != nil && c.Term > y.terms[c.ID] })
 }
 
-// slim is what a story remembers of a state.
+// slim returns the part of s that a Story retains.
 func (s *State) slim() *State {
 	t := &State{AtMS: s.AtMS, Companies: make([]Company, len(s.Companies))}
 	for _, n := range s.Nodes {
@@ -103,7 +104,7 @@ func (s *State) slim() *State {
 	return t
 }
 
-// hear takes in the chronicle.
+// addLauncherEvents adds the entries of the launcher's event log.
 func (y *Story) addLauncherEvents(all []message.Happening) {
 	for _, h := range all {
 		node := message.NoNode
@@ -144,7 +145,7 @@ func (y *Story) addLauncherEvents(all []message.Happening) {
 			kind, text = "fault", "healed: "+h.Text
 		case message.Announced:
 			kind, text = "drill", h.Text
-		default: // of a newer launcher
+		default: // from a newer launcher
 			kind, text = string(h.What), h.Text
 		}
 		if state != "" && h.AtMS >= y.changed[node].atMS {
@@ -157,7 +158,7 @@ func (y *Story) addLauncherEvents(all []message.Happening) {
 	}
 }
 
-// elected takes in the tenures of all companies, as election.Merge has them. How a company got its first leader is no news.
+// addElections adds the leader changes in the output of election.Merge. It omits each company's first leader.
 func (y *Story) addElections(all []message.Tenure) {
 	if y.seenLeaders == nil {
 		y.seenLeaders, y.terms, y.leaderlessSince = map[leaderTerm]bool{}, map[message.CompanyID]uint64{}, map[message.CompanyID]int64{}
@@ -178,7 +179,7 @@ func (y *Story) addElections(all []message.Tenure) {
 		}
 		y.add(Event{AtMS: t.FromMS, Kind: "leader", Text: text})
 	}
-	if len(y.seenLeaders) > 2*len(all)+maxEvents && len(all) > 0 { // the elections have forgotten the others
+	if len(y.seenLeaders) > 2*len(all)+maxEvents && len(all) > 0 { // forget the terms that the election records have dropped
 		clear(y.seenLeaders)
 		for _, t := range all {
 			y.seenLeaders[leaderTerm{t.Company, t.Term}] = true
@@ -186,7 +187,7 @@ func (y *Story) addElections(all []message.Tenure) {
 	}
 }
 
-// judged tells a change of the judgement once it has lasted, or if nobody looked in the meantime.
+// addVerdict reports a changed verdict once it has lasted long enough, or at once if states arrive infrequently.
 func (y *Story) addVerdict(s *State) {
 	now := verdictChange{state: s.State, atMS: s.AtMS, text: s.Verdict}
 	for _, c := range s.Companies {
@@ -196,7 +197,7 @@ func (y *Story) addVerdict(s *State) {
 	}
 	same := func(a, b verdictChange) bool { return a.state == b.state && a.down == b.down }
 	switch {
-	case y.previous == nil: // what was before is not known
+	case y.previous == nil: // there is nothing to compare with
 		y.verdict, y.next = now, now
 		return
 	case same(now, y.verdict):
@@ -205,14 +206,14 @@ func (y *Story) addVerdict(s *State) {
 	case !same(now, y.next):
 		y.next = now
 	}
-	y.next.text = now.text // the newest words
+	y.next.text = now.text // use the latest text
 	if s.AtMS-y.next.atMS >= verdictDebounceMS || s.AtMS-y.previous.AtMS >= slowPollMS {
 		y.verdict = y.next
 		y.add(Event{AtMS: y.next.atMS, Kind: "verdict", Text: y.next.text})
 	}
 }
 
-// answers finds since when a node is as it is, and tells if it is silent though its process runs, or if nobody knows why.
+// addReachability sets n.SinceMS, and reports when a node becomes unreachable without a known cause, or reachable again.
 func (y *Story) addReachability(s *State, n *Node) {
 	was, known, rare := Node{}, false, false
 	if y.previous != nil {
@@ -247,7 +248,7 @@ func (y *Story) addReachability(s *State, n *Node) {
 	}
 }
 
-// moved tells which nodes have taken the places of others.
+// addOwnerChanges reports changes of the companies' voters.
 func (y *Story) addOwnerChanges(before, now *State) {
 	voters := func(c Company) (all []message.NodeID) {
 		for _, o := range c.Owners {
@@ -293,12 +294,12 @@ func nodes(all []message.NodeID) string {
 	return "nodes " + strings.Join(words, ",")
 }
 
-// idsEach is how many ids a millisecond has. With them, an id stays exact in JavaScript for two more centuries.
+// idsPerMS is the number of event IDs per millisecond. IDs stay exact in JavaScript for two more centuries.
 const idsPerMS = 1 << 10
 
-// add puts an event into its place. Its id is made of its time and its text. If two events want one id, the text that sorts
-// first has it, and the other takes the next: so the order in which they come does not matter. For the same reason
-// the events of one millisecond are forgotten together.
+// add inserts an event. Its ID is derived from its time and a hash of its text. On a collision, the event that sorts first keeps
+// the ID and the other takes the next one, so the result does not depend on the order of insertion. For the same reason, all
+// events of one millisecond are evicted together.
 func (y *Story) add(e Event) {
 	if e.AtMS <= y.evictedMS || e.AtMS < y.upMS {
 		return

@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// lines are events in words, with the seconds since the start.
+// lines formats events with their seconds since the start.
 func lines(all []Event) string {
 	var b strings.Builder
 	for i, e := range all {
@@ -40,7 +40,7 @@ func led(company, term, leader int, from, gap float64) message.Tenure {
 	return message.Tenure{Company: message.CompanyID(company), Term: uint64(term), Leader: message.NodeID(leader), FromMS: start + int64(from*1000), GapMS: int64(gap * 1000)}
 }
 
-// at is the cluster of cluster() at a second, with some nodes down.
+// at returns the state of cluster() at a given second, with some nodes down.
 func at(second float64, state string, nodes ...message.NodeID) *State {
 	v := cluster()
 	v.AtMS = start + int64(second*1000)
@@ -85,7 +85,7 @@ func TestStory(t *testing.T) {
 	}
 }
 
-// What lasts for a moment only is no news, unless nobody looked in between.
+// A brief condition is not reported, unless states arrive infrequently.
 func TestBriefChangesAreDebounced(t *testing.T) {
 	for name, c := range map[string]struct {
 		states []*State
@@ -127,7 +127,7 @@ func TestOwnersMove(t *testing.T) {
 	}
 }
 
-// EVENT1, EVENT2, EVENT3: the same history gives the same events, however often, in which order and in which parts it is told.
+// EVENT1, EVENT2, EVENT3: a history gives the same events however its reports are repeated, ordered or split.
 func TestEventsDoNotDependOnInputOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		second := rapid.Map(rapid.IntRange(1, 12), func(i int) float64 { return float64(i) / 1000 }) // many at the same time

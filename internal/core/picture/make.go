@@ -11,26 +11,26 @@ import (
 	"dmalloc/message"
 )
 
-// View is what a picture is made of.
+// View is the input of Make.
 type View struct {
 	health.View
 	AtMS    int64
-	Report  health.Report // the judgement of the View
+	Report  health.Report // the result of health.Judge for the View
 	Control bool          // there is a launcher
 	Work    map[message.NodeID]Work
-	Changes map[message.CompanyID]uint64 // each second
-	Votes   map[message.CompanyID]Votes  // of elections that are under way
+	Changes map[message.CompanyID]uint64 // per second
+	Votes   map[message.CompanyID]Votes  // for elections in progress
 	Events  []Event
 }
 
-// Work is what a node does for users.
+// Work is a node's load from user requests.
 type Work struct {
-	Ops       uint64 // each second
+	Ops       uint64 // per second
 	P99US     uint64
-	Registers uint64 // of Ops, requests for registers
+	Registers uint64 // the part of Ops that is for registers
 }
 
-// Make draws the state of a view.
+// Make builds the state for a view.
 func Make(v View) State {
 	r := v.Report
 	s := State{AtMS: v.AtMS, Cluster: r.Cluster.ID, Verdict: r.Verdict, State: r.State, Revive: nonNil(r.Revive), Warnings: nonNil(r.Warnings),
@@ -96,7 +96,7 @@ func (v View) company(c health.Company) Company {
 	return x
 }
 
-// mark is what stands for an owner.
+// mark returns the role or condition to display for an owner.
 func mark(c health.Company, o message.Owner, votes *Votes) Mark {
 	switch {
 	case slices.Contains(c.Missing, o.Node) || slices.Contains(c.Broken, o.Node):
@@ -121,7 +121,7 @@ func mark(c health.Company, o message.Owner, votes *Votes) Mark {
 	return Owns
 }
 
-// links are the direct links of a topology, or those of a mesh that are not as they should be.
+// links returns the direct links of a topology or, for a full mesh, only the impaired ones.
 func (v View) links() (mesh bool, links []Link) {
 	direct := v.Directory.Links()
 	all := map[[2]message.NodeID]*Link{}
@@ -135,11 +135,11 @@ func (v View) links() (mesh bool, links []Link) {
 	for _, e := range direct {
 		at(e.A, e.B).SlowUS = e.LatencyUS
 	}
-	late := map[*Link]int64{} // by faults, in the slower direction
+	late := map[*Link]int64{} // injected delay in the slower direction
 	var set fault.Set
 	for _, f := range v.Faults {
 		if x, err := fault.Parse(strings.Fields(f.Fault), message.MaxNodes); err == nil {
-			_, _ = set.Add(x) // the launcher has no more than a Set holds
+			_, _ = set.Add(x) // the launcher never has more faults than a Set can hold
 		}
 	}
 	for i := range v.Directory.Nodes {
@@ -154,7 +154,7 @@ func (v View) links() (mesh bool, links []Link) {
 			x := at(from, to)
 			x.Cut = x.Cut || l.Cut || l.Drop >= 1
 			late[x] = max(late[x], l.Delay.Microseconds())
-			x.Loss = max(x.Loss, math.Round(l.Drop*1e6)/1e6) // several faults multiply, and leave crumbs
+			x.Loss = max(x.Loss, math.Round(l.Drop*1e6)/1e6) // round off the floating-point error of combined faults
 		}
 	}
 	links = []Link{}
@@ -166,7 +166,7 @@ func (v View) links() (mesh bool, links []Link) {
 	return len(direct) == 0, links
 }
 
-// some is a list that JSON shows as [] if it is empty.
+// nonNil makes an empty list encode as [] instead of null.
 func nonNil[T any](list []T) []T {
 	if list == nil {
 		return []T{}

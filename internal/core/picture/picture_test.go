@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// cluster is three nodes that keep the directory and one company, which node 1 leads.
+// cluster returns three nodes with the directory and one company, which node 1 leads.
 func cluster() View {
 	d := &message.Directory{Settings: message.Settings{Cluster: "c0ffee", Replicas: 3}}
 	v := View{AtMS: 1000, Work: map[message.NodeID]Work{1: {Ops: 5, P99US: 300}}}
@@ -72,7 +72,7 @@ func TestMake(t *testing.T) {
 	}
 }
 
-// A list that JSON showed as null would read as one that is gone.
+// In a merge patch, a null list would mean that the field was removed.
 func TestNoListIsNull(t *testing.T) {
 	for name, s := range map[string]State{"nothing": Make(View{}), "a cluster": drawn(cluster())} {
 		b, err := json.Marshal(s)
@@ -85,7 +85,7 @@ func TestNoListIsNull(t *testing.T) {
 	}
 }
 
-// values are all values of a JSON text, at every depth.
+// values returns all values of a JSON text, at every depth.
 func values(t *testing.T, b []byte) (all []any) {
 	t.Helper()
 	var walk func(x any)
@@ -155,7 +155,7 @@ func drawState(t *rapid.T) State {
 	return s
 }
 
-// What cannot be a change is refused, and never panics.
+// Apply rejects an invalid diff without panicking.
 func TestApplyRefuses(t *testing.T) {
 	for _, change := range []string{"", "null", "[]", "7", `{"nodes":{"x":{}}}`, `{"nodes":7}`, `{"nodes":{"0":7}}`, `{"state":{"a":1}}`} {
 		if s, err := Apply(drawn(cluster()), []byte(change)); err == nil && change != "null" {

@@ -5,7 +5,7 @@ import (
 	"dmalloc/message"
 )
 
-// State is a cluster at one moment. Its JSON is what `dmalloc top --once -o json` and GET /v1/picture answer.
+// State is a cluster at one moment. Its JSON is the output of `dmalloc top --once -o json` and GET /v1/picture.
 type State struct {
 	AtMS     int64              `json:"at_ms"`
 	Cluster  string             `json:"cluster"` // the cluster's id
@@ -13,30 +13,30 @@ type State struct {
 	State    health.State       `json:"state"`
 	Revive   [][]message.NodeID `json:"revive"` // the smallest sets of nodes whose return restores what is unavailable
 	Warnings []string           `json:"warnings"`
-	// Control says whether nodes can be killed, cut off and revived: there is a launcher.
+	// Control reports whether there is a launcher, which can kill, partition and revive nodes.
 	Control   bool      `json:"control"`
-	Ops       uint64    `json:"ops"`    // operations that users asked for, each second, on all nodes
-	P99US     uint64    `json:"p99_us"` // what 99 of 100 of them stayed below; 0 where there were none
+	Ops       uint64    `json:"ops"`    // user operations per second, on all nodes
+	P99US     uint64    `json:"p99_us"` // their 99th percentile latency; 0 if there were none
 	Nodes     []Node    `json:"nodes"`  // by id
 	Companies []Company `json:"companies"`
 	// Mesh says that every node has a direct link to every other; then Links has only those that are cut, slow or lossy.
 	Mesh   bool           `json:"mesh"`
 	Links  []Link         `json:"links"`
-	Faults []health.Fault `json:"faults"` // made on purpose, and not healed yet
-	Events []Event        `json:"events"` // the last ones, the oldest first
+	Faults []health.Fault `json:"faults"` // the active injected faults
+	Events []Event        `json:"events"` // the most recent, oldest first
 }
 
-// Node is a node.
+// Node is the state of a node.
 type Node struct {
 	ID          message.NodeID      `json:"id"`
 	State       string              `json:"state"`              // alive, silent (its process runs, and does not answer), paused, dead, starting, unknown
-	SinceMS     int64               `json:"since_ms,omitempty"` // when it came into this state, if that is known
-	Detector    string              `json:"detector,omitempty"` // what most of the others' failure detectors say of it
+	SinceMS     int64               `json:"since_ms,omitempty"` // when it entered this state, if known
+	Detector    string              `json:"detector,omitempty"` // the state that most other nodes' failure detectors report
 	CatchingUp  bool                `json:"catching_up,omitempty"`
 	Host        string              `json:"host,omitempty"`
 	Address     string              `json:"address,omitempty"`
 	HTTP        string              `json:"http,omitempty"`
-	Master      bool                `json:"master,omitempty"` // it was chosen to lead all that it owns
+	Master      bool                `json:"master,omitempty"` // it was chosen to lead all companies that it owns
 	Leads       []message.CompanyID `json:"leads"`
 	Owns        []message.CompanyID `json:"owns"`
 	Memory      uint64              `json:"memory,omitempty"` // resident bytes
@@ -44,27 +44,27 @@ type Node struct {
 	DiskFree    uint64              `json:"disk_free,omitempty"`
 	Ops         uint64              `json:"ops"`
 	P99US       uint64              `json:"p99_us"`
-	// KillCosts says what the death of this node would cost, in the shell's words; empty if every company would keep its majority.
+	// KillCosts describes the companies that would lose their majority without this node; empty if none would.
 	KillCosts string `json:"kill_costs,omitempty"`
 }
 
 // Company is a shard of the heap; company 0 is the directory.
 type Company struct {
 	ID          message.CompanyID `json:"id"`
-	Base        message.Addr      `json:"base,omitempty"` // of its window of addresses; the directory has none
+	Base        message.Addr      `json:"base,omitempty"` // start of its address window; the directory has none
 	State       health.State      `json:"state"`
 	Why         string            `json:"why,omitempty"` // what is wrong with it
 	Owners      []Owner           `json:"owners"`        // by node
 	Leader      *message.NodeID   `json:"leader,omitempty"`
 	Term        uint64            `json:"term"`
-	Applied     uint64            `json:"applied"` // the last log entry that counts here: while it stays, nothing of the company has changed
+	Applied     uint64            `json:"applied"` // the last applied log entry; the company is unchanged while this is
 	Used        uint64            `json:"used"`
 	Capacity    uint64            `json:"capacity"`
 	Allocations uint64            `json:"allocations"`
-	Ops         uint64            `json:"ops"`               // changes each second
+	Ops         uint64            `json:"ops"`               // changes per second
 	Votes       *Votes            `json:"votes,omitempty"`   // while an election is under way
-	LostMS      int64             `json:"lost_ms,omitempty"` // since when it has had no leader
-	Space       *Space            `json:"space,omitempty"`   // how full its addresses are, once somebody has looked
+	LostMS      int64             `json:"lost_ms,omitempty"` // when it lost its leader
+	Space       *Space            `json:"space,omitempty"`   // the usage of its address window, once it has been requested
 }
 
 // Owner is a replica of a company, or a node that is to become one.
@@ -73,18 +73,18 @@ type Owner struct {
 	Mark Mark           `json:"mark"`
 }
 
-// Mark is what stands where a company's row crosses a node's column.
+// Mark is the symbol in the cell for a company and a node.
 type Mark string
 
-// The marks, in the order in which one hides the others.
+// The marks, in order of precedence.
 const (
 	Away   Mark = "away"   // does not answer, or does not serve
-	Asks   Mark = "asks"   // stands for election
-	Grants Mark = "grants" // has voted for the node that asks
+	Asks   Mark = "asks"   // is a candidate
+	Grants Mark = "grants" // has voted for the candidate
 	Leads  Mark = "leads"
 	Cut    Mark = "cut"    // serves, and does not reach the leader or, without one, a majority
-	Joins  Mark = "joins"  // has no vote yet: it catches up
-	Leaves Mark = "leaves" // gives its place to another
+	Joins  Mark = "joins"  // is a learner that is catching up
+	Leaves Mark = "leaves" // is being removed
 	Behind Mark = "behind" // votes, and is catching up
 	Owns   Mark = "owns"
 )
@@ -95,24 +95,24 @@ type Votes struct {
 	Asks  message.NodeID   `json:"asks"`
 	Yes   []message.NodeID `json:"yes"`
 	No    []message.NodeID `json:"no"`
-	Needs int              `json:"needs"` // votes, its own counted
+	Needs int              `json:"needs"` // votes needed, including the candidate's
 }
 
-// Space is how full the addresses of a company are, in cells of equal size from its base on.
+// Space is the usage of a company's address window, in cells of equal size from its base.
 type Space = message.Layout
 
-// Link is a link between two nodes, A below B.
+// Link is a link between two nodes, with A < B.
 type Link struct {
 	A      message.NodeID `json:"a"`
 	B      message.NodeID `json:"b"`
-	Cut    bool           `json:"cut,omitempty"`     // nothing passes, in one direction at least
-	SlowUS int64          `json:"slow_us,omitempty"` // how late the slower direction is, beside what the network takes
+	Cut    bool           `json:"cut,omitempty"`     // in at least one direction
+	SlowUS int64          `json:"slow_us,omitempty"` // added delay in the slower direction
 	Loss   float64        `json:"loss,omitempty"`    // share of messages that are dropped
 }
 
-// Event is something that happened, as a line for people.
+// Event is a line of the timeline.
 type Event struct {
-	ID   uint64 `json:"id"` // greater for what happened later, and the same on every node; below 2^53, with gaps
+	ID   uint64 `json:"id"` // increases with time, with gaps; the same on every node; below 2^53
 	AtMS int64  `json:"at_ms"`
 	Kind string `json:"kind"` // node, leader, fault, verdict, drill, member
 	Text string `json:"text"`

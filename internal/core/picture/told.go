@@ -10,14 +10,14 @@ import (
 )
 
 const (
-	showVotesMS  = 5000 // milliseconds that votes are shown after the last one was heard of
-	rateWindowMS = 900  // milliseconds over which a company's changes are counted
+	showVotesMS  = 5000 // how long votes are shown after the last one arrived
+	rateWindowMS = 900  // minimum period over which a company's change rate is measured
 )
 
-// Told is what nodes and launcher have told, and when. It makes the state of a moment from it. It has no lock, and reads no clock:
-// all times are Unix milliseconds of the viewer.
+// Told accumulates the latest reports of the nodes and the launcher, and builds a State from them. It is not safe for concurrent
+// use. It reads no clock: the caller passes all times, in Unix milliseconds.
 type Told struct {
-	// Fresh is for how many milliseconds a node counts as alive after it has said something (PICTURE3).
+	// Fresh is how many milliseconds a node counts as alive after a report (PICTURE3).
 	Fresh     int64
 	nodes     map[message.NodeID]*nodeReport
 	processes map[message.NodeID]string
@@ -30,7 +30,7 @@ type Told struct {
 	memory    health.Memory
 }
 
-// words are what a node has said last.
+// nodeReport is a node's latest report.
 type nodeReport struct {
 	status  message.NodeStatus
 	clock   health.Clock
@@ -39,27 +39,27 @@ type nodeReport struct {
 	changes map[message.CompanyID]changeRate
 }
 
-// counted are the changes of a replica.
+// changeRate tracks the number of changes of a replica.
 type changeRate struct {
-	total     uint64 // to the moment at
+	total     uint64 // as of the time at
 	at        int64
-	perSecond uint64 // second
+	perSecond uint64
 }
 
-// race is an election as its votes tell.
+// ballot is an election in progress, reconstructed from its votes.
 type ballot struct {
 	Votes
 	preVote bool
-	at      int64 // when something was heard of it last
+	at      int64 // when the last vote arrived
 }
 
-// since is a node's state, and when it came into it; 0: not known.
+// stateSince is a node's state and when it entered it, or 0 if that is unknown.
 type stateSince struct {
 	state string
 	at    int64
 }
 
-// Hear takes in what a node has said.
+// Hear records a node's report.
 func (t *Told) Hear(now int64, p message.Pulse, clock health.Clock) {
 	if t.nodes == nil {
 		t.nodes, t.ballots = map[message.NodeID]*nodeReport{}, map[message.CompanyID]*ballot{}
@@ -84,11 +84,11 @@ func (t *Told) Hear(now int64, p message.Pulse, clock health.Clock) {
 	}
 }
 
-// Silent forgets what a node has said: it can no longer be reached.
+// Silent discards the report of a node that has become unreachable.
 func (t *Told) Silent(n message.NodeID) { delete(t.nodes, n) }
 
-// Launched takes in what the launcher says, and whether there is one that starts and ends nodes. It says whether anything is
-// different, but for the time that faults have left.
+// Launched records the launcher's report. control says whether a launcher manages the nodes. It reports whether the processes or
+// faults have changed, ignoring the faults' remaining time.
 func (t *Told) Launched(control bool, processes map[message.NodeID]string, faults []health.Fault) (news bool) {
 	news = !maps.Equal(processes, t.processes) || !slices.EqualFunc(faults, t.faults, func(a, b health.Fault) bool {
 		a.LeftMS, b.LeftMS = 0, 0
@@ -98,7 +98,7 @@ func (t *Told) Launched(control bool, processes map[message.NodeID]string, fault
 	return news
 }
 
-// vote takes in a vote. All nodes that had a part in it tell of it, in any order.
+// vote records a vote. Every node that took part reports it, in any order.
 func (t *Told) vote(now int64, v message.Vote) {
 	r := t.ballots[v.Company]
 	switch {
@@ -106,7 +106,7 @@ func (t *Told) vote(now int64, v message.Vote) {
 		r = &ballot{Votes: Votes{Term: v.Term, Asks: v.For, Yes: []message.NodeID{}, No: []message.NodeID{}}, preVote: v.Trial}
 		t.ballots[v.Company] = r
 	case v.Term == r.Term && v.Trial == r.preVote && v.For != r.Asks && v.For == v.By && now-r.at > 0:
-		r.Votes = Votes{Term: v.Term, Asks: v.For, Yes: []message.NodeID{}, No: []message.NodeID{}} // two ask at once: the later one is shown
+		r.Votes = Votes{Term: v.Term, Asks: v.For, Yes: []message.NodeID{}, No: []message.NodeID{}} // of two concurrent candidates, show the later one
 	}
 	if v.For != r.Asks || v.Trial != r.preVote {
 		return
@@ -128,7 +128,7 @@ func (t *Told) vote(now int64, v message.Vote) {
 	slices.Sort(r.No)
 }
 
-// State is the picture of this moment.
+// State builds the state at the time now.
 func (t *Told) State(now int64, d *message.Directory) State {
 	v := View{AtMS: now, Control: t.control, Work: map[message.NodeID]Work{}, Votes: map[message.CompanyID]Votes{}, Changes: map[message.CompanyID]uint64{}}
 	v.Directory, v.Processes, v.Faults, v.Memory = d, t.processes, t.faults, &t.memory
@@ -165,8 +165,8 @@ func (t *Told) State(now int64, d *message.Directory) State {
 	return s
 }
 
-// date says since when nodes are as they are, and companies without a leader. Of what was so before the first state, the nodes
-// tell: their processes began at some time, and others have missed them, or a leader, for a while.
+// setSince sets when each node entered its state, and when each company lost its leader. For conditions that predate the first
+// state, it uses the nodes' uptimes and how long they have been missing a peer or a leader.
 func (t *Told) setSince(now int64, s *State, v View) {
 	states, lost := map[message.NodeID]stateSince{}, map[message.CompanyID]int64{}
 	for i := range s.Nodes {
@@ -198,7 +198,7 @@ func (t *Told) setSince(now int64, s *State, v View) {
 	t.states, t.lost, t.known = states, lost, true
 }
 
-// began is when a node came into its state, as others know; 0 if nobody does.
+// stateStart returns when a node entered its state according to the nodes' reports, or 0 if they do not say.
 func (v View) stateStart(n Node) int64 {
 	if said, ok := v.Said[n.ID]; ok && n.State == "alive" {
 		return v.AtMS - said.UptimeMS
@@ -217,7 +217,7 @@ func (v View) stateStart(n Node) int64 {
 	return v.AtMS - longest
 }
 
-// vacant is since when the owners of a company that serve have known of no leader.
+// leaderlessSince returns the time since which a company's serving owners have known no leader.
 func (v View) leaderlessSince(c message.CompanyID) int64 {
 	shortest := int64(-1)
 	for _, said := range v.Said {
@@ -230,7 +230,7 @@ func (v View) leaderlessSince(c message.CompanyID) int64 {
 	return v.AtMS - max(0, shortest)
 }
 
-// rough keeps the seven leading bits of a number of bytes: what changes by less than 1 % is not worth a message to each viewer.
+// roundBytes keeps the seven leading bits of a size. A change of about 1% is not worth an update to every viewer.
 func roundBytes(bytes uint64) uint64 {
 	step := uint64(1)
 	for bytes/step >= 128 {
@@ -239,8 +239,8 @@ func roundBytes(bytes uint64) uint64 {
 	return bytes / step * step
 }
 
-// ops is what the cluster did for users each second, and what 99 of 100 stayed below. An operation on a register begins at a
-// majority of its replicas at once, and each of them has counted it.
+// ops returns the user operations per second and their 99th percentile latency. A register operation goes to a majority of the
+// replicas, each of which counts it, so that count is divided by the quorum size.
 func (v View) ops() (ops, p99 uint64) {
 	var registers uint64
 	for _, w := range v.Work {
@@ -249,7 +249,7 @@ func (v View) ops() (ops, p99 uint64) {
 		p99 = max(p99, w.P99US)
 	}
 	quorum := uint64(cmp.Or(v.Directory.Registers.Replicas, 3)/2 + 1)
-	if v.Directory.Settings.Signed { // all are asked
+	if v.Directory.Settings.Signed { // requests go to all replicas
 		quorum = uint64(v.Directory.Registers.Replicas)
 	}
 	return ops + (registers+quorum-1)/quorum, p99

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// pulses are what the nodes of cluster() say after seconds.
+// pulses returns the reports of the nodes of cluster() after the given seconds.
 func pulses(v View, seconds uint64) (all []message.Pulse) {
 	for id := range message.NodeID(len(v.Directory.Nodes)) {
 		s, ok := v.Said[id]
@@ -40,7 +40,7 @@ func TestTold(t *testing.T) {
 	say(1)
 	say(2)
 	s := told.State(start+2000, v.Directory)
-	// Of 3 * 20 requests for registers, each operation has made 2.
+	// The nodes count 3 * 20 register requests, and each operation makes 2.
 	if s.State != health.Healthy || s.Ops != 3*10+30 || s.P99US != 200 || s.Companies[1].Ops != 50 {
 		t.Errorf("ops %d, p99 %d, changes %d of %+v", s.Ops, s.P99US, s.Companies[1].Ops, s)
 	}
@@ -48,7 +48,7 @@ func TestTold(t *testing.T) {
 		t.Errorf("node 0 is alive since %d", s.Nodes[0].SinceMS)
 	}
 
-	// PICTURE3: node 1, which leads, says nothing more. The launcher does not know why.
+	// PICTURE3: the leader, node 1, stops reporting, and the launcher does not know why.
 	delete(v.Said, 1)
 	told.Launched(true, map[message.NodeID]string{0: "alive", 1: "alive", 2: "alive"}, nil)
 	for seconds := range uint64(4) {
@@ -86,7 +86,7 @@ func TestTold(t *testing.T) {
 	}
 }
 
-// A viewer that comes late learns from the others since when a node is dead and a company without a leader.
+// A late viewer learns from the nodes' reports when a node died and when a company lost its leader.
 func TestLateViewerLearnsStartTimes(t *testing.T) {
 	v := cluster()
 	delete(v.Said, 1)
@@ -105,7 +105,7 @@ func TestLateViewerLearnsStartTimes(t *testing.T) {
 	}
 }
 
-// The votes of one round give the same election, whoever tells of them first, and however often.
+// The votes of one round give the same result in any order and with any duplicates.
 func TestVotesInAnyOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		trial := rapid.Bool().Draw(t, "trial")
