@@ -2,14 +2,14 @@ package terminal
 
 import "strings"
 
-// Marks around what has changed. They change no colour.
+// Reverse video on and off. They leave the colors unchanged.
 const (
 	changed   = "\x1b[7m"
 	unchanged = "\x1b[27m"
 )
 
-// MarkChanges marks the words of an answer that differ from those of the answer before. Lines belong together if they begin
-// with the same word, as the rows of a table do; other lines, if they have the same place.
+// MarkChanges splits now into lines and, if marked is set, highlights the words that differ from before. It pairs lines by their
+// first word if that is unique, as in the rows of a table, and otherwise by position.
 func MarkChanges(before, now string, marked bool) []string {
 	lines := strings.Split(strings.TrimSuffix(now, "\n"), "\n")
 	if !marked {
@@ -39,7 +39,7 @@ func MarkChanges(before, now string, marked bool) []string {
 	return lines
 }
 
-// markWords marks the words of a line that another does not have in their places.
+// markWords highlights the words of line that differ from the word at the same position in was.
 func markWords(was []string, line string) string {
 	var b strings.Builder
 	for n := 0; line != ""; n++ {

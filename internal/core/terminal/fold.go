@@ -2,8 +2,8 @@ package terminal
 
 import "strings"
 
-// Fold breaks lines that are wider than width between words; 0 breaks none. What stands in quotes or between backquotes
-// is there to be copied, and stays in one piece, as a long word does. The rest of an indented line is indented further.
+// Fold wraps lines that are wider than width at spaces; a width of 0 disables it. It never splits a long word, or text in quotes
+// or backticks, which users may want to copy. Continuations of an indented line are indented further.
 func Fold(text string, width int) string {
 	if width <= 0 {
 		return text
@@ -37,7 +37,7 @@ func Fold(text string, width int) string {
 	return b.String()
 }
 
-// pieces cuts a line before the blanks where it may be broken.
+// breakableWords splits a line before the spaces at which it may be wrapped.
 func breakableWords(line string) (out []string) {
 	from := 0
 	for i := 0; i < len(line); i++ {

@@ -7,14 +7,14 @@ import (
 	"unicode/utf8"
 )
 
-// Key is what was pressed.
+// Key identifies a key.
 type Key int
 
-// What can come from a terminal. A key that means nothing to an editor of lines is Unknown.
+// The keys. Any key that a line editor does not use is Unknown.
 const (
 	Unknown    Key = iota
 	Text           // Event.Text was typed or pasted
-	Control        // Event.Code is the control character; Enter, Tab and Backspace are some
+	Control        // Event.Code is the control character, which includes Enter, Tab and Backspace
 	Up             // the arrows
 	Down           //
 	Left           //
@@ -25,20 +25,20 @@ const (
 	End            //
 	PageUp         //
 	PageDown       //
-	Delete         // what stands behind the cursor
-	DeleteWord     // the word behind it
-	EraseWord      // the word before it
+	Delete         // the character after the cursor
+	DeleteWord     // the word after the cursor
+	EraseWord      // the word before the cursor
 )
 
-// Event is one thing that a person did.
+// Event is a key press or a run of text.
 type Event struct {
 	Key    Key
 	Code   byte
 	Text   []byte
-	Pasted bool // between the marks of a paste, so that a newline in it is text
+	Pasted bool // it came from a bracketed paste, so its newlines are text
 }
 
-// Marks that a terminal puts around what is pasted, once it is asked for them.
+// The escape codes of bracketed paste mode.
 const (
 	AskForMarks = "\x1b[?2004h"
 	NoMarks     = "\x1b[?2004l"
@@ -56,44 +56,44 @@ const (
 	MostText = 16 << 20
 
 	keyTimeout   = 500 * time.Millisecond // between the bytes of one key, on a bad connection
-	burstTimeout = 20 * time.Millisecond  // between the parts of something that a program sends
-	maxSequence  = 32                     // bytes of a key's sequence
+	burstTimeout = 20 * time.Millisecond  // between the parts of a program's output
+	maxSequence  = 32                     // bytes in a key's escape sequence
 )
 
-// Keys reads what a terminal sends. Feed it, take Events until there is none, and Flush if nothing came for Patience.
+// Keys decodes terminal input. Call Feed, then Next until it returns false, and Flush if no input arrives within Patience.
 type Keys struct {
 	buf      []byte
-	burst    bool // buf came in one go, faster than hands are
+	burst    bool // buf arrived in one read, faster than typing
 	pasting  bool
-	dropping bool // the paste was interrupted: its rest is passed over
+	dropping bool // the paste was interrupted, and its rest is discarded
 	paste    []byte
-	flushed  bool // no more will come of what is held back
+	flushed  bool // no more input will complete buf
 }
 
-// Feed adds what was read.
+// Feed appends input.
 func (k *Keys) Feed(p []byte) {
 	k.burst = len(p) > 1
 	k.flushed = false
 	k.buf = append(k.buf, p...)
 }
 
-// Waiting says whether anything is held that Next has not returned.
+// Waiting reports whether there is input that Next has not returned.
 func (k *Keys) Waiting() bool { return len(k.buf) > 0 }
 
-// Patience is how long the rest of what is held back may take to come; 0 if nothing is held back.
+// Patience returns how long to wait for the rest of an incomplete sequence, or 0 for no timeout.
 func (k *Keys) Patience() time.Duration {
 	switch {
 	case k.dropping:
 		return keyTimeout
 	case k.pasting || len(k.buf) == 0:
-		return 0 // a paste ends with its mark, however long it takes
+		return 0 // a paste ends only with its closing code
 	case k.buf[0] == tab:
 		return burstTimeout
 	}
 	return keyTimeout
 }
 
-// Flush says that nothing more came: what is held back is taken for what it is.
+// Flush signals a timeout, after which Next interprets incomplete input as it is.
 func (k *Keys) Flush() {
 	k.flushed = true
 	if k.dropping {
@@ -101,10 +101,10 @@ func (k *Keys) Flush() {
 	}
 }
 
-// Drop forgets all that is held.
+// Drop discards all buffered input.
 func (k *Keys) Drop() { *k = Keys{} }
 
-// Next is what was done next; false if more bytes are needed to tell.
+// Next returns the next event, or false if it needs more input.
 func (k *Keys) Next() (Event, bool) {
 	for {
 		if k.pasting {
@@ -149,11 +149,11 @@ func (k *Keys) Next() (Event, bool) {
 func (k *Keys) take(n int) {
 	k.buf = k.buf[n:]
 	if len(k.buf) == 0 {
-		k.buf = nil // a large paste is not kept for ever
+		k.buf = nil // release the memory of a large paste
 	}
 }
 
-// isText says whether the byte at i belongs to text. A tab does if text follows at once: nobody types so fast.
+// isText reports whether p[i] is part of text. A tab is if text follows in the same read, because nobody types that fast.
 func isText(p []byte, i int) bool {
 	for i < len(p) && p[i] == tab {
 		i++
@@ -164,8 +164,8 @@ func isText(p []byte, i int) bool {
 	return p[i] >= ' ' && p[i] != erase
 }
 
-// text takes the text at the front, whatever its length. Bytes that are no UTF-8 belong to it: the shell refuses the
-// line, and says so.
+// text consumes the text at the start of the buffer. It includes invalid UTF-8, so that the shell can reject the line with an
+// error.
 func (k *Keys) text() (Event, bool) {
 	n := 0
 	for n < len(k.buf) {
@@ -195,7 +195,7 @@ func (k *Keys) text() (Event, bool) {
 	return e, true
 }
 
-// pasted takes what stands before the mark that ends a paste.
+// pasted consumes input up to the end of a bracketed paste.
 func (k *Keys) pasted() (Event, bool) {
 	end := bytes.Index(k.buf, []byte(pasteEnds))
 	part := k.buf
@@ -228,7 +228,7 @@ func (k *Keys) pasted() (Event, bool) {
 	return Event{Key: Text, Text: bytes.ReplaceAll(text, []byte("\r"), []byte("\n")), Pasted: true}, true
 }
 
-// begun is how many bytes at the end of p may be the beginning of the mark that ends a paste.
+// partialPasteEnd returns the length of the longest suffix of p that is a proper prefix of pasteEnds.
 func partialPasteEnd(p []byte) int {
 	for n := min(len(p), len(pasteEnds)-1); n > 0; n-- {
 		if bytes.HasPrefix([]byte(pasteEnds), p[len(p)-n:]) {
@@ -238,7 +238,7 @@ func partialPasteEnd(p []byte) int {
 	return 0
 }
 
-// sequence reads the key at the front of p, which begins with ESC, and says how long it is; 0 if its end is missing.
+// parseEscape decodes the key at the start of p, which begins with ESC, and returns its length, or 0 if it is incomplete.
 func parseEscape(p []byte) (Event, int) {
 	if len(p) < 2 {
 		return Event{}, 0
@@ -274,7 +274,7 @@ func parseEscape(p []byte) (Event, int) {
 	return Event{}, 1 + n
 }
 
-// control takes a control sequence apart: ESC [ or ESC O, numbers, and the character that ends it.
+// parseControlSequence splits a sequence of ESC [ or ESC O, parameters, and a final character.
 func parseControlSequence(p []byte) (params string, final byte, n int) {
 	i := 2
 	if i < len(p) && p[1] == '[' && p[i] == '[' { // the function keys of the Linux console
@@ -283,7 +283,7 @@ func parseControlSequence(p []byte) (params string, final byte, n int) {
 	for ; i < len(p); i++ {
 		switch c := p[i]; {
 		case c >= '0' && c <= '?' && i < maxSequence:
-		case c < ' ' || c > '~': // no part of a sequence: this one was broken off
+		case c < ' ' || c > '~': // not valid in a sequence, so the sequence was cut short
 			return "", 0, i
 		default:
 			return string(p[2:i]), c, i + 1
@@ -292,13 +292,13 @@ func parseControlSequence(p []byte) (params string, final byte, n int) {
 	return "", 0, 0
 }
 
-// named is the key that a control sequence stands for. Digits behind a ';' say which of Shift, Alt and Ctrl were held.
+// keyForSequence returns the key for a control sequence. The digits after a ';' encode the modifiers Shift, Alt and Ctrl.
 func keyForSequence(kind byte, params string, final byte) Key {
 	if strings.HasPrefix(params, "[") {
 		return Unknown
 	}
 	number, held, _ := strings.Cut(params, ";")
-	ends := strings.IndexByte("~^$@", final) >= 0 // rxvt ends with the others if keys were held
+	ends := strings.IndexByte("~^$@", final) >= 0 // rxvt uses the last three for modifiers
 	if !ends && held == "" && number != "1" {
 		held = number // ESC [ 5 D and ESC O 5 D
 	}
@@ -316,7 +316,7 @@ func keyForSequence(kind byte, params string, final byte) Key {
 		key = Home
 	case 'F':
 		key = End
-	case 'a', 'b', 'c', 'd': // rxvt: with Shift behind ESC [, with Ctrl behind ESC O
+	case 'a', 'b', 'c', 'd': // rxvt: Shift after ESC [, Ctrl after ESC O
 		key = []Key{Up, Down, Right, Left}[final-'a']
 		if kind == 'O' {
 			held = "5"
@@ -348,7 +348,7 @@ func keyForNumber(number string) Key {
 	return Unknown
 }
 
-// byWord is what a key does with Ctrl or Alt.
+// byWord returns the meaning of a key with Ctrl or Alt.
 func byWord(key Key) Key {
 	switch key {
 	case Left:

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// press feeds all parts, flushes at the end, and tells what came out.
+// press feeds all parts, flushes, and returns the events as text.
 func press(parts ...string) string {
 	var k Keys
 	var out []string
@@ -72,7 +72,7 @@ func TestKeys(t *testing.T) {
 	}
 }
 
-// A paste is text, whatever it holds (TERMINAL1), and so is what arrives like one (TERMINAL2).
+// A bracketed paste is text whatever it contains (TERMINAL1), and so is a burst of input (TERMINAL2).
 func TestPaste(t *testing.T) {
 	for _, x := range []struct {
 		want string

@@ -8,31 +8,31 @@ import (
 	"github.com/mattn/go-runewidth"
 )
 
-// Line is a line that is being edited, and what is shown with it.
+// Line is a line that is being edited, with its prompt and hints.
 type Line struct {
-	Prompt string // may hold colours
-	Text   []rune // a byte that is no UTF-8 stands there as Byte says
-	Pos    int    // the cursor stands before this rune
-	Hint   string // grey, after the text. Of its alternatives, separated by " | ", only the leading ones that fit are shown
+	Prompt string // may contain color codes
+	Text   []rune // invalid UTF-8 is represented as by Byte
+	Pos    int    // the cursor is before this rune
+	Hint   string // gray, after the text. Of its alternatives, separated by " | ", only the leading ones that fit are shown
 	Below  string // on a row of its own
 }
 
-// Screen draws a line over its last drawing.
+// Screen renders a Line in place of its previous rendering.
 type Screen struct {
 	Width, Height int // 0: unknown
-	row           int // of the cursor, below the first one that was drawn
+	row           int // the cursor's row, relative to the first rendered row
 }
 
 const (
 	defaultWidth  = 80
 	defaultHeight = 24
-	invalid       = 0xdc00 // a surrogate, which no text has
+	invalid       = 0xdc00 // a surrogate, which valid text never contains
 )
 
-// Byte is the rune that stands for a byte that is no part of UTF-8.
+// Byte returns the rune that represents a byte of invalid UTF-8.
 func Byte(b byte) rune { return invalid + rune(b) }
 
-// Runes are the runes of text. Bytes that are no UTF-8 are kept.
+// Runes decodes text, and preserves invalid UTF-8 with Byte.
 func Runes(text []byte) []rune {
 	out := make([]rune, 0, len(text))
 	for len(text) > 0 {
@@ -46,7 +46,7 @@ func Runes(text []byte) []rune {
 	return out
 }
 
-// String is the text that runes were made of.
+// String is the inverse of Runes.
 func String(text []rune) string {
 	var b strings.Builder
 	b.Grow(len(text))
@@ -60,10 +60,10 @@ func String(text []rune) string {
 	return b.String()
 }
 
-// Draw replaces the last drawing.
+// Draw returns the output that replaces the previous rendering with l.
 func (s *Screen) Draw(l Line) []byte { return s.draw(l, true) }
 
-// Leave draws the line for the last time, with an end such as ^C, and goes to the row below.
+// Leave renders the line for the last time, with a suffix such as ^C, and moves to the next row.
 func (s *Screen) Leave(l Line, end string) []byte {
 	l.Text = append(append([]rune{}, l.Text...), []rune(end)...)
 	l.Pos, l.Hint, l.Below = len(l.Text), "", ""
@@ -79,7 +79,7 @@ func (s *Screen) Erase() []byte {
 	return []byte("\r" + up + "\x1b[J")
 }
 
-// Resize takes note of another size. Terminals break the rows that they show anew, so the cursor is elsewhere.
+// Resize records a new screen size. Terminals rewrap their rows, which moves the cursor.
 func (s *Screen) Resize(width, height int, l Line) {
 	s.Width, s.Height = width, height
 	s.row = min(s.arrange(l, true).at, s.maxRows(l)-1)
@@ -99,7 +99,7 @@ func (s *Screen) width() int {
 	return s.Width
 }
 
-// tallest is how many rows of text a drawing may have.
+// maxRows returns the number of rows available for the text.
 func (s *Screen) maxRows(l Line) int {
 	height := s.Height
 	if height <= 0 {
@@ -108,7 +108,7 @@ func (s *Screen) maxRows(l Line) int {
 	if l.Below != "" {
 		height--
 	}
-	return max(1, height-1) // what was printed before stays in sight
+	return max(1, height-1) // keep the previous output visible
 }
 
 // layout is a line broken into rows.
@@ -119,7 +119,7 @@ type layout struct {
 	end  int   // columns used in the last row
 }
 
-// arrange breaks a line into rows. If the cursor is wanted, it has a place of its own, also behind a full row.
+// arrange breaks a line into rows. If cursor is set, the cursor needs a cell of its own, even after a full row.
 func (s *Screen) arrange(l Line, cursor bool) layout {
 	width := s.width()
 	out := layout{from: []int{0}}
@@ -152,7 +152,7 @@ func (s *Screen) arrange(l Line, cursor bool) layout {
 	return out
 }
 
-// draw prints what there is room for, around the cursor.
+// draw renders the rows around the cursor that fit on the screen.
 func (s *Screen) draw(l Line, cursor bool) []byte {
 	width := s.width()
 	if Width(l.Prompt) >= width {
@@ -169,7 +169,7 @@ func (s *Screen) draw(l Line, cursor bool) []byte {
 			to = rows.from[r+1]
 		}
 		if r > first && rows.from[r] == len(l.Text) && l.Text[len(l.Text)-1] != '\n' {
-			b = append(b, " \r"...) // the cursor goes below a full row when something is printed there
+			b = append(b, " \r"...) // a terminal wraps a full row only when the next character is printed
 			break
 		}
 		b = s.printRow(b, l, r, rows.from[r], to, r < last)

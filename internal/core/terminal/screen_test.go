@@ -10,8 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// emulator is as much of a terminal as a drawing needs. It breaks full rows as all of them do: when the next character
-// comes.
+// emulator is a minimal terminal. Like real ones, it wraps a full row only when the next character arrives.
 type emulator struct {
 	t             rapid.TB
 	width, height int
@@ -70,7 +69,7 @@ func (e *emulator) print(p []byte) {
 			e.down()
 		case r < ' ' || r == 0x7f:
 			e.t.Fatalf("%q reached the terminal", r)
-		case w == 0: // joins what stands before it
+		case w == 0: // combines with the previous character
 			if e.col > 0 {
 				e.cells[e.row][min(e.col, e.width)-1] += string(r)
 			}
@@ -106,8 +105,8 @@ func joined(cells []string) (row string) {
 	return row
 }
 
-// The cursor stands where it stands on a terminal on which only what is before it was printed, and the whole line is
-// there, whatever was drawn before (TERMINAL5).
+// Whatever was drawn before, the whole line is visible, and the cursor is where printing only the text before it would leave it
+// (TERMINAL5).
 func TestScreen(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		width, height := rapid.IntRange(20, 30).Draw(t, "width"), rapid.IntRange(6, 12).Draw(t, "height")
@@ -131,7 +130,7 @@ func TestScreen(t *testing.T) {
 			whole.print(fresh.Draw(Line{Prompt: l.Prompt, Text: l.Text, Pos: len(l.Text)}))
 			fresh = Screen{Width: width, Height: 100}
 			part.print(fresh.Draw(Line{Prompt: l.Prompt, Text: l.Text[:l.Pos], Pos: l.Pos}))
-			if l.Pos < len(l.Text) { // a wide character may not fit behind the cursor
+			if l.Pos < len(l.Text) { // a wide character may not fit after the cursor
 				if _, w := measure(l.Text, l.Pos, part.col, width); part.col+w > width {
 					part.row, part.col = part.row+1, 0
 				}

@@ -9,48 +9,48 @@ import (
 )
 
 const (
-	joiner   = 0x200d // makes one picture of two
+	joiner   = 0x200d // the zero-width joiner, which combines two emoji
 	tabStops = 8
 )
 
-// joins says whether r is shown in the place of the rune before it: an accent, or a part of a picture.
+// joins reports whether r is displayed together with the preceding rune, as a combining mark or part of an emoji.
 func joins(before, r rune) bool {
 	switch {
-	case before == joiner: // what is not printable must not pass as a part of a picture
+	case before == joiner: // an unprintable rune must not pass as part of an emoji
 		return r > 0xff && unicode.IsPrint(r)
-	case r < 0x300 || r >= 0x3400 && r < 0xd7b0: // most text there is
+	case r < 0x300 || r >= 0x3400 && r < 0xd7b0: // fast path for most text
 		return false
 	case !unicode.IsPrint(before):
 		return false
 	}
-	return r == joiner || r >= 0x1f3fb && r <= 0x1f3ff || isCombining(r) // those in the middle are colours of skin
+	return r == joiner || r >= 0x1f3fb && r <= 0x1f3ff || isCombining(r) // the range is the skin tone modifiers
 }
 
 func isCombining(r rune) bool { return r >= 0x300 && unicode.In(r, unicode.Mn, unicode.Me) }
 
-// After is where the character that begins at i ends: a rune, with those that join it.
+// After returns the end of the character that starts at i, including the runes that join it.
 func After(text []rune, i int) int {
 	for i++; i < len(text) && joins(text[i-1], text[i]); i++ {
 	}
 	return i
 }
 
-// Before is where the character that ends at i, or has i inside, begins.
+// Before returns the start of the character that ends at i or contains it.
 func Before(text []rune, i int) int {
 	for i--; i > 0 && joins(text[i-1], text[i]); i-- {
 	}
 	return max(i, 0)
 }
 
-// Inside says whether i is no place for a cursor.
+// Inside reports whether i is inside a character, where the cursor cannot be.
 func Inside(text []rune, i int) bool {
 	return i > 0 && i < len(text) && joins(text[i-1], text[i])
 }
 
-// whole says whether a character that begins with r is shown as it is, so that the terminal knows its width.
+// isPrintable reports whether a character that starts with r can be sent to the terminal unescaped.
 func isPrintable(r rune) bool { return unicode.IsPrint(r) && !isCombining(r) }
 
-// measure is where the character at i ends, and how many columns it takes at a column of its row.
+// measure returns the end of the character at i, and its width when it is printed at column col.
 func measure(text []rune, i, col, width int) (end, columns int) {
 	r := text[i]
 	end = After(text, i)
@@ -72,7 +72,7 @@ func measure(text []rune, i, col, width int) (end, columns int) {
 	return end, 0
 }
 
-// show prints a character that takes so many columns.
+// show appends a character of the given width to b.
 func show(b []byte, character []rune, columns int) []byte {
 	switch r := character[0]; {
 	case r == '\t':
@@ -83,7 +83,7 @@ func show(b []byte, character []rune, columns int) []byte {
 	return append(b, string(character)...)
 }
 
-// spelt is how a rune is shown that is not to reach the terminal.
+// escaped returns the visible form of a rune that must not reach the terminal.
 func escaped(r rune) string {
 	switch {
 	case r < ' ':
@@ -96,7 +96,7 @@ func escaped(r rune) string {
 	return fmt.Sprintf(`\u%04x`, r)
 }
 
-// Width is how many columns a text takes, its colours aside.
+// Width returns the number of columns of s, ignoring color codes.
 func Width(s string) int {
 	for {
 		before, rest, found := strings.Cut(s, "\x1b[")
@@ -108,7 +108,7 @@ func Width(s string) int {
 	}
 }
 
-// Clip cuts a text to so many columns.
+// Clip truncates s to width columns, and escapes unprintable runes.
 func Clip(s string, width int) string {
 	var b []byte
 	text, col := []rune(s), 0

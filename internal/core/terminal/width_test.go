@@ -2,7 +2,7 @@ package terminal
 
 import "testing"
 
-// A joiner makes one picture of several runes. It carries nothing along that is not printable, such as a change of the writing direction.
+// A zero-width joiner must not let an unprintable rune through, such as a change of the writing direction.
 func TestClipSpellsWhatFollowsAJoiner(t *testing.T) {
 	for text, want := range map[string]string{
 		"a\u200d\u202eb":                    "a\u200d\\u202eb",
