@@ -15,13 +15,13 @@ type encoding int
 
 const (
 	unknown encoding = iota // more bytes are needed
-	plain                   // UTF-8, or whatever else: it is passed on as it is
+	plain                   // UTF-8 or unrecognized, which passes through unchanged
 	littleEndian
 	bigEndian
-	wide // UTF-32, which nothing that people use writes by default
+	wide // UTF-32, which no common program writes by default
 )
 
-// marks are the byte-order marks, the longer ones before those that they begin with.
+// marks lists the BOMs. Each comes before any that is a prefix of it.
 var marks = []struct {
 	bytes []byte
 	means encoding
@@ -33,7 +33,7 @@ var marks = []struct {
 	{[]byte{0xfe, 0xff}, bigEndian},
 }
 
-// detect tells the encoding from the first bytes, and how many of them are the mark. last says that no more will come.
+// detect returns the encoding of a text that starts with b, and the length of its BOM. last means that b is the whole text.
 func detect(b []byte, last bool) (encoding, int) {
 	for _, m := range marks {
 		if bytes.HasPrefix(b, m.bytes) {
@@ -43,8 +43,8 @@ func detect(b []byte, last bool) (encoding, int) {
 			return unknown, 0
 		}
 	}
-	// Without a mark, UTF-16 gives itself away: text begins with letters, signs or blanks, whose other byte is 0. One such
-	// pair may be a stray zero byte.
+	// UTF-16 without a BOM is recognizable because text starts with ASCII characters, whose other byte is 0. A single such pair
+	// may be a stray zero byte.
 	for at, means := range []encoding{bigEndian, littleEndian} {
 		switch pairs := zeros(b, at); {
 		case pairs >= 2 || pairs == 1 && last && len(b) < 4:
@@ -56,7 +56,7 @@ func detect(b []byte, last bool) (encoding, int) {
 	return plain, 0
 }
 
-// zeros counts the pairs at the beginning, of at most two, that are an ordinary character beside a zero byte, which is at a place.
+// zeros counts the leading byte pairs, up to two, that have a zero at index at and an ASCII text character in the other byte.
 func zeros(b []byte, at int) (pairs int) {
 	for len(b) >= 2 && pairs < 2 && b[at] == 0 && ordinary(b[1-at]) {
 		b, pairs = b[2:], pairs+1
@@ -68,7 +68,7 @@ func ordinary(c byte) bool {
 	return c >= ' ' && c < 0x7f || c == '\n' || c == '\r' || c == '\t'
 }
 
-// Decode gives a whole text as UTF-8 without a mark. UTF-8 is not copied.
+// Decode converts a whole text to UTF-8 without a BOM. It does not copy UTF-8 input.
 func Decode(b []byte) ([]byte, error) {
 	e, mark := detect(b, true)
 	if e == plain {
@@ -77,7 +77,7 @@ func Decode(b []byte) ([]byte, error) {
 	return io.ReadAll(NewReader(bytes.NewReader(b)))
 }
 
-// NewReader gives the text of r as UTF-8 without a mark.
+// NewReader returns a reader of r's text as UTF-8 without a BOM.
 func NewReader(r io.Reader) io.Reader { return &reader{from: r} }
 
 type reader struct {
@@ -85,7 +85,7 @@ type reader struct {
 	is   encoding
 	raw  []byte // read, and not decoded yet
 	out  []byte // decoded, and not handed out yet
-	err  error  // of from, or of the text
+	err  error  // a read or decoding error
 }
 
 func (r *reader) Read(p []byte) (int, error) {
@@ -128,7 +128,7 @@ func (r *reader) fill() {
 	}
 }
 
-// decode turns whole units of UTF-16 into UTF-8. What is cut off at the end waits for more.
+// decode converts the buffered UTF-16 to UTF-8, and keeps an incomplete character at the end for later.
 func (r *reader) decode() {
 	r.out = r.out[:0]
 	for len(r.raw) >= 2 {
@@ -153,7 +153,7 @@ func (r *reader) decode() {
 	}
 }
 
-// unit is the 16 bits at a place of what was read.
+// unit returns the UTF-16 code unit at an offset in raw.
 func (r *reader) unit(at int) rune {
 	if r.is == bigEndian {
 		return rune(r.raw[at])<<8 | rune(r.raw[at+1])

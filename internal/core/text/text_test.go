@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 )
 
-// saved is s in UTF-16.
+// saved encodes s as UTF-16.
 func saved(s string, order binary.AppendByteOrder, mark bool) []byte {
 	var b []byte
 	if mark {
@@ -23,7 +23,7 @@ func saved(s string, order binary.AppendByteOrder, mark bool) []byte {
 	return b
 }
 
-// TEXT1, TEXT2: however a text was saved, it reads the same, whole or byte by byte.
+// TEXT1, TEXT2: every encoding decodes to the same text, whole or byte by byte.
 func TestSavedInEveryWay(t *testing.T) {
 	for _, want := range []string{"m 100\r\nset 1 Zoë 🐘\n", "t", "\n", ""} {
 		for name, b := range map[string][]byte{
@@ -39,7 +39,7 @@ func TestSavedInEveryWay(t *testing.T) {
 				t.Errorf("%s: %q became %q, %v", name, want, got, err)
 			}
 			if strings.HasSuffix(name, "no mark") {
-				continue // the first byte alone does not tell, and a reader may not wait for the second
+				continue // the first byte is ambiguous, and a reader must not wait for the second
 			}
 			got, err = io.ReadAll(NewReader(iotest.OneByteReader(bytes.NewReader(b))))
 			if err != nil || string(got) != want {
@@ -63,7 +63,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TEXT3: a line is there as soon as it was written, however short it is.
+// TEXT3: a line can be read as soon as it is written, however short it is.
 func TestReaderWaitsForNothing(t *testing.T) {
 	from, to := io.Pipe()
 	defer to.Close()
@@ -77,7 +77,7 @@ func TestReaderWaitsForNothing(t *testing.T) {
 	}
 }
 
-// Whatever the bytes are, whole and in pieces they read the same, and marked text becomes valid UTF-8.
+// Any input decodes the same whole and in pieces, and text with a BOM becomes valid UTF-8.
 func FuzzDecode(f *testing.F) {
 	f.Add([]byte("m 100\n"), byte(3))
 	f.Add([]byte("\ufeffm 100\n"), byte(1))
@@ -97,7 +97,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// inPieces gives at most so many bytes at a time.
+// inPieces limits the size of each read.
 type inPieces struct {
 	rest []byte
 	most int
