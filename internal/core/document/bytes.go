@@ -129,17 +129,17 @@ func (p *parser) entry() (e Entry) {
 
 // idOf and sigOf are parts of an encoded entry.
 func idOf(entry []byte) []byte {
-	from := headOf(entry)
+	from := entryHeaderLen(entry)
 	return entry[from : from+int(entry[0])]
 }
 
 func sigOf(entry []byte) []byte {
-	from := headOf(entry) + int(entry[0])
+	from := entryHeaderLen(entry) + int(entry[0])
 	return entry[from : from+int(entry[1])]
 }
 
 // headOf is how many bytes the lengths take.
-func headOf(entry []byte) int {
+func entryHeaderLen(entry []byte) int {
 	n := 3
 	for entry[n-1] >= 0x80 {
 		n++

@@ -45,18 +45,18 @@ const End = math.MaxInt32
 
 // sheet is the order of a document's entries while changes are made on it. Entries are numbers: those that were there count from
 // 0, and that of a change is the number of the change behind them.
-type sheet[S ~string | ~[]byte] struct {
+type entryOrder[S ~string | ~[]byte] struct {
 	order []int32
 	keyed bool
 	id    func(n int32) S
-	near  int              // where the last entry was found: the next one is often close behind it
+	hint  int              // where the last entry was found: the next one is often close behind it
 	index map[string]int32 // numbers by id; nil while there are too few changes for it to pay
 }
 
 const manyChanges = 32 // from so many on a sheet has an index
 
-func newSheet[S ~string | ~[]byte](entries, changes int, keyed bool, id func(n int32) S) *sheet[S] {
-	s := &sheet[S]{order: make([]int32, entries, entries+min(changes, MaxChanges)), keyed: keyed, id: id}
+func newEntryOrder[S ~string | ~[]byte](entries, changes int, keyed bool, id func(n int32) S) *entryOrder[S] {
+	s := &entryOrder[S]{order: make([]int32, entries, entries+min(changes, MaxChanges)), keyed: keyed, id: id}
 	for i := range s.order {
 		s.order[i] = int32(i)
 	}
@@ -70,8 +70,8 @@ func newSheet[S ~string | ~[]byte](entries, changes int, keyed bool, id func(n i
 }
 
 // find is where an entry stands, -1 if it is not there.
-func (s *sheet[S]) find(id string) int {
-	from, at := min(s.near, len(s.order)), 0
+func (s *entryOrder[S]) find(id string) int {
+	from, at := min(s.hint, len(s.order)), 0
 	if s.index != nil {
 		n, there := s.index[id]
 		if !there {
@@ -89,13 +89,13 @@ func (s *sheet[S]) find(id string) int {
 	if at < 0 {
 		return -1
 	}
-	s.near = from + at
-	return s.near
+	s.hint = from + at
+	return s.hint
 }
 
 // do makes a change of entries and says whether it could be done. find has said where its entry stands, and n is the number of the one
 // that the change brings.
-func (s *sheet[S]) do(c *Change, at int, n int32) bool {
+func (s *entryOrder[S]) do(c *Change, at int, n int32) bool {
 	if (at < 0) != (c.Kind == Insert) {
 		return false
 	}
@@ -123,7 +123,7 @@ func (s *sheet[S]) do(c *Change, at int, n int32) bool {
 }
 
 // put places an entry that is not there.
-func (s *sheet[S]) put(c *Change, n int32) {
+func (s *entryOrder[S]) put(c *Change, n int32) {
 	at := min(max(c.Index, 0), len(s.order))
 	switch {
 	case s.keyed:
@@ -137,7 +137,7 @@ func (s *sheet[S]) put(c *Change, n int32) {
 		}
 	}
 	s.order = slices.Insert(s.order, at, n)
-	s.near = at
+	s.hint = at
 }
 
 // Replay applies changes in their order and returns the new document. It skips a change that does not fit: inserting an entry whose id
@@ -155,7 +155,7 @@ func replay(d *Document, changes []Change, g *guard) *Document {
 		}
 		return &changes[int(n)-there].Entry
 	}
-	var s *sheet[string]
+	var s *entryOrder[string]
 	for i := range changes {
 		c := &changes[i]
 		switch c.Kind {
@@ -167,7 +167,7 @@ func replay(d *Document, changes []Change, g *guard) *Document {
 			continue
 		}
 		if s == nil {
-			s = newSheet(there, len(changes), d.Keyed, func(n int32) string { return entry(n).ID })
+			s = newEntryOrder(there, len(changes), d.Keyed, func(n int32) string { return entry(n).ID })
 		}
 		if s.do(c, s.find(c.Entry.ID), int32(there+i)); !g.step(len(s.order)) {
 			break
@@ -196,7 +196,7 @@ func annotate(changes []Change, on *Document, g *guard) []Change {
 		}
 		return &changes[int(n)-there].Entry
 	}
-	s := newSheet(there, len(changes), on.Keyed, func(n int32) string { return entry(n).ID })
+	s := newEntryOrder(there, len(changes), on.Keyed, func(n int32) string { return entry(n).ID })
 	note := func(c *Change, was string) {
 		if c.Was == "" {
 			c.Was = was
@@ -226,12 +226,12 @@ func annotate(changes []Change, on *Document, g *guard) []Change {
 			continue
 		}
 		before := "" // do has left near where it put the entry
-		if s.near == len(s.order)-1 {
+		if s.hint == len(s.order)-1 {
 			c.Index = End
 			continue
 		}
-		if s.near > 0 {
-			before = entry(s.order[s.near-1]).ID
+		if s.hint > 0 {
+			before = entry(s.order[s.hint-1]).ID
 		}
 		c.After = &before
 	}

@@ -7,20 +7,20 @@ import (
 )
 
 // someone has a copy of a document, edits it, and sends one set of changes at a time.
-type someone struct {
+type editor struct {
 	name  string
 	doc   *Document // as it is shown, with what the cluster may not have
 	rev   uint64
 	drawn int
 }
 
-func (s *someone) id() string {
+func (s *editor) id() string {
 	s.drawn++
 	return fmt.Sprint(s.name, s.drawn)
 }
 
 // noted is a copy whose changes say what they were made on.
-func noted(d, on *Document) *Document {
+func annotated(d, on *Document) *Document {
 	if d.Base != nil {
 		on = d.Base
 	}
@@ -29,7 +29,7 @@ func noted(d, on *Document) *Document {
 	return &x
 }
 
-func (s *someone) edit(r *rand.Rand) (inserted, removed string) {
+func (s *editor) edit(r *rand.Rand) (inserted, removed string) {
 	next := s.doc.Copy()
 	var e Entry
 	if n := len(next.Entries); n > 0 {
@@ -48,12 +48,12 @@ func (s *someone) edit(r *rand.Rand) (inserted, removed string) {
 		next = next.Move(e.ID, r.Intn(len(next.Entries)))
 	}
 	on := s.doc // what the cluster had, if it has nothing of this copy yet
-	s.doc = noted(Commit(s.doc, next, s.id()), on)
+	s.doc = annotated(Commit(s.doc, next, s.id()), on)
 	return inserted, removed
 }
 
 // send sends what is to be sent first, which may have been sent before.
-func (s *someone) send(t *testing.T, p *page) {
+func (s *editor) send(t *testing.T, p *page) {
 	first := s.doc
 	if first.Base != nil {
 		first = first.Base
@@ -72,7 +72,7 @@ func (s *someone) send(t *testing.T, p *page) {
 }
 
 // hear takes what the cluster has: V31.
-func (s *someone) hear(t *testing.T, p *page) {
+func (s *editor) hear(t *testing.T, p *page) {
 	now, err := ParseStored(p.b)
 	if err != nil {
 		t.Fatal(err)
@@ -80,7 +80,7 @@ func (s *someone) hear(t *testing.T, p *page) {
 	for _, id := range now.Edits() {
 		s.doc = MarkSynced(s.doc, id)
 	}
-	s.doc, s.rev = noted(Rebase(s.doc, &now.Document, s.id()), &now.Document), p.version
+	s.doc, s.rev = annotated(Rebase(s.doc, &now.Document, s.id()), &now.Document), p.version
 }
 
 // Copies that are edited apart become equal as soon as they stop and are connected. Nothing that was inserted is lost or there twice, and
@@ -93,9 +93,9 @@ func TestCopiesBecomeEqual(t *testing.T) {
 			t.Fatal(err)
 		}
 		p := &page{t: t, b: b, version: 1}
-		all := make([]*someone, 1+r.Intn(3))
+		all := make([]*editor, 1+r.Intn(3))
 		for i := range all {
-			all[i] = &someone{name: string(rune('x' + i)), doc: short("a:1 b:1 c:1"), rev: 1}
+			all[i] = &editor{name: string(rune('x' + i)), doc: short("a:1 b:1 c:1"), rev: 1}
 		}
 		inserted, removed := map[string]bool{}, map[string]bool{}
 		for range 60 {

@@ -19,7 +19,7 @@ type Edit struct {
 
 const (
 	editVersion = 1
-	isFresh     = 0x80 // in the byte of the version
+	freshFlag   = 0x80 // in the byte of the version
 )
 
 const ( // in the byte of a change's kind
@@ -39,7 +39,7 @@ const ( // in the byte of a change's kind
 func AppendEdit(b []byte, e *Edit) []byte {
 	version := byte(editVersion)
 	if e.Fresh {
-		version |= isFresh
+		version |= freshFlag
 	}
 	b = appendText(appendText(append(b, version), e.ID), e.Of)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, e.Rev), uint64(len(e.Changes)))
@@ -78,10 +78,10 @@ func AppendEdit(b []byte, e *Edit) []byte {
 func ParseEdit(b []byte) (*Edit, error) {
 	p := parser{b: b, text: string(b)}
 	v := p.byte()
-	if v&^isFresh != editVersion {
+	if v&^freshFlag != editVersion {
 		return nil, invalid("the edit has format %d, and this program reads format %d", v, editVersion)
 	}
-	e := &Edit{Fresh: v&isFresh != 0, ID: p.id(), Of: p.id(), Rev: p.num()}
+	e := &Edit{Fresh: v&freshFlag != 0, ID: p.id(), Of: p.id(), Rev: p.num()}
 	n := p.num()
 	if n > MaxChanges {
 		return nil, tooManyChanges(n)

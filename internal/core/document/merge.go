@@ -50,7 +50,7 @@ func RepeatedReport(stored, edit []byte, hash uint32) []byte {
 	var rows []byte
 	if e, err := ParseEdit(edit); err == nil && stored != nil {
 		if f, err := parseFrame(stored); err == nil {
-			rows, _, _ = recall(f.memory, e.ID)
+			rows, _, _ = findEdit(f.history, e.ID)
 		}
 	}
 	return appendReport(hash, 1, rows)
@@ -90,12 +90,12 @@ func ParseReport(b []byte, e *Edit) (*Report, error) {
 // merger does an edit on a stored document.
 type merger struct {
 	*frame
-	*sheet[[]byte]
-	edit  *Edit
-	past  past
-	quiet bool   // the report needs no hash
-	doubt bool   // the edit may be a repetition of one that is forgotten
-	rows  []byte // of the report
+	*entryOrder[[]byte]
+	edit           *Edit
+	summary        historySummary
+	skipHash       bool   // the report needs no hash
+	maybeDuplicate bool   // the edit may be a repetition of one that is forgotten
+	rows           []byte // of the report
 
 	quoted map[subject]bool // what the report has quoted since it outgrew maxReports
 }
@@ -122,7 +122,7 @@ func MergeTo(to, stored []byte, version uint64, edit []byte, quiet bool) (next, 
 	if err != nil {
 		return nil, nil, err
 	}
-	m := merger{edit: e, quiet: quiet, frame: &frame{Document: Document{ID: e.Of}}}
+	m := merger{edit: e, skipHash: quiet, frame: &frame{Document: Document{ID: e.Of}}}
 	switch {
 	case stored != nil:
 		if m.frame, err = parseFrame(stored); err != nil {
@@ -136,17 +136,17 @@ func MergeTo(to, stored []byte, version uint64, edit []byte, quiet bool) (next, 
 	case e.Of == "":
 		return nil, nil, invalid("the document is not there, and the edit does not name it, so it cannot be made")
 	}
-	m.sheet = newSheet(len(m.ends), len(e.Changes), m.Keyed, m.idOf)
-	was, known, past := recall(m.memory, e.ID)
+	m.entryOrder = newEntryOrder(len(m.ends), len(e.Changes), m.Keyed, m.idOf)
+	was, known, summary := findEdit(m.history, e.ID)
 	if known {
 		return nil, appendReport(m.sum(), 1, was), nil
 	}
-	m.past = past
-	m.doubt = !e.Fresh && e.Rev < m.forgotten
+	m.summary = summary
+	m.maybeDuplicate = !e.Fresh && e.Rev < m.forgotten
 	for i := range e.Changes {
 		m.change(i)
 	}
-	return m.end(to, version)
+	return m.finish(to, version)
 }
 
 func (m *merger) idOf(n int32) []byte {
@@ -163,9 +163,9 @@ func (m *merger) row(kind byte, i int) {
 
 // unseen judges a change of something that its writer has not seen, puts what that was into the report, and says whether to do the change.
 // One that names neither a version nor what it saw is an order, and is done.
-func (m *merger) unseen(i int, kind byte, was []byte) (do bool) {
+func (m *merger) conflict(i int, kind byte, was []byte) (do bool) {
 	c := &m.edit.Changes[i]
-	do = !m.doubt || c.Was == "" && m.edit.Rev == 0
+	do = !m.maybeDuplicate || c.Was == "" && m.edit.Rev == 0
 	if !do {
 		kind |= rowRefused
 	}
@@ -217,7 +217,7 @@ func (m *merger) change(i int) {
 		if c.Kind != Remove && sig == c.Entry.Sig {
 			return // it is as it should be
 		}
-		if c.Kind != Insert && sig != c.Was && !m.unseen(i, rowEntry, is) {
+		if c.Kind != Insert && sig != c.Was && !m.conflict(i, rowEntry, is) {
 			return
 		}
 	}
@@ -228,14 +228,14 @@ func (m *merger) change(i int) {
 
 func (m *merger) link(is *string, i int) {
 	c := &m.edit.Changes[i]
-	if *is == c.Link || *is != "" && *is != c.Was && !m.unseen(i, rowLink, appendText(nil, *is)) {
+	if *is == c.Link || *is != "" && *is != c.Was && !m.conflict(i, rowLink, appendText(nil, *is)) {
 		return
 	}
 	*is = c.Link
 }
 
 func (m *merger) sum() uint32 {
-	if m.quiet {
+	if m.skipHash {
 		return 0
 	}
 	h := hasher{keyed: m.Keyed}
@@ -253,10 +253,10 @@ func (m *merger) sum() uint32 {
 }
 
 // end puts the document together again.
-func (m *merger) end(to []byte, version uint64) (next, report []byte, err error) {
-	memory, latest, forgotten := remember(m.memory, m.past, m.forgotten, memo{id: []byte(m.edit.ID), before: version, report: m.rows})
-	next = slices.Grow(to[:0], 600+len(memory)+len(latest)+len(m.entries)+len(m.rows))
-	next = appendHead(next, &m.Document, forgotten, memory, latest, len(m.order))
+func (m *merger) finish(to []byte, version uint64) (next, report []byte, err error) {
+	history, latest, forgotten := addEdit(m.history, m.summary, m.forgotten, editRecord{id: []byte(m.edit.ID), before: version, report: m.rows})
+	next = slices.Grow(to[:0], 600+len(history)+len(latest)+len(m.entries)+len(m.rows))
+	next = appendHead(next, &m.Document, forgotten, history, latest, len(m.order))
 	head := len(next)
 	for i := 0; i < len(m.order); {
 		n := int(m.order[i])

@@ -72,7 +72,7 @@ func (r *Report) is(t *testing.T, want string) {
 const nothing = "met null dropped [] repeated false"
 
 // Two people edit one entry. The later wins, and is told what it has replaced: DOCUMENT5.
-func TestMet(t *testing.T) {
+func TestConflictsAreReported(t *testing.T) {
 	p := &page{t: t}
 	p.edit("e1", 0, `[["+",0,{"_id":"a","_sig":"1","text":"milk"}],["+",1,{"_id":"b","_sig":"1"}]]`).is(t, nothing)
 	p.edit("e2", 1, `[["M",{"_id":"a","_sig":"2","text":"oat milk"},"1"]]`).is(t, nothing)
@@ -167,7 +167,7 @@ func TestLateEdit(t *testing.T) {
 }
 
 // A document that was deleted and made anew knows that it has forgotten all before.
-func TestLateEditOfAnotherLife(t *testing.T) {
+func TestLateEditAfterRecreation(t *testing.T) {
 	p := &page{t: t, version: 20}
 	b, err := Put(nil, short("a:1"))
 	if err != nil {
@@ -198,7 +198,7 @@ func TestReportsAreForgotten(t *testing.T) {
 			t.Errorf("%s: %d changes met something, not %d", id, len(r.Met), want)
 		}
 	}
-	if len(p.b) > 4100+maxMemory {
+	if len(p.b) > 4100+maxHistory {
 		t.Errorf("the document has %d bytes", len(p.b))
 	}
 }

@@ -61,7 +61,7 @@ func drawChanges(t *rapid.T) []Change {
 }
 
 // plainly is Replay as one would write it for ten entries.
-func plainly(d *Document, changes []Change) *Document {
+func naiveReplay(d *Document, changes []Change) *Document {
 	x := *d
 	x.Entries = slices.Clone(d.Entries)
 	for _, c := range changes {
@@ -133,10 +133,10 @@ func TestDiffAndReplay(t *testing.T) {
 }
 
 // The short way and the one with an index do what is written down plainly: DOCUMENT3.
-func TestReplayIsPlain(t *testing.T) {
+func TestReplayMatchesNaiveReplay(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		d, changes := drawDocument(t, rapid.Bool().Draw(t, "keyed")), drawChanges(t)
-		want := plainly(d, changes)
+		want := naiveReplay(d, changes)
 		if got := Replay(d, changes); !equal(got, want) {
 			t.Fatalf("%s make of %s %s, not %s", AppendChanges(nil, changes), d.AppendJSON(nil, false), got.AppendJSON(nil, false), want.AppendJSON(nil, false))
 		}
@@ -174,7 +174,7 @@ func TestMergeIsReplay(t *testing.T) {
 				}
 			}
 		}
-		want := plainly(d, e.Changes)
+		want := naiveReplay(d, e.Changes)
 		r, err := ParseReport(report, e)
 		if err != nil {
 			t.Fatal(err)
@@ -223,7 +223,7 @@ func TestMoves(t *testing.T) {
 }
 
 // DOCUMENT7, where no entry changes and the old document has room for more.
-func TestReplaySharesNoRoom(t *testing.T) {
+func TestReplaySharesNoCapacity(t *testing.T) {
 	d := &Document{ID: "p", Entries: make([]Entry, 1, 2)}
 	if next := Replay(d, nil); cap(next.Entries) != 1 {
 		t.Error("what is appended to one document would be appended to the other")

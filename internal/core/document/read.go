@@ -25,7 +25,7 @@ func (d *Document) UnmarshalJSON(b []byte) error {
 }
 
 func parse(b []byte, unlimited bool) (*Document, error) {
-	b, err := valid(b)
+	b, err := decodeValid(b)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func (w *walker) document(isBase bool) *Document {
 		case "__base":
 			switch {
 			case w.peek() != '{':
-				w.none(name, "a document")
+				w.expectNull(name, "a document")
 			case isBase:
 				w.fail("a __base cannot have a __base of its own")
 			default:
@@ -115,7 +115,7 @@ func (w *walker) entries() (all []Entry) {
 			add(id)
 		})
 	default:
-		w.none("entries", "an array")
+		w.expectNull("entries", "an array")
 	}
 	return all
 }
@@ -160,7 +160,7 @@ func (w *walker) entry(id string, size *quota) (e Entry) {
 
 // UnmarshalJSON reads an entry as documents have it.
 func (e *Entry) UnmarshalJSON(b []byte) error {
-	b, err := valid(b)
+	b, err := decodeValid(b)
 	if err == nil {
 		w := walker{b: b}
 		*e = w.entry("", nil)
@@ -172,7 +172,7 @@ func (e *Entry) UnmarshalJSON(b []byte) error {
 // changes reads a list of up to count changes. Their entries are charged to size.
 func (w *walker) changes(count quota, size *quota) (all []Change) {
 	if w.peek() != '[' {
-		w.none("changes", "an array")
+		w.expectNull("changes", "an array")
 		return nil
 	}
 	w.list(func() {
@@ -248,7 +248,7 @@ func (w *walker) part(c *Change, i int, size *quota) {
 
 // UnmarshalJSON reads a change as MarshalJSON writes it.
 func (c *Change) UnmarshalJSON(b []byte) error {
-	b, err := valid(b)
+	b, err := decodeValid(b)
 	if err == nil {
 		w := walker{b: b}
 		*c = w.change(nil)
@@ -259,7 +259,7 @@ func (c *Change) UnmarshalJSON(b []byte) error {
 
 // ParseChanges reads a list of changes, as Parse reads a document.
 func ParseChanges(b []byte) ([]Change, error) {
-	b, err := valid(b)
+	b, err := decodeValid(b)
 	if err != nil {
 		return nil, err
 	}
@@ -271,7 +271,7 @@ func ParseChanges(b []byte) ([]Change, error) {
 // ParseRequest reads an edit as people and programs ask for it: {"rev":"812","changes":[…],"changes_id":"…"}. changes_id and rev may be
 // missing.
 func ParseRequest(b []byte) (*Edit, error) {
-	b, err := valid(b)
+	b, err := decodeValid(b)
 	if err != nil {
 		return nil, err
 	}

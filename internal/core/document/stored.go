@@ -14,9 +14,9 @@ const (
 	flagKeyed     = 1
 
 	maxReports = 16 << 10 // bytes of reports that a document remembers. Older ones go first, and their ids stay
-	maxMemory  = maxReports + Remembered*(1+MaxEditID+10+3)
+	maxHistory = maxReports + Remembered*(1+MaxEditID+10+3)
 	// MaxContent is how many bytes the entries of a document have at most, as they are stored.
-	MaxContent = message.MaxValue - maxMemory - 1024
+	MaxContent = message.MaxValue - maxHistory - 1024
 )
 
 // Stored is a document as a company keeps it: with the edits that it remembers.
@@ -24,7 +24,7 @@ type Stored struct {
 	Document
 	// Forgotten is the version up to which edits may have been done whose ids are forgotten. 0: the one that the document has now
 	Forgotten uint64
-	memory    []byte
+	history   []byte
 }
 
 // frame is a stored document whose entries were found and not read:
@@ -38,7 +38,7 @@ type Stored struct {
 type frame struct {
 	Document  // without entries
 	forgotten uint64
-	memory    []byte
+	history   []byte
 	entries   []byte
 	ends      []uint32 // of entries
 }
@@ -57,7 +57,7 @@ func parseFrame(b []byte) (*frame, error) {
 	}
 	flags := p.byte()
 	f := &frame{Document: Document{Keyed: flags&flagKeyed != 0, ID: p.id(), Head: p.id(), Next: p.id(), Prev: p.id()}, forgotten: p.num()}
-	f.memory = p.take(p.count(maxMemory))
+	f.history = p.take(p.count(maxHistory))
 	n := p.count(MaxEntries)
 	f.entries = b[p.at:]
 	f.ends = p.spans(n)
@@ -73,7 +73,7 @@ func ParseStored(b []byte) (*Stored, error) {
 	if err != nil {
 		return nil, refusal.RewordError(err)
 	}
-	s := &Stored{Document: f.Document, Forgotten: f.forgotten, memory: f.memory}
+	s := &Stored{Document: f.Document, Forgotten: f.forgotten, history: f.history}
 	if len(f.ends) > 0 {
 		s.Entries = f.read()
 	}
@@ -91,7 +91,7 @@ func (f *frame) read() []Entry {
 	texts.Grow(size)
 	for i := range all {
 		e := f.entry(int32(i))
-		id, both, rest := int(e[0]), int(e[0])+int(e[1]), e[headOf(e):]
+		id, both, rest := int(e[0]), int(e[0])+int(e[1]), e[entryHeaderLen(e):]
 		texts.Write(rest[:both])
 		text := texts.String()[texts.Len()-both:]
 		all[i].ID, all[i].Sig = text[:id], text[id:]
@@ -104,14 +104,14 @@ func (f *frame) read() []Entry {
 
 // Append encodes the document as a company keeps it.
 func (s *Stored) Append(b []byte) []byte {
-	b = appendHead(b, &s.Document, s.Forgotten, s.memory, nil, len(s.Entries))
+	b = appendHead(b, &s.Document, s.Forgotten, s.history, nil, len(s.Entries))
 	for i := range s.Entries {
 		b = appendEntry(b, &s.Entries[i])
 	}
 	return b
 }
 
-func appendHead(b []byte, d *Document, forgotten uint64, memory, latest []byte, entries int) []byte {
+func appendHead(b []byte, d *Document, forgotten uint64, history, latest []byte, entries int) []byte {
 	flags := byte(0)
 	if d.Keyed {
 		flags = flagKeyed
@@ -121,22 +121,22 @@ func appendHead(b []byte, d *Document, forgotten uint64, memory, latest []byte, 
 		b = appendText(b, s)
 	}
 	b = binary.AppendUvarint(b, forgotten)
-	b = append(append(binary.AppendUvarint(b, uint64(len(memory)+len(latest))), memory...), latest...)
+	b = append(append(binary.AppendUvarint(b, uint64(len(history)+len(latest))), history...), latest...)
 	return binary.AppendUvarint(b, uint64(entries))
 }
 
 // memo is an edit that a document remembers.
-type memo struct {
+type editRecord struct {
 	id     []byte
 	before uint64 // the version that the document had when the edit was merged
 	report []byte
 }
 
 // memos reads what a document remembers, the oldest first.
-func memos(memory []byte) func(yield func(memo) bool) {
-	return func(yield func(memo) bool) {
-		for p := (parser{b: memory}); p.at < len(memory); {
-			m := memo{id: p.take(int(p.byte())), before: p.num()}
+func editRecords(history []byte) func(yield func(editRecord) bool) {
+	return func(yield func(editRecord) bool) {
+		for p := (parser{b: history}); p.at < len(history); {
+			m := editRecord{id: p.take(int(p.byte())), before: p.num()}
 			m.report = p.take(p.count(maxReports))
 			if p.failed || !yield(m) {
 				return
@@ -148,20 +148,20 @@ func memos(memory []byte) func(yield func(memo) bool) {
 // Edits are the ids of the edits that the document remembers, the newest last.
 func (s *Stored) Edits() []string {
 	var all []string
-	for m := range memos(s.memory) {
+	for m := range editRecords(s.history) {
 		all = append(all, string(m.id))
 	}
 	return all
 }
 
 // appendMemo encodes an edit for a memory.
-func appendMemo(b []byte, m memo) []byte {
+func appendEditRecord(b []byte, m editRecord) []byte {
 	b = binary.AppendUvarint(append(append(b, byte(len(m.id))), m.id...), m.before)
 	return append(binary.AppendUvarint(b, uint64(len(m.report))), m.report...)
 }
 
 // past sums up what a document remembers.
-type past struct {
+type historySummary struct {
 	edits   int
 	reports int    // bytes
 	first   int    // of the reports: the oldest edit's
@@ -170,21 +170,21 @@ type past struct {
 }
 
 // recall looks for an edit in a memory. It sums up what is there if it does not find it.
-func recall(memory []byte, id string) (report []byte, known bool, p past) {
-	for at := 0; at < len(memory); p.edits++ {
+func findEdit(history []byte, id string) (report []byte, known bool, p historySummary) {
+	for at := 0; at < len(history); p.edits++ {
 		from := at
-		is := int(memory[at])
-		if at += 1 + is; at > len(memory) {
+		is := int(history[at])
+		if at += 1 + is; at > len(history) {
 			break
 		}
-		name := memory[at-is : at]
-		before, n := binary.Uvarint(memory[at:])
-		size, k := binary.Uvarint(memory[at+max(n, 0):])
-		if at += n + k; n <= 0 || k <= 0 || size > uint64(len(memory)-at) {
+		name := history[at-is : at]
+		before, n := binary.Uvarint(history[at:])
+		size, k := binary.Uvarint(history[at+max(n, 0):])
+		if at += n + k; n <= 0 || k <= 0 || size > uint64(len(history)-at) {
 			break
 		}
 		if at += int(size); string(name) == id {
-			return memory[at-int(size) : at], true, p
+			return history[at-int(size) : at], true, p
 		}
 		p.reports += int(size)
 		switch p.edits {
@@ -199,16 +199,16 @@ func recall(memory []byte, id string) (report []byte, known bool, p past) {
 
 // remember adds an edit to a memory, which p sums up. If the memory is full, the oldest edit is dropped, and forgotten becomes the
 // version up to which edits may be missing. The new memory is what is kept, followed by latest.
-func remember(memory []byte, p past, forgotten uint64, m memo) (kept, latest []byte, now uint64) {
+func addEdit(history []byte, p historySummary, forgotten uint64, m editRecord) (kept, latest []byte, now uint64) {
 	if p.edits == Remembered {
-		memory, forgotten = memory[p.second:], max(forgotten, p.before)
+		history, forgotten = history[p.second:], max(forgotten, p.before)
 		p.reports -= p.first
 	}
-	latest = appendMemo(make([]byte, 0, len(m.id)+len(m.report)+16), m)
+	latest = appendEditRecord(make([]byte, 0, len(m.id)+len(m.report)+16), m)
 	if p.reports+len(m.report) <= maxReports {
-		return memory, latest, forgotten
+		return history, latest, forgotten
 	}
-	all := append(slices.Collect(memos(memory)), m)
+	all := append(slices.Collect(editRecords(history)), m)
 	room, from := maxReports, len(all) // from which one on there is room for reports
 	for from > 0 && len(all[from-1].report) <= room {
 		from--
@@ -218,7 +218,7 @@ func remember(memory []byte, p past, forgotten uint64, m memo) (kept, latest []b
 		if i < from {
 			m.report = nil
 		}
-		kept = appendMemo(kept, m)
+		kept = appendEditRecord(kept, m)
 	}
 	return kept, nil, forgotten
 }
@@ -232,7 +232,7 @@ func Put(stored []byte, d *Document) (next []byte, err error) {
 		if err != nil {
 			return nil, refusal.RewordError(err)
 		}
-		s.Forgotten, s.memory = f.forgotten, f.memory
+		s.Forgotten, s.history = f.forgotten, f.history
 	}
 	if err := d.bounds(); err != nil {
 		return nil, refusal.RewordError(err)
@@ -261,7 +261,7 @@ func (d *Document) bounds() error {
 			return err
 		}
 		if seen[e.ID] {
-			return twice(e.ID)
+			return duplicateID(e.ID)
 		}
 		seen[e.ID] = true
 		size += e.size()
@@ -278,7 +278,7 @@ func (e *Entry) size() int {
 	return n
 }
 
-func twice(id string) error {
+func duplicateID(id string) error {
 	return invalid("the document has two entries with the _id %s; make each _id unique, or omit it from new entries", message.Quote(id))
 }
 

@@ -15,39 +15,39 @@ type Tool struct {
 	Takes []string // what it is fed with, in this order: documents, changes, and an id. An id that ends with ? is drawn where it is missing
 	Gives string   // hash, index, changes or document
 	Does  string
-	run   func(*fed) []byte
+	run   func(*toolRun) []byte
 }
 
 // Tools lists all of them.
 func Tools() []Tool {
 	return []Tool{
 		{"hash", []string{"document"}, "hash", "print the hash of a document",
-			func(f *fed) []byte { return appendQuoted(nil, Hash(f.document("document"))) }},
+			func(f *toolRun) []byte { return appendQuoted(nil, Hash(f.document("document"))) }},
 		{"index", []string{"document"}, "index", "print the position of each entry",
-			func(f *fed) []byte { return f.document("document").appendIndex(nil) }},
+			func(f *toolRun) []byte { return f.document("document").appendIndex(nil) }},
 		{"diff", []string{"from", "to"}, "changes", "print the changes that turn FROM into TO",
-			func(f *fed) []byte {
+			func(f *toolRun) []byte {
 				from, to := f.two("from", "to")
 				return AppendChanges(nil, diff(from, markEdited(to, from), &f.guard))
 			}},
 		{"annotate", []string{"document", "changes"}, "changes", "add the state that each change expects to find",
-			func(f *fed) []byte {
+			func(f *toolRun) []byte {
 				return AppendChanges(nil, annotate(f.changes(), f.document("document"), &f.guard))
 			}},
 		{"replay", []string{"document", "changes"}, "document", "apply changes to a document",
-			func(f *fed) []byte { return f.done(replay(f.document("document"), f.changes(), &f.guard)) }},
+			func(f *toolRun) []byte { return f.done(replay(f.document("document"), f.changes(), &f.guard)) }},
 		{"commit", []string{"older", "newer", "id?"}, "document", "record in NEWER its changes since OLDER",
-			func(f *fed) []byte {
+			func(f *toolRun) []byte {
 				older, newer := f.two("older", "newer")
 				return f.done(commit(older, markEdited(newer, older), f.id(), &f.guard))
 			}},
 		{"rebase", []string{"newer", "older", "id?"}, "document", "reapply the changes in NEWER on top of OLDER",
-			func(f *fed) []byte {
+			func(f *toolRun) []byte {
 				newer, older := f.two("newer", "older")
 				return f.done(rebase(newer, older, f.id(), &f.guard))
 			}},
 		{"synced", []string{"document", "id"}, "document", "drop the changes that the cluster has acknowledged",
-			func(f *fed) []byte { return f.done(MarkSynced(f.document("document"), f.id())) }},
+			func(f *toolRun) []byte { return f.done(MarkSynced(f.document("document"), f.id())) }},
 	}
 }
 
@@ -77,7 +77,7 @@ func (t *Tool) Run(in map[string]Input, draw func() string) ([]byte, error) {
 
 // RunUntil is Run for a caller that may give up. It calls stop regularly, and returns the first error that stop returns.
 func (t *Tool) RunUntil(in map[string]Input, draw func() string, stop func() error) ([]byte, error) {
-	f := &fed{in: in, draw: draw, guard: guard{stop: stop}}
+	f := &toolRun{in: in, draw: draw, guard: guard{stop: stop}}
 	if b := t.run(f); f.err == nil {
 		return b, nil
 	}
@@ -85,13 +85,13 @@ func (t *Tool) RunUntil(in map[string]Input, draw func() string, stop func() err
 }
 
 // fed is what a tool is fed with, and the first thing that is wrong with it.
-type fed struct {
+type toolRun struct {
 	in   map[string]Input
 	draw func() string
 	guard
 }
 
-func (f *fed) fail(name string, err error) {
+func (f *toolRun) fail(name string, err error) {
 	if f.err == nil && err != nil {
 		f.err = &message.Error{Code: message.InvalidArgument, Text: name, Err: err}
 	}
@@ -99,11 +99,11 @@ func (f *fed) fail(name string, err error) {
 
 // read parses an input. If the input is an object with one of the wrappers as a member, such as the answer of a command, parse
 // reads that member. Earlier wrappers take precedence.
-func (f *fed) read(name string, parse func(*walker), wrappers ...string) bool {
+func (f *toolRun) read(name string, parse func(*walker), wrappers ...string) bool {
 	if !f.poll() {
 		return false
 	}
-	b, err := valid(f.in[name].Text)
+	b, err := decodeValid(f.in[name].Text)
 	if err == nil {
 		w := walker{b: b, at: memberOffset(b, wrappers)}
 		parse(&w)
@@ -134,14 +134,14 @@ func memberOffset(b []byte, names []string) (offset int) {
 }
 
 // document reads a document, or an answer that has one.
-func (f *fed) document(name string) (d *Document) {
+func (f *toolRun) document(name string) (d *Document) {
 	if !f.read(name, func(w *walker) { d = w.document(false) }, "document") {
 		return &Document{}
 	}
 	return d
 }
 
-func (f *fed) two(a, b string) (x, y *Document) {
+func (f *toolRun) two(a, b string) (x, y *Document) {
 	if x, y = f.document(a), f.document(b); x.Keyed != y.Keyed {
 		f.fail("the documents", invalid("only one of them has the _type hash, and changes cannot convert between types"))
 	}
@@ -149,14 +149,14 @@ func (f *fed) two(a, b string) (x, y *Document) {
 }
 
 // changes reads a list of changes, or an answer, an edit or a document that has one.
-func (f *fed) changes() (all []Change) {
+func (f *toolRun) changes() (all []Change) {
 	if !f.read("changes", func(w *walker) { all = w.changes(listCount, nil) }, "changes", "__changes") {
 		return nil
 	}
 	return all
 }
 
-func (f *fed) id() string {
+func (f *toolRun) id() string {
 	if id := string(f.in["id"].Text); id != "" {
 		return id
 	}
@@ -164,7 +164,7 @@ func (f *fed) id() string {
 }
 
 // done returns a tool's document as JSON. It refuses one that neither a cluster nor another tool would accept.
-func (f *fed) done(d *Document) []byte {
+func (f *toolRun) done(d *Document) []byte {
 	size := 0
 	for i := range d.Entries {
 		size += d.Entries[i].size()

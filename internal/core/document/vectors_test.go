@@ -110,7 +110,7 @@ func TestVectors(t *testing.T) {
 }
 
 // A copy is edited three times while its first changes are under way, and the cluster's document comes in between: V28, V29, V30, V31.
-func TestStory(t *testing.T) {
+func TestEditsWhileChangesAreInFlight(t *testing.T) {
 	named := map[string]*Document{}
 	get := func(s string) *Document {
 		if d := named[s]; d != nil {

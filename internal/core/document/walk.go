@@ -15,7 +15,7 @@ import (
 )
 
 // valid gives JSON as people save it as JSON that the walker can walk over: in UTF-8 and without mistakes.
-func valid(b []byte) ([]byte, error) {
+func decodeValid(b []byte) ([]byte, error) {
 	b, err := text.Decode(b)
 	if err != nil {
 		return nil, err
@@ -155,7 +155,7 @@ func (w *walker) value(b []byte) []byte {
 	case '"':
 		return w.quoted(b)
 	}
-	return append(b, w.word()...)
+	return append(b, w.literal()...)
 }
 
 // skip steps over a value and returns it as it is written. It allocates nothing, however large the value is.
@@ -176,7 +176,7 @@ func (w *walker) skip() []byte {
 			open--
 		default:
 			if open == 0 {
-				return w.word()
+				return w.literal()
 			}
 		}
 		if w.at++; open == 0 {
@@ -189,7 +189,7 @@ func (w *walker) skip() []byte {
 func excerpt(value []byte) string { return message.Quote(string(value[:min(len(value), MaxID)])) }
 
 // word reads a number, true, false or null.
-func (w *walker) word() []byte {
+func (w *walker) literal() []byte {
 	from := w.at
 	for w.at < len(w.b) && !strings.ContainsRune(",]} \t\r\n", rune(w.b[w.at])) {
 		w.at++
@@ -256,7 +256,7 @@ func (w *walker) unit() rune {
 // text reads a text, or null as an empty one.
 func (w *walker) text(what string) (s string) {
 	if w.peek() != '"' {
-		w.none(what, "a string")
+		w.expectNull(what, "a string")
 		return ""
 	}
 	from := w.at
@@ -288,7 +288,7 @@ func (w *walker) checkID(what, s string, at int) {
 }
 
 // none takes null where something else could stand.
-func (w *walker) none(what, is string) {
+func (w *walker) expectNull(what, is string) {
 	w.peek()
 	from := w.at
 	if got := w.skip(); string(got) != "null" {

@@ -11,17 +11,17 @@ import (
 )
 
 // A document remembers the newest edits, and as many of their reports as there is room for: DOCUMENT4.
-func TestMemory(t *testing.T) {
+func TestEditHistory(t *testing.T) {
 	slow.Skip(t)
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		var memory []byte
-		var want []memo
+		var want []editRecord
 		forgotten := uint64(0)
 		for i := range uint64(300) {
-			m := memo{id: fmt.Append(nil, i*7919), before: i + 1, report: make([]byte, random.IntN(1<<random.IntN(14)))}
-			_, known, p := recall(memory, string(m.id))
-			kept, latest, now := remember(memory, p, forgotten, m)
+			m := editRecord{id: fmt.Append(nil, i*7919), before: i + 1, report: make([]byte, random.IntN(1<<random.IntN(14)))}
+			_, known, p := findEdit(memory, string(m.id))
+			kept, latest, now := addEdit(memory, p, forgotten, m)
 			if memory, forgotten = slices.Concat(kept, latest), now; known {
 				t.Fatalf("seed %d: edit %d is known before it came", seed, i)
 			}
@@ -36,14 +36,14 @@ func TestMemory(t *testing.T) {
 					want[k].report = nil
 				}
 			}
-			got := slices.Collect(memos(memory))
-			if len(memory) > maxMemory || !slices.EqualFunc(got, want, func(a, b memo) bool {
+			got := slices.Collect(editRecords(memory))
+			if len(memory) > maxHistory || !slices.EqualFunc(got, want, func(a, b editRecord) bool {
 				return string(a.id) == string(b.id) && a.before == b.before && bytes.Equal(a.report, b.report)
 			}) {
 				t.Fatalf("seed %d, edit %d: the memory has %d bytes and %d edits, wanted %d", seed, i, len(memory), len(got), len(want))
 			}
 			old := want[random.IntN(len(want))]
-			if report, known, _ := recall(memory, string(old.id)); !known || !bytes.Equal(report, old.report) {
+			if report, known, _ := findEdit(memory, string(old.id)); !known || !bytes.Equal(report, old.report) {
 				t.Fatalf("seed %d: edit %s is not known", seed, old.id)
 			}
 		}
