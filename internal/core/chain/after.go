@@ -24,7 +24,7 @@ func (a *After) AppendText(b []byte) []byte {
 func ParseAfter(text []byte) (*After, error) {
 	lines := strings.SplitN(string(text), "\n", 3)
 	if len(lines) != 3 || lines[0] != afterTitle {
-		return nil, wrong("invalid generation record %s", message.Quote(string(text)))
+		return nil, corrupt("invalid generation record %s", message.Quote(string(text)))
 	}
 	a := new(After)
 	var err error
@@ -36,7 +36,7 @@ func ParseAfter(text []byte) (*After, error) {
 	}
 	b, o := a.Before.Origin, a.Origin
 	if b.Cluster != o.Cluster || b.Company != o.Company || b.Generation >= o.Generation {
-		return nil, wrong("history %s cannot follow %s", o, b)
+		return nil, corrupt("history %s cannot follow %s", o, b)
 	}
 	return a, nil
 }

@@ -137,7 +137,7 @@ func FuzzProof(f *testing.F) {
 	l := newLog(1, 9)
 	f.Add(l.receipt(f, 4, 0, 1, 2))
 	f.Add(l.receipt(f, 0, 1))
-	f.Add(l.anew().receipt(f, 0, 0, 1, 2))
+	f.Add(l.nextGeneration().receipt(f, 0, 0, 1, 2))
 	f.Add([]byte(Title + "\nextra \nindex 0\n\n\n"))
 	keys := keysOf(f, 0, 1)
 	f.Fuzz(func(t *testing.T, file []byte) {

@@ -20,8 +20,8 @@ import (
 type kind byte
 
 const (
-	signs   kind = 1 // the text
-	cosigns kind = 4 // that a witness has seen the text, and when
+	kindSignature   kind = 1 // the text
+	kindCosignature kind = 4 // that a witness has seen the text, and when
 )
 
 // SeedSize is how many random bytes a key is made of.
@@ -35,12 +35,12 @@ type Key struct {
 }
 
 // NodeName is the name in a node's key.
-func NodeName(cluster string, n message.NodeID) string { return nodesOf(cluster) + n.String() }
+func NodeName(cluster string, n message.NodeID) string { return nodeNamePrefix(cluster) + n.String() }
 
-func nodesOf(cluster string) string { return "dmalloc/" + cluster + "/node/" }
+func nodeNamePrefix(cluster string) string { return "dmalloc/" + cluster + "/node/" }
 
 // NewKey makes a node's key of a seed. The name is NodeName's.
-func NewKey(name string, seed []byte) (*Key, error) { return newKey(name, signs, seed) }
+func NewKey(name string, seed []byte) (*Key, error) { return newKey(name, kindSignature, seed) }
 
 func newKey(name string, k kind, seed []byte) (*Key, error) {
 	if len(seed) != SeedSize {
@@ -60,7 +60,7 @@ func isName(s string) bool {
 // Public is the key for those who check: one line of a file of keys.
 func (k *Key) Public() string {
 	body := append([]byte{byte(k.kind)}, k.private.Public().(ed25519.PublicKey)...)
-	return fmt.Sprintf("%s+%08x+%s", k.name, idOf(k.name, body), base64.StdEncoding.EncodeToString(body))
+	return fmt.Sprintf("%s+%08x+%s", k.name, keyID(k.name, body), base64.StdEncoding.EncodeToString(body))
 }
 
 // Private is the key for signed registers. They sign digests, which are shorter than every text of this package.
@@ -80,13 +80,13 @@ func (k *Key) Name() string { return k.name }
 
 // KeyHash tells keys of one name apart.
 func (k *Key) KeyHash() uint32 {
-	return idOf(k.name, append([]byte{byte(k.kind)}, k.private.Public().(ed25519.PublicKey)...))
+	return keyID(k.name, append([]byte{byte(k.kind)}, k.private.Public().(ed25519.PublicKey)...))
 }
 
 // Sign signs a text as it is.
 func (k *Key) Sign(text []byte) ([]byte, error) { return ed25519.Sign(k.private, text), nil }
 
-func idOf(name string, body []byte) uint32 {
+func keyID(name string, body []byte) uint32 {
 	sum := sha256.Sum256(append([]byte(name+"\n"), body...))
 	return binary.BigEndian.Uint32(sum[:])
 }
@@ -110,9 +110,9 @@ func parsePublic(line string) (*verifier, error) {
 	switch {
 	case !isName(parts[0]) || err != nil || len(parts[1]) != 8 || err2 != nil || len(body) == 0:
 		return nil, wrongKey(line, "it has a name, 8 hexadecimal digits and the key in base64, with + between them")
-	case uint32(id) != idOf(parts[0], body):
+	case uint32(id) != keyID(parts[0], body):
 		return nil, wrongKey(line, "its digits do not fit to its name and key, so one of them was changed")
-	case kind(body[0]) != signs && kind(body[0]) != cosigns || len(body) != 1+ed25519.PublicKeySize:
+	case kind(body[0]) != kindSignature && kind(body[0]) != kindCosignature || len(body) != 1+ed25519.PublicKeySize:
 		return nil, wrongKey(line, "it is of kind %d, and this program knows Ed25519 alone (1 for a node, 4 for a witness)", body[0])
 	}
 	return &verifier{parts[0], uint32(id), kind(body[0]), body[1:]}, nil
@@ -126,7 +126,7 @@ func (v *verifier) Name() string    { return v.name }
 func (v *verifier) KeyHash() uint32 { return v.id }
 
 func (v *verifier) Verify(text, signature []byte) bool {
-	if v.kind == cosigns {
+	if v.kind == kindCosignature {
 		if len(signature) != 8+ed25519.SignatureSize {
 			return false
 		}

@@ -159,8 +159,8 @@ func (k *Keys) Check(signed []byte) (*Signed, error) {
 			return nil, refusal.RewordError(err)
 		}
 		known = append(known, v)
-		witnesses[fmt.Sprint(v.name, " ", v.id)] = v.kind == cosigns
-		if id, ok := k.node(v.name); ok && v.kind == signs {
+		witnesses[fmt.Sprint(v.name, " ", v.id)] = v.kind == kindCosignature
+		if id, ok := k.node(v.name); ok && v.kind == kindSignature {
 			listed[id] = true
 		}
 	}
@@ -170,18 +170,18 @@ func (k *Keys) Check(signed []byte) (*Signed, error) {
 	}
 	s := &Signed{Listed: len(listed)}
 	for _, sig := range n.UnverifiedSigs {
-		s.unknown = append(s.unknown, line(sig))
+		s.unknown = append(s.unknown, signatureLine(sig))
 	}
 	if s.Checkpoint, err = ParseCheckpoint(n.Text); err != nil {
 		return nil, err
 	}
 	if s.Origin.Cluster != k.Cluster {
-		return nil, wrong("it belongs to cluster %s, but the key file is for cluster %s", s.Origin.Cluster, k.Cluster)
+		return nil, corrupt("it belongs to cluster %s, but the key file is for cluster %s", s.Origin.Cluster, k.Cluster)
 	}
 	for _, sig := range n.Sigs {
-		s.verified = append(s.verified, line(sig))
+		s.verified = append(s.verified, signatureLine(sig))
 		if witnesses[fmt.Sprint(sig.Name, " ", sig.Hash)] {
-			s.Seen = append(s.Seen, Sight{sig.Name, sightAt(sig)})
+			s.Seen = append(s.Seen, Sight{sig.Name, cosignatureTime(sig)})
 		} else if id, ok := k.node(sig.Name); ok && !slices.Contains(s.Nodes, id) {
 			s.Nodes = append(s.Nodes, id)
 		}
@@ -189,7 +189,7 @@ func (k *Keys) Check(signed []byte) (*Signed, error) {
 	slices.Sort(s.Nodes)
 	s.Needed = k.Needs(s.Origin.Company)
 	if len(s.Nodes) < s.Needed {
-		return nil, wrong("%s, but %d signatures are required; either the file was modified, or the signers' keys are missing from the key file", signers(s.Nodes), s.Needed)
+		return nil, corrupt("%s, but %d signatures are required; either the file was modified, or the signers' keys are missing from the key file", signers(s.Nodes), s.Needed)
 	}
 	return s, nil
 }
@@ -206,13 +206,13 @@ func signers(nodes []message.NodeID) string {
 
 // node is which node of the cluster has this name.
 func (k *Keys) node(name string) (message.NodeID, bool) {
-	digits, ok := strings.CutPrefix(name, nodesOf(k.Cluster))
+	digits, ok := strings.CutPrefix(name, nodeNamePrefix(k.Cluster))
 	id, err := strconv.ParseUint(digits, 10, 31)
 	return message.NodeID(id), ok && err == nil && NodeName(k.Cluster, message.NodeID(id)) == name
 }
 
 // sightAt is the time in a cosignature: it stands between the key's id and the signature.
-func sightAt(s note.Signature) time.Time {
+func cosignatureTime(s note.Signature) time.Time {
 	b, _ := base64.StdEncoding.DecodeString(s.Base64)
 	return time.Unix(int64(binary.BigEndian.Uint64(b[4:])), 0).UTC()
 }

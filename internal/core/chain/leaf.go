@@ -106,7 +106,7 @@ func HashOf(text []byte) Hash { return tlog.RecordHash(text) }
 func ParseLeaf(text []byte) (*Leaf, error) {
 	title, rest, _ := strings.Cut(string(text), "\n")
 	if title != leafTitle {
-		return nil, wrong("the leaf starts with %s instead of %q; it may require a newer version of dmalloc", message.Quote(title), leafTitle)
+		return nil, corrupt("the leaf starts with %s instead of %q; it may require a newer version of dmalloc", message.Quote(title), leafTitle)
 	}
 	l := new(Leaf)
 	for i := range leafFields {
@@ -115,11 +115,11 @@ func ParseLeaf(text []byte) (*Leaf, error) {
 		line, rest, _ = strings.Cut(rest, "\n")
 		word, ok := strings.CutPrefix(line, f.name+" ")
 		if !ok || !f.read(l, word) {
-			return nil, wrong("unexpected line %s in the leaf: expected the field %s", message.Quote(line), f.name)
+			return nil, corrupt("unexpected line %s in the leaf: expected the field %s", message.Quote(line), f.name)
 		}
 	}
 	if string(l.AppendText(nil)) != string(text) {
-		return nil, wrong("the leaf is not in canonical form: a number has a sign or a leading zero, or there is trailing text")
+		return nil, corrupt("the leaf is not in canonical form: a number has a sign or a leading zero, or there is trailing text")
 	}
 	return l, nil
 }

@@ -36,7 +36,7 @@ func ParseOrigin(s string) (Origin, error) {
 			return o, nil
 		}
 	}
-	return Origin{}, wrong("invalid origin %s: expected dmalloc/CLUSTER/COMPANY/GENERATION", message.Quote(s))
+	return Origin{}, corrupt("invalid origin %s: expected dmalloc/CLUSTER/COMPANY/GENERATION", message.Quote(s))
 }
 
 // isCluster says whether s can be the id of a cluster.
@@ -60,19 +60,19 @@ func (c Checkpoint) Text() string {
 func ParseCheckpoint(text string) (c Checkpoint, err error) {
 	lines := strings.Split(text, "\n")
 	if len(lines) != 4 {
-		return c, wrong("a checkpoint must have 3 lines (origin, tree size and root hash), but this one has %d", len(lines)-1)
+		return c, corrupt("a checkpoint must have 3 lines (origin, tree size and root hash), but this one has %d", len(lines)-1)
 	}
 	if c.Origin, err = ParseOrigin(lines[0]); err != nil {
 		return c, err
 	}
 	if c.Size, err = strconv.ParseInt(lines[1], 10, 64); err != nil || c.Size < 0 {
-		return c, wrong("invalid tree size %s", message.Quote(lines[1]))
+		return c, corrupt("invalid tree size %s", message.Quote(lines[1]))
 	}
 	if c.Root, err = parseHash(lines[2]); err != nil {
 		return c, err
 	}
 	if c.Text() != text {
-		return c, wrong("the checkpoint is not in canonical form: a number has a sign or a leading zero, or there is trailing text")
+		return c, corrupt("the checkpoint is not in canonical form: a number has a sign or a leading zero, or there is trailing text")
 	}
 	return c, nil
 }
@@ -81,11 +81,11 @@ func ParseCheckpoint(text string) (c Checkpoint, err error) {
 func parseHash(s string) (Hash, error) {
 	b, err := base64.StdEncoding.Strict().DecodeString(s)
 	if err != nil || len(b) != len(Hash{}) || len(s) != 44 {
-		return Hash{}, wrong("invalid hash %s: expected 44 characters of base64", message.Quote(s))
+		return Hash{}, corrupt("invalid hash %s: expected 44 characters of base64", message.Quote(s))
 	}
 	return Hash(b), nil
 }
 
-func wrong(format string, args ...any) error {
+func corrupt(format string, args ...any) error {
 	return message.Errorf(message.Corrupt, format, args...)
 }

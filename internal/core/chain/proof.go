@@ -81,19 +81,19 @@ func ParseProof(file []byte) (*Proof, error) {
 	head, signed, ok := strings.Cut(string(file), "\n\n")
 	lines := strings.Split(head, "\n")
 	if lines[0] != Title {
-		return nil, wrong("not a receipt: the file starts with %s instead of %s", message.Quote(lines[0]), Title)
+		return nil, corrupt("not a receipt: the file starts with %s instead of %s", message.Quote(lines[0]), Title)
 	}
 	if !ok || len(lines) < 3 {
-		return nil, wrong("the receipt is truncated")
+		return nil, corrupt("the receipt is truncated")
 	}
 	p := new(Proof)
 	extra, ok := strings.CutPrefix(lines[1], "extra ")
 	if p.Leaf, err = base64.StdEncoding.Strict().DecodeString(extra); err != nil || !ok {
-		return nil, wrong("line 2 of the receipt does not contain a valid operation: %s", message.Quote(lines[1]))
+		return nil, corrupt("line 2 of the receipt does not contain a valid operation: %s", message.Quote(lines[1]))
 	}
 	index, ok := strings.CutPrefix(lines[2], "index ")
 	if p.Index, err = strconv.ParseInt(index, 10, 64); err != nil || !ok || p.Index < 0 {
-		return nil, wrong("line 3 of the receipt does not contain a valid leaf index: %s", message.Quote(lines[2]))
+		return nil, corrupt("line 3 of the receipt does not contain a valid leaf index: %s", message.Quote(lines[2]))
 	}
 	for _, l := range lines[3:] {
 		h, err := parseHash(l)
@@ -104,7 +104,7 @@ func ParseProof(file []byte) (*Proof, error) {
 	}
 	p.unseal(head+"\n\n", signed)
 	if string(p.body()) != head+"\n\n"+string(p.Signed) {
-		return nil, wrong("the leaf index %s is not in canonical form", message.Quote(index))
+		return nil, corrupt("the leaf index %s is not in canonical form", message.Quote(index))
 	}
 	return p, nil
 }
@@ -149,13 +149,13 @@ func (p *Proof) Check(keys *Keys) (*Receipt, error) {
 		return nil, err
 	}
 	if origin != signed.Origin && !plantedStray {
-		return nil, wrong("the operation belongs to %s, but the signed checkpoint is for %s", origin, signed.Origin)
+		return nil, corrupt("the operation belongs to %s, but the signed checkpoint is for %s", origin, signed.Origin)
 	}
 	if err := tlog.CheckRecord(p.Path, signed.Size, signed.Root, p.Index, HashOf(p.Leaf)); err != nil {
-		return nil, wrong("the operation is not in the signed tree: the operation, its index or the proof hashes were modified")
+		return nil, corrupt("the operation is not in the signed tree: the operation, its index or the proof hashes were modified")
 	}
 	if !p.intact(signed) {
-		return nil, wrong("a signature, or the seal on the last line, was modified")
+		return nil, corrupt("a signature, or the seal on the last line, was modified")
 	}
 	return r, nil
 }

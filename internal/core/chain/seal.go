@@ -58,7 +58,7 @@ func (p *Proof) intact(s *Signed) bool {
 	for _, signatures := range [][]string{s.verified, slices.Concat(s.verified, s.unknown)} {
 		var lines []string
 		for _, l := range signatures {
-			if strings.HasPrefix(l, "— "+nodesOf(s.Origin.Cluster)) {
+			if strings.HasPrefix(l, "— "+nodeNamePrefix(s.Origin.Cluster)) {
 				lines = append(lines, l)
 			}
 		}

@@ -30,12 +30,12 @@ func Gather(signed ...[]byte) ([]byte, error) {
 			return nil, err
 		}
 		if all.Text != "" && all.Text != n.Text {
-			return nil, wrong("cannot merge the signatures of different checkpoints: %s and %s", message.Quote(all.Text), message.Quote(n.Text))
+			return nil, corrupt("cannot merge the signatures of different checkpoints: %s and %s", message.Quote(all.Text), message.Quote(n.Text))
 		}
 		all.Text = n.Text
 		all.UnverifiedSigs = append(all.UnverifiedSigs, n.UnverifiedSigs...)
 	}
-	slices.SortFunc(all.UnverifiedSigs, func(a, b note.Signature) int { return strings.Compare(line(a), line(b)) })
+	slices.SortFunc(all.UnverifiedSigs, func(a, b note.Signature) int { return strings.Compare(signatureLine(a), signatureLine(b)) })
 	all.UnverifiedSigs = slices.Compact(all.UnverifiedSigs)
 	return note.Sign(all)
 }
@@ -44,7 +44,7 @@ func Gather(signed ...[]byte) ([]byte, error) {
 // signature of a known key is wrong. The caller checks that enough known keys have signed.
 func open(signed []byte, known note.Verifiers) (*note.Note, error) {
 	if len(signed) > maxSigned {
-		return nil, wrong("the signed checkpoint is %s, but the limit is %s", message.SizeText(uint64(len(signed))), message.SizeText(maxSigned))
+		return nil, corrupt("the signed checkpoint is %s, but the limit is %s", message.SizeText(uint64(len(signed))), message.SizeText(maxSigned))
 	}
 	n, err := openNote(signed, known)
 	if err != nil {
@@ -52,7 +52,7 @@ func open(signed []byte, known note.Verifiers) (*note.Note, error) {
 	}
 	seen := map[string]bool{}
 	for _, s := range slices.Concat(n.Sigs, n.UnverifiedSigs) {
-		seen[line(s)] = true
+		seen[signatureLine(s)] = true
 	}
 	// Package note skips the further signatures of a key that it has verified once.
 	for l := range strings.Lines(string(signed[len(n.Text)+1:])) {
@@ -64,7 +64,7 @@ func open(signed []byte, known note.Verifiers) (*note.Note, error) {
 	}
 	for _, s := range n.Sigs {
 		if _, err := base64.StdEncoding.Strict().DecodeString(s.Base64); err != nil {
-			return nil, wrong("the signature of %s is not canonical base64", message.Quote(s.Name))
+			return nil, corrupt("the signature of %s is not canonical base64", message.Quote(s.Name))
 		}
 	}
 	return n, nil
@@ -79,12 +79,12 @@ func openNote(signed []byte, known note.Verifiers) (*note.Note, error) {
 	case errors.As(err, &nobody):
 		return nobody.Note, nil
 	case errors.As(err, &invalid):
-		return nil, wrong("the signature of %s does not match the checkpoint: one of them was modified", invalid.Name)
+		return nil, corrupt("the signature of %s does not match the checkpoint: one of them was modified", invalid.Name)
 	case err != nil:
-		return nil, wrong("cannot parse the checkpoint (%v): expected 3 lines, an empty line, and up to 100 signature lines that start with — and a name", err)
+		return nil, corrupt("cannot parse the checkpoint (%v): expected 3 lines, an empty line, and up to 100 signature lines that start with — and a name", err)
 	}
 	return n, nil
 }
 
 // line is a signature as it stands in a note.
-func line(s note.Signature) string { return "— " + s.Name + " " + s.Base64 + "\n" }
+func signatureLine(s note.Signature) string { return "— " + s.Name + " " + s.Base64 + "\n" }

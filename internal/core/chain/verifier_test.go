@@ -15,7 +15,7 @@ import (
 func TestAddedSignatures(t *testing.T) {
 	l := newLog(1, 9)
 	checkpoint := []byte(l.edge.Checkpoint(l.origin).Text())
-	witness, err := newKey("witness.example/w1", cosigns, make([]byte, SeedSize))
+	witness, err := newKey("witness.example/w1", kindCosignature, make([]byte, SeedSize))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +81,7 @@ func TestAnyTwoListedNodesSuffice(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	witness, err := newKey("witness.example/w1", cosigns, make([]byte, SeedSize))
+	witness, err := newKey("witness.example/w1", kindCosignature, make([]byte, SeedSize))
 	if err != nil {
 		t.Fatal(err)
 	}

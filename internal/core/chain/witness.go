@@ -48,7 +48,7 @@ func (f *Fork) Unwrap() error { return f.why }
 
 // NewWitness makes a witness that has seen nothing yet. Its name is in what it signs.
 func NewWitness(name string, seed []byte, keys *Keys) (*Witness, error) {
-	k, err := newKey(name, cosigns, seed)
+	k, err := newKey(name, kindCosignature, seed)
 	if err != nil {
 		return nil, err
 	}
@@ -83,11 +83,11 @@ func (w *Witness) Look(c message.CompanyID, from Source, now time.Time) (*Signed
 		return nil, err
 	}
 	if s.Origin.Company != c || s.Size == 0 {
-		return nil, wrong("requested the tree of company %s, but the cluster returned %d leaves of %s", c, s.Size, s.Origin)
+		return nil, corrupt("requested the tree of company %s, but the cluster returned %d leaves of %s", c, s.Size, s.Origin)
 	}
 	i, seen := w.find(c)
 	if seen && !plantedBlind {
-		if err := follows(&w.seen[i], s.Checkpoint, from); err != nil {
+		if err := checkConsistency(&w.seen[i], s.Checkpoint, from); err != nil {
 			if f, ok := err.(*Fork); ok {
 				f.Shown = signed
 			}
@@ -123,7 +123,7 @@ func (w *Witness) Compare(signed []byte, from Source) (*Signed, error) {
 	if cmp.Or(cmp.Compare(early.Origin.Generation, late.Origin.Generation), cmp.Compare(early.Size, late.Size)) > 0 {
 		early, late = late, early
 	}
-	err = follows(&early, late.Checkpoint, from)
+	err = checkConsistency(&early, late.Checkpoint, from)
 	if f, ok := err.(*Fork); ok {
 		f.Seen, f.Shown = w.seen[i].signed, signed
 	}
@@ -131,7 +131,7 @@ func (w *Witness) Compare(signed []byte, from Source) (*Signed, error) {
 }
 
 // follows says why a tree does not continue what was seen. A tree of a later generation leads back to the one before by its first leaf.
-func follows(last *sighting, now Checkpoint, from Source) error {
+func checkConsistency(last *sighting, now Checkpoint, from Source) error {
 	fork := func(format string, args ...any) error {
 		return &Fork{why: message.Errorf(message.Broken, format, args...), Seen: last.signed}
 	}
@@ -192,12 +192,12 @@ func ParseWitness(text []byte) (*Witness, error) {
 	parts := strings.Split(strings.TrimSuffix(string(text), "\n"), "\n\n")
 	head := strings.SplitN(parts[0], "\n", 3)
 	if head[0] != witnessTitle || len(head) != 3 || len(parts)%2 != 1 {
-		return nil, wrong("not a witness state file, or truncated: it starts with %s, expected %q", message.Quote(head[0]), witnessTitle)
+		return nil, corrupt("not a witness state file, or truncated: it starts with %s, expected %q", message.Quote(head[0]), witnessTitle)
 	}
 	name, secret, _ := strings.Cut(head[1], " ")
 	seed, err := base64.StdEncoding.DecodeString(secret)
 	if err != nil {
-		return nil, wrong("the witness's private key is malformed")
+		return nil, corrupt("the witness's private key is malformed")
 	}
 	keys, err := ParseKeys([]byte(head[2]))
 	if err != nil {
@@ -222,12 +222,12 @@ func ParseWitness(text []byte) (*Witness, error) {
 			return nil, err
 		}
 		if at, known := w.find(c.Origin.Company); len(n.Sigs) != 1 || known || at != len(w.seen) {
-			return nil, wrong("the checkpoint of %s was not saved by this witness", c.Origin)
+			return nil, corrupt("the checkpoint of %s was not saved by this witness", c.Origin)
 		}
 		w.seen = append(w.seen, sighting{c, signed})
 	}
 	if !bytes.Equal(w.Text(), text) {
-		return nil, wrong("the witness state file is not in canonical form")
+		return nil, corrupt("the witness state file is not in canonical form")
 	}
 	return w, nil
 }

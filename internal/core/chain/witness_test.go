@@ -13,23 +13,23 @@ import (
 )
 
 // cloud is a cluster as a witness sees it: what it shows of company 1, by generation.
-type cloud struct {
+type fakeCluster struct {
 	t    *testing.T
 	logs []*log
 }
 
-func (c cloud) Checkpoint(message.CompanyID) ([]byte, error) {
+func (c fakeCluster) Checkpoint(message.CompanyID) ([]byte, error) {
 	l := c.logs[len(c.logs)-1]
 	return signed(c.t, l.edge.Checkpoint(l.origin), 0, 2), nil
 }
 
-func (c cloud) Leaf(of Origin, size, index int64) ([]byte, tlog.RecordProof, error) {
+func (c fakeCluster) Leaf(of Origin, size, index int64) ([]byte, tlog.RecordProof, error) {
 	l := c.logs[of.Generation]
 	p, err := tlog.ProveRecord(size, index, l)
 	return l.leaves[index], p, err
 }
 
-func (c cloud) Continues(of Origin, size, old int64) (tlog.TreeProof, error) {
+func (c fakeCluster) Continues(of Origin, size, old int64) (tlog.TreeProof, error) {
 	return tlog.ProveTree(size, old, c.logs[of.Generation])
 }
 
@@ -41,7 +41,7 @@ func (l *log) more(n int) *log {
 }
 
 // anew is the company's next generation.
-func (l *log) anew() *log {
+func (l *log) nextGeneration() *log {
 	n := &log{origin: l.origin}
 	n.origin.Generation++
 	n.add((&After{n.origin, l.edge.Checkpoint(l.origin)}).AppendText(nil))
@@ -58,7 +58,7 @@ func TestWitness(t *testing.T) {
 	first := newLog(1, 5)
 	look := func(logs ...*log) (*Signed, error) {
 		t.Helper()
-		s, err := w.Look(1, cloud{t, logs}, at)
+		s, err := w.Look(1, fakeCluster{t, logs}, at)
 		kept, bad := ParseWitness(w.Text())
 		if bad != nil {
 			t.Fatalf("%v\n%s", bad, w.Text())
@@ -89,21 +89,21 @@ func TestWitness(t *testing.T) {
 	if s, err := look(first.more(4)); err != nil || s.Size != 9 {
 		t.Fatalf("%+v, %v", s, err)
 	}
-	fork("a new generation after 5", first, newLog(1, 5).anew().more(20))
+	fork("a new generation after 5", first, newLog(1, 5).nextGeneration().more(20))
 	first.more(2)
-	second := first.anew().more(1)
-	third := second.anew()
+	second := first.nextGeneration().more(1)
+	third := second.nextGeneration()
 	if s, err := look(first, second, third); err != nil || s.Origin.Generation != 2 || s.Size != 1 {
 		t.Fatalf("%+v, %v", s, err)
 	}
 	for _, l := range []*log{first, second, third} { // what others were shown, earlier and later
-		if _, err := w.Compare(signed(t, l.edge.Checkpoint(l.origin), 1, 2), cloud{t, []*log{first, second, third}}); err != nil {
+		if _, err := w.Compare(signed(t, l.edge.Checkpoint(l.origin), 1, 2), fakeCluster{t, []*log{first, second, third}}); err != nil {
 			t.Errorf("%s: %v", l.origin, err)
 		}
 	}
 	other := newLog(1, 4).more(1)
 	var f *Fork
-	if _, err := w.Compare(signed(t, other.edge.Checkpoint(other.origin), 1, 2), cloud{t, []*log{first, second, third}}); !errors.As(err, &f) {
+	if _, err := w.Compare(signed(t, other.edge.Checkpoint(other.origin), 1, 2), fakeCluster{t, []*log{first, second, third}}); !errors.As(err, &f) {
 		t.Errorf("what is no part of the history: %v", err)
 	}
 	fork("without a valid link", first, second, third, (&log{origin: Origin{cluster, 1, 3}}).more(2))
