@@ -330,7 +330,7 @@ func TestRandomValuesRoundTrip(t *testing.T) {
 			// What a program prints for a float64, and a decimal of up to 15 digits, are never refused.
 			for range 1000 {
 				f := math.Float64frombits(r.Uint64() &^ (1 << (52 + r.IntN(11)))) // finite
-				for _, text := range [][]byte{plain(f), fmt.Appendf(nil, "%d.%de%d", r.IntN(1e7), r.IntN(1e8), r.IntN(580)-290)} {
+				for _, text := range [][]byte{mustJSON(f), fmt.Appendf(nil, "%d.%de%d", r.IntN(1e7), r.IntN(1e8), r.IntN(580)-290)} {
 					if !checkExact(t, anything, text) || !checkExact(t, &Type{kind: "float"}, text) {
 						t.Fatalf("%s was refused", text)
 					}

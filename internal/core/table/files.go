@@ -20,7 +20,7 @@ const bytesMember = "$bytes"
 func (t *Type) Kind() string { return t.kind }
 
 // Optional reports whether a field of this type may be absent.
-func (t *Type) Optional() bool { return t.absent }
+func (t *Type) Optional() bool { return t.optional }
 
 // Fields returns the names of an object's fields in sorted order.
 func (t *Type) Fields() []string { return slices.Sorted(maps.Keys(t.fields)) }

@@ -49,7 +49,7 @@ func (t *Type) wrongType(v any, hint string) *mismatch {
 	if hint != "" {
 		hint = ": " + hint
 	}
-	return &mismatch{reason: fmt.Sprintf("must be %s, not %s%s", want, shown(v), hint), must: true}
+	return &mismatch{reason: fmt.Sprintf("must be %s, not %s%s", want, abbreviate(v), hint), must: true}
 }
 
 func (m *mismatch) underIndex(i int) *mismatch {
@@ -85,7 +85,7 @@ func (m *mismatch) refusal() error {
 }
 
 // shown abbreviates a value for an error message.
-func shown(v any) string {
+func abbreviate(v any) string {
 	const most = 60
 	if n, ok := v.(big.Int); ok {
 		v = &n
@@ -131,7 +131,7 @@ func (t *Type) fit(v any, depth int) (any, *mismatch) {
 			return v, nil
 		}
 	case "int":
-		if n, ok := whole(v); ok {
+		if n, ok := asInt64(v); ok {
 			return n, nil
 		}
 		if _, ok := decimalOf(v); ok {
@@ -165,7 +165,7 @@ func fitScalar(v any) (any, *mismatch) {
 	case why == "":
 		return nil, mismatchf("%T has no equivalent in JSON; convert it to a string or a number", v)
 	}
-	return nil, mismatchf("%s cannot be stored exactly: %s", shown(v), why)
+	return nil, mismatchf("%s cannot be stored exactly: %s", abbreviate(v), why)
 }
 
 func fitBytes(v any) (any, *mismatch) {
@@ -175,7 +175,7 @@ func fitBytes(v any) (any, *mismatch) {
 	s, ok := v.(string)
 	b, err := base64.StdEncoding.DecodeString(s)
 	if !ok || err != nil {
-		return nil, mismatchf("%s is not valid for the type bytes: expected a base64 string, such as %q for hello", shown(v), "aGVsbG8=")
+		return nil, mismatchf("%s is not valid for the type bytes: expected a base64 string, such as %q for hello", abbreviate(v), "aGVsbG8=")
 	}
 	return b, nil
 }
@@ -187,7 +187,7 @@ func (t *Type) fitRef(v any) (any, *mismatch) {
 		b, err = hex.DecodeString(s)
 	}
 	if err != nil || len(b) != sha256.Size {
-		return nil, mismatchf("%s is not a valid reference to table %s: expected a full key of %d hexadecimal digits", shown(v), t.table, 2*sha256.Size)
+		return nil, mismatchf("%s is not a valid reference to table %s: expected a full key of %d hexadecimal digits", abbreviate(v), t.table, 2*sha256.Size)
 	}
 	return b, nil
 }
@@ -221,7 +221,7 @@ func (t *Type) fitMembers(all map[string]any, depth int) (any, *mismatch) {
 			switch f := t.fields[name]; {
 			case f == nil:
 				return nil, mismatchf("unknown field %s; the type is %s", message.Quote(name), t.JSON())
-			case !f.absent:
+			case !f.optional:
 				required++
 			case x == nil:
 				delete(all, name)
@@ -235,7 +235,7 @@ func (t *Type) fitMembers(all map[string]any, depth int) (any, *mismatch) {
 	}
 	if required < t.required {
 		for _, name := range slices.Sorted(maps.Keys(t.fields)) {
-			if _, there := all[name]; !there && !t.fields[name].absent {
+			if _, there := all[name]; !there && !t.fields[name].optional {
 				return nil, mismatchf("the field %s is missing; the type is %s", message.Quote(name), t.JSON())
 			}
 		}

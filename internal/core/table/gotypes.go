@@ -114,7 +114,7 @@ func (t *Type) fitTime(v time.Time) (any, *mismatch) {
 	case t.kind != "int" && t.kind != "float" && t.kind != "any":
 		return nil, t.wrongType(v, "")
 	case !exact:
-		return nil, mismatchf("the type %s stores a time as whole seconds, and %s has a fraction; call Truncate(time.Second), or use the type text", t.kind, shown(v))
+		return nil, mismatchf("the type %s stores a time as whole seconds, and %s has a fraction; call Truncate(time.Second), or use the type text", t.kind, abbreviate(v))
 	}
 	return t.fit(v.Unix(), 0)
 }

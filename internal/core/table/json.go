@@ -79,7 +79,7 @@ func checkSurrogates(input []byte) error {
 }
 
 // plain writes JSON as people read it: < stays <.
-func plain(v any) json.RawMessage { return must(write(v)) }
+func mustJSON(v any) json.RawMessage { return must(write(v)) }
 
 func write(v any) (json.RawMessage, error) {
 	if s, ok := v.(string); ok && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' }) {

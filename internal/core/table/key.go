@@ -112,7 +112,7 @@ func (k Key) From(s string) ([]byte, error) {
 	}
 	b, err := k.encode(parts)
 	if err == nil && k.Columns[last].Type != "int" {
-		b = b[:len(b)-len(end)]
+		b = b[:len(b)-len(terminator)]
 	}
 	return b, err
 }
@@ -214,15 +214,15 @@ func (k Key) is(column int, kind string) error {
 
 // Columns are separated so that the order of keys is that of their columns: no text begins with end.
 var (
-	end    = []byte{0, 1}
-	zeroIn = []byte{0, 0xff} // a zero in a text
+	terminator  = []byte{0, 1}
+	escapedZero = []byte{0, 0xff} // a zero in a text
 )
 
 func appendBytes(b, x []byte) []byte {
 	if bytes.IndexByte(x, 0) >= 0 {
-		x = bytes.ReplaceAll(x, []byte{0}, zeroIn)
+		x = bytes.ReplaceAll(x, []byte{0}, escapedZero)
 	}
-	return append(append(slices.Grow(b, len(x)+len(end)), x...), end...)
+	return append(append(slices.Grow(b, len(x)+len(terminator)), x...), terminator...)
 }
 
 func appendInt(b []byte, n int64) []byte { return binary.BigEndian.AppendUint64(b, uint64(n)^1<<63) }
@@ -239,11 +239,11 @@ func (k Key) Decode(b []byte) ([]any, error) {
 			all, b = append(all, int64(binary.BigEndian.Uint64(b)^1<<63)), b[8:]
 			continue
 		}
-		x, rest, found := bytes.Cut(b, end)
+		x, rest, found := bytes.Cut(b, terminator)
 		if !found {
 			return nil, damaged()
 		}
-		x = bytes.ReplaceAll(x, zeroIn, []byte{0})
+		x = bytes.ReplaceAll(x, escapedZero, []byte{0})
 		if b = rest; c.Type == "text" {
 			all = append(all, string(x))
 		} else {
@@ -276,7 +276,7 @@ func (k Key) Text(b []byte) (string, error) {
 		list = list || strings.Contains(parts[i], ",")
 	}
 	if len(parts) > 1 && (list || strings.HasPrefix(parts[0], "[")) {
-		return string(plain(all)), nil
+		return string(mustJSON(all)), nil
 	}
 	return strings.Join(parts, ","), nil
 }

@@ -78,7 +78,7 @@ func (d decimal) integer() (any, bool) {
 }
 
 // whole returns v if it is an integer of 64 bits that was written without a fraction or an exponent.
-func whole(v any) (int64, bool) {
+func asInt64(v any) (int64, bool) {
 	switch v := v.(type) {
 	case json.Number:
 		n, err := strconv.ParseInt(string(v), 10, 64)
@@ -107,14 +107,14 @@ func fitFloat(v any) (f float64, why string, ok bool) {
 	case math.IsInf(f, 0):
 		return 0, "it is out of range for a 64-bit float; store it as a quoted string, with the type text or any", false
 	default:
-		return 0, "a 64-bit float would round it to " + string(plain(f+0)) + "; use that number instead, or store it as a quoted string, with the type text or any", false
+		return 0, "a 64-bit float would round it to " + string(mustJSON(f+0)) + "; use that number instead, or store it as a quoted string, with the type text or any", false
 	}
 }
 
 // fitNumber converts a number for the type any. JSON has one kind of number, so the value alone chooses the encoding
 // (TABLE4): int64, else float64, else uint64. The order is fixed, because content keys depend on it.
 func fitNumber(v any) (x any, why string, ok bool) {
-	if n, ok := whole(v); ok {
+	if n, ok := asInt64(v); ok {
 		return n, "", true
 	}
 	if f, ok := v.(float64); ok && math.Abs(f) < 1<<63 && f == math.Trunc(f) {

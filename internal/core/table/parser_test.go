@@ -30,7 +30,7 @@ func FuzzParser(f *testing.F) {
 		if d.UseNumber(); d.Decode(&want) != nil || !reflect.DeepEqual(got, want) {
 			t.Fatalf("%q gives %#v, want %#v", input, got, want)
 		}
-		if alone, inList := plain(got), plain([]any{got}); !bytes.Equal(alone, inList[1:len(inList)-1]) {
+		if alone, inList := mustJSON(got), mustJSON([]any{got}); !bytes.Equal(alone, inList[1:len(inList)-1]) {
 			t.Fatalf("%q is written as %s, but in a list as %s", input, alone, inList)
 		}
 	})

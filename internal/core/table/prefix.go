@@ -102,7 +102,7 @@ func (k Key) isInt() bool { return len(k.Columns) == 1 && k.Columns[0].Type == "
 func spanOf(prefix []byte) Span { return Span{prefix, message.PrefixEnd(prefix)} }
 
 // unterminated removes the terminator of the last column, so that the column may continue.
-func unterminated(b []byte) []byte { return b[:len(b)-len(end)] }
+func unterminated(b []byte) []byte { return b[:len(b)-len(terminator)] }
 
 func isHex(s string) bool { return strings.Trim(s, "0123456789abcdefABCDEF") == "" }
 

@@ -14,16 +14,16 @@ import (
 
 // Type is what a value of a table can be.
 type Type struct {
-	kind   string // a word of words, or list, object, map or ref
-	absent bool   // a field of this type may be absent
-	table  string // that a ref leads to
-	of     *Type  // what a list or a map has
-	fields map[string]*Type
+	kind     string // a word of words, or list, object, map or ref
+	optional bool   // a field of this type may be absent
+	table    string // that a ref leads to
+	elem     *Type  // what a list or a map has
+	fields   map[string]*Type
 
 	required int // how many of the fields may not be absent
 }
 
-var words = []string{"null", "bool", "int", "float", "text", "bytes", "any"}
+var scalarTypes = []string{"null", "bool", "int", "float", "text", "bytes", "any"}
 
 const (
 	maxDepth = 15 // of lists and objects within each other in a type
@@ -67,7 +67,7 @@ func CheckType(text []byte) error {
 	}
 	t.walk(func(t *Type) {
 		for name, f := range t.fields {
-			if strings.HasSuffix(name, "?") && !f.isDeep() { // JSON writes it with one ?, which then reads as the marker
+			if strings.HasSuffix(name, "?") && !f.isComposite() { // JSON writes it with one ?, which then reads as the marker
 				err = invalid("the field name %s cannot end in ?, which marks a field as optional; rename the field", message.Quote(name))
 			}
 		}
@@ -98,12 +98,12 @@ func nesting(text []byte) (deepest int) {
 func parseWord(s string) (*Type, error) {
 	word, absent := strings.CutSuffix(s, "?")
 	if to, ref := strings.CutPrefix(word, "ref "); ref && message.IsName(to) {
-		return &Type{kind: "ref", table: to, absent: absent}, nil
+		return &Type{kind: "ref", table: to, optional: absent}, nil
 	}
-	if !slices.Contains(words, word) {
-		return nil, invalid("%s is no type; it is %s, ref TABLE, [TYPE], {\"NAME\":TYPE} or {\"*\":TYPE}", message.Quote(s), strings.Join(words, ", "))
+	if !slices.Contains(scalarTypes, word) {
+		return nil, invalid("%s is no type; it is %s, ref TABLE, [TYPE], {\"NAME\":TYPE} or {\"*\":TYPE}", message.Quote(s), strings.Join(scalarTypes, ", "))
 	}
-	return &Type{kind: word, absent: absent}, nil
+	return &Type{kind: word, optional: absent}, nil
 }
 
 func parseType(v any, depth int) (t *Type, err error) {
@@ -118,12 +118,12 @@ func parseType(v any, depth int) (t *Type, err error) {
 			return nil, invalid("the type of a list names one type for all that is in it, such as [\"int\"], not %d", len(v))
 		}
 		t = &Type{kind: "list"}
-		t.of, err = parseType(v[0], depth-1)
+		t.elem, err = parseType(v[0], depth-1)
 		return t, err
 	case map[string]any:
 		if every, is := v["*"]; is && len(v) == 1 {
 			t = &Type{kind: "map"}
-			t.of, err = parseType(every, depth-1)
+			t.elem, err = parseType(every, depth-1)
 			return t, err
 		}
 		t = &Type{kind: "object", fields: map[string]*Type{}}
@@ -133,32 +133,32 @@ func parseType(v any, depth int) (t *Type, err error) {
 				return nil, err
 			}
 			name, absent := strings.CutSuffix(name, "?")
-			f.absent = f.absent || absent
+			f.optional = f.optional || absent
 			if t.fields[name] != nil || name == "*" || name == "" {
 				return nil, invalid("the type has a field %s that has no name, is there twice, or is * beside others", message.Quote(name))
 			}
-			if t.fields[name] = f; !f.absent {
+			if t.fields[name] = f; !f.optional {
 				t.required++
 			}
 		}
 		return t, nil
 	}
-	return nil, invalid("a type is a text, a list or an object, not %s", plain(v))
+	return nil, invalid("a type is a text, a list or an object, not %s", mustJSON(v))
 }
 
 // JSON writes the type so that equal types are equal texts.
-func (t *Type) JSON() json.RawMessage { return plain(t.plain()) }
+func (t *Type) JSON() json.RawMessage { return mustJSON(t.plain()) }
 
 func (t *Type) plain() any {
 	switch t.kind {
 	case "list":
-		return []any{t.of.plain()}
+		return []any{t.elem.plain()}
 	case "map":
-		return map[string]any{"*": t.of.plain()}
+		return map[string]any{"*": t.elem.plain()}
 	case "object":
 		all := map[string]any{}
 		for name, f := range t.fields {
-			if f.absent && f.isDeep() {
+			if f.optional && f.isComposite() {
 				name += "?"
 			}
 			all[name] = f.plain()
@@ -169,7 +169,7 @@ func (t *Type) plain() any {
 	if t.kind == "ref" {
 		s += " " + t.table
 	}
-	if t.absent {
+	if t.optional {
 		s += "?"
 	}
 	return s
@@ -177,13 +177,13 @@ func (t *Type) plain() any {
 
 // name is the type as people say it.
 func (t *Type) name() string {
-	if t.isDeep() {
+	if t.isComposite() {
 		return string(t.JSON())
 	}
 	return strings.Trim(string(t.JSON()), `"`)
 }
 
-func (t *Type) isDeep() bool { return t.kind == "list" || t.kind == "map" || t.kind == "object" }
+func (t *Type) isComposite() bool { return t.kind == "list" || t.kind == "map" || t.kind == "object" }
 
 // IsBytes says that values are bytes, and stored as they are.
 func (t *Type) IsBytes() bool { return t.kind == "bytes" }
@@ -204,8 +204,8 @@ func (t *Type) Refs() []string {
 
 func (t *Type) walk(f func(*Type)) {
 	f(t)
-	if t.of != nil {
-		t.of.walk(f)
+	if t.elem != nil {
+		t.elem.walk(f)
 	}
 	for _, x := range t.fields {
 		x.walk(f)
@@ -216,11 +216,11 @@ func (t *Type) walk(f func(*Type)) {
 func (t *Type) Extends(old *Type) error { return t.extends(old, "") }
 
 func (t *Type) extends(old *Type, at string) error {
-	if t.kind != old.kind || t.table != old.table || old.absent && !t.absent {
+	if t.kind != old.kind || t.table != old.table || old.optional && !t.optional {
 		return invalid("%sit was %s and cannot become %s; a newer type may only add fields that may be absent, such as \"note\":\"text?\"", path(at), old.JSON(), t.JSON())
 	}
-	if t.of != nil {
-		return t.of.extends(old.of, at)
+	if t.elem != nil {
+		return t.elem.extends(old.elem, at)
 	}
 	for _, name := range slices.Sorted(maps.Keys(old.fields)) {
 		f := t.fields[name]
@@ -232,7 +232,7 @@ func (t *Type) extends(old *Type, at string) error {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.fields)) {
-		if old.fields[name] == nil && !t.fields[name].absent {
+		if old.fields[name] == nil && !t.fields[name].optional {
 			return invalid("%sthe new field %s has to be one that may be absent, such as \"text?\": values that are there do not have it", path(at), message.Quote(name))
 		}
 	}

@@ -97,7 +97,7 @@ func (t *Type) Decode(b []byte, v any) error {
 func (t *Type) ToJSON(b []byte) (json.RawMessage, error) {
 	switch t.kind {
 	case "bytes":
-		return plain(b), nil
+		return mustJSON(b), nil
 	case message.TypeDocument:
 		d, err := document.ParseStored(b)
 		if err != nil {
@@ -140,8 +140,8 @@ var anything = &Type{kind: "any"}
 // part is the type of what is in a list, or of a field.
 func (t *Type) part(name string) *Type {
 	switch {
-	case t.of != nil:
-		return t.of
+	case t.elem != nil:
+		return t.elem
 	case t.fields[name] != nil:
 		return t.fields[name]
 	}
