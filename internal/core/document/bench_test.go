@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// list is a document of so many entries, as a shopping list has them.
+// list returns a document of n small entries.
 func list(n int) *Document {
 	d := New("groceries")
 	for i := range n {
@@ -15,7 +15,7 @@ func list(n int) *Document {
 	return d
 }
 
-// modified are changes of n entries, spread over the document.
+// modified returns changes to n entries that are spread over the document.
 func modified(d *Document, n int) (all []Change) {
 	for i := range n {
 		e := d.Entries[(i*len(d.Entries)/n+len(d.Entries)/2)%len(d.Entries)]
@@ -25,7 +25,7 @@ func modified(d *Document, n int) (all []Change) {
 	return all
 }
 
-// What an owner does inside the log.
+// The cost of an edit in the state machine.
 func BenchmarkMerge(b *testing.B) {
 	run := func(name string, d *Document, changes []Change) {
 		b.Run(name, func(b *testing.B) {

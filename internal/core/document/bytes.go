@@ -7,8 +7,8 @@ import (
 	"dmalloc/message"
 )
 
-// A text is a byte with its length and its bytes. An entry is the lengths of id and sig as a byte each, that of the body as a varint, and
-// the three behind each other, so that entries are found and copied without being read.
+// A text is encoded as a length byte and its bytes. An entry is the lengths of its ID and sig (a byte each) and of its body (a
+// varint), followed by those three fields. Entries can therefore be located and copied without decoding them.
 
 func appendText(b []byte, s string) []byte { return append(append(b, byte(len(s))), s...) }
 
@@ -17,11 +17,11 @@ func appendEntry(b []byte, e *Entry) []byte {
 	return append(append(append(b, e.ID...), e.Sig...), e.Body...)
 }
 
-// parser takes fields off bytes. What cannot be makes it fail, and then all that it gives is empty.
+// parser decodes binary fields. After an error it sets failed and returns zero values.
 type parser struct {
 	b      []byte
 	at     int
-	text   string // the bytes once more, so that texts share them; empty: each text is a copy
+	text   string // b as a string, from which decoded strings are sliced; if empty, each one is copied
 	failed bool
 }
 
@@ -47,7 +47,7 @@ func (p *parser) byte() byte {
 	return p.b[p.at-1]
 }
 
-// num takes a varint in its shortest form.
+// num decodes a varint, which must be in its shortest form.
 func (p *parser) num() uint64 {
 	v, n := binary.Uvarint(p.b[p.at:])
 	if n <= 0 || n != max(1, (bits.Len64(v)+6)/7) {
@@ -58,7 +58,7 @@ func (p *parser) num() uint64 {
 	return v
 }
 
-// count takes a number that is at most most.
+// count decodes a number that must not exceed most.
 func (p *parser) count(most int) int {
 	v := p.num()
 	if v > uint64(most) {
@@ -77,7 +77,7 @@ func (p *parser) string(n int) string {
 	return string(b)
 }
 
-// id takes a text that is no longer than an id can be.
+// id decodes a text of at most MaxID bytes.
 func (p *parser) id() string {
 	n := int(p.byte())
 	if n > MaxID {
@@ -87,7 +87,7 @@ func (p *parser) id() string {
 	return p.string(n)
 }
 
-// spans finds entries without reading them, and says where each ends. The first begins at 0.
+// spans skips n entries and returns the offset at which each ends, relative to the start of the first.
 func (p *parser) spans(n int) (ends []uint32) {
 	ends = make([]uint32, n)
 	b := p.b[p.at:]
@@ -127,7 +127,7 @@ func (p *parser) entry() (e Entry) {
 	return e
 }
 
-// idOf and sigOf are parts of an encoded entry.
+// idOf and sigOf return fields of an encoded entry.
 func idOf(entry []byte) []byte {
 	from := entryHeaderLen(entry)
 	return entry[from : from+int(entry[0])]
@@ -138,7 +138,7 @@ func sigOf(entry []byte) []byte {
 	return entry[from : from+int(entry[1])]
 }
 
-// headOf is how many bytes the lengths take.
+// entryHeaderLen returns the size of an encoded entry's length fields.
 func entryHeaderLen(entry []byte) int {
 	n := 3
 	for entry[n-1] >= 0x80 {

@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// Kind is what a change does.
+// Kind is the type of a Change.
 type Kind uint8
 
 const (
-	Insert  Kind = iota + 1 // "+": an entry, if there is none with its id
+	Insert  Kind = iota + 1 // "+": adds an entry, unless its ID exists
 	Remove                  // "-"
-	Modify                  // "M": the entry takes the place of the one with its id
+	Modify                  // "M": replaces the entry with the same ID
 	Move                    // ">"
 	SetHead                 // "HEAD_M"
 	SetNext                 // "NEXT_M"
@@ -21,7 +21,7 @@ const (
 
 var kinds = [...]string{Insert: "+", Remove: "-", Modify: "M", Move: ">", SetHead: "HEAD_M", SetNext: "NEXT_M"}
 
-// String is the kind as JSON has it.
+// String returns the kind's name in JSON.
 func (k Kind) String() string {
 	if k == 0 || k >= kindEnd {
 		return "?"
@@ -29,31 +29,31 @@ func (k Kind) String() string {
 	return kinds[k]
 }
 
-// Change is one thing that is done to a document. Was and After are notes of its writer, which Annotate adds: with them it means
-// the same on a document that others have changed.
+// Change is one operation on a document. Was and After are annotations that Annotate adds. They preserve the writer's intent when
+// the change is applied to a document that others have changed.
 type Change struct {
 	Kind  Kind
-	Index int     // of + and >: where the entry stands afterwards; End: behind all others
-	Entry Entry   // of + and M; - and > have only its ID
-	Link  string  // of HEAD_M and NEXT_M; "": none
-	Was   string  // of M and -: the sig that the writer saw, "" if that is not said. Of HEAD_M and NEXT_M: the link that was there
-	After *string // of + and >: the id of the entry before it, "" at the beginning; nil if that is not said. It goes before Index
+	Index int     // for + and >: the entry's new position, or End
+	Entry Entry   // for + and M; - and > use only its ID
+	Link  string  // for HEAD_M and NEXT_M; "" for none
+	Was   string  // for M and -: the sig that the writer saw, or "" if unknown; for HEAD_M and NEXT_M: the previous link
+	After *string // for + and >: the ID of the preceding entry, "" for the start, or nil if unknown; overrides Index
 }
 
-// End is an Index behind all entries, however many there are.
+// End is the Index after all entries.
 const End = math.MaxInt32
 
-// sheet is the order of a document's entries while changes are made on it. Entries are numbers: those that were there count from
-// 0, and that of a change is the number of the change behind them.
+// entryOrder tracks the order of a document's entries while changes are applied. It refers to entries by number: the n existing
+// entries are 0 to n-1, and the entry of change i is n+i.
 type entryOrder[S ~string | ~[]byte] struct {
 	order []int32
 	keyed bool
 	id    func(n int32) S
-	hint  int              // where the last entry was found: the next one is often close behind it
-	index map[string]int32 // numbers by id; nil while there are too few changes for it to pay
+	hint  int              // position of the last entry found or placed; the next is often just after it
+	index map[string]int32 // numbers by ID; nil if there are too few changes to justify it
 }
 
-const manyChanges = 32 // from so many on a sheet has an index
+const manyChanges = 32 // the number of changes at which an entryOrder builds its index
 
 func newEntryOrder[S ~string | ~[]byte](entries, changes int, keyed bool, id func(n int32) S) *entryOrder[S] {
 	s := &entryOrder[S]{order: make([]int32, entries, entries+min(changes, MaxChanges)), keyed: keyed, id: id}
@@ -69,7 +69,7 @@ func newEntryOrder[S ~string | ~[]byte](entries, changes int, keyed bool, id fun
 	return s
 }
 
-// find is where an entry stands, -1 if it is not there.
+// find returns the position of an entry, or -1.
 func (s *entryOrder[S]) find(id string) int {
 	from, at := min(s.hint, len(s.order)), 0
 	if s.index != nil {
@@ -93,8 +93,8 @@ func (s *entryOrder[S]) find(id string) int {
 	return s.hint
 }
 
-// do makes a change of entries and says whether it could be done. find has said where its entry stands, and n is the number of the one
-// that the change brings.
+// do applies a change to an entry, and reports whether it was applicable. at is the result of find for the entry, and n is the
+// number of the change's own entry.
 func (s *entryOrder[S]) do(c *Change, at int, n int32) bool {
 	if (at < 0) != (c.Kind == Insert) {
 		return false
@@ -122,7 +122,7 @@ func (s *entryOrder[S]) do(c *Change, at int, n int32) bool {
 	return true
 }
 
-// put places an entry that is not there.
+// put inserts entry n at the position that c specifies.
 func (s *entryOrder[S]) put(c *Change, n int32) {
 	at := min(max(c.Index, 0), len(s.order))
 	switch {
@@ -147,7 +147,7 @@ func Replay(d *Document, changes []Change) *Document { return replay(d, changes,
 // replay is Replay under a guard. The result is incomplete if the guard has stopped it.
 func replay(d *Document, changes []Change, g *guard) *Document {
 	x := *d
-	x.Entries = slices.Clip(x.Entries) // whoever appends to the new document must not write into the old one: DOCUMENT7
+	x.Entries = slices.Clip(x.Entries) // appending to the new document must not write into the old one (DOCUMENT7)
 	there := len(d.Entries)
 	entry := func(n int32) *Entry {
 		if int(n) < there {
@@ -182,9 +182,9 @@ func replay(d *Document, changes []Change, g *guard) *Document {
 	return &x
 }
 
-// Annotate returns the changes with notes of what their writer saw: the sigs that were there, and the entries before. What was put at the
-// end goes to the end, also behind what others have put there. on is the document on which the changes were made. Notes that are there
-// stay.
+// Annotate returns the changes, which were made to the document on, with annotations of what their writer saw: the previous sigs
+// and the preceding entries. An entry placed at the end gets the Index End, so it also follows entries that others have appended.
+// Existing annotations are kept.
 func Annotate(changes []Change, on *Document) []Change { return annotate(changes, on, nil) }
 
 func annotate(changes []Change, on *Document, g *guard) []Change {
@@ -225,7 +225,7 @@ func annotate(changes []Change, on *Document, g *guard) []Change {
 		if !done || c.After != nil || on.Keyed || c.Kind != Insert && c.Kind != Move {
 			continue
 		}
-		before := "" // do has left near where it put the entry
+		before := "" // do has set hint to the entry's position
 		if s.hint == len(s.order)-1 {
 			c.Index = End
 			continue

@@ -1,7 +1,7 @@
 package document
 
-// Commit is newer, with the changes that make it of what the cluster has: older, or what older was made of. They get the id, which
-// the caller draws. If older has changes already, these may be under way, so it becomes the base of the new ones.
+// Commit returns newer with its changes relative to the cluster's state, under an id that the caller generates. If older already
+// has changes, they may be in flight, so older (or its Base, if it has one) becomes the Base of the new changes.
 func Commit(older, newer *Document, id string) *Document { return commit(older, newer, id, nil) }
 
 func commit(older, newer *Document, id string, g *guard) *Document {
@@ -18,11 +18,11 @@ func commit(older, newer *Document, id string, g *guard) *Document {
 	return &x
 }
 
-// isAhead says whether the document has changes that the cluster may not have.
+// isAhead reports whether the document has changes that the cluster may not have.
 func (d *Document) isAhead() bool { return d.ChangesID != "" || len(d.Changes) > 0 }
 
-// Rebase is older, which comes from the cluster, with the changes that newer has beyond it. The caller draws the id for changes that
-// have to be found anew.
+// Rebase applies the pending changes of newer to older, which comes from the cluster. id is used if the changes have to be
+// recomputed.
 func Rebase(newer, older *Document, id string) *Document { return rebase(newer, older, id, nil) }
 
 func rebase(newer, older *Document, id string, g *guard) *Document {
@@ -41,7 +41,7 @@ func rebase(newer, older *Document, id string, g *guard) *Document {
 	return &x
 }
 
-// MarkSynced is the document without the changes that the cluster has acknowledged under the id. Do it before Rebase.
+// MarkSynced returns d without the changes that the cluster has acknowledged under id. Call it before Rebase.
 func MarkSynced(d *Document, id string) *Document {
 	x := *d
 	switch {

@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-// someone has a copy of a document, edits it, and sends one set of changes at a time.
+// editor has a copy of a document, edits it, and sends one batch of changes at a time.
 type editor struct {
 	name  string
-	doc   *Document // as it is shown, with what the cluster may not have
+	doc   *Document // the visible document, including pending changes
 	rev   uint64
 	drawn int
 }
@@ -19,7 +19,7 @@ func (s *editor) id() string {
 	return fmt.Sprint(s.name, s.drawn)
 }
 
-// noted is a copy whose changes say what they were made on.
+// annotated returns d with its changes annotated relative to on.
 func annotated(d, on *Document) *Document {
 	if d.Base != nil {
 		on = d.Base
@@ -52,7 +52,7 @@ func (s *editor) edit(r *rand.Rand) (inserted, removed string) {
 	return inserted, removed
 }
 
-// send sends what is to be sent first, which may have been sent before.
+// send sends the oldest pending batch, which may be a retry.
 func (s *editor) send(t *testing.T, p *page) {
 	first := s.doc
 	if first.Base != nil {
@@ -71,7 +71,7 @@ func (s *editor) send(t *testing.T, p *page) {
 	}
 }
 
-// hear takes what the cluster has: V31.
+// hear rebases the copy on the cluster's document (V31).
 func (s *editor) hear(t *testing.T, p *page) {
 	now, err := ParseStored(p.b)
 	if err != nil {
@@ -83,8 +83,8 @@ func (s *editor) hear(t *testing.T, p *page) {
 	s.doc, s.rev = annotated(Rebase(s.doc, &now.Document, s.id()), &now.Document), p.version
 }
 
-// Copies that are edited apart become equal as soon as they stop and are connected. Nothing that was inserted is lost or there twice, and
-// who is alone sees nothing change when the cluster answers: V18, V28, V29, V30, V31.
+// Independently edited copies converge once they are connected and editing stops. No insertion is lost or duplicated, and a sole
+// editor sees no change when the cluster replies (V18, V28, V29, V30, V31).
 func TestCopiesBecomeEqual(t *testing.T) {
 	for seed := range int64(400) {
 		r := rand.New(rand.NewSource(seed))

@@ -2,8 +2,8 @@ package document
 
 import "slices"
 
-// Diff lists what makes one document of another: links, then what is removed, modified, moved and inserted. Places of insertions are
-// those in the new document. Both are documents of one type, array or hash.
+// Diff returns the changes that turn from into to, in the order links, removals, modifications, moves and insertions. Insertions
+// use positions in the new document. Both documents must have the same type, array or hash.
 func Diff(from, to *Document) []Change { return diff(from, to, nil) }
 
 func diff(from, to *Document, g *guard) []Change {
@@ -15,11 +15,11 @@ func diff(from, to *Document, g *guard) []Change {
 		changes = append(changes, Change{Kind: SetNext, Link: to.Next})
 	}
 	a, b := from.Entries, to.Entries
-	same := 0 // entries that both begin with, by their ids; most edits are small
+	same := 0 // length of the common prefix, by ID; most edits are small
 	for same < len(a) && same < len(b) && a[same].ID == b[same].ID {
 		same++
 	}
-	tail := 0 // and that both end with
+	tail := 0 // length of the common suffix
 	for tail < min(len(a), len(b))-same && a[len(a)-1-tail].ID == b[len(b)-1-tail].ID {
 		tail++
 	}
@@ -37,7 +37,7 @@ func diff(from, to *Document, g *guard) []Change {
 	for i := range same {
 		modify(&a[i], &b[i])
 	}
-	var places []int32 // of the entries that both have, in the old order: where they are in the new one
+	var places []int32 // the new positions of the common entries, in their old order
 	for i := range oldPart {
 		at, stays := left[oldPart[i].ID]
 		if !stays {
@@ -74,8 +74,9 @@ func diff(from, to *Document, g *guard) []Change {
 	return append(changes, inserted...)
 }
 
-// moves sorts a permutation and returns which elements it moves, each to its own place: the one that is furthest from its place, the
-// first of several. If that takes more than most moves, the rest is put in order from the beginning on, which always ends.
+// moves sorts a permutation and returns the elements that it moved, each to its final position. It always moves the element that
+// is furthest from its position, the first one on a tie. After most moves, it sorts the rest from left to right, which always
+// terminates.
 func moves(p []int32, most int, g *guard) (moved []int32) {
 	move := func(at int) {
 		x := p[at]

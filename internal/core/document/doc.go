@@ -1,21 +1,22 @@
-// Package document has the documents that several people edit at once: what they are, how two of them differ, and how an edit is
-// merged into what others have made of the document meanwhile.
+// Package document implements documents that several users edit concurrently: their representation, diffs, and the merge of an
+// edit into a document that others have changed in the meantime.
 //
 //	a copy:     Commit ──▶ changes ──Annotate──▶ Edit ────▶ the log: Merge(stored, edit) ──▶ next, report
 //	                                                                        │
-//	            what is shown ◀──Rebase◀──MarkSynced◀───────────────────────┘
+//	            visible state ◀──Rebase◀──MarkSynced◀───────────────────────┘
 //
 //	DOCUMENT1  Equal documents have equal hashes, after every operation.
 //	DOCUMENT2  Replay(a, Diff(a, b)) is b.
-//	DOCUMENT3  Any changes on any document end in a valid one, and those that could not be done are named.
-//	DOCUMENT4  An edit whose id is remembered is done once. An older one overwrites and removes nothing that others have changed since.
-//	DOCUMENT5  What an edit has overwritten or removed without its writer having seen it is in its report, as it was.
+//	DOCUMENT3  Any changes applied to any document give a valid document, and the changes that were skipped are reported.
+//	DOCUMENT4  An edit whose ID is still in the document's history is applied once. An older one overwrites and removes
+//	    nothing that others have changed since.
+//	DOCUMENT5  If an edit overwrites or removes content that its writer had not seen, the report includes that content.
 //	DOCUMENT6  Equal stored bytes and equal edits give equal bytes, on every owner and in every version of this program.
-//	DOCUMENT7  Nothing changes a document that was handed out. Each operation returns a new one, which shares what is the same.
+//	DOCUMENT7  Documents are immutable. Each operation returns a new one, which shares the unchanged parts.
 //	DOCUMENT8  The parser stops at the first entry, change, member or level past a limit, and builds nothing beyond it.
 //
-// An entry's body is text: nothing here looks into it but the reader of JSON. The package draws no ids. Callers hand them in.
+// Only the JSON reader looks inside an entry's body. The package generates no random IDs; callers pass them in.
 //
-// Stored bytes and edits are described in stored.go and edit.go, and docs/design/documents.md says why they are as they are. Next: package
-// client, which reads and edits documents of a cluster.
+// stored.go and edit.go describe the encodings, and docs/design/documents.md gives the reasons for them. Next: package client,
+// which reads and edits the documents of a cluster.
 package document

@@ -14,36 +14,37 @@ import (
 )
 
 const (
-	MaxEntries = 4096 // of a document. Longer lists go on in another one, which Next names
-	MaxChanges = 1024 // of an edit
-	MaxID      = 128  // bytes of an id, a link and a sig
-	MaxEditID  = 64   // bytes of an edit's id
-	Remembered = 64   // edits whose ids a document remembers
+	MaxEntries = 4096 // per document; a longer list continues in the document that Next names
+	MaxChanges = 1024 // per edit
+	MaxID      = 128  // bytes in an ID, a link or a sig
+	MaxEditID  = 64   // bytes in an edit's ID
+	Remembered = 64   // edit IDs in a document's history
 )
 
-// Entry is a part of a document, and the unit of conflict: of two who edit one, the later wins and is told.
+// Entry is an element of a document, and the unit of conflict. If two writers edit the same entry, the later one wins and is told
+// about the conflict.
 type Entry struct {
 	ID   string
-	Sig  string          // drawn anew at each change of the entry
-	Body json.RawMessage // its other members as one compact JSON object, in the order in which they came; nil: none
+	Sig  string          // regenerated at each change of the entry
+	Body json.RawMessage // its other members as a compact JSON object, in their original order; nil if there are none
 }
 
-// Document is a list of entries with links to other documents. Treat it as a value that never changes: see DOCUMENT7.
+// Document is a list of entries with links to other documents. It must be treated as immutable (DOCUMENT7).
 type Document struct {
 	ID      string
-	Head    string // the document that the list begins with; "": none
-	Next    string // the document that the list goes on with
-	Prev    string // the one before. It is kept, and not hashed
-	Keyed   bool   // the order of entries means nothing: they are kept in that of their ids
+	Head    string // the first document of the list, or ""
+	Next    string // the next document of the list
+	Prev    string // the previous document; stored but not hashed
+	Keyed   bool   // the entries are a set, sorted by ID
 	Entries []Entry
 
-	// What a copy has that is ahead of the cluster.
-	Changes   []Change  // that make it of Base, or of what the cluster had
-	ChangesID string    // under which they are sent
-	Base      *Document // with the changes that are under way already
+	// The pending changes of a local copy.
+	Changes   []Change  // relative to Base or, if that is nil, to the cluster's state
+	ChangesID string    // the edit ID under which they are sent
+	Base      *Document // the state that includes the changes already in flight
 }
 
-// Hash is the document's hash in decimal digits: CRC-32 over head, next, id and the sigs of all entries.
+// Hash returns the document's hash in decimal: the CRC-32 of Head, Next, ID and the sigs of all entries.
 func Hash(d *Document) string { return hashText(d.sum()) }
 
 func hashText(sum uint32) string { return strconv.FormatUint(uint64(sum), 10) }
@@ -59,8 +60,8 @@ func (d *Document) sum() uint32 {
 	return h.end()
 }
 
-// hasher sums up what it is told: of each text the low bytes of its UTF-16 units. It gathers texts, because a CRC of many bytes at once is
-// faster.
+// hasher computes the CRC of the low bytes of the UTF-16 code units of its input. It buffers the input, because a CRC of many
+// bytes at once is faster.
 type hasher struct {
 	keyed bool
 	sum   uint32
@@ -69,7 +70,7 @@ type hasher struct {
 	buf   [512]byte
 }
 
-// add adds a text. Characters are never cut in two between buffers.
+// add appends a text. It never splits a character between two buffers.
 func add[S ~string | ~[]byte](h *hasher, s S) {
 	if len(s) <= len(h.buf)-h.n {
 		h.n += copy(h.buf[h.n:], s)
@@ -126,51 +127,52 @@ func (h *hasher) end() uint32 {
 	return h.sum
 }
 
-// New is an empty document.
+// New returns an empty document.
 func New(id string) *Document { return &Document{ID: id} }
 
-// Copy is the document without what it has that is ahead of the cluster.
+// Copy returns d without its record of pending changes.
 func (d *Document) Copy() *Document {
 	return &Document{ID: d.ID, Head: d.Head, Next: d.Next, Prev: d.Prev, Keyed: d.Keyed, Entries: slices.Clip(d.Entries)}
 }
 
-// Index is where an entry stands, -1 if there is none with this id.
+// Index returns the position of the entry with the given ID, or -1.
 func (d *Document) Index(id string) int {
 	return slices.IndexFunc(d.Entries, func(e Entry) bool { return e.ID == id })
 }
 
-// InsertAt has the entry at a place, or at the end if that is closer. Nothing happens if its id is there already.
+// InsertAt returns d with e at position i, or at the end if i is too large. It changes nothing if e's ID exists.
 func (d *Document) InsertAt(i int, e Entry) *Document {
 	return Replay(d, []Change{{Kind: Insert, Index: i, Entry: e}})
 }
 
-// InsertID has the entry at the end.
+// InsertID returns d with e appended.
 func (d *Document) InsertID(e Entry) *Document { return d.InsertAt(len(d.Entries), e) }
 
-// Delete is without the entry.
+// Delete returns d without the entry.
 func (d *Document) Delete(id string) *Document {
 	return Replay(d, []Change{{Kind: Remove, Entry: Entry{ID: id}}})
 }
 
-// Edit has the entry in the place of the one with its id. Its sig has to be a new one.
+// Edit returns d with e in place of the entry with the same ID. e must have a new sig.
 func (d *Document) Edit(e Entry) *Document { return Replay(d, []Change{{Kind: Modify, Entry: e}}) }
 
-// Move has an entry at another place.
+// Move returns d with an entry at another position.
 func (d *Document) Move(id string, to int) *Document {
 	return Replay(d, []Change{{Kind: Move, Index: to, Entry: Entry{ID: id}}})
 }
 
-// SetNext has another document behind it; "": none.
+// SetNext returns d with its Next link set to id, which may be "".
 func (d *Document) SetNext(id string) *Document {
 	return Replay(d, []Change{{Kind: SetNext, Link: id}})
 }
 
-// SetHead has another first document of its list; "": none.
+// SetHead returns d with its Head link set to id, which may be "".
 func (d *Document) SetHead(id string) *Document {
 	return Replay(d, []Change{{Kind: SetHead, Link: id}})
 }
 
-// Equal says whether two documents show the same, also in what the hash leaves out: the link back, and the ids and bodies of entries.
+// Equal reports whether two documents have the same content, including what the hash omits: Prev, and the IDs and bodies of
+// entries.
 func Equal(a, b *Document) bool {
 	return a.ID == b.ID && a.Head == b.Head && a.Next == b.Next && a.Prev == b.Prev && a.Keyed == b.Keyed &&
 		slices.EqualFunc(a.Entries, b.Entries, func(x, y Entry) bool { return x.ID == y.ID && x.Sig == y.Sig && bytes.Equal(x.Body, y.Body) })
@@ -202,7 +204,7 @@ func wrongID(what, s string) error {
 	return nil
 }
 
-// check says why the entry cannot be stored, nil if it can. It does not read the body: see Check.
+// check returns an error if the entry cannot be stored. Unlike Document.Check, it does not parse the body.
 func (e *Entry) check() error {
 	if err := e.checkID(); err != nil {
 		return err

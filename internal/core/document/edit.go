@@ -8,21 +8,21 @@ import (
 	"dmalloc/message"
 )
 
-// Edit is what somebody asks to be changed in a document.
+// Edit is a request to change a document.
 type Edit struct {
-	ID      string // drawn by the writer, who sends the edit again under it until there is an answer; up to MaxEditID bytes
-	Of      string // the id of the document, for one that has to be made
-	Rev     uint64 // the version that the edit was made on; 0: none was seen, and the document is made if it is not there
+	ID      string // the idempotency key, which the writer generates and reuses for retries; up to MaxEditID bytes
+	Of      string // the document's ID, in case it has to be created
+	Rev     uint64 // the base version; 0 if the writer saw none, in which case a missing document is created
 	Changes []Change
-	Fresh   bool // the id was drawn for this very request, so the edit repeats none that the document may have forgotten
+	Fresh   bool // the ID was generated for this request, so it cannot duplicate an edit that has left the history
 }
 
 const (
 	editVersion = 1
-	freshFlag   = 0x80 // in the byte of the version
+	freshFlag   = 0x80 // in the version byte
 )
 
-const ( // in the byte of a change's kind
+const ( // flags in a change's kind byte
 	hasWas   = 0x40
 	hasAfter = 0x80
 )
@@ -74,7 +74,7 @@ func AppendEdit(b []byte, e *Edit) []byte {
 	return b
 }
 
-// ParseEdit reads an edit. Bodies of entries are slices of b.
+// ParseEdit is the inverse of AppendEdit. The entry bodies alias b.
 func ParseEdit(b []byte) (*Edit, error) {
 	p := parser{b: b, text: string(b)}
 	v := p.byte()
@@ -125,8 +125,8 @@ func tooManyChanges(n uint64) error {
 	return invalid("the edit has %d changes, and %d are the most; make several edits of it, or put the whole document", n, MaxChanges)
 }
 
-// bounds says why the edit cannot be done on any document, nil if it can. The node that takes an edit asks Check, which reads the
-// bodies, too.
+// bounds returns an error if the edit is invalid for every document. The node that receives an edit calls Check, which also
+// parses the bodies.
 func (e *Edit) bounds() error {
 	switch {
 	case e.ID == "" || len(e.ID) > MaxEditID || !utf8.ValidString(e.ID):

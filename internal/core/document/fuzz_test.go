@@ -65,7 +65,7 @@ func FuzzParseStored(f *testing.F) {
 	})
 }
 
-// Whatever an owner is told to merge, it refuses, or has a document afterwards that it can read, and a report.
+// Any input to Merge is either rejected, or yields a readable document and a report.
 func FuzzMerge(f *testing.F) {
 	stored := []byte("\x01\x00\x01p\x01h\x00\x00\x05\x0c\x02e1\x04\x02\x00\x02\x02e2\x05\x00\x02\x01\x01\x0ea2{\"text\":\"oat\"}\x01\x01\x00b3")
 	f.Add(stored, []byte("\x01\x02e3\x01p\xac\x02\x04\x81\x00\x01\x01\x07a1{\"n\":1}\x00\x84\x02\x01a\x01b\x42\x01a\x011\x46\x00\x01n"))
@@ -81,7 +81,7 @@ func FuzzMerge(f *testing.F) {
 		}
 		r, err := ParseReport(report, e)
 		if next == nil {
-			return // what it remembers may be of other changes
+			return // the history may belong to other changes
 		}
 		if err != nil {
 			t.Fatal(err)

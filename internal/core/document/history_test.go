@@ -10,7 +10,7 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-// A document remembers the newest edits, and as many of their reports as there is room for: DOCUMENT4.
+// The history has the newest edits, and as many of their reports as fit (DOCUMENT4).
 func TestEditHistory(t *testing.T) {
 	slow.Skip(t)
 	for seed := range uint64(20) {

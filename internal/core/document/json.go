@@ -5,10 +5,10 @@ import (
 	"unicode/utf8"
 )
 
-// MarshalJSON writes the document with its hash and the places of its entries (__index).
+// MarshalJSON encodes the document with its hash and the positions of its entries (__index).
 func (d Document) MarshalJSON() ([]byte, error) { return d.AppendJSON(nil, true), nil }
 
-// AppendJSON writes the document with its hash, and the places of its entries if index says so.
+// AppendJSON appends the document with its hash and, if index is set, the positions of its entries.
 func (d *Document) AppendJSON(b []byte, index bool) []byte {
 	b = appendQuoted(append(b, `{"_id":`...), d.ID)
 	if d.Keyed {
@@ -37,7 +37,7 @@ func (d *Document) AppendJSON(b []byte, index bool) []byte {
 	return append(b, '}')
 }
 
-// appendIndex writes where each entry stands.
+// appendIndex appends an object that maps entry IDs to positions.
 func (d *Document) appendIndex(b []byte) []byte {
 	b = append(b, '{')
 	for i := range d.Entries {
@@ -54,7 +54,7 @@ func comma(b []byte, i int) []byte {
 	return b
 }
 
-// MarshalJSON writes the entry as documents have it.
+// MarshalJSON encodes the entry as it appears in a document.
 func (e Entry) MarshalJSON() ([]byte, error) { return e.appendJSON(nil), nil }
 
 func (e *Entry) appendJSON(b []byte) []byte {
@@ -77,7 +77,8 @@ func AppendChanges(b []byte, changes []Change) []byte {
 	return append(b, ']')
 }
 
-// MarshalJSON writes the change as a list that begins with its kind, such as ["+",0,{"_id":"x","_sig":"k3"}]. Notes stand at its end.
+// MarshalJSON encodes the change as a list that starts with its kind and ends with its annotation, such as
+// ["+",0,{"_id":"x","_sig":"k3"}].
 func (c Change) MarshalJSON() ([]byte, error) { return c.appendJSON(nil), nil }
 
 func (c *Change) appendJSON(b []byte) []byte {
@@ -103,7 +104,7 @@ func (c *Change) appendJSON(b []byte) []byte {
 	return append(b, ']')
 }
 
-// MarshalJSON writes {"change":["M",…],"entry":{…}}, with link in the place of entry where the change is one of a link.
+// MarshalJSON encodes {"change":["M",…],"entry":{…}}, with link instead of entry for a change of a link.
 func (m Met) MarshalJSON() ([]byte, error) {
 	b := m.Change.appendJSON([]byte(`{"change":`))
 	if m.Change.Kind == SetHead || m.Change.Kind == SetNext {
@@ -150,7 +151,7 @@ func appendQuoted(b []byte, s string) []byte {
 	return append(b, '"')
 }
 
-// appendEscape writes a unit of UTF-16 that cannot stand for itself.
+// appendEscape appends the JSON escape of a UTF-16 code unit.
 func appendEscape(b []byte, u rune) []byte {
 	switch u {
 	case '\n':

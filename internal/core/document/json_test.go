@@ -13,7 +13,7 @@ import (
 
 const seen = `{"_id":"p","_head":"h","_next":null,"_hash":"4108050209","entries":[{"_id":"a","_sig":"1","text":"é \"x\"","n":9007199254740993},{"_id":"b","_sig":"2"}]}`
 
-// A document is the same however a program has saved it.
+// A document parses the same in every encoding and layout.
 func TestParse(t *testing.T) {
 	want, err := Parse([]byte(seen))
 	if err != nil {
@@ -113,7 +113,7 @@ func TestParseRequest(t *testing.T) {
 	}
 }
 
-// What a copy has that is ahead of the cluster survives being written.
+// A copy's pending changes round-trip through JSON.
 func TestCopyAsJSON(t *testing.T) {
 	w1 := Commit(short("a:1"), short("a:2 b:1"), "g1")
 	w2 := Commit(w1, short("b:1"), "g2")
@@ -127,7 +127,7 @@ func TestCopyAsJSON(t *testing.T) {
 	}
 }
 
-// Who changes an entry by hand and leaves its sig gets a new one. The order of members and escapes is no change.
+// An entry that was edited without a new sig gets one. Member order and escapes do not count as a change.
 func TestSign(t *testing.T) {
 	was, err := Parse([]byte(`{"_id":"p","entries":[{"_id":"a","_sig":"1","x":1,"y":"é"},{"_id":"b","_sig":"1","x":1}]}`))
 	if err != nil {

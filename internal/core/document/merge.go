@@ -8,29 +8,29 @@ import (
 	"dmalloc/message"
 )
 
-// Met is a change that came upon something that its writer had not seen: Entry or Link, as that was.
+// Met is a conflict: a change found content that its writer had not seen. Entry or Link is that content.
 type Met struct {
 	Change  Change
 	Entry   Entry
-	Link    string // of HEAD_M and NEXT_M
-	Refused bool   // the change was not done, because it may be a repetition: the ids of edits that are so old are forgotten
+	Link    string // for HEAD_M and NEXT_M
+	Refused bool   // the change was skipped, because the edit is older than the history and may be a duplicate
 }
 
-// Report says what has become of an edit.
+// Report is the outcome of an edit.
 type Report struct {
-	Hash     string // of the document as it is now
+	Hash     string // of the resulting document
 	Met      []Met
-	Dropped  []Change // not done: the entry was missing, another one had its id, or Met already has a refused change of it
-	Repeated bool     // the edit was done before. Met and Dropped are those of then, if the document still remembers them
+	Dropped  []Change // skipped: the entry was missing, its ID was taken, or Met already has a refused change of it
+	Repeated bool     // the edit is a duplicate; Met and Dropped are the original ones, if the history still has them
 }
 
-// What a row of a report is about. A report has four bytes of hash, a byte that is 1 if the edit is repeated, and rows: one of these
-// bytes, the number of the change as a varint, and an entry or a link as it was.
+// Row types of a report. A report is a 4-byte hash, a byte that is 1 for a duplicate, and rows. A row is its type, the index of
+// the change as a varint, and the previous entry or link.
 const (
 	rowDropped = iota
 	rowEntry
 	rowLink
-	rowRefused = 0x80 // with one of the others: the change was not done
+	rowRefused = 0x80 // a flag: the change was skipped
 )
 
 func appendReport(sum uint32, repeated byte, rows []byte) []byte {
@@ -87,14 +87,14 @@ func ParseReport(b []byte, e *Edit) (*Report, error) {
 	return r, nil
 }
 
-// merger does an edit on a stored document.
+// merger applies an edit to a stored document.
 type merger struct {
 	*frame
 	*entryOrder[[]byte]
 	edit           *Edit
 	summary        historySummary
 	skipHash       bool   // the report needs no hash
-	maybeDuplicate bool   // the edit may be a repetition of one that is forgotten
+	maybeDuplicate bool   // the edit may duplicate one that has left the history
 	rows           []byte // of the report
 
 	quoted map[subject]bool // what the report has quoted since it outgrew maxReports
@@ -106,17 +106,17 @@ type subject struct {
 	entry string
 }
 
-// Merge does an edit on a stored document, nil if there is none, which has a version. It is what each owner does in the log's order, and
-// what a watcher does with its copy: equal arguments give equal bytes. If the document remembers the edit, next is nil, for nothing
-// changes.
+// Merge applies an edit to a stored document with the given version, or to nil if the document does not exist. It is
+// deterministic: every owner runs it in log order, and watchers run it on their copies. If the edit is in the document's history,
+// nothing changes and next is nil.
 func Merge(stored []byte, version uint64, edit []byte) (next, report []byte, err error) {
 	next, report, err = MergeTo(nil, stored, version, edit, false)
 	return next, report, refusal.RewordError(err)
 }
 
-// MergeTo is Merge with next in the memory of to, if there is enough. Neither result has anything of the other arguments. If quiet is set,
-// the report has no hash, which takes as long as all the rest. Companies store the text of its errors, so unlike Merge it does not
-// reword them.
+// MergeTo is like Merge, but builds next in to if that is large enough. The results do not alias the other arguments. If quiet is
+// set, the report has no hash, which halves the cost. Companies store the text of its errors, so unlike Merge it does not reword
+// them.
 func MergeTo(to, stored []byte, version uint64, edit []byte, quiet bool) (next, report []byte, err error) {
 	e, err := ParseEdit(edit)
 	if err != nil {
@@ -128,7 +128,7 @@ func MergeTo(to, stored []byte, version uint64, edit []byte, quiet bool) (next, 
 		if m.frame, err = parseFrame(stored); err != nil {
 			return nil, nil, err
 		}
-		if m.forgotten == 0 { // this is the first edit since the document was made
+		if m.forgotten == 0 { // this is the first edit since the document was created
 			m.forgotten = version
 		}
 	case e.Rev != 0:
@@ -161,8 +161,8 @@ func (m *merger) row(kind byte, i int) {
 	m.rows = binary.AppendUvarint(append(m.rows, kind), uint64(i))
 }
 
-// unseen judges a change of something that its writer has not seen, puts what that was into the report, and says whether to do the change.
-// One that names neither a version nor what it saw is an order, and is done.
+// conflict handles change i, which found the content was that its writer had not seen. It reports the conflict, and returns
+// whether to apply the change. A change with neither a base version nor an annotation is unconditional.
 func (m *merger) conflict(i int, kind byte, was []byte) (do bool) {
 	c := &m.edit.Changes[i]
 	do = !m.maybeDuplicate || c.Was == "" && m.edit.Rev == 0
@@ -199,7 +199,7 @@ func (m *merger) quote(kind byte, i int, was []byte) {
 	}
 }
 
-// change does the change with number i, or says in the report why not.
+// change applies change i, or reports why it was skipped.
 func (m *merger) change(i int) {
 	c := &m.edit.Changes[i]
 	switch c.Kind {
@@ -215,7 +215,7 @@ func (m *merger) change(i int) {
 		is := m.entry(m.order[at])
 		sig := string(sigOf(is))
 		if c.Kind != Remove && sig == c.Entry.Sig {
-			return // it is as it should be
+			return // already applied
 		}
 		if c.Kind != Insert && sig != c.Was && !m.conflict(i, rowEntry, is) {
 			return
@@ -252,7 +252,7 @@ func (m *merger) sum() uint32 {
 	return h.end()
 }
 
-// end puts the document together again.
+// finish encodes the new document and the report.
 func (m *merger) finish(to []byte, version uint64) (next, report []byte, err error) {
 	history, latest, forgotten := addEdit(m.history, m.summary, m.forgotten, editRecord{id: []byte(m.edit.ID), before: version, report: m.rows})
 	next = slices.Grow(to[:0], 600+len(history)+len(latest)+len(m.entries)+len(m.rows))
@@ -265,7 +265,7 @@ func (m *merger) finish(to []byte, version uint64) (next, report []byte, err err
 			i++
 			continue
 		}
-		from, to := i, i+1 // entries that stood behind each other are copied at once
+		from, to := i, i+1 // copy a run of adjacent entries at once
 		for to < len(m.order) && int(m.order[to]) == n+to-from && n+to-from < len(m.ends) {
 			to++
 		}

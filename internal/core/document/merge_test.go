@@ -71,7 +71,7 @@ func (r *Report) is(t *testing.T, want string) {
 
 const nothing = "met null dropped [] repeated false"
 
-// Two people edit one entry. The later wins, and is told what it has replaced: DOCUMENT5.
+// Two writers edit one entry. The later one wins, and learns what it replaced (DOCUMENT5).
 func TestConflictsAreReported(t *testing.T) {
 	p := &page{t: t}
 	p.edit("e1", 0, `[["+",0,{"_id":"a","_sig":"1","text":"milk"}],["+",1,{"_id":"b","_sig":"1"}]]`).is(t, nothing)
@@ -81,16 +81,16 @@ func TestConflictsAreReported(t *testing.T) {
 	p.edit("e4", 1, `[["-","a","1"]]`).is(t, `met [{"change":["-","a","1"],"entry":{"_id":"a","_sig":"3","text":"soy milk"}}] dropped [] repeated false`)
 	p.edit("e5", 1, `[["M",{"_id":"a","_sig":"4"},"1"],["M",{"_id":"b","_sig":"4"}]]`).is(t, `met null dropped [["M",{"_id":"a","_sig":"4"},"1"]] repeated false`)
 	p.is("b:4")
-	// Two put a document behind this one.
+	// Two writers set the Next link.
 	p.edit("e6", 1, `[["NEXT_M","x"]]`).is(t, nothing)
 	p.edit("e7", 1, `[["NEXT_M","y"]]`).is(t, `met [{"change":["NEXT_M","y"],"link":"x"}] dropped [] repeated false`)
 	p.edit("e8", 1, `[["NEXT_M","z","y"],["HEAD_M",null]]`).is(t, nothing)
 	p.is("next=z b:4")
-	// What is as it should be is no news.
+	// A change that is already applied is not a conflict.
 	p.edit("e9", 1, `[["M",{"_id":"b","_sig":"4"},"1"],["+",0,{"_id":"b","_sig":"4"}],["NEXT_M","z"]]`).is(t, nothing)
 }
 
-// Inserted entries stay behind the one where they were meant, and those of one edit stay together.
+// Inserted entries stay after their intended predecessor, and those of one edit stay together.
 func TestInsertionsStay(t *testing.T) {
 	p := &page{t: t}
 	p.edit("e0", 0, `[["+",0,{"_id":"a","_sig":"1"}],["+",1,{"_id":"b","_sig":"1"}]]`)
@@ -98,7 +98,7 @@ func TestInsertionsStay(t *testing.T) {
 	p.edit("e2", 1, `[["+",0,{"_id":"top","_sig":"1"},null],["+",3,{"_id":"y1","_sig":"1"},"b"]]`)
 	p.edit("e3", 1, `[["+",1,{"_id":"z1","_sig":"1"},"a"],["+",2,{"_id":"z2","_sig":"1"},"z1"],[">",0,"b",null]]`)
 	p.is("b:1 top:1 a:1 z1:1 z2:1 x1:1 x2:1 y1:1")
-	// Who adds to the end does so, whatever others have added there: the list has their order.
+	// Appended entries follow those that others have appended, in order of arrival.
 	p = &page{t: t}
 	p.edit("e0", 0, `[["+",0,{"_id":"a","_sig":"1"}]]`)
 	for _, who := range []string{"x", "y", "z"} {
@@ -108,7 +108,7 @@ func TestInsertionsStay(t *testing.T) {
 	p.is("a:1 x1:1 x2:1 y1:1 y2:1 z1:1 z2:1")
 }
 
-// An edit is done once, however often it is sent, and its writer hears the same each time: DOCUMENT4.
+// An edit is applied once however often it is sent, and every retry gets the same report (DOCUMENT4).
 func TestRepeatedEdit(t *testing.T) {
 	p := &page{t: t}
 	p.edit("e1", 0, `[["+",0,{"_id":"a","_sig":"1"}]]`)
@@ -124,7 +124,7 @@ func TestRepeatedEdit(t *testing.T) {
 	if got := strings.Join(s.Edits(), " "); got != "e1 e2 e3 e4" {
 		t.Errorf("it remembers %s", got)
 	}
-	// Another edit with a known id is a mistake of its writer, and not a lost edit.
+	// Reusing an ID for another edit is reported as an error, so the edit is not silently lost.
 	e := &Edit{ID: "e3", Changes: changes(t, `[["-","b"]]`)}
 	_, report, err := Merge(p.b, p.version, AppendEdit(nil, e))
 	if err == nil {
@@ -135,7 +135,7 @@ func TestRepeatedEdit(t *testing.T) {
 	}
 }
 
-// A device comes back after so many edits of others that its own may have been done before. It overwrites nothing: DOCUMENT4.
+// A device returns after so many other edits that its own may have left the history. It overwrites nothing (DOCUMENT4).
 func TestLateEdit(t *testing.T) {
 	p := &page{t: t}
 	p.edit("e1", 0, `[["+",0,{"_id":"a","_sig":"1"}],["+",1,{"_id":"b","_sig":"1"}],["+",2,{"_id":"c","_sig":"1"}]]`)
@@ -148,12 +148,12 @@ func TestLateEdit(t *testing.T) {
 	p.edit("late", 2, late).is(t, `met [{"change":["M",{"_id":"a","_sig":"late"},"1"],"entry":{"_id":"a","_sig":"o64"},"refused":true},`+
 		`{"change":["-","c"],"entry":{"_id":"c","_sig":"1"},"refused":true},{"change":["NEXT_M","q"],"link":"n","refused":true}] dropped [] repeated false`)
 	p.is("next=n " + last + " b:late c:1 d:late")
-	// Who has seen a version that is new enough cannot repeat anything.
+	// An edit with a recent base version cannot be a duplicate.
 	p.edit("fresh", 5, `[["-","c"]]`).is(t, nothing)
-	// An edit that names neither a version nor what it saw is an order.
+	// An edit with neither a base version nor annotations is unconditional.
 	p.edit("order", 0, `[["M",{"_id":"a","_sig":"x"}]]`).is(t, nothing)
 	p.is("next=n a:x b:late d:late")
-	// One whose id was drawn just now repeats nothing, whatever it was made on.
+	// A fresh edit is not a duplicate, whatever its base version.
 	e := &Edit{ID: "drawn", Of: "p", Rev: 1, Changes: changes(t, `[["M",{"_id":"a","_sig":"y"},"1"]]`), Fresh: true}
 	next, report, err := Merge(p.b, p.version, AppendEdit(nil, e))
 	if err != nil {
@@ -166,7 +166,7 @@ func TestLateEdit(t *testing.T) {
 	p.is("next=n a:y b:late d:late")
 }
 
-// A document that was deleted and made anew knows that it has forgotten all before.
+// A re-created document treats all earlier versions as missing from its history.
 func TestLateEditAfterRecreation(t *testing.T) {
 	p := &page{t: t, version: 20}
 	b, err := Put(nil, short("a:1"))
@@ -186,7 +186,7 @@ func TestLateEditAfterRecreation(t *testing.T) {
 	}
 }
 
-// Reports have a bound, and ids stay longer than they do.
+// The reports in the history are bounded, and edit IDs outlive them.
 func TestReportsAreForgotten(t *testing.T) {
 	p := &page{t: t}
 	p.edit("e0", 0, `[["+",0,{"_id":"a","_sig":"1"}]]`)
@@ -239,7 +239,7 @@ func TestMergeRefuses(t *testing.T) {
 	}
 }
 
-// Bytes that were stored once are read and written for ever: DOCUMENT6.
+// The stored encoding never changes (DOCUMENT6).
 func TestStoredBytes(t *testing.T) {
 	p := &page{t: t, version: 4}
 	p.edit("e1", 0, `[["+",0,{"_id":"a","_sig":"1","text":"milk"}],["HEAD_M","h"],["-","x"]]`)

@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// ids are few, so that documents and changes meet.
+// There are few IDs, so that changes often hit existing entries.
 var (
 	ids   = rapid.SampledFrom([]string{"a", "b", "c", "d", "e", "f", "g", "h"})
 	links = rapid.SampledFrom([]string{"", "p", "q"})
@@ -60,7 +60,7 @@ func drawChanges(t *rapid.T) []Change {
 	}), 0, 12).Draw(t, "changes")
 }
 
-// plainly is Replay as one would write it for ten entries.
+// naiveReplay is a simple reference implementation of Replay.
 func naiveReplay(d *Document, changes []Change) *Document {
 	x := *d
 	x.Entries = slices.Clone(d.Entries)
@@ -132,7 +132,7 @@ func TestDiffAndReplay(t *testing.T) {
 	})
 }
 
-// The short way and the one with an index do what is written down plainly: DOCUMENT3.
+// Replay matches naiveReplay, with and without an index (DOCUMENT3).
 func TestReplayMatchesNaiveReplay(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		d, changes := drawDocument(t, rapid.Bool().Draw(t, "keyed")), drawChanges(t)
@@ -140,7 +140,7 @@ func TestReplayMatchesNaiveReplay(t *testing.T) {
 		if got := Replay(d, changes); !equal(got, want) {
 			t.Fatalf("%s make of %s %s, not %s", AppendChanges(nil, changes), d.AppendJSON(nil, false), got.AppendJSON(nil, false), want.AppendJSON(nil, false))
 		}
-		idle := make([]Change, manyChanges) // with them the sheet has an index
+		idle := make([]Change, manyChanges) // enough changes to get an index
 		for i := range idle {
 			idle[i] = Change{Kind: SetHead, Link: d.Head}
 		}
@@ -150,7 +150,7 @@ func TestReplayMatchesNaiveReplay(t *testing.T) {
 	})
 }
 
-// What an owner does with stored bytes is what Replay does with a document, and it says what it has not done: DOCUMENT1, DOCUMENT3.
+// Merge on stored bytes matches Replay on a document, and reports the skipped changes (DOCUMENT1, DOCUMENT3).
 func TestMergeIsReplay(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		d := drawDocument(t, rapid.Bool().Draw(t, "keyed"))
@@ -194,7 +194,7 @@ func TestMergeIsReplay(t *testing.T) {
 	})
 }
 
-// Every order of a few entries is reached, by no more than two moves for each, and the way for the rest ends, too.
+// Every permutation of a few entries is sorted with at most two moves per entry, and the fallback also terminates.
 func TestMoves(t *testing.T) {
 	var all func(p []int32, k int)
 	all = func(p []int32, k int) {
@@ -222,7 +222,7 @@ func TestMoves(t *testing.T) {
 	}
 }
 
-// DOCUMENT7, where no entry changes and the old document has room for more.
+// DOCUMENT7, when no entry changes and the old slice has spare capacity.
 func TestReplaySharesNoCapacity(t *testing.T) {
 	d := &Document{ID: "p", Entries: make([]Entry, 1, 2)}
 	if next := Replay(d, nil); cap(next.Entries) != 1 {

@@ -9,9 +9,9 @@ import (
 	"dmalloc/message"
 )
 
-// Parse reads a document as people and programs write it: UTF-8 or UTF-16, with a byte-order mark or without, with any blanks. _hash and
-// __index are not read, for they follow from the rest. Entries may lack _id and _sig: see Sign. A list alone is one of entries.
-// It stops at the first entry, member or level that exceeds a limit.
+// Parse decodes a JSON document in UTF-8 or UTF-16, with or without a byte order mark. It ignores _hash and __index, which are
+// derived. Entries may lack _id and _sig (see Sign). A top-level array is a list of entries. Parse stops at the first entry,
+// member or level that exceeds a limit.
 func Parse(b []byte) (*Document, error) { return parse(b, false) }
 
 // UnmarshalJSON is Parse without the limits on the number and size of entries and changes. It reads what MarshalJSON wrote, and an
@@ -107,7 +107,7 @@ func (w *walker) entries() (all []Entry) {
 	switch w.peek() {
 	case '[':
 		w.list(func() { add("") })
-	case '{': // by their ids, as documents of the type hash may be written
+	case '{': // keyed by ID, as is allowed for documents of type hash
 		w.object(func(name string) {
 			var id string
 			_ = json.Unmarshal([]byte(name), &id)
@@ -120,8 +120,8 @@ func (w *walker) entries() (all []Entry) {
 	return all
 }
 
-// entry reads an entry. id is the one that stands before it, if it does. Its size is charged to size; nil stands for the
-// limit of a single entry.
+// entry reads an entry. id is its member name, if it has one. Its size is charged to size; nil stands for the limit of a single
+// entry.
 func (w *walker) entry(id string, size *quota) (e Entry) {
 	e.ID = id
 	if w.peek() != '{' {
@@ -158,7 +158,7 @@ func (w *walker) entry(id string, size *quota) (e Entry) {
 	return e
 }
 
-// UnmarshalJSON reads an entry as documents have it.
+// UnmarshalJSON decodes an entry as it appears in a document.
 func (e *Entry) UnmarshalJSON(b []byte) error {
 	b, err := decodeValid(b)
 	if err == nil {
@@ -200,7 +200,7 @@ func (w *walker) change(size *quota) (c Change) {
 	return c
 }
 
-// parts is how many there are without notes.
+// parts returns the number of elements in the change's JSON, without the annotation.
 func (c *Change) parts() int {
 	if c.Kind == Insert || c.Kind == Move {
 		return 3
@@ -268,8 +268,7 @@ func ParseChanges(b []byte) ([]Change, error) {
 	return all, w.err
 }
 
-// ParseRequest reads an edit as people and programs ask for it: {"rev":"812","changes":[…],"changes_id":"…"}. changes_id and rev may be
-// missing.
+// ParseRequest decodes an edit request: {"rev":"812","changes":[…],"changes_id":"…"}. changes_id and rev are optional.
 func ParseRequest(b []byte) (*Edit, error) {
 	b, err := decodeValid(b)
 	if err != nil {

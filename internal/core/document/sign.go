@@ -26,7 +26,7 @@ func Sign(d, was *Document, draw func() string) *Document {
 	return &x
 }
 
-// SignChanges does the same for the entries that changes bring.
+// SignChanges is Sign for the entries in changes.
 func SignChanges(changes []Change, was *Document, draw func() string) []Change {
 	signed := slices.Clone(changes)
 	old := byID(was)
@@ -78,7 +78,8 @@ func markEdited(d, was *Document) *Document {
 	return &x
 }
 
-// Check says why the document cannot be stored, nil if it can. Unlike Put, it reads the bodies of entries that Go programs have made.
+// Check returns an error if the document cannot be stored. Unlike Put, it parses the entry bodies, which Go programs can set
+// freely.
 func (d *Document) Check() error {
 	if err := d.bounds(); err != nil {
 		return refusal.RewordError(err)
@@ -91,8 +92,8 @@ func (d *Document) Check() error {
 	return nil
 }
 
-// Check says why the edit cannot be done on any document, nil if it can. Unlike Merge, it reads the bodies of entries that Go programs
-// have made.
+// Check returns an error if the edit is invalid for every document. Unlike Merge, it parses the entry bodies, which Go programs
+// can set freely.
 func (e *Edit) Check() error {
 	if err := e.bounds(); err != nil {
 		return refusal.RewordError(err)
@@ -127,7 +128,7 @@ func (e *Entry) checkBody() error {
 	return nil
 }
 
-// sort brings the entries of a keyed document into the order of their ids.
+// sort orders the entries of a keyed document by ID.
 func (d *Document) sort() {
 	slices.SortFunc(d.Entries, func(a, b Entry) int { return strings.Compare(a.ID, b.ID) })
 }

@@ -13,28 +13,28 @@ const (
 	storedVersion = 1
 	flagKeyed     = 1
 
-	maxReports = 16 << 10 // bytes of reports that a document remembers. Older ones go first, and their ids stay
+	maxReports = 16 << 10 // bytes of reports in the history; the oldest are dropped first, but their edit IDs stay
 	maxHistory = maxReports + Remembered*(1+MaxEditID+10+3)
-	// MaxContent is how many bytes the entries of a document have at most, as they are stored.
+	// MaxContent limits the stored size of a document's entries.
 	MaxContent = message.MaxValue - maxHistory - 1024
 )
 
-// Stored is a document as a company keeps it: with the edits that it remembers.
+// Stored is a document as a company stores it, with a history of recent edits for deduplication.
 type Stored struct {
 	Document
-	// Forgotten is the version up to which edits may have been done whose ids are forgotten. 0: the one that the document has now
+	// Forgotten is the version up to which edits may be missing from the history. 0 stands for the current version.
 	Forgotten uint64
 	history   []byte
 }
 
-// frame is a stored document whose entries were found and not read:
+// frame is a stored document whose entries have been located but not decoded. The encoding is:
 //
-//	version 1, flags       bytes; 1: the order of entries means nothing
+//	version 1, flags       bytes; flag 1 means keyed
 //	id, head, next, prev   texts
 //	forgotten              a varint
-//	memory                 a varint with its length, then an edit after the other: its id, the version that the document had before,
+//	history                its length as a varint, then for each edit: its ID, the document's previous version,
 //	                       the length of its report, and the report
-//	n                      a varint: n entries follow, the end of the bytes being that of the last
+//	n                      a varint, followed by n entries, which end the encoding
 type frame struct {
 	Document  // without entries
 	forgotten uint64
@@ -67,7 +67,7 @@ func parseFrame(b []byte) (*frame, error) {
 	return f, nil
 }
 
-// ParseStored reads a stored document. Bodies of its entries are slices of b, which must not change.
+// ParseStored decodes a stored document. The entry bodies alias b, which must not be modified.
 func ParseStored(b []byte) (*Stored, error) {
 	f, err := parseFrame(b)
 	if err != nil {
@@ -80,7 +80,7 @@ func ParseStored(b []byte) (*Stored, error) {
 	return s, nil
 }
 
-// read reads the entries. Their ids and sigs share one text, and their bodies are not copied.
+// read decodes the entries. Their IDs and sigs share one string, and their bodies are not copied.
 func (f *frame) read() []Entry {
 	all, size := make([]Entry, len(f.ends)), 0
 	for i := range all {
@@ -102,7 +102,7 @@ func (f *frame) read() []Entry {
 	return all
 }
 
-// Append encodes the document as a company keeps it.
+// Append appends the stored encoding of the document.
 func (s *Stored) Append(b []byte) []byte {
 	b = appendHead(b, &s.Document, s.Forgotten, s.history, nil, len(s.Entries))
 	for i := range s.Entries {
@@ -125,14 +125,14 @@ func appendHead(b []byte, d *Document, forgotten uint64, history, latest []byte,
 	return binary.AppendUvarint(b, uint64(entries))
 }
 
-// memo is an edit that a document remembers.
+// editRecord is an entry of a document's history.
 type editRecord struct {
 	id     []byte
 	before uint64 // the version that the document had when the edit was merged
 	report []byte
 }
 
-// memos reads what a document remembers, the oldest first.
+// editRecords iterates over a history, oldest first.
 func editRecords(history []byte) func(yield func(editRecord) bool) {
 	return func(yield func(editRecord) bool) {
 		for p := (parser{b: history}); p.at < len(history); {
@@ -145,7 +145,7 @@ func editRecords(history []byte) func(yield func(editRecord) bool) {
 	}
 }
 
-// Edits are the ids of the edits that the document remembers, the newest last.
+// Edits returns the IDs of the edits in the history, oldest first.
 func (s *Stored) Edits() []string {
 	var all []string
 	for m := range editRecords(s.history) {
@@ -154,22 +154,22 @@ func (s *Stored) Edits() []string {
 	return all
 }
 
-// appendMemo encodes an edit for a memory.
+// appendEditRecord encodes a history entry.
 func appendEditRecord(b []byte, m editRecord) []byte {
 	b = binary.AppendUvarint(append(append(b, byte(len(m.id))), m.id...), m.before)
 	return append(binary.AppendUvarint(b, uint64(len(m.report))), m.report...)
 }
 
-// past sums up what a document remembers.
+// historySummary holds what addEdit needs to know about a history.
 type historySummary struct {
 	edits   int
-	reports int    // bytes
-	first   int    // of the reports: the oldest edit's
-	second  int    // where the second edit begins
-	before  uint64 // the version that the document had when that was merged
+	reports int    // total size of the reports
+	first   int    // size of the oldest report
+	second  int    // offset of the second record
+	before  uint64 // the document's version before the second edit
 }
 
-// recall looks for an edit in a memory. It sums up what is there if it does not find it.
+// findEdit looks up an edit in a history. If it is absent, findEdit also returns a summary of the history.
 func findEdit(history []byte, id string) (report []byte, known bool, p historySummary) {
 	for at := 0; at < len(history); p.edits++ {
 		from := at
@@ -197,8 +197,8 @@ func findEdit(history []byte, id string) (report []byte, known bool, p historySu
 	return nil, false, p
 }
 
-// remember adds an edit to a memory, which p sums up. If the memory is full, the oldest edit is dropped, and forgotten becomes the
-// version up to which edits may be missing. The new memory is what is kept, followed by latest.
+// addEdit appends an edit to a history with the summary p. If the history is full, it drops the oldest edit. The new history is
+// kept followed by latest, and now is the version up to which edits may be missing from it.
 func addEdit(history []byte, p historySummary, forgotten uint64, m editRecord) (kept, latest []byte, now uint64) {
 	if p.edits == Remembered {
 		history, forgotten = history[p.second:], max(forgotten, p.before)
@@ -209,7 +209,7 @@ func addEdit(history []byte, p historySummary, forgotten uint64, m editRecord) (
 		return history, latest, forgotten
 	}
 	all := append(slices.Collect(editRecords(history)), m)
-	room, from := maxReports, len(all) // from which one on there is room for reports
+	room, from := maxReports, len(all) // from is the oldest record that keeps its report
 	for from > 0 && len(all[from-1].report) <= room {
 		from--
 		room -= len(all[from].report)
@@ -223,8 +223,8 @@ func addEdit(history []byte, p historySummary, forgotten uint64, m editRecord) (
 	return kept, nil, forgotten
 }
 
-// Put replaces the content of a stored document with d and keeps the edits that it remembers. stored is nil for a new document. Unsent
-// changes of d are left out.
+// Put replaces the content of a stored document with d, and keeps its history. stored is nil for a new document. The record of
+// pending changes in d is not stored.
 func Put(stored []byte, d *Document) (next []byte, err error) {
 	s := &Stored{}
 	if stored != nil {
@@ -244,7 +244,7 @@ func Put(stored []byte, d *Document) (next []byte, err error) {
 	return s.Append(nil), nil
 }
 
-// bounds says why the document cannot be stored, nil if it can.
+// bounds returns an error if the document cannot be stored.
 func (d *Document) bounds() error {
 	if d.ID == "" {
 		return invalid("the document has no _id")
@@ -269,7 +269,7 @@ func (d *Document) bounds() error {
 	return tooLarge(d.ID, len(d.Entries), size)
 }
 
-// size is how many bytes the entry takes, as it is stored.
+// size returns the stored size of the entry.
 func (e *Entry) size() int {
 	n := 3 + len(e.ID) + len(e.Sig) + len(e.Body)
 	for rest := len(e.Body); rest >= 0x80; rest >>= 7 {

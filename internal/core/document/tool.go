@@ -9,16 +9,16 @@ import (
 	"dmalloc/message"
 )
 
-// Tool is a function of this package that people feed with files, and programs with JSON.
+// Tool exposes a function of this package with JSON input and output, for use from files and programs.
 type Tool struct {
 	Name  string
-	Takes []string // what it is fed with, in this order: documents, changes, and an id. An id that ends with ? is drawn where it is missing
+	Takes []string // its inputs in order: documents, changes and an ID; an ID marked with ? is generated if it is missing
 	Gives string   // hash, index, changes or document
 	Does  string
 	run   func(*toolRun) []byte
 }
 
-// Tools lists all of them.
+// Tools returns all tools.
 func Tools() []Tool {
 	return []Tool{
 		{"hash", []string{"document"}, "hash", "print the hash of a document",
@@ -51,7 +51,7 @@ func Tools() []Tool {
 	}
 }
 
-// Form is the tool as people call it, such as commit OLDER NEWER [ID].
+// Form returns the tool's usage, such as commit OLDER NEWER [ID].
 func (t *Tool) Form() string {
 	form := t.Name
 	for _, name := range t.Takes {
@@ -64,13 +64,13 @@ func (t *Tool) Form() string {
 	return form
 }
 
-// Input is JSON, or the text of an id, and what errors call it.
+// Input is a JSON text or an ID, and its name in error messages.
 type Input struct {
 	Called string
 	Text   []byte
 }
 
-// Run feeds the tool. in is what it takes, by its names; draw draws an id. The answer is JSON.
+// Run runs the tool and returns JSON. in holds its inputs by name, and draw generates an ID.
 func (t *Tool) Run(in map[string]Input, draw func() string) ([]byte, error) {
 	return t.RunUntil(in, draw, func() error { return nil })
 }
@@ -84,7 +84,7 @@ func (t *Tool) RunUntil(in map[string]Input, draw func() string, stop func() err
 	return nil, f.err
 }
 
-// fed is what a tool is fed with, and the first thing that is wrong with it.
+// toolRun holds the inputs of a running tool, and the first error.
 type toolRun struct {
 	in   map[string]Input
 	draw func() string

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Every function can be fed with what the others print.
+// Every tool accepts the output of the others.
 func TestTools(t *testing.T) {
 	const a, b = `{"_id":"p","entries":[{"_id":"a","_sig":"1"},{"_id":"b","_sig":"1"}]}`, `{"_id":"p","entries":[{"_id":"a","_sig":"2"},{"_id":"b","_sig":"1"}]}`
 	run := func(name string, in map[string]string) (string, error) {

@@ -51,7 +51,7 @@ func readVectors(t *testing.T) (v vectors) {
 	return v
 }
 
-// short makes a document of what vectors write.
+// short parses the notation of the vectors.
 func short(s string) *Document {
 	d := New("p")
 	for word := range strings.FieldsSeq(s) {
@@ -109,7 +109,7 @@ func TestVectors(t *testing.T) {
 	}
 }
 
-// A copy is edited three times while its first changes are under way, and the cluster's document comes in between: V28, V29, V30, V31.
+// A copy is edited three times while its first changes are in flight, and the cluster's document arrives in between (V28 to V31).
 func TestEditsWhileChangesAreInFlight(t *testing.T) {
 	named := map[string]*Document{}
 	get := func(s string) *Document {

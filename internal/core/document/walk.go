@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// valid gives JSON as people save it as JSON that the walker can walk over: in UTF-8 and without mistakes.
+// decodeValid converts b to UTF-8 and checks that it is valid JSON, as the walker requires.
 func decodeValid(b []byte) ([]byte, error) {
 	b, err := text.Decode(b)
 	if err != nil {
@@ -47,7 +47,7 @@ func (w *walker) fail(format string, args ...any) {
 	}
 }
 
-// peek skips blanks and says what begins there.
+// peek skips white space and returns the next byte.
 func (w *walker) peek() byte {
 	for w.b[w.at] <= ' ' {
 		w.at++
@@ -69,7 +69,7 @@ func (w *walker) list(f func()) {
 	w.depth--
 }
 
-// object calls f behind the name of each member, which has its quotes.
+// object calls f at the value of each member. The name includes its quotes.
 func (w *walker) object(f func(name string)) {
 	if w.nest(); w.err != nil {
 		return
@@ -129,7 +129,7 @@ func (w *walker) name() string {
 	return string(w.quoted(nil))
 }
 
-// value copies a value without blanks.
+// value appends the next value to b without white space.
 func (w *walker) value(b []byte) []byte {
 	if !w.fits(w.size, len(b)) {
 		return b
@@ -188,7 +188,7 @@ func (w *walker) skip() []byte {
 // excerpt quotes the beginning of a value for an error message.
 func excerpt(value []byte) string { return message.Quote(string(value[:min(len(value), MaxID)])) }
 
-// word reads a number, true, false or null.
+// literal reads a number, true, false or null.
 func (w *walker) literal() []byte {
 	from := w.at
 	for w.at < len(w.b) && !strings.ContainsRune(",]} \t\r\n", rune(w.b[w.at])) {
@@ -197,8 +197,8 @@ func (w *walker) literal() []byte {
 	return w.b[from:w.at]
 }
 
-// quoted copies a text with its quotes, and without escapes that it does not need: however a program has written it, equal texts are
-// equal bytes. Half a character, which JavaScript can have in a text, stays an escape.
+// quoted appends the next string with its quotes, and removes unnecessary escapes so that equal strings have equal bytes. An
+// unpaired surrogate, which JavaScript strings can contain, stays escaped.
 func (w *walker) quoted(b []byte) []byte {
 	from := w.at
 	for w.at++; w.b[w.at] != '"'; w.at++ {
@@ -213,7 +213,7 @@ func (w *walker) quoted(b []byte) []byte {
 	return append(b, w.b[from:w.at]...)
 }
 
-// escape copies what an escape stands for, and ends on its last byte.
+// escape appends the normal form of an escape, and stops on its last byte.
 func (w *walker) escape(b []byte) []byte {
 	w.at++
 	switch c := w.b[w.at]; c {
@@ -253,7 +253,7 @@ func (w *walker) unit() rune {
 	return rune(v)
 }
 
-// text reads a text, or null as an empty one.
+// text reads a string, or null as an empty string.
 func (w *walker) text(what string) (s string) {
 	if w.peek() != '"' {
 		w.expectNull(what, "a string")
@@ -287,7 +287,7 @@ func (w *walker) checkID(what, s string, at int) {
 	}
 }
 
-// none takes null where something else could stand.
+// expectNull reads null, and reports any other value as not being of the type is.
 func (w *walker) expectNull(what, is string) {
 	w.peek()
 	from := w.at
