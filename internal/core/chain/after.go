@@ -6,16 +6,16 @@ import (
 	"dmalloc/message"
 )
 
-// After is the first leaf of a company that began anew: after which tree. So a history goes on over generations, and a witness
-// sees what a restore or a recovery has left out.
+// After is the first leaf of a new generation, and names the last tree of the previous one. It links the generations, so that a
+// witness can see what a restore or a recovery has dropped.
 type After struct {
-	Origin Origin // the history that begins
+	Origin Origin // the new generation
 	Before Checkpoint
 }
 
 const afterTitle = "dmalloc generation 1"
 
-// AppendText writes the leaf behind b: a title, the history that begins, and the last checkpoint of the one before.
+// AppendText appends the leaf's text: a title, the new origin, and the last checkpoint of the previous generation.
 func (a *After) AppendText(b []byte) []byte {
 	return append(b, afterTitle+"\n"+a.Origin.String()+"\n"+a.Before.Text()...)
 }

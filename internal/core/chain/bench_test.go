@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// What a receipt costs an owner while it applies an entry.
+// The cost of a receipt while an owner applies an entry.
 func BenchmarkLeaf(b *testing.B) {
 	b.ReportAllocs()
 	var e Edge

@@ -14,7 +14,7 @@ import (
 
 const cluster = "5f3a0123456789ab"
 
-// log is a company's tree with all that its owners keep of it.
+// log is a company's tree with its leaves and stored hashes.
 type log struct {
 	origin Origin
 	edge   Edge
@@ -75,7 +75,7 @@ func signed(t testing.TB, c Checkpoint, nodes ...message.NodeID) []byte {
 	return s
 }
 
-// keysOf are the keys of nodes, of whom two are a majority.
+// keysOf returns a key file for the nodes, with a majority of two.
 func keysOf(t testing.TB, nodes ...message.NodeID) *Keys {
 	k := &Keys{Cluster: cluster, Majority: 2}
 	for _, n := range nodes {
@@ -84,7 +84,7 @@ func keysOf(t testing.TB, nodes ...message.NodeID) *Keys {
 	return k
 }
 
-// receipt is the file of the proof for a leaf.
+// receipt returns the proof file for a leaf.
 func (l *log) receipt(t testing.TB, index int64, nodes ...message.NodeID) []byte {
 	t.Helper()
 	c := l.edge.Checkpoint(l.origin)
@@ -123,7 +123,7 @@ func TestProof(t *testing.T) {
 	}
 }
 
-// CHAIN3: of a file of which one signer is unknown, so that nothing but the seal covers its line.
+// CHAIN3, for a file with an unknown signer, whose line only the seal covers.
 func TestAnyChangedByte(t *testing.T) {
 	file := newLog(1, 21).receipt(t, 17, 0, 1, 2)
 	keys := keysOf(t, 0, 1)
@@ -141,7 +141,7 @@ func TestAnyChangedByte(t *testing.T) {
 	}
 }
 
-// CHAIN2: owners of a company that one may have bribed put a leaf of another company into their tree.
+// CHAIN2: malicious owners add a leaf of another company to their tree.
 func TestLeafOfAnotherHistory(t *testing.T) {
 	l, other := newLog(1, 3), newLog(2, 1)
 	l.add(other.leaves[0])

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// String says what was done: write of 11 bytes at 0x500000001000.
+// String describes the operation, such as "write of 11 bytes at 0x500000001000".
 func (l *Leaf) String() string {
 	size := message.SizeText(l.Size)
 	switch l.Op {
@@ -30,7 +30,8 @@ func (l *Leaf) String() string {
 	return l.Op.String()
 }
 
-// String says what a proof has shown: write of 11 bytes at 0x500000001000, entry 812 of company 1, signed by nodes 0, 1 and 2.
+// String describes the receipt, such as "write of 11 bytes at 0x500000001000, entry 812 of company 1, signed by nodes 0, 1 and
+// 2".
 func (r *Receipt) String() string {
 	by := ", signed by " + nodesText(r.Nodes)
 	if r.After != nil {

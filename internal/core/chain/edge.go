@@ -9,39 +9,40 @@ import (
 	"dmalloc/message"
 )
 
-// maxHeight is how many full trees stand beside each other at most: a tree has fewer than 2^62 leaves.
+// maxHeight bounds the perfect subtrees of an edge, so a tree has fewer than 2^62 leaves.
 const maxHeight = 62
 
-// MaxEdge is how many bytes an edge has at most.
+// MaxEdge is the maximum size of an encoded edge.
 const MaxEdge = 8 + maxHeight*tlog.HashSize
 
-// Edge is the right edge of a tree: all that is needed to add leaves and to know the root. Its zero is the edge of the empty tree, a
-// copy is independent, and edges of equal trees are ==.
+// Edge is the right edge (frontier) of a Merkle tree, which suffices to append leaves and compute the root. The zero value is the
+// empty tree. An Edge can be copied, and the edges of equal trees are ==.
 type Edge struct {
 	size int64
-	full [maxHeight]Hash // of the full tree with 1<<i leaves, if size has that bit
+	full [maxHeight]Hash // the root of the perfect subtree with 1<<i leaves, if size has bit i set
 }
 
-// Size is how many leaves the tree has.
+// Size returns the number of leaves.
 func (e *Edge) Size() int64 { return e.size }
 
-// Append adds a leaf. The hashes that it returns are to be kept from First(n) on, where n is the leaf's place in the tree: proofs need them.
+// Append adds a leaf. Proofs need the returned hashes, which the caller must store from index First(n), where n is the leaf's
+// index.
 func (e *Edge) Append(leaf Hash) []Hash {
 	stored, err := tlog.StoredHashesForRecordHash(e.size, leaf, reader{e})
 	if err != nil {
 		panic("chain.Edge.Append: " + err.Error()) // the reader has no errors
 	}
-	last := len(stored) - 1 // so many trees became one with the leaf
+	last := len(stored) - 1 // the number of subtrees merged with the leaf
 	clear(e.full[:last])
 	e.full[last] = stored[last]
 	e.size++
 	return stored
 }
 
-// First is under which number the first hash of a tree's leaf n is kept.
+// First returns the storage index of the first hash of leaf n.
 func First(n int64) int64 { return tlog.StoredHashIndex(0, n) }
 
-// Checkpoint is the tree as it is now.
+// Checkpoint returns the checkpoint of the current tree.
 func (e *Edge) Checkpoint(of Origin) Checkpoint {
 	root, err := tlog.TreeHash(e.size, reader{e})
 	if err != nil {
@@ -50,7 +51,7 @@ func (e *Edge) Checkpoint(of Origin) Checkpoint {
 	return Checkpoint{of, e.size, root}
 }
 
-// reader gives the roots of full trees: tlog asks an edge for nothing else.
+// reader returns the roots of the perfect subtrees, which are all that tlog requests from an edge.
 type reader struct{ *Edge }
 
 func (r reader) ReadHashes(indexes []int64) ([]Hash, error) {
@@ -62,7 +63,7 @@ func (r reader) ReadHashes(indexes []int64) ([]Hash, error) {
 	return hashes, nil
 }
 
-// AppendBinary encodes the edge: 8 bytes with the size, and the hashes of the full trees, the largest first.
+// AppendBinary encodes the edge as an 8-byte size and the roots of the perfect subtrees, largest first.
 func (e *Edge) AppendBinary(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(e.size))
 	for i := maxHeight - 1; i >= 0; i-- {

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// An edge that is encoded and decoded between its leaves gives the roots that tlog gives with all hashes, and the same hashes to keep.
+// An edge that is encoded and decoded after each leaf gives the same roots and stored hashes as tlog with all hashes.
 func TestEdge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var e Edge
@@ -52,7 +52,7 @@ func TestEdge(t *testing.T) {
 	})
 }
 
-// CHAIN1: what is decoded as an edge is encoded so.
+// CHAIN1: any edge that decodes has exactly that encoding.
 func FuzzEdge(f *testing.F) {
 	l := newLog(1, 13)
 	f.Add(l.edge.AppendBinary(nil))

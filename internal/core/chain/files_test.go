@@ -20,7 +20,7 @@ import (
 	"dmalloc/message"
 )
 
-// variants are how a text looks after people's programs have saved and sent it.
+// variants returns a file as various editors and mail programs would save it.
 func variants(file []byte) map[string][]byte {
 	s := string(file)
 	wide := []byte{0xff, 0xfe}
@@ -132,7 +132,7 @@ func FuzzLeaf(f *testing.F) {
 	})
 }
 
-// Whatever a file is, it is refused or proves the same when it is written again.
+// Any file is either rejected, or proves the same after it is written again.
 func FuzzProof(f *testing.F) {
 	l := newLog(1, 9)
 	f.Add(l.receipt(f, 4, 0, 1, 2))
@@ -185,12 +185,13 @@ func FuzzWitness(f *testing.F) {
 	})
 }
 
-// sig64 is a signature as it stands in a line.
+// sig64 encodes a signature for a signature line.
 func sig64(id uint32, sig []byte) string {
 	return base64.StdEncoding.EncodeToString(append(binary.BigEndian.AppendUint32(nil, id), sig...))
 }
 
-// What was once handed out is read for ever: the files in testdata are of version 1, and are still written so, apart from comments.
+// Released receipts must stay readable. The files in testdata are version 1, and the output still matches them, apart from
+// comments.
 func TestWrittenOnce(t *testing.T) {
 	for name, text := range map[string][]byte{
 		"keys.txt":         keysOf(t, 0, 1, 2).Text(),
@@ -210,7 +211,7 @@ func TestWrittenOnce(t *testing.T) {
 	}
 }
 
-// The program in docs/reference/receipts.md, which knows nothing of this package, agrees.
+// The independent verifier in docs/reference/receipts.md agrees.
 func TestOtherPrograms(t *testing.T) {
 	file, err := os.ReadFile("testdata/hello.tlog-proof")
 	if err != nil {

@@ -16,30 +16,30 @@ import (
 	"dmalloc/message"
 )
 
-// kind is what a key signs. The numbers are those of c2sp.org/signed-note.
+// kind is the signature type of a key, as c2sp.org/signed-note numbers it.
 type kind byte
 
 const (
-	kindSignature   kind = 1 // the text
-	kindCosignature kind = 4 // that a witness has seen the text, and when
+	kindSignature   kind = 1 // a node's signature of the text
+	kindCosignature kind = 4 // a witness's signature of the text and the time
 )
 
-// SeedSize is how many random bytes a key is made of.
+// SeedSize is the number of random bytes in a key's seed.
 const SeedSize = ed25519.SeedSize
 
-// Key signs, with Ed25519: the same key and text always make the same signature.
+// Key is an Ed25519 signing key. Its signatures are deterministic.
 type Key struct {
 	name    string
 	kind    kind
 	private ed25519.PrivateKey
 }
 
-// NodeName is the name in a node's key.
+// NodeName returns the name of a node's key.
 func NodeName(cluster string, n message.NodeID) string { return nodeNamePrefix(cluster) + n.String() }
 
 func nodeNamePrefix(cluster string) string { return "dmalloc/" + cluster + "/node/" }
 
-// NewKey makes a node's key of a seed. The name is NodeName's.
+// NewKey derives a node's key from a seed. name should come from NodeName.
 func NewKey(name string, seed []byte) (*Key, error) { return newKey(name, kindSignature, seed) }
 
 func newKey(name string, k kind, seed []byte) (*Key, error) {
@@ -52,21 +52,22 @@ func newKey(name string, k kind, seed []byte) (*Key, error) {
 	return &Key{name, k, ed25519.NewKeyFromSeed(seed)}, nil
 }
 
-// isName says whether a key can have this name. Names are printed, so nothing in them may move the cursor of a terminal.
+// isName reports whether s is a valid key name. Names are printed, so they must not contain control characters.
 func isName(s string) bool {
 	return s != "" && utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return r == '+' || unicode.IsSpace(r) || !unicode.IsPrint(r) })
 }
 
-// Public is the key for those who check: one line of a file of keys.
+// Public returns the public key, as a line of a key file.
 func (k *Key) Public() string {
 	body := append([]byte{byte(k.kind)}, k.private.Public().(ed25519.PublicKey)...)
 	return fmt.Sprintf("%s+%08x+%s", k.name, keyID(k.name, body), base64.StdEncoding.EncodeToString(body))
 }
 
-// Private is the key for signed registers. They sign digests, which are shorter than every text of this package.
+// Private returns the private key, for signed registers. They sign digests, which are shorter than any text that this package
+// signs.
 func (k *Key) Private() ed25519.PrivateKey { return k.private }
 
-// PublicOf reads the key itself from what Public writes.
+// PublicOf extracts the raw public key from the output of Public.
 func PublicOf(line string) (message.PublicKey, error) {
 	v, err := parsePublic(line)
 	if err != nil {
@@ -75,15 +76,15 @@ func PublicOf(line string) (message.PublicKey, error) {
 	return message.PublicKey(v.public), nil
 }
 
-// Name is whose key it is.
+// Name returns the key's name.
 func (k *Key) Name() string { return k.name }
 
-// KeyHash tells keys of one name apart.
+// KeyHash returns the ID that distinguishes keys with the same name.
 func (k *Key) KeyHash() uint32 {
 	return keyID(k.name, append([]byte{byte(k.kind)}, k.private.Public().(ed25519.PublicKey)...))
 }
 
-// Sign signs a text as it is.
+// Sign signs text.
 func (k *Key) Sign(text []byte) ([]byte, error) { return ed25519.Sign(k.private, text), nil }
 
 func keyID(name string, body []byte) uint32 {
@@ -91,7 +92,7 @@ func keyID(name string, body []byte) uint32 {
 	return binary.BigEndian.Uint32(sum[:])
 }
 
-// verifier knows a public key.
+// verifier is a public key.
 type verifier struct {
 	name   string
 	id     uint32
@@ -135,12 +136,12 @@ func (v *verifier) Verify(text, signature []byte) bool {
 	return ed25519.Verify(v.public, text, signature)
 }
 
-// cosigned is what a witness signs at a time.
+// cosigned returns the message that a witness signs at the given time.
 func cosigned(unix uint64, text []byte) []byte {
 	return append(fmt.Appendf(nil, "cosignature/v1\ntime %d\n", unix), text...)
 }
 
-// cosigner signs as a witness does, with the time.
+// cosigner signs as a witness, with a timestamp.
 type cosigner struct {
 	*Key
 	unix uint64

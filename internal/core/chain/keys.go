@@ -17,7 +17,7 @@ import (
 	"dmalloc/message"
 )
 
-// Keys say who signs for a cluster, and how many of them have to. As a file:
+// Keys lists the public keys of a cluster, and how many signatures a checkpoint needs. The file format is:
 //
 //	cluster 5f3a0123456789ab
 //	majority 2
@@ -30,10 +30,10 @@ type Keys struct {
 	Public   []string                  // of nodes and witnesses
 }
 
-// maxKeys is how many bytes a file of keys has at most: a key has about a hundred, and a cluster 1024 nodes.
+// maxKeys limits the size of a key file. A key takes about 100 bytes, and a cluster has up to 1024 nodes.
 const maxKeys = 1 << 20
 
-// Text writes the file.
+// Text returns the key file.
 func (k *Keys) Text() []byte {
 	return k.appendText([]byte("# The keys of this cluster's nodes. A receipt is valid if as many of them have signed it as `majority` says. Any nodes\n" +
 		"# count, not only the owners of the receipt's company. Keep this file where the people who run the cluster cannot\n" +
@@ -52,7 +52,7 @@ func (k *Keys) appendText(b []byte) []byte {
 	return b
 }
 
-// ParseKeys reads such a file as people save it. # begins a comment.
+// ParseKeys parses a key file in any encoding that package text accepts. # starts a comment.
 func ParseKeys(file []byte) (*Keys, error) {
 	if len(file) > maxKeys {
 		return nil, message.Errorf(message.InvalidArgument, "a key file can be at most %s, but this one is %s", message.SizeText(maxKeys), message.SizeText(uint64(len(file))))
@@ -123,7 +123,7 @@ func (k *Keys) readMajority(words []string) error {
 	return message.Errorf(message.InvalidArgument, "invalid majority %s: expected a line such as \"majority 2\" or \"majority 3 of company 0\"", message.Quote(strings.Join(words, " ")))
 }
 
-// Needs is how many nodes have to sign a checkpoint of a company.
+// Needs returns how many nodes must sign a company's checkpoint.
 func (k *Keys) Needs(c message.CompanyID) int {
 	if n := k.Of[c]; n > 0 {
 		return n
@@ -137,18 +137,18 @@ type Signed struct {
 	Nodes  []message.NodeID // that signed, in order
 	Needed int              // how many had to
 	Listed int              // how many nodes have a key in the file; any of them can sign
-	Seen   []Sight          // by witnesses whose keys are known
+	Seen   []Sight          // cosignatures of known witnesses
 
 	verified, unknown []string // signature lines
 }
 
-// Sight is when a witness has seen a checkpoint.
+// Sight records when a witness saw a checkpoint.
 type Sight struct {
 	Witness string    `json:"witness"`
 	At      time.Time `json:"at"`
 }
 
-// Check says whether a signed checkpoint is valid, CHAIN2. Signatures of unknown keys do not count.
+// Check verifies a signed checkpoint (CHAIN2). Signatures of unknown keys do not count.
 func (k *Keys) Check(signed []byte) (*Signed, error) {
 	known := make([]note.Verifier, 0, len(k.Public))
 	witnesses := map[string]bool{} // by name and id of the key
@@ -204,14 +204,14 @@ func signers(nodes []message.NodeID) string {
 	return fmt.Sprintf("only %d nodes have signed it", len(nodes))
 }
 
-// node is which node of the cluster has this name.
+// node returns the ID of the cluster's node with the given key name.
 func (k *Keys) node(name string) (message.NodeID, bool) {
 	digits, ok := strings.CutPrefix(name, nodeNamePrefix(k.Cluster))
 	id, err := strconv.ParseUint(digits, 10, 31)
 	return message.NodeID(id), ok && err == nil && NodeName(k.Cluster, message.NodeID(id)) == name
 }
 
-// sightAt is the time in a cosignature: it stands between the key's id and the signature.
+// cosignatureTime returns the timestamp of a cosignature, which is between the key ID and the signature.
 func cosignatureTime(s note.Signature) time.Time {
 	b, _ := base64.StdEncoding.DecodeString(s.Base64)
 	return time.Unix(int64(binary.BigEndian.Uint64(b[4:])), 0).UTC()

@@ -10,25 +10,25 @@ import (
 	"dmalloc/message"
 )
 
-// Leaf says what was done, and what was answered. Its text is version 1: append no field, but make another version.
+// Leaf records an operation and its result. Its text is version 1 of the format; adding a field requires a new version.
 type Leaf struct {
 	Origin  Origin
-	Entry   uint64 // of the company's log
-	Place   uint64 // of the request in the entry, from 0
+	Entry   uint64 // index in the company's log
+	Place   uint64 // index of the request within the entry
 	Client  message.ClientID
-	Number  uint64 // of the request, as the client counts
+	Number  uint64 // the client's sequence number
 	Op      message.Op
-	Address message.Addr // where it was done: of a MALLOC, what was allocated
+	Address message.Addr // the target or, for MALLOC, the allocated address
 	Size    uint64
-	Value   uint64 // that was asked with
+	Value   uint64 // the request's value
 	Data    Hash   // SHA-256 of the request's data
 	Answer  message.Code
-	Result  uint64 // the answer's value
+	Result  uint64 // the reply's value
 }
 
 const leafTitle = "dmalloc leaf 1"
 
-// leafFields are the lines of a leaf behind its title. read says whether it could take the word.
+// leafFields defines the lines of a leaf after its title. read reports whether the word was valid.
 var leafFields = [...]leafField{
 	{"origin", func(b []byte, l *Leaf) []byte { return append(b, l.Origin.String()...) }, func(l *Leaf, word string) (ok bool) {
 		o, err := ParseOrigin(word)
@@ -86,7 +86,7 @@ func readHex(to []byte, word string) bool {
 	return err == nil
 }
 
-// AppendText writes the leaf behind b: a title, and a line for each field.
+// AppendText appends the leaf's text: a title and one line per field.
 func (l *Leaf) AppendText(b []byte) []byte {
 	b = append(b, leafTitle+"\n"...)
 	for i := range leafFields {
@@ -96,13 +96,13 @@ func (l *Leaf) AppendText(b []byte) []byte {
 	return b
 }
 
-// Hash is what the tree has of the leaf.
+// Hash returns the leaf hash.
 func (l *Leaf) Hash() Hash { return HashOf(l.AppendText(nil)) }
 
-// HashOf is what the tree has of a leaf with this text.
+// HashOf returns the leaf hash of a text.
 func HashOf(text []byte) Hash { return tlog.RecordHash(text) }
 
-// ParseLeaf reads what AppendText writes, CHAIN1.
+// ParseLeaf is the inverse of AppendText, and accepts only canonical input (CHAIN1).
 func ParseLeaf(text []byte) (*Leaf, error) {
 	title, rest, _ := strings.Cut(string(text), "\n")
 	if title != leafTitle {

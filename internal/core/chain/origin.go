@@ -10,10 +10,10 @@ import (
 	"dmalloc/message"
 )
 
-// Hash is that of a leaf, or of a tree.
+// Hash is the hash of a leaf or a tree.
 type Hash = tlog.Hash
 
-// Origin names one history of a company: it begins anew with each generation.
+// Origin identifies the log of one generation of a company.
 type Origin struct {
 	Cluster    string // 16 hexadecimal digits
 	Company    message.CompanyID
@@ -39,19 +39,19 @@ func ParseOrigin(s string) (Origin, error) {
 	return Origin{}, corrupt("invalid origin %s: expected dmalloc/CLUSTER/COMPANY/GENERATION", message.Quote(s))
 }
 
-// isCluster says whether s can be the id of a cluster.
+// isCluster reports whether s is a well-formed cluster ID.
 func isCluster(s string) bool {
 	return len(s) == 16 && strings.Trim(s, "0123456789abcdef") == ""
 }
 
-// Checkpoint is a tree at one moment: so many leaves, and the hash that follows from all of them.
+// Checkpoint is a tree head: the number of leaves and the root hash.
 type Checkpoint struct {
 	Origin Origin
 	Size   int64
 	Root   Hash
 }
 
-// Text is what owners sign: three lines.
+// Text returns the three lines that the owners sign.
 func (c Checkpoint) Text() string {
 	return c.Origin.String() + "\n" + strconv.FormatInt(c.Size, 10) + "\n" + c.Root.String() + "\n"
 }
@@ -77,7 +77,7 @@ func ParseCheckpoint(text string) (c Checkpoint, err error) {
 	return c, nil
 }
 
-// parseHash reads a hash in base64, of whose last character not all bits count: there is one way to write them.
+// parseHash decodes a hash from strict base64, which rejects stray bits in the last character so that the encoding is unique.
 func parseHash(s string) (Hash, error) {
 	b, err := base64.StdEncoding.Strict().DecodeString(s)
 	if err != nil || len(b) != len(Hash{}) || len(s) != 44 {

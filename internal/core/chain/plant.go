@@ -4,16 +4,16 @@ package chain
 
 // Planted bugs, to show that a test finds them.
 var (
-	plantedStray bool // a leaf proves what another company or generation has done
-	plantedBlind bool // a witness signs whatever a majority has signed
-	plantedEdge  bool // an edge is kept without its smallest full tree
+	plantedStray bool // accept a leaf of another company or generation
+	plantedBlind bool // a witness skips the consistency check
+	plantedEdge  bool // a decoded edge loses its smallest subtree
 )
 
 func plants() map[string]*bool {
 	return map[string]*bool{"stray-leaf": &plantedStray, "blind-witness": &plantedBlind, "short-edge": &plantedEdge}
 }
 
-// Plant makes this package wrong in the named way, and says whether the name is known.
+// Plant enables the named bug, and reports whether the name is known.
 func Plant(name string) bool {
 	bug := plants()[name]
 	if bug != nil {
@@ -22,5 +22,5 @@ func Plant(name string) bool {
 	return bug != nil
 }
 
-// Plants are the names that Plant knows.
+// Plants returns the names that Plant accepts.
 func Plants() []string { return []string{"stray-leaf", "blind-witness", "short-edge"} }

@@ -2,8 +2,7 @@
 
 package chain
 
-// Bugs that a test must find stand behind the build tag planted (plant.go). Here they are constants, and what asks for them is not
-// even compiled.
+// Without the build tag planted (see plant.go), the planted bugs are false constants, so the compiler removes their code.
 const (
 	plantedStray = false
 	plantedBlind = false

@@ -15,21 +15,21 @@ import (
 // Title is the first line of a proof's file.
 const Title = "c2sp.org/tlog-proof@v1"
 
-// maxProof is how many bytes the file of a proof has at most.
+// maxProof limits the size of a proof file.
 const maxProof = 2 * maxSigned
 
-// Proof shows that a leaf is in the tree that a signed checkpoint is of.
+// Proof is an inclusion proof for a leaf in the tree of a signed checkpoint.
 type Proof struct {
 	Leaf   []byte // its text
-	Index  int64  // its place in the tree, from 0
-	Path   []Hash // from the leaf's neighbour up
+	Index  int64  // its index in the tree
+	Path   []Hash // from the leaf's sibling up
 	Signed []byte // the checkpoint with its signatures
 
 	seal       string // the line of the file's seal; empty if it has none
 	beforeSeal string // the text of the file before that line
 }
 
-// Prove makes the proof for leaf index of a tree whose hashes r has.
+// Prove builds the inclusion proof for the leaf at index, from the tree's hashes in r.
 func Prove(leaf []byte, index int64, of Checkpoint, signed []byte, r tlog.HashReader) (*Proof, error) {
 	path, err := tlog.ProveRecord(of.Size, index, r)
 	if err != nil {
@@ -55,8 +55,8 @@ func (p *Proof) body() []byte {
 	return b.Bytes()
 }
 
-// Clean gives text as Text writes it, from how people's programs save and send it: with a byte-order mark, in UTF-16, with other line
-// ends, with blanks behind lines.
+// Clean undoes what editors and mail programs do to a text: it removes a byte order mark and trailing spaces, and converts UTF-16
+// and line endings.
 func Clean(file []byte) ([]byte, error) {
 	if len(file) > 2*maxProof+2 {
 		return nil, message.Errorf(message.InvalidArgument, "a receipt can be at most %s, but this file is %s", message.SizeText(maxProof), message.SizeText(uint64(len(file))))
@@ -72,7 +72,7 @@ func Clean(file []byte) ([]byte, error) {
 	return []byte(strings.Join(lines, "\n") + "\n"), nil
 }
 
-// ParseProof reads the file of a proof, as people save it. Check says whether it holds.
+// ParseProof cleans and parses a proof file. It does not verify the proof; Check does.
 func ParseProof(file []byte) (*Proof, error) {
 	file, err := Clean(file)
 	if err != nil {
@@ -109,7 +109,7 @@ func ParseProof(file []byte) (*Proof, error) {
 	return p, nil
 }
 
-// SignedIn is the signed checkpoint in a file as people save it: the file of a proof, or the checkpoint alone.
+// SignedIn returns the signed checkpoint from a file that holds either a proof or only a checkpoint.
 func SignedIn(file []byte) ([]byte, error) {
 	clean, err := Clean(file)
 	if err != nil || !bytes.HasPrefix(clean, []byte(Title)) {
@@ -122,15 +122,15 @@ func SignedIn(file []byte) ([]byte, error) {
 	return p.Signed, nil
 }
 
-// Receipt is what a proof has shown.
+// Receipt is the content of a verified proof.
 type Receipt struct {
 	*Signed
 	Index int64
-	Leaf  *Leaf  // what was done, or
-	After *After // that the company began anew
+	Leaf  *Leaf  // set for an operation
+	After *After // set for the start of a generation
 }
 
-// Check says what the proof shows, or why it shows nothing: CHAIN2, CHAIN3.
+// Check verifies the proof (CHAIN2, CHAIN3) and returns its content.
 func (p *Proof) Check(keys *Keys) (*Receipt, error) {
 	signed, err := keys.Check(p.Signed)
 	if err != nil {

@@ -15,13 +15,13 @@ import (
 // post-quantum signature has up to 5 kB. Package note reads up to 100 signatures.
 const maxSigned = 128 << 10
 
-// Sign gives the checkpoint with the key's signature: three lines, an empty one, and one for the signature. An owner signs only a
-// root that it has computed from what it applied.
+// Sign returns a signed checkpoint: its three lines, an empty line, and the signature. An owner must sign only a root that it
+// computed from the entries that it applied.
 func Sign(c Checkpoint, k *Key) ([]byte, error) {
 	return note.Sign(&note.Note{Text: c.Text()}, k)
 }
 
-// Gather makes one signed checkpoint of several that say the same. Whether the signatures are right is for Keys.Check to say.
+// Gather merges the signatures of several copies of one checkpoint. It does not verify them; Keys.Check does.
 func Gather(signed ...[]byte) ([]byte, error) {
 	all := &note.Note{}
 	for _, s := range signed {
@@ -86,5 +86,5 @@ func openNote(signed []byte, known note.Verifiers) (*note.Note, error) {
 	return n, nil
 }
 
-// line is a signature as it stands in a note.
+// signatureLine formats a signature as a line of a note.
 func signatureLine(s note.Signature) string { return "— " + s.Name + " " + s.Base64 + "\n" }

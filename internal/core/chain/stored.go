@@ -2,7 +2,7 @@ package chain
 
 import "golang.org/x/mod/sumdb/tlog"
 
-// Stored calls f with each hash of the edge, and the number under which a tree's hashes have it.
+// Stored calls f with each hash of the edge and its storage index.
 func (e *Edge) Stored(f func(at int64, h Hash)) {
 	for level := maxHeight - 1; level >= 0; level-- {
 		if e.size&(1<<level) != 0 {
@@ -11,7 +11,7 @@ func (e *Edge) Stored(f func(at int64, h Hash)) {
 	}
 }
 
-// EdgeOf is the edge of a tree with so many leaves, of which r has the hashes.
+// EdgeOf returns the edge of a tree with size leaves, from the tree's hashes in r.
 func EdgeOf(size int64, r tlog.HashReader) (Edge, error) {
 	e := Edge{size: size}
 	var at []int64

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 )
 
-// A tree goes on from its edge alone, and from the hashes that were stored of it.
+// A tree can be continued from its edge alone, and from its stored hashes.
 func TestStoredEdge(t *testing.T) {
 	stored := map[int64]Hash{}
 	read := tlog.HashReaderFunc(func(at []int64) (all []Hash, err error) {

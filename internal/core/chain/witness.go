@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// Witness remembers the newest tree that it has seen of each company, and signs only what continues it: CHAIN4.
+// Witness stores the newest checkpoint that it has seen of each company, and cosigns only checkpoints that extend it (CHAIN4).
 type Witness struct {
 	Keys *Keys // of the cluster
 	key  *Key
@@ -26,27 +26,27 @@ type sighting struct {
 	signed []byte // by a majority and by the witness
 }
 
-// Source is a cluster, as a witness asks it. It may lie.
+// Source is a witness's view of a cluster. It is not trusted.
 type Source interface {
-	// Checkpoint is the company's newest tree, signed.
+	// Checkpoint returns a company's newest signed checkpoint.
 	Checkpoint(c message.CompanyID) ([]byte, error)
-	// Leaf is one of a tree's first size leaves, and the proof that it is there.
+	// Leaf returns a leaf and its inclusion proof in the tree of the given size.
 	Leaf(of Origin, size, index int64) ([]byte, tlog.RecordProof, error)
-	// Continues proves that the first size leaves begin with the first old ones.
+	// Continues returns the consistency proof between the trees of old and size leaves.
 	Continues(of Origin, size, old int64) (tlog.TreeProof, error)
 }
 
-// Fork is two histories of one company, or one that was cut off: what no honest cluster shows.
+// Fork is the error for a forked or truncated history, which a correct cluster never presents.
 type Fork struct {
 	why   *message.Error
-	Seen  []byte // the signed checkpoint that the witness has signed, too
-	Shown []byte // the one that does not continue it
+	Seen  []byte // the signed checkpoint that the witness has cosigned
+	Shown []byte // the one that does not extend it
 }
 
 func (f *Fork) Error() string { return f.why.Error() }
 func (f *Fork) Unwrap() error { return f.why }
 
-// NewWitness makes a witness that has seen nothing yet. Its name is in what it signs.
+// NewWitness returns a witness that has seen nothing yet. Its name appears in its signatures.
 func NewWitness(name string, seed []byte, keys *Keys) (*Witness, error) {
 	k, err := newKey(name, kindCosignature, seed)
 	if err != nil {
@@ -55,10 +55,10 @@ func NewWitness(name string, seed []byte, keys *Keys) (*Witness, error) {
 	return &Witness{Keys: keys, key: k}, nil
 }
 
-// Public is the witness's key for files of keys.
+// Public returns the witness's public key, for key files.
 func (w *Witness) Public() string { return w.key.Public() }
 
-// Last is the newest tree that the witness has seen of a company, and with whose signatures; nil: none.
+// Last returns the newest checkpoint that the witness has seen of a company and its signed form, or nil.
 func (w *Witness) Last(c message.CompanyID) (*Checkpoint, []byte) {
 	if i, ok := w.find(c); ok {
 		last := w.seen[i]
@@ -71,8 +71,8 @@ func (w *Witness) find(c message.CompanyID) (int, bool) {
 	return slices.BinarySearchFunc(w.seen, c, func(s sighting, c message.CompanyID) int { return cmp.Compare(s.Origin.Company, c) })
 }
 
-// Look asks for the newest tree of a company, and signs it if it continues what was seen before. The caller keeps Text before it
-// shows the signature to anybody. A *Fork says that there are two histories; other errors leave everything as it was.
+// Look fetches a company's newest checkpoint, and cosigns it if it extends the previous one. The caller must persist Text before
+// it publishes the signature. The error is a *Fork if the history has forked. No error changes the witness.
 func (w *Witness) Look(c message.CompanyID, from Source, now time.Time) (*Signed, error) {
 	signed, err := from.Checkpoint(c)
 	if err != nil {
@@ -108,8 +108,8 @@ func (w *Witness) Look(c message.CompanyID, from Source, now time.Time) (*Signed
 	return s, nil
 }
 
-// Compare says whether a signed checkpoint, which somebody else was shown, and the newest tree that the witness has seen belong to one
-// history. It remembers nothing. A *Fork says that they do not.
+// Compare checks that a signed checkpoint from a third party is consistent with the witness's newest one, and returns a *Fork if
+// not. It does not change the witness.
 func (w *Witness) Compare(signed []byte, from Source) (*Signed, error) {
 	s, err := w.Keys.Check(signed)
 	if err != nil {
@@ -130,7 +130,8 @@ func (w *Witness) Compare(signed []byte, from Source) (*Signed, error) {
 	return s, err
 }
 
-// follows says why a tree does not continue what was seen. A tree of a later generation leads back to the one before by its first leaf.
+// checkConsistency returns an error unless now extends last. It follows the first leaf of each later generation back to the
+// previous one.
 func checkConsistency(last *sighting, now Checkpoint, from Source) error {
 	fork := func(format string, args ...any) error {
 		return &Fork{why: message.Errorf(message.Broken, format, args...), Seen: last.signed}
@@ -176,8 +177,8 @@ const witnessTitle = "dmalloc witness 1"
 const witnessComment = "# Who signs for this cluster, and how many owners of a company have to. Keep this file where the people who run\n" +
 	"# the cluster cannot change it, and check receipts with it: dmalloc verify FILE --keys THIS-FILE\n"
 
-// Text is all that the witness has to keep, its private key too: a title, name and key, the keys of the cluster, and the newest
-// checkpoint of each company.
+// Text returns the witness's persistent state: a title, its name and private key, the cluster's keys, and the newest checkpoint
+// of each company.
 func (w *Witness) Text() []byte {
 	b := []byte(witnessTitle + "\n" + w.key.name + " " + base64.StdEncoding.EncodeToString(w.key.private.Seed()) + "\n")
 	b = w.Keys.appendText(append(b, witnessComment...))

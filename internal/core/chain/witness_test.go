@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// cloud is a cluster as a witness sees it: what it shows of company 1, by generation.
+// fakeCluster is a Source that serves company 1, by generation.
 type fakeCluster struct {
 	t    *testing.T
 	logs []*log
@@ -40,7 +40,7 @@ func (l *log) more(n int) *log {
 	return l
 }
 
-// anew is the company's next generation.
+// nextGeneration returns the company's next generation.
 func (l *log) nextGeneration() *log {
 	n := &log{origin: l.origin}
 	n.origin.Generation++
@@ -48,7 +48,7 @@ func (l *log) nextGeneration() *log {
 	return n
 }
 
-// CHAIN4: over generations, and with what the witness kept in between.
+// CHAIN4, across generations and with the witness's state saved in between.
 func TestWitness(t *testing.T) {
 	at := time.Unix(1_800_000_000, 0)
 	w, err := NewWitness("witness.example/w1", bytes.Repeat([]byte{9}, SeedSize), keysOf(t, 0, 1, 2))
@@ -110,7 +110,7 @@ func TestWitness(t *testing.T) {
 
 	fork("reverted to", first)
 
-	// Whoever has the witness's key sees when it has signed.
+	// A verifier with the witness's key sees when it signed.
 	keys := keysOf(t, 0, 2)
 	keys.Public = append(keys.Public, w.Public())
 	_, cosigned := w.Last(1)
