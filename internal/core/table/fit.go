@@ -84,7 +84,7 @@ func (m *mismatch) refusal() error {
 	return invalid("field %s %s", path, m.reason)
 }
 
-// shown abbreviates a value for an error message.
+// abbreviate abbreviates a value for an error message.
 func abbreviate(v any) string {
 	const most = 60
 	if n, ok := v.(big.Int); ok {

@@ -78,7 +78,7 @@ func checkSurrogates(input []byte) error {
 	}
 }
 
-// plain writes JSON as people read it: < stays <.
+// mustJSON encodes v as JSON without HTML escaping.
 func mustJSON(v any) json.RawMessage { return must(write(v)) }
 
 func write(v any) (json.RawMessage, error) {

@@ -17,7 +17,7 @@ import (
 	"dmalloc/message"
 )
 
-// Key is a kind of key: columns that people choose, or the content of the value.
+// Key is the key type of a table: either user-defined columns, or the hash of the value.
 type Key struct {
 	Content bool // the SHA-256 of the value
 	Columns []Column
@@ -29,12 +29,12 @@ type Column struct {
 	Type string // text, int or bytes
 }
 
-// Digest is a key by content.
+// Digest is a content key.
 type Digest [sha256.Size]byte
 
 func (d Digest) String() string { return hex.EncodeToString(d[:]) }
 
-// IsZero says that it is the key of nothing.
+// IsZero reports whether d is the zero value, which refers to nothing.
 func (d Digest) IsZero() bool { return d == Digest{} }
 
 const maxColumns = 8
@@ -43,7 +43,7 @@ func invalid(format string, args ...any) error {
 	return message.Errorf(message.InvalidArgument, format, args...)
 }
 
-// ParseKey reads a kind of key: text, int, bytes, content, or NAME:TYPE,NAME:TYPE.
+// ParseKey parses a key type: text, int, bytes, content, or NAME:TYPE,NAME:TYPE.
 func ParseKey(s string) (k Key, err error) {
 	if s == "content" {
 		return Key{Content: true}, nil
@@ -64,8 +64,8 @@ func ParseKey(s string) (k Key, err error) {
 	return k, nil
 }
 
-// Parse encodes a key as people write it: one column as it is, several between commas or as a JSON list. A key by content
-// is 64 hexadecimal digits.
+// Parse encodes a key from its text form: a single column as it is, or several separated by commas or in a JSON list. A content
+// key is 64 hexadecimal digits.
 func (k Key) Parse(s string) ([]byte, error) {
 	if k.Content {
 		b, err := hex.DecodeString(s)
@@ -84,7 +84,7 @@ func (k Key) Parse(s string) ([]byte, error) {
 	return k.encode(parts)
 }
 
-// From encodes the beginning of a key, for a list that begins there: fewer columns will do.
+// From encodes a partial key as the lower bound of a listing. It may have fewer columns than the key type.
 func (k Key) From(s string) ([]byte, error) {
 	switch {
 	case s == "":
@@ -212,7 +212,7 @@ func (k Key) is(column int, kind string) error {
 	return nil
 }
 
-// Columns are separated so that the order of keys is that of their columns: no text begins with end.
+// A text or bytes column ends with terminator, and its zero bytes are escaped, so encoded keys sort like their columns.
 var (
 	terminator  = []byte{0, 1}
 	escapedZero = []byte{0, 0xff} // a zero in a text
@@ -294,8 +294,8 @@ func (k Key) String() string {
 	return strings.Join(parts, ",")
 }
 
-// Place is the company that has a key, of a table that was made when there were so many: rendezvous hashing over all but the first,
-// which is the directory.
+// Place returns the company for a key, in a table that was created when the cluster had the given number of companies. It uses
+// rendezvous hashing over all companies except 0, the directory.
 func Place(key []byte, companies int) (at message.CompanyID) {
 	h := fnv.New64a()
 	h.Write(key)
@@ -308,7 +308,7 @@ func Place(key []byte, companies int) (at message.CompanyID) {
 	return at
 }
 
-// mix is the end of splitmix64.
+// mix is the finalizer of SplitMix64.
 func mix(x uint64) uint64 {
 	x += 0x9e3779b97f4a7c15
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9

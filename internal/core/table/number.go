@@ -77,7 +77,7 @@ func (d decimal) integer() (any, bool) {
 	return n, err == nil && !d.negative
 }
 
-// whole returns v if it is an integer of 64 bits that was written without a fraction or an exponent.
+// asInt64 returns v if it is an integer of 64 bits that was written without a fraction or an exponent.
 func asInt64(v any) (int64, bool) {
 	switch v := v.(type) {
 	case json.Number:

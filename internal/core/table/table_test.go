@@ -83,7 +83,7 @@ func TestValues(t *testing.T) {
 	}
 }
 
-// The order of a JSON object's fields, blanks and ways to write a number say nothing: TABLE4. Go's values have the same bytes.
+// Field order, white space and the spelling of numbers do not affect the encoding, and Go values encode the same (TABLE4).
 func TestEqualValues(t *testing.T) {
 	type row struct {
 		A int     `json:"a"`
@@ -171,7 +171,7 @@ func TestWrongKeys(t *testing.T) {
 	}
 }
 
-// Keys are spread, and stay where they are whatever else changes.
+// Keys are spread evenly, and their placement is stable.
 func TestPlace(t *testing.T) {
 	var n [6]int
 	for i := range 6000 {
@@ -185,7 +185,7 @@ func TestPlace(t *testing.T) {
 	}
 }
 
-// What is damaged is refused.
+// Corrupt stored data is rejected.
 func FuzzStored(f *testing.F) {
 	typ := mustType(f, `{"a":"int?","l?":["any"]}`)
 	b, _ := typ.FromJSON([]byte(`{"a":1,"l":[1,"x"]}`))

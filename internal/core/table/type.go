@@ -12,26 +12,26 @@ import (
 	"dmalloc/message"
 )
 
-// Type is what a value of a table can be.
+// Type is the schema of a table's values.
 type Type struct {
-	kind     string // a word of words, or list, object, map or ref
+	kind     string // one of scalarTypes, or list, object, map, ref or document
 	optional bool   // a field of this type may be absent
-	table    string // that a ref leads to
-	elem     *Type  // what a list or a map has
+	table    string // the target of a ref
+	elem     *Type  // the element type of a list or map
 	fields   map[string]*Type
 
-	required int // how many of the fields may not be absent
+	required int // number of fields that are not optional
 }
 
 var scalarTypes = []string{"null", "bool", "int", "float", "text", "bytes", "any"}
 
 const (
-	maxDepth = 15 // of lists and objects within each other in a type
-	maxNest  = 64 // of lists and objects within each other in a value
+	maxDepth = 15 // nesting of lists and objects in a type
+	maxNest  = 64 // nesting of lists and objects in a value
 )
 
-// ParseType reads a type: a word, "ref TABLE", [TYPE], {"NAME":TYPE} or {"*":TYPE}. ? behind a word, or behind a field's name, says
-// that the field may be absent. A single word needs no quotes.
+// ParseType parses a type: a scalar type, "ref TABLE", [TYPE], {"NAME":TYPE} or {"*":TYPE}. A ? after a scalar type or a field
+// name makes the field optional. A type that is a single word needs no quotes.
 //
 // The directory calls ParseType, ParseKey and Extends when it applies its log, so neither what they accept nor the texts of
 // their refusals may change. New rules belong in CheckType.
@@ -146,7 +146,7 @@ func parseType(v any, depth int) (t *Type, err error) {
 	return nil, invalid("a type is a text, a list or an object, not %s", mustJSON(v))
 }
 
-// JSON writes the type so that equal types are equal texts.
+// JSON returns the canonical JSON of the type.
 func (t *Type) JSON() json.RawMessage { return mustJSON(t.plain()) }
 
 func (t *Type) plain() any {
@@ -175,7 +175,7 @@ func (t *Type) plain() any {
 	return s
 }
 
-// name is the type as people say it.
+// name returns the type as it appears in messages.
 func (t *Type) name() string {
 	if t.isComposite() {
 		return string(t.JSON())
@@ -185,13 +185,13 @@ func (t *Type) name() string {
 
 func (t *Type) isComposite() bool { return t.kind == "list" || t.kind == "map" || t.kind == "object" }
 
-// IsBytes says that values are bytes, and stored as they are.
+// IsBytes reports whether values are raw bytes, which are stored unencoded.
 func (t *Type) IsBytes() bool { return t.kind == "bytes" }
 
-// IsDocument says that values are documents: package document has their bytes, and the table is a namespace.
+// IsDocument reports whether values are documents, which package document encodes. The table is then a namespace.
 func (t *Type) IsDocument() bool { return t.kind == message.TypeDocument }
 
-// Refs are the tables that values of the type can lead to.
+// Refs returns the tables that values of the type can refer to.
 func (t *Type) Refs() []string {
 	all := map[string]bool{}
 	t.walk(func(t *Type) {
@@ -212,7 +212,8 @@ func (t *Type) walk(f func(*Type)) {
 	}
 }
 
-// Extends says why values of an older type would be none of this one, nil if they all are: it may only add what may be absent.
+// Extends returns an error unless t accepts every value of old. A newer type may only add optional fields, or make fields
+// optional.
 func (t *Type) Extends(old *Type) error { return t.extends(old, "") }
 
 func (t *Type) extends(old *Type, at string) error {
@@ -239,7 +240,7 @@ func (t *Type) extends(old *Type, at string) error {
 	return nil
 }
 
-// path begins a message with the place that it is about.
+// path returns the prefix that locates an error in a type.
 func path(at string) string {
 	if at == "" {
 		return ""

@@ -28,7 +28,7 @@ func must[T any](x T, err error) T {
 	return x
 }
 
-// FromJSON encodes a value that is JSON. Bytes are base64 in it, and a ref is 64 hexadecimal digits.
+// FromJSON encodes a JSON value, in which bytes are base64 and a ref is 64 hexadecimal digits.
 func (t *Type) FromJSON(text []byte) ([]byte, error) {
 	v, err := parseJSON(text)
 	if err != nil {
@@ -37,7 +37,7 @@ func (t *Type) FromJSON(text []byte) ([]byte, error) {
 	return t.encode(v)
 }
 
-// Encode encodes a value of Go, as its tags for JSON or CBOR say.
+// Encode encodes a Go value according to its JSON or CBOR struct tags.
 func (t *Type) Encode(v any) ([]byte, error) {
 	if b, ok := v.([]byte); ok && t.kind == "bytes" {
 		return b, nil
@@ -67,7 +67,7 @@ func (t *Type) encode(v any) ([]byte, error) {
 	return b, nil
 }
 
-// Decode reads a stored value into one of Go.
+// Decode decodes a stored value into the Go value v.
 func (t *Type) Decode(b []byte, v any) error {
 	if p, ok := v.(*[]byte); ok && t.kind == "bytes" {
 		*p = b
@@ -116,7 +116,7 @@ func (t *Type) ToJSON(b []byte) (json.RawMessage, error) {
 	return nil, message.Errorf(message.Corrupt, "a stored value is corrupt: %v", err)
 }
 
-// show makes of a decoded value what JSON has in its place.
+// show converts the refs in a decoded value to hexadecimal, for JSON.
 func (t *Type) show(v any) any {
 	switch v := v.(type) {
 	case []byte:
@@ -137,7 +137,7 @@ func (t *Type) show(v any) any {
 
 var anything = &Type{kind: "any"}
 
-// part is the type of what is in a list, or of a field.
+// part returns the type of a list's or map's elements, or of the named field.
 func (t *Type) part(name string) *Type {
 	switch {
 	case t.elem != nil:
