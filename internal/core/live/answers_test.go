@@ -17,7 +17,7 @@ import (
 func TestAnswersSurviveWithTheirChanges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		cfg := company.Config{ID: 1, Capacity: 1 << 20}
-		b := &bed{T: t, c: company.New(cfg), told: map[string]uint64{}}
+		b := &fixture{T: t, c: company.New(cfg), told: map[string]uint64{}}
 		b.lead()
 		key := b.keys()[0]
 		var requests, replies []*message.Message

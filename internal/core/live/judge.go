@@ -52,7 +52,7 @@ func (s *Set) Judge(m *message.Message, items []message.Item, at int, version fu
 	}
 	step, next := Step{doc: d, m: m}, x.Data
 	var report []byte
-	var wrong error
+	var mergeErr error
 	done := func(version uint64) Step {
 		a := m.Answer(message.Done, "")
 		if a.Value, a.Length, a.Data, a.Index = 1, version, report, s.clock; report != nil {
@@ -66,8 +66,8 @@ func (s *Set) Judge(m *message.Message, items []message.Item, at int, version fu
 		return step
 	}
 	if x.Kind == message.EditKey {
-		next, report, wrong = document.Merge(d.value, d.version, x.Data)
-		if wrong == nil && next == nil { // what is checked was so before the edit was done
+		next, report, mergeErr = document.Merge(d.value, d.version, x.Data)
+		if mergeErr == nil && next == nil { // what is checked was so before the edit was done
 			return done(d.version)
 		}
 	}
@@ -87,8 +87,8 @@ func (s *Set) Judge(m *message.Message, items []message.Item, at int, version fu
 		}
 	}
 	switch {
-	case wrong != nil:
-		return refuse(m.Fail(wrong))
+	case mergeErr != nil:
+		return refuse(m.Fail(mergeErr))
 	case x.Kind == message.DropKey && d.version == 0:
 		return done(0)
 	case d.full && x.Kind != message.DropKey:
@@ -121,7 +121,7 @@ func (s *Set) Accept(step *Step) *message.FeedRow {
 	if step.kind != message.EditKey {
 		step.value = bytes.Clone(step.value) // it is the message's
 	}
-	s.become(step.doc, step.version, step.value)
+	s.update(step.doc, step.version, step.value)
 	return r
 }
 

@@ -12,16 +12,16 @@ import (
 
 // Set has a company's documents. The zero Set is empty, and has no versions to hand out.
 type Set struct {
-	docs  map[string]*doc
-	used  list.List // of docs, those that were asked for last at the end
-	clock uint64    // the version that was handed out last, or a later one
-	top   uint64    // the last one that may be
-	bytes int
+	docs       map[string]*doc
+	lru        list.List // of docs, those that were asked for last at the end
+	clock      uint64    // the version that was handed out last, or a later one
+	maxVersion uint64    // the last one that may be
+	bytes      int
 
-	queue   []*doc // that the log lacks
-	queued  uint64 // how many were ever put into the queue
-	settled uint64 // how many of those have left it
-	out     int    // of the queue, that are under way
+	queue    []*doc // that the log lacks
+	queued   uint64 // how many were ever put into the queue
+	settled  uint64 // how many of those have left it
+	inFlight int    // of the queue, that are under way
 
 	waiting uint64 // footprints of the values in the queue
 	sending uint64 // footprints of the values that are under way, which may be older than those
@@ -33,16 +33,16 @@ type Set struct {
 
 // doc is a document, or that there is none.
 type doc struct {
-	key     string
-	version uint64   // 0: it is not there
-	logged  uint64   // the same in the log
-	value   []byte   // as companies store it. It never changes
-	sent    uint64   // the version in the last row that went out
-	tried   []uint64 // versions that the log may have instead of logged: it is not known what has become of their rows
-	full    bool     // the log had no room for it
-	in      bool     // the queue
-	answers unlogged
-	place   *list.Element
+	key       string
+	version   uint64   // 0: it is not there
+	logged    uint64   // the same in the log
+	value     []byte   // as companies store it. It never changes
+	sent      uint64   // the version in the last row that went out
+	uncertain []uint64 // versions that the log may have instead of logged: it is not known what has become of their rows
+	full      bool     // the log had no room for it
+	dirty     bool     // the queue
+	answers   unlogged
+	element   *list.Element
 }
 
 const overhead = 256 // bytes that a document takes beside its key and value
@@ -61,7 +61,7 @@ func footprint(value []byte) uint64 {
 func (s *Set) Space() uint64 { return company.SpaceForValues(s.waiting + s.sending) }
 
 // Open gives the Set versions to hand out: those behind first, up to last.
-func (s *Set) Open(first, last uint64) { s.clock, s.top = max(s.clock, first), last }
+func (s *Set) Open(first, last uint64) { s.clock, s.maxVersion = max(s.clock, first), last }
 
 // Clock is the greatest version handed out so far. A read of the set is true at that version.
 func (s *Set) Clock() uint64 { return s.clock }
@@ -73,7 +73,7 @@ func (s *Set) Tick() uint64 {
 }
 
 // Left is how many versions there are.
-func (s *Set) Left() uint64 { return s.top - min(s.clock, s.top) }
+func (s *Set) Left() uint64 { return s.maxVersion - min(s.clock, s.maxVersion) }
 
 // Bytes is how much memory the documents take.
 func (s *Set) Bytes() int { return s.bytes }
@@ -101,7 +101,7 @@ func (s *Set) Load(key string, version uint64, value []byte) {
 		return
 	}
 	d := &doc{key: key, version: version, logged: version, value: value}
-	d.place = s.used.PushBack(d)
+	d.element = s.lru.PushBack(d)
 	s.docs[key] = d
 	s.bytes += d.size()
 }
@@ -112,7 +112,7 @@ func (s *Set) Get(key []byte) (version uint64, value []byte, known bool) {
 	if d == nil {
 		return 0, nil, false
 	}
-	s.used.MoveToBack(d.place)
+	s.lru.MoveToBack(d.element)
 	return d.version, d.value, true
 }
 
@@ -122,16 +122,16 @@ func (s *Set) Keys() iter.Seq[string] { return maps.Keys(s.docs) }
 // Shrink forgets documents that the log has, too, the ones that were not asked for longest first, until the Set takes no more than limit
 // bytes or has no such.
 func (s *Set) Shrink(limit int) {
-	for e := s.used.Front(); e != nil && s.bytes > limit; {
+	for e := s.lru.Front(); e != nil && s.bytes > limit; {
 		d := e.Value.(*doc)
-		if e = e.Next(); !d.in {
+		if e = e.Next(); !d.dirty {
 			s.forget(d)
 		}
 	}
 }
 
 func (s *Set) forget(d *doc) {
-	s.used.Remove(d.place)
+	s.lru.Remove(d.element)
 	delete(s.docs, d.key)
 	s.bytes -= d.size()
 }
@@ -154,30 +154,30 @@ func (s *Set) Out(most int) (rows []byte, n int) {
 		s.sending += footprint(r.Edit)
 		n++
 	}
-	s.out = n
+	s.inFlight = n
 	return rows, n
 }
 
 // Kept takes in what has become of the rows that Out gave last. It gives the keys of documents that somebody else has changed in the log. again
 // says that the log may lack something of them yet.
-func (s *Set) Kept(said []byte) (lost []string, again bool) {
-	sent := s.queue[:s.out]
-	s.queue = append([]*doc(nil), s.queue[s.out:]...)
-	s.settled += uint64(s.out)
-	s.out, s.sending = 0, 0
+func (s *Set) Kept(results []byte) (lost []string, again bool) {
+	sent := s.queue[:s.inFlight]
+	s.queue = append([]*doc(nil), s.queue[s.inFlight:]...)
+	s.settled += uint64(s.inFlight)
+	s.inFlight, s.sending = 0, 0
 	for i, d := range sent {
-		d.in = false
+		d.dirty = false
 		s.waiting -= footprint(d.value)
-		switch said[i] {
+		switch results[i] {
 		case company.PagedOut:
-			d.logged, d.full, d.tried = d.sent, false, nil
+			d.logged, d.full, d.uncertain = d.sent, false, nil
 			d.answers.logged()
 		case company.PageNoRoom:
 			d.full = true
 		default:
-			d.tried = slices.DeleteFunc(d.tried, func(v uint64) bool { return v == d.sent }) // that would be no refusal
-			if n := len(d.tried); n > 0 {                                                    // one of those rows may have been done after all
-				d.logged, d.tried, again = d.tried[n-1], d.tried[:n-1], true
+			d.uncertain = slices.DeleteFunc(d.uncertain, func(v uint64) bool { return v == d.sent }) // that would be no refusal
+			if n := len(d.uncertain); n > 0 {                                                        // one of those rows may have been done after all
+				d.logged, d.uncertain, again = d.uncertain[n-1], d.uncertain[:n-1], true
 				break
 			}
 			s.forget(d) // LIVE3
@@ -191,29 +191,29 @@ func (s *Set) Kept(said []byte) (lost []string, again bool) {
 
 // Written returns a version up to which the log has all changes once it has the rows that are under way. It is 0 if more are waiting.
 func (s *Set) Written() uint64 {
-	if s.out < len(s.queue) {
+	if s.inFlight < len(s.queue) {
 		return 0
 	}
 	return s.clock
 }
 
 // Sent is how many rows are under way.
-func (s *Set) Sent() int { return s.out }
+func (s *Set) Sent() int { return s.inFlight }
 
 // Failed takes in that nobody knows whether the rows are in the log.
 func (s *Set) Failed() {
-	for _, d := range s.queue[:s.out] {
-		if !slices.Contains(d.tried, d.sent) {
-			d.tried = append(d.tried, d.sent)
+	for _, d := range s.queue[:s.inFlight] {
+		if !slices.Contains(d.uncertain, d.sent) {
+			d.uncertain = append(d.uncertain, d.sent)
 		}
 	}
-	s.out = 0
+	s.inFlight = 0
 }
 
 // enqueue has a document written back, if the log lacks what it is.
 func (s *Set) enqueue(d *doc) {
-	if !d.in && (d.version != d.logged || len(d.answers.all) > 0) {
-		d.in = true
+	if !d.dirty && (d.version != d.logged || len(d.answers.all) > 0) {
+		d.dirty = true
 		s.waiting += footprint(d.value)
 		s.queue = append(s.queue, d)
 		s.queued++
@@ -227,7 +227,7 @@ type Mark struct {
 }
 
 // Mark returns the mark of this moment. Until it has passed, the caller hands it to Extend after each Kept.
-func (s *Set) Mark() Mark { return Mark{s.queued, s.out > 0} }
+func (s *Set) Mark() Mark { return Mark{s.queued, s.inFlight > 0} }
 
 // Extend makes m cover the documents that Kept has queued again, if they may still have changes from before m. again is Kept's
 // result. Rows that were sent after m have all those changes, so constant edits cannot keep m from passing.
@@ -241,9 +241,9 @@ func (s *Set) Extend(m *Mark, again bool) {
 func (s *Set) Passed(m Mark) bool { return s.settled >= m.queued }
 
 // become has a document be another one.
-func (s *Set) become(d *doc, version uint64, value []byte) {
+func (s *Set) update(d *doc, version uint64, value []byte) {
 	s.bytes -= d.size()
-	if d.in {
+	if d.dirty {
 		s.waiting += footprint(value) - footprint(d.value)
 	}
 	d.version, d.value = version, value

@@ -17,7 +17,7 @@ import (
 const table = "\x00\x00\x00\x00\x00\x00\x00\x01"
 
 // bed is a company with one leader after another. An entry may be lost, or done though its leader does not hear of it.
-type bed struct {
+type fixture struct {
 	*rapid.T
 	c     *company.Company
 	index uint64
@@ -27,13 +27,13 @@ type bed struct {
 	has   map[string]string // what the leader answered last
 }
 
-func (b *bed) apply(m *message.Message) company.Result {
+func (b *fixture) apply(m *message.Message) company.Result {
 	b.index++
 	return b.c.Apply(b.index, &message.Batch{Messages: []*message.Message{m}}).Results[0]
 }
 
 // lead has a new leader begin, that knows only the log.
-func (b *bed) lead() {
+func (b *fixture) lead() {
 	b.term++
 	m := message.New(message.TERM)
 	m.Term = b.term
@@ -52,9 +52,9 @@ func (b *bed) lead() {
 	}
 }
 
-func (b *bed) keys() []string { return []string{table + "\x01a", table + "\x01b", table + "\x01c"} }
+func (b *fixture) keys() []string { return []string{table + "\x01a", table + "\x01b", table + "\x01c"} }
 
-func (b *bed) load(key string) (uint64, []byte) {
+func (b *fixture) load(key string) (uint64, []byte) {
 	m := message.New(message.GET)
 	m.Data = []byte(key)
 	a := b.c.Read(m)
@@ -66,7 +66,7 @@ func (b *bed) load(key string) (uint64, []byte) {
 // and versions grow over all leaders. LIVE1 to LIVE3, PAGEOUT1, PAGEOUT2.
 func TestSet(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		b := &bed{T: t, c: company.New(company.Config{ID: 1, Base: message.CompanyID(1).Base(), Limit: message.CompanyID(1).Base() + 1<<30, Capacity: 1 << 20}), told: map[string]uint64{}}
+		b := &fixture{T: t, c: company.New(company.Config{ID: 1, Base: message.CompanyID(1).Base(), Limit: message.CompanyID(1).Base() + 1<<30, Capacity: 1 << 20}), told: map[string]uint64{}}
 		b.lead()
 		n := 0
 		keys := rapid.SampledFrom(b.keys())
@@ -161,7 +161,7 @@ func TestSet(t *testing.T) {
 // An old leader's documents, and those of which somebody else has made another version, replace nothing: LIVE3.
 func TestLateRows(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		b := &bed{T: t, c: company.New(company.Config{ID: 1, Base: message.CompanyID(1).Base(), Limit: message.CompanyID(1).Base() + 1<<30, Capacity: 1 << 20}), told: map[string]uint64{}}
+		b := &fixture{T: t, c: company.New(company.Config{ID: 1, Base: message.CompanyID(1).Base(), Limit: message.CompanyID(1).Base() + 1<<30, Capacity: 1 << 20}), told: map[string]uint64{}}
 		b.lead()
 		key := b.keys()[0]
 		put := func(text string) *message.Message {
@@ -197,7 +197,7 @@ func TestLateRows(t *testing.T) {
 // A mark passes only when the log has the changes before it, and it does pass although the document changes during every write-back.
 func TestMarkUnderConstantChanges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		b := &bed{T: t, c: company.New(company.Config{ID: 1, Base: message.CompanyID(1).Base(), Limit: message.CompanyID(1).Base() + 1<<30, Capacity: 1 << 20})}
+		b := &fixture{T: t, c: company.New(company.Config{ID: 1, Base: message.CompanyID(1).Base(), Limit: message.CompanyID(1).Base() + 1<<30, Capacity: 1 << 20})}
 		b.lead()
 		acknowledged := map[string]uint64{}
 		change := func() {
