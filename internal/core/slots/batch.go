@@ -123,7 +123,7 @@ func (b *batch) plan(x entry, from, limit Position) (Position, error) {
 	m := message.New(message.OUTBOUND)
 	m.Value, m.Size = b.maxKeys, b.maxBytes
 	m.Data = appendRanges(b.replace(b.source, b.known.with(b.move, b.advance(x, limit)), 0), b.prefix, from, limit)
-	a, err := b.ask(b.source.id, m)
+	a, err := b.call(b.source.id, m)
 	switch {
 	case err != nil:
 		return "", err
@@ -142,7 +142,7 @@ func (b *batch) transfer(x entry, from, before Position) error {
 	pledge := message.New(message.PLEDGE)
 	pledge.Txn, pledge.Value = txn, uint64(b.target.id)
 	pledge.Data = appendRanges(b.replace(b.source, next, 0), b.prefix, from, before)
-	a, err := b.ask(b.source.id, pledge)
+	a, err := b.call(b.source.id, pledge)
 	if a != nil && err != nil {
 		return err // refused, so nothing is locked
 	}
@@ -161,7 +161,7 @@ func (b *batch) transfer(x entry, from, before Position) error {
 		m := message.New(step.op)
 		m.Txn = txn
 		// A source that was recovered meanwhile has lost the pledge. The next batch repairs its record.
-		if _, err := b.ask(step.c, m); err != nil && message.CodeOf(err) != message.NotAllocated {
+		if _, err := b.call(step.c, m); err != nil && message.CodeOf(err) != message.NotAllocated {
 			b.Cluster.Resolve(txn, b.target.id, b.source.id)
 			return err
 		}
@@ -184,7 +184,7 @@ func (b *batch) commit(txn message.Txn, next *Record) error {
 	}
 	m.Data = append(m.Data, a.Data...)
 	b.keys, b.bytes = a.Value, a.Size
-	_, err = b.ask(b.target.id, m)
+	_, err = b.call(b.target.id, m)
 	if message.CodeOf(err) == message.OutOfMemory {
 		return message.Errorf(message.OutOfMemory, "cannot move more keys of %s: company %s is full; free some space in it (`companies` shows its usage)", b.Table.Name, b.target.id)
 	}
@@ -196,7 +196,7 @@ func (b *batch) fetch(txn message.Txn) (*message.Message, error) {
 	for n := 1; ; n++ {
 		m := message.New(message.OUTBOUND)
 		m.Txn = txn
-		a, err := b.ask(b.source.id, m)
+		a, err := b.call(b.source.id, m)
 		switch {
 		case message.CodeOf(err) == message.OutOfBounds: // writers have filled the range since it was planned
 			b.maxKeys, b.maxBytes = max(b.maxKeys/2, 1), b.maxBytes/2

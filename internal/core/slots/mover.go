@@ -189,7 +189,7 @@ func (mv *Mover) dropped() error {
 }
 
 // ask is Send with a refusal as an error. The refusals that concurrent changes cause become errAgain.
-func (mv *Mover) ask(c message.CompanyID, m *message.Message) (*message.Message, error) {
+func (mv *Mover) call(c message.CompanyID, m *message.Message) (*message.Message, error) {
 	a, err := mv.Cluster.Send(c, m)
 	switch {
 	case err != nil:
@@ -203,7 +203,7 @@ func (mv *Mover) ask(c message.CompanyID, m *message.Message) (*message.Message,
 func (mv *Mover) get(c message.CompanyID, key []byte) (*message.Message, error) {
 	m := message.New(message.GET)
 	m.Data = key
-	return mv.ask(c, m)
+	return mv.call(c, m)
 }
 
 // read returns the table's record and marker in one company.
@@ -251,6 +251,6 @@ func (mv *Mover) adopt(s side, r *Record) error {
 	if m.Data = mv.replace(s, r, 0); !s.record.sameShare(r, s.id) {
 		m.Data = appendRanges(m.Data, mv.prefix, "", End)
 	}
-	_, err := mv.ask(s.id, m)
+	_, err := mv.call(s.id, m)
 	return err
 }
