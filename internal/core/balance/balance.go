@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	fullShare = 0.75 // of its capacity, from which on a company needs relief
+	fullShare = 0.75 // the fraction of its capacity at which a company needs relief
 	leastGap  = 0.10 // by how much the target of a relief must be emptier
 	// A table is large in a company if it has largeTable bytes there, or one largeDivisor-th of the capacity.
 	largeTable   = 1 << 20
@@ -38,7 +38,7 @@ func (l Load) fill() float64 { return float64(l.Stored) / float64(max(l.Capacity
 // Full reports whether a company is full enough to need relief.
 func (l Load) Full() bool { return l.fill() >= fullShare }
 
-// Large returns the size from which on a table's part in this company is worth spreading.
+// Large returns the size at which a table's part in this company is worth spreading.
 func (l Load) Large() uint64 { return min(largeTable, l.Capacity/largeDivisor) }
 
 // Part is what one company stores of a table.
@@ -84,7 +84,8 @@ func Relievable(from Load, others []Load) bool {
 	return from.Full() && slices.ContainsFunc(others, func(to Load) bool { return to.canRelieve(from) })
 }
 
-// Uneven reports whether the share rule could move slots of a table out of a company, in a heap of so many companies.
+// Uneven reports whether the share rule could move slots of a table out of a company, in a heap with the given number of
+// companies.
 func Uneven(t *message.Table, from message.CompanyID, companies int) bool {
 	if t.Legacy {
 		return false
