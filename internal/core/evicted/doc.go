@@ -1,10 +1,10 @@
 // Package evicted remembers enough about evicted replies to refuse the retries that they would have answered. A company and the
 // directory each have a [Set] beside their bounded table of replies.
 //
-//	a retry that says its age   ─▶ refused if it is at least as old as the newest evicted reply (the horizon)
+//	a retry that states its age ─▶ refused if it is at least as old as the newest evicted reply (the horizon)
 //	any retry with a key        ─▶ refused if another attempt with that key has left a tombstone
 //
-//	EVICTED1  A retry that says its age is refused whenever its reply may have been evicted.
+//	EVICTED1  A retry that states its age is refused whenever its reply may have been evicted.
 //	EVICTED2  A request leaves at most two tombstones, however many steps it has.
 //	EVICTED3  Beyond MaxTombstones, those of [Timed] requests go first. Then the caller with the most loses its oldest one.
 //	EVICTED4  An attempt's own tombstone does not refuse its later steps, so a long first attempt always finishes.

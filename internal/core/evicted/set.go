@@ -43,7 +43,8 @@ func KeyOf(id message.ClientID) uint64 {
 	return binary.LittleEndian.Uint64(sum[:]) | 1
 }
 
-// Timed is the caller of all requests that say their age. Their tombstones only guard against an age that is wrong, so they go first.
+// Timed is the caller of all requests that state their age. Their tombstones only guard against a wrong age, so they are evicted
+// first.
 const Timed = 0
 
 // CallerOf returns the hash of a caller's name. It is not Timed.
@@ -82,7 +83,7 @@ type tombstone struct {
 	attempt uint32
 }
 
-// tally sums up the tombstones of a key. With a count of 1, attempts is the ID of the only attempt.
+// tally summarizes the tombstones of a key. With a count of 1, attempts is the ID of the only attempt.
 type tally struct{ count, attempts uint32 }
 
 // Set is what is known about the evicted replies of one table. The zero value is empty.
