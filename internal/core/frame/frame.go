@@ -14,7 +14,7 @@ const Max = 64 << 10
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Writer writes frames. The first error stays.
+// Writer writes frames. Its first error is sticky.
 type Writer struct {
 	w       io.Writer
 	buf     []byte // the open frame, after 4 bytes for its length
