@@ -55,7 +55,7 @@ func (t *Tree) Write(sink image.Sink, last *Written) (image.Name, error) {
 	return root.name, nil
 }
 
-// builder makes chunks from rows that arrive in order. The first error stays.
+// builder builds chunks from rows that arrive in order. Its first error is sticky.
 type builder struct {
 	tree    *Tree
 	sink    image.Sink
