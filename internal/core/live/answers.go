@@ -8,19 +8,19 @@ import (
 )
 
 const (
-	// maxUnlogged is how many bytes of answers may wait with one document. They share a message with it. Beyond this, changes
+	// maxUnlogged limits the bytes of replies that wait with one document, because they share its message. Beyond this, changes
 	// wait for the write-back.
 	maxUnlogged = 32 << 10
-	// answerSize is an upper bound of an encoded answer without its text.
+	// answerSize bounds the size of an encoded reply without its text.
 	answerSize = 116
-	// maxRecent is how many answers a Set keeps where the log cannot take them.
+	// maxRecent limits the replies that a Set keeps if the log cannot store them.
 	maxRecent = 4096
 )
 
-// unlogged are the answers to changes of one document that the log does not have yet, the oldest first.
+// unlogged holds the replies to one document's changes that are not in the log yet, oldest first.
 type unlogged struct {
 	all   []company.LiveAnswer
-	sent  int // how many of them are in the row that is under way
+	sent  int // how many of them are in the row in flight
 	bytes int
 }
 
@@ -85,7 +85,7 @@ func (r *recent) add(a company.LiveAnswer) {
 	r.byID[id], r.order = a, append(r.order, id)
 }
 
-// remember keeps the reply to a change of d: LIVE4.
+// remember stores the reply to a change of d (LIVE4).
 func (s *Set) remember(d *doc, m, reply *message.Message) {
 	a := company.LiveAnswer{Client: m.Client, Seq: m.Seq, Low: m.Low, Code: reply.Status, Text: reply.Text, Value: reply.Value, Length: reply.Length, Size: reply.Size,
 		Attempt: m.Attempt}

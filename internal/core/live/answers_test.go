@@ -12,8 +12,8 @@ import (
 	"dmalloc/message"
 )
 
-// LIVE4: whatever becomes of write-backs and leaders, a request is recognized exactly if its change has survived. The log also
-// repeats the version and the hash that the leader has answered.
+// LIVE4: despite failed write-backs and leader changes, a retry is recognized if and only if its change survived. The log also
+// returns the version and hash from the leader's reply.
 func TestAnswersSurviveWithTheirChanges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		cfg := company.Config{ID: 1, Capacity: 1 << 20}

@@ -9,7 +9,8 @@ import (
 	"dmalloc/message"
 )
 
-// Change finds the item of a CHANGE that a Set can do: the one that sets, removes or edits a document, beside checks of versions.
+// Change returns the index of the item that sets, removes or edits a document. ok is false unless there is exactly one, and all
+// others are version checks, which is all that a Set supports.
 func Change(items []message.Item) (at int, ok bool) {
 	at = -1
 	for i := range items {
@@ -27,23 +28,23 @@ func Change(items []message.Item) (at int, ok bool) {
 	return at, at >= 0
 }
 
-// Step is what a request will do.
+// Step is the planned effect of a request.
 type Step struct {
 	Answer *message.Message
-	Lacks  bool   // there is no answer before the next write-back, which brings versions and takes answers
+	Lacks  bool   // the request must wait for the next write-back, which reserves versions and flushes replies
 	Space  uint64 // what Set.Space may be after Accept; 0 if the step stores nothing
 
-	doc     *doc // nil: there is nothing to accept
+	doc     *doc // nil if there is nothing to accept
 	m       *message.Message
 	changes bool
 	kind    message.ItemKind
 	value   []byte
 	edit    []byte
-	version uint64 // 0: it removes the document
+	version uint64 // 0 if it removes the document
 }
 
-// Judge says what a CHANGE will do, whose changing item is at at. The Set has the document, and the request is no repetition.
-// version is asked for what the Set does not have.
+// Judge plans a CHANGE whose modifying item is items[at]. The document must be loaded, and the request must not be a duplicate.
+// version supplies the versions of keys that are not in the Set.
 func (s *Set) Judge(m *message.Message, items []message.Item, at int, version func(key []byte) uint64) Step {
 	x := &items[at]
 	d := s.docs[string(x.Key)]
@@ -67,7 +68,7 @@ func (s *Set) Judge(m *message.Message, items []message.Item, at int, version fu
 	}
 	if x.Kind == message.EditKey {
 		next, report, mergeErr = document.Merge(d.value, d.version, x.Data)
-		if mergeErr == nil && next == nil { // what is checked was so before the edit was done
+		if mergeErr == nil && next == nil { // a duplicate edit, whose checks held when it was first applied
 			return done(d.version)
 		}
 	}
@@ -108,7 +109,7 @@ func (s *Set) Judge(m *message.Message, items []message.Item, at int, version fu
 	return step
 }
 
-// Accept does what Judge has said just before, and gives what watchers are to be told; nil: nothing has changed.
+// Accept applies the step that Judge has just returned. It returns the row for the change feed, or nil if nothing changed.
 func (s *Set) Accept(step *Step) *message.FeedRow {
 	if step.doc == nil {
 		return nil
@@ -119,7 +120,7 @@ func (s *Set) Accept(step *Step) *message.FeedRow {
 	s.clock++
 	r := &message.FeedRow{Key: []byte(step.doc.key), Index: s.clock, Version: step.version, Before: step.doc.version, Edit: step.edit}
 	if step.kind != message.EditKey {
-		step.value = bytes.Clone(step.value) // it is the message's
+		step.value = bytes.Clone(step.value) // it aliases the message
 	}
 	s.update(step.doc, step.version, step.value)
 	return r
@@ -140,7 +141,7 @@ func (s *Set) Look(m *message.Message, items []message.Item, version func(key []
 		}
 	}
 	a := m.Answer(message.Done, "")
-	if absent { // it may have come and gone; else its version tells
+	if absent { // an absent key may have been created and removed; for others the version suffices
 		a.Index = s.clock
 	}
 	return a

@@ -10,42 +10,42 @@ import (
 	"dmalloc/message"
 )
 
-// Set has a company's documents. The zero Set is empty, and has no versions to hand out.
+// Set caches a company's documents. The zero value is empty, and has no versions to issue.
 type Set struct {
 	docs       map[string]*doc
-	lru        list.List // of docs, those that were asked for last at the end
-	clock      uint64    // the version that was handed out last, or a later one
-	maxVersion uint64    // the last one that may be
+	lru        list.List // of docs, least recently used first
+	clock      uint64    // at least the last version issued
+	maxVersion uint64    // the last version that may be issued
 	bytes      int
 
-	queue    []*doc // that the log lacks
-	queued   uint64 // how many were ever put into the queue
-	settled  uint64 // how many of those have left it
-	inFlight int    // of the queue, that are under way
+	queue    []*doc // the dirty documents
+	queued   uint64 // total number of additions to the queue
+	settled  uint64 // total number of removals from it
+	inFlight int    // length of the queue's prefix that is being written back
 
 	waiting uint64 // footprints of the values in the queue
-	sending uint64 // footprints of the values that are under way, which may be older than those
+	sending uint64 // footprints of the values in flight, which may be older than those in the queue
 
 	recent recent
-	// LogAnswers says that the cluster's format lets rows carry answers. Without it, answers end with the Set.
+	// LogAnswers is set if the cluster's format lets rows carry replies. Otherwise, replies are lost with the Set.
 	LogAnswers bool
 }
 
-// doc is a document, or that there is none.
+// doc is a cached document, or a record of its absence.
 type doc struct {
 	key       string
-	version   uint64   // 0: it is not there
-	logged    uint64   // the same in the log
-	value     []byte   // as companies store it. It never changes
-	sent      uint64   // the version in the last row that went out
-	uncertain []uint64 // versions that the log may have instead of logged: it is not known what has become of their rows
-	full      bool     // the log had no room for it
-	dirty     bool     // the queue
+	version   uint64   // 0 if it does not exist
+	logged    uint64   // its version in the log
+	value     []byte   // the stored encoding; immutable
+	sent      uint64   // the version in the last row sent
+	uncertain []uint64 // versions whose write-back has an unknown outcome, so the log may have one of them instead of logged
+	full      bool     // the company had no space for it
+	dirty     bool     // it is in the queue
 	answers   unlogged
 	element   *list.Element
 }
 
-const overhead = 256 // bytes that a document takes beside its key and value
+const overhead = 256 // memory of a document in addition to its key and value
 
 func (d *doc) size() int { return overhead + len(d.key) + len(d.value) }
 
@@ -57,31 +57,31 @@ func footprint(value []byte) uint64 {
 	return company.Demand(len(value))
 }
 
-// Space is an upper bound of the room that the company needs to store what the log lacks.
+// Space returns an upper bound on the space that the company needs for the dirty documents.
 func (s *Set) Space() uint64 { return company.SpaceForValues(s.waiting + s.sending) }
 
-// Open gives the Set versions to hand out: those behind first, up to last.
+// Open allows the Set to issue the versions in (first, last].
 func (s *Set) Open(first, last uint64) { s.clock, s.maxVersion = max(s.clock, first), last }
 
-// Clock is the greatest version handed out so far. A read of the set is true at that version.
+// Clock returns the greatest version issued so far. A read of the Set is valid as of that version.
 func (s *Set) Clock() uint64 { return s.clock }
 
-// Tick hands out a version that no document gets.
+// Tick issues a version that no document gets.
 func (s *Set) Tick() uint64 {
 	s.clock++
 	return s.clock
 }
 
-// Left is how many versions there are.
+// Left returns the number of versions that can still be issued.
 func (s *Set) Left() uint64 { return s.maxVersion - min(s.clock, s.maxVersion) }
 
-// Bytes is how much memory the documents take.
+// Bytes returns the memory that the documents use.
 func (s *Set) Bytes() int { return s.bytes }
 
-// Dirty says whether the log lacks something.
+// Dirty reports whether anything needs to be written back.
 func (s *Set) Dirty() bool { return len(s.queue) > 0 }
 
-// Unwritten lists the documents that the log lacks, by their keys. One that was removed has version 0.
+// Unwritten returns the documents whose version is not in the log, by key. A removed one has version 0.
 func (s *Set) Unwritten() map[string]message.Row {
 	rows := make(map[string]message.Row, len(s.queue))
 	for _, d := range s.queue {
@@ -92,7 +92,7 @@ func (s *Set) Unwritten() map[string]message.Row {
 	return rows
 }
 
-// Load takes in a document as the log has it. Version 0 means that it is not there.
+// Load caches a document from the log, unless it is already cached. Version 0 means that it does not exist.
 func (s *Set) Load(key string, version uint64, value []byte) {
 	if s.docs == nil {
 		s.docs = map[string]*doc{}
@@ -106,7 +106,7 @@ func (s *Set) Load(key string, version uint64, value []byte) {
 	s.bytes += d.size()
 }
 
-// Get is a document; known says whether the Set has it, or knows that it is not there.
+// Get returns a document. known reports whether the Set has cached the document or its absence.
 func (s *Set) Get(key []byte) (version uint64, value []byte, known bool) {
 	d := s.docs[string(key)]
 	if d == nil {
@@ -116,11 +116,10 @@ func (s *Set) Get(key []byte) (version uint64, value []byte, known bool) {
 	return d.version, d.value, true
 }
 
-// Keys are those of the documents that the Set has, in no order.
+// Keys returns the cached keys in no particular order.
 func (s *Set) Keys() iter.Seq[string] { return maps.Keys(s.docs) }
 
-// Shrink forgets documents that the log has, too, the ones that were not asked for longest first, until the Set takes no more than limit
-// bytes or has no such.
+// Shrink evicts clean documents, least recently used first, until the Set uses at most limit bytes or has none left.
 func (s *Set) Shrink(limit int) {
 	for e := s.lru.Front(); e != nil && s.bytes > limit; {
 		d := e.Value.(*doc)
@@ -158,8 +157,8 @@ func (s *Set) Out(most int) (rows []byte, n int) {
 	return rows, n
 }
 
-// Kept takes in what has become of the rows that Out gave last. It gives the keys of documents that somebody else has changed in the log. again
-// says that the log may lack something of them yet.
+// Kept processes the results for the rows from the last Out. lost lists the documents that someone else has changed in the log.
+// again reports that some rows must be resent, because an earlier attempt may have succeeded.
 func (s *Set) Kept(results []byte) (lost []string, again bool) {
 	sent := s.queue[:s.inFlight]
 	s.queue = append([]*doc(nil), s.queue[s.inFlight:]...)
@@ -175,8 +174,8 @@ func (s *Set) Kept(results []byte) (lost []string, again bool) {
 		case company.PageNoRoom:
 			d.full = true
 		default:
-			d.uncertain = slices.DeleteFunc(d.uncertain, func(v uint64) bool { return v == d.sent }) // that would be no refusal
-			if n := len(d.uncertain); n > 0 {                                                        // one of those rows may have been done after all
+			d.uncertain = slices.DeleteFunc(d.uncertain, func(v uint64) bool { return v == d.sent }) // had the log this version, it would not have refused
+			if n := len(d.uncertain); n > 0 {                                                        // an earlier write-back may have succeeded
 				d.logged, d.uncertain, again = d.uncertain[n-1], d.uncertain[:n-1], true
 				break
 			}
@@ -189,7 +188,8 @@ func (s *Set) Kept(results []byte) (lost []string, again bool) {
 	return lost, again
 }
 
-// Written returns a version up to which the log has all changes once it has the rows that are under way. It is 0 if more are waiting.
+// Written returns a version up to which the log will have all changes once the rows in flight are applied. It returns 0 if more
+// are queued.
 func (s *Set) Written() uint64 {
 	if s.inFlight < len(s.queue) {
 		return 0
@@ -197,10 +197,10 @@ func (s *Set) Written() uint64 {
 	return s.clock
 }
 
-// Sent is how many rows are under way.
+// Sent returns the number of rows in flight.
 func (s *Set) Sent() int { return s.inFlight }
 
-// Failed takes in that nobody knows whether the rows are in the log.
+// Failed records that the outcome of the rows in flight is unknown.
 func (s *Set) Failed() {
 	for _, d := range s.queue[:s.inFlight] {
 		if !slices.Contains(d.uncertain, d.sent) {
@@ -210,7 +210,7 @@ func (s *Set) Failed() {
 	s.inFlight = 0
 }
 
-// enqueue has a document written back, if the log lacks what it is.
+// enqueue queues d for write-back if the log lacks its version or its replies.
 func (s *Set) enqueue(d *doc) {
 	if !d.dirty && (d.version != d.logged || len(d.answers.all) > 0) {
 		d.dirty = true
@@ -220,10 +220,10 @@ func (s *Set) enqueue(d *doc) {
 	}
 }
 
-// Mark stands for the changes that the log lacked at one moment.
+// Mark identifies the changes that were not in the log at one moment.
 type Mark struct {
 	queued   uint64
-	inFlight bool // rows were under way then, and their documents may have had newer changes already
+	inFlight bool // rows were in flight, and their documents may already have had newer changes
 }
 
 // Mark returns the mark of this moment. Until it has passed, the caller hands it to Extend after each Kept.
@@ -237,10 +237,10 @@ func (s *Set) Extend(m *Mark, again bool) {
 	}
 }
 
-// Passed reports whether each change before m is in the log, or the log had no room for it.
+// Passed reports whether each change before m is in the log, or was refused for lack of space.
 func (s *Set) Passed(m Mark) bool { return s.settled >= m.queued }
 
-// become has a document be another one.
+// update sets the version and value of d, and queues it for write-back.
 func (s *Set) update(d *doc, version uint64, value []byte) {
 	s.bytes -= d.size()
 	if d.dirty {

@@ -16,14 +16,14 @@ import (
 
 const table = "\x00\x00\x00\x00\x00\x00\x00\x01"
 
-// bed is a company with one leader after another. An entry may be lost, or done though its leader does not hear of it.
+// fixture is a company with successive leaders. An entry may be lost, or applied without its leader learning that.
 type fixture struct {
 	*rapid.T
 	c     *company.Company
 	index uint64
 	term  uint64
 	set   Set
-	told  map[string]uint64 // the newest version of each key that somebody was told
+	told  map[string]uint64 // the newest acknowledged version of each key
 	has   map[string]string // what the leader answered last
 }
 
@@ -32,7 +32,7 @@ func (b *fixture) apply(m *message.Message) company.Result {
 	return b.c.Apply(b.index, &message.Batch{Messages: []*message.Message{m}}).Results[0]
 }
 
-// lead has a new leader begin, that knows only the log.
+// lead starts a new leader, which knows only the log.
 func (b *fixture) lead() {
 	b.term++
 	m := message.New(message.TERM)
@@ -62,8 +62,8 @@ func (b *fixture) load(key string) (uint64, []byte) {
 	return a.Length, a.Data[:a.Size]
 }
 
-// What a leader answers is in the log once the set says so, under the very version that was told (V19); nothing older ever replaces it (V20);
-// and versions grow over all leaders. LIVE1 to LIVE3, PAGEOUT1, PAGEOUT2.
+// A completed write-back stores exactly the acknowledged version (V19), an older state never replaces it (V20), and versions
+// increase across leaders. LIVE1 to LIVE3, PAGEOUT1, PAGEOUT2.
 func TestSet(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := &fixture{T: t, c: company.New(company.Config{ID: 1, Base: message.CompanyID(1).Base(), Limit: message.CompanyID(1).Base() + 1<<30, Capacity: 1 << 20}), told: map[string]uint64{}}
@@ -82,7 +82,7 @@ func TestSet(t *testing.T) {
 				return
 			}
 			r := b.apply(m)
-			if fate == 2 { // done, and nobody hears of it
+			if fate == 2 { // applied, but the reply is lost
 				b.set.Failed()
 				return
 			}
@@ -158,7 +158,7 @@ func TestSet(t *testing.T) {
 	})
 }
 
-// An old leader's documents, and those of which somebody else has made another version, replace nothing: LIVE3.
+// LIVE3: rows from an old leader, or for documents that someone else has changed, replace nothing.
 func TestLateRows(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := &fixture{T: t, c: company.New(company.Config{ID: 1, Base: message.CompanyID(1).Base(), Limit: message.CompanyID(1).Base() + 1<<30, Capacity: 1 << 20}), told: map[string]uint64{}}
