@@ -15,7 +15,7 @@ const (
 	MaxCalls = 32
 	// MaxHold is how long the broker holds a request before it replies that the work goes on.
 	MaxHold = time.Second
-	// MaxIDs is the number of document IDs in one message. So many fit even if JSON has to escape every byte.
+	// MaxIDs limits the document IDs in one message. That many fit even if JSON has to escape every byte.
 	MaxIDs = 1000
 	// MaxReason is the length in bytes after which the text of a rejection or a failure is cut off.
 	MaxReason = 400
@@ -45,8 +45,8 @@ const (
 	Accept Verdict = iota // accept the write, or keep what is cached
 	Store                 // store the document in the answer
 	Remove                // remove the document from the cache
-	Reject                // refuse for good
-	Fail                  // refuse for now
+	Reject                // refuse permanently
+	Fail                  // refuse temporarily
 )
 
 // Request is the data of a PAGER request. Each step uses some of the fields.

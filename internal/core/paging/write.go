@@ -64,7 +64,7 @@ func (r *Request) CallID() string {
 	return hex.EncodeToString(r.ID[:])
 }
 
-// Proposal is what a write makes of a document if the pager accepts it as it is.
+// Proposal is the result of a write if the pager accepts it unchanged.
 type Proposal struct {
 	Data     []byte // the stored document; nil if the write deletes it
 	Report   []byte // of an edit
