@@ -10,10 +10,10 @@ import (
 // batch is one transaction of a move. The source prepares it, and the target is its home:
 //
 //	OUTBOUND  source  finds the end of a range that has a batch's worth of keys
-//	PLEDGE    source  locks the range; writers of its keys wait from here on
+//	PLEDGE    source  prepares, which locks the range; writers of its keys wait from here on
 //	OUTBOUND  source  reads the keys, once earlier transactions have released them
 //	CHANGE    target  stores the keys and the new record, and so commits the transaction
-//	FULFIL    source  stores the new record and removes the keys; the writers are redirected
+//	FULFIL    source  commits: stores the new record and removes the keys; the writers are redirected
 //	FINISH    target  forgets the decision
 type batch struct {
 	*Mover
@@ -160,7 +160,7 @@ func (b *batch) transfer(x entry, from, before Position) error {
 	}{{message.FULFIL, b.source.id}, {message.FINISH, b.target.id}} {
 		m := message.New(step.op)
 		m.Txn = txn
-		// A source that was recovered meanwhile has lost the pledge. The next batch repairs its record.
+		// A source that was recovered meanwhile has lost the prepared transaction. The next batch repairs its record.
 		if _, err := b.call(step.c, m); err != nil && message.CodeOf(err) != message.NotAllocated {
 			b.Cluster.Resolve(txn, b.target.id, b.source.id)
 			return err

@@ -188,7 +188,7 @@ func (mv *Mover) dropped() error {
 	return message.Errorf(message.Missing, "cannot move the keys of %s: it is being dropped", mv.Table.Name)
 }
 
-// ask is Send with a refusal as an error. The refusals that concurrent changes cause become errAgain.
+// call is Send with a refusal as an error. The refusals that concurrent changes cause become errAgain.
 func (mv *Mover) call(c message.CompanyID, m *message.Message) (*message.Message, error) {
 	a, err := mv.Cluster.Send(c, m)
 	switch {
