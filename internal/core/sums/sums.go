@@ -69,11 +69,10 @@ func New(index uint64, writeState func(io.Writer), pages iter.Seq2[uint64, []byt
 	return t
 }
 
-// Index is that of the last entry in the state that was summed up.
+// Index returns the index of the last log entry in the checksummed state.
 func (t *Tree) Index() uint64 { return t.index }
 
-// Sums is the tree as VERIFY answers it: with no parts at level 0, with all of them at 1, with the pages of part
-// k at 2+k.
+// Sums returns the reply to VERIFY: no parts at level 0, all parts at level 1, and the pages of part k at level 2+k.
 func (t *Tree) Sums(id message.CompanyID, level uint64) message.Sums {
 	out := message.Sums{Company: id, Index: t.index, Root: hex.EncodeToString(t.root[:]), State: hex.EncodeToString(t.state[:])}
 	for _, p := range t.parts {
