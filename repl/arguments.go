@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // This file is the only place that separates options from other arguments. The forms of the verb drive it: read splits
@@ -43,7 +44,7 @@ func (c *command) option(name string) (word, bool) {
 // read splits what follows the command's name into arguments, options and a tail, up to the end of the command. It
 // fails only on bad quoting and invisible separators. It accepts incomplete commands, because completion and hints need those.
 func (c *command) read(line string) (err error) {
-	c.forms = named(c.verb.forms, parseForm)
+	c.forms = format.Map(c.verb.forms, parseForm)
 	for rest := line; ; {
 		if err := checkSeparator(line, rest); err != nil {
 			return err
@@ -205,7 +206,7 @@ func (c *command) checkOptions() error {
 }
 
 // candidates returns the forms that the first argument selects.
-func (c *command) candidates() []form { return named(c.verb.fitting(c.args), parseForm) }
+func (c *command) candidates() []form { return format.Map(c.verb.fitting(c.args), parseForm) }
 
 // optionsFit reports whether a form has all options that were given, and all that it requires were given.
 func (c *command) optionsFit(f form) bool {
@@ -267,7 +268,7 @@ func (c *command) optionMismatch(matches []form) error {
 	if t, missing := c.missingOption(matches[0]); missing {
 		return c.usage("%s requires %s", c.fullName(), t.source)
 	}
-	return c.usage("%s cannot be used together", strings.Join(named(c.options, func(o option) string { return o.name }), " and "))
+	return c.usage("%s cannot be used together", strings.Join(format.Map(c.options, func(o option) string { return o.name }), " and "))
 }
 
 // argumentMismatch names the first argument that no form takes, or else the one that is missing.

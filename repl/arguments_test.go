@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"dmalloc/repl/internal/stub"
 )
 
 func writeFiles(t *testing.T, files map[string]string) {
@@ -89,10 +91,10 @@ func TestTableArguments(t *testing.T) {
 		{`kv ls t "*"`, "ls|t|*", ""},
 		{`doc watch todo/* --for 1s`, "", "does not match patterns"},
 	} {
-		f := withTables(newStub())
+		f := stub.WithTables(stub.New())
 		_, _, said := runOn(t, f, Options{In: strings.NewReader(c.line)})
 		said = strings.TrimSuffix(said, "no keys\n")
-		if calls := strings.Join(f.calls, " "); calls != c.calls || !strings.Contains(said, c.says) || c.says == "" && said != "" {
+		if calls := strings.Join(f.Calls, " "); calls != c.calls || !strings.Contains(said, c.says) || c.says == "" && said != "" {
 			t.Errorf("%s: called %q and said %q; want %q and %q", c.line, calls, said, c.calls, c.says)
 		}
 	}
@@ -124,8 +126,8 @@ func TestFileArguments(t *testing.T) {
 		dir := t.TempDir()
 		t.Chdir(dir)
 		t.Setenv("HOME", dir)
-		f := newStub()
-		withTables(f)
+		f := stub.New()
+		stub.WithTables(f)
 		_, _, said := runOn(t, f, Options{Commands: []string{"m 8", c.line}})
 		files, _ := filepath.Glob("*")
 		if strings.Join(files, "|") != c.file || !strings.Contains(said, c.says) || c.says == "" && said != "" {

@@ -1,11 +1,16 @@
 package repl
 
 import (
+	"cmp"
 	"context"
+	"io"
+	"strings"
 	"sync"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // Begin begins a transaction.
@@ -80,23 +85,6 @@ func parts(p []byte, a message.Addr, do func(p []byte, a message.Addr) error) er
 	return nil
 }
 
-func (b *begun) CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (current uint64, swapped bool, err error) {
-	err = b.do(false, func(tx Transaction) error {
-		current, swapped, err = tx.CompareAndSwap(ctx, a, old, new)
-		b.later = swapped
-		return err
-	})
-	return current, swapped, err
-}
-
-func (b *begun) MallocWith(ctx context.Context, size uint64, o client.MallocOptions) (x message.Allocation, err error) {
-	err = b.do(false, func(tx Transaction) error {
-		x, err = tx.Malloc(ctx, size, o)
-		return err
-	})
-	return x, err
-}
-
 func (b *begun) Free(ctx context.Context, a message.Addr) error {
 	return b.do(true, func(tx Transaction) error { return tx.Free(ctx, a) })
 }
@@ -106,22 +94,124 @@ func apart(what string) error {
 	return message.Errorf(message.Unsupported, "cannot %s inside a transaction; run `commit` or `abort` first", what)
 }
 
-func (b *begun) Name(context.Context, string, message.Addr) error {
-	return apart("name an allocation")
+// enter makes the following commands part of tx. The transaction stays open even if a feature's Begin function fails.
+func (s *Shell) enter(c *call, tx Transaction) error {
+	s.begun = &begun{Heap: s.heap, tx: tx}
+	s.heap = s.begun
+	s.inside.Store(true)
+	for _, f := range features {
+		if f.Begin != nil {
+			if err := f.Begin(s, c); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
-func (b *begun) Unname(context.Context, string) error { return apart("remove a name") }
-
-func (b *begun) WriteRegister(context.Context, uint64, []byte) (message.Tag, error) {
-	return message.Tag{}, apart("write a register")
+// ended goes on without the transaction.
+func (s *Shell) ended() {
+	s.heap, s.begun = s.begun.Heap, nil
+	s.inside.Store(false)
 }
 
-func (b *begun) RunJob(context.Context, message.JobRequest) (message.JobResult, error) {
-	return message.JobResult{}, apart("run a job")
+// spoil notes that a command failed within a transaction: what follows may have relied on it.
+func (s *Shell) spoil(cmd string, err error) {
+	b := s.begun
+	if b == nil || cmd == "commit" || cmd == "begin" {
+		return
+	}
+	b.waits() // or the next command would be reported as pending
+	b.crashed = b.crashed || message.CodeOf(err) == message.Internal
+	if b.failed == "" {
+		b.failed = cmp.Or(cmd, "a line with a syntax error")
+	}
 }
 
-var errRestoreInTransaction = apart("restore a snapshot")
+// pending says of the answer to a command that its change waits for commit.
+func (s *Shell) pending(r result) result {
+	if s.begun == nil || !s.begun.waits() {
+		return r
+	}
+	r.text = strings.TrimSuffix(r.text, "\n") + " (when committed)\n"
+	r.fields = append(r.fields, field{"pending", true})
+	return r
+}
 
-func (b *begun) Restore(context.Context, string) (client.Restored, error) {
-	return client.Restored{}, errRestoreInTransaction
+const abandonTime = 3 * time.Second
+
+// abandon aborts the transaction of a shell that ends.
+func (s *Shell) abandon(ctx context.Context) {
+	if s.begun == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonTime)
+	defer cancel()
+	text := "the transaction was not committed; nothing was changed"
+	if err := s.begun.tx.Abort(ctx); err != nil {
+		text = err.Error()
+	}
+	s.ended()
+	s.failed = true
+	s.con.flush()
+	s.con.say(format.Yellow, text)
+}
+
+// within does something with tables as a part of the transaction, which is then the context.
+func (b *begun) within(ctx context.Context, change bool, f func(context.Context) error) error {
+	return b.do(change, func(t Transaction) error {
+		tx, err := t.Tx(ctx)
+		if err != nil {
+			return err
+		}
+		return f(tx)
+	})
+}
+
+func (b *begun) TableGet(ctx context.Context, table, key string) (row client.TableRow, err error) {
+	err = b.within(ctx, false, func(ctx context.Context) error {
+		row, err = b.Heap.TableGet(ctx, table, key)
+		return err
+	})
+	return row, err
+}
+
+func (b *begun) TablePut(ctx context.Context, table, key string, value []byte, when uint64) (row client.TableRow, err error) {
+	err = b.within(ctx, true, func(ctx context.Context) error {
+		row, err = b.Heap.TablePut(ctx, table, key, value, when)
+		return err
+	})
+	return row, err
+}
+
+func (b *begun) TableScan(ctx context.Context, table string, q client.TableQuery) (rows []client.TableRow, next string, err error) {
+	err = b.within(ctx, false, func(ctx context.Context) error {
+		rows, next, err = b.Heap.TableScan(ctx, table, q)
+		return err
+	})
+	return rows, next, err
+}
+
+func (b *begun) TableSave(ctx context.Context, table, key string, w io.Writer) (row client.TableRow, err error) {
+	err = b.within(ctx, false, func(ctx context.Context) error {
+		row, err = b.Heap.TableSave(ctx, table, key, w)
+		return err
+	})
+	return row, err
+}
+
+func (b *begun) Document(ctx context.Context, name string) (d *client.Document, rev uint64, err error) {
+	err = b.within(ctx, false, func(ctx context.Context) error {
+		d, rev, err = b.Heap.Document(ctx, name)
+		return err
+	})
+	return d, rev, err
+}
+
+func (b *begun) Documents(ctx context.Context, ns, from string, most int) (rows []client.DocumentRow, next string, err error) {
+	err = b.within(ctx, false, func(ctx context.Context) error {
+		rows, next, err = b.Heap.Documents(ctx, ns, from, most)
+		return err
+	})
+	return rows, next, err
 }

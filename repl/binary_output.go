@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
+	"dmalloc/repl/internal/userfile"
 )
 
 // `snap save SNAPSHOT -` and the exports to - turn standard output into a file, which any other byte would damage. The shell
@@ -25,7 +26,7 @@ func (s *Shell) lookAhead() {
 	if s.opt.Script == "" || s.opt.Script == thePipe {
 		return
 	}
-	f, err := openRegular(s.opt.Script)
+	f, err := userfile.Open(s.opt.Script)
 	if err != nil {
 		return // a pipe can be read only once
 	}
@@ -42,13 +43,13 @@ func (s *Shell) lookAhead() {
 
 // reserveOutput keeps text out of standard output if a command in line will write a file there.
 func (s *Shell) reserveOutput(line string) {
-	if s.con.outTerm || !strings.Contains(line, "save") && !strings.Contains(line, "export") {
+	if s.con.outTerm || !slices.ContainsFunc(stdoutWords, func(w string) bool { return strings.Contains(line, w) }) {
 		return
 	}
 	for c := (command{next: line, more: true}); c.more; {
 		var err error
 		c, err = parseNext(c.next)
-		if err == nil && c.verb != nil && slices.Contains(c.args, word{text: thePipe}) && slices.Contains([]string{"snap save", "kv export", "doc export"}, c.verb.name+" "+c.args[0].text) {
+		if err == nil && c.verb != nil && slices.Contains(c.args, word{text: thePipe}) && fileUses[c.verb.name+" "+c.args[0].text]&FileStdout != 0 {
 			s.con.reserve()
 		}
 	}
@@ -97,4 +98,48 @@ func CheckSnapshotOutput(stdout, stderr io.Writer) error {
 		return message.Errorf(message.InvalidArgument, "cannot write the snapshot: standard error is redirected to the same place, so messages would corrupt it; remove 2>&1, or name a file")
 	}
 	return nil
+}
+
+// thePipe stands for standard output, or standard input, in the place of a file.
+const thePipe = "-"
+
+// openStream opens a file, or standard input for -. what and example describe the content and the command in an error.
+func (s *Shell) openStream(c *call, name string, quoted bool, what, example string) (io.Reader, func(), error) {
+	if name != thePipe || quoted {
+		f, err := userfile.Open(name)
+		if err != nil {
+			return nil, nil, err
+		}
+		return f, func() { _ = f.Close() }, nil
+	}
+	if s.opt.Interactive || s.opt.Script == thePipe || s.opt.Script == "" && len(s.opt.Commands) == 0 {
+		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read %s from standard input, which is in use for commands; specify a file, or pass the command with -c: … | dmalloc shell -c '%s'", what, example)
+	}
+	f, ok := s.opt.In.(*os.File)
+	if !ok {
+		return s.opt.In, func() {}, nil
+	}
+	if isTerminal(f) {
+		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read %s from a terminal; specify a file, or use a pipe", what)
+	}
+	in, err := newInput(c.ctx, f)
+	if err != nil {
+		return nil, nil, err
+	}
+	return in, func() { _ = in.Close() }, nil
+}
+
+// writeOutput gives write the standard output. Unless that is a terminal, nothing else goes there.
+func (s *Shell) writeOutput(write func(io.Writer) error) (err error) {
+	var out io.Writer = s.con
+	if !s.con.outTerm {
+		if out, err = s.con.binary(); err != nil {
+			return message.Errorf(message.InvalidArgument, "cannot export to standard output: an earlier command already wrote there; name a file, or pass the commands with -c")
+		}
+	}
+	err = write(out)
+	if s.con.flush(); err != nil {
+		return err
+	}
+	return s.con.broken()
 }

@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sort"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -14,9 +13,8 @@ import (
 
 	"github.com/mattn/go-runewidth"
 
-	"dmalloc/client"
-	"dmalloc/internal/core/fault"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 const (
@@ -49,8 +47,8 @@ func newLive(ctx context.Context, heap Heap) *live {
 	return &live{ctx: ctx, heap: heap, names: map[string][]string{}, at: map[string]time.Time{}}
 }
 
-// of lists the names that a token can stand for.
-func (l *live) of(token string) []string {
+// of returns what fetch lists. It caches the result under token.
+func (l *live) of(token string, fetch lister) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if time.Since(l.at[token]) < freshFor {
@@ -58,7 +56,7 @@ func (l *live) of(token string) []string {
 	}
 	ctx, cancel := context.WithTimeout(l.ctx, lookUpFor)
 	defer cancel()
-	names, err := l.ask(ctx, token)
+	names, err := fetch(ctx, l.heap)
 	if err == nil || len(names) > 0 {
 		l.names[token] = names
 	}
@@ -66,77 +64,54 @@ func (l *live) of(token string) []string {
 	return l.names[token]
 }
 
-// ask learns the names from the cluster. Beside an error there may be some.
-func (l *live) ask(ctx context.Context, token string) (names []string, err error) {
-	switch token {
-	case "ADDRESS":
-		table, err := l.heap.Table(ctx, 0, mostOffered)
-		names = named(table, func(a message.Allocation) string { return a.Address.String() })
-		if d, err := l.heap.Directory(ctx); err == nil && d != nil {
-			names = append(names, named(d.Names, func(n message.Name) string { return n.Name })...)
-		}
-		return names, err
-	case "REGISTER":
-		list, err := l.heap.ListRegisters(ctx, l.heap.Home(), 0, mostOffered)
-		return named(list, func(e client.RegisterEntry) string { return strconv.FormatUint(e.Address, 10) }), err
-	case "WRITER":
-		list, err := l.heap.Writers(ctx)
-		return named(list, func(w message.Writer) string { return writerName(w.Key) }), err
-	case "INPUT":
-		list, err := l.heap.ListRegisters(ctx, l.heap.Home(), 0, mostOffered)
-		names = named(list, func(e client.RegisterEntry) string { return message.JobAddress{Number: e.Address}.String() })
-		more, aerr := l.ask(ctx, "ADDRESS")
-		if err == nil {
-			err = aerr
-		}
-		return append(names, more...), err
-	case "JOB", "MODULE":
-		if token == "JOB" {
-			for _, b := range builtIns() {
-				names = append(names, b.name)
-			}
-		}
-		list, err := l.heap.Jobs(ctx)
-		return append(names, named(list, func(j message.Job) string { return j.Name })...), err
-	case "LOCK":
-		return lockNames(ctx, l.heap)
-	case "TABLE":
-		d, err := l.heap.Directory(ctx)
-		if err != nil {
-			return nil, err
-		}
-		return named(d.Tables, func(t message.Table) string { return t.Name }), nil
-	case "NAMESPACE", "DOCUMENT":
-		d, err := l.heap.Directory(ctx)
-		if err != nil {
-			return nil, err
-		}
-		return named(d.Namespaces(), func(t message.Table) string { return t.Name }), nil
-	case "SNAPSHOT":
-		d, err := l.heap.Directory(ctx)
-		if err != nil || len(d.Snapshots) == 0 {
-			return nil, err
-		}
-		return append(named(d.Snapshots, func(x message.Snapshot) string { return shortID(x.ID) }), message.LastSnapshot), nil
-	case "ID", "NODE", "A", "B", "COMPANY":
-		d, err := l.heap.Directory(ctx)
-		switch {
-		case err != nil || d == nil:
-			return nil, err
-		case token == "COMPANY":
-			return named(d.Companies, func(c message.Company) string { return c.ID.String() }), nil
-		}
-		return named(d.Present(), func(n message.Node) string { return n.ID.String() }), nil
-	}
-	return l.inDocuments(ctx, token)
+// lister fetches names for completion from the cluster. It may return some together with an error.
+type lister func(ctx context.Context, h Heap) ([]string, error)
+
+// completion is a request for the words that can stand for a placeholder.
+type completion struct {
+	command *command // the words before the cursor
+	prefix  string   // what has been typed of this word
+	token   string
+	live    *live
 }
 
-func named[T, S any](list []T, name func(T) S) []S {
-	out := make([]S, len(list))
-	for i, x := range list {
-		out[i] = name(x)
+// cached returns what fetch lists, or what it last listed under this key if that is recent or the cluster is slow.
+func (c completion) cached(key string, fetch lister) []string { return c.live.of(key, fetch) }
+
+// offer returns a function for Feature.Complete that offers what fetch lists.
+func offer(fetch lister) func(completion) []string {
+	return func(c completion) []string { return format.Map(c.cached(c.token, fetch), spaced) }
+}
+
+// offerFromDirectory is offer for names that the cluster's directory has.
+func offerFromDirectory(names func(*message.Directory) []string) func(completion) []string {
+	return offer(func(ctx context.Context, h Heap) ([]string, error) {
+		d, err := h.Directory(ctx)
+		if err != nil || d == nil {
+			return nil, err
+		}
+		return names(d), nil
+	})
+}
+
+func spaced(name string) string { return name + " " }
+
+// listAddresses lists the first allocations, and the names in the directory.
+func listAddresses(ctx context.Context, h Heap) ([]string, error) {
+	table, err := h.Table(ctx, 0, mostOffered)
+	names := format.Map(table, func(a message.Allocation) string { return a.Address.String() })
+	if d, err := h.Directory(ctx); err == nil && d != nil {
+		names = append(names, format.Map(d.Names, func(n message.Name) string { return n.Name })...)
 	}
-	return out
+	return names, err
+}
+
+func nodeIDs(d *message.Directory) []string {
+	return format.Map(d.Present(), func(n message.Node) string { return n.ID.String() })
+}
+
+func companyIDs(d *message.Directory) []string {
+	return format.Map(d.Companies, func(c message.Company) string { return c.ID.String() })
 }
 
 // completer offers what can stand at the cursor: commands, live names, the words of a form, files.
@@ -233,10 +208,7 @@ func (c *completer) candidates(before, prefix string) []string {
 			}
 		}
 	}
-	if name, value, ok := cmd.awaitedValue(); ok {
-		if cmd.verb.name == "drill" && name == "--faults" {
-			return drillKindLists(prefix)
-		}
+	if _, value, ok := cmd.awaitedValue(); ok {
 		return c.values(value, &cmd, prefix)
 	}
 	for _, f := range cmd.candidates() {
@@ -255,12 +227,14 @@ func (c *completer) candidates(before, prefix string) []string {
 
 // values lists what a token can stand for in a command.
 func (c *completer) values(t token, cmd *command, prefix string) []string {
-	spaced := func(name string) string { return name + " " }
+	request := completion{command: cmd, prefix: prefix, token: t.text, live: c.live}
 	switch t.text {
 	case "FILE":
 		return files(prefix)
-	case "LIE":
-		return fault.Lies()
+	case "ID", "NODE", "A", "B":
+		return offerFromDirectory(nodeIDs)(request)
+	case "COMPANY":
+		return offerFromDirectory(companyIDs)(request)
 	case "COMMAND", "SUBCOMMAND", "TOPIC":
 		return nextHelpWords(cmd.args)
 	case "NAME":
@@ -271,8 +245,6 @@ func (c *completer) values(t token, cmd *command, prefix string) []string {
 		return names
 	case "VALUE":
 		return settingValues(cmd.args[0].text)
-	case "DOCUMENT", "TARGET", "ENTRY":
-		return c.live.document(t.text, cmd.args, prefix)
 	case "ADDRESS", "LABEL": // the directory lists only the first names
 		if t.text == "LABEL" && (cmd.verb.name != "name" || cmd.args[0].text != "rm") {
 			return nil // the user is choosing a new one
@@ -280,13 +252,19 @@ func (c *completer) values(t token, cmd *command, prefix string) []string {
 		ctx, cancel := context.WithTimeout(c.live.ctx, lookUpFor)
 		defer cancel()
 		more, _, _ := c.live.heap.NamesFrom(ctx, prefix, mostOffered)
-		all := slices.Concat(c.live.of(t.text), named(more, func(n message.Name) string { return n.Name }))
-		return named(slices.Compact(slices.Sorted(slices.Values(all))), spaced)
+		all := format.Map(more, func(n message.Name) string { return n.Name })
+		if t.text == "ADDRESS" {
+			all = append(all, c.live.of(t.text, listAddresses)...)
+		}
+		return format.Map(slices.Compact(slices.Sorted(slices.Values(all))), spaced)
 	}
 	if words := t.words(); words != nil {
-		return named(words, spaced)
+		return format.Map(words, spaced)
 	}
-	return named(c.live.of(t.text), spaced)
+	if complete := completers[t.text]; complete != nil {
+		return complete(request)
+	}
+	return nil
 }
 
 // files lists the files that begin with what was typed, in quotes if that is how it begins.
@@ -307,7 +285,7 @@ func files(prefix string) []string {
 	var out []string
 	for _, e := range entries {
 		name := e.Name()
-		if !strings.HasPrefix(name, base) || name[0] == '.' && base == "" || !printable(name, false) || strings.ContainsAny(name, `"'\`) {
+		if !strings.HasPrefix(name, base) || name[0] == '.' && base == "" || !format.Printable(name, false) || strings.ContainsAny(name, `"'\`) {
 			continue
 		}
 		if quote == "" && strings.ContainsAny(name, blanks) {

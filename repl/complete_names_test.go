@@ -5,11 +5,12 @@ import (
 	"testing"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/stub"
 )
 
 func TestNamesCompleteOnlyWhereTheyMustExist(t *testing.T) {
-	heap := newStub()
-	heap.directory.Names = []message.Name{{Name: "config", Address: 0x500000001000}}
+	heap := stub.New()
+	heap.Metadata.Names = []message.Name{{Name: "config", Address: 0x500000001000}}
 	for before, want := range map[string][]string{
 		"name rm ": {"config "}, "r ": {"config "}, "name _ ": nil, "m 8 as ": nil, "ns add ": nil,
 	} {

@@ -4,15 +4,13 @@ import (
 	"bufio"
 	"io"
 	"os"
-	"strings"
 	"sync"
 	"sync/atomic"
-	"unicode"
-	"unicode/utf8"
 
 	"golang.org/x/term"
 
 	tty "dmalloc/internal/core/terminal"
+	"dmalloc/repl/internal/format"
 )
 
 // console is where everything that is printed passes: results to out, everything else to err. It keeps
@@ -149,9 +147,9 @@ func (c *console) print(colour, text string) {
 	if c.outTerm {
 		c.note(c.out.Flush()) // on a terminal the order of the two is seen
 	}
-	text = tty.Fold(escape(text, true), c.broad())
+	text = tty.Fold(format.Escape(text, true), c.broad())
 	if c.dye.Load() && colour != "" {
-		text = colour + text + reset
+		text = colour + text + format.Reset
 	}
 	_, _ = io.WriteString(c.err, text+"\n") // nobody is left to be told
 }
@@ -167,7 +165,7 @@ func (c *console) spin(text string) {
 	if width := c.broad(); width > 0 {
 		text = tty.Clip(text, width-1)
 	}
-	_, _ = io.WriteString(c.err, "\r\x1b[K"+escape(text, false))
+	_, _ = io.WriteString(c.err, "\r\x1b[K"+format.Escape(text, false))
 	c.spun = true
 }
 
@@ -183,73 +181,4 @@ func (c *console) wipe() {
 		_, _ = io.WriteString(c.err, "\r\x1b[K")
 		c.spun = false
 	}
-}
-
-// Colours, as escape sequences of a terminal.
-const (
-	reset  = "\x1b[0m"
-	bold   = "\x1b[1m"
-	red    = "\x1b[31m"
-	green  = "\x1b[32m"
-	yellow = "\x1b[33m"
-	grey   = "\x1b[90m"
-)
-
-// escape makes text harmless to a terminal: what is not printable becomes \n, \t or \x1b and the like.
-// Newlines and tabs stay if asked (REPL4).
-func escape(s string, lines bool) string {
-	if printable(s, lines) {
-		return s
-	}
-	var b strings.Builder
-	for i, w := 0, 0; i < len(s); i += w {
-		r, n := utf8.DecodeRuneInString(s[i:])
-		w = n
-		switch {
-		case r == utf8.RuneError && n == 1:
-			b.WriteString(hexEscape(s[i : i+1]))
-		case harmless(r, lines):
-			b.WriteRune(r)
-		case r == '\n':
-			b.WriteString(`\n`)
-		case r == '\t':
-			b.WriteString(`\t`)
-		case r == '\r':
-			b.WriteString(`\r`)
-		default:
-			b.WriteString(hexEscape(s[i : i+n]))
-		}
-	}
-	return b.String()
-}
-
-func hexEscape(s string) string {
-	const digits = "0123456789abcdef"
-	var b strings.Builder
-	for i := range len(s) {
-		b.WriteString(`\x`)
-		b.WriteByte(digits[s[i]>>4])
-		b.WriteByte(digits[s[i]&15])
-	}
-	return b.String()
-}
-
-// harmless says whether a rune may go to a terminal as it is.
-func harmless(r rune, lines bool) bool {
-	return unicode.IsPrint(r) || lines && (r == '\n' || r == '\t')
-}
-
-// printable says whether s is valid UTF-8 of harmless runes only.
-func printable(s string, lines bool) bool {
-	for i, r := range s {
-		if r == utf8.RuneError {
-			if _, n := utf8.DecodeRuneInString(s[i:]); n == 1 {
-				return false
-			}
-		}
-		if !harmless(r, lines) {
-			return false
-		}
-	}
-	return true
 }

@@ -2,12 +2,9 @@ package repl
 
 import (
 	"bufio"
-	"fmt"
 	"io"
-	"strings"
-	"unicode/utf8"
 
-	"dmalloc/internal/core/tablefile"
+	"dmalloc/repl/internal/format"
 )
 
 // csvWriter writes all CSV of the shell. It keeps users' text from acting as a formula in a spreadsheet or as a control
@@ -27,7 +24,7 @@ func (w csvWriter) cells(cells []string) {
 		if i > 0 {
 			_ = w.WriteByte(',')
 		}
-		_, _ = w.WriteString(csvCell(cell))
+		_, _ = w.WriteString(format.CSVCell(cell))
 	}
 }
 
@@ -58,31 +55,6 @@ func (c *base64Cell) Write(p []byte) (int, error) {
 	return n + rest, err
 }
 
-// csvCell encodes one cell. docs/reference/output.md describes the rules.
-func csvCell(s string) string { return tablefile.Cell(escapeControls(s)) }
-
-// escapeControls escapes the characters that control a terminal. CSV is data, so unlike escape it keeps other invisible
-// characters, such as the joiners in emoji. It uses JSON's notation, so a cell that holds JSON keeps its value.
-func escapeControls(s string) string {
-	if utf8.ValidString(s) && !strings.ContainsFunc(s, tablefile.IsControl) {
-		return s
-	}
-	var b strings.Builder
-	for s != "" {
-		r, n := utf8.DecodeRuneInString(s)
-		switch {
-		case r == utf8.RuneError && n == 1:
-			b.WriteString(hexEscape(s[:1]))
-		case tablefile.IsControl(r):
-			fmt.Fprintf(&b, `\u%04x`, r)
-		default:
-			b.WriteString(s[:n])
-		}
-		s = s[n:]
-	}
-	return b.String()
-}
-
 // writeCSV prints a result as a header and rows. Without columns, its fields make one row.
 func writeCSV(out io.Writer, r result) error {
 	columns, rows := r.columns, r.rows
@@ -94,7 +66,7 @@ func writeCSV(out io.Writer, r result) error {
 			if sp, ok := f.value.(*spool); ok && i == len(r.fields)-1 {
 				data = sp
 			} else {
-				row = append(row, plain(f.value))
+				row = append(row, format.Plain(f.value))
 			}
 		}
 		rows = [][]string{row}

@@ -5,10 +5,8 @@ import (
 	"strconv"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
-
-// againVerb is the name of `again`.
-const againVerb = "again"
 
 func againVerbs() []verb {
 	return []verb{
@@ -21,11 +19,11 @@ func againVerbs() []verb {
 
 // again repeats the last request of which nobody knows whether it happened, and answers as its command would have.
 func (s *Shell) again(c *call) (result, error) {
-	if u := s.unsure; u != nil {
-		s.unsure = nil
-		return s.request(c.ctx, *u)
+	if retry := s.retry; retry != nil {
+		s.retry = nil
+		return retry(c.ctx, s)
 	}
-	x, err := s.heap.Again(c.ctx)
+	x, err := s.retryHeap().Again(c.ctx)
 	if err != nil {
 		return result{}, err
 	}
@@ -41,14 +39,5 @@ func (s *Shell) again(c *call) (result, error) {
 	}
 	a := x.Allocation
 	s.printed(a.Address)
-	return result{text: a.Address.String() + "\n", fields: []field{{"address", a.Address}, {"size", a.Size}, {"blocks", blocks(a)}}}, nil
-}
-
-// doubted adds to the error of a command how to repeat it, if it is not known whether it happened and it must not be done twice.
-// before is what was in doubt when the command began.
-func (s *Shell) doubted(v *verb, before uint64, err error) error {
-	if now := s.heap.InDoubt(); now == 0 || now == before && v.name != againVerb {
-		return err
-	}
-	return &message.Error{Code: message.CodeOf(err), Text: err.Error() + "; run `again` to retry without applying the change twice"}
+	return result{text: a.Address.String() + "\n", fields: []field{{"address", a.Address}, {"size", a.Size}, {"blocks", format.Blocks(a)}}}, nil
 }

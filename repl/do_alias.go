@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // aliasVerbs are the commands about names for command lines.
@@ -72,7 +73,7 @@ func (s *Shell) alias(c *call) (result, error) {
 	}
 	s.aliases[name] = line
 	s.offerAliases()
-	return result{text: name + " = " + escape(line, false) + "\n", fields: []field{{"name", name}, {"line", line}}}, nil
+	return result{text: name + " = " + format.Escape(line, false) + "\n", fields: []field{{"name", name}, {"line", line}}}, nil
 }
 
 // unalias is `unalias WORD`.

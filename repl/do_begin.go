@@ -1,13 +1,10 @@
 package repl
 
 import (
-	"cmp"
-	"context"
 	"fmt"
-	"strings"
-	"time"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 func transactionVerbs() []verb {
@@ -41,16 +38,7 @@ func (s *Shell) begin(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	s.begun = &begun{Heap: s.heap, tx: tx}
-	s.heap = s.begun
-	s.inside.Store(true)
-	return result{}, s.requireLocks(c)
-}
-
-// ended goes on without the transaction.
-func (s *Shell) ended() {
-	s.heap, s.begun = s.begun.Heap, nil
-	s.inside.Store(false)
+	return result{}, s.enter(c, tx)
 }
 
 // errWatched refuses to begin or end a transaction in the copy of a shell that watch runs.
@@ -95,9 +83,9 @@ func (s *Shell) commit(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	r := result{text: "committed: no changes\n", fields: []field{{"changes", done.Changes}, {"companies", some(done.Companies)}}}
+	r := result{text: "committed: no changes\n", fields: []field{{"changes", done.Changes}, {"companies", format.NonNil(done.Companies)}}}
 	if done.Changes > 0 {
-		r.text = fmt.Sprintf("committed: %s in %s\n", count(done.Changes, "change"), companiesText(done.Companies))
+		r.text = fmt.Sprintf("committed: %s in %s\n", format.Count(done.Changes, "change"), format.CompaniesText(done.Companies))
 	}
 	return r, nil
 }
@@ -109,55 +97,4 @@ func (s *Shell) abort(c *call) (result, error) {
 	}
 	defer s.ended()
 	return result{text: "aborted: nothing was changed\n"}, b.tx.Abort(c.ctx)
-}
-
-// spoil notes that a command failed within a transaction: what follows may have relied on it.
-func (s *Shell) spoil(cmd string, err error) {
-	b := s.begun
-	if b == nil || cmd == "commit" || cmd == "begin" {
-		return
-	}
-	b.waits() // or the next command would be reported as pending
-	b.crashed = b.crashed || message.CodeOf(err) == message.Internal
-	if b.failed == "" {
-		b.failed = cmp.Or(cmd, "a line with a syntax error")
-	}
-}
-
-// pending says of the answer to a command that its change waits for commit.
-func (s *Shell) pending(r result) result {
-	if s.begun == nil || !s.begun.waits() {
-		return r
-	}
-	r.text = strings.TrimSuffix(r.text, "\n") + " (when committed)\n"
-	r.fields = append(r.fields, field{"pending", true})
-	return r
-}
-
-const abandonTime = 3 * time.Second
-
-// abandon aborts the transaction of a shell that ends.
-func (s *Shell) abandon(ctx context.Context) {
-	if s.begun == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonTime)
-	defer cancel()
-	text := "the transaction was not committed; nothing was changed"
-	if err := s.begun.tx.Abort(ctx); err != nil {
-		text = err.Error()
-	}
-	s.ended()
-	s.failed = true
-	s.con.flush()
-	s.con.say(yellow, text)
-}
-
-// addLater is `add` within a transaction: it reads nothing, so that nobody is in its way.
-func (s *Shell) addLater(c *call, a message.Addr, delta uint64) (result, error) {
-	err := s.begun.do(true, func(tx Transaction) error { return tx.Add(c.ctx, a, delta) })
-	if err != nil {
-		return result{}, err
-	}
-	return result{text: fmt.Sprintf("added %s to %s\n", c.args[1].text, a), fields: []field{{"address", a}, {"delta", c.args[1].text}}}, nil
 }

@@ -13,11 +13,14 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/group"
 	"dmalloc/repl/hexdump"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
 )
 
 func writeVerb() verb {
-	return verb{name: "w", aliases: []string{"write"}, forms: []string{"ADDRESS SIZE DATA", "ADDRESS FILE [SIZE]"}, run: (*Shell).write, effects: []effect{provable}, long: true,
+	return verb{name: "w", aliases: []string{"write"}, forms: []string{"ADDRESS SIZE DATA", "ADDRESS FILE [SIZE]"}, run: (*Shell).write, batch: (*Shell).batchMemory, effects: []effect{provable}, long: true,
 		does: "write text or a file to the heap",
 		each: []string{
 			"write the first SIZE bytes of DATA",
@@ -28,7 +31,7 @@ func writeVerb() verb {
 }
 
 func readVerb() verb {
-	return verb{name: "r", aliases: []string{"read"}, forms: []string{"ADDRESS SIZE", "ADDRESS FILE [SIZE]"}, run: (*Shell).read, effects: []effect{noChange}, long: true,
+	return verb{name: "r", aliases: []string{"read"}, forms: []string{"ADDRESS SIZE", "ADDRESS FILE [SIZE]"}, run: (*Shell).read, batch: (*Shell).batchMemory, effects: []effect{noChange}, long: true,
 		does: "read from the heap to the screen or a file",
 		each: []string{
 			"print SIZE bytes, as text or as a hex dump",
@@ -65,18 +68,6 @@ func (s *Shell) write(c *call) (result, error) {
 	return r, nil
 }
 
-const quotesNote = "note: the quotes were written as part of the data; omit them to write only the text"
-
-// noteQuotes returns quotesNote if data is one quoted word and its first size bytes include the opening quote.
-func noteQuotes(data string, size int) string {
-	text := strings.TrimLeft(data, blanks)
-	w, rest, err := nextWord(text)
-	if err == nil && w.quoted && endsCommand(strings.TrimLeft(rest, blanks)) && size > len(data)-len(text) {
-		return quotesNote
-	}
-	return ""
-}
-
 // written says that bytes were written, and whether some of them die with the node that holds a lease.
 func written(a message.Addr, size uint64, w client.Written) result {
 	r := result{text: fmt.Sprintf("wrote %s at %s\n", message.SizeText(size), a), fields: []field{{"address", a}, {"size", size}, {"index", w.Index}}}
@@ -90,7 +81,7 @@ func written(a message.Addr, size uint64, w client.Written) result {
 // writeFile writes a file piece by piece. It asks first whether the file fits, so that nothing changes if not.
 func (s *Shell) writeFile(c *call, a message.Addr) (result, error) {
 	name := c.args[1].text
-	f, err := openRegular(name)
+	f, err := userfile.Open(name)
 	if _, missing := os.Stat(name); errors.Is(missing, fs.ErrNotExist) && c.sized() != "" {
 		return result{}, fmt.Errorf("%w%s", err, c.sized())
 	}
@@ -100,7 +91,7 @@ func (s *Shell) writeFile(c *call, a message.Addr) (result, error) {
 	defer f.Close()
 	info, err := f.Stat()
 	if err != nil {
-		return result{}, fileError("read", name, err)
+		return result{}, userfile.Error("read", name, err)
 	}
 	size := uint64(info.Size())
 	if size == 0 {
@@ -177,7 +168,7 @@ func (s *Shell) copyOut(c *call, a message.Addr, f *os.File, name string, size u
 			return err
 		}
 		if _, err := f.WriteAt(p, int64(at)); err != nil {
-			return fileError("write", name, err)
+			return userfile.Error("write", name, err)
 		}
 		moved(len(p))
 		return nil
@@ -243,7 +234,7 @@ func (s *Shell) read(c *call) (result, error) {
 	if err := s.heap.ReadAt(ctx, p, a); err != nil {
 		return result{}, err
 	}
-	if text := string(p); printable(text, true) {
+	if text := string(p); format.Printable(text, true) {
 		if text[len(text)-1] != '\n' {
 			text += "\n"
 		}
@@ -293,11 +284,36 @@ func (s *Shell) readFile(c *call, a message.Addr) (result, error) {
 	if err := client.Fits(x, "read", a, size); err != nil {
 		return result{}, fmt.Errorf("%w; the file was not changed", err)
 	}
-	err = replaceFile(name, 0o666, func(f *os.File) error {
+	err = userfile.ReplaceWithMode(name, 0o666, func(f *os.File) error {
 		return s.copyOut(c, a, f, name, size)
 	})
 	if err != nil {
 		return result{}, err
 	}
-	return result{text: fmt.Sprintf("read %s into %s\n", message.SizeText(size), escape(name, false)), fields: []field{{"address", a}, {"size", size}, {"file", name}}}, nil
+	return result{text: fmt.Sprintf("read %s into %s\n", message.SizeText(size), format.Escape(name, false)), fields: []field{{"address", a}, {"size", size}, {"file", name}}}, nil
+}
+
+// batchMemory returns the request of an `f`, or of a small `w` or `r` that involves no file.
+func (s *Shell) batchMemory(c *command) (op group.Op, ok bool) {
+	switch name := c.verb.name; {
+	case name == "w" && c.has, name == "r" && len(c.args) == 2 && c.args[1].isNumber():
+		size, err := parseSize(c.args[1].text, "")
+		if err != nil || size > group.MaxBytes || c.has && size > uint64(len(c.tail)) {
+			return op, false
+		}
+		if op.Data = make([]byte, size); c.has {
+			op.Kind = group.Store
+			copy(op.Data, c.tail)
+		}
+	case name == "f":
+		op.Kind = group.Free
+	default:
+		return op, false
+	}
+	if base, _, _ := strings.Cut(c.args[0].text, "+"); message.IsName(base) { // it may be given to another allocation meanwhile
+		return op, false
+	}
+	var err error
+	op.Address, err = s.parseAddress(nil, c.args[0]) // only a name needs the call
+	return op, err == nil
 }

@@ -12,11 +12,12 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/health"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 func clusterVerbs() []verb {
 	return []verb{
-		{name: "kill", forms: []string{"ID [--for DURATION] [--power] [--machine] [--yes]", "all --power [--for DURATION] [--yes]"}, run: (*Shell).kill, effects: []effect{noChange}, long: true,
+		{name: "kill", destructive: true, forms: []string{"ID [--for DURATION] [--power] [--machine] [--yes]", "all --power [--for DURATION] [--yes]"}, run: (*Shell).kill, effects: []effect{noChange}, long: true,
 			does: "kill a node's process with SIGKILL",
 			each: []string{
 				"kill a node's process with SIGKILL",
@@ -55,11 +56,6 @@ func clusterVerbs() []verb {
 	}
 }
 
-// noControl is the answer where nobody can act on processes.
-func noControl(what string) error {
-	return message.Errorf(message.Unsupported, "cannot %s a node: this shell is not connected to a launcher; use the shell that `dmalloc up` opens", what)
-}
-
 func (s *Shell) kill(c *call) (result, error) {
 	if c.args[0].text == "all" {
 		return s.failAllPower(c)
@@ -85,7 +81,7 @@ func (s *Shell) kill(c *call) (result, error) {
 
 // takeDown kills or freezes a node, has it come back after a time if there is one, and says who leads its companies now.
 func (s *Shell) takeDown(ctx context.Context, id message.NodeID, what string, lasts time.Duration, down func(context.Context, message.NodeID) error) (result, error) {
-	f, err := s.heap.Failover(ctx, id, func(ctx context.Context) error {
+	f, err := s.adminHeap().Failover(ctx, id, func(ctx context.Context) error {
 		if err := down(ctx, id); err != nil || lasts == 0 {
 			return err
 		}
@@ -101,7 +97,7 @@ func (s *Shell) takeDown(ctx context.Context, id message.NodeID, what string, la
 		what = fmt.Sprintf("%s for %v", what, lasts)
 	}
 	r := onNode(id, what)
-	r.fields = append(r.fields, field{"took_over", some(f.TookOver)}, field{"without_leader", some(f.WithoutLeader)})
+	r.fields = append(r.fields, field{"took_over", format.NonNil(f.TookOver)}, field{"without_leader", format.NonNil(f.WithoutLeader)})
 	if lasts > 0 {
 		r.fields = append(r.fields, field{"left_ms", lasts.Milliseconds()})
 	}
@@ -127,7 +123,7 @@ func noLeader(all []message.CompanyID) string {
 	if len(all) == 1 {
 		return companyName(all[0]) + " has no leader"
 	}
-	return "companies " + list(all) + " have no leader"
+	return "companies " + format.List(all) + " have no leader"
 }
 
 // loses says what it costs to be without a node, "" if no company would lose its majority. It looks only where somebody can
@@ -139,20 +135,6 @@ func (s *Shell) loses(c *call, id message.NodeID) string {
 		}
 		return "" // the launcher will say that it is not there
 	})
-}
-
-// costs has a report say what an act would cost, where somebody can be asked.
-func (s *Shell) costs(c *call, of func(health.Report) string) string {
-	if s.ask == nil || s.yes || c.flag("--yes") {
-		return ""
-	}
-	ctx, cancel := c.once()
-	defer cancel()
-	r, err := s.heap.Status(ctx)
-	if err != nil || r.Cluster.Answering == 0 {
-		return "a company may lose its majority (the check timed out)"
-	}
-	return of(r)
 }
 
 func onNode(id message.NodeID, what string) result {
@@ -172,7 +154,7 @@ func (s *Shell) revive(c *call) (result, error) {
 			return result{}, err
 		}
 	}
-	begin := s.opt.now()
+	begin := s.now()
 	c.meter.set("waiting for node %s", id)
 	told := s.reportWaiting(c, "node "+id.String()+" waits", 0, func(n health.Node) bool { return n.ID == id })
 	err = s.opt.Control.Revive(c.ctx, id, c.flag("--wipe"), c.meter.step)
@@ -180,7 +162,7 @@ func (s *Shell) revive(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	took := s.opt.now().Sub(begin).Round(time.Millisecond)
+	took := s.now().Sub(begin).Round(time.Millisecond)
 	s.back(c)
 	return onNode(id, fmt.Sprintf("restarted and caught up in %v", took)), nil
 }
@@ -209,7 +191,7 @@ func (s *Shell) reportWaiting(c *call, who string, delay time.Duration, starting
 			})
 			if err == nil && len(r.Revive) > 0 && !enough && r.Verdict != said {
 				said = r.Verdict
-				s.con.say(grey, fmt.Sprintf("%s: %s for other nodes: %s", c.verb.name, who, said))
+				s.con.say(format.Gray, fmt.Sprintf("%s: %s for other nodes: %s", c.verb.name, who, said))
 			}
 		}
 	})
@@ -245,7 +227,7 @@ func (s *Shell) resume(c *call) (result, error) {
 func (s *Shell) back(c *call) {
 	ctx, cancel := c.once()
 	defer cancel()
-	_, _ = s.heap.Nodes(ctx)
+	_, _ = s.adminHeap().Nodes(ctx)
 }
 
 // ofNode reads the words of a command that acts on a node's process.
@@ -261,16 +243,16 @@ func (s *Shell) ofNode(c *call, what string) (id message.NodeID, lasts time.Dura
 }
 
 func (s *Shell) nodes(c *call) (result, error) {
-	nodes, err := s.heap.Nodes(c.ctx)
+	nodes, err := s.adminHeap().Nodes(c.ctx)
 	if err != nil {
 		return result{}, err
 	}
-	nodes = slices.Clone(some(nodes))
+	nodes = slices.Clone(format.NonNil(nodes))
 	r := result{columns: []string{"node", "state", "detector", "for", "pid", "address", "http", "memory", "cache", "leads", "owns"},
-		right: []bool{true, false, false, true, true, false, false, true, true}, empty: "no nodes", narrow: narrowNodes, show: sizes(message.RoughSize, "memory", "cache")}
+		right: []bool{true, false, false, true, true, false, false, true, true}, empty: "no nodes", narrow: narrowNodes, show: format.Sizes(message.RoughSize, "memory", "cache")}
 	for i := range nodes {
 		n := &nodes[i]
-		n.Leads, n.Owns = some(n.Leads), some(n.Owns)
+		n.Leads, n.Owns = format.NonNil(n.Leads), format.NonNil(n.Owns)
 		pid, memory, kept, believed := "", "", "", ""
 		if n.Detector != "" {
 			believed = (time.Duration(n.DetectorMS) * time.Millisecond).Round(100 * time.Millisecond).String()
@@ -279,12 +261,12 @@ func (s *Shell) nodes(c *call) (result, error) {
 			pid = strconv.Itoa(n.Pid)
 		}
 		if n.Memory > 0 {
-			memory = plain(n.Memory)
+			memory = format.Plain(n.Memory)
 		}
 		if n.Cache > 0 {
-			kept = plain(n.Cache)
+			kept = format.Plain(n.Cache)
 		}
-		r.rows = append(r.rows, []string{n.ID.String(), n.State, n.Detector, believed, pid, n.Address, n.HTTP, memory, kept, list(n.Leads), list(n.Owns)})
+		r.rows = append(r.rows, []string{n.ID.String(), n.State, n.Detector, believed, pid, n.Address, n.HTTP, memory, kept, format.List(n.Leads), format.List(n.Owns)})
 	}
 	r.fields = []field{{"nodes", nodes}}
 	if slices.ContainsFunc(nodes, func(n client.Node) bool { return n.State != "alive" }) {
@@ -303,13 +285,13 @@ func (s *Shell) companies(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	companies = slices.Clone(some(companies))
+	companies = slices.Clone(format.NonNil(companies))
 	r := result{columns: []string{"company", "base", "limit", "owners", "alive", "leader", "term", "used", "capacity", "allocations"},
-		right: []bool{true, false, false, false, true, true, true, true, true, true}, empty: "no companies", narrow: narrowCompanies, show: s.toPerson(sizes(message.RoughSize, "used", "capacity"))}
+		right: []bool{true, false, false, false, true, true, true, true, true, true}, empty: "no companies", narrow: narrowCompanies, show: s.toPerson(format.Sizes(message.RoughSize, "used", "capacity"))}
 	for i := range companies {
 		x := &companies[i]
-		x.Owners = some(x.Owners)
-		row := []string{x.ID.String(), x.Base.String(), x.Limit.String(), list(x.Owners), strconv.Itoa(x.Alive), leader(x.Leader), plain(x.Term), plain(x.Used), plain(x.Capacity), plain(x.Allocations)}
+		x.Owners = format.NonNil(x.Owners)
+		row := []string{x.ID.String(), x.Base.String(), x.Limit.String(), format.List(x.Owners), strconv.Itoa(x.Alive), format.Leader(x.Leader), format.Plain(x.Term), format.Plain(x.Used), format.Plain(x.Capacity), format.Plain(x.Allocations)}
 		if x.ID == 0 { // it holds no memory
 			row[1], row[2], row[7], row[8], row[9] = "directory", "", "", "", ""
 		}
@@ -334,7 +316,7 @@ func (s *Shell) companies(c *call) (result, error) {
 		return r, nil
 	}
 	directory := companies[i]
-	r.fields = append([]field{{"companies", some(slices.Delete(companies, i, i+1))}, {"directory", directory}}, chosen...)
+	r.fields = append([]field{{"companies", format.NonNil(slices.Delete(companies, i, i+1))}, {"directory", directory}}, chosen...)
 	return r, nil
 }
 
@@ -359,21 +341,21 @@ func moving(id message.CompanyID, m client.Moving) string {
 }
 
 func (s *Shell) leaders(c *call) (result, error) {
-	tenures, err := s.heap.Elections(c.ctx)
+	tenures, err := s.adminHeap().Elections(c.ctx)
 	if err != nil {
 		return result{}, err
 	}
-	r := result{fields: []field{{"leaders", some(tenures)}}, columns: []string{"company", "term", "leader", "from", "to", "gap_ms"},
+	r := result{fields: []field{{"leaders", format.NonNil(tenures)}}, columns: []string{"company", "term", "leader", "from", "to", "gap_ms"},
 		right: []bool{true, true, true, false, false, true}, empty: "no elections yet"}
 	for _, t := range tenures {
 		to, gap := "", ""
 		if t.ToMS != 0 {
-			to = plain(t.ToMS)
+			to = format.Plain(t.ToMS)
 		}
 		if t.GapMS > 0 {
-			gap = plain(t.GapMS)
+			gap = format.Plain(t.GapMS)
 		}
-		r.rows = append(r.rows, []string{t.Company.String(), plain(t.Term), t.Leader.String(), plain(t.FromMS), to, gap})
+		r.rows = append(r.rows, []string{t.Company.String(), format.Plain(t.Term), t.Leader.String(), format.Plain(t.FromMS), to, gap})
 	}
 	r.show = func(column, cell string) string {
 		ms, err := strconv.ParseInt(cell, 10, 64)

@@ -13,6 +13,8 @@ import (
 
 	"dmalloc/internal/core/document"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
 )
 
 // MostDocumentText is how large a file with a document can be: there may be another one in it, and changes of all entries.
@@ -24,7 +26,7 @@ func (s *Shell) documentTool(c *call) (result, error) {
 	for i := range words {
 		words[i] = c.args[i+1].text
 	}
-	return documentTool(c.ctx, words, func(name string) ([]byte, error) { return readWhole(name, "a document file", MostDocumentText) })
+	return documentTool(c.ctx, words, func(name string) ([]byte, error) { return userfile.Read(name, "a document file", MostDocumentText) })
 }
 
 // toolForms says which tools there are, and what each takes.
@@ -78,7 +80,7 @@ func runTool(ctx context.Context, t *document.Tool, words []string, read func(na
 			if err != nil {
 				return nil, err
 			}
-			in[name] = document.Input{Called: escape(words[i], false), Text: b}
+			in[name] = document.Input{Called: format.Escape(words[i], false), Text: b}
 		}
 	}
 	if len(words) > len(t.Takes) {
@@ -92,7 +94,7 @@ func toolText(t *document.Tool, b []byte) string {
 	if t.Gives == "hash" {
 		return string(bytes.Trim(b, `"`)) + "\n"
 	}
-	return string(jsonLines(harmlessJSON(b))) + "\n"
+	return string(jsonLines(format.EscapeJSON(b))) + "\n"
 }
 
 // jsonLines breaks JSON into lines: one for each member of the outermost value, and for each element of the lists that an object has.

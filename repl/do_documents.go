@@ -13,22 +13,9 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
 )
-
-// DocumentStore is the part of a Heap that is about documents in namespaces. The name of a document is NAMESPACE/ID.
-type DocumentStore interface {
-	MakeNamespace(ctx context.Context, name string, p message.Pager) (message.Table, error)
-	DropNamespace(ctx context.Context, name string) error
-	Namespaces(ctx context.Context) ([]message.Table, error)
-	Unsent(ctx context.Context, ns string) (documents int, err error)
-	Document(ctx context.Context, name string) (d *client.Document, rev uint64, err error)
-	PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (client.Edited, error)
-	EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error)
-	DropDocument(ctx context.Context, name string, when uint64) error
-	Documents(ctx context.Context, ns, from string, most int) (rows []client.DocumentRow, next string, err error)
-	WhoWatches(ctx context.Context, name string) ([]client.DocumentWatchers, error)
-	WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error
-}
 
 func documentForms() []subcommand {
 	return []subcommand{
@@ -72,16 +59,10 @@ func (c *call) entry(text string) (e client.DocumentEntry, err error) {
 		return e, c.usage("the entry is missing")
 	}
 	if text[0] != '{' {
-		return e, message.Errorf(message.InvalidArgument, `an entry must be a JSON object, not %s; did you mean {"text":%s}?`, message.Quote(text), encode(strings.Trim(text, `"`)))
+		return e, message.Errorf(message.InvalidArgument, `an entry must be a JSON object, not %s; did you mean {"text":%s}?`, message.Quote(text), format.JSON(strings.Trim(text, `"`)))
 	}
 	err = e.UnmarshalJSON([]byte(text))
 	return e, err
-}
-
-// parsePlace reads a place in a document, which counts from 0: 2 or @2.
-func parsePlace(w string) (int, bool) {
-	n, err := strconv.ParseUint(strings.TrimPrefix(w, "@"), 10, 31)
-	return int(n), err == nil
 }
 
 func entries(n int) string {
@@ -105,11 +86,11 @@ type unsureEdit struct {
 // request asks for a change, perhaps for the second time.
 func (s *Shell) request(ctx context.Context, u unsureEdit) (result, error) {
 	name, x := u.name, u.edit.Changes[0]
-	done, err := s.heap.EditDocument(ctx, name, &u.edit, client.AnyVersion)
+	done, err := s.documentsHeap().EditDocument(ctx, name, &u.edit, client.AnyVersion)
 	code := message.CodeOf(err)
 	switch {
-	case (code == message.Unavailable || code == message.Timeout) && !s.inside.Load():
-		s.unsure = &u
+	case (code == message.Unavailable || code == message.Timeout) && s.begun == nil:
+		s.retry = func(ctx context.Context, s *Shell) (result, error) { return s.request(ctx, u) }
 		return result{}, &message.Error{Code: code, Text: err.Error() + "; run `again` to retry the change without applying it twice"}
 	case err != nil:
 		return result{}, err
@@ -128,20 +109,20 @@ func (s *Shell) changed(ctx context.Context, name string, done client.Edited) re
 	if err == nil {
 		rev, hash, size = now, client.DocumentHash(d), entries(len(d.Entries))+", "
 	}
-	r := result{text: fmt.Sprintf("%s: %shash %s\n", escape(name, false), size, hash), fields: documentFields(name, rev, hash),
-		columns: []string{"document", "rev", "hash"}, rows: [][]string{{name, plain(rev), hash}}}
+	r := result{text: fmt.Sprintf("%s: %shash %s\n", format.Escape(name, false), size, hash), fields: documentFields(name, rev, hash),
+		columns: []string{"document", "rev", "hash"}, rows: [][]string{{name, format.Plain(rev), hash}}}
 	if err == nil {
 		r.fields = append(r.fields, field{"document", d})
 	}
 	if len(done.Met) > 0 {
 		r.fields = append(r.fields, field{"met", done.Met})
 	}
-	r.note = strings.Join(named(done.Met, met), "\n")
+	r.note = strings.Join(format.Map(done.Met, met), "\n")
 	return r
 }
 
 func documentFields(name string, rev uint64, hash string) []field {
-	return []field{{"name", name}, {"rev", plain(rev)}, {"hash", hash}}
+	return []field{{"name", name}, {"rev", format.Plain(rev)}, {"hash", hash}}
 }
 
 // met tells a user whose work a change came upon.
@@ -252,7 +233,7 @@ func (s *Shell) removeEntry(c *call) (result, error) {
 	}
 	for {
 		r, err := s.dropDocument(c, name)
-		if message.CodeOf(err) != message.Conflict || c.ctx.Err() != nil || s.inside.Load() {
+		if message.CodeOf(err) != message.Conflict || c.ctx.Err() != nil || s.begun != nil {
 			return r, err
 		} // somebody has changed it just now
 	}
@@ -266,7 +247,7 @@ func (s *Shell) dropDocument(c *call, name string) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	size, back := entries(len(d.Entries)), "doc w "+quoted(name)+" "+string(harmlessJSON(d.AppendJSON(nil, false)))
+	size, back := entries(len(d.Entries)), "doc w "+quoted(name)+" "+string(format.EscapeJSON(d.AppendJSON(nil, false)))
 	if len(back) > mostUndone {
 		if err := s.confirm(c, "This will remove "+name+" ("+size+")."); err != nil {
 			return result{}, err
@@ -278,11 +259,11 @@ func (s *Shell) dropDocument(c *call, name string) (result, error) {
 	}
 	ctx, cancel = c.once()
 	defer cancel()
-	if err := s.heap.DropDocument(ctx, name, when); err != nil {
+	if err := s.documentsHeap().DropDocument(ctx, name, when); err != nil {
 		return result{}, err
 	}
-	r := result{text: fmt.Sprintf("removed %s (%s)\n", escape(name, false), size), fields: append(documentFields(name, rev, client.DocumentHash(d)), field{"document", d})}
-	if len(d.Entries) > 0 && len(back) <= mostUndone && !s.inside.Load() { // `abort` brings it back there
+	r := result{text: fmt.Sprintf("removed %s (%s)\n", format.Escape(name, false), size), fields: append(documentFields(name, rev, client.DocumentHash(d)), field{"document", d})}
+	if len(d.Entries) > 0 && len(back) <= mostUndone && s.begun == nil { // `abort` brings it back there
 		r.text += "to undo, run: " + back + "\n"
 	}
 	return r, nil
@@ -306,12 +287,12 @@ func (s *Shell) loadDocument(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	b, err := readWhole(file, "a document", mostDocumentFile)
+	b, err := userfile.Read(file, "a document", mostDocumentFile)
 	if err != nil {
 		return result{}, err
 	}
 	r, err := s.putDocument(c, b)
-	return r, inFile(file, err)
+	return r, userfile.InFile(file, err)
 }
 
 func (s *Shell) putDocument(c *call, b []byte) (result, error) {
@@ -325,7 +306,7 @@ func (s *Shell) putDocument(c *call, b []byte) (result, error) {
 	if _, id, _ := strings.Cut(name, "/"); d.ID != id { // a document may be put under another name than it was read from
 		d.ID = ""
 	}
-	done, err := s.heap.PutDocument(ctx, name, d, client.AnyVersion)
+	done, err := s.documentsHeap().PutDocument(ctx, name, d, client.AnyVersion)
 	if err != nil {
 		return result{}, err
 	}
@@ -352,10 +333,10 @@ func (s *Shell) readDocument(c *call) (result, error) {
 				return result{}, err
 			}
 		}
-		if err := ReplaceFile(file, func(w io.Writer) error { _, err := w.Write(documentFile(d)); return err }); err != nil {
+		if err := userfile.Replace(file, func(w io.Writer) error { _, err := w.Write(documentFile(d)); return err }); err != nil {
 			return result{}, err
 		}
-		return result{text: fmt.Sprintf("saved %s to %s\n", escape(name, false), escape(file, false)), fields: append(fields, field{"file", file})}, nil
+		return result{text: fmt.Sprintf("saved %s to %s\n", format.Escape(name, false), format.Escape(file, false)), fields: append(fields, field{"file", file})}, nil
 	}
 	r := result{fields: append(fields, field{"document", d}), note: fmt.Sprintf("%s: %s, %shash %s%s", name, entries(len(d.Entries)), revText(rev), hash, links(name, d))}
 	r.columns, r.rows = documentRows(d)
@@ -373,7 +354,7 @@ func documentFile(d *client.Document) []byte {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = append(append(b, '\n', ' '), encode(e)...)
+		b = append(append(b, '\n', ' '), format.JSON(e)...)
 	}
 	return append(b, "\n]}\n"...)
 }
@@ -409,11 +390,11 @@ func (s *Shell) listDocuments(c *call) (result, error) {
 	if len(c.args) > 1 {
 		in = []string{strings.TrimSuffix(c.args[1].text, "/")}
 	} else {
-		all, err := s.heap.Namespaces(ctx)
+		all, err := s.documentsHeap().Namespaces(ctx)
 		if err != nil {
 			return result{}, err
 		}
-		in = named(all, func(t message.Table) string { return t.Name })
+		in = format.Map(all, func(t message.Table) string { return t.Name })
 	}
 	type row struct {
 		Name string `json:"name"`
@@ -436,15 +417,15 @@ func (s *Shell) listDocuments(c *call) (result, error) {
 			return result{}, err
 		}
 		for _, x := range rows {
-			all = append(all, row{ns + "/" + x.ID, plain(x.Rev), x.Size})
-			r.rows = append(r.rows, []string{ns + "/" + x.ID, plain(x.Rev), plain(x.Size)})
+			all = append(all, row{ns + "/" + x.ID, format.Plain(x.Rev), x.Size})
+			r.rows = append(r.rows, []string{ns + "/" + x.ID, format.Plain(x.Rev), format.Plain(x.Size)})
 		}
 		if more != "" {
 			next = ns + "/" + more
 			break
 		}
 	}
-	r.fields = []field{{"documents", some(all)}, {"next", next}}
+	r.fields = []field{{"documents", format.NonNil(all)}, {"next", next}}
 	if next != "" {
 		ns, id, _ := strings.Cut(next, "/")
 		r.note = strings.TrimSpace("for more, run: doc ls " + ns + " " + quotedID(id))

@@ -12,10 +12,8 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
-
-// maxWatched is how many documents a shell watches between its prompts.
-const maxWatched = 64
 
 // watchDocuments is `doc watch`: with --for it waits and prints what happens, and otherwise it is told between prompts.
 func (s *Shell) watchDocuments(c *call) (result, error) {
@@ -35,31 +33,28 @@ func (s *Shell) watchDocuments(c *call) (result, error) {
 	if length > 0 {
 		return s.watchFor(c, names, length)
 	}
-	if s.interrupts == nil {
+	if !s.interactive() {
 		return result{}, c.usage("`doc watch` requires --for in a script, as in `doc watch %s --for 5s`", names[0])
 	}
-	if len(s.watches)+len(names) > maxWatched {
-		return result{}, message.Errorf(message.Busy, "this shell is already watching %d documents, and the limit is %d; run `doc unwatch` to stop watching some", len(s.watches), maxWatched)
+	if len(stateOf[watches](s))+len(names) > maxWatched {
+		return result{}, message.Errorf(message.Busy, "this shell is already watching %d documents, and the limit is %d; run `doc unwatch` to stop watching some", len(stateOf[watches](s)), maxWatched)
 	}
 	for _, name := range names {
-		if s.watches[name] != nil {
+		if stateOf[watches](s)[name] != nil {
 			continue
 		}
 		stop, err := s.watchBetween(c, name)
 		if err != nil {
 			return result{}, err
 		}
-		if s.watches == nil {
-			s.watches = map[string]func(){}
-		}
-		s.watches[name] = stop
+		stateOf[watches](s)[name] = stop
 	}
-	return result{text: fmt.Sprintf("watching %s; run `doc unwatch` to stop\n", watchedNames(names)), fields: []field{{"watching", slices.Sorted(maps.Keys(s.watches))}}}, nil
+	return result{text: fmt.Sprintf("watching %s; run `doc unwatch` to stop\n", watchedNames(names)), fields: []field{{"watching", slices.Sorted(maps.Keys(stateOf[watches](s)))}}}, nil
 }
 
 func watchedNames(names []string) string {
 	if len(names) == 1 {
-		return escape(names[0], false)
+		return format.Escape(names[0], false)
 	}
 	return fmt.Sprintf("%d documents", len(names))
 }
@@ -74,7 +69,7 @@ func (s *Shell) watchBetween(c *call, name string) (stop func(), err error) {
 		if text := v.words(&e); s.output == "json" {
 			s.con.say("", string(documentLine(&e)))
 		} else if text != "" {
-			s.con.say(grey, text)
+			s.con.say(format.Gray, text)
 		}
 		if !begun {
 			begun = true
@@ -83,9 +78,9 @@ func (s *Shell) watchBetween(c *call, name string) (stop func(), err error) {
 		return nil
 	}
 	go func() {
-		err := catchPanic(func() error { return s.heap.WatchDocuments(ctx, []client.Seen{{Name: name}}, tell) })
+		err := catchPanic(func() error { return s.documentsHeap().WatchDocuments(ctx, []client.Seen{{Name: name}}, tell) })
 		if begun && ctx.Err() == nil && err != nil { // the command has returned, so nobody else reports it
-			s.con.say(red, fmt.Sprintf("error: the watch on %s ended: %v", name, err))
+			s.con.say(format.Red, fmt.Sprintf("error: the watch on %s ended: %v", name, err))
 		}
 		done <- err
 	}()
@@ -105,7 +100,7 @@ func (s *Shell) watchBetween(c *call, name string) (stop func(), err error) {
 			stop()
 			return nil, c.ctx.Err()
 		}
-		s.con.say(grey, fmt.Sprintf("note: no owner of %s has responded yet", name))
+		s.con.say(format.Gray, fmt.Sprintf("note: no owner of %s has responded yet", name))
 	}
 	return stop, nil
 }
@@ -122,12 +117,12 @@ func (s *Shell) watchFor(c *call, names []string, length time.Duration) (result,
 	c.meter.pause() // the events are the output, and silence between them is normal
 	defer c.meter.resume()
 	v := &documentViewer{}
-	err := s.heap.WatchDocuments(ctx, seen, func(e client.DocumentEvent) error {
+	err := s.documentsHeap().WatchDocuments(ctx, seen, func(e client.DocumentEvent) error {
 		text := v.words(&e)
 		if s.output == "json" {
 			text = string(documentLine(&e))
 		} else if s.output == "csv" {
-			text = csvCell(text)
+			text = format.CSVCell(text)
 		}
 		if text != "" {
 			_, _ = s.con.Write([]byte(text + "\n"))
@@ -147,8 +142,8 @@ func documentLine(e *client.DocumentEvent) []byte {
 	if err != nil {
 		return nil
 	}
-	line := append([]byte(`{"cmd":"doc","ok":true,"event":`), encode(e.Kind)...)
-	return harmlessJSON(append(append(line, ','), data[1:]...))
+	line := append([]byte(`{"cmd":"doc","ok":true,"event":`), format.JSON(e.Kind)...)
+	return format.EscapeJSON(append(append(line, ','), data[1:]...))
 }
 
 // documentViewer puts events into words. It has the documents as they were told, nil for one that is not there.
@@ -164,7 +159,7 @@ func (v *documentViewer) words(e *client.DocumentEvent) string {
 	d, again := v.known[e.Name]
 	cached := v.cached[e.Name]
 	v.cached[e.Name] = e.Cached
-	name := escape(e.Name, false)
+	name := format.Escape(e.Name, false)
 	switch e.Kind {
 	case client.DocumentState:
 		if e.Fresh {
@@ -210,7 +205,7 @@ func changeWords(c *client.DocumentChange, d *client.Document) string {
 	}
 	body := "an empty entry"
 	if len(e.Body) > 0 {
-		body = escape(string(e.Body), false)
+		body = format.Escape(string(e.Body), false)
 	}
 	switch c.Kind {
 	case client.DocumentInsert:
@@ -229,25 +224,25 @@ func changeWords(c *client.DocumentChange, d *client.Document) string {
 	if c.Link == "" {
 		return "the " + link + " link was removed"
 	}
-	return fmt.Sprintf("the %s link is now %s", link, escape(c.Link, false))
+	return fmt.Sprintf("the %s link is now %s", link, format.Escape(c.Link, false))
 }
 
 // unwatchDocuments is `doc unwatch`. Without names it ends all.
 func (s *Shell) unwatchDocuments(c *call) (result, error) {
 	var names []string
 	for _, w := range c.args[1:] {
-		if s.watches[w.text] == nil {
+		if stateOf[watches](s)[w.text] == nil {
 			return result{}, message.Errorf(message.Missing, "this shell is not watching %s; run `doc unwatch` without arguments to stop all watches", message.Quote(w.text))
 		}
 		names = append(names, w.text)
 	}
 	if len(names) == 0 {
-		names = slices.Sorted(maps.Keys(s.watches))
+		names = slices.Sorted(maps.Keys(stateOf[watches](s)))
 	}
 	for _, name := range names {
-		if stop := s.watches[name]; stop != nil {
+		if stop := stateOf[watches](s)[name]; stop != nil {
 			stop()
-			delete(s.watches, name)
+			delete(stateOf[watches](s), name)
 		}
 	}
 	text := "no documents were being watched\n"
@@ -260,11 +255,11 @@ func (s *Shell) unwatchDocuments(c *call) (result, error) {
 // whoWatches is `doc who`.
 func (s *Shell) whoWatches(c *call) (result, error) {
 	name := c.args[1].text
-	all, err := s.heap.WhoWatches(c.ctx, name)
+	all, err := s.documentsHeap().WhoWatches(c.ctx, name)
 	if err != nil {
 		return result{}, err
 	}
-	r := result{columns: []string{"node", "watchers", "rev", "newest"}, right: []bool{true, true, true, false}, empty: "no one is watching " + escape(name, false),
+	r := result{columns: []string{"node", "watchers", "rev", "newest"}, right: []bool{true, true, true, false}, empty: "no one is watching " + format.Escape(name, false),
 		fields: []field{{"name", name}, {"watchers", append([]client.DocumentWatchers{}, all...)}}}
 	for _, w := range all {
 		node, rev, newest := "this shell", "", "unknown"
@@ -280,4 +275,14 @@ func (s *Shell) whoWatches(c *call) (result, error) {
 		r.rows = append(r.rows, []string{node, strconv.Itoa(w.Watchers), rev, newest})
 	}
 	return r, nil
+}
+
+// watches has the functions that stop the background watches of a shell, by document name.
+type watches map[string]func()
+
+// unwatchAll stops the watches of a shell that ends.
+func (s *Shell) unwatchAll() {
+	for _, stop := range stateOf[watches](s) {
+		stop()
+	}
 }

@@ -12,21 +12,12 @@ import (
 	"dmalloc/client"
 	tty "dmalloc/internal/core/terminal"
 	"dmalloc/internal/lab/drill"
-	"dmalloc/internal/lab/httpdrill"
 	"dmalloc/internal/lab/probe"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
 )
-
-// Dialer makes one more client of the cluster, which begins its requests at a node, or at any if that is
-// NoNode. No two of them share what makes a retry harmless. Close is called once.
-type Dialer func(ctx context.Context, node message.NodeID) (heap drill.Heap, close func(), err error)
-
-// DrillSetup is what a drill needs from the program around the shell. Its zero value gives a drill without these parts.
-type DrillSetup struct {
-	HTTP    *httpdrill.Access
-	Command func(ctx context.Context) (drill.UserProcess, error) // starts the user's program
-}
 
 const (
 	maxScript = 16 << 20 // bytes of a script that is replayed
@@ -59,14 +50,11 @@ func DrillOptions() []DrillOption {
 
 // CheckDrill says what is wrong with a drill command, before a cluster is started for it.
 func CheckDrill(line string) error {
-	cmd, err := parse(line)
-	if err == nil && cmd.verb != nil {
-		err = cmd.check()
-	}
+	c, err := parseCall(line)
 	if err != nil {
 		return err
 	}
-	q, err := parseDrill(&call{command: cmd})
+	q, err := parseDrill(c)
 	if err == nil {
 		err = q.readScript()
 	}
@@ -175,9 +163,12 @@ func allDrillOptions() []drillOption {
 var heapStates = []string{"normal", "full"}
 
 // drillKindLists completes the last kind in a value of --faults.
-func drillKindLists(prefix string) []string {
-	done := prefix[:strings.LastIndexByte(prefix, ',')+1]
-	return named(drill.Kinds(), func(k drill.Kind) string { return done + string(k) })
+func drillKindLists(c completion) []string {
+	if c.command.verb.name != "drill" { // the monkey has other kinds
+		return nil
+	}
+	done := c.prefix[:strings.LastIndexByte(c.prefix, ',')+1]
+	return format.Map(drill.Kinds(), func(k drill.Kind) string { return done + string(k) })
 }
 
 // parseDrill converts the options of `drill` into a request.
@@ -201,7 +192,7 @@ func (q *drillRequest) readScript() error {
 	if q.replay == "" {
 		return nil
 	}
-	text, err := readWhole(q.replay, "a script", maxScript)
+	text, err := userfile.Read(q.replay, "a script", maxScript)
 	if err == nil {
 		q.cfg.Script, err = drill.ParseScript(string(text))
 	}
@@ -232,15 +223,20 @@ func (s *Shell) drill(c *call) (result, error) {
 	}
 	c.meter.set("seed %d", q.cfg.Seed)
 	s.announce(c.ctx, fmt.Sprintf("drill: started with seed %d", q.cfg.Seed))
-	cluster := drill.Cluster{Faults: drillFaults{s, c}, View: s.heap, Dial: drill.Dial(s.opt.Dialer), Verify: s.agree, Holding: s.holding, Album: album,
-		HTTP: s.opt.Drill.HTTP, Command: s.opt.Drill.Command,
+	cluster := drill.Cluster{Faults: drillFaults{s, c}, View: s.heap, Dial: drill.Dial(s.opt.Dialer), Album: album,
+		Verify:  func(ctx context.Context) error { return s.agree(ctx) },
+		Holding: func(ctx context.Context, n message.NodeID) (drill.Holding, error) { return s.holding(ctx, n) },
+		HTTP:    s.opt.Drill.HTTP, Command: s.opt.Drill.Command,
 		Announce: func(line string) { s.announce(c.ctx, "drill: "+line) }}
 	if album != nil { // the same format has all of these
-		cluster.Programs = &drill.Programs{Start: s.startProbe, Unmap: s.heap.Unmap}
+		start := func(ctx context.Context, n message.NodeID, a message.Addr) (drill.Program, error) {
+			return s.startProbe(ctx, n, a)
+		}
+		cluster.Programs = &drill.Programs{Start: start, Unmap: s.drillsHeap().Unmap}
 		cluster.Bank, cluster.Desk = drill.BankOf, drill.DeskOf
 	}
 	if q.cfg.Liars > 0 {
-		cluster.Court = s.heap
+		cluster.Court = s.drillsHeap()
 	}
 	res, err := drill.Run(c.ctx, cluster, q.cfg,
 		func(line string) { c.meter.set("seed %d: %s", q.cfg.Seed, line) })
@@ -318,7 +314,7 @@ func (s *Shell) describe(c *call, cfg *drill.Config) (album drill.Album, err err
 		cfg.Active = append(cfg.Active, f.Fault)
 	}
 	if d.Format() >= withSnapshots {
-		album = drill.AlbumOf(s.heap)
+		album = drill.AlbumOf(s.drillsHeap())
 	}
 	return album, nil
 }
@@ -331,24 +327,12 @@ type drillFaults struct {
 
 // Do runs a line as the shell would, but prints and asks nothing.
 func (f drillFaults) Do(ctx context.Context, line string) error {
-	cmd, err := parse(line)
-	if err != nil {
-		return err
-	}
-	if cmd.verb == nil || cmd.verb.name != cmd.name {
-		return message.Errorf(message.InvalidArgument, "unknown shell command %s", message.Quote(line))
-	}
-	if err := cmd.check(); err != nil {
-		return err
-	}
-	cmd.options = append(cmd.options, option{name: yesOption}) // nobody can be asked
-	_, err = (&call{command: cmd, ctx: ctx, sh: f.s, meter: f.c.meter}).run()
-	return err
+	return f.s.runQuietly(ctx, f.c, line)
 }
 
 // holding is what a node says of itself as a holder of leases.
 func (s *Shell) holding(ctx context.Context, n message.NodeID) (drill.Holding, error) {
-	a, err := s.heap.Ask(ctx, n, message.New(message.STATUS))
+	a, err := s.drillsHeap().Ask(ctx, n, message.New(message.STATUS))
 	if err != nil {
 		return drill.Holding{}, err
 	}
@@ -362,7 +346,7 @@ func (s *Shell) holding(ctx context.Context, n message.NodeID) (drill.Holding, e
 // agree is verify as a drill asks for it, when all is healed: all owners are there, and equal.
 func (s *Shell) agree(ctx context.Context) error {
 	for {
-		all, err := s.heap.Verify(ctx, 0, true)
+		all, err := s.drillsHeap().Verify(ctx, 0, true)
 		missing := ""
 		for _, v := range all {
 			if v.Wrong != "" {
@@ -388,7 +372,7 @@ func (s *Shell) agree(ctx context.Context) error {
 func drilled(q *drillRequest, res *drill.Result, width int) (result, error) {
 	r := result{columns: []string{"verdict", "seed", "operations", "unknown", "faults", "longest_unavailable_ms"},
 		fields: []field{{"verdict", res.Verdict}, {"seed", res.Seed}, {"operations", res.Operations}, {"unknown", res.Unknown},
-			{"faults", res.Faults}, {"longest_unavailable_ms", res.LongestMS}, {"unavailable", res.Where}, {"leases", res.Leases}, {"planned", res.Planned}, {"back_ms", res.BackMS}, {"findings", some(res.Findings)}}}
+			{"faults", res.Faults}, {"longest_unavailable_ms", res.LongestMS}, {"unavailable", res.Where}, {"leases", res.Leases}, {"planned", res.Planned}, {"back_ms", res.BackMS}, {"findings", format.NonNil(res.Findings)}}}
 	if res.Absorbed != nil {
 		r.fields = append(r.fields, field{"absorbed", res.Absorbed})
 	}
@@ -418,7 +402,7 @@ func drilled(q *drillRequest, res *drill.Result, width int) (result, error) {
 		faults = append(faults, fmt.Sprintf("%s:%d", k, n))
 	}
 	slices.Sort(faults)
-	r.rows = [][]string{{res.Verdict, plain(res.Seed), plain(res.Operations), plain(res.Unknown), strings.Join(faults, " "), plain(res.LongestMS)}}
+	r.rows = [][]string{{res.Verdict, format.Plain(res.Seed), format.Plain(res.Operations), format.Plain(res.Unknown), strings.Join(faults, " "), format.Plain(res.LongestMS)}}
 	r.text = tty.Fold(res.Story(), width)
 	if example := res.Example(); example != nil {
 		lines := []string{}
@@ -439,11 +423,11 @@ func drilled(q *drillRequest, res *drill.Result, width int) (result, error) {
 // keepDrill writes the script and the picture into their files, or prints the script.
 func keepDrill(q *drillRequest, res *drill.Result, r *result) error {
 	if q.script != "" {
-		if err := WriteFile(q.script, []byte(res.Script())); err != nil {
+		if err := userfile.Write(q.script, []byte(res.Script())); err != nil {
 			return err
 		}
 		r.fields = append(r.fields, field{"script", q.script})
-		r.text += "saved the fault script to " + escape(q.script, false) + "\n"
+		r.text += "saved the fault script to " + format.Escape(q.script, false) + "\n"
 	} else {
 		r.fields = append(r.fields, field{"lines", strings.Split(strings.TrimSuffix(res.Script(), "\n"), "\n")})
 		r.text += "fault script (run it again with `drill --replay`):\n" + res.Script()
@@ -455,10 +439,10 @@ func keepDrill(q *drillRequest, res *drill.Result, r *result) error {
 	if err := res.WriteHTML(&page); err != nil {
 		return fmt.Errorf("render the visualization: %w", err)
 	}
-	if err := WriteFile(q.html, []byte(page.String())); err != nil {
+	if err := userfile.Write(q.html, []byte(page.String())); err != nil {
 		return err
 	}
 	r.fields = append(r.fields, field{"html", q.html})
-	r.text += "saved the visualization to " + escape(q.html, false) + "\n"
+	r.text += "saved the visualization to " + format.Escape(q.html, false) + "\n"
 	return nil
 }

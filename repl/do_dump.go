@@ -10,6 +10,8 @@ import (
 
 	"dmalloc/message"
 	"dmalloc/repl/hexdump"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
 )
 
 func dumpVerb() verb {
@@ -42,10 +44,10 @@ func (s *Shell) dump(c *call) (result, error) {
 		if err != nil {
 			return result{}, err
 		}
-		if err := replaceFile(name, 0o666, func(f *os.File) error { return s.dumpText(c, f, x) }); err != nil {
+		if err := userfile.ReplaceWithMode(name, 0o666, func(f *os.File) error { return s.dumpText(c, f, x) }); err != nil {
 			return result{}, err
 		}
-		return result{text: fmt.Sprintf("dumped %s at %s into %s\n", message.SizeText(x.Size), x.Address, escape(name, false)),
+		return result{text: fmt.Sprintf("dumped %s at %s into %s\n", message.SizeText(x.Size), x.Address, format.Escape(name, false)),
 			fields: []field{{"address", x.Address}, {"size", x.Size}, {"file", name}}}, nil
 	}
 	switch s.output {
@@ -62,7 +64,7 @@ func (s *Shell) dump(c *call) (result, error) {
 		sp.close()
 		return result{}, err
 	}
-	return result{fields: []field{{"address", x.Address}, {"size", x.Size}, {"blocks", blocks(x)}, {"data", sp}}}, nil
+	return result{fields: []field{{"address", x.Address}, {"size", x.Size}, {"blocks", format.Blocks(x)}, {"data", sp}}}, nil
 }
 
 // dumpAll dumps every allocation in the order of addresses.
@@ -83,7 +85,7 @@ func (s *Shell) dumpAll(c *call) (result, error) {
 			if n == 1 {
 				lead = '['
 			}
-			_, _ = fmt.Fprintf(sp, `%c{"address":%s,"size":%d,"blocks":%s,"data":`, lead, encode(x.Address), x.Size, encode(blocks(x)))
+			_, _ = fmt.Fprintf(sp, `%c{"address":%s,"size":%d,"blocks":%s,"data":`, lead, format.JSON(x.Address), x.Size, format.JSON(format.Blocks(x)))
 			if err := s.dumpData(c, sp, x); err != nil {
 				return err
 			}
@@ -108,12 +110,12 @@ func (s *Shell) dumpAll(c *call) (result, error) {
 		_, err = io.WriteString(sp, "]")
 		return result{fields: []field{{"allocations", sp}}}, err
 	}
-	return result{printed: true, note: count(n, "allocation")}, nil
+	return result{printed: true, note: format.Count(n, "allocation")}, nil
 }
 
 // dumpText writes an allocation for people.
 func (s *Shell) dumpText(c *call, w io.Writer, x message.Allocation) error {
-	if _, err := fmt.Fprintf(w, "%s: %s, %s\n", x.Address, message.SizeText(x.Size), blocksText(x.Blocks)); err != nil {
+	if _, err := fmt.Fprintf(w, "%s: %s, %s\n", x.Address, message.SizeText(x.Size), format.BlocksText(x.Blocks)); err != nil {
 		return err
 	}
 	h := hexdump.New(w, x.Address)
@@ -149,7 +151,7 @@ func (s *Shell) dumpCSV(c *call, x message.Allocation) error {
 			part := p[:min(hexdump.PerLine, len(p))]
 			p = p[len(part):]
 			row[2], row[3], row[4] = strconv.Itoa(offset), hex.EncodeToString(part), ""
-			if text := string(part); printable(text, false) {
+			if text := string(part); format.Printable(text, false) {
 				row[4] = text
 			}
 			if err := w.row(row...); err != nil {

@@ -3,11 +3,11 @@ package repl
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"dmalloc/client"
 	"dmalloc/internal/core/health"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // faultVerbs are the commands that break links, disks, clocks and files, and heal them. Words that describe a fault
@@ -30,7 +30,7 @@ func faultVerbs() []verb {
 			},
 			more:     "Messages between two nodes are dropped in both directions. " + asksFirst + outside + " `drop replies` affects clients instead: the node applies each requested change, but does not send the reply (over HTTP, it closes the connection). Reads, and commands that inject or heal faults, still get replies.",
 			examples: []string{"drop 0 1 10%", "drop 0 1 100% --for 5s", "drop replies 2 30% --for 5s"}},
-		{name: "disk", forms: []string{"full ID [--for DURATION]", "slow ID DURATION [--for DURATION]"}, run: (*Shell).fault, effects: []effect{noChange},
+		{name: "disk", destructive: true, forms: []string{"full ID [--for DURATION]", "slow ID DURATION [--for DURATION]"}, run: (*Shell).fault, effects: []effect{noChange},
 			does: "simulate a full or slow disk on a node",
 			each: []string{
 				"simulate a full disk, which stops the node",
@@ -46,7 +46,7 @@ func faultVerbs() []verb {
 			does:     "make a node return false register values",
 			more:     "This is a Byzantine fault with four modes. old: the node acknowledges writes, but returns the previous value. other: it returns a value that was never written. silent: it does not reply. split: it alternates between a false value, an old value and the correct value. Signed registers (`up --registers signed`) tolerate the fault, and `status` identifies the faulty node. Plain registers accept the false value, and keep it after `heal`. The node's companies are not affected. " + onlyWithDrills,
 			examples: []string{"lie 2 silent --for 1s"}},
-		{name: "corrupt", forms: []string{"ID [--seed NUMBER] [--yes]"}, run: (*Shell).corrupt, effects: []effect{noChange}, long: true,
+		{name: "corrupt", destructive: true, forms: []string{"ID [--seed NUMBER] [--yes]"}, run: (*Shell).corrupt, effects: []effect{noChange}, long: true,
 			does:     "flip bits in the files of a dead node",
 			more:     "The command lists the bits that it flipped. The node then refuses to start and reports the damage; run `revive ID --wipe` to rebuild it. The same seed flips the same bits in the same files. An interactive shell asks for confirmation. " + onlyWithDrills,
 			examples: []string{"corrupt 2", "corrupt 2 --seed 7"}},
@@ -69,7 +69,7 @@ const (
 
 // fault begins what the verb and its words describe.
 func (s *Shell) fault(c *call) (result, error) {
-	words := named(c.args, func(w word) string { return w.text })
+	words := format.Map(c.args, func(w word) string { return w.text })
 	lasts, err := c.lasting()
 	if err != nil {
 		return result{}, err
@@ -92,7 +92,7 @@ func (s *Shell) fault(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	r := result{text: fmt.Sprintf("fault %d: %s%s\n", f.ID, f.Fault, until(f)), fields: []field{{"id", f.ID}, {"kind", f.Kind}, {"fault", f.Fault}}}
+	r := result{text: fmt.Sprintf("fault %d: %s%s\n", f.ID, f.Fault, format.TimeLeft(f)), fields: []field{{"id", f.ID}, {"kind", f.Kind}, {"fault", f.Fault}}}
 	if f.LeftMS > 0 {
 		r.fields = append(r.fields, field{"left_ms", f.LeftMS})
 	}
@@ -102,27 +102,6 @@ func (s *Shell) fault(c *call) (result, error) {
 		}
 	}
 	return r, nil
-}
-
-// lasting returns the value of --for, or 0 without it.
-func (c *call) lasting() (time.Duration, error) {
-	w, ok := c.option("--for")
-	if !ok {
-		return 0, nil
-	}
-	lasts, err := time.ParseDuration(w.text)
-	if err != nil || lasts <= 0 {
-		return 0, message.Errorf(message.InvalidArgument, "invalid duration %s for --for: expected a positive number with a unit, such as 5s", message.Quote(w.text))
-	}
-	return lasts, nil
-}
-
-// until says when a fault ends by itself.
-func until(f client.Fault) string {
-	if f.LeftMS == 0 {
-		return ""
-	}
-	return fmt.Sprintf(", for another %v", time.Duration(f.LeftMS)*time.Millisecond)
 }
 
 func (s *Shell) faults(c *call) (result, error) {
@@ -165,15 +144,15 @@ func (s *Shell) heal(c *call) (result, error) {
 
 // faultTable shows faults under a name.
 func faultTable(name string, all []client.Fault) result {
-	r := result{fields: []field{{name, some(all)}}, columns: []string{"id", "fault", "left_ms"}, right: []bool{true, false, true}}
+	r := result{fields: []field{{name, format.NonNil(all)}}, columns: []string{"id", "fault", "left_ms"}, right: []bool{true, false, true}}
 	for _, f := range all {
 		left := ""
 		if f.LeftMS > 0 {
-			left = plain(f.LeftMS)
+			left = format.Plain(f.LeftMS)
 		}
 		id := ""
 		if f.ID != 0 {
-			id = plain(f.ID)
+			id = format.Plain(f.ID)
 		}
 		r.rows = append(r.rows, []string{id, f.Fault, left})
 	}
@@ -183,12 +162,12 @@ func faultTable(name string, all []client.Fault) result {
 // checkDown fails if the node is known to be running, so that the user is not asked to confirm a command that the launcher
 // would refuse. If nobody would be asked, it leaves the check to the launcher.
 func (s *Shell) checkDown(c *call, id message.NodeID) error {
-	if s.ask == nil || s.yes || c.flag("--yes") {
+	if !s.asks(c) {
 		return nil
 	}
 	ctx, cancel := c.once()
 	defer cancel()
-	nodes, _ := s.heap.Nodes(ctx)
+	nodes, _ := s.faultsHeap().Nodes(ctx)
 	for _, n := range nodes {
 		if n.ID == id && n.State != "dead" && n.State != "unknown" {
 			return message.Errorf(message.AlreadyAlive, "node %s is %s and has its files open; run `kill %s` first", id, n.State, id)
@@ -223,10 +202,13 @@ func (s *Shell) corrupt(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	r := result{fields: []field{{"node", id}, {"seed", d.Seed}, {"flips", some(d.Flips)}}, columns: []string{"file", "offset", "bit"}, right: []bool{false, true, true},
-		note: fmt.Sprintf("flipped %s in the files of node %s (seed %d)", count(len(d.Flips), "bit"), id, d.Seed)}
+	r := result{fields: []field{{"node", id}, {"seed", d.Seed}, {"flips", format.NonNil(d.Flips)}}, columns: []string{"file", "offset", "bit"}, right: []bool{false, true, true},
+		note: fmt.Sprintf("flipped %s in the files of node %s (seed %d)", format.Count(len(d.Flips), "bit"), id, d.Seed)}
 	for _, f := range d.Flips {
-		r.rows = append(r.rows, []string{f.File, plain(f.Offset), plain(f.Bit)})
+		r.rows = append(r.rows, []string{f.File, format.Plain(f.Offset), format.Plain(f.Bit)})
 	}
 	return r, nil
 }
+
+// diskKinds are the kinds of disk faults.
+const diskKinds = "full|slow"

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
 )
 
 // maxFollowed is how many files a shell keeps current at once.
@@ -31,9 +33,9 @@ func (s *Shell) graph(c *call) (result, error) {
 	if s.opt.Grapher == nil {
 		return result{}, message.Errorf(message.Unsupported, "this shell cannot write graphs; use the shell that `dmalloc up` opens")
 	}
-	if stop := s.followed[name]; stop != nil {
+	if stop := stateOf[followed](s)[name]; stop != nil {
 		stop()
-		delete(s.followed, name)
+		delete(stateOf[followed](s), name)
 	}
 	fields := []field{{"file", name}, {"what", what}}
 	if !c.flag("--follow") {
@@ -41,20 +43,20 @@ func (s *Shell) graph(c *call) (result, error) {
 		if err != nil {
 			return result{}, err
 		}
-		if err := WriteFile(name, []byte(dot)); err != nil {
+		if err := userfile.Write(name, []byte(dot)); err != nil {
 			return result{}, err
 		}
-		return result{text: fmt.Sprintf("wrote the %s graph to %s\n", what, escape(name, false)), note: renderHint(name), fields: append(fields, field{"size", len(dot)})}, nil
+		return result{text: fmt.Sprintf("wrote the %s graph to %s\n", what, format.Escape(name, false)), note: renderHint(name), fields: append(fields, field{"size", len(dot)})}, nil
 	}
-	if len(s.followed) == maxFollowed {
+	if len(stateOf[followed](s)) == maxFollowed {
 		return result{}, message.Errorf(message.Busy, "this shell is already updating %d files, which is the limit; to stop updating one, run `graph` on it without --follow", maxFollowed)
 	}
 	stop, err := KeepCurrent(c.ctx, s.opt.Grapher, s.opt.Watcher, name, what, func(err error) { s.con.say("", err.Error()) })
 	if err != nil {
 		return result{}, err
 	}
-	s.followed[name] = stop
-	return result{text: fmt.Sprintf("wrote the %s graph to %s; it will be updated until this shell exits\n", what, escape(name, false)), note: renderHint(name), fields: append(fields, field{"follow", true})}, nil
+	stateOf[followed](s)[name] = stop
+	return result{text: fmt.Sprintf("wrote the %s graph to %s; it will be updated until this shell exits\n", what, format.Escape(name, false)), note: renderHint(name), fields: append(fields, field{"follow", true})}, nil
 }
 
 // renderHint returns a note for a file name that suggests an image, and "" for any other name.
@@ -64,19 +66,6 @@ func renderHint(name string) string {
 		return fmt.Sprintf("note: the file contains DOT text, not an image; to render it, run Graphviz: dot -T%s -O %s", format, quoted(name))
 	}
 	return ""
-}
-
-// unfollow ends what --follow, `doc watch` and `kv watch` began.
-func (s *Shell) unfollow() {
-	s.stopKeyWatches("")
-	for name, stop := range s.watches {
-		stop()
-		delete(s.watches, name)
-	}
-	for name, stop := range s.followed {
-		stop()
-		delete(s.followed, name)
-	}
 }
 
 // KeepCurrent draws a picture into a file, and again whenever it changes, until stop is called. Readers see the old picture or the
@@ -95,9 +84,9 @@ func KeepCurrent(ctx context.Context, draw Grapher, watch GraphWatcher, file, wh
 			return nil
 		}
 		last = dot
-		return WriteFile(file, []byte(dot))
+		return userfile.Write(file, []byte(dot))
 	}
-	if err := WriteFile(file, []byte(last)); err != nil {
+	if err := userfile.Write(file, []byte(last)); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -125,3 +114,16 @@ func KeepCurrent(ctx context.Context, draw Grapher, watch GraphWatcher, file, wh
 		}
 	}, nil
 }
+
+// followed has the functions that stop the updates of `graph --follow`, by file name.
+type followed map[string]func()
+
+// unfollow stops all updates of a shell that ends.
+func (s *Shell) unfollow() {
+	for _, stop := range stateOf[followed](s) {
+		stop()
+	}
+}
+
+// graphKinds are the graphs that a Grapher draws.
+const graphKinds = "allocations|cluster|elections"

@@ -1,7 +1,6 @@
 package repl
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -9,15 +8,8 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
-
-// Memory is the part of Heap that reads and changes bytes. begun overrides each method, for use in a transaction.
-type Memory interface {
-	ReadAt(ctx context.Context, p []byte, a message.Addr) error
-	Write(ctx context.Context, p []byte, a message.Addr) (client.Written, error)
-	CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (current uint64, swapped bool, err error)
-	FetchAdd(ctx context.Context, a message.Addr, delta uint64) (old uint64, err error)
-}
 
 func heapVerbs() []verb {
 	return []verb{
@@ -31,7 +23,7 @@ func heapVerbs() []verb {
 			each:     []string{"allocate SIZE bytes and print the address", "allocate SIZE bytes and name the allocation"},
 			more:     "New memory is filled with zeros. You can use the name in place of an ADDRESS, in any shell; see `name`. --acks overrides the cluster's setting for this allocation: with `--acks all`, a write is acknowledged when every owner has stored it, and with `--acks majority`, when a majority has.",
 			examples: []string{"m 100", "m 4k", "m 1MiB", "m 100 as buffer", "m 100 --acks all"}},
-		{name: "f", aliases: []string{"free"}, forms: []string{"ADDRESS"}, run: (*Shell).free, effects: []effect{provable},
+		{name: "f", destructive: true, aliases: []string{"free"}, forms: []string{"ADDRESS"}, run: (*Shell).free, batch: (*Shell).batchMemory, effects: []effect{provable},
 			does:     "free the allocation that starts at ADDRESS",
 			more:     "If the allocation is already free, the command prints a warning, changes nothing and counts as failed.",
 			examples: []string{"f 0x500000001000", "f _"}},
@@ -53,9 +45,6 @@ func heapVerbs() []verb {
 	}
 }
 
-// printed remembers the address that `_` stands for.
-func (s *Shell) printed(a message.Addr) { s.last, s.hasLast = a, true }
-
 func (s *Shell) malloc(c *call) (result, error) {
 	size, err := parseSize(c.args[0].text, "an allocation")
 	if err != nil {
@@ -65,12 +54,12 @@ func (s *Shell) malloc(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	a, err := s.heap.MallocWith(c.ctx, size, o)
+	a, err := s.memoryHeap().MallocWith(c.ctx, size, o)
 	if err != nil {
 		return result{}, err
 	}
 	s.printed(a.Address)
-	r := result{text: a.Address.String() + "\n", fields: []field{{"address", a.Address}, {"size", a.Size}, {"blocks", blocks(a)}}}
+	r := result{text: a.Address.String() + "\n", fields: []field{{"address", a.Address}, {"size", a.Size}, {"blocks", format.Blocks(a)}}}
 	if o.Name != "" {
 		r.fields = append(r.fields, field{"name", o.Name})
 	}
@@ -78,7 +67,7 @@ func (s *Shell) malloc(c *call) (result, error) {
 		r.fields = append(r.fields, field{"acks", o.Acks})
 	}
 	if len(a.Blocks) > 1 {
-		r.note = fmt.Sprintf("%s in %d blocks: %s", message.SizeText(a.Size), len(a.Blocks), blocksText(a.Blocks))
+		r.note = fmt.Sprintf("%s in %d blocks: %s", message.SizeText(a.Size), len(a.Blocks), format.BlocksText(a.Blocks))
 	}
 	return r, nil
 }
@@ -100,15 +89,6 @@ func stateText(state string, acks message.Acks) string {
 		return state
 	}
 	return state + ", acks " + acks.String()
-}
-
-// blocks of an allocation, with lists where nothing is known.
-func blocks(a message.Allocation) []message.Block {
-	out := slices.Clone(some(a.Blocks))
-	for i := range out {
-		out[i].Nodes = some(out[i].Nodes)
-	}
-	return out
 }
 
 func (s *Shell) free(c *call) (result, error) {
@@ -133,12 +113,12 @@ func (s *Shell) compareAndSwap(c *call) (result, error) {
 			return result{}, err
 		}
 	}
-	current, swapped, err := s.heap.CompareAndSwap(c.ctx, a, words[0], words[1])
+	current, swapped, err := s.memoryHeap().CompareAndSwap(c.ctx, a, words[0], words[1])
 	if err != nil {
 		return result{}, err
 	}
 	r := result{fields: []field{{"address", a}, {"swapped", swapped}, {"current", current}, exact("current_text", current)},
-		columns: []string{"address", "swapped", "current"}, rows: [][]string{{plain(a), plain(swapped), plain(current)}}}
+		columns: []string{"address", "swapped", "current"}, rows: [][]string{{format.Plain(a), format.Plain(swapped), format.Plain(current)}}}
 	r.text = fmt.Sprintf("not swapped: the current value is %d\n", current)
 	if swapped {
 		r.text = "swapped\n"
@@ -158,13 +138,13 @@ func (s *Shell) fetchAdd(c *call) (result, error) {
 	if s.begun != nil {
 		return s.addLater(c, a, delta)
 	}
-	old, err := s.heap.FetchAdd(c.ctx, a, delta)
+	old, err := s.memoryHeap().FetchAdd(c.ctx, a, delta)
 	if err != nil {
 		return result{}, err
 	}
 	return result{text: strconv.FormatUint(old, 10) + "\n",
 		fields:  []field{{"address", a}, {"old", old}, {"new", old + delta}, exact("old_text", old), exact("new_text", old+delta)},
-		columns: []string{"address", "old", "new"}, rows: [][]string{{plain(a), plain(old), plain(old + delta)}}}, nil
+		columns: []string{"address", "old", "new"}, rows: [][]string{{format.Plain(a), format.Plain(old), format.Plain(old + delta)}}}, nil
 }
 
 // who says what is behind an address. A free address has no allocation, but still a company.
@@ -202,26 +182,15 @@ func (s *Shell) who(c *call) (result, error) {
 	}
 	r := result{
 		fields: []field{{"address", a}, {"allocation", allocation}, {"size", size}, {"state", state}, {"company", x.ID},
-			{"owners", some(x.Owners)}, {"leader", x.Leader}, {"term", x.Term}},
+			{"owners", format.NonNil(x.Owners)}, {"leader", x.Leader}, {"term", x.Term}},
 		narrow: narrowWho, show: s.sizeColumn(), columns: []string{"address", "allocation", "size", "state", "company", "owners", "leader", "term"},
-		rows: [][]string{{a.String(), plain(allocation), plain(size), stateText(state, found.Acks), x.ID.String(), list(x.Owners), leader(x.Leader), plain(x.Term)}},
+		rows: [][]string{{a.String(), format.Plain(allocation), format.Plain(size), stateText(state, found.Acks), x.ID.String(), format.List(x.Owners), format.Leader(x.Leader), format.Plain(x.Term)}},
 	}
 	if found.Acks != message.AcksAsSet {
 		r.fields = append(r.fields, field{"acks", found.Acks})
 	}
 	return r, nil
 }
-
-// leader shows a node that may be nobody.
-func leader(n *message.NodeID) string {
-	if n == nil {
-		return "none"
-	}
-	return n.String()
-}
-
-// tablePage is how many allocations are asked for at once.
-const tablePage = 1000
 
 // filter is what `t` was asked for.
 type filter struct {
@@ -303,7 +272,7 @@ func (s *Shell) each(c *call, f filter, do func(message.Allocation) error) error
 			return nil
 		}
 		from = page[len(page)-1].Address + 1
-		c.meter.set("%s", count(given, "allocation"))
+		c.meter.set("%s", format.Count(given, "allocation"))
 	}
 }
 
@@ -320,9 +289,9 @@ var (
 
 func (s *Shell) tableRow(a message.Allocation) []string {
 	if s.output == "csv" {
-		return []string{a.Address.String(), plain(a.Size), plain(a.Blocks), a.State.String()}
+		return []string{a.Address.String(), format.Plain(a.Size), format.Plain(a.Blocks), a.State.String()}
 	}
-	return []string{a.Address.String(), plain(a.Size), blocksText(a.Blocks), stateText(a.State.String(), a.Acks)}
+	return []string{a.Address.String(), format.Plain(a.Size), format.BlocksText(a.Blocks), stateText(a.State.String(), a.Acks)}
 }
 
 // table prints allocations, with the leases on them where there are any.
@@ -350,12 +319,40 @@ func (s *Shell) table(c *call) (result, error) {
 		return s.each(c, f, func(a message.Allocation) error {
 			s.printed(a.Address)
 			bytes += a.Size
-			a.Blocks = blocks(a)
+			a.Blocks = format.Blocks(a)
 			return do(allocationRow{a, names[a.Address], found.of(a)})
 		})
 	})
 	if err == nil && s.output == "table" {
-		r.note = count(n, "allocation") + ", " + message.SizeText(bytes) + noLeases(why)
+		r.note = format.Count(n, "allocation") + ", " + message.SizeText(bytes) + noLeases(why)
 	}
 	return r, err
 }
+
+// addLater is `add` within a transaction: it reads nothing, so that nobody is in its way.
+func (s *Shell) addLater(c *call, a message.Addr, delta uint64) (result, error) {
+	err := s.begun.do(true, func(tx Transaction) error { return tx.Add(c.ctx, a, delta) })
+	if err != nil {
+		return result{}, err
+	}
+	return result{text: fmt.Sprintf("added %s to %s\n", c.args[1].text, a), fields: []field{{"address", a}, {"delta", c.args[1].text}}}, nil
+}
+
+// parseWord64 reads an operand of cas and add: decimal, with a sign or not, or hexadecimal with 0x.
+func parseWord64(w string) (uint64, error) {
+	n, err := message.ParseWord(w)
+	if err != nil {
+		return 0, message.Errorf(message.InvalidArgument, "invalid number %s: expected a 64-bit integer in decimal or hexadecimal (0x…)", message.Quote(w))
+	}
+	return n, nil
+}
+
+// narrowWho are the steps that narrow the table of `who`, in the order in which they are tried.
+var narrowWho = []func(*format.Layout){func(l *format.Layout) {
+	if start, size := l.Remove("allocation")[0], l.Remove("size")[0]; start != "" {
+		l.Footer = append(l.Footer, fmt.Sprintf("in the allocation of %s at %s", size, start))
+	}
+}}
+
+// acksWords are the choices of --acks.
+const acksWords = "majority|all"

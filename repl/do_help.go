@@ -7,6 +7,7 @@ import (
 
 	tty "dmalloc/internal/core/terminal"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // topicsTopic is the word under which `h` lists the groups and terms.
@@ -25,11 +26,11 @@ func helpVerb() verb {
 func (s *Shell) help(c *call) (result, error) {
 	width := s.con.width()
 	if len(c.args) == 0 {
-		r := commandsResult(named(verbs(), func(v verb) *verb { return &v }))
+		r := commandsResult(format.Map(verbs(), func(v verb) *verb { return &v }))
 		r.text, r.styled = overview(width, func(title string) string { return s.paint("", title) }), true
 		return r, nil
 	}
-	subject := strings.Join(named(c.args, func(w word) string { return w.text }), " ")
+	subject := strings.Join(format.Map(c.args, func(w word) string { return w.text }), " ")
 	if r, ok := helpErrors(subject, width); ok {
 		return r, nil
 	}
@@ -40,7 +41,7 @@ func (s *Shell) help(c *call) (result, error) {
 		return helpTopics(width), nil
 	}
 	if line := s.aliases[subject]; line != "" {
-		return result{text: subject + " is an alias: " + escape(line, false) + "\n", fields: []field{{"name", subject}, {"line", line}}}, nil
+		return result{text: subject + " is an alias: " + format.Escape(line, false) + "\n", fields: []field{{"name", subject}, {"line", line}}}, nil
 	}
 	found := matching(c.args[0].text)
 	if t := findTopic(subject, allTopics()); t != nil && (len(found) != 1 || !found[0].isNamed(subject)) {
@@ -70,7 +71,7 @@ func commandsResult(all []*verb) result {
 	var list []command
 	r := result{columns: []string{"usage", "does"}}
 	for _, v := range all {
-		list = append(list, command{v.name, some(v.aliases), v.usages(v.forms), v.does, v.each, v.more, some(v.examples), v.group()})
+		list = append(list, command{v.name, format.NonNil(v.aliases), v.usages(v.forms), v.does, v.each, v.more, format.NonNil(v.examples), v.group()})
 		for i, usage := range v.usages(v.forms) {
 			r.rows = append(r.rows, []string{usage, v.describe(i)})
 		}
@@ -172,7 +173,7 @@ func (t *topic) summary() topicSummary {
 // help is `h TOPIC`: the explanation, then every form of a group's commands, or a line for each command related to a term.
 func (t *topic) help(width int) result {
 	about, members := t.summary(), t.members()
-	r := commandsResult(named(members, func(m listed) *verb { return m.verb }))
+	r := commandsResult(format.Map(members, func(m listed) *verb { return m.verb }))
 	r.fields = append(r.fields, field{"topic", about})
 	r.rows = slices.Insert(r.rows, 0, []string{t.name, t.text})
 	var rows [][]string
@@ -192,12 +193,12 @@ func (t *topic) help(width int) result {
 
 // helpTopics is `h topics`.
 func helpTopics(width int) result {
-	all := named(allTopics(), func(t topic) topicSummary { return t.summary() })
+	all := format.Map(allTopics(), func(t topic) topicSummary { return t.summary() })
 	list := func(topics []topic) string {
-		return strings.Join(named(topics, func(t topic) string { return t.name }), ", ")
+		return strings.Join(format.Map(topics, func(t topic) string { return t.name }), ", ")
 	}
 	return result{fields: []field{{topicsTopic, all}}, columns: []string{"name", "kind", "text"},
-		rows: named(all, func(t topicSummary) []string { return []string{t.Name, t.Kind, t.Text} }),
+		rows: format.Map(all, func(t topicSummary) []string { return []string{t.Name, t.Kind, t.Text} }),
 		text: tty.Fold(fmt.Sprintf("Type `h TOPIC` for any of these.\n\nCommand groups:\n  %s\n\nTerms:\n  %s\n\nReference:\n  %s (error codes), %s (keyboard shortcuts)\n",
 			list(groups), list(terms), errorsTopic, keysTopic), width)}
 }
@@ -212,13 +213,13 @@ func helpSubjects() []string {
 		}
 	}
 	return slices.Concat(all, []string{errorsTopic, keysTopic, topicsTopic},
-		named(allTopics(), func(t topic) string { return t.name }),
-		named(message.Explanations(), func(e message.Explanation) string { return e.Code }))
+		format.Map(allTopics(), func(t topic) string { return t.name }),
+		format.Map(message.Explanations(), func(e message.Explanation) string { return e.Code }))
 }
 
 // nextHelpWords lists the words that can follow `h` and args, for completion.
 func nextHelpWords(args []word) (next []string) {
-	typed := strings.Join(named(args, func(w word) string { return w.text + " " }), "")
+	typed := strings.Join(format.Map(args, func(w word) string { return w.text + " " }), "")
 	for _, subject := range helpSubjects() {
 		if rest, ok := strings.CutPrefix(subject, typed); ok {
 			first, _, more := strings.Cut(rest, " ")
@@ -250,7 +251,7 @@ func noTopic(subject string) error {
 	}
 	advice := "`h` lists the commands, `h topics` the topics and `h errors` the error codes"
 	if len(near) > 0 {
-		advice = "did you mean " + strings.Join(named(near, func(name string) string { return "`h " + name + "`" }), " or ") + "?"
+		advice = "did you mean " + strings.Join(format.Map(near, func(name string) string { return "`h " + name + "`" }), " or ") + "?"
 	}
 	return message.Errorf(message.InvalidArgument, "no help for %s; %s", message.Quote(subject), advice)
 }

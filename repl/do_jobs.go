@@ -2,13 +2,17 @@ package repl
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
 
+	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
 )
 
 // builtIn is a job that every node has.
@@ -101,7 +105,7 @@ func (s *Shell) runJob(c *call) (result, error) {
 	}
 	ctx, cancel := c.once()
 	defer cancel()
-	x, err := s.heap.RunJob(ctx, q)
+	x, err := s.jobsHeap().RunJob(ctx, q)
 	if err != nil {
 		return result{}, err
 	}
@@ -117,12 +121,12 @@ func jobDone(x message.JobResult) result {
 	case !json.Valid(x.Result): // of a node that another version runs, perhaps
 		value = string(x.Result)
 	}
-	return result{text: answerText(encode(value)),
+	return result{text: answerText(format.JSON(value)),
 		fields: []field{{"job", x.Job}, {"node", x.Node}, {"result", value}, {"local_bytes", x.LocalBytes}, {"remote_bytes", x.RemoteBytes},
 			{"holds", x.Holds}, {"job_ms", x.Millis}},
 		columns: []string{"job", "node", "result", "local_bytes", "remote_bytes", "job_ms"},
-		rows:    [][]string{{x.Job, x.Node.String(), string(encode(value)), plain(x.LocalBytes), plain(x.RemoteBytes), plain(x.Millis)}},
-		note:    fmt.Sprintf("ran on node %s in %s ms; read %s locally and %s from other nodes", x.Node, plain(x.Millis), message.SizeText(x.LocalBytes), message.SizeText(x.RemoteBytes))}
+		rows:    [][]string{{x.Job, x.Node.String(), string(format.JSON(value)), format.Plain(x.LocalBytes), format.Plain(x.RemoteBytes), format.Plain(x.Millis)}},
+		note:    fmt.Sprintf("ran on node %s in %s ms; read %s locally and %s from other nodes", x.Node, format.Plain(x.Millis), message.SizeText(x.LocalBytes), message.SizeText(x.RemoteBytes))}
 }
 
 // answerLine is how long an answer on one line may be.
@@ -132,16 +136,16 @@ const answerLine = 100
 func answerText(answer []byte) string {
 	var text string
 	if json.Unmarshal(answer, &text) == nil && bytes.HasPrefix(answer, []byte(`"`)) {
-		return escape(strings.TrimSuffix(text, "\n"), true) + "\n"
+		return format.Escape(strings.TrimSuffix(text, "\n"), true) + "\n"
 	}
 	if len(answer) <= answerLine {
-		return escape(string(answer), false) + "\n"
+		return format.Escape(string(answer), false) + "\n"
 	}
 	var b bytes.Buffer
 	if err := json.Indent(&b, answer, "", "  "); err != nil {
-		return escape(string(answer), false) + "\n"
+		return format.Escape(string(answer), false) + "\n"
 	}
-	return escape(b.String(), true) + "\n"
+	return format.Escape(b.String(), true) + "\n"
 }
 
 // addJob is `job add MODULE FILE`. Each piece of a large module has a command's time.
@@ -157,7 +161,7 @@ func (s *Shell) addJob(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	module, err := readWhole(file, "a module", message.MaxJobModule)
+	module, err := userfile.Read(file, "a module", message.MaxJobModule)
 	if err != nil {
 		return result{}, err
 	}
@@ -168,13 +172,13 @@ func (s *Shell) addJob(c *call) (result, error) {
 	pieces := time.Duration(1 + len(module)/message.MaxData)
 	ctx, cancel := context.WithTimeout(c.ctx, pieces*s.timeout)
 	defer cancel()
-	j, err := s.heap.AddJob(ctx, name, module)
+	j, err := s.jobsHeap().AddJob(ctx, name, module)
 	if err != nil {
 		return result{}, err
 	}
 	return result{text: fmt.Sprintf("added job %s (%s)\n", j.Name, message.SizeText(j.Size)),
 		fields:  []field{{"name", j.Name}, {"size", j.Size}, {"sha256", j.SHA256}},
-		columns: []string{"name", "size", "sha256"}, rows: [][]string{{j.Name, plain(j.Size), j.SHA256}}}, nil
+		columns: []string{"name", "size", "sha256"}, rows: [][]string{{j.Name, format.Plain(j.Size), j.SHA256}}}, nil
 }
 
 // dropJob is `job rm MODULE`.
@@ -185,7 +189,7 @@ func (s *Shell) dropJob(c *call) (result, error) {
 	}
 	ctx, cancel := c.once()
 	defer cancel()
-	if err := s.heap.DropJob(ctx, name); err != nil {
+	if err := s.jobsHeap().DropJob(ctx, name); err != nil {
 		return result{}, err
 	}
 	return result{text: "removed job " + name + "\n", fields: []field{{"name", name}}, columns: []string{"name"}, rows: [][]string{{name}}}, nil
@@ -195,7 +199,7 @@ func (s *Shell) dropJob(c *call) (result, error) {
 func (s *Shell) listJobs(c *call) (result, error) {
 	ctx, cancel := c.once()
 	defer cancel()
-	modules, err := s.heap.Jobs(ctx)
+	modules, err := s.jobsHeap().Jobs(ctx)
 	if err != nil {
 		return result{}, err
 	}
@@ -216,8 +220,28 @@ func (s *Shell) listJobs(c *call) (result, error) {
 		r.rows = append(r.rows, []string{b.name, "built-in", "", "", b.does})
 	}
 	for _, j := range modules {
-		r.rows = append(r.rows, []string{j.Name, "module", plain(j.Size), j.SHA256, ""})
+		r.rows = append(r.rows, []string{j.Name, "module", format.Plain(j.Size), j.SHA256, ""})
 	}
-	r.fields = []field{{"built_ins", names}, {"modules", some(modules)}}
+	r.fields = []field{{"built_ins", names}, {"modules", format.NonNil(modules)}}
 	return r, nil
+}
+
+// inputNames lists registers and allocations for completion.
+func inputNames(ctx context.Context, h Heap) ([]string, error) {
+	registers, err := h.(jobsHeap).ListRegisters(ctx, h.Home(), 0, mostOffered)
+	names := format.Map(registers, func(e client.RegisterEntry) string { return message.JobAddress{Number: e.Address}.String() })
+	more, failed := listAddresses(ctx, h)
+	return append(names, more...), cmp.Or(err, failed)
+}
+
+// moduleNames lists the modules for completion.
+func moduleNames(ctx context.Context, h Heap) ([]string, error) {
+	all, err := h.(jobsHeap).Jobs(ctx)
+	return format.Map(all, func(j message.Job) string { return j.Name }), err
+}
+
+// jobNames lists the built-in jobs and the modules for completion.
+func jobNames(ctx context.Context, h Heap) ([]string, error) {
+	modules, err := moduleNames(ctx, h)
+	return append(format.Map(builtIns(), func(b builtIn) string { return b.name }), modules...), err
 }

@@ -11,26 +11,11 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
+	"dmalloc/repl/group"
 	"dmalloc/repl/hexdump"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
 )
-
-// Keys is the part of a Heap that is about tables of keys with values.
-type Keys interface {
-	MakeTable(ctx context.Context, t message.Table) (message.Table, error)
-	DropTable(ctx context.Context, name string) error
-	Tables(ctx context.Context) ([]message.Table, error)
-	TableGet(ctx context.Context, table, key string) (client.TableRow, error)
-	TablePut(ctx context.Context, table, key string, value []byte, when uint64) (client.TableRow, error)
-	TablePutTTL(ctx context.Context, table, key string, value []byte, when uint64, ttl time.Duration) (client.TableRow, error)
-	TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, ttl time.Duration) (client.TableRow, error)
-	TableRemove(ctx context.Context, table, key string, when uint64) error
-	KeyRanges
-	KeyWatches
-	TableLoad(ctx context.Context, table, key string, from io.Reader, when uint64) (client.TableRow, error)
-	TableSave(ctx context.Context, table, key string, w io.Writer) (client.TableRow, error)
-	TablePlace(ctx context.Context, table, key string) (message.CompanyID, error)
-	TableTidy(ctx context.Context, table string) (gone int, err error)
-}
 
 func kvForms() []subcommand {
 	return []subcommand{
@@ -56,7 +41,7 @@ func kvForms() []subcommand {
 }
 
 func kvVerb() verb {
-	return verb{name: "kv", run: (*Shell).labeledSubcommand, whole: true, long: true,
+	return verb{name: "kv", run: (*Shell).labeledSubcommand, batch: (*Shell).batchKey, whole: true, long: true,
 		does: "store and read values in key-value tables",
 		more: "Tables are replicated like the heap and are included in snapshots. Every value must match its table's type. `kv put` prints the key's new version; pass that version to --if to make a later change conditional on it. With --ttl the key expires; a later put without --ttl clears the deadline. " +
 			"A value can be up to 1,000,000 bytes long, but a table with content keys and bytes values accepts files of up to 31,249,000,000 bytes.\n" +
@@ -72,12 +57,12 @@ func (s *Shell) makeTable(c *call) (result, error) {
 	defer cancel()
 	typed := c.args[3].json()
 	if !strings.ContainsAny(firstRune(typed), `{["`) && !json.Valid([]byte(typed)) { // a plain type such as int needs no quotes
-		typed = string(encode(typed))
+		typed = string(format.JSON(typed))
 	}
 	if err := text.CheckJSON([]byte(typed)); err != nil {
 		return result{}, fmt.Errorf("invalid type: %w", err)
 	}
-	t, err := s.heap.MakeTable(ctx, message.Table{Name: c.args[1].text, Key: c.args[2].text, Types: []json.RawMessage{json.RawMessage(typed)}})
+	t, err := s.tablesHeap().MakeTable(ctx, message.Table{Name: c.args[1].text, Key: c.args[2].text, Types: []json.RawMessage{json.RawMessage(typed)}})
 	if err != nil {
 		return result{}, err
 	}
@@ -87,14 +72,6 @@ func (s *Shell) makeTable(c *call) (result, error) {
 	}
 	return result{text: fmt.Sprintf("table %s is ready, with key type %s and value type %s%s\n", t.Name, t.Key, last, version),
 		fields: []field{{"table", t}}, columns: []string{"table", "keys", "type"}, rows: [][]string{{t.Name, t.Key, string(last)}}}, nil
-}
-
-// tableNow is a table as this shell's node knows it; nil if it does not, or does not answer soon.
-func (s *Shell) tableNow(c *call, name string) *message.Table {
-	if d := s.directoryNow(c); d != nil {
-		return d.Table(name)
-	}
-	return nil
 }
 
 // keyWord is the key that a word means. Of a key by content its first digits are enough.
@@ -155,7 +132,7 @@ func expiresIn(prefix string, row client.TableRow) string {
 	case left >= 10*time.Second:
 		left = left.Round(time.Second)
 	}
-	return prefix + "expires in " + short(left)
+	return prefix + "expires in " + format.Duration(left)
 }
 
 func (s *Shell) getKey(c *call) (result, error) {
@@ -174,12 +151,12 @@ func (s *Shell) getKey(c *call) (result, error) {
 		return result{}, err
 	}
 	r := result{fields: append(rowFields(name, row), field{"value", row.Value}), columns: []string{"key", "value", "version"},
-		rows: [][]string{{row.Key, string(row.Value), plain(row.Version)}}, note: expiresIn("", row)}
+		rows: [][]string{{row.Key, string(row.Value), format.Plain(row.Version)}}, note: expiresIn("", row)}
 	switch {
 	case s.output != "table":
 	case row.Bytes == nil:
-		r.text = escape(string(row.Value), false) + "\n"
-	case printable(string(row.Bytes), true):
+		r.text = format.Escape(string(row.Value), false) + "\n"
+	case format.Printable(string(row.Bytes), true):
 		r.text = strings.TrimSuffix(string(row.Bytes), "\n") + "\n"
 	default:
 		h := hexdump.NewOffsets(s.con)
@@ -197,41 +174,15 @@ func (s *Shell) saveKey(c *call, name, key string) (result, error) {
 		return result{}, err
 	}
 	var row client.TableRow
-	err = ReplaceFile(file, func(w io.Writer) error {
+	err = userfile.Replace(file, func(w io.Writer) error {
 		row, err = s.heap.TableSave(c.ctx, name, key, w)
 		return err
 	})
 	if err != nil {
 		return result{}, err
 	}
-	return result{text: fmt.Sprintf("read %s/%s into %s\n", name, escape(key, false), escape(file, false)), note: expiresIn("", row),
+	return result{text: fmt.Sprintf("read %s/%s into %s\n", name, format.Escape(key, false), format.Escape(file, false)), note: expiresIn("", row),
 		fields: append(rowFields(name, row), field{"file", file})}, nil
-}
-
-// listedKeys is how many keys `kv ls` lists where nothing is said.
-const listedKeys = 100
-
-// fromAndCount reads where a list begins and how long it is: the third word and the fourth.
-func (c *call) fromAndCount() (from string, most int, err error) {
-	most = listedKeys
-	if len(c.args) > 2 {
-		if c.args[2].isPattern() {
-			return "", 0, c.noPatterns(c.args[2], "it lists keys in order starting at FROM, so omit the *")
-		}
-		from = c.args[2].text
-	}
-	if len(c.args) > 3 {
-		most, err = parseCount(c.args[3].text)
-	}
-	return from, most, err
-}
-
-// quoted is a word as it has to be typed.
-func quoted(s string) string {
-	if strings.ContainsAny(s, blanks+`;"'*`) || s == "" || s[0] == '#' || strings.HasPrefix(straight(s), "-") {
-		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(s) + `"`
-	}
-	return s
 }
 
 func (s *Shell) removeKey(c *call) (result, error) {
@@ -249,10 +200,10 @@ func (s *Shell) removeKey(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	if err := s.heap.TableRemove(ctx, name, key, when); err != nil {
+	if err := s.tablesHeap().TableRemove(ctx, name, key, when); err != nil {
 		return result{}, inKey(err, name, key)
 	}
-	return result{text: fmt.Sprintf("removed %s/%s\n", name, escape(key, false)), fields: []field{{"table", name}, {"key", key}}}, nil
+	return result{text: fmt.Sprintf("removed %s/%s\n", name, format.Escape(key, false)), fields: []field{{"table", name}, {"key", key}}}, nil
 }
 
 func (s *Shell) inspectKey(c *call) (result, error) {
@@ -267,7 +218,7 @@ func (s *Shell) inspectKey(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	at, err := s.heap.TablePlace(ctx, name, key)
+	at, err := s.tablesHeap().TablePlace(ctx, name, key)
 	if err != nil {
 		return result{}, err
 	}
@@ -293,7 +244,7 @@ func (s *Shell) inspectKey(c *call) (result, error) {
 func (s *Shell) listTables(c *call) (result, error) {
 	ctx, cancel := c.once()
 	defer cancel()
-	all, err := s.heap.Tables(ctx)
+	all, err := s.tablesHeap().Tables(ctx)
 	if err != nil {
 		return result{}, err
 	}
@@ -310,16 +261,37 @@ func (s *Shell) dropTable(c *call) (result, error) {
 	if err := s.confirm(c, "This deletes table "+name+" and all its keys."); err != nil {
 		return result{}, err
 	}
-	if err := s.heap.DropTable(c.ctx, name); err != nil {
+	if err := s.tablesHeap().DropTable(c.ctx, name); err != nil {
 		return result{}, err
 	}
 	return result{text: "removed table " + name + "\n", fields: []field{{"table", name}}}, nil
 }
 
 func (s *Shell) tidyTable(c *call) (result, error) {
-	n, err := s.heap.TableTidy(c.ctx, c.args[1].text)
+	n, err := s.tablesHeap().TableTidy(c.ctx, c.args[1].text)
 	if err != nil {
 		return result{}, err
 	}
-	return result{text: fmt.Sprintf("removed %s\n", count(n, "chunk")), fields: []field{{"table", c.args[1].text}, {"pieces", n}}}, nil
+	return result{text: fmt.Sprintf("removed %s\n", format.Count(n, "chunk")), fields: []field{{"table", c.args[1].text}, {"pieces", n}}}, nil
+}
+
+// batchKey returns the request of a `kv get` or a `kv put` that involves no file.
+func (s *Shell) batchKey(c *command) (op group.Op, ok bool) {
+	switch name := c.fullName(); {
+	case name == "kv get" && len(c.args) == 3:
+		return group.Op{Table: c.args[1].text, Key: c.args[2].text}, c.args[1].text != ""
+	case name == "kv put" && len(c.args) == 4:
+		for _, stringsFit := range []bool{false, true} { // whatever the table's type, the value is not a file
+			if file, _, err := valueSource(c.args[3], stringsFit); file != "" || err != nil {
+				return op, false
+			}
+		}
+		return group.Op{Kind: group.Store, Table: c.args[1].text, Key: c.args[2].text, Data: []byte(c.args[3].json())}, c.args[1].text != ""
+	}
+	return op, false
+}
+
+// tableNames lists the tables for completion.
+func tableNames(d *message.Directory) []string {
+	return format.Map(d.Tables, func(t message.Table) string { return t.Name })
 }

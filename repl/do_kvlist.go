@@ -1,21 +1,14 @@
 package repl
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
-
-// KeyRanges is the part of a Heap that lists, counts and removes the keys of a table by prefix.
-type KeyRanges interface {
-	TableScan(ctx context.Context, table string, q client.TableQuery) (rows []client.TableRow, next string, err error)
-	TableCount(ctx context.Context, table, prefix string) (uint64, error)
-	TableRemovePrefix(ctx context.Context, table, prefix string) (removed uint64, err error)
-}
 
 // keyPrefix returns the value of --prefix, or "" without it.
 func (c *call) keyPrefix() (string, error) {
@@ -46,7 +39,7 @@ func (s *Shell) listKeys(c *call) (result, error) {
 		return result{}, err
 	}
 	r := s.keyTable(rows, q.Values)
-	r.fields = []field{{"table", name}, {"keys", some(rows)}, {"next", next}}
+	r.fields = []field{{"table", name}, {"keys", format.NonNil(rows)}, {"next", next}}
 	options := ""
 	if q.Prefix != "" {
 		r.empty, options = "no keys begin with "+message.Quote(q.Prefix), " --prefix "+quoted(q.Prefix)
@@ -76,12 +69,12 @@ func (s *Shell) keyTable(rows []client.TableRow, values bool) result {
 		r.columns, r.right = append(r.columns, "value"), append(r.right, false)
 	}
 	for _, x := range rows {
-		cells := []string{x.Key, plain(x.Version), plain(x.Size)}
+		cells := []string{x.Key, format.Plain(x.Version), format.Plain(x.Size)}
 		switch {
 		case onScreen && expiring:
 			cells = append(cells, strings.TrimPrefix(expiresIn("", x), "expires "))
 		case !onScreen && values && x.LeftMS != 0:
-			cells = append(cells, plain(x.LeftMS))
+			cells = append(cells, format.Plain(x.LeftMS))
 		case !onScreen && values:
 			cells = append(cells, "")
 		}
@@ -104,7 +97,7 @@ func valuePreview(x client.TableRow) string {
 	switch {
 	case x.Value == nil:
 		return "(a large file)"
-	case x.Bytes != nil && !printable(string(x.Bytes), true):
+	case x.Bytes != nil && !format.Printable(string(x.Bytes), true):
 		return "(binary)"
 	case x.Bytes != nil:
 		value = string(x.Bytes)
@@ -121,11 +114,11 @@ func (s *Shell) countKeys(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	n, err := s.heap.TableCount(c.ctx, name, prefix)
+	n, err := s.tablesHeap().TableCount(c.ctx, name, prefix)
 	if err != nil {
 		return result{}, err
 	}
-	return result{text: plain(n) + "\n", fields: []field{{"table", name}, {"prefix", prefix}, {"count", n}}}, nil
+	return result{text: format.Plain(n) + "\n", fields: []field{{"table", name}, {"prefix", prefix}, {"count", n}}}, nil
 }
 
 // removePrefix is `kv rm TABLE --prefix PREFIX`.
@@ -136,18 +129,18 @@ func (s *Shell) removePrefix(c *call) (result, error) {
 		return result{}, err
 	}
 	if s.asks(c) && prefix != "" { // the heap refuses an empty prefix
-		n, err := s.heap.TableCount(c.ctx, name, prefix)
+		n, err := s.tablesHeap().TableCount(c.ctx, name, prefix)
 		if err == nil && n > 0 {
-			err = s.confirm(c, fmt.Sprintf("This deletes %s with the prefix %s from table %s.", count(int(n), "key"), message.Quote(prefix), name))
+			err = s.confirm(c, fmt.Sprintf("This deletes %s with the prefix %s from table %s.", format.Count(int(n), "key"), message.Quote(prefix), name))
 		}
 		if err != nil || n == 0 {
 			return removedKeys(name, prefix, 0), err
 		}
 	}
-	n, err := s.heap.TableRemovePrefix(c.ctx, name, prefix)
+	n, err := s.tablesHeap().TableRemovePrefix(c.ctx, name, prefix)
 	return removedKeys(name, prefix, n), err
 }
 
 func removedKeys(table, prefix string, n uint64) result {
-	return result{text: fmt.Sprintf("removed %s from %s\n", count(int(n), "key"), table), fields: []field{{"table", table}, {"prefix", prefix}, {"removed", n}}}
+	return result{text: fmt.Sprintf("removed %s from %s\n", format.Count(int(n), "key"), table), fields: []field{{"table", table}, {"prefix", prefix}, {"removed", n}}}
 }

@@ -12,6 +12,8 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
 )
 
 // putKey is `kv put`.
@@ -55,7 +57,7 @@ func (s *Shell) putKey(c *call) (result, error) {
 	case ttl == 0:
 		row, err = s.heap.TablePut(ctx, name, key, []byte(value.json()), when)
 	default:
-		row, err = s.heap.TablePutTTL(ctx, name, key, []byte(value.json()), when, ttl)
+		row, err = s.tablesHeap().TablePutTTL(ctx, name, key, []byte(value.json()), when, ttl)
 	}
 	if errors.Is(err, client.ErrNoTable) && message.IsName(name) {
 		return result{}, noTableError(name, key != "", file != "")
@@ -67,8 +69,8 @@ func (s *Shell) putKey(c *call) (result, error) {
 	if row.Version != 0 {
 		line += " @" + message.IndexText(row.Version)
 	}
-	return result{text: escape(line, false) + "\n", note: note, fields: rowFields(name, row), columns: []string{"table", "key", "version", "size"},
-		rows: [][]string{{name, row.Key, plain(row.Version), plain(row.Size)}}}, nil
+	return result{text: format.Escape(line, false) + "\n", note: note, fields: rowFields(name, row), columns: []string{"table", "key", "version", "size"},
+		rows: [][]string{{name, row.Key, format.Plain(row.Version), format.Plain(row.Size)}}}, nil
 }
 
 // noTableError suggests a table that would have accepted a put.
@@ -126,22 +128,22 @@ func valueSource(w word, stringsFit bool) (file, note string, err error) {
 
 // putFile stores the contents of a file.
 func (s *Shell) putFile(c *call, table, key, file string, when uint64, ttl time.Duration) (client.TableRow, error) {
-	f, err := openRegular(file)
+	f, err := userfile.Open(file)
 	if err != nil {
 		return client.TableRow{}, err
 	}
 	defer f.Close()
 	info, err := f.Stat()
 	if err != nil {
-		return client.TableRow{}, fileError("read", file, err)
+		return client.TableRow{}, userfile.Error("read", file, err)
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, time.Duration(1+info.Size()/message.MaxValue)*s.timeout)
 	defer cancel()
 	var row client.TableRow
 	if ttl == 0 {
-		row, err = s.heap.TableLoad(ctx, table, key, f, when)
+		row, err = s.tablesHeap().TableLoad(ctx, table, key, f, when)
 	} else {
-		row, err = s.heap.TableLoadTTL(ctx, table, key, f, when, ttl)
+		row, err = s.tablesHeap().TableLoadTTL(ctx, table, key, f, when, ttl)
 	}
-	return row, inFile(file, err)
+	return row, userfile.InFile(file, err)
 }

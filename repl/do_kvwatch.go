@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -12,16 +11,8 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
-
-// KeyWatches is the part of a Heap that watches keys.
-type KeyWatches interface {
-	WatchTable(ctx context.Context, table string, o client.WatchOptions) iter.Seq2[client.TableEvent, error]
-}
-
-func (b *begun) WatchTable(context.Context, string, client.WatchOptions) iter.Seq2[client.TableEvent, error] {
-	return func(yield func(client.TableEvent, error) bool) { yield(client.TableEvent{}, apart("watch keys")) }
-}
 
 // backgroundKeys is how many keys of the state a background watch prints as text, because it prints between prompts.
 const backgroundKeys = 20
@@ -32,6 +23,9 @@ type keyWatch struct {
 	stop  func()
 	done  chan struct{} // closed when it has ended
 }
+
+// keyWatches are the background watches of a shell, by the name that `kv watch` prints.
+type keyWatches map[string]*keyWatch
 
 // watchKeys is `kv watch`: with --for it prints events until the time is over, and otherwise between prompts.
 func (s *Shell) watchKeys(c *call) (result, error) {
@@ -59,19 +53,19 @@ func (s *Shell) watchKeys(c *call) (result, error) {
 	if length > 0 {
 		return s.watchKeysFor(c, p, length)
 	}
-	if s.interrupts == nil {
+	if !s.interactive() {
 		return result{}, c.usage("`kv watch` requires --for in a script, as in `kv watch %s --for 5s`", p.table)
 	}
 	s.dropEndedKeyWatches()
-	if name := p.name(); s.keyWatches[name] == nil {
-		if len(s.keyWatches) >= maxWatched {
+	if name := p.name(); stateOf[keyWatches](s)[name] == nil {
+		if len(stateOf[keyWatches](s)) >= maxWatched {
 			return result{}, message.Errorf(message.Busy, "this shell has reached its limit of %d watches on keys; run `kv unwatch` to stop some", maxWatched)
 		}
 		if err := s.watchKeysBetween(c, p); err != nil {
 			return result{}, err
 		}
 	}
-	return result{text: fmt.Sprintf("watching %s; run `kv unwatch` to stop\n", escape(p.name(), false)), fields: []field{{"watching", slices.Sorted(maps.Keys(s.keyWatches))}}}, nil
+	return result{text: fmt.Sprintf("watching %s; run `kv unwatch` to stop\n", format.Escape(p.name(), false)), fields: []field{{"watching", slices.Sorted(maps.Keys(stateOf[keyWatches](s)))}}}, nil
 }
 
 // watchKeysFor prints the events of a watch for a while, one on each line.
@@ -81,7 +75,7 @@ func (s *Shell) watchKeysFor(c *call, p *keyPrinter, length time.Duration) (resu
 	s.con.unpaged()
 	c.meter.pause() // the events are the output, and silence between them is normal
 	defer c.meter.resume()
-	for e, err := range s.heap.WatchTable(ctx, p.table, p.options) {
+	for e, err := range s.tablesHeap().WatchTable(ctx, p.table, p.options) {
 		if errors.Is(err, context.DeadlineExceeded) && c.ctx.Err() == nil {
 			break
 		}
@@ -122,7 +116,7 @@ func (s *Shell) watchKeysBetween(c *call, p *keyPrinter) error {
 		<-w.done
 	}
 	p.background = true
-	events := s.heap.WatchTable(ctx, p.table, p.options)
+	events := s.tablesHeap().WatchTable(ctx, p.table, p.options)
 	go func() {
 		defer close(w.done)
 		err := catchPanic(func() error {
@@ -131,7 +125,7 @@ func (s *Shell) watchKeysBetween(c *call, p *keyPrinter) error {
 					return err
 				}
 				if line := p.line(&e); line != "" && p.output == "table" {
-					s.con.say(grey, line)
+					s.con.say(format.Gray, line)
 				} else if line != "" {
 					s.con.say("", line)
 				}
@@ -142,7 +136,7 @@ func (s *Shell) watchKeysBetween(c *call, p *keyPrinter) error {
 			return nil
 		})
 		if err != nil && !tell(err) && ctx.Err() == nil { // the command has returned, so nobody else reports it
-			s.con.say(red, fmt.Sprintf("error: %s: %s", escape(p.name(), false), escape(err.Error(), false)))
+			s.con.say(format.Red, fmt.Sprintf("error: %s: %s", format.Escape(p.name(), false), format.Escape(err.Error(), false)))
 		}
 	}()
 	once, end := c.once()
@@ -158,18 +152,15 @@ func (s *Shell) watchKeysBetween(c *call, p *keyPrinter) error {
 			w.stop()
 			return c.ctx.Err()
 		}
-		s.con.say(grey, fmt.Sprintf("note: still reading %s", escape(p.name(), false)))
+		s.con.say(format.Gray, fmt.Sprintf("note: still reading %s", format.Escape(p.name(), false)))
 	}
-	if s.keyWatches == nil {
-		s.keyWatches = map[string]*keyWatch{}
-	}
-	s.keyWatches[p.name()] = w
+	stateOf[keyWatches](s)[p.name()] = w
 	return nil
 }
 
 // dropEndedKeyWatches forgets the watches that have ended by themselves, such as those of a dropped table.
 func (s *Shell) dropEndedKeyWatches() {
-	maps.DeleteFunc(s.keyWatches, func(_ string, w *keyWatch) bool {
+	maps.DeleteFunc(stateOf[keyWatches](s), func(_ string, w *keyWatch) bool {
 		select {
 		case <-w.done:
 			w.stop()
@@ -184,10 +175,10 @@ func (s *Shell) dropEndedKeyWatches() {
 func (s *Shell) stopKeyWatches(table string) []string {
 	s.dropEndedKeyWatches()
 	names := []string{}
-	for _, name := range slices.Sorted(maps.Keys(s.keyWatches)) {
-		if w := s.keyWatches[name]; table == "" || w.table == table {
+	for _, name := range slices.Sorted(maps.Keys(stateOf[keyWatches](s))) {
+		if w := stateOf[keyWatches](s)[name]; table == "" || w.table == table {
 			w.stop()
-			delete(s.keyWatches, name)
+			delete(stateOf[keyWatches](s), name)
 			names = append(names, name)
 		}
 	}
@@ -203,7 +194,7 @@ func (s *Shell) unwatchKeys(c *call) (result, error) {
 	names := s.stopKeyWatches(table)
 	switch {
 	case len(names) > 0:
-		text = fmt.Sprintf("stopped watching %s\n", escape(strings.Join(names, ", "), false))
+		text = fmt.Sprintf("stopped watching %s\n", format.Escape(strings.Join(names, ", "), false))
 	case table != "":
 		return result{}, message.Errorf(message.Missing, "this shell is not watching table %s; run `kv unwatch` without arguments to stop all watches on keys", message.Quote(table))
 	}
@@ -248,25 +239,25 @@ func (p *keyPrinter) line(e *client.TableEvent) string {
 	switch p.output {
 	case "json":
 		data, _ := e.MarshalJSON() // it cannot fail
-		line := fmt.Appendf(nil, `{"cmd":"kv","ok":true,"event":%s,"table":%s`, encode(e.Kind), encode(p.table))
+		line := fmt.Appendf(nil, `{"cmd":"kv","ok":true,"event":%s,"table":%s`, format.JSON(e.Kind), format.JSON(p.table))
 		if len(data) > len("{}") {
 			line = append(line, ',')
 		}
-		return string(harmlessJSON(append(line, data[1:]...)))
+		return string(format.EscapeJSON(append(line, data[1:]...)))
 	case "csv":
 		header, version, left := "", "", ""
 		if first {
 			header = "event,key,value,version,ms_left\n"
 		}
 		if e.Row.Version != 0 {
-			version = plain(e.Row.Version)
+			version = format.Plain(e.Row.Version)
 		}
 		if e.Row.LeftMS != 0 {
-			left = plain(e.Row.LeftMS)
+			left = format.Plain(e.Row.LeftMS)
 		}
-		return header + strings.Join([]string{e.Kind, csvCell(e.Row.Key), csvCell(string(e.Row.Value)), version, left}, ",")
+		return header + strings.Join([]string{e.Kind, format.CSVCell(e.Row.Key), format.CSVCell(string(e.Row.Value)), version, left}, ",")
 	}
-	return escape(p.words(e, first), false)
+	return format.Escape(p.words(e, first), false)
 }
 
 func (p *keyPrinter) words(e *client.TableEvent, first bool) string {
@@ -281,7 +272,7 @@ func (p *keyPrinter) words(e *client.TableEvent, first bool) string {
 	case e.Kind == client.WatchReady && p.background && p.keys > backgroundKeys:
 		return fmt.Sprintf("%s has %d keys, of which the first %d are shown; changes follow", p.name(), p.keys, backgroundKeys)
 	case e.Kind == client.WatchReady && p.options.Key == "":
-		return fmt.Sprintf("%s has %s; changes follow", p.name(), count(p.keys, "key"))
+		return fmt.Sprintf("%s has %s; changes follow", p.name(), format.Count(p.keys, "key"))
 	case e.Kind == client.WatchState && e.Silence == 0:
 		return "the owners of " + p.name() + " are reachable again"
 	case e.Kind == client.WatchState:

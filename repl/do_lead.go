@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"dmalloc/client"
-	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // nobody stands where a master's number would.
@@ -36,7 +36,7 @@ func (s *Shell) lead(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	if err := s.heap.Lead(c.ctx, company, node); err != nil {
+	if err := s.adminHeap().Lead(c.ctx, company, node); err != nil {
 		return result{}, err
 	}
 	r := result{text: fmt.Sprintf("node %s leads company %s\n", node, company), fields: []field{{"company", company}, {"node", node}}}
@@ -53,7 +53,7 @@ func (s *Shell) lead(c *call) (result, error) {
 
 func (s *Shell) leadAll(c *call) (result, error) {
 	if c.args[1].text == nobody {
-		if err := s.heap.LeadFreely(c.ctx); err != nil {
+		if err := s.adminHeap().LeadFreely(c.ctx); err != nil {
 			return result{}, err
 		}
 		return result{text: "no master is set; the current leaders remain until the next election\n", fields: []field{{"master", nil}}}, nil
@@ -62,11 +62,11 @@ func (s *Shell) leadAll(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	m, err := s.heap.LeadAll(c.ctx, node)
+	m, err := s.adminHeap().LeadAll(c.ctx, node)
 	if err != nil {
 		return result{}, err
 	}
-	return result{text: masteryText(m), fields: []field{{"master", m.Node}, {"leads", some(m.Leads)}, {"later", some(m.Later)}, {"other", some(m.Other)}}}, nil
+	return result{text: masteryText(m), fields: []field{{"master", m.Node}, {"leads", format.NonNil(m.Leads)}, {"later", format.NonNil(m.Later)}, {"other", format.NonNil(m.Other)}}}, nil
 }
 
 // masteryText says what a master leads, will lead, and cannot.
@@ -76,40 +76,15 @@ func masteryText(m client.Mastery) string {
 	case len(m.Leads)+len(m.Later) == 0:
 		fmt.Fprintf(&b, "node %s is the master but does not own a company yet", m.Node)
 	case len(m.Leads) == 0:
-		fmt.Fprintf(&b, "node %s is the master and will lead %s when it returns", m.Node, companiesText(m.Later))
+		fmt.Fprintf(&b, "node %s is the master and will lead %s when it returns", m.Node, format.CompaniesText(m.Later))
 	default:
-		fmt.Fprintf(&b, "node %s is the master and leads %s", m.Node, companiesText(m.Leads))
+		fmt.Fprintf(&b, "node %s is the master and leads %s", m.Node, format.CompaniesText(m.Leads))
 		if len(m.Later) > 0 {
-			fmt.Fprintf(&b, "; it will take over %s later", companiesText(m.Later))
+			fmt.Fprintf(&b, "; it will take over %s later", format.CompaniesText(m.Later))
 		}
 	}
 	if len(m.Other) > 0 {
-		fmt.Fprintf(&b, "; it cannot lead %s, which it does not own (see `dmalloc up --companies 1`)", companiesText(m.Other))
+		fmt.Fprintf(&b, "; it cannot lead %s, which it does not own (see `dmalloc up --companies 1`)", format.CompaniesText(m.Other))
 	}
 	return b.String() + "\n"
-}
-
-// companiesText names companies in order: "companies 0 to 3, 7 and 9".
-func companiesText(all []message.CompanyID) string {
-	var parts []string
-	for i := 0; i < len(all); {
-		end := i
-		for end+1 < len(all) && all[end+1] == all[end]+1 {
-			end++
-		}
-		if end < i+2 {
-			parts = append(parts, all[i].String())
-			i++
-			continue
-		}
-		parts = append(parts, fmt.Sprintf("%s to %s", all[i], all[end]))
-		i = end + 1
-	}
-	if len(all) == 1 {
-		return "company " + parts[0]
-	}
-	if last := len(parts) - 1; last > 0 {
-		parts = []string{strings.Join(parts[:last], ", "), parts[last]}
-	}
-	return "companies " + strings.Join(parts, " and ")
 }

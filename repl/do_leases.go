@@ -1,16 +1,11 @@
 package repl
 
 import (
-	"cmp"
-	"context"
-	"errors"
 	"fmt"
-	"slices"
-	"sort"
-	"strings"
 	"time"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // leaseVerbs are the commands about leases. The holder is always the node that the shell is on.
@@ -42,7 +37,7 @@ var (
 )
 
 func leaseRow(l message.Lease) []string {
-	return []string{l.Address.String(), plain(l.Size), l.Mode, plain(l.Token), l.Holder.String(), plain(l.LeftMS)}
+	return []string{l.Address.String(), format.Plain(l.Size), l.Mode, format.Plain(l.Token), l.Holder.String(), format.Plain(l.LeftMS)}
 }
 
 func (s *Shell) lease(c *call) (result, error) {
@@ -60,7 +55,7 @@ func (s *Shell) lease(c *call) (result, error) {
 			return result{}, err
 		}
 	}
-	l, err := s.heap.Lease(c.ctx, a, mode, length)
+	l, err := s.leasesHeap().Lease(c.ctx, a, mode, length)
 	if err != nil {
 		return result{}, err
 	}
@@ -100,7 +95,7 @@ func (s *Shell) release(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	l, err := s.heap.Release(c.ctx, a)
+	l, err := s.leasesHeap().Release(c.ctx, a)
 	if err != nil {
 		return result{}, err
 	}
@@ -113,7 +108,7 @@ func (s *Shell) leases(c *call) (result, error) {
 	if err != nil && len(all) == 0 {
 		return result{}, err
 	}
-	r := result{fields: []field{{"leases", some(all)}}, columns: leaseColumns, right: leaseRight, show: s.sizeColumn(), empty: "no leases"}
+	r := result{fields: []field{{"leases", format.NonNil(all)}}, columns: leaseColumns, right: leaseRight, show: s.sizeColumn(), empty: "no leases"}
 	for _, l := range all {
 		r.rows = append(r.rows, leaseRow(l))
 	}
@@ -135,96 +130,9 @@ func (s *Shell) syncBack(c *call) (result, error) {
 			return result{}, message.Errorf(message.InvalidArgument, "0x0 is not allocated; run `sync` without an address to flush everything")
 		}
 	}
-	n, err := s.heap.Sync(c.ctx, a)
+	n, err := s.leasesHeap().Sync(c.ctx, a)
 	if err != nil {
 		return result{}, err
 	}
 	return result{text: "wrote back " + message.SizeText(n) + "\n", fields: []field{{"bytes", n}}}, nil
-}
-
-// leaseTime is how long `t` waits for leases, which it can do without.
-const leaseTime = 500 * time.Millisecond
-
-// leased are leases by address, to be found by what they cover.
-type leased struct {
-	all  []message.Lease
-	most uint64 // size of the largest
-}
-
-// leasesNow asks for all leases once. What cannot be had in time is missing, and why says so.
-func (s *Shell) leasesNow(c *call) (found leased, why error) {
-	ctx, cancel := context.WithTimeout(c.ctx, min(leaseTime, s.timeout))
-	defer cancel()
-	all, why := s.heap.Leases(ctx)
-	return newLeased(all), why
-}
-
-func newLeased(all []message.Lease) leased {
-	l := leased{all: slices.Clone(all)}
-	slices.SortFunc(l.all, func(a, b message.Lease) int {
-		return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(a.Token, b.Token))
-	})
-	for _, x := range l.all {
-		l.most = max(l.most, x.Size)
-	}
-	return l
-}
-
-// of lists the leases that touch an allocation.
-func (l leased) of(a message.Allocation) (out []message.Lease) {
-	for i, b := range a.Blocks {
-		from := b.Behind
-		if from == 0 && i == 0 {
-			from = b.Address
-		}
-		if from == 0 {
-			continue // it is not known where in its company the part lies
-		}
-		end := from + message.Addr(b.Size)
-		first := sort.Search(len(l.all), func(i int) bool { return l.all[i].Address+message.Addr(l.most) > from })
-		for _, x := range l.all[first:] {
-			if x.Address >= end {
-				break
-			}
-			if x.Address+message.Addr(x.Size) > from {
-				out = append(out, x)
-			}
-		}
-	}
-	return out
-}
-
-// mark shows leases shortly: who reads, who writes.
-func mark(all []message.Lease) string {
-	var words []string
-	for _, mode := range []string{"r", "w"} {
-		var nodes []message.NodeID
-		for _, l := range all {
-			if l.Mode == mode {
-				nodes = append(nodes, l.Holder)
-			}
-		}
-		if slices.Sort(nodes); len(nodes) > 0 {
-			words = append(words, mode+" by "+list(slices.Compact(nodes)))
-		}
-	}
-	return strings.Join(words, "; ")
-}
-
-// allocationRow is a row of `t`: an allocation, its name, and the leases on it.
-type allocationRow struct {
-	message.Allocation
-	Name   string          `json:"name,omitempty"`
-	Leases []message.Lease `json:"leases,omitempty"`
-}
-
-// noLeases says why `t` shows no leases, or not all; "" where nodes are of a version that knows none.
-func noLeases(why error) string {
-	switch {
-	case why == nil || message.CodeOf(why) == message.Unsupported:
-		return ""
-	case errors.Is(why, context.DeadlineExceeded):
-		return "; some leases are not shown: a company did not respond in time"
-	}
-	return "; some leases are not shown: " + why.Error()
 }

@@ -13,6 +13,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // Locks is what the shell needs of locks. A Heap without it answers unsupported.
@@ -46,6 +47,9 @@ type heldLock struct {
 	*client.Lock
 	silence func() bool // cancels the notice of its loss
 }
+
+// ownLocks are the locks of a shell, by name.
+type ownLocks map[string]*heldLock
 
 func (s *Shell) lockService() (Locks, error) {
 	if l, ok := s.opt.Heap.(Locks); ok {
@@ -89,7 +93,7 @@ func (s *Shell) lock(c *call) (result, error) {
 	name := c.args[0].text
 	service, unsupported := s.lockService()
 	o, err := lockOptions(c)
-	switch old := s.locks[name]; {
+	switch old := stateOf[ownLocks](s)[name]; {
 	case err != nil || unsupported != nil:
 		return result{}, cmp.Or(err, unsupported)
 	case s.begun != nil:
@@ -106,7 +110,7 @@ func (s *Shell) lock(c *call) (result, error) {
 	defer c.meter.resume()
 	o.Waiting = func(held client.LockInfo) {
 		c.meter.pause() // the note explains the wait
-		s.con.say(grey, fmt.Sprintf("note: %v; waiting", &client.LockHeldError{Info: held}))
+		s.con.say(format.Gray, fmt.Sprintf("note: %v; waiting", &client.LockHeldError{Info: held}))
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, max(o.Wait, 0)+s.timeout)
 	defer cancel()
@@ -117,23 +121,23 @@ func (s *Shell) lock(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	s.locks[name] = &heldLock{l, context.AfterFunc(l.Context(), func() { s.con.say(yellow, "warning: "+context.Cause(l.Context()).Error()) })}
+	stateOf[ownLocks](s)[name] = &heldLock{l, context.AfterFunc(l.Context(), func() { s.con.say(format.Yellow, "warning: "+context.Cause(l.Context()).Error()) })}
 	return result{text: fmt.Sprintf("locked %s with token %d\n", name, l.Token()),
-		fields: []field{{"name", name}, {"token", plain(l.Token())}, {"ms_left", l.Left().Milliseconds()}}}, nil
+		fields: []field{{"name", name}, {"token", format.Plain(l.Token())}, {"ms_left", l.Left().Milliseconds()}}}, nil
 }
 
 func (s *Shell) unlock(c *call) (result, error) {
 	name := c.args[0].text
 	service, unsupported := s.lockService()
 	token, err := tokenOption(c)
-	switch own := s.locks[name]; {
+	switch own := stateOf[ownLocks](s)[name]; {
 	case err != nil || unsupported != nil:
 		return result{}, cmp.Or(err, unsupported)
 	case s.begun != nil:
 		return result{}, apart("release a lock")
 	case own != nil && (token == 0 || token == own.Token()):
 		own.silence()
-		delete(s.locks, name)
+		delete(stateOf[ownLocks](s), name)
 		token, err = own.Token(), own.Unlock(c.ctx)
 	case token != 0:
 		err = service.ReleaseLock(c.ctx, name, token)
@@ -143,7 +147,7 @@ func (s *Shell) unlock(c *call) (result, error) {
 			err = message.Errorf(message.Taken, "lock %s is held by %s, not by this shell; to release it anyway, add --token %d", message.Quote(name), message.Quote(held.Holder), held.Token)
 		}
 	}
-	return result{text: "unlocked " + name + "\n", fields: []field{{"name", name}, {"token", plain(token)}}}, err
+	return result{text: "unlocked " + name + "\n", fields: []field{{"name", name}, {"token", format.Plain(token)}}}, err
 }
 
 // mostLocksListed bounds the memory of `locks` (REPL6).
@@ -175,7 +179,7 @@ func (s *Shell) listLocks(c *call) (result, error) {
 		}
 		for _, l := range page {
 			all = append(all, row{l.Name, l.Token, l.Holder, l.Left.Milliseconds()})
-			r.rows = append(r.rows, []string{l.Name, plain(l.Token), l.Holder, plain(uint64(l.Left.Milliseconds()))})
+			r.rows = append(r.rows, []string{l.Name, format.Plain(l.Token), l.Holder, format.Plain(uint64(l.Left.Milliseconds()))})
 		}
 		if r.bad = nil; from != "" {
 			r.bad = message.Errorf(message.OutOfBounds, "only the first %d locks are shown; GET /v1/locks lists all of them", len(all))
@@ -192,15 +196,17 @@ func lockNames(ctx context.Context, h Heap) ([]string, error) {
 		return nil, nil
 	}
 	all, _, err := service.Locks(ctx, "", 0)
-	simple := slices.DeleteFunc(all, func(l client.LockInfo) bool { return quoted(l.Name) != l.Name || escape(l.Name, false) != l.Name })
-	return named(simple, func(l client.LockInfo) string { return l.Name }), err
+	simple := slices.DeleteFunc(all, func(l client.LockInfo) bool {
+		return quoted(l.Name) != l.Name || format.Escape(l.Name, false) != l.Name
+	})
+	return format.Map(simple, func(l client.LockInfo) string { return l.Name }), err
 }
 
 // requireLocks makes the transaction that `begin` has opened depend on the shell's locks, and on the one in its options. If that
 // fails, the transaction stays open and cannot commit. Otherwise a script's next commands would run without the lock.
 func (s *Shell) requireLocks(c *call) (err error) {
 	name, named := c.option("--lock")
-	if !named && len(s.locks) == 0 && !c.flag("--token") {
+	if !named && len(stateOf[ownLocks](s)) == 0 && !c.flag("--token") {
 		return nil
 	}
 	defer func() {
@@ -218,12 +224,12 @@ func (s *Shell) requireLocks(c *call) (err error) {
 		err = message.Errorf(message.InvalidArgument, "--token requires --lock")
 	case token != 0:
 		err = service.RequireLock(tx, name.text, token)
-	case named && s.locks[name.text] == nil:
+	case named && stateOf[ownLocks](s)[name.text] == nil:
 		err = message.Errorf(message.InvalidArgument, "this shell does not hold lock %s, and no --token was given", message.Quote(name.text))
 	}
-	for _, own := range slices.Sorted(maps.Keys(s.locks)) {
+	for _, own := range slices.Sorted(maps.Keys(stateOf[ownLocks](s))) {
 		if err == nil {
-			err = service.RequireLock(tx, own, s.locks[own].Token())
+			err = service.RequireLock(tx, own, stateOf[ownLocks](s)[own].Token())
 		}
 	}
 	return err
@@ -233,14 +239,14 @@ func (s *Shell) requireLocks(c *call) (err error) {
 func (s *Shell) unlockAll() {
 	ctx, cancel := context.WithTimeout(context.Background(), abandonTime)
 	defer cancel()
-	err := wait.Each(slices.Collect(maps.Values(s.locks)), func(l *heldLock) error {
+	err := wait.Each(slices.Collect(maps.Values(stateOf[ownLocks](s))), func(l *heldLock) error {
 		l.silence()
 		if err := l.Unlock(ctx); !errors.Is(err, client.ErrLockLost) {
 			return err
 		}
 		return nil
 	})
-	if clear(s.locks); err != nil {
-		s.con.say(yellow, "warning: cannot release a lock, which will expire instead: "+err.Error())
+	if clear(stateOf[ownLocks](s)); err != nil {
+		s.con.say(format.Yellow, "warning: cannot release a lock, which will expire instead: "+err.Error())
 	}
 }

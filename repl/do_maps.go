@@ -9,19 +9,8 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
-
-// Mapper is what the shell needs of the memories of programs.
-type Mapper interface {
-	Map(ctx context.Context, name string, size uint64) (message.Mapped, error)
-	MapAt(ctx context.Context, a message.Addr) (message.Mapped, error)
-	Unmap(ctx context.Context, a message.Addr) error
-	AcceptLoss(ctx context.Context, a message.Addr) error
-	Maps(ctx context.Context) ([]message.Mapped, error)
-	Mapds(ctx context.Context) map[message.NodeID]message.MapdReport
-	Page(ctx context.Context, a message.Addr) (client.SharedPage, error)
-	Hot(ctx context.Context) ([]client.SharedPage, error)
-}
 
 func mapVerbs() []verb {
 	return []verb{
@@ -59,13 +48,13 @@ func (s *Shell) mapMemory(c *call) (result, error) {
 	switch first := c.args[0]; {
 	case len(c.args) == 1:
 		if m.Address, err = s.parseAddress(c, first); err == nil {
-			m, err = s.heap.MapAt(c.ctx, m.Address)
+			m, err = s.sharedmemHeap().MapAt(c.ctx, m.Address)
 		}
 	case strings.EqualFold(first.text, "accept") && !first.quoted:
-		return s.withMemory(c, c.args[1], s.heap.AcceptLoss, "%s continues with the surviving contents of its pages\n")
+		return s.withMemory(c, c.args[1], s.sharedmemHeap().AcceptLoss, "%s continues with the surviving contents of its pages\n")
 	default:
 		if m.Size, err = message.ParseSize(c.args[1].text); err == nil {
-			m, err = s.heap.Map(c.ctx, first.text, m.Size)
+			m, err = s.sharedmemHeap().Map(c.ctx, first.text, m.Size)
 		}
 	}
 	if err != nil {
@@ -76,7 +65,7 @@ func (s *Shell) mapMemory(c *call) (result, error) {
 }
 
 func (s *Shell) unmap(c *call) (result, error) {
-	return s.withMemory(c, c.args[0], s.heap.Unmap, "unmapped %s; all its contents are in the replicated log\n")
+	return s.withMemory(c, c.args[0], s.sharedmemHeap().Unmap, "unmapped %s; all its contents are in the replicated log\n")
 }
 
 func (s *Shell) withMemory(c *call, w word, do func(context.Context, message.Addr) error, format string) (result, error) {
@@ -91,16 +80,16 @@ func (s *Shell) withMemory(c *call, w word, do func(context.Context, message.Add
 }
 
 func (s *Shell) maps(c *call) (result, error) {
-	all, err := s.heap.Maps(c.ctx)
+	all, err := s.sharedmemHeap().Maps(c.ctx)
 	if err != nil {
 		return result{}, err
 	}
-	r := result{fields: []field{{"memories", some(all)}}, columns: []string{"memory", "address", "kind", "home", "size", "here", "elsewhere", "lost", "programs"},
-		right: []bool{false, false, false, true, true, true, true, true, false}, show: sizes(message.RoughSize, "size", "here", "elsewhere", "lost"),
+	r := result{fields: []field{{"memories", format.NonNil(all)}}, columns: []string{"memory", "address", "kind", "home", "size", "here", "elsewhere", "lost", "programs"},
+		right: []bool{false, false, false, true, true, true, true, true, false}, show: format.Sizes(message.RoughSize, "size", "here", "elsewhere", "lost"),
 		empty: "nothing is mapped; create a shared memory with `map NAME SIZE`, or start a program with `dmalloc run`"}
 	var notes []string
 	for _, m := range all {
-		r.rows = append(r.rows, []string{m.Name, m.Address.String(), m.Kind, m.Home.String(), plain(m.Size), plain(m.Here), plain(m.Elsewhere), plain(m.Lost), programsOf(m)})
+		r.rows = append(r.rows, []string{m.Name, m.Address.String(), m.Kind, m.Home.String(), format.Plain(m.Size), format.Plain(m.Here), format.Plain(m.Elsewhere), format.Plain(m.Lost), programsOf(m)})
 		switch name := cmp.Or(m.Name, m.Address.String()); {
 		case m.Lost > 0 && m.Kind == message.SharedMemory:
 			notes = append(notes, fmt.Sprintf("run `map accept %s` to continue without the lost data", name))
@@ -132,27 +121,27 @@ func (s *Shell) sharedPage(c *call) (result, error) {
 	var p client.SharedPage
 	a, err := s.parseAddress(c, c.args[0])
 	if err == nil {
-		p, err = s.heap.Page(c.ctx, a)
+		p, err = s.sharedmemHeap().Page(c.ctx, a)
 	}
 	if err != nil {
 		return result{}, err
 	}
 	state := p.State
 	if len(p.Holders) > 0 {
-		state += " at " + list(p.Holders)
+		state += " at " + format.List(p.Holders)
 	}
 	return result{fields: []field{{"page", p}}, columns: []string{"page", "memory", "home", "state", "version", "faults", "changes_hands", "wait_p50"},
 		right: []bool{false, false, true, false, true, true, true, true},
-		rows: [][]string{{p.Address.String(), p.Memory, p.Home.String(), state, plain(p.Version), plain(p.Faults), plain(p.Rate) + "/s",
+		rows: [][]string{{p.Address.String(), p.Memory, p.Home.String(), state, format.Plain(p.Version), format.Plain(p.Faults), format.Plain(p.Rate) + "/s",
 			(time.Duration(p.WaitUS) * time.Microsecond).String()}}}, nil
 }
 
 func (s *Shell) hot(c *call) (result, error) {
-	all, err := s.heap.Hot(c.ctx)
+	all, err := s.sharedmemHeap().Hot(c.ctx)
 	if err != nil {
 		return result{}, err
 	}
-	r := result{fields: []field{{"pages", some(all)}}, columns: []string{"page", "changes_hands", "writers", "advice"},
+	r := result{fields: []field{{"pages", format.NonNil(all)}}, columns: []string{"page", "changes_hands", "writers", "advice"},
 		right: []bool{false, true, false, false}, empty: "no contended pages"}
 	for _, p := range all {
 		var writers []string
@@ -168,26 +157,7 @@ func (s *Shell) hot(c *call) (result, error) {
 		} else if len(writers) > 1 {
 			advice = "all nodes write one word: give each node its own page"
 		}
-		r.rows = append(r.rows, []string{p.Address.String(), plain(p.Rate) + "/s", strings.Join(writers, ", "), advice})
+		r.rows = append(r.rows, []string{p.Address.String(), format.Plain(p.Rate) + "/s", strings.Join(writers, ", "), advice})
 	}
 	return r, nil
-}
-
-// machines is a launcher that can take the mapd of a node along.
-type machines interface {
-	KillMachine(ctx context.Context, id message.NodeID) error
-	PauseMachine(ctx context.Context, id message.NodeID) error
-}
-
-// downer is node, or with --machine the same for the node's machine.
-func (s *Shell) downer(c *call, node func(context.Context, message.NodeID) error, machine func(machines, context.Context, message.NodeID) error) func(context.Context, message.NodeID) error {
-	if !c.flag("--machine") {
-		return node
-	}
-	return func(ctx context.Context, id message.NodeID) error {
-		if m, ok := s.opt.Control.(machines); ok {
-			return machine(m, ctx, id)
-		}
-		return noControl("reach the machine of")
-	}
 }

@@ -5,12 +5,13 @@ import (
 	"time"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // memberVerbs are the commands by which nodes come and go.
 func memberVerbs() []verb {
 	return []verb{
-		{name: "node", forms: []string{"add [HOST]", "remove ID"}, run: (*Shell).member, effects: []effect{noChange}, long: true,
+		{name: "node", destructive: true, forms: []string{"add [HOST]", "remove ID"}, run: (*Shell).member, effects: []effect{noChange}, long: true,
 			does: "add or remove a node",
 			each: []string{
 				"start a new node and wait until it has joined",
@@ -42,14 +43,14 @@ func (s *Shell) addNode(c *call) (result, error) {
 	if len(c.args) > 1 {
 		host = c.args[1].text
 	}
-	begin := s.opt.now()
+	begin := s.now()
 	c.meter.set("starting a node")
 	n, err := s.opt.Control.AddNode(c.ctx, host, c.meter.step)
 	if err != nil {
 		return result{}, err
 	}
-	took := s.opt.now().Sub(begin).Round(time.Millisecond)
-	return result{text: fmt.Sprintf("node %s joined at %s in %v; companies are moving to it\n", n.ID, escape(n.Address, false), took),
+	took := s.now().Sub(begin).Round(time.Millisecond)
+	return result{text: fmt.Sprintf("node %s joined at %s in %v; companies are moving to it\n", n.ID, format.Escape(n.Address, false), took),
 		fields: []field{{"node", n.ID}, {"address", n.Address}, {"http", n.HTTP}, {"host", n.Host}, {"pid", n.Pid}}}, nil
 }
 
@@ -58,7 +59,7 @@ func (s *Shell) removeNode(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	begin := s.opt.now()
+	begin := s.now()
 	c.meter.set("removing node %s", id)
 	last := ""
 	r, err := s.opt.Control.RemoveNode(c.ctx, id, func(text string) {
@@ -68,12 +69,12 @@ func (s *Shell) removeNode(c *call) (result, error) {
 		last = text
 	})
 	if err != nil && c.ctx.Err() != nil { // the waiting was canceled, and nothing else
-		s.con.say(grey, "note: "+err.Error())
+		s.con.say(format.Gray, "note: "+err.Error())
 	}
 	if err != nil {
 		return result{}, err
 	}
-	took := s.opt.now().Sub(begin).Round(time.Millisecond)
+	took := s.now().Sub(begin).Round(time.Millisecond)
 	return result{text: fmt.Sprintf("node %s left the cluster in %v; it owned %s\n", id, took, shares(r.Of)),
 		fields: []field{{"node", id}, {"moved", r.Of}}, note: r.Note}, nil
 }

@@ -5,6 +5,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 func memoryVerb() verb {
@@ -16,7 +17,7 @@ func memoryVerb() verb {
 
 // memory is a row for each node that says what it holds.
 func (s *Shell) memory(c *call) (result, error) {
-	nodes, err := s.heap.Nodes(c.ctx)
+	nodes, err := s.adminHeap().Nodes(c.ctx)
 	if err != nil {
 		return result{}, err
 	}
@@ -37,12 +38,12 @@ func (s *Shell) memory(c *call) (result, error) {
 	if spills {
 		r.columns = append(r.columns, "spill")
 	}
-	mapds := s.heap.Mapds(c.ctx)
+	mapds := s.adminHeap().Mapds(c.ctx)
 	programs := slices.ContainsFunc(nodes, func(n client.Node) bool { return mapds[n.ID].Bytes() > 0 })
 	if programs {
 		r.columns = append(r.columns, "mapped")
 	}
-	r.show = sizes(message.RoughSize, r.columns[1:]...)
+	r.show = format.Sizes(message.RoughSize, r.columns[1:]...)
 	for range r.columns {
 		r.right = append(r.right, true)
 	}
@@ -52,17 +53,17 @@ func (s *Shell) memory(c *call) (result, error) {
 			continue
 		}
 		all = append(all, row{n.ID, *u, mapds[n.ID].Bytes()})
-		cells := []string{n.ID.String(), plain(u.Resident), plain(u.Limit), plain(u.Pages), plain(u.HeapLimit), plain(u.Cache), plain(u.CacheLimit)}
+		cells := []string{n.ID.String(), format.Plain(u.Resident), format.Plain(u.Limit), format.Plain(u.Pages), format.Plain(u.HeapLimit), format.Plain(u.Cache), format.Plain(u.CacheLimit)}
 		for _, p := range u.Parts() {
 			if rest(p.Name) {
-				cells = append(cells, plain(p.Bytes))
+				cells = append(cells, format.Plain(p.Bytes))
 			}
 		}
 		if spills {
-			cells = append(cells, plain(u.Spill))
+			cells = append(cells, format.Plain(u.Spill))
 		}
 		if programs {
-			cells = append(cells, plain(mapds[n.ID].Bytes()))
+			cells = append(cells, format.Plain(mapds[n.ID].Bytes()))
 		}
 		r.rows = append(r.rows, cells)
 		if u.Full() {

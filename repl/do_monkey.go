@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // monkeys is a launcher that has a monkey.
@@ -37,7 +38,7 @@ func allMonkeyOptions() []monkeyOption {
 		return func(q *message.MonkeyRequest, v string) error {
 			d, err := time.ParseDuration(v)
 			if err != nil || d < time.Second || d > most {
-				return message.Errorf(message.InvalidArgument, "invalid %s value %s: expected 1s to %s, such as 30s", name, message.Quote(v), short(most))
+				return message.Errorf(message.InvalidArgument, "invalid %s value %s: expected 1s to %s, such as 30s", name, message.Quote(v), format.Duration(most))
 			}
 			*to(q) = d.Milliseconds()
 			return nil
@@ -107,17 +108,17 @@ func (s *Shell) monkey(c *call) (result, error) {
 		return result{}, err
 	}
 	r := result{columns: []string{"running", "seed", "faults", "passed", "elections", "longest_ms", "verified", "wrong"},
-		rows: [][]string{{fmt.Sprint(is.Running), plain(is.Seed), plain(is.Faults), plain(is.Passed), plain(is.Elections), plain(is.LongestMS), plain(is.Verified), is.Wrong}},
+		rows: [][]string{{fmt.Sprint(is.Running), format.Plain(is.Seed), format.Plain(is.Faults), format.Plain(is.Passed), format.Plain(is.Elections), format.Plain(is.LongestMS), format.Plain(is.Verified), is.Wrong}},
 		fields: []field{{"running", is.Running}, {"seed", is.Seed}, {"every_ms", is.EveryMS}, {"began_ms", is.BeganMS}, {"took_ms", is.TookMS}, {"faults", is.Faults}, {"kinds", is.Kinds}, {"passed", is.Passed},
-			{"elections", is.Elections}, {"longest_ms", is.LongestMS}, {"verified", is.Verified}, {"wrong", is.Wrong}, {"now", is.Now}, {"text", is.Text}, {"script", some(is.Script)}}}
+			{"elections", is.Elections}, {"longest_ms", is.LongestMS}, {"verified", is.Verified}, {"wrong", is.Wrong}, {"now", is.Now}, {"text", is.Text}, {"script", format.NonNil(is.Script)}}}
 	switch {
 	case q.Do == message.MonkeyStart:
 		r.text = fmt.Sprintf("monkey started with seed %d: one fault about every %s; run `monkey stop` to stop it\n", is.Seed, time.Duration(is.EveryMS)*time.Millisecond)
 		return r, nil
 	case q.Do == "" && len(is.Script) > 0:
-		r.text = fmt.Sprintf("# seed %d: %s\n%s\n", is.Seed, escape(is.Text, false), escape(strings.Join(is.Script, "\n"), true))
+		r.text = fmt.Sprintf("# seed %d: %s\n%s\n", is.Seed, format.Escape(is.Text, false), format.Escape(strings.Join(is.Script, "\n"), true))
 	default:
-		r.text = escape(is.Text, false) + "\n"
+		r.text = format.Escape(is.Text, false) + "\n"
 	}
 	if is.Wrong != "" {
 		r.bad = message.Errorf(message.Broken, "%s", is.Wrong)

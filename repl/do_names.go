@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"dmalloc/internal/core/directory"
 	"dmalloc/message"
 )
 
@@ -20,39 +19,10 @@ func nameVerb() verb {
 		examples: []string{"name _ config", "name 0x500000001000 start", "name ls", "name rm config"}}
 }
 
-func upgradeVerb() verb {
-	return verb{name: "upgrade", forms: []string{"[--yes]"}, run: (*Shell).upgrade, effects: []effect{noChange}, whole: true,
-		does:     "upgrade the cluster to the latest data format",
-		more:     "A persistent cluster keeps the data format that it was created with, and lacks the features of later formats, such as names, until you upgrade it. Older dmalloc versions cannot open an upgraded cluster, so copy the data directory first if you might need to go back.",
-		examples: []string{"upgrade"}}
-}
-
-// named returns the address of the allocation that has this name.
-func (s *Shell) named(c *call, name string) (message.Addr, error) {
-	ctx, cancel := c.once()
-	defer cancel()
-	a, err := s.heap.Named(ctx, name)
-	if message.CodeOf(err) == message.NotAllocated {
-		return 0, message.Errorf(message.InvalidArgument, "no allocation is named %s; run `name ls` to list the names, or give an address such as 0x500000001000", message.Quote(name))
-	}
-	return a, err
-}
-
-// directoryNow is the directory that this shell's node knows; nil if it does not answer soon.
-func (s *Shell) directoryNow(c *call) *message.Directory {
-	ctx, cancel := context.WithTimeout(c.ctx, min(leaseTime, s.timeout))
-	defer cancel()
-	d, err := s.heap.Directory(ctx)
-	if err != nil {
-		return nil
-	}
-	return d
-}
-
 // hasNames reports whether a listing needs a column for names. It falls back on the cached directory if the cluster is slow to answer.
 func (s *Shell) hasNames(c *call) bool {
 	d := s.directoryNow(c)
-	if _, inSnapshot := s.heap.(*then); d == nil || d.MoreNames || inSnapshot {
+	if d == nil || d.MoreNames || s.fromSnapshot {
 		return d != nil && (d.MoreNames || len(d.Names) > 0)
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, min(leaseTime, s.timeout))
@@ -106,7 +76,7 @@ func (s *Shell) name(c *call) (result, error) {
 	ctx, cancel := c.once()
 	defer cancel()
 	if word := c.args[0]; word.text == "rm" && !word.quoted {
-		if err := s.heap.Unname(ctx, c.args[1].text); err != nil {
+		if err := s.memoryHeap().Unname(ctx, c.args[1].text); err != nil {
 			return result{}, err
 		}
 		return result{text: "removed the name " + c.args[1].text + "\n", fields: []field{{"name", c.args[1].text}}}, nil
@@ -116,32 +86,8 @@ func (s *Shell) name(c *call) (result, error) {
 		return result{}, err
 	}
 	label := c.args[1].text
-	if err := s.heap.Name(ctx, label, a); err != nil {
+	if err := s.memoryHeap().Name(ctx, label, a); err != nil {
 		return result{}, err
 	}
 	return result{text: fmt.Sprintf("%s is now named %s\n", a, label), fields: []field{{"name", label}, {"address", a}}}, nil
-}
-
-// upgrader is a launcher that can see to an upgrade.
-type upgrader interface {
-	Upgrade(ctx context.Context) (format int, err error)
-}
-
-func (s *Shell) upgrade(c *call) (result, error) {
-	if d, err := s.heap.Directory(c.ctx); err != nil || d.Format() < directory.Latest {
-		if err := s.confirm(c, "Older dmalloc versions will not be able to open the cluster after the upgrade."); err != nil {
-			return result{}, err
-		}
-	}
-	format, err := 0, error(message.Errorf(message.Unsupported, "no launcher"))
-	if u, ok := s.opt.Control.(upgrader); ok {
-		format, err = u.Upgrade(c.ctx)
-	}
-	if message.CodeOf(err) == message.Unsupported {
-		format, err = s.heap.Raise(c.ctx)
-	}
-	if err != nil {
-		return result{}, err
-	}
-	return result{text: fmt.Sprintf("the cluster now uses data format %d\n", format), fields: []field{{"format", format}}}, nil
 }

@@ -8,7 +8,9 @@ import (
 	"slices"
 	"strconv"
 
+	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 func namespaceForms() []subcommand {
@@ -64,7 +66,7 @@ func (s *Shell) makeNamespace(c *call) (result, error) {
 	}
 	ctx, cancel := c.once()
 	defer cancel()
-	t, err := s.heap.MakeNamespace(ctx, c.args[1].text, p)
+	t, err := s.documentsHeap().MakeNamespace(ctx, c.args[1].text, p)
 	if err != nil {
 		return result{}, err
 	}
@@ -76,11 +78,11 @@ func (s *Shell) makeNamespace(c *call) (result, error) {
 func (s *Shell) listNamespaces(c *call) (result, error) {
 	ctx, cancel := c.once()
 	defer cancel()
-	tables, err := s.heap.Namespaces(ctx)
+	tables, err := s.documentsHeap().Namespaces(ctx)
 	if err != nil {
 		return result{}, err
 	}
-	all := named(tables, namespaceOf)
+	all := format.Map(tables, namespaceOf)
 	r := result{fields: []field{{"namespaces", all}}, columns: []string{"namespace", "pager", "options"}, empty: "no namespaces; create one with `ns add LABEL`"}
 	mirrors := slices.ContainsFunc(all, func(n namespace) bool { return n.mirrors() })
 	if mirrors {
@@ -91,7 +93,7 @@ func (s *Shell) listNamespaces(c *call) (result, error) {
 		n.Placement = new(tables[i].Placement())
 		row := []string{n.Name, n.Pager, string(n.Options)}
 		if n.mirrors() {
-			unsent, err := s.heap.Unsent(ctx, n.Name)
+			unsent, err := s.documentsHeap().Unsent(ctx, n.Name)
 			if err != nil {
 				return result{}, err
 			}
@@ -109,8 +111,10 @@ func (s *Shell) listNamespaces(c *call) (result, error) {
 
 // addServedBy adds a column with the active instances, if any namespace has a custom pager.
 func (s *Shell) addServedBy(ctx context.Context, r *result, all []namespace) {
-	service, err := s.lockService()
-	if err != nil || !slices.ContainsFunc(all, func(n namespace) bool { return n.Pager == message.PagerCustom }) {
+	service, ok := s.opt.Heap.(interface {
+		GetLock(ctx context.Context, name string) (client.LockInfo, error)
+	})
+	if !ok || !slices.ContainsFunc(all, func(n namespace) bool { return n.Pager == message.PagerCustom }) {
 		return
 	}
 	r.columns = append(r.columns, "served_by")
@@ -133,7 +137,7 @@ func (s *Shell) dropNamespace(c *call) (result, error) {
 	if err := s.confirm(c, "This will remove namespace "+name+" and all its documents."); err != nil {
 		return result{}, err
 	}
-	if err := s.heap.DropNamespace(c.ctx, name); err != nil {
+	if err := s.documentsHeap().DropNamespace(c.ctx, name); err != nil {
 		return result{}, err
 	}
 	return result{text: "removed namespace " + name + "\n", fields: []field{{"name", name}}}, nil

@@ -37,7 +37,7 @@ func (s *Shell) failAllPower(c *call) (result, error) {
 	if err := s.confirm(c, "This will cut the power to all running nodes, restart them and wait for them to catch up. Nodes that are already dead are not restarted."); err != nil {
 		return result{}, err
 	}
-	begin := s.opt.now()
+	begin := s.now()
 	c.meter.set("waiting for the nodes to restart and catch up")
 	told := s.reportWaiting(c, "the restarted nodes wait", off, func(n health.Node) bool { return n.State != "dead" })
 	err = p.FailPowerAll(c.ctx, off)
@@ -45,7 +45,7 @@ func (s *Shell) failAllPower(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	took := s.opt.now().Sub(begin).Round(time.Millisecond)
+	took := s.now().Sub(begin).Round(time.Millisecond)
 	dead := s.deadNodes(c)
 	if len(dead) == 0 {
 		return result{text: fmt.Sprintf("all nodes lost power, restarted and caught up in %v\n", took)}, nil
@@ -61,11 +61,30 @@ func (s *Shell) failAllPower(c *call) (result, error) {
 func (s *Shell) deadNodes(c *call) (dead []message.NodeID) {
 	ctx, cancel := c.once()
 	defer cancel()
-	nodes, _ := s.heap.Nodes(ctx)
+	nodes, _ := s.adminHeap().Nodes(ctx)
 	for _, n := range nodes {
 		if n.State == "dead" {
 			dead = append(dead, n.ID)
 		}
 	}
 	return dead
+}
+
+// machines is a launcher that can take the mapd of a node along.
+type machines interface {
+	KillMachine(ctx context.Context, id message.NodeID) error
+	PauseMachine(ctx context.Context, id message.NodeID) error
+}
+
+// downer is node, or with --machine the same for the node's machine.
+func (s *Shell) downer(c *call, node func(context.Context, message.NodeID) error, machine func(machines, context.Context, message.NodeID) error) func(context.Context, message.NodeID) error {
+	if !c.flag("--machine") {
+		return node
+	}
+	return func(ctx context.Context, id message.NodeID) error {
+		if m, ok := s.opt.Control.(machines); ok {
+			return machine(m, ctx, id)
+		}
+		return noControl("reach the machine of")
+	}
 }

@@ -1,23 +1,14 @@
 package repl
 
 import (
-	"context"
 	"fmt"
-	"os"
 	"strings"
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
 )
-
-// Proofs is the part of a Heap that proves what was done.
-type Proofs interface {
-	Receipt(ctx context.Context, of client.LeafID) (client.Receipt, error)
-	Keys(ctx context.Context) ([]byte, error) // a file of keys
-}
-
-// keysVerb is the name of `keys`.
-const keysVerb = "keys"
 
 func receiptVerbs() []verb {
 	return []verb{
@@ -55,7 +46,7 @@ func (s *Shell) receipt(c *call) (result, error) {
 	for i, id := range s.proved {
 		c.meter.set("%d of %d", i, len(s.proved))
 		ctx, done := c.once()
-		x, err := s.heap.Receipt(ctx, id)
+		x, err := s.receiptsHeap().Receipt(ctx, id)
 		done()
 		if err != nil {
 			return result{}, err
@@ -65,7 +56,7 @@ func (s *Shell) receipt(c *call) (result, error) {
 			if p.Name = c.args[0].text; i > 0 {
 				p.Name = fmt.Sprintf("%s.%d", p.Name, i+1)
 			}
-			if err := writeText(p.Name, x.File); err != nil {
+			if err := userfile.WriteSynced(p.Name, x.File); err != nil {
 				return result{}, err
 			}
 		}
@@ -81,7 +72,7 @@ func (s *Shell) receipt(c *call) (result, error) {
 
 // publicKeys is `keys [FILE]`.
 func (s *Shell) publicKeys(c *call) (result, error) {
-	keys, err := s.heap.Keys(c.ctx)
+	keys, err := s.receiptsHeap().Keys(c.ctx)
 	if err != nil {
 		return result{}, err
 	}
@@ -97,21 +88,8 @@ func (s *Shell) publicKeys(c *call) (result, error) {
 			return result{}, err
 		}
 	}
-	if err := writeText(name, keys); err != nil {
+	if err := userfile.WriteSynced(name, keys); err != nil {
 		return result{}, err
 	}
-	return result{text: "wrote the keys to " + escape(name, false) + "; keep a copy where the cluster's operators cannot modify it\n", fields: []field{{keysVerb, string(keys)}, {"name", name}}}, nil
-}
-
-// writeText writes a file that is kept for long.
-func writeText(name string, text []byte) error {
-	return replaceFile(name, 0o666, func(file *os.File) error {
-		if _, err := file.Write(text); err != nil {
-			return fileError("write", name, err)
-		}
-		if err := file.Sync(); err != nil {
-			return fileError("write", name, err)
-		}
-		return nil
-	})
+	return result{text: "wrote the keys to " + format.Escape(name, false) + "; keep a copy where the cluster's operators cannot modify it\n", fields: []field{{keysVerb, string(keys)}, {"name", name}}}, nil
 }

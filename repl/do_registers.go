@@ -13,6 +13,8 @@ import (
 	"dmalloc/client"
 	"dmalloc/message"
 	"dmalloc/repl/hexdump"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
 )
 
 func registerForms() []subcommand {
@@ -40,10 +42,6 @@ func registerVerb() verb {
 		more:     "A register is a numbered value that is read and written through a quorum of its replicas. It holds up to 1 MiB (1023 KiB if signed). Text is printed as text, and other data as a hex dump. TEXT starts after one space and may contain spaces; with -c, an unquoted ';' ends it. Use a file for an empty or binary value. A tag is a value's version: a timestamp, the first digits of the writer's ID, and the writer's operation number. JSON and CSV show the full tag.",
 		examples: []string{"reg w 7 hello", "reg r 7", "reg w 1 20", "reg w 2 22", "reg load 8 photo.png", "reg r 8 copy.bin", "reg ls", "reg ls 1", "reg who 7", "reg members", "reg spread 0 1 2"}}.with(registerForms())
 }
-
-// exact is a number of 64 bits in decimal digits, as a string: JavaScript and jq round a JSON number over 2^53. It
-// stands beside the number, at the end of an answer.
-func exact(name string, n uint64) field { return field{name, strconv.FormatUint(n, 10)} }
 
 // registerRow is what `reg ls` prints of a register. Text is its number again, as exact gives it.
 type registerRow struct {
@@ -73,20 +71,20 @@ func (s *Shell) readRegister(c *call) (result, error) {
 	}
 	ctx, cancel := c.once()
 	defer cancel()
-	x, err := s.heap.ReadRegister(ctx, number)
+	x, err := s.registersHeap().ReadRegister(ctx, number)
 	if err != nil {
 		return result{}, err
 	}
 	if name == "" {
 		return s.showRegister(number, x, field{"rounds", x.Rounds})
 	}
-	if err := WriteFile(name, x.Value); err != nil {
+	if err := userfile.Write(name, x.Value); err != nil {
 		return result{}, err
 	}
-	return result{text: fmt.Sprintf("read %s of register %d into %s\n", message.SizeText(uint64(len(x.Value))), number, escape(name, false)),
+	return result{text: fmt.Sprintf("read %s of register %d into %s\n", message.SizeText(uint64(len(x.Value))), number, format.Escape(name, false)),
 		fields:  []field{{"addr", number}, {"size", len(x.Value)}, {"file", name}, {"tag", x.Tag}, {"rounds", x.Rounds}, exact("address", number)},
 		columns: []string{"addr", "size", "file", "tag", "rounds"},
-		rows:    [][]string{{plain(number), plain(len(x.Value)), name, wholeTag(x.Tag), plain(x.Rounds)}}}, nil
+		rows:    [][]string{{format.Plain(number), format.Plain(len(x.Value)), name, wholeTag(x.Tag), format.Plain(x.Rounds)}}}, nil
 }
 
 // registerAt is `reg at NODE REGISTER`.
@@ -101,7 +99,7 @@ func (s *Shell) registerAt(c *call) (result, error) {
 	}
 	ctx, cancel := c.once()
 	defer cancel()
-	x, err := s.heap.RegisterAt(ctx, node, number)
+	x, err := s.registersHeap().RegisterAt(ctx, node, number)
 	if err != nil {
 		return result{}, err
 	}
@@ -117,13 +115,13 @@ func (s *Shell) showRegister(number uint64, x client.Register, more field) (resu
 		value = field{"data", x.Value}
 	}
 	cell := text
-	if !printable(text, true) {
-		cell, data = "", plain(string(encode(x.Value)))
+	if !format.Printable(text, true) {
+		cell, data = "", format.Plain(string(format.JSON(x.Value)))
 		data = strings.Trim(data, `"`) // base64 needs none
 	}
 	r := result{fields: []field{{"addr", number}, value, {"tag", x.Tag}, more, exact("address", number)},
 		columns: []string{"addr", "value", "data", "tag", more.name},
-		rows:    [][]string{{plain(number), cell, data, wholeTag(x.Tag), plain(more.value)}}}
+		rows:    [][]string{{format.Plain(number), cell, data, wholeTag(x.Tag), format.Plain(more.value)}}}
 	switch {
 	case s.output != "table":
 		return r, nil
@@ -170,7 +168,7 @@ func (s *Shell) loadRegister(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	value, err := readWhole(name, "a register", message.MaxData)
+	value, err := userfile.Read(name, "a register", message.MaxData)
 	if err != nil {
 		return result{}, err
 	}
@@ -180,14 +178,14 @@ func (s *Shell) loadRegister(c *call) (result, error) {
 func (s *Shell) putRegister(c *call, number uint64, value []byte) (result, error) {
 	ctx, cancel := c.once()
 	defer cancel()
-	tag, err := s.heap.WriteRegister(ctx, number, value)
+	tag, err := s.registersHeap().WriteRegister(ctx, number, value)
 	if err != nil {
 		return result{}, err
 	}
 	return result{text: fmt.Sprintf("wrote %s to register %d\n", message.SizeText(uint64(len(value))), number),
 		fields:  []field{{"addr", number}, {"size", len(value)}, {"tag", tag}, exact("address", number)},
 		columns: []string{"addr", "size", "tag"},
-		rows:    [][]string{{plain(number), plain(len(value)), wholeTag(tag)}}}, nil
+		rows:    [][]string{{format.Plain(number), format.Plain(len(value)), wholeTag(tag)}}}, nil
 }
 
 // listRegisters is `reg ls [NODE]`.
@@ -204,7 +202,9 @@ func (s *Shell) listRegisters(c *call) (result, error) {
 		tag = wholeTag
 	}
 	l := listing[registerRow]{name: "register", columns: []string{"addr", "size", "tag"}, right: []bool{true, true}, show: s.sizeColumn(),
-		row: func(e registerRow) []string { return []string{plain(e.Address), plain(e.Size), tag(e.Tag)} }}
+		row: func(e registerRow) []string {
+			return []string{format.Plain(e.Address), format.Plain(e.Size), tag(e.Tag)}
+		}}
 	var bytes uint64
 	r, n, err := stream(s, l, func(do func(registerRow) error) error {
 		return s.eachRegister(c, node, func(e client.RegisterEntry) error {
@@ -214,7 +214,7 @@ func (s *Shell) listRegisters(c *call) (result, error) {
 	})
 	r.fields = append([]field{{"node", node}}, r.fields...)
 	if err == nil && s.output == "table" {
-		r.note = fmt.Sprintf("%s on node %s, %s", count(n, "register"), node, message.SizeText(bytes))
+		r.note = fmt.Sprintf("%s on node %s, %s", format.Count(n, "register"), node, message.SizeText(bytes))
 	}
 	return r, err
 }
@@ -242,14 +242,14 @@ func (s *Shell) eachRegister(c *call, node message.NodeID, do func(client.Regist
 		}
 		from = last + 1
 		given += len(page)
-		c.meter.set("%s", count(given, "register"))
+		c.meter.set("%s", format.Count(given, "register"))
 	}
 }
 
 func (s *Shell) registerPage(c *call, node message.NodeID, from uint64) ([]client.RegisterEntry, error) {
 	ctx, cancel := c.once()
 	defer cancel()
-	return s.heap.ListRegisters(ctx, node, from, tablePage)
+	return s.registersHeap().ListRegisters(ctx, node, from, tablePage)
 }
 
 // registerPlace is `reg who REGISTER`.
@@ -260,14 +260,14 @@ func (s *Shell) registerPlace(c *call) (result, error) {
 	}
 	ctx, cancel := c.once()
 	defer cancel()
-	p, err := s.heap.RegisterPlace(ctx, number)
+	p, err := s.registersHeap().RegisterPlace(ctx, number)
 	if err != nil {
 		return result{}, err
 	}
-	r := result{fields: []field{{"addr", number}, {"shard", p.Shard}, {"epoch", p.Epoch}, {"nodes", some(p.Nodes)}},
+	r := result{fields: []field{{"addr", number}, {"shard", p.Shard}, {"epoch", p.Epoch}, {"nodes", format.NonNil(p.Nodes)}},
 		columns: []string{"addr", "shard", "epoch", "nodes", "next"},
 		right:   []bool{true, true, true},
-		rows:    [][]string{{plain(number), plain(p.Shard), plain(p.Epoch), list(p.Nodes), list(p.Next)}}}
+		rows:    [][]string{{format.Plain(number), format.Plain(p.Shard), format.Plain(p.Epoch), format.List(p.Nodes), format.List(p.Next)}}}
 	if len(p.Next) > 0 {
 		r.fields = append(r.fields, field{"next", p.Next})
 	}
@@ -282,14 +282,14 @@ func (s *Shell) registerPlace(c *call) (result, error) {
 func (s *Shell) registerMembers(c *call) (result, error) {
 	ctx, cancel := c.once()
 	defer cancel()
-	m, err := s.heap.RegisterMembers(ctx)
+	m, err := s.registersHeap().RegisterMembers(ctx)
 	if err != nil {
 		return result{}, err
 	}
-	r := result{fields: []field{{"epoch", m.Epoch}, {"replicas", m.Replicas}, {"members", some(m.Members)}},
+	r := result{fields: []field{{"epoch", m.Epoch}, {"replicas", m.Replicas}, {"members", format.NonNil(m.Members)}},
 		columns: []string{"epoch", "replicas", "members", "next"},
 		right:   []bool{true, true},
-		rows:    [][]string{{plain(m.Epoch), strconv.Itoa(m.Replicas), list(m.Members), list(m.Next)}}}
+		rows:    [][]string{{format.Plain(m.Epoch), strconv.Itoa(m.Replicas), format.List(m.Members), format.List(m.Next)}}}
 	if len(m.Next) > 0 {
 		r.fields = append(r.fields, field{"next", m.Next})
 	}
@@ -317,8 +317,8 @@ func (s *Shell) spread(c *call) (result, error) {
 	if err := s.move(c, nodes); err != nil {
 		return result{}, err
 	}
-	return result{text: "registers are stored on nodes " + list(nodes) + "\n", fields: []field{{"nodes", nodes}},
-		columns: []string{"nodes"}, rows: [][]string{{list(nodes)}}}, nil
+	return result{text: "registers are stored on nodes " + format.List(nodes) + "\n", fields: []field{{"nodes", nodes}},
+		columns: []string{"nodes"}, rows: [][]string{{format.List(nodes)}}}, nil
 }
 
 // move changes the members. The move takes what it needs, but has a command's time to begin: the directory may have
@@ -329,7 +329,7 @@ func (s *Shell) move(c *call, nodes []message.NodeID) error {
 	late := time.AfterFunc(s.timeout, func() { cancel(context.DeadlineExceeded) })
 	defer late.Stop()
 	c.meter.set("contacting the directory")
-	err := s.heap.SpreadRegisters(ctx, nodes, func(text string) {
+	err := s.registersHeap().SpreadRegisters(ctx, nodes, func(text string) {
 		late.Stop()
 		c.meter.step(text)
 	})
@@ -353,4 +353,10 @@ func (s *Shell) known(c *call, nodes []message.NodeID) error {
 		}
 	}
 	return nil
+}
+
+// registerNumbers lists registers for completion.
+func registerNumbers(ctx context.Context, h Heap) ([]string, error) {
+	all, err := h.(registersHeap).ListRegisters(ctx, h.Home(), 0, mostOffered)
+	return format.Map(all, func(e client.RegisterEntry) string { return strconv.FormatUint(e.Address, 10) }), err
 }

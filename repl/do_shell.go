@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // setting is a row of `set`.
@@ -53,10 +54,10 @@ func allSettings() []setting {
 		{"timeout", nil, func(s *Shell) string { return s.timeout.String() }, func(s *Shell, v string) { s.timeout, _ = time.ParseDuration(v) }},
 		{"color", colours, func(s *Shell) string { return s.colour }, func(s *Shell, v string) { s.colour = v; s.con.setColour(v) }},
 		{"errors", afterErrors, func(s *Shell) string { return afterErrors[bit(s.stop)] }, func(s *Shell, v string) { s.stop = v == afterErrors[1] }},
-		{"yes", switches, func(s *Shell) string { return onOff(s.yes) }, func(s *Shell, v string) { s.yes = v == "on" }},
-		{"timing", switches, func(s *Shell) string { return onOff(s.timing) }, func(s *Shell, v string) { s.timing = v == "on" }},
-		{"pager", switches, func(s *Shell) string { return onOff(s.paging) }, func(s *Shell, v string) { s.paging = v == "on" }},
-		{"receipts", switches, func(s *Shell) string { return onOff(s.proving) }, func(s *Shell, v string) { s.proving = v == "on" }},
+		{"yes", switches, func(s *Shell) string { return format.OnOff(s.yes) }, func(s *Shell, v string) { s.yes = v == "on" }},
+		{"timing", switches, func(s *Shell) string { return format.OnOff(s.timing) }, func(s *Shell, v string) { s.timing = v == "on" }},
+		{"pager", switches, func(s *Shell) string { return format.OnOff(s.paging) }, func(s *Shell, v string) { s.paging = v == "on" }},
+		{"receipts", switches, func(s *Shell) string { return format.OnOff(s.proving) }, func(s *Shell, v string) { s.proving = v == "on" }},
 	}
 }
 
@@ -126,10 +127,10 @@ func (s *Shell) history(c *call) (result, error) {
 		}
 		lines = lines[max(0, len(lines)-n):]
 	}
-	r := result{fields: []field{{"lines", some(lines)}}, columns: []string{"line"}, empty: "the history is empty"}
+	r := result{fields: []field{{"lines", format.NonNil(lines)}}, columns: []string{"line"}, empty: "the history is empty"}
 	for _, l := range lines {
 		r.rows = append(r.rows, []string{l})
-		r.text += escape(l, false) + "\n"
+		r.text += format.Escape(l, false) + "\n"
 	}
 	return r, nil
 }
@@ -149,10 +150,19 @@ func (s *Shell) sleep(c *call) (result, error) {
 }
 
 func (s *Shell) echo(c *call) (result, error) {
-	return result{text: escape(c.tail, true) + "\n", fields: []field{{"text", c.tail}}}, nil
+	return result{text: format.Escape(c.tail, true) + "\n", fields: []field{{"text", c.tail}}}, nil
 }
 
 func (s *Shell) exit(*call) (result, error) {
 	s.leaving = true
 	return result{}, nil
+}
+
+// clear empties the screen of a terminal, and what can be scrolled back to. A script has none.
+func (s *Shell) clear(*call) (result, error) {
+	if !s.con.outTerm || isDumb() {
+		return result{}, nil
+	}
+	_, err := s.con.Write([]byte("\x1b[H\x1b[2J\x1b[3J"))
+	return result{}, err
 }

@@ -10,6 +10,8 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
 )
 
 // withLiars adds to the answer of `reg who` those that have lied.
@@ -20,8 +22,8 @@ func withLiars(r result, liars []client.Liar) result {
 		nodes = append(nodes, l.Node)
 		notes = append(notes, fmt.Sprintf("node %s lied: %s; run `reg evidence %s FILE` to save the proof", l.Node, l.What, l.Node))
 	}
-	r.fields = append(r.fields, field{"signed", true}, field{"liars", some(liars)})
-	r.columns, r.rows[0], r.note = append(r.columns, "liars"), append(r.rows[0], list(nodes)), strings.Join(notes, "; ")
+	r.fields = append(r.fields, field{"signed", true}, field{"liars", format.NonNil(liars)})
+	r.columns, r.rows[0], r.note = append(r.columns, "liars"), append(r.rows[0], format.List(nodes)), strings.Join(notes, "; ")
 	return r
 }
 
@@ -40,7 +42,7 @@ func (s *Shell) evidence(c *call) (result, error) {
 	}
 	ctx, cancel := c.once()
 	defer cancel()
-	all, err := s.heap.Liars(ctx)
+	all, err := s.registersHeap().Liars(ctx)
 	if err != nil {
 		return result{}, err
 	}
@@ -50,12 +52,12 @@ func (s *Shell) evidence(c *call) (result, error) {
 	}
 	var file bytes.Buffer
 	if err = json.Indent(&file, all[at].Evidence, "", "  "); err == nil {
-		err = WriteFile(name, append(file.Bytes(), '\n'))
+		err = userfile.Write(name, append(file.Bytes(), '\n'))
 	}
 	if err != nil {
 		return result{}, err
 	}
-	return result{text: fmt.Sprintf("%s proves that node %s lied: %s\n", escape(name, false), node, all[at].What),
+	return result{text: fmt.Sprintf("%s proves that node %s lied: %s\n", format.Escape(name, false), node, all[at].What),
 		note:   fmt.Sprintf("run `dmalloc verify %s` to check it offline", name),
 		fields: []field{{"node", node}, {"file", name}, {"what", all[at].What}}}, nil
 }
@@ -68,13 +70,13 @@ func (s *Shell) forgive(c *call) (result, error) {
 	}
 	ctx, cancel := c.once()
 	defer cancel()
-	missing, err := s.heap.Forgive(ctx, node)
+	missing, err := s.registersHeap().Forgive(ctx, node)
 	if err != nil {
 		return result{}, err
 	}
-	r := result{text: fmt.Sprintf("deleted the evidence against node %s\n", node), fields: []field{{"node", node}, {"missing", some(missing)}}}
+	r := result{text: fmt.Sprintf("deleted the evidence against node %s\n", node), fields: []field{{"node", node}, {"missing", format.NonNil(missing)}}}
 	if len(missing) > 0 {
-		r.note = fmt.Sprintf("unreachable nodes still have their copies: %s; repeat the command when they are back", list(missing))
+		r.note = fmt.Sprintf("unreachable nodes still have their copies: %s; repeat the command when they are back", format.List(missing))
 	}
 	return r, nil
 }
@@ -92,7 +94,7 @@ type writerRow struct {
 func (s *Shell) writers(c *call) (result, error) {
 	ctx, cancel := c.once()
 	defer cancel()
-	all, err := s.heap.Writers(ctx)
+	all, err := s.registersHeap().Writers(ctx)
 	if err != nil {
 		return result{}, err
 	}
@@ -108,24 +110,24 @@ func (s *Shell) writers(c *call) (result, error) {
 		}
 		rows, r.rows = append(rows, writerRow{w.Key.Writer().String(), w}), append(r.rows, []string{writerName(w.Key), whose, state})
 	}
-	r.fields = []field{{"writers", some(rows)}}
+	r.fields = []field{{"writers", format.NonNil(rows)}}
 	return r, nil
 }
 
 // shutOut is `reg shut WRITER`.
 func (s *Shell) shutOut(c *call) (result, error) {
-	return s.withWriter(c, s.heap.ShutOut, "writer %s is blocked\n")
+	return s.withWriter(c, s.registersHeap().ShutOut, "writer %s is blocked\n")
 }
 
 // admit is `reg admit WRITER`.
 func (s *Shell) admit(c *call) (result, error) {
-	return s.withWriter(c, s.heap.AdmitWriter, "writer %s may write again\n")
+	return s.withWriter(c, s.registersHeap().AdmitWriter, "writer %s may write again\n")
 }
 
 func (s *Shell) withWriter(c *call, do func(context.Context, message.PublicKey) error, format string) (result, error) {
 	ctx, cancel := c.once()
 	defer cancel()
-	all, err := s.heap.Writers(ctx)
+	all, err := s.registersHeap().Writers(ctx)
 	if err != nil {
 		return result{}, err
 	}
@@ -159,4 +161,10 @@ func findWriter(all []message.Writer, word string) (key message.PublicKey, err e
 		return key, message.Errorf(message.InvalidArgument, "%d writer IDs start with %s; give more digits", len(all), message.Quote(word))
 	}
 	return all[0].Key, nil
+}
+
+// writerNames lists writers for completion.
+func writerNames(ctx context.Context, h Heap) ([]string, error) {
+	all, err := h.(registersHeap).Writers(ctx)
+	return format.Map(all, func(w message.Writer) string { return writerName(w.Key) }), err
 }

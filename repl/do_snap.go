@@ -2,7 +2,6 @@ package repl
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,21 +10,8 @@ import (
 	"dmalloc/client"
 	"dmalloc/client/snapshots"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
-
-// Snapshots is the part of a Heap that is about snapshots of all of it.
-type Snapshots interface {
-	Snap(ctx context.Context, note string) (client.Snapped, error)
-	// SnapWithout leaves companies out that have no majority.
-	SnapWithout(ctx context.Context, note string, without ...message.CompanyID) (client.Snapped, error)
-	KeptSnapshots(ctx context.Context) ([]client.KeptSnapshot, error) // the oldest first
-	FindSnapshot(ctx context.Context, begin string) (message.Snapshot, error)
-	DropSnapshot(ctx context.Context, id string) error
-	Past(ctx context.Context, id string) (*client.Past, error) // its bytes can be read until ctx ends
-	Restore(ctx context.Context, id string) (client.Restored, error)
-	Schedule(ctx context.Context, s message.Schedule) error
-	CheckSnapshot(ctx context.Context, id string) (client.SnapshotCheck, error)
-}
 
 func snapForms() []subcommand {
 	return []subcommand{
@@ -72,7 +58,7 @@ func (s *Shell) snap(c *call) (result, error) {
 func (s *Shell) snapshot(c *call, w word) (message.Snapshot, error) {
 	ctx, cancel := c.once()
 	defer cancel()
-	return s.heap.FindSnapshot(ctx, w.text)
+	return s.snapshotsHeap().FindSnapshot(ctx, w.text)
 }
 
 // shortID is as much of an id as people need.
@@ -106,7 +92,7 @@ func (s *Shell) takeSnapshot(c *call) (result, error) {
 		}
 		note = strings.Join(words, " ")
 	}
-	x, err := s.heap.SnapWithout(c.ctx, note, without...)
+	x, err := s.snapshotsHeap().SnapWithout(c.ctx, note, without...)
 	if err != nil {
 		return result{}, err
 	}
@@ -122,9 +108,9 @@ func (s *Shell) takeSnapshot(c *call) (result, error) {
 
 // contents says what a snapshot contains.
 func contents(x message.Snapshot) string {
-	text := fmt.Sprintf("%s, %s in %s", count(int(x.Allocations), "allocation"), message.RoughSize(x.Size), companies(x.Companies))
+	text := fmt.Sprintf("%s, %s in %s", format.Count(int(x.Allocations), "allocation"), message.RoughSize(x.Size), companies(x.Companies))
 	if x.Registers > 0 {
-		text += ", " + count(int(x.Registers), "register")
+		text += ", " + format.Count(int(x.Registers), "register")
 	}
 	return text
 }
@@ -139,7 +125,7 @@ func companies(n int) string {
 func (s *Shell) listSnapshots(c *call) (result, error) {
 	ctx, cancel := c.once()
 	defer cancel()
-	all, err := s.heap.KeptSnapshots(ctx)
+	all, err := s.snapshotsHeap().KeptSnapshots(ctx)
 	if err != nil {
 		return result{}, err
 	}
@@ -147,9 +133,9 @@ func (s *Shell) listSnapshots(c *call) (result, error) {
 	if d, err := s.heap.Directory(ctx); err == nil { // it is as new as the list
 		planned = d.Schedule
 	}
-	r := result{fields: []field{{"snapshots", some(all)}, {"schedule", planned}}, empty: "no snapshots; run `snap` to take one",
+	r := result{fields: []field{{"snapshots", format.NonNil(all)}, {"schedule", planned}}, empty: "no snapshots; run `snap` to take one",
 		columns: []string{"snapshot", "taken", "allocations", "size", "alone", "copies", "note"}, right: []bool{false, false, true, true, true},
-		narrow: narrowSnapshots, show: s.toPerson(sizes(message.RoughSize, "size", "alone"))}
+		narrow: narrowSnapshots, show: s.toPerson(format.Sizes(message.RoughSize, "size", "alone"))}
 	if planned != nil {
 		r.note = snapshots.DescribeSchedule(*planned)
 	}
@@ -158,7 +144,7 @@ func (s *Shell) listSnapshots(c *call) (result, error) {
 		if s.output == "csv" {
 			id, taken = x.ID, x.Taken
 		}
-		r.rows = append(r.rows, []string{id, taken, plain(x.Allocations), plain(x.Size), plain(x.Alone), fmt.Sprintf("%d of %d", x.Copies, x.Wanted), remark(x.Snapshot)})
+		r.rows = append(r.rows, []string{id, taken, format.Plain(x.Allocations), format.Plain(x.Size), format.Plain(x.Alone), fmt.Sprintf("%d of %d", x.Copies, x.Wanted), remark(x.Snapshot)})
 	}
 	return r, nil
 }
@@ -175,7 +161,7 @@ func remark(x message.Snapshot) string {
 		words = append(words, "scheduled")
 	}
 	if x.Registers > 0 {
-		words = append(words, count(int(x.Registers), "register"))
+		words = append(words, format.Count(int(x.Registers), "register"))
 	}
 	if x.Incomplete {
 		words = append(words, "incomplete: unavailable companies were left out")
@@ -197,10 +183,10 @@ func (s *Shell) dropSnapshots(c *call) (result, error) {
 	r := result{}
 	for i, id := range gone {
 		ctx, cancel := c.once()
-		err := s.heap.DropSnapshot(ctx, id)
+		err := s.snapshotsHeap().DropSnapshot(ctx, id)
 		cancel()
 		if err != nil && i > 0 {
-			err = fmt.Errorf("only %s removed: %w", count(i, "snapshot"), err)
+			err = fmt.Errorf("only %s removed: %w", format.Count(i, "snapshot"), err)
 		}
 		if err != nil {
 			return result{}, err
@@ -235,13 +221,13 @@ func (s *Shell) checkSnapshots(c *call) (result, error) {
 		}
 		all = d.Snapshots
 	}
-	r := result{columns: []string{"snapshot", "read", "finding"}, right: []bool{false, true}, show: s.toPerson(sizes(message.RoughSize, "read")), empty: "no snapshots"}
+	r := result{columns: []string{"snapshot", "read", "finding"}, right: []bool{false, true}, show: s.toPerson(format.Sizes(message.RoughSize, "read")), empty: "no snapshots"}
 	list := []checked{}
 	for i, x := range all {
 		c.meter.set("reading snapshot %s, %d of %d", shortID(x.ID), i+1, len(all))
 		k := checked{ID: x.ID}
 		var err error
-		k.SnapshotCheck, err = s.heap.CheckSnapshot(c.ctx, x.ID)
+		k.SnapshotCheck, err = s.snapshotsHeap().CheckSnapshot(c.ctx, x.ID)
 		if c.ctx.Err() != nil {
 			return result{}, c.ctx.Err()
 		}
@@ -254,7 +240,7 @@ func (s *Shell) checkSnapshots(c *call) (result, error) {
 			}
 		}
 		list = append(list, k)
-		r.rows = append(r.rows, []string{shortID(x.ID), plain(k.Bytes), finding})
+		r.rows = append(r.rows, []string{shortID(x.ID), format.Plain(k.Bytes), finding})
 	}
 	r.fields = []field{{"checked", list}}
 	return r, nil
@@ -263,51 +249,39 @@ func (s *Shell) checkSnapshots(c *call) (result, error) {
 // restoreSnapshot is `snap restore`.
 func (s *Shell) restoreSnapshot(c *call) (result, error) {
 	if s.begun != nil { // refuse before asking for confirmation
-		return result{}, errRestoreInTransaction
+		return result{}, apart("restore a snapshot")
 	}
 	x, err := s.snapshot(c, c.args[1])
 	if err != nil {
 		return result{}, err
 	}
-	begin := s.opt.now()
+	begin := s.now()
 	ago := longAgo(begin.Sub(time.UnixMilli(x.TakenMS)))
 	what := "the heap"
 	if x.Registers > 0 {
-		what += " and to " + count(int(x.Registers), "register")
+		what += " and to " + format.Count(int(x.Registers), "register")
 	}
 	err = s.confirm(c, fmt.Sprintf("This rolls back every change made to %s since %s (%s ago). The current heap is saved as a snapshot first.", what, time.UnixMilli(x.TakenMS).Format(time.DateTime), ago))
 	if err != nil {
 		return result{}, err
 	}
-	begin = s.opt.now()
+	begin = s.now()
 	c.meter.set("restoring snapshot %s", shortID(x.ID))
-	r, err := s.heap.Restore(c.ctx, x.ID)
+	r, err := s.snapshotsHeap().Restore(c.ctx, x.ID)
 	if err != nil {
 		return result{}, err
 	}
 	undo := shortID(r.Undo.ID)
-	return result{text: fmt.Sprintf("restored snapshot %s in %.1f s; to undo, run `snap restore %s`\n", shortID(x.ID), s.opt.now().Sub(begin).Seconds(), undo),
+	return result{text: fmt.Sprintf("restored snapshot %s in %.1f s; to undo, run `snap restore %s`\n", shortID(x.ID), s.now().Sub(begin).Seconds(), undo),
 		fields: []field{{"restored", x.ID}, {"undo", r.Undo.ID}, {"waited_ms", (r.WaitedUS + 999) / 1000}}}, nil
 }
 
 // longAgo shows a time that has passed as people say it.
 func longAgo(d time.Duration) string {
 	if d >= time.Hour {
-		return short(d.Truncate(time.Minute))
+		return format.Duration(d.Truncate(time.Minute))
 	}
-	return short(max(0, d).Truncate(time.Second))
-}
-
-// short shows a duration without the zeros at its end.
-func short(d time.Duration) string {
-	s := d.String()
-	if strings.HasSuffix(s, "m0s") {
-		s = strings.TrimSuffix(s, "0s")
-	}
-	if strings.HasSuffix(s, "h0m") {
-		s = strings.TrimSuffix(s, "0m")
-	}
-	return s
+	return format.Duration(max(0, d).Truncate(time.Second))
 }
 
 // scheduledKeep is how many snapshots of the schedule are kept where nobody says.
@@ -341,7 +315,7 @@ func (s *Shell) scheduleSnapshots(c *call) (result, error) {
 	}
 	ctx, cancel := c.once()
 	defer cancel()
-	if err := s.heap.Schedule(ctx, x); err != nil {
+	if err := s.snapshotsHeap().Schedule(ctx, x); err != nil {
 		return result{}, err
 	}
 	r := result{text: "scheduled snapshots are off\n", fields: []field{{"every_ms", x.EveryMS}, {"keep", x.Keep}, {"to", x.To}}}
@@ -349,4 +323,34 @@ func (s *Shell) scheduleSnapshots(c *call) (result, error) {
 		r.text = snapshots.DescribeSchedule(x) + "\n"
 	}
 	return r, nil
+}
+
+// narrowSnapshots are the steps that narrow the table of `snap ls`, in the order in which they are tried.
+var narrowSnapshots = []func(*format.Layout){
+	func(l *format.Layout) {
+		l.Edit("allocations", "allocs", func(_ int, cell string) string { return cell })
+		for _, column := range []string{"size", "alone"} { // not shorten, which would also change the notes
+			l.Edit(column, column, func(_ int, cell string) string { return format.ShortUnits.Replace(cell) })
+		}
+	},
+	func(l *format.Layout) {
+		day, _, _ := strings.Cut(l.Rows[0][1], " ")
+		if !slices.ContainsFunc(l.Rows, func(row []string) bool { return !strings.HasPrefix(row[1], day) }) {
+			l.Edit("taken", "taken", func(_ int, cell string) string { return cell[len(day)+1:] })
+			l.Footer = append(l.Footer, "each snapshot was taken on "+day)
+		}
+	},
+	func(l *format.Layout) {
+		if l.Uniform("copies") {
+			l.Footer = append(l.Footer, "each snapshot has "+l.Remove("copies")[0]+" copies")
+		}
+	},
+}
+
+// snapshotIDs lists the snapshots for completion.
+func snapshotIDs(d *message.Directory) []string {
+	if len(d.Snapshots) == 0 {
+		return nil
+	}
+	return append(format.Map(d.Snapshots, func(x message.Snapshot) string { return shortID(x.ID) }), message.LastSnapshot)
 }

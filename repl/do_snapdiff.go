@@ -9,6 +9,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/client/snapshots"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // diffKeysShown is how many keys or documents of each table `snap diff` lists in the table format. JSON and CSV have all.
@@ -32,24 +33,24 @@ func (s *Shell) diffSnapshots(c *call) (result, error) {
 		if from.Registers == 0 { // then none are compared
 			without = append(without, snapshots.Registers)
 		}
-		now, err := s.heap.SnapWithout(c.ctx, "taken to compare "+shortID(from.ID)+" with now", without...)
+		now, err := s.snapshotsHeap().SnapWithout(c.ctx, "taken to compare "+shortID(from.ID)+" with now", without...)
 		if err != nil {
 			return result{}, err
 		}
 		to = now.Snapshot
 		defer s.dropTemporary(c, to.ID)
 	}
-	before, err := s.heap.Past(c.ctx, from.ID)
+	before, err := s.snapshotsHeap().Past(c.ctx, from.ID)
 	if err != nil {
 		return result{}, err
 	}
-	after, err := s.heap.Past(c.ctx, to.ID)
+	after, err := s.snapshotsHeap().Past(c.ctx, to.ID)
 	if err != nil {
 		return result{}, err
 	}
 	for _, x := range []message.Snapshot{from, to} {
 		if x.Incomplete {
-			s.con.say(yellow, "warning: snapshot "+shortID(x.ID)+" was taken without some companies, so their contents appear as added or removed")
+			s.con.say(format.Yellow, "warning: snapshot "+shortID(x.ID)+" was taken without some companies, so their contents appear as added or removed")
 		}
 	}
 	r, err := s.printDiff(c, before, after)
@@ -61,8 +62,8 @@ func (s *Shell) diffSnapshots(c *call) (result, error) {
 func (s *Shell) dropTemporary(c *call, id string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), s.timeout)
 	defer cancel()
-	if err := s.heap.DropSnapshot(ctx, id); err != nil {
-		s.con.say(yellow, "warning: the temporary snapshot "+shortID(id)+" could not be removed: "+err.Error())
+	if err := s.snapshotsHeap().DropSnapshot(ctx, id); err != nil {
+		s.con.say(format.Yellow, "warning: the temporary snapshot "+shortID(id)+" could not be removed: "+err.Error())
 	}
 }
 
@@ -105,10 +106,10 @@ func diffRecord(x client.PastChange) []string {
 		address = x.Address.String()
 	}
 	if x.Size > 0 {
-		size, pages, differ = plain(x.Size), plain(x.Pages), plain(x.Differ)
+		size, pages, differ = format.Plain(x.Size), format.Plain(x.Pages), format.Plain(x.Differ)
 	}
 	if strings.HasPrefix(x.Kind, "table_") || strings.HasPrefix(x.Kind, "namespace_") {
-		added, removed, changed = plain(x.Added), plain(x.Removed), plain(x.Changed)
+		added, removed, changed = format.Plain(x.Added), format.Plain(x.Removed), format.Plain(x.Changed)
 	}
 	return []string{x.Kind, address, size, pages, differ, x.Name, x.Key, added, removed, changed, x.Detail}
 }
@@ -136,9 +137,9 @@ func diffRow(x client.PastChange) []string {
 	what, size := thing+" "+x.Name, ""
 	switch thing {
 	case "allocation":
-		what, size = x.Address.String(), plain(x.Size)
+		what, size = x.Address.String(), format.Plain(x.Size)
 		if x.Differ == 1 {
-			facts = append(facts, "1 of "+count(int(x.Pages), "page")+" differs")
+			facts = append(facts, "1 of "+format.Count(int(x.Pages), "page")+" differs")
 		} else if x.Differ > 1 {
 			facts = append(facts, fmt.Sprintf("%d of %d pages differ", x.Differ, x.Pages))
 		}
@@ -159,7 +160,7 @@ func diffRow(x client.PastChange) []string {
 func diffCounts(x client.PastChange, thing string) (facts []string) {
 	for i, n := range []uint64{x.Added, x.Removed, x.Changed} {
 		if n > 0 {
-			facts = append(facts, count(int(n), thing)+" "+[]string{"added", "removed", "changed"}[i])
+			facts = append(facts, format.Count(int(n), thing)+" "+[]string{"added", "removed", "changed"}[i])
 		}
 	}
 	return facts

@@ -1,26 +1,16 @@
 package repl
 
 import (
-	"context"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
 )
-
-// SnapshotFiles is the part of a Heap that puts snapshots into files, and takes them from there.
-type SnapshotFiles interface {
-	// SaveSnapshot writes one; since is "" or another one, which the file then needs. progress hears how far it is.
-	SaveSnapshot(ctx context.Context, w io.Writer, id, since string, progress func(string)) (client.SnapFile, error)
-	LoadSnapshot(ctx context.Context, r io.Reader, progress func(string)) (client.SnapFile, error)
-}
-
-// thePipe stands for standard output, or standard input, in the place of a file.
-const thePipe = "-"
 
 // excluded lists what a snapshot with that many registers lacks.
 func excluded(registers uint64) []string {
@@ -52,14 +42,14 @@ func (s *Shell) saveSnapshot(c *call) (result, error) {
 		return s.pipeSnapshot(c, x.ID, since, say)
 	}
 	var f client.SnapFile
-	err = ReplacePrivateFile(name, func(file io.Writer) (err error) {
-		f, err = s.heap.SaveSnapshot(c.ctx, file, x.ID, since, say)
+	err = userfile.ReplacePrivate(name, func(file io.Writer) (err error) {
+		f, err = s.snapshotsHeap().SaveSnapshot(c.ctx, file, x.ID, since, say)
 		return err
 	})
 	if err != nil {
 		return result{}, err
 	}
-	r := result{text: fmt.Sprintf("saved %s to %s: %s\n", shortID(f.ID), escape(name, false), message.RoughSize(f.Bytes)),
+	r := result{text: fmt.Sprintf("saved %s to %s: %s\n", shortID(f.ID), format.Escape(name, false), message.RoughSize(f.Bytes)),
 		note: SnapshotExcludes(x.Registers), fields: []field{{"saved", f.ID}, {"file", name}, {"bytes", f.Bytes}}}
 	if since != "" {
 		r.fields = append(r.fields, field{"since", since})
@@ -80,7 +70,7 @@ func (s *Shell) pipeSnapshot(c *call, id, since string, say func(string)) (resul
 	if err != nil {
 		return result{}, err
 	}
-	f, err := s.heap.SaveSnapshot(c.ctx, out, id, since, say)
+	f, err := s.snapshotsHeap().SaveSnapshot(c.ctx, out, id, since, say)
 	s.con.flush()
 	if err == nil {
 		err = s.con.broken()
@@ -100,7 +90,7 @@ func (s *Shell) loadSnapshot(c *call) (result, error) {
 		return result{}, err
 	}
 	defer done()
-	f, err := s.heap.LoadSnapshot(c.ctx, from, func(text string) { c.meter.set("%s", text) })
+	f, err := s.snapshotsHeap().LoadSnapshot(c.ctx, from, func(text string) { c.meter.set("%s", text) })
 	if err != nil {
 		return result{}, err
 	}
@@ -111,30 +101,4 @@ func (s *Shell) loadSnapshot(c *call) (result, error) {
 		r.text = fmt.Sprintf("snapshot %s already exists\n", shortID(f.ID))
 	}
 	return r, nil
-}
-
-// openStream opens a file, or standard input for -. what and example describe the content and the command in an error.
-func (s *Shell) openStream(c *call, name string, quoted bool, what, example string) (io.Reader, func(), error) {
-	if name != thePipe || quoted {
-		f, err := openRegular(name)
-		if err != nil {
-			return nil, nil, err
-		}
-		return f, func() { _ = f.Close() }, nil
-	}
-	if s.opt.Interactive || s.opt.Script == thePipe || s.opt.Script == "" && len(s.opt.Commands) == 0 {
-		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read %s from standard input, which is in use for commands; specify a file, or pass the command with -c: … | dmalloc shell -c '%s'", what, example)
-	}
-	f, ok := s.opt.In.(*os.File)
-	if !ok {
-		return s.opt.In, func() {}, nil
-	}
-	if isTerminal(f) {
-		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read %s from a terminal; specify a file, or use a pipe", what)
-	}
-	in, err := newInput(c.ctx, f)
-	if err != nil {
-		return nil, nil, err
-	}
-	return in, func() { _ = in.Close() }, nil
 }

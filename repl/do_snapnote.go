@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // `snap WORDS` takes a snapshot with a note, so a wrong subcommand would succeed and do something else than was asked.
@@ -138,7 +139,7 @@ func nearestOf(w string, candidates []string, most int) (best string) {
 		if len(w) > len(c)+most {
 			continue
 		}
-		if d := distance(w, c); d <= most && d < max(len(w), len(c)) {
+		if d := format.Distance(w, c); d <= most && d < max(len(w), len(c)) {
 			best, most = c, d-1
 		}
 	}

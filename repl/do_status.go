@@ -9,6 +9,7 @@ import (
 	"dmalloc/internal/core/health"
 	tty "dmalloc/internal/core/terminal"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 func statusVerb() verb {
@@ -25,23 +26,23 @@ func (s *Shell) clusterStatus(c *call) (result, error) {
 		return result{}, err
 	}
 	return result{text: tty.Fold(statusText(r), s.con.width()), columns: []string{"what", "id", "state", "missing", "revive", "why"}, rows: statusRows(r),
-		fields: []field{{"verdict", r.Verdict}, {"state", r.State}, {"revive", some(r.Revive)}, {"exact", r.Exact}, {"cluster", r.Cluster}, {"nodes", some(r.Nodes)},
-			{"companies", some(r.Companies)}, {"registers", r.Registers}, {"warnings", some(r.Warnings)}, {"faults", some(r.Faults)}, {"backup", r.Backup}}}, nil
+		fields: []field{{"verdict", r.Verdict}, {"state", r.State}, {"revive", format.NonNil(r.Revive)}, {"exact", r.Exact}, {"cluster", r.Cluster}, {"nodes", format.NonNil(r.Nodes)},
+			{"companies", format.NonNil(r.Companies)}, {"registers", r.Registers}, {"warnings", format.NonNil(r.Warnings)}, {"faults", format.NonNil(r.Faults)}, {"backup", r.Backup}}}, nil
 }
 
 // statusText is the report as a person reads it: the verdict, then what is not as it should be.
 func statusText(r health.Report) string {
 	var b strings.Builder
 	c := r.Cluster
-	fmt.Fprintf(&b, "%s\n\n", escape(r.Verdict, false))
+	fmt.Fprintf(&b, "%s\n\n", format.Escape(r.Verdict, false))
 	fmt.Fprintf(&b, "cluster %s: %d of %s reachable, version %s\nreplication: %s per company, %s per register, acks %s\nmemory per node: %s of heap, up to %s of cache%s\ndead nodes are %s\n",
-		escape(c.ID, false), c.Answering, count(c.Nodes, "node"), escape(strings.Join(c.Versions, ", "), false), count(c.Replicas, "owner"), replicasText(c), escape(c.Acks, false),
+		format.Escape(c.ID, false), c.Answering, format.Count(c.Nodes, "node"), format.Escape(strings.Join(c.Versions, ", "), false), format.Count(c.Replicas, "owner"), replicasText(c), format.Escape(c.Acks, false),
 		message.SizeText(c.Memory), message.SizeText(c.Cache), backText(c.WriteBack)+runsText(c.Runs), replacedText(c.ReplaceAfterMS))
 	if c.Master != nil {
 		fmt.Fprintf(&b, "node %s is the master: it leads every company that it owns\n", *c.Master)
 	}
 	if c.Snapshots > 0 {
-		fmt.Fprintf(&b, "%s of the heap; the latest was taken at %s\n", count(c.Snapshots, "snapshot"), time.UnixMilli(c.SnapshotMS).Format(time.DateTime))
+		fmt.Fprintf(&b, "%s of the heap; the latest was taken at %s\n", format.Count(c.Snapshots, "snapshot"), time.UnixMilli(c.SnapshotMS).Format(time.DateTime))
 	}
 	b.WriteString(r.Backup.Text())
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
@@ -60,21 +61,21 @@ func statusText(r health.Report) string {
 			fine++
 			continue
 		}
-		fmt.Fprintf(w, "company %s\t%s\towners %s: %s\n", x.ID, x.State, list(x.Owners), escape(x.Why, false))
+		fmt.Fprintf(w, "company %s\t%s\towners %s: %s\n", x.ID, x.State, format.List(x.Owners), format.Escape(x.Why, false))
 	}
 	if g := r.Registers; g.State != health.Healthy {
-		fmt.Fprintf(w, "registers\t%s\t%s: %d without a quorum, %d under-replicated; missing nodes: %s\n", g.State, count(g.Shards, "shard"), g.Unavailable, g.Degraded, list(g.Down))
+		fmt.Fprintf(w, "registers\t%s\t%s: %d without a quorum, %d under-replicated; missing nodes: %s\n", g.State, format.Count(g.Shards, "shard"), g.Unavailable, g.Degraded, format.List(g.Down))
 	}
 	if r.Registers.Moving {
 		fmt.Fprintf(w, "registers\tmoving\tto other nodes (epoch %d)\n", r.Registers.Epoch)
 	}
 	_ = w.Flush() // into memory
-	fmt.Fprintf(&b, "%d of %s and %d of %d companies are healthy (the directory is company 0)\n", well, count(len(r.Nodes), "node"), fine, len(r.Companies))
+	fmt.Fprintf(&b, "%d of %s and %d of %d companies are healthy (the directory is company 0)\n", well, format.Count(len(r.Nodes), "node"), fine, len(r.Companies))
 	for _, text := range r.Warnings {
-		fmt.Fprintf(&b, "warning: %s\n", escape(text, false))
+		fmt.Fprintf(&b, "warning: %s\n", format.Escape(text, false))
 	}
 	for _, f := range r.Faults {
-		fmt.Fprintf(&b, "injected fault: %s%s; run `%s` to end it\n", escape(f.Fault, false), until(f), f.Ends())
+		fmt.Fprintf(&b, "injected fault: %s%s; run `%s` to end it\n", format.Escape(f.Fault, false), format.TimeLeft(f), f.Ends())
 	}
 	return b.String()
 }
@@ -104,18 +105,18 @@ func statusRows(r health.Report) (rows [][]string) {
 		rows = append(rows, []string{"node", n.ID.String(), n.State, "", "", nodeSays(n)})
 	}
 	for _, x := range r.Companies {
-		rows = append(rows, []string{"company", x.ID.String(), string(x.State), list(x.Missing), sets(x.Revive), x.Why})
+		rows = append(rows, []string{"company", x.ID.String(), string(x.State), format.List(x.Missing), sets(x.Revive), x.Why})
 	}
-	rows = append(rows, []string{"registers", "", string(r.Registers.State), list(r.Registers.Down), sets(r.Registers.Revive), ""})
+	rows = append(rows, []string{"registers", "", string(r.Registers.State), format.List(r.Registers.Down), sets(r.Registers.Revive), ""})
 	for _, text := range r.Warnings {
 		rows = append(rows, []string{"warning", "", "", "", "", text})
 	}
 	for _, f := range r.Faults {
 		id := ""
 		if f.ID != 0 {
-			id = plain(f.ID)
+			id = format.Plain(f.ID)
 		}
-		rows = append(rows, []string{"fault", id, "", "", "", f.Fault + until(f)})
+		rows = append(rows, []string{"fault", id, "", "", "", f.Fault + format.TimeLeft(f)})
 	}
 	return rows
 }
@@ -124,7 +125,7 @@ func statusRows(r health.Report) (rows [][]string) {
 func sets(all [][]message.NodeID) string {
 	words := make([]string, len(all))
 	for i, set := range all {
-		words[i] = list(set)
+		words[i] = format.List(set)
 	}
 	return strings.Join(words, "|")
 }
@@ -134,7 +135,7 @@ func replicasText(c health.Cluster) string {
 	if c.Signed {
 		return fmt.Sprintf("%d signing replicas", c.RegisterReplicas)
 	}
-	return count(c.RegisterReplicas, "replica")
+	return format.Count(c.RegisterReplicas, "replica")
 }
 
 // replacedText says when others take the place of a dead node.
@@ -150,7 +151,7 @@ func runsText(blocks int) string {
 	if blocks == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; %s preallocated at a time", count(blocks, "small block"))
+	return fmt.Sprintf("; %s preallocated at a time", format.Count(blocks, "small block"))
 }
 
 // backText says whether a node may cache writes, which die with it.

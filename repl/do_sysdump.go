@@ -6,6 +6,8 @@ import (
 
 	"dmalloc/internal/lab/sysdump"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
 )
 
 func sysdumpVerb() verb {
@@ -19,8 +21,8 @@ func sysdumpVerb() verb {
 func (s *Shell) sysdump(c *call) (result, error) {
 	name := c.args[0].text
 	var sum sysdump.Summary
-	err := ReplacePrivateFile(name, func(w io.Writer) (err error) {
-		sum, err = sysdump.Write(c.ctx, s.heap, w, sysdump.Options{Now: s.opt.now(), Version: s.opt.Version, Progress: func(text string) { c.meter.set("%s", text) }})
+	err := userfile.ReplacePrivate(name, func(w io.Writer) (err error) {
+		sum, err = sysdump.Write(c.ctx, s.adminHeap(), w, sysdump.Options{Now: s.now(), Version: s.opt.Version, Progress: func(text string) { c.meter.set("%s", text) }})
 		return err
 	})
 	if err != nil {
@@ -31,13 +33,13 @@ func (s *Shell) sysdump(c *call) (result, error) {
 
 // dumped says what came together.
 func dumped(name string, sum sysdump.Summary) result {
-	r := result{fields: []field{{"file", name}, {"files", sum.Files}, {"size", sum.Bytes}, {"nodes", sum.Nodes}, {"silent", sum.Silent}, {"problems", some(sum.Problems)}},
-		text: fmt.Sprintf("%s from %s in %s\n", count(sum.Files, "file"), count(sum.Nodes, "node"), escape(name, false))}
+	r := result{fields: []field{{"file", name}, {"files", sum.Files}, {"size", sum.Bytes}, {"nodes", sum.Nodes}, {"silent", sum.Silent}, {"problems", format.NonNil(sum.Problems)}},
+		text: fmt.Sprintf("%s from %s in %s\n", format.Count(sum.Files, "file"), format.Count(sum.Nodes, "node"), format.Escape(name, false))}
 	switch {
 	case sum.Nodes == 0:
 		r.note = "no node responded; the archive contains only this shell's information"
 	case len(sum.Problems) > 0:
-		r.note = fmt.Sprintf("%s could not be collected (see problems.txt in the archive): %s", count(len(sum.Problems), "item"), message.Quote(sum.Problems[0]))
+		r.note = fmt.Sprintf("%s could not be collected (see problems.txt in the archive): %s", format.Count(len(sum.Problems), "item"), message.Quote(sum.Problems[0]))
 	}
 	return r
 }

@@ -6,13 +6,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 	"time"
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 	"dmalloc/repl/top"
 )
 
@@ -25,16 +24,14 @@ func topVerb() verb {
 
 // top fills the screen of a terminal until its user leaves. Elsewhere it prints one picture.
 func (s *Shell) top(c *call) (result, error) {
-	if c.flag("--once") || s.interrupts == nil || s.output != "table" {
-		p, err := s.heap.Picture(c.ctx)
+	if c.flag("--once") || !s.interactive() || s.output != "table" {
+		p, err := s.adminHeap().Picture(c.ctx)
 		if err != nil {
 			return result{}, err
 		}
 		return pictured(p, s.con.width(), s.con.colours()), nil
 	}
-	defer s.con.endPage()
-	s.con.alone() // what others say waits
-	defer s.lend()()
+	defer s.lendTerminal()()
 	return result{printed: true}, s.fullScreen(c.ctx)
 }
 
@@ -48,19 +45,7 @@ func (s *Shell) fullScreen(ctx context.Context) error {
 	if !ok || !also {
 		return message.Errorf(message.Unsupported, "`top` needs a terminal; run `top --once` to print a single frame")
 	}
-	return top.Run(ctx, top.Options{In: in, Out: out, Watch: s.heap.WatchPicture, Do: s.beside, Colour: s.con.colours(), UTF8: writesUTF8()})
-}
-
-// beside runs a line as if it had been typed at a shell that asks nothing, and returns what that shell said. It may run
-// several times at once.
-func (s *Shell) beside(ctx context.Context, line string) (said string, ok bool) {
-	var out, errs bytes.Buffer
-	inner := *s
-	inner.con, inner.past, inner.interrupts, inner.ask = newConsole(&out, &errs, nil, nil), &past{}, nil, nil
-	inner.output, inner.failed, inner.tracing, inner.habits = "table", false, false, usualHabits()
-	inner.runLine(ctx, line)
-	inner.con.flush()
-	return out.String() + errs.String(), !inner.failed
+	return top.Run(ctx, top.Options{In: in, Out: out, Watch: s.adminHeap().WatchPicture, Do: s.beside, Colour: s.con.colours(), UTF8: writesUTF8()})
 }
 
 // writesUTF8 says whether the locale's characters are UTF-8.
@@ -81,14 +66,14 @@ func onePicture(p client.Picture, width int, colour bool) string {
 // pictured is the answer of `top --once`. In JSON it has the fields of the state.
 func pictured(p client.Picture, width int, colour bool) result {
 	r := result{text: onePicture(p, width, colour), styled: colour, columns: []string{"what", "id", "state", "leader", "term", "used", "ops", "p99_us", "why"},
-		rows: [][]string{{"cluster", p.Cluster, string(p.State), "", "", "", plain(p.Ops), plain(p.P99US), p.Verdict}}}
+		rows: [][]string{{"cluster", p.Cluster, string(p.State), "", "", "", format.Plain(p.Ops), format.Plain(p.P99US), p.Verdict}}}
 	for _, n := range p.Nodes {
-		r.rows = append(r.rows, []string{"node", n.ID.String(), n.State, "", "", plain(n.Memory), plain(n.Ops), plain(n.P99US), n.KillCosts})
+		r.rows = append(r.rows, []string{"node", n.ID.String(), n.State, "", "", format.Plain(n.Memory), format.Plain(n.Ops), format.Plain(n.P99US), n.KillCosts})
 	}
 	for _, c := range p.Companies {
-		r.rows = append(r.rows, []string{"company", c.ID.String(), string(c.State), leader(c.Leader), plain(c.Term), plain(c.Used), plain(c.Ops), "", c.Why})
+		r.rows = append(r.rows, []string{"company", c.ID.String(), string(c.State), format.Leader(c.Leader), format.Plain(c.Term), format.Plain(c.Used), format.Plain(c.Ops), "", c.Why})
 	}
-	d := json.NewDecoder(bytes.NewReader(encode(p)))
+	d := json.NewDecoder(bytes.NewReader(format.JSON(p)))
 	_, _ = d.Token() // the brace
 	for d.More() {
 		name, _ := d.Token()
@@ -104,37 +89,21 @@ func pictured(p client.Picture, width int, colour bool) result {
 // Top is `dmalloc top`: the full screen, or one picture if once is set or the output is no terminal. In JSON the picture is
 // the state itself. It returns the exit status.
 func Top(ctx context.Context, o Options, once bool) int {
-	o, err := o.WithDefaults()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "dmalloc: "+escape(err.Error(), true))
-		return ExitUsage
-	}
-	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP) // the terminal is given back first
-	defer stop()
-	s := newShell(o, newConsole(o.Out, o.Err, o.Out, o.Err))
-	if once || o.Output != "table" || !isTerminal(o.In) || !isTerminal(o.Out) {
-		err = s.printPicture(ctx)
-	} else {
-		err = s.fullScreen(ctx)
-	}
-	s.con.flush()
-	if err != nil && ctx.Err() == nil {
-		s.con.say(red, "error: "+err.Error())
-		return ExitFailed
-	}
-	if s.con.broken() != nil {
-		return ExitFailed
-	}
-	return ExitOK
+	return runAlone(ctx, o, func(ctx context.Context, s *Shell) error {
+		if once || s.output != "table" || !isTerminal(s.opt.In) || !isTerminal(s.opt.Out) {
+			return s.printPicture(ctx)
+		}
+		return s.fullScreen(ctx)
+	})
 }
 
 func (s *Shell) printPicture(ctx context.Context) error {
-	p, err := s.heap.Picture(ctx)
+	p, err := s.adminHeap().Picture(ctx)
 	if err != nil {
 		return err
 	}
 	if s.output == "json" {
-		_, err = s.con.Write(append(encode(p), '\n'))
+		_, err = s.con.Write(append(format.JSON(p), '\n'))
 		return err
 	}
 	return s.print("top", pictured(p, s.con.width(), s.con.colours()), 0)

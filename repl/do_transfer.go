@@ -1,11 +1,8 @@
 package repl
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -13,21 +10,9 @@ import (
 	"dmalloc/client"
 	"dmalloc/client/transfer"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
 )
-
-// Transfers is the part of a Heap that imports and exports tables and namespaces.
-type Transfers interface {
-	ExportTable(ctx context.Context, name string, w io.Writer, o client.ExportOptions) (client.Exported, error)
-	ImportTable(ctx context.Context, name string, r io.Reader, o client.ImportOptions) (client.Imported, error)
-}
-
-func (b *begun) ExportTable(context.Context, string, io.Writer, client.ExportOptions) (client.Exported, error) {
-	return client.Exported{}, apart("export")
-}
-
-func (b *begun) ImportTable(context.Context, string, io.Reader, client.ImportOptions) (client.Imported, error) {
-	return client.Imported{}, apart("import")
-}
 
 // transferred returns the words for what `kv` or `doc` transfers. It refuses a name that belongs to the other command.
 func (s *Shell) transferred(c *call) (container, row string, err error) {
@@ -87,11 +72,13 @@ func (s *Shell) exportTable(c *call) (result, error) {
 		return result{}, err
 	}
 	if w, ok := c.option("--snapshot"); ok {
-		x, err := s.snapshot(c, w)
+		once, cancel := c.once()
+		defer cancel()
+		x, err := s.keyedHeap().FindSnapshot(once, w.text)
 		if err != nil {
 			return result{}, err
 		}
-		past, err := s.heap.Past(ctx, x.ID)
+		past, err := s.keyedHeap().Past(ctx, x.ID)
 		if err != nil {
 			return result{}, err
 		}
@@ -99,24 +86,24 @@ func (s *Shell) exportTable(c *call) (result, error) {
 	}
 	var e client.Exported
 	write := func(w io.Writer) (err error) {
-		e, err = s.heap.ExportTable(ctx, name, w, o)
+		e, err = s.keyedHeap().ExportTable(ctx, name, w, o)
 		return err
 	}
 	piped := file == thePipe && !c.args[2].quoted
 	if piped {
 		err = s.writeOutput(write)
 	} else {
-		err = replaceSynced(file, write)
+		err = userfile.ReplaceSynced(file, write)
 	}
 	if err != nil {
 		return result{}, transferError(c, err)
 	}
-	done := fmt.Sprintf("exported %s from %s", count(int(e.Keys), row), name)
+	done := fmt.Sprintf("exported %s from %s", format.Count(int(e.Keys), row), name)
 	if piped {
 		s.con.say("", done)
 		return result{printed: true, apart: true}, nil
 	}
-	return result{text: fmt.Sprintf("%s to %s (%s)\n", done, escape(file, false), message.RoughSize(e.Bytes)),
+	return result{text: fmt.Sprintf("%s to %s (%s)\n", done, format.Escape(file, false), message.RoughSize(e.Bytes)),
 		fields: []field{{container, name}, {"file", file}, {"format", e.Format}, {row + "s", e.Keys}, {"bytes", e.Bytes}}}, nil
 }
 
@@ -142,23 +129,23 @@ func (s *Shell) importTable(c *call) (result, error) {
 		return result{}, err
 	}
 	defer done()
-	x, err := s.heap.ImportTable(c.ctx, name, from, o)
+	x, err := s.keyedHeap().ImportTable(c.ctx, name, from, o)
 	if err != nil {
 		return result{}, transferError(c, err)
 	}
-	r := result{text: fmt.Sprintf("imported %s into %s\n", count(int(x.Keys), row), name),
+	r := result{text: fmt.Sprintf("imported %s into %s\n", format.Count(int(x.Keys), row), name),
 		fields: []field{{container, name}, {"file", file}, {row + "s", x.Keys}, {"expired", x.Expired}}}
 	if t := x.Created; t != nil {
-		r.text = escape(fmt.Sprintf("created table %s with key type %s and value type %s", name, t.Key, t.Types[0]), false) + "\n" + r.text
+		r.text = format.Escape(fmt.Sprintf("created table %s with key type %s and value type %s", name, t.Key, t.Types[0]), false) + "\n" + r.text
 		r.fields = append(r.fields, field{"created", t})
 	}
 	if s.output == "json" && x.Notes != nil { // which prints no notes
 		r.fields = append(r.fields, field{"notes", x.Notes})
 	}
 	if x.Expired > 0 {
-		x.Notes = append(x.Notes, fmt.Sprintf("skipped %s that had already expired", count(int(x.Expired), "row")))
+		x.Notes = append(x.Notes, fmt.Sprintf("skipped %s that had already expired", format.Count(int(x.Expired), "row")))
 	}
-	r.note = strings.Join(named(x.Notes, func(note string) string { return "note: " + note }), "\n")
+	r.note = strings.Join(format.Map(x.Notes, func(note string) string { return "note: " + note }), "\n")
 	return r, nil
 }
 
@@ -166,7 +153,7 @@ func (s *Shell) importTable(c *call) (result, error) {
 func (s *Shell) askAboutFile(c *call, q *client.ImportQuestion) (string, error) {
 	c.meter.pause()
 	defer c.meter.resume()
-	s.con.say(yellow, q.Problem)
+	s.con.say(format.Yellow, q.Problem)
 	for i, choice := range q.Choices {
 		s.con.say("", fmt.Sprintf("  %d) %s (--%s %s)", i+1, choice.Meaning, q.Option, choice.Value))
 	}
@@ -181,33 +168,4 @@ func (s *Shell) askAboutFile(c *call, q *client.ImportQuestion) (string, error) 
 			}
 		}
 	}
-}
-
-// writeOutput gives write the standard output. Unless that is a terminal, nothing else goes there.
-func (s *Shell) writeOutput(write func(io.Writer) error) (err error) {
-	var out io.Writer = s.con
-	if !s.con.outTerm {
-		if out, err = s.con.binary(); err != nil {
-			return message.Errorf(message.InvalidArgument, "cannot export to standard output: an earlier command already wrote there; name a file, or pass the commands with -c")
-		}
-	}
-	err = write(out)
-	if s.con.flush(); err != nil {
-		return err
-	}
-	return s.con.broken()
-}
-
-// replaceSynced is ReplaceFile for content that must be on the disk before it gets its name.
-func replaceSynced(name string, write func(io.Writer) error) error {
-	return replaceFile(name, 0o666, func(f *os.File) error {
-		err := write(f)
-		if err == nil {
-			err = f.Sync()
-		}
-		if path := new(os.PathError); errors.As(err, &path) && path.Path == f.Name() {
-			return fileError("write", name, err)
-		}
-		return err
-	})
 }

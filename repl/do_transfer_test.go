@@ -9,9 +9,10 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/transfer"
+	"dmalloc/repl/internal/stub"
 )
 
-type ambiguousImport struct{ *stub }
+type ambiguousImport struct{ *stub.Cluster }
 
 // ImportTable needs to know the decimal mark, and reports it in a note.
 func (ambiguousImport) ImportTable(_ context.Context, _ string, _ io.Reader, o client.ImportOptions) (_ client.Imported, err error) {
@@ -32,7 +33,7 @@ func TestImportAsksAtATerminal(t *testing.T) {
 	}
 	for answers, want := range map[string]string{"7,2": "decimal comma", "Point": "decimal point", "": "canceled"} {
 		var said strings.Builder
-		o, err := Options{Heap: ambiguousImport{newStub()}}.WithDefaults()
+		o, err := Options{Heap: ambiguousImport{stub.New()}}.WithDefaults()
 		if err != nil {
 			t.Fatal(err)
 		}

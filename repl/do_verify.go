@@ -5,6 +5,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // verify compares the owners of companies.
@@ -17,11 +18,11 @@ func (s *Shell) verify(c *call) (result, error) {
 			return result{}, err
 		}
 	}
-	verified, err := s.heap.Verify(c.ctx, company, all)
+	verified, err := s.drillsHeap().Verify(c.ctx, company, all)
 	if err != nil {
 		return result{}, err
 	}
-	verified = slices.Clone(some(verified))
+	verified = slices.Clone(format.NonNil(verified))
 	r := result{columns: []string{"company", "index", "root", "owners", "finding"}, right: []bool{true, true}, empty: "no companies",
 		show: func(column, cell string) string {
 			if column == "root" && len(cell) > 16 {
@@ -31,7 +32,7 @@ func (s *Shell) verify(c *call) (result, error) {
 		}}
 	for i := range verified {
 		v := &verified[i]
-		v.Owners = some(v.Owners)
+		v.Owners = format.NonNil(v.Owners)
 		finding := "equal"
 		switch {
 		case v.Wrong != "":
@@ -42,13 +43,13 @@ func (s *Shell) verify(c *call) (result, error) {
 		case v.Missing != "":
 			finding = v.Missing
 		}
-		r.rows = append(r.rows, []string{v.Company.String(), plain(v.Index), v.Root, list(v.Owners), finding})
+		r.rows = append(r.rows, []string{v.Company.String(), format.Plain(v.Index), v.Root, format.List(v.Owners), finding})
 	}
 	// Scripts iterate over the companies of the heap; the directory stands beside them.
 	r.fields = []field{{"companies", verified}}
 	if i := slices.IndexFunc(verified, func(v client.Verified) bool { return v.Company == 0 }); i >= 0 {
 		directory := verified[i]
-		r.fields = []field{{"companies", some(slices.Delete(verified, i, i+1))}, {"directory", directory}}
+		r.fields = []field{{"companies", format.NonNil(slices.Delete(verified, i, i+1))}, {"directory", directory}}
 	}
 	return r, nil
 }

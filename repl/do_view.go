@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
-	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 func viewVerbs() []verb {
@@ -39,7 +39,7 @@ func (s *Shell) sql(c *call) (result, error) {
 	if strings.TrimSpace(c.tail) == "" {
 		return result{}, c.usage("missing QUERY for `sql`")
 	}
-	found, err := s.heap.SQL(c.ctx, c.tail)
+	found, err := s.adminHeap().SQL(c.ctx, c.tail)
 	if err != nil && strings.Contains(err.Error(), "no such table") { // SQLite has no separate code for this
 		err = message.Errorf(message.CodeOf(err), "%v; `sql` reads only the page table (see `h sql`); to read a key-value table, use `kv ls TABLE`", err)
 	}
@@ -47,7 +47,7 @@ func (s *Shell) sql(c *call) (result, error) {
 		return result{}, err
 	}
 	r := result{columns: found.Columns, literal: true, empty: "no rows"}
-	r.fields = []field{{"columns", some(found.Columns)}, {"rows", some(found.Rows)}}
+	r.fields = []field{{"columns", format.NonNil(found.Columns)}, {"rows", format.NonNil(found.Rows)}}
 	if found.More {
 		r.fields = append(r.fields, field{"more", true})
 		r.note = fmt.Sprintf("only the first %d rows are shown; narrow the query for the rest", len(found.Rows))
@@ -56,7 +56,7 @@ func (s *Shell) sql(c *call) (result, error) {
 	for _, row := range found.Rows {
 		cells := make([]string, len(found.Columns))
 		for i := range min(len(cells), len(row)) {
-			cells[i] = plain(row[i])
+			cells[i] = format.Plain(row[i])
 			switch row[i].(type) {
 			case int64, float64, uint64, int:
 				r.right[i] = true
@@ -87,7 +87,7 @@ func (s *Shell) log(c *call) (result, error) {
 			return result{}, message.Errorf(message.InvalidArgument, "COUNT is %d, but the limit is %d", count, logMost)
 		}
 	}
-	lines, err := s.heap.Log(c.ctx, company, all, count)
+	lines, err := s.adminHeap().Log(c.ctx, company, all, count)
 	if err != nil {
 		return result{}, err
 	}
@@ -101,9 +101,9 @@ func (s *Shell) log(c *call) (result, error) {
 		entries[i] = entry{l, l.String()}
 		size := ""
 		if l.Size > 0 {
-			size = plain(l.Size)
+			size = format.Plain(l.Size)
 		}
-		r.rows = append(r.rows, []string{l.Company.String(), plain(l.Index), entries[i].Line, size})
+		r.rows = append(r.rows, []string{l.Company.String(), format.Plain(l.Index), entries[i].Line, size})
 	}
 	r.fields = []field{{"log", entries}}
 	return r, nil
@@ -117,14 +117,7 @@ func (s *Shell) trace(c *call) (result, error) {
 		}
 		s.tracing = on
 	}
-	return result{text: "trace " + onOff(s.tracing) + "\n", fields: []field{{"trace", onOff(s.tracing)}}}, nil
-}
-
-func onOff(b bool) string {
-	if b {
-		return "on"
-	}
-	return "off"
+	return result{text: "trace " + format.OnOff(s.tracing) + "\n", fields: []field{{"trace", format.OnOff(s.tracing)}}}, nil
 }
 
 func parseSwitch(name, word string) (bool, error) {
@@ -134,29 +127,13 @@ func parseSwitch(name, word string) (bool, error) {
 	return word == "on", nil
 }
 
-// traced prints an event: when, what, from where to where, how large it is on the wire. Any goroutine may
-// call it.
-func (s *Shell) traced(e client.Event) {
-	text := e.Note
-	if m := e.Message; m != nil {
-		text = m.String()
-		if b, err := m.Append(nil); err == nil {
-			text += ", " + strconv.Itoa(len(b)) + " B"
-		}
-		if e.Note != "" {
-			text += " (" + e.Note + ")"
-		}
-	}
-	s.con.say(grey, fmt.Sprintf("%9.3f ms  %s", float64(e.After.Microseconds())/1000, text))
-}
-
 // stats shows each node's operations, the stages they pass, and its counters.
 func (s *Shell) stats(c *call) (result, error) {
-	nodes, err := s.heap.Stats(c.ctx)
+	nodes, err := s.adminHeap().Stats(c.ctx)
 	if err != nil {
 		return result{}, err
 	}
-	nodes = slices.Clone(some(nodes))
+	nodes = slices.Clone(format.NonNil(nodes))
 	slices.SortStableFunc(nodes, func(a, b message.NodeStats) int { return cmp.Compare(a.Node, b.Node) })
 	r := result{fields: []field{{"stats", nodes}}, columns: []string{"node", "kind", "name", "count", "p50_us", "p99_us", "max_us"},
 		right: []bool{true, false, false, true, true, true, true}, narrow: narrowStats, empty: "no statistics yet"}
@@ -164,7 +141,7 @@ func (s *Shell) stats(c *call) (result, error) {
 		latencies := func(kind string, of map[string]message.Latency) {
 			for _, name := range slices.Sorted(maps.Keys(of)) {
 				if l := of[name]; l.Count > 0 {
-					r.rows = append(r.rows, []string{n.Node.String(), kind, name, plain(l.Count), micro(l.P50), micro(l.P99), micro(l.Max)})
+					r.rows = append(r.rows, []string{n.Node.String(), kind, name, format.Plain(l.Count), micro(l.P50), micro(l.P99), micro(l.Max)})
 				}
 			}
 		}
@@ -172,7 +149,7 @@ func (s *Shell) stats(c *call) (result, error) {
 		latencies("stage", n.Stages)
 		for _, x := range n.Counters {
 			if x.Value > 0 {
-				r.rows = append(r.rows, []string{n.Node.String(), "counter", x.Name, plain(x.Value), "", "", ""})
+				r.rows = append(r.rows, []string{n.Node.String(), "counter", x.Name, format.Plain(x.Value), "", "", ""})
 			}
 		}
 		if percent, ok := oneRound(n.Counters); ok {
@@ -201,12 +178,3 @@ func oneRound(counters []message.Counter) (percent string, ok bool) {
 }
 
 func micro(us float64) string { return strconv.FormatFloat(us, 'f', 1, 64) }
-
-// clear empties the screen of a terminal, and what can be scrolled back to. A script has none.
-func (s *Shell) clear(*call) (result, error) {
-	if !s.con.outTerm || isDumb() {
-		return result{}, nil
-	}
-	_, err := s.con.Write([]byte("\x1b[H\x1b[2J\x1b[3J"))
-	return result{}, err
-}

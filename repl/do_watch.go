@@ -12,6 +12,7 @@ import (
 	tty "dmalloc/internal/core/terminal"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 const (
@@ -134,7 +135,7 @@ func (d *redrawn) round(ctx context.Context, line string) {
 		return // half an answer would replace a whole one
 	}
 	now := answer.String()
-	title := fmt.Sprintf("%s  every %v: %s", d.sh.opt.now().Format(time.TimeOnly), d.rounds.pace, escape(line, false))
+	title := fmt.Sprintf("%s  every %v: %s", d.sh.opt.now().Format(time.TimeOnly), d.rounds.pace, format.Escape(line, false))
 	width, height := terminalSize(d.sh.opt.Out)
 	text := "\x1b[H"
 	if !d.begun {
@@ -155,10 +156,10 @@ func frame(title string, lines []string, width, height int) string {
 	for i, line := range lines {
 		room -= max(1, (tty.Width(line)+width-1)/width)
 		if room < 0 {
-			fmt.Fprintf(&b, "… %s more\x1b[K\n", count(len(lines)-i, "line"))
+			fmt.Fprintf(&b, "… %s more\x1b[K\n", format.Count(len(lines)-i, "line"))
 			break
 		}
-		b.WriteString(line + reset + "\x1b[K\n")
+		b.WriteString(line + format.Reset + "\x1b[K\n")
 	}
 	return b.String() + "\x1b[J"
 }

@@ -3,6 +3,8 @@ package repl
 import (
 	"strings"
 	"testing"
+
+	"dmalloc/repl/internal/stub"
 )
 
 // In a script watch ends by itself, each answer stands for itself, and a failed one counts.
@@ -21,7 +23,7 @@ func TestWatchInScript(t *testing.T) {
 		{"watch --times 1 watch --times 1 nodes", "table", "", "cannot be nested", ExitFailed},
 		{"watch", "json", `{"cmd":"watch","ok":false`, "", ExitFailed},
 	} {
-		status, out, err := runOn(t, newStub(), Options{Commands: []string{x.line}, Output: x.output})
+		status, out, err := runOn(t, stub.New(), Options{Commands: []string{x.line}, Output: x.output})
 		if status != x.status || !strings.HasPrefix(out, x.out) || !strings.Contains(err, x.err) {
 			t.Errorf("%s: status %d, %q, %q", x.line, status, out, err)
 		}

@@ -1,29 +1,17 @@
 package repl
 
 import (
-	"context"
-	"maps"
-	"slices"
 	"strings"
 	"testing"
 
-	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/stub"
 )
 
-func (f *stub) Documents(_ context.Context, ns, from string, _ int) (rows []client.DocumentRow, _ string, _ error) {
-	for _, name := range slices.Sorted(maps.Keys(f.documents)) {
-		if id, ok := strings.CutPrefix(name, ns+"/"); ok && id >= from {
-			rows = append(rows, client.DocumentRow{ID: id})
-		}
-	}
-	return rows, "", nil
-}
-
 func TestDocumentCompletion(t *testing.T) {
-	f := newStub()
-	f.directory.Tables = []message.Table{{Name: "todo", Pager: &message.Pager{}}, {Name: "news", Pager: &message.Pager{}}}
-	f.documents = map[string][]string{"todo/groceries": {"tea", "milk"}, "todo/hardware": nil, "news/today": nil}
+	f := stub.New()
+	f.Metadata.Tables = []message.Table{{Name: "todo", Pager: &message.Pager{}}, {Name: "news", Pager: &message.Pager{}}}
+	f.EntryIDs = map[string][]string{"todo/groceries": {"tea", "milk"}, "todo/hardware": nil, "news/today": nil}
 	c := &completer{live: newLive(t.Context(), f)}
 	for line, want := range map[string]string{
 		"doc r ": "todo/|news/", "doc r t": "odo/", "doc r todo/": "groceries |hardware ", "doc r todo/h": "ardware ", "doc r news/x": "",

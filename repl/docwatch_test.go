@@ -1,7 +1,6 @@
 package repl
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -9,49 +8,13 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/stub"
 )
-
-// WatchDocuments delivers one event of each kind, and then waits.
-func (f *stub) WatchDocuments(ctx context.Context, seen []client.Seen, tell func(client.DocumentEvent) error) error {
-	for _, s := range seen {
-		if strings.HasPrefix(s.Name, "none/") {
-			return message.Errorf(message.Missing, "there is no namespace none")
-		}
-	}
-	for _, s := range seen {
-		entry := client.DocumentEntry{ID: "x1", Sig: "s", Body: json.RawMessage(`{"text":"milk\u001b"}`)}
-		for _, e := range []client.DocumentEvent{
-			{Kind: client.DocumentGone, Rev: 3},
-			{Kind: client.DocumentWhole, Rev: 4, Hash: "5", Fresh: true, Document: &client.Document{ID: "a", Entries: []client.DocumentEntry{{ID: "x2"}, {ID: "x1"}, {ID: "x3", Body: json.RawMessage(`{"text":"tea"}`)}}}},
-			{Kind: client.DocumentChanged, Rev: 5, From: 4, Hash: "6", Changes: []client.DocumentChange{
-				{Kind: client.DocumentRemove, Entry: client.DocumentEntry{ID: "x2"}}, {Kind: client.DocumentModify, Entry: entry}, {Kind: client.DocumentMove, Entry: client.DocumentEntry{ID: "x3"}},
-				{Kind: client.DocumentInsert, Index: 2, Entry: client.DocumentEntry{ID: "x4", Body: entry.Body}}, {Kind: client.DocumentSetNext, Link: "b"}, {Kind: client.DocumentSetHead}}},
-			{Kind: client.DocumentState, SinceMS: 2100}, {Kind: client.DocumentState, Fresh: true}, {Kind: client.DocumentGone, Rev: 9}} {
-			if e.Name = s.Name; e.Kind == client.DocumentState {
-				e.Name = ""
-			}
-			if err := tell(e); err != nil {
-				return err
-			}
-		}
-	}
-	<-ctx.Done()
-	return ctx.Err()
-}
-
-func (f *stub) WhoWatches(_ context.Context, name string) ([]client.DocumentWatchers, error) {
-	if !strings.HasSuffix(name, "groceries") {
-		return nil, nil
-	}
-	one := message.NodeID(1)
-	return []client.DocumentWatchers{{Node: &one, Watchers: 3, Rev: 812, Fresh: true}, {Watchers: 1}}, nil
-}
 
 // A script hears for a while what becomes of a document, as text or an event a line.
 func TestWatchDocuments(t *testing.T) {
-	f := newStub()
+	f := stub.New()
 	got := transcript(t, f, "table", "doc watch todo/a todo/a --for 10ms")
 	want := `todo/a does not exist yet
 todo/a has 3 entries
@@ -111,15 +74,12 @@ this shell         1       unknown
 }
 
 func TestTooManyWatchesAtThePrompt(t *testing.T) {
-	f := newStub()
+	f := stub.New()
 	s := newShell(Options{Heap: f, Output: "table", Timeout: time.Minute}, newConsole(io.Discard, io.Discard, nil, nil))
 	s.interrupts = &interrupts{}
-	defer s.unfollow()
+	defer s.closeFeatures()
 	watch := func(n int) error {
-		cmd, err := parse(fmt.Sprintf("doc watch todo/d%d", n))
-		if err == nil {
-			_, err = (&call{command: cmd, ctx: t.Context(), sh: s}).run()
-		}
+		_, err := runCommand(t, s, fmt.Sprintf("doc watch todo/d%d", n))
 		return err
 	}
 	for n := range maxWatched {
@@ -127,7 +87,29 @@ func TestTooManyWatchesAtThePrompt(t *testing.T) {
 			t.Fatalf("watch %d: %v", n+1, err)
 		}
 	}
-	if err := watch(maxWatched); message.CodeOf(err) != message.Busy || len(s.watches) != maxWatched {
-		t.Errorf("one watch too many: %v, with %d watches", err, len(s.watches))
+	if err := watch(maxWatched); message.CodeOf(err) != message.Busy {
+		t.Errorf("one watch too many: %v", err)
 	}
+	if n := unwatch(t, s, "doc unwatch"); n != maxWatched {
+		t.Errorf("there were %d watches", n)
+	}
+}
+
+func runCommand(t *testing.T, s *Shell, line string) (result, error) {
+	c, err := parseCall(line)
+	if err != nil {
+		return result{}, err
+	}
+	c.ctx, c.sh = t.Context(), s
+	return c.run()
+}
+
+// unwatch runs a command that stops watches, and returns their number.
+func unwatch(t *testing.T, s *Shell, line string) int {
+	t.Helper()
+	r, err := runCommand(t, s, line)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return len(r.fields[len(r.fields)-1].value.([]string))
 }

@@ -8,15 +8,16 @@ import (
 	"time"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/stub"
 )
 
 // BenchmarkDump compares dumps of an allocation with reading it into a file. It reports how many times as long a dump
 // takes; the text of one has about five times as many bytes.
 func BenchmarkDump(b *testing.B) {
-	f := newStub()
+	f := stub.New()
 	data := make([]byte, 4*piece)
 	rand.NewChaCha8([32]byte{}).Read(data)
-	f.allocs[message.HeapBase] = data
+	f.Allocs[message.HeapBase] = data
 	run := func(output, command string) time.Duration {
 		begin := time.Now()
 		if status := Run(b.Context(), Options{Heap: f, Output: output, Commands: []string{command}, Out: io.Discard, Err: io.Discard}); status != ExitOK {

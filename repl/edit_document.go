@@ -14,6 +14,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/document"
 	"dmalloc/message"
+	"dmalloc/repl/internal/userfile"
 )
 
 // usualEditor is for those who have not chosen one in VISUAL or EDITOR.
@@ -35,12 +36,12 @@ func (s *Shell) editDocument(c *call) (result, error) {
 	}
 	f, err := os.CreateTemp("", "document-*.json") // which only this user can read
 	if err != nil {
-		return result{}, fileError("write", os.TempDir(), err)
+		return result{}, userfile.Error("write", os.TempDir(), err)
 	}
 	file, text := f.Name(), documentFile(was)
 	_, err = f.Write(text)
 	if err = errors.Join(err, f.Close()); err != nil {
-		return result{}, fileError("write", file, err)
+		return result{}, userfile.Error("write", file, err)
 	}
 	r, err := s.mergeEdited(c, name, file, text, was, rev)
 	if b, lost := os.ReadFile(file); err != nil && lost == nil && !bytes.Equal(b, text) {
@@ -62,7 +63,7 @@ func (s *Shell) mergeEdited(c *call, name, file string, text []byte, was *client
 	}
 	ctx, cancel := c.once()
 	defer cancel()
-	done, err := s.heap.EditDocument(ctx, name, &client.DocumentEdit{Rev: rev, Changes: changes}, client.AnyVersion)
+	done, err := s.documentsHeap().EditDocument(ctx, name, &client.DocumentEdit{Rev: rev, Changes: changes}, client.AnyVersion)
 	if err != nil {
 		return result{}, err
 	}
@@ -79,7 +80,7 @@ func (s *Shell) edited(c *call, file string, text []byte, was *client.Document) 
 		if err := s.runEditor(c, file); err != nil {
 			return nil, err
 		}
-		b, err := readWhole(file, "a document", mostDocumentFile)
+		b, err := userfile.Read(file, "a document", mostDocumentFile)
 		if err != nil || bytes.Equal(b, text) {
 			return was, err
 		}
@@ -105,7 +106,7 @@ func (s *Shell) edited(c *call, file string, text []byte, was *client.Document) 
 func (s *Shell) runEditor(c *call, file string) error {
 	words := strings.Fields(cmp.Or(os.Getenv("VISUAL"), os.Getenv("EDITOR")))
 	if len(words) == 0 {
-		if s.interrupts == nil {
+		if !s.interactive() {
 			return message.Errorf(message.Unsupported, "`doc edit` requires a terminal or the EDITOR variable; alternatively, save the document with `doc r` and load it with `doc load`")
 		}
 		words = []string{usualEditor}
@@ -115,14 +116,12 @@ func (s *Shell) runEditor(c *call, file string) error {
 	}
 	cmd := exec.CommandContext(c.ctx, words[0], append(words[1:], file)...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // so that it gives the terminal back
-	if s.interrupts != nil {
+	if s.interactive() {
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = s.opt.In, s.opt.Out, s.opt.Err
 		c.meter.pause()
 		defer c.meter.resume()
-		defer s.con.endPage()
-		s.con.alone() // what others say waits
-		defer s.lend()()
-		defer s.interrupts.during(func(error) {})()
+		defer s.lendTerminal()()
+		defer s.ignoreInterrupts()()
 	}
 	if err := cmd.Run(); err != nil {
 		if c.ctx.Err() != nil {

@@ -3,6 +3,8 @@ package repl
 import (
 	"strings"
 	"testing"
+
+	"dmalloc/repl/internal/stub"
 )
 
 func TestFaultWithExtraArgument(t *testing.T) {
@@ -12,7 +14,7 @@ func TestFaultWithExtraArgument(t *testing.T) {
 		"partition 0|1 5s":     "write --for 5s",
 		"kill 1 --for":         "--for requires a value: --for DURATION",
 	} {
-		if got := transcript(t, newStub(), "table", line+"\n"); !strings.Contains(got, want) {
+		if got := transcript(t, stub.New(), "table", line+"\n"); !strings.Contains(got, want) {
 			t.Errorf("%s: want %q in\n%s", line, want, got)
 		}
 	}

@@ -8,9 +8,6 @@ import (
 	"dmalloc/message"
 )
 
-// streamCommands are the commands for which the FILE - means standard input or output.
-var streamCommands = []string{"snap save", "snap load", "kv export", "kv import", "doc export", "doc import"}
-
 // checkFiles applies fileName to each argument and option value that one of the forms takes as a FILE.
 func (c *command) checkFiles(forms []form) (err error) {
 	for i, w := range c.args {
@@ -53,7 +50,7 @@ func (c *command) fileName(w word) (string, error) {
 	}
 	var why string
 	switch {
-	case name == "-" && slices.Contains(streamCommands, c.fullName()):
+	case name == "-" && fileUses[c.fullName()]&(FileStdin|FileStdout) != 0:
 		return name, nil
 	case name == "-":
 		return "", message.Errorf(message.InvalidArgument, "%s cannot use standard input or output as its FILE; name a file (./- is a file named -)", c.fullName())

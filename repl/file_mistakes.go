@@ -3,23 +3,20 @@ package repl
 import (
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"dmalloc/client"
 	"dmalloc/internal/core/image"
 	"dmalloc/message"
+	"dmalloc/repl/internal/userfile"
 )
 
 // Many commands that print a result write it to a file if one more word follows. This file keeps a word that was meant as
 // something else from creating a file, and a slip from destroying a backup.
 
-// snapshotSafeCommands only read their FILE, or replace a backup with a backup. Every other FILE is treated as output.
-var snapshotSafeCommands = []string{"w", "kv put", "doc load", "doc tool", "reg load", "job add", "snap load", "snap save"}
-
 // confirmOverwrite asks a user at a terminal before a command replaces a snapshot file with something else.
 func (s *Shell) confirmOverwrite(cmd command) error {
-	if s.ask == nil || slices.Contains(snapshotSafeCommands, cmd.fullName()) {
+	if s.ask == nil || fileUses[cmd.fullName()]&FileSafe != 0 {
 		return nil
 	}
 	for _, name := range cmd.files {
@@ -35,7 +32,7 @@ func (s *Shell) confirmOverwrite(cmd command) error {
 }
 
 func isSnapshotFile(name string) bool {
-	f, err := openRegular(name)
+	f, err := userfile.Open(name)
 	if err != nil {
 		return false
 	}
@@ -78,3 +75,6 @@ func fileExists(name string) bool {
 	_, err := os.Lstat(name)
 	return err == nil
 }
+
+// keysVerb is the name of `keys`.
+const keysVerb = "keys"

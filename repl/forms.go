@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // token is one part of a form.
@@ -75,14 +76,7 @@ func (t token) rejects(w word) bool {
 
 // optionSet returns the options that a token stands for in commands that have too many to list in a form.
 func (t token) optionSet() []token {
-	one := func(name, value string) token { return token{text: name, value: value, optional: true} }
-	switch t.text {
-	case "OPTION":
-		return named(allDrillOptions(), func(o drillOption) token { return one(o.name, o.value) })
-	case "HOW":
-		return named(allMonkeyOptions(), func(o monkeyOption) token { return one(o.name, o.value) })
-	}
-	return nil
+	return optionSets[t.text]
 }
 
 // looksLike reports whether a word has the shape of a kind of value. It is false for kinds without a telling shape.
@@ -247,7 +241,7 @@ func (v *verb) usages(forms []string) []string {
 
 // allowed explains the tokens of forms, each once.
 func allowed(forms []string) []string {
-	return named(valueNames(forms), func(name string) string { return name + ": " + values[name] })
+	return format.Map(valueNames(forms), func(name string) string { return name + ": " + values[name] })
 }
 
 // valueNames lists the tokens of forms that values describes, each once.
@@ -309,32 +303,7 @@ func find(name string) (*verb, error) {
 
 // ambiguous is the error for an abbreviation of several commands.
 func ambiguous(name string, found []*verb) error {
-	names := named(found, func(v *verb) string { return v.name })
+	names := format.Map(found, func(v *verb) string { return v.name })
 	sort.Strings(names)
 	return message.Errorf(message.InvalidArgument, "%s is ambiguous: it could be %s; type more letters", message.Quote(name), strings.Join(names, ", "))
-}
-
-// distance counts the letters to insert, delete, replace or swap with their neighbour to make a into b.
-func distance(a, b string) int {
-	d := make([][]int, len(a)+1)
-	for i := range d {
-		d[i] = make([]int, len(b)+1)
-		d[i][0] = i
-	}
-	for j := range d[0] {
-		d[0][j] = j
-	}
-	for i := 1; i <= len(a); i++ {
-		for j := 1; j <= len(b); j++ {
-			same := 1
-			if a[i-1] == b[j-1] {
-				same = 0
-			}
-			d[i][j] = min(d[i-1][j]+1, d[i][j-1]+1, d[i-1][j-1]+same)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				d[i][j] = min(d[i][j], d[i-2][j-2]+1)
-			}
-		}
-	}
-	return d[len(a)][len(b)]
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/stub"
 )
 
 // drawn is a heap whose picture is a number that counts up.
@@ -113,7 +114,7 @@ func TestGraphFollows(t *testing.T) {
 		d.now.Add(1)
 		return d.draw(ctx, what)
 	}
-	o := Options{Heap: newStub(), Grapher: draw, Watcher: d.watch, Out: &out, Err: &errs, In: strings.NewReader("")}
+	o := Options{Heap: stub.New(), Grapher: draw, Watcher: d.watch, Out: &out, Err: &errs, In: strings.NewReader("")}
 	o.Commands = []string{"graph c.dot cluster --follow; graph still.dot --follow; graph still.dot; m 100"}
 	if status := Run(t.Context(), o); status != ExitOK || content(t, "c.dot") != "cluster +++++" || content(t, "still.dot") != "allocations ++++" {
 		t.Errorf("status %d, %q, %q: %s%s", status, content(t, "c.dot"), content(t, "still.dot"), out.String(), errs.String())
@@ -128,7 +129,7 @@ func TestGraphFollowsSoMany(t *testing.T) {
 	t.Chdir(t.TempDir())
 	d := newDrawn()
 	var out, errs strings.Builder
-	o := Options{Heap: newStub(), Grapher: d.draw, Watcher: d.watch, Out: &out, Err: &errs, In: strings.NewReader("")}
+	o := Options{Heap: stub.New(), Grapher: d.draw, Watcher: d.watch, Out: &out, Err: &errs, In: strings.NewReader("")}
 	for i := range maxFollowed + 1 {
 		o.Commands = append(o.Commands, fmt.Sprintf("graph %d.dot --follow", i))
 	}

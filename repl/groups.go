@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/message"
 	"dmalloc/repl/group"
 )
 
@@ -37,8 +36,7 @@ func (s *Shell) keepLogPlain(line string) {
 // runGroup finds the first n lines, at least one, that belong together. It runs them if they can be performed as a group.
 func (s *Shell) runGroup(ctx context.Context, lines []string) (n int, done bool) {
 	// Each of these shows single requests, or depends on them.
-	if s.groups == nil || len(lines) < group.MinOps || s.begun != nil || s.tracing || s.proving || s.timing ||
-		len(s.watches)+len(s.keyWatches) > 0 || s.heap.InDoubt() != 0 {
+	if s.groups == nil || len(lines) < group.MinOps || s.begun != nil || s.tracing || s.proving || s.timing || s.heap.InDoubt() != 0 {
 		return 1, false
 	}
 	start := s.opt.now()
@@ -85,37 +83,8 @@ type unanswered struct{ Heap }
 
 // opOf returns the one request that a parsed line will make, if it can be in a group. Such a line must not fail before its request.
 func (s *Shell) opOf(c *command, parsing error) (op group.Op, ok bool) {
-	if parsing != nil || c.more || len(c.options) > 0 || c.check() != nil {
+	if parsing != nil || c.more || len(c.options) > 0 || c.check() != nil || c.verb.batch == nil {
 		return op, false
 	}
-	switch name := c.fullName(); {
-	case name == "kv get" && len(c.args) == 3:
-		return group.Op{Table: c.args[1].text, Key: c.args[2].text}, c.args[1].text != ""
-	case name == "kv put" && len(c.args) == 4:
-		for _, stringsFit := range []bool{false, true} { // whatever the table's type, the value is not a file
-			if file, _, err := valueSource(c.args[3], stringsFit); file != "" || err != nil {
-				return op, false
-			}
-		}
-		return group.Op{Kind: group.Store, Table: c.args[1].text, Key: c.args[2].text, Data: []byte(c.args[3].json())}, c.args[1].text != ""
-	case name == "w" && c.has, name == "r" && len(c.args) == 2 && c.args[1].isNumber():
-		size, err := parseSize(c.args[1].text, "")
-		if err != nil || size > group.MaxBytes || c.has && size > uint64(len(c.tail)) {
-			return op, false
-		}
-		if op.Data = make([]byte, size); c.has {
-			op.Kind = group.Store
-			copy(op.Data, c.tail)
-		}
-	case name == "f":
-		op.Kind = group.Free
-	default:
-		return op, false
-	}
-	if base, _, _ := strings.Cut(c.args[0].text, "+"); message.IsName(base) { // it may be given to another allocation meanwhile
-		return op, false
-	}
-	var err error
-	op.Address, err = s.parseAddress(nil, c.args[0]) // only a name needs the call
-	return op, err == nil
+	return c.verb.batch(s, c)
 }

@@ -3,6 +3,8 @@ package repl
 import (
 	"fmt"
 	"time"
+
+	"dmalloc/repl/internal/format"
 )
 
 // habits are what a shell does with the answers of all commands at a terminal.
@@ -22,8 +24,8 @@ func (s *Shell) timed(took time.Duration) {
 	switch {
 	case !s.timing || s.output == "json":
 	case took >= time.Second:
-		s.con.say(grey, fmt.Sprintf("took %.2f s", took.Seconds()))
+		s.con.say(format.Gray, fmt.Sprintf("took %.2f s", took.Seconds()))
 	default:
-		s.con.say(grey, fmt.Sprintf("took %v ms", milliseconds(took)))
+		s.con.say(format.Gray, fmt.Sprintf("took %v ms", milliseconds(took)))
 	}
 }

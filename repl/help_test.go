@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"dmalloc/repl/internal/stub"
 )
 
 func overviewLines(width int) []string {
@@ -115,7 +117,7 @@ type helpReply struct {
 
 func helpJSON(t *testing.T, subject string) (reply helpReply) {
 	t.Helper()
-	_, out, _ := runOn(t, newStub(), Options{Output: "json", In: strings.NewReader("h " + subject)})
+	_, out, _ := runOn(t, stub.New(), Options{Output: "json", In: strings.NewReader("h " + subject)})
 	if err := json.Unmarshal([]byte(out), &reply); err != nil || !reply.OK {
 		t.Errorf("h %s: %v: %s", subject, err, out)
 	}
@@ -167,7 +169,7 @@ func TestHelpLookup(t *testing.T) {
 		{"h xyzzy plugh", "", "no help for \"xyzzy plugh\"; `h` lists"},
 		{`h ""`, "", "no help for"},
 	} {
-		_, out, said := runOn(t, newStub(), Options{In: strings.NewReader(tt.in)})
+		_, out, said := runOn(t, stub.New(), Options{In: strings.NewReader(tt.in)})
 		if !strings.Contains(out, tt.out) || !strings.Contains(said, tt.says) || (tt.says == "") != (said == "") {
 			t.Errorf("%s: printed %q and said %q; want %q and %q", tt.in, out, said, tt.out, tt.says)
 		}

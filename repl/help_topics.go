@@ -3,6 +3,8 @@ package repl
 import (
 	"slices"
 	"strings"
+
+	"dmalloc/repl/internal/format"
 )
 
 // topic is something other than a command that `h` explains: a group of commands, or one of the product's terms.
@@ -18,59 +20,59 @@ type topic struct {
 }
 
 // groups are the sections of the overview and of the manual. Every command is in exactly one. The first group, with all
-// its forms, must fit the first screen of a terminal.
+// its forms, must fit the first screen of a terminal. Register adds the commands of the features.
 var groups = []topic{
 	{"basic commands", []string{"basics", "basic"},
 		"These commands allocate, write, read and free memory in the replicated heap, and kill and restart the nodes that store it.",
-		"shell.md", []string{"h", "t", "m", "f", "w", "r", "d", "kill", "revive"}},
+		"shell.md", []string{"h"}},
 	{"names and addresses", []string{"names", "address", "addresses"},
 		"An address identifies a byte of the heap and is valid on every node. An allocation can also have a name, which is accepted in place of its address.",
-		"", []string{"name", "who"}},
+		"", nil},
 	{"monitoring", nil,
 		"These commands show the health, layout and activity of the cluster. Start with `status`.",
-		"watching.md", []string{"status", "top", "nodes", "companies", "leaders", "log", "stats", "memory", "trace", "graph", "sql", "sysdump"}},
+		"watching.md", nil},
 	{"fault injection", []string{"fault"},
 		"These commands inject process, network, disk and clock faults into the running cluster, and remove them. `kill` and `revive` stop and restart nodes.",
-		"breaking.md", []string{"pause", "resume", "partition", "slow", "drop", "disk", "clock", "lie", "corrupt", "faults", "heal"}},
+		"breaking.md", nil},
 	{"chaos testing", []string{"chaos", "testing", "drills"},
 		"A drill injects a repeatable series of faults under load and checks the results. The monkey injects random faults in the background while you use the cluster.",
-		"drills.md", []string{"drill", "monkey"}},
+		"drills.md", nil},
 	{"administration", []string{"admin", "membership"},
 		"These commands change the cluster's membership, leaders and data format, and check and repair its replicas.",
-		"running.md", []string{"node", "lead", "verify", "recover", "upgrade"}},
+		"running.md", nil},
 	{"atomic operations", []string{"atomic", "atomics", "retries"},
 		"`cas` and `add` update a 64-bit word atomically. They are not idempotent, so if the outcome of one is unknown, retry it with `again`.",
-		"retries.md", []string{"cas", "add", "again"}},
+		"retries.md", nil},
 	{"transactions", []string{"transaction", "tx", "txn"},
 		"A transaction applies all the changes between `begin` and `commit` atomically, across any number of companies. Transactions are optimistic: `commit` fails with a conflict if another client changed data that the transaction read.",
-		"transactions.md", []string{"begin", "commit", "abort"}},
+		"transactions.md", nil},
 	{"locking", []string{"mutex", "fencing"},
 		"A lock has one holder at a time, and expires unless it is renewed. A transaction that requires its fencing token commits only while the lock is held.",
-		"locks.md", []string{"lock", "unlock", "locks"}},
+		"locks.md", nil},
 	{"snapshots", []string{"snapshot", "backup", "backups"},
 		"A snapshot is a consistent, point-in-time copy of the heap. You can read it, compare it with another, restore it, or save it to a file as a backup.",
-		"snapshots.md", []string{"snap ls restore save load"}},
+		"snapshots.md", nil},
 	{"key-value tables", []string{"tables", "key-value"},
 		"A table maps ordered keys to typed values, and is replicated like the heap. Every key has a version, which a write can use as a condition.",
-		"tables.md", []string{"kv table put get ls rm"}},
+		"tables.md", nil},
 	{"documents", []string{"document", "namespace", "namespaces"},
 		"A document is an ordered list of JSON entries that several clients can edit concurrently. Every document belongs to a namespace.",
-		"documents.md", []string{"ns", "doc add r set ls"}},
+		"documents.md", nil},
 	{"registers", nil,
 		"Registers are small numbered values, stored outside the heap. A quorum of replicas serves each read and write, without a leader.",
-		"registers.md", []string{"reg r w ls"}},
+		"registers.md", nil},
 	{"jobs", nil,
 		"Jobs run on the node that stores their input, so only the result crosses the network.",
-		"jobs.md", []string{"job"}},
+		"jobs.md", nil},
 	{"leases and caching", []string{"cache", "caching"},
 		"A node that holds a lease on part of the heap can serve it from its own memory until the lease expires or is released.",
-		"design/leases.md", []string{"lease", "release", "leases", "sync"}},
+		"design/leases.md", nil},
 	{"shared memory", []string{"programs"},
 		"Programs on different nodes can map the same allocation and use it as ordinary memory. Pages move between the nodes on demand.",
-		"programs.md", []string{"map", "unmap", "maps", "page", "hot"}},
+		"programs.md", nil},
 	{"receipts", []string{"proofs"},
 		"A receipt is a signed proof that a change is in the cluster's log. Anyone who has the cluster's public keys can verify it offline.",
-		"receipts.md", []string{"receipt", "keys"}},
+		"receipts.md", nil},
 	{"shell", []string{"settings", "scripts"},
 		"These commands control the shell itself and help with scripts.",
 		"shell.md", []string{"set", "alias", "unalias", "history", "watch", "clear", "sleep", "echo", "exit"}},
@@ -152,7 +154,7 @@ type listed struct {
 }
 
 func (t *topic) members() []listed {
-	return named(t.commands, func(entry string) listed {
+	return format.Map(t.commands, func(entry string) listed {
 		words := strings.Fields(entry)
 		return listed{matching(words[0])[0], words[1:]}
 	})

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"dmalloc/internal/core/text"
-	"dmalloc/message"
 )
 
 // nextJSON cuts a JSON argument off s. A valid value is one argument, whatever spaces it contains, so that options, a
@@ -102,12 +101,4 @@ func typedJSON(s string) string {
 		return plain
 	}
 	return s
-}
-
-// inFile adds the name of a file to an error about its contents. The parser has already added line and column.
-func inFile(name string, err error) error {
-	if message.CodeOf(err) != message.InvalidArgument {
-		return err
-	}
-	return fmt.Errorf("%s: %w", name, err)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/chzyer/readline"
 
 	tty "dmalloc/internal/core/terminal"
+	"dmalloc/repl/internal/format"
 )
 
 // keyboard is what the library reads: only keys that it knows, one at a time, so that nothing lies in its buffer when a
@@ -123,7 +124,7 @@ func (k *keyboard) translate(e tty.Event) string {
 // typed says whether the library takes a text rune by rune: one that a hand typed, or a word to search for.
 func (k *keyboard) typed(text []byte) bool {
 	r, n := utf8.DecodeRune(text)
-	return n == len(text) && unicode.IsPrint(r) && r != utf8.RuneError || k.searching && len(text) < longestWord && printable(string(text), false)
+	return n == len(text) && unicode.IsPrint(r) && r != utf8.RuneError || k.searching && len(text) < longestWord && format.Printable(string(text), false)
 }
 
 // take is the event that a carrier announced.

@@ -1,53 +1,20 @@
 package repl
 
 import (
-	"context"
-	"encoding/json"
 	"fmt"
 	"io"
-	"iter"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/stub"
 )
 
-// WatchTable delivers one event of each kind, and then waits. The watch on the table dropped ends with an error instead.
-func (*stub) WatchTable(ctx context.Context, table string, _ client.WatchOptions) iter.Seq2[client.TableEvent, error] {
-	return func(yield func(client.TableEvent, error) bool) {
-		if table == "none" {
-			yield(client.TableEvent{}, message.Errorf(message.Missing, "table none does not exist"))
-			return
-		}
-		for _, e := range []client.TableEvent{
-			{Kind: client.WatchReset},
-			{Kind: client.WatchPut, Row: client.TableRow{Key: "=a\x1b", Value: json.RawMessage(`"x"`), Version: 7, Type: 1, Size: 2, LeftMS: 30_000}},
-			{Kind: client.WatchReady},
-			{Kind: client.WatchExpire, Row: client.TableRow{Key: "b", Version: 7}},
-			{Kind: client.WatchRemove, Row: client.TableRow{Key: "c", Version: 8}},
-			{Kind: client.WatchState, Silence: 3 * time.Second},
-			{Kind: client.WatchState},
-			{Kind: client.WatchReset},
-			{Kind: client.WatchReady},
-		} {
-			if !yield(e, nil) {
-				return
-			}
-		}
-		if table == "dropped" {
-			yield(client.TableEvent{}, message.Errorf(message.Missing, "the table was dropped"))
-			return
-		}
-		<-ctx.Done()
-		yield(client.TableEvent{}, ctx.Err())
-	}
-}
-
 func TestWatchKeys(t *testing.T) {
-	f := newStub()
-	withTables(f)
+	f := stub.New()
+	stub.WithTables(f)
 	for output, want := range map[string]string{
 		"table": `t/=a\x1b @7 = "x", expires in 30s
 t has 1 key; changes follow
@@ -84,17 +51,16 @@ t has 0 keys; changes follow
 	}
 }
 
-func TestWatchKeysInTheBackground(t *testing.T) {
-	f := newStub()
-	withTables(f)
+func TestWatchKeysInTheBackground(t *testing.T) { synctest.Test(t, watchKeysInTheBackground) }
+
+func watchKeysInTheBackground(t *testing.T) {
+	f := stub.New()
+	stub.WithTables(f)
 	s := newShell(Options{Heap: f, Output: "table", Timeout: time.Minute}, newConsole(io.Discard, io.Discard, nil, nil))
 	s.interrupts = &interrupts{}
-	defer s.unfollow()
+	defer s.closeFeatures()
 	run := func(line string) error {
-		cmd, err := parse(line)
-		if err == nil {
-			_, err = (&call{command: cmd, ctx: t.Context(), sh: s}).run()
-		}
+		_, err := runCommand(t, s, line)
 		return err
 	}
 	if err := run("kv watch none"); message.CodeOf(err) != message.Missing {
@@ -103,7 +69,7 @@ func TestWatchKeysInTheBackground(t *testing.T) {
 	if err := run("kv watch dropped"); err != nil {
 		t.Fatal(err)
 	}
-	<-s.keyWatches["dropped"].done // it must not count against the limit
+	synctest.Wait() // the watch has ended, and must not count against the limit
 	for n := range maxWatched {
 		if err := run(fmt.Sprintf("kv watch %s k%d", []string{"t", "ints"}[n%2], n)); err != nil {
 			t.Fatalf("watch %d: %v", n+1, err)
@@ -112,7 +78,7 @@ func TestWatchKeysInTheBackground(t *testing.T) {
 	if err := run("kv watch t"); message.CodeOf(err) != message.Busy {
 		t.Errorf("one watch too many: %v", err)
 	}
-	if err := run("kv unwatch ints"); err != nil || len(s.keyWatches) != maxWatched/2 {
-		t.Errorf("%d watches are left: %v", len(s.keyWatches), err)
+	if stopped, left := unwatch(t, s, "kv unwatch ints"), unwatch(t, s, "kv unwatch"); stopped != maxWatched/2 || left != maxWatched/2 {
+		t.Errorf("%d watches were stopped, and %d were left", stopped, left)
 	}
 }

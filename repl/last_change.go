@@ -71,3 +71,15 @@ func (r result) changedNothing() bool {
 		return f.name == "swapped" && f.value == false || f.name == "changes" && f.value == 0
 	})
 }
+
+// againVerb is the name of `again`.
+const againVerb = "again"
+
+// doubted adds to the error of a command how to repeat it, if it is not known whether it happened and it must not be done twice.
+// before is what was in doubt when the command began.
+func (s *Shell) doubted(v *verb, before uint64, err error) error {
+	if now := s.heap.InDoubt(); now == 0 || now == before && v.name != againVerb {
+		return err
+	}
+	return &message.Error{Code: message.CodeOf(err), Text: err.Error() + "; run `again` to retry without applying the change twice"}
+}

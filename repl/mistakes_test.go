@@ -7,17 +7,18 @@ import (
 	"testing"
 
 	"dmalloc/internal/testing/slow"
+	"dmalloc/repl/internal/stub"
 )
 
 func TestWrittenQuotesAreNoted(t *testing.T) {
 	for line, noted := range map[string]bool{`w _ 5 "hello"`: true, `w _ 7 'hello' `: true, `w _ 5 “hello”`: true, `w _ 5 "hello"; r _ 5`: true, `reg w 1 "hello"`: true,
 		`w _ 5 hello`: false, `w _ 5 "a" or "b"`: false, `w _ 4 'tis`: false, `w _ 1  "a"`: false, `w _ 7 {"a":1}`: false, `reg w 1 say "a"`: false} {
-		status, _, said := runOn(t, newStub(), Options{In: strings.NewReader("m 100\n" + line)})
+		status, _, said := runOn(t, stub.New(), Options{In: strings.NewReader("m 100\n" + line)})
 		if status != ExitOK || strings.Contains(said, quotesNote) != noted {
 			t.Errorf("%s: status %d, said %q", line, status, said)
 		}
 	}
-	if _, out, _ := runOn(t, newStub(), Options{Commands: []string{`m 9; w _ 5 "hello"; r _ 5`}}); !strings.HasSuffix(out, "\n\"hell\n") {
+	if _, out, _ := runOn(t, stub.New(), Options{Commands: []string{`m 9; w _ 5 "hello"; r _ 5`}}); !strings.HasSuffix(out, "\n\"hell\n") {
 		t.Errorf("printed %q", out)
 	}
 }
@@ -26,8 +27,8 @@ func TestInvisibleCharacterSplitsNoWord(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for char, name := range map[string]string{"\u200b": "U+200B", "\u2060": "U+2060", "\ufeff": "U+FEFF", "\u200b\u2060": "U+200B"} {
 		run := func(line string) (status int, out, said string) {
-			f := newStub()
-			withTables(f)
+			f := stub.New()
+			stub.WithTables(f)
 			return runOn(t, f, Options{Commands: []string{"m 100; alias blk = m", strings.ReplaceAll(line, "^", char)}})
 		}
 		for _, line := range []string{"kv get t foo^bar", "kv put t foo^1", "k^v tables", "blk^1", "w _ 1^0 abcdefghij", "r _ a^#b", `kv get t "k"^bar`, "kill 1 --for^5s", "kill 1 --for=5s^x"} {
@@ -55,10 +56,10 @@ func TestAsksBeforeReplacingSnapshotFile(t *testing.T) {
 	t.Chdir(t.TempDir())
 	// run reports whether the line asked a question, and whether the backup is intact. A script has no answer.
 	run := func(line, answer string) (asked, intact bool) {
-		f := newStub()
-		withTables(f)
+		f := stub.New()
+		stub.WithTables(f)
 		s, said := openShell(t, f)
-		f.documents = map[string][]string{"todo/a": {"x"}}
+		f.EntryIDs = map[string][]string{"todo/a": {"x"}}
 		s.runLine(t.Context(), "m 1m; snap save last backup; r _ other.snap")
 		before, err := os.ReadFile("backup")
 		if err != nil || s.failed {

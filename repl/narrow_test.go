@@ -11,11 +11,12 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/stub"
 )
 
 // restoredCluster is a busy cluster after a restore, with long values in every column.
 type restoredCluster struct {
-	*stub
+	*stub.Cluster
 	size, replicas int
 }
 
@@ -54,7 +55,7 @@ func (f restoredCluster) Stats(context.Context) ([]message.NodeStats, error) {
 }
 
 func (f restoredCluster) TablePut(ctx context.Context, table, key string, value []byte, when uint64) (client.TableRow, error) {
-	row, err := f.stub.TablePut(ctx, table, key, value, when)
+	row, err := f.Cluster.TablePut(ctx, table, key, value, when)
 	row.Version = 1<<message.IndexBits + 17
 	return row, err
 }
@@ -90,7 +91,7 @@ func TestTablesFit80Columns(t *testing.T) {
 			"memory":    {"other", []string{"904", "each node: limit 1280 MiB, heap_limit 1 GiB, cache_limit 64 MiB"}},
 			"stats":     {"max_us", []string{"1600000.0", "register_reads_one_round_percent", "87.5"}},
 		} {
-			got := printedAt(t, restoredCluster{newStub(), size[0], size[1]}, 80, "m 100", command)
+			got := printedAt(t, restoredCluster{stub.New(), size[0], size[1]}, 80, "m 100", command)
 			t.Logf("%s at %d nodes:\n%s", command, size[0], got)
 			lines := strings.Split(got, "\n")
 			if !strings.HasSuffix(lines[0], want.header) || slices.ContainsFunc(lines, func(l string) bool { return len(l) > 80 }) {
@@ -107,7 +108,7 @@ func TestTablesFit80Columns(t *testing.T) {
 
 // notedSnapshots has a snapshot with a note, and the one that a restore of it took some time later.
 type notedSnapshots struct {
-	*stub
+	*stub.Cluster
 	later time.Duration
 }
 
@@ -124,7 +125,7 @@ func (f notedSnapshots) KeptSnapshots(context.Context) ([]client.KeptSnapshot, e
 
 func TestSnapshotsFit80Columns(t *testing.T) {
 	for _, later := range []time.Duration{time.Minute, 48 * time.Hour} {
-		got := printedAt(t, notedSnapshots{newStub(), later}, 80, "snap ls")
+		got := printedAt(t, notedSnapshots{stub.New(), later}, 80, "snap ls")
 		t.Log("\n" + got)
 		lines := strings.Split(got, "\n")
 		if !strings.HasSuffix(lines[0], "note") || !strings.HasSuffix(lines[1], "before the 2 KiB mistake") || !strings.Contains(lines[2], "snap restore") ||
@@ -137,9 +138,9 @@ func TestSnapshotsFit80Columns(t *testing.T) {
 func TestGenerationsAreExplained(t *testing.T) {
 	for _, output := range outputs {
 		for _, restored := range []bool{false, true} {
-			var heap Heap = newStub()
+			var heap Heap = stub.New()
 			if restored {
-				heap = restoredCluster{newStub(), 5, 3}
+				heap = restoredCluster{stub.New(), 5, 3}
 			}
 			var out, errs bytes.Buffer
 			o, err := Options{Heap: heap, Out: &out, Err: &errs, Output: output}.WithDefaults()
@@ -156,7 +157,7 @@ func TestGenerationsAreExplained(t *testing.T) {
 
 func TestWideOutputKeepsEveryColumn(t *testing.T) {
 	for _, width := range []int{0, 200} {
-		header, _, _ := strings.Cut(printedAt(t, restoredCluster{newStub(), 5, 3}, width, "nodes"), "\n")
+		header, _, _ := strings.Cut(printedAt(t, restoredCluster{stub.New(), 5, 3}, width, "nodes"), "\n")
 		if got, want := strings.Join(strings.Fields(header), " "), "node state detector for pid address http memory cache leads owns"; got != want {
 			t.Errorf("width %d: the header is %q, want %q", width, got, want)
 		}
@@ -164,8 +165,8 @@ func TestWideOutputKeepsEveryColumn(t *testing.T) {
 }
 
 func TestGenerationsAreReadableOnlyInTables(t *testing.T) {
-	f := restoredCluster{newStub(), 5, 3}
-	withTables(f.stub)
+	f := restoredCluster{stub.New(), 5, 3}
+	stub.WithTables(f.Cluster)
 	for output, want := range map[string][2]string{"table": {" 1:12 ", "@1:17"}, "csv": {",4294967308,", ",1099511627793,"}, "json": {":4294967308,", "1099511627793"}} {
 		for i, command := range []string{"companies", "kv put t k 1"} {
 			if got := printedAt(t, f, 0, "set output "+output, command); !strings.Contains(got, want[i]) {
@@ -176,7 +177,7 @@ func TestGenerationsAreReadableOnlyInTables(t *testing.T) {
 	for _, version := range []string{"1:17", "@1:17", "1099511627793"} {
 		for _, command := range []string{"kv put t k 1", "kv rm t k"} {
 			printedAt(t, f, 0, command+" --if "+version)
-			if got := f.calls[len(f.calls)-1]; !strings.HasSuffix(got, "|if 1099511627793") {
+			if got := f.Calls[len(f.Calls)-1]; !strings.HasSuffix(got, "|if 1099511627793") {
 				t.Errorf("%s --if %s sent %q", command, version, got)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	tty "dmalloc/internal/core/terminal"
+	"dmalloc/repl/internal/format"
 )
 
 // offers completes what all candidates have in common, and lists them if that is nothing more.
@@ -21,7 +22,7 @@ func (o *offers) Do(line []rune, pos int) ([][]rune, int) {
 		rests, typed = o.of.Do(before, len(before))
 		return nil
 	}); err != nil {
-		o.view.above("completion failed: " + escape(err.Error(), false) + "\n")
+		o.view.above("completion failed: " + format.Escape(err.Error(), false) + "\n")
 		return nil, 0
 	}
 	if len(rests) < 2 {

@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/userfile"
 )
 
 // Exit statuses of Run, as the shell's contract numbers them.
@@ -121,4 +122,14 @@ func oneOf(name, value string, allowed []string) error {
 func isTerminal(x any) bool {
 	f, ok := x.(interface{ Fd() uintptr })
 	return ok && term.IsTerminal(int(f.Fd()))
+}
+
+// ReplaceFile replaces a file atomically with what write produces.
+func ReplaceFile(name string, write func(io.Writer) error) error {
+	return userfile.Replace(name, write)
+}
+
+// ReplacePrivateFile is ReplaceFile for backups and diagnostic archives, which only their owner may read.
+func ReplacePrivateFile(name string, write func(io.Writer) error) error {
+	return userfile.ReplacePrivate(name, write)
 }

@@ -9,10 +9,11 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/stub"
 )
 
 // panicking is a heap with bugs in some of its methods.
-type panicking struct{ *stub }
+type panicking struct{ *stub.Cluster }
 
 func (panicking) Nodes(context.Context) ([]client.Node, error) { panic("planted") }
 
@@ -24,16 +25,16 @@ func (panicking) WatchDocuments(context.Context, []client.Seen, func(client.Docu
 	panic("planted")
 }
 
-func panickingShell(f *stub, output string) (s *Shell, printed *bytes.Buffer) {
+func panickingShell(f *stub.Cluster, output string) (s *Shell, printed *bytes.Buffer) {
 	printed = new(bytes.Buffer)
-	return newShell(Options{Heap: panicking{f}, Begin: f.begin, Output: output, Timeout: time.Minute, now: stepping()}, newConsole(printed, printed, nil, nil)), printed
+	return newShell(Options{Heap: panicking{f}, Begin: beginOn(f), Output: output, Timeout: time.Minute, now: stepping()}, newConsole(printed, printed, nil, nil)), printed
 }
 
 // REPL7, also where the panic happens in a goroutine of the command.
 func TestPanicIsAnErrorOfItsCommand(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, line := range []string{"nodes", "mine", "watch --times 1 nodes", "r _ copy", "d _ dump", "doc watch todo/a"} {
-		s, printed := panickingShell(newStub(), "json")
+		s, printed := panickingShell(stub.New(), "json")
 		s.interrupts, s.paging = &interrupts{}, false
 		s.runLine(t.Context(), "m 9MiB; alias mine = nodes")
 		printed.Reset()
@@ -43,7 +44,7 @@ func TestPanicIsAnErrorOfItsCommand(t *testing.T) {
 			t.Errorf("%s: %s", line, got)
 		}
 	}
-	s, printed := panickingShell(newStub(), "table")
+	s, printed := panickingShell(stub.New(), "table")
 	if s.runLine(t.Context(), "nodes; echo alive"); !strings.HasSuffix(printed.String(), "\nalive\n") {
 		t.Errorf("the next command did not run: %s", printed)
 	}
@@ -54,20 +55,20 @@ func TestPanicIsAnErrorOfItsCommand(t *testing.T) {
 
 // The commands after a panic stay in the transaction, and not even a confirmation commits it.
 func TestPanicInTransaction(t *testing.T) {
-	f := newStub()
+	f := stub.New()
 	s, printed := panickingShell(f, "table")
 	s.ask = func(string) (string, error) { return "yes", nil }
 	for _, line := range []string{"m 8", "begin", "w _ 1 a", "nodes", "w _+1 1 b", "commit"} {
 		s.runLine(t.Context(), line)
 	}
-	if got := strings.Join(f.calls, " "); got != "write|a write|b" || !bytes.Equal(f.allocs[0x500000001000], make([]byte, 8)) || s.begun != nil || !strings.Contains(printed.String(), "failed; nothing was changed") {
+	if got := strings.Join(f.Calls, " "); got != "write|a write|b" || !bytes.Equal(f.Allocs[0x500000001000], make([]byte, 8)) || s.begun != nil || !strings.Contains(printed.String(), "failed; nothing was changed") {
 		t.Errorf("the transaction got %q after\n%s", got, printed)
 	}
 }
 
 func TestPanicInCompletion(t *testing.T) {
 	var screen bytes.Buffer
-	o := &offers{of: completer{live: newLive(t.Context(), panicking{newStub()})}, view: newView(&screen)}
+	o := &offers{of: completer{live: newLive(t.Context(), panicking{stub.New()})}, view: newView(&screen)}
 	if got, _ := o.Do([]rune("job "), 4); len(got) != 0 || !strings.Contains(screen.String(), "completion failed: internal error: planted") {
 		t.Errorf("offered %q, and showed %q", got, &screen)
 	}

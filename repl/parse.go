@@ -302,11 +302,28 @@ func parseCount(w string) (int, error) {
 	return int(n), nil
 }
 
-// parseWord64 reads an operand of cas and add: decimal, with a sign or not, or hexadecimal with 0x.
-func parseWord64(w string) (uint64, error) {
-	n, err := message.ParseWord(w)
-	if err != nil {
-		return 0, message.Errorf(message.InvalidArgument, "invalid number %s: expected a 64-bit integer in decimal or hexadecimal (0x…)", message.Quote(w))
+// quoted is a word as it has to be typed.
+func quoted(s string) string {
+	if strings.ContainsAny(s, blanks+`;"'*`) || s == "" || s[0] == '#' || strings.HasPrefix(straight(s), "-") {
+		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(s) + `"`
 	}
-	return n, nil
+	return s
+}
+
+const quotesNote = "note: the quotes were written as part of the data; omit them to write only the text"
+
+// noteQuotes returns quotesNote if data is one quoted word and its first size bytes include the opening quote.
+func noteQuotes(data string, size int) string {
+	text := strings.TrimLeft(data, blanks)
+	w, rest, err := nextWord(text)
+	if err == nil && w.quoted && endsCommand(strings.TrimLeft(rest, blanks)) && size > len(data)-len(text) {
+		return quotesNote
+	}
+	return ""
+}
+
+// parsePlace reads a place in a document, which counts from 0: 2 or @2.
+func parsePlace(w string) (int, bool) {
+	n, err := strconv.ParseUint(strings.TrimPrefix(w, "@"), 10, 31)
+	return int(n), err == nil
 }

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/stub"
 )
 
 func TestSplit(t *testing.T) {
@@ -91,8 +92,8 @@ func TestParse(t *testing.T) {
 
 func TestNodeNumbers(t *testing.T) {
 	for _, line := range []string{"kill 2", "kill 02", "kill 0x2", "k 0_2"} {
-		f := newStub()
-		if _, _, err := runOn(t, f, Options{Commands: []string{line}}); f.states[2] != "dead" {
+		f := stub.New()
+		if _, _, err := runOn(t, f, Options{Commands: []string{line}}); f.NodeStates[2] != "dead" {
 			t.Errorf("%s: %s", line, err)
 		}
 	}
@@ -115,7 +116,7 @@ func TestNumberOrFile(t *testing.T) {
 }
 
 func TestAddresses(t *testing.T) {
-	s := &Shell{heap: newStub(), timeout: time.Second}
+	s := &Shell{heap: stub.New(), timeout: time.Second}
 	if _, err := s.parseAddress(callOf(s), word{text: "_"}); message.CodeOf(err) != message.InvalidArgument {
 		t.Errorf("_ before anything was printed: %v", err)
 	}
@@ -128,23 +129,6 @@ func TestAddresses(t *testing.T) {
 	for _, in := range []string{"", "+", "_+", "_+x", "_ +1", "__", "-1", "0xffffffffffffffff+1", "0x1ffffffffffffffff", "_-16", "1+1+1"} {
 		if a, err := s.parseAddress(callOf(s), word{text: in}); message.CodeOf(err) != message.InvalidArgument {
 			t.Errorf("%q: %v, %v", in, a, err)
-		}
-	}
-}
-
-// A job's input that is no number is an address like any other.
-func TestJobInputs(t *testing.T) {
-	s := &Shell{heap: newStub(), timeout: time.Second}
-	s.printed(0x500000001000)
-	for in, want := range map[string]string{"7": "7", "0x500000001000": "0x500000001000", "reg:0x10": "16", "_": "0x500000001000", "heap:_+16": "0x500000001010",
-		"0x500000001000+1": "0x500000001001"} {
-		if got, err := s.parseInput(callOf(s), word{text: in}); err != nil || got.String() != want {
-			t.Errorf("%s: %v, %v; want %s", in, got, err, want)
-		}
-	}
-	for _, in := range []string{"", "x", "reg:_", "heap:", "heap:5", "page:5"} {
-		if got, err := s.parseInput(callOf(s), word{text: in}); message.CodeOf(err) != message.InvalidArgument {
-			t.Errorf("%q: %v, %v", in, got, err)
 		}
 	}
 }
@@ -174,17 +158,6 @@ func TestWordsRoundTrip(t *testing.T) {
 	})
 }
 
-func TestDistance(t *testing.T) {
-	word := rapid.StringMatching(`[a-d]{0,6}`)
-	rapid.Check(t, func(t *rapid.T) {
-		a, b := word.Draw(t, "a"), word.Draw(t, "b")
-		d := distance(a, b)
-		if d != distance(b, a) || (d == 0) != (a == b) || d > max(len(a), len(b)) {
-			t.Fatalf("distance(%q, %q) = %d", a, b, d)
-		}
-	})
-}
-
 // Whatever the line, it is understood or refused with a class; and what is a command knows its usage.
 func FuzzParse(f *testing.F) {
 	for _, e := range Examples() {
@@ -203,7 +176,7 @@ func FuzzParse(f *testing.F) {
 		c, err := parse(line)
 		if err == nil && c.verb != nil {
 			err = c.check()
-			s := &Shell{heap: newStub(), timeout: time.Second}
+			s := &Shell{heap: stub.New(), timeout: time.Second}
 			for _, w := range c.args {
 				_, _ = s.parseAddress(callOf(s), w)
 				_ = w.isNumber()
@@ -217,7 +190,7 @@ func FuzzParse(f *testing.F) {
 				t.Fatalf("%q is followed by %q", rest, c.next)
 			}
 		}
-		(&completer{live: newLive(t.Context(), newStub())}).Do([]rune(line), len([]rune(line)))
+		(&completer{live: newLive(t.Context(), stub.New())}).Do([]rune(line), len([]rune(line)))
 		hintFor(line)
 	})
 }

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"unicode/utf8"
+
+	"dmalloc/repl/internal/userfile"
 )
 
 const (
@@ -78,7 +80,7 @@ func loadPast(file string) (*past, error) {
 // rewrite leaves only the lines that are kept.
 func (p *past) rewrite() error {
 	text := strings.Join(p.lines, "\n") + "\n"
-	return replaceFile(p.file, 0o600, func(f *os.File) error {
+	return userfile.ReplaceWithMode(p.file, 0o600, func(f *os.File) error {
 		_, err := f.WriteString(text)
 		return err
 	})

@@ -15,6 +15,9 @@ import (
 
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/stub"
+	"dmalloc/repl/internal/userfile"
 )
 
 var permuteSeed = flag.Uint64("permute.seed", 1, "the seed of the tests that permute arguments")
@@ -73,14 +76,14 @@ func (s sample) arguments() []string {
 // outcome runs a line on a new stub, and returns all that it printed and asked for. It fails the test on a panic.
 func outcome(t *testing.T, line string) string {
 	t.Helper()
-	if err := WriteFile("sample.json", []byte(`{"entries":[]}`)); err != nil {
+	if err := userfile.Write("sample.json", []byte(`{"entries":[]}`)); err != nil {
 		t.Fatal(err)
 	}
-	f := withTables(newStub())
-	f.documents = map[string][]string{"todo/a": {"x", "y"}}
-	f.directory.Tables = append(f.directory.Tables, message.Table{Name: "todo", Pager: &message.Pager{}})
+	f := stub.WithTables(stub.New())
+	f.EntryIDs = map[string][]string{"todo/a": {"x", "y"}}
+	f.Metadata.Tables = append(f.Metadata.Tables, message.Table{Name: "todo", Pager: &message.Pager{}})
 	var out bytes.Buffer
-	s := newShell(Options{Heap: f, Control: f, Grapher: draw, Begin: f.begin, Output: "json", Timeout: time.Minute, now: stepping()}, newConsole(&out, new(bytes.Buffer), nil, nil))
+	s := newShell(Options{Heap: f, Control: f, Grapher: stub.Draw, Begin: beginOn(f), Output: "json", Timeout: time.Minute, now: stepping()}, newConsole(&out, new(bytes.Buffer), nil, nil))
 	s.runLine(t.Context(), "m 100; reg w 1 1")
 	if s.failed {
 		t.Fatalf("setup: %s", &out)
@@ -90,9 +93,9 @@ func outcome(t *testing.T, line string) string {
 	if strings.Contains(out.String(), "internal error:") {
 		t.Errorf("%s: %s", line, &out)
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	asked := append(f.calls, slices.Sorted(maps.Keys(f.requests))...)
+	f.Mu.Lock()
+	defer f.Mu.Unlock()
+	asked := append(f.Calls, slices.Sorted(maps.Keys(f.Requests))...)
 	return strings.ReplaceAll(out.String(), `["`+line+`"]`, "[LINE]") + fmt.Sprint(asked) // `history` echoes the line
 }
 
@@ -114,16 +117,16 @@ func meaning(line string) (string, error) {
 	if err == nil {
 		err = c.check()
 	}
-	options := named(c.options, func(o option) string { return o.name + "=" + o.value.text })
+	options := format.Map(c.options, func(o option) string { return o.name + "=" + o.value.text })
 	slices.Sort(options)
-	return fmt.Sprintf("%q %q %q", named(c.args, func(w word) string { return w.text }), options, c.tail), err
+	return fmt.Sprintf("%q %q %q", format.Map(c.args, func(w word) string { return w.text }), options, c.tail), err
 }
 
 // Options mean the same in any order, at any place before a tail, and as --name=VALUE.
 func TestOptionsMayAppearAnywhere(t *testing.T) {
 	slow.Skip(t)
 	eachVerb(t, func(t *testing.T, v verb, r *rand.Rand) {
-		for _, f := range named(v.forms, parseForm) {
+		for _, f := range format.Map(v.forms, parseForm) {
 			s := sampleOf(v.name, f)
 			usual := s.line(s.arguments()...)
 			want, err := meaning(usual)
@@ -155,7 +158,7 @@ func TestOptionsMayAppearAnywhere(t *testing.T) {
 func TestQuotesKeepTheMeaning(t *testing.T) {
 	slow.Skip(t)
 	eachVerb(t, func(t *testing.T, v verb, _ *rand.Rand) {
-		for _, f := range named(v.forms, parseForm) {
+		for _, f := range format.Map(v.forms, parseForm) {
 			s := sampleOf(v.name, f)
 			want := outcome(t, s.line(s.arguments()...))
 			for i, w := range s.arguments() {
@@ -203,15 +206,15 @@ func TestPermutedArguments(t *testing.T) {
 	eachVerb(t, func(t *testing.T, v verb, r *rand.Rand) {
 		var seeds [][]string
 		var options []string
-		for _, f := range named(v.forms, parseForm) {
+		for _, f := range format.Map(v.forms, parseForm) {
 			s := sampleOf(v.name, f)
 			seeds = append(seeds, append(s.arguments(), strings.Fields(s.tail)...))
-			options = append(options, named(f.options, func(t token) string { return t.text })...)
+			options = append(options, format.Map(f.options, func(t token) string { return t.text })...)
 		}
 		for _, e := range v.examples {
 			seeds = append(seeds, strings.Fields(e)[1:])
 		}
-		tab := completer{live: newLive(t.Context(), newStub())}
+		tab := completer{live: newLive(t.Context(), stub.New())}
 		for _, words := range seeds {
 			for range 8 {
 				line := v.name + " " + strings.Join(mutate(r, words, options), " ")
@@ -230,7 +233,7 @@ func TestPermutedArguments(t *testing.T) {
 // The parser looks an option up before it knows the form, so all forms of a command must agree on its value.
 func TestFormsAgreeOnOptions(t *testing.T) {
 	for _, v := range verbs() {
-		forms := named(v.forms, parseForm)
+		forms := format.Map(v.forms, parseForm)
 		for _, f := range forms {
 			for _, o := range f.options {
 				if first, _ := findOption(forms, o.text); first.value != o.value {

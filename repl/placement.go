@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // addPlacement adds columns for the slots and moves of tables to their listing, which has one row for each. The columns appear
@@ -23,8 +24,26 @@ func (s *Shell) addPlacement(c *call, r *result, tables []message.Table) {
 			shares[j] = fmt.Sprintf("%s:%d", x.Company, x.Slots)
 		}
 		if m := p.Moving; m != nil {
-			moving = fmt.Sprintf("%s from %s to %s", count(m.Slots, "slot"), m.From, m.To)
+			moving = fmt.Sprintf("%s from %s to %s", format.Count(m.Slots, "slot"), m.From, m.To)
 		}
 		r.rows[i] = append(r.rows[i], strings.Join(shares, " "), moving)
 	}
+}
+
+// listedKeys is how many keys `kv ls` lists where nothing is said.
+const listedKeys = 100
+
+// fromAndCount reads where a list begins and how long it is: the third word and the fourth.
+func (c *call) fromAndCount() (from string, most int, err error) {
+	most = listedKeys
+	if len(c.args) > 2 {
+		if c.args[2].isPattern() {
+			return "", 0, c.noPatterns(c.args[2], "it lists keys in order starting at FROM, so omit the *")
+		}
+		from = c.args[2].text
+	}
+	if len(c.args) > 3 {
+		most, err = parseCount(c.args[3].text)
+	}
+	return from, most, err
 }

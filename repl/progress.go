@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"dmalloc/repl/internal/format"
 )
 
 const (
@@ -52,7 +54,7 @@ func (m *meter) step(text string) {
 	show := m.show
 	m.mu.Unlock()
 	if show && !m.con.errTerm {
-		m.con.say(grey, m.name+": "+text)
+		m.con.say(format.Gray, m.name+": "+text)
 	}
 }
 

@@ -8,13 +8,14 @@ import (
 	"testing"
 
 	"dmalloc/client"
+	"dmalloc/repl/internal/stub"
 )
 
 // openShell returns a shell on f whose state a test can set, and its standard error.
-func openShell(t *testing.T, f *stub) (*Shell, *bytes.Buffer) {
+func openShell(t *testing.T, f *stub.Cluster) (*Shell, *bytes.Buffer) {
 	t.Helper()
 	var out, errs bytes.Buffer
-	o, err := Options{Heap: f, Control: f, Grapher: draw, Begin: f.begin, Out: &out, Err: &errs}.WithDefaults()
+	o, err := Options{Heap: f, Control: f, Grapher: stub.Draw, Begin: beginOn(f), Out: &out, Err: &errs}.WithDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -22,7 +23,7 @@ func openShell(t *testing.T, f *stub) (*Shell, *bytes.Buffer) {
 }
 
 func TestNoReceiptAfterUnknownOutcome(t *testing.T) {
-	s, said := openShell(t, newStub())
+	s, said := openShell(t, stub.New())
 	s.proved = []client.LeafID{{Company: 1, Number: 7}}
 	cmd, err := parse("add _ 1")
 	if err != nil {
@@ -41,7 +42,7 @@ func TestCommandListsNameCommands(t *testing.T) {
 			all = append(all, strings.TrimSpace(v.name+" "+ownWord(f)))
 		}
 	}
-	for _, name := range snapshotSafeCommands {
+	for name := range fileUses {
 		if !slices.Contains(all, name) {
 			t.Errorf("%q is not a command", name)
 		}

@@ -11,11 +11,12 @@ import (
 
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
+	"dmalloc/repl/internal/stub"
 )
 
 // jobRecorder accepts every job.
 type jobRecorder struct {
-	*stub
+	*stub.Cluster
 	asked message.JobRequest
 }
 
@@ -26,7 +27,7 @@ func (f *jobRecorder) RunJob(_ context.Context, q message.JobRequest) (message.J
 
 // What a job is asked for arrives as it was typed.
 func TestJobRequest(t *testing.T) {
-	f := &jobRecorder{stub: newStub()}
+	f := &jobRecorder{Cluster: stub.New()}
 	big := `{"x":"` + strings.Repeat("y", message.MaxJobArgs) + `"}`
 	for line, want := range map[string]string{
 		`job sum 1 reg:0x2 heap:0x500000001000`:           `{"job":"sum","addresses":[1,2,"0x500000001000"]}`,
@@ -54,7 +55,7 @@ func TestJobRequest(t *testing.T) {
 
 // In -c a ';' ends the JSON, unless it stands in single quotes.
 func TestJobArgsInCommands(t *testing.T) {
-	f := &jobRecorder{stub: newStub()}
+	f := &jobRecorder{Cluster: stub.New()}
 	status, out, errs := runOn(t, f, Options{Commands: []string{`job grep 1 --args '{"a":"b;c"}'; echo on`}})
 	if status != ExitOK || string(f.asked.Args) != `{"a":"b;c"}` || !strings.HasSuffix(out, "on\n") {
 		t.Errorf("status %d, args %s, %s %s", status, f.asked.Args, out, errs)
@@ -73,33 +74,21 @@ func TestLargeFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	f := &jobRecorder{stub: newStub()}
+	f := &jobRecorder{Cluster: stub.New()}
 	status, _, errs := runOn(t, f, Options{Commands: []string{"reg load 1 value; job add a module"}})
-	if status != ExitOK || len(f.registers[1]) != message.MaxData || len(f.calls) != 1 {
+	if status != ExitOK || len(f.RegisterValues[1]) != message.MaxData || len(f.Calls) != 1 {
 		t.Errorf("the largest that may be: %s", errs)
 	}
 	text := strings.Repeat("x", message.MaxData)
 	_, _, errs = runOn(t, f, Options{In: strings.NewReader("reg load 2 value+1\njob add b module+1\nreg w 3 " + text + "y\nreg w 4 " + text + "\n")})
-	if len(f.registers) != 2 || len(f.registers[4]) != message.MaxData || len(f.calls) != 1 || strings.Count(errs, "nothing was changed") != 3 {
-		t.Errorf("%d registers, %d modules, said %s", len(f.registers), len(f.calls), errs)
-	}
-}
-
-func TestOneRound(t *testing.T) {
-	for _, tt := range []struct {
-		reads, fast uint64
-		want        string
-	}{{0, 0, ""}, {1, 1, "100.0"}, {3, 1, "33.3"}, {5, 0, "0.0"}} {
-		got, ok := oneRound([]message.Counter{{Name: "register_reads_one_round", Value: tt.fast}, {Name: "register_reads", Value: tt.reads}})
-		if got != tt.want || ok != (tt.want != "") {
-			t.Errorf("%d of %d: %q", tt.fast, tt.reads, got)
-		}
+	if len(f.RegisterValues) != 2 || len(f.RegisterValues[4]) != message.MaxData || len(f.Calls) != 1 || strings.Count(errs, "nothing was changed") != 3 {
+		t.Errorf("%d registers, %d modules, said %s", len(f.RegisterValues), len(f.Calls), errs)
 	}
 }
 
 // slowHeap takes an hour to move registers, or never begins.
 type slowHeap struct {
-	*stub
+	*stub.Cluster
 	begins bool
 }
 
@@ -119,7 +108,7 @@ func (s *slowHeap) SpreadRegisters(ctx context.Context, _ []message.NodeID, prog
 func TestSpreadTakesItsTime(t *testing.T) {
 	for _, begins := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			f := &slowHeap{stub: newStub(), begins: begins}
+			f := &slowHeap{Cluster: stub.New(), begins: begins}
 			var out, errs bytes.Buffer
 			status := Run(t.Context(), Options{Heap: f, In: strings.NewReader(""), Out: &out, Err: &errs, Commands: []string{"reg spread 0 1"}})
 			switch {
@@ -129,5 +118,25 @@ func TestSpreadTakesItsTime(t *testing.T) {
 				t.Errorf("status %d: %s %s", status, out.String(), errs.String())
 			}
 		})
+	}
+}
+
+// A job's input that is not a number is an address like any other.
+func TestJobInputs(t *testing.T) {
+	run := func(input string) ([]message.JobAddress, string) {
+		f := &jobRecorder{Cluster: stub.New()}
+		_, out, _ := runOn(t, f, Options{Output: "json", Commands: []string{"m 100; job sum " + input}})
+		return f.asked.Addresses, out
+	}
+	for in, want := range map[string]string{"7": "7", "0x500000001000": "0x500000001000", "reg:0x10": "16", "_": "0x500000001000", "heap:_+16": "0x500000001010",
+		"0x500000001000+1": "0x500000001001"} {
+		if got, out := run(in); len(got) != 1 || got[0].String() != want {
+			t.Errorf("%s: %v, %s; want %s", in, got, out, want)
+		}
+	}
+	for _, in := range []string{`""`, "x", "reg:_", "heap:", "heap:5", "page:5"} {
+		if got, out := run(in); got != nil || !strings.Contains(out, `"code":"invalid_argument"`) {
+			t.Errorf("%s: %v, %s", in, got, out)
+		}
 	}
 }

@@ -1,8 +1,6 @@
 package repl
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"io"
 	"math"
@@ -10,9 +8,9 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf16"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // field is one member of a JSON answer. A *spool holds JSON that is already encoded.
@@ -30,7 +28,7 @@ type result struct {
 	right   []bool                           // columns of numbers
 	rows    [][]string                       // of plain text; what a terminal must not see is escaped on the way out
 	show    func(column, cell string) string // table: how a cell is shown to people; nil: as it is
-	narrow  []func(*layout)                  // table: steps that make it fit a narrow terminal
+	narrow  []func(*format.Layout)           // table: steps that make it fit a narrow terminal
 	literal bool                             // table: the user named the columns, so shownCell does not interpret their names
 	note    string                           // table and CSV: said about the result on standard error
 	empty   string                           // table: said if there are no rows
@@ -44,7 +42,7 @@ func (r result) shownText() string {
 	if r.styled {
 		return r.text
 	}
-	return escape(r.text, true)
+	return format.Escape(r.text, true)
 }
 
 // shownCell returns a cell as a table shows it. Terms, log indexes, versions and revisions appear as GENERATION:NUMBER.
@@ -78,40 +76,7 @@ func (r result) termLegend() string {
 }
 
 // Escape makes text harmless to a terminal, as the shell does with its own messages (REPL4). Newlines and tabs stay.
-func Escape(text string) string { return escape(text, true) }
-
-// encode is JSON without HTML's escapes and without a newline.
-func encode(v any) []byte {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	if err := e.Encode(v); err != nil {
-		// Only a float that is no number can get here, from SQL; show it as text.
-		return encode(fmt.Sprint(v))
-	}
-	return harmlessJSON(bytes.TrimRight(b.Bytes(), "\n"))
-}
-
-// harmlessJSON escapes the characters that JSON allows in a string, but a terminal acts on (REPL4). They stand
-// nowhere else.
-func harmlessJSON(line []byte) []byte {
-	if printable(string(line), false) {
-		return line
-	}
-	var b bytes.Buffer
-	for _, r := range string(line) {
-		switch {
-		case harmless(r, false):
-			b.WriteRune(r)
-		case r > 0xffff:
-			high, low := utf16.EncodeRune(r)
-			fmt.Fprintf(&b, `\u%04x\u%04x`, high, low)
-		default:
-			fmt.Fprintf(&b, `\u%04x`, r)
-		}
-	}
-	return b.Bytes()
-}
+func Escape(text string) string { return format.Escape(text, true) }
 
 // milliseconds rounds a duration for people.
 func milliseconds(d time.Duration) float64 {
@@ -123,25 +88,25 @@ func writeJSON(w io.Writer, cmd string, r result, took time.Duration) error {
 	if r.apart {
 		return nil
 	}
-	if _, err := fmt.Fprintf(w, `{"cmd":%s,"ok":%t`, encode(cmd), r.bad == nil); err != nil {
+	if _, err := fmt.Fprintf(w, `{"cmd":%s,"ok":%t`, format.JSON(cmd), r.bad == nil); err != nil {
 		return err
 	}
 	if r.bad != nil {
 		r.fields = append([]field{{"error", failureOf(r.bad)}}, r.fields...)
 	}
 	for _, f := range r.fields {
-		if _, err := fmt.Fprintf(w, ",%s:", encode(f.name)); err != nil {
+		if _, err := fmt.Fprintf(w, ",%s:", format.JSON(f.name)); err != nil {
 			return err
 		}
 		if s, ok := f.value.(*spool); ok {
 			if err := s.writeTo(w); err != nil {
 				return err
 			}
-		} else if _, err := w.Write(encode(f.value)); err != nil {
+		} else if _, err := w.Write(format.JSON(f.value)); err != nil {
 			return err
 		}
 	}
-	_, err := fmt.Fprintf(w, ",\"ms\":%s}\n", encode(milliseconds(took)))
+	_, err := fmt.Fprintf(w, ",\"ms\":%s}\n", format.JSON(milliseconds(took)))
 	return err
 }
 
@@ -158,66 +123,40 @@ func failureOf(e *message.Error) failure {
 // writeErrorJSON prints the one line of a command that failed (REPL1).
 func writeErrorJSON(w io.Writer, cmd string, e *message.Error, took time.Duration) error {
 	_, err := fmt.Fprintf(w, "{\"cmd\":%s,\"ok\":false,\"error\":%s,\"ms\":%s}\n",
-		encode(cmd), encode(failureOf(e)), encode(milliseconds(took)))
+		format.JSON(cmd), format.JSON(failureOf(e)), format.JSON(milliseconds(took)))
 	return err
 }
 
-// plain shows a value without quotes: as a cell of a table, or one of CSV.
-func plain(v any) string {
-	switch v := v.(type) {
-	case nil:
-		return ""
-	case string:
-		return v
-	case []byte:
-		return string(v)
-	case bool:
-		return strconv.FormatBool(v)
-	case float64:
-		return strconv.FormatFloat(v, 'f', -1, 64)
-	case []message.Block:
-		return blocksWith(v, func(n uint64) string { return strconv.FormatUint(n, 10) })
-	case fmt.Stringer:
-		return v.String()
+// exact is a number of 64 bits in decimal digits, as a string: JavaScript and jq round a JSON number over 2^53. It
+// stands beside the number, at the end of an answer.
+func exact(name string, n uint64) field { return field{name, strconv.FormatUint(n, 10)} }
+
+// writeResult prints the rows of r, after as many of its narrowing steps as the terminal requires.
+func (s *Shell) writeResult(r result) error {
+	width := s.con.width()
+	l := &format.Layout{Columns: r.columns, Right: r.right, Rows: r.rows}
+	for _, row := range l.Rows {
+		format.ShowCells(row, l.Columns, r.shownCell)
 	}
-	return strings.Trim(string(encode(v)), `"`)
-}
-
-// list shows numbers as 0,1,2.
-func list[T fmt.Stringer](xs []T) string {
-	out := make([]string, len(xs))
-	for i, x := range xs {
-		out[i] = x.String()
-	}
-	return strings.Join(out, ",")
-}
-
-// blocksText shows blocks as "company 1 on 0,1,2"; several with their sizes.
-func blocksText(blocks []message.Block) string { return blocksWith(blocks, message.SizeText) }
-
-func blocksWith(blocks []message.Block, size func(uint64) string) string {
-	out := make([]string, len(blocks))
-	for i, b := range blocks {
-		out[i] = "company " + b.Company.String() + " on " + list(b.Nodes)
-		if len(blocks) > 1 {
-			out[i] = size(b.Size) + " in " + out[i]
+	for _, step := range r.narrow {
+		if format.Overhang(format.Widths(l.Columns, l.Rows), width) > 0 {
+			step(l)
 		}
 	}
-	return strings.Join(out, "; ")
-}
-
-// some makes nil an empty list, so that JSON says [] and not null.
-func some[T any](xs []T) []T {
-	if xs == nil {
-		return []T{}
+	for ; l != nil; l = l.Next {
+		if err := format.WriteTable(s.con, l.Columns, l.Rows, l.Right, width, s.paint); err != nil {
+			return err
+		}
+		below := ""
+		for _, line := range l.Footer {
+			below += format.Wrap(format.Escape(line, false), width) + "\n"
+		}
+		if l.Next != nil {
+			below += "\n"
+		}
+		if _, err := io.WriteString(s.con, below); err != nil {
+			return err
+		}
 	}
-	return xs
-}
-
-// count shows a number of things.
-func count(n int, thing string) string {
-	if n != 1 {
-		thing += "s"
-	}
-	return strconv.Itoa(n) + " " + thing
+	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // habitual maps words from other shells to the commands, separated by commas, that do the same here. None leads to a
@@ -40,14 +41,14 @@ func unknown(name string, all []verb) error {
 	} else if len(near) == 0 {
 		var names []string
 		for i := range all {
-			if !slices.Contains(destroying, all[i].name) {
+			if !all[i].destructive {
 				names = append(append(names, all[i].name), all[i].aliases...)
 			}
 		}
 		near = strings.Fields(Nearest(lower, names))
 	}
 	if len(near) > 0 {
-		advice = "did you mean " + strings.Join(named(near, suggestion), " or ") + "?"
+		advice = "did you mean " + strings.Join(format.Map(near, suggestion), " or ") + "?"
 	}
 	return message.Errorf(message.InvalidArgument, "%s is not a command; %s", message.Quote(name), advice)
 }
@@ -81,12 +82,9 @@ func (c *command) slip() string {
 // isNamed says whether a word is the whole name of the command.
 func (v *verb) isNamed(w string) bool { return v.name == w || slices.Contains(v.aliases, w) }
 
-// destroying are the commands that can destroy what nobody gets back, or a node's process.
-var destroying = []string{"f", "kill", "disk", "corrupt", "recover", "node", "upgrade"}
-
 // meant asks a person whether a shortened word means a command that destroys something. Commands that ask anyway need it not.
 func (s *Shell) meant(c *call) error {
-	if c.verb.isNamed(c.name) || !slices.Contains(destroying, c.verb.name) {
+	if c.verb.isNamed(c.name) || !c.verb.destructive {
 		return nil
 	}
 	return s.confirm(c, c.name+" is short for "+c.verb.name+" ("+c.verb.does+").")
@@ -117,7 +115,7 @@ func Nearest(word string, candidates []string) string {
 		return ""
 	}
 	for _, c := range candidates {
-		if d := distance(word, c); d < least && 4*d <= max(len(word), len(c)) {
+		if d := format.Distance(word, c); d < least && 4*d <= max(len(word), len(c)) {
 			best, least = c, d
 		}
 	}

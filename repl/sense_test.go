@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"dmalloc/repl/internal/stub"
 )
 
 // A word that is no command leads to one that means the same, and never to one that destroys something.
@@ -21,7 +23,7 @@ func TestSuggestions(t *testing.T) {
 	for word := range habitual {
 		for _, to := range habitualCommands(word) {
 			name, sub, isSub := strings.Cut(to, " ")
-			if v, err := find(name); err != nil || !v.isNamed(name) || slices.Contains(destroying, v.name) || isSub && !slices.Contains(v.subcommandNames(), sub) {
+			if v, err := find(name); err != nil || !v.isNamed(name) || v.destructive || isSub && !slices.Contains(v.subcommandNames(), sub) {
 				t.Errorf("%s leads to %s: %v", word, to, err)
 			}
 		}
@@ -29,9 +31,9 @@ func TestSuggestions(t *testing.T) {
 			t.Errorf("%s is the command %s, and needs no hint", word, v.name)
 		}
 	}
-	for _, name := range destroying {
-		if _, err := find(name); err != nil {
-			t.Error(err)
+	for _, name := range []string{"f", "kill", "disk", "corrupt", "recover", "node", "upgrade"} {
+		if v, err := find(name); err != nil || !v.destructive {
+			t.Errorf("%s is not marked as destructive: %v", name, err)
 		}
 	}
 }
@@ -54,7 +56,7 @@ func TestShortenedCommandsAsk(t *testing.T) {
 		{"di full 2", true, false, "di is short for disk"},
 		{"sta", true, false, ""},
 	} {
-		f := newStub()
+		f := stub.New()
 		var out, errs bytes.Buffer
 		o, err := Options{Heap: f, Control: f, Out: &out, Err: &errs}.WithDefaults()
 		if err != nil {
@@ -65,8 +67,8 @@ func TestShortenedCommandsAsk(t *testing.T) {
 			s.ask = func(string) (string, error) { return "no", nil }
 		}
 		s.runLine(t.Context(), tt.line)
-		if said := errs.String(); !strings.Contains(said, tt.asks) || (tt.asks == "") == strings.Contains(said, "nothing was changed") || (f.states[2] == "dead") != tt.killed {
-			t.Errorf("%s, typed %v: said %q; node 2 is %s", tt.line, tt.typed, said, f.states[2])
+		if said := errs.String(); !strings.Contains(said, tt.asks) || (tt.asks == "") == strings.Contains(said, "nothing was changed") || (f.NodeStates[2] == "dead") != tt.killed {
+			t.Errorf("%s, typed %v: said %q; node 2 is %s", tt.line, tt.typed, said, f.NodeStates[2])
 		}
 	}
 }
@@ -82,11 +84,11 @@ func TestNoNeedlessConfirmation(t *testing.T) {
 		{"snap restore last", false, true},
 		{"begin; snap restore last", false, false},
 	} {
-		f := newStub()
+		f := stub.New()
 		var out, errs bytes.Buffer
-		o := Options{Heap: f, Control: f, Begin: f.begin, Out: &out, Err: &errs}
+		o := Options{Heap: f, Control: f, Begin: beginOn(f), Out: &out, Err: &errs}
 		if !tt.latest {
-			f.directory.Settings.Version--
+			f.Metadata.Settings.Version--
 		}
 		o, err := o.WithDefaults()
 		if err != nil {
@@ -110,7 +112,7 @@ func TestTextWithoutItsSize(t *testing.T) {
 		t.Run(in, func(t *testing.T) {
 			t.Chdir(t.TempDir())
 			prepareFiles(t)
-			if _, _, said := runOn(t, newStub(), Options{In: strings.NewReader("m 100\n" + in)}); !strings.Contains(said, want) || (want == "") != (said == "") {
+			if _, _, said := runOn(t, stub.New(), Options{In: strings.NewReader("m 100\n" + in)}); !strings.Contains(said, want) || (want == "") != (said == "") {
 				t.Errorf("said %q, want %q", said, want)
 			}
 		})
@@ -143,7 +145,7 @@ func TestAliases(t *testing.T) {
 		{"unalias xy", "", `alias "xy" does not exist`},
 	} {
 		t.Run(c.in, func(t *testing.T) {
-			_, out, err := runOn(t, newStub(), Options{In: strings.NewReader(c.in)})
+			_, out, err := runOn(t, stub.New(), Options{In: strings.NewReader(c.in)})
 			if out != c.out || !strings.Contains(err, c.says) || c.says == "" && err != "" {
 				t.Errorf("printed %q, said %q; want %q and %q", out, err, c.out, c.says)
 			}
@@ -154,7 +156,7 @@ func TestAliases(t *testing.T) {
 // Tab completes an alias as it does a command.
 func TestAliasesAreOffered(t *testing.T) {
 	var out bytes.Buffer
-	o, err := Options{Heap: newStub(), Out: &out, Err: &out}.WithDefaults()
+	o, err := Options{Heap: stub.New(), Out: &out, Err: &out}.WithDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}

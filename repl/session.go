@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // runTerminal is the interactive shell.
@@ -21,19 +22,18 @@ func runTerminal(ctx context.Context, o Options) int {
 	live := newLive(ctx, o.Heap)
 	reader, rerr := newSeat(ctx, o, live, kept.lines)
 	if rerr != nil {
-		fmt.Fprintln(o.Err, "dmalloc: "+escape(rerr.Error(), true))
+		fmt.Fprintln(o.Err, "dmalloc: "+format.Escape(rerr.Error(), true))
 		return ExitUsage
 	}
 	defer reader.Close()
 	con := newConsole(reader.Stdout(), reader.Stderr(), o.Out, o.Err)
 	s := newShell(o, con)
-	defer s.unfollow()
-	defer s.unlockAll()
+	defer s.closeFeatures()
 	s.renamed = live.alias
 	reader.hints(con.colours)
 	s.past, s.ask, s.lend = kept, reader.Ask, reader.lend
 	if err != nil {
-		con.say(yellow, "history will not be saved: "+err.Error())
+		con.say(format.Yellow, "history will not be saved: "+err.Error())
 	}
 	s.startUp(ctx, true)
 	s.interrupts = catchInterrupts(reader.interrupted)
@@ -62,7 +62,7 @@ func (s *Shell) converse(ctx context.Context, reader LineReader, show func()) {
 			return // what stood in the line was not meant to run
 		case errors.Is(err, errInterrupted):
 			if strings.TrimSpace(line) == "" {
-				s.con.say(grey, "type exit or press Ctrl-D to leave the shell; Ctrl-C cancels a running command")
+				s.con.say(format.Gray, "type exit or press Ctrl-D to leave the shell; Ctrl-C cancels a running command")
 			}
 		case errors.Is(err, io.EOF):
 			return
@@ -78,13 +78,13 @@ func (s *Shell) converse(ctx context.Context, reader LineReader, show func()) {
 
 // prompt shows the node that the shell is on, marked while a company has no leader, and whether a transaction has begun.
 func prompt(home message.NodeID, leaderless, begun bool, con *console) string {
-	mark, colour := "", green
+	mark, colour := "", format.Green
 	if leaderless {
-		mark, colour = "!", red
+		mark, colour = "!", format.Red
 	}
 	where := "n" + home.String() + mark
 	if con.colours() {
-		where = colour + where + reset
+		where = colour + where + format.Reset
 	}
 	if begun {
 		where += " begun"
@@ -99,7 +99,7 @@ func (s *Shell) confirm(c *call, what string) error {
 	}
 	c.meter.pause()
 	defer c.meter.resume()
-	s.con.say(yellow, what)
+	s.con.say(format.Yellow, what)
 	answer, err := s.ask("Type yes to continue: ") // short, for a long question would be drawn again with each key
 	if answer = strings.ToLower(strings.TrimSpace(answer)); err == nil && (answer == "yes" || answer == "y") {
 		return nil

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -15,6 +16,8 @@ import (
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
 	"dmalloc/repl/group"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
 )
 
 // Shell runs commands one after another. One goroutine owns it.
@@ -38,13 +41,12 @@ type Shell struct {
 	aliases  map[string]string // lines by their names
 	renamed  func([]string)    // is told the names of the aliases; nil: nobody completes them
 	failed   bool              // a command failed
-	unsure   *unsureEdit       // the last change of a document of which it may not be known whether it happened
 
-	followed   map[string]func()    // ends the following of a file that graph --follow keeps current
-	watches    map[string]func()    // ends the watching of a document
-	keyWatches map[string]*keyWatch // by the name that `kv watch` prints
-	locks      map[string]*heldLock
-	leaving    bool
+	// retry repeats the last change whose outcome is unknown, if the heap does not track that change itself. `again` calls it.
+	retry        func(context.Context, *Shell) (result, error)
+	fromSnapshot bool      // heap reads from a snapshot
+	state        *sync.Map // of the features, by type; see stateOf
+	leaving      bool
 
 	groups *group.Runner // nil: every line is a request of its own
 
@@ -65,7 +67,7 @@ func Run(ctx context.Context, o Options) int {
 		if w == nil {
 			w = os.Stderr
 		}
-		fmt.Fprintln(w, "dmalloc: "+escape(err.Error(), true))
+		fmt.Fprintln(w, "dmalloc: "+format.Escape(err.Error(), true))
 		return ExitUsage
 	}
 	if o.Interactive {
@@ -73,19 +75,18 @@ func Run(ctx context.Context, o Options) int {
 	}
 	in, done, err := openInput(ctx, o)
 	if err != nil {
-		fmt.Fprintln(o.Err, "dmalloc: "+escape(err.Error(), true))
+		fmt.Fprintln(o.Err, "dmalloc: "+format.Escape(err.Error(), true))
 		return ExitUsage
 	}
 	defer done()
 	s := newShell(o, newConsole(o.Out, o.Err, o.Out, o.Err))
-	defer s.unfollow()
-	defer s.unlockAll()
+	defer s.closeFeatures()
 	s.startUp(ctx, false)
 	if c, ok := o.Heap.(group.Cluster); ok {
 		s.groups = group.NewRunner(c)
 	}
 	s.lookAhead()
-	s.runLines(ctx, slices.Concat(named(o.Commands, Split)...))
+	s.runLines(ctx, slices.Concat(format.Map(o.Commands, Split)...))
 	if in != nil {
 		s.runAll(ctx, newLines(text.NewReader(in)))
 	}
@@ -97,7 +98,7 @@ func openInput(ctx context.Context, o Options) (in io.Reader, done func(), err e
 	done = func() {}
 	switch {
 	case o.Script != "" && o.Script != "-":
-		f, err := openScript(o.Script)
+		f, err := userfile.OpenScript(o.Script)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -118,7 +119,7 @@ func openInput(ctx context.Context, o Options) (in io.Reader, done func(), err e
 
 func newShell(o Options, con *console) *Shell {
 	s := &Shell{opt: o, heap: o.Heap, con: con, output: o.Output, timeout: o.Timeout, colour: o.Color, stop: o.StopOnError, yes: o.Yes,
-		past: &past{}, followed: map[string]func(){}, locks: map[string]*heldLock{}, inside: new(atomic.Bool), habits: usualHabits(), rest: func() func() { return func() {} }}
+		past: &past{}, state: new(sync.Map), inside: new(atomic.Bool), habits: usualHabits(), rest: func() func() { return func() {} }}
 	con.setColour(s.colour)
 	if o.Notices != nil {
 		o.Notices(func(text string) { con.say("", text) })
@@ -260,7 +261,7 @@ func (s *Shell) swallowed(c command) {
 	for _, part := range Split(c.tail)[1:] {
 		if next, err := parse(part); err == nil && next.verb != nil {
 			if err := next.check(); err == nil && next.verb.isNamed(next.name) {
-				s.con.say(grey, fmt.Sprintf("note: %s was not run, because %s takes the rest of the line as text; put it on its own line", message.Quote(strings.TrimSpace(part)), c.verb.name))
+				s.con.say(format.Gray, fmt.Sprintf("note: %s was not run, because %s takes the rest of the line as text; put it on its own line", message.Quote(strings.TrimSpace(part)), c.verb.name))
 				return
 			}
 		}
@@ -298,7 +299,7 @@ func (s *Shell) runCommand(parent context.Context, cmd command, start time.Time)
 		s.failed = true
 		if s.output != "json" {
 			s.con.flush()
-			s.con.say(red, "error: "+r.bad.Error())
+			s.con.say(format.Red, "error: "+r.bad.Error())
 		}
 	}
 	for _, f := range r.fields {
@@ -314,7 +315,7 @@ func (s *Shell) runCommand(parent context.Context, cmd command, start time.Time)
 func (s *Shell) supervise(c *call) (result, error) {
 	c.meter = newMeter(s.con, c.verb, s.interrupts != nil)
 	defer c.meter.stop()
-	s.heap.SetNotice(func(text string) { s.con.say(grey, "note: "+text) })
+	s.heap.SetNotice(func(text string) { s.con.say(format.Gray, "note: "+text) })
 	defer s.heap.SetNotice(nil)
 	if s.tracing {
 		s.heap.SetTrace(s.traced)
@@ -361,11 +362,11 @@ func (s *Shell) fail(cmd string, err error, took time.Duration) {
 	s.con.flush()
 	switch e.Code {
 	case message.AlreadyFree, message.AlreadyAlive, message.AlreadyDead:
-		s.con.say(yellow, "warning: "+e.Error())
+		s.con.say(format.Yellow, "warning: "+e.Error())
 	case message.Canceled:
-		s.con.say(yellow, e.Error())
+		s.con.say(format.Yellow, e.Error())
 	default:
-		s.con.say(red, "error: "+e.Error())
+		s.con.say(format.Red, "error: "+e.Error())
 	}
 }
 
@@ -418,15 +419,15 @@ func (s *Shell) paint(column, cell string) string {
 	colour := ""
 	switch {
 	case column == "":
-		colour = bold
+		colour = format.Bold
 	case column == "state" && (cell == "alive" || cell == "allocated"):
-		colour = green
+		colour = format.Green
 	case column == "state" && (cell == "dead"), column == "detector" && cell == "dead", column == "leader" && cell == "none":
-		colour = red
+		colour = format.Red
 	case column == "state", column == "detector" && cell == "suspect":
-		colour = yellow
+		colour = format.Yellow
 	default:
 		return cell
 	}
-	return colour + cell + reset
+	return colour + cell + format.Reset
 }

@@ -16,9 +16,8 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
+	"dmalloc/repl/internal/stub"
 )
-
-var _ Heap = (*client.Heap)(nil)
 
 // backend is a stub, or a type that embeds one.
 type backend interface {
@@ -30,7 +29,7 @@ type backend interface {
 func runOn(t *testing.T, f backend, o Options) (status int, out, err string) {
 	t.Helper()
 	var a, b bytes.Buffer
-	o.Heap, o.Control, o.Grapher, o.Out, o.Err = f, f, draw, &a, &b
+	o.Heap, o.Control, o.Grapher, o.Out, o.Err = f, f, stub.Draw, &a, &b
 	if o.In == nil {
 		o.In = strings.NewReader("")
 	}
@@ -39,9 +38,9 @@ func runOn(t *testing.T, f backend, o Options) (status int, out, err string) {
 }
 
 // transcript runs a script, and returns its output followed by what it said.
-func transcript(t *testing.T, f *stub, output, script string) string {
+func transcript(t *testing.T, f *stub.Cluster, output, script string) string {
 	t.Helper()
-	_, out, said := runOn(t, f, Options{In: strings.NewReader(script), Output: output, Begin: f.begin})
+	_, out, said := runOn(t, f, Options{In: strings.NewReader(script), Output: output, Begin: beginOn(f)})
 	return out + said
 }
 
@@ -90,7 +89,7 @@ func TestExitStatus(t *testing.T) {
 		{name: "a timeout", o: Options{Commands: []string{"sleep 0; m 1"}, Timeout: time.Millisecond}, want: ExitOK},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			status, out, err := runOn(t, newStub(), tt.o)
+			status, out, err := runOn(t, stub.New(), tt.o)
 			if status != tt.want || !strings.Contains(out, tt.out) || !strings.Contains(err, tt.err) || tt.no != "" && strings.Contains(out+err, tt.no) {
 				t.Errorf("status %d, out %q, err %q", status, out, err)
 			}
@@ -103,7 +102,7 @@ func TestScriptFile(t *testing.T) {
 	if err := os.WriteFile(path, []byte("echo from; the file\nm 3"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	status, out, err := runOn(t, newStub(), Options{Commands: []string{"echo first"}, Script: path})
+	status, out, err := runOn(t, stub.New(), Options{Commands: []string{"echo first"}, Script: path})
 	if status != ExitOK || out != "first\nfrom; the file\n0x500000001000\n" || err != "" {
 		t.Errorf("status %d, out %q, err %q", status, out, err)
 	}
@@ -111,12 +110,12 @@ func TestScriptFile(t *testing.T) {
 
 // leaderless is a heap whose allocations and tables wait until their context ends.
 type leaderless struct {
-	*stub
+	*stub.Cluster
 	doubt atomic.Uint64
 }
 
 func (f *leaderless) MallocWith(ctx context.Context, _ uint64, _ client.MallocOptions) (message.Allocation, error) {
-	f.notice("company 1 has no leader; waiting")
+	f.Notice("company 1 has no leader; waiting")
 	<-ctx.Done()
 	f.doubt.Add(1)
 	return message.Allocation{}, ctx.Err()
@@ -130,19 +129,19 @@ func (f *leaderless) Table(ctx context.Context, _ message.Addr, _ int) ([]messag
 func (f *leaderless) InDoubt() uint64 { return f.doubt.Load() }
 
 func TestTimeoutAndNotice(t *testing.T) {
-	f := &leaderless{stub: newStub()}
+	f := &leaderless{Cluster: stub.New()}
 	status, out, err := runOn(t, f, Options{Commands: []string{"m 1"}, Timeout: 20 * time.Millisecond, Output: "json"})
 	if status != ExitFailed || !strings.Contains(out, `"code":"timeout"`) || !strings.Contains(err, "note: company 1 has no leader; waiting") {
 		t.Errorf("status %d, out %q, err %q", status, out, err)
 	}
 	checkJSON(t, "m 1", []byte(out))
-	if f.notice != nil {
+	if f.Notice != nil {
 		t.Error("a callback outlives its command")
 	}
 }
 
 func TestCancel(t *testing.T) {
-	f := &leaderless{stub: newStub()}
+	f := &leaderless{Cluster: stub.New()}
 	var out, errs bytes.Buffer
 	o, err := Options{Heap: f, Out: &out, Err: &errs, Timeout: time.Minute}.WithDefaults()
 	if err != nil {
@@ -174,7 +173,7 @@ func TestLongLines(t *testing.T) {
 	slow.Skip(t)
 	data := strings.Repeat("x", 1<<20)
 	in := "m 1MiB\nw _ 1048576 " + data + "\nr _+1048570 6\n" + strings.Repeat("y", maxLine+1) + "\necho still here\n"
-	status, out, err := runOn(t, newStub(), Options{In: strings.NewReader(in)})
+	status, out, err := runOn(t, stub.New(), Options{In: strings.NewReader(in)})
 	if status != ExitFailed || !strings.HasSuffix(out, "xxxxxx\nstill here\n") || !strings.Contains(err, "longer than") {
 		t.Errorf("status %d, out %q, err %q", status, out, err)
 	}
@@ -211,7 +210,7 @@ func TestUnreadableFile(t *testing.T) {
 	if err := os.WriteFile(name, []byte("x"), 0); err != nil {
 		t.Fatal(err)
 	}
-	if status, _, err := runOn(t, newStub(), Options{Commands: []string{"m 1; w _ " + name}}); status != ExitFailed || !strings.Contains(err, "permission denied") {
+	if status, _, err := runOn(t, stub.New(), Options{Commands: []string{"m 1; w _ " + name}}); status != ExitFailed || !strings.Contains(err, "permission denied") {
 		t.Errorf("status %d, %q", status, err)
 	}
 }
@@ -226,7 +225,7 @@ func TestAnswersAsItComes(t *testing.T) {
 	back, out := io.Pipe()
 	done := make(chan int)
 	go func() {
-		done <- Run(t.Context(), Options{Heap: newStub(), In: r, Out: out, Err: io.Discard, Output: "json"})
+		done <- Run(t.Context(), Options{Heap: stub.New(), In: r, Out: out, Err: io.Discard, Output: "json"})
 		out.Close()
 	}()
 	d := json.NewDecoder(back)
@@ -255,7 +254,7 @@ func TestStopsWhileItWaits(t *testing.T) {
 	defer w.Close()
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan int)
-	go func() { done <- Run(ctx, Options{Heap: newStub(), In: r, Out: io.Discard, Err: io.Discard}) }()
+	go func() { done <- Run(ctx, Options{Heap: stub.New(), In: r, Out: io.Discard, Err: io.Discard}) }()
 	cancel()
 	if status := <-done; status != ExitFailed {
 		t.Errorf("status %d: the rest of the script did not run", status)
@@ -267,7 +266,7 @@ type brokenWriter struct{}
 func (brokenWriter) Write([]byte) (int, error) { return 0, errors.New("nobody reads") }
 
 func TestNobodyReadsTheOutput(t *testing.T) {
-	status := Run(t.Context(), Options{Heap: newStub(), In: strings.NewReader("m 1\nm 1\n"), Out: brokenWriter{}, Err: io.Discard})
+	status := Run(t.Context(), Options{Heap: stub.New(), In: strings.NewReader("m 1\nm 1\n"), Out: brokenWriter{}, Err: io.Discard})
 	if status != ExitFailed {
 		t.Errorf("status %d", status)
 	}
@@ -275,7 +274,7 @@ func TestNobodyReadsTheOutput(t *testing.T) {
 
 func TestUnsupported(t *testing.T) {
 	var out bytes.Buffer
-	status := Run(t.Context(), Options{Heap: newStub(), Out: &out, Err: io.Discard, Output: "json", Commands: []string{"kill 1;revive 1;pause 1;resume 1;graph x"}})
+	status := Run(t.Context(), Options{Heap: stub.New(), Out: &out, Err: io.Discard, Output: "json", Commands: []string{"kill 1;revive 1;pause 1;resume 1;graph x"}})
 	if status != ExitFailed || strings.Count(out.String(), `"code":"unsupported"`) != 5 {
 		t.Errorf("%s", out.String())
 	}
@@ -285,8 +284,8 @@ func TestUnsupported(t *testing.T) {
 func TestScriptsKeepNoHistory(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "h")
 	t.Setenv("DMALLOC_HISTORY", file)
-	runOn(t, newStub(), Options{In: strings.NewReader("m 1\nhistory\n")})
-	runOn(t, newStub(), Options{Commands: []string{"m 1"}, History: file})
+	runOn(t, stub.New(), Options{In: strings.NewReader("m 1\nhistory\n")})
+	runOn(t, stub.New(), Options{Commands: []string{"m 1"}, History: file})
 	if _, err := os.Stat(file); err == nil {
 		t.Error("a history was written")
 	}
@@ -348,8 +347,8 @@ func TestConfirm(t *testing.T) {
 		{"drop 0 1 100%", "no", true, false},
 		{"drop 0 1 50%", "", false, false},
 	} {
-		f := newStub()
-		f.states[2] = "dead"
+		f := stub.New()
+		f.NodeStates[2] = "dead"
 		var out, errs bytes.Buffer
 		o, err := Options{Heap: f, Control: f, Out: &out, Err: &errs}.WithDefaults()
 		if err != nil {
@@ -359,14 +358,27 @@ func TestConfirm(t *testing.T) {
 		asked := ""
 		s.ask = func(q string) (string, error) { asked = q; return tt.answer, nil }
 		s.runLine(t.Context(), tt.line)
-		if (asked != "") != tt.asked || (f.states[0] == "dead") != tt.killed {
-			t.Errorf("%s, %s: asked %q, node 0 is %s; said %s", tt.line, tt.answer, asked, f.states[0], errs.String())
+		if (asked != "") != tt.asked || (f.NodeStates[0] == "dead") != tt.killed {
+			t.Errorf("%s, %s: asked %q, node 0 is %s; said %s", tt.line, tt.answer, asked, f.NodeStates[0], errs.String())
 		}
-		if tt.asked && tt.answer == "no" && (f.states[0] != "alive" || len(f.faults) > 0) {
+		if tt.asked && tt.answer == "no" && (f.NodeStates[0] != "alive" || len(f.Injected) > 0) {
 			t.Errorf("%s was done, though the answer was no", tt.line)
 		}
 		if tt.asked && !strings.Contains(errs.String(), "companies 0,1,2 would lose their majority") {
 			t.Errorf("asked %q after %s", asked, errs.String())
 		}
 	}
+}
+
+// stepping is a clock that goes on by a millisecond and a half each time somebody looks.
+func stepping() func() time.Time {
+	t := time.Unix(1_700_000_000, 0)
+	return func() time.Time {
+		t = t.Add(1500 * time.Microsecond)
+		return t
+	}
+}
+
+func beginOn(f *stub.Cluster) Begin {
+	return func(context.Context) (Transaction, error) { return f.Transaction(), nil }
 }

@@ -2,7 +2,6 @@ package repl
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -10,6 +9,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 const (
@@ -21,7 +21,7 @@ const (
 
 // shortIDs are the ids of entries as people are shown them: of a drawn one only as many characters as tell it from the others.
 func shortIDs(d *client.Document) []string {
-	all := named(d.Entries, func(e client.DocumentEntry) string { return e.ID })
+	all := format.Map(d.Entries, func(e client.DocumentEntry) string { return e.ID })
 	sorted := slices.Sorted(slices.Values(all))
 	short := make(map[string]string, len(all))
 	for i, id := range sorted {
@@ -119,13 +119,13 @@ func (s *Shell) showDocument(d *client.Document) (string, error) {
 		rows[i] = row
 	}
 	var b strings.Builder
-	err := writeTable(&b, columns, rows, []bool{true}, s.con.width(), func(column, cell string) string {
+	err := format.WriteTable(&b, columns, rows, []bool{true}, s.con.width(), func(column, cell string) string {
 		switch {
 		case !s.con.colours():
 		case column == "":
-			return bold + cell + reset
+			return format.Bold + cell + format.Reset
 		case column == "at" || column == "id":
-			return grey + cell + reset
+			return format.Gray + cell + format.Reset
 		}
 		return cell
 	})
@@ -167,7 +167,7 @@ func (s *Shell) walkDocuments(c *call) (result, error) {
 		if err != nil {
 			return result{}, err
 		}
-		all = append(all, page{name, plain(rev), client.DocumentHash(d), d})
+		all = append(all, page{name, format.Plain(rev), client.DocumentHash(d), d})
 		seen[name] = true
 		_, rows := documentRows(d)
 		for _, row := range rows {
@@ -177,7 +177,7 @@ func (s *Shell) walkDocuments(c *call) (result, error) {
 		if err != nil {
 			return result{}, err
 		}
-		fmt.Fprintf(&text, "%s: %s\n%s", s.paint("", escape(name, false)), entries(len(d.Entries)), table)
+		fmt.Fprintf(&text, "%s: %s\n%s", s.paint("", format.Escape(name, false)), entries(len(d.Entries)), table)
 		if d.Next == "" {
 			break
 		}
@@ -192,40 +192,4 @@ func (s *Shell) walkDocuments(c *call) (result, error) {
 	}
 	r.text, r.styled, r.fields = text.String(), true, []field{{"documents", all}}
 	return r, nil
-}
-
-// inDocuments lists what a token of documents can stand for: "DOCUMENT todo/gr" documents whose ids come from there on, and "ENTRY
-// todo/groceries" the entries of one.
-func (l *live) inDocuments(ctx context.Context, token string) ([]string, error) {
-	kind, name, _ := strings.Cut(token, " ")
-	switch kind {
-	case "DOCUMENT":
-		ns, id, _ := strings.Cut(name, "/")
-		rows, _, err := l.heap.Documents(ctx, ns, id, mostOffered)
-		return named(rows, func(r client.DocumentRow) string { return ns + "/" + r.ID }), err
-	case "ENTRY":
-		d, _, err := l.heap.Document(ctx, name)
-		if err != nil {
-			return nil, err
-		}
-		return shortIDs(d), nil
-	}
-	return nil, nil
-}
-
-// document offers what can stand for a token of documents, behind the words of its command.
-func (l *live) document(token string, args []word, prefix string) (all []string) {
-	ns, _, within := strings.Cut(prefix, "/")
-	switch {
-	case token == "ENTRY":
-		all = l.of("ENTRY " + args[1].text)
-	case token == "TARGET":
-		ns, _, _ = strings.Cut(args[1].text, "/")
-		all = slices.Concat(l.of("DOCUMENT "+ns+"/"+strings.TrimPrefix(prefix, ns+"/")), []string{"-"})
-	case within && message.IsName(ns):
-		all = l.of("DOCUMENT " + prefix)
-	default:
-		return named(l.of("NAMESPACE"), func(n string) string { return n + "/" })
-	}
-	return named(all, func(n string) string { return quoted(n) + " " })
 }

@@ -12,6 +12,7 @@ import (
 
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // startUpVerbs are the commands that a start-up file may hold: those that change the shell and not the cluster.
@@ -45,7 +46,7 @@ func (s *Shell) startUp(ctx context.Context, interactive bool) {
 		return
 	}
 	if err != nil {
-		s.con.say(yellow, "cannot read the startup file: "+err.Error())
+		s.con.say(format.Yellow, "cannot read the startup file: "+err.Error())
 		return
 	}
 	defer f.Close()
@@ -59,7 +60,7 @@ func (s *Shell) startUp(ctx context.Context, interactive bool) {
 			err = s.startUpLine(ctx, line)
 		}
 		if err != nil {
-			s.con.say(yellow, fmt.Sprintf("%s:%d: %v", file, n, err))
+			s.con.say(format.Yellow, fmt.Sprintf("%s:%d: %v", file, n, err))
 		}
 		if errors.As(err, new(unreadable)) {
 			break

@@ -2,10 +2,9 @@ package repl
 
 import (
 	"io"
-	"slices"
-	"strconv"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // listing says how things of which there may be many are printed.
@@ -40,7 +39,7 @@ func stream[T any](s *Shell, l listing[T], each func(do func(T) error) error) (r
 					return err
 				}
 			}
-			_, err := sp.Write(encode(x))
+			_, err := sp.Write(format.JSON(x))
 			return err
 		}
 		end = func() error { _, err := io.WriteString(sp, "]"); return err }
@@ -85,9 +84,9 @@ type growing struct {
 }
 
 func (g *growing) add(row []string) error {
-	showCells(row, g.columns, g.show)
+	format.ShowCells(row, g.columns, g.show)
 	if g.ws != nil {
-		return pad(g.sh.con, row, g.ws, g.right)
+		return format.WriteRow(g.sh.con, row, g.ws, g.right)
 	}
 	g.rows = append(g.rows, row)
 	if len(g.rows) == tablePage {
@@ -97,10 +96,10 @@ func (g *growing) add(row []string) error {
 }
 
 func (g *growing) begin() error {
-	g.ws = widths(g.columns, g.rows)
+	g.ws = format.Widths(g.columns, g.rows)
 	rows := g.rows
 	g.rows = nil
-	return writeTable(g.sh.con, g.columns, rows, g.right, g.sh.con.width(), g.sh.paint)
+	return format.WriteTable(g.sh.con, g.columns, rows, g.right, g.sh.con.width(), g.sh.paint)
 }
 
 func (g *growing) end() error {
@@ -110,28 +109,9 @@ func (g *growing) end() error {
 	return nil
 }
 
-// showCells has a table show the cells of a row as show says; nil leaves them as they are.
-func showCells(row, columns []string, show func(column, cell string) string) {
-	for i := range row {
-		if show != nil && row[i] != "" {
-			row[i] = show(columns[i], row[i])
-		}
-	}
-}
-
-// sizes shows the numbers of some columns as sizes, in the way of text.
-func sizes(text func(uint64) string, of ...string) func(column, cell string) string {
-	return func(column, cell string) string {
-		if n, err := strconv.ParseUint(cell, 10, 64); err == nil && slices.Contains(of, column) {
-			return text(n)
-		}
-		return cell
-	}
-}
-
 // sizeColumn shows the column "size" as sizes, to a person.
 func (s *Shell) sizeColumn() func(column, cell string) string {
-	return s.toPerson(sizes(message.SizeText, "size"))
+	return s.toPerson(format.Sizes(message.SizeText, "size"))
 }
 
 // toPerson is how a table shows cells on a terminal. Elsewhere scripts cut it into columns, and a size stays one number.
@@ -141,3 +121,6 @@ func (s *Shell) toPerson(show func(column, cell string) string) func(column, cel
 	}
 	return nil
 }
+
+// tablePage is how many allocations are asked for at once.
+const tablePage = 1000

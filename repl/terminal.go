@@ -15,6 +15,7 @@ import (
 	"github.com/chzyer/readline"
 
 	tty "dmalloc/internal/core/terminal"
+	"dmalloc/repl/internal/format"
 )
 
 // terminal is the LineReader over chzyer/readline. The library edits: it has the line, the keys of Emacs, what was
@@ -114,7 +115,7 @@ func (t *terminal) signalled(s os.Signal) {
 // ReadLine gives the next line: one of several that were pasted, or a new one.
 func (t *terminal) ReadLine() (string, error) {
 	if n := t.takeDropped(); n > 0 {
-		_, _ = fmt.Fprintf(t.Stderr(), "%s not run\n", count(n, "pasted line"))
+		_, _ = fmt.Fprintf(t.Stderr(), "%s not run\n", format.Count(n, "pasted line"))
 	}
 	if line, ok := t.nextPasted(); ok {
 		t.view.echo(line)

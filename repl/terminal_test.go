@@ -19,6 +19,7 @@ import (
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
+	"dmalloc/repl/internal/stub"
 )
 
 // childVariable makes this test program a shell: a terminal's signals reach processes, not goroutines.
@@ -28,27 +29,27 @@ func TestMain(m *testing.M) {
 	if os.Getenv(childVariable) == "" {
 		os.Exit(m.Run())
 	}
-	f := newStub()
-	f.allocs[0x500000001000] = make([]byte, 16)
-	f.next = 0x500000002000
+	f := stub.New()
+	f.Allocs[0x500000001000] = make([]byte, 16)
+	f.NextAddress = 0x500000002000
 	ctx, cancel := context.WithCancel(context.Background())
-	control := &moody{stub: f, cancel: cancel}
+	control := &moody{Cluster: f, cancel: cancel}
 	if os.Getenv(childVariable) == "top" {
 		os.Exit(Top(ctx, Options{Heap: control, Control: control}, false))
 	}
-	os.Exit(Run(ctx, Options{Heap: control, Control: control, Grapher: draw, Interactive: true}))
+	os.Exit(Run(ctx, Options{Heap: control, Control: control, Grapher: stub.Draw, Interactive: true}))
 }
 
 // moody is a stub whose Free waits until it is canceled. Resuming a node ends the shell from outside.
 type moody struct {
-	*stub
+	*stub.Cluster
 	cancel func()
 }
 
 func (m *moody) Free(ctx context.Context, a message.Addr) error {
-	m.mu.Lock()
-	notice := m.notice
-	m.mu.Unlock()
+	m.Mu.Lock()
+	notice := m.Notice
+	m.Mu.Unlock()
 	notice("company 1 has no leader; waiting")
 	<-ctx.Done()
 	return ctx.Err()
@@ -71,9 +72,9 @@ func (m *moody) Survey(context.Context, message.CompanyID) (client.Recovery, err
 }
 
 func (m *moody) Heal(context.Context, string) (ended []client.Fault, _ error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	ended, m.faults = m.faults, nil
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	ended, m.Injected = m.Injected, nil
 	return ended, nil
 }
 
@@ -542,18 +543,18 @@ func TestStartUpFile(t *testing.T) {
 	p.sees("hello")
 
 	t.Setenv("XDG_CONFIG_HOME", config)
-	if _, out, errs := runOn(t, newStub(), Options{Commands: []string{"set output"}}); out != "output table\n" || errs != "" {
+	if _, out, errs := runOn(t, stub.New(), Options{Commands: []string{"set output"}}); out != "output table\n" || errs != "" {
 		t.Errorf("a script read it: %q, %q", out, errs)
 	}
 	t.Setenv("DMALLOC_RC", file)
-	if _, out, _ := runOn(t, newStub(), Options{Commands: []string{"set output"}}); out != "name,value\noutput,csv\n" {
+	if _, out, _ := runOn(t, stub.New(), Options{Commands: []string{"set output"}}); out != "name,value\noutput,csv\n" {
 		t.Errorf("a script did not read it: %q", out)
 	}
-	if _, out, _ := runOn(t, newStub(), Options{Commands: []string{"set output"}, Output: "json"}); !strings.HasPrefix(out, "{") {
+	if _, out, _ := runOn(t, stub.New(), Options{Commands: []string{"set output"}, Output: "json"}); !strings.HasPrefix(out, "{") {
 		t.Errorf("the command line asked for JSON: %q", out)
 	}
 	t.Setenv("DMALLOC_RC", file+"x")
-	if status, _, errs := runOn(t, newStub(), Options{Commands: []string{"echo on"}}); status != ExitOK || !strings.Contains(errs, "cannot read the startup file") {
+	if status, _, errs := runOn(t, stub.New(), Options{Commands: []string{"echo on"}}); status != ExitOK || !strings.Contains(errs, "cannot read the startup file") {
 		t.Errorf("status %d, %q", status, errs)
 	}
 }
@@ -567,16 +568,16 @@ func TestPipedInputWritesNoHistory(t *testing.T) {
 	p.leaves()
 	before, _ := os.ReadFile(history)
 	t.Setenv("DMALLOC_HISTORY", history)
-	runOn(t, newStub(), Options{In: strings.NewReader("m 1\nm 2\n")})
+	runOn(t, stub.New(), Options{In: strings.NewReader("m 1\nm 2\n")})
 	if after, _ := os.ReadFile(history); string(after) != string(before) || string(after) != "exit\n" {
 		t.Errorf("history %q became %q", before, after)
 	}
 }
 
 func Example() {
-	h := newStub()
+	h := stub.New()
 	Run(context.Background(), Options{Heap: h, Commands: []string{"m 100; w _ 5 hello; r _ 5"}})
-	fmt.Println(len(h.allocs), "allocation")
+	fmt.Println(len(h.Allocs), "allocation")
 	// Output:
 	// 0x500000001000
 	// wrote 5 bytes at 0x500000001000

@@ -7,14 +7,13 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"unicode/utf8"
 
-	"github.com/mattn/go-runewidth"
 	"pgregory.net/rapid"
 
 	"dmalloc/client"
 	"dmalloc/message"
 	"dmalloc/repl/hexdump"
+	"dmalloc/repl/internal/stub"
 )
 
 // A hex dump can be read back, whatever pieces it was written in.
@@ -69,72 +68,6 @@ func undump(t *rapid.T, dump string, base message.Addr) []byte {
 	return out
 }
 
-// REPL4: what passed escape holds nothing that a terminal acts on.
-func TestEscape(t *testing.T) {
-	for in, want := range map[string]string{
-		"plain é 日本": "plain é 日本", "a\x1b[31mb": `a\x1b[31mb`, "a\nb\tc\r": `a\nb\tc\r`, "\xff\xfe": `\xff\xfe`,
-		"\u202e": `\xe2\x80\xae`, "\u009b": `\xc2\x9b`, "\x00\x7f": `\x00\x7f`, "\ufffd": "\ufffd"} {
-		if got := escape(in, false); got != want {
-			t.Errorf("escape(%q) = %q", in, got)
-		}
-	}
-	rapid.Check(t, func(t *rapid.T) {
-		s := string(rapid.SliceOf(rapid.Byte()).Draw(t, "s"))
-		lines := rapid.Bool().Draw(t, "lines")
-		got := escape(s, lines)
-		if !utf8.ValidString(got) || !printable(got, lines) || strings.ContainsAny(got, "\x1b\x07\x00\r") {
-			t.Fatalf("escape(%q) = %q", s, got)
-		}
-		if escape(got, lines) != got {
-			t.Fatalf("escape(%q) changes again", got)
-		}
-	})
-}
-
-// No line of a table is wider than the terminal, unless there are more columns than fit.
-func TestTableFits(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		width := rapid.IntRange(60, 120).Draw(t, "width")
-		cell := rapid.StringMatching(`[a-z, ]{0,150}|日{0,60}`)
-		rows := rapid.SliceOfN(rapid.SliceOfN(cell, 3, 3), 1, 4).Draw(t, "rows")
-		var b bytes.Buffer
-		if err := writeTable(&b, []string{"a", "b", "c"}, rows, nil, width, func(_, s string) string { return s }); err != nil {
-			t.Fatal(err)
-		}
-		letters := func(s string) int { return len(strings.Join(strings.Fields(s), "")) }
-		in := letters("a b c")
-		for _, r := range rows {
-			in += letters(strings.Join(r, " "))
-		}
-		if out := letters(b.String()); out != in {
-			t.Fatalf("%d letters became %d:\n%s", in, out, b.String())
-		}
-		for line := range strings.Lines(b.String()) {
-			if w := runewidth.StringWidth(strings.TrimSuffix(line, "\n")); w > width {
-				t.Fatalf("%d columns, %d are there: %q", w, width, line)
-			}
-		}
-	})
-}
-
-// Columns that do not fit go on below their row; addresses are never broken.
-func TestTableGoesOnBelow(t *testing.T) {
-	var b bytes.Buffer
-	rows := [][]string{{"0", "127.0.0.1:7000", "127.0.0.1:8000", "7", "0,1,2"}, {"1", "127.0.0.1:7001", "[2001:db8::1]:8001", "", ""}}
-	if err := writeTable(&b, []string{"node", "address", "http", "leads", "owns"}, rows, []bool{true, false, false, true}, 45, func(_, s string) string { return s }); err != nil {
-		t.Fatal(err)
-	}
-	want := `node  address         http
-    leads  owns
-   0  127.0.0.1:7000  127.0.0.1:8000
-        7  0,1,2
-   1  127.0.0.1:7001  [2001:db8::1]:8001
-`
-	if b.String() != want {
-		t.Errorf("got\n%swant\n%s", b.String(), want)
-	}
-}
-
 // `h keys` and its page say the same.
 func TestKeysPage(t *testing.T) {
 	page, err := os.ReadFile("../docs/reference/shell.md")
@@ -164,7 +97,7 @@ func TestSpoolGoesToAFile(t *testing.T) {
 }
 
 // stocked is a heap with two registers and a module.
-type stocked struct{ *stub }
+type stocked struct{ *stub.Cluster }
 
 func (stocked) ListRegisters(context.Context, message.NodeID, uint64, int) ([]client.RegisterEntry, error) {
 	return []client.RegisterEntry{{Address: 7}, {Address: 0x500000002000}}, nil
@@ -177,8 +110,8 @@ func (stocked) Jobs(context.Context) ([]message.Job, error) {
 func TestCompletion(t *testing.T) {
 	t.Chdir(t.TempDir())
 	prepareFiles(t)
-	f := newStub()
-	f.allocs[0x500000001000] = make([]byte, 10)
+	f := stub.New()
+	f.Allocs[0x500000001000] = make([]byte, 10)
 	c := &completer{live: newLive(t.Context(), stocked{f})}
 	for line, want := range map[string]string{
 		"":                   "h |t |m |f |w |r |d |cas |add |who |name |snap |kv |ns |doc |begin |commit |abort |lock |unlock |locks |again |lease |release |leases |sync |map |unmap |maps |page |hot |reg |job |kill |revive |pause |resume |nodes |memory |status |top |companies |leaders |lead |graph |sql |log |trace |sysdump |stats |node |recover |upgrade |partition |slow |drop |disk |clock |lie |corrupt |faults |heal |drill |monkey |verify |receipt |keys |alias |unalias |set |history |watch |clear |sleep |echo |exit ",
@@ -251,7 +184,7 @@ func TestCompletion(t *testing.T) {
 			t.Errorf("%q + Tab: %q (of %d), want %q", line, words, n, want)
 		}
 	}
-	c = &completer{live: newLive(t.Context(), &leaderless{stub: f})}
+	c = &completer{live: newLive(t.Context(), &leaderless{Cluster: f})}
 	if got, _ := c.Do([]rune("f "), 2); len(got) != 0 {
 		t.Errorf("%q from a cluster that does not answer", got)
 	}
@@ -276,7 +209,7 @@ func TestHints(t *testing.T) {
 func TestSizesInTables(t *testing.T) {
 	for _, terminal := range []bool{false, true} {
 		var out, errs bytes.Buffer
-		o, err := Options{Heap: newStub(), Out: &out, Err: &errs}.WithDefaults()
+		o, err := Options{Heap: stub.New(), Out: &out, Err: &errs}.WithDefaults()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // then is the heap as a snapshot has it: what the commands that read ask for comes from there.
@@ -130,65 +131,64 @@ func (t *then) Documents(ctx context.Context, ns, from string, most int) ([]clie
 	return rows, next, t.where(err)
 }
 
-// inPast runs a command that reads on the heap as a snapshot has it. Its words stand behind the snapshot's.
-func (s *Shell) inPast(c *call, verb string, run func(*Shell, *call) (result, error)) (result, error) {
+// inPast runs another feature's command on a snapshot. arguments makes its arguments of the words after the snapshot's ID.
+func (s *Shell) inPast(c *call, verb string, arguments func(*Shell, []word) ([]word, error)) (result, error) {
 	x, err := s.snapshot(c, c.args[1])
 	if err != nil {
 		return result{}, err
 	}
-	past, err := s.heap.Past(c.ctx, x.ID)
+	past, err := s.snapshotsHeap().Past(c.ctx, x.ID)
 	if err != nil {
 		return result{}, err
 	}
-	old, inner, v := *s, *c, *matching(verb)[0]
-	old.heap = &then{Heap: s.heap, id: x.ID, past: past}
-	v.name = "snap " + verb + " " + c.args[1].text
-	inner.sh, inner.verb, inner.args = &old, &v, c.args[2:]
-	r, err := run(&old, &inner)
-	s.last, s.hasLast = old.last, old.hasLast
-	return r, err
+	return s.inSnapshot(&then{Heap: s.heap, id: x.ID, past: past}, func(s *Shell) (result, error) {
+		args, err := arguments(s, c.args[2:])
+		if err != nil {
+			return result{}, err
+		}
+		return s.delegate(c, verb, "snap "+verb+" "+c.args[1].text, args)
+	})
 }
 
-func (s *Shell) tableSnapshot(c *call) (result, error) { return s.inPast(c, "t", (*Shell).table) }
+func (s *Shell) tableSnapshot(c *call) (result, error) {
+	return s.inPast(c, "t", func(_ *Shell, args []word) ([]word, error) { return args, nil })
+}
 
+// readSnapshot is `r`. Without a size or a file, it reads to the end of the allocation.
 func (s *Shell) readSnapshot(c *call) (result, error) {
-	return s.inPast(c, "r", func(s *Shell, c *call) (result, error) {
-		if len(c.args) > 1 {
-			return s.read(c)
+	return s.inPast(c, "r", func(s *Shell, args []word) ([]word, error) {
+		if len(args) > 1 {
+			return args, nil
 		}
-		a, err := s.parseAddress(c, c.args[0])
+		a, err := s.parseAddress(c, args[0])
 		if err != nil {
-			return result{}, err
+			return nil, err
 		}
-		x, err := s.lookup(c, a)
-		if err != nil {
-			return result{}, err
-		}
-		c.args = append(slices.Clone(c.args), word{text: plain(x.Size - uint64(a-x.Address))})
-		return s.read(c)
+		ctx, cancel := c.once()
+		defer cancel()
+		x, err := s.heap.Lookup(ctx, a)
+		return []word{args[0], {text: format.Plain(x.Size - uint64(a-x.Address))}}, err
 	})
 }
 
 // keysSnapshot is `kv ls`, or `kv get` if a key is named.
 func (s *Shell) keysSnapshot(c *call) (result, error) {
-	return s.inPast(c, "kv", func(s *Shell, c *call) (result, error) {
-		run, own := (*Shell).listKeys, "ls"
-		if len(c.args) > 1 {
-			run, own = (*Shell).getKey, "get"
+	return s.inPast(c, "kv", func(_ *Shell, args []word) ([]word, error) {
+		own := "ls"
+		if len(args) > 1 {
+			own = "get"
 		}
-		c.args = append([]word{{text: own}}, c.args...)
-		return run(s, c)
+		return append([]word{{text: own}}, args...), nil
 	})
 }
 
 // documentSnapshot is `doc r`, or `doc ls` of a namespace.
 func (s *Shell) documentSnapshot(c *call) (result, error) {
-	return s.inPast(c, "doc", func(s *Shell, c *call) (result, error) {
-		run, own := (*Shell).listDocuments, "ls"
-		if strings.Contains(c.args[0].text, "/") {
-			run, own = (*Shell).readDocument, "r"
+	return s.inPast(c, "doc", func(_ *Shell, args []word) ([]word, error) {
+		own := "ls"
+		if strings.Contains(args[0].text, "/") {
+			own = "r"
 		}
-		c.args = append([]word{{text: own}}, c.args...)
-		return run(s, c)
+		return append([]word{{text: own}}, args...), nil
 	})
 }

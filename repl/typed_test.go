@@ -9,25 +9,27 @@ import (
 	"pgregory.net/rapid"
 
 	"dmalloc/internal/testing/slow"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/stub"
 )
 
 // Text that a command stores is the rest of its line, byte for byte, whatever it looks like.
 func TestTextStaysAsItIs(t *testing.T) {
 	shell := t
 	store := func(t *rapid.T, text string) {
-		f := newStub()
+		f := stub.New()
 		in := "m 1000\nw _ " + strconv.Itoa(len(text)) + " " + text + "\nreg w 7 " + text + "\necho " + text + "\n"
 		status, out, err := runOn(shell, f, Options{In: strings.NewReader(in)})
 		if strings.ContainsAny(text, `"'“”`) {
 			err = strings.ReplaceAll(err, quotesNote+"\n", "")
 		}
-		if got := string(f.allocs[0x500000001000][:len(text)]); got != text {
+		if got := string(f.Allocs[0x500000001000][:len(text)]); got != text {
 			t.Errorf("w stored %q of %q", got, text)
 		}
-		if got := string(f.registers[7]); got != text {
+		if got := string(f.RegisterValues[7]); got != text {
 			t.Errorf("reg w stored %q of %q", got, text)
 		}
-		if !strings.HasSuffix(out, "\n"+escape(text, true)+"\n") || status != ExitOK || err != "" {
+		if !strings.HasSuffix(out, "\n"+format.Escape(text, true)+"\n") || status != ExitOK || err != "" {
 			t.Errorf("echo %q: status %d, out %q, err %q", text, status, out, err)
 		}
 	}
@@ -98,7 +100,7 @@ func TestTyped(t *testing.T) {
 		t.Run(c.in, func(t *testing.T) {
 			t.Chdir(t.TempDir())
 			prepareFiles(t)
-			_, out, err := runOn(t, newStub(), Options{In: strings.NewReader(c.in)})
+			_, out, err := runOn(t, stub.New(), Options{In: strings.NewReader(c.in)})
 			if out != c.out || !strings.Contains(err, c.says) || c.says == "" && err != "" {
 				t.Errorf("printed %q, said %q; want %q and %q", out, err, c.out, c.says)
 			}
@@ -108,9 +110,9 @@ func TestTyped(t *testing.T) {
 
 // A file that Windows saved does the same when a shell hands it over to -c.
 func TestSplitAtWindowsNewlines(t *testing.T) {
-	f := newStub()
-	if _, _, err := runOn(t, f, Options{Commands: []string{"reg w 7 hello\r\nreg w 8 you\r"}}); string(f.registers[7]) != "hello" || string(f.registers[8]) != "you" {
-		t.Errorf("registers hold %q and %q; said %q", f.registers[7], f.registers[8], err)
+	f := stub.New()
+	if _, _, err := runOn(t, f, Options{Commands: []string{"reg w 7 hello\r\nreg w 8 you\r"}}); string(f.RegisterValues[7]) != "hello" || string(f.RegisterValues[8]) != "you" {
+		t.Errorf("registers hold %q and %q; said %q", f.RegisterValues[7], f.RegisterValues[8], err)
 	}
 }
 
@@ -148,7 +150,7 @@ func TestSwallowedCommands(t *testing.T) {
 		"echo a; m": "", "echo well; to be": "", "echo 'a; t'": "", "echo a": "", "m 5; t": "", "echo a; st": ""} {
 		for _, typed := range []bool{true, false} {
 			var out, errs bytes.Buffer
-			o, err := Options{Heap: newStub(), Out: &out, Err: &errs}.WithDefaults()
+			o, err := Options{Heap: stub.New(), Out: &out, Err: &errs}.WithDefaults()
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -9,10 +9,11 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/repl/internal/stub"
 )
 
 // heldLocks is a heap in which somebody else holds every lock.
-type heldLocks struct{ *stub }
+type heldLocks struct{ *stub.Cluster }
 
 func (heldLocks) Lock(_ context.Context, name string, o client.LockOptions) (*client.Lock, error) {
 	held := client.LockInfo{Name: name, Token: 7, Left: time.Hour}
@@ -32,7 +33,7 @@ func TestWaitingCommandsShowNoProgress(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var out, errs bytes.Buffer
 			begin := time.Now()
-			Run(t.Context(), Options{Heap: heldLocks{withTables(newStub())}, Commands: []string{line}, In: strings.NewReader(""), Out: &out, Err: &errs})
+			Run(t.Context(), Options{Heap: heldLocks{stub.WithTables(stub.New())}, Commands: []string{line}, In: strings.NewReader(""), Out: &out, Err: &errs})
 			if took := time.Since(begin); took < 14*time.Second || strings.Contains(errs.String(), "still running") != progress {
 				t.Errorf("%s took %v of simulated time, and reported:\n%s", line, took, &errs)
 			}

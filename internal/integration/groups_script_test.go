@@ -20,7 +20,7 @@ import (
 )
 
 // single hides the methods that groups need, so that a shell runs every line by itself.
-type single struct{ repl.Heap }
+type single struct{ repl.FullHeap }
 
 // counted counts what a shell asks of a heap.
 type counted struct {

@@ -35,6 +35,7 @@ var groups = []group{
 	{"testcluster", []string{"internal/testing/testcluster"}, []string{"message", "core", "tools", "wire", "client", "server", "node"}},
 	{"lab", []string{"internal/lab"}, []string{"message", "core", "tools", "wire", "client", "server"}},
 	{"shell", []string{"repl"}, []string{"message", "core", "tools", "client", "lab"}},
+	{"shelltest", []string{"repl/internal/stub", "repl/internal/shelltest"}, []string{"message", "core", "wire", "client", "shell"}},
 	{"command", []string{"cmd"}, []string{"message", "core", "tools", "wire", "client", "launcher", "server", "node", "daemon", "lab", "shell"}},
 	{"matrix", []string{"internal/testing/matrix"}, []string{"message", "core", "client", "testcluster", "lab"}},
 	{"integration", []string{"internal/integration"}, nil}, // it has only tests
@@ -143,7 +144,7 @@ func within(imported, prefix string) bool {
 func imports(all []source) (complaints []string) {
 	unknown := map[string]bool{}
 	for _, s := range all {
-		from := groupOf(s.unit)
+		from := groupOf(path.Dir(s.path))
 		if from == nil {
 			if !unknown[s.unit] {
 				unknown[s.unit] = true

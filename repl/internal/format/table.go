@@ -1,4 +1,4 @@
-package repl
+package format
 
 import (
 	"bytes"
@@ -16,28 +16,28 @@ import (
 )
 
 const (
-	least  = 16 // columns that a column may be made as narrow as, to fit a terminal
-	whole  = 40 // a word up to this length is never broken, for it may be an address or a path
-	indent = 4  // of what goes on below a row
+	minColumn   = 16 // columns that a column may be made as narrow as, to fit a terminal
+	maxUnbroken = 40 // a word up to this length is never broken, for it may be an address or a path
+	indent      = 4  // of what goes on below a row
 
 	maxAligned = 256 // columns are padded to this width at most, so that one huge cell does not make every row huge
 )
 
-// writeTable prints rows below their header, in columns two blanks apart and no wider than width (0: any).
+// WriteTable prints rows below their header, in columns two blanks apart and no wider than width (0: any).
 // paint may colour a cell; it is given the plain one.
-func writeTable(w io.Writer, columns []string, rows [][]string, right []bool, width int, paint func(column, cell string) string) error {
+func WriteTable(w io.Writer, columns []string, rows [][]string, right []bool, width int, paint func(column, cell string) string) error {
 	safe := make([][]string, len(rows))
 	for i, row := range rows {
 		safe[i] = make([]string, len(row)) // the writer keeps the slices it is given
 		for j, cell := range row {
-			safe[i][j] = escape(cell, false)
+			safe[i][j] = Escape(cell, false)
 		}
 	}
 	fit(columns, safe, width)
-	ws := widths(columns, safe)
+	ws := Widths(columns, safe)
 	header := make([]string, len(columns))
 	for i, c := range columns {
-		header[i] = paint("", escape(c, false))
+		header[i] = paint("", Escape(c, false))
 	}
 	for _, row := range safe {
 		for j, cell := range row {
@@ -50,14 +50,14 @@ func writeTable(w io.Writer, columns []string, rows [][]string, right []bool, wi
 			row[j] = strings.Join(lines, "\n")
 		}
 	}
-	if overhang(ws, width) > 0 && len(columns) > 1 {
-		return storeys(w, header, safe, ws, right, width)
+	if Overhang(ws, width) > 0 && len(columns) > 1 {
+		return writeStacked(w, header, safe, ws, right, width)
 	}
 	if slices.Max(ws) > max(maxAligned, width) {
 		for j := range ws {
 			ws[j] = min(ws[j], maxAligned)
 		}
-		return storeys(w, header, safe, ws, right, math.MaxInt)
+		return writeStacked(w, header, safe, ws, right, math.MaxInt)
 	}
 	align := make(tw.Alignment, len(columns))
 	for i := range align {
@@ -91,8 +91,8 @@ func writeTable(w io.Writer, columns []string, rows [][]string, right []bool, wi
 	return nil
 }
 
-// widths measures each column.
-func widths(columns []string, rows [][]string) []int {
+// Widths measures each column.
+func Widths(columns []string, rows [][]string) []int {
 	out := make([]int, len(columns))
 	for j, c := range columns {
 		out[j] = runewidth.StringWidth(c)
@@ -111,16 +111,16 @@ func widths(columns []string, rows [][]string) []int {
 func fit(columns []string, rows [][]string, width int) {
 	floors := make([]int, len(columns))
 	for j := range columns {
-		floors[j] = least
+		floors[j] = minColumn
 		for _, row := range rows {
 			for word := range strings.FieldsFuncSeq(row[j], isGap) {
-				floors[j] = max(floors[j], min(runewidth.StringWidth(word)+1, whole))
+				floors[j] = max(floors[j], min(runewidth.StringWidth(word)+1, maxUnbroken))
 			}
 		}
 	}
 	for range columns {
-		ws := widths(columns, rows)
-		over, widest := overhang(ws, width), -1
+		ws := Widths(columns, rows)
+		over, widest := Overhang(ws, width), -1
 		for j, w := range ws {
 			if w > floors[j] && (widest < 0 || w > ws[widest]) {
 				widest = j
@@ -131,13 +131,13 @@ func fit(columns []string, rows [][]string, width int) {
 		}
 		room := max(floors[widest], ws[widest]-over)
 		for _, row := range rows {
-			row[widest] = wrap(row[widest], room)
+			row[widest] = Wrap(row[widest], room)
 		}
 	}
 }
 
-// overhang is by how much columns are wider than a terminal; 0 or less if they fit, or if there is none.
-func overhang(ws []int, width int) int {
+// Overhang is by how much columns are wider than a terminal; 0 or less if they fit, or if there is none.
+func Overhang(ws []int, width int) int {
 	if width <= 0 {
 		return 0
 	}
@@ -151,9 +151,9 @@ func overhang(ws []int, width int) int {
 // isGap says whether a cell may be broken behind a rune.
 func isGap(r rune) bool { return r == ' ' || r == ',' || r == ';' }
 
-// storeys prints a table whose columns do not fit beside each other: each row goes on below itself, further in. Its cells
+// writeStacked prints a table whose columns do not fit beside each other: each row goes on below itself, further in. Its cells
 // are painted, and may have several lines.
-func storeys(w io.Writer, header []string, rows [][]string, ws []int, right []bool, width int) error {
+func writeStacked(w io.Writer, header []string, rows [][]string, ws []int, right []bool, width int) error {
 	var floors [][2]int // the columns of each storey
 	for from := 0; from < len(ws); {
 		to, used := from+1, ws[from]+2
@@ -198,8 +198,8 @@ func storeys(w io.Writer, header []string, rows [][]string, ws []int, right []bo
 	return err
 }
 
-// wrap breaks a line after blanks, commas or semicolons where it can, anywhere where it must.
-func wrap(s string, width int) string {
+// Wrap breaks a line after blanks, commas or semicolons where it can, anywhere where it must.
+func Wrap(s string, width int) string {
 	var lines []string
 	for s != "" { // only the next line is measured: measuring the rest each time would be quadratic
 		cut, at, used := 0, 0, 0
@@ -225,11 +225,11 @@ func wrap(s string, width int) string {
 	return strings.Join(append(lines, s), "\n")
 }
 
-// pad writes one more row below a table that is already printed, in columns as wide as they were there.
-func pad(w io.Writer, row []string, ws []int, right []bool) error {
+// WriteRow writes one more row below a table that is already printed, in columns as wide as they were there.
+func WriteRow(w io.Writer, row []string, ws []int, right []bool) error {
 	var b strings.Builder
 	for j, cell := range row {
-		cell = escape(cell, false)
+		cell = Escape(cell, false)
 		gap := strings.Repeat(" ", max(0, min(ws[j], maxAligned)-runewidth.StringWidth(cell)))
 		if j < len(right) && right[j] {
 			b.WriteString(gap + cell)
@@ -240,4 +240,13 @@ func pad(w io.Writer, row []string, ws []int, right []bool) error {
 	}
 	_, err := io.WriteString(w, strings.TrimRight(b.String(), " ")+"\n")
 	return err
+}
+
+// ShowCells has a table show the cells of a row as show says; nil leaves them as they are.
+func ShowCells(row, columns []string, show func(column, cell string) string) {
+	for i := range row {
+		if show != nil && row[i] != "" {
+			row[i] = show(columns[i], row[i])
+		}
+	}
 }

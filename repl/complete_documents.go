@@ -1,0 +1,58 @@
+package repl
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl/internal/format"
+)
+
+func listNamespaceNames(ctx context.Context, h Heap) ([]string, error) {
+	d, err := h.Directory(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return format.Map(d.Namespaces(), func(t message.Table) string { return t.Name }), nil
+}
+
+// completeDocument offers namespaces until the slash has been typed, and then documents.
+func completeDocument(c completion) []string {
+	if ns, _, within := strings.Cut(c.prefix, "/"); within && message.IsName(ns) {
+		return asWords(documentsFrom(c, c.prefix))
+	}
+	return format.Map(c.cached("NAMESPACE", listNamespaceNames), func(n string) string { return n + "/" })
+}
+
+// completeTarget offers the documents in the namespace of the command's document, and -.
+func completeTarget(c completion) []string {
+	ns, _, _ := strings.Cut(c.command.args[1].text, "/")
+	return asWords(slices.Concat(documentsFrom(c, ns+"/"+strings.TrimPrefix(c.prefix, ns+"/")), []string{"-"}))
+}
+
+// completeEntry offers the entry IDs of the command's document.
+func completeEntry(c completion) []string {
+	name := c.command.args[1].text
+	return asWords(c.cached("ENTRY "+name, func(ctx context.Context, h Heap) ([]string, error) {
+		d, _, err := h.Document(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		return shortIDs(d), nil
+	}))
+}
+
+// documentsFrom lists the documents of a namespace, starting at the name NAMESPACE/ID.
+func documentsFrom(c completion, name string) []string {
+	return c.cached("DOCUMENT "+name, func(ctx context.Context, h Heap) ([]string, error) {
+		ns, id, _ := strings.Cut(name, "/")
+		rows, _, err := h.Documents(ctx, ns, id, mostOffered)
+		return format.Map(rows, func(r client.DocumentRow) string { return ns + "/" + r.ID }), err
+	})
+}
+
+func asWords(names []string) []string {
+	return format.Map(names, func(n string) string { return quoted(n) + " " })
+}

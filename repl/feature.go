@@ -1,0 +1,94 @@
+package repl
+
+import (
+	"reflect"
+	"strings"
+)
+
+// Feature is all that a package contributes to the shell. Only Verbs and Groups are required.
+type Feature struct {
+	Verbs []verb
+
+	// Groups lists the commands for each section of the help, by the section's name in help_topics.go. Words after the name of a
+	// command are the subcommands that the overview features.
+	Groups map[string][]string
+
+	// Values describes the placeholders, options and literal words that the feature introduces in its forms.
+	Values map[string]string
+
+	// Complete has a function for each placeholder that Tab can complete. A word that is complete ends with a space.
+	Complete map[string]func(completion) []string
+
+	// OptionSets has the options, such as "--seed N", that a placeholder stands for if they are too many to list in a form.
+	OptionSets map[string][]string
+
+	// Files says how commands, such as "snap save", use their FILE. By default it is a file that the command overwrites.
+	Files map[string]FileUse
+
+	Begin func(*Shell, *call) error // called by `begin` when the transaction is open
+	Close func(*Shell)              // called when the shell ends; stops the feature's background work
+}
+
+// FileUse is a set of properties of a command's FILE argument.
+type FileUse uint8
+
+const (
+	FileSafe   FileUse = 1 << iota // it is only read, or replaced by a backup, so a snapshot file needs no confirmation
+	FileStdin                      // - means standard input
+	FileStdout                     // - means standard output; only for subcommands
+)
+
+// Register fills these tables, and nothing changes them afterwards.
+var (
+	features    []Feature
+	completers  = map[string]func(completion) []string{}
+	optionSets  = map[string][]token{}
+	fileUses    = map[string]FileUse{}
+	stdoutWords []string // the subcommands with FileStdout; a line without any of them need not be parsed ahead
+)
+
+// Register adds features to every shell of the program. It must be called during initialization, as package features does.
+func Register(all ...Feature) {
+	for _, f := range all {
+		features = append(features, f)
+		addNew(values, f.Values)
+		addNew(completers, f.Complete)
+		addNew(fileUses, f.Files)
+		for name, commands := range f.Groups {
+			section := findTopic(name, groups)
+			section.commands = append(section.commands, commands...)
+		}
+		for name, options := range f.OptionSets {
+			optionSets[name] = splitForm("[" + strings.Join(options, "] [") + "]")
+		}
+		for name, use := range f.Files {
+			if _, subcommand, _ := strings.Cut(name, " "); use&FileStdout != 0 {
+				stdoutWords = append(stdoutWords, subcommand)
+			}
+		}
+	}
+}
+
+// addNew copies entries to a table that all features share, and panics if one is already there.
+func addNew[V any](table, entries map[string]V) {
+	for name, v := range entries {
+		if _, taken := table[name]; taken {
+			panic("repl: " + name + " is registered twice")
+		}
+		table[name] = v
+	}
+}
+
+// stateOf returns the shell's map of type M, in which a feature keeps what outlives a command. It is empty at first.
+func stateOf[M ~map[string]V, V any](s *Shell) M {
+	m, _ := s.state.LoadOrStore(reflect.TypeFor[M](), M{})
+	return m.(M)
+}
+
+func (s *Shell) closeFeatures() {
+	for _, f := range features {
+		if f.Close != nil {
+			f.Close(s)
+		}
+	}
+}

@@ -1,0 +1,12 @@
+package repl
+
+// transactionsFeature describes the commands of this package to the shell.
+func transactionsFeature() Feature {
+	return Feature{
+		Verbs:  transactionVerbs(),
+		Groups: map[string][]string{"transactions": {"begin", "commit", "abort"}},
+		Values: map[string]string{
+			"--lock": "commit only if this lock is still held",
+		},
+	}
+}

@@ -1,0 +1,140 @@
+package format
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"unicode"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"dmalloc/internal/core/tablefile"
+)
+
+// Colours, as escape sequences of a terminal.
+const (
+	Reset  = "\x1b[0m"
+	Bold   = "\x1b[1m"
+	Red    = "\x1b[31m"
+	Green  = "\x1b[32m"
+	Yellow = "\x1b[33m"
+	Gray   = "\x1b[90m"
+)
+
+// Escape makes text harmless to a terminal: what is not printable becomes \n, \t or \x1b and the like.
+// Newlines and tabs stay if asked (REPL4).
+func Escape(s string, lines bool) string {
+	if Printable(s, lines) {
+		return s
+	}
+	var b strings.Builder
+	for i, w := 0, 0; i < len(s); i += w {
+		r, n := utf8.DecodeRuneInString(s[i:])
+		w = n
+		switch {
+		case r == utf8.RuneError && n == 1:
+			b.WriteString(hexEscape(s[i : i+1]))
+		case isPrintable(r, lines):
+			b.WriteRune(r)
+		case r == '\n':
+			b.WriteString(`\n`)
+		case r == '\t':
+			b.WriteString(`\t`)
+		case r == '\r':
+			b.WriteString(`\r`)
+		default:
+			b.WriteString(hexEscape(s[i : i+n]))
+		}
+	}
+	return b.String()
+}
+
+func hexEscape(s string) string {
+	const digits = "0123456789abcdef"
+	var b strings.Builder
+	for i := range len(s) {
+		b.WriteString(`\x`)
+		b.WriteByte(digits[s[i]>>4])
+		b.WriteByte(digits[s[i]&15])
+	}
+	return b.String()
+}
+
+// isPrintable says whether a rune may go to a terminal as it is.
+func isPrintable(r rune, lines bool) bool {
+	return unicode.IsPrint(r) || lines && (r == '\n' || r == '\t')
+}
+
+// Printable says whether s is valid UTF-8 of harmless runes only.
+func Printable(s string, lines bool) bool {
+	for i, r := range s {
+		if r == utf8.RuneError {
+			if _, n := utf8.DecodeRuneInString(s[i:]); n == 1 {
+				return false
+			}
+		}
+		if !isPrintable(r, lines) {
+			return false
+		}
+	}
+	return true
+}
+
+// JSON is JSON without HTML's escapes and without a newline.
+func JSON(v any) []byte {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	if err := e.Encode(v); err != nil {
+		// Only a float that is no number can get here, from SQL; show it as text.
+		return JSON(fmt.Sprint(v))
+	}
+	return EscapeJSON(bytes.TrimRight(b.Bytes(), "\n"))
+}
+
+// EscapeJSON escapes the characters that JSON allows in a string, but a terminal acts on (REPL4). They stand
+// nowhere else.
+func EscapeJSON(line []byte) []byte {
+	if Printable(string(line), false) {
+		return line
+	}
+	var b bytes.Buffer
+	for _, r := range string(line) {
+		switch {
+		case isPrintable(r, false):
+			b.WriteRune(r)
+		case r > 0xffff:
+			high, low := utf16.EncodeRune(r)
+			fmt.Fprintf(&b, `\u%04x\u%04x`, high, low)
+		default:
+			fmt.Fprintf(&b, `\u%04x`, r)
+		}
+	}
+	return b.Bytes()
+}
+
+// CSVCell encodes one cell. docs/reference/output.md describes the rules.
+func CSVCell(s string) string { return tablefile.Cell(escapeControls(s)) }
+
+// escapeControls escapes the characters that control a terminal. CSV is data, so unlike escape it keeps other invisible
+// characters, such as the joiners in emoji. It uses JSON's notation, so a cell that holds JSON keeps its value.
+func escapeControls(s string) string {
+	if utf8.ValidString(s) && !strings.ContainsFunc(s, tablefile.IsControl) {
+		return s
+	}
+	var b strings.Builder
+	for s != "" {
+		r, n := utf8.DecodeRuneInString(s)
+		switch {
+		case r == utf8.RuneError && n == 1:
+			b.WriteString(hexEscape(s[:1]))
+		case tablefile.IsControl(r):
+			fmt.Fprintf(&b, `\u%04x`, r)
+		default:
+			b.WriteString(s[:n])
+		}
+		s = s[n:]
+	}
+	return b.String()
+}

@@ -1,0 +1,184 @@
+package format
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// Plain shows a value without quotes: as a cell of a table, or one of CSV.
+func Plain(v any) string {
+	switch v := v.(type) {
+	case nil:
+		return ""
+	case string:
+		return v
+	case []byte:
+		return string(v)
+	case bool:
+		return strconv.FormatBool(v)
+	case float64:
+		return strconv.FormatFloat(v, 'f', -1, 64)
+	case []message.Block:
+		return blocksWith(v, func(n uint64) string { return strconv.FormatUint(n, 10) })
+	case fmt.Stringer:
+		return v.String()
+	}
+	return strings.Trim(string(JSON(v)), `"`)
+}
+
+// List shows numbers as 0,1,2.
+func List[T fmt.Stringer](xs []T) string {
+	out := make([]string, len(xs))
+	for i, x := range xs {
+		out[i] = x.String()
+	}
+	return strings.Join(out, ",")
+}
+
+// BlocksText shows blocks as "company 1 on 0,1,2"; several with their sizes.
+func BlocksText(blocks []message.Block) string { return blocksWith(blocks, message.SizeText) }
+
+func blocksWith(blocks []message.Block, size func(uint64) string) string {
+	out := make([]string, len(blocks))
+	for i, b := range blocks {
+		out[i] = "company " + b.Company.String() + " on " + List(b.Nodes)
+		if len(blocks) > 1 {
+			out[i] = size(b.Size) + " in " + out[i]
+		}
+	}
+	return strings.Join(out, "; ")
+}
+
+// NonNil makes nil an empty list, so that JSON says [] and not null.
+func NonNil[T any](xs []T) []T {
+	if xs == nil {
+		return []T{}
+	}
+	return xs
+}
+
+// Count shows a number of things.
+func Count(n int, thing string) string {
+	if n != 1 {
+		thing += "s"
+	}
+	return strconv.Itoa(n) + " " + thing
+}
+
+func Map[T, S any](list []T, name func(T) S) []S {
+	out := make([]S, len(list))
+	for i, x := range list {
+		out[i] = name(x)
+	}
+	return out
+}
+
+// Blocks of an allocation, with lists where nothing is known.
+func Blocks(a message.Allocation) []message.Block {
+	out := slices.Clone(NonNil(a.Blocks))
+	for i := range out {
+		out[i].Nodes = NonNil(out[i].Nodes)
+	}
+	return out
+}
+
+// Leader shows a node that may be nobody.
+func Leader(n *message.NodeID) string {
+	if n == nil {
+		return "none"
+	}
+	return n.String()
+}
+
+// Duration shows a duration without the zeros at its end.
+func Duration(d time.Duration) string {
+	s := d.String()
+	if strings.HasSuffix(s, "m0s") {
+		s = strings.TrimSuffix(s, "0s")
+	}
+	if strings.HasSuffix(s, "h0m") {
+		s = strings.TrimSuffix(s, "0m")
+	}
+	return s
+}
+
+// CompaniesText names companies in order: "companies 0 to 3, 7 and 9".
+func CompaniesText(all []message.CompanyID) string {
+	var parts []string
+	for i := 0; i < len(all); {
+		end := i
+		for end+1 < len(all) && all[end+1] == all[end]+1 {
+			end++
+		}
+		if end < i+2 {
+			parts = append(parts, all[i].String())
+			i++
+			continue
+		}
+		parts = append(parts, fmt.Sprintf("%s to %s", all[i], all[end]))
+		i = end + 1
+	}
+	if len(all) == 1 {
+		return "company " + parts[0]
+	}
+	if last := len(parts) - 1; last > 0 {
+		parts = []string{strings.Join(parts[:last], ", "), parts[last]}
+	}
+	return "companies " + strings.Join(parts, " and ")
+}
+
+// TimeLeft says when a fault ends by itself.
+func TimeLeft(f client.Fault) string {
+	if f.LeftMS == 0 {
+		return ""
+	}
+	return fmt.Sprintf(", for another %v", time.Duration(f.LeftMS)*time.Millisecond)
+}
+
+// Sizes shows the numbers of some columns as sizes, in the way of text.
+func Sizes(text func(uint64) string, of ...string) func(column, cell string) string {
+	return func(column, cell string) string {
+		if n, err := strconv.ParseUint(cell, 10, 64); err == nil && slices.Contains(of, column) {
+			return text(n)
+		}
+		return cell
+	}
+}
+
+// Distance counts the letters to insert, delete, replace or swap with their neighbour to make a into b.
+func Distance(a, b string) int {
+	d := make([][]int, len(a)+1)
+	for i := range d {
+		d[i] = make([]int, len(b)+1)
+		d[i][0] = i
+	}
+	for j := range d[0] {
+		d[0][j] = j
+	}
+	for i := 1; i <= len(a); i++ {
+		for j := 1; j <= len(b); j++ {
+			same := 1
+			if a[i-1] == b[j-1] {
+				same = 0
+			}
+			d[i][j] = min(d[i-1][j]+1, d[i][j-1]+1, d[i-1][j-1]+same)
+			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
+				d[i][j] = min(d[i][j], d[i-2][j-2]+1)
+			}
+		}
+	}
+	return d[len(a)][len(b)]
+}
+
+func OnOff(b bool) string {
+	if b {
+		return "on"
+	}
+	return "off"
+}

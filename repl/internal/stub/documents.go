@@ -1,0 +1,84 @@
+package stub
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl/internal/format"
+)
+
+func (f *Cluster) Documents(_ context.Context, ns, from string, _ int) (rows []client.DocumentRow, _ string, _ error) {
+	for _, name := range slices.Sorted(maps.Keys(f.EntryIDs)) {
+		if id, ok := strings.CutPrefix(name, ns+"/"); ok && id >= from {
+			rows = append(rows, client.DocumentRow{ID: id})
+		}
+	}
+	return rows, "", nil
+}
+
+// WatchDocuments delivers one event of each kind, and then waits.
+func (f *Cluster) WatchDocuments(ctx context.Context, seen []client.Seen, tell func(client.DocumentEvent) error) error {
+	for _, s := range seen {
+		if strings.HasPrefix(s.Name, "none/") {
+			return message.Errorf(message.Missing, "there is no namespace none")
+		}
+	}
+	for _, s := range seen {
+		entry := client.DocumentEntry{ID: "x1", Sig: "s", Body: json.RawMessage(`{"text":"milk\u001b"}`)}
+		for _, e := range []client.DocumentEvent{
+			{Kind: client.DocumentGone, Rev: 3},
+			{Kind: client.DocumentWhole, Rev: 4, Hash: "5", Fresh: true, Document: &client.Document{ID: "a", Entries: []client.DocumentEntry{{ID: "x2"}, {ID: "x1"}, {ID: "x3", Body: json.RawMessage(`{"text":"tea"}`)}}}},
+			{Kind: client.DocumentChanged, Rev: 5, From: 4, Hash: "6", Changes: []client.DocumentChange{
+				{Kind: client.DocumentRemove, Entry: client.DocumentEntry{ID: "x2"}}, {Kind: client.DocumentModify, Entry: entry}, {Kind: client.DocumentMove, Entry: client.DocumentEntry{ID: "x3"}},
+				{Kind: client.DocumentInsert, Index: 2, Entry: client.DocumentEntry{ID: "x4", Body: entry.Body}}, {Kind: client.DocumentSetNext, Link: "b"}, {Kind: client.DocumentSetHead}}},
+			{Kind: client.DocumentState, SinceMS: 2100}, {Kind: client.DocumentState, Fresh: true}, {Kind: client.DocumentGone, Rev: 9}} {
+			if e.Name = s.Name; e.Kind == client.DocumentState {
+				e.Name = ""
+			}
+			if err := tell(e); err != nil {
+				return err
+			}
+		}
+	}
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func (f *Cluster) WhoWatches(_ context.Context, name string) ([]client.DocumentWatchers, error) {
+	if !strings.HasSuffix(name, "groceries") {
+		return nil, nil
+	}
+	one := message.NodeID(1)
+	return []client.DocumentWatchers{{Node: &one, Watchers: 3, Rev: 812, Fresh: true}, {Watchers: 1}}, nil
+}
+
+func (f *Cluster) Document(_ context.Context, name string) (*client.Document, uint64, error) {
+	ids, ok := f.EntryIDs[name]
+	if !ok {
+		return nil, 0, message.Errorf(message.Missing, "there is no document %s", name)
+	}
+	return &client.Document{Entries: format.Map(ids, func(id string) client.DocumentEntry { return client.DocumentEntry{ID: id} })}, 1, nil
+}
+
+func (f *Cluster) PutDocument(_ context.Context, name string, d *client.Document, when uint64) (client.Edited, error) {
+	f.record(when, "put", name, string(d.AppendJSON(nil, false)))
+	return client.Edited{}, nil
+}
+
+func (f *Cluster) EditDocument(_ context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error) {
+	for _, c := range e.Changes {
+		f.record(when, "edit", name, fmt.Sprint(c.Kind, c.Index, c.Link), c.Entry.ID, string(c.Entry.Body))
+	}
+	return client.Edited{}, nil
+}
+
+func (f *Cluster) MakeNamespace(_ context.Context, name string, p message.Pager) (message.Table, error) {
+	f.record(client.AnyVersion, "ns", name, p.Kind, string(p.Options))
+	return message.Table{Name: name, Pager: &p}, nil
+}

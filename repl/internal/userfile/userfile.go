@@ -1,0 +1,193 @@
+package userfile
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"dmalloc/message"
+)
+
+// privateMode is the mode of a file that other Unix users must not read.
+const privateMode = 0o600
+
+// Error says what is wrong with a file that the user named.
+func Error(doing, name string, err error) error {
+	var p *os.PathError
+	if errors.As(err, &p) {
+		err = p.Err
+	}
+	return message.Errorf(message.InvalidArgument, "cannot %s %s: %v", doing, message.Quote(name), err)
+}
+
+// Open opens a file to read it whole. Directories, devices and pipes have no size and are refused, and
+// opening a pipe might wait for ever.
+func Open(name string) (*os.File, error) {
+	info, err := os.Stat(name)
+	if err != nil {
+		return nil, Error("read", name, err)
+	}
+	if err := checkRegular("read", name, info); err != nil {
+		return nil, err
+	}
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, Error("read", name, err)
+	}
+	return f, nil
+}
+
+// Read reads a file of at most so many bytes into memory. what says what the bytes will be.
+func Read(name, what string, most int64) ([]byte, error) {
+	f, err := Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := io.ReadAll(io.LimitReader(f, most+1)) // the file may be growing
+	if err != nil {
+		return nil, Error("read", name, err)
+	}
+	if int64(len(data)) > most {
+		return nil, message.Errorf(message.InvalidArgument, "%s is larger than %s, the limit for %s; nothing was changed", message.Quote(name), message.SizeText(uint64(most)), what)
+	}
+	return data, nil
+}
+
+// OpenScript opens a file of commands, which may be a pipe: they are run as they come.
+func OpenScript(name string) (*os.File, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, Error("read", name, err)
+	}
+	if info, err := f.Stat(); err == nil && info.IsDir() {
+		_ = f.Close()
+		return nil, checkRegular("read", name, info)
+	}
+	return f, nil
+}
+
+func checkRegular(doing, name string, info os.FileInfo) error {
+	switch {
+	case info.IsDir():
+		return message.Errorf(message.InvalidArgument, "cannot %s %s: it is a directory; name a file", doing, message.Quote(name))
+	case !info.Mode().IsRegular():
+		return message.Errorf(message.InvalidArgument, "cannot %s %s: it is not a regular file", doing, message.Quote(name))
+	}
+	return nil
+}
+
+// ReplaceWithMode writes a file so that its name shows the old content or all of the new (REPL5): it is written beside
+// the old one and renamed. An existing file keeps its permissions, unless mode is privateMode; a link is followed.
+func ReplaceWithMode(name string, mode os.FileMode, write func(*os.File) error) error {
+	keep := false
+	if info, err := os.Stat(name); err == nil {
+		if err := checkRegular("write", name, info); err != nil {
+			return err
+		}
+		if real, err := filepath.EvalSymlinks(name); err == nil {
+			name = real
+		}
+		if keep = mode != privateMode; keep {
+			mode = info.Mode().Perm()
+		}
+	}
+	f, err := createBeside(name, mode)
+	if err != nil {
+		return Error("write", name, err)
+	}
+	defer os.Remove(f.Name()) // what was renamed is no longer there
+	defer f.Close()
+	if keep {
+		if err := f.Chmod(mode); err != nil {
+			return Error("write", name, err)
+		}
+	}
+	if err := write(f); err != nil {
+		return err
+	}
+	if err := f.Close(); err != nil {
+		return Error("write", name, err)
+	}
+	if err := os.Rename(f.Name(), name); err != nil {
+		return Error("write", name, err)
+	}
+	return nil
+}
+
+// Write puts data into a file that others may be reading: they see the old content or the new, never a part.
+func Write(name string, data []byte) error {
+	return ReplaceWithMode(name, 0o666, func(f *os.File) error {
+		if _, err := f.Write(data); err != nil {
+			return Error("write", name, err)
+		}
+		return nil
+	})
+}
+
+// Replace has write make a file's content: those who read it see the old one or all of the new.
+func Replace(name string, write func(io.Writer) error) error {
+	return ReplaceWithMode(name, 0o666, func(f *os.File) error { return write(f) })
+}
+
+// ReplacePrivate is ReplaceFile for backups and diagnostic archives. Only the owner can read the file, whatever the
+// mode of the file that it replaces, and its content is on the disk before it gets its name.
+func ReplacePrivate(name string, write func(io.Writer) error) error {
+	return ReplaceWithMode(name, privateMode, func(f *os.File) error {
+		if err := write(f); err != nil {
+			return err
+		}
+		if err := f.Sync(); err != nil {
+			return Error("write", name, err)
+		}
+		return nil
+	})
+}
+
+// createBeside makes a new file in the directory of name, with the permissions that a new file gets.
+func createBeside(name string, mode os.FileMode) (*os.File, error) {
+	for i := 0; ; i++ {
+		beside := filepath.Join(filepath.Dir(name), fmt.Sprintf(".%.100s.%d-%d.tmp", filepath.Base(name), os.Getpid(), i))
+		f, err := os.OpenFile(beside, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+		if !errors.Is(err, os.ErrExist) || i == 100 {
+			return f, err
+		}
+	}
+}
+
+// ReplaceSynced is ReplaceFile for content that must be on the disk before it gets its name.
+func ReplaceSynced(name string, write func(io.Writer) error) error {
+	return ReplaceWithMode(name, 0o666, func(f *os.File) error {
+		err := write(f)
+		if err == nil {
+			err = f.Sync()
+		}
+		if path := new(os.PathError); errors.As(err, &path) && path.Path == f.Name() {
+			return Error("write", name, err)
+		}
+		return err
+	})
+}
+
+// InFile adds the name of a file to an error about its contents. The parser has already added line and column.
+func InFile(name string, err error) error {
+	if message.CodeOf(err) != message.InvalidArgument {
+		return err
+	}
+	return fmt.Errorf("%s: %w", name, err)
+}
+
+// WriteSynced writes a file that is kept for long.
+func WriteSynced(name string, text []byte) error {
+	return ReplaceWithMode(name, 0o666, func(file *os.File) error {
+		if _, err := file.Write(text); err != nil {
+			return Error("write", name, err)
+		}
+		if err := file.Sync(); err != nil {
+			return Error("write", name, err)
+		}
+		return nil
+	})
+}
