@@ -17,7 +17,7 @@ import (
 // option is an option as it was typed.
 type option struct {
 	name     string // with its dashes
-	value    word
+	value    Word
 	hasValue bool
 }
 
@@ -25,38 +25,38 @@ type option struct {
 // knowing which forms ask a question.
 const yesOption = "--yes"
 
-// flag reports whether an option was given.
-func (c *command) flag(name string) bool {
-	_, given := c.option(name)
+// Flag reports whether an option was given.
+func (c *Command) Flag(name string) bool {
+	_, given := c.Option(name)
 	return given
 }
 
-// option returns the value of an option, and whether the option was given.
-func (c *command) option(name string) (word, bool) {
+// Option returns the value of an option, and whether the option was given.
+func (c *Command) Option(name string) (Word, bool) {
 	for _, o := range c.options {
 		if o.name == name {
 			return o.value, true
 		}
 	}
-	return word{}, false
+	return Word{}, false
 }
 
 // read splits what follows the command's name into arguments, options and a tail, up to the end of the command. It
 // fails only on bad quoting and invisible separators. It accepts incomplete commands, because completion and hints need those.
-func (c *command) read(line string) (err error) {
-	c.forms = format.Map(c.verb.forms, parseForm)
+func (c *Command) read(line string) (err error) {
+	c.forms = format.Map(c.Verb.Forms, parseForm)
 	for rest := line; ; {
 		if err := checkSeparator(line, rest); err != nil {
 			return err
 		}
 		rest = strings.TrimLeft(rest, zeroWidth) // or it would count as the one space before a tail
-		coming := strings.TrimLeft(rest, blanks)
+		coming := strings.TrimLeft(rest, Spaces)
 		next := peek(coming)
 		if c.tailBegins(next) {
-			c.has = true
+			c.HasTail = true
 			if rest != "" && rest[0] != ';' {
 				_, n := utf8.DecodeRuneInString(rest) // exactly one space separates the tail
-				c.tail, c.words = rest[n:], line
+				c.Tail, c.words = rest[n:], line
 				return nil
 			}
 		}
@@ -75,20 +75,20 @@ func (c *command) read(line string) (err error) {
 }
 
 // peek returns the word that s begins with; it is empty at the end of a command, and where quoting is bad.
-func peek(s string) word {
+func peek(s string) Word {
 	if endsCommand(s) {
-		return word{}
+		return Word{}
 	}
 	w, _, _ := nextWord(s)
 	return w
 }
 
-func (w word) isOption() bool { return !w.quoted && strings.HasPrefix(w.text, "--") }
+func (w Word) isOption() bool { return !w.Quoted && strings.HasPrefix(w.Text, "--") }
 
 // tailBegins reports whether the rest of the line, which begins with next, is text to be taken verbatim.
-func (c *command) tailBegins(next word) (begins bool) {
+func (c *Command) tailBegins(next Word) (begins bool) {
 	for _, f := range c.forms {
-		t, ok := f.expects(c.args, next)
+		t, ok := f.expects(c.Args, next)
 		switch {
 		case !ok || !f.hasTail():
 		case !t.isTail() || next.isOption() && len(f.options) > 0:
@@ -101,14 +101,14 @@ func (c *command) tailBegins(next word) (begins bool) {
 }
 
 // readArgument reads one positional argument from the start of s.
-func (c *command) readArgument(s string, next word) (rest string, err error) {
+func (c *Command) readArgument(s string, next Word) (rest string, err error) {
 	mayBeJSON, mayBeKey := false, false
 	for _, f := range c.forms {
-		if t, ok := f.expects(c.args, next); ok {
+		if t, ok := f.expects(c.Args, next); ok {
 			mayBeJSON, mayBeKey = mayBeJSON || t.text == "JSON" || t.text == "TYPE", mayBeKey || t.text == "KEY"
 		}
 	}
-	var w word
+	var w Word
 	switch {
 	case mayBeJSON && mayBeKey:
 		w, rest, err = nextKeyOrJSON(s)
@@ -118,14 +118,14 @@ func (c *command) readArgument(s string, next word) (rest string, err error) {
 		w, rest, err = nextWord(s)
 	}
 	if err == nil {
-		c.args = append(c.args, w)
+		c.Args = append(c.Args, w)
 	}
 	return rest, err
 }
 
 // readOption reads `--name`, `--name VALUE` or `--name=VALUE` from the start of s.
-func (c *command) readOption(s string) (rest string, err error) {
-	end := strings.IndexAny(s, blanks+";=")
+func (c *Command) readOption(s string) (rest string, err error) {
+	end := strings.IndexAny(s, Spaces+";=")
 	if end < 0 {
 		end = len(s)
 	}
@@ -135,7 +135,7 @@ func (c *command) readOption(s string) (rest string, err error) {
 	o := option{name: straight(s[:end])}
 	t, _ := findOption(c.forms, o.name)
 	rest, o.hasValue = strings.CutPrefix(s[end:], "=")
-	if value := strings.TrimLeft(rest, blanks); !o.hasValue && t.value != "" && !endsCommand(value) && !peek(value).isOption() {
+	if value := strings.TrimLeft(rest, Spaces); !o.hasValue && t.value != "" && !endsCommand(value) && !peek(value).isOption() {
 		rest, o.hasValue = value, true
 	}
 	switch {
@@ -160,7 +160,7 @@ func findOption(forms []form, name string) (token, bool) {
 }
 
 // awaitedValue returns the token for the value that the last option still lacks.
-func (c *command) awaitedValue() (name string, value token, ok bool) {
+func (c *Command) awaitedValue() (name string, value token, ok bool) {
 	if len(c.options) == 0 {
 		return "", token{}, false
 	}
@@ -170,12 +170,12 @@ func (c *command) awaitedValue() (name string, value token, ok bool) {
 }
 
 // check returns a usage error unless the command matches one of the verb's forms.
-func (c *command) check() error {
+func (c *Command) check() error {
 	if err := c.checkOptions(); err != nil {
 		return err
 	}
 	c.joinSizes()
-	matches := slices.DeleteFunc(c.candidates(), func(f form) bool { return !f.accepts(c.args, c.has) })
+	matches := slices.DeleteFunc(c.candidates(), func(f form) bool { return !f.accepts(c.Args, c.HasTail) })
 	if len(matches) == 0 {
 		return c.argumentMismatch()
 	}
@@ -186,19 +186,19 @@ func (c *command) check() error {
 }
 
 // checkOptions refuses options that are wrong in every form.
-func (c *command) checkOptions() error {
+func (c *Command) checkOptions() error {
 	seen := map[string]bool{}
 	for _, o := range c.options {
 		t, known := findOption(c.forms, o.name)
 		switch {
 		case !known:
-			return c.usage("%s has no option %s", c.verb.name, message.Quote(o.name))
+			return c.Usage("%s has no option %s", c.Verb.Name, message.Quote(o.name))
 		case t.value == "" && o.hasValue:
-			return c.usage("%s does not take a value", o.name)
+			return c.Usage("%s does not take a value", o.name)
 		case t.value != "" && !o.hasValue:
-			return c.usage("%s requires a value: %s %s", o.name, o.name, t.value)
+			return c.Usage("%s requires a value: %s %s", o.name, o.name, t.value)
 		case t.value != "" && seen[o.name]:
-			return c.usage("%s was given twice", o.name)
+			return c.Usage("%s was given twice", o.name)
 		}
 		seen[o.name] = true
 	}
@@ -206,17 +206,17 @@ func (c *command) checkOptions() error {
 }
 
 // candidates returns the forms that the first argument selects.
-func (c *command) candidates() []form { return format.Map(c.verb.fitting(c.args), parseForm) }
+func (c *Command) candidates() []form { return format.Map(c.Verb.fitting(c.Args), parseForm) }
 
 // optionsFit reports whether a form has all options that were given, and all that it requires were given.
-func (c *command) optionsFit(f form) bool {
+func (c *Command) optionsFit(f form) bool {
 	_, foreign := c.foreignOption([]form{f})
 	_, missing := c.missingOption(f)
 	return !foreign && !missing
 }
 
 // foreignOption returns the first given option that none of the forms has.
-func (c *command) foreignOption(forms []form) (string, bool) {
+func (c *Command) foreignOption(forms []form) (string, bool) {
 	for _, o := range c.options {
 		if _, known := findOption(forms, o.name); !known && o.name != yesOption {
 			return o.name, true
@@ -226,9 +226,9 @@ func (c *command) foreignOption(forms []form) (string, bool) {
 }
 
 // missingOption returns the first option that the form requires and that was not given.
-func (c *command) missingOption(f form) (token, bool) {
+func (c *Command) missingOption(f form) (token, bool) {
 	for _, t := range f.options {
-		if !t.optional && !c.flag(t.text) {
+		if !t.optional && !c.Flag(t.text) {
 			return t, true
 		}
 	}
@@ -236,81 +236,81 @@ func (c *command) missingOption(f form) (token, bool) {
 }
 
 // joinSizes makes one word of a size that was copied from an answer, as in `m 4 KiB`.
-func (c *command) joinSizes() {
+func (c *Command) joinSizes() {
 	for _, f := range c.candidates() {
 		at := slices.IndexFunc(f.words, func(t token) bool { return t.text == "SIZE" })
-		if at < 0 || len(c.args) < at+2 || !c.args[at].isNumber() || c.args[at+1].quoted {
+		if at < 0 || len(c.Args) < at+2 || !c.Args[at].IsNumber() || c.Args[at+1].Quoted {
 			continue
 		}
-		both := word{text: c.args[at].text + " " + c.args[at+1].text}
-		if _, err := message.ParseSize(both.text); err == nil {
-			c.args = slices.Concat(c.args[:at], []word{both}, c.args[at+2:])
+		both := Word{Text: c.Args[at].Text + " " + c.Args[at+1].Text}
+		if _, err := message.ParseSize(both.Text); err == nil {
+			c.Args = slices.Concat(c.Args[:at], []Word{both}, c.Args[at+2:])
 		}
 	}
 }
 
-// fullName is the command's name with its subcommand, if it has one.
-func (c *command) fullName() string {
-	if forms := c.verb.fitting(c.args); len(c.args) > 0 && len(forms) > 0 && ownWord(forms[0]) != "" {
-		return c.verb.name + " " + c.args[0].text
+// FullName is the command's name with its subcommand, if it has one.
+func (c *Command) FullName() string {
+	if forms := c.Verb.fitting(c.Args); len(c.Args) > 0 && len(forms) > 0 && SubcommandOf(forms[0]) != "" {
+		return c.Verb.Name + " " + c.Args[0].Text
 	}
-	return c.verb.name
+	return c.Verb.Name
 }
 
 // optionMismatch explains why the options fit none of the forms that match the other arguments.
-func (c *command) optionMismatch(matches []form) error {
+func (c *Command) optionMismatch(matches []form) error {
 	if name, foreign := c.foreignOption(c.candidates()); foreign {
-		return c.usage("%s does not take %s", c.fullName(), name)
+		return c.Usage("%s does not take %s", c.FullName(), name)
 	}
 	if name, foreign := c.foreignOption(matches); foreign {
-		return c.usage("`%s %s` does not take %s", c.verb.name, matches[0].text, name)
+		return c.Usage("`%s %s` does not take %s", c.Verb.Name, matches[0].text, name)
 	}
 	if t, missing := c.missingOption(matches[0]); missing {
-		return c.usage("%s requires %s", c.fullName(), t.source)
+		return c.Usage("%s requires %s", c.FullName(), t.source)
 	}
-	return c.usage("%s cannot be used together", strings.Join(format.Map(c.options, func(o option) string { return o.name }), " and "))
+	return c.Usage("%s cannot be used together", strings.Join(format.Map(c.options, func(o option) string { return o.name }), " and "))
 }
 
 // argumentMismatch names the first argument that no form takes, or else the one that is missing.
-func (c *command) argumentMismatch() error {
-	forms, name := c.candidates(), c.fullName()
-	if len(forms) == 0 && len(c.verb.subcommandNames()) > 2 { // the full usage would scroll the error off the screen
-		advice := cmp.Or(c.slip(), "; expected one of "+strings.Join(c.verb.subcommandNames(), ", "))
-		return message.Errorf(message.InvalidArgument, "%[1]s has no subcommand %[2]s (see `h %[1]s`)%[3]s", name, message.Quote(c.args[0].text), advice)
+func (c *Command) argumentMismatch() error {
+	forms, name := c.candidates(), c.FullName()
+	if len(forms) == 0 && len(c.Verb.subcommandNames()) > 2 { // the full usage would scroll the error off the screen
+		advice := cmp.Or(c.slip(), "; expected one of "+strings.Join(c.Verb.subcommandNames(), ", "))
+		return message.Errorf(message.InvalidArgument, "%[1]s has no subcommand %[2]s (see `h %[1]s`)%[3]s", name, message.Quote(c.Args[0].Text), advice)
 	}
 	if len(forms) == 0 {
-		return c.usage("%s does not take %s%s", name, message.Quote(c.args[0].text), c.slip())
+		return c.Usage("%s does not take %s%s", name, message.Quote(c.Args[0].Text), c.slip())
 	}
 	taken := 0
 	var missing []string
 	for _, f := range forms {
-		n := f.takes(c.args)
+		n := f.takes(c.Args)
 		taken = max(taken, n)
 		required := slices.DeleteFunc(slices.Clone(f.words), func(t token) bool { return t.optional })
-		if n == len(c.args) && n < len(required) {
+		if n == len(c.Args) && n < len(required) {
 			if text := strings.ReplaceAll(required[n].text, "|", " or "); !slices.Contains(missing, text) {
 				missing = append(missing, text)
 			}
 		}
 	}
 	switch {
-	case taken == len(c.args) && len(missing) > 0:
-		return c.usage("%s requires %s", name, strings.Join(missing, " or "))
-	case taken == len(c.args):
-		return c.usage("missing argument for %s", name)
+	case taken == len(c.Args) && len(missing) > 0:
+		return c.Usage("%s requires %s", name, strings.Join(missing, " or "))
+	case taken == len(c.Args):
+		return c.Usage("missing argument for %s", name)
 	case taken == 0:
-		return c.usage("%s takes no arguments%s", name, c.optionHint(forms, c.args[0]))
+		return c.Usage("%s takes no arguments%s", name, c.optionHint(forms, c.Args[0]))
 	}
-	extra := c.args[taken]
-	return c.usage("%s does not take %s after %s%s%s", name, message.Quote(extra.text), message.Quote(c.args[taken-1].text), c.sized(), c.optionHint(forms, extra))
+	extra := c.Args[taken]
+	return c.Usage("%s does not take %s after %s%s%s", name, message.Quote(extra.Text), message.Quote(c.Args[taken-1].Text), c.SizeHint(), c.optionHint(forms, extra))
 }
 
 // optionHint suggests the option whose value a surplus argument looks like; "" if there is none.
-func (c *command) optionHint(forms []form, extra word) string {
+func (c *Command) optionHint(forms []form, extra Word) string {
 	for _, f := range forms {
 		for _, t := range f.options {
-			if looks := looksLike(t.value, extra); looks && !c.flag(t.text) {
-				return "; to pass it as an option, write " + t.text + " " + quoted(extra.text)
+			if looks := looksLike(t.value, extra); looks && !c.Flag(t.text) {
+				return "; to pass it as an option, write " + t.text + " " + QuoteWord(extra.Text)
 			}
 		}
 	}

@@ -32,43 +32,43 @@ type Transaction interface {
 	Over() bool
 }
 
-// begun is the heap as the commands see it between begin and commit. What reads and changes memory is part of the transaction. What
+// OpenTx is the heap as the commands see it between begin and commit. What reads and changes memory is part of the transaction. What
 // abort could not undo, though people would expect that, is refused. All else goes past the transaction.
-type begun struct {
+type OpenTx struct {
 	Heap
-	mu     sync.Mutex // guards what follows: a file is moved in several parts at once
-	tx     Transaction
-	later  bool   // the command that runs has asked for a change that waits for commit
-	failed string // the first command that did; "": none
+	mu          sync.Mutex // guards what follows: a file is moved in several parts at once
+	Transaction Transaction
+	Pending     bool   // the command that runs has asked for a change that waits for commit
+	Failed      string // the first command that did; "": none
 
-	crashed bool // a command ended in an internal error and may have left partial changes, so commit must abort
+	Crashed bool // a command ended in an internal error and may have left partial changes, so commit must abort
 }
 
-func (b *begun) do(change bool, f func(Transaction) error) error {
+func (b *OpenTx) Do(change bool, f func(Transaction) error) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	err := f(b.tx)
-	b.later = b.later || change && err == nil
+	err := f(b.Transaction)
+	b.Pending = b.Pending || change && err == nil
 	return err
 }
 
 // waits says whether the command that has just run has a change that waits for commit.
-func (b *begun) waits() bool {
+func (b *OpenTx) waits() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	was := b.later
-	b.later = false
+	was := b.Pending
+	b.Pending = false
 	return was
 }
 
-func (b *begun) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
-	return b.do(false, func(tx Transaction) error {
+func (b *OpenTx) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
+	return b.Do(false, func(tx Transaction) error {
 		return parts(p, a, func(p []byte, a message.Addr) error { return tx.ReadAt(ctx, p, a) })
 	})
 }
 
-func (b *begun) Write(ctx context.Context, p []byte, a message.Addr) (w client.Written, err error) {
-	return w, b.do(true, func(tx Transaction) error {
+func (b *OpenTx) Write(ctx context.Context, p []byte, a message.Addr) (w client.Written, err error) {
+	return w, b.Do(true, func(tx Transaction) error {
 		return parts(p, a, func(p []byte, a message.Addr) error { return tx.WriteAt(ctx, p, a) })
 	})
 }
@@ -85,19 +85,19 @@ func parts(p []byte, a message.Addr, do func(p []byte, a message.Addr) error) er
 	return nil
 }
 
-func (b *begun) Free(ctx context.Context, a message.Addr) error {
-	return b.do(true, func(tx Transaction) error { return tx.Free(ctx, a) })
+func (b *OpenTx) Free(ctx context.Context, a message.Addr) error {
+	return b.Do(true, func(tx Transaction) error { return tx.Free(ctx, a) })
 }
 
-// apart refuses what would stay if the transaction was aborted.
-func apart(what string) error {
+// NotInTransaction refuses what would stay if the transaction was aborted.
+func NotInTransaction(what string) error {
 	return message.Errorf(message.Unsupported, "cannot %s inside a transaction; run `commit` or `abort` first", what)
 }
 
-// enter makes the following commands part of tx. The transaction stays open even if a feature's Begin function fails.
-func (s *Shell) enter(c *call, tx Transaction) error {
-	s.begun = &begun{Heap: s.heap, tx: tx}
-	s.heap = s.begun
+// EnterTransaction makes the following commands part of tx. The transaction stays open even if a feature's Begin function fails.
+func (s *Shell) EnterTransaction(c *Call, tx Transaction) error {
+	s.Tx = &OpenTx{Heap: s.Heap, Transaction: tx}
+	s.Heap = s.Tx
 	s.inside.Store(true)
 	for _, f := range features {
 		if f.Begin != nil {
@@ -109,57 +109,57 @@ func (s *Shell) enter(c *call, tx Transaction) error {
 	return nil
 }
 
-// ended goes on without the transaction.
-func (s *Shell) ended() {
-	s.heap, s.begun = s.begun.Heap, nil
+// LeaveTransaction goes on without the transaction.
+func (s *Shell) LeaveTransaction() {
+	s.Heap, s.Tx = s.Tx.Heap, nil
 	s.inside.Store(false)
 }
 
 // spoil notes that a command failed within a transaction: what follows may have relied on it.
 func (s *Shell) spoil(cmd string, err error) {
-	b := s.begun
+	b := s.Tx
 	if b == nil || cmd == "commit" || cmd == "begin" {
 		return
 	}
 	b.waits() // or the next command would be reported as pending
-	b.crashed = b.crashed || message.CodeOf(err) == message.Internal
-	if b.failed == "" {
-		b.failed = cmp.Or(cmd, "a line with a syntax error")
+	b.Crashed = b.Crashed || message.CodeOf(err) == message.Internal
+	if b.Failed == "" {
+		b.Failed = cmp.Or(cmd, "a line with a syntax error")
 	}
 }
 
 // pending says of the answer to a command that its change waits for commit.
-func (s *Shell) pending(r result) result {
-	if s.begun == nil || !s.begun.waits() {
+func (s *Shell) pending(r Result) Result {
+	if s.Tx == nil || !s.Tx.waits() {
 		return r
 	}
-	r.text = strings.TrimSuffix(r.text, "\n") + " (when committed)\n"
-	r.fields = append(r.fields, field{"pending", true})
+	r.Text = strings.TrimSuffix(r.Text, "\n") + " (when committed)\n"
+	r.Fields = append(r.Fields, Field{"pending", true})
 	return r
 }
 
-const abandonTime = 3 * time.Second
+const CleanupTimeout = 3 * time.Second
 
 // abandon aborts the transaction of a shell that ends.
 func (s *Shell) abandon(ctx context.Context) {
-	if s.begun == nil {
+	if s.Tx == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), CleanupTimeout)
 	defer cancel()
 	text := "the transaction was not committed; nothing was changed"
-	if err := s.begun.tx.Abort(ctx); err != nil {
+	if err := s.Tx.Transaction.Abort(ctx); err != nil {
 		text = err.Error()
 	}
-	s.ended()
+	s.LeaveTransaction()
 	s.failed = true
-	s.con.flush()
-	s.con.say(format.Yellow, text)
+	s.Console.Flush()
+	s.Console.Say(format.Yellow, text)
 }
 
-// within does something with tables as a part of the transaction, which is then the context.
-func (b *begun) within(ctx context.Context, change bool, f func(context.Context) error) error {
-	return b.do(change, func(t Transaction) error {
+// Within does something with tables as a part of the transaction, which is then the context.
+func (b *OpenTx) Within(ctx context.Context, change bool, f func(context.Context) error) error {
+	return b.Do(change, func(t Transaction) error {
 		tx, err := t.Tx(ctx)
 		if err != nil {
 			return err
@@ -168,48 +168,48 @@ func (b *begun) within(ctx context.Context, change bool, f func(context.Context)
 	})
 }
 
-func (b *begun) TableGet(ctx context.Context, table, key string) (row client.TableRow, err error) {
-	err = b.within(ctx, false, func(ctx context.Context) error {
+func (b *OpenTx) TableGet(ctx context.Context, table, key string) (row client.TableRow, err error) {
+	err = b.Within(ctx, false, func(ctx context.Context) error {
 		row, err = b.Heap.TableGet(ctx, table, key)
 		return err
 	})
 	return row, err
 }
 
-func (b *begun) TablePut(ctx context.Context, table, key string, value []byte, when uint64) (row client.TableRow, err error) {
-	err = b.within(ctx, true, func(ctx context.Context) error {
+func (b *OpenTx) TablePut(ctx context.Context, table, key string, value []byte, when uint64) (row client.TableRow, err error) {
+	err = b.Within(ctx, true, func(ctx context.Context) error {
 		row, err = b.Heap.TablePut(ctx, table, key, value, when)
 		return err
 	})
 	return row, err
 }
 
-func (b *begun) TableScan(ctx context.Context, table string, q client.TableQuery) (rows []client.TableRow, next string, err error) {
-	err = b.within(ctx, false, func(ctx context.Context) error {
+func (b *OpenTx) TableScan(ctx context.Context, table string, q client.TableQuery) (rows []client.TableRow, next string, err error) {
+	err = b.Within(ctx, false, func(ctx context.Context) error {
 		rows, next, err = b.Heap.TableScan(ctx, table, q)
 		return err
 	})
 	return rows, next, err
 }
 
-func (b *begun) TableSave(ctx context.Context, table, key string, w io.Writer) (row client.TableRow, err error) {
-	err = b.within(ctx, false, func(ctx context.Context) error {
+func (b *OpenTx) TableSave(ctx context.Context, table, key string, w io.Writer) (row client.TableRow, err error) {
+	err = b.Within(ctx, false, func(ctx context.Context) error {
 		row, err = b.Heap.TableSave(ctx, table, key, w)
 		return err
 	})
 	return row, err
 }
 
-func (b *begun) Document(ctx context.Context, name string) (d *client.Document, rev uint64, err error) {
-	err = b.within(ctx, false, func(ctx context.Context) error {
+func (b *OpenTx) Document(ctx context.Context, name string) (d *client.Document, rev uint64, err error) {
+	err = b.Within(ctx, false, func(ctx context.Context) error {
 		d, rev, err = b.Heap.Document(ctx, name)
 		return err
 	})
 	return d, rev, err
 }
 
-func (b *begun) Documents(ctx context.Context, ns, from string, most int) (rows []client.DocumentRow, next string, err error) {
-	err = b.within(ctx, false, func(ctx context.Context) error {
+func (b *OpenTx) Documents(ctx context.Context, ns, from string, most int) (rows []client.DocumentRow, next string, err error) {
+	err = b.Within(ctx, false, func(ctx context.Context) error {
 		rows, next, err = b.Heap.Documents(ctx, ns, from, most)
 		return err
 	})

@@ -18,15 +18,15 @@ import (
 
 // lookAhead goes through the commands of -c, and through a script that is a regular file, before any of them runs.
 func (s *Shell) lookAhead() {
-	for _, c := range s.opt.Commands {
+	for _, c := range s.Options.Commands {
 		for _, line := range Split(c) {
 			s.reserveOutput(line)
 		}
 	}
-	if s.opt.Script == "" || s.opt.Script == thePipe {
+	if s.Options.Script == "" || s.Options.Script == Stdio {
 		return
 	}
-	f, err := userfile.Open(s.opt.Script)
+	f, err := userfile.Open(s.Options.Script)
 	if err != nil {
 		return // a pipe can be read only once
 	}
@@ -43,27 +43,27 @@ func (s *Shell) lookAhead() {
 
 // reserveOutput keeps text out of standard output if a command in line will write a file there.
 func (s *Shell) reserveOutput(line string) {
-	if s.con.outTerm || !slices.ContainsFunc(stdoutWords, func(w string) bool { return strings.Contains(line, w) }) {
+	if s.Console.outTerm || !slices.ContainsFunc(stdoutWords, func(w string) bool { return strings.Contains(line, w) }) {
 		return
 	}
-	for c := (command{next: line, more: true}); c.more; {
+	for c := (Command{next: line, more: true}); c.more; {
 		var err error
 		c, err = parseNext(c.next)
-		if err == nil && c.verb != nil && slices.Contains(c.args, word{text: thePipe}) && fileUses[c.verb.name+" "+c.args[0].text]&FileStdout != 0 {
-			s.con.reserve()
+		if err == nil && c.Verb != nil && slices.Contains(c.Args, Word{Text: Stdio}) && fileUses[c.Verb.Name+" "+c.Args[0].Text]&FileStdout != 0 {
+			s.Console.reserve()
 		}
 	}
 }
 
 // reserve sends all later results to standard error, unless standard output has been written to.
-func (c *console) reserve() {
+func (c *Console) reserve() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.reserved = c.reserved || !c.written
 }
 
-// binary returns standard output as a writer for one file, and keeps everything else out of it.
-func (c *console) binary() (io.Writer, error) {
+// Binary returns standard output as a writer for one file, and keeps everything else out of it.
+func (c *Console) Binary() (io.Writer, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.written {
@@ -73,7 +73,7 @@ func (c *console) binary() (io.Writer, error) {
 	return binaryWriter{c}, nil
 }
 
-type binaryWriter struct{ c *console }
+type binaryWriter struct{ c *Console }
 
 func (w binaryWriter) Write(p []byte) (int, error) {
 	w.c.mu.Lock()
@@ -84,7 +84,7 @@ func (w binaryWriter) Write(p []byte) (int, error) {
 // CheckSnapshotOutput refuses a standard output that cannot take a snapshot: a terminal, or the pipe or file that
 // standard error also writes to.
 func CheckSnapshotOutput(stdout, stderr io.Writer) error {
-	if isTerminal(stdout) {
+	if IsTerminal(stdout) {
 		return message.Errorf(message.InvalidArgument, "cannot write a binary snapshot to a terminal; name a file, or redirect standard output to a file or a pipe")
 	}
 	out, outIsFile := stdout.(*os.File)
@@ -100,46 +100,46 @@ func CheckSnapshotOutput(stdout, stderr io.Writer) error {
 	return nil
 }
 
-// thePipe stands for standard output, or standard input, in the place of a file.
-const thePipe = "-"
+// Stdio stands for standard output, or standard input, in the place of a file.
+const Stdio = "-"
 
-// openStream opens a file, or standard input for -. what and example describe the content and the command in an error.
-func (s *Shell) openStream(c *call, name string, quoted bool, what, example string) (io.Reader, func(), error) {
-	if name != thePipe || quoted {
+// OpenStream opens a file, or standard input for -. what and example describe the content and the command in an error.
+func (s *Shell) OpenStream(c *Call, name string, quoted bool, what, example string) (io.Reader, func(), error) {
+	if name != Stdio || quoted {
 		f, err := userfile.Open(name)
 		if err != nil {
 			return nil, nil, err
 		}
 		return f, func() { _ = f.Close() }, nil
 	}
-	if s.opt.Interactive || s.opt.Script == thePipe || s.opt.Script == "" && len(s.opt.Commands) == 0 {
+	if s.Options.Interactive || s.Options.Script == Stdio || s.Options.Script == "" && len(s.Options.Commands) == 0 {
 		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read %s from standard input, which is in use for commands; specify a file, or pass the command with -c: … | dmalloc shell -c '%s'", what, example)
 	}
-	f, ok := s.opt.In.(*os.File)
+	f, ok := s.Options.In.(*os.File)
 	if !ok {
-		return s.opt.In, func() {}, nil
+		return s.Options.In, func() {}, nil
 	}
-	if isTerminal(f) {
+	if IsTerminal(f) {
 		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read %s from a terminal; specify a file, or use a pipe", what)
 	}
-	in, err := newInput(c.ctx, f)
+	in, err := newInput(c.Ctx, f)
 	if err != nil {
 		return nil, nil, err
 	}
 	return in, func() { _ = in.Close() }, nil
 }
 
-// writeOutput gives write the standard output. Unless that is a terminal, nothing else goes there.
-func (s *Shell) writeOutput(write func(io.Writer) error) (err error) {
-	var out io.Writer = s.con
-	if !s.con.outTerm {
-		if out, err = s.con.binary(); err != nil {
+// WriteOutput gives write the standard output. Unless that is a terminal, nothing else goes there.
+func (s *Shell) WriteOutput(write func(io.Writer) error) (err error) {
+	var out io.Writer = s.Console
+	if !s.Console.outTerm {
+		if out, err = s.Console.Binary(); err != nil {
 			return message.Errorf(message.InvalidArgument, "cannot export to standard output: an earlier command already wrote there; name a file, or pass the commands with -c")
 		}
 	}
 	err = write(out)
-	if s.con.flush(); err != nil {
+	if s.Console.Flush(); err != nil {
 		return err
 	}
-	return s.con.broken()
+	return s.Console.Err()
 }

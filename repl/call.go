@@ -16,68 +16,68 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// lasting returns the value of --for, or 0 without it.
-func (c *call) lasting() (time.Duration, error) {
-	w, ok := c.option("--for")
+// ForDuration returns the value of --for, or 0 without it.
+func (c *Call) ForDuration() (time.Duration, error) {
+	w, ok := c.Option("--for")
 	if !ok {
 		return 0, nil
 	}
-	lasts, err := time.ParseDuration(w.text)
+	lasts, err := time.ParseDuration(w.Text)
 	if err != nil || lasts <= 0 {
-		return 0, message.Errorf(message.InvalidArgument, "invalid duration %s for --for: expected a positive number with a unit, such as 5s", message.Quote(w.text))
+		return 0, message.Errorf(message.InvalidArgument, "invalid duration %s for --for: expected a positive number with a unit, such as 5s", message.Quote(w.Text))
 	}
 	return lasts, nil
 }
 
-// printed remembers the address that `_` stands for.
-func (s *Shell) printed(a message.Addr) { s.last, s.hasLast = a, true }
+// SetLastAddress remembers the address that `_` stands for.
+func (s *Shell) SetLastAddress(a message.Addr) { s.last, s.hasLast = a, true }
 
 // named returns the address of the allocation that has this name.
-func (s *Shell) named(c *call, name string) (message.Addr, error) {
-	ctx, cancel := c.once()
+func (s *Shell) named(c *Call, name string) (message.Addr, error) {
+	ctx, cancel := c.RequestContext()
 	defer cancel()
-	a, err := s.heap.Named(ctx, name)
+	a, err := s.Heap.Named(ctx, name)
 	if message.CodeOf(err) == message.NotAllocated {
 		return 0, message.Errorf(message.InvalidArgument, "no allocation is named %s; run `name ls` to list the names, or give an address such as 0x500000001000", message.Quote(name))
 	}
 	return a, err
 }
 
-// directoryNow is the directory that this shell's node knows; nil if it does not answer soon.
-func (s *Shell) directoryNow(c *call) *message.Directory {
-	ctx, cancel := context.WithTimeout(c.ctx, min(leaseTime, s.timeout))
+// QuickDirectory is the directory that this shell's node knows; nil if it does not answer soon.
+func (s *Shell) QuickDirectory(c *Call) *message.Directory {
+	ctx, cancel := context.WithTimeout(c.Ctx, min(QuickTimeout, s.Timeout))
 	defer cancel()
-	d, err := s.heap.Directory(ctx)
+	d, err := s.Heap.Directory(ctx)
 	if err != nil {
 		return nil
 	}
 	return d
 }
 
-// tableNow is a table as this shell's node knows it; nil if it does not, or does not answer soon.
-func (s *Shell) tableNow(c *call, name string) *message.Table {
-	if d := s.directoryNow(c); d != nil {
+// QuickTable is a table as this shell's node knows it; nil if it does not, or does not answer soon.
+func (s *Shell) QuickTable(c *Call, name string) *message.Table {
+	if d := s.QuickDirectory(c); d != nil {
 		return d.Table(name)
 	}
 	return nil
 }
 
-// leaseTime is how long `t` waits for leases, which it can do without.
-const leaseTime = 500 * time.Millisecond
+// QuickTimeout is how long `t` waits for leases, which it can do without.
+const QuickTimeout = 500 * time.Millisecond
 
-// noControl is the answer where nobody can act on processes.
-func noControl(what string) error {
+// NoLauncher is the answer where nobody can act on processes.
+func NoLauncher(what string) error {
 	return message.Errorf(message.Unsupported, "cannot %s a node: this shell is not connected to a launcher; use the shell that `dmalloc up` opens", what)
 }
 
-// costs has a report say what an act would cost, where somebody can be asked.
-func (s *Shell) costs(c *call, of func(health.Report) string) string {
-	if !s.asks(c) {
+// CostOf has a report say what an act would cost, where somebody can be asked.
+func (s *Shell) CostOf(c *Call, of func(health.Report) string) string {
+	if !s.Asks(c) {
 		return ""
 	}
-	ctx, cancel := c.once()
+	ctx, cancel := c.RequestContext()
 	defer cancel()
-	r, err := s.heap.Status(ctx)
+	r, err := s.Heap.Status(ctx)
 	if err != nil || r.Cluster.Answering == 0 {
 		return "a company may lose its majority (the check timed out)"
 	}
@@ -97,89 +97,89 @@ func (s *Shell) traced(e client.Event) {
 			text += " (" + e.Note + ")"
 		}
 	}
-	s.con.say(format.Gray, fmt.Sprintf("%9.3f ms  %s", float64(e.After.Microseconds())/1000, text))
+	s.Console.Say(format.Gray, fmt.Sprintf("%9.3f ms  %s", float64(e.After.Microseconds())/1000, text))
 }
 
-// beside runs a line as if it had been typed at a shell that asks nothing, and returns what that shell said. It may run
+// RunCaptured runs a line as if it had been typed at a shell that asks nothing, and returns what that shell said. It may run
 // several times at once.
-func (s *Shell) beside(ctx context.Context, line string) (said string, ok bool) {
+func (s *Shell) RunCaptured(ctx context.Context, line string) (said string, ok bool) {
 	var out, errs bytes.Buffer
 	inner := *s
-	inner.con, inner.past, inner.interrupts, inner.ask = newConsole(&out, &errs, nil, nil), &past{}, nil, nil
-	inner.output, inner.failed, inner.tracing, inner.habits = "table", false, false, usualHabits()
+	inner.Console, inner.past, inner.interrupts, inner.Ask = newConsole(&out, &errs, nil, nil), &past{}, nil, nil
+	inner.Output, inner.failed, inner.Tracing, inner.habits = "table", false, false, usualHabits()
 	inner.runLine(ctx, line)
-	inner.con.flush()
+	inner.Console.Flush()
 	return out.String() + errs.String(), !inner.failed
 }
 
-// interactive reports whether a user at a terminal can interrupt the command.
-func (s *Shell) interactive() bool { return s.interrupts != nil }
+// Interactive reports whether a user at a terminal can interrupt the command.
+func (s *Shell) Interactive() bool { return s.interrupts != nil }
 
-// now reads the shell's clock, which tests replace.
-func (s *Shell) now() time.Time { return s.opt.now() }
+// Now reads the shell's clock, which tests replace.
+func (s *Shell) Now() time.Time { return s.Options.now() }
 
-// lendTerminal gives the terminal to a full-screen view or another program until back is called. Messages wait until then.
-func (s *Shell) lendTerminal() (back func()) {
-	s.con.alone()
+// LendTerminal gives the terminal to a full-screen view or another program until back is called. Messages wait until then.
+func (s *Shell) LendTerminal() (back func()) {
+	s.Console.alone()
 	reclaim := s.lend()
 	return func() {
 		reclaim()
-		s.con.endPage()
+		s.Console.endPage()
 	}
 }
 
-// ignoreInterrupts keeps Ctrl-C from canceling the rest of the command. It returns a function to defer.
-func (s *Shell) ignoreInterrupts() func() { return s.interrupts.during(func(error) {}) }
+// IgnoreInterrupts keeps Ctrl-C from canceling the rest of the command. It returns a function to defer.
+func (s *Shell) IgnoreInterrupts() func() { return s.interrupts.during(func(error) {}) }
 
-// inSnapshot runs f in a copy of the shell that reads from a snapshot.
-func (s *Shell) inSnapshot(snapshot Heap, f func(*Shell) (result, error)) (result, error) {
+// InSnapshot runs f in a copy of the shell that reads from a snapshot.
+func (s *Shell) InSnapshot(snapshot Heap, f func(*Shell) (Result, error)) (Result, error) {
 	inner := *s
-	inner.heap, inner.fromSnapshot = snapshot, true
+	inner.Heap, inner.FromSnapshot = snapshot, true
 	r, err := f(&inner)
 	s.last, s.hasLast = inner.last, inner.hasLast
 	return r, err
 }
 
-// delegate runs the command with the given name, which may belong to another feature. It gets args and the options of c, and
+// Delegate runs the command with the given name, which may belong to another feature. It gets args and the options of c, and
 // its usage errors call it title.
-func (s *Shell) delegate(c *call, name, title string, args []word) (result, error) {
+func (s *Shell) Delegate(c *Call, name, title string, args []Word) (Result, error) {
 	inner, v := *c, *matching(name)[0]
-	v.name = title
-	inner.sh, inner.verb, inner.args = s, &v, args
+	v.Name = title
+	inner.sh, inner.Verb, inner.Args = s, &v, args
 	if v.subcommands != nil {
-		return s.subcommand(&inner)
+		return s.RunSubcommand(&inner)
 	}
-	return v.run(s, &inner)
+	return v.Run(s, &inner)
 }
 
-// runQuietly runs a line as a part of c, without printing its result or asking for confirmation. Abbreviations are refused.
-func (s *Shell) runQuietly(ctx context.Context, c *call, line string) error {
+// RunQuietly runs a line as a part of c, without printing its result or asking for confirmation. Abbreviations are refused.
+func (s *Shell) RunQuietly(ctx context.Context, c *Call, line string) error {
 	cmd, err := parse(line)
 	if err != nil {
 		return err
 	}
-	if cmd.verb == nil || cmd.verb.name != cmd.name {
+	if cmd.Verb == nil || cmd.Verb.Name != cmd.name {
 		return message.Errorf(message.InvalidArgument, "unknown shell command %s", message.Quote(line))
 	}
 	if err := cmd.check(); err != nil {
 		return err
 	}
 	cmd.options = append(cmd.options, option{name: yesOption})
-	_, err = (&call{command: cmd, ctx: ctx, sh: s, meter: c.meter}).run()
+	_, err = (&Call{Command: cmd, Ctx: ctx, sh: s, Progress: c.Progress}).run()
 	return err
 }
 
-// parseCall parses a line and checks it against the forms of its command. The result only gives access to the arguments.
-func parseCall(line string) (*call, error) {
+// ParseCall parses a line and checks it against the forms of its command. The result only gives access to the arguments.
+func ParseCall(line string) (*Call, error) {
 	cmd, err := parse(line)
-	if err == nil && cmd.verb != nil {
+	if err == nil && cmd.Verb != nil {
 		err = cmd.check()
 	}
-	return &call{command: cmd}, err
+	return &Call{Command: cmd}, err
 }
 
-// runAlone calls f with a shell that reads no commands, and returns the exit status. Signals end the context of f.
-func runAlone(ctx context.Context, o Options, f func(context.Context, *Shell) error) int {
+// RunAlone calls f with a shell that reads no commands, and returns the exit status. Signals end the context of f.
+func RunAlone(ctx context.Context, o Options, f func(context.Context, *Shell) error) int {
 	o, err := o.WithDefaults()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "dmalloc: "+format.Escape(err.Error(), true))
@@ -189,19 +189,19 @@ func runAlone(ctx context.Context, o Options, f func(context.Context, *Shell) er
 	defer stop()
 	s := newShell(o, newConsole(o.Out, o.Err, o.Out, o.Err))
 	err = f(ctx, s)
-	s.con.flush()
+	s.Console.Flush()
 	if err != nil && ctx.Err() == nil {
-		s.con.say(format.Red, "error: "+err.Error())
+		s.Console.Say(format.Red, "error: "+err.Error())
 		return ExitFailed
 	}
-	if s.con.broken() != nil {
+	if s.Console.Err() != nil {
 		return ExitFailed
 	}
 	return ExitOK
 }
 
-// maxWatched is how many documents a shell watches between its prompts.
-const maxWatched = 64
+// MaxWatched is how many documents a shell watches between its prompts.
+const MaxWatched = 64
 
-// piece is how much is printed at once: memory stays bounded and progress is seen (REPL6).
-const piece = 4 << 20
+// ChunkSize is how much is printed at once: memory stays bounded and progress is seen (REPL6).
+const ChunkSize = 4 << 20

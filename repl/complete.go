@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	freshFor    = 250 * time.Millisecond // how long names of live things are believed
-	lookUpFor   = 200 * time.Millisecond // and how long Tab may wait for them
-	mostOffered = 200
+	freshFor       = 250 * time.Millisecond // how long names of live things are believed
+	lookUpFor      = 200 * time.Millisecond // and how long Tab may wait for them
+	MaxCompletions = 200
 )
 
 // live knows the names of what is there now: addresses, registers, jobs, nodes, companies. What cannot be learnt in time
@@ -48,7 +48,7 @@ func newLive(ctx context.Context, heap Heap) *live {
 }
 
 // of returns what fetch lists. It caches the result under token.
-func (l *live) of(token string, fetch lister) []string {
+func (l *live) of(token string, fetch Lister) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if time.Since(l.at[token]) < freshFor {
@@ -64,28 +64,28 @@ func (l *live) of(token string, fetch lister) []string {
 	return l.names[token]
 }
 
-// lister fetches names for completion from the cluster. It may return some together with an error.
-type lister func(ctx context.Context, h Heap) ([]string, error)
+// Lister fetches names for completion from the cluster. It may return some together with an error.
+type Lister func(ctx context.Context, h Heap) ([]string, error)
 
-// completion is a request for the words that can stand for a placeholder.
-type completion struct {
-	command *command // the words before the cursor
-	prefix  string   // what has been typed of this word
+// Completion is a request for the words that can stand for a placeholder.
+type Completion struct {
+	Command *Command // the words before the cursor
+	Prefix  string   // what has been typed of this word
 	token   string
 	live    *live
 }
 
-// cached returns what fetch lists, or what it last listed under this key if that is recent or the cluster is slow.
-func (c completion) cached(key string, fetch lister) []string { return c.live.of(key, fetch) }
+// Cached returns what fetch lists, or what it last listed under this key if that is recent or the cluster is slow.
+func (c Completion) Cached(key string, fetch Lister) []string { return c.live.of(key, fetch) }
 
-// offer returns a function for Feature.Complete that offers what fetch lists.
-func offer(fetch lister) func(completion) []string {
-	return func(c completion) []string { return format.Map(c.cached(c.token, fetch), spaced) }
+// Offer returns a function for Feature.Complete that offers what fetch lists.
+func Offer(fetch Lister) func(Completion) []string {
+	return func(c Completion) []string { return format.Map(c.Cached(c.token, fetch), spaced) }
 }
 
-// offerFromDirectory is offer for names that the cluster's directory has.
-func offerFromDirectory(names func(*message.Directory) []string) func(completion) []string {
-	return offer(func(ctx context.Context, h Heap) ([]string, error) {
+// OfferFromDirectory is offer for names that the cluster's directory has.
+func OfferFromDirectory(names func(*message.Directory) []string) func(Completion) []string {
+	return Offer(func(ctx context.Context, h Heap) ([]string, error) {
 		d, err := h.Directory(ctx)
 		if err != nil || d == nil {
 			return nil, err
@@ -96,9 +96,9 @@ func offerFromDirectory(names func(*message.Directory) []string) func(completion
 
 func spaced(name string) string { return name + " " }
 
-// listAddresses lists the first allocations, and the names in the directory.
-func listAddresses(ctx context.Context, h Heap) ([]string, error) {
-	table, err := h.Table(ctx, 0, mostOffered)
+// ListAddresses lists the first allocations, and the names in the directory.
+func ListAddresses(ctx context.Context, h Heap) ([]string, error) {
+	table, err := h.Table(ctx, 0, MaxCompletions)
 	names := format.Map(table, func(a message.Allocation) string { return a.Address.String() })
 	if d, err := h.Directory(ctx); err == nil && d != nil {
 		names = append(names, format.Map(d.Names, func(n message.Name) string { return n.Name })...)
@@ -138,7 +138,7 @@ func (c *completer) Do(line []rune, pos int) ([][]rune, int) {
 		if !ok || runewidth.StringWidth(candidate) > 70 {
 			continue // and when a candidate is wider than the terminal
 		}
-		if out = append(out, []rune(rest)); len(out) == mostOffered {
+		if out = append(out, []rune(rest)); len(out) == MaxCompletions {
 			break
 		}
 	}
@@ -172,8 +172,8 @@ func wordStart(s string) int {
 	if open >= 0 {
 		return open
 	}
-	if at := strings.LastIndexAny(s, blanks); at >= 0 {
-		return at + len(firstRune(s[at:]))
+	if at := strings.LastIndexAny(s, Spaces); at >= 0 {
+		return at + len(FirstRune(s[at:]))
 	}
 	return 0
 }
@@ -181,11 +181,11 @@ func wordStart(s string) int {
 // candidates lists what a word that begins with prefix can be, behind the words before it; each ends as it
 // would be typed on.
 func (c *completer) candidates(before, prefix string) []string {
-	if strings.TrimLeft(before, blanks) == "" {
+	if strings.TrimLeft(before, Spaces) == "" {
 		var names []string
 		all := verbs()
 		for i := range all {
-			names = append(names, all[i].name+" ")
+			names = append(names, all[i].Name+" ")
 		}
 		c.live.mu.Lock()
 		defer c.live.mu.Unlock()
@@ -195,7 +195,7 @@ func (c *completer) candidates(before, prefix string) []string {
 		return names
 	}
 	cmd, err := parse(before)
-	if err != nil || cmd.verb == nil || cmd.has {
+	if err != nil || cmd.Verb == nil || cmd.HasTail {
 		return nil
 	}
 	var out []string
@@ -212,12 +212,12 @@ func (c *completer) candidates(before, prefix string) []string {
 		return c.values(value, &cmd, prefix)
 	}
 	for _, f := range cmd.candidates() {
-		if t, ok := f.next(cmd.args); ok {
+		if t, ok := f.next(cmd.Args); ok {
 			offer(c.values(t, &cmd, prefix)...)
 		}
-		onlyOptions := len(f.words) == len(cmd.args) && slices.ContainsFunc(tokens(f.text), func(t token) bool { return t.optionSet() != nil })
+		onlyOptions := len(f.words) == len(cmd.Args) && slices.ContainsFunc(tokens(f.text), func(t token) bool { return t.optionSet() != nil })
 		for _, t := range f.options {
-			if !cmd.flag(t.text) && (onlyOptions || strings.HasPrefix(prefix, "-")) {
+			if !cmd.Flag(t.text) && (onlyOptions || strings.HasPrefix(prefix, "-")) {
 				offer(t.text + " ")
 			}
 		}
@@ -226,17 +226,17 @@ func (c *completer) candidates(before, prefix string) []string {
 }
 
 // values lists what a token can stand for in a command.
-func (c *completer) values(t token, cmd *command, prefix string) []string {
-	request := completion{command: cmd, prefix: prefix, token: t.text, live: c.live}
+func (c *completer) values(t token, cmd *Command, prefix string) []string {
+	request := Completion{Command: cmd, Prefix: prefix, token: t.text, live: c.live}
 	switch t.text {
 	case "FILE":
 		return files(prefix)
 	case "ID", "NODE", "A", "B":
-		return offerFromDirectory(nodeIDs)(request)
+		return OfferFromDirectory(nodeIDs)(request)
 	case "COMPANY":
-		return offerFromDirectory(companyIDs)(request)
+		return OfferFromDirectory(companyIDs)(request)
 	case "COMMAND", "SUBCOMMAND", "TOPIC":
-		return nextHelpWords(cmd.args)
+		return nextHelpWords(cmd.Args)
 	case "NAME":
 		var names []string
 		for _, x := range allSettings() {
@@ -244,17 +244,17 @@ func (c *completer) values(t token, cmd *command, prefix string) []string {
 		}
 		return names
 	case "VALUE":
-		return settingValues(cmd.args[0].text)
+		return settingValues(cmd.Args[0].Text)
 	case "ADDRESS", "LABEL": // the directory lists only the first names
-		if t.text == "LABEL" && (cmd.verb.name != "name" || cmd.args[0].text != "rm") {
+		if t.text == "LABEL" && (cmd.Verb.Name != "name" || cmd.Args[0].Text != "rm") {
 			return nil // the user is choosing a new one
 		}
 		ctx, cancel := context.WithTimeout(c.live.ctx, lookUpFor)
 		defer cancel()
-		more, _, _ := c.live.heap.NamesFrom(ctx, prefix, mostOffered)
+		more, _, _ := c.live.heap.NamesFrom(ctx, prefix, MaxCompletions)
 		all := format.Map(more, func(n message.Name) string { return n.Name })
 		if t.text == "ADDRESS" {
-			all = append(all, c.live.of(t.text, listAddresses)...)
+			all = append(all, c.live.of(t.text, ListAddresses)...)
 		}
 		return format.Map(slices.Compact(slices.Sorted(slices.Values(all))), spaced)
 	}
@@ -288,7 +288,7 @@ func files(prefix string) []string {
 		if !strings.HasPrefix(name, base) || name[0] == '.' && base == "" || !format.Printable(name, false) || strings.ContainsAny(name, `"'\`) {
 			continue
 		}
-		if quote == "" && strings.ContainsAny(name, blanks) {
+		if quote == "" && strings.ContainsAny(name, Spaces) {
 			continue // it needs quotes from its beginning on
 		}
 		switch {
@@ -310,7 +310,7 @@ func hintFor(line string) string {
 		return ""
 	}
 	cmd, err := parse(line)
-	if err != nil || cmd.verb == nil || cmd.has && (cmd.tail != "" || cmd.verb.name == "w") {
+	if err != nil || cmd.Verb == nil || cmd.HasTail && (cmd.Tail != "" || cmd.Verb.Name == "w") {
 		return ""
 	}
 	if _, value, ok := cmd.awaitedValue(); ok {
@@ -326,8 +326,8 @@ func hintFor(line string) string {
 }
 
 // remaining returns the part of a form that can still be typed; "" if the command does not fit the form.
-func (c *command) remaining(f form) string {
-	if _, foreign := c.foreignOption([]form{f}); foreign || f.takes(c.args) < len(c.args) {
+func (c *Command) remaining(f form) string {
+	if _, foreign := c.foreignOption([]form{f}); foreign || f.takes(c.Args) < len(c.Args) {
 		return ""
 	}
 	var rest []string
@@ -335,15 +335,15 @@ func (c *command) remaining(f form) string {
 	for _, t := range tokens(f.text) {
 		switch {
 		case t.isOption():
-			if !c.flag(t.text) {
+			if !c.Flag(t.text) {
 				rest = append(rest, t.source)
 			}
 			continue
-		case i >= len(c.args):
+		case i >= len(c.Args):
 			rest = append(rest, t.source)
 		case t.many:
 			rest = append(rest, "["+t.text+"...]")
-		case t.text == "FILE" && c.args[i].isNumber() || t.text == "SIZE" && !c.args[i].isNumber() || t.text == "AT" && !looksLike(t.text, c.args[i]):
+		case t.text == "FILE" && c.Args[i].IsNumber() || t.text == "SIZE" && !c.Args[i].IsNumber() || t.text == "AT" && !looksLike(t.text, c.Args[i]):
 			return ""
 		}
 		i++

@@ -13,9 +13,9 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// console is where everything that is printed passes: results to out, everything else to err. It keeps
+// Console is where everything that is printed passes: results to out, everything else to err. It keeps
 // the spinner, notices and trace, which come from other goroutines, from writing into each other's lines.
-type console struct {
+type Console struct {
 	mu      sync.Mutex // guards what follows
 	out     *bufio.Writer
 	err     io.Writer
@@ -28,7 +28,7 @@ type console struct {
 
 	outTerm bool
 	errTerm bool       // and lines can be drawn over
-	width   func() int // columns of the terminal, 0 where there is none
+	Width   func() int // columns of the terminal, 0 where there is none
 	broad   func() int // those of err
 
 	colour atomic.Bool // of out. No lock: the line reader asks while it is being written to
@@ -37,9 +37,9 @@ type console struct {
 
 // newConsole prints to out and err, which may be a line reader's; the terminals behind them decide
 // about colour and width.
-func newConsole(out, err io.Writer, outTerminal, errTerminal any) *console {
-	c := &console{out: bufio.NewWriterSize(out, 1<<16), err: err, outTerm: isTerminal(outTerminal), errTerm: isTerminal(errTerminal) && !isDumb()}
-	c.width = func() int { return terminalWidth(outTerminal) }
+func newConsole(out, err io.Writer, outTerminal, errTerminal any) *Console {
+	c := &Console{out: bufio.NewWriterSize(out, 1<<16), err: err, outTerm: IsTerminal(outTerminal), errTerm: IsTerminal(errTerminal) && !IsDumbTerminal()}
+	c.Width = func() int { return terminalWidth(outTerminal) }
 	c.broad = func() int { return terminalWidth(errTerminal) }
 	return c
 }
@@ -64,17 +64,17 @@ func terminalSize(x any) (width, height int) {
 }
 
 // setColour decides whether colour is used: on, off, or auto: a terminal, and NO_COLOR is not set.
-func (c *console) setColour(mode string) {
-	allowed := os.Getenv("NO_COLOR") == "" && !isDumb()
+func (c *Console) setColour(mode string) {
+	allowed := os.Getenv("NO_COLOR") == "" && !IsDumbTerminal()
 	c.colour.Store(mode == "on" || mode == "auto" && c.outTerm && allowed)
 	c.dye.Store(mode == "on" || mode == "auto" && c.errTerm && allowed)
 }
 
-// colours says whether results may carry colour.
-func (c *console) colours() bool { return c.colour.Load() }
+// Colors says whether results may carry colour.
+func (c *Console) Colors() bool { return c.colour.Load() }
 
 // Write adds to the result of the command that runs.
-func (c *console) Write(p []byte) (int, error) {
+func (c *Console) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	if page := c.page; page != nil {
 		c.mu.Unlock() // a pager takes more when its reader has read
@@ -89,7 +89,7 @@ func (c *console) Write(p []byte) (int, error) {
 }
 
 // writeOut writes to out. The lock is held.
-func (c *console) writeOut(p []byte) (int, error) {
+func (c *Console) writeOut(p []byte) (int, error) {
 	c.wipe()
 	c.written = c.written || len(p) > 0
 	n, err := c.out.Write(p)
@@ -97,8 +97,8 @@ func (c *console) writeOut(p []byte) (int, error) {
 	return n, err
 }
 
-// flush makes the result visible, as far as it is not held back for a pager.
-func (c *console) flush() {
+// Flush makes the result visible, as far as it is not held back for a pager.
+func (c *Console) Flush() {
 	c.mu.Lock()
 	if page := c.page; page != nil && page.in != nil {
 		c.mu.Unlock()
@@ -114,21 +114,21 @@ func (c *console) flush() {
 	}
 }
 
-func (c *console) note(err error) {
+func (c *Console) note(err error) {
 	if err != nil && c.failure == nil {
 		c.failure = err
 	}
 }
 
-// broken is why results can no longer be printed, nil if they can.
-func (c *console) broken() error {
+// Err is why results can no longer be printed, nil if they can.
+func (c *Console) Err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.failure
 }
 
-// say prints a line about the command to err, after what is already in out. A terminal gets it broken between words.
-func (c *console) say(colour, text string) {
+// Say prints a line about the command to err, after what is already in out. A terminal gets it broken between words.
+func (c *Console) Say(colour, text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if p := c.page; p != nil && p.in != nil {
@@ -142,7 +142,7 @@ func (c *console) say(colour, text string) {
 }
 
 // print does what say says. The lock is held.
-func (c *console) print(colour, text string) {
+func (c *Console) print(colour, text string) {
 	c.wipe()
 	if c.outTerm {
 		c.note(c.out.Flush()) // on a terminal the order of the two is seen
@@ -156,7 +156,7 @@ func (c *console) print(colour, text string) {
 
 // spin shows progress on the last line of a terminal; the next thing printed takes its place. Of what does not fit on
 // one line, a part could not be taken back.
-func (c *console) spin(text string) {
+func (c *Console) spin(text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.page != nil && c.page.in != nil {
@@ -170,13 +170,13 @@ func (c *console) spin(text string) {
 }
 
 // unspin removes the spinner.
-func (c *console) unspin() {
+func (c *Console) unspin() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.wipe()
 }
 
-func (c *console) wipe() {
+func (c *Console) wipe() {
 	if c.spun {
 		_, _ = io.WriteString(c.err, "\r\x1b[K")
 		c.spun = false

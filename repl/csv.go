@@ -7,19 +7,19 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// csvWriter writes all CSV of the shell. It keeps users' text from acting as a formula in a spreadsheet or as a control
+// CSVWriter writes all CSV of the shell. It keeps users' text from acting as a formula in a spreadsheet or as a control
 // sequence in a terminal (REPL4). It does its own quoting, because encoding/csv cannot be told to quote a cell.
-type csvWriter struct{ *bufio.Writer }
+type CSVWriter struct{ *bufio.Writer }
 
-func newCSVWriter(w io.Writer) csvWriter { return csvWriter{bufio.NewWriter(w)} }
+func NewCSVWriter(w io.Writer) CSVWriter { return CSVWriter{bufio.NewWriter(w)} }
 
-// row writes one record.
-func (w csvWriter) row(cells ...string) error {
+// Row writes one record.
+func (w CSVWriter) Row(cells ...string) error {
 	w.cells(cells)
 	return w.WriteByte('\n') // a bufio.Writer keeps its first error
 }
 
-func (w csvWriter) cells(cells []string) {
+func (w CSVWriter) cells(cells []string) {
 	for i, cell := range cells {
 		if i > 0 {
 			_ = w.WriteByte(',')
@@ -29,7 +29,7 @@ func (w csvWriter) cells(cells []string) {
 }
 
 // spooledRow writes a record that ends with a cell too large for memory: base64 in double quotes.
-func (w csvWriter) spooledRow(cells []string, last *spool) error {
+func (w CSVWriter) spooledRow(cells []string, last *Spool) error {
 	w.cells(append(cells, ""))
 	if err := last.writeTo(&base64Cell{w: w.Writer}); err != nil {
 		return err
@@ -56,17 +56,17 @@ func (c *base64Cell) Write(p []byte) (int, error) {
 }
 
 // writeCSV prints a result as a header and rows. Without columns, its fields make one row.
-func writeCSV(out io.Writer, r result) error {
-	columns, rows := r.columns, r.rows
-	var data *spool
+func writeCSV(out io.Writer, r Result) error {
+	columns, rows := r.Columns, r.Rows
+	var data *Spool
 	if len(columns) == 0 {
 		var row []string
-		for i, f := range r.fields {
-			columns = append(columns, f.name)
-			if sp, ok := f.value.(*spool); ok && i == len(r.fields)-1 {
+		for i, f := range r.Fields {
+			columns = append(columns, f.Name)
+			if sp, ok := f.Value.(*Spool); ok && i == len(r.Fields)-1 {
 				data = sp
 			} else {
-				row = append(row, format.Plain(f.value))
+				row = append(row, format.Plain(f.Value))
 			}
 		}
 		rows = [][]string{row}
@@ -74,13 +74,13 @@ func writeCSV(out io.Writer, r result) error {
 	if len(columns) == 0 {
 		return nil
 	}
-	w := newCSVWriter(out)
-	err := w.row(columns...)
+	w := NewCSVWriter(out)
+	err := w.Row(columns...)
 	for i := 0; err == nil && i < len(rows); i++ {
 		if data != nil {
 			err = w.spooledRow(rows[i], data)
 		} else {
-			err = w.row(rows[i]...)
+			err = w.Row(rows[i]...)
 		}
 	}
 	if err != nil {

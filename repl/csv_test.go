@@ -14,10 +14,10 @@ import (
 
 func TestCSVOfLargeData(t *testing.T) {
 	for data, want := range map[string]string{`"+A1+B1+A"`: `"'+A1+B1+A"`, `"A+B+"`: `"A+B+"`, `""`: `""`} {
-		sp := &spool{}
+		sp := &Spool{}
 		_, _ = io.WriteString(sp, data)
 		var b strings.Builder
-		if err := writeCSV(&b, result{fields: []field{{"size", 6}, {"data", sp}}}); err != nil || b.String() != "size,data\n6,"+want+"\n" {
+		if err := writeCSV(&b, Result{Fields: []Field{{"size", 6}, {"data", sp}}}); err != nil || b.String() != "size,data\n6,"+want+"\n" {
 			t.Errorf("%s: %q, %v", data, &b, err)
 		}
 	}
@@ -30,7 +30,7 @@ func FuzzCSV(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		var b bytes.Buffer
-		if err := writeCSV(&b, result{columns: []string{"a", "b"}, rows: [][]string{{text, string(format.JSON([]string{text}))}}}); err != nil {
+		if err := writeCSV(&b, Result{Columns: []string{"a", "b"}, Rows: [][]string{{text, string(format.JSON([]string{text}))}}}); err != nil {
 			t.Fatal(err)
 		}
 		if strings.ContainsFunc(b.String(), tablefile.IsControl) {

@@ -10,19 +10,19 @@ import (
 )
 
 // aliasVerbs are the commands about names for command lines.
-func aliasVerbs() []verb {
-	return []verb{
-		{name: "alias", whole: true, forms: []string{"", "WORD = LINE"}, run: (*Shell).alias, effects: []effect{noChange},
-			does: "define or list command aliases",
-			each: []string{
+func aliasVerbs() []Verb {
+	return []Verb{
+		{Name: "alias", NoAbbreviation: true, Forms: []string{"", "WORD = LINE"}, Run: (*Shell).alias, Effects: []Effect{NoChange},
+			Does: "define or list command aliases",
+			Each: []string{
 				"list the aliases",
 				"define WORD as an alias for LINE",
 			},
-			more:     "Arguments after an alias are appended to its LINE. An alias cannot replace a command or an abbreviation of one, except `lock`, `unlock` and `locks`. Aliases last until the shell exits; to make one permanent, define it in the startup file.",
-			examples: []string{"alias", "alias big = m 1MiB", "alias top10 = t 10"}},
-		{name: "unalias", whole: true, forms: []string{"WORD"}, run: (*Shell).unalias, effects: []effect{noChange},
-			does:     "remove an alias",
-			examples: []string{"unalias big"}},
+			More:     "Arguments after an alias are appended to its LINE. An alias cannot replace a command or an abbreviation of one, except `lock`, `unlock` and `locks`. Aliases last until the shell exits; to make one permanent, define it in the startup file.",
+			Examples: []string{"alias", "alias big = m 1MiB", "alias top10 = t 10"}},
+		{Name: "unalias", NoAbbreviation: true, Forms: []string{"WORD"}, Run: (*Shell).unalias, Effects: []Effect{NoChange},
+			Does:     "remove an alias",
+			Examples: []string{"unalias big"}},
 	}
 }
 
@@ -34,57 +34,57 @@ func isAlias(w string) error {
 		}
 	}
 	all := verbs()
-	if i := slices.IndexFunc(all, func(v verb) bool {
-		return !v.yields && strings.HasPrefix(v.name, w) || slices.Contains(v.aliases, w)
+	if i := slices.IndexFunc(all, func(v Verb) bool {
+		return !v.YieldsToAlias && strings.HasPrefix(v.Name, w) || slices.Contains(v.Aliases, w)
 	}); i >= 0 {
-		return message.Errorf(message.InvalidArgument, "invalid alias name %s: it already refers to the command %s; choose another name", message.Quote(w), all[i].name)
+		return message.Errorf(message.InvalidArgument, "invalid alias name %s: it already refers to the command %s; choose another name", message.Quote(w), all[i].Name)
 	}
 	return nil
 }
 
 // alias is `alias` and `alias WORD = LINE`.
-func (s *Shell) alias(c *call) (result, error) {
+func (s *Shell) alias(c *Call) (Result, error) {
 	type entry struct {
 		Name string `json:"name"`
 		Line string `json:"line"`
 	}
-	if len(c.args) == 0 {
+	if len(c.Args) == 0 {
 		all := []entry{}
-		r := result{columns: []string{"name", "line"}, empty: "no aliases"}
+		r := Result{Columns: []string{"name", "line"}, Empty: "no aliases"}
 		for _, name := range slices.Sorted(maps.Keys(s.aliases)) {
 			all = append(all, entry{name, s.aliases[name]})
-			r.rows = append(r.rows, []string{name, s.aliases[name]})
+			r.Rows = append(r.Rows, []string{name, s.aliases[name]})
 		}
-		r.fields = []field{{"aliases", all}}
+		r.Fields = []Field{{"aliases", all}}
 		return r, nil
 	}
-	name, line := c.args[0].text, strings.Trim(c.tail, blanks)
+	name, line := c.Args[0].Text, strings.Trim(c.Tail, Spaces)
 	if err := isAlias(name); err != nil {
-		return result{}, err
+		return Result{}, err
 	}
 	switch first, err := parseNext(line); { // no alias stands in another one, so none can run for ever
 	case err != nil:
-		return result{}, err
-	case first.verb == nil:
-		return result{}, c.usage("alias requires a command after =")
+		return Result{}, err
+	case first.Verb == nil:
+		return Result{}, c.Usage("alias requires a command after =")
 	}
 	if s.aliases == nil {
 		s.aliases = map[string]string{}
 	}
 	s.aliases[name] = line
 	s.offerAliases()
-	return result{text: name + " = " + format.Escape(line, false) + "\n", fields: []field{{"name", name}, {"line", line}}}, nil
+	return Result{Text: name + " = " + format.Escape(line, false) + "\n", Fields: []Field{{"name", name}, {"line", line}}}, nil
 }
 
 // unalias is `unalias WORD`.
-func (s *Shell) unalias(c *call) (result, error) {
-	name := c.args[0].text
+func (s *Shell) unalias(c *Call) (Result, error) {
+	name := c.Args[0].Text
 	if _, ok := s.aliases[name]; !ok {
-		return result{}, message.Errorf(message.InvalidArgument, "alias %s does not exist; run `alias` to list the aliases", message.Quote(name))
+		return Result{}, message.Errorf(message.InvalidArgument, "alias %s does not exist; run `alias` to list the aliases", message.Quote(name))
 	}
 	delete(s.aliases, name)
 	s.offerAliases()
-	return result{text: name + " removed\n", fields: []field{{"name", name}}}, nil
+	return Result{Text: name + " removed\n", Fields: []Field{{"name", name}}}, nil
 }
 
 // offerAliases has Tab complete the aliases that there are.

@@ -10,19 +10,19 @@ import (
 const errorsTopic = "errors"
 
 // helpErrors is `h errors` and `h CODE`; false if the word is neither.
-func helpErrors(word string, width int) (result, bool) {
+func helpErrors(word string, width int) (Result, bool) {
 	if word == errorsTopic {
-		r := result{fields: []field{{"errors", message.Explanations()}}, columns: []string{"code", "http", "means"}, right: []bool{false, true},
-			note: "`h CODE` explains how to handle an error; docs/reference/errors.md is the full reference"}
+		r := Result{Fields: []Field{{"errors", message.Explanations()}}, Columns: []string{"code", "http", "means"}, Right: []bool{false, true},
+			Note: "`h CODE` explains how to handle an error; docs/reference/errors.md is the full reference"}
 		for _, e := range message.Explanations() {
-			r.rows = append(r.rows, []string{e.Code, strconv.Itoa(e.HTTP), e.Means})
+			r.Rows = append(r.Rows, []string{e.Code, strconv.Itoa(e.HTTP), e.Means})
 		}
 		return r, true
 	}
 	e, ok := message.FindExplanation(word)
 	if !ok {
-		return result{}, false
+		return Result{}, false
 	}
-	return result{text: fold(e.Page(), width), fields: []field{{"errors", []message.Explanation{e}}},
-		columns: []string{"code", "http", "means", "done", "do"}, rows: [][]string{{e.Code, strconv.Itoa(e.HTTP), e.Means, e.Done, e.Do}}}, true
+	return Result{Text: fold(e.Page(), width), Fields: []Field{{"errors", []message.Explanation{e}}},
+		Columns: []string{"code", "http", "means", "done", "do"}, Rows: [][]string{{e.Code, strconv.Itoa(e.HTTP), e.Means, e.Done, e.Do}}}, true
 }

@@ -13,24 +13,24 @@ import (
 // topicsTopic is the word under which `h` lists the groups and terms.
 const topicsTopic = "topics"
 
-func helpVerb() verb {
-	return verb{name: "h", aliases: []string{"help", "?"}, forms: []string{"[COMMAND] [SUBCOMMAND]", "TOPIC..."}, run: (*Shell).help, effects: []effect{noChange},
-		does: "show help for commands, terms and error codes",
-		each: []string{"list the commands, or explain one with examples", "explain a term, a command group or an error code"},
-		more: "You can abbreviate most commands to a unique prefix. A ';' ends a command and # starts a comment, except in commands that take the rest of the line as text. " +
+func helpVerb() Verb {
+	return Verb{Name: "h", Aliases: []string{"help", "?"}, Forms: []string{"[COMMAND] [SUBCOMMAND]", "TOPIC..."}, Run: (*Shell).help, Effects: []Effect{NoChange},
+		Does: "show help for commands, terms and error codes",
+		Each: []string{"list the commands, or explain one with examples", "explain a term, a command group or an error code"},
+		More: "You can abbreviate most commands to a unique prefix. A ';' ends a command and # starts a comment, except in commands that take the rest of the line as text. " +
 			"The help for an error code explains what it means, whether anything was changed, and what to do next.",
-		examples: []string{"h", "h w", "h kv put", "h company", "h transactions", "h topics", "h errors", "h unavailable"}}
+		Examples: []string{"h", "h w", "h kv put", "h company", "h transactions", "h topics", "h errors", "h unavailable"}}
 }
 
 // help is `h`. A full command name takes precedence over an alias, an alias over a topic, and a topic over an abbreviation.
-func (s *Shell) help(c *call) (result, error) {
-	width := s.con.width()
-	if len(c.args) == 0 {
-		r := commandsResult(format.Map(verbs(), func(v verb) *verb { return &v }))
-		r.text, r.styled = overview(width, func(title string) string { return s.paint("", title) }), true
+func (s *Shell) help(c *Call) (Result, error) {
+	width := s.Console.Width()
+	if len(c.Args) == 0 {
+		r := commandsResult(format.Map(verbs(), func(v Verb) *Verb { return &v }))
+		r.Text, r.Styled = overview(width, func(title string) string { return s.Paint("", title) }), true
 		return r, nil
 	}
-	subject := strings.Join(format.Map(c.args, func(w word) string { return w.text }), " ")
+	subject := strings.Join(format.Map(c.Args, func(w Word) string { return w.Text }), " ")
 	if r, ok := helpErrors(subject, width); ok {
 		return r, nil
 	}
@@ -41,23 +41,23 @@ func (s *Shell) help(c *call) (result, error) {
 		return helpTopics(width), nil
 	}
 	if line := s.aliases[subject]; line != "" {
-		return result{text: subject + " is an alias: " + format.Escape(line, false) + "\n", fields: []field{{"name", subject}, {"line", line}}}, nil
+		return Result{Text: subject + " is an alias: " + format.Escape(line, false) + "\n", Fields: []Field{{"name", subject}, {"line", line}}}, nil
 	}
-	found := matching(c.args[0].text)
+	found := matching(c.Args[0].Text)
 	if t := findTopic(subject, allTopics()); t != nil && (len(found) != 1 || !found[0].isNamed(subject)) {
 		return t.help(width), nil
 	}
 	switch len(found) {
 	case 0:
-		return result{}, noTopic(subject)
+		return Result{}, noTopic(subject)
 	case 1:
-		return found[0].help(c.args[1:], width)
+		return found[0].help(c.Args[1:], width)
 	}
-	return result{}, ambiguous(c.args[0].text, found)
+	return Result{}, ambiguous(c.Args[0].Text, found)
 }
 
 // commandsResult describes commands for JSON and CSV.
-func commandsResult(all []*verb) result {
+func commandsResult(all []*Verb) Result {
 	type command struct {
 		Name     string   `json:"name"`
 		Aliases  []string `json:"aliases"`
@@ -69,84 +69,84 @@ func commandsResult(all []*verb) result {
 		Group    string   `json:"group"`
 	}
 	var list []command
-	r := result{columns: []string{"usage", "does"}}
+	r := Result{Columns: []string{"usage", "does"}}
 	for _, v := range all {
-		list = append(list, command{v.name, format.NonNil(v.aliases), v.usages(v.forms), v.does, v.each, v.more, format.NonNil(v.examples), v.group()})
-		for i, usage := range v.usages(v.forms) {
-			r.rows = append(r.rows, []string{usage, v.describe(i)})
+		list = append(list, command{v.Name, format.NonNil(v.Aliases), v.usages(v.Forms), v.Does, v.Each, v.More, format.NonNil(v.Examples), v.group()})
+		for i, usage := range v.usages(v.Forms) {
+			r.Rows = append(r.Rows, []string{usage, v.describe(i)})
 		}
 	}
-	r.fields = []field{{"commands", list}}
+	r.Fields = []Field{{"commands", list}}
 	return r
 }
 
 // help is `h COMMAND` and `h COMMAND SUBCOMMAND`. Other arguments are ignored, so `h` can be put before a whole command line.
-func (v *verb) help(args []word, width int) (result, error) {
+func (v *Verb) help(args []Word, width int) (Result, error) {
 	if names := v.subcommandNames(); len(args) > 0 {
-		slip := (&command{verb: v, args: args}).slip()
+		slip := (&Command{Verb: v, Args: args}).slip()
 		switch {
-		case slices.Contains(names, args[0].text):
-			v = v.only(args[0].text)
+		case slices.Contains(names, args[0].Text):
+			v = v.only(args[0].Text)
 		case slip != "" || len(v.fitting(args)) == 0:
 			if slip == "" {
 				slip = "; expected one of " + strings.Join(names, ", ")
 			}
-			return result{}, message.Errorf(message.InvalidArgument, "%s has no subcommand %s%s", v.name, message.Quote(args[0].text), slip)
+			return Result{}, message.Errorf(message.InvalidArgument, "%s has no subcommand %s%s", v.Name, message.Quote(args[0].Text), slip)
 		}
 	}
-	r := commandsResult([]*verb{v})
-	if t := findTopic(v.name, terms); t != nil {
-		r.fields = append(r.fields, field{"topic", t.summary()})
+	r := commandsResult([]*Verb{v})
+	if t := findTopic(v.Name, terms); t != nil {
+		r.Fields = append(r.Fields, Field{"topic", t.summary()})
 	}
-	r.text = fold(v.page(), width)
+	r.Text = fold(v.page(), width)
 	return r, nil
 }
 
 // only returns a copy of the command that is reduced to the forms and examples of one subcommand.
-func (v *verb) only(subcommand string) *verb {
+func (v *Verb) only(subcommand string) *Verb {
 	part := *v
-	part.forms, part.each, part.examples = nil, nil, nil
-	for i, form := range v.forms {
-		if ownWord(form) == subcommand {
-			if part.forms = append(part.forms, form); v.each != nil {
-				part.each = append(part.each, v.each[i])
+	part.Forms, part.Each, part.Examples = nil, nil, nil
+	for i, form := range v.Forms {
+		if SubcommandOf(form) == subcommand {
+			if part.Forms = append(part.Forms, form); v.Each != nil {
+				part.Each = append(part.Each, v.Each[i])
 			}
 		}
 	}
-	for _, e := range v.examples {
+	for _, e := range v.Examples {
 		if words := strings.Fields(e); len(words) > 1 && words[1] == subcommand {
-			part.examples = append(part.examples, e)
+			part.Examples = append(part.Examples, e)
 		}
 	}
 	return &part
 }
 
 // page is the help of one command.
-func (v *verb) page() string {
+func (v *Verb) page() string {
 	var b strings.Builder
-	for i, u := range v.usages(v.forms) {
+	for i, u := range v.usages(v.Forms) {
 		fmt.Fprintf(&b, "%s\n", u)
-		if v.each != nil {
-			fmt.Fprintf(&b, "  %s\n", v.each[i])
+		if v.Each != nil {
+			fmt.Fprintf(&b, "  %s\n", v.Each[i])
 		}
 	}
-	fmt.Fprintf(&b, "\n%s\n", sentence(v.does))
-	if t := findTopic(v.name, terms); t != nil {
+	fmt.Fprintf(&b, "\n%s\n", sentence(v.Does))
+	if t := findTopic(v.Name, terms); t != nil {
 		fmt.Fprintf(&b, "%s\n", t.text)
 	}
-	if v.more != "" {
-		fmt.Fprintf(&b, "%s\n", v.more)
+	if v.More != "" {
+		fmt.Fprintf(&b, "%s\n", v.More)
 	}
-	if lines := allowed(v.forms); len(lines) > 0 {
+	if lines := allowed(v.Forms); len(lines) > 0 {
 		fmt.Fprintf(&b, "\n  %s\n", strings.Join(lines, "\n  "))
 	}
 	b.WriteString("\n")
-	if len(v.aliases) > 0 {
-		fmt.Fprintf(&b, "Aliases: %s\n", strings.Join(v.aliases, ", "))
+	if len(v.Aliases) > 0 {
+		fmt.Fprintf(&b, "Aliases: %s\n", strings.Join(v.Aliases, ", "))
 	}
 	fmt.Fprintf(&b, "See also: `h %s`\n", v.group())
-	if len(v.examples) > 0 {
-		fmt.Fprintf(&b, "%s  %s\n", examplesBegin, strings.Join(v.examples, "\n  "))
+	if len(v.Examples) > 0 {
+		fmt.Fprintf(&b, "%s  %s\n", examplesBegin, strings.Join(v.Examples, "\n  "))
 	}
 	return b.String()
 }
@@ -171,35 +171,35 @@ func (t *topic) summary() topicSummary {
 }
 
 // help is `h TOPIC`: the explanation, then every form of a group's commands, or a line for each command related to a term.
-func (t *topic) help(width int) result {
+func (t *topic) help(width int) Result {
 	about, members := t.summary(), t.members()
-	r := commandsResult(format.Map(members, func(m listed) *verb { return m.verb }))
-	r.fields = append(r.fields, field{"topic", about})
-	r.rows = slices.Insert(r.rows, 0, []string{t.name, t.text})
+	r := commandsResult(format.Map(members, func(m listed) *Verb { return m.Verb }))
+	r.Fields = append(r.Fields, Field{"topic", about})
+	r.Rows = slices.Insert(r.Rows, 0, []string{t.name, t.text})
 	var rows [][]string
 	for _, m := range members {
 		if about.Kind == "group" {
 			rows = append(rows, m.allRows()...)
 		} else {
-			rows = append(rows, []string{m.name, m.does})
+			rows = append(rows, []string{m.Name, m.Does})
 		}
 	}
-	r.text = tty.Fold(t.text, width) + "\n\n" + twoColumns(rows, width)
+	r.Text = tty.Fold(t.text, width) + "\n\n" + twoColumns(rows, width)
 	if about.Page != "" {
-		r.text += "\nSee also: " + about.Page + "\n"
+		r.Text += "\nSee also: " + about.Page + "\n"
 	}
 	return r
 }
 
 // helpTopics is `h topics`.
-func helpTopics(width int) result {
+func helpTopics(width int) Result {
 	all := format.Map(allTopics(), func(t topic) topicSummary { return t.summary() })
 	list := func(topics []topic) string {
 		return strings.Join(format.Map(topics, func(t topic) string { return t.name }), ", ")
 	}
-	return result{fields: []field{{topicsTopic, all}}, columns: []string{"name", "kind", "text"},
-		rows: format.Map(all, func(t topicSummary) []string { return []string{t.Name, t.Kind, t.Text} }),
-		text: tty.Fold(fmt.Sprintf("Type `h TOPIC` for any of these.\n\nCommand groups:\n  %s\n\nTerms:\n  %s\n\nReference:\n  %s (error codes), %s (keyboard shortcuts)\n",
+	return Result{Fields: []Field{{topicsTopic, all}}, Columns: []string{"name", "kind", "text"},
+		Rows: format.Map(all, func(t topicSummary) []string { return []string{t.Name, t.Kind, t.Text} }),
+		Text: tty.Fold(fmt.Sprintf("Type `h TOPIC` for any of these.\n\nCommand groups:\n  %s\n\nTerms:\n  %s\n\nReference:\n  %s (error codes), %s (keyboard shortcuts)\n",
 			list(groups), list(terms), errorsTopic, keysTopic), width)}
 }
 
@@ -207,9 +207,9 @@ func helpTopics(width int) result {
 func helpSubjects() []string {
 	var all []string
 	for _, v := range verbs() {
-		all = append(all, v.name)
+		all = append(all, v.Name)
 		for _, sub := range v.subcommandNames() {
-			all = append(all, v.name+" "+sub)
+			all = append(all, v.Name+" "+sub)
 		}
 	}
 	return slices.Concat(all, []string{errorsTopic, keysTopic, topicsTopic},
@@ -218,8 +218,8 @@ func helpSubjects() []string {
 }
 
 // nextHelpWords lists the words that can follow `h` and args, for completion.
-func nextHelpWords(args []word) (next []string) {
-	typed := strings.Join(format.Map(args, func(w word) string { return w.text + " " }), "")
+func nextHelpWords(args []Word) (next []string) {
+	typed := strings.Join(format.Map(args, func(w Word) string { return w.Text + " " }), "")
 	for _, subject := range helpSubjects() {
 		if rest, ok := strings.CutPrefix(subject, typed); ok {
 			first, _, more := strings.Cut(rest, " ")
@@ -236,7 +236,7 @@ func nextHelpWords(args []word) (next []string) {
 func noTopic(subject string) error {
 	names := helpSubjects()
 	for _, v := range verbs() {
-		names = append(names, v.aliases...)
+		names = append(names, v.Aliases...)
 	}
 	for _, t := range allTopics() {
 		names = append(names, t.synonyms...)

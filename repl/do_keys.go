@@ -29,15 +29,15 @@ var shortcuts = []shortcut{
 }
 
 // helpKeys is `h keys`.
-func helpKeys(word string) (result, bool) {
+func helpKeys(word string) (Result, bool) {
 	if word != keysTopic {
-		return result{}, false
+		return Result{}, false
 	}
-	r := result{fields: []field{{keysTopic, shortcuts}}, columns: []string{"keys", "does"},
-		note: fmt.Sprintf("You can paste up to %d MiB. A paste of several lines is displayed first, and runs when you press Enter.", maxLine>>20)}
+	r := Result{Fields: []Field{{keysTopic, shortcuts}}, Columns: []string{"keys", "does"},
+		Note: fmt.Sprintf("You can paste up to %d MiB. A paste of several lines is displayed first, and runs when you press Enter.", maxLine>>20)}
 	for _, x := range shortcuts {
-		r.rows = append(r.rows, []string{x.Keys, x.Does})
+		r.Rows = append(r.Rows, []string{x.Keys, x.Does})
 	}
-	r.note += " For the `keys` command, see `h receipts`."
+	r.Note += " For the `keys` command, see `h receipts`."
 	return r, true
 }

@@ -21,40 +21,40 @@ type setting struct {
 // Words that say what happens after a command failed.
 var afterErrors = []string{"go-on", "stop"}
 
-func shellVerbs() []verb {
-	return []verb{
-		{name: "set", forms: []string{"[NAME] [VALUE]"}, run: (*Shell).settings, effects: []effect{noChange},
-			does:     "show or change the shell's settings",
-			more:     "output selects the format of results, and timeout limits how long a command may take. color is auto (only on a terminal), on or off. errors decides whether the shell continues (go-on) or stops after a failed command. " + "yes skips all confirmations, timing prints how long each command took, and pager shows long output in $PAGER (less by default). receipts makes later changes provable with `receipt`. An interactive shell reads its initial settings from ~/.config/dmalloc/rc.",
-			examples: []string{"set", "set output json", "set timeout 10s", "set errors stop", "set timing on", "set pager off"}},
-		{name: "history", forms: []string{"[COUNT]"}, run: (*Shell).history, effects: []effect{noChange},
-			does:     "list the most recent command lines",
-			more:     "An interactive shell saves its history in the file named by DMALLOC_HISTORY, or in $XDG_STATE_HOME/dmalloc/history.",
-			examples: []string{"history", "history 10"}},
+func shellVerbs() []Verb {
+	return []Verb{
+		{Name: "set", Forms: []string{"[NAME] [VALUE]"}, Run: (*Shell).settings, Effects: []Effect{NoChange},
+			Does:     "show or change the shell's settings",
+			More:     "output selects the format of results, and timeout limits how long a command may take. color is auto (only on a terminal), on or off. errors decides whether the shell continues (go-on) or stops after a failed command. " + "yes skips all confirmations, timing prints how long each command took, and pager shows long output in $PAGER (less by default). receipts makes later changes provable with `receipt`. An interactive shell reads its initial settings from ~/.config/dmalloc/rc.",
+			Examples: []string{"set", "set output json", "set timeout 10s", "set errors stop", "set timing on", "set pager off"}},
+		{Name: "history", Forms: []string{"[COUNT]"}, Run: (*Shell).history, Effects: []Effect{NoChange},
+			Does:     "list the most recent command lines",
+			More:     "An interactive shell saves its history in the file named by DMALLOC_HISTORY, or in $XDG_STATE_HOME/dmalloc/history.",
+			Examples: []string{"history", "history 10"}},
 		watchVerb(),
-		{name: "clear", whole: true, forms: []string{""}, run: (*Shell).clear, effects: []effect{noChange},
-			does:     "clear the screen",
-			examples: []string{"clear"}},
-		{name: "sleep", forms: []string{"SECONDS"}, run: (*Shell).sleep, effects: []effect{noChange}, long: true,
-			does:     "wait for a number of seconds",
-			examples: []string{"sleep 0.1"}},
-		{name: "echo", forms: []string{"TEXT"}, run: (*Shell).echo, effects: []effect{noChange},
-			does:     "print TEXT",
-			examples: []string{"echo the heap before the kill"}},
-		{name: "exit", aliases: []string{"quit", `\q`}, forms: []string{""}, run: (*Shell).exit, effects: []effect{noChange},
-			does:     "exit the shell (or press Ctrl-D)",
-			examples: []string{"exit"}},
+		{Name: "clear", NoAbbreviation: true, Forms: []string{""}, Run: (*Shell).clear, Effects: []Effect{NoChange},
+			Does:     "clear the screen",
+			Examples: []string{"clear"}},
+		{Name: "sleep", Forms: []string{"SECONDS"}, Run: (*Shell).sleep, Effects: []Effect{NoChange}, Long: true,
+			Does:     "wait for a number of seconds",
+			Examples: []string{"sleep 0.1"}},
+		{Name: "echo", Forms: []string{"TEXT"}, Run: (*Shell).echo, Effects: []Effect{NoChange},
+			Does:     "print TEXT",
+			Examples: []string{"echo the heap before the kill"}},
+		{Name: "exit", Aliases: []string{"quit", `\q`}, Forms: []string{""}, Run: (*Shell).exit, Effects: []Effect{NoChange},
+			Does:     "exit the shell (or press Ctrl-D)",
+			Examples: []string{"exit"}},
 	}
 }
 
 func allSettings() []setting {
 	switches := []string{"on", "off"}
 	return []setting{
-		{"output", outputs, func(s *Shell) string { return s.output }, func(s *Shell, v string) { s.output = v }},
-		{"timeout", nil, func(s *Shell) string { return s.timeout.String() }, func(s *Shell, v string) { s.timeout, _ = time.ParseDuration(v) }},
-		{"color", colours, func(s *Shell) string { return s.colour }, func(s *Shell, v string) { s.colour = v; s.con.setColour(v) }},
+		{"output", outputs, func(s *Shell) string { return s.Output }, func(s *Shell, v string) { s.Output = v }},
+		{"timeout", nil, func(s *Shell) string { return s.Timeout.String() }, func(s *Shell, v string) { s.Timeout, _ = time.ParseDuration(v) }},
+		{"color", colours, func(s *Shell) string { return s.colour }, func(s *Shell, v string) { s.colour = v; s.Console.setColour(v) }},
 		{"errors", afterErrors, func(s *Shell) string { return afterErrors[bit(s.stop)] }, func(s *Shell, v string) { s.stop = v == afterErrors[1] }},
-		{"yes", switches, func(s *Shell) string { return format.OnOff(s.yes) }, func(s *Shell, v string) { s.yes = v == "on" }},
+		{"yes", switches, func(s *Shell) string { return format.OnOff(s.Yes) }, func(s *Shell, v string) { s.Yes = v == "on" }},
 		{"timing", switches, func(s *Shell) string { return format.OnOff(s.timing) }, func(s *Shell, v string) { s.timing = v == "on" }},
 		{"pager", switches, func(s *Shell) string { return format.OnOff(s.paging) }, func(s *Shell, v string) { s.paging = v == "on" }},
 		{"receipts", switches, func(s *Shell) string { return format.OnOff(s.proving) }, func(s *Shell, v string) { s.proving = v == "on" }},
@@ -82,35 +82,35 @@ func settingValues(name string) []string {
 }
 
 // settings is `set`, `set NAME` and `set NAME VALUE`.
-func (s *Shell) settings(c *call) (result, error) {
-	r := result{columns: []string{"name", "value"}}
-	if len(c.args) == 0 {
+func (s *Shell) settings(c *Call) (Result, error) {
+	r := Result{Columns: []string{"name", "value"}}
+	if len(c.Args) == 0 {
 		for _, x := range allSettings() {
-			r.rows = append(r.rows, []string{x.name, x.get(s)})
-			r.fields = append(r.fields, field{x.name, x.get(s)})
+			r.Rows = append(r.Rows, []string{x.name, x.get(s)})
+			r.Fields = append(r.Fields, Field{x.name, x.get(s)})
 		}
 		return r, nil
 	}
 	var names []string
 	for _, x := range allSettings() {
-		if names = append(names, x.name); x.name != c.args[0].text {
+		if names = append(names, x.name); x.name != c.Args[0].Text {
 			continue
 		}
-		if len(c.args) > 1 {
-			value := c.args[1].text
+		if len(c.Args) > 1 {
+			value := c.Args[1].Text
 			if err := x.judge(value); err != nil {
-				return result{}, err
+				return Result{}, err
 			}
 			x.set(s, value)
 		}
-		return result{text: x.name + " " + x.get(s) + "\n", fields: []field{{"name", x.name}, {"value", x.get(s)}}}, nil
+		return Result{Text: x.name + " " + x.get(s) + "\n", Fields: []Field{{"name", x.name}, {"value", x.get(s)}}}, nil
 	}
-	return result{}, message.Errorf(message.InvalidArgument, "unknown setting %s: expected one of %s; to store data, use `w` or `reg w`", message.Quote(c.args[0].text), strings.Join(names, ", "))
+	return Result{}, message.Errorf(message.InvalidArgument, "unknown setting %s: expected one of %s; to store data, use `w` or `reg w`", message.Quote(c.Args[0].Text), strings.Join(names, ", "))
 }
 
 func (x setting) judge(value string) error {
 	if x.values != nil {
-		return oneOf(x.name, value, x.values)
+		return OneOf(x.name, value, x.values)
 	}
 	if d, err := time.ParseDuration(value); err != nil || d < time.Millisecond || d > maxTimeout {
 		return message.Errorf(message.InvalidArgument, "%s cannot be %s: expected a duration from 1ms to %v, such as 500ms, 5s or 1m", x.name, message.Quote(value), maxTimeout)
@@ -118,19 +118,19 @@ func (x setting) judge(value string) error {
 	return nil
 }
 
-func (s *Shell) history(c *call) (result, error) {
+func (s *Shell) history(c *Call) (Result, error) {
 	lines := s.past.lines
-	if len(c.args) > 0 {
-		n, err := parseCount(c.args[0].text)
+	if len(c.Args) > 0 {
+		n, err := ParseCount(c.Args[0].Text)
 		if err != nil {
-			return result{}, err
+			return Result{}, err
 		}
 		lines = lines[max(0, len(lines)-n):]
 	}
-	r := result{fields: []field{{"lines", format.NonNil(lines)}}, columns: []string{"line"}, empty: "the history is empty"}
+	r := Result{Fields: []Field{{"lines", format.NonNil(lines)}}, Columns: []string{"line"}, Empty: "the history is empty"}
 	for _, l := range lines {
-		r.rows = append(r.rows, []string{l})
-		r.text += format.Escape(l, false) + "\n"
+		r.Rows = append(r.Rows, []string{l})
+		r.Text += format.Escape(l, false) + "\n"
 	}
 	return r, nil
 }
@@ -138,31 +138,31 @@ func (s *Shell) history(c *call) (result, error) {
 // longestSleep is in seconds: a script that waits longer has probably mistaken the unit.
 const longestSleep = 3600
 
-func (s *Shell) sleep(c *call) (result, error) {
-	seconds, err := strconv.ParseFloat(c.args[0].text, 64)
+func (s *Shell) sleep(c *Call) (Result, error) {
+	seconds, err := strconv.ParseFloat(c.Args[0].Text, 64)
 	if err != nil || !(seconds >= 0 && seconds <= longestSleep) {
-		return result{}, message.Errorf(message.InvalidArgument, "invalid sleep time %s: expected a number of seconds from 0 to %d", message.Quote(c.args[0].text), longestSleep)
+		return Result{}, message.Errorf(message.InvalidArgument, "invalid sleep time %s: expected a number of seconds from 0 to %d", message.Quote(c.Args[0].Text), longestSleep)
 	}
-	if !wait.Sleep(c.ctx, time.Duration(seconds*float64(time.Second))) {
-		return result{}, c.ctx.Err()
+	if !wait.Sleep(c.Ctx, time.Duration(seconds*float64(time.Second))) {
+		return Result{}, c.Ctx.Err()
 	}
-	return result{fields: []field{{"seconds", seconds}}}, nil
+	return Result{Fields: []Field{{"seconds", seconds}}}, nil
 }
 
-func (s *Shell) echo(c *call) (result, error) {
-	return result{text: format.Escape(c.tail, true) + "\n", fields: []field{{"text", c.tail}}}, nil
+func (s *Shell) echo(c *Call) (Result, error) {
+	return Result{Text: format.Escape(c.Tail, true) + "\n", Fields: []Field{{"text", c.Tail}}}, nil
 }
 
-func (s *Shell) exit(*call) (result, error) {
+func (s *Shell) exit(*Call) (Result, error) {
 	s.leaving = true
-	return result{}, nil
+	return Result{}, nil
 }
 
 // clear empties the screen of a terminal, and what can be scrolled back to. A script has none.
-func (s *Shell) clear(*call) (result, error) {
-	if !s.con.outTerm || isDumb() {
-		return result{}, nil
+func (s *Shell) clear(*Call) (Result, error) {
+	if !s.Console.outTerm || IsDumbTerminal() {
+		return Result{}, nil
 	}
-	_, err := s.con.Write([]byte("\x1b[H\x1b[2J\x1b[3J"))
-	return result{}, err
+	_, err := s.Console.Write([]byte("\x1b[H\x1b[2J\x1b[3J"))
+	return Result{}, err
 }

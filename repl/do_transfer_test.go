@@ -38,7 +38,7 @@ func TestImportAsksAtATerminal(t *testing.T) {
 			t.Fatal(err)
 		}
 		s, rest := newShell(o, newConsole(&said, &said, nil, nil)), answers
-		s.ask = func(string) (answer string, _ error) {
+		s.Ask = func(string) (answer string, _ error) {
 			answer, rest, _ = strings.Cut(rest, ",")
 			return answer, nil
 		}

@@ -27,30 +27,30 @@ type rounds struct {
 	line  string
 }
 
-func watchVerb() verb {
-	return verb{name: "watch", whole: true, forms: []string{"LINE", "[DURATION] [--times COUNT] LINE"}, run: (*Shell).watch, effects: []effect{noChange}, long: true,
-		does:     "repeat a command and highlight what changed",
-		more:     "The command runs every 2 seconds, or every DURATION, until you press Ctrl-C. Scripts must pass --times. On a terminal, the output is redrawn in place with the changes highlighted. Otherwise the results are printed one after another; with -o json, each is one object.",
-		examples: []string{"watch --times 2 nodes", "watch 500ms --times 3 companies"}}
+func watchVerb() Verb {
+	return Verb{Name: "watch", NoAbbreviation: true, Forms: []string{"LINE", "[DURATION] [--times COUNT] LINE"}, Run: (*Shell).watch, Effects: []Effect{NoChange}, Long: true,
+		Does:     "repeat a command and highlight what changed",
+		More:     "The command runs every 2 seconds, or every DURATION, until you press Ctrl-C. Scripts must pass --times. On a terminal, the output is redrawn in place with the changes highlighted. Otherwise the results are printed one after another; with -o json, each is one object.",
+		Examples: []string{"watch --times 2 nodes", "watch 500ms --times 3 companies"}}
 }
 
 // parseRounds converts the arguments of `watch`.
-func parseRounds(c *call) (w rounds, err error) {
-	w = rounds{pace: usualPace, line: strings.TrimLeft(c.tail, blanks)}
-	if len(c.args) > 0 {
-		pace, ok := parsePace(c.args[0].text)
+func parseRounds(c *Call) (w rounds, err error) {
+	w = rounds{pace: usualPace, line: strings.TrimLeft(c.Tail, Spaces)}
+	if len(c.Args) > 0 {
+		pace, ok := parsePace(c.Args[0].Text)
 		if !ok || pace < fastestPace || pace > maxTimeout {
-			return w, message.Errorf(message.InvalidArgument, "invalid watch interval %s: expected %v to %v", message.Quote(c.args[0].text), fastestPace, maxTimeout)
+			return w, message.Errorf(message.InvalidArgument, "invalid watch interval %s: expected %v to %v", message.Quote(c.Args[0].Text), fastestPace, maxTimeout)
 		}
 		w.pace = pace
 	}
-	if times, ok := c.option("--times"); ok {
-		if w.times, err = parseCount(times.text); err != nil {
+	if times, ok := c.Option("--times"); ok {
+		if w.times, err = ParseCount(times.Text); err != nil {
 			return w, err
 		}
 	}
 	if w.line == "" {
-		return w, c.usage("watch requires a command")
+		return w, c.Usage("watch requires a command")
 	}
 	return w, nil
 }
@@ -58,10 +58,10 @@ func parseRounds(c *call) (w rounds, err error) {
 // watchedLine returns the command that a line beginning with `watch` repeats, and any other line unchanged.
 func watchedLine(line string) string {
 	c, err := parseNext(line)
-	if err != nil || c.verb == nil || c.verb.name != "watch" || !c.has || c.more || c.tail == "" && !strings.HasSuffix(line, " ") {
+	if err != nil || c.Verb == nil || c.Verb.Name != "watch" || !c.HasTail || c.more || c.Tail == "" && !strings.HasSuffix(line, " ") {
 		return line
 	}
-	return c.tail
+	return c.Tail
 }
 
 // parsePace reads a duration. No command begins with a digit, so a number without a unit can only mean seconds.
@@ -75,43 +75,43 @@ func parsePace(w string) (time.Duration, bool) {
 
 // watch runs a command again and again. A person at a terminal sees it in place, with what changed; others get each answer
 // as if the command stood there so many times.
-func (s *Shell) watch(c *call) (result, error) {
+func (s *Shell) watch(c *Call) (Result, error) {
 	w, err := parseRounds(c)
 	switch {
 	case err != nil:
-		return result{}, err
-	case s.watching:
-		return result{}, message.Errorf(message.InvalidArgument, "watch cannot be nested")
+		return Result{}, err
+	case s.Watching:
+		return Result{}, message.Errorf(message.InvalidArgument, "watch cannot be nested")
 	case w.times == 0 && s.interrupts == nil:
-		return result{}, c.usage("watch requires --times in a script, where Ctrl-C cannot stop it")
+		return Result{}, c.Usage("watch requires --times in a script, where Ctrl-C cannot stop it")
 	}
 	inner := *s
-	inner.past, inner.interrupts, inner.watching, inner.failed = &past{}, nil, true, false
-	if s.ask != nil {
-		inner.ask = func(string) (string, error) { return "", nil } // nobody answers each time
+	inner.past, inner.interrupts, inner.Watching, inner.failed = &past{}, nil, true, false
+	if s.Ask != nil {
+		inner.Ask = func(string) (string, error) { return "", nil } // nobody answers each time
 	}
 	round := inner.runLine
-	if s.interrupts != nil && s.output == "table" && !isDumb() {
-		defer s.con.endPage()
-		s.con.alone()
+	if s.interrupts != nil && s.Output == "table" && !IsDumbTerminal() {
+		defer s.Console.endPage()
+		s.Console.alone()
 		d := &redrawn{sh: s, inner: &inner, rounds: w}
 		round = d.round
 	} else {
-		s.con.unpaged()
+		s.Console.StopPaging()
 	}
 	for n := 1; ; n++ {
-		round(c.ctx, w.line)
+		round(c.Ctx, w.line)
 		s.last, s.hasLast, s.leaving = inner.last, inner.hasLast, inner.leaving
-		s.proved, s.unproved = inner.proved, inner.unproved
-		if n == w.times || inner.over(c.ctx) || !wait.Sleep(c.ctx, w.pace) {
+		s.Receipts, s.NoReceipt = inner.Receipts, inner.NoReceipt
+		if n == w.times || inner.over(c.Ctx) || !wait.Sleep(c.Ctx, w.pace) {
 			break
 		}
 	}
 	s.failed = s.failed || inner.failed
-	if err := c.ctx.Err(); err != nil && !errors.Is(context.Cause(c.ctx), errCanceled) {
-		return result{}, err
+	if err := c.Ctx.Err(); err != nil && !errors.Is(context.Cause(c.Ctx), errCanceled) {
+		return Result{}, err
 	}
-	return result{printed: true, apart: true}, nil
+	return Result{Printed: true, PrintedJSON: true}, nil
 }
 
 // redrawn shows the rounds in one place of a terminal.
@@ -126,25 +126,25 @@ func (d *redrawn) round(ctx context.Context, line string) {
 	var answer bytes.Buffer
 	con := newConsole(&answer, &answer, nil, nil)
 	con.outTerm = true // what is said about a result comes behind it
-	con.width, con.broad = d.sh.con.width, d.sh.con.width
-	con.colour.Store(d.sh.con.colours())
-	con.dye.Store(d.sh.con.colours())
-	d.inner.con = con
+	con.Width, con.broad = d.sh.Console.Width, d.sh.Console.Width
+	con.colour.Store(d.sh.Console.Colors())
+	con.dye.Store(d.sh.Console.Colors())
+	d.inner.Console = con
 	d.inner.runLine(ctx, line)
 	if ctx.Err() != nil {
 		return // half an answer would replace a whole one
 	}
 	now := answer.String()
-	title := fmt.Sprintf("%s  every %v: %s", d.sh.opt.now().Format(time.TimeOnly), d.rounds.pace, format.Escape(line, false))
-	width, height := terminalSize(d.sh.opt.Out)
+	title := fmt.Sprintf("%s  every %v: %s", d.sh.Options.now().Format(time.TimeOnly), d.rounds.pace, format.Escape(line, false))
+	width, height := terminalSize(d.sh.Options.Out)
 	text := "\x1b[H"
 	if !d.begun {
 		text = strings.Repeat("\n", height) + text // what stood there stays, further up
 	}
 	text += frame(title, tty.MarkChanges(d.before, now, d.begun), width, height)
 	d.before, d.begun = now, true
-	_, _ = d.sh.con.Write([]byte(text))
-	d.sh.con.flush()
+	_, _ = d.sh.Console.Write([]byte(text))
+	d.sh.Console.Flush()
 }
 
 // frame is a title and as many lines as there is room for below it, from the top of a terminal.

@@ -7,7 +7,7 @@ import (
 
 // Feature is all that a package contributes to the shell. Only Verbs and Groups are required.
 type Feature struct {
-	Verbs []verb
+	Verbs []Verb
 
 	// Groups lists the commands for each section of the help, by the section's name in help_topics.go. Words after the name of a
 	// command are the subcommands that the overview features.
@@ -17,7 +17,7 @@ type Feature struct {
 	Values map[string]string
 
 	// Complete has a function for each placeholder that Tab can complete. A word that is complete ends with a space.
-	Complete map[string]func(completion) []string
+	Complete map[string]func(Completion) []string
 
 	// OptionSets has the options, such as "--seed N", that a placeholder stands for if they are too many to list in a form.
 	OptionSets map[string][]string
@@ -25,7 +25,7 @@ type Feature struct {
 	// Files says how commands, such as "snap save", use their FILE. By default it is a file that the command overwrites.
 	Files map[string]FileUse
 
-	Begin func(*Shell, *call) error // called by `begin` when the transaction is open
+	Begin func(*Shell, *Call) error // called by `begin` when the transaction is open
 	Close func(*Shell)              // called when the shell ends; stops the feature's background work
 }
 
@@ -41,7 +41,7 @@ const (
 // Register fills these tables, and nothing changes them afterwards.
 var (
 	features    []Feature
-	completers  = map[string]func(completion) []string{}
+	completers  = map[string]func(Completion) []string{}
 	optionSets  = map[string][]token{}
 	fileUses    = map[string]FileUse{}
 	stdoutWords []string // the subcommands with FileStdout; a line without any of them need not be parsed ahead
@@ -79,8 +79,8 @@ func addNew[V any](table, entries map[string]V) {
 	}
 }
 
-// stateOf returns the shell's map of type M, in which a feature keeps what outlives a command. It is empty at first.
-func stateOf[M ~map[string]V, V any](s *Shell) M {
+// StateOf returns the shell's map of type M, in which a feature keeps what outlives a command. It is empty at first.
+func StateOf[M ~map[string]V, V any](s *Shell) M {
 	m, _ := s.state.LoadOrStore(reflect.TypeFor[M](), M{})
 	return m.(M)
 }

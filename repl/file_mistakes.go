@@ -15,16 +15,16 @@ import (
 // something else from creating a file, and a slip from destroying a backup.
 
 // confirmOverwrite asks a user at a terminal before a command replaces a snapshot file with something else.
-func (s *Shell) confirmOverwrite(cmd command) error {
-	if s.ask == nil || fileUses[cmd.fullName()]&FileSafe != 0 {
+func (s *Shell) confirmOverwrite(cmd Command) error {
+	if s.Ask == nil || fileUses[cmd.FullName()]&FileSafe != 0 {
 		return nil
 	}
 	for _, name := range cmd.files {
 		if !isSnapshotFile(name) {
 			continue
 		}
-		c := &call{command: cmd, meter: &meter{con: s.con}} // no progress is shown yet
-		if err := s.confirm(c, message.Quote(name)+" is a snapshot file, and `"+cmd.fullName()+"` would overwrite it."); err != nil {
+		c := &Call{Command: cmd, Progress: &Progress{con: s.Console}} // no progress is shown yet
+		if err := s.Confirm(c, message.Quote(name)+" is a snapshot file, and `"+cmd.FullName()+"` would overwrite it."); err != nil {
 			return err
 		}
 	}
@@ -49,26 +49,26 @@ func isKeyPattern(name string) bool {
 }
 
 // otherMeaning says what a word in the place of a FILE probably stands for, or returns "" if it looks like a file name.
-func (c *command) otherMeaning(name string) string {
-	_, isPlace := parsePlace(name)
+func (c *Command) otherMeaning(name string) string {
+	_, isPlace := ParsePosition(name)
 	_, notLeaf := client.ParseLeafID(name)
 	switch {
 	case isPlace && name[0] == '@':
 		return name + " is an entry position (`doc r DOCUMENT` prints all entries)"
-	case c.verb.name == "receipt" && (name == "on" || name == "off"):
+	case c.Verb.Name == "receipt" && (name == "on" || name == "off"):
 		return "the setting requires `set receipts " + name + "`"
-	case c.verb.name == "receipt" && notLeaf == nil:
+	case c.Verb.Name == "receipt" && notLeaf == nil:
 		return "it proves only the last change"
 	}
 	return ""
 }
 
-// notAFile refuses w as a file name for the given reason, unless it is quoted or that file exists.
-func (c *command) notAFile(w word, why string) error {
-	if w.quoted || fileExists(w.path()) {
+// NotAFile refuses w as a file name for the given reason, unless it is quoted or that file exists.
+func (c *Command) NotAFile(w Word, why string) error {
+	if w.Quoted || fileExists(w.Path()) {
 		return nil
 	}
-	return message.Errorf(message.InvalidArgument, "%s expects a file name here, and %s; if the file is really named %s, put it in quotes%s", c.fullName(), why, message.Quote(w.text), c.sized())
+	return message.Errorf(message.InvalidArgument, "%s expects a file name here, and %s; if the file is really named %s, put it in quotes%s", c.FullName(), why, message.Quote(w.Text), c.SizeHint())
 }
 
 func fileExists(name string) bool {
@@ -76,5 +76,5 @@ func fileExists(name string) bool {
 	return err == nil
 }
 
-// keysVerb is the name of `keys`.
-const keysVerb = "keys"
+// KeysVerb is the name of `keys`.
+const KeysVerb = "keys"

@@ -69,9 +69,9 @@ func (t token) words() []string {
 
 // rejects reports whether the token is a literal and the word is another one. A choice rejects nothing, because the
 // command can say better what it allows.
-func (t token) rejects(w word) bool {
+func (t token) rejects(w Word) bool {
 	words := t.words()
-	return len(words) == 1 && w.text != words[0]
+	return len(words) == 1 && w.Text != words[0]
 }
 
 // optionSet returns the options that a token stands for in commands that have too many to list in a form.
@@ -80,19 +80,19 @@ func (t token) optionSet() []token {
 }
 
 // looksLike reports whether a word has the shape of a kind of value. It is false for kinds without a telling shape.
-func looksLike(kind string, w word) (ok bool) {
+func looksLike(kind string, w Word) (ok bool) {
 	switch kind {
 	case "SIZE", "COUNT", "NUMBER", "VERSION":
-		return w.isNumber()
+		return w.IsNumber()
 	case "AT":
-		_, ok = parsePlace(w.text)
+		_, ok = ParsePosition(w.Text)
 	case "DURATION":
-		_, err := time.ParseDuration(w.text)
+		_, err := time.ParseDuration(w.Text)
 		ok = err == nil
 	case "URL":
-		ok = strings.Contains(w.text, "://")
+		ok = strings.Contains(w.Text, "://")
 	default:
-		ok = strings.Contains(kind, "|") && slices.Contains(strings.Split(kind, "|"), w.text)
+		ok = strings.Contains(kind, "|") && slices.Contains(strings.Split(kind, "|"), w.Text)
 	}
 	return ok
 }
@@ -135,12 +135,12 @@ func (f form) at(i int) (token, bool) {
 }
 
 // takes counts how many of the leading arguments fit the form.
-func (f form) takes(args []word) int {
+func (f form) takes(args []Word) int {
 	for i, t := range f.words {
 		switch {
 		case i == len(args) || t.isTail() || t.rejects(args[i]):
 			return i
-		case t.text == "SIZE" && f.hasTail() && !args[i].isNumber(): // `w ADDRESS FILE` has no tail
+		case t.text == "SIZE" && f.hasTail() && !args[i].IsNumber(): // `w ADDRESS FILE` has no tail
 			return i
 		case t.many:
 			return len(args)
@@ -150,7 +150,7 @@ func (f form) takes(args []word) int {
 }
 
 // next returns the token that follows args; none if they do not fit the form, or complete it.
-func (f form) next(args []word) (token, bool) {
+func (f form) next(args []Word) (token, bool) {
 	if f.takes(args) < len(args) {
 		return token{}, false
 	}
@@ -159,20 +159,20 @@ func (f form) next(args []word) (token, bool) {
 
 // expects is next for a known word. It skips an optional token before a required one, as in [AT] JSON, if the word does
 // not look like a value of it.
-func (f form) expects(args []word, w word) (token, bool) {
+func (f form) expects(args []Word, w Word) (token, bool) {
 	t, ok := f.next(args)
 	after, more := f.at(len(args) + 1)
 	if !ok || !t.optional || !more || after.optional {
 		return t, ok
 	}
-	if !w.quoted && (w.isNumber() || looksLike(t.text, w)) {
+	if !w.Quoted && (w.IsNumber() || looksLike(t.text, w)) {
 		return t, true
 	}
 	return after, true
 }
 
 // accepts reports whether the positional arguments, with a tail or without, fill the form.
-func (f form) accepts(args []word, tail bool) bool {
+func (f form) accepts(args []Word, tail bool) bool {
 	required := 0
 	for _, t := range f.words {
 		if !t.optional && !t.isTail() {
@@ -184,30 +184,30 @@ func (f form) accepts(args []word, tail bool) bool {
 
 // fitting are the forms that the words may be meant for: those that begin with the first word itself, or else
 // those that begin with no word of their own.
-func (v *verb) fitting(args []word) []string {
+func (v *Verb) fitting(args []Word) []string {
 	if len(args) == 0 {
-		return v.forms
+		return v.Forms
 	}
 	var named, free []string
-	for _, form := range v.forms {
-		switch ownWord(form) {
+	for _, form := range v.Forms {
+		switch SubcommandOf(form) {
 		case "":
 			free = append(free, form)
-		case args[0].text:
+		case args[0].Text:
 			named = append(named, form)
 		}
 	}
 	if named != nil {
 		return named
 	}
-	if len(v.forms) > 1 && slices.Equal(free, []string{""}) {
+	if len(v.Forms) > 1 && slices.Equal(free, []string{""}) {
 		return nil // without words it is something else
 	}
 	return free
 }
 
-// ownWord is the word of its own that a form begins with, "" if it begins with a value or a choice.
-func ownWord(form string) string {
+// SubcommandOf is the word of its own that a form begins with, "" if it begins with a value or a choice.
+func SubcommandOf(form string) string {
 	if ts := tokens(form); len(ts) > 0 {
 		if words := ts[0].words(); len(words) == 1 && !ts[0].isOption() {
 			return words[0]
@@ -216,14 +216,14 @@ func ownWord(form string) string {
 	return ""
 }
 
-// usage is an error that ends with the forms that may be meant and what their tokens may be, on lines of their own.
-func (c *command) usage(format string, args ...any) error {
+// Usage is an error that ends with the forms that may be meant and what their tokens may be, on lines of their own.
+func (c *Command) Usage(format string, args ...any) error {
 	e := message.Errorf(message.InvalidArgument, format, args...)
-	forms := c.verb.fitting(c.args)
+	forms := c.Verb.fitting(c.Args)
 	if len(forms) == 0 {
-		forms = c.verb.forms
+		forms = c.Verb.Forms
 	}
-	e.Text += "\nusage: " + strings.Join(c.verb.usages(forms), "\n  or ")
+	e.Text += "\nusage: " + strings.Join(c.Verb.usages(forms), "\n  or ")
 	for _, line := range allowed(forms) {
 		e.Text += "\n  " + line
 	}
@@ -231,10 +231,10 @@ func (c *command) usage(format string, args ...any) error {
 }
 
 // usages are forms of the verb with its name.
-func (v *verb) usages(forms []string) []string {
+func (v *Verb) usages(forms []string) []string {
 	out := make([]string, len(forms))
 	for i, f := range forms {
-		out[i] = strings.TrimSpace(v.name + " " + f)
+		out[i] = strings.TrimSpace(v.Name + " " + f)
 	}
 	return out
 }
@@ -259,9 +259,9 @@ func valueNames(forms []string) (names []string) {
 }
 
 // subcommandNames lists the literal words that the command's forms begin with, each once.
-func (v *verb) subcommandNames() (names []string) {
-	for _, form := range v.forms {
-		if own := ownWord(form); own != "" && !slices.Contains(names, own) {
+func (v *Verb) subcommandNames() (names []string) {
+	for _, form := range v.Forms {
+		if own := SubcommandOf(form); own != "" && !slices.Contains(names, own) {
 			names = append(names, own)
 		}
 	}
@@ -271,18 +271,18 @@ func (v *verb) subcommandNames() (names []string) {
 // verbTable is verbs(), built once for find. An initializer would be a cycle, because commands call find.
 var verbTable struct {
 	once sync.Once
-	all  []verb
+	all  []Verb
 }
 
 // matching returns the command that has this name or alias, or else all commands that the name abbreviates.
-func matching(name string) (found []*verb) {
+func matching(name string) (found []*Verb) {
 	verbTable.once.Do(func() { verbTable.all = verbs() })
 	for i := range verbTable.all {
 		v := &verbTable.all[i]
 		if v.isNamed(name) {
-			return []*verb{v}
+			return []*Verb{v}
 		}
-		if len(v.name) > 1 && !v.whole && name != "" && strings.HasPrefix(v.name, name) {
+		if len(v.Name) > 1 && !v.NoAbbreviation && name != "" && strings.HasPrefix(v.Name, name) {
 			found = append(found, v)
 		}
 	}
@@ -290,7 +290,7 @@ func matching(name string) (found []*verb) {
 }
 
 // find takes a name, an alias, or the beginning of exactly one name of more than one letter.
-func find(name string) (*verb, error) {
+func find(name string) (*Verb, error) {
 	switch found := matching(name); len(found) {
 	case 0:
 		return nil, unknown(name, verbTable.all)
@@ -302,8 +302,8 @@ func find(name string) (*verb, error) {
 }
 
 // ambiguous is the error for an abbreviation of several commands.
-func ambiguous(name string, found []*verb) error {
-	names := format.Map(found, func(v *verb) string { return v.name })
+func ambiguous(name string, found []*Verb) error {
+	names := format.Map(found, func(v *Verb) string { return v.Name })
 	sort.Strings(names)
 	return message.Errorf(message.InvalidArgument, "%s is ambiguous: it could be %s; type more letters", message.Quote(name), strings.Join(names, ", "))
 }

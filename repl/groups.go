@@ -26,8 +26,8 @@ func (s *Shell) runLines(ctx context.Context, lines []string) {
 
 // keepLogPlain ends grouping if line has a `log` command, which would show transactions in place of the script's own operations.
 func (s *Shell) keepLogPlain(line string) {
-	for c := (command{next: line, more: strings.Contains(line, "log")}); c.more; {
-		if c, _ = parseNext(c.next); c.verb != nil && c.verb.name == "log" {
+	for c := (Command{next: line, more: strings.Contains(line, "log")}); c.more; {
+		if c, _ = parseNext(c.next); c.Verb != nil && c.Verb.Name == "log" {
 			s.groups = nil
 		}
 	}
@@ -36,17 +36,17 @@ func (s *Shell) keepLogPlain(line string) {
 // runGroup finds the first n lines, at least one, that belong together. It runs them if they can be performed as a group.
 func (s *Shell) runGroup(ctx context.Context, lines []string) (n int, done bool) {
 	// Each of these shows single requests, or depends on them.
-	if s.groups == nil || len(lines) < group.MinOps || s.begun != nil || s.tracing || s.proving || s.timing || s.heap.InDoubt() != 0 {
+	if s.groups == nil || len(lines) < group.MinOps || s.Tx != nil || s.Tracing || s.proving || s.timing || s.Heap.InDoubt() != 0 {
 		return 1, false
 	}
-	start := s.opt.now()
-	var commands []command
+	start := s.Options.now()
+	var commands []Command
 	var texts []string
 	var ops []group.Op
-	_ = catchPanic(func() error { // the line will panic again when it runs alone
+	_ = CatchPanic(func() error { // the line will panic again when it runs alone
 		for ; n < len(lines) && len(ops) < group.MaxOps && checkLine(lines[n]) == nil; n++ {
 			c, err := parseNext(lines[n])
-			if err == nil && !c.more && c.verb == nil {
+			if err == nil && !c.more && c.Verb == nil {
 				continue
 			}
 			op, ok := s.opOf(&c, err)
@@ -58,15 +58,15 @@ func (s *Shell) runGroup(ctx context.Context, lines []string) (n int, done bool)
 		return nil
 	})
 	var answers []group.Answer
-	if err := catchPanic(func() error { answers = s.groups.Do(ctx, ops, s.timeout); return nil }); err != nil {
+	if err := CatchPanic(func() error { answers = s.groups.Do(ctx, ops, s.Timeout); return nil }); err != nil {
 		answers = group.Failed(len(ops), err) // changes may have been sent
 	}
-	heap, share := s.heap, s.opt.now().Sub(start)/time.Duration(max(len(ops), 1))
-	defer func() { s.heap = heap }()
+	heap, share := s.Heap, s.Options.now().Sub(start)/time.Duration(max(len(ops), 1))
+	defer func() { s.Heap = heap }()
 	for i := 0; i < len(answers) && (ops[i].Kind != group.Read || !s.over(ctx)); i++ { // every change that was sent is reported
 		s.past.add(texts[i])
-		s.heap = answered{&answers[i], unanswered{heap}}
-		if err := catchPanic(func() error { s.runCommand(ctx, commands[i], s.opt.now().Add(-share)); return nil }); err != nil {
+		s.Heap = answered{&answers[i], unanswered{heap}}
+		if err := CatchPanic(func() error { s.runCommand(ctx, commands[i], s.Options.now().Add(-share)); return nil }); err != nil {
 			s.fail("", err, 0)
 		}
 	}
@@ -82,9 +82,9 @@ type answered struct {
 type unanswered struct{ Heap }
 
 // opOf returns the one request that a parsed line will make, if it can be in a group. Such a line must not fail before its request.
-func (s *Shell) opOf(c *command, parsing error) (op group.Op, ok bool) {
-	if parsing != nil || c.more || len(c.options) > 0 || c.check() != nil || c.verb.batch == nil {
+func (s *Shell) opOf(c *Command, parsing error) (op group.Op, ok bool) {
+	if parsing != nil || c.more || len(c.options) > 0 || c.check() != nil || c.Verb.Batch == nil {
 		return op, false
 	}
-	return c.verb.batch(s, c)
+	return c.Verb.Batch(s, c)
 }

@@ -11,7 +11,7 @@ import (
 type habits struct {
 	paging   bool                 // what is longer than a screen goes through a pager
 	timing   bool                 // it says how long each command took
-	watching bool                 // it runs the command of a watch
+	Watching bool                 // it runs the command of a watch
 	lend     func() (back func()) // gives the terminal to another program for a while
 }
 
@@ -22,10 +22,10 @@ func usualHabits() habits {
 // timed says how long a command took, if that is wanted. JSON has it anyway.
 func (s *Shell) timed(took time.Duration) {
 	switch {
-	case !s.timing || s.output == "json":
+	case !s.timing || s.Output == "json":
 	case took >= time.Second:
-		s.con.say(format.Gray, fmt.Sprintf("took %.2f s", took.Seconds()))
+		s.Console.Say(format.Gray, fmt.Sprintf("took %.2f s", took.Seconds()))
 	default:
-		s.con.say(format.Gray, fmt.Sprintf("took %v ms", milliseconds(took)))
+		s.Console.Say(format.Gray, fmt.Sprintf("took %v ms", milliseconds(took)))
 	}
 }

@@ -37,20 +37,20 @@ func overview(width int, heading func(string) string) string {
 }
 
 // describe returns what form i does. It is empty if the description of the first form covers it.
-func (v *verb) describe(i int) string {
+func (v *Verb) describe(i int) string {
 	switch {
-	case v.each != nil:
-		return v.each[i]
+	case v.Each != nil:
+		return v.Each[i]
 	case i > 0:
 		return ""
 	}
-	return v.does
+	return v.Does
 }
 
 // row is the usage and the description of form i. It omits optional options, and optional arguments unless they are wanted.
-func (v *verb) row(i int, optionalArguments bool) []string {
-	usage := v.name
-	for _, t := range tokens(v.forms[i]) {
+func (v *Verb) row(i int, optionalArguments bool) []string {
+	usage := v.Name
+	for _, t := range tokens(v.Forms[i]) {
 		if !t.optional || optionalArguments && !t.isOption() {
 			usage += " " + t.source
 		}
@@ -59,8 +59,8 @@ func (v *verb) row(i int, optionalArguments bool) []string {
 }
 
 // allRows has a row for every form.
-func (v *verb) allRows() (rows [][]string) {
-	for i := range v.forms {
+func (v *Verb) allRows() (rows [][]string) {
+	for i := range v.Forms {
 		rows = append(rows, v.row(i, true))
 	}
 	return rows
@@ -69,22 +69,22 @@ func (v *verb) allRows() (rows [][]string) {
 // mainRows has a row for every form, unless the group features some subcommands. Then it has a row for the command itself
 // and for each of those, and one that names the others.
 func (m listed) mainRows() (rows [][]string) {
-	if m.each == nil {
+	if m.Each == nil {
 		return [][]string{m.row(0, false)}
 	}
 	if len(m.featured) == 0 {
-		for i := range m.forms {
+		for i := range m.Forms {
 			rows = append(rows, m.row(i, false))
 		}
 		return rows
 	}
 	for _, name := range append([]string{""}, m.featured...) {
-		if i := slices.IndexFunc(m.forms, func(form string) bool { return ownWord(form) == name }); i >= 0 {
+		if i := slices.IndexFunc(m.Forms, func(form string) bool { return SubcommandOf(form) == name }); i >= 0 {
 			rows = append(rows, m.row(i, false))
 		}
 	}
 	others := slices.DeleteFunc(m.subcommandNames(), func(name string) bool { return slices.Contains(m.featured, name) })
-	return append(rows, []string{m.name + " ...", "also: " + strings.Join(others, ", ")})
+	return append(rows, []string{m.Name + " ...", "also: " + strings.Join(others, ", ")})
 }
 
 // twoColumns aligns rows of a usage and a description, and wraps the descriptions to width; 0 wraps nothing.

@@ -53,17 +53,17 @@ func TestOverview(t *testing.T) {
 		}
 	}
 	for _, v := range verbs() {
-		own := slices.DeleteFunc(slices.Clone(lines), func(l string) bool { return !strings.HasPrefix(l, v.name+" ") })
+		own := slices.DeleteFunc(slices.Clone(lines), func(l string) bool { return !strings.HasPrefix(l, v.Name+" ") })
 		if len(own) == 0 {
-			t.Errorf("the overview lacks %s", v.name)
+			t.Errorf("the overview lacks %s", v.Name)
 		}
 		for _, sub := range v.subcommandNames() {
-			if v.each != nil && !slices.Contains(strings.Fields(strings.ReplaceAll(strings.Join(own, " "), ",", "")), sub) {
-				t.Errorf("the overview lacks %s %s", v.name, sub)
+			if v.Each != nil && !slices.Contains(strings.Fields(strings.ReplaceAll(strings.Join(own, " "), ",", "")), sub) {
+				t.Errorf("the overview lacks %s %s", v.Name, sub)
 			}
 		}
 		if page := v.page(); words(fold(page, 60)) != words(page) {
-			t.Errorf("folded, the help of %s reads\n%s", v.name, fold(page, 60))
+			t.Errorf("folded, the help of %s reads\n%s", v.Name, fold(page, 60))
 		}
 	}
 	for _, usage := range []string{"kv get TABLE KEY ", "alias WORD = LINE "} {
@@ -78,11 +78,11 @@ func TestTopicsAreConsistent(t *testing.T) {
 	for _, x := range allTopics() {
 		for _, m := range x.members() {
 			if x.summary().Kind == "group" {
-				inGroups[m.name]++
+				inGroups[m.Name]++
 			}
 			for _, sub := range m.featured {
 				if !slices.Contains(m.subcommandNames(), sub) {
-					t.Errorf("%s features `%s %s`, which does not exist", x.name, m.name, sub)
+					t.Errorf("%s features `%s %s`, which does not exist", x.name, m.Name, sub)
 				}
 			}
 		}
@@ -100,8 +100,8 @@ func TestTopicsAreConsistent(t *testing.T) {
 		}
 	}
 	for _, v := range verbs() {
-		if inGroups[v.name] != 1 {
-			t.Errorf("%s is in %d groups, want 1", v.name, inGroups[v.name])
+		if inGroups[v.Name] != 1 {
+			t.Errorf("%s is in %d groups, want 1", v.Name, inGroups[v.Name])
 		}
 	}
 }

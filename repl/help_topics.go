@@ -149,7 +149,7 @@ func allTopics() []topic { return slices.Concat(groups, terms) }
 
 // listed is a command of a topic, with the subcommands that the overview features.
 type listed struct {
-	*verb
+	*Verb
 	featured []string
 }
 
@@ -161,9 +161,9 @@ func (t *topic) members() []listed {
 }
 
 // group returns the name of the group that the command is in.
-func (v *verb) group() string {
+func (v *Verb) group() string {
 	for i := range groups {
-		if slices.ContainsFunc(groups[i].members(), func(m listed) bool { return m.name == v.name }) {
+		if slices.ContainsFunc(groups[i].members(), func(m listed) bool { return m.Name == v.Name }) {
 			return groups[i].name
 		}
 	}

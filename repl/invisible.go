@@ -19,8 +19,8 @@ func checkSeparator(line, rest string) error {
 		return nil
 	}
 	before := line[:len(line)-len(rest)]
-	before = before[len(strings.TrimRightFunc(before, func(r rune) bool { return !strings.ContainsRune(blanks, r) })):]
-	if end := strings.IndexAny(after, blanks+";"); end >= 0 {
+	before = before[len(strings.TrimRightFunc(before, func(r rune) bool { return !strings.ContainsRune(Spaces, r) })):]
+	if end := strings.IndexAny(after, Spaces+";"); end >= 0 {
 		after = after[:end]
 	}
 	r, _ := utf8.DecodeRuneInString(rest)

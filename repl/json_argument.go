@@ -12,44 +12,44 @@ import (
 // nextJSON cuts a JSON argument off s. A valid value is one argument, whatever spaces it contains, so that options, a
 // comment or another command can follow it. So is a single word, which may be a file name. The end of anything else is
 // unknown, so it takes the rest of the line, and the command reports what is wrong with it.
-func nextJSON(s string) (word, string) {
+func nextJSON(s string) (Word, string) {
 	if w, rest, ok := cutJSON(s); ok {
 		return w, rest
 	}
 	if w, rest, err := nextRawWord(s); err == nil && s[0] != '{' {
-		after := strings.TrimLeft(rest, blanks)
-		if json.Valid([]byte(w.json())) || endsCommand(after) || peek(after).isOption() {
+		after := strings.TrimLeft(rest, Spaces)
+		if json.Valid([]byte(w.JSON())) || endsCommand(after) || peek(after).isOption() {
 			return w, rest
 		}
 	}
-	all := strings.TrimRight(s, blanks)
-	return word{text: all, raw: all}, ""
+	all := strings.TrimRight(s, Spaces)
+	return Word{Text: all, Raw: all}, ""
 }
 
 // nextKeyOrJSON cuts off an argument that may be a key or JSON. Keys such as {user}:1 may begin like JSON.
-func nextKeyOrJSON(s string) (word, string, error) {
+func nextKeyOrJSON(s string) (Word, string, error) {
 	if w, rest, ok := cutJSON(s); ok {
 		return w, rest, nil
 	}
 	w, rest, err := nextRawWord(s)
-	if !w.quoted && strings.ContainsAny(w.raw, "“”„") && json.Valid([]byte(typedJSON(s))) {
-		all := strings.TrimRight(s, blanks)
-		return word{text: all, raw: all}, "", nil
+	if !w.Quoted && strings.ContainsAny(w.Raw, "“”„") && json.Valid([]byte(typedJSON(s))) {
+		all := strings.TrimRight(s, Spaces)
+		return Word{Text: all, Raw: all}, "", nil
 	}
 	return w, rest, err
 }
 
 // nextRawWord is nextWord, and also keeps the word as it was typed.
-func nextRawWord(s string) (word, string, error) {
+func nextRawWord(s string) (Word, string, error) {
 	w, rest, err := nextWord(s)
 	if err == nil {
-		w.raw = s[:len(s)-len(rest)]
+		w.Raw = s[:len(s)-len(rest)]
 	}
 	return w, rest, err
 }
 
 // cutJSON cuts off a valid object or array, or any valid value in single quotes. Its strings may contain apostrophes.
-func cutJSON(s string) (w word, rest string, ok bool) {
+func cutJSON(s string) (w Word, rest string, ok bool) {
 	body, quoted := strings.CutPrefix(s, "'")
 	if !quoted && s[0] != '{' && s[0] != '[' {
 		return w, "", false
@@ -60,24 +60,24 @@ func cutJSON(s string) (w word, rest string, ok bool) {
 	}
 	rest = body[d.InputOffset():]
 	if quoted {
-		rest = strings.TrimLeft(rest, blanks)
+		rest = strings.TrimLeft(rest, Spaces)
 	}
-	w = word{text: body[:len(body)-len(rest)], quoted: quoted}
+	w = Word{Text: body[:len(body)-len(rest)], Quoted: quoted}
 	if quoted {
 		if rest, ok = strings.CutPrefix(rest, "'"); !ok {
-			return word{}, "", false
+			return Word{}, "", false
 		}
 	}
-	w.raw = s[:len(s)-len(rest)]
+	w.Raw = s[:len(s)-len(rest)]
 	return w, rest, endsWord(rest)
 }
 
-// json returns the JSON text that the argument stands for, which may be invalid.
-func (w word) json() string { return typedJSON(cmp.Or(w.raw, w.text)) }
+// JSON returns the JSON text that the argument stands for, which may be invalid.
+func (w Word) JSON() string { return typedJSON(cmp.Or(w.Raw, w.Text)) }
 
-// validJSON returns the JSON that the value of an option stands for, or an error that names the option.
-func (w word) validJSON(option string) (json.RawMessage, error) {
-	b := []byte(w.json())
+// ValidJSON returns the JSON that the value of an option stands for, or an error that names the option.
+func (w Word) ValidJSON(option string) (json.RawMessage, error) {
+	b := []byte(w.JSON())
 	if err := text.CheckJSON(b); err != nil {
 		return nil, fmt.Errorf("%s: %w", option, err)
 	}
@@ -90,10 +90,10 @@ var typographic = strings.NewReplacer("“", `"`, "”", `"`, "„", `"`)
 // typedJSON undoes what typing and pasting do to JSON. It drops single quotes around it, which JSON never begins with,
 // and straightens a word processor's double quotes if they alone make it invalid.
 func typedJSON(s string) string {
-	s = strings.Trim(s, blanks)
+	s = strings.Trim(s, Spaces)
 	for _, pair := range [][2]string{{"'", "'"}, {"‘", "’"}} {
 		if inner, ok := strings.CutPrefix(s, pair[0]); ok && strings.HasSuffix(inner, pair[1]) {
-			s = strings.Trim(strings.TrimSuffix(inner, pair[1]), blanks)
+			s = strings.Trim(strings.TrimSuffix(inner, pair[1]), Spaces)
 			break
 		}
 	}

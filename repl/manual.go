@@ -36,7 +36,7 @@ func Markdown() string {
 func sharedValues() []string {
 	uses := map[string]int{}
 	for _, v := range verbs() {
-		for _, name := range valueNames(v.forms) {
+		for _, name := range valueNames(v.Forms) {
 			uses[name]++
 		}
 	}
@@ -50,33 +50,33 @@ func describeValue(b *strings.Builder, name string) {
 }
 
 // section documents one command: what it does, its forms, the arguments that are not shared, and examples.
-func (v *verb) section(b *strings.Builder, shared []string) {
-	fmt.Fprintf(b, "### %s\n\n%s\n\n```text\n", v.name, sentence(v.does))
-	usages := v.usages(v.forms)
+func (v *Verb) section(b *strings.Builder, shared []string) {
+	fmt.Fprintf(b, "### %s\n\n%s\n\n```text\n", v.Name, sentence(v.Does))
+	usages := v.usages(v.Forms)
 	wide := 0
 	for _, u := range usages {
 		wide = max(wide, len(u))
 	}
 	for i, u := range usages {
-		if v.each == nil {
+		if v.Each == nil {
 			fmt.Fprintln(b, u)
 		} else {
-			fmt.Fprintf(b, "%-*s  %s\n", wide, u, v.each[i])
+			fmt.Fprintf(b, "%-*s  %s\n", wide, u, v.Each[i])
 		}
 	}
 	b.WriteString("```\n\n")
-	if v.more != "" {
-		fmt.Fprintf(b, "%s\n\n", strings.ReplaceAll(v.more, "\n", "\n\n"))
+	if v.More != "" {
+		fmt.Fprintf(b, "%s\n\n", strings.ReplaceAll(v.More, "\n", "\n\n"))
 	}
-	for _, name := range valueNames(v.forms) {
+	for _, name := range valueNames(v.Forms) {
 		if !slices.Contains(shared, name) {
 			describeValue(b, name)
 		}
 	}
-	if len(v.aliases) > 0 {
-		fmt.Fprintf(b, "* Aliases: %s\n", codes(v.aliases))
+	if len(v.Aliases) > 0 {
+		fmt.Fprintf(b, "* Aliases: %s\n", codes(v.Aliases))
 	}
-	fmt.Fprintf(b, "* Examples: %s\n\n", codes(v.examples))
+	fmt.Fprintf(b, "* Examples: %s\n\n", codes(v.Examples))
 }
 
 // codes formats words as Markdown code spans.
@@ -87,7 +87,7 @@ func Examples() []string {
 	var out []string
 	all := verbs()
 	for i := range all {
-		out = append(out, all[i].examples...)
+		out = append(out, all[i].Examples...)
 	}
 	return out
 }

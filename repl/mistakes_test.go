@@ -66,7 +66,7 @@ func TestAsksBeforeReplacingSnapshotFile(t *testing.T) {
 			t.Fatal(err, said)
 		}
 		if answer != "" {
-			s.ask = func(string) (string, error) { asked = true; return answer, nil }
+			s.Ask = func(string) (string, error) { asked = true; return answer, nil }
 		}
 		s.runLine(t.Context(), line)
 		after, _ := os.ReadFile("backup")

@@ -17,7 +17,7 @@ type offers struct {
 func (o *offers) Do(line []rune, pos int) ([][]rune, int) {
 	var rests [][]rune
 	var typed int
-	if err := catchPanic(func() error {
+	if err := CatchPanic(func() error {
 		before := []rune(watchedLine(string(line[:pos])))
 		rests, typed = o.of.Do(before, len(before))
 		return nil

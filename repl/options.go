@@ -93,23 +93,23 @@ func (o Options) WithDefaults() (Options, error) {
 	if o.now == nil {
 		o.now = time.Now
 	}
-	if err := oneOf("output", o.Output, outputs); err != nil {
+	if err := OneOf("output", o.Output, outputs); err != nil {
 		return o, err
 	}
-	if err := oneOf("color", o.Color, colours); err != nil {
+	if err := OneOf("color", o.Color, colours); err != nil {
 		return o, err
 	}
 	if o.Timeout < time.Millisecond || o.Timeout > maxTimeout {
 		return o, message.Errorf(message.InvalidArgument, "invalid timeout %v: expected 1ms to %v", o.Timeout, maxTimeout)
 	}
-	if o.Interactive && (!isTerminal(o.In) || !isTerminal(o.Out)) {
+	if o.Interactive && (!IsTerminal(o.In) || !IsTerminal(o.Out)) {
 		return o, message.Errorf(message.InvalidArgument, "an interactive shell requires a terminal for input and output; use -c, -f or a pipe")
 	}
 	return o, nil
 }
 
-// oneOf refuses a value that is none of those allowed.
-func oneOf(name, value string, allowed []string) error {
+// OneOf refuses a value that is none of those allowed.
+func OneOf(name, value string, allowed []string) error {
 	for _, a := range allowed {
 		if a == value {
 			return nil
@@ -118,8 +118,8 @@ func oneOf(name, value string, allowed []string) error {
 	return message.Errorf(message.InvalidArgument, "%s cannot be %s: expected one of %s", name, message.Quote(value), strings.Join(allowed, ", "))
 }
 
-// isTerminal says whether a reader or writer is a terminal.
-func isTerminal(x any) bool {
+// IsTerminal says whether a reader or writer is a terminal.
+func IsTerminal(x any) bool {
 	f, ok := x.(interface{ Fd() uintptr })
 	return ok && term.IsTerminal(int(f.Fd()))
 }

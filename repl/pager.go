@@ -41,19 +41,19 @@ type pager struct {
 // script, and where no pager is wanted.
 func (s *Shell) paged(ctx context.Context, cancel context.CancelCauseFunc) (end func()) {
 	words := pagerWords()
-	if s.interrupts == nil || !s.paging || len(words) == 0 || isDumb() {
+	if s.interrupts == nil || !s.paging || len(words) == 0 || IsDumbTerminal() {
 		return func() {}
 	}
-	width, height := terminalSize(s.opt.Out)
+	width, height := terminalSize(s.Options.Out)
 	if height <= 0 {
 		return func() {}
 	}
 	p := &pager{width: max(width, 1), rows: height - 1, left: func() { cancel(errCanceled) }}
 	p.start = func() (io.WriteCloser, func(), error) { return s.startPager(ctx, words) }
-	s.con.mu.Lock()
-	defer s.con.mu.Unlock()
-	s.con.page = p
-	return s.con.endPage
+	s.Console.mu.Lock()
+	defer s.Console.mu.Unlock()
+	s.Console.page = p
+	return s.Console.endPage
 }
 
 // pagerWords is the program with its arguments. PAGER without a value means none.
@@ -72,7 +72,7 @@ func (s *Shell) startPager(ctx context.Context, words []string) (io.WriteCloser,
 	}
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // so that it gives the terminal back
-	cmd.Stdout, cmd.Stderr = s.opt.Out, s.opt.Err
+	cmd.Stdout, cmd.Stderr = s.Options.Out, s.Options.Err
 	cmd.Env = os.Environ()
 	if _, ok := os.LookupEnv("LESS"); !ok {
 		cmd.Env = append(cmd.Env, lessLike)
@@ -90,7 +90,7 @@ func (s *Shell) startPager(ctx context.Context, words []string) (io.WriteCloser,
 }
 
 // write takes a part of the output.
-func (p *pager) write(c *console, b []byte) (int, error) {
+func (p *pager) write(c *Console, b []byte) (int, error) {
 	if p.in != nil {
 		if _, err := p.in.Write(b); err != nil {
 			p.left()
@@ -125,7 +125,7 @@ func (p *pager) write(c *console, b []byte) (int, error) {
 }
 
 // release prints what is held back. The lock is held.
-func (c *console) release() {
+func (c *Console) release() {
 	p := c.page
 	if p == nil || len(p.held) == 0 {
 		return
@@ -136,8 +136,8 @@ func (c *console) release() {
 	p.held, p.used = nil, 0
 }
 
-// unpaged prints at once what is held back, and the rest as it comes, for a command that draws on the screen itself.
-func (c *console) unpaged() {
+// StopPaging prints at once what is held back, and the rest as it comes, for a command that draws on the screen itself.
+func (c *Console) StopPaging() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.release()
@@ -146,8 +146,8 @@ func (c *console) unpaged() {
 }
 
 // alone lets a command draw on the terminal by itself: what others say waits until endPage, as with a pager.
-func (c *console) alone() {
-	c.unpaged()
+func (c *Console) alone() {
+	c.StopPaging()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.page = &pager{in: bufio.NewWriterSize(atOnceWriter{c.out}, 1<<16), closing: io.NopCloser(nil), wait: func() {}, left: func() {}}
@@ -162,7 +162,7 @@ func (w atOnceWriter) Write(p []byte) (int, error) {
 }
 
 // endPage waits until the pager is left, and prints what was said meanwhile.
-func (c *console) endPage() {
+func (c *Console) endPage() {
 	c.mu.Lock()
 	p := c.page
 	if p == nil || p.in == nil {

@@ -9,9 +9,9 @@ import (
 	"dmalloc/message"
 )
 
-// catchPanic runs f and returns a panic in it as an Internal error (REPL7). The shell of `dmalloc up` shares its process
+// CatchPanic runs f and returns a panic in it as an Internal error (REPL7). The shell of `dmalloc up` shares its process
 // with the launcher, so a crash would stop the cluster. Every goroutine that runs a part of a command needs it.
-func catchPanic(f func() error) (err error) {
+func CatchPanic(f func() error) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = message.Errorf(message.Internal, "internal error: %v (at %s); the command may have been partly applied. This is a bug in dmalloc; please report it", r, panicSite())

@@ -48,7 +48,7 @@ func TestPanicIsAnErrorOfItsCommand(t *testing.T) {
 	if s.runLine(t.Context(), "nodes; echo alive"); !strings.HasSuffix(printed.String(), "\nalive\n") {
 		t.Errorf("the next command did not run: %s", printed)
 	}
-	if said, ok := s.beside(t.Context(), "nodes"); ok || !strings.Contains(said, "internal error: planted") {
+	if said, ok := s.RunCaptured(t.Context(), "nodes"); ok || !strings.Contains(said, "internal error: planted") {
 		t.Errorf("a command of top said %q", said)
 	}
 }
@@ -57,11 +57,11 @@ func TestPanicIsAnErrorOfItsCommand(t *testing.T) {
 func TestPanicInTransaction(t *testing.T) {
 	f := stub.New()
 	s, printed := panickingShell(f, "table")
-	s.ask = func(string) (string, error) { return "yes", nil }
+	s.Ask = func(string) (string, error) { return "yes", nil }
 	for _, line := range []string{"m 8", "begin", "w _ 1 a", "nodes", "w _+1 1 b", "commit"} {
 		s.runLine(t.Context(), line)
 	}
-	if got := strings.Join(f.Calls, " "); got != "write|a write|b" || !bytes.Equal(f.Allocs[0x500000001000], make([]byte, 8)) || s.begun != nil || !strings.Contains(printed.String(), "failed; nothing was changed") {
+	if got := strings.Join(f.Calls, " "); got != "write|a write|b" || !bytes.Equal(f.Allocs[0x500000001000], make([]byte, 8)) || s.Tx != nil || !strings.Contains(printed.String(), "failed; nothing was changed") {
 		t.Errorf("the transaction got %q after\n%s", got, printed)
 	}
 }

@@ -14,28 +14,28 @@ import (
 // maxLine bounds a line, so that a stream without newlines cannot fill the memory.
 const maxLine = 8 << 20
 
-// word is a piece of a line. One that was quoted is never a number, a flag or `_`.
-type word struct {
-	text   string
-	quoted bool
-	raw    string // the word as typed, with its quotes; set only where JSON may appear
+// Word is a piece of a line. One that was quoted is never a number, a flag or `_`.
+type Word struct {
+	Text   string
+	Quoted bool
+	Raw    string // the word as typed, with its quotes; set only where JSON may appear
 }
 
-// command is one that was understood as far as its words go.
-type command struct {
+// Command is one that was understood as far as its words go.
+type Command struct {
 	name    string   // as typed
-	verb    *verb    // nil: an empty line or a comment
+	Verb    *Verb    // nil: an empty line or a comment
 	forms   []form   // of the verb
-	args    []word   // the positional arguments
+	Args    []Word   // the positional arguments
 	options []option // in the order typed
 	files   []string // the arguments and option values that are a FILE, except for scripts to replay; set by check
 	words   string   // what follows the name, verbatim; all of it behind a word that is no command
 	after   string   // the whole line after the name
-	tail    string   // the rest of the line, verbatim, for forms that end in DATA, QUERY, TEXT or LINE
-	has     bool     // whether the form ends in such a tail, empty or not
+	Tail    string   // the rest of the line, verbatim, for forms that end in DATA, QUERY, TEXT or LINE
+	HasTail bool     // whether the form ends in such a tail, empty or not
 	next    string   // what follows the ';' that ended the command
 	more    bool     // whether a ';' did
-	aside   string   // the comment that ended the command
+	Comment string   // the comment that ended the command
 }
 
 // checkLine refuses bytes that cannot be part of a command.
@@ -47,7 +47,7 @@ func checkLine(line string) error {
 		return message.Errorf(message.InvalidArgument, "the line contains a NUL byte at position %d and was not run; write binary data from a file", strings.IndexByte(line, 0)+1)
 	case !utf8.ValidString(line):
 		return message.Errorf(message.InvalidArgument, "the line is not valid UTF-8 and was not run; save the script as UTF-8, and write binary data from a file")
-	case strings.HasPrefix(strings.TrimLeft(line, blanks), "#") && strings.Contains(strings.TrimRight(line, blanks), "\r"):
+	case strings.HasPrefix(strings.TrimLeft(line, Spaces), "#") && strings.Contains(strings.TrimRight(line, Spaces), "\r"):
 		return message.Errorf(message.InvalidArgument, "the line is a comment that contains carriage returns, so nothing was run; if they are line endings, convert them to newlines")
 	}
 	return nil
@@ -59,9 +59,9 @@ func tooLong() error {
 
 // parse reads a line that holds one command. Its error is about words and quotes; whether the words make sense is the
 // verb's to say.
-func parse(line string) (command, error) {
+func parse(line string) (Command, error) {
 	c, err := parseNext(line)
-	if rest := strings.TrimLeft(c.next, blanks+";"); err == nil && rest != "" && rest[0] != '#' {
+	if rest := strings.TrimLeft(c.next, Spaces+";"); err == nil && rest != "" && rest[0] != '#' {
 		return c, message.Errorf(message.InvalidArgument, "expected a single command, but %s follows it", message.Quote(rest))
 	}
 	return c, err
@@ -69,21 +69,21 @@ func parse(line string) (command, error) {
 
 // parseNext reads the first command of a line. It ends at a ';' or at a comment, unless it takes the rest of the line as
 // text. Behind a word that is no command nothing is read, for it may be text.
-func parseNext(line string) (c command, err error) {
-	rest := strings.TrimLeft(line, blanks)
+func parseNext(line string) (c Command, err error) {
+	rest := strings.TrimLeft(line, Spaces)
 	rest = rest[len(copied.FindString(rest)):]
 	if c.ends(rest) {
 		return c, nil
 	}
-	first, rest, err := nextWord(strings.TrimLeft(rest, blanks))
+	first, rest, err := nextWord(strings.TrimLeft(rest, Spaces))
 	if err != nil {
 		return c, err
 	}
 	if err := checkSeparator(line, rest); err != nil {
 		return c, err
 	}
-	c.name, c.after = first.text, rest
-	if c.verb, err = find(first.text); err != nil {
+	c.name, c.after = first.Text, rest
+	if c.Verb, err = find(first.Text); err != nil {
 		if c.words = rest; strings.HasPrefix(rest, ";") {
 			c.ends(rest)
 		}
@@ -94,12 +94,12 @@ func parseNext(line string) (c command, err error) {
 }
 
 // ends says whether a command ends where the rest of its line begins.
-func (c *command) ends(rest string) bool {
-	rest = strings.TrimLeft(rest, blanks)
+func (c *Command) ends(rest string) bool {
+	rest = strings.TrimLeft(rest, Spaces)
 	if rest != "" && rest[0] == ';' {
 		c.next, c.more = rest[1:], true
 	} else {
-		c.aside = rest
+		c.Comment = rest
 	}
 	return endsCommand(rest)
 }
@@ -108,18 +108,18 @@ func (c *command) ends(rest string) bool {
 func endsCommand(s string) bool { return s == "" || s[0] == ';' || s[0] == '#' }
 
 // endsWord reports whether a word can end just before s.
-func endsWord(s string) bool { return s == "" || strings.ContainsAny(firstRune(s), blanks+";") }
+func endsWord(s string) bool { return s == "" || strings.ContainsAny(FirstRune(s), Spaces+";") }
 
 // copied is the prompt of a shell, of this one or of another, that was copied together with its line.
 var copied = regexp.MustCompile(`^(dmalloc( ?\[?n?[0-9]+!?\]?)?( begun)?>|[$>])([ \t\x{a0}]+|$)`)
 
-// blanks separate words. Those beyond the first two come with text that is pasted from a page or a word processor.
-const blanks = " \t\r\v\f\u0085\u00a0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u200b\u2028\u2029\u202f\u205f\u2060\u3000\ufeff"
+// Spaces separate words. Those beyond the first two come with text that is pasted from a page or a word processor.
+const Spaces = " \t\r\v\f\u0085\u00a0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u200b\u2028\u2029\u202f\u205f\u2060\u3000\ufeff"
 
 // wordBegins says whether a word can begin at a place in a string.
 func wordBegins(s string, at int) bool {
 	r, n := utf8.DecodeLastRuneInString(s[:at])
-	return n == 0 || r == ';' || strings.ContainsRune(blanks, r)
+	return n == 0 || r == ';' || strings.ContainsRune(Spaces, r)
 }
 
 // curled are the quotes that word processors make, each with those that close it. Which of them does depends on the language.
@@ -128,35 +128,35 @@ var curled = map[rune]string{'“': `”“"`, '”': `”"`, '„': `“”"`, 
 // nextWord cuts a word off a string that does not begin with a blank. A word that begins with a quote ends
 // with the same quote; inside double quotes \" and \\ stand for " and \. A quote that begins a word and
 // is never closed is an error here; inside a word it is a character like any other.
-func nextWord(s string) (word, string, error) {
+func nextWord(s string) (Word, string, error) {
 	first, open := utf8.DecodeRuneInString(s)
 	closers := curled[first]
 	if first != '"' && first != '\'' && closers == "" {
-		end := strings.IndexAny(s, blanks+";")
+		end := strings.IndexAny(s, Spaces+";")
 		if end < 0 {
 			end = len(s)
 		}
-		return word{text: straight(s[:end])}, s[end:], nil
+		return Word{Text: straight(s[:end])}, s[end:], nil
 	}
 	end := closing(s)
 	if closers != "" {
 		end = open + strings.IndexAny(s[open:], closers)
 	}
 	if end < open {
-		return word{}, "", message.Errorf(message.InvalidArgument, "missing closing quote for %s", message.Quote(s[open:]))
+		return Word{}, "", message.Errorf(message.InvalidArgument, "missing closing quote for %s", message.Quote(s[open:]))
 	}
 	_, n := utf8.DecodeRuneInString(s[end:])
 	text, rest := s[open:end], s[end+n:]
 	if !endsWord(rest) {
-		return word{}, "", message.Errorf(message.InvalidArgument, "missing space after the quoted word %s", message.Quote(text))
+		return Word{}, "", message.Errorf(message.InvalidArgument, "missing space after the quoted word %s", message.Quote(text))
 	}
 	if first == '"' {
 		text = strings.NewReplacer(`\\`, `\`, `\"`, `"`).Replace(text)
 	}
-	return word{text: text, quoted: true}, rest, nil
+	return Word{Text: text, Quoted: true}, rest, nil
 }
 
-func firstRune(s string) string {
+func FirstRune(s string) string {
 	_, n := utf8.DecodeRuneInString(s)
 	return s[:n]
 }
@@ -215,10 +215,10 @@ func Split(s string) []string {
 	return append(out, strings.TrimSuffix(s[start:], "\r"))
 }
 
-// isNumber says whether a word is meant as a number, a good one or not: then it is not a file's name.
-func (w word) isNumber() bool {
-	s := w.text
-	if w.quoted || s == "" || !strings.ContainsRune("0123456789+-.", rune(s[0])) {
+// IsNumber says whether a word is meant as a number, a good one or not: then it is not a file's name.
+func (w Word) IsNumber() bool {
+	s := w.Text
+	if w.Quoted || s == "" || !strings.ContainsRune("0123456789+-.", rune(s[0])) {
 		return false
 	}
 	if _, err := message.ParseSize(strings.TrimLeft(s, "+-")); err == nil {
@@ -232,8 +232,8 @@ func (w word) isNumber() bool {
 	return err == nil || errors.Is(err, strconv.ErrRange)
 }
 
-// parseSize reads a size that must not be zero.
-func parseSize(w, what string) (uint64, error) {
+// ParseSize reads a size that must not be zero.
+func ParseSize(w, what string) (uint64, error) {
 	n, err := message.ParseSize(w)
 	if err == nil && n == 0 {
 		return 0, message.Errorf(message.InvalidArgument, "%s of 0 bytes is not allowed; the minimum is 1 byte", what)
@@ -241,12 +241,12 @@ func parseSize(w, what string) (uint64, error) {
 	return n, err
 }
 
-// parseAddress reads an address that a user typed in the call: hexadecimal with 0x, decimal, or `_` for the last one
+// ParseAddress reads an address that a user typed in the call: hexadecimal with 0x, decimal, or `_` for the last one
 // printed, or a name; +N goes N bytes on. Every command reads its addresses here.
-func (s *Shell) parseAddress(c *call, w word) (message.Addr, error) {
-	base, offset, plus := strings.Cut(w.text, "+")
+func (s *Shell) ParseAddress(c *Call, w Word) (message.Addr, error) {
+	base, offset, plus := strings.Cut(w.Text, "+")
 	a := s.last
-	if base == "_" && !w.quoted {
+	if base == "_" && !w.Quoted {
 		if !s.hasLast {
 			return 0, message.Errorf(message.InvalidArgument, "_ is not set yet: it refers to the last address that m, t or d printed")
 		}
@@ -267,13 +267,13 @@ func (s *Shell) parseAddress(c *call, w word) (message.Addr, error) {
 		return 0, message.Errorf(message.InvalidArgument, "invalid offset %s: expected a number of bytes, such as 16, 4k or 0x10", message.Quote(offset))
 	}
 	if uint64(a)+n < n {
-		return 0, message.Errorf(message.InvalidArgument, "%s is beyond the end of the address space", message.Quote(w.text))
+		return 0, message.Errorf(message.InvalidArgument, "%s is beyond the end of the address space", message.Quote(w.Text))
 	}
 	return a + message.Addr(n), nil
 }
 
-// parseID reads the number of a node.
-func parseID(w string) (message.NodeID, error) {
+// ParseNode reads the number of a node.
+func ParseNode(w string) (message.NodeID, error) {
 	n, err := message.ParseNumber(w)
 	switch {
 	case errors.Is(err, strconv.ErrRange) || err == nil && n >= message.MaxNodes:
@@ -284,8 +284,8 @@ func parseID(w string) (message.NodeID, error) {
 	return message.NodeID(n), nil
 }
 
-// parseCompany reads the number of a company.
-func parseCompany(w string) (message.CompanyID, error) {
+// ParseCompany reads the number of a company.
+func ParseCompany(w string) (message.CompanyID, error) {
 	n, err := message.ParseNumber(w)
 	if err != nil || n > message.MaxCompany {
 		return 0, message.Errorf(message.InvalidArgument, "invalid company number %s; run `companies` to list the companies", message.Quote(w))
@@ -293,8 +293,8 @@ func parseCompany(w string) (message.CompanyID, error) {
 	return message.CompanyID(n), nil
 }
 
-// parseCount reads how many of something are wanted.
-func parseCount(w string) (int, error) {
+// ParseCount reads how many of something are wanted.
+func ParseCount(w string) (int, error) {
 	n, err := message.ParseNumber(w)
 	if err != nil || n == 0 || n > math.MaxInt32 {
 		return 0, message.Errorf(message.InvalidArgument, "invalid count %s: expected a positive integer", message.Quote(w))
@@ -302,9 +302,9 @@ func parseCount(w string) (int, error) {
 	return int(n), nil
 }
 
-// quoted is a word as it has to be typed.
-func quoted(s string) string {
-	if strings.ContainsAny(s, blanks+`;"'*`) || s == "" || s[0] == '#' || strings.HasPrefix(straight(s), "-") {
+// QuoteWord is a word as it has to be typed.
+func QuoteWord(s string) string {
+	if strings.ContainsAny(s, Spaces+`;"'*`) || s == "" || s[0] == '#' || strings.HasPrefix(straight(s), "-") {
 		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(s) + `"`
 	}
 	return s
@@ -312,18 +312,18 @@ func quoted(s string) string {
 
 const quotesNote = "note: the quotes were written as part of the data; omit them to write only the text"
 
-// noteQuotes returns quotesNote if data is one quoted word and its first size bytes include the opening quote.
-func noteQuotes(data string, size int) string {
-	text := strings.TrimLeft(data, blanks)
+// NoteQuotes returns quotesNote if data is one quoted word and its first size bytes include the opening quote.
+func NoteQuotes(data string, size int) string {
+	text := strings.TrimLeft(data, Spaces)
 	w, rest, err := nextWord(text)
-	if err == nil && w.quoted && endsCommand(strings.TrimLeft(rest, blanks)) && size > len(data)-len(text) {
+	if err == nil && w.Quoted && endsCommand(strings.TrimLeft(rest, Spaces)) && size > len(data)-len(text) {
 		return quotesNote
 	}
 	return ""
 }
 
-// parsePlace reads a place in a document, which counts from 0: 2 or @2.
-func parsePlace(w string) (int, bool) {
+// ParsePosition reads a place in a document, which counts from 0: 2 or @2.
+func ParsePosition(w string) (int, bool) {
 	n, err := strconv.ParseUint(strings.TrimPrefix(w, "@"), 10, 31)
 	return int(n), err == nil
 }

@@ -77,15 +77,15 @@ func TestParse(t *testing.T) {
 			continue
 		}
 		name := ""
-		if c.verb != nil {
-			name = c.verb.name
+		if c.Verb != nil {
+			name = c.Verb.Name
 		}
 		var words []string
-		for _, w := range c.args {
-			words = append(words, w.text)
+		for _, w := range c.Args {
+			words = append(words, w.Text)
 		}
-		if err != nil || name != tt.verb || strings.Join(words, "|") != tt.args || c.tail != tt.tail {
-			t.Errorf("parse(%q) = %s %q tail %q, %v", tt.line, name, words, c.tail, err)
+		if err != nil || name != tt.verb || strings.Join(words, "|") != tt.args || c.Tail != tt.tail {
+			t.Errorf("parse(%q) = %s %q tail %q, %v", tt.line, name, words, c.Tail, err)
 		}
 	}
 }
@@ -101,33 +101,33 @@ func TestNodeNumbers(t *testing.T) {
 
 func TestNumberOrFile(t *testing.T) {
 	for _, s := range []string{"5", "4k", "1MiB", "-1", "+3", "1e30", "0x10", "1.5", "99999999999999999999", "-4k", "0", "1e999"} {
-		if !(word{text: s}).isNumber() {
+		if !(Word{Text: s}).IsNumber() {
 			t.Errorf("%s is meant as a number", s)
 		}
-		if (word{text: s, quoted: true}).isNumber() {
+		if (Word{Text: s, Quoted: true}).IsNumber() {
 			t.Errorf("%q in quotes is a file", s)
 		}
 	}
 	for _, s := range []string{"", "x", "./123", "9x.txt", "12abc", "-", ".", "..", "inf", "nan", "k", "2026-11-21.log", "1.tar.gz", "_"} {
-		if (word{text: s}).isNumber() {
+		if (Word{Text: s}).IsNumber() {
 			t.Errorf("%s is a file", s)
 		}
 	}
 }
 
 func TestAddresses(t *testing.T) {
-	s := &Shell{heap: stub.New(), timeout: time.Second}
-	if _, err := s.parseAddress(callOf(s), word{text: "_"}); message.CodeOf(err) != message.InvalidArgument {
+	s := &Shell{Heap: stub.New(), Timeout: time.Second}
+	if _, err := s.ParseAddress(callOf(s), Word{Text: "_"}); message.CodeOf(err) != message.InvalidArgument {
 		t.Errorf("_ before anything was printed: %v", err)
 	}
-	s.printed(0x500000001000)
+	s.SetLastAddress(0x500000001000)
 	for in, want := range map[string]message.Addr{"_": 0x500000001000, "_+16": 0x500000001010, "_+4k": 0x500000002000, "_+0x10": 0x500000001010, "0x10+1": 0x11, "16": 16, "0X1f": 31} {
-		if got, err := s.parseAddress(callOf(s), word{text: in}); err != nil || got != want {
+		if got, err := s.ParseAddress(callOf(s), Word{Text: in}); err != nil || got != want {
 			t.Errorf("%s: %v, %v", in, got, err)
 		}
 	}
 	for _, in := range []string{"", "+", "_+", "_+x", "_ +1", "__", "-1", "0xffffffffffffffff+1", "0x1ffffffffffffffff", "_-16", "1+1+1"} {
-		if a, err := s.parseAddress(callOf(s), word{text: in}); message.CodeOf(err) != message.InvalidArgument {
+		if a, err := s.ParseAddress(callOf(s), Word{Text: in}); message.CodeOf(err) != message.InvalidArgument {
 			t.Errorf("%q: %v, %v", in, a, err)
 		}
 	}
@@ -146,8 +146,8 @@ func TestWordsRoundTrip(t *testing.T) {
 			t.Fatalf("%q: %v", line, err)
 		}
 		var got []string
-		for _, w := range c.args {
-			got = append(got, w.text)
+		for _, w := range c.Args {
+			got = append(got, w.Text)
 		}
 		if !slices.Equal(got, words) && len(words) > 0 {
 			t.Fatalf("%q gives %q, not %q", line, got, words)
@@ -174,18 +174,18 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		c, err := parse(line)
-		if err == nil && c.verb != nil {
+		if err == nil && c.Verb != nil {
 			err = c.check()
-			s := &Shell{heap: stub.New(), timeout: time.Second}
-			for _, w := range c.args {
-				_, _ = s.parseAddress(callOf(s), w)
-				_ = w.isNumber()
+			s := &Shell{Heap: stub.New(), Timeout: time.Second}
+			for _, w := range c.Args {
+				_, _ = s.ParseAddress(callOf(s), w)
+				_ = w.IsNumber()
 			}
 		}
 		if err != nil && message.CodeOf(err) != message.InvalidArgument {
 			t.Fatalf("%q: %v has code %v", line, err, message.CodeOf(err))
 		}
-		for c, rest := (command{more: true}), line; c.more; rest = c.next {
+		for c, rest := (Command{more: true}), line; c.more; rest = c.next {
 			if c, _ = parseNext(rest); c.more && !strings.HasSuffix(rest, ";"+c.next) {
 				t.Fatalf("%q is followed by %q", rest, c.next)
 			}
@@ -196,4 +196,4 @@ func FuzzParse(f *testing.F) {
 }
 
 // callOf is a command under way in a shell.
-func callOf(s *Shell) *call { return &call{ctx: context.Background(), sh: s} }
+func callOf(s *Shell) *Call { return &Call{Ctx: context.Background(), sh: s} }

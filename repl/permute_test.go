@@ -100,11 +100,11 @@ func outcome(t *testing.T, line string) string {
 }
 
 // eachVerb runs a subtest for each command, in an empty directory and on a fake clock, because some commands wait.
-func eachVerb(t *testing.T, test func(t *testing.T, v verb, r *rand.Rand)) {
+func eachVerb(t *testing.T, test func(t *testing.T, v Verb, r *rand.Rand)) {
 	t.Setenv("EDITOR", "")
 	t.Setenv("VISUAL", "")
 	for i, v := range verbs() {
-		t.Run(fmt.Sprintf("%s/seed=%d", v.name, *permuteSeed), func(t *testing.T) {
+		t.Run(fmt.Sprintf("%s/seed=%d", v.Name, *permuteSeed), func(t *testing.T) {
 			t.Chdir(t.TempDir())
 			synctest.Test(t, func(t *testing.T) { test(t, v, rand.New(rand.NewPCG(*permuteSeed, uint64(i)))) })
 		})
@@ -117,17 +117,17 @@ func meaning(line string) (string, error) {
 	if err == nil {
 		err = c.check()
 	}
-	options := format.Map(c.options, func(o option) string { return o.name + "=" + o.value.text })
+	options := format.Map(c.options, func(o option) string { return o.name + "=" + o.value.Text })
 	slices.Sort(options)
-	return fmt.Sprintf("%q %q %q", format.Map(c.args, func(w word) string { return w.text }), options, c.tail), err
+	return fmt.Sprintf("%q %q %q", format.Map(c.Args, func(w Word) string { return w.Text }), options, c.Tail), err
 }
 
 // Options mean the same in any order, at any place before a tail, and as --name=VALUE.
 func TestOptionsMayAppearAnywhere(t *testing.T) {
 	slow.Skip(t)
-	eachVerb(t, func(t *testing.T, v verb, r *rand.Rand) {
-		for _, f := range format.Map(v.forms, parseForm) {
-			s := sampleOf(v.name, f)
+	eachVerb(t, func(t *testing.T, v Verb, r *rand.Rand) {
+		for _, f := range format.Map(v.Forms, parseForm) {
+			s := sampleOf(v.Name, f)
 			usual := s.line(s.arguments()...)
 			want, err := meaning(usual)
 			if err != nil {
@@ -157,9 +157,9 @@ func TestOptionsMayAppearAnywhere(t *testing.T) {
 // Quotes around an argument or a value change nothing, or are refused. Only a quoted SIZE becomes something else: a FILE.
 func TestQuotesKeepTheMeaning(t *testing.T) {
 	slow.Skip(t)
-	eachVerb(t, func(t *testing.T, v verb, _ *rand.Rand) {
-		for _, f := range format.Map(v.forms, parseForm) {
-			s := sampleOf(v.name, f)
+	eachVerb(t, func(t *testing.T, v Verb, _ *rand.Rand) {
+		for _, f := range format.Map(v.Forms, parseForm) {
+			s := sampleOf(v.Name, f)
 			want := outcome(t, s.line(s.arguments()...))
 			for i, w := range s.arguments() {
 				if strings.HasPrefix(w, "--") || i < len(s.tokens) && s.tokens[i].text == "SIZE" {
@@ -203,21 +203,21 @@ func mutate(r *rand.Rand, words, options []string) []string {
 // the usage, and does nothing.
 func TestPermutedArguments(t *testing.T) {
 	slow.Sequential(t)
-	eachVerb(t, func(t *testing.T, v verb, r *rand.Rand) {
+	eachVerb(t, func(t *testing.T, v Verb, r *rand.Rand) {
 		var seeds [][]string
 		var options []string
-		for _, f := range format.Map(v.forms, parseForm) {
-			s := sampleOf(v.name, f)
+		for _, f := range format.Map(v.Forms, parseForm) {
+			s := sampleOf(v.Name, f)
 			seeds = append(seeds, append(s.arguments(), strings.Fields(s.tail)...))
 			options = append(options, format.Map(f.options, func(t token) string { return t.text })...)
 		}
-		for _, e := range v.examples {
+		for _, e := range v.Examples {
 			seeds = append(seeds, strings.Fields(e)[1:])
 		}
 		tab := completer{live: newLive(t.Context(), stub.New())}
 		for _, words := range seeds {
 			for range 8 {
-				line := v.name + " " + strings.Join(mutate(r, words, options), " ")
+				line := v.Name + " " + strings.Join(mutate(r, words, options), " ")
 				got := outcome(t, line)
 				if _, err := meaning(line); err != nil && (!strings.Contains(got, `"code":"invalid_argument"`) || !strings.HasSuffix(got, "\n[]")) {
 					t.Errorf("%s is refused with %v, but gives %s", line, err, got)
@@ -233,11 +233,11 @@ func TestPermutedArguments(t *testing.T) {
 // The parser looks an option up before it knows the form, so all forms of a command must agree on its value.
 func TestFormsAgreeOnOptions(t *testing.T) {
 	for _, v := range verbs() {
-		forms := format.Map(v.forms, parseForm)
+		forms := format.Map(v.Forms, parseForm)
 		for _, f := range forms {
 			for _, o := range f.options {
 				if first, _ := findOption(forms, o.text); first.value != o.value {
-					t.Errorf("%s %s takes %q in one form and %q in another", v.name, o.text, first.value, o.value)
+					t.Errorf("%s %s takes %q in one form and %q in another", v.Name, o.text, first.value, o.value)
 				}
 			}
 		}

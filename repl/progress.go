@@ -14,10 +14,10 @@ const (
 	sayEvery  = 5 * time.Second        // elsewhere
 )
 
-// meter tells a person that a command is alive: a spinner on a terminal, a line now and then elsewhere. Elsewhere
+// Progress tells a person that a command is alive: a spinner on a terminal, a line now and then elsewhere. Elsewhere
 // only long commands have one. It belongs to one command; its goroutine ends in stop.
-type meter struct {
-	con  *console
+type Progress struct {
+	con  *Console
 	name string
 	hint string // how it can be ended
 	quit chan struct{}
@@ -29,56 +29,56 @@ type meter struct {
 	silent bool // the user is being asked something
 }
 
-func newMeter(con *console, v *verb, cancelable bool) *meter {
-	m := &meter{con: con, name: v.name, quit: make(chan struct{})}
+func newMeter(con *Console, v *Verb, cancelable bool) *Progress {
+	m := &Progress{con: con, name: v.Name, quit: make(chan struct{})}
 	if cancelable {
 		m.hint = " (Ctrl-C cancels)"
 	}
-	if con.errTerm || v.long {
+	if con.errTerm || v.Long {
 		m.wait.Go(m.run)
 	}
 	return m
 }
 
-// set changes what is said.
-func (m *meter) set(format string, args ...any) {
+// Set changes what is said.
+func (m *Progress) Set(format string, args ...any) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.text = fmt.Sprintf(format, args...)
 }
 
-// step is one of the few things that a person should see one after another, such as the stages of a revival.
-func (m *meter) step(text string) {
-	m.set("%s", text)
+// Step is one of the few things that a person should see one after another, such as the stages of a revival.
+func (m *Progress) Step(text string) {
+	m.Set("%s", text)
 	m.mu.Lock()
 	show := m.show
 	m.mu.Unlock()
 	if show && !m.con.errTerm {
-		m.con.say(format.Gray, m.name+": "+text)
+		m.con.Say(format.Gray, m.name+": "+text)
 	}
 }
 
-// pause keeps the meter silent while the user is asked something; resume lets it go on.
-func (m *meter) pause() {
+// Pause keeps the meter silent while the user is asked something; resume lets it go on.
+func (m *Progress) Pause() {
 	m.mu.Lock()
 	m.silent = true
 	m.mu.Unlock()
 	m.con.unspin()
 }
 
-func (m *meter) resume() {
+func (m *Progress) Resume() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.silent = false
 }
 
-func (m *meter) stop() {
+func (m *Progress) stop() {
 	close(m.quit)
 	m.wait.Wait()
 	m.con.unspin()
 }
 
-func (m *meter) run() {
+func (m *Progress) run() {
 	select {
 	case <-m.quit:
 		return
@@ -105,7 +105,7 @@ func (m *meter) run() {
 }
 
 // draw says once how far the command is. The lock is held so that nothing is drawn after pause.
-func (m *meter) draw(i int, took time.Duration) {
+func (m *Progress) draw(i int, took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	text := m.text
@@ -117,6 +117,6 @@ func (m *meter) draw(i int, took time.Duration) {
 	case m.con.errTerm:
 		m.con.spin(fmt.Sprintf("%c %s: %s, %v%s", `|/-\`[i%4], m.name, text, took, m.hint))
 	default:
-		m.con.say("", fmt.Sprintf("%s: %s, %v", m.name, text, took))
+		m.con.Say("", fmt.Sprintf("%s: %s, %v", m.name, text, took))
 	}
 }

@@ -24,12 +24,12 @@ func openShell(t *testing.T, f *stub.Cluster) (*Shell, *bytes.Buffer) {
 
 func TestNoReceiptAfterUnknownOutcome(t *testing.T) {
 	s, said := openShell(t, stub.New())
-	s.proved = []client.LeafID{{Company: 1, Number: 7}}
+	s.Receipts = []client.LeafID{{Company: 1, Number: 7}}
 	cmd, err := parse("add _ 1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.recordChange(&call{command: cmd, ctx: t.Context()}, nil, result{}, context.DeadlineExceeded)
+	s.recordChange(&Call{Command: cmd, Ctx: t.Context()}, nil, Result{}, context.DeadlineExceeded)
 	if s.runLine(t.Context(), "receipt"); !strings.Contains(said.String(), "`add`, has no receipt, because its outcome is unknown") {
 		t.Errorf("said %q", said)
 	}
@@ -38,8 +38,8 @@ func TestNoReceiptAfterUnknownOutcome(t *testing.T) {
 func TestCommandListsNameCommands(t *testing.T) {
 	var all []string
 	for _, v := range verbs() {
-		for _, f := range v.forms {
-			all = append(all, strings.TrimSpace(v.name+" "+ownWord(f)))
+		for _, f := range v.Forms {
+			all = append(all, strings.TrimSpace(v.Name+" "+SubcommandOf(f)))
 		}
 	}
 	for name := range fileUses {
@@ -52,17 +52,17 @@ func TestCommandListsNameCommands(t *testing.T) {
 // A command that changed data without saying so would leave `receipt` proving the change before it.
 func TestEveryCommandDecidesItsEffect(t *testing.T) {
 	for _, v := range verbs() {
-		if n := len(v.effects); n != 1 && n != len(v.forms) {
-			t.Errorf("%s has %d forms and %d effects; give its row one effect for each form, or one for all", v.name, len(v.forms), n)
+		if n := len(v.Effects); n != 1 && n != len(v.Forms) {
+			t.Errorf("%s has %d forms and %d effects; give its row one effect for each form, or one for all", v.Name, len(v.Forms), n)
 			continue
 		}
-		byWord := map[string]effect{}
-		for i, e := range v.effects {
-			word := ownWord(v.forms[i])
-			if e < noChange || e > unprovable {
-				t.Errorf("`%s %s` has no effect; choose noChange, provable or unprovable", v.name, v.forms[i])
+		byWord := map[string]Effect{}
+		for i, e := range v.Effects {
+			word := SubcommandOf(v.Forms[i])
+			if e < NoChange || e > Unprovable {
+				t.Errorf("`%s %s` has no effect; choose noChange, provable or unprovable", v.Name, v.Forms[i])
 			} else if first, seen := byWord[word]; seen && first != e {
-				t.Errorf("the forms of `%s %s` differ in their effects, but only the first one counts", v.name, word)
+				t.Errorf("the forms of `%s %s` differ in their effects, but only the first one counts", v.Name, word)
 			}
 			byWord[word] = e
 		}
@@ -70,12 +70,12 @@ func TestEveryCommandDecidesItsEffect(t *testing.T) {
 }
 
 func TestEffectOfTheTypedForm(t *testing.T) {
-	for line, want := range map[string]effect{
-		"r _ 1": noChange, "w _ 1 x": provable, "m 1 as x": provable, "map accept _": unprovable,
-		"name _ x": unprovable, "name ls": noChange, "name rm x": unprovable,
-		"kv get t k": noChange, "kv put t k 1": provable, "kv drop t": unprovable,
-		"snap": noChange, "snap some note": noChange, "snap restore last": unprovable,
-		"job ls": noChange, "job rm x": unprovable, "reg r 1": noChange, "reg w 1 x": unprovable,
+	for line, want := range map[string]Effect{
+		"r _ 1": NoChange, "w _ 1 x": Provable, "m 1 as x": Provable, "map accept _": Unprovable,
+		"name _ x": Unprovable, "name ls": NoChange, "name rm x": Unprovable,
+		"kv get t k": NoChange, "kv put t k 1": Provable, "kv drop t": Unprovable,
+		"snap": NoChange, "snap some note": NoChange, "snap restore last": Unprovable,
+		"job ls": NoChange, "job rm x": Unprovable, "reg r 1": NoChange, "reg w 1 x": Unprovable,
 	} {
 		if c, err := parse(line); err != nil {
 			t.Errorf("%s: %v", line, err)

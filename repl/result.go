@@ -13,41 +13,42 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// field is one member of a JSON answer. A *spool holds JSON that is already encoded.
-type field struct {
-	name  string
-	value any
+// Field is one member of a JSON answer. A *spool holds JSON that is already encoded.
+// It is an alias so that vet accepts literals without keys in other packages.
+type Field = struct {
+	Name  string
+	Value any
 }
 
-// result is what a command found, in the three forms it can be printed in.
-type result struct {
-	fields  []field                          // JSON: what stands between "ok" and "ms"
-	text    string                           // table: printed instead of the columns; see shownText
-	styled  bool                             // text has colours of its own, so the command has escaped all that users wrote
-	columns []string                         // CSV, and the table without a text; none: made from the fields
-	right   []bool                           // columns of numbers
-	rows    [][]string                       // of plain text; what a terminal must not see is escaped on the way out
-	show    func(column, cell string) string // table: how a cell is shown to people; nil: as it is
-	narrow  []func(*format.Layout)           // table: steps that make it fit a narrow terminal
-	literal bool                             // table: the user named the columns, so shownCell does not interpret their names
-	note    string                           // table and CSV: said about the result on standard error
-	empty   string                           // table: said if there are no rows
-	printed bool                             // the command printed its rows itself, as they came
-	apart   bool                             // it did so in JSON, too: each of several answers is an object of its own
-	bad     *message.Error                   // the command did its work, and what it found makes it a failed one
+// Result is what a command found, in the three forms it can be printed in.
+type Result struct {
+	Fields      []Field                          // JSON: what stands between "ok" and "ms"
+	Text        string                           // table: printed instead of the columns; see shownText
+	Styled      bool                             // text has colours of its own, so the command has escaped all that users wrote
+	Columns     []string                         // CSV, and the table without a text; none: made from the fields
+	Right       []bool                           // columns of numbers
+	Rows        [][]string                       // of plain text; what a terminal must not see is escaped on the way out
+	Show        func(column, cell string) string // table: how a cell is shown to people; nil: as it is
+	Narrow      []func(*format.Layout)           // table: steps that make it fit a narrow terminal
+	Literal     bool                             // table: the user named the columns, so shownCell does not interpret their names
+	Note        string                           // table and CSV: said about the result on standard error
+	Empty       string                           // table: said if there are no rows
+	Printed     bool                             // the command printed its rows itself, as they came
+	PrintedJSON bool                             // it did so in JSON, too: each of several answers is an object of its own
+	Failure     *message.Error                   // the command did its work, and what it found makes it a failed one
 }
 
 // shownText is the text as a terminal may see it (REPL4).
-func (r result) shownText() string {
-	if r.styled {
-		return r.text
+func (r Result) shownText() string {
+	if r.Styled {
+		return r.Text
 	}
-	return format.Escape(r.text, true)
+	return format.Escape(r.Text, true)
 }
 
 // shownCell returns a cell as a table shows it. Terms, log indexes, versions and revisions appear as GENERATION:NUMBER.
-func (r result) shownCell(column, cell string) string {
-	if n, err := strconv.ParseUint(cell, 10, 64); err == nil && !r.literal {
+func (r Result) shownCell(column, cell string) string {
+	if n, err := strconv.ParseUint(cell, 10, 64); err == nil && !r.Literal {
 		switch column {
 		case "term":
 			return message.TermText(n)
@@ -55,19 +56,19 @@ func (r result) shownCell(column, cell string) string {
 			return message.IndexText(n)
 		}
 	}
-	if r.show != nil {
-		return r.show(column, cell)
+	if r.Show != nil {
+		return r.Show(column, cell)
 	}
 	return cell
 }
 
 // termLegend explains the first term in the table that is shown with a generation. It returns "" if there is none.
-func (r result) termLegend() string {
-	j := slices.Index(r.columns, "term")
-	if j < 0 || r.literal || r.text != "" {
+func (r Result) termLegend() string {
+	j := slices.Index(r.Columns, "term")
+	if j < 0 || r.Literal || r.Text != "" {
 		return ""
 	}
-	for _, row := range r.rows {
+	for _, row := range r.Rows {
 		if generation, term, ok := strings.Cut(r.shownCell("term", row[j]), ":"); ok {
 			return fmt.Sprintf("%[1]s:%[2]s means term %[2]s of generation %[1]s; see `h generation`", generation, term)
 		}
@@ -83,26 +84,26 @@ func milliseconds(d time.Duration) float64 {
 	return math.Round(float64(d)/float64(time.Millisecond)*100) / 100
 }
 
-// writeJSON prints the one line of a command that succeeded (REPL1).
-func writeJSON(w io.Writer, cmd string, r result, took time.Duration) error {
-	if r.apart {
+// WriteJSON prints the one line of a command that succeeded (REPL1).
+func WriteJSON(w io.Writer, cmd string, r Result, took time.Duration) error {
+	if r.PrintedJSON {
 		return nil
 	}
-	if _, err := fmt.Fprintf(w, `{"cmd":%s,"ok":%t`, format.JSON(cmd), r.bad == nil); err != nil {
+	if _, err := fmt.Fprintf(w, `{"cmd":%s,"ok":%t`, format.JSON(cmd), r.Failure == nil); err != nil {
 		return err
 	}
-	if r.bad != nil {
-		r.fields = append([]field{{"error", failureOf(r.bad)}}, r.fields...)
+	if r.Failure != nil {
+		r.Fields = append([]Field{{"error", failureOf(r.Failure)}}, r.Fields...)
 	}
-	for _, f := range r.fields {
-		if _, err := fmt.Fprintf(w, ",%s:", format.JSON(f.name)); err != nil {
+	for _, f := range r.Fields {
+		if _, err := fmt.Fprintf(w, ",%s:", format.JSON(f.Name)); err != nil {
 			return err
 		}
-		if s, ok := f.value.(*spool); ok {
+		if s, ok := f.Value.(*Spool); ok {
 			if err := s.writeTo(w); err != nil {
 				return err
 			}
-		} else if _, err := w.Write(format.JSON(f.value)); err != nil {
+		} else if _, err := w.Write(format.JSON(f.Value)); err != nil {
 			return err
 		}
 	}
@@ -120,31 +121,31 @@ func failureOf(e *message.Error) failure {
 	return failure{e.Code.String(), strings.NewReplacer("\n  ", "; ", "\n", "; ").Replace(e.Error())}
 }
 
-// writeErrorJSON prints the one line of a command that failed (REPL1).
-func writeErrorJSON(w io.Writer, cmd string, e *message.Error, took time.Duration) error {
+// WriteErrorJSON prints the one line of a command that failed (REPL1).
+func WriteErrorJSON(w io.Writer, cmd string, e *message.Error, took time.Duration) error {
 	_, err := fmt.Fprintf(w, "{\"cmd\":%s,\"ok\":false,\"error\":%s,\"ms\":%s}\n",
 		format.JSON(cmd), format.JSON(failureOf(e)), format.JSON(milliseconds(took)))
 	return err
 }
 
-// exact is a number of 64 bits in decimal digits, as a string: JavaScript and jq round a JSON number over 2^53. It
+// ExactField is a number of 64 bits in decimal digits, as a string: JavaScript and jq round a JSON number over 2^53. It
 // stands beside the number, at the end of an answer.
-func exact(name string, n uint64) field { return field{name, strconv.FormatUint(n, 10)} }
+func ExactField(name string, n uint64) Field { return Field{name, strconv.FormatUint(n, 10)} }
 
 // writeResult prints the rows of r, after as many of its narrowing steps as the terminal requires.
-func (s *Shell) writeResult(r result) error {
-	width := s.con.width()
-	l := &format.Layout{Columns: r.columns, Right: r.right, Rows: r.rows}
+func (s *Shell) writeResult(r Result) error {
+	width := s.Console.Width()
+	l := &format.Layout{Columns: r.Columns, Right: r.Right, Rows: r.Rows}
 	for _, row := range l.Rows {
 		format.ShowCells(row, l.Columns, r.shownCell)
 	}
-	for _, step := range r.narrow {
+	for _, step := range r.Narrow {
 		if format.Overhang(format.Widths(l.Columns, l.Rows), width) > 0 {
 			step(l)
 		}
 	}
 	for ; l != nil; l = l.Next {
-		if err := format.WriteTable(s.con, l.Columns, l.Rows, l.Right, width, s.paint); err != nil {
+		if err := format.WriteTable(s.Console, l.Columns, l.Rows, l.Right, width, s.Paint); err != nil {
 			return err
 		}
 		below := ""
@@ -154,7 +155,7 @@ func (s *Shell) writeResult(r result) error {
 		if l.Next != nil {
 			below += "\n"
 		}
-		if _, err := io.WriteString(s.con, below); err != nil {
+		if _, err := io.WriteString(s.Console, below); err != nil {
 			return err
 		}
 	}

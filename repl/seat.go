@@ -27,7 +27,7 @@ func newSeat(ctx context.Context, o Options, live *live, past []string) (seat, e
 	if err != nil {
 		return nil, err
 	}
-	if isDumb() {
+	if IsDumbTerminal() {
 		return newBare(in, o), nil
 	}
 	t, err := newTerminal(ctx, o, file, in, live, past)
@@ -40,8 +40,8 @@ func newSeat(ctx context.Context, o Options, live *live, past []string) (seat, e
 // systemLine is how much of a line the system's own editing keeps. It does not say so.
 const systemLine = 4095
 
-// isDumb says whether the terminal knows no escape codes.
-func isDumb() bool { return os.Getenv("TERM") == "dumb" }
+// IsDumbTerminal says whether the terminal knows no escape codes.
+func IsDumbTerminal() bool { return os.Getenv("TERM") == "dumb" }
 
 // bare is the seat at a terminal that knows no escape codes: the system edits the line, and nothing is drawn.
 type bare struct {

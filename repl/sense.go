@@ -32,7 +32,7 @@ func habitualCommands(word string) []string {
 
 // unknown is the error for a word that is not a command. It suggests the equivalent of another shell's command, a help
 // topic, or a command with a similar spelling, but never a destructive command.
-func unknown(name string, all []verb) error {
+func unknown(name string, all []Verb) error {
 	lower := strings.ToLower(name)
 	near := habitualCommands(lower)
 	advice := "`h` lists the commands"
@@ -41,8 +41,8 @@ func unknown(name string, all []verb) error {
 	} else if len(near) == 0 {
 		var names []string
 		for i := range all {
-			if !all[i].destructive {
-				names = append(append(names, all[i].name), all[i].aliases...)
+			if !all[i].Destructive {
+				names = append(append(names, all[i].Name), all[i].Aliases...)
 			}
 		}
 		near = strings.Fields(Nearest(lower, names))
@@ -57,7 +57,7 @@ func unknown(name string, all []verb) error {
 func suggestion(name string) string {
 	first, sub, isSub := strings.Cut(name, " ")
 	v := matching(first)[0]
-	does := v.does
+	does := v.Does
 	if isSub {
 		does = v.only(sub).describe(0)
 	}
@@ -68,39 +68,39 @@ func suggestion(name string) string {
 var subcommandSynonyms = map[string]string{"del": "rm", "delete": "rm", "remove": "rm", "list": "ls", "set": "put"}
 
 // slip suggests the subcommand that the first argument may be a misspelling or a synonym of; "" if there is none.
-func (c *command) slip() string {
-	typed, names := strings.ToLower(c.args[0].text), c.verb.subcommandNames()
+func (c *Command) slip() string {
+	typed, names := strings.ToLower(c.Args[0].Text), c.Verb.subcommandNames()
 	if slices.Contains(names, subcommandSynonyms[typed]) {
 		typed = subcommandSynonyms[typed]
 	}
 	if near := Nearest(typed, names); near != "" {
-		return "; did you mean `" + c.verb.name + " " + near + "`?"
+		return "; did you mean `" + c.Verb.Name + " " + near + "`?"
 	}
 	return ""
 }
 
 // isNamed says whether a word is the whole name of the command.
-func (v *verb) isNamed(w string) bool { return v.name == w || slices.Contains(v.aliases, w) }
+func (v *Verb) isNamed(w string) bool { return v.Name == w || slices.Contains(v.Aliases, w) }
 
-// meant asks a person whether a shortened word means a command that destroys something. Commands that ask anyway need it not.
-func (s *Shell) meant(c *call) error {
-	if c.verb.isNamed(c.name) || !c.verb.destructive {
+// ConfirmAbbreviation asks a person whether a shortened word means a command that destroys something. Commands that ask anyway need it not.
+func (s *Shell) ConfirmAbbreviation(c *Call) error {
+	if c.Verb.isNamed(c.name) || !c.Verb.Destructive {
 		return nil
 	}
-	return s.confirm(c, c.name+" is short for "+c.verb.name+" ("+c.verb.does+").")
+	return s.Confirm(c, c.name+" is short for "+c.Verb.Name+" ("+c.Verb.Does+").")
 }
 
-// sized adds to an error how to write the text behind `w ADDRESS`, which may have been taken for one that needs no size; ""
+// SizeHint adds to an error how to write the text behind `w ADDRESS`, which may have been taken for one that needs no size; ""
 // if there is no such text.
-func (c *command) sized() string {
+func (c *Command) SizeHint() string {
 	const most, hint = 100, "; to write text, give its size first: "
-	if c.verb.name != "w" || len(c.args) < 2 || c.args[1].isNumber() || strings.Contains(c.args[1].text, "/") {
+	if c.Verb.Name != "w" || len(c.Args) < 2 || c.Args[1].IsNumber() || strings.Contains(c.Args[1].Text, "/") {
 		return ""
 	}
-	_, rest, _ := nextWord(strings.TrimLeft(c.words, blanks))
-	text := strings.Trim(rest, blanks)
-	if c.args[1].quoted && len(c.args) == 2 {
-		text = c.args[1].text
+	_, rest, _ := nextWord(strings.TrimLeft(c.words, Spaces))
+	text := strings.Trim(rest, Spaces)
+	if c.Args[1].Quoted && len(c.Args) == 2 {
+		text = c.Args[1].Text
 	}
 	if len(text) > most {
 		return hint + "w ADDRESS SIZE TEXT"

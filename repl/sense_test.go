@@ -23,16 +23,16 @@ func TestSuggestions(t *testing.T) {
 	for word := range habitual {
 		for _, to := range habitualCommands(word) {
 			name, sub, isSub := strings.Cut(to, " ")
-			if v, err := find(name); err != nil || !v.isNamed(name) || v.destructive || isSub && !slices.Contains(v.subcommandNames(), sub) {
+			if v, err := find(name); err != nil || !v.isNamed(name) || v.Destructive || isSub && !slices.Contains(v.subcommandNames(), sub) {
 				t.Errorf("%s leads to %s: %v", word, to, err)
 			}
 		}
 		if v, err := find(word); err == nil {
-			t.Errorf("%s is the command %s, and needs no hint", word, v.name)
+			t.Errorf("%s is the command %s, and needs no hint", word, v.Name)
 		}
 	}
 	for _, name := range []string{"f", "kill", "disk", "corrupt", "recover", "node", "upgrade"} {
-		if v, err := find(name); err != nil || !v.destructive {
+		if v, err := find(name); err != nil || !v.Destructive {
 			t.Errorf("%s is not marked as destructive: %v", name, err)
 		}
 	}
@@ -64,7 +64,7 @@ func TestShortenedCommandsAsk(t *testing.T) {
 		}
 		s := newShell(o, newConsole(&out, &errs, nil, nil))
 		if tt.typed {
-			s.ask = func(string) (string, error) { return "no", nil }
+			s.Ask = func(string) (string, error) { return "no", nil }
 		}
 		s.runLine(t.Context(), tt.line)
 		if said := errs.String(); !strings.Contains(said, tt.asks) || (tt.asks == "") == strings.Contains(said, "nothing was changed") || (f.NodeStates[2] == "dead") != tt.killed {
@@ -95,7 +95,7 @@ func TestNoNeedlessConfirmation(t *testing.T) {
 			t.Fatal(err)
 		}
 		s, asked := newShell(o, newConsole(&out, &errs, nil, nil)), false
-		s.ask = func(string) (string, error) { asked = true; return "no", nil }
+		s.Ask = func(string) (string, error) { asked = true; return "no", nil }
 		for line := range strings.SplitSeq(tt.line, "; ") {
 			s.runLine(t.Context(), line)
 		}

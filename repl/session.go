@@ -30,10 +30,10 @@ func runTerminal(ctx context.Context, o Options) int {
 	s := newShell(o, con)
 	defer s.closeFeatures()
 	s.renamed = live.alias
-	reader.hints(con.colours)
-	s.past, s.ask, s.lend = kept, reader.Ask, reader.lend
+	reader.hints(con.Colors)
+	s.past, s.Ask, s.lend = kept, reader.Ask, reader.lend
 	if err != nil {
-		con.say(format.Yellow, "history will not be saved: "+err.Error())
+		con.Say(format.Yellow, "history will not be saved: "+err.Error())
 	}
 	s.startUp(ctx, true)
 	s.interrupts = catchInterrupts(reader.interrupted)
@@ -48,7 +48,7 @@ func runTerminal(ctx context.Context, o Options) int {
 	s.rest = w.pause
 	s.converse(ctx, reader, show)
 	s.abandon(ctx)
-	con.flush()
+	con.Flush()
 	return ExitOK
 }
 
@@ -62,7 +62,7 @@ func (s *Shell) converse(ctx context.Context, reader LineReader, show func()) {
 			return // what stood in the line was not meant to run
 		case errors.Is(err, errInterrupted):
 			if strings.TrimSpace(line) == "" {
-				s.con.say(format.Gray, "type exit or press Ctrl-D to leave the shell; Ctrl-C cancels a running command")
+				s.Console.Say(format.Gray, "type exit or press Ctrl-D to leave the shell; Ctrl-C cancels a running command")
 			}
 		case errors.Is(err, io.EOF):
 			return
@@ -77,13 +77,13 @@ func (s *Shell) converse(ctx context.Context, reader LineReader, show func()) {
 }
 
 // prompt shows the node that the shell is on, marked while a company has no leader, and whether a transaction has begun.
-func prompt(home message.NodeID, leaderless, begun bool, con *console) string {
+func prompt(home message.NodeID, leaderless, begun bool, con *Console) string {
 	mark, colour := "", format.Green
 	if leaderless {
 		mark, colour = "!", format.Red
 	}
 	where := "n" + home.String() + mark
-	if con.colours() {
+	if con.Colors() {
 		where = colour + where + format.Reset
 	}
 	if begun {
@@ -92,20 +92,20 @@ func prompt(home message.NodeID, leaderless, begun bool, con *console) string {
 	return "dmalloc " + where + "> "
 }
 
-// confirm asks before something that is hard to undo. A script, --yes and `set yes on` are never asked.
-func (s *Shell) confirm(c *call, what string) error {
-	if !s.asks(c) {
+// Confirm asks before something that is hard to undo. A script, --yes and `set yes on` are never asked.
+func (s *Shell) Confirm(c *Call, what string) error {
+	if !s.Asks(c) {
 		return nil
 	}
-	c.meter.pause()
-	defer c.meter.resume()
-	s.con.say(format.Yellow, what)
-	answer, err := s.ask("Type yes to continue: ") // short, for a long question would be drawn again with each key
+	c.Progress.Pause()
+	defer c.Progress.Resume()
+	s.Console.Say(format.Yellow, what)
+	answer, err := s.Ask("Type yes to continue: ") // short, for a long question would be drawn again with each key
 	if answer = strings.ToLower(strings.TrimSpace(answer)); err == nil && (answer == "yes" || answer == "y") {
 		return nil
 	}
 	return message.Errorf(message.Canceled, "canceled; nothing was changed")
 }
 
-// asks reports whether confirm would ask the user.
-func (s *Shell) asks(c *call) bool { return s.ask != nil && !s.yes && !c.flag("--yes") }
+// Asks reports whether confirm would ask the user.
+func (s *Shell) Asks(c *Call) bool { return s.Ask != nil && !s.Yes && !c.Flag("--yes") }

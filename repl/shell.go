@@ -22,35 +22,35 @@ import (
 
 // Shell runs commands one after another. One goroutine owns it.
 type Shell struct {
-	opt      Options
-	heap     Heap
-	con      *console
-	ask      func(question string) (string, error) // nil: nobody can be asked
-	past     *past
-	tracing  bool
-	proving  bool            // changes have receipts
-	proved   []client.LeafID // those of the last command that made any
-	unproved string          // why the last change has no receipt; "" if it has one, or there was no change
-	output   string
-	timeout  time.Duration
-	colour   string
-	stop     bool // leave after the first failure
-	yes      bool // never ask
-	last     message.Addr
-	hasLast  bool
-	aliases  map[string]string // lines by their names
-	renamed  func([]string)    // is told the names of the aliases; nil: nobody completes them
-	failed   bool              // a command failed
+	Options   Options
+	Heap      Heap
+	Console   *Console
+	Ask       func(question string) (string, error) // nil: nobody can be asked
+	past      *past
+	Tracing   bool
+	proving   bool            // changes have receipts
+	Receipts  []client.LeafID // those of the last command that made any
+	NoReceipt string          // why the last change has no receipt; "" if it has one, or there was no change
+	Output    string
+	Timeout   time.Duration
+	colour    string
+	stop      bool // leave after the first failure
+	Yes       bool // never ask
+	last      message.Addr
+	hasLast   bool
+	aliases   map[string]string // lines by their names
+	renamed   func([]string)    // is told the names of the aliases; nil: nobody completes them
+	failed    bool              // a command failed
 
-	// retry repeats the last change whose outcome is unknown, if the heap does not track that change itself. `again` calls it.
-	retry        func(context.Context, *Shell) (result, error)
-	fromSnapshot bool      // heap reads from a snapshot
+	// Retry repeats the last change whose outcome is unknown, if the heap does not track that change itself. `again` calls it.
+	Retry        func(context.Context, *Shell) (Result, error)
+	FromSnapshot bool      // heap reads from a snapshot
 	state        *sync.Map // of the features, by type; see stateOf
 	leaving      bool
 
 	groups *group.Runner // nil: every line is a request of its own
 
-	begun  *begun       // the transaction that commands are part of; nil: there is none
+	Tx     *OpenTx      // the transaction that commands are part of; nil: there is none
 	inside *atomic.Bool // there is one: the prompt shows it, also from another goroutine
 
 	habits
@@ -117,12 +117,12 @@ func openInput(ctx context.Context, o Options) (in io.Reader, done func(), err e
 	return stoppable, func() { _ = stoppable.Close() }, nil
 }
 
-func newShell(o Options, con *console) *Shell {
-	s := &Shell{opt: o, heap: o.Heap, con: con, output: o.Output, timeout: o.Timeout, colour: o.Color, stop: o.StopOnError, yes: o.Yes,
+func newShell(o Options, con *Console) *Shell {
+	s := &Shell{Options: o, Heap: o.Heap, Console: con, Output: o.Output, Timeout: o.Timeout, colour: o.Color, stop: o.StopOnError, Yes: o.Yes,
 		past: &past{}, state: new(sync.Map), inside: new(atomic.Bool), habits: usualHabits(), rest: func() func() { return func() {} }}
 	con.setColour(s.colour)
 	if o.Notices != nil {
-		o.Notices(func(text string) { con.say("", text) })
+		o.Notices(func(text string) { con.Say("", text) })
 	}
 	return s
 }
@@ -149,48 +149,48 @@ func (s *Shell) runAll(ctx context.Context, lines *lines) {
 
 // over says whether no further command is to run.
 func (s *Shell) over(ctx context.Context) bool {
-	return s.leaving || ctx.Err() != nil || s.con.broken() != nil || s.failed && s.stop
+	return s.leaving || ctx.Err() != nil || s.Console.Err() != nil || s.failed && s.stop
 }
 
 func (s *Shell) status(ctx context.Context) int {
 	s.abandon(ctx)
-	s.con.flush()
+	s.Console.Flush()
 	unfinished := ctx.Err() != nil && !s.leaving // the rest did not run
-	if s.failed || unfinished || s.con.broken() != nil {
+	if s.failed || unfinished || s.Console.Err() != nil {
 		return ExitFailed
 	}
 	return ExitOK
 }
 
-// call is one command under way.
-type call struct {
-	command
-	ctx   context.Context
-	sh    *Shell
-	meter *meter
+// Call is one command under way.
+type Call struct {
+	Command
+	Ctx      context.Context
+	sh       *Shell
+	Progress *Progress
 }
 
 // run calls the command's function. A panic in it is returned as its error.
-func (c *call) run() (r result, err error) {
-	err = catchPanic(func() (err error) {
-		r, err = c.verb.run(c.sh, c)
+func (c *Call) run() (r Result, err error) {
+	err = CatchPanic(func() (err error) {
+		r, err = c.Verb.Run(c.sh, c)
 		return err
 	})
 	return r, err
 }
 
-// step is the context of one piece of a transfer of size bytes. There is no bound for the whole, but a piece that
+// TransferContext is the context of one piece of a transfer of size bytes. There is no bound for the whole, but a piece that
 // takes twice a command's time has failed.
-func (c *call) step(size uint64) (context.Context, context.CancelFunc) {
-	if size <= piece {
-		return c.once()
+func (c *Call) TransferContext(size uint64) (context.Context, context.CancelFunc) {
+	if size <= ChunkSize {
+		return c.RequestContext()
 	}
-	return context.WithTimeout(c.ctx, 2*c.sh.timeout)
+	return context.WithTimeout(c.Ctx, 2*c.sh.Timeout)
 }
 
-// once is the context of one call that a long command makes.
-func (c *call) once() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(c.ctx, c.sh.timeout)
+// RequestContext is the context of one call that a long command makes.
+func (c *Call) RequestContext() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(c.Ctx, c.sh.Timeout)
 }
 
 // errCanceled is the cause of a context that Ctrl-C ended.
@@ -199,7 +199,7 @@ var errCanceled = errors.New("canceled")
 // runLine runs the commands of a line, one after another. A panic outside of a command's own function, as in parsing or
 // printing, fails the rest of the line.
 func (s *Shell) runLine(ctx context.Context, line string) {
-	if err := catchPanic(func() error { s.runCommands(ctx, line); return nil }); err != nil {
+	if err := CatchPanic(func() error { s.runCommands(ctx, line); return nil }); err != nil {
 		s.fail("", err, 0)
 	}
 }
@@ -212,16 +212,16 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 	s.reserveOutput(line)
 	behind := len(line) // an alias is read only this far from the line's end: none stands in another one
 	dropped := s.interrupts.since()
-	for c, rest, first := (command{more: true}), line, true; c.more && !s.over(ctx) && !dropped(); rest = c.next {
-		start := s.opt.now()
+	for c, rest, first := (Command{more: true}), line, true; c.more && !s.over(ctx) && !dropped(); rest = c.next {
+		start := s.Options.now()
 		var err error
 		c, err = parseNext(rest)
-		if full := s.aliases[c.name]; (c.verb == nil || c.verb.yields) && full != "" && len(rest) <= behind {
+		if full := s.aliases[c.name]; (c.Verb == nil || c.Verb.YieldsToAlias) && full != "" && len(rest) <= behind {
 			behind = len(c.after)
 			rest = full + c.after
 			c, err = parseNext(rest)
 		}
-		if c.verb == nil && err == nil {
+		if c.Verb == nil && err == nil {
 			continue
 		}
 		if first {
@@ -229,7 +229,7 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 			first = false
 		}
 		if err != nil {
-			s.fail(c.name, blameReturns(rest, unread(c, rest, err)), s.opt.now().Sub(start))
+			s.fail(c.name, blameReturns(rest, unread(c, rest, err)), s.Options.now().Sub(start))
 			continue
 		}
 		s.runCommand(ctx, c, start)
@@ -238,7 +238,7 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 }
 
 // unread adds to an error that commands behind it did not run, for it is not known where they begin.
-func unread(c command, line string, err error) error {
+func unread(c Command, line string, err error) error {
 	if e, ok := err.(*message.Error); ok && !c.more && len(Split(line)) > 1 {
 		return message.Errorf(e.Code, "%s; the rest of the line was not run", e.Text)
 	}
@@ -247,21 +247,21 @@ func unread(c command, line string, err error) error {
 
 // blameReturns names the likely cause of a syntax error in a line with carriage returns inside it: it was meant as several lines.
 func blameReturns(line string, err error) error {
-	if !strings.Contains(strings.Trim(line, blanks), "\r") {
+	if !strings.Contains(strings.Trim(line, Spaces), "\r") {
 		return err
 	}
 	return message.Errorf(message.CodeOf(err), "the line contains carriage returns; if they are line endings, convert them to newlines. As a single line it is invalid: %v", err)
 }
 
 // swallowed tells a person that what looks like a command was taken as text.
-func (s *Shell) swallowed(c command) {
-	if s.ask == nil || !c.has {
+func (s *Shell) swallowed(c Command) {
+	if s.Ask == nil || !c.HasTail {
 		return
 	}
-	for _, part := range Split(c.tail)[1:] {
-		if next, err := parse(part); err == nil && next.verb != nil {
-			if err := next.check(); err == nil && next.verb.isNamed(next.name) {
-				s.con.say(format.Gray, fmt.Sprintf("note: %s was not run, because %s takes the rest of the line as text; put it on its own line", message.Quote(strings.TrimSpace(part)), c.verb.name))
+	for _, part := range Split(c.Tail)[1:] {
+		if next, err := parse(part); err == nil && next.Verb != nil {
+			if err := next.check(); err == nil && next.Verb.isNamed(next.name) {
+				s.Console.Say(format.Gray, fmt.Sprintf("note: %s was not run, because %s takes the rest of the line as text; put it on its own line", message.Quote(strings.TrimSpace(part)), c.Verb.Name))
 				return
 			}
 		}
@@ -269,9 +269,9 @@ func (s *Shell) swallowed(c command) {
 }
 
 // runCommand runs one command and prints what comes of it (REPL1, REPL2).
-func (s *Shell) runCommand(parent context.Context, cmd command, start time.Time) {
+func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time) {
 	if err := cmd.check(); err != nil {
-		s.fail(cmd.verb.name, blameReturns(cmd.words, err), s.opt.now().Sub(start))
+		s.fail(cmd.Verb.Name, blameReturns(cmd.words, err), s.Options.now().Sub(start))
 		return
 	}
 	ctx, cancel := context.WithCancelCause(parent)
@@ -280,56 +280,56 @@ func (s *Shell) runCommand(parent context.Context, cmd command, start time.Time)
 	defer s.rest()()
 	defer s.paged(parent, cancel)()
 	if err := s.confirmOverwrite(cmd); err != nil { // before the timeout starts, because the user may take a while
-		s.fail(cmd.verb.name, err, s.opt.now().Sub(start))
+		s.fail(cmd.Verb.Name, err, s.Options.now().Sub(start))
 		return
 	}
-	if !cmd.verb.long {
+	if !cmd.Verb.Long {
 		var done context.CancelFunc
-		ctx, done = context.WithTimeout(ctx, s.timeout)
+		ctx, done = context.WithTimeout(ctx, s.Timeout)
 		defer done()
 	}
-	before := s.heap.InDoubt()
-	r, err := s.supervise(&call{command: cmd, ctx: client.WithRestoreFence(ctx), sh: s})
-	took := s.opt.now().Sub(start)
+	before := s.Heap.InDoubt()
+	r, err := s.supervise(&Call{Command: cmd, Ctx: client.WithRestoreFence(ctx), sh: s})
+	took := s.Options.now().Sub(start)
 	if err != nil {
-		s.fail(cmd.verb.name, s.doubted(cmd.verb, before, s.explain(ctx, err)), took)
-	} else if err := s.print(cmd.verb.name, s.pending(r), took); err != nil {
-		s.fail(cmd.verb.name, err, took)
-	} else if r.bad != nil {
+		s.fail(cmd.Verb.Name, s.doubted(cmd.Verb, before, s.Explain(ctx, err)), took)
+	} else if err := s.Print(cmd.Verb.Name, s.pending(r), took); err != nil {
+		s.fail(cmd.Verb.Name, err, took)
+	} else if r.Failure != nil {
 		s.failed = true
-		if s.output != "json" {
-			s.con.flush()
-			s.con.say(format.Red, "error: "+r.bad.Error())
+		if s.Output != "json" {
+			s.Console.Flush()
+			s.Console.Say(format.Red, "error: "+r.Failure.Error())
 		}
 	}
-	for _, f := range r.fields {
-		if sp, ok := f.value.(*spool); ok {
-			sp.close()
+	for _, f := range r.Fields {
+		if sp, ok := f.Value.(*Spool); ok {
+			sp.Close()
 		}
 	}
 	s.timed(took)
-	s.con.flush()
+	s.Console.Flush()
 }
 
 // supervise runs a command with its progress, notices and trace.
-func (s *Shell) supervise(c *call) (result, error) {
-	c.meter = newMeter(s.con, c.verb, s.interrupts != nil)
-	defer c.meter.stop()
-	s.heap.SetNotice(func(text string) { s.con.say(format.Gray, "note: "+text) })
-	defer s.heap.SetNotice(nil)
-	if s.tracing {
-		s.heap.SetTrace(s.traced)
-		defer s.heap.SetTrace(nil)
+func (s *Shell) supervise(c *Call) (Result, error) {
+	c.Progress = newMeter(s.Console, c.Verb, s.interrupts != nil)
+	defer c.Progress.stop()
+	s.Heap.SetNotice(func(text string) { s.Console.Say(format.Gray, "note: "+text) })
+	defer s.Heap.SetNotice(nil)
+	if s.Tracing {
+		s.Heap.SetTrace(s.traced)
+		defer s.Heap.SetTrace(nil)
 	}
-	ctx, leaves := s.withReceipts(c.ctx)
-	c.ctx = ctx
+	ctx, leaves := s.withReceipts(c.Ctx)
+	c.Ctx = ctx
 	r, err := c.run()
 	s.recordChange(c, leaves(), r, err)
 	return r, err
 }
 
-// explain gives an error its class: what ended the context comes first.
-func (s *Shell) explain(ctx context.Context, err error) error {
+// Explain gives an error its class: what ended the context comes first.
+func (s *Shell) Explain(ctx context.Context, err error) error {
 	var e *message.Error
 	switch {
 	case errors.Is(context.Cause(ctx), errCanceled) && message.CodeOf(err) != message.Canceled:
@@ -337,7 +337,7 @@ func (s *Shell) explain(ctx context.Context, err error) error {
 	case errors.As(err, &e) && e.Code != message.Done: // also what is known of a request that was canceled
 		return &message.Error{Code: e.Code, Text: err.Error()}
 	case errors.Is(err, context.DeadlineExceeded):
-		return message.Errorf(message.Timeout, "no response within %v; the outcome is unknown (use `set timeout` to wait longer)", s.timeout)
+		return message.Errorf(message.Timeout, "no response within %v; the outcome is unknown (use `set timeout` to wait longer)", s.Timeout)
 	case errors.Is(err, context.Canceled):
 		return message.Errorf(message.Canceled, "canceled")
 	}
@@ -352,32 +352,32 @@ func (s *Shell) fail(cmd string, err error, took time.Duration) {
 	if !ok {
 		e = &message.Error{Code: message.CodeOf(err), Text: err.Error()}
 	}
-	if s.output == "json" {
-		if err := writeErrorJSON(s.con, cmd, e, took); err != nil {
+	if s.Output == "json" {
+		if err := WriteErrorJSON(s.Console, cmd, e, took); err != nil {
 			return
 		}
-		s.con.flush()
+		s.Console.Flush()
 		return
 	}
-	s.con.flush()
+	s.Console.Flush()
 	switch e.Code {
 	case message.AlreadyFree, message.AlreadyAlive, message.AlreadyDead:
-		s.con.say(format.Yellow, "warning: "+e.Error())
+		s.Console.Say(format.Yellow, "warning: "+e.Error())
 	case message.Canceled:
-		s.con.say(format.Yellow, e.Error())
+		s.Console.Say(format.Yellow, e.Error())
 	default:
-		s.con.say(format.Red, "error: "+e.Error())
+		s.Console.Say(format.Red, "error: "+e.Error())
 	}
 }
 
-// print writes a result in the format that is set.
-func (s *Shell) print(cmd string, r result, took time.Duration) error {
-	switch s.output {
+// Print writes a result in the format that is set.
+func (s *Shell) Print(cmd string, r Result, took time.Duration) error {
+	switch s.Output {
 	case "json":
-		return writeJSON(s.con, cmd, r, took)
+		return WriteJSON(s.Console, cmd, r, took)
 	case "csv":
-		if !r.printed {
-			if err := writeCSV(s.con, r); err != nil {
+		if !r.Printed {
+			if err := writeCSV(s.Console, r); err != nil {
 				return err
 			}
 		}
@@ -387,33 +387,33 @@ func (s *Shell) print(cmd string, r result, took time.Duration) error {
 			return err
 		}
 		if legend != "" {
-			s.con.say("", legend)
+			s.Console.Say("", legend)
 		}
 	}
-	if r.note != "" {
-		s.con.say("", r.note)
+	if r.Note != "" {
+		s.Console.Say("", r.Note)
 	}
 	return nil
 }
 
-func (s *Shell) printTable(r result) error {
+func (s *Shell) printTable(r Result) error {
 	switch {
-	case r.printed:
+	case r.Printed:
 		return nil
-	case r.text != "":
-		_, err := io.WriteString(s.con, r.shownText())
+	case r.Text != "":
+		_, err := io.WriteString(s.Console, r.shownText())
 		return err
-	case len(r.rows) > 0:
+	case len(r.Rows) > 0:
 		return s.writeResult(r)
-	case r.empty != "":
-		s.con.say("", r.empty)
+	case r.Empty != "":
+		s.Console.Say("", r.Empty)
 	}
 	return nil
 }
 
-// paint colours headers, and what is well or not.
-func (s *Shell) paint(column, cell string) string {
-	if !s.con.colours() {
+// Paint colours headers, and what is well or not.
+func (s *Shell) Paint(column, cell string) string {
+	if !s.Console.Colors() {
 		return cell
 	}
 	colour := ""

@@ -37,13 +37,6 @@ func runOn(t *testing.T, f backend, o Options) (status int, out, err string) {
 	return status, a.String(), b.String()
 }
 
-// transcript runs a script, and returns its output followed by what it said.
-func transcript(t *testing.T, f *stub.Cluster, output, script string) string {
-	t.Helper()
-	_, out, said := runOn(t, f, Options{In: strings.NewReader(script), Output: output, Begin: beginOn(f)})
-	return out + said
-}
-
 // checkJSON checks REPL1: a command prints one object on one line.
 func checkJSON(t *testing.T, line string, out []byte) {
 	t.Helper()
@@ -55,7 +48,7 @@ func checkJSON(t *testing.T, line string, out []byte) {
 // prepareFiles creates the files that tests name.
 func prepareFiles(t *testing.T) {
 	t.Helper()
-	writeFiles(t, map[string]string{"hello.txt": "hello world\n", "empty": "", "a name": "blanks", "123": "digits", "9x.txt": "nine"})
+	stub.WriteFiles(t, map[string]string{"hello.txt": "hello world\n", "empty": "", "a name": "blanks", "123": "digits", "9x.txt": "nine"})
 	if err := os.Mkdir("dir", 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -356,7 +349,7 @@ func TestConfirm(t *testing.T) {
 		}
 		s := newShell(o, newConsole(&out, &errs, nil, nil))
 		asked := ""
-		s.ask = func(q string) (string, error) { asked = q; return tt.answer, nil }
+		s.Ask = func(q string) (string, error) { asked = q; return tt.answer, nil }
 		s.runLine(t.Context(), tt.line)
 		if (asked != "") != tt.asked || (f.NodeStates[0] == "dead") != tt.killed {
 			t.Errorf("%s, %s: asked %q, node 0 is %s; said %s", tt.line, tt.answer, asked, f.NodeStates[0], errs.String())

@@ -31,15 +31,15 @@ func TestShortFormsStay(t *testing.T) {
 			v, err := find(short)
 			switch {
 			case want == "" && err == nil:
-				t.Errorf("%s is %s now, and could be %s", short, v.name, strings.Join(fit, ", "))
-			case want != "" && (err != nil || v.name != want):
+				t.Errorf("%s is %s now, and could be %s", short, v.Name, strings.Join(fit, ", "))
+			case want != "" && (err != nil || v.Name != want):
 				t.Errorf("%s is no longer %s: %v", short, want, err)
 			}
 		}
 	}
 	for _, v := range verbs() {
-		if !v.whole && !slices.Contains(firstVerbs, v.name) {
-			t.Errorf("%s is new and must be whole", v.name)
+		if !v.NoAbbreviation && !slices.Contains(firstVerbs, v.Name) {
+			t.Errorf("%s is new and must be whole", v.Name)
 		}
 	}
 }

@@ -11,17 +11,17 @@ import (
 // spoolMemory is what a spool keeps in memory before it goes to a file.
 const spoolMemory = 8 << 20
 
-// spool holds an answer whose length nobody knows until its end, such as the JSON of all allocations: the
+// Spool holds an answer whose length nobody knows until its end, such as the JSON of all allocations: the
 // line must begin with whether it all went well. Past spoolMemory it lies in a temporary file without a
 // name (REPL6).
-type spool struct {
+type Spool struct {
 	buf  bytes.Buffer
 	file *os.File
 	to   *bufio.Writer // the file: base64 comes in pieces of 1 KiB, and each would be a call of the system
 }
 
 // Write adds to the spool.
-func (s *spool) Write(p []byte) (int, error) {
+func (s *Spool) Write(p []byte) (int, error) {
 	if s.file == nil && s.buf.Len()+len(p) > spoolMemory {
 		f, err := os.CreateTemp("", "dmalloc-answer-*")
 		if err != nil {
@@ -45,7 +45,7 @@ func (s *spool) Write(p []byte) (int, error) {
 }
 
 // writeTo copies everything to w.
-func (s *spool) writeTo(w io.Writer) error {
+func (s *Spool) writeTo(w io.Writer) error {
 	if s.file == nil {
 		_, err := w.Write(s.buf.Bytes())
 		return err
@@ -60,8 +60,8 @@ func (s *spool) writeTo(w io.Writer) error {
 	return err
 }
 
-// close gives the file back.
-func (s *spool) close() {
+// Close gives the file back.
+func (s *Spool) Close() {
 	if s != nil && s.file != nil {
 		_ = s.file.Close()
 	}

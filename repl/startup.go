@@ -46,7 +46,7 @@ func (s *Shell) startUp(ctx context.Context, interactive bool) {
 		return
 	}
 	if err != nil {
-		s.con.say(format.Yellow, "cannot read the startup file: "+err.Error())
+		s.Console.Say(format.Yellow, "cannot read the startup file: "+err.Error())
 		return
 	}
 	defer f.Close()
@@ -60,7 +60,7 @@ func (s *Shell) startUp(ctx context.Context, interactive bool) {
 			err = s.startUpLine(ctx, line)
 		}
 		if err != nil {
-			s.con.say(format.Yellow, fmt.Sprintf("%s:%d: %v", file, n, err))
+			s.Console.Say(format.Yellow, fmt.Sprintf("%s:%d: %v", file, n, err))
 		}
 		if errors.As(err, new(unreadable)) {
 			break
@@ -75,31 +75,31 @@ func (s *Shell) startUpLine(ctx context.Context, line string) error {
 		return err
 	}
 	cmd, err := parse(line)
-	if cmd.verb == nil || err != nil {
+	if cmd.Verb == nil || err != nil {
 		return err
 	}
-	if !slices.Contains(startUpVerbs, cmd.verb.name) {
-		return message.Errorf(message.InvalidArgument, "%s is not allowed in a startup file, which may contain only settings and aliases", cmd.verb.name)
+	if !slices.Contains(startUpVerbs, cmd.Verb.Name) {
+		return message.Errorf(message.InvalidArgument, "%s is not allowed in a startup file, which may contain only settings and aliases", cmd.Verb.Name)
 	}
 	if err := cmd.check(); err != nil {
 		return err
 	}
-	_, err = (&call{command: cmd, ctx: ctx, sh: s}).run()
+	_, err = (&Call{Command: cmd, Ctx: ctx, sh: s}).run()
 	return err
 }
 
 // asTold lets the command line win over the start-up file, where it asked for something else than usual.
 func (s *Shell) asTold() {
-	o := s.opt
+	o := s.Options
 	if o.Output != outputs[0] {
-		s.output = o.Output
+		s.Output = o.Output
 	}
 	if o.Color != colours[0] {
 		s.colour = o.Color
-		s.con.setColour(s.colour)
+		s.Console.setColour(s.colour)
 	}
 	if o.Timeout != defaultTimeout {
-		s.timeout = o.Timeout
+		s.Timeout = o.Timeout
 	}
-	s.stop, s.yes = s.stop || o.StopOnError, s.yes || o.Yes
+	s.stop, s.Yes = s.stop || o.StopOnError, s.Yes || o.Yes
 }

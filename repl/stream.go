@@ -7,31 +7,31 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// listing says how things of which there may be many are printed.
-type listing[T any] struct {
-	name    string // of one; JSON's list has an s behind it
-	columns []string
-	right   []bool
-	row     func(T) []string
-	show    func(column, cell string) string // how a table shows a cell; nil: as it is
+// Listing says how things of which there may be many are printed.
+type Listing[T any] struct {
+	Name    string // of one; JSON's list has an s behind it
+	Columns []string
+	Right   []bool
+	Row     func(T) []string
+	Show    func(column, cell string) string // how a table shows a cell; nil: as it is
 }
 
-// stream prints the things that each gives, and says how many there were. As a table or CSV they are
+// Stream prints the things that each gives, and says how many there were. As a table or CSV they are
 // printed as they come; JSON waits in a spool (REPL6).
-func stream[T any](s *Shell, l listing[T], each func(do func(T) error) error) (r result, n int, err error) {
+func Stream[T any](s *Shell, l Listing[T], each func(do func(T) error) error) (r Result, n int, err error) {
 	var add func(T) error
 	var end func() error
-	switch s.output {
+	switch s.Output {
 	case "json":
-		sp := &spool{}
-		r.fields = []field{{l.name + "s", sp}}
+		sp := &Spool{}
+		r.Fields = []Field{{l.Name + "s", sp}}
 		defer func() {
 			if err != nil {
-				sp.close()
+				sp.Close()
 			}
 		}()
 		if _, err := io.WriteString(sp, "["); err != nil {
-			return result{}, 0, err
+			return Result{}, 0, err
 		}
 		add = func(x T) error {
 			if n > 0 {
@@ -44,18 +44,18 @@ func stream[T any](s *Shell, l listing[T], each func(do func(T) error) error) (r
 		}
 		end = func() error { _, err := io.WriteString(sp, "]"); return err }
 	case "csv":
-		w := newCSVWriter(s.con)
-		if err := w.row(l.columns...); err != nil {
-			return result{}, 0, err
+		w := NewCSVWriter(s.Console)
+		if err := w.Row(l.Columns...); err != nil {
+			return Result{}, 0, err
 		}
-		r.printed = true
-		add = func(x T) error { return w.row(l.row(x)...) }
+		r.Printed = true
+		add = func(x T) error { return w.Row(l.Row(x)...) }
 		end = w.Flush
 	default:
-		t := &growing{columns: l.columns, right: l.right, show: l.show, sh: s}
-		r.printed = true
-		add = func(x T) error { return t.add(l.row(x)) }
-		end = func() error { err := t.end(); s.con.flush(); return err }
+		t := &growing{columns: l.Columns, right: l.Right, show: l.Show, sh: s}
+		r.Printed = true
+		add = func(x T) error { return t.add(l.Row(x)) }
+		end = func() error { err := t.end(); s.Console.Flush(); return err }
 	}
 	err = each(func(x T) error {
 		if err := add(x); err != nil {
@@ -68,7 +68,7 @@ func stream[T any](s *Shell, l listing[T], each func(do func(T) error) error) (r
 		err = e
 	}
 	if err != nil {
-		return result{}, n, err
+		return Result{}, n, err
 	}
 	return r, n, nil
 }
@@ -86,10 +86,10 @@ type growing struct {
 func (g *growing) add(row []string) error {
 	format.ShowCells(row, g.columns, g.show)
 	if g.ws != nil {
-		return format.WriteRow(g.sh.con, row, g.ws, g.right)
+		return format.WriteRow(g.sh.Console, row, g.ws, g.right)
 	}
 	g.rows = append(g.rows, row)
-	if len(g.rows) == tablePage {
+	if len(g.rows) == PageRows {
 		return g.begin()
 	}
 	return nil
@@ -99,7 +99,7 @@ func (g *growing) begin() error {
 	g.ws = format.Widths(g.columns, g.rows)
 	rows := g.rows
 	g.rows = nil
-	return format.WriteTable(g.sh.con, g.columns, rows, g.right, g.sh.con.width(), g.sh.paint)
+	return format.WriteTable(g.sh.Console, g.columns, rows, g.right, g.sh.Console.Width(), g.sh.Paint)
 }
 
 func (g *growing) end() error {
@@ -109,18 +109,18 @@ func (g *growing) end() error {
 	return nil
 }
 
-// sizeColumn shows the column "size" as sizes, to a person.
-func (s *Shell) sizeColumn() func(column, cell string) string {
-	return s.toPerson(format.Sizes(message.SizeText, "size"))
+// SizeColumn shows the column "size" as sizes, to a person.
+func (s *Shell) SizeColumn() func(column, cell string) string {
+	return s.OnTerminal(format.Sizes(message.SizeText, "size"))
 }
 
-// toPerson is how a table shows cells on a terminal. Elsewhere scripts cut it into columns, and a size stays one number.
-func (s *Shell) toPerson(show func(column, cell string) string) func(column, cell string) string {
-	if s.con.outTerm {
+// OnTerminal is how a table shows cells on a terminal. Elsewhere scripts cut it into columns, and a size stays one number.
+func (s *Shell) OnTerminal(show func(column, cell string) string) func(column, cell string) string {
+	if s.Console.outTerm {
 		return show
 	}
 	return nil
 }
 
-// tablePage is how many allocations are asked for at once.
-const tablePage = 1000
+// PageRows is how many allocations are asked for at once.
+const PageRows = 1000

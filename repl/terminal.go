@@ -197,7 +197,7 @@ func (t *terminal) Remember(line string) {
 func (t *terminal) Stdout() io.Writer { return t.view }
 
 func (t *terminal) Stderr() io.Writer {
-	if isTerminal(t.err) {
+	if IsTerminal(t.err) {
 		return t.view
 	}
 	return t.err

@@ -25,6 +25,9 @@ import (
 // childVariable makes this test program a shell: a terminal's signals reach processes, not goroutines.
 const childVariable = "DMALLOC_REPL_CHILD"
 
+// RunTop is admin.Top. The tests in this package cannot import a feature, so features_test.go sets it.
+var RunTop func(ctx context.Context, o Options, once bool) int
+
 func TestMain(m *testing.M) {
 	if os.Getenv(childVariable) == "" {
 		os.Exit(m.Run())
@@ -35,7 +38,7 @@ func TestMain(m *testing.M) {
 	ctx, cancel := context.WithCancel(context.Background())
 	control := &moody{Cluster: f, cancel: cancel}
 	if os.Getenv(childVariable) == "top" {
-		os.Exit(Top(ctx, Options{Heap: control, Control: control}, false))
+		os.Exit(RunTop(ctx, Options{Heap: control, Control: control}, false))
 	}
 	os.Exit(Run(ctx, Options{Heap: control, Control: control, Grapher: stub.Draw, Interactive: true}))
 }
@@ -455,7 +458,7 @@ func TestNotices(t *testing.T) {
 	var out, errs bytes.Buffer
 	var say func(string)
 	s := newShell(Options{Notices: func(f func(string)) { say = f }}, newConsole(&out, &errs, nil, nil))
-	s.con.spin("| drill: seed 7")
+	s.Console.spin("| drill: seed 7")
 	say("dmalloc: fault 1 is over: slow 0 1 20ms")
 	if want := "\r\x1b[K| drill: seed 7\r\x1b[Kdmalloc: fault 1 is over: slow 0 1 20ms\n"; errs.String() != want {
 		t.Errorf("%q, want %q", errs.String(), want)

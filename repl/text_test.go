@@ -82,8 +82,8 @@ func TestKeysPage(t *testing.T) {
 }
 
 func TestSpoolGoesToAFile(t *testing.T) {
-	s := &spool{}
-	defer s.close()
+	s := &Spool{}
+	defer s.Close()
 	part := bytes.Repeat([]byte("x"), 1<<20)
 	for range 10 {
 		if _, err := s.Write(part); err != nil {
@@ -214,7 +214,7 @@ func TestSizesInTables(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := newShell(o, newConsole(&out, &errs, nil, nil))
-		s.con.outTerm = terminal
+		s.Console.outTerm = terminal
 		for _, line := range []string{"m 1MiB", "t", "companies"} {
 			s.runLine(t.Context(), line)
 		}

@@ -125,16 +125,16 @@ func TestLinesAreSplitAsInDashC(t *testing.T) {
 		for _, part := range Split(line) {
 			if c, err := parseNext(part); err != nil {
 				return // a quote that is not closed ends the whole line, for it may hold what looks like commands
-			} else if c.verb != nil {
+			} else if c.Verb != nil {
 				want = append(want, c.name+" "+strings.TrimSpace(c.words))
 			}
 		}
-		for c, rest := (command{more: true}), line; c.more; rest = c.next {
+		for c, rest := (Command{more: true}), line; c.more; rest = c.next {
 			var err error
 			if c, err = parseNext(rest); err != nil {
 				t.Fatalf("%q: %v", line, err)
 			}
-			if c.verb != nil {
+			if c.Verb != nil {
 				got = append(got, c.name+" "+strings.TrimSpace(c.words))
 			}
 		}
@@ -156,7 +156,7 @@ func TestSwallowedCommands(t *testing.T) {
 			}
 			s := newShell(o, newConsole(&out, &errs, nil, nil))
 			if typed {
-				s.ask = func(string) (string, error) { return "", nil }
+				s.Ask = func(string) (string, error) { return "", nil }
 			}
 			s.runLine(t.Context(), line)
 			if said := errs.String(); (want != "" && typed) != strings.Contains(said, "was not run") || typed && !strings.Contains(said, want) {

@@ -7,7 +7,7 @@ import (
 	"dmalloc/repl/group"
 )
 
-// verb is one command of the shell: a row that dispatch, usage errors, help, completion, hints and the
+// Verb is one command of the shell: a row that dispatch, usage errors, help, completion, hints and the
 // manual are all made from.
 //
 // A form lists what follows the name. A token in capitals stands for a value (see values), one in lower case for
@@ -16,61 +16,62 @@ import (
 // verbatim. arguments.go parses every command by its forms.
 //
 // Where the first word typed is one that a form begins with, only such forms count: `reg ls` is no `reg r`.
-type verb struct {
-	name     string
-	aliases  []string
-	forms    []string
-	does     string   // one line, an imperative phrase
-	each     []string // what each form does, a line each; nil where does says it
-	more     string   // what else help says, and the manual
-	examples []string
-	run      func(s *Shell, c *call) (result, error)
-	effects  []effect // what it changes: one element for each form, or one for all
-	long     bool     // takes the time it needs; its pieces have deadlines of their own
-	whole    bool     // cannot be abbreviated, so that existing abbreviations keep their meaning
-	yields   bool     // an alias may have its name, because startup files had such aliases before the command existed
+type Verb struct {
+	Name           string
+	Aliases        []string
+	Forms          []string
+	Does           string   // one line, an imperative phrase
+	Each           []string // what each form does, a line each; nil where does says it
+	More           string   // what else help says, and the manual
+	Examples       []string
+	Run            func(s *Shell, c *Call) (Result, error)
+	Effects        []Effect // what it changes: one element for each form, or one for all
+	Long           bool     // takes the time it needs; its pieces have deadlines of their own
+	NoAbbreviation bool     // cannot be abbreviated, so that existing abbreviations keep their meaning
+	YieldsToAlias  bool     // an alias may have its name, because startup files had such aliases before the command existed
 
-	// destructive marks a command that can destroy data or a process. It is never suggested, and meant confirms its abbreviations.
-	destructive bool
+	// Destructive marks a command that can destroy data or a process. It is never suggested, and meant confirms its abbreviations.
+	Destructive bool
 
-	// batch returns the one request that a line will make, if a script may send it together with those of neighboring lines.
+	// Batch returns the one request that a line will make, if a script may send it together with those of neighboring lines.
 	// Such a line must not fail before its request. Most commands have no such function.
-	batch func(s *Shell, c *command) (op group.Op, ok bool)
+	Batch func(s *Shell, c *Command) (op group.Op, ok bool)
 
-	subcommands []subcommand // set by with
+	subcommands []Subcommand // set by with
 }
 
-// subcommand is a form that has a function of its own. The first word of the form selects it.
-type subcommand struct {
-	form, does string
-	effect     effect
-	run        func(*Shell, *call) (result, error)
+// Subcommand is a form that has a function of its own. The first word of the form selects it.
+// It is an alias so that vet accepts rows without keys in other packages.
+type Subcommand = struct {
+	Form, Does string
+	Effect     Effect
+	Run        func(*Shell, *Call) (Result, error)
 }
 
-// with returns v with the forms of these subcommands.
-func (v verb) with(all []subcommand) verb {
+// With returns v with the forms of these subcommands.
+func (v Verb) With(all []Subcommand) Verb {
 	v.subcommands = all
 	for _, x := range all {
-		v.forms, v.each, v.effects = append(v.forms, x.form), append(v.each, x.does), append(v.effects, x.effect)
+		v.Forms, v.Each, v.Effects = append(v.Forms, x.Form), append(v.Each, x.Does), append(v.Effects, x.Effect)
 	}
 	return v
 }
 
-// subcommand runs the subcommand that the first argument names.
-func (s *Shell) subcommand(c *call) (result, error) {
-	for _, x := range c.verb.subcommands {
-		if ownWord(x.form) == c.args[0].text {
-			return x.run(s, c)
+// RunSubcommand runs the subcommand that the first argument names.
+func (s *Shell) RunSubcommand(c *Call) (Result, error) {
+	for _, x := range c.Verb.subcommands {
+		if SubcommandOf(x.Form) == c.Args[0].Text {
+			return x.Run(s, c)
 		}
 	}
-	return result{}, c.usage("%s does not take %s", c.verb.name, message.Quote(c.args[0].text))
+	return Result{}, c.Usage("%s does not take %s", c.Verb.Name, message.Quote(c.Args[0].Text))
 }
 
-// labeledSubcommand also names the subcommand in the result, in the field "do".
-func (s *Shell) labeledSubcommand(c *call) (result, error) {
-	word := c.args[0].text
-	r, err := s.subcommand(c)
-	r.fields = append([]field{{"do", word}}, r.fields...)
+// RunLabeledSubcommand also names the subcommand in the result, in the field "do".
+func (s *Shell) RunLabeledSubcommand(c *Call) (Result, error) {
+	word := c.Args[0].Text
+	r, err := s.RunSubcommand(c)
+	r.Fields = append([]Field{{"do", word}}, r.Fields...)
 	return r, err
 }
 
@@ -109,8 +110,8 @@ var values = map[string]string{
 }
 
 // verbs returns all commands, in the order of completion. It is a function, because help walks the table that holds it.
-func verbs() []verb {
-	all := []verb{helpVerb()}
+func verbs() []Verb {
+	all := []Verb{helpVerb()}
 	for _, f := range features {
 		all = append(all, f.Verbs...)
 	}

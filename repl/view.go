@@ -64,7 +64,7 @@ func (v *view) Write(p []byte) (int, error) {
 func (v *view) shown() tty.Line {
 	l := v.line
 	if v.hint() && l.Below == "" && len(l.Text) > 0 && len(l.Text) <= pastLength {
-		_ = catchPanic(func() error { // the line can be edited without a hint
+		_ = CatchPanic(func() error { // the line can be edited without a hint
 			line := tty.String(l.Text)
 			l.Hint = hintFor(cmp.Or(watchedLine(line), line))
 			return nil

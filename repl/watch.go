@@ -59,7 +59,7 @@ func (w *watch) once(ctx context.Context, heap Heap) (leaderless, ok bool) {
 		return false, false
 	}
 	var companies []client.Company
-	err := catchPanic(func() (err error) { companies, err = heap.Companies(ctx); return err })
+	err := CatchPanic(func() (err error) { companies, err = heap.Companies(ctx); return err })
 	if ctx.Err() != nil || err != nil {
 		return false, false
 	}

@@ -10,7 +10,7 @@ import (
 
 	"dmalloc/internal/core/document"
 	"dmalloc/message"
-	"dmalloc/repl"
+	"dmalloc/repl/documents"
 )
 
 // docCommand is for documents in files.
@@ -43,7 +43,7 @@ func docToolCommand() *cobra.Command {
 			if output != "table" && output != "json" {
 				return usage("invalid output format %s: expected table or json", output)
 			}
-			err := repl.DocumentTool(os.Stdout, args, readDocument, output == "json")
+			err := documents.Tool(os.Stdout, args, readDocument, output == "json")
 			var e exit
 			if err != nil && !errors.As(err, &e) {
 				if output == "json" {
@@ -68,9 +68,9 @@ func readDocument(name string) ([]byte, error) {
 		}
 		defer f.Close()
 	}
-	b, err := io.ReadAll(io.LimitReader(f, repl.MostDocumentText+1))
-	if err == nil && len(b) > repl.MostDocumentText {
-		return nil, message.Errorf(message.InvalidArgument, "%s exceeds the limit of %s for a document file", name, message.SizeText(repl.MostDocumentText))
+	b, err := io.ReadAll(io.LimitReader(f, documents.MostDocumentText+1))
+	if err == nil && len(b) > documents.MostDocumentText {
+		return nil, message.Errorf(message.InvalidArgument, "%s exceeds the limit of %s for a document file", name, message.SizeText(documents.MostDocumentText))
 	}
 	return b, err
 }

@@ -17,6 +17,7 @@ import (
 	"dmalloc/internal/lab/drill"
 	"dmalloc/message"
 	"dmalloc/repl"
+	"dmalloc/repl/drills"
 )
 
 // dialer makes further clients of the cluster that a heap belongs to, each with connections of its own.
@@ -81,13 +82,13 @@ later.`,
 				return err
 			}
 			line := []string{"drill"}
-			for _, o := range repl.DrillOptions() {
+			for _, o := range drills.DrillOptions() {
 				if v := *values[o.Name]; v != "" {
 					line = append(line, "--"+o.Name, quoted(v))
 				}
 			}
 			s.commands = []string{strings.Join(line, " ")}
-			if err := repl.CheckDrill(s.commands[0]); err != nil {
+			if err := drills.CheckDrill(s.commands[0]); err != nil {
 				return exit{exitUsage, err}
 			}
 			up.given(cmd)
@@ -119,7 +120,7 @@ later.`,
 		},
 	}
 	up.add(cmd)
-	for _, o := range repl.DrillOptions() {
+	for _, o := range drills.DrillOptions() {
 		placeholder, does, _ := strings.Cut(o.Does, ": ")
 		values[o.Name] = cmd.Flags().String(o.Name, "", does)
 		f := cmd.Flags().Lookup(o.Name)

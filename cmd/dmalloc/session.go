@@ -16,6 +16,8 @@ import (
 	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 	"dmalloc/repl"
+	"dmalloc/repl/admin"
+	_ "dmalloc/repl/features" // registers the shell's commands
 )
 
 // sessionFlags are those of a shell, whoever started the cluster.
@@ -86,7 +88,7 @@ func (f *sessionFlags) run(ctx context.Context, heap *client.Heap, control clien
 	}
 	for _, g := range f.graphs {
 		first, cancel := context.WithTimeout(ctx, f.timeout)
-		stop, err := repl.KeepCurrent(first, heap.Graph, heap.WatchGraph, g.file, g.what, func(err error) { spoken.print(err.Error()) })
+		stop, err := admin.KeepCurrent(first, heap.Graph, heap.WatchGraph, g.file, g.what, func(err error) { spoken.print(err.Error()) })
 		cancel()
 		if err != nil {
 			return exit{exitFailed, fmt.Errorf("--graph: %w", err)}

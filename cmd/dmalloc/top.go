@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/internal/cluster"
 	"dmalloc/repl"
+	"dmalloc/repl/admin"
 )
 
 // topCommand shows a cluster that is up.
@@ -39,7 +40,7 @@ lists the keys: press ? for help and q to quit. One reachable node is enough; no
 				return err
 			}
 			defer c.Close()
-			status := repl.Top(cmd.Context(), repl.Options{Heap: c.Heap, Control: control, Output: f.output, Timeout: f.timeout, Color: f.color, Version: version()}, once)
+			status := admin.Top(cmd.Context(), repl.Options{Heap: c.Heap, Control: control, Output: f.output, Timeout: f.timeout, Color: f.color, Version: version()}, once)
 			if status != exitOK {
 				return exit{status: status}
 			}

@@ -14,6 +14,7 @@ import (
 	"dmalloc/internal/server/snapshots"
 	"dmalloc/message"
 	"dmalloc/repl"
+	snapcmd "dmalloc/repl/snapshots"
 )
 
 // snapCommand reaches the snapshots of a cluster that does not run, and perhaps never will again.
@@ -116,7 +117,7 @@ func snapSaveCommand() *cobra.Command {
 			if err != nil {
 				return exit{exitFailed, err}
 			}
-			tell("%s", repl.SnapshotExcludes(a.Record(n).RegisterCount()))
+			tell("%s", snapcmd.SnapshotExcludes(a.Record(n).RegisterCount()))
 			return nil
 		},
 	}

@@ -11,7 +11,7 @@ import (
 	"dmalloc/internal/cluster"
 	"dmalloc/internal/core/image"
 	"dmalloc/message"
-	"dmalloc/repl"
+	snapcmd "dmalloc/repl/snapshots"
 )
 
 // openRestore opens the file of --restore and looks at its beginning, before any node is started. nil: there is none.
@@ -66,7 +66,7 @@ func (c *running) restore(ctx context.Context, file *os.File, quiet bool) error 
 		tell("restored snapshot %.8s (taken %s, %s, %s%s) in %.1f s", x.ID, time.UnixMilli(x.TakenMS).Format(time.DateTime),
 			count(int(x.Allocations), "allocation", "allocations"), message.RoughSize(x.Size), andRegisters(x.Registers), time.Since(begin).Seconds())
 	}
-	tell("%s", repl.SnapshotExcludes(x.Registers)) // also with --quiet: this is not progress
+	tell("%s", snapcmd.SnapshotExcludes(x.Registers)) // also with --quiet: this is not progress
 	return nil
 }
 

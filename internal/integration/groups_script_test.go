@@ -17,10 +17,11 @@ import (
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/repl"
+	"dmalloc/repl/features"
 )
 
 // single hides the methods that groups need, so that a shell runs every line by itself.
-type single struct{ repl.FullHeap }
+type single struct{ features.Heap }
 
 // counted counts what a shell asks of a heap.
 type counted struct {

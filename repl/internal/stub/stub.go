@@ -8,9 +8,11 @@ import (
 	"io"
 	"maps"
 	"math"
+	"os"
 	"slices"
 	"strings"
 	"sync"
+	"testing"
 	"time"
 
 	"dmalloc/client"
@@ -243,4 +245,14 @@ func (t *Transaction) Over() bool                  { return t.over }
 
 func Draw(_ context.Context, what string) (string, error) {
 	return "digraph " + what + " {\n}\n", nil
+}
+
+// WriteFiles creates files with the given contents.
+func WriteFiles(t *testing.T, files map[string]string) {
+	t.Helper()
+	for name, data := range files {
+		if err := os.WriteFile(name, []byte(data), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
 }

@@ -1,0 +1,65 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"dmalloc/client"
+	"dmalloc/internal/lab/sysdump"
+	"dmalloc/message"
+	"dmalloc/repl"
+)
+
+// Feature describes the commands of this package to the shell.
+func Feature() repl.Feature {
+	return repl.Feature{
+		Verbs: slices.Concat(clusterVerbs(), viewVerbs(), memberVerbs()),
+		Groups: map[string][]string{
+			"basic commands":  {"kill", "revive"},
+			"monitoring":      {"status", "top", "nodes", "companies", "leaders", "log", "stats", "memory", "trace", "graph", "sql", "sysdump"},
+			"fault injection": {"pause", "resume"},
+			"administration":  {"node", "lead", "verify", "recover", "upgrade"}, // verify is in package drills
+		},
+		Close: unfollow,
+		Values: map[string]string{
+			"HOST":      "a host name or IP address, as in the hostfile",
+			"QUERY":     "one SELECT statement, which takes the rest of the line",
+			"--power":   "simulate a power failure: writes that were not fsynced are lost or torn",
+			"--machine": "include the node's mapd process, which holds the pages of programs on that machine",
+			"--once":    "print one frame and exit",
+			"--follow":  "rewrite the file whenever the graph changes, until the shell exits",
+			"--wipe":    "delete the node's files first, so that it copies its data from the other owners",
+			"on|off":    "turn it on or off",
+			"all":       "for `kill`, every node; for `lead`, every company that the node owns",
+			nobody:      "no preferred leader",
+			graphKinds:  "the graph to draw; the default is allocations",
+		},
+	}
+}
+
+// Heap is what these commands need of a cluster, in addition to repl.Heap.
+type Heap interface {
+	sysdump.Source
+	// Raise upgrades a cluster without a launcher to the latest data format, and returns that format.
+	Raise(ctx context.Context) (format int, err error)
+	Elections(ctx context.Context) ([]message.Tenure, error)
+	SQL(ctx context.Context, query string) (message.Rows, error)
+	Log(ctx context.Context, company message.CompanyID, all bool, count int) ([]message.LogLine, error)
+	Stats(ctx context.Context) ([]message.NodeStats, error)
+	Picture(ctx context.Context) (client.Picture, error)
+	// WatchPicture calls show immediately and after every change, from one goroutine, until ctx ends.
+	WatchPicture(ctx context.Context, show func(client.Picture)) error
+	Lead(ctx context.Context, company message.CompanyID, node message.NodeID) error
+	// LeadAll sets the master, and LeadFreely clears it.
+	LeadAll(ctx context.Context, node message.NodeID) (client.Mastery, error)
+	LeadFreely(ctx context.Context) error
+	// Failover calls down to stop a node, and waits until its companies have new leaders. It returns the error of down.
+	Failover(ctx context.Context, node message.NodeID, down func(context.Context) error) (client.Failover, error)
+	// Survey reports what survives of a company that has lost its majority.
+	Survey(ctx context.Context, company message.CompanyID) (client.Recovery, error)
+	// Recover starts a new generation from the survivors. Without yes, it fails with an error that says what may be lost.
+	Recover(ctx context.Context, company message.CompanyID, yes bool) (client.Recovery, error)
+	Mapds(ctx context.Context) map[message.NodeID]message.MapdReport
+}
+
+func heap(s *repl.Shell) Heap { return s.Options.Heap.(Heap) }

@@ -1,0 +1,130 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
+)
+
+// maxFollowed is how many files a shell keeps current at once.
+const maxFollowed = 16
+
+func graphVerb() repl.Verb {
+	return repl.Verb{Name: "graph", Forms: []string{"FILE [" + graphKinds + "] [--follow]"}, Run: graph, Effects: []repl.Effect{repl.NoChange},
+		Does:     "write the heap, cluster or elections as a DOT graph",
+		More:     "Render the file with Graphviz, or open it in xdot, which reloads it automatically. With --follow, the shell rewrites the file in the background after every change, until the shell exits or you run `graph` on the same FILE without --follow. Up to 30 allocations are drawn as boxes, each with an ID such as block_0x500000001000. A larger heap is drawn as one row per company, with adjacent small blocks merged.",
+		Examples: []string{"graph heap.dot", "graph cluster.dot cluster --follow", "graph elections.dot elections"}}
+}
+
+func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	name, what := c.Args[0].Text, "allocations"
+	if len(c.Args) > 1 {
+		what = c.Args[1].Text
+	}
+	if err := repl.OneOf("the graph", what, strings.Split(graphKinds, "|")); err != nil {
+		return repl.Result{}, err
+	}
+	if s.Options.Grapher == nil {
+		return repl.Result{}, message.Errorf(message.Unsupported, "this shell cannot write graphs; use the shell that `dmalloc up` opens")
+	}
+	if stop := repl.StateOf[followed](s)[name]; stop != nil {
+		stop()
+		delete(repl.StateOf[followed](s), name)
+	}
+	fields := []repl.Field{{"file", name}, {"what", what}}
+	if !c.Flag("--follow") {
+		dot, err := s.Options.Grapher(c.Ctx, what)
+		if err != nil {
+			return repl.Result{}, err
+		}
+		if err := userfile.Write(name, []byte(dot)); err != nil {
+			return repl.Result{}, err
+		}
+		return repl.Result{Text: fmt.Sprintf("wrote the %s graph to %s\n", what, format.Escape(name, false)), Note: renderHint(name), Fields: append(fields, repl.Field{"size", len(dot)})}, nil
+	}
+	if len(repl.StateOf[followed](s)) == maxFollowed {
+		return repl.Result{}, message.Errorf(message.Busy, "this shell is already updating %d files, which is the limit; to stop updating one, run `graph` on it without --follow", maxFollowed)
+	}
+	stop, err := KeepCurrent(c.Ctx, s.Options.Grapher, s.Options.Watcher, name, what, func(err error) { s.Console.Say("", err.Error()) })
+	if err != nil {
+		return repl.Result{}, err
+	}
+	repl.StateOf[followed](s)[name] = stop
+	return repl.Result{Text: fmt.Sprintf("wrote the %s graph to %s; it will be updated until this shell exits\n", what, format.Escape(name, false)), Note: renderHint(name), Fields: append(fields, repl.Field{"follow", true})}, nil
+}
+
+// renderHint returns a note for a file name that suggests an image, and "" for any other name.
+func renderHint(name string) string {
+	switch format := strings.ToLower(strings.TrimPrefix(filepath.Ext(name), ".")); format {
+	case "png", "svg", "jpg", "jpeg", "gif", "webp", "bmp", "pdf":
+		return fmt.Sprintf("note: the file contains DOT text, not an image; to render it, run Graphviz: dot -T%s -O %s", format, repl.QuoteWord(name))
+	}
+	return ""
+}
+
+// KeepCurrent draws a picture into a file, and again whenever it changes, until stop is called. Readers see the old picture or the
+// new one, never a part. stop waits, and writes what the last commands did. If the file cannot be written later, lost is told why, and
+// that is the end of it. Only the first drawing is bound by ctx.
+func KeepCurrent(ctx context.Context, draw repl.Grapher, watch repl.GraphWatcher, file, what string, lost func(error)) (stop func(), err error) {
+	if draw == nil || watch == nil {
+		return nil, message.Errorf(message.Unsupported, "this shell cannot keep a graph up to date; use the shell that `dmalloc up` opens")
+	}
+	last, err := draw(ctx, what)
+	if err != nil {
+		return nil, err
+	}
+	write := func(dot string) error {
+		if dot == last {
+			return nil
+		}
+		last = dot
+		return userfile.Write(file, []byte(dot))
+	}
+	if err := userfile.Write(file, []byte(last)); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	done := make(chan struct{})
+	go func() { // the only one that writes, until done
+		defer close(done)
+		if err := repl.CatchPanic(func() error { return watch(ctx, what, write) }); err != nil && ctx.Err() == nil {
+			cancel()
+			lost(fmt.Errorf("stopped updating %s: %w", file, err))
+		}
+	}()
+	return func() {
+		failed := ctx.Err() != nil
+		cancel()
+		<-done
+		if failed {
+			return
+		}
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+		defer cancel()
+		if dot, err := draw(ctx, what); err == nil { // a heap that does not answer leaves the picture as it was
+			if err := write(dot); err != nil {
+				lost(err)
+			}
+		}
+	}, nil
+}
+
+// followed has the functions that stop the updates of `graph --follow`, by file name.
+type followed map[string]func()
+
+// unfollow stops all updates of a shell that ends.
+func unfollow(s *repl.Shell) {
+	for _, stop := range repl.StateOf[followed](s) {
+		stop()
+	}
+}
+
+// graphKinds are the graphs that a Grapher draws.
+const graphKinds = "allocations|cluster|elections"

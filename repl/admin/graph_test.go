@@ -1,0 +1,142 @@
+package admin_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/admin"
+	_ "dmalloc/repl/features"
+	"dmalloc/repl/internal/stub"
+)
+
+// drawn is a heap whose picture is a number that counts up.
+type drawn struct {
+	now   atomic.Int64
+	news  chan struct{} // somebody asks for the next picture
+	shown chan error    // what show returned
+}
+
+func newDrawn() *drawn { return &drawn{news: make(chan struct{}), shown: make(chan error)} }
+
+func (d *drawn) picture(what string) string {
+	return what + " " + strings.Repeat("+", int(d.now.Load()))
+}
+
+func (d *drawn) draw(_ context.Context, what string) (string, error) { return d.picture(what), nil }
+
+func (d *drawn) watch(ctx context.Context, what string, show func(string) error) error {
+	for {
+		select {
+		case <-d.news:
+			err := show(d.picture(what))
+			d.shown <- err
+			if err != nil {
+				return err
+			}
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// change has the watcher see the next picture.
+func (d *drawn) change() error {
+	d.now.Add(1)
+	d.news <- struct{}{}
+	return <-d.shown
+}
+
+func content(t *testing.T, file string) string {
+	t.Helper()
+	b, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(b)
+}
+
+// The file has each picture as it comes, and at the end what the last commands did.
+func TestKeepCurrent(t *testing.T) {
+	d, file := newDrawn(), filepath.Join(t.TempDir(), "c.dot")
+	stop, err := admin.KeepCurrent(t.Context(), d.draw, d.watch, file, "cluster", func(err error) { t.Error(err) })
+	if err != nil || content(t, file) != "cluster " {
+		t.Fatalf("%v: %s", err, content(t, file))
+	}
+	if err := d.change(); err != nil || content(t, file) != "cluster +" {
+		t.Errorf("%v: after a change the file has %q", err, content(t, file))
+	}
+	d.now.Add(1)
+	stop()
+	if content(t, file) != "cluster ++" {
+		t.Errorf("at the end the file has %q", content(t, file))
+	}
+}
+
+// Where the file cannot be written any more, the user is told once.
+func TestKeepCurrentIsLost(t *testing.T) {
+	d, dir := newDrawn(), filepath.Join(t.TempDir(), "gone")
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	lost := make(chan error, 9)
+	stop, err := admin.KeepCurrent(t.Context(), d.draw, d.watch, filepath.Join(dir, "c.dot"), "cluster", func(err error) { lost <- err })
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.RemoveAll(dir); err != nil {
+		t.Fatal(err)
+	}
+	if err := d.change(); err == nil {
+		t.Error("a file in no directory was written")
+	}
+	if err := <-lost; !strings.Contains(err.Error(), "stopped updating") {
+		t.Error(err)
+	}
+	stop()
+	if len(lost) > 0 {
+		t.Errorf("told again: %v", <-lost)
+	}
+	if _, err := admin.KeepCurrent(t.Context(), d.draw, nil, "c.dot", "cluster", nil); message.CodeOf(err) != message.Unsupported {
+		t.Errorf("without a watcher: %v", err)
+	}
+}
+
+// A script goes on while its file follows, and the last command is in it. A file that is drawn without --follow stays as it is.
+func TestGraphFollows(t *testing.T) {
+	t.Chdir(t.TempDir())
+	d := newDrawn()
+	var out, errs strings.Builder
+	draw := func(ctx context.Context, what string) (string, error) { // each time another picture
+		d.now.Add(1)
+		return d.draw(ctx, what)
+	}
+	o := repl.Options{Heap: stub.New(), Grapher: draw, Watcher: d.watch, Out: &out, Err: &errs, In: strings.NewReader("")}
+	o.Commands = []string{"graph c.dot cluster --follow; graph still.dot --follow; graph still.dot; m 100"}
+	if status := repl.Run(t.Context(), o); status != repl.ExitOK || content(t, "c.dot") != "cluster +++++" || content(t, "still.dot") != "allocations ++++" {
+		t.Errorf("status %d, %q, %q: %s%s", status, content(t, "c.dot"), content(t, "still.dot"), out.String(), errs.String())
+	}
+	if !strings.Contains(out.String(), "will be updated until this shell exits") {
+		t.Errorf("said %q", out.String())
+	}
+}
+
+// A shell keeps a bounded number of files current.
+func TestGraphFollowsSoMany(t *testing.T) {
+	t.Chdir(t.TempDir())
+	d := newDrawn()
+	var out, errs strings.Builder
+	o := repl.Options{Heap: stub.New(), Grapher: d.draw, Watcher: d.watch, Out: &out, Err: &errs, In: strings.NewReader("")}
+	for i := range 17 {
+		o.Commands = append(o.Commands, fmt.Sprintf("graph %d.dot --follow", i))
+	}
+	if status := repl.Run(t.Context(), o); status != repl.ExitFailed || !strings.Contains(errs.String(), "already updating 16 files") {
+		t.Errorf("status %d: %s", status, errs.String())
+	}
+}

@@ -1,0 +1,181 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+func viewVerbs() []repl.Verb {
+	return []repl.Verb{
+		{Name: "sql", Forms: []string{"QUERY"}, Run: sql, Effects: []repl.Effect{repl.NoChange},
+			Does:     "run a read-only query on this node's page table",
+			More:     "The page table is a SQLite database on each node. It covers only the companies that this node owns or used to own; `t` lists the whole heap. Its tables are companies, owners, nodes, extents, spans, log, leases, watches and documents, and its views are allocations and blocks. `sql select sql from sqlite_master` prints their columns.",
+			Examples: []string{"sql select * from sqlite_master", "sql select address, mode, holder from leases", "sql select holder, count(*) from leases group by holder"}},
+		{Name: "log", Forms: []string{"[COMPANY] [COUNT]"}, Run: showLog, Effects: []repl.Effect{repl.NoChange},
+			Does:     "list the recent operations of one or all companies",
+			More:     "Without COMPANY, the list covers every company that this node knows. COUNT defaults to 20. The prefix S1 means that node 1 was the company's leader at the time.",
+			Examples: []string{"log", "log 1", "log 1 100"}},
+		{Name: "trace", Forms: []string{"[on|off]"}, Run: trace, Effects: []repl.Effect{repl.NoChange},
+			Does:     "print every message that a command causes",
+			More:     "Each line shows the time, the operation, source -> target, the final target, and the size.",
+			Examples: []string{"trace on", "trace off"}},
+		sysdumpVerb(),
+		{Name: "stats", Forms: []string{""}, Run: stats, Effects: []repl.Effect{repl.NoChange},
+			Does:     "show operation counts, latencies and counters",
+			More:     "Latencies are in microseconds, for each operation and for each stage of a request. p50 is the median and p99 is the 99th percentile.",
+			Examples: []string{"stats"}},
+	}
+}
+
+// sql runs a query that it does not understand.
+func sql(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	if strings.TrimSpace(c.Tail) == "" {
+		return repl.Result{}, c.Usage("missing QUERY for `sql`")
+	}
+	found, err := heap(s).SQL(c.Ctx, c.Tail)
+	if err != nil && strings.Contains(err.Error(), "no such table") { // SQLite has no separate code for this
+		err = message.Errorf(message.CodeOf(err), "%v; `sql` reads only the page table (see `h sql`); to read a key-value table, use `kv ls TABLE`", err)
+	}
+	if err != nil {
+		return repl.Result{}, err
+	}
+	r := repl.Result{Columns: found.Columns, Literal: true, Empty: "no rows"}
+	r.Fields = []repl.Field{{"columns", format.NonNil(found.Columns)}, {"rows", format.NonNil(found.Rows)}}
+	if found.More {
+		r.Fields = append(r.Fields, repl.Field{"more", true})
+		r.Note = fmt.Sprintf("only the first %d rows are shown; narrow the query for the rest", len(found.Rows))
+	}
+	r.Right = make([]bool, len(found.Columns))
+	for _, row := range found.Rows {
+		cells := make([]string, len(found.Columns))
+		for i := range min(len(cells), len(row)) {
+			cells[i] = format.Plain(row[i])
+			switch row[i].(type) {
+			case int64, float64, uint64, int:
+				r.Right[i] = true
+			}
+		}
+		r.Rows = append(r.Rows, cells)
+	}
+	return r, nil
+}
+
+// logDefault is how many operations are shown unless a count is given.
+const logDefault, logMost = 20, 100_000
+
+func showLog(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	company, count, all := message.CompanyID(0), logDefault, true
+	var err error
+	if len(c.Args) > 0 {
+		all = false
+		if company, err = repl.ParseCompany(c.Args[0].Text); err != nil {
+			return repl.Result{}, err
+		}
+	}
+	if len(c.Args) > 1 {
+		if count, err = repl.ParseCount(c.Args[1].Text); err != nil {
+			return repl.Result{}, err
+		}
+		if count > logMost {
+			return repl.Result{}, message.Errorf(message.InvalidArgument, "COUNT is %d, but the limit is %d", count, logMost)
+		}
+	}
+	lines, err := heap(s).Log(c.Ctx, company, all, count)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	type entry struct {
+		message.LogLine
+		Line string `json:"line"`
+	}
+	entries := make([]entry, len(lines))
+	r := repl.Result{Columns: []string{"company", "index", "operation", "size"}, Right: []bool{true, true, false, true}, Show: s.SizeColumn(), Empty: "no operations yet"}
+	for i, l := range lines {
+		entries[i] = entry{l, l.String()}
+		size := ""
+		if l.Size > 0 {
+			size = format.Plain(l.Size)
+		}
+		r.Rows = append(r.Rows, []string{l.Company.String(), format.Plain(l.Index), entries[i].Line, size})
+	}
+	r.Fields = []repl.Field{{"log", entries}}
+	return r, nil
+}
+
+func trace(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	if len(c.Args) > 0 {
+		on, err := parseSwitch("trace", c.Args[0].Text)
+		if err != nil {
+			return repl.Result{}, err
+		}
+		s.Tracing = on
+	}
+	return repl.Result{Text: "trace " + format.OnOff(s.Tracing) + "\n", Fields: []repl.Field{{"trace", format.OnOff(s.Tracing)}}}, nil
+}
+
+func parseSwitch(name, word string) (bool, error) {
+	if err := repl.OneOf(name, word, []string{"on", "off"}); err != nil {
+		return false, err
+	}
+	return word == "on", nil
+}
+
+// stats shows each node's operations, the stages they pass, and its counters.
+func stats(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	nodes, err := heap(s).Stats(c.Ctx)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	nodes = slices.Clone(format.NonNil(nodes))
+	slices.SortStableFunc(nodes, func(a, b message.NodeStats) int { return cmp.Compare(a.Node, b.Node) })
+	r := repl.Result{Fields: []repl.Field{{"stats", nodes}}, Columns: []string{"node", "kind", "name", "count", "p50_us", "p99_us", "max_us"},
+		Right: []bool{true, false, false, true, true, true, true}, Narrow: narrowStats, Empty: "no statistics yet"}
+	for _, n := range nodes {
+		latencies := func(kind string, of map[string]message.Latency) {
+			for _, name := range slices.Sorted(maps.Keys(of)) {
+				if l := of[name]; l.Count > 0 {
+					r.Rows = append(r.Rows, []string{n.Node.String(), kind, name, format.Plain(l.Count), micro(l.P50), micro(l.P99), micro(l.Max)})
+				}
+			}
+		}
+		latencies("operation", n.Operations)
+		latencies("stage", n.Stages)
+		for _, x := range n.Counters {
+			if x.Value > 0 {
+				r.Rows = append(r.Rows, []string{n.Node.String(), "counter", x.Name, format.Plain(x.Value), "", "", ""})
+			}
+		}
+		if percent, ok := oneRound(n.Counters); ok {
+			r.Rows = append(r.Rows, []string{n.Node.String(), "share", "register_reads_one_round_percent", percent, "", "", ""})
+		}
+	}
+	return r, nil
+}
+
+// oneRound is how many of a hundred reads of registers took one round only, because the quorum agreed; false
+// where there were no reads.
+func oneRound(counters []message.Counter) (percent string, ok bool) {
+	var reads, fast uint64
+	for _, x := range counters {
+		switch x.Name {
+		case "register_reads":
+			reads = x.Value
+		case "register_reads_one_round":
+			fast = x.Value
+		}
+	}
+	if reads == 0 {
+		return "", false
+	}
+	return strconv.FormatFloat(100*float64(fast)/float64(reads), 'f', 1, 64), true
+}
+
+func micro(us float64) string { return strconv.FormatFloat(us, 'f', 1, 64) }

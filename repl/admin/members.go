@@ -1,0 +1,92 @@
+package admin
+
+import (
+	"fmt"
+	"time"
+
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+// memberVerbs are the commands by which nodes come and go.
+func memberVerbs() []repl.Verb {
+	return []repl.Verb{
+		{Name: "node", Destructive: true, Forms: []string{"add [HOST]", "remove ID"}, Run: member, Effects: []repl.Effect{repl.NoChange}, Long: true,
+			Does: "add or remove a node",
+			Each: []string{
+				"start a new node and wait until it has joined",
+				"move a node's data to other nodes, then stop it",
+			},
+			More:     "A new node runs on HOST, or in the next free slot of the hostfile. Companies then move to it automatically, two at a time; `companies` shows the progress. A node can be removed while it is down, and its number is never reused. A launcher deletes the node's files. Ctrl-C stops waiting but does not cancel the removal; run `node remove ID` again to keep waiting. `node add` needs a launcher; without one, start `dmalloc node` on the new host.",
+			Examples: []string{"node add", "node remove 3"}},
+		recoverVerb(),
+		upgradeVerb(),
+	}
+}
+
+// member is `node` with one of its words.
+func member(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	do := map[string]func(*repl.Shell, *repl.Call) (repl.Result, error){"add": addNode, "remove": removeNode}[c.Args[0].Text]
+	if do == nil {
+		return repl.Result{}, c.Usage("unknown subcommand %s: expected add or remove", message.Quote(c.Args[0].Text))
+	}
+	if s.Options.Control == nil {
+		return repl.Result{}, message.Errorf(message.Unsupported, "cannot %s a node: this shell has no launcher; use the shell of `dmalloc up`, or run `dmalloc node --join HOST:PORT` on the new node's machine", c.Args[0].Text)
+	}
+	r, err := do(s, c)
+	r.Fields = append([]repl.Field{{"action", c.Args[0].Text}}, r.Fields...)
+	return r, err
+}
+
+func addNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	host := ""
+	if len(c.Args) > 1 {
+		host = c.Args[1].Text
+	}
+	begin := s.Now()
+	c.Progress.Set("starting a node")
+	n, err := s.Options.Control.AddNode(c.Ctx, host, c.Progress.Step)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	took := s.Now().Sub(begin).Round(time.Millisecond)
+	return repl.Result{Text: fmt.Sprintf("node %s joined at %s in %v; companies are moving to it\n", n.ID, format.Escape(n.Address, false), took),
+		Fields: []repl.Field{{"node", n.ID}, {"address", n.Address}, {"http", n.HTTP}, {"host", n.Host}, {"pid", n.Pid}}}, nil
+}
+
+func removeNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	id, err := repl.ParseNode(c.Args[1].Text)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	begin := s.Now()
+	c.Progress.Set("removing node %s", id)
+	last := ""
+	r, err := s.Options.Control.RemoveNode(c.Ctx, id, func(text string) {
+		if text != last {
+			c.Progress.Step(text)
+		}
+		last = text
+	})
+	if err != nil && c.Ctx.Err() != nil { // the waiting was canceled, and nothing else
+		s.Console.Say(format.Gray, "note: "+err.Error())
+	}
+	if err != nil {
+		return repl.Result{}, err
+	}
+	took := s.Now().Sub(begin).Round(time.Millisecond)
+	return repl.Result{Text: fmt.Sprintf("node %s left the cluster in %v; it owned %s\n", id, took, shares(r.Of)),
+		Fields: []repl.Field{{"node", id}, {"moved", r.Of}}, Note: r.Note}, nil
+}
+
+// shares counts the companies that a node owned, the directory too.
+func shares(n int) string {
+	switch n {
+	case 0:
+		return "no companies"
+	case 1:
+		return "1 company"
+	}
+	return fmt.Sprintf("%d companies", n)
+}

@@ -1,0 +1,91 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"dmalloc/internal/core/health"
+	"dmalloc/message"
+	"dmalloc/repl"
+)
+
+// powerSwitch is a launcher that can simulate power failures.
+type powerSwitch interface {
+	FailPower(ctx context.Context, id message.NodeID, machine bool) error
+	FailPowerAll(ctx context.Context, off time.Duration) error
+}
+
+// failPower is `kill ID --power`.
+func failPower(ctx context.Context, s *repl.Shell, id message.NodeID, lasts time.Duration, machine bool) (repl.Result, error) {
+	p, ok := s.Options.Control.(powerSwitch)
+	if !ok {
+		return repl.Result{}, repl.NoLauncher("cut the power of")
+	}
+	return takeDown(ctx, s, id, "lost power", lasts, func(ctx context.Context, id message.NodeID) error { return p.FailPower(ctx, id, machine) })
+}
+
+// failAllPower is `kill all --power`.
+func failAllPower(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	off, err := c.ForDuration()
+	if err != nil {
+		return repl.Result{}, err
+	}
+	p, ok := s.Options.Control.(powerSwitch)
+	if !ok {
+		return repl.Result{}, repl.NoLauncher("cut the power of")
+	}
+	if err := s.Confirm(c, "This will cut the power to all running nodes, restart them and wait for them to catch up. Nodes that are already dead are not restarted."); err != nil {
+		return repl.Result{}, err
+	}
+	begin := s.Now()
+	c.Progress.Set("waiting for the nodes to restart and catch up")
+	told := reportWaiting(s, c, "the restarted nodes wait", off, func(n health.Node) bool { return n.State != "dead" })
+	err = p.FailPowerAll(c.Ctx, off)
+	told()
+	if err != nil {
+		return repl.Result{}, err
+	}
+	took := s.Now().Sub(begin).Round(time.Millisecond)
+	dead := deadNodes(s, c)
+	if len(dead) == 0 {
+		return repl.Result{Text: fmt.Sprintf("all nodes lost power, restarted and caught up in %v\n", took)}, nil
+	}
+	text := fmt.Sprintf("all running nodes lost power, restarted and caught up in %v\n", took)
+	for _, id := range dead {
+		text += fmt.Sprintf("node %[1]s was already dead; run `revive %[1]s` to start it\n", id)
+	}
+	return repl.Result{Text: text, Fields: []repl.Field{{"already_dead", dead}}}, nil
+}
+
+// deadNodes lists the dead nodes, or none if the query fails. Like back, it refreshes the addresses of restarted nodes.
+func deadNodes(s *repl.Shell, c *repl.Call) (dead []message.NodeID) {
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	nodes, _ := heap(s).Nodes(ctx)
+	for _, n := range nodes {
+		if n.State == "dead" {
+			dead = append(dead, n.ID)
+		}
+	}
+	return dead
+}
+
+// machines is a launcher that can take the mapd of a node along.
+type machines interface {
+	KillMachine(ctx context.Context, id message.NodeID) error
+	PauseMachine(ctx context.Context, id message.NodeID) error
+}
+
+// stopFunc is node, or with --machine the same for the node's machine.
+func stopFunc(s *repl.Shell, c *repl.Call, node func(context.Context, message.NodeID) error, machine func(machines, context.Context, message.NodeID) error) func(context.Context, message.NodeID) error {
+	if !c.Flag("--machine") {
+		return node
+	}
+	return func(ctx context.Context, id message.NodeID) error {
+		if m, ok := s.Options.Control.(machines); ok {
+			return machine(m, ctx, id)
+		}
+		return repl.NoLauncher("reach the machine of")
+	}
+}

@@ -1,0 +1,49 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+func recoverVerb() repl.Verb {
+	return repl.Verb{Name: "recover", Destructive: true, Forms: []string{"COMPANY [--yes]"}, Run: recoverCompany, Effects: []repl.Effect{repl.NoChange}, Long: true,
+		Does: "recover a company that lost its majority permanently",
+		More: "The command reports what survives and what may be lost, then asks for confirmation; scripts must pass --yes. It fails if a majority of the owners is reachable. " +
+			"If the missing owners can still return with their files, restart them instead, which loses nothing. A recovered company is available immediately with one owner, and more owners join automatically. " +
+			"Company 0, the directory, cannot be recovered this way.",
+		Examples: []string{"recover 1", "recover 1 --yes"}}
+}
+
+// recoverCompany has a company begin anew. Unlike confirm it takes the silence of a script for a no.
+func recoverCompany(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	company, err := repl.ParseCompany(c.Args[0].Text)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	yes := s.Yes || c.Flag("--yes")
+	c.Progress.Set("looking for surviving replicas of company %s", company)
+	if !yes && s.Ask != nil {
+		ctx, cancel := c.RequestContext()
+		survey, err := heap(s).Survey(ctx, company)
+		cancel()
+		if err == nil {
+			err = s.Confirm(c, survey.Loses())
+		}
+		if err != nil {
+			return repl.Result{}, err
+		}
+		yes = true
+	}
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	r, err := heap(s).Recover(ctx, company, yes)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	return repl.Result{Text: fmt.Sprintf("recovered company %s on node %s as generation %d, with data up to index %s; other nodes are joining it\n", company, r.Node, r.Generation, message.IndexText(r.Index)),
+		Fields: []repl.Field{{"company", company}, {"generation", r.Generation}, {"node", r.Node}, {"index", r.Index}, {"survivors", format.NonNil(slices.Clone(r.Survivors))}, {"missing", format.NonNil(slices.Clone(r.Missing))}}}, nil
+}

@@ -1,0 +1,164 @@
+package admin
+
+import (
+	"fmt"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"dmalloc/internal/core/health"
+	tty "dmalloc/internal/core/terminal"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+func statusVerb() repl.Verb {
+	return repl.Verb{Name: "status", Forms: []string{""}, Run: clusterStatus, Effects: []repl.Effect{repl.NoChange},
+		Does:     "report cluster health and which nodes to revive",
+		More:     "The first line summarizes the cluster's health. The settings follow, and then every node and company that has a problem. The shell queries each node directly, so the command works without a majority and takes at most one second.",
+		Examples: []string{"status"}}
+}
+
+// clusterStatus is `status`: what can be used, and who would restore the rest. The command succeeds however the cluster is.
+func clusterStatus(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	r, err := s.Heap.Status(c.Ctx)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	return repl.Result{Text: tty.Fold(statusText(r), s.Console.Width()), Columns: []string{"what", "id", "state", "missing", "revive", "why"}, Rows: statusRows(r),
+		Fields: []repl.Field{{"verdict", r.Verdict}, {"state", r.State}, {"revive", format.NonNil(r.Revive)}, {"exact", r.Exact}, {"cluster", r.Cluster}, {"nodes", format.NonNil(r.Nodes)},
+			{"companies", format.NonNil(r.Companies)}, {"registers", r.Registers}, {"warnings", format.NonNil(r.Warnings)}, {"faults", format.NonNil(r.Faults)}, {"backup", r.Backup}}}, nil
+}
+
+// statusText is the report as a person reads it: the verdict, then what is not as it should be.
+func statusText(r health.Report) string {
+	var b strings.Builder
+	c := r.Cluster
+	fmt.Fprintf(&b, "%s\n\n", format.Escape(r.Verdict, false))
+	fmt.Fprintf(&b, "cluster %s: %d of %s reachable, version %s\nreplication: %s per company, %s per register, acks %s\nmemory per node: %s of heap, up to %s of cache%s\ndead nodes are %s\n",
+		format.Escape(c.ID, false), c.Answering, format.Count(c.Nodes, "node"), format.Escape(strings.Join(c.Versions, ", "), false), format.Count(c.Replicas, "owner"), replicasText(c), format.Escape(c.Acks, false),
+		message.SizeText(c.Memory), message.SizeText(c.Cache), backText(c.WriteBack)+runsText(c.Runs), replacedText(c.ReplaceAfterMS))
+	if c.Master != nil {
+		fmt.Fprintf(&b, "node %s is the master: it leads every company that it owns\n", *c.Master)
+	}
+	if c.Snapshots > 0 {
+		fmt.Fprintf(&b, "%s of the heap; the latest was taken at %s\n", format.Count(c.Snapshots, "snapshot"), time.UnixMilli(c.SnapshotMS).Format(time.DateTime))
+	}
+	b.WriteString(r.Backup.Text())
+	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	well := 0
+	for _, n := range r.Nodes {
+		said := nodeSays(n)
+		if said == "" {
+			well++
+			continue
+		}
+		fmt.Fprintf(w, "node %s\t%s\t%s\n", n.ID, n.State, said)
+	}
+	fine := 0
+	for _, x := range r.Companies {
+		if x.State == health.Healthy {
+			fine++
+			continue
+		}
+		fmt.Fprintf(w, "company %s\t%s\towners %s: %s\n", x.ID, x.State, format.List(x.Owners), format.Escape(x.Why, false))
+	}
+	if g := r.Registers; g.State != health.Healthy {
+		fmt.Fprintf(w, "registers\t%s\t%s: %d without a quorum, %d under-replicated; missing nodes: %s\n", g.State, format.Count(g.Shards, "shard"), g.Unavailable, g.Degraded, format.List(g.Down))
+	}
+	if r.Registers.Moving {
+		fmt.Fprintf(w, "registers\tmoving\tto other nodes (epoch %d)\n", r.Registers.Epoch)
+	}
+	_ = w.Flush() // into memory
+	fmt.Fprintf(&b, "%d of %s and %d of %d companies are healthy (the directory is company 0)\n", well, format.Count(len(r.Nodes), "node"), fine, len(r.Companies))
+	for _, text := range r.Warnings {
+		fmt.Fprintf(&b, "warning: %s\n", format.Escape(text, false))
+	}
+	for _, f := range r.Faults {
+		fmt.Fprintf(&b, "injected fault: %s%s; run `%s` to end it\n", format.Escape(f.Fault, false), format.TimeLeft(f), f.Ends())
+	}
+	return b.String()
+}
+
+// nodeSays is what is to be said of a node, "" if it is well.
+func nodeSays(n health.Node) string {
+	var said []string
+	switch {
+	case n.Answers:
+	case n.State == "silent":
+		said = append(said, "running but unreachable (partitioned or overloaded)")
+	default:
+		said = append(said, "unreachable")
+	}
+	if n.Detector == "suspect" || n.Detector == "dead" {
+		said = append(said, "the failure detector reports it as "+n.Detector)
+	}
+	if n.CatchingUp {
+		said = append(said, "catching up, or waiting for a leader")
+	}
+	return strings.Join(said, "; ")
+}
+
+func statusRows(r health.Report) (rows [][]string) {
+	rows = append(rows, []string{"cluster", r.Cluster.ID, string(r.State), "", sets(r.Revive), r.Verdict})
+	for _, n := range r.Nodes {
+		rows = append(rows, []string{"node", n.ID.String(), n.State, "", "", nodeSays(n)})
+	}
+	for _, x := range r.Companies {
+		rows = append(rows, []string{"company", x.ID.String(), string(x.State), format.List(x.Missing), sets(x.Revive), x.Why})
+	}
+	rows = append(rows, []string{"registers", "", string(r.Registers.State), format.List(r.Registers.Down), sets(r.Registers.Revive), ""})
+	for _, text := range r.Warnings {
+		rows = append(rows, []string{"warning", "", "", "", "", text})
+	}
+	for _, f := range r.Faults {
+		id := ""
+		if f.ID != 0 {
+			id = format.Plain(f.ID)
+		}
+		rows = append(rows, []string{"fault", id, "", "", "", f.Fault + format.TimeLeft(f)})
+	}
+	return rows
+}
+
+// sets shows alternatives: 0,1|0,2 is 0 and 1, or 0 and 2.
+func sets(all [][]message.NodeID) string {
+	words := make([]string, len(all))
+	for i, set := range all {
+		words[i] = format.List(set)
+	}
+	return strings.Join(words, "|")
+}
+
+// replicasText says how a register is kept.
+func replicasText(c health.Cluster) string {
+	if c.Signed {
+		return fmt.Sprintf("%d signing replicas", c.RegisterReplicas)
+	}
+	return format.Count(c.RegisterReplicas, "replica")
+}
+
+// replacedText says when others take the place of a dead node.
+func replacedText(ms int64) string {
+	if ms < 0 {
+		return "never replaced"
+	}
+	return "replaced after " + (time.Duration(ms) * time.Millisecond).String()
+}
+
+// runsText says how many small blocks a node reserves for itself.
+func runsText(blocks int) string {
+	if blocks == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; %s preallocated at a time", format.Count(blocks, "small block"))
+}
+
+// backText says whether a node may cache writes, which die with it.
+func backText(writeBack bool) string {
+	if writeBack {
+		return " (write-back)"
+	}
+	return ""
+}

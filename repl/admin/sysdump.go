@@ -1,0 +1,46 @@
+package admin
+
+import (
+	"fmt"
+	"io"
+
+	"dmalloc/internal/lab/sysdump"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
+)
+
+func sysdumpVerb() repl.Verb {
+	return repl.Verb{Name: "sysdump", Forms: []string{"FILE"}, Run: writeSysdump, Effects: []repl.Effect{repl.NoChange}, Long: true,
+		Does:     "collect diagnostics from all nodes in an archive",
+		More:     "The archive (.tar.gz) contains each node's status, logs, tables, metrics and goroutine stacks, but no heap data or secrets. The command works without a quorum. It queries all nodes concurrently and waits up to 5 s for each. The file problems.txt in the archive lists anything that could not be collected.",
+		Examples: []string{"sysdump cluster.tar.gz"}}
+}
+
+// writeSysdump writes an archive of what the cluster says of itself.
+func writeSysdump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	name := c.Args[0].Text
+	var sum sysdump.Summary
+	err := userfile.ReplacePrivate(name, func(w io.Writer) (err error) {
+		sum, err = sysdump.Write(c.Ctx, heap(s), w, sysdump.Options{Now: s.Now(), Version: s.Options.Version, Progress: func(text string) { c.Progress.Set("%s", text) }})
+		return err
+	})
+	if err != nil {
+		return repl.Result{}, err
+	}
+	return dumped(name, sum), nil
+}
+
+// dumped says what came together.
+func dumped(name string, sum sysdump.Summary) repl.Result {
+	r := repl.Result{Fields: []repl.Field{{"file", name}, {"files", sum.Files}, {"size", sum.Bytes}, {"nodes", sum.Nodes}, {"silent", sum.Silent}, {"problems", format.NonNil(sum.Problems)}},
+		Text: fmt.Sprintf("%s from %s in %s\n", format.Count(sum.Files, "file"), format.Count(sum.Nodes, "node"), format.Escape(name, false))}
+	switch {
+	case sum.Nodes == 0:
+		r.Note = "no node responded; the archive contains only this shell's information"
+	case len(sum.Problems) > 0:
+		r.Note = fmt.Sprintf("%s could not be collected (see problems.txt in the archive): %s", format.Count(len(sum.Problems), "item"), message.Quote(sum.Problems[0]))
+	}
+	return r
+}

@@ -1,0 +1,111 @@
+package admin
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/top"
+)
+
+func topVerb() repl.Verb {
+	return repl.Verb{Name: "top", NoAbbreviation: true, Forms: []string{"[--once]"}, Run: runTop, Effects: []repl.Effect{repl.NoChange}, Long: true,
+		Does:     "show a live, full-screen view of the cluster",
+		More:     "The view shows the cluster's health with advice, the nodes, the companies and their elections, and recent events. The bottom line lists the keys: press ? for help and q to quit. Press b to enable the keys that kill, pause or isolate a node; these faults end after 30 s. You can rewind through the last ten minutes. With --once, in a script, or with JSON or CSV output, the command prints a single frame and returns.",
+		Examples: []string{"top --once"}}
+}
+
+// runTop fills the screen of a terminal until its user leaves. Elsewhere it prints one picture.
+func runTop(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	if c.Flag("--once") || !s.Interactive() || s.Output != "table" {
+		p, err := heap(s).Picture(c.Ctx)
+		if err != nil {
+			return repl.Result{}, err
+		}
+		return pictured(p, s.Console.Width(), s.Console.Colors()), nil
+	}
+	defer s.LendTerminal()()
+	return repl.Result{Printed: true}, fullScreen(c.Ctx, s)
+}
+
+// fullScreen gives the terminal to the view.
+func fullScreen(ctx context.Context, s *repl.Shell) error {
+	if repl.IsDumbTerminal() {
+		return message.Errorf(message.Unsupported, "`top` needs a terminal that supports escape sequences, but TERM is dumb; run `top --once` to print a single frame")
+	}
+	in, ok := s.Options.In.(*os.File)
+	out, also := s.Options.Out.(*os.File)
+	if !ok || !also {
+		return message.Errorf(message.Unsupported, "`top` needs a terminal; run `top --once` to print a single frame")
+	}
+	return top.Run(ctx, top.Options{In: in, Out: out, Watch: heap(s).WatchPicture, Do: s.RunCaptured, Colour: s.Console.Colors(), UTF8: writesUTF8()})
+}
+
+// writesUTF8 says whether the locale's characters are UTF-8.
+func writesUTF8() bool {
+	for _, name := range []string{"LC_ALL", "LC_CTYPE", "LANG"} {
+		if v := strings.ToLower(os.Getenv(name)); v != "" {
+			return strings.Contains(v, "utf-8") || strings.Contains(v, "utf8")
+		}
+	}
+	return false
+}
+
+// onePicture draws a state for people who cannot scroll, or do not look at a screen.
+func onePicture(p client.Picture, width int, colour bool) string {
+	return top.Frame(p, top.View{Width: width, Colour: colour, UTF8: writesUTF8(), NowMS: p.AtMS, Zone: time.Local})
+}
+
+// pictured is the answer of `top --once`. In JSON it has the fields of the state.
+func pictured(p client.Picture, width int, colour bool) repl.Result {
+	r := repl.Result{Text: onePicture(p, width, colour), Styled: colour, Columns: []string{"what", "id", "state", "leader", "term", "used", "ops", "p99_us", "why"},
+		Rows: [][]string{{"cluster", p.Cluster, string(p.State), "", "", "", format.Plain(p.Ops), format.Plain(p.P99US), p.Verdict}}}
+	for _, n := range p.Nodes {
+		r.Rows = append(r.Rows, []string{"node", n.ID.String(), n.State, "", "", format.Plain(n.Memory), format.Plain(n.Ops), format.Plain(n.P99US), n.KillCosts})
+	}
+	for _, c := range p.Companies {
+		r.Rows = append(r.Rows, []string{"company", c.ID.String(), string(c.State), format.Leader(c.Leader), format.Plain(c.Term), format.Plain(c.Used), format.Plain(c.Ops), "", c.Why})
+	}
+	d := json.NewDecoder(bytes.NewReader(format.JSON(p)))
+	_, _ = d.Token() // the brace
+	for d.More() {
+		name, _ := d.Token()
+		var value json.RawMessage
+		if d.Decode(&value) != nil {
+			break // what was just encoded can be decoded
+		}
+		r.Fields = append(r.Fields, repl.Field{fmt.Sprint(name), value})
+	}
+	return r
+}
+
+// Top is `dmalloc top`: the full screen, or one picture if once is set or the output is no terminal. In JSON the picture is
+// the state itself. It returns the exit status.
+func Top(ctx context.Context, o repl.Options, once bool) int {
+	return repl.RunAlone(ctx, o, func(ctx context.Context, s *repl.Shell) error {
+		if once || s.Output != "table" || !repl.IsTerminal(s.Options.In) || !repl.IsTerminal(s.Options.Out) {
+			return printPicture(ctx, s)
+		}
+		return fullScreen(ctx, s)
+	})
+}
+
+func printPicture(ctx context.Context, s *repl.Shell) error {
+	p, err := heap(s).Picture(ctx)
+	if err != nil {
+		return err
+	}
+	if s.Output == "json" {
+		_, err = s.Console.Write(append(format.JSON(p), '\n'))
+		return err
+	}
+	return s.Print("top", pictured(p, s.Console.Width(), s.Console.Colors()), 0)
+}

@@ -1,0 +1,41 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+
+	"dmalloc/internal/core/directory"
+	"dmalloc/message"
+	"dmalloc/repl"
+)
+
+func upgradeVerb() repl.Verb {
+	return repl.Verb{Name: "upgrade", Destructive: true, Forms: []string{"[--yes]"}, Run: upgrade, Effects: []repl.Effect{repl.NoChange}, NoAbbreviation: true,
+		Does:     "upgrade the cluster to the latest data format",
+		More:     "A persistent cluster keeps the data format that it was created with, and lacks the features of later formats, such as names, until you upgrade it. Older dmalloc versions cannot open an upgraded cluster, so copy the data directory first if you might need to go back.",
+		Examples: []string{"upgrade"}}
+}
+
+// upgrader is a launcher that can see to an upgrade.
+type upgrader interface {
+	Upgrade(ctx context.Context) (format int, err error)
+}
+
+func upgrade(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	if d, err := s.Heap.Directory(c.Ctx); err != nil || d.Format() < directory.Latest {
+		if err := s.Confirm(c, "Older dmalloc versions will not be able to open the cluster after the upgrade."); err != nil {
+			return repl.Result{}, err
+		}
+	}
+	format, err := 0, error(message.Errorf(message.Unsupported, "no launcher"))
+	if u, ok := s.Options.Control.(upgrader); ok {
+		format, err = u.Upgrade(c.Ctx)
+	}
+	if message.CodeOf(err) == message.Unsupported {
+		format, err = heap(s).Raise(c.Ctx)
+	}
+	if err != nil {
+		return repl.Result{}, err
+	}
+	return repl.Result{Text: fmt.Sprintf("the cluster now uses data format %d\n", format), Fields: []repl.Field{{"format", format}}}, nil
+}

@@ -1,0 +1,484 @@
+package documents
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/keyed"
+	"dmalloc/repl/internal/userfile"
+)
+
+func documentForms() []repl.Subcommand {
+	return []repl.Subcommand{
+		{"add DOCUMENT [AT] JSON", "add an entry at the end, or at position AT", repl.Provable, addEntry},
+		{"r DOCUMENT [FILE]", "print a document, or save it to a file", repl.NoChange, readDocument},
+		{"set DOCUMENT ENTRY JSON", "replace an entry with JSON", repl.Provable, setEntry},
+		{"mv DOCUMENT ENTRY AT", "move an entry to position AT", repl.Provable, moveEntry},
+		{"rm DOCUMENT [ENTRY] [--yes]", "remove an entry, or the whole document", repl.Provable, removeEntry},
+		{"edit DOCUMENT", "open a document in your editor", repl.Provable, editDocument},
+		{"w DOCUMENT JSON", "create or replace a document", repl.Provable, writeDocument},
+		{"load DOCUMENT FILE", "create or replace a document from a file", repl.Provable, loadDocument},
+		{"ls [NAMESPACE] [FROM] [COUNT]", "list documents (100 by default)", repl.NoChange, listDocuments},
+		{"export NAMESPACE FILE [--snapshot SNAPSHOT]", "write all documents to a JSON Lines file", repl.NoChange, keyed.ExportTable},
+		{"import NAMESPACE FILE [--encoding ENCODING]", "create or replace documents from JSON Lines", repl.Unprovable, keyed.ImportTable},
+		{"link DOCUMENT next|head TARGET", "link to the next or first document of a list", repl.Provable, linkDocument},
+		{"watch DOCUMENT... [--for DURATION]", "print changes in the background, or for DURATION", repl.NoChange, watchDocuments},
+		{"unwatch [DOCUMENT...]", "stop watching documents", repl.NoChange, unwatchDocuments},
+		{"who DOCUMENT", "count a document's watchers on each node", repl.NoChange, whoWatches},
+		{"walk DOCUMENT", "print a document and follow its next links", repl.NoChange, walkDocuments},
+		{"tool TOOL FILE...", "compare, transform or hash document files", repl.NoChange, runDocumentTool},
+	}
+}
+
+func documentVerbs() []repl.Verb {
+	v := repl.Verb{Name: "doc", Run: (*repl.Shell).RunSubcommand, NoAbbreviation: true, Long: true,
+		Does: "edit and watch shared JSON documents",
+		More: "A document is a list of JSON objects, called entries, that several clients can edit concurrently. Create a namespace with `ns add`; the first `doc add` then creates the document. Edits are ordered by the log of the document's company, so all clients see the same result. If two clients change the same entry, the later change wins, and its author is shown the value that it replaced. `doc r` shows each entry's position and id, and you can use either as ENTRY. `doc edit` opens the document in $VISUAL or $EDITOR and merges your changes. " +
+			"Use `begin` to apply several changes atomically.",
+		Examples: []string{ // they work in this order after ./run.sh 5
+			`doc add todo/groceries {"text":"milk"}`, `doc add todo/groceries 0 {"text":"eggs","count":6}`, "doc r todo/groceries", "doc r todo/groceries groceries.json",
+			`doc set todo/groceries @1 {"text":"oat milk"}`, "doc mv todo/groceries @1 0", "doc rm todo/groceries @0", "doc edit todo/groceries",
+			`doc w todo/hardware {"entries":[{"text":"nails"},{"text":"glue"}]}`, "doc load todo/groceries groceries.json", "doc ls", "doc ls todo h 10",
+			"doc link todo/groceries next hardware", "doc watch todo/groceries --for 1s", "doc unwatch", "doc who todo/groceries", "doc walk todo/groceries", "doc rm todo/groceries",
+			"doc tool hash groceries.json", "doc tool index groceries.json"}}
+	return []repl.Verb{namespaceVerb(), v.With(documentForms())}
+}
+
+// entry parses the JSON of an entry.
+func entry(c *repl.Call, text string) (e client.DocumentEntry, err error) {
+	if text == "" {
+		return e, c.Usage("the entry is missing")
+	}
+	if text[0] != '{' {
+		return e, message.Errorf(message.InvalidArgument, `an entry must be a JSON object, not %s; did you mean {"text":%s}?`, message.Quote(text), format.JSON(strings.Trim(text, `"`)))
+	}
+	err = e.UnmarshalJSON([]byte(text))
+	return e, err
+}
+
+func entries(n int) string {
+	if n == 1 {
+		return "1 entry"
+	}
+	return strconv.Itoa(n) + " entries"
+}
+
+// applyChange does one change that a user has asked for, and says what became of it. rev is of the document on which it was made; 0: none was seen.
+func applyChange(ctx context.Context, s *repl.Shell, name string, rev uint64, x client.DocumentChange) (repl.Result, error) {
+	return request(ctx, s, unsureEdit{name, client.DocumentEdit{ID: client.NewDocumentID(), Rev: rev, Changes: []client.DocumentChange{x}}})
+}
+
+// unsureEdit is a change of a document of which it may not be known whether it happened. Under its id it is done once.
+type unsureEdit struct {
+	name string
+	edit client.DocumentEdit // with one change
+}
+
+// request asks for a change, perhaps for the second time.
+func request(ctx context.Context, s *repl.Shell, u unsureEdit) (repl.Result, error) {
+	name, x := u.name, u.edit.Changes[0]
+	done, err := heap(s).EditDocument(ctx, name, &u.edit, client.AnyVersion)
+	code := message.CodeOf(err)
+	switch {
+	case (code == message.Unavailable || code == message.Timeout) && s.Tx == nil:
+		s.Retry = func(ctx context.Context, s *repl.Shell) (repl.Result, error) { return request(ctx, s, u) }
+		return repl.Result{}, &message.Error{Code: code, Text: err.Error() + "; run `again` to retry the change without applying it twice"}
+	case err != nil:
+		return repl.Result{}, err
+	case len(done.Dropped) > 0 && x.Kind == client.DocumentInsert:
+		return repl.Result{}, message.Errorf(message.Taken, "%s already has an entry with the _id %s; use `doc set` to change it", name, message.Quote(x.Entry.ID))
+	case len(done.Dropped) > 0:
+		return repl.Result{}, message.Errorf(message.Missing, "entry %s was removed from %s by another client; nothing was changed", message.Quote(x.Entry.ID), name)
+	}
+	return changed(ctx, s, name, done), nil
+}
+
+// changed answers a change with the document as it is now, which others may have changed since, too.
+func changed(ctx context.Context, s *repl.Shell, name string, done client.Edited) repl.Result {
+	rev, hash, size := done.Rev, done.Hash, ""
+	d, now, err := s.Heap.Document(ctx, name)
+	if err == nil {
+		rev, hash, size = now, client.DocumentHash(d), entries(len(d.Entries))+", "
+	}
+	r := repl.Result{Text: fmt.Sprintf("%s: %shash %s\n", format.Escape(name, false), size, hash), Fields: documentFields(name, rev, hash),
+		Columns: []string{"document", "rev", "hash"}, Rows: [][]string{{name, format.Plain(rev), hash}}}
+	if err == nil {
+		r.Fields = append(r.Fields, repl.Field{"document", d})
+	}
+	if len(done.Met) > 0 {
+		r.Fields = append(r.Fields, repl.Field{"met", done.Met})
+	}
+	r.Note = strings.Join(format.Map(done.Met, met), "\n")
+	return r
+}
+
+func documentFields(name string, rev uint64, hash string) []repl.Field {
+	return []repl.Field{{"name", name}, {"rev", format.Plain(rev)}, {"hash", hash}}
+}
+
+// met tells a user whose work a change came upon.
+func met(m client.DocumentMet) string {
+	what, was := "entry "+message.Quote(m.Change.Entry.ID), string(m.Entry.Body)
+	if m.Change.Kind == client.DocumentSetHead || m.Change.Kind == client.DocumentSetNext {
+		what, was = "the link", message.Quote(m.Link)
+	}
+	if was == "" {
+		was = "{}"
+	}
+	done := "your change replaced it"
+	switch {
+	case m.Refused:
+		done = "your change was not applied"
+	case m.Change.Kind == client.DocumentRemove:
+		done = "your change removed it"
+	}
+	return fmt.Sprintf("another client had changed %s to %s; %s", what, was, done)
+}
+
+func addEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	x := client.DocumentChange{Kind: client.DocumentInsert, Index: math.MaxInt32}
+	text := c.Args[len(c.Args)-1].JSON()
+	if len(c.Args) > 3 {
+		at, ok := repl.ParsePosition(c.Args[2].Text)
+		if !ok {
+			return repl.Result{}, c.Usage("invalid position %s", message.Quote(c.Args[2].Text))
+		}
+		if x.Index = at; at == 0 {
+			x.After = new(string)
+		}
+	}
+	var err error
+	if x.Entry, err = entry(c, text); err != nil {
+		return repl.Result{}, err
+	}
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	return applyChange(ctx, s, c.Args[1].Text, 0, x)
+}
+
+// onEntry changes the entry that the third word means.
+func onEntry(s *repl.Shell, c *repl.Call, f func(d *client.Document, at int) (client.DocumentChange, error)) (repl.Result, error) {
+	name := c.Args[1].Text
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	d, rev, err := s.Heap.Document(ctx, name)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	at, note, err := findEntry(name, d, c.Args[2])
+	if err != nil {
+		return repl.Result{}, err
+	}
+	x, err := f(d, at)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	r, err := applyChange(ctx, s, name, rev, x)
+	r.Note = strings.TrimSpace(note + "\n" + r.Note)
+	return r, err
+}
+
+func setEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	e, err := entry(c, c.Args[3].JSON())
+	if err != nil {
+		return repl.Result{}, err
+	}
+	return onEntry(s, c, func(d *client.Document, at int) (client.DocumentChange, error) {
+		was := d.Entries[at]
+		if e.ID != "" && e.ID != was.ID {
+			return client.DocumentChange{}, message.Errorf(message.InvalidArgument, "the entry's _id is %s, but the JSON has %s; an _id cannot be changed, so omit it", message.Quote(was.ID), message.Quote(e.ID))
+		}
+		return client.DocumentChange{Kind: client.DocumentModify, Was: was.Sig, Entry: client.DocumentEntry{ID: was.ID, Body: e.Body}}, nil
+	})
+}
+
+func moveEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	to, ok := repl.ParsePosition(c.Args[3].Text)
+	if !ok {
+		return repl.Result{}, c.Usage("invalid position %s", message.Quote(c.Args[3].Text))
+	}
+	return onEntry(s, c, func(d *client.Document, at int) (client.DocumentChange, error) {
+		if d.Keyed {
+			return client.DocumentChange{}, message.Errorf(message.InvalidArgument, "cannot move an entry: %s is unordered, because its _type is hash; nothing was changed", c.Args[1].Text)
+		}
+		x := client.DocumentChange{Kind: client.DocumentMove, Index: to, Entry: client.DocumentEntry{ID: d.Entries[at].ID}}
+		if rest := slices.Delete(slices.Clone(d.Entries), at, at+1); to == 0 || len(rest) == 0 {
+			x.After = new(string)
+		} else {
+			x.After = &rest[min(to, len(rest))-1].ID
+		}
+		return x, nil
+	})
+}
+
+func removeEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	if len(c.Args) > 2 {
+		return onEntry(s, c, func(d *client.Document, at int) (client.DocumentChange, error) {
+			e := d.Entries[at]
+			return client.DocumentChange{Kind: client.DocumentRemove, Was: e.Sig, Entry: client.DocumentEntry{ID: e.ID}}, nil
+		})
+	}
+	name := c.Args[1].Text
+	if place.MatchString(c.Comment) {
+		return repl.Result{}, message.Errorf(message.InvalidArgument, "# starts a comment, so this command would remove all of %s; nothing was changed; use @%s to remove one entry", name, c.Comment[1:])
+	}
+	for {
+		r, err := dropDocument(s, c, name)
+		if message.CodeOf(err) != message.Conflict || c.Ctx.Err() != nil || s.Tx != nil {
+			return r, err
+		} // somebody has changed it just now
+	}
+}
+
+// dropDocument removes a document as it is now. Its answer has it.
+func dropDocument(s *repl.Shell, c *repl.Call, name string) (repl.Result, error) {
+	ctx, cancel := c.RequestContext()
+	d, rev, err := s.Heap.Document(ctx, name)
+	cancel()
+	if err != nil {
+		return repl.Result{}, err
+	}
+	size, back := entries(len(d.Entries)), "doc w "+repl.QuoteWord(name)+" "+string(format.EscapeJSON(d.AppendJSON(nil, false)))
+	if len(back) > mostUndone {
+		if err := s.Confirm(c, "This will remove "+name+" ("+size+")."); err != nil {
+			return repl.Result{}, err
+		}
+	}
+	when := rev
+	if rev == 0 { // it is of the transaction that has begun
+		when = client.AnyVersion
+	}
+	ctx, cancel = c.RequestContext()
+	defer cancel()
+	if err := heap(s).DropDocument(ctx, name, when); err != nil {
+		return repl.Result{}, err
+	}
+	r := repl.Result{Text: fmt.Sprintf("removed %s (%s)\n", format.Escape(name, false), size), Fields: append(documentFields(name, rev, client.DocumentHash(d)), repl.Field{"document", d})}
+	if len(d.Entries) > 0 && len(back) <= mostUndone && s.Tx == nil { // `abort` brings it back there
+		r.Text += "to undo, run: " + back + "\n"
+	}
+	return r, nil
+}
+
+// place is a comment that was meant as an entry.
+var place = regexp.MustCompile(`^#[0-9]+$`)
+
+// mostUndone is how long a line may be that brings a document back, in bytes. Before larger ones go, an interactive shell asks.
+const mostUndone = 2000
+
+func writeDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	return putDocument(s, c, []byte(c.Args[2].JSON()))
+}
+
+// mostDocumentFile is more than any document has as JSON that people lay out.
+const mostDocumentFile = 8 << 20
+
+func loadDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	file, err := c.FileArg(2)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	b, err := userfile.Read(file, "a document", mostDocumentFile)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	r, err := putDocument(s, c, b)
+	return r, userfile.InFile(file, err)
+}
+
+func putDocument(s *repl.Shell, c *repl.Call, b []byte) (repl.Result, error) {
+	name := c.Args[1].Text
+	d, err := client.ParseDocument(b)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	if _, id, _ := strings.Cut(name, "/"); d.ID != id { // a document may be put under another name than it was read from
+		d.ID = ""
+	}
+	done, err := heap(s).PutDocument(ctx, name, d, client.AnyVersion)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	return changed(ctx, s, name, done), nil
+}
+
+func readDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	name := c.Args[1].Text
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	d, rev, err := s.Heap.Document(ctx, name)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	hash := client.DocumentHash(d)
+	fields := documentFields(name, rev, hash)
+	if len(c.Args) > 2 {
+		file, err := c.FileArg(2)
+		if err != nil {
+			return repl.Result{}, err
+		}
+		if d.Index(file) >= 0 || slices.Contains(shortIDs(d), file) {
+			if err := c.NotAFile(c.Args[2], message.Quote(file)+" is the id of an entry (omit it to print all entries)"); err != nil {
+				return repl.Result{}, err
+			}
+		}
+		if err := userfile.Replace(file, func(w io.Writer) error { _, err := w.Write(documentFile(d)); return err }); err != nil {
+			return repl.Result{}, err
+		}
+		return repl.Result{Text: fmt.Sprintf("saved %s to %s\n", format.Escape(name, false), format.Escape(file, false)), Fields: append(fields, repl.Field{"file", file})}, nil
+	}
+	r := repl.Result{Fields: append(fields, repl.Field{"document", d}), Note: fmt.Sprintf("%s: %s, %shash %s%s", name, entries(len(d.Entries)), revText(rev), hash, links(name, d))}
+	r.Columns, r.Rows = documentRows(d)
+	r.Styled = true
+	r.Text, err = showDocument(s, d)
+	return r, err
+}
+
+// documentFile is a document as JSON that can be edited by hand and loaded again: a line for each entry.
+func documentFile(d *client.Document) []byte {
+	const list = `"entries":[`
+	b, _, _ := bytes.Cut(d.Copy().AppendJSON(nil, false), []byte(list)) // no text has this, for the quotes in it are escaped
+	b = append(b, list...)
+	for i, e := range d.Entries {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = append(append(b, '\n', ' '), format.JSON(e)...)
+	}
+	return append(b, "\n]}\n"...)
+}
+
+// revText is a version, of which a document that a transaction has changed has none.
+func revText(rev uint64) string {
+	if rev == 0 {
+		return ""
+	}
+	return "rev " + message.IndexText(rev) + ", "
+}
+
+// links says where the lists of a document begin and go on.
+func links(name string, d *client.Document) (text string) {
+	ns, _, _ := strings.Cut(name, "/")
+	if d.Head != "" {
+		text = ", head " + ns + "/" + d.Head
+	}
+	if d.Next != "" {
+		text += ", next " + ns + "/" + d.Next
+	}
+	return text
+}
+
+func listDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	from, most, err := keyed.FromAndCount(c)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	var in []string
+	if len(c.Args) > 1 {
+		in = []string{strings.TrimSuffix(c.Args[1].Text, "/")}
+	} else {
+		all, err := heap(s).Namespaces(ctx)
+		if err != nil {
+			return repl.Result{}, err
+		}
+		in = format.Map(all, func(t message.Table) string { return t.Name })
+	}
+	type row struct {
+		Name string `json:"name"`
+		Rev  string `json:"rev"`
+		Size uint64 `json:"size"`
+	}
+	var all []row
+	r := repl.Result{Columns: []string{"document", "rev", "size"}, Right: []bool{false, true, true}, Show: s.SizeColumn(), Empty: "no documents; create one with `doc add NAMESPACE/ID JSON`"}
+	if len(in) == 0 {
+		r.Empty = "no namespaces; create one with `ns add LABEL`"
+	}
+	next := ""
+	for _, ns := range in {
+		if len(all) >= most {
+			next = ns + "/"
+			break
+		}
+		rows, more, err := s.Heap.Documents(ctx, ns, from, min(most-len(all), client.MaxTableList))
+		if err != nil {
+			return repl.Result{}, err
+		}
+		for _, x := range rows {
+			all = append(all, row{ns + "/" + x.ID, format.Plain(x.Rev), x.Size})
+			r.Rows = append(r.Rows, []string{ns + "/" + x.ID, format.Plain(x.Rev), format.Plain(x.Size)})
+		}
+		if more != "" {
+			next = ns + "/" + more
+			break
+		}
+	}
+	r.Fields = []repl.Field{{"documents", format.NonNil(all)}, {"next", next}}
+	if next != "" {
+		ns, id, _ := strings.Cut(next, "/")
+		r.Note = strings.TrimSpace("for more, run: doc ls " + ns + " " + quotedID(id))
+	}
+	return r, nil
+}
+
+func quotedID(id string) string {
+	if id == "" {
+		return ""
+	}
+	return repl.QuoteWord(id)
+}
+
+// target is the id that a word means which names a document of the same namespace, or none.
+func target(name, w string) (string, error) {
+	ns, _, _ := strings.Cut(name, "/")
+	other, id, there := strings.Cut(w, "/")
+	switch {
+	case w == "-":
+		return "", nil
+	case !there:
+		return w, nil
+	case other != ns:
+		return "", message.Errorf(message.InvalidArgument, "cannot link to %s from %s: linked documents must be in the same namespace", message.Quote(w), name)
+	}
+	return id, nil
+}
+
+func linkDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	name, which := c.Args[1].Text, c.Args[2].Text
+	x := client.DocumentChange{Kind: client.DocumentSetNext}
+	switch which {
+	case "next":
+	case "head":
+		x.Kind = client.DocumentSetHead
+	default:
+		return repl.Result{}, c.Usage("the link must be next or head, not %s", message.Quote(which))
+	}
+	var err error
+	if x.Link, err = target(name, c.Args[3].Text); err != nil {
+		return repl.Result{}, err
+	}
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	d, rev, err := s.Heap.Document(ctx, name)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if x.Was = d.Next; x.Kind == client.DocumentSetHead {
+		x.Was = d.Head
+	}
+	return applyChange(ctx, s, name, rev, x)
+}

@@ -1,0 +1,59 @@
+package documents
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+func listNamespaceNames(ctx context.Context, h repl.Heap) ([]string, error) {
+	d, err := h.Directory(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return format.Map(d.Namespaces(), func(t message.Table) string { return t.Name }), nil
+}
+
+// completeDocument offers namespaces until the slash has been typed, and then documents.
+func completeDocument(c repl.Completion) []string {
+	if ns, _, within := strings.Cut(c.Prefix, "/"); within && message.IsName(ns) {
+		return asWords(documentsFrom(c, c.Prefix))
+	}
+	return format.Map(c.Cached("NAMESPACE", listNamespaceNames), func(n string) string { return n + "/" })
+}
+
+// completeTarget offers the documents in the namespace of the command's document, and -.
+func completeTarget(c repl.Completion) []string {
+	ns, _, _ := strings.Cut(c.Command.Args[1].Text, "/")
+	return asWords(slices.Concat(documentsFrom(c, ns+"/"+strings.TrimPrefix(c.Prefix, ns+"/")), []string{"-"}))
+}
+
+// completeEntry offers the entry IDs of the command's document.
+func completeEntry(c repl.Completion) []string {
+	name := c.Command.Args[1].Text
+	return asWords(c.Cached("ENTRY "+name, func(ctx context.Context, h repl.Heap) ([]string, error) {
+		d, _, err := h.Document(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		return shortIDs(d), nil
+	}))
+}
+
+// documentsFrom lists the documents of a namespace, starting at the name NAMESPACE/ID.
+func documentsFrom(c repl.Completion, name string) []string {
+	return c.Cached("DOCUMENT "+name, func(ctx context.Context, h repl.Heap) ([]string, error) {
+		ns, id, _ := strings.Cut(name, "/")
+		rows, _, err := h.Documents(ctx, ns, id, repl.MaxCompletions)
+		return format.Map(rows, func(r client.DocumentRow) string { return ns + "/" + r.ID }), err
+	})
+}
+
+func asWords(names []string) []string {
+	return format.Map(names, func(n string) string { return repl.QuoteWord(n) + " " })
+}

@@ -1,0 +1,146 @@
+package documents
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/keyed"
+)
+
+func namespaceForms() []repl.Subcommand {
+	return []repl.Subcommand{
+		{"add LABEL [PAGER] [--options JSON]", "create a namespace, or change its pager", repl.Unprovable, makeNamespace},
+		{"ls", "list the namespaces", repl.NoChange, listNamespaces},
+		{"add LABEL remote --url URL", "mirror a namespace of another cluster", repl.Unprovable, makeNamespace},
+		{"rm NAMESPACE [--yes]", "remove a namespace and all its documents", repl.Unprovable, dropNamespace},
+	}
+}
+
+func namespaceVerb() repl.Verb {
+	return repl.Verb{Name: "ns", Run: (*repl.Shell).RunSubcommand, NoAbbreviation: true, Long: true,
+		Does:     "manage document namespaces",
+		More:     "A namespace is a group of documents. Its PAGER (storage mode) determines how changes are handled. With `cluster`, the default, a change is acknowledged once a majority of the owners has it on disk. With `live`, it is acknowledged from memory and written to disk within a second, which suits cursors, presence and sensor data. With `readonly`, changes are rejected. With `remote`, they are also sent to another cluster whenever it is reachable. With `custom`, your own program supplies documents and approves changes, and `ns ls` shows which instance of it is active. Use `doc` to work with the documents.",
+		Examples: []string{"ns add todo", "ns ls", "ns add drafts cluster", "ns add cursors live", "ns rm drafts --yes"}}.With(namespaceForms())
+}
+
+// namespace is one as the shell answers with it.
+type namespace struct {
+	Name     string          `json:"name"`
+	Pager    string          `json:"pager"`
+	Options  json.RawMessage `json:"options,omitempty"`
+	Unsent   *int            `json:"unsent,omitempty"`    // documents with edits that the mirrored cluster does not have; nil: it mirrors none
+	ServedBy *string         `json:"served_by,omitempty"` // the active instance of a custom pager, or "" if there is none
+
+	Placement *message.Placement `json:"placement,omitempty"` // only in listings
+}
+
+func (n *namespace) mirrors() bool { return (&message.Pager{Kind: n.Pager}).Mirrors() }
+
+func namespaceOf(t message.Table) namespace {
+	n := namespace{Name: t.Name}
+	if t.Pager != nil {
+		n.Pager, n.Options = t.Pager.Kind, t.Pager.Options
+	}
+	return n
+}
+
+func makeNamespace(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	p := message.Pager{}
+	if len(c.Args) > 2 {
+		p.Kind = c.Args[2].Text
+	}
+	if url, ok := c.Option("--url"); ok {
+		p.Options = message.JSON(map[string]string{"url": url.Text})
+	}
+	if options, ok := c.Option("--options"); ok {
+		var err error
+		if p.Options, err = options.ValidJSON("--options"); err != nil {
+			return repl.Result{}, err
+		}
+	}
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	t, err := heap(s).MakeNamespace(ctx, c.Args[1].Text, p)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	n := namespaceOf(t)
+	return repl.Result{Text: fmt.Sprintf("namespace %s is ready and uses the %s pager\n", n.Name, n.Pager), Fields: []repl.Field{{"namespace", n}}, Columns: []string{"namespace", "pager", "options"},
+		Rows: [][]string{{n.Name, n.Pager, string(n.Options)}}}, nil
+}
+
+func listNamespaces(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	tables, err := heap(s).Namespaces(ctx)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	all := format.Map(tables, namespaceOf)
+	r := repl.Result{Fields: []repl.Field{{"namespaces", all}}, Columns: []string{"namespace", "pager", "options"}, Empty: "no namespaces; create one with `ns add LABEL`"}
+	mirrors := slices.ContainsFunc(all, func(n namespace) bool { return n.mirrors() })
+	if mirrors {
+		r.Columns = append(r.Columns, "unsent")
+	}
+	for i := range all {
+		n := &all[i]
+		n.Placement = new(tables[i].Placement())
+		row := []string{n.Name, n.Pager, string(n.Options)}
+		if n.mirrors() {
+			unsent, err := heap(s).Unsent(ctx, n.Name)
+			if err != nil {
+				return repl.Result{}, err
+			}
+			n.Unsent = &unsent
+			row = append(row, strconv.Itoa(unsent))
+		} else if mirrors {
+			row = append(row, "")
+		}
+		r.Rows = append(r.Rows, row)
+	}
+	keyed.AddPlacement(s, c, &r, tables)
+	addServedBy(ctx, s, &r, all)
+	return r, nil
+}
+
+// addServedBy adds a column with the active instances, if any namespace has a custom pager.
+func addServedBy(ctx context.Context, s *repl.Shell, r *repl.Result, all []namespace) {
+	service, ok := s.Options.Heap.(interface {
+		GetLock(ctx context.Context, name string) (client.LockInfo, error)
+	})
+	if !ok || !slices.ContainsFunc(all, func(n namespace) bool { return n.Pager == message.PagerCustom }) {
+		return
+	}
+	r.Columns = append(r.Columns, "served_by")
+	for i := range all {
+		cell := ""
+		if all[i].Pager == message.PagerCustom {
+			switch held, err := service.GetLock(ctx, message.PagerLock(all[i].Name)); message.CodeOf(err) {
+			case message.Done, message.Missing:
+				all[i].ServedBy, cell = &held.Holder, cmp.Or(held.Holder, "(not running)")
+			default: // the listing does not otherwise depend on company 1
+				cell = "(unknown)"
+			}
+		}
+		r.Rows[i] = append(r.Rows[i], cell)
+	}
+}
+
+func dropNamespace(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	name := c.Args[1].Text
+	if err := s.Confirm(c, "This will remove namespace "+name+" and all its documents."); err != nil {
+		return repl.Result{}, err
+	}
+	if err := heap(s).DropNamespace(c.Ctx, name); err != nil {
+		return repl.Result{}, err
+	}
+	return repl.Result{Text: "removed namespace " + name + "\n", Fields: []repl.Field{{"name", name}}}, nil
+}

@@ -1,0 +1,196 @@
+package documents
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+const (
+	drawnID    = 12 // characters of an id that was drawn
+	leastID    = 4  // of which so many are shown at least
+	mostFields = 8  // columns for what entries have
+	mostWalked = 256
+)
+
+// shortIDs are the ids of entries as people are shown them: of a drawn one only as many characters as tell it from the others.
+func shortIDs(d *client.Document) []string {
+	all := format.Map(d.Entries, func(e client.DocumentEntry) string { return e.ID })
+	sorted := slices.Sorted(slices.Values(all))
+	short := make(map[string]string, len(all))
+	for i, id := range sorted {
+		short[id] = id
+		if len(id) != drawnID || strings.Trim(id, "abcdefghijklmnopqrstuvwxyz234567") != "" {
+			continue
+		}
+		n := leastID
+		for _, j := range []int{i - 1, i + 1} {
+			if j >= 0 && j < len(sorted) {
+				n = max(n, sameBeginning(id, sorted[j])+1)
+			}
+		}
+		short[id] = id[:min(n, len(id))]
+	}
+	for i, id := range all {
+		all[i] = short[id]
+	}
+	return all
+}
+
+// sameBeginning is how many bytes two texts begin with alike.
+func sameBeginning(a, b string) (n int) {
+	for n < min(len(a), len(b)) && a[n] == b[n] {
+		n++
+	}
+	return n
+}
+
+// member is one of an entry's members, as people are shown it: text without quotes, other values as JSON.
+type member struct{ name, value string }
+
+func membersOf(e client.DocumentEntry) (all []member) {
+	d := json.NewDecoder(bytes.NewReader(e.Body))
+	if _, err := d.Token(); err != nil {
+		return nil // it has none
+	}
+	for d.More() {
+		name, err := d.Token()
+		var value json.RawMessage
+		if err != nil || d.Decode(&value) != nil {
+			return nil
+		}
+		text := string(value)
+		if value[0] == '"' {
+			_ = json.Unmarshal(value, &text)
+		}
+		all = append(all, member{fmt.Sprint(name), text})
+	}
+	return all
+}
+
+// commonFields are the names of what the entries have, if most of them have most of it: then they make a table.
+func commonFields(d *client.Document) (names []string) {
+	cells := 0
+	for _, e := range d.Entries {
+		for _, m := range membersOf(e) {
+			cells++
+			if !slices.Contains(names, m.name) {
+				if names = append(names, m.name); len(names) > mostFields {
+					return nil
+				}
+			}
+		}
+	}
+	if 2*cells < len(names)*len(d.Entries) {
+		return nil
+	}
+	return names
+}
+
+// showDocument is a document as text: a line for each entry, with how it can be named.
+func showDocument(s *repl.Shell, d *client.Document) (string, error) {
+	if len(d.Entries) == 0 || s.Output != "table" {
+		return "", nil
+	}
+	names, ids := commonFields(d), shortIDs(d)
+	columns, rows := append([]string{"at", "id"}, names...), make([][]string, len(d.Entries))
+	if names == nil {
+		columns = append(columns, "entry")
+	}
+	for i, e := range d.Entries {
+		row := make([]string, len(columns))
+		row[0], row[1] = fmt.Sprintf("@%d", i), ids[i]
+		for _, m := range membersOf(e) {
+			if at := slices.Index(names, m.name); at >= 0 {
+				row[at+2] = m.value
+			}
+		}
+		if names == nil {
+			if row[2] = string(e.Body); row[2] == "" {
+				row[2] = "{}"
+			}
+		}
+		rows[i] = row
+	}
+	var b strings.Builder
+	err := format.WriteTable(&b, columns, rows, []bool{true}, s.Console.Width(), func(column, cell string) string {
+		switch {
+		case !s.Console.Colors():
+		case column == "":
+			return format.Bold + cell + format.Reset
+		case column == "at" || column == "id":
+			return format.Gray + cell + format.Reset
+		}
+		return cell
+	})
+	return b.String(), err
+}
+
+// documentRows are the entries for CSV, whose columns are the same for all documents.
+func documentRows(d *client.Document) (columns []string, rows [][]string) {
+	for i, e := range d.Entries {
+		rows = append(rows, []string{fmt.Sprint(i), e.ID, e.Sig, string(e.Body)})
+	}
+	return []string{"at", "id", "sig", "entry"}, rows
+}
+
+// walkDocuments is `doc walk`: a document, the one that its next names, and so on.
+func walkDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	type page struct {
+		Name     string           `json:"name"`
+		Rev      string           `json:"rev"`
+		Hash     string           `json:"hash"`
+		Document *client.Document `json:"document"`
+	}
+	var (
+		all  []page
+		r    = repl.Result{Columns: []string{"document", "at", "id", "sig", "entry"}}
+		text strings.Builder
+		seen = map[string]bool{}
+		name = c.Args[1].Text
+	)
+	ns, _, _ := strings.Cut(name, "/")
+	for name != "" {
+		ctx, cancel := c.RequestContext()
+		d, rev, err := s.Heap.Document(ctx, name)
+		cancel()
+		if message.CodeOf(err) == message.Missing && len(all) > 0 {
+			r.Note = fmt.Sprintf("broken link: %s links to %s, which does not exist", all[len(all)-1].Name, name)
+			break
+		}
+		if err != nil {
+			return repl.Result{}, err
+		}
+		all = append(all, page{name, format.Plain(rev), client.DocumentHash(d), d})
+		seen[name] = true
+		_, rows := documentRows(d)
+		for _, row := range rows {
+			r.Rows = append(r.Rows, append([]string{name}, row...))
+		}
+		table, err := showDocument(s, d)
+		if err != nil {
+			return repl.Result{}, err
+		}
+		fmt.Fprintf(&text, "%s: %s\n%s", s.Paint("", format.Escape(name, false)), entries(len(d.Entries)), table)
+		if d.Next == "" {
+			break
+		}
+		if name = ns + "/" + d.Next; seen[name] {
+			r.Note = fmt.Sprintf("the list has a cycle: %s links back to %s", all[len(all)-1].Name, name)
+			break
+		}
+		if len(all) == mostWalked {
+			r.Note = "for more, run: doc walk " + repl.QuoteWord(name)
+			break
+		}
+	}
+	r.Text, r.Styled, r.Fields = text.String(), true, []repl.Field{{"documents", all}}
+	return r, nil
+}

@@ -1,0 +1,155 @@
+package documents
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/internal/core/document"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
+)
+
+// MostDocumentText is how large a file with a document can be: there may be another one in it, and changes of all entries.
+const MostDocumentText = 16 << 20
+
+// runDocumentTool is `doc tool`.
+func runDocumentTool(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	words := make([]string, len(c.Args)-1)
+	for i := range words {
+		words[i] = c.Args[i+1].Text
+	}
+	return documentTool(c.Ctx, words, func(name string) ([]byte, error) { return userfile.Read(name, "a document file", MostDocumentText) })
+}
+
+// toolForms says which tools there are, and what each takes.
+func toolForms() string {
+	var all []string
+	for _, t := range document.Tools() {
+		all = append(all, t.Form())
+	}
+	return strings.Join(all, ", ")
+}
+
+// documentTool does what words ask for, the first of them being the name of a tool.
+func documentTool(ctx context.Context, words []string, read func(name string) ([]byte, error)) (repl.Result, error) {
+	t, err := findTool(words[0])
+	if err != nil {
+		return repl.Result{}, err
+	}
+	b, err := runTool(ctx, t, words[1:], read)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	return repl.Result{Fields: []repl.Field{{t.Gives, json.RawMessage(b)}}, Text: toolText(t, b)}, nil
+}
+
+func findTool(name string) (*document.Tool, error) {
+	all := document.Tools()
+	i := slices.IndexFunc(all, func(t document.Tool) bool { return t.Name == name })
+	if i < 0 {
+		names := make([]string, len(all))
+		for i := range all {
+			names[i] = all[i].Name
+		}
+		return nil, message.Errorf(message.InvalidArgument, "unknown document tool %s; valid tools: %s", message.Quote(name), strings.Join(names, ", "))
+	}
+	return &all[i], nil
+}
+
+// runTool feeds a tool with files and an id.
+func runTool(ctx context.Context, t *document.Tool, words []string, read func(name string) ([]byte, error)) ([]byte, error) {
+	in := map[string]document.Input{}
+	for i, name := range t.Takes {
+		id, isID := strings.CutPrefix(name, "id")
+		switch {
+		case isID && i >= len(words) && id == "?":
+		case i >= len(words):
+			return nil, message.Errorf(message.InvalidArgument, "%s is missing; usage: doc tool %s", strings.ToUpper(name), t.Form())
+		case isID:
+			in["id"] = document.Input{Text: []byte(words[i])}
+		default:
+			b, err := read(words[i])
+			if err != nil {
+				return nil, err
+			}
+			in[name] = document.Input{Called: format.Escape(words[i], false), Text: b}
+		}
+	}
+	if len(words) > len(t.Takes) {
+		return nil, message.Errorf(message.InvalidArgument, "unexpected argument %s; usage: doc tool %s", message.Quote(words[len(t.Takes)]), t.Form())
+	}
+	return t.RunUntil(in, func() string { return strings.ToLower(rand.Text()[:16]) }, ctx.Err)
+}
+
+// toolText is an answer for people, which is JSON for programs, too: an entry and a change have a line each.
+func toolText(t *document.Tool, b []byte) string {
+	if t.Gives == "hash" {
+		return string(bytes.Trim(b, `"`)) + "\n"
+	}
+	return string(jsonLines(format.EscapeJSON(b))) + "\n"
+}
+
+// jsonLines breaks JSON into lines: one for each member of the outermost value, and for each element of the lists that an object has.
+func jsonLines(b []byte) []byte {
+	var out bytes.Buffer
+	var open []byte // the brackets that we are in
+	breaks := func() bool { return len(open) == 1 || string(open) == "{[" }
+	line := func() { out.WriteString("\n" + strings.Repeat("  ", len(open))) }
+	for i := 0; i < len(b); i++ {
+		switch c := b[i]; c {
+		case '"':
+			from := i
+			for i++; b[i] != '"'; i++ {
+				if b[i] == '\\' {
+					i++
+				}
+			}
+			out.Write(b[from : i+1])
+		case '{', '[':
+			out.WriteByte(c)
+			if open = append(open, c); breaks() && b[i+1] != c+2 { // ] and } stand two behind [ and {
+				line()
+			}
+		case '}', ']':
+			broken := breaks() && b[i-1] != c-2
+			if open = open[:len(open)-1]; broken {
+				line()
+			}
+			out.WriteByte(c)
+		case ',':
+			if out.WriteByte(c); breaks() {
+				line()
+			}
+		default:
+			out.WriteByte(c)
+		}
+	}
+	return out.Bytes()
+}
+
+// Tool is `doc tool` without a shell: words are its name and what it takes. read reads a file, and asJSON asks for the line that a
+// shell prints for scripts, of errors, too.
+func Tool(w io.Writer, words []string, read func(name string) ([]byte, error), asJSON bool) error {
+	begun := time.Now()
+	r, err := documentTool(context.Background(), words, read)
+	if err == nil && asJSON {
+		return repl.WriteJSON(w, "doc", r, time.Since(begun))
+	}
+	var e *message.Error
+	if errors.As(err, &e) && asJSON {
+		_ = repl.WriteErrorJSON(w, "doc", e, time.Since(begun)) // the error itself says more than one about its text would
+	}
+	if err == nil {
+		_, err = io.WriteString(w, r.Text)
+	}
+	return err
+}

@@ -1,0 +1,37 @@
+package documents
+
+import (
+	"context"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+)
+
+func (b inTransaction) MakeNamespace(context.Context, string, message.Pager) (message.Table, error) {
+	return message.Table{}, repl.NotInTransaction("create a namespace")
+}
+
+func (b inTransaction) DropNamespace(context.Context, string) error {
+	return repl.NotInTransaction("remove a namespace")
+}
+
+func (b inTransaction) PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (done client.Edited, err error) {
+	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
+		done, err = b.Heap.PutDocument(ctx, name, d, when)
+		return err
+	})
+	return done, err
+}
+
+func (b inTransaction) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (done client.Edited, err error) {
+	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
+		done, err = b.Heap.EditDocument(ctx, name, e, when)
+		return err
+	})
+	return done, err
+}
+
+func (b inTransaction) DropDocument(ctx context.Context, name string, when uint64) error {
+	return b.tx.Within(ctx, true, func(ctx context.Context) error { return b.Heap.DropDocument(ctx, name, when) })
+}

@@ -1,0 +1,289 @@
+package documents
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+// watchDocuments is `doc watch`: with --for it waits and prints what happens, and otherwise it is told between prompts.
+func watchDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	length, err := c.ForDuration()
+	if err != nil {
+		return repl.Result{}, err
+	}
+	var names []string
+	for _, w := range c.Args[1:] {
+		if w.IsPattern() {
+			return repl.Result{}, c.NoPatterns(w, "name each document")
+		}
+		if !slices.Contains(names, w.Text) {
+			names = append(names, w.Text)
+		}
+	}
+	if length > 0 {
+		return watchFor(s, c, names, length)
+	}
+	if !s.Interactive() {
+		return repl.Result{}, c.Usage("`doc watch` requires --for in a script, as in `doc watch %s --for 5s`", names[0])
+	}
+	if len(repl.StateOf[watches](s))+len(names) > repl.MaxWatched {
+		return repl.Result{}, message.Errorf(message.Busy, "this shell is already watching %d documents, and the limit is %d; run `doc unwatch` to stop watching some", len(repl.StateOf[watches](s)), repl.MaxWatched)
+	}
+	for _, name := range names {
+		if repl.StateOf[watches](s)[name] != nil {
+			continue
+		}
+		stop, err := watchBetween(s, c, name)
+		if err != nil {
+			return repl.Result{}, err
+		}
+		repl.StateOf[watches](s)[name] = stop
+	}
+	return repl.Result{Text: fmt.Sprintf("watching %s; run `doc unwatch` to stop\n", watchedNames(names)), Fields: []repl.Field{{"watching", slices.Sorted(maps.Keys(repl.StateOf[watches](s)))}}}, nil
+}
+
+func watchedNames(names []string) string {
+	if len(names) == 1 {
+		return format.Escape(names[0], false)
+	}
+	return fmt.Sprintf("%d documents", len(names))
+}
+
+// watchBetween tells what becomes of a document while the user does something else. It returns when the first event has come.
+func watchBetween(s *repl.Shell, c *repl.Call, name string) (stop func(), err error) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(c.Ctx))
+	first, done := make(chan struct{}), make(chan error, 1)
+	v := &documentViewer{}
+	begun := false
+	tell := func(e client.DocumentEvent) error {
+		if text := v.words(&e); s.Output == "json" {
+			s.Console.Say("", string(documentLine(&e)))
+		} else if text != "" {
+			s.Console.Say(format.Gray, text)
+		}
+		if !begun {
+			begun = true
+			close(first)
+		}
+		return nil
+	}
+	go func() {
+		err := repl.CatchPanic(func() error { return heap(s).WatchDocuments(ctx, []client.Seen{{Name: name}}, tell) })
+		if begun && ctx.Err() == nil && err != nil { // the command has returned, so nobody else reports it
+			s.Console.Say(format.Red, fmt.Sprintf("error: the watch on %s ended: %v", name, err))
+		}
+		done <- err
+	}()
+	stop = func() {
+		cancel()
+		<-done
+	}
+	once, end := c.RequestContext()
+	defer end()
+	select {
+	case <-first:
+	case err := <-done: // there is no such namespace
+		cancel()
+		return nil, err
+	case <-once.Done():
+		if c.Ctx.Err() != nil {
+			stop()
+			return nil, c.Ctx.Err()
+		}
+		s.Console.Say(format.Gray, fmt.Sprintf("note: no owner of %s has responded yet", name))
+	}
+	return stop, nil
+}
+
+// watchFor prints what becomes of documents for a while: in JSON and CSV an event a line.
+func watchFor(s *repl.Shell, c *repl.Call, names []string, length time.Duration) (repl.Result, error) {
+	ctx, cancel := context.WithTimeout(c.Ctx, length)
+	defer cancel()
+	seen := make([]client.Seen, len(names))
+	for i, name := range names {
+		seen[i] = client.Seen{Name: name}
+	}
+	s.Console.StopPaging()
+	c.Progress.Pause() // the events are the output, and silence between them is normal
+	defer c.Progress.Resume()
+	v := &documentViewer{}
+	err := heap(s).WatchDocuments(ctx, seen, func(e client.DocumentEvent) error {
+		text := v.words(&e)
+		if s.Output == "json" {
+			text = string(documentLine(&e))
+		} else if s.Output == "csv" {
+			text = format.CSVCell(text)
+		}
+		if text != "" {
+			_, _ = s.Console.Write([]byte(text + "\n"))
+			s.Console.Flush()
+		}
+		return s.Console.Err()
+	})
+	if err != nil && !(errors.Is(err, context.DeadlineExceeded) && c.Ctx.Err() == nil) {
+		return repl.Result{}, err
+	}
+	return repl.Result{Printed: true, PrintedJSON: true}, nil
+}
+
+// documentLine is an event as a script gets it.
+func documentLine(e *client.DocumentEvent) []byte {
+	data, err := e.MarshalJSON()
+	if err != nil {
+		return nil
+	}
+	line := append([]byte(`{"cmd":"doc","ok":true,"event":`), format.JSON(e.Kind)...)
+	return format.EscapeJSON(append(append(line, ','), data[1:]...))
+}
+
+// documentViewer puts events into words. It has the documents as they were told, nil for one that is not there.
+type documentViewer struct {
+	known  map[string]*client.Document
+	cached map[string]bool // the last event was one that a custom pager had not confirmed
+}
+
+func (v *documentViewer) words(e *client.DocumentEvent) string {
+	if v.known == nil {
+		v.known, v.cached = map[string]*client.Document{}, map[string]bool{}
+	}
+	d, again := v.known[e.Name]
+	cached := v.cached[e.Name]
+	v.cached[e.Name] = e.Cached
+	name := format.Escape(e.Name, false)
+	switch e.Kind {
+	case client.DocumentState:
+		if e.Fresh {
+			return "the owners of the watched documents are reachable again"
+		}
+		return fmt.Sprintf("no owner of a watched document has responded for %.1f s; the state shown may be stale", float64(e.SinceMS)/1000)
+	case client.DocumentCurrent:
+		if cached {
+			return name + " is up to date"
+		}
+	case client.DocumentGone:
+		if e.Cached {
+			return name + " is not cached; waiting for its pager"
+		}
+		if v.known[e.Name] = nil; again {
+			return name + " was removed"
+		}
+		return name + " does not exist yet"
+	case client.DocumentFell:
+		return "the latest changes to " + name + " were lost: its company's leader failed before writing them to disk"
+	case client.DocumentWhole:
+		if v.known[e.Name] = e.Document; e.Cached {
+			return fmt.Sprintf("%s has %s in the cache; waiting for its pager", name, entries(len(e.Document.Entries)))
+		}
+		return fmt.Sprintf("%s has %s", name, entries(len(e.Document.Entries)))
+	case client.DocumentChanged:
+		lines := make([]string, len(e.Changes))
+		for i := range e.Changes {
+			lines[i] = name + ": " + changeWords(&e.Changes[i], d)
+			d = client.ReplayDocument(d, e.Changes[i:i+1])
+		}
+		v.known[e.Name] = d
+		return strings.Join(lines, "\n")
+	}
+	return ""
+}
+
+// changeWords says what a change does to a document.
+func changeWords(c *client.DocumentChange, d *client.Document) string {
+	e, at := c.Entry, d.Index(c.Entry.ID)
+	if at >= 0 && (c.Kind == client.DocumentRemove || c.Kind == client.DocumentMove) {
+		e = d.Entries[at]
+	}
+	body := "an empty entry"
+	if len(e.Body) > 0 {
+		body = format.Escape(string(e.Body), false)
+	}
+	switch c.Kind {
+	case client.DocumentInsert:
+		return fmt.Sprintf("added at @%d: %s", c.Index, body)
+	case client.DocumentRemove:
+		return fmt.Sprintf("removed from @%d: %s", at, body)
+	case client.DocumentModify:
+		return fmt.Sprintf("@%d is now %s", at, body)
+	case client.DocumentMove:
+		return fmt.Sprintf("moved from @%d to @%d: %s", at, c.Index, body)
+	}
+	link := "next"
+	if c.Kind == client.DocumentSetHead {
+		link = "head"
+	}
+	if c.Link == "" {
+		return "the " + link + " link was removed"
+	}
+	return fmt.Sprintf("the %s link is now %s", link, format.Escape(c.Link, false))
+}
+
+// unwatchDocuments is `doc unwatch`. Without names it ends all.
+func unwatchDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	var names []string
+	for _, w := range c.Args[1:] {
+		if repl.StateOf[watches](s)[w.Text] == nil {
+			return repl.Result{}, message.Errorf(message.Missing, "this shell is not watching %s; run `doc unwatch` without arguments to stop all watches", message.Quote(w.Text))
+		}
+		names = append(names, w.Text)
+	}
+	if len(names) == 0 {
+		names = slices.Sorted(maps.Keys(repl.StateOf[watches](s)))
+	}
+	for _, name := range names {
+		if stop := repl.StateOf[watches](s)[name]; stop != nil {
+			stop()
+			delete(repl.StateOf[watches](s), name)
+		}
+	}
+	text := "no documents were being watched\n"
+	if len(names) > 0 {
+		text = fmt.Sprintf("stopped watching %s\n", watchedNames(names))
+	}
+	return repl.Result{Text: text, Fields: []repl.Field{{"unwatched", append([]string{}, names...)}}}, nil
+}
+
+// whoWatches is `doc who`.
+func whoWatches(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	name := c.Args[1].Text
+	all, err := heap(s).WhoWatches(c.Ctx, name)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	r := repl.Result{Columns: []string{"node", "watchers", "rev", "newest"}, Right: []bool{true, true, true, false}, Empty: "no one is watching " + format.Escape(name, false),
+		Fields: []repl.Field{{"name", name}, {"watchers", append([]client.DocumentWatchers{}, all...)}}}
+	for _, w := range all {
+		node, rev, newest := "this shell", "", "unknown"
+		if w.Node != nil {
+			node = w.Node.String()
+		}
+		if w.Rev != 0 {
+			rev = strconv.FormatUint(w.Rev, 10)
+		}
+		if w.Fresh {
+			newest = "yes"
+		}
+		r.Rows = append(r.Rows, []string{node, strconv.Itoa(w.Watchers), rev, newest})
+	}
+	return r, nil
+}
+
+// watches has the functions that stop the background watches of a shell, by document name.
+type watches map[string]func()
+
+// unwatchAll stops the watches of a shell that ends.
+func unwatchAll(s *repl.Shell) {
+	for _, stop := range repl.StateOf[watches](s) {
+		stop()
+	}
+}

@@ -1,0 +1,449 @@
+package drills
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	tty "dmalloc/internal/core/terminal"
+	"dmalloc/internal/lab/drill"
+	"dmalloc/internal/lab/probe"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
+)
+
+const (
+	maxScript = 16 << 20 // bytes of a script that is replayed
+	maxDrill  = 7 * 24 * time.Hour
+)
+
+// drillOptions is what help says of OPTION, a line each.
+func drillOptions() string {
+	text := "any of the following"
+	for _, o := range allDrillOptions() {
+		text += "\n  " + o.name + " " + o.value + ": " + o.does
+	}
+	return text
+}
+
+// DrillOption is an option of drill, for a command line that has the same ones.
+type DrillOption struct {
+	Name string // without dashes
+	Does string
+}
+
+// DrillOptions lists what drill takes.
+func DrillOptions() []DrillOption {
+	var out []DrillOption
+	for _, o := range allDrillOptions() {
+		out = append(out, DrillOption{strings.TrimPrefix(o.name, "--"), o.value + ": " + o.does})
+	}
+	return out
+}
+
+// CheckDrill says what is wrong with a drill command, before a cluster is started for it.
+func CheckDrill(line string) error {
+	c, err := repl.ParseCall(line)
+	if err != nil {
+		return err
+	}
+	q, err := parseDrill(c)
+	if err == nil {
+		err = q.readScript()
+	}
+	return err
+}
+
+func drillVerbs() []repl.Verb {
+	return []repl.Verb{
+		{Name: "drill", Forms: []string{"[OPTION...]"}, Run: runDrill, Effects: []repl.Effect{repl.NoChange}, Long: true,
+			Does:     "inject faults under load and check the results",
+			More:     "A drill injects faults on a schedule generated from a seed. Meanwhile, clients use the Go and HTTP APIs, and retry requests on other nodes with the same idempotency key. The drill then heals all faults and reports PASS or FAIL, depending on whether the cluster kept its guarantees. The fault kinds are " + drillKinds() + "; the default is the kinds that every cluster must tolerate. The drill prints its faults as a script, which you can run again with `drill --replay FILE` or `dmalloc up -f FILE`. No other program may use the heap during a drill. Ctrl-C stops the drill early, heals the cluster and checks the operations recorded so far.",
+			Examples: []string{"drill --seed 7 --for 2s --faults kill,pause --script faults.txt", "drill --replay faults.txt"}},
+		monkeyVerb(),
+		{Name: "verify", Forms: []string{"[COMPANY]"}, Run: verify, Effects: []repl.Effect{repl.NoChange}, Long: true,
+			Does:     "check that a company's owners hold the same data",
+			More:     "The owners (replicas) are compared page by page, at the same index of the company's log. Owners that are down or lag too far behind are listed, but not compared.",
+			Examples: []string{"verify", "verify 1"}},
+	}
+}
+
+func drillKinds() string {
+	var words []string
+	for _, k := range drill.Kinds() {
+		words = append(words, string(k))
+	}
+	return strings.Join(words, ", ")
+}
+
+// drillRequest is what `drill` is asked for.
+type drillRequest struct {
+	cfg                  drill.Config
+	replay, script, html string
+}
+
+// drillOption is a row of what may stand behind `drill`.
+type drillOption struct {
+	name, value, does string
+	set               func(q *drillRequest, value string) error
+}
+
+func allDrillOptions() []drillOption {
+	return []drillOption{
+		{"--seed", "N", "random seed for the fault schedule (default: chosen at random)", func(q *drillRequest, v string) (err error) {
+			if q.cfg.Seed, err = message.ParseNumber(v); err != nil {
+				return message.Errorf(message.InvalidArgument, "invalid seed %s: expected a non-negative integer", message.Quote(v))
+			}
+			return nil
+		}},
+		{"--for", "TIME", "how long to inject faults (default 30s)", func(q *drillRequest, v string) (err error) {
+			if q.cfg.Length, err = time.ParseDuration(v); err != nil || q.cfg.Length < time.Second || q.cfg.Length > maxDrill {
+				return message.Errorf(message.InvalidArgument, "invalid drill duration %s: expected 1s to %v, such as 30s or 30m", message.Quote(v), maxDrill)
+			}
+			return nil
+		}},
+		{"--pace", "TIME", "mean interval between faults (default about 850ms); a longer interval also makes each fault last longer", func(q *drillRequest, v string) (err error) {
+			if q.cfg.Pace, err = time.ParseDuration(v); err != nil || q.cfg.Pace <= 0 {
+				return message.Errorf(message.InvalidArgument, "invalid pace %s: expected a duration such as 500ms or 5s", message.Quote(v))
+			}
+			return nil
+		}},
+		{"--rate", "N", "maximum calls per second for each client (default 200)", func(q *drillRequest, v string) (err error) {
+			q.cfg.Rate, err = repl.ParseCount(v)
+			return err
+		}},
+		{"--faults", "LIST", "comma-separated fault kinds; a weight such as kill:3 makes that kind three times as frequent", func(q *drillRequest, v string) (err error) {
+			q.cfg.Kinds, err = drill.ParseKinds(v)
+			return err
+		}},
+		{"--clients", "K", "number of clients (default 4)", func(q *drillRequest, v string) (err error) {
+			q.cfg.Clients, err = repl.ParseCount(v)
+			return err
+		}},
+		{"--mapped", "K", "number of programs that use shared memory while clients access the same words (default 0)", func(q *drillRequest, v string) error {
+			n, err := message.ParseNumber(v)
+			if err != nil || n > drill.MostPrograms {
+				return message.Errorf(message.InvalidArgument, "--mapped must be between 0 and %d, not %s", drill.MostPrograms, message.Quote(v))
+			}
+			q.cfg.Mapped = int(n)
+			return nil
+		}},
+		{"--leases", "on|off", "whether clients also acquire leases (default on)", func(q *drillRequest, v string) error {
+			which := map[string]drill.Leasing{"on": drill.AnyLease, "off": drill.NoLeases}
+			l, ok := which[v]
+			if !ok {
+				return message.Errorf(message.InvalidArgument, "--leases must be on or off, not %s", message.Quote(v))
+			}
+			q.cfg.Leases = l
+			return nil
+		}},
+		{"--heap", "normal|full", "with full, keep the heap full or nearly full while faults are injected (default normal)", func(q *drillRequest, v string) error {
+			q.cfg.FullHeap = v == "full"
+			return repl.OneOf("--heap", v, heapStates)
+		}},
+		{"--stuck", "TIME", "time limit for all companies and registers to recover after healing (default 10s); during the faults, a company with a connected majority may stall for up to TIME plus 4s", func(q *drillRequest, v string) (err error) {
+			if q.cfg.Stuck, err = time.ParseDuration(v); err != nil || q.cfg.Stuck <= 0 {
+				return message.Errorf(message.InvalidArgument, "--stuck must be a duration such as 5s, not %s", message.Quote(v))
+			}
+			return nil
+		}},
+		{"--replay", "FILE", "inject the faults in this script instead of generating them", func(q *drillRequest, v string) error { q.replay = v; return nil }},
+		{"--script", "FILE", "save the injected faults as a script", func(q *drillRequest, v string) error { q.script = v; return nil }},
+		{"--html", "FILE", "save a visualization of the counterexample as an HTML page", func(q *drillRequest, v string) error { q.html = v; return nil }},
+	}
+}
+
+var heapStates = []string{"normal", "full"}
+
+// drillKindLists completes the last kind in a value of --faults.
+func drillKindLists(c repl.Completion) []string {
+	if c.Command.Verb.Name != "drill" { // the monkey has other kinds
+		return nil
+	}
+	done := c.Prefix[:strings.LastIndexByte(c.Prefix, ',')+1]
+	return format.Map(drill.Kinds(), func(k drill.Kind) string { return done + string(k) })
+}
+
+// parseDrill converts the options of `drill` into a request.
+func parseDrill(c *repl.Call) (drillRequest, error) {
+	q := drillRequest{cfg: drill.Config{Seed: rand.Uint64N(1 << 32)}}
+	for _, o := range allDrillOptions() {
+		if w, ok := c.Option(o.name); ok {
+			if err := o.set(&q, w.Text); err != nil {
+				return q, err
+			}
+		}
+	}
+	if q.replay != "" && (c.Flag("--faults") || c.Flag("--for") || c.Flag("--pace")) {
+		return q, c.Usage("--replay cannot be combined with --faults, --for or --pace, because the script defines the faults and their timing")
+	}
+	return q, nil
+}
+
+// readScript reads what is to be replayed.
+func (q *drillRequest) readScript() error {
+	if q.replay == "" {
+		return nil
+	}
+	text, err := userfile.Read(q.replay, "a script", maxScript)
+	if err == nil {
+		q.cfg.Script, err = drill.ParseScript(string(text))
+	}
+	if err == nil && len(q.cfg.Script) == 0 {
+		err = message.Errorf(message.InvalidArgument, "script %s contains no commands", message.Quote(q.replay))
+	}
+	return err
+}
+
+// runDrill is the command of that name.
+func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	q, err := parseDrill(c)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if s.Options.Control == nil || s.Options.Dialer == nil {
+		return repl.Result{}, message.Errorf(message.Unsupported, "cannot run a drill: this shell has no launcher to kill and revive nodes; use `dmalloc drill`, or the shell of `dmalloc up`")
+	}
+	if err := q.readScript(); err != nil {
+		return repl.Result{}, err
+	}
+	album, err := describe(s, c, &q.cfg)
+	if err == nil {
+		err = canDrill(s, c, q.cfg)
+	}
+	if err != nil {
+		return repl.Result{}, err
+	}
+	c.Progress.Set("seed %d", q.cfg.Seed)
+	announce(c.Ctx, s, fmt.Sprintf("drill: started with seed %d", q.cfg.Seed))
+	cluster := drill.Cluster{Faults: drillFaults{s, c}, View: s.Heap, Dial: drill.Dial(s.Options.Dialer), Album: album,
+		Verify:  func(ctx context.Context) error { return awaitEqualReplicas(ctx, s) },
+		Holding: func(ctx context.Context, n message.NodeID) (drill.Holding, error) { return holding(ctx, s, n) },
+		HTTP:    s.Options.Drill.HTTP, Command: s.Options.Drill.Command,
+		Announce: func(line string) { announce(c.Ctx, s, "drill: "+line) }}
+	if album != nil { // the same format has all of these
+		start := func(ctx context.Context, n message.NodeID, a message.Addr) (drill.Program, error) {
+			return startProbe(ctx, s, n, a)
+		}
+		cluster.Programs = &drill.Programs{Start: start, Unmap: heap(s).Unmap}
+		cluster.Bank, cluster.Desk = drill.BankOf, drill.DeskOf
+	}
+	if q.cfg.Liars > 0 {
+		cluster.Court = heap(s)
+	}
+	res, err := drill.Run(c.Ctx, cluster, q.cfg,
+		func(line string) { c.Progress.Set("seed %d: %s", q.cfg.Seed, line) })
+	if err != nil {
+		announce(context.WithoutCancel(c.Ctx), s, "drill: ended without a verdict")
+		return repl.Result{}, err
+	}
+	announce(c.Ctx, s, fmt.Sprintf("drill: %s after %d operations", res.Verdict, res.Operations))
+	return drilled(&q, res, s.Console.Width())
+}
+
+// canDrill refuses a drill whose faults a cluster without a launcher would refuse, before any load is generated.
+func canDrill(s *repl.Shell, c *repl.Call, cfg drill.Config) error {
+	remote, ok := s.Options.Control.(*client.Control)
+	if !ok {
+		return nil
+	}
+	if _, err := remote.States(c.Ctx); message.CodeOf(err) != message.Unsupported {
+		return nil
+	}
+	if verb := cfg.NeedsLauncher(); verb != "" {
+		return message.Errorf(message.Unsupported, "cannot run the drill: it uses `%s`, and this cluster has no launcher; choose faults such as --faults partition,slow,clock, or use `dmalloc drill`", verb)
+	}
+	_, err := remote.Faults(c.Ctx)
+	return err
+}
+
+func startProbe(ctx context.Context, s *repl.Shell, node message.NodeID, memory message.Addr) (drill.Program, error) {
+	d, err := s.Heap.Directory(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return probe.Start(ctx, d.Settings.Cluster, node, memory)
+}
+
+// announceWait is for how long a drill may be kept by those who watch it.
+const announceWait = time.Second
+
+// announce has the launcher tell those who watch the cluster what a drill does. One that cannot, or does not in time, changes
+// nothing for the drill.
+func announce(ctx context.Context, s *repl.Shell, text string) {
+	ctx, cancel := context.WithTimeout(ctx, announceWait)
+	defer cancel()
+	if a, ok := s.Options.Control.(interface {
+		Announce(ctx context.Context, text string) error
+	}); ok {
+		_ = a.Announce(ctx, text[:min(len(text), message.MaxAnnounced)])
+	}
+}
+
+// withSnapshots is the first format of a cluster that has snapshots.
+const withSnapshots = 5
+
+// describe fills in what the cluster is, and returns its snapshots if it can have any.
+func describe(s *repl.Shell, c *repl.Call, cfg *drill.Config) (album drill.Album, err error) {
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	d, err := s.Heap.Directory(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range d.Present() {
+		cfg.IDs = append(cfg.IDs, n.ID)
+	}
+	cfg.Next = message.NodeID(len(d.Nodes))
+	if ms, ever := d.Settings.Patience(); ever {
+		cfg.ReplaceAfter = time.Duration(ms) * time.Millisecond
+	}
+	cfg.Nodes, cfg.Companies, cfg.Replicas = len(cfg.IDs), max(0, len(d.Companies)-1), d.Settings.Replicas
+	cfg.WriteBack, cfg.Format = d.Settings.WriteBack, d.Format()
+	cfg.AcksAll, cfg.Relayed = d.Settings.Acks == "all", len(d.Settings.Topology) > 0
+	cfg.Replicas, cfg.Liars = drill.Bears(cfg.Replicas, d.Registers.Replicas, d.Settings.Signed)
+	active, _ := s.Options.Control.Faults(ctx) // canDrill reports a cluster that cannot inject faults
+	for _, f := range active {
+		cfg.Active = append(cfg.Active, f.Fault)
+	}
+	if d.Format() >= withSnapshots {
+		album = drill.AlbumOf(heap(s))
+	}
+	return album, nil
+}
+
+// drillFaults has the lines of a script done by the shell's own commands.
+type drillFaults struct {
+	s *repl.Shell
+	c *repl.Call
+}
+
+// Do runs a line as the shell would, but prints and asks nothing.
+func (f drillFaults) Do(ctx context.Context, line string) error {
+	return f.s.RunQuietly(ctx, f.c, line)
+}
+
+// holding is what a node says of itself as a holder of leases.
+func holding(ctx context.Context, s *repl.Shell, n message.NodeID) (drill.Holding, error) {
+	a, err := heap(s).Ask(ctx, n, message.New(message.STATUS))
+	if err != nil {
+		return drill.Holding{}, err
+	}
+	var is message.NodeStatus
+	if err := json.Unmarshal(a.Data, &is); err != nil {
+		return drill.Holding{}, fmt.Errorf("read the status of node %s: %w", n, err)
+	}
+	return drill.Holding{Session: is.Incarnation<<32 | is.Boot, Lost: is.Cache.Lost}, nil
+}
+
+// awaitEqualReplicas is verify as a drill asks for it, when all is healed: all owners are there, and equal.
+func awaitEqualReplicas(ctx context.Context, s *repl.Shell) error {
+	for {
+		all, err := heap(s).Verify(ctx, 0, true)
+		missing := ""
+		for _, v := range all {
+			if v.Wrong != "" {
+				return message.Errorf(message.Broken, "%s", v.Wrong)
+			}
+			if missing == "" {
+				missing = v.Missing
+			}
+		}
+		if err == nil && missing == "" {
+			return nil
+		}
+		if !wait.Sleep(ctx, 100*time.Millisecond) {
+			if err == nil {
+				err = message.Errorf(message.Unavailable, "%s", missing)
+			}
+			return err
+		}
+	}
+}
+
+// drilled shows how a drill went, and keeps what was asked to be kept.
+func drilled(q *drillRequest, res *drill.Result, width int) (repl.Result, error) {
+	r := repl.Result{Columns: []string{"verdict", "seed", "operations", "unknown", "faults", "longest_unavailable_ms"},
+		Fields: []repl.Field{{"verdict", res.Verdict}, {"seed", res.Seed}, {"operations", res.Operations}, {"unknown", res.Unknown},
+			{"faults", res.Faults}, {"longest_unavailable_ms", res.LongestMS}, {"unavailable", res.Where}, {"leases", res.Leases}, {"planned", res.Planned}, {"back_ms", res.BackMS}, {"findings", format.NonNil(res.Findings)}}}
+	if res.Absorbed != nil {
+		r.Fields = append(r.Fields, repl.Field{"absorbed", res.Absorbed})
+	}
+	if res.Snapshots != nil {
+		r.Fields = append(r.Fields, repl.Field{"snapshots", res.Snapshots})
+	}
+	if res.Lies != nil {
+		r.Fields = append(r.Fields, repl.Field{"lies", res.Lies})
+	}
+	if res.Mapped != nil {
+		r.Fields = append(r.Fields, repl.Field{"mapped", res.Mapped})
+	}
+	if res.Keys != nil {
+		r.Fields = append(r.Fields, repl.Field{"keys", res.Keys})
+	}
+	if res.HTTP != nil {
+		r.Fields = append(r.Fields, repl.Field{"http", res.HTTP})
+	}
+	if res.Progress != nil {
+		r.Fields = append(r.Fields, repl.Field{"progress", res.Progress})
+	}
+	if res.Command != nil {
+		r.Fields = append(r.Fields, repl.Field{"command", res.Command})
+	}
+	var faults []string
+	for k, n := range res.Faults {
+		faults = append(faults, fmt.Sprintf("%s:%d", k, n))
+	}
+	slices.Sort(faults)
+	r.Rows = [][]string{{res.Verdict, format.Plain(res.Seed), format.Plain(res.Operations), format.Plain(res.Unknown), strings.Join(faults, " "), format.Plain(res.LongestMS)}}
+	r.Text = tty.Fold(res.Story(), width)
+	if example := res.Example(); example != nil {
+		lines := []string{}
+		for _, o := range example.Ops {
+			lines = append(lines, o.String())
+		}
+		r.Fields = append(r.Fields, repl.Field{"example", lines})
+	}
+	if err := keepDrill(q, res, &r); err != nil {
+		return r, err
+	}
+	if !res.OK() {
+		r.Failure = message.Errorf(message.Broken, "the drill failed: %s", res.Findings[0])
+	}
+	return r, nil
+}
+
+// keepDrill writes the script and the picture into their files, or prints the script.
+func keepDrill(q *drillRequest, res *drill.Result, r *repl.Result) error {
+	if q.script != "" {
+		if err := userfile.Write(q.script, []byte(res.Script())); err != nil {
+			return err
+		}
+		r.Fields = append(r.Fields, repl.Field{"script", q.script})
+		r.Text += "saved the fault script to " + format.Escape(q.script, false) + "\n"
+	} else {
+		r.Fields = append(r.Fields, repl.Field{"lines", strings.Split(strings.TrimSuffix(res.Script(), "\n"), "\n")})
+		r.Text += "fault script (run it again with `drill --replay`):\n" + res.Script()
+	}
+	if q.html == "" {
+		return nil
+	}
+	var page strings.Builder
+	if err := res.WriteHTML(&page); err != nil {
+		return fmt.Errorf("render the visualization: %w", err)
+	}
+	if err := userfile.Write(q.html, []byte(page.String())); err != nil {
+		return err
+	}
+	r.Fields = append(r.Fields, repl.Field{"html", q.html})
+	r.Text += "saved the visualization to " + format.Escape(q.html, false) + "\n"
+	return nil
+}

@@ -1,0 +1,56 @@
+package drills
+
+import (
+	"slices"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+// verify compares the owners of companies.
+func verify(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	var company message.CompanyID
+	all := len(c.Args) == 0
+	if !all {
+		var err error
+		if company, err = repl.ParseCompany(c.Args[0].Text); err != nil {
+			return repl.Result{}, err
+		}
+	}
+	verified, err := heap(s).Verify(c.Ctx, company, all)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	verified = slices.Clone(format.NonNil(verified))
+	r := repl.Result{Columns: []string{"company", "index", "root", "owners", "finding"}, Right: []bool{true, true}, Empty: "no companies",
+		Show: func(column, cell string) string {
+			if column == "root" && len(cell) > 16 {
+				return cell[:16]
+			}
+			return cell
+		}}
+	for i := range verified {
+		v := &verified[i]
+		v.Owners = format.NonNil(v.Owners)
+		finding := "equal"
+		switch {
+		case v.Wrong != "":
+			finding = v.Wrong
+			if r.Failure == nil {
+				r.Failure = message.Errorf(message.Broken, "%s", v.Wrong)
+			}
+		case v.Missing != "":
+			finding = v.Missing
+		}
+		r.Rows = append(r.Rows, []string{v.Company.String(), format.Plain(v.Index), v.Root, format.List(v.Owners), finding})
+	}
+	// Scripts iterate over the companies of the heap; the directory stands beside them.
+	r.Fields = []repl.Field{{"companies", verified}}
+	if i := slices.IndexFunc(verified, func(v client.Verified) bool { return v.Company == 0 }); i >= 0 {
+		directory := verified[i]
+		r.Fields = []repl.Field{{"companies", format.NonNil(slices.Delete(verified, i, i+1))}, {"directory", directory}}
+	}
+	return r, nil
+}

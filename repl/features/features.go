@@ -1,0 +1,63 @@
+package features
+
+import (
+	"dmalloc/client"
+	"dmalloc/repl"
+	"dmalloc/repl/admin"
+	"dmalloc/repl/documents"
+	"dmalloc/repl/drills"
+	"dmalloc/repl/faults"
+	"dmalloc/repl/internal/keyed"
+	"dmalloc/repl/jobs"
+	"dmalloc/repl/leases"
+	"dmalloc/repl/locks"
+	"dmalloc/repl/memory"
+	"dmalloc/repl/receipts"
+	"dmalloc/repl/registers"
+	"dmalloc/repl/retry"
+	"dmalloc/repl/sharedmem"
+	"dmalloc/repl/snapshots"
+	"dmalloc/repl/tables"
+	"dmalloc/repl/transactions"
+)
+
+// The order is that of completion, and of the commands within a section of the help.
+func init() {
+	repl.Register(
+		memory.Feature(),
+		snapshots.Feature(),
+		tables.Feature(),
+		documents.Feature(),
+		transactions.Feature(),
+		locks.Feature(),
+		retry.Feature(),
+		leases.Feature(),
+		sharedmem.Feature(),
+		registers.Feature(),
+		jobs.Feature(),
+		admin.Feature(),
+		faults.Feature(),
+		drills.Feature(),
+		receipts.Feature(),
+	)
+}
+
+// Heap is what all commands together need of a cluster. Options.Heap must implement it.
+type Heap interface {
+	repl.Heap
+	memory.Heap
+	snapshots.Heap
+	tables.Heap
+	documents.Heap
+	retry.Heap
+	leases.Heap
+	sharedmem.Heap
+	registers.Heap
+	jobs.Heap
+	admin.Heap
+	drills.Heap
+	receipts.Heap
+	keyed.Heap
+}
+
+var _ Heap = (*client.Heap)(nil)

@@ -1,0 +1,50 @@
+package keyed
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+// AddPlacement adds columns for the slots and moves of tables to their listing, which has one row for each. The columns appear
+// only if some table has moved, or does not use all companies.
+func AddPlacement(s *repl.Shell, c *repl.Call, r *repl.Result, tables []message.Table) {
+	d := s.QuickDirectory(c)
+	if !slices.ContainsFunc(tables, func(t message.Table) bool { return t.Moves > 0 || d != nil && t.Companies < len(d.Companies) }) {
+		return
+	}
+	r.Columns = append(r.Columns, "company:slots", "moving")
+	for i := range tables {
+		p := tables[i].Placement()
+		shares, moving := make([]string, len(p.Companies)), ""
+		for j, x := range p.Companies {
+			shares[j] = fmt.Sprintf("%s:%d", x.Company, x.Slots)
+		}
+		if m := p.Moving; m != nil {
+			moving = fmt.Sprintf("%s from %s to %s", format.Count(m.Slots, "slot"), m.From, m.To)
+		}
+		r.Rows[i] = append(r.Rows[i], strings.Join(shares, " "), moving)
+	}
+}
+
+// listedKeys is how many keys `kv ls` lists where nothing is said.
+const listedKeys = 100
+
+// FromAndCount reads where a list begins and how long it is: the third word and the fourth.
+func FromAndCount(c *repl.Call) (from string, most int, err error) {
+	most = listedKeys
+	if len(c.Args) > 2 {
+		if c.Args[2].IsPattern() {
+			return "", 0, c.NoPatterns(c.Args[2], "it lists keys in order starting at FROM, so omit the *")
+		}
+		from = c.Args[2].Text
+	}
+	if len(c.Args) > 3 {
+		most, err = repl.ParseCount(c.Args[3].Text)
+	}
+	return from, most, err
+}

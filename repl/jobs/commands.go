@@ -1,0 +1,248 @@
+package jobs
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
+)
+
+// builtIn is a job that every node has.
+type builtIn struct {
+	name string
+	does string
+}
+
+func jobVerb() repl.Verb {
+	return repl.Verb{Name: "job", Run: runJobCommand, Effects: []repl.Effect{repl.NoChange, repl.Unprovable, repl.Unprovable, repl.NoChange}, Long: true, // `receipt` ignores what a job writes
+		Forms: []string{"JOB INPUT... [--args JSON]", "add MODULE FILE", "rm MODULE", "ls"},
+		Does:  "run a program on the node that stores its data",
+		Each: []string{
+			"run a job on the node with most of its inputs",
+			"add a WebAssembly module as a job",
+			"remove a module",
+			"list the built-in jobs and the modules",
+		},
+		More:     "A job must finish within the command timeout (`set timeout`). A module cannot be named add, rm or ls. To add a module named words, run: job add words words.wasm",
+		Examples: []string{"job sum 1 2", "job count 7", "job sha256 7 8", `job grep 7 --args {"pattern":"l+"}`, "job ls"}}
+}
+
+func builtIns() []builtIn {
+	return []builtIn{
+		{"sum", `add up numbers: text in registers, 8-byte words in the heap, or {"as":"text"|"u64"|"i64"|"f64"}`},
+		{"count", "count bytes, lines and words"},
+		{"grep", `find the lines that match {"pattern":"a regular expression","max":100}`},
+		{"sha256", "compute the SHA-256 of each input and of their concatenation"},
+	}
+}
+
+// jobWords are the words of `job` that name no job.
+func jobWords() map[string]func(*repl.Shell, *repl.Call) (repl.Result, error) {
+	return map[string]func(*repl.Shell, *repl.Call) (repl.Result, error){"add": addJob, "rm": dropJob, "ls": listJobs}
+}
+
+// runJobCommand is `job` with one of its words, or with the name of a job.
+func runJobCommand(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	word, do := c.Args[0].Text, jobWords()[c.Args[0].Text]
+	if do == nil {
+		word, do = "run", runJob
+	}
+	r, err := do(s, c)
+	r.Fields = append([]repl.Field{{"do", word}}, r.Fields...)
+	return r, err
+}
+
+// parseInput reads what a job is given: a number is a register's or an address, and any other word an address, as
+// everywhere.
+func parseInput(s *repl.Shell, c *repl.Call, w repl.Word) (message.JobAddress, error) {
+	a, err := message.ParseJobAddress(w.Text)
+	place := strings.TrimPrefix(w.Text, "heap:")
+	if _, other := message.ParseAddr(place); err == nil || other == nil || strings.Contains(place, ":") {
+		return a, err
+	}
+	at, err := s.ParseAddress(c, repl.Word{Text: place, Quoted: w.Quoted})
+	return message.JobAddress{Heap: true, Number: uint64(at)}, err
+}
+
+// parseJobArgs parses the value of --args.
+func parseJobArgs(w repl.Word) (json.RawMessage, error) {
+	if size := len(w.JSON()); size > message.MaxJobArgs {
+		return nil, message.Errorf(message.InvalidArgument, "the JSON after --args is %s, but the limit is %s", message.SizeText(uint64(size)), message.SizeText(message.MaxJobArgs))
+	}
+	return w.ValidJSON("--args")
+}
+
+// runJob is `job JOB INPUT... [--args JSON]`.
+func runJob(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	q := message.JobRequest{Job: c.Args[0].Text}
+	if err := message.CheckJobName(q.Job); err != nil {
+		return repl.Result{}, err
+	}
+	inputs := c.Args[1:]
+	if len(inputs) > message.MaxJobAddresses {
+		return repl.Result{}, message.Errorf(message.InvalidArgument, "the job has %d inputs, but the limit is %d", len(inputs), message.MaxJobAddresses)
+	}
+	for _, w := range inputs {
+		a, err := parseInput(s, c, w)
+		if err != nil {
+			return repl.Result{}, err
+		}
+		q.Addresses = append(q.Addresses, a)
+	}
+	if args, ok := c.Option("--args"); ok {
+		var err error
+		if q.Args, err = parseJobArgs(args); err != nil {
+			return repl.Result{}, err
+		}
+	}
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	x, err := heap(s).RunJob(ctx, q)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	return jobDone(x), nil
+}
+
+// jobDone is what a job answered. What it cost is said beside it.
+func jobDone(x message.JobResult) repl.Result {
+	var value any = x.Result
+	switch {
+	case len(x.Result) == 0:
+		value = nil
+	case !json.Valid(x.Result): // of a node that another version runs, perhaps
+		value = string(x.Result)
+	}
+	return repl.Result{Text: answerText(format.JSON(value)),
+		Fields: []repl.Field{{"job", x.Job}, {"node", x.Node}, {"result", value}, {"local_bytes", x.LocalBytes}, {"remote_bytes", x.RemoteBytes},
+			{"holds", x.Holds}, {"job_ms", x.Millis}},
+		Columns: []string{"job", "node", "result", "local_bytes", "remote_bytes", "job_ms"},
+		Rows:    [][]string{{x.Job, x.Node.String(), string(format.JSON(value)), format.Plain(x.LocalBytes), format.Plain(x.RemoteBytes), format.Plain(x.Millis)}},
+		Note:    fmt.Sprintf("ran on node %s in %s ms; read %s locally and %s from other nodes", x.Node, format.Plain(x.Millis), message.SizeText(x.LocalBytes), message.SizeText(x.RemoteBytes))}
+}
+
+// answerLine is how long an answer on one line may be.
+const answerLine = 100
+
+// answerText shows JSON to people: a string as its text, and what would be a long line on several.
+func answerText(answer []byte) string {
+	var text string
+	if json.Unmarshal(answer, &text) == nil && bytes.HasPrefix(answer, []byte(`"`)) {
+		return format.Escape(strings.TrimSuffix(text, "\n"), true) + "\n"
+	}
+	if len(answer) <= answerLine {
+		return format.Escape(string(answer), false) + "\n"
+	}
+	var b bytes.Buffer
+	if err := json.Indent(&b, answer, "", "  "); err != nil {
+		return format.Escape(string(answer), false) + "\n"
+	}
+	return format.Escape(b.String(), true) + "\n"
+}
+
+// addJob is `job add MODULE FILE`. Each piece of a large module has a command's time.
+func addJob(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	name := c.Args[1].Text
+	if err := message.CheckJobName(name); err != nil {
+		return repl.Result{}, err
+	}
+	if jobWords()[name] != nil {
+		return repl.Result{}, message.Errorf(message.InvalidArgument, "a job cannot be named %s, because `job %s` is a command; choose another name", name, name)
+	}
+	file, err := c.FileArg(2)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	module, err := userfile.Read(file, "a module", message.MaxJobModule)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if len(module) == 0 {
+		return repl.Result{}, message.Errorf(message.InvalidArgument, "%s is empty; expected a WebAssembly module", message.Quote(file))
+	}
+	c.Progress.Set("uploading the module (%s)", message.RoughSize(uint64(len(module))))
+	pieces := time.Duration(1 + len(module)/message.MaxData)
+	ctx, cancel := context.WithTimeout(c.Ctx, pieces*s.Timeout)
+	defer cancel()
+	j, err := heap(s).AddJob(ctx, name, module)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	return repl.Result{Text: fmt.Sprintf("added job %s (%s)\n", j.Name, message.SizeText(j.Size)),
+		Fields:  []repl.Field{{"name", j.Name}, {"size", j.Size}, {"sha256", j.SHA256}},
+		Columns: []string{"name", "size", "sha256"}, Rows: [][]string{{j.Name, format.Plain(j.Size), j.SHA256}}}, nil
+}
+
+// dropJob is `job rm MODULE`.
+func dropJob(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	name := c.Args[1].Text
+	if err := message.CheckJobName(name); err != nil {
+		return repl.Result{}, err
+	}
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	if err := heap(s).DropJob(ctx, name); err != nil {
+		return repl.Result{}, err
+	}
+	return repl.Result{Text: "removed job " + name + "\n", Fields: []repl.Field{{"name", name}}, Columns: []string{"name"}, Rows: [][]string{{name}}}, nil
+}
+
+// listJobs is `job ls`.
+func listJobs(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	modules, err := heap(s).Jobs(ctx)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	size := s.SizeColumn()
+	r := repl.Result{Columns: []string{"job", "kind", "size", "sha256", "does"}, Right: []bool{false, false, true},
+		Show: func(column, cell string) string {
+			if column == "sha256" {
+				return cell[:min(12, len(cell))]
+			}
+			if size != nil {
+				return size(column, cell)
+			}
+			return cell
+		}}
+	names := []string{}
+	for _, b := range builtIns() {
+		names = append(names, b.name)
+		r.Rows = append(r.Rows, []string{b.name, "built-in", "", "", b.does})
+	}
+	for _, j := range modules {
+		r.Rows = append(r.Rows, []string{j.Name, "module", format.Plain(j.Size), j.SHA256, ""})
+	}
+	r.Fields = []repl.Field{{"built_ins", names}, {"modules", format.NonNil(modules)}}
+	return r, nil
+}
+
+// inputNames lists registers and allocations for completion.
+func inputNames(ctx context.Context, h repl.Heap) ([]string, error) {
+	registers, err := h.(Heap).ListRegisters(ctx, h.Home(), 0, repl.MaxCompletions)
+	names := format.Map(registers, func(e client.RegisterEntry) string { return message.JobAddress{Number: e.Address}.String() })
+	more, failed := repl.ListAddresses(ctx, h)
+	return append(names, more...), cmp.Or(err, failed)
+}
+
+// moduleNames lists the modules for completion.
+func moduleNames(ctx context.Context, h repl.Heap) ([]string, error) {
+	all, err := h.(Heap).Jobs(ctx)
+	return format.Map(all, func(j message.Job) string { return j.Name }), err
+}
+
+// jobNames lists the built-in jobs and the modules for completion.
+func jobNames(ctx context.Context, h repl.Heap) ([]string, error) {
+	modules, err := moduleNames(ctx, h)
+	return append(format.Map(builtIns(), func(b builtIn) string { return b.name }), modules...), err
+}

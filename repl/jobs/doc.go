@@ -1,0 +1,2 @@
+// Package jobs has the shell commands that run and manage jobs: job.
+package jobs

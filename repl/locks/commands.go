@@ -1,0 +1,253 @@
+package locks
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+// Locks is what the shell needs of locks. A Heap without it answers unsupported.
+type Locks interface {
+	Lock(ctx context.Context, name string, o client.LockOptions) (*client.Lock, error)
+	ReleaseLock(ctx context.Context, name string, token uint64) error
+	RequireLock(tx context.Context, name string, token uint64) error
+	GetLock(ctx context.Context, name string) (client.LockInfo, error)
+	Locks(ctx context.Context, from string, limit int) (all []client.LockInfo, next string, err error)
+}
+
+func lockVerbs() []repl.Verb {
+	return []repl.Verb{
+		{Name: "lock", NoAbbreviation: true, YieldsToAlias: true, Long: true, Forms: []string{"LOCK [--ttl TTL] [--wait DURATION] [--holder HOLDER]"}, Run: lock, Effects: []repl.Effect{repl.NoChange},
+			Does: "acquire a lock, and hold it until `unlock`",
+			More: "The shell renews the lock, and releases it on exit. If the shell dies, the lock expires after its TTL (default 10s). Without --wait, the command fails if the lock is held. " +
+				"Every transaction that the shell begins while it has a lock commits only if the lock is still held. Changes outside transactions are not checked.",
+			Examples: []string{"lock migration", "lock deploy --wait 1m --ttl 30s --holder alice"}},
+		{Name: "unlock", NoAbbreviation: true, YieldsToAlias: true, Forms: []string{"LOCK [--token TOKEN]"}, Run: unlock, Effects: []repl.Effect{repl.NoChange},
+			Does:     "release a lock",
+			More:     "To release a lock that another client holds, give the token that `locks` shows. That client finds out at its next renewal or transaction.",
+			Examples: []string{"unlock migration", "unlock deploy --token 812"}},
+		{Name: "locks", NoAbbreviation: true, YieldsToAlias: true, Long: true, Forms: []string{"[LOCK]"}, Run: listLocks, Effects: []repl.Effect{repl.NoChange},
+			Does:     "list the held locks, their holders and time left",
+			Examples: []string{"locks", "locks deploy"}},
+	}
+}
+
+// heldLock is a lock that this shell has acquired and not yet unlocked. It may have been lost.
+type heldLock struct {
+	*client.Lock
+	silence func() bool // cancels the notice of its loss
+}
+
+// ownLocks are the locks of a shell, by name.
+type ownLocks map[string]*heldLock
+
+func lockService(s *repl.Shell) (Locks, error) {
+	if l, ok := s.Options.Heap.(Locks); ok {
+		return l, nil
+	}
+	return nil, message.Errorf(message.Unsupported, "this shell does not support locks")
+}
+
+// lockOptions converts the options of `lock`.
+func lockOptions(c *repl.Call) (o client.LockOptions, err error) {
+	holder, _ := c.Option("--holder")
+	o.Holder = holder.Text
+	for _, x := range []struct {
+		name  string
+		to    *time.Duration
+		least time.Duration
+	}{{"--ttl", &o.TTL, client.MinLockTTL}, {"--wait", &o.Wait, 0}} {
+		if w, given := c.Option(x.name); given {
+			if *x.to, err = time.ParseDuration(w.Text); err != nil || *x.to < x.least || *x.to > client.MaxLockTTL {
+				return o, message.Errorf(message.InvalidArgument, "invalid %s %s: expected a duration from %v to %v, such as 30s", x.name, message.Quote(w.Text), x.least, client.MaxLockTTL)
+			}
+		}
+	}
+	if o.Wait == 0 {
+		o.Wait = client.NoWait
+	}
+	return o, nil
+}
+
+// tokenOption returns the value of --token, or 0 without one.
+func tokenOption(c *repl.Call) (uint64, error) {
+	w, given := c.Option("--token")
+	token, err := strconv.ParseUint(w.Text, 10, 64)
+	if given && (err != nil || token == 0) {
+		return 0, message.Errorf(message.InvalidArgument, "invalid token %s: expected the number that `lock` or `locks` printed", message.Quote(w.Text))
+	}
+	return token, nil
+}
+
+func lock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	name := c.Args[0].Text
+	service, unsupported := lockService(s)
+	o, err := lockOptions(c)
+	switch old := repl.StateOf[ownLocks](s)[name]; {
+	case err != nil || unsupported != nil:
+		return repl.Result{}, cmp.Or(err, unsupported)
+	case s.Tx != nil:
+		return repl.Result{}, repl.NotInTransaction("acquire a lock")
+	case s.Watching:
+		return repl.Result{}, message.Errorf(message.InvalidArgument, "`watch` cannot acquire a lock; use `lock --wait` to wait for one")
+	case old != nil && old.Context().Err() == nil:
+		return repl.Result{}, message.Errorf(message.Taken, "this shell already holds lock %s, with token %d", message.Quote(name), old.Token())
+	case old != nil: // it was given up for lost, but may not have expired yet
+		ctx, cancel := c.RequestContext()
+		_ = old.Unlock(ctx)
+		cancel()
+	}
+	defer c.Progress.Resume()
+	o.Waiting = func(held client.LockInfo) {
+		c.Progress.Pause() // the note explains the wait
+		s.Console.Say(format.Gray, fmt.Sprintf("note: %v; waiting", &client.LockHeldError{Info: held}))
+	}
+	ctx, cancel := context.WithTimeout(c.Ctx, max(o.Wait, 0)+s.Timeout)
+	defer cancel()
+	l, err := service.Lock(ctx, name, o)
+	if message.CodeOf(err) == message.Taken && o.Wait == client.NoWait {
+		err = fmt.Errorf("%w; to wait for it, add --wait DURATION", err)
+	}
+	if err != nil {
+		return repl.Result{}, err
+	}
+	repl.StateOf[ownLocks](s)[name] = &heldLock{l, context.AfterFunc(l.Context(), func() { s.Console.Say(format.Yellow, "warning: "+context.Cause(l.Context()).Error()) })}
+	return repl.Result{Text: fmt.Sprintf("locked %s with token %d\n", name, l.Token()),
+		Fields: []repl.Field{{"name", name}, {"token", format.Plain(l.Token())}, {"ms_left", l.Left().Milliseconds()}}}, nil
+}
+
+func unlock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	name := c.Args[0].Text
+	service, unsupported := lockService(s)
+	token, err := tokenOption(c)
+	switch own := repl.StateOf[ownLocks](s)[name]; {
+	case err != nil || unsupported != nil:
+		return repl.Result{}, cmp.Or(err, unsupported)
+	case s.Tx != nil:
+		return repl.Result{}, repl.NotInTransaction("release a lock")
+	case own != nil && (token == 0 || token == own.Token()):
+		own.silence()
+		delete(repl.StateOf[ownLocks](s), name)
+		token, err = own.Token(), own.Unlock(c.Ctx)
+	case token != 0:
+		err = service.ReleaseLock(c.Ctx, name, token)
+	default:
+		var held client.LockInfo
+		if held, err = service.GetLock(c.Ctx, name); err == nil {
+			err = message.Errorf(message.Taken, "lock %s is held by %s, not by this shell; to release it anyway, add --token %d", message.Quote(name), message.Quote(held.Holder), held.Token)
+		}
+	}
+	return repl.Result{Text: "unlocked " + name + "\n", Fields: []repl.Field{{"name", name}, {"token", format.Plain(token)}}}, err
+}
+
+// mostLocksListed bounds the memory of `locks` (REPL6).
+const mostLocksListed = 100 * client.MaxLockList
+
+func listLocks(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	type row struct {
+		Name   string `json:"name"`
+		Token  uint64 `json:"token,string"`
+		Holder string `json:"holder"`
+		LeftMS int64  `json:"ms_left"`
+	}
+	service, err := lockService(s)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	all := []row{}
+	r := repl.Result{Columns: []string{"name", "token", "holder", "ms_left"}, Right: []bool{false, true, false, true}, Empty: "no locks are held"}
+	for from, more := "", true; more; more = from != "" && len(all) < mostLocksListed {
+		ctx, cancel := c.RequestContext()
+		page := make([]client.LockInfo, 1)
+		if len(c.Args) > 0 {
+			page[0], err = service.GetLock(ctx, c.Args[0].Text)
+		} else {
+			page, from, err = service.Locks(ctx, from, 0)
+		}
+		if cancel(); err != nil {
+			return repl.Result{}, err
+		}
+		for _, l := range page {
+			all = append(all, row{l.Name, l.Token, l.Holder, l.Left.Milliseconds()})
+			r.Rows = append(r.Rows, []string{l.Name, format.Plain(l.Token), l.Holder, format.Plain(uint64(l.Left.Milliseconds()))})
+		}
+		if r.Failure = nil; from != "" {
+			r.Failure = message.Errorf(message.OutOfBounds, "only the first %d locks are shown; GET /v1/locks lists all of them", len(all))
+		}
+	}
+	r.Fields = []repl.Field{{"locks", all}}
+	return r, nil
+}
+
+// lockNames lists names for completion.
+func lockNames(ctx context.Context, h repl.Heap) ([]string, error) {
+	service, ok := h.(Locks)
+	if !ok {
+		return nil, nil
+	}
+	all, _, err := service.Locks(ctx, "", 0)
+	simple := slices.DeleteFunc(all, func(l client.LockInfo) bool {
+		return repl.QuoteWord(l.Name) != l.Name || format.Escape(l.Name, false) != l.Name
+	})
+	return format.Map(simple, func(l client.LockInfo) string { return l.Name }), err
+}
+
+// requireLocks makes the transaction that `begin` has opened depend on the shell's locks, and on the one in its options. If that
+// fails, the transaction stays open and cannot commit. Otherwise a script's next commands would run without the lock.
+func requireLocks(s *repl.Shell, c *repl.Call) (err error) {
+	name, named := c.Option("--lock")
+	if !named && len(repl.StateOf[ownLocks](s)) == 0 && !c.Flag("--token") {
+		return nil
+	}
+	defer func() {
+		if err != nil {
+			s.Tx.Failed, s.Tx.Crashed = "begin", true
+			err = fmt.Errorf("%w; the transaction is open but cannot commit, so run `abort`", err)
+		}
+	}()
+	service, unsupported := lockService(s)
+	token, err := tokenOption(c)
+	tx, ended := s.Tx.Transaction.Tx(c.Ctx)
+	switch err = cmp.Or(err, unsupported, ended); {
+	case err != nil:
+	case token != 0 && !named:
+		err = message.Errorf(message.InvalidArgument, "--token requires --lock")
+	case token != 0:
+		err = service.RequireLock(tx, name.Text, token)
+	case named && repl.StateOf[ownLocks](s)[name.Text] == nil:
+		err = message.Errorf(message.InvalidArgument, "this shell does not hold lock %s, and no --token was given", message.Quote(name.Text))
+	}
+	for _, own := range slices.Sorted(maps.Keys(repl.StateOf[ownLocks](s))) {
+		if err == nil {
+			err = service.RequireLock(tx, own, repl.StateOf[ownLocks](s)[own].Token())
+		}
+	}
+	return err
+}
+
+// unlockAll releases the locks of a shell that ends.
+func unlockAll(s *repl.Shell) {
+	ctx, cancel := context.WithTimeout(context.Background(), repl.CleanupTimeout)
+	defer cancel()
+	err := wait.Each(slices.Collect(maps.Values(repl.StateOf[ownLocks](s))), func(l *heldLock) error {
+		l.silence()
+		if err := l.Unlock(ctx); !errors.Is(err, client.ErrLockLost) {
+			return err
+		}
+		return nil
+	})
+	if clear(repl.StateOf[ownLocks](s)); err != nil {
+		s.Console.Say(format.Yellow, "warning: cannot release a lock, which will expire instead: "+err.Error())
+	}
+}

@@ -1,0 +1,359 @@
+package memory
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+func heapVerbs() []repl.Verb {
+	return []repl.Verb{
+		{Name: "t", Aliases: []string{"table"}, Forms: []string{"[ADDRESS] [COUNT]", "company COMPANY [COUNT]", "node NODE [COUNT]"}, Run: listAllocations, Effects: []repl.Effect{repl.NoChange}, Long: true,
+			Does:     "list allocations with their sizes and blocks",
+			Each:     []string{"list allocations with their sizes and blocks", "list the allocations stored in one company", "list the allocations stored on one node"},
+			More:     "Each block is shown with its company and the nodes that store it, and leased allocations with their holders. The list starts at ADDRESS and has at most COUNT rows. A single number that is too small to be an address is read as COUNT. Long lists are printed as they arrive.",
+			Examples: []string{"t", "t 20", "t 0x500000001000 50", "t company 1", "t node 0"}},
+		{Name: "m", Aliases: []string{"malloc"}, Forms: []string{"SIZE [--acks majority|all]", "SIZE as LABEL [--acks majority|all]"}, Run: malloc, Effects: []repl.Effect{repl.Provable},
+			Does:     "allocate SIZE bytes and print the address",
+			Each:     []string{"allocate SIZE bytes and print the address", "allocate SIZE bytes and name the allocation"},
+			More:     "New memory is filled with zeros. You can use the name in place of an ADDRESS, in any shell; see `name`. --acks overrides the cluster's setting for this allocation: with `--acks all`, a write is acknowledged when every owner has stored it, and with `--acks majority`, when a majority has.",
+			Examples: []string{"m 100", "m 4k", "m 1MiB", "m 100 as buffer", "m 100 --acks all"}},
+		{Name: "f", Destructive: true, Aliases: []string{"free"}, Forms: []string{"ADDRESS"}, Run: free, Batch: batchMemory, Effects: []repl.Effect{repl.Provable},
+			Does:     "free the allocation that starts at ADDRESS",
+			More:     "If the allocation is already free, the command prints a warning, changes nothing and counts as failed.",
+			Examples: []string{"f 0x500000001000", "f _"}},
+		writeVerb(),
+		readVerb(),
+		dumpVerb(),
+		{Name: "cas", Forms: []string{"ADDRESS OLD NEW"}, Run: compareAndSwap, Effects: []repl.Effect{repl.Provable},
+			Does:     "compare and swap 8 bytes atomically",
+			More:     "The 8 bytes at ADDRESS are read as a little-endian integer. If it equals OLD, it is set to NEW. Otherwise nothing changes, and the command prints the current value. ADDRESS must be a multiple of 8.",
+			Examples: []string{"cas 0x500000001000 0 1", "cas _ 1 0xff"}},
+		{Name: "add", Forms: []string{"ADDRESS DELTA"}, Run: fetchAdd, Effects: []repl.Effect{repl.Provable},
+			Does:     "add to 8 bytes atomically and print the old value",
+			More:     "The 8 bytes at ADDRESS are read as a little-endian integer, which wraps around on overflow. ADDRESS must be a multiple of 8.",
+			Examples: []string{"add 0x500000001000 1", "add _+8 -5"}},
+		{Name: "who", Forms: []string{"ADDRESS"}, Run: who, Effects: []repl.Effect{repl.NoChange},
+			Does:     "show the company, owners and leader of an address",
+			More:     "The output includes the allocation that contains the address, with its size and state.",
+			Examples: []string{"who 0x500000001000", "who _"}},
+	}
+}
+
+func malloc(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	size, err := repl.ParseSize(c.Args[0].Text, "an allocation")
+	if err != nil {
+		return repl.Result{}, err
+	}
+	o, err := mallocOptions(c)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	a, err := heap(s).MallocWith(c.Ctx, size, o)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	s.SetLastAddress(a.Address)
+	r := repl.Result{Text: a.Address.String() + "\n", Fields: []repl.Field{{"address", a.Address}, {"size", a.Size}, {"blocks", format.Blocks(a)}}}
+	if o.Name != "" {
+		r.Fields = append(r.Fields, repl.Field{"name", o.Name})
+	}
+	if o.Acks != message.AcksAsSet {
+		r.Fields = append(r.Fields, repl.Field{"acks", o.Acks})
+	}
+	if len(a.Blocks) > 1 {
+		r.Note = fmt.Sprintf("%s in %d blocks: %s", message.SizeText(a.Size), len(a.Blocks), format.BlocksText(a.Blocks))
+	}
+	return r, nil
+}
+
+// mallocOptions returns the name and the acks that `m` was given.
+func mallocOptions(c *repl.Call) (o client.MallocOptions, err error) {
+	if len(c.Args) > 2 {
+		o.Name = c.Args[2].Text
+	}
+	if acks, ok := c.Option("--acks"); ok {
+		o.Acks, err = message.ParseAcks(acks.Text)
+	}
+	return o, err
+}
+
+// stateText is an allocation's state, and the acks that were chosen for it.
+func stateText(state string, acks message.Acks) string {
+	if acks == message.AcksAsSet {
+		return state
+	}
+	return state + ", acks " + acks.String()
+}
+
+func free(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	a, err := s.ParseAddress(c, c.Args[0])
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if err := s.Heap.Free(c.Ctx, a); err != nil {
+		return repl.Result{}, err
+	}
+	return repl.Result{Text: "freed " + a.String() + "\n", Fields: []repl.Field{{"address", a}}}, nil
+}
+
+func compareAndSwap(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	a, err := s.ParseAddress(c, c.Args[0])
+	if err != nil {
+		return repl.Result{}, err
+	}
+	var words [2]uint64
+	for i := range words {
+		if words[i], err = parseWord64(c.Args[i+1].Text); err != nil {
+			return repl.Result{}, err
+		}
+	}
+	current, swapped, err := heap(s).CompareAndSwap(c.Ctx, a, words[0], words[1])
+	if err != nil {
+		return repl.Result{}, err
+	}
+	r := repl.Result{Fields: []repl.Field{{"address", a}, {"swapped", swapped}, {"current", current}, repl.ExactField("current_text", current)},
+		Columns: []string{"address", "swapped", "current"}, Rows: [][]string{{format.Plain(a), format.Plain(swapped), format.Plain(current)}}}
+	r.Text = fmt.Sprintf("not swapped: the current value is %d\n", current)
+	if swapped {
+		r.Text = "swapped\n"
+	}
+	return r, nil
+}
+
+func fetchAdd(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	a, err := s.ParseAddress(c, c.Args[0])
+	if err != nil {
+		return repl.Result{}, err
+	}
+	delta, err := parseWord64(c.Args[1].Text)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if s.Tx != nil {
+		return addLater(s, c, a, delta)
+	}
+	old, err := heap(s).FetchAdd(c.Ctx, a, delta)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	return repl.Result{Text: strconv.FormatUint(old, 10) + "\n",
+		Fields:  []repl.Field{{"address", a}, {"old", old}, {"new", old + delta}, repl.ExactField("old_text", old), repl.ExactField("new_text", old+delta)},
+		Columns: []string{"address", "old", "new"}, Rows: [][]string{{format.Plain(a), format.Plain(old), format.Plain(old + delta)}}}, nil
+}
+
+// who says what is behind an address. A free address has no allocation, but still a company.
+func who(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	a, err := s.ParseAddress(c, c.Args[0])
+	if err != nil {
+		return repl.Result{}, err
+	}
+	id, inside := a.Company()
+	found, err := s.Heap.Lookup(c.Ctx, a)
+	var allocation, size any
+	switch code := message.CodeOf(err); {
+	case err == nil:
+		allocation, size = found.Address, found.Size
+		for _, b := range found.Blocks {
+			if a >= b.Address && uint64(a-b.Address) < b.Size {
+				id, inside = b.Company, true
+			}
+		}
+	case !inside || code != message.NotAllocated && code != message.AlreadyFree:
+		return repl.Result{}, err
+	}
+	companies, err := s.Heap.Companies(c.Ctx)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	i := slices.IndexFunc(companies, func(x client.Company) bool { return x.ID == id })
+	if !inside || i < 0 {
+		return repl.Result{}, message.Errorf(message.NotAllocated, "%s is outside the heap; run `companies` to list the address ranges", a)
+	}
+	x := companies[i]
+	state := "free"
+	if size != nil {
+		state = "allocated"
+	}
+	r := repl.Result{
+		Fields: []repl.Field{{"address", a}, {"allocation", allocation}, {"size", size}, {"state", state}, {"company", x.ID},
+			{"owners", format.NonNil(x.Owners)}, {"leader", x.Leader}, {"term", x.Term}},
+		Narrow: narrowWho, Show: s.SizeColumn(), Columns: []string{"address", "allocation", "size", "state", "company", "owners", "leader", "term"},
+		Rows: [][]string{{a.String(), format.Plain(allocation), format.Plain(size), stateText(state, found.Acks), x.ID.String(), format.List(x.Owners), format.Leader(x.Leader), format.Plain(x.Term)}},
+	}
+	if found.Acks != message.AcksAsSet {
+		r.Fields = append(r.Fields, repl.Field{"acks", found.Acks})
+	}
+	return r, nil
+}
+
+// filter is what `t` was asked for.
+type filter struct {
+	from    message.Addr
+	most    int // 0 means all
+	company *message.CompanyID
+	node    *message.NodeID
+	onPage  func([]message.Allocation) // sees each page before its allocations are filtered; may be nil
+}
+
+func parseFilter(s *repl.Shell, c *repl.Call) (f filter, err error) {
+	args := c.Args
+	if len(args) > 1 && args[0].Text == "company" {
+		id, err := repl.ParseCompany(args[1].Text)
+		if err != nil {
+			return f, err
+		}
+		f.company, args = &id, args[2:]
+	} else if len(args) > 1 && args[0].Text == "node" {
+		id, err := repl.ParseNode(args[1].Text)
+		if err != nil {
+			return f, err
+		}
+		if d, err := s.Heap.Directory(c.Ctx); err == nil && d.Node(id) == nil {
+			return f, message.Errorf(message.NoSuchNode, "node %s does not exist; the nodes are 0 to %d", id, len(d.Nodes)-1)
+		}
+		f.node, args = &id, args[2:]
+	} else if len(args) > 0 {
+		n, err := message.ParseNumber(args[0].Text)
+		if len(args) == 2 || err != nil || n >= message.HeapBase || strings.HasPrefix(strings.ToLower(args[0].Text), "0x") {
+			if f.from, err = s.ParseAddress(c, args[0]); err != nil {
+				return f, err
+			}
+			args = args[1:]
+		}
+	}
+	if len(args) > 0 {
+		f.most, err = repl.ParseCount(args[0].Text)
+	}
+	return f, err
+}
+
+func (f filter) wants(a message.Allocation) bool {
+	if f.company == nil && f.node == nil {
+		return true
+	}
+	return slices.ContainsFunc(a.Blocks, func(b message.Block) bool {
+		return f.company != nil && b.Company == *f.company || f.node != nil && slices.Contains(b.Nodes, *f.node)
+	})
+}
+
+// eachAllocation gives every allocation that is asked for, page by page, each page with a deadline of its own.
+func eachAllocation(s *repl.Shell, c *repl.Call, f filter, do func(message.Allocation) error) error {
+	given := 0
+	for from := f.from; ; {
+		limit := repl.PageRows
+		if f.most > 0 && f.company == nil && f.node == nil {
+			limit = min(limit, f.most-given)
+		}
+		page, err := allocationPage(s, c, from, limit)
+		if err != nil {
+			return err
+		}
+		if f.onPage != nil {
+			f.onPage(page)
+		}
+		for _, a := range page {
+			if !f.wants(a) {
+				continue
+			}
+			if err := do(a); err != nil {
+				return err
+			}
+			if given++; given == f.most {
+				return nil
+			}
+		}
+		if len(page) < limit {
+			return nil
+		}
+		from = page[len(page)-1].Address + 1
+		c.Progress.Set("%s", format.Count(given, "allocation"))
+	}
+}
+
+func allocationPage(s *repl.Shell, c *repl.Call, from message.Addr, limit int) ([]message.Allocation, error) {
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	return s.Heap.Table(ctx, from, limit)
+}
+
+var (
+	tableColumns = []string{"address", "size", "blocks", "state"}
+	tableRight   = []bool{false, true}
+)
+
+func tableRow(s *repl.Shell, a message.Allocation) []string {
+	if s.Output == "csv" {
+		return []string{a.Address.String(), format.Plain(a.Size), format.Plain(a.Blocks), a.State.String()}
+	}
+	return []string{a.Address.String(), format.Plain(a.Size), format.BlocksText(a.Blocks), stateText(a.State.String(), a.Acks)}
+}
+
+// listAllocations prints allocations, with the leases on them where there are any.
+func listAllocations(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	f, err := parseFilter(s, c)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	var bytes uint64
+	found, why := leasesNow(s, c)
+	l := repl.Listing[allocationRow]{Name: "allocation", Columns: tableColumns, Right: tableRight, Show: s.SizeColumn(),
+		Row: func(a allocationRow) []string { return tableRow(s, a.Allocation) }}
+	if len(found.all) > 0 {
+		l.Columns = append(slices.Clone(tableColumns), "leases")
+		l.Row = func(a allocationRow) []string { return append(tableRow(s, a.Allocation), mark(a.Leases)) }
+	}
+	var names map[message.Addr]string
+	if hasNames(s, c) {
+		f.onPage = func(page []message.Allocation) { names = namesOf(s, c, page) }
+		rest := l.Row
+		l.Columns = append(slices.Clone(l.Columns), "name")
+		l.Row = func(a allocationRow) []string { return append(rest(a), a.Name) }
+	}
+	r, n, err := repl.Stream(s, l, func(do func(allocationRow) error) error {
+		return eachAllocation(s, c, f, func(a message.Allocation) error {
+			s.SetLastAddress(a.Address)
+			bytes += a.Size
+			a.Blocks = format.Blocks(a)
+			return do(allocationRow{a, names[a.Address], found.of(a)})
+		})
+	})
+	if err == nil && s.Output == "table" {
+		r.Note = format.Count(n, "allocation") + ", " + message.SizeText(bytes) + noLeases(why)
+	}
+	return r, err
+}
+
+// addLater is `add` within a transaction: it reads nothing, so that nobody is in its way.
+func addLater(s *repl.Shell, c *repl.Call, a message.Addr, delta uint64) (repl.Result, error) {
+	err := s.Tx.Do(true, func(tx repl.Transaction) error { return tx.Add(c.Ctx, a, delta) })
+	if err != nil {
+		return repl.Result{}, err
+	}
+	return repl.Result{Text: fmt.Sprintf("added %s to %s\n", c.Args[1].Text, a), Fields: []repl.Field{{"address", a}, {"delta", c.Args[1].Text}}}, nil
+}
+
+// parseWord64 reads an operand of cas and add: decimal, with a sign or not, or hexadecimal with 0x.
+func parseWord64(w string) (uint64, error) {
+	n, err := message.ParseWord(w)
+	if err != nil {
+		return 0, message.Errorf(message.InvalidArgument, "invalid number %s: expected a 64-bit integer in decimal or hexadecimal (0x…)", message.Quote(w))
+	}
+	return n, nil
+}
+
+// narrowWho are the steps that narrow the table of `who`, in the order in which they are tried.
+var narrowWho = []func(*format.Layout){func(l *format.Layout) {
+	if start, size := l.Remove("allocation")[0], l.Remove("size")[0]; start != "" {
+		l.Footer = append(l.Footer, fmt.Sprintf("in the allocation of %s at %s", size, start))
+	}
+}}
+
+// acksWords are the choices of --acks.
+const acksWords = "majority|all"

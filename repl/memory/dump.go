@@ -1,0 +1,169 @@
+package memory
+
+import (
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/hexdump"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
+)
+
+func dumpVerb() repl.Verb {
+	return repl.Verb{Name: "d", Aliases: []string{"dump"}, Forms: []string{"ADDRESS [FILE]", "net"}, Run: dump, Effects: []repl.Effect{repl.NoChange}, Long: true,
+		Does: "dump allocations in hex and text",
+		Each: []string{
+			"dump the allocation that contains ADDRESS",
+			"dump all allocations",
+		},
+		More:     "Repeated lines are shown as a single *. With FILE, the dump is written to that file.",
+		Examples: []string{"d 0x500000001000", "d _ dump.txt", "d net"}}
+}
+
+// dump is `d ADDRESS [FILE]` and `d net`.
+func dump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	if c.Args[0].Text == "net" && !c.Args[0].Quoted {
+		return dumpAll(s, c)
+	}
+	a, err := s.ParseAddress(c, c.Args[0])
+	if err != nil {
+		return repl.Result{}, err
+	}
+	x, err := lookup(s, c, a)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	s.SetLastAddress(x.Address)
+	if len(c.Args) > 1 {
+		name, err := c.FileArg(1)
+		if err != nil {
+			return repl.Result{}, err
+		}
+		if err := userfile.ReplaceWithMode(name, 0o666, func(f *os.File) error { return dumpText(s, c, f, x) }); err != nil {
+			return repl.Result{}, err
+		}
+		return repl.Result{Text: fmt.Sprintf("dumped %s at %s into %s\n", message.SizeText(x.Size), x.Address, format.Escape(name, false)),
+			Fields: []repl.Field{{"address", x.Address}, {"size", x.Size}, {"file", name}}}, nil
+	}
+	switch s.Output {
+	case "table":
+		return repl.Result{Printed: true}, dumpText(s, c, s.Console, x)
+	case "csv":
+		if _, err := io.WriteString(s.Console, dumpHeader); err != nil {
+			return repl.Result{}, err
+		}
+		return repl.Result{Printed: true}, dumpCSV(s, c, x)
+	}
+	sp := &repl.Spool{}
+	if err := dumpData(s, c, sp, x); err != nil {
+		sp.Close()
+		return repl.Result{}, err
+	}
+	return repl.Result{Fields: []repl.Field{{"address", x.Address}, {"size", x.Size}, {"blocks", format.Blocks(x)}, {"data", sp}}}, nil
+}
+
+// dumpAll dumps every allocation in the order of addresses.
+func dumpAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	n := 0
+	sp := &repl.Spool{} // used by JSON only
+	if s.Output == "csv" {
+		if _, err := io.WriteString(s.Console, dumpHeader); err != nil {
+			return repl.Result{}, err
+		}
+	}
+	err := eachAllocation(s, c, filter{}, func(x message.Allocation) error {
+		n++
+		s.SetLastAddress(x.Address)
+		switch s.Output {
+		case "json":
+			lead := byte(',')
+			if n == 1 {
+				lead = '['
+			}
+			_, _ = fmt.Fprintf(sp, `%c{"address":%s,"size":%d,"blocks":%s,"data":`, lead, format.JSON(x.Address), x.Size, format.JSON(format.Blocks(x)))
+			if err := dumpData(s, c, sp, x); err != nil {
+				return err
+			}
+			_, err := io.WriteString(sp, "}")
+			return err
+		case "csv":
+			return dumpCSV(s, c, x)
+		}
+		if n > 1 {
+			_, _ = io.WriteString(s.Console, "\n")
+		}
+		return dumpText(s, c, s.Console, x)
+	})
+	if err != nil {
+		sp.Close()
+		return repl.Result{}, err
+	}
+	if s.Output == "json" {
+		if n == 0 {
+			_, _ = io.WriteString(sp, "[")
+		}
+		_, err = io.WriteString(sp, "]")
+		return repl.Result{Fields: []repl.Field{{"allocations", sp}}}, err
+	}
+	return repl.Result{Printed: true, Note: format.Count(n, "allocation")}, nil
+}
+
+// dumpText writes an allocation for people.
+func dumpText(s *repl.Shell, c *repl.Call, w io.Writer, x message.Allocation) error {
+	if _, err := fmt.Fprintf(w, "%s: %s, %s\n", x.Address, message.SizeText(x.Size), format.BlocksText(x.Blocks)); err != nil {
+		return err
+	}
+	h := hexdump.New(w, x.Address)
+	if err := pieces(s, c, x.Address, x.Size, func(p []byte) error { _, err := h.Write(p); return err }); err != nil {
+		return fmt.Errorf("dump %s: %w", x.Address, s.Explain(c.Ctx, err))
+	}
+	return h.End()
+}
+
+// dumpData writes an allocation's bytes as a JSON string of base64.
+func dumpData(s *repl.Shell, c *repl.Call, w io.Writer, x message.Allocation) error {
+	_, _ = io.WriteString(w, `"`)
+	enc := base64.NewEncoder(base64.StdEncoding, w)
+	if err := pieces(s, c, x.Address, x.Size, func(p []byte) error { _, err := enc.Write(p); return err }); err != nil {
+		return fmt.Errorf("dump %s: %w", x.Address, s.Explain(c.Ctx, err))
+	}
+	if err := enc.Close(); err != nil {
+		return err
+	}
+	_, err := io.WriteString(w, `"`)
+	return err
+}
+
+const dumpHeader = "address,size,offset,hex,text\n"
+
+// dumpCSV writes a row for each 16 bytes: a row has no bound that a spreadsheet likes otherwise.
+func dumpCSV(s *repl.Shell, c *repl.Call, x message.Allocation) error {
+	w := repl.NewCSVWriter(s.Console)
+	offset := 0
+	row := []string{x.Address.String(), strconv.FormatUint(x.Size, 10), "", "", ""}
+	err := pieces(s, c, x.Address, x.Size, func(p []byte) error { // pieces are multiples of a row, but for the last
+		for len(p) > 0 {
+			part := p[:min(hexdump.PerLine, len(p))]
+			p = p[len(part):]
+			row[2], row[3], row[4] = strconv.Itoa(offset), hex.EncodeToString(part), ""
+			if text := string(part); format.Printable(text, false) {
+				row[4] = text
+			}
+			if err := w.Row(row...); err != nil {
+				return err
+			}
+			offset += len(part)
+		}
+		return nil
+	})
+	if flushed := w.Flush(); err == nil {
+		err = flushed
+	}
+	return err
+}

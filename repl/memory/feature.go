@@ -1,0 +1,82 @@
+package memory
+
+import (
+	"context"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+)
+
+// Feature describes the commands of this package to the shell.
+func Feature() repl.Feature {
+	return repl.Feature{
+		Verbs: append(heapVerbs(), nameVerb()),
+		Groups: map[string][]string{
+			"basic commands":      {"t", "m", "f", "w", "r", "d"},
+			"names and addresses": {"name", "who"},
+			"atomic operations":   {"cas", "add"},
+		},
+		Files: map[string]repl.FileUse{"w": repl.FileSafe},
+		Values: map[string]string{
+			"DATA":    "the rest of the line, after one space; it may contain spaces",
+			"OLD":     "the expected value, a 64-bit integer in decimal or hexadecimal (0x…)",
+			"NEW":     "the new value, a 64-bit integer in decimal or hexadecimal (0x…)",
+			"DELTA":   "a 64-bit integer in decimal, which may be negative, or in hexadecimal (0x…)",
+			"--acks":  "how many owners must store each change to the allocation before it is acknowledged. The default is the cluster's --acks setting",
+			acksWords: "a majority of the owners, or all of them",
+			"net":     "all allocations",
+			"company": "only allocations that have a block in this company",
+			"node":    "only allocations that have a block on this node",
+		},
+	}
+}
+
+// Heap is what these commands need of a cluster, in addition to repl.Heap.
+type Heap interface {
+	// MallocWith leaves nothing allocated if the name cannot be assigned.
+	MallocWith(ctx context.Context, size uint64, o client.MallocOptions) (message.Allocation, error)
+	Name(ctx context.Context, name string, a message.Addr) error
+	Unname(ctx context.Context, name string) error
+	CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (current uint64, swapped bool, err error)
+	FetchAdd(ctx context.Context, a message.Addr, delta uint64) (old uint64, err error)
+}
+
+func heap(s *repl.Shell) Heap {
+	h := s.Options.Heap.(Heap)
+	if s.Tx != nil {
+		return inTransaction{h, s.Tx}
+	}
+	return h
+}
+
+// inTransaction is the heap between `begin` and `commit`. A method that it does not override bypasses the transaction.
+type inTransaction struct {
+	Heap
+	tx *repl.OpenTx
+}
+
+func (b inTransaction) CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (current uint64, swapped bool, err error) {
+	err = b.tx.Do(false, func(tx repl.Transaction) error {
+		current, swapped, err = tx.CompareAndSwap(ctx, a, old, new)
+		b.tx.Pending = swapped
+		return err
+	})
+	return current, swapped, err
+}
+
+func (b inTransaction) MallocWith(ctx context.Context, size uint64, o client.MallocOptions) (x message.Allocation, err error) {
+	err = b.tx.Do(false, func(tx repl.Transaction) error {
+		x, err = tx.Malloc(ctx, size, o)
+		return err
+	})
+	return x, err
+}
+
+func (b inTransaction) Name(context.Context, string, message.Addr) error {
+	return repl.NotInTransaction("name an allocation")
+}
+
+func (b inTransaction) Unname(context.Context, string) error {
+	return repl.NotInTransaction("remove a name")
+}

@@ -1,0 +1,98 @@
+package memory
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sort"
+	"strings"
+
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+// leased are leases by address, to be found by what they cover.
+type leased struct {
+	all  []message.Lease
+	most uint64 // size of the largest
+}
+
+// leasesNow asks for all leases once. What cannot be had in time is missing, and why says so.
+func leasesNow(s *repl.Shell, c *repl.Call) (found leased, why error) {
+	ctx, cancel := context.WithTimeout(c.Ctx, min(repl.QuickTimeout, s.Timeout))
+	defer cancel()
+	all, why := s.Heap.Leases(ctx)
+	return newLeased(all), why
+}
+
+func newLeased(all []message.Lease) leased {
+	l := leased{all: slices.Clone(all)}
+	slices.SortFunc(l.all, func(a, b message.Lease) int {
+		return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(a.Token, b.Token))
+	})
+	for _, x := range l.all {
+		l.most = max(l.most, x.Size)
+	}
+	return l
+}
+
+// of lists the leases that touch an allocation.
+func (l leased) of(a message.Allocation) (out []message.Lease) {
+	for i, b := range a.Blocks {
+		from := b.Behind
+		if from == 0 && i == 0 {
+			from = b.Address
+		}
+		if from == 0 {
+			continue // it is not known where in its company the part lies
+		}
+		end := from + message.Addr(b.Size)
+		first := sort.Search(len(l.all), func(i int) bool { return l.all[i].Address+message.Addr(l.most) > from })
+		for _, x := range l.all[first:] {
+			if x.Address >= end {
+				break
+			}
+			if x.Address+message.Addr(x.Size) > from {
+				out = append(out, x)
+			}
+		}
+	}
+	return out
+}
+
+// mark shows leases shortly: who reads, who writes.
+func mark(all []message.Lease) string {
+	var words []string
+	for _, mode := range []string{"r", "w"} {
+		var nodes []message.NodeID
+		for _, l := range all {
+			if l.Mode == mode {
+				nodes = append(nodes, l.Holder)
+			}
+		}
+		if slices.Sort(nodes); len(nodes) > 0 {
+			words = append(words, mode+" by "+format.List(slices.Compact(nodes)))
+		}
+	}
+	return strings.Join(words, "; ")
+}
+
+// allocationRow is a row of `t`: an allocation, its name, and the leases on it.
+type allocationRow struct {
+	message.Allocation
+	Name   string          `json:"name,omitempty"`
+	Leases []message.Lease `json:"leases,omitempty"`
+}
+
+// noLeases says why `t` shows no leases, or not all; "" where nodes are of a version that knows none.
+func noLeases(why error) string {
+	switch {
+	case why == nil || message.CodeOf(why) == message.Unsupported:
+		return ""
+	case errors.Is(why, context.DeadlineExceeded):
+		return "; some leases are not shown: a company did not respond in time"
+	}
+	return "; some leases are not shown: " + why.Error()
+}

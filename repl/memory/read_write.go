@@ -1,0 +1,322 @@
+package memory
+
+import (
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/group"
+	"dmalloc/repl/hexdump"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
+)
+
+func writeVerb() repl.Verb {
+	return repl.Verb{Name: "w", Aliases: []string{"write"}, Forms: []string{"ADDRESS SIZE DATA", "ADDRESS FILE [SIZE]"}, Run: write, Batch: batchMemory, Effects: []repl.Effect{repl.Provable}, Long: true,
+		Does: "write text or a file to the heap",
+		Each: []string{
+			"write the first SIZE bytes of DATA",
+			"write a file, or its first SIZE bytes",
+		},
+		More:     "Nothing is written if the data does not fit in the allocation, or is shorter than SIZE. A number after ADDRESS is always a size, so write ./123 for a file named 123. With -c, an unquoted ';' ends DATA. If the result says \"(write-back)\", the data is only in the lease holder's cache until `sync` flushes it.",
+		Examples: []string{"w 0x500000001000 5 hello", "w _+16 11 hello world", "w _ ./photo.png", `w _ "a name with spaces" 4k`}}
+}
+
+func readVerb() repl.Verb {
+	return repl.Verb{Name: "r", Aliases: []string{"read"}, Forms: []string{"ADDRESS SIZE", "ADDRESS FILE [SIZE]"}, Run: read, Batch: batchMemory, Effects: []repl.Effect{repl.NoChange}, Long: true,
+		Does: "read from the heap to the screen or a file",
+		Each: []string{
+			"print SIZE bytes, as text or as a hex dump",
+			"read into a file (default: to the end)",
+		},
+		More:     "Text is printed as it is. Binary data, and any read of more than 4 MiB, is printed as a hex dump. Without SIZE, a read into a file continues to the end of the allocation. An existing file is replaced only after all the data has been read.",
+		Examples: []string{"r 0x500000001000 5", "r _+16 11", "r _ copy.bin", "r _ ./123 4k"}}
+}
+
+// write is `w ADDRESS SIZE DATA` and `w ADDRESS FILE [SIZE]`.
+func write(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	a, err := s.ParseAddress(c, c.Args[0])
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if !c.HasTail {
+		return writeFile(s, c, a)
+	}
+	size, err := repl.ParseSize(c.Args[1].Text, "a write")
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if uint64(len(c.Tail)) < size {
+		return repl.Result{}, message.Errorf(message.InvalidArgument, "SIZE is %s, but DATA has only %s; nothing was changed", message.SizeText(size), message.SizeText(uint64(len(c.Tail))))
+	}
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	w, err := s.Heap.Write(ctx, []byte(c.Tail[:size]), a)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	r := written(a, size, w)
+	r.Note = repl.NoteQuotes(c.Tail, int(size))
+	return r, nil
+}
+
+// written says that bytes were written, and whether some of them die with the node that holds a lease.
+func written(a message.Addr, size uint64, w client.Written) repl.Result {
+	r := repl.Result{Text: fmt.Sprintf("wrote %s at %s\n", message.SizeText(size), a), Fields: []repl.Field{{"address", a}, {"size", size}, {"index", w.Index}}}
+	if w.WriteBack {
+		r.Text = fmt.Sprintf("wrote %s at %s (write-back)\n", message.SizeText(size), a)
+		r.Fields = append(r.Fields, repl.Field{"write_back", true})
+	}
+	return r
+}
+
+// writeFile writes a file piece by piece. It asks first whether the file fits, so that nothing changes if not.
+func writeFile(s *repl.Shell, c *repl.Call, a message.Addr) (repl.Result, error) {
+	name := c.Args[1].Text
+	f, err := userfile.Open(name)
+	if _, missing := os.Stat(name); errors.Is(missing, fs.ErrNotExist) && c.SizeHint() != "" {
+		return repl.Result{}, fmt.Errorf("%w%s", err, c.SizeHint())
+	}
+	if err != nil {
+		return repl.Result{}, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return repl.Result{}, userfile.Error("read", name, err)
+	}
+	size := uint64(info.Size())
+	if size == 0 {
+		return repl.Result{}, message.Errorf(message.InvalidArgument, "nothing to write: %s is empty", message.Quote(name))
+	}
+	if len(c.Args) > 2 {
+		want, err := repl.ParseSize(c.Args[2].Text, "a write")
+		if err != nil {
+			return repl.Result{}, err
+		}
+		if want > size {
+			return repl.Result{}, message.Errorf(message.InvalidArgument, "SIZE is %s, but %s has only %s; nothing was changed", message.SizeText(want), message.Quote(name), message.SizeText(size))
+		}
+		size = want
+	}
+	if err := fits(s, c, a, size, "write"); err != nil {
+		return repl.Result{}, err
+	}
+	w, err := copyIn(s, c, f, a, size)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	return written(a, size, w), nil
+}
+
+// fits refuses a transfer that leaves its allocation.
+func fits(s *repl.Shell, c *repl.Call, a message.Addr, size uint64, what string) error {
+	x, err := lookup(s, c, a)
+	if err != nil {
+		return err
+	}
+	return client.Fits(x, what, a, size)
+}
+
+func lookup(s *repl.Shell, c *repl.Call, a message.Addr) (message.Allocation, error) {
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	return s.Heap.Lookup(ctx, a)
+}
+
+// copyIn copies size bytes of a file into the heap.
+func copyIn(s *repl.Shell, c *repl.Call, f *os.File, a message.Addr, size uint64) (all client.Written, err error) {
+	var mu sync.Mutex // guards all
+	moved := counter(c, size)
+	err = spread(size, func(at uint64, p []byte) error {
+		if _, err := io.ReadFull(io.NewSectionReader(f, int64(at), int64(len(p))), p); err != nil {
+			return message.Errorf(message.InvalidArgument, "cannot read the file beyond byte %d of %d (the bytes before that were written): %v", at, size, err)
+		}
+		ctx, cancel := c.TransferContext(size)
+		defer cancel()
+		w, err := s.Heap.Write(ctx, p, a+message.Addr(at))
+		mu.Lock()
+		all.Index, all.WriteBack = max(all.Index, w.Index), all.WriteBack || w.WriteBack
+		mu.Unlock()
+		switch {
+		case err == nil:
+			moved(len(p))
+			return nil
+		case at == 0:
+			return err
+		}
+		return fmt.Errorf("only the first %s of %s were written: %w", message.SizeText(at), message.SizeText(size), s.Explain(c.Ctx, err))
+	})
+	return all, err
+}
+
+// copyOut copies size bytes of the heap into a file.
+func copyOut(s *repl.Shell, c *repl.Call, a message.Addr, f *os.File, name string, size uint64) error {
+	moved := counter(c, size)
+	return spread(size, func(at uint64, p []byte) error {
+		ctx, cancel := c.TransferContext(size)
+		defer cancel()
+		if err := s.Heap.ReadAt(ctx, p, a+message.Addr(at)); err != nil {
+			return err
+		}
+		if _, err := f.WriteAt(p, int64(at)); err != nil {
+			return userfile.Error("write", name, err)
+		}
+		moved(len(p))
+		return nil
+	})
+}
+
+// counter tells the meter how much of size bytes has been moved, each time that more has.
+func counter(c *repl.Call, size uint64) func(n int) {
+	var moved atomic.Uint64
+	return func(n int) {
+		c.Progress.Set("%s of %s", message.RoughSize(moved.Add(uint64(n))), message.RoughSize(size))
+	}
+}
+
+// pieces reads a range piece by piece and gives each to do, which must not keep it.
+func pieces(s *repl.Shell, c *repl.Call, a message.Addr, size uint64, do func([]byte) error) error {
+	return relay(size, func(done uint64, p []byte) error {
+		ctx, cancel := c.TransferContext(size)
+		defer cancel()
+		return s.Heap.ReadAt(ctx, p, a+message.Addr(done))
+	}, func(done uint64, p []byte) error {
+		if err := do(p); err != nil {
+			return err
+		}
+		c.Progress.Set("%s of %s", message.RoughSize(done+uint64(len(p))), message.RoughSize(size))
+		return nil
+	})
+}
+
+// read is `r ADDRESS SIZE` and `r ADDRESS FILE [SIZE]`.
+func read(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	a, err := s.ParseAddress(c, c.Args[0])
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if !c.Args[1].IsNumber() {
+		return readFile(s, c, a)
+	}
+	if len(c.Args) > 2 {
+		return repl.Result{}, c.Usage("unexpected argument after the size %s; write ./%s if it is a file name", message.Quote(c.Args[1].Text), c.Args[1].Text)
+	}
+	size, err := repl.ParseSize(c.Args[1].Text, "a read")
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if size > repl.ChunkSize { // before anything is printed
+		if err := fits(s, c, a, size, "read"); err != nil {
+			return repl.Result{}, err
+		}
+	}
+	switch {
+	case s.Output != "table":
+		return readEncoded(s, c, a, size)
+	case size > repl.ChunkSize:
+		h := hexdump.New(s.Console, a)
+		err := pieces(s, c, a, size, func(p []byte) error { _, err := h.Write(p); return err })
+		if err == nil {
+			err = h.End()
+		}
+		return repl.Result{Printed: true}, err
+	}
+	p := make([]byte, size)
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	if err := s.Heap.ReadAt(ctx, p, a); err != nil {
+		return repl.Result{}, err
+	}
+	if text := string(p); format.Printable(text, true) {
+		if text[len(text)-1] != '\n' {
+			text += "\n"
+		}
+		return repl.Result{Text: text}, nil
+	}
+	h := hexdump.New(s.Console, a)
+	_, _ = h.Write(p)
+	return repl.Result{Printed: true}, h.End()
+}
+
+// readEncoded reads for JSON and CSV: the bytes as base64.
+func readEncoded(s *repl.Shell, c *repl.Call, a message.Addr, size uint64) (repl.Result, error) {
+	sp := &repl.Spool{}
+	_, _ = io.WriteString(sp, `"`)
+	enc := base64.NewEncoder(base64.StdEncoding, sp)
+	err := pieces(s, c, a, size, func(p []byte) error { _, err := enc.Write(p); return err })
+	if err == nil {
+		err = enc.Close()
+	}
+	if err == nil {
+		_, err = io.WriteString(sp, `"`)
+	}
+	if err != nil {
+		sp.Close()
+		return repl.Result{}, err
+	}
+	return repl.Result{Fields: []repl.Field{{"address", a}, {"size", size}, {"data", sp}}}, nil
+}
+
+// readFile reads from the address to the end of the allocation, or SIZE bytes, into a file.
+func readFile(s *repl.Shell, c *repl.Call, a message.Addr) (repl.Result, error) {
+	name := c.Args[1].Text
+	var size uint64
+	var err error
+	if len(c.Args) > 2 {
+		if size, err = repl.ParseSize(c.Args[2].Text, "a read"); err != nil {
+			return repl.Result{}, err
+		}
+	}
+	x, err := lookup(s, c, a)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if size == 0 {
+		size = x.Size - uint64(a-x.Address)
+	}
+	if err := client.Fits(x, "read", a, size); err != nil {
+		return repl.Result{}, fmt.Errorf("%w; the file was not changed", err)
+	}
+	err = userfile.ReplaceWithMode(name, 0o666, func(f *os.File) error {
+		return copyOut(s, c, a, f, name, size)
+	})
+	if err != nil {
+		return repl.Result{}, err
+	}
+	return repl.Result{Text: fmt.Sprintf("read %s into %s\n", message.SizeText(size), format.Escape(name, false)), Fields: []repl.Field{{"address", a}, {"size", size}, {"file", name}}}, nil
+}
+
+// batchMemory returns the request of an `f`, or of a small `w` or `r` that involves no file.
+func batchMemory(s *repl.Shell, c *repl.Command) (op group.Op, ok bool) {
+	switch name := c.Verb.Name; {
+	case name == "w" && c.HasTail, name == "r" && len(c.Args) == 2 && c.Args[1].IsNumber():
+		size, err := repl.ParseSize(c.Args[1].Text, "")
+		if err != nil || size > group.MaxBytes || c.HasTail && size > uint64(len(c.Tail)) {
+			return op, false
+		}
+		if op.Data = make([]byte, size); c.HasTail {
+			op.Kind = group.Store
+			copy(op.Data, c.Tail)
+		}
+	case name == "f":
+		op.Kind = group.Free
+	default:
+		return op, false
+	}
+	if base, _, _ := strings.Cut(c.Args[0].Text, "+"); message.IsName(base) { // it may be given to another allocation meanwhile
+		return op, false
+	}
+	var err error
+	op.Address, err = s.ParseAddress(nil, c.Args[0]) // only a name needs the call
+	return op, err == nil
+}

@@ -1,0 +1,2 @@
+// Package registers has the shell commands that use leaderless registers: reg.
+package registers

@@ -1,0 +1,44 @@
+package retry
+
+import (
+	"fmt"
+	"strconv"
+
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+func againVerbs() []repl.Verb {
+	return []repl.Verb{
+		{Name: repl.AgainVerb, Forms: []string{""}, NoAbbreviation: true, Run: again, Effects: []repl.Effect{repl.Provable},
+			Does:     "retry the last change whose outcome is unknown",
+			More:     "If m, add, cas or a document change fails with an unknown outcome, typing the command a second time could apply it twice. `again` resends the request with its original id. If the first attempt succeeded, you get its result; otherwise the change is applied now.",
+			Examples: []string{"again"}},
+	}
+}
+
+// again repeats the last request of which nobody knows whether it happened, and answers as its command would have.
+func again(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	if retry := s.Retry; retry != nil {
+		s.Retry = nil
+		return retry(c.Ctx, s)
+	}
+	x, err := heap(s).Again(c.Ctx)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	switch x.Op {
+	case message.ADD:
+		return repl.Result{Text: strconv.FormatUint(x.Value, 10) + "\n", Fields: []repl.Field{{"old", x.Value}}}, nil
+	case message.CAS:
+		r := repl.Result{Text: "swapped\n", Fields: []repl.Field{{"swapped", x.Swapped}, {"current", x.Value}}}
+		if !x.Swapped {
+			r.Text = fmt.Sprintf("not swapped: the current value is %d\n", x.Value)
+		}
+		return r, nil
+	}
+	a := x.Allocation
+	s.SetLastAddress(a.Address)
+	return repl.Result{Text: a.Address.String() + "\n", Fields: []repl.Field{{"address", a.Address}, {"size", a.Size}, {"blocks", format.Blocks(a)}}}, nil
+}

@@ -1,0 +1,357 @@
+package snapshots
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/client/snapshots"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+func snapForms() []repl.Subcommand {
+	return []repl.Subcommand{
+		{"[NOTE...]", "take a snapshot of the heap, with an optional note", repl.NoChange, takeSnapshot},
+		{"ls", "list the snapshots, oldest first", repl.NoChange, listSnapshots},
+		{"as TEXT", "take a snapshot with any text as its note", repl.NoChange, takeSnapshot},
+		{"--without COMPANIES [NOTE...]", "take a snapshot without unavailable companies or registers", repl.NoChange, takeSnapshot},
+		{"r SNAPSHOT ADDRESS [SIZE]", "read memory from a snapshot", repl.NoChange, readSnapshot},
+		{"r SNAPSHOT ADDRESS FILE [SIZE]", "read memory from a snapshot into a file", repl.NoChange, readSnapshot},
+		{"t SNAPSHOT [ADDRESS] [COUNT]", "list the allocations in a snapshot", repl.NoChange, tableSnapshot},
+		{"kv SNAPSHOT TABLE KEY [FILE]", "print a key's value from a snapshot or save it to a file", repl.NoChange, keysSnapshot},
+		{"kv SNAPSHOT TABLE [--prefix PREFIX] [--values]", "list the keys of a table in a snapshot", repl.NoChange, keysSnapshot},
+		{"doc SNAPSHOT DOCUMENT [FILE]", "print a document from a snapshot or save it to a file", repl.NoChange, documentSnapshot},
+		{"diff SNAPSHOT [SNAPSHOT]", "compare a snapshot with another or with the heap", repl.NoChange, diffSnapshots},
+		{"restore SNAPSHOT [--yes]", "roll the heap back to a snapshot (can be undone)", repl.Unprovable, restoreSnapshot},
+		{"every DURATION [--keep COUNT] [--to DIR]", "take snapshots on a schedule and keep the newest COUNT (default 24), also as files in DIR", repl.NoChange, scheduleSnapshots},
+		{"every off", "stop taking scheduled snapshots", repl.NoChange, scheduleSnapshots},
+		{"check [SNAPSHOT]", "verify and repair every copy of a snapshot, or of all snapshots", repl.NoChange, checkSnapshots},
+		{"rm SNAPSHOT...", "remove snapshots", repl.NoChange, dropSnapshots},
+		{"save SNAPSHOT FILE [--since SNAPSHOT]", "export a snapshot to a file (- for standard output)", repl.NoChange, saveSnapshot},
+		{"load FILE", "import a snapshot file (- for standard input)", repl.NoChange, loadSnapshot},
+	}
+}
+
+func snapVerb() repl.Verb {
+	return repl.Verb{Name: "snap", Run: snap, NoAbbreviation: true, Long: true,
+		Does: "take, compare and restore snapshots of the heap",
+		More: "A snapshot captures the whole heap at one instant, and the registers one by one just before it. Writes pause for a few milliseconds; reads continue. Only data that changed since the previous snapshot uses new disk space. Snapshots are stored on the nodes' disks with as many replicas as the heap; without --data they are deleted when the cluster stops. " +
+			"`snap r` and `snap t` work like `r` and `t`, using the allocation names in the snapshot. `snap diff` compares allocations, names, tables, keys, documents and registers. In `snap ls`, the column \"copies\" is the replica count of the least replicated company, and \"alone\" is the space that `snap rm` would free on a node. " +
+			"`snap restore` ends all leases and discards later allocations. It overwrites the registers that the snapshot contains, and does not affect other registers or jobs. It first saves the current heap as a new snapshot. An interactive shell asks for confirmation. `snap load` accepts files from any cluster. " +
+			"With --to, every node writes each scheduled snapshot to DIR, an absolute path on its own host, and removes the oldest files; `status` reports failures.",
+		Examples: []string{"snap", "snap before the upgrade", "snap ls", "snap t last", "snap r last 0x500000001000 5", "snap r last 0x500000001000 copy.bin", "snap diff last", "snap restore last --yes", "snap every 1h --keep 48", "snap every off", "snap check", "snap save last heap.snap", "snap load heap.snap", "snap rm last"}}.With(snapForms())
+}
+
+// snap is `snap`, with one of its words or without.
+func snap(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	if len(c.Args) > 0 && slices.Contains(snapSubcommands(), c.Args[0].Text) {
+		return s.RunSubcommand(c)
+	}
+	return takeSnapshot(s, c)
+}
+
+// findSnapshot finds the snapshot that a word means. Every command that names one has it from here.
+func findSnapshot(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, error) {
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	return heap(s).FindSnapshot(ctx, w.Text)
+}
+
+// shortID is as much of an id as people need.
+func shortID(id string) string { return id[:min(8, len(id))] }
+
+// takeSnapshot is `snap [NOTE...]` and `snap as TEXT`.
+func takeSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	note := strings.TrimSpace(c.Tail)
+	if c.HasTail && note == "" {
+		return repl.Result{}, c.Usage("`snap as` requires TEXT")
+	}
+	var without []message.CompanyID
+	if ids, ok := c.Option("--without"); ok {
+		for word := range strings.SplitSeq(ids.Text, ",") {
+			id, err := repl.ParseCompany(word)
+			if word == "registers" {
+				id = snapshots.Registers
+			} else if err != nil {
+				return repl.Result{}, err
+			}
+			without = append(without, id)
+		}
+	}
+	if !c.HasTail {
+		if err := checkNote(s, c, c.Args); err != nil {
+			return repl.Result{}, err
+		}
+		var words []string
+		for _, w := range c.Args {
+			words = append(words, w.Text)
+		}
+		note = strings.Join(words, " ")
+	}
+	x, err := heap(s).SnapWithout(c.Ctx, note, without...)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	waited := (x.WaitedUS + 999) / 1000
+	r := repl.Result{Text: fmt.Sprintf("%s: %s, %s new; writes paused for %d ms\n", shortID(x.ID), contents(x.Snapshot), message.RoughSize(x.Added), waited),
+		Fields: []repl.Field{{"id", x.ID}, {"taken", time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339)}, {"allocations", x.Allocations}, {"size", x.Size}, {"new", x.Added}, {"companies", x.Companies}, {"waited_ms", waited}}}
+	if x.Note != "" {
+		r.Fields = append(r.Fields, repl.Field{"note", x.Note})
+	}
+	r.Fields = append(r.Fields, repl.Field{"registers", x.Registers})
+	return r, nil
+}
+
+// contents says what a snapshot contains.
+func contents(x message.Snapshot) string {
+	text := fmt.Sprintf("%s, %s in %s", format.Count(int(x.Allocations), "allocation"), message.RoughSize(x.Size), companies(x.Companies))
+	if x.Registers > 0 {
+		text += ", " + format.Count(int(x.Registers), "register")
+	}
+	return text
+}
+
+func companies(n int) string {
+	if n == 1 {
+		return "1 company"
+	}
+	return fmt.Sprintf("%d companies", n)
+}
+
+func listSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	all, err := heap(s).KeptSnapshots(ctx)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	var planned *message.Schedule
+	if d, err := s.Heap.Directory(ctx); err == nil { // it is as new as the list
+		planned = d.Schedule
+	}
+	r := repl.Result{Fields: []repl.Field{{"snapshots", format.NonNil(all)}, {"schedule", planned}}, Empty: "no snapshots; run `snap` to take one",
+		Columns: []string{"snapshot", "taken", "allocations", "size", "alone", "copies", "note"}, Right: []bool{false, false, true, true, true},
+		Narrow: narrowSnapshots, Show: s.OnTerminal(format.Sizes(message.RoughSize, "size", "alone"))}
+	if planned != nil {
+		r.Note = snapshots.DescribeSchedule(*planned)
+	}
+	for _, x := range all {
+		id, taken := shortID(x.ID), time.UnixMilli(x.TakenMS).Format(time.DateTime)
+		if s.Output == "csv" {
+			id, taken = x.ID, x.Taken
+		}
+		r.Rows = append(r.Rows, []string{id, taken, format.Plain(x.Allocations), format.Plain(x.Size), format.Plain(x.Alone), fmt.Sprintf("%d of %d", x.Copies, x.Wanted), remark(x.Snapshot)})
+	}
+	return r, nil
+}
+
+// remark is what a list says of a snapshot: its note, and how it came to be if that says nothing.
+func remark(x message.Snapshot) string {
+	var words []string
+	switch {
+	case x.Note != "":
+		words = append(words, x.Note)
+	case x.Undoes != "":
+		words = append(words, "before `snap restore "+shortID(x.Undoes)+"`")
+	case x.Scheduled:
+		words = append(words, "scheduled")
+	}
+	if x.Registers > 0 {
+		words = append(words, format.Count(int(x.Registers), "register"))
+	}
+	if x.Incomplete {
+		words = append(words, "incomplete: unavailable companies were left out")
+	}
+	return strings.Join(words, "; ")
+}
+
+func dropSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	var gone []string
+	for _, w := range c.Args[1:] { // all are known before one goes
+		x, err := findSnapshot(s, c, w)
+		if err != nil {
+			return repl.Result{}, err
+		}
+		if !slices.Contains(gone, x.ID) {
+			gone = append(gone, x.ID)
+		}
+	}
+	r := repl.Result{}
+	for i, id := range gone {
+		ctx, cancel := c.RequestContext()
+		err := heap(s).DropSnapshot(ctx, id)
+		cancel()
+		if err != nil && i > 0 {
+			err = fmt.Errorf("only %s removed: %w", format.Count(i, "snapshot"), err)
+		}
+		if err != nil {
+			return repl.Result{}, err
+		}
+		r.Text += "removed " + shortID(id) + "\n"
+	}
+	r.Fields = []repl.Field{{"removed", gone}}
+	return r, nil
+}
+
+// checked is what `snap check` found of a snapshot.
+type checked struct {
+	ID string `json:"id"`
+	client.SnapshotCheck
+	Wrong string `json:"wrong,omitempty"`
+}
+
+func checkSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	var all []message.Snapshot
+	if len(c.Args) > 1 {
+		x, err := findSnapshot(s, c, c.Args[1])
+		if err != nil {
+			return repl.Result{}, err
+		}
+		all = append(all, x)
+	} else {
+		ctx, cancel := c.RequestContext()
+		d, err := s.Heap.Directory(ctx)
+		cancel()
+		if err != nil {
+			return repl.Result{}, err
+		}
+		all = d.Snapshots
+	}
+	r := repl.Result{Columns: []string{"snapshot", "read", "finding"}, Right: []bool{false, true}, Show: s.OnTerminal(format.Sizes(message.RoughSize, "read")), Empty: "no snapshots"}
+	list := []checked{}
+	for i, x := range all {
+		c.Progress.Set("reading snapshot %s, %d of %d", shortID(x.ID), i+1, len(all))
+		k := checked{ID: x.ID}
+		var err error
+		k.SnapshotCheck, err = heap(s).CheckSnapshot(c.Ctx, x.ID)
+		if c.Ctx.Err() != nil {
+			return repl.Result{}, c.Ctx.Err()
+		}
+		finding := k.Finding()
+		if err != nil {
+			k.Wrong = err.Error()
+			finding = k.Wrong
+			if r.Failure == nil {
+				r.Failure = message.Errorf(cmp.Or(message.CodeOf(err), message.Broken), "snapshot %s: %v", shortID(x.ID), err)
+			}
+		}
+		list = append(list, k)
+		r.Rows = append(r.Rows, []string{shortID(x.ID), format.Plain(k.Bytes), finding})
+	}
+	r.Fields = []repl.Field{{"checked", list}}
+	return r, nil
+}
+
+// restoreSnapshot is `snap restore`.
+func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	if s.Tx != nil { // refuse before asking for confirmation
+		return repl.Result{}, repl.NotInTransaction("restore a snapshot")
+	}
+	x, err := findSnapshot(s, c, c.Args[1])
+	if err != nil {
+		return repl.Result{}, err
+	}
+	begin := s.Now()
+	ago := longAgo(begin.Sub(time.UnixMilli(x.TakenMS)))
+	what := "the heap"
+	if x.Registers > 0 {
+		what += " and to " + format.Count(int(x.Registers), "register")
+	}
+	err = s.Confirm(c, fmt.Sprintf("This rolls back every change made to %s since %s (%s ago). The current heap is saved as a snapshot first.", what, time.UnixMilli(x.TakenMS).Format(time.DateTime), ago))
+	if err != nil {
+		return repl.Result{}, err
+	}
+	begin = s.Now()
+	c.Progress.Set("restoring snapshot %s", shortID(x.ID))
+	r, err := heap(s).Restore(c.Ctx, x.ID)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	undo := shortID(r.Undo.ID)
+	return repl.Result{Text: fmt.Sprintf("restored snapshot %s in %.1f s; to undo, run `snap restore %s`\n", shortID(x.ID), s.Now().Sub(begin).Seconds(), undo),
+		Fields: []repl.Field{{"restored", x.ID}, {"undo", r.Undo.ID}, {"waited_ms", (r.WaitedUS + 999) / 1000}}}, nil
+}
+
+// longAgo shows a time that has passed as people say it.
+func longAgo(d time.Duration) string {
+	if d >= time.Hour {
+		return format.Duration(d.Truncate(time.Minute))
+	}
+	return format.Duration(max(0, d).Truncate(time.Second))
+}
+
+// scheduledKeep is how many snapshots of the schedule are kept where nobody says.
+const scheduledKeep = 24
+
+// scheduleSnapshots is `snap every`.
+func scheduleSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	var x message.Schedule
+	every := c.Args[1].Text
+	if every != "off" {
+		d, err := snapshots.ParseInterval(every)
+		if err != nil {
+			return repl.Result{}, err
+		}
+		x = message.Schedule{EveryMS: d.Milliseconds(), Keep: scheduledKeep}
+	}
+	if keep, ok := c.Option("--keep"); ok {
+		n, err := repl.ParseCount(keep.Text)
+		if err != nil {
+			return repl.Result{}, err
+		}
+		if x.EveryMS == 0 {
+			return repl.Result{}, c.Usage("--keep cannot be used with `snap every off`")
+		}
+		x.Keep = n
+	}
+	if to, ok := c.Option("--to"); ok {
+		if x.To = to.Text; x.EveryMS == 0 || x.To == "" {
+			return repl.Result{}, c.Usage("--to requires an interval and a directory")
+		}
+	}
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	if err := heap(s).Schedule(ctx, x); err != nil {
+		return repl.Result{}, err
+	}
+	r := repl.Result{Text: "scheduled snapshots are off\n", Fields: []repl.Field{{"every_ms", x.EveryMS}, {"keep", x.Keep}, {"to", x.To}}}
+	if x.EveryMS > 0 {
+		r.Text = snapshots.DescribeSchedule(x) + "\n"
+	}
+	return r, nil
+}
+
+// narrowSnapshots are the steps that narrow the table of `snap ls`, in the order in which they are tried.
+var narrowSnapshots = []func(*format.Layout){
+	func(l *format.Layout) {
+		l.Edit("allocations", "allocs", func(_ int, cell string) string { return cell })
+		for _, column := range []string{"size", "alone"} { // not shorten, which would also change the notes
+			l.Edit(column, column, func(_ int, cell string) string { return format.ShortUnits.Replace(cell) })
+		}
+	},
+	func(l *format.Layout) {
+		day, _, _ := strings.Cut(l.Rows[0][1], " ")
+		if !slices.ContainsFunc(l.Rows, func(row []string) bool { return !strings.HasPrefix(row[1], day) }) {
+			l.Edit("taken", "taken", func(_ int, cell string) string { return cell[len(day)+1:] })
+			l.Footer = append(l.Footer, "each snapshot was taken on "+day)
+		}
+	},
+	func(l *format.Layout) {
+		if l.Uniform("copies") {
+			l.Footer = append(l.Footer, "each snapshot has "+l.Remove("copies")[0]+" copies")
+		}
+	},
+}
+
+// snapshotIDs lists the snapshots for completion.
+func snapshotIDs(d *message.Directory) []string {
+	if len(d.Snapshots) == 0 {
+		return nil
+	}
+	return append(format.Map(d.Snapshots, func(x message.Snapshot) string { return shortID(x.ID) }), message.LastSnapshot)
+}

@@ -1,0 +1,105 @@
+package snapshots
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
+)
+
+// excluded lists what a snapshot with that many registers lacks.
+func excluded(registers uint64) []string {
+	return []string{"registers", "job modules"}[min(registers, 1):]
+}
+
+// SnapshotExcludes tells somebody who saves a backup, or starts a cluster from one, what the backup lacks.
+func SnapshotExcludes(registers uint64) string {
+	return "note: this snapshot does not include " + strings.Join(excluded(registers), " or ")
+}
+
+// saveSnapshot is `snap save SNAPSHOT FILE [--since SNAPSHOT]`.
+func saveSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	x, err := findSnapshot(s, c, c.Args[1])
+	if err != nil {
+		return repl.Result{}, err
+	}
+	since := ""
+	if w, ok := c.Option("--since"); ok {
+		base, err := findSnapshot(s, c, w)
+		if err != nil {
+			return repl.Result{}, err
+		}
+		since = base.ID
+	}
+	name := c.Args[2].Text
+	say := func(text string) { c.Progress.Set("%s written", text) }
+	if name == repl.Stdio && !c.Args[2].Quoted {
+		return pipeSnapshot(s, c, x.ID, since, say)
+	}
+	var f client.SnapFile
+	err = userfile.ReplacePrivate(name, func(file io.Writer) (err error) {
+		f, err = heap(s).SaveSnapshot(c.Ctx, file, x.ID, since, say)
+		return err
+	})
+	if err != nil {
+		return repl.Result{}, err
+	}
+	r := repl.Result{Text: fmt.Sprintf("saved %s to %s: %s\n", shortID(f.ID), format.Escape(name, false), message.RoughSize(f.Bytes)),
+		Note: SnapshotExcludes(x.Registers), Fields: []repl.Field{{"saved", f.ID}, {"file", name}, {"bytes", f.Bytes}}}
+	if since != "" {
+		r.Fields = append(r.Fields, repl.Field{"since", since})
+		r.Note += "\nnote: the file holds only the changes since " + shortID(since) + ", so a cluster needs that snapshot to load it"
+	}
+	if s.Output == "json" { // which prints no notes
+		r.Fields = append(r.Fields, repl.Field{"excludes", excluded(x.Registers)})
+	}
+	return r, nil
+}
+
+// pipeSnapshot writes a snapshot to standard output, and nothing else.
+func pipeSnapshot(s *repl.Shell, c *repl.Call, id, since string, say func(string)) (repl.Result, error) {
+	if err := repl.CheckSnapshotOutput(s.Options.Out, s.Options.Err); err != nil {
+		return repl.Result{}, err
+	}
+	out, err := s.Console.Binary()
+	if err != nil {
+		return repl.Result{}, err
+	}
+	f, err := heap(s).SaveSnapshot(c.Ctx, out, id, since, say)
+	s.Console.Flush()
+	if err == nil {
+		err = s.Console.Err()
+	}
+	if err != nil {
+		return repl.Result{}, err
+	}
+	s.Console.Say("", fmt.Sprintf("saved %s: %s\n%s", shortID(f.ID), message.RoughSize(f.Bytes), SnapshotExcludes(f.Registers)))
+	return repl.Result{Printed: true, PrintedJSON: true}, nil
+}
+
+// loadSnapshot is `snap load FILE`.
+func loadSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	name := c.Args[1].Text
+	from, done, err := s.OpenStream(c, name, c.Args[1].Quoted, "a snapshot", "snap load -")
+	if err != nil {
+		return repl.Result{}, err
+	}
+	defer done()
+	f, err := heap(s).LoadSnapshot(c.Ctx, from, func(text string) { c.Progress.Set("%s", text) })
+	if err != nil {
+		return repl.Result{}, err
+	}
+	r := repl.Result{Text: fmt.Sprintf("loaded %s: %s, taken %s\n", shortID(f.ID), contents(f.Snapshot), time.UnixMilli(f.TakenMS).Format(time.DateTime)),
+		Note:   "to restore it, run `snap restore " + shortID(f.ID) + "`",
+		Fields: []repl.Field{{"loaded", f.ID}, {"file", name}, {"bytes", f.Bytes}, {"allocations", f.Allocations}, {"size", f.Size}, {"companies", f.Companies}, {"known", f.Known}, {"registers", f.Registers}}}
+	if f.Known {
+		r.Text = fmt.Sprintf("snapshot %s already exists\n", shortID(f.ID))
+	}
+	return r, nil
+}

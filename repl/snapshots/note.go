@@ -1,0 +1,171 @@
+package snapshots
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+// `snap WORDS` takes a snapshot with a note, so a wrong subcommand would succeed and do something else than was asked.
+// This file tells the two apart.
+
+// snapSynonyms lists, for a subcommand of `snap`, what other tools call it. Words that mean "take a snapshot" are absent,
+// because as notes they do what was asked.
+var snapSynonyms = []struct{ own, words string }{
+	{"restore", "rollback roll-back revert undo checkout"},
+	{"rm", "delete del remove destroy drop forget prune purge erase"},
+	{"restore", "recover reset roll apply"},
+	{"rm", "clean cleanup clear gc expire"},
+	{"save", "export dump download send write w"},
+	{"load", "import upload receive recv"},
+	{"ls", "list ll l sl lss lst dir show info status log history"},
+	{"diff", "compare cmp changes"},
+	{"check", "verify validate scrub fsck repair"},
+	{"every", "schedule cron"},
+	{"r", "read cat get"},
+}
+
+const (
+	// neverNotes is the number of leading rows of snapSynonyms whose words never begin a note: other tools address a
+	// snapshot by its name, so any words may follow them.
+	neverNotes = 2
+	// mostSnapWords is the usual length of a subcommand with its arguments. More words are a sentence.
+	mostSnapWords = 3
+)
+
+// ordinaryWords are not typos, although each is one letter away from a subcommand or a synonym.
+var ordinaryWords = strings.Fields("safe same sale wave cave gave have ever very lead road loan remote forgot expert")
+
+// linkingWords begin notes that mention another snapshot, as in "after 3f9a2c17" or "the last one".
+var linkingWords = strings.Fields("a after at before for from like my of our since the to until very was with")
+
+// checkNote refuses the words of a note if they were probably meant as a subcommand or a file name.
+func checkNote(s *repl.Shell, c *repl.Call, words []repl.Word) error {
+	if len(words) == 0 {
+		return nil
+	}
+	if words[0].Quoted {
+		return checkNoFileName(words)
+	}
+	first := strings.ToLower(words[0].Text)
+	short := len(words) <= mostSnapWords
+	namesSnapshot := len(words) > 1 && isSnapshotID(s, c, words[1])
+	own, certain := meantSubcommand(first)
+	if short && len(words) > 1 && own == "" && isSnapshotID(s, c, words[0]) { // snap last restore
+		own, _ = meantSubcommand(strings.ToLower(words[1].Text))
+	}
+	advice := "`h snap` lists the subcommands."
+	switch {
+	case own != "" && (certain || short || namesSnapshot):
+		advice = "did you mean `snap " + own + "`?"
+	case short && namesSnapshot && !slices.Contains(linkingWords, first):
+		if near := nearestOf(first, snapSubcommands(), 2); near != "" {
+			advice = "did you mean `snap " + near + "`?"
+		}
+	case len(words) == 1 && isSnapshotID(s, c, words[0]):
+		advice = "did you mean `snap ls`?"
+	case short && (first == "help" || first == "h" || first == "?" || len(first) == 2 && first[0] == '-'):
+	default:
+		return checkNoFileName(words)
+	}
+	return message.Errorf(message.InvalidArgument, "%s is not a subcommand of `snap`; %s No snapshot was taken; to take one with this note, use `snap as TEXT`",
+		message.Quote(words[0].Text), advice)
+}
+
+var (
+	// snapshotFileName matches x.snap, also with the extension of a compressor.
+	snapshotFileName = regexp.MustCompile(`(?i).\.(snap|snapshot)(\.(gz|zst|xz|bz2|lz4))?$`)
+	// backupFileName matches other paths that a backup may have. Notes also mention such files for other reasons.
+	backupFileName = regexp.MustCompile(`(?i)^(\.{0,2}|~)/.|.\.(bak|backup|dump|tar|tgz|zip|gz|zst|bin|db|rdb|img)$`)
+	// destinationWords announce where a backup should go.
+	destinationWords = strings.Fields("to into backup file out > -o")
+)
+
+// checkNoFileName refuses a note that names a file to save the snapshot in, because the user would believe that the file exists.
+func checkNoFileName(words []repl.Word) error {
+	for i, w := range words {
+		if len(words) == 1 && strings.ContainsAny(w.Text, repl.Spaces) { // a whole note in quotes
+			break
+		}
+		isDestination := len(words) == 1 || i > 0 && len(words) <= mostSnapWords && slices.Contains(destinationWords, strings.ToLower(words[i-1].Text))
+		if snapshotFileName.MatchString(w.Text) || isDestination && backupFileName.MatchString(w.Text) {
+			return message.Errorf(message.InvalidArgument, "%s looks like a file name, but the words after `snap` are only a note; to write a file, run `snap` and then `snap save last FILE`. "+
+				"No snapshot was taken; to take one with this note, use `snap as TEXT`", message.Quote(w.Text))
+		}
+	}
+	return nil
+}
+
+// meantSubcommand returns the subcommand of which w is a synonym, an abbreviation or a typo, or "" if there is none.
+// certain reports that w cannot begin a note, whatever follows it.
+func meantSubcommand(w string) (own string, certain bool) {
+	subcommands := snapSubcommands()
+	if slices.Contains(subcommands, w) && w != "as" { // it was typed in capitals
+		return w, false
+	}
+	for i, row := range snapSynonyms {
+		if slices.Contains(strings.Fields(row.words), w) {
+			return row.own, i < neverNotes
+		}
+	}
+	for _, own := range subcommands {
+		if len(own) >= 4 && isTypo(w, own) || len(w) >= 3 && strings.HasPrefix(own, w) {
+			return own, false
+		}
+	}
+	for _, row := range snapSynonyms {
+		if slices.ContainsFunc(strings.Fields(row.words), func(synonym string) bool { return len(synonym) >= 6 && isTypo(w, synonym) }) {
+			return row.own, false
+		}
+	}
+	return "", false
+}
+
+// isTypo reports whether w is one edit away from command, and is not a word in its own right, such as "restored".
+func isTypo(w, command string) bool {
+	if w == command+"d" || w == command+"s" || slices.Contains(ordinaryWords, w) {
+		return false
+	}
+	return nearestOf(w, []string{command}, 1) != ""
+}
+
+// nearestOf returns the candidate that is the fewest edits away from w, or "" if that takes more than most edits or
+// replaces the whole word.
+func nearestOf(w string, candidates []string, most int) (best string) {
+	for _, c := range candidates {
+		if len(w) > len(c)+most {
+			continue
+		}
+		if d := format.Distance(w, c); d <= most && d < max(len(w), len(c)) {
+			best, most = c, d-1
+		}
+	}
+	return best
+}
+
+func snapSubcommands() (all []string) {
+	for _, f := range snapForms() {
+		if own := repl.SubcommandOf(f.Form); own != "" {
+			all = append(all, own)
+		}
+	}
+	return all
+}
+
+// isSnapshotID reports whether w is `last` or the beginning of an existing snapshot's ID. A short number, such as a
+// year, may begin an ID by chance and does not count.
+func isSnapshotID(s *repl.Shell, c *repl.Call, w repl.Word) bool {
+	id := strings.ToLower(w.Text)
+	if id == message.LastSnapshot {
+		return true
+	}
+	if len(id) < 4 || strings.Trim(id, "0123456789abcdef") != "" || len(id) < 8 && strings.Trim(id, "0123456789") == "" {
+		return false
+	}
+	_, err := findSnapshot(s, c, w)
+	return err == nil
+}

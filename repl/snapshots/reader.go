@@ -1,0 +1,195 @@
+package snapshots
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+// snapshotHeap is the heap as a snapshot has it: what the commands that read ask for comes from there.
+type snapshotHeap struct {
+	repl.Heap
+	id string
+
+	mu   sync.Mutex // guards past: parts of a file are read beside each other
+	past *client.Past
+}
+
+func (t *snapshotHeap) where(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("snapshot %s: %w", shortID(t.id), err)
+}
+
+func (t *snapshotHeap) ReadAt(_ context.Context, p []byte, a message.Addr) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.where(t.past.ReadAt(p, a))
+}
+
+func (t *snapshotHeap) Lookup(_ context.Context, a message.Addr) (message.Allocation, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	x, err := t.past.Find(a)
+	return x, t.where(err)
+}
+
+// Table says of each block which nodes own its company now: they have the snapshot.
+func (t *snapshotHeap) Table(ctx context.Context, from message.Addr, limit int) (all []message.Allocation, err error) {
+	d, err := t.Heap.Directory(ctx)
+	if err != nil {
+		return nil, err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for x, err := range t.past.Table(from) {
+		if err != nil {
+			return nil, t.where(err)
+		}
+		x.Blocks = slices.Clone(x.Blocks)
+		for i := range x.Blocks {
+			if c := d.Company(x.Blocks[i].Company); c != nil {
+				x.Blocks[i].Nodes = c.OwnerNodes()
+			}
+		}
+		if all = append(all, x); len(all) == limit {
+			break
+		}
+	}
+	return all, nil
+}
+
+func (t *snapshotHeap) Leases(context.Context) ([]message.Lease, error) { return nil, nil }
+
+// Directory has the names of that time.
+func (t *snapshotHeap) Directory(ctx context.Context) (*message.Directory, error) {
+	d, err := t.Heap.Directory(ctx)
+	if err != nil {
+		return nil, err
+	}
+	d = d.Clone()
+	d.Names, d.MoreNames, d.Tables = t.past.Record.Names, t.past.Record.MoreNames, t.past.Record.Tables
+	return d, nil
+}
+
+func (t *snapshotHeap) NamesOf(_ context.Context, addresses []message.Addr) (map[message.Addr]string, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.past.NamesOf(addresses)
+}
+
+func (t *snapshotHeap) Named(_ context.Context, name string) (message.Addr, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	a, err := t.past.Named(name)
+	if a == 0 && err == nil {
+		err = message.Errorf(message.NotAllocated, "name %s did not exist", message.Quote(name))
+	}
+	return a, t.where(err)
+}
+
+func (t *snapshotHeap) TableGet(ctx context.Context, table, key string) (client.TableRow, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	row, err := t.Heap.TableGet(client.WithPast(ctx, t.past), table, key)
+	return row, t.where(err)
+}
+
+func (t *snapshotHeap) TableScan(ctx context.Context, table string, q client.TableQuery) ([]client.TableRow, string, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	rows, next, err := t.Heap.TableScan(client.WithPast(ctx, t.past), table, q)
+	return rows, next, t.where(err)
+}
+
+func (t *snapshotHeap) TableSave(ctx context.Context, table, key string, w io.Writer) (client.TableRow, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	row, err := t.Heap.TableSave(client.WithPast(ctx, t.past), table, key, w)
+	return row, t.where(err)
+}
+
+func (t *snapshotHeap) Document(ctx context.Context, name string) (*client.Document, uint64, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	d, rev, err := t.Heap.Document(client.WithPast(ctx, t.past), name)
+	return d, rev, t.where(err)
+}
+
+func (t *snapshotHeap) Documents(ctx context.Context, ns, from string, most int) ([]client.DocumentRow, string, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	rows, next, err := t.Heap.Documents(client.WithPast(ctx, t.past), ns, from, most)
+	return rows, next, t.where(err)
+}
+
+// runInSnapshot runs another feature's command on a snapshot. arguments makes its arguments of the words after the snapshot's ID.
+func runInSnapshot(s *repl.Shell, c *repl.Call, verb string, arguments func(*repl.Shell, []repl.Word) ([]repl.Word, error)) (repl.Result, error) {
+	x, err := findSnapshot(s, c, c.Args[1])
+	if err != nil {
+		return repl.Result{}, err
+	}
+	past, err := heap(s).Past(c.Ctx, x.ID)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	return s.InSnapshot(&snapshotHeap{Heap: s.Heap, id: x.ID, past: past}, func(s *repl.Shell) (repl.Result, error) {
+		args, err := arguments(s, c.Args[2:])
+		if err != nil {
+			return repl.Result{}, err
+		}
+		return s.Delegate(c, verb, "snap "+verb+" "+c.Args[1].Text, args)
+	})
+}
+
+func tableSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	return runInSnapshot(s, c, "t", func(_ *repl.Shell, args []repl.Word) ([]repl.Word, error) { return args, nil })
+}
+
+// readSnapshot is `r`. Without a size or a file, it reads to the end of the allocation.
+func readSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	return runInSnapshot(s, c, "r", func(s *repl.Shell, args []repl.Word) ([]repl.Word, error) {
+		if len(args) > 1 {
+			return args, nil
+		}
+		a, err := s.ParseAddress(c, args[0])
+		if err != nil {
+			return nil, err
+		}
+		ctx, cancel := c.RequestContext()
+		defer cancel()
+		x, err := s.Heap.Lookup(ctx, a)
+		return []repl.Word{args[0], {Text: format.Plain(x.Size - uint64(a-x.Address))}}, err
+	})
+}
+
+// keysSnapshot is `kv ls`, or `kv get` if a key is named.
+func keysSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	return runInSnapshot(s, c, "kv", func(_ *repl.Shell, args []repl.Word) ([]repl.Word, error) {
+		own := "ls"
+		if len(args) > 1 {
+			own = "get"
+		}
+		return append([]repl.Word{{Text: own}}, args...), nil
+	})
+}
+
+// documentSnapshot is `doc r`, or `doc ls` of a namespace.
+func documentSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	return runInSnapshot(s, c, "doc", func(_ *repl.Shell, args []repl.Word) ([]repl.Word, error) {
+		own := "ls"
+		if strings.Contains(args[0].Text, "/") {
+			own = "r"
+		}
+		return append([]repl.Word{{Text: own}}, args...), nil
+	})
+}

@@ -1,0 +1,2 @@
+// Package tables has the shell commands that use key-value tables: kv.
+package tables

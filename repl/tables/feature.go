@@ -1,0 +1,71 @@
+package tables
+
+import (
+	"context"
+	"io"
+	"iter"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+)
+
+// Feature describes the commands of this package to the shell.
+func Feature() repl.Feature {
+	return repl.Feature{
+		Verbs:    []repl.Verb{kvVerb()},
+		Groups:   map[string][]string{"key-value tables": {"kv table put get ls rm"}},
+		Complete: map[string]func(repl.Completion) []string{"TABLE": repl.OfferFromDirectory(tableNames)},
+		Files:    map[string]repl.FileUse{"kv put": repl.FileSafe, "kv export": repl.FileStdout, "kv import": repl.FileStdin},
+		Close:    func(s *repl.Shell) { stopKeyWatches(s, "") },
+		Values: map[string]string{
+			"TABLE":       "a table name, as listed by `kv tables`",
+			"KEYS":        "the key type: text, int, bytes, a list of columns such as name:text,revision:int, or content (the SHA-256 hash of the value)",
+			"TYPE":        "the value type: null, bool, int, float, text, bytes, any, [TYPE], `{\"NAME\":TYPE}`, `{\"*\":TYPE}` or \"ref TABLE\". A trailing ? makes a field optional",
+			"KEY":         "a key, such as alice, or op,3 for a key with several columns. A content key can be abbreviated to its first digits",
+			"VERSION":     "the expected version of the key, such as 812 or 1:17, or 0 if the key must not exist",
+			"--if":        "make the change only if the key is at VERSION",
+			"--format":    "the file's format. By default, .jsonl, .ndjson and .json select JSON Lines, names of other formats such as .tsv, .xlsx and .gz are refused, and the rest select CSV",
+			"--create":    "if the table does not exist, create it with types that fit the file",
+			"COLUMNS":     "the file's columns that hold the key, such as id or job,step",
+			"--decimal":   "the decimal mark in the file, which decides what a number such as 1,234 means",
+			"csv|jsonl":   "CSV or JSON Lines",
+			"point|comma": "a decimal point or a decimal comma",
+			"--key":       "take the key from these columns",
+			"PREFIX":      "the beginning of a key: text, hexadecimal digits, or leading columns. With several columns, op also matches open,3; write op, to match the column exactly",
+			"--prefix":    "only the keys that begin with PREFIX",
+			"--values":    "also show the values",
+		},
+	}
+}
+
+// Heap is what these commands need of a cluster, in addition to repl.Heap.
+type Heap interface {
+	MakeTable(ctx context.Context, t message.Table) (message.Table, error)
+	DropTable(ctx context.Context, name string) error
+	Tables(ctx context.Context) ([]message.Table, error)
+	TablePutTTL(ctx context.Context, table, key string, value []byte, when uint64, ttl time.Duration) (client.TableRow, error)
+	TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, ttl time.Duration) (client.TableRow, error)
+	TableRemove(ctx context.Context, table, key string, when uint64) error
+	TableLoad(ctx context.Context, table, key string, from io.Reader, when uint64) (client.TableRow, error)
+	TablePlace(ctx context.Context, table, key string) (message.CompanyID, error)
+	TableTidy(ctx context.Context, table string) (gone int, err error)
+	TableCount(ctx context.Context, table, prefix string) (uint64, error)
+	TableRemovePrefix(ctx context.Context, table, prefix string) (removed uint64, err error)
+	WatchTable(ctx context.Context, table string, o client.WatchOptions) iter.Seq2[client.TableEvent, error]
+}
+
+func heap(s *repl.Shell) Heap {
+	h := s.Options.Heap.(Heap)
+	if s.Tx != nil {
+		return inTransaction{h, s.Tx}
+	}
+	return h
+}
+
+// inTransaction is the heap between `begin` and `commit`. A method that it does not override bypasses the transaction.
+type inTransaction struct {
+	Heap
+	tx *repl.OpenTx
+}

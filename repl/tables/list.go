@@ -1,0 +1,148 @@
+package tables
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/keyed"
+)
+
+// keyPrefix returns the value of --prefix, or "" without it.
+func keyPrefix(c *repl.Call) (string, error) {
+	w, _ := c.Option("--prefix")
+	if w.IsPattern() {
+		return "", c.NoPatterns(w, "--prefix already matches all keys that begin with it, so omit the *")
+	}
+	return w.Text, nil
+}
+
+func listKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	name := c.Args[1].Text
+	if len(c.Args) > 2 && c.Args[2].IsPattern() {
+		return repl.Result{}, c.NoPatterns(c.Args[2], "to list the keys that begin with some text, use --prefix and omit the *")
+	}
+	from, most, err := keyed.FromAndCount(c)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	q := client.TableQuery{From: from, Limit: min(most, client.MaxTableList), Values: c.Flag("--values")}
+	if q.Prefix, err = keyPrefix(c); err != nil {
+		return repl.Result{}, err
+	}
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	rows, next, err := s.Heap.TableScan(ctx, name, q)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	r := keyTable(s, rows, q.Values)
+	r.Fields = []repl.Field{{"table", name}, {"keys", format.NonNil(rows)}, {"next", next}}
+	options := ""
+	if q.Prefix != "" {
+		r.Empty, options = "no keys begin with "+message.Quote(q.Prefix), " --prefix "+repl.QuoteWord(q.Prefix)
+	}
+	if q.Values {
+		options += " --values"
+	}
+	if next != "" {
+		r.Note = fmt.Sprintf("more keys follow; continue with `kv ls %s %s%s`", name, repl.QuoteWord(next), options)
+	}
+	return r, nil
+}
+
+// keyTable lays out the rows of a listing. The released columns come first. The time left has a column only with the values or, on
+// a screen, if a key expires, so that a script always gets the same columns from the same command.
+func keyTable(s *repl.Shell, rows []client.TableRow, values bool) repl.Result {
+	r := repl.Result{Columns: []string{"key", "version", "size"}, Right: []bool{false, true, true}, Show: s.SizeColumn(), Empty: "no keys"}
+	expiring := slices.ContainsFunc(rows, func(x client.TableRow) bool { return x.LeftMS != 0 })
+	onScreen := s.Output == "table"
+	switch {
+	case onScreen && expiring:
+		r.Columns, r.Right = append(r.Columns, "expires"), append(r.Right, false)
+	case !onScreen && values:
+		r.Columns, r.Right = append(r.Columns, "ms_left"), append(r.Right, true)
+	}
+	if values {
+		r.Columns, r.Right = append(r.Columns, "value"), append(r.Right, false)
+	}
+	for _, x := range rows {
+		cells := []string{x.Key, format.Plain(x.Version), format.Plain(x.Size)}
+		switch {
+		case onScreen && expiring:
+			cells = append(cells, strings.TrimPrefix(expiresIn("", x), "expires "))
+		case !onScreen && values && x.LeftMS != 0:
+			cells = append(cells, format.Plain(x.LeftMS))
+		case !onScreen && values:
+			cells = append(cells, "")
+		}
+		switch {
+		case values && onScreen:
+			cells = append(cells, valuePreview(x))
+		case values:
+			cells = append(cells, string(x.Value))
+		}
+		r.Rows = append(r.Rows, cells)
+	}
+	return r
+}
+
+// previewRunes is how much of a value a table on the screen shows. `kv get`, JSON and CSV have all of it.
+const previewRunes = 200
+
+func valuePreview(x client.TableRow) string {
+	value := string(x.Value)
+	switch {
+	case x.Value == nil:
+		return "(a large file)"
+	case x.Bytes != nil && !format.Printable(string(x.Bytes), true):
+		return "(binary)"
+	case x.Bytes != nil:
+		value = string(x.Bytes)
+	}
+	if short := fmt.Sprintf("%.*s", previewRunes, value); short != value {
+		return short + "…"
+	}
+	return value
+}
+
+func countKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	name := c.Args[1].Text
+	prefix, err := keyPrefix(c)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	n, err := heap(s).TableCount(c.Ctx, name, prefix)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	return repl.Result{Text: format.Plain(n) + "\n", Fields: []repl.Field{{"table", name}, {"prefix", prefix}, {"count", n}}}, nil
+}
+
+// removePrefix is `kv rm TABLE --prefix PREFIX`.
+func removePrefix(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	name := c.Args[1].Text
+	prefix, err := keyPrefix(c)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if s.Asks(c) && prefix != "" { // the heap refuses an empty prefix
+		n, err := heap(s).TableCount(c.Ctx, name, prefix)
+		if err == nil && n > 0 {
+			err = s.Confirm(c, fmt.Sprintf("This deletes %s with the prefix %s from table %s.", format.Count(int(n), "key"), message.Quote(prefix), name))
+		}
+		if err != nil || n == 0 {
+			return removedKeys(name, prefix, 0), err
+		}
+	}
+	n, err := heap(s).TableRemovePrefix(c.Ctx, name, prefix)
+	return removedKeys(name, prefix, n), err
+}
+
+func removedKeys(table, prefix string, n uint64) repl.Result {
+	return repl.Result{Text: fmt.Sprintf("removed %s from %s\n", format.Count(int(n), "key"), table), Fields: []repl.Field{{"table", table}, {"prefix", prefix}, {"removed", n}}}
+}

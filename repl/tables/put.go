@@ -1,0 +1,150 @@
+package tables
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/text"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
+)
+
+// putKey is `kv put`.
+func putKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	name, key, value := c.Args[1].Text, "", c.Args[len(c.Args)-1]
+	when, err := version(c)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	var ttl time.Duration
+	if w, ok := c.Option("--ttl"); ok {
+		if ttl, err = message.ParseTTL(w.Text); err != nil {
+			return repl.Result{}, err
+		}
+	}
+	t := s.QuickTable(c, name)
+	switch hasKey := len(c.Args) > 3; {
+	case t == nil && !hasKey: // the cluster reports what is wrong
+	case t != nil && t.Key == "content" && hasKey:
+		if first := c.Args[2].Raw; first[0] == '{' || first[0] == '[' { // invalid JSON was split like a key and a value
+			if err := text.CheckJSON([]byte(first + " " + value.Raw)); err != nil {
+				return repl.Result{}, err
+			}
+		}
+		return repl.Result{}, c.Usage("table %s derives each key from its value, so `kv put` takes only the value", name)
+	case hasKey:
+		key = c.Args[2].Text
+	case t.Key != "content":
+		return repl.Result{}, c.Usage("kv put requires a value")
+	}
+	file, note, err := valueSource(value, holdsStrings(t))
+	if err != nil {
+		return repl.Result{}, err
+	}
+	var row client.TableRow
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	switch {
+	case file != "":
+		row, err = putFile(s, c, name, key, file, when, ttl)
+	case ttl == 0:
+		row, err = s.Heap.TablePut(ctx, name, key, []byte(value.JSON()), when)
+	default:
+		row, err = heap(s).TablePutTTL(ctx, name, key, []byte(value.JSON()), when, ttl)
+	}
+	if errors.Is(err, client.ErrNoTable) && message.IsName(name) {
+		return repl.Result{}, noTableError(name, key != "", file != "")
+	}
+	if err != nil {
+		return repl.Result{}, inKey(err, name, key)
+	}
+	line := name + "/" + row.Key
+	if row.Version != 0 {
+		line += " @" + message.IndexText(row.Version)
+	}
+	return repl.Result{Text: format.Escape(line, false) + "\n", Note: note, Fields: rowFields(name, row), Columns: []string{"table", "key", "version", "size"},
+		Rows: [][]string{{name, row.Key, format.Plain(row.Version), format.Plain(row.Size)}}}, nil
+}
+
+// noTableError suggests a table that would have accepted a put.
+func noTableError(name string, hasKey, isFile bool) error {
+	keys, values := "content", "any"
+	if hasKey {
+		keys = "text"
+	}
+	if isFile {
+		values = "bytes"
+	}
+	return message.Errorf(message.Missing, "table %s does not exist; run `kv table %s %s %s` to create it, or `kv tables` to list the tables", message.Quote(name), name, keys, values)
+}
+
+// holdsStrings reports whether a table's values may be arbitrary JSON strings. It assumes so of an unknown table.
+func holdsStrings(t *message.Table) bool {
+	if t == nil || len(t.Types) == 0 {
+		return true
+	}
+	kind := strings.Trim(string(t.Types[len(t.Types)-1]), `"?`)
+	return kind == "text" || kind == "any"
+}
+
+// valueSource decides whether the value of a put is a file or JSON; file is "" for JSON. A word in double quotes could be
+// either, so note tells the user which was chosen wherever the other may have been meant.
+func valueSource(w repl.Word, stringsFit bool) (file, note string, err error) {
+	name := w.Path()
+	info, missing := os.Stat(name)
+	exists := missing == nil && !info.IsDir()
+	isJSON, isString := json.Valid([]byte(w.JSON())), w.Quoted && w.Raw[0] == '"'
+	isPath := strings.HasPrefix(name, "./") || strings.HasPrefix(name, "../") || strings.HasSuffix(name, ".json")
+	switch {
+	case isString && isJSON && stringsFit:
+		needsQuotes := strings.ContainsAny(name, repl.Spaces+";")
+		switch {
+		case exists && needsQuotes:
+			return name, fmt.Sprintf("note: stored the contents of the file %s; to store its name as a string, write '%s'", w.Raw, w.Raw), nil
+		case exists:
+			note = fmt.Sprintf("note: stored the string %s; to store the contents of that file, omit the quotes", w.Raw)
+		case isPath:
+			note = fmt.Sprintf("note: stored the string %s, because no such file exists", w.Raw)
+		}
+		return "", note, nil
+	case exists && (!isJSON || w.Quoted && !strings.ContainsAny(name[:1], `{["`)):
+		return name, "", nil
+	case isJSON && !(isString && isPath), strings.ContainsAny(repl.FirstRune(w.JSON()), "{["): // the table reports mistakes in JSON
+		return "", "", nil
+	case isPath || missing == nil || strings.HasPrefix(name, "/"):
+		return name, "", nil // opening it reports the cause
+	case isString:
+		return "", "", nil
+	}
+	return "", "", message.Errorf(message.InvalidArgument, "%s is neither valid JSON nor an existing file; a JSON string needs double quotes, as in \"hello\"", message.Quote(name))
+}
+
+// putFile stores the contents of a file.
+func putFile(s *repl.Shell, c *repl.Call, table, key, file string, when uint64, ttl time.Duration) (client.TableRow, error) {
+	f, err := userfile.Open(file)
+	if err != nil {
+		return client.TableRow{}, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return client.TableRow{}, userfile.Error("read", file, err)
+	}
+	ctx, cancel := context.WithTimeout(c.Ctx, time.Duration(1+info.Size()/message.MaxValue)*s.Timeout)
+	defer cancel()
+	var row client.TableRow
+	if ttl == 0 {
+		row, err = heap(s).TableLoad(ctx, table, key, f, when)
+	} else {
+		row, err = heap(s).TableLoadTTL(ctx, table, key, f, when, ttl)
+	}
+	return row, userfile.InFile(file, err)
+}

@@ -1,0 +1,74 @@
+package tables
+
+import (
+	"context"
+	"io"
+	"iter"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+)
+
+func (b inTransaction) MakeTable(context.Context, message.Table) (message.Table, error) {
+	return message.Table{}, repl.NotInTransaction("create a table")
+}
+
+func (b inTransaction) DropTable(context.Context, string) error {
+	return repl.NotInTransaction("drop a table")
+}
+
+func (b inTransaction) TableTidy(context.Context, string) (int, error) {
+	return 0, repl.NotInTransaction("garbage-collect a table")
+}
+
+func (b inTransaction) TablePutTTL(ctx context.Context, table, key string, value []byte, when uint64, ttl time.Duration) (row client.TableRow, err error) {
+	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
+		row, err = b.Heap.TablePutTTL(ctx, table, key, value, when, ttl)
+		return err
+	})
+	return row, err
+}
+
+func (b inTransaction) TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, ttl time.Duration) (row client.TableRow, err error) {
+	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
+		row, err = b.Heap.TableLoadTTL(ctx, table, key, from, when, ttl)
+		return err
+	})
+	return row, err
+}
+
+func (b inTransaction) TableRemove(ctx context.Context, table, key string, when uint64) error {
+	return b.tx.Within(ctx, true, func(ctx context.Context) error { return b.Heap.TableRemove(ctx, table, key, when) })
+}
+
+func (b inTransaction) TableCount(ctx context.Context, table, prefix string) (n uint64, err error) {
+	err = b.tx.Within(ctx, false, func(ctx context.Context) error {
+		n, err = b.Heap.TableCount(ctx, table, prefix)
+		return err
+	})
+	return n, err
+}
+
+func (b inTransaction) TableRemovePrefix(ctx context.Context, table, prefix string) (n uint64, err error) {
+	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
+		n, err = b.Heap.TableRemovePrefix(ctx, table, prefix)
+		return err
+	})
+	return n, err
+}
+
+func (b inTransaction) TableLoad(ctx context.Context, table, key string, from io.Reader, when uint64) (row client.TableRow, err error) {
+	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
+		row, err = b.Heap.TableLoad(ctx, table, key, from, when)
+		return err
+	})
+	return row, err
+}
+
+func (b inTransaction) WatchTable(context.Context, string, client.WatchOptions) iter.Seq2[client.TableEvent, error] {
+	return func(yield func(client.TableEvent, error) bool) {
+		yield(client.TableEvent{}, repl.NotInTransaction("watch keys"))
+	}
+}
