@@ -14,6 +14,7 @@ import (
 	"dmalloc/internal/core/health"
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/history"
 )
 
 // ForDuration returns the value of --for, or 0 without it.
@@ -105,7 +106,7 @@ func (s *Shell) traced(e client.Event) {
 func (s *Shell) RunCaptured(ctx context.Context, line string) (said string, ok bool) {
 	var out, errs bytes.Buffer
 	inner := *s
-	inner.Console, inner.past, inner.interrupts, inner.Ask = newConsole(&out, &errs, nil, nil), &past{}, nil, nil
+	inner.Console, inner.history, inner.interrupts, inner.Ask = newConsole(&out, &errs, nil, nil), &history.History{}, nil, nil
 	inner.Output, inner.failed, inner.Tracing, inner.habits = "table", false, false, usualHabits()
 	inner.runLine(ctx, line)
 	inner.Console.Flush()

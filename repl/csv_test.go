@@ -14,7 +14,7 @@ import (
 
 func TestCSVOfLargeData(t *testing.T) {
 	for data, want := range map[string]string{`"+A1+B1+A"`: `"'+A1+B1+A"`, `"A+B+"`: `"A+B+"`, `""`: `""`} {
-		sp := &Spool{}
+		sp := &format.Spool{}
 		_, _ = io.WriteString(sp, data)
 		var b strings.Builder
 		if err := writeCSV(&b, Result{Fields: []Field{{"size", 6}, {"data", sp}}}); err != nil || b.String() != "size,data\n6,"+want+"\n" {

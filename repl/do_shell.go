@@ -27,7 +27,7 @@ func shellVerbs() []Verb {
 			Does:     "show or change the shell's settings",
 			More:     "output selects the format of results, and timeout limits how long a command may take. color is auto (only on a terminal), on or off. errors decides whether the shell continues (go-on) or stops after a failed command. " + "yes skips all confirmations, timing prints how long each command took, and pager shows long output in $PAGER (less by default). receipts makes later changes provable with `receipt`. An interactive shell reads its initial settings from ~/.config/dmalloc/rc.",
 			Examples: []string{"set", "set output json", "set timeout 10s", "set errors stop", "set timing on", "set pager off"}},
-		{Name: "history", Forms: []string{"[COUNT]"}, Run: (*Shell).history, Effects: []Effect{NoChange},
+		{Name: "history", Forms: []string{"[COUNT]"}, Run: (*Shell).listHistory, Effects: []Effect{NoChange},
 			Does:     "list the most recent command lines",
 			More:     "An interactive shell saves its history in the file named by DMALLOC_HISTORY, or in $XDG_STATE_HOME/dmalloc/history.",
 			Examples: []string{"history", "history 10"}},
@@ -118,8 +118,8 @@ func (x setting) judge(value string) error {
 	return nil
 }
 
-func (s *Shell) history(c *Call) (Result, error) {
-	lines := s.past.lines
+func (s *Shell) listHistory(c *Call) (Result, error) {
+	lines := s.history.Lines
 	if len(c.Args) > 0 {
 		n, err := ParseCount(c.Args[0].Text)
 		if err != nil {

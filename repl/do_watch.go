@@ -13,6 +13,7 @@ import (
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/history"
 )
 
 const (
@@ -86,7 +87,7 @@ func (s *Shell) watch(c *Call) (Result, error) {
 		return Result{}, c.Usage("watch requires --times in a script, where Ctrl-C cannot stop it")
 	}
 	inner := *s
-	inner.past, inner.interrupts, inner.Watching, inner.failed = &past{}, nil, true, false
+	inner.history, inner.interrupts, inner.Watching, inner.failed = &history.History{}, nil, true, false
 	if s.Ask != nil {
 		inner.Ask = func(string) (string, error) { return "", nil } // nobody answers each time
 	}

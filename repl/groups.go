@@ -64,7 +64,7 @@ func (s *Shell) runGroup(ctx context.Context, lines []string) (n int, done bool)
 	heap, share := s.Heap, s.Options.now().Sub(start)/time.Duration(max(len(ops), 1))
 	defer func() { s.Heap = heap }()
 	for i := 0; i < len(answers) && (ops[i].Kind != group.Read || !s.over(ctx)); i++ { // every change that was sent is reported
-		s.past.add(texts[i])
+		s.history.Add(texts[i])
 		s.Heap = answered{&answers[i], unanswered{heap}}
 		if err := CatchPanic(func() error { s.runCommand(ctx, commands[i], s.Options.now().Add(-share)); return nil }); err != nil {
 			s.fail("", err, 0)

@@ -3,6 +3,7 @@ package repl
 import (
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -132,4 +133,20 @@ func ReplaceFile(name string, write func(io.Writer) error) error {
 // ReplacePrivateFile is ReplaceFile for backups and diagnostic archives, which only their owner may read.
 func ReplacePrivateFile(name string, write func(io.Writer) error) error {
 	return userfile.ReplacePrivate(name, write)
+}
+
+// DefaultHistory is where an interactive shell keeps its lines: DMALLOC_HISTORY, or dmalloc/history in
+// the user's directory of states. "" if there is no such place.
+func DefaultHistory() string {
+	if f := os.Getenv("DMALLOC_HISTORY"); f != "" {
+		return f
+	}
+	if dir := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(dir) {
+		return filepath.Join(dir, "dmalloc", "history")
+	}
+	home, err := os.UserHomeDir()
+	if err != nil {
+		return ""
+	}
+	return filepath.Join(home, ".local", "state", "dmalloc", "history")
 }

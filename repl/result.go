@@ -99,8 +99,8 @@ func WriteJSON(w io.Writer, cmd string, r Result, took time.Duration) error {
 		if _, err := fmt.Fprintf(w, ",%s:", format.JSON(f.Name)); err != nil {
 			return err
 		}
-		if s, ok := f.Value.(*Spool); ok {
-			if err := s.writeTo(w); err != nil {
+		if s, ok := f.Value.(*format.Spool); ok {
+			if err := s.CopyTo(w); err != nil {
 				return err
 			}
 		} else if _, err := w.Write(format.JSON(f.Value)); err != nil {
@@ -160,4 +160,38 @@ func (s *Shell) writeResult(r Result) error {
 		}
 	}
 	return nil
+}
+
+// writeCSV prints a result as a header and rows. Without columns, its fields make one row.
+func writeCSV(out io.Writer, r Result) error {
+	columns, rows := r.Columns, r.Rows
+	var data *format.Spool
+	if len(columns) == 0 {
+		var row []string
+		for i, f := range r.Fields {
+			columns = append(columns, f.Name)
+			if sp, ok := f.Value.(*format.Spool); ok && i == len(r.Fields)-1 {
+				data = sp
+			} else {
+				row = append(row, format.Plain(f.Value))
+			}
+		}
+		rows = [][]string{row}
+	}
+	if len(columns) == 0 {
+		return nil
+	}
+	w := format.NewCSVWriter(out)
+	err := w.Row(columns...)
+	for i := 0; err == nil && i < len(rows); i++ {
+		if data != nil {
+			err = w.SpooledRow(rows[i], data)
+		} else {
+			err = w.Row(rows[i]...)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return w.Flush()
 }

@@ -12,15 +12,16 @@ import (
 
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/history"
 )
 
 // runTerminal is the interactive shell.
 func runTerminal(ctx context.Context, o Options) int {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP) // the terminal is given back first
 	defer stop()
-	kept, err := loadPast(o.History)
+	kept, err := history.Load(o.History)
 	live := newLive(ctx, o.Heap)
-	reader, rerr := newSeat(ctx, o, live, kept.lines)
+	reader, rerr := newSeat(ctx, o, live, kept.Lines)
 	if rerr != nil {
 		fmt.Fprintln(o.Err, "dmalloc: "+format.Escape(rerr.Error(), true))
 		return ExitUsage
@@ -31,7 +32,7 @@ func runTerminal(ctx context.Context, o Options) int {
 	defer s.closeFeatures()
 	s.renamed = live.alias
 	reader.hints(con.Colors)
-	s.past, s.Ask, s.lend = kept, reader.Ask, reader.lend
+	s.history, s.Ask, s.lend = kept, reader.Ask, reader.lend
 	if err != nil {
 		con.Say(format.Yellow, "history will not be saved: "+err.Error())
 	}

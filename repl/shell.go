@@ -17,6 +17,7 @@ import (
 	"dmalloc/message"
 	"dmalloc/repl/group"
 	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/history"
 	"dmalloc/repl/internal/userfile"
 )
 
@@ -26,7 +27,7 @@ type Shell struct {
 	Heap      Heap
 	Console   *Console
 	Ask       func(question string) (string, error) // nil: nobody can be asked
-	past      *past
+	history   *history.History
 	Tracing   bool
 	proving   bool            // changes have receipts
 	Receipts  []client.LeafID // those of the last command that made any
@@ -119,7 +120,7 @@ func openInput(ctx context.Context, o Options) (in io.Reader, done func(), err e
 
 func newShell(o Options, con *Console) *Shell {
 	s := &Shell{Options: o, Heap: o.Heap, Console: con, Output: o.Output, Timeout: o.Timeout, colour: o.Color, stop: o.StopOnError, Yes: o.Yes,
-		past: &past{}, state: new(sync.Map), inside: new(atomic.Bool), habits: usualHabits(), rest: func() func() { return func() {} }}
+		history: &history.History{}, state: new(sync.Map), inside: new(atomic.Bool), habits: usualHabits(), rest: func() func() { return func() {} }}
 	con.setColour(s.colour)
 	if o.Notices != nil {
 		o.Notices(func(text string) { con.Say("", text) })
@@ -225,7 +226,7 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 			continue
 		}
 		if first {
-			s.past.add(line)
+			s.history.Add(line)
 			first = false
 		}
 		if err != nil {
@@ -303,7 +304,7 @@ func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time)
 		}
 	}
 	for _, f := range r.Fields {
-		if sp, ok := f.Value.(*Spool); ok {
+		if sp, ok := f.Value.(*format.Spool); ok {
 			sp.Close()
 		}
 	}

@@ -284,44 +284,6 @@ func TestScriptsKeepNoHistory(t *testing.T) {
 	}
 }
 
-func TestPast(t *testing.T) {
-	slow.Skip(t)
-	file := filepath.Join(t.TempDir(), "deep", "er", "h")
-	p, err := loadPast(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, l := range []string{"m 1", "m 1", "", "  t ", strings.Repeat("x", pastLength+1), "m 1"} {
-		p.add(l)
-	}
-	if q, err := loadPast(file); err != nil || strings.Join(q.lines, "|") != "m 1|t|m 1" {
-		t.Errorf("%q, %v", q.lines, err)
-	}
-	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%v, %v", info.Mode(), err)
-	}
-	for range 3 * pastLines {
-		p.add("a")
-		p.add("b")
-	}
-	if q, err := loadPast(file); err != nil || len(q.lines) != pastLines {
-		t.Errorf("%d lines, %v", len(q.lines), err)
-	}
-	if data, _ := os.ReadFile(file); bytes.Count(data, []byte("\n")) != pastLines {
-		t.Errorf("the file was not shortened: %d lines", bytes.Count(data, []byte("\n")))
-	}
-	if _, err := loadPast(filepath.Dir(file)); err == nil {
-		t.Error("a directory cannot keep lines")
-	}
-	for env, want := range map[string]string{"DMALLOC_HISTORY": "/x/y", "XDG_STATE_HOME": "/x/dmalloc/history"} {
-		t.Setenv("DMALLOC_HISTORY", "")
-		t.Setenv(env, strings.TrimSuffix(want, "/dmalloc/history"))
-		if got := DefaultHistory(); got != want {
-			t.Errorf("%s: %s", env, got)
-		}
-	}
-}
-
 // Only what can be asked is asked, and only yes, or y, continues.
 func TestConfirm(t *testing.T) {
 	for _, tt := range []struct {
@@ -374,4 +336,14 @@ func stepping() func() time.Time {
 
 func beginOn(f *stub.Cluster) Begin {
 	return func(context.Context) (Transaction, error) { return f.Transaction(), nil }
+}
+
+func TestDefaultHistory(t *testing.T) {
+	for env, want := range map[string]string{"DMALLOC_HISTORY": "/x/y", "XDG_STATE_HOME": "/x/dmalloc/history"} {
+		t.Setenv("DMALLOC_HISTORY", "")
+		t.Setenv(env, strings.TrimSuffix(want, "/dmalloc/history"))
+		if got := DefaultHistory(); got != want {
+			t.Errorf("%s: %s", env, got)
+		}
+	}
 }

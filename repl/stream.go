@@ -23,7 +23,7 @@ func Stream[T any](s *Shell, l Listing[T], each func(do func(T) error) error) (r
 	var end func() error
 	switch s.Output {
 	case "json":
-		sp := &Spool{}
+		sp := &format.Spool{}
 		r.Fields = []Field{{l.Name + "s", sp}}
 		defer func() {
 			if err != nil {
@@ -44,7 +44,7 @@ func Stream[T any](s *Shell, l Listing[T], each func(do func(T) error) error) (r
 		}
 		end = func() error { _, err := io.WriteString(sp, "]"); return err }
 	case "csv":
-		w := NewCSVWriter(s.Console)
+		w := format.NewCSVWriter(s.Console)
 		if err := w.Row(l.Columns...); err != nil {
 			return Result{}, 0, err
 		}

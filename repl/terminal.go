@@ -16,6 +16,7 @@ import (
 
 	tty "dmalloc/internal/core/terminal"
 	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/history"
 )
 
 // terminal is the LineReader over chzyer/readline. The library edits: it has the line, the keys of Emacs, what was
@@ -58,7 +59,7 @@ func newTerminal(ctx context.Context, o Options, file *os.File, in *input, live 
 		return nil, fmt.Errorf("set up the terminal: %w", err)
 	}
 	cfg := &readline.Config{
-		HistoryLimit:           pastLines,
+		HistoryLimit:           history.MaxLines,
 		DisableAutoSaveHistory: true,
 		HistorySearchFold:      true,
 		AutoComplete:           &offers{of: completer{live: live}, view: t.view},
@@ -183,14 +184,14 @@ func (t *terminal) SetPrompt(prompt string) { t.view.prompt(prompt) }
 func (t *terminal) hints(shown func() bool) { t.view.hints(shown) }
 
 func (t *terminal) Remember(line string) {
-	if line == "" || len(line) > pastLength {
+	if line == "" || len(line) > history.MaxLength {
 		return
 	}
 	_ = t.rl.SaveHistory(line) // without a file it cannot fail
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.past = append(t.past, line); len(t.past) > 2*pastLines {
-		t.past = append([]string(nil), t.past[pastLines:]...)
+	if t.past = append(t.past, line); len(t.past) > 2*history.MaxLines {
+		t.past = append([]string(nil), t.past[history.MaxLines:]...)
 	}
 }
 

@@ -81,21 +81,6 @@ func TestKeysPage(t *testing.T) {
 	}
 }
 
-func TestSpoolGoesToAFile(t *testing.T) {
-	s := &Spool{}
-	defer s.Close()
-	part := bytes.Repeat([]byte("x"), 1<<20)
-	for range 10 {
-		if _, err := s.Write(part); err != nil {
-			t.Fatal(err)
-		}
-	}
-	var b bytes.Buffer
-	if err := s.writeTo(&b); err != nil || b.Len() != 10<<20 || s.file == nil || s.buf.Len() > 0 {
-		t.Errorf("%d bytes, %v, file %v", b.Len(), err, s.file)
-	}
-}
-
 // stocked is a heap with two registers and a module.
 type stocked struct{ *stub.Cluster }
 

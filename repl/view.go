@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	tty "dmalloc/internal/core/terminal"
+	"dmalloc/repl/internal/history"
 )
 
 // view shows the line that is being edited. What others print through it appears above the line.
@@ -63,7 +64,7 @@ func (v *view) Write(p []byte) (int, error) {
 // shown is the line with what is said about it. The lock is held.
 func (v *view) shown() tty.Line {
 	l := v.line
-	if v.hint() && l.Below == "" && len(l.Text) > 0 && len(l.Text) <= pastLength {
+	if v.hint() && l.Below == "" && len(l.Text) > 0 && len(l.Text) <= history.MaxLength {
 		_ = CatchPanic(func() error { // the line can be edited without a hint
 			line := tty.String(l.Text)
 			l.Hint = hintFor(cmp.Or(watchedLine(line), line))

@@ -60,7 +60,7 @@ func dump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		return repl.Result{Printed: true}, dumpCSV(s, c, x)
 	}
-	sp := &repl.Spool{}
+	sp := &format.Spool{}
 	if err := dumpData(s, c, sp, x); err != nil {
 		sp.Close()
 		return repl.Result{}, err
@@ -71,7 +71,7 @@ func dump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 // dumpAll dumps every allocation in the order of addresses.
 func dumpAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	n := 0
-	sp := &repl.Spool{} // used by JSON only
+	sp := &format.Spool{} // used by JSON only
 	if s.Output == "csv" {
 		if _, err := io.WriteString(s.Console, dumpHeader); err != nil {
 			return repl.Result{}, err
@@ -144,7 +144,7 @@ const dumpHeader = "address,size,offset,hex,text\n"
 
 // dumpCSV writes a row for each 16 bytes: a row has no bound that a spreadsheet likes otherwise.
 func dumpCSV(s *repl.Shell, c *repl.Call, x message.Allocation) error {
-	w := repl.NewCSVWriter(s.Console)
+	w := format.NewCSVWriter(s.Console)
 	offset := 0
 	row := []string{x.Address.String(), strconv.FormatUint(x.Size, 10), "", "", ""}
 	err := pieces(s, c, x.Address, x.Size, func(p []byte) error { // pieces are multiples of a row, but for the last

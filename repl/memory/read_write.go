@@ -250,7 +250,7 @@ func read(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // readEncoded reads for JSON and CSV: the bytes as base64.
 func readEncoded(s *repl.Shell, c *repl.Call, a message.Addr, size uint64) (repl.Result, error) {
-	sp := &repl.Spool{}
+	sp := &format.Spool{}
 	_, _ = io.WriteString(sp, `"`)
 	enc := base64.NewEncoder(base64.StdEncoding, sp)
 	err := pieces(s, c, a, size, func(p []byte) error { _, err := enc.Write(p); return err })

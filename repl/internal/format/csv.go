@@ -1,10 +1,8 @@
-package repl
+package format
 
 import (
 	"bufio"
 	"io"
-
-	"dmalloc/repl/internal/format"
 )
 
 // CSVWriter writes all CSV of the shell. It keeps users' text from acting as a formula in a spreadsheet or as a control
@@ -24,14 +22,14 @@ func (w CSVWriter) cells(cells []string) {
 		if i > 0 {
 			_ = w.WriteByte(',')
 		}
-		_, _ = w.WriteString(format.CSVCell(cell))
+		_, _ = w.WriteString(CSVCell(cell))
 	}
 }
 
-// spooledRow writes a record that ends with a cell too large for memory: base64 in double quotes.
-func (w CSVWriter) spooledRow(cells []string, last *Spool) error {
+// SpooledRow writes a record that ends with a cell too large for memory: base64 in double quotes.
+func (w CSVWriter) SpooledRow(cells []string, last *Spool) error {
 	w.cells(append(cells, ""))
-	if err := last.writeTo(&base64Cell{w: w.Writer}); err != nil {
+	if err := last.CopyTo(&base64Cell{w: w.Writer}); err != nil {
 		return err
 	}
 	return w.WriteByte('\n')
@@ -53,38 +51,4 @@ func (c *base64Cell) Write(p []byte) (int, error) {
 	}
 	rest, err := c.w.Write(p[n:])
 	return n + rest, err
-}
-
-// writeCSV prints a result as a header and rows. Without columns, its fields make one row.
-func writeCSV(out io.Writer, r Result) error {
-	columns, rows := r.Columns, r.Rows
-	var data *Spool
-	if len(columns) == 0 {
-		var row []string
-		for i, f := range r.Fields {
-			columns = append(columns, f.Name)
-			if sp, ok := f.Value.(*Spool); ok && i == len(r.Fields)-1 {
-				data = sp
-			} else {
-				row = append(row, format.Plain(f.Value))
-			}
-		}
-		rows = [][]string{row}
-	}
-	if len(columns) == 0 {
-		return nil
-	}
-	w := NewCSVWriter(out)
-	err := w.Row(columns...)
-	for i := 0; err == nil && i < len(rows); i++ {
-		if data != nil {
-			err = w.spooledRow(rows[i], data)
-		} else {
-			err = w.Row(rows[i]...)
-		}
-	}
-	if err != nil {
-		return err
-	}
-	return w.Flush()
 }

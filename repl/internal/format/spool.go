@@ -1,4 +1,4 @@
-package repl
+package format
 
 import (
 	"bufio"
@@ -44,8 +44,8 @@ func (s *Spool) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// writeTo copies everything to w.
-func (s *Spool) writeTo(w io.Writer) error {
+// CopyTo copies everything to w.
+func (s *Spool) CopyTo(w io.Writer) error {
 	if s.file == nil {
 		_, err := w.Write(s.buf.Bytes())
 		return err

@@ -1,0 +1,93 @@
+package history
+
+import (
+	"bufio"
+	"os"
+	"path/filepath"
+	"strings"
+	"unicode/utf8"
+
+	"dmalloc/repl/internal/userfile"
+)
+
+const (
+	MaxLines     = 1000    // that are kept
+	MaxLength    = 4096    // bytes of a line that is kept; longer ones hold data
+	maxFileBytes = 4 << 20 // bytes of the file that are read
+)
+
+// History is the lines that were typed. An interactive shell keeps them in a file between runs.
+type History struct {
+	Lines []string
+	file  string // "" keeps nothing
+}
+
+// Load reads the lines of earlier runs. A file that cannot be used means that nothing is kept.
+func Load(file string) (*History, error) {
+	p := &History{}
+	if file == "" || file == os.DevNull {
+		return p, nil
+	}
+	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+		return p, err
+	}
+	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() {
+		return p, &os.PathError{Op: "save history to", Path: file, Err: os.ErrInvalid}
+	}
+	f, err := os.OpenFile(file, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		return p, err
+	}
+	defer f.Close()
+	if err := f.Chmod(0o600); err != nil { // lines hold data
+		return p, err
+	}
+	if info, err := f.Stat(); err == nil && info.Size() > maxFileBytes {
+		if _, err := f.Seek(-maxFileBytes, 2); err != nil {
+			return p, err
+		}
+	}
+	sc := bufio.NewScanner(f)
+	sc.Buffer(nil, maxFileBytes)
+	total := 0
+	for sc.Scan() {
+		total++
+		p.Add(sc.Text())
+	}
+	p.file = file
+	if total > 2*MaxLines {
+		return p, p.rewrite()
+	}
+	return p, sc.Err()
+}
+
+// rewrite leaves only the lines that are kept.
+func (p *History) rewrite() error {
+	text := strings.Join(p.Lines, "\n") + "\n"
+	return userfile.ReplaceWithMode(p.file, 0o600, func(f *os.File) error {
+		_, err := f.WriteString(text)
+		return err
+	})
+}
+
+// Add takes in a line. One that repeats the one before, or is long, is left out; it says whether it was kept.
+func (p *History) Add(line string) bool {
+	line = strings.TrimSpace(line)
+	if line == "" || len(line) > MaxLength || !utf8.ValidString(line) || strings.ContainsAny(line, "\n\r\x00") {
+		return false
+	}
+	if n := len(p.Lines); n > 0 && p.Lines[n-1] == line {
+		return false
+	}
+	p.Lines = append(p.Lines, line)
+	if len(p.Lines) > MaxLines {
+		p.Lines = append([]string(nil), p.Lines[len(p.Lines)-MaxLines:]...)
+	}
+	if p.file != "" {
+		if f, err := os.OpenFile(p.file, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600); err == nil {
+			_, _ = f.WriteString(line + "\n") // a history that cannot be kept stops nobody's work
+			_ = f.Close()
+		}
+	}
+	return true
+}
