@@ -151,6 +151,28 @@ func clusterTests(all []source) (complaints []string) {
 	return complaints
 }
 
+// shellFeatures reports imports of a shell feature by the rest of the shell. The features are the packages below repl that
+// repl/features imports, except the internal ones.
+func shellFeatures(all []source) (complaints []string) {
+	const list = "repl/features"
+	isFeature := map[string]bool{}
+	for _, s := range all {
+		if !s.test && path.Dir(s.path) == list {
+			for _, imported := range s.imports() {
+				isFeature[imported] = path.Dir(imported) == module+"/repl"
+			}
+		}
+	}
+	for _, s := range all {
+		for _, imported := range s.imports() {
+			if isFeature[imported] && !s.test && s.unit == "repl" && path.Dir(s.path) != list {
+				complaints = append(complaints, fmt.Sprintf("%s: imports the feature %s; move what both need to repl or below repl/internal", s.path, imported))
+			}
+		}
+	}
+	return complaints
+}
+
 // types returns the type declarations of a file.
 func (s *source) types() (all []*ast.TypeSpec) {
 	ast.Inspect(s.file, func(n ast.Node) bool {

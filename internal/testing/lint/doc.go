@@ -15,6 +15,7 @@
 //	LINT10  methods  Heap declares at most 130 methods, service.Host 15, and rpc.Caller 8.
 //	LINT11  node     No type but the adapter for service.Host holds a *Node.
 //	LINT12  tests    Only four test binaries contain a node: cmd/dmalloc, internal/daemon, internal/integration and node.
+//	LINT13  shell    Below repl, only package features imports a package that contributes commands.
 //
 // Otherwise test files may import anything, and their lines and methods do not count. Each complaint says how to fix it.
 //

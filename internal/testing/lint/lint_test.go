@@ -49,6 +49,7 @@ func validTree() map[string]string {
 		"node/host.go":                     "package node\ntype Node struct{}\ntype host struct{ n *Node }\ntype row struct {\nNode message.Node\ndo func(*Node)\n}\n",
 		"certs/doc.go":                     "// Package certs certifies.\npackage certs\n",
 		"repl/doc.go":                      "// Package repl reads.\npackage repl\n",
+		"repl/features/doc.go":             "// Package features lists.\npackage features\nimport _ \"dmalloc/repl/tables\"\n",
 		"internal/server/web/doc.go":       "// Package web serves.\npackage web\n",
 		"node/doc.go":                      "// Package node runs.\n//\n//\tNODE1  It runs.\npackage node\nimport (\n\"sync\"\n_ \"dmalloc/internal/server/owner\"\n)\nfunc f() { go f() }\nvar mu sync.Mutex\n",
 		"cmd/dmalloc/main.go":              "// Command dmalloc starts it.\npackage main\nimport _ \"dmalloc/node\"\n",
@@ -128,6 +129,7 @@ func TestRulesFire(t *testing.T) {
 		{"node", "node/x.go", "package node\ntype cache struct{ n *Node }\n", "cache holds the whole Node"},
 		{"node", "node/x.go", "package node\ntype cache struct{ host }\n", "cache holds the whole Node"},
 		{"tests", "client/x_test.go", "package client_test\nimport _ \"dmalloc/node\"\n", "move the tests to internal/integration"},
+		{"shell", "repl/locks/doc.go", "// Package locks locks.\npackage locks\nimport _ \"dmalloc/repl/tables\"\n", "imports the feature"},
 		{"tests", "repl/x_test.go", "package repl\nimport _ \"dmalloc/internal/daemon\"\n", "the test binary of repl contains a node"},
 		{"node", "node/x.go", "package node\ntype cache Node\n", "cache holds the whole Node"},
 	} {

@@ -123,6 +123,7 @@ func rules() []rule {
 		{"methods", methods},
 		{"node", nodeHolders},
 		{"tests", clusterTests},
+		{"shell", shellFeatures},
 	}
 }
 
