@@ -223,13 +223,14 @@ func (ac AdminClient) recoveryApplied(ctx context.Context, r Recovery) bool {
 	return c != nil && c.Generation == r.Generation && len(c.Founders) == 1 && c.Founders[0].Node == r.Node && c.Founders[0].From == r.replica
 }
 
-// awaitRecovery waits until the recovered company has a leader.
+// awaitRecovery waits until the recovered company has a leader, and the directory has loaded its names. Until then, the rollback is
+// not complete: freeing a name that has been reused lets the survivor's old allocation take it back.
 func (ac AdminClient) awaitRecovery(ctx context.Context, r Recovery) error {
 	ac.backend.Notify(fmt.Sprintf("recovering company %s on node %s", r.Company, r.Node))
 	for {
 		d, _ := ac.Directory(ctx)
 		c := d.Company(r.Company)
-		if c != nil && c.Generation >= r.Generation {
+		if c != nil && c.Generation >= r.Generation && !c.Unindexed {
 			for _, s := range rpc.NodeStatus(ctx, ac.backend, r.Node).Replicas {
 				if s.Company == r.Company && s.Leader != nil && c.Owner(s.Replica) != nil {
 					return nil

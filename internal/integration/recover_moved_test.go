@@ -60,3 +60,41 @@ func TestRecoveryFromAReplicaThatMissedAMove(t *testing.T) {
 		}
 	})
 }
+
+// The survivor has a name that was freed and then reused in another company. Once the recovery has returned, freeing that name is final.
+func TestRecoveryFromAReplicaThatMissedAFreeOfAName(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 5, testcluster.Companies(5), testcluster.ReplaceAfter(time.Hour))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		h := c.Dial(0)
+		nameIn := func(company message.CompanyID) message.Addr {
+			for {
+				a := ok(h.Malloc(ctx, 64))(t).Address
+				if home, _ := a.Company(); home == company {
+					check(t, h.Name(ctx, "config", a))
+					return a
+				}
+			}
+		}
+		old := nameIn(3) // owned by nodes 2, 3 and 4
+		time.Sleep(time.Second)
+		c.Kill(2)
+		check(t, h.Free(ctx, old))
+		current := nameIn(1)
+		c.Kill(3, 4)
+		c.Restart(2)
+		c.Wait("the recovery", func() bool {
+			_, err := h.Recover(ctx, 3, true)
+			return err == nil
+		})
+		if ok(h.Decided(ctx))(t).Reindexing() {
+			t.Error("the recovery returned before the directory had loaded the names")
+		}
+		check(t, h.Free(ctx, current))
+		time.Sleep(2 * time.Second)
+		if a, err := h.Named(ctx, "config"); message.CodeOf(err) != message.NotAllocated {
+			t.Errorf("the freed name resolves to %s, %v", a, err)
+		}
+	})
+}
