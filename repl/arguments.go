@@ -56,11 +56,11 @@ func (c *Command) read(line string) (err error) {
 			c.HasTail = true
 			if rest != "" && rest[0] != ';' {
 				_, n := utf8.DecodeRuneInString(rest) // exactly one space separates the tail
-				c.Tail, c.words = rest[n:], line
+				c.Tail, c.rawArgs = rest[n:], line
 				return nil
 			}
 		}
-		if c.words = line[:len(line)-len(rest)]; c.ends(rest) {
+		if c.rawArgs = line[:len(line)-len(rest)]; c.ends(rest) {
 			return nil
 		}
 		if next.isOption() {
@@ -132,7 +132,7 @@ func (c *Command) readOption(s string) (rest string, err error) {
 	if err := checkSeparator(s, s[end:]); err != nil {
 		return "", err
 	}
-	o := option{name: straight(s[:end])}
+	o := option{name: normalizeDashes(s[:end])}
 	t, _ := findOption(c.forms, o.name)
 	rest, o.hasValue = strings.CutPrefix(s[end:], "=")
 	if value := strings.TrimLeft(rest, Spaces); !o.hasValue && t.value != "" && !endsCommand(value) && !peek(value).isOption() {
@@ -275,11 +275,11 @@ func (c *Command) optionMismatch(matches []form) error {
 func (c *Command) argumentMismatch() error {
 	forms, name := c.candidates(), c.FullName()
 	if len(forms) == 0 && len(c.Verb.subcommandNames()) > 2 { // the full usage would scroll the error off the screen
-		advice := cmp.Or(c.slip(), "; expected one of "+strings.Join(c.Verb.subcommandNames(), ", "))
+		advice := cmp.Or(c.suggestSubcommand(), "; expected one of "+strings.Join(c.Verb.subcommandNames(), ", "))
 		return message.Errorf(message.InvalidArgument, "%[1]s has no subcommand %[2]s (see `h %[1]s`)%[3]s", name, message.Quote(c.Args[0].Text), advice)
 	}
 	if len(forms) == 0 {
-		return c.Usage("%s does not take %s%s", name, message.Quote(c.Args[0].Text), c.slip())
+		return c.Usage("%s does not take %s%s", name, message.Quote(c.Args[0].Text), c.suggestSubcommand())
 	}
 	taken := 0
 	var missing []string

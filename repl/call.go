@@ -33,8 +33,8 @@ func (c *Call) ForDuration() (time.Duration, error) {
 // SetLastAddress remembers the address that `_` stands for.
 func (s *Shell) SetLastAddress(a message.Addr) { s.last, s.hasLast = a, true }
 
-// named returns the address of the allocation that has this name.
-func (s *Shell) named(c *Call, name string) (message.Addr, error) {
+// resolveName returns the address of the allocation that has this name.
+func (s *Shell) resolveName(c *Call, name string) (message.Addr, error) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	a, err := s.Heap.Named(ctx, name)
@@ -85,9 +85,9 @@ func (s *Shell) CostOf(c *Call, of func(health.Report) string) string {
 	return of(r)
 }
 
-// traced prints an event: when, what, from where to where, how large it is on the wire. Any goroutine may
+// printTrace prints an event: when, what, from where to where, how large it is on the wire. Any goroutine may
 // call it.
-func (s *Shell) traced(e client.Event) {
+func (s *Shell) printTrace(e client.Event) {
 	text := e.Note
 	if m := e.Message; m != nil {
 		text = m.String()
@@ -107,7 +107,7 @@ func (s *Shell) RunCaptured(ctx context.Context, line string) (said string, ok b
 	var out, errs bytes.Buffer
 	inner := *s
 	inner.Console, inner.history, inner.interrupts, inner.Ask = newConsole(&out, &errs, nil, nil), &history.History{}, nil, nil
-	inner.Output, inner.failed, inner.Tracing, inner.habits = "table", false, false, usualHabits()
+	inner.Output, inner.failed, inner.Tracing, inner.terminalSettings = "table", false, false, defaultTerminalSettings()
 	inner.runLine(ctx, line)
 	inner.Console.Flush()
 	return out.String() + errs.String(), !inner.failed
@@ -121,7 +121,7 @@ func (s *Shell) Now() time.Time { return s.Options.now() }
 
 // LendTerminal gives the terminal to a full-screen view or another program until back is called. Messages wait until then.
 func (s *Shell) LendTerminal() (back func()) {
-	s.Console.alone()
+	s.Console.takeScreen()
 	reclaim := s.lend()
 	return func() {
 		reclaim()

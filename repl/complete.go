@@ -18,49 +18,49 @@ import (
 )
 
 const (
-	freshFor       = 250 * time.Millisecond // how long names of live things are believed
-	lookUpFor      = 200 * time.Millisecond // and how long Tab may wait for them
+	cacheTTL       = 250 * time.Millisecond // how long names of live things are believed
+	lookupTimeout  = 200 * time.Millisecond // and how long Tab may wait for them
 	MaxCompletions = 200
 )
 
-// live knows the names of what is there now: addresses, registers, jobs, nodes, companies. What cannot be learnt in time
+// nameCache knows the names of what is there now: addresses, registers, jobs, nodes, companies. What cannot be learnt in time
 // is what it was before.
-type live struct {
+type nameCache struct {
 	ctx  context.Context // of the shell
 	heap Heap
 
-	mu    sync.Mutex // guards what follows
-	names map[string][]string
-	at    map[string]time.Time
+	mu      sync.Mutex // guards what follows
+	names   map[string][]string
+	fetched map[string]time.Time
 
 	aliases []string
 }
 
-// alias tells the aliases that there are now.
-func (l *live) alias(names []string) {
+// setAliases tells the aliases that there are now.
+func (l *nameCache) setAliases(names []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.aliases = names
 }
 
-func newLive(ctx context.Context, heap Heap) *live {
-	return &live{ctx: ctx, heap: heap, names: map[string][]string{}, at: map[string]time.Time{}}
+func newNameCache(ctx context.Context, heap Heap) *nameCache {
+	return &nameCache{ctx: ctx, heap: heap, names: map[string][]string{}, fetched: map[string]time.Time{}}
 }
 
-// of returns what fetch lists. It caches the result under token.
-func (l *live) of(token string, fetch Lister) []string {
+// get returns what fetch lists. It caches the result under token.
+func (l *nameCache) get(token string, fetch Lister) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if time.Since(l.at[token]) < freshFor {
+	if time.Since(l.fetched[token]) < cacheTTL {
 		return l.names[token]
 	}
-	ctx, cancel := context.WithTimeout(l.ctx, lookUpFor)
+	ctx, cancel := context.WithTimeout(l.ctx, lookupTimeout)
 	defer cancel()
 	names, err := fetch(ctx, l.heap)
 	if err == nil || len(names) > 0 {
 		l.names[token] = names
 	}
-	l.at[token] = time.Now()
+	l.fetched[token] = time.Now()
 	return l.names[token]
 }
 
@@ -72,11 +72,11 @@ type Completion struct {
 	Command *Command // the words before the cursor
 	Prefix  string   // what has been typed of this word
 	token   string
-	live    *live
+	cache   *nameCache
 }
 
 // Cached returns what fetch lists, or what it last listed under this key if that is recent or the cluster is slow.
-func (c Completion) Cached(key string, fetch Lister) []string { return c.live.of(key, fetch) }
+func (c Completion) Cached(key string, fetch Lister) []string { return c.cache.get(key, fetch) }
 
 // Offer returns a function for Feature.Complete that offers what fetch lists.
 func Offer(fetch Lister) func(Completion) []string {
@@ -116,7 +116,7 @@ func companyIDs(d *message.Directory) []string {
 
 // completer offers what can stand at the cursor: commands, live names, the words of a form, files.
 type completer struct {
-	live *live
+	cache *nameCache
 }
 
 // Do answers the library: what each candidate adds, and how much of it stands there already.
@@ -161,7 +161,7 @@ func wordStart(s string) int {
 	open := -1 // where a quoted word begins
 	for i := 0; i < len(s); i++ {
 		if (s[i] == '"' || s[i] == '\'') && wordBegins(s, i) {
-			if end := closing(s[i:]); end > 0 {
+			if end := closingQuote(s[i:]); end > 0 {
 				i += end
 			} else {
 				open = i
@@ -187,9 +187,9 @@ func (c *completer) candidates(before, prefix string) []string {
 		for i := range all {
 			names = append(names, all[i].Name+" ")
 		}
-		c.live.mu.Lock()
-		defer c.live.mu.Unlock()
-		for _, a := range c.live.aliases {
+		c.cache.mu.Lock()
+		defer c.cache.mu.Unlock()
+		for _, a := range c.cache.aliases {
 			names = append(names, a+" ")
 		}
 		return names
@@ -227,7 +227,7 @@ func (c *completer) candidates(before, prefix string) []string {
 
 // values lists what a token can stand for in a command.
 func (c *completer) values(t token, cmd *Command, prefix string) []string {
-	request := Completion{Command: cmd, Prefix: prefix, token: t.text, live: c.live}
+	request := Completion{Command: cmd, Prefix: prefix, token: t.text, cache: c.cache}
 	switch t.text {
 	case "FILE":
 		return files(prefix)
@@ -249,12 +249,12 @@ func (c *completer) values(t token, cmd *Command, prefix string) []string {
 		if t.text == "LABEL" && (cmd.Verb.Name != "name" || cmd.Args[0].Text != "rm") {
 			return nil // the user is choosing a new one
 		}
-		ctx, cancel := context.WithTimeout(c.live.ctx, lookUpFor)
+		ctx, cancel := context.WithTimeout(c.cache.ctx, lookupTimeout)
 		defer cancel()
-		more, _, _ := c.live.heap.NamesFrom(ctx, prefix, MaxCompletions)
+		more, _, _ := c.cache.heap.NamesFrom(ctx, prefix, MaxCompletions)
 		all := format.Map(more, func(n message.Name) string { return n.Name })
 		if t.text == "ADDRESS" {
-			all = append(all, c.live.of(t.text, ListAddresses)...)
+			all = append(all, c.cache.get(t.text, ListAddresses)...)
 		}
 		return format.Map(slices.Compact(slices.Sorted(slices.Values(all))), spaced)
 	}

@@ -18,7 +18,7 @@ func TestDrillWords(t *testing.T) {
 		{"drill --heap ", "", "full ", "--pace "},
 		{"drill --seed ", "", "", "--pace "},
 	} {
-		got := (&completer{live: newLive(t.Context(), stub.New())}).candidates(c.before, c.prefix)
+		got := (&completer{cache: newNameCache(t.Context(), stub.New())}).candidates(c.before, c.prefix)
 		if c.has != "" && !slices.Contains(got, c.has) || slices.Contains(got, c.lacks) {
 			t.Errorf("%q %q: %q", c.before, c.prefix, got)
 		}

@@ -14,7 +14,7 @@ func TestNamesCompleteOnlyWhereTheyMustExist(t *testing.T) {
 	for before, want := range map[string][]string{
 		"name rm ": {"config "}, "r ": {"config "}, "name _ ": nil, "m 8 as ": nil, "ns add ": nil,
 	} {
-		if got := (&completer{live: newLive(t.Context(), heap)}).candidates(before, "c"); !slices.Equal(got, want) {
+		if got := (&completer{cache: newNameCache(t.Context(), heap)}).candidates(before, "c"); !slices.Equal(got, want) {
 			t.Errorf("%q offers %q; expected %q", before, got, want)
 		}
 	}

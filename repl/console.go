@@ -16,23 +16,23 @@ import (
 // Console is where everything that is printed passes: results to out, everything else to err. It keeps
 // the spinner, notices and trace, which come from other goroutines, from writing into each other's lines.
 type Console struct {
-	mu      sync.Mutex // guards what follows
-	out     *bufio.Writer
-	err     io.Writer
-	spun    bool   // a spinner stands on the terminal's last line
-	failure error  // why out takes no more
-	page    *pager // what a command prints goes there first; nil: to out
+	mu       sync.Mutex // guards what follows
+	out      *bufio.Writer
+	err      io.Writer
+	spinning bool   // a spinner stands on the terminal's last line
+	failure  error  // why out takes no more
+	page     *pager // what a command prints goes there first; nil: to out
 
 	written  bool // something has been written to out
 	reserved bool // out is reserved for a snapshot file, so results go to err
 
-	outTerm bool
-	errTerm bool       // and lines can be drawn over
-	Width   func() int // columns of the terminal, 0 where there is none
-	broad   func() int // those of err
+	outTerm  bool
+	errTerm  bool       // and lines can be drawn over
+	Width    func() int // columns of the terminal, 0 where there is none
+	errWidth func() int // those of err
 
-	colour atomic.Bool // of out. No lock: the line reader asks while it is being written to
-	dye    atomic.Bool // of err
+	outColor atomic.Bool // of out. No lock: the line reader asks while it is being written to
+	errColor atomic.Bool // of err
 }
 
 // newConsole prints to out and err, which may be a line reader's; the terminals behind them decide
@@ -40,7 +40,7 @@ type Console struct {
 func newConsole(out, err io.Writer, outTerminal, errTerminal any) *Console {
 	c := &Console{out: bufio.NewWriterSize(out, 1<<16), err: err, outTerm: IsTerminal(outTerminal), errTerm: IsTerminal(errTerminal) && !IsDumbTerminal()}
 	c.Width = func() int { return terminalWidth(outTerminal) }
-	c.broad = func() int { return terminalWidth(errTerminal) }
+	c.errWidth = func() int { return terminalWidth(errTerminal) }
 	return c
 }
 
@@ -63,15 +63,15 @@ func terminalSize(x any) (width, height int) {
 	return width, height
 }
 
-// setColour decides whether colour is used: on, off, or auto: a terminal, and NO_COLOR is not set.
-func (c *Console) setColour(mode string) {
+// setColor decides whether colour is used: on, off, or auto: a terminal, and NO_COLOR is not set.
+func (c *Console) setColor(mode string) {
 	allowed := os.Getenv("NO_COLOR") == "" && !IsDumbTerminal()
-	c.colour.Store(mode == "on" || mode == "auto" && c.outTerm && allowed)
-	c.dye.Store(mode == "on" || mode == "auto" && c.errTerm && allowed)
+	c.outColor.Store(mode == "on" || mode == "auto" && c.outTerm && allowed)
+	c.errColor.Store(mode == "on" || mode == "auto" && c.errTerm && allowed)
 }
 
 // Colors says whether results may carry colour.
-func (c *Console) Colors() bool { return c.colour.Load() }
+func (c *Console) Colors() bool { return c.outColor.Load() }
 
 // Write adds to the result of the command that runs.
 func (c *Console) Write(p []byte) (int, error) {
@@ -82,7 +82,7 @@ func (c *Console) Write(p []byte) (int, error) {
 	}
 	defer c.mu.Unlock()
 	if c.reserved {
-		c.wipe()
+		c.clearSpinner()
 		return c.err.Write(p)
 	}
 	return c.writeOut(p)
@@ -90,10 +90,10 @@ func (c *Console) Write(p []byte) (int, error) {
 
 // writeOut writes to out. The lock is held.
 func (c *Console) writeOut(p []byte) (int, error) {
-	c.wipe()
+	c.clearSpinner()
 	c.written = c.written || len(p) > 0
 	n, err := c.out.Write(p)
-	c.note(err)
+	c.recordError(err)
 	return n, err
 }
 
@@ -109,12 +109,12 @@ func (c *Console) Flush() {
 	}
 	defer c.mu.Unlock()
 	if c.out.Buffered() > 0 {
-		c.wipe()
-		c.note(c.out.Flush())
+		c.clearSpinner()
+		c.recordError(c.out.Flush())
 	}
 }
 
-func (c *Console) note(err error) {
+func (c *Console) recordError(err error) {
 	if err != nil && c.failure == nil {
 		c.failure = err
 	}
@@ -132,8 +132,8 @@ func (c *Console) Say(colour, text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if p := c.page; p != nil && p.in != nil {
-		if len(p.late) < mostLate {
-			p.late = append(p.late, func() { c.print(colour, text) })
+		if len(p.deferred) < maxDeferred {
+			p.deferred = append(p.deferred, func() { c.print(colour, text) })
 		}
 		return
 	}
@@ -143,12 +143,12 @@ func (c *Console) Say(colour, text string) {
 
 // print does what say says. The lock is held.
 func (c *Console) print(colour, text string) {
-	c.wipe()
+	c.clearSpinner()
 	if c.outTerm {
-		c.note(c.out.Flush()) // on a terminal the order of the two is seen
+		c.recordError(c.out.Flush()) // on a terminal the order of the two is seen
 	}
-	text = tty.Fold(format.Escape(text, true), c.broad())
-	if c.dye.Load() && colour != "" {
+	text = tty.Fold(format.Escape(text, true), c.errWidth())
+	if c.errColor.Load() && colour != "" {
 		text = colour + text + format.Reset
 	}
 	_, _ = io.WriteString(c.err, text+"\n") // nobody is left to be told
@@ -162,23 +162,23 @@ func (c *Console) spin(text string) {
 	if c.page != nil && c.page.in != nil {
 		return
 	}
-	if width := c.broad(); width > 0 {
+	if width := c.errWidth(); width > 0 {
 		text = tty.Clip(text, width-1)
 	}
 	_, _ = io.WriteString(c.err, "\r\x1b[K"+format.Escape(text, false))
-	c.spun = true
+	c.spinning = true
 }
 
-// unspin removes the spinner.
-func (c *Console) unspin() {
+// stopSpinner removes the spinner.
+func (c *Console) stopSpinner() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.wipe()
+	c.clearSpinner()
 }
 
-func (c *Console) wipe() {
-	if c.spun {
+func (c *Console) clearSpinner() {
+	if c.spinning {
 		_, _ = io.WriteString(c.err, "\r\x1b[K")
-		c.spun = false
+		c.spinning = false
 	}
 }

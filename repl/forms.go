@@ -224,7 +224,7 @@ func (c *Command) Usage(format string, args ...any) error {
 		forms = c.Verb.Forms
 	}
 	e.Text += "\nusage: " + strings.Join(c.Verb.usages(forms), "\n  or ")
-	for _, line := range allowed(forms) {
+	for _, line := range describeValues(forms) {
 		e.Text += "\n  " + line
 	}
 	return e
@@ -239,8 +239,8 @@ func (v *Verb) usages(forms []string) []string {
 	return out
 }
 
-// allowed explains the tokens of forms, each once.
-func allowed(forms []string) []string {
+// describeValues explains the tokens of forms, each once.
+func describeValues(forms []string) []string {
 	return format.Map(valueNames(forms), func(name string) string { return name + ": " + values[name] })
 }
 

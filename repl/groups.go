@@ -13,10 +13,10 @@ func (s *Shell) runLines(ctx context.Context, lines []string) {
 	for _, line := range lines {
 		s.keepLogPlain(line)
 	}
-	for len(lines) > 0 && !s.over(ctx) {
+	for len(lines) > 0 && !s.finished(ctx) {
 		n, done := s.runGroup(ctx, lines)
 		for _, line := range lines[:n] {
-			if !done && !s.over(ctx) {
+			if !done && !s.finished(ctx) {
 				s.runLine(ctx, line)
 			}
 		}
@@ -36,7 +36,7 @@ func (s *Shell) keepLogPlain(line string) {
 // runGroup finds the first n lines, at least one, that belong together. It runs them if they can be performed as a group.
 func (s *Shell) runGroup(ctx context.Context, lines []string) (n int, done bool) {
 	// Each of these shows single requests, or depends on them.
-	if s.groups == nil || len(lines) < group.MinOps || s.Tx != nil || s.Tracing || s.proving || s.timing || s.Heap.InDoubt() != 0 {
+	if s.groups == nil || len(lines) < group.MinOps || s.Tx != nil || s.Tracing || s.receiptsOn || s.timing || s.Heap.InDoubt() != 0 {
 		return 1, false
 	}
 	start := s.Options.now()
@@ -63,7 +63,7 @@ func (s *Shell) runGroup(ctx context.Context, lines []string) (n int, done bool)
 	}
 	heap, share := s.Heap, s.Options.now().Sub(start)/time.Duration(max(len(ops), 1))
 	defer func() { s.Heap = heap }()
-	for i := 0; i < len(answers) && (ops[i].Kind != group.Read || !s.over(ctx)); i++ { // every change that was sent is reported
+	for i := 0; i < len(answers) && (ops[i].Kind != group.Read || !s.finished(ctx)); i++ { // every change that was sent is reported
 		s.history.Add(texts[i])
 		s.Heap = answered{&answers[i], unanswered{heap}}
 		if err := CatchPanic(func() error { s.runCommand(ctx, commands[i], s.Options.now().Add(-share)); return nil }); err != nil {

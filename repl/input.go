@@ -25,8 +25,8 @@ type input struct {
 	close sync.Once
 }
 
-// errNothing means that nothing came in time.
-var errNothing = errors.New("no input before the deadline")
+// errNoInput means that nothing came in time.
+var errNoInput = errors.New("no input before the deadline")
 
 // newInput wraps a file. The file itself stays open.
 func newInput(ctx context.Context, f *os.File) (*input, error) {
@@ -54,7 +54,7 @@ func (i *input) ReadFor(p []byte, patience time.Duration) (int, error) {
 		case err != nil:
 			return 0, fmt.Errorf("wait for input: %w", err)
 		case ready < 0:
-			return 0, errNothing
+			return 0, errNoInput
 		case ready == 0:
 			if n, _ := i.wake.Read(make([]byte, 1)); n > 0 {
 				return 0, errInterrupted
@@ -75,8 +75,8 @@ func (i *input) Ready() bool {
 // Interrupt ends the Read that waits, or the next one. Any goroutine may call it.
 func (i *input) Interrupt() { _, _ = i.poke.Write([]byte{0}) } // once it is stopped, nobody reads
 
-// Calm forgets an interrupt that was meant for something else.
-func (i *input) Calm() {
+// ClearInterrupt forgets an interrupt that was meant for something else.
+func (i *input) ClearInterrupt() {
 	if ready, _ := platform.Readable(0, int(i.wake.Fd())); ready == 0 {
 		_, _ = i.wake.Read(make([]byte, 1<<10))
 	}

@@ -22,7 +22,7 @@ type keyboard struct {
 
 	mu     sync.Mutex // guards what follows
 	keys   tty.Keys
-	beside []tty.Event // each announced by a carrier
+	events []tty.Event // each announced by a carrier
 
 	searching bool // the library searches its history for what is typed
 }
@@ -81,7 +81,7 @@ func (k *keyboard) more(patience time.Duration) error {
 	buf := make([]byte, readAtOnce)
 	for total := 0; ; {
 		n, err := k.in.ReadFor(buf, patience)
-		if errors.Is(err, errNothing) {
+		if errors.Is(err, errNoInput) {
 			if total == 0 {
 				k.mu.Lock()
 				defer k.mu.Unlock()
@@ -114,7 +114,7 @@ func (k *keyboard) translate(e tty.Event) string {
 	case e.Key == tty.Control && strings.IndexByte(controls, e.Code) >= 0:
 		keys = string(rune(e.Code))
 	case keys == "":
-		k.beside = append(k.beside, e)
+		k.events = append(k.events, e)
 		keys = string(rune(carrier))
 	}
 	k.searching = strings.Contains(searches, keys) || k.searching && strings.Contains(erases, keys)
@@ -131,11 +131,11 @@ func (k *keyboard) typed(text []byte) bool {
 func (k *keyboard) take() tty.Event {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if len(k.beside) == 0 {
+	if len(k.events) == 0 {
 		return tty.Event{}
 	}
-	e := k.beside[0]
-	k.beside = k.beside[1:]
+	e := k.events[0]
+	k.events = k.events[1:]
 	return e
 }
 

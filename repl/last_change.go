@@ -29,7 +29,7 @@ func (c *Command) effect() Effect {
 
 // withReceipts requests receipts for the changes of a command if that is set. leaves returns those that were issued.
 func (s *Shell) withReceipts(ctx context.Context) (_ context.Context, leaves func() []client.LeafID) {
-	if !s.proving {
+	if !s.receiptsOn {
 		return ctx, func() []client.LeafID { return nil }
 	}
 	ctx, got := client.WithReceipts(ctx)
@@ -51,7 +51,7 @@ func (s *Shell) recordChange(c *Call, leaves []client.LeafID, r Result, err erro
 		return
 	case err != nil:
 		why = "has no receipt, because its outcome is unknown"
-	case effect == Provable && !s.proving:
+	case effect == Provable && !s.receiptsOn:
 		why = "was made while receipts were off; run `set receipts on` before the change that you want to prove"
 	default:
 		why = "has no receipt: receipts cover only allocations, frees, and writes to memory, keys and documents that go through a company's log"
@@ -75,9 +75,9 @@ func (r Result) changedNothing() bool {
 // AgainVerb is the name of `again`.
 const AgainVerb = "again"
 
-// doubted adds to the error of a command how to repeat it, if it is not known whether it happened and it must not be done twice.
+// suggestAgain adds to the error of a command how to repeat it, if it is not known whether it happened and it must not be done twice.
 // before is what was in doubt when the command began.
-func (s *Shell) doubted(v *Verb, before uint64, err error) error {
+func (s *Shell) suggestAgain(v *Verb, before uint64, err error) error {
 	if now := s.Heap.InDoubt(); now == 0 || now == before && v.Name != AgainVerb {
 		return err
 	}

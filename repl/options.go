@@ -61,8 +61,8 @@ const (
 
 // Formats that results can be printed in, and values of Options.Color.
 var (
-	outputs = []string{"table", "json", "csv"}
-	colours = []string{"auto", "on", "off"}
+	outputs    = []string{"table", "json", "csv"}
+	colorModes = []string{"auto", "on", "off"}
 )
 
 // WithDefaults fills in what is zero and judges the rest.
@@ -83,7 +83,7 @@ func (o Options) WithDefaults() (Options, error) {
 		o.Output = outputs[0]
 	}
 	if o.Color == "" {
-		o.Color = colours[0]
+		o.Color = colorModes[0]
 	}
 	if o.Timeout == 0 {
 		o.Timeout = defaultTimeout
@@ -97,7 +97,7 @@ func (o Options) WithDefaults() (Options, error) {
 	if err := OneOf("output", o.Output, outputs); err != nil {
 		return o, err
 	}
-	if err := OneOf("color", o.Color, colours); err != nil {
+	if err := OneOf("color", o.Color, colorModes); err != nil {
 		return o, err
 	}
 	if o.Timeout < time.Millisecond || o.Timeout > maxTimeout {

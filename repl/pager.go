@@ -12,12 +12,12 @@ import (
 	"syscall"
 )
 
-// usualPager is for those who have not chosen one in PAGER. LESS has its options: leave at once what fits on a screen,
+// defaultPager is for those who have not chosen one in PAGER. LESS has its options: leave at once what fits on a screen,
 // show colours, and leave the text on the screen.
 const (
-	usualPager = "less"
-	lessLike   = "LESS=FRX"
-	mostLate   = 1000 // lines that wait until a pager ends
+	defaultPager       = "less"
+	defaultLessOptions = "LESS=FRX"
+	maxDeferred        = 1000 // lines that wait until a pager ends
 )
 
 // pager gets what a command prints, once that is longer than the screen. Until then it is held back, so that a short
@@ -31,10 +31,10 @@ type pager struct {
 	held []byte
 	used int // rows of held
 
-	in      *bufio.Writer // nil: the program does not run
-	closing io.Closer
-	wait    func()
-	late    []func() // what was said meanwhile; the console's lock guards it
+	in       *bufio.Writer // nil: the program does not run
+	closing  io.Closer
+	wait     func()
+	deferred []func() // what was said meanwhile; the console's lock guards it
 }
 
 // paged has the console send what is printed from here on through a pager, until end is called. It does nothing in a
@@ -60,7 +60,7 @@ func (s *Shell) paged(ctx context.Context, cancel context.CancelCauseFunc) (end 
 func pagerWords() []string {
 	chosen, ok := os.LookupEnv("PAGER")
 	if !ok {
-		chosen = usualPager
+		chosen = defaultPager
 	}
 	return strings.Fields(chosen)
 }
@@ -75,7 +75,7 @@ func (s *Shell) startPager(ctx context.Context, words []string) (io.WriteCloser,
 	cmd.Stdout, cmd.Stderr = s.Options.Out, s.Options.Err
 	cmd.Env = os.Environ()
 	if _, ok := os.LookupEnv("LESS"); !ok {
-		cmd.Env = append(cmd.Env, lessLike)
+		cmd.Env = append(cmd.Env, defaultLessOptions)
 	}
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -104,7 +104,7 @@ func (p *pager) write(c *Console, b []byte) (int, error) {
 	if p.used <= p.rows {
 		return len(b), nil
 	}
-	c.unspin()
+	c.stopSpinner()
 	in, wait, err := p.start()
 	if err != nil { // no such program: it is printed as it is
 		c.mu.Lock()
@@ -130,9 +130,9 @@ func (c *Console) release() {
 	if p == nil || len(p.held) == 0 {
 		return
 	}
-	c.wipe()
+	c.clearSpinner()
 	_, err := c.out.Write(p.held)
-	c.note(err)
+	c.recordError(err)
 	p.held, p.used = nil, 0
 }
 
@@ -142,21 +142,21 @@ func (c *Console) StopPaging() {
 	defer c.mu.Unlock()
 	c.release()
 	c.page = nil
-	c.note(c.out.Flush())
+	c.recordError(c.out.Flush())
 }
 
-// alone lets a command draw on the terminal by itself: what others say waits until endPage, as with a pager.
-func (c *Console) alone() {
+// takeScreen lets a command draw on the terminal by itself: what others say waits until endPage, as with a pager.
+func (c *Console) takeScreen() {
 	c.StopPaging()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.page = &pager{in: bufio.NewWriterSize(atOnceWriter{c.out}, 1<<16), closing: io.NopCloser(nil), wait: func() {}, left: func() {}}
+	c.page = &pager{in: bufio.NewWriterSize(flushingWriter{c.out}, 1<<16), closing: io.NopCloser(nil), wait: func() {}, left: func() {}}
 }
 
-// atOnceWriter keeps nothing back.
-type atOnceWriter struct{ out *bufio.Writer }
+// flushingWriter keeps nothing back.
+type flushingWriter struct{ out *bufio.Writer }
 
-func (w atOnceWriter) Write(p []byte) (int, error) {
+func (w flushingWriter) Write(p []byte) (int, error) {
 	n, err := w.out.Write(p)
 	return n, errors.Join(err, w.out.Flush())
 }
@@ -169,7 +169,7 @@ func (c *Console) endPage() {
 		defer c.mu.Unlock()
 		c.release()
 		c.page = nil
-		c.note(c.out.Flush())
+		c.recordError(c.out.Flush())
 		return
 	}
 	c.mu.Unlock()
@@ -179,7 +179,7 @@ func (c *Console) endPage() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.page = nil
-	for _, say := range p.late {
+	for _, say := range p.deferred {
 		say()
 	}
 }

@@ -27,7 +27,7 @@ func (panicking) WatchDocuments(context.Context, []client.Seen, func(client.Docu
 
 func panickingShell(f *stub.Cluster, output string) (s *Shell, printed *bytes.Buffer) {
 	printed = new(bytes.Buffer)
-	return newShell(Options{Heap: panicking{f}, Begin: beginOn(f), Output: output, Timeout: time.Minute, now: stepping()}, newConsole(printed, printed, nil, nil)), printed
+	return newShell(Options{Heap: panicking{f}, Begin: beginOn(f), Output: output, Timeout: time.Minute, now: steppingClock()}, newConsole(printed, printed, nil, nil)), printed
 }
 
 // REPL7, also where the panic happens in a goroutine of the command.
@@ -68,7 +68,7 @@ func TestPanicInTransaction(t *testing.T) {
 
 func TestPanicInCompletion(t *testing.T) {
 	var screen bytes.Buffer
-	o := &offers{of: completer{live: newLive(t.Context(), panicking{stub.New()})}, view: newView(&screen)}
+	o := &tabHandler{completer: completer{cache: newNameCache(t.Context(), panicking{stub.New()})}, view: newView(&screen)}
 	if got, _ := o.Do([]rune("job "), 4); len(got) != 0 || !strings.Contains(screen.String(), "completion failed: internal error: planted") {
 		t.Errorf("offered %q, and showed %q", got, &screen)
 	}

@@ -29,7 +29,7 @@ type Command struct {
 	Args    []Word   // the positional arguments
 	options []option // in the order typed
 	files   []string // the arguments and option values that are a FILE, except for scripts to replay; set by check
-	words   string   // what follows the name, verbatim; all of it behind a word that is no command
+	rawArgs string   // what follows the name, verbatim; all of it behind a word that is no command
 	after   string   // the whole line after the name
 	Tail    string   // the rest of the line, verbatim, for forms that end in DATA, QUERY, TEXT or LINE
 	HasTail bool     // whether the form ends in such a tail, empty or not
@@ -71,7 +71,7 @@ func parse(line string) (Command, error) {
 // text. Behind a word that is no command nothing is read, for it may be text.
 func parseNext(line string) (c Command, err error) {
 	rest := strings.TrimLeft(line, Spaces)
-	rest = rest[len(copied.FindString(rest)):]
+	rest = rest[len(pastedPrompt.FindString(rest)):]
 	if c.ends(rest) {
 		return c, nil
 	}
@@ -84,7 +84,7 @@ func parseNext(line string) (c Command, err error) {
 	}
 	c.name, c.after = first.Text, rest
 	if c.Verb, err = find(first.Text); err != nil {
-		if c.words = rest; strings.HasPrefix(rest, ";") {
+		if c.rawArgs = rest; strings.HasPrefix(rest, ";") {
 			c.ends(rest)
 		}
 		return c, err
@@ -110,8 +110,8 @@ func endsCommand(s string) bool { return s == "" || s[0] == ';' || s[0] == '#' }
 // endsWord reports whether a word can end just before s.
 func endsWord(s string) bool { return s == "" || strings.ContainsAny(FirstRune(s), Spaces+";") }
 
-// copied is the prompt of a shell, of this one or of another, that was copied together with its line.
-var copied = regexp.MustCompile(`^(dmalloc( ?\[?n?[0-9]+!?\]?)?( begun)?>|[$>])([ \t\x{a0}]+|$)`)
+// pastedPrompt is the prompt of a shell, of this one or of another, that was copied together with its line.
+var pastedPrompt = regexp.MustCompile(`^(dmalloc( ?\[?n?[0-9]+!?\]?)?( begun)?>|[$>])([ \t\x{a0}]+|$)`)
 
 // Spaces separate words. Those beyond the first two come with text that is pasted from a page or a word processor.
 const Spaces = " \t\r\v\f\u0085\u00a0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u200b\u2028\u2029\u202f\u205f\u2060\u3000\ufeff"
@@ -122,23 +122,23 @@ func wordBegins(s string, at int) bool {
 	return n == 0 || r == ';' || strings.ContainsRune(Spaces, r)
 }
 
-// curled are the quotes that word processors make, each with those that close it. Which of them does depends on the language.
-var curled = map[rune]string{'“': `”“"`, '”': `”"`, '„': `“”"`, '«': "»", '»': "«", '‘': "’", '‚': "‘’"}
+// curlyQuotes are the quotes that word processors make, each with those that close it. Which of them does depends on the language.
+var curlyQuotes = map[rune]string{'“': `”“"`, '”': `”"`, '„': `“”"`, '«': "»", '»': "«", '‘': "’", '‚': "‘’"}
 
 // nextWord cuts a word off a string that does not begin with a blank. A word that begins with a quote ends
 // with the same quote; inside double quotes \" and \\ stand for " and \. A quote that begins a word and
 // is never closed is an error here; inside a word it is a character like any other.
 func nextWord(s string) (Word, string, error) {
 	first, open := utf8.DecodeRuneInString(s)
-	closers := curled[first]
+	closers := curlyQuotes[first]
 	if first != '"' && first != '\'' && closers == "" {
 		end := strings.IndexAny(s, Spaces+";")
 		if end < 0 {
 			end = len(s)
 		}
-		return Word{Text: straight(s[:end])}, s[end:], nil
+		return Word{Text: normalizeDashes(s[:end])}, s[end:], nil
 	}
-	end := closing(s)
+	end := closingQuote(s)
 	if closers != "" {
 		end = open + strings.IndexAny(s[open:], closers)
 	}
@@ -164,8 +164,8 @@ func FirstRune(s string) string {
 // dashes are what word processors make of - and --.
 const dashes = "‐‑‒–—―−"
 
-// straight gives a word that begins with such a dash the one that was typed: before a letter that were two.
-func straight(w string) string {
+// normalizeDashes gives a word that begins with such a dash the one that was typed: before a letter that were two.
+func normalizeDashes(w string) string {
 	rest := strings.TrimLeft(w, "-"+dashes)
 	switch {
 	case rest == "" || !strings.ContainsAny(w[:len(w)-len(rest)], dashes):
@@ -176,8 +176,8 @@ func straight(w string) string {
 	return "--" + rest
 }
 
-// closing is the place of the quote that closes the one s begins with, or -1.
-func closing(s string) int {
+// closingQuote is the place of the quote that closes the one s begins with, or -1.
+func closingQuote(s string) int {
 	for i := 1; i < len(s); i++ {
 		switch {
 		case s[i] == s[0]:
@@ -207,7 +207,7 @@ func Split(s string) []string {
 			start = i + 1
 		case (c == '"' || c == '\'') && wordBegins(s[start:], i-start):
 			line, _, _ := strings.Cut(s[i:], "\n")
-			if end := closing(line); end > 0 {
+			if end := closingQuote(line); end > 0 {
 				i += end
 			}
 		}
@@ -253,7 +253,7 @@ func (s *Shell) ParseAddress(c *Call, w Word) (message.Addr, error) {
 	} else {
 		var err error
 		if a, err = message.ParseAddr(base); err != nil && message.IsName(base) {
-			a, err = s.named(c, base)
+			a, err = s.resolveName(c, base)
 		}
 		if err != nil {
 			return 0, err
@@ -304,7 +304,7 @@ func ParseCount(w string) (int, error) {
 
 // QuoteWord is a word as it has to be typed.
 func QuoteWord(s string) string {
-	if strings.ContainsAny(s, Spaces+`;"'*`) || s == "" || s[0] == '#' || strings.HasPrefix(straight(s), "-") {
+	if strings.ContainsAny(s, Spaces+`;"'*`) || s == "" || s[0] == '#' || strings.HasPrefix(normalizeDashes(s), "-") {
 		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(s) + `"`
 	}
 	return s

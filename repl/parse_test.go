@@ -190,7 +190,7 @@ func FuzzParse(f *testing.F) {
 				t.Fatalf("%q is followed by %q", rest, c.next)
 			}
 		}
-		(&completer{live: newLive(t.Context(), stub.New())}).Do([]rune(line), len([]rune(line)))
+		(&completer{cache: newNameCache(t.Context(), stub.New())}).Do([]rune(line), len([]rune(line)))
 		hintFor(line)
 	})
 }

@@ -83,7 +83,7 @@ func outcome(t *testing.T, line string) string {
 	f.EntryIDs = map[string][]string{"todo/a": {"x", "y"}}
 	f.Metadata.Tables = append(f.Metadata.Tables, message.Table{Name: "todo", Pager: &message.Pager{}})
 	var out bytes.Buffer
-	s := newShell(Options{Heap: f, Control: f, Grapher: stub.Draw, Begin: beginOn(f), Output: "json", Timeout: time.Minute, now: stepping()}, newConsole(&out, new(bytes.Buffer), nil, nil))
+	s := newShell(Options{Heap: f, Control: f, Grapher: stub.Draw, Begin: beginOn(f), Output: "json", Timeout: time.Minute, now: steppingClock()}, newConsole(&out, new(bytes.Buffer), nil, nil))
 	s.runLine(t.Context(), "m 100; reg w 1 1")
 	if s.failed {
 		t.Fatalf("setup: %s", &out)
@@ -214,7 +214,7 @@ func TestPermutedArguments(t *testing.T) {
 		for _, e := range v.Examples {
 			seeds = append(seeds, strings.Fields(e)[1:])
 		}
-		tab := completer{live: newLive(t.Context(), stub.New())}
+		tab := completer{cache: newNameCache(t.Context(), stub.New())}
 		for _, words := range seeds {
 			for range 8 {
 				line := v.Name + " " + strings.Join(mutate(r, words, options), " ")

@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	quiet     = time.Second            // nothing is said about a command that takes less
-	spinEvery = 120 * time.Millisecond // on a terminal
-	sayEvery  = 5 * time.Second        // elsewhere
+	progressDelay = time.Second            // nothing is said about a command that takes less
+	spinEvery     = 120 * time.Millisecond // on a terminal
+	sayEvery      = 5 * time.Second        // elsewhere
 )
 
 // Progress tells a person that a command is alive: a spinner on a terminal, a line now and then elsewhere. Elsewhere
@@ -29,7 +29,7 @@ type Progress struct {
 	silent bool // the user is being asked something
 }
 
-func newMeter(con *Console, v *Verb, cancelable bool) *Progress {
+func newProgress(con *Console, v *Verb, cancelable bool) *Progress {
 	m := &Progress{con: con, name: v.Name, quit: make(chan struct{})}
 	if cancelable {
 		m.hint = " (Ctrl-C cancels)"
@@ -63,7 +63,7 @@ func (m *Progress) Pause() {
 	m.mu.Lock()
 	m.silent = true
 	m.mu.Unlock()
-	m.con.unspin()
+	m.con.stopSpinner()
 }
 
 func (m *Progress) Resume() {
@@ -75,14 +75,14 @@ func (m *Progress) Resume() {
 func (m *Progress) stop() {
 	close(m.quit)
 	m.wait.Wait()
-	m.con.unspin()
+	m.con.stopSpinner()
 }
 
 func (m *Progress) run() {
 	select {
 	case <-m.quit:
 		return
-	case <-time.After(quiet):
+	case <-time.After(progressDelay):
 	}
 	m.mu.Lock()
 	m.show = true
@@ -91,7 +91,7 @@ func (m *Progress) run() {
 	if m.con.errTerm {
 		every = spinEvery
 	}
-	begin := time.Now().Add(-quiet)
+	begin := time.Now().Add(-progressDelay)
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	for i := 0; ; i++ {

@@ -20,8 +20,8 @@ func runTerminal(ctx context.Context, o Options) int {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP) // the terminal is given back first
 	defer stop()
 	kept, err := history.Load(o.History)
-	live := newLive(ctx, o.Heap)
-	reader, rerr := newSeat(ctx, o, live, kept.Lines)
+	live := newNameCache(ctx, o.Heap)
+	reader, rerr := newLineEditor(ctx, o, live, kept.Lines)
 	if rerr != nil {
 		fmt.Fprintln(o.Err, "dmalloc: "+format.Escape(rerr.Error(), true))
 		return ExitUsage
@@ -30,7 +30,7 @@ func runTerminal(ctx context.Context, o Options) int {
 	con := newConsole(reader.Stdout(), reader.Stderr(), o.Out, o.Err)
 	s := newShell(o, con)
 	defer s.closeFeatures()
-	s.renamed = live.alias
+	s.aliasesChanged = live.setAliases
 	reader.hints(con.Colors)
 	s.history, s.Ask, s.lend = kept, reader.Ask, reader.lend
 	if err != nil {
@@ -40,22 +40,22 @@ func runTerminal(ctx context.Context, o Options) int {
 	s.interrupts = catchInterrupts(reader.interrupted)
 	defer s.interrupts.stop()
 	var leaderless atomic.Bool
-	show := func() { reader.SetPrompt(prompt(o.Heap.Home(), leaderless.Load(), s.inside.Load(), con)) }
-	w := newWatch(ctx, o.Heap, func(now bool) {
+	show := func() { reader.SetPrompt(prompt(o.Heap.Home(), leaderless.Load(), s.inTransaction.Load(), con)) }
+	w := newLeaderWatch(ctx, o.Heap, func(now bool) {
 		leaderless.Store(now)
 		show()
 	})
 	defer w.stop()
-	s.rest = w.pause
-	s.converse(ctx, reader, show)
-	s.abandon(ctx)
+	s.pauseLeaderWatch = w.pause
+	s.readLoop(ctx, reader, show)
+	s.abortOpenTransaction(ctx)
 	con.Flush()
 	return ExitOK
 }
 
-// converse runs line after line until the user leaves. show sets the prompt, which `set color` may change.
-func (s *Shell) converse(ctx context.Context, reader LineReader, show func()) {
-	for !s.over(ctx) {
+// readLoop runs line after line until the user leaves. show sets the prompt, which `set color` may change.
+func (s *Shell) readLoop(ctx context.Context, reader LineReader, show func()) {
+	for !s.finished(ctx) {
 		show()
 		line, err := reader.ReadLine()
 		switch {

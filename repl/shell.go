@@ -23,41 +23,41 @@ import (
 
 // Shell runs commands one after another. One goroutine owns it.
 type Shell struct {
-	Options   Options
-	Heap      Heap
-	Console   *Console
-	Ask       func(question string) (string, error) // nil: nobody can be asked
-	history   *history.History
-	Tracing   bool
-	proving   bool            // changes have receipts
-	Receipts  []client.LeafID // those of the last command that made any
-	NoReceipt string          // why the last change has no receipt; "" if it has one, or there was no change
-	Output    string
-	Timeout   time.Duration
-	colour    string
-	stop      bool // leave after the first failure
-	Yes       bool // never ask
-	last      message.Addr
-	hasLast   bool
-	aliases   map[string]string // lines by their names
-	renamed   func([]string)    // is told the names of the aliases; nil: nobody completes them
-	failed    bool              // a command failed
+	Options        Options
+	Heap           Heap
+	Console        *Console
+	Ask            func(question string) (string, error) // nil: nobody can be asked
+	history        *history.History
+	Tracing        bool
+	receiptsOn     bool            // changes have receipts
+	Receipts       []client.LeafID // those of the last command that made any
+	NoReceipt      string          // why the last change has no receipt; "" if it has one, or there was no change
+	Output         string
+	Timeout        time.Duration
+	color          string
+	stopOnError    bool // leave after the first failure
+	Yes            bool // never ask
+	last           message.Addr
+	hasLast        bool
+	aliases        map[string]string // lines by their names
+	aliasesChanged func([]string)    // is told the names of the aliases; nil: nobody completes them
+	failed         bool              // a command failed
 
 	// Retry repeats the last change whose outcome is unknown, if the heap does not track that change itself. `again` calls it.
 	Retry        func(context.Context, *Shell) (Result, error)
 	FromSnapshot bool      // heap reads from a snapshot
 	state        *sync.Map // of the features, by type; see stateOf
-	leaving      bool
+	exiting      bool
 
 	groups *group.Runner // nil: every line is a request of its own
 
-	Tx     *OpenTx      // the transaction that commands are part of; nil: there is none
-	inside *atomic.Bool // there is one: the prompt shows it, also from another goroutine
+	Tx            *OpenTx      // the transaction that commands are part of; nil: there is none
+	inTransaction *atomic.Bool // there is one: the prompt shows it, also from another goroutine
 
-	habits
+	terminalSettings
 
-	interrupts *interrupts   // nil in a script
-	rest       func() func() // keeps the background watch quiet while a command runs
+	interrupts       *interrupts   // nil in a script
+	pauseLeaderWatch func() func() // keeps the background watch quiet while a command runs
 }
 
 // Run runs a shell until its input ends or ctx does, and returns the exit status.
@@ -91,7 +91,7 @@ func Run(ctx context.Context, o Options) int {
 	if in != nil {
 		s.runAll(ctx, newLines(text.NewReader(in)))
 	}
-	return s.status(ctx)
+	return s.exitStatus(ctx)
 }
 
 // openInput finds what lines are read from: the script, or the input if there is nothing else to run. nil: nothing.
@@ -119,9 +119,9 @@ func openInput(ctx context.Context, o Options) (in io.Reader, done func(), err e
 }
 
 func newShell(o Options, con *Console) *Shell {
-	s := &Shell{Options: o, Heap: o.Heap, Console: con, Output: o.Output, Timeout: o.Timeout, colour: o.Color, stop: o.StopOnError, Yes: o.Yes,
-		history: &history.History{}, state: new(sync.Map), inside: new(atomic.Bool), habits: usualHabits(), rest: func() func() { return func() {} }}
-	con.setColour(s.colour)
+	s := &Shell{Options: o, Heap: o.Heap, Console: con, Output: o.Output, Timeout: o.Timeout, color: o.Color, stopOnError: o.StopOnError, Yes: o.Yes,
+		history: &history.History{}, state: new(sync.Map), inTransaction: new(atomic.Bool), terminalSettings: defaultTerminalSettings(), pauseLeaderWatch: func() func() { return func() {} }}
+	con.setColor(s.color)
 	if o.Notices != nil {
 		o.Notices(func(text string) { con.Say("", text) })
 	}
@@ -130,7 +130,7 @@ func newShell(o Options, con *Console) *Shell {
 
 // runAll runs each line of a script as it comes.
 func (s *Shell) runAll(ctx context.Context, lines *lines) {
-	for !s.over(ctx) {
+	for !s.finished(ctx) {
 		line, err := lines.next()
 		switch {
 		case errors.Is(err, io.EOF):
@@ -148,15 +148,15 @@ func (s *Shell) runAll(ctx context.Context, lines *lines) {
 	}
 }
 
-// over says whether no further command is to run.
-func (s *Shell) over(ctx context.Context) bool {
-	return s.leaving || ctx.Err() != nil || s.Console.Err() != nil || s.failed && s.stop
+// finished says whether no further command is to run.
+func (s *Shell) finished(ctx context.Context) bool {
+	return s.exiting || ctx.Err() != nil || s.Console.Err() != nil || s.failed && s.stopOnError
 }
 
-func (s *Shell) status(ctx context.Context) int {
-	s.abandon(ctx)
+func (s *Shell) exitStatus(ctx context.Context) int {
+	s.abortOpenTransaction(ctx)
 	s.Console.Flush()
-	unfinished := ctx.Err() != nil && !s.leaving // the rest did not run
+	unfinished := ctx.Err() != nil && !s.exiting // the rest did not run
 	if s.failed || unfinished || s.Console.Err() != nil {
 		return ExitFailed
 	}
@@ -213,7 +213,7 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 	s.reserveOutput(line)
 	behind := len(line) // an alias is read only this far from the line's end: none stands in another one
 	dropped := s.interrupts.since()
-	for c, rest, first := (Command{more: true}), line, true; c.more && !s.over(ctx) && !dropped(); rest = c.next {
+	for c, rest, first := (Command{more: true}), line, true; c.more && !s.finished(ctx) && !dropped(); rest = c.next {
 		start := s.Options.now()
 		var err error
 		c, err = parseNext(rest)
@@ -230,32 +230,32 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 			first = false
 		}
 		if err != nil {
-			s.fail(c.name, blameReturns(rest, unread(c, rest, err)), s.Options.now().Sub(start))
+			s.fail(c.name, explainCarriageReturns(rest, noteUnreadRest(c, rest, err)), s.Options.now().Sub(start))
 			continue
 		}
 		s.runCommand(ctx, c, start)
-		s.swallowed(c)
+		s.warnSwallowedCommand(c)
 	}
 }
 
-// unread adds to an error that commands behind it did not run, for it is not known where they begin.
-func unread(c Command, line string, err error) error {
+// noteUnreadRest adds to an error that commands behind it did not run, for it is not known where they begin.
+func noteUnreadRest(c Command, line string, err error) error {
 	if e, ok := err.(*message.Error); ok && !c.more && len(Split(line)) > 1 {
 		return message.Errorf(e.Code, "%s; the rest of the line was not run", e.Text)
 	}
 	return err
 }
 
-// blameReturns names the likely cause of a syntax error in a line with carriage returns inside it: it was meant as several lines.
-func blameReturns(line string, err error) error {
+// explainCarriageReturns names the likely cause of a syntax error in a line with carriage returns inside it: it was meant as several lines.
+func explainCarriageReturns(line string, err error) error {
 	if !strings.Contains(strings.Trim(line, Spaces), "\r") {
 		return err
 	}
 	return message.Errorf(message.CodeOf(err), "the line contains carriage returns; if they are line endings, convert them to newlines. As a single line it is invalid: %v", err)
 }
 
-// swallowed tells a person that what looks like a command was taken as text.
-func (s *Shell) swallowed(c Command) {
+// warnSwallowedCommand tells a person that what looks like a command was taken as text.
+func (s *Shell) warnSwallowedCommand(c Command) {
 	if s.Ask == nil || !c.HasTail {
 		return
 	}
@@ -272,13 +272,13 @@ func (s *Shell) swallowed(c Command) {
 // runCommand runs one command and prints what comes of it (REPL1, REPL2).
 func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time) {
 	if err := cmd.check(); err != nil {
-		s.fail(cmd.Verb.Name, blameReturns(cmd.words, err), s.Options.now().Sub(start))
+		s.fail(cmd.Verb.Name, explainCarriageReturns(cmd.rawArgs, err), s.Options.now().Sub(start))
 		return
 	}
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
 	defer s.interrupts.during(cancel)()
-	defer s.rest()()
+	defer s.pauseLeaderWatch()()
 	defer s.paged(parent, cancel)()
 	if err := s.confirmOverwrite(cmd); err != nil { // before the timeout starts, because the user may take a while
 		s.fail(cmd.Verb.Name, err, s.Options.now().Sub(start))
@@ -293,8 +293,8 @@ func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time)
 	r, err := s.supervise(&Call{Command: cmd, Ctx: client.WithRestoreFence(ctx), sh: s})
 	took := s.Options.now().Sub(start)
 	if err != nil {
-		s.fail(cmd.Verb.Name, s.doubted(cmd.Verb, before, s.Explain(ctx, err)), took)
-	} else if err := s.Print(cmd.Verb.Name, s.pending(r), took); err != nil {
+		s.fail(cmd.Verb.Name, s.suggestAgain(cmd.Verb, before, s.Explain(ctx, err)), took)
+	} else if err := s.Print(cmd.Verb.Name, s.markPending(r), took); err != nil {
 		s.fail(cmd.Verb.Name, err, took)
 	} else if r.Failure != nil {
 		s.failed = true
@@ -308,18 +308,18 @@ func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time)
 			sp.Close()
 		}
 	}
-	s.timed(took)
+	s.printTiming(took)
 	s.Console.Flush()
 }
 
 // supervise runs a command with its progress, notices and trace.
 func (s *Shell) supervise(c *Call) (Result, error) {
-	c.Progress = newMeter(s.Console, c.Verb, s.interrupts != nil)
+	c.Progress = newProgress(s.Console, c.Verb, s.interrupts != nil)
 	defer c.Progress.stop()
 	s.Heap.SetNotice(func(text string) { s.Console.Say(format.Gray, "note: "+text) })
 	defer s.Heap.SetNotice(nil)
 	if s.Tracing {
-		s.Heap.SetTrace(s.traced)
+		s.Heap.SetTrace(s.printTrace)
 		defer s.Heap.SetTrace(nil)
 	}
 	ctx, leaves := s.withReceipts(c.Ctx)
@@ -348,7 +348,7 @@ func (s *Shell) Explain(ctx context.Context, err error) error {
 // fail reports a command that failed.
 func (s *Shell) fail(cmd string, err error, took time.Duration) {
 	s.failed = true
-	s.spoil(cmd, err)
+	s.recordFailure(cmd, err)
 	e, ok := err.(*message.Error)
 	if !ok {
 		e = &message.Error{Code: message.CodeOf(err), Text: err.Error()}

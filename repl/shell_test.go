@@ -209,7 +209,7 @@ func TestUnreadableFile(t *testing.T) {
 }
 
 // Each line is answered before the next is written.
-func TestAnswersAsItComes(t *testing.T) {
+func TestPipedLinesRunImmediately(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -325,8 +325,8 @@ func TestConfirm(t *testing.T) {
 	}
 }
 
-// stepping is a clock that goes on by a millisecond and a half each time somebody looks.
-func stepping() func() time.Time {
+// steppingClock is a clock that goes on by a millisecond and a half each time somebody looks.
+func steppingClock() func() time.Time {
 	t := time.Unix(1_700_000_000, 0)
 	return func() time.Time {
 		t = t.Add(1500 * time.Microsecond)

@@ -66,7 +66,7 @@ func (s *Shell) startUp(ctx context.Context, interactive bool) {
 			break
 		}
 	}
-	s.asTold()
+	s.applyCommandLine()
 }
 
 // startUpLine does what a line says, and prints nothing.
@@ -88,18 +88,18 @@ func (s *Shell) startUpLine(ctx context.Context, line string) error {
 	return err
 }
 
-// asTold lets the command line win over the start-up file, where it asked for something else than usual.
-func (s *Shell) asTold() {
+// applyCommandLine lets the command line win over the start-up file, where it asked for something else than usual.
+func (s *Shell) applyCommandLine() {
 	o := s.Options
 	if o.Output != outputs[0] {
 		s.Output = o.Output
 	}
-	if o.Color != colours[0] {
-		s.colour = o.Color
-		s.Console.setColour(s.colour)
+	if o.Color != colorModes[0] {
+		s.color = o.Color
+		s.Console.setColor(s.color)
 	}
 	if o.Timeout != defaultTimeout {
 		s.Timeout = o.Timeout
 	}
-	s.stop, s.Yes = s.stop || o.StopOnError, s.Yes || o.Yes
+	s.stopOnError, s.Yes = s.stopOnError || o.StopOnError, s.Yes || o.Yes
 }

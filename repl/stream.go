@@ -52,7 +52,7 @@ func Stream[T any](s *Shell, l Listing[T], each func(do func(T) error) error) (r
 		add = func(x T) error { return w.Row(l.Row(x)...) }
 		end = w.Flush
 	default:
-		t := &growing{columns: l.Columns, right: l.Right, show: l.Show, sh: s}
+		t := &streamedTable{columns: l.Columns, right: l.Right, show: l.Show, sh: s}
 		r.Printed = true
 		add = func(x T) error { return t.add(l.Row(x)) }
 		end = func() error { err := t.end(); s.Console.Flush(); return err }
@@ -73,8 +73,8 @@ func Stream[T any](s *Shell, l Listing[T], each func(do func(T) error) error) (r
 	return r, n, nil
 }
 
-// growing is a table whose length nobody knows: the first page decides how wide the columns are.
-type growing struct {
+// streamedTable is a table whose length nobody knows: the first page decides how wide the columns are.
+type streamedTable struct {
 	sh      *Shell
 	columns []string
 	right   []bool
@@ -83,7 +83,7 @@ type growing struct {
 	ws      []int
 }
 
-func (g *growing) add(row []string) error {
+func (g *streamedTable) add(row []string) error {
 	format.ShowCells(row, g.columns, g.show)
 	if g.ws != nil {
 		return format.WriteRow(g.sh.Console, row, g.ws, g.right)
@@ -95,14 +95,14 @@ func (g *growing) add(row []string) error {
 	return nil
 }
 
-func (g *growing) begin() error {
+func (g *streamedTable) begin() error {
 	g.ws = format.Widths(g.columns, g.rows)
 	rows := g.rows
 	g.rows = nil
 	return format.WriteTable(g.sh.Console, g.columns, rows, g.right, g.sh.Console.Width(), g.sh.Paint)
 }
 
-func (g *growing) end() error {
+func (g *streamedTable) end() error {
 	if g.ws == nil && len(g.rows) > 0 {
 		return g.begin()
 	}

@@ -52,7 +52,7 @@ type terminal struct {
 }
 
 // newTerminal edits lines on the terminal of o.In and o.Out, which are files.
-func newTerminal(ctx context.Context, o Options, file *os.File, in *input, live *live, past []string) (_ *terminal, err error) {
+func newTerminal(ctx context.Context, o Options, file *os.File, in *input, live *nameCache, past []string) (_ *terminal, err error) {
 	t := &terminal{in: in, keys: &keyboard{in: in}, view: newView(o.Out), err: o.Err, found: -1,
 		over: func() bool { return ctx.Err() != nil }, signals: make(chan os.Signal, 4), quit: make(chan struct{})}
 	if t.modes, err = newModes(file, o.Out); err != nil {
@@ -62,10 +62,10 @@ func newTerminal(ctx context.Context, o Options, file *os.File, in *input, live 
 		HistoryLimit:           history.MaxLines,
 		DisableAutoSaveHistory: true,
 		HistorySearchFold:      true,
-		AutoComplete:           &offers{of: completer{live: live}, view: t.view},
+		AutoComplete:           &tabHandler{completer: completer{cache: live}, view: t.view},
 		Stdin:                  t.keys,
-		Stdout:                 aside{t.view},
-		Stderr:                 aside{t.view},
+		Stdout:                 readlineOutput{t.view},
+		Stderr:                 readlineOutput{t.view},
 		FuncIsTerminal:         func() bool { return false }, // so it draws nothing
 		FuncGetWidth:           func() int { return max(terminalWidth(o.Out), 20) },
 		FuncMakeRaw:            t.modes.edit,

@@ -36,20 +36,20 @@ func TestMain(m *testing.M) {
 	f.Allocs[0x500000001000] = make([]byte, 16)
 	f.NextAddress = 0x500000002000
 	ctx, cancel := context.WithCancel(context.Background())
-	control := &moody{Cluster: f, cancel: cancel}
+	control := &interactiveCluster{Cluster: f, cancel: cancel}
 	if os.Getenv(childVariable) == "top" {
 		os.Exit(RunTop(ctx, Options{Heap: control, Control: control}, false))
 	}
 	os.Exit(Run(ctx, Options{Heap: control, Control: control, Grapher: stub.Draw, Interactive: true}))
 }
 
-// moody is a stub whose Free waits until it is canceled. Resuming a node ends the shell from outside.
-type moody struct {
+// interactiveCluster is a stub whose Free waits until it is canceled. Resuming a node ends the shell from outside.
+type interactiveCluster struct {
 	*stub.Cluster
 	cancel func()
 }
 
-func (m *moody) Free(ctx context.Context, a message.Addr) error {
+func (m *interactiveCluster) Free(ctx context.Context, a message.Addr) error {
 	m.Mu.Lock()
 	notice := m.Notice
 	m.Mu.Unlock()
@@ -59,7 +59,7 @@ func (m *moody) Free(ctx context.Context, a message.Addr) error {
 }
 
 // WatchPicture fails after the first picture once node 2 is dead.
-func (m *moody) WatchPicture(ctx context.Context, show func(client.Picture)) error {
+func (m *interactiveCluster) WatchPicture(ctx context.Context, show func(client.Picture)) error {
 	for elapsed := int64(0); wait.Sleep(ctx, time.Duration(min(elapsed, 50))*time.Millisecond); elapsed += 50 {
 		p, _ := m.Picture(ctx)
 		p.AtMS += elapsed
@@ -70,24 +70,24 @@ func (m *moody) WatchPicture(ctx context.Context, show func(client.Picture)) err
 	return ctx.Err()
 }
 
-func (m *moody) Survey(context.Context, message.CompanyID) (client.Recovery, error) {
+func (m *interactiveCluster) Survey(context.Context, message.CompanyID) (client.Recovery, error) {
 	return client.Recovery{Company: 2, Generation: 1, Node: 1, Index: 41, Survivors: []client.Survivor{{Node: 1, Index: 41}}, Missing: []message.NodeID{0, 2}}, nil
 }
 
-func (m *moody) Heal(context.Context, string) (ended []client.Fault, _ error) {
+func (m *interactiveCluster) Heal(context.Context, string) (ended []client.Fault, _ error) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	ended, m.Injected = m.Injected, nil
 	return ended, nil
 }
 
-func (m *moody) Resume(context.Context, message.NodeID) error {
+func (m *interactiveCluster) Resume(context.Context, message.NodeID) error {
 	m.cancel()
 	return nil
 }
 
-// person types at a terminal and waits for what is shown.
-type person struct {
+// ptySession types at a terminal and waits for what is shown.
+type ptySession struct {
 	t     *testing.T
 	tty   *os.File
 	cmd   *exec.Cmd
@@ -96,7 +96,7 @@ type person struct {
 	from  int    // how far it was looked at
 }
 
-func sitDown(t *testing.T, history string, env ...string) *person {
+func startShell(t *testing.T, history string, env ...string) *ptySession {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
@@ -109,7 +109,7 @@ func sitDown(t *testing.T, history string, env ...string) *person {
 	if err != nil {
 		t.Skip("no pseudo-terminal here:", err)
 	}
-	p := &person{t: t, tty: tty, cmd: cmd, shown: make(chan string, 100)}
+	p := &ptySession{t: t, tty: tty, cmd: cmd, shown: make(chan string, 100)}
 	go func() {
 		defer close(p.shown)
 		buf := make([]byte, 4096)
@@ -132,8 +132,8 @@ func sitDown(t *testing.T, history string, env ...string) *person {
 	return p
 }
 
-// sees waits until something is shown behind what was seen before.
-func (p *person) sees(pattern string) {
+// expect waits until something is shown behind what was seen before.
+func (p *ptySession) expect(pattern string) {
 	p.t.Helper()
 	re := regexp.MustCompile(pattern)
 	deadline := time.After(20 * time.Second)
@@ -154,15 +154,15 @@ func (p *person) sees(pattern string) {
 	}
 }
 
-func (p *person) types(keys string) {
+func (p *ptySession) send(keys string) {
 	p.t.Helper()
 	if _, err := p.tty.WriteString(keys); err != nil {
 		p.t.Fatal(err)
 	}
 }
 
-// leaves waits for the end of the shell and returns its status.
-func (p *person) leaves() int {
+// awaitExit waits for the end of the shell and returns its status.
+func (p *ptySession) awaitExit() int {
 	p.t.Helper()
 	quit, end := time.After(30*time.Second), time.After(40*time.Second)
 	for open := true; open; {
@@ -189,72 +189,72 @@ const promptShown = `dmalloc (\x1b\[32m)?n0(\x1b\[0m)?> `
 
 func TestInteractive(t *testing.T) {
 	history := filepath.Join(t.TempDir(), "state", "history")
-	p := sitDown(t, history)
-	p.sees(promptShown)
+	p := startShell(t, history)
+	p.expect(promptShown)
 
-	p.types("m 100\r")
-	p.sees("0x500000002000\r\n")
-	p.sees(promptShown)
+	p.send("m 100\r")
+	p.expect("0x500000002000\r\n")
+	p.expect(promptShown)
 
 	// Completion of a command, and of an address; a grey hint between them.
-	p.types("comp\t")
-	p.sees("companies ")
-	p.types("\r")
-	p.sees("directory")
-	p.sees(promptShown)
-	p.types("kill ")
-	p.sees(`\x1b\[90mID \[--for DURATION\] \[--power\] \[--machine\] \[--yes\]\x1b\[0m\x1b\[49D`)
-	p.types("\x15who 0x500000001\t\r")
-	p.sees(`0x500000001000  0x500000001000  16`)
-	p.sees(promptShown)
+	p.send("comp\t")
+	p.expect("companies ")
+	p.send("\r")
+	p.expect("directory")
+	p.expect(promptShown)
+	p.send("kill ")
+	p.expect(`\x1b\[90mID \[--for DURATION\] \[--power\] \[--machine\] \[--yes\]\x1b\[0m\x1b\[49D`)
+	p.send("\x15who 0x500000001\t\r")
+	p.expect(`0x500000001000  0x500000001000  16`)
+	p.expect(promptShown)
 
 	// Ctrl-C cancels what runs with the rest of its line, is a hint on an empty line, and drops a line that was begun.
-	p.types("f 0x500000001000; history\r")
-	p.sees("note: company 1 has no leader; waiting")
-	p.types("\x03")
-	p.sees(`canceled\S*\r\n\x1b\[\?2004h`)
-	p.sees(promptShown)
-	p.types("\x03")
-	p.sees("type exit or press Ctrl-D")
-	p.sees(promptShown)
-	p.types("m 1\x03")
-	p.sees(`\^C`)
-	p.sees(promptShown)
+	p.send("f 0x500000001000; history\r")
+	p.expect("note: company 1 has no leader; waiting")
+	p.send("\x03")
+	p.expect(`canceled\S*\r\n\x1b\[\?2004h`)
+	p.expect(promptShown)
+	p.send("\x03")
+	p.expect("type exit or press Ctrl-D")
+	p.expect(promptShown)
+	p.send("m 1\x03")
+	p.expect(`\^C`)
+	p.expect(promptShown)
 
 	// Keys that the library mistakes leave the shell alive: NUL, Ctrl-Z, Delete on an empty line.
-	p.types("\x00")
-	p.types("\x1a")
-	p.types("\x1b[3~")
-	p.types("echo al")
-	p.sees("echo al")
-	p.types("ive\r")
-	p.sees("alive\r\n")
-	p.sees(promptShown)
+	p.send("\x00")
+	p.send("\x1a")
+	p.send("\x1b[3~")
+	p.send("echo al")
+	p.expect("echo al")
+	p.send("ive\r")
+	p.expect("alive\r\n")
+	p.expect(promptShown)
 
 	// Arrow up brings the last line back; it is kept once.
-	p.types("\x1b[A")
-	p.sees("echo alive")
-	p.types("\r")
-	p.sees("alive\r\n")
-	p.sees(promptShown)
+	p.send("\x1b[A")
+	p.expect("echo alive")
+	p.send("\r")
+	p.expect("alive\r\n")
+	p.expect(promptShown)
 
 	// Asked first; the answer is no line of history.
-	p.types("kill 2\r")
-	p.sees("node 2 killed")
-	p.types("kill 1\r")
-	p.sees("Type yes to continue: ")
-	p.types("no\r")
-	p.sees("canceled; nothing was changed")
-	p.sees(promptShown)
-	p.types("recover 2\r")
-	p.sees(`every\s+acknowledged\s+operation\s+after\s+index\s+41\s+may\s+be\s+lost`)
-	p.sees("Type yes to continue: ")
-	p.types("no\r")
-	p.sees("canceled; nothing was changed")
-	p.sees(promptShown)
+	p.send("kill 2\r")
+	p.expect("node 2 killed")
+	p.send("kill 1\r")
+	p.expect("Type yes to continue: ")
+	p.send("no\r")
+	p.expect("canceled; nothing was changed")
+	p.expect(promptShown)
+	p.send("recover 2\r")
+	p.expect(`every\s+acknowledged\s+operation\s+after\s+index\s+41\s+may\s+be\s+lost`)
+	p.expect("Type yes to continue: ")
+	p.send("no\r")
+	p.expect("canceled; nothing was changed")
+	p.expect(promptShown)
 
-	p.types("\x04")
-	if status := p.leaves(); status != ExitOK {
+	p.send("\x04")
+	if status := p.awaitExit(); status != ExitOK {
 		t.Errorf("status %d", status)
 	}
 	data, err := os.ReadFile(history)
@@ -267,14 +267,14 @@ func TestInteractive(t *testing.T) {
 	}
 
 	// The next run knows these lines.
-	p = sitDown(t, history)
-	p.sees(promptShown)
-	p.types("\x1b[A\x1b[A\x1b[A\x1b[A")
-	p.sees("echo alive")
-	p.types("\x03")
-	p.sees(promptShown)
-	p.types("exit\r")
-	if status := p.leaves(); status != ExitOK {
+	p = startShell(t, history)
+	p.expect(promptShown)
+	p.send("\x1b[A\x1b[A\x1b[A\x1b[A")
+	p.expect("echo alive")
+	p.send("\x03")
+	p.expect(promptShown)
+	p.send("exit\r")
+	if status := p.awaitExit(); status != ExitOK {
 		t.Errorf("status %d", status)
 	}
 }
@@ -282,21 +282,21 @@ func TestInteractive(t *testing.T) {
 // The prompt is marked while the user sits still, and unmarked again; nothing that was typed is lost.
 func TestPromptIsMarked(t *testing.T) {
 	slow.Skip(t)
-	p := sitDown(t, os.DevNull, "NO_COLOR=1")
-	p.sees("dmalloc n0> ")
-	p.types("pause 1\r")
-	p.sees("node 1 paused")
-	p.types("echo he")
-	p.sees(`dmalloc n0!> echo he`)
-	p.types("re\r")
-	p.sees("here\r\n")
-	p.sees(`dmalloc n0!> `)
+	p := startShell(t, os.DevNull, "NO_COLOR=1")
+	p.expect("dmalloc n0> ")
+	p.send("pause 1\r")
+	p.expect("node 1 paused")
+	p.send("echo he")
+	p.expect(`dmalloc n0!> echo he`)
+	p.send("re\r")
+	p.expect("here\r\n")
+	p.expect(`dmalloc n0!> `)
 	if strings.Contains(p.seen, "\x1b[3") || strings.Contains(p.seen, "\x1b[9") {
 		t.Errorf("NO_COLOR, but %q", p.seen)
 	}
 	// The end of the context ends the shell while it waits for a line.
-	p.types("resume 1\r")
-	if status := p.leaves(); status != ExitOK {
+	p.send("resume 1\r")
+	if status := p.awaitExit(); status != ExitOK {
 		t.Errorf("status %d", status)
 	}
 }
@@ -304,79 +304,79 @@ func TestPromptIsMarked(t *testing.T) {
 // A spinner shows that a command is alive, and goes without a trace.
 func TestSpinner(t *testing.T) {
 	slow.Skip(t)
-	p := sitDown(t, os.DevNull)
-	p.sees(promptShown)
-	p.types("sleep 1.3\r")
-	p.sees(`\r\x1b\[K[|/\\-] sleep: still running, 1s \(Ctrl-C cancels\)`)
-	p.sees(`\r\x1b\[K`)
-	p.sees(promptShown)
-	p.types("exit\r")
-	p.leaves()
+	p := startShell(t, os.DevNull)
+	p.expect(promptShown)
+	p.send("sleep 1.3\r")
+	p.expect(`\r\x1b\[K[|/\\-] sleep: still running, 1s \(Ctrl-C cancels\)`)
+	p.expect(`\r\x1b\[K`)
+	p.expect(promptShown)
+	p.send("exit\r")
+	p.awaitExit()
 }
 
 // What is pasted is what is written, with and without the marks of a paste; tabs belong to it.
 func TestPaste(t *testing.T) {
-	p := sitDown(t, os.DevNull)
-	p.sees(promptShown)
-	p.types("m 100k\r")
-	p.sees("0x500000002000\r\n")
+	p := startShell(t, os.DevNull)
+	p.expect(promptShown)
+	p.send("m 100k\r")
+	p.expect("0x500000002000\r\n")
 	for i, marks := range [][2]string{{"\x1b[200~", "\x1b[201~"}, {"", ""}} {
-		p.sees(promptShown)
+		p.expect(promptShown)
 		data := strings.Repeat("ab\tc\t\td é世界-", 4_000)
-		p.types(fmt.Sprintf("%sw _ %d %s%s\r", marks[0], len(data), data, marks[1]))
-		p.sees(fmt.Sprintf("wrote %d bytes", len(data)))
-		p.sees(promptShown)
+		p.send(fmt.Sprintf("%sw _ %d %s%s\r", marks[0], len(data), data, marks[1]))
+		p.expect(fmt.Sprintf("wrote %d bytes", len(data)))
+		p.expect(promptShown)
 		file := filepath.Join(t.TempDir(), "read")
-		p.types(fmt.Sprintf("r _ %s %d\r", file, len(data)))
-		p.sees("bytes in")
+		p.send(fmt.Sprintf("r _ %s %d\r", file, len(data)))
+		p.expect("bytes in")
 		if got, err := os.ReadFile(file); err != nil || string(got) != data {
 			t.Errorf("paste %d: %d bytes were written that differ from the %d pasted (%v)", i, len(got), len(data), err)
 		}
 	}
-	p.sees(promptShown)
-	p.types("\x1b[200~echo \xff\x1b[201~\r")
-	p.sees("not valid UTF-8")
+	p.expect(promptShown)
+	p.send("\x1b[200~echo \xff\x1b[201~\r")
+	p.expect("not valid UTF-8")
 }
 
 // Several lines are shown first. Enter runs them one after another, and Ctrl-C ends them all.
 func TestPastedLines(t *testing.T) {
-	p := sitDown(t, os.DevNull, "NO_COLOR=1")
-	p.sees("dmalloc n0> ")
-	p.types("\x1b[200~echo one\r\n\r\nf 0x500000001000\recho two\necho three\n\x1b[201~")
-	p.sees(`echo three\r+\n`)
+	p := startShell(t, os.DevNull, "NO_COLOR=1")
+	p.expect("dmalloc n0> ")
+	p.send("\x1b[200~echo one\r\n\r\nf 0x500000001000\recho two\necho three\n\x1b[201~")
+	p.expect(`echo three\r+\n`)
 	if strings.Contains(p.seen, "\r\none\r\n") {
 		t.Error("a line ran before Enter")
 	}
-	p.types("\r")
-	p.sees(`dmalloc n0> echo one\r+\none\r\n`)
-	p.sees(`dmalloc n0> f 0x500000001000\r+\n`)
-	p.sees("waiting")
-	p.types("\x03")
-	p.sees("canceled")
-	p.sees("2 pasted lines not run")
-	p.sees("dmalloc n0> ")
-	p.types("\x1b[200~f 0x5\x03 echo four\x1b[201~") // and drops a paste that is under way
-	p.sees(`\^C`)
-	p.sees("dmalloc n0> ")
-	p.types("exit\r")
-	p.leaves()
+	p.send("\r")
+	p.expect(`dmalloc n0> echo one\r+\none\r\n`)
+	p.expect(`dmalloc n0> f 0x500000001000\r+\n`)
+	p.expect("waiting")
+	p.send("\x03")
+	p.expect("canceled")
+	p.expect("2 pasted lines not run")
+	p.expect("dmalloc n0> ")
+	p.send("\x1b[200~f 0x5\x03 echo four\x1b[201~") // and drops a paste that is under way
+	p.expect(`\^C`)
+	p.expect("dmalloc n0> ")
+	p.send("exit\r")
+	p.awaitExit()
 	if strings.Contains(p.seen, "\r\ntwo") || strings.Contains(p.seen, "four") {
 		t.Errorf("ran on after Ctrl-C: %q", p.seen)
 	}
 }
 
 // The marks of a paste are asked for while a line is edited, and only then.
-func TestMarks(t *testing.T) {
-	p := sitDown(t, os.DevNull, "NO_COLOR=1")
-	p.sees(`\x1b\[\?2004h.*dmalloc n0> `)
-	p.types("echo x\r")
-	p.sees(`\x1b\[\?2004l\r.*\r\nx\r\n`)
-	p.sees(`\x1b\[\?2004h`)
-	p.sees("dmalloc n0> ")
+func TestBracketedPasteMode(t *testing.T) {
+	p := startShell(t, os.DevNull, "NO_COLOR=1")
+	p.expect(`\x1b\[\?2004h.*dmalloc n0> `)
+	p.send("echo x\r")
+	p.expect(`\x1b\[\?2004l\r.*\r\nx\r\n`)
+	p.expect(`\x1b\[\?2004h`)
+	p.expect("dmalloc n0> ")
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	p.leaves()
+	p.awaitExit()
 	if on, off := strings.LastIndex(p.seen, "2004h"), strings.LastIndex(p.seen, "2004l"); on > off {
 		t.Errorf("the terminal still marks pastes: %q", p.seen)
 	}
@@ -384,7 +384,7 @@ func TestMarks(t *testing.T) {
 
 // Each key does what it says on every terminal.
 func TestEditing(t *testing.T) {
-	p := sitDown(t, os.DevNull, "NO_COLOR=1")
+	p := startShell(t, os.DevNull, "NO_COLOR=1")
 	for _, x := range []struct{ keys, want string }{
 		{"cho a\x1b[He", "a"}, {"cho a\x1bOHe", "a"}, {"cho a\x1b[1~e", "a"}, {"cho a\x1b[7~e", "a"}, // Home
 		{"echo a\x1b[H\x1b[4~b", "ab"}, {"echo a\x01\x1bOFb", "ab"}, // End
@@ -398,59 +398,59 @@ func TestEditing(t *testing.T) {
 		{"echo a\x1b[2~\x1b[15~\x1b[[A\x16\x0fb", "ab"}, // keys without a meaning
 		{"\x12old\r", "old"},                            // found in the history
 	} {
-		p.sees("dmalloc n0> ")
-		p.types(x.keys + "\r")
-		p.sees(`\r\n` + x.want + `\r\n`)
+		p.expect("dmalloc n0> ")
+		p.send(x.keys + "\r")
+		p.expect(`\r\n` + x.want + `\r\n`)
 	}
 }
 
 // A terminal without escape codes gets none, and can be worked at.
-func TestDumb(t *testing.T) {
-	p := sitDown(t, os.DevNull, "TERM=dumb")
-	p.sees("^dmalloc n0> ")
-	p.types("echo ab\x7fc\r")
-	p.sees("\r\nac\r\n")
-	p.sees("dmalloc n0> ")
-	p.types("f 0x500000001000\r")
-	p.sees("waiting")
-	p.types("\x03")
-	p.sees("canceled")
-	p.sees("dmalloc n0> ")
-	p.types("ech")
-	p.sees("ech")
-	p.types("\x03")
-	p.sees("type exit or press Ctrl-D")
-	p.sees("dmalloc n0> ")
-	p.types("kill 2\r")
-	p.sees("killed")
-	p.types("kill 1\r")
-	p.sees("Type yes to continue: ")
-	p.types("y\r")
-	p.sees("node 1 killed")
-	p.sees("dmalloc n0.?> ")
-	p.types("\x04")
-	if status := p.leaves(); status != ExitOK || strings.Contains(p.seen, "\x1b") {
+func TestDumbTerminal(t *testing.T) {
+	p := startShell(t, os.DevNull, "TERM=dumb")
+	p.expect("^dmalloc n0> ")
+	p.send("echo ab\x7fc\r")
+	p.expect("\r\nac\r\n")
+	p.expect("dmalloc n0> ")
+	p.send("f 0x500000001000\r")
+	p.expect("waiting")
+	p.send("\x03")
+	p.expect("canceled")
+	p.expect("dmalloc n0> ")
+	p.send("ech")
+	p.expect("ech")
+	p.send("\x03")
+	p.expect("type exit or press Ctrl-D")
+	p.expect("dmalloc n0> ")
+	p.send("kill 2\r")
+	p.expect("killed")
+	p.send("kill 1\r")
+	p.expect("Type yes to continue: ")
+	p.send("y\r")
+	p.expect("node 1 killed")
+	p.expect("dmalloc n0.?> ")
+	p.send("\x04")
+	if status := p.awaitExit(); status != ExitOK || strings.Contains(p.seen, "\x1b") {
 		t.Errorf("status %d, %q", status, p.seen)
 	}
 }
 
 // What is said breaks between words, and what is to be copied stays whole; progress keeps to its line, and a notice
 // that comes meanwhile has one of its own.
-func TestNarrow(t *testing.T) {
+func TestNarrowTerminal(t *testing.T) {
 	slow.Skip(t)
-	p := sitDown(t, os.DevNull, "NO_COLOR=1")
-	p.sees("dmalloc n0> ")
+	p := startShell(t, os.DevNull, "NO_COLOR=1")
+	p.expect("dmalloc n0> ")
 	if err := pty.Setsize(p.tty, &pty.Winsize{Rows: 24, Cols: 40}); err != nil {
 		t.Fatal(err)
 	}
-	p.types("r 0x500000001000\r")
-	p.sees("usage: r ADDRESS SIZE\r\n")
-	p.sees(`\n  ADDRESS: a hexadecimal \(0x…\) or\r\n    decimal address, an allocation.s\r\n`)
-	p.types("slee 1.3\r") // short for sleep
-	p.sees(`\r\x1b\[K[|/\\-] sleep: still running, 1s \(Ctrl-C canc\r`)
-	p.sees("dmalloc n0> ")
-	p.types("exit\r")
-	p.leaves()
+	p.send("r 0x500000001000\r")
+	p.expect("usage: r ADDRESS SIZE\r\n")
+	p.expect(`\n  ADDRESS: a hexadecimal \(0x…\) or\r\n    decimal address, an allocation.s\r\n`)
+	p.send("slee 1.3\r") // short for sleep
+	p.expect(`\r\x1b\[K[|/\\-] sleep: still running, 1s \(Ctrl-C canc\r`)
+	p.expect("dmalloc n0> ")
+	p.send("exit\r")
+	p.awaitExit()
 }
 
 // What the launcher says takes the place of a command's progress, which comes again below it.
@@ -467,23 +467,23 @@ func TestNotices(t *testing.T) {
 
 // watch shows what changed, in one place, and Ctrl-C ends it and nothing else.
 func TestWatch(t *testing.T) {
-	p := sitDown(t, os.DevNull)
-	p.sees(promptShown)
-	p.types("watch 100ms wh\t")
-	p.sees("watch 100ms who ")
-	p.types("0x500000001\t\r")
-	p.sees(`every 100ms: who 0x500000001000 \x1b\[K\r\n`)
-	p.types("\x03")
-	p.sees(promptShown)
-	p.types("set timing on\r")
-	p.sees(promptShown)
-	p.types("watch 0.1 m 16\r")
-	p.sees(`\x1b\[H.*every 100ms: m 16\x1b\[K\r\n0x500000002000\S*\r\n\S*took`)
-	p.sees(`\x1b\[H.*\r\n\x1b\[7m0x500000002010\x1b\[27m`)
-	p.types("\x03")
-	p.sees(promptShown)
-	p.types("exit\r")
-	if status := p.leaves(); status != ExitOK {
+	p := startShell(t, os.DevNull)
+	p.expect(promptShown)
+	p.send("watch 100ms wh\t")
+	p.expect("watch 100ms who ")
+	p.send("0x500000001\t\r")
+	p.expect(`every 100ms: who 0x500000001000 \x1b\[K\r\n`)
+	p.send("\x03")
+	p.expect(promptShown)
+	p.send("set timing on\r")
+	p.expect(promptShown)
+	p.send("watch 0.1 m 16\r")
+	p.expect(`\x1b\[H.*every 100ms: m 16\x1b\[K\r\n0x500000002000\S*\r\n\S*took`)
+	p.expect(`\x1b\[H.*\r\n\x1b\[7m0x500000002010\x1b\[27m`)
+	p.send("\x03")
+	p.expect(promptShown)
+	p.send("exit\r")
+	if status := p.awaitExit(); status != ExitOK {
 		t.Errorf("status %d", status)
 	}
 }
@@ -495,31 +495,31 @@ func TestPager(t *testing.T) {
 	if err := os.WriteFile(pager, []byte("#!/bin/sh\nread first\necho \"$1 $first\"\nread key </dev/tty\necho \"left by $key\"\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	p := sitDown(t, os.DevNull, "NO_COLOR=1", "PAGER="+pager+" sees")
-	p.sees("dmalloc n0> ")
-	p.types("h\r")
-	p.sees(`sees New here`)
-	p.types("\x03") // is the pager's: this one dies of it
-	p.sees("dmalloc n0> ")
-	p.types("h\r")
-	p.sees(`sees New here`)
-	p.types("q\r")
-	p.sees("left by q")
-	p.sees("dmalloc n0> ")
-	p.types("echo short\r")
-	p.sees(`\r\nshort\r\n`)
-	p.sees("dmalloc n0> ")
-	p.types("set pager off\r")
-	p.sees("dmalloc n0> ")
-	p.types("h\r")
-	p.sees(`\r\nNew here`)
-	p.sees("dmalloc n0> ")
+	p := startShell(t, os.DevNull, "NO_COLOR=1", "PAGER="+pager+" sees")
+	p.expect("dmalloc n0> ")
+	p.send("h\r")
+	p.expect(`sees New here`)
+	p.send("\x03") // is the pager's: this one dies of it
+	p.expect("dmalloc n0> ")
+	p.send("h\r")
+	p.expect(`sees New here`)
+	p.send("q\r")
+	p.expect("left by q")
+	p.expect("dmalloc n0> ")
+	p.send("echo short\r")
+	p.expect(`\r\nshort\r\n`)
+	p.expect("dmalloc n0> ")
+	p.send("set pager off\r")
+	p.expect("dmalloc n0> ")
+	p.send("h\r")
+	p.expect(`\r\nNew here`)
+	p.expect("dmalloc n0> ")
 	for _, none := range []string{"", "no-such-program"} {
-		p = sitDown(t, os.DevNull, "NO_COLOR=1", "PAGER="+none)
-		p.sees("dmalloc n0> ")
-		p.types("h\r")
-		p.sees(`\r\nNew here`)
-		p.sees("exit the shell")
+		p = startShell(t, os.DevNull, "NO_COLOR=1", "PAGER="+none)
+		p.expect("dmalloc n0> ")
+		p.send("h\r")
+		p.expect(`\r\nNew here`)
+		p.expect("exit the shell")
 	}
 }
 
@@ -534,16 +534,16 @@ func TestStartUpFile(t *testing.T) {
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p := sitDown(t, os.DevNull, "NO_COLOR=1", "XDG_CONFIG_HOME="+config)
-	p.sees(`dmalloc/rc:4: color cannot be "blue":\s+expected\s+one\s+of\s+auto,\s+on,\s+off`)
-	p.sees(`dmalloc/rc:5: kill is not allowed\s+in\s+a\s+startup\s+file`)
-	p.sees("dmalloc n0> ")
-	p.types("set output\r")
-	p.sees(`output\r\ncsv|name,value\r\noutput,csv`)
-	p.sees(`took [0-9.]+ ms`)
-	p.sees("dmalloc n0> ")
-	p.types("watch 0.1 --times 1 say hello\r")
-	p.sees("hello")
+	p := startShell(t, os.DevNull, "NO_COLOR=1", "XDG_CONFIG_HOME="+config)
+	p.expect(`dmalloc/rc:4: color cannot be "blue":\s+expected\s+one\s+of\s+auto,\s+on,\s+off`)
+	p.expect(`dmalloc/rc:5: kill is not allowed\s+in\s+a\s+startup\s+file`)
+	p.expect("dmalloc n0> ")
+	p.send("set output\r")
+	p.expect(`output\r\ncsv|name,value\r\noutput,csv`)
+	p.expect(`took [0-9.]+ ms`)
+	p.expect("dmalloc n0> ")
+	p.send("watch 0.1 --times 1 say hello\r")
+	p.expect("hello")
 
 	t.Setenv("XDG_CONFIG_HOME", config)
 	if _, out, errs := runOn(t, stub.New(), Options{Commands: []string{"set output"}}); out != "output table\n" || errs != "" {
@@ -565,10 +565,10 @@ func TestStartUpFile(t *testing.T) {
 // A piped shell never touches the history, also where its output is a terminal.
 func TestPipedInputWritesNoHistory(t *testing.T) {
 	history := filepath.Join(t.TempDir(), "h")
-	p := sitDown(t, history)
-	p.sees(promptShown)
-	p.types("exit\r")
-	p.leaves()
+	p := startShell(t, history)
+	p.expect(promptShown)
+	p.send("exit\r")
+	p.awaitExit()
 	before, _ := os.ReadFile(history)
 	t.Setenv("DMALLOC_HISTORY", history)
 	runOn(t, stub.New(), Options{In: strings.NewReader("m 1\nm 2\n")})

@@ -81,14 +81,14 @@ func TestKeysPage(t *testing.T) {
 	}
 }
 
-// stocked is a heap with two registers and a module.
-type stocked struct{ *stub.Cluster }
+// populatedCluster is a heap with two registers and a module.
+type populatedCluster struct{ *stub.Cluster }
 
-func (stocked) ListRegisters(context.Context, message.NodeID, uint64, int) ([]client.RegisterEntry, error) {
+func (populatedCluster) ListRegisters(context.Context, message.NodeID, uint64, int) ([]client.RegisterEntry, error) {
 	return []client.RegisterEntry{{Address: 7}, {Address: 0x500000002000}}, nil
 }
 
-func (stocked) Jobs(context.Context) ([]message.Job, error) {
+func (populatedCluster) Jobs(context.Context) ([]message.Job, error) {
 	return []message.Job{{Name: "words"}}, nil
 }
 
@@ -97,7 +97,7 @@ func TestCompletion(t *testing.T) {
 	prepareFiles(t)
 	f := stub.New()
 	f.Allocs[0x500000001000] = make([]byte, 10)
-	c := &completer{live: newLive(t.Context(), stocked{f})}
+	c := &completer{cache: newNameCache(t.Context(), populatedCluster{f})}
 	for line, want := range map[string]string{
 		"":                   "h |t |m |f |w |r |d |cas |add |who |name |snap |kv |ns |doc |begin |commit |abort |lock |unlock |locks |again |lease |release |leases |sync |map |unmap |maps |page |hot |reg |job |kill |revive |pause |resume |nodes |memory |status |top |companies |leaders |lead |graph |sql |log |trace |sysdump |stats |node |recover |upgrade |partition |slow |drop |disk |clock |lie |corrupt |faults |heal |drill |monkey |verify |receipt |keys |alias |unalias |set |history |watch |clear |sleep |echo |exit ",
 		"re":                 "lease |g |vive |sume |cover |ceipt ",
@@ -169,7 +169,7 @@ func TestCompletion(t *testing.T) {
 			t.Errorf("%q + Tab: %q (of %d), want %q", line, words, n, want)
 		}
 	}
-	c = &completer{live: newLive(t.Context(), &leaderless{Cluster: f})}
+	c = &completer{cache: newNameCache(t.Context(), &leaderless{Cluster: f})}
 	if got, _ := c.Do([]rune("f "), 2); len(got) != 0 {
 		t.Errorf("%q from a cluster that does not answer", got)
 	}

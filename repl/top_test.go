@@ -18,8 +18,8 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-// viewer looks at a whole screen, not at the bytes that draw it.
-type viewer struct {
+// screenSession looks at a whole screen, not at the bytes that draw it.
+type screenSession struct {
 	t      *testing.T
 	tty    *os.File
 	cmd    *exec.Cmd
@@ -28,8 +28,8 @@ type viewer struct {
 	fresh  unix.Termios  // how the terminal was set before the program started
 }
 
-// lookAt starts this test program as a shell, or as `dmalloc top`, on a terminal with a screen.
-func lookAt(t *testing.T, what string, env ...string) *viewer {
+// startOnScreen starts this test program as a shell, or as `dmalloc top`, on a terminal with a screen.
+func startOnScreen(t *testing.T, what string, env ...string) *screenSession {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
@@ -44,7 +44,7 @@ func lookAt(t *testing.T, what string, env ...string) *viewer {
 	defer slave.Close()
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = slave, slave, slave
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	v := &viewer{t: t, tty: terminal, cmd: cmd, screen: vt.NewSafeEmulator(80, 24), drawn: make(chan struct{}, 1)}
+	v := &screenSession{t: t, tty: terminal, cmd: cmd, screen: vt.NewSafeEmulator(80, 24), drawn: make(chan struct{}, 1)}
 	v.resize(80, 24)
 	v.fresh = v.state()
 	if err := cmd.Start(); err != nil {
@@ -75,7 +75,7 @@ func lookAt(t *testing.T, what string, env ...string) *viewer {
 	return v
 }
 
-func (v *viewer) resize(width, height uint16) {
+func (v *screenSession) resize(width, height uint16) {
 	v.t.Helper()
 	v.screen.Resize(int(width), int(height))
 	if err := pty.Setsize(v.tty, &pty.Winsize{Rows: height, Cols: width}); err != nil {
@@ -85,10 +85,10 @@ func (v *viewer) resize(width, height uint16) {
 
 var looks = regexp.MustCompile(`\x1b\[[0-9;:]*m`)
 
-func (v *viewer) text() string { return looks.ReplaceAllString(v.screen.Render(), "") }
+func (v *screenSession) text() string { return looks.ReplaceAllString(v.screen.Render(), "") }
 
-// sees waits until the screen fits a pattern.
-func (v *viewer) sees(pattern string) {
+// expect waits until the screen fits a pattern.
+func (v *screenSession) expect(pattern string) {
 	v.t.Helper()
 	re, end := regexp.MustCompile(pattern), time.After(30*time.Second)
 	for !re.MatchString(v.text()) {
@@ -103,7 +103,7 @@ func (v *viewer) sees(pattern string) {
 	}
 }
 
-func (v *viewer) types(keys string) {
+func (v *screenSession) send(keys string) {
 	v.t.Helper()
 	if _, err := v.tty.WriteString(keys); err != nil {
 		v.t.Fatal(err)
@@ -111,7 +111,7 @@ func (v *viewer) types(keys string) {
 }
 
 // state is how the terminal is set.
-func (v *viewer) state() unix.Termios {
+func (v *screenSession) state() unix.Termios {
 	v.t.Helper()
 	s, err := platform.TerminalMode(int(v.tty.Fd()))
 	if err != nil {
@@ -123,15 +123,15 @@ func (v *viewer) state() unix.Termios {
 // The shell lends its terminal to the view and gets it back. Each key does what the foot says.
 func TestTop(t *testing.T) {
 	slow.Skip(t)
-	v := lookAt(t, "1")
-	v.sees(`dmalloc n0> `)
-	v.types("echo before\r")
-	v.sees(`before\s+dmalloc n0> `)
+	v := startOnScreen(t, "1")
+	v.expect(`dmalloc n0> `)
+	v.send("echo before\r")
+	v.expect(`before\s+dmalloc n0> `)
 	before := v.state()
-	v.types("top\r")
-	v.sees(`HEALTHY +3 nodes`)
-	v.sees(`>0 +alive`)
-	v.sees(`tab view  b break .*\? help  q quit`)
+	v.send("top\r")
+	v.expect(`HEALTHY +3 nodes`)
+	v.expect(`>0 +alive`)
+	v.expect(`tab view  b break .*\? help  q quit`)
 	for _, x := range []struct{ keys, want string }{
 		{"k", `the fault keys are disabled; press b to enable them`},
 		{"\x1b[B", `>1 +alive`},
@@ -158,20 +158,20 @@ func TestTop(t *testing.T) {
 		{"k", `the view is rewound`},
 		{" ", `tab view  b break`},
 	} {
-		v.types(x.keys)
-		v.sees(x.want)
+		v.send(x.keys)
+		v.expect(x.want)
 	}
 	v.resize(40, 12)
-	v.sees(`^ HEALTHY  12 ops/s  p99 300 µs\s*\n 3 nodes`)
+	v.expect(`^ HEALTHY  12 ops/s  p99 300 µs\s*\n 3 nodes`)
 	v.resize(100, 30)
-	v.sees(`HEALTHY  3 nodes, 1 company, all replicas available {10}`)
-	v.types("\x03")
-	v.sees(`top\s+dmalloc n0!> \s*$`)
+	v.expect(`HEALTHY  3 nodes, 1 company, all replicas available {10}`)
+	v.send("\x03")
+	v.expect(`top\s+dmalloc n0!> \s*$`)
 	if v.screen.IsAltScreen() || v.screen.CursorHidden() {
 		t.Error("the screen was not given back")
 	}
-	v.types("echo after\r")
-	v.sees(`after\s+dmalloc n0!> `)
+	v.send("echo after\r")
+	v.expect(`after\s+dmalloc n0!> `)
 	if after := v.state(); after != before {
 		t.Errorf("the terminal is %+v, and was %+v", after, before)
 	}
@@ -180,16 +180,16 @@ func TestTop(t *testing.T) {
 // The terminal is given back, whatever ends the program.
 func TestTopEnds(t *testing.T) {
 	slow.Skip(t)
-	for name, end := range map[string]func(v *viewer){
-		"q":       func(v *viewer) { v.types("q") },
-		"Ctrl-C":  func(v *viewer) { v.types("\x03") },
-		"SIGTERM": func(v *viewer) { _ = v.cmd.Process.Signal(syscall.SIGTERM) },
-		"a panic": func(v *viewer) { v.types("b\x1b[B\x1b[Bk") }, // a watch that fails once node 2 is dead
+	for name, end := range map[string]func(v *screenSession){
+		"q":       func(v *screenSession) { v.send("q") },
+		"Ctrl-C":  func(v *screenSession) { v.send("\x03") },
+		"SIGTERM": func(v *screenSession) { _ = v.cmd.Process.Signal(syscall.SIGTERM) },
+		"a panic": func(v *screenSession) { v.send("b\x1b[B\x1b[Bk") }, // a watch that fails once node 2 is dead
 	} {
 		t.Run(name, func(t *testing.T) {
-			v := lookAt(t, "top")
+			v := startOnScreen(t, "top")
 			before := v.fresh
-			v.sees(`HEALTHY +3 nodes`)
+			v.expect(`HEALTHY +3 nodes`)
 			if v.state() == before {
 				t.Error("single keys do not count")
 			}
@@ -211,6 +211,6 @@ func TestTopEnds(t *testing.T) {
 
 // A terminal without escape codes gets advice.
 func TestTopOnADumbTerminal(t *testing.T) {
-	v := lookAt(t, "top", "TERM=dumb")
-	v.sees("run `top --once` to print a single frame")
+	v := startOnScreen(t, "top", "TERM=dumb")
+	v.expect("run `top --once` to print a single frame")
 }

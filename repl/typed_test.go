@@ -14,7 +14,7 @@ import (
 )
 
 // Text that a command stores is the rest of its line, byte for byte, whatever it looks like.
-func TestTextStaysAsItIs(t *testing.T) {
+func TestTextIsStoredVerbatim(t *testing.T) {
 	shell := t
 	store := func(t *rapid.T, text string) {
 		f := stub.New()
@@ -40,7 +40,7 @@ func TestTextStaysAsItIs(t *testing.T) {
 }
 
 // What people type and paste means what they meant, in a file, in a pipe and at a terminal.
-func TestTyped(t *testing.T) {
+func TestTypedAndPastedLines(t *testing.T) {
 	slow.Skip(t)
 	const first, second = "0x500000001000\n", "0x500000001070\n"
 	for _, c := range []struct{ in, out, says string }{
@@ -126,7 +126,7 @@ func TestLinesAreSplitAsInDashC(t *testing.T) {
 			if c, err := parseNext(part); err != nil {
 				return // a quote that is not closed ends the whole line, for it may hold what looks like commands
 			} else if c.Verb != nil {
-				want = append(want, c.name+" "+strings.TrimSpace(c.words))
+				want = append(want, c.name+" "+strings.TrimSpace(c.rawArgs))
 			}
 		}
 		for c, rest := (Command{more: true}), line; c.more; rest = c.next {
@@ -135,7 +135,7 @@ func TestLinesAreSplitAsInDashC(t *testing.T) {
 				t.Fatalf("%q: %v", line, err)
 			}
 			if c.Verb != nil {
-				got = append(got, c.name+" "+strings.TrimSpace(c.words))
+				got = append(got, c.name+" "+strings.TrimSpace(c.rawArgs))
 			}
 		}
 		if strings.Join(got, "|") != strings.Join(want, "|") {

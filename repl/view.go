@@ -178,10 +178,10 @@ func (v *view) resize() {
 	}
 }
 
-// aside takes what the library prints by itself: a bell, and how its search goes. The rest is drawn by the view.
-type aside struct{ *view }
+// readlineOutput takes what the library prints by itself: a bell, and how its search goes. The rest is drawn by the view.
+type readlineOutput struct{ *view }
 
-func (a aside) Write(p []byte) (int, error) {
+func (a readlineOutput) Write(p []byte) (int, error) {
 	_, state, searching := strings.Cut(string(p), "\x1b[J")
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -168,8 +168,8 @@ func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return onNode(id, fmt.Sprintf("restarted and caught up in %v", took)), nil
 }
 
-// whyEvery is how often a command that waits looks at what it waits for.
-const whyEvery = 2 * time.Second
+// waitCheckInterval is how often a command that waits looks at what it waits for.
+const waitCheckInterval = 2 * time.Second
 
 // reportWaiting tells the user when the nodes that are starting cannot form a majority, and so cannot catch up, until others are
 // revived. It begins to check after delay, and ends when stop is called.
@@ -177,9 +177,9 @@ func reportWaiting(s *repl.Shell, c *repl.Call, who string, delay time.Duration,
 	ctx, cancel := context.WithCancel(c.Ctx)
 	var looking sync.WaitGroup
 	looking.Go(func() {
-		tick := time.NewTimer(delay + whyEvery)
+		tick := time.NewTimer(delay + waitCheckInterval)
 		defer tick.Stop()
-		for said := ""; ; tick.Reset(whyEvery) {
+		for said := ""; ; tick.Reset(waitCheckInterval) {
 			select {
 			case <-tick.C:
 			case <-ctx.Done():
@@ -273,7 +273,7 @@ func nodes(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if slices.ContainsFunc(nodes, func(n client.Node) bool { return n.State != "alive" }) {
 		if companies, err := s.Heap.Companies(c.Ctx); err == nil { // without it the nodes are shown all the same
 			for _, x := range companies {
-				r.Note += lacking(x)
+				r.Note += underReplicatedNote(x)
 			}
 			r.Note = strings.TrimSuffix(r.Note, "; ")
 		}
@@ -298,9 +298,9 @@ func companies(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		r.Rows = append(r.Rows, row)
 		for _, m := range x.Moves {
-			r.Note += moving(x.ID, m)
+			r.Note += moveNote(x.ID, m)
 		}
-		r.Note += lacking(*x)
+		r.Note += underReplicatedNote(*x)
 	}
 	var chosen []repl.Field
 	if d := s.QuickDirectory(c); d != nil {
@@ -321,16 +321,16 @@ func companies(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-// lacking says that a company has fewer live owners than it should.
-func lacking(x client.Company) string {
+// underReplicatedNote says that a company has fewer live owners than it should.
+func underReplicatedNote(x client.Company) string {
 	if x.Missing == 0 {
 		return ""
 	}
 	return fmt.Sprintf("%s is under-replicated (%d of %d owners alive); ", x.ID.Name(), x.Alive, x.Alive+x.Missing)
 }
 
-// moving says what a change of a company's owners is about.
-func moving(id message.CompanyID, m client.Moving) string {
+// moveNote says what a change of a company's owners is about.
+func moveNote(id message.CompanyID, m client.Moving) string {
 	if m.Leaving {
 		return fmt.Sprintf("node %s is leaving company %s; ", m.Node, id)
 	}

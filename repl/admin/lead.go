@@ -67,11 +67,11 @@ func leadAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	return repl.Result{Text: masteryText(m), Fields: []repl.Field{{"master", m.Node}, {"leads", format.NonNil(m.Leads)}, {"later", format.NonNil(m.Later)}, {"other", format.NonNil(m.Other)}}}, nil
+	return repl.Result{Text: masterText(m), Fields: []repl.Field{{"master", m.Node}, {"leads", format.NonNil(m.Leads)}, {"later", format.NonNil(m.Later)}, {"other", format.NonNil(m.Other)}}}, nil
 }
 
-// masteryText says what a master leads, will lead, and cannot.
-func masteryText(m client.Mastery) string {
+// masterText says what a master leads, will lead, and cannot.
+func masterText(m client.Mastery) string {
 	var b strings.Builder
 	switch {
 	case len(m.Leads)+len(m.Later) == 0:

@@ -76,12 +76,12 @@ func removeNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	took := s.Now().Sub(begin).Round(time.Millisecond)
-	return repl.Result{Text: fmt.Sprintf("node %s left the cluster in %v; it owned %s\n", id, took, shares(r.Of)),
+	return repl.Result{Text: fmt.Sprintf("node %s left the cluster in %v; it owned %s\n", id, took, companyCount(r.Of)),
 		Fields: []repl.Field{{"node", id}, {"moved", r.Of}}, Note: r.Note}, nil
 }
 
-// shares counts the companies that a node owned, the directory too.
-func shares(n int) string {
+// companyCount counts the companies that a node owned, the directory too.
+func companyCount(n int) string {
 	switch n {
 	case 0:
 		return "no companies"

@@ -38,7 +38,7 @@ func statusText(r health.Report) string {
 	fmt.Fprintf(&b, "%s\n\n", format.Escape(r.Verdict, false))
 	fmt.Fprintf(&b, "cluster %s: %d of %s reachable, version %s\nreplication: %s per company, %s per register, acks %s\nmemory per node: %s of heap, up to %s of cache%s\ndead nodes are %s\n",
 		format.Escape(c.ID, false), c.Answering, format.Count(c.Nodes, "node"), format.Escape(strings.Join(c.Versions, ", "), false), format.Count(c.Replicas, "owner"), replicasText(c), format.Escape(c.Acks, false),
-		message.SizeText(c.Memory), message.SizeText(c.Cache), backText(c.WriteBack)+runsText(c.Runs), replacedText(c.ReplaceAfterMS))
+		message.SizeText(c.Memory), message.SizeText(c.Cache), writeBackText(c.WriteBack)+preallocationText(c.Runs), replacedText(c.ReplaceAfterMS))
 	if c.Master != nil {
 		fmt.Fprintf(&b, "node %s is the master: it leads every company that it owns\n", *c.Master)
 	}
@@ -49,7 +49,7 @@ func statusText(r health.Report) string {
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	well := 0
 	for _, n := range r.Nodes {
-		said := nodeSays(n)
+		said := nodeProblems(n)
 		if said == "" {
 			well++
 			continue
@@ -81,8 +81,8 @@ func statusText(r health.Report) string {
 	return b.String()
 }
 
-// nodeSays is what is to be said of a node, "" if it is well.
-func nodeSays(n health.Node) string {
+// nodeProblems is what is to be said of a node, "" if it is well.
+func nodeProblems(n health.Node) string {
 	var said []string
 	switch {
 	case n.Answers:
@@ -101,14 +101,14 @@ func nodeSays(n health.Node) string {
 }
 
 func statusRows(r health.Report) (rows [][]string) {
-	rows = append(rows, []string{"cluster", r.Cluster.ID, string(r.State), "", sets(r.Revive), r.Verdict})
+	rows = append(rows, []string{"cluster", r.Cluster.ID, string(r.State), "", alternativesText(r.Revive), r.Verdict})
 	for _, n := range r.Nodes {
-		rows = append(rows, []string{"node", n.ID.String(), n.State, "", "", nodeSays(n)})
+		rows = append(rows, []string{"node", n.ID.String(), n.State, "", "", nodeProblems(n)})
 	}
 	for _, x := range r.Companies {
-		rows = append(rows, []string{"company", x.ID.String(), string(x.State), format.List(x.Missing), sets(x.Revive), x.Why})
+		rows = append(rows, []string{"company", x.ID.String(), string(x.State), format.List(x.Missing), alternativesText(x.Revive), x.Why})
 	}
-	rows = append(rows, []string{"registers", "", string(r.Registers.State), format.List(r.Registers.Down), sets(r.Registers.Revive), ""})
+	rows = append(rows, []string{"registers", "", string(r.Registers.State), format.List(r.Registers.Down), alternativesText(r.Registers.Revive), ""})
 	for _, text := range r.Warnings {
 		rows = append(rows, []string{"warning", "", "", "", "", text})
 	}
@@ -122,8 +122,8 @@ func statusRows(r health.Report) (rows [][]string) {
 	return rows
 }
 
-// sets shows alternatives: 0,1|0,2 is 0 and 1, or 0 and 2.
-func sets(all [][]message.NodeID) string {
+// alternativesText shows alternatives: 0,1|0,2 is 0 and 1, or 0 and 2.
+func alternativesText(all [][]message.NodeID) string {
 	words := make([]string, len(all))
 	for i, set := range all {
 		words[i] = format.List(set)
@@ -147,16 +147,16 @@ func replacedText(ms int64) string {
 	return "replaced after " + (time.Duration(ms) * time.Millisecond).String()
 }
 
-// runsText says how many small blocks a node reserves for itself.
-func runsText(blocks int) string {
+// preallocationText says how many small blocks a node reserves for itself.
+func preallocationText(blocks int) string {
 	if blocks == 0 {
 		return ""
 	}
 	return fmt.Sprintf("; %s preallocated at a time", format.Count(blocks, "small block"))
 }
 
-// backText says whether a node may cache writes, which die with it.
-func backText(writeBack bool) string {
+// writeBackText says whether a node may cache writes, which die with it.
+func writeBackText(writeBack bool) string {
 	if writeBack {
 		return " (write-back)"
 	}

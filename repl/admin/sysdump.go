@@ -29,11 +29,11 @@ func writeSysdump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	return dumped(name, sum), nil
+	return sysdumpResult(name, sum), nil
 }
 
-// dumped says what came together.
-func dumped(name string, sum sysdump.Summary) repl.Result {
+// sysdumpResult says what came together.
+func sysdumpResult(name string, sum sysdump.Summary) repl.Result {
 	r := repl.Result{Fields: []repl.Field{{"file", name}, {"files", sum.Files}, {"size", sum.Bytes}, {"nodes", sum.Nodes}, {"silent", sum.Silent}, {"problems", format.NonNil(sum.Problems)}},
 		Text: fmt.Sprintf("%s from %s in %s\n", format.Count(sum.Files, "file"), format.Count(sum.Nodes, "node"), format.Escape(name, false))}
 	switch {

@@ -30,7 +30,7 @@ func runTop(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if err != nil {
 			return repl.Result{}, err
 		}
-		return pictured(p, s.Console.Width(), s.Console.Colors()), nil
+		return topResult(p, s.Console.Width(), s.Console.Colors()), nil
 	}
 	defer s.LendTerminal()()
 	return repl.Result{Printed: true}, fullScreen(c.Ctx, s)
@@ -59,14 +59,14 @@ func writesUTF8() bool {
 	return false
 }
 
-// onePicture draws a state for people who cannot scroll, or do not look at a screen.
-func onePicture(p client.Picture, width int, colour bool) string {
+// renderFrame draws a state for people who cannot scroll, or do not look at a screen.
+func renderFrame(p client.Picture, width int, colour bool) string {
 	return top.Frame(p, top.View{Width: width, Colour: colour, UTF8: writesUTF8(), NowMS: p.AtMS, Zone: time.Local})
 }
 
-// pictured is the answer of `top --once`. In JSON it has the fields of the state.
-func pictured(p client.Picture, width int, colour bool) repl.Result {
-	r := repl.Result{Text: onePicture(p, width, colour), Styled: colour, Columns: []string{"what", "id", "state", "leader", "term", "used", "ops", "p99_us", "why"},
+// topResult is the answer of `top --once`. In JSON it has the fields of the state.
+func topResult(p client.Picture, width int, colour bool) repl.Result {
+	r := repl.Result{Text: renderFrame(p, width, colour), Styled: colour, Columns: []string{"what", "id", "state", "leader", "term", "used", "ops", "p99_us", "why"},
 		Rows: [][]string{{"cluster", p.Cluster, string(p.State), "", "", "", format.Plain(p.Ops), format.Plain(p.P99US), p.Verdict}}}
 	for _, n := range p.Nodes {
 		r.Rows = append(r.Rows, []string{"node", n.ID.String(), n.State, "", "", format.Plain(n.Memory), format.Plain(n.Ops), format.Plain(n.P99US), n.KillCosts})
@@ -107,5 +107,5 @@ func printPicture(ctx context.Context, s *repl.Shell) error {
 		_, err = s.Console.Write(append(format.JSON(p), '\n'))
 		return err
 	}
-	return s.Print("top", pictured(p, s.Console.Width(), s.Console.Colors()), 0)
+	return s.Print("top", topResult(p, s.Console.Width(), s.Console.Colors()), 0)
 }

@@ -76,23 +76,23 @@ func entries(n int) string {
 
 // applyChange does one change that a user has asked for, and says what became of it. rev is of the document on which it was made; 0: none was seen.
 func applyChange(ctx context.Context, s *repl.Shell, name string, rev uint64, x client.DocumentChange) (repl.Result, error) {
-	return request(ctx, s, unsureEdit{name, client.DocumentEdit{ID: client.NewDocumentID(), Rev: rev, Changes: []client.DocumentChange{x}}})
+	return sendEdit(ctx, s, editRequest{name, client.DocumentEdit{ID: client.NewDocumentID(), Rev: rev, Changes: []client.DocumentChange{x}}})
 }
 
-// unsureEdit is a change of a document of which it may not be known whether it happened. Under its id it is done once.
-type unsureEdit struct {
+// editRequest is a change of a document of which it may not be known whether it happened. Under its id it is done once.
+type editRequest struct {
 	name string
 	edit client.DocumentEdit // with one change
 }
 
-// request asks for a change, perhaps for the second time.
-func request(ctx context.Context, s *repl.Shell, u unsureEdit) (repl.Result, error) {
+// sendEdit asks for a change, perhaps for the second time.
+func sendEdit(ctx context.Context, s *repl.Shell, u editRequest) (repl.Result, error) {
 	name, x := u.name, u.edit.Changes[0]
 	done, err := heap(s).EditDocument(ctx, name, &u.edit, client.AnyVersion)
 	code := message.CodeOf(err)
 	switch {
 	case (code == message.Unavailable || code == message.Timeout) && s.Tx == nil:
-		s.Retry = func(ctx context.Context, s *repl.Shell) (repl.Result, error) { return request(ctx, s, u) }
+		s.Retry = func(ctx context.Context, s *repl.Shell) (repl.Result, error) { return sendEdit(ctx, s, u) }
 		return repl.Result{}, &message.Error{Code: code, Text: err.Error() + "; run `again` to retry the change without applying it twice"}
 	case err != nil:
 		return repl.Result{}, err
@@ -101,11 +101,11 @@ func request(ctx context.Context, s *repl.Shell, u unsureEdit) (repl.Result, err
 	case len(done.Dropped) > 0:
 		return repl.Result{}, message.Errorf(message.Missing, "entry %s was removed from %s by another client; nothing was changed", message.Quote(x.Entry.ID), name)
 	}
-	return changed(ctx, s, name, done), nil
+	return editResult(ctx, s, name, done), nil
 }
 
-// changed answers a change with the document as it is now, which others may have changed since, too.
-func changed(ctx context.Context, s *repl.Shell, name string, done client.Edited) repl.Result {
+// editResult answers a change with the document as it is now, which others may have changed since, too.
+func editResult(ctx context.Context, s *repl.Shell, name string, done client.Edited) repl.Result {
 	rev, hash, size := done.Rev, done.Hash, ""
 	d, now, err := s.Heap.Document(ctx, name)
 	if err == nil {
@@ -119,7 +119,7 @@ func changed(ctx context.Context, s *repl.Shell, name string, done client.Edited
 	if len(done.Met) > 0 {
 		r.Fields = append(r.Fields, repl.Field{"met", done.Met})
 	}
-	r.Note = strings.Join(format.Map(done.Met, met), "\n")
+	r.Note = strings.Join(format.Map(done.Met, describeConflict), "\n")
 	return r
 }
 
@@ -127,8 +127,8 @@ func documentFields(name string, rev uint64, hash string) []repl.Field {
 	return []repl.Field{{"name", name}, {"rev", format.Plain(rev)}, {"hash", hash}}
 }
 
-// met tells a user whose work a change came upon.
-func met(m client.DocumentMet) string {
+// describeConflict tells a user whose work a change came upon.
+func describeConflict(m client.DocumentMet) string {
 	what, was := "entry "+message.Quote(m.Change.Entry.ID), string(m.Entry.Body)
 	if m.Change.Kind == client.DocumentSetHead || m.Change.Kind == client.DocumentSetNext {
 		what, was = "the link", message.Quote(m.Link)
@@ -230,7 +230,7 @@ func removeEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		})
 	}
 	name := c.Args[1].Text
-	if place.MatchString(c.Comment) {
+	if positionComment.MatchString(c.Comment) {
 		return repl.Result{}, message.Errorf(message.InvalidArgument, "# starts a comment, so this command would remove all of %s; nothing was changed; use @%s to remove one entry", name, c.Comment[1:])
 	}
 	for {
@@ -250,7 +250,7 @@ func dropDocument(s *repl.Shell, c *repl.Call, name string) (repl.Result, error)
 		return repl.Result{}, err
 	}
 	size, back := entries(len(d.Entries)), "doc w "+repl.QuoteWord(name)+" "+string(format.EscapeJSON(d.AppendJSON(nil, false)))
-	if len(back) > mostUndone {
+	if len(back) > maxUndoLine {
 		if err := s.Confirm(c, "This will remove "+name+" ("+size+")."); err != nil {
 			return repl.Result{}, err
 		}
@@ -265,17 +265,17 @@ func dropDocument(s *repl.Shell, c *repl.Call, name string) (repl.Result, error)
 		return repl.Result{}, err
 	}
 	r := repl.Result{Text: fmt.Sprintf("removed %s (%s)\n", format.Escape(name, false), size), Fields: append(documentFields(name, rev, client.DocumentHash(d)), repl.Field{"document", d})}
-	if len(d.Entries) > 0 && len(back) <= mostUndone && s.Tx == nil { // `abort` brings it back there
+	if len(d.Entries) > 0 && len(back) <= maxUndoLine && s.Tx == nil { // `abort` brings it back there
 		r.Text += "to undo, run: " + back + "\n"
 	}
 	return r, nil
 }
 
-// place is a comment that was meant as an entry.
-var place = regexp.MustCompile(`^#[0-9]+$`)
+// positionComment is a comment that was meant as an entry.
+var positionComment = regexp.MustCompile(`^#[0-9]+$`)
 
-// mostUndone is how long a line may be that brings a document back, in bytes. Before larger ones go, an interactive shell asks.
-const mostUndone = 2000
+// maxUndoLine is how long a line may be that brings a document back, in bytes. Before larger ones go, an interactive shell asks.
+const maxUndoLine = 2000
 
 func writeDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return putDocument(s, c, []byte(c.Args[2].JSON()))
@@ -312,7 +312,7 @@ func putDocument(s *repl.Shell, c *repl.Call, b []byte) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	return changed(ctx, s, name, done), nil
+	return editResult(ctx, s, name, done), nil
 }
 
 func readDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {

@@ -18,8 +18,8 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
-// usualEditor is for those who have not chosen one in VISUAL or EDITOR.
-const usualEditor = "vi"
+// defaultEditor is for those who have not chosen one in VISUAL or EDITOR.
+const defaultEditor = "vi"
 
 // editDocument is `doc edit`: the user's editor changes the document as a file. What was changed there is merged into what others have
 // made of the document meanwhile, so nobody's work is lost but where two have changed the same entry.
@@ -60,7 +60,7 @@ func mergeEdited(s *repl.Shell, c *repl.Call, name, file string, text []byte, wa
 	}
 	changes := client.DocumentChanges(was, now)
 	if len(changes) == 0 {
-		return changed(c.Ctx, s, name, client.Edited{Rev: rev, Hash: client.DocumentHash(was)}), nil
+		return editResult(c.Ctx, s, name, client.Edited{Rev: rev, Hash: client.DocumentHash(was)}), nil
 	}
 	ctx, cancel := c.RequestContext()
 	defer cancel()
@@ -68,7 +68,7 @@ func mergeEdited(s *repl.Shell, c *repl.Call, name, file string, text []byte, wa
 	if err != nil {
 		return repl.Result{}, err
 	}
-	r := changed(ctx, s, name, done)
+	r := editResult(ctx, s, name, done)
 	for _, x := range done.Dropped {
 		r.Note = strings.TrimPrefix(r.Note+"\nanother client had removed entry "+message.Quote(x.Entry.ID)+"; your change to it was not applied", "\n")
 	}
@@ -110,7 +110,7 @@ func runEditor(s *repl.Shell, c *repl.Call, file string) error {
 		if !s.Interactive() {
 			return message.Errorf(message.Unsupported, "`doc edit` requires a terminal or the EDITOR variable; alternatively, save the document with `doc r` and load it with `doc load`")
 		}
-		words = []string{usualEditor}
+		words = []string{defaultEditor}
 	}
 	if _, err := exec.LookPath(words[0]); err != nil {
 		return message.Errorf(message.InvalidArgument, "cannot run the editor %s: %v; set EDITOR to another program", message.Quote(words[0]), err)

@@ -28,7 +28,7 @@ func findEntry(name string, d *client.Document, w repl.Word) (at int, note strin
 		return place, "", nil
 	case marked:
 		return 0, "", message.Errorf(message.Missing, "entry %s does not exist in %s, which has %s; positions start at @0", w.Text, name, entries(len(d.Entries)))
-	case numeric && (place <= len(d.Entries) || len(w.Text) < leastID):
+	case numeric && (place <= len(d.Entries) || len(w.Text) < minIDLength):
 		// `doc r` never abbreviates an id this far, or the number could be a place, counted from 0 or from 1.
 		return 0, "", message.Errorf(message.Missing, "no entry in %s has the id %s; write @%[2]s for the entry at that position (positions start at @0), or type more of the id", name, w.Text)
 	}

@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	drawnID    = 12 // characters of an id that was drawn
-	leastID    = 4  // of which so many are shown at least
-	mostFields = 8  // columns for what entries have
-	mostWalked = 256
+	randomIDLength = 12 // characters of an id that was drawn
+	minIDLength    = 4  // of which so many are shown at least
+	maxColumns     = 8  // columns for what entries have
+	maxWalked      = 256
 )
 
 // shortIDs are the ids of entries as people are shown them: of a drawn one only as many characters as tell it from the others.
@@ -27,13 +27,13 @@ func shortIDs(d *client.Document) []string {
 	short := make(map[string]string, len(all))
 	for i, id := range sorted {
 		short[id] = id
-		if len(id) != drawnID || strings.Trim(id, "abcdefghijklmnopqrstuvwxyz234567") != "" {
+		if len(id) != randomIDLength || strings.Trim(id, "abcdefghijklmnopqrstuvwxyz234567") != "" {
 			continue
 		}
-		n := leastID
+		n := minIDLength
 		for _, j := range []int{i - 1, i + 1} {
 			if j >= 0 && j < len(sorted) {
-				n = max(n, sameBeginning(id, sorted[j])+1)
+				n = max(n, commonPrefixLength(id, sorted[j])+1)
 			}
 		}
 		short[id] = id[:min(n, len(id))]
@@ -44,8 +44,8 @@ func shortIDs(d *client.Document) []string {
 	return all
 }
 
-// sameBeginning is how many bytes two texts begin with alike.
-func sameBeginning(a, b string) (n int) {
+// commonPrefixLength is how many bytes two texts begin with alike.
+func commonPrefixLength(a, b string) (n int) {
 	for n < min(len(a), len(b)) && a[n] == b[n] {
 		n++
 	}
@@ -82,7 +82,7 @@ func commonFields(d *client.Document) (names []string) {
 		for _, m := range membersOf(e) {
 			cells++
 			if !slices.Contains(names, m.name) {
-				if names = append(names, m.name); len(names) > mostFields {
+				if names = append(names, m.name); len(names) > maxColumns {
 					return nil
 				}
 			}
@@ -186,7 +186,7 @@ func walkDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			r.Note = fmt.Sprintf("the list has a cycle: %s links back to %s", all[len(all)-1].Name, name)
 			break
 		}
-		if len(all) == mostWalked {
+		if len(all) == maxWalked {
 			r.Note = "for more, run: doc walk " + repl.QuoteWord(name)
 			break
 		}

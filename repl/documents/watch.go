@@ -44,7 +44,7 @@ func watchDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if repl.StateOf[watches](s)[name] != nil {
 			continue
 		}
-		stop, err := watchBetween(s, c, name)
+		stop, err := watchInBackground(s, c, name)
 		if err != nil {
 			return repl.Result{}, err
 		}
@@ -60,14 +60,14 @@ func watchedNames(names []string) string {
 	return fmt.Sprintf("%d documents", len(names))
 }
 
-// watchBetween tells what becomes of a document while the user does something else. It returns when the first event has come.
-func watchBetween(s *repl.Shell, c *repl.Call, name string) (stop func(), err error) {
+// watchInBackground tells what becomes of a document while the user does something else. It returns when the first event has come.
+func watchInBackground(s *repl.Shell, c *repl.Call, name string) (stop func(), err error) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(c.Ctx))
 	first, done := make(chan struct{}), make(chan error, 1)
-	v := &documentViewer{}
+	v := &eventPrinter{}
 	begun := false
 	tell := func(e client.DocumentEvent) error {
-		if text := v.words(&e); s.Output == "json" {
+		if text := v.describe(&e); s.Output == "json" {
 			s.Console.Say("", string(documentLine(&e)))
 		} else if text != "" {
 			s.Console.Say(format.Gray, text)
@@ -117,9 +117,9 @@ func watchFor(s *repl.Shell, c *repl.Call, names []string, length time.Duration)
 	s.Console.StopPaging()
 	c.Progress.Pause() // the events are the output, and silence between them is normal
 	defer c.Progress.Resume()
-	v := &documentViewer{}
+	v := &eventPrinter{}
 	err := heap(s).WatchDocuments(ctx, seen, func(e client.DocumentEvent) error {
-		text := v.words(&e)
+		text := v.describe(&e)
 		if s.Output == "json" {
 			text = string(documentLine(&e))
 		} else if s.Output == "csv" {
@@ -147,13 +147,13 @@ func documentLine(e *client.DocumentEvent) []byte {
 	return format.EscapeJSON(append(append(line, ','), data[1:]...))
 }
 
-// documentViewer puts events into words. It has the documents as they were told, nil for one that is not there.
-type documentViewer struct {
+// eventPrinter puts events into words. It has the documents as they were told, nil for one that is not there.
+type eventPrinter struct {
 	known  map[string]*client.Document
 	cached map[string]bool // the last event was one that a custom pager had not confirmed
 }
 
-func (v *documentViewer) words(e *client.DocumentEvent) string {
+func (v *eventPrinter) describe(e *client.DocumentEvent) string {
 	if v.known == nil {
 		v.known, v.cached = map[string]*client.Document{}, map[string]bool{}
 	}
@@ -189,7 +189,7 @@ func (v *documentViewer) words(e *client.DocumentEvent) string {
 	case client.DocumentChanged:
 		lines := make([]string, len(e.Changes))
 		for i := range e.Changes {
-			lines[i] = name + ": " + changeWords(&e.Changes[i], d)
+			lines[i] = name + ": " + describeChange(&e.Changes[i], d)
 			d = client.ReplayDocument(d, e.Changes[i:i+1])
 		}
 		v.known[e.Name] = d
@@ -198,8 +198,8 @@ func (v *documentViewer) words(e *client.DocumentEvent) string {
 	return ""
 }
 
-// changeWords says what a change does to a document.
-func changeWords(c *client.DocumentChange, d *client.Document) string {
+// describeChange says what a change does to a document.
+func describeChange(c *client.DocumentChange, d *client.Document) string {
 	e, at := c.Entry, d.Index(c.Entry.ID)
 	if at >= 0 && (c.Kind == client.DocumentRemove || c.Kind == client.DocumentMove) {
 		e = d.Entries[at]

@@ -215,7 +215,7 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err := q.readScript(); err != nil {
 		return repl.Result{}, err
 	}
-	album, err := describe(s, c, &q.cfg)
+	album, err := describeCluster(s, c, &q.cfg)
 	if err == nil {
 		err = canDrill(s, c, q.cfg)
 	}
@@ -246,7 +246,7 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	announce(c.Ctx, s, fmt.Sprintf("drill: %s after %d operations", res.Verdict, res.Operations))
-	return drilled(&q, res, s.Console.Width())
+	return drillResult(&q, res, s.Console.Width())
 }
 
 // canDrill refuses a drill whose faults a cluster without a launcher would refuse, before any load is generated.
@@ -291,8 +291,8 @@ func announce(ctx context.Context, s *repl.Shell, text string) {
 // withSnapshots is the first format of a cluster that has snapshots.
 const withSnapshots = 5
 
-// describe fills in what the cluster is, and returns its snapshots if it can have any.
-func describe(s *repl.Shell, c *repl.Call, cfg *drill.Config) (album drill.Album, err error) {
+// describeCluster fills in what the cluster is, and returns its snapshots if it can have any.
+func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (album drill.Album, err error) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	d, err := s.Heap.Directory(ctx)
@@ -369,8 +369,8 @@ func awaitEqualReplicas(ctx context.Context, s *repl.Shell) error {
 	}
 }
 
-// drilled shows how a drill went, and keeps what was asked to be kept.
-func drilled(q *drillRequest, res *drill.Result, width int) (repl.Result, error) {
+// drillResult shows how a drill went, and keeps what was asked to be kept.
+func drillResult(q *drillRequest, res *drill.Result, width int) (repl.Result, error) {
 	r := repl.Result{Columns: []string{"verdict", "seed", "operations", "unknown", "faults", "longest_unavailable_ms"},
 		Fields: []repl.Field{{"verdict", res.Verdict}, {"seed", res.Seed}, {"operations", res.Operations}, {"unknown", res.Unknown},
 			{"faults", res.Faults}, {"longest_unavailable_ms", res.LongestMS}, {"unavailable", res.Where}, {"leases", res.Leases}, {"planned", res.Planned}, {"back_ms", res.BackMS}, {"findings", format.NonNil(res.Findings)}}}
@@ -412,7 +412,7 @@ func drilled(q *drillRequest, res *drill.Result, width int) (repl.Result, error)
 		}
 		r.Fields = append(r.Fields, repl.Field{"example", lines})
 	}
-	if err := keepDrill(q, res, &r); err != nil {
+	if err := saveDrill(q, res, &r); err != nil {
 		return r, err
 	}
 	if !res.OK() {
@@ -421,8 +421,8 @@ func drilled(q *drillRequest, res *drill.Result, width int) (repl.Result, error)
 	return r, nil
 }
 
-// keepDrill writes the script and the picture into their files, or prints the script.
-func keepDrill(q *drillRequest, res *drill.Result, r *repl.Result) error {
+// saveDrill writes the script and the picture into their files, or prints the script.
+func saveDrill(q *drillRequest, res *drill.Result, r *repl.Result) error {
 	if q.script != "" {
 		if err := userfile.Write(q.script, []byte(res.Script())); err != nil {
 			return err

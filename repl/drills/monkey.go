@@ -11,8 +11,8 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// monkeys is a launcher that has a monkey.
-type monkeys interface {
+// monkeyLauncher is a launcher that has a monkey.
+type monkeyLauncher interface {
 	Monkey(ctx context.Context, q message.MonkeyRequest) (message.Monkey, error)
 }
 
@@ -79,8 +79,8 @@ func monkeyOptions() string {
 	return text
 }
 
-// monkeyAsked reads what stands behind `monkey`.
-func monkeyAsked(c *repl.Call) (q message.MonkeyRequest, err error) {
+// parseMonkey reads what stands behind `monkey`.
+func parseMonkey(c *repl.Call) (q message.MonkeyRequest, err error) {
 	if len(c.Args) == 0 {
 		return q, nil
 	}
@@ -96,11 +96,11 @@ func monkeyAsked(c *repl.Call) (q message.MonkeyRequest, err error) {
 }
 
 func monkey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	q, err := monkeyAsked(c)
+	q, err := parseMonkey(c)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	keeper, ok := s.Options.Control.(monkeys)
+	keeper, ok := s.Options.Control.(monkeyLauncher)
 	if !ok {
 		return repl.Result{}, message.Errorf(message.Unsupported, "cannot run the monkey: this cluster has no launcher to kill and revive nodes; start the cluster with `dmalloc up`")
 	}

@@ -46,7 +46,7 @@ func lockVerbs() []repl.Verb {
 // heldLock is a lock that this shell has acquired and not yet unlocked. It may have been lost.
 type heldLock struct {
 	*client.Lock
-	silence func() bool // cancels the notice of its loss
+	stopWarning func() bool // cancels the notice of its loss
 }
 
 // ownLocks are the locks of a shell, by name.
@@ -137,7 +137,7 @@ func unlock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	case s.Tx != nil:
 		return repl.Result{}, repl.NotInTransaction("release a lock")
 	case own != nil && (token == 0 || token == own.Token()):
-		own.silence()
+		own.stopWarning()
 		delete(repl.StateOf[ownLocks](s), name)
 		token, err = own.Token(), own.Unlock(c.Ctx)
 	case token != 0:
@@ -151,8 +151,8 @@ func unlock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return repl.Result{Text: "unlocked " + name + "\n", Fields: []repl.Field{{"name", name}, {"token", format.Plain(token)}}}, err
 }
 
-// mostLocksListed bounds the memory of `locks` (REPL6).
-const mostLocksListed = 100 * client.MaxLockList
+// maxLocksListed bounds the memory of `locks` (REPL6).
+const maxLocksListed = 100 * client.MaxLockList
 
 func listLocks(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	type row struct {
@@ -167,7 +167,7 @@ func listLocks(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	all := []row{}
 	r := repl.Result{Columns: []string{"name", "token", "holder", "ms_left"}, Right: []bool{false, true, false, true}, Empty: "no locks are held"}
-	for from, more := "", true; more; more = from != "" && len(all) < mostLocksListed {
+	for from, more := "", true; more; more = from != "" && len(all) < maxLocksListed {
 		ctx, cancel := c.RequestContext()
 		page := make([]client.LockInfo, 1)
 		if len(c.Args) > 0 {
@@ -241,7 +241,7 @@ func unlockAll(s *repl.Shell) {
 	ctx, cancel := context.WithTimeout(context.Background(), repl.CleanupTimeout)
 	defer cancel()
 	err := wait.Each(slices.Collect(maps.Values(repl.StateOf[ownLocks](s))), func(l *heldLock) error {
-		l.silence()
+		l.stopWarning()
 		if err := l.Unlock(ctx); !errors.Is(err, client.ErrLockLost) {
 			return err
 		}

@@ -137,7 +137,7 @@ func fetchAdd(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	if s.Tx != nil {
-		return addLater(s, c, a, delta)
+		return addInTransaction(s, c, a, delta)
 	}
 	old, err := heap(s).FetchAdd(c.Ctx, a, delta)
 	if err != nil {
@@ -302,12 +302,12 @@ func listAllocations(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	var bytes uint64
-	found, why := leasesNow(s, c)
+	found, why := fetchLeases(s, c)
 	l := repl.Listing[allocationRow]{Name: "allocation", Columns: tableColumns, Right: tableRight, Show: s.SizeColumn(),
 		Row: func(a allocationRow) []string { return tableRow(s, a.Allocation) }}
 	if len(found.all) > 0 {
 		l.Columns = append(slices.Clone(tableColumns), "leases")
-		l.Row = func(a allocationRow) []string { return append(tableRow(s, a.Allocation), mark(a.Leases)) }
+		l.Row = func(a allocationRow) []string { return append(tableRow(s, a.Allocation), leaseSummary(a.Leases)) }
 	}
 	var names map[message.Addr]string
 	if hasNames(s, c) {
@@ -321,17 +321,17 @@ func listAllocations(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			s.SetLastAddress(a.Address)
 			bytes += a.Size
 			a.Blocks = format.Blocks(a)
-			return do(allocationRow{a, names[a.Address], found.of(a)})
+			return do(allocationRow{a, names[a.Address], found.overlapping(a)})
 		})
 	})
 	if err == nil && s.Output == "table" {
-		r.Note = format.Count(n, "allocation") + ", " + message.SizeText(bytes) + noLeases(why)
+		r.Note = format.Count(n, "allocation") + ", " + message.SizeText(bytes) + missingLeasesNote(why)
 	}
 	return r, err
 }
 
-// addLater is `add` within a transaction: it reads nothing, so that nobody is in its way.
-func addLater(s *repl.Shell, c *repl.Call, a message.Addr, delta uint64) (repl.Result, error) {
+// addInTransaction is `add` within a transaction: it reads nothing, so that nobody is in its way.
+func addInTransaction(s *repl.Shell, c *repl.Call, a message.Addr, delta uint64) (repl.Result, error) {
 	err := s.Tx.Do(true, func(tx repl.Transaction) error { return tx.Add(c.Ctx, a, delta) })
 	if err != nil {
 		return repl.Result{}, err

@@ -120,7 +120,7 @@ func dumpText(s *repl.Shell, c *repl.Call, w io.Writer, x message.Allocation) er
 		return err
 	}
 	h := hexdump.New(w, x.Address)
-	if err := pieces(s, c, x.Address, x.Size, func(p []byte) error { _, err := h.Write(p); return err }); err != nil {
+	if err := readParts(s, c, x.Address, x.Size, func(p []byte) error { _, err := h.Write(p); return err }); err != nil {
 		return fmt.Errorf("dump %s: %w", x.Address, s.Explain(c.Ctx, err))
 	}
 	return h.End()
@@ -130,7 +130,7 @@ func dumpText(s *repl.Shell, c *repl.Call, w io.Writer, x message.Allocation) er
 func dumpData(s *repl.Shell, c *repl.Call, w io.Writer, x message.Allocation) error {
 	_, _ = io.WriteString(w, `"`)
 	enc := base64.NewEncoder(base64.StdEncoding, w)
-	if err := pieces(s, c, x.Address, x.Size, func(p []byte) error { _, err := enc.Write(p); return err }); err != nil {
+	if err := readParts(s, c, x.Address, x.Size, func(p []byte) error { _, err := enc.Write(p); return err }); err != nil {
 		return fmt.Errorf("dump %s: %w", x.Address, s.Explain(c.Ctx, err))
 	}
 	if err := enc.Close(); err != nil {
@@ -147,7 +147,7 @@ func dumpCSV(s *repl.Shell, c *repl.Call, x message.Allocation) error {
 	w := format.NewCSVWriter(s.Console)
 	offset := 0
 	row := []string{x.Address.String(), strconv.FormatUint(x.Size, 10), "", "", ""}
-	err := pieces(s, c, x.Address, x.Size, func(p []byte) error { // pieces are multiples of a row, but for the last
+	err := readParts(s, c, x.Address, x.Size, func(p []byte) error { // pieces are multiples of a row, but for the last
 		for len(p) > 0 {
 			part := p[:min(hexdump.PerLine, len(p))]
 			p = p[len(part):]

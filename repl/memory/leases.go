@@ -13,33 +13,33 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// leased are leases by address, to be found by what they cover.
-type leased struct {
-	all  []message.Lease
-	most uint64 // size of the largest
+// leaseIndex are leases by address, to be found by what they cover.
+type leaseIndex struct {
+	all     []message.Lease
+	maxSize uint64 // size of the largest
 }
 
-// leasesNow asks for all leases once. What cannot be had in time is missing, and why says so.
-func leasesNow(s *repl.Shell, c *repl.Call) (found leased, why error) {
+// fetchLeases asks for all leases once. What cannot be had in time is missing, and why says so.
+func fetchLeases(s *repl.Shell, c *repl.Call) (found leaseIndex, why error) {
 	ctx, cancel := context.WithTimeout(c.Ctx, min(repl.QuickTimeout, s.Timeout))
 	defer cancel()
 	all, why := s.Heap.Leases(ctx)
-	return newLeased(all), why
+	return newLeaseIndex(all), why
 }
 
-func newLeased(all []message.Lease) leased {
-	l := leased{all: slices.Clone(all)}
+func newLeaseIndex(all []message.Lease) leaseIndex {
+	l := leaseIndex{all: slices.Clone(all)}
 	slices.SortFunc(l.all, func(a, b message.Lease) int {
 		return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(a.Token, b.Token))
 	})
 	for _, x := range l.all {
-		l.most = max(l.most, x.Size)
+		l.maxSize = max(l.maxSize, x.Size)
 	}
 	return l
 }
 
-// of lists the leases that touch an allocation.
-func (l leased) of(a message.Allocation) (out []message.Lease) {
+// overlapping lists the leases that touch an allocation.
+func (l leaseIndex) overlapping(a message.Allocation) (out []message.Lease) {
 	for i, b := range a.Blocks {
 		from := b.Behind
 		if from == 0 && i == 0 {
@@ -49,7 +49,7 @@ func (l leased) of(a message.Allocation) (out []message.Lease) {
 			continue // it is not known where in its company the part lies
 		}
 		end := from + message.Addr(b.Size)
-		first := sort.Search(len(l.all), func(i int) bool { return l.all[i].Address+message.Addr(l.most) > from })
+		first := sort.Search(len(l.all), func(i int) bool { return l.all[i].Address+message.Addr(l.maxSize) > from })
 		for _, x := range l.all[first:] {
 			if x.Address >= end {
 				break
@@ -62,8 +62,8 @@ func (l leased) of(a message.Allocation) (out []message.Lease) {
 	return out
 }
 
-// mark shows leases shortly: who reads, who writes.
-func mark(all []message.Lease) string {
+// leaseSummary shows leases shortly: who reads, who writes.
+func leaseSummary(all []message.Lease) string {
 	var words []string
 	for _, mode := range []string{"r", "w"} {
 		var nodes []message.NodeID
@@ -86,8 +86,8 @@ type allocationRow struct {
 	Leases []message.Lease `json:"leases,omitempty"`
 }
 
-// noLeases says why `t` shows no leases, or not all; "" where nodes are of a version that knows none.
-func noLeases(why error) string {
+// missingLeasesNote says why `t` shows no leases, or not all; "" where nodes are of a version that knows none.
+func missingLeasesNote(why error) string {
 	switch {
 	case why == nil || message.CodeOf(why) == message.Unsupported:
 		return ""

@@ -26,14 +26,14 @@ func TestLeasesOfAnAllocation(t *testing.T) {
 		}
 		var want []uint64
 		for _, b := range x.Blocks {
-			for _, l := range newLeased(all).all {
+			for _, l := range newLeaseIndex(all).all {
 				if l.Address < b.Behind+message.Addr(b.Size) && b.Behind < l.Address+message.Addr(l.Size) {
 					want = append(want, l.Token)
 				}
 			}
 		}
 		var got []uint64
-		for _, l := range newLeased(all).of(x) {
+		for _, l := range newLeaseIndex(all).overlapping(x) {
 			got = append(got, l.Token)
 		}
 		if !slices.Equal(got, want) {

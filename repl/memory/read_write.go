@@ -64,13 +64,13 @@ func write(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	r := written(a, size, w)
+	r := writeResult(a, size, w)
 	r.Note = repl.NoteQuotes(c.Tail, int(size))
 	return r, nil
 }
 
-// written says that bytes were written, and whether some of them die with the node that holds a lease.
-func written(a message.Addr, size uint64, w client.Written) repl.Result {
+// writeResult says that bytes were written, and whether some of them die with the node that holds a lease.
+func writeResult(a message.Addr, size uint64, w client.Written) repl.Result {
 	r := repl.Result{Text: fmt.Sprintf("wrote %s at %s\n", message.SizeText(size), a), Fields: []repl.Field{{"address", a}, {"size", size}, {"index", w.Index}}}
 	if w.WriteBack {
 		r.Text = fmt.Sprintf("wrote %s at %s (write-back)\n", message.SizeText(size), a)
@@ -115,7 +115,7 @@ func writeFile(s *repl.Shell, c *repl.Call, a message.Addr) (repl.Result, error)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	return written(a, size, w), nil
+	return writeResult(a, size, w), nil
 }
 
 // fits refuses a transfer that leaves its allocation.
@@ -136,8 +136,8 @@ func lookup(s *repl.Shell, c *repl.Call, a message.Addr) (message.Allocation, er
 // copyIn copies size bytes of a file into the heap.
 func copyIn(s *repl.Shell, c *repl.Call, f *os.File, a message.Addr, size uint64) (all client.Written, err error) {
 	var mu sync.Mutex // guards all
-	moved := counter(c, size)
-	err = spread(size, func(at uint64, p []byte) error {
+	moved := progressCounter(c, size)
+	err = inParallel(size, func(at uint64, p []byte) error {
 		if _, err := io.ReadFull(io.NewSectionReader(f, int64(at), int64(len(p))), p); err != nil {
 			return message.Errorf(message.InvalidArgument, "cannot read the file beyond byte %d of %d (the bytes before that were written): %v", at, size, err)
 		}
@@ -161,8 +161,8 @@ func copyIn(s *repl.Shell, c *repl.Call, f *os.File, a message.Addr, size uint64
 
 // copyOut copies size bytes of the heap into a file.
 func copyOut(s *repl.Shell, c *repl.Call, a message.Addr, f *os.File, name string, size uint64) error {
-	moved := counter(c, size)
-	return spread(size, func(at uint64, p []byte) error {
+	moved := progressCounter(c, size)
+	return inParallel(size, func(at uint64, p []byte) error {
 		ctx, cancel := c.TransferContext(size)
 		defer cancel()
 		if err := s.Heap.ReadAt(ctx, p, a+message.Addr(at)); err != nil {
@@ -176,17 +176,17 @@ func copyOut(s *repl.Shell, c *repl.Call, a message.Addr, f *os.File, name strin
 	})
 }
 
-// counter tells the meter how much of size bytes has been moved, each time that more has.
-func counter(c *repl.Call, size uint64) func(n int) {
+// progressCounter tells the meter how much of size bytes has been moved, each time that more has.
+func progressCounter(c *repl.Call, size uint64) func(n int) {
 	var moved atomic.Uint64
 	return func(n int) {
 		c.Progress.Set("%s of %s", message.RoughSize(moved.Add(uint64(n))), message.RoughSize(size))
 	}
 }
 
-// pieces reads a range piece by piece and gives each to do, which must not keep it.
-func pieces(s *repl.Shell, c *repl.Call, a message.Addr, size uint64, do func([]byte) error) error {
-	return relay(size, func(done uint64, p []byte) error {
+// readParts reads a range piece by piece and gives each to do, which must not keep it.
+func readParts(s *repl.Shell, c *repl.Call, a message.Addr, size uint64, do func([]byte) error) error {
+	return pipeline(size, func(done uint64, p []byte) error {
 		ctx, cancel := c.TransferContext(size)
 		defer cancel()
 		return s.Heap.ReadAt(ctx, p, a+message.Addr(done))
@@ -225,7 +225,7 @@ func read(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return readEncoded(s, c, a, size)
 	case size > repl.ChunkSize:
 		h := hexdump.New(s.Console, a)
-		err := pieces(s, c, a, size, func(p []byte) error { _, err := h.Write(p); return err })
+		err := readParts(s, c, a, size, func(p []byte) error { _, err := h.Write(p); return err })
 		if err == nil {
 			err = h.End()
 		}
@@ -253,7 +253,7 @@ func readEncoded(s *repl.Shell, c *repl.Call, a message.Addr, size uint64) (repl
 	sp := &format.Spool{}
 	_, _ = io.WriteString(sp, `"`)
 	enc := base64.NewEncoder(base64.StdEncoding, sp)
-	err := pieces(s, c, a, size, func(p []byte) error { _, err := enc.Write(p); return err })
+	err := readParts(s, c, a, size, func(p []byte) error { _, err := enc.Write(p); return err })
 	if err == nil {
 		err = enc.Close()
 	}

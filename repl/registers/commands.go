@@ -85,7 +85,7 @@ func readRegister(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return repl.Result{Text: fmt.Sprintf("read %s of register %d into %s\n", message.SizeText(uint64(len(x.Value))), number, format.Escape(name, false)),
 		Fields:  []repl.Field{{"addr", number}, {"size", len(x.Value)}, {"file", name}, {"tag", x.Tag}, {"rounds", x.Rounds}, repl.ExactField("address", number)},
 		Columns: []string{"addr", "size", "file", "tag", "rounds"},
-		Rows:    [][]string{{format.Plain(number), format.Plain(len(x.Value)), name, wholeTag(x.Tag), format.Plain(x.Rounds)}}}, nil
+		Rows:    [][]string{{format.Plain(number), format.Plain(len(x.Value)), name, fullTag(x.Tag), format.Plain(x.Rounds)}}}, nil
 }
 
 // registerAt is `reg at NODE REGISTER`.
@@ -122,7 +122,7 @@ func showRegister(s *repl.Shell, number uint64, x client.Register, more repl.Fie
 	}
 	r := repl.Result{Fields: []repl.Field{{"addr", number}, value, {"tag", x.Tag}, more, repl.ExactField("address", number)},
 		Columns: []string{"addr", "value", "data", "tag", more.Name},
-		Rows:    [][]string{{format.Plain(number), cell, data, wholeTag(x.Tag), format.Plain(more.Value)}}}
+		Rows:    [][]string{{format.Plain(number), cell, data, fullTag(x.Tag), format.Plain(more.Value)}}}
 	switch {
 	case s.Output != "table":
 		return r, nil
@@ -139,8 +139,8 @@ func showRegister(s *repl.Shell, number uint64, x client.Register, more repl.Fie
 	return r, nil
 }
 
-// wholeTag is a tag in full; its String has the writer's first digits only.
-func wholeTag(t message.Tag) string { return fmt.Sprintf("%d.%s.%d", t.TS, t.Writer, t.Op) }
+// fullTag is a tag in full; its String has the writer's first digits only.
+func fullTag(t message.Tag) string { return fmt.Sprintf("%d.%s.%d", t.TS, t.Writer, t.Op) }
 
 // writeRegister is `reg w REGISTER TEXT`.
 func writeRegister(s *repl.Shell, c *repl.Call) (repl.Result, error) {
@@ -186,7 +186,7 @@ func putRegister(s *repl.Shell, c *repl.Call, number uint64, value []byte) (repl
 	return repl.Result{Text: fmt.Sprintf("wrote %s to register %d\n", message.SizeText(uint64(len(value))), number),
 		Fields:  []repl.Field{{"addr", number}, {"size", len(value)}, {"tag", tag}, repl.ExactField("address", number)},
 		Columns: []string{"addr", "size", "tag"},
-		Rows:    [][]string{{format.Plain(number), format.Plain(len(value)), wholeTag(tag)}}}, nil
+		Rows:    [][]string{{format.Plain(number), format.Plain(len(value)), fullTag(tag)}}}, nil
 }
 
 // listRegisters is `reg ls [NODE]`.
@@ -200,7 +200,7 @@ func listRegisters(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	tag := message.Tag.String
 	if s.Output == "csv" {
-		tag = wholeTag
+		tag = fullTag
 	}
 	l := repl.Listing[registerRow]{Name: "register", Columns: []string{"addr", "size", "tag"}, Right: []bool{true, true}, Show: s.SizeColumn(),
 		Row: func(e registerRow) []string {

@@ -142,8 +142,8 @@ func withWriter(s *repl.Shell, c *repl.Call, do func(context.Context, message.Pu
 	return repl.Result{Text: fmt.Sprintf(format, writerName(key)), Fields: []repl.Field{{"writer", key.Writer().String()}, {"key", key}}}, nil
 }
 
-// leastWriter is how many digits name a writer at least. Fewer could be meant as a node.
-const leastWriter = 4
+// minWriterDigits is how many digits name a writer at least. Fewer could be meant as a node.
+const minWriterDigits = 4
 
 // findWriter takes a whole key, or the first digits of one listed writer.
 func findWriter(all []message.Writer, word string) (key message.PublicKey, err error) {
@@ -154,8 +154,8 @@ func findWriter(all []message.Writer, word string) (key message.PublicKey, err e
 		return !strings.HasPrefix(w.Key.Writer().String(), strings.ToLower(word))
 	})
 	switch {
-	case len(word) < leastWriter:
-		return key, message.Errorf(message.InvalidArgument, "invalid writer %s: expected at least %d digits of an ID from `reg keys`", message.Quote(word), leastWriter)
+	case len(word) < minWriterDigits:
+		return key, message.Errorf(message.InvalidArgument, "invalid writer %s: expected at least %d digits of an ID from `reg keys`", message.Quote(word), minWriterDigits)
 	case len(all) == 0:
 		return key, message.Errorf(message.Missing, "no writer ID starts with %s; run `reg keys` to list the writers", message.Quote(word))
 	case len(all) > 1:

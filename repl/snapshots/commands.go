@@ -145,13 +145,13 @@ func listSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if s.Output == "csv" {
 			id, taken = x.ID, x.Taken
 		}
-		r.Rows = append(r.Rows, []string{id, taken, format.Plain(x.Allocations), format.Plain(x.Size), format.Plain(x.Alone), fmt.Sprintf("%d of %d", x.Copies, x.Wanted), remark(x.Snapshot)})
+		r.Rows = append(r.Rows, []string{id, taken, format.Plain(x.Allocations), format.Plain(x.Size), format.Plain(x.Alone), fmt.Sprintf("%d of %d", x.Copies, x.Wanted), listNote(x.Snapshot)})
 	}
 	return r, nil
 }
 
-// remark is what a list says of a snapshot: its note, and how it came to be if that says nothing.
-func remark(x message.Snapshot) string {
+// listNote is what a list says of a snapshot: its note, and how it came to be if that says nothing.
+func listNote(x message.Snapshot) string {
 	var words []string
 	switch {
 	case x.Note != "":
@@ -257,7 +257,7 @@ func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	begin := s.Now()
-	ago := longAgo(begin.Sub(time.UnixMilli(x.TakenMS)))
+	ago := formatAge(begin.Sub(time.UnixMilli(x.TakenMS)))
 	what := "the heap"
 	if x.Registers > 0 {
 		what += " and to " + format.Count(int(x.Registers), "register")
@@ -277,8 +277,8 @@ func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Fields: []repl.Field{{"restored", x.ID}, {"undo", r.Undo.ID}, {"waited_ms", (r.WaitedUS + 999) / 1000}}}, nil
 }
 
-// longAgo shows a time that has passed as people say it.
-func longAgo(d time.Duration) string {
+// formatAge shows a time that has passed as people say it.
+func formatAge(d time.Duration) string {
 	if d >= time.Hour {
 		return format.Duration(d.Truncate(time.Minute))
 	}

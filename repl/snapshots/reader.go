@@ -23,7 +23,7 @@ type snapshotHeap struct {
 	past *client.Past
 }
 
-func (t *snapshotHeap) where(err error) error {
+func (t *snapshotHeap) wrap(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -33,14 +33,14 @@ func (t *snapshotHeap) where(err error) error {
 func (t *snapshotHeap) ReadAt(_ context.Context, p []byte, a message.Addr) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.where(t.past.ReadAt(p, a))
+	return t.wrap(t.past.ReadAt(p, a))
 }
 
 func (t *snapshotHeap) Lookup(_ context.Context, a message.Addr) (message.Allocation, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	x, err := t.past.Find(a)
-	return x, t.where(err)
+	return x, t.wrap(err)
 }
 
 // Table says of each block which nodes own its company now: they have the snapshot.
@@ -53,7 +53,7 @@ func (t *snapshotHeap) Table(ctx context.Context, from message.Addr, limit int) 
 	defer t.mu.Unlock()
 	for x, err := range t.past.Table(from) {
 		if err != nil {
-			return nil, t.where(err)
+			return nil, t.wrap(err)
 		}
 		x.Blocks = slices.Clone(x.Blocks)
 		for i := range x.Blocks {
@@ -94,42 +94,42 @@ func (t *snapshotHeap) Named(_ context.Context, name string) (message.Addr, erro
 	if a == 0 && err == nil {
 		err = message.Errorf(message.NotAllocated, "name %s did not exist", message.Quote(name))
 	}
-	return a, t.where(err)
+	return a, t.wrap(err)
 }
 
 func (t *snapshotHeap) TableGet(ctx context.Context, table, key string) (client.TableRow, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	row, err := t.Heap.TableGet(client.WithPast(ctx, t.past), table, key)
-	return row, t.where(err)
+	return row, t.wrap(err)
 }
 
 func (t *snapshotHeap) TableScan(ctx context.Context, table string, q client.TableQuery) ([]client.TableRow, string, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	rows, next, err := t.Heap.TableScan(client.WithPast(ctx, t.past), table, q)
-	return rows, next, t.where(err)
+	return rows, next, t.wrap(err)
 }
 
 func (t *snapshotHeap) TableSave(ctx context.Context, table, key string, w io.Writer) (client.TableRow, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	row, err := t.Heap.TableSave(client.WithPast(ctx, t.past), table, key, w)
-	return row, t.where(err)
+	return row, t.wrap(err)
 }
 
 func (t *snapshotHeap) Document(ctx context.Context, name string) (*client.Document, uint64, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	d, rev, err := t.Heap.Document(client.WithPast(ctx, t.past), name)
-	return d, rev, t.where(err)
+	return d, rev, t.wrap(err)
 }
 
 func (t *snapshotHeap) Documents(ctx context.Context, ns, from string, most int) ([]client.DocumentRow, string, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	rows, next, err := t.Heap.Documents(client.WithPast(ctx, t.past), ns, from, most)
-	return rows, next, t.where(err)
+	return rows, next, t.wrap(err)
 }
 
 // runInSnapshot runs another feature's command on a snapshot. arguments makes its arguments of the words after the snapshot's ID.

@@ -38,7 +38,7 @@ func kvForms() []repl.Subcommand {
 		{"import TABLE FILE [--create] [--key COLUMNS] [--decimal point|comma] [--encoding ENCODING]", "set keys from a CSV or JSON Lines file", repl.Unprovable, keyed.ImportTable},
 		{"inspect TABLE KEY", "show a key's type, version, size and owners", repl.NoChange, inspectKey},
 		{"drop TABLE [--yes]", "delete a table and all its keys", repl.Unprovable, dropTable},
-		{"gc TABLE", "delete the leftovers of failed uploads", repl.Unprovable, tidyTable},
+		{"gc TABLE", "delete the leftovers of failed uploads", repl.Unprovable, collectGarbage},
 	}
 }
 
@@ -76,8 +76,8 @@ func makeTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Fields: []repl.Field{{"table", t}}, Columns: []string{"table", "keys", "type"}, Rows: [][]string{{t.Name, t.Key, string(last)}}}, nil
 }
 
-// keyWord is the key that a word means. Of a key by content its first digits are enough.
-func keyWord(ctx context.Context, s *repl.Shell, c *repl.Call) (string, error) {
+// resolveKey is the key that a word means. Of a key by content its first digits are enough.
+func resolveKey(ctx context.Context, s *repl.Shell, c *repl.Call) (string, error) {
 	name, key := c.Args[1].Text, c.Args[2].Text
 	if t := s.QuickTable(c, name); t == nil || t.Key != "content" || len(key) >= 64 || key == "" {
 		return key, nil
@@ -141,7 +141,7 @@ func getKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[1].Text
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	key, err := keyWord(ctx, s, c)
+	key, err := resolveKey(ctx, s, c)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -198,7 +198,7 @@ func removeKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	key, err := keyWord(ctx, s, c)
+	key, err := resolveKey(ctx, s, c)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -212,7 +212,7 @@ func inspectKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[1].Text
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	key, err := keyWord(ctx, s, c)
+	key, err := resolveKey(ctx, s, c)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -269,7 +269,7 @@ func dropTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return repl.Result{Text: "removed table " + name + "\n", Fields: []repl.Field{{"table", name}}}, nil
 }
 
-func tidyTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+func collectGarbage(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	n, err := heap(s).TableTidy(c.Ctx, c.Args[1].Text)
 	if err != nil {
 		return repl.Result{}, err

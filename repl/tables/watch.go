@@ -44,7 +44,7 @@ func watchKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		ctx, cancel := c.RequestContext()
 		defer cancel()
-		if p.options.Key, err = keyWord(ctx, s, c); err != nil {
+		if p.options.Key, err = resolveKey(ctx, s, c); err != nil {
 			return repl.Result{}, err
 		}
 		if p.options.Key == "" {
@@ -62,7 +62,7 @@ func watchKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if len(repl.StateOf[keyWatches](s)) >= repl.MaxWatched {
 			return repl.Result{}, message.Errorf(message.Busy, "this shell has reached its limit of %d watches on keys; run `kv unwatch` to stop some", repl.MaxWatched)
 		}
-		if err := watchKeysBetween(s, c, p); err != nil {
+		if err := watchKeysInBackground(s, c, p); err != nil {
 			return repl.Result{}, err
 		}
 	}
@@ -97,8 +97,8 @@ func watchKeysFor(s *repl.Shell, c *repl.Call, p *keyPrinter, length time.Durati
 	return repl.Result{Printed: true, PrintedJSON: true}, nil
 }
 
-// watchKeysBetween starts a background watch. It returns when the state has been printed, or after the shell's timeout.
-func watchKeysBetween(s *repl.Shell, c *repl.Call, p *keyPrinter) error {
+// watchKeysInBackground starts a background watch. It returns when the state has been printed, or after the shell's timeout.
+func watchKeysInBackground(s *repl.Shell, c *repl.Call, p *keyPrinter) error {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(c.Ctx))
 	started, returned := make(chan error), make(chan struct{})
 	defer close(returned)
@@ -258,10 +258,10 @@ func (p *keyPrinter) line(e *client.TableEvent) string {
 		}
 		return header + strings.Join([]string{e.Kind, format.CSVCell(e.Row.Key), format.CSVCell(string(e.Row.Value)), version, left}, ",")
 	}
-	return format.Escape(p.words(e, first), false)
+	return format.Escape(p.describe(e, first), false)
 }
 
-func (p *keyPrinter) words(e *client.TableEvent, first bool) string {
+func (p *keyPrinter) describe(e *client.TableEvent, first bool) string {
 	key := p.table + "/" + e.Row.Key
 	switch {
 	case e.Kind == client.WatchReset && first:

@@ -26,8 +26,8 @@ func aliasVerbs() []Verb {
 	}
 }
 
-// isAlias says why a word cannot be an alias, nil if it can: it is a name, and no command begins with it.
-func isAlias(w string) error {
+// checkAliasName says why a word cannot be an alias, nil if it can: it is a name, and no command begins with it.
+func checkAliasName(w string) error {
 	for i, r := range w {
 		if !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || i > 0 && (r >= '0' && r <= '9' || r == '-' || r == '_')) {
 			return message.Errorf(message.InvalidArgument, "invalid alias name %s: expected a letter followed by letters, digits, - or _", message.Quote(w))
@@ -59,7 +59,7 @@ func (s *Shell) alias(c *Call) (Result, error) {
 		return r, nil
 	}
 	name, line := c.Args[0].Text, strings.Trim(c.Tail, Spaces)
-	if err := isAlias(name); err != nil {
+	if err := checkAliasName(name); err != nil {
 		return Result{}, err
 	}
 	switch first, err := parseNext(line); { // no alias stands in another one, so none can run for ever
@@ -89,7 +89,7 @@ func (s *Shell) unalias(c *Call) (Result, error) {
 
 // offerAliases has Tab complete the aliases that there are.
 func (s *Shell) offerAliases() {
-	if s.renamed != nil {
-		s.renamed(slices.Sorted(maps.Keys(s.aliases)))
+	if s.aliasesChanged != nil {
+		s.aliasesChanged(slices.Sorted(maps.Keys(s.aliases)))
 	}
 }

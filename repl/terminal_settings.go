@@ -7,20 +7,20 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// habits are what a shell does with the answers of all commands at a terminal.
-type habits struct {
+// terminalSettings are what a shell does with the answers of all commands at a terminal.
+type terminalSettings struct {
 	paging   bool                 // what is longer than a screen goes through a pager
 	timing   bool                 // it says how long each command took
 	Watching bool                 // it runs the command of a watch
 	lend     func() (back func()) // gives the terminal to another program for a while
 }
 
-func usualHabits() habits {
-	return habits{paging: true, lend: func() func() { return func() {} }}
+func defaultTerminalSettings() terminalSettings {
+	return terminalSettings{paging: true, lend: func() func() { return func() {} }}
 }
 
-// timed says how long a command took, if that is wanted. JSON has it anyway.
-func (s *Shell) timed(took time.Duration) {
+// printTiming says how long a command took, if that is wanted. JSON has it anyway.
+func (s *Shell) printTiming(took time.Duration) {
 	switch {
 	case !s.timing || s.Output == "json":
 	case took >= time.Second:

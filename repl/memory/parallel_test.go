@@ -8,14 +8,14 @@ import (
 )
 
 // Every byte is moved once, parts beside each other, and an error is the first by place of those that happened.
-func TestSpread(t *testing.T) {
-	for _, size := range []uint64{0, 1, relayed - 1, relayed, relayed + 1, 5*relayed + 7} {
+func TestInParallel(t *testing.T) {
+	for _, size := range []uint64{0, 1, partSize - 1, partSize, partSize + 1, 5*partSize + 7} {
 		var mu sync.Mutex
 		moved, sum := map[uint64]bool{}, uint64(0)
-		err := spread(size, func(at uint64, p []byte) error {
+		err := inParallel(size, func(at uint64, p []byte) error {
 			mu.Lock()
 			defer mu.Unlock()
-			if moved[at] || at%relayed != 0 {
+			if moved[at] || at%partSize != 0 {
 				t.Errorf("of %d bytes %d at %d are moved, again or in the middle", size, len(p), at)
 			}
 			moved[at] = true
@@ -29,17 +29,17 @@ func TestSpread(t *testing.T) {
 
 	// Both parts are under way before one ends.
 	var both sync.WaitGroup
-	both.Add(spreadOver)
-	if err := spread(spreadOver*relayed, func(uint64, []byte) error { both.Done(); both.Wait(); return nil }); err != nil {
+	both.Add(parallelParts)
+	if err := inParallel(parallelParts*partSize, func(uint64, []byte) error { both.Done(); both.Wait(); return nil }); err != nil {
 		t.Error(err)
 	}
 
 	for bad := range uint64(5) {
 		var mu sync.Mutex
 		done := map[uint64]bool{}
-		err := spread(5*relayed, func(at uint64, _ []byte) error {
-			if at >= bad*relayed {
-				return fmt.Errorf("%w at %d", errBroken, at/relayed)
+		err := inParallel(5*partSize, func(at uint64, _ []byte) error {
+			if at >= bad*partSize {
+				return fmt.Errorf("%w at %d", errBroken, at/partSize)
 			}
 			mu.Lock()
 			defer mu.Unlock()

@@ -12,7 +12,7 @@ func TestDocumentCompletion(t *testing.T) {
 	f := stub.New()
 	f.Metadata.Tables = []message.Table{{Name: "todo", Pager: &message.Pager{}}, {Name: "news", Pager: &message.Pager{}}}
 	f.EntryIDs = map[string][]string{"todo/groceries": {"tea", "milk"}, "todo/hardware": nil, "news/today": nil}
-	c := &completer{live: newLive(t.Context(), f)}
+	c := &completer{cache: newNameCache(t.Context(), f)}
 	for line, want := range map[string]string{
 		"doc r ": "todo/|news/", "doc r t": "odo/", "doc r todo/": "groceries |hardware ", "doc r todo/h": "ardware ", "doc r news/x": "",
 		"doc set todo/groceries ": "tea |milk ", "doc rm todo/groceries t": "ea ", "doc link todo/groceries ": "next |head ", "doc link todo/groceries next todo/h": "ardware ",

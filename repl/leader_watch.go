@@ -13,27 +13,27 @@ const (
 	watchWait  = 900 * time.Millisecond // for one look, so that looks never pile up
 )
 
-// watch looks every second whether each company has a leader, and tells when that changes. It rests while
+// leaderWatch looks every second whether each company has a leader, and tells when that changes. It rests while
 // a command runs, so that a trace shows the command's messages only.
-type watch struct {
+type leaderWatch struct {
 	cancel context.CancelFunc
 	wait   sync.WaitGroup
 
-	mu      sync.Mutex // guards what follows
-	resting int
-	look    context.CancelFunc // ends the look that is under way
+	mu         sync.Mutex // guards what follows
+	paused     int
+	cancelPoll context.CancelFunc // ends the look that is under way
 }
 
-// newWatch starts the goroutine that looks; stop ends it. tell is called from there.
-func newWatch(ctx context.Context, heap Heap, tell func(leaderless bool)) *watch {
+// newLeaderWatch starts the goroutine that looks; stop ends it. tell is called from there.
+func newLeaderWatch(ctx context.Context, heap Heap, tell func(leaderless bool)) *leaderWatch {
 	ctx, cancel := context.WithCancel(ctx)
-	w := &watch{cancel: cancel}
+	w := &leaderWatch{cancel: cancel}
 	w.wait.Go(func() {
 		tick := time.NewTicker(watchEvery)
 		defer tick.Stop()
 		was := false
 		for {
-			if now, ok := w.once(ctx, heap); ok && now != was {
+			if now, ok := w.poll(ctx, heap); ok && now != was {
 				was = now
 				tell(now)
 			}
@@ -47,13 +47,13 @@ func newWatch(ctx context.Context, heap Heap, tell func(leaderless bool)) *watch
 	return w
 }
 
-// once looks; ok is false if there was no answer to judge by.
-func (w *watch) once(ctx context.Context, heap Heap) (leaderless, ok bool) {
+// poll looks; ok is false if there was no answer to judge by.
+func (w *leaderWatch) poll(ctx context.Context, heap Heap) (leaderless, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, watchWait)
 	defer cancel()
 	w.mu.Lock()
-	resting := w.resting > 0
-	w.look = cancel
+	resting := w.paused > 0
+	w.cancelPoll = cancel
 	w.mu.Unlock()
 	if resting {
 		return false, false
@@ -70,21 +70,21 @@ func (w *watch) once(ctx context.Context, heap Heap) (leaderless, ok bool) {
 }
 
 // pause makes the watch rest until the function it returns is called.
-func (w *watch) pause() func() {
+func (w *leaderWatch) pause() func() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.resting++
-	if w.look != nil {
-		w.look()
+	w.paused++
+	if w.cancelPoll != nil {
+		w.cancelPoll()
 	}
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.resting--
+		w.paused--
 	}
 }
 
-func (w *watch) stop() {
+func (w *leaderWatch) stop() {
 	w.cancel()
 	w.wait.Wait()
 }

@@ -12,7 +12,7 @@ var firstVerbs = []string{"h", "t", "m", "f", "w", "r", "d", "cas", "add", "who"
 	"clock", "corrupt", "disk", "drill", "drop", "faults", "heal", "lease", "leases", "node", "partition", "release", "slow", "sync", "verify"}
 
 // What a shortened word means, it means for ever: scripts and fingers know it.
-func TestShortFormsStay(t *testing.T) {
+func TestAbbreviationsAreStable(t *testing.T) {
 	for _, name := range firstVerbs {
 		for n := 1; n <= len(name); n++ {
 			short := name[:n]

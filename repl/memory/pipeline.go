@@ -2,14 +2,14 @@ package memory
 
 import "dmalloc/repl"
 
-// relayed is the part of a long transfer that is on its way at once, twice: one is read while another is written. The
+// partSize is the part of a long transfer that is on its way at once, twice: one is read while another is written. The
 // client sends it as eight messages.
-const relayed = 2 * repl.ChunkSize
+const partSize = 2 * repl.ChunkSize
 
-// relay moves size bytes from fill to drain, part by part and in order. The two run beside each other, each with one
+// pipeline moves size bytes from fill to drain, part by part and in order. The two run beside each other, each with one
 // part at a time. It ends when both have; what fill gave before it failed has been drained.
-func relay(size uint64, fill, drain func(at uint64, p []byte) error) error {
-	if size <= relayed {
+func pipeline(size uint64, fill, drain func(at uint64, p []byte) error) error {
+	if size <= partSize {
 		p := make([]byte, size)
 		if err := fill(0, p); err != nil {
 			return err
@@ -21,8 +21,8 @@ func relay(size uint64, fill, drain func(at uint64, p []byte) error) error {
 		p  []byte
 	}
 	free := make(chan []byte, 2)
-	free <- make([]byte, relayed)
-	free <- make([]byte, relayed)
+	free <- make([]byte, partSize)
+	free <- make([]byte, partSize)
 	full := make(chan part, 1)
 	quit := make(chan struct{})
 	var failed error // of fill; read when full is closed
@@ -35,7 +35,7 @@ func relay(size uint64, fill, drain func(at uint64, p []byte) error) error {
 			case <-quit:
 				return
 			}
-			p = p[:min(size-at, relayed)]
+			p = p[:min(size-at, partSize)]
 			if failed = repl.CatchPanic(func() error { return fill(at, p) }); failed != nil {
 				return
 			}

@@ -9,11 +9,11 @@ import (
 )
 
 // Everything arrives, in order, and each side's failure ends both.
-func TestRelay(t *testing.T) {
+func TestPipeline(t *testing.T) {
 	slow.Skip(t)
-	for _, size := range []uint64{0, 1, relayed, relayed + 1, 3*relayed + 7} {
+	for _, size := range []uint64{0, 1, partSize, partSize + 1, 3*partSize + 7} {
 		var got uint64
-		err := relay(size, func(at uint64, p []byte) error {
+		err := pipeline(size, func(at uint64, p []byte) error {
 			for i := range p {
 				p[i] = byte(at>>20) + 1
 			}
@@ -32,17 +32,17 @@ func TestRelay(t *testing.T) {
 	broken := errors.New("broken")
 	for at := range uint64(4) {
 		fails := func(now uint64, _ []byte) error {
-			if now == at*relayed {
+			if now == at*partSize {
 				return broken
 			}
 			return nil
 		}
 		drained := uint64(0)
-		err := relay(4*relayed, fails, func(uint64, []byte) error { drained++; return nil })
+		err := pipeline(4*partSize, fails, func(uint64, []byte) error { drained++; return nil })
 		if !errors.Is(err, broken) || drained != at {
 			t.Errorf("part %d could not be read, and %d were written: %v", at, drained, err)
 		}
-		if err := relay(4*relayed, func(uint64, []byte) error { return nil }, fails); !errors.Is(err, broken) {
+		if err := pipeline(4*partSize, func(uint64, []byte) error { return nil }, fails); !errors.Is(err, broken) {
 			t.Errorf("part %d could not be written: %v", at, err)
 		}
 	}

@@ -7,19 +7,19 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// offers completes what all candidates have in common, and lists them if that is nothing more.
-type offers struct {
-	of   completer
-	view *view
+// tabHandler completes what all candidates have in common, and lists them if that is nothing more.
+type tabHandler struct {
+	completer completer
+	view      *view
 }
 
 // Do answers the library, which never gets a choice: it would draw one.
-func (o *offers) Do(line []rune, pos int) ([][]rune, int) {
+func (o *tabHandler) Do(line []rune, pos int) ([][]rune, int) {
 	var rests [][]rune
 	var typed int
 	if err := CatchPanic(func() error {
 		before := []rune(watchedLine(string(line[:pos])))
-		rests, typed = o.of.Do(before, len(before))
+		rests, typed = o.completer.Do(before, len(before))
 		return nil
 	}); err != nil {
 		o.view.above("completion failed: " + format.Escape(err.Error(), false) + "\n")

@@ -83,7 +83,7 @@ func commandsResult(all []*Verb) Result {
 // help is `h COMMAND` and `h COMMAND SUBCOMMAND`. Other arguments are ignored, so `h` can be put before a whole command line.
 func (v *Verb) help(args []Word, width int) (Result, error) {
 	if names := v.subcommandNames(); len(args) > 0 {
-		slip := (&Command{Verb: v, Args: args}).slip()
+		slip := (&Command{Verb: v, Args: args}).suggestSubcommand()
 		switch {
 		case slices.Contains(names, args[0].Text):
 			v = v.only(args[0].Text)
@@ -137,7 +137,7 @@ func (v *Verb) page() string {
 	if v.More != "" {
 		fmt.Fprintf(&b, "%s\n", v.More)
 	}
-	if lines := allowed(v.Forms); len(lines) > 0 {
+	if lines := describeValues(v.Forms); len(lines) > 0 {
 		fmt.Fprintf(&b, "\n  %s\n", strings.Join(lines, "\n  "))
 	}
 	b.WriteString("\n")
@@ -244,7 +244,7 @@ func noTopic(subject string) error {
 	lower := strings.ToLower(subject)
 	near := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !strings.HasSuffix(name, " "+lower) })
 	if len(near) == 0 {
-		near = habitualCommands(lower)
+		near = equivalentCommands(lower)
 	}
 	if name := Nearest(lower, names); len(near) == 0 && name != "" {
 		near = []string{name}

@@ -6,13 +6,13 @@ import (
 	"dmalloc/repl"
 )
 
-// spreadOver is how many parts of a long transfer between a file and the heap are on their way at once. With one, the
+// parallelParts is how many parts of a long transfer between a file and the heap are on their way at once. With one, the
 // heap would rest while the file is read or written, and at the end of each part while its last message is answered.
-const spreadOver = 2
+const parallelParts = 2
 
-// spread has do move size bytes part by part, a few parts beside each other and in no order. It returns when all that
+// inParallel has do move size bytes part by part, a few parts beside each other and in no order. It returns when all that
 // were begun have ended. An error is that of the first part, by place, that failed: all before it has been moved.
-func spread(size uint64, do func(at uint64, p []byte) error) error {
+func inParallel(size uint64, do func(at uint64, p []byte) error) error {
 	var (
 		mu     sync.Mutex // guards what follows
 		next   uint64
@@ -25,7 +25,7 @@ func spread(size uint64, do func(at uint64, p []byte) error) error {
 		if failed != nil {
 			return size, 0
 		}
-		at, n = next, min(size-next, relayed)
+		at, n = next, min(size-next, partSize)
 		next += n
 		return at, n
 	}
@@ -37,9 +37,9 @@ func spread(size uint64, do func(at uint64, p []byte) error) error {
 		}
 	}
 	var movers sync.WaitGroup
-	for range min(spreadOver, (size+relayed-1)/relayed) {
+	for range min(parallelParts, (size+partSize-1)/partSize) {
 		movers.Go(func() {
-			p := make([]byte, min(size, relayed))
+			p := make([]byte, min(size, partSize))
 			for {
 				at, n := begin()
 				if n == 0 {

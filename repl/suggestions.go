@@ -9,9 +9,9 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// habitual maps words from other shells to the commands, separated by commas, that do the same here. None leads to a
+// foreignCommands maps words from other shells to the commands, separated by commas, that do the same here. None leads to a
 // destructive command: a user who types rm has to find out first what it would remove.
-var habitual = map[string]string{
+var foreignCommands = map[string]string{
 	"ls": "t", "ll": "t", "dir": "t", "list": "t", "show": "t", "scan": "t", "allocations": "t", `\d`: "t", `\dt`: "t", `\l`: "t",
 	"get": "kv get,r", "mget": "kv get,r", "cat": "r", "peek": "r", "load": "r", "tables": "kv tables",
 	"put": "kv put,w", "mset": "kv put", "store": "w", "poke": "w", "save": "w", "memset": "w", "memcpy": "w",
@@ -25,16 +25,16 @@ var habitual = map[string]string{
 	"q": "exit", ":q": "exit", ":q!": "exit", ":wq": "exit", ":x": "exit", "bye": "exit", "logout": "exit", "close": "exit", "leave": "exit", ".exit": "exit", ".quit": "exit",
 }
 
-// habitualCommands returns the commands that habitual has for a word.
-func habitualCommands(word string) []string {
-	return strings.FieldsFunc(habitual[word], func(r rune) bool { return r == ',' })
+// equivalentCommands returns the commands that habitual has for a word.
+func equivalentCommands(word string) []string {
+	return strings.FieldsFunc(foreignCommands[word], func(r rune) bool { return r == ',' })
 }
 
 // unknown is the error for a word that is not a command. It suggests the equivalent of another shell's command, a help
 // topic, or a command with a similar spelling, but never a destructive command.
 func unknown(name string, all []Verb) error {
 	lower := strings.ToLower(name)
-	near := habitualCommands(lower)
+	near := equivalentCommands(lower)
 	advice := "`h` lists the commands"
 	if t := findTopic(lower, allTopics()); t != nil && len(matching(lower)) == 0 {
 		advice = "`h " + t.name + "` lists the related commands"
@@ -67,8 +67,8 @@ func suggestion(name string) string {
 // subcommandSynonyms maps words that other tools use to the subcommands that do the same here.
 var subcommandSynonyms = map[string]string{"del": "rm", "delete": "rm", "remove": "rm", "list": "ls", "set": "put"}
 
-// slip suggests the subcommand that the first argument may be a misspelling or a synonym of; "" if there is none.
-func (c *Command) slip() string {
+// suggestSubcommand suggests the subcommand that the first argument may be a misspelling or a synonym of; "" if there is none.
+func (c *Command) suggestSubcommand() string {
 	typed, names := strings.ToLower(c.Args[0].Text), c.Verb.subcommandNames()
 	if slices.Contains(names, subcommandSynonyms[typed]) {
 		typed = subcommandSynonyms[typed]
@@ -97,7 +97,7 @@ func (c *Command) SizeHint() string {
 	if c.Verb.Name != "w" || len(c.Args) < 2 || c.Args[1].IsNumber() || strings.Contains(c.Args[1].Text, "/") {
 		return ""
 	}
-	_, rest, _ := nextWord(strings.TrimLeft(c.words, Spaces))
+	_, rest, _ := nextWord(strings.TrimLeft(c.rawArgs, Spaces))
 	text := strings.Trim(rest, Spaces)
 	if c.Args[1].Quoted && len(c.Args) == 2 {
 		text = c.Args[1].Text

@@ -52,12 +52,12 @@ func allSettings() []setting {
 	return []setting{
 		{"output", outputs, func(s *Shell) string { return s.Output }, func(s *Shell, v string) { s.Output = v }},
 		{"timeout", nil, func(s *Shell) string { return s.Timeout.String() }, func(s *Shell, v string) { s.Timeout, _ = time.ParseDuration(v) }},
-		{"color", colours, func(s *Shell) string { return s.colour }, func(s *Shell, v string) { s.colour = v; s.Console.setColour(v) }},
-		{"errors", afterErrors, func(s *Shell) string { return afterErrors[bit(s.stop)] }, func(s *Shell, v string) { s.stop = v == afterErrors[1] }},
+		{"color", colorModes, func(s *Shell) string { return s.color }, func(s *Shell, v string) { s.color = v; s.Console.setColor(v) }},
+		{"errors", afterErrors, func(s *Shell) string { return afterErrors[bit(s.stopOnError)] }, func(s *Shell, v string) { s.stopOnError = v == afterErrors[1] }},
 		{"yes", switches, func(s *Shell) string { return format.OnOff(s.Yes) }, func(s *Shell, v string) { s.Yes = v == "on" }},
 		{"timing", switches, func(s *Shell) string { return format.OnOff(s.timing) }, func(s *Shell, v string) { s.timing = v == "on" }},
 		{"pager", switches, func(s *Shell) string { return format.OnOff(s.paging) }, func(s *Shell, v string) { s.paging = v == "on" }},
-		{"receipts", switches, func(s *Shell) string { return format.OnOff(s.proving) }, func(s *Shell, v string) { s.proving = v == "on" }},
+		{"receipts", switches, func(s *Shell) string { return format.OnOff(s.receiptsOn) }, func(s *Shell, v string) { s.receiptsOn = v == "on" }},
 	}
 }
 
@@ -98,7 +98,7 @@ func (s *Shell) settings(c *Call) (Result, error) {
 		}
 		if len(c.Args) > 1 {
 			value := c.Args[1].Text
-			if err := x.judge(value); err != nil {
+			if err := x.validate(value); err != nil {
 				return Result{}, err
 			}
 			x.set(s, value)
@@ -108,7 +108,7 @@ func (s *Shell) settings(c *Call) (Result, error) {
 	return Result{}, message.Errorf(message.InvalidArgument, "unknown setting %s: expected one of %s; to store data, use `w` or `reg w`", message.Quote(c.Args[0].Text), strings.Join(names, ", "))
 }
 
-func (x setting) judge(value string) error {
+func (x setting) validate(value string) error {
 	if x.values != nil {
 		return OneOf(x.name, value, x.values)
 	}
@@ -154,7 +154,7 @@ func (s *Shell) echo(c *Call) (Result, error) {
 }
 
 func (s *Shell) exit(*Call) (Result, error) {
-	s.leaving = true
+	s.exiting = true
 	return Result{}, nil
 }
 

@@ -20,8 +20,8 @@ func TestSuggestions(t *testing.T) {
 			t.Errorf("%s: %v; want %s", word, err, want)
 		}
 	}
-	for word := range habitual {
-		for _, to := range habitualCommands(word) {
+	for word := range foreignCommands {
+		for _, to := range equivalentCommands(word) {
 			name, sub, isSub := strings.Cut(to, " ")
 			if v, err := find(name); err != nil || !v.isNamed(name) || v.Destructive || isSub && !slices.Contains(v.subcommandNames(), sub) {
 				t.Errorf("%s leads to %s: %v", word, to, err)
@@ -160,8 +160,8 @@ func TestAliasesAreOffered(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, c := newShell(o, newConsole(&out, &out, nil, nil)), &completer{live: newLive(t.Context(), o.Heap)}
-	s.renamed = c.live.alias
+	s, c := newShell(o, newConsole(&out, &out, nil, nil)), &completer{cache: newNameCache(t.Context(), o.Heap)}
+	s.aliasesChanged = c.cache.setAliases
 	for _, step := range []struct{ line, want string }{{"alias", ""}, {"alias jumbo = m 1MiB", "mbo "}, {"unalias jumbo", ""}} {
 		s.runLine(t.Context(), step.line)
 		var got string

@@ -17,33 +17,33 @@ import (
 )
 
 const (
-	usualPace   = 2 * time.Second
-	fastestPace = 100 * time.Millisecond
+	defaultWatchInterval = 2 * time.Second
+	minWatchInterval     = 100 * time.Millisecond
 )
 
-// rounds is what `watch` was asked for.
-type rounds struct {
-	pace  time.Duration
-	times int // 0: until Ctrl-C
-	line  string
+// watchRequest is what `watch` was asked for.
+type watchRequest struct {
+	interval time.Duration
+	times    int // 0: until Ctrl-C
+	line     string
 }
 
 func watchVerb() Verb {
-	return Verb{Name: "watch", NoAbbreviation: true, Forms: []string{"LINE", "[DURATION] [--times COUNT] LINE"}, Run: (*Shell).watch, Effects: []Effect{NoChange}, Long: true,
+	return Verb{Name: "watch", NoAbbreviation: true, Forms: []string{"LINE", "[DURATION] [--times COUNT] LINE"}, Run: (*Shell).runWatch, Effects: []Effect{NoChange}, Long: true,
 		Does:     "repeat a command and highlight what changed",
 		More:     "The command runs every 2 seconds, or every DURATION, until you press Ctrl-C. Scripts must pass --times. On a terminal, the output is redrawn in place with the changes highlighted. Otherwise the results are printed one after another; with -o json, each is one object.",
 		Examples: []string{"watch --times 2 nodes", "watch 500ms --times 3 companies"}}
 }
 
-// parseRounds converts the arguments of `watch`.
-func parseRounds(c *Call) (w rounds, err error) {
-	w = rounds{pace: usualPace, line: strings.TrimLeft(c.Tail, Spaces)}
+// parseWatch converts the arguments of `watch`.
+func parseWatch(c *Call) (w watchRequest, err error) {
+	w = watchRequest{interval: defaultWatchInterval, line: strings.TrimLeft(c.Tail, Spaces)}
 	if len(c.Args) > 0 {
-		pace, ok := parsePace(c.Args[0].Text)
-		if !ok || pace < fastestPace || pace > maxTimeout {
-			return w, message.Errorf(message.InvalidArgument, "invalid watch interval %s: expected %v to %v", message.Quote(c.Args[0].Text), fastestPace, maxTimeout)
+		pace, ok := parseInterval(c.Args[0].Text)
+		if !ok || pace < minWatchInterval || pace > maxTimeout {
+			return w, message.Errorf(message.InvalidArgument, "invalid watch interval %s: expected %v to %v", message.Quote(c.Args[0].Text), minWatchInterval, maxTimeout)
 		}
-		w.pace = pace
+		w.interval = pace
 	}
 	if times, ok := c.Option("--times"); ok {
 		if w.times, err = ParseCount(times.Text); err != nil {
@@ -65,8 +65,8 @@ func watchedLine(line string) string {
 	return c.Tail
 }
 
-// parsePace reads a duration. No command begins with a digit, so a number without a unit can only mean seconds.
-func parsePace(w string) (time.Duration, bool) {
+// parseInterval reads a duration. No command begins with a digit, so a number without a unit can only mean seconds.
+func parseInterval(w string) (time.Duration, bool) {
 	if d, err := time.ParseDuration(w); err == nil {
 		return d, true
 	}
@@ -74,10 +74,10 @@ func parsePace(w string) (time.Duration, bool) {
 	return time.Duration(seconds * float64(time.Second)), err == nil
 }
 
-// watch runs a command again and again. A person at a terminal sees it in place, with what changed; others get each answer
+// runWatch runs a command again and again. A person at a terminal sees it in place, with what changed; others get each answer
 // as if the command stood there so many times.
-func (s *Shell) watch(c *Call) (Result, error) {
-	w, err := parseRounds(c)
+func (s *Shell) runWatch(c *Call) (Result, error) {
+	w, err := parseWatch(c)
 	switch {
 	case err != nil:
 		return Result{}, err
@@ -94,17 +94,17 @@ func (s *Shell) watch(c *Call) (Result, error) {
 	round := inner.runLine
 	if s.interrupts != nil && s.Output == "table" && !IsDumbTerminal() {
 		defer s.Console.endPage()
-		s.Console.alone()
-		d := &redrawn{sh: s, inner: &inner, rounds: w}
+		s.Console.takeScreen()
+		d := &watchScreen{sh: s, inner: &inner, rounds: w}
 		round = d.round
 	} else {
 		s.Console.StopPaging()
 	}
 	for n := 1; ; n++ {
 		round(c.Ctx, w.line)
-		s.last, s.hasLast, s.leaving = inner.last, inner.hasLast, inner.leaving
+		s.last, s.hasLast, s.exiting = inner.last, inner.hasLast, inner.exiting
 		s.Receipts, s.NoReceipt = inner.Receipts, inner.NoReceipt
-		if n == w.times || inner.over(c.Ctx) || !wait.Sleep(c.Ctx, w.pace) {
+		if n == w.times || inner.finished(c.Ctx) || !wait.Sleep(c.Ctx, w.interval) {
 			break
 		}
 	}
@@ -115,28 +115,28 @@ func (s *Shell) watch(c *Call) (Result, error) {
 	return Result{Printed: true, PrintedJSON: true}, nil
 }
 
-// redrawn shows the rounds in one place of a terminal.
-type redrawn struct {
+// watchScreen shows the rounds in one place of a terminal.
+type watchScreen struct {
 	sh, inner *Shell
-	rounds    rounds
+	rounds    watchRequest
 	before    string
 	begun     bool
 }
 
-func (d *redrawn) round(ctx context.Context, line string) {
+func (d *watchScreen) round(ctx context.Context, line string) {
 	var answer bytes.Buffer
 	con := newConsole(&answer, &answer, nil, nil)
 	con.outTerm = true // what is said about a result comes behind it
-	con.Width, con.broad = d.sh.Console.Width, d.sh.Console.Width
-	con.colour.Store(d.sh.Console.Colors())
-	con.dye.Store(d.sh.Console.Colors())
+	con.Width, con.errWidth = d.sh.Console.Width, d.sh.Console.Width
+	con.outColor.Store(d.sh.Console.Colors())
+	con.errColor.Store(d.sh.Console.Colors())
 	d.inner.Console = con
 	d.inner.runLine(ctx, line)
 	if ctx.Err() != nil {
 		return // half an answer would replace a whole one
 	}
 	now := answer.String()
-	title := fmt.Sprintf("%s  every %v: %s", d.sh.Options.now().Format(time.TimeOnly), d.rounds.pace, format.Escape(line, false))
+	title := fmt.Sprintf("%s  every %v: %s", d.sh.Options.now().Format(time.TimeOnly), d.rounds.interval, format.Escape(line, false))
 	width, height := terminalSize(d.sh.Options.Out)
 	text := "\x1b[H"
 	if !d.begun {

@@ -52,8 +52,8 @@ func (b *OpenTx) Do(change bool, f func(Transaction) error) error {
 	return err
 }
 
-// waits says whether the command that has just run has a change that waits for commit.
-func (b *OpenTx) waits() bool {
+// takePending says whether the command that has just run has a change that waits for commit.
+func (b *OpenTx) takePending() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	was := b.Pending
@@ -63,18 +63,18 @@ func (b *OpenTx) waits() bool {
 
 func (b *OpenTx) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	return b.Do(false, func(tx Transaction) error {
-		return parts(p, a, func(p []byte, a message.Addr) error { return tx.ReadAt(ctx, p, a) })
+		return inChunks(p, a, func(p []byte, a message.Addr) error { return tx.ReadAt(ctx, p, a) })
 	})
 }
 
 func (b *OpenTx) Write(ctx context.Context, p []byte, a message.Addr) (w client.Written, err error) {
 	return w, b.Do(true, func(tx Transaction) error {
-		return parts(p, a, func(p []byte, a message.Addr) error { return tx.WriteAt(ctx, p, a) })
+		return inChunks(p, a, func(p []byte, a message.Addr) error { return tx.WriteAt(ctx, p, a) })
 	})
 }
 
-// parts does something with bytes in parts that a transaction takes.
-func parts(p []byte, a message.Addr, do func(p []byte, a message.Addr) error) error {
+// inChunks does something with bytes in parts that a transaction takes.
+func inChunks(p []byte, a message.Addr, do func(p []byte, a message.Addr) error) error {
 	for len(p) > 0 {
 		n := min(len(p), message.MaxData)
 		if err := do(p[:n], a); err != nil {
@@ -98,7 +98,7 @@ func NotInTransaction(what string) error {
 func (s *Shell) EnterTransaction(c *Call, tx Transaction) error {
 	s.Tx = &OpenTx{Heap: s.Heap, Transaction: tx}
 	s.Heap = s.Tx
-	s.inside.Store(true)
+	s.inTransaction.Store(true)
 	for _, f := range features {
 		if f.Begin != nil {
 			if err := f.Begin(s, c); err != nil {
@@ -112,25 +112,25 @@ func (s *Shell) EnterTransaction(c *Call, tx Transaction) error {
 // LeaveTransaction goes on without the transaction.
 func (s *Shell) LeaveTransaction() {
 	s.Heap, s.Tx = s.Tx.Heap, nil
-	s.inside.Store(false)
+	s.inTransaction.Store(false)
 }
 
-// spoil notes that a command failed within a transaction: what follows may have relied on it.
-func (s *Shell) spoil(cmd string, err error) {
+// recordFailure notes that a command failed within a transaction: what follows may have relied on it.
+func (s *Shell) recordFailure(cmd string, err error) {
 	b := s.Tx
 	if b == nil || cmd == "commit" || cmd == "begin" {
 		return
 	}
-	b.waits() // or the next command would be reported as pending
+	b.takePending() // or the next command would be reported as pending
 	b.Crashed = b.Crashed || message.CodeOf(err) == message.Internal
 	if b.Failed == "" {
 		b.Failed = cmp.Or(cmd, "a line with a syntax error")
 	}
 }
 
-// pending says of the answer to a command that its change waits for commit.
-func (s *Shell) pending(r Result) Result {
-	if s.Tx == nil || !s.Tx.waits() {
+// markPending says of the answer to a command that its change waits for commit.
+func (s *Shell) markPending(r Result) Result {
+	if s.Tx == nil || !s.Tx.takePending() {
 		return r
 	}
 	r.Text = strings.TrimSuffix(r.Text, "\n") + " (when committed)\n"
@@ -140,8 +140,8 @@ func (s *Shell) pending(r Result) Result {
 
 const CleanupTimeout = 3 * time.Second
 
-// abandon aborts the transaction of a shell that ends.
-func (s *Shell) abandon(ctx context.Context) {
+// abortOpenTransaction aborts the transaction of a shell that ends.
+func (s *Shell) abortOpenTransaction(ctx context.Context) {
 	if s.Tx == nil {
 		return
 	}

@@ -9,16 +9,16 @@ import (
 	"sync"
 )
 
-// seat is where a person sits: a LineReader, and what a shell needs of it beside lines.
-type seat interface {
+// lineEditor is where a person sits: a LineReader, and what a shell needs of it beside lines.
+type lineEditor interface {
 	LineReader
 	hints(shown func() bool) // may show, in grey, what can still be typed
 	interrupted()            // Ctrl-C came as a signal
 	lend() (back func())     // gives the terminal to another program for a while
 }
 
-// newSeat is for the terminal of o.In and o.Out, which are files.
-func newSeat(ctx context.Context, o Options, live *live, past []string) (seat, error) {
+// newLineEditor is for the terminal of o.In and o.Out, which are files.
+func newLineEditor(ctx context.Context, o Options, live *nameCache, past []string) (lineEditor, error) {
 	file, ok := o.In.(*os.File)
 	if !ok {
 		return nil, errors.New("line editing requires a terminal")
@@ -28,7 +28,7 @@ func newSeat(ctx context.Context, o Options, live *live, past []string) (seat, e
 		return nil, err
 	}
 	if IsDumbTerminal() {
-		return newBare(in, o), nil
+		return newDumbTerminal(in, o), nil
 	}
 	t, err := newTerminal(ctx, o, file, in, live, past)
 	if err != nil {
@@ -43,8 +43,8 @@ const systemLine = 4095
 // IsDumbTerminal says whether the terminal knows no escape codes.
 func IsDumbTerminal() bool { return os.Getenv("TERM") == "dumb" }
 
-// bare is the seat at a terminal that knows no escape codes: the system edits the line, and nothing is drawn.
-type bare struct {
+// dumbTerminal is the seat at a terminal that knows no escape codes: the system edits the line, and nothing is drawn.
+type dumbTerminal struct {
 	in       *input
 	lines    *lines
 	out, err io.Writer
@@ -53,19 +53,19 @@ type bare struct {
 	prompt string
 }
 
-func newBare(in *input, o Options) *bare {
-	return &bare{in: in, lines: newLines(in), out: o.Out, err: o.Err}
+func newDumbTerminal(in *input, o Options) *dumbTerminal {
+	return &dumbTerminal{in: in, lines: newLines(in), out: o.Out, err: o.Err}
 }
 
-func (p *bare) ReadLine() (string, error) {
+func (p *dumbTerminal) ReadLine() (string, error) {
 	p.mu.Lock()
 	prompt := p.prompt
 	p.mu.Unlock()
 	return p.Ask(prompt)
 }
 
-func (p *bare) Ask(question string) (string, error) {
-	p.in.Calm()
+func (p *dumbTerminal) Ask(question string) (string, error) {
+	p.in.ClearInterrupt()
 	if _, err := io.WriteString(p.out, question); err != nil {
 		return "", err
 	}
@@ -83,16 +83,16 @@ func (p *bare) Ask(question string) (string, error) {
 	return line, err
 }
 
-func (p *bare) SetPrompt(prompt string) {
+func (p *dumbTerminal) SetPrompt(prompt string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.prompt = prompt
 }
 
-func (p *bare) Remember(string)   {}
-func (p *bare) hints(func() bool) {}
-func (p *bare) lend() func()      { return func() {} }
-func (p *bare) interrupted()      { p.in.Interrupt() }
-func (p *bare) Stdout() io.Writer { return p.out }
-func (p *bare) Stderr() io.Writer { return p.err }
-func (p *bare) Close() error      { return p.in.Close() }
+func (p *dumbTerminal) Remember(string)   {}
+func (p *dumbTerminal) hints(func() bool) {}
+func (p *dumbTerminal) lend() func()      { return func() {} }
+func (p *dumbTerminal) interrupted()      { p.in.Interrupt() }
+func (p *dumbTerminal) Stdout() io.Writer { return p.out }
+func (p *dumbTerminal) Stderr() io.Writer { return p.err }
+func (p *dumbTerminal) Close() error      { return p.in.Close() }
