@@ -9,7 +9,7 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// aliasVerbs are the commands about names for command lines.
+// aliasVerbs returns the commands that manage aliases.
 func aliasVerbs() []Verb {
 	return []Verb{
 		{Name: "alias", NoAbbreviation: true, Forms: []string{"", "WORD = LINE"}, Run: (*Shell).alias, Effects: []Effect{NoChange},
@@ -26,7 +26,7 @@ func aliasVerbs() []Verb {
 	}
 }
 
-// checkAliasName says why a word cannot be an alias, nil if it can: it is a name, and no command begins with it.
+// checkAliasName returns an error unless w is a valid name that is neither a command nor an abbreviation of one.
 func checkAliasName(w string) error {
 	for i, r := range w {
 		if !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || i > 0 && (r >= '0' && r <= '9' || r == '-' || r == '_')) {
@@ -62,7 +62,7 @@ func (s *Shell) alias(c *Call) (Result, error) {
 	if err := checkAliasName(name); err != nil {
 		return Result{}, err
 	}
-	switch first, err := parseNext(line); { // no alias stands in another one, so none can run for ever
+	switch first, err := parseNext(line); { // aliases do not nest, so expansion always ends
 	case err != nil:
 		return Result{}, err
 	case first.Verb == nil:
@@ -87,7 +87,7 @@ func (s *Shell) unalias(c *Call) (Result, error) {
 	return Result{Text: name + " removed\n", Fields: []Field{{"name", name}}}, nil
 }
 
-// offerAliases has Tab complete the aliases that there are.
+// offerAliases passes the current aliases to completion.
 func (s *Shell) offerAliases() {
 	if s.aliasesChanged != nil {
 		s.aliasesChanged(slices.Sorted(maps.Keys(s.aliases)))

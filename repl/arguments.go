@@ -10,9 +10,9 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// This file is the only place that separates options from other arguments. The forms of the verb drive it: read splits
-// the line, and check matches the result against them. A command then finds its positional arguments in args, as many
-// as one of its forms allows, and asks flag and option for the rest.
+// This file is the only place that separates options from other arguments. The forms of the verb drive it: read splits the line, and
+// check matches the result against them. A command then finds its positional arguments in Args, as many as one of its forms allows,
+// and calls Flag and Option for the rest.
 
 // option is an option as it was typed.
 type option struct {

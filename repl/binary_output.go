@@ -129,7 +129,7 @@ func (s *Shell) OpenStream(c *Call, name string, quoted bool, what, example stri
 	return in, func() { _ = in.Close() }, nil
 }
 
-// WriteOutput gives write the standard output. Unless that is a terminal, nothing else goes there.
+// WriteOutput calls write with standard output. Unless that is a terminal, nothing else is printed there.
 func (s *Shell) WriteOutput(write func(io.Writer) error) (err error) {
 	var out io.Writer = s.Console
 	if !s.Console.outTerm {

@@ -18,7 +18,7 @@ type setting struct {
 	set    func(s *Shell, value string)
 }
 
-// Words that say what happens after a command failed.
+// afterErrors are the values of the setting "errors".
 var afterErrors = []string{"go-on", "stop"}
 
 func shellVerbs() []Verb {
@@ -158,7 +158,7 @@ func (s *Shell) exit(*Call) (Result, error) {
 	return Result{}, nil
 }
 
-// clear empties the screen of a terminal, and what can be scrolled back to. A script has none.
+// clear erases the screen and the scrollback of a terminal. It does nothing in a script.
 func (s *Shell) clear(*Call) (Result, error) {
 	if !s.Console.outTerm || IsDumbTerminal() {
 		return Result{}, nil

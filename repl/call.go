@@ -44,7 +44,7 @@ func (s *Shell) resolveName(c *Call, name string) (message.Addr, error) {
 	return a, err
 }
 
-// QuickDirectory is the directory that this shell's node knows; nil if it does not answer soon.
+// QuickDirectory returns the directory as the shell's node knows it, or nil after QuickTimeout.
 func (s *Shell) QuickDirectory(c *Call) *message.Directory {
 	ctx, cancel := context.WithTimeout(c.Ctx, min(QuickTimeout, s.Timeout))
 	defer cancel()
@@ -55,7 +55,7 @@ func (s *Shell) QuickDirectory(c *Call) *message.Directory {
 	return d
 }
 
-// QuickTable is a table as this shell's node knows it; nil if it does not, or does not answer soon.
+// QuickTable returns a table from QuickDirectory, or nil if it is unknown or the node is slow.
 func (s *Shell) QuickTable(c *Call, name string) *message.Table {
 	if d := s.QuickDirectory(c); d != nil {
 		return d.Table(name)
@@ -63,15 +63,15 @@ func (s *Shell) QuickTable(c *Call, name string) *message.Table {
 	return nil
 }
 
-// QuickTimeout is how long `t` waits for leases, which it can do without.
+// QuickTimeout limits the wait for optional information, such as the leases that `t` shows.
 const QuickTimeout = 500 * time.Millisecond
 
-// NoLauncher is the answer where nobody can act on processes.
+// NoLauncher returns the error for an action on a node that requires a launcher.
 func NoLauncher(what string) error {
 	return message.Errorf(message.Unsupported, "cannot %s a node: this shell is not connected to a launcher; use the shell that `dmalloc up` opens", what)
 }
 
-// CostOf has a report say what an act would cost, where somebody can be asked.
+// CostOf returns what of derives from a health report, for a confirmation. It returns "" if Confirm would not ask.
 func (s *Shell) CostOf(c *Call, of func(health.Report) string) string {
 	if !s.Asks(c) {
 		return ""
@@ -85,8 +85,7 @@ func (s *Shell) CostOf(c *Call, of func(health.Report) string) string {
 	return of(r)
 }
 
-// printTrace prints an event: when, what, from where to where, how large it is on the wire. Any goroutine may
-// call it.
+// printTrace prints the time, operation, route and encoded size of a message. Any goroutine may call it.
 func (s *Shell) printTrace(e client.Event) {
 	text := e.Note
 	if m := e.Message; m != nil {
@@ -101,8 +100,7 @@ func (s *Shell) printTrace(e client.Event) {
 	s.Console.Say(format.Gray, fmt.Sprintf("%9.3f ms  %s", float64(e.After.Microseconds())/1000, text))
 }
 
-// RunCaptured runs a line as if it had been typed at a shell that asks nothing, and returns what that shell said. It may run
-// several times at once.
+// RunCaptured runs a line without asking for confirmation, and returns all of its output. Calls may run concurrently.
 func (s *Shell) RunCaptured(ctx context.Context, line string) (said string, ok bool) {
 	var out, errs bytes.Buffer
 	inner := *s
@@ -201,8 +199,8 @@ func RunAlone(ctx context.Context, o Options, f func(context.Context, *Shell) er
 	return ExitOK
 }
 
-// MaxWatched is how many documents a shell watches between its prompts.
+// MaxWatched limits a shell's background watches on documents, and separately those on keys.
 const MaxWatched = 64
 
-// ChunkSize is how much is printed at once: memory stays bounded and progress is seen (REPL6).
+// ChunkSize is how many bytes are printed at once, so that memory stays bounded and progress is visible (REPL6).
 const ChunkSize = 4 << 20

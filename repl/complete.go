@@ -18,13 +18,12 @@ import (
 )
 
 const (
-	cacheTTL       = 250 * time.Millisecond // how long names of live things are believed
-	lookupTimeout  = 200 * time.Millisecond // and how long Tab may wait for them
-	MaxCompletions = 200
+	cacheTTL       = 250 * time.Millisecond // how long fetched names are reused
+	lookupTimeout  = 200 * time.Millisecond // how long Tab waits for them
+	MaxCompletions = 200                    // candidates that Tab offers
 )
 
-// nameCache knows the names of what is there now: addresses, registers, jobs, nodes, companies. What cannot be learnt in time
-// is what it was before.
+// nameCache caches the names that completion fetches from the cluster. If a fetch fails or is slow, the previous names remain.
 type nameCache struct {
 	ctx  context.Context // of the shell
 	heap Heap
@@ -36,7 +35,7 @@ type nameCache struct {
 	aliases []string
 }
 
-// setAliases tells the aliases that there are now.
+// setAliases replaces the aliases that completion offers.
 func (l *nameCache) setAliases(names []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -83,7 +82,7 @@ func Offer(fetch Lister) func(Completion) []string {
 	return func(c Completion) []string { return format.Map(c.Cached(c.token, fetch), spaced) }
 }
 
-// OfferFromDirectory is offer for names that the cluster's directory has.
+// OfferFromDirectory is Offer for names that are in the cluster's directory.
 func OfferFromDirectory(names func(*message.Directory) []string) func(Completion) []string {
 	return Offer(func(ctx context.Context, h Heap) ([]string, error) {
 		d, err := h.Directory(ctx)
@@ -114,12 +113,12 @@ func companyIDs(d *message.Directory) []string {
 	return format.Map(d.Companies, func(c message.Company) string { return c.ID.String() })
 }
 
-// completer offers what can stand at the cursor: commands, live names, the words of a form, files.
+// completer finds the candidates for the word at the cursor: commands, names from the cluster, literal words and files.
 type completer struct {
 	cache *nameCache
 }
 
-// Do answers the library: what each candidate adds, and how much of it stands there already.
+// Do implements readline.AutoCompleter. It returns the rest of each candidate, and the length of the typed prefix.
 func (c *completer) Do(line []rune, pos int) ([][]rune, int) {
 	if pos > len(line) {
 		return nil, 0
@@ -145,7 +144,7 @@ func (c *completer) Do(line []rune, pos int) ([][]rune, int) {
 	return out, utf8.RuneCountInString(prefix)
 }
 
-// current is the last command of a line, which the cursor is in.
+// current returns the last command of a line.
 func current(line string) string {
 	for {
 		c, _ := parseNext(line)
@@ -156,7 +155,7 @@ func current(line string) string {
 	}
 }
 
-// wordStart is where the last word of a line begins; after a blank that is the line's end.
+// wordStart returns the index of the last word of s, or len(s) if s ends with a space.
 func wordStart(s string) int {
 	open := -1 // where a quoted word begins
 	for i := 0; i < len(s); i++ {
@@ -178,8 +177,7 @@ func wordStart(s string) int {
 	return 0
 }
 
-// candidates lists what a word that begins with prefix can be, behind the words before it; each ends as it
-// would be typed on.
+// candidates lists the possible next words after before. A candidate that completes its word ends with a space.
 func (c *completer) candidates(before, prefix string) []string {
 	if strings.TrimLeft(before, Spaces) == "" {
 		var names []string
@@ -267,7 +265,7 @@ func (c *completer) values(t token, cmd *Command, prefix string) []string {
 	return nil
 }
 
-// files lists the files that begin with what was typed, in quotes if that is how it begins.
+// files lists the files that begin with prefix. It quotes them if prefix begins with a quote.
 func files(prefix string) []string {
 	quote := ""
 	if prefix != "" && (prefix[0] == '"' || prefix[0] == '\'') {
@@ -289,7 +287,7 @@ func files(prefix string) []string {
 			continue
 		}
 		if quote == "" && strings.ContainsAny(name, Spaces) {
-			continue // it needs quotes from its beginning on
+			continue // it would need an opening quote
 		}
 		switch {
 		case e.IsDir():
@@ -303,7 +301,7 @@ func files(prefix string) []string {
 	return out
 }
 
-// hintFor is what forms of the command expect behind a line.
+// hintFor returns the arguments that can still follow line.
 func hintFor(line string) string {
 	line = current(line)
 	if !strings.HasSuffix(line, " ") || strings.TrimSpace(line) == "" {

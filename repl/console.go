@@ -13,30 +13,29 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// Console is where everything that is printed passes: results to out, everything else to err. It keeps
-// the spinner, notices and trace, which come from other goroutines, from writing into each other's lines.
+// Console serializes all output: results go to out, and everything else to err. It keeps the spinner, notices and the trace, which
+// come from other goroutines, from mixing within a line.
 type Console struct {
 	mu       sync.Mutex // guards what follows
 	out      *bufio.Writer
 	err      io.Writer
-	spinning bool   // a spinner stands on the terminal's last line
-	failure  error  // why out takes no more
-	page     *pager // what a command prints goes there first; nil: to out
+	spinning bool   // a spinner is on the terminal's last line
+	failure  error  // the first error in writing to out
+	page     *pager // receives the command's output first; nil if there is no paging
 
 	written  bool // something has been written to out
 	reserved bool // out is reserved for a snapshot file, so results go to err
 
 	outTerm  bool
-	errTerm  bool       // and lines can be drawn over
-	Width    func() int // columns of the terminal, 0 where there is none
-	errWidth func() int // those of err
+	errTerm  bool       // err is a terminal that can redraw a line
+	Width    func() int // columns of the terminal, or 0 if out is not one
+	errWidth func() int // the same for err
 
-	outColor atomic.Bool // of out. No lock: the line reader asks while it is being written to
-	errColor atomic.Bool // of err
+	outColor atomic.Bool // atomic, because the line reader reads it during a write
+	errColor atomic.Bool // the same for err
 }
 
-// newConsole prints to out and err, which may be a line reader's; the terminals behind them decide
-// about colour and width.
+// newConsole prints to out and err, which may belong to a line reader. The underlying terminals determine color and width.
 func newConsole(out, err io.Writer, outTerminal, errTerminal any) *Console {
 	c := &Console{out: bufio.NewWriterSize(out, 1<<16), err: err, outTerm: IsTerminal(outTerminal), errTerm: IsTerminal(errTerminal) && !IsDumbTerminal()}
 	c.Width = func() int { return terminalWidth(outTerminal) }
@@ -44,13 +43,13 @@ func newConsole(out, err io.Writer, outTerminal, errTerminal any) *Console {
 	return c
 }
 
-// terminalWidth is how many columns a terminal has, 0 for anything else.
+// terminalWidth returns the columns of a terminal, or 0 if x is not one.
 func terminalWidth(x any) int {
 	width, _ := terminalSize(x)
 	return width
 }
 
-// terminalSize is how many columns and rows a terminal has, 0 for anything else.
+// terminalSize returns the columns and rows of a terminal, or zeros if x is not one.
 func terminalSize(x any) (width, height int) {
 	f, ok := x.(interface{ Fd() uintptr })
 	if !ok {
@@ -63,21 +62,21 @@ func terminalSize(x any) (width, height int) {
 	return width, height
 }
 
-// setColor decides whether colour is used: on, off, or auto: a terminal, and NO_COLOR is not set.
+// setColor sets the color mode: on, off or auto. auto uses color on a terminal unless NO_COLOR is set.
 func (c *Console) setColor(mode string) {
 	allowed := os.Getenv("NO_COLOR") == "" && !IsDumbTerminal()
 	c.outColor.Store(mode == "on" || mode == "auto" && c.outTerm && allowed)
 	c.errColor.Store(mode == "on" || mode == "auto" && c.errTerm && allowed)
 }
 
-// Colors says whether results may carry colour.
+// Colors reports whether results may contain color.
 func (c *Console) Colors() bool { return c.outColor.Load() }
 
-// Write adds to the result of the command that runs.
+// Write appends to the output of the running command.
 func (c *Console) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	if page := c.page; page != nil {
-		c.mu.Unlock() // a pager takes more when its reader has read
+		c.mu.Unlock() // the write blocks until the pager reads
 		return page.write(c, p)
 	}
 	defer c.mu.Unlock()
@@ -97,7 +96,7 @@ func (c *Console) writeOut(p []byte) (int, error) {
 	return n, err
 }
 
-// Flush makes the result visible, as far as it is not held back for a pager.
+// Flush writes the buffered output, except what is held back for a pager.
 func (c *Console) Flush() {
 	c.mu.Lock()
 	if page := c.page; page != nil && page.in != nil {
@@ -120,14 +119,14 @@ func (c *Console) recordError(err error) {
 	}
 }
 
-// Err is why results can no longer be printed, nil if they can.
+// Err returns the error that keeps results from being printed, or nil.
 func (c *Console) Err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.failure
 }
 
-// Say prints a line about the command to err, after what is already in out. A terminal gets it broken between words.
+// Say prints a message to standard error, after the results so far. On a terminal, it wraps the message between words.
 func (c *Console) Say(colour, text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -141,21 +140,21 @@ func (c *Console) Say(colour, text string) {
 	c.print(colour, text)
 }
 
-// print does what say says. The lock is held.
+// print implements Say. The lock is held.
 func (c *Console) print(colour, text string) {
 	c.clearSpinner()
 	if c.outTerm {
-		c.recordError(c.out.Flush()) // on a terminal the order of the two is seen
+		c.recordError(c.out.Flush()) // both streams appear on the same screen, so order matters
 	}
 	text = tty.Fold(format.Escape(text, true), c.errWidth())
 	if c.errColor.Load() && colour != "" {
 		text = colour + text + format.Reset
 	}
-	_, _ = io.WriteString(c.err, text+"\n") // nobody is left to be told
+	_, _ = io.WriteString(c.err, text+"\n") // there is nowhere to report a failure
 }
 
-// spin shows progress on the last line of a terminal; the next thing printed takes its place. Of what does not fit on
-// one line, a part could not be taken back.
+// spin shows progress on the last line of a terminal until the next output replaces it. It clips the text, because a line that has
+// wrapped cannot be erased.
 func (c *Console) spin(text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

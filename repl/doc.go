@@ -7,11 +7,15 @@
 //	                            │                                        │
 //	   prompt, notices, trace ──┴── console ◀── table | json | csv ◀── result
 //
-// The shell knows nothing of Raft or SQL. It reaches the heap through the interface Heap in cluster.go, which embeds the
-// interfaces that features declare, such as Memory and Snapshots. Each do_*.go file holds a feature's commands and their
-// rows. verbs.go joins the rows into one table, which feeds dispatch, argument parsing, usage errors, help, completion,
-// hints and the manual, so they always agree. Between `begin` and `commit`, begun.go wraps the Heap in a transaction.
-// groups.go has package group send consecutive lines of a script together.
+// This package has the machinery, and only the commands that control the shell itself. Every other command is in a feature
+// package below it, such as memory or tables, which describes its commands in a Feature. Package features passes them all to
+// Register. Their Verbs form one table, which feeds dispatch, argument parsing, usage errors, help, completion, hints and the
+// manual, so these always agree. A command receives the Shell and a Call, and returns a Result. Features do not import each
+// other; one that needs another's command runs it by name, with Shell.Delegate or Shell.RunQuietly.
+//
+// The shell knows nothing of Raft or SQL. It reaches the cluster through the interface Heap, and each feature declares the
+// further methods that it needs. Between `begin` and `commit`, transaction.go wraps the Heap in a transaction. groups.go uses
+// package group to send consecutive lines of a script together.
 //
 //	REPL1  With JSON output, each command prints exactly one object on one line to standard output, also if it cannot
 //	    be parsed. Everything else goes to standard error.
@@ -26,9 +30,9 @@
 //
 // Goroutines: one draws the progress of a running command (progress.go), and a command may start more for its own duration.
 // An interactive shell has three more: for interrupts (interrupt.go), for the terminal's other signals (terminal.go), and
-// for reporting companies without a leader (watch.go). `doc watch` and `graph --follow` each leave one running between
+// for reporting companies without a leader (leader_watch.go). `doc watch` and `graph --follow` each leave one running between
 // commands. Run waits for all of these. The readline library has goroutines of its own. One of them stays blocked after
 // Close; it holds no resources.
 //
-// Next: package client, which has the Heap.
+// Next: feature.go, and package retry as the smallest feature.
 package repl

@@ -11,8 +11,8 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
-// Many commands that print a result write it to a file if one more word follows. This file keeps a word that was meant as
-// something else from creating a file, and a slip from destroying a backup.
+// Many commands that print a result write it to a file if one more word follows. This file keeps a word that was meant as something
+// else from creating a file, and a typo from destroying a backup.
 
 // confirmOverwrite asks a user at a terminal before a command replaces a snapshot file with something else.
 func (s *Shell) confirmOverwrite(cmd Command) error {

@@ -54,12 +54,12 @@ func splitForm(form string) (out []token) {
 
 func (t token) isOption() bool { return strings.HasPrefix(t.text, "--") }
 
-// isTail says whether the token is the rest of the line.
+// isTail reports whether the token takes the rest of the line.
 func (t token) isTail() bool {
 	return t.text == "DATA" || t.text == "QUERY" || t.text == "TEXT" || t.text == "LINE"
 }
 
-// words lists what the token stands for if that is a word itself: net, or on and off.
+// words returns the literal words that the token accepts, such as net, or on and off. It returns nil for a placeholder.
 func (t token) words() []string {
 	if t.text != strings.ToLower(t.text) {
 		return nil
@@ -182,8 +182,7 @@ func (f form) accepts(args []Word, tail bool) bool {
 	return tail == f.hasTail() && len(args) >= required && f.takes(args) == len(args)
 }
 
-// fitting are the forms that the words may be meant for: those that begin with the first word itself, or else
-// those that begin with no word of their own.
+// fitting returns the forms of the subcommand that the first argument names, or else the forms without a subcommand.
 func (v *Verb) fitting(args []Word) []string {
 	if len(args) == 0 {
 		return v.Forms
@@ -201,12 +200,12 @@ func (v *Verb) fitting(args []Word) []string {
 		return named
 	}
 	if len(v.Forms) > 1 && slices.Equal(free, []string{""}) {
-		return nil // without words it is something else
+		return nil // the only other form takes no arguments
 	}
 	return free
 }
 
-// SubcommandOf is the word of its own that a form begins with, "" if it begins with a value or a choice.
+// SubcommandOf returns the literal word that a form begins with, or "" if it begins with a placeholder or a choice.
 func SubcommandOf(form string) string {
 	if ts := tokens(form); len(ts) > 0 {
 		if words := ts[0].words(); len(words) == 1 && !ts[0].isOption() {
@@ -216,7 +215,7 @@ func SubcommandOf(form string) string {
 	return ""
 }
 
-// Usage is an error that ends with the forms that may be meant and what their tokens may be, on lines of their own.
+// Usage returns an error that is followed by the relevant forms and the descriptions of their placeholders.
 func (c *Command) Usage(format string, args ...any) error {
 	e := message.Errorf(message.InvalidArgument, format, args...)
 	forms := c.Verb.fitting(c.Args)
@@ -230,7 +229,7 @@ func (c *Command) Usage(format string, args ...any) error {
 	return e
 }
 
-// usages are forms of the verb with its name.
+// usages prefixes each form with the command's name.
 func (v *Verb) usages(forms []string) []string {
 	out := make([]string, len(forms))
 	for i, f := range forms {
@@ -289,7 +288,7 @@ func matching(name string) (found []*Verb) {
 	return found
 }
 
-// find takes a name, an alias, or the beginning of exactly one name of more than one letter.
+// find returns the command with this name or alias, or the only one that name abbreviates.
 func find(name string) (*Verb, error) {
 	switch found := matching(name); len(found) {
 	case 0:

@@ -51,14 +51,14 @@ type Heap interface {
 	SetNotice(func(string))
 }
 
-// Grapher draws "allocations", "cluster" or "elections" as DOT.
+// Grapher renders "allocations", "cluster" or "elections" as DOT.
 type Grapher func(ctx context.Context, what string) (dot string, err error)
 
-// GraphWatcher calls show with what a Grapher draws, and again whenever it changes, until ctx ends or show fails.
+// GraphWatcher calls show with a Grapher's output, immediately and after every change, until ctx ends or show fails.
 type GraphWatcher func(ctx context.Context, what string, show func(dot string) error) error
 
-// Dialer makes one more client of the cluster, which begins its requests at a node, or at any if that is
-// NoNode. No two of them share what makes a retry harmless. Close is called once.
+// Dialer creates another client of the cluster, which sends its requests to node first, or to any node for NoNode. Each client has
+// its own state for deduplicating retries. The caller calls close once.
 type Dialer func(ctx context.Context, node message.NodeID) (heap drill.Heap, close func(), err error)
 
 // DrillSetup is what a drill needs from the program around the shell. Its zero value gives a drill without these parts.

@@ -6,10 +6,10 @@ import (
 	"dmalloc/message"
 )
 
-// errorsTopic is what `h` shows the codes of errors for.
+// errorsTopic is the subject under which `h` lists the error codes.
 const errorsTopic = "errors"
 
-// helpErrors is `h errors` and `h CODE`; false if the word is neither.
+// helpErrors is `h errors` and `h CODE`. It returns false for any other word.
 func helpErrors(word string, width int) (Result, bool) {
 	if word == errorsTopic {
 		r := Result{Fields: []Field{{"errors", message.Explanations()}}, Columns: []string{"code", "http", "means"}, Right: []bool{false, true},

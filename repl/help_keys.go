@@ -2,7 +2,7 @@ package repl
 
 import "fmt"
 
-// keysTopic is what `h` lists the keys under.
+// keysTopic is the subject under which `h` lists the keyboard shortcuts.
 const keysTopic = "keys"
 
 // shortcut is a row of `h keys`, and of the table in docs/reference/shell.md.

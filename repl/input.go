@@ -14,18 +14,17 @@ import (
 	"dmalloc/internal/sys/platform"
 )
 
-// input reads a file such as standard input and can be stopped while it waits, by the end of a context or
-// by Close, without a goroutine that stays behind in a read.
+// input reads a file such as standard input. The end of a context, or Close, cancels a blocked read without leaking a goroutine.
 type input struct {
 	file  *os.File
-	wake  *os.File // read end of a pipe: readable, for good, once stop has closed the other
-	poke  *os.File // the other: a byte means an interrupt
+	wake  *os.File // read end of a pipe; stays readable once stop has closed poke
+	poke  *os.File // write end; a byte means an interrupt
 	stop  func()
-	done  func() bool // takes back the context's call of stop
+	done  func() bool // unregisters stop from the context
 	close sync.Once
 }
 
-// errNoInput means that nothing came in time.
+// errNoInput means that a read timed out.
 var errNoInput = errors.New("no input before the deadline")
 
 // newInput wraps a file. The file itself stays open.
@@ -39,10 +38,10 @@ func newInput(ctx context.Context, f *os.File) (*input, error) {
 	return in, nil
 }
 
-// Read waits for bytes; io.EOF once it is stopped.
+// Read blocks until there is input. It returns io.EOF after Stop.
 func (i *input) Read(p []byte) (int, error) { return i.ReadFor(p, 0) }
 
-// ReadFor waits so long for bytes, for ever if it is 0. errNothing: none came.
+// ReadFor is Read with a timeout, after which it returns errNoInput. A timeout of 0 means none.
 func (i *input) ReadFor(p []byte, patience time.Duration) (int, error) {
 	if patience <= 0 {
 		patience = platform.Forever
@@ -66,26 +65,26 @@ func (i *input) ReadFor(p []byte, patience time.Duration) (int, error) {
 	}
 }
 
-// Ready says whether Read would return at once.
+// Ready reports whether Read would return immediately.
 func (i *input) Ready() bool {
 	ready, _ := platform.Readable(0, int(i.file.Fd()))
 	return ready == 0
 }
 
-// Interrupt ends the Read that waits, or the next one. Any goroutine may call it.
-func (i *input) Interrupt() { _, _ = i.poke.Write([]byte{0}) } // once it is stopped, nobody reads
+// Interrupt cancels the blocked Read, or the next one. Any goroutine may call it.
+func (i *input) Interrupt() { _, _ = i.poke.Write([]byte{0}) } // after Stop, there is no reader
 
-// ClearInterrupt forgets an interrupt that was meant for something else.
+// ClearInterrupt discards pending interrupts.
 func (i *input) ClearInterrupt() {
 	if ready, _ := platform.Readable(0, int(i.wake.Fd())); ready == 0 {
 		_, _ = i.wake.Read(make([]byte, 1<<10))
 	}
 }
 
-// Stop ends Read, now and for good. Any goroutine may call it.
+// Stop ends the current Read and all later ones. Any goroutine may call it.
 func (i *input) Stop() { i.stop() }
 
-// Close stops it and frees what it holds. Nobody may be in Read any more.
+// Close stops the input and releases its pipe. No Read may be in progress.
 func (i *input) Close() error {
 	i.close.Do(func() {
 		i.done()

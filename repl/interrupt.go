@@ -7,11 +7,11 @@ import (
 	"sync"
 )
 
-// interrupts turns Ctrl-C into the end of the command that runs. Between commands the terminal is raw and
-// Ctrl-C is a key; a signal that comes then changes nothing. A nil *interrupts leaves signals alone.
+// interrupts makes Ctrl-C cancel the running command. Between commands the terminal is raw and Ctrl-C is a key, so a signal has no
+// effect then. A nil *interrupts does not handle signals.
 type interrupts struct {
 	signals chan os.Signal
-	also    func() // is told of each
+	also    func() // called for each signal
 	quit    chan struct{}
 	wait    sync.WaitGroup
 
@@ -20,7 +20,7 @@ type interrupts struct {
 	came   int
 }
 
-// catchInterrupts starts the goroutine that waits for signals; stop ends it. It tells also of each, too.
+// catchInterrupts starts a goroutine that handles SIGINT and calls also each time. stop ends it.
 func catchInterrupts(also func()) *interrupts {
 	i := &interrupts{signals: make(chan os.Signal, 1), also: also, quit: make(chan struct{})}
 	signal.Notify(i.signals, os.Interrupt)
@@ -45,7 +45,7 @@ func (i *interrupts) run() {
 	}
 }
 
-// during names the command that an interrupt ends, until the function it returns is called.
+// during makes an interrupt call cancel, until the returned function is called.
 func (i *interrupts) during(cancel context.CancelCauseFunc) func() {
 	if i == nil {
 		return func() {}
@@ -59,7 +59,7 @@ func (i *interrupts) during(cancel context.CancelCauseFunc) func() {
 	return func() { set(nil) }
 }
 
-// since returns what says whether Ctrl-C came from here on: it drops all that stands in a line.
+// since returns a function that reports whether Ctrl-C has been pressed since this call. That drops the rest of a line.
 func (i *interrupts) since() func() bool {
 	if i == nil {
 		return func() bool { return false }

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// zeroWidth are the members of blanks that a terminal does not show.
+// zeroWidth are the members of Spaces that a terminal does not show.
 const zeroWidth = "\u200b\u2060\ufeff"
 
 var zeroWidthNames = map[rune]string{'\u200b': "zero-width space", '\u2060': "word joiner", '\ufeff': "byte-order mark"}

@@ -15,8 +15,8 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// keyboard is what the library reads: only keys that it knows, one at a time, so that nothing lies in its buffer when a
-// command begins. For all else it gets a carrier, which does nothing there, and the terminal takes the event by itself.
+// keyboard is the input of readline. It delivers only keys that readline knows, one at a time, so that readline's buffer is empty
+// when a command starts. For any other event it delivers carrier, and the terminal then fetches the event with take.
 type keyboard struct {
 	in *input
 
@@ -24,23 +24,23 @@ type keyboard struct {
 	keys   tty.Keys
 	events []tty.Event // each announced by a carrier
 
-	searching bool // the library searches its history for what is typed
+	searching bool // readline is searching its history
 }
 
-// carrier is a key that only ends a search of the history, once the library draws nothing.
+// carrier is a key whose only effect in readline, which draws nothing here, is to end a history search.
 const carrier = readline.CharCtrlL
 
 const (
-	readAtOnce = 4096                 // as much as a terminal's queue holds
-	flood      = 1024                 // bytes that no hand typed: more will follow at once
-	floodPause = 5 * time.Millisecond // between the parts of it
+	readAtOnce = 4096                 // the size of a terminal's input queue
+	flood      = 1024                 // a read this large is a paste, and more may follow
+	floodPause = 5 * time.Millisecond // how long to wait for the next part of it
 
-	searches    = "\x12\x13" // keys that begin a search or go on with it
-	erases      = "\b\x7f"   // keys that do not end one
-	longestWord = 256        // that is searched for
+	searches    = "\x12\x13" // keys that start or continue a search
+	erases      = "\b\x7f"   // keys that do not end a search
+	longestWord = 256        // limits the text that is pasted into a search
 )
 
-// known are the keys that the library has, as it wants them.
+// known maps keys to the bytes that readline expects for them.
 var known = map[tty.Key]string{
 	tty.Up:         string(rune(readline.CharPrev)),
 	tty.Down:       string(rune(readline.CharNext)),
@@ -54,11 +54,11 @@ var known = map[tty.Key]string{
 	tty.EraseWord:  string(rune(readline.CharCtrlW)),
 }
 
-// controls are the control characters that the library knows. It would write others into the line; NUL would end its
-// input, Ctrl-Z stop the parent, too, and Ctrl-T lose the cursor in a line of one character.
+// controls are the control characters that readline handles correctly. It would insert most others into the line. NUL would end its
+// input, Ctrl-Z would also stop the parent process, and Ctrl-T would lose the cursor in a line of one character.
 const controls = "\x01\x02\x03\x04\x05\x06\a\b\t\n\v\r\x0e\x10\x12\x13\x15\x17\x19\x7f"
 
-// Read gives the library its next key.
+// Read returns the next key for readline.
 func (k *keyboard) Read(p []byte) (int, error) {
 	for {
 		k.mu.Lock()
@@ -76,7 +76,7 @@ func (k *keyboard) Read(p []byte) (int, error) {
 	}
 }
 
-// more reads what there is, and all that comes at once behind it: then a long paste is one text.
+// more reads the available input and whatever follows immediately, so that a long paste becomes one event.
 func (k *keyboard) more(patience time.Duration) error {
 	buf := make([]byte, readAtOnce)
 	for total := 0; ; {
@@ -105,7 +105,7 @@ func (k *keyboard) more(patience time.Duration) error {
 	}
 }
 
-// translate is what the library reads for an event.
+// translate returns the bytes that readline receives for an event.
 func (k *keyboard) translate(e tty.Event) string {
 	keys := known[e.Key]
 	switch {
@@ -121,13 +121,13 @@ func (k *keyboard) translate(e tty.Event) string {
 	return keys
 }
 
-// typed says whether the library takes a text rune by rune: one that a hand typed, or a word to search for.
+// typed reports whether text goes to readline directly: a single typed character, or a search term.
 func (k *keyboard) typed(text []byte) bool {
 	r, n := utf8.DecodeRune(text)
 	return n == len(text) && unicode.IsPrint(r) && r != utf8.RuneError || k.searching && len(text) < longestWord && format.Printable(string(text), false)
 }
 
-// take is the event that a carrier announced.
+// take returns the event that a carrier announced.
 func (k *keyboard) take() tty.Event {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -139,7 +139,7 @@ func (k *keyboard) take() tty.Event {
 	return e
 }
 
-// waiting says whether more was typed already, so that the line need not be shown before that is in it.
+// waiting reports whether more input is pending, in which case the line need not be redrawn yet.
 func (k *keyboard) waiting() bool {
 	k.mu.Lock()
 	held := k.keys.Waiting()
@@ -147,7 +147,7 @@ func (k *keyboard) waiting() bool {
 	return held || k.in.Ready()
 }
 
-// drop forgets what was typed ahead.
+// drop discards the type-ahead.
 func (k *keyboard) drop() {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -75,8 +75,8 @@ func (r Result) changedNothing() bool {
 // AgainVerb is the name of `again`.
 const AgainVerb = "again"
 
-// suggestAgain adds to the error of a command how to repeat it, if it is not known whether it happened and it must not be done twice.
-// before is what was in doubt when the command began.
+// suggestAgain adds advice to run `again` to the error of a non-idempotent command whose outcome is unknown. before is the value of
+// InDoubt when the command started.
 func (s *Shell) suggestAgain(v *Verb, before uint64, err error) error {
 	if now := s.Heap.InDoubt(); now == 0 || now == before && v.Name != AgainVerb {
 		return err

@@ -10,21 +10,21 @@ import (
 
 const (
 	watchEvery = time.Second
-	watchWait  = 900 * time.Millisecond // for one look, so that looks never pile up
+	watchWait  = 900 * time.Millisecond // timeout of one poll, so that polls never overlap
 )
 
-// leaderWatch looks every second whether each company has a leader, and tells when that changes. It rests while
-// a command runs, so that a trace shows the command's messages only.
+// leaderWatch polls every second whether each company has a leader, and reports changes. It pauses while a command runs, so that a
+// trace shows only the command's messages.
 type leaderWatch struct {
 	cancel context.CancelFunc
 	wait   sync.WaitGroup
 
 	mu         sync.Mutex // guards what follows
 	paused     int
-	cancelPoll context.CancelFunc // ends the look that is under way
+	cancelPoll context.CancelFunc // cancels the poll in progress
 }
 
-// newLeaderWatch starts the goroutine that looks; stop ends it. tell is called from there.
+// newLeaderWatch starts the polling goroutine, which calls tell. stop ends it.
 func newLeaderWatch(ctx context.Context, heap Heap, tell func(leaderless bool)) *leaderWatch {
 	ctx, cancel := context.WithCancel(ctx)
 	w := &leaderWatch{cancel: cancel}
@@ -47,7 +47,7 @@ func newLeaderWatch(ctx context.Context, heap Heap, tell func(leaderless bool)) 
 	return w
 }
 
-// poll looks; ok is false if there was no answer to judge by.
+// poll checks the leaders once. ok is false if the watch is paused or got no usable reply.
 func (w *leaderWatch) poll(ctx context.Context, heap Heap) (leaderless, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, watchWait)
 	defer cancel()
@@ -69,7 +69,7 @@ func (w *leaderWatch) poll(ctx context.Context, heap Heap) (leaderless, ok bool)
 	return leaderless, len(companies) > 0
 }
 
-// pause makes the watch rest until the function it returns is called.
+// pause suspends polling until the returned function is called.
 func (w *leaderWatch) pause() func() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -9,15 +9,15 @@ import (
 	"sync"
 )
 
-// lineEditor is where a person sits: a LineReader, and what a shell needs of it beside lines.
+// lineEditor is a LineReader with the other terminal operations that an interactive shell needs.
 type lineEditor interface {
 	LineReader
-	hints(shown func() bool) // may show, in grey, what can still be typed
-	interrupted()            // Ctrl-C came as a signal
-	lend() (back func())     // gives the terminal to another program for a while
+	hints(shown func() bool) // shows the expected arguments in gray while shown is true
+	interrupted()            // called when Ctrl-C arrives as a signal
+	lend() (back func())     // gives the terminal to another program until back is called
 }
 
-// newLineEditor is for the terminal of o.In and o.Out, which are files.
+// newLineEditor returns an editor for the terminal of o.In and o.Out, which must be files.
 func newLineEditor(ctx context.Context, o Options, live *nameCache, past []string) (lineEditor, error) {
 	file, ok := o.In.(*os.File)
 	if !ok {
@@ -37,13 +37,13 @@ func newLineEditor(ctx context.Context, o Options, live *nameCache, past []strin
 	return t, nil
 }
 
-// systemLine is how much of a line the system's own editing keeps. It does not say so.
+// systemLine is the length at which the kernel's line discipline silently truncates a line.
 const systemLine = 4095
 
-// IsDumbTerminal says whether the terminal knows no escape codes.
+// IsDumbTerminal reports whether the terminal lacks escape sequences.
 func IsDumbTerminal() bool { return os.Getenv("TERM") == "dumb" }
 
-// dumbTerminal is the seat at a terminal that knows no escape codes: the system edits the line, and nothing is drawn.
+// dumbTerminal is the lineEditor for a terminal without escape sequences. The kernel edits the line.
 type dumbTerminal struct {
 	in       *input
 	lines    *lines

@@ -9,14 +9,13 @@ import (
 	"strings"
 )
 
-// LineReader gives the lines of a person at a terminal. One goroutine uses it, but for the two writers
-// and SetPrompt, which any may use.
+// LineReader reads lines from a user at a terminal. Any goroutine may use SetPrompt and the two writers, and only one the rest.
 type LineReader interface {
-	ReadLine() (string, error)           // io.EOF: the user leaves; errInterrupted: Ctrl-C, with what stood in the line
-	Ask(question string) (string, error) // a line that is not remembered
+	ReadLine() (string, error)           // io.EOF if the user exits; errInterrupted, with the partial line, on Ctrl-C
+	Ask(question string) (string, error) // reads a line that is not added to the history
 	SetPrompt(prompt string)
-	Remember(line string) // for arrow-up
-	Stdout() io.Writer    // what is printed through these does not mangle the prompt
+	Remember(line string) // adds a line to the history
+	Stdout() io.Writer    // output through these writers does not disturb the prompt
 	Stderr() io.Writer
 	Close() error
 }
@@ -24,21 +23,21 @@ type LineReader interface {
 // errInterrupted is Ctrl-C at the prompt.
 var errInterrupted = errors.New("interrupted")
 
-// unreadable is why no further line can be read.
+// unreadable is an error after which no further line can be read.
 type unreadable struct{ error }
 
 func (u unreadable) Unwrap() error { return u.error }
 
-// lines gives the lines of a pipe, a file or a string, each as soon as it is there. It reads no further
-// ahead than its buffer. A last line needs no newline; a \r before a newline belongs to the newline.
+// lines reads the lines of a pipe, a file or a string, and returns each as soon as it is complete. It reads ahead by at most its
+// buffer. The last line needs no newline, and \r\n counts as a newline.
 type lines struct {
 	r *bufio.Reader
 }
 
 func newLines(r io.Reader) *lines { return &lines{bufio.NewReaderSize(r, 1<<16)} }
 
-// next returns a line without its newline, io.EOF after the last, unreadable if there is no way on, or another error for a
-// line that is too long: that line is then passed over.
+// next returns a line without its newline. It returns io.EOF after the last line, and unreadable if reading fails. Any other error
+// means that it has skipped a line that is too long.
 func (l *lines) next() (string, error) {
 	var line []byte
 	long := false

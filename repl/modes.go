@@ -13,9 +13,8 @@ import (
 	"dmalloc/internal/sys/platform"
 )
 
-// modes are the states of a terminal: as it was found, while a line is edited, and while a command runs. In the last one
-// Ctrl-C is a signal, and what is typed ahead waits for the prompt: it is not shown between the command's lines, and has
-// no limit of length, as the system's own editing has.
+// modes switches a terminal between three modes: the original one, one for editing a line, and one for running a command. In the
+// last, Ctrl-C is a signal, and type-ahead waits for the prompt without being echoed and without the length limit of canonical mode.
 type modes struct {
 	fd    int
 	out   io.Writer
@@ -33,7 +32,7 @@ func newModes(in *os.File, out io.Writer) (*modes, error) {
 	return &modes{fd: int(in.Fd()), out: out, found: *found}, nil
 }
 
-// edit is the state in which each key counts.
+// edit selects the mode that delivers every key.
 func (m *modes) edit() error {
 	m.note(m.edit)
 	state := m.typed()
@@ -46,7 +45,7 @@ func (m *modes) edit() error {
 	return err
 }
 
-// run is the state while a command runs.
+// run selects the mode for a running command.
 func (m *modes) run() error {
 	m.note(m.run)
 	_, err := io.WriteString(m.out, tty.NoMarks)
@@ -62,7 +61,7 @@ func (m *modes) note(now func() error) {
 	m.now = now
 }
 
-// again brings back the state that it was in before somebody else had the terminal. In the background it must not touch it.
+// again reapplies the current mode after another process had the terminal. It does nothing in the background.
 func (m *modes) again() bool {
 	m.mu.Lock()
 	now := m.now
@@ -71,13 +70,13 @@ func (m *modes) again() bool {
 	return err == nil && front == unix.Getpgrp() && now != nil && now() == nil
 }
 
-// restore gives the terminal back.
+// restore selects the original mode.
 func (m *modes) restore() error {
 	_, err := io.WriteString(m.out, tty.NoMarks)
 	return errors.Join(err, m.set(m.found))
 }
 
-// typed is the state in which bytes come as they were typed.
+// typed returns settings that deliver bytes unchanged and without echo.
 func (m *modes) typed() unix.Termios {
 	state := m.found
 	state.Iflag &^= unix.IGNBRK | unix.BRKINT | unix.PARMRK | unix.ISTRIP | unix.INLCR | unix.IGNCR | unix.ICRNL

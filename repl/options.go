@@ -14,14 +14,14 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
-// Exit statuses of Run, as the shell's contract numbers them.
+// Exit statuses of Run.
 const (
 	ExitOK     = 0 // every command succeeded, or the shell was interactive
 	ExitFailed = 1 // at least one failed
 	ExitUsage  = 2 // the options were wrong: nothing ran
 )
 
-// Options say what a shell works on and how. The zero value of everything but Heap is good.
+// Options configure a shell. Only Heap is required, and it must also implement the Heap of every registered feature.
 type Options struct {
 	Heap    Heap
 	Control client.Launcher // nil: kill, revive, pause and resume answer unsupported
@@ -33,7 +33,7 @@ type Options struct {
 
 	In  io.Reader // nil: standard input
 	Out io.Writer // results; nil: standard output
-	Err io.Writer // everything said about them; nil: standard error
+	Err io.Writer // messages; nil: standard error
 
 	Interactive bool     // edit lines on a terminal, with prompt, completion and history; In and Out must be terminals
 	Commands    []string // run these and leave; each may hold several, separated by ';' outside quotes
@@ -47,8 +47,8 @@ type Options struct {
 	Version     string        // of this program, for sysdump
 	History     string        // file for the lines of an interactive shell; "" means DefaultHistory()
 
-	// Notices is given a function that prints a line for people, without tearing the line that is edited or a command's
-	// progress. The launcher speaks through it. It may be called at any time, also when the shell has ended.
+	// Notices receives a function that prints a message without disturbing the edited line or a command's progress. The launcher
+	// uses it. The function may be called at any time, even after the shell has ended.
 	Notices func(say func(text string))
 
 	now func() time.Time // the clock, which tests replace
@@ -65,7 +65,7 @@ var (
 	colorModes = []string{"auto", "on", "off"}
 )
 
-// WithDefaults fills in what is zero and judges the rest.
+// WithDefaults fills in the defaults and validates the options.
 func (o Options) WithDefaults() (Options, error) {
 	if o.Heap == nil {
 		return o, message.Errorf(message.InvalidArgument, "a shell requires a heap")
@@ -109,7 +109,7 @@ func (o Options) WithDefaults() (Options, error) {
 	return o, nil
 }
 
-// OneOf refuses a value that is none of those allowed.
+// OneOf returns an error unless value is in allowed. name is the subject of the error.
 func OneOf(name, value string, allowed []string) error {
 	for _, a := range allowed {
 		if a == value {
@@ -119,7 +119,7 @@ func OneOf(name, value string, allowed []string) error {
 	return message.Errorf(message.InvalidArgument, "%s cannot be %s: expected one of %s", name, message.Quote(value), strings.Join(allowed, ", "))
 }
 
-// IsTerminal says whether a reader or writer is a terminal.
+// IsTerminal reports whether a reader or writer is a terminal.
 func IsTerminal(x any) bool {
 	f, ok := x.(interface{ Fd() uintptr })
 	return ok && term.IsTerminal(int(f.Fd()))
@@ -135,8 +135,8 @@ func ReplacePrivateFile(name string, write func(io.Writer) error) error {
 	return userfile.ReplacePrivate(name, write)
 }
 
-// DefaultHistory is where an interactive shell keeps its lines: DMALLOC_HISTORY, or dmalloc/history in
-// the user's directory of states. "" if there is no such place.
+// DefaultHistory returns the history file of an interactive shell: DMALLOC_HISTORY, or dmalloc/history in the user's state
+// directory. It returns "" if there is no such directory.
 func DefaultHistory() string {
 	if f := os.Getenv("DMALLOC_HISTORY"); f != "" {
 		return f

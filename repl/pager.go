@@ -12,33 +12,32 @@ import (
 	"syscall"
 )
 
-// defaultPager is for those who have not chosen one in PAGER. LESS has its options: leave at once what fits on a screen,
-// show colours, and leave the text on the screen.
+// defaultPager is used if PAGER is not set. The options in LESS make it exit if the text fits on one screen, show colors, and leave
+// the text on the screen.
 const (
 	defaultPager       = "less"
 	defaultLessOptions = "LESS=FRX"
-	maxDeferred        = 1000 // lines that wait until a pager ends
+	maxDeferred        = 1000 // messages that can wait for a pager to exit
 )
 
-// pager gets what a command prints, once that is longer than the screen. Until then it is held back, so that a short
-// answer needs no program. The goroutine of the command owns it, but for what the console's lock guards.
+// pager receives a command's output. It buffers the output until that exceeds the screen, so that a short result starts no program.
+// The command's goroutine owns it, except for what the console's lock guards.
 type pager struct {
-	start func() (io.WriteCloser, func(), error) // the program: its input, and what waits for its end
-	left  func()                                 // called if the program was left before the end
+	start func() (io.WriteCloser, func(), error) // starts the program; returns its input and a wait function
+	left  func()                                 // called if the user quits before the end of the output
 	width int
 	rows  int // of the screen, less one for the prompt
 
 	held []byte
 	used int // rows of held
 
-	in       *bufio.Writer // nil: the program does not run
+	in       *bufio.Writer // nil until the program runs
 	closing  io.Closer
 	wait     func()
-	deferred []func() // what was said meanwhile; the console's lock guards it
+	deferred []func() // messages that wait for the pager; guarded by the console's lock
 }
 
-// paged has the console send what is printed from here on through a pager, until end is called. It does nothing in a
-// script, and where no pager is wanted.
+// paged sends output through a pager until end is called. It does nothing in a script, or if paging is off.
 func (s *Shell) paged(ctx context.Context, cancel context.CancelCauseFunc) (end func()) {
 	words := pagerWords()
 	if s.interrupts == nil || !s.paging || len(words) == 0 || IsDumbTerminal() {
@@ -56,7 +55,7 @@ func (s *Shell) paged(ctx context.Context, cancel context.CancelCauseFunc) (end 
 	return s.Console.endPage
 }
 
-// pagerWords is the program with its arguments. PAGER without a value means none.
+// pagerWords returns the pager program and its arguments. An empty PAGER means no pager.
 func pagerWords() []string {
 	chosen, ok := os.LookupEnv("PAGER")
 	if !ok {
@@ -65,13 +64,13 @@ func pagerWords() []string {
 	return strings.Fields(chosen)
 }
 
-// startPager runs the program on the shell's terminal. Ctrl-C is a key of it, and ends neither the shell nor the cluster.
+// startPager runs the program on the shell's terminal. Ctrl-C goes to the pager, and ends neither the shell nor the cluster.
 func (s *Shell) startPager(ctx context.Context, words []string) (io.WriteCloser, func(), error) {
 	if _, err := exec.LookPath(words[0]); err != nil {
 		return nil, nil, err
 	}
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // so that it gives the terminal back
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // so that it restores the terminal
 	cmd.Stdout, cmd.Stderr = s.Options.Out, s.Options.Err
 	cmd.Env = os.Environ()
 	if _, ok := os.LookupEnv("LESS"); !ok {
@@ -106,7 +105,7 @@ func (p *pager) write(c *Console, b []byte) (int, error) {
 	}
 	c.stopSpinner()
 	in, wait, err := p.start()
-	if err != nil { // no such program: it is printed as it is
+	if err != nil { // the program is missing, so print directly
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.release()
@@ -136,7 +135,7 @@ func (c *Console) release() {
 	p.held, p.used = nil, 0
 }
 
-// StopPaging prints at once what is held back, and the rest as it comes, for a command that draws on the screen itself.
+// StopPaging prints the buffered output, and disables paging for the rest of the command.
 func (c *Console) StopPaging() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -145,7 +144,7 @@ func (c *Console) StopPaging() {
 	c.recordError(c.out.Flush())
 }
 
-// takeScreen lets a command draw on the terminal by itself: what others say waits until endPage, as with a pager.
+// takeScreen gives a command exclusive use of the terminal. Messages wait until endPage, as they do for a pager.
 func (c *Console) takeScreen() {
 	c.StopPaging()
 	c.mu.Lock()
@@ -153,7 +152,7 @@ func (c *Console) takeScreen() {
 	c.page = &pager{in: bufio.NewWriterSize(flushingWriter{c.out}, 1<<16), closing: io.NopCloser(nil), wait: func() {}, left: func() {}}
 }
 
-// flushingWriter keeps nothing back.
+// flushingWriter flushes after every write.
 type flushingWriter struct{ out *bufio.Writer }
 
 func (w flushingWriter) Write(p []byte) (int, error) {
@@ -161,7 +160,7 @@ func (w flushingWriter) Write(p []byte) (int, error) {
 	return n, errors.Join(err, w.out.Flush())
 }
 
-// endPage waits until the pager is left, and prints what was said meanwhile.
+// endPage waits for the pager to exit, and prints the deferred messages.
 func (c *Console) endPage() {
 	c.mu.Lock()
 	p := c.page
@@ -173,7 +172,7 @@ func (c *Console) endPage() {
 		return
 	}
 	c.mu.Unlock()
-	_ = p.in.Flush() // an error means that it was left already
+	_ = p.in.Flush() // an error means that it has already exited
 	_ = p.closing.Close()
 	p.wait()
 	c.mu.Lock()

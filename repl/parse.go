@@ -14,14 +14,14 @@ import (
 // maxLine bounds a line, so that a stream without newlines cannot fill the memory.
 const maxLine = 8 << 20
 
-// Word is a piece of a line. One that was quoted is never a number, a flag or `_`.
+// Word is one word of a line. A quoted word is never a number, an option or `_`.
 type Word struct {
 	Text   string
 	Quoted bool
 	Raw    string // the word as typed, with its quotes; set only where JSON may appear
 }
 
-// Command is one that was understood as far as its words go.
+// Command is a parsed command. Its arguments have not necessarily been checked against its forms.
 type Command struct {
 	name    string   // as typed
 	Verb    *Verb    // nil: an empty line or a comment
@@ -29,7 +29,7 @@ type Command struct {
 	Args    []Word   // the positional arguments
 	options []option // in the order typed
 	files   []string // the arguments and option values that are a FILE, except for scripts to replay; set by check
-	rawArgs string   // what follows the name, verbatim; all of it behind a word that is no command
+	rawArgs string   // what follows the name, verbatim; the rest of the line if the command is unknown
 	after   string   // the whole line after the name
 	Tail    string   // the rest of the line, verbatim, for forms that end in DATA, QUERY, TEXT or LINE
 	HasTail bool     // whether the form ends in such a tail, empty or not
@@ -57,8 +57,7 @@ func tooLong() error {
 	return message.Errorf(message.InvalidArgument, "the line is longer than %s and was not run; write large data from a file", message.SizeText(maxLine))
 }
 
-// parse reads a line that holds one command. Its error is about words and quotes; whether the words make sense is the
-// verb's to say.
+// parse parses a line that holds one command. It reports errors in words and quotes; check validates the arguments.
 func parse(line string) (Command, error) {
 	c, err := parseNext(line)
 	if rest := strings.TrimLeft(c.next, Spaces+";"); err == nil && rest != "" && rest[0] != '#' {
@@ -67,8 +66,8 @@ func parse(line string) (Command, error) {
 	return c, err
 }
 
-// parseNext reads the first command of a line. It ends at a ';' or at a comment, unless it takes the rest of the line as
-// text. Behind a word that is no command nothing is read, for it may be text.
+// parseNext parses the first command of a line. A command ends at a ';' or a comment, unless it takes the rest of the line as text.
+// Parsing stops after an unknown command, because what follows may be such text.
 func parseNext(line string) (c Command, err error) {
 	rest := strings.TrimLeft(line, Spaces)
 	rest = rest[len(pastedPrompt.FindString(rest)):]
@@ -93,7 +92,7 @@ func parseNext(line string) (c Command, err error) {
 	return c, err
 }
 
-// ends says whether a command ends where the rest of its line begins.
+// ends reports whether the command ends at the start of rest, and records the comment or the commands that follow.
 func (c *Command) ends(rest string) bool {
 	rest = strings.TrimLeft(rest, Spaces)
 	if rest != "" && rest[0] == ';' {
@@ -110,24 +109,24 @@ func endsCommand(s string) bool { return s == "" || s[0] == ';' || s[0] == '#' }
 // endsWord reports whether a word can end just before s.
 func endsWord(s string) bool { return s == "" || strings.ContainsAny(FirstRune(s), Spaces+";") }
 
-// pastedPrompt is the prompt of a shell, of this one or of another, that was copied together with its line.
+// pastedPrompt matches a prompt, of this shell or another, that was copied together with a command.
 var pastedPrompt = regexp.MustCompile(`^(dmalloc( ?\[?n?[0-9]+!?\]?)?( begun)?>|[$>])([ \t\x{a0}]+|$)`)
 
-// Spaces separate words. Those beyond the first two come with text that is pasted from a page or a word processor.
+// Spaces are the characters that separate words. All but the first two come from pasted text.
 const Spaces = " \t\r\v\f\u0085\u00a0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u200b\u2028\u2029\u202f\u205f\u2060\u3000\ufeff"
 
-// wordBegins says whether a word can begin at a place in a string.
+// wordBegins reports whether a word can begin at index at of s.
 func wordBegins(s string, at int) bool {
 	r, n := utf8.DecodeLastRuneInString(s[:at])
 	return n == 0 || r == ';' || strings.ContainsRune(Spaces, r)
 }
 
-// curlyQuotes are the quotes that word processors make, each with those that close it. Which of them does depends on the language.
+// curlyQuotes maps each typographic opening quote to the quotes that close it in various languages.
 var curlyQuotes = map[rune]string{'“': `”“"`, '”': `”"`, '„': `“”"`, '«': "»", '»': "«", '‘': "’", '‚': "‘’"}
 
-// nextWord cuts a word off a string that does not begin with a blank. A word that begins with a quote ends
-// with the same quote; inside double quotes \" and \\ stand for " and \. A quote that begins a word and
-// is never closed is an error here; inside a word it is a character like any other.
+// nextWord cuts a word off a string that does not begin with a space. A word that begins with a quote ends with the same quote;
+// inside double quotes \" and \\ stand for " and \. An opening quote that is never closed is an error, but a quote inside a word is
+// an ordinary character.
 func nextWord(s string) (Word, string, error) {
 	first, open := utf8.DecodeRuneInString(s)
 	closers := curlyQuotes[first]
@@ -156,6 +155,7 @@ func nextWord(s string) (Word, string, error) {
 	return Word{Text: text, Quoted: true}, rest, nil
 }
 
+// FirstRune returns the first character of s, or "".
 func FirstRune(s string) string {
 	_, n := utf8.DecodeRuneInString(s)
 	return s[:n]
@@ -164,7 +164,7 @@ func FirstRune(s string) string {
 // dashes are what word processors make of - and --.
 const dashes = "‐‑‒–—―−"
 
-// normalizeDashes gives a word that begins with such a dash the one that was typed: before a letter that were two.
+// normalizeDashes replaces leading typographic dashes with - before a digit, and with -- before anything else.
 func normalizeDashes(w string) string {
 	rest := strings.TrimLeft(w, "-"+dashes)
 	switch {
@@ -176,7 +176,7 @@ func normalizeDashes(w string) string {
 	return "--" + rest
 }
 
-// closingQuote is the place of the quote that closes the one s begins with, or -1.
+// closingQuote returns the index of the quote that closes the one at the start of s, or -1.
 func closingQuote(s string) int {
 	for i := 1; i < len(s); i++ {
 		switch {
@@ -189,9 +189,9 @@ func closingQuote(s string) int {
 	return -1
 }
 
-// Split cuts what -c was given into its commands: at newlines, and at each ';' outside quotes. A quote opens only at
-// the beginning of a word and only if it is closed in the same command line, so that "it's" needs no care. A \r belongs to
-// the newline after it, also where a shell has taken the last newline away.
+// Split splits the argument of -c into commands, at newlines and at each ';' outside quotes. A quote opens only at the start of a
+// word, and only if it is closed on the same line, so "it's" needs no escaping. A \r before a newline is dropped, as is one at the
+// end, where a Unix shell may have removed the newline.
 func Split(s string) []string {
 	var (
 		out   []string
@@ -215,7 +215,7 @@ func Split(s string) []string {
 	return append(out, strings.TrimSuffix(s[start:], "\r"))
 }
 
-// IsNumber says whether a word is meant as a number, a good one or not: then it is not a file's name.
+// IsNumber reports whether the word is meant as a number, valid or not. Such a word is not a file name.
 func (w Word) IsNumber() bool {
 	s := w.Text
 	if w.Quoted || s == "" || !strings.ContainsRune("0123456789+-.", rune(s[0])) {
@@ -232,7 +232,7 @@ func (w Word) IsNumber() bool {
 	return err == nil || errors.Is(err, strconv.ErrRange)
 }
 
-// ParseSize reads a size that must not be zero.
+// ParseSize parses a size that must not be zero. what names the operation in the error, such as "a read".
 func ParseSize(w, what string) (uint64, error) {
 	n, err := message.ParseSize(w)
 	if err == nil && n == 0 {
@@ -241,8 +241,8 @@ func ParseSize(w, what string) (uint64, error) {
 	return n, err
 }
 
-// ParseAddress reads an address that a user typed in the call: hexadecimal with 0x, decimal, or `_` for the last one
-// printed, or a name; +N goes N bytes on. Every command reads its addresses here.
+// ParseAddress parses an address: hexadecimal with 0x, decimal, `_` for the last one printed, or a name, each with an optional
+// offset +N. Every command parses its addresses here.
 func (s *Shell) ParseAddress(c *Call, w Word) (message.Addr, error) {
 	base, offset, plus := strings.Cut(w.Text, "+")
 	a := s.last
@@ -272,7 +272,7 @@ func (s *Shell) ParseAddress(c *Call, w Word) (message.Addr, error) {
 	return a + message.Addr(n), nil
 }
 
-// ParseNode reads the number of a node.
+// ParseNode parses a node number.
 func ParseNode(w string) (message.NodeID, error) {
 	n, err := message.ParseNumber(w)
 	switch {
@@ -284,7 +284,7 @@ func ParseNode(w string) (message.NodeID, error) {
 	return message.NodeID(n), nil
 }
 
-// ParseCompany reads the number of a company.
+// ParseCompany parses a company number.
 func ParseCompany(w string) (message.CompanyID, error) {
 	n, err := message.ParseNumber(w)
 	if err != nil || n > message.MaxCompany {
@@ -293,7 +293,7 @@ func ParseCompany(w string) (message.CompanyID, error) {
 	return message.CompanyID(n), nil
 }
 
-// ParseCount reads how many of something are wanted.
+// ParseCount parses a positive count.
 func ParseCount(w string) (int, error) {
 	n, err := message.ParseNumber(w)
 	if err != nil || n == 0 || n > math.MaxInt32 {
@@ -302,7 +302,7 @@ func ParseCount(w string) (int, error) {
 	return int(n), nil
 }
 
-// QuoteWord is a word as it has to be typed.
+// QuoteWord quotes s if that is necessary to type it as one word.
 func QuoteWord(s string) string {
 	if strings.ContainsAny(s, Spaces+`;"'*`) || s == "" || s[0] == '#' || strings.HasPrefix(normalizeDashes(s), "-") {
 		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(s) + `"`
@@ -312,7 +312,7 @@ func QuoteWord(s string) string {
 
 const quotesNote = "note: the quotes were written as part of the data; omit them to write only the text"
 
-// NoteQuotes returns quotesNote if data is one quoted word and its first size bytes include the opening quote.
+// NoteQuotes returns a note for the user if data is one quoted word and its first size bytes include the opening quote.
 func NoteQuotes(data string, size int) string {
 	text := strings.TrimLeft(data, Spaces)
 	w, rest, err := nextWord(text)
@@ -322,7 +322,7 @@ func NoteQuotes(data string, size int) string {
 	return ""
 }
 
-// ParsePosition reads a place in a document, which counts from 0: 2 or @2.
+// ParsePosition parses a zero-based position in a document: 2 or @2.
 func ParsePosition(w string) (int, bool) {
 	n, err := strconv.ParseUint(strings.TrimPrefix(w, "@"), 10, 31)
 	return int(n), err == nil

@@ -9,24 +9,24 @@ import (
 )
 
 const (
-	progressDelay = time.Second            // nothing is said about a command that takes less
+	progressDelay = time.Second            // a faster command shows no progress
 	spinEvery     = 120 * time.Millisecond // on a terminal
 	sayEvery      = 5 * time.Second        // elsewhere
 )
 
-// Progress tells a person that a command is alive: a spinner on a terminal, a line now and then elsewhere. Elsewhere
-// only long commands have one. It belongs to one command; its goroutine ends in stop.
+// Progress shows that a command is still running: as a spinner on a terminal, and otherwise, for long commands only, as periodic
+// lines. It belongs to one command, and stop ends its goroutine.
 type Progress struct {
 	con  *Console
 	name string
-	hint string // how it can be ended
+	hint string // how to cancel the command
 	quit chan struct{}
 	wait sync.WaitGroup
 
 	mu     sync.Mutex // guards what follows
 	text   string
 	show   bool // a second has passed
-	silent bool // the user is being asked something
+	silent bool // paused
 }
 
 func newProgress(con *Console, v *Verb, cancelable bool) *Progress {
@@ -40,14 +40,14 @@ func newProgress(con *Console, v *Verb, cancelable bool) *Progress {
 	return m
 }
 
-// Set changes what is said.
+// Set replaces the progress text.
 func (m *Progress) Set(format string, args ...any) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.text = fmt.Sprintf(format, args...)
 }
 
-// Step is one of the few things that a person should see one after another, such as the stages of a revival.
+// Step is Set for a stage that the user should not miss, such as those of `revive`. Without a terminal it also prints a line.
 func (m *Progress) Step(text string) {
 	m.Set("%s", text)
 	m.mu.Lock()
@@ -58,7 +58,7 @@ func (m *Progress) Step(text string) {
 	}
 }
 
-// Pause keeps the meter silent while the user is asked something; resume lets it go on.
+// Pause hides the progress until Resume, for example while the user answers a question.
 func (m *Progress) Pause() {
 	m.mu.Lock()
 	m.silent = true
@@ -66,6 +66,7 @@ func (m *Progress) Pause() {
 	m.con.stopSpinner()
 }
 
+// Resume undoes Pause.
 func (m *Progress) Resume() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -104,7 +105,7 @@ func (m *Progress) run() {
 	}
 }
 
-// draw says once how far the command is. The lock is held so that nothing is drawn after pause.
+// draw shows the progress once. It holds the lock, so that nothing is drawn after Pause.
 func (m *Progress) draw(i int, took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -13,32 +13,32 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// Field is one member of a JSON answer. A *spool holds JSON that is already encoded.
-// It is an alias so that vet accepts literals without keys in other packages.
+// Field is one member of a JSON result. A *format.Spool value holds JSON that is already encoded. Field is an alias so that vet
+// accepts literals without keys in other packages.
 type Field = struct {
 	Name  string
 	Value any
 }
 
-// Result is what a command found, in the three forms it can be printed in.
+// Result is the outcome of a command, for all three output formats.
 type Result struct {
-	Fields      []Field                          // JSON: what stands between "ok" and "ms"
+	Fields      []Field                          // JSON: the members between "ok" and "ms"
 	Text        string                           // table: printed instead of the columns; see shownText
-	Styled      bool                             // text has colours of its own, so the command has escaped all that users wrote
-	Columns     []string                         // CSV, and the table without a text; none: made from the fields
-	Right       []bool                           // columns of numbers
-	Rows        [][]string                       // of plain text; what a terminal must not see is escaped on the way out
-	Show        func(column, cell string) string // table: how a cell is shown to people; nil: as it is
+	Styled      bool                             // Text contains colors, so the command has escaped all user data in it
+	Columns     []string                         // CSV, and the table without Text; if empty, made from Fields
+	Right       []bool                           // the columns that are right-aligned
+	Rows        [][]string                       // plain text; control characters are escaped on output
+	Show        func(column, cell string) string // table: formats a cell; may be nil
 	Narrow      []func(*format.Layout)           // table: steps that make it fit a narrow terminal
 	Literal     bool                             // table: the user named the columns, so shownCell does not interpret their names
-	Note        string                           // table and CSV: said about the result on standard error
-	Empty       string                           // table: said if there are no rows
-	Printed     bool                             // the command printed its rows itself, as they came
-	PrintedJSON bool                             // it did so in JSON, too: each of several answers is an object of its own
-	Failure     *message.Error                   // the command did its work, and what it found makes it a failed one
+	Note        string                           // table and CSV: a message for standard error
+	Empty       string                           // table: the message if there are no rows
+	Printed     bool                             // the command has already streamed its rows
+	PrintedJSON bool                             // it has also printed its own JSON objects
+	Failure     *message.Error                   // the result is printed, but the command counts as failed
 }
 
-// shownText is the text as a terminal may see it (REPL4).
+// shownText returns Text, escaped for a terminal (REPL4).
 func (r Result) shownText() string {
 	if r.Styled {
 		return r.Text
@@ -76,10 +76,10 @@ func (r Result) termLegend() string {
 	return ""
 }
 
-// Escape makes text harmless to a terminal, as the shell does with its own messages (REPL4). Newlines and tabs stay.
+// Escape escapes control characters for a terminal, as the shell does in its own messages (REPL4). It keeps newlines and tabs.
 func Escape(text string) string { return format.Escape(text, true) }
 
-// milliseconds rounds a duration for people.
+// milliseconds converts a duration to milliseconds with two decimals.
 func milliseconds(d time.Duration) float64 {
 	return math.Round(float64(d)/float64(time.Millisecond)*100) / 100
 }
@@ -128,8 +128,8 @@ func WriteErrorJSON(w io.Writer, cmd string, e *message.Error, took time.Duratio
 	return err
 }
 
-// ExactField is a number of 64 bits in decimal digits, as a string: JavaScript and jq round a JSON number over 2^53. It
-// stands beside the number, at the end of an answer.
+// ExactField returns a 64-bit number as a decimal string, because JavaScript and jq round JSON numbers above 2^53. It goes at the
+// end of a result, in addition to the numeric field.
 func ExactField(name string, n uint64) Field { return Field{name, strconv.FormatUint(n, 10)} }
 
 // writeResult prints the rows of r, after as many of its narrowing steps as the terminal requires.

@@ -17,7 +17,7 @@ import (
 
 // runTerminal is the interactive shell.
 func runTerminal(ctx context.Context, o Options) int {
-	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP) // the terminal is given back first
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP) // so that the terminal is restored first
 	defer stop()
 	kept, err := history.Load(o.History)
 	live := newNameCache(ctx, o.Heap)
@@ -53,14 +53,14 @@ func runTerminal(ctx context.Context, o Options) int {
 	return ExitOK
 }
 
-// readLoop runs line after line until the user leaves. show sets the prompt, which `set color` may change.
+// readLoop reads and runs lines until the user exits. show sets the prompt, which `set color` may change.
 func (s *Shell) readLoop(ctx context.Context, reader LineReader, show func()) {
 	for !s.finished(ctx) {
 		show()
 		line, err := reader.ReadLine()
 		switch {
 		case ctx.Err() != nil:
-			return // what stood in the line was not meant to run
+			return // the partial line must not run
 		case errors.Is(err, errInterrupted):
 			if strings.TrimSpace(line) == "" {
 				s.Console.Say(format.Gray, "type exit or press Ctrl-D to leave the shell; Ctrl-C cancels a running command")
@@ -93,7 +93,7 @@ func prompt(home message.NodeID, leaderless, begun bool, con *Console) string {
 	return "dmalloc " + where + "> "
 }
 
-// Confirm asks before something that is hard to undo. A script, --yes and `set yes on` are never asked.
+// Confirm asks the user before an action that is hard to undo. It does not ask in a script, with --yes, or after `set yes on`.
 func (s *Shell) Confirm(c *Call, what string) error {
 	if !s.Asks(c) {
 		return nil
@@ -101,12 +101,12 @@ func (s *Shell) Confirm(c *Call, what string) error {
 	c.Progress.Pause()
 	defer c.Progress.Resume()
 	s.Console.Say(format.Yellow, what)
-	answer, err := s.Ask("Type yes to continue: ") // short, for a long question would be drawn again with each key
+	answer, err := s.Ask("Type yes to continue: ") // short, because the prompt is redrawn for every key
 	if answer = strings.ToLower(strings.TrimSpace(answer)); err == nil && (answer == "yes" || answer == "y") {
 		return nil
 	}
 	return message.Errorf(message.Canceled, "canceled; nothing was changed")
 }
 
-// Asks reports whether confirm would ask the user.
+// Asks reports whether Confirm would ask the user.
 func (s *Shell) Asks(c *Call) bool { return s.Ask != nil && !s.Yes && !c.Flag("--yes") }

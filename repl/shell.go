@@ -21,38 +21,39 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
-// Shell runs commands one after another. One goroutine owns it.
+// Shell runs commands one after another. One goroutine owns it. Commands read from Heap, which is Options.Heap or a substitute for
+// it, such as the open transaction.
 type Shell struct {
 	Options        Options
 	Heap           Heap
 	Console        *Console
-	Ask            func(question string) (string, error) // nil: nobody can be asked
+	Ask            func(question string) (string, error) // nil if there is no user to ask
 	history        *history.History
 	Tracing        bool
-	receiptsOn     bool            // changes have receipts
-	Receipts       []client.LeafID // those of the last command that made any
+	receiptsOn     bool            // changes request receipts
+	Receipts       []client.LeafID // of the last command that got any
 	NoReceipt      string          // why the last change has no receipt; "" if it has one, or there was no change
 	Output         string
 	Timeout        time.Duration
 	color          string
 	stopOnError    bool // leave after the first failure
-	Yes            bool // never ask
+	Yes            bool // never ask for confirmation
 	last           message.Addr
 	hasLast        bool
 	aliases        map[string]string // lines by their names
-	aliasesChanged func([]string)    // is told the names of the aliases; nil: nobody completes them
+	aliasesChanged func([]string)    // receives the names of the aliases; nil without completion
 	failed         bool              // a command failed
 
 	// Retry repeats the last change whose outcome is unknown, if the heap does not track that change itself. `again` calls it.
 	Retry        func(context.Context, *Shell) (Result, error)
-	FromSnapshot bool      // heap reads from a snapshot
-	state        *sync.Map // of the features, by type; see stateOf
+	FromSnapshot bool      // Heap reads from a snapshot
+	state        *sync.Map // of the features, by type; see StateOf
 	exiting      bool
 
 	groups *group.Runner // nil: every line is a request of its own
 
 	Tx            *OpenTx      // the transaction that commands are part of; nil: there is none
-	inTransaction *atomic.Bool // there is one: the prompt shows it, also from another goroutine
+	inTransaction *atomic.Bool // Tx != nil, for the prompt, which another goroutine may draw
 
 	terminalSettings
 
@@ -94,7 +95,7 @@ func Run(ctx context.Context, o Options) int {
 	return s.exitStatus(ctx)
 }
 
-// openInput finds what lines are read from: the script, or the input if there is nothing else to run. nil: nothing.
+// openInput returns the script, or the input if there is nothing else to run. It returns nil if there are no lines to read.
 func openInput(ctx context.Context, o Options) (in io.Reader, done func(), err error) {
 	done = func() {}
 	switch {
@@ -128,7 +129,7 @@ func newShell(o Options, con *Console) *Shell {
 	return s
 }
 
-// runAll runs each line of a script as it comes.
+// runAll runs the lines of a script as they arrive.
 func (s *Shell) runAll(ctx context.Context, lines *lines) {
 	for !s.finished(ctx) {
 		line, err := lines.next()
@@ -148,7 +149,7 @@ func (s *Shell) runAll(ctx context.Context, lines *lines) {
 	}
 }
 
-// finished says whether no further command is to run.
+// finished reports whether the shell must not run another command.
 func (s *Shell) finished(ctx context.Context) bool {
 	return s.exiting || ctx.Err() != nil || s.Console.Err() != nil || s.failed && s.stopOnError
 }
@@ -163,7 +164,7 @@ func (s *Shell) exitStatus(ctx context.Context) int {
 	return ExitOK
 }
 
-// Call is one command under way.
+// Call is a running command.
 type Call struct {
 	Command
 	Ctx      context.Context
@@ -180,8 +181,8 @@ func (c *Call) run() (r Result, err error) {
 	return r, err
 }
 
-// TransferContext is the context of one piece of a transfer of size bytes. There is no bound for the whole, but a piece that
-// takes twice a command's time has failed.
+// TransferContext returns the context for one part of a transfer of size bytes. A large transfer has no overall deadline, but each
+// part must finish within twice the command timeout.
 func (c *Call) TransferContext(size uint64) (context.Context, context.CancelFunc) {
 	if size <= ChunkSize {
 		return c.RequestContext()
@@ -189,7 +190,7 @@ func (c *Call) TransferContext(size uint64) (context.Context, context.CancelFunc
 	return context.WithTimeout(c.Ctx, 2*c.sh.Timeout)
 }
 
-// RequestContext is the context of one call that a long command makes.
+// RequestContext returns a context with the command timeout, for one request of a long command.
 func (c *Call) RequestContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(c.Ctx, c.sh.Timeout)
 }
@@ -211,7 +212,7 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 		return
 	}
 	s.reserveOutput(line)
-	behind := len(line) // an alias is read only this far from the line's end: none stands in another one
+	behind := len(line) // aliases expand only in this many final bytes, so they do not nest
 	dropped := s.interrupts.since()
 	for c, rest, first := (Command{more: true}), line, true; c.more && !s.finished(ctx) && !dropped(); rest = c.next {
 		start := s.Options.now()
@@ -238,7 +239,7 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 	}
 }
 
-// noteUnreadRest adds to an error that commands behind it did not run, for it is not known where they begin.
+// noteUnreadRest adds to a parse error that the later commands did not run, because their start is unknown.
 func noteUnreadRest(c Command, line string, err error) error {
 	if e, ok := err.(*message.Error); ok && !c.more && len(Split(line)) > 1 {
 		return message.Errorf(e.Code, "%s; the rest of the line was not run", e.Text)
@@ -254,7 +255,7 @@ func explainCarriageReturns(line string, err error) error {
 	return message.Errorf(message.CodeOf(err), "the line contains carriage returns; if they are line endings, convert them to newlines. As a single line it is invalid: %v", err)
 }
 
-// warnSwallowedCommand tells a person that what looks like a command was taken as text.
+// warnSwallowedCommand tells an interactive user that something that looks like a command was taken as text.
 func (s *Shell) warnSwallowedCommand(c Command) {
 	if s.Ask == nil || !c.HasTail {
 		return
@@ -269,7 +270,7 @@ func (s *Shell) warnSwallowedCommand(c Command) {
 	}
 }
 
-// runCommand runs one command and prints what comes of it (REPL1, REPL2).
+// runCommand runs one command and prints its result or error (REPL1, REPL2).
 func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time) {
 	if err := cmd.check(); err != nil {
 		s.fail(cmd.Verb.Name, explainCarriageReturns(cmd.rawArgs, err), s.Options.now().Sub(start))
@@ -329,13 +330,13 @@ func (s *Shell) supervise(c *Call) (Result, error) {
 	return r, err
 }
 
-// Explain gives an error its class: what ended the context comes first.
+// Explain converts err to the error that the user sees, with its code. Cancellation by Ctrl-C takes precedence.
 func (s *Shell) Explain(ctx context.Context, err error) error {
 	var e *message.Error
 	switch {
 	case errors.Is(context.Cause(ctx), errCanceled) && message.CodeOf(err) != message.Canceled:
 		return message.Errorf(message.Canceled, "canceled")
-	case errors.As(err, &e) && e.Code != message.Done: // also what is known of a request that was canceled
+	case errors.As(err, &e) && e.Code != message.Done: // includes what is known about a canceled request
 		return &message.Error{Code: e.Code, Text: err.Error()}
 	case errors.Is(err, context.DeadlineExceeded):
 		return message.Errorf(message.Timeout, "no response within %v; the outcome is unknown (use `set timeout` to wait longer)", s.Timeout)
@@ -371,7 +372,7 @@ func (s *Shell) fail(cmd string, err error, took time.Duration) {
 	}
 }
 
-// Print writes a result in the format that is set.
+// Print writes a result in the current output format.
 func (s *Shell) Print(cmd string, r Result, took time.Duration) error {
 	switch s.Output {
 	case "json":
@@ -412,7 +413,7 @@ func (s *Shell) printTable(r Result) error {
 	return nil
 }
 
-// Paint colours headers, and what is well or not.
+// Paint colors a header, for which column is empty, or a cell that shows a state.
 func (s *Shell) Paint(column, cell string) string {
 	if !s.Console.Colors() {
 		return cell

@@ -15,11 +15,10 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// startUpVerbs are the commands that a start-up file may hold: those that change the shell and not the cluster.
+// startUpVerbs are the commands that a startup file may contain. They change the shell, not the cluster.
 var startUpVerbs = []string{"set", "alias"}
 
-// startUpFile is the file that a shell begins with, and whether somebody asked for it. A person's shell has one by
-// default; for a script it would be a surprise.
+// startUpFile returns the startup file, and whether the user named it. Only an interactive shell has a default one.
 func startUpFile(interactive bool) (file string, asked bool) {
 	if file, asked = os.LookupEnv("DMALLOC_RC"); asked || !interactive {
 		return file, asked
@@ -35,7 +34,7 @@ func startUpFile(interactive bool) (file string, asked bool) {
 	return filepath.Join(dir, "dmalloc", "rc"), false
 }
 
-// startUp runs the start-up file. A wrong line is reported, and the next one runs.
+// startUp runs the startup file. It reports an invalid line and continues.
 func (s *Shell) startUp(ctx context.Context, interactive bool) {
 	file, asked := startUpFile(interactive)
 	if file == "" {
@@ -69,7 +68,7 @@ func (s *Shell) startUp(ctx context.Context, interactive bool) {
 	s.applyCommandLine()
 }
 
-// startUpLine does what a line says, and prints nothing.
+// startUpLine runs one line without printing its result.
 func (s *Shell) startUpLine(ctx context.Context, line string) error {
 	if err := checkLine(line); err != nil {
 		return err
@@ -88,7 +87,7 @@ func (s *Shell) startUpLine(ctx context.Context, line string) error {
 	return err
 }
 
-// applyCommandLine lets the command line win over the start-up file, where it asked for something else than usual.
+// applyCommandLine makes options with non-default values override the startup file.
 func (s *Shell) applyCommandLine() {
 	o := s.Options
 	if o.Output != outputs[0] {

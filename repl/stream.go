@@ -7,17 +7,17 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// Listing says how things of which there may be many are printed.
+// Listing describes how to print a list of unbounded length.
 type Listing[T any] struct {
-	Name    string // of one; JSON's list has an s behind it
+	Name    string // of one item; the JSON field is its plural
 	Columns []string
 	Right   []bool
 	Row     func(T) []string
-	Show    func(column, cell string) string // how a table shows a cell; nil: as it is
+	Show    func(column, cell string) string // formats a cell of the table; may be nil
 }
 
-// Stream prints the things that each gives, and says how many there were. As a table or CSV they are
-// printed as they come; JSON waits in a spool (REPL6).
+// Stream prints the items that each produces, and returns their number. It prints a table or CSV as they arrive, and collects JSON
+// in a spool (REPL6).
 func Stream[T any](s *Shell, l Listing[T], each func(do func(T) error) error) (r Result, n int, err error) {
 	var add func(T) error
 	var end func() error
@@ -73,7 +73,7 @@ func Stream[T any](s *Shell, l Listing[T], each func(do func(T) error) error) (r
 	return r, n, nil
 }
 
-// streamedTable is a table whose length nobody knows: the first page decides how wide the columns are.
+// streamedTable is a table of unknown length. The first page determines the column widths.
 type streamedTable struct {
 	sh      *Shell
 	columns []string
@@ -109,12 +109,12 @@ func (g *streamedTable) end() error {
 	return nil
 }
 
-// SizeColumn shows the column "size" as sizes, to a person.
+// SizeColumn returns a Result.Show function that formats the column "size" with units on a terminal.
 func (s *Shell) SizeColumn() func(column, cell string) string {
 	return s.OnTerminal(format.Sizes(message.SizeText, "size"))
 }
 
-// OnTerminal is how a table shows cells on a terminal. Elsewhere scripts cut it into columns, and a size stays one number.
+// OnTerminal returns show if the output is a terminal, and otherwise nil, so that a size stays one word for scripts.
 func (s *Shell) OnTerminal(show func(column, cell string) string) func(column, cell string) string {
 	if s.Console.outTerm {
 		return show
@@ -122,5 +122,5 @@ func (s *Shell) OnTerminal(show func(column, cell string) string) func(column, c
 	return nil
 }
 
-// PageRows is how many allocations are asked for at once.
+// PageRows is how many rows of a listing are requested at once.
 const PageRows = 1000

@@ -25,7 +25,7 @@ var foreignCommands = map[string]string{
 	"q": "exit", ":q": "exit", ":q!": "exit", ":wq": "exit", ":x": "exit", "bye": "exit", "logout": "exit", "close": "exit", "leave": "exit", ".exit": "exit", ".quit": "exit",
 }
 
-// equivalentCommands returns the commands that habitual has for a word.
+// equivalentCommands returns the commands that foreignCommands has for a word.
 func equivalentCommands(word string) []string {
 	return strings.FieldsFunc(foreignCommands[word], func(r rune) bool { return r == ',' })
 }
@@ -79,10 +79,10 @@ func (c *Command) suggestSubcommand() string {
 	return ""
 }
 
-// isNamed says whether a word is the whole name of the command.
+// isNamed reports whether w is the command's full name or one of its aliases.
 func (v *Verb) isNamed(w string) bool { return v.Name == w || slices.Contains(v.Aliases, w) }
 
-// ConfirmAbbreviation asks a person whether a shortened word means a command that destroys something. Commands that ask anyway need it not.
+// ConfirmAbbreviation asks for confirmation if a destructive command was abbreviated. Commands that always ask do not need it.
 func (s *Shell) ConfirmAbbreviation(c *Call) error {
 	if c.Verb.isNamed(c.name) || !c.Verb.Destructive {
 		return nil
@@ -90,8 +90,7 @@ func (s *Shell) ConfirmAbbreviation(c *Call) error {
 	return s.Confirm(c, c.name+" is short for "+c.Verb.Name+" ("+c.Verb.Does+").")
 }
 
-// SizeHint adds to an error how to write the text behind `w ADDRESS`, which may have been taken for one that needs no size; ""
-// if there is no such text.
+// SizeHint returns advice to append to an error of `w` if the user seems to have given text without its size, and otherwise "".
 func (c *Command) SizeHint() string {
 	const most, hint = 100, "; to write text, give its size first: "
 	if c.Verb.Name != "w" || len(c.Args) < 2 || c.Args[1].IsNumber() || strings.Contains(c.Args[1].Text, "/") {
@@ -108,7 +107,7 @@ func (c *Command) SizeHint() string {
 	return fmt.Sprintf("%sw ADDRESS %d %s", hint, len(text), text)
 }
 
-// Nearest is the candidate that a word is most likely a slip of, "" if none: a letter in four may be wrong.
+// Nearest returns the candidate of which word is most likely a typo, or "". One letter in four may be wrong.
 func Nearest(word string, candidates []string) string {
 	best, least := "", 3
 	if len(word) > 40 {

@@ -7,13 +7,13 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// tabHandler completes what all candidates have in common, and lists them if that is nothing more.
+// tabHandler completes the common prefix of the candidates, and lists them if there is none.
 type tabHandler struct {
 	completer completer
 	view      *view
 }
 
-// Do answers the library, which never gets a choice: it would draw one.
+// Do implements readline.AutoCompleter. It returns at most one candidate, because readline would draw a menu.
 func (o *tabHandler) Do(line []rune, pos int) ([][]rune, int) {
 	var rests [][]rune
 	var typed int
@@ -32,7 +32,7 @@ func (o *tabHandler) Do(line []rune, pos int) ([][]rune, int) {
 		return [][]rune{same}, typed
 	}
 	word := string(line[pos-typed : pos])
-	word = word[strings.LastIndexByte(word, '/')+1:] // of a file its name is enough
+	word = word[strings.LastIndexByte(word, '/')+1:] // list files without their directory
 	names := make([]string, len(rests))
 	for i, rest := range rests {
 		names[i] = strings.TrimSpace(word + string(rest))
@@ -42,7 +42,7 @@ func (o *tabHandler) Do(line []rune, pos int) ([][]rune, int) {
 	return nil, 0
 }
 
-// common is what all begin with.
+// common returns the longest common prefix.
 func common(texts [][]rune) []rune {
 	same := texts[0]
 	for _, t := range texts[1:] {
@@ -55,7 +55,7 @@ func common(texts [][]rune) []rune {
 	return same
 }
 
-// inColumns lists names one below another, in as many columns as there is room for.
+// inColumns lays names out from top to bottom, in as many columns as fit.
 func inColumns(names []string, width int) string {
 	wide := 0
 	for _, n := range names {

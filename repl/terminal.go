@@ -19,15 +19,14 @@ import (
 	"dmalloc/repl/internal/history"
 )
 
-// terminal is the LineReader over chzyer/readline. The library edits: it has the line, the keys of Emacs, what was
-// killed, the history and the search in it. These parts around it do the rest:
+// terminal is the LineReader on top of chzyer/readline, which provides the line buffer, the Emacs keys, the kill buffer, and the
+// history with its search. The code around it works around these limitations:
 //
-//   - Its keys come from a keyboard, which knows those of all terminals and what a paste is.
-//   - It draws nothing, for it miscounts wide characters and takes a time that grows with the line's square. The view
-//     draws.
-//   - Close hangs while the library waits in a read, so the input is stopped first.
-//   - It creates history files that everybody may read, and saves answers to questions, so the history is ours and the
-//     library is only told the lines.
+//   - Keys come from a keyboard, which decodes the sequences of all terminals and recognizes pastes.
+//   - The view does the drawing, because readline miscounts wide characters and takes quadratic time.
+//   - Close hangs while readline is blocked in a read, so the input is stopped first.
+//   - readline creates world-readable history files and saves the answers to questions. The shell therefore keeps the
+//     history itself, and only passes the lines on.
 type terminal struct {
 	rl      *readline.Instance
 	in      *input
@@ -42,12 +41,12 @@ type terminal struct {
 
 	mu      sync.Mutex // guards what follows
 	past    []string
-	waiting []string // lines that were pasted and are still to run
-	dropped int      // lines of them that Ctrl-C took away
+	waiting []string // pasted lines that have not run yet
+	dropped int      // how many of them Ctrl-C discarded
 
-	// Of the library's goroutine.
+	// Only readline's goroutine uses these.
 	typed []rune // the line before PageUp
-	seek  string // what stood before the cursor then
+	seek  string // the text before the cursor at that time
 	found int    // the line of the history that is shown; -1: none
 }
 
@@ -94,12 +93,12 @@ func newTerminal(ctx context.Context, o Options, file *os.File, in *input, live 
 	return t, nil
 }
 
-// signalled keeps the terminal right for whoever has it next.
+// signalled handles a signal. It restores the terminal before the process stops or dies.
 func (t *terminal) signalled(s os.Signal) {
 	switch s {
 	case syscall.SIGWINCH:
 		t.view.resize()
-	case syscall.SIGQUIT: // the program is to die of it, and to say where it was
+	case syscall.SIGQUIT: // raise it again, so that the process dies with a stack dump
 		_ = t.modes.restore()
 		signal.Reset(syscall.SIGQUIT)
 		_ = syscall.Kill(os.Getpid(), syscall.SIGQUIT)
@@ -113,7 +112,7 @@ func (t *terminal) signalled(s os.Signal) {
 	}
 }
 
-// ReadLine gives the next line: one of several that were pasted, or a new one.
+// ReadLine returns the next line of a multi-line paste, or else reads a new line.
 func (t *terminal) ReadLine() (string, error) {
 	if n := t.takeDropped(); n > 0 {
 		_, _ = fmt.Fprintf(t.Stderr(), "%s not run\n", format.Count(n, "pasted line"))
@@ -142,10 +141,10 @@ func (t *terminal) ReadLine() (string, error) {
 	return "", nil
 }
 
-// severalLines says whether a paste is to run line by line. One that was cut because it is too long must not run at all.
+// severalLines reports whether a paste runs line by line. A paste that was truncated must not run at all.
 func severalLines(line string) bool { return len(line) <= tty.MostText && strings.Contains(line, "\n") }
 
-// edit has a line edited, whatever it holds.
+// edit lets the user edit a line, which may contain newlines.
 func (t *terminal) edit() (string, error) {
 	t.view.begin()
 	text, err := t.rl.Operation.Runes()
@@ -156,7 +155,7 @@ func (t *terminal) edit() (string, error) {
 	return line, err
 }
 
-// Ask puts a question in the prompt's place. What was pasted does not answer it.
+// Ask reads a line with question as the prompt. Lines that were pasted earlier do not answer it.
 func (t *terminal) Ask(question string) (string, error) {
 	was := t.view.prompt(question)
 	defer t.view.prompt(was)
@@ -165,7 +164,7 @@ func (t *terminal) Ask(question string) (string, error) {
 	return line, err
 }
 
-// leave ends the line on the screen, and says why.
+// leave finishes the line on the screen, with ^C or exit if that ended it.
 func (t *terminal) leave(line string, why error) {
 	end := ""
 	switch {
@@ -180,7 +179,7 @@ func (t *terminal) leave(line string, why error) {
 // SetPrompt changes the prompt, also while a line is being edited.
 func (t *terminal) SetPrompt(prompt string) { t.view.prompt(prompt) }
 
-// hints shows what can still be typed, as long as shown says so: without colour it would look as if it was typed.
+// hints shows the expected arguments while shown returns true. Without color, a hint would look like typed text.
 func (t *terminal) hints(shown func() bool) { t.view.hints(shown) }
 
 func (t *terminal) Remember(line string) {
@@ -223,7 +222,7 @@ func (t *terminal) takeDropped() int {
 	return n
 }
 
-// interrupted is Ctrl-C while a command runs: what was typed or pasted behind the command is not run either.
+// interrupted handles Ctrl-C during a command. It discards the type-ahead and the remaining pasted lines.
 func (t *terminal) interrupted() {
 	t.keys.drop()
 	t.mu.Lock()
@@ -232,18 +231,18 @@ func (t *terminal) interrupted() {
 	t.waiting = nil
 }
 
-// lend gives the terminal to another program, as it was found.
+// lend restores the terminal's original mode for another program.
 func (t *terminal) lend() (back func()) {
-	t.modes.note(nil)     // whatever signals come, it is the other program's
-	_ = t.modes.restore() // a terminal that is gone ends the input, too
+	t.modes.note(nil)     // signals must not change the mode while the terminal is lent
+	_ = t.modes.restore() // a closed terminal also ends the input
 	return func() { _ = t.modes.run() }
 }
 
-// pressed is told each key after the library has done what it knows of it, and does the rest.
+// pressed is called after readline has handled a key, and implements what readline lacks.
 func (t *terminal) pressed(line []rune, pos int, key rune) (newLine []rune, newPos int, changed bool) {
 	old := t.view.last()
 	switch {
-	case key == 0: // the beginning: this is not the library's goroutine
+	case key == 0: // editing starts; this call is not on readline's goroutine
 		t.view.draw()
 		return nil, 0, false
 	case key == readline.CharEnter || key == readline.CharCtrlJ:
@@ -253,7 +252,7 @@ func (t *terminal) pressed(line []rune, pos int, key rune) (newLine []rune, newP
 		newLine, newPos = t.act(t.keys.take(), line, pos)
 		changed = true
 	case (key == readline.CharBackspace || key == readline.CharCtrlH) && len(line) == len(old.Text)-1:
-		newPos = tty.Before(old.Text, old.Pos) // with the accents, as it went one by one
+		newPos = tty.Before(old.Text, old.Pos) // delete the whole character, including its accents
 		newPos = max(0, min(newPos, pos))
 		newLine, changed = append(line[:newPos:newPos], line[pos:]...), newPos != pos
 	default:
@@ -264,7 +263,7 @@ func (t *terminal) pressed(line []rune, pos int, key rune) (newLine []rune, newP
 	}
 	for tty.Inside(newLine, newPos) {
 		changed = true
-		if newPos--; newPos+1 > old.Pos { // it went right
+		if newPos--; newPos+1 > old.Pos { // the cursor moved right
 			newPos = tty.After(newLine, newPos)
 		}
 	}
@@ -273,7 +272,7 @@ func (t *terminal) pressed(line []rune, pos int, key rune) (newLine []rune, newP
 	return newLine, newPos, changed
 }
 
-// act does what the library has no key for.
+// act handles an event for which readline has no key.
 func (t *terminal) act(e tty.Event, line []rune, pos int) ([]rune, int) {
 	if e.Key != tty.PageUp && e.Key != tty.PageDown {
 		t.found = -1
@@ -281,7 +280,7 @@ func (t *terminal) act(e tty.Event, line []rune, pos int) ([]rune, int) {
 	switch e.Key {
 	case tty.Text:
 		text := tty.Runes(e.Text)
-		text = text[:min(len(text), max(0, tty.MostText+1-len(line)))] // a line that long is refused, and needs no more
+		text = text[:min(len(text), max(0, tty.MostText+1-len(line)))] // a longer line is refused anyway
 		out := make([]rune, 0, len(line)+len(text))
 		return append(append(append(out, line[:pos]...), text...), line[pos:]...), pos + len(text)
 	case tty.Delete:
@@ -316,7 +315,7 @@ func transpose(line []rune, pos int) ([]rune, int) {
 	return slices.Concat(line[:first], line[second:end], line[first:second], line[end:]), end
 }
 
-// recall looks, up or down in the history, for a line that begins with what stood before the cursor.
+// recall searches the history, up or down, for a line that begins with the text before the cursor.
 func (t *terminal) recall(line []rune, pos, step int) ([]rune, int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -338,7 +337,7 @@ func (t *terminal) recall(line []rune, pos, step int) ([]rune, int) {
 	return line, pos
 }
 
-// Close gives the terminal back as it was. The goroutine that reads lines calls it.
+// Close restores the terminal. The goroutine that reads lines must call it.
 func (t *terminal) Close() error {
 	t.in.Stop()
 	err := t.rl.Close()

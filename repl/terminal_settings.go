@@ -7,11 +7,11 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// terminalSettings are what a shell does with the answers of all commands at a terminal.
+// terminalSettings control how the results of all commands are presented. RunCaptured resets them.
 type terminalSettings struct {
-	paging   bool                 // what is longer than a screen goes through a pager
-	timing   bool                 // it says how long each command took
-	Watching bool                 // it runs the command of a watch
+	paging   bool                 // output that exceeds the screen goes through a pager
+	timing   bool                 // print how long each command took
+	Watching bool                 // this shell runs the command of a `watch`
 	lend     func() (back func()) // gives the terminal to another program for a while
 }
 
@@ -19,7 +19,7 @@ func defaultTerminalSettings() terminalSettings {
 	return terminalSettings{paging: true, lend: func() func() { return func() {} }}
 }
 
-// printTiming says how long a command took, if that is wanted. JSON has it anyway.
+// printTiming prints how long a command took if timing is on. JSON results always include it.
 func (s *Shell) printTiming(took time.Duration) {
 	switch {
 	case !s.timing || s.Output == "json":

@@ -16,7 +16,7 @@ import (
 // Begin begins a transaction.
 type Begin func(ctx context.Context) (Transaction, error)
 
-// Transaction is what the shell needs of one that lives across commands. *client.Session has it.
+// Transaction is a transaction that spans several commands. *client.Session implements it.
 type Transaction interface {
 	ReadAt(ctx context.Context, p []byte, a message.Addr) error
 	WriteAt(ctx context.Context, p []byte, a message.Addr) error
@@ -24,26 +24,27 @@ type Transaction interface {
 	CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (current uint64, swapped bool, err error)
 	Malloc(ctx context.Context, size uint64, o client.MallocOptions) (message.Allocation, error)
 	Free(ctx context.Context, a message.Addr) error
-	// Tx is the context of what works with tables in it.
+	// Tx returns the context that makes table operations part of the transaction.
 	Tx(ctx context.Context) (*client.Tx, error)
-	// Commit can be called again if it is not over then: it is not known whether it happened, and it is done once.
+	// Commit may be retried if Over is still false, which means that the outcome is unknown. It commits at most once.
 	Commit(ctx context.Context) (client.Committed, error)
 	Abort(ctx context.Context) error
 	Over() bool
 }
 
-// OpenTx is the heap as the commands see it between begin and commit. What reads and changes memory is part of the transaction. What
-// abort could not undo, though people would expect that, is refused. All else goes past the transaction.
+// OpenTx is the Heap between `begin` and `commit`. It routes reads and writes through the transaction. Features do the same for
+// their own heap methods with Do and Within, and refuse changes that `abort` could not undo with NotInTransaction.
 type OpenTx struct {
 	Heap
-	mu          sync.Mutex // guards what follows: a file is moved in several parts at once
+	mu          sync.Mutex // guards what follows; parts of a file are transferred concurrently
 	Transaction Transaction
-	Pending     bool   // the command that runs has asked for a change that waits for commit
-	Failed      string // the first command that did; "": none
+	Pending     bool   // the running command has made a change that takes effect at the commit
+	Failed      string // the first command that failed, or ""
 
 	Crashed bool // a command ended in an internal error and may have left partial changes, so commit must abort
 }
 
+// Do calls f with the transaction. change says that f, if it succeeds, makes a change that takes effect at the commit.
 func (b *OpenTx) Do(change bool, f func(Transaction) error) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -52,7 +53,7 @@ func (b *OpenTx) Do(change bool, f func(Transaction) error) error {
 	return err
 }
 
-// takePending says whether the command that has just run has a change that waits for commit.
+// takePending returns and clears Pending.
 func (b *OpenTx) takePending() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -73,7 +74,7 @@ func (b *OpenTx) Write(ctx context.Context, p []byte, a message.Addr) (w client.
 	})
 }
 
-// inChunks does something with bytes in parts that a transaction takes.
+// inChunks calls do for parts of p that fit in one message.
 func inChunks(p []byte, a message.Addr, do func(p []byte, a message.Addr) error) error {
 	for len(p) > 0 {
 		n := min(len(p), message.MaxData)
@@ -89,7 +90,7 @@ func (b *OpenTx) Free(ctx context.Context, a message.Addr) error {
 	return b.Do(true, func(tx Transaction) error { return tx.Free(ctx, a) })
 }
 
-// NotInTransaction refuses what would stay if the transaction was aborted.
+// NotInTransaction returns the error for an action that `abort` could not undo.
 func NotInTransaction(what string) error {
 	return message.Errorf(message.Unsupported, "cannot %s inside a transaction; run `commit` or `abort` first", what)
 }
@@ -109,13 +110,13 @@ func (s *Shell) EnterTransaction(c *Call, tx Transaction) error {
 	return nil
 }
 
-// LeaveTransaction goes on without the transaction.
+// LeaveTransaction makes the following commands use the heap directly again.
 func (s *Shell) LeaveTransaction() {
 	s.Heap, s.Tx = s.Tx.Heap, nil
 	s.inTransaction.Store(false)
 }
 
-// recordFailure notes that a command failed within a transaction: what follows may have relied on it.
+// recordFailure notes that a command failed in a transaction, because later commands may have depended on it.
 func (s *Shell) recordFailure(cmd string, err error) {
 	b := s.Tx
 	if b == nil || cmd == "commit" || cmd == "begin" {
@@ -128,7 +129,7 @@ func (s *Shell) recordFailure(cmd string, err error) {
 	}
 }
 
-// markPending says of the answer to a command that its change waits for commit.
+// markPending marks a result whose change takes effect only at the commit.
 func (s *Shell) markPending(r Result) Result {
 	if s.Tx == nil || !s.Tx.takePending() {
 		return r
@@ -138,6 +139,7 @@ func (s *Shell) markPending(r Result) Result {
 	return r
 }
 
+// CleanupTimeout limits each request that releases something when the shell ends.
 const CleanupTimeout = 3 * time.Second
 
 // abortOpenTransaction aborts the transaction of a shell that ends.
@@ -157,7 +159,7 @@ func (s *Shell) abortOpenTransaction(ctx context.Context) {
 	s.Console.Say(format.Yellow, text)
 }
 
-// Within does something with tables as a part of the transaction, which is then the context.
+// Within calls f with a context that makes table operations part of the transaction. change is as for Do.
 func (b *OpenTx) Within(ctx context.Context, change bool, f func(context.Context) error) error {
 	return b.Do(change, func(t Transaction) error {
 		tx, err := t.Tx(ctx)

@@ -7,37 +7,36 @@ import (
 	"dmalloc/repl/group"
 )
 
-// Verb is one command of the shell: a row that dispatch, usage errors, help, completion, hints and the
-// manual are all made from.
+// Verb defines one command. Dispatch, usage errors, help, completion, hints and the manual are all derived from it.
 //
-// A form lists what follows the name. A token in capitals stands for a value (see values), one in lower case for
-// itself, a|b for either; [brackets] make it optional, and dots after it allow several. An option is written --name or
+// A form lists what follows the name. A token in capitals is a placeholder (see Feature.Values), one in lower case is a
+// literal, and a|b is a choice; [brackets] make it optional, and dots after it allow several. An option is written --name or
 // --name VALUE; users may type it anywhere before a tail. DATA, QUERY, TEXT and LINE are tails: the rest of the line,
 // verbatim. arguments.go parses every command by its forms.
 //
-// Where the first word typed is one that a form begins with, only such forms count: `reg ls` is no `reg r`.
+// If the first argument is the literal that some forms begin with, only those forms apply.
 type Verb struct {
 	Name           string
 	Aliases        []string
 	Forms          []string
 	Does           string   // one line, an imperative phrase
-	Each           []string // what each form does, a line each; nil where does says it
-	More           string   // what else help says, and the manual
+	Each           []string // what each form does, a line each; nil if Does covers them
+	More           string   // further text for the help and the manual
 	Examples       []string
 	Run            func(s *Shell, c *Call) (Result, error)
 	Effects        []Effect // what it changes: one element for each form, or one for all
-	Long           bool     // takes the time it needs; its pieces have deadlines of their own
+	Long           bool     // has no overall timeout; its requests have their own
 	NoAbbreviation bool     // cannot be abbreviated, so that existing abbreviations keep their meaning
 	YieldsToAlias  bool     // an alias may have its name, because startup files had such aliases before the command existed
 
-	// Destructive marks a command that can destroy data or a process. It is never suggested, and meant confirms its abbreviations.
+	// Destructive marks a command that can destroy data or a process. It is never suggested; see also ConfirmAbbreviation.
 	Destructive bool
 
 	// Batch returns the one request that a line will make, if a script may send it together with those of neighboring lines.
 	// Such a line must not fail before its request. Most commands have no such function.
 	Batch func(s *Shell, c *Command) (op group.Op, ok bool)
 
-	subcommands []Subcommand // set by with
+	subcommands []Subcommand // set by With
 }
 
 // Subcommand is a form that has a function of its own. The first word of the form selects it.

@@ -11,7 +11,7 @@ import (
 	"dmalloc/repl/internal/history"
 )
 
-// view shows the line that is being edited. What others print through it appears above the line.
+// view draws the line that is being edited. Output that is written to it appears above that line.
 type view struct {
 	out  io.Writer
 	size func() (width, height int)
@@ -20,7 +20,7 @@ type view struct {
 	screen  tty.Screen
 	line    tty.Line
 	editing bool
-	found   string // what the library says of its search
+	found   string // the state of readline's history search
 	hint    func() bool
 }
 
@@ -36,7 +36,7 @@ func newView(out io.Writer) *view {
 	return v
 }
 
-// above leaves the line as it is, with its prompt, and prints below it; the line comes again after that.
+// above prints text below the current line, and then draws the prompt and the line again.
 func (v *view) above(text string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -61,7 +61,7 @@ func (v *view) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// shown is the line with what is said about it. The lock is held.
+// shown returns the line with its hint. The lock is held.
 func (v *view) shown() tty.Line {
 	l := v.line
 	if v.hint() && l.Below == "" && len(l.Text) > 0 && len(l.Text) <= history.MaxLength {
@@ -83,7 +83,7 @@ func (v *view) draw() {
 
 func (v *view) drawLocked() {
 	if v.editing {
-		_, _ = v.out.Write(v.screen.Draw(v.shown())) // a terminal that is gone ends the input, too
+		_, _ = v.out.Write(v.screen.Draw(v.shown())) // a closed terminal also ends the input
 	}
 }
 
@@ -96,11 +96,11 @@ func (v *view) begin() {
 	v.editing = true
 }
 
-// edited takes what the line is now, and shows it if nobody types on.
+// edited stores the new line, and draws it if show is set.
 func (v *view) edited(text []rune, pos int, searching, show bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.line.Text, v.line.Pos = append([]rune(nil), text...), pos // the library goes on with its own
+	v.line.Text, v.line.Pos = append([]rune(nil), text...), pos // readline reuses its buffer
 	if v.found != "" || !searching {
 		v.line.Below = v.found
 	}
@@ -110,7 +110,7 @@ func (v *view) edited(text []rune, pos int, searching, show bool) {
 	}
 }
 
-// last is the line as it was last shown. Nobody changes its text.
+// last returns the most recent line. The caller must not modify its text.
 func (v *view) last() tty.Line {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -167,7 +167,7 @@ func (v *view) hints(shown func() bool) {
 	v.hint = shown
 }
 
-// resize draws anew for another size of the terminal.
+// resize redraws the line for a new terminal size.
 func (v *view) resize() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -178,7 +178,7 @@ func (v *view) resize() {
 	}
 }
 
-// readlineOutput takes what the library prints by itself: a bell, and how its search goes. The rest is drawn by the view.
+// readlineOutput filters readline's own output. It keeps the bell and the state of a search; the view draws the rest.
 type readlineOutput struct{ *view }
 
 func (a readlineOutput) Write(p []byte) (int, error) {

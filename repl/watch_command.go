@@ -21,7 +21,7 @@ const (
 	minWatchInterval     = 100 * time.Millisecond
 )
 
-// watchRequest is what `watch` was asked for.
+// watchRequest holds the arguments of `watch`.
 type watchRequest struct {
 	interval time.Duration
 	times    int // 0: until Ctrl-C
@@ -74,8 +74,8 @@ func parseInterval(w string) (time.Duration, bool) {
 	return time.Duration(seconds * float64(time.Second)), err == nil
 }
 
-// runWatch runs a command again and again. A person at a terminal sees it in place, with what changed; others get each answer
-// as if the command stood there so many times.
+// runWatch repeats a command. On a terminal it redraws the output in place and highlights changes. Otherwise it prints each result
+// as if the command had been typed again.
 func (s *Shell) runWatch(c *Call) (Result, error) {
 	w, err := parseWatch(c)
 	switch {
@@ -89,7 +89,7 @@ func (s *Shell) runWatch(c *Call) (Result, error) {
 	inner := *s
 	inner.history, inner.interrupts, inner.Watching, inner.failed = &history.History{}, nil, true, false
 	if s.Ask != nil {
-		inner.Ask = func(string) (string, error) { return "", nil } // nobody answers each time
+		inner.Ask = func(string) (string, error) { return "", nil } // decline every confirmation
 	}
 	round := inner.runLine
 	if s.interrupts != nil && s.Output == "table" && !IsDumbTerminal() {
@@ -115,7 +115,7 @@ func (s *Shell) runWatch(c *Call) (Result, error) {
 	return Result{Printed: true, PrintedJSON: true}, nil
 }
 
-// watchScreen shows the rounds in one place of a terminal.
+// watchScreen draws each run of the command in the same place.
 type watchScreen struct {
 	sh, inner *Shell
 	rounds    watchRequest
@@ -126,21 +126,21 @@ type watchScreen struct {
 func (d *watchScreen) round(ctx context.Context, line string) {
 	var answer bytes.Buffer
 	con := newConsole(&answer, &answer, nil, nil)
-	con.outTerm = true // what is said about a result comes behind it
+	con.outTerm = true // so that messages follow their result
 	con.Width, con.errWidth = d.sh.Console.Width, d.sh.Console.Width
 	con.outColor.Store(d.sh.Console.Colors())
 	con.errColor.Store(d.sh.Console.Colors())
 	d.inner.Console = con
 	d.inner.runLine(ctx, line)
 	if ctx.Err() != nil {
-		return // half an answer would replace a whole one
+		return // a partial result would replace a complete one
 	}
 	now := answer.String()
 	title := fmt.Sprintf("%s  every %v: %s", d.sh.Options.now().Format(time.TimeOnly), d.rounds.interval, format.Escape(line, false))
 	width, height := terminalSize(d.sh.Options.Out)
 	text := "\x1b[H"
 	if !d.begun {
-		text = strings.Repeat("\n", height) + text // what stood there stays, further up
+		text = strings.Repeat("\n", height) + text // scroll the previous contents up
 	}
 	text += frame(title, tty.MarkChanges(d.before, now, d.begun), width, height)
 	d.before, d.begun = now, true
@@ -148,12 +148,12 @@ func (d *watchScreen) round(ctx context.Context, line string) {
 	d.sh.Console.Flush()
 }
 
-// frame is a title and as many lines as there is room for below it, from the top of a terminal.
+// frame renders a title and as many lines as fit below it.
 func frame(title string, lines []string, width, height int) string {
 	width = max(width, 1)
 	var b strings.Builder
 	b.WriteString(tty.Clip(title, width) + "\x1b[K\n")
-	room := height - 3 // title, what is left out, and the cursor
+	room := height - 3 // the title, the count of omitted lines, and the cursor
 	for i, line := range lines {
 		room -= max(1, (tty.Width(line)+width-1)/width)
 		if room < 0 {

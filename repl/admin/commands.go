@@ -80,7 +80,7 @@ func kill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return takeDown(ctx, s, id, "killed", lasts, stopFunc(s, c, s.Options.Control.Kill, machines.KillMachine))
 }
 
-// takeDown kills or freezes a node, has it come back after a time if there is one, and says who leads its companies now.
+// takeDown kills or pauses a node, schedules its return if lasts is positive, and reports the new leaders of its companies.
 func takeDown(ctx context.Context, s *repl.Shell, id message.NodeID, what string, lasts time.Duration, down func(context.Context, message.NodeID) error) (repl.Result, error) {
 	f, err := heap(s).Failover(ctx, id, func(ctx context.Context) error {
 		if err := down(ctx, id); err != nil || lasts == 0 {
@@ -111,7 +111,7 @@ func takeDown(ctx context.Context, s *repl.Shell, id message.NodeID, what string
 	return r, nil
 }
 
-// companyName is a company as people know it: company 0 is the directory.
+// companyName names a company in a message. Company 0 is the directory.
 func companyName(id message.CompanyID) string {
 	if id == 0 {
 		return "the directory (company 0)"
@@ -119,7 +119,7 @@ func companyName(id message.CompanyID) string {
 	return "company " + id.String()
 }
 
-// noLeader says which companies have none.
+// noLeader describes the companies that have no leader.
 func noLeader(all []message.CompanyID) string {
 	if len(all) == 1 {
 		return companyName(all[0]) + " has no leader"
@@ -127,14 +127,13 @@ func noLeader(all []message.CompanyID) string {
 	return "companies " + format.List(all) + " have no leader"
 }
 
-// killCost says what it costs to be without a node, "" if no company would lose its majority. It looks only where somebody can
-// be asked.
+// killCost describes the majorities that would be lost without a node. It returns "" if none would, or if no user would be asked.
 func killCost(s *repl.Shell, c *repl.Call, id message.NodeID) string {
 	return s.CostOf(c, func(r health.Report) string {
 		if i := slices.IndexFunc(r.Nodes, func(n health.Node) bool { return n.ID == id }); i >= 0 {
 			return r.Nodes[i].KillCosts
 		}
-		return "" // the launcher will say that it is not there
+		return "" // the launcher reports an unknown node
 	})
 }
 
@@ -168,7 +167,7 @@ func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return onNode(id, fmt.Sprintf("restarted and caught up in %v", took)), nil
 }
 
-// waitCheckInterval is how often a command that waits looks at what it waits for.
+// waitCheckInterval is how often a waiting command checks the cluster's health.
 const waitCheckInterval = 2 * time.Second
 
 // reportWaiting tells the user when the nodes that are starting cannot form a majority, and so cannot catch up, until others are
@@ -224,14 +223,14 @@ func resume(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return onNode(id, "resumed"), nil
 }
 
-// refreshNodes has the heap see that a node answers again: it may be the one that the shell is on.
+// refreshNodes makes the client notice that a node is reachable again. It may be the shell's own node.
 func refreshNodes(s *repl.Shell, c *repl.Call) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	_, _ = heap(s).Nodes(ctx)
 }
 
-// nodeArguments reads the words of a command that acts on a node's process.
+// nodeArguments parses the arguments of a command that acts on a node's process.
 func nodeArguments(s *repl.Shell, c *repl.Call, what string) (id message.NodeID, lasts time.Duration, err error) {
 	lasts, err = c.ForDuration()
 	if err == nil {
@@ -271,7 +270,7 @@ func nodes(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	r.Fields = []repl.Field{{"nodes", nodes}}
 	if slices.ContainsFunc(nodes, func(n client.Node) bool { return n.State != "alive" }) {
-		if companies, err := s.Heap.Companies(c.Ctx); err == nil { // without it the nodes are shown all the same
+		if companies, err := s.Heap.Companies(c.Ctx); err == nil { // the note is optional
 			for _, x := range companies {
 				r.Note += underReplicatedNote(x)
 			}
@@ -310,7 +309,7 @@ func companies(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 	}
 	r.Note = strings.TrimSuffix(r.Note, "; ")
-	// Scripts iterate over the companies of the heap; the directory stands beside them.
+	// Scripts iterate over the companies of the heap, so the directory has a separate field.
 	i := slices.IndexFunc(companies, func(x client.Company) bool { return x.ID == 0 })
 	if i < 0 {
 		r.Fields = append([]repl.Field{{"companies", companies}}, chosen...)
@@ -329,7 +328,7 @@ func underReplicatedNote(x client.Company) string {
 	return fmt.Sprintf("%s is under-replicated (%d of %d owners alive); ", x.ID.Name(), x.Alive, x.Alive+x.Missing)
 }
 
-// moveNote says what a change of a company's owners is about.
+// moveNote describes a membership change of a company.
 func moveNote(id message.CompanyID, m client.Moving) string {
 	if m.Leaving {
 		return fmt.Sprintf("node %s is leaving company %s; ", m.Node, id)

@@ -13,7 +13,7 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
-// maxFollowed is how many files a shell keeps current at once.
+// maxFollowed limits the files that `graph --follow` updates in one shell.
 const maxFollowed = 16
 
 func graphVerb() repl.Verb {
@@ -69,9 +69,9 @@ func renderHint(name string) string {
 	return ""
 }
 
-// KeepCurrent draws a picture into a file, and again whenever it changes, until stop is called. Readers see the old picture or the
-// new one, never a part. stop waits, and writes what the last commands did. If the file cannot be written later, lost is told why, and
-// that is the end of it. Only the first drawing is bound by ctx.
+// KeepCurrent writes a graph to a file, and replaces the file atomically after every change until stop is called. stop waits for
+// that, and writes the final state. If a later update fails, KeepCurrent calls lost and gives up. ctx applies only to the first
+// graph.
 func KeepCurrent(ctx context.Context, draw repl.Grapher, watch repl.GraphWatcher, file, what string, lost func(error)) (stop func(), err error) {
 	if draw == nil || watch == nil {
 		return nil, message.Errorf(message.Unsupported, "this shell cannot keep a graph up to date; use the shell that `dmalloc up` opens")
@@ -92,7 +92,7 @@ func KeepCurrent(ctx context.Context, draw repl.Grapher, watch repl.GraphWatcher
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	done := make(chan struct{})
-	go func() { // the only one that writes, until done
+	go func() { // the only writer until done is closed
 		defer close(done)
 		if err := repl.CatchPanic(func() error { return watch(ctx, what, write) }); err != nil && ctx.Err() == nil {
 			cancel()
@@ -108,7 +108,7 @@ func KeepCurrent(ctx context.Context, draw repl.Grapher, watch repl.GraphWatcher
 		}
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
-		if dot, err := draw(ctx, what); err == nil { // a heap that does not answer leaves the picture as it was
+		if dot, err := draw(ctx, what); err == nil { // if the cluster does not reply, the file stays as it is
 			if err := write(dot); err != nil {
 				lost(err)
 			}

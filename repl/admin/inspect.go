@@ -35,7 +35,7 @@ func viewVerbs() []repl.Verb {
 	}
 }
 
-// sql runs a query that it does not understand.
+// sql passes a query to the node without parsing it.
 func sql(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if strings.TrimSpace(c.Tail) == "" {
 		return repl.Result{}, c.Usage("missing QUERY for `sql`")
@@ -160,8 +160,7 @@ func stats(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-// oneRound is how many of a hundred reads of registers took one round only, because the quorum agreed; false
-// where there were no reads.
+// oneRound returns the percentage of register reads that took one round because the quorum agreed, or false without reads.
 func oneRound(counters []message.Counter) (percent string, ok bool) {
 	var reads, fast uint64
 	for _, x := range counters {

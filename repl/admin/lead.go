@@ -10,7 +10,7 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// nobody stands where a master's number would.
+// nobody is the argument of `lead all` that clears the master.
 const nobody = "-"
 
 func leadVerb() repl.Verb {
@@ -43,7 +43,7 @@ func lead(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	r := repl.Result{Text: fmt.Sprintf("node %s leads company %s\n", node, company), Fields: []repl.Field{{"company", company}, {"node", node}}}
 	d := s.QuickDirectory(c)
 	if d == nil || d.Company(company) == nil {
-		return r, nil // it leads, and more need not be known
+		return r, nil // the transfer succeeded, and the rest is optional
 	}
 	if master, some := d.MasterNow(); some && master != node && slices.Contains(d.Company(company).OwnerNodes(), master) {
 		r.Text = fmt.Sprintf("node %s leads company %s until the master, node %s, restarts\n", node, company, master)
@@ -70,7 +70,7 @@ func leadAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return repl.Result{Text: masterText(m), Fields: []repl.Field{{"master", m.Node}, {"leads", format.NonNil(m.Leads)}, {"later", format.NonNil(m.Later)}, {"other", format.NonNil(m.Other)}}}, nil
 }
 
-// masterText says what a master leads, will lead, and cannot.
+// masterText describes the companies that the master leads, will lead, and cannot lead.
 func masterText(m client.Mastery) string {
 	var b strings.Builder
 	switch {

@@ -9,7 +9,7 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// memberVerbs are the commands by which nodes come and go.
+// memberVerbs returns the commands that change the cluster's membership or format.
 func memberVerbs() []repl.Verb {
 	return []repl.Verb{
 		{Name: "node", Destructive: true, Forms: []string{"add [HOST]", "remove ID"}, Run: member, Effects: []repl.Effect{repl.NoChange}, Long: true,
@@ -25,7 +25,7 @@ func memberVerbs() []repl.Verb {
 	}
 }
 
-// member is `node` with one of its words.
+// member runs a subcommand of `node`.
 func member(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	do := map[string]func(*repl.Shell, *repl.Call) (repl.Result, error){"add": addNode, "remove": removeNode}[c.Args[0].Text]
 	if do == nil {
@@ -69,7 +69,7 @@ func removeNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		last = text
 	})
-	if err != nil && c.Ctx.Err() != nil { // the waiting was canceled, and nothing else
+	if err != nil && c.Ctx.Err() != nil { // only the wait was canceled, not the removal
 		s.Console.Say(format.Gray, "note: "+err.Error())
 	}
 	if err != nil {
@@ -80,7 +80,7 @@ func removeNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Fields: []repl.Field{{"node", id}, {"moved", r.Of}}, Note: r.Note}, nil
 }
 
-// companyCount counts the companies that a node owned, the directory too.
+// companyCount formats a number of companies.
 func companyCount(n int) string {
 	switch n {
 	case 0:

@@ -16,7 +16,7 @@ func memoryVerb() repl.Verb {
 		Examples: []string{"memory"}}
 }
 
-// memory is a row for each node that says what it holds.
+// memory prints a row for each node that reports its memory use.
 func memory(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	nodes, err := heap(s).Nodes(c.Ctx)
 	if err != nil {

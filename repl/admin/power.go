@@ -58,7 +58,7 @@ func failAllPower(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return repl.Result{Text: text, Fields: []repl.Field{{"already_dead", dead}}}, nil
 }
 
-// deadNodes lists the dead nodes, or none if the query fails. Like back, it refreshes the addresses of restarted nodes.
+// deadNodes lists the dead nodes, or none if the query fails. Like refreshNodes, it updates the addresses of restarted nodes.
 func deadNodes(s *repl.Shell, c *repl.Call) (dead []message.NodeID) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
@@ -71,13 +71,13 @@ func deadNodes(s *repl.Shell, c *repl.Call) (dead []message.NodeID) {
 	return dead
 }
 
-// machines is a launcher that can take the mapd of a node along.
+// machines is a launcher that can stop a node together with its mapd process.
 type machines interface {
 	KillMachine(ctx context.Context, id message.NodeID) error
 	PauseMachine(ctx context.Context, id message.NodeID) error
 }
 
-// stopFunc is node, or with --machine the same for the node's machine.
+// stopFunc returns node, or with --machine the corresponding function for the node's machine.
 func stopFunc(s *repl.Shell, c *repl.Call, node func(context.Context, message.NodeID) error, machine func(machines, context.Context, message.NodeID) error) func(context.Context, message.NodeID) error {
 	if !c.Flag("--machine") {
 		return node

@@ -18,7 +18,7 @@ func recoverVerb() repl.Verb {
 		Examples: []string{"recover 1", "recover 1 --yes"}}
 }
 
-// recoverCompany has a company begin anew. Unlike confirm it takes the silence of a script for a no.
+// recoverCompany starts a new generation of a company. Unlike other commands, it requires --yes in a script.
 func recoverCompany(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	company, err := repl.ParseCompany(c.Args[0].Text)
 	if err != nil {

@@ -20,7 +20,7 @@ func statusVerb() repl.Verb {
 		Examples: []string{"status"}}
 }
 
-// clusterStatus is `status`: what can be used, and who would restore the rest. The command succeeds however the cluster is.
+// clusterStatus is `status`. It succeeds whatever the health of the cluster is.
 func clusterStatus(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	r, err := s.Heap.Status(c.Ctx)
 	if err != nil {
@@ -31,7 +31,7 @@ func clusterStatus(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			{"companies", format.NonNil(r.Companies)}, {"registers", r.Registers}, {"warnings", format.NonNil(r.Warnings)}, {"faults", format.NonNil(r.Faults)}, {"backup", r.Backup}}}, nil
 }
 
-// statusText is the report as a person reads it: the verdict, then what is not as it should be.
+// statusText formats a report: the verdict, the settings, and then the problems.
 func statusText(r health.Report) string {
 	var b strings.Builder
 	c := r.Cluster
@@ -81,7 +81,7 @@ func statusText(r health.Report) string {
 	return b.String()
 }
 
-// nodeProblems is what is to be said of a node, "" if it is well.
+// nodeProblems describes the problems of a node, or returns "" if it is healthy.
 func nodeProblems(n health.Node) string {
 	var said []string
 	switch {
@@ -131,7 +131,7 @@ func alternativesText(all [][]message.NodeID) string {
 	return strings.Join(words, "|")
 }
 
-// replicasText says how a register is kept.
+// replicasText describes the replication of registers.
 func replicasText(c health.Cluster) string {
 	if c.Signed {
 		return fmt.Sprintf("%d signing replicas", c.RegisterReplicas)
@@ -139,7 +139,7 @@ func replicasText(c health.Cluster) string {
 	return format.Count(c.RegisterReplicas, "replica")
 }
 
-// replacedText says when others take the place of a dead node.
+// replacedText describes when a dead node is replaced.
 func replacedText(ms int64) string {
 	if ms < 0 {
 		return "never replaced"
@@ -155,7 +155,7 @@ func preallocationText(blocks int) string {
 	return fmt.Sprintf("; %s preallocated at a time", format.Count(blocks, "small block"))
 }
 
-// writeBackText says whether a node may cache writes, which die with it.
+// writeBackText marks a cluster whose nodes may cache writes.
 func writeBackText(writeBack bool) string {
 	if writeBack {
 		return " (write-back)"

@@ -18,7 +18,7 @@ func sysdumpVerb() repl.Verb {
 		Examples: []string{"sysdump cluster.tar.gz"}}
 }
 
-// writeSysdump writes an archive of what the cluster says of itself.
+// writeSysdump collects diagnostics in an archive.
 func writeSysdump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[0].Text
 	var sum sysdump.Summary
@@ -32,7 +32,7 @@ func writeSysdump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return sysdumpResult(name, sum), nil
 }
 
-// sysdumpResult says what came together.
+// sysdumpResult summarizes the archive.
 func sysdumpResult(name string, sum sysdump.Summary) repl.Result {
 	r := repl.Result{Fields: []repl.Field{{"file", name}, {"files", sum.Files}, {"size", sum.Bytes}, {"nodes", sum.Nodes}, {"silent", sum.Silent}, {"problems", format.NonNil(sum.Problems)}},
 		Text: fmt.Sprintf("%s from %s in %s\n", format.Count(sum.Files, "file"), format.Count(sum.Nodes, "node"), format.Escape(name, false))}

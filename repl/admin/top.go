@@ -23,7 +23,7 @@ func topVerb() repl.Verb {
 		Examples: []string{"top --once"}}
 }
 
-// runTop fills the screen of a terminal until its user leaves. Elsewhere it prints one picture.
+// runTop shows the full-screen view until the user quits. Without a terminal it prints one frame.
 func runTop(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if c.Flag("--once") || !s.Interactive() || s.Output != "table" {
 		p, err := heap(s).Picture(c.Ctx)
@@ -49,7 +49,7 @@ func fullScreen(ctx context.Context, s *repl.Shell) error {
 	return top.Run(ctx, top.Options{In: in, Out: out, Watch: heap(s).WatchPicture, Do: s.RunCaptured, Colour: s.Console.Colors(), UTF8: writesUTF8()})
 }
 
-// writesUTF8 says whether the locale's characters are UTF-8.
+// writesUTF8 reports whether the locale uses UTF-8.
 func writesUTF8() bool {
 	for _, name := range []string{"LC_ALL", "LC_CTYPE", "LANG"} {
 		if v := strings.ToLower(os.Getenv(name)); v != "" {
@@ -59,12 +59,12 @@ func writesUTF8() bool {
 	return false
 }
 
-// renderFrame draws a state for people who cannot scroll, or do not look at a screen.
+// renderFrame renders the whole state as one frame of unlimited height.
 func renderFrame(p client.Picture, width int, colour bool) string {
 	return top.Frame(p, top.View{Width: width, Colour: colour, UTF8: writesUTF8(), NowMS: p.AtMS, Zone: time.Local})
 }
 
-// topResult is the answer of `top --once`. In JSON it has the fields of the state.
+// topResult is the result of `top --once`. Its JSON has the fields of the state.
 func topResult(p client.Picture, width int, colour bool) repl.Result {
 	r := repl.Result{Text: renderFrame(p, width, colour), Styled: colour, Columns: []string{"what", "id", "state", "leader", "term", "used", "ops", "p99_us", "why"},
 		Rows: [][]string{{"cluster", p.Cluster, string(p.State), "", "", "", format.Plain(p.Ops), format.Plain(p.P99US), p.Verdict}}}
@@ -87,8 +87,8 @@ func topResult(p client.Picture, width int, colour bool) repl.Result {
 	return r
 }
 
-// Top is `dmalloc top`: the full screen, or one picture if once is set or the output is no terminal. In JSON the picture is
-// the state itself. It returns the exit status.
+// Top is `dmalloc top`. It shows the full-screen view, or one frame if once is set or the output is not a terminal. With JSON output
+// it prints the state itself. It returns the exit status.
 func Top(ctx context.Context, o repl.Options, once bool) int {
 	return repl.RunAlone(ctx, o, func(ctx context.Context, s *repl.Shell) error {
 		if once || s.Output != "table" || !repl.IsTerminal(s.Options.In) || !repl.IsTerminal(s.Options.Out) {

@@ -16,7 +16,7 @@ func upgradeVerb() repl.Verb {
 		Examples: []string{"upgrade"}}
 }
 
-// upgrader is a launcher that can see to an upgrade.
+// upgrader is a launcher that can upgrade its cluster.
 type upgrader interface {
 	Upgrade(ctx context.Context) (format int, err error)
 }

@@ -74,18 +74,18 @@ func entries(n int) string {
 	return strconv.Itoa(n) + " entries"
 }
 
-// applyChange does one change that a user has asked for, and says what became of it. rev is of the document on which it was made; 0: none was seen.
+// applyChange applies one change and returns the result. rev is the revision on which the change is based, or 0 for none.
 func applyChange(ctx context.Context, s *repl.Shell, name string, rev uint64, x client.DocumentChange) (repl.Result, error) {
 	return sendEdit(ctx, s, editRequest{name, client.DocumentEdit{ID: client.NewDocumentID(), Rev: rev, Changes: []client.DocumentChange{x}}})
 }
 
-// editRequest is a change of a document of which it may not be known whether it happened. Under its id it is done once.
+// editRequest is an edit that can be retried if its outcome is unknown. Its ID ensures that it is applied once.
 type editRequest struct {
 	name string
 	edit client.DocumentEdit // with one change
 }
 
-// sendEdit asks for a change, perhaps for the second time.
+// sendEdit sends an edit, for the first time or as a retry.
 func sendEdit(ctx context.Context, s *repl.Shell, u editRequest) (repl.Result, error) {
 	name, x := u.name, u.edit.Changes[0]
 	done, err := heap(s).EditDocument(ctx, name, &u.edit, client.AnyVersion)
@@ -104,7 +104,7 @@ func sendEdit(ctx context.Context, s *repl.Shell, u editRequest) (repl.Result, e
 	return editResult(ctx, s, name, done), nil
 }
 
-// editResult answers a change with the document as it is now, which others may have changed since, too.
+// editResult reports an edit with the current document, which may include later changes by other clients.
 func editResult(ctx context.Context, s *repl.Shell, name string, done client.Edited) repl.Result {
 	rev, hash, size := done.Rev, done.Hash, ""
 	d, now, err := s.Heap.Document(ctx, name)
@@ -127,7 +127,7 @@ func documentFields(name string, rev uint64, hash string) []repl.Field {
 	return []repl.Field{{"name", name}, {"rev", format.Plain(rev)}, {"hash", hash}}
 }
 
-// describeConflict tells a user whose work a change came upon.
+// describeConflict describes a concurrent change by another client, and which change won.
 func describeConflict(m client.DocumentMet) string {
 	what, was := "entry "+message.Quote(m.Change.Entry.ID), string(m.Entry.Body)
 	if m.Change.Kind == client.DocumentSetHead || m.Change.Kind == client.DocumentSetNext {
@@ -167,7 +167,7 @@ func addEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return applyChange(ctx, s, c.Args[1].Text, 0, x)
 }
 
-// onEntry changes the entry that the third word means.
+// onEntry changes the entry that the third argument names.
 func onEntry(s *repl.Shell, c *repl.Call, f func(d *client.Document, at int) (client.DocumentChange, error)) (repl.Result, error) {
 	name := c.Args[1].Text
 	ctx, cancel := c.RequestContext()
@@ -237,11 +237,11 @@ func removeEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		r, err := dropDocument(s, c, name)
 		if message.CodeOf(err) != message.Conflict || c.Ctx.Err() != nil || s.Tx != nil {
 			return r, err
-		} // somebody has changed it just now
+		} // another client has just changed it, so retry
 	}
 }
 
-// dropDocument removes a document as it is now. Its answer has it.
+// dropDocument removes the current revision of a document, and includes it in the result.
 func dropDocument(s *repl.Shell, c *repl.Call, name string) (repl.Result, error) {
 	ctx, cancel := c.RequestContext()
 	d, rev, err := s.Heap.Document(ctx, name)
@@ -256,7 +256,7 @@ func dropDocument(s *repl.Shell, c *repl.Call, name string) (repl.Result, error)
 		}
 	}
 	when := rev
-	if rev == 0 { // it is of the transaction that has begun
+	if rev == 0 { // the open transaction has changed it
 		when = client.AnyVersion
 	}
 	ctx, cancel = c.RequestContext()
@@ -265,23 +265,23 @@ func dropDocument(s *repl.Shell, c *repl.Call, name string) (repl.Result, error)
 		return repl.Result{}, err
 	}
 	r := repl.Result{Text: fmt.Sprintf("removed %s (%s)\n", format.Escape(name, false), size), Fields: append(documentFields(name, rev, client.DocumentHash(d)), repl.Field{"document", d})}
-	if len(d.Entries) > 0 && len(back) <= maxUndoLine && s.Tx == nil { // `abort` brings it back there
+	if len(d.Entries) > 0 && len(back) <= maxUndoLine && s.Tx == nil { // in a transaction, `abort` restores it
 		r.Text += "to undo, run: " + back + "\n"
 	}
 	return r, nil
 }
 
-// positionComment is a comment that was meant as an entry.
+// positionComment matches a comment that was meant as a position, such as #2.
 var positionComment = regexp.MustCompile(`^#[0-9]+$`)
 
-// maxUndoLine is how long a line may be that brings a document back, in bytes. Before larger ones go, an interactive shell asks.
+// maxUndoLine limits the bytes of the command that restores a removed document. For a larger one, the shell asks first.
 const maxUndoLine = 2000
 
 func writeDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return putDocument(s, c, []byte(c.Args[2].JSON()))
 }
 
-// mostDocumentFile is more than any document has as JSON that people lay out.
+// mostDocumentFile exceeds the size of any document as indented JSON.
 const mostDocumentFile = 8 << 20
 
 func loadDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
@@ -305,7 +305,7 @@ func putDocument(s *repl.Shell, c *repl.Call, b []byte) (repl.Result, error) {
 	}
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	if _, id, _ := strings.Cut(name, "/"); d.ID != id { // a document may be put under another name than it was read from
+	if _, id, _ := strings.Cut(name, "/"); d.ID != id { // a document may be saved under a different name
 		d.ID = ""
 	}
 	done, err := heap(s).PutDocument(ctx, name, d, client.AnyVersion)
@@ -347,10 +347,10 @@ func readDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, err
 }
 
-// documentFile is a document as JSON that can be edited by hand and loaded again: a line for each entry.
+// documentFile formats a document as JSON for editing, with one line for each entry.
 func documentFile(d *client.Document) []byte {
 	const list = `"entries":[`
-	b, _, _ := bytes.Cut(d.Copy().AppendJSON(nil, false), []byte(list)) // no text has this, for the quotes in it are escaped
+	b, _, _ := bytes.Cut(d.Copy().AppendJSON(nil, false), []byte(list)) // cannot occur in a string, where quotes are escaped
 	b = append(b, list...)
 	for i, e := range d.Entries {
 		if i > 0 {
@@ -361,7 +361,7 @@ func documentFile(d *client.Document) []byte {
 	return append(b, "\n]}\n"...)
 }
 
-// revText is a version, of which a document that a transaction has changed has none.
+// revText formats a revision. A document that the open transaction has changed has none.
 func revText(rev uint64) string {
 	if rev == 0 {
 		return ""
@@ -369,7 +369,7 @@ func revText(rev uint64) string {
 	return "rev " + message.IndexText(rev) + ", "
 }
 
-// links says where the lists of a document begin and go on.
+// links describes the head and next links of a document.
 func links(name string, d *client.Document) (text string) {
 	ns, _, _ := strings.Cut(name, "/")
 	if d.Head != "" {
@@ -442,7 +442,7 @@ func quotedID(id string) string {
 	return repl.QuoteWord(id)
 }
 
-// target is the id that a word means which names a document of the same namespace, or none.
+// target returns the ID of the document that w names in the namespace of name, or "" for -.
 func target(name, w string) (string, error) {
 	ns, _, _ := strings.Cut(name, "/")
 	other, id, there := strings.Cut(w, "/")

@@ -18,11 +18,11 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
-// defaultEditor is for those who have not chosen one in VISUAL or EDITOR.
+// defaultEditor is used if neither VISUAL nor EDITOR is set.
 const defaultEditor = "vi"
 
-// editDocument is `doc edit`: the user's editor changes the document as a file. What was changed there is merged into what others have
-// made of the document meanwhile, so nobody's work is lost but where two have changed the same entry.
+// editDocument is `doc edit`. It opens the document as a file in the user's editor, and merges the changes with concurrent ones. A
+// change is lost only if two clients changed the same entry.
 func editDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[1].Text
 	ctx, cancel := c.RequestContext()
@@ -52,7 +52,7 @@ func editDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, err
 }
 
-// mergeEdited has the user change the file, and then changes the document, which was as the text says.
+// mergeEdited lets the user edit the file, and applies the differences from was to the document.
 func mergeEdited(s *repl.Shell, c *repl.Call, name, file string, text []byte, was *client.Document, rev uint64) (repl.Result, error) {
 	now, err := edited(s, c, file, text, was)
 	if err != nil {
@@ -75,7 +75,7 @@ func mergeEdited(s *repl.Shell, c *repl.Call, name, file string, text []byte, wa
 	return r, nil
 }
 
-// edited has the user change a file until it is a document, or until the user gives up.
+// edited runs the editor until the file is a valid document or the user gives up.
 func edited(s *repl.Shell, c *repl.Call, file string, text []byte, was *client.Document) (*client.Document, error) {
 	for {
 		if err := runEditor(s, c, file); err != nil {
@@ -103,7 +103,7 @@ func edited(s *repl.Shell, c *repl.Call, file string, text []byte, was *client.D
 	}
 }
 
-// runEditor runs the editor on the shell's terminal. Ctrl-C is a key of it.
+// runEditor runs the editor on the shell's terminal. Ctrl-C goes to the editor.
 func runEditor(s *repl.Shell, c *repl.Call, file string) error {
 	words := strings.Fields(cmp.Or(os.Getenv("VISUAL"), os.Getenv("EDITOR")))
 	if len(words) == 0 {
@@ -116,7 +116,7 @@ func runEditor(s *repl.Shell, c *repl.Call, file string) error {
 		return message.Errorf(message.InvalidArgument, "cannot run the editor %s: %v; set EDITOR to another program", message.Quote(words[0]), err)
 	}
 	cmd := exec.CommandContext(c.Ctx, words[0], append(words[1:], file)...)
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // so that it gives the terminal back
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // so that it restores the terminal
 	if s.Interactive() {
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = s.Options.In, s.Options.Out, s.Options.Err
 		c.Progress.Pause()

@@ -31,7 +31,7 @@ func namespaceVerb() repl.Verb {
 		Examples: []string{"ns add todo", "ns ls", "ns add drafts cluster", "ns add cursors live", "ns rm drafts --yes"}}.With(namespaceForms())
 }
 
-// namespace is one as the shell answers with it.
+// namespace is a namespace in a result.
 type namespace struct {
 	Name     string          `json:"name"`
 	Pager    string          `json:"pager"`

@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	randomIDLength = 12 // characters of an id that was drawn
-	minIDLength    = 4  // of which so many are shown at least
-	maxColumns     = 8  // columns for what entries have
+	randomIDLength = 12 // length of a generated ID
+	minIDLength    = 4  // its shortest abbreviation
+	maxColumns     = 8  // limits the fields that are shown as columns
 	maxWalked      = 256
 )
 
-// shortIDs are the ids of entries as people are shown them: of a drawn one only as many characters as tell it from the others.
+// shortIDs returns the entry IDs for display. It abbreviates generated IDs to a unique prefix.
 func shortIDs(d *client.Document) []string {
 	all := format.Map(d.Entries, func(e client.DocumentEntry) string { return e.ID })
 	sorted := slices.Sorted(slices.Values(all))
@@ -44,7 +44,7 @@ func shortIDs(d *client.Document) []string {
 	return all
 }
 
-// commonPrefixLength is how many bytes two texts begin with alike.
+// commonPrefixLength returns the length of the common prefix in bytes.
 func commonPrefixLength(a, b string) (n int) {
 	for n < min(len(a), len(b)) && a[n] == b[n] {
 		n++
@@ -52,7 +52,7 @@ func commonPrefixLength(a, b string) (n int) {
 	return n
 }
 
-// member is one of an entry's members, as people are shown it: text without quotes, other values as JSON.
+// member is a field of an entry, formatted for display: a string without quotes, and any other value as JSON.
 type member struct{ name, value string }
 
 func membersOf(e client.DocumentEntry) (all []member) {
@@ -75,7 +75,7 @@ func membersOf(e client.DocumentEntry) (all []member) {
 	return all
 }
 
-// commonFields are the names of what the entries have, if most of them have most of it: then they make a table.
+// commonFields returns the field names of the entries if they are uniform enough to be columns, and otherwise nil.
 func commonFields(d *client.Document) (names []string) {
 	cells := 0
 	for _, e := range d.Entries {
@@ -94,7 +94,7 @@ func commonFields(d *client.Document) (names []string) {
 	return names
 }
 
-// showDocument is a document as text: a line for each entry, with how it can be named.
+// showDocument formats a document with one row for each entry, including its position and ID.
 func showDocument(s *repl.Shell, d *client.Document) (string, error) {
 	if len(d.Entries) == 0 || s.Output != "table" {
 		return "", nil
@@ -141,7 +141,7 @@ func documentRows(d *client.Document) (columns []string, rows [][]string) {
 	return []string{"at", "id", "sig", "entry"}, rows
 }
 
-// walkDocuments is `doc walk`: a document, the one that its next names, and so on.
+// walkDocuments is `doc walk`. It prints a document and follows its next links.
 func walkDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	type page struct {
 		Name     string           `json:"name"`

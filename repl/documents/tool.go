@@ -18,7 +18,7 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
-// MostDocumentText is how large a file with a document can be: there may be another one in it, and changes of all entries.
+// MostDocumentText limits an input file of a tool, which may contain two documents and a change for every entry.
 const MostDocumentText = 16 << 20
 
 // runDocumentTool is `doc tool`.
@@ -30,7 +30,7 @@ func runDocumentTool(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return documentTool(c.Ctx, words, func(name string) ([]byte, error) { return userfile.Read(name, "a document file", MostDocumentText) })
 }
 
-// toolForms says which tools there are, and what each takes.
+// toolForms lists the tools and their arguments.
 func toolForms() string {
 	var all []string
 	for _, t := range document.Tools() {
@@ -39,7 +39,7 @@ func toolForms() string {
 	return strings.Join(all, ", ")
 }
 
-// documentTool does what words ask for, the first of them being the name of a tool.
+// documentTool runs the tool that the first word names.
 func documentTool(ctx context.Context, words []string, read func(name string) ([]byte, error)) (repl.Result, error) {
 	t, err := findTool(words[0])
 	if err != nil {
@@ -65,7 +65,7 @@ func findTool(name string) (*document.Tool, error) {
 	return &all[i], nil
 }
 
-// runTool feeds a tool with files and an id.
+// runTool reads the arguments of a tool, which are files and an ID, and runs it.
 func runTool(ctx context.Context, t *document.Tool, words []string, read func(name string) ([]byte, error)) ([]byte, error) {
 	in := map[string]document.Input{}
 	for i, name := range t.Takes {
@@ -90,7 +90,7 @@ func runTool(ctx context.Context, t *document.Tool, words []string, read func(na
 	return t.RunUntil(in, func() string { return strings.ToLower(rand.Text()[:16]) }, ctx.Err)
 }
 
-// toolText is an answer for people, which is JSON for programs, too: an entry and a change have a line each.
+// toolText formats a tool's output with one line for each entry or change. Except for a hash, it remains valid JSON.
 func toolText(t *document.Tool, b []byte) string {
 	if t.Gives == "hash" {
 		return string(bytes.Trim(b, `"`)) + "\n"
@@ -101,7 +101,7 @@ func toolText(t *document.Tool, b []byte) string {
 // jsonLines breaks JSON into lines: one for each member of the outermost value, and for each element of the lists that an object has.
 func jsonLines(b []byte) []byte {
 	var out bytes.Buffer
-	var open []byte // the brackets that we are in
+	var open []byte // the enclosing brackets
 	breaks := func() bool { return len(open) == 1 || string(open) == "{[" }
 	line := func() { out.WriteString("\n" + strings.Repeat("  ", len(open))) }
 	for i := 0; i < len(b); i++ {
@@ -116,7 +116,7 @@ func jsonLines(b []byte) []byte {
 			out.Write(b[from : i+1])
 		case '{', '[':
 			out.WriteByte(c)
-			if open = append(open, c); breaks() && b[i+1] != c+2 { // ] and } stand two behind [ and {
+			if open = append(open, c); breaks() && b[i+1] != c+2 { // ] and } are two code points after [ and {
 				line()
 			}
 		case '}', ']':
@@ -136,8 +136,8 @@ func jsonLines(b []byte) []byte {
 	return out.Bytes()
 }
 
-// Tool is `doc tool` without a shell: words are its name and what it takes. read reads a file, and asJSON asks for the line that a
-// shell prints for scripts, of errors, too.
+// Tool is `doc tool` without a shell. words are the tool's name and arguments, and read reads a file. With asJSON, it prints the
+// result or the error as the shell's line of JSON.
 func Tool(w io.Writer, words []string, read func(name string) ([]byte, error), asJSON bool) error {
 	begun := time.Now()
 	r, err := documentTool(context.Background(), words, read)
@@ -146,7 +146,7 @@ func Tool(w io.Writer, words []string, read func(name string) ([]byte, error), a
 	}
 	var e *message.Error
 	if errors.As(err, &e) && asJSON {
-		_ = repl.WriteErrorJSON(w, "doc", e, time.Since(begun)) // the error itself says more than one about its text would
+		_ = repl.WriteErrorJSON(w, "doc", e, time.Since(begun)) // the original error matters more
 	}
 	if err == nil {
 		_, err = io.WriteString(w, r.Text)

@@ -16,7 +16,7 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// watchDocuments is `doc watch`: with --for it waits and prints what happens, and otherwise it is told between prompts.
+// watchDocuments is `doc watch`. It prints events for the duration of --for, and otherwise in the background.
 func watchDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	length, err := c.ForDuration()
 	if err != nil {
@@ -60,7 +60,7 @@ func watchedNames(names []string) string {
 	return fmt.Sprintf("%d documents", len(names))
 }
 
-// watchInBackground tells what becomes of a document while the user does something else. It returns when the first event has come.
+// watchInBackground prints the events of a document between prompts. It returns after the first event or the shell's timeout.
 func watchInBackground(s *repl.Shell, c *repl.Call, name string) (stop func(), err error) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(c.Ctx))
 	first, done := make(chan struct{}), make(chan error, 1)
@@ -106,7 +106,7 @@ func watchInBackground(s *repl.Shell, c *repl.Call, name string) (stop func(), e
 	return stop, nil
 }
 
-// watchFor prints what becomes of documents for a while: in JSON and CSV an event a line.
+// watchFor prints the events of documents for a limited time. In JSON and CSV, each event is one line.
 func watchFor(s *repl.Shell, c *repl.Call, names []string, length time.Duration) (repl.Result, error) {
 	ctx, cancel := context.WithTimeout(c.Ctx, length)
 	defer cancel()
@@ -137,7 +137,7 @@ func watchFor(s *repl.Shell, c *repl.Call, names []string, length time.Duration)
 	return repl.Result{Printed: true, PrintedJSON: true}, nil
 }
 
-// documentLine is an event as a script gets it.
+// documentLine formats an event as JSON.
 func documentLine(e *client.DocumentEvent) []byte {
 	data, err := e.MarshalJSON()
 	if err != nil {
@@ -147,7 +147,7 @@ func documentLine(e *client.DocumentEvent) []byte {
 	return format.EscapeJSON(append(append(line, ','), data[1:]...))
 }
 
-// eventPrinter puts events into words. It has the documents as they were told, nil for one that is not there.
+// eventPrinter describes events. It tracks the last known state of each document, which is nil if it does not exist.
 type eventPrinter struct {
 	known  map[string]*client.Document
 	cached map[string]bool // the last event was one that a custom pager had not confirmed

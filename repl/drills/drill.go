@@ -25,7 +25,7 @@ const (
 	maxDrill  = 7 * 24 * time.Hour
 )
 
-// drillOptions is what help says of OPTION, a line each.
+// drillOptions returns the help text of OPTION.
 func drillOptions() string {
 	text := "any of the following"
 	for _, o := range allDrillOptions() {
@@ -49,7 +49,7 @@ func DrillOptions() []DrillOption {
 	return out
 }
 
-// CheckDrill says what is wrong with a drill command, before a cluster is started for it.
+// CheckDrill validates a drill command, so that no cluster is started for an invalid one.
 func CheckDrill(line string) error {
 	c, err := repl.ParseCall(line)
 	if err != nil {
@@ -84,13 +84,13 @@ func drillKinds() string {
 	return strings.Join(words, ", ")
 }
 
-// drillRequest is what `drill` is asked for.
+// drillRequest holds the arguments of `drill`.
 type drillRequest struct {
 	cfg                  drill.Config
 	replay, script, html string
 }
 
-// drillOption is a row of what may stand behind `drill`.
+// drillOption is an option of `drill`.
 type drillOption struct {
 	name, value, does string
 	set               func(q *drillRequest, value string) error
@@ -188,7 +188,7 @@ func parseDrill(c *repl.Call) (drillRequest, error) {
 	return q, nil
 }
 
-// readScript reads what is to be replayed.
+// readScript reads the script of --replay.
 func (q *drillRequest) readScript() error {
 	if q.replay == "" {
 		return nil
@@ -203,7 +203,7 @@ func (q *drillRequest) readScript() error {
 	return err
 }
 
-// runDrill is the command of that name.
+// runDrill is `drill`.
 func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	q, err := parseDrill(c)
 	if err != nil {
@@ -229,7 +229,7 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Holding: func(ctx context.Context, n message.NodeID) (drill.Holding, error) { return holding(ctx, s, n) },
 		HTTP:    s.Options.Drill.HTTP, Command: s.Options.Drill.Command,
 		Announce: func(line string) { announce(c.Ctx, s, "drill: "+line) }}
-	if album != nil { // the same format has all of these
+	if album != nil { // the format that added snapshots also added these
 		start := func(ctx context.Context, n message.NodeID, a message.Addr) (drill.Program, error) {
 			return startProbe(ctx, s, n, a)
 		}
@@ -273,11 +273,10 @@ func startProbe(ctx context.Context, s *repl.Shell, node message.NodeID, memory 
 	return probe.Start(ctx, d.Settings.Cluster, node, memory)
 }
 
-// announceWait is for how long a drill may be kept by those who watch it.
+// announceWait limits how long an announcement can delay a drill.
 const announceWait = time.Second
 
-// announce has the launcher tell those who watch the cluster what a drill does. One that cannot, or does not in time, changes
-// nothing for the drill.
+// announce asks the launcher to report a drill's progress to the cluster's observers. Failures do not affect the drill.
 func announce(ctx context.Context, s *repl.Shell, text string) {
 	ctx, cancel := context.WithTimeout(ctx, announceWait)
 	defer cancel()
@@ -291,7 +290,7 @@ func announce(ctx context.Context, s *repl.Shell, text string) {
 // withSnapshots is the first format of a cluster that has snapshots.
 const withSnapshots = 5
 
-// describeCluster fills in what the cluster is, and returns its snapshots if it can have any.
+// describeCluster fills cfg with the cluster's properties. It returns the snapshot service if the format supports snapshots.
 func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (album drill.Album, err error) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
@@ -320,18 +319,18 @@ func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (album dril
 	return album, nil
 }
 
-// drillFaults has the lines of a script done by the shell's own commands.
+// drillFaults injects the faults of a script by running the shell's own commands.
 type drillFaults struct {
 	s *repl.Shell
 	c *repl.Call
 }
 
-// Do runs a line as the shell would, but prints and asks nothing.
+// Do runs a line without output or confirmation.
 func (f drillFaults) Do(ctx context.Context, line string) error {
 	return f.s.RunQuietly(ctx, f.c, line)
 }
 
-// holding is what a node says of itself as a holder of leases.
+// holding returns a node's session as a lease holder, and its count of lost cached writes.
 func holding(ctx context.Context, s *repl.Shell, n message.NodeID) (drill.Holding, error) {
 	a, err := heap(s).Ask(ctx, n, message.New(message.STATUS))
 	if err != nil {
@@ -344,7 +343,7 @@ func holding(ctx context.Context, s *repl.Shell, n message.NodeID) (drill.Holdin
 	return drill.Holding{Session: is.Incarnation<<32 | is.Boot, Lost: is.Cache.Lost}, nil
 }
 
-// awaitEqualReplicas is verify as a drill asks for it, when all is healed: all owners are there, and equal.
+// awaitEqualReplicas verifies the replicas after healing. It retries until all of them are available, and fails if they differ.
 func awaitEqualReplicas(ctx context.Context, s *repl.Shell) error {
 	for {
 		all, err := heap(s).Verify(ctx, 0, true)
@@ -369,7 +368,7 @@ func awaitEqualReplicas(ctx context.Context, s *repl.Shell) error {
 	}
 }
 
-// drillResult shows how a drill went, and keeps what was asked to be kept.
+// drillResult formats the outcome of a drill, and saves the requested files.
 func drillResult(q *drillRequest, res *drill.Result, width int) (repl.Result, error) {
 	r := repl.Result{Columns: []string{"verdict", "seed", "operations", "unknown", "faults", "longest_unavailable_ms"},
 		Fields: []repl.Field{{"verdict", res.Verdict}, {"seed", res.Seed}, {"operations", res.Operations}, {"unknown", res.Unknown},
@@ -421,7 +420,7 @@ func drillResult(q *drillRequest, res *drill.Result, width int) (repl.Result, er
 	return r, nil
 }
 
-// saveDrill writes the script and the picture into their files, or prints the script.
+// saveDrill writes the script and the visualization to their files. Without --script, it prints the script.
 func saveDrill(q *drillRequest, res *drill.Result, r *repl.Result) error {
 	if q.script != "" {
 		if err := userfile.Write(q.script, []byte(res.Script())); err != nil {

@@ -28,7 +28,7 @@ func monkeyVerb() repl.Verb {
 		Examples: []string{"monkey start --every 30s --faults kill,pause --at leaders --seed 7", "monkey", "monkey stop"}}
 }
 
-// monkeyOption is a row of what may stand behind `monkey start`.
+// monkeyOption is an option of `monkey start`.
 type monkeyOption struct {
 	name, value, does string
 	set               func(q *message.MonkeyRequest, value string) error
@@ -70,7 +70,7 @@ func allMonkeyOptions() []monkeyOption {
 	}
 }
 
-// monkeyOptions is what help says of HOW, a line each.
+// monkeyOptions returns the help text of HOW.
 func monkeyOptions() string {
 	text := "any of the following"
 	for _, o := range allMonkeyOptions() {
@@ -79,7 +79,7 @@ func monkeyOptions() string {
 	return text
 }
 
-// parseMonkey reads what stands behind `monkey`.
+// parseMonkey converts the arguments of `monkey` into a request.
 func parseMonkey(c *repl.Call) (q message.MonkeyRequest, err error) {
 	if len(c.Args) == 0 {
 		return q, nil

@@ -46,7 +46,7 @@ func verify(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		r.Rows = append(r.Rows, []string{v.Company.String(), format.Plain(v.Index), v.Root, format.List(v.Owners), finding})
 	}
-	// Scripts iterate over the companies of the heap; the directory stands beside them.
+	// Scripts iterate over the companies of the heap, so the directory has a separate field.
 	r.Fields = []repl.Field{{"companies", verified}}
 	if i := slices.IndexFunc(verified, func(v client.Verified) bool { return v.Company == 0 }); i >= 0 {
 		directory := verified[i]

@@ -11,8 +11,8 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// faultVerbs are the commands that break links, disks, clocks and files, and heal them. Words that describe a fault
-// are read by package fault, where it is known how many nodes there are.
+// faultVerbs returns the commands that inject and heal faults. Package fault parses their arguments later, where the number of nodes
+// is known.
 func faultVerbs() []repl.Verb {
 	return []repl.Verb{
 		{Name: "partition", Forms: []string{"GROUPS [--for DURATION] [--yes]"}, Run: injectFault, Effects: []repl.Effect{repl.NoChange},
@@ -68,7 +68,7 @@ const (
 	onlyWithDrills = "A persistent cluster (--data) rejects faults that can damage its data, unless it was started with --drills."
 )
 
-// injectFault begins what the verb and its words describe.
+// injectFault injects the fault that the command and its arguments describe.
 func injectFault(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	words := format.Map(c.Args, func(w repl.Word) string { return w.Text })
 	lasts, err := c.ForDuration()
@@ -136,14 +136,14 @@ func heal(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		r.Text += fmt.Sprintf("ended fault %d: %s\n", f.ID, f.Fault)
 	}
 	if len(words) == 0 {
-		if left, err := s.Options.Control.Faults(c.Ctx); err == nil && len(left) > 0 { // without it what was healed is told all the same
+		if left, err := s.Options.Control.Faults(c.Ctx); err == nil && len(left) > 0 { // the note is optional
 			r.Note = "still active: " + health.OnPurpose(left, nil)
 		}
 	}
 	return r, nil
 }
 
-// faultTable shows faults under a name.
+// faultTable lists faults. name is their JSON field.
 func faultTable(name string, all []client.Fault) repl.Result {
 	r := repl.Result{Fields: []repl.Field{{name, format.NonNil(all)}}, Columns: []string{"id", "fault", "left_ms"}, Right: []bool{true, false, true}}
 	for _, f := range all {

@@ -45,12 +45,12 @@ func builtIns() []builtIn {
 	}
 }
 
-// jobWords are the words of `job` that name no job.
+// jobWords returns the subcommands of `job`.
 func jobWords() map[string]func(*repl.Shell, *repl.Call) (repl.Result, error) {
 	return map[string]func(*repl.Shell, *repl.Call) (repl.Result, error){"add": addJob, "rm": dropJob, "ls": listJobs}
 }
 
-// runJobCommand is `job` with one of its words, or with the name of a job.
+// runJobCommand runs a subcommand of `job`, or the named job.
 func runJobCommand(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	word, do := c.Args[0].Text, jobWords()[c.Args[0].Text]
 	if do == nil {
@@ -61,8 +61,7 @@ func runJobCommand(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, err
 }
 
-// parseInput reads what a job is given: a number is a register's or an address, and any other word an address, as
-// everywhere.
+// parseInput parses a job's input. A number is a register or an address, and any other word is an address as in other commands.
 func parseInput(s *repl.Shell, c *repl.Call, w repl.Word) (message.JobAddress, error) {
 	a, err := message.ParseJobAddress(w.Text)
 	place := strings.TrimPrefix(w.Text, "heap:")
@@ -113,13 +112,13 @@ func runJob(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return jobDone(x), nil
 }
 
-// jobDone is what a job answered. What it cost is said beside it.
+// jobDone formats a job's result, with its cost as a note.
 func jobDone(x message.JobResult) repl.Result {
 	var value any = x.Result
 	switch {
 	case len(x.Result) == 0:
 		value = nil
-	case !json.Valid(x.Result): // of a node that another version runs, perhaps
+	case !json.Valid(x.Result): // possibly from a node of another version
 		value = string(x.Result)
 	}
 	return repl.Result{Text: answerText(format.JSON(value)),
@@ -130,10 +129,10 @@ func jobDone(x message.JobResult) repl.Result {
 		Note:    fmt.Sprintf("ran on node %s in %s ms; read %s locally and %s from other nodes", x.Node, format.Plain(x.Millis), message.SizeText(x.LocalBytes), message.SizeText(x.RemoteBytes))}
 }
 
-// answerLine is how long an answer on one line may be.
+// answerLine is the longest result that is printed on one line.
 const answerLine = 100
 
-// answerText shows JSON to people: a string as its text, and what would be a long line on several.
+// answerText formats JSON for display. It unquotes a string, and indents a long value.
 func answerText(answer []byte) string {
 	var text string
 	if json.Unmarshal(answer, &text) == nil && bytes.HasPrefix(answer, []byte(`"`)) {
@@ -149,7 +148,7 @@ func answerText(answer []byte) string {
 	return format.Escape(b.String(), true) + "\n"
 }
 
-// addJob is `job add MODULE FILE`. Each piece of a large module has a command's time.
+// addJob is `job add MODULE FILE`. The timeout applies to each part of a large module.
 func addJob(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[1].Text
 	if err := message.CheckJobName(name); err != nil {

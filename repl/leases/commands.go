@@ -68,7 +68,7 @@ func lease(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-// leaseResult is a lease as JSON has it.
+// leaseResult returns the JSON fields of a lease.
 func leaseResult(l message.Lease) repl.Result {
 	r := repl.Result{Fields: []repl.Field{{"address", l.Address}, {"size", l.Size}, {"mode", l.Mode}, {"token", l.Token}, {"holder", l.Holder},
 		{"ms_left", l.LeftMS}, {"company", l.Company}}}
@@ -78,7 +78,7 @@ func leaseResult(l message.Lease) repl.Result {
 	return r
 }
 
-// parseLength reads how long a lease shall last.
+// parseLength parses the duration of a lease.
 func parseLength(w string) (time.Duration, error) {
 	const most = message.MaxLease * time.Millisecond
 	d, err := time.ParseDuration(w)
@@ -113,7 +113,7 @@ func leases(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	for _, l := range all {
 		r.Rows = append(r.Rows, leaseRow(l))
 	}
-	if err != nil { // those of the companies that answered are shown
+	if err != nil { // show the leases of the companies that replied
 		err = s.Explain(c.Ctx, err)
 		r.Failure = message.Errorf(message.CodeOf(err), "the list of leases is incomplete: %v", err)
 	}

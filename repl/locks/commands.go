@@ -17,7 +17,7 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// Locks is what the shell needs of locks. A Heap without it answers unsupported.
+// Locks is the optional part of a heap that these commands need. Without it, they fail with Unsupported.
 type Locks interface {
 	Lock(ctx context.Context, name string, o client.LockOptions) (*client.Lock, error)
 	ReleaseLock(ctx context.Context, name string, token uint64) error

@@ -148,7 +148,7 @@ func fetchAdd(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Columns: []string{"address", "old", "new"}, Rows: [][]string{{format.Plain(a), format.Plain(old), format.Plain(old + delta)}}}, nil
 }
 
-// who says what is behind an address. A free address has no allocation, but still a company.
+// who shows the allocation and the company of an address. A free address has only a company.
 func who(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	a, err := s.ParseAddress(c, c.Args[0])
 	if err != nil {
@@ -193,7 +193,7 @@ func who(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-// filter is what `t` was asked for.
+// filter holds the arguments of `t`.
 type filter struct {
 	from    message.Addr
 	most    int // 0 means all
@@ -243,7 +243,7 @@ func (f filter) wants(a message.Allocation) bool {
 	})
 }
 
-// eachAllocation gives every allocation that is asked for, page by page, each page with a deadline of its own.
+// eachAllocation calls do for every allocation that matches f. Each page has its own timeout.
 func eachAllocation(s *repl.Shell, c *repl.Call, f filter, do func(message.Allocation) error) error {
 	given := 0
 	for from := f.from; ; {
@@ -330,7 +330,7 @@ func listAllocations(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, err
 }
 
-// addInTransaction is `add` within a transaction: it reads nothing, so that nobody is in its way.
+// addInTransaction is `add` in a transaction. It reads nothing, so it cannot conflict.
 func addInTransaction(s *repl.Shell, c *repl.Call, a message.Addr, delta uint64) (repl.Result, error) {
 	err := s.Tx.Do(true, func(tx repl.Transaction) error { return tx.Add(c.Ctx, a, delta) })
 	if err != nil {

@@ -142,12 +142,12 @@ func dumpData(s *repl.Shell, c *repl.Call, w io.Writer, x message.Allocation) er
 
 const dumpHeader = "address,size,offset,hex,text\n"
 
-// dumpCSV writes a row for each 16 bytes: a row has no bound that a spreadsheet likes otherwise.
+// dumpCSV writes a row for every 16 bytes, which keeps the rows small enough for a spreadsheet.
 func dumpCSV(s *repl.Shell, c *repl.Call, x message.Allocation) error {
 	w := format.NewCSVWriter(s.Console)
 	offset := 0
 	row := []string{x.Address.String(), strconv.FormatUint(x.Size, 10), "", "", ""}
-	err := readParts(s, c, x.Address, x.Size, func(p []byte) error { // pieces are multiples of a row, but for the last
+	err := readParts(s, c, x.Address, x.Size, func(p []byte) error { // all parts but the last are multiples of a row
 		for len(p) > 0 {
 			part := p[:min(hexdump.PerLine, len(p))]
 			p = p[len(part):]

@@ -13,13 +13,13 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// leaseIndex are leases by address, to be found by what they cover.
+// leaseIndex holds leases sorted by address, for range queries.
 type leaseIndex struct {
 	all     []message.Lease
 	maxSize uint64 // size of the largest
 }
 
-// fetchLeases asks for all leases once. What cannot be had in time is missing, and why says so.
+// fetchLeases requests all leases once. If some do not arrive in time, why explains that.
 func fetchLeases(s *repl.Shell, c *repl.Call) (found leaseIndex, why error) {
 	ctx, cancel := context.WithTimeout(c.Ctx, min(repl.QuickTimeout, s.Timeout))
 	defer cancel()
@@ -46,7 +46,7 @@ func (l leaseIndex) overlapping(a message.Allocation) (out []message.Lease) {
 			from = b.Address
 		}
 		if from == 0 {
-			continue // it is not known where in its company the part lies
+			continue // the block's address within its company is unknown
 		}
 		end := from + message.Addr(b.Size)
 		first := sort.Search(len(l.all), func(i int) bool { return l.all[i].Address+message.Addr(l.maxSize) > from })
@@ -62,7 +62,7 @@ func (l leaseIndex) overlapping(a message.Allocation) (out []message.Lease) {
 	return out
 }
 
-// leaseSummary shows leases shortly: who reads, who writes.
+// leaseSummary lists the holders of read leases and of write leases.
 func leaseSummary(all []message.Lease) string {
 	var words []string
 	for _, mode := range []string{"r", "w"} {
@@ -86,7 +86,7 @@ type allocationRow struct {
 	Leases []message.Lease `json:"leases,omitempty"`
 }
 
-// missingLeasesNote says why `t` shows no leases, or not all; "" where nodes are of a version that knows none.
+// missingLeasesNote explains why `t` omits leases. It returns "" if the nodes do not support leases.
 func missingLeasesNote(why error) string {
 	switch {
 	case why == nil || message.CodeOf(why) == message.Unsupported:

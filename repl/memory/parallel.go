@@ -6,18 +6,18 @@ import (
 	"dmalloc/repl"
 )
 
-// parallelParts is how many parts of a long transfer between a file and the heap are on their way at once. With one, the
-// heap would rest while the file is read or written, and at the end of each part while its last message is answered.
+// parallelParts is how many parts of a transfer between a file and the heap are in flight. With one, the cluster would be idle
+// during file I/O, and while the last reply of each part is pending.
 const parallelParts = 2
 
-// inParallel has do move size bytes part by part, a few parts beside each other and in no order. It returns when all that
-// were begun have ended. An error is that of the first part, by place, that failed: all before it has been moved.
+// inParallel calls do for each part of size bytes, concurrently and in no particular order. It waits for all calls that it started.
+// It returns the error of the failed part with the lowest offset; all earlier parts have been transferred.
 func inParallel(size uint64, do func(at uint64, p []byte) error) error {
 	var (
 		mu     sync.Mutex // guards what follows
 		next   uint64
 		failed error
-		from   uint64 // where it did
+		from   uint64 // the offset of the failed part
 	)
 	begin := func() (at, n uint64) {
 		mu.Lock()

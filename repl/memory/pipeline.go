@@ -2,12 +2,12 @@ package memory
 
 import "dmalloc/repl"
 
-// partSize is the part of a long transfer that is on its way at once, twice: one is read while another is written. The
-// client sends it as eight messages.
+// partSize is the size of one part of a long transfer. One part is read while another is written. The client sends a part as eight
+// messages.
 const partSize = 2 * repl.ChunkSize
 
-// pipeline moves size bytes from fill to drain, part by part and in order. The two run beside each other, each with one
-// part at a time. It ends when both have; what fill gave before it failed has been drained.
+// pipeline moves size bytes from fill to drain, part by part and in order. The two run concurrently, and it waits for both. If fill
+// fails, the earlier parts are still drained.
 func pipeline(size uint64, fill, drain func(at uint64, p []byte) error) error {
 	if size <= partSize {
 		p := make([]byte, size)
@@ -46,7 +46,7 @@ func pipeline(size uint64, fill, drain func(at uint64, p []byte) error) error {
 	for x := range full {
 		if err := repl.CatchPanic(func() error { return drain(x.at, x.p) }); err != nil {
 			close(quit)
-			for range full { // until the other side has ended
+			for range full { // wait for fill to stop
 			}
 			return err
 		}

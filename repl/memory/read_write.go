@@ -69,7 +69,7 @@ func write(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-// writeResult says that bytes were written, and whether some of them die with the node that holds a lease.
+// writeResult reports a write, and whether some of it is only in a lease holder's cache.
 func writeResult(a message.Addr, size uint64, w client.Written) repl.Result {
 	r := repl.Result{Text: fmt.Sprintf("wrote %s at %s\n", message.SizeText(size), a), Fields: []repl.Field{{"address", a}, {"size", size}, {"index", w.Index}}}
 	if w.WriteBack {
@@ -79,7 +79,7 @@ func writeResult(a message.Addr, size uint64, w client.Written) repl.Result {
 	return r
 }
 
-// writeFile writes a file piece by piece. It asks first whether the file fits, so that nothing changes if not.
+// writeFile writes a file in parts. It first checks that the file fits, so that nothing changes if it does not.
 func writeFile(s *repl.Shell, c *repl.Call, a message.Addr) (repl.Result, error) {
 	name := c.Args[1].Text
 	f, err := userfile.Open(name)
@@ -118,7 +118,7 @@ func writeFile(s *repl.Shell, c *repl.Call, a message.Addr) (repl.Result, error)
 	return writeResult(a, size, w), nil
 }
 
-// fits refuses a transfer that leaves its allocation.
+// fits returns an error if a transfer extends beyond its allocation.
 func fits(s *repl.Shell, c *repl.Call, a message.Addr, size uint64, what string) error {
 	x, err := lookup(s, c, a)
 	if err != nil {
@@ -176,7 +176,7 @@ func copyOut(s *repl.Shell, c *repl.Call, a message.Addr, f *os.File, name strin
 	})
 }
 
-// progressCounter tells the meter how much of size bytes has been moved, each time that more has.
+// progressCounter returns a function that adds to the transferred bytes and updates the progress.
 func progressCounter(c *repl.Call, size uint64) func(n int) {
 	var moved atomic.Uint64
 	return func(n int) {
@@ -184,7 +184,7 @@ func progressCounter(c *repl.Call, size uint64) func(n int) {
 	}
 }
 
-// readParts reads a range piece by piece and gives each to do, which must not keep it.
+// readParts reads a range in parts and passes each to do, which must not retain it.
 func readParts(s *repl.Shell, c *repl.Call, a message.Addr, size uint64, do func([]byte) error) error {
 	return pipeline(size, func(done uint64, p []byte) error {
 		ctx, cancel := c.TransferContext(size)

@@ -36,7 +36,7 @@ func registerForms() []repl.Subcommand {
 	}
 }
 
-// registerVerb is long, because each call that it makes has a command's time, and spread takes the time that it needs.
+// registerVerb is Long, because each of its requests has its own timeout, and `reg spread` has no overall one.
 func registerVerb() repl.Verb {
 	return repl.Verb{Name: "reg", Run: (*repl.Shell).RunLabeledSubcommand, Long: true,
 		Does:     "read and write registers (leaderless values)",
@@ -44,7 +44,7 @@ func registerVerb() repl.Verb {
 		Examples: []string{"reg w 7 hello", "reg r 7", "reg w 1 20", "reg w 2 22", "reg load 8 photo.png", "reg r 8 copy.bin", "reg ls", "reg ls 1", "reg who 7", "reg members", "reg spread 0 1 2"}}.With(registerForms())
 }
 
-// registerRow is what `reg ls` prints of a register. Text is its number again, as exact gives it.
+// registerRow is a row of `reg ls`. Text repeats the register's number as a string; see repl.ExactField.
 type registerRow struct {
 	client.RegisterEntry
 	Text uint64 `json:"address,string"`
@@ -107,8 +107,7 @@ func registerAt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return showRegister(s, number, x, repl.Field{"node", node})
 }
 
-// showRegister prints a value. What is not UTF-8 is base64 in JSON, and in CSV also what a terminal must not
-// see (REPL4).
+// showRegister prints a value. JSON uses base64 for invalid UTF-8, and CSV also for control characters (REPL4).
 func showRegister(s *repl.Shell, number uint64, x client.Register, more repl.Field) (repl.Result, error) {
 	text := string(x.Value)
 	value, data := repl.Field{"value", text}, ""
@@ -139,7 +138,7 @@ func showRegister(s *repl.Shell, number uint64, x client.Register, more repl.Fie
 	return r, nil
 }
 
-// fullTag is a tag in full; its String has the writer's first digits only.
+// fullTag formats a tag without abbreviating the writer, as Tag.String does.
 func fullTag(t message.Tag) string { return fmt.Sprintf("%d.%s.%d", t.TS, t.Writer, t.Op) }
 
 // writeRegister is `reg w REGISTER TEXT`.
@@ -220,7 +219,7 @@ func listRegisters(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, err
 }
 
-// eachRegister gives every register that a node stores, page by page, each page with a deadline of its own.
+// eachRegister calls do for every register that a node stores. Each page has its own timeout.
 func eachRegister(s *repl.Shell, c *repl.Call, node message.NodeID, do func(client.RegisterEntry) error) error {
 	given := 0
 	for from := uint64(0); ; {
@@ -322,8 +321,8 @@ func spreadRegisters(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Columns: []string{"nodes"}, Rows: [][]string{{format.List(nodes)}}}, nil
 }
 
-// move changes the members. The move takes what it needs, but has a command's time to begin: the directory may have
-// no majority.
+// move changes the members. It may take any time, but must start within the command timeout, because the directory may have no
+// majority.
 func move(s *repl.Shell, c *repl.Call, nodes []message.NodeID) error {
 	ctx, cancel := context.WithCancelCause(c.Ctx)
 	defer cancel(nil)

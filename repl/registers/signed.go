@@ -15,7 +15,7 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
-// withLiars adds to the answer of `reg who` those that have lied.
+// withLiars adds the replicas that were caught lying to the result of `reg who`.
 func withLiars(r repl.Result, liars []client.Liar) repl.Result {
 	var nodes []message.NodeID
 	var notes []string
@@ -142,7 +142,7 @@ func withWriter(s *repl.Shell, c *repl.Call, do func(context.Context, message.Pu
 	return repl.Result{Text: fmt.Sprintf(format, writerName(key)), Fields: []repl.Field{{"writer", key.Writer().String()}, {"key", key}}}, nil
 }
 
-// minWriterDigits is how many digits name a writer at least. Fewer could be meant as a node.
+// minWriterDigits is the shortest prefix that names a writer. A shorter one could be meant as a node number.
 const minWriterDigits = 4
 
 // findWriter takes a whole key, or the first digits of one listed writer.

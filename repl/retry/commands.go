@@ -18,7 +18,7 @@ func againVerbs() []repl.Verb {
 	}
 }
 
-// again repeats the last request of which nobody knows whether it happened, and answers as its command would have.
+// again retries the last request whose outcome is unknown, and prints the result of the original command.
 func again(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if retry := s.Retry; retry != nil {
 		s.Retry = nil

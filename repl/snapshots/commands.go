@@ -47,7 +47,7 @@ func snapVerb() repl.Verb {
 		Examples: []string{"snap", "snap before the upgrade", "snap ls", "snap t last", "snap r last 0x500000001000 5", "snap r last 0x500000001000 copy.bin", "snap diff last", "snap restore last --yes", "snap every 1h --keep 48", "snap every off", "snap check", "snap save last heap.snap", "snap load heap.snap", "snap rm last"}}.With(snapForms())
 }
 
-// snap is `snap`, with one of its words or without.
+// snap runs a subcommand of `snap`, or takes a snapshot.
 func snap(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if len(c.Args) > 0 && slices.Contains(snapSubcommands(), c.Args[0].Text) {
 		return s.RunSubcommand(c)
@@ -55,14 +55,14 @@ func snap(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return takeSnapshot(s, c)
 }
 
-// findSnapshot finds the snapshot that a word means. Every command that names one has it from here.
+// findSnapshot resolves a SNAPSHOT argument.
 func findSnapshot(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, error) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	return heap(s).FindSnapshot(ctx, w.Text)
 }
 
-// shortID is as much of an id as people need.
+// shortID abbreviates a snapshot ID for display.
 func shortID(id string) string { return id[:min(8, len(id))] }
 
 // takeSnapshot is `snap [NOTE...]` and `snap as TEXT`.
@@ -131,7 +131,7 @@ func listSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	var planned *message.Schedule
-	if d, err := s.Heap.Directory(ctx); err == nil { // it is as new as the list
+	if d, err := s.Heap.Directory(ctx); err == nil { // it is as recent as the list
 		planned = d.Schedule
 	}
 	r := repl.Result{Fields: []repl.Field{{"snapshots", format.NonNil(all)}, {"schedule", planned}}, Empty: "no snapshots; run `snap` to take one",
@@ -150,7 +150,7 @@ func listSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-// listNote is what a list says of a snapshot: its note, and how it came to be if that says nothing.
+// listNote returns the last column of `snap ls`: the snapshot's note or origin, and what it includes.
 func listNote(x message.Snapshot) string {
 	var words []string
 	switch {
@@ -172,7 +172,7 @@ func listNote(x message.Snapshot) string {
 
 func dropSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	var gone []string
-	for _, w := range c.Args[1:] { // all are known before one goes
+	for _, w := range c.Args[1:] { // resolve all of them before removing any
 		x, err := findSnapshot(s, c, w)
 		if err != nil {
 			return repl.Result{}, err
@@ -277,7 +277,7 @@ func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Fields: []repl.Field{{"restored", x.ID}, {"undo", r.Undo.ID}, {"waited_ms", (r.WaitedUS + 999) / 1000}}}, nil
 }
 
-// formatAge shows a time that has passed as people say it.
+// formatAge formats an age in seconds, or in minutes from one hour on.
 func formatAge(d time.Duration) string {
 	if d >= time.Hour {
 		return format.Duration(d.Truncate(time.Minute))
@@ -285,7 +285,7 @@ func formatAge(d time.Duration) string {
 	return format.Duration(max(0, d).Truncate(time.Second))
 }
 
-// scheduledKeep is how many snapshots of the schedule are kept where nobody says.
+// scheduledKeep is the default of --keep.
 const scheduledKeep = 24
 
 // scheduleSnapshots is `snap every`.
@@ -330,7 +330,7 @@ func scheduleSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 var narrowSnapshots = []func(*format.Layout){
 	func(l *format.Layout) {
 		l.Edit("allocations", "allocs", func(_ int, cell string) string { return cell })
-		for _, column := range []string{"size", "alone"} { // not shorten, which would also change the notes
+		for _, column := range []string{"size", "alone"} { // not Shorten, which would also change the notes
 			l.Edit(column, column, func(_ int, cell string) string { return format.ShortUnits.Replace(cell) })
 		}
 	},

@@ -14,12 +14,12 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// snapshotHeap is the heap as a snapshot has it: what the commands that read ask for comes from there.
+// snapshotHeap serves the reads of other features' commands from a snapshot.
 type snapshotHeap struct {
 	repl.Heap
 	id string
 
-	mu   sync.Mutex // guards past: parts of a file are read beside each other
+	mu   sync.Mutex // guards past; parts of a file are read concurrently
 	past *client.Past
 }
 
@@ -43,7 +43,7 @@ func (t *snapshotHeap) Lookup(_ context.Context, a message.Addr) (message.Alloca
 	return x, t.wrap(err)
 }
 
-// Table says of each block which nodes own its company now: they have the snapshot.
+// Table reports the current owners of each block's company, because they store the snapshot.
 func (t *snapshotHeap) Table(ctx context.Context, from message.Addr, limit int) (all []message.Allocation, err error) {
 	d, err := t.Heap.Directory(ctx)
 	if err != nil {
@@ -70,7 +70,7 @@ func (t *snapshotHeap) Table(ctx context.Context, from message.Addr, limit int) 
 
 func (t *snapshotHeap) Leases(context.Context) ([]message.Lease, error) { return nil, nil }
 
-// Directory has the names of that time.
+// Directory returns the current directory with the snapshot's names and tables.
 func (t *snapshotHeap) Directory(ctx context.Context) (*message.Directory, error) {
 	d, err := t.Heap.Directory(ctx)
 	if err != nil {

@@ -76,7 +76,7 @@ func makeTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Fields: []repl.Field{{"table", t}}, Columns: []string{"table", "keys", "type"}, Rows: [][]string{{t.Name, t.Key, string(last)}}}, nil
 }
 
-// resolveKey is the key that a word means. Of a key by content its first digits are enough.
+// resolveKey returns the key that the third argument names. A content key may be abbreviated.
 func resolveKey(ctx context.Context, s *repl.Shell, c *repl.Call) (string, error) {
 	name, key := c.Args[1].Text, c.Args[2].Text
 	if t := s.QuickTable(c, name); t == nil || t.Key != "content" || len(key) >= 64 || key == "" {

@@ -42,10 +42,10 @@ func begin(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return repl.Result{}, s.EnterTransaction(c, tx)
 }
 
-// errWatched refuses to begin or end a transaction in the copy of a shell that watch runs.
+// errWatched refuses to begin or end a transaction in the copy of the shell that `watch` uses.
 var errWatched = message.Errorf(message.InvalidArgument, "`watch` cannot begin or end a transaction")
 
-// inTransaction is the transaction of a command that ends it.
+// inTransaction returns the open transaction, for a command that ends it.
 func inTransaction(s *repl.Shell) (*repl.OpenTx, error) {
 	if s.Watching {
 		return nil, errWatched

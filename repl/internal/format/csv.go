@@ -9,6 +9,7 @@ import (
 // sequence in a terminal (REPL4). It does its own quoting, because encoding/csv cannot be told to quote a cell.
 type CSVWriter struct{ *bufio.Writer }
 
+// NewCSVWriter returns a buffered writer. The caller must flush it.
 func NewCSVWriter(w io.Writer) CSVWriter { return CSVWriter{bufio.NewWriter(w)} }
 
 // Row writes one record.

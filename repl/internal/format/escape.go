@@ -12,7 +12,7 @@ import (
 	"dmalloc/internal/core/tablefile"
 )
 
-// Colours, as escape sequences of a terminal.
+// Escape sequences for colors.
 const (
 	Reset  = "\x1b[0m"
 	Bold   = "\x1b[1m"
@@ -22,8 +22,8 @@ const (
 	Gray   = "\x1b[90m"
 )
 
-// Escape makes text harmless to a terminal: what is not printable becomes \n, \t or \x1b and the like.
-// Newlines and tabs stay if asked (REPL4).
+// Escape makes text safe for a terminal (REPL4). Unprintable characters become \n, \t, \x1b and so on. If lines is set, newlines and
+// tabs are kept.
 func Escape(s string, lines bool) string {
 	if Printable(s, lines) {
 		return s
@@ -61,12 +61,12 @@ func hexEscape(s string) string {
 	return b.String()
 }
 
-// isPrintable says whether a rune may go to a terminal as it is.
+// isPrintable reports whether a rune is safe for a terminal.
 func isPrintable(r rune, lines bool) bool {
 	return unicode.IsPrint(r) || lines && (r == '\n' || r == '\t')
 }
 
-// Printable says whether s is valid UTF-8 of harmless runes only.
+// Printable reports whether Escape would leave s unchanged.
 func Printable(s string, lines bool) bool {
 	for i, r := range s {
 		if r == utf8.RuneError {
@@ -81,20 +81,20 @@ func Printable(s string, lines bool) bool {
 	return true
 }
 
-// JSON is JSON without HTML's escapes and without a newline.
+// JSON encodes v without HTML escaping or a final newline.
 func JSON(v any) []byte {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 	if err := e.Encode(v); err != nil {
-		// Only a float that is no number can get here, from SQL; show it as text.
+		// Only a NaN or an infinity from SQL can get here. Show it as text.
 		return JSON(fmt.Sprint(v))
 	}
 	return EscapeJSON(bytes.TrimRight(b.Bytes(), "\n"))
 }
 
-// EscapeJSON escapes the characters that JSON allows in a string, but a terminal acts on (REPL4). They stand
-// nowhere else.
+// EscapeJSON escapes the characters that JSON allows in strings but a terminal interprets (REPL4). They cannot occur outside
+// strings.
 func EscapeJSON(line []byte) []byte {
 	if Printable(string(line), false) {
 		return line
@@ -117,8 +117,8 @@ func EscapeJSON(line []byte) []byte {
 // CSVCell encodes one cell. docs/reference/output.md describes the rules.
 func CSVCell(s string) string { return tablefile.Cell(escapeControls(s)) }
 
-// escapeControls escapes the characters that control a terminal. CSV is data, so unlike escape it keeps other invisible
-// characters, such as the joiners in emoji. It uses JSON's notation, so a cell that holds JSON keeps its value.
+// escapeControls escapes the characters that control a terminal. CSV is data, so unlike Escape it keeps other invisible characters,
+// such as the joiners in emoji. It uses JSON's notation, so a cell that holds JSON keeps its value.
 func escapeControls(s string) string {
 	if utf8.ValidString(s) && !strings.ContainsFunc(s, tablefile.IsControl) {
 		return s

@@ -8,16 +8,15 @@ import (
 	"os"
 )
 
-// spoolMemory is what a spool keeps in memory before it goes to a file.
+// spoolMemory is how many bytes a Spool keeps in memory before it spills to a file.
 const spoolMemory = 8 << 20
 
-// Spool holds an answer whose length nobody knows until its end, such as the JSON of all allocations: the
-// line must begin with whether it all went well. Past spoolMemory it lies in a temporary file without a
-// name (REPL6).
+// Spool buffers output of unknown length, such as the JSON of all allocations, whose line must begin with the command's status.
+// Beyond spoolMemory, it uses an unlinked temporary file (REPL6).
 type Spool struct {
 	buf  bytes.Buffer
 	file *os.File
-	to   *bufio.Writer // the file: base64 comes in pieces of 1 KiB, and each would be a call of the system
+	to   *bufio.Writer // buffers the file, because base64 arrives in writes of 1 KiB
 }
 
 // Write adds to the spool.
@@ -27,7 +26,7 @@ func (s *Spool) Write(p []byte) (int, error) {
 		if err != nil {
 			return 0, fmt.Errorf("buffer long output: %w", err)
 		}
-		_ = os.Remove(f.Name()) // it lives as long as it is open, and no longer
+		_ = os.Remove(f.Name()) // the file exists only while it is open
 		s.file, s.to = f, bufio.NewWriterSize(f, 1<<16)
 		if _, err := s.to.Write(s.buf.Bytes()); err != nil {
 			return 0, fmt.Errorf("buffer long output: %w", err)
@@ -60,7 +59,7 @@ func (s *Spool) CopyTo(w io.Writer) error {
 	return err
 }
 
-// Close gives the file back.
+// Close releases the temporary file.
 func (s *Spool) Close() {
 	if s != nil && s.file != nil {
 		_ = s.file.Close()

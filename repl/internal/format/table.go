@@ -16,15 +16,15 @@ import (
 )
 
 const (
-	minColumn   = 16 // columns that a column may be made as narrow as, to fit a terminal
-	maxUnbroken = 40 // a word up to this length is never broken, for it may be an address or a path
-	indent      = 4  // of what goes on below a row
+	minColumn   = 16 // a column is not narrowed below this width
+	maxUnbroken = 40 // shorter words, which may be addresses or paths, are never broken
+	indent      = 4  // of a row's continuation lines
 
 	maxAligned = 256 // columns are padded to this width at most, so that one huge cell does not make every row huge
 )
 
-// WriteTable prints rows below their header, in columns two blanks apart and no wider than width (0: any).
-// paint may colour a cell; it is given the plain one.
+// WriteTable prints a header and rows, in columns two spaces apart and within width (0 means unlimited). paint may add color to a
+// cell.
 func WriteTable(w io.Writer, columns []string, rows [][]string, right []bool, width int, paint func(column, cell string) string) error {
 	safe := make([][]string, len(rows))
 	for i, row := range rows {
@@ -136,7 +136,7 @@ func fit(columns []string, rows [][]string, width int) {
 	}
 }
 
-// Overhang is by how much columns are wider than a terminal; 0 or less if they fit, or if there is none.
+// Overhang returns by how much the columns exceed width. It is at most 0 if they fit, or if width is 0.
 func Overhang(ws []int, width int) int {
 	if width <= 0 {
 		return 0
@@ -148,13 +148,13 @@ func Overhang(ws []int, width int) int {
 	return over
 }
 
-// isGap says whether a cell may be broken behind a rune.
+// isGap reports whether a line may break after r.
 func isGap(r rune) bool { return r == ' ' || r == ',' || r == ';' }
 
-// writeStacked prints a table whose columns do not fit beside each other: each row goes on below itself, further in. Its cells
-// are painted, and may have several lines.
+// writeStacked prints a table whose columns do not fit side by side. Each row continues on indented lines. The cells are already
+// colored, and may have several lines.
 func writeStacked(w io.Writer, header []string, rows [][]string, ws []int, right []bool, width int) error {
-	var floors [][2]int // the columns of each storey
+	var floors [][2]int // the range of columns on each line of a row
 	for from := 0; from < len(ws); {
 		to, used := from+1, ws[from]+2
 		for to < len(ws) && used+ws[to] <= width-min(from, 1)*indent {
@@ -198,7 +198,7 @@ func writeStacked(w io.Writer, header []string, rows [][]string, ws []int, right
 	return err
 }
 
-// Wrap breaks a line after blanks, commas or semicolons where it can, anywhere where it must.
+// Wrap breaks a line after spaces, commas or semicolons if possible, and otherwise anywhere.
 func Wrap(s string, width int) string {
 	var lines []string
 	for s != "" { // only the next line is measured: measuring the rest each time would be quadratic
@@ -242,7 +242,7 @@ func WriteRow(w io.Writer, row []string, ws []int, right []bool) error {
 	return err
 }
 
-// ShowCells has a table show the cells of a row as show says; nil leaves them as they are.
+// ShowCells formats the cells of a row in place. A nil show leaves them unchanged.
 func ShowCells(row, columns []string, show func(column, cell string) string) {
 	for i := range row {
 		if show != nil && row[i] != "" {

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// Plain shows a value without quotes: as a cell of a table, or one of CSV.
+// Plain formats a value without quotes, for a cell of a table or of CSV.
 func Plain(v any) string {
 	switch v := v.(type) {
 	case nil:
@@ -55,7 +55,7 @@ func blocksWith(blocks []message.Block, size func(uint64) string) string {
 	return strings.Join(out, "; ")
 }
 
-// NonNil makes nil an empty list, so that JSON says [] and not null.
+// NonNil replaces nil with an empty slice, so that JSON has [] instead of null.
 func NonNil[T any](xs []T) []T {
 	if xs == nil {
 		return []T{}
@@ -71,6 +71,7 @@ func Count(n int, thing string) string {
 	return strconv.Itoa(n) + " " + thing
 }
 
+// Map applies name to each element of list.
 func Map[T, S any](list []T, name func(T) S) []S {
 	out := make([]S, len(list))
 	for i, x := range list {
@@ -79,7 +80,7 @@ func Map[T, S any](list []T, name func(T) S) []S {
 	return out
 }
 
-// Blocks of an allocation, with lists where nothing is known.
+// Blocks returns a copy of an allocation's blocks without nil slices.
 func Blocks(a message.Allocation) []message.Block {
 	out := slices.Clone(NonNil(a.Blocks))
 	for i := range out {
@@ -88,7 +89,7 @@ func Blocks(a message.Allocation) []message.Block {
 	return out
 }
 
-// Leader shows a node that may be nobody.
+// Leader formats a leader, or "none" for nil.
 func Leader(n *message.NodeID) string {
 	if n == nil {
 		return "none"
@@ -96,7 +97,7 @@ func Leader(n *message.NodeID) string {
 	return n.String()
 }
 
-// Duration shows a duration without the zeros at its end.
+// Duration formats a duration without trailing zero units.
 func Duration(d time.Duration) string {
 	s := d.String()
 	if strings.HasSuffix(s, "m0s") {
@@ -133,7 +134,7 @@ func CompaniesText(all []message.CompanyID) string {
 	return "companies " + strings.Join(parts, " and ")
 }
 
-// TimeLeft says when a fault ends by itself.
+// TimeLeft describes when a fault expires, or returns "" if it does not.
 func TimeLeft(f client.Fault) string {
 	if f.LeftMS == 0 {
 		return ""
@@ -141,7 +142,7 @@ func TimeLeft(f client.Fault) string {
 	return fmt.Sprintf(", for another %v", time.Duration(f.LeftMS)*time.Millisecond)
 }
 
-// Sizes shows the numbers of some columns as sizes, in the way of text.
+// Sizes returns a cell formatter that applies text to the numbers in the named columns.
 func Sizes(text func(uint64) string, of ...string) func(column, cell string) string {
 	return func(column, cell string) string {
 		if n, err := strconv.ParseUint(cell, 10, 64); err == nil && slices.Contains(of, column) {
@@ -151,7 +152,7 @@ func Sizes(text func(uint64) string, of ...string) func(column, cell string) str
 	}
 }
 
-// Distance counts the letters to insert, delete, replace or swap with their neighbour to make a into b.
+// Distance returns the edit distance from a to b, in insertions, deletions, replacements and swaps of adjacent letters.
 func Distance(a, b string) int {
 	d := make([][]int, len(a)+1)
 	for i := range d {
@@ -176,6 +177,7 @@ func Distance(a, b string) int {
 	return d[len(a)][len(b)]
 }
 
+// OnOff formats a switch.
 func OnOff(b bool) string {
 	if b {
 		return "on"

@@ -11,18 +11,18 @@ import (
 )
 
 const (
-	MaxLines     = 1000    // that are kept
-	MaxLength    = 4096    // bytes of a line that is kept; longer ones hold data
+	MaxLines     = 1000    // lines that are kept
+	MaxLength    = 4096    // longer lines contain data, and are not kept
 	maxFileBytes = 4 << 20 // bytes of the file that are read
 )
 
-// History is the lines that were typed. An interactive shell keeps them in a file between runs.
+// History holds the lines that were typed. An interactive shell saves them in a file.
 type History struct {
 	Lines []string
-	file  string // "" keeps nothing
+	file  string // "" if they are not saved
 }
 
-// Load reads the lines of earlier runs. A file that cannot be used means that nothing is kept.
+// Load reads the lines of earlier runs. If the file is unusable, it returns an error and a History that is not saved.
 func Load(file string) (*History, error) {
 	p := &History{}
 	if file == "" || file == os.DevNull {
@@ -61,7 +61,7 @@ func Load(file string) (*History, error) {
 	return p, sc.Err()
 }
 
-// rewrite leaves only the lines that are kept.
+// rewrite replaces the file with the retained lines.
 func (p *History) rewrite() error {
 	text := strings.Join(p.Lines, "\n") + "\n"
 	return userfile.ReplaceWithMode(p.file, 0o600, func(f *os.File) error {
@@ -70,7 +70,7 @@ func (p *History) rewrite() error {
 	})
 }
 
-// Add takes in a line. One that repeats the one before, or is long, is left out; it says whether it was kept.
+// Add appends a line, unless it repeats the previous one or is too long. It reports whether it did.
 func (p *History) Add(line string) bool {
 	line = strings.TrimSpace(line)
 	if line == "" || len(line) > MaxLength || !utf8.ValidString(line) || strings.ContainsAny(line, "\n\r\x00") {
@@ -85,7 +85,7 @@ func (p *History) Add(line string) bool {
 	}
 	if p.file != "" {
 		if f, err := os.OpenFile(p.file, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600); err == nil {
-			_, _ = f.WriteString(line + "\n") // a history that cannot be kept stops nobody's work
+			_, _ = f.WriteString(line + "\n") // a failure to save must not stop the shell
 			_ = f.Close()
 		}
 	}

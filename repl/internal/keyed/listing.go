@@ -31,10 +31,10 @@ func AddPlacement(s *repl.Shell, c *repl.Call, r *repl.Result, tables []message.
 	}
 }
 
-// listedKeys is how many keys `kv ls` lists where nothing is said.
+// listedKeys is the default COUNT of a listing.
 const listedKeys = 100
 
-// FromAndCount reads where a list begins and how long it is: the third word and the fourth.
+// FromAndCount parses FROM and COUNT, the third and fourth arguments of a listing.
 func FromAndCount(c *repl.Call) (from string, most int, err error) {
 	most = listedKeys
 	if len(c.Args) > 2 {

@@ -13,7 +13,7 @@ import (
 // privateMode is the mode of a file that other Unix users must not read.
 const privateMode = 0o600
 
-// Error says what is wrong with a file that the user named.
+// Error returns the error for a failed operation on a file.
 func Error(doing, name string, err error) error {
 	var p *os.PathError
 	if errors.As(err, &p) {
@@ -22,8 +22,8 @@ func Error(doing, name string, err error) error {
 	return message.Errorf(message.InvalidArgument, "cannot %s %s: %v", doing, message.Quote(name), err)
 }
 
-// Open opens a file to read it whole. Directories, devices and pipes have no size and are refused, and
-// opening a pipe might wait for ever.
+// Open opens a regular file for reading. It refuses directories, devices and pipes, which have no size. Opening a pipe could also
+// block forever.
 func Open(name string) (*os.File, error) {
 	info, err := os.Stat(name)
 	if err != nil {
@@ -39,7 +39,7 @@ func Open(name string) (*os.File, error) {
 	return f, nil
 }
 
-// Read reads a file of at most so many bytes into memory. what says what the bytes will be.
+// Read reads a file of at most most bytes. what describes the contents in the error.
 func Read(name, what string, most int64) ([]byte, error) {
 	f, err := Open(name)
 	if err != nil {
@@ -56,7 +56,7 @@ func Read(name, what string, most int64) ([]byte, error) {
 	return data, nil
 }
 
-// OpenScript opens a file of commands, which may be a pipe: they are run as they come.
+// OpenScript opens a file of commands, which may be a pipe.
 func OpenScript(name string) (*os.File, error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -79,8 +79,8 @@ func checkRegular(doing, name string, info os.FileInfo) error {
 	return nil
 }
 
-// ReplaceWithMode writes a file so that its name shows the old content or all of the new (REPL5): it is written beside
-// the old one and renamed. An existing file keeps its permissions, unless mode is privateMode; a link is followed.
+// ReplaceWithMode replaces a file atomically (REPL5), by writing a temporary file in the same directory and renaming it. It follows
+// symbolic links. An existing file keeps its permissions, unless mode is privateMode.
 func ReplaceWithMode(name string, mode os.FileMode, write func(*os.File) error) error {
 	keep := false
 	if info, err := os.Stat(name); err == nil {
@@ -98,7 +98,7 @@ func ReplaceWithMode(name string, mode os.FileMode, write func(*os.File) error) 
 	if err != nil {
 		return Error("write", name, err)
 	}
-	defer os.Remove(f.Name()) // what was renamed is no longer there
+	defer os.Remove(f.Name()) // does nothing after the rename
 	defer f.Close()
 	if keep {
 		if err := f.Chmod(mode); err != nil {
@@ -117,7 +117,7 @@ func ReplaceWithMode(name string, mode os.FileMode, write func(*os.File) error) 
 	return nil
 }
 
-// Write puts data into a file that others may be reading: they see the old content or the new, never a part.
+// Write replaces a file atomically with data.
 func Write(name string, data []byte) error {
 	return ReplaceWithMode(name, 0o666, func(f *os.File) error {
 		if _, err := f.Write(data); err != nil {
@@ -127,13 +127,13 @@ func Write(name string, data []byte) error {
 	})
 }
 
-// Replace has write make a file's content: those who read it see the old one or all of the new.
+// Replace replaces a file atomically with what write produces.
 func Replace(name string, write func(io.Writer) error) error {
 	return ReplaceWithMode(name, 0o666, func(f *os.File) error { return write(f) })
 }
 
-// ReplacePrivate is ReplaceFile for backups and diagnostic archives. Only the owner can read the file, whatever the
-// mode of the file that it replaces, and its content is on the disk before it gets its name.
+// ReplacePrivate is Replace for backups and diagnostic archives. Only the owner can read the file, whatever the mode of the file
+// that it replaces, and it is synced before the rename.
 func ReplacePrivate(name string, write func(io.Writer) error) error {
 	return ReplaceWithMode(name, privateMode, func(f *os.File) error {
 		if err := write(f); err != nil {
@@ -146,7 +146,7 @@ func ReplacePrivate(name string, write func(io.Writer) error) error {
 	})
 }
 
-// createBeside makes a new file in the directory of name, with the permissions that a new file gets.
+// createBeside creates a temporary file in the directory of name. The umask applies to mode.
 func createBeside(name string, mode os.FileMode) (*os.File, error) {
 	for i := 0; ; i++ {
 		beside := filepath.Join(filepath.Dir(name), fmt.Sprintf(".%.100s.%d-%d.tmp", filepath.Base(name), os.Getpid(), i))
@@ -157,7 +157,7 @@ func createBeside(name string, mode os.FileMode) (*os.File, error) {
 	}
 }
 
-// ReplaceSynced is ReplaceFile for content that must be on the disk before it gets its name.
+// ReplaceSynced is Replace, and syncs the file before the rename.
 func ReplaceSynced(name string, write func(io.Writer) error) error {
 	return ReplaceWithMode(name, 0o666, func(f *os.File) error {
 		err := write(f)
@@ -179,7 +179,7 @@ func InFile(name string, err error) error {
 	return fmt.Errorf("%s: %w", name, err)
 }
 
-// WriteSynced writes a file that is kept for long.
+// WriteSynced is Write, and syncs the file before the rename.
 func WriteSynced(name string, text []byte) error {
 	return ReplaceWithMode(name, 0o666, func(file *os.File) error {
 		if _, err := file.Write(text); err != nil {
