@@ -13,7 +13,7 @@ import (
 const maxPackageLines = 3000
 
 // packageLimits replaces maxPackageLines for the packages that features must not grow into.
-var packageLimits = map[string]int{"client": 7000, "node": 5000, "repl": 7650, "internal/core/company": 7900, "internal/lab/drill": 6100}
+var packageLimits = map[string]int{"client": 7000, "node": 5000, "repl": 7645, "internal/core/company": 7900, "internal/lab/drill": 6100}
 
 // largePackages are older than maxPackageLines and exempt from it. Do not add to this list.
 var largePackages = []string{"cmd/dmalloc", "message", "internal/cluster", "internal/transport", "internal/lab/sim",
